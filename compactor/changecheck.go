@@ -57,7 +57,7 @@ func (c *changeCheck) change(scope series.Tenant) string {
 		parts = append(parts, "a size limit of "+human.Bytes(c.next.Sizes[scope]))
 	}
 	if c.changesRules(scope) {
-		parts = append(parts, "changing the downsampling rules under a size limit")
+		parts = append(parts, fmt.Sprintf("changing the downsampling rules of tenant %s under a size limit", scope))
 	}
 	return strings.Join(parts, " with ")
 }

@@ -106,12 +106,7 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 			start := func() { setLimit(limit, func(o *Options) { o.Rules, o.Log = rules, logger }) }
 			start()
 			t.Logf("limit %d, rules %v", limit, ruleList(rules))
-			o := storage.DefaultOptions()
-			o.Dir, o.Node = t.TempDir(), "n"
-			store, err := storage.Open(t.Context(), fsys.OS, y.bucket, y.catalog, o, nil, slog.New(slog.DiscardHandler))
-			y.must(err)
-			defer store.Close()
-			y.must(store.Replay(t.Context()))
+			store := y.openStore()
 
 			first := (series.Day(y.now.UnixMilli()) - oneOf[int64](r, 60, 400) - r.Int64N(30)) * series.DayMillis
 			maintain := func(wait time.Duration) {
@@ -160,7 +155,7 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 			} else if r.IntN(2) == 0 {
 				slices.SortFunc(pieces, func(a, b piece) int { return int(a.from - b.from) })
 			}
-			partitions, repartitions := 1, world%8 >= 6
+			partitions, repartitions := 1, world%8 >= 4
 			for _, p := range pieces {
 				if repartitions && r.IntN(8) == 0 {
 					partitions = 3 - partitions
@@ -190,10 +185,7 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 					t.Error(f.What)
 				}
 			}))
-			if repartitions { // Series that span a change stay raw.
-				return
-			}
-			if !overlaps && strings.Contains(log.String(), "removed late samples") {
+			if !overlaps && !repartitions && strings.Contains(log.String(), "removed late samples") {
 				t.Errorf("no sample was sent twice, but the log has %s", &log)
 			}
 			counts, holders := map[catalog.Kind]int64{}, map[string]bool{}
@@ -210,7 +202,7 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 					for i, end := range rows.Ends {
 						at, _ := rows.Times(i)
 						key := fmt.Sprint(f.Kind, name, end, series.Day(at))
-						if holders[key] {
+						if holders[key] && (f.SamplesDropped || !repartitions) { // Each partition makes its own coarser aggregates.
 							t.Errorf("two files have the interval %s", key)
 						}
 						if holders[key] = true; strings.HasPrefix(name, `{__name__="m"`) {
@@ -220,7 +212,7 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 				}
 			}
 			for _, rule := range rules {
-				if got := counts[rule.Kind()]; !overlaps && len(rule.Matchers) == 0 && got != written || !overlaps && counts[rules[0].Kind()] != written {
+				if got := counts[rule.Kind()]; !overlaps && !repartitions && len(rule.Matchers) == 0 && got != written || !overlaps && counts[rules[0].Kind()] != written {
 					t.Errorf("%s covers %d of %d samples; all resolutions: %v", rule.Kind(), got, written, counts)
 				}
 			}
@@ -241,5 +233,67 @@ func TestIgnoredLateSamplesAreLogged(t *testing.T) {
 	}
 	if !strings.Contains(log.String(), "samples=43") {
 		t.Errorf("the log has %s", &log)
+	}
+}
+
+func (y *testNode) openStore() *storage.Store {
+	o := storage.DefaultOptions()
+	o.Dir, o.Node = y.t.TempDir(), "n"
+	store, err := storage.Open(y.t.Context(), fsys.OS, y.bucket, y.catalog, o, nil, slog.New(slog.DiscardHandler))
+	y.must(err)
+	y.t.Cleanup(func() { y.must(store.Close()) })
+	y.must(store.Replay(y.t.Context()))
+	return store
+}
+
+func TestDownsamplingInStepsKeepsQueryResults(t *testing.T) {
+	const hour, day = 3_600_000, series.DayMillis
+	type flush struct {
+		partitions      int
+		from, step, end int64
+	}
+	for name, steps := range map[string][][]flush{
+		"late samples for the first commit":      {{{1, 1, hour / 2, day}}, {{1, 2, hour / 2, day}}},
+		"another partitioning between two parts": {{{2, 0, hour / 6, 2 * day}, {1, 2 * day, hour / 6, 3 * day}, {2, 3 * day, hour / 6, 7 * day}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			y, setLimit := newLimitedNode(t)
+			setLimit(1<<30, func(o *Options) {
+				o.Rules = []plan.Rule{dropRule(30*time.Minute, nil), {Tenant: "default", Resolution: 6 * hour, KeepSamples: true}}
+			})
+			r, store := rand.New(rand.NewPCG(1, 1)), y.openStore()
+			first := series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-70).First()
+			for _, flushes := range steps {
+				for _, f := range flushes {
+					s := lateSamples(r, "m i=0", first+f.from, first+f.end, f.step)
+					y.importAs(series.UnitDay, f.partitions, []compacttest.Series{s}, series.Day(first), series.Day(first)+7)
+				}
+				before := queried(t, store, first-day, first+8*day, 6*hour)
+				if y.maintain(30); !reflect.DeepEqual(before, queried(t, store, first-day, first+8*day, 6*hour)) {
+					t.Fatal("the results have changed")
+				}
+			}
+		})
+	}
+}
+
+// The sample at midnight is downsampled first. Its aggregate must not hide the samples before it, which have arrived later.
+func TestMidnightSampleDoesNotHideTheEveningBefore(t *testing.T) {
+	const hour, day = 3_600_000, series.DayMillis
+	y, setLimit := newLimitedNode(t)
+	setLimit(1<<30, func(o *Options) { o.Rules, o.Levels.LateShare = []plan.Rule{dropRule(6*time.Hour, nil)}, 0 })
+	r := rand.New(rand.NewPCG(1, 1))
+	first := series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-70).First()
+	write := func(unit series.UnitSize, from, to int64) {
+		y.importAs(unit, 1, scrape(r, []string{"m i=0"}, first+from, hour, (to-from)/hour), series.Day(first), series.Day(first)+9)
+	}
+	write(series.UnitMonth, 0, 6*day+20*hour)
+	y.maintain(4)
+	write(series.UnitDay, 7*day, 8*day)
+	y.now = y.now.Add(2 * time.Hour)
+	write(series.UnitDay, 6*day+20*hour, 7*day)
+	y.maintain(4)
+	if stored := (&downsamplingWorld{testNode: y}).stored(); stored != 8*24 {
+		t.Errorf("%d samples are left", stored)
 	}
 }

@@ -76,11 +76,11 @@ func (c *Compactor) MayBackfill() error {
 // maxCatalogReserve is enough for the catalog and its log on any disk.
 const maxCatalogReserve = 64 << 20
 
-// MayIngest keeps all writes out of the last eighth of the reserved space, because expiry must commit before anything is freed.
+// MayIngest keeps clients' writes out of the last eighth of the reserved space, because expiry must commit before anything is freed.
 // The error wraps series.ErrNotReady.
 func (c *Compactor) MayIngest() error {
 	if reserved := c.endangeredReserve(0, func(all int64) int64 { return min(all/8, maxCatalogReserve) }); reserved > 0 {
-		return series.Errorf(series.ErrNotReady, "writes are paused until the size limit has freed disk space, because less than %s is left", human.Bytes(reserved))
+		return series.Errorf(series.ErrNotReady, "writes are paused while less than %s of disk space is free; add space or lower the size limit if this outlasts collection.grace", human.Bytes(reserved))
 	}
 	return nil
 }

@@ -516,6 +516,9 @@ func TestImportAcrossAChangeOfPartitionsIsDownsampled(t *testing.T) {
 	if w.expiredBySize() || w.stored() != 8*(30+24*(worldPerDay-30)) {
 		t.Errorf("%d samples are left", w.stored())
 	}
+	if w.step(2 * time.Hour); len(w.rig.Live(catalog.Samples)) > 0 {
+		t.Error("samples stay raw")
+	}
 }
 
 // Only aggregates must expire in whole intervals.
@@ -529,5 +532,22 @@ func TestSizeLimitExpiresRawSamplesWithinAnInterval(t *testing.T) {
 	w.importAs(series.UnitDay, 1, scrape(r, w.names, today*series.DayMillis+1, 2000, 20_000), today, today+1)
 	if w.step(0); !w.expiredBySize() {
 		t.Error("nothing expired")
+	}
+}
+
+func TestAggregatesAreNotRepeatedWhenTheirUnitFallsApart(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m")
+	w.disk, w.steady, w.rules = 0, true, []plan.Rule{{Tenant: "default", Resolution: series.DayMillis, KeepSamples: true}}
+	w.start()
+	month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70)
+	w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First()+1, worldStep, worldPerDay), month.Day, month.Day+1)
+	first := w.rig.Live(catalog.Samples)[0]
+	w.importAs(series.UnitDay, 1, scrape(r, w.names, (month.Day+1)*series.DayMillis+1, worldStep, 3*worldPerDay), month.Day+1, month.Day+4)
+	w.step(2 * time.Hour)
+	w.rig.Edit(catalog.Edit{Token: "expire", Remove: []string{first.ID}})
+	w.step(2 * time.Hour)
+	if rows := totalRows(w.rig.Live(w.rules[0].Kind())); rows != 3*8 {
+		t.Errorf("3 days of 8 series have %d aggregates", rows)
 	}
 }

@@ -12,20 +12,27 @@ import (
 )
 
 // This file drops raw samples that arrived after others of their unit were dropped, or that overlap files of another partitioning.
-// It rewrites only the files that change, and each keeps its unit and its place in the order of writes:
+// It rewrites only the files that change, and each keeps its partition, its unit and its place in the order of writes:
 //
 //  1. Intervals that no file has yet are written to new files.
 //  2. An interval that a file has stays there, and gets the samples before its first and after its last. PromQL ignores the others.
 //  3. Raw files lose the dropped series.
 
-// outdatedSeq marks aggregates that are not the only copy, and that queries must not use instead of their originals.
-const outdatedSeq = 1
+// markOutdated keeps queries from using aggregates instead of the originals that the job changes, by making them seem older.
+func markOutdated(t *target) {
+	if t.samplesDropped {
+		t.seq = max(t.seq, 2)
+	} else {
+		t.seq = 1
+	}
+}
 
 // extender is the state of a job for which plan.Job.Extends is true.
 type extender struct {
 	dropper
 	raw     []*source
-	dropped map[*source][]bool // For raw files, by the number of the series.
+	before  []*source          // See plan.Job.Compared.
+	dropped map[*source][]bool // By the number of a series: its samples, or its aggregates of them, give way to new aggregates.
 	changed map[*source]bool
 
 	old, scratch aggregate.Buckets
@@ -38,20 +45,19 @@ func (w *task) extendAggregates() error {
 	}
 	raw := slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return s.Kind != catalog.Samples })
 	x := &extender{dropper: *w.newDropper(raw), raw: raw, dropped: map[*source][]bool{}, changed: map[*source]bool{}}
-	for _, s := range raw {
+	for _, s := range sources {
 		x.dropped[s] = make([]bool, s.Series)
 	}
-	for _, one := range x.beside {
-		one.to.seq = outdatedSeq
+	for _, one := range slices.Concat(x.beside, x.alone) {
+		markOutdated(&one.to.target)
 	}
-	foreign, err := w.openOriginals()
-	if err != nil {
-		return err
-	}
-	if err := w.eachSeries(slices.Concat(sources, foreign), x.addIntervals); err != nil {
+	if err := w.eachSeries(sources, x.addIntervals); err != nil {
 		return err
 	}
 	if err := slices.Concat(x.beside, x.alone).finish(); err != nil {
+		return err
+	}
+	if x.before, err = w.openOriginals(); err != nil {
 		return err
 	}
 	w.job.Inputs = nil
@@ -72,26 +78,34 @@ func (w *task) extendAggregates() error {
 	return nil
 }
 
-// staysRaw reports whether another part of a series keeps some samples from being reduced to a resolution: it has been reduced to
-// a different one, or it is in another partition and may have the same intervals.
-func (x *extender) staysRaw(samples []part, other part, resolution int64) bool {
-	if other.Partition == x.w.job.Partition {
-		return other.SamplesDropped && other.Kind.Resolution() != resolution
+// staysRaw reports whether a part of a series keeps it from being reduced to a resolution. It may have been reduced to another one.
+// Samples that extend beyond the job's unit are in a longer unit of another partitioning, whose job takes the whole series.
+func (x *extender) staysRaw(p part, resolution int64) bool {
+	if u := x.w.job.Unit; p.Kind == catalog.Samples {
+		return p.ref.MinT < u.First() || p.ref.MaxT >= u.End()
 	}
-	return slices.ContainsFunc(samples, func(p part) bool {
-		return p.ref.MinT-resolution < other.ref.MaxT && other.ref.MinT-resolution < p.ref.MaxT
-	})
+	return p.SamplesDropped && p.Kind.Resolution() != resolution
+}
+
+// givesWay reports whether aggregates were made of samples that the job drops, and would repeat the new ones: they have the same
+// resolution, or are in a partition that the series leaves.
+func (x *extender) givesWay(p part, all []part, resolution int64) bool {
+	stays := p.Partition == x.w.job.Partition || slices.ContainsFunc(all, func(o part) bool { return o.SamplesDropped && o.Partition == p.Partition })
+	return !p.SamplesDropped && (p.Kind.Resolution() == resolution || !stays)
 }
 
 // addIntervals writes the new intervals of a series, and notes the files that it changes.
 func (x *extender) addIntervals(parts []part) error {
 	ls := parts[0].ref.Labels()
+	parts = slices.DeleteFunc(parts, func(p part) bool {
+		return p.Kind == catalog.Samples && (p.ref.MaxT < x.w.job.Unit.First() || p.ref.MinT >= x.w.job.Unit.End())
+	})
 	samples, aggregates := splitParts(parts, x.raw)
 	instead := plan.KeptInstead(x.w.job.Rules, ls)
-	if len(samples) == 0 || instead == 0 || slices.ContainsFunc(aggregates, func(p part) bool { return x.staysRaw(samples, p, instead) }) {
+	own := slices.ContainsFunc(samples, func(p part) bool { return p.Partition == x.w.job.Partition })
+	if !own || instead == 0 || slices.ContainsFunc(parts, func(p part) bool { return x.staysRaw(p, instead) }) {
 		return nil
 	}
-	aggregates = slices.DeleteFunc(aggregates, func(p part) bool { return p.Partition != x.w.job.Partition })
 	down, err := x.aggregate(samples, instead)
 	if down == nil {
 		return err
@@ -111,8 +125,10 @@ func (x *extender) addIntervals(parts []part) error {
 		}
 		n := x.old.Len()
 		new(ledger).cutBuckets(&p.Input, p.mask, &x.old, 0)
-		if x.old.Len() < n || n > 0 && !p.SamplesDropped && resolution == instead { // These rows give way to new ones.
-			x.changed[p.source] = true
+		x.changed[p.source] = x.changed[p.source] || x.old.Len() < n
+		if n > 0 && x.givesWay(p, aggregates, instead) {
+			x.dropped[p.source][p.ref.Number], x.changed[p.source] = true, true
+			continue
 		}
 		for _, one := range down {
 			if one.resolution == resolution && one.to.samplesDropped == p.SamplesDropped {
@@ -142,19 +158,22 @@ func (x *extender) addIntervals(parts []part) error {
 	return nil
 }
 
+func (x *extender) isDropped(p part) bool {
+	return x.dropped[p.source] != nil && x.dropped[p.source][p.ref.Number]
+}
+
 // amend rewrites a file of aggregates with the dropped samples that belong to its intervals.
 func (x *extender) amend(s *source) error {
 	w, resolution := x.w, s.Kind.Resolution()
 	defer func(counted ledger) { w.rows = counted }(w.rows.clone())
 	t := w.inPlace(s.File)
-	if !s.SamplesDropped {
-		t.seq = outdatedSeq
-	}
+	markOutdated(&t)
 	to := w.newOutputs(t, []*source{s})
 	to.maxBytes = 0 // The output has no more rows than the input.
 	var all aggregate.Buckets
-	err := w.eachSeries(append([]*source{s}, x.raw...), func(parts []part) error {
-		samples, own := splitParts(parts, x.raw)
+	sources := []*source{s}
+	err := w.eachSeries(slices.Concat(sources, x.raw, x.before), func(parts []part) error {
+		own, samples := splitParts(parts, sources)
 		if len(own) == 0 {
 			return nil
 		}
@@ -162,14 +181,17 @@ func (x *extender) amend(s *source) error {
 		if err := cmp.Or(w.combine(&x.old, &x.scratch, own, resolution), to.begin()); err != nil {
 			return err
 		}
-		if len(samples) == 0 || !x.dropped[samples[0].source][samples[0].ref.Number] {
+		if !slices.ContainsFunc(samples, x.isDropped) {
 			return to.addBuckets(ls, &x.old)
 		}
-		base, replaced := &x.old, !s.SamplesDropped && plan.KeptInstead(w.job.Rules, ls) == resolution
+		base, replaced := &x.old, x.isDropped(own[0])
+		minT, maxT := max(t.unit.First(), w.job.Unit.First()), min(t.unit.End(), w.job.Unit.End())-1
 		if replaced {
 			base = &aggregate.Buckets{}
+		} else if minT > t.unit.First() && slices.ContainsFunc(samples, func(p part) bool { return p.ref.MinT == minT }) {
+			minT -= resolution - 1 // The sample at midnight would make its row span raw samples of the day before.
 		}
-		if _, err := x.m.fold(&all, base, samples, t.unit, resolution); err != nil {
+		if err := x.m.fold(&all, base, samples, minT, maxT, resolution); err != nil {
 			return err
 		}
 		rows := intervals(&all, x.old.Ends, true)
@@ -211,9 +233,9 @@ func intervals(a *aggregate.Buckets, ends []int64, listed bool) (rows aggregate.
 	return rows
 }
 
-// fold sets dst to the aggregates of old, which may be finer, and of a unit's samples, as PromQL combines them. The result is
-// invalid if there are histograms.
-func (m *merger) fold(dst, old *aggregate.Buckets, samples []part, u plan.Unit, resolution int64) (histograms bool, err error) {
+// fold sets dst to the aggregates of old, which may be finer, and of the float samples in a time range, as PromQL combines
+// them.
+func (m *merger) fold(dst, old *aggregate.Buckets, samples []part, minT, maxT, resolution int64) error {
 	dst.Reset()
 	next := 0 // In old.
 	pass := func(t int64) {
@@ -226,10 +248,12 @@ func (m *merger) fold(dst, old *aggregate.Buckets, samples []part, u plan.Unit, 
 		rows := old.Slice(from, next)
 		aggregate.Coarsen(dst, &rows, resolution)
 	}
-	err = m.stream(slices.Clone(samples), func(s *series.Samples) error {
+	err := m.stream(slices.Clone(samples), func(s *series.Samples) error {
 		m.w.rows.aggregated += int64(s.Len())
-		histograms = histograms || hasHistogram(s)
-		for from, end := s.Range(u.First(), u.End()-1); from < end; {
+		if hasHistogram(s) {
+			s = floatsOf(s)
+		}
+		for from, end := s.Range(minT, maxT); from < end; {
 			pass(s.Times[from])
 			inside, after := end, end
 			if next < old.Len() {
@@ -244,5 +268,15 @@ func (m *merger) fold(dst, old *aggregate.Buckets, samples []part, u plan.Unit, 
 		return nil
 	})
 	pass(math.MaxInt64)
-	return histograms, err
+	return err
+}
+
+func floatsOf(s *series.Samples) *series.Samples {
+	var floats series.Samples
+	for i, t := range s.Times {
+		if s.HistogramAt(i) == nil {
+			floats.AppendFloat(t, s.Values[i], 0)
+		}
+	}
+	return &floats
 }

@@ -127,7 +127,7 @@ func (w *task) clean() error {
 // inPlace returns the target of a file that takes the place of f.
 func (w *task) inPlace(f *catalog.File) target {
 	t := w.target(f.Kind, []*catalog.File{f})
-	t.level, t.unit, t.window, t.samplesDropped = f.Level, plan.UnitOfFile(f), 0, f.SamplesDropped
+	t.partition, t.level, t.unit, t.window, t.samplesDropped = f.Partition, f.Level, plan.UnitOfFile(f), 0, f.SamplesDropped
 	return t
 }
 

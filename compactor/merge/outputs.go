@@ -27,6 +27,7 @@ import (
 // target is what the outputs of one kind have in common.
 type target struct {
 	kind           catalog.Kind
+	partition      string
 	level          int
 	unit           plan.Unit
 	window         int64 // Milliseconds; 0 does not cut.
@@ -38,7 +39,7 @@ type target struct {
 // target is that of a job which makes files of a kind out of inputs that are
 // read with the snapshot's masks.
 func (w *task) target(kind catalog.Kind, inputs []*catalog.File) target {
-	t := target{kind: kind, level: w.job.Level, unit: w.job.Unit, clean: w.snapshot.Version()}
+	t := target{kind: kind, partition: w.job.Partition, level: w.job.Level, unit: w.job.Unit, clean: w.snapshot.Version()}
 	if kind == catalog.Samples {
 		t.window = w.job.Window
 	}
@@ -247,7 +248,7 @@ func (o *outputs) create(window int64) (*output, error) {
 		}
 		f.fieldSet = o.w.fields.Set()
 	}
-	f.name = series.ObjectName(j.Tenant, o.kind, f.unit.Day, f.unit.Days, j.Partition, o.level, f.id)
+	f.name = series.ObjectName(j.Tenant, o.kind, f.unit.Day, f.unit.Days, o.partition, o.level, f.id)
 	object, err := o.w.x.opts.Bucket.Create(o.w.ctx, f.name)
 	if err != nil {
 		return nil, err
@@ -350,7 +351,7 @@ func (w *task) settle(f *output, t target, meta block.Meta) error {
 func (w *task) file(f *output, t target, meta block.Meta) catalog.File {
 	return catalog.File{
 		ID: f.id, Tenant: w.job.Tenant, Kind: t.kind, Day: t.unit.Day, Days: t.unit.Days,
-		Partition: w.job.Partition, Level: t.level, Name: f.name,
+		Partition: t.partition, Level: t.level, Name: f.name,
 		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC,
 		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT,
 		MinName: meta.MinName, MaxName: meta.MaxName,
@@ -456,7 +457,7 @@ func (w *task) writeExemplars(all []series.ExemplarSeries, t target) error {
 		return nil
 	}
 	f := &output{id: ulid.Make().String()}
-	f.name = series.ObjectName(w.job.Tenant, t.kind, t.unit.Day, t.unit.Days, w.job.Partition, t.level, f.id)
+	f.name = series.ObjectName(w.job.Tenant, t.kind, t.unit.Day, t.unit.Days, t.partition, t.level, f.id)
 	object, err := w.x.opts.Bucket.Create(w.ctx, f.name)
 	if err != nil {
 		return fmt.Errorf("create output: %w", err)

@@ -73,11 +73,7 @@ func (r *remaker) combine(aggregates, originals []part) error {
 	if err := r.w.combine(&fine, &r.scratch, aggregates, aggregates[0].Kind.Resolution()); err != nil {
 		return err
 	}
-	histograms, err := r.merger.fold(result, &fine, samples, r.w.job.Unit, r.down.resolution)
-	if histograms {
-		result.Reset()
-		aggregate.Coarsen(result, &fine, r.down.resolution)
-	}
+	err := r.merger.fold(result, &fine, samples, r.w.job.Unit.First(), r.w.job.Unit.End()-1, r.down.resolution)
 	r.w.buckets.duplicates += int64(fine.Len())
 	r.w.buckets.in += int64(result.Len())
 	return err

@@ -25,7 +25,7 @@ func (p *planner) downsample(sh *partitionFiles) {
 	}
 	for _, u := range topUnits(sh.files) {
 		rules := p.due(sh, u.Unit)
-		if len(rules) == 0 || !p.calm(u) {
+		if len(rules) == 0 || !p.calm(u) || p.removeWideAggregates(sh, u.Unit) {
 			continue
 		}
 		if p.limited(sh) {
@@ -45,6 +45,21 @@ func (p *planner) downsample(sh *partitionFiles) {
 			p.dropSamples(sh, u)
 		}
 	}
+}
+
+// removeWideAggregates plans to remove aggregates that enclose a unit, and reports whether there are any. They have lost the raw
+// file that spanned them, as to expiry, and the aggregates of the smaller units would repeat them.
+func (p *planner) removeWideAggregates(sh *partitionFiles, u Unit) (found bool) {
+	for _, a := range p.aggregatesIn(sh, u) {
+		if wide := UnitOfFile(a); !u.Contains(wide) && len(p.samplesDropped(sh, wide)) == 0 && len(alike(p.due(sh, u), a.Kind)) > 0 {
+			found = true
+			p.addIfFree(Job{
+				Kind: Merge, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: a.Level, Unit: wide,
+				Inputs: inputs(p.aggregates(sh, a.Kind, wide), true), Why: "outdated aggregates",
+			})
+		}
+	}
+	return found
 }
 
 // splitOpenUnits takes apart the files of a year, decade or century that has not ended, since no rule would be due until then.
@@ -256,7 +271,7 @@ func (p *planner) dropSamples(sh *partitionFiles, u *unitFiles) {
 		}
 		dropping = append(dropping, rules)
 	}
-	if j, ok := p.dropJob(sh, u, dropping); ok && len(p.foreign(sh, u.Unit)) == 0 {
+	if j, ok := p.dropJob(sh, u, dropping); ok && !slices.ContainsFunc(p.foreign(sh, u.Unit), isOriginal) {
 		p.addIfFree(j)
 	}
 }
@@ -284,22 +299,23 @@ func (p *planner) dropping(sh *partitionFiles, u Unit) (found [][]*Rule) {
 	return found
 }
 
-// foreign returns the samples that other templates of partition keys have in a
-// unit's days, and aggregates that are all that is left of them: a series may be
-// in both, and the aggregates of either are not all of it.
+// foreign returns the samples and aggregates that other templates of partition keys have in a unit's days. A series may be in
+// both, and the aggregates of either are not all of it.
 func (p *planner) foreign(sh *partitionFiles, u Unit) (found []*catalog.File) {
-	for _, other := range slices.Concat(p.siblings[siblingKey{sh.tenant, sh.kind}], p.aggregated[sh.tenant]) {
+	for _, other := range slices.Concat(p.siblings[siblingKey{sh.tenant, catalog.Samples}], p.aggregated[sh.tenant]) {
 		if other.template == sh.template {
 			continue
 		}
 		for _, f := range other.files {
-			if (f.Kind == sh.kind || f.SamplesDropped) && Overlap(UnitOfFile(f), u) {
+			if Overlap(UnitOfFile(f), u) {
 				found = append(found, f)
 			}
 		}
 	}
 	return found
 }
+
+func isOriginal(f *catalog.File) bool { return f.Kind == catalog.Samples || f.SamplesDropped }
 
 // drops reports whether a rule of the tenant lets samples go.
 func (p *planner) drops(t series.Tenant) bool {
@@ -398,6 +414,13 @@ func (p *planner) samplesDropped(sh *partitionFiles, u Unit) (found []*catalog.F
 	return found
 }
 
+// staysApart reports whether a unit's aggregates must not be merged. They would seem newer than late samples that are due to be
+// added, or could enclose aggregates of another partitioning, with which queries cannot share an interval.
+func (p *planner) staysApart(sh *partitionFiles, u *unitFiles) bool {
+	return slices.ContainsFunc(slices.Concat(u.lower, u.own), p.isExtended) ||
+		slices.ContainsFunc(p.foreign(sh, u.Unit), func(f *catalog.File) bool { return f.SamplesDropped || p.limited(sh) })
+}
+
 // maxCovered bounds the days that covered looks at one by one. The unit of all
 // that was before 1900 has a hundred thousand million.
 const maxCovered = 40_000
@@ -411,9 +434,9 @@ const maxCovered = 40_000
 // could never be dropped themselves.
 func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*catalog.File) bool {
 	if sh.kind.Resolution() == 0 {
-		return !slices.ContainsFunc(p.samplesDropped(sh, u), func(f *catalog.File) bool { return !UnitOfFile(f).Contains(u) })
+		return !enclosesDropped(u, p.samplesDropped(sh, u)) && (!p.limited(sh) || !enclosesDropped(u, p.foreign(sh, u)))
 	}
-	if u.Days > maxCovered || slices.ContainsFunc(slices.Concat(lower, own), p.isExtended) {
+	if u.Days > maxCovered {
 		return false
 	}
 	days := map[int64]bool{}
@@ -437,6 +460,11 @@ func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*catalog.File
 		}
 	}
 	return true
+}
+
+// enclosesDropped reports whether one of some overlapping files has replaced the samples of only a part of a unit.
+func enclosesDropped(u Unit, files []*catalog.File) bool {
+	return slices.ContainsFunc(files, func(f *catalog.File) bool { return f.SamplesDropped && !UnitOfFile(f).Contains(u) })
 }
 
 // beside reports whether a unit of aggregates without samples, which has these days,

@@ -20,7 +20,7 @@ func (p *planner) mergeLeftovers(sh *partitionFiles) {
 	long := slices.DeleteFunc(slices.Clone(sh.files), func(f *catalog.File) bool { return f.Level > LevelFlushed || f.Days == 1 })
 	for _, u := range topUnits(long) {
 		files := slices.DeleteFunc(slices.Clone(sh.files), func(f *catalog.File) bool { return !u.Contains(UnitOfFile(f)) })
-		if !p.oversized(sh, files) {
+		if !p.oversized(sh, files) || !p.covered(sh, u.Unit, nil, nil) {
 			continue
 		}
 		for _, group := range p.comparableRuns(files[written(files, slices.MinFunc(u.lower, compareWritten)):]) {

@@ -189,7 +189,7 @@ func (m *model) plan() ([]Job, snapshot) {
 				m.t.Fatalf("%v: damaged input %s", j, f.ID)
 			}
 			extended := j.Extends() && f.SamplesDropped && UnitOfFile(f.File).Contains(j.Unit)
-			if f.Tenant != j.Tenant || f.Partition != j.Partition || !j.Unit.Contains(UnitOfFile(f.File)) && (!j.Extends() || !Overlap(j.Unit, UnitOfFile(f.File))) {
+			if inside := f.Partition == j.Partition && j.Unit.Contains(UnitOfFile(f.File)); f.Tenant != j.Tenant || !inside && (!j.Extends() || !Overlap(j.Unit, UnitOfFile(f.File))) {
 				m.t.Fatalf("%v: input %s does not belong", j, f.ID)
 			}
 			if f.SamplesDropped && j.Rows != f.Kind && j.Kind != Coarsen && !extended {
@@ -277,7 +277,18 @@ func (m *model) run(j Job, s snapshot) {
 // extend writes the dropped rows that no aggregates have, and rewrites the raw files without them.
 func (m *model) extend(j Job, s snapshot, samples []row) {
 	_, aggregates := m.merged(Job{Inputs: slices.DeleteFunc(slices.Clone(j.Inputs), func(in Input) bool { return !in.SamplesDropped })}, s)
-	dropped := func(r row) bool { return KeptInstead(j.Rules, r.labels()) > 0 }
+	own, blocked := map[int]bool{}, map[int]bool{}
+	inside := func(r row) bool { return j.Unit.First() <= r.t && r.t < j.Unit.End() }
+	for _, f := range j.FilesRead() {
+		rows := m.live[f.ID].rows
+		for i, r := range rows {
+			own[r.series] = own[r.series] || f.Partition == j.Partition
+			blocked[r.series] = blocked[r.series] || i > 0 && rows[i-1].series == r.series && inside(rows[i-1]) != inside(r)
+		}
+	}
+	dropped := func(r row) bool {
+		return KeptInstead(j.Rules, r.labels()) > 0 && own[r.series] && !blocked[r.series] && inside(r)
+	}
 	if !slices.ContainsFunc(samples, dropped) {
 		m.noOps[j.ID()] = true
 		return

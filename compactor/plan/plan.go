@@ -233,7 +233,11 @@ func (p *planner) add(j Job) {
 	}
 	j.Iceberg = p.Iceberg[j.Tenant]
 	read := j.FilesRead()
-	_, j.InputMemory = p.cost(p.Levels.runs(slices.Concat(read, j.Compared)))
+	opened := slices.Concat(read, j.Compared)
+	if j.Extends() {
+		opened = append(j.files(), j.Compared...)
+	}
+	_, j.InputMemory = p.cost(p.Levels.runs(opened))
 	j.MaxSeries, j.Ranges = p.Levels.maxFileSeries(), int(p.outputs(read))
 	p.applyLimit(&j)
 	p.jobs = append(p.jobs, j)
@@ -323,7 +327,7 @@ const (
 )
 
 // Job is one piece of work: its inputs are read, its outputs take their place in
-// one commit. All files of a job are of one tenant and one partition key, except Compared.
+// one commit. All files of a job are of one tenant and one partition key, except Compared, and where it Extends.
 //
 // Ownership: inputs are the catalog's; do not modify them.
 type Job struct {
@@ -344,11 +348,11 @@ type Job struct {
 	// them. Those with Remove go when the outputs come, the others are only read.
 	// Aggregates among the inputs of Merge of samples, Downsample and DropSamples are not read,
 	// nor are those of Coarsen's own resolution: the outputs replace them. A Merge
-	// of samples without samples takes aggregates away, to be made again.
+	// of samples without samples takes aggregates away, to be made again. See also Extends.
 	Inputs []Input
 	// Compared has, for Deduplicate, the files that are searched for the input's samples between From and To. For Coarsen and
-	// for Clean of aggregates, it has the originals from which single series are made again. For DropSamples, it has files of other
-	// partitionings, and a series stays raw if they have it for the same intervals. Several jobs of a plan may read them.
+	// for Clean of aggregates, it has the originals from which single series are made again. Where a job Extends, it has
+	// the raw files of the day before, with which the first interval begins. Several jobs of a plan may read them.
 	Compared []*catalog.File
 	From, To int64
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
@@ -396,7 +400,7 @@ func (j *Job) Check() error {
 		return invalid("job has no downsampling rule")
 	}
 	for _, in := range j.Inputs {
-		if in.Tenant != j.Tenant || in.Partition != j.Partition {
+		if in.Tenant != j.Tenant || in.Partition != j.Partition && !j.Extends() {
 			return invalid("input " + in.ID + " belongs to another tenant or partition")
 		}
 		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == DropSamples || j.Kind == Deduplicate || j.Kind == Merge && j.Rows == catalog.Samples) {
@@ -420,10 +424,17 @@ func (j *Job) Reads(f *catalog.File) bool {
 	}
 }
 
-// Extends reports whether the job drops raw samples where others have been dropped, or where another partitioning has some. Its
-// inputs include all aggregates that overlap its unit, and the executor replaces only the inputs that change.
+// Extends reports whether the job drops raw samples where others have been dropped, or where another partitioning has files. Its
+// inputs are all files that may have its series in its unit. The executor reads them all, and replaces only those that change.
 func (j *Job) Extends() bool {
-	return j.Kind == DropSamples && (len(j.Compared) > 0 || slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.SamplesDropped }))
+	return j.Kind == DropSamples && slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.SamplesDropped || in.Partition != j.Partition })
+}
+
+func (j *Job) files() (files []*catalog.File) {
+	for _, in := range j.Inputs {
+		files = append(files, in.File)
+	}
+	return files
 }
 
 // FilesRead are the inputs that the job reads.

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"herringbone/storage/catalog"
-	"herringbone/storage/series"
 )
 
 // This file plans downsampling under a size limit, which has no space for raw samples and their aggregates at once. One job
@@ -72,18 +71,22 @@ func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
 		return Job{}, false
 	}
 	j, ok := p.dropJob(sh, u, dropping)
-	minT, maxT := times(u.lower)
-	j.Compared = slices.DeleteFunc(p.foreign(sh, u.Unit), func(f *catalog.File) bool {
-		return f.MaxT < minT-series.DayMillis || f.MinT > maxT+series.DayMillis || !namesOf(f).overlap(hull(u.lower))
-	})
-	ok = ok && !slices.ContainsFunc(j.Compared, p.damaged) && p.fits(j.Compared, nil)
-	if len(p.samplesDropped(sh, u.Unit))+len(j.Compared) == 0 {
+	foreign := slices.DeleteFunc(p.foreign(sh, u.Unit), func(f *catalog.File) bool { return !namesOf(f).overlap(hull(u.lower)) })
+	if len(p.samplesDropped(sh, u.Unit)) == 0 && !slices.ContainsFunc(foreign, isOriginal) {
 		return j, ok
 	}
-	aggregates := p.aggregatesIn(sh, u.Unit)
-	j.Inputs = slices.Concat(inputs(union(u.lower, nil), true), inputs(aggregates, false))
+	j.Inputs = inputs(union(u.lower, nil), true)
+	for _, f := range slices.Concat(p.aggregatesIn(sh, u.Unit), foreign) {
+		j.Inputs = append(j.Inputs, Input{File: f, Remove: f.Kind == catalog.Samples})
+	}
 	j.addAggregates(p.due(sh, u.Unit))
-	return j, ok && len(p.lateFiles(sh, u)) > 0 && !slices.ContainsFunc(aggregates, p.damaged) && !p.NoOps[j.ID()]
+	if slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.SamplesDropped && in.Day < u.Day }) {
+		before := Unit{Day: u.Day - 1, Days: 1}
+		j.Compared = slices.DeleteFunc(slices.Concat(sh.files, p.foreign(sh, before)), func(f *catalog.File) bool {
+			return f.Kind != catalog.Samples || !Overlap(UnitOfFile(f), before) || slices.Contains(foreign, f)
+		})
+	}
+	return j, ok && len(p.lateFiles(sh, u)) > 0 && !slices.ContainsFunc(append(j.files(), j.Compared...), p.damaged) && !p.NoOps[j.ID()]
 }
 
 // lateFiles returns the raw files of a unit that are newer than all aggregates which have replaced samples in it.
@@ -133,7 +136,7 @@ func (p *planner) replaceFirst(sh *partitionFiles) {
 		}
 	}
 	for _, u := range units {
-		if j, ok := jobs[u]; ok && p.calm(u) && p.fits(u.lower, nil) && !slices.ContainsFunc(u.lower, p.dirty) {
+		if j, ok := jobs[u]; ok && p.calm(u) && p.fits(u.lower, nil) && !slices.ContainsFunc(u.lower, p.dirty) && !p.removeWideAggregates(sh, u.Unit) {
 			p.replace(sh, u, j)
 		}
 	}
@@ -145,29 +148,31 @@ func (p *planner) replace(sh *partitionFiles, u *unitFiles, j Job) {
 	if _, newest := created(u.lower); !p.aged(max(newest, p.RulesSince[sh.tenant]), p.Levels.Settle) {
 		return
 	}
-	if j.Extends() {
+	others := slices.DeleteFunc(p.due(sh, u.Unit), func(r *Rule) bool { // A job that Extends leaves out the series that stay raw.
+		return slices.Contains(j.Rules, r) && (!j.Extends() || !r.KeepSamples)
+	})
+	switch first := p.aggregate(sh, u, others); {
+	case len(first.Rules) > 0 && len(p.samplesDropped(sh, u.Unit)) == 0:
+		p.addIfFree(first)
+	case j.Extends():
 		p.extend(sh, u, j)
-		return
+	default:
+		j.Direct = true
+		p.addIfFree(j)
 	}
-	others := slices.DeleteFunc(p.due(sh, u.Unit), func(r *Rule) bool { return slices.Contains(j.Rules, r) })
-	j.Direct = true
-	if first := p.aggregate(sh, u, others); len(first.Rules) > 0 {
-		j = first
-	}
-	p.addIfFree(j)
 }
 
 // extend plans a job that Extends. It waits while the whole partition has few late samples, as a merge does. Each sample must
-// lie in the unit of any file that may have its interval, so a flush that raced with the replacement of a smaller unit is split first.
+// lie in the unit of any file that may have its interval, so raw files that enclose a unit without samples are split first.
 func (p *planner) extend(sh *partitionFiles, u *unitFiles, j Job) {
 	oldest, _ := created(p.lateFiles(sh, u))
 	switch {
 	case float64(sh.lateBytes) < p.Levels.LateShare*float64(size(p.aggregatesIn(sh, u.Unit))) && !p.aged(oldest, p.Levels.LateAge):
-	case p.covered(sh, u.Unit, nil, nil):
+	case !enclosesDropped(u.Unit, j.files()):
 		p.addIfFree(j)
 	default:
 		for _, f := range u.lower {
-			if UnitOfFile(f) == u.Unit {
+			if UnitOfFile(f) == u.Unit && p.free(f) {
 				p.split(f)
 			}
 		}

@@ -134,7 +134,7 @@ func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
 	for level := levelCentury; level >= LevelDay && len(files) > 1; level-- {
 		isUsed := slices.Contains(used, level)
 		for _, u := range unitsOf(level, files) {
-			if slices.ContainsFunc(u.lower, p.isTaken) || slices.ContainsFunc(u.own, p.isTaken) {
+			if slices.ContainsFunc(u.lower, p.isTaken) || slices.ContainsFunc(u.own, p.isTaken) || aggregates && p.staysApart(sh, u) {
 				continue
 			}
 			all, ok := p.mergeable(sh, u, isUsed)

@@ -123,17 +123,23 @@ func (w *rebuilder) coverageOf(ctx context.Context, f *foundFile, others []*foun
 			slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.first, b.first) })
 			byKind[kind] = slices.CompactFunc(spans, func(a, b span) bool { return a.first == b.first })
 		}
+		withLate := map[catalog.Kind][]span{}
+		for kind, spans := range byKind {
+			late := slices.DeleteFunc(slices.Clone(byKind[catalog.Samples]), func(s span) bool { return s.total(spans).count > 0 })
+			withLate[kind] = slices.SortedFunc(slices.Values(append(late, spans...)), func(a, b span) int { return cmp.Compare(a.first, b.first) })
+		}
 		spans, err := own.spans()
 		for _, s := range spans {
-			c.add(s, f.Kind.Resolution(), byKind)
+			c.add(s, f.Kind.Resolution(), byKind, withLate)
 		}
 		return errors.Join(err, ctx.Err())
 	})
 	return c, err
 }
 
-// add looks for a span of the given resolution among sorted spans.
-func (c *coverage) add(s span, resolution int64, byKind map[catalog.Kind][]span) {
+// add looks for a span of the given resolution among sorted spans. withLate adds the raw samples between them, which coarser
+// intervals may include.
+func (c *coverage) add(s span, resolution int64, byKind, withLate map[catalog.Kind][]span) {
 	// Raw samples with other values, or more of them, were written later.
 	if raw := s.total(byKind[catalog.Samples]); raw.count >= s.count && raw.first == s.first && raw.last == s.last {
 		c.raw = true
@@ -146,7 +152,7 @@ func (c *coverage) add(s span, resolution int64, byKind map[catalog.Kind][]span)
 		case other == 0 || t.count == 0:
 		case resolution <= other:
 			return // A replaced file, whose samples have been downsampled or merged.
-		case resolution%other != 0 || !t.includes(s):
+		case resolution%other != 0 || !t.includes(s) && !s.total(withLate[kind]).includes(s):
 			differs = true
 		default:
 			return

@@ -33,6 +33,22 @@ func TestInferOnlyCopies(t *testing.T) {
 			r.downsampled("k=1", coarse, 2, 1000, "a", "b")
 			return []string{r.downsampled("k=1", fine, 1, 1000, "a", "b")}, nil
 		},
+		"a coarser file includes late samples": func(r *rig) (_, _ []string) {
+			only := []string{r.downsampled("k=1", fine, 1, 500, "a")}
+			r.put(catalog.Samples, "k=1", 0, 2, func(w io.Writer) error {
+				b, err := block.NewWriter(w, block.Options{})
+				if err != nil {
+					return err
+				}
+				var late series.Samples
+				late.AppendRange(some(1000), 500, 1000)
+				err = b.Append(labels.FromStrings("__name__", "a", "job", "x"), &late)
+				_, closeErr := b.Close()
+				return errors.Join(err, closeErr)
+			})
+			r.downsampled("k=1", coarse, 3, 1000, "a")
+			return only, nil
+		},
 		"a finer file is outdated": func(r *rig) (_, _ []string) {
 			outdated, newer := r.downsampled("k=1", fine, 1, 1001, "a"), r.downsampled("k=1", coarse, 2, 1000, "a")
 			return []string{outdated, newer}, []string{newer}
@@ -156,7 +172,7 @@ func TestUnlistedFlushFollowsConvertedFile(t *testing.T) {
 func TestCoverageNeedsTheSameTimestamps(t *testing.T) {
 	var c coverage
 	raw := []span{{first: 11, last: 11, count: 1}, {first: 12, last: 12, count: 1}, {first: 13, last: 13, count: 1}}
-	c.add(span{first: 10, last: 20, count: 2}, 300_000, map[catalog.Kind][]span{catalog.Samples: raw})
+	c.add(span{first: 10, last: 20, count: 2}, 300_000, map[catalog.Kind][]span{catalog.Samples: raw}, nil)
 	if want := (coverage{unique: true}); c != want {
 		t.Errorf("coverage %+v, want %+v", c, want)
 	}
