@@ -101,9 +101,7 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 				}
 			}
 			limit, overlaps := oneOf[int64](r, 1<<20, 1<<30), world%2 == 1
-			var log bytes.Buffer
-			logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-			start := func() { setLimit(limit, func(o *Options) { o.Rules, o.Log = rules, logger }) }
+			start := func() { setLimit(limit, func(o *Options) { o.Rules = rules }) }
 			start()
 			t.Logf("limit %d, rules %v", limit, ruleList(rules))
 			store := y.openStore()
@@ -161,6 +159,9 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 					partitions = 3 - partitions
 				}
 				s := lateSamples(r, p.name, p.from, p.to, step)
+				if p.name[0] == 'h' && r.IntN(2) == 0 { // The series changes its type.
+					s.Samples = lateSamples(r, "m", p.from, p.to, step).Samples
+				}
 				y.importAs(oneOf(r, series.UnitDay, series.UnitDay, series.UnitWeek, series.UnitMonth), partitions, []compacttest.Series{s}, series.Day(p.from), series.Day(p.to)+1)
 				for _, v := range s.Samples.Values {
 					if p.name[0] == 'm' && !math.IsNaN(v) {
@@ -185,9 +186,6 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 					t.Error(f.What)
 				}
 			}))
-			if !overlaps && !repartitions && strings.Contains(log.String(), "removed late samples") {
-				t.Errorf("no sample was sent twice, but the log has %s", &log)
-			}
 			counts, holders := map[catalog.Kind]int64{}, map[string]bool{}
 			for f := range y.catalog.Snapshot().All() {
 				if f.Kind == catalog.Samples {
@@ -295,5 +293,55 @@ func TestMidnightSampleDoesNotHideTheEveningBefore(t *testing.T) {
 	y.maintain(4)
 	if stored := (&downsamplingWorld{testNode: y}).stored(); stored != 8*24 {
 		t.Errorf("%d samples are left", stored)
+	}
+}
+
+// Aggregates of 6 hours, made of those of the first and last days, must not answer for a day that they do not cover.
+func TestCoarserAggregatesDoNotHideTheDaysBetween(t *testing.T) {
+	const hour, day = 3_600_000, series.DayMillis
+	for _, between := range []string{"histograms", "finer aggregates"} {
+		y, setLimit := newLimitedNode(t)
+		r, store := rand.New(rand.NewPCG(1, 1)), y.openStore()
+		first := series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-70).First()
+		write := func(name string, resolution time.Duration, days ...int64) {
+			setLimit(1<<17, func(o *Options) {
+				o.Rules = []plan.Rule{dropRule(resolution, compacttest.Selector(t, "__name__", "m|k")), dropRule(time.Hour, compacttest.Selector(t, "__name__", "n")),
+					{Tenant: "default", Resolution: 6 * hour, KeepSamples: true}}
+			})
+			for _, d := range days {
+				s := lateSamples(r, name, first+d*day+1, first+(d+1)*day, hour/2)
+				if name == "h" {
+					s.Labels = compacttest.ParseLabels("m")
+				}
+				y.importAs(map[bool]series.UnitSize{true: series.UnitMonth, false: series.UnitDay}[name == "n"], 1, []compacttest.Series{s}, series.Day(first), series.Day(first)+28)
+			}
+			before := queried(t, store, first+8*day, first+9*day, 6*hour)
+			if y.maintain(30); !reflect.DeepEqual(before, queried(t, store, first+8*day, first+9*day, 6*hour)) {
+				t.Fatalf("%s: the results have changed after a write of %s", between, name)
+			}
+		}
+		write("n", 2*time.Hour, 0)
+		write("m", 2*time.Hour, 0, 16)
+		if between == "histograms" {
+			write("h", 2*time.Hour, 8)
+		} else {
+			write("m", time.Hour, 8)
+		}
+		write("k", 2*time.Hour, 3)
+	}
+}
+
+func TestImportContinuesAfterAChangeOfResolution(t *testing.T) {
+	for _, resolution := range []time.Duration{time.Hour, 6 * time.Hour} {
+		y, setLimit := newLimitedNode(t)
+		r, month := rand.New(rand.NewPCG(1, 1)), series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-70)
+		for i, rule := range []plan.Rule{dropRule(3*time.Hour, nil), dropRule(resolution, nil)} {
+			setLimit(1<<30, func(o *Options) { o.Rules = []plan.Rule{rule} })
+			y.importAs(series.UnitMonth, 1, scrape(r, []string{"m i=0"}, month.First()+int64(i)*1000*worldStep, worldStep, 1000), month.Day, month.Day+9)
+			y.maintain(4)
+		}
+		if stored := (&downsamplingWorld{testNode: y}).stored(); stored != 2000 || len(y.rig.Live(catalog.Samples)) > 0 {
+			t.Errorf("%v: %d samples are stored, and %d files are raw", resolution, stored, len(y.rig.Live(catalog.Samples)))
+		}
 	}
 }

@@ -266,7 +266,7 @@ func (c *Compactor) work(ctx context.Context, s *catalog.Snapshot, j plan.Job) e
 		c.addRewritten(res.OutputBytes)
 	}
 	if res.Ignored > 0 {
-		c.opts.log().Warn("removed late samples that fall within existing aggregates; unless they were sent before, the aggregates lack them",
+		c.opts.log().Warn("removed late samples that fall within existing aggregates; the aggregates lack them unless they were sent before, or were in another partition",
 			"tenant", j.Tenant, "days", j.Unit.String(), "samples", res.Ignored)
 	}
 	if isNoOp(j, res) {

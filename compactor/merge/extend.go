@@ -16,7 +16,8 @@ import (
 //
 //  1. Intervals that no file has yet are written to new files.
 //  2. An interval that a file has stays there, and gets the samples before its first and after its last. PromQL ignores the others.
-//  3. Raw files lose the dropped series.
+//  3. The partition's raw files lose the dropped series. Those of other partitions may be much larger, and are left to their own
+//     jobs. Their samples are within the aggregates by then.
 
 // markOutdated keeps queries from using aggregates instead of the originals that the job changes, by making them seem older.
 func markOutdated(t *target) {
@@ -47,6 +48,10 @@ func (w *task) extendAggregates() error {
 	x := &extender{dropper: *w.newDropper(raw), raw: raw, dropped: map[*source][]bool{}, changed: map[*source]bool{}}
 	for _, s := range sources {
 		x.dropped[s] = make([]bool, s.Series)
+		if s.SamplesDropped && !slices.ContainsFunc(x.alone, func(one *downsampler) bool { return one.to.kind == s.Kind }) {
+			one := w.newDownsampler(s.Kind.Resolution(), raw)
+			one.to.samplesDropped, x.alone = true, append(x.alone, one)
+		}
 	}
 	for _, one := range slices.Concat(x.beside, x.alone) {
 		markOutdated(&one.to.target)
@@ -78,13 +83,25 @@ func (w *task) extendAggregates() error {
 	return nil
 }
 
-// staysRaw reports whether a part of a series keeps it from being reduced to a resolution. It may have been reduced to another one.
-// Samples that extend beyond the job's unit are in a longer unit of another partitioning, whose job takes the whole series.
-func (x *extender) staysRaw(p part, resolution int64) bool {
-	if u := x.w.job.Unit; p.Kind == catalog.Samples {
-		return p.ref.MinT < u.First() || p.ref.MaxT >= u.End()
+// resolutionOf returns the resolution that replaces the samples of a series, or 0 if they stay. A series that has been reduced
+// keeps its resolution, whatever the rules say now. Samples that extend beyond the job's unit are in a longer unit of another
+// partitioning, whose job goes first.
+func (x *extender) resolutionOf(parts []part) int64 {
+	u, own, reduced := x.w.job.Unit, false, int64(0)
+	for _, p := range parts {
+		switch resolution := p.Kind.Resolution(); {
+		case resolution == 0 && (p.ref.MinT < u.First() || p.ref.MaxT >= u.End()), p.SamplesDropped && reduced > 0 && reduced != resolution:
+			return 0
+		case p.SamplesDropped:
+			reduced = resolution
+		case resolution == 0:
+			own = own || p.Partition == x.w.job.Partition
+		}
 	}
-	return p.SamplesDropped && p.Kind.Resolution() != resolution
+	if instead := plan.KeptInstead(x.w.job.Rules, parts[0].ref.Labels()); own && instead > 0 {
+		return cmp.Or(reduced, instead)
+	}
+	return 0
 }
 
 // givesWay reports whether aggregates were made of samples that the job drops, and would repeat the new ones: they have the same
@@ -101,9 +118,11 @@ func (x *extender) addIntervals(parts []part) error {
 		return p.Kind == catalog.Samples && (p.ref.MaxT < x.w.job.Unit.First() || p.ref.MinT >= x.w.job.Unit.End())
 	})
 	samples, aggregates := splitParts(parts, x.raw)
-	instead := plan.KeptInstead(x.w.job.Rules, ls)
-	own := slices.ContainsFunc(samples, func(p part) bool { return p.Partition == x.w.job.Partition })
-	if !own || instead == 0 || slices.ContainsFunc(parts, func(p part) bool { return x.staysRaw(p, instead) }) {
+	if len(samples) == 0 {
+		return nil
+	}
+	instead := x.resolutionOf(parts)
+	if instead == 0 {
 		return nil
 	}
 	down, err := x.aggregate(samples, instead)
@@ -113,7 +132,7 @@ func (x *extender) addIntervals(parts []part) error {
 	minT, maxT := samples[0].ref.MinT, samples[0].ref.MaxT
 	for _, p := range samples {
 		minT, maxT = min(minT, p.ref.MinT), max(maxT, p.ref.MaxT)
-		x.dropped[p.source][p.ref.Number], x.changed[p.source] = true, true
+		x.dropped[p.source][p.ref.Number], x.changed[p.source] = true, p.Partition == x.w.job.Partition
 	}
 	var beside []*source
 	var news bool // The series has samples that PromQL does not ignore.
@@ -191,7 +210,7 @@ func (x *extender) amend(s *source) error {
 		} else if minT > t.unit.First() && slices.ContainsFunc(samples, func(p part) bool { return p.ref.MinT == minT }) {
 			minT -= resolution - 1 // The sample at midnight would make its row span raw samples of the day before.
 		}
-		if err := x.m.fold(&all, base, samples, minT, maxT, resolution); err != nil {
+		if _, err := x.m.fold(&all, base, samples, minT, maxT, resolution); err != nil {
 			return err
 		}
 		rows := intervals(&all, x.old.Ends, true)
@@ -234,8 +253,8 @@ func intervals(a *aggregate.Buckets, ends []int64, listed bool) (rows aggregate.
 }
 
 // fold sets dst to the aggregates of old, which may be finer, and of the float samples in a time range, as PromQL combines
-// them.
-func (m *merger) fold(dst, old *aggregate.Buckets, samples []part, minT, maxT, resolution int64) error {
+// them. It reports whether there are histograms too.
+func (m *merger) fold(dst, old *aggregate.Buckets, samples []part, minT, maxT, resolution int64) (histograms bool, err error) {
 	dst.Reset()
 	next := 0 // In old.
 	pass := func(t int64) {
@@ -248,10 +267,10 @@ func (m *merger) fold(dst, old *aggregate.Buckets, samples []part, minT, maxT, r
 		rows := old.Slice(from, next)
 		aggregate.Coarsen(dst, &rows, resolution)
 	}
-	err := m.stream(slices.Clone(samples), func(s *series.Samples) error {
+	err = m.stream(slices.Clone(samples), func(s *series.Samples) error {
 		m.w.rows.aggregated += int64(s.Len())
 		if hasHistogram(s) {
-			s = floatsOf(s)
+			s, histograms = floatsOf(s), true
 		}
 		for from, end := s.Range(minT, maxT); from < end; {
 			pass(s.Times[from])
@@ -268,7 +287,7 @@ func (m *merger) fold(dst, old *aggregate.Buckets, samples []part, minT, maxT, r
 		return nil
 	})
 	pass(math.MaxInt64)
-	return err
+	return histograms, err
 }
 
 func floatsOf(s *series.Samples) *series.Samples {

@@ -61,21 +61,39 @@ func (r *remaker) series(own, originals []part) (*aggregate.Buckets, error) {
 	return result, r.combine(own, originals)
 }
 
-// combine makes the result of aggregates. If those have replaced their samples, it adds any raw samples among the originals,
-// because queries may use the result instead of them too.
+// combine makes the result of aggregates. If those have replaced their samples, queries may use it instead of any of the series'
+// originals. So it includes raw samples too, and is empty if it would span originals that it cannot include.
 func (r *remaker) combine(aggregates, originals []part) error {
-	result := &r.down.buckets
-	samples := slices.DeleteFunc(slices.Clone(originals), func(p part) bool { return p.Kind != catalog.Samples })
-	if len(aggregates) == 0 || len(samples) == 0 || !aggregates[0].SamplesDropped {
-		return r.w.combine(result, &r.scratch, aggregates, r.down.resolution)
+	result, w := &r.down.buckets, r.w
+	if len(aggregates) == 0 || !aggregates[0].SamplesDropped {
+		return w.combine(result, &r.scratch, aggregates, r.down.resolution)
+	}
+	others := slices.DeleteFunc(slices.Clone(originals), func(p part) bool { return p.Kind == aggregates[0].Kind })
+	isRaw := func(p part) bool { return p.Kind == catalog.Samples }
+	if len(others) == 0 {
+		return w.combine(result, &r.scratch, aggregates, r.down.resolution)
 	}
 	var fine aggregate.Buckets
-	if err := r.w.combine(&fine, &r.scratch, aggregates, aggregates[0].Kind.Resolution()); err != nil {
+	if err := w.combine(&fine, &r.scratch, aggregates, aggregates[0].Kind.Resolution()); err != nil {
 		return err
 	}
-	err := r.merger.fold(result, &fine, samples, r.w.job.Unit.First(), r.w.job.Unit.End()-1, r.down.resolution)
-	r.w.buckets.duplicates += int64(fine.Len())
-	r.w.buckets.in += int64(result.Len())
+	samples := slices.DeleteFunc(slices.Clone(others), func(p part) bool { return !isRaw(p) })
+	histograms, err := r.merger.fold(result, &fine, samples, w.job.Unit.First(), w.job.Unit.End()-1, r.down.resolution)
+	if histograms {
+		result.Reset()
+		aggregate.Coarsen(result, &fine, r.down.resolution)
+	} else {
+		others = slices.DeleteFunc(others, isRaw)
+	}
+	if n := result.Len(); n > 0 {
+		first, _ := result.Times(0)
+		_, last := result.Times(n - 1)
+		if slices.ContainsFunc(others, func(p part) bool { return p.ref.MinT <= last && p.ref.MaxT >= first }) {
+			result.Reset()
+		}
+	}
+	w.buckets.duplicates += int64(fine.Len())
+	w.buckets.in += int64(result.Len())
 	return err
 }
 

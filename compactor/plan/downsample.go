@@ -302,6 +302,9 @@ func (p *planner) dropping(sh *partitionFiles, u Unit) (found [][]*Rule) {
 // foreign returns the samples and aggregates that other templates of partition keys have in a unit's days. A series may be in
 // both, and the aggregates of either are not all of it.
 func (p *planner) foreign(sh *partitionFiles, u Unit) (found []*catalog.File) {
+	if !p.mixed[sh.tenant] {
+		return nil
+	}
 	for _, other := range slices.Concat(p.siblings[siblingKey{sh.tenant, catalog.Samples}], p.aggregated[sh.tenant]) {
 		if other.template == sh.template {
 			continue

@@ -279,7 +279,7 @@ func (m *model) extend(j Job, s snapshot, samples []row) {
 	_, aggregates := m.merged(Job{Inputs: slices.DeleteFunc(slices.Clone(j.Inputs), func(in Input) bool { return !in.SamplesDropped })}, s)
 	own, blocked := map[int]bool{}, map[int]bool{}
 	inside := func(r row) bool { return j.Unit.First() <= r.t && r.t < j.Unit.End() }
-	for _, f := range j.FilesRead() {
+	for _, f := range slices.DeleteFunc(j.files(), func(f *catalog.File) bool { return f.Kind != catalog.Samples }) {
 		rows := m.live[f.ID].rows
 		for i, r := range rows {
 			own[r.series] = own[r.series] || f.Partition == j.Partition

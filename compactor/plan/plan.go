@@ -149,6 +149,7 @@ type planner struct {
 	byKey      map[partitionKey]*partitionFiles
 	siblings   map[siblingKey][]*partitionFiles
 	aggregated map[series.Tenant][]*partitionFiles // Those of aggregates, of all resolutions.
+	mixed      map[series.Tenant]bool              // Tenants with several templates.
 	taken      map[string]bool                     // IDs of files that a job of the plan has.
 	waiting    map[string]bool                     // IDs of files that a merge will have, but not yet.
 	extended   map[string]bool                     // IDs of aggregates that late samples are due to be added to.
@@ -180,8 +181,8 @@ type siblingKey struct {
 func newPlanner(in State) *planner {
 	p := &planner{
 		State: in, byKey: map[partitionKey]*partitionFiles{}, siblings: map[siblingKey][]*partitionFiles{},
-		aggregated: map[series.Tenant][]*partitionFiles{},
-		taken:      map[string]bool{}, waiting: map[string]bool{}, extended: map[string]bool{}, queued: map[*catalog.File]int{},
+		aggregated: map[series.Tenant][]*partitionFiles{}, mixed: map[series.Tenant]bool{},
+		taken: map[string]bool{}, waiting: map[string]bool{}, extended: map[string]bool{}, queued: map[*catalog.File]int{},
 	}
 	if in.Files == nil {
 		return p
@@ -199,8 +200,11 @@ func newPlanner(in State) *planner {
 	slices.SortFunc(p.partitions, func(a, b *partitionFiles) int {
 		return cmp.Or(cmp.Compare(a.tenant, b.tenant), cmp.Compare(a.kind, b.kind), cmp.Compare(a.partition, b.partition))
 	})
-	for _, sh := range p.partitions {
+	for i, sh := range p.partitions {
 		slices.SortFunc(sh.files, compareWritten)
+		if before := p.partitions[max(i-1, 0)]; before.tenant == sh.tenant && before.template != sh.template {
+			p.mixed[sh.tenant] = true
+		}
 		key := siblingKey{sh.tenant, sh.kind}
 		p.siblings[key] = append(p.siblings[key], sh)
 		if sh.kind.Resolution() > 0 {
@@ -416,7 +420,7 @@ func (j *Job) Reads(f *catalog.File) bool {
 	case Clean, Convert:
 		return true
 	case Downsample, DropSamples:
-		return f.Kind == catalog.Samples
+		return f.Kind == catalog.Samples && f.Partition == j.Partition
 	case Coarsen:
 		return f.Kind != j.Rows
 	default:

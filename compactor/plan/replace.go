@@ -75,10 +75,7 @@ func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
 	if len(p.samplesDropped(sh, u.Unit)) == 0 && !slices.ContainsFunc(foreign, isOriginal) {
 		return j, ok
 	}
-	j.Inputs = inputs(union(u.lower, nil), true)
-	for _, f := range slices.Concat(p.aggregatesIn(sh, u.Unit), foreign) {
-		j.Inputs = append(j.Inputs, Input{File: f, Remove: f.Kind == catalog.Samples})
-	}
+	j.Inputs = append(inputs(union(u.lower, nil), true), inputs(slices.Concat(p.aggregatesIn(sh, u.Unit), foreign), false)...)
 	j.addAggregates(p.due(sh, u.Unit))
 	if slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.SamplesDropped && in.Day < u.Day }) {
 		before := Unit{Day: u.Day - 1, Days: 1}
@@ -89,8 +86,12 @@ func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
 	return j, ok && len(p.lateFiles(sh, u)) > 0 && !slices.ContainsFunc(append(j.files(), j.Compared...), p.damaged) && !p.NoOps[j.ID()]
 }
 
-// lateFiles returns the raw files of a unit that are newer than all aggregates which have replaced samples in it.
+// lateFiles returns the raw files of a unit that are newer than all aggregates which have replaced samples in it. Beside another
+// partitioning, an older one may have had to wait, so it returns all.
 func (p *planner) lateFiles(sh *partitionFiles, u *unitFiles) []*catalog.File {
+	if slices.ContainsFunc(p.foreign(sh, u.Unit), isOriginal) {
+		return u.lower
+	}
 	var newest int64
 	for _, a := range p.samplesDropped(sh, u.Unit) {
 		newest = max(newest, a.Seq)

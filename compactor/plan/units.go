@@ -134,11 +134,11 @@ func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
 	for level := levelCentury; level >= LevelDay && len(files) > 1; level-- {
 		isUsed := slices.Contains(used, level)
 		for _, u := range unitsOf(level, files) {
-			if slices.ContainsFunc(u.lower, p.isTaken) || slices.ContainsFunc(u.own, p.isTaken) || aggregates && p.staysApart(sh, u) {
+			if slices.ContainsFunc(u.lower, p.isTaken) || slices.ContainsFunc(u.own, p.isTaken) {
 				continue
 			}
 			all, ok := p.mergeable(sh, u, isUsed)
-			if u.partial = partial; !ok || partial && !p.stuck(u) {
+			if u.partial = partial; !ok || partial && !p.stuck(u) || aggregates && len(u.lower)+len(u.own) > 1 && p.staysApart(sh, u) {
 				continue
 			}
 			u.lower = slices.DeleteFunc(u.lower, p.damaged)

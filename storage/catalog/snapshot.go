@@ -438,7 +438,7 @@ type Part struct {
 // lack it, too. So what they do not both begin with is left to the originals, and with it
 // the first bucket.
 func (a *Part) ReplacesFrom(minT, maxT int64, originals []Part) (from int64, ok bool) {
-	if a.Mask.Meets(minT, maxT) {
+	if a.MaxT < minT || a.Mask.Meets(minT, maxT) {
 		return 0, false
 	}
 	begin := int64(math.MaxInt64)
