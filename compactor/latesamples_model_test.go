@@ -345,3 +345,42 @@ func TestImportContinuesAfterAChangeOfResolution(t *testing.T) {
 		}
 	}
 }
+
+// Only the owner of a partition learns that its job has nothing to drop. That job must not hold up the other node's.
+func TestTwoNodesDownsampleAcrossAChangeOfPartitions(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	var nodes []*Compactor
+	for _, first := range []bool{true, false} {
+		setLimit(1<<30, func(o *Options) {
+			o.Rules = []plan.Rule{dropRule(time.Hour, compacttest.Selector(t, "__name__", "m")), {Tenant: "default", Resolution: series.DayMillis, KeepSamples: true}}
+			o.Owns = func(_ series.Tenant, partition string) bool { return (partition == "i~1=0") == first }
+		})
+		nodes = append(nodes, y.Compactor)
+	}
+	r, day := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())-10
+	for i := range int64(2) {
+		y.importAs(series.UnitDay, int(i+1), scrape(r, []string{"k i=0", "m i=0", "z i=0"}, day*series.DayMillis+1+i*300*worldStep, worldStep, 300), day, day+1)
+	}
+	for i := range 12 {
+		y.Compactor = nodes[i%2]
+		y.maintain(1)
+	}
+	if rows := totalRows(y.rig.Live(catalog.Samples)); rows != 2*600 {
+		t.Errorf("%d raw samples are left, want %d", rows, 2*600)
+	}
+}
+
+func TestDeletedSeriesDoesNotKeepItsResolution(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	r, day := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())-10
+	rules := []plan.Rule{dropRule(6*time.Hour, nil), dropRule(time.Hour, nil)}
+	for i := range rules {
+		setLimit(1<<30, func(o *Options) { o.Rules = rules[i : i+1] })
+		y.rig.AddTombstone(0, math.MaxInt64, compacttest.Selector(t, "i", "0")...)
+		y.importAs(series.UnitDay, 1, scrape(r, []string{"m i=0"}, day*series.DayMillis+1, worldStep, worldPerDay), day, day+1)
+		y.maintain(4)
+	}
+	if files := y.rig.Live(rules[1].Kind()); len(files) != 1 || !files[0].SamplesDropped {
+		t.Errorf("the new resolution has the files %v", files)
+	}
+}

@@ -90,6 +90,7 @@ func (x *extender) resolutionOf(parts []part) int64 {
 	u, own, reduced := x.w.job.Unit, false, int64(0)
 	for _, p := range parts {
 		switch resolution := p.Kind.Resolution(); {
+		case resolution > 0 && p.mask.Covers(p.ref.MinT, p.ref.MaxT):
 		case resolution == 0 && (p.ref.MinT < u.First() || p.ref.MaxT >= u.End()), p.SamplesDropped && reduced > 0 && reduced != resolution:
 			return 0
 		case p.SamplesDropped:

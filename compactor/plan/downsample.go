@@ -224,7 +224,7 @@ func lastDue(u Unit, rules []*Rule) int64 {
 // way, and the aggregates that it replaces: those that are due, and those of
 // which there are aggregates, which would seem older than the merged samples.
 func (p *planner) carried(sh *partitionFiles, u Unit) (old []*catalog.File, rules []*Rule) {
-	if sh.kind != catalog.Samples || len(p.samplesDropped(sh, u)) > 0 {
+	if sh.kind != catalog.Samples || p.partlyDropped(sh, u) {
 		return nil, nil
 	}
 	replaced := map[catalog.Kind]bool{}

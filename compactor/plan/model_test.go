@@ -182,7 +182,7 @@ func (m *model) plan() ([]Job, snapshot) {
 	seen := map[string]bool{}
 	for _, j := range jobs {
 		for _, f := range j.Inputs {
-			if seen[f.ID] || m.live[f.ID] == nil {
+			if seen[f.ID] && f.Partition == j.Partition || m.live[f.ID] == nil {
 				m.t.Fatalf("%v: input %s is in two jobs or not live", j, f.ID)
 			}
 			if m.bad[f.ID] && f.Kind.Resolution() == 0 {
@@ -195,7 +195,7 @@ func (m *model) plan() ([]Job, snapshot) {
 			if f.SamplesDropped && j.Rows != f.Kind && j.Kind != Coarsen && !extended {
 				m.t.Fatalf("%v: would lose %s, which is all that is left", j, f.ID)
 			}
-			seen[f.ID] = true
+			seen[f.ID] = seen[f.ID] || f.Partition == j.Partition
 			s.masks[f.ID] = m.mask(f.File)
 		}
 		var lower, own []*catalog.File
@@ -215,6 +215,9 @@ func (m *model) plan() ([]Job, snapshot) {
 
 // run does what the executor does.
 func (m *model) run(j Job, s snapshot) {
+	if slices.ContainsFunc(j.Inputs, func(in Input) bool { return m.live[in.ID] == nil }) { // It has lost a race.
+		return
+	}
 	m.version++
 	before := m.ids
 	samples, rest := m.merged(j, s)

@@ -20,7 +20,7 @@ import (
 
 // Make returns what should be done, the most urgent first: what has many files
 // of level 0, because they cost queries most, then what is oldest. Jobs of one
-// plan share no input, so they may run side by side; each keeps the order of
+// plan share no input of their own partitions, so they may run side by side; each keeps the order of
 // writing whatever becomes of the others. After a commit the plan is made anew.
 //
 // It is a fixed point, where Make returns nothing and will not with time, when
@@ -232,8 +232,8 @@ func (p *planner) isTaken(f *catalog.File) bool { return p.taken[f.ID] }
 func (p *planner) damaged(f *catalog.File) bool { return p.Quarantined[f.ID] }
 
 func (p *planner) add(j Job) {
-	for _, f := range j.Inputs {
-		p.taken[f.ID] = true
+	for _, f := range j.Inputs { // Another node may own the other partitions. A race for their files ends in a conflict.
+		p.taken[f.ID] = p.taken[f.ID] || f.Partition == j.Partition
 	}
 	j.Iceberg = p.Iceberg[j.Tenant]
 	read := j.FilesRead()
@@ -249,7 +249,7 @@ func (p *planner) add(j Job) {
 
 // addIfFree adds a job unless another one has any of its inputs.
 func (p *planner) addIfFree(j Job) {
-	if !slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) {
+	if !slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] && f.Partition == j.Partition }) {
 		p.add(j)
 	}
 }

@@ -132,7 +132,7 @@ func (p *planner) replaceFirst(sh *partitionFiles) {
 		if ok && j.Extends() {
 			sh.lateBytes += size(p.lateFiles(sh, u))
 			for _, in := range j.Inputs {
-				p.extended[in.ID] = true
+				p.extended[in.ID] = p.extended[in.ID] || in.Partition == j.Partition
 			}
 		}
 	}
@@ -153,7 +153,7 @@ func (p *planner) replace(sh *partitionFiles, u *unitFiles, j Job) {
 		return slices.Contains(j.Rules, r) && (!j.Extends() || !r.KeepSamples)
 	})
 	switch first := p.aggregate(sh, u, others); {
-	case len(first.Rules) > 0 && len(p.samplesDropped(sh, u.Unit)) == 0:
+	case len(first.Rules) > 0 && !p.partlyDropped(sh, u.Unit):
 		p.addIfFree(first)
 	case j.Extends():
 		p.extend(sh, u, j)
@@ -178,6 +178,11 @@ func (p *planner) extend(sh *partitionFiles, u *unitFiles, j Job) {
 			}
 		}
 	}
+}
+
+// partlyDropped reports whether aggregates have replaced any samples that a unit's raw files may repeat.
+func (p *planner) partlyDropped(sh *partitionFiles, u Unit) bool {
+	return len(p.samplesDropped(sh, u)) > 0 || p.limited(sh) && slices.ContainsFunc(p.foreign(sh, u), func(f *catalog.File) bool { return f.SamplesDropped })
 }
 
 // replacedDirectly reports whether the aggregates of a rule are left to a replacement.
