@@ -28,7 +28,7 @@ func (w *task) convertFile(in plan.Input) error {
 	}
 	s.mask = nil
 	t := target{
-		kind: in.Kind, level: in.Level, unit: plan.UnitOfFile(in.File),
+		kind: in.Kind, partition: in.Partition, level: in.Level, unit: plan.UnitOfFile(in.File),
 		seq: in.Seq, clean: in.Clean, samplesDropped: in.SamplesDropped, created: in.Created,
 	}
 	if in.Kind == catalog.Samples {
