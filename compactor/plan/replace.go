@@ -27,7 +27,7 @@ func Outcomes(in State) []Job {
 	return newPlanner(in).unitJobs(func(p *planner, sh *partitionFiles, u *unitFiles) (Job, bool) {
 		j, drops := p.replacement(sh, u)
 		if !drops {
-			j = Job{Kind: Downsample, Inputs: inputs(u.lower, false)}
+			j = Job{Kind: Downsample, Partition: sh.partition, Inputs: inputs(u.lower, false)}
 		}
 		dropped := p.samplesDropped(sh, u.Unit)
 		j.addAggregates(slices.DeleteFunc(p.due(sh, u.Unit), func(r *Rule) bool { // Only coarser ones can follow dropped samples.
