@@ -384,3 +384,17 @@ func TestDeletedSeriesDoesNotKeepItsResolution(t *testing.T) {
 		t.Errorf("the new resolution has the files %v", files)
 	}
 }
+
+func TestFinerAggregatesAreMadeBesideAnotherPartitioning(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	rules := []plan.Rule{dropRule(6*time.Hour, nil), {Tenant: "default", Resolution: time.Hour.Milliseconds(), KeepSamples: true}}
+	setLimit(1<<30, func(o *Options) { o.Rules = rules })
+	r, day := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())-10
+	for i, name := range []string{"a i=0", "m i=0"} {
+		y.importAs(series.UnitDay, i+1, scrape(r, []string{name}, day*series.DayMillis+1, worldStep, worldPerDay), day, day+1)
+		y.maintain(4)
+	}
+	if rows := totalRows(y.rig.Live(rules[1].Kind())); rows != 2*24 {
+		t.Errorf("a day of two series has %d hourly aggregates", rows)
+	}
+}

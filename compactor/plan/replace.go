@@ -153,7 +153,7 @@ func (p *planner) replace(sh *partitionFiles, u *unitFiles, j Job) {
 		return slices.Contains(j.Rules, r) && (!j.Extends() || !r.KeepSamples)
 	})
 	switch first := p.aggregate(sh, u, others); {
-	case len(first.Rules) > 0 && !p.partlyDropped(sh, u.Unit):
+	case len(first.Rules) > 0 && (!j.Extends() || !p.partlyDropped(sh, u.Unit)):
 		p.addIfFree(first)
 	case j.Extends():
 		p.extend(sh, u, j)
