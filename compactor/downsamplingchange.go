@@ -17,7 +17,7 @@ import (
 
 // This file lets changeCheck guard downsampling rules, which decide how much fits in a size limit. A new rule can make aggregates
 // that are larger than their samples, and a removed one leaves samples that the limit expected to shrink. While a change is refused,
-// the limit counts by the accepted rules.
+// usage is estimated with the accepted rules.
 
 // downsamplingRules are a tenant's accepted rules. Times are in milliseconds.
 type downsamplingRules struct {
@@ -75,8 +75,8 @@ func (a appliedRetention) rules() (all []plan.Rule) {
 	return all
 }
 
-// restrict replaces the configured rules of tenants under a size limit with the accepted ones. Those are left out too if the
-// configuration changes one of their resolutions, because they might drop samples that it keeps.
+// restrict limits tenants under a size limit to their accepted rules. If the configuration edits or removes an accepted rule, the
+// tenant gets no rules, because the old ones might drop samples that the new ones retain.
 func (a appliedRetention) restrict(state *plan.State) {
 	limited := func(r plan.Rule) bool { return a.Sizes[r.Tenant]+a.Sizes[WholeStore] > 0 }
 	configured := a.withRules(state.Rules, time.Time{})

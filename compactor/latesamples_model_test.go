@@ -296,7 +296,7 @@ func TestMidnightSampleDoesNotHideTheEveningBefore(t *testing.T) {
 	}
 }
 
-// Aggregates of 6 hours, made of those of the first and last days, must not answer for a day that they do not cover.
+// Queries must not use 6h aggregates for a day in their middle that they do not cover.
 func TestCoarserAggregatesDoNotHideTheDaysBetween(t *testing.T) {
 	const hour, day = 3_600_000, series.DayMillis
 	for _, between := range []string{"histograms", "finer aggregates"} {

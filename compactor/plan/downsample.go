@@ -18,7 +18,7 @@ import (
 // them, so they are never older than what they were made of. Only what is all that is left is
 // merged from aggregates.
 //
-// Once samples of a unit were dropped, only a size limit has more of them dropped: see replace.go.
+// Samples are dropped only once per unit, except under a size limit: see replace.go.
 func (p *planner) downsample(sh *partitionFiles) {
 	if sh.kind != catalog.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
 		return
@@ -47,8 +47,8 @@ func (p *planner) downsample(sh *partitionFiles) {
 	}
 }
 
-// removeWideAggregates plans to remove aggregates that enclose a unit, and reports whether there are any. They have lost the raw
-// file that spanned them, as to expiry, and the aggregates of the smaller units would repeat them.
+// removeWideAggregates plans to remove aggregates that enclose a unit, and reports whether there are any. They remain after the
+// raw file of their unit has expired, and the aggregates of the smaller units would duplicate them.
 func (p *planner) removeWideAggregates(sh *partitionFiles, u Unit) (found bool) {
 	for _, a := range p.aggregatesIn(sh, u) {
 		if wide := UnitOfFile(a); !u.Contains(wide) && len(p.samplesDropped(sh, wide)) == 0 && len(alike(p.due(sh, u), a.Kind)) > 0 {
@@ -350,7 +350,7 @@ func (p *planner) coarsen(sh *partitionFiles) {
 	}
 }
 
-// coarser reports whether the rule's aggregates can be made of those of a kind.
+// coarser reports whether the rule's aggregates can be computed from aggregates of the given kind.
 func (r *Rule) coarser(kind catalog.Kind) bool {
 	return r.Resolution > kind.Resolution() && r.Resolution%kind.Resolution() == 0
 }

@@ -164,7 +164,7 @@ func (p *planner) replace(sh *partitionFiles, u *unitFiles, j Job) {
 }
 
 // extend plans a job that Extends. It waits while the whole partition has few late samples, as a merge does. Each sample must
-// lie in the unit of any file that may have its interval, so raw files that enclose a unit without samples are split first.
+// lie in the unit of any file that may have its interval, so raw files that span an already downsampled unit are split first.
 func (p *planner) extend(sh *partitionFiles, u *unitFiles, j Job) {
 	oldest, _ := created(p.lateFiles(sh, u))
 	switch {
