@@ -233,6 +233,9 @@ func (n *node) start() {
 		server.Close()
 		cancel()
 		loops.Wait()
+		r.notes.mu.Lock()
+		r.notes.dir = n.t.TempDir() // Unlike in a killed process, a call may still be running.
+		r.notes.mu.Unlock()
 		if err := n.store.Close(); err != nil {
 			n.t.Errorf("close node %d: %v", n.number, err)
 		}

@@ -85,7 +85,7 @@ func envNumber(t testing.TB, name string, otherwise uint64) uint64 {
 func (c *crashTest) acked() int {
 	n := 0
 	for _, w := range c.writers {
-		n += w.acked
+		n += int(w.acked.Load())
 	}
 	return n
 }
@@ -99,9 +99,6 @@ func (c *crashTest) cycle(n int) {
 	}
 	before := c.acked()
 	c.loadAndKill()
-	if c.acked() == before {
-		c.t.Errorf("cycle %d: nothing was acknowledged, so nothing was tested", n)
-	}
 	if c.rng.IntN(3) == 0 {
 		for range 1 + c.rng.IntN(3) {
 			c.killRecovery()
@@ -127,9 +124,16 @@ func (c *crashTest) loadAndKill() {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop.Store(true)
+	before := c.acked()
 	for _, w := range c.writers {
 		wg.Go(func() { w.load(c.node.server, &stop) })
 	}
+	await(c.t, "an acknowledged write", time.Minute, func() error {
+		if c.acked() == before {
+			return errors.New("none yet")
+		}
+		return nil
+	})
 	if c.rng.IntN(2) == 0 {
 		pause := time.Duration(c.rng.IntN(300)) * time.Millisecond
 		wg.Go(func() { c.flushUntil(&stop, pause) })

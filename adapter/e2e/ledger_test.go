@@ -65,7 +65,7 @@ type writer struct {
 	forever  int        // accounts[:forever] live through all cycles.
 	unknown  []*request // Sent, outcome unknown: to be repeated.
 	done     []*request // Some that were acknowledged: to be repeated.
-	acked    int
+	acked    atomic.Int64
 	faults   []error
 	pause    time.Duration // Between two requests.
 }
@@ -193,7 +193,7 @@ func (w *writer) acknowledge(r *request) {
 	for _, e := range r.entries {
 		if !e.account.sent[e.t] {
 			e.account.sent[e.t] = true
-			w.acked++
+			w.acked.Add(1)
 		}
 	}
 	if len(w.done) < 8 {
