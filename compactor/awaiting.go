@@ -17,7 +17,7 @@ import (
 
 // This file keeps a size limit from expiring data for the space that downsampling is about to free. It estimates that space by
 // drawing samples, so the estimate is 0 wherever the rules drop nothing, whichever node runs the job. In case the job does not run,
-// files count in full again after about Levels.MaxWait of uptime, and as far as a local disk has no space for them and the job's output.
+// files count in full again after longestWait of uptime, and as far as a local disk has no space for them and the job's output.
 
 // awaiting describes the raw samples of one scope that are due to be replaced.
 type awaiting struct {
@@ -25,14 +25,20 @@ type awaiting struct {
 	output int64                     // Of the largest job.
 }
 
+// longestWait covers the time that the planner may wait for a unit, and that quotas.admit may need to let jobs write a whole limit.
+func (c *Compactor) longestWait(levels plan.Levels) time.Duration {
+	return max(levels.MaxWait, marginsPerLimit*c.garbageLifetime(WholeStore)) + 2*levels.Settle
+}
+
 func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.Tenant, files []*catalog.File, state plan.State, applied appliedRetention) awaiting {
 	state.Files = slices.Values(files)
 	jobs, all := plan.Replacements(state), totalSize(files)
 	a, rules := awaiting{shares: map[*catalog.File]float64{}}, map[*catalog.File][]*plan.Rule{}
+	earliest := state.Now - c.longestWait(state.Levels).Milliseconds()
 	var checks []fileCheck
 	for _, j := range jobs {
 		for _, f := range j.FilesRead() {
-			if r := applied.Downsampling[f.Tenant]; max(f.Created, r.Since, r.Refused, c.started.UnixMilli()) > state.Now-(state.Levels.MaxWait+2*state.Levels.Settle).Milliseconds() {
+			if r := applied.Downsampling[f.Tenant]; max(f.Created, r.Since, r.Refused, c.started.UnixMilli()) > earliest {
 				rules[f], checks = j.Rules, append(checks, fileCheck{f, fmt.Sprint(f.ID, j.Rules)})
 			}
 		}

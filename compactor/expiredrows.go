@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
-	"time"
 
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
@@ -49,32 +47,10 @@ func (c *Compactor) expiredFiles(ctx context.Context, s *catalog.Snapshot) map[s
 	if err != nil {
 		c.opts.log().Warn("could not count the expired rows of a file, will retry", "err", err)
 	}
-	if c.addRewritten(0) > max(liveBytes/garbageShare, minGarbageBytes) { // A new rule must not fill the disk.
+	if c.addRewritten(WholeStore, 0) > max(liveBytes/garbageShare, minGarbageBytes) { // A new rule must not fill the disk.
 		return nil
 	}
 	return found
-}
-
-// rewrittenBytes counts the output of rewrites for retention, whose inputs use space until garbage collection.
-type rewrittenBytes struct {
-	mu    sync.Mutex
-	since time.Time
-	bytes int64
-}
-
-// addRewritten adds to the count for the current grace period, and returns it.
-func (c *Compactor) addRewritten(bytes int64) int64 {
-	r, grace := &c.rewritten, c.opts.Collect.Grace
-	if len(c.tuned().Iceberg) > 0 {
-		grace = max(grace, c.opts.Collect.IcebergHold)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if now := c.now(); r.bytes == 0 || now.Sub(r.since) > grace {
-		r.since, r.bytes = now, 0
-	}
-	r.bytes += bytes
-	return r.bytes
 }
 
 // overdue returns the time up to which expired rows can cause a rewrite of their file. It is two steps behind the cutoff, so that

@@ -263,7 +263,8 @@ func (c *Compactor) work(ctx context.Context, s *catalog.Snapshot, j plan.Job) e
 		return err
 	}
 	if j.Why == plan.WhyRetention || j.Shrinks {
-		c.addRewritten(res.OutputBytes)
+		c.addRewritten(j.Tenant, res.OutputBytes)
+		c.addRewritten(WholeStore, res.OutputBytes)
 	}
 	if res.Ignored > 0 {
 		c.opts.log().Warn("removed late samples that fall within existing aggregates; the aggregates lack them unless they were sent before, or were in another partition",

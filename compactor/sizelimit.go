@@ -48,7 +48,10 @@ func tenantsOf(s *catalog.Snapshot, scope series.Tenant) []series.Tenant {
 	return []series.Tenant{scope}
 }
 
-func (q *quota) margin() int64 { return q.limit / 20 }
+// marginsPerLimit is the number of margins in a limit.
+const marginsPerLimit = 20
+
+func (q *quota) margin() int64 { return q.limit / marginsPerLimit }
 
 func (q *quota) used() int64 { return q.live + q.garbage + q.wal }
 
@@ -87,7 +90,7 @@ func (c *Compactor) garbage(ctx context.Context) (garbageFiles, error) {
 // measure returns the quota of a tenant or of WholeStore. It surveys the files only if they exceed the budget, or have repeats left
 // from when they did.
 func (c *Compactor) measure(s *catalog.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles, surveyOf func([]*catalog.File) *survey) *quota {
-	q, files := &quota{limit: limit, garbage: totalSize(garbage[scope]), rewritten: c.addRewritten(0)}, plan.FilesOf(s, tenantsOf(s, scope)...)
+	q, files := &quota{limit: limit, garbage: totalSize(garbage[scope]), rewritten: c.addRewritten(scope, 0)}, plan.FilesOf(s, tenantsOf(s, scope)...)
 	if scope == WholeStore {
 		for _, files := range garbage {
 			q.garbage += totalSize(files)

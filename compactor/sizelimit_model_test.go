@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -128,9 +129,10 @@ type downsamplingWorld struct {
 	disk    int64      // 0 for an object store.
 	worker  *Compactor // In a cluster, it runs the jobs, and the test node only applies retention.
 	cluster bool
-	failing bool  // All jobs fail.
-	steady  bool  // No node restarts.
-	written int64 // Samples.
+	failing bool          // All jobs fail.
+	steady  bool          // No node restarts.
+	written int64         // Samples.
+	grace   time.Duration // 0 for the default.
 }
 
 const (
@@ -159,7 +161,7 @@ func (w *downsamplingWorld) start() {
 	node := func(owns bool) *Compactor {
 		w.rebuild(func(o *Options) {
 			o.SizeLimits, o.Rules, o.DutyUnderLoad = map[series.Tenant]int64{w.scope: w.limit}, w.rules, 1
-			o.Owns = func(series.Tenant, string) bool { return owns }
+			o.Owns, o.Collect.Grace = func(series.Tenant, string) bool { return owns }, cmp.Or(w.grace, o.Collect.Grace)
 			if w.disk > 0 {
 				o.DiskSpace = func() (int64, int64, error) { return w.disk - w.diskBytes(), w.disk, nil }
 			}
@@ -549,5 +551,34 @@ func TestAggregatesAreNotRepeatedWhenTheirUnitFallsApart(t *testing.T) {
 	w.step(2 * time.Hour)
 	if rows := totalRows(w.rig.Live(w.rules[0].Kind())); rows != 3*8 {
 		t.Errorf("3 days of 8 series have %d aggregates", rows)
+	}
+}
+
+// A limit lets compaction write one margin while garbage awaits deletion. An import must not expire while that holds it back.
+func TestImportAwaitsDownsamplingWithALongGracePeriod(t *testing.T) {
+	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
+	w.disk, w.steady, w.cluster, w.rules = 0, true, false, []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.grace = 12 * time.Hour
+	w.start()
+	w.backfill(60, func() {})
+	for range 30 {
+		w.step(w.grace/2 + time.Minute)
+	}
+	if raw := w.rig.Live(catalog.Samples); w.expiredBySize() || w.stored() != w.written || len(raw) > 2 {
+		t.Errorf("%d of %d samples are left, with %d raw files", w.stored(), w.written, len(raw))
+	}
+}
+
+func TestRewritesOfOneTenantDoNotHoldBackAnother(t *testing.T) {
+	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
+	w.disk, w.steady, w.cluster, w.scope, w.rules = 0, true, false, "default", []plan.Rule{dropRule(wholeDay, nil)}
+	w.start()
+	w.backfill(30, func() {})
+	w.now = w.now.Add(2 * time.Hour)
+	for _, scope := range []series.Tenant{"large", WholeStore} {
+		w.addRewritten(scope, w.limit)
+	}
+	if w.step(0); len(w.rig.Live(w.rules[0].Kind())) < 5 {
+		t.Errorf("%d files have been downsampled", len(w.rig.Live(w.rules[0].Kind())))
 	}
 }
