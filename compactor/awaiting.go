@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,8 +17,8 @@ import (
 )
 
 // This file keeps a size limit from expiring data for the space that downsampling is about to free. It estimates that space by
-// drawing samples, so the estimate is 0 wherever the rules drop nothing, whichever node runs the job. In case the job does not run,
-// files count in full again after longestWait of uptime, and as far as a local disk has no space for them and the job's output.
+// drawing samples, so the estimate is 0 wherever the rules drop nothing, whichever node runs the job. However long the job takes to run,
+// files count in full only as far as a local disk has no space for them and the job's output.
 
 // awaiting describes the raw samples of one scope that are due to be replaced.
 type awaiting struct {
@@ -25,22 +26,14 @@ type awaiting struct {
 	output int64                     // Of the largest job.
 }
 
-// longestWait covers the time that the planner may wait for a unit, and that quotas.admit may need to let jobs write a whole limit.
-func (c *Compactor) longestWait(levels plan.Levels) time.Duration {
-	return max(levels.MaxWait, marginsPerLimit*c.garbageLifetime(WholeStore)) + 2*levels.Settle
-}
-
-func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.Tenant, files []*catalog.File, state plan.State, applied appliedRetention) awaiting {
+func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.Tenant, files []*catalog.File, state plan.State) awaiting {
 	state.Files = slices.Values(files)
 	jobs, all := plan.Replacements(state), totalSize(files)
 	a, rules := awaiting{shares: map[*catalog.File]float64{}}, map[*catalog.File][]*plan.Rule{}
-	earliest := state.Now - c.longestWait(state.Levels).Milliseconds()
 	var checks []fileCheck
 	for _, j := range jobs {
 		for _, f := range j.FilesRead() {
-			if r := applied.Downsampling[f.Tenant]; max(f.Created, r.Since, r.Refused, c.started.UnixMilli()) > earliest {
-				rules[f], checks = j.Rules, append(checks, fileCheck{f, fmt.Sprint(f.ID, j.Rules)})
-			}
+			rules[f], checks = j.Rules, append(checks, fileCheck{f, fmt.Sprint(f.ID, j.Rules)})
 		}
 	}
 	if c.replaced[scope] == nil {
@@ -57,7 +50,7 @@ func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.
 		var freed, output float64
 		for _, f := range j.FilesRead() {
 			share, found := known[f.ID]
-			if rules[f] != nil && !found {
+			if !found {
 				share = 1
 			}
 			a.shares[f], freed, output = share, freed+share*float64(f.Size), output+(1-share)*float64(f.Size)
@@ -81,9 +74,10 @@ func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Te
 	if err != nil {
 		return cutoff, 0, err
 	}
-	if forced := q.cutoff(underOld, max(room-a.output, q.budget), doubt, now); forced > cutoff {
+	needed := a.output + min(reserved, cmp.Or(c.StoreSize().LimitBytes, q.limit)/5) // A small tenant's data cannot free a large reserve.
+	if forced := q.cutoff(underOld, max(room-needed, q.budget), doubt, now); forced > cutoff {
 		cutoff = forced
-		c.opts.log().Warn("samples expire before they are downsampled, because the disk is too full", "limit_of", scopeName(scope), "needed_free", human.Bytes(reserved+a.output))
+		c.opts.log().Warn("samples expire before they are downsampled, because the disk is too full", "limit_of", scopeName(scope), "needed_free", human.Bytes(needed))
 	}
 	if excess() > 0 {
 		keepFree = reserved + a.output + min(excess(), reserved)

@@ -10,7 +10,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -27,7 +26,6 @@ type changeCheck struct {
 	maxShare  float64
 	old, next appliedRetention
 	limits    map[series.Tenant]int64 // As configured.
-	now       time.Time
 	refusals  map[series.Tenant]error
 }
 
@@ -218,9 +216,7 @@ func (c *changeCheck) postpone(scope series.Tenant, share float64) {
 		r.Longer, c.next.Tenants[scope] = addLonger(r.Longer, from, to), from
 	}
 	if c.changesRules(scope) {
-		accepted := c.old.Downsampling[scope]
-		accepted.Refused = c.now.UnixMilli()
-		c.next.Downsampling[scope] = accepted
+		c.next.Downsampling[scope] = c.old.Downsampling[scope]
 	}
 	c.next.Refused[scope] = r
 	if limit := c.old.Sizes[scope]; limit == 0 {

@@ -42,9 +42,9 @@ type Compactor struct {
 	collector *Collector
 	scrubber  *Scrubber
 	journal   *journal
-	started   time.Time
 
-	pauseWarning rate.Sometimes // See MayBackfill.
+	pauseWarning  rate.Sometimes // See MayBackfill.
+	comparedLimit atomic.Int64   // See warnIfDiskIsSmaller.
 
 	poke       chan struct{}         // Asks Run for a round; holds one.
 	working    chan struct{}         // Holds one while a round is under way.
@@ -76,7 +76,6 @@ func New(o Options) (*Compactor, error) {
 		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(), replaced: map[series.Tenant]*fileFacts[float64]{},
 		poke: make(chan struct{}, 1), working: make(chan struct{}, 1), pauseWarning: rate.Sometimes{Interval: time.Minute},
 	}
-	c.started = c.now()
 	c.current.Store(newTunable(o))
 	c.merger = merge.New(merge.Options{
 		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,

@@ -19,11 +19,10 @@ import (
 // that are larger than their samples, and a removed one leaves samples that the limit expected to shrink. While a change is refused,
 // usage is estimated with the accepted rules.
 
-// downsamplingRules are a tenant's accepted rules. Times are in milliseconds.
+// downsamplingRules are a tenant's accepted rules.
 type downsamplingRules struct {
-	Rules   ruleList `json:"accepted"`
-	Since   int64    `json:"since"`
-	Refused int64    `json:"refused,omitempty"` // When a change was last refused.
+	Rules ruleList `json:"accepted"`
+	Since int64    `json:"since"` // In milliseconds.
 }
 
 type ruleList []plan.Rule

@@ -50,7 +50,7 @@ func (c *Compactor) expire(ctx context.Context, now time.Time, early bool) error
 		return fmt.Errorf("apply retention: %w", err)
 	}
 	tuned := c.tuned()
-	check := &changeCheck{maxShare: tuned.MaxExpireShare, old: previous, next: configuredSettings(tuned), limits: tuned.SizeLimits, now: now, refusals: map[series.Tenant]error{}}
+	check := &changeCheck{maxShare: tuned.MaxExpireShare, old: previous, next: configuredSettings(tuned), limits: tuned.SizeLimits, refusals: map[series.Tenant]error{}}
 	check.next.Downsampling = previous.withRules(tuned.Rules, now)
 	checked := !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1
 	if checked && c.opts.Flush != nil && check.needsFlush() {

@@ -18,8 +18,18 @@ func (c *Compactor) reserve(diskBytes int64) int64 {
 	return min(diskBytes/10, cmp.Or(c.StoreSize().LimitBytes/5, diskBytes))
 }
 
-// roomForFiles returns the bytes that the files of a tenant or of WholeStore may take on the local disk, and the reserved space
-// that this leaves.
+// warnIfDiskIsSmaller logs once for each limit of the store that the local disk cannot hold.
+func (c *Compactor) warnIfDiskIsSmaller(limit int64) {
+	if c.opts.DiskSpace == nil || c.comparedLimit.Swap(limit) == limit {
+		return
+	}
+	if _, total, err := c.opts.DiskSpace(); err == nil && limit > total { // If the disk has failed, writes report it.
+		c.opts.log().Warn("storage.retention_size is larger than the disk, so it may not keep the disk from filling up", "limit", human.Bytes(limit), "disk", human.Bytes(total))
+	}
+}
+
+// roomForFiles returns the bytes that the files of a tenant or of WholeStore may take on the local disk, and how many of them
+// are reserved.
 func (c *Compactor) roomForFiles(ctx context.Context, scope series.Tenant) (room, reserved int64, err error) {
 	room = c.roundBytes.Load() + c.walBytes()
 	files, err := c.opts.Catalog.Totals(ctx)
@@ -32,7 +42,7 @@ func (c *Compactor) roomForFiles(ctx context.Context, scope series.Tenant) (room
 			room -= f.Size
 		}
 	}
-	return room + free + files.LiveBytes + files.RemovedBytes - c.reserve(total), c.reserve(total), nil
+	return room + free + files.LiveBytes + files.RemovedBytes, c.reserve(total), nil
 }
 
 // endangeredReserve returns a part of the reserved space if a write of some bytes would leave less. Otherwise it

@@ -18,17 +18,12 @@ type rewrittenPeriod struct {
 	bytes int64
 }
 
-// garbageLifetime returns how long the removed files of a tenant or of WholeStore may await deletion.
-func (c *Compactor) garbageLifetime(scope series.Tenant) time.Duration {
-	if iceberg := c.tuned().Iceberg; iceberg[scope] || scope == WholeStore && len(iceberg) > 0 {
-		return max(c.opts.Collect.Grace, c.opts.Collect.IcebergHold)
-	}
-	return c.opts.Collect.Grace
-}
-
-// addRewritten adds to the count of a tenant or of WholeStore, and returns it. The count starts again after each garbageLifetime.
+// addRewritten adds to the count of a tenant or of WholeStore, and returns it. The count starts again when that garbage may have gone.
 func (c *Compactor) addRewritten(scope series.Tenant, bytes int64) int64 {
-	r, lifetime := &c.rewritten, c.garbageLifetime(scope)
+	r, lifetime := &c.rewritten, c.opts.Collect.Grace
+	if iceberg := c.tuned().Iceberg; iceberg[scope] || scope == WholeStore && len(iceberg) > 0 {
+		lifetime = max(lifetime, c.opts.Collect.IcebergHold)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := r.byScope[scope]

@@ -48,10 +48,7 @@ func tenantsOf(s *catalog.Snapshot, scope series.Tenant) []series.Tenant {
 	return []series.Tenant{scope}
 }
 
-// marginsPerLimit is the number of margins in a limit.
-const marginsPerLimit = 20
-
-func (q *quota) margin() int64 { return q.limit / marginsPerLimit }
+func (q *quota) margin() int64 { return q.limit / 20 }
 
 func (q *quota) used() int64 { return q.live + q.garbage + q.wal }
 
@@ -126,6 +123,7 @@ func scopeName(scope series.Tenant) string {
 // count, so that they cannot displace rows that the accepted settings keep.
 func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied appliedRetention, now time.Time, early bool) error {
 	limits, accepted := applied.Sizes, map[series.Tenant]catalog.Mask{}
+	c.warnIfDiskIsSmaller(limits[WholeStore])
 	for t, r := range applied.Refused {
 		if len(r.Longer) > 0 {
 			accepted[t] = tombstonesOf(applied.of(t).policy(tuned.Rules).Horizons(t, now), t)
@@ -160,7 +158,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		var err error
 		var due awaiting
 		q := c.measure(s, scope, limits[scope], nil, func(files []*catalog.File) *survey {
-			err, due = by.findRepeats(ctx, files), c.findAwaiting(ctx, by, scope, files, state, applied)
+			err, due = by.findRepeats(ctx, files), c.findAwaiting(ctx, by, scope, files, state)
 			return by.survey(ctx, files, allReads)
 		})
 		if err != nil {

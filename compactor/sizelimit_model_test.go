@@ -127,6 +127,7 @@ type downsamplingWorld struct {
 	scope   series.Tenant
 	rules   []plan.Rule
 	disk    int64      // 0 for an object store.
+	others  int64      // What other programs use of the disk.
 	worker  *Compactor // In a cluster, it runs the jobs, and the test node only applies retention.
 	cluster bool
 	failing bool          // All jobs fail.
@@ -163,7 +164,7 @@ func (w *downsamplingWorld) start() {
 			o.SizeLimits, o.Rules, o.DutyUnderLoad = map[series.Tenant]int64{w.scope: w.limit}, w.rules, 1
 			o.Owns, o.Collect.Grace = func(series.Tenant, string) bool { return owns }, cmp.Or(w.grace, o.Collect.Grace)
 			if w.disk > 0 {
-				o.DiskSpace = func() (int64, int64, error) { return w.disk - w.diskBytes(), w.disk, nil }
+				o.DiskSpace = func() (int64, int64, error) { return w.disk - w.others - w.diskBytes(), w.disk, nil }
 			}
 		})
 		if w.executor, w.plan = w.merger, plan.Make; w.failing {
@@ -357,8 +358,8 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 	}
 }
 
-// Late samples keep a unit from settling, so its samples count in full after a day.
-func TestSizeLimitAppliesToSamplesThatNeverSettle(t *testing.T) {
+// An import that takes days keeps its unit from settling.
+func TestImportAwaitsDownsamplingUntilItEnds(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	w := newDownsamplingWorld(t, r, "m")
 	w.disk, w.steady, w.rules = 0, true, []plan.Rule{dropRule(6*time.Hour, nil)}
@@ -366,13 +367,16 @@ func TestSizeLimitAppliesToSamplesThatNeverSettle(t *testing.T) {
 	month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70)
 	w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First(), worldStep, 28*worldPerDay), month.Day, month.Day+28)
 	for i := range int64(56) {
-		if w.step(30 * time.Minute); i < 48 && w.expiredBySize() {
+		if w.step(30 * time.Minute); w.expiredBySize() {
 			t.Fatalf("samples expired after %d steps", i)
 		}
 		w.importAs(series.UnitMonth, 1, scrape(r, w.names[:1], month.First()+27*series.DayMillis+i+1, 1, 1), month.Day, month.Day+28)
 	}
-	if live := totalSize(w.rig.Live(catalog.Samples)); live > w.limit {
-		t.Errorf("%d of %d bytes are live", live, w.limit)
+	for range 3 {
+		w.step(2 * time.Hour)
+	}
+	if w.usedBytes() > w.limit || w.stored() != 28*worldDayRows+56 {
+		t.Errorf("%d of %d bytes hold %d samples", w.usedBytes(), w.limit, w.stored())
 	}
 }
 
@@ -580,5 +584,34 @@ func TestRewritesOfOneTenantDoNotHoldBackAnother(t *testing.T) {
 	}
 	if w.step(0); len(w.rig.Live(w.rules[0].Kind())) < 5 {
 		t.Errorf("%d files have been downsampled", len(w.rig.Live(w.rules[0].Kind())))
+	}
+}
+
+func TestImportIsDownsampledWithoutFirstApplyingADelete(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m")
+	w.limit, w.disk, w.steady, w.cluster, w.rules = 2*w.limit, 0, true, false, []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.start()
+	w.step(0)
+	today := series.Day(w.now.UnixMilli())
+	w.importAs(series.UnitDay, 1, scrape(r, w.names, (today-90)*series.DayMillis, worldStep, 80*worldPerDay), today-90, today-10)
+	w.rig.AddTombstone(0, w.now.UnixMilli(), compacttest.Selector(t, "i", "0")...)
+	for range 12 {
+		w.step(61 * time.Minute)
+	}
+	if raw := w.rig.Live(catalog.Samples); len(raw) > 0 || w.stored() != 7*80*worldPerDay {
+		t.Errorf("%d samples are left, with %d raw files", w.stored(), len(raw))
+	}
+}
+
+// Other programs have taken a part of the reserve. The import must pause, and not expire.
+func TestImportOfASmallTenantOnACrowdedDisk(t *testing.T) {
+	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
+	w.disk, w.others, w.cluster, w.scope, w.rules = 100*w.limit, 92*w.limit, false, "default", []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.start()
+	var paused bool
+	w.backfill(30, func() { paused = paused || w.MayBackfill() != nil })
+	if !paused || w.expiredBySize() || w.stored() != w.written {
+		t.Errorf("%d of %d samples are left, paused: %v", w.stored(), w.written, paused)
 	}
 }

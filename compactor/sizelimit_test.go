@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -334,5 +335,18 @@ func TestRefusedPeriodOutlastsNewDataAfterALabelExplosion(t *testing.T) {
 			t.Fatalf("run %d: %v", run, err)
 		}
 		y.rig.Add(recent, plan.LevelDay, randomSeries(rng, recent.First(), 40_000, 2000))
+	}
+}
+
+func TestLimitLargerThanTheDiskIsLoggedOnce(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	for limit, want := range map[int64]int{1 << 20: 0, 1 << 30: 1} {
+		var log strings.Builder
+		setLimit(limit, func(o *Options) {
+			o.Log, o.DiskSpace = slog.New(slog.NewTextHandler(&log, nil)), func() (int64, int64, error) { return 1 << 21, 1 << 21, nil }
+		})
+		if y.maintain(3); strings.Count(log.String(), "larger than the disk") != want {
+			t.Errorf("limit %d: the log has %s", limit, &log)
+		}
 	}
 }

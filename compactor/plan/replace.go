@@ -117,8 +117,8 @@ func (p *planner) dropJob(sh *partitionFiles, u *unitFiles, dropping [][]*Rule) 
 	return j, len(kinds) > 0 && !p.NoOps[j.ID()]
 }
 
-// replaceFirst plans the replacements that need no merge to make their inputs fit in a job. Rewrites of single files go before
-// them, because a replacement may lack the space that they free.
+// replaceFirst plans the replacements that need no merge to make their inputs fit in a job. In a unit larger than a merge may be,
+// rewrites of single files go before them, because a replacement may lack the space that they free.
 func (p *planner) replaceFirst(sh *partitionFiles) {
 	if sh.kind != catalog.Samples || !p.limited(sh) || !p.drops(sh.tenant) {
 		return
@@ -137,7 +137,8 @@ func (p *planner) replaceFirst(sh *partitionFiles) {
 		}
 	}
 	for _, u := range units {
-		if j, ok := jobs[u]; ok && p.calm(u) && p.fits(u.lower, nil) && !slices.ContainsFunc(u.lower, p.dirty) && !p.removeWideAggregates(sh, u.Unit) {
+		rewriteFirst := size(u.lower) > p.maxBytes(sh) && slices.ContainsFunc(u.lower, p.dirty)
+		if j, ok := jobs[u]; ok && p.calm(u) && p.fits(u.lower, nil) && !rewriteFirst && !p.removeWideAggregates(sh, u.Unit) {
 			p.replace(sh, u, j)
 		}
 	}
