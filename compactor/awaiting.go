@@ -1,7 +1,6 @@
 package compactor
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -33,14 +32,18 @@ func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.
 	var checks []fileCheck
 	for _, j := range jobs {
 		for _, f := range j.FilesRead() {
-			rules[f], checks = j.Rules, append(checks, fileCheck{f, fmt.Sprint(f.ID, j.Rules)})
+			key := fmt.Sprint(f.ID, j.Rules)
+			for _, t := range by.selectiveMask(f, underOld) {
+				key += fmt.Sprint(t.Matchers, t.Except, max(t.MinT, f.MinT), min(t.MaxT, f.MaxT))
+			}
+			rules[f], checks = j.Rules, append(checks, fileCheck{f, key})
 		}
 	}
 	if c.replaced[scope] == nil {
 		c.replaced[scope] = new(fileFacts[float64])
 	}
 	known, err := c.replaced[scope].update(ctx, checks, maxStrata, func(f *catalog.File) (float64, error) {
-		share, err := by.freedShare(ctx, f, rules[f], max(allProbeRows*f.Size/all, minProbeRows), plan.SamplesPerAggregate)
+		share, err := by.freedShare(ctx, f, underOld, rules[f], max(allProbeRows*f.Size/all, minProbeRows), plan.SamplesPerAggregate)
 		return max(share, 0), err
 	})
 	if err != nil {
@@ -74,7 +77,7 @@ func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Te
 	if err != nil {
 		return cutoff, 0, err
 	}
-	needed := a.output + min(reserved, cmp.Or(c.StoreSize().LimitBytes, q.limit)/5) // A small tenant's data cannot free a large reserve.
+	needed := a.output + min(reserved, q.live) // A small tenant's data cannot free a large reserve.
 	if forced := q.cutoff(underOld, max(room-needed, q.budget), doubt, now); forced > cutoff {
 		cutoff = forced
 		c.opts.log().Warn("samples expire before they are downsampled, because the disk is too full", "limit_of", scopeName(scope), "needed_free", human.Bytes(needed))
@@ -85,27 +88,42 @@ func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Te
 	return cutoff, keepFree, nil
 }
 
-// freedShare estimates the share of a raw file that some rules free, if an aggregate takes the space of perAggregate samples.
-func (s surveyor) freedShare(ctx context.Context, f *catalog.File, rules []*plan.Rule, draws int64, perAggregate float64) (share float64, err error) {
-	err = eachWithFile(ctx, s, f, [][]int64{drawRows(f.Size, draws)}, func(index *storage.OpenFile, positions []int64) error {
+// selectiveMask returns the tombstones that hide only some series of a file in a state.
+func (s surveyor) selectiveMask(f *catalog.File, state int) catalog.Mask {
+	masks := s.masks(f)
+	return slices.DeleteFunc(slices.Concat(masks[current], masks[state]), func(t *catalog.Tombstone) bool { return !selective(t) })
+}
+
+// freedShare estimates the share of a raw file's visible samples that some rules free, if an aggregate takes the space of perAggregate samples.
+func (s surveyor) freedShare(ctx context.Context, f *catalog.File, state int, rules []*plan.Rule, draws int64, perAggregate float64) (float64, error) {
+	var freed, hidden float64
+	mask := s.selectiveMask(f, state)
+	err := eachWithFile(ctx, s, f, [][]int64{drawRows(f.Size, draws)}, func(index *storage.OpenFile, positions []int64) error {
 		return index.Reader.SamplesAt(ctx, f.Size, positions, func(ls labels.Labels, samples *series.Samples, i int) {
 			last, made := samples.Len()-1, map[int64]bool{}
+			if t := samples.Times[i]; mask.Of(ls).Covers(t, t) {
+				hidden++
+				return
+			}
 			if last == 0 || samples.HistogramAt(i) != nil {
 				return
 			}
 			if plan.KeptInstead(rules, ls) > 0 {
-				share += 1 / float64(draws)
+				freed++
 			}
 			interval := float64(samples.Times[last]-samples.Times[0]) / float64(last)
 			for _, r := range rules {
 				if !made[r.Resolution] && r.Matchers.Matches(ls) {
 					made[r.Resolution] = true
-					share -= perAggregate * min(interval/float64(r.Resolution), 1) / float64(draws)
+					freed -= perAggregate * min(interval/float64(r.Resolution), 1)
 				}
 			}
 		})
 	})
-	return share, err
+	if hidden == float64(draws) {
+		return 1, err
+	}
+	return freed / (float64(draws) - hidden), err
 }
 
 // without returns the survey of files that have lost some shares of their bytes.

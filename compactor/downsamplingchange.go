@@ -118,7 +118,7 @@ func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, 
 				continue
 			}
 			in := plan.State{Files: slices.Values(plan.FilesOf(f.snapshot, t)), Now: f.now.UnixMilli(), Rules: a.Downsampling[t].Rules}
-			shares, err := f.freedBy(ctx, plan.Outcomes(in))
+			shares, err := f.freedBy(ctx, state, plan.Outcomes(in))
 			if err != nil {
 				return freed, fmt.Errorf("estimate the size of tenant %s after downsampling: %w", t, err)
 			}
@@ -129,7 +129,7 @@ func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, 
 }
 
 // freedBy reads one file for each stratum of those to which the jobs apply the same rules.
-func (s surveyor) freedBy(ctx context.Context, jobs []plan.Job) (map[*catalog.File]float64, error) {
+func (s surveyor) freedBy(ctx context.Context, state int, jobs []plan.Job) (map[*catalog.File]float64, error) {
 	shares, files, rules := map[*catalog.File]float64{}, map[string][]*catalog.File{}, map[string][]*plan.Rule{}
 	for _, j := range jobs {
 		key := fmt.Sprint(j.Rules)
@@ -142,7 +142,7 @@ func (s surveyor) freedBy(ctx context.Context, jobs []plan.Job) (map[*catalog.Fi
 	}
 	for key, all := range files {
 		for _, stratum := range stratify(all) {
-			share, err := s.freedShare(ctx, drawFile(stratum), rules[key], max(allProbeRows*totalSize(stratum)/totalSize(all), minProbeRows), largeAggregate)
+			share, err := s.freedShare(ctx, drawFile(stratum), state, rules[key], max(allProbeRows*totalSize(stratum)/totalSize(all), minProbeRows), largeAggregate)
 			if err != nil {
 				return nil, err
 			}
