@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -68,6 +69,9 @@ func (c *Compactor) registerSizeMetrics() {
 	f := instrument.New(c.opts.Registerer, "herringbone_compactor_")
 	f.GaugeFunc("size_limit_bytes", "Size limit of the store that is in force (storage.retention_size), or 0 if there is none.", func() float64 { return float64(c.StoreSize().LimitBytes) })
 	f.GaugeFunc("size_used_bytes", "Size of the live files, the files that await deletion and this node's WAL, or 0 if the store has no size limit.", func() float64 { return float64(c.StoreSize().UsedBytes) })
+	f.GaugeFunc("size_limits_exceeded", "Number of size limits, of the store and of tenants, whose usage is above the limit.", func() float64 {
+		return float64(len(slices.DeleteFunc(c.sizes.load(), func(r SizeRecord) bool { return r.UsedBytes <= r.LimitBytes })))
+	})
 }
 
 // ran counts a job that ended.

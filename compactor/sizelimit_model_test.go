@@ -615,3 +615,40 @@ func TestImportOfASmallTenantOnACrowdedDisk(t *testing.T) {
 		t.Errorf("%d of %d samples are left, paused: %v", w.stored(), w.written, paused)
 	}
 }
+
+// Half of each file is deleted, and would not be downsampled. The other half fits afterwards.
+func TestDeletedSeriesDoNotCountAsKeptRaw(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "gone", "gone", "gone", "gone", "m")
+	w.limit, w.disk, w.steady, w.rules = 2*w.limit, 0, true, []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m"))}
+	w.start()
+	w.step(0)
+	today := series.Day(w.now.UnixMilli())
+	w.importAs(series.UnitDay, 1, scrape(r, w.names, (today-170)*series.DayMillis, worldStep, 160*worldPerDay), today-170, today-10)
+	w.rig.AddTombstone(0, w.now.UnixMilli(), compacttest.Selector(t, "__name__", "gone")...)
+	if w.step(0); w.expiredBySize() || w.metric("herringbone_compactor_size_limits_exceeded") != 1 {
+		t.Fatal("samples expired, or the usage is not reported as too high")
+	}
+	for range 16 {
+		w.step(61 * time.Minute)
+	}
+	if w.stored() != 4*160*worldPerDay || w.metric("herringbone_compactor_size_limits_exceeded") != 0 {
+		t.Errorf("%d bytes hold %d samples", w.usedBytes(), w.stored())
+	}
+}
+
+// Its limit is small, but a tenant that takes most of the disk must leave the whole reserve.
+func TestStalledTenantLeavesTheReserve(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m")
+	w.disk, w.cluster, w.scope, w.failing, w.rules = 8*w.limit, false, "default", true, []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.start()
+	w.step(0)
+	today := series.Day(w.now.UnixMilli())
+	for day := today - 300; w.usedBytes() < w.disk*94/100; day++ {
+		w.importAs(series.UnitDay, 1, scrape(r, w.names, day*series.DayMillis, worldStep, worldPerDay), day, day+1)
+	}
+	if w.step(0); !w.expiredBySize() {
+		t.Error("nothing expired")
+	}
+}

@@ -142,6 +142,14 @@ groups:
         annotations:
           summary: "At the current rate, the disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
           runbook: docs/runbook.md#herringbonediskfillingup
+      # The delay allows for an import to be downsampled or deduplicated.
+      - alert: HerringboneSizeLimitExceeded
+        expr: herringbone_compactor_size_limits_exceeded > 0
+        for: 1d
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} has reported usage above a size limit for a day."
+          runbook: docs/runbook.md#herringbonesizelimitexceeded
       - alert: HerringboneFlushesFail
         expr: increase(herringbone_storage_flush_failures_total[10m]) > 0
         for: 15m

@@ -269,6 +269,20 @@ tests:
               summary: "At the current rate, the disk of a:9201 will be full in 3d 0h 0m 0s."
               runbook: docs/runbook.md#herringbonediskfillingup
 
+  - name: HerringboneSizeLimitExceeded
+    interval: 5m
+    input_series:
+      - { series: 'herringbone_compactor_size_limits_exceeded{job="herringbone",instance="a:9201"}', values: '0x11 1x300' }
+    alert_rule_test:
+      - { alertname: HerringboneSizeLimitExceeded, eval_time: 24h50m }
+      - alertname: HerringboneSizeLimitExceeded
+        eval_time: 25h10m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "a:9201 has reported usage above a size limit for a day."
+              runbook: docs/runbook.md#herringbonesizelimitexceeded
+
   - name: HerringboneFlushesFail
     interval: 1m
     input_series:
