@@ -14,3 +14,12 @@ func TestMistypedBackupURL(t *testing.T) {
 		}
 	}
 }
+
+func TestBackupToATildePathWarns(t *testing.T) {
+	for to, warnings := range map[string]int{"~/backups": 1, "./~/backups": 0} {
+		c := Default()
+		if c.Backup.To = to; len(c.Warnings()) != warnings {
+			t.Errorf("%q: %q", to, c.Warnings())
+		}
+	}
+}

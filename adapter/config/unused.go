@@ -22,6 +22,9 @@ func (c Config) Warnings() (warnings []string) {
 	if b := c.Backup; b.To == "" && b.Bucket != nil && b.Bucket.URL != "" {
 		warnings = append(warnings, "backup.bucket.url has no effect, and continuous backup is disabled: set backup.to")
 	}
+	if strings.HasPrefix(c.Backup.To, "~") {
+		warnings = append(warnings, "~ is not expanded in backup.to, so the backup is in the working directory: use an absolute path")
+	}
 	if c.Tenants.RequireHeader && c.Tenants.Mode == "" {
 		warnings = append(warnings, "tenants.require_header is set without tenants.mode, so it has no effect unless the store is already in header mode: set tenants.mode")
 	}
