@@ -413,7 +413,9 @@ func (c *Compactor) CleanTombstones(ctx context.Context) error {
 			return c.LiftDone(ctx)
 		}
 		t, err := c.round(ctx, round{cleanAll: true, tries: tries, prefer: left.touches})
-		errs = append(errs, t.errs...)
+		if errs = append(errs, t.errs...); t.exhausted != nil {
+			errs = append(errs, t.exhausted)
+		}
 		switch {
 		case err != nil:
 			return fmt.Errorf("clean tombstones: %w", err)
