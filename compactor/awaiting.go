@@ -43,8 +43,8 @@ func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.
 		c.replaced[scope] = new(fileFacts[float64])
 	}
 	known, err := c.replaced[scope].update(ctx, checks, maxStrata, func(f *catalog.File) (float64, error) {
-		share, err := by.freedShare(ctx, f, underOld, rules[f], max(allProbeRows*f.Size/all, minProbeRows), plan.SamplesPerAggregate)
-		return max(share, 0), err
+		e, err := by.estimateFreed(ctx, f, underOld, rules[f], max(allProbeRows*f.Size/all, minProbeRows), plan.SamplesPerAggregate)
+		return max(e.shareOr(1), 0), err
 	})
 	if err != nil {
 		c.opts.log().Warn("could not estimate the size of a file after downsampling, will retry", "err", err)
@@ -67,23 +67,27 @@ func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.
 
 // cutoffAfterDownsampling returns the cutoff of a quota. If it keeps more than the budget on a local disk, it also returns how much
 // free space backfills must leave, so that they stop before the disk forces more to expire.
-func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Tenant, q *quota, a awaiting, doubt float64, now time.Time) (cutoff, keepFree int64, err error) {
+func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Tenant, q *quota, storeLimit int64, a awaiting, doubt float64, now time.Time) (cutoff, keepFree int64, err error) {
 	cutoff = q.without(a.shares).cutoff(underOld, q.budget, doubt, now)
 	excess := func() int64 { return int64(retained(q.extents, underOld, cutoff)+doubt) - q.budget }
 	if c.opts.DiskSpace == nil || len(a.shares) == 0 || excess() <= 0 {
 		return cutoff, 0, nil
 	}
-	room, reserved, err := c.roomForFiles(ctx, scope)
+	room, disk, err := c.roomForFiles(ctx, scope)
 	if err != nil {
 		return cutoff, 0, err
 	}
-	needed := a.output + min(reserved, q.live) // A small tenant's data cannot free a large reserve.
+	reserved := reserve(disk, storeLimit)
+	if storeLimit == 0 { // A small tenant cannot free a large reserve. Under a store limit, other tenants would have to.
+		reserved = min(reserved, q.live)
+	}
+	needed := reserved + a.output
 	if forced := q.cutoff(underOld, max(room-needed, q.budget), doubt, now); forced > cutoff {
 		cutoff = forced
 		c.opts.log().Warn("samples expire before they are downsampled, because the disk is too full", "limit_of", scopeName(scope), "needed_free", human.Bytes(needed))
 	}
 	if excess() > 0 {
-		keepFree = reserved + a.output + min(excess(), reserved)
+		keepFree = needed + min(excess(), reserved)
 	}
 	return cutoff, keepFree, nil
 }
@@ -94,36 +98,44 @@ func (s surveyor) selectiveMask(f *catalog.File, state int) catalog.Mask {
 	return slices.DeleteFunc(slices.Concat(masks[current], masks[state]), func(t *catalog.Tombstone) bool { return !selective(t) })
 }
 
-// freedShare estimates the share of a raw file's visible samples that some rules free, if an aggregate takes the space of perAggregate samples.
-func (s surveyor) freedShare(ctx context.Context, f *catalog.File, state int, rules []*plan.Rule, draws int64, perAggregate float64) (float64, error) {
-	var freed, hidden float64
+// freedEstimate counts the drawn samples that are visible, and how many of them downsampling frees.
+type freedEstimate struct{ visible, freed float64 }
+
+// shareOr returns the freed share of the visible samples, or a default if none was drawn.
+func (e freedEstimate) shareOr(unknown float64) float64 {
+	if e.visible == 0 {
+		return unknown
+	}
+	return e.freed / e.visible
+}
+
+// estimateFreed estimates what some rules free of a raw file, if an aggregate takes the space of perAggregate samples.
+func (s surveyor) estimateFreed(ctx context.Context, f *catalog.File, state int, rules []*plan.Rule, draws int64, perAggregate float64) (e freedEstimate, err error) {
 	mask := s.selectiveMask(f, state)
-	err := eachWithFile(ctx, s, f, [][]int64{drawRows(f.Size, draws)}, func(index *storage.OpenFile, positions []int64) error {
+	e.visible = float64(draws)
+	err = eachWithFile(ctx, s, f, [][]int64{drawRows(f.Size, draws)}, func(index *storage.OpenFile, positions []int64) error {
 		return index.Reader.SamplesAt(ctx, f.Size, positions, func(ls labels.Labels, samples *series.Samples, i int) {
 			last, made := samples.Len()-1, map[int64]bool{}
 			if t := samples.Times[i]; mask.Of(ls).Covers(t, t) {
-				hidden++
+				e.visible--
 				return
 			}
 			if last == 0 || samples.HistogramAt(i) != nil {
 				return
 			}
 			if plan.KeptInstead(rules, ls) > 0 {
-				freed++
+				e.freed++
 			}
 			interval := float64(samples.Times[last]-samples.Times[0]) / float64(last)
 			for _, r := range rules {
 				if !made[r.Resolution] && r.Matchers.Matches(ls) {
 					made[r.Resolution] = true
-					freed -= perAggregate * min(interval/float64(r.Resolution), 1)
+					e.freed -= perAggregate * min(interval/float64(r.Resolution), 1)
 				}
 			}
 		})
 	})
-	if hidden == float64(draws) {
-		return 1, err
-	}
-	return freed / (float64(draws) - hidden), err
+	return e, err
 }
 
 // without returns the survey of files that have lost some shares of their bytes.

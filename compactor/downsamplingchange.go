@@ -128,7 +128,8 @@ func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, 
 	return freed, nil
 }
 
-// freedBy reads one file for each stratum of those to which the jobs apply the same rules.
+// freedBy reads one file for each stratum of those to which the jobs apply the same rules. If that file is all hidden, the
+// others of its stratum get the average share.
 func (s surveyor) freedBy(ctx context.Context, state int, jobs []plan.Job) (map[*catalog.File]float64, error) {
 	shares, files, rules := map[*catalog.File]float64{}, map[string][]*catalog.File{}, map[string][]*plan.Rule{}
 	for _, j := range jobs {
@@ -141,13 +142,18 @@ func (s surveyor) freedBy(ctx context.Context, state int, jobs []plan.Job) (map[
 		}
 	}
 	for key, all := range files {
-		for _, stratum := range stratify(all) {
-			share, err := s.freedShare(ctx, drawFile(stratum), state, rules[key], max(allProbeRows*totalSize(stratum)/totalSize(all), minProbeRows), largeAggregate)
+		strata := stratify(all)
+		estimates, average := make([]freedEstimate, len(strata)), freedEstimate{}
+		for i, stratum := range strata {
+			e, err := s.estimateFreed(ctx, drawFile(stratum), state, rules[key], max(allProbeRows*totalSize(stratum)/totalSize(all), minProbeRows), largeAggregate)
 			if err != nil {
 				return nil, err
 			}
+			estimates[i], average = e, freedEstimate{average.visible + e.visible, average.freed + e.freed}
+		}
+		for i, stratum := range strata {
 			for _, f := range stratum {
-				shares[f] = share
+				shares[f] = estimates[i].shareOr(average.shareOr(0))
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package compactor
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -159,5 +160,25 @@ func TestStandingRuleContinuesWhileAnAdditionIsRefused(t *testing.T) {
 	w.must(w.worker.Settle(t.Context()))
 	if len(w.rig.Live(w.rules[0].Kind())) == 0 || len(w.rig.Live(w.rules[1].Kind())) > 0 {
 		t.Errorf("the store has %v", w.catalog.Snapshot().Kinds("default"))
+	}
+}
+
+// Most files are deleted, and there are too many to read them all. Those that are read must not hide the cost of a rule.
+func TestRuleIsGuardedWhileADeleteIsPending(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m")
+	w.limit, w.disk, w.steady, w.cluster = 5<<20, 0, true, false
+	w.start()
+	w.must(w.Expire(t.Context(), w.now))
+	today := series.Day(w.now.UnixMilli())
+	for i, name := range []string{"m", "gone", "gone", "gone"} {
+		names := []string{fmt.Sprintf("%s i=%d", name, i)}
+		w.importAs(series.UnitDay, 1, scrape(r, names, (today-210)*series.DayMillis, worldStep, 200*worldPerDay), today-210, today-10)
+	}
+	w.rig.AddTombstone(0, w.now.UnixMilli(), compacttest.Selector(t, "__name__", "gone")...)
+	w.rules = []plan.Rule{dropRule(2*time.Minute, nil)}
+	w.start()
+	if err := w.Expire(t.Context(), w.now); !errors.Is(err, plan.ErrRefused) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -14,8 +14,8 @@ import (
 // This file reserves the last part of a local disk for live writes and compaction while a size limit applies.
 
 // reserve returns the reserved space of a disk. Only the store's limit lowers it.
-func (c *Compactor) reserve(diskBytes int64) int64 {
-	return min(diskBytes/10, cmp.Or(c.StoreSize().LimitBytes/5, diskBytes))
+func reserve(diskBytes, storeLimit int64) int64 {
+	return min(diskBytes/10, cmp.Or(storeLimit/5, diskBytes))
 }
 
 // warnIfDiskIsSmaller logs once for each limit of the store that the local disk cannot hold.
@@ -28,9 +28,9 @@ func (c *Compactor) warnIfDiskIsSmaller(limit int64) {
 	}
 }
 
-// roomForFiles returns the bytes that the files of a tenant or of WholeStore may take on the local disk, and how many of them
-// are reserved.
-func (c *Compactor) roomForFiles(ctx context.Context, scope series.Tenant) (room, reserved int64, err error) {
+// roomForFiles returns the bytes that the files of a tenant or of WholeStore may take on the local disk, including its
+// reserve, and the size of the disk.
+func (c *Compactor) roomForFiles(ctx context.Context, scope series.Tenant) (room, disk int64, err error) {
 	room = c.roundBytes.Load() + c.walBytes()
 	files, err := c.opts.Catalog.Totals(ctx)
 	free, total, diskErr := c.opts.DiskSpace() // After the totals, so that it includes whatever garbage collection has taken from them.
@@ -42,7 +42,7 @@ func (c *Compactor) roomForFiles(ctx context.Context, scope series.Tenant) (room
 			room -= f.Size
 		}
 	}
-	return room + free + files.LiveBytes + files.RemovedBytes, c.reserve(total), nil
+	return room + free + files.LiveBytes + files.RemovedBytes, total, nil
 }
 
 // endangeredReserve returns a part of the reserved space if a write of some bytes would leave less. Otherwise it
@@ -53,7 +53,7 @@ func (c *Compactor) endangeredReserve(bytes int64, part func(all int64) int64) i
 		return 0
 	}
 	free, total, err := c.opts.DiskSpace()
-	reserved := part(c.reserve(total))
+	reserved := part(reserve(total, size.LimitBytes))
 	if err != nil || free-bytes >= reserved { // If the disk has failed, the write reports it.
 		return 0
 	}

@@ -173,7 +173,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 			c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", cmp.Or(q.err, series.ErrCorrupt))
 		}
 		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) - q.changed // Doubt beyond a margin waits for rewrites.
-		cutoff, free, err := c.cutoffAfterDownsampling(ctx, scope, q, due, doubt, now)
+		cutoff, free, err := c.cutoffAfterDownsampling(ctx, scope, q, limits[WholeStore], due, doubt, now)
 		keepFree, errs = max(keepFree, free), append(errs, err)
 		for _, t := range tenantsOf(s, scope) {
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {

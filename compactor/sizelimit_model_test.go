@@ -130,10 +130,11 @@ type downsamplingWorld struct {
 	others  int64      // What other programs use of the disk.
 	worker  *Compactor // In a cluster, it runs the jobs, and the test node only applies retention.
 	cluster bool
-	failing bool          // All jobs fail.
-	steady  bool          // No node restarts.
-	written int64         // Samples.
-	grace   time.Duration // 0 for the default.
+	failing bool                 // All jobs fail.
+	steady  bool                 // No node restarts.
+	written int64                // Samples.
+	grace   time.Duration        // 0 for the default.
+	keep    []plan.RetentionRule // They are not guarded.
 }
 
 const (
@@ -162,6 +163,9 @@ func (w *downsamplingWorld) start() {
 	node := func(owns bool) *Compactor {
 		w.rebuild(func(o *Options) {
 			o.SizeLimits, o.Rules, o.DutyUnderLoad = map[series.Tenant]int64{w.scope: w.limit}, w.rules, 1
+			if o.Retention = w.keep; w.keep != nil {
+				o.MaxExpireShare = 1
+			}
 			o.Owns, o.Collect.Grace = func(series.Tenant, string) bool { return owns }, cmp.Or(w.grace, o.Collect.Grace)
 			if w.disk > 0 {
 				o.DiskSpace = func() (int64, int64, error) { return w.disk - w.others - w.diskBytes(), w.disk, nil }
@@ -604,13 +608,18 @@ func TestImportIsDownsampledWithoutFirstApplyingADelete(t *testing.T) {
 	}
 }
 
-// Other programs have taken a part of the reserve. The import must pause, and not expire.
+// Other programs have taken a part of the reserve. The import must not expire, and must pause only when it takes much of the rest.
 func TestImportOfASmallTenantOnACrowdedDisk(t *testing.T) {
 	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
 	w.disk, w.others, w.cluster, w.scope, w.rules = 100*w.limit, 92*w.limit, false, "default", []plan.Rule{dropRule(6*time.Hour, nil)}
 	w.start()
 	var paused bool
-	w.backfill(30, func() { paused = paused || w.MayBackfill() != nil })
+	w.backfill(70, func() {
+		if w.MayBackfill() != nil && !paused && w.usedBytes() < 2*w.limit {
+			t.Errorf("backfills pause at %d bytes", w.usedBytes())
+		}
+		paused = paused || w.MayBackfill() != nil
+	})
 	if !paused || w.expiredBySize() || w.stored() != w.written {
 		t.Errorf("%d of %d samples are left, paused: %v", w.stored(), w.written, paused)
 	}
@@ -650,5 +659,30 @@ func TestStalledTenantLeavesTheReserve(t *testing.T) {
 	}
 	if w.step(0); !w.expiredBySize() {
 		t.Error("nothing expired")
+	}
+}
+
+// The store's limit would expire the data of all tenants for what a tenant keeps beyond the reserve.
+func TestSmallTenantLeavesTheReserveOfTheStore(t *testing.T) {
+	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
+	w.disk, w.steady, w.cluster, w.scope, w.rules = 0, true, false, "default", []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.start()
+	w.backfill(20, func() {})
+	w.rebuild(func(o *Options) {
+		o.SizeLimits, o.Rules = map[series.Tenant]int64{"default": w.limit, WholeStore: 50 * w.limit}, w.rules
+		o.DiskSpace = func() (int64, int64, error) { return 5 * w.limit, 100 * w.limit, nil }
+	})
+	if w.must(w.Expire(t.Context(), w.now)); !w.expiredBySize() {
+		t.Error("nothing expired")
+	}
+}
+
+func TestCleanTombstonesReportsAFullDisk(t *testing.T) {
+	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
+	w.backfill(1, func() {})
+	w.rig.AddTombstone(0, w.now.UnixMilli(), compacttest.Selector(t, "i", "0")...)
+	w.failing = true
+	if w.start(); !errors.Is(w.CleanTombstones(t.Context()), syscall.ENOSPC) {
+		t.Error("the error does not name the cause")
 	}
 }
