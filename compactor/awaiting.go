@@ -78,7 +78,7 @@ func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Te
 		return cutoff, 0, err
 	}
 	reserved := reserve(disk, storeLimit)
-	if storeLimit == 0 { // A small tenant cannot free a large reserve. Under a store limit, other tenants would have to.
+	if !c.reserveApplies(storeLimit) { // No other tenant will lose data for the reserve, and a small one cannot free it.
 		reserved = min(reserved, q.live)
 	}
 	needed := reserved + a.output

@@ -2,6 +2,8 @@ package compactor
 
 import (
 	"fmt"
+	"math"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -21,12 +23,12 @@ func TestImportThatFitsAfterDownsamplingModel(t *testing.T) {
 			r := seed.Rand(t)
 			metrics, visible := make([]string, 8), int64(0)
 			for i := range metrics {
-				if metrics[i] = oneOf(r, "m", "m_hidden", "other_hidden"); i < 3 || metrics[i] == "m" {
+				if metrics[i] = oneOf(r, "m", "m_hidden", "other_hidden", "other_hidden"); i < 3 || metrics[i] == "m" {
 					metrics[i], visible = "m", visible+1
 				}
 			}
 			w := newDownsamplingWorld(t, r, metrics...)
-			w.limit, w.disk, w.grace = 2*w.limit, 50*w.disk, oneOf(r, time.Hour, 12*time.Hour)
+			w.limit, w.disk, w.grace = w.limit*int64(1+world%3), 50*w.disk, oneOf(r, time.Hour, 12*time.Hour)
 			w.rules = []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m|m_hidden"))}
 			hidden := compacttest.Selector(t, "__name__", ".+_hidden")
 			if r.IntN(2) == 0 {
@@ -34,7 +36,7 @@ func TestImportThatFitsAfterDownsamplingModel(t *testing.T) {
 			}
 			w.start()
 			w.step(0)
-			end, days, partitions := series.Day(w.now.UnixMilli())-40, 60+r.Int64N(30), oneOf(r, 1, 2, 4)
+			end, days, partitions := series.Day(w.now.UnixMilli())-40, 90+r.Int64N(30), 1<<(world%3)
 			unit, all := oneOf(r, series.UnitDay, series.UnitWeek, series.UnitMonth), scrape(r, w.names, (end-days)*series.DayMillis, worldStep, days*worldPerDay)
 			t.Logf("%d days in units of size %v and %d partitions, grace %v, retention rules %v", days, unit, partitions, w.grace, w.keep)
 			for range 1 + r.IntN(2) {
@@ -50,5 +52,27 @@ func TestImportThatFitsAfterDownsamplingModel(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A delete makes the survey draw files. One that awaits downsampling must not stand for one that stays, or the other way round.
+func TestSurveyDrawsFilesThatAwaitDownsamplingSeparately(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m")
+	today := series.Day(w.now.UnixMilli())
+	for _, name := range w.names {
+		w.importAs(series.UnitDay, 1, scrape(r, []string{name}, (today-110)*series.DayMillis, 30*worldStep, 100*24), today-110, today-10)
+	}
+	w.rig.AddTombstone(0, w.now.UnixMilli(), compacttest.Selector(t, "i", "none")...)
+	by, files := w.surveyor(w.catalog.Snapshot()), w.rig.Live(catalog.Samples)
+	by.freed = map[*catalog.File]float64{}
+	var want float64
+	for _, f := range files {
+		if by.freed[f] = 1; r.IntN(8) == 0 {
+			by.freed[f], want = 0, want+float64(f.Size)
+		}
+	}
+	if got := retained(by.survey(t.Context(), files, allReads).without(by.freed).extents, current, math.MinInt64); math.Abs(got-want) > 1 {
+		t.Errorf("%.0f bytes are estimated to stay, want %.0f", got, want)
 	}
 }

@@ -45,8 +45,8 @@ func (c *Compactor) roomForFiles(ctx context.Context, scope series.Tenant) (room
 	return room + free + files.LiveBytes + files.RemovedBytes, total, nil
 }
 
-// endangeredReserve returns a part of the reserved space if a write of some bytes would leave less. Otherwise it
-// returns 0. Nothing is reserved without a size limit, or while the files use at most half of it.
+// endangeredReserve returns a part of the reserved space if the reserve applies, and a write of some bytes would leave less.
+// Otherwise it returns 0.
 func (c *Compactor) endangeredReserve(bytes int64, part func(all int64) int64) int64 {
 	size := c.StoreSize()
 	if c.opts.DiskSpace == nil || size.LimitBytes == 0 {
@@ -54,16 +54,21 @@ func (c *Compactor) endangeredReserve(bytes int64, part func(all int64) int64) i
 	}
 	free, total, err := c.opts.DiskSpace()
 	reserved := part(reserve(total, size.LimitBytes))
-	if err != nil || free-bytes >= reserved { // If the disk has failed, the write reports it.
+	if err != nil || free-bytes >= reserved || !c.reserveApplies(size.LimitBytes) { // If the disk has failed, the write reports it.
 		return 0
 	}
-	used := size.GarbageBytes
+	return reserved
+}
+
+// reserveApplies reports whether the store has a limit, and its files use more than half of it.
+func (c *Compactor) reserveApplies(storeLimit int64) bool {
+	used := c.StoreSize().GarbageBytes
 	for f := range c.opts.Catalog.Snapshot().All() { // The last measurement may predate an import.
-		if used += f.Size; used > size.LimitBytes/2 {
-			return reserved
+		if used += f.Size; used > storeLimit/2 {
+			return storeLimit > 0
 		}
 	}
-	return 0
+	return false
 }
 
 // MayBackfill keeps backfills, which can outrun garbage collection, out of the reserved space, and out of the space that

@@ -159,6 +159,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		var due awaiting
 		q := c.measure(s, scope, limits[scope], nil, func(files []*catalog.File) *survey {
 			err, due = by.findRepeats(ctx, files), c.findAwaiting(ctx, by, scope, files, state)
+			by.freed = due.shares
 			return by.survey(ctx, files, allReads)
 		})
 		if err != nil {

@@ -662,8 +662,8 @@ func TestStalledTenantLeavesTheReserve(t *testing.T) {
 	}
 }
 
-// The store's limit would expire the data of all tenants for what a tenant keeps beyond the reserve.
-func TestSmallTenantLeavesTheReserveOfTheStore(t *testing.T) {
+// Once the reserve applies, the store's limit would expire the data of all tenants for what a tenant keeps beyond it.
+func TestSmallTenantLeavesTheReserveOnlyIfItApplies(t *testing.T) {
 	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
 	w.disk, w.steady, w.cluster, w.scope, w.rules = 0, true, false, "default", []plan.Rule{dropRule(6*time.Hour, nil)}
 	w.start()
@@ -672,6 +672,10 @@ func TestSmallTenantLeavesTheReserveOfTheStore(t *testing.T) {
 		o.SizeLimits, o.Rules = map[series.Tenant]int64{"default": w.limit, WholeStore: 50 * w.limit}, w.rules
 		o.DiskSpace = func() (int64, int64, error) { return 5 * w.limit, 100 * w.limit, nil }
 	})
+	if w.must(w.Expire(t.Context(), w.now)); w.expiredBySize() {
+		t.Error("samples expired in a store that is almost empty")
+	}
+	w.add(func(f *catalog.File) { f.Tenant, f.Size = "other", 30*w.limit })
 	if w.must(w.Expire(t.Context(), w.now)); !w.expiredBySize() {
 		t.Error("nothing expired")
 	}

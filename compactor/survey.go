@@ -38,8 +38,8 @@ const (
 	// There are as many strata as it takes to read about surveySeries index entries, within these bounds.
 	minStrata, maxStrata = 32, 256
 	surveySeries         = 4 << 20
-	// allReads is enough for any survey: two files per stratum, and the large ones.
-	allReads = 2*maxStrata + minStrata + 1
+	// allReads is enough for any survey: two files per stratum of each kind, and the large ones.
+	allReads = 4*maxStrata + minStrata + 1
 )
 
 // The states in which a survey knows what has expired.
@@ -100,6 +100,7 @@ type surveyor struct {
 	probes      *probeCache
 	quarantined map[string]bool
 	repeats     map[string]*repeat                // By file ID. Without them, repeated samples count.
+	freed       map[*catalog.File]float64         // The shares that downsampling will free. Files that mostly go have their own strata.
 	periods     [3]map[series.Tenant]catalog.Mask // The tombstones that the old and the new periods would make.
 }
 
@@ -124,11 +125,12 @@ func selective(t *catalog.Tombstone) bool { return len(t.Matchers)+len(t.Except)
 // survey reads at most the given number of indexes, apart from those in the cache.
 func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) *survey {
 	v := &survey{live: totalSize(files), hidden: map[*catalog.File]float64{}, repeats: s.repeats}
-	var selected []*catalog.File
+	selected := map[bool][]*catalog.File{}
 	for _, f := range files {
 		masks, groups := s.masks(f), []seriesGroup{{minT: f.MinT, maxT: f.MaxT, share: 1}}
 		if hasIndex(f) && slices.ContainsFunc(slices.Concat(masks[:]...), selective) {
-			selected = append(selected, f)
+			goes := s.freed[f] > 0.5
+			selected[goes] = append(selected[goes], f)
 			v.split(f, s.distinctBytes(f), groups, masks)
 			continue
 		}
@@ -140,7 +142,7 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 		v.extents = append(v.extents, v.split(f, s.distinctBytes(f), groups, masks)...)
 	}
 	var sampled, visible, widest float64
-	for _, stratum := range stratify(selected) {
+	for _, stratum := range slices.Concat(stratify(selected[false]), stratify(selected[true])) {
 		f := drawFile(stratum)
 		masks, bytes := s.masks(f), s.distinctBytes(stratum...)
 		groups, err := s.cache.groups(ctx, s.bucket, f, slices.Concat(masks[:]...), v.live, &reads)
