@@ -109,19 +109,24 @@ func (c *changeCheck) checkRulesInStore(ctx context.Context, f forecast, tenants
 const largeAggregate = 10
 
 // freedByRules estimates, by state, the share of each file that downsampling will free. It is negative if the file's aggregates
-// are larger. Tenants whose rules stay the same are left out.
+// are larger. Where the rules stay the same, it estimates what a size limit does not count now.
 func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, tenants []series.Tenant) (freed [3]map[*catalog.File]float64, err error) {
 	for state, a := range map[int]appliedRetention{underOld: old, underNew: next} {
 		freed[state] = map[*catalog.File]float64{}
 		for _, t := range tenants {
-			if old.sameRules(next, t) || next.Sizes[t] == 0 && next.Sizes[WholeStore] == 0 {
+			if old.Sizes[t]+old.Sizes[WholeStore]+next.Sizes[t]+next.Sizes[WholeStore] == 0 {
 				continue
 			}
 			in := plan.State{Files: slices.Values(plan.FilesOf(f.snapshot, t)), Now: f.now.UnixMilli(), Rules: a.Downsampling[t].Rules}
-			shares, err := f.freedBy(ctx, state, plan.Outcomes(in))
+			same, jobs, perAggregate := old.sameRules(next, t), plan.Outcomes, float64(largeAggregate)
+			if same {
+				jobs, perAggregate = plan.Replacements, plan.SamplesPerAggregate
+			}
+			shares, err := f.freedBy(ctx, state, jobs(in), perAggregate)
 			if err != nil {
 				return freed, fmt.Errorf("estimate the size of tenant %s after downsampling: %w", t, err)
 			}
+			maps.DeleteFunc(shares, func(_ *catalog.File, share float64) bool { return same && share < 0 })
 			maps.Copy(freed[state], shares)
 		}
 	}
@@ -130,7 +135,7 @@ func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, 
 
 // freedBy reads one file for each stratum of those to which the jobs apply the same rules. If that file is all hidden, the
 // others of its stratum get the average share.
-func (s surveyor) freedBy(ctx context.Context, state int, jobs []plan.Job) (map[*catalog.File]float64, error) {
+func (s surveyor) freedBy(ctx context.Context, state int, jobs []plan.Job, perAggregate float64) (map[*catalog.File]float64, error) {
 	shares, files, rules := map[*catalog.File]float64{}, map[string][]*catalog.File{}, map[string][]*plan.Rule{}
 	for _, j := range jobs {
 		key := fmt.Sprint(j.Rules)
@@ -145,7 +150,7 @@ func (s surveyor) freedBy(ctx context.Context, state int, jobs []plan.Job) (map[
 		strata := stratify(all)
 		estimates, average := make([]freedEstimate, len(strata)), freedEstimate{}
 		for i, stratum := range strata {
-			e, err := s.estimateFreed(ctx, drawFile(stratum), state, rules[key], max(allProbeRows*totalSize(stratum)/totalSize(all), minProbeRows), largeAggregate)
+			e, err := s.estimateFreed(ctx, drawFile(stratum), state, rules[key], max(allProbeRows*totalSize(stratum)/totalSize(all), minProbeRows), perAggregate)
 			if err != nil {
 				return nil, err
 			}

@@ -139,9 +139,8 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 	}
 	c.probes.sweep(c.opts.Catalog.Snapshot())
 	maps.DeleteFunc(c.replaced, func(scope series.Tenant, _ *fileFacts[float64]) bool { return limits[scope] == 0 })
-	state := plan.State{
-		Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: applied.rules(),
-	}
+	// A quarantined file only delays the downsampling of its unit, so it counts as readable here.
+	state := plan.State{NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: applied.rules()}
 	var errs []error
 	var keepFree int64
 	for _, scope := range append(c.opts.Catalog.Snapshot().Tenants(), WholeStore) {
