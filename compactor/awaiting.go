@@ -101,7 +101,7 @@ func (s surveyor) selectiveMask(f *catalog.File, state int) catalog.Mask {
 // freedEstimate counts the drawn samples that are visible, and how many of them downsampling frees.
 type freedEstimate struct{ visible, freed float64 }
 
-// shareOr returns the freed share of the visible samples, or a default if none was drawn.
+// shareOr returns the freed share of the visible samples, or a default if none could be drawn.
 func (e freedEstimate) shareOr(unknown float64) float64 {
 	if e.visible == 0 {
 		return unknown
@@ -112,15 +112,13 @@ func (e freedEstimate) shareOr(unknown float64) float64 {
 // estimateFreed estimates what some rules free of a raw file, if an aggregate takes the space of perAggregate samples.
 func (s surveyor) estimateFreed(ctx context.Context, f *catalog.File, state int, rules []*plan.Rule, draws int64, perAggregate float64) (e freedEstimate, err error) {
 	mask := s.selectiveMask(f, state)
-	e.visible = float64(draws)
 	err = eachWithFile(ctx, s, f, [][]int64{drawRows(f.Size, draws)}, func(index *storage.OpenFile, positions []int64) error {
 		return index.Reader.SamplesAt(ctx, f.Size, positions, func(ls labels.Labels, samples *series.Samples, i int) {
 			last, made := samples.Len()-1, map[int64]bool{}
 			if t := samples.Times[i]; mask.Of(ls).Covers(t, t) {
-				e.visible--
 				return
 			}
-			if last == 0 || samples.HistogramAt(i) != nil {
+			if e.visible++; last == 0 || samples.HistogramAt(i) != nil {
 				return
 			}
 			if plan.KeptInstead(rules, ls) > 0 {

@@ -77,17 +77,17 @@ func TestSurveyDrawsFilesThatAwaitDownsamplingSeparately(t *testing.T) {
 	}
 }
 
-func TestDamagedFileDoesNotMakeItsUnitCountInFull(t *testing.T) {
+func TestDamagedFileAndItsUnitAwaitDownsampling(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	w := newDownsamplingWorld(t, r, "m")
 	w.disk, w.steady, w.cluster, w.rules = 0, true, false, []plan.Rule{dropRule(6*time.Hour, nil)}
 	w.start()
 	w.step(0)
 	month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70)
-	w.importAs(series.UnitMonth, 1, scrape(r, []string{"m i=9"}, month.First(), worldStep, 100), month.Day, month.Day+1)
+	w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First()+1, worldStep, 20*worldPerDay), month.Day, month.Day+20)
 	damaged := w.rig.Live(catalog.Samples)[0]
 	w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First(), worldStep, 28*worldPerDay), month.Day, month.Day+28)
-	w.flip(damaged.Name, 10)
+	w.flip(damaged.Name, int(damaged.Size)-10)
 	_ = w.scrubber.Damaged(t.Context(), damaged, series.ErrCorrupt) // It reports the quarantine.
 	if w.must(w.Expire(t.Context(), w.now)); len(w.quarantined()) != 1 || w.expiredBySize() {
 		t.Errorf("samples expired, or the quarantine has %v", w.quarantined())

@@ -66,6 +66,9 @@ func (a appliedRetention) sameRules(other appliedRetention, t series.Tenant) boo
 	return a.Downsampling[t].Rules.String() == other.Downsampling[t].Rules.String()
 }
 
+// limits reports whether a size limit applies to a tenant.
+func (a appliedRetention) limits(t series.Tenant) bool { return a.Sizes[t]+a.Sizes[WholeStore] > 0 }
+
 // rules returns the accepted rules of all tenants.
 func (a appliedRetention) rules() (all []plan.Rule) {
 	for _, recorded := range a.Downsampling {
@@ -77,7 +80,7 @@ func (a appliedRetention) rules() (all []plan.Rule) {
 // restrict limits tenants under a size limit to their accepted rules. If the configuration edits or removes an accepted rule, the
 // tenant gets no rules, because the old ones might drop samples that the new ones retain.
 func (a appliedRetention) restrict(state *plan.State) {
-	limited := func(r plan.Rule) bool { return a.Sizes[r.Tenant]+a.Sizes[WholeStore] > 0 }
+	limited := func(r plan.Rule) bool { return a.limits(r.Tenant) }
 	configured := a.withRules(state.Rules, time.Time{})
 	state.Rules = slices.DeleteFunc(slices.Clone(state.Rules), limited)
 	state.RulesSince = map[series.Tenant]int64{}
@@ -109,16 +112,20 @@ func (c *changeCheck) checkRulesInStore(ctx context.Context, f forecast, tenants
 const largeAggregate = 10
 
 // freedByRules estimates, by state, the share of each file that downsampling will free. It is negative if the file's aggregates
-// are larger. Where the rules stay the same, it estimates what a size limit does not count now.
-func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, tenants []series.Tenant) (freed [3]map[*catalog.File]float64, err error) {
+// are larger. Where the rules stay the same or do not matter, it estimates what a size limit does not count now.
+func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, tenants []series.Tenant, perChanged float64) (freed [3]map[*catalog.File]float64, err error) {
+	fits := func(scope series.Tenant) bool {
+		return totalSize(plan.FilesOf(f.snapshot, tenantsOf(f.snapshot, scope)...)) <= budget(scope, old.Sizes[scope], f.wal)
+	}
+	storeFits := fits(WholeStore)
 	for state, a := range map[int]appliedRetention{underOld: old, underNew: next} {
 		freed[state] = map[*catalog.File]float64{}
 		for _, t := range tenants {
-			if old.Sizes[t]+old.Sizes[WholeStore]+next.Sizes[t]+next.Sizes[WholeStore] == 0 {
+			same, jobs, perAggregate := old.sameRules(next, t) || !next.limits(t), plan.Outcomes, perChanged
+			if same && storeFits && fits(t) {
 				continue
 			}
 			in := plan.State{Files: slices.Values(plan.FilesOf(f.snapshot, t)), Now: f.now.UnixMilli(), Rules: a.Downsampling[t].Rules}
-			same, jobs, perAggregate := old.sameRules(next, t), plan.Outcomes, float64(largeAggregate)
 			if same {
 				jobs, perAggregate = plan.Replacements, plan.SamplesPerAggregate
 			}

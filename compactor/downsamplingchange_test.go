@@ -185,13 +185,15 @@ func TestRuleIsGuardedWhileADeleteIsPending(t *testing.T) {
 
 // The raw samples exceed the limit, but it does not expire them, so a shorter period would.
 func TestPeriodIsGuardedWhileAnImportAwaitsDownsampling(t *testing.T) {
-	for _, scope := range []series.Tenant{WholeStore, "default"} {
+	for scope, edit := range map[series.Tenant]int64{WholeStore: 0, "default": series.DayMillis} {
 		w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
-		w.disk, w.steady, w.cluster, w.scope, w.rules = 0, true, false, scope, []plan.Rule{dropRule(6*time.Hour, nil)}
+		w.disk, w.steady, w.cluster, w.scope, w.rules = 0, true, false, scope, []plan.Rule{dropRule(48*time.Minute, nil)}
 		w.start()
 		w.backfill(50, func() {})
+		edited := w.rules[0]
+		edited.After += edit
 		w.rebuild(func(o *Options) {
-			o.SizeLimits, o.Rules, o.DefaultKeep, o.Collect.MinFiles = map[series.Tenant]int64{scope: w.limit}, w.rules, 10*wholeDay, 1000
+			o.SizeLimits, o.Rules, o.DefaultKeep, o.Collect.MinFiles = map[series.Tenant]int64{scope: w.limit}, []plan.Rule{edited}, 20*wholeDay, 1000
 		})
 		if err := w.Expire(t.Context(), w.now); !errors.Is(err, plan.ErrRefused) || w.stored() != w.written {
 			t.Errorf("%d of %d samples are left: %v", w.stored(), w.written, err)

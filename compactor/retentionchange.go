@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"reflect"
+	"slices"
 	"time"
 
 	"herringbone/compactor/plan"
@@ -59,8 +60,26 @@ func (f forecast) blocked(ctx context.Context, a appliedRetention, t series.Tena
 	return f.expiry(ctx, a.policies(t, f.downsampling), t, f.guard).Refused != nil
 }
 
-// losses returns the losses of some tenants or of WholeStore.
+// losses returns the losses of some tenants or of WholeStore. If downsampling rules change, either small or large aggregates may
+// be the worse case: small ones leave more to lose, and large ones displace more.
 func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes []series.Tenant) map[series.Tenant]loss {
+	losses := f.lossesWith(ctx, old, next, scopes, plan.SamplesPerAggregate)
+	if !slices.ContainsFunc(f.snapshot.Tenants(), func(t series.Tenant) bool { return next.limits(t) && !old.sameRules(next, t) }) {
+		return losses
+	}
+	for t, worse := range f.lossesWith(ctx, old, next, scopes, largeAggregate) {
+		other := losses[t]
+		if other.share > worse.share {
+			worse, other = other, worse
+		}
+		worse.found, worse.err = worse.found || other.found, cmp.Or(worse.err, other.err)
+		losses[t] = worse
+	}
+	return losses
+}
+
+// lossesWith returns the losses if an aggregate of a changed tenant takes the space of perAggregate samples.
+func (f forecast) lossesWith(ctx context.Context, old, next appliedRetention, scopes []series.Tenant, perAggregate float64) map[series.Tenant]loss {
 	all := scopes
 	if next.Sizes[WholeStore] > 0 && len(scopes) > 0 {
 		all = append(f.snapshot.Tenants(), WholeStore)
@@ -81,7 +100,7 @@ func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes
 		}
 		reach[t] = plan.NewlyExpiredUntil(horizons[underOld], horizons[underNew])
 	}
-	freed, err := f.freedByRules(ctx, old, next, all)
+	freed, err := f.freedByRules(ctx, old, next, all, perAggregate)
 	surveys, cutoffs := f.applyLimits(ctx, old, next, all, changed, freed)
 	for _, t := range all {
 		c := cutoffs.of(t)

@@ -139,7 +139,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 	}
 	c.probes.sweep(c.opts.Catalog.Snapshot())
 	maps.DeleteFunc(c.replaced, func(scope series.Tenant, _ *fileFacts[float64]) bool { return limits[scope] == 0 })
-	// A quarantined file only delays the downsampling of its unit, so it counts as readable here.
+	// A quarantined file only delays the downsampling of its unit, so the state omits the quarantine.
 	state := plan.State{NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: applied.rules()}
 	var errs []error
 	var keepFree int64
