@@ -62,6 +62,9 @@ func (c Config) retentionWarnings() (warnings []string) {
 	}
 	longest := c.writeRetention()
 	for i, r := range c.Downsampling {
+		if r.KeepSamples != nil && !*r.KeepSamples && time.Duration(r.After) < 24*time.Hour {
+			warnings = append(warnings, fmt.Sprintf("downsampling[%d] drops raw samples after only %v: check the unit", i, r.After))
+		}
 		if keep := longest(cmp.Or(series.Tenant(r.Tenant), series.DefaultTenant)); keep > 0 && time.Duration(r.After) >= keep {
 			warnings = append(warnings, fmt.Sprintf("downsampling[%d] starts after %v, but samples expire after %v: lower its after setting or extend retention", i, r.After, Duration(keep)))
 		}
