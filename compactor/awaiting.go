@@ -95,6 +95,9 @@ func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Te
 // selectiveMask returns the tombstones that hide only some series of a file in a state.
 func (s surveyor) selectiveMask(f *catalog.File, state int) catalog.Mask {
 	masks := s.masks(f)
+	if state == underNew { // A longer period brings expired rows back.
+		masks[current] = masks[current].Deletes()
+	}
 	return slices.DeleteFunc(slices.Concat(masks[current], masks[state]), func(t *catalog.Tombstone) bool { return !selective(t) })
 }
 

@@ -200,3 +200,23 @@ func TestPeriodIsGuardedWhileAnImportAwaitsDownsampling(t *testing.T) {
 		}
 	}
 }
+
+// The longer period brings back series that no rule downsamples, and they would displace the others.
+func TestLongerPeriodIsGuardedWhileAnImportAwaitsDownsampling(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m", "debug")
+	today := series.Day(w.now.UnixMilli())
+	expire := func(keep time.Duration, maxShare float64) error {
+		w.rebuild(func(o *Options) {
+			o.SizeLimits, o.MaxExpireShare = map[series.Tenant]int64{"default": w.limit}, maxShare
+			o.Rules = []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m"))}
+			o.Retention = []plan.RetentionRule{{Matchers: compacttest.Selector(t, "__name__", "debug"), Keep: keep}}
+		})
+		return w.Expire(t.Context(), w.now)
+	}
+	w.importAs(series.UnitDay, 1, scrape(r, w.names, (today-70)*series.DayMillis, worldStep, 60*worldPerDay), today-70, today-10)
+	w.must(expire(7*wholeDay, 1))
+	if err := expire(700*wholeDay, 0.5); !errors.Is(err, plan.ErrRefused) || w.expiredBySize() {
+		t.Errorf("expired by size: %v, error: %v", w.expiredBySize(), err)
+	}
+}

@@ -148,6 +148,7 @@ func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, s
 	freed [3]map[*catalog.File]float64,
 ) (map[series.Tenant]*survey, sizeCutoffs) {
 	surveys, cutoffs := map[series.Tenant]*survey{}, sizeCutoffs{}
+	f.freed = freed[underOld]
 	for _, t := range scopes {
 		files, from, to := plan.FilesOf(f.snapshot, tenantsOf(f.snapshot, t)...), budget(t, old.Sizes[t], f.wal), budget(t, next.Sizes[t], f.wal)
 		if totalSize(files)+addedBytes(freed[underNew]) <= min(from, to) {
