@@ -16,8 +16,8 @@ import (
 // gate bounds the requests at work and the bytes they hold, of which tenants have
 // fair parts. It may be used from any goroutine.
 type gate struct {
-	slots    *work.FairSemaphore
-	memory   *work.FairSemaphore
+	slots    *work.FairSemaphore[series.Tenant]
+	memory   *work.FairSemaphore[series.Tenant]
 	maxSlots int
 	maxBytes int64
 	wait     time.Duration
@@ -31,8 +31,8 @@ const largeRequest = 4 << 20
 
 func newGate(o Options, m *metrics) *gate {
 	return &gate{
-		slots:    work.NewFairSemaphore(int64(o.MaxInFlightRequests), nil),
-		memory:   work.NewFairSemaphore(o.MaxInFlightBytes, nil),
+		slots:    work.NewFairSemaphore[series.Tenant](int64(o.MaxInFlightRequests), nil),
+		memory:   work.NewFairSemaphore[series.Tenant](o.MaxInFlightBytes, nil),
 		maxSlots: o.MaxInFlightRequests,
 		maxBytes: o.MaxInFlightBytes,
 		wait:     o.MaxWait,
@@ -111,7 +111,7 @@ func (l *lease) release() {
 	l.shrink(0)
 }
 
-func (g *gate) acquire(ctx context.Context, f *work.FairSemaphore, t series.Tenant, n int64) error {
+func (g *gate) acquire(ctx context.Context, f *work.FairSemaphore[series.Tenant], t series.Tenant, n int64) error {
 	if f.TryAcquire(t, n) {
 		return nil
 	}

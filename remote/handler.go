@@ -24,7 +24,7 @@ type handler struct {
 	opts      Options
 	gate      *gate
 	metrics   *metrics
-	windows   *work.FairSemaphore // See streamWindowBytes.
+	windows   *work.FairSemaphore[series.Tenant] // See streamWindowBytes.
 	deltas    *deltaSums
 	databases *influxDatabases
 	pool      *sync.Pool // of *request
@@ -132,7 +132,7 @@ func newHandler(o Options) (*handler, error) {
 		opts:      o,
 		gate:      newGate(o, m),
 		metrics:   m,
-		windows:   work.NewFairSemaphore(streamWindowBytes, nil),
+		windows:   work.NewFairSemaphore[series.Tenant](streamWindowBytes, nil),
 		deltas:    newDeltaSums(o),
 		databases: newInfluxDatabases(),
 		pool:      &sync.Pool{New: func() any { return new(request) }},

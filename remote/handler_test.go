@@ -79,7 +79,7 @@ func expectIdle(t *testing.T, h *handler) {
 	if n, b := testutil.ToFloat64(h.metrics.inFlightRequests), testutil.ToFloat64(h.metrics.inFlightBytes); n != 0 || b != 0 {
 		t.Errorf("gate still holds %v requests, %v bytes", n, b)
 	}
-	for _, f := range []*work.FairSemaphore{h.gate.slots, h.gate.memory} {
+	for _, f := range []*work.FairSemaphore[series.Tenant]{h.gate.slots, h.gate.memory} {
 		if _, used := f.Used(""); used != 0 {
 			t.Errorf("gate is not whole, %d are in use", used)
 		}

@@ -27,10 +27,12 @@ const maxQuickRun = 10 * time.Second
 
 // capacity bounds the evaluations of one lane over all groups. Rules that last took over maxQuickRun or their interval
 // get only half of it.
-type capacity struct{ slots, slow *work.FairSemaphore }
+type capacity struct {
+	slots, slow *work.FairSemaphore[series.Tenant]
+}
 
 func newCapacity(n int) capacity {
-	return capacity{work.NewFairSemaphore(int64(max(n, 1)), nil), work.NewFairSemaphore(int64(max(n/2, 1)), nil)}
+	return capacity{work.NewFairSemaphore[series.Tenant](int64(max(n, 1)), nil), work.NewFairSemaphore[series.Tenant](int64(max(n/2, 1)), nil)}
 }
 
 // worker is the state of a rule in one lane.

@@ -116,7 +116,7 @@ type Manager struct {
 	notifier    *notifier
 	checkpoints *checkpoints
 	senderFor   func(name string) promrules.Sender
-	parsing     *work.FairSemaphore // See Manager.parse.
+	parsing     *work.FairSemaphore[series.Tenant] // See Manager.parse.
 	memory      *stateMemory
 	senders     senders
 	peers       atomic.Pointer[peers] // nil until the first exchange.

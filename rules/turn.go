@@ -13,7 +13,7 @@ const turnLength = time.Second
 
 // turn is a task's share of a lane's capacity.
 type turn struct {
-	slots  *work.FairSemaphore
+	slots  *work.FairSemaphore[series.Tenant]
 	tenant series.Tenant
 	held   bool
 	since  time.Time

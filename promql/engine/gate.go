@@ -14,8 +14,8 @@ import (
 // those that had to wait for memory, get only some of its slots: however many there are,
 // small queries go on. Tenants share both fairly.
 type gate struct {
-	slots   *work.FairSemaphore
-	large   *work.FairSemaphore
+	slots   *work.FairSemaphore[series.Tenant]
+	large   *work.FairSemaphore[series.Tenant]
 	running atomic.Int64
 }
 
@@ -23,7 +23,7 @@ type gate struct {
 const largeShare = 3
 
 func newGate(n int) *gate {
-	return &gate{slots: work.NewFairSemaphore(int64(n), nil), large: work.NewFairSemaphore(int64(max(n*largeShare/4, 1)), nil)}
+	return &gate{slots: work.NewFairSemaphore[series.Tenant](int64(n), nil), large: work.NewFairSemaphore[series.Tenant](int64(max(n*largeShare/4, 1)), nil)}
 }
 
 // enter waits for a slot and returns how many are then in use. The error is
@@ -125,11 +125,13 @@ func (s *slot) enter(ctx context.Context) error {
 // came: if many short queries ran at once, all would end late, and would hold more memory
 // until then. After turnTime the next query begins although this one still runs, so long
 // queries and slow disks delay no others.
-type turns struct{ *work.FairSemaphore }
+type turns struct {
+	*work.FairSemaphore[series.Tenant]
+}
 
 const turnTime = 100 * time.Millisecond
 
-func newTurns() turns { return turns{work.NewFairSemaphore(int64(work.Cores()), nil)} }
+func newTurns() turns { return turns{work.NewFairSemaphore[series.Tenant](int64(work.Cores()), nil)} }
 
 // take waits for a turn. end gives it back; it may be called several times.
 func (f turns) take(ctx context.Context, t series.Tenant) (end func(), err error) {

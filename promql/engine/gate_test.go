@@ -10,13 +10,14 @@ import (
 	prom "github.com/prometheus/prometheus/promql"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 	"herringbone/storage/work"
 )
 
 func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		turns := turns{work.NewFairSemaphore(1, nil)}
+		turns := turns{work.NewFairSemaphore[series.Tenant](1, nil)}
 		begin := time.Now()
 		take := func() func() {
 			t.Helper()

@@ -34,8 +34,8 @@ type Pool struct {
 	opts  Options
 	m     *metrics
 	log   *slog.Logger
-	slots *work.FairSemaphore // One for each session.
-	wake  chan struct{}       // Tells Run to look at the processes.
+	slots *work.FairSemaphore[series.Tenant] // One for each session.
+	wake  chan struct{}                      // Tells Run to look at the processes.
 
 	notStarted, notRemoved work.Repeated
 
@@ -65,7 +65,7 @@ func NewPool(o Options, reg prometheus.Registerer, log *slog.Logger) (*Pool, err
 	}
 	return &Pool{
 		opts: o, m: newMetrics(reg), log: log,
-		slots: work.NewFairSemaphore(int64(o.Children), nil), wake: make(chan struct{}, 1),
+		slots: work.NewFairSemaphore[series.Tenant](int64(o.Children), nil), wake: make(chan struct{}, 1),
 		all: map[*process]bool{}, changed: make(chan struct{}),
 	}, nil
 }

@@ -41,7 +41,7 @@ type Options struct {
 // Limiter enforces tenant limits. It is safe for concurrent use.
 type Limiter struct {
 	opts    Options
-	queries *work.FairSemaphore // One slot each.
+	queries *work.FairSemaphore[series.Tenant] // One slot each.
 	active  activeTenants
 	shares  atomic.Pointer[map[tenantRate]rateShare] // See ShareWith.
 

@@ -7,27 +7,25 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"herringbone/storage/series"
 )
 
 // FairSemaphore is a weighted semaphore with a queue for each tenant, so that many requests from one tenant do
 // not delay the others. Freed capacity goes to the waiting tenant that holds the least, and among equals to the
 // tenant that was served longest ago. The requests of a single tenant are served in arrival order. It is safe
-// for concurrent use.
-type FairSemaphore struct {
+// for concurrent use. T is the type of a tenant's name.
+type FairSemaphore[T ~string] struct {
 	size int64
 	// limit returns how much a tenant may hold, or 0 for no limit. It may be nil.
-	limit func(series.Tenant) int64
+	limit func(T) int64
 
 	mu      sync.Mutex // Guards what follows.
 	used    int64
 	waiting int
 	// tenants holds the tenants that hold or wait for capacity.
-	tenants  map[series.Tenant]*tenantState
-	turns    uint64        // So far.
-	arrivals uint64        // Claims queued so far.
-	last     series.Tenant // Who asked last.
+	tenants  map[T]*tenantState
+	turns    uint64 // So far.
+	arrivals uint64 // Claims queued so far.
+	last     T      // Who asked last.
 	// contendedAt is when a request last came from a different tenant than the one before it.
 	contendedAt time.Time
 }
@@ -47,8 +45,8 @@ type waiter struct {
 
 // NewFairSemaphore returns a semaphore with the given capacity. limit returns how much a tenant may hold, or 0
 // for no limit, and is called at each acquisition. If it is nil, no tenant has a limit.
-func NewFairSemaphore(size int64, limit func(series.Tenant) int64) *FairSemaphore {
-	return &FairSemaphore{size: size, limit: limit, tenants: map[series.Tenant]*tenantState{}}
+func NewFairSemaphore[T ~string](size int64, limit func(T) int64) *FairSemaphore[T] {
+	return &FairSemaphore[T]{size: size, limit: limit, tenants: map[T]*tenantState{}}
 }
 
 // Unbounded is the size of a FairSemaphore that only bounds what each tenant has.
@@ -63,7 +61,7 @@ const (
 )
 
 // TryAcquire acquires n units if that is possible without waiting, and reports whether it did.
-func (f *FairSemaphore) TryAcquire(t series.Tenant, n int64) bool {
+func (f *FairSemaphore[T]) TryAcquire(t T, n int64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.observe(t)
@@ -78,7 +76,7 @@ func (f *FairSemaphore) TryAcquire(t series.Tenant, n int64) bool {
 
 // Acquire waits for n units, which the caller must release. If ctx ends first, it acquires nothing and returns
 // the error of ctx.
-func (f *FairSemaphore) Acquire(ctx context.Context, t series.Tenant, n int64) error {
+func (f *FairSemaphore[T]) Acquire(ctx context.Context, t T, n int64) error {
 	if f.TryAcquire(t, n) {
 		return nil
 	}
@@ -109,20 +107,20 @@ func (f *FairSemaphore) Acquire(ctx context.Context, t series.Tenant, n int64) e
 	return ctx.Err()
 }
 
-func (f *FairSemaphore) acquireLocked(p *tenantState, n int64) {
+func (f *FairSemaphore[T]) acquireLocked(p *tenantState, n int64) {
 	f.turns++
 	p.turn = f.turns
 	p.used, f.used = p.used+n, f.used+n
 }
 
 // Release releases n units.
-func (f *FairSemaphore) Release(t series.Tenant, n int64) {
+func (f *FairSemaphore[T]) Release(t T, n int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.releaseLocked(t, n)
 }
 
-func (f *FairSemaphore) releaseLocked(t series.Tenant, n int64) {
+func (f *FairSemaphore[T]) releaseLocked(t T, n int64) {
 	p := f.stateOf(t)
 	p.used, f.used = p.used-n, f.used-n
 	f.removeIfIdle(t, p)
@@ -130,7 +128,7 @@ func (f *FairSemaphore) releaseLocked(t series.Tenant, n int64) {
 }
 
 // Waiting is how many wait: of a tenant, and in all.
-func (f *FairSemaphore) Waiting(t series.Tenant) (own, all int) {
+func (f *FairSemaphore[T]) Waiting(t T) (own, all int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if p := f.tenants[t]; p != nil {
@@ -140,7 +138,7 @@ func (f *FairSemaphore) Waiting(t series.Tenant) (own, all int) {
 }
 
 // Used is how much is given out: to a tenant, and in all.
-func (f *FairSemaphore) Used(t series.Tenant) (own, all int64) {
+func (f *FairSemaphore[T]) Used(t T) (own, all int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if p := f.tenants[t]; p != nil {
@@ -150,7 +148,7 @@ func (f *FairSemaphore) Used(t series.Tenant) (own, all int64) {
 }
 
 // observe records which tenant made a request.
-func (f *FairSemaphore) observe(t series.Tenant) {
+func (f *FairSemaphore[T]) observe(t T) {
 	if t != f.last {
 		if f.last != "" {
 			f.contendedAt = time.Now()
@@ -159,7 +157,7 @@ func (f *FairSemaphore) observe(t series.Tenant) {
 	}
 }
 
-func (f *FairSemaphore) stateOf(t series.Tenant) *tenantState {
+func (f *FairSemaphore[T]) stateOf(t T) *tenantState {
 	p := f.tenants[t]
 	if p == nil {
 		p = &tenantState{}
@@ -168,14 +166,14 @@ func (f *FairSemaphore) stateOf(t series.Tenant) *tenantState {
 	return p
 }
 
-func (f *FairSemaphore) removeIfIdle(t series.Tenant, p *tenantState) {
+func (f *FairSemaphore[T]) removeIfIdle(t T, p *tenantState) {
 	if p.used == 0 && len(p.queue) == 0 {
 		delete(f.tenants, t)
 	}
 }
 
 // withinShare reports whether a tenant may acquire n more units, given what it already holds.
-func (f *FairSemaphore) withinShare(t series.Tenant, p *tenantState, n int64) bool {
+func (f *FairSemaphore[T]) withinShare(t T, p *tenantState, n int64) bool {
 	if f.limit != nil {
 		if limit := f.limit(t); limit > 0 && p.used+n > limit {
 			return false
@@ -185,7 +183,7 @@ func (f *FairSemaphore) withinShare(t series.Tenant, p *tenantState, n int64) bo
 }
 
 // next returns whose turn it is, nil if nobody who waits may have more.
-func (f *FairSemaphore) next() (t series.Tenant, best *tenantState) {
+func (f *FairSemaphore[T]) next() (t T, best *tenantState) {
 	if f.waiting == 0 {
 		return "", nil
 	}
@@ -201,13 +199,13 @@ func (f *FairSemaphore) next() (t series.Tenant, best *tenantState) {
 }
 
 // blocked reports whether somebody waits for what is there: who asks for little does not overtake who needs much.
-func (f *FairSemaphore) blocked() bool {
+func (f *FairSemaphore[T]) blocked() bool {
 	_, p := f.next()
 	return p != nil
 }
 
 // grant gives out what there is.
-func (f *FairSemaphore) grant() {
+func (f *FairSemaphore[T]) grant() {
 	for {
 		_, p := f.next()
 		if p == nil || f.used+p.queue[0].n > f.size {

@@ -10,17 +10,16 @@ import (
 	"time"
 
 	"herringbone/storage/seed"
-	"herringbone/storage/series"
 )
 
 // What gets free is for who has the least, and a tenant alone finds one queue.
 func TestFairTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := NewFairSemaphore(2, nil)
+		f := NewFairSemaphore[string](2, nil)
 		var order string
 		var mu sync.Mutex
 		release := make(chan struct{})
-		ask := func(tenant series.Tenant) {
+		ask := func(tenant string) {
 			go func() {
 				if err := f.Acquire(t.Context(), tenant, 1); err != nil {
 					t.Error(err)
@@ -33,7 +32,7 @@ func TestFairTurns(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		for _, tenant := range []series.Tenant{"a", "a", "a", "a", "a", "b", "b", "c"} {
+		for _, tenant := range []string{"a", "a", "a", "a", "a", "b", "b", "c"} {
 			ask(tenant)
 		}
 		if own, all := f.Waiting("a"); order != "aa" || own != 3 || all != 6 {
@@ -55,8 +54,8 @@ func TestFairTurns(t *testing.T) {
 // Of several tenants none can take all, so that the others need not wait until it gives something back. One alone can.
 func TestFairKeepsSomeFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := NewFairSemaphore(8, func(t series.Tenant) int64 { return map[series.Tenant]int64{"bound": 3}[t] })
-		takeAll := func(tenant series.Tenant) (n int64) {
+		f := NewFairSemaphore(8, func(t string) int64 { return map[string]int64{"bound": 3}[t] })
+		takeAll := func(tenant string) (n int64) {
 			for f.TryAcquire(tenant, 1) {
 				n++
 			}
@@ -82,11 +81,11 @@ func TestFairKeepsSomeFree(t *testing.T) {
 // Whatever tenants take, give back and give up, there is never more than there is, and all get something in the end.
 func TestFairRandomly(t *testing.T) {
 	seed := seed.For(t)
-	f := NewFairSemaphore(100, nil)
+	f := NewFairSemaphore[string](100, nil)
 	var wg sync.WaitGroup
 	for i := range 30 {
 		r := rand.New(rand.NewPCG(seed, uint64(i)))
-		tenant := series.Tenant('a' + rune(i%4))
+		tenant := string('a' + rune(i%4))
 		wg.Go(func() {
 			for range 300 {
 				n := 1 + r.Int64N(100)
