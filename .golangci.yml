@@ -46,5 +46,5 @@ linters:
       # A test may close what it is done with, or not.
       - path: _test\.go
         linters: [errcheck, bodyclose]
-      - path: storage/(integrationtest|packagetest)/
+      - path: internal/(integrationtest|packagetest)/
         linters: [forbidigo]

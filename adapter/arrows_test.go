@@ -18,7 +18,8 @@ const module = "herringbone/"
 // Beside that, a service imports no other service; package tests may use anything.
 var order = []string{
 	// The words that all share, and what knows nothing of samples.
-	"storage/human", "storage/series", "storage/status", "storage/stall", "storage/fsys", "storage/instrument", "storage/work", "storage/aggregate", "storage/usage", "storage/queries",
+	"internal/human", "internal/stall", "internal/fsys", "internal/work", "internal/instrument",
+	"storage/series", "storage/status", "storage/aggregate", "storage/usage", "storage/queries",
 	"storage/restrict", "storage/limits",
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
@@ -147,7 +148,7 @@ func parseSource(t *testing.T, root, path string) source {
 	}
 	folder := filepath.ToSlash(filepath.Dir(rel))
 	s := source{file: filepath.ToSlash(rel), folder: folder}
-	s.test = strings.HasSuffix(rel, "_test.go") || strings.HasSuffix(folder, "test") || folder == "storage/seed"
+	s.test = strings.HasSuffix(rel, "_test.go") || strings.HasSuffix(folder, "test") || folder == "internal/seed"
 	for _, i := range f.Imports {
 		p, err := strconv.Unquote(i.Path.Value)
 		if err != nil {

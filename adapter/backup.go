@@ -23,11 +23,11 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
+	"herringbone/internal/fsys"
+	"herringbone/internal/human"
 	"herringbone/promql"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
-	"herringbone/storage/fsys"
-	"herringbone/storage/human"
 )
 
 // backupCommands are the backup and restore commands, and the values of their flags.

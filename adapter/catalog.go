@@ -12,7 +12,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 	"herringbone/storage/rebuild"
 )
 

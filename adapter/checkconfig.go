@@ -14,8 +14,8 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/adapter/server"
+	"herringbone/internal/human"
 	"herringbone/storage"
-	"herringbone/storage/human"
 )
 
 // checkConfig says whether a node would accept its configuration, without

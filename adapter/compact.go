@@ -19,9 +19,9 @@ import (
 	"herringbone/adapter/terminal"
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
+	"herringbone/internal/human"
 	"herringbone/promql"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

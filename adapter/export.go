@@ -19,8 +19,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"herringbone/adapter/transfer"
+	"herringbone/internal/human"
 	"herringbone/promql"
-	"herringbone/storage/human"
 )
 
 // exportCommands are herringbone export and what it writes.

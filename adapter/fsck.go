@@ -12,8 +12,8 @@ import (
 	"herringbone/adapter/node"
 	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
+	"herringbone/internal/human"
 	"herringbone/storage"
-	"herringbone/storage/human"
 )
 
 // errFindings means that a command ran to its end and has reported findings.

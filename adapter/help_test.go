@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 // TestHelpOfCommands: the help of a command has the flags that it uses, and no others.

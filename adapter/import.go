@@ -19,7 +19,7 @@ import (
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 )
 
 // importCommands are herringbone import and what it takes.

@@ -15,8 +15,8 @@ import (
 
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
+	"herringbone/internal/human"
 	"herringbone/remote/table"
-	"herringbone/storage/human"
 )
 
 // parameter is a flag value that is passed on as the URL parameter with the same name.

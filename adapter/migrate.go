@@ -21,12 +21,12 @@ import (
 	"herringbone/adapter/node"
 	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
+	"herringbone/internal/fsys"
+	"herringbone/internal/human"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

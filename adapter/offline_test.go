@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 func wantOutput(t *testing.T, wantCode int, want string, args ...string) {

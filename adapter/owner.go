@@ -13,7 +13,7 @@ import (
 	"syscall"
 
 	"herringbone/adapter/config"
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 )
 
 // offlineDir returns the data directory that a command opens directly, or "" if it opens none.

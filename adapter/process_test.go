@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/packagetest"
 	"herringbone/sql/worker"
-	"herringbone/storage/packagetest"
 )
 
 // asAdapter makes the test binary behave as the adapter: tests that need real

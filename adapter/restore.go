@@ -17,9 +17,9 @@ import (
 	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
+	"herringbone/internal/human"
 	"herringbone/ring"
 	"herringbone/storage/backup"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

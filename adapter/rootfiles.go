@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 )
 
 // rootFiles is the file system of a command that root started and that has switched to another user. It writes as

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 func TestVersionFollowsFile(t *testing.T) {

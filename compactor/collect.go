@@ -13,11 +13,11 @@ import (
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/internal/human"
+	"herringbone/internal/instrument"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
 

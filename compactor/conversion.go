@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"herringbone/internal/instrument"
 	"herringbone/storage/catalog"
-	"herringbone/storage/instrument"
 )
 
 // ConversionRecord is the progress of a tenant's conversion to the Iceberg-compatible format.

@@ -17,8 +17,8 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys/fsystest"
 	"herringbone/storage/series"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
+	"herringbone/internal/human"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -17,11 +17,11 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/internal/fsys"
+	"herringbone/internal/seed"
 	"herringbone/storage"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

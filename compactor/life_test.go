@@ -14,9 +14,9 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/internal/fsys"
+	"herringbone/internal/seed"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

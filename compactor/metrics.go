@@ -9,8 +9,8 @@ import (
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/internal/instrument"
 	"herringbone/storage/catalog"
-	"herringbone/storage/instrument"
 )
 
 type metrics struct {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"syscall"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 

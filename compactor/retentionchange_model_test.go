@@ -20,10 +20,10 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/internal/seed"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

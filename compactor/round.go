@@ -16,9 +16,9 @@ import (
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/internal/human"
+	"herringbone/internal/instrument"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
 

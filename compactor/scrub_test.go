@@ -11,9 +11,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 )
 
 // flip changes one byte of an object.

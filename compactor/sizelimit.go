@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
+	"herringbone/internal/human"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -18,12 +18,12 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

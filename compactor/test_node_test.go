@@ -20,9 +20,9 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 )
 

@@ -12,12 +12,12 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/stall"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
-	"herringbone/storage/stall"
 )
 
 // withAdmission passes each read through admission control, and holds its slots and memory until the response has been

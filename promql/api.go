@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"herringbone/internal/instrument"
 	"herringbone/promql/engine"
 	"herringbone/promql/queryable"
-	"herringbone/storage/instrument"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )

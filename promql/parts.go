@@ -5,9 +5,9 @@ import (
 	"io"
 	"net/http"
 
+	"herringbone/internal/stall"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
-	"herringbone/storage/stall"
 	"herringbone/storage/status"
 )
 

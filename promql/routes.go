@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/common/route"
 	"github.com/prometheus/prometheus/util/httputil"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 )
 
 // This file has the routes and the middleware in front of them.

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // TestStreamedStrings compares the short ways of writing strings and label sets with what

@@ -9,7 +9,7 @@ import (
 
 	"github.com/klauspost/compress/snappy"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 

@@ -4,8 +4,8 @@ import (
 	"math"
 	"net/http"
 
+	"herringbone/internal/human"
 	"herringbone/remote/pipeline"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -18,9 +18,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"go.yaml.in/yaml/v3"
 
+	"herringbone/internal/seed"
 	"herringbone/remote/forward"
 	"herringbone/remote/pipeline"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

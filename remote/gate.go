@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
+	"herringbone/internal/work"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // gate bounds the requests at work and the bytes they hold, of which tenants have

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/remote/pipeline"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Handler serves the write requests of all protocols. It is safe for concurrent use.

@@ -22,10 +22,10 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"herringbone/internal/work"
 	"herringbone/remote/pipeline"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // blocking is a Sink whose Append waits until it is told to go on.

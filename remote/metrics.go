@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 )
 
 const writeMetricsPrefix = "herringbone_remote_write_"

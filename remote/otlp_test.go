@@ -30,8 +30,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"herringbone/internal/seed"
 	"herringbone/remote/pipeline"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

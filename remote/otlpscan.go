@@ -13,8 +13,8 @@ import (
 	metricspb "go.opentelemetry.io/proto/otlp/metrics/v1"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"herringbone/internal/human"
 	"herringbone/remote/pipeline"
-	"herringbone/storage/human"
 )
 
 // This file measures an OTLP request before it is unmarshalled. The pdata library recurses without a bound, and allocates

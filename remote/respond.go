@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"herringbone/internal/human"
 	"herringbone/remote/pipeline"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )

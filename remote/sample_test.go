@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // Samples of the usual length take a shortcut, which must agree with the generated decoder, even on corrupt input.

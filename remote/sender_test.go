@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // The official client library sends, and reads our answers.

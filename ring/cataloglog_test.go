@@ -13,10 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"herringbone/internal/seed"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/work"
 )
 
 // A checkpoint orders deletes relative to a replica's WAL, for the case that the WAL is set aside and

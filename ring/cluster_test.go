@@ -16,11 +16,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/fsys/fsystest"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )

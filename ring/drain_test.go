@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

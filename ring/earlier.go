@@ -15,15 +15,15 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/storage"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/head"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
-	"herringbone/storage/work"
 )
 
 // earlierSuffix is behind the name of a log that was set aside.

@@ -23,11 +23,11 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/seed"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 )
 
 // gossip says which nodes of a cluster answer, by memberlist: each asks another one for a sign of life

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // How this node comes to its shard and leaves it. places.go has what the catalog says of that.

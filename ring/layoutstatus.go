@@ -10,9 +10,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/internal/instrument"
 	"herringbone/storage"
 	"herringbone/storage/catalog"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
 

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 )
 
 // recordShardLoss is called before a flush without a quorum, with the other replicas that take part. It records a loss

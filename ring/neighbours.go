@@ -12,10 +12,10 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"herringbone/internal/work"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Nodes that are no cluster cannot reach each other, but all read the catalog. There each notes whether

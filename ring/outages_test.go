@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/seed"
 	"herringbone/storage"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/storage"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

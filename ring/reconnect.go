@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"time"
 
-	"herringbone/storage/work"
+	"herringbone/internal/work"
 )
 
 // reconnects paces the connection attempts of a link. Every layout change breaks the links for a moment, so failures

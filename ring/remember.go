@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 )
 
 // A node can start while the catalog is away if its data directory says who had a place, and where series

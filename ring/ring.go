@@ -16,12 +16,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/storage"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Options steer a Ring.

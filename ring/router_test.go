@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/integrationtest"
+	"herringbone/internal/seed"
 	"herringbone/storage"
-	"herringbone/storage/integrationtest"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )

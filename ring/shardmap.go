@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // A layout change has these steps. The node that holds changeLease coordinates them.

@@ -12,7 +12,7 @@ import (
 
 	"modernc.org/sqlite"
 
-	"herringbone/storage/packagetest"
+	"herringbone/internal/packagetest"
 	"herringbone/storage/storagetest"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"go.yaml.in/yaml/v3"
 
+	"herringbone/internal/human"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // lane is one of the two jobs of a runner: evaluating the present (live.go), or filling in the past (history.go).

@@ -20,10 +20,10 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Catalog is the part of catalog.Catalog that holds rules.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 )
 
 type metrics struct {

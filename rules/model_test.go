@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/series"
 )
 

@@ -23,7 +23,7 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/strutil"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 	"herringbone/storage/series"
 )
 

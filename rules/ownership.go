@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"herringbone/storage/work"
+	"herringbone/internal/work"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	promrules "github.com/prometheus/prometheus/rules"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 

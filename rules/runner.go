@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/work"
+	"herringbone/internal/work"
 )
 
 // progress says which slots of a rule have been evaluated.

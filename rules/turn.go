@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // turnLength is how long an evaluation may keep other tenants waiting before it yields.

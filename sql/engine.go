@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/instrument"
 	"herringbone/sql/duck"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
@@ -22,7 +23,6 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
-	"herringbone/storage/instrument"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"

@@ -12,11 +12,11 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/human"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
 	"herringbone/storage/block"
-	"herringbone/storage/human"
 )
 
 // This file writes the answer of EXPLAIN: sections of lines, indented as trees,

@@ -17,6 +17,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/prometheus/common/model"
 
+	"herringbone/internal/stall"
 	"herringbone/sql/duck"
 	"herringbone/sql/format"
 	"herringbone/sql/syntax"
@@ -25,7 +26,6 @@ import (
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
-	"herringbone/storage/stall"
 	"herringbone/storage/status"
 )
 

@@ -9,13 +9,13 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
+	"herringbone/internal/human"
 	"herringbone/sql/duck"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -11,12 +11,12 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
+	"herringbone/internal/instrument"
 	"herringbone/sql/duck"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
 	"herringbone/storage/catalog"
-	"herringbone/storage/instrument"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"

@@ -15,11 +15,11 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
 
+	"herringbone/internal/human"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )

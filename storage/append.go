@@ -15,9 +15,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
 
+	"herringbone/internal/human"
+	"herringbone/internal/instrument"
 	"herringbone/storage/head"
-	"herringbone/storage/human"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
 

@@ -11,10 +11,10 @@ import (
 	"github.com/oklog/ulid/v2"
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/human"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -14,8 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"herringbone/storage/fsys"
-	"herringbone/storage/fsys/fsystest"
+	"herringbone/internal/fsys"
+	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

@@ -10,11 +10,11 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // FileCache keeps recently used files open, and caches parts of their indexes and their pages. Descriptors are not its concern:

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
-	"herringbone/storage/work"
 )
 
 // Pauses after flushes that failed one after the other. The longest is not longer

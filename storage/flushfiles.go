@@ -14,13 +14,13 @@ import (
 	promlabels "github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
 
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 const (

@@ -15,12 +15,12 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/human"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

@@ -13,8 +13,8 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

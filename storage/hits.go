@@ -9,12 +9,12 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/head"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // hitBytes is what a query reserves in its budget of memory for a hit, with what it is

@@ -9,9 +9,9 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

@@ -11,12 +11,12 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // LabelNames implements series.Source from indexes alone.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // The union of sorted lists has each string once, in order, and leaves them as they are.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"herringbone/internal/human"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/internal/instrument"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

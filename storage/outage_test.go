@@ -15,9 +15,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 	"herringbone/storage/storagetest"

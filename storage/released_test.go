@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

@@ -10,9 +10,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/internal/human"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

@@ -11,11 +11,11 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/instrument"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
-	"herringbone/storage/instrument"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )

@@ -22,11 +22,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/seed"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

@@ -7,8 +7,8 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/head"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"

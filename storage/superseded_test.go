@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/fsys/fsystest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

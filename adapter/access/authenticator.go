@@ -13,11 +13,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/internal/stall"
 	"herringbone/promql"
 	"herringbone/storage/catalog"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
-	"herringbone/storage/stall"
 	"herringbone/storage/status"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	"herringbone/adapter/bench/workload"
 	"herringbone/adapter/bench/workloadtest"
-	"herringbone/storage/packagetest"
+	"herringbone/internal/packagetest"
 )
 
 // peerEnv makes this test binary play a store: it serves both APIs on the

@@ -16,7 +16,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 )
 
 // Load returns the defaults overlaid with the file; name "" is no file.

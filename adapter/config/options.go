@@ -21,6 +21,7 @@ import (
 
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
+	"herringbone/internal/work"
 	"herringbone/promql"
 	"herringbone/remote"
 	"herringbone/remote/pipeline"
@@ -33,7 +34,6 @@ import (
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 func defaultStorageConfig() StorageConfig {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 // TestBenchBeside runs herringbone bench beside at a small size: compaction does work

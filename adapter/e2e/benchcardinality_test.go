@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 // The program's answers are right, and its figures are there.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 // TestBenchSQL runs herringbone bench sql at a small size: it writes, asks, and fails

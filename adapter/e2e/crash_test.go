@@ -17,7 +17,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // crashConfig makes flushes happen all the time. The indexes of the many small

@@ -23,8 +23,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"herringbone/adapter/server/servertest"
+	"herringbone/internal/integrationtest"
 	"herringbone/sql/duck"
-	"herringbone/storage/integrationtest"
 )
 
 // documented is the address that the documents show.

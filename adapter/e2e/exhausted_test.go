@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sys/unix"
 
-	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/integrationtest"
 )
 
 // worn is a node that goes on being used while something is used up.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 // guide runs the commands of a migration guide between a source server and a new node.

@@ -22,7 +22,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"herringbone/adapter/server/servertest"
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 // renderChart returns the objects of the release "hb" for values in YAML and for values files of the chart.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 	"herringbone/storage/storagetest"
 )
 

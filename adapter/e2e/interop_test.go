@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 // TestInterop runs real clients against a node. make test-interop installs them.

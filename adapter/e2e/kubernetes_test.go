@@ -15,7 +15,7 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 	"sigs.k8s.io/yaml"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 const kubernetes = deploy + "kubernetes/"

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"herringbone/storage/packagetest"
+	"herringbone/internal/packagetest"
 )
 
 // adapterBinary is set by TestMain before any test runs.

@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // TestMetamorphic: whatever is written over whichever protocol, and in whatever order memory is flushed,

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/storagetest"
 )
 

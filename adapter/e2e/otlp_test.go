@@ -11,7 +11,7 @@ import (
 	"go.opentelemetry.io/collector/pdata/pmetric"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 const otlpConfig = "otlp: {promote_resource_attributes: [region]}\n"

@@ -14,7 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/storagetest"
 )
 

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 const pageSources = "../page"

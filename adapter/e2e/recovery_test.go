@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/seed"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
-	"herringbone/storage/fsys"
-	"herringbone/storage/seed"
 	"herringbone/storage/storagetest"
 )
 

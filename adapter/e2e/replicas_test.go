@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"herringbone/adapter/server/servertest"
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/storagetest"
 )
 

@@ -24,7 +24,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 )
 
 // postedAlert is an alert in the Alertmanager API.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 	"herringbone/storage/storagetest"
 )
 

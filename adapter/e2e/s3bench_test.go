@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"testing"
 
-	"herringbone/storage/integrationtest"
+	"herringbone/internal/integrationtest"
 	"herringbone/storage/storagetest"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/integrationtest"
-	"herringbone/storage/packagetest"
+	"herringbone/internal/integrationtest"
+	"herringbone/internal/packagetest"
 )
 
 // withNetwork runs the test again in a process that has a network of its own, with nothing in

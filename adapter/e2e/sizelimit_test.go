@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sys/unix"
 
-	"herringbone/storage/fsys/fsystest"
+	"herringbone/internal/fsys/fsystest"
 )
 
 // sizeLimitConfig shortens only the grace period, and the timeouts that must be below it.

@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/adapter/server/servertest"
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/storagetest"
 )
 

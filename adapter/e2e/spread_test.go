@@ -19,11 +19,11 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
-	"herringbone/storage/fsys/fsystest"
 	"herringbone/storage/series"
 )
 

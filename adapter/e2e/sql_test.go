@@ -21,7 +21,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // sqlAnswer is an answer in JSON.

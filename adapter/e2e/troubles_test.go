@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/fsys/fsystest"
+	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage/storagetest"
 )
 

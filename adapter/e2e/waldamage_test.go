@@ -18,8 +18,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage"
-	"herringbone/storage/fsys/fsystest"
 	"herringbone/storage/series"
 )
 

@@ -22,9 +22,9 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/internal/packagetest"
 	"herringbone/sql/worker"
 	"herringbone/storage/limits"
-	"herringbone/storage/packagetest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )

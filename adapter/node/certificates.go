@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/adapter/config"
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 )
 
 // certReloader holds the TLS certificates for both ends of a connection between nodes. It checks the files at

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"herringbone/adapter/config"
+	"herringbone/internal/fsys"
 	"herringbone/storage"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
@@ -24,7 +25,6 @@ import (
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
 )

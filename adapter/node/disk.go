@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"herringbone/adapter/telemetry"
+	"herringbone/internal/instrument"
 	"herringbone/storage/catalog"
-	"herringbone/storage/instrument"
 )
 
 // walBytes returns the size of the WAL directories. Files that disappear meanwhile do not count.

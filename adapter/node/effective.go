@@ -9,7 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"herringbone/adapter/config"
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 )
 
 // automaticValues returns, by key, the values of the settings that are chosen automatically if they are 0.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"herringbone/adapter/config"
+	"herringbone/internal/fsys"
+	"herringbone/internal/work"
 	"herringbone/ring"
-	"herringbone/storage/fsys"
-	"herringbone/storage/work"
 )
 
 const (

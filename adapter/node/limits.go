@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"herringbone/adapter/config"
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 )
 
 // Go's soft limit is nine tenths of the container's or machine's memory, but leaves at

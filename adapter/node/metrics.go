@@ -12,7 +12,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"golang.org/x/sys/unix"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 )
 
 // metrics are the node's own; the services register theirs.

@@ -15,6 +15,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/compactor"
+	"herringbone/internal/human"
 	"herringbone/promql"
 	"herringbone/sql"
 	"herringbone/sql/worker"
@@ -22,7 +23,6 @@ import (
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
-	"herringbone/storage/human"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )

@@ -10,8 +10,8 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/server"
+	"herringbone/internal/work"
 	"herringbone/ring"
-	"herringbone/storage/work"
 )
 
 // queryParts is a node's share in range queries that are split across a cluster.

@@ -9,7 +9,7 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/compactor"
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 )
 
 // retentionFile records the retention and downsampling settings that the node last ran with. They can come from

@@ -11,7 +11,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/adapter/server"
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 	"herringbone/storage/series"
 )
 

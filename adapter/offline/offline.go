@@ -14,11 +14,11 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/internal/fsys"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
 )

@@ -7,10 +7,10 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 )
 
 // Restore restores a restore point into the data directory dir and the configured catalog and bucket.

@@ -12,9 +12,9 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
 )

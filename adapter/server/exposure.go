@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/crypto/bcrypt"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 )
 
 // Exposure says how --web.config.file protects the HTTP server.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/stall"
+	"herringbone/internal/stall"
 )
 
 func TestCancellationEndsABlockedWrite(t *testing.T) {

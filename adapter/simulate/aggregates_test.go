@@ -10,7 +10,7 @@ import (
 
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/series"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/seed"
 	"herringbone/promql"
-	"herringbone/storage/seed"
 )
 
 // What is only counted is answered from indexes where they prove it. Prometheus' engine, to

@@ -28,6 +28,7 @@ import (
 
 	"herringbone/adapter/bench/workload"
 	"herringbone/compactor"
+	"herringbone/internal/fsys"
 	"herringbone/promql"
 	"herringbone/remote"
 	"herringbone/remote/pipeline"
@@ -36,7 +37,6 @@ import (
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 )
 

@@ -21,8 +21,8 @@ import (
 
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
+	"herringbone/internal/seed"
 	"herringbone/promql"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

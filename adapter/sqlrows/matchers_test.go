@@ -8,9 +8,9 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/sql"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 )
 
 // Each statement must return the same rows as one whose condition only DuckDB can evaluate.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/sql"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

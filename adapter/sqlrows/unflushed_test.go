@@ -16,9 +16,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/internal/seed"
 	"herringbone/sql"
 	"herringbone/storage/queries"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

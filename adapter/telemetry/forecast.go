@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"herringbone/storage/work"
+	"herringbone/internal/work"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // This file scrapes a node's own metrics into the node itself, so that

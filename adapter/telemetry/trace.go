@@ -28,14 +28,14 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 	"google.golang.org/grpc/credentials"
 
-	"herringbone/storage/instrument"
-	"herringbone/storage/work"
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 )
 
 // This file sends the spans of this process to a collector by OTLP.
 //
 // A Tracer installs OpenTelemetry's provider, to which everybody's spans
-// go: those of package storage/instrument, and those of Prometheus' engine. Its Handler
+// go: those of package internal/instrument, and those of Prometheus' engine. Its Handler
 // begins a span for each HTTP request, below that of the caller if the request names
 // one (W3C trace context).
 

@@ -5,7 +5,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"herringbone/storage/packagetest"
+	"herringbone/internal/packagetest"
 )
 
 func TestMain(m *testing.M) {

@@ -16,8 +16,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 
+	"herringbone/internal/human"
 	"herringbone/sql/format"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -22,7 +22,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 )
 
 // Export says what is to be read from a node. Times are in milliseconds, both ends included.

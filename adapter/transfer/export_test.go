@@ -23,9 +23,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 
+	"herringbone/internal/seed"
 	"herringbone/remote"
 	"herringbone/remote/pipeline"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )

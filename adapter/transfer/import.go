@@ -24,7 +24,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 )
 
 // Import copies the blocks of a source, and the head of a Prometheus server, to a node.

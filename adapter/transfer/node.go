@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/internal/human"
 	"herringbone/remote"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -20,8 +20,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"golang.org/x/sync/errgroup"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
-	"herringbone/storage/fsys"
 )
 
 // Source is where blocks are.

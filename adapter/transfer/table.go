@@ -11,10 +11,10 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"herringbone/internal/human"
 	"herringbone/remote"
 	"herringbone/remote/pipeline"
 	"herringbone/remote/table"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

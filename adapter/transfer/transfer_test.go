@@ -27,10 +27,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 
+	"herringbone/internal/seed"
 	"herringbone/promql"
 	"herringbone/remote"
 	"herringbone/remote/pipeline"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )

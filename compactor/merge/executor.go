@@ -11,10 +11,10 @@ import (
 	"golang.org/x/time/rate"
 
 	"herringbone/compactor/plan"
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Defaults of Options.

@@ -15,12 +15,12 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // mergeSamples runs Merge and Downsample of samples.

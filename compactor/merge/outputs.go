@@ -15,13 +15,13 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
+	"herringbone/internal/human"
+	"herringbone/internal/work"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // target is what the outputs of one kind have in common.

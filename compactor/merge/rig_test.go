@@ -7,8 +7,8 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/internal/fsys"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 )
 
 // rig is a test's catalog and bucket with an executor.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/human"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

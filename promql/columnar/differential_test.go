@@ -23,8 +23,8 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"herringbone/internal/seed"
 	"herringbone/promql/queryable"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

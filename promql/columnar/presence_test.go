@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // Of a selector that is only counted, the values are not asked for, unless it stands

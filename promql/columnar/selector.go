@@ -8,9 +8,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
+	"herringbone/internal/work"
 	"herringbone/promql/queryable"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // This file makes rows of the samples that selectors find: those that are current

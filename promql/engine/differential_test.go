@@ -18,9 +18,9 @@ import (
 	"github.com/prometheus/prometheus/promql/promqltest"
 	"github.com/prometheus/prometheus/storage"
 
+	"herringbone/internal/seed"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )

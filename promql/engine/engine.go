@@ -13,13 +13,13 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/stats"
 
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/promql/columnar"
 	"herringbone/promql/queryable"
-	"herringbone/storage/instrument"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Engine evaluates queries by columns or by Prometheus' engine, behind a gate.

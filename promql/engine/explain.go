@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 
+	"herringbone/internal/human"
 	"herringbone/promql/queryable"
-	"herringbone/storage/human"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // gate bounds the queries that run at once and knows how many do. Large queries, which are

@@ -9,10 +9,10 @@ import (
 
 	prom "github.com/prometheus/prometheus/promql"
 
+	"herringbone/internal/work"
 	"herringbone/promql/queryable"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
-	"herringbone/storage/work"
 )
 
 func TestTurns(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/internal/instrument"
 	"herringbone/promql/columnar"
 	"herringbone/promql/queryable"
-	"herringbone/storage/instrument"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"

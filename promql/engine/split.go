@@ -15,8 +15,8 @@ import (
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 
+	"herringbone/internal/human"
 	"herringbone/promql/columnar"
-	"herringbone/storage/human"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"

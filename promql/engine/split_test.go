@@ -19,12 +19,12 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 
+	"herringbone/internal/seed"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )

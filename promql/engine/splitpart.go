@@ -18,13 +18,13 @@ import (
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 
+	"herringbone/internal/work"
 	"herringbone/promql/columnar"
 	"herringbone/promql/queryable"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // This file has both ends of the call that evaluates a part of a split query on a peer. The request is a partRequest. The

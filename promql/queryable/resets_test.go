@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/histogram"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // What has grown has no reset by Prometheus' own comparison, whatever the buckets are.

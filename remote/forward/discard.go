@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"herringbone/storage/fsys"
-	"herringbone/storage/human"
+	"herringbone/internal/fsys"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 

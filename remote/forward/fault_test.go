@@ -23,7 +23,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/prompb"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/common/model"
 	promconfig "github.com/prometheus/prometheus/config"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 	"herringbone/storage/series"
 )
 

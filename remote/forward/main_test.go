@@ -3,7 +3,7 @@ package forward
 import (
 	"testing"
 
-	"herringbone/storage/packagetest"
+	"herringbone/internal/packagetest"
 )
 
 func TestMain(m *testing.M) { packagetest.Main(m) }

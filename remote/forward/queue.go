@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	promconfig "github.com/prometheus/prometheus/config"
 
-	"herringbone/storage/fsys"
-	"herringbone/storage/human"
+	"herringbone/internal/fsys"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

@@ -13,8 +13,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

@@ -3,7 +3,7 @@ package pipeline
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 	"herringbone/storage/series"
 )
 

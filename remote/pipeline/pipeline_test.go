@@ -18,8 +18,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/limits"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/value"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 

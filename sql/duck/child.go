@@ -20,7 +20,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 )
 
 // This file is the process that runs SQL: a copy of the node's binary in a cage.

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // Every call is compared, value and type, with the built-in function's.

@@ -19,9 +19,9 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/google/go-cmp/cmp"
 
+	"herringbone/internal/seed"
 	"herringbone/sql/duck"
 	"herringbone/sql/format"
-	"herringbone/storage/seed"
 )
 
 func openDuck(t testing.TB, lossless bool) *duck.Instance {

@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"herringbone/internal/human"
 	"herringbone/sql"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -10,10 +10,10 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"herringbone/internal/human"
 	"herringbone/sql"
 	"herringbone/sql/pgcatalog"
 	"herringbone/sql/syntax"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

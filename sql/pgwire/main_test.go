@@ -3,7 +3,7 @@ package pgwire
 import (
 	"testing"
 
-	"herringbone/storage/packagetest"
+	"herringbone/internal/packagetest"
 )
 
 func TestMain(m *testing.M) { packagetest.Main(m) }

@@ -8,10 +8,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/sql/syntax"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 )
 
 func TestNamesOfLabels(t *testing.T) {

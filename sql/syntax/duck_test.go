@@ -9,7 +9,7 @@ import (
 
 	duckdb "github.com/duckdb/duckdb-go-bindings"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // judge is the DuckDB that the tests ask for trees and compare answers with.

@@ -17,12 +17,12 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
+	"herringbone/internal/human"
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/sql/duck"
-	"herringbone/storage/human"
-	"herringbone/storage/instrument"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // answer is a running request of a session.

@@ -13,8 +13,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
+	"herringbone/internal/seed"
 	"herringbone/sql/duck"
-	"herringbone/storage/seed"
 )
 
 // dead is a process that has ended, with bytes that it has left in the socket.

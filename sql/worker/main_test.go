@@ -9,10 +9,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/internal/packagetest"
 	"herringbone/sql/duck"
 	"herringbone/sql/duck/ducktest"
 	"herringbone/sql/worker"
-	"herringbone/storage/packagetest"
 	"herringbone/storage/series"
 )
 

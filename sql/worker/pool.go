@@ -19,11 +19,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
+	"herringbone/internal/human"
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/sql/duck"
-	"herringbone/storage/human"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Pool keeps children ready and lends them to queries.

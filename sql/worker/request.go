@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"herringbone/internal/instrument"
 	"herringbone/sql/duck"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
 

@@ -17,11 +17,11 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/integrationtest"
+	"herringbone/internal/seed"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/integrationtest"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )

@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )

@@ -13,11 +13,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/instrument"
-	"herringbone/storage/work"
 )
 
 // processStart precedes every write that this process has accepted.

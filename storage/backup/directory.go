@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 	"herringbone/storage/series"
 )
 

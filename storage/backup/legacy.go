@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/internal/human"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket/owner"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

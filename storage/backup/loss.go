@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"sync"
 
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // ErrDamaged marks errors about an object that is missing or corrupt. Retrying does not help, and

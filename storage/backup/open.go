@@ -10,10 +10,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/bucket/owner"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 )
 

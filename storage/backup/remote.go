@@ -12,10 +12,10 @@ import (
 	"strconv"
 	"strings"
 
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Path is the route under which a node serves its catalog and files to an on-demand backup.

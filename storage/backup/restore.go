@@ -11,11 +11,11 @@ import (
 	"path/filepath"
 	"regexp"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
-	"herringbone/storage/fsys"
 	"herringbone/storage/head"
 	"herringbone/storage/wal"
 )

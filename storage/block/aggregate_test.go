@@ -13,9 +13,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block/encoding"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

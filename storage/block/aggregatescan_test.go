@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/aggregate"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/parquet-go/parquet-go"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/block/encoding"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

@@ -18,9 +18,9 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/block/encoding"
 	"herringbone/storage/queries"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

@@ -3,7 +3,7 @@ package block
 import (
 	"testing"
 
-	"herringbone/storage/packagetest"
+	"herringbone/internal/packagetest"
 )
 
 func TestMain(m *testing.M) { packagetest.Main(m) }

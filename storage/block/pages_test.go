@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/series"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/block/encoding"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

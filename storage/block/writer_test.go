@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/block/encoding"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

@@ -25,7 +25,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 	"herringbone/storage/series"
 )
 

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 	"herringbone/storage/series"
 )
 

@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"testing"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 	"herringbone/storage/bucket"
-	"herringbone/storage/fsys"
-	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 	"herringbone/storage/series"
 )
 

@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"herringbone/internal/fsys"
+	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage/bucket"
-	"herringbone/storage/fsys"
-	"herringbone/storage/fsys/fsystest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 )
 
 // abandonedAfter is how long a temporary file must be unmodified before its writer counts as dead.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
-	"herringbone/storage/fsys"
 )
 
 // TestSharedDir: opening the directory disturbs neither a running writer nor unrelated files, and removes

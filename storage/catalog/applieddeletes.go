@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 

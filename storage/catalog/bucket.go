@@ -8,7 +8,7 @@ import (
 	"io"
 	"strings"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 )
 
 // BucketProperty returns the value of a bucket property, or "" if it is not set.

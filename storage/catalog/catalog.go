@@ -14,10 +14,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"herringbone/storage/human"
-	"herringbone/storage/instrument"
+	"herringbone/internal/human"
+	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Open brings the tables up to date, checks the database, and reads every live file into a

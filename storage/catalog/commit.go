@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 	"herringbone/storage/series"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/packagetest"
-	"herringbone/storage/seed"
+	"herringbone/internal/packagetest"
+	"herringbone/internal/seed"
 )
 
 // childEnv, if set, makes the test binary the child of TestKill: it commits to

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"herringbone/storage/fsys/fsystest"
+	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage/series"
 )
 

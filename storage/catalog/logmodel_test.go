@@ -13,7 +13,7 @@ import (
 
 	gocmp "github.com/google/go-cmp/cmp"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"testing"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // TestLogBranchModel copies databases and buckets, and uses them in any combination. Neither may lose a commit, unless an

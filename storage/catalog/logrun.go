@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"herringbone/storage/work"
+	"herringbone/internal/work"
 )
 
 // This file keeps a running node in step with the log. See LOG.md.

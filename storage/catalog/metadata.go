@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 

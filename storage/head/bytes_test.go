@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"testing"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/series"
 )
 

@@ -10,7 +10,7 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/index"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // Lists are what a plain map of all series says, whatever is added and removed; each

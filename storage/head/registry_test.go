@@ -13,7 +13,7 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/series"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 	"herringbone/storage/series"
 )
 

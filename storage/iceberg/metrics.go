@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"herringbone/storage/instrument"
+	"herringbone/internal/instrument"
 )
 
 var ageDesc = prometheus.NewDesc("herringbone_iceberg_snapshot_age_seconds",

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
-	"herringbone/storage/work"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"

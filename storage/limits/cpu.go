@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // This file caps the cores of a query while several tenants are active, and measures its CPU time.

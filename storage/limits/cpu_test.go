@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // timedQuery begins one that ends with the test.

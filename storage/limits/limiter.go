@@ -13,9 +13,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
-	"herringbone/storage/work"
 )
 
 // Options are for New. Only Of is required.

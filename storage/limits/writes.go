@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/human"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"herringbone/storage/human"
-	"herringbone/storage/instrument"
+	"herringbone/internal/human"
+	"herringbone/internal/instrument"
 	"herringbone/storage/series"
 )
 

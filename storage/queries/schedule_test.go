@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // TestNoDeadlock lets many queries grow at random, some by two goroutines, some

@@ -14,12 +14,12 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/internal/fsys"
+	background "herringbone/internal/work"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
-	background "herringbone/storage/work"
 )
 
 const (

@@ -8,9 +8,9 @@ import (
 	"reflect"
 	"testing"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/wal"
 )
 

@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )

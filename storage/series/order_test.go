@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 func TestSort(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/value"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 var stale = math.Float64frombits(value.StaleNaN)

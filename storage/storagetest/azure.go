@@ -14,8 +14,8 @@ import (
 
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 
+	"herringbone/internal/integrationtest"
 	"herringbone/storage/bucket/objectstore"
-	"herringbone/storage/integrationtest"
 )
 
 // This file runs Azurite for tests, Microsoft's own server of Azure's interface.

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"testing"
 
+	"herringbone/internal/integrationtest"
 	"herringbone/storage/bucket/objectstore"
-	"herringbone/storage/integrationtest"
 )
 
 // This file runs a server of Google Cloud Storage's interface for tests,

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/integrationtest"
-	"herringbone/storage/packagetest"
+	"herringbone/internal/integrationtest"
+	"herringbone/internal/packagetest"
 )
 
 // This file runs a real PostgreSQL server for tests.

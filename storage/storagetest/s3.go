@@ -6,8 +6,8 @@ import (
 	"sync"
 	"testing"
 
+	"herringbone/internal/integrationtest"
 	"herringbone/storage/bucket/objectstore"
-	"herringbone/storage/integrationtest"
 )
 
 // This file runs a real S3 server for tests: versitygw over a directory.

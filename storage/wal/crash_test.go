@@ -9,9 +9,9 @@ import (
 	"sync"
 	"testing"
 
-	"herringbone/storage/fsys"
-	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/seed"
+	"herringbone/internal/fsys"
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 )
 
 // image is a disk after a power loss, and what had been acknowledged before.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/seed"
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 )
 
 // small is a segment of a few hundred bytes with all kinds of records: empty,

@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/seed"
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 	"herringbone/storage/series"
 )
 

@@ -3,7 +3,7 @@ package wal
 import (
 	"testing"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 )
 
 // fill makes segment 1 with records of the given size.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"herringbone/storage/fsys/fsystest"
+	"herringbone/internal/fsys/fsystest"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")

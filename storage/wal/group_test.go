@@ -8,8 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/seed"
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 )
 
 // held is a segment whose first sync is held until release, while more records

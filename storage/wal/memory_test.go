@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"testing"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 )
 
 // TestReplayMemory: what a replay allocates does not grow with

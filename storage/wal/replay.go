@@ -8,8 +8,8 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"herringbone/storage/fsys"
-	"herringbone/storage/human"
+	"herringbone/internal/fsys"
+	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/seed"
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 )
 
 func TestEvidenceIsNeverOverwritten(t *testing.T) {

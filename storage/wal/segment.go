@@ -15,9 +15,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"herringbone/storage/fsys"
-	"herringbone/storage/human"
-	"herringbone/storage/instrument"
+	"herringbone/internal/fsys"
+	"herringbone/internal/human"
+	"herringbone/internal/instrument"
 	"herringbone/storage/series"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/storage/fsys/fsystest"
+	"herringbone/internal/fsys/fsystest"
 )
 
 // FuzzReplay reads any bytes as a segment: no panic, no record that is not in

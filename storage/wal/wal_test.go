@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/storage/fsys"
-	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/seed"
+	"herringbone/internal/fsys"
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 	"herringbone/storage/series"
 )
 

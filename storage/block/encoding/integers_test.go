@@ -7,7 +7,7 @@ import (
 
 	"github.com/parquet-go/parquet-go/encoding/delta"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 func TestDecodeDeltaUndoesParquetGo(t *testing.T) {

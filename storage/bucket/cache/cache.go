@@ -29,9 +29,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"herringbone/internal/instrument"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
 

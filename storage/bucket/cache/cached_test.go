@@ -15,9 +15,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 	"herringbone/storage/bucket"
-	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/seed"
 )
 
 // memory is a Store in memory that counts what it is asked for.

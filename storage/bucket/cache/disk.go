@@ -23,8 +23,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/internal/instrument"
 	"herringbone/storage/bucket"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
 

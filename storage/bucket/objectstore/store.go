@@ -33,9 +33,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/internal/human"
+	"herringbone/internal/instrument"
 	"herringbone/storage/bucket"
-	"herringbone/storage/human"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/bucket"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/internal/human"
 	"herringbone/storage/bucket"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
-	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 )
 

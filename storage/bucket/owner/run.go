@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"herringbone/storage/work"
+	"herringbone/internal/work"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"os"
 	"testing"
 
-	"herringbone/storage/packagetest"
+	"herringbone/internal/packagetest"
 )
 
 // Needs marks t as an integration test and names what it depends on. The test is

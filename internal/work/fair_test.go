@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 // What gets free is for who has the least, and a tenant alone finds one queue.

@@ -1,7 +1,7 @@
 package fsystest
 
 import (
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 )
 
 // Unsynced returns a file system that promises nothing about a power loss, and is quick. What

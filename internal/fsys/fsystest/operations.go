@@ -9,7 +9,7 @@ import (
 	"slices"
 	"syscall"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 )
 
 var _ fsys.FS = (*Crash)(nil)

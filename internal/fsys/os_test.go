@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"herringbone/storage/fsys"
-	"herringbone/storage/fsys/fsystest"
+	"herringbone/internal/fsys"
+	"herringbone/internal/fsys/fsystest"
 )
 
 func TestOS(t *testing.T) { fsystest.Run(t, fsys.OS, t.TempDir()) }

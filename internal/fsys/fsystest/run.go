@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"herringbone/storage/fsys"
+	"herringbone/internal/fsys"
 )
 
 // Run tests what every fsys.FS promises, apart from durability. dir is an empty

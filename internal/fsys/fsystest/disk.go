@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"herringbone/storage/integrationtest"
-	"herringbone/storage/packagetest"
+	"herringbone/internal/integrationtest"
+	"herringbone/internal/packagetest"
 )
 
 // SmallDisk calls test with the directory of a file system of its own, in memory,

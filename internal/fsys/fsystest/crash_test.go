@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"herringbone/storage/seed"
+	"herringbone/internal/seed"
 )
 
 func TestCrash(t *testing.T) {
