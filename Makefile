@@ -96,7 +96,7 @@ server:
 	ln -f bin/herringbone bin/adapter
 
 build: server
-	$(GO) build -tags '$(tags)' -ldflags '$(LDFLAGS)' -o bin/herringbone-bench ./adapter/bench
+	$(GO) build -tags '$(tags)' -ldflags '$(LDFLAGS)' -o bin/herringbone-bench ./bench
 
 # Programs, manual page, completions and an example of a configuration, from any clone:
 #   make install PREFIX=$$HOME/.local
@@ -144,7 +144,7 @@ tree-%: compiler-%
 	rm -rf $(DIST)/linux-$* && mkdir -p $(DIST)/linux-$*/usr/bin
 	$(if $(PROGRAMS),cp $(PROGRAMS)/herringbone $(PROGRAMS)/herringbone-bench $(DIST)/linux-$*/usr/bin, \
 		$(MAKE) static ARCHITECTURE=$* PROGRAM=./adapter OUT=$(DIST)/linux-$*/usr/bin/herringbone && \
-		$(MAKE) static ARCHITECTURE=$* PROGRAM=./adapter/bench OUT=$(DIST)/linux-$*/usr/bin/herringbone-bench)
+		$(MAKE) static ARCHITECTURE=$* PROGRAM=./bench OUT=$(DIST)/linux-$*/usr/bin/herringbone-bench)
 	$(call install_files,$(DIST)/linux-$(NATIVE)/usr/bin/herringbone,$(DIST)/linux-$*/usr,/usr)
 
 $(filter-out tree-$(NATIVE),tree-amd64 tree-arm64): tree-$(NATIVE)

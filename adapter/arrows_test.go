@@ -35,7 +35,7 @@ var order = []string{
 	// The program that users run, then the one for load.
 	"adapter/access", "adapter/page", "adapter/server", "adapter/terminal", "adapter/telemetry", "adapter/config", "adapter/transfer",
 	"adapter/node", "adapter/offline", "adapter",
-	"adapter/bench/workload", "adapter/simulate", "adapter/bench",
+	"bench/workload", "bench/simulate", "bench",
 }
 
 var services = []string{"remote", "promql", "sql", "compactor", "ring", "rules"}
@@ -213,7 +213,7 @@ func TestArrowTable(t *testing.T) {
 		"a service to a service":         {"promql", "remote", false},
 		"up":                             {"storage/series", "storage", false},
 		"a service to the wiring":        {"promql", "adapter/node", false},
-		"a node to the load programs":    {"adapter", "adapter/bench", false},
+		"a node to the load programs":    {"adapter", "bench", false},
 		"planning to merging":            {"compactor/plan", "compactor/merge", false},
 		"merging to planning":            {"compactor/merge", "compactor/plan", true},
 		"the engine to the HTTP API":     {"promql/engine", "promql", false},

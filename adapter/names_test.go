@@ -52,7 +52,7 @@ while [ $# -gt 0 ] && [ "$1" != -o ]; do shift; done
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	for name, want := range map[string]string{"herringbone": "./adapter\n", "adapter": "./adapter\n", "herringbone-bench": "./adapter/bench\n"} {
+	for name, want := range map[string]string{"herringbone": "./adapter\n", "adapter": "./adapter\n", "herringbone-bench": "./bench\n"} {
 		file := filepath.Join(dir, "bin", name)
 		if f, err := os.Lstat(file); err != nil || !f.Mode().IsRegular() {
 			t.Errorf("bin/%s: %v, %v", name, f, err)

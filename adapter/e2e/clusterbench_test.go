@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/adapter/bench/workload"
+	"herringbone/bench/workload"
 	"herringbone/storage/storagetest"
 )
 

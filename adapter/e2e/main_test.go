@@ -54,7 +54,7 @@ var findBench = sync.OnceValue(func() error {
 	if _, err := os.Stat(beside); err == nil {
 		return nil // Of the test that runs itself again.
 	}
-	return buildOurs(beside, "herringbone/adapter/bench")
+	return buildOurs(beside, "herringbone/bench")
 })
 
 // benchCommand is herringbone bench, not started.

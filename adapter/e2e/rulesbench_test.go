@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/adapter/bench/workload"
+	"herringbone/bench/workload"
 )
 
 // benchmarkRules returns groups of 10 rules, each about the 100 series of one job. About 10% of the series raise an alert.

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"herringbone/adapter/bench/workload"
+	"herringbone/bench/workload"
 )
 
 // BenchmarkSplitQuery runs a 30-day query over raw samples on two query nodes with one core each, alternately split across

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"herringbone/adapter/bench/workload"
+	"herringbone/bench/workload"
 	"herringbone/storage/storagetest"
 )
 

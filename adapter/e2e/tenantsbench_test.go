@@ -16,7 +16,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/adapter/bench/workload"
+	"herringbone/bench/workload"
 )
 
 // BenchmarkNoisyNeighbour measures what a tenant feels of another one that does 20 times what it may: how long the

@@ -16,7 +16,7 @@ import (
 	"go.opentelemetry.io/collector/pdata/pmetric"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
 
-	"herringbone/adapter/bench/workload"
+	"herringbone/bench/workload"
 )
 
 // benchWay is a protocol as its usual sender has it: the same 2000 series, one sample each.

@@ -10,7 +10,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/adapter/bench/workload"
+	"herringbone/bench/workload"
 	"herringbone/sql"
 	"herringbone/storage/catalog"
 )

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"herringbone/adapter/bench/workload"
+	"herringbone/bench/workload"
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
