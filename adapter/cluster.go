@@ -16,7 +16,7 @@ import (
 
 	"herringbone/adapter/node"
 	"herringbone/ring"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // clusterCommands are the subcommands of herringbone cluster. Each prints the resulting layout.
@@ -81,7 +81,7 @@ func (c *clusterCommands) pin(ctx context.Context, out io.Writer) error {
 	if (c.shards == "") == (c.count == 0) {
 		return errors.New("specify either --shards or a --count of at least 1")
 	}
-	p := catalog.Placement{Count: c.count}
+	p := manifest.Placement{Count: c.count}
 	if c.shards != "" {
 		for text := range strings.SplitSeq(c.shards, ",") {
 			shard, err := strconv.Atoi(strings.TrimSpace(text))

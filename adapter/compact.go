@@ -22,6 +22,7 @@ import (
 	"herringbone/internal/human"
 	"herringbone/promql"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -131,7 +132,7 @@ const mostDue = 20000
 
 // writeRule says up to when a rule of retention hides samples, and which files
 // may hold such.
-func writeRule(b *strings.Builder, s *catalog.Snapshot, r compactor.RetentionRecord) error {
+func writeRule(b *strings.Builder, s *manifest.Snapshot, r compactor.RetentionRecord) error {
 	fmt.Fprintf(b, "tenant %s, %s, retention %s: ", r.Tenant, r.Rule, r.Keep)
 	if r.Cutoff == nil {
 		b.WriteString("nothing expires.\n")

@@ -27,6 +27,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -193,7 +194,7 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 }
 
 // add notes the files of a snapshot that were not looked at.
-func (m *migration) add(s *catalog.Snapshot) {
+func (m *migration) add(s *manifest.Snapshot) {
 	m.files, m.bytes = nil, 0
 	m.done.Store(0)
 	for f := range s.All() {
@@ -244,7 +245,7 @@ type migration struct {
 	elsewhere string
 
 	seen  map[string]bool // IDs of files that were looked at, or are in files.
-	files []*catalog.File
+	files []*manifest.File
 	bytes int64 // Of files.
 
 	done, kept, copied atomic.Int64 // Bytes; files; files.
@@ -254,7 +255,7 @@ type migration struct {
 
 func (m *migration) run(ctx context.Context) error {
 	// In order of name, a second run meets what is there first.
-	slices.SortFunc(m.files, func(a, b *catalog.File) int {
+	slices.SortFunc(m.files, func(a, b *manifest.File) int {
 		return slices.Compare([]byte(a.Name), []byte(b.Name))
 	})
 	shown := terminal.Show(os.Stderr, "migrate-storage", func() (int64, int64) { return m.done.Load(), m.bytes })
@@ -274,7 +275,7 @@ func (m *migration) run(ctx context.Context) error {
 
 // move copies one file, unless a good copy is there. A file that is damaged where it comes
 // from is noted and does not keep the others from being copied.
-func (m *migration) move(ctx context.Context, f *catalog.File) error {
+func (m *migration) move(ctx context.Context, f *manifest.File) error {
 	defer m.done.Add(f.Size)
 	err := backup.CheckFile(ctx, m.there, exported(f))
 	switch {
@@ -300,6 +301,6 @@ func (m *migration) move(ctx context.Context, f *catalog.File) error {
 	return err
 }
 
-func exported(f *catalog.File) catalog.ExportedFile {
+func exported(f *manifest.File) catalog.ExportedFile {
 	return catalog.ExportedFile{Name: f.Name, Size: f.Size, SHA256: f.SHA256}
 }

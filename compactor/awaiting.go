@@ -11,7 +11,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/human"
 	"herringbone/storage"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -21,14 +21,14 @@ import (
 
 // awaiting describes the raw samples of one scope that are due to be replaced.
 type awaiting struct {
-	shares map[*catalog.File]float64 // What the replacement frees of each file. It is 1 until the file has been read.
-	output int64                     // Of the largest job.
+	shares map[*manifest.File]float64 // What the replacement frees of each file. It is 1 until the file has been read.
+	output int64                      // Of the largest job.
 }
 
-func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.Tenant, files []*catalog.File, state plan.State) awaiting {
+func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.Tenant, files []*manifest.File, state plan.State) awaiting {
 	state.Files = slices.Values(files)
 	jobs, all := plan.Replacements(state), totalSize(files)
-	a, rules := awaiting{shares: map[*catalog.File]float64{}}, map[*catalog.File][]*plan.Rule{}
+	a, rules := awaiting{shares: map[*manifest.File]float64{}}, map[*manifest.File][]*plan.Rule{}
 	var checks []fileCheck
 	for _, j := range jobs {
 		for _, f := range j.FilesRead() {
@@ -42,7 +42,7 @@ func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.
 	if c.replaced[scope] == nil {
 		c.replaced[scope] = new(fileFacts[float64])
 	}
-	known, err := c.replaced[scope].update(ctx, checks, maxStrata, func(f *catalog.File) (float64, error) {
+	known, err := c.replaced[scope].update(ctx, checks, maxStrata, func(f *manifest.File) (float64, error) {
 		e, err := by.estimateFreed(ctx, f, underOld, rules[f], max(allProbeRows*f.Size/all, minProbeRows), plan.SamplesPerAggregate)
 		return max(e.shareOr(1), 0), err
 	})
@@ -93,12 +93,12 @@ func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Te
 }
 
 // selectiveMask returns the tombstones that hide only some series of a file in a state.
-func (s surveyor) selectiveMask(f *catalog.File, state int) catalog.Mask {
+func (s surveyor) selectiveMask(f *manifest.File, state int) manifest.Mask {
 	masks := s.masks(f)
 	if state == underNew { // A longer period brings expired rows back.
 		masks[current] = masks[current].Deletes()
 	}
-	return slices.DeleteFunc(slices.Concat(masks[current], masks[state]), func(t *catalog.Tombstone) bool { return !selective(t) })
+	return slices.DeleteFunc(slices.Concat(masks[current], masks[state]), func(t *manifest.Tombstone) bool { return !selective(t) })
 }
 
 // freedEstimate counts the drawn samples that are visible, and how many of them downsampling frees.
@@ -113,7 +113,7 @@ func (e freedEstimate) shareOr(unknown float64) float64 {
 }
 
 // estimateFreed estimates what some rules free of a raw file, if an aggregate takes the space of perAggregate samples.
-func (s surveyor) estimateFreed(ctx context.Context, f *catalog.File, state int, rules []*plan.Rule, draws int64, perAggregate float64) (e freedEstimate, err error) {
+func (s surveyor) estimateFreed(ctx context.Context, f *manifest.File, state int, rules []*plan.Rule, draws int64, perAggregate float64) (e freedEstimate, err error) {
 	mask := s.selectiveMask(f, state)
 	err = eachWithFile(ctx, s, f, [][]int64{drawRows(f.Size, draws)}, func(index *storage.OpenFile, positions []int64) error {
 		return index.Reader.SamplesAt(ctx, f.Size, positions, func(ls labels.Labels, samples *series.Samples, i int) {
@@ -140,7 +140,7 @@ func (s surveyor) estimateFreed(ctx context.Context, f *catalog.File, state int,
 }
 
 // without returns the survey of files that have lost some shares of their bytes.
-func (v *survey) without(shares map[*catalog.File]float64) *survey {
+func (v *survey) without(shares map[*manifest.File]float64) *survey {
 	rest := *v
 	rest.extents, rest.live = slices.Clone(v.extents), v.live+addedBytes(shares)
 	for i := range rest.extents {
@@ -150,7 +150,7 @@ func (v *survey) without(shares map[*catalog.File]float64) *survey {
 }
 
 // addedBytes returns the bytes that the negative shares add.
-func addedBytes(shares map[*catalog.File]float64) (bytes int64) {
+func addedBytes(shares map[*manifest.File]float64) (bytes int64) {
 	for f, share := range shares {
 		bytes -= int64(min(share, 0) * float64(f.Size))
 	}

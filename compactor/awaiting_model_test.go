@@ -10,7 +10,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -45,7 +45,7 @@ func TestImportThatFitsAfterDownsamplingModel(t *testing.T) {
 			if w.keep == nil {
 				w.rig.AddTombstone(0, w.now.UnixMilli(), hidden...)
 			}
-			aggregated := func() int64 { return w.stored() - totalRows(w.rig.Live(catalog.Samples)) }
+			aggregated := func() int64 { return w.stored() - totalRows(w.rig.Live(manifest.Samples)) }
 			for i, want := 0, visible*days*worldPerDay; w.usedBytes() > w.limit || aggregated() != want; i++ {
 				if w.step(w.grace + time.Minute); w.expiredBySize() || i == 200 {
 					t.Fatalf("step %d: %d bytes are used, and aggregates hold %d of %d samples", i, w.usedBytes(), aggregated(), want)
@@ -64,8 +64,8 @@ func TestSurveyDrawsFilesThatAwaitDownsamplingSeparately(t *testing.T) {
 		w.importAs(series.UnitDay, 1, scrape(r, []string{name}, (today-110)*series.DayMillis, 30*worldStep, 100*24), today-110, today-10)
 	}
 	w.rig.AddTombstone(0, w.now.UnixMilli(), compacttest.Selector(t, "i", "none")...)
-	by, files := w.surveyor(w.catalog.Snapshot()), w.rig.Live(catalog.Samples)
-	by.freed = map[*catalog.File]float64{}
+	by, files := w.surveyor(w.catalog.Snapshot()), w.rig.Live(manifest.Samples)
+	by.freed = map[*manifest.File]float64{}
 	var want float64
 	for _, f := range files {
 		if by.freed[f] = 1; r.IntN(8) == 0 {
@@ -85,7 +85,7 @@ func TestDamagedFileAndItsUnitAwaitDownsampling(t *testing.T) {
 	w.step(0)
 	month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70)
 	w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First()+1, worldStep, 20*worldPerDay), month.Day, month.Day+20)
-	damaged := w.rig.Live(catalog.Samples)[0]
+	damaged := w.rig.Live(manifest.Samples)[0]
 	w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First(), worldStep, 28*worldPerDay), month.Day, month.Day+28)
 	w.flip(damaged.Name, int(damaged.Size)-10)
 	_ = w.scrubber.Damaged(t.Context(), damaged, series.ErrCorrupt) // It reports the quarantine.

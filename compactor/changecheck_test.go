@@ -12,7 +12,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -238,8 +238,8 @@ func TestLostRaceDoesNotCostAnotherTenantItsData(t *testing.T) {
 	for _, s := range []modelSetting{{keep: 10 * wholeDay}, {limit: 10}} {
 		m := newRetentionModel(t)
 		replaced, other := m.write("a", "good", 20, 50), m.write("b", "good", 30, 500)
-		m.rig.Edit(catalog.Edit{Add: []catalog.File{replaced, other, m.write("a", "good", 19, 5000)}})
-		m.counting.Bucket = racingBucket{m.bucket, sync.OnceFunc(func() { m.rig.Edit(catalog.Edit{Remove: []string{replaced.ID}}) })}
+		m.rig.Edit(manifest.Edit{Add: []manifest.File{replaced, other, m.write("a", "good", 19, 5000)}})
+		m.counting.Bucket = racingBucket{m.bucket, sync.OnceFunc(func() { m.rig.Edit(manifest.Edit{Remove: []string{replaced.ID}}) })}
 		maxShare := 1.0
 		if s.limit == 0 { // Only the check reads files before this expiry.
 			maxShare = 0.999
@@ -325,7 +325,7 @@ func TestImportBetweenTwoRunsIsGuarded(t *testing.T) {
 			imports bool
 		}{{900, true}, {0, true}, {900, false}} {
 			m := newRetentionModel(t)
-			var unflushed []catalog.File
+			var unflushed []manifest.File
 			start := func(n int64) {
 				m.rebuild(func(o *Options) {
 					set(o, n)
@@ -375,7 +375,7 @@ func TestSettingRaisedDuringARunIsKept(t *testing.T) {
 func TestStoreLimitWaitsForARefusedTenantChange(t *testing.T) {
 	m := newRetentionModel(t)
 	large, other := m.write("a", "good", 19, 5000), m.write("b", "good", 30, 500)
-	m.rig.Edit(catalog.Edit{Add: []catalog.File{large, other}})
+	m.rig.Edit(manifest.Edit{Add: []manifest.File{large, other}})
 	for _, maxShare := range []float64{0.5, 0.5, 1} {
 		err := m.restart(modelSettings{"a": {keep: 3 * wholeDay}, WholeStore: {limit: large.Size}}, maxShare)
 		if rows, _ := m.stored(); errors.Is(err, plan.ErrRefused) != (maxShare < 1) || rows.count("b") < float64(other.Rows) {
@@ -387,7 +387,7 @@ func TestStoreLimitWaitsForARefusedTenantChange(t *testing.T) {
 func TestStoreLimitWaitsForAFailedTenantLimit(t *testing.T) {
 	m := newRetentionModel(t)
 	large, other := m.write("a", "good", 19, 5000), m.write("b", "good", 30, 500)
-	m.rig.Edit(catalog.Edit{Add: []catalog.File{large, other}})
+	m.rig.Edit(manifest.Edit{Add: []manifest.File{large, other}})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	m.counting.Bucket = racingBucket{m.bucket, cancel} // Every commit fails, and names its tenant.

@@ -18,6 +18,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -229,14 +230,14 @@ func (c *Collector) erasures(ctx context.Context, files []catalog.DeletedFile) (
 
 // replaced reports whether a live file of the same partition, on the same days,
 // was written at least as late: what compaction leaves. Downsampling may since have replaced that file.
-func replaced(s *catalog.Snapshot, f *catalog.File) bool {
+func replaced(s *manifest.Snapshot, f *manifest.File) bool {
 	for _, g := range s.Files(f.Tenant, f.Kind, f.MinT, f.MaxT) {
 		if g.Partition == f.Partition && g.Seq >= f.Seq && g.Day <= f.Day && g.Day+int64(g.Days) >= f.Day+int64(f.Days) {
 			return true
 		}
 	}
-	return f.Kind == catalog.Samples && slices.ContainsFunc(s.Kinds(f.Tenant), func(kind catalog.Kind) bool {
-		return slices.ContainsFunc(s.Files(f.Tenant, kind, f.MinT, f.MaxT), func(g *catalog.File) bool {
+	return f.Kind == manifest.Samples && slices.ContainsFunc(s.Kinds(f.Tenant), func(kind manifest.Kind) bool {
+		return slices.ContainsFunc(s.Files(f.Tenant, kind, f.MinT, f.MaxT), func(g *manifest.File) bool {
 			return g.SamplesDropped && g.Partition == f.Partition && g.Seq >= f.Seq
 		})
 	})

@@ -11,12 +11,12 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 func (y *testNode) remove(files ...catalog.File) {
 	y.t.Helper()
-	var e catalog.Edit
+	var e manifest.Edit
 	for _, f := range files {
 		e.Remove = append(e.Remove, f.ID)
 	}
@@ -118,10 +118,10 @@ func TestCollectMayBeCutOffAnywhere(t *testing.T) {
 
 func TestCollectRefusesToDeleteTooMuch(t *testing.T) {
 	few := func(o *Options) { o.Collect.MinFiles = 3 }
-	fill := func(y *testNode) []catalog.File {
-		var files []catalog.File
+	fill := func(y *testNode) []manifest.File {
+		var files []manifest.File
 		for i := range 6 {
-			files = append(files, y.add(func(f *catalog.File) { f.Partition = name(i) })...)
+			files = append(files, y.add(func(f *manifest.File) { f.Partition = name(i) })...)
 		}
 		return files
 	}

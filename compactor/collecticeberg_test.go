@@ -8,12 +8,13 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 func TestCollectHoldsIcebergSnapshots(t *testing.T) {
 	y := newTestNode(t, nil)
-	compatible := func(f *catalog.File) { f.FieldSet = catalog.UnknownFieldSet }
+	compatible := func(f *manifest.File) { f.FieldSet = manifest.UnknownFieldSet }
 	files := y.add(nil, compatible, compatible)
 	plain, held, live := files[0].Name, files[1].Name, files[2].Name
 	object := func() string {

@@ -20,12 +20,13 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // executor runs jobs. Tests have one that fails when they want.
 type executor interface {
-	Run(ctx context.Context, s *catalog.Snapshot, j plan.Job) (merge.Result, error)
+	Run(ctx context.Context, s *manifest.Snapshot, j plan.Job) (merge.Result, error)
 }
 
 // Compactor keeps the files of a node's catalog in order.

@@ -18,7 +18,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -26,7 +26,7 @@ import (
 func (y *testNode) partitions(n int) {
 	y.t.Helper()
 	for i := range n {
-		in := func(f *catalog.File) { f.Partition = name(i) }
+		in := func(f *manifest.File) { f.Partition = name(i) }
 		y.add(in, in)
 	}
 }
@@ -118,7 +118,7 @@ func TestALostRaceIsPlannedAnew(t *testing.T) {
 	lost := 0
 	y.jobs.fail = func(plan.Job) error {
 		if lost++; lost == 1 {
-			return fmt.Errorf("commit: %w", catalog.ErrConflict)
+			return fmt.Errorf("commit: %w", manifest.ErrConflict)
 		}
 		return nil
 	}
@@ -134,7 +134,7 @@ func TestALostRaceIsPlannedAnew(t *testing.T) {
 func TestAJobThatAlwaysLosesEnds(t *testing.T) {
 	y := newTestNode(t, nil)
 	y.partitions(1)
-	y.jobs.fail = func(plan.Job) error { return catalog.ErrConflict }
+	y.jobs.fail = func(plan.Job) error { return manifest.ErrConflict }
 	y.must(y.Settle(t.Context()))
 	if n := len(y.jobs.partitions()); n != racesFree+1 {
 		t.Errorf("it was tried %d times", n)
@@ -215,7 +215,7 @@ func TestRunCompactsWhenPokedAndStops(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- y.Run(ctx) }()
 	for i := range 2 {
-		in := func(f *catalog.File) { f.Partition = name(i) }
+		in := func(f *manifest.File) { f.Partition = name(i) }
 		y.add(in, in)
 		y.Poke()
 		if got := <-ran; got != name(i) {
@@ -223,7 +223,7 @@ func TestRunCompactsWhenPokedAndStops(t *testing.T) {
 		}
 	}
 	// The round in which the job failed logs before the next one looks.
-	in := func(f *catalog.File) { f.Partition = name(2) }
+	in := func(f *manifest.File) { f.Partition = name(2) }
 	y.add(in, in)
 	y.Poke()
 	<-ran
@@ -249,8 +249,8 @@ func TestDeletesEndWhenNothingIsLeftToHide(t *testing.T) {
 	y := newTestNode(t, nil)
 	y.add(nil, nil)
 	hide := func(id string, tenant series.Tenant) {
-		y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-			ID: id, Tenant: tenant, Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "a", ".*"),
+		y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+			ID: id, Tenant: tenant, Cause: manifest.Deleted, Matchers: compacttest.Selector(t, "a", ".*"),
 			MinT: 0, MaxT: y.now.UnixMilli(), Created: y.now.UnixMilli(),
 		}}})
 	}
@@ -273,10 +273,10 @@ func TestDeletesEndWhenNothingIsLeftToHide(t *testing.T) {
 
 func TestCleanTombstonesRewritesWhatDeletesHide(t *testing.T) {
 	y := newTestNode(t, nil)
-	lone := y.add(func(f *catalog.File) { f.Partition = name(0) })[0]
+	lone := y.add(func(f *manifest.File) { f.Partition = name(0) })[0]
 	y.partitions(3)
-	before := y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-		ID: "d", Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "a", ".*"),
+	before := y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+		ID: "d", Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(t, "a", ".*"),
 		MinT: 0, MaxT: y.now.UnixMilli(), Created: y.now.UnixMilli(),
 	}}})
 	y.must(y.CleanTombstones(t.Context()))
@@ -294,8 +294,8 @@ func TestCleanTombstonesRewritesWhatDeletesHide(t *testing.T) {
 func TestCleanTombstonesEndsDeletesOfWhatIsRemoved(t *testing.T) {
 	y := newTestNode(t, nil)
 	f := y.add(nil)[0]
-	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-		ID: "d", Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "a", ".*"), MinT: 0, MaxT: y.now.UnixMilli(), Created: 1,
+	y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+		ID: "d", Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(t, "a", ".*"), MinT: 0, MaxT: y.now.UnixMilli(), Created: 1,
 	}}})
 	y.remove(f)
 	y.must(y.CleanTombstones(t.Context()))
@@ -308,8 +308,8 @@ func TestCleanTombstonesSaysWhatItCannotClean(t *testing.T) {
 	y := newTestNode(t, nil)
 	f := y.add(nil)[0]
 	y.must(y.catalog.Quarantine(t.Context(), f.ID, "test"))
-	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-		ID: "d", Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "a", ".*"), MinT: 0, MaxT: y.now.UnixMilli(), Created: 1,
+	y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+		ID: "d", Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(t, "a", ".*"), MinT: 0, MaxT: y.now.UnixMilli(), Created: 1,
 	}}})
 	err := y.CleanTombstones(t.Context())
 	if err == nil || !strings.Contains(err.Error(), f.Name) {

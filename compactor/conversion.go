@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"herringbone/internal/instrument"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // ConversionRecord is the progress of a tenant's conversion to the Iceberg-compatible format.
@@ -18,7 +18,7 @@ type ConversionRecord struct {
 }
 
 // conversions returns a record for each tenant with the iceberg setting.
-func (c *Compactor) conversions(s *catalog.Snapshot) []ConversionRecord {
+func (c *Compactor) conversions(s *manifest.Snapshot) []ConversionRecord {
 	list := []ConversionRecord{}
 	for _, t := range slices.Sorted(maps.Keys(c.tuned().Iceberg)) {
 		p := s.Conversion(t)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -113,13 +113,13 @@ const largeAggregate = 10
 
 // freedByRules estimates, by state, the share of each file that downsampling will free. It is negative if the file's aggregates
 // are larger. Where the rules stay the same or do not matter, it estimates what a size limit does not count now.
-func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, tenants []series.Tenant, perChanged float64) (freed [3]map[*catalog.File]float64, err error) {
+func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, tenants []series.Tenant, perChanged float64) (freed [3]map[*manifest.File]float64, err error) {
 	fits := func(scope series.Tenant) bool {
 		return totalSize(plan.FilesOf(f.snapshot, tenantsOf(f.snapshot, scope)...)) <= budget(scope, old.Sizes[scope], f.wal)
 	}
 	storeFits := fits(WholeStore)
 	for state, a := range map[int]appliedRetention{underOld: old, underNew: next} {
-		freed[state] = map[*catalog.File]float64{}
+		freed[state] = map[*manifest.File]float64{}
 		for _, t := range tenants {
 			same, jobs, perAggregate := old.sameRules(next, t) || !next.limits(t), plan.Outcomes, perChanged
 			if same && storeFits && fits(t) {
@@ -133,7 +133,7 @@ func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, 
 			if err != nil {
 				return freed, fmt.Errorf("estimate the size of tenant %s after downsampling: %w", t, err)
 			}
-			maps.DeleteFunc(shares, func(_ *catalog.File, share float64) bool { return same && share < 0 })
+			maps.DeleteFunc(shares, func(_ *manifest.File, share float64) bool { return same && share < 0 })
 			maps.Copy(freed[state], shares)
 		}
 	}
@@ -142,8 +142,8 @@ func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, 
 
 // freedBy reads one file for each stratum of those to which the jobs apply the same rules. If that file is all hidden, the
 // others of its stratum get the average share.
-func (s surveyor) freedBy(ctx context.Context, state int, jobs []plan.Job, perAggregate float64) (map[*catalog.File]float64, error) {
-	shares, files, rules := map[*catalog.File]float64{}, map[string][]*catalog.File{}, map[string][]*plan.Rule{}
+func (s surveyor) freedBy(ctx context.Context, state int, jobs []plan.Job, perAggregate float64) (map[*manifest.File]float64, error) {
+	shares, files, rules := map[*manifest.File]float64{}, map[string][]*manifest.File{}, map[string][]*plan.Rule{}
 	for _, j := range jobs {
 		key := fmt.Sprint(j.Rules)
 		files[key], rules[key] = append(files[key], j.FilesRead()...), j.Rules

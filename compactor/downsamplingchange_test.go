@@ -12,7 +12,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -27,7 +27,7 @@ func (w *downsamplingWorld) refusedFor(rules []plan.Rule) {
 			w.t.Fatalf("rules %v: %v", ruleList(rules), err)
 		}
 		w.must(w.worker.Settle(w.t.Context()))
-		if kinds := w.catalog.Snapshot().Kinds("default"); w.expiredBySize() || !slices.Equal(kinds, []catalog.Kind{catalog.Samples}) {
+		if kinds := w.catalog.Snapshot().Kinds("default"); w.expiredBySize() || !slices.Equal(kinds, []manifest.Kind{manifest.Samples}) {
 			w.t.Fatalf("rules %v: %d of %d samples are left, in %v", ruleList(rules), w.stored(), w.written, kinds)
 		}
 		w.now = w.now.Add(18 * time.Hour)
@@ -132,7 +132,7 @@ func TestRulesAreCheckedAgainstTheStore(t *testing.T) {
 		body, err := os.ReadFile(w.path(f.Name))
 		w.must(err)
 		w.rig.Put(other.Name, body)
-		w.rig.Edit(catalog.Edit{Token: other.ID, Add: []catalog.File{other}, Remove: []string{f.ID}})
+		w.rig.Edit(manifest.Edit{Token: other.ID, Add: []manifest.File{other}, Remove: []string{f.ID}})
 	}
 	w.must(w.Expire(t.Context(), w.now))
 	for resolution, refused := range map[time.Duration]bool{2 * time.Minute: true, 6 * time.Hour: false} {

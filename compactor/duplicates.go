@@ -14,7 +14,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -26,7 +26,7 @@ const rowDraws = 256
 
 // drawnRow stands for a number of rows.
 type drawnRow struct {
-	file       *catalog.File
+	file       *manifest.File
 	labels     labels.Labels
 	matchers   []*labels.Matcher // One for each label.
 	t          int64
@@ -36,14 +36,14 @@ type drawnRow struct {
 	duplicate  bool // Another file has a visible sample or aggregate of the same series and time.
 }
 
-func hidesRow(mask catalog.Mask, r *drawnRow) bool {
-	return slices.ContainsFunc(mask, func(t *catalog.Tombstone) bool { return t.MinT <= r.t && r.t <= t.MaxT && t.HidesSeries(r.labels) })
+func hidesRow(mask manifest.Mask, r *drawnRow) bool {
+	return slices.ContainsFunc(mask, func(t *manifest.Tombstone) bool { return t.MinT <= r.t && r.t <= t.MaxT && t.HidesSeries(r.labels) })
 }
 
 // allDuplicates compares raw samples with older ones in any partition, and with aggregates that have replaced their samples.
-func (s surveyor) allDuplicates(ctx context.Context, files []*catalog.File) ([]*drawnRow, error) {
+func (s surveyor) allDuplicates(ctx context.Context, files []*manifest.File) ([]*drawnRow, error) {
 	type layout struct {
-		kind     catalog.Kind
+		kind     manifest.Kind
 		template string
 	}
 	spans := map[series.Tenant]map[layout][2]int64{}
@@ -57,7 +57,7 @@ func (s surveyor) allDuplicates(ctx context.Context, files []*catalog.File) ([]*
 		}
 		spans[f.Tenant][own] = span
 	}
-	raw := slices.DeleteFunc(slices.Clone(files), func(f *catalog.File) bool { return f.Kind != catalog.Samples })
+	raw := slices.DeleteFunc(slices.Clone(files), func(f *manifest.File) bool { return f.Kind != manifest.Samples })
 	newer := overlapping(raw)
 	for _, f := range raw {
 		for other, span := range spans[f.Tenant] {
@@ -69,17 +69,17 @@ func (s surveyor) allDuplicates(ctx context.Context, files []*catalog.File) ([]*
 	return s.findDuplicates(ctx, newer, files)
 }
 
-func mayRepeat(f, other *catalog.File) bool {
+func mayRepeat(f, other *manifest.File) bool {
 	return other.Tenant == f.Tenant && (other.SamplesDropped || other.Seq < f.Seq && plan.MayShare(f, other))
 }
 
 // overlapping returns the files that may repeat samples of an older one in their partition. It sorts files.
-func overlapping(files []*catalog.File) []*catalog.File {
-	slices.SortFunc(files, func(a, b *catalog.File) int {
+func overlapping(files []*manifest.File) []*manifest.File {
+	slices.SortFunc(files, func(a, b *manifest.File) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.MinT, b.MinT))
 	})
 	repeats := make([]bool, len(files))
-	var found []*catalog.File
+	var found []*manifest.File
 	for i, f := range files {
 		for k := i + 1; k < len(files) && files[k].MinT <= f.MaxT && files[k].Partition == f.Partition && files[k].Tenant == f.Tenant; k++ {
 			repeats[i], repeats[k] = repeats[i] || mayRepeat(f, files[k]), repeats[k] || mayRepeat(files[k], f)
@@ -91,7 +91,7 @@ func overlapping(files []*catalog.File) []*catalog.File {
 	return found
 }
 
-func totalRows(files []*catalog.File) (sum int64) {
+func totalRows(files []*manifest.File) (sum int64) {
 	for _, f := range files {
 		sum += f.Rows
 	}
@@ -108,8 +108,8 @@ func drawRows(rows, n int64) (drawn []int64) {
 }
 
 // findDuplicates draws rows from newer, and looks for them in those files that they may repeat. Corrupt files have no duplicates.
-func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.File) (drawn []*drawnRow, err error) {
-	newer = slices.Compact(slices.SortedFunc(slices.Values(newer), func(a, b *catalog.File) int {
+func (s surveyor) findDuplicates(ctx context.Context, newer, files []*manifest.File) (drawn []*drawnRow, err error) {
+	newer = slices.Compact(slices.SortedFunc(slices.Values(newer), func(a, b *manifest.File) int {
 		return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.MinT, b.MinT), cmp.Compare(a.ID, b.ID))
 	}))
 	sum := totalRows(newer)
@@ -145,7 +145,7 @@ func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.Fi
 	return drawn, nil
 }
 
-func newDrawnRow(f *catalog.File, ls labels.Labels, t int64) *drawnRow {
+func newDrawnRow(f *manifest.File, ls labels.Labels, t int64) *drawnRow {
 	r := &drawnRow{file: f, labels: ls, t: t}
 	ls.Range(func(l labels.Label) {
 		r.matchers = append(r.matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
@@ -154,7 +154,7 @@ func newDrawnRow(f *catalog.File, ls labels.Labels, t int64) *drawnRow {
 }
 
 // visibleIn returns the rows that a file may have, and that its tombstones would not hide.
-func (s surveyor) visibleIn(f *catalog.File, rows []*drawnRow) (found []*drawnRow) {
+func (s surveyor) visibleIn(f *manifest.File, rows []*drawnRow) (found []*drawnRow) {
 	for _, r := range rows {
 		if f.MinT <= r.t && r.t <= f.MaxT && series.KeyMayMatch(f.Partition, r.matchers) && !hidesRow(s.snapshot.Mask(f), r) {
 			found = append(found, r)
@@ -165,7 +165,7 @@ func (s surveyor) visibleIn(f *catalog.File, rows []*drawnRow) (found []*drawnRo
 
 // fileError is a failure to read a file.
 type fileError struct {
-	file *catalog.File
+	file *manifest.File
 	err  error
 }
 
@@ -176,7 +176,7 @@ func (e fileError) Error() string {
 func (e fileError) Unwrap() error { return e.err }
 
 // eachWithFile opens a file unless there are no items.
-func eachWithFile[T any](ctx context.Context, s surveyor, f *catalog.File, items []T, fn func(*storage.OpenFile, T) error) error {
+func eachWithFile[T any](ctx context.Context, s surveyor, f *manifest.File, items []T, fn func(*storage.OpenFile, T) error) error {
 	if len(items) == 0 {
 		return nil
 	}

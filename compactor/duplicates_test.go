@@ -11,7 +11,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -20,7 +20,7 @@ import (
 func (y *testNode) importDays(days, shift int64, constants int) {
 	for ago := range days {
 		day := plan.Unit{Day: series.Day(y.now.UnixMilli()) - ago - 1, Days: 1}
-		f := y.rig.Write(day, plan.LevelFlushed, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
+		f := y.rig.Write(day, plan.LevelFlushed, manifest.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
 			w, err := block.NewWriter(buf, block.Options{Labels: []string{"i"}})
 			y.must(err)
 			for _, s := range randomSeries(rand.New(rand.NewPCG(1, 1)), day.First()+shift, 1000, 200) {
@@ -57,7 +57,7 @@ func TestDuplicatesDoNotCountTowardsASizeLimit(t *testing.T) {
 	for shift := range int64(2) {
 		y := newTestNode(t, nil)
 		y.importDays(10, 0, 0)
-		limit := totalSize(y.rig.Live(catalog.Samples)) * 3 / 2
+		limit := totalSize(y.rig.Live(manifest.Samples)) * 3 / 2
 		y.rebuild(func(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: limit} })
 		y.must(y.Expire(t.Context(), y.now))
 		y.importDays(8, shift, 1)
@@ -74,14 +74,14 @@ func TestRepeatedImportModel(t *testing.T) {
 	for world := range 12 {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			m := newRetentionModel(t)
-			kinds := []catalog.Kind{catalog.Samples, catalog.Aggregates(60_000)}[:1+world%2]
-			var copies []catalog.File
+			kinds := []manifest.Kind{manifest.Samples, manifest.Aggregates(60_000)}[:1+world%2]
+			var copies []manifest.File
 			for ago := range int64(6) {
 				f, all := m.writeUneven(kinds[m.r.IntN(len(kinds))], ago+1, 6)
-				f.Partition, f.SamplesDropped = "all", f.Kind != catalog.Samples
+				f.Partition, f.SamplesDropped = "all", f.Kind != manifest.Samples
 				m.rig.Commit(f)
 				for range m.r.IntN(4) {
-					again := m.rig.Write(plan.UnitOfFile(&f), plan.LevelFlushed, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
+					again := m.rig.Write(plan.UnitOfFile(&f), plan.LevelFlushed, manifest.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
 						return m.writeSamples(buf, m.rig.Options, all)
 					})
 					again.Tenant, again.Partition = f.Tenant, []string{"all", "zone=1"}[m.r.IntN(2)]
@@ -108,7 +108,7 @@ func TestRepeatedImportModel(t *testing.T) {
 
 func TestBackfillOverAggregatesCountsAsLost(t *testing.T) {
 	m := newRetentionModel(t)
-	f, all := m.writeUneven(catalog.Aggregates(60_000), 9, 6)
+	f, all := m.writeUneven(manifest.Aggregates(60_000), 9, 6)
 	f.SamplesDropped = true
 	m.rig.Commit(f)
 	var replaced int64
@@ -117,7 +117,7 @@ func TestBackfillOverAggregatesCountsAsLost(t *testing.T) {
 			s.times[i], replaced = s.times[i]-1000, replaced+s.counts[i]
 		}
 	}
-	backfill := m.rig.Write(plan.UnitOfFile(&f), plan.LevelFlushed, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
+	backfill := m.rig.Write(plan.UnitOfFile(&f), plan.LevelFlushed, manifest.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
 		return m.writeSamples(buf, m.rig.Options, all)
 	})
 	backfill.Tenant = f.Tenant

@@ -9,18 +9,20 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // The guard would otherwise not count lost files beside any that is live.
 func TestCollectKnowsWhatTookAFilesPlace(t *testing.T) {
-	six := func(y *testNode) []catalog.File { return y.add(slices.Repeat([]func(*catalog.File){y.on(2, 0)}, 6)...) }
-	tests := map[string]func(y *testNode) (removed []catalog.File){
-		"what is live was written before": func(y *testNode) []catalog.File {
+	six := func(y *testNode) []manifest.File {
+		return y.add(slices.Repeat([]func(*manifest.File){y.on(2, 0)}, 6)...)
+	}
+	tests := map[string]func(y *testNode) (removed []manifest.File){
+		"what is live was written before": func(y *testNode) []manifest.File {
 			y.add(y.on(2, 0))
 			return six(y)
 		},
-		"what is live has fewer days": func(y *testNode) []catalog.File {
+		"what is live has fewer days": func(y *testNode) []manifest.File {
 			removed := six(y)
 			y.add(y.on(2, 1))
 			return removed
@@ -42,10 +44,10 @@ func TestCollectKnowsWhatTookAFilesPlace(t *testing.T) {
 // of a file before it is merged.
 func TestAmplificationCountsAFlushedFileOnce(t *testing.T) {
 	l := newJournal()
-	flushed := &catalog.File{ID: "a", Level: plan.LevelFlushed, Size: 1000}
+	flushed := &manifest.File{ID: "a", Level: plan.LevelFlushed, Size: 1000}
 	run := func(remove bool, written int64) {
 		id := l.Begin(plan.Job{Kind: plan.Merge, Unit: plan.Unit{Day: compacttest.Day, Days: 1}, Inputs: []plan.Input{{File: flushed, Remove: remove}}}, time.Unix(1, 0))
-		l.End(id, merge.Result{Files: []catalog.File{{ID: "x", Level: plan.LevelDay, Size: written}}}, "done", nil, time.Second)
+		l.End(id, merge.Result{Files: []manifest.File{{ID: "x", Level: plan.LevelDay, Size: written}}}, "done", nil, time.Second)
 	}
 	run(false, 100)
 	run(true, 400)

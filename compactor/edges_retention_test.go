@@ -10,26 +10,26 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // addTombstone deletes the series of a name, at all times.
 func (y *testNode) addTombstone(name string) {
 	y.t.Helper()
-	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-		ID: ulid.Make().String(), Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(y.t, "__name__", name),
+	y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+		ID: ulid.Make().String(), Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(y.t, "__name__", name),
 		MinT: math.MinInt64, MaxT: math.MaxInt64, Created: 1,
 	}}})
 }
 
 // everyKind is one of each that the catalog knows.
-var everyKind = []catalog.Kind{catalog.Samples, catalog.Exemplars, catalog.Aggregates(300_000)}
+var everyKind = []manifest.Kind{manifest.Samples, manifest.Exemplars, manifest.Aggregates(300_000)}
 
 // Exemplars or aggregates would otherwise be seen again when the samples are removed.
 func TestADeleteLastsWhileItHidesRowsOfAnyKind(t *testing.T) {
 	for _, kind := range everyKind {
 		y := newTestNode(t, nil)
-		y.add(func(f *catalog.File) { f.Kind = kind })
+		y.add(func(f *manifest.File) { f.Kind = kind })
 		y.addTombstone("m")
 		y.must(y.LiftDone(t.Context()))
 		if n := len(y.catalog.Snapshot().Tombstones("default")); n != 1 {
@@ -42,7 +42,7 @@ func TestADeleteLastsWhileItHidesRowsOfAnyKind(t *testing.T) {
 func TestExpireHidesOldRowsOfEveryKind(t *testing.T) {
 	for _, kind := range everyKind {
 		y := newTestNode(t, func(o *Options) { o.DefaultKeep = 10 * hours })
-		y.add(func(f *catalog.File) { y.on(20, 5)(f); f.Kind = kind })
+		y.add(func(f *manifest.File) { y.on(20, 5)(f); f.Kind = kind })
 		y.must(y.Expire(t.Context(), y.now))
 		stones := y.catalog.Snapshot().Tombstones("default")
 		if len(stones) != 1 || stones[0].MaxT != y.tuned().policy.Cutoff("default", 10*hours, y.now) {
@@ -85,7 +85,7 @@ func TestTheGuardOfExpireCountsFilesThatStay(t *testing.T) {
 func TestCleanTombstonesDoesNotWaitForLaterDeletes(t *testing.T) {
 	y := newTestNode(t, nil)
 	for _, n := range []string{"a", "b"} {
-		y.add(func(f *catalog.File) { f.Partition, f.MinName, f.MaxName = "k="+n, n, n })
+		y.add(func(f *manifest.File) { f.Partition, f.MinName, f.MaxName = "k="+n, n, n })
 	}
 	y.addTombstone("a")
 	y.jobs.fail = func(j plan.Job) error {

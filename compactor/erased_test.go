@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -17,15 +17,15 @@ func TestGuardExemptsOnlyTheFilesOfADeletedTenant(t *testing.T) {
 	y := newTestNode(t, func(o *Options) {
 		o.Collect.MinFiles, o.LastErasure = 3, func(series.Tenant) string { return request }
 	})
-	add := func() (files []catalog.File) {
+	add := func() (files []manifest.File) {
 		for i := range 4 {
-			files = append(files, y.add(func(f *catalog.File) { f.Partition = name(i) })...)
+			files = append(files, y.add(func(f *manifest.File) { f.Partition = name(i) })...)
 		}
 		return files
 	}
 	erased := add()
-	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-		ID: request, Tenant: "default", Cause: catalog.Deleted, MaxT: y.now.UnixMilli(), Created: y.now.UnixMilli(),
+	y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+		ID: request, Tenant: "default", Cause: manifest.Deleted, MaxT: y.now.UnixMilli(), Created: y.now.UnixMilli(),
 		Matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")},
 	}}})
 	y.remove(erased...)

@@ -18,7 +18,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/fsys/fsystest"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -73,7 +73,7 @@ func survive(t *testing.T, s fsystest.Shortage, n int64) (more bool) {
 		t.Errorf("%v at operation %d: after it: %v", s.Err, n, err)
 	}
 	checkQuarantined(t, c, 0)
-	if live, objects := len(r.Live(catalog.Samples)), r.Objects(); live != 1 || objects != 1 {
+	if live, objects := len(r.Live(manifest.Samples)), r.Objects(); live != 1 || objects != 1 {
 		t.Errorf("%v at operation %d: %d files are live and %d objects are there", s.Err, n, live, objects)
 	}
 	if left, err := fs.ReadDir("/objects/.tmp"); err != nil || len(left) > 0 || fs.OpenFiles() > 0 {

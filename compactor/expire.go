@@ -12,7 +12,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/human"
 	"herringbone/storage/bucket/owner"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -106,7 +106,7 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 		from, to, policies := check.old.of(t), check.next.of(t), check.next.policies(t, f.downsampling)
 		changed := check.refusals[t] == nil && (!reflect.DeepEqual(from, to) || len(check.old.Refused[t].Longer) > 0)
 		var blocked error
-		err := c.applyExpiry(ctx, f.snapshot, t, to.String(), func(s *catalog.Snapshot) plan.Expiry {
+		err := c.applyExpiry(ctx, f.snapshot, t, to.String(), func(s *manifest.Snapshot) plan.Expiry {
 			f.snapshot = s
 			e := f.expiry(ctx, policies, t, f.guard)
 			if e.Refused != nil && changed && !tuned.RetentionConfirmed && !f.blocked(ctx, check.old, t) {
@@ -135,7 +135,7 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 const expiryAttempts = 5
 
 // applyExpiry plans again if it loses a race with compaction, because a size limit would otherwise expire other data instead.
-func (c *Compactor) applyExpiry(ctx context.Context, s *catalog.Snapshot, t series.Tenant, setting string, expiry func(*catalog.Snapshot) plan.Expiry) (err error) {
+func (c *Compactor) applyExpiry(ctx context.Context, s *manifest.Snapshot, t series.Tenant, setting string, expiry func(*manifest.Snapshot) plan.Expiry) (err error) {
 	for range expiryAttempts {
 		if err = c.commitExpiry(ctx, t, expiry(s), setting); !c.lost(err) {
 			return err

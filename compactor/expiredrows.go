@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -24,7 +24,7 @@ const (
 
 // expiredFiles returns the files that should be rewritten without their expired rows. Retention rules select series, so only a
 // file's index can tell. It is read again only when a cutoff advances within or just past the file's time range.
-func (c *Compactor) expiredFiles(ctx context.Context, s *catalog.Snapshot) map[string]bool {
+func (c *Compactor) expiredFiles(ctx context.Context, s *manifest.Snapshot) map[string]bool {
 	var checks []fileCheck
 	var liveBytes int64
 	for f := range s.All() {
@@ -40,7 +40,7 @@ func (c *Compactor) expiredFiles(ctx context.Context, s *catalog.Snapshot) map[s
 			checks = append(checks, fileCheck{f, key})
 		}
 	}
-	found, err := c.expired.update(ctx, checks, expiryChecksPerPlan, func(f *catalog.File) (bool, error) {
+	found, err := c.expired.update(ctx, checks, expiryChecksPerPlan, func(f *manifest.File) (bool, error) {
 		rows, err := c.expiredRows(ctx, f, overdueRules(s, f))
 		return rows >= max(minExpiredRows, f.Rows/expiredShare), err
 	})
@@ -55,23 +55,23 @@ func (c *Compactor) expiredFiles(ctx context.Context, s *catalog.Snapshot) map[s
 
 // overdue returns the time up to which expired rows can cause a rewrite of their file. It is two steps behind the cutoff, so that
 // even a short file is not rewritten at every step.
-func overdue(t *catalog.Tombstone) int64 { return t.MaxT - (t.Created-t.MaxT)/50 }
+func overdue(t *manifest.Tombstone) int64 { return t.MaxT - (t.Created-t.MaxT)/50 }
 
 // overdueRules returns the retention tombstones that may hide overdue rows of f, sorted by rule.
-func overdueRules(s *catalog.Snapshot, f *catalog.File) catalog.Mask {
-	mask := slices.DeleteFunc(slices.Clone(s.Mask(f)), func(t *catalog.Tombstone) bool { return t.Cause != catalog.Expired || overdue(t) < f.MinT })
-	slices.SortFunc(mask, func(a, b *catalog.Tombstone) int { return cmp.Compare(a.Rule, b.Rule) })
+func overdueRules(s *manifest.Snapshot, f *manifest.File) manifest.Mask {
+	mask := slices.DeleteFunc(slices.Clone(s.Mask(f)), func(t *manifest.Tombstone) bool { return t.Cause != manifest.Expired || overdue(t) < f.MinT })
+	slices.SortFunc(mask, func(a, b *manifest.Tombstone) int { return cmp.Compare(a.Rule, b.Rule) })
 	return mask
 }
 
 // expiredRows estimates how many rows the tombstones hide, assuming that each series has evenly spaced samples.
-func (c *Compactor) expiredRows(ctx context.Context, f *catalog.File, mask catalog.Mask) (total int64, err error) {
+func (c *Compactor) expiredRows(ctx context.Context, f *manifest.File, mask manifest.Mask) (total int64, err error) {
 	index, closeIndex, err := openIndex(ctx, c.opts.Bucket, f)
 	if err != nil {
 		return 0, err
 	}
 	defer closeIndex()
-	slices.SortFunc(mask, func(a, b *catalog.Tombstone) int { return cmp.Compare(b.MaxT, a.MaxT) })
+	slices.SortFunc(mask, func(a, b *manifest.Tombstone) int { return cmp.Compare(b.MaxT, a.MaxT) })
 	for i, t := range mask {
 		err := index.Match(ctx, &series.Query{Matchers: t.Matchers, MinT: math.MinInt64, MaxT: overdue(t)}, func(e block.Entry) bool {
 			if ref, ls := e.Ref(), e.TemporaryLabels(); t.HidesSeries(ls) && len(mask[:i].Of(ls)) == 0 { // The latest cutoff counts.

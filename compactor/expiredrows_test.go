@@ -10,7 +10,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -53,7 +53,7 @@ func TestRetentionRewritesFilesAFewTimes(t *testing.T) {
 				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
 				if step == 15 { // The rows after the cutoff are all there.
 					cutoff := y.tuned().policy.Cutoff(compacttest.Tenant, keep, y.now)
-					got := y.rig.Samples(y.rig.Live(catalog.Samples)[0])[9].Samples
+					got := y.rig.Samples(y.rig.Live(manifest.Samples)[0])[9].Samples
 					_, gotFrom := got.Range(0, cutoff)
 					_, wantFrom := samples.Range(0, cutoff)
 					if !cmp.Equal(got.Times[gotFrom:], samples.Times[wantFrom:]) {
@@ -62,7 +62,7 @@ func TestRetentionRewritesFilesAFewTimes(t *testing.T) {
 				}
 			}
 			var left int64
-			for _, f := range y.rig.Live(catalog.Samples) {
+			for _, f := range y.rig.Live(manifest.Samples) {
 				left += f.Rows
 			}
 			if jobs := int(y.metric("herringbone_compactor_jobs_total")); jobs < c.minJobs || jobs > c.maxJobs || left > c.maxSeriesWorthLeft*perSeries {

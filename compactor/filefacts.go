@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -38,7 +38,7 @@ func (c *fileFacts[T]) known() map[string]T {
 
 // fileCheck is a file to read. Its key changes whenever the result may change.
 type fileCheck struct {
-	*catalog.File
+	*manifest.File
 	key string
 }
 
@@ -46,7 +46,7 @@ type fileCheck struct {
 //
 // It stops at the first error, so that an outage does not delay the plan. A file that has failed goes behind all others. Corrupt
 // and missing files yield the zero value without an error, because reporting them is the scrubber's job.
-func (c *fileFacts[T]) update(ctx context.Context, checks []fileCheck, limit int, read func(*catalog.File) (T, error)) (_ map[string]T, failed error) {
+func (c *fileFacts[T]) update(ctx context.Context, checks []fileCheck, limit int, read func(*manifest.File) (T, error)) (_ map[string]T, failed error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	facts := make(map[string]fileFact[T], len(checks))

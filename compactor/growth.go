@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -53,7 +53,7 @@ func (c *Compactor) paceBySize(ctx context.Context, retain, collect chan<- struc
 type storedBytes map[series.Tenant]int64
 
 // follow reports whether any scope is a step above its lowest size. It returns the new lowest sizes, which start again if so.
-func (lowest storedBytes) follow(s *catalog.Snapshot, limits map[series.Tenant]int64) (_ storedBytes, grown bool) {
+func (lowest storedBytes) follow(s *manifest.Snapshot, limits map[series.Tenant]int64) (_ storedBytes, grown bool) {
 	if len(limits) == 0 {
 		return nil, false
 	}

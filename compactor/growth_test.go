@@ -12,7 +12,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -37,7 +37,7 @@ func TestSizeLimitCollectsGarbageSoonAfterTheGracePeriod(t *testing.T) {
 				o.Now = func() time.Time { return now.Add(time.Since(start)) }
 			})
 			files := y.add(nil)
-			y.rig.Edit(catalog.Edit{Token: "remove", Base: y.catalog.Snapshot().Version(), Remove: []string{files[0].ID}})
+			y.rig.Edit(manifest.Edit{Token: "remove", Base: y.catalog.Snapshot().Version(), Remove: []string{files[0].ID}})
 			stop := y.runWithoutJobs(t)
 			time.Sleep(75 * time.Minute) // Simulated.
 			stop()
@@ -100,7 +100,7 @@ func TestEarlyRunsDoNotQuarantine(t *testing.T) {
 		failing.Store(true)
 		setLimit(y.usedBytes(), func(o *Options) {
 			o.Scrub, o.Orphans = ScrubOptions{}, OrphanOptions{}
-			o.Bucket = flakyBucket{o.Bucket, y.rig.Live(catalog.Samples)[1].Name, &failing}
+			o.Bucket = flakyBucket{o.Bucket, y.rig.Live(manifest.Samples)[1].Name, &failing}
 		})
 		stop := y.runWithoutJobs(t)
 		for d := first + 2; d < first+5; d++ {
@@ -170,7 +170,7 @@ func TestGrowthStartsRetention(t *testing.T) {
 				stop := y.runWithoutJobs(t)
 				for range 10 { // Of 100 bytes each.
 					synctest.Wait()
-					y.add(func(f *catalog.File) { f.Tenant = "a" })
+					y.add(func(f *manifest.File) { f.Tenant = "a" })
 				}
 				time.Sleep(time.Minute) // Simulated.
 				stop()

@@ -6,7 +6,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -24,14 +24,14 @@ func (c *Compactor) planWithLabels(ctx context.Context, state *plan.State) []pla
 	known := c.labels.known()
 	var checks []fileCheck
 	requested := map[string]bool{}
-	state.Labels = func(f *catalog.File) plan.Labels {
+	state.Labels = func(f *manifest.File) plan.Labels {
 		if !requested[f.ID] && hasIndex(f) && (c.opts.Owns == nil || c.opts.Owns(f.Tenant, f.Partition)) {
 			requested[f.ID], checks = true, append(checks, fileCheck{f, f.ID})
 		}
 		return known[f.ID]
 	}
 	jobs := c.plan(*state)
-	now, err := c.labels.update(ctx, checks, checksPerPlan, func(f *catalog.File) (plan.Labels, error) { return c.readLabels(ctx, f) })
+	now, err := c.labels.update(ctx, checks, checksPerPlan, func(f *manifest.File) (plan.Labels, error) { return c.readLabels(ctx, f) })
 	if err != nil {
 		c.opts.log().Warn("could not read the labels of a file, will retry", "err", err)
 	}
@@ -44,7 +44,7 @@ func (c *Compactor) planWithLabels(ctx context.Context, state *plan.State) []pla
 	return jobs
 }
 
-func (c *Compactor) readLabels(ctx context.Context, f *catalog.File) (plan.Labels, error) {
+func (c *Compactor) readLabels(ctx context.Context, f *manifest.File) (plan.Labels, error) {
 	index, closeIndex, err := openIndex(ctx, c.opts.Bucket, f)
 	if err != nil {
 		return plan.Labels{}, err

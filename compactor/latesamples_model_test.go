@@ -21,7 +21,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/storage"
 	"herringbone/storage/aggregate"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -186,9 +186,9 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 					t.Error(f.What)
 				}
 			}))
-			counts, holders := map[catalog.Kind]int64{}, map[string]bool{}
+			counts, holders := map[manifest.Kind]int64{}, map[string]bool{}
 			for f := range y.catalog.Snapshot().All() {
-				if f.Kind == catalog.Samples {
+				if f.Kind == manifest.Samples {
 					for _, s := range y.rig.Samples(f) {
 						if name := s.Labels.Get("__name__"); name == "m" || name == "n" {
 							t.Errorf("%v has raw samples in %v", s.Labels, plan.UnitOfFile(f))
@@ -340,8 +340,8 @@ func TestImportContinuesAfterAChangeOfResolution(t *testing.T) {
 			y.importAs(series.UnitMonth, 1, scrape(r, []string{"m i=0"}, month.First()+int64(i)*1000*worldStep, worldStep, 1000), month.Day, month.Day+9)
 			y.maintain(4)
 		}
-		if stored := (&downsamplingWorld{testNode: y}).stored(); stored != 2000 || len(y.rig.Live(catalog.Samples)) > 0 {
-			t.Errorf("%v: %d samples are stored, and %d files are raw", resolution, stored, len(y.rig.Live(catalog.Samples)))
+		if stored := (&downsamplingWorld{testNode: y}).stored(); stored != 2000 || len(y.rig.Live(manifest.Samples)) > 0 {
+			t.Errorf("%v: %d samples are stored, and %d files are raw", resolution, stored, len(y.rig.Live(manifest.Samples)))
 		}
 	}
 }
@@ -365,7 +365,7 @@ func TestTwoNodesDownsampleAcrossAChangeOfPartitions(t *testing.T) {
 		y.Compactor = nodes[i%2]
 		y.maintain(1)
 	}
-	if rows := totalRows(y.rig.Live(catalog.Samples)); rows != 2*600 {
+	if rows := totalRows(y.rig.Live(manifest.Samples)); rows != 2*600 {
 		t.Errorf("%d raw samples are left, want %d", rows, 2*600)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/internal/seed"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -206,7 +207,7 @@ func (l *lifetime) end(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range receipts {
-		if r.Cause == catalog.Deleted && r.Done == 0 {
+		if r.Cause == manifest.Deleted && r.Done == 0 {
 			t.Errorf("delete %s of %s still hides rows", r.ID, plan.Selector(r.Matchers))
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -43,7 +43,7 @@ func (c *sampleCount) add(other sampleCount, weight float64) {
 
 // maskChange is what hides rows before and after a change.
 type maskChange struct {
-	before, after catalog.Mask
+	before, after manifest.Mask
 	ofSeries      bool // The selectors are known to match.
 }
 
@@ -51,7 +51,7 @@ func (m maskChange) of(ls labels.Labels) maskChange {
 	return maskChange{m.before.Of(ls), m.after.Of(ls), true}
 }
 
-func (m maskChange) hides(mask catalog.Mask, minT, maxT int64) (some, all bool) {
+func (m maskChange) hides(mask manifest.Mask, minT, maxT int64) (some, all bool) {
 	for _, t := range mask {
 		some = some || t.MinT <= maxT && t.MaxT >= minT
 		all = all || t.MinT <= minT && t.MaxT >= maxT && (m.ofSeries || !selective(t))
@@ -74,7 +74,7 @@ func (m maskChange) fate(minT, maxT int64) (_ sampleCount, uniform bool) {
 
 // countedFile is a file that the catalog cannot settle.
 type countedFile struct {
-	*catalog.File
+	*manifest.File
 	maskChange
 	reached bool // The change may hide some of its rows.
 	windows []rowWindow
@@ -89,12 +89,12 @@ type rowWindow struct {
 }
 
 // countLoss compares the surveyor's periods. A tenant can lose samples only up to its time in reach.
-func (s surveyor) countLoss(ctx context.Context, files []*catalog.File, reach map[series.Tenant]int64) loss {
+func (s surveyor) countLoss(ctx context.Context, files []*manifest.File, reach map[series.Tenant]int64) loss {
 	var settled sampleCount
-	var visible []*catalog.File
-	unsettled, rows, reached := map[catalog.Kind][]*countedFile{}, map[catalog.Kind]int64{}, false
+	var visible []*manifest.File
+	unsettled, rows, reached := map[manifest.Kind][]*countedFile{}, map[manifest.Kind]int64{}, false
 	for _, f := range files {
-		if f.Kind != catalog.Samples && !f.SamplesDropped {
+		if f.Kind != manifest.Samples && !f.SamplesDropped {
 			continue
 		}
 		c := &countedFile{File: f, maskChange: s.maskChange(f)}
@@ -105,7 +105,7 @@ func (s surveyor) countLoss(ctx context.Context, files []*catalog.File, reach ma
 		visible = append(visible, f)
 		c.reached = len(c.after) > 0 && f.MinT <= reach[f.Tenant]
 		rows[f.Kind], reached = rows[f.Kind]+f.Rows, reached || c.reached
-		if uniform && f.Kind == catalog.Samples {
+		if uniform && f.Kind == manifest.Samples {
 			settled.add(fate, float64(f.Rows))
 		} else {
 			unsettled[f.Kind] = append(unsettled[f.Kind], c)
@@ -128,7 +128,7 @@ func (s surveyor) countLoss(ctx context.Context, files []*catalog.File, reach ma
 	return sumLoss(settled, drawn, s.corrections(repeated))
 }
 
-func (s surveyor) maskChange(f *catalog.File) maskChange {
+func (s surveyor) maskChange(f *manifest.File) maskChange {
 	masks := s.masks(f)
 	return maskChange{before: slices.Concat(masks[current], masks[underOld]), after: masks[underNew]}
 }
@@ -171,7 +171,7 @@ func drawWindows(files []*countedFile, allRows int64) []*countedFile {
 }
 
 // readSlots returns a file's part of countConcurrency. An index that is not split is held in memory as a whole.
-func readSlots(f *catalog.File) int64 { return min(1+f.Tail>>20, countConcurrency) }
+func readSlots(f *manifest.File) int64 { return min(1+f.Tail>>20, countConcurrency) }
 
 func (s surveyor) readWindows(ctx context.Context, files []*countedFile) error {
 	g, ctx := errgroup.WithContext(ctx)
@@ -205,7 +205,7 @@ func (s surveyor) readFile(ctx context.Context, f *countedFile) error {
 		w := &f.windows[i]
 		err := index.EachRefIn(ctx, w.from, w.to, func(ref block.Ref) error {
 			own := f.of(ref.Labels())
-			if fate, uniform := own.fate(ref.MinT, ref.MaxT); uniform && f.Kind == catalog.Samples {
+			if fate, uniform := own.fate(ref.MinT, ref.MaxT); uniform && f.Kind == manifest.Samples {
 				w.add(fate, w.weight*float64(ref.Rows))
 				return nil
 			}

@@ -12,7 +12,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -32,12 +32,12 @@ func (m *retentionModel) writeSamples(buf *bytes.Buffer, o block.Options, all []
 }
 
 // writeUneven writes a day of samples or aggregates. Each series changes its rate at some time, and a few are much faster.
-func (m *retentionModel) writeUneven(kind catalog.Kind, ago int64, count int) (f catalog.File, all []unevenSeries) {
+func (m *retentionModel) writeUneven(kind manifest.Kind, ago int64, count int) (f manifest.File, all []unevenSeries) {
 	unit, name := plan.Unit{Day: series.Day(m.now.UnixMilli()) - ago, Days: 1}, []string{"good", "junk"}
 	change, steps := unit.First()+m.r.Int64N(series.DayMillis), [2]int64{60_000 << m.r.IntN(6), 60_000 << m.r.IntN(6)}
 	for i := range count {
 		s, rate := unevenSeries{labels: labels.FromStrings("__name__", fmt.Sprint("m", 3*i/count), "i", fmt.Sprintf("%s%05d", name[2*i/count], i))}, int64(1)
-		if kind != catalog.Samples && m.r.IntN(10) == 0 {
+		if kind != manifest.Samples && m.r.IntN(10) == 0 {
 			rate = 60
 		}
 		for at := unit.Day*series.DayMillis + 60_000; at < unit.End()-60_000; at += steps[min(max(at-change, 0), 1)] {
@@ -47,7 +47,7 @@ func (m *retentionModel) writeUneven(kind catalog.Kind, ago int64, count int) (f
 	}
 	f = m.rig.Write(unit, plan.LevelDay, kind, func(buf *bytes.Buffer) (block.Meta, error) {
 		o := block.Options{Labels: []string{"i"}, BlockSeries: block.DefaultBlockSeries}
-		if kind == catalog.Samples {
+		if kind == manifest.Samples {
 			return m.writeSamples(buf, o, all)
 		}
 		w, err := block.NewAggregateWriter(buf, block.AggregateOptions{Options: o, Resolution: kind.Resolution()})
@@ -61,7 +61,7 @@ func (m *retentionModel) writeUneven(kind catalog.Kind, ago int64, count int) (f
 		}
 		return w.Close()
 	})
-	f.Tenant, f.SamplesDropped = "a", kind != catalog.Samples && m.r.IntN(4) > 0
+	f.Tenant, f.SamplesDropped = "a", kind != manifest.Samples && m.r.IntN(4) > 0
 	return f, all
 }
 
@@ -75,8 +75,8 @@ func TestLossCountModel(t *testing.T) {
 			}
 			var stored []unevenSeries
 			for ago := range int64(8) {
-				f, all := m.writeUneven([]catalog.Kind{catalog.Samples, catalog.Aggregates(60_000)}[m.r.IntN(2)], ago+1, count)
-				if m.rig.Commit(f); f.Kind == catalog.Samples || f.SamplesDropped {
+				f, all := m.writeUneven([]manifest.Kind{manifest.Samples, manifest.Aggregates(60_000)}[m.r.IntN(2)], ago+1, count)
+				if m.rig.Commit(f); f.Kind == manifest.Samples || f.SamplesDropped {
 					stored = append(stored, all...)
 				}
 			}
@@ -112,7 +112,7 @@ func TestSizeLimitFollowsAChangedScrapeInterval(t *testing.T) {
 	for world := range 10 {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			m := newRetentionModel(t)
-			f, _ := m.writeUneven(catalog.Samples, 2, 6)
+			f, _ := m.writeUneven(manifest.Samples, 2, 6)
 			m.rig.Commit(f)
 			m.must(m.restart(modelSettings{"a": {limit: f.Size * 5 / 8}}, 1))
 			if rows, _ := m.stored(); math.Abs(float64(len(rows))/float64(f.Rows)-0.5) > 0.04 {

@@ -11,6 +11,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/instrument"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 type metrics struct {
@@ -96,7 +97,7 @@ func (m *metrics) ran(j plan.Job, r merge.Result, result string, took time.Durat
 	m.rows.WithLabelValues("aggregated").Add(float64(r.Aggregated))
 }
 
-func (m *metrics) expired(files []*catalog.File) {
+func (m *metrics) expired(files []*manifest.File) {
 	for _, f := range files {
 		m.expiredFiles.WithLabelValues(string(f.Kind)).Inc()
 		m.expiredBytes.WithLabelValues(string(f.Kind)).Add(float64(f.Size))

@@ -14,6 +14,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -111,7 +112,7 @@ func bothLead(t *testing.T, nodes []*Compactor) {
 // its visible samples, and there are none of the same twice.
 func (l *lifetime) checkAggregates(t *testing.T, resolution int64) {
 	t.Helper()
-	files := l.rig.Live(catalog.Aggregates(resolution))
+	files := l.rig.Live(manifest.Aggregates(resolution))
 	for i, f := range files {
 		for _, o := range files[:i] {
 			if plan.Overlap(plan.UnitOfFile(f), plan.UnitOfFile(o)) && l.shareSeries(f, o) {
@@ -138,7 +139,7 @@ func (l *lifetime) checkAggregates(t *testing.T, resolution int64) {
 	}
 }
 
-func (l *lifetime) shareSeries(a, b *catalog.File) bool {
+func (l *lifetime) shareSeries(a, b *manifest.File) bool {
 	others := l.rig.ReadBuckets(b)
 	for key := range l.rig.ReadBuckets(a) {
 		if others[key] != nil {
@@ -149,8 +150,8 @@ func (l *lifetime) shareSeries(a, b *catalog.File) bool {
 }
 
 // newer reports whether samples came to a file's days after its aggregates.
-func (l *lifetime) newer(f *catalog.File) bool {
-	return slices.ContainsFunc(l.rig.Live(catalog.Samples), func(o *catalog.File) bool {
+func (l *lifetime) newer(f *manifest.File) bool {
+	return slices.ContainsFunc(l.rig.Live(manifest.Samples), func(o *manifest.File) bool {
 		return o.Seq > f.Seq && plan.Overlap(plan.UnitOfFile(o), plan.UnitOfFile(f))
 	})
 }

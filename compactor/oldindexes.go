@@ -8,7 +8,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -24,7 +24,7 @@ const (
 
 // describeIndexes tells the planner which files have a split series index, and which should be converted to get one. The catalog
 // does not record that, so it reads a few bytes of each large file once per process.
-func (c *Compactor) describeIndexes(ctx context.Context, s *catalog.Snapshot, state *plan.State) {
+func (c *Compactor) describeIndexes(ctx context.Context, s *manifest.Snapshot, state *plan.State) {
 	if c.opts.Catalog.Format() < series.SplitIndexFormat {
 		return
 	}
@@ -34,11 +34,11 @@ func (c *Compactor) describeIndexes(ctx context.Context, s *catalog.Snapshot, st
 			checks = append(checks, fileCheck{f, f.ID})
 		}
 	}
-	old, err := c.oldIndexes.update(ctx, checks, checksPerPlan, func(f *catalog.File) (bool, error) { return hasOldIndex(ctx, c.opts.Bucket, f) })
+	old, err := c.oldIndexes.update(ctx, checks, checksPerPlan, func(f *manifest.File) (bool, error) { return hasOldIndex(ctx, c.opts.Bucket, f) })
 	if err != nil {
 		c.opts.log().Warn("could not read the index format of a file, will retry", "err", err)
 	}
-	state.SplitIndex = func(f *catalog.File) bool {
+	state.SplitIndex = func(f *manifest.File) bool {
 		isOld, known := old[f.ID]
 		return known && !isOld
 	}
@@ -63,7 +63,7 @@ func (c *Compactor) mayRewrite(ctx context.Context, files map[string]bool) bool 
 	return err == nil && totals.RemovedBytes <= max(totals.LiveBytes/garbageShare, minGarbageBytes)
 }
 
-func hasOldIndex(ctx context.Context, b bucket.Bucket, f *catalog.File) (bool, error) {
+func hasOldIndex(ctx context.Context, b bucket.Bucket, f *manifest.File) (bool, error) {
 	o, err := bucket.OpenSized(ctx, b, f.Name, f.Size)
 	if err != nil {
 		return false, err

@@ -14,7 +14,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/fsys"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -31,7 +31,7 @@ func TestLargeOldIndexesAreConvertedOnce(t *testing.T) {
 	}
 	old := r.Add(plan.Unit{Day: compacttest.Day, Days: 1}, plan.LevelDay, all)
 	want := r.Visible()
-	settle := func() *catalog.File {
+	settle := func() *manifest.File {
 		t.Helper()
 		o := DefaultOptions()
 		o.Catalog, o.Bucket, o.Node, o.Log = r.Catalog, r.Bucket, "n", slog.New(slog.DiscardHandler)
@@ -43,7 +43,7 @@ func TestLargeOldIndexesAreConvertedOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return r.Live(catalog.Samples)[0]
+		return r.Live(manifest.Samples)[0]
 	}
 	if settle().ID != old.ID {
 		t.Fatal("the file was rewritten in format version 1")
@@ -64,8 +64,8 @@ func TestLargeOldIndexesAreConvertedOnce(t *testing.T) {
 }
 
 func TestUnreadableFileDoesNotStopTheSearch(t *testing.T) {
-	checks := []fileCheck{{&catalog.File{ID: "unreadable"}, "a"}, {&catalog.File{ID: "old"}, "b"}}
-	read := func(f *catalog.File) (bool, error) {
+	checks := []fileCheck{{&manifest.File{ID: "unreadable"}, "a"}, {&manifest.File{ID: "old"}, "b"}}
+	read := func(f *manifest.File) (bool, error) {
 		if f.ID == "unreadable" {
 			return false, errTest
 		}

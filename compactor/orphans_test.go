@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -29,7 +29,7 @@ func TestOrphansAreDeletedLate(t *testing.T) {
 	live := y.add(nil)[0]
 	removed := y.add(nil)[0]
 	y.remove(removed)
-	for _, f := range []catalog.File{live, removed} {
+	for _, f := range []manifest.File{live, removed} {
 		y.must(os.Chtimes(y.path(f.Name), y.now.Add(-9*age), y.now.Add(-9*age)))
 	}
 	y.stray(orphan("old"), age+time.Hour)
@@ -63,8 +63,8 @@ func TestOrphansThatAreCommittedAfterAll(t *testing.T) {
 	old := y.now.Add(-y.opts.Orphans.Age - time.Hour)
 	y.must(os.Chtimes(y.path(f.Name), old, old))
 	y.must(y.CollectOrphans(t.Context(), y.now))
-	_, err := y.catalog.Commit(t.Context(), catalog.Edit{Token: "late", Add: []catalog.File{f}})
-	if !errors.Is(err, catalog.ErrConflict) {
+	_, err := y.catalog.Commit(t.Context(), manifest.Edit{Token: "late", Add: []manifest.File{f}})
+	if !errors.Is(err, manifest.ErrConflict) {
 		t.Fatalf("an orphan candidate was committed: %v", err)
 	}
 }

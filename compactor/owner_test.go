@@ -10,6 +10,7 @@ import (
 
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // owned makes the compactor ask whether the bucket is its catalog's, as a node does that was just
@@ -27,7 +28,7 @@ func (y *testNode) owned() *owner.Owner {
 func TestOneBucketTwoCatalogs(t *testing.T) {
 	y := newTestNode(t, nil)
 	original := y.owned()
-	var files []catalog.File
+	var files []manifest.File
 	for range 4 {
 		files = append(files, y.add(nil)...)
 	}
@@ -61,7 +62,7 @@ func TestOneBucketTwoCatalogs(t *testing.T) {
 	}
 	other := open(path)
 	other.owned()
-	if _, err := other.catalog.Commit(t.Context(), catalog.Edit{Token: "merged", Remove: []string{files[0].ID}}); err != nil {
+	if _, err := other.catalog.Commit(t.Context(), manifest.Edit{Token: "merged", Remove: []string{files[0].ID}}); err != nil {
 		t.Fatal(err)
 	}
 	for range 10 {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -68,19 +68,19 @@ func (c *Compactor) warnOfPartitioning(ctx context.Context, earlier map[partitio
 }
 
 // currentPartitions returns the template of a tenant's latest flush, and that template's files for the 24 hours up to the flush.
-func currentPartitions(s *catalog.Snapshot, t series.Tenant) (series.Template, []*catalog.File) {
-	files := s.Files(t, catalog.Samples, math.MinInt64, math.MaxInt64)
+func currentPartitions(s *manifest.Snapshot, t series.Tenant) (series.Template, []*manifest.File) {
+	files := s.Files(t, manifest.Samples, math.MinInt64, math.MaxInt64)
 	if len(files) == 0 {
 		return nil, nil
 	}
-	last := slices.MaxFunc(files, func(a, b *catalog.File) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.MaxT, b.MaxT)) })
+	last := slices.MaxFunc(files, func(a, b *manifest.File) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.MaxT, b.MaxT)) })
 	template := series.TemplateOf(last.Partition)
-	return template, slices.DeleteFunc(files, func(f *catalog.File) bool {
+	return template, slices.DeleteFunc(files, func(f *manifest.File) bool {
 		return f.MinT > last.MaxT || f.MaxT < last.MaxT-series.DayMillis || !slices.Equal(series.TemplateOf(f.Partition), template)
 	})
 }
 
-func tinyPartitions(files []*catalog.File) (tiny, all int) {
+func tinyPartitions(files []*manifest.File) (tiny, all int) {
 	largest := map[string]int64{}
 	for _, f := range files {
 		largest[f.Partition] = max(largest[f.Partition], f.Series)
@@ -95,9 +95,9 @@ func tinyPartitions(files []*catalog.File) (tiny, all int) {
 
 // missingRatio estimates the fraction of samples without a label, or returns 0 if the catalog shows that it is small. A hash
 // partition mixes such series with others, so it samples the indexes, and skips unreadable ones.
-func (c *Compactor) missingRatio(ctx context.Context, files []*catalog.File, label string) float64 {
+func (c *Compactor) missingRatio(ctx context.Context, files []*manifest.File, label string) float64 {
 	without := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, "")}
-	var candidates []*catalog.File
+	var candidates []*manifest.File
 	var total, possible, sampled, missing float64
 	for _, f := range files {
 		if total += float64(f.Rows); series.KeyMayMatch(f.Partition, without) {

@@ -10,7 +10,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -39,7 +39,7 @@ func TestPartitioningWarnings(t *testing.T) {
 			moved := *added
 			moved.ID, moved.Name, moved.Partition = added.ID+"m", added.Name+"m", key
 			y.rig.Put(moved.Name, body)
-			y.rig.Edit(catalog.Edit{Token: moved.ID, Add: []catalog.File{moved}, Remove: []string{added.ID}})
+			y.rig.Edit(manifest.Edit{Token: moved.ID, Add: []manifest.File{moved}, Remove: []string{added.ID}})
 		}
 		problems = y.warnOfPartitioning(t.Context(), problems)
 		if !slices.Equal(slices.Collect(maps.Keys(problems)), want) || y.metric("herringbone_compactor_bad_partitioning") != float64(len(want)) {

@@ -8,7 +8,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -16,24 +16,24 @@ import (
 
 // version is the sample that one file has for a drawn row.
 type version struct {
-	file   *catalog.File
+	file   *manifest.File
 	sample series.Samples // Empty for an aggregate.
 	pinned bool           // See plan.Pinned.
 }
 
-func (s *surveyor) pinned(f *catalog.File) bool {
-	return plan.Pinned(f, func(u plan.Unit) (found []*catalog.File) {
+func (s *surveyor) pinned(f *manifest.File) bool {
+	return plan.Pinned(f, func(u plan.Unit) (found []*manifest.File) {
 		for _, kind := range s.snapshot.Kinds(f.Tenant) {
 			if kind.Resolution() > 0 {
 				found = append(found, s.snapshot.Files(f.Tenant, kind, u.First(), u.End()-1)...)
 			}
 		}
-		return slices.DeleteFunc(found, func(a *catalog.File) bool { return a.Partition != f.Partition })
+		return slices.DeleteFunc(found, func(a *manifest.File) bool { return a.Partition != f.Partition })
 	})
 }
 
 // lookUp appends what some files have for rows to versions.
-func (s *surveyor) lookUp(ctx context.Context, files []*catalog.File, rows []*drawnRow, versions map[*drawnRow][]version) error {
+func (s *surveyor) lookUp(ctx context.Context, files []*manifest.File, rows []*drawnRow, versions map[*drawnRow][]version) error {
 	for _, f := range files {
 		err := eachWithFile(ctx, *s, f, s.visibleIn(f, rows), func(index *storage.OpenFile, r *drawnRow) error {
 			sample, found, err := s.findIn(ctx, index, r)
@@ -50,14 +50,14 @@ func (s *surveyor) lookUp(ctx context.Context, files []*catalog.File, rows []*dr
 }
 
 // probe looks for random rows of f in older files. It leaves out the times of quarantined files, which are not deduplicated.
-func (s *surveyor) probe(ctx context.Context, f *catalog.File, with overlaps, draws int64) (*repeat, error) {
+func (s *surveyor) probe(ctx context.Context, f *manifest.File, with overlaps, draws int64) (*repeat, error) {
 	drawn, err := s.draw(ctx, f, draws)
 	if err != nil {
 		return nil, err
 	}
 	drawn = s.visibleIn(f, drawn)
 	rows := slices.DeleteFunc(slices.Clone(drawn), func(r *drawnRow) bool {
-		return slices.ContainsFunc(with.quarantined, func(q *catalog.File) bool { return q.MinT <= r.t && r.t <= q.MaxT })
+		return slices.ContainsFunc(with.quarantined, func(q *manifest.File) bool { return q.MinT <= r.t && r.t <= q.MaxT })
 	})
 	older, newer := map[*drawnRow][]version{}, map[*drawnRow][]version{}
 	if err := s.lookUp(ctx, with.older, rows, older); err != nil || len(older) == 0 {
@@ -68,7 +68,7 @@ func (s *surveyor) probe(ctx context.Context, f *catalog.File, with overlaps, dr
 		return nil, err
 	}
 	found := &repeat{rewrite: map[string]plan.Duplicate{}}
-	overwritten := map[*catalog.File]float64{} // Rows.
+	overwritten := map[*manifest.File]float64{} // Rows.
 	for _, r := range rows {
 		if o := found.add(version{f, r.sample, s.pinned(f)}, older[r], newer[r], 1/float64(len(drawn))); o != nil {
 			overwritten[o] += float64(f.Rows) / float64(len(drawn))
@@ -87,7 +87,7 @@ func (s *surveyor) probe(ctx context.Context, f *catalog.File, with overlaps, dr
 
 // add records a drawn row that older files have too, and that stands for a share of its file. It returns the file whose value
 // the row overwrites, if any.
-func (r *repeat) add(own version, older, newer []version, share float64) (overwritten *catalog.File) {
+func (r *repeat) add(own version, older, newer []version, share float64) (overwritten *manifest.File) {
 	compare := func(v, with version) {
 		r.rewrite[v.file.ID] = r.rewrite[v.file.ID].And(plan.Duplicate{Time: own.sample.Times[0], With: []string{with.file.ID}})
 	}
@@ -121,7 +121,7 @@ func (r *repeat) add(own version, older, newer []version, share float64) (overwr
 }
 
 // draw returns random rows of a file, each with a probability in proportion to its size.
-func (s *surveyor) draw(ctx context.Context, f *catalog.File, n int64) (drawn []*drawnRow, err error) {
+func (s *surveyor) draw(ctx context.Context, f *manifest.File, n int64) (drawn []*drawnRow, err error) {
 	err = eachWithFile(ctx, *s, f, [][]int64{drawRows(f.Size, n)}, func(index *storage.OpenFile, positions []int64) error {
 		return index.Reader.SamplesAt(ctx, f.Size, positions, func(ls labels.Labels, samples *series.Samples, i int) {
 			r := newDrawnRow(f, ls.Copy(), samples.Times[i])

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // TestRefusalStays: what was too much at once does not become little by what is written later,
@@ -16,9 +16,9 @@ import (
 func TestRefusalStays(t *testing.T) {
 	few := func(o *Options) { o.Collect.MinFiles = 3 }
 	y := newTestNode(t, few)
-	var removed, late []catalog.File
+	var removed, late []manifest.File
 	for i := range 4 {
-		removed = append(removed, y.add(func(f *catalog.File) { f.Partition = name(i) })...)
+		removed = append(removed, y.add(func(f *manifest.File) { f.Partition = name(i) })...)
 	}
 	for i := range 6 {
 		y.stray(orphan(name(i)), 9*y.opts.Orphans.Age)
@@ -39,13 +39,13 @@ func TestRefusalStays(t *testing.T) {
 	}
 	refused("at first")
 	for range 20 {
-		late = append(late, y.add(func(f *catalog.File) { f.Partition = "later" })...)
+		late = append(late, y.add(func(f *manifest.File) { f.Partition = "later" })...)
 	}
 	refused("beside many new files")
 	y.rebuild(few)
 	refused("after a restart")
 
-	replacement := y.add(func(f *catalog.File) { f.Partition = "later" })
+	replacement := y.add(func(f *manifest.File) { f.Partition = "later" })
 	y.remove(late...)
 	y.now = y.now.Add(2 * y.opts.Collect.Grace)
 	refused("beside files that were replaced")

@@ -10,7 +10,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -60,7 +60,7 @@ func TestDeletesWhereSamplesWereDroppedModel(t *testing.T) {
 					from, to = from-from%b, to-to%b+b
 				}
 				for _, resolution := range resolutions {
-					table := fmt.Sprintf(`%s{__name__="m", i=%q}`, catalog.Aggregates(resolution), name)
+					table := fmt.Sprintf(`%s{__name__="m", i=%q}`, manifest.Aggregates(resolution), name)
 					rows, edge := want[table], to-to%resolution+resolution // Raw samples after the delete must keep this interval.
 					if _, had := rows[edge]; had && base[name] == 0 && edge-to > 15*minute && edge%series.DayMillis != 0 && y.aggregateRows()[table][edge] == 0 {
 						t.Fatalf("%s has lost the interval at %d", table, edge)
@@ -77,7 +77,7 @@ func TestDeletesWhereSamplesWereDroppedModel(t *testing.T) {
 				}
 				y.checkAggregateCounts()
 			}
-			if len(want) < 5 || !slices.ContainsFunc(slices.Collect(y.catalog.Snapshot().All()), func(f *catalog.File) bool { return f.SamplesDropped }) {
+			if len(want) < 5 || !slices.ContainsFunc(slices.Collect(y.catalog.Snapshot().All()), func(f *manifest.File) bool { return f.SamplesDropped }) {
 				t.Errorf("no samples were dropped, or only %d series have aggregates", len(want))
 			}
 		})
@@ -87,9 +87,9 @@ func TestDeletesWhereSamplesWereDroppedModel(t *testing.T) {
 // checkAggregateCounts compares the number of samples in aggregates with that in the originals which they may replace.
 func (y *testNode) checkAggregateCounts() {
 	y.t.Helper()
-	counts, raw := map[*catalog.File]map[string]int64{}, map[string]*series.Samples{}
+	counts, raw := map[*manifest.File]map[string]int64{}, map[string]*series.Samples{}
 	for f := range y.catalog.Snapshot().All() {
-		if counts[f] = map[string]int64{}; f.Kind == catalog.Samples {
+		if counts[f] = map[string]int64{}; f.Kind == manifest.Samples {
 			for _, s := range y.rig.Samples(f) {
 				counts[f][s.Labels.String()], raw[f.ID+s.Labels.String()] = int64(s.Samples.Len()), s.Samples
 			}
@@ -102,18 +102,18 @@ func (y *testNode) checkAggregateCounts() {
 		}
 	}
 	for a, bySeries := range counts {
-		if a.Kind == catalog.Samples || a.SamplesDropped {
+		if a.Kind == manifest.Samples || a.SamplesDropped {
 			continue
 		}
 		for name, got := range bySeries {
-			want, replaces, kinds := int64(0), true, map[catalog.Kind]bool{}
+			want, replaces, kinds := int64(0), true, map[manifest.Kind]bool{}
 			for f := range counts {
 				n := counts[f][name]
 				if samples := raw[f.ID+name]; samples != nil {
 					from, to := samples.Range(plan.UnitOfFile(a).First(), plan.UnitOfFile(a).End()-1)
 					n = int64(to - from)
 				}
-				if n > 0 && (f.Kind == catalog.Samples || f.SamplesDropped) && plan.Overlap(plan.UnitOfFile(a), plan.UnitOfFile(f)) {
+				if n > 0 && (f.Kind == manifest.Samples || f.SamplesDropped) && plan.Overlap(plan.UnitOfFile(a), plan.UnitOfFile(f)) {
 					want, replaces, kinds[f.Kind] = want+n, replaces && a.MayReplace(f), true
 				}
 			}

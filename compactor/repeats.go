@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // This file estimates how much of each file repeats samples of older ones, by looking up rows that are drawn by their size. Those
@@ -55,13 +55,13 @@ func (c *probeCache) repeats() map[string]*repeat {
 	return found
 }
 
-func (c *probeCache) repeated(f *catalog.File) bool {
+func (c *probeCache) repeated(f *manifest.File) bool {
 	p, found := c.byID.Load(f.ID)
 	return found && p.(probe).repeat != nil
 }
 
 // sweep forgets the files that are no longer live.
-func (c *probeCache) sweep(s *catalog.Snapshot) {
+func (c *probeCache) sweep(s *manifest.Snapshot) {
 	gone := maps.Collect(c.byID.Range)
 	for f := range s.All() {
 		delete(gone, f.ID)
@@ -72,12 +72,12 @@ func (c *probeCache) sweep(s *catalog.Snapshot) {
 }
 
 // findRepeats sets s.repeats for a survey of files. It reads only those whose overlaps have changed since their last probe.
-func (s *surveyor) findRepeats(ctx context.Context, files []*catalog.File) error {
+func (s *surveyor) findRepeats(ctx context.Context, files []*manifest.File) error {
 	all := totalSize(files)
 	unprobed, unprobedRows := all/unprobedShare, totalRows(files)/unprobedShare
 	g, ctx := errgroup.WithContext(ctx)
 	slots := semaphore.NewWeighted(countConcurrency)
-	for _, f := range slices.SortedFunc(slices.Values(files), func(a, b *catalog.File) int { return cmp.Compare(a.Size, b.Size) }) {
+	for _, f := range slices.SortedFunc(slices.Values(files), func(a, b *manifest.File) int { return cmp.Compare(a.Size, b.Size) }) {
 		with := s.overlapsOf(f)
 		h, needed := fnv.New64a(), readSlots(f)
 		for _, o := range slices.Concat(with.older, with.quarantined) {
@@ -116,13 +116,13 @@ func (s *surveyor) findRepeats(ctx context.Context, files []*catalog.File) error
 
 // overlaps are the files that may share samples with one file, in the order of writes.
 type overlaps struct {
-	older, newer []*catalog.File // The older ones include aggregates that have replaced their samples.
-	quarantined  []*catalog.File // Also those that overlap only an older file.
+	older, newer []*manifest.File // The older ones include aggregates that have replaced their samples.
+	quarantined  []*manifest.File // Also those that overlap only an older file.
 }
 
 // overlapsOf returns none unless f is an intact file of raw samples.
-func (s *surveyor) overlapsOf(f *catalog.File) (found overlaps) {
-	if f.Kind != catalog.Samples || s.quarantined[f.ID] {
+func (s *surveyor) overlapsOf(f *manifest.File) (found overlaps) {
+	if f.Kind != manifest.Samples || s.quarantined[f.ID] {
 		return found
 	}
 	for _, kind := range s.snapshot.Kinds(f.Tenant) {
@@ -139,14 +139,14 @@ func (s *surveyor) overlapsOf(f *catalog.File) (found overlaps) {
 			}
 		}
 	}
-	found.quarantined = slices.DeleteFunc(found.quarantined, func(q *catalog.File) bool {
-		return !plan.Overlapping(f, q) && !slices.ContainsFunc(found.older, func(o *catalog.File) bool { return plan.Overlapping(o, q) })
+	found.quarantined = slices.DeleteFunc(found.quarantined, func(q *manifest.File) bool {
+		return !plan.Overlapping(f, q) && !slices.ContainsFunc(found.older, func(o *manifest.File) bool { return plan.Overlapping(o, q) })
 	})
 	return found
 }
 
 // repeated returns the shares of a file as in repeat. Aggregates have those of their samples, but are not sure to shrink.
-func (s surveyor) repeated(f *catalog.File) (same, changed float64) {
+func (s surveyor) repeated(f *manifest.File) (same, changed float64) {
 	if r := s.repeats[f.ID]; r != nil {
 		return min(r.same, 1), r.changed
 	}
@@ -154,7 +154,7 @@ func (s surveyor) repeated(f *catalog.File) (same, changed float64) {
 		return 0, 0
 	}
 	var bytes float64
-	for _, raw := range s.snapshot.Files(f.Tenant, catalog.Samples, f.MinT, f.MaxT) {
+	for _, raw := range s.snapshot.Files(f.Tenant, manifest.Samples, f.MinT, f.MaxT) {
 		if f.MayReplace(raw) {
 			a, b := s.repeated(raw)
 			bytes, changed = bytes+float64(raw.Size), changed+min(a+b, 1)*float64(raw.Size)

@@ -23,7 +23,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -51,7 +51,7 @@ func newLimitedNode(t *testing.T) (y *testNode, setLimit func(int64, func(*Optio
 // importAs flushes the samples of some days, with one file for each unit of a size and each hash partition.
 func (y *testNode) importAs(size series.UnitSize, partitions int, all []compacttest.Series, from, to int64) {
 	slices.SortFunc(all, func(a, b compacttest.Series) int { return series.Compare(a.Labels, b.Labels) })
-	var e catalog.Edit
+	var e manifest.Edit
 	for from < to {
 		unit := series.UnitOf(size, from)
 		end, byKey := min(to, unit.Day+int64(unit.Days)), map[string][]compacttest.Series{}
@@ -64,7 +64,7 @@ func (y *testNode) importAs(size series.UnitSize, partitions int, all []compactt
 			}
 		}
 		for _, key := range slices.Sorted(maps.Keys(byKey)) {
-			f := y.rig.Write(unit, plan.LevelFlushed, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
+			f := y.rig.Write(unit, plan.LevelFlushed, manifest.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
 				w, err := block.NewWriter(buf, y.rig.Options)
 				y.must(err)
 				for _, s := range byKey[key] {
@@ -239,7 +239,7 @@ func TestRepeatsAreWeighedByTheirSize(t *testing.T) {
 		y, _ := newLimitedNode(t)
 		y.importAs(series.UnitDay, 1, repeated, day, day+1)
 		y.importAs(series.UnitDay, 1, append(repeated, zeroSeries(r, day, 25*len(repeated)*repeated[0].Samples.Len())...), day, day+1)
-		by, files := y.surveyor(y.catalog.Snapshot()), y.rig.Live(catalog.Samples)
+		by, files := y.surveyor(y.catalog.Snapshot()), y.rig.Live(manifest.Samples)
 		y.must(by.findRepeats(t.Context(), files))
 		if got, _ := by.repeated(files[1]); math.Abs(got-float64(files[0].Size)/float64(files[1].Size)) > 0.25 {
 			t.Errorf("%s: %.2f of %d bytes are repeated, want about %d bytes", name, got, files[1].Size, files[0].Size)
@@ -370,7 +370,7 @@ func conflictingSeries(r *rand.Rand, first, days int64) (all []compacttest.Serie
 }
 
 // duplicates returns all files that probes would have deduplicated.
-func (y *testNode) duplicates(s *catalog.Snapshot, quarantined map[string]bool) map[string]plan.Duplicate {
+func (y *testNode) duplicates(s *manifest.Snapshot, quarantined map[string]bool) map[string]plan.Duplicate {
 	by, all := y.surveyor(s), map[string]plan.Duplicate{}
 	by.quarantined = quarantined
 	y.probes.sweep(s)
@@ -397,7 +397,7 @@ func TestDeduplicationModel(t *testing.T) {
 			levels.MemoryBytes, levels.Level0Files = []int64{0, 300 << 10, 1 << 20}[r.IntN(3)], []int{4, 100}[r.IntN(2)]
 			write := func() {
 				from := first + r.Int64N(days)
-				switch files := y.rig.Live(catalog.Samples); {
+				switch files := y.rig.Live(manifest.Samples); {
 				case r.IntN(8) == 0:
 					y.rig.AddTombstone(from*series.DayMillis, (from+1)*series.DayMillis, compacttest.Selector(t, "i", fmt.Sprint(r.IntN(6)))...)
 				case r.IntN(8) == 0 && len(files) > 0:
@@ -412,7 +412,7 @@ func TestDeduplicationModel(t *testing.T) {
 				planned := plan.Make(state)
 				r.Shuffle(len(planned), func(i, k int) { planned[i], planned[k] = planned[k], planned[i] })
 				for _, j := range planned {
-					if slices.ContainsFunc(j.Compared, func(f *catalog.File) bool { return state.Quarantined[f.ID] }) && between == nil {
+					if slices.ContainsFunc(j.Compared, func(f *manifest.File) bool { return state.Quarantined[f.ID] }) && between == nil {
 						t.Fatalf("%v reads a quarantined file", j)
 					}
 					if between != nil && r.IntN(4) == 0 {
@@ -446,7 +446,7 @@ func TestDeduplicationModel(t *testing.T) {
 			levels.MemoryBytes = 0 // The files of one timestamp may not have fitted.
 			settle()
 			var stored, visible int64
-			for _, f := range y.rig.Live(catalog.Samples) {
+			for _, f := range y.rig.Live(manifest.Samples) {
 				stored += f.Rows
 			}
 			for _, samples := range y.rig.Visible() {
@@ -481,8 +481,8 @@ func (y *testNode) aggregateRows() map[string]map[int64]float64 {
 // checkAggregates compares the aggregates that a query would use instead of raw samples with those samples.
 func (y *testNode) checkAggregates() {
 	y.t.Helper()
-	holders, values := map[string][]*catalog.File{}, map[string]map[int64]float64{}
-	for _, f := range y.rig.Live(catalog.Samples) {
+	holders, values := map[string][]*manifest.File{}, map[string]map[int64]float64{}
+	for _, f := range y.rig.Live(manifest.Samples) {
 		for _, s := range y.rig.Samples(f) {
 			name := s.Labels.String()
 			if holders[name] = append(holders[name], f); values[name] == nil {
@@ -498,7 +498,7 @@ func (y *testNode) checkAggregates() {
 			continue
 		}
 		for name, buckets := range y.rig.ReadBuckets(a) {
-			if slices.ContainsFunc(holders[name], func(f *catalog.File) bool {
+			if slices.ContainsFunc(holders[name], func(f *manifest.File) bool {
 				return plan.Overlap(plan.UnitOfFile(a), plan.UnitOfFile(f)) && !a.MayReplace(f)
 			}) {
 				continue
@@ -670,7 +670,7 @@ func TestDeduplicationConflictsWithLaterAggregates(t *testing.T) {
 	y.must(err)
 	state.Duplicates = y.duplicates(s, nil)
 	j := plan.Make(state)[0]
-	if _, err := y.merger.Run(t.Context(), s, j); j.Kind != plan.Deduplicate || !errors.Is(err, catalog.ErrConflict) {
+	if _, err := y.merger.Run(t.Context(), s, j); j.Kind != plan.Deduplicate || !errors.Is(err, manifest.ErrConflict) {
 		t.Errorf("%v: %v", j, err)
 	}
 }
@@ -684,7 +684,7 @@ func TestPartialDeduplicationKeepsTheOrderOfWrites(t *testing.T) {
 	for _, version := range [][]compacttest.Series{all, negated(all), all} {
 		y.importAs(series.UnitDay, 1, version, day, day+1)
 	}
-	s, files, want := y.catalog.Snapshot(), y.rig.Live(catalog.Samples), y.rig.Visible()
+	s, files, want := y.catalog.Snapshot(), y.rig.Live(manifest.Samples), y.rig.Visible()
 	state := plan.State{Files: s.All(), Now: y.now.UnixMilli(), Levels: plan.DefaultLevels()}
 	state.Levels.MemoryBytes, state.Duplicates = 1, map[string]plan.Duplicate{files[2].ID: {Time: files[2].MinT, With: []string{files[0].ID}}}
 	for _, j := range plan.Make(state) {

@@ -15,7 +15,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -174,7 +174,7 @@ func TestExpire(t *testing.T) {
 		y.add(y.on(20, 0))
 		y.must(y.Expire(t.Context(), y.now))
 		late := y.add(y.on(10, 9))[0]
-		live := func() *catalog.File {
+		live := func() *manifest.File {
 			for f := range y.catalog.Snapshot().All() {
 				if f.ID == late.ID {
 					return f
@@ -233,7 +233,7 @@ func TestExpire(t *testing.T) {
 		y.add(y.on(20, 0))
 		h := y.tuned().policy.Horizons("default", y.now)[0]
 		for _, id := range []string{"1", "2"} {
-			y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{h.Tombstone("default", id, y.now)}})
+			y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{h.Tombstone("default", id, y.now)}})
 		}
 		y.must(y.Expire(t.Context(), y.now))
 		if list := y.catalog.Snapshot().Tombstones("default"); len(list) != 1 || list[0].ID != "2" {
@@ -264,17 +264,17 @@ func TestExpireRemovesFilesThatAreOldAsAWhole(t *testing.T) {
 			{Matchers: compacttest.Selector(t, "__name__", "law")},
 		}
 	})
-	named := func(older, newer int, name string) func(*catalog.File) {
-		return func(f *catalog.File) {
+	named := func(older, newer int, name string) func(*manifest.File) {
+		return func(f *manifest.File) {
 			y.on(older, newer)(f)
 			f.MinName, f.MaxName = name, name
 		}
 	}
 	files := y.add(named(60, 40, "up"), named(60, 20, "up"), named(60, 40, "audit"), named(200, 100, "audit"), named(900, 800, "law"),
-		func(f *catalog.File) { y.on(60, 40)(f); f.Kind = catalog.Aggregates(300000) },
-		func(f *catalog.File) {
+		func(f *manifest.File) { y.on(60, 40)(f); f.Kind = manifest.Aggregates(300000) },
+		func(f *manifest.File) {
 			named(60, 40, "up")(f)
-			f.Kind = catalog.Aggregates(300000)
+			f.Kind = manifest.Aggregates(300000)
 		})
 	y.must(y.Expire(t.Context(), y.now))
 	want := []string{files[1].ID, files[2].ID, files[4].ID, files[5].ID} // The sixth may hold any name.
@@ -345,7 +345,7 @@ func TestExpireGuardsRetentionRules(t *testing.T) {
 // once without a word, neither from view nor from the disk.
 func TestDefaultsRefuseToTakeAwayACompactedStore(t *testing.T) {
 	y := newTestNode(t, nil)
-	var files []catalog.File
+	var files []manifest.File
 	for d := 400; d > 0; d -= 10 {
 		files = append(files, y.add(y.on(d, d-9))...)
 	}
@@ -400,7 +400,7 @@ func TestExpireCountsWhatALongerRuleKept(t *testing.T) {
 // Files go in batches; wherever that is cut off, what was hidden stays so.
 func TestExpiredRowsStayHiddenBetweenBatches(t *testing.T) {
 	y := newTestNode(t, func(o *Options) { o.DefaultKeep, o.MaxExpireShare = 30*plan.WholeDay, 1 })
-	var changes []func(*catalog.File)
+	var changes []func(*manifest.File)
 	for range 2*plan.ExpireBatch + 1 {
 		changes = append(changes, y.on(31, 29))
 	}
@@ -508,7 +508,7 @@ func policyOf(o Options) *plan.Policy {
 
 // nodeWithJobs has 20 old files, in which the job main has 75% of the samples and the job debug has the rest. expire
 // applies a policy.
-func nodeWithJobs(t *testing.T) (tombstones func() []*catalog.Tombstone, expire func(share float64, keep time.Duration, rules ...plan.RetentionRule) error) {
+func nodeWithJobs(t *testing.T) (tombstones func() []*manifest.Tombstone, expire func(share float64, keep time.Duration, rules ...plan.RetentionRule) error) {
 	y := newTestNode(t, nil)
 	for day := range int64(20) {
 		unit := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 10 - day, Days: 1}
@@ -519,7 +519,7 @@ func nodeWithJobs(t *testing.T) (tombstones func() []*catalog.Tombstone, expire 
 		}
 		y.rig.Add(unit, 1, all)
 	}
-	tombstones = func() []*catalog.Tombstone { return y.catalog.Snapshot().Tombstones("default") }
+	tombstones = func() []*manifest.Tombstone { return y.catalog.Snapshot().Tombstones("default") }
 	return tombstones, func(share float64, keep time.Duration, rules ...plan.RetentionRule) error {
 		y.rebuild(func(o *Options) { o.DefaultKeep, o.Retention, o.MaxExpireShare = keep, rules, share })
 		return y.Expire(t.Context(), y.now)

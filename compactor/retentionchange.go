@@ -11,7 +11,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -24,7 +24,7 @@ type loss struct {
 }
 
 // ExpiredByChange estimates the loss of a tenant if its retention settings in next replaced those in old.
-func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, t series.Tenant, old, next Options, now time.Time) (float64, error) {
+func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *manifest.Snapshot, t series.Tenant, old, next Options, now time.Time) (float64, error) {
 	of := func(o Options) appliedRetention {
 		a := appliedRetention{Default: periodsOf(newTunable(o).policy, t), Sizes: map[series.Tenant]int64{t: o.SizeLimits[t]}}
 		a.Downsampling = a.withRules(o.Rules, now)
@@ -46,10 +46,10 @@ type forecast struct {
 
 // expiry plans what some policies expire by age.
 func (f forecast) expiry(ctx context.Context, p plan.Policies, t series.Tenant, guard plan.Guard) plan.Expiry {
-	guard.Expiring = func(files []*catalog.File) int64 {
-		f.periods = [3]map[series.Tenant]catalog.Mask{underNew: {t: tombstonesOf(p.Horizons(t, f.now), t)}}
+	guard.Expiring = func(files []*manifest.File) int64 {
+		f.periods = [3]map[series.Tenant]manifest.Mask{underNew: {t: tombstonesOf(p.Horizons(t, f.now), t)}}
 		v := f.survey(ctx, files, allReads)
-		_, lost := v.compare(func(*catalog.File) float64 { return 1 })
+		_, lost := v.compare(func(*manifest.File) float64 { return 1 })
 		return int64(lost + v.unreadable)
 	}
 	return p.Expiry(f.snapshot, t, f.now, guard)
@@ -85,8 +85,8 @@ func (f forecast) lossesWith(ctx context.Context, old, next appliedRetention, sc
 		all = append(f.snapshot.Tenants(), WholeStore)
 	}
 	reach, changed, inForce := map[series.Tenant]int64{}, map[series.Tenant]bool{}, f.surveyor
-	f.periods = [3]map[series.Tenant]catalog.Mask{underOld: {}, underNew: {}} // Size limits see only the accepted periods.
-	inForce.periods = [3]map[series.Tenant]catalog.Mask{underOld: {}, underNew: {}}
+	f.periods = [3]map[series.Tenant]manifest.Mask{underOld: {}, underNew: {}} // Size limits see only the accepted periods.
+	inForce.periods = [3]map[series.Tenant]manifest.Mask{underOld: {}, underNew: {}}
 	for _, t := range all {
 		changed[t] = !reflect.DeepEqual(old.of(t), next.of(t))
 		blocked := t != WholeStore && f.blocked(ctx, old, t)
@@ -145,7 +145,7 @@ func (all sizeCutoffs) of(t series.Tenant) [3]int64 {
 
 // applyLimits applies both settings to surveys as a retention run would: periods, then tenant limits, then the store limit.
 func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, scopes []series.Tenant, changed map[series.Tenant]bool,
-	freed [3]map[*catalog.File]float64,
+	freed [3]map[*manifest.File]float64,
 ) (map[series.Tenant]*survey, sizeCutoffs) {
 	surveys, cutoffs := map[series.Tenant]*survey{}, sizeCutoffs{}
 	f.freed = freed[underOld]
@@ -161,7 +161,7 @@ func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, s
 		doubt, shares := 0.0, maps.Clone(freed[underNew])
 		if v.err = cmp.Or(v.err, err); lowered(old.Sizes[t], next.Sizes[t]) { // The disk may be too full to wait for downsampling.
 			doubt = v.sampling + v.unreadable
-			maps.DeleteFunc(shares, func(_ *catalog.File, share float64) bool { return share > 0 })
+			maps.DeleteFunc(shares, func(_ *manifest.File, share float64) bool { return share > 0 })
 		}
 		surveys[t], cutoffs[t] = v, [3]int64{
 			underOld: v.without(freed[underOld]).cutoff(underOld, from, 0, f.now),
@@ -173,7 +173,7 @@ func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, s
 }
 
 // tombstonesOf returns the tombstones with which horizons would hide rows of any of a tenant's files.
-func tombstonesOf(horizons []plan.Horizon, t series.Tenant) (mask catalog.Mask) {
+func tombstonesOf(horizons []plan.Horizon, t series.Tenant) (mask manifest.Mask) {
 	for _, h := range horizons {
 		ts := h.Tombstone(t, "", time.Time{})
 		ts.Seq, mask = math.MaxInt64, append(mask, &ts)
@@ -201,7 +201,7 @@ func (v *survey) expire(cutoffs sizeCutoffs) {
 }
 
 // compare returns the visible data that the old settings keep, and how much of it the new ones hide.
-func (v *survey) compare(perByte func(*catalog.File) float64) (kept, lost float64) {
+func (v *survey) compare(perByte func(*manifest.File) float64) (kept, lost float64) {
 	for _, e := range v.extents {
 		if before := max(e.expired[current], e.expired[underOld]); hasIndex(e.file) {
 			e.perMilli *= perByte(e.file)
@@ -213,8 +213,8 @@ func (v *survey) compare(perByte func(*catalog.File) float64) (kept, lost float6
 }
 
 // rowsPerByte leaves out aggregates that only repeat raw samples.
-func rowsPerByte(f *catalog.File) float64 {
-	if f.Kind != catalog.Samples && !f.SamplesDropped {
+func rowsPerByte(f *manifest.File) float64 {
+	if f.Kind != manifest.Samples && !f.SamplesDropped {
 		return 0
 	}
 	return float64(f.Rows) / float64(f.Size)

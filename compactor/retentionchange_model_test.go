@@ -23,7 +23,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -45,7 +45,7 @@ var (
 
 // modelRow is one stored sample.
 type modelRow struct {
-	file   *catalog.File
+	file   *manifest.File
 	labels labels.Labels
 	t      int64
 }
@@ -112,9 +112,9 @@ func newRetentionModel(t *testing.T) *retentionModel {
 }
 
 // write writes a file with two series, which may start late, end early or be dense at first.
-func (m *retentionModel) write(t series.Tenant, name string, ago int64, samples int) catalog.File {
+func (m *retentionModel) write(t series.Tenant, name string, ago int64, samples int) manifest.File {
 	unit := plan.Unit{Day: series.Day(m.now.UnixMilli()) - ago, Days: 1}
-	f := m.rig.Write(unit, plan.LevelDay, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
+	f := m.rig.Write(unit, plan.LevelDay, manifest.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
 		w, err := block.NewWriter(buf, block.Options{Labels: []string{"i"}})
 		m.must(err)
 		for i := range 2 {
@@ -135,8 +135,8 @@ func (m *retentionModel) write(t series.Tenant, name string, ago int64, samples 
 }
 
 func (m *retentionModel) delete(t series.Tenant, selector string, from, to int64) {
-	m.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-		ID: ulid.Make().String(), Tenant: t, Cause: catalog.Deleted, Created: m.now.UnixMilli(),
+	m.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+		ID: ulid.Make().String(), Tenant: t, Cause: manifest.Deleted, Created: m.now.UnixMilli(),
 		Matchers: compacttest.Selector(m.t, "i", selector), MinT: min(from, to), MaxT: max(from, to),
 	}}})
 }
@@ -157,7 +157,7 @@ func (m *retentionModel) stored() (visible, undeleted modelRows) {
 			var hidden, final bool
 			for _, ts := range mask {
 				if ts.MinT <= r.t && r.t <= ts.MaxT && ts.HidesSeries(r.labels) {
-					hidden, final = true, final || ts.Cause == catalog.Deleted || ts.Rule == plan.SizeRule
+					hidden, final = true, final || ts.Cause == manifest.Deleted || ts.Rule == plan.SizeRule
 				}
 			}
 			if !hidden {
@@ -291,7 +291,7 @@ func (m *retentionModel) change(next modelSettings, accept bool) {
 		return
 	}
 	_, high := bounds(kept, guarded)
-	if live := float64(totalSize(m.rig.Live(catalog.Samples))); m.sampled {
+	if live := float64(totalSize(m.rig.Live(manifest.Samples))); m.sampled {
 		high += 4 * math.Sqrt(max(live/everything-1, 0)/maxStrata) // The doubt of a sample with hidden rows.
 	}
 	m.must(m.restart(next, min(high, 1)))
@@ -336,7 +336,7 @@ func (m *retentionModel) dilute(refused modelSettings, maxShare float64) {
 		}
 	}
 	before, _ := m.stored()
-	var undo catalog.Edit
+	var undo manifest.Edit
 	for _, t := range modelTenants {
 		f := m.write(t, "new", -1, len(before))
 		m.rig.Commit(f)
@@ -417,7 +417,7 @@ func TestRetentionModelWithManyFiles(t *testing.T) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			m := newRetentionModel(t)
 			m.sampled, m.tolerance = true, 0.1
-			var e catalog.Edit
+			var e manifest.Edit
 			for k := range files {
 				e.Add = append(e.Add, m.write("a", []string{"good", "junk"}[min(k%every, 1)], 2+m.r.Int64N(30), 5))
 			}

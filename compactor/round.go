@@ -18,7 +18,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/human"
 	"herringbone/internal/instrument"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -90,7 +90,7 @@ func (c *Compactor) round(ctx context.Context, r round) (tally, error) {
 
 // workAll runs jobs side by side, the first of them if it takes too long or something is used up, and returns how each
 // ended.
-func (c *Compactor) workAll(ctx context.Context, s *catalog.Snapshot, jobs []plan.Job) []error {
+func (c *Compactor) workAll(ctx context.Context, s *manifest.Snapshot, jobs []plan.Job) []error {
 	began, atOnce := time.Now(), c.tuned().Concurrency
 	errs, ran := make([]error, len(jobs)), len(jobs)
 	shareConcurrency(jobs, atOnce)
@@ -130,7 +130,7 @@ func shareConcurrency(jobs []plan.Job, concurrency int) {
 }
 
 // planned makes a plan from the newest snapshot, which it returns too.
-func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *catalog.Snapshot, error) {
+func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifest.Snapshot, error) {
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
@@ -179,7 +179,7 @@ func (c *Compactor) blockedJobs(state plan.State) []plan.Job {
 	}
 	state.Quarantined = nil
 	return slices.DeleteFunc(c.plan(state), func(j plan.Job) bool {
-		return !slices.ContainsFunc(j.FilesRead(), func(f *catalog.File) bool { return quarantined[f.ID] })
+		return !slices.ContainsFunc(j.FilesRead(), func(f *manifest.File) bool { return quarantined[f.ID] })
 	})
 }
 
@@ -243,7 +243,7 @@ func (c *Compactor) takeTurns(jobs, now []plan.Job) {
 }
 
 // work runs one job. A panic is an error of the job.
-func (c *Compactor) work(ctx context.Context, s *catalog.Snapshot, j plan.Job) error {
+func (c *Compactor) work(ctx context.Context, s *manifest.Snapshot, j plan.Job) error {
 	id := c.journal.Begin(j, c.now())
 	began := time.Now()
 	ctx, span := instrument.Trace(ctx, "compaction job")
@@ -289,7 +289,7 @@ func (c *Compactor) recordOutcome(ctx context.Context, tries *backoff, j plan.Jo
 		return nil
 	case ctx.Err() != nil:
 		return nil
-	case errors.Is(err, catalog.ErrConflict):
+	case errors.Is(err, manifest.ErrConflict):
 		c.metrics.lostRaces.Inc()
 		tries.lost(j, c.now())
 		return nil
@@ -316,7 +316,7 @@ func resultOf(ctx context.Context, err error) string {
 		return "done"
 	case ctx.Err() != nil:
 		return "stopped"
-	case errors.Is(err, catalog.ErrConflict):
+	case errors.Is(err, manifest.ErrConflict):
 		return "lost_race"
 	case errors.As(err, &damaged):
 		return "damaged_input"
@@ -328,7 +328,7 @@ func resultOf(ctx context.Context, err error) string {
 // lost reports whether err is a lost race, and counts it: whoever was first has
 // changed what the plan was made from.
 func (c *Compactor) lost(err error) bool {
-	if errors.Is(err, catalog.ErrConflict) {
+	if errors.Is(err, manifest.ErrConflict) {
 		c.metrics.lostRaces.Inc()
 		return true
 	}
@@ -350,11 +350,11 @@ func (c *Compactor) LiftDone(ctx context.Context) error {
 }
 
 // lift is LiftDone for some tenants.
-func (c *Compactor) lift(ctx context.Context, s *catalog.Snapshot, tenants []series.Tenant) error {
-	edit := catalog.Edit{Token: "lift/" + ulid.Make().String(), Base: s.Version()}
+func (c *Compactor) lift(ctx context.Context, s *manifest.Snapshot, tenants []series.Tenant) error {
+	edit := manifest.Edit{Token: "lift/" + ulid.Make().String(), Base: s.Version()}
 	for _, t := range tenants {
 		for _, ts := range s.Tombstones(t) {
-			if ts.Cause == catalog.Deleted && len(edit.Lift) < liftMost && len(hiddenBy(s, ts, 1)) == 0 {
+			if ts.Cause == manifest.Deleted && len(edit.Lift) < liftMost && len(hiddenBy(s, ts, 1)) == 0 {
 				edit.Lift = append(edit.Lift, ts.ID)
 			}
 		}
@@ -369,8 +369,8 @@ func (c *Compactor) lift(ctx context.Context, s *catalog.Snapshot, tenants []ser
 }
 
 // hiddenBy returns up to limit files of which ts may hide rows.
-func hiddenBy(s *catalog.Snapshot, ts *catalog.Tombstone, limit int) []*catalog.File {
-	var files []*catalog.File
+func hiddenBy(s *manifest.Snapshot, ts *manifest.Tombstone, limit int) []*manifest.File {
+	var files []*manifest.File
 	for _, kind := range s.Kinds(ts.Tenant) {
 		for _, f := range s.Files(ts.Tenant, kind, ts.MinT, ts.MaxT, ts.Matchers...) {
 			if len(files) < limit && ts.Hides(f) {
@@ -383,7 +383,7 @@ func hiddenBy(s *catalog.Snapshot, ts *catalog.Tombstone, limit int) []*catalog.
 
 // tombstoneTenants is the tenants with files, and those without any that have
 // deletes all the same.
-func (c *Compactor) tombstoneTenants(ctx context.Context, s *catalog.Snapshot) ([]series.Tenant, error) {
+func (c *Compactor) tombstoneTenants(ctx context.Context, s *manifest.Snapshot) ([]series.Tenant, error) {
 	tenants := s.Tenants()
 	receipts, err := c.opts.Catalog.Receipts(ctx, "", receiptsLimit)
 	if err != nil {
@@ -431,8 +431,8 @@ func (c *Compactor) CleanTombstones(ctx context.Context) error {
 
 // uncleaned holds deletes, and files with rows that they hide.
 type uncleaned struct {
-	tombstones []*catalog.Tombstone
-	files      []*catalog.File // Some that the first tombstone hides rows of.
+	tombstones []*manifest.Tombstone
+	files      []*manifest.File // Some that the first tombstone hides rows of.
 }
 
 // uncleaned returns the deletes up to a version that still hide rows, or nil.
@@ -441,7 +441,7 @@ func (c *Compactor) uncleaned(until int64) *uncleaned {
 	var u uncleaned
 	for _, t := range s.Tenants() {
 		for _, ts := range s.Tombstones(t) {
-			if ts.Cause != catalog.Deleted || ts.Seq > until {
+			if ts.Cause != manifest.Deleted || ts.Seq > until {
 				continue
 			}
 			files := hiddenBy(s, ts, 1)

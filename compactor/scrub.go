@@ -18,6 +18,7 @@ import (
 	"herringbone/internal/instrument"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -93,7 +94,7 @@ func (x *Scrubber) One(ctx context.Context, s *Walk) (bool, error) {
 }
 
 // Pass acts on what reading a file told.
-func (x *Scrubber) Pass(ctx context.Context, f *catalog.File, v Verdict) error {
+func (x *Scrubber) Pass(ctx context.Context, f *manifest.File, v Verdict) error {
 	known, err := x.quarantine.has(ctx, f.ID)
 	if err != nil {
 		return err
@@ -113,7 +114,7 @@ func (x *Scrubber) Pass(ctx context.Context, f *catalog.File, v Verdict) error {
 // Damaged acts on damage that a job met in f. What is stored is read again, because an
 // object store's answer may be damaged on its way. If it is sound, the file is set aside
 // only when jobs find the same damage several times in a row.
-func (x *Scrubber) Damaged(ctx context.Context, f *catalog.File, damage error) error {
+func (x *Scrubber) Damaged(ctx context.Context, f *manifest.File, damage error) error {
 	v, err := newWalk(0).Read(ctx, x.bucket, f)
 	if err != nil || v.What == "" && !x.unread.failed(f.ID, damage.Error()) {
 		return errors.Join(damage, err)
@@ -124,7 +125,7 @@ func (x *Scrubber) Damaged(ctx context.Context, f *catalog.File, damage error) e
 // SetAside puts a damaged file in quarantine, and returns an error that says so. It
 // does nothing if the file is no longer live: its object may have been deleted
 // rightly.
-func (x *Scrubber) SetAside(ctx context.Context, f *catalog.File, what string) error {
+func (x *Scrubber) SetAside(ctx context.Context, f *manifest.File, what string) error {
 	if err := x.catalog.Refresh(ctx); err != nil {
 		return err
 	}
@@ -137,7 +138,7 @@ func (x *Scrubber) SetAside(ctx context.Context, f *catalog.File, what string) e
 	return fmt.Errorf("file %s is corrupt: %s; the file is quarantined, and queries that need it will fail", f.Name, what)
 }
 
-func isLive(s *catalog.Snapshot, f *catalog.File) bool {
+func isLive(s *manifest.Snapshot, f *manifest.File) bool {
 	for _, g := range s.Files(f.Tenant, f.Kind, f.MinT, f.MaxT) {
 		if g.ID == f.ID {
 			return true
@@ -148,7 +149,7 @@ func isLive(s *catalog.Snapshot, f *catalog.File) bool {
 
 // Unreadable acts on an error of the disk while f was read, and returns what
 // people should know. The scrub acquits the file when it can be read again.
-func (x *Scrubber) Unreadable(ctx context.Context, f *catalog.File, err error) error {
+func (x *Scrubber) Unreadable(ctx context.Context, f *manifest.File, err error) error {
 	known, asked := x.quarantine.has(ctx, f.ID)
 	if asked != nil || known || !x.unread.failed(f.ID, "") {
 		return err
@@ -184,8 +185,8 @@ func newWalk(bytesPerSecond int64) *Walk {
 
 // next is the live file after the one that was read last, or nil at the end of
 // the walk. Files that come during a walk may be part of it or not.
-func (s *Walk) next(snapshot *catalog.Snapshot) *catalog.File {
-	var next *catalog.File
+func (s *Walk) next(snapshot *manifest.Snapshot) *manifest.File {
+	var next *manifest.File
 	for f := range snapshot.All() {
 		if f.ID > s.after && (next == nil || f.ID < next.ID) {
 			next = f
@@ -202,7 +203,7 @@ type Verdict struct {
 
 // Read compares an object with what the catalog says of it. The error says why it
 // could not be read.
-func (s *Walk) Read(ctx context.Context, b bucket.Bucket, f *catalog.File) (v Verdict, err error) {
+func (s *Walk) Read(ctx context.Context, b bucket.Bucket, f *manifest.File) (v Verdict, err error) {
 	o, err := b.Open(ctx, f.Name)
 	switch {
 	case errors.Is(err, bucket.ErrNotFound):
@@ -236,7 +237,7 @@ func (s *Walk) Read(ctx context.Context, b bucket.Bucket, f *catalog.File) (v Ve
 }
 
 // sum reads an object whole and counts its bytes in v.
-func (s *Walk) sum(ctx context.Context, o bucket.Object, f *catalog.File, v *Verdict) (sum [sha256.Size]byte, err error) {
+func (s *Walk) sum(ctx context.Context, o bucket.Object, f *manifest.File, v *Verdict) (sum [sha256.Size]byte, err error) {
 	h := sha256.New()
 	r := io.NewSectionReader(o, 0, f.Size)
 	for at := int64(0); at < f.Size; {
@@ -299,7 +300,7 @@ func (q *quarantine) has(ctx context.Context, id string) (bool, error) {
 	return ids[id], err
 }
 
-func (q *quarantine) add(ctx context.Context, f *catalog.File, what string) error {
+func (q *quarantine) add(ctx context.Context, f *manifest.File, what string) error {
 	if err := q.catalog.Quarantine(ctx, f.ID, what); err != nil {
 		return err
 	}
@@ -307,7 +308,7 @@ func (q *quarantine) add(ctx context.Context, f *catalog.File, what string) erro
 	return err
 }
 
-func (q *quarantine) acquit(ctx context.Context, f *catalog.File) error {
+func (q *quarantine) acquit(ctx context.Context, f *manifest.File) error {
 	if err := q.catalog.Acquit(ctx, f.ID); err != nil {
 		return err
 	}
@@ -391,7 +392,7 @@ func (m *scrubMetrics) showQuarantined(list []catalog.Quarantined) {
 	}
 }
 
-func (m *scrubMetrics) scrubBegan(s *catalog.Snapshot) {
+func (m *scrubMetrics) scrubBegan(s *manifest.Snapshot) {
 	var bytes int64
 	for f := range s.All() {
 		bytes += f.Size
@@ -399,7 +400,7 @@ func (m *scrubMetrics) scrubBegan(s *catalog.Snapshot) {
 	m.scrubLeft.Set(float64(bytes))
 }
 
-func (m *scrubMetrics) scrubbed(f *catalog.File, read int64) {
+func (m *scrubMetrics) scrubbed(f *manifest.File, read int64) {
 	m.scrubFiles.Inc()
 	m.scrubBytes.Add(float64(read))
 	m.scrubLeft.Sub(float64(f.Size))

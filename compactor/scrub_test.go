@@ -13,7 +13,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // flip changes one byte of an object.
@@ -53,7 +53,7 @@ func TestScrubFindsDamage(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			y := newTestNode(t, unlimited)
-			large := func(f *catalog.File) { f.Size = 3*scrubChunk + 1 }
+			large := func(f *manifest.File) { f.Size = 3*scrubChunk + 1 }
 			files := y.add(large, large, large)
 			tt.harm(y, files[1].Name)
 			err := y.Scrub(t.Context())
@@ -136,7 +136,7 @@ func TestScrubReadsAtABoundedRate(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now() // Of a clock that only waiting moves.
-		if _, err := newWalk(1<<20).Read(t.Context(), b, &catalog.File{Name: "x", Size: 4 << 20, SHA256: sha256.Sum256(make([]byte, 4<<20))}); err != nil {
+		if _, err := newWalk(1<<20).Read(t.Context(), b, &manifest.File{Name: "x", Size: 4 << 20, SHA256: sha256.Sum256(make([]byte, 4<<20))}); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took < 3*time.Second || took > 4*time.Second {

@@ -16,7 +16,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -40,7 +40,7 @@ type cachedGroups struct {
 
 // groups returns the groups that the selectors of a mask tell apart. It counts a read of the index against reads. The larger the
 // file's share of allBytes, the more of its series are read.
-func (c *groupCache) groups(ctx context.Context, b bucket.Bucket, f *catalog.File, mask catalog.Mask, allBytes int64, reads *int) ([]seriesGroup, error) {
+func (c *groupCache) groups(ctx context.Context, b bucket.Bucket, f *manifest.File, mask manifest.Mask, allBytes int64, reads *int) ([]seriesGroup, error) {
 	selectors := map[string]plan.Selector{}
 	for _, t := range mask {
 		for _, s := range append(slices.Clip(t.Except), t.Matchers) {
@@ -76,10 +76,10 @@ func (c *groupCache) sweep(unused time.Duration) {
 	}
 }
 
-func hasIndex(f *catalog.File) bool { return f.Kind == catalog.Samples || f.Kind.Resolution() > 0 }
+func hasIndex(f *manifest.File) bool { return f.Kind == manifest.Samples || f.Kind.Resolution() > 0 }
 
 // openIndex opens the series index of a file of samples or aggregates.
-func openIndex(ctx context.Context, b bucket.Bucket, f *catalog.File) (index *storage.OpenFile, closeIndex func(), err error) {
+func openIndex(ctx context.Context, b bucket.Bucket, f *manifest.File) (index *storage.OpenFile, closeIndex func(), err error) {
 	o, err := bucket.OpenSized(ctx, b, f.Name, f.Size)
 	if err != nil {
 		return nil, nil, err
@@ -101,7 +101,7 @@ func hasGaps(ref block.Ref) bool {
 }
 
 // readGroups divides each group in time like up to perGroup of its drawn series, and like at least one if it has gaps.
-func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors []plan.Selector, perGroup int) (groups []seriesGroup, err error) {
+func readGroups(ctx context.Context, b bucket.Bucket, f *manifest.File, selectors []plan.Selector, perGroup int) (groups []seriesGroup, err error) {
 	index, closeIndex, err := openIndex(ctx, b, f)
 	if err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/internal/human"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -41,7 +41,7 @@ type quota struct {
 	applied                     *appliedRetention // The record that has the limit.
 }
 
-func tenantsOf(s *catalog.Snapshot, scope series.Tenant) []series.Tenant {
+func tenantsOf(s *manifest.Snapshot, scope series.Tenant) []series.Tenant {
 	if scope == WholeStore {
 		return s.Tenants()
 	}
@@ -73,7 +73,7 @@ func (c *Compactor) walBytes() int64 {
 func lowered(previous, limit int64) bool { return limit != 0 && (previous == 0 || limit < previous) }
 
 // garbageFiles are the files that await deletion.
-type garbageFiles map[series.Tenant][]*catalog.File
+type garbageFiles map[series.Tenant][]*manifest.File
 
 func (c *Compactor) garbage(ctx context.Context) (garbageFiles, error) {
 	files, err := c.opts.Catalog.Deleted(ctx, c.now().Add(plan.WholeDay), math.MaxInt32)
@@ -86,7 +86,7 @@ func (c *Compactor) garbage(ctx context.Context) (garbageFiles, error) {
 
 // measure returns the quota of a tenant or of WholeStore. It surveys the files only if they exceed the budget, or have repeats left
 // from when they did.
-func (c *Compactor) measure(s *catalog.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles, surveyOf func([]*catalog.File) *survey) *quota {
+func (c *Compactor) measure(s *manifest.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles, surveyOf func([]*manifest.File) *survey) *quota {
 	q, files := &quota{limit: limit, garbage: totalSize(garbage[scope]), rewritten: c.addRewritten(scope, 0)}, plan.FilesOf(s, tenantsOf(s, scope)...)
 	if scope == WholeStore {
 		for _, files := range garbage {
@@ -105,7 +105,7 @@ func (c *Compactor) measure(s *catalog.Snapshot, scope series.Tenant, limit int6
 	return q
 }
 
-func totalSize(files []*catalog.File) (bytes int64) {
+func totalSize(files []*manifest.File) (bytes int64) {
 	for _, f := range files {
 		bytes += f.Size
 	}
@@ -122,7 +122,7 @@ func scopeName(scope series.Tenant) string {
 // expireBySize applies the tenants' limits, and then the store's limit to what is left. Rows that only a refused change keeps do not
 // count, so that they cannot displace rows that the accepted settings keep.
 func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied appliedRetention, now time.Time, early bool) error {
-	limits, accepted := applied.Sizes, map[series.Tenant]catalog.Mask{}
+	limits, accepted := applied.Sizes, map[series.Tenant]manifest.Mask{}
 	c.warnIfDiskIsSmaller(limits[WholeStore])
 	for t, r := range applied.Refused {
 		if len(r.Longer) > 0 {
@@ -156,7 +156,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		by.periods[underOld], by.quarantined = accepted, quarantined
 		var err error
 		var due awaiting
-		q := c.measure(s, scope, limits[scope], nil, func(files []*catalog.File) *survey {
+		q := c.measure(s, scope, limits[scope], nil, func(files []*manifest.File) *survey {
 			err, due = by.findRepeats(ctx, files), c.findAwaiting(ctx, by, scope, files, state)
 			by.freed = due.shares
 			return by.survey(ctx, files, allReads)
@@ -176,7 +176,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		cutoff, free, err := c.cutoffAfterDownsampling(ctx, scope, q, limits[WholeStore], due, doubt, now)
 		keepFree, errs = max(keepFree, free), append(errs, err)
 		for _, t := range tenantsOf(s, scope) {
-			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
+			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *manifest.Snapshot) plan.Expiry {
 				e := tuned.policy.SizeExpiry(s, t, cutoff, garbage[t], now)
 				garbage[t] = append(garbage[t], e.Remove...)
 				return e
@@ -224,7 +224,7 @@ func (s *sizeStatus) load() []SizeRecord {
 }
 
 // measureQuotas measures the limits that the last retention run accepted, on whichever node, in the snapshot that it returns.
-func (c *Compactor) measureQuotas(ctx context.Context) (quotas, *catalog.Snapshot, error) {
+func (c *Compactor) measureQuotas(ctx context.Context) (quotas, *manifest.Snapshot, error) {
 	number := c.sizes.started.Add(1)
 	s := c.opts.Catalog.Snapshot()
 	c.groups.sweep(time.Minute + 2*c.opts.RetentionInterval)
@@ -241,7 +241,7 @@ func (c *Compactor) measureQuotas(ctx context.Context) (quotas, *catalog.Snapsho
 		by := c.surveyor(s)
 		by.repeats = c.probes.repeats()
 		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
-			q := c.measure(s, scope, applied.Sizes[scope], garbage, func(files []*catalog.File) *survey { return by.survey(ctx, files, expiryChecksPerPlan) })
+			q := c.measure(s, scope, applied.Sizes[scope], garbage, func(files []*manifest.File) *survey { return by.survey(ctx, files, expiryChecksPerPlan) })
 			q.applied = &applied
 			all[scope], records = q, append(records, SizeRecord{string(scope), q.limit, q.used(), q.garbage, q.wal})
 		}
@@ -281,7 +281,7 @@ func (all quotas) constrain(state *plan.State) {
 	state.Expired, state.Duplicates = rewrite, map[string]plan.Duplicate{}
 	for _, q := range all {
 		excess := float64(q.live-q.margin()) + q.unproven + q.changed - q.unreadable - retained(q.extents, current, math.MinInt64)
-		for _, f := range slices.SortedFunc(maps.Keys(q.hidden), func(a, b *catalog.File) int {
+		for _, f := range slices.SortedFunc(maps.Keys(q.hidden), func(a, b *manifest.File) int {
 			return cmp.Or(cmp.Compare(q.hidden[b], q.hidden[a]), cmp.Compare(a.ID, b.ID))
 		}) {
 			if excess <= 0 || state.Quarantined[f.ID] {
@@ -305,7 +305,7 @@ func (all quotas) admit(j plan.Job, flushesUrgent bool) bool {
 	full := func(q *quota) bool {
 		return q.garbage > q.margin() && q.used()+bytes > q.limit-2*q.margin() && (!j.Shrinks || q.rewritten > q.margin())
 	}
-	urgent := flushesUrgent && slices.ContainsFunc(j.FilesRead(), (*catalog.File).Flushed)
+	urgent := flushesUrgent && slices.ContainsFunc(j.FilesRead(), (*manifest.File).Flushed)
 	if !urgent && slices.ContainsFunc(all.of(j.Tenant), full) {
 		return false
 	}
@@ -316,6 +316,6 @@ func (all quotas) admit(j plan.Job, flushesUrgent bool) bool {
 }
 
 // expiredBySize reports whether a size limit accounts for the removal of f.
-func expiredBySize(s *catalog.Snapshot, f *catalog.File) bool {
+func expiredBySize(s *manifest.Snapshot, f *manifest.File) bool {
 	return slices.ContainsFunc(s.Mask(f), plan.IsSizeTombstone)
 }

@@ -18,7 +18,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -97,7 +97,7 @@ func TestSizeLimitWithLargeLabelsModel(t *testing.T) {
 				if churn == 0 && y.expiredBySize() {
 					t.Fatalf("flush %d: samples expired", flush)
 				}
-				for _, f := range y.rig.Live(catalog.Samples) {
+				for _, f := range y.rig.Live(manifest.Samples) {
 					if float64(f.Size) > limit/15+2*labelBytes {
 						t.Fatalf("flush %d: a file has %d bytes", flush, f.Size)
 					}
@@ -107,7 +107,7 @@ func TestSizeLimitWithLargeLabelsModel(t *testing.T) {
 				}
 			}
 			written += y.metric("herringbone_compactor_written_bytes_total")
-			t.Logf("flushed %.0f, written %.0f, live %d", flushed, written, totalSize(y.rig.Live(catalog.Samples)))
+			t.Logf("flushed %.0f, written %.0f, live %d", flushed, written, totalSize(y.rig.Live(manifest.Samples)))
 			if written > 4*flushed {
 				t.Errorf("compaction wrote %.0f bytes for %.0f flushed ones", written, flushed)
 			}
@@ -230,7 +230,7 @@ func (w *downsamplingWorld) backfill(days int64, check func()) {
 // stored counts the raw samples, and those that aggregates have replaced.
 func (w *downsamplingWorld) stored() (n int64) {
 	for f := range w.catalog.Snapshot().All() {
-		if f.Kind == catalog.Samples {
+		if f.Kind == manifest.Samples {
 			n += f.Rows
 		} else if f.SamplesDropped {
 			for _, b := range w.rig.ReadBuckets(f) {
@@ -345,7 +345,7 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 				for range 6 {
 					w.step(61 * time.Minute)
 				}
-				if raw := w.rig.Live(catalog.Samples); len(raw) > 0 || w.expiredBySize() || w.stored() != 100*28*180 {
+				if raw := w.rig.Live(manifest.Samples); len(raw) > 0 || w.expiredBySize() || w.stored() != 100*28*180 {
 					t.Errorf("%d raw files and %d samples are left", len(raw), w.stored())
 				}
 			}
@@ -395,7 +395,7 @@ func TestNewRuleDoesNotDropSamplesWithoutAggregates(t *testing.T) {
 	w.step(2 * time.Hour)
 	w.rules = append(w.rules, dropRule(time.Hour, compacttest.Selector(t, "__name__", "m")))
 	w.start()
-	if w.step(0); totalRows(w.rig.Live(catalog.Samples)) != w.written {
+	if w.step(0); totalRows(w.rig.Live(manifest.Samples)) != w.written {
 		t.Error("raw samples were dropped at once")
 	}
 }
@@ -426,7 +426,7 @@ func TestLateDataInAnOversizedUnitModel(t *testing.T) {
 			month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70)
 			w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First(), worldStep, 28*worldPerDay), month.Day, month.Day+28)
 			w.step(2 * time.Hour)
-			want, first := w.rig.Visible(), w.rig.Live(catalog.Aggregates(series.DayMillis))
+			want, first := w.rig.Visible(), w.rig.Live(manifest.Aggregates(series.DayMillis))
 			for i := range 100 {
 				days := oneOf[int64](r, 1, 3, 20)
 				day := month.Day + r.Int64N(28-days)
@@ -437,16 +437,16 @@ func TestLateDataInAnOversizedUnitModel(t *testing.T) {
 				}
 				if w.step(oneOf(r, time.Minute, 20*time.Minute)); i < 3 {
 					w.step(2 * time.Hour)
-					if !reflect.DeepEqual(w.rig.Live(catalog.Aggregates(series.DayMillis)), first) {
+					if !reflect.DeepEqual(w.rig.Live(manifest.Aggregates(series.DayMillis)), first) {
 						t.Fatal("the aggregates were made again")
 					}
 				}
 			}
 			w.step(wholeDay)
-			if w.step(2 * time.Hour); reflect.DeepEqual(w.rig.Live(catalog.Aggregates(series.DayMillis)), first) {
+			if w.step(2 * time.Hour); reflect.DeepEqual(w.rig.Live(manifest.Aggregates(series.DayMillis)), first) {
 				t.Error("the aggregates were never made again")
 			}
-			if files := len(w.rig.Live(catalog.Samples)); files > 50 || !reflect.DeepEqual(w.rig.Visible(), want) {
+			if files := len(w.rig.Live(manifest.Samples)); files > 50 || !reflect.DeepEqual(w.rig.Visible(), want) {
 				t.Errorf("%d files are left, or the samples have changed", files)
 			}
 		})
@@ -466,7 +466,7 @@ func TestImportIsNotRewrittenAgainAndAgain(t *testing.T) {
 			w.importAs(series.UnitDay, 1, scrape(r, w.names[:2], day*series.DayMillis, worldStep, worldPerDay), day, day+1)
 			w.step(time.Second)
 		}
-		if written, live := w.metric("herringbone_compactor_written_bytes_total"), totalSize(w.rig.Live(catalog.Samples)); written > 3*float64(live) {
+		if written, live := w.metric("herringbone_compactor_written_bytes_total"), totalSize(w.rig.Live(manifest.Samples)); written > 3*float64(live) {
 			t.Errorf("limit %d: compaction wrote %.0f bytes for %d", limit, written, live)
 		}
 	}
@@ -506,7 +506,7 @@ func TestNewRuleWaitsUnderASizeLimit(t *testing.T) {
 			}
 		}
 	}
-	if w.step(40 * time.Minute); len(w.rig.Live(catalog.Aggregates(time.Hour.Milliseconds()))) == 0 {
+	if w.step(40 * time.Minute); len(w.rig.Live(manifest.Aggregates(time.Hour.Milliseconds()))) == 0 {
 		t.Error("the rule was not applied")
 	}
 }
@@ -526,7 +526,7 @@ func TestImportAcrossAChangeOfPartitionsIsDownsampled(t *testing.T) {
 	if w.expiredBySize() || w.stored() != 8*(30+24*(worldPerDay-30)) {
 		t.Errorf("%d samples are left", w.stored())
 	}
-	if w.step(2 * time.Hour); len(w.rig.Live(catalog.Samples)) > 0 {
+	if w.step(2 * time.Hour); len(w.rig.Live(manifest.Samples)) > 0 {
 		t.Error("samples stay raw")
 	}
 }
@@ -552,10 +552,10 @@ func TestAggregatesAreNotRepeatedWhenTheirUnitFallsApart(t *testing.T) {
 	w.start()
 	month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70)
 	w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First()+1, worldStep, worldPerDay), month.Day, month.Day+1)
-	first := w.rig.Live(catalog.Samples)[0]
+	first := w.rig.Live(manifest.Samples)[0]
 	w.importAs(series.UnitDay, 1, scrape(r, w.names, (month.Day+1)*series.DayMillis+1, worldStep, 3*worldPerDay), month.Day+1, month.Day+4)
 	w.step(2 * time.Hour)
-	w.rig.Edit(catalog.Edit{Token: "expire", Remove: []string{first.ID}})
+	w.rig.Edit(manifest.Edit{Token: "expire", Remove: []string{first.ID}})
 	w.step(2 * time.Hour)
 	if rows := totalRows(w.rig.Live(w.rules[0].Kind())); rows != 3*8 {
 		t.Errorf("3 days of 8 series have %d aggregates", rows)
@@ -572,7 +572,7 @@ func TestImportAwaitsDownsamplingWithALongGracePeriod(t *testing.T) {
 	for range 30 {
 		w.step(w.grace/2 + time.Minute)
 	}
-	if raw := w.rig.Live(catalog.Samples); w.expiredBySize() || w.stored() != w.written || len(raw) > 2 {
+	if raw := w.rig.Live(manifest.Samples); w.expiredBySize() || w.stored() != w.written || len(raw) > 2 {
 		t.Errorf("%d of %d samples are left, with %d raw files", w.stored(), w.written, len(raw))
 	}
 }
@@ -603,7 +603,7 @@ func TestImportIsDownsampledWithoutFirstApplyingADelete(t *testing.T) {
 	for range 12 {
 		w.step(61 * time.Minute)
 	}
-	if raw := w.rig.Live(catalog.Samples); len(raw) > 0 || w.stored() != 7*80*worldPerDay {
+	if raw := w.rig.Live(manifest.Samples); len(raw) > 0 || w.stored() != 7*80*worldPerDay {
 		t.Errorf("%d samples are left, with %d raw files", w.stored(), len(raw))
 	}
 }
@@ -675,7 +675,7 @@ func TestSmallTenantLeavesTheReserveOnlyIfItApplies(t *testing.T) {
 	if w.must(w.Expire(t.Context(), w.now)); w.expiredBySize() {
 		t.Error("samples expired in a store that is almost empty")
 	}
-	w.add(func(f *catalog.File) { f.Tenant, f.Size = "other", 30*w.limit })
+	w.add(func(f *manifest.File) { f.Tenant, f.Size = "other", 30*w.limit })
 	if w.must(w.Expire(t.Context(), w.now)); !w.expiredBySize() {
 		t.Error("nothing expired")
 	}

@@ -15,15 +15,15 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // addDays adds a file of 100 bytes for each of the days before today.
 func (y *testNode) addDays(t series.Tenant, days int) {
-	var files []func(*catalog.File)
+	var files []func(*manifest.File)
 	for d := days; d > 0; d-- {
-		files = append(files, func(f *catalog.File) { y.on(d, d)(f); f.Tenant = t })
+		files = append(files, func(f *manifest.File) { y.on(d, d)(f); f.Tenant = t })
 	}
 	y.add(files...)
 }
@@ -66,10 +66,10 @@ func TestSizeLimitsExpireTheOldestData(t *testing.T) {
 	}
 
 	y.rebuild(nil) // History that is imported after the limit was removed stays.
-	y.add(func(f *catalog.File) { y.on(90, 90)(f); f.Tenant = "old" })
+	y.add(func(f *manifest.File) { y.on(90, 90)(f); f.Tenant = "old" })
 	y.must(y.Expire(t.Context(), y.now))
 	s := y.catalog.Snapshot()
-	if files := s.Files("old", catalog.Samples, 0, y.now.Add(-80*hours).UnixMilli()); len(files) != 1 || s.Mask(files[0]) != nil {
+	if files := s.Files("old", manifest.Samples, 0, y.now.Add(-80*hours).UnixMilli()); len(files) != 1 || s.Mask(files[0]) != nil {
 		t.Error("the import has expired")
 	}
 }
@@ -139,7 +139,7 @@ func TestSizeLimitSmallerThanAWindow(t *testing.T) {
 		y.now = y.now.Add(flushEvery)
 		y.rig.Add(plan.Unit{Day: series.Day(from), Days: 1}, 0, randomSeries(r, from, 120, 500))
 		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
-		largest := slices.MaxFunc(y.rig.Live(catalog.Samples), func(a, b *catalog.File) int { return cmp.Compare(a.Size, b.Size) })
+		largest := slices.MaxFunc(y.rig.Live(manifest.Samples), func(a, b *manifest.File) int { return cmp.Compare(a.Size, b.Size) })
 		if flushes := y.catalog.Snapshot().MostFlushed(); largest.Size > limit/15 || y.usedBytes() > limit || flushes > plan.UrgentFlushes {
 			t.Fatalf("after flush %d: %d bytes are used, %d by one file, and %d flushes wait", flush, y.usedBytes(), largest.Size, flushes)
 		}
@@ -154,7 +154,7 @@ func TestSizeLimitTrimsLargeFiles(t *testing.T) {
 	for _, s := range randomSeries(rand.New(rand.NewPCG(1, 1)), month.First(), 600_000, 4000)[:3] {
 		y.rig.Add(month, plan.LevelMonth, []compacttest.Series{s})
 	}
-	limit := totalSize(y.rig.Live(catalog.Samples))
+	limit := totalSize(y.rig.Live(manifest.Samples))
 	y.rebuild(func(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: limit} })
 	y.executor, y.plan = y.merger, plan.Make
 	for round := range 3 {
@@ -165,7 +165,7 @@ func TestSizeLimitTrimsLargeFiles(t *testing.T) {
 		y.must(y.Collect(t.Context(), y.now.Add(2*time.Hour)))
 	}
 	var rows int64
-	for _, f := range y.rig.Live(catalog.Samples) {
+	for _, f := range y.rig.Live(manifest.Samples) {
 		rows += f.Rows
 	}
 	if share := float64(rows) / (3 * 4000); math.Abs(share-0.8) > 0.02 {
@@ -181,8 +181,8 @@ func (y *testNode) addRandomDay(ago int64, samples int) {
 
 // deleteOneSeries deletes a quarter of the rows of addRandomDay.
 func (y *testNode) deleteOneSeries(id string) {
-	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-		ID: id, Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(y.t, "i", "0"), MinT: math.MinInt64, MaxT: math.MaxInt64, Created: 1,
+	y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+		ID: id, Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(y.t, "i", "0"), MinT: math.MinInt64, MaxT: math.MaxInt64, Created: 1,
 	}}})
 }
 
@@ -199,7 +199,7 @@ func TestSizeGuardRefusesWhileFilesAreUnreadable(t *testing.T) {
 	y := newTestNode(t, tinyLimit)
 	y.addRandomDay(9, 100)
 	y.deleteOneSeries("delete")
-	path := y.path(y.rig.Live(catalog.Samples)[0].Name)
+	path := y.path(y.rig.Live(manifest.Samples)[0].Name)
 	y.must(os.Rename(path, path+".away"))
 	y.wantChangeRefused()
 	y.wantChangeRefused()
@@ -223,15 +223,15 @@ func TestSizeLimitIsGuardedWhileExpiryIsBlocked(t *testing.T) {
 }
 
 // addDeletedLabels adds a file with four series of 1,000 samples, and four deleted series with one sample and a long label each.
-func (y *testNode) addDeletedLabels(rng *rand.Rand, day plan.Unit) *catalog.File {
+func (y *testNode) addDeletedLabels(rng *rand.Rand, day plan.Unit) *manifest.File {
 	all := randomSeries(rng, day.First(), 80_000, 1000)
 	for _, junk := range randomSeries(rng, day.First(), 1, 1) {
 		junk.Labels = compacttest.ParseLabels("junk id=" + strings.ReplaceAll(fmt.Sprint(rng.Perm(10_000)), " ", ""))
 		all = append(all, junk)
 	}
 	f := y.rig.Add(day, plan.LevelDay, all)
-	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-		ID: "d", Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(y.t, "__name__", "junk"), MaxT: y.now.UnixMilli(), Created: y.now.UnixMilli(),
+	y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+		ID: "d", Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(y.t, "__name__", "junk"), MaxT: y.now.UnixMilli(), Created: y.now.UnixMilli(),
 	}}})
 	return f
 }
@@ -257,7 +257,7 @@ func TestDeletedLabelsExpireNothing(t *testing.T) {
 	y.executor, y.plan = y.merger, plan.Make
 	y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
 	y.must(y.Expire(t.Context(), y.now))
-	if files := y.rig.Live(catalog.Samples); len(files) != 1 || files[0].Rows != 4000 || y.catalog.Snapshot().Mask(files[0]) != nil {
+	if files := y.rig.Live(manifest.Samples); len(files) != 1 || files[0].Rows != 4000 || y.catalog.Snapshot().Mask(files[0]) != nil {
 		t.Errorf("want one rewritten file with 4000 visible rows, got %+v", *files[0])
 	}
 }
@@ -287,11 +287,11 @@ func TestDeletedLabelsDoNotBlockASmallRetentionChange(t *testing.T) {
 
 // Shared labels compress well, so their length says little about their size.
 func TestDeletedSeriesWithShortLabelsAreUnproven(t *testing.T) {
-	v := survey{hidden: map[*catalog.File]float64{}}
-	v.split(&catalog.File{}, 1000, []seriesGroup{
+	v := survey{hidden: map[*manifest.File]float64{}}
+	v.split(&manifest.File{}, 1000, []seriesGroup{
 		{labels: compacttest.ParseLabels("good a=1"), maxT: 9, share: 0.9, seriesShare: 0.4, labelShare: 0.9},
 		{labels: compacttest.ParseLabels("junk a=1"), maxT: 9, share: 0.1, seriesShare: 0.6, labelShare: 0.1},
-	}, [3]catalog.Mask{current: {{Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "__name__", "junk"), MaxT: 9}}})
+	}, [3]manifest.Mask{current: {{Cause: manifest.Deleted, Matchers: compacttest.Selector(t, "__name__", "junk"), MaxT: 9}}})
 	if math.Abs(v.unproven-500) > 1 {
 		t.Errorf("%v bytes are unproven, want 500", v.unproven)
 	}

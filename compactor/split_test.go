@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -26,11 +26,11 @@ func TestALaterRuleDownsamplesTheOpenCentury(t *testing.T) {
 			y.must(y.Settle(t.Context()))
 			y.now = y.now.Add(hours)
 		}
-		rows := map[catalog.Kind]int64{}
+		rows := map[manifest.Kind]int64{}
 		for f := range y.catalog.Snapshot().All() {
 			rows[f.Kind] += f.Rows
 		}
-		if rows[rule.Kind()] != 4*(days-recent) || rows[catalog.Samples] != 4*raw {
+		if rows[rule.Kind()] != 4*(days-recent) || rows[manifest.Samples] != 4*raw {
 			t.Errorf("keep_samples %v: rows %v", keep, rows)
 		}
 	}

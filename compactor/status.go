@@ -20,6 +20,7 @@ import (
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -115,7 +116,7 @@ type ReceiptRecord struct {
 }
 
 // receiptOf is what people are shown of a delete.
-func receiptOf(t *catalog.Tombstone) ReceiptRecord {
+func receiptOf(t *manifest.Tombstone) ReceiptRecord {
 	r := ReceiptRecord{
 		ID: t.ID, Tenant: string(t.Tenant), State: "hidden", Matchers: plan.Selector(t.Matchers).String(),
 		Start: calendar(t.MinT), End: calendar(t.MaxT), Created: time.UnixMilli(t.Created).UTC(),
@@ -250,7 +251,7 @@ func (l *journal) Begin(j plan.Job, now time.Time) int {
 	return l.nextID
 }
 
-func recordOf(f *catalog.File) FileRecord {
+func recordOf(f *manifest.File) FileRecord {
 	return FileRecord{ID: f.ID, Name: f.Name, Level: f.Level, Rows: f.Rows, Bytes: f.Size, flushed: f.Flushed()}
 }
 
@@ -323,9 +324,9 @@ type LevelRecord struct {
 }
 
 // levelsOf sums the files of a snapshot, by kind and level.
-func levelsOf(s *catalog.Snapshot) []LevelRecord {
+func levelsOf(s *manifest.Snapshot) []LevelRecord {
 	type key struct {
-		kind  catalog.Kind
+		kind  manifest.Kind
 		level int
 	}
 	at := map[key]int{}
@@ -377,9 +378,9 @@ const receiptsLimit = 1000
 // Receipts is where receipts of deletes are found: a catalog.
 type Receipts interface {
 	// Receipt returns one by its ID, or an error that wraps catalog.ErrUnknown.
-	Receipt(ctx context.Context, id string) (catalog.Tombstone, error)
+	Receipt(ctx context.Context, id string) (manifest.Tombstone, error)
 	// Receipts returns up to limit of a tenant, newest first.
-	Receipts(ctx context.Context, tenant series.Tenant, limit int) ([]catalog.Tombstone, error)
+	Receipts(ctx context.Context, tenant series.Tenant, limit int) ([]manifest.Tombstone, error)
 }
 
 // Deletes answers GET /api/v1/admin/deletes with the receipts of a
@@ -430,7 +431,7 @@ func (d deletes) one(w http.ResponseWriter, r *http.Request) {
 	}
 	ts, err := d.from.Receipt(r.Context(), r.PathValue("id"))
 	switch {
-	case err == nil && ts.Cause == catalog.Deleted && ts.Tenant == t:
+	case err == nil && ts.Cause == manifest.Deleted && ts.Tenant == t:
 		respond(w, http.StatusOK, envelope{Status: "success", Data: receiptOf(&ts)})
 	case err == nil || errors.Is(err, catalog.ErrUnknown):
 		respondError(w, http.StatusNotFound, "not_found", errors.New("delete request not found"))
@@ -495,11 +496,11 @@ func (c *Compactor) Status() Status {
 	slices.Sort(tenants)
 	for _, t := range slices.Compact(tenants) {
 		hiddenUntil := map[string]int64{}
-		var bySize *catalog.Tombstone // The latest.
+		var bySize *manifest.Tombstone // The latest.
 		for _, ts := range snapshot.Tombstones(t) {
 			if plan.IsSizeTombstone(ts) {
 				bySize = ts
-			} else if ts.Cause == catalog.Expired {
+			} else if ts.Cause == manifest.Expired {
 				hiddenUntil[ts.Rule] = ts.MaxT
 			} else {
 				s.Tombstones = append(s.Tombstones, receiptOf(ts))

@@ -19,6 +19,7 @@ import (
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -29,12 +30,12 @@ func busyNode(t *testing.T) *testNode {
 		o.Retention = []plan.RetentionRule{{Matchers: compacttest.Selector(t, "__name__", "<b>"), Keep: 7 * hours}}
 	})
 	y.add(nil, y.on(40, 1))
-	bad := y.add(func(f *catalog.File) { f.Partition = name(1) })[0]
+	bad := y.add(func(f *manifest.File) { f.Partition = name(1) })[0]
 	y.must(y.catalog.Quarantine(t.Context(), bad.ID, "page 3 <i>"))
 	y.must(y.Expire(t.Context(), y.now))
 	y.must(y.Settle(t.Context()))
-	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-		ID: "d", Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "a", ".*"), MinT: math.MinInt64, MaxT: y.now.UnixMilli(), Created: 1, Hidden: 5,
+	y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+		ID: "d", Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(t, "a", ".*"), MinT: math.MinInt64, MaxT: y.now.UnixMilli(), Created: 1, Hidden: 5,
 	}}})
 	return y
 }
@@ -95,21 +96,21 @@ func TestHistoryIsBounded(t *testing.T) {
 
 // receipts is a catalog's answers.
 type receipts struct {
-	list []catalog.Tombstone
+	list []manifest.Tombstone
 	err  error
 }
 
-func (r receipts) Receipt(_ context.Context, id string) (catalog.Tombstone, error) {
+func (r receipts) Receipt(_ context.Context, id string) (manifest.Tombstone, error) {
 	for _, t := range r.list {
 		if t.ID == id {
 			return t, r.err
 		}
 	}
-	return catalog.Tombstone{}, errors.Join(catalog.ErrUnknown, r.err)
+	return manifest.Tombstone{}, errors.Join(catalog.ErrUnknown, r.err)
 }
 
-func (r receipts) Receipts(_ context.Context, tenant series.Tenant, limit int) ([]catalog.Tombstone, error) {
-	var own []catalog.Tombstone
+func (r receipts) Receipts(_ context.Context, tenant series.Tenant, limit int) ([]manifest.Tombstone, error) {
+	var own []manifest.Tombstone
 	for _, t := range r.list {
 		if t.Tenant == tenant && len(own) < limit {
 			own = append(own, t)
@@ -119,11 +120,11 @@ func (r receipts) Receipts(_ context.Context, tenant series.Tenant, limit int) (
 }
 
 func TestReceipts(t *testing.T) {
-	all := receipts{list: []catalog.Tombstone{
-		{ID: "2", Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "a", "b"), MinT: 1000, MaxT: math.MaxInt64, Created: 2000, Hidden: 7},
-		{ID: "1", Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "a", "b"), MinT: 1000, MaxT: 2000, Created: 1000, Hidden: 7, Purged: 6, Rewritten: 3, Done: 9000},
-		{ID: "0", Tenant: "other", Cause: catalog.Deleted, Created: 500},
-		{ID: "e", Tenant: "default", Cause: catalog.Expired},
+	all := receipts{list: []manifest.Tombstone{
+		{ID: "2", Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(t, "a", "b"), MinT: 1000, MaxT: math.MaxInt64, Created: 2000, Hidden: 7},
+		{ID: "1", Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(t, "a", "b"), MinT: 1000, MaxT: 2000, Created: 1000, Hidden: 7, Purged: 6, Rewritten: 3, Done: 9000},
+		{ID: "0", Tenant: "other", Cause: manifest.Deleted, Created: 500},
+		{ID: "e", Tenant: "default", Cause: manifest.Expired},
 	}}
 	hidden := `{"id":"2","tenant":"default","state":"hidden","matchers":"{a=~\"b\"}","start":"1970-01-01T00:00:01Z","end":null,` +
 		`"created":"1970-01-01T00:00:02Z","done":null,"rows_hidden":7,"rows_purged":0,"files_rewritten":0}`

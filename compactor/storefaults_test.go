@@ -23,7 +23,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/bucket/objectstore"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -207,7 +207,7 @@ func surviveStore(t *testing.T, rng *rand.Rand, fault storeFault, n, length int)
 	if list, err := r.Catalog.Quarantined(t.Context()); err != nil || len(list) > 0 {
 		t.Errorf("request %d and %d more: %v are set aside, %v", n, length-1, list, err)
 	}
-	if live, objects := len(r.Live(catalog.Samples)), r.Objects(); live != 1 || objects != 1 {
+	if live, objects := len(r.Live(manifest.Samples)), r.Objects(); live != 1 || objects != 1 {
 		t.Errorf("request %d and %d more: %d files are live and %d objects are there", n, length-1, live, objects)
 	}
 	return more && !t.Failed()

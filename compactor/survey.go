@@ -13,7 +13,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -51,7 +51,7 @@ const (
 
 // extent is evenly spaced rows that no delete or size limit has hidden.
 type extent struct {
-	file       *catalog.File
+	file       *manifest.File
 	minT, maxT int64
 	perMilli   float64  // Bytes.
 	expired    [3]int64 // The last expired time, by state.
@@ -72,10 +72,10 @@ func retained(extents []extent, state int, cutoff int64) (bytes float64) {
 type survey struct {
 	extents              []extent
 	live                 int64
-	hidden               map[*catalog.File]float64 // The share of each file that a rewrite is expected to free.
-	sampling, unreadable float64                   // Doubt, in bytes.
-	unproven             float64                   // Bytes of the extents that may belong to hidden series.
-	changed              float64                   // Bytes of the extents that deduplication may free.
+	hidden               map[*manifest.File]float64 // The share of each file that a rewrite is expected to free.
+	sampling, unreadable float64                    // Doubt, in bytes.
+	unproven             float64                    // Bytes of the extents that may belong to hidden series.
+	changed              float64                    // Bytes of the extents that deduplication may free.
 	repeats              map[string]*repeat
 	err                  error // A read error that may be temporary.
 }
@@ -95,20 +95,20 @@ func (v *survey) cutoff(state int, budget int64, extra float64, now time.Time) i
 // surveyor makes surveys of one snapshot.
 type surveyor struct {
 	bucket      bucket.Bucket
-	snapshot    *catalog.Snapshot
+	snapshot    *manifest.Snapshot
 	cache       *groupCache
 	probes      *probeCache
 	quarantined map[string]bool
-	repeats     map[string]*repeat                // By file ID. Without them, repeated samples count.
-	freed       map[*catalog.File]float64         // The shares that downsampling will free. Files that mostly go have their own strata.
-	periods     [3]map[series.Tenant]catalog.Mask // The tombstones that the old and the new periods would make.
+	repeats     map[string]*repeat                 // By file ID. Without them, repeated samples count.
+	freed       map[*manifest.File]float64         // The shares that downsampling will free. Files that mostly go have their own strata.
+	periods     [3]map[series.Tenant]manifest.Mask // The tombstones that the old and the new periods would make.
 }
 
-func (c *Compactor) surveyor(s *catalog.Snapshot) surveyor {
+func (c *Compactor) surveyor(s *manifest.Snapshot) surveyor {
 	return surveyor{bucket: c.opts.Bucket, snapshot: s, cache: &c.groups, probes: &c.probes}
 }
 
-func (s surveyor) masks(f *catalog.File) (masks [3]catalog.Mask) {
+func (s surveyor) masks(f *manifest.File) (masks [3]manifest.Mask) {
 	masks[current] = s.snapshot.Mask(f)
 	for state, byTenant := range s.periods {
 		for _, t := range byTenant[f.Tenant] {
@@ -120,12 +120,12 @@ func (s surveyor) masks(f *catalog.File) (masks [3]catalog.Mask) {
 	return masks
 }
 
-func selective(t *catalog.Tombstone) bool { return len(t.Matchers)+len(t.Except) > 0 }
+func selective(t *manifest.Tombstone) bool { return len(t.Matchers)+len(t.Except) > 0 }
 
 // survey reads at most the given number of indexes, apart from those in the cache.
-func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) *survey {
-	v := &survey{live: totalSize(files), hidden: map[*catalog.File]float64{}, repeats: s.repeats}
-	selected := map[bool][]*catalog.File{}
+func (s surveyor) survey(ctx context.Context, files []*manifest.File, reads int) *survey {
+	v := &survey{live: totalSize(files), hidden: map[*manifest.File]float64{}, repeats: s.repeats}
+	selected := map[bool][]*manifest.File{}
 	for _, f := range files {
 		masks, groups := s.masks(f), []seriesGroup{{minT: f.MinT, maxT: f.MaxT, share: 1}}
 		if hasIndex(f) && slices.ContainsFunc(slices.Concat(masks[:]...), selective) {
@@ -172,7 +172,7 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 }
 
 // distinctBytes estimates the size of files without their repeated samples. It is at least 1 for each.
-func (s surveyor) distinctBytes(files ...*catalog.File) (bytes int64) {
+func (s surveyor) distinctBytes(files ...*manifest.File) (bytes int64) {
 	for _, f := range files {
 		same, _ := s.repeated(f)
 		bytes += f.Size - int64(same*float64(f.Size-1))
@@ -181,18 +181,18 @@ func (s surveyor) distinctBytes(files ...*catalog.File) (bytes int64) {
 }
 
 // split returns the extents of a file that stands for some bytes, and records its hidden share.
-func (v *survey) split(f *catalog.File, bytes int64, groups []seriesGroup, masks [3]catalog.Mask) (extents []extent) {
-	slices.SortFunc(masks[current], func(a, b *catalog.Tombstone) int { return cmp.Compare(a.MinT, b.MinT) })
+func (v *survey) split(f *manifest.File, bytes int64, groups []seriesGroup, masks [3]manifest.Mask) (extents []extent) {
+	slices.SortFunc(masks[current], func(a, b *manifest.Tombstone) int { return cmp.Compare(a.MinT, b.MinT) })
 	var gone seriesGroup // The shares of the wholly hidden series.
 	for _, g := range groups {
 		first := len(extents)
 		rest := extent{f, g.minT, g.maxT, g.share * float64(bytes) / float64(g.maxT-g.minT+1), [3]int64{math.MinInt64, math.MinInt64, math.MinInt64}}
-		var gaps catalog.Mask
+		var gaps manifest.Mask
 		for state, mask := range masks {
 			for _, t := range mask {
 				switch {
 				case selective(t) && (g.labels.IsEmpty() || !t.HidesSeries(g.labels)):
-				case t.Cause == catalog.Deleted || plan.IsSizeTombstone(t):
+				case t.Cause == manifest.Deleted || plan.IsSizeTombstone(t):
 					gaps = append(gaps, t)
 				default: // A longer period makes these rows visible again.
 					rest.expired[state] = max(rest.expired[state], t.MaxT)
@@ -221,13 +221,13 @@ func (v *survey) split(f *catalog.File, bytes int64, groups []seriesGroup, masks
 }
 
 // stratify splits files into runs of similar time and total size. If there are few, each is alone.
-func stratify(files []*catalog.File) (strata [][]*catalog.File) {
+func stratify(files []*manifest.File) (strata [][]*manifest.File) {
 	total, perDraw := totalSize(files), 1.0
 	for _, f := range files {
 		perDraw += float64(f.Series) * float64(f.Size) / float64(total)
 	}
 	n := min(max(int(surveySeries/perDraw), minStrata), maxStrata)
-	slices.SortStableFunc(files, func(a, b *catalog.File) int { return cmp.Compare(a.MinT/2+a.MaxT/2, b.MinT/2+b.MaxT/2) })
+	slices.SortStableFunc(files, func(a, b *manifest.File) int { return cmp.Compare(a.MinT/2+a.MaxT/2, b.MinT/2+b.MaxT/2) })
 	var room int64
 	for _, f := range files {
 		if f.Size > room || len(files) <= n {
@@ -238,11 +238,11 @@ func stratify(files []*catalog.File) (strata [][]*catalog.File) {
 	return strata
 }
 
-func drawFile(stratum []*catalog.File) *catalog.File {
-	return slices.MinFunc(stratum, func(a, b *catalog.File) int { return cmp.Compare(drawOrder(a), drawOrder(b)) })
+func drawFile(stratum []*manifest.File) *manifest.File {
+	return slices.MinFunc(stratum, func(a, b *manifest.File) int { return cmp.Compare(drawOrder(a), drawOrder(b)) })
 }
 
 // drawOrder is lowest for a file with a probability in proportion to its size. It is constant, so that surveys reuse the cache.
-func drawOrder(f *catalog.File) float64 {
+func drawOrder(f *manifest.File) float64 {
 	return -math.Log(float64(binary.BigEndian.Uint64(f.SHA256[:]))/(1<<64)) / float64(f.Size)
 }

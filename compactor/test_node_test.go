@@ -23,6 +23,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -69,9 +70,9 @@ func (y *testNode) rebuild(change func(*Options)) {
 }
 
 // add commits files, each made of what change says.
-func (y *testNode) add(changes ...func(*catalog.File)) []catalog.File {
+func (y *testNode) add(changes ...func(*manifest.File)) []manifest.File {
 	y.t.Helper()
-	e := catalog.Edit{Token: ulid.Make().String()}
+	e := manifest.Edit{Token: ulid.Make().String()}
 	for _, change := range changes {
 		e.Add = append(e.Add, y.file(change))
 	}
@@ -80,11 +81,11 @@ func (y *testNode) add(changes ...func(*catalog.File)) []catalog.File {
 }
 
 // file writes an object and describes it; it is not in the catalog.
-func (y *testNode) file(change func(*catalog.File)) catalog.File {
+func (y *testNode) file(change func(*manifest.File)) manifest.File {
 	y.t.Helper()
 	id := ulid.Make().String()
-	f := catalog.File{
-		ID: id, Tenant: "default", Kind: catalog.Samples, Day: series.Day(y.now.UnixMilli()), Days: 1,
+	f := manifest.File{
+		ID: id, Tenant: "default", Kind: manifest.Samples, Day: series.Day(y.now.UnixMilli()), Days: 1,
 		Name: orphan(id), Size: 100, Tail: 10, Rows: 10, Series: 1, MinName: "a", MaxName: "z", Writer: "n", Created: y.now.UnixMilli(),
 	}
 	f.MinT, f.MaxT = f.Day*series.DayMillis, f.Day*series.DayMillis+1000
@@ -150,8 +151,8 @@ func (y *testNode) metric(name string) float64 {
 }
 
 // on puts a file's rows between two ages, in days.
-func (y *testNode) on(older, newer int) func(*catalog.File) {
-	return func(f *catalog.File) {
+func (y *testNode) on(older, newer int) func(*manifest.File) {
+	return func(f *manifest.File) {
 		today := series.Day(y.now.UnixMilli())
 		f.Day, f.Days = today-int64(older), older-newer+1
 		f.MinT, f.MaxT = f.Day*series.DayMillis, (f.Day+int64(f.Days))*series.DayMillis-1
@@ -199,7 +200,7 @@ func (x *fakeJobs) plan(in plan.State) []plan.Job {
 	return jobs
 }
 
-func (x *fakeJobs) Run(ctx context.Context, s *catalog.Snapshot, j plan.Job) (merge.Result, error) {
+func (x *fakeJobs) Run(ctx context.Context, s *manifest.Snapshot, j plan.Job) (merge.Result, error) {
 	x.enter(j)
 	defer x.leave()
 	if x.fail != nil {
@@ -207,7 +208,7 @@ func (x *fakeJobs) Run(ctx context.Context, s *catalog.Snapshot, j plan.Job) (me
 			return merge.Result{}, fmt.Errorf("%s of %s: %w", j.Kind, j.Partition, err)
 		}
 	}
-	e := catalog.Edit{Token: ulid.Make().String()}
+	e := manifest.Edit{Token: ulid.Make().String()}
 	out := *j.Inputs[0].File
 	out.ID, out.Level, out.Clean = ulid.Make().String(), j.Level, s.Version()
 	out.Name = "out/" + out.ID
@@ -220,8 +221,8 @@ func (x *fakeJobs) Run(ctx context.Context, s *catalog.Snapshot, j plan.Job) (me
 	out.Rows = r.InputRows
 	out.Day = series.Day(out.MinT)
 	out.Days = int(series.Day(out.MaxT)-out.Day) + 1
-	r.OutputRows, r.OutputBytes, r.Outputs, r.Files = r.InputRows, out.Size, 1, []catalog.File{out}
-	e.Add = []catalog.File{out}
+	r.OutputRows, r.OutputBytes, r.Outputs, r.Files = r.InputRows, out.Size, 1, []manifest.File{out}
+	e.Add = []manifest.File{out}
 	_, err := x.catalog.Commit(ctx, e)
 	return r, err
 }

@@ -16,7 +16,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -39,13 +39,13 @@ type unreadableObject struct{ bucket.Object }
 func (unreadableObject) ReadAt([]byte, int64) (int, error) { return 0, syscall.EIO }
 
 // withBadSector is a compactor of three files, one of which the disk cannot read.
-func withBadSector(t *testing.T) (*Compactor, *badSector, []*catalog.File) {
+func withBadSector(t *testing.T) (*Compactor, *badSector, []*manifest.File) {
 	r := compacttest.New(t, fsys.OS, filepath.Join(compacttest.Scratch(t), "objects"))
 	for i := range int64(3) {
 		s := &series.Samples{Times: []int64{compacttest.Day*series.DayMillis + i}, Values: []float64{1}}
 		r.Add(plan.Unit{Day: compacttest.Day, Days: 1}, 0, []compacttest.Series{{Labels: compacttest.ParseLabels("m"), Samples: s}})
 	}
-	files := r.Live(catalog.Samples)
+	files := r.Live(manifest.Samples)
 	bad := &badSector{r.Bucket, files[0].Name}
 	o := DefaultOptions()
 	o.Catalog, o.Bucket, o.Node, o.Log = r.Catalog, bad, "n", slog.New(slog.DiscardHandler)
@@ -159,7 +159,7 @@ func TestSizeLimitQuarantinesAnUnreadableFile(t *testing.T) {
 	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 720)
 	y.importAs(series.UnitDay, 1, all, first, first+1)
 	y.importAs(series.UnitDay, 1, all, first, first+1)
-	setLimit(y.usedBytes(), func(o *Options) { o.Bucket = &badSector{o.Bucket, y.rig.Live(catalog.Samples)[1].Name} })
+	setLimit(y.usedBytes(), func(o *Options) { o.Bucket = &badSector{o.Bucket, y.rig.Live(manifest.Samples)[1].Name} })
 	for range readsTried {
 		checkQuarantined(t, y.Compactor, 0)
 		if err := y.RunOnce(t.Context(), OnceOptions{Expire: true}); err == nil || !strings.Contains(err.Error(), syscall.EIO.Error()) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"herringbone/storage"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // loadSeriesTimeout limits how long loading active series prolongs the write pause of a layout change.
@@ -14,7 +14,7 @@ const loadSeriesTimeout = 5 * time.Second
 
 // moveActiveSeries makes series count towards their tenant's limits on their new shard, and only there. It runs before
 // the writes of the tenants that have moved resume.
-func (r *Ring) moveActiveSeries(ctx context.Context, s *storage.Store, before, now *catalog.Layout) {
+func (r *Ring) moveActiveSeries(ctx context.Context, s *storage.Store, before, now *manifest.Layout) {
 	if before == now || before.Equal(&now.Assignment) {
 		return
 	}

@@ -12,7 +12,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/internal/work"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // A checkpoint orders deletes relative to a replica's WAL, for the case that the WAL is set aside and
@@ -32,7 +32,7 @@ type checkpoint struct {
 }
 
 // covers reports whether a delete precedes the segments after FlushedSegment.
-func (c checkpoint) covers(t catalog.Tombstone) bool {
+func (c checkpoint) covers(t manifest.Tombstone) bool {
 	return t.Seq <= c.CatalogVersion && t.Created <= c.LastDelete
 }
 
@@ -66,7 +66,7 @@ func (r *Ring) keepCheckpoint(ctx context.Context) error {
 	}
 }
 
-func (r *Ring) writeCheckpoint(ctx context.Context, s *catalog.Snapshot) error {
+func (r *Ring) writeCheckpoint(ctx context.Context, s *manifest.Snapshot) error {
 	if _, err := r.Confirm(ctx); err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (r *Ring) writeCheckpoint(ctx context.Context, s *catalog.Snapshot) error {
 	if err != nil {
 		return err
 	}
-	return fsys.Replace(filepath.Join(r.opts.Dir, catalog.ShardDir(r.self.Shard), checkpointName), text)
+	return fsys.Replace(filepath.Join(r.opts.Dir, manifest.ShardDir(r.self.Shard), checkpointName), text)
 }
 
 // readCheckpoint returns the checkpoint of a WAL directory, or the zero value if it has none.

@@ -21,6 +21,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -63,7 +64,7 @@ type node struct {
 	asked   atomic.Pointer[func()]            // Called before another shard's question is answered.
 	alone   bool                              // From its next start on, it hears of commits only when it asks, and flushes nothing by itself.
 	logged  atomic.Pointer[func(line string)] // Called with each line of its server log.
-	missed  atomic.Pointer[catalog.Layout]    // Where series belonged when it last heard of that.
+	missed  atomic.Pointer[manifest.Layout]   // Where series belonged when it last heard of that.
 	log     seriestest.Log
 }
 
@@ -170,7 +171,7 @@ func (n *node) start() {
 		}
 		return readNow(ctx)
 	}
-	r.shardMap = func() *catalog.Layout {
+	r.shardMap = func() *manifest.Layout {
 		if before := n.missed.Load(); before != nil {
 			return before
 		}

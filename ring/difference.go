@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -71,21 +71,21 @@ func (w *walRecovery) compare(ctx context.Context, t series.Tenant, name string,
 
 // deletes returns the deletes that apply to the WAL. Call it after a query, not before: otherwise the
 // samples of a delete in between would look as if they were missing.
-func (w *walRecovery) deletes(ctx context.Context, t series.Tenant) ([]catalog.Tombstone, error) {
+func (w *walRecovery) deletes(ctx context.Context, t series.Tenant) ([]manifest.Tombstone, error) {
 	all, err := w.catalog.Receipts(ctx, t, math.MaxInt32)
 	return slices.DeleteFunc(all, w.known.covers), err
 }
 
 // deletedTimes returns a function that reports whether a timestamp of a series was deleted.
-func deletedTimes(deleted []catalog.Tombstone, ls labels.Labels) func(at int64) bool {
-	deleted = slices.DeleteFunc(slices.Clone(deleted), func(t catalog.Tombstone) bool { return !t.HidesSeries(ls) })
+func deletedTimes(deleted []manifest.Tombstone, ls labels.Labels) func(at int64) bool {
+	deleted = slices.DeleteFunc(slices.Clone(deleted), func(t manifest.Tombstone) bool { return !t.HidesSeries(ls) })
 	return func(at int64) bool {
-		return slices.ContainsFunc(deleted, func(t catalog.Tombstone) bool { return t.MinT <= at && at <= t.MaxT })
+		return slices.ContainsFunc(deleted, func(t manifest.Tombstone) bool { return t.MinT <= at && at <= t.MaxT })
 	}
 }
 
 // add compares the samples of a series with those that the cluster has.
-func (d *difference) add(key string, s *head.Chunks, there *series.Samples, deleted []catalog.Tombstone) {
+func (d *difference) add(key string, s *head.Chunks, there *series.Samples, deleted []manifest.Tombstone) {
 	isDeleted := deletedTimes(deleted, s.Labels())
 	var own series.Samples
 	s.Read(&own, math.MinInt64, math.MaxInt64)

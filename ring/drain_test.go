@@ -11,6 +11,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -151,7 +152,7 @@ func TestRestoredWALOnlyFillsGaps(t *testing.T) {
 		for _, name := range []string{"lost", "deleted", "overwritten"} {
 			a.put(name, 2)
 		}
-		uploaded := copyDisk(t, filepath.Join(a.dir, catalog.ShardDir(0)))
+		uploaded := copyDisk(t, filepath.Join(a.dir, manifest.ShardDir(0)))
 		point, version := backup.Point{Time: time.Now()}, a.catalog.Snapshot().Version()
 		for _, n := range c.nodes {
 			c.network.isolate(n.number, true)

@@ -22,6 +22,7 @@ import (
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -38,8 +39,8 @@ const keptSuffix = ".kept"
 // setAside renames the logs in a node's data directory that belong to places which others have now:
 // those of other shards, and its own if the node is new in its place. They are handed over later.
 func setAside(files fsys.FS, dir string, shard int, isNew bool) error {
-	for n := range catalog.MostShards {
-		log := filepath.Join(dir, catalog.ShardDir(n))
+	for n := range manifest.MostShards {
+		log := filepath.Join(dir, manifest.ShardDir(n))
 		if n == shard && !isNew {
 			continue
 		}
@@ -147,8 +148,8 @@ func (e *earlier) handOverAll(ctx context.Context) error {
 		}
 		if entry.Name == storage.UnflushedDir {
 			errs = append(errs, e.recoverUnflushed(ctx, "wal", e.node))
-			for shard := range catalog.MostShards {
-				errs = append(errs, e.recoverUnflushed(ctx, catalog.ShardDir(shard), catalog.ShardLog(shard)))
+			for shard := range manifest.MostShards {
+				errs = append(errs, e.recoverUnflushed(ctx, manifest.ShardDir(shard), manifest.ShardLog(shard)))
 			}
 		}
 	}
@@ -195,7 +196,7 @@ func (e *earlier) recoverUnflushed(ctx context.Context, walDir, walName string) 
 type walRecovery struct {
 	*earlier
 	known   checkpoint
-	flushed map[uint64]uint64 // The frames to skip in the current segment; see catalog.Flush.
+	flushed map[uint64]uint64 // The frames to skip in the current segment; see manifest.Flush.
 	// held has the series with rejected samples. They are skipped in older segments, which might
 	// otherwise fill the same timestamps with older values.
 	held      map[tenantSeries]bool

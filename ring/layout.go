@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -17,11 +18,11 @@ import (
 
 // SetShardCount makes the shards 0 to count-1 the active ones. All of their nodes must respond.
 func (r *Ring) SetShardCount(ctx context.Context, count int) error {
-	if count < 1 || count > catalog.MostShards {
-		return series.Errorf(series.ErrInvalid, "count must be between 1 and %d, got %d", catalog.MostShards, count)
+	if count < 1 || count > manifest.MostShards {
+		return series.Errorf(series.ErrInvalid, "count must be between 1 and %d, got %d", manifest.MostShards, count)
 	}
-	return r.changeLayout(ctx, func(next *catalog.Assignment) error {
-		next.Shards = catalog.FirstShards(count)
+	return r.changeLayout(ctx, func(next *manifest.Assignment) error {
+		next.Shards = manifest.FirstShards(count)
 		return r.checkAllComplete(ctx, next.Shards)
 	})
 }
@@ -37,10 +38,10 @@ func (r *Ring) checkAllComplete(ctx context.Context, shards []int) error {
 
 // AddShard activates a complete shard, even one that was drained.
 func (r *Ring) AddShard(ctx context.Context, shard int) error {
-	if shard < 0 || shard >= catalog.MostShards {
-		return series.Errorf(series.ErrInvalid, "the shard number must be between 0 and %d, got %d", catalog.MostShards-1, shard)
+	if shard < 0 || shard >= manifest.MostShards {
+		return series.Errorf(series.ErrInvalid, "the shard number must be between 0 and %d, got %d", manifest.MostShards-1, shard)
 	}
-	return r.changeLayout(ctx, func(next *catalog.Assignment) error {
+	return r.changeLayout(ctx, func(next *manifest.Assignment) error {
 		next.Shards = normalized(append(next.Shards, shard))
 		return nil
 	})
@@ -50,7 +51,7 @@ func normalized(shards []int) []int { return slices.Compact(slices.Sorted(slices
 
 // RemoveShard drains a shard if it is active, and releases its replica slots.
 func (r *Ring) RemoveShard(ctx context.Context, shard int) error {
-	return r.changeLayout(ctx, func(next *catalog.Assignment) error {
+	return r.changeLayout(ctx, func(next *manifest.Assignment) error {
 		if !slices.Contains(next.Shards, shard) && len(r.nodesOf(shard)) == 0 {
 			return series.Errorf(series.ErrInvalid, "shard %d does not exist or has already been removed", shard)
 		}
@@ -67,12 +68,12 @@ func (r *Ring) RemoveShard(ctx context.Context, shard int) error {
 }
 
 // Pin gives a tenant a number of shards or a list of them. The tenant need not exist yet.
-func (r *Ring) Pin(ctx context.Context, t series.Tenant, p catalog.Placement) error {
-	if (p.Count == 0) == (len(p.Shards) == 0) || p.Count < 0 || p.Count > catalog.MostShards {
-		return series.Errorf(series.ErrInvalid, "specify either a list of shards or a shard count between 1 and %d", catalog.MostShards)
+func (r *Ring) Pin(ctx context.Context, t series.Tenant, p manifest.Placement) error {
+	if (p.Count == 0) == (len(p.Shards) == 0) || p.Count < 0 || p.Count > manifest.MostShards {
+		return series.Errorf(series.ErrInvalid, "specify either a list of shards or a shard count between 1 and %d", manifest.MostShards)
 	}
 	p.Shards = normalized(p.Shards)
-	return r.changeLayout(ctx, func(next *catalog.Assignment) error {
+	return r.changeLayout(ctx, func(next *manifest.Assignment) error {
 		if inactive := without(p.Shards, next.Shards); len(inactive) > 0 {
 			return series.Errorf(series.ErrInvalid, "shard %d is not active; the active shards are %v", inactive[0], next.Shards)
 		}
@@ -83,7 +84,7 @@ func (r *Ring) Pin(ctx context.Context, t series.Tenant, p catalog.Placement) er
 
 // Unpin returns a tenant to the default placement.
 func (r *Ring) Unpin(ctx context.Context, t series.Tenant) error {
-	return r.changeLayout(ctx, func(next *catalog.Assignment) error {
+	return r.changeLayout(ctx, func(next *manifest.Assignment) error {
 		if _, pinned := next.Tenants[t]; !pinned {
 			return nil
 		}
@@ -110,7 +111,7 @@ func (r *Ring) EraseTenant(ctx context.Context, t series.Tenant) error {
 	if _, pinning := cmp.Or(l.Next, &l.Assignment).Tenants[t]; !pinned && !pinning {
 		return nil
 	}
-	return r.changeLayout(ctx, func(next *catalog.Assignment) error {
+	return r.changeLayout(ctx, func(next *manifest.Assignment) error {
 		delete(next.Tenants, t)
 		return nil
 	})
@@ -118,10 +119,10 @@ func (r *Ring) EraseTenant(ctx context.Context, t series.Tenant) error {
 
 // SetDefaultShardCount sets the number of shards for tenants that are not pinned. 0 means all.
 func (r *Ring) SetDefaultShardCount(ctx context.Context, count int) error {
-	if count < 0 || count > catalog.MostShards {
-		return series.Errorf(series.ErrInvalid, "the default shard count must be between 0 (all shards) and %d, got %d", catalog.MostShards, count)
+	if count < 0 || count > manifest.MostShards {
+		return series.Errorf(series.ErrInvalid, "the default shard count must be between 0 (all shards) and %d, got %d", manifest.MostShards, count)
 	}
-	return r.changeLayout(ctx, func(next *catalog.Assignment) error {
+	return r.changeLayout(ctx, func(next *manifest.Assignment) error {
 		next.DefaultCount = count
 		return nil
 	})
@@ -185,8 +186,8 @@ func (r *Ring) addStableShards(ctx context.Context) error {
 
 // addStandby adds a shard if it is still on standby, and only while no active node is down.
 func (r *Ring) addStandby(ctx context.Context, shard int) error {
-	return r.changeLayout(ctx, func(next *catalog.Assignment) error {
-		if r.stateOf(&catalog.Layout{Assignment: *next}, shard) != ShardStandby {
+	return r.changeLayout(ctx, func(next *manifest.Assignment) error {
+		if r.stateOf(&manifest.Layout{Assignment: *next}, shard) != ShardStandby {
 			return nil
 		}
 		next.Shards = normalized(append(next.Shards, shard))

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -60,8 +60,8 @@ func (n *node) randomChange(rnd *rand.Rand) func(context.Context) error {
 		func(ctx context.Context) error { return r.SetShardCount(ctx, len(n.nodes)/n.size) },
 		func(ctx context.Context) error { return r.AddShard(ctx, shard) },
 		func(ctx context.Context) error { return r.RemoveShard(ctx, shard) },
-		func(ctx context.Context) error { return r.Pin(ctx, t, catalog.Placement{Shards: []int{shard}}) },
-		func(ctx context.Context) error { return r.Pin(ctx, t, catalog.Placement{Count: shard + 1}) },
+		func(ctx context.Context) error { return r.Pin(ctx, t, manifest.Placement{Shards: []int{shard}}) },
+		func(ctx context.Context) error { return r.Pin(ctx, t, manifest.Placement{Count: shard + 1}) },
 		func(ctx context.Context) error { return r.Unpin(ctx, t) },
 		func(ctx context.Context) error { return r.SetDefaultShardCount(ctx, shard) },
 	}
@@ -69,7 +69,7 @@ func (n *node) randomChange(rnd *rand.Rand) func(context.Context) error {
 }
 
 // settledLayout waits until no change is in progress, and returns the layout.
-func (n *node) settledLayout() (l *catalog.Layout) {
+func (n *node) settledLayout() (l *manifest.Layout) {
 	n.t.Helper()
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		err := n.catalog.Current(n.t.Context())
@@ -142,7 +142,7 @@ func TestCoordinatorDies(t *testing.T) {
 			}{
 				{func(ctx context.Context) error { return coordinator.ring.SetShardCount(ctx, 2) }, []int{0, 1}},
 				{func(ctx context.Context) error {
-					return coordinator.ring.Pin(ctx, series.DefaultTenant, catalog.Placement{Shards: []int{0}})
+					return coordinator.ring.Pin(ctx, series.DefaultTenant, manifest.Placement{Shards: []int{0}})
 				}, []int{0}},
 				{func(ctx context.Context) error { return coordinator.ring.Unpin(ctx, series.DefaultTenant) }, []int{0, 1}},
 				{func(ctx context.Context) error { return coordinator.ring.RemoveShard(ctx, 0) }, []int{1}},
@@ -188,7 +188,7 @@ func TestShardDiesDuringChange(t *testing.T) {
 		c.connected()
 		c.must(n.ring.SetShardCount(ctx, 2))
 		for _, name := range []series.Tenant{series.DefaultTenant, "deleted"} {
-			c.must(n.ring.Pin(ctx, name, catalog.Placement{Shards: []int{0}}))
+			c.must(n.ring.Pin(ctx, name, manifest.Placement{Shards: []int{0}}))
 		}
 		if err := n.ring.RemoveShard(ctx, 0); !errors.Is(err, series.ErrInvalid) {
 			c.t.Fatalf("removing the shard of a pinned tenant: %v", err)
@@ -198,7 +198,7 @@ func TestShardDiesDuringChange(t *testing.T) {
 			c.connected()
 			before := n.settledLayout()
 			stop := n.atStep(step, func() { isolateShard(true) })
-			err := n.ring.Pin(ctx, "moves", catalog.Placement{Shards: []int{0}})
+			err := n.ring.Pin(ctx, "moves", manifest.Placement{Shards: []int{0}})
 			stop()
 			if after := n.settledLayout(); err == nil || after.Epoch != before.Epoch+2 || !after.Equal(&before.Assignment) {
 				c.t.Fatalf("a shard died after step %s: %v, layout %+v", step, err, after)
@@ -285,10 +285,10 @@ func TestStaleLayout(t *testing.T) {
 				return receipt.Hidden == 1, err
 			},
 		} {
-			c.must(n.ring.Pin(t.Context(), series.DefaultTenant, catalog.Placement{Shards: []int{0}}))
+			c.must(n.ring.Pin(t.Context(), series.DefaultTenant, manifest.Placement{Shards: []int{0}}))
 			c.must(stale.catalog.Current(t.Context()))
 			moved := n.settledLayout() // Memory is empty, so the layout can be replaced without telling the stale node.
-			moved = &catalog.Layout{Epoch: moved.Epoch + 1, Assignment: catalog.Assignment{Shards: []int{1}}}
+			moved = &manifest.Layout{Epoch: moved.Epoch + 1, Assignment: manifest.Assignment{Shards: []int{1}}}
 			c.must(n.catalog.SetLayout(t.Context(), moved))
 			n.until("aware of the layout", func() error { return n.ring.streams.check(moved.Epoch) })
 			c.must(n.write(fmt.Sprint(i), series.Sample{T: 1, V: 1}))

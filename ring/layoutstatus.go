@@ -12,7 +12,7 @@ import (
 
 	"herringbone/internal/instrument"
 	"herringbone/storage"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -65,7 +65,7 @@ const (
 	ShardDrained    ShardState = "drained" // It is added only on request.
 )
 
-func (r *Ring) stateOf(l *catalog.Layout, shard int) ShardState {
+func (r *Ring) stateOf(l *manifest.Layout, shard int) ShardState {
 	active, nodes := slices.Contains(l.Shards, shard), r.nodesOf(shard)
 	changes := l.Next != nil && slices.Contains(l.Next.Shards, shard) != active
 	switch {
@@ -113,7 +113,7 @@ func (r *Ring) LayoutStatus(ctx context.Context) (LayoutStatus, error) {
 	return status, nil
 }
 
-func (r *Ring) shardStatus(ctx context.Context, l *catalog.Layout, shard int, assigned map[string]*int) ShardStatus {
+func (r *Ring) shardStatus(ctx context.Context, l *manifest.Layout, shard int, assigned map[string]*int) ShardStatus {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	up, _ := r.shard(shard).responding(ctx, 0, r.self.Size) // It fails only if the shard has no nodes.
@@ -179,7 +179,7 @@ func (r *Ring) CanQuery(ctx context.Context) error {
 }
 
 // servesAny checks all active shards concurrently, and returns nil as soon as those that passed suffice for some tenant.
-func servesAny(ctx context.Context, l *catalog.Layout, check func(shard int) error) error {
+func servesAny(ctx context.Context, l *manifest.Layout, check func(shard int) error) error {
 	type result struct {
 		shard int
 		err   error

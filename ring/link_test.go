@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -31,7 +31,7 @@ func ringOf(t *testing.T, self Node, others ...Node) *Ring {
 	r := newRing(Options{Catalog: c, Self: self, Dir: t.TempDir(), Dial: dial, Logger: slog.New(slog.DiscardHandler)})
 	r.self.Shard = 0
 	r.read = func(context.Context) ([]Node, error) { return append(others, self), nil }
-	r.shardMap = catalog.Shards{Count: 1}.Layout
+	r.shardMap = manifest.Shards{Count: 1}.Layout
 	return r
 }
 

@@ -14,6 +14,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // recordShardLoss is called before a flush without a quorum, with the other replicas that take part. It records a loss
@@ -24,7 +25,7 @@ func (r *Ring) recordShardLoss(ctx context.Context, generation uint64, present [
 	if err != nil {
 		return err
 	}
-	loss := backup.Loss{WAL: catalog.ShardLog(r.self.Shard), Cause: fmt.Sprintf("shard %d was flushed without a quorum", r.self.Shard), Tenures: map[string]int64{}}
+	loss := backup.Loss{WAL: manifest.ShardLog(r.self.Shard), Cause: fmt.Sprintf("shard %d was flushed without a quorum", r.self.Shard), Tenures: map[string]int64{}}
 	missing := r.self.Size
 	for _, n := range all {
 		if n.ID != r.self.ID && !slices.ContainsFunc(present, func(p Node) bool { return p.ID == n.ID }) {

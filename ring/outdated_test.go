@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -36,14 +37,14 @@ func TestLayoutNeedsUpgradedNodes(t *testing.T) {
 	if err := open("node-b").tellAbout(ctx, About{Version: "0.3.0"}); err != nil {
 		t.Fatal(err)
 	}
-	check := func(next catalog.Assignment) error {
-		return coordinator.checkChange(ctx, &catalog.Layout{Assignment: catalog.Assignment{Shards: []int{0, 1}}, Next: &next})
+	check := func(next manifest.Assignment) error {
+		return coordinator.checkChange(ctx, &manifest.Layout{Assignment: manifest.Assignment{Shards: []int{0, 1}}, Next: &next})
 	}
-	pinned := catalog.Assignment{Shards: []int{0, 1}, Tenants: map[series.Tenant]catalog.Placement{"a": {Shards: []int{1}}}}
+	pinned := manifest.Assignment{Shards: []int{0, 1}, Tenants: map[series.Tenant]manifest.Placement{"a": {Shards: []int{1}}}}
 	if err := check(pinned); !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), "requires a newer version of Herringbone on node-b:") {
 		t.Errorf("pinning a tenant while an old node is running: %v", err)
 	}
-	if err := check(catalog.Assignment{Shards: []int{0}}); err != nil {
+	if err := check(manifest.Assignment{Shards: []int{0}}); err != nil {
 		t.Errorf("changing the shard count while an old node is running: %v", err)
 	}
 	open("node-b")

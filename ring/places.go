@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -282,7 +283,7 @@ func placeFor(self Node, all []place, up []catalog.Lease, inUse []int) (place, e
 		choices = slices.Concat(own(keep, inUse), ownOrFree([]int{*self.Assigned}))
 	}
 	// Where series are, nodes are needed first.
-	if choices = slices.Concat(choices, ownOrFree(inUse), ownOrFree(catalog.FirstShards(catalog.MostShards))); len(choices) > 0 {
+	if choices = slices.Concat(choices, ownOrFree(inUse), ownOrFree(manifest.FirstShards(manifest.MostShards))); len(choices) > 0 {
 		return choices[0], nil
 	}
 	return place{}, series.Errorf(series.ErrInvalid, "no replica slot is free: the cluster already has %d replicas", len(all))

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -13,7 +13,7 @@ import (
 // A running replica therefore never uses an earlier layout than the one that it has saved in its memo.
 
 // laterLayout returns the saved layout if the catalog has an earlier one or has not been read yet, and otherwise nil.
-func (r *Ring) laterLayout() *catalog.Layout {
+func (r *Ring) laterLayout() *manifest.Layout {
 	saved := r.notes.layout.Load() // First, because it is saved from the catalog's snapshot.
 	if saved != nil && (!r.opts.Catalog.Known() || r.opts.Catalog.Snapshot().Layout().Before(saved)) {
 		return saved

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"herringbone/storage"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -17,7 +17,7 @@ func TestSavedLayoutIsKept(t *testing.T) {
 	c.begin(2)
 	first, second := c.nodes[0], c.nodes[1]
 	c.must(first.ring.SetShardCount(t.Context(), 2))
-	later := catalog.Shards{Epoch: 9, Count: 2}.Layout()
+	later := manifest.Shards{Epoch: 9, Count: 2}.Layout()
 	c.must(second.ring.notes.change(func(m *memo) { m.Layout = later }))
 	c.must(second.ring.look(t.Context()))
 	if got := readMemo(second.dir).Layout; got.Epoch != later.Epoch {
@@ -26,7 +26,7 @@ func TestSavedLayoutIsKept(t *testing.T) {
 	if err := storage.FlushNodes(t.Context(), first.ring.shard(1)); !errors.Is(err, series.ErrNotReady) {
 		t.Errorf("a node with a later layout than the catalog's answered: %v", err)
 	}
-	if err := second.ring.Pin(t.Context(), "other", catalog.Placement{Count: 2}); !errors.Is(err, series.ErrNotReady) {
+	if err := second.ring.Pin(t.Context(), "other", manifest.Placement{Count: 2}); !errors.Is(err, series.ErrNotReady) {
 		t.Errorf("it changed the catalog's layout: %v", err)
 	}
 }

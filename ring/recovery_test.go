@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -76,7 +77,7 @@ func TestForgottenNodeHasTheOnlyCopy(t *testing.T) {
 				b.mustWrite("deleted before", 2, 2)
 				b.mustWrite("deleted after", 2, 2)
 				b.until("aware of the delete", func() error {
-					known, err := readCheckpoint(filepath.Join(b.dir, catalog.ShardDir(0)))
+					known, err := readCheckpoint(filepath.Join(b.dir, manifest.ShardDir(0)))
 					if err == nil && known.CatalogVersion == 0 {
 						err = errors.New("there is no checkpoint")
 					}
@@ -106,7 +107,7 @@ func TestFlushOfForgottenNodeIsRejected(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.forget(b)
-		_, err = b.catalog.Commit(ctx, catalog.Edit{Token: "late", WAL: &catalog.WALPosition{Node: catalog.ShardLog(0), Segment: 99}})
+		_, err = b.catalog.Commit(ctx, manifest.Edit{Token: "late", WAL: &manifest.WALPosition{Node: manifest.ShardLog(0), Segment: 99}})
 		if !errors.Is(err, catalog.ErrLost) {
 			t.Errorf("commit: %v", err)
 		}
@@ -147,7 +148,7 @@ func oldWALWith(t *testing.T, fill func(*node)) (e *earlier, into *node, dir str
 	from.kill()
 	into = newCluster(t, 1).nodes[0]
 	return &earlier{files: quick, catalog: into.catalog, source: into.store, exemplars: into.store, sink: into.router, log: into.ring.log, node: into.id},
-		into, filepath.Join(from.dir, catalog.ShardDir(0))
+		into, filepath.Join(from.dir, manifest.ShardDir(0))
 }
 
 // Samples that are deleted while an old WAL is compared with the cluster do not count as missing.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"herringbone/internal/fsys"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // A node can start while the catalog is away if its data directory says who had a place, and where series
@@ -21,10 +21,10 @@ import (
 
 // memo is what a node remembers of the catalog.
 type memo struct {
-	Nodes  []Node          `json:"nodes"`
-	Layout *catalog.Layout `json:"layout,omitempty"`
+	Nodes  []Node           `json:"nodes"`
+	Layout *manifest.Layout `json:"layout,omitempty"`
 	// Shards is what version 0.3.0 has instead of Layout. It is zero if that version would misread the layout.
-	Shards catalog.Shards `json:"shards"`
+	Shards manifest.Shards `json:"shards"`
 }
 
 // memoName is its file in the data directory.
@@ -33,7 +33,7 @@ const memoName = "cluster-nodes.json"
 // notes writes a memo when it changes.
 type notes struct {
 	dir    string
-	layout atomic.Pointer[catalog.Layout] // last.Layout, for readers that must not wait for the disk.
+	layout atomic.Pointer[manifest.Layout] // last.Layout, for readers that must not wait for the disk.
 
 	mu   sync.Mutex // Guards last, and is held while it is written.
 	last memo
@@ -48,7 +48,7 @@ func (n *notes) change(do func(*memo)) error {
 	if slices.Equal(next.Nodes, n.last.Nodes) && next.Layout == n.last.Layout {
 		return nil
 	}
-	next.Shards = catalog.Shards{}
+	next.Shards = manifest.Shards{}
 	if l := next.Layout; l != nil && l.Legacy() && (l.Next == nil || l.Next.Legacy()) {
 		next.Shards = l.Summary()
 	}

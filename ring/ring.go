@@ -21,6 +21,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -80,9 +81,9 @@ type Ring struct {
 	changed chan struct{} // See lookSoon.
 	gossip  *gossip
 
-	changing chan struct{}          // Full while this node coordinates a layout change: a node is one holder of one lease.
-	shardMap func() *catalog.Layout // Where series belong, as the catalog's last snapshot says. It never goes back: see laterLayout.
-	shards   struct {               // See shard.
+	changing chan struct{}           // Full while this node coordinates a layout change: a node is one holder of one lease.
+	shardMap func() *manifest.Layout // Where series belong, as the catalog's last snapshot says. It never goes back: see laterLayout.
+	shards   struct {                // See shard.
 		sync.Mutex
 		list []*shardNodes
 	}
@@ -144,7 +145,7 @@ func newRing(o Options) *Ring {
 	r.client, r.asker = &client{o.Self.ID, NewClient(o.Dial, callMost), epoch}, &client{o.Self.ID, NewClient(o.Dial, answerMost), epoch}
 	r.self.Shard = storage.NoShard
 	r.read = func(ctx context.Context) ([]Node, error) { return readNodes(ctx, o.Catalog) }
-	r.shardMap = func() *catalog.Layout {
+	r.shardMap = func() *manifest.Layout {
 		if saved := r.laterLayout(); saved != nil {
 			return saved
 		}
@@ -235,7 +236,7 @@ func (r *Ring) Serve(s *storage.Store) series.Sink {
 	r.open(s)
 	r.router = newRouter(r, s)
 	r.earlier = newEarlier(r, s, r.router)
-	r.router.moveSeries = func(ctx context.Context, before, now *catalog.Layout) { r.moveActiveSeries(ctx, s, before, now) }
+	r.router.moveSeries = func(ctx context.Context, before, now *manifest.Layout) { r.moveActiveSeries(ctx, s, before, now) }
 	r.calls.Store(&calls{ask: s.AnswerQuestion, append: r.router.take})
 	return r.router
 }

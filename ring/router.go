@@ -14,8 +14,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -37,14 +37,14 @@ type router struct {
 	// sent by a node which does not know that.
 	adopt func(epoch uint64)
 	// moveSeries is called before writes switch from one layout to another.
-	moveSeries func(ctx context.Context, before, now *catalog.Layout)
+	moveSeries func(ctx context.Context, before, now *manifest.Layout)
 	// takeOverAfter is how long a layout change may be unfinished before this node tries to complete it.
 	takeOverAfter time.Duration
 
-	mu      sync.Mutex      // Guards what follows.
-	places  *catalog.Layout // That this node has adopted. nil while it switches to another epoch.
-	running *sync.WaitGroup // Writes under way.
-	changed chan struct{}   // Closed and replaced when places were adopted.
+	mu      sync.Mutex       // Guards what follows.
+	places  *manifest.Layout // That this node has adopted. nil while it switches to another epoch.
+	running *sync.WaitGroup  // Writes under way.
+	changed chan struct{}    // Closed and replaced when places were adopted.
 }
 
 // newRouter returns one that has adopted what stands in the catalog. run must run for it to hear of changes.
@@ -53,7 +53,7 @@ func newRouter(r *Ring, local series.Sink) *router {
 	r.streams.adopt(places.Epoch)
 	return &router{
 		ring: r, local: local, cache: sync.OnceValue(newCache), adopt: r.adoptEpoch, takeOverAfter: 15 * time.Second,
-		moveSeries: func(context.Context, *catalog.Layout, *catalog.Layout) {},
+		moveSeries: func(context.Context, *manifest.Layout, *manifest.Layout) {},
 		places:     places, running: &sync.WaitGroup{}, changed: make(chan struct{}),
 	}
 }
@@ -101,7 +101,7 @@ func (r *router) Append(ctx context.Context, t series.Tenant, b *series.Batch) (
 }
 
 // begin counts a write until end is called. end is nil while the tenant's writes are paused.
-func (r *router) begin(t series.Tenant) (places *catalog.Layout, end func(), changed <-chan struct{}) {
+func (r *router) begin(t series.Tenant) (places *manifest.Layout, end func(), changed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.places == nil || r.places.Moves(t) {
@@ -112,7 +112,7 @@ func (r *router) begin(t series.Tenant) (places *catalog.Layout, end func(), cha
 }
 
 // appendTo writes to all shards at once.
-func (r *router) appendTo(ctx context.Context, places *catalog.Layout, t series.Tenant, b *series.Batch) (series.Written, error) {
+func (r *router) appendTo(ctx context.Context, places *manifest.Layout, t series.Tenant, b *series.Batch) (series.Written, error) {
 	own, shards := r.ring.self.Shard, places.ShardsOf(t)
 	home := shards[0]
 	if slices.Contains(shards, own) {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"herringbone/internal/seed"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -44,8 +44,8 @@ func (s *slow) Append(context.Context, series.Tenant, *series.Batch) (series.Wri
 
 // A node says that it knows of a change when the writes have ended that it began before.
 func TestWritesEndBeforeAChangeIsAdopted(t *testing.T) {
-	var places atomic.Pointer[catalog.Layout]
-	places.Store(catalog.Shards{Count: 1}.Layout())
+	var places atomic.Pointer[manifest.Layout]
+	places.Store(manifest.Shards{Count: 1}.Layout())
 	seen, adopted := &events{}, make(chan struct{}, 2)
 	store := &slow{events: seen, begun: make(chan struct{}), end: make(chan struct{})}
 	node := ringOf(t, Node{ID: "a", Size: 1})
@@ -66,7 +66,7 @@ func TestWritesEndBeforeAChangeIsAdopted(t *testing.T) {
 		written <- err
 	}()
 	<-store.begun
-	places.Store(catalog.Shards{Epoch: 1, From: 1, Count: 2, Closed: true}.Layout())
+	places.Store(manifest.Shards{Epoch: 1, From: 1, Count: 2, Closed: true}.Layout())
 	for closed := false; !closed; time.Sleep(time.Millisecond) {
 		_, end, _ := r.begin("t")
 		if closed = end == nil; !closed {
@@ -87,7 +87,7 @@ func TestWritesEndBeforeAChangeIsAdopted(t *testing.T) {
 // by nobody.
 func TestBatchesOfOtherPlacesAreRefused(t *testing.T) {
 	node := ringOf(t, Node{ID: "a", Size: 1})
-	node.shardMap = catalog.Shards{Epoch: 5, From: 2, Count: 2}.Layout
+	node.shardMap = manifest.Shards{Epoch: 5, From: 2, Count: 2}.Layout
 	r := newRouter(node, nil)
 	for _, epoch := range []uint64{4, 6} {
 		if _, err := r.appendHere(t.Context(), epoch, "t", &series.Batch{}); !errors.Is(err, errPlaces) {
@@ -124,9 +124,9 @@ func TestPlaceDependsOnLabelsAlone(t *testing.T) {
 	for range 1000 {
 		pairs := [][2]string{{"__name__", "up"}, {"a", fmt.Sprint(rng.IntN(1000))}, {"b", "x"}, {"c", "y"}}
 		shards := 1 + rng.IntN(9)
-		want := shardOf("t", key(pairs...), catalog.FirstShards(shards))
+		want := shardOf("t", key(pairs...), manifest.FirstShards(shards))
 		rng.Shuffle(len(pairs), func(i, j int) { pairs[i], pairs[j] = pairs[j], pairs[i] })
-		if got := shardOf("t", key(append(pairs, [2]string{"empty", ""})...), catalog.FirstShards(shards)); got != want || got >= shards {
+		if got := shardOf("t", key(append(pairs, [2]string{"empty", ""})...), manifest.FirstShards(shards)); got != want || got >= shards {
 			t.Fatalf("shard %d, not %d of %d, for %v", got, want, shards, pairs)
 		}
 	}
@@ -139,7 +139,7 @@ func TestPlacesAreEven(t *testing.T) {
 	for shards := 1; shards <= 10; shards++ {
 		count := make([]int, shards)
 		for i := range n {
-			at := shardOf("default", key([2]string{"__name__", fmt.Sprint("metric_", i%100)}, [2]string{"instance", fmt.Sprint("host-", i/100)}), catalog.FirstShards(shards))
+			at := shardOf("default", key([2]string{"__name__", fmt.Sprint("metric_", i%100)}, [2]string{"instance", fmt.Sprint("host-", i/100)}), manifest.FirstShards(shards))
 			if at != before[i] && at != shards-1 {
 				t.Fatalf("series %d moved from shard %d to %d of %d", i, before[i], at, shards)
 			}
@@ -198,7 +198,7 @@ func (countingSink) Append(_ context.Context, _ series.Tenant, b *series.Batch) 
 // If one shard fails, the result still says what the others have stored.
 func TestResultOfPartlyFailedWrite(t *testing.T) {
 	node := ringOf(t, Node{ID: "a", Size: 1})
-	node.shardMap = catalog.Shards{From: 2, Count: 2}.Layout
+	node.shardMap = manifest.Shards{From: 2, Count: 2}.Layout
 	b := &series.Batch{}
 	var failed []uint64
 	for i := range 20 {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -48,7 +48,7 @@ func TestAssignedShards(t *testing.T) {
 	if err := remove(); !errors.Is(err, series.ErrInvalid) {
 		t.Errorf("removing a mixed shard: %v", err)
 	}
-	if err := c.SetLayout(t.Context(), &catalog.Layout{Epoch: 1, Assignment: catalog.Assignment{Shards: []int{0, 1}}}); err != nil {
+	if err := c.SetLayout(t.Context(), &manifest.Layout{Epoch: 1, Assignment: manifest.Assignment{Shards: []int{0, 1}}}); err != nil {
 		t.Fatal(err)
 	}
 	leave("b")
@@ -75,7 +75,7 @@ func TestActiveSeriesMove(t *testing.T) {
 		first.until("resharded", func() error { return first.ring.SetShardCount(t.Context(), count) })
 		want := map[int]int{}
 		for _, key := range keys {
-			want[shardOf(series.DefaultTenant, key, catalog.FirstShards(count))]++
+			want[shardOf(series.DefaultTenant, key, manifest.FirstShards(count))]++
 		}
 		for _, n := range c.nodes {
 			n.until("counting its own series", func() error {
@@ -96,7 +96,7 @@ func TestActiveSeriesOfTenantWithoutFiles(t *testing.T) {
 	n := c.nodes[0]
 	n.until("written", func() error { return n.write("a", series.Sample{T: time.Now().UnixMilli(), V: 1}) })
 	n.store.SetOwnedSeries(series.DefaultTenant, func([]byte) bool { return false })
-	n.ring.moveActiveSeries(t.Context(), n.store, &catalog.Layout{Assignment: catalog.Assignment{Shards: []int{1}}}, n.ring.shardMap())
+	n.ring.moveActiveSeries(t.Context(), n.store, &manifest.Layout{Assignment: manifest.Assignment{Shards: []int{1}}}, n.ring.shardMap())
 	if got := n.store.KnownSeriesIn(series.DefaultTenant); got != 1 {
 		t.Errorf("%d series count, want 1", got)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -56,7 +57,7 @@ func (r *router) run(ctx context.Context) error {
 	tries := work.Retry{What: "resharding", First: followEvery, Most: time.Second, Log: r.ring.log}
 	settled := time.Now()
 	for {
-		var now *catalog.Layout // Read under the lock, so that it cannot replace a later one that was saved in between.
+		var now *manifest.Layout // Read under the lock, so that it cannot replace a later one that was saved in between.
 		if err := r.ring.notes.change(func(m *memo) { now = r.ring.shardMap(); m.Layout = now }); err != nil {
 			select {
 			case <-ctx.Done():
@@ -82,10 +83,10 @@ func (r *router) run(ctx context.Context) error {
 	}
 }
 
-func unfinished(l *catalog.Layout) bool { return l.Next != nil || len(l.Removing) > 0 }
+func unfinished(l *manifest.Layout) bool { return l.Next != nil || len(l.Removing) > 0 }
 
 // follow makes this node's writes use a layout. If its epoch is new, the writes in progress end first.
-func (r *router) follow(now *catalog.Layout) {
+func (r *router) follow(now *manifest.Layout) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.places == now {
@@ -125,7 +126,7 @@ func (r *Ring) reconnecting() bool {
 //
 // An error that wraps series.ErrInvalid means that the change was rejected. After any other error it may have
 // started, and then completes or rolls back automatically.
-func (r *Ring) changeLayout(ctx context.Context, edit func(next *catalog.Assignment) error) error {
+func (r *Ring) changeLayout(ctx context.Context, edit func(next *manifest.Assignment) error) error {
 	if !r.clustered() {
 		return series.Errorf(series.ErrInvalid, "this node is not part of a cluster: cluster.replicas is 1")
 	}
@@ -144,7 +145,7 @@ func (r *Ring) changeLayout(ctx context.Context, edit func(next *catalog.Assignm
 		if err := edit(next); err != nil || next.Equal(&now.Assignment) {
 			return err
 		}
-		change := &catalog.Layout{Epoch: now.Epoch + 1, Assignment: now.Assignment, Next: next}
+		change := &manifest.Layout{Epoch: now.Epoch + 1, Assignment: now.Assignment, Next: next}
 		if err := r.checkChange(ctx, change); err != nil {
 			return err
 		}
@@ -191,19 +192,19 @@ func (r *Ring) coordinate(ctx context.Context, fn func(context.Context) error) e
 }
 
 // setLayout does not wrap the cause: a lost lease is a catalog conflict, which would pass for an invalid request.
-func (r *Ring) setLayout(ctx context.Context, l *catalog.Layout) error {
+func (r *Ring) setLayout(ctx context.Context, l *manifest.Layout) error {
 	if err := r.opts.Catalog.SetLayout(ctx, l); err != nil {
 		return series.Errorf(series.ErrNotReady, "the layout change was interrupted, and completes or rolls back automatically: %s", err.Error())
 	}
 	return nil
 }
 
-func (r *Ring) logStep(step string, l *catalog.Layout) {
+func (r *Ring) logStep(step string, l *manifest.Layout) {
 	r.log.Info("changing the shard layout", "step", step, "epoch", l.Epoch)
 }
 
 // checkChange returns an error if a change must not start.
-func (r *Ring) checkChange(ctx context.Context, change *catalog.Layout) error {
+func (r *Ring) checkChange(ctx context.Context, change *manifest.Layout) error {
 	next := change.Next
 	for t, p := range next.Tenants {
 		for _, shard := range p.Shards {
@@ -246,7 +247,7 @@ func (r *Ring) outdatedNodes(ctx context.Context) (names []string, err error) {
 }
 
 // recordDrained updates the drained nodes in the target of a change.
-func (r *Ring) recordDrained(change *catalog.Layout) {
+func (r *Ring) recordDrained(change *manifest.Layout) {
 	next := change.Next
 	drained := append(without(change.Shards, next.Shards), next.Removing...)
 	for _, n := range r.members.Load().all {
@@ -272,7 +273,7 @@ func (r *Ring) complete(ctx context.Context) error {
 		if err := r.emptyAffected(ctx, l); err != nil {
 			return r.rollBack(ctx, l, err)
 		}
-		l = &catalog.Layout{Epoch: l.Epoch, Assignment: *l.Next}
+		l = &manifest.Layout{Epoch: l.Epoch, Assignment: *l.Next}
 		if err := r.setLayout(ctx, l); err != nil {
 			return err
 		}
@@ -287,13 +288,13 @@ func (r *Ring) complete(ctx context.Context) error {
 		}
 	}
 	r.logStep("released", l)
-	done := &catalog.Layout{Epoch: l.Epoch + 1, Assignment: l.Assignment}
+	done := &manifest.Layout{Epoch: l.Epoch + 1, Assignment: l.Assignment}
 	done.Removing = nil
 	return r.setLayout(ctx, done)
 }
 
 // emptyAffected runs steps 3 and 4.
-func (r *Ring) emptyAffected(ctx context.Context, change *catalog.Layout) error {
+func (r *Ring) emptyAffected(ctx context.Context, change *manifest.Layout) error {
 	ctx, cancel := context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
 	affected := change.Affected()
@@ -310,7 +311,7 @@ func (r *Ring) emptyAffected(ctx context.Context, change *catalog.Layout) error 
 }
 
 // gainedShards returns the shards that a change adds, or to which it pins a tenant.
-func gainedShards(change *catalog.Layout) []int {
+func gainedShards(change *manifest.Layout) []int {
 	gained := without(change.Next.Shards, change.Shards)
 	for t := range change.Next.Tenants {
 		gained = append(gained, without(change.Next.ShardsOf(t), change.ShardsOf(t))...)
@@ -318,8 +319,8 @@ func gainedShards(change *catalog.Layout) []int {
 	return normalized(gained)
 }
 
-func (r *Ring) rollBack(ctx context.Context, change *catalog.Layout, cause error) error {
-	if err := r.setLayout(ctx, &catalog.Layout{Epoch: change.Epoch + 1, Assignment: change.Assignment}); err != nil {
+func (r *Ring) rollBack(ctx context.Context, change *manifest.Layout, cause error) error {
+	if err := r.setLayout(ctx, &manifest.Layout{Epoch: change.Epoch + 1, Assignment: change.Assignment}); err != nil {
 		return errors.Join(cause, err)
 	}
 	r.rollbacks.Inc()

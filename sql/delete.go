@@ -15,7 +15,7 @@ import (
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -67,11 +67,11 @@ func (q *query) delete() (*Answer, error) {
 		schema, batch := batch([]section{{Kind: "physical_plan", Text: text}})
 		return &Answer{query: q, Schema: schema, ready: []arrow.RecordBatch{batch}, Plan: true}, nil
 	}
-	receipts := []catalog.Tombstone{{Done: 1}}
+	receipts := []manifest.Tombstone{{Done: 1}}
 	if !d.Nothing {
 		q.session.Close() // Nobody needs to wait for the child while the store works.
 		q.session = nil
-		receipts = make([]catalog.Tombstone, len(selectors))
+		receipts = make([]manifest.Tombstone, len(selectors))
 		for i, s := range selectors {
 			if receipts[i], err = q.engine.opts.Delete(q.ctx, q.tenant, d.MinT, d.MaxT, s); err != nil {
 				return nil, fmt.Errorf("delete: %w", err)
@@ -202,7 +202,7 @@ func deleteLabel(table plan.Table, name string, position int) (string, error) {
 
 // receiptBatch has a row for each delete request of a DELETE. Without an ID nothing was
 // deleted, because no row could meet the conditions.
-func receiptBatch(receipts []catalog.Tombstone) (*arrow.Schema, arrow.RecordBatch) {
+func receiptBatch(receipts []manifest.Tombstone) (*arrow.Schema, arrow.RecordBatch) {
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "id", Type: arrow.BinaryTypes.String, Nullable: true},
 		{Name: "rows_hidden", Type: arrow.PrimitiveTypes.Int64},
@@ -223,7 +223,7 @@ func receiptBatch(receipts []catalog.Tombstone) (*arrow.Schema, arrow.RecordBatc
 }
 
 // deleteState: rows are hidden from the start, and purged once no file has them.
-func deleteState(t *catalog.Tombstone) string {
+func deleteState(t *manifest.Tombstone) string {
 	if t.Done != 0 {
 		return "purged"
 	}

@@ -22,8 +22,8 @@ import (
 	"herringbone/sql/worker"
 	"herringbone/storage"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
+	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
@@ -105,7 +105,7 @@ type Request struct {
 // like those that every query runs. DuckDB sets much up only at its first use, which
 // takes milliseconds; here nobody waits for them.
 func Prepare() []string {
-	table := plan.MetricTable(catalog.Table{Metric: "__prepare", Labels: []string{"host"}})
+	table := plan.MetricTable(manifest.Table{Metric: "__prepare", Labels: []string{"host"}})
 	return []string{
 		"CREATE SCHEMA " + metric,
 		"CREATE SCHEMA memory." + system,
@@ -176,17 +176,17 @@ type Files interface {
 	// AsksOthers reports whether that is all of it each time.
 	AsksOthers(tenant series.Tenant) bool
 	// Snapshot returns the files. Taken after Unflushed, the two hold every sample.
-	Snapshot() *catalog.Snapshot
+	Snapshot() *manifest.Snapshot
 	// OpenFile returns the index of a file; release ends its use.
-	OpenFile(ctx context.Context, f *catalog.File) (r *block.Reader, release func(), err error)
+	OpenFile(ctx context.Context, f *manifest.File) (r *block.Reader, release func(), err error)
 	// OpenAggregates is OpenFile for a file of aggregates.
-	OpenAggregates(ctx context.Context, f *catalog.File) (r *block.AggregateReader, release func(), err error)
+	OpenAggregates(ctx context.Context, f *manifest.File) (r *block.AggregateReader, release func(), err error)
 }
 
 // Tables are the store's metrics with their labels, unflushed ones included.
 type Tables interface {
-	Tables(tenant series.Tenant) ([]catalog.Table, error)
-	Table(tenant series.Tenant, metric string) (t catalog.Table, ok bool, err error)
+	Tables(tenant series.Tenant) ([]manifest.Table, error)
+	Table(tenant series.Tenant, metric string) (t manifest.Table, ok bool, err error)
 }
 
 // EngineOptions steer New.
@@ -196,10 +196,10 @@ type EngineOptions struct {
 	// Path is where a file's bytes can be read, on the file system of the pool's
 	// directory. What is there may be a copy, and may be removed at any time: each query
 	// gives it a name of its own.
-	Path func(ctx context.Context, f *catalog.File) (string, error)
+	Path func(ctx context.Context, f *manifest.File) (string, error)
 	// Drop is told that the bytes at Path are not the file's. It returns true if Path
 	// may bring others. nil: it never does.
-	Drop func(f *catalog.File) bool
+	Drop func(f *manifest.File) bool
 	// Filter, if not nil, returns the series that the caller may read and delete, whatever its protocol.
 	Filter func(ctx context.Context) (restrict.Filter, error)
 	// MayDelete, if not nil, returns an error if the caller is not allowed to run DELETE.
@@ -207,7 +207,7 @@ type EngineOptions struct {
 	// Delete hides the tenant's samples of matching series in minT … maxT
 	// (milliseconds, both included) from every later query and returns the receipt.
 	// nil: DELETE is refused.
-	Delete     func(ctx context.Context, tenant series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (catalog.Tombstone, error)
+	Delete     func(ctx context.Context, tenant series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (manifest.Tombstone, error)
 	Registerer prometheus.Registerer // nil: metrics are not registered.
 	// Tracker is told of the queries that run, Names of the metrics that they ask for.
 	// nil: the engine has its own.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/singleflight"
 	"golang.org/x/sys/unix"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -26,8 +26,8 @@ import (
 // checksums, and a flipped bit would become a wrong number. Its methods may be
 // called from any goroutine.
 type checkedFiles struct {
-	path func(ctx context.Context, f *catalog.File) (string, error)
-	drop func(f *catalog.File) bool // nil: never.
+	path func(ctx context.Context, f *manifest.File) (string, error)
+	drop func(f *manifest.File) bool // nil: never.
 
 	flight singleflight.Group
 	mu     sync.Mutex
@@ -41,13 +41,13 @@ type identity struct {
 }
 
 // newCheckedFiles makes Files. path and drop are those of engine.Options.
-func newCheckedFiles(path func(ctx context.Context, f *catalog.File) (string, error), drop func(f *catalog.File) bool) *checkedFiles {
+func newCheckedFiles(path func(ctx context.Context, f *manifest.File) (string, error), drop func(f *manifest.File) bool) *checkedFiles {
 	return &checkedFiles{path: path, drop: drop, known: map[string]identity{}}
 }
 
 // Link verifies a file and gives it a name with add. It tries that several times: the
 // file may be a copy that is removed meanwhile, or damaged while the original is sound.
-func (v *checkedFiles) Link(ctx context.Context, f *catalog.File, add func(path string) error) (hashed int64, err error) {
+func (v *checkedFiles) Link(ctx context.Context, f *manifest.File, add func(path string) error) (hashed int64, err error) {
 	for range 3 {
 		path, n, err := v.verify(ctx, f)
 		hashed += n
@@ -64,7 +64,7 @@ func (v *checkedFiles) Link(ctx context.Context, f *catalog.File, add func(path 
 
 // verify returns the path of a file whose bytes are those the catalog recorded.
 // hashed is their number if they had to be read.
-func (v *checkedFiles) verify(ctx context.Context, f *catalog.File) (path string, hashed int64, err error) {
+func (v *checkedFiles) verify(ctx context.Context, f *manifest.File) (path string, hashed int64, err error) {
 	path, err = v.path(ctx, f)
 	if err != nil {
 		return "", 0, fmt.Errorf("locate file %s: %w", f.Name, err)
@@ -89,7 +89,7 @@ func (v *checkedFiles) verify(ctx context.Context, f *catalog.File) (path string
 	return path, f.Size, nil
 }
 
-func identify(path string, f *catalog.File) (identity, error) {
+func identify(path string, f *manifest.File) (identity, error) {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -106,7 +106,7 @@ func identify(path string, f *catalog.File) (identity, error) {
 	return id, nil
 }
 
-func hash(path string, f *catalog.File) error {
+func hash(path string, f *manifest.File) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return fmt.Errorf("open file %s: %w", f.Name, series.Classify(err))
@@ -124,7 +124,7 @@ func hash(path string, f *catalog.File) error {
 
 // Prefetch asks the kernel for a file that may be needed next. An error comes
 // again when the file is used.
-func (v *checkedFiles) Prefetch(ctx context.Context, f *catalog.File) {
+func (v *checkedFiles) Prefetch(ctx context.Context, f *manifest.File) {
 	path, err := v.path(ctx, f)
 	if err != nil {
 		return
@@ -139,7 +139,7 @@ func (v *checkedFiles) Prefetch(ctx context.Context, f *catalog.File) {
 
 // Forget drops what is known of files that are no longer live, so that the map does not
 // grow for ever.
-func (v *checkedFiles) Forget(live *catalog.Snapshot) {
+func (v *checkedFiles) Forget(live *manifest.Snapshot) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if len(v.known) < 2*live.Len()+1000 {
@@ -165,7 +165,7 @@ type links struct {
 func newLinks(dir string) *links { return &links{dir: dir, made: map[string]string{}} }
 
 // Add gives a file a name in the child's directory and returns it.
-func (l *links) Add(f *catalog.File, path string) (string, error) {
+func (l *links) Add(f *manifest.File, path string) (string, error) {
 	if p, ok := l.made[f.ID]; ok {
 		return p, nil
 	}

@@ -15,7 +15,7 @@ import (
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -211,7 +211,7 @@ func (p *progress) adds(i int) []*plan.Source {
 // offer: no file of it has a matching series.
 func (q *query) prepareStep(p *progress, i int) (ready bool, err error) {
 	r, step := q.relations[0], p.steps[i]
-	var added []*catalog.File
+	var added []*manifest.File
 	for _, s := range p.adds(i) {
 		if !s.Memory() {
 			added = append(added, s.File)

@@ -16,8 +16,8 @@ import (
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
-	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
+	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
@@ -45,7 +45,7 @@ type query struct {
 	command   syntax.Command
 	tree      []byte // Of Select, as DuckDB parsed it.
 	statement *syntax.Statement
-	snapshot  *catalog.Snapshot
+	snapshot  *manifest.Snapshot
 	relations []*relation
 	tables    systemSchema
 	made      []string // Names of the tables that are not read from sample files.

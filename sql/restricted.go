@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/sql/plan"
-	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
+	"herringbone/storage/manifest"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -60,7 +60,7 @@ func (e *Engine) storeFor(ctx context.Context) tableStore {
 // wholeStore is the tableStore of a statement without a filter.
 type wholeStore struct{ Store }
 
-func (s wholeStore) SamplesColumns(t series.Tenant) ([]catalog.Table, error) { return s.Tables(t) }
+func (s wholeStore) SamplesColumns(t series.Tenant) ([]manifest.Table, error) { return s.Tables(t) }
 
 // restrictedStore is the tableStore of one statement with a filter.
 type restrictedStore struct {
@@ -71,20 +71,20 @@ type restrictedStore struct {
 	cache  *visibleCache
 }
 
-func (s *restrictedStore) Snapshot() *catalog.Snapshot { return s.store.Snapshot() }
+func (s *restrictedStore) Snapshot() *manifest.Snapshot { return s.store.Snapshot() }
 
-func (s *restrictedStore) Table(t series.Tenant, metric string) (catalog.Table, bool, error) {
+func (s *restrictedStore) Table(t series.Tenant, metric string) (manifest.Table, bool, error) {
 	table, ok, err := s.store.Table(t, metric)
 	if ok && err == nil {
 		ok, err = s.lookup(t).narrow(&table)
 	}
 	if !ok || err != nil {
-		return catalog.Table{}, false, err
+		return manifest.Table{}, false, err
 	}
 	return table, true, nil
 }
 
-func (s *restrictedStore) Tables(t series.Tenant) ([]catalog.Table, error) {
+func (s *restrictedStore) Tables(t series.Tenant) ([]manifest.Table, error) {
 	l := s.lookup(t)
 	tables, err := l.metrics()
 	if err != nil {
@@ -101,19 +101,19 @@ func (s *restrictedStore) Tables(t series.Tenant) ([]catalog.Table, error) {
 	return visible, nil
 }
 
-func (s *restrictedStore) SamplesColumns(t series.Tenant) ([]catalog.Table, error) {
+func (s *restrictedStore) SamplesColumns(t series.Tenant) ([]manifest.Table, error) {
 	l := s.lookup(t)
 	tables, err := l.metrics()
 	if err != nil {
 		return nil, err
 	}
-	var all catalog.Table
+	var all manifest.Table
 	for i := range tables {
 		all = all.Union(&tables[i])
 	}
 	all.Metric = ""
 	_, err = l.narrow(&all)
-	return []catalog.Table{all}, err
+	return []manifest.Table{all}, err
 }
 
 // schemaLookup is one call of a restrictedStore.
@@ -128,7 +128,7 @@ func (s *restrictedStore) lookup(t series.Tenant) schemaLookup {
 }
 
 // metrics returns the tables that have a visible series, still with all of their labels.
-func (l schemaLookup) metrics() ([]catalog.Table, error) {
+func (l schemaLookup) metrics() ([]manifest.Table, error) {
 	tables, err := l.store.Tables(l.tenant)
 	if err != nil {
 		return nil, err
@@ -138,11 +138,11 @@ func (l schemaLookup) metrics() ([]catalog.Table, error) {
 		names[i] = tables[i].Metric
 	}
 	visible, err := l.visible(visibleKey{metricNames: true}, names)
-	return slices.DeleteFunc(tables, func(t catalog.Table) bool { return visible.lacks(t.Metric) }), err
+	return slices.DeleteFunc(tables, func(t manifest.Table) bool { return visible.lacks(t.Metric) }), err
 }
 
 // narrow removes the labels that no visible series of a table has, and reports whether there is such a series.
-func (l schemaLookup) narrow(t *catalog.Table) (bool, error) {
+func (l schemaLookup) narrow(t *manifest.Table) (bool, error) {
 	visible, err := l.visible(visibleKey{metric: t.Metric}, append(slices.Clip(t.Labels), labels.MetricName))
 	t.Labels = slices.DeleteFunc(slices.Clone(t.Labels), visible.lacks)
 	return len(visible.names) > 0, err

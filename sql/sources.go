@@ -19,7 +19,7 @@ import (
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -396,7 +396,7 @@ func (r *relation) allows(e block.Entry) bool {
 
 // pruning counts files by what excluded them.
 type pruning struct {
-	catalog.Pruning // Filled for EXPLAIN alone: counting looks at every file.
+	manifest.Pruning // Filled for EXPLAIN alone: counting looks at every file.
 
 	bySeries int
 	masked   int // Opened files that tombstones hide something of.
@@ -421,8 +421,8 @@ type relation struct {
 	list      []series.Series // Of set, if these are few rows.
 	memory    *plan.Source    // These, handed over. nil: nothing.
 	loaded    plan.Memory
-	unflushed []*linkedPart   // What is in memory, if it was not handed over.
-	files     []*catalog.File // What the catalog leaves, oldest written first, and those of unflushed.
+	unflushed []*linkedPart    // What is in memory, if it was not handed over.
+	files     []*manifest.File // What the catalog leaves, oldest written first, and those of unflushed.
 	pruned    pruning
 	opened    map[string]*plan.Source // By file ID; nil: no series matches.
 	sources   []*plan.Source          // Of the newest view.
@@ -443,11 +443,11 @@ func covers(f syntax.Filter, now time.Time) time.Duration {
 }
 
 // kind is the kind of files that r is read from.
-func (r *relation) kind() catalog.Kind {
+func (r *relation) kind() manifest.Kind {
 	if r.table.Resolution > 0 {
-		return catalog.Aggregates(r.table.Resolution)
+		return manifest.Aggregates(r.table.Resolution)
 	}
-	return catalog.Samples
+	return manifest.Samples
 }
 
 // times are those of the samples that r asks for: a bucket in its range may be of
@@ -476,7 +476,7 @@ type indexed struct {
 }
 
 // index opens the index of a file of r.
-func (q *query) index(ctx context.Context, r *relation, f *catalog.File) (*block.File, func(), error) {
+func (q *query) index(ctx context.Context, r *relation, f *manifest.File) (*block.File, func(), error) {
 	if p := r.linked(f); p != nil {
 		return &p.index.File, func() {}, nil
 	}
@@ -495,7 +495,7 @@ func (q *query) index(ctx context.Context, r *relation, f *catalog.File) (*block
 }
 
 // linked returns the file of unflushed rows that f is, or nil.
-func (r *relation) linked(f *catalog.File) *linkedPart {
+func (r *relation) linked(f *manifest.File) *linkedPart {
 	for _, p := range r.unflushed {
 		if &p.file == f {
 			return p
@@ -508,7 +508,7 @@ func (r *relation) linked(f *catalog.File) *linkedPart {
 const openers = 4
 
 // live are the opened files among list that have a matching series.
-func (r *relation) live(list []*catalog.File) []*plan.Source {
+func (r *relation) live(list []*manifest.File) []*plan.Source {
 	var out []*plan.Source
 	for _, f := range list {
 		if s := r.opened[f.ID]; s != nil {
@@ -519,8 +519,8 @@ func (r *relation) live(list []*catalog.File) []*plan.Source {
 }
 
 // open opens those of files that are not open yet and asks their series indexes.
-func (q *query) open(r *relation, files []*catalog.File) error {
-	var todo []*catalog.File
+func (q *query) open(r *relation, files []*manifest.File) error {
+	var todo []*manifest.File
 	for _, f := range files {
 		if _, ok := r.opened[f.ID]; !ok {
 			todo = append(todo, f)
@@ -592,7 +592,7 @@ func (q *query) link(r *relation, sources []*plan.Source) error {
 
 // newSource describes an open file to the planner; nil if no series matches, or
 // if tombstones hide all that do.
-func (q *query) newSource(f *catalog.File, index *block.File, r *relation) (*plan.Source, error) {
+func (q *query) newSource(f *manifest.File, index *block.File, r *relation) (*plan.Source, error) {
 	var masked *plan.Masked
 	each := func(minT, maxT int64, fn func(block.Ref) bool) error {
 		minT, maxT = widened(minT, maxT, r.table.Resolution)

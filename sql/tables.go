@@ -20,7 +20,7 @@ import (
 
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
@@ -44,11 +44,11 @@ type tableStore interface {
 	series.Source
 	series.ExemplarSource
 	series.MetadataSource
-	Snapshot() *catalog.Snapshot
-	Tables(tenant series.Tenant) ([]catalog.Table, error)
-	Table(tenant series.Tenant, metric string) (t catalog.Table, ok bool, err error)
+	Snapshot() *manifest.Snapshot
+	Tables(tenant series.Tenant) ([]manifest.Table, error)
+	Table(tenant series.Tenant, metric string) (t manifest.Table, ok bool, err error)
 	// SamplesColumns returns tables that together have the columns of the samples table.
-	SamplesColumns(tenant series.Tenant) ([]catalog.Table, error)
+	SamplesColumns(tenant series.Tenant) ([]manifest.Table, error)
 }
 
 // systemSchema are those of one tenant.
@@ -91,7 +91,7 @@ func (ts *systemSchema) Find(ref syntax.Table) (plan.Table, error) {
 
 // metric finds the metric of that name. If there is none it is the one of that name in
 // small letters, or the only one that has it in another letter case.
-func (ts *systemSchema) metric(name string) (catalog.Table, error) {
+func (ts *systemSchema) metric(name string) (manifest.Table, error) {
 	t, ok, err := ts.Store.Table(ts.Tenant, name)
 	if ok || err != nil {
 		return t, err
@@ -100,14 +100,14 @@ func (ts *systemSchema) metric(name string) (catalog.Table, error) {
 	if err != nil {
 		return t, fmt.Errorf("list tables: %w", err)
 	}
-	var found []catalog.Table
+	var found []manifest.Table
 	small := false
 	for _, t := range all {
 		switch visible := plan.Visible(t.Metric); {
 		case visible == name:
 			return t, nil
 		case visible == syntax.Fold(name):
-			found, small = []catalog.Table{t}, true
+			found, small = []manifest.Table{t}, true
 		case !small && syntax.Fold(visible) == syntax.Fold(name):
 			found = append(found, t)
 		}
@@ -116,9 +116,9 @@ func (ts *systemSchema) metric(name string) (catalog.Table, error) {
 	case 1:
 		return found[0], nil
 	case 0:
-		return catalog.Table{}, syntax.ErrorAt(-1, "table %q does not exist; use SHOW TABLES to list the metrics", name)
+		return manifest.Table{}, syntax.ErrorAt(-1, "table %q does not exist; use SHOW TABLES to list the metrics", name)
 	default:
-		return catalog.Table{}, syntax.ErrorAt(-1, "table name %q is ambiguous: %d metrics differ only in case; use the exact spelling", name, len(found))
+		return manifest.Table{}, syntax.ErrorAt(-1, "table name %q is ambiguous: %d metrics differ only in case; use the exact spelling", name, len(found))
 	}
 }
 
@@ -244,7 +244,7 @@ func (ts *systemSchema) Stubs(read, made []string) ([]string, error) {
 
 // listed yields the tables that are read from files, by name: samples, the metrics, and the downsampled data that may
 // have rows according to the catalog. It skips the names whose key is in taken, and adds the keys of those it yields.
-func (ts *systemSchema) listed(tables []catalog.Table, taken map[string]bool, key func(name string) string) iter.Seq2[string, plan.Table] {
+func (ts *systemSchema) listed(tables []manifest.Table, taken map[string]bool, key func(name string) string) iter.Seq2[string, plan.Table] {
 	take := func(name string) bool {
 		free := !taken[key(name)]
 		taken[key(name)] = true
@@ -264,7 +264,7 @@ func (ts *systemSchema) listed(tables []catalog.Table, taken map[string]bool, ke
 			suffix := "@" + model.Duration(time.Duration(resolution)*time.Millisecond).String()
 			for _, t := range tables {
 				m := labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, t.Metric)
-				if len(snapshot.Files(ts.Tenant, catalog.Aggregates(resolution), math.MinInt64, math.MaxInt64, m)) == 0 {
+				if len(snapshot.Files(ts.Tenant, manifest.Aggregates(resolution), math.MinInt64, math.MaxInt64, m)) == 0 {
 					continue
 				}
 				if name := plan.Visible(t.Metric) + suffix; take(name) && !yield(name, plan.AggregateTable(t, resolution)) {
@@ -496,9 +496,9 @@ func writeLabels(ctx context.Context, ts *systemSchema, w io.Writer, _ syntax.Fi
 }
 
 // liveFiles are the tenant's files of all kinds.
-func (ts *systemSchema) liveFiles() []*catalog.File {
+func (ts *systemSchema) liveFiles() []*manifest.File {
 	snapshot := ts.Store.Snapshot()
-	var list []*catalog.File
+	var list []*manifest.File
 	for _, kind := range snapshot.Kinds(ts.Tenant) {
 		list = append(list, snapshot.Files(ts.Tenant, kind, math.MinInt64, math.MaxInt64)...)
 	}
@@ -506,7 +506,7 @@ func (ts *systemSchema) liveFiles() []*catalog.File {
 }
 
 func writeFiles(ctx context.Context, ts *systemSchema, w io.Writer, _ syntax.Filter) error {
-	type file = *catalog.File
+	type file = *manifest.File
 	return plan.WriteRows(w, []plan.ArrowColumn[file]{
 		plan.TextColumn("id", func(f file) string { return f.ID }),
 		plan.TextColumn("kind", func(f file) string { return string(f.Kind) }),
@@ -530,7 +530,7 @@ func writeFiles(ctx context.Context, ts *systemSchema, w io.Writer, _ syntax.Fil
 
 // partition sums up the files of one partition.
 type partition struct {
-	first       *catalog.File
+	first       *manifest.File
 	files       int64
 	level       int
 	byLevel     map[int]int // Files.
@@ -540,7 +540,7 @@ type partition struct {
 
 func writePartitions(ctx context.Context, ts *systemSchema, w io.Writer, _ syntax.Filter) error {
 	type key struct {
-		kind      catalog.Kind
+		kind      manifest.Kind
 		partition string
 		day       int64
 		days      int

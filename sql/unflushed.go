@@ -16,7 +16,7 @@ import (
 
 	"herringbone/storage"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
@@ -68,7 +68,7 @@ type unflushedTable struct {
 
 // unflushedPart is one file. It does not change.
 type unflushedPart struct {
-	file    catalog.File // Not one of the catalog's.
+	file    manifest.File // Not one of the catalog's.
 	path    string
 	index   *block.Reader // Its Scan is not used.
 	version storage.MemoryVersion
@@ -89,7 +89,7 @@ func (u *unflushedFiles) Known(key unflushedKey) bool {
 
 // Link gives the files of a metric names with add. They have what was only in memory when it was called,
 // and perhaps what came later. The memory for writing them is reserved from the reservation in ctx.
-func (u *unflushedFiles) Link(ctx context.Context, key unflushedKey, add func(f *catalog.File, path string) (string, error)) ([]*linkedPart, error) {
+func (u *unflushedFiles) Link(ctx context.Context, key unflushedKey, add func(f *manifest.File, path string) (string, error)) ([]*linkedPart, error) {
 	t := u.acquire(key)
 	defer u.release(t)
 	select {
@@ -115,7 +115,7 @@ func (u *unflushedFiles) Link(ctx context.Context, key unflushedKey, add func(f 
 }
 
 // LinkOnce is Link for the rows of list alone, which only one statement reads.
-func (u *unflushedFiles) LinkOnce(ctx context.Context, list []series.Series, add func(f *catalog.File, path string) (string, error)) ([]*linkedPart, error) {
+func (u *unflushedFiles) LinkOnce(ctx context.Context, list []series.Series, add func(f *manifest.File, path string) (string, error)) ([]*linkedPart, error) {
 	if err := queries.Reserve(ctx, unflushedBytes+unflushedSeries*int64(len(list))); err != nil {
 		return nil, err
 	}
@@ -287,8 +287,8 @@ func (u *unflushedFiles) write(list []series.Series, change storage.UnflushedCha
 	if meta.Rows == 0 {
 		return nil, nil
 	}
-	p.file = catalog.File{
-		ID: id, Kind: catalog.Samples, Name: "unflushed/" + id, Size: meta.Size,
+	p.file = manifest.File{
+		ID: id, Kind: manifest.Samples, Name: "unflushed/" + id, Size: meta.Size,
 		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT, MinName: meta.MinName, MaxName: meta.MaxName,
 	}
 	index, err := block.Open(f, meta.Size, p.file.Name, meta.Tail, meta.TailCRC)

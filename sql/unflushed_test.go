@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -35,7 +35,7 @@ func TestUnflushedFilesDoNotExpireWhileInUse(t *testing.T) {
 	u.release(table)
 
 	store.during = func() { u.expire(key, table) }
-	linked, err := u.Link(t.Context(), key, func(_ *catalog.File, path string) (string, error) {
+	linked, err := u.Link(t.Context(), key, func(_ *manifest.File, path string) (string, error) {
 		_, err := os.Stat(path)
 		return path, err
 	})

@@ -11,7 +11,7 @@ import (
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -48,7 +48,7 @@ func (s *Store) Resolutions(ctx context.Context, t series.Tenant, q series.Query
 
 // tells reports whether a file of aggregates has samples of a matching series in the
 // query's range. Mostly the first series tells.
-func (s *Store) tells(ctx context.Context, snapshot *catalog.Snapshot, f *catalog.File, q *series.Query) (bool, error) {
+func (s *Store) tells(ctx context.Context, snapshot *manifest.Snapshot, f *manifest.File, q *series.Query) (bool, error) {
 	open, err := s.files.Acquire(ctx, f)
 	if err != nil {
 		return false, err
@@ -228,13 +228,13 @@ func (s *aggregateSet) withoutGaps(h hit, d aggregateRange, others aggregateRang
 	return runs, err
 }
 
-func (s *aggregateSet) partOf(h hit, f *catalog.File) catalog.Part {
+func (s *aggregateSet) partOf(h hit, f *manifest.File) manifest.Part {
 	ref := h.ref()
-	return catalog.Part{File: f, MinT: ref.MinT, MaxT: ref.MaxT, Mask: s.maskOf(h)}
+	return manifest.Part{File: f, MinT: ref.MinT, MaxT: ref.MaxT, Mask: s.maskOf(h)}
 }
 
 // maskOf returns the tombstones that hide rows of a hit in a file.
-func (s *aggregateSet) maskOf(h hit) catalog.Mask {
+func (s *aggregateSet) maskOf(h hit) manifest.Mask {
 	if m := s.scans[h.order].mask; m != nil {
 		return m.Of(h.entry.TemporaryLabels())
 	}
@@ -274,7 +274,7 @@ type aggregateSet struct {
 	minT, maxT int64             // Times of the buckets that may be used.
 	used       []aggregateRanges // By series.
 	buckets    []bucketScan      // By file, as scans.
-	originals  []catalog.Part    // Scratch of chooseRanges.
+	originals  []manifest.Part   // Scratch of chooseRanges.
 }
 
 // bucketScan reads one file of aggregates for one query.
@@ -294,7 +294,7 @@ type aggregateRange struct {
 }
 
 // aggregateRanges are of one series, in the order of time; they do not overlap. The rule
-// that they follow is that of catalog.Part.
+// that they follow is that of manifest.Part.
 type aggregateRanges []aggregateRange
 
 // cover reports whether no sample in minT … maxT is needed.
@@ -439,7 +439,7 @@ func (f *foundAggregates) readBuckets(c aggregateRange, j *joiner) error {
 }
 
 // unhidden copies the buckets of which the mask hides nothing.
-func unhidden(a *aggregate.Buckets, mask catalog.Mask) *aggregate.Buckets {
+func unhidden(a *aggregate.Buckets, mask manifest.Mask) *aggregate.Buckets {
 	kept := &aggregate.Buckets{}
 	for i := range a.Len() {
 		if !mask.Meets(a.Times(i)) {
@@ -466,7 +466,7 @@ func (s *aggregateSet) readBuckets(h hit, add func(*aggregate.Buckets)) error {
 }
 
 // aggregatesOf returns the file of aggregates that a hit is in, or nil.
-func (s *seriesSet) aggregatesOf(h hit) *catalog.File {
+func (s *seriesSet) aggregatesOf(h hit) *manifest.File {
 	if h.memory != nil || s.scans[h.order].open.Aggregates == nil {
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -26,14 +26,14 @@ const minute = 60_000
 func (r *rig) aggregate(day int64, days int, resolution int64, dropped bool, meanwhile func()) {
 	r.t.Helper()
 	snapshot := r.store.Snapshot()
-	byKey := map[string][]*catalog.File{}
+	byKey := map[string][]*manifest.File{}
 	minT, maxT := day*series.DayMillis, (day+int64(days))*series.DayMillis-1
-	for _, f := range snapshot.Files(tenant, catalog.Samples, minT, maxT) {
+	for _, f := range snapshot.Files(tenant, manifest.Samples, minT, maxT) {
 		byKey[f.Partition] = append(byKey[f.Partition], f)
 	}
-	var edit catalog.Edit
+	var edit manifest.Edit
 	for key, inputs := range byKey {
-		f := catalog.File{Kind: catalog.Aggregates(resolution), Day: day, Days: days, Partition: key, Level: 2, Clean: snapshot.Version(), SamplesDropped: dropped}
+		f := manifest.File{Kind: manifest.Aggregates(resolution), Day: day, Days: days, Partition: key, Level: 2, Clean: snapshot.Version(), SamplesDropped: dropped}
 		for _, in := range inputs {
 			f.Seq = max(f.Seq, in.Seq)
 		}
@@ -64,7 +64,7 @@ type merged struct {
 }
 
 // samplesOf reads the visible samples of files, in the order of their series.
-func (r *rig) samplesOf(snapshot *catalog.Snapshot, files []*catalog.File, minT, maxT int64) []*merged {
+func (r *rig) samplesOf(snapshot *manifest.Snapshot, files []*manifest.File, minT, maxT int64) []*merged {
 	r.t.Helper()
 	found := map[string]*merged{}
 	for _, f := range files {
@@ -100,7 +100,7 @@ func (r *rig) samplesOf(snapshot *catalog.Snapshot, files []*catalog.File, minT,
 
 // put makes an object and fills in what is known of it by then. It reports false
 // if there was nothing to write.
-func (r *rig) put(f *catalog.File, fill func(io.Writer) (block.Meta, error)) bool {
+func (r *rig) put(f *manifest.File, fill func(io.Writer) (block.Meta, error)) bool {
 	r.t.Helper()
 	f.ID, f.Tenant, f.Writer, f.Created = ulid.Make().String(), tenant, "test", 1
 	f.Name = series.ObjectName(tenant, f.Kind, f.Day, f.Days, f.Partition, f.Level, f.ID)
@@ -178,16 +178,16 @@ func (r *rig) mergeFiles(day int64, days int) {
 	r.t.Helper()
 	snapshot := r.store.Snapshot()
 	minT, maxT := day*series.DayMillis, (day+int64(days))*series.DayMillis-1
-	byKey := map[string][]*catalog.File{}
-	for _, f := range snapshot.Files(tenant, catalog.Samples, minT, maxT) {
+	byKey := map[string][]*manifest.File{}
+	for _, f := range snapshot.Files(tenant, manifest.Samples, minT, maxT) {
 		byKey[f.Partition] = append(byKey[f.Partition], f)
 	}
-	edit := catalog.Edit{Token: ulid.Make().String()}
+	edit := manifest.Edit{Token: ulid.Make().String()}
 	for key, inputs := range byKey {
-		if slices.ContainsFunc(inputs, func(f *catalog.File) bool { return f.Day < day || f.Day+int64(f.Days) > day+int64(days) }) {
+		if slices.ContainsFunc(inputs, func(f *manifest.File) bool { return f.Day < day || f.Day+int64(f.Days) > day+int64(days) }) {
 			continue
 		}
-		f := catalog.File{Kind: catalog.Samples, Day: day, Days: days, Partition: key, Level: 3, Clean: snapshot.Version()}
+		f := manifest.File{Kind: manifest.Samples, Day: day, Days: days, Partition: key, Level: 3, Clean: snapshot.Version()}
 		for _, in := range inputs {
 			f.Seq = max(f.Seq, in.Seq)
 			edit.Remove = append(edit.Remove, in.ID)
@@ -368,16 +368,16 @@ func TestAggregatesThatAreAllThatIsLeft(t *testing.T) {
 // what lifts it, as relaxing the rule does.
 func (r *rig) retention(until int64) (relax func()) {
 	r.t.Helper()
-	commit := func(e catalog.Edit) {
+	commit := func(e manifest.Edit) {
 		r.t.Helper()
 		e.Token = ulid.Make().String()
 		if _, err := r.catalog.Commit(context.Background(), e); err != nil {
 			r.t.Fatal(err)
 		}
 	}
-	hides := catalog.Tombstone{ID: ulid.Make().String(), Tenant: tenant, Cause: catalog.Expired, Rule: "default", MinT: math.MinInt64, MaxT: until, Created: 1}
-	commit(catalog.Edit{Tombstones: []catalog.Tombstone{hides}})
-	return func() { commit(catalog.Edit{Lift: []string{hides.ID}}) }
+	hides := manifest.Tombstone{ID: ulid.Make().String(), Tenant: tenant, Cause: manifest.Expired, Rule: "default", MinT: math.MinInt64, MaxT: until, Created: 1}
+	commit(manifest.Edit{Tombstones: []manifest.Tombstone{hides}})
+	return func() { commit(manifest.Edit{Lift: []string{hides.ID}}) }
 }
 
 // What retention hid while aggregates were made, or while samples were rewritten, is seen
@@ -459,11 +459,11 @@ func TestSamplesBesideDroppedOnes(t *testing.T) {
 func (r *rig) dropBeside(m *promlabels.Matcher, minT, maxT int64) {
 	r.t.Helper()
 	snapshot := r.store.Snapshot()
-	byKey := map[string][]*catalog.File{}
-	for _, f := range snapshot.Files(tenant, catalog.Samples, math.MinInt64, math.MaxInt64) {
+	byKey := map[string][]*manifest.File{}
+	for _, f := range snapshot.Files(tenant, manifest.Samples, math.MinInt64, math.MaxInt64) {
 		byKey[f.Partition] = append(byKey[f.Partition], f)
 	}
-	edit := catalog.Edit{Token: ulid.Make().String()}
+	edit := manifest.Edit{Token: ulid.Make().String()}
 	for key, inputs := range byKey {
 		var kept, dropped []*merged
 		for _, one := range r.samplesOf(snapshot, inputs, math.MinInt64, math.MaxInt64) {
@@ -479,8 +479,8 @@ func (r *rig) dropBeside(m *promlabels.Matcher, minT, maxT int64) {
 			kept = append(kept, &merged{one.labels, []*series.Samples{&left}})
 			dropped = append(dropped, &merged{one.labels, []*series.Samples{&all}})
 		}
-		f := catalog.File{Kind: catalog.Aggregates(5 * minute), Day: firstDay, Days: 3, Partition: key, Level: 3, Clean: snapshot.Version(), SamplesDropped: true}
-		k := catalog.File{Kind: catalog.Samples, Day: firstDay, Days: 3, Partition: key, Level: 3, Clean: snapshot.Version()}
+		f := manifest.File{Kind: manifest.Aggregates(5 * minute), Day: firstDay, Days: 3, Partition: key, Level: 3, Clean: snapshot.Version(), SamplesDropped: true}
+		k := manifest.File{Kind: manifest.Samples, Day: firstDay, Days: 3, Partition: key, Level: 3, Clean: snapshot.Version()}
 		for _, in := range inputs {
 			f.Seq, k.Seq = max(f.Seq, in.Seq), max(k.Seq, in.Seq)
 			edit.Remove = append(edit.Remove, in.ID)
@@ -489,7 +489,7 @@ func (r *rig) dropBeside(m *promlabels.Matcher, minT, maxT int64) {
 			edit.Add = append(edit.Add, f)
 		}
 		coarse := f // As it is made of those whose samples were dropped.
-		coarse.Kind, coarse.SamplesDropped = catalog.Aggregates(60*minute), false
+		coarse.Kind, coarse.SamplesDropped = manifest.Aggregates(60*minute), false
 		if r.put(&coarse, fillAggregates(dropped, 60*minute, nil)) {
 			edit.Add = append(edit.Add, coarse)
 		}
@@ -532,7 +532,7 @@ func TestPartitionsRemainAfterAllSamplesWereDropped(t *testing.T) {
 		}
 		r.append(b)
 		r.flush()
-		if files := r.liveFiles(); slices.ContainsFunc(files, func(f *catalog.File) bool { return f.Partition == "" }) {
+		if files := r.liveFiles(); slices.ContainsFunc(files, func(f *manifest.File) bool { return f.Partition == "" }) {
 			t.Fatalf("a flush of %d series has no partition", count)
 		}
 		r.aggregate(firstDay, 1, 5*minute, true, func() {})

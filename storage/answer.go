@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
 
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -259,7 +259,7 @@ func (s *Store) unflushedLabels(ctx context.Context, t series.Tenant, name strin
 }
 
 // unflushedTables is Tables for what is in the memory of this node.
-func (s *Store) unflushedTables(ctx context.Context, t series.Tenant) ([]catalog.Table, error) {
+func (s *Store) unflushedTables(ctx context.Context, t series.Tenant) ([]manifest.Table, error) {
 	view, err := s.unflushedView(ctx, t, nil)
 	if err != nil {
 		return nil, fmt.Errorf("read unflushed tables: %w", err)

@@ -10,8 +10,8 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
@@ -168,8 +168,8 @@ func (o Asker) Labels(ctx context.Context, t series.Tenant, name string, q serie
 }
 
 // Tables returns the tables of each group, by metric.
-func (o Asker) Tables(ctx context.Context, t series.Tenant) ([][]catalog.Table, error) {
-	return collect(ctx, o(t), question{Kind: askTables, Tenant: t}, func() []catalog.Table { return nil }, func(list *[]catalog.Table, part []byte) error {
+func (o Asker) Tables(ctx context.Context, t series.Tenant) ([][]manifest.Table, error) {
+	return collect(ctx, o(t), question{Kind: askTables, Tenant: t}, func() []manifest.Table { return nil }, func(list *[]manifest.Table, part []byte) error {
 		if err := json.Unmarshal(part, list); err != nil {
 			return fmt.Errorf("read tables from peer: %w", err)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -42,11 +43,11 @@ func TestAnswersOfSharedCatalogs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := catalog.File{
-		ID: "theirs", Tenant: tenant, Kind: catalog.Samples, Days: 1, Name: "theirs", Size: 1000, Rows: 10, Series: 2,
+	f := manifest.File{
+		ID: "theirs", Tenant: tenant, Kind: manifest.Samples, Days: 1, Name: "theirs", Size: 1000, Rows: 10, Series: 2,
 		MaxT: series.DayMillis - 1, MinName: "a", MaxName: "z", Writer: "b",
 	}
-	if _, err := theirs.Commit(t.Context(), catalog.Edit{Token: "theirs", Add: []catalog.File{f}}); err != nil {
+	if _, err := theirs.Commit(t.Context(), manifest.Edit{Token: "theirs", Add: []manifest.File{f}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.VersionOf(t.Context(), tenant); err != nil {

@@ -15,6 +15,7 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -37,24 +38,24 @@ import (
 // Errors: no matcher that some label must satisfy, or minT after maxT, wraps
 // series.ErrInvalid; series.ErrLimit if too many requests are pending; series.ErrNotReady before Replay, after Close and during a long WAL recovery. After any
 // other error the delete may have happened; repeating it is harmless.
-func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher) (catalog.Tombstone, error) {
+func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher) (manifest.Tombstone, error) {
 	return s.delete(ctx, t, minT, maxT, matchers, false)
 }
 
 // delete is Delete. The erasure of a tenant is exempt from the limits on requests.
-func (s *Store) delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher, erasure bool) (catalog.Tombstone, error) {
+func (s *Store) delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher, erasure bool) (manifest.Tombstone, error) {
 	defer s.note.settle(ctx, s.allFlushed)
-	var receipt catalog.Tombstone
+	var receipt manifest.Tombstone
 	err := retryDuringRecovery(ctx, func() (err error) {
-		d := deletion{Store: s, erasure: erasure, tombstone: catalog.Tombstone{
-			ID: ulid.Make().String(), Tenant: t, Cause: catalog.Deleted, Matchers: matchers,
+		d := deletion{Store: s, erasure: erasure, tombstone: manifest.Tombstone{
+			ID: ulid.Make().String(), Tenant: t, Cause: manifest.Deleted, Matchers: matchers,
 			MinT: minT, MaxT: maxT, Created: s.now().UnixMilli(),
 		}}
 		receipt, err = d.run(ctx)
 		return err
 	})
 	if err != nil {
-		return catalog.Tombstone{}, fmt.Errorf("delete series: %w", err)
+		return manifest.Tombstone{}, fmt.Errorf("delete series: %w", err)
 	}
 	s.metrics.deletes.Inc()
 	s.metrics.deletedRows.Add(float64(receipt.Hidden))
@@ -85,41 +86,41 @@ func retryDuringRecovery(ctx context.Context, try func() error) error {
 // deletion is one attempt of Delete.
 type deletion struct {
 	*Store
-	tombstone catalog.Tombstone
+	tombstone manifest.Tombstone
 	erasure   bool
 
-	recoveries int64 // See catalog.Edit.Recoveries.
+	recoveries int64 // See manifest.Edit.Recoveries.
 
 	counted map[string]hidden // By file ID: what the delete hides there.
 }
 
-func (d *deletion) run(ctx context.Context) (_ catalog.Tombstone, err error) {
+func (d *deletion) run(ctx context.Context) (_ manifest.Tombstone, err error) {
 	if err := d.validate(); err != nil {
-		return catalog.Tombstone{}, err
+		return manifest.Tombstone{}, err
 	}
 	t := &d.tombstone
 	q := series.Query{Matchers: t.Matchers, MinT: t.MinT, MaxT: t.MaxT}
 	if err := d.refreshLayout(ctx); err != nil {
-		return catalog.Tombstone{}, err
+		return manifest.Tombstone{}, err
 	}
 	if d.recoveries, err = d.catalog.Recoveries(ctx); err != nil {
-		return catalog.Tombstone{}, err
+		return manifest.Tombstone{}, err
 	}
 	flush := ask(askFlush, t.Tenant, q)
 	flush.Delete = t.ID
 	if err := errors.Join(d.flushOthers(ctx, t.Tenant, flush), d.catalog.Current(ctx)); err != nil {
-		return catalog.Tombstone{}, err
+		return manifest.Tombstone{}, err
 	}
 	if !d.holds(t.Tenant) { // This node's flushes do not concern the tenant, and may be failing.
 		return d.commitLocked(ctx)
 	}
 	if err := d.flushForDelete(ctx, t.ID, t.Tenant, q); err != nil {
-		return catalog.Tombstone{}, err
+		return manifest.Tombstone{}, err
 	}
 	// Counting can take long: it is done while flushes go on, and again for what
 	// is new while they stand still.
 	if _, err := d.count(ctx, d.catalog.Snapshot()); err != nil {
-		return catalog.Tombstone{}, err
+		return manifest.Tombstone{}, err
 	}
 	return d.commit(ctx)
 }
@@ -166,7 +167,7 @@ func (s *Store) flushMatching(ctx context.Context, t series.Tenant, q series.Que
 
 // commit adds the tombstone. Meanwhile no generation is between the commit of its files
 // and its removal: memory would show what the tombstone hides.
-func (d *deletion) commit(ctx context.Context) (receipt catalog.Tombstone, err error) {
+func (d *deletion) commit(ctx context.Context) (receipt manifest.Tombstone, err error) {
 	err = d.withoutFlush(ctx, func() (err error) {
 		receipt, err = d.commitLocked(ctx)
 		return err
@@ -175,8 +176,8 @@ func (d *deletion) commit(ctx context.Context) (receipt catalog.Tombstone, err e
 }
 
 // commitLocked is commit while no flush can begin.
-func (d *deletion) commitLocked(ctx context.Context) (catalog.Tombstone, error) {
-	none := catalog.Tombstone{}
+func (d *deletion) commitLocked(ctx context.Context) (manifest.Tombstone, error) {
+	none := manifest.Tombstone{}
 	before := d.catalog.Snapshot()
 	if err := d.checkLimits(ctx, before); err != nil {
 		return none, err
@@ -186,15 +187,15 @@ func (d *deletion) commitLocked(ctx context.Context) (catalog.Tombstone, error) 
 		return none, err
 	}
 	d.tombstone.Hidden = sum.rows
-	after, err := d.catalog.Commit(ctx, catalog.Edit{Token: "delete/" + d.tombstone.ID, Tombstones: []catalog.Tombstone{d.tombstone}, Recoveries: &d.recoveries})
+	after, err := d.catalog.Commit(ctx, manifest.Edit{Token: "delete/" + d.tombstone.ID, Tombstones: []manifest.Tombstone{d.tombstone}, Recoveries: &d.recoveries})
 	if err != nil {
 		return none, err
 	}
 	// Where somebody else committed in between, there may be a file that was not
 	// looked at: whoever lifts tombstones that hide nothing will see.
 	if !sum.needed && after.Version() == before.Version()+1 {
-		_, err := d.catalog.Commit(ctx, catalog.Edit{Token: "lift/" + d.tombstone.ID, Base: after.Version(), Lift: []string{d.tombstone.ID}})
-		if err != nil && !errors.Is(err, catalog.ErrConflict) { // The compactor has lifted it, or will check it again.
+		_, err := d.catalog.Commit(ctx, manifest.Edit{Token: "lift/" + d.tombstone.ID, Base: after.Version(), Lift: []string{d.tombstone.ID}})
+		if err != nil && !errors.Is(err, manifest.ErrConflict) { // The compactor has lifted it, or will check it again.
 			return none, err
 		}
 	}
@@ -205,7 +206,7 @@ func (d *deletion) commitLocked(ctx context.Context) (catalog.Tombstone, error) 
 const maxPendingBytes = 4 << 20
 
 // checkLimits returns an error if the request would exceed maxPendingBytes, or too many are kept for a node that is away.
-func (d *deletion) checkLimits(ctx context.Context, s *catalog.Snapshot) error {
+func (d *deletion) checkLimits(ctx context.Context, s *manifest.Snapshot) error {
 	if d.erasure {
 		return nil
 	}
@@ -214,7 +215,7 @@ func (d *deletion) checkLimits(ctx context.Context, s *catalog.Snapshot) error {
 		return series.Errorf(series.ErrInvalid, "the selector is larger than %s: split it into several requests", human.Bytes(maxPendingBytes))
 	}
 	for _, t := range s.Tombstones(d.tombstone.Tenant) {
-		if t.Cause == catalog.Deleted {
+		if t.Cause == manifest.Deleted {
 			size += requestBytes(t)
 		}
 	}
@@ -226,7 +227,7 @@ func (d *deletion) checkLimits(ctx context.Context, s *catalog.Snapshot) error {
 }
 
 // requestBytes estimates the size of a delete request.
-func requestBytes(t *catalog.Tombstone) int {
+func requestBytes(t *manifest.Tombstone) int {
 	const perRequest, perMatcher = 256, 32
 	size := perRequest
 	for _, m := range t.Matchers {
@@ -236,7 +237,7 @@ func requestBytes(t *catalog.Tombstone) int {
 }
 
 // count returns what the delete hides in the files of a snapshot.
-func (d *deletion) count(ctx context.Context, snapshot *catalog.Snapshot) (sum hidden, err error) {
+func (d *deletion) count(ctx context.Context, snapshot *manifest.Snapshot) (sum hidden, err error) {
 	t := d.tombstone
 	t.Seq = snapshot.Version() + 1 // So that it hides what is there.
 	counted := map[string]hidden{}
@@ -259,7 +260,7 @@ func (d *deletion) count(ctx context.Context, snapshot *catalog.Snapshot) (sum h
 
 // look is hiddenIn, but damage does not hinder a delete: nothing is read to hide
 // rows. They may be there, so the tombstone stays as long as the file.
-func (d *deletion) look(ctx context.Context, f *catalog.File, t *catalog.Tombstone, mask catalog.Mask) (hidden, error) {
+func (d *deletion) look(ctx context.Context, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (hidden, error) {
 	h, err := hiddenIn(ctx, d.files, f, t, mask)
 	if errors.Is(err, series.ErrCorrupt) {
 		d.log.Warn("delete request covers a corrupt file; its row count excludes that file", "delete", t.ID, "file", f.Name, "err", err)
@@ -280,7 +281,7 @@ type hidden struct {
 
 // hiddenIn tells what t hides in one file and mask, of the tombstones before it,
 // does not.
-func hiddenIn(ctx context.Context, opened *FileCache, f *catalog.File, t *catalog.Tombstone, mask catalog.Mask) (h hidden, err error) {
+func hiddenIn(ctx context.Context, opened *FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (h hidden, err error) {
 	if !t.Hides(f) {
 		return hidden{}, nil
 	}
@@ -290,7 +291,7 @@ func hiddenIn(ctx context.Context, opened *FileCache, f *catalog.File, t *catalo
 			return hidden{}, err
 		}
 	}
-	if f.Kind != catalog.Exemplars {
+	if f.Kind != manifest.Exemplars {
 		h.rows = n
 	}
 	if deletes := mask.Deletes(); n == 0 && len(deletes) < len(mask) {
@@ -305,8 +306,8 @@ func hiddenIn(ctx context.Context, opened *FileCache, f *catalog.File, t *catalo
 // countIn counts the rows or exemplars of one file that t hides and mask does
 // not. Indexes answer where series lie whole inside its range; otherwise samples
 // are read.
-func countIn(ctx context.Context, opened *FileCache, f *catalog.File, t *catalog.Tombstone, mask catalog.Mask) (int64, error) {
-	if f.Kind == catalog.Exemplars {
+func countIn(ctx context.Context, opened *FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (int64, error) {
+	if f.Kind == manifest.Exemplars {
 		return hiddenExemplars(ctx, opened, f, t, mask)
 	}
 	o, err := opened.Acquire(ctx, f)
@@ -318,7 +319,7 @@ func countIn(ctx context.Context, opened *FileCache, f *catalog.File, t *catalog
 }
 
 // hiddenRows counts the rows of an open file that t hides and mask does not.
-func hiddenRows(ctx context.Context, o *OpenFile, t *catalog.Tombstone, mask catalog.Mask) (rows int64, err error) {
+func hiddenRows(ctx context.Context, o *OpenFile, t *manifest.Tombstone, mask manifest.Mask) (rows int64, err error) {
 	read := hiddenSamples(o, t)
 	if o.Aggregates != nil {
 		read = hiddenBuckets(o, t)
@@ -341,9 +342,9 @@ func hiddenRows(ctx context.Context, o *OpenFile, t *catalog.Tombstone, mask cat
 	return rows, cmp.Or(err, readErr, ctx.Err())
 }
 
-func hiddenSamples(o *OpenFile, t *catalog.Tombstone) func(block.Ref, catalog.Mask) (int64, error) {
+func hiddenSamples(o *OpenFile, t *manifest.Tombstone) func(block.Ref, manifest.Mask) (int64, error) {
 	var samples series.Samples
-	return func(r block.Ref, own catalog.Mask) (int64, error) {
+	return func(r block.Ref, own manifest.Mask) (int64, error) {
 		scan := o.Reader.Scan(t.MinT, t.MaxT)
 		defer scan.Close()
 		samples.Reset()
@@ -355,9 +356,9 @@ func hiddenSamples(o *OpenFile, t *catalog.Tombstone) func(block.Ref, catalog.Ma
 	}
 }
 
-func hiddenBuckets(o *OpenFile, t *catalog.Tombstone) func(block.Ref, catalog.Mask) (int64, error) {
+func hiddenBuckets(o *OpenFile, t *manifest.Tombstone) func(block.Ref, manifest.Mask) (int64, error) {
 	var buckets aggregate.Buckets
-	return func(r block.Ref, own catalog.Mask) (n int64, err error) {
+	return func(r block.Ref, own manifest.Mask) (n int64, err error) {
 		buckets.Reset()
 		if err := o.Aggregates.Read(r, math.MinInt64, math.MaxInt64, &buckets); err != nil {
 			return 0, err
@@ -372,7 +373,7 @@ func hiddenBuckets(o *OpenFile, t *catalog.Tombstone) func(block.Ref, catalog.Ma
 	}
 }
 
-func hiddenExemplars(ctx context.Context, opened *FileCache, f *catalog.File, t *catalog.Tombstone, mask catalog.Mask) (n int64, err error) {
+func hiddenExemplars(ctx context.Context, opened *FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (n int64, err error) {
 	x, err := opened.Exemplars(ctx, f)
 	if err != nil {
 		return 0, err

@@ -15,7 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -23,7 +23,7 @@ func equal(name, value string) *promlabels.Matcher {
 	return promlabels.MustNewMatcher(promlabels.MatchEqual, name, value)
 }
 
-func (r *rig) delete(minT, maxT int64, matchers ...*promlabels.Matcher) catalog.Tombstone {
+func (r *rig) delete(minT, maxT int64, matchers ...*promlabels.Matcher) manifest.Tombstone {
 	r.t.Helper()
 	d, err := r.store.Delete(context.Background(), tenant, minT, maxT, matchers)
 	if err != nil {
@@ -56,7 +56,7 @@ func TestDeletesInEveryLayout(t *testing.T) {
 				}
 				want := r.visibleRows(q)
 				d := r.delete(q.MinT, q.MaxT, q.Matchers...)
-				if d.Hidden < want || flushed && d.Hidden > want || d.Cause != catalog.Deleted || d.Hidden > 0 && d.Done != 0 || d.Hidden == 0 && d.Done == 0 {
+				if d.Hidden < want || flushed && d.Hidden > want || d.Cause != manifest.Deleted || d.Hidden > 0 && d.Done != 0 || d.Hidden == 0 && d.Done == 0 {
 					t.Fatalf("receipt %+v of %v, %d to %d: want %d rows", d, q.Matchers, q.MinT, q.MaxT, want)
 				}
 				if d.Hidden > 0 {
@@ -95,7 +95,7 @@ func (r *rig) visibleRows(q series.Query) (n int64) {
 	r.t.Helper()
 	snapshot := r.store.Snapshot()
 	for f := range snapshot.All() {
-		if f.Kind != catalog.Samples {
+		if f.Kind != manifest.Samples {
 			continue
 		}
 		reader, release, err := r.store.OpenFile(context.Background(), f)
@@ -104,7 +104,7 @@ func (r *rig) visibleRows(q series.Query) (n int64) {
 		}
 		err = reader.Each(context.Background(), func(ls promlabels.Labels, s *series.Samples) error {
 			for _, ts := range s.Times {
-				hides := func(d *catalog.Tombstone) bool {
+				hides := func(d *manifest.Tombstone) bool {
 					return d.Seq > f.Seq && ts >= d.MinT && ts <= d.MaxT && d.HidesSeries(ls)
 				}
 				if ts >= q.MinT && ts <= q.MaxT && series.Matches(ls, q.Matchers) && !slices.ContainsFunc(snapshot.Tombstones(tenant), hides) {
@@ -385,8 +385,8 @@ func TestDeletesOfNothing(t *testing.T) {
 	lifting.Go(func() {
 		for ctx.Err() == nil {
 			for _, ts := range r.catalog.Snapshot().Tombstones(series.DefaultTenant) {
-				_, err := r.catalog.Commit(ctx, catalog.Edit{Token: "test/" + ts.ID, Lift: []string{ts.ID}})
-				if err != nil && !errors.Is(err, catalog.ErrConflict) && ctx.Err() == nil {
+				_, err := r.catalog.Commit(ctx, manifest.Edit{Token: "test/" + ts.ID, Lift: []string{ts.ID}})
+				if err != nil && !errors.Is(err, manifest.ErrConflict) && ctx.Err() == nil {
 					t.Error(err)
 				}
 			}
@@ -409,8 +409,8 @@ func TestPendingDeletesAreBounded(t *testing.T) {
 	if _, err := r.store.Delete(t.Context(), tenant, 0, 1, ofSize(maxPendingBytes)); !errors.Is(err, series.ErrInvalid) {
 		t.Errorf("oversized selector: %v", err)
 	}
-	pending := catalog.Tombstone{ID: "pending", Tenant: tenant, Cause: catalog.Deleted, Matchers: ofSize(maxPendingBytes - 300)}
-	if _, err := r.catalog.Commit(t.Context(), catalog.Edit{Token: "pending", Tombstones: []catalog.Tombstone{pending}}); err != nil {
+	pending := manifest.Tombstone{ID: "pending", Tenant: tenant, Cause: manifest.Deleted, Matchers: ofSize(maxPendingBytes - 300)}
+	if _, err := r.catalog.Commit(t.Context(), manifest.Edit{Token: "pending", Tombstones: []manifest.Tombstone{pending}}); err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[series.Tenant]error{tenant: series.ErrLimit, "another": nil} {

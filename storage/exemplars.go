@@ -7,8 +7,8 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -25,7 +25,7 @@ func (s *Store) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT
 			found.addMemory(m, minT, maxT, sets)
 		}
 	}
-	for _, f := range snapshot.Files(t, catalog.Exemplars, minT, maxT) {
+	for _, f := range snapshot.Files(t, manifest.Exemplars, minT, maxT) {
 		x, err := s.files.Exemplars(ctx, f)
 		if err != nil {
 			return nil, fmt.Errorf("select exemplars: %w", err)
@@ -83,7 +83,7 @@ func (u exemplarUnion) sorted() []series.ExemplarSeries {
 
 // visibleExemplars returns the exemplars that the mask of their file does not
 // hide.
-func visibleExemplars(e *series.ExemplarSeries, mask catalog.Mask) []series.Exemplar {
+func visibleExemplars(e *series.ExemplarSeries, mask manifest.Mask) []series.Exemplar {
 	if mask == nil {
 		return e.Exemplars
 	}

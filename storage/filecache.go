@@ -13,7 +13,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -67,7 +67,7 @@ func (f *FileCache) Resize(limit, pageBytes int64) {
 }
 
 // Acquire opens a file or finds it open. The caller releases it.
-func (f *FileCache) Acquire(ctx context.Context, file *catalog.File) (*OpenFile, error) {
+func (f *FileCache) Acquire(ctx context.Context, file *manifest.File) (*OpenFile, error) {
 	f.mu.Lock()
 	o := f.open[file.ID]
 	first := o == nil
@@ -140,8 +140,8 @@ func (f *FileCache) Stats() (open int, bytes int64) {
 
 // Samples returns the reader of a file with samples. The caller calls release
 // once, after its last use of the reader.
-func (f *FileCache) Samples(ctx context.Context, file *catalog.File) (_ *block.Reader, release func(), err error) {
-	if file.Kind != catalog.Samples {
+func (f *FileCache) Samples(ctx context.Context, file *manifest.File) (_ *block.Reader, release func(), err error) {
+	if file.Kind != manifest.Samples {
 		return nil, nil, series.Errorf(series.ErrInvalid, "open file %s: unexpected file kind %s", file.Name, file.Kind)
 	}
 	o, err := f.Acquire(ctx, file)
@@ -152,7 +152,7 @@ func (f *FileCache) Samples(ctx context.Context, file *catalog.File) (_ *block.R
 }
 
 // AggregatesOf is Samples for a file of aggregates.
-func (f *FileCache) AggregatesOf(ctx context.Context, file *catalog.File) (_ *block.AggregateReader, release func(), err error) {
+func (f *FileCache) AggregatesOf(ctx context.Context, file *manifest.File) (_ *block.AggregateReader, release func(), err error) {
 	if file.Kind.Resolution() == 0 {
 		return nil, nil, series.Errorf(series.ErrInvalid, "open file %s: unexpected file kind %s", file.Name, file.Kind)
 	}
@@ -164,7 +164,7 @@ func (f *FileCache) AggregatesOf(ctx context.Context, file *catalog.File) (_ *bl
 }
 
 // object opens the object of a file and checks its size.
-func (f *FileCache) object(ctx context.Context, file *catalog.File) (bucket.Object, error) {
+func (f *FileCache) object(ctx context.Context, file *manifest.File) (bucket.Object, error) {
 	o, err := bucket.OpenSized(ctx, f.bucket, file.Name, file.Size)
 	switch {
 	case errors.Is(err, bucket.ErrNotFound):
@@ -222,7 +222,7 @@ func (f *FileCache) removeLocked(o *OpenFile) {
 // Keep drops the files that are not live in the catalog any more, so that the
 // disk gives back the space of those whose objects are deleted. What is in use is
 // closed by its last release. Decoded pages of them are left to age.
-func (f *FileCache) Keep(live *catalog.Snapshot) {
+func (f *FileCache) Keep(live *manifest.Snapshot) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.open) == 0 || f.keptVersion == live.Version() && f.keptOpened == f.opened {
@@ -264,7 +264,7 @@ func (f *FileCache) Close() error {
 // OpenFile is one open file. What it points to belongs to the cache; it may be used until
 // it is released.
 type OpenFile struct {
-	Entry       *catalog.File
+	Entry       *manifest.File
 	ready       chan struct{} // Closed when what follows is set.
 	err         error
 	object      bucket.Object
@@ -279,7 +279,7 @@ type OpenFile struct {
 
 // OpenObject reads the root of the index of an object that is open. It is not in any cache: the
 // object stays the caller's.
-func OpenObject(o bucket.Object, file *catalog.File) (*OpenFile, error) {
+func OpenObject(o bucket.Object, file *manifest.File) (*OpenFile, error) {
 	f := &OpenFile{Entry: file, object: o}
 	var err error
 	if file.Kind.Resolution() > 0 {
@@ -301,7 +301,7 @@ func (o *OpenFile) close() {
 }
 
 // Exemplars reads a file of exemplars. It is not kept in the cache.
-func (f *FileCache) Exemplars(ctx context.Context, file *catalog.File) (*block.Exemplars, error) {
+func (f *FileCache) Exemplars(ctx context.Context, file *manifest.File) (*block.Exemplars, error) {
 	o, err := f.object(ctx, file)
 	if err != nil {
 		return nil, err
@@ -319,7 +319,7 @@ const (
 )
 
 // eachFile calls fn with the position of each file, concurrently. It returns the error for the first file that fails.
-func (f *FileCache) eachFile(ctx context.Context, files []*catalog.File, fn func(i int) error) error {
+func (f *FileCache) eachFile(ctx context.Context, files []*manifest.File, fn func(i int) error) error {
 	workers := work.Cores()
 	if _, remote := f.bucket.(bucket.Sized); remote {
 		workers = lookupsPerCore * workers

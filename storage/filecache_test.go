@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -28,7 +28,7 @@ func TestForgetClosesRemovedFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var removed *catalog.File
+	var removed *manifest.File
 	for f := range r.store.Snapshot().All() {
 		removed = f
 	}
@@ -40,7 +40,7 @@ func TestForgetClosesRemovedFiles(t *testing.T) {
 	if n := open(); n != 2 {
 		t.Fatalf("%d files open, both are live", n)
 	}
-	if _, err := r.catalog.Commit(ctx, catalog.Edit{Token: "remove", Remove: []string{removed.ID}}); err != nil {
+	if _, err := r.catalog.Commit(ctx, manifest.Edit{Token: "remove", Remove: []string{removed.ID}}); err != nil {
 		t.Fatal(err)
 	}
 	r.store.files.Keep(r.catalog.Snapshot())
@@ -63,7 +63,7 @@ func TestForgetClosesRemovedFiles(t *testing.T) {
 		t.Errorf("%d samples are left", got)
 	}
 	for f := range r.store.Snapshot().All() {
-		if _, err := r.catalog.Commit(ctx, catalog.Edit{Token: "remove the other", Remove: []string{f.ID}}); err != nil {
+		if _, err := r.catalog.Commit(ctx, manifest.Edit{Token: "remove the other", Remove: []string{f.ID}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -137,7 +137,7 @@ func (p *panicking) Open(context.Context, string) (bucket.Object, error) {
 // A file whose opening panics is opened again by the next query.
 func TestOpeningAgainAfterAPanic(t *testing.T) {
 	b := &panicking{}
-	c, file := newFileCache(b, 1<<20, 0), &catalog.File{ID: "a", Kind: catalog.Samples}
+	c, file := newFileCache(b, 1<<20, 0), &manifest.File{ID: "a", Kind: manifest.Samples}
 	func() {
 		defer func() { _ = recover() }()
 		_, _ = c.Acquire(t.Context(), file)

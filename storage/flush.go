@@ -10,7 +10,7 @@ import (
 
 	"herringbone/internal/instrument"
 	"herringbone/internal/work"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -417,7 +417,7 @@ func (s *Store) flush(ctx context.Context, g *generation) (err error) {
 	now, err := s.catalog.Commit(ctx, edit)
 	if err != nil {
 		err = fmt.Errorf("commit: %w", err)
-		if errors.Is(err, catalog.ErrUnchanged) {
+		if errors.Is(err, manifest.ErrUnchanged) {
 			err = errors.Join(err, s.discard(files))
 		}
 		return err

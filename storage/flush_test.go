@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -51,7 +51,7 @@ func TestExemplarsAreRestoredDuringAFlush(t *testing.T) {
 	if day == at {
 		t.Error("nothing was restored")
 	}
-	if list := in.catalog.Snapshot().Files(series.DefaultTenant, catalog.Exemplars, at, at); len(list) != 1 {
+	if list := in.catalog.Snapshot().Files(series.DefaultTenant, manifest.Exemplars, at, at); len(list) != 1 {
 		t.Errorf("%d files have the exemplar that was there", len(list))
 	}
 }
@@ -90,7 +90,7 @@ func TestFlushLeavesWhatIsFrozenMeanwhile(t *testing.T) {
 // mergeFlushed takes the place of all flushed files, as compaction does.
 func mergeFlushed(t *testing.T, in *Store, n int) {
 	t.Helper()
-	edit := catalog.Edit{Token: fmt.Sprintf("merged/%d", n)}
+	edit := manifest.Edit{Token: fmt.Sprintf("merged/%d", n)}
 	for f := range in.catalog.Snapshot().All() {
 		if f.Level == 0 {
 			edit.Remove = append(edit.Remove, f.ID)

@@ -18,8 +18,8 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -32,7 +32,7 @@ const (
 )
 
 // writeFiles returns the files written so far also when it fails. It counts what is in them.
-func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesByDay) (files []catalog.File, err error) {
+func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesByDay) (files []manifest.File, err error) {
 	if g.Bytes() >= collectEarlyFrom {
 		writing, stop := context.WithCancel(ctx)
 		defer stop()
@@ -69,7 +69,7 @@ func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesB
 }
 
 // writeTenant is writeFiles for one tenant.
-func (s *Store) writeTenant(ctx context.Context, m *head.Tenant, counted *samplesByDay) (files []catalog.File, err error) {
+func (s *Store) writeTenant(ctx context.Context, m *head.Tenant, counted *samplesByDay) (files []manifest.File, err error) {
 	spellings := s.catalog.Snapshot().Spellings(m.ID)
 	partitions, total := s.partitions(m), 0
 	for _, p := range partitions {
@@ -100,7 +100,7 @@ func (s *Store) writeTenant(ctx context.Context, m *head.Tenant, counted *sample
 
 // writeExemplars writes a memory's exemplars, one file a day, or a larger unit as
 // for samples. It returns the files written so far also when it fails.
-func (s *Store) writeExemplars(ctx context.Context, m *head.Tenant) ([]catalog.File, error) {
+func (s *Store) writeExemplars(ctx context.Context, m *head.Tenant) ([]manifest.File, error) {
 	rows := map[int64]int64{}
 	all := m.All()
 	dated := make([]map[int64][]series.Exemplar, len(all)) // Read once: Restore may add to them.
@@ -128,10 +128,10 @@ func (s *Store) writeExemplars(ctx context.Context, m *head.Tenant) ([]catalog.F
 			e.Exemplars = append(e.Exemplars, byDay[day]...)
 		}
 	}
-	var files []catalog.File
+	var files []manifest.File
 	for i, list := range byUnit {
 		slices.SortFunc(list, func(a, b series.ExemplarSeries) int { return series.Compare(a.Labels, b.Labels) })
-		f, err := s.writeObject(ctx, m.ID, partition{unit: units[i]}, catalog.Exemplars, func(w io.Writer) (block.Meta, error) {
+		f, err := s.writeObject(ctx, m.ID, partition{unit: units[i]}, manifest.Exemplars, func(w io.Writer) (block.Meta, error) {
 			return block.WriteExemplars(w, list)
 		})
 		if err != nil {
@@ -157,7 +157,7 @@ func (s *Store) flushUrgent() bool {
 
 // writePartition writes one level-0 file. It returns nil if there was nothing to
 // write.
-func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, o block.Options, counted *samplesByDay) (*catalog.File, error) {
+func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, o block.Options, counted *samplesByDay) (*manifest.File, error) {
 	o.Labels, o.Writer = labelNames(p.series), s.opts.Node
 	o.CatalogVersion = s.catalog.Snapshot().Version()
 	var fieldSet int64
@@ -168,7 +168,7 @@ func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition
 		}
 		o.Iceberg, o.Fields, fieldSet = true, fields.List(), fields.Set()
 	}
-	f, err := s.writeObject(ctx, t, p, catalog.Samples, func(w io.Writer) (block.Meta, error) {
+	f, err := s.writeObject(ctx, t, p, manifest.Samples, func(w io.Writer) (block.Meta, error) {
 		bw, err := block.NewWriter(w, o)
 		if err != nil {
 			return block.Meta{}, err
@@ -199,7 +199,7 @@ func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition
 }
 
 // writeObject makes one object, filled by fill, and describes it.
-func (s *Store) writeObject(ctx context.Context, t series.Tenant, p partition, kind catalog.Kind, fill func(io.Writer) (block.Meta, error)) (_ *catalog.File, err error) {
+func (s *Store) writeObject(ctx context.Context, t series.Tenant, p partition, kind manifest.Kind, fill func(io.Writer) (block.Meta, error)) (_ *manifest.File, err error) {
 	id := ulid.Make().String()
 	name := series.ObjectName(t, kind, p.unit.Day, p.unit.Days, p.key, 0, id)
 	ctx, span := instrument.Step(ctx, "write file")
@@ -218,7 +218,7 @@ func (s *Store) writeObject(ctx context.Context, t series.Tenant, p partition, k
 	if meta.Rows == 0 {
 		return nil, nil
 	}
-	f := &catalog.File{
+	f := &manifest.File{
 		ID: id, Tenant: t, Kind: kind, Day: p.unit.Day, Days: p.unit.Days, Partition: p.key, Level: 0, Name: name,
 		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC,
 		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT,
@@ -236,12 +236,12 @@ func (s *Store) writeObject(ctx context.Context, t series.Tenant, p partition, k
 
 // reopen is an error if queries could not open a file that was just written: its samples
 // then stay in memory and in the log. It reads the index and the footer.
-func (s *Store) reopen(ctx context.Context, f *catalog.File) error {
+func (s *Store) reopen(ctx context.Context, f *manifest.File) error {
 	o, err := bucket.OpenSized(ctx, s.bucket, f.Name, f.Size)
 	if err != nil {
 		return err
 	}
-	if f.Kind == catalog.Exemplars {
+	if f.Kind == manifest.Exemplars {
 		err = block.CheckExemplars(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
 		return errors.Join(err, o.Close())
 	}
@@ -265,7 +265,7 @@ func labelNames(list []*head.Chunks) []string {
 
 // discard removes the objects of a flush that was not committed. Their names are
 // new and known to nobody else.
-func (s *Store) discard(files []catalog.File) error {
+func (s *Store) discard(files []manifest.File) error {
 	var errs []error
 	for _, f := range files {
 		errs = append(errs, s.bucket.Delete(context.Background(), f.Name))

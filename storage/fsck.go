@@ -21,6 +21,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -74,8 +75,8 @@ func (f *checker) checkWAL(ctx context.Context) error {
 	if err := f.checkLog(ctx, "wal", done); err != nil && !errors.Is(err, os.ErrNotExist) { // Cluster nodes have none.
 		return err
 	}
-	for shard := range catalog.MostShards {
-		if err := f.checkLog(ctx, catalog.ShardDir(shard), f.catalog.Snapshot().ShardFlushed(shard)); err != nil && !errors.Is(err, os.ErrNotExist) {
+	for shard := range manifest.MostShards {
+		if err := f.checkLog(ctx, manifest.ShardDir(shard), f.catalog.Snapshot().ShardFlushed(shard)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}
@@ -187,7 +188,7 @@ func (f *checker) fault(ctx context.Context, kind FindingKind, err error) error 
 }
 
 // checkFile returns what is wrong with a file, if something is.
-func (f *checker) checkFile(ctx context.Context, file *catalog.File) (FindingKind, error) {
+func (f *checker) checkFile(ctx context.Context, file *manifest.File) (FindingKind, error) {
 	o, err := f.bucket.Open(ctx, file.Name)
 	if errors.Is(err, bucket.ErrNotFound) {
 		return missing, fmt.Errorf("file %s is listed in the catalog but missing from the bucket", file.Name)
@@ -213,8 +214,8 @@ func (f *checker) checkFile(ctx context.Context, file *catalog.File) (FindingKin
 }
 
 // checkContents reads a file whole and compares it with its catalog row.
-func checkContents(ctx context.Context, o bucket.Object, file *catalog.File) error {
-	if file.Kind == catalog.Exemplars {
+func checkContents(ctx context.Context, o bucket.Object, file *manifest.File) error {
+	if file.Kind == manifest.Exemplars {
 		_, err := block.OpenExemplars(o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
 		return err
 	}
@@ -337,7 +338,7 @@ func (f *checker) recordOrphans(ctx context.Context, orphans []string) error {
 // at the same time. What the catalog alone can tell is told by its own check.
 func (f *checker) checkOverlaps(ctx context.Context) error {
 	for _, files := range f.cutFiles() {
-		slices.SortFunc(files, func(a, b *catalog.File) int { return cmp.Compare(a.MinName, b.MinName) })
+		slices.SortFunc(files, func(a, b *manifest.File) int { return cmp.Compare(a.MinName, b.MinName) })
 		for i, a := range files {
 			for _, b := range files[i+1:] {
 				if b.MinName > a.MaxName {
@@ -357,13 +358,13 @@ func (f *checker) checkOverlaps(ctx context.Context) error {
 
 // cutFiles returns the compacted files, those of one partition, kind and level
 // together.
-func (f *checker) cutFiles() map[catalog.File][]*catalog.File {
-	groups := map[catalog.File][]*catalog.File{}
+func (f *checker) cutFiles() map[manifest.File][]*manifest.File {
+	groups := map[manifest.File][]*manifest.File{}
 	for file := range f.catalog.Snapshot().All() {
-		if file.Level == 0 || file.Kind == catalog.Exemplars || file.MaxName == "" || f.damaged[file.ID] {
+		if file.Level == 0 || file.Kind == manifest.Exemplars || file.MaxName == "" || f.damaged[file.ID] {
 			continue
 		}
-		key := catalog.File{Tenant: file.Tenant, Kind: file.Kind, Level: file.Level, Day: file.Day, Days: file.Days, Partition: file.Partition}
+		key := manifest.File{Tenant: file.Tenant, Kind: file.Kind, Level: file.Level, Day: file.Day, Days: file.Days, Partition: file.Partition}
 		groups[key] = append(groups[key], file)
 	}
 	return groups
@@ -371,9 +372,9 @@ func (f *checker) cutFiles() map[catalog.File][]*catalog.File {
 
 // checkPair reports how many series are in both files at the same time, and
 // names the first.
-func (f *checker) checkPair(ctx context.Context, a, b *catalog.File) error {
+func (f *checker) checkPair(ctx context.Context, a, b *manifest.File) error {
 	var pair [2]*OpenFile
-	for i, file := range []*catalog.File{a, b} {
+	for i, file := range []*manifest.File{a, b} {
 		o, err := f.bucket.Open(ctx, file.Name)
 		if err != nil {
 			return fmt.Errorf("open %s: %w", file.Name, err)

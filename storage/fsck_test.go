@@ -14,7 +14,7 @@ import (
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/fsys"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -49,7 +49,7 @@ func TestFsckKnowsOrphans(t *testing.T) {
 	r.append(floats("m", 1000))
 	r.flush()
 	for f := range r.store.Snapshot().All() {
-		if _, err := r.catalog.Commit(ctx, catalog.Edit{Token: "remove", Remove: []string{f.ID}}); err != nil {
+		if _, err := r.catalog.Commit(ctx, manifest.Edit{Token: "remove", Remove: []string{f.ID}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -102,15 +102,15 @@ func TestFsckNamesQuarantinedFiles(t *testing.T) {
 // series at one time.
 func TestFsckFindsSeriesInTwoFilesOfALevel(t *testing.T) {
 	r := newRig(t, nil)
-	put := func(job string, times ...int64) catalog.File {
+	put := func(job string, times ...int64) manifest.File {
 		t.Helper()
 		m := merged{labels: promlabels.FromStrings("__name__", "m", "job", job), parts: []*series.Samples{{}}}
 		for _, ts := range times {
 			m.parts[0].AppendFloat(ts, 1, 0)
 		}
-		f := catalog.File{Kind: catalog.Samples, Days: 1, Level: 2}
+		f := manifest.File{Kind: manifest.Samples, Days: 1, Level: 2}
 		r.put(&f, fillSamples([]*merged{&m}))
-		if _, err := r.catalog.Commit(context.Background(), catalog.Edit{Token: f.ID, Add: []catalog.File{f}}); err != nil {
+		if _, err := r.catalog.Commit(context.Background(), manifest.Edit{Token: f.ID, Add: []manifest.File{f}}); err != nil {
 			t.Fatal(err)
 		}
 		return f
@@ -126,7 +126,7 @@ func TestFsckFindsSeriesInTwoFilesOfALevel(t *testing.T) {
 // The logs that a node has as one of a cluster are read as well.
 func TestFsckFindsDamageInTheLogOfACluster(t *testing.T) {
 	r := newRig(t, nil)
-	dir := filepath.Join(r.dir, catalog.ShardDir(1))
+	dir := filepath.Join(r.dir, manifest.ShardDir(1))
 	if err := fsys.MkdirAll(r.fs, dir); err != nil {
 		t.Fatal(err)
 	}

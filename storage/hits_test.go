@@ -11,7 +11,7 @@ import (
 
 	"herringbone/internal/seed"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -39,7 +39,7 @@ func hitsInFile(t testing.TB, order int32, all []promlabels.Labels) []hit {
 	if err != nil {
 		t.Fatal(err)
 	}
-	entry := &catalog.File{Size: m.Size, Tail: m.Size - m.Tail, TailCRC: m.TailCRC}
+	entry := &manifest.File{Size: m.Size, Tail: m.Size - m.Tail, TailCRC: m.TailCRC}
 	f, err := OpenObject(objectInMemory{bytes.NewReader(buf.Bytes())}, entry)
 	if err != nil {
 		t.Fatal(err)

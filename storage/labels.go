@@ -13,8 +13,8 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
@@ -95,7 +95,7 @@ func (s *Store) eachIndex(ctx context.Context, t series.Tenant, q series.Query, 
 	if err != nil {
 		return nil, err
 	}
-	files := append(snapshot.Files(t, catalog.Samples, q.MinT, q.MaxT, q.Matchers...), samplesDroppedFiles(snapshot, t, &q)...)
+	files := append(snapshot.Files(t, manifest.Samples, q.MinT, q.MaxT, q.Matchers...), samplesDroppedFiles(snapshot, t, &q)...)
 	inFiles := stringSet{memory: queries.ReservationOf(ctx), has: map[string]struct{}{}}
 	err = s.files.eachFile(ctx, files, func(i int) error {
 		return ask.inFile(ctx, s.files, files[i], snapshot.Mask(files[i]), q, func(list []string) error { return inFiles.add(ctx, list) })
@@ -170,7 +170,7 @@ func (a *labelQuestions) inMemory(ctx context.Context, m *head.Tenant, q series.
 
 // inFile searches one file. If tombstones apply to it, it looks at each matching series. Otherwise a lookup without matchers
 // covers the whole time of the file, so that it reads no series.
-func (a *labelQuestions) inFile(ctx context.Context, cache *FileCache, f *catalog.File, mask catalog.Mask, q series.Query, add func([]string) error) error {
+func (a *labelQuestions) inFile(ctx context.Context, cache *FileCache, f *manifest.File, mask manifest.Mask, q series.Query, add func([]string) error) error {
 	o, err := cache.Acquire(ctx, f)
 	if err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/internal/instrument"
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -98,12 +98,12 @@ func (s *Store) activeSeries() (n int) {
 	return n
 }
 
-func (m *metrics) flushed(files []catalog.File, d time.Duration) {
+func (m *metrics) flushed(files []manifest.File, d time.Duration) {
 	m.flushes.Inc()
 	m.flushSeconds.Observe(d.Seconds())
 	for _, f := range files {
 		m.flushedBy.Add(float64(f.Size))
-		if f.Kind == catalog.Samples {
+		if f.Kind == manifest.Samples {
 			m.flushedSamples.Add(float64(f.Rows))
 		}
 	}
@@ -183,19 +183,19 @@ func (p *spreadMetrics) scattered(log *slog.Logger, now time.Time, t series.Tena
 // tenantMetrics tells what each tenant has: series that are known, and files.
 type tenantMetrics struct {
 	known    func() map[series.Tenant]int
-	snapshot func() *catalog.Snapshot
+	snapshot func() *manifest.Snapshot
 
 	series, files, bytes, rows *prometheus.Desc
 
 	mu   sync.Mutex // Guards what follows.
-	of   *catalog.Snapshot
+	of   *manifest.Snapshot
 	sums map[series.Tenant]tenantFiles // Those of the snapshot.
 }
 
 // tenantFiles is what the files of a tenant come to.
 type tenantFiles struct{ files, bytes, rows int64 }
 
-func newTenantMetrics(known func() map[series.Tenant]int, snapshot func() *catalog.Snapshot) *tenantMetrics {
+func newTenantMetrics(known func() map[series.Tenant]int, snapshot func() *manifest.Snapshot) *tenantMetrics {
 	return &tenantMetrics{
 		known: known, snapshot: snapshot,
 		series: prometheus.NewDesc("herringbone_tenant_known_series", "Number of active series per tenant on this node: those written to within storage.series_idle or not yet flushed.", []string{"tenant"}, nil),

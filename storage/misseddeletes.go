@@ -11,6 +11,7 @@ import (
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -21,7 +22,7 @@ import (
 type deleteTracker struct {
 	mu       sync.Mutex
 	checked  int64                // No delete up to this catalog version applies to memory.
-	answered map[string]time.Time // By catalog.Tombstone.Key.
+	answered map[string]time.Time // By manifest.Tombstone.Key.
 }
 
 // answerLifetime bounds the memory for deletes that never commit. One that takes longer counts as missed, which only costs a flush.
@@ -49,10 +50,10 @@ func (d *deleteTracker) advance(version int64) {
 	d.checked = max(d.checked, version)
 }
 
-func (d *deleteTracker) known() *catalog.KnownDeletes {
+func (d *deleteTracker) known() *manifest.KnownDeletes {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return &catalog.KnownDeletes{Through: d.checked, Flushed: maps.Clone(d.answered)}
+	return &manifest.KnownDeletes{Through: d.checked, Flushed: maps.Clone(d.answered)}
 }
 
 // mayMissDeletes reports whether this is an unreplicated node that shares its catalog.
@@ -63,7 +64,7 @@ func (s *Store) flushForDelete(ctx context.Context, id string, t series.Tenant, 
 	if err := s.flushMatching(ctx, t, q); err != nil || !s.mayMissDeletes() {
 		return err
 	}
-	request := catalog.Tombstone{ID: id, Tenant: t, Matchers: q.Matchers, MinT: q.MinT, MaxT: q.MaxT}
+	request := manifest.Tombstone{ID: id, Tenant: t, Matchers: q.Matchers, MinT: q.MinT, MaxT: q.MaxT}
 	s.deletes.answer(request.Key())
 	return nil
 }
@@ -143,7 +144,7 @@ func (g *generation) hasDeletedSeries() bool {
 }
 
 // knownDeletes returns the deletes that the flush of a generation does not undo, or nil if it cannot undo any.
-func (s *Store) knownDeletes(g *generation) *catalog.KnownDeletes {
+func (s *Store) knownDeletes(g *generation) *manifest.KnownDeletes {
 	if !s.mayMissDeletes() || g.Empty() {
 		return nil
 	}
@@ -181,7 +182,7 @@ func (s *Store) reportDeleted(segment uint64, d *head.Deletes) {
 	}
 	for t, n := range d.Removed {
 		s.log.Info("applied missed delete requests to a WAL segment", "segment", segment, "tenant", t, "samples", n)
-		if known := s.known.Tenant(t); known != nil && slices.ContainsFunc(d.Of(t), (*catalog.Tombstone).Erases) {
+		if known := s.known.Tenant(t); known != nil && slices.ContainsFunc(d.Of(t), (*manifest.Tombstone).Erases) {
 			known.Forget()
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -107,8 +107,8 @@ func (s *Store) template(m *head.Tenant) series.Template {
 		return tags
 	}
 	snapshot := s.catalog.Snapshot()
-	tagged := func(kind catalog.Kind) bool {
-		return slices.ContainsFunc(snapshot.Files(m.ID, kind, math.MinInt64, math.MaxInt64), func(f *catalog.File) bool { return f.Partition != "" })
+	tagged := func(kind manifest.Kind) bool {
+		return slices.ContainsFunc(snapshot.Files(m.ID, kind, math.MinInt64, math.MaxInt64), func(f *manifest.File) bool { return f.Partition != "" })
 	}
 	if len(m.All()) > smallTenantSeries || slices.ContainsFunc(snapshot.Kinds(m.ID), tagged) {
 		return series.DefaultTemplate()
@@ -172,7 +172,7 @@ func unitAt(units []series.Unit, day int64) int {
 
 // droppedUnits are, by partition key, the units of aggregates whose samples were
 // dropped.
-func droppedUnits(s *catalog.Snapshot, t series.Tenant) map[string][]series.Unit {
+func droppedUnits(s *manifest.Snapshot, t series.Tenant) map[string][]series.Unit {
 	units := map[string][]series.Unit{}
 	for _, kind := range s.Kinds(t) {
 		if kind.Resolution() == 0 {

@@ -11,7 +11,7 @@ import (
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/aggregate"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -49,7 +49,7 @@ func (r *rig) exemplars() (n int) {
 	return n
 }
 
-func (r *rig) commit(e catalog.Edit) {
+func (r *rig) commit(e manifest.Edit) {
 	r.t.Helper()
 	if _, err := r.catalog.Commit(context.Background(), e); err != nil {
 		r.t.Fatal(err)
@@ -104,9 +104,9 @@ func TestDeletesOfHiddenExemplarsAreDone(t *testing.T) {
 // the rule is relaxed.
 func TestDeletesOfWhatRetentionHidesStay(t *testing.T) {
 	dropSamples := func(r *rig) { // As a merge does with what retention hides.
-		var e catalog.Edit
+		var e manifest.Edit
 		for f := range r.store.Snapshot().All() {
-			if f.Kind == catalog.Samples {
+			if f.Kind == manifest.Samples {
 				e.Remove = append(e.Remove, f.ID)
 			}
 		}
@@ -125,8 +125,8 @@ func TestDeletesOfWhatRetentionHidesStay(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, nil)
 			write(r)
-			r.commit(catalog.Edit{Token: "expire", Tombstones: []catalog.Tombstone{{
-				ID: "expired", Tenant: tenant, Cause: catalog.Expired, Rule: "default", MinT: math.MinInt64, MaxT: aggOrigin + series.DayMillis, Created: 1,
+			r.commit(manifest.Edit{Token: "expire", Tombstones: []manifest.Tombstone{{
+				ID: "expired", Tenant: tenant, Cause: manifest.Expired, Rule: "default", MinT: math.MinInt64, MaxT: aggOrigin + series.DayMillis, Created: 1,
 			}}})
 			if d := r.delete(math.MinInt64, math.MaxInt64, equal("__name__", "m")); d.Hidden != 0 || d.Done != 0 {
 				t.Errorf("receipt %+v: nothing was visible, and something is to be hidden for good", d)
@@ -134,7 +134,7 @@ func TestDeletesOfWhatRetentionHidesStay(t *testing.T) {
 			if d := r.delete(math.MinInt64, math.MaxInt64, equal("__name__", "m")); d.Done == 0 {
 				t.Errorf("receipt %+v: an earlier delete hides it all", d)
 			}
-			r.commit(catalog.Edit{Token: "relax", Lift: []string{"expired"}})
+			r.commit(manifest.Edit{Token: "relax", Lift: []string{"expired"}})
 			buckets := 0
 			for _, a := range readAggregates(t, r.store, aggregate.Query{Query: all(), Resolution: 60 * minute, Columns: aggregate.AllColumns}) {
 				buckets += a.Len()
@@ -149,10 +149,10 @@ func TestDeletesOfWhatRetentionHidesStay(t *testing.T) {
 // Nothing needs to be read of a file to hide what is in it, so damage does not
 // hinder a delete. It is not done before the file is deleted or sound again.
 func TestDeletesHideRowsOfDamagedFiles(t *testing.T) {
-	tests := map[string]func(path string, f *catalog.File) error{
-		"missing":   func(path string, _ *catalog.File) error { return os.Remove(path) },
-		"cut short": func(path string, f *catalog.File) error { return os.Truncate(path, f.Size-5) },
-		"overwritten before its index": func(path string, f *catalog.File) error {
+	tests := map[string]func(path string, f *manifest.File) error{
+		"missing":   func(path string, _ *manifest.File) error { return os.Remove(path) },
+		"cut short": func(path string, f *manifest.File) error { return os.Truncate(path, f.Size-5) },
+		"overwritten before its index": func(path string, f *manifest.File) error {
 			b, err := os.ReadFile(path)
 			if err != nil {
 				return err
@@ -166,7 +166,7 @@ func TestDeletesHideRowsOfDamagedFiles(t *testing.T) {
 			r := newRig(t, nil)
 			r.append(floats("m", 1000, 2000, 3000))
 			r.flush()
-			var f *catalog.File
+			var f *manifest.File
 			for f = range r.store.Snapshot().All() {
 			}
 			r.append(floats("m", 4000, 5000))

@@ -13,6 +13,7 @@ import (
 	"herringbone/internal/human"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -114,8 +115,8 @@ func (s *Store) settleOtherLogs(ctx context.Context) error {
 	if !s.ownLog() {
 		return s.flushOwnLog(ctx)
 	}
-	for shard := range catalog.MostShards {
-		log := filepath.Join(s.opts.Dir, catalog.ShardDir(shard))
+	for shard := range manifest.MostShards {
+		log := filepath.Join(s.opts.Dir, manifest.ShardDir(shard))
 		left, err := wal.List(s.fs, log)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue

@@ -14,8 +14,8 @@ import (
 	"herringbone/internal/instrument"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
@@ -42,8 +42,8 @@ func (s *Store) findSeries(ctx context.Context, t series.Tenant, q series.Query,
 	if err != nil {
 		return err
 	}
-	files := snapshot.Files(t, catalog.Samples, q.MinT, q.MaxT, q.Matchers...)
-	kinds := []catalog.Kind{catalog.Samples}
+	files := snapshot.Files(t, manifest.Samples, q.MinT, q.MaxT, q.Matchers...)
+	kinds := []manifest.Kind{manifest.Samples}
 	switch {
 	case uses != nil:
 		for _, kind := range snapshot.Kinds(t) {
@@ -65,21 +65,21 @@ func (s *Store) findSeries(ctx context.Context, t series.Tenant, q series.Query,
 
 // samplesDroppedFiles returns the files of aggregates that are all that is left of some
 // samples, as far as the query may ask for them.
-func samplesDroppedFiles(snapshot *catalog.Snapshot, t series.Tenant, q *series.Query) (files []*catalog.File) {
+func samplesDroppedFiles(snapshot *manifest.Snapshot, t series.Tenant, q *series.Query) (files []*manifest.File) {
 	for _, kind := range snapshot.Kinds(t) {
 		if kind.Resolution() > 0 {
 			files = append(files, snapshot.Files(t, kind, q.MinT, q.MaxT, q.Matchers...)...)
 		}
 	}
-	return slices.DeleteFunc(files, func(f *catalog.File) bool { return !f.SamplesDropped })
+	return slices.DeleteFunc(files, func(f *manifest.File) bool { return !f.SamplesDropped })
 }
 
 // explain tells the trace, if there is one, why files are not opened.
-func (s *seriesSet) explain(snapshot *catalog.Snapshot, t series.Tenant, kinds []catalog.Kind) {
+func (s *seriesSet) explain(snapshot *manifest.Snapshot, t series.Tenant, kinds []manifest.Kind) {
 	if s.trace == nil {
 		return
 	}
-	var sum catalog.Pruning
+	var sum manifest.Pruning
 	for _, kind := range kinds {
 		p := snapshot.Explain(t, kind, s.query.MinT, s.query.MaxT, s.query.Matchers...)
 		sum.Known, sum.Time, sum.Tags, sum.Names = sum.Known+p.Known, sum.Time+p.Time, sum.Tags+p.Tags, sum.Names+p.Names
@@ -112,7 +112,7 @@ const slabSeries = 256
 // fileScan reads one file for one query.
 type fileScan struct {
 	open  *OpenFile
-	mask  catalog.Mask  // What hides rows of the file; mostly nil.
+	mask  manifest.Mask // What hides rows of the file; mostly nil.
 	found []block.Entry // The series whose samples may be read, in the file's order.
 	span  instrument.Span
 	mu    sync.Mutex // Guards what follows.
@@ -129,7 +129,7 @@ const mostFileSpans = 100
 const prefetchFrom = 8
 
 // openFiles opens files for the set and returns each one's matching series.
-func (s *seriesSet) openFiles(ctx context.Context, snapshot *catalog.Snapshot, files []*catalog.File) ([][]hit, error) {
+func (s *seriesSet) openFiles(ctx context.Context, snapshot *manifest.Snapshot, files []*manifest.File) ([][]hit, error) {
 	scans, lists := make([]*fileScan, len(files)), make([][]hit, len(files))
 	var pool block.LabelPool
 	err := s.files.eachFile(ctx, files, func(i int) (err error) {
@@ -153,7 +153,7 @@ func (s *seriesSet) openFiles(ctx context.Context, snapshot *catalog.Snapshot, f
 	return lists, nil
 }
 
-func (s *seriesSet) openFile(ctx context.Context, f *catalog.File, mask catalog.Mask, spanned bool) (*fileScan, error) {
+func (s *seriesSet) openFile(ctx context.Context, f *manifest.File, mask manifest.Mask, spanned bool) (*fileScan, error) {
 	var span instrument.Span
 	if spanned {
 		_, span = instrument.Step(ctx, "read file")
@@ -193,7 +193,7 @@ func (s *seriesSet) findIn(ctx context.Context, f *fileScan, order int32, pool *
 }
 
 // hides reports whether the mask hides all of a series that is in the query's range.
-func hides(mask catalog.Mask, e block.Entry, q *series.Query) bool {
+func hides(mask manifest.Mask, e block.Entry, q *series.Query) bool {
 	m, r := mask.Of(e.TemporaryLabels()), e.Ref()
 	return m != nil && m.Covers(max(r.MinT, q.MinT), min(r.MaxT, q.MaxT))
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -37,7 +37,7 @@ func spreadBatches(rng *rand.Rand, m *model, now time.Time, span int64, n int) (
 	return batches
 }
 
-func (r *rig) liveFiles() (files []*catalog.File) {
+func (r *rig) liveFiles() (files []*manifest.File) {
 	for f := range r.catalog.Snapshot().All() {
 		files = append(files, f)
 	}
@@ -121,7 +121,7 @@ func TestExemplarsOfManyDaysMakeFewFiles(t *testing.T) {
 	}
 	n := 0
 	for _, f := range r.liveFiles() {
-		if f.Kind == catalog.Exemplars {
+		if f.Kind == manifest.Exemplars {
 			n++
 		}
 	}
@@ -150,7 +150,7 @@ func TestLateSamplesBesideDroppedOnes(t *testing.T) {
 	march, within := series.Unit{Day: day, Days: 31}, 0
 	for _, f := range r.liveFiles() {
 		u := series.Unit{Day: f.Day, Days: f.Days}
-		if f.Kind == catalog.Samples && u.Overlaps(march) {
+		if f.Kind == manifest.Samples && u.Overlaps(march) {
 			within++
 			if !march.Contains(u) {
 				t.Errorf("a file of %v, samples of %v were dropped", u, march)

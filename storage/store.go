@@ -18,6 +18,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -156,7 +157,7 @@ func (s *Store) walDir() string {
 	if s.ownLog() {
 		return filepath.Join(s.opts.Dir, "wal")
 	}
-	return filepath.Join(s.opts.Dir, catalog.ShardDir(s.opts.Shard))
+	return filepath.Join(s.opts.Dir, manifest.ShardDir(s.opts.Shard))
 }
 
 // logName is the name under which the catalog has how much of the log is in files.
@@ -164,7 +165,7 @@ func (s *Store) logName() string {
 	if s.ownLog() {
 		return s.opts.Node
 	}
-	return catalog.ShardLog(s.opts.Shard)
+	return manifest.ShardLog(s.opts.Shard)
 }
 
 // Log is where the segments of the write-ahead log are, and what the catalog calls it.
@@ -200,19 +201,19 @@ func (s *Store) MemoryBytes() (n int64) {
 }
 
 // Snapshot returns the files that the catalog knows now, without I/O.
-func (s *Store) Snapshot() *catalog.Snapshot { return s.catalog.Snapshot() }
+func (s *Store) Snapshot() *manifest.Snapshot { return s.catalog.Snapshot() }
 
 // OpenFile returns the reader of a file with samples, from the cache of open files
 // if it is there. The caller calls release once, after its last use of the reader.
 //
 // Errors: a file that is missing or not as the catalog says wraps
 // series.ErrCorrupt.
-func (s *Store) OpenFile(ctx context.Context, f *catalog.File) (_ *block.Reader, release func(), err error) {
+func (s *Store) OpenFile(ctx context.Context, f *manifest.File) (_ *block.Reader, release func(), err error) {
 	return s.files.Samples(ctx, f)
 }
 
 // OpenAggregates is OpenFile for a file of aggregates.
-func (s *Store) OpenAggregates(ctx context.Context, f *catalog.File) (_ *block.AggregateReader, release func(), err error) {
+func (s *Store) OpenAggregates(ctx context.Context, f *manifest.File) (_ *block.AggregateReader, release func(), err error) {
 	return s.files.AggregatesOf(ctx, f)
 }
 

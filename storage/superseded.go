@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 
 	"herringbone/internal/fsys"
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -80,11 +80,11 @@ func (s *Store) skipTo(ctx context.Context, position uint64) error {
 }
 
 // flushEdit returns the commit of a segment, without its files.
-func (s *Store) flushEdit(segment, position uint64, frames map[uint64]uint64) catalog.Edit {
-	return catalog.Edit{
+func (s *Store) flushEdit(segment, position uint64, frames map[uint64]uint64) manifest.Edit {
+	return manifest.Edit{
 		Token: fmt.Sprintf("flush/%s/%d", s.logName(), segment),
-		WAL:   &catalog.WALPosition{Node: s.logName(), Segment: position},
-		Flush: &catalog.Flush{Segment: segment, Frames: frames},
+		WAL:   &manifest.WALPosition{Node: s.logName(), Segment: position},
+		Flush: &manifest.Flush{Segment: segment, Frames: frames},
 	}
 }
 

@@ -12,13 +12,14 @@ import (
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // tables are the union of several lists, by metric.
-type tables map[string]catalog.Table
+type tables map[string]manifest.Table
 
-func (u tables) add(t *catalog.Table) {
+func (u tables) add(t *manifest.Table) {
 	if known, ok := u[t.Metric]; ok {
 		u[t.Metric] = known.Union(t)
 		return
@@ -37,8 +38,8 @@ func (u tables) addView(view *head.View, t series.Tenant) {
 	}
 }
 
-func (u tables) sorted() []catalog.Table {
-	return slices.SortedFunc(maps.Values(u), func(a, b catalog.Table) int { return cmp.Compare(a.Metric, b.Metric) })
+func (u tables) sorted() []manifest.Table {
+	return slices.SortedFunc(maps.Values(u), func(a, b manifest.Table) int { return cmp.Compare(a.Metric, b.Metric) })
 }
 
 // tablesMost is how long other nodes are waited for.
@@ -50,7 +51,7 @@ const tablesMost = 10 * time.Second
 // label names in it are shared: do not modify them.
 //
 // Errors: those of View and of catalog.Catalog.Current.
-func (s *Store) Tables(t series.Tenant) ([]catalog.Table, error) {
+func (s *Store) Tables(t series.Tenant) ([]manifest.Table, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), tablesMost)
 	defer cancel()
 	if err := s.currentTables(ctx); err != nil {
@@ -60,7 +61,7 @@ func (s *Store) Tables(t series.Tenant) ([]catalog.Table, error) {
 }
 
 // allTables is Tables after currentTables.
-func (s *Store) allTables(ctx context.Context, t series.Tenant) ([]catalog.Table, error) {
+func (s *Store) allTables(ctx context.Context, t series.Tenant) ([]manifest.Table, error) {
 	union := tables{}
 	view, err := s.viewWithOthers(ctx, t, func() ([]*head.Generation, error) {
 		theirs, err := s.opts.Others.Tables(ctx, t)
@@ -93,33 +94,33 @@ func (s *Store) currentTables(ctx context.Context) error {
 }
 
 // Table returns the table of one metric, likewise; ok is false if there is none.
-func (s *Store) Table(t series.Tenant, metric string) (_ catalog.Table, ok bool, err error) {
+func (s *Store) Table(t series.Tenant, metric string) (_ manifest.Table, ok bool, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), tablesMost)
 	defer cancel()
 	if err := s.currentTables(ctx); err != nil {
-		return catalog.Table{}, false, err
+		return manifest.Table{}, false, err
 	}
 	if !s.AsksOthers(t) {
 		return s.localTable(t, metric)
 	}
 	all, err := s.allTables(ctx, t)
-	i, ok := slices.BinarySearchFunc(all, metric, func(t catalog.Table, m string) int { return cmp.Compare(t.Metric, m) })
+	i, ok := slices.BinarySearchFunc(all, metric, func(t manifest.Table, m string) int { return cmp.Compare(t.Metric, m) })
 	if err != nil || !ok {
-		return catalog.Table{}, false, err
+		return manifest.Table{}, false, err
 	}
 	return all[i], true, nil
 }
 
 // localTable is Table for this node's memory and snapshot.
-func (s *Store) localTable(t series.Tenant, metric string) (_ catalog.Table, ok bool, err error) {
+func (s *Store) localTable(t series.Tenant, metric string) (_ manifest.Table, ok bool, err error) {
 	view, err := s.View()
 	if err != nil {
-		return catalog.Table{}, false, err
+		return manifest.Table{}, false, err
 	}
 	defer view.Close()
 	snapshot := s.catalog.Snapshot()
 	view.DropFlushed(snapshot.ShardFlushed(s.opts.Shard))
-	union := catalog.Table{Tenant: t, Metric: metric}
+	union := manifest.Table{Tenant: t, Metric: metric}
 	for _, g := range view.Generations {
 		if m := g.Tenant(t); m != nil {
 			if table, found := m.Table(metric); found {
@@ -149,7 +150,7 @@ func backfillTables(ctx context.Context, c *catalog.Catalog, opened *FileCache, 
 	found := tableUnion{}
 	complete := true
 	for f := range snapshot.All() {
-		if f.Kind != catalog.Samples {
+		if f.Kind != manifest.Samples {
 			continue
 		}
 		err := backfillFile(ctx, opened, f, found)
@@ -161,7 +162,7 @@ func backfillTables(ctx context.Context, c *catalog.Catalog, opened *FileCache, 
 			return fmt.Errorf("backfill tables: %w", err)
 		}
 	}
-	edit := catalog.Edit{Token: tablesToken, Tables: found.sorted(), TablesComplete: complete}
+	edit := manifest.Edit{Token: tablesToken, Tables: found.sorted(), TablesComplete: complete}
 	if !complete {
 		edit.Token = fmt.Sprintf("%s/%d", tablesToken, snapshot.Version())
 	}
@@ -171,7 +172,7 @@ func backfillTables(ctx context.Context, c *catalog.Catalog, opened *FileCache, 
 	return nil
 }
 
-func backfillFile(ctx context.Context, opened *FileCache, f *catalog.File, found tableUnion) error {
+func backfillFile(ctx context.Context, opened *FileCache, f *manifest.File, found tableUnion) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -185,20 +186,20 @@ func backfillFile(ctx context.Context, opened *FileCache, f *catalog.File, found
 		return fmt.Errorf("read metric names from file %s: %w", f.Name, err)
 	}
 	for _, m := range metrics {
-		found.add(catalog.Table{Tenant: f.Tenant, Metric: m.Name, Labels: m.Labels, Histograms: m.Histograms, Starts: m.Starts})
+		found.add(manifest.Table{Tenant: f.Tenant, Metric: m.Name, Labels: m.Labels, Histograms: m.Histograms, Starts: m.Starts})
 	}
 	return nil
 }
 
 // tableUnion collects tables of several tenants.
-type tableUnion map[tableKey]catalog.Table
+type tableUnion map[tableKey]manifest.Table
 
 type tableKey struct {
 	tenant series.Tenant
 	metric string
 }
 
-func (u tableUnion) add(t catalog.Table) {
+func (u tableUnion) add(t manifest.Table) {
 	key := tableKey{t.Tenant, t.Metric}
 	if known, ok := u[key]; ok {
 		t = known.Union(&t)
@@ -206,8 +207,8 @@ func (u tableUnion) add(t catalog.Table) {
 	u[key] = t
 }
 
-func (u tableUnion) sorted() []catalog.Table {
-	return slices.SortedFunc(maps.Values(u), func(a, b catalog.Table) int {
+func (u tableUnion) sorted() []manifest.Table {
+	return slices.SortedFunc(maps.Values(u), func(a, b manifest.Table) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Metric, b.Metric))
 	})
 }

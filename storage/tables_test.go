@@ -15,14 +15,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // tellTables adds to want what a batch says of tables.
 func tellTables(want tableUnion, b *series.Batch) {
 	storageEach(b, func(ls promlabels.Labels, _ int64, p point) {
-		t := catalog.Table{Tenant: tenant, Metric: ls.Get("__name__"), Histograms: p.hist != nil, Starts: p.start != 0}
+		t := manifest.Table{Tenant: tenant, Metric: ls.Get("__name__"), Histograms: p.hist != nil, Starts: p.start != 0}
 		ls.Range(func(l promlabels.Label) {
 			if l.Name != "__name__" {
 				t.Labels = append(t.Labels, l.Name)
@@ -93,7 +93,7 @@ func (s *Store) backfillTablesAgain(t *testing.T, want tableUnion) {
 	t.Helper()
 	found := tableUnion{}
 	for f := range s.Snapshot().All() {
-		if f.Kind == catalog.Samples {
+		if f.Kind == manifest.Samples {
 			if err := backfillFile(t.Context(), s.files, f, found); err != nil {
 				t.Fatal(err)
 			}
@@ -307,7 +307,7 @@ func TestTablesWhileWriting(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				want := catalog.Table{Tenant: tenant, Metric: name, Labels: []string{"l"}, Histograms: true, Starts: true}
+				want := manifest.Table{Tenant: tenant, Metric: name, Labels: []string{"l"}, Histograms: true, Starts: true}
 				if got, ok, err := r.store.Table(tenant, name); err != nil || !ok || !cmp.Equal(want, got) {
 					t.Errorf("%+v, %v, %v", got, ok, err)
 				}

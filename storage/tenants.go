@@ -11,8 +11,8 @@ import (
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -63,11 +63,11 @@ func (s *Store) EraseTenant(ctx context.Context, t series.Tenant) (string, error
 	if err := s.flushShardsOf(ctx, t); err != nil {
 		return "", fmt.Errorf("flush the tenant's nodes: %w", err)
 	}
-	request, err := s.delete(ctx, t, math.MinInt64, math.MaxInt64, []*promlabels.Matcher{catalog.AllSeries}, true)
+	request, err := s.delete(ctx, t, math.MinInt64, math.MaxInt64, []*promlabels.Matcher{manifest.AllSeries}, true)
 	if err != nil {
 		return "", err
 	}
-	_, err = s.catalog.Commit(ctx, catalog.Edit{Token: "erase/" + request.ID, Erase: &catalog.Erasure{Tenant: t, Request: request.ID}})
+	_, err = s.catalog.Commit(ctx, manifest.Edit{Token: "erase/" + request.ID, Erase: &manifest.Erasure{Tenant: t, Request: request.ID}})
 	return request.ID, err
 }
 
@@ -88,7 +88,7 @@ func (s *Store) RestoreActiveSeries(ctx context.Context, t series.Tenant, keeps 
 	q := series.Query{MinT: now.Add(-o.SeriesIdle).UnixMilli(), MaxT: math.MaxInt64}
 	scratch := head.NewScratch()
 	var key []byte
-	for _, f := range slices.Backward(snapshot.Files(t, catalog.Samples, q.MinT, q.MaxT)) { // The newest sets the idle time.
+	for _, f := range slices.Backward(snapshot.Files(t, manifest.Samples, q.MinT, q.MaxT)) { // The newest sets the idle time.
 		file, err := s.files.Acquire(ctx, f)
 		if err != nil {
 			return err

@@ -17,6 +17,7 @@ import (
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -380,7 +381,7 @@ func (u *Usage) seriesOf(ctx context.Context, of *usage.Day) (usage.Day, error) 
 func (u *Usage) estimateBytes(ctx context.Context, d, of *usage.Day) error {
 	type size struct{ rows, bytes int64 }
 	sizes, all := map[string]size{}, size{}
-	for _, f := range u.store.catalog.Snapshot().Files(d.Tenant, catalog.Samples, d.Day*series.DayMillis, (d.Day+1)*series.DayMillis-1) {
+	for _, f := range u.store.catalog.Snapshot().Files(d.Tenant, manifest.Samples, d.Day*series.DayMillis, (d.Day+1)*series.DayMillis-1) {
 		r, release, err := u.store.files.Samples(ctx, f)
 		if err != nil {
 			return err

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -31,7 +31,7 @@ const maxLooks = 100
 // read's question to Others, if there are any; what it returns is in the view.
 //
 // The caller closes the view of memory when it has found its series.
-func (s *Store) readView(ctx context.Context, t series.Tenant, ask askOthers) (*head.View, *catalog.Snapshot, error) {
+func (s *Store) readView(ctx context.Context, t series.Tenant, ask askOthers) (*head.View, *manifest.Snapshot, error) {
 	if err := s.current(ctx, t); err != nil {
 		return nil, nil, err
 	}

@@ -22,7 +22,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -49,13 +49,13 @@ func writeScanFiles(b *testing.B, dir string, rows int) (days [scanDays]dayTotal
 	names, tenant := []string{"instance", "job"}, series.DefaultTenant
 	fields, err := store.catalog.Snapshot().Fields(tenant).Register(b.Context(), store.catalog, tenant, names)
 	must(err)
-	edit, partitions := catalog.Edit{Token: "benchmark"}, map[string][]labels.Labels{}
+	edit, partitions := manifest.Edit{Token: "benchmark"}, map[string][]labels.Labels{}
 	for i := range max(scanMetrics, (rows-1)/(2*scanDays*(scanSamples-1))+1) {
 		metric := fmt.Sprint("metric_", i%scanMetrics)
 		ls := labels.FromStrings("__name__", metric, "instance", fmt.Sprint("host-", i/scanMetrics), "job", fmt.Sprint("job-", i/scanMetrics%10))
 		key := series.DefaultTemplate().Key(ls)
 		if partitions[key] = append(partitions[key], ls); i < scanMetrics {
-			edit.Tables = append(edit.Tables, catalog.Table{Tenant: tenant, Metric: metric, Labels: names})
+			edit.Tables = append(edit.Tables, manifest.Table{Tenant: tenant, Metric: metric, Labels: names})
 		}
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -64,7 +64,7 @@ func writeScanFiles(b *testing.B, dir string, rows int) (days [scanDays]dayTotal
 		slices.SortFunc(list, series.Compare)
 		for half := range 2 * scanDays {
 			start, day := daysAgo(scanDays+1).UnixMilli()+int64(half)*series.DayMillis/2, &days[half/2]
-			f := catalog.File{ID: ulid.Make().String(), Tenant: tenant, Kind: catalog.Samples, Day: series.Day(start), Days: 1, Partition: key, FieldSet: fields.Set(), Writer: "benchmark", Created: start}
+			f := manifest.File{ID: ulid.Make().String(), Tenant: tenant, Kind: manifest.Samples, Day: series.Day(start), Days: 1, Partition: key, FieldSet: fields.Set(), Writer: "benchmark", Created: start}
 			f.Name = series.ObjectName(tenant, f.Kind, f.Day, 1, key, 0, f.ID)
 			out, err := store.bucket.Create(b.Context(), f.Name)
 			must(err)

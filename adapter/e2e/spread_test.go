@@ -24,6 +24,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -204,7 +205,7 @@ func shatter(t *testing.T, dir string, files int) (rows int) {
 	}
 	key := series.DefaultTemplate().Key(labels.FromStrings("__name__", "shattered"))
 	today := series.Day(time.Now().UnixMilli())
-	edit := catalog.Edit{Token: "shattered"}
+	edit := manifest.Edit{Token: "shattered"}
 	for i := range files {
 		f, err := shard(ctx, b, today-1-int64(i), key)
 		if err != nil {
@@ -213,7 +214,7 @@ func shatter(t *testing.T, dir string, files int) (rows int) {
 		rows += int(f.Rows)
 		edit.Add = append(edit.Add, f)
 	}
-	edit.Tables = []catalog.Table{{Tenant: series.DefaultTenant, Metric: "shattered", Labels: []string{"instance"}}}
+	edit.Tables = []manifest.Table{{Tenant: series.DefaultTenant, Metric: "shattered", Labels: []string{"instance"}}}
 	if _, err := c.Commit(ctx, edit); err != nil {
 		t.Fatal(err)
 	}
@@ -224,19 +225,19 @@ func shatter(t *testing.T, dir string, files int) (rows int) {
 }
 
 // shard writes one file of a day.
-func shard(ctx context.Context, b bucket.Bucket, day int64, key string) (catalog.File, error) {
+func shard(ctx context.Context, b bucket.Bucket, day int64, key string) (manifest.File, error) {
 	id := ulid.Make().String()
-	name := series.ObjectName(series.DefaultTenant, catalog.Samples, day, 1, key, 0, id)
+	name := series.ObjectName(series.DefaultTenant, manifest.Samples, day, 1, key, 0, id)
 	o, err := b.Create(ctx, name)
 	if err != nil {
-		return catalog.File{}, err
+		return manifest.File{}, err
 	}
 	defer o.Abort() // Harmless after Commit.
 	options := block.LevelOptions(0)
 	options.Labels, options.Writer = []string{"instance"}, "old"
 	w, err := block.NewWriter(o, options)
 	if err != nil {
-		return catalog.File{}, err
+		return manifest.File{}, err
 	}
 	for s := range 2 {
 		var samples series.Samples
@@ -244,15 +245,15 @@ func shard(ctx context.Context, b bucket.Bucket, day int64, key string) (catalog
 			samples.AppendFloat(day*series.DayMillis+i*3_600_000+(day%1000+1000)%1000, float64(i), 0)
 		}
 		if err := w.Append(labels.FromStrings("__name__", "shattered", "instance", fmt.Sprint("host-", s)), &samples); err != nil {
-			return catalog.File{}, err
+			return manifest.File{}, err
 		}
 	}
 	meta, err := w.Close()
 	if err == nil {
 		err = o.Commit()
 	}
-	return catalog.File{
-		ID: id, Tenant: series.DefaultTenant, Kind: catalog.Samples, Day: day, Days: 1, Partition: key, Name: name,
+	return manifest.File{
+		ID: id, Tenant: series.DefaultTenant, Kind: manifest.Samples, Day: day, Days: 1, Partition: key, Name: name,
 		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC,
 		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT, MinName: meta.MinName, MaxName: meta.MaxName,
 		Writer: "default", Created: time.Now().Add(-72 * time.Hour).UnixMilli(),

@@ -25,6 +25,7 @@ import (
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
 )
@@ -256,7 +257,7 @@ func unrecoverableChanges(c *catalog.Catalog) func() int64 {
 		}
 		s := c.Snapshot()
 		sum := access + rules.Number + s.TombstonesVersion() + int64(s.Layout().Summary().Segment())
-		for shard := range catalog.MostShards {
+		for shard := range manifest.MostShards {
 			sum += int64(s.ShardFlushed(shard))
 		}
 		return sum
@@ -275,10 +276,10 @@ type Objects struct {
 	// SQLDir is a directory on the same file system as the files of Path.
 	SQLDir string
 	// Path returns a local file with the file's bytes. It may soon be renamed or removed.
-	Path func(context.Context, *catalog.File) (string, error)
+	Path func(context.Context, *manifest.File) (string, error)
 	// Drop removes the local copy, so that the next Path fetches the file again. It returns
 	// false if there are no copies.
-	Drop  func(*catalog.File) bool
+	Drop  func(*manifest.File) bool
 	Close func() error
 }
 
@@ -304,8 +305,8 @@ func openDirectory(dir string, d Descriptors, reg prometheus.Registerer) (*Objec
 	background.Register(reg, "background")
 	return &Objects{
 		Bucket: b, Background: background, Stored: background, SQLDir: dir,
-		Path:  func(_ context.Context, f *catalog.File) (string, error) { return b.Path(f.Name) },
-		Drop:  func(*catalog.File) bool { return false },
+		Path:  func(_ context.Context, f *manifest.File) (string, error) { return b.Path(f.Name) },
+		Drop:  func(*manifest.File) bool { return false },
 		Close: func() error { return nil },
 	}, nil
 }
@@ -336,8 +337,8 @@ func openRemote(cfg config.Config, dir string, reg prometheus.Registerer) (_ *Ob
 	}
 	return &Objects{
 		Bucket: b, Background: b, Stored: b.Direct(), Remote: true, SQLDir: sqlDir,
-		Path:  func(ctx context.Context, f *catalog.File) (string, error) { return b.File(ctx, f.Name, f.Size) },
-		Drop:  func(f *catalog.File) bool { b.Drop(f.Name); return true },
+		Path:  func(ctx context.Context, f *manifest.File) (string, error) { return b.File(ctx, f.Name, f.Size) },
+		Drop:  func(f *manifest.File) bool { b.Drop(f.Name); return true },
 		Close: func() error { return errors.Join(b.Close(), unlock()) },
 	}, nil
 }

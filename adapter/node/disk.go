@@ -10,14 +10,14 @@ import (
 
 	"herringbone/adapter/telemetry"
 	"herringbone/internal/instrument"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // walBytes returns the size of the WAL directories. Files that disappear meanwhile do not count.
 func (n *node) walBytes() (bytes int64) {
 	dirs, _ := os.ReadDir(n.options.DataDir)
 	for _, dir := range dirs {
-		if dir.Name() != "wal" && !strings.HasPrefix(dir.Name(), catalog.ShardDir(0)) {
+		if dir.Name() != "wal" && !strings.HasPrefix(dir.Name(), manifest.ShardDir(0)) {
 			continue
 		}
 		files, _ := os.ReadDir(filepath.Join(n.options.DataDir, dir.Name()))

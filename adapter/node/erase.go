@@ -7,6 +7,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/remote/election"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -56,10 +57,10 @@ type ownDeletes struct {
 }
 
 // Receipts implements compactor.Receipts.
-func (d ownDeletes) Receipts(ctx context.Context, t series.Tenant, limit int) ([]catalog.Tombstone, error) {
+func (d ownDeletes) Receipts(ctx context.Context, t series.Tenant, limit int) ([]manifest.Tombstone, error) {
 	list, err := d.Catalog.Receipts(ctx, t, limit)
 	if access.IsOperator(ctx) {
 		return list, err
 	}
-	return slices.DeleteFunc(list, func(r catalog.Tombstone) bool { return r.ID == d.auth.LastDeletion(t) }), err
+	return slices.DeleteFunc(list, func(r manifest.Tombstone) bool { return r.ID == d.auth.LastDeletion(t) }), err
 }

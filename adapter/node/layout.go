@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"herringbone/ring"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -71,7 +71,7 @@ func onShard(do func(*ring.Ring, context.Context, int) error) layoutAction {
 }
 
 func pinTenant(ctx context.Context, r *ring.Ring, req *http.Request) error {
-	var p catalog.Placement
+	var p manifest.Placement
 	t, err := series.ParseTenant(req.PathValue("name"))
 	if err = errors.Join(err, decodeBody(req, &p)); err != nil {
 		return err

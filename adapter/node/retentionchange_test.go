@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"herringbone/adapter/config"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/usage"
 )
 
@@ -126,7 +126,7 @@ func TestRetentionRunUsesTheLatestTenantSettings(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	files := func(s *catalog.Snapshot) int { return len(s.Files("acme", catalog.Samples, 0, 1<<62)) }
+	files := func(s *manifest.Snapshot) int { return len(s.Files("acme", manifest.Samples, 0, 1<<62)) }
 	before := files(n.dir.Catalog.Snapshot())
 	if err := n.compactor.Expire(t.Context(), time.Now().Add(100*24*time.Hour)); err != nil || before == 0 || files(n.dir.Catalog.Snapshot()) == 0 {
 		t.Errorf("%d of %d files are left: %v", files(n.dir.Catalog.Snapshot()), before, err)

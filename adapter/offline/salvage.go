@@ -15,6 +15,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
 )
@@ -90,13 +91,13 @@ func recordMissingWAL(ctx context.Context, cfg config.Config, dir, walName strin
 // recordMissingShards is recordMissingWAL for a replica. If the snapshot has the slots of a quorum, the nodes that take
 // them over detect the loss instead.
 func recordMissingShards(ctx context.Context, replicas int, dir string, c *catalog.Catalog) error {
-	wals, _ := fs.Glob(os.DirFS(dir), catalog.ShardDir(0)+"*") // The pattern is valid.
+	wals, _ := fs.Glob(os.DirFS(dir), manifest.ShardDir(0)+"*") // The pattern is valid.
 	slots, err := c.Slots(ctx)
 	if err != nil || len(wals) > 0 || len(slots) > replicas/2 {
 		return err
 	}
 	for _, shard := range c.Snapshot().Layout().InUse() {
-		err = errors.Join(err, backup.RecordLoss(ctx, c, backup.Loss{WAL: catalog.ShardLog(shard), Cause: salvagedWithoutWAL}))
+		err = errors.Join(err, backup.RecordLoss(ctx, c, backup.Loss{WAL: manifest.ShardLog(shard), Cause: salvagedWithoutWAL}))
 	}
 	return err
 }

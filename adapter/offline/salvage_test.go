@@ -7,10 +7,11 @@ import (
 	"herringbone/adapter/node"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 func TestSalvageOfASharedCatalogRecordsLoss(t *testing.T) {
-	for replicas, want := range map[int]backup.Loss{1: {Node: "a"}, 3: {WAL: catalog.ShardLog(0)}} {
+	for replicas, want := range map[int]backup.Loss{1: {Node: "a"}, 3: {WAL: manifest.ShardLog(0)}} {
 		cfg, dir := config.Default(), t.TempDir()
 		c, err := node.OpenCatalog(t.Context(), cfg, dir, catalog.DefaultOptions(), nil)
 		if err != nil {

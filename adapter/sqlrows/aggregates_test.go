@@ -18,7 +18,7 @@ import (
 	"herringbone/sql"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -57,11 +57,11 @@ func (r *rig) addUnit(u unit, all map[string]labels.Labels, resolution int64) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	_, err = r.catalog.Commit(ctx, catalog.Edit{Token: id, Add: []catalog.File{{
-		ID: id, Tenant: tenant, Kind: catalog.Aggregates(resolution), Day: u.day, Days: int(u.days), Level: 2, Name: id + ".parquet",
+	_, err = r.catalog.Commit(ctx, manifest.Edit{Token: id, Add: []manifest.File{{
+		ID: id, Tenant: tenant, Kind: manifest.Aggregates(resolution), Day: u.day, Days: int(u.days), Level: 2, Name: id + ".parquet",
 		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC, Rows: meta.Rows, Series: meta.Series,
 		MinT: meta.MinT, MaxT: meta.MaxT, MinName: meta.MinName, MaxName: meta.MaxName, Writer: "x", Created: 1,
-	}}, Tables: []catalog.Table{{Tenant: tenant, Metric: "c", Labels: []string{"Zone", "job", "min"}}}})
+	}}, Tables: []manifest.Table{{Tenant: tenant, Metric: "c", Labels: []string{"Zone", "job", "min"}}}})
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -105,12 +105,12 @@ func (h aggregates) run() {
 		units = append(units, u)
 		first += days
 	}
-	name := `"c@` + strings.TrimPrefix(string(catalog.Aggregates(h.resolution)), "aggregates-") + `"`
+	name := `"c@` + strings.TrimPrefix(string(manifest.Aggregates(h.resolution)), "aggregates-") + `"`
 	h.check(name, units, "")
 	from := start + h.rng.Int64N(3*day)
 	h.check(name, units, fmt.Sprintf(" WHERE time >= make_timestamptz(%d) AND job = '1'", from*1000))
 	for range 3 {
-		t := catalog.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchType(h.rng.IntN(2)), []string{"job", "Zone", "min"}[h.rng.IntN(3)], []string{"1", "x", ""}[h.rng.IntN(3)])}}
+		t := manifest.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchType(h.rng.IntN(2)), []string{"job", "Zone", "min"}[h.rng.IntN(3)], []string{"1", "x", ""}[h.rng.IntN(3)])}}
 		t.MinT = start + h.rng.Int64N(4*day)
 		t.MaxT = t.MinT + h.rng.Int64N(h.resolution*2)
 		if h.rng.IntN(2) == 0 { // Midnight.
@@ -141,7 +141,7 @@ func (h aggregates) tables(name string) {
 		h.t.Error(diff)
 	}
 	kinds := h.mustAsk(sql.Request{SQL: "SELECT DISTINCT kind FROM system.files"})
-	if diff := gocmp.Diff([]string{string(catalog.Aggregates(h.resolution))}, kinds); diff != "" {
+	if diff := gocmp.Diff([]string{string(manifest.Aggregates(h.resolution))}, kinds); diff != "" {
 		h.t.Error(diff)
 	}
 	plan := strings.Join(h.mustAsk(sql.Request{SQL: "EXPLAIN ANALYZE VERBOSE SELECT * FROM " + name + " ORDER BY time DESC LIMIT 3"}), "\n")
@@ -186,7 +186,7 @@ func (h aggregates) unit(first, days int64) unit {
 	return u
 }
 
-func hideBuckets(u unit, t catalog.Tombstone, all map[string]labels.Labels) {
+func hideBuckets(u unit, t manifest.Tombstone, all map[string]labels.Labels) {
 	for k, a := range u.series {
 		if !t.HidesSeries(all[k]) {
 			continue

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/sql"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -17,10 +17,10 @@ import (
 // other nodes commit files in between.
 type behind struct {
 	sql.Store
-	known *catalog.Snapshot
+	known *manifest.Snapshot
 }
 
-func (b *behind) Snapshot() *catalog.Snapshot { return b.known }
+func (b *behind) Snapshot() *manifest.Snapshot { return b.known }
 
 func (b *behind) Unflushed(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
 	set, err := b.Store.Unflushed(ctx, t, q)

@@ -14,7 +14,7 @@ import (
 
 	"herringbone/sql"
 	"herringbone/sql/syntax"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -124,12 +124,12 @@ func TestSQLDeleteOverHTTP(t *testing.T) {
 			called := false
 			r := newRig(t, func(r *rig, o *sql.EngineOptions) {
 				if !tt.off {
-					o.Delete = func(_ context.Context, tenant series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (catalog.Tombstone, error) {
+					o.Delete = func(_ context.Context, tenant series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (manifest.Tombstone, error) {
 						called = true
 						if tt.fails {
-							return catalog.Tombstone{}, series.ErrOverload
+							return manifest.Tombstone{}, series.ErrOverload
 						}
-						return catalog.Tombstone{ID: "x", Hidden: 5}, nil
+						return manifest.Tombstone{ID: "x", Hidden: 5}, nil
 					}
 				}
 			})

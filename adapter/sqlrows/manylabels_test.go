@@ -12,7 +12,7 @@ import (
 
 	"herringbone/bench/workload"
 	"herringbone/sql"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // TestManyLabels: tables of many columns are made with those that a statement needs, however it asks for
@@ -78,7 +78,7 @@ func sparseLabels(r *rig, count, names int) model {
 		r.flush()
 	}
 	for i := range 8 {
-		m.hide(r.hide(catalog.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchEqual, "job", "j"+strconv.Itoa(i))}, MinT: start + 2, MaxT: start + 4}))
+		m.hide(r.hide(manifest.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchEqual, "job", "j"+strconv.Itoa(i))}, MinT: start + 2, MaxT: start + 4}))
 	}
 	return m
 }

@@ -16,7 +16,7 @@ import (
 
 	"herringbone/internal/seed"
 	"herringbone/sql"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -33,7 +33,7 @@ func (m model) write(p point) {
 	}
 }
 
-func (m model) hide(t catalog.Tombstone) {
+func (m model) hide(t manifest.Tombstone) {
 	for _, points := range m {
 		for at, p := range points {
 			if t.HidesSeries(p.ls) && at >= t.MinT && at <= t.MaxT {
@@ -129,7 +129,7 @@ func (h history) point() point {
 	return p
 }
 
-func (h history) tombstone() catalog.Tombstone {
+func (h history) tombstone() manifest.Tombstone {
 	pick := func(list ...string) string { return list[h.rng.IntN(len(list))] }
 	one := func() *labels.Matcher {
 		if h.rng.IntN(3) == 0 {
@@ -140,7 +140,7 @@ func (h history) tombstone() catalog.Tombstone {
 		}
 		return matcher(labels.MatchRegexp+labels.MatchType(h.rng.IntN(2)), pick("job", "Zone", "__name__"), pick("a.b", "a|b", ".+", "", "m0", "y.z", "é|", ".*"))
 	}
-	t := catalog.Tombstone{MinT: math.MinInt64, MaxT: math.MaxInt64, Matchers: []*labels.Matcher{one()}}
+	t := manifest.Tombstone{MinT: math.MinInt64, MaxT: math.MaxInt64, Matchers: []*labels.Matcher{one()}}
 	for h.rng.IntN(2) == 0 {
 		t.Matchers = append(t.Matchers, one())
 	}

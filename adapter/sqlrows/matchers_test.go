@@ -10,7 +10,7 @@ import (
 
 	"herringbone/internal/seed"
 	"herringbone/sql"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // Each statement must return the same rows as one whose condition only DuckDB can evaluate.
@@ -52,7 +52,7 @@ func TestHiddenRowsDoNotReachExpressions(t *testing.T) {
 	h := history{rig: newRig(t, nil)}
 	h.write(point{labels.FromStrings("__name__", "m", "pod", "xay", "host", "7"), start, 1},
 		point{labels.FromStrings("__name__", "m", "pod", "xby", "host", "secret"), start, 2})
-	h.hide(catalog.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchEqual, "pod", "xby")}, MinT: start, MaxT: start})
+	h.hide(manifest.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchEqual, "pod", "xby")}, MinT: start, MaxT: start})
 	h.same(sql.Request{SQL: "SELECT count(*) FROM m WHERE host::INT > value AND regexp_matches(pod, 'a.')", Scan: true}, []string{"1"})
 
 	other := labels.FromStrings("__name__", "m", "pod", "xcy")

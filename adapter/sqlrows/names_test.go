@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/sql"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // series1 is a series of the metric m_, which shares files with the metric m_xxxxxxxxx.
@@ -139,11 +139,11 @@ func TestSQLMetricWithZeroByte(t *testing.T) {
 // file_index and one with a zero byte, together with new ones.
 func TestSQLOfReleasedFiles(t *testing.T) {
 	r := newRig(t, nil)
-	edit := catalog.Edit{Token: "released", Tables: []catalog.Table{
+	edit := manifest.Edit{Token: "released", Tables: []manifest.Table{
 		{Tenant: tenant, Metric: "m_", Labels: []string{"Pod", "a\x00b", "file_index", "ifName", "pod"}},
 		{Tenant: tenant, Metric: "m_xxxxxxxxx", Labels: []string{"job"}},
 	}}
-	for _, f := range []catalog.File{
+	for _, f := range []manifest.File{
 		{ID: "released-1", Tail: 1862, TailCRC: 2075464030, Rows: 5, Series: 5, Seq: 1},
 		{ID: "released-2", Tail: 1671, TailCRC: 1305155352, Rows: 3, Series: 3, Seq: 2},
 	} {
@@ -152,7 +152,7 @@ func TestSQLOfReleasedFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.Name, f.Size, f.SHA256 = "default/samples/2026-01-01/__name__~8=5/L0-"+f.ID+".parquet", int64(len(b)), sha256.Sum256(b)
-		f.Tenant, f.Kind, f.Day, f.Days, f.Partition, f.Writer = tenant, catalog.Samples, start/day, 1, "__name__~8=5", "node"
+		f.Tenant, f.Kind, f.Day, f.Days, f.Partition, f.Writer = tenant, manifest.Samples, start/day, 1, "__name__~8=5", "node"
 		f.MinT, f.MaxT, f.MinName, f.MaxName = start, start, "m_", "m_xxxxxxxxx"
 		w, err := r.objects.Create(t.Context(), f.Name)
 		if err != nil {

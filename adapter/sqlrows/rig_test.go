@@ -21,6 +21,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -82,7 +83,7 @@ func newRig(t testing.TB, change func(r *rig, o *sql.EngineOptions)) *rig {
 	})
 	e := sql.DefaultOptions()
 	e.Store, e.Pool = r.store, pool
-	e.Path = func(_ context.Context, f *catalog.File) (string, error) { return r.objects.Path(f.Name) }
+	e.Path = func(_ context.Context, f *manifest.File) (string, error) { return r.objects.Path(f.Name) }
 	if change != nil {
 		change(r, &e)
 	}
@@ -119,15 +120,15 @@ func (r *rig) flush() {
 }
 
 // hide flushes and commits a tombstone.
-func (r *rig) hide(t catalog.Tombstone) catalog.Tombstone {
+func (r *rig) hide(t manifest.Tombstone) manifest.Tombstone {
 	r.t.Helper()
 	r.flush()
 	r.tokens++
 	t.ID, t.Tenant, t.Created = fmt.Sprintf("tombstone-%04d", r.tokens), tenant, 1
 	if t.Cause == "" {
-		t.Cause = catalog.Deleted
+		t.Cause = manifest.Deleted
 	}
-	_, err := r.catalog.Commit(r.t.Context(), catalog.Edit{Token: fmt.Sprintf("token-%d", r.tokens), Tombstones: []catalog.Tombstone{t}})
+	_, err := r.catalog.Commit(r.t.Context(), manifest.Edit{Token: fmt.Sprintf("token-%d", r.tokens), Tombstones: []manifest.Tombstone{t}})
 	if err != nil {
 		r.t.Fatal(err)
 	}

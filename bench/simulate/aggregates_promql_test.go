@@ -25,7 +25,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/promql"
 	"herringbone/storage/aggregate"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -278,7 +278,7 @@ func (w *asked) compact() {
 // same time are another truth.
 func (w *asked) forget() {
 	w.t.Helper()
-	left := w.buckets(func(*catalog.File, labels.Labels) catalog.Mask { return nil })
+	left := w.buckets(func(*manifest.File, labels.Labels) manifest.Mask { return nil })
 	for key, all := range w.dropped {
 		told := &series.Samples{}
 		for i, t := range all.Times {
@@ -326,11 +326,11 @@ func (e extents) meets(minT, maxT int64) bool {
 func (w *asked) told() map[string]extents {
 	w.t.Helper()
 	snapshot := w.catalog.Snapshot()
-	return w.buckets(func(f *catalog.File, ls labels.Labels) catalog.Mask { return snapshot.Mask(f).Of(ls) })
+	return w.buckets(func(f *manifest.File, ls labels.Labels) manifest.Mask { return snapshot.Mask(f).Of(ls) })
 }
 
 // buckets are the times of buckets whose samples were dropped, but for those that mask hides.
-func (w *asked) buckets(maskOf func(*catalog.File, labels.Labels) catalog.Mask) map[string]extents {
+func (w *asked) buckets(maskOf func(*manifest.File, labels.Labels) manifest.Mask) map[string]extents {
 	w.t.Helper()
 	all := map[string]extents{}
 	for f := range w.catalog.Snapshot().All() {

@@ -17,6 +17,7 @@ import (
 
 	"herringbone/bench/workload"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -70,7 +71,7 @@ func heap() int64 {
 }
 
 // comparedFiles adds those that the comparison has left in the S3 server.
-func comparedFiles(ctx context.Context, dir string) (e catalog.Edit, err error) {
+func comparedFiles(ctx context.Context, dir string) (e manifest.Edit, err error) {
 	c, err := catalog.OpenSQLite(ctx, filepath.Join(dir, "s3", "catalog.db"), catalog.DefaultOptions(), nil)
 	if err != nil {
 		return e, err
@@ -88,13 +89,13 @@ func comparedFiles(ctx context.Context, dir string) (e catalog.Edit, err error) 
 }
 
 // fill adds files of days before those of real until there are n. They have no objects.
-func fill(ctx context.Context, c *catalog.Catalog, real []catalog.File, n int) error {
+func fill(ctx context.Context, c *catalog.Catalog, real []manifest.File, n int) error {
 	for have := c.Snapshot().Len(); have < n; have = c.Snapshot().Len() {
-		var files []catalog.File
+		var files []manifest.File
 		for i := have; i < min(n, have+5000); i++ {
 			files = append(files, likeness(real, i))
 		}
-		if _, err := c.Commit(ctx, catalog.Edit{Token: fmt.Sprint("fill", have), Add: files}); err != nil {
+		if _, err := c.Commit(ctx, manifest.Edit{Token: fmt.Sprint("fill", have), Add: files}); err != nil {
 			return err
 		}
 	}
@@ -102,21 +103,21 @@ func fill(ctx context.Context, c *catalog.Catalog, real []catalog.File, n int) e
 }
 
 // likeness is a file like a real one, of one of the 4,000 days before all of them.
-func likeness(real []catalog.File, i int) catalog.File {
+func likeness(real []manifest.File, i int) manifest.File {
 	f := real[i%len(real)]
 	f.ID = fmt.Sprintf("%026d", i)
 	f.Name = "none/" + f.ID
-	f.Kind, f.Days, f.Day = catalog.Samples, 1, real[0].Day-60-int64(i%4000)
+	f.Kind, f.Days, f.Day = manifest.Samples, 1, real[0].Day-60-int64(i%4000)
 	f.MinT = f.Day * series.DayMillis
 	f.MaxT = f.MinT + series.DayMillis - 1
 	return f
 }
 
-func commits(ctx context.Context, c *catalog.Catalog, real []catalog.File) (medianMillis float64, err error) {
+func commits(ctx context.Context, c *catalog.Catalog, real []manifest.File) (medianMillis float64, err error) {
 	var all []time.Duration
 	for range 200 {
 		have := c.Snapshot().Len()
-		e := catalog.Edit{Token: fmt.Sprint("one", have)}
+		e := manifest.Edit{Token: fmt.Sprint("one", have)}
 		for i := range 8 {
 			e.Add = append(e.Add, likeness(real, have+i))
 		}

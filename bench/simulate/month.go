@@ -17,7 +17,7 @@ import (
 	"herringbone/bench/workload"
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -273,7 +273,7 @@ func yearQuestions(l workload.Load) []question {
 // samples is how many there are in files.
 func (n *node) samples() (rows int64) {
 	for f := range n.catalog.Snapshot().All() {
-		if f.Kind == catalog.Samples {
+		if f.Kind == manifest.Samples {
 			rows += f.Rows
 		}
 	}

@@ -37,6 +37,7 @@ import (
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -203,7 +204,7 @@ func (n *node) levels() map[string]level {
 func (n *node) mostFiles() (most int) {
 	count := map[string]int{}
 	for f := range n.catalog.Snapshot().All() {
-		if f.Kind != catalog.Samples {
+		if f.Kind != manifest.Samples {
 			continue
 		}
 		month := time.UnixMilli(f.Day * series.DayMillis).UTC().Format("2006-01")

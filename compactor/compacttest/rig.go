@@ -22,6 +22,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -84,10 +85,10 @@ type Series struct {
 }
 
 // Add commits one flushed file.
-func (r *Rig) Add(unit plan.Unit, level int, all []Series) *catalog.File {
+func (r *Rig) Add(unit plan.Unit, level int, all []Series) *manifest.File {
 	r.T.Helper()
 	slices.SortFunc(all, func(a, b Series) int { return series.Compare(a.Labels, b.Labels) })
-	f := r.Write(unit, level, catalog.Samples, func(w *bytes.Buffer) (block.Meta, error) {
+	f := r.Write(unit, level, manifest.Samples, func(w *bytes.Buffer) (block.Meta, error) {
 		b, err := block.NewWriter(w, r.Options)
 		if err != nil {
 			return block.Meta{}, err
@@ -103,7 +104,7 @@ func (r *Rig) Add(unit plan.Unit, level int, all []Series) *catalog.File {
 }
 
 // Write writes an object, filled by fill, and describes it; it is not in the catalog.
-func (r *Rig) Write(unit plan.Unit, level int, kind catalog.Kind, fill func(*bytes.Buffer) (block.Meta, error)) catalog.File {
+func (r *Rig) Write(unit plan.Unit, level int, kind manifest.Kind, fill func(*bytes.Buffer) (block.Meta, error)) manifest.File {
 	r.T.Helper()
 	var buf bytes.Buffer
 	meta, err := fill(&buf)
@@ -113,7 +114,7 @@ func (r *Rig) Write(unit plan.Unit, level int, kind catalog.Kind, fill func(*byt
 	id := ulid.Make().String()
 	name := series.ObjectName(Tenant, kind, unit.Day, unit.Days, Key, level, id)
 	r.Put(name, buf.Bytes())
-	return catalog.File{
+	return manifest.File{
 		ID: id, Tenant: Tenant, Kind: kind, Day: unit.Day, Days: unit.Days, Partition: Key, Level: level, Name: name,
 		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC,
 		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT, MinName: meta.MinName, MaxName: meta.MaxName,
@@ -138,7 +139,7 @@ func (r *Rig) Put(name string, body []byte) {
 
 // Edit commits an edit and returns the catalog after it. An edit without a token gets
 // one.
-func (r *Rig) Edit(e catalog.Edit) *catalog.Snapshot {
+func (r *Rig) Edit(e manifest.Edit) *manifest.Snapshot {
 	r.T.Helper()
 	if e.Token == "" {
 		e.Token = "test/" + ulid.Make().String()
@@ -151,9 +152,9 @@ func (r *Rig) Edit(e catalog.Edit) *catalog.Snapshot {
 }
 
 // Commit adds a file to the catalog and returns it as it is live.
-func (r *Rig) Commit(f catalog.File) *catalog.File {
+func (r *Rig) Commit(f manifest.File) *manifest.File {
 	r.T.Helper()
-	s := r.Edit(catalog.Edit{Add: []catalog.File{f}})
+	s := r.Edit(manifest.Edit{Add: []manifest.File{f}})
 	for live := range s.All() {
 		if live.ID == f.ID {
 			return live
@@ -164,29 +165,29 @@ func (r *Rig) Commit(f catalog.File) *catalog.File {
 }
 
 // AddTombstone commits a tombstone.
-func (r *Rig) AddTombstone(minT, maxT int64, matchers ...*labels.Matcher) catalog.Tombstone {
+func (r *Rig) AddTombstone(minT, maxT int64, matchers ...*labels.Matcher) manifest.Tombstone {
 	r.T.Helper()
-	ts := catalog.Tombstone{
-		ID: ulid.Make().String(), Tenant: Tenant, Cause: catalog.Deleted, Matchers: matchers, MinT: minT, MaxT: maxT, Created: 1,
+	ts := manifest.Tombstone{
+		ID: ulid.Make().String(), Tenant: Tenant, Cause: manifest.Deleted, Matchers: matchers, MinT: minT, MaxT: maxT, Created: 1,
 	}
-	ts.Seq = r.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{ts}}).Version()
+	ts.Seq = r.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{ts}}).Version()
 	return ts
 }
 
 // Live returns the live files, in the order of writing.
-func (r *Rig) Live(kind catalog.Kind) []*catalog.File {
-	var files []*catalog.File
+func (r *Rig) Live(kind manifest.Kind) []*manifest.File {
+	var files []*manifest.File
 	for f := range r.Catalog.Snapshot().All() {
 		if f.Kind == kind {
 			files = append(files, f)
 		}
 	}
-	slices.SortFunc(files, func(a, b *catalog.File) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(files, func(a, b *manifest.File) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.ID, b.ID)) })
 	return files
 }
 
 // Open opens a live file's object.
-func (r *Rig) Open(f *catalog.File) bucket.Object {
+func (r *Rig) Open(f *manifest.File) bucket.Object {
 	r.T.Helper()
 	o, err := r.Bucket.Open(context.Background(), f.Name)
 	if err != nil {
@@ -196,7 +197,7 @@ func (r *Rig) Open(f *catalog.File) bucket.Object {
 }
 
 // Samples reads a file whole.
-func (r *Rig) Samples(f *catalog.File) []Series {
+func (r *Rig) Samples(f *manifest.File) []Series {
 	r.T.Helper()
 	o := r.Open(f)
 	defer o.Close()
@@ -244,7 +245,7 @@ func (r *Rig) Visible() Flat {
 		stale bool
 	}
 	best := map[string]map[int64]winner{}
-	for _, f := range r.Live(catalog.Samples) {
+	for _, f := range r.Live(manifest.Samples) {
 		for _, x := range r.Samples(f) {
 			key := x.Labels.String()
 			for i, at := range x.Samples.Times {
@@ -272,7 +273,7 @@ func (r *Rig) Visible() Flat {
 }
 
 // Hider is the first tombstone that hides a row.
-func (r *Rig) Hider(f *catalog.File, ls labels.Labels, at int64) string {
+func (r *Rig) Hider(f *manifest.File, ls labels.Labels, at int64) string {
 	for _, ts := range r.Catalog.Snapshot().Tombstones(Tenant) {
 		if ts.Seq > f.Seq && ts.Seq > f.Clean && ts.MinT <= at && at <= ts.MaxT && ts.HidesSeries(ls) {
 			return ts.ID
@@ -282,7 +283,7 @@ func (r *Rig) Hider(f *catalog.File, ls labels.Labels, at int64) string {
 }
 
 // Hidden counts, by tombstone, the rows of files that are hidden.
-func (r *Rig) Hidden(files []*catalog.File) map[string]int64 {
+func (r *Rig) Hidden(files []*manifest.File) map[string]int64 {
 	r.T.Helper()
 	n := map[string]int64{}
 	for _, f := range files {
@@ -311,7 +312,7 @@ func Text(s *series.Samples, i int) string {
 }
 
 // ReadBuckets reads a file of aggregates whole, by the text of its labels.
-func (r *Rig) ReadBuckets(f *catalog.File) map[string]*aggregate.Buckets {
+func (r *Rig) ReadBuckets(f *manifest.File) map[string]*aggregate.Buckets {
 	r.T.Helper()
 	o := r.Open(f)
 	defer o.Close()

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -41,10 +41,10 @@ type Simulation struct {
 	// OldFormat makes flushes write the whole series index of format version 1.
 	OldFormat bool
 
-	Files []*catalog.File
+	Files []*manifest.File
 	Counts
 	elapsed, flushes, ids int64
-	old                   map[*catalog.File]bool
+	old                   map[*manifest.File]bool
 }
 
 // Counts are the totals and maxima of a Simulation.
@@ -86,7 +86,7 @@ func (s *Simulation) Idle(d time.Duration) {
 	levels.MemoryBytes = 192 << 20 // The inputs' share of the default compaction.memory.
 	for plans := 0; ; plans++ {
 		jobs := plan.Make(plan.State{
-			Files: slices.Values(s.Files), Now: s.now(), Levels: levels, SplitIndex: func(f *catalog.File) bool { return !s.old[f] },
+			Files: slices.Values(s.Files), Now: s.now(), Levels: levels, SplitIndex: func(f *manifest.File) bool { return !s.old[f] },
 			Keep: func(series.Tenant) time.Duration { return RetentionDays * plan.WholeDay },
 		})
 		if len(jobs) == 0 {
@@ -99,12 +99,12 @@ func (s *Simulation) Idle(d time.Duration) {
 			s.compact(&jobs[i], levels.MaxFileBytes)
 		}
 	}
-	s.MaxLevel0 = max(s.MaxLevel0, s.Count(func(f *catalog.File) bool { return f.Level == plan.LevelFlushed }))
-	s.MaxFlushed = max(s.MaxFlushed, s.Count((*catalog.File).Flushed))
+	s.MaxLevel0 = max(s.MaxLevel0, s.Count(func(f *manifest.File) bool { return f.Level == plan.LevelFlushed }))
+	s.MaxFlushed = max(s.MaxFlushed, s.Count((*manifest.File).Flushed))
 }
 
 // Count returns the number of matching files.
-func (s *Simulation) Count(match func(*catalog.File) bool) (n int) {
+func (s *Simulation) Count(match func(*manifest.File) bool) (n int) {
 	for _, f := range s.Files {
 		if match(f) {
 			n++
@@ -115,9 +115,9 @@ func (s *Simulation) Count(match func(*catalog.File) bool) (n int) {
 
 func fileSize(rows, series int64) int64 { return int64(float64(rows)*sampleBytes) + series*seriesBytes }
 
-func (s *Simulation) add(f catalog.File) *catalog.File {
+func (s *Simulation) add(f manifest.File) *manifest.File {
 	s.ids++
-	f.ID, f.Tenant, f.Kind, f.Size = fmt.Sprintf("%09d", s.ids), series.DefaultTenant, catalog.Samples, fileSize(f.Rows, f.Series)
+	f.ID, f.Tenant, f.Kind, f.Size = fmt.Sprintf("%09d", s.ids), series.DefaultTenant, manifest.Samples, fileSize(f.Rows, f.Series)
 	s.Files = append(s.Files, &f)
 	s.Uploads++
 	if f.Size > uploadPartSize { // A multipart upload also has a first and a last request.
@@ -129,12 +129,12 @@ func (s *Simulation) add(f catalog.File) *catalog.File {
 // flush adds the samples from one time up to, but excluding, another. It writes one file per day.
 func (s *Simulation) flush(active, from, to, now int64) {
 	if s.old == nil {
-		s.old = map[*catalog.File]bool{}
+		s.old = map[*manifest.File]bool{}
 	}
 	for from < to {
 		end := min(to, (series.Day(from)+1)*series.DayMillis)
 		rows := active * max(1, (end-from)/ScrapeInterval.Milliseconds())
-		f := s.add(catalog.File{Day: series.Day(from), Days: 1, MinT: from, MaxT: end - 1, Series: active, Rows: rows, Seq: s.ids + 1, Created: now})
+		f := s.add(manifest.File{Day: series.Day(from), Days: 1, MinT: from, MaxT: end - 1, Series: active, Rows: rows, Seq: s.ids + 1, Created: now})
 		if s.OldFormat {
 			s.old[f] = true
 		}
@@ -145,7 +145,7 @@ func (s *Simulation) flush(active, from, to, now int64) {
 // compact replaces the inputs of a job with outputs that are cut by window, size and series.
 func (s *Simulation) compact(j *plan.Job, maxFileSize int64) {
 	var seq, total int64
-	inputs, outputs := map[*catalog.File]bool{}, map[int64]*catalog.File{}
+	inputs, outputs := map[*manifest.File]bool{}, map[int64]*manifest.File{}
 	width := j.Window
 	if width == 0 {
 		width = math.MaxInt64
@@ -155,14 +155,14 @@ func (s *Simulation) compact(j *plan.Job, maxFileSize int64) {
 		for w := in.MinT / width; w <= in.MaxT/width; w++ {
 			minT, maxT := max(in.MinT, w*width), min(in.MaxT, (w+1)*width-1)
 			if outputs[w] == nil {
-				outputs[w] = &catalog.File{Day: j.Unit.Day, Days: j.Unit.Days, Level: j.Level, MinT: minT, Clean: s.ids, Created: s.now()}
+				outputs[w] = &manifest.File{Day: j.Unit.Day, Days: j.Unit.Days, Level: j.Level, MinT: minT, Clean: s.ids, Created: s.now()}
 			}
 			out := outputs[w]
 			out.MinT, out.MaxT, out.Series = min(out.MinT, minT), max(out.MaxT, maxT), out.Series+in.Series
 			out.Rows += in.Rows * (maxT - minT + 1) / (in.MaxT - in.MinT + 1)
 		}
 	}
-	s.Files = slices.DeleteFunc(s.Files, func(f *catalog.File) bool { return inputs[f] })
+	s.Files = slices.DeleteFunc(s.Files, func(f *manifest.File) bool { return inputs[f] })
 	for _, w := range slices.Sorted(maps.Keys(outputs)) {
 		out := *outputs[w]
 		out.Series = min(out.Series, int64(float64(s.Series)*(1+dailyChurn*float64(out.MaxT-out.MinT)/series.DayMillis)))

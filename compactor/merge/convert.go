@@ -5,7 +5,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/aggregate"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // convert makes a copy of each input, which takes its place in every respect: it has the same rows, so the same
@@ -31,7 +31,7 @@ func (w *task) convertFile(in plan.Input) error {
 		kind: in.Kind, partition: in.Partition, level: in.Level, unit: plan.UnitOfFile(in.File),
 		seq: in.Seq, clean: in.Clean, samplesDropped: in.SamplesDropped, created: in.Created,
 	}
-	if in.Kind == catalog.Samples {
+	if in.Kind == manifest.Samples {
 		return w.rewriteSamples(s, t, nil)
 	}
 	to := w.newOutputs(t, []*source{s})

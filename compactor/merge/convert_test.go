@@ -14,12 +14,12 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // icebergPlan plans for a tenant with the iceberg setting.
-func (l *plannedLife) icebergPlan() (*catalog.Snapshot, []plan.Job) {
+func (l *plannedLife) icebergPlan() (*manifest.Snapshot, []plan.Job) {
 	s := l.Catalog.Snapshot()
 	return s, plan.Make(plan.State{
 		Files: s.All(), Now: l.now, Levels: plan.DefaultLevels(), Rules: l.rules,
@@ -39,7 +39,7 @@ func TestConvert(t *testing.T) {
 		l.now++
 		visible := l.Visible()
 		s, jobs := l.icebergPlan()
-		if len(jobs) != s.Len() || len(l.Live(catalog.Aggregates(fiveMinutes))) == 0 {
+		if len(jobs) != s.Len() || len(l.Live(manifest.Aggregates(fiveMinutes))) == 0 {
 			t.Fatalf("%d files, and the jobs %v", s.Len(), jobs)
 		}
 		for _, j := range jobs {
@@ -47,7 +47,7 @@ func TestConvert(t *testing.T) {
 			if d := cmp.Diff(in, out, cmpopts.IgnoreFields(*in, "ID", "Name", "Size", "SHA256", "Tail", "TailCRC", "Writer", "FieldSet")); d != "" {
 				t.Errorf("%v (-input +output):\n%s", j, d)
 			}
-			if in.Kind != catalog.Samples {
+			if in.Kind != manifest.Samples {
 				if d := cmp.Diff(l.ReadBuckets(in), l.ReadBuckets(out), cmpopts.EquateNaNs()); d != "" {
 					t.Errorf("%v (-input +output):\n%s", j, d)
 				}
@@ -84,7 +84,7 @@ func TestConversionHasLowestPriority(t *testing.T) {
 func TestConvertKeepsOrderOfTies(t *testing.T) {
 	l := &plannedLife{rig: newRig(t, Options{}), now: 1}
 	for _, v := range []float64{1, 2} {
-		f := l.Write(plan.Unit{Day: compacttest.Day, Days: 1}, 0, catalog.Samples, func(b *bytes.Buffer) (block.Meta, error) {
+		f := l.Write(plan.Unit{Day: compacttest.Day, Days: 1}, 0, manifest.Samples, func(b *bytes.Buffer) (block.Meta, error) {
 			w, err := block.NewWriter(b, block.Options{})
 			if err == nil {
 				err = w.Append(compacttest.ParseLabels("m"), &series.Samples{Times: []int64{compacttest.Day * series.DayMillis}, Values: []float64{v}})
@@ -111,7 +111,7 @@ func TestLabelsAvoidFixedColumns(t *testing.T) {
 	for _, c := range slices.Concat(block.SampleColumns(), block.AggregateColumns()) {
 		names = append(names, c.Name)
 	}
-	fields, err := catalog.Fields{}.Register(t.Context(), r.Catalog, compacttest.Tenant, names)
+	fields, err := manifest.Fields{}.Register(t.Context(), r.Catalog, compacttest.Tenant, names)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/aggregate"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -16,7 +16,7 @@ func (w *task) deduplicate() error {
 	if err != nil {
 		return err
 	}
-	to := w.newOutputs(w.target(catalog.Samples, w.inputs()), w.sources)
+	to := w.newOutputs(w.target(manifest.Samples, w.inputs()), w.sources)
 	to.maxBytes = 0 // The output has no more rows than the input.
 	for _, f := range w.job.Compared {
 		s, err := w.openSource(plan.Input{File: f})
@@ -77,7 +77,7 @@ func (d *deduplicator) begin(parts []part, own int) error {
 		switch {
 		case i == own:
 			d.older = len(d.others)
-		case p.Kind == catalog.Samples:
+		case p.Kind == manifest.Samples:
 			d.others = d.others[:len(d.others)+1] // Reuses the buffers.
 			l := &d.others[len(d.others)-1]
 			l.part, l.read, l.from = p, 0, 0

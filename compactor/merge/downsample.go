@@ -11,7 +11,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/aggregate"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -49,11 +49,11 @@ func (w *task) newDownsampler(resolution int64, sources []*source) *downsampler 
 			d.rules = append(d.rules, r)
 		}
 	}
-	d.to = w.newOutputs(w.target(catalog.Aggregates(resolution), filesOf(sources)), sources)
+	d.to = w.newOutputs(w.target(manifest.Aggregates(resolution), filesOf(sources)), sources)
 	return d
 }
 
-func filesOf(sources []*source) (files []*catalog.File) {
+func filesOf(sources []*source) (files []*manifest.File) {
 	for _, s := range sources {
 		files = append(files, s.File)
 	}
@@ -192,7 +192,7 @@ func (w *task) dropSamples() error {
 		return err
 	}
 	d := w.newDropper(sources)
-	d.keep = w.newOutputs(w.target(catalog.Samples, filesOf(sources)), sources)
+	d.keep = w.newOutputs(w.target(manifest.Samples, filesOf(sources)), sources)
 	if err := w.eachSeries(sources, d.series); err != nil {
 		return err
 	}
@@ -214,7 +214,7 @@ func (w *task) drops(sources []*source) (bool, error) {
 			continue
 		}
 		histograms := false
-		if parts[0].Kind == catalog.Samples {
+		if parts[0].Kind == manifest.Samples {
 			err = m.stream(parts, func(s *series.Samples) error { histograms = histograms || hasHistogram(s); return nil })
 		}
 		if err != nil || !histograms {
@@ -381,7 +381,7 @@ func sortRows(a *aggregate.Buckets) error {
 
 // cutBuckets drops the buckets from an index on that have a hidden time between their first and their
 // last: of what they are made of nobody knows any more which part is hidden.
-func (t *ledger) cutBuckets(in *plan.Input, mask catalog.Mask, a *aggregate.Buckets, from int) {
+func (t *ledger) cutBuckets(in *plan.Input, mask manifest.Mask, a *aggregate.Buckets, from int) {
 	if len(mask) == 0 {
 		return
 	}
@@ -389,7 +389,7 @@ func (t *ledger) cutBuckets(in *plan.Input, mask catalog.Mask, a *aggregate.Buck
 	kept.AppendRange(a, 0, from)
 	for i := from; i < a.Len(); i++ {
 		first, last := a.Times(i)
-		at := slices.IndexFunc(mask, func(by *catalog.Tombstone) bool { return by.MinT <= last && by.MaxT >= first })
+		at := slices.IndexFunc(mask, func(by *manifest.Tombstone) bool { return by.MinT <= last && by.MaxT >= first })
 		if at < 0 {
 			kept.AppendRange(a, i, i+1)
 			continue

@@ -15,7 +15,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
 	"herringbone/storage/aggregate"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -25,7 +25,7 @@ const fiveMinutes, hour = int64(300_000), int64(3_600_000)
 func (r *rig) merged() map[string]*series.Samples {
 	r.T.Helper()
 	parts := map[string][]*series.Samples{}
-	for _, f := range r.Live(catalog.Samples) {
+	for _, f := range r.Live(manifest.Samples) {
 		mask := r.Catalog.Snapshot().Mask(f)
 		for _, x := range r.Samples(f) {
 			mask.Of(x.Labels).Cut(x.Samples)
@@ -74,7 +74,7 @@ func bucketTexts(a *aggregate.Buckets) map[int64]string {
 func (r *rig) buckets(resolution int64) compacttest.Flat {
 	r.T.Helper()
 	out := compacttest.Flat{}
-	for _, f := range r.Live(catalog.Aggregates(resolution)) {
+	for _, f := range r.Live(manifest.Aggregates(resolution)) {
 		for key, a := range r.ReadBuckets(f) {
 			if out[key] == nil {
 				out[key] = map[int64]string{}
@@ -130,14 +130,14 @@ func TestAggregatesAreThoseOfTheSamples(t *testing.T) {
 			kind := []plan.Kind{plan.Merge, plan.Downsample}[rng.IntN(2)]
 			want, version := r.Visible(), r.Catalog.Snapshot().Version()
 			fine, coarse := aggregatesOf(r.merged(), fiveMinutes), aggregatesOf(r.merged(), hour)
-			inputs := r.Live(catalog.Samples)
-			j := r.job(kind, catalog.Samples, 3, unit, inputs...)
+			inputs := r.Live(manifest.Samples)
+			j := r.job(kind, manifest.Samples, 3, unit, inputs...)
 			if kind == plan.Downsample {
 				for i := range j.Inputs {
 					j.Inputs[i].Remove = false
 				}
 			}
-			for _, f := range append(r.Live(catalog.Aggregates(fiveMinutes)), r.Live(catalog.Aggregates(hour))...) {
+			for _, f := range append(r.Live(manifest.Aggregates(fiveMinutes)), r.Live(manifest.Aggregates(hour))...) {
 				j.Inputs = append(j.Inputs, plan.Input{File: f, Remove: true})
 			}
 			j.Rules = rules(hour, fiveMinutes, hour)
@@ -145,7 +145,7 @@ func TestAggregatesAreThoseOfTheSamples(t *testing.T) {
 			equal(t, "samples changed", want, r.Visible())
 			equal(t, "aggregates of 5m", fine, r.buckets(fiveMinutes))
 			equal(t, "aggregates of 1h", coarse, r.buckets(hour))
-			for _, f := range r.Live(catalog.Aggregates(hour)) {
+			for _, f := range r.Live(manifest.Aggregates(hour)) {
 				if f.Seq != inputs[len(inputs)-1].Seq || f.Clean != version || f.SamplesDropped || f.Level != 3 {
 					t.Fatalf("aggregates have sequence %d, clean %d, dropped %v, level %d", f.Seq, f.Clean, f.SamplesDropped, f.Level)
 				}
@@ -161,7 +161,7 @@ func TestOnlyMatchingSeriesHaveAggregates(t *testing.T) {
 	s := &series.Samples{}
 	s.AppendFloat(compacttest.Day*series.DayMillis+5, 1, 0)
 	r.Add(day(compacttest.Day), 2, []compacttest.Series{{Labels: labels.FromStrings("__name__", "m", "a", "1"), Samples: s}, {Labels: labels.FromStrings("__name__", "m", "a", "2"), Samples: s}})
-	j := r.job(plan.Downsample, catalog.Samples, 2, day(compacttest.Day), r.Live(catalog.Samples)...)
+	j := r.job(plan.Downsample, manifest.Samples, 2, day(compacttest.Day), r.Live(manifest.Samples)...)
 	j.Inputs[0].Remove = false
 	j.Rules = rules(hour)
 	j.Rules[0].Matchers = plan.Selector{labels.MustNewMatcher(labels.MatchEqual, "a", "2")}
@@ -183,14 +183,14 @@ func TestAggregatesCanGo(t *testing.T) {
 	s.AppendFloat(compacttest.Day*series.DayMillis+5, 1, 0)
 	r.Add(day(compacttest.Day), 2, []compacttest.Series{{Labels: labels.FromStrings("__name__", "m"), Samples: s}})
 	want := r.Visible()
-	j := r.job(plan.Downsample, catalog.Aggregates(hour), 2, day(compacttest.Day), r.Live(catalog.Samples)...)
+	j := r.job(plan.Downsample, manifest.Aggregates(hour), 2, day(compacttest.Day), r.Live(manifest.Samples)...)
 	j.Inputs[0].Remove, j.Rules = false, rules(hour)
 	r.run(j)
-	if n := len(r.Live(catalog.Aggregates(hour))); n != 1 {
+	if n := len(r.Live(manifest.Aggregates(hour))); n != 1 {
 		t.Fatalf("%d files of aggregates", n)
 	}
-	r.run(r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), r.Live(catalog.Aggregates(hour))...))
-	if n := len(r.Live(catalog.Aggregates(hour))); n != 0 {
+	r.run(r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), r.Live(manifest.Aggregates(hour))...))
+	if n := len(r.Live(manifest.Aggregates(hour))); n != 0 {
 		t.Errorf("%d files of aggregates are left", n)
 	}
 	equal(t, "samples changed", want, r.Visible())
@@ -205,7 +205,7 @@ func TestSamplesGiveWayToAggregates(t *testing.T) {
 		unit := plan.Unit{Day: compacttest.Day, Days: 1 + rng.IntN(3)}
 		r := newRig(t, Options{})
 		h := randomDays(r, rng, unit)
-		j := r.job(plan.Downsample, catalog.Samples, 2, unit, r.Live(catalog.Samples)...)
+		j := r.job(plan.Downsample, manifest.Samples, 2, unit, r.Live(manifest.Samples)...)
 		for i := range j.Inputs {
 			j.Inputs[i].Remove = false
 		}
@@ -218,12 +218,12 @@ func TestSamplesGiveWayToAggregates(t *testing.T) {
 		for key := range want {
 			delete(all, key)
 		}
-		j = r.job(plan.DropSamples, catalog.Samples, 2, unit, append(r.Live(catalog.Samples), r.Live(catalog.Aggregates(fiveMinutes))...)...)
+		j = r.job(plan.DropSamples, manifest.Samples, 2, unit, append(r.Live(manifest.Samples), r.Live(manifest.Aggregates(fiveMinutes))...)...)
 		j.Rules = dropping(fiveMinutes)
 		r.run(j)
 		equal(t, "aggregates", want, r.buckets(fiveMinutes))
 		equal(t, "samples that stay", all, r.Visible())
-		for _, f := range r.Live(catalog.Aggregates(fiveMinutes)) {
+		for _, f := range r.Live(manifest.Aggregates(fiveMinutes)) {
 			if !f.SamplesDropped {
 				t.Fatal("aggregates are not said to be all that is left")
 			}
@@ -250,13 +250,13 @@ func TestRulesOfOneResolutionForDifferentSeries(t *testing.T) {
 	}
 	r.run(downsampling(r, of("drop|keep", fiveMinutes, true)))
 	drop := func() Result {
-		inputs := r.Live(catalog.Samples)
-		for _, f := range r.Live(catalog.Aggregates(fiveMinutes)) {
+		inputs := r.Live(manifest.Samples)
+		for _, f := range r.Live(manifest.Aggregates(fiveMinutes)) {
 			if !f.SamplesDropped {
 				inputs = append(inputs, f)
 			}
 		}
-		j := r.job(plan.DropSamples, catalog.Samples, 2, day(compacttest.Day), inputs...)
+		j := r.job(plan.DropSamples, manifest.Samples, 2, day(compacttest.Day), inputs...)
 		j.Rules = []*plan.Rule{of("keep", fiveMinutes, true), of("drop", fiveMinutes, false), of("hour", hour, false)}
 		return r.run(j)
 	}
@@ -284,19 +284,19 @@ func samplesDroppedDays(t *testing.T, r *rig, rng *rand.Rand, days int) map[stri
 	}
 	seen := r.merged()
 	for d := range int64(days) {
-		var inputs []*catalog.File
-		for _, f := range r.Live(catalog.Samples) {
+		var inputs []*manifest.File
+		for _, f := range r.Live(manifest.Samples) {
 			if f.Day == compacttest.Day+d {
 				inputs = append(inputs, f)
 			}
 		}
 		if len(inputs) > 0 {
-			j := r.job(plan.DropSamples, catalog.Samples, 2, day(compacttest.Day+d), inputs...)
+			j := r.job(plan.DropSamples, manifest.Samples, 2, day(compacttest.Day+d), inputs...)
 			j.Rules = dropping(fiveMinutes)
 			r.run(j)
 		}
 	}
-	if n := len(r.Live(catalog.Samples)); n > 0 {
+	if n := len(r.Live(manifest.Samples)); n > 0 {
 		t.Fatalf("%d files of samples are left", n)
 	}
 	return seen
@@ -328,15 +328,15 @@ func TestAggregatesWithoutSamplesOfDaysBecomeThoseOfAMonth(t *testing.T) {
 		unit := plan.Unit{Day: compacttest.Day, Days: 2 + rng.IntN(4)}
 		r := newRig(t, Options{})
 		seen := samplesDroppedDays(t, r, rng, unit.Days)
-		cut := r.Live(catalog.Aggregates(fiveMinutes))
-		j := r.job(plan.Coarsen, catalog.Aggregates(hour), 4, unit, cut...)
+		cut := r.Live(manifest.Aggregates(fiveMinutes))
+		j := r.job(plan.Coarsen, manifest.Aggregates(hour), 4, unit, cut...)
 		for i := range j.Inputs {
 			j.Inputs[i].Remove = false
 		}
 		j.Rules = rules(hour)
 		r.run(j)
 		equal(t, "aggregates of 1h", aggregatesOf(seen, hour), r.buckets(hour))
-		res := r.run(r.job(plan.Merge, catalog.Aggregates(fiveMinutes), 4, unit, cut...))
+		res := r.run(r.job(plan.Merge, manifest.Aggregates(fiveMinutes), 4, unit, cut...))
 		equal(t, "aggregates of 5m", aggregatesOf(seen, fiveMinutes), r.buckets(fiveMinutes))
 		rejoined += res.Duplicates
 		if res.Outputs != 1 {
@@ -367,7 +367,7 @@ func TestCleanOfAggregatesWithoutSamples(t *testing.T) {
 		}
 	}
 	r.AddTombstone(minT, maxT)
-	res := r.run(r.job(plan.Clean, catalog.Aggregates(fiveMinutes), 2, day(compacttest.Day), r.Live(catalog.Aggregates(fiveMinutes))...))
+	res := r.run(r.job(plan.Clean, manifest.Aggregates(fiveMinutes), 2, day(compacttest.Day), r.Live(manifest.Aggregates(fiveMinutes))...))
 	equal(t, "aggregates", want, r.buckets(fiveMinutes))
 	if res.Hidden == 0 || len(res.Purged) != 1 || res.Purged[0].Rows != 0 || res.Purged[0].Files != 1 {
 		t.Errorf("%d buckets hidden, receipts get %+v", res.Hidden, res.Purged)
@@ -382,9 +382,9 @@ func TestCleanKeepsTheOrderOfWriting(t *testing.T) {
 		r := newRig(t, Options{MaxFileBytes: 1})
 		h := randomDays(r, rng, day(compacttest.Day))
 		h.tombstone()
-		files := r.Live(catalog.Samples)
+		files := r.Live(manifest.Samples)
 		want := r.Visible()
-		odd := []*catalog.File{}
+		odd := []*manifest.File{}
 		for i, f := range files {
 			if i%2 == 0 {
 				odd = append(odd, f)
@@ -392,16 +392,16 @@ func TestCleanKeepsTheOrderOfWriting(t *testing.T) {
 		}
 		hidden := r.Hidden(odd)
 		before := purged(r)
-		r.run(r.job(plan.Clean, catalog.Samples, 0, day(compacttest.Day), odd...))
+		r.run(r.job(plan.Clean, manifest.Samples, 0, day(compacttest.Day), odd...))
 		equal(t, "samples changed", want, r.Visible())
 		for id, n := range purged(r) {
 			if n-before[id] != hidden[id] {
 				t.Fatalf("%d rows purged, %d were hidden", n-before[id], hidden[id])
 			}
 		}
-		left := r.Live(catalog.Samples)
+		left := r.Live(manifest.Samples)
 		for _, f := range left {
-			at := slices.IndexFunc(files, func(o *catalog.File) bool { return o.Seq == f.Seq })
+			at := slices.IndexFunc(files, func(o *manifest.File) bool { return o.Seq == f.Seq })
 			if at < 0 || f.Level != 0 || at%2 == 0 && f.Clean == 0 || at%2 == 1 && f.Clean != 0 {
 				t.Fatalf("a file of level %d, sequence %d, clean %d", f.Level, f.Seq, f.Clean)
 			}

@@ -10,16 +10,16 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // addWithoutSamples commits aggregates without samples of samples at the first so many minutes of the
 // rig's day, whose first is minute 1.
-func (r *rig) addWithoutSamples(minutes int) *catalog.File {
+func (r *rig) addWithoutSamples(minutes int) *manifest.File {
 	r.T.Helper()
 	samples := r.addSteady(time.Minute, time.Duration(minutes)*time.Minute, time.Minute, 1)
-	j := r.job(plan.DropSamples, catalog.Samples, plan.LevelDay, day(compacttest.Day), samples)
+	j := r.job(plan.DropSamples, manifest.Samples, plan.LevelDay, day(compacttest.Day), samples)
 	j.Rules = dropping(fiveMinutes)
 	res := r.run(j)
 	if len(res.Files) != 1 || !res.Files[0].SamplesDropped {
@@ -33,7 +33,7 @@ func TestAggregatesWithoutSamplesOfTheSameTimesAreNotMerged(t *testing.T) {
 	r := newRig(t, Options{})
 	a, b := r.addWithoutSamples(4), r.addWithoutSamples(4)
 	objects := r.Objects()
-	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Aggregates(fiveMinutes), plan.LevelMonth, day(compacttest.Day), a, b))
+	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Aggregates(fiveMinutes), plan.LevelMonth, day(compacttest.Day), a, b))
 	if !errors.Is(err, series.ErrInvalid) || r.Objects() != objects {
 		t.Errorf("error is %v, there are %d objects of %d", err, r.Objects(), objects)
 	}
@@ -53,7 +53,7 @@ func TestADeleteOfTheEdgeOfABucketHidesIt(t *testing.T) {
 			r := newRig(t, Options{})
 			f := r.addWithoutSamples(60)
 			r.AddTombstone(tt.minT, tt.maxT)
-			res := r.run(r.job(plan.Clean, catalog.Aggregates(fiveMinutes), plan.LevelDay, day(compacttest.Day), f))
+			res := r.run(r.job(plan.Clean, manifest.Aggregates(fiveMinutes), plan.LevelDay, day(compacttest.Day), f))
 			if res.Hidden != 1 || res.OutputRows != f.Rows-1 {
 				t.Errorf("%d buckets hidden, %d of %d left", res.Hidden, res.OutputRows, f.Rows)
 			}
@@ -66,12 +66,12 @@ func TestMakingAggregatesPurgesNothing(t *testing.T) {
 	r := newRig(t, Options{})
 	threeFiles(t, r)
 	ts := r.AddTombstone(math.MinInt64, math.MaxInt64, labels.MustNewMatcher(labels.MatchEqual, "a", "0"))
-	rows := r.Hidden(r.Live(catalog.Samples))[ts.ID]
+	rows := r.Hidden(r.Live(manifest.Samples))[ts.ID]
 	res := r.run(downsampling(r, &plan.Rule{Tenant: compacttest.Tenant, Resolution: fiveMinutes, KeepSamples: true}))
 	if got := purged(r)[ts.ID]; got != 0 || res.Hidden != rows || rows == 0 {
 		t.Errorf("%d rows purged that are still there, %d hidden of %d", got, res.Hidden, rows)
 	}
-	r.run(r.job(plan.Merge, catalog.Samples, plan.LevelDay, day(compacttest.Day), r.Live(catalog.Samples)...))
+	r.run(r.job(plan.Merge, manifest.Samples, plan.LevelDay, day(compacttest.Day), r.Live(manifest.Samples)...))
 	if got := purged(r)[ts.ID]; got != rows {
 		t.Errorf("%d rows purged of %d hidden", got, rows)
 	}

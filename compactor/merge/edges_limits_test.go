@@ -10,7 +10,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // beginning is a bucket that tells when an object is begun.
@@ -28,7 +28,7 @@ func (b *beginning) Create(ctx context.Context, name string) (bucket.Writer, err
 func TestAJobHoldsItsMemoryWhileItRuns(t *testing.T) {
 	const budget = 256 << 20
 	r := newRig(t, Options{MemoryBytes: budget})
-	j := r.job(plan.Merge, catalog.Samples, plan.LevelDay, day(compacttest.Day), threeFiles(t, r)...)
+	j := r.job(plan.Merge, manifest.Samples, plan.LevelDay, day(compacttest.Day), threeFiles(t, r)...)
 	left := budget - r.x.estimate(&j)
 	free := func(n int64) bool {
 		if !r.x.memory.TryAcquire(n) {
@@ -54,11 +54,11 @@ func TestAJobHoldsItsMemoryWhileItRuns(t *testing.T) {
 func TestRowGroupsOfAllOutputsFitTheBudget(t *testing.T) {
 	const budget, rowBytes = 64 << 20, 12 // Of incompressible samples.
 	r := newRig(t, Options{MemoryBytes: budget})
-	j := r.job(plan.Merge, catalog.Samples, plan.LevelWindow, day(compacttest.Day), threeFiles(t, r)...)
+	j := r.job(plan.Merge, manifest.Samples, plan.LevelWindow, day(compacttest.Day), threeFiles(t, r)...)
 	for windows := range int64(24) {
 		j.Window = 24 * hour / (windows + 1)
 		w := newWork(t.Context(), r.x, r.Catalog.Snapshot(), &j)
-		rows := w.newOutputs(w.target(catalog.Samples, w.inputs()), nil).options().RowGroupRows
+		rows := w.newOutputs(w.target(manifest.Samples, w.inputs()), nil).options().RowGroupRows
 		if n := int64(writers(&j)); n*int64(rows)*rowBytes > budget/2 {
 			t.Errorf("%d files at once have row groups of %d rows", n, rows)
 		}
@@ -73,7 +73,7 @@ func TestJobsKeepToTheLimitsOfTheOptions(t *testing.T) {
 	}
 	const most = 1 << 30 // Bytes that pass without a wait, and are counted.
 	r.x.reads, r.x.writes = rate.NewLimiter(rate.Every(time.Hour), most), rate.NewLimiter(rate.Every(time.Hour), most)
-	res := r.run(r.job(plan.Merge, catalog.Samples, plan.LevelDay, day(compacttest.Day), threeFiles(t, r)...))
+	res := r.run(r.job(plan.Merge, manifest.Samples, plan.LevelDay, day(compacttest.Day), threeFiles(t, r)...))
 	if n := most - int64(r.x.reads.Tokens()); n < res.InputBytes/2 { // Not all of an input is needed.
 		t.Errorf("%d bytes were counted as read of %d", n, res.InputBytes)
 	}

@@ -13,13 +13,13 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // addSteady commits a flushed file of one series, with the same value at each
 // step from one time of the rig's day to another.
-func (r *rig) addSteady(from, to, step time.Duration, v float64) *catalog.File {
+func (r *rig) addSteady(from, to, step time.Duration, v float64) *manifest.File {
 	r.T.Helper()
 	s := &series.Samples{}
 	for at := from; at <= to; at += step {
@@ -35,7 +35,7 @@ func TestFilesThatShareOneTimeAreDeduplicated(t *testing.T) {
 		r.addSteady(i*time.Minute, (i+1)*time.Minute, time.Second, float64(i))
 	}
 	want := r.Visible()
-	res := r.run(r.job(plan.Merge, catalog.Samples, plan.LevelDay, day(compacttest.Day), r.Live(catalog.Samples)...))
+	res := r.run(r.job(plan.Merge, manifest.Samples, plan.LevelDay, day(compacttest.Day), r.Live(manifest.Samples)...))
 	equal(t, "samples", want, r.Visible())
 	if res.Duplicates != 2 || res.OutputRows != 3*60+1 {
 		t.Errorf("%d duplicates, %d rows", res.Duplicates, res.OutputRows)
@@ -45,7 +45,7 @@ func TestFilesThatShareOneTimeAreDeduplicated(t *testing.T) {
 // The first sample of a window would otherwise be in the file of the one before.
 func TestWindowsAreCutAtTheirFirstMillisecond(t *testing.T) {
 	r := newRig(t, Options{})
-	j := r.job(plan.Merge, catalog.Samples, plan.LevelWindow, day(compacttest.Day), r.addSteady(0, 23*time.Hour, time.Hour, 1))
+	j := r.job(plan.Merge, manifest.Samples, plan.LevelWindow, day(compacttest.Day), r.addSteady(0, 23*time.Hour, time.Hour, 1))
 	j.Window = 6 * hour
 	want := r.Visible()
 	res := r.run(j)
@@ -63,13 +63,13 @@ func TestWindowsAreCutAtTheirFirstMillisecond(t *testing.T) {
 // What such a file has lost would otherwise be lost for good with the merge.
 func TestAnInputThatIsNotWhatTheCatalogSaysIsDamaged(t *testing.T) {
 	tests := map[string]struct {
-		kind   catalog.Kind
-		change func(f *catalog.File)
+		kind   manifest.Kind
+		change func(f *manifest.File)
 	}{
-		"fewer rows":      {catalog.Samples, func(f *catalog.File) { f.Rows++ }},
-		"more rows":       {catalog.Samples, func(f *catalog.File) { f.Rows-- }},
-		"fewer series":    {catalog.Samples, func(f *catalog.File) { f.Series++ }},
-		"fewer exemplars": {catalog.Exemplars, func(f *catalog.File) { f.Rows++ }},
+		"fewer rows":      {manifest.Samples, func(f *manifest.File) { f.Rows++ }},
+		"more rows":       {manifest.Samples, func(f *manifest.File) { f.Rows-- }},
+		"fewer series":    {manifest.Samples, func(f *manifest.File) { f.Series++ }},
+		"fewer exemplars": {manifest.Exemplars, func(f *manifest.File) { f.Rows++ }},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -95,7 +95,7 @@ func TestALedgerThatDoesNotBalanceIsAnError(t *testing.T) {
 		l := &ledger{in: 10, out: 5, duplicates: 5}
 		l.skip(skipped)
 		l.in += 2
-		l.hide(&plan.Input{File: &catalog.File{}}, &catalog.Tombstone{}, 2)
+		l.hide(&plan.Input{File: &manifest.File{}}, &manifest.Tombstone{}, 2)
 		return l
 	}
 	if err := whole().balance("samples"); err != nil {
@@ -121,7 +121,7 @@ func TestALedgerThatDoesNotBalanceIsAnError(t *testing.T) {
 // would otherwise not be found out.
 func TestOutputsAreComparedWithWhatWasWritten(t *testing.T) {
 	r := newRig(t, Options{})
-	j := r.job(plan.Merge, catalog.Samples, plan.LevelDay, day(compacttest.Day), threeFiles(t, r)...)
+	j := r.job(plan.Merge, manifest.Samples, plan.LevelDay, day(compacttest.Day), threeFiles(t, r)...)
 	w := newWork(t.Context(), r.x, r.Catalog.Snapshot(), &j)
 	defer w.close()
 	if err := w.run(); err != nil {
@@ -135,17 +135,17 @@ func TestOutputsAreComparedWithWhatWasWritten(t *testing.T) {
 	}
 	for name, tt := range map[string]struct {
 		right  bool
-		change func(f *catalog.File, d *Digest)
+		change func(f *manifest.File, d *Digest)
 	}{
-		"the same":                  {true, func(*catalog.File, *Digest) {}},
-		"another value":             {false, func(_ *catalog.File, d *Digest) { d.Values++ }},
-		"another time":              {false, func(_ *catalog.File, d *Digest) { d.Times++ }},
-		"another label":             {false, func(_ *catalog.File, d *Digest) { d.Names++ }},
-		"another histogram":         {false, func(_ *catalog.File, d *Digest) { d.Rest++ }},
-		"the catalog has more rows": {false, func(f *catalog.File, _ *Digest) { f.Rows++ }},
-		"more series":               {false, func(f *catalog.File, _ *Digest) { f.Series++ }},
-		"an earlier beginning":      {false, func(f *catalog.File, _ *Digest) { f.MinT-- }},
-		"a later end":               {false, func(f *catalog.File, _ *Digest) { f.MaxT++ }},
+		"the same":                  {true, func(*manifest.File, *Digest) {}},
+		"another value":             {false, func(_ *manifest.File, d *Digest) { d.Values++ }},
+		"another time":              {false, func(_ *manifest.File, d *Digest) { d.Times++ }},
+		"another label":             {false, func(_ *manifest.File, d *Digest) { d.Names++ }},
+		"another histogram":         {false, func(_ *manifest.File, d *Digest) { d.Rest++ }},
+		"the catalog has more rows": {false, func(f *manifest.File, _ *Digest) { f.Rows++ }},
+		"more series":               {false, func(f *manifest.File, _ *Digest) { f.Series++ }},
+		"an earlier beginning":      {false, func(f *manifest.File, _ *Digest) { f.MinT-- }},
+		"a later end":               {false, func(f *manifest.File, _ *Digest) { f.MaxT++ }},
 	} {
 		f, d := w.made[0], written
 		tt.change(&f, &d)

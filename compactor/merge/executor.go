@@ -13,7 +13,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -26,7 +26,7 @@ const (
 // Options steer an Executor. Zero fields take the default.
 type Options struct {
 	Bucket  bucket.Bucket
-	Catalog catalog.Committer
+	Catalog manifest.Committer
 	Node    string // Who writes, for the catalog and for people.
 
 	// MemoryBytes is what the jobs that run at once may take together; default
@@ -143,7 +143,7 @@ func writers(j *plan.Job) int {
 		n *= 2 // Of series that keep their samples, and of others.
 	}
 	n++
-	if j.Window > 0 && j.Rows == catalog.Samples {
+	if j.Window > 0 && j.Rows == manifest.Samples {
 		minT, maxT := int64(math.MaxInt64), int64(math.MinInt64)
 		for _, in := range j.Inputs {
 			minT, maxT = min(minT, in.MinT), max(maxT, in.MaxT)

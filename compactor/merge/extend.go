@@ -7,7 +7,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/aggregate"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -44,7 +44,7 @@ func (w *task) extendAggregates() error {
 	if err != nil {
 		return err
 	}
-	raw := slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return s.Kind != catalog.Samples })
+	raw := slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return s.Kind != manifest.Samples })
 	x := &extender{dropper: *w.newDropper(raw), raw: raw, dropped: map[*source][]bool{}, changed: map[*source]bool{}}
 	for _, s := range sources {
 		x.dropped[s] = make([]bool, s.Series)
@@ -71,7 +71,7 @@ func (w *task) extendAggregates() error {
 		w.job.Inputs = append(w.job.Inputs, s.Input)
 	}
 	for _, s := range sources {
-		if s.Remove && s.Kind == catalog.Samples {
+		if s.Remove && s.Kind == manifest.Samples {
 			err = w.rewriteSamples(s, w.inPlace(s.File), x.dropped[s])
 		} else if s.Remove {
 			err = x.amend(s)
@@ -116,7 +116,7 @@ func (x *extender) givesWay(p part, all []part, resolution int64) bool {
 func (x *extender) addIntervals(parts []part) error {
 	ls := parts[0].ref.Labels()
 	parts = slices.DeleteFunc(parts, func(p part) bool {
-		return p.Kind == catalog.Samples && (p.ref.MaxT < x.w.job.Unit.First() || p.ref.MinT >= x.w.job.Unit.End())
+		return p.Kind == manifest.Samples && (p.ref.MaxT < x.w.job.Unit.First() || p.ref.MinT >= x.w.job.Unit.End())
 	})
 	samples, aggregates := splitParts(parts, x.raw)
 	if len(samples) == 0 {

@@ -11,7 +11,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -22,11 +22,11 @@ func BenchmarkLargePartition(b *testing.B) {
 			for b.Loop() {
 				r := newRig(b, Options{})
 				for flush := range 4 {
-					r.Commit(r.Write(day(compacttest.Day), plan.LevelFlushed, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
+					r.Commit(r.Write(day(compacttest.Day), plan.LevelFlushed, manifest.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
 						return flushHistogram(buf, c.series, flush*c.samples, c.samples)
 					}))
 				}
-				j := r.job(plan.Merge, catalog.Samples, plan.LevelFlushed, day(compacttest.Day), r.Live(catalog.Samples)...)
+				j := r.job(plan.Merge, manifest.Samples, plan.LevelFlushed, day(compacttest.Day), r.Live(manifest.Samples)...)
 				j.MaxSeries = defaultMemoryBytes / 4 / plan.SeriesMemory
 				base, w := baseHeap(), &heapWatch{every: int64(c.series / 1000)}
 				r.x.opts.Bucket = &observed{r.Bucket, w.look}

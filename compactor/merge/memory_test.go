@@ -16,7 +16,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -49,7 +49,7 @@ func mergeInBudget(t *testing.T, budget int64, files, count, samples int) {
 		r.stream(unit, plan.LevelMonth, count, samples, int64(i))
 	}
 	size, rows := int64(0), int64(0)
-	inputs := r.Live(catalog.Samples)
+	inputs := r.Live(manifest.Samples)
 	for _, f := range inputs {
 		size, rows = size+f.Size, rows+f.Rows
 	}
@@ -60,7 +60,7 @@ func mergeInBudget(t *testing.T, budget int64, files, count, samples int) {
 	w := &heapWatch{every: 1 + size>>22}
 	r.x.opts.Bucket = &observed{r.Bucket, w.look}
 	before := cpuTime()
-	res := r.run(r.job(plan.Merge, catalog.Samples, 5, unit, inputs...))
+	res := r.run(r.job(plan.Merge, manifest.Samples, 5, unit, inputs...))
 	t.Logf("%d files, %d MiB, %d rows: at most %d MiB live of a budget of %d, heap at most %d MiB; %d cpu-ns a sample", files, size>>20, rows,
 		(w.live-base)>>20, budget>>20, w.heap>>20, (cpuTime()-before)/rows)
 	if res.OutputRows+res.Duplicates != rows {
@@ -99,7 +99,7 @@ func TestPlanAndMergeInABudget(t *testing.T) {
 	if got > budget || most < 3 || most == files {
 		t.Errorf("jobs of up to %d files held %d bytes, the budget is %d", most, got, budget)
 	}
-	if n := len(r.Live(catalog.Samples)); n != 1 {
+	if n := len(r.Live(manifest.Samples)); n != 1 {
 		t.Errorf("%d files are left", n)
 	}
 }
@@ -109,7 +109,7 @@ func TestPlanAndMergeInABudget(t *testing.T) {
 func (r *rig) stream(unit plan.Unit, level, count, samples int, n int64) {
 	r.T.Helper()
 	id := fmt.Sprintf("%026d", n)
-	name := series.ObjectName(compacttest.Tenant, catalog.Samples, unit.Day, unit.Days, compacttest.Key, level, id)
+	name := series.ObjectName(compacttest.Tenant, manifest.Samples, unit.Day, unit.Days, compacttest.Key, level, id)
 	w, err := r.Bucket.Create(context.Background(), name)
 	if err != nil {
 		r.T.Fatal(err)
@@ -121,8 +121,8 @@ func (r *rig) stream(unit plan.Unit, level, count, samples int, n int64) {
 	if err := w.Commit(); err != nil {
 		r.T.Fatal(err)
 	}
-	r.Commit(catalog.File{
-		ID: id, Tenant: compacttest.Tenant, Kind: catalog.Samples, Day: unit.Day, Days: unit.Days, Partition: compacttest.Key, Level: level, Name: name,
+	r.Commit(manifest.File{
+		ID: id, Tenant: compacttest.Tenant, Kind: manifest.Samples, Day: unit.Day, Days: unit.Days, Partition: compacttest.Key, Level: level, Name: name,
 		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC,
 		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT, MinName: meta.MinName, MaxName: meta.MaxName,
 		Writer: "test", Created: 1,

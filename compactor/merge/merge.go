@@ -19,7 +19,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -47,7 +47,7 @@ func (w *task) mergeRange(sources []*source) error {
 	m := newMerger(w)
 	var to *outputs // nil: the samples stay where they are.
 	if w.job.Kind == plan.Merge {
-		to = w.newOutputs(w.target(catalog.Samples, w.inputs()), sources)
+		to = w.newOutputs(w.target(manifest.Samples, w.inputs()), sources)
 	}
 	down := w.newDownsamplers(sources)
 	for walk := newWalk(w, sources); ; {
@@ -109,10 +109,10 @@ func (w *task) clean() error {
 		}
 		var err error
 		switch {
-		case in.Kind == catalog.Samples:
+		case in.Kind == manifest.Samples:
 			err = w.cleanSamples(in, t)
-		case in.Kind == catalog.Exemplars:
-			err = w.mergeExemplars([]*catalog.File{in.File}, t)
+		case in.Kind == manifest.Exemplars:
+			err = w.mergeExemplars([]*manifest.File{in.File}, t)
 		default:
 			err = w.cleanBuckets(in, t)
 		}
@@ -125,8 +125,8 @@ func (w *task) clean() error {
 }
 
 // inPlace returns the target of a file that takes the place of f.
-func (w *task) inPlace(f *catalog.File) target {
-	t := w.target(f.Kind, []*catalog.File{f})
+func (w *task) inPlace(f *manifest.File) target {
+	t := w.target(f.Kind, []*manifest.File{f})
 	t.partition, t.level, t.unit, t.window, t.samplesDropped = f.Partition, f.Level, plan.UnitOfFile(f), 0, f.SamplesDropped
 	return t
 }
@@ -172,9 +172,9 @@ type Result struct {
 	Ignored                 int64 // Of Duplicates and Dropped, the samples between the first and the last of an existing aggregate.
 	Aggregated              int64 // Samples that stay: they went into aggregates, or no rule wanted them there.
 
-	Ranges int             // Of series, which were merged separately.
-	Files  []catalog.File  // The outputs.
-	Purged []catalog.Purge // What went to the receipts of tombstones.
+	Ranges int              // Of series, which were merged separately.
+	Files  []manifest.File  // The outputs.
+	Purged []manifest.Purge // What went to the receipts of tombstones.
 
 	Took time.Duration // In all.
 	Busy time.Duration // Without pauses and waits for limits.
@@ -192,7 +192,7 @@ type Result struct {
 //
 // If the catalog failed to say how the commit ended, the outputs stay: they are
 // live, or garbage for the collector.
-func (x *Executor) Run(ctx context.Context, s *catalog.Snapshot, j plan.Job) (_ Result, err error) {
+func (x *Executor) Run(ctx context.Context, s *manifest.Snapshot, j plan.Job) (_ Result, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("%s of %s/%s level %d: %w", j.Kind, j.Tenant, j.Partition, j.Level, err)
@@ -231,7 +231,7 @@ func (w *task) run() error {
 		err = w.convert()
 	case w.job.Kind == plan.Deduplicate:
 		err = w.deduplicate()
-	case w.job.Rows == catalog.Exemplars:
+	case w.job.Rows == manifest.Exemplars:
 		err = w.mergeExemplars(w.inputs(), w.target(w.job.Rows, w.inputs()))
 	case w.job.Extends():
 		err = w.extendAggregates()
@@ -273,7 +273,7 @@ const SupersedeToken = "supersede/"
 // commit exchanges inputs and outputs in the catalog. An outcome that is not
 // known is asked for once more: the same token commits once.
 func (w *task) commit() error {
-	e := catalog.Edit{
+	e := manifest.Edit{
 		Token: "compact/" + ulid.Make().String(),
 		Add:   w.made, Remove: w.removed(), Needs: w.needed(), Purged: w.purges(),
 		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean || w.job.Kind == plan.Convert, ChangesSamples: w.job.Kind == plan.Deduplicate,
@@ -292,7 +292,7 @@ func (w *task) commit() error {
 		w.keep = true
 		return nil
 	}
-	unknown := !errors.Is(err, catalog.ErrUnchanged) // The first attempt may succeed even if the second one changes nothing.
+	unknown := !errors.Is(err, manifest.ErrUnchanged) // The first attempt may succeed even if the second one changes nothing.
 	if !errors.Is(err, series.ErrInvalid) {
 		again, cancel := context.WithTimeout(context.WithoutCancel(w.ctx), commitAgain)
 		defer cancel()
@@ -302,9 +302,9 @@ func (w *task) commit() error {
 	case err == nil:
 		w.keep = true
 		return nil
-	case errors.Is(err, catalog.ErrConflict):
+	case errors.Is(err, manifest.ErrConflict):
 		return fmt.Errorf("%w: %w", errLostRace, err)
-	case errors.Is(err, series.ErrInvalid), !unknown && errors.Is(err, catalog.ErrUnchanged):
+	case errors.Is(err, series.ErrInvalid), !unknown && errors.Is(err, manifest.ErrUnchanged):
 		return fmt.Errorf("commit: %w", err)
 	}
 	w.keep = true // Nobody knows whether they are live.
@@ -358,21 +358,21 @@ func (w *task) needed() []string {
 
 // purges is what the receipts of tombstones get to know: rows of samples, which
 // is what they count, and files of any kind.
-func (w *task) purges() []catalog.Purge {
-	by := map[string]*catalog.Purge{}
+func (w *task) purges() []manifest.Purge {
+	by := map[string]*manifest.Purge{}
 	kinds := w.kinds()
 	for _, l := range []*ledger{&w.rows, &w.buckets} {
 		for p, rows := range l.purged {
 			if by[p.tombstone] == nil {
-				by[p.tombstone] = &catalog.Purge{Tombstone: p.tombstone}
+				by[p.tombstone] = &manifest.Purge{Tombstone: p.tombstone}
 			}
-			if kinds[p.file] == catalog.Samples {
+			if kinds[p.file] == manifest.Samples {
 				by[p.tombstone].Rows += rows
 			}
 			by[p.tombstone].Files++
 		}
 	}
-	var all []catalog.Purge
+	var all []manifest.Purge
 	for _, id := range slices.Sorted(maps.Keys(by)) {
 		all = append(all, *by[id])
 	}
@@ -380,8 +380,8 @@ func (w *task) purges() []catalog.Purge {
 }
 
 // kinds of the inputs, by ID.
-func (w *task) kinds() map[string]catalog.Kind {
-	kinds := map[string]catalog.Kind{}
+func (w *task) kinds() map[string]manifest.Kind {
+	kinds := map[string]manifest.Kind{}
 	for _, in := range w.job.Inputs {
 		kinds[in.ID] = in.Kind
 	}
@@ -392,10 +392,10 @@ func (w *task) kinds() map[string]catalog.Kind {
 type task struct {
 	x        *Executor
 	ctx      context.Context
-	snapshot *catalog.Snapshot
+	snapshot *manifest.Snapshot
 	job      *plan.Job
 	pace     *work.Pace
-	fields   catalog.Fields // Of the tenant, including those that the job has registered.
+	fields   manifest.Fields // Of the tenant, including those that the job has registered.
 
 	from, to labels.Labels // The range of series, excluding to. Empty labels mean no limit.
 	splits   int           // How many boundaries between concurrent ranges there were.
@@ -403,7 +403,7 @@ type task struct {
 
 	sources []*source       // To be closed.
 	writing []bucket.Writer // To be aborted unless they are finished.
-	made    []catalog.File  // Outputs whose objects are there.
+	made    []manifest.File // Outputs whose objects are there.
 	keep    bool            // Objects stay: they are committed, or may be.
 	idle    bool            // There is nothing to do: the inputs stay as well.
 
@@ -414,7 +414,7 @@ type task struct {
 	buckets ledger
 }
 
-func newWork(ctx context.Context, x *Executor, s *catalog.Snapshot, j *plan.Job) *task {
+func newWork(ctx context.Context, x *Executor, s *manifest.Snapshot, j *plan.Job) *task {
 	x.pacing.Lock()
 	defer x.pacing.Unlock()
 	p := work.NewPace(ctx, x.reads, x.writes, x.opts.Duty, x.opts.DutyUnderLoad)
@@ -446,7 +446,7 @@ func (w *task) closeSources() {
 }
 
 // inputs are those that the job reads.
-func (w *task) inputs() []*catalog.File { return w.job.FilesRead() }
+func (w *task) inputs() []*manifest.File { return w.job.FilesRead() }
 
 func matchesAny(rules []*plan.Rule, ls labels.Labels) bool {
 	for _, r := range rules {
@@ -458,7 +458,7 @@ func matchesAny(rules []*plan.Rule, ls labels.Labels) bool {
 }
 
 // openObject opens the object of a file and checks its size.
-func (w *task) openObject(ctx context.Context, f *catalog.File) (bucket.Object, error) {
+func (w *task) openObject(ctx context.Context, f *manifest.File) (bucket.Object, error) {
 	o, err := bucket.OpenSized(ctx, w.x.opts.Bucket, f.Name, f.Size)
 	if err != nil {
 		return nil, err
@@ -485,7 +485,7 @@ func (w *task) open(s *source) error {
 	}
 	s.object = object
 	r := w.reader(object)
-	if f.Kind == catalog.Samples {
+	if f.Kind == manifest.Samples {
 		if s.samples, err = block.Open(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC); err != nil {
 			return damaged(f, err)
 		}
@@ -525,7 +525,7 @@ func (w *task) openSource(in plan.Input) (*source, error) {
 
 // openAll returns the inputs that the job reads and that want accepts, in the order of writing. It leaves only flushed files
 // open. The others may be ranges of a run, which a walk opens one at a time.
-func (w *task) openAll(want func(*catalog.File) bool) ([]*source, error) {
+func (w *task) openAll(want func(*manifest.File) bool) ([]*source, error) {
 	return w.openInputs(slices.DeleteFunc(slices.Clone(w.job.Inputs), func(in plan.Input) bool { return !w.job.Reads(in.File) || !want(in.File) }))
 }
 
@@ -546,7 +546,7 @@ func (w *task) openInputs(inputs []plan.Input) ([]*source, error) {
 	return all, nil
 }
 
-func anyFile(*catalog.File) bool { return true }
+func anyFile(*manifest.File) bool { return true }
 
 // ledger counts rows, so that none is lost unseen: each row that came in went
 // out, or is counted with the reason why not.
@@ -589,7 +589,7 @@ func (t *ledger) clone() ledger {
 }
 
 // hide counts n rows of an input that a tombstone hid.
-func (t *ledger) hide(in *plan.Input, by *catalog.Tombstone, n int64) {
+func (t *ledger) hide(in *plan.Input, by *manifest.Tombstone, n int64) {
 	if n == 0 {
 		return
 	}
@@ -605,7 +605,7 @@ func (t *ledger) hide(in *plan.Input, by *catalog.Tombstone, n int64) {
 
 // cut drops the hidden samples of s, which came from in. A row that several
 // tombstones hide is counted for the first of them.
-func (t *ledger) cut(in *plan.Input, mask catalog.Mask, s *series.Samples) {
+func (t *ledger) cut(in *plan.Input, mask manifest.Mask, s *series.Samples) {
 	for i, by := range mask {
 		t.hide(in, by, int64(mask[i:i+1].Cut(s)))
 	}
@@ -622,12 +622,12 @@ func (t *ledger) balance(what string) error {
 
 // errLostRace: a job's inputs are not live any more, or what it relied on has
 // changed. Nothing was written; a new plan does better.
-var errLostRace = series.Errorf(catalog.ErrConflict, "conflict with a concurrent commit")
+var errLostRace = series.Errorf(manifest.ErrConflict, "conflict with a concurrent commit")
 
 // DamagedError says which input of a job is damaged. It wraps the error of the read,
 // and so series.ErrCorrupt.
 type DamagedError struct {
-	File *catalog.File
+	File *manifest.File
 	Err  error
 }
 
@@ -640,7 +640,7 @@ func (e *DamagedError) Unwrap() error { return e.Err }
 // UnreadableError says which input of a job the disk could not read. The next try may
 // succeed.
 type UnreadableError struct {
-	File *catalog.File
+	File *manifest.File
 	err  error
 }
 
@@ -650,7 +650,7 @@ func (e *UnreadableError) Unwrap() error { return e.err }
 
 // damaged turns an error of reading f into a DamagedError if the bytes are to
 // blame, and into an UnreadableError if the disk is.
-func damaged(f *catalog.File, err error) error {
+func damaged(f *manifest.File, err error) error {
 	switch {
 	case err == nil:
 		return nil

@@ -23,7 +23,7 @@ import (
 	"herringbone/internal/fsys/fsystest"
 	"herringbone/internal/seed"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -47,7 +47,7 @@ func newChronicle(r *rig, rng *rand.Rand, unit plan.Unit) *chronicle {
 }
 
 // file adds a file of random days of the unit.
-func (h *chronicle) file() *catalog.File {
+func (h *chronicle) file() *manifest.File {
 	day := plan.Unit{Day: h.unit.Day + int64(h.rng.IntN(h.unit.Days)), Days: 1}
 	from := day.Day*series.DayMillis + h.rng.Int64N(series.DayMillis)
 	width := 1 + h.rng.Int64N(series.DayMillis)
@@ -150,7 +150,7 @@ func mergeRandom(t *testing.T, rng *rand.Rand) {
 				h.tombstone()
 			}
 		}
-		files := r.Live(catalog.Samples)
+		files := r.Live(manifest.Samples)
 		from := rng.IntN(len(files))
 		to := from + 1 + rng.IntN(len(files)-from)
 		for to < len(files) && files[to].Seq == files[to-1].Seq {
@@ -160,10 +160,10 @@ func mergeRandom(t *testing.T, rng *rand.Rand) {
 	}
 }
 
-func mergeAndCheck(t *testing.T, r *rig, rng *rand.Rand, unit plan.Unit, inputs []*catalog.File) {
+func mergeAndCheck(t *testing.T, r *rig, rng *rand.Rand, unit plan.Unit, inputs []*manifest.File) {
 	t.Helper()
 	level := 1 + rng.IntN(5)
-	j := r.job(plan.Merge, catalog.Samples, level, unit, inputs...)
+	j := r.job(plan.Merge, manifest.Samples, level, unit, inputs...)
 	if level == 1 {
 		j.Window = []int64{0, 6 * 3600_000, 24 * 3600_000}[rng.IntN(3)]
 	}
@@ -218,7 +218,7 @@ func purged(r *rig) map[string]int64 {
 
 // checkDisjoint: of two outputs, no series is in both at one time of their days,
 // but for windows.
-func checkDisjoint(t *testing.T, r *rig, files []catalog.File) {
+func checkDisjoint(t *testing.T, r *rig, files []manifest.File) {
 	t.Helper()
 	type span struct{ minT, maxT int64 }
 	seen := map[string][]span{}
@@ -251,7 +251,7 @@ func TestLongSeriesMergeInParts(t *testing.T) {
 		r.Add(unit, 2, []compacttest.Series{{Labels: ls, Samples: s}})
 	}
 	want := r.Visible()
-	res := r.run(r.job(plan.Merge, catalog.Samples, 4, unit, r.Live(catalog.Samples)...))
+	res := r.run(r.job(plan.Merge, manifest.Samples, 4, unit, r.Live(manifest.Samples)...))
 	if diff := cmp.Diff(want, r.Visible()); diff != "" {
 		t.Fatalf("the merge changed the answer (-before +after):\n%.2000s", diff)
 	}
@@ -261,12 +261,12 @@ func TestLongSeriesMergeInParts(t *testing.T) {
 }
 
 // threeFiles adds some files of a day that have times in common.
-func threeFiles(t testing.TB, r *rig) []*catalog.File {
+func threeFiles(t testing.TB, r *rig) []*manifest.File {
 	h := newChronicle(r, rand.New(rand.NewPCG(7, 7)), plan.Unit{Day: compacttest.Day, Days: 1})
 	for range 3 {
 		h.file()
 	}
-	return r.Live(catalog.Samples)
+	return r.Live(manifest.Samples)
 }
 
 func day(d int64) plan.Unit { return plan.Unit{Day: d, Days: 1} }
@@ -286,12 +286,12 @@ func checkNothingHappened(t *testing.T, r *rig, want compacttest.Flat, objects i
 func TestALostRaceIsHarmless(t *testing.T) {
 	r := newRig(t, Options{})
 	files := threeFiles(t, r)
-	j := r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...)
+	j := r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...)
 	old := r.Catalog.Snapshot()
 	r.run(j)
 	want, objects := r.Visible(), r.Objects()
 	_, err := r.x.Run(t.Context(), old, j)
-	if !errors.Is(err, errLostRace) || !errors.Is(err, catalog.ErrConflict) {
+	if !errors.Is(err, errLostRace) || !errors.Is(err, manifest.ErrConflict) {
 		t.Errorf("the second of two equal jobs ended with %v", err)
 	}
 	checkNothingHappened(t, r, want, objects)
@@ -300,7 +300,7 @@ func TestALostRaceIsHarmless(t *testing.T) {
 // forgetful is a catalog that does not say how a commit ended: before it, or
 // after.
 type forgetful struct {
-	catalog.Committer
+	manifest.Committer
 	done  bool
 	calls int
 	lasts int // Calls that end so.
@@ -308,7 +308,7 @@ type forgetful struct {
 
 var errForgot = errors.New("connection lost")
 
-func (f *forgetful) Commit(ctx context.Context, e catalog.Edit) (*catalog.Snapshot, error) {
+func (f *forgetful) Commit(ctx context.Context, e manifest.Edit) (*manifest.Snapshot, error) {
 	f.calls++
 	if f.calls > f.lasts {
 		return f.Committer.Commit(ctx, e)
@@ -339,12 +339,12 @@ func TestACommitWithUnknownOutcome(t *testing.T) {
 			files := threeFiles(t, r)
 			want := r.Visible()
 			r.x.opts.Catalog = &forgetful{Committer: r.Catalog, done: tt.done, lasts: tt.lasts}
-			_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...))
+			_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...))
 			if !errors.Is(err, tt.err) {
 				t.Errorf("error is %v", err)
 			}
 			checkNothingHappened(t, r, want, 4)
-			if n := len(r.Live(catalog.Samples)); n != tt.files {
+			if n := len(r.Live(manifest.Samples)); n != tt.files {
 				t.Errorf("%d live files", n)
 			}
 		})
@@ -357,7 +357,7 @@ func TestCancelAtAnyTime(t *testing.T) {
 	rng := seed.Rand(t)
 	done := 0
 	var r *rig
-	var files []*catalog.File
+	var files []*manifest.File
 	var want compacttest.Flat
 	var operations int64 // Of the first job, which is not cancelled.
 	for range 40 {
@@ -375,7 +375,7 @@ func TestCancelAtAnyTime(t *testing.T) {
 				cancel()
 			}
 		}}
-		_, err := r.x.Run(ctx, r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...))
+		_, err := r.x.Run(ctx, r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...))
 		cancel()
 		switch {
 		case err == nil:
@@ -408,10 +408,10 @@ func TestADamagedInputIsNamed(t *testing.T) {
 			continue
 		}
 		r.x.opts.Bucket = &flipped{r.Bucket, files[1].Name, at}
-		_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...))
+		_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...))
 		if err == nil { // A byte that no read needs.
 			checkNothingHappened(t, r, want, r.Objects())
-			back := r.Live(catalog.Samples)
+			back := r.Live(manifest.Samples)
 			r = newRig(t, Options{})
 			if files = threeFiles(t, r); len(back) != 1 {
 				t.Fatalf("%d files after a merge", len(back))
@@ -429,7 +429,7 @@ func TestADamagedInputIsNamed(t *testing.T) {
 		t.Errorf("only %d bytes mattered", found)
 	}
 	r.x.opts.Bucket = &flipped{r.Bucket, files[2].Name, -1}
-	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...))
+	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...))
 	if damage := new(DamagedError); !errors.As(err, &damage) || damage.File.ID != files[2].ID {
 		t.Errorf("a missing input: error is %v", err)
 	}
@@ -490,7 +490,7 @@ func TestPowerLossLeavesTheOldOrTheNew(t *testing.T) {
 			}
 			return nil
 		})
-		_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...))
+		_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...))
 		if err == nil {
 			committed++
 		}
@@ -513,7 +513,7 @@ func TestJobsThatCannotBeMeant(t *testing.T) {
 	files := threeFiles(t, r)
 	rule := &plan.Rule{Tenant: compacttest.Tenant, Resolution: 300_000}
 	dropped, live := *files[0], *files[0]
-	dropped.Kind, dropped.SamplesDropped, live.Kind = catalog.Aggregates(300_000), true, catalog.Aggregates(300_000)
+	dropped.Kind, dropped.SamplesDropped, live.Kind = manifest.Aggregates(300_000), true, manifest.Aggregates(300_000)
 	tests := map[string]func(j *plan.Job){
 		"no inputs":                     func(j *plan.Job) { j.Inputs = nil },
 		"no days":                       func(j *plan.Job) { j.Unit.Days = 0 },
@@ -521,15 +521,15 @@ func TestJobsThatCannotBeMeant(t *testing.T) {
 		"another partition":             func(j *plan.Job) { j.Partition = "zone=us" },
 		"aggregates by no rule":         func(j *plan.Job) { j.Kind, j.Rules = plan.Downsample, nil },
 		"coarse samples":                func(j *plan.Job) { j.Kind = plan.Coarsen },
-		"exemplars downsampled":         func(j *plan.Job) { j.Kind, j.Rows = plan.Downsample, catalog.Exemplars },
+		"exemplars downsampled":         func(j *plan.Job) { j.Kind, j.Rows = plan.Downsample, manifest.Exemplars },
 		"the only aggregates made anew": func(j *plan.Job) { j.Inputs = append(j.Inputs, plan.Input{File: &dropped, Remove: true}) },
 		"aggregates that samples outlive": func(j *plan.Job) {
-			j.Rows = catalog.Aggregates(300_000)
+			j.Rows = manifest.Aggregates(300_000)
 			j.Inputs = []plan.Input{{File: &live, Remove: true}}
 		},
 	}
 	for name, change := range tests {
-		j := r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...)
+		j := r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...)
 		j.Rules = []*plan.Rule{rule}
 		change(&j)
 		if _, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), j); !errors.Is(err, series.ErrInvalid) && !errors.As(err, new(*DamagedError)) {
@@ -545,7 +545,7 @@ func TestJobsSideBySide(t *testing.T) {
 	var jobs []plan.Job
 	for d := range int64(5) {
 		h := newChronicle(r, rng, day(compacttest.Day+d))
-		jobs = append(jobs, r.job(plan.Merge, catalog.Samples, 2, h.unit, h.file(), h.file(), h.file()))
+		jobs = append(jobs, r.job(plan.Merge, manifest.Samples, 2, h.unit, h.file(), h.file(), h.file()))
 	}
 	want, s := r.Visible(), r.Catalog.Snapshot()
 	var g errgroup.Group
@@ -558,7 +558,7 @@ func TestJobsSideBySide(t *testing.T) {
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	if n := len(r.Live(catalog.Samples)); n != len(jobs) {
+	if n := len(r.Live(manifest.Samples)); n != len(jobs) {
 		t.Errorf("%d live files of %d jobs", n, len(jobs))
 	}
 	if diff := cmp.Diff(want, r.Visible()); diff != "" {
@@ -574,9 +574,9 @@ func TestAJobWaitsForMemoryOnlyAsLongAsItMay(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := r.x.Run(ctx, r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...)); !errors.Is(err, context.Canceled) {
+	if _, err := r.x.Run(ctx, r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...)); !errors.Is(err, context.Canceled) {
 		t.Errorf("error is %v", err)
 	}
 	r.x.memory.Release(1)
-	r.run(r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...))
+	r.run(r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...))
 }

@@ -20,13 +20,13 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // target is what the outputs of one kind have in common.
 type target struct {
-	kind           catalog.Kind
+	kind           manifest.Kind
 	partition      string
 	level          int
 	unit           plan.Unit
@@ -38,9 +38,9 @@ type target struct {
 
 // target is that of a job which makes files of a kind out of inputs that are
 // read with the snapshot's masks.
-func (w *task) target(kind catalog.Kind, inputs []*catalog.File) target {
+func (w *task) target(kind manifest.Kind, inputs []*manifest.File) target {
 	t := target{kind: kind, partition: w.job.Partition, level: w.job.Level, unit: w.job.Unit, clean: w.snapshot.Version()}
-	if kind == catalog.Samples {
+	if kind == manifest.Samples {
 		t.window = w.job.Window
 	}
 	for _, f := range inputs {
@@ -71,7 +71,7 @@ type output struct {
 	paced    *work.PacedWriter
 	samples  *block.Writer // Either this or buckets.
 	buckets  *block.AggregateWriter
-	fieldSet int64 // See catalog.File.
+	fieldSet int64 // See manifest.File.
 
 	digest Digest
 	last   labels.Labels // The series in the making, if there is one.
@@ -91,7 +91,7 @@ func (w *task) newOutputs(t target, from []*source) *outputs {
 	}
 	o.rowBytes = float64(bytes) / float64(max(rows, 1))
 	if w.job.MaxFileBytes > 0 {
-		if o.maxBytes = min(o.maxBytes, w.job.MaxFileBytes); t.kind != catalog.Samples {
+		if o.maxBytes = min(o.maxBytes, w.job.MaxFileBytes); t.kind != manifest.Samples {
 			o.rowBytes *= plan.SamplesPerAggregate
 		}
 	}
@@ -256,7 +256,7 @@ func (o *outputs) create(window int64) (*output, error) {
 	f.object = object
 	f.paced = o.w.pace.Writer(checkedWriter{object, o.w.x.opts.MayWrite})
 	o.w.writing = append(o.w.writing, object)
-	if o.kind == catalog.Samples {
+	if o.kind == manifest.Samples {
 		f.samples, err = block.NewWriter(f.paced, o.options())
 	} else {
 		f.buckets, err = block.NewAggregateWriter(f.paced, o.aggregateOptions())
@@ -348,8 +348,8 @@ func (w *task) settle(f *output, t target, meta block.Meta) error {
 	return w.verify(&file, f.digest)
 }
 
-func (w *task) file(f *output, t target, meta block.Meta) catalog.File {
-	return catalog.File{
+func (w *task) file(f *output, t target, meta block.Meta) manifest.File {
+	return manifest.File{
 		ID: f.id, Tenant: w.job.Tenant, Kind: t.kind, Day: t.unit.Day, Days: t.unit.Days,
 		Partition: t.partition, Level: t.level, Name: f.name,
 		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC,
@@ -363,7 +363,7 @@ func (w *task) file(f *output, t target, meta block.Meta) catalog.File {
 // mergeExemplars writes the exemplars of all inputs as one file. There are few
 // of them, so they are in memory at once; if they do not fit, the error wraps
 // series.ErrLimit and the files stay as they are.
-func (w *task) mergeExemplars(inputs []*catalog.File, t target) error {
+func (w *task) mergeExemplars(inputs []*manifest.File, t target) error {
 	bytes := int64(0)
 	for _, f := range inputs {
 		bytes += f.Size * plan.ExemplarGrowth
@@ -414,10 +414,10 @@ func (w *task) readExemplars(in plan.Input) ([]series.ExemplarSeries, error) {
 	return out, w.pace.Step()
 }
 
-func (w *task) visibleExemplars(in *plan.Input, mask catalog.Mask, list []series.Exemplar) []series.Exemplar {
+func (w *task) visibleExemplars(in *plan.Input, mask manifest.Mask, list []series.Exemplar) []series.Exemplar {
 	var left []series.Exemplar
 	for _, e := range list {
-		at := slices.IndexFunc(mask, func(by *catalog.Tombstone) bool { return by.MinT <= e.T && e.T <= by.MaxT })
+		at := slices.IndexFunc(mask, func(by *manifest.Tombstone) bool { return by.MinT <= e.T && e.T <= by.MaxT })
 		if at < 0 {
 			left = append(left, e)
 			continue

@@ -14,7 +14,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -31,13 +31,13 @@ func (r *rig) addExemplars(rng *rand.Rand) {
 		}
 		all = append(all, s)
 	}
-	r.Commit(r.Write(day(compacttest.Day), 0, catalog.Exemplars, func(w *bytes.Buffer) (block.Meta, error) { return block.WriteExemplars(w, all) }))
+	r.Commit(r.Write(day(compacttest.Day), 0, manifest.Exemplars, func(w *bytes.Buffer) (block.Meta, error) { return block.WriteExemplars(w, all) }))
 }
 
 // exemplars is the sorted text of all that a query sees, each once.
 func (r *rig) exemplars() (all []string) {
 	r.T.Helper()
-	for _, f := range r.Live(catalog.Exemplars) {
+	for _, f := range r.Live(manifest.Exemplars) {
 		o := r.Open(f)
 		x, err := block.OpenExemplars(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
 		if err != nil {
@@ -66,7 +66,7 @@ func TestMergeOfExemplars(t *testing.T) {
 		}
 	}
 	want := r.exemplars()
-	res := r.run(r.job(plan.Merge, catalog.Exemplars, 2, day(compacttest.Day), r.Live(catalog.Exemplars)...))
+	res := r.run(r.job(plan.Merge, manifest.Exemplars, 2, day(compacttest.Day), r.Live(manifest.Exemplars)...))
 	equal(t, "exemplars", want, r.exemplars())
 	if res.Outputs != 1 || res.OutputRows != int64(len(want)) || res.InputRows != res.OutputRows+res.Duplicates+res.Hidden {
 		t.Errorf("%d outputs, %d rows in, %d out, %d duplicates, %d hidden", res.Outputs, res.InputRows, res.OutputRows, res.Duplicates, res.Hidden)
@@ -88,7 +88,7 @@ func TestExemplarsOfTheRunningDay(t *testing.T) {
 		}
 		r.run(jobs[0])
 		equal(t, "exemplars", want, r.exemplars())
-		if n := len(r.Live(catalog.Exemplars)); n != 1 {
+		if n := len(r.Live(manifest.Exemplars)); n != 1 {
 			t.Errorf("%d files live", n)
 		}
 	}
@@ -97,7 +97,7 @@ func TestExemplarsOfTheRunningDay(t *testing.T) {
 func TestExemplarsThatDoNotFit(t *testing.T) {
 	r := newRig(t, Options{MemoryBytes: 1 << 10})
 	r.addExemplars(seed.Rand(t))
-	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Exemplars, 2, day(compacttest.Day), r.Live(catalog.Exemplars)...))
+	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Exemplars, 2, day(compacttest.Day), r.Live(manifest.Exemplars)...))
 	if !errors.Is(err, series.ErrLimit) {
 		t.Errorf("error is %v", err)
 	}

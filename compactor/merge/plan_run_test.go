@@ -12,7 +12,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -102,7 +102,7 @@ func (l *plannedLife) settle(cleanAll bool) {
 
 func (l *plannedLife) check(keep bool) {
 	l.T.Helper()
-	samples, fine, coarse := l.Live(catalog.Samples), l.Live(catalog.Aggregates(fiveMinutes)), l.Live(catalog.Aggregates(hour))
+	samples, fine, coarse := l.Live(manifest.Samples), l.Live(manifest.Aggregates(fiveMinutes)), l.Live(manifest.Aggregates(hour))
 	if len(fine) == 0 || len(coarse) == 0 || keep != (len(samples) > 0) {
 		l.T.Fatalf("%d files of samples, %d of 5m, %d of 1h", len(samples), len(fine), len(coarse))
 	}
@@ -110,7 +110,7 @@ func (l *plannedLife) check(keep bool) {
 		if f.Series != 2 {
 			l.T.Errorf("%s of %v has %d series, one of three was deleted", f.Kind, plan.UnitOfFile(f), f.Series)
 		}
-		if f.Kind == catalog.Aggregates(fiveMinutes) && f.SamplesDropped == keep {
+		if f.Kind == manifest.Aggregates(fiveMinutes) && f.SamplesDropped == keep {
 			l.T.Errorf("%s of %v: dropped is %v", f.Kind, plan.UnitOfFile(f), f.SamplesDropped)
 		}
 	}

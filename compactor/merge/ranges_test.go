@@ -11,7 +11,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -31,14 +31,14 @@ func TestRangesKeepOverwritesAndDeletes(t *testing.T) {
 			r.AddTombstone(start, start+1, labels.MustNewMatcher(labels.MatchRegexp, "i", fmt.Sprint(".", rng.IntN(10))))
 			r.Add(day(compacttest.Day), plan.LevelFlushed, all)
 		}
-		j := r.job(plan.Merge, catalog.Samples, plan.LevelDay, day(compacttest.Day), r.Live(catalog.Samples)...)
+		j := r.job(plan.Merge, manifest.Samples, plan.LevelDay, day(compacttest.Day), r.Live(manifest.Samples)...)
 		j.Ranges, j.MaxSeries = 2+round/2, []int64{7, 100}[round%2]
 		want, hidden := r.Visible(), r.Hidden(j.FilesRead())
 		res := r.run(j)
 		if diff := cmp.Diff(want, r.Visible()); diff != "" {
 			t.Fatalf("round %d (-want +got):\n%s", round, diff)
 		}
-		if res.Outputs < j.Ranges || slices.ContainsFunc(res.Files, func(f catalog.File) bool { return f.Series > j.MaxSeries }) {
+		if res.Outputs < j.Ranges || slices.ContainsFunc(res.Files, func(f manifest.File) bool { return f.Series > j.MaxSeries }) {
 			t.Errorf("%d ranges of at most %d series per file gave %+v", j.Ranges, j.MaxSeries, res.Files)
 		}
 		for _, p := range res.Purged {
@@ -57,7 +57,7 @@ func TestMemoryDoesNotGrowWithSeries(t *testing.T) {
 		r := newRig(t, Options{MemoryBytes: 32 << 20})
 		r.stream(day(compacttest.Day), plan.LevelFlushed, count, 2, 0)
 		merge := func(level int) {
-			j := r.job(plan.Merge, catalog.Samples, level, day(compacttest.Day), r.Live(catalog.Samples)...)
+			j := r.job(plan.Merge, manifest.Samples, level, day(compacttest.Day), r.Live(manifest.Samples)...)
 			j.MaxSeries = 2000
 			r.run(j)
 		}

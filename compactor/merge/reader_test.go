@@ -8,7 +8,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // corruptCache returns wrong bytes from each object until it is refreshed.
@@ -41,7 +41,7 @@ func TestMergeReplacesCorruptCachedCopies(t *testing.T) {
 	r := newRig(t, Options{})
 	files, want := threeFiles(t, r), r.Visible()
 	r.x.opts.Bucket = corruptCache{r.Bucket}
-	if _, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...)); err != nil {
+	if _, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...)); err != nil {
 		t.Fatal(err)
 	}
 	checkNothingHappened(t, r, want, r.Objects())

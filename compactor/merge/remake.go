@@ -6,7 +6,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/aggregate"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -69,7 +69,7 @@ func (r *remaker) combine(aggregates, originals []part) error {
 		return w.combine(result, &r.scratch, aggregates, r.down.resolution)
 	}
 	others := slices.DeleteFunc(slices.Clone(originals), func(p part) bool { return p.Kind == aggregates[0].Kind })
-	isRaw := func(p part) bool { return p.Kind == catalog.Samples }
+	isRaw := func(p part) bool { return p.Kind == manifest.Samples }
 	if len(others) == 0 {
 		return w.combine(result, &r.scratch, aggregates, r.down.resolution)
 	}
@@ -105,7 +105,7 @@ func (r *remaker) remake(all []part) error {
 	switch {
 	case slices.ContainsFunc(originals, func(p part) bool { return r.w.job.CannotUse(p.File) }):
 		return nil
-	case kind != catalog.Samples:
+	case kind != manifest.Samples:
 		return r.combine(originals, all)
 	}
 	err := r.merger.stream(originals, func(s *series.Samples) error {

@@ -8,7 +8,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/fsys"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // rig is a test's catalog and bucket with an executor.
@@ -39,7 +39,7 @@ func newRigOn(t testing.TB, files fsys.FS, dir string, o Options) *rig {
 	return r
 }
 
-func (r *rig) job(kind plan.Kind, rows catalog.Kind, level int, unit plan.Unit, files ...*catalog.File) plan.Job {
+func (r *rig) job(kind plan.Kind, rows manifest.Kind, level int, unit plan.Unit, files ...*manifest.File) plan.Job {
 	j := plan.Job{Kind: kind, Tenant: compacttest.Tenant, Rows: rows, Partition: compacttest.Key, Level: level, Unit: unit}
 	for _, f := range files {
 		j.Inputs = append(j.Inputs, plan.Input{File: f, Remove: true})

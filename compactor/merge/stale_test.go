@@ -11,12 +11,12 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // downsampling is a job that makes aggregates of all files of a day, which stay.
 func downsampling(r *rig, rules ...*plan.Rule) plan.Job {
-	j := r.job(plan.Downsample, rules[0].Kind(), plan.LevelDay, day(compacttest.Day), r.Live(catalog.Samples)...)
+	j := r.job(plan.Downsample, rules[0].Kind(), plan.LevelDay, day(compacttest.Day), r.Live(manifest.Samples)...)
 	for i := range j.Inputs {
 		j.Inputs[i].Remove = false
 	}
@@ -32,18 +32,18 @@ func TestAggregatesOfSamplesThatWereReplacedAreNotCommitted(t *testing.T) {
 	j := downsampling(r, &plan.Rule{Tenant: compacttest.Tenant, Resolution: fiveMinutes, KeepSamples: true})
 	old := r.Catalog.Snapshot()
 	ts := r.AddTombstone(math.MinInt64, math.MaxInt64, labels.MustNewMatcher(labels.MatchEqual, "a", "0"))
-	for _, f := range r.Live(catalog.Samples) {
-		clean := r.job(plan.Clean, catalog.Samples, f.Level, plan.UnitOfFile(f), f)
+	for _, f := range r.Live(manifest.Samples) {
+		clean := r.job(plan.Clean, manifest.Samples, f.Level, plan.UnitOfFile(f), f)
 		r.run(clean)
 	}
-	if _, err := r.Catalog.Commit(t.Context(), catalog.Edit{Token: "lift", Lift: []string{ts.ID}}); err != nil {
+	if _, err := r.Catalog.Commit(t.Context(), manifest.Edit{Token: "lift", Lift: []string{ts.ID}}); err != nil {
 		t.Fatal(err)
 	}
 	objects := r.Objects()
 	if _, err := r.x.Run(t.Context(), old, j); !errors.Is(err, errLostRace) {
 		t.Errorf("the job ended with %v", err)
 	}
-	if n := len(r.Live(catalog.Aggregates(fiveMinutes))); n > 0 || r.Objects() != objects {
+	if n := len(r.Live(manifest.Aggregates(fiveMinutes))); n > 0 || r.Objects() != objects {
 		t.Errorf("%d files of aggregates of what was deleted", n)
 	}
 }
@@ -55,7 +55,7 @@ func TestOfTwoNodesOneMakesAggregates(t *testing.T) {
 			return downsampling(r, &plan.Rule{Tenant: compacttest.Tenant, Resolution: fiveMinutes, KeepSamples: true})
 		},
 		"one merges and makes them on the way": func(r *rig) plan.Job {
-			j := r.job(plan.Merge, catalog.Samples, plan.LevelDay, day(compacttest.Day), r.Live(catalog.Samples)...)
+			j := r.job(plan.Merge, manifest.Samples, plan.LevelDay, day(compacttest.Day), r.Live(manifest.Samples)...)
 			j.Rules = []*plan.Rule{{Tenant: compacttest.Tenant, Resolution: fiveMinutes, KeepSamples: true}}
 			return j
 		},
@@ -69,7 +69,7 @@ func TestOfTwoNodesOneMakesAggregates(t *testing.T) {
 			if _, err := r.x.Run(t.Context(), old, late); !errors.Is(err, errLostRace) {
 				t.Errorf("the second job ended with %v", err)
 			}
-			if n := len(r.Live(catalog.Aggregates(fiveMinutes))); n != 1 {
+			if n := len(r.Live(manifest.Aggregates(fiveMinutes))); n != 1 {
 				t.Errorf("%d files of the same aggregates", n)
 			}
 		})
@@ -97,7 +97,7 @@ func TestOutputsThatWereTakenForOrphansAreNotCommitted(t *testing.T) {
 	files := threeFiles(t, r)
 	want := r.Visible()
 	r.x.opts.Bucket = &greedy{Bucket: r.Bucket}
-	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...))
+	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...))
 	if !errors.Is(err, errLostRace) {
 		t.Errorf("the job ended with %v", err)
 	}

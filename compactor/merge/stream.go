@@ -11,7 +11,7 @@ import (
 	"herringbone/internal/instrument"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -274,7 +274,7 @@ func (u *unionCounter) add(times []int64) {
 // is used by one goroutine.
 type source struct {
 	plan.Input
-	mask   catalog.Mask
+	mask   manifest.Mask
 	object bucket.Object // nil while the source is closed, as are the readers.
 	span   instrument.Span
 
@@ -306,5 +306,5 @@ func (s *source) close() {
 type part struct {
 	*source
 	ref  block.Ref
-	mask catalog.Mask // Of the series.
+	mask manifest.Mask // Of the series.
 }

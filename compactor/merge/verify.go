@@ -15,14 +15,14 @@ import (
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // verify reads an output again, all of it: its bytes against the SHA-256, its
 // pages against their checksums, its rows against what was written. What it
 // finds right is counted as come out.
-func (w *task) verify(f *catalog.File, want Digest) error {
+func (w *task) verify(f *manifest.File, want Digest) error {
 	if err := f.Validate(); err != nil {
 		return differ("output %s: %v", f.Name, err)
 	}
@@ -50,7 +50,7 @@ func (w *task) verify(f *catalog.File, want Digest) error {
 }
 
 // count counts an output's rows as come out.
-func (w *task) count(f *catalog.File) {
+func (w *task) count(f *manifest.File) {
 	if f.Kind.Resolution() == 0 {
 		w.rows.out += f.Rows
 	} else {
@@ -58,7 +58,7 @@ func (w *task) count(f *catalog.File) {
 	}
 }
 
-func (w *task) verifyBytes(r io.Reader, f *catalog.File) error {
+func (w *task) verifyBytes(r io.Reader, f *manifest.File) error {
 	sum := sha256.New()
 	buf := make([]byte, 256<<10)
 	for {
@@ -80,11 +80,11 @@ func (w *task) verifyBytes(r io.Reader, f *catalog.File) error {
 }
 
 // digestOf reads all rows of a file.
-func (w *task) digestOf(r io.ReaderAt, f *catalog.File) (Digest, error) {
+func (w *task) digestOf(r io.ReaderAt, f *manifest.File) (Digest, error) {
 	switch f.Kind {
-	case catalog.Samples:
+	case manifest.Samples:
 		return w.digestOfSamples(r, f)
-	case catalog.Exemplars:
+	case manifest.Exemplars:
 		return w.digestOfExemplars(r, f)
 	default:
 		return w.digestOfBuckets(r, f)
@@ -92,14 +92,14 @@ func (w *task) digestOf(r io.ReaderAt, f *catalog.File) (Digest, error) {
 }
 
 // wrong is an error of reading the output f again.
-func wrong(f *catalog.File, err error) error {
+func wrong(f *manifest.File, err error) error {
 	if errors.Is(err, series.ErrCorrupt) {
 		return differ("output %s: %v", f.Name, err)
 	}
 	return fmt.Errorf("verify output %s: %w", f.Name, err)
 }
 
-func (w *task) digestOfExemplars(r io.ReaderAt, f *catalog.File) (d Digest, err error) {
+func (w *task) digestOfExemplars(r io.ReaderAt, f *manifest.File) (d Digest, err error) {
 	x, err := block.OpenExemplars(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
 	if err != nil {
 		return d, wrong(f, err)
@@ -110,7 +110,7 @@ func (w *task) digestOfExemplars(r io.ReaderAt, f *catalog.File) (d Digest, err 
 	return d, nil
 }
 
-func (w *task) digestOfSamples(r io.ReaderAt, f *catalog.File) (d Digest, err error) {
+func (w *task) digestOfSamples(r io.ReaderAt, f *manifest.File) (d Digest, err error) {
 	b, err := block.Open(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
 	if err != nil {
 		return d, wrong(f, err)
@@ -140,7 +140,7 @@ func (w *task) digestOfSamples(r io.ReaderAt, f *catalog.File) (d Digest, err er
 	return d, nil
 }
 
-func (w *task) digestOfBuckets(r io.ReaderAt, f *catalog.File) (d Digest, err error) {
+func (w *task) digestOfBuckets(r io.ReaderAt, f *manifest.File) (d Digest, err error) {
 	b, err := block.OpenAggregates(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
 	if err != nil {
 		return d, wrong(f, err)

@@ -12,7 +12,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -82,7 +82,7 @@ func TestOutputsAreReadAgain(t *testing.T) {
 	for range 30 {
 		prefix := fmt.Sprintf("%s/samples/%s/zone=eu/L2-", compacttest.Tenant, "2024-10-04")
 		r.x.opts.Bucket = &flipped{r.Bucket, prefix, rng.Int64N(math.MaxInt64)}
-		_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...))
+		_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...))
 		if bad := new(verifyError); !errors.As(err, &bad) {
 			t.Fatalf("error is %v", err)
 		}

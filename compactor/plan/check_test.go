@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -15,7 +15,7 @@ func (m *model) check() {
 	var dropped []*modelFile
 	list := slices.SortedFunc(maps.Values(m.live), func(a, b *modelFile) int { return compareWritten(a.File, b.File) })
 	for _, f := range list {
-		if f.Kind != catalog.Samples {
+		if f.Kind != manifest.Samples {
 			if f.SamplesDropped {
 				dropped = append(dropped, f)
 			}
@@ -50,7 +50,7 @@ func (m *model) show(got map[series.Tenant]map[[2]int64]int64, f *modelFile) {
 
 // hidden reports whether a tombstone that came after the row hides it.
 func (m *model) hidden(tenant series.Tenant, r row) bool {
-	var after catalog.Mask
+	var after manifest.Mask
 	for _, t := range m.stones {
 		if t.Tenant == tenant && t.Seq > r.written {
 			after = append(after, t)
@@ -73,7 +73,7 @@ func (m *model) checkDisjoint() {
 	m.t.Helper()
 	type place struct {
 		tenant series.Tenant
-		kind   catalog.Kind
+		kind   manifest.Kind
 		key    string
 		level  int
 	}

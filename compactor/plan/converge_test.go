@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -71,7 +71,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 	}
 	h.rules()
 	if rng.IntN(2) == 0 { // Tiers, and jobs that are cut after a few rows.
-		h.in.SplitIndex = func(*catalog.File) bool { return true }
+		h.in.SplitIndex = func(*manifest.File) bool { return true }
 		h.in.Levels.MaxFileBytes /= 8
 	}
 	return h
@@ -119,7 +119,7 @@ func (h *history) happen() {
 		h.delete(tenant)
 	case n == 1 && h.deletes:
 		old := h.model.now - 50*series.DayMillis
-		h.hide(tenant, catalog.Expired, math.MinInt64, old, labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, "b"))
+		h.hide(tenant, manifest.Expired, math.MinInt64, old, labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, "b"))
 	case n == 2 && h.deletes:
 		if files := h.files(); len(files) > 0 {
 			h.bad[files[0].ID] = true
@@ -131,7 +131,7 @@ func (h *history) happen() {
 
 func (h *history) delete(tenant series.Tenant) {
 	from := h.model.now - h.rng.Int64N(20)*series.DayMillis
-	h.hide(tenant, catalog.Deleted, from, from+h.rng.Int64N(5*series.DayMillis),
+	h.hide(tenant, manifest.Deleted, from, from+h.rng.Int64N(5*series.DayMillis),
 		labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, metricName(h.rng.IntN(12))))
 }
 
@@ -184,7 +184,7 @@ func (h *history) end() {
 func (h *history) checkClean() {
 	for _, f := range h.model.live {
 		for _, t := range h.mask(f.File) {
-			if t.Cause == catalog.Deleted {
+			if t.Cause == manifest.Deleted {
 				h.t.Fatalf("file %s still has rows that %s hides", f.ID, t.ID)
 			}
 		}
@@ -196,7 +196,7 @@ func (h *history) checkClean() {
 func (h *history) checkAggregates() {
 	p := newPlanner(h.input())
 	for _, sh := range p.partitions {
-		if sh.kind != catalog.Samples {
+		if sh.kind != manifest.Samples {
 			continue
 		}
 		for _, u := range topUnits(sh.files) {
@@ -221,7 +221,7 @@ func (h *history) checkAggregates() {
 	}
 }
 
-func (h *history) collect(set map[[2]int64]bool, files []*catalog.File, r *Rule) {
+func (h *history) collect(set map[[2]int64]bool, files []*manifest.File, r *Rule) {
 	for _, f := range files {
 		mask := h.mask(f)
 		for _, o := range h.model.live[f.ID].rows {
@@ -234,13 +234,13 @@ func (h *history) collect(set map[[2]int64]bool, files []*catalog.File, r *Rule)
 
 type group struct {
 	*partitionFiles
-	files []*catalog.File
+	files []*manifest.File
 }
 
 // groups are the files that are merged with each other.
 func (h *history) groups() (groups []group) {
 	for _, sh := range newPlanner(h.input()).partitions {
-		if sh.kind == catalog.Samples {
+		if sh.kind == manifest.Samples {
 			groups = append(groups, group{sh, sh.files})
 		}
 	}
@@ -248,7 +248,7 @@ func (h *history) groups() (groups []group) {
 }
 
 // checkFixed is the promise of Plan about the number of files.
-func checkFixed(t *testing.T, l Levels, used []int, files []*catalog.File, counts func(Unit) bool) {
+func checkFixed(t *testing.T, l Levels, used []int, files []*manifest.File, counts func(Unit) bool) {
 	t.Helper()
 	p := planner{State: State{Levels: l}}
 	for level := levelYear; level >= LevelDay; level-- {
@@ -286,7 +286,7 @@ func TestPlanConvergesUnderASizeLimit(t *testing.T) {
 			h.in.MaxUnitBytes = func(series.Tenant, int64) int64 { return limit }
 			h.in.RulesSince = map[series.Tenant]int64{"default": 0}
 			if h.rng.IntN(2) == 0 {
-				h.in.Labels = func(f *catalog.File) Labels { return sameLabels(f.Size / 2) }
+				h.in.Labels = func(f *manifest.File) Labels { return sameLabels(f.Size / 2) }
 			}
 			h.live()
 			h.end()

@@ -3,12 +3,12 @@ package plan
 import (
 	"slices"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // convert plans the conversion of the files that no other job of the plan uses.
 func (p *planner) convert(sh *partitionFiles) {
-	if sh.kind == catalog.Exemplars {
+	if sh.kind == manifest.Exemplars {
 		return
 	}
 	for i, f := range sh.files {
@@ -17,7 +17,7 @@ func (p *planner) convert(sh *partitionFiles) {
 			continue
 		}
 		files := withTies(sh.files[i:])
-		if slices.ContainsFunc(files, func(f *catalog.File) bool { return !p.free(f) }) {
+		if slices.ContainsFunc(files, func(f *manifest.File) bool { return !p.free(f) }) {
 			continue
 		}
 		p.add(Job{
@@ -28,7 +28,7 @@ func (p *planner) convert(sh *partitionFiles) {
 }
 
 // whyConvert returns "" if a file has the format that it should have.
-func (p *planner) whyConvert(f *catalog.File) string {
+func (p *planner) whyConvert(f *manifest.File) string {
 	switch {
 	case p.Iceberg[f.Tenant] && !p.IcebergReady(f):
 		return "Iceberg format"
@@ -40,13 +40,13 @@ func (p *planner) whyConvert(f *catalog.File) string {
 
 // withTies returns the first of files, which are in the order of writing, and the later ones that its copy would overtake.
 // Files with the same sequence number, which a catalog rebuild can produce, are ordered by ID, and a copy gets a new ID.
-func withTies(files []*catalog.File) []*catalog.File {
-	chosen := []*catalog.File{files[0]}
+func withTies(files []*manifest.File) []*manifest.File {
+	chosen := []*manifest.File{files[0]}
 	for _, f := range files[1:] {
-		if f.Seq != files[0].Seq || f.Kind != catalog.Samples {
+		if f.Seq != files[0].Seq || f.Kind != manifest.Samples {
 			break
 		}
-		if slices.ContainsFunc(chosen, func(earlier *catalog.File) bool { return MayShare(earlier, f) }) {
+		if slices.ContainsFunc(chosen, func(earlier *manifest.File) bool { return MayShare(earlier, f) }) {
 			chosen = append(chosen, f)
 		}
 	}

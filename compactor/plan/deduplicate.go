@@ -3,7 +3,7 @@ package plan
 import (
 	"slices"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // This file plans the removal of duplicate samples without merging their files, which a size limit may have no space for.
@@ -17,15 +17,15 @@ import (
 // files that they were made of.
 
 // Overlapping reports whether two different files of a tenant, in any partitions, may share a series and time.
-func Overlapping(a, b *catalog.File) bool {
+func Overlapping(a, b *manifest.File) bool {
 	return a.ID != b.ID && MayShare(a, b) && (a.Partition == b.Partition || TemplateOf(a.Partition) != TemplateOf(b.Partition))
 }
 
 // Pinned reports whether f must keep its values, because aggregates that cannot be made again may have been made of it.
 // aggregatesIn returns the aggregates of its partition that overlap a unit.
-func Pinned(f *catalog.File, aggregatesIn func(Unit) []*catalog.File) bool {
-	return slices.ContainsFunc(aggregatesIn(UnitOfFile(f)), func(a *catalog.File) bool {
-		return !a.SamplesDropped && a.MayReplace(f) && slices.ContainsFunc(aggregatesIn(UnitOfFile(a)), func(o *catalog.File) bool { return o.SamplesDropped })
+func Pinned(f *manifest.File, aggregatesIn func(Unit) []*manifest.File) bool {
+	return slices.ContainsFunc(aggregatesIn(UnitOfFile(f)), func(a *manifest.File) bool {
+		return !a.SamplesDropped && a.MayReplace(f) && slices.ContainsFunc(aggregatesIn(UnitOfFile(a)), func(o *manifest.File) bool { return o.SamplesDropped })
 	})
 }
 
@@ -51,25 +51,25 @@ func (p *planner) deduplicate(sh *partitionFiles) {
 		}
 		j := Job{Kind: Deduplicate, Tenant: f.Tenant, Rows: f.Kind, Partition: f.Partition, Level: f.Level, Unit: UnitOfFile(f), Why: "duplicate samples"}
 		p.chooseRange(&j, f, d.Time)
-		if Pinned(f, func(u Unit) []*catalog.File { return p.aggregatesIn(sh, u) }) {
-			j.Compared = slices.DeleteFunc(j.Compared, func(o *catalog.File) bool { return o.Kind == f.Kind && compareWritten(f, o) < 0 })
+		if Pinned(f, func(u Unit) []*manifest.File { return p.aggregatesIn(sh, u) }) {
+			j.Compared = slices.DeleteFunc(j.Compared, func(o *manifest.File) bool { return o.Kind == f.Kind && compareWritten(f, o) < 0 })
 		}
-		first := func(other *catalog.File) bool {
+		first := func(other *manifest.File) bool {
 			_, due := p.Duplicates[other.ID]
 			return p.taken[other.ID] || due && compareWritten(other, f) < 0
 		}
-		aggregates := slices.DeleteFunc(p.aggregatesIn(sh, j.Unit), func(a *catalog.File) bool { return len(p.samplesDropped(sh, UnitOfFile(a))) > 0 })
+		aggregates := slices.DeleteFunc(p.aggregatesIn(sh, j.Unit), func(a *manifest.File) bool { return len(p.samplesDropped(sh, UnitOfFile(a))) > 0 })
 		if slices.ContainsFunc(j.Compared, first) || slices.ContainsFunc(aggregates, p.isTaken) {
 			p.waiting[f.ID] = true
 		} else if j.Compared = p.fittingComparison(f, j.Compared, d.With); len(j.Compared) > 0 {
-			j.Inputs = inputs(append([]*catalog.File{f}, aggregates...), true)
+			j.Inputs = inputs(append([]*manifest.File{f}, aggregates...), true)
 			p.add(j)
 		}
 	}
 }
 
 // chooseRange sets the longest time range around at in which f overlaps no quarantined file, and the files that it does overlap.
-func (p *planner) chooseRange(j *Job, f *catalog.File, at int64) {
+func (p *planner) chooseRange(j *Job, f *manifest.File, at int64) {
 	j.From, j.To = f.MinT, f.MaxT
 	for _, sh := range slices.Concat(p.siblings[siblingKey{f.Tenant, f.Kind}], p.aggregated[f.Tenant]) {
 		if sh.partition != f.Partition && sh.template == TemplateOf(f.Partition) {
@@ -87,13 +87,13 @@ func (p *planner) chooseRange(j *Job, f *catalog.File, at int64) {
 			}
 		}
 	}
-	j.Compared = slices.DeleteFunc(j.Compared, func(o *catalog.File) bool { return at > j.To || o.MaxT < j.From || o.MinT > j.To })
+	j.Compared = slices.DeleteFunc(j.Compared, func(o *manifest.File) bool { return at > j.To || o.MaxT < j.From || o.MinT > j.To })
 }
 
 // fittingComparison returns all overlapping files if one job can read them, and otherwise as many of the wanted ones as it can. Each
 // older file brings in those written between it and f, whose samples would reappear if f dropped its own.
-func (p *planner) fittingComparison(f *catalog.File, overlapping []*catalog.File, wanted []string) (chosen []*catalog.File) {
-	fits := func(files []*catalog.File) bool { return p.fits(append(slices.Clip(files), f), nil) }
+func (p *planner) fittingComparison(f *manifest.File, overlapping []*manifest.File, wanted []string) (chosen []*manifest.File) {
+	fits := func(files []*manifest.File) bool { return p.fits(append(slices.Clip(files), f), nil) }
 	if fits(overlapping) {
 		return overlapping
 	}
@@ -119,7 +119,7 @@ func (p *planner) fittingComparison(f *catalog.File, overlapping []*catalog.File
 }
 
 // aggregatesIn returns all aggregates of a partition that overlap a unit.
-func (p *planner) aggregatesIn(sh *partitionFiles, u Unit) (found []*catalog.File) {
+func (p *planner) aggregatesIn(sh *partitionFiles, u Unit) (found []*manifest.File) {
 	for _, of := range p.aggregated[sh.tenant] {
 		for _, a := range of.files {
 			if a.Partition == sh.partition && Overlap(UnitOfFile(a), u) {

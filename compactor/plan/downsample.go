@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -20,7 +20,7 @@ import (
 //
 // Samples are dropped only once per unit, except under a size limit: see replace.go.
 func (p *planner) downsample(sh *partitionFiles) {
-	if sh.kind != catalog.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
+	if sh.kind != manifest.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
 		return
 	}
 	for _, u := range topUnits(sh.files) {
@@ -66,7 +66,7 @@ func (p *planner) removeWideAggregates(sh *partitionFiles, u Unit) (found bool) 
 // Sparse data is merged into such units while the tenant has no rule. The parts are of level 0, because they may overlap
 // other files of their units. They keep the file's place in the order of writes.
 func (p *planner) splitOpenUnits(sh *partitionFiles) {
-	if sh.kind != catalog.Samples {
+	if sh.kind != manifest.Samples {
 		return
 	}
 	for _, f := range sh.files {
@@ -80,10 +80,10 @@ func (p *planner) splitOpenUnits(sh *partitionFiles) {
 	}
 }
 
-func (p *planner) split(f *catalog.File) {
+func (p *planner) split(f *manifest.File) {
 	p.add(Job{
 		Kind: Clean, Tenant: f.Tenant, Rows: f.Kind, Partition: f.Partition, Level: LevelFlushed, Unit: UnitOfFile(f), Split: true,
-		Inputs: inputs([]*catalog.File{f}, true), Why: "split for downsampling",
+		Inputs: inputs([]*manifest.File{f}, true), Why: "split for downsampling",
 	})
 }
 
@@ -92,9 +92,9 @@ func (j *Job) SplitUnit(t int64) Unit { return unitOf(levelOf(j.Unit)-1, series.
 
 // topUnits sorts files into units none of which lies in another, the oldest
 // first. All files are in lower.
-func topUnits(files []*catalog.File) []*unitFiles {
+func topUnits(files []*manifest.File) []*unitFiles {
 	sorted := slices.Clone(files)
-	slices.SortStableFunc(sorted, func(a, b *catalog.File) int {
+	slices.SortStableFunc(sorted, func(a, b *manifest.File) int {
 		return cmp.Or(cmp.Compare(a.Day, b.Day), -cmp.Compare(a.Days, b.Days))
 	})
 	var units []*unitFiles
@@ -103,7 +103,7 @@ func topUnits(files []*catalog.File) []*unitFiles {
 			units[n-1].lower = append(units[n-1].lower, f)
 			continue
 		}
-		units = append(units, &unitFiles{Unit: UnitOfFile(f), level: levelOf(UnitOfFile(f)), lower: []*catalog.File{f}})
+		units = append(units, &unitFiles{Unit: UnitOfFile(f), level: levelOf(UnitOfFile(f)), lower: []*manifest.File{f}})
 	}
 	return units
 }
@@ -141,7 +141,7 @@ func (p *planner) aggregate(sh *partitionFiles, u *unitFiles, rules []*Rule) Job
 		Kind: Downsample, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: u.level, Unit: u.Unit,
 		Inputs: inputs(union(u.lower, nil), false),
 	}
-	done := map[catalog.Kind]bool{}
+	done := map[manifest.Kind]bool{}
 	for _, r := range rules {
 		if done[r.Kind()] {
 			continue
@@ -160,7 +160,7 @@ func (p *planner) aggregate(sh *partitionFiles, u *unitFiles, rules []*Rule) Job
 	return j
 }
 
-func alike(rules []*Rule, kind catalog.Kind) (same []*Rule) {
+func alike(rules []*Rule, kind manifest.Kind) (same []*Rule) {
 	for _, r := range rules {
 		if r.Kind() == kind {
 			same = append(same, r)
@@ -171,11 +171,11 @@ func alike(rules []*Rule, kind catalog.Kind) (same []*Rule) {
 
 // aggregates returns those of a kind and partition key inside of a unit's days
 // that can be made again, damaged ones too: they are replaced, not read.
-func (p *planner) aggregates(sh *partitionFiles, kind catalog.Kind, u Unit) []*catalog.File {
+func (p *planner) aggregates(sh *partitionFiles, kind manifest.Kind, u Unit) []*manifest.File {
 	return p.within(sh, kind, u, false)
 }
 
-func (p *planner) within(sh *partitionFiles, kind catalog.Kind, u Unit, samplesDropped bool) (found []*catalog.File) {
+func (p *planner) within(sh *partitionFiles, kind manifest.Kind, u Unit, samplesDropped bool) (found []*manifest.File) {
 	of := p.byKey[partitionKey{sh.tenant, kind, sh.partition}]
 	if of == nil {
 		return nil
@@ -190,13 +190,13 @@ func (p *planner) within(sh *partitionFiles, kind catalog.Kind, u Unit, samplesD
 
 // fresh reports whether aggregates are of the whole unit, may answer instead of its files,
 // were made when all rules were due, are sound, and without what was deleted.
-func (p *planner) fresh(aggregates []*catalog.File, u *unitFiles, rules []*Rule) bool {
+func (p *planner) fresh(aggregates []*manifest.File, u *unitFiles, rules []*Rule) bool {
 	due := lastDue(u.Unit, rules)
 	for _, a := range aggregates {
 		if UnitOfFile(a) != u.Unit || a.Created < due || p.damaged(a) || p.deleted(a) {
 			return false
 		}
-		if slices.ContainsFunc(u.lower, func(f *catalog.File) bool { return !a.MayReplace(f) }) {
+		if slices.ContainsFunc(u.lower, func(f *manifest.File) bool { return !a.MayReplace(f) }) {
 			return false
 		}
 	}
@@ -223,18 +223,18 @@ func lastDue(u Unit, rules []*Rule) int64 {
 // carried returns the rules that a merge of samples into a unit applies on the
 // way, and the aggregates that it replaces: those that are due, and those of
 // which there are aggregates, which would seem older than the merged samples.
-func (p *planner) carried(sh *partitionFiles, u Unit) (old []*catalog.File, rules []*Rule) {
-	if sh.kind != catalog.Samples || p.partlyDropped(sh, u) {
+func (p *planner) carried(sh *partitionFiles, u Unit) (old []*manifest.File, rules []*Rule) {
+	if sh.kind != manifest.Samples || p.partlyDropped(sh, u) {
 		return nil, nil
 	}
-	replaced := map[catalog.Kind]bool{}
+	replaced := map[manifest.Kind]bool{}
 	for i := range p.Rules {
 		r := &p.Rules[i]
 		if !p.concerns(r, sh) {
 			continue
 		}
 		files := p.aggregates(sh, r.Kind(), u)
-		if (!r.due(u, p.Now) || p.replacedDirectly(sh, u, r)) && len(files) == 0 || slices.ContainsFunc(files, func(f *catalog.File) bool { return p.taken[f.ID] }) {
+		if (!r.due(u, p.Now) || p.replacedDirectly(sh, u, r)) && len(files) == 0 || slices.ContainsFunc(files, func(f *manifest.File) bool { return p.taken[f.ID] }) {
 			continue
 		}
 		rules = append(rules, r)
@@ -248,7 +248,7 @@ func (p *planner) carried(sh *partitionFiles, u Unit) (old []*catalog.File, rule
 
 // whole reports whether files are all of the partition that have days of a unit. Of
 // less no aggregates are made: they would seem to tell of all.
-func (p *planner) whole(sh *partitionFiles, u Unit, files []*catalog.File) bool {
+func (p *planner) whole(sh *partitionFiles, u Unit, files []*manifest.File) bool {
 	var n int
 	for _, f := range sh.files {
 		if Overlap(UnitOfFile(f), u) {
@@ -285,7 +285,7 @@ func (p *planner) dropping(sh *partitionFiles, u Unit) (found [][]*Rule) {
 			all = append(all, r)
 		}
 	}
-	done := map[catalog.Kind]bool{}
+	done := map[manifest.Kind]bool{}
 	for _, r := range all {
 		if r.KeepSamples || done[r.Kind()] {
 			continue
@@ -301,11 +301,11 @@ func (p *planner) dropping(sh *partitionFiles, u Unit) (found [][]*Rule) {
 
 // foreign returns the samples and aggregates that other templates of partition keys have in a unit's days. A series may be in
 // both, and the aggregates of either are not all of it.
-func (p *planner) foreign(sh *partitionFiles, u Unit) (found []*catalog.File) {
+func (p *planner) foreign(sh *partitionFiles, u Unit) (found []*manifest.File) {
 	if !p.mixed[sh.tenant] {
 		return nil
 	}
-	for _, other := range slices.Concat(p.siblings[siblingKey{sh.tenant, catalog.Samples}], p.aggregated[sh.tenant]) {
+	for _, other := range slices.Concat(p.siblings[siblingKey{sh.tenant, manifest.Samples}], p.aggregated[sh.tenant]) {
 		if other.template == sh.template {
 			continue
 		}
@@ -318,7 +318,7 @@ func (p *planner) foreign(sh *partitionFiles, u Unit) (found []*catalog.File) {
 	return found
 }
 
-func isOriginal(f *catalog.File) bool { return f.Kind == catalog.Samples || f.SamplesDropped }
+func isOriginal(f *manifest.File) bool { return f.Kind == manifest.Samples || f.SamplesDropped }
 
 // drops reports whether a rule of the tenant lets samples go.
 func (p *planner) drops(t series.Tenant) bool {
@@ -331,17 +331,17 @@ func (p *planner) coarsen(sh *partitionFiles) {
 	if sh.kind.Resolution() == 0 {
 		return
 	}
-	var dropped []*catalog.File
+	var dropped []*manifest.File
 	for _, of := range p.aggregated[sh.tenant] {
 		if of.partition == sh.partition {
 			dropped = append(dropped, of.files...)
 		}
 	}
-	for _, u := range topUnits(slices.DeleteFunc(dropped, func(f *catalog.File) bool { return !f.SamplesDropped })) {
+	for _, u := range topUnits(slices.DeleteFunc(dropped, func(f *manifest.File) bool { return !f.SamplesDropped })) {
 		if slices.ContainsFunc(u.lower, p.isExtended) {
 			continue
 		}
-		u.lower = slices.DeleteFunc(u.lower, func(f *catalog.File) bool { return f.Kind != sh.kind })
+		u.lower = slices.DeleteFunc(u.lower, func(f *manifest.File) bool { return f.Kind != sh.kind })
 		for _, r := range p.due(sh, u.Unit) {
 			if len(u.lower) > 0 && p.coarsest(sh, r, u.Unit) && p.calm(u) {
 				p.addCoarsen(sh, u, r)
@@ -351,7 +351,7 @@ func (p *planner) coarsen(sh *partitionFiles) {
 }
 
 // coarser reports whether the rule's aggregates can be computed from aggregates of the given kind.
-func (r *Rule) coarser(kind catalog.Kind) bool {
+func (r *Rule) coarser(kind manifest.Kind) bool {
 	return r.Resolution > kind.Resolution() && r.Resolution%kind.Resolution() == 0
 }
 
@@ -361,7 +361,7 @@ func (p *planner) coarsest(sh *partitionFiles, r *Rule, u Unit) bool {
 	if !r.coarser(sh.kind) {
 		return false
 	}
-	return !slices.ContainsFunc(p.samplesDropped(sh, u), func(f *catalog.File) bool {
+	return !slices.ContainsFunc(p.samplesDropped(sh, u), func(f *manifest.File) bool {
 		return r.coarser(f.Kind) && f.Kind.Resolution() > sh.kind.Resolution() || f.Kind == r.Kind()
 	})
 }
@@ -374,7 +374,7 @@ func (p *planner) addCoarsen(sh *partitionFiles, u *unitFiles, r *Rule) {
 	j := Job{
 		Kind: Coarsen, Tenant: sh.tenant, Rows: r.Kind(), Partition: sh.partition, Level: u.level, Unit: u.Unit,
 		Inputs: append(inputs(union(u.lower, nil), false), inputs(old, true)...), Rules: alike(p.due(sh, u.Unit), r.Kind()),
-		Compared: slices.DeleteFunc(p.originals(sh, u.Unit), func(f *catalog.File) bool { return f.Kind == sh.kind }),
+		Compared: slices.DeleteFunc(p.originals(sh, u.Unit), func(f *manifest.File) bool { return f.Kind == sh.kind }),
 		Why:      fmt.Sprintf("%s due, samples dropped", r.Kind()),
 	}
 	if len(old) > 0 && slices.ContainsFunc(j.Compared, j.CannotUse) { // Some of their series cannot be made again.
@@ -387,23 +387,23 @@ func (p *planner) addCoarsen(sh *partitionFiles, u *unitFiles, r *Rule) {
 }
 
 // CannotUse reports whether the job's aggregates cannot be made of an original.
-func (j *Job) CannotUse(original *catalog.File) bool {
-	output := catalog.File{Kind: j.Rows, Partition: j.Partition, Day: j.Unit.Day, Days: j.Unit.Days, Seq: math.MaxInt64}
+func (j *Job) CannotUse(original *manifest.File) bool {
+	output := manifest.File{Kind: j.Rows, Partition: j.Partition, Day: j.Unit.Day, Days: j.Unit.Days, Seq: math.MaxInt64}
 	return !output.MayReplace(original)
 }
 
 // originals returns the files that overlap a unit and that aggregates are made of: raw samples, and aggregates whose samples were dropped.
-func (p *planner) originals(sh *partitionFiles, u Unit) []*catalog.File {
+func (p *planner) originals(sh *partitionFiles, u Unit) []*manifest.File {
 	found := p.samplesDropped(sh, u)
-	if raw := p.byKey[partitionKey{sh.tenant, catalog.Samples, sh.partition}]; raw != nil {
+	if raw := p.byKey[partitionKey{sh.tenant, manifest.Samples, sh.partition}]; raw != nil {
 		found = append(found, raw.files...)
 	}
-	return slices.DeleteFunc(found, func(f *catalog.File) bool { return !Overlap(UnitOfFile(f), u) })
+	return slices.DeleteFunc(found, func(f *manifest.File) bool { return !Overlap(UnitOfFile(f), u) })
 }
 
 // samplesDropped returns the aggregates of a partition key whose samples were dropped
 // and that have days in common with a unit.
-func (p *planner) samplesDropped(sh *partitionFiles, u Unit) (found []*catalog.File) {
+func (p *planner) samplesDropped(sh *partitionFiles, u Unit) (found []*manifest.File) {
 	for _, of := range p.aggregated[sh.tenant] {
 		if of.partition != sh.partition {
 			continue
@@ -421,7 +421,7 @@ func (p *planner) samplesDropped(sh *partitionFiles, u Unit) (found []*catalog.F
 // added, or could enclose aggregates of another partitioning, with which queries cannot share an interval.
 func (p *planner) staysApart(sh *partitionFiles, u *unitFiles) bool {
 	return slices.ContainsFunc(slices.Concat(u.lower, u.own), p.isExtended) ||
-		slices.ContainsFunc(p.foreign(sh, u.Unit), func(f *catalog.File) bool { return f.SamplesDropped || p.limited(sh) })
+		slices.ContainsFunc(p.foreign(sh, u.Unit), func(f *manifest.File) bool { return f.SamplesDropped || p.limited(sh) })
 }
 
 // maxCovered bounds the days that covered looks at one by one. The unit of all
@@ -435,7 +435,7 @@ const maxCovered = 40_000
 // merged only if they have all days of the unit that there are samples of; see also
 // beside. Samples are not merged with those of days whose samples were dropped: they
 // could never be dropped themselves.
-func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*catalog.File) bool {
+func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*manifest.File) bool {
 	if sh.kind.Resolution() == 0 {
 		return !enclosesDropped(u, p.samplesDropped(sh, u)) && (!p.limited(sh) || !enclosesDropped(u, p.foreign(sh, u)))
 	}
@@ -451,7 +451,7 @@ func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*catalog.File
 	if !p.beside(sh, u, days) {
 		return false
 	}
-	samples := p.byKey[partitionKey{sh.tenant, catalog.Samples, sh.partition}]
+	samples := p.byKey[partitionKey{sh.tenant, manifest.Samples, sh.partition}]
 	if samples == nil {
 		return true
 	}
@@ -466,8 +466,8 @@ func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*catalog.File
 }
 
 // enclosesDropped reports whether one of some overlapping files has replaced the samples of only a part of a unit.
-func enclosesDropped(u Unit, files []*catalog.File) bool {
-	return slices.ContainsFunc(files, func(f *catalog.File) bool { return f.SamplesDropped && !UnitOfFile(f).Contains(u) })
+func enclosesDropped(u Unit, files []*manifest.File) bool {
+	return slices.ContainsFunc(files, func(f *manifest.File) bool { return f.SamplesDropped && !UnitOfFile(f).Contains(u) })
 }
 
 // beside reports whether a unit of aggregates without samples, which has these days,
@@ -475,7 +475,7 @@ func enclosesDropped(u Unit, files []*catalog.File) bool {
 // of its unit, and then none that it overlaps. So all days of the finer must be days
 // of the coarser.
 func (p *planner) beside(sh *partitionFiles, u Unit, days map[int64]bool) bool {
-	others := map[catalog.Kind]map[int64]bool{}
+	others := map[manifest.Kind]map[int64]bool{}
 	for _, f := range p.samplesDropped(sh, u) {
 		if f.Kind == sh.kind {
 			continue

@@ -6,13 +6,13 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 func TestPlanClean(t *testing.T) {
-	tombstones := func(cause catalog.Cause, age time.Duration, at string) []*catalog.Tombstone {
-		return []*catalog.Tombstone{{
+	tombstones := func(cause manifest.Cause, age time.Duration, at string) []*manifest.Tombstone {
+		return []*manifest.Tombstone{{
 			ID: "t", Tenant: "default", Cause: cause, Seq: 50, Created: parseTime(t, at) - age.Milliseconds(),
 			MinT: parseTime(t, "d0 00:00"), MaxT: parseTime(t, "d3 12:00"),
 			Matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "a", "b")},
@@ -20,42 +20,42 @@ func TestPlanClean(t *testing.T) {
 	}
 	runScenarios(t, map[string]scenario{
 		"a delete waits for a merge": {
-			now: "d40 00:00", files: []string{"m L4 d0 seq 1"}, stones: tombstones(catalog.Deleted, 23*time.Hour, "d40 00:00"),
+			now: "d40 00:00", files: []string{"m L4 d0 seq 1"}, stones: tombstones(manifest.Deleted, 23*time.Hour, "d40 00:00"),
 		},
 		"but not for ever": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1", "n L4 d32 seq 1", "o L4 d0 seq 1 clean 50 key k=1", "p L0 d3 06:00-07:00 seq 51 key k=2"},
-			stones: tombstones(catalog.Deleted, 25*time.Hour, "d40 00:00"),
+			stones: tombstones(manifest.Deleted, 25*time.Hour, "d40 00:00"),
 			want:   []string{"clean L4 d0+31: m (delete)"},
 		},
 		"or until somebody asks for it": {
 			now: "d3 13:00", files: []string{"m L1 d3 00:00-06:00 seq 1", "n L0 d3 07:00-08:00 seq 2 age 1m"}, all: true,
-			stones: tombstones(catalog.Deleted, 0, "d3 13:00"),
+			stones: tombstones(manifest.Deleted, 0, "d3 13:00"),
 			want:   []string{"clean L0 d3: n (delete)", "clean L1 d3: m (delete)"},
 		},
 		"a merge does it on the way": {
 			now: "d4 13:00", files: []string{"m L1 d3 00:00-06:00 seq 1", "n L0 d3 07:00-08:00 seq 2"}, all: true,
-			stones: tombstones(catalog.Deleted, 0, "d4 13:00"),
+			stones: tombstones(manifest.Deleted, 0, "d4 13:00"),
 			want:   []string{"L2 d3: m n (closed day)"},
 		},
 		"what retention hides waits": {
-			now: "d40 00:00", files: []string{"m L4 d0 seq 1"}, stones: tombstones(catalog.Expired, 90*WholeDay, "d40 00:00"), all: true,
+			now: "d40 00:00", files: []string{"m L4 d0 seq 1"}, stones: tombstones(manifest.Expired, 90*WholeDay, "d40 00:00"), all: true,
 		},
 		"a damaged file is not cleaned": {
-			now: "d40 00:00", files: []string{"m L4 d0 seq 1"}, stones: tombstones(catalog.Deleted, 90*WholeDay, "d40 00:00"), bad: []string{"m"},
+			now: "d40 00:00", files: []string{"m L4 d0 seq 1"}, stones: tombstones(manifest.Deleted, 90*WholeDay, "d40 00:00"), bad: []string{"m"},
 		},
 		"coarser aggregates wait for those that replaced the samples": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 rows aggregates-1h", "n L4 d0 seq 1 rows aggregates-5m dropped"},
-			stones: tombstones(catalog.Deleted, 25*time.Hour, "d40 00:00"),
+			stones: tombstones(manifest.Deleted, 25*time.Hour, "d40 00:00"),
 			want:   []string{"clean aggregates-5m L4 d0+31: n (delete)"},
 		},
 		"aggregates go where there are samples": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 rows aggregates-1h"},
-			stones: tombstones(catalog.Deleted, 25*time.Hour, "d40 00:00"),
+			stones: tombstones(manifest.Deleted, 25*time.Hour, "d40 00:00"),
 			want:   []string{"L4 d0+31: m (delete)"},
 		},
 		"so do finer ones": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 rows aggregates-5m", "n L4 d0 seq 1 rows aggregates-1h dropped"},
-			stones: tombstones(catalog.Deleted, 25*time.Hour, "d40 00:00"),
+			stones: tombstones(manifest.Deleted, 25*time.Hour, "d40 00:00"),
 			want:   []string{"clean aggregates-1h L4 d0+31: n (delete)"},
 		},
 	})

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -70,16 +70,16 @@ func TestMonthsThatBorderDoNotMeet(t *testing.T) {
 
 // An old sample would otherwise win over another template's newer one of its time.
 func TestOneMillisecondInCommonKeepsTheOrderOfWriting(t *testing.T) {
-	file := func(id, key string, seq, minT, maxT int64) *catalog.File {
-		return &catalog.File{ID: id, Tenant: "default", Kind: catalog.Samples, Partition: key, Seq: seq, Days: 1, MinT: minT, MaxT: maxT, MinName: "a", MaxName: "z"}
+	file := func(id, key string, seq, minT, maxT int64) *manifest.File {
+		return &manifest.File{ID: id, Tenant: "default", Kind: manifest.Samples, Partition: key, Seq: seq, Days: 1, MinT: minT, MaxT: maxT, MinName: "a", MaxName: "z"}
 	}
 	a, c := file("a", "k~2=0", 1, 100, 200), file("c", "k~2=0", 4, 100, 200)
 	f := func(minT, maxT int64, want int) {
 		t.Helper()
 		x := file("x", "k~3=0", 3, minT, maxT)
-		p := newPlanner(State{Files: slices.Values([]*catalog.File{a, x, c})})
-		sh := p.byKey[partitionKey{"default", catalog.Samples, "k~2=0"}]
-		if got := p.between(sh, []*catalog.File{a, c}); len(got) != want {
+		p := newPlanner(State{Files: slices.Values([]*manifest.File{a, x, c})})
+		sh := p.byKey[partitionKey{"default", manifest.Samples, "k~2=0"}]
+		if got := p.between(sh, []*manifest.File{a, c}); len(got) != want {
 			t.Errorf("a file of %d to %d: %d are in the way, want %d", minT, maxT, len(got), want)
 		}
 	}

@@ -3,7 +3,7 @@ package plan
 import (
 	"math"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // This file bounds merges under a size limit. Every file stores the labels of its series, so a merge can be much smaller than its
@@ -33,7 +33,7 @@ func (l Labels) repeated(seen map[uint64]bool, maxHash uint64) int64 {
 }
 
 // boundedMerge returns how many of the first runs one merge may take within maxBytes, and the bytes of labels that it frees.
-func (p *planner) boundedMerge(runs [][]*catalog.File, maxBytes int64) (n int, freed int64) {
+func (p *planner) boundedMerge(runs [][]*manifest.File, maxBytes int64) (n int, freed int64) {
 	if maxBytes == math.MaxInt64 {
 		return len(runs), 0
 	}
@@ -64,7 +64,7 @@ func (p *planner) boundedMerge(runs [][]*catalog.File, maxBytes int64) (n int, f
 }
 
 // oversized reports whether a size limit forbids merging all of some files.
-func (p *planner) oversized(sh *partitionFiles, files []*catalog.File) bool {
+func (p *planner) oversized(sh *partitionFiles, files []*manifest.File) bool {
 	most := p.maxBytes(sh)
 	if size(files) <= most {
 		return false
@@ -92,7 +92,7 @@ func (p *planner) applyLimit(j *Job) {
 
 // freesLabels reports whether a merge is worthwhile for the labels that it frees. They must be a quarter of its inputs, so that all
 // such merges together write at most three times what was flushed.
-func (p *planner) freesLabels(files []*catalog.File, maxBytes int64) bool {
+func (p *planner) freesLabels(files []*manifest.File, maxBytes int64) bool {
 	runs := p.Levels.runs(files)
 	if len(runs) < p.Levels.Level0Files && size(files) <= maxBytes {
 		return false

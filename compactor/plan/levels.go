@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -142,9 +142,9 @@ func (l Levels) used(keep time.Duration) []int {
 // be written then. That is wrong for a file which is not an input, may share
 // series and times with an older input, and is not newer than the newest: then
 // only the inputs on one side of it are chosen.
-func (p *planner) arrange(sh *partitionFiles, lower []*catalog.File, touch func([]*catalog.File) []*catalog.File,
-	worth func(lower, own []*catalog.File) bool,
-) (chosen, own []*catalog.File) {
+func (p *planner) arrange(sh *partitionFiles, lower []*manifest.File, touch func([]*manifest.File) []*manifest.File,
+	worth func(lower, own []*manifest.File) bool,
+) (chosen, own []*manifest.File) {
 	blockers := p.between(sh, union(lower, touch(lower)))
 	for len(lower) > 0 {
 		side := lower
@@ -166,9 +166,9 @@ func (p *planner) arrange(sh *partitionFiles, lower []*catalog.File, touch func(
 
 // arrangePart is arrange for the oldest runs that fit in one job. It looks past those that cannot be merged, which may be so for
 // ever: one that touches no other, or that touches a corrupt file.
-func (p *planner) arrangePart(sh *partitionFiles, lower []*catalog.File, touch func([]*catalog.File) []*catalog.File,
-	worth func(lower, own []*catalog.File) bool,
-) (chosen, own []*catalog.File) {
+func (p *planner) arrangePart(sh *partitionFiles, lower []*manifest.File, touch func([]*manifest.File) []*manifest.File,
+	worth func(lower, own []*manifest.File) bool,
+) (chosen, own []*manifest.File) {
 	runs := p.Levels.runs(lower)
 	for i := 0; i < len(runs) && len(chosen) == 0; i += 1 + i/16 { // In larger steps, so that it ends soon also with thousands.
 		chosen, own = p.arrange(sh, p.fitting(runs[i:], touch), touch, worth)
@@ -178,12 +178,12 @@ func (p *planner) arrangePart(sh *partitionFiles, lower []*catalog.File, touch f
 
 // written is how many of the files, which are in the order of writing, were
 // written before x.
-func written(files []*catalog.File, x *catalog.File) int {
+func written(files []*manifest.File, x *manifest.File) int {
 	n, _ := slices.BinarySearchFunc(files, x, compareWritten)
 	return n
 }
 
-func union(a, b []*catalog.File) []*catalog.File {
+func union(a, b []*manifest.File) []*manifest.File {
 	all := slices.Concat(a, b)
 	slices.SortFunc(all, compareWritten)
 	return all
@@ -191,7 +191,7 @@ func union(a, b []*catalog.File) []*catalog.File {
 
 // between returns, in the order of writing, the files that would be in a wrong
 // order if the chosen ones, which are in that order, were merged.
-func (p *planner) between(sh *partitionFiles, chosen []*catalog.File) []*catalog.File {
+func (p *planner) between(sh *partitionFiles, chosen []*manifest.File) []*manifest.File {
 	if len(chosen) < 2 || sh.kind.Resolution() > 0 { // Aggregates of different units have no order.
 		return nil
 	}
@@ -204,7 +204,7 @@ func (p *planner) between(sh *partitionFiles, chosen []*catalog.File) []*catalog
 	for _, f := range chosen {
 		ids[f.ID] = true
 	}
-	var found []*catalog.File
+	var found []*manifest.File
 	for _, other := range p.siblings[siblingKey{sh.tenant, sh.kind}] {
 		if other != sh && other.template == sh.template {
 			continue // Other series.
@@ -224,7 +224,7 @@ func (p *planner) between(sh *partitionFiles, chosen []*catalog.File) []*catalog
 
 // disordered reports whether x may share rows with a chosen file that was
 // written before.
-func disordered(chosen []*catalog.File, x *catalog.File) bool {
+func disordered(chosen []*manifest.File, x *manifest.File) bool {
 	for _, f := range chosen[:written(chosen, x)] {
 		if MayShare(f, x) {
 			return true
@@ -236,7 +236,7 @@ func disordered(chosen []*catalog.File, x *catalog.File) bool {
 // MayShare reports whether two files, of partition keys that may
 // share series, may have a series and time in common, as far as the catalog
 // tells.
-func MayShare(a, b *catalog.File) bool {
+func MayShare(a, b *manifest.File) bool {
 	if a.Kind == b.Kind && a.Partition == b.Partition && a.Level == b.Level && a.Level > LevelFlushed {
 		return false // Files of one level are disjoint, in times or in series.
 	}
@@ -247,14 +247,14 @@ func MayShare(a, b *catalog.File) bool {
 // overlaps everything.
 type names struct{ first, last string }
 
-func namesOf(f *catalog.File) names { return names{f.MinName, f.MaxName} }
+func namesOf(f *manifest.File) names { return names{f.MinName, f.MaxName} }
 
 func (n names) overlap(o names) bool {
 	return n.last == "" || o.last == "" || n.first <= o.last && o.first <= n.last
 }
 
 // hull is the range of all the files' names; of no file it is unknown.
-func hull(files []*catalog.File) names {
+func hull(files []*manifest.File) names {
 	var all names
 	for i, f := range files {
 		switch {
@@ -269,7 +269,7 @@ func hull(files []*catalog.File) names {
 	return all
 }
 
-func times(files []*catalog.File) (minT, maxT int64) {
+func times(files []*manifest.File) (minT, maxT int64) {
 	minT, maxT = files[0].MinT, files[0].MaxT
 	for _, f := range files[1:] {
 		minT, maxT = min(minT, f.MinT), max(maxT, f.MaxT)
@@ -318,7 +318,7 @@ func (p *planner) mergeDay(sh *partitionFiles, u *unitFiles) {
 	if why == "" {
 		return
 	}
-	touch := func(lower []*catalog.File) []*catalog.File { return p.touchedWindows(lower, u.own) }
+	touch := func(lower []*manifest.File) []*manifest.File { return p.touchedWindows(lower, u.own) }
 	if lower, own := p.arrangePart(sh, u.lower, touch, p.worthWindow); len(lower) > 0 {
 		p.addWindowMerge(sh, LevelWindow, u.Unit, union(lower, own), why)
 		p.queue(u.lower)
@@ -326,11 +326,11 @@ func (p *planner) mergeDay(sh *partitionFiles, u *unitFiles) {
 }
 
 // worthWindow reports whether a merge into windows is possible, and combines anything.
-func (p *planner) worthWindow(lower, own []*catalog.File) bool {
+func (p *planner) worthWindow(lower, own []*manifest.File) bool {
 	return (len(own) > 0 || len(p.Levels.runs(lower)) > 1) && p.fits(lower, own) && !slices.ContainsFunc(own, p.unavailable)
 }
 
-func (p *planner) addWindowMerge(sh *partitionFiles, level int, u Unit, files []*catalog.File, why string) {
+func (p *planner) addWindowMerge(sh *partitionFiles, level int, u Unit, files []*manifest.File, why string) {
 	j := Job{Kind: Merge, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: level, Unit: u, Inputs: inputs(files, true), Why: why}
 	if u.Days == 1 {
 		j.Window = p.Levels.Window.Milliseconds()
@@ -340,7 +340,7 @@ func (p *planner) addWindowMerge(sh *partitionFiles, level int, u Unit, files []
 
 // whyLevel0 says why level 0 files of a day should be merged now, or "" if they should not. Fewer than enough runs in a closed
 // day wait for the day's own merge.
-func (p *planner) whyLevel0(day Unit, files []*catalog.File, enough int) string {
+func (p *planner) whyLevel0(day Unit, files []*manifest.File, enough int) string {
 	if len(files) == 0 {
 		return ""
 	}
@@ -361,7 +361,7 @@ func (p *planner) whyLevel0(day Unit, files []*catalog.File, enough int) string 
 // span is a range of windows, by number since the Unix epoch.
 type span struct{ from, to int64 }
 
-func (l Levels) windows(f *catalog.File) span {
+func (l Levels) windows(f *manifest.File) span {
 	w := l.Window.Milliseconds()
 	return span{window(f.MinT, w), window(f.MaxT, w)}
 }
@@ -376,7 +376,7 @@ func window(t, w int64) int64 {
 // touchedWindows returns the files of own, of level 1, that are in the windows
 // of lower and may share names. Files that were cut at other windows bring in
 // all that is in theirs.
-func (p *planner) touchedWindows(lower, own []*catalog.File) []*catalog.File {
+func (p *planner) touchedWindows(lower, own []*manifest.File) []*manifest.File {
 	if len(lower) == 0 {
 		return nil
 	}
@@ -392,10 +392,10 @@ func (p *planner) touchedWindows(lower, own []*catalog.File) []*catalog.File {
 		}
 	}
 	rest := slices.Clone(own)
-	var found []*catalog.File
+	var found []*manifest.File
 	for more := true; more; {
 		more = false
-		rest = slices.DeleteFunc(rest, func(f *catalog.File) bool {
+		rest = slices.DeleteFunc(rest, func(f *manifest.File) bool {
 			s := p.Levels.windows(f)
 			touched := namesOf(f).overlap(n) && slices.ContainsFunc(spans, func(o span) bool { return s.from <= o.to && o.from <= s.to })
 			if touched {
@@ -426,7 +426,7 @@ func (p *planner) clean(sh *partitionFiles) {
 		}
 		j := Job{
 			Kind: Clean, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: f.Level, Unit: UnitOfFile(f),
-			Inputs: inputs([]*catalog.File{f}, true), Why: "delete",
+			Inputs: inputs([]*manifest.File{f}, true), Why: "delete",
 		}
 		if !p.deleted(f) {
 			j.Why = WhyRetention
@@ -441,26 +441,26 @@ func (p *planner) clean(sh *partitionFiles) {
 				continue
 			}
 		default:
-			j.Kind, j.Rows = Merge, catalog.Samples // Of no samples: they go, and are made again by a later plan.
+			j.Kind, j.Rows = Merge, manifest.Samples // Of no samples: they go, and are made again by a later plan.
 			// The other ranges of series must go too, or they would seem to be complete.
 			all := p.aggregates(sh, sh.kind, j.Unit)
-			j.Inputs = inputs(slices.DeleteFunc(all, func(f *catalog.File) bool { return p.taken[f.ID] }), true)
+			j.Inputs = inputs(slices.DeleteFunc(all, func(f *manifest.File) bool { return p.taken[f.ID] }), true)
 		}
 		p.add(j)
 	}
 }
 
 // dirty reports whether f is due to be rewritten without its hidden rows.
-func (p *planner) dirty(f *catalog.File) bool { return p.Expired[f.ID] || p.deleted(f) }
+func (p *planner) dirty(f *manifest.File) bool { return p.Expired[f.ID] || p.deleted(f) }
 
 // deleted reports whether f has rows that a delete hides, and it is time to
 // carry that out.
-func (p *planner) deleted(f *catalog.File) bool {
+func (p *planner) deleted(f *manifest.File) bool {
 	if p.Mask == nil {
 		return false
 	}
 	for _, t := range p.Mask(f) {
-		if t.Cause == catalog.Deleted && (p.CleanAll || p.aged(t.Created, p.Levels.CleanAge) || p.CleanNow != nil && p.CleanNow(f.Tenant)) {
+		if t.Cause == manifest.Deleted && (p.CleanAll || p.aged(t.Created, p.Levels.CleanAge) || p.CleanNow != nil && p.CleanNow(f.Tenant)) {
 			return true
 		}
 	}

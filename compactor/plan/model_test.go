@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -43,7 +43,7 @@ type model struct {
 	now     int64
 	live    map[string]*modelFile
 	truth   map[series.Tenant]map[[2]int64]int64 // Series and time: the last write.
-	stones  []*catalog.Tombstone
+	stones  []*manifest.Tombstone
 	in      State // All but what moves.
 	bad     map[string]bool
 	noOps   map[string]bool
@@ -51,7 +51,7 @@ type model struct {
 }
 
 type modelFile struct {
-	*catalog.File
+	*manifest.File
 	rows []row
 }
 
@@ -91,8 +91,8 @@ func (m *model) write(tenant series.Tenant, buckets int, rows []row, enough int6
 		for _, u := range series.Cover(days, series.Day(m.now), enough, may) {
 			list := slices.DeleteFunc(slices.Clone(parts[key]), func(r row) bool { return r.t < u.First() || r.t >= u.End() })
 			slices.SortFunc(list, compareRows)
-			m.add(&catalog.File{
-				Tenant: tenant, Kind: catalog.Samples, Partition: key, Day: u.Day, Days: u.Days, Seq: m.version,
+			m.add(&manifest.File{
+				Tenant: tenant, Kind: manifest.Samples, Partition: key, Day: u.Day, Days: u.Days, Seq: m.version,
 			}, slices.CompactFunc(list, func(a, b row) bool { return compareRows(a, b) == 0 }))
 		}
 	}
@@ -110,7 +110,7 @@ func (m *model) mayCover(tenant series.Tenant, key string, u Unit) bool {
 }
 
 // add makes a file of rows, which are sorted.
-func (m *model) add(f *catalog.File, rows []row) {
+func (m *model) add(f *manifest.File, rows []row) {
 	m.ids++
 	f.ID = fmt.Sprintf("f%06d", m.ids)
 	f.Name = f.ID
@@ -128,15 +128,15 @@ func (m *model) add(f *catalog.File, rows []row) {
 }
 
 // hide adds a tombstone.
-func (m *model) hide(tenant series.Tenant, cause catalog.Cause, minT, maxT int64, matchers ...*labels.Matcher) {
+func (m *model) hide(tenant series.Tenant, cause manifest.Cause, minT, maxT int64, matchers ...*labels.Matcher) {
 	m.version++
-	m.stones = append(m.stones, &catalog.Tombstone{
+	m.stones = append(m.stones, &manifest.Tombstone{
 		ID: fmt.Sprintf("t%d", m.version), Tenant: tenant, Cause: cause, Matchers: matchers,
 		MinT: minT, MaxT: maxT, Seq: m.version, Created: m.now,
 	})
 }
 
-func (m *model) mask(f *catalog.File) (mask catalog.Mask) {
+func (m *model) mask(f *manifest.File) (mask manifest.Mask) {
 	for _, t := range m.stones {
 		if t.Hides(f) {
 			mask = append(mask, t)
@@ -145,19 +145,19 @@ func (m *model) mask(f *catalog.File) (mask catalog.Mask) {
 	return mask
 }
 
-func hidden(mask catalog.Mask, r row) bool {
-	return slices.ContainsFunc(mask, func(t *catalog.Tombstone) bool {
+func hidden(mask manifest.Mask, r row) bool {
+	return slices.ContainsFunc(mask, func(t *manifest.Tombstone) bool {
 		return t.MinT <= r.t && r.t <= t.MaxT && t.HidesSeries(r.labels())
 	})
 }
 
 // files returns the live ones in random order.
-func (m *model) files() []*catalog.File {
-	list := make([]*catalog.File, 0, len(m.live))
+func (m *model) files() []*manifest.File {
+	list := make([]*manifest.File, 0, len(m.live))
 	for _, f := range m.live {
 		list = append(list, f.File)
 	}
-	slices.SortFunc(list, func(a, b *catalog.File) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(list, func(a, b *manifest.File) int { return cmp.Compare(a.ID, b.ID) })
 	m.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	return list
 }
@@ -172,13 +172,13 @@ func (m *model) input() State {
 // snapshot is what a job is run with: that of the plan.
 type snapshot struct {
 	version int64
-	masks   map[string]catalog.Mask
+	masks   map[string]manifest.Mask
 }
 
 // plan checks what holds for every plan.
 func (m *model) plan() ([]Job, snapshot) {
 	jobs := Make(m.input())
-	s := snapshot{m.version, map[string]catalog.Mask{}}
+	s := snapshot{m.version, map[string]manifest.Mask{}}
 	seen := map[string]bool{}
 	for _, j := range jobs {
 		for _, f := range j.Inputs {
@@ -198,7 +198,7 @@ func (m *model) plan() ([]Job, snapshot) {
 			seen[f.ID] = seen[f.ID] || f.Partition == j.Partition
 			s.masks[f.ID] = m.mask(f.File)
 		}
-		var lower, own []*catalog.File
+		var lower, own []*manifest.File
 		for _, f := range j.FilesRead() {
 			if f.Level == j.Level && j.Level > LevelFlushed {
 				own = append(own, f)
@@ -232,7 +232,7 @@ func (m *model) run(j Job, s snapshot) {
 			m.noOps[j.ID()] = true
 			return
 		}
-		done := map[catalog.Kind]bool{}
+		done := map[manifest.Kind]bool{}
 		for _, r := range j.Rules {
 			if done[r.Kind()] {
 				continue
@@ -245,7 +245,7 @@ func (m *model) run(j Job, s snapshot) {
 		}
 		samples = kept
 	} else {
-		made := map[catalog.Kind][]row{}
+		made := map[manifest.Kind][]row{}
 		for _, r := range j.Rules {
 			from := samples
 			if j.Kind == Coarsen {
@@ -282,7 +282,7 @@ func (m *model) extend(j Job, s snapshot, samples []row) {
 	_, aggregates := m.merged(Job{Inputs: slices.DeleteFunc(slices.Clone(j.Inputs), func(in Input) bool { return !in.SamplesDropped })}, s)
 	own, blocked := map[int]bool{}, map[int]bool{}
 	inside := func(r row) bool { return j.Unit.First() <= r.t && r.t < j.Unit.End() }
-	for _, f := range slices.DeleteFunc(j.files(), func(f *catalog.File) bool { return f.Kind != catalog.Samples }) {
+	for _, f := range slices.DeleteFunc(j.files(), func(f *manifest.File) bool { return f.Kind != manifest.Samples }) {
 		rows := m.live[f.ID].rows
 		for i, r := range rows {
 			own[r.series] = own[r.series] || f.Partition == j.Partition
@@ -296,9 +296,9 @@ func (m *model) extend(j Job, s snapshot, samples []row) {
 		m.noOps[j.ID()] = true
 		return
 	}
-	added := map[catalog.Kind][]row{}
+	added := map[manifest.Kind][]row{}
 	for _, r := range samples {
-		kind := catalog.Aggregates(KeptInstead(j.Rules, r.labels()))
+		kind := manifest.Aggregates(KeptInstead(j.Rules, r.labels()))
 		if _, found := slices.BinarySearchFunc(aggregates[kind], r, compareRows); dropped(r) && !found {
 			added[kind] = append(added[kind], r)
 		}
@@ -327,13 +327,13 @@ func matching(rows []row, r *Rule) (found []row) {
 
 // merged returns the rows that the inputs show together: of samples, and of
 // aggregates by kind.
-func (m *model) merged(j Job, s snapshot) (samples []row, rest map[catalog.Kind][]row) {
-	rest = map[catalog.Kind][]row{}
+func (m *model) merged(j Job, s snapshot) (samples []row, rest map[manifest.Kind][]row) {
+	rest = map[manifest.Kind][]row{}
 	for _, f := range j.Inputs {
 		for _, r := range m.live[f.ID].rows {
 			switch {
 			case hidden(s.masks[f.ID], r):
-			case f.Kind == catalog.Samples:
+			case f.Kind == manifest.Samples:
 				samples = append(samples, r)
 			default:
 				rest[f.Kind] = append(rest[f.Kind], r)
@@ -355,7 +355,7 @@ func (m *model) merged(j Job, s snapshot) (samples []row, rest map[catalog.Kind]
 }
 
 // output cuts rows as the executor does: by window, then by size between series.
-func (m *model) output(j Job, s snapshot, kind catalog.Kind, rows []row, dropped bool) {
+func (m *model) output(j Job, s snapshot, kind manifest.Kind, rows []row, dropped bool) {
 	var seq int64
 	for _, f := range j.Inputs {
 		seq = max(seq, f.Seq)
@@ -381,7 +381,7 @@ func (m *model) output(j Job, s snapshot, kind catalog.Kind, rows []row, dropped
 			for n < len(rows) && (rows[n].series == rows[n-1].series || int64(n)*m.rowSize < m.in.Levels.MaxFileBytes) {
 				n++
 			}
-			m.add(&catalog.File{
+			m.add(&manifest.File{
 				Tenant: j.Tenant, Kind: kind, Partition: j.Partition, Day: u.Day, Days: u.Days,
 				Level: j.Level, Seq: seq, Clean: s.version, SamplesDropped: dropped,
 			}, rows[:n:n])

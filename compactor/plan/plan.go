@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/human"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -102,9 +102,9 @@ func (j *Job) flushed() (n int) {
 
 // State is what a plan depends on, all of one time.
 type State struct {
-	Files iter.Seq[*catalog.File] // Live ones, in any order.
+	Files iter.Seq[*manifest.File] // Live ones, in any order.
 	// Mask returns the tombstones that may hide rows of a file; nil: none ever.
-	Mask func(*catalog.File) catalog.Mask
+	Mask func(*manifest.File) manifest.Mask
 	// Quarantined are IDs of damaged files. No job reads them, but what may share
 	// rows with them keeps its order.
 	Quarantined map[string]bool
@@ -124,11 +124,11 @@ type State struct {
 	// Iceberg has the tenants whose files are written in the Iceberg-compatible format. Their other
 	// files are converted: those for which IcebergReady returns false.
 	Iceberg      map[series.Tenant]bool
-	IcebergReady func(*catalog.File) bool
+	IcebergReady func(*manifest.File) bool
 	// OldIndexes has the IDs of the files that are converted to get a split series index.
 	OldIndexes map[string]bool
 	// SplitIndex reports whether a file is known to have a split series index. It is nil before format version 2.
-	SplitIndex func(*catalog.File) bool
+	SplitIndex func(*manifest.File) bool
 	// Expired has the IDs of the files that are rewritten because many of their rows have expired.
 	Expired map[string]bool
 	// Duplicates has the files that are deduplicated, by ID.
@@ -137,7 +137,7 @@ type State struct {
 	// without a size limit. It may be nil.
 	MaxUnitBytes func(t series.Tenant, partitionBytes int64) int64
 	// Labels is called for files that are too large to merge unless they share labels. It may be nil.
-	Labels func(*catalog.File) Labels
+	Labels func(*manifest.File) Labels
 	// RulesSince has the time since which the Rules of a tenant under a size limit have been accepted.
 	RulesSince map[series.Tenant]int64
 }
@@ -153,15 +153,15 @@ type planner struct {
 	taken      map[string]bool                     // IDs of files that a job of the plan has.
 	waiting    map[string]bool                     // IDs of files that a merge will have, but not yet.
 	extended   map[string]bool                     // IDs of aggregates that late samples are due to be added to.
-	queued     map[*catalog.File]int               // Files that are due, with the index of the job that they wait for.
+	queued     map[*manifest.File]int              // Files that are due, with the index of the job that they wait for.
 	jobs       []Job
 }
 
 // partitionFiles is the files of one kind in one partition key.
 type partitionFiles struct {
 	partitionKey
-	template string          // What all keys made by one template have in common.
-	files    []*catalog.File // In the order of writing.
+	template string           // What all keys made by one template have in common.
+	files    []*manifest.File // In the order of writing.
 	bytes    int64
 	// lateBytes is the size of the raw files that are due to be dropped, and that arrived after others of their days were.
 	lateBytes int64
@@ -169,20 +169,20 @@ type partitionFiles struct {
 
 type partitionKey struct {
 	tenant    series.Tenant
-	kind      catalog.Kind
+	kind      manifest.Kind
 	partition string
 }
 
 type siblingKey struct {
 	tenant series.Tenant
-	kind   catalog.Kind
+	kind   manifest.Kind
 }
 
 func newPlanner(in State) *planner {
 	p := &planner{
 		State: in, byKey: map[partitionKey]*partitionFiles{}, siblings: map[siblingKey][]*partitionFiles{},
 		aggregated: map[series.Tenant][]*partitionFiles{}, mixed: map[series.Tenant]bool{},
-		taken: map[string]bool{}, waiting: map[string]bool{}, extended: map[string]bool{}, queued: map[*catalog.File]int{},
+		taken: map[string]bool{}, waiting: map[string]bool{}, extended: map[string]bool{}, queued: map[*manifest.File]int{},
 	}
 	if in.Files == nil {
 		return p
@@ -215,7 +215,7 @@ func newPlanner(in State) *planner {
 }
 
 // compareWritten is the order of writing.
-func compareWritten(a, b *catalog.File) int {
+func compareWritten(a, b *manifest.File) int {
 	if a.Seq != b.Seq {
 		return cmp.Compare(a.Seq, b.Seq)
 	}
@@ -223,13 +223,13 @@ func compareWritten(a, b *catalog.File) int {
 }
 
 // free reports whether f may be an input of another job.
-func (p *planner) free(f *catalog.File) bool { return !p.taken[f.ID] && !p.damaged(f) }
+func (p *planner) free(f *manifest.File) bool { return !p.taken[f.ID] && !p.damaged(f) }
 
-func (p *planner) unavailable(f *catalog.File) bool { return !p.free(f) }
+func (p *planner) unavailable(f *manifest.File) bool { return !p.free(f) }
 
-func (p *planner) isTaken(f *catalog.File) bool { return p.taken[f.ID] }
+func (p *planner) isTaken(f *manifest.File) bool { return p.taken[f.ID] }
 
-func (p *planner) damaged(f *catalog.File) bool { return p.Quarantined[f.ID] }
+func (p *planner) damaged(f *manifest.File) bool { return p.Quarantined[f.ID] }
 
 func (p *planner) add(j Job) {
 	for _, f := range j.Inputs { // Another node may own the other partitions. A race for their files ends in a conflict.
@@ -255,7 +255,7 @@ func (p *planner) addIfFree(j Job) {
 }
 
 // queue records files that are due, but may have to wait for the job that was added last.
-func (p *planner) queue(files []*catalog.File) {
+func (p *planner) queue(files []*manifest.File) {
 	for _, f := range files {
 		p.queued[f] = len(p.jobs) - 1
 	}
@@ -276,7 +276,7 @@ func (p *planner) aged(created int64, age time.Duration) bool {
 // closed reports whether a unit is over, late samples included.
 func (p *planner) closed(u Unit) bool { return p.aged(u.End(), p.Levels.Lateness) }
 
-func inputs(files []*catalog.File, remove bool) []Input {
+func inputs(files []*manifest.File, remove bool) []Input {
 	list := make([]Input, len(files))
 	for i, f := range files {
 		list[i] = Input{File: f, Remove: remove}
@@ -285,8 +285,8 @@ func inputs(files []*catalog.File, remove bool) []Input {
 }
 
 // settled reports whether no more files seem to come soon.
-func (p *planner) settled(files []*catalog.File) bool {
-	fresh := slices.DeleteFunc(slices.Clone(files), func(f *catalog.File) bool { return f.Level >= LevelDay })
+func (p *planner) settled(files []*manifest.File) bool {
+	fresh := slices.DeleteFunc(slices.Clone(files), func(f *manifest.File) bool { return f.Level >= LevelDay })
 	if len(fresh) == 0 {
 		return true
 	}
@@ -337,10 +337,10 @@ const (
 type Job struct {
 	Kind      Kind
 	Tenant    series.Tenant
-	Rows      catalog.Kind // Of the outputs.
-	Partition string       // Key of all files.
-	Level     int          // Of the outputs.
-	Unit      Unit         // Days of the outputs.
+	Rows      manifest.Kind // Of the outputs.
+	Partition string        // Key of all files.
+	Level     int           // Of the outputs.
+	Unit      Unit          // Days of the outputs.
 	// Window cuts outputs of levels 0 and 1 at its multiples since the Unix epoch, in
 	// milliseconds; 0 does not cut.
 	Window int64
@@ -357,7 +357,7 @@ type Job struct {
 	// Compared has, for Deduplicate, the files that are searched for the input's samples between From and To. For Coarsen and
 	// for Clean of aggregates, it has the originals from which single series are made again. Where a job Extends, it has
 	// the raw files of the day before, with which the first interval begins. Several jobs of a plan may read them.
-	Compared []*catalog.File
+	Compared []*manifest.File
 	From, To int64
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
 	// is made, a Merge of old samples makes them on the way, so that they never
@@ -384,7 +384,7 @@ type Job struct {
 
 // Input is one file of a job.
 type Input struct {
-	*catalog.File
+	*manifest.File
 	Remove bool
 }
 
@@ -396,7 +396,7 @@ func (j *Job) Check() error {
 		return invalid("job has no inputs")
 	case j.Unit.Days < 1 || j.Window < 0 || j.Level < 0:
 		return invalid("job has no days, or a negative window or level")
-	case j.Rows == catalog.Exemplars && j.Kind != Merge && j.Kind != Clean:
+	case j.Rows == manifest.Exemplars && j.Kind != Merge && j.Kind != Clean:
 		return invalid("exemplars can only be merged or cleaned")
 	case j.Kind == Coarsen && j.Rows.Resolution() == 0:
 		return invalid("outputs are not downsampled data")
@@ -407,7 +407,7 @@ func (j *Job) Check() error {
 		if in.Tenant != j.Tenant || in.Partition != j.Partition && !j.Extends() {
 			return invalid("input " + in.ID + " belongs to another tenant or partition")
 		}
-		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == DropSamples || j.Kind == Deduplicate || j.Kind == Merge && j.Rows == catalog.Samples) {
+		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == DropSamples || j.Kind == Deduplicate || j.Kind == Merge && j.Rows == manifest.Samples) {
 			return invalid("input " + in.ID + " is the only remaining copy of its data")
 		}
 	}
@@ -415,12 +415,12 @@ func (j *Job) Check() error {
 }
 
 // Reads reports whether a job reads a file of its inputs, or only replaces it.
-func (j *Job) Reads(f *catalog.File) bool {
+func (j *Job) Reads(f *manifest.File) bool {
 	switch j.Kind {
 	case Clean, Convert:
 		return true
 	case Downsample, DropSamples:
-		return f.Kind == catalog.Samples && f.Partition == j.Partition
+		return f.Kind == manifest.Samples && f.Partition == j.Partition
 	case Coarsen:
 		return f.Kind != j.Rows
 	default:
@@ -434,7 +434,7 @@ func (j *Job) Extends() bool {
 	return j.Kind == DropSamples && slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.SamplesDropped || in.Partition != j.Partition })
 }
 
-func (j *Job) files() (files []*catalog.File) {
+func (j *Job) files() (files []*manifest.File) {
 	for _, in := range j.Inputs {
 		files = append(files, in.File)
 	}
@@ -442,7 +442,7 @@ func (j *Job) files() (files []*catalog.File) {
 }
 
 // FilesRead are the inputs that the job reads.
-func (j *Job) FilesRead() (files []*catalog.File) {
+func (j *Job) FilesRead() (files []*manifest.File) {
 	for _, in := range j.Inputs {
 		if j.Reads(in.File) {
 			files = append(files, in.File)
@@ -475,7 +475,7 @@ func (r *Rule) Validate() error {
 		return err
 	}
 	switch {
-	case r.Resolution <= 0 || catalog.Aggregates(r.Resolution).Resolution() != r.Resolution:
+	case r.Resolution <= 0 || manifest.Aggregates(r.Resolution).Resolution() != r.Resolution:
 		return series.Errorf(series.ErrInvalid, "resolution %v must be a whole number of seconds that divides a day evenly", millis(r.Resolution))
 	case r.After < 0:
 		return series.Errorf(series.ErrInvalid, "invalid downsampling delay for resolution %v: %v", millis(r.Resolution), millis(r.After))
@@ -496,7 +496,7 @@ func (r *Rule) String() string {
 }
 
 // Kind is that of the files of its aggregates.
-func (r *Rule) Kind() catalog.Kind { return catalog.Aggregates(r.Resolution) }
+func (r *Rule) Kind() manifest.Kind { return manifest.Aggregates(r.Resolution) }
 
 // due reports whether the rule wants aggregates of a unit by now.
 func (r *Rule) due(u Unit, now int64) bool { return u.End()+r.After <= now }
@@ -609,7 +609,7 @@ func verb(f Input) string {
 	return "keep"
 }
 
-func unlike(j Job, f *catalog.File) string {
+func unlike(j Job, f *manifest.File) string {
 	if f.Kind == j.Rows {
 		return ""
 	}

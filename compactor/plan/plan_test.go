@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -23,16 +23,16 @@ type scenario struct {
 	levels func(*Levels)
 	rules  []Rule
 	keep   time.Duration
-	stones []*catalog.Tombstone
+	stones []*manifest.Tombstone
 	bad    []string
 	all    bool     // CleanAll.
 	want   []string // See describe.
 }
 
-func (s scenario) input(t *testing.T) (State, []*catalog.File) {
+func (s scenario) input(t *testing.T) (State, []*manifest.File) {
 	t.Helper()
 	now := parseTime(t, s.now)
-	files := make([]*catalog.File, 0, len(s.files))
+	files := make([]*manifest.File, 0, len(s.files))
 	for _, text := range s.files {
 		files = append(files, parseFile(t, text, now))
 	}
@@ -367,7 +367,7 @@ func TestPlanYear(t *testing.T) {
 //
 //	names b-d, key __name__~2=1, tenant t, rows exemplars, age 2h (at now;
 //	48h), clean 7, dropped
-func parseFile(t *testing.T, text string, now int64) *catalog.File {
+func parseFile(t *testing.T, text string, now int64) *manifest.File {
 	t.Helper()
 	words := strings.Fields(text)
 	next := func() string {
@@ -378,8 +378,8 @@ func parseFile(t *testing.T, text string, now int64) *catalog.File {
 		words = words[1:]
 		return w
 	}
-	f := &catalog.File{
-		Tenant: "default", Kind: catalog.Samples, Partition: "__name__~2=0", Seq: 1, Size: 1 << 20, Rows: 10, Series: 1,
+	f := &manifest.File{
+		Tenant: "default", Kind: manifest.Samples, Partition: "__name__~2=0", Seq: 1, Size: 1 << 20, Rows: 10, Series: 1,
 		MinName: "a", MaxName: "z", Created: now - 48*time.Hour.Milliseconds(),
 	}
 	f.ID = next()
@@ -400,7 +400,7 @@ func parseFile(t *testing.T, text string, now int64) *catalog.File {
 		case "tenant":
 			f.Tenant = series.Tenant(next())
 		case "rows":
-			f.Kind = catalog.Kind(next())
+			f.Kind = manifest.Kind(next())
 		case "age":
 			f.Created = now - duration(t, next())
 		case "dropped":
@@ -460,7 +460,7 @@ func describe(jobs []Job) (texts []string) {
 		if j.Kind != Merge {
 			fmt.Fprintf(&b, "%s ", j.Kind)
 		}
-		if j.Rows != catalog.Samples {
+		if j.Rows != manifest.Samples {
 			fmt.Fprintf(&b, "%s ", j.Rows)
 		}
 		fmt.Fprintf(&b, "L%d d%d", j.Level, j.Unit.Day-firstDay)
@@ -485,7 +485,7 @@ func describe(jobs []Job) (texts []string) {
 
 func TestWritePlan(t *testing.T) {
 	now := parseTime(t, "d40 12:00")
-	var files []*catalog.File
+	var files []*manifest.File
 	for _, text := range []string{"a L2 d3 seq 4 2MB", "b L0 d3 06:00-07:00 seq 9 1MB", "c L4 d3 seq 4 rows aggregates-5m"} {
 		files = append(files, parseFile(t, text, now))
 	}
@@ -515,7 +515,7 @@ func TestWritePlan(t *testing.T) {
 
 func TestJobIDTellsJobsApart(t *testing.T) {
 	f := parseFile(t, "a L2 d3", 0)
-	job := Job{Kind: Merge, Tenant: "default", Rows: catalog.Samples, Level: 2, Unit: UnitOfFile(f), Inputs: inputs([]*catalog.File{f}, true)}
+	job := Job{Kind: Merge, Tenant: "default", Rows: manifest.Samples, Level: 2, Unit: UnitOfFile(f), Inputs: inputs([]*manifest.File{f}, true)}
 	same := job
 	same.Why = "another reason"
 	if job.ID() != same.ID() {
@@ -524,8 +524,8 @@ func TestJobIDTellsJobsApart(t *testing.T) {
 	others := map[string]func(*Job){
 		"kind":   func(j *Job) { j.Kind = Clean },
 		"level":  func(j *Job) { j.Level = math.MaxInt },
-		"inputs": func(j *Job) { j.Inputs = inputs([]*catalog.File{parseFile(t, "b L2 d3", 0)}, true) },
-		"remove": func(j *Job) { j.Inputs = inputs([]*catalog.File{f}, false) },
+		"inputs": func(j *Job) { j.Inputs = inputs([]*manifest.File{parseFile(t, "b L2 d3", 0)}, true) },
+		"remove": func(j *Job) { j.Inputs = inputs([]*manifest.File{f}, false) },
 		"rules":  func(j *Job) { j.Rules = []*Rule{{Resolution: 300_000}} },
 	}
 	for name, change := range others {

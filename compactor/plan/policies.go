@@ -11,7 +11,7 @@ import (
 	prommodel "github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -51,7 +51,7 @@ func (ps Policies) Horizons(t series.Tenant, now time.Time) []Horizon {
 }
 
 // Expiry is like Policy.Expiry. With several policies, no hidden row becomes visible.
-func (ps Policies) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g Guard) Expiry {
+func (ps Policies) Expiry(s *manifest.Snapshot, t series.Tenant, now time.Time, g Guard) Expiry {
 	if len(ps) == 1 {
 		return ps[0].Expiry(s, t, now, g)
 	}
@@ -59,7 +59,7 @@ func (ps Policies) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g
 	e, hs, l := Expiry{base: s.Version(), lift: superseded, Remove: FilesOf(s, t)}, ps.Horizons(t, now), loss{tenant: t}
 	for _, p := range ps {
 		own := p.Horizons(t, now)
-		e.Remove = slices.DeleteFunc(e.Remove, func(f *catalog.File) bool { return f.MaxT > expired(f, own) })
+		e.Remove = slices.DeleteFunc(e.Remove, func(f *manifest.File) bool { return f.MaxT > expired(f, own) })
 	}
 	files := staying{s, t, idsOf(e.Remove)}
 	for _, f := range FilesOf(s, t) {
@@ -80,7 +80,7 @@ func (ps Policies) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g
 }
 
 // advance replaces a horizon's tombstone, which may be nil, if it is outdated.
-func (e *Expiry) advance(h Horizon, had *catalog.Tombstone, files staying, now time.Time) {
+func (e *Expiry) advance(h Horizon, had *manifest.Tombstone, files staying, now time.Time) {
 	if h.settled(files, had) {
 		return
 	}

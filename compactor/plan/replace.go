@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // This file plans downsampling under a size limit, which has no space for raw samples and their aggregates at once. One job
@@ -31,7 +31,7 @@ func Outcomes(in State) []Job {
 		}
 		dropped := p.samplesDropped(sh, u.Unit)
 		j.addAggregates(slices.DeleteFunc(p.due(sh, u.Unit), func(r *Rule) bool { // Only coarser ones can follow dropped samples.
-			return len(dropped) > 0 && !slices.ContainsFunc(dropped, func(f *catalog.File) bool { return r.coarser(f.Kind) })
+			return len(dropped) > 0 && !slices.ContainsFunc(dropped, func(f *manifest.File) bool { return r.coarser(f.Kind) })
 		}))
 		for _, r := range j.Rules {
 			j.Inputs = append(j.Inputs, inputs(p.aggregates(sh, r.Kind(), u.Unit), true)...)
@@ -42,7 +42,7 @@ func Outcomes(in State) []Job {
 
 func (p *planner) unitJobs(job func(*planner, *partitionFiles, *unitFiles) (Job, bool)) (jobs []Job) {
 	for _, sh := range p.partitions {
-		if sh.kind != catalog.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
+		if sh.kind != manifest.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
 			continue
 		}
 		for _, u := range topUnits(sh.files) {
@@ -71,7 +71,7 @@ func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
 		return Job{}, false
 	}
 	j, ok := p.dropJob(sh, u, dropping)
-	foreign := slices.DeleteFunc(p.foreign(sh, u.Unit), func(f *catalog.File) bool { return !namesOf(f).overlap(hull(u.lower)) })
+	foreign := slices.DeleteFunc(p.foreign(sh, u.Unit), func(f *manifest.File) bool { return !namesOf(f).overlap(hull(u.lower)) })
 	if len(p.samplesDropped(sh, u.Unit)) == 0 && !slices.ContainsFunc(foreign, isOriginal) {
 		return j, ok
 	}
@@ -79,8 +79,8 @@ func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
 	j.addAggregates(p.due(sh, u.Unit))
 	if slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.SamplesDropped && in.Day < u.Day }) {
 		before := Unit{Day: u.Day - 1, Days: 1}
-		j.Compared = slices.DeleteFunc(slices.Concat(sh.files, p.foreign(sh, before)), func(f *catalog.File) bool {
-			return f.Kind != catalog.Samples || !Overlap(UnitOfFile(f), before) || slices.Contains(foreign, f)
+		j.Compared = slices.DeleteFunc(slices.Concat(sh.files, p.foreign(sh, before)), func(f *manifest.File) bool {
+			return f.Kind != manifest.Samples || !Overlap(UnitOfFile(f), before) || slices.Contains(foreign, f)
 		})
 	}
 	return j, ok && len(p.lateFiles(sh, u)) > 0 && !slices.ContainsFunc(append(j.files(), j.Compared...), p.damaged) && !p.NoOps[j.ID()]
@@ -88,7 +88,7 @@ func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
 
 // lateFiles returns the raw files of a unit that are newer than all aggregates which have replaced samples in it. Beside another
 // partitioning, an older one may have had to wait, so it returns all.
-func (p *planner) lateFiles(sh *partitionFiles, u *unitFiles) []*catalog.File {
+func (p *planner) lateFiles(sh *partitionFiles, u *unitFiles) []*manifest.File {
 	if slices.ContainsFunc(p.foreign(sh, u.Unit), isOriginal) {
 		return u.lower
 	}
@@ -96,10 +96,10 @@ func (p *planner) lateFiles(sh *partitionFiles, u *unitFiles) []*catalog.File {
 	for _, a := range p.samplesDropped(sh, u.Unit) {
 		newest = max(newest, a.Seq)
 	}
-	return slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return f.Seq <= newest })
+	return slices.DeleteFunc(slices.Clone(u.lower), func(f *manifest.File) bool { return f.Seq <= newest })
 }
 
-func (p *planner) isExtended(f *catalog.File) bool { return p.extended[f.ID] }
+func (p *planner) isExtended(f *manifest.File) bool { return p.extended[f.ID] }
 
 // dropJob returns the job that drops a unit's samples by the rules of some resolutions, and whether it can achieve anything.
 func (p *planner) dropJob(sh *partitionFiles, u *unitFiles, dropping [][]*Rule) (Job, bool) {
@@ -120,7 +120,7 @@ func (p *planner) dropJob(sh *partitionFiles, u *unitFiles, dropping [][]*Rule) 
 // replaceFirst plans the replacements that need no merge to make their inputs fit in a job. In a unit larger than a merge may be,
 // rewrites of single files go before them, because a replacement may lack the space that they free.
 func (p *planner) replaceFirst(sh *partitionFiles) {
-	if sh.kind != catalog.Samples || !p.limited(sh) || !p.drops(sh.tenant) {
+	if sh.kind != manifest.Samples || !p.limited(sh) || !p.drops(sh.tenant) {
 		return
 	}
 	units, jobs := topUnits(sh.files), map[*unitFiles]Job{}
@@ -183,7 +183,7 @@ func (p *planner) extend(sh *partitionFiles, u *unitFiles, j Job) {
 
 // partlyDropped reports whether aggregates have replaced any samples that a unit's raw files may repeat.
 func (p *planner) partlyDropped(sh *partitionFiles, u Unit) bool {
-	return len(p.samplesDropped(sh, u)) > 0 || p.limited(sh) && slices.ContainsFunc(p.foreign(sh, u), func(f *catalog.File) bool { return f.SamplesDropped })
+	return len(p.samplesDropped(sh, u)) > 0 || p.limited(sh) && slices.ContainsFunc(p.foreign(sh, u), func(f *manifest.File) bool { return f.SamplesDropped })
 }
 
 // replacedDirectly reports whether the aggregates of a rule are left to a replacement.

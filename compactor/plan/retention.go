@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/human"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -132,7 +132,7 @@ func (p *Policy) Cutoff(tenant series.Tenant, keep time.Duration, now time.Time)
 
 // expired returns the last time up to which every row of f is expired, whatever
 // series there are in f; math.MinInt64 if some row may be kept for ever.
-func expired(f *catalog.File, hs []Horizon) int64 {
+func expired(f *manifest.File, hs []Horizon) int64 {
 	maxT := int64(math.MaxInt64)
 	for _, h := range hs {
 		if h.Rule == defaultRule || h.mayHold(f) {
@@ -144,22 +144,22 @@ func expired(f *catalog.File, hs []Horizon) int64 {
 
 // mayHold reports whether some series in f may be the horizon's, as far as the
 // catalog tells.
-func (h Horizon) mayHold(f *catalog.File) bool {
-	probe := catalog.Tombstone{Tenant: f.Tenant, Matchers: h.Matchers, MinT: math.MinInt64, MaxT: math.MaxInt64, Seq: math.MaxInt64}
+func (h Horizon) mayHold(f *manifest.File) bool {
+	probe := manifest.Tombstone{Tenant: f.Tenant, Matchers: h.Matchers, MinT: math.MinInt64, MaxT: math.MaxInt64, Seq: math.MaxInt64}
 	return probe.Hides(f)
 }
 
 // wouldMake reports whether t is a tombstone that this rule would make, at whatever
 // time.
-func (h Horizon) wouldMake(t *catalog.Tombstone) bool {
-	return t.Cause == catalog.Expired && t.Rule == h.Rule && t.MinT == math.MinInt64 &&
+func (h Horizon) wouldMake(t *manifest.Tombstone) bool {
+	return t.Cause == manifest.Expired && t.Rule == h.Rule && t.MinT == math.MinInt64 &&
 		Selector(t.Matchers).String() == h.Matchers.String() && exceptText(t.Except) == exceptText(h.Except)
 }
 
 // Tombstone is what hides the horizon's rows.
-func (h Horizon) Tombstone(t series.Tenant, id string, now time.Time) catalog.Tombstone {
-	return catalog.Tombstone{
-		ID: id, Tenant: t, Cause: catalog.Expired, Rule: h.Rule, Matchers: h.Matchers, Except: h.Except,
+func (h Horizon) Tombstone(t series.Tenant, id string, now time.Time) manifest.Tombstone {
+	return manifest.Tombstone{
+		ID: id, Tenant: t, Cause: manifest.Expired, Rule: h.Rule, Matchers: h.Matchers, Except: h.Except,
 		MinT: math.MinInt64, MaxT: h.MaxT, Created: now.UnixMilli(),
 	}
 }
@@ -190,15 +190,15 @@ const ExpireBatch = 500
 // Expiry is what retention would change for one tenant.
 type Expiry struct {
 	base       int64 // The version of the snapshot.
-	tombstones []catalog.Tombstone
+	tombstones []manifest.Tombstone
 	lift       []string
-	Remove     []*catalog.File
+	Remove     []*manifest.File
 	Refused    error // Why no files are removed and no cutoff advances.
 }
 
 // Expiry compares what the rules say with what the catalog has. It is pure but
 // for the IDs.
-func (p *Policy) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g Guard) Expiry {
+func (p *Policy) Expiry(s *manifest.Snapshot, t series.Tenant, now time.Time, g Guard) Expiry {
 	hs := p.Horizons(t, now)
 	live, superseded := ruleTombstones(s, t)
 	e := Expiry{base: s.Version(), lift: superseded}
@@ -225,11 +225,11 @@ func (p *Policy) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g G
 
 // ruleTombstones returns the newest live tombstone of each rule, and the IDs of
 // older ones: two nodes may have added one each.
-func ruleTombstones(s *catalog.Snapshot, t series.Tenant) (map[string]*catalog.Tombstone, []string) {
+func ruleTombstones(s *manifest.Snapshot, t series.Tenant) (map[string]*manifest.Tombstone, []string) {
 	var superseded []string
-	live := map[string]*catalog.Tombstone{}
+	live := map[string]*manifest.Tombstone{}
 	for _, ts := range s.Tombstones(t) { // By Seq.
-		if ts.Cause != catalog.Expired || IsSizeTombstone(ts) {
+		if ts.Cause != manifest.Expired || IsSizeTombstone(ts) {
 			continue
 		}
 		if older := live[ts.Rule]; older != nil {
@@ -242,7 +242,7 @@ func ruleTombstones(s *catalog.Snapshot, t series.Tenant) (map[string]*catalog.T
 
 // settled reports whether the live tombstone of the rule, or that there is none,
 // is as good as a new one.
-func (h Horizon) settled(files staying, had *catalog.Tombstone) bool {
+func (h Horizon) settled(files staying, had *manifest.Tombstone) bool {
 	if had == nil {
 		return !h.expires(files, nil)
 	}
@@ -252,7 +252,7 @@ func (h Horizon) settled(files staying, had *catalog.Tombstone) bool {
 // expires reports whether a new tombstone of the rule may hide rows that had does
 // not: of files that had comes before, or of times that it does not reach. A
 // file that had was applied to already is not one of them.
-func (h Horizon) expires(files staying, had *catalog.Tombstone) bool {
+func (h Horizon) expires(files staying, had *manifest.Tombstone) bool {
 	if h.MaxT == math.MinInt64 {
 		return false
 	}
@@ -268,7 +268,7 @@ func (h Horizon) expires(files staying, had *catalog.Tombstone) bool {
 
 // staying is a tenant's files without those that go as a whole.
 type staying struct {
-	snapshot *catalog.Snapshot
+	snapshot *manifest.Snapshot
 	tenant   series.Tenant
 	removed  map[string]bool // By ID.
 }
@@ -276,17 +276,17 @@ type staying struct {
 // loss is what would no longer be visible in files that are past a cutoff as a whole.
 type loss struct {
 	tenant series.Tenant
-	files  []*catalog.File // To remove.
-	count  int             // They, and files that the default rule hides, if some of it is to be seen now.
-	bytes  int64           // Of what is to be seen now in those counted.
-	all    int64           // Bytes of the tenant.
+	files  []*manifest.File // To remove.
+	count  int              // They, and files that the default rule hides, if some of it is to be seen now.
+	bytes  int64            // Of what is to be seen now in those counted.
+	all    int64            // Bytes of the tenant.
 
 	// Files that are not counted above, of which rules may hide some series, and what is lost if they match all.
-	ruled      []*catalog.File
+	ruled      []*manifest.File
 	ruledBytes int64
 }
 
-func (p *Policy) loss(s *catalog.Snapshot, t series.Tenant, hs []Horizon, live map[string]*catalog.Tombstone) loss {
+func (p *Policy) loss(s *manifest.Snapshot, t series.Tenant, hs []Horizon, live map[string]*manifest.Tombstone) loss {
 	l := loss{tenant: t}
 	byDefault := hs[len(hs)-1].MaxT
 	rules := slices.Concat(hs[:len(hs)-1], removedRules(hs, live[defaultRule]))
@@ -310,7 +310,7 @@ func (p *Policy) loss(s *catalog.Snapshot, t series.Tenant, hs []Horizon, live m
 // add counts f without what is hidden up to a time: that went bit by bit, as it
 // should. If it counted, the last files of a tenant who writes no more would always
 // be too large a share, and stay for ever.
-func (l *loss) add(f *catalog.File, until int64) {
+func (l *loss) add(f *manifest.File, until int64) {
 	if until >= f.MaxT {
 		return
 	}
@@ -320,7 +320,7 @@ func (l *loss) add(f *catalog.File, until int64) {
 
 // removedRules returns the rules that the default tombstone still excepts but that no longer exist, each with the
 // default cutoff, which applies to its series from now on.
-func removedRules(hs []Horizon, byDefault *catalog.Tombstone) []Horizon {
+func removedRules(hs []Horizon, byDefault *manifest.Tombstone) []Horizon {
 	if byDefault == nil {
 		return nil
 	}
@@ -335,7 +335,7 @@ func removedRules(hs []Horizon, byDefault *catalog.Tombstone) []Horizon {
 }
 
 // addRuled records f if it is past the cutoff of a current or removed rule that has not been applied that far yet.
-func (l *loss) addRuled(f *catalog.File, rules []Horizon, live map[string]*catalog.Tombstone) {
+func (l *loss) addRuled(f *manifest.File, rules []Horizon, live map[string]*manifest.Tombstone) {
 	until := f.MaxT
 	for _, h := range rules {
 		applied := int64(math.MinInt64)
@@ -352,13 +352,13 @@ func (l *loss) addRuled(f *catalog.File, rules []Horizon, live map[string]*catal
 }
 
 // bytesAfter estimates the bytes of the rows of f that are later than until.
-func bytesAfter(f *catalog.File, until int64) int64 {
+func bytesAfter(f *manifest.File, until int64) int64 {
 	from := max(float64(until), float64(f.MinT)-1)
 	return int64(float64(f.Size) * (float64(f.MaxT) - from) / (float64(f.MaxT) - float64(f.MinT) + 1))
 }
 
 // masked is like expired, of what the tombstones of these same rules hide by now.
-func masked(f *catalog.File, hs []Horizon, live map[string]*catalog.Tombstone) int64 {
+func masked(f *manifest.File, hs []Horizon, live map[string]*manifest.Tombstone) int64 {
 	maxT := int64(math.MaxInt64)
 	for _, h := range hs {
 		if h.Rule != defaultRule && !h.mayHold(f) {
@@ -375,14 +375,14 @@ func masked(f *catalog.File, hs []Horizon, live map[string]*catalog.Tombstone) i
 
 // reach is the last time up to which a rule's tombstone, if there is one, hides
 // rows of f.
-func reach(had *catalog.Tombstone, f *catalog.File) int64 {
+func reach(had *manifest.Tombstone, f *manifest.File) int64 {
 	if had == nil || f.Seq >= had.Seq {
 		return math.MinInt64
 	}
 	return had.MaxT
 }
 
-func idsOf(files []*catalog.File) map[string]bool {
+func idsOf(files []*manifest.File) map[string]bool {
 	ids := make(map[string]bool, len(files))
 	for _, f := range files {
 		ids[f.ID] = true
@@ -396,7 +396,7 @@ type Guard struct {
 	Files int
 	// Expiring estimates the visible bytes of some files that the policy hides. It is called only if retention rules could exceed
 	// Share. If it is nil, all rows count.
-	Expiring func([]*catalog.File) int64
+	Expiring func([]*manifest.File) int64
 }
 
 func (g Guard) check(l loss) error {
@@ -417,12 +417,12 @@ func (g Guard) check(l loss) error {
 // old tombstones with the last of them: what an old one hides may be in files
 // that are to go, with no new one for it. So no row is seen again after any of
 // the edits, and what was cut off is found again.
-func (e Expiry) Edits() []catalog.Edit {
+func (e Expiry) Edits() []manifest.Edit {
 	batches := slices.Collect(slices.Chunk(e.Remove, ExpireBatch))
 	if len(batches) == 0 && len(e.tombstones)+len(e.lift) > 0 {
 		batches = append(batches, nil)
 	}
-	edits := make([]catalog.Edit, len(batches))
+	edits := make([]manifest.Edit, len(batches))
 	for i, batch := range batches {
 		edits[i].Token, edits[i].Base = "expire/"+ulid.Make().String(), e.base
 		for _, f := range batch {

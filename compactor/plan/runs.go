@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // This file decides how much one job may read, and estimates how many files it writes.
@@ -16,7 +16,7 @@ import (
 
 type runKey struct {
 	partition string
-	kind      catalog.Kind
+	kind      manifest.Kind
 	dropped   bool
 	level     int
 	unit      Unit
@@ -25,13 +25,13 @@ type runKey struct {
 }
 
 // runs groups files, in the order of each run's first file.
-func (l Levels) runs(files []*catalog.File) (runs [][]*catalog.File) {
+func (l Levels) runs(files []*manifest.File) (runs [][]*manifest.File) {
 	at := map[runKey]int{}
 	var last runKey
 	var run int // Of last. The files of a run are usually adjacent.
 	for _, f := range files {
-		if f.Flushed() || f.Kind == catalog.Exemplars {
-			runs = append(runs, []*catalog.File{f})
+		if f.Flushed() || f.Kind == manifest.Exemplars {
+			runs = append(runs, []*manifest.File{f})
 			continue
 		}
 		key := runKey{partition: f.Partition, kind: f.Kind, dropped: f.SamplesDropped, level: f.Level, unit: UnitOfFile(f)}
@@ -65,9 +65,9 @@ const (
 )
 
 // InputMemory returns the memory that an open input needs.
-func InputMemory(f *catalog.File, splitIndex bool) int64 {
+func InputMemory(f *manifest.File, splitIndex bool) int64 {
 	n := min(openInputMemory, smallInputMemory+smallInputGrowth*f.Size)
-	if f.Kind == catalog.Exemplars {
+	if f.Kind == manifest.Exemplars {
 		n += f.Size * ExemplarGrowth
 	}
 	if splitIndex {
@@ -92,7 +92,7 @@ const (
 )
 
 // cost returns how much of MaxInputs and MemoryBytes a merge of runs needs.
-func (p *planner) cost(runs [][]*catalog.File) (inputs int, memory int64) {
+func (p *planner) cost(runs [][]*manifest.File) (inputs int, memory int64) {
 	var parts int64
 	for _, run := range runs {
 		var largest int64
@@ -107,7 +107,7 @@ func (p *planner) cost(runs [][]*catalog.File) (inputs int, memory int64) {
 
 // fits reports whether one job may merge lower into own, the files of the output's level that they touch. The smallest
 // possible merges always fit, which guarantees progress: two runs, or one run with what it touches.
-func (p *planner) fits(lower, own []*catalog.File) bool {
+func (p *planner) fits(lower, own []*manifest.File) bool {
 	runs := p.Levels.runs(lower)
 	if len(runs) <= 1 {
 		return true
@@ -118,7 +118,7 @@ func (p *planner) fits(lower, own []*catalog.File) bool {
 }
 
 // fitting returns about as many of the first runs as one job may merge with what they touch, and at least one.
-func (p *planner) fitting(runs [][]*catalog.File, touch func([]*catalog.File) []*catalog.File) []*catalog.File {
+func (p *planner) fitting(runs [][]*manifest.File, touch func([]*manifest.File) []*manifest.File) []*manifest.File {
 	for n := min(len(runs), p.Levels.MaxInputs); ; n -= max(1, n/4) {
 		if lower := union(slices.Concat(runs[:n]...), nil); p.fits(lower, touch(lower)) {
 			return lower
@@ -127,7 +127,7 @@ func (p *planner) fitting(runs [][]*catalog.File, touch func([]*catalog.File) []
 }
 
 // outputs returns the least number of files that a merge writes.
-func (p *planner) outputs(files []*catalog.File) int64 {
+func (p *planner) outputs(files []*manifest.File) int64 {
 	n := 1 + (size(files)-1)/p.Levels.MaxFileBytes
 	for _, run := range p.Levels.runs(files) {
 		var series int64
@@ -141,9 +141,9 @@ func (p *planner) outputs(files []*catalog.File) int64 {
 
 // halves reports whether merging leaves at most half as many files. Otherwise the rewrite gains too little. Tiers count as the
 // files that their windows will have, so that they are no reason to rewrite a whole week.
-func (p *planner) halves(files []*catalog.File) bool {
+func (p *planner) halves(files []*manifest.File) bool {
 	var n int64
-	tiers := map[span][]*catalog.File{}
+	tiers := map[span][]*manifest.File{}
 	for _, f := range files {
 		if w := p.Levels.windows(f); isTier(f) && w.from == w.to {
 			tiers[w] = append(tiers[w], f)

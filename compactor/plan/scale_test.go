@@ -7,7 +7,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 func hotPartition(t *testing.T, millions, shards int, flushInterval time.Duration) *compacttest.Simulation {
@@ -26,12 +26,12 @@ func checkSettled(t *testing.T, s *compacttest.Simulation) {
 		t.Errorf("each sample was written %.2f times", writes)
 	}
 	for _, f := range s.Files {
-		overlaps := func(o *catalog.File) bool { return o.Seq != f.Seq && o.MinT <= f.MaxT && f.MinT <= o.MaxT }
+		overlaps := func(o *manifest.File) bool { return o.Seq != f.Seq && o.MinT <= f.MaxT && f.MinT <= o.MaxT }
 		if f.Level == plan.LevelFlushed && s.Count(overlaps) > 0 {
 			t.Fatalf("file %+v was never merged", f)
 		}
 	}
-	if n := s.Count((*catalog.File).Flushed); n > 1 { // Late samples from before the first day may be alone.
+	if n := s.Count((*manifest.File).Flushed); n > 1 { // Late samples from before the first day may be alone.
 		t.Errorf("%d flushes are left", n)
 	}
 }

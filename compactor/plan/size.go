@@ -7,7 +7,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -18,12 +18,12 @@ import (
 const SizeRule = "size"
 
 // IsSizeTombstone reports whether a size limit made t.
-func IsSizeTombstone(t *catalog.Tombstone) bool {
-	return t.Cause == catalog.Expired && t.Rule == SizeRule
+func IsSizeTombstone(t *manifest.Tombstone) bool {
+	return t.Cause == manifest.Expired && t.Rule == SizeRule
 }
 
 // FilesOf returns the live files of some tenants.
-func FilesOf(s *catalog.Snapshot, tenants ...series.Tenant) (files []*catalog.File) {
+func FilesOf(s *manifest.Snapshot, tenants ...series.Tenant) (files []*manifest.File) {
 	for _, t := range tenants {
 		for _, kind := range s.Kinds(t) {
 			files = append(files, s.Files(t, kind, math.MinInt64, math.MaxInt64)...)
@@ -34,14 +34,14 @@ func FilesOf(s *catalog.Snapshot, tenants ...series.Tenant) (files []*catalog.Fi
 
 // SizeExpiry expires a tenant's rows up to a cutoff, which may be math.MinInt64. garbage is the tenant's files that await
 // deletion. A tombstone lasts until those that it covers are gone, because it tells garbage collection why they were removed.
-func (p *Policy) SizeExpiry(s *catalog.Snapshot, t series.Tenant, cutoff int64, garbage []*catalog.File, now time.Time) Expiry {
+func (p *Policy) SizeExpiry(s *manifest.Snapshot, t series.Tenant, cutoff int64, garbage []*manifest.File, now time.Time) Expiry {
 	e := Expiry{base: s.Version()}
-	old := slices.DeleteFunc(slices.Clone(s.Tombstones(t)), func(ts *catalog.Tombstone) bool { return !IsSizeTombstone(ts) })
+	old := slices.DeleteFunc(slices.Clone(s.Tombstones(t)), func(ts *manifest.Tombstone) bool { return !IsSizeTombstone(ts) })
 	if cutoff == math.MinInt64 && len(old) == 0 {
 		return e
 	}
 	files, advances := FilesOf(s, t), false
-	if slices.ContainsFunc(files, func(f *catalog.File) bool { return f.Kind.Resolution() > 0 && f.MinT <= cutoff && cutoff < f.MaxT }) {
+	if slices.ContainsFunc(files, func(f *manifest.File) bool { return f.Kind.Resolution() > 0 && f.MinT <= cutoff && cutoff < f.MaxT }) {
 		step := max(p.step[t], 1) // Aggregates expire in whole intervals.
 		cutoff -= (cutoff%step + step) % step
 	}

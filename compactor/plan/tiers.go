@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // This file plans the level 0 files of a large partition. Flushes are merged with each other into tiers, which are cut at
@@ -20,12 +20,12 @@ const (
 	smallWindowRatio = 256
 )
 
-func isTier(f *catalog.File) bool { return f.Level == LevelFlushed && !f.Flushed() && f.Days == 1 }
+func isTier(f *manifest.File) bool { return f.Level == LevelFlushed && !f.Flushed() && f.Days == 1 }
 
 // tiered reports whether a day is compacted through tiers. That needs format version 2, because older nodes count tiers as
 // flushes, and would stall.
 func (p *planner) tiered(sh *partitionFiles, u *unitFiles) bool {
-	return p.SplitIndex != nil && sh.kind == catalog.Samples &&
+	return p.SplitIndex != nil && sh.kind == manifest.Samples &&
 		(rows(u.lower)+rows(p.touchedWindows(u.lower, u.own)) > p.Levels.MaxFileBytes/smallWindowRatio || p.crowded(sh, u))
 }
 
@@ -33,7 +33,7 @@ func (p *planner) tiered(sh *partitionFiles, u *unitFiles) bool {
 // expire as whole files.
 func (p *planner) crowded(sh *partitionFiles, u *unitFiles) bool {
 	bytes, most := map[span]int64{}, p.maxBytes(sh)
-	return slices.ContainsFunc(slices.Concat(u.lower, u.own), func(f *catalog.File) bool {
+	return slices.ContainsFunc(slices.Concat(u.lower, u.own), func(f *manifest.File) bool {
 		s := p.Levels.windows(f)
 		bytes[s] += f.Size
 		return s.from == s.to && bytes[s] > most
@@ -42,7 +42,7 @@ func (p *planner) crowded(sh *partitionFiles, u *unitFiles) bool {
 
 // mergeTiers plans all merges that are due for the level 0 files of a day.
 func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
-	inside := map[int64][]*catalog.File{}
+	inside := map[int64][]*manifest.File{}
 	incomplete := map[int64]bool{} // Closed windows with punctual samples in a file that has yet to be cut.
 	for _, f := range u.lower {
 		s := p.Levels.windows(f)
@@ -61,7 +61,7 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 		most = p.maxBytes(sh)
 	}
 	for _, w := range slices.Sorted(maps.Keys(inside)) {
-		merged := slices.DeleteFunc(slices.Clone(inside[w]), (*catalog.File).Flushed)
+		merged := slices.DeleteFunc(slices.Clone(inside[w]), (*manifest.File).Flushed)
 		n := len(p.Levels.runs(merged))
 		tiers = max(tiers, n)
 		if p.closesAt(w) <= p.Now && !incomplete[w] {
@@ -73,7 +73,7 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 			p.addTiers(sh, u.Unit, inside[w], most, p.freesLabels, "repeated labels")
 		}
 	}
-	flushes := slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return !p.free(f) || isTier(f) && !p.straddles(f) })
+	flushes := slices.DeleteFunc(slices.Clone(u.lower), func(f *manifest.File) bool { return !p.free(f) || isTier(f) && !p.straddles(f) })
 	// Batches grow with the number of tiers, so that frequent flushes do not need a second round of merges, and with the
 	// number of outputs, so that a merge does not add files.
 	batch := max(p.Levels.Level0Files, min(max(tiers, int(p.outputs(flushes))), maxTierFlushes))
@@ -88,15 +88,15 @@ func (p *planner) closesAt(window int64) int64 {
 	return (window+1)*p.Levels.Window.Milliseconds() + p.Levels.Lateness.Milliseconds()
 }
 
-func (p *planner) straddles(f *catalog.File) bool {
+func (p *planner) straddles(f *manifest.File) bool {
 	s := p.Levels.windows(f)
 	return f.Days == 1 && s.from != s.to
 }
 
 // closeWindow plans the merge of the level 0 files inside a closed window. If the window has been written before, the rule for
 // late data applies. While more keeps arriving, as in a backfill, the window is rewritten only to double its size.
-func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*catalog.File) {
-	touch := func(lower []*catalog.File) []*catalog.File { return p.touchedWindows(lower, u.own) }
+func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*manifest.File) {
+	touch := func(lower []*manifest.File) []*manifest.File { return p.touchedWindows(lower, u.own) }
 	own := touch(files)
 	due := size(files) >= size(own) || p.settled(files) && p.late(files, own)
 	if !due || p.oversized(sh, slices.Concat(own, files)) || p.whyLevel0(u.Unit, files, p.Levels.Level0Files) == "" {
@@ -117,15 +117,15 @@ func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*catalog
 }
 
 // combines reports whether a merge into tiers changes anything.
-func (p *planner) combines(files []*catalog.File, maxBytes int64) bool {
+func (p *planner) combines(files []*manifest.File, maxBytes int64) bool {
 	return len(p.Levels.runs(files)) > 1 || slices.ContainsFunc(files, p.straddles) ||
-		maxBytes < math.MaxInt64 && slices.ContainsFunc(files, (*catalog.File).Flushed) // Otherwise flushes would pile up and stall.
+		maxBytes < math.MaxInt64 && slices.ContainsFunc(files, (*manifest.File).Flushed) // Otherwise flushes would pile up and stall.
 }
 
 // addTiers plans the worthwhile merges of files into tiers, each within maxBytes or of one run, and reports whether there are any.
-func (p *planner) addTiers(sh *partitionFiles, u Unit, files []*catalog.File, maxBytes int64, worthwhile func([]*catalog.File, int64) bool, why string) (planned bool) {
-	nothing := func([]*catalog.File) []*catalog.File { return nil }
-	worth := func(lower, _ []*catalog.File) bool { return worthwhile(lower, maxBytes) }
+func (p *planner) addTiers(sh *partitionFiles, u Unit, files []*manifest.File, maxBytes int64, worthwhile func([]*manifest.File, int64) bool, why string) (planned bool) {
+	nothing := func([]*manifest.File) []*manifest.File { return nil }
+	worth := func(lower, _ []*manifest.File) bool { return worthwhile(lower, maxBytes) }
 	runs := p.Levels.runs(slices.DeleteFunc(slices.Clone(files), p.unavailable))
 	for len(runs) > 0 {
 		n, _ := p.boundedMerge(runs, maxBytes)
@@ -137,7 +137,7 @@ func (p *planner) addTiers(sh *partitionFiles, u Unit, files []*catalog.File, ma
 		}
 		p.addWindowMerge(sh, LevelFlushed, u, lower, why)
 		planned = true
-		runs = slices.DeleteFunc(runs, func(run []*catalog.File) bool { return slices.ContainsFunc(run, p.unavailable) })
+		runs = slices.DeleteFunc(runs, func(run []*manifest.File) bool { return slices.ContainsFunc(run, p.unavailable) })
 	}
 	return planned
 }

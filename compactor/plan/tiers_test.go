@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -27,7 +27,7 @@ func TestPlanNeverStalls(t *testing.T) {
 			upgrade, stride := rng.IntN(80)-20, 1+rng.Int64N(int64(2*time.Hour))
 			for step := range 50 {
 				if step >= upgrade {
-					h.in.SplitIndex = func(*catalog.File) bool { return true }
+					h.in.SplitIndex = func(*manifest.File) bool { return true }
 				}
 				h.wait(time.Duration(rng.Int64N(stride)))
 				if h.writeSome("default"); rng.IntN(10) == 0 {
@@ -63,7 +63,7 @@ func (h *history) checkFewFlushes() {
 }
 
 func (h *history) checkNoDuplicates() {
-	in := map[[2]int64]*catalog.File{}
+	in := map[[2]int64]*manifest.File{}
 	for _, f := range h.model.live {
 		for _, r := range f.rows {
 			key := [2]int64{int64(r.series), r.t}
@@ -76,7 +76,7 @@ func (h *history) checkNoDuplicates() {
 }
 
 func TestBacklogCountsFilesThatDoNotFit(t *testing.T) {
-	for _, split := range []func(*catalog.File) bool{nil, func(*catalog.File) bool { return false }} {
+	for _, split := range []func(*manifest.File) bool{nil, func(*manifest.File) bool { return false }} {
 		in, files := scenario{
 			now: "d3 12:00", files: several(21, "a%[1]d L0 d3 00:00-01:00 seq 1%[1]d"),
 			levels: func(l *Levels) { l.MemoryBytes, l.MaxFileBytes = 1, 1000 },
@@ -105,7 +105,7 @@ func TestHugeUnitsAreMergedOnlyToMakeProgress(t *testing.T) {
 
 func TestIcebergTenantsWithRetentionUseShortUnits(t *testing.T) {
 	in, files := scenario{now: "d9 00:00", files: []string{"a L2 d0", "b L2 d1"}, keep: 30 * WholeDay}.input(t)
-	in.Files, in.Iceberg, in.IcebergReady = slices.Values(files), map[series.Tenant]bool{"default": true}, func(*catalog.File) bool { return true }
+	in.Files, in.Iceberg, in.IcebergReady = slices.Values(files), map[series.Tenant]bool{"default": true}, func(*manifest.File) bool { return true }
 	if jobs := Make(in); len(jobs) > 0 {
 		t.Errorf("days are merged: %v", jobs)
 	}

@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -20,7 +20,7 @@ func unitOf(level int, d int64) Unit {
 }
 
 // UnitOfFile is the days of a file's partition.
-func UnitOfFile(f *catalog.File) Unit { return Unit{Day: f.Day, Days: f.Days} }
+func UnitOfFile(f *manifest.File) Unit { return Unit{Day: f.Day, Days: f.Days} }
 
 // levelOf is the lowest level that has units this long.
 func levelOf(u Unit) int {
@@ -37,12 +37,12 @@ func levelOf(u Unit) int {
 type unitFiles struct {
 	Unit
 	level      int
-	own, lower []*catalog.File
+	own, lower []*manifest.File
 	partial    bool // A merge may take only as many of lower as fit.
 }
 
 // flushed returns the flushed files of this very unit, of several days.
-func (u *unitFiles) flushed() (files []*catalog.File) {
+func (u *unitFiles) flushed() (files []*manifest.File) {
 	for _, f := range u.lower {
 		if f.Level == LevelFlushed && f.Days > 1 && UnitOfFile(f) == u.Unit {
 			files = append(files, f)
@@ -53,23 +53,23 @@ func (u *unitFiles) flushed() (files []*catalog.File) {
 
 // entangled reports whether one of files is a flush of this very unit that overlaps another. Only the unit's own merge can
 // combine them, and until then the order of writes may block merges in the smaller units.
-func (u *unitFiles) entangled(files []*catalog.File) bool {
-	return u.Days > 1 && slices.ContainsFunc(files, func(f *catalog.File) bool {
+func (u *unitFiles) entangled(files []*manifest.File) bool {
+	return u.Days > 1 && slices.ContainsFunc(files, func(f *manifest.File) bool {
 		return f.Level == LevelFlushed && UnitOfFile(f) == u.Unit &&
-			slices.ContainsFunc(files, func(o *catalog.File) bool { return o != f && MayShare(f, o) })
+			slices.ContainsFunc(files, func(o *manifest.File) bool { return o != f && MayShare(f, o) })
 	})
 }
 
 // blocks reports whether a file of this very unit may be overwritten by one of a smaller unit. The order of writes can then
 // prevent every merge except that of the whole unit.
 func (u *unitFiles) blocks() bool {
-	return slices.ContainsFunc(slices.Concat(u.own, u.flushed()), func(f *catalog.File) bool {
-		return slices.ContainsFunc(u.lower[written(u.lower, f):], func(o *catalog.File) bool { return UnitOfFile(o) != u.Unit && MayShare(f, o) })
+	return slices.ContainsFunc(slices.Concat(u.own, u.flushed()), func(f *manifest.File) bool {
+		return slices.ContainsFunc(u.lower[written(u.lower, f):], func(o *manifest.File) bool { return UnitOfFile(o) != u.Unit && MayShare(f, o) })
 	})
 }
 
 // unitsOf sorts files into the units of a level, the oldest unit first.
-func unitsOf(level int, files []*catalog.File) []*unitFiles {
+func unitsOf(level int, files []*manifest.File) []*unitFiles {
 	units := map[Unit]*unitFiles{}
 	var u Unit
 	for i, f := range files {
@@ -91,21 +91,21 @@ func unitsOf(level int, files []*catalog.File) []*unitFiles {
 	return slices.SortedFunc(maps.Values(units), func(a, b *unitFiles) int { return cmp.Compare(a.Day, b.Day) })
 }
 
-func size(files []*catalog.File) (bytes int64) {
+func size(files []*manifest.File) (bytes int64) {
 	for _, f := range files {
 		bytes += f.Size
 	}
 	return bytes
 }
 
-func rows(files []*catalog.File) (n int64) {
+func rows(files []*manifest.File) (n int64) {
 	for _, f := range files {
 		n += f.Rows
 	}
 	return n
 }
 
-func created(files []*catalog.File) (oldest, newest int64) {
+func created(files []*manifest.File) (oldest, newest int64) {
 	oldest, newest = files[0].Created, files[0].Created
 	for _, f := range files[1:] {
 		oldest, newest = min(oldest, f.Created), max(newest, f.Created)
@@ -127,7 +127,7 @@ func Overlap(a, b Unit) bool { return a.Overlaps(b) }
 // With partial, it plans only for units that have no job yet and more files than fit, where smaller units cannot finish the work.
 func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
 	aggregates := sh.kind.Resolution() > 0
-	files := slices.DeleteFunc(slices.Clone(sh.files), func(f *catalog.File) bool {
+	files := slices.DeleteFunc(slices.Clone(sh.files), func(f *manifest.File) bool {
 		return aggregates && !f.SamplesDropped
 	})
 	used := p.used(sh)
@@ -143,7 +143,7 @@ func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
 			}
 			u.lower = slices.DeleteFunc(u.lower, p.damaged)
 			if p.mergeUnit(sh, u) {
-				files = slices.DeleteFunc(files, func(f *catalog.File) bool {
+				files = slices.DeleteFunc(files, func(f *manifest.File) bool {
 					return all && u.Contains(UnitOfFile(f)) || UnitOfFile(f) == u.Unit
 				})
 			}
@@ -154,7 +154,7 @@ func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
 // stuck reports whether only partial merges can compact a unit.
 func (p *planner) stuck(u *unitFiles) bool {
 	return len(u.own)+len(u.flushed()) > 0 && !p.fits(u.lower, u.own) &&
-		!slices.ContainsFunc(slices.Concat(u.lower, u.own), func(f *catalog.File) bool { return p.waiting[f.ID] })
+		!slices.ContainsFunc(slices.Concat(u.lower, u.own), func(f *manifest.File) bool { return p.waiting[f.ID] })
 }
 
 // maxUnitBytes is the size above which days are not merged into a larger unit, unless nothing else can make progress. The job
@@ -193,7 +193,7 @@ const icebergUnitRatio = 8
 
 // used returns the levels that a partition's files are merged to.
 func (p *planner) used(sh *partitionFiles) []int {
-	if sh.kind == catalog.Exemplars {
+	if sh.kind == manifest.Exemplars {
 		return []int{LevelDay}
 	}
 	keep := p.keep(sh.tenant)
@@ -201,7 +201,7 @@ func (p *planner) used(sh *partitionFiles) []int {
 		keep /= icebergUnitRatio
 	}
 	levels := p.Levels.used(keep)
-	if sh.kind == catalog.Samples && p.drops(sh.tenant) {
+	if sh.kind == manifest.Samples && p.drops(sh.tenant) {
 		// Samples that will be dropped are dropped by units, which should not be old
 		// before they are complete.
 		levels = slices.DeleteFunc(levels, func(level int) bool { return level > LevelMonth })
@@ -213,10 +213,10 @@ func (p *planner) used(sh *partitionFiles) []int {
 // merged now and again later. If so, it leaves what is of open days to smaller
 // units. Where aggregates are made it has none: they are of units that are over.
 func (p *planner) sparse(sh *partitionFiles, u *unitFiles) bool {
-	if p.Levels.SparseRows == 0 || sh.kind != catalog.Samples || slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
+	if p.Levels.SparseRows == 0 || sh.kind != manifest.Samples || slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
 		return false
 	}
-	over := slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return !p.closed(UnitOfFile(f)) })
+	over := slices.DeleteFunc(slices.Clone(u.lower), func(f *manifest.File) bool { return !p.closed(UnitOfFile(f)) })
 	if rows(over)+rows(u.own) > p.Levels.SparseRows || len(u.own) == 0 && len(over) < p.Levels.SparseFiles {
 		return false
 	}
@@ -231,14 +231,14 @@ func (p *planner) mergeUnit(sh *partitionFiles, u *unitFiles) bool {
 		return p.mergeOwn(sh, u)
 	}
 	_, rules := p.carried(sh, u.Unit) // Aggregates are made of all that is in a unit.
-	touch := func(lower []*catalog.File) []*catalog.File {
+	touch := func(lower []*manifest.File) []*manifest.File {
 		if all := union(lower, u.own); p.fits(lower, u.own) && (len(rules) > 0 || p.halves(all)) {
 			return u.own
 		}
 		return overlapping(u.own, hull(lower))
 	}
 	many := len(u.flushed()) >= p.Levels.Level0Files // A backfill goes on and on.
-	worth := func(lower, own []*catalog.File) bool {
+	worth := func(lower, own []*manifest.File) bool {
 		return p.fits(lower, own) && (len(own) > 0 || p.halves(lower) || u.entangled(lower)) &&
 			!slices.ContainsFunc(own, p.damaged) && p.covered(sh, u.Unit, lower, own)
 	}
@@ -278,7 +278,7 @@ func (p *planner) mergeOwn(sh *partitionFiles, u *unitFiles) bool {
 	return true
 }
 
-func (p *planner) addMerge(sh *partitionFiles, level int, u Unit, files []*catalog.File, why string) {
+func (p *planner) addMerge(sh *partitionFiles, level int, u Unit, files []*manifest.File, why string) {
 	j := Job{
 		Kind: Merge, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition,
 		Level: level, Unit: u, Inputs: inputs(files, true), Why: why,
@@ -291,7 +291,7 @@ func (p *planner) addMerge(sh *partitionFiles, level int, u Unit, files []*catal
 	p.add(j)
 }
 
-func (p *planner) wait(files []*catalog.File) {
+func (p *planner) wait(files []*manifest.File) {
 	for _, f := range files {
 		p.waiting[f.ID] = true
 	}
@@ -300,8 +300,8 @@ func (p *planner) wait(files []*catalog.File) {
 // overlapping returns the files that may share series with a range of names.
 // Merged with what has only such names, they give files that are disjoint from
 // the others, because all of these are cut from one order of series.
-func overlapping(files []*catalog.File, n names) []*catalog.File {
-	var found []*catalog.File
+func overlapping(files []*manifest.File, n names) []*manifest.File {
+	var found []*manifest.File
 	for _, f := range files {
 		if namesOf(f).overlap(n) {
 			found = append(found, f)
@@ -312,7 +312,7 @@ func overlapping(files []*catalog.File, n names) []*catalog.File {
 
 // late reports whether files that came after their unit was merged are worth
 // that what they touch is written again.
-func (p *planner) late(lower, own []*catalog.File) bool {
+func (p *planner) late(lower, own []*manifest.File) bool {
 	oldest, _ := created(lower)
 	return float64(size(lower)) >= p.Levels.LateShare*float64(size(own)) || p.aged(oldest, p.Levels.LateAge)
 }

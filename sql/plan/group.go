@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
@@ -203,20 +203,20 @@ func (o *Overlaps) Of(ctx context.Context, metric string, all bool, a, b *Source
 // Masked is what tombstones hide of a file. nil hides nothing.
 type Masked struct {
 	hidden []hidden
-	of     map[int32]catalog.Mask // By number of the series in the file.
-	asked  map[string]bool        // Names of the labels that the tombstones ask for.
+	of     map[int32]manifest.Mask // By number of the series in the file.
+	asked  map[string]bool         // Names of the labels that the tombstones ask for.
 }
 
 // hidden is a series of which tombstones hide something.
 type hidden struct {
 	labels labels.Labels
-	mask   catalog.Mask
+	mask   manifest.Mask
 }
 
 // NewMasked finds what the tombstones of mask hide of the series all.
-func NewMasked(mask catalog.Mask, all iter.Seq[block.Ref]) *Masked {
-	m := &Masked{of: map[int32]catalog.Mask{}, asked: map[string]bool{}}
-	f, hiding := newFinder(mask), map[*catalog.Tombstone]bool{}
+func NewMasked(mask manifest.Mask, all iter.Seq[block.Ref]) *Masked {
+	m := &Masked{of: map[int32]manifest.Mask{}, asked: map[string]bool{}}
+	f, hiding := newFinder(mask), map[*manifest.Tombstone]bool{}
 	for r := range all {
 		ls := r.Labels()
 		if own := f.find(ls, r.MinT, r.MaxT); own != nil {
@@ -247,12 +247,12 @@ func (m *Masked) Shows(r block.Ref, minT, maxT int64) bool {
 // finder finds the tombstones that hide a series. Many tombstones name a label's value
 // each: they are found by it, so that their number hardly counts.
 type finder struct {
-	named map[string]map[string]catalog.Mask // By label and value.
-	rest  catalog.Mask
+	named map[string]map[string]manifest.Mask // By label and value.
+	rest  manifest.Mask
 }
 
-func newFinder(mask catalog.Mask) *finder {
-	f := &finder{named: map[string]map[string]catalog.Mask{}}
+func newFinder(mask manifest.Mask) *finder {
+	f := &finder{named: map[string]map[string]manifest.Mask{}}
 	for _, t := range mask {
 		i := slices.IndexFunc(t.Matchers, func(m *labels.Matcher) bool {
 			return m.Type == labels.MatchEqual && m.Name != labels.MetricName
@@ -263,7 +263,7 @@ func newFinder(mask catalog.Mask) *finder {
 		}
 		m := t.Matchers[i]
 		if f.named[m.Name] == nil {
-			f.named[m.Name] = map[string]catalog.Mask{}
+			f.named[m.Name] = map[string]manifest.Mask{}
 		}
 		f.named[m.Name][m.Value] = append(f.named[m.Name][m.Value], t)
 	}
@@ -271,8 +271,8 @@ func newFinder(mask catalog.Mask) *finder {
 }
 
 // find returns the tombstones that hide something of a series in minT … maxT.
-func (f *finder) find(ls labels.Labels, minT, maxT int64) (own catalog.Mask) {
-	add := func(mask catalog.Mask) {
+func (f *finder) find(ls labels.Labels, minT, maxT int64) (own manifest.Mask) {
+	add := func(mask manifest.Mask) {
 		for _, t := range mask {
 			if t.MinT <= maxT && t.MaxT >= minT && t.HidesSeries(ls) {
 				own = append(own, t)

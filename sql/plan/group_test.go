@@ -12,20 +12,20 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 func ref(minT, maxT int64, pairs ...string) block.Ref {
 	return block.RefOf(labels.FromStrings(append([]string{"__name__", "m"}, pairs...)...), 1, minT, maxT)
 }
 
-func tombstone(id string, minT, maxT int64, matchers ...*labels.Matcher) *catalog.Tombstone {
-	return &catalog.Tombstone{ID: id, MinT: minT, MaxT: maxT, Matchers: matchers}
+func tombstone(id string, minT, maxT int64, matchers ...*labels.Matcher) *manifest.Tombstone {
+	return &manifest.Tombstone{ID: id, MinT: minT, MaxT: maxT, Matchers: matchers}
 }
 
 // maskedFile has series of the metric m, of which mask hides something.
-func maskedFile(mask catalog.Mask, refs ...block.Ref) *Source {
-	return &Source{File: &catalog.File{MinT: 0, MaxT: 1000}, Columns: []string{"job"}, Names: []string{"job"}, Masked: NewMasked(mask, slices.Values(refs))}
+func maskedFile(mask manifest.Mask, refs ...block.Ref) *Source {
+	return &Source{File: &manifest.File{MinT: 0, MaxT: 1000}, Columns: []string{"job"}, Names: []string{"job"}, Masked: NewMasked(mask, slices.Values(refs))}
 }
 
 func TestHiddenRows(t *testing.T) {
@@ -36,24 +36,24 @@ func TestHiddenRows(t *testing.T) {
 	except := tombstone("x", first, last, match(is, "__name__", "m"))
 	except.Except = [][]*labels.Matcher{{match(is, "job", "a"), match(isNot, "env", "x")}, {match(is, "job", "b")}}
 	tests := map[string]struct {
-		mask    catalog.Mask
+		mask    manifest.Mask
 		columns string
 		want    []string
 	}{
-		"nothing of these series":             {catalog.Mask{tombstone("x", first, last, match(is, "job", "z"))}, "", nil},
-		"not in their time":                   {catalog.Mask{tombstone("x", 1001, last, match(is, "job", "a"))}, "", nil},
-		"all series: labels need not be read": {catalog.Mask{tombstone("x", 500, last, match(is, "__name__", "m"))}, "", []string{"500 "}},
-		"a label that a series has not":       {catalog.Mask{tombstone("x", 0, last, match(is, "job", ""))}, "l2", []string{"0 NULL::VARCHAR"}},
-		"an expression":                       {catalog.Mask{tombstone("x", 0, 10, match(like, "job", "(?i)A"))}, "l2", []string{"0 'a'"}},
-		"many series of one value":            {catalog.Mask{tombstone("x", 0, last, match(is, "zone", "x"))}, "l3", []string{"0 'x'"}},
-		"a label that no series of them has":  {catalog.Mask{tombstone("x", 0, last, match(unlike, "job", "a"), match(is, "Job", ""))}, "l2", []string{"0 'b'", "0 NULL::VARCHAR"}},
-		"exceptions":                          {catalog.Mask{except}, "l2", []string{"-9223372036854775808 NULL::VARCHAR"}},
-		"two":                                 {catalog.Mask{tombstone("x", 0, last, match(is, "job", "a")), tombstone("y", 5, last, match(is, "job", "b"))}, "l2", []string{"0 'a'", "5 'b'"}},
-		"labels of one that hides nothing":    {catalog.Mask{tombstone("x", 0, last, match(is, "job", "a")), tombstone("y", 0, last, match(is, "zone", "z"))}, "l2", []string{"0 'a'"}},
+		"nothing of these series":             {manifest.Mask{tombstone("x", first, last, match(is, "job", "z"))}, "", nil},
+		"not in their time":                   {manifest.Mask{tombstone("x", 1001, last, match(is, "job", "a"))}, "", nil},
+		"all series: labels need not be read": {manifest.Mask{tombstone("x", 500, last, match(is, "__name__", "m"))}, "", []string{"500 "}},
+		"a label that a series has not":       {manifest.Mask{tombstone("x", 0, last, match(is, "job", ""))}, "l2", []string{"0 NULL::VARCHAR"}},
+		"an expression":                       {manifest.Mask{tombstone("x", 0, 10, match(like, "job", "(?i)A"))}, "l2", []string{"0 'a'"}},
+		"many series of one value":            {manifest.Mask{tombstone("x", 0, last, match(is, "zone", "x"))}, "l3", []string{"0 'x'"}},
+		"a label that no series of them has":  {manifest.Mask{tombstone("x", 0, last, match(unlike, "job", "a"), match(is, "Job", ""))}, "l2", []string{"0 'b'", "0 NULL::VARCHAR"}},
+		"exceptions":                          {manifest.Mask{except}, "l2", []string{"-9223372036854775808 NULL::VARCHAR"}},
+		"two":                                 {manifest.Mask{tombstone("x", 0, last, match(is, "job", "a")), tombstone("y", 5, last, match(is, "job", "b"))}, "l2", []string{"0 'a'", "5 'b'"}},
+		"labels of one that hides nothing":    {manifest.Mask{tombstone("x", 0, last, match(is, "job", "a")), tombstone("y", 0, last, match(is, "zone", "z"))}, "l2", []string{"0 'a'"}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			v := &View{Table: MetricTable(catalog.Table{Metric: "m", Labels: []string{"job", "zone"}})}
+			v := &View{Table: MetricTable(manifest.Table{Metric: "m", Labels: []string{"job", "zone"}})}
 			columns, rows := v.hiddenRows([]*Source{maskedFile(tt.mask, refs...)})
 			var got []string
 			for _, r := range rows {
@@ -69,9 +69,9 @@ func TestHiddenRows(t *testing.T) {
 // A file that was written after the tombstone, or that holds nothing of it, is
 // not asked for its columns, and keeps its rows.
 func TestTombstonesOfSomeFiles(t *testing.T) {
-	hit := catalog.Mask{tombstone("x", math.MinInt64, math.MaxInt64, labels.MustNewMatcher(labels.MatchEqual, "job", "a"))}
-	hidden, other := maskedFile(hit, ref(0, 1000, "job", "a"), ref(0, 1000)), &Source{File: &catalog.File{MinT: 0, MaxT: 1000}}
-	v := &View{Table: MetricTable(catalog.Table{Metric: "m", Labels: []string{"job"}})}
+	hit := manifest.Mask{tombstone("x", math.MinInt64, math.MaxInt64, labels.MustNewMatcher(labels.MatchEqual, "job", "a"))}
+	hidden, other := maskedFile(hit, ref(0, 1000, "job", "a"), ref(0, 1000)), &Source{File: &manifest.File{MinT: 0, MaxT: 1000}}
+	v := &View{Table: MetricTable(manifest.Table{Metric: "m", Labels: []string{"job"}})}
 	got := v.shown("SCAN", []*Source{other, hidden, hidden, other, hidden}, 10, "t", "t")
 	want := "SELECT * FROM (SCAN) m ANTI JOIN (SELECT TIMESTAMPTZ '0001-01-01 00:00:00.000+00' AS a, TIMESTAMPTZ '9999-12-31 23:59:59.999+00' AS b, " +
 		"'a' AS l2, unnest([11, 14]) AS f, unnest([12, 14]) AS g) h " +
@@ -101,7 +101,7 @@ func TestShownSeries(t *testing.T) {
 	for i := range refs {
 		refs[i].Number = int32(i)
 	}
-	m := NewMasked(catalog.Mask{
+	m := NewMasked(manifest.Mask{
 		tombstone("x", 0, 500, labels.MustNewMatcher(labels.MatchRegexp, "job", ".*")),
 		tombstone("y", 501, 900, labels.MustNewMatcher(labels.MatchEqual, "job", "a")),
 	}, slices.Values(refs))
@@ -123,7 +123,7 @@ func TestShownSeries(t *testing.T) {
 }
 
 func TestAggregateColumns(t *testing.T) {
-	table := AggregateTable(catalog.Table{Metric: "m", Labels: []string{"First", "job", "min", "value"}}, 300_000)
+	table := AggregateTable(manifest.Table{Metric: "m", Labels: []string{"First", "job", "min", "value"}}, 300_000)
 	var got []string
 	for _, c := range table.Columns {
 		got = append(got, c.Name+" "+c.Type())

@@ -11,7 +11,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/sql/syntax"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 func TestNamesOfLabels(t *testing.T) {
@@ -42,7 +42,7 @@ func TestNamesOfLabels(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			table := MetricTable(catalog.Table{Labels: strings.Fields(tt.labels)})
+			table := MetricTable(manifest.Table{Labels: strings.Fields(tt.labels)})
 			var got []string
 			if err := table.Spell(strings.Fields(tt.written)); err != nil {
 				got = append(got, err.Error())
@@ -76,7 +76,7 @@ func TestCandidates(t *testing.T) {
 		{"Value label_value", "label_Value", "Value label_value"},
 		{"Value label_value", "label_label_Value", "Value"},
 	} {
-		table := MetricTable(catalog.Table{Labels: strings.Fields(tt.labels)})
+		table := MetricTable(manifest.Table{Labels: strings.Fields(tt.labels)})
 		if err := table.Spell([]string{tt.name}); err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func TestCandidates(t *testing.T) {
 func sources(text string) []*Source {
 	var out []*Source
 	for i, field := range strings.Fields(text) {
-		s := &Source{File: &catalog.File{ID: fmt.Sprint(i), Partition: "p"}, MinT: MaxTime, MaxT: MinTime}
+		s := &Source{File: &manifest.File{ID: fmt.Sprint(i), Partition: "p"}, MinT: MaxTime, MaxT: MinTime}
 		var refs []block.Ref
 		for part := range strings.SplitSeq(field, ",") {
 			var from, to int64

@@ -12,7 +12,7 @@ import (
 
 	"herringbone/sql/syntax"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -24,8 +24,8 @@ const (
 
 // Source is one place that holds rows of a table: a file, or what is in memory.
 type Source struct {
-	File  *catalog.File // nil for memory.
-	Index *block.File   // nil for memory.
+	File  *manifest.File // nil for memory.
+	Index *block.File    // nil for memory.
 	// Path is where the child finds the file; for memory, its table.
 	Path string
 	// MinT and MaxT bound the rows that the query may want, in milliseconds: of
@@ -325,7 +325,7 @@ func distinct(ordered []*Source, n int, desc bool) int {
 // AggregateTable is the table of a metric's buckets of one resolution in
 // milliseconds. A label that has another name in the table of the metric has that
 // name here, too.
-func AggregateTable(t catalog.Table, resolution int64) Table {
+func AggregateTable(t manifest.Table, resolution int64) Table {
 	out := Table{Metric: t.Metric, Resolution: resolution, Columns: []Column{{Kind: Time, Name: timeColumn}}}
 	for _, a := range aggregates {
 		out.Columns = append(out.Columns, Column{Kind: aggregate, Name: a.name})

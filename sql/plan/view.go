@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/sql/syntax"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -239,14 +239,14 @@ type Table struct {
 }
 
 // MetricTable is the table of one metric.
-func MetricTable(t catalog.Table) Table {
+func MetricTable(t manifest.Table) Table {
 	out := Table{Metric: t.Metric, Histograms: t.Histograms, Starts: t.Starts}
 	out.columns(t.Labels)
 	return out
 }
 
 // SamplesTable is the table of all metrics.
-func SamplesTable(tables []catalog.Table) Table {
+func SamplesTable(tables []manifest.Table) Table {
 	out := Table{Columns: []Column{{Kind: Name, Name: NameColumn}}}
 	var names []string
 	for _, t := range tables {

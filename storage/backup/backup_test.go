@@ -22,6 +22,7 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -204,7 +205,7 @@ func TestNextBackupRepairs(t *testing.T) {
 	}
 }
 
-func onlyFile(n *node) *catalog.File {
+func onlyFile(n *node) *manifest.File {
 	for f := range n.catalog.Snapshot().All() {
 		return f
 	}

@@ -17,6 +17,7 @@ import (
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -92,11 +93,11 @@ func filesOf(b *testing.B, files, size int) string {
 	}
 	defer c.Close()
 	content, random := make([]byte, size), rand.NewChaCha8([32]byte{1})
-	e := catalog.Edit{Token: "files"}
+	e := manifest.Edit{Token: "files"}
 	for i := range files {
 		_, _ = random.Read(content) // It never fails.
-		f := catalog.File{
-			ID: fmt.Sprint(i), Tenant: series.DefaultTenant, Kind: catalog.Samples, Day: 20000, Days: 1, Size: int64(size), SHA256: sha256.Sum256(content),
+		f := manifest.File{
+			ID: fmt.Sprint(i), Tenant: series.DefaultTenant, Kind: manifest.Samples, Day: 20000, Days: 1, Size: int64(size), SHA256: sha256.Sum256(content),
 			Rows: 1, Series: 1, MinT: 20000 * series.DayMillis, MaxT: 20000 * series.DayMillis, Writer: "n", Created: 1,
 		}
 		f.Name = series.ObjectName(f.Tenant, f.Kind, f.Day, f.Days, "", 0, f.ID)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"herringbone/storage/backup"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -37,7 +37,7 @@ func TestExpire(t *testing.T) {
 	c := l.continuous(n)
 	for i := range int64(30) { // Each restore point has one file and one WAL segment of its own.
 		if f := onlyFile(n); f != nil {
-			_, err := n.catalog.Commit(t.Context(), catalog.Edit{Token: f.ID, Remove: []string{f.ID}})
+			_, err := n.catalog.Commit(t.Context(), manifest.Edit{Token: f.ID, Remove: []string{f.ID}})
 			must(t, err)
 		}
 		n.write("a", i, 1)
@@ -46,7 +46,7 @@ func TestExpire(t *testing.T) {
 		c.step()
 		l.now = l.now.Add(8 * time.Hour)
 	}
-	stranger := series.ObjectName("other", catalog.Samples, 1, 1, "", 0, onlyFile(n).ID)
+	stranger := series.ObjectName("other", manifest.Samples, 1, 1, "", 0, onlyFile(n).ID)
 	put(t, l.dir, stranger, "x")
 	l.now = l.now.Add(day)
 	all := l.expire(n, 5*day)
@@ -116,7 +116,7 @@ func TestExpiryDuringRestore(t *testing.T) {
 	s, err := backup.Load(t.Context(), l, newest)
 	must(t, err)
 	f := onlyFile(n)
-	_, err = n.catalog.Commit(t.Context(), catalog.Edit{Token: f.ID, Remove: []string{f.ID}})
+	_, err = n.catalog.Commit(t.Context(), manifest.Edit{Token: f.ID, Remove: []string{f.ID}})
 	must(t, err)
 	l.backUp(n)
 	l.now = l.now.Add(2 * time.Hour)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // Copying large files can take many intervals. Meanwhile, continuous backup writes interim restore points. Each has
@@ -96,7 +96,7 @@ func (p *Point) addFlushed(current *export) error {
 		if err != nil {
 			return err
 		}
-		reports[node], overlap = r, overlap || len(p.Nodes) > 1 && !catalog.IsShardLog(r.Log)
+		reports[node], overlap = r, overlap || len(p.Nodes) > 1 && !manifest.IsShardLog(r.Log)
 	}
 	for node, r := range reports {
 		flushes, err := current.Flushes(r.Log)

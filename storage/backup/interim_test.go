@@ -10,7 +10,7 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -110,7 +110,7 @@ func TestExpiryReadsFewExports(t *testing.T) {
 		n.write("a", 1, 1)
 		n.flush()
 		first, f := c.step(), onlyFile(n)
-		_, err := n.catalog.Commit(t.Context(), catalog.Edit{Token: f.ID, Remove: []string{f.ID}})
+		_, err := n.catalog.Commit(t.Context(), manifest.Edit{Token: f.ID, Remove: []string{f.ID}})
 		must(t, err)
 		c.step()
 		l.now = l.now.Add(day)

@@ -13,7 +13,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -183,8 +183,8 @@ func lastHandover(all []listedRange, at time.Time) (handover time.Time) {
 			continue
 		}
 		log := r.log
-		if strings.HasPrefix(log, escaped(catalog.ShardLog(0)+"/")) {
-			log = catalog.ShardLog(0) // Shards come and go without a handover.
+		if strings.HasPrefix(log, escaped(manifest.ShardLog(0)+"/")) {
+			log = manifest.ShardLog(0) // Shards come and go without a handover.
 		}
 		s, ok := spans[log]
 		if !ok || r.time.Before(s.first) {

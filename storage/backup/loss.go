@@ -15,6 +15,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -183,7 +184,7 @@ type lostUpload struct {
 func (l *Loss) uploads(all []Point) (found []lostUpload) {
 	for u, p := range lastUploads(all) {
 		lost := slices.IndexFunc(p.WAL, func(s Segment) bool {
-			return s.Node == u.node && (s.Log == l.WAL || s.Node == l.Node && !catalog.IsShardLog(s.Log)) && s.Number > l.Flushed
+			return s.Node == u.node && (s.Log == l.WAL || s.Node == l.Node && !manifest.IsShardLog(s.Log)) && s.Number > l.Flushed
 		})
 		if _, present := l.Tenures[u.node+"-"+u.directory]; !present && lost >= 0 && p.Nodes[u.node].Before(l.Detected) {
 			found = append(found, lostUpload{p, p.WAL[lost].Log})
@@ -290,7 +291,7 @@ func (r *LossReporter) commands(ctx context.Context, l Loss) (commands []string,
 		}
 		commands = append(commands, fmt.Sprintf("herringbone restore --unflushed='%s' --at=%s --config.file=FILE --data.dir=DIR",
 			strings.ReplaceAll(u.wal, "'", `'\''`), u.Time.Format(TimeLayout)))
-		if !catalog.IsShardLog(u.wal) { // Only replicas have different parts of one WAL.
+		if !manifest.IsShardLog(u.wal) { // Only replicas have different parts of one WAL.
 			break
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/storage/backup"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // Days after a loss, the logged restore point still has the missing samples.
@@ -106,7 +106,7 @@ func (l *location) report(n *node, loss backup.Loss) string {
 }
 
 func TestLossIgnoresWritesThatARestoreUndid(t *testing.T) {
-	for _, name := range []string{"private", catalog.ShardLog(0)} {
+	for _, name := range []string{"private", manifest.ShardLog(0)} {
 		for later := range 2 {
 			n, l := open(t, t.TempDir()).neighbour(t.TempDir(), name), newLocation(t)
 			c := l.continuous(n)

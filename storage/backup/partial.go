@@ -11,6 +11,7 @@ import (
 
 	"herringbone/storage"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -37,7 +38,7 @@ type PartWriter interface {
 // is damaged. It returns the days on which some selected series have only downsampled data left.
 func (s *Snapshot) ReadPart(ctx context.Context, p Part, scratch string, w PartWriter) (downsampled []time.Time, err error) {
 	err = s.inTemporaryStore(scratch, func(st *stage) error {
-		pick := func(c *catalog.Snapshot) map[string]bool {
+		pick := func(c *manifest.Snapshot) map[string]bool {
 			names := map[string]bool{}
 			for _, f := range p.files(c) {
 				names[f.Name] = true
@@ -93,7 +94,7 @@ func (s *Snapshot) dropUnreadable(ctx context.Context, p Part, st *stage, c *cat
 	if err != nil {
 		return err
 	}
-	edit := catalog.Edit{Token: "restore/unreadable"}
+	edit := manifest.Edit{Token: "restore/unreadable"}
 	for id, f := range p.files(c.Snapshot()) {
 		if _, ok := existing[f.Name]; !ok {
 			edit.Remove = append(edit.Remove, id)
@@ -104,11 +105,11 @@ func (s *Snapshot) dropUnreadable(ctx context.Context, p Part, st *stage, c *cat
 }
 
 // files returns, by ID, the files that may hold data of the part which exists nowhere else.
-func (p *Part) files(c *catalog.Snapshot) map[string]*catalog.File {
-	files := map[string]*catalog.File{}
+func (p *Part) files(c *manifest.Snapshot) map[string]*manifest.File {
+	files := map[string]*manifest.File{}
 	for _, kind := range c.Kinds(p.Tenant) {
 		for _, matchers := range p.Selectors {
-			if kind == catalog.Exemplars { // Exemplar queries read all files of their time range.
+			if kind == manifest.Exemplars { // Exemplar queries read all files of their time range.
 				matchers = nil
 			}
 			for _, f := range c.Files(p.Tenant, kind, p.MinT, p.MaxT, matchers...) {
@@ -121,7 +122,7 @@ func (p *Part) files(c *catalog.Snapshot) map[string]*catalog.File {
 	return files
 }
 
-func (p *Part) days(c *catalog.Snapshot) []int64 {
+func (p *Part) days(c *manifest.Snapshot) []int64 {
 	days := map[int64]bool{}
 	for _, f := range p.files(c) {
 		for day := series.Day(max(f.MinT, p.MinT)); day <= series.Day(min(f.MaxT, p.MaxT)); day++ {

@@ -16,6 +16,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -341,7 +342,7 @@ func (s *Snapshot) fill(ctx context.Context, id string, st *stage) (*Restored, e
 		for f := range c.Snapshot().All() {
 			r.Files++
 			r.Bytes += f.Size
-			if f.Kind == catalog.Samples {
+			if f.Kind == manifest.Samples {
 				r.Days[f.Day] += f.Rows
 			}
 		}

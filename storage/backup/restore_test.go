@@ -16,6 +16,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -210,10 +211,10 @@ func TestFailedRestoreContinuesWithAnotherPoint(t *testing.T) {
 
 func TestRestoreHasOneShard(t *testing.T) {
 	n, l := open(t, t.TempDir()), newLocation(t)
-	pinned := catalog.Assignment{Shards: []int{1}, Tenants: map[series.Tenant]catalog.Placement{"a": {Shards: []int{1}}}}
-	must(t, n.catalog.SetLayout(t.Context(), &catalog.Layout{Epoch: 1, Assignment: pinned, Next: &pinned}))
+	pinned := manifest.Assignment{Shards: []int{1}, Tenants: map[series.Tenant]manifest.Placement{"a": {Shards: []int{1}}}}
+	must(t, n.catalog.SetLayout(t.Context(), &manifest.Layout{Epoch: 1, Assignment: pinned, Next: &pinned}))
 	l.backUp(n)
-	if got := l.restore(newest).catalog.Snapshot().Layout(); !got.Equal(&catalog.Assignment{Shards: []int{0}}) || got.Next != nil {
+	if got := l.restore(newest).catalog.Snapshot().Layout(); !got.Equal(&manifest.Assignment{Shards: []int{0}}) || got.Next != nil {
 		t.Errorf("restored shards: %+v", got)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -147,7 +148,7 @@ const (
 
 // run calls transfer for each file that pick selects, and then use with the resulting store. Without
 // pick, all files are selected. use may be nil.
-func (st *stage) run(ctx context.Context, pick func(*catalog.Snapshot) map[string]bool, transfer func(context.Context, catalog.ExportedFile) error,
+func (st *stage) run(ctx context.Context, pick func(*manifest.Snapshot) map[string]bool, transfer func(context.Context, catalog.ExportedFile) error,
 	use func(*storage.Store, *catalog.Catalog) error,
 ) (err error) {
 	path := filepath.Join(st.dir, stagedCatalog)
@@ -246,7 +247,7 @@ func detach(ctx context.Context, c *catalog.Catalog) error {
 		names[i] = orphans[i].Name
 	}
 	if epoch := c.Snapshot().Layout().Epoch; epoch > 0 {
-		if err := c.SetLayout(ctx, catalog.Shards{Epoch: epoch + 1, Count: 1}.Layout()); err != nil {
+		if err := c.SetLayout(ctx, manifest.Shards{Epoch: epoch + 1, Count: 1}.Layout()); err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -129,7 +130,7 @@ func (p *Point) addReports(e *export, shards []int, replicated bool) error {
 			}
 		}
 		for _, s := range r.Segments {
-			if s.Number > e.Logs[s.Log] && (!gone || catalog.IsShardLog(s.Log)) {
+			if s.Number > e.Logs[s.Log] && (!gone || manifest.IsShardLog(s.Log)) {
 				p.WAL = append(p.WAL, s)
 			}
 		}
@@ -143,7 +144,7 @@ func (p *Point) addReports(e *export, shards []int, replicated bool) error {
 	}
 	p.shardsThrough = p.Time
 	for _, shard := range shards {
-		log := catalog.ShardLog(shard)
+		log := manifest.ShardLog(shard)
 		if !reported[log] {
 			p.Unreported = append(p.Unreported, log)
 		}

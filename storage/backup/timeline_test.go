@@ -13,7 +13,7 @@ import (
 
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 func (l *location) wantWarning(part string) {
@@ -109,11 +109,11 @@ func TestOnDemandBackupOfReplacedStore(t *testing.T) {
 
 func TestShardWithoutUploader(t *testing.T) {
 	n, l := open(t, t.TempDir()), newLocation(t)
-	two := catalog.Shards{Epoch: 1, From: 2, Count: 2}
-	_, err := n.catalog.Commit(t.Context(), catalog.Edit{Token: "shards", WAL: &catalog.WALPosition{Node: catalog.ShardsLog, Segment: two.Segment()}})
+	two := manifest.Shards{Epoch: 1, From: 2, Count: 2}
+	_, err := n.catalog.Commit(t.Context(), manifest.Edit{Token: "shards", WAL: &manifest.WALPosition{Node: manifest.ShardsLog, Segment: two.Segment()}})
 	must(t, err)
 	l.continuous(n).step()
-	l.wantWarning(catalog.ShardLog(1))
+	l.wantWarning(manifest.ShardLog(1))
 }
 
 // TestLagCoversEveryShard: a node that keeps creating restore points shows the lag of a shard that uploads nothing.
@@ -130,7 +130,7 @@ func TestLagCoversEveryShard(t *testing.T) {
 	wantLag(true)
 	dir, _ := n.Log()
 	_, err := backup.NewContinuous(backup.Options{
-		Catalog: n.catalog, Node: "replica", WALDir: dir, WALName: catalog.ShardLog(0), Leads: func() bool { return false },
+		Catalog: n.catalog, Node: "replica", WALDir: dir, WALName: manifest.ShardLog(0), Leads: func() bool { return false },
 		Open:    func(context.Context) (bucket.Bucket, func() error, error) { return l.Bucket, nil, nil },
 		Metrics: backup.NewMetrics(prometheus.NewRegistry()), Now: l.clock,
 	}).Step(t.Context())
@@ -215,7 +215,7 @@ func TestOnlyShardWithoutUploader(t *testing.T) {
 	l.wantNoWarning()
 	l.replicated = true
 	l.continuous(n).step()
-	l.wantWarning(catalog.ShardLog(0))
+	l.wantWarning(manifest.ShardLog(0))
 }
 
 func TestOnDemandBackupOfReplacedStoreWithoutContinuousBackup(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"herringbone/internal/rowsum"
 	"herringbone/storage/series"
 )
 
@@ -22,14 +23,14 @@ type accessState struct {
 }
 
 func (s accessState) checksum() uint32 {
-	var c checksumFields
+	var c rowsum.Fields
 	c.Numbers(s.Version, s.Rows, int64(s.Digest))
 	return c.Sum()
 }
 
 // add counts a row; n is -1 to take it out.
 func (s *accessState) add(n int64, name, value string) {
-	sum := newChecksum()
+	sum := rowsum.New()
 	sum.Text(name, value)
 	s.Rows += n
 	s.Digest += uint32(n) * sum.Sum()

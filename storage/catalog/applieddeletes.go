@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/internal/human"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -139,7 +140,7 @@ func (c *Catalog) CheckUnapplied(ctx context.Context, tenant series.Tenant) erro
 		}
 		var size int64
 		err = t.QueryRow(ctx, `SELECT CAST(coalesce(sum(LENGTH(matchers) + ?), 0) AS BIGINT) FROM tombstones WHERE tenant = ? AND cause = ? AND seq > ?`,
-			receiptRowBytes, string(tenant), string(Deleted), least.Version).Scan(&size)
+			receiptRowBytes, string(tenant), string(manifest.Deleted), least.Version).Scan(&size)
 		if err != nil || size < maxUnappliedBytes {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 	"herringbone/storage/usage"
@@ -107,7 +108,7 @@ func simulateTenant(b *testing.B, activeSeries, shards int) (p tenantModel) {
 		p.flushedRows += int64(n) * s.FlushedRows
 		p.compactedRows += int64(n) * s.DayRows
 		p.maxJobRows = max(p.maxJobRows, s.MaxJobRows)
-		p.closedFiles += n * s.Count(func(f *catalog.File) bool { return f.Day == startDay })
+		p.closedFiles += n * s.Count(func(f *manifest.File) bool { return f.Day == startDay })
 		p.openFiles += n * s.MaxLevel0
 	}
 	return p
@@ -206,7 +207,7 @@ func (r *catalogReplay) throughput(b *testing.B, inputs int) float64 {
 	const jobsPerClient = 12
 	ctx := b.Context()
 	files := r.newFiles(len(r.clients)*jobsPerClient*inputs, 1)
-	var edits []catalog.Edit
+	var edits []manifest.Edit
 	err := r.load(ctx, files)
 	for _, c := range r.clients {
 		err = errors.Join(err, c.Refresh(ctx))
@@ -262,13 +263,13 @@ func (r *catalogReplay) join(ctx context.Context, nodes int) error {
 }
 
 // newFiles returns files of the current day that are spread over the given number of partitions.
-func (r *catalogReplay) newFiles(n, partitions int) []catalog.File {
-	files := make([]catalog.File, n)
+func (r *catalogReplay) newFiles(n, partitions int) []manifest.File {
+	files := make([]manifest.File, n)
 	for i := range files {
 		r.serial++
 		f, partition := &files[i], i%partitions
-		*f = catalog.File{
-			ID: fmt.Sprintf("%026d", r.serial), Tenant: series.Tenant(fmt.Sprint("tenant-", partition/tenantPartitions)), Kind: catalog.Samples,
+		*f = manifest.File{
+			ID: fmt.Sprintf("%026d", r.serial), Tenant: series.Tenant(fmt.Sprint("tenant-", partition/tenantPartitions)), Kind: manifest.Samples,
 			Day: startDay, Days: 1, Partition: fmt.Sprint("__name__~8=", partition%tenantPartitions), Size: 1 << 20, Tail: 1 << 10, Rows: 1000, Series: 100,
 			MinT: startDay * series.DayMillis, MaxT: startDay * series.DayMillis, MinName: "go_goroutines", MaxName: "up", Writer: "herringbone-0", Created: 1,
 		}
@@ -277,7 +278,7 @@ func (r *catalogReplay) newFiles(n, partitions int) []catalog.File {
 	return files
 }
 
-func fileIDs(files []catalog.File) (ids []string) {
+func fileIDs(files []manifest.File) (ids []string) {
 	for i := range files {
 		ids = append(ids, files[i].ID)
 	}
@@ -285,9 +286,9 @@ func fileIDs(files []catalog.File) (ids []string) {
 }
 
 // load commits files and refreshes the follower, outside of any measurement.
-func (r *catalogReplay) load(ctx context.Context, files []catalog.File) error {
+func (r *catalogReplay) load(ctx context.Context, files []manifest.File) error {
 	for some := range slices.Chunk(files, 5000) {
-		if _, err := r.clients[0].Commit(ctx, catalog.Edit{Token: "load/" + some[0].ID, Add: some}); err != nil {
+		if _, err := r.clients[0].Commit(ctx, manifest.Edit{Token: "load/" + some[0].ID, Add: some}); err != nil {
 			return err
 		}
 	}
@@ -323,11 +324,11 @@ const (
 )
 
 // flush makes the calls of the replica that flushes a shard.
-func (r *catalogReplay) flush(ctx context.Context, shards int, files []catalog.File) error {
+func (r *catalogReplay) flush(ctx context.Context, shards int, files []manifest.File) error {
 	c, own := r.clients[0], r.leases[0]
-	edit := catalog.Edit{
+	edit := manifest.Edit{
 		Token: "flush/" + files[0].ID, Add: files,
-		WAL: &catalog.WALPosition{Node: catalog.ShardLog(r.serial % shards), Segment: uint64(r.serial)},
+		WAL: &manifest.WALPosition{Node: manifest.ShardLog(r.serial % shards), Segment: uint64(r.serial)},
 	}
 	for some := range slices.Chunk(files, tenantPartitions) {
 		edit.Usage = append(edit.Usage, usage.Day{Tenant: some[0].Tenant, Day: startDay, All: usage.Figures{usage.Samples: 1000}})
@@ -343,13 +344,13 @@ func (r *catalogReplay) flush(ctx context.Context, shards int, files []catalog.F
 	return errors.Join(err, errorOf(c.Commit(catalog.UnderLease(ctx, own), edit)), c.Release(ctx, lease))
 }
 
-func (r *catalogReplay) compaction(inputs []catalog.File) catalog.Edit {
+func (r *catalogReplay) compaction(inputs []manifest.File) manifest.Edit {
 	output := r.newFiles(1, 1)
-	return catalog.Edit{Token: "merge/" + output[0].ID, Base: r.clients[0].Snapshot().Version(), Add: output, Remove: fileIDs(inputs)}
+	return manifest.Edit{Token: "merge/" + output[0].ID, Base: r.clients[0].Snapshot().Version(), Add: output, Remove: fileIDs(inputs)}
 }
 
 // compact makes the calls of a compactor for one job.
-func (r *catalogReplay) compact(ctx context.Context, e catalog.Edit) error {
+func (r *catalogReplay) compact(ctx context.Context, e manifest.Edit) error {
 	c := r.clients[0]
 	return errors.Join(c.Refresh(ctx), errorOf(c.Quarantined(ctx)), errorOf(c.Commit(catalog.UnderLease(ctx, r.leases[1]), e)))
 }

@@ -17,6 +17,7 @@ import (
 	"herringbone/internal/human"
 	"herringbone/internal/instrument"
 	"herringbone/internal/work"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -496,7 +497,7 @@ func purge(ctx context.Context, t *transaction, ids []string) error {
 		where, list := `WHERE id IN (`+Placeholders(len(page))+`)`, anyList(page)
 		err := eachFile(ctx, t, func(r *fileRow, err error) error {
 			if err == nil && r.DeletedAt == 0 {
-				err = series.Errorf(ErrConflict, "file %s is still live", r.ID)
+				err = series.Errorf(manifest.ErrConflict, "file %s is still live", r.ID)
 			}
 			st.Purged = max(st.Purged, r.Changed)
 			return err

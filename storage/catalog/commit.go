@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/internal/instrument"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -64,7 +65,7 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 		return err
 	})
 	switch {
-	case errors.Is(err, ErrConflict), errors.Is(err, ErrRecovering):
+	case errors.Is(err, manifest.ErrConflict), errors.Is(err, ErrRecovering):
 		return nil, "conflict", err
 	case errors.Is(err, series.ErrInvalid):
 		return nil, "invalid", err
@@ -124,7 +125,7 @@ func (c *Catalog) Receipt(ctx context.Context, id string) (Tombstone, error) {
 // Receipts returns up to limit tombstones of the cause Deleted, live or lifted,
 // newest first: those of a tenant, or of all if it is "".
 func (c *Catalog) Receipts(ctx context.Context, tenant series.Tenant, limit int) ([]Tombstone, error) {
-	return c.receipts(ctx, `WHERE cause = ? AND ? IN ('', tenant) ORDER BY seq DESC, id DESC LIMIT ?`, string(Deleted), string(tenant), limit)
+	return c.receipts(ctx, `WHERE cause = ? AND ? IN ('', tenant) ORDER BY seq DESC, id DESC LIMIT ?`, string(manifest.Deleted), string(tenant), limit)
 }
 
 func (c *Catalog) receipts(ctx context.Context, where string, args ...any) ([]Tombstone, error) {
@@ -296,9 +297,9 @@ func live(ctx context.Context, t *transaction, ids []string) ([]*fileRow, error)
 		for _, id := range page {
 			switch r := found[id]; {
 			case r == nil:
-				return nil, series.Errorf(ErrConflict, "file %s not found", id)
+				return nil, series.Errorf(manifest.ErrConflict, "file %s not found", id)
 			case r.DeletedAt != 0:
-				return nil, series.Errorf(ErrConflict, "file %s was already removed", id)
+				return nil, series.Errorf(manifest.ErrConflict, "file %s was already removed", id)
 			default:
 				list = append(list, r)
 			}
@@ -324,8 +325,8 @@ func (w *edition) alone(ctx context.Context, t *transaction) error {
 	}
 	for _, f := range files {
 		kind := string(f.Kind)
-		if f.Kind == Samples {
-			kind = aggregatesPrefix + "%"
+		if f.Kind == manifest.Samples {
+			kind = manifest.AggregatesPrefix + "%"
 		}
 		var id string
 		err := t.QueryRow(ctx, `SELECT id FROM files WHERE changed > ? AND deleted_at = 0
@@ -336,7 +337,7 @@ func (w *edition) alone(ctx context.Context, t *transaction) error {
 		case err != nil:
 			return fmt.Errorf("look up newer files: %w", err)
 		default:
-			return series.Errorf(ErrConflict, "file %s: file %s was added for the same days after version %d", f.ID, id, w.edit.Base)
+			return series.Errorf(manifest.ErrConflict, "file %s: file %s was added for the same days after version %d", f.ID, id, w.edit.Base)
 		}
 	}
 	return nil
@@ -386,7 +387,7 @@ func mayAdd(ctx context.Context, t *transaction, files []File) error {
 	case err != nil:
 		return fmt.Errorf("check for duplicate files: %w", err)
 	}
-	return series.Errorf(ErrConflict, "add file %s: it is %s", name, what)
+	return series.Errorf(manifest.ErrConflict, "add file %s: it is %s", name, what)
 }
 
 // tables writes what the edit's tables have beyond those that are known. Known
@@ -451,12 +452,12 @@ func (w *edition) position(ctx context.Context, t *transaction) error {
 		return err
 	}
 	if p.Segment < old {
-		return series.Errorf(ErrConflict, "the WAL of node %s is already flushed up to segment %d, which is past segment %d", p.Node, old, p.Segment)
+		return series.Errorf(manifest.ErrConflict, "the WAL of node %s is already flushed up to segment %d, which is past segment %d", p.Node, old, p.Segment)
 	}
-	if ofCluster(p.Node) {
+	if manifest.IsShardLog(p.Node) {
 		w.Change.Logs = []WALPosition{*p}
 	}
-	if p.Node == ShardsLog {
+	if p.Node == manifest.ShardsLog {
 		if err := w.writeLayout(ctx, t); err != nil {
 			return err
 		}
@@ -528,7 +529,7 @@ func (w *edition) lift(ctx context.Context, t *transaction, st *TombstonesState)
 	for _, id := range w.edit.Lift {
 		err := w.alter(ctx, t, st, id, func(now *Tombstone) error {
 			if now.Done != 0 {
-				return series.Errorf(ErrConflict, "already revoked")
+				return series.Errorf(manifest.ErrConflict, "already revoked")
 			}
 			now.Done = max(w.Now, 1) // 0 would mean live.
 			return nil
@@ -545,7 +546,7 @@ func (w *edition) alter(ctx context.Context, t *transaction, st *TombstonesState
 	old, err := findTombstone(ctx, t, id)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
-		return series.Errorf(ErrConflict, "not found")
+		return series.Errorf(manifest.ErrConflict, "not found")
 	case err != nil:
 		return err
 	}
@@ -581,7 +582,7 @@ func (w *edition) addTombstones(ctx context.Context, t *transaction, st *Tombsto
 		case err != nil:
 			return fmt.Errorf("add tombstone %s: %w", now.ID, err)
 		case n == 0:
-			return series.Errorf(ErrConflict, "add tombstone %s: duplicate ID", now.ID)
+			return series.Errorf(manifest.ErrConflict, "add tombstone %s: duplicate ID", now.ID)
 		}
 		st.Replace(nil, now, w.Change.Version)
 		w.Change.Tombstones = append(w.Change.Tombstones, now)
@@ -611,7 +612,7 @@ const (
 func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 	trimmed := map[series.Tenant]bool{}
 	for _, changed := range w.Change.Tombstones {
-		if changed.Cause != Deleted || changed.Done == 0 || trimmed[changed.Tenant] {
+		if changed.Cause != manifest.Deleted || changed.Done == 0 || trimmed[changed.Tenant] {
 			continue
 		}
 		trimmed[changed.Tenant] = true
@@ -624,7 +625,7 @@ func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 				PARTITION BY hidden > 0 ORDER BY done DESC, seq DESC, id DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS newer
 			FROM tombstones WHERE tenant = ? AND cause = ? AND done > 0 AND seq <= ?) AS completed
 			WHERE newer > ? AND id NOT IN (SELECT value FROM bucket WHERE name = ?)`,
-			receiptRowBytes, string(changed.Tenant), string(Deleted), applied.Version, maxReceiptBytes, erasurePrefix+string(changed.Tenant))
+			receiptRowBytes, string(changed.Tenant), string(manifest.Deleted), applied.Version, maxReceiptBytes, erasurePrefix+string(changed.Tenant))
 		if err != nil {
 			return err
 		}
@@ -635,5 +636,5 @@ func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 // forget drops tombstones that were lifted long ago.
 func (w *edition) forget(ctx context.Context, t *transaction) error {
 	return dropTombstones(ctx, t, `SELECT id FROM tombstones WHERE done > 0 AND (done < ? OR done < ? AND cause <> ?) ORDER BY done, id LIMIT ?`,
-		w.Now-w.ReceiptAge.Milliseconds(), w.Now-expiredAge.Milliseconds(), string(Deleted), forgetAtOnce)
+		w.Now-w.ReceiptAge.Milliseconds(), w.Now-expiredAge.Milliseconds(), string(manifest.Deleted), forgetAtOnce)
 }

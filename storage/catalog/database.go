@@ -21,6 +21,7 @@ import (
 	"github.com/pressly/goose/v3/lock"
 	"github.com/prometheus/common/version"
 
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -421,7 +422,7 @@ type unchangedError struct{ error }
 
 func (e unchangedError) Unwrap() error { return e.error }
 
-func (e unchangedError) Is(target error) bool { return target == ErrUnchanged }
+func (e unchangedError) Is(target error) bool { return target == manifest.ErrUnchanged }
 
 // Placeholders is a list of n placeholders.
 func Placeholders(n int) string { return strings.TrimSuffix(strings.Repeat("?, ", n), ", ") }

@@ -3,49 +3,25 @@ package catalog
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
-
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // This file orders deletes against samples that they cannot flush first: those of nodes that missed them, and of WAL recoveries.
 
-// KnownDeletes are the delete requests that some unflushed samples are known not to undo.
-type KnownDeletes struct {
-	Through int64                // All up to this version.
-	Flushed map[string]time.Time // When the samples were flushed for later ones, by Tombstone.Key.
-}
-
-// Key identifies a request. Version 0.4.0 asks for a flush without the ID, so the key is then what the request selects.
-func (t *Tombstone) Key() string {
-	if t.ID != "" {
-		return t.ID
-	}
-	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %d %d %v", t.Tenant, t.MinT, t.MaxT, t.Matchers)))
-}
-
-// FlushedFor reports whether a request is in Flushed.
-func (k *KnownDeletes) FlushedFor(t Tombstone) bool {
-	_, found := k.Flushed[t.ID]
-	t.ID = ""
-	return found || k.Flushed[t.Key()].UnixMilli() >= t.Created
-}
-
 // ErrUnknownDelete means that the catalog has a request which is not among the KnownDeletes.
-var ErrUnknownDelete = series.Errorf(ErrConflict, "a delete request has not been applied to the unflushed samples")
+var ErrUnknownDelete = series.Errorf(manifest.ErrConflict, "a delete request has not been applied to the unflushed samples")
 
 // CheckDeletes returns ErrUnknownDelete unless all requests are known.
 func (c *Catalog) CheckDeletes(ctx context.Context, known *KnownDeletes) error {
-	return c.look(ctx, func(t *transaction) error { return known.check(ctx, t) })
+	return c.look(ctx, func(t *transaction) error { return checkDeletes(ctx, t, known) })
 }
 
-func (k *KnownDeletes) check(ctx context.Context, t *transaction) error {
+func checkDeletes(ctx context.Context, t *transaction, k *KnownDeletes) error {
 	if k == nil {
 		return nil
 	}
@@ -57,20 +33,12 @@ func (k *KnownDeletes) check(ctx context.Context, t *transaction) error {
 			return err
 		}
 		return ErrUnknownDelete
-	}, `WHERE cause = ? AND seq > ?`, string(Deleted), k.Through)
+	}, `WHERE cause = ? AND seq > ?`, string(manifest.Deleted), k.Through)
 }
 
 // ReceiptsSince returns the delete requests that were created at or after a time in Unix milliseconds.
 func (c *Catalog) ReceiptsSince(ctx context.Context, created int64) ([]Tombstone, error) {
-	return c.receipts(ctx, `WHERE cause = ? AND created >= ?`, string(Deleted), created)
-}
-
-// AllSeries is the only matcher of the request that erases a tenant.
-var AllSeries = labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")
-
-// Erases reports whether t is the request that erases its tenant, or equivalent to it.
-func (t *Tombstone) Erases() bool {
-	return t.MinT == math.MinInt64 && t.MaxT == math.MaxInt64 && len(t.Matchers) == 1 && t.Matchers[0].String() == AllSeries.String()
+	return c.receipts(ctx, `WHERE cause = ? AND created >= ?`, string(manifest.Deleted), created)
 }
 
 // withoutErased returns the metadata that no later erasure of its tenant covers. A node that missed one may still have some waiting.
@@ -85,7 +53,7 @@ func (c *Catalog) withoutErased(ctx context.Context, t *transaction, list []obse
 			c.ForgetMetadata(request.Tenant)
 		}
 		return err
-	}, `WHERE (done = 0 OR done >= ?) AND cause = ? AND min_t = ?`, oldest-series.DayMillis, string(Deleted), int64(math.MinInt64)) // done has an index, but another clock.
+	}, `WHERE (done = 0 OR done >= ?) AND cause = ? AND min_t = ?`, oldest-series.DayMillis, string(manifest.Deleted), int64(math.MinInt64)) // done has an index, but another clock.
 	return list, err
 }
 
@@ -120,7 +88,7 @@ func readRecoveries(ctx context.Context, t *transaction) (started int64, err err
 
 // checkDeleteOrder applies Edit.Deletes and Edit.Recoveries.
 func (w *edition) checkDeleteOrder(ctx context.Context, t *transaction) error {
-	if err := w.edit.Deletes.check(ctx, t); err != nil || w.edit.Recoveries == nil {
+	if err := checkDeletes(ctx, t, w.edit.Deletes); err != nil || w.edit.Recoveries == nil {
 		return err
 	}
 	started, err := readRecoveries(ctx, t)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -49,7 +50,7 @@ func dropTombstones(ctx context.Context, t *transaction, ids string, args ...any
 		var tenant, cause string
 		var d Dropped
 		err := row.Scan(&tenant, &cause, &d.Seq, &d.Created)
-		if cause != string(Deleted) {
+		if cause != string(manifest.Deleted) {
 			d = Dropped{}
 		}
 		last[tenant] = last[tenant].and(d)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -305,7 +306,7 @@ func (e *Exported) add(s dumpSection, row []any) error {
 	text := func(column string) (v string) { v, _ = row[slices.Index(s.Columns, column)].(string); return v }
 	number := func(column string) (n int64) { n, _ = row[slices.Index(s.Columns, column)].(int64); return n }
 	if s.Table == "tombstones" {
-		if text("cause") != string(Expired) {
+		if text("cause") != string(manifest.Expired) {
 			e.addAdminState(text("id"))
 		}
 		return nil

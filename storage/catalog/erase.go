@@ -8,15 +8,6 @@ import (
 	"herringbone/storage/series"
 )
 
-// Erasure removes a deleted tenant from the catalog, as part of an Edit that does nothing else. Its files are removed and
-// later garbage-collected. Its tables, label fields, metadata and delete requests are dropped, and only UsageWithDeleted returns its usage.
-type Erasure struct {
-	Tenant series.Tenant
-	// Request is the ID of the delete request that covers all of the tenant's samples. It is the only one that is kept,
-	// because recovery must not bring those samples back.
-	Request string
-}
-
 // planErasure adds the tenant's live files and tombstones to the edit. The transaction has locked the catalog state.
 func (w *edition) planErasure(ctx context.Context, t *transaction) error {
 	if w.edit.Erase == nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -24,7 +25,7 @@ func suiteErasure(t *testing.T, open Open) {
 	}
 	request := func(id string, tenant series.Tenant) Tombstone {
 		all := []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")}
-		return Tombstone{ID: id, Tenant: tenant, Cause: Deleted, Matchers: all, MinT: math.MinInt64, MaxT: math.MaxInt64, Hidden: 10}
+		return Tombstone{ID: id, Tenant: tenant, Cause: manifest.Deleted, Matchers: all, MinT: math.MinInt64, MaxT: math.MaxInt64, Hidden: 10}
 	}
 	used := func(tenant series.Tenant, samples int64) []usage.Day {
 		return []usage.Day{{Tenant: tenant, Day: 1, All: usage.Figures{usage.Samples: samples}}}
@@ -57,7 +58,7 @@ func suiteErasure(t *testing.T, open Open) {
 		billed, _, err := c.UsageWithDeleted(ctx, []series.Tenant{tenant}, 1, "node")
 		must(err)
 		got := fmt.Sprintf("%d files, %d tables, %d tombstones, %d requests, %d metadata, %d usage, %d billed",
-			len(s.Files(tenant, Samples, math.MinInt64, math.MaxInt64)), len(s.Tables(tenant)), len(s.Tombstones(tenant)),
+			len(s.Files(tenant, manifest.Samples, math.MinInt64, math.MaxInt64)), len(s.Tables(tenant)), len(s.Tombstones(tenant)),
 			len(requests), len(metadata), len(own), billed[0].All[usage.Samples])
 		if got != want {
 			t.Errorf("tenant %s has %s, want %s", tenant, got, want)

@@ -7,45 +7,20 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
-func register(t *testing.T, c *Catalog, names ...string) Fields {
+func register(t *testing.T, c *Catalog, names ...string) manifest.Fields {
 	t.Helper()
 	f, err := c.Snapshot().Fields(series.DefaultTenant).Register(t.Context(), c, series.DefaultTenant, names)
 	if err != nil {
 		t.Error(err)
 	}
 	return f
-}
-
-func TestColumnNames(t *testing.T) {
-	long := strings.Repeat("a", maxColumnStem)
-	for names, want := range map[string]string{
-		"job service.name podName":          "job service_name podname",
-		"Pod pod POD":                       "label_pod pod label_pod_2",
-		"service.name service_name":         "label_service_name service_name",
-		"value label_value count":           "label_value_2 label_value label_count",
-		"9a _file __stale__ é":              "label_9a label__file label___stale__ label__",
-		"job job __name__ \xff":             "job",
-		long + "1 " + long + "2 file_index": long + " label_" + long + " label_file_index",
-	} {
-		var wanted []series.Field
-		for _, label := range strings.Fields(names) {
-			wanted = append(wanted, series.Field{Label: label})
-		}
-		var got []string
-		for _, f := range (Fields{}).assign(wanted) {
-			got = append(got, f.Column)
-		}
-		if strings.Join(got, " ") != want {
-			t.Errorf("%q has the columns %q, want %q", names, got, want)
-		}
-	}
 }
 
 func suiteFields(t *testing.T, open Open) {
@@ -57,9 +32,9 @@ func suiteFields(t *testing.T, open Open) {
 		{ID: 101, Label: "job", Column: "job"}, {ID: 102, Label: "a\x00b", Column: "a_b"}, {ID: 103, Label: "Job", Column: "label_job"},
 	}, fields.List())
 	late.FieldSet = fields.Set()
-	lost.FieldSet = Fields{}.with([]series.Field{{ID: 101, Label: "pod", Column: "pod"}}).Set()
+	lost.FieldSet = new(Snapshot).WithFields(fieldRows{"t": {{ID: 101, Label: "pod", Column: "pod"}}}, manifest.FieldsState{}).Fields("t").Set()
 	s := commit(t, c, add("files", standard, early, late, lost))
-	same(t, "conversion", Conversion{Files: 4, PendingFiles: 2, Bytes: 4000, PendingBytes: 2000}, s.Conversion(series.DefaultTenant))
+	same(t, "conversion", manifest.Conversion{Files: 4, PendingFiles: 2, Bytes: 4000, PendingBytes: 2000}, s.Conversion(series.DefaultTenant))
 	if register(t, c, "job", "Job"); c.Snapshot().Version() != s.Version() {
 		t.Error("known labels caused a commit")
 	}
@@ -79,7 +54,7 @@ func suiteFields(t *testing.T, open Open) {
 	wantSound(t, c)
 
 	commit(t, c, Edit{Token: "erase", Erase: &Erasure{Tenant: series.DefaultTenant}})
-	if _, err := fields.Register(t.Context(), other, series.DefaultTenant, []string{"secret"}, "late"); !errors.Is(err, ErrConflict) {
+	if _, err := fields.Register(t.Context(), other, series.DefaultTenant, []string{"secret"}, "late"); !errors.Is(err, manifest.ErrConflict) {
 		t.Errorf("a job of the erased tenant registered a label: %v", err)
 	}
 	same(t, "the next owner's fields", []series.Field{{ID: 101, Label: "new", Column: "new"}}, register(t, other, "new").List())
@@ -88,7 +63,7 @@ func suiteFields(t *testing.T, open Open) {
 
 // suiteConcurrentFields registers more labels than there is room for. All writers must agree on every label.
 func suiteConcurrentFields(t *testing.T, open Open) {
-	results, names := make([]Fields, 3), make([][]string, 3)
+	results, names := make([]manifest.Fields, 3), make([][]string, 3)
 	var writers sync.WaitGroup
 	for i := range results {
 		for k := range 500 {
@@ -98,11 +73,14 @@ func suiteConcurrentFields(t *testing.T, open Open) {
 		writers.Go(func() { results[i] = register(t, c, names[i]...) })
 	}
 	writers.Wait()
-	final := open(t, DefaultOptions()).Snapshot().Fields(series.DefaultTenant)
-	same(t, "number of fields", MaxFields, len(final.List()))
+	s := open(t, DefaultOptions()).Snapshot()
+	final := s.Fields(series.DefaultTenant)
+	same(t, "number of fields", manifest.MaxFields, len(final.List()))
 	for i, f := range results {
-		mapped := slices.DeleteFunc(names[i], func(label string) bool { _, ok := f.byLabel[label]; return ok })
-		if !final.startsWith(f.Set()) || !final.Match(f.List(), mapped) {
+		mapped := slices.DeleteFunc(names[i], func(label string) bool {
+			return slices.ContainsFunc(f.List(), func(field series.Field) bool { return field.Label == label })
+		})
+		if !s.IcebergReady(&File{Tenant: series.DefaultTenant, FieldSet: f.Set()}) || !final.Match(f.List(), mapped) {
 			t.Errorf("writer %d disagrees with the final fields", i)
 		}
 	}

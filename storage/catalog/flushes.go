@@ -8,21 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
-
-// Flush identifies the writes that one flush has stored. A segment number cannot do that, because the copies of a segment
-// on replicas and in disk snapshots can differ. storage/wal/FORMAT.md describes how it is used.
-type Flush struct {
-	Segment uint64 `json:"segment"`
-	// Frames has the number of the last frame of each origin, which is the random ID of the writing process.
-	Frames map[uint64]uint64 `json:"frames,omitempty"`
-	// Until is when the segment stopped accepting writes, in Unix milliseconds, or 0 if that is unknown.
-	Until int64 `json:"until,omitempty"`
-	// Through is the WAL position that the flush committed, and Version the commit's. The catalog sets both.
-	Through uint64 `json:"through"`
-	Version int64  `json:"version"`
-}
 
 // Flushes is what the catalog remembers of the flushes of one WAL.
 type Flushes struct {
@@ -133,7 +121,7 @@ func (w *edition) recordFlush(ctx context.Context, t *transaction) error {
 		return err
 	}
 	if flush.Segment <= previous {
-		return series.Errorf(ErrConflict, "the WAL of node %s is already flushed up to segment %d, which includes segment %d", wal, previous, flush.Segment)
+		return series.Errorf(manifest.ErrConflict, "the WAL of node %s is already flushed up to segment %d, which includes segment %d", wal, previous, flush.Segment)
 	}
 	text, err := readBucketProperty(ctx, t, flushesPrefix+wal)
 	if err != nil {

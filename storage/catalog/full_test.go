@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"herringbone/internal/fsys/fsystest"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -29,7 +30,7 @@ func TestACommitOnAFullDisk(t *testing.T) {
 			_, err = c.Commit(t.Context(), step(n))
 		}
 		n--
-		if !series.DiskFull(err) || !errors.Is(err, series.ErrOverload) || !errors.Is(err, ErrUnchanged) {
+		if !series.DiskFull(err) || !errors.Is(err, series.ErrOverload) || !errors.Is(err, manifest.ErrUnchanged) {
 			t.Errorf("on a full disk: %v", err)
 		}
 		if err := c.Refresh(t.Context()); err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -43,7 +44,7 @@ func (h *ownHistory) add(e *Edit, commit OwnCommit) {
 	defer h.mu.Unlock()
 	if e.WAL != nil {
 		h.commits.Flush = commit
-	} else if slices.ContainsFunc(e.Tombstones, func(t Tombstone) bool { return t.Cause == Deleted }) {
+	} else if slices.ContainsFunc(e.Tombstones, func(t Tombstone) bool { return t.Cause == manifest.Deleted }) {
 		h.commits.Delete = commit
 	}
 }
@@ -198,7 +199,7 @@ func (w *edition) checkBase(ctx context.Context, t *transaction) error {
 	}
 	note, err := readBucketProperty(ctx, t, recoveredProperty)
 	if recovered, _ := strconv.ParseInt(note, 10, 64); w.edit.Base < recovered {
-		return series.Errorf(ErrConflict, "the edit was planned on version %d, and the database has since lost commits", w.edit.Base)
+		return series.Errorf(manifest.ErrConflict, "the edit was planned on version %d, and the database has since lost commits", w.edit.Base)
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -122,7 +123,7 @@ func (c *Catalog) PublishIcebergSnapshot(ctx context.Context, table IcebergTable
 		}
 		for _, name := range names {
 			if _, staged := unused[name]; !staged {
-				return series.Errorf(ErrConflict, "another node has retired %s", name)
+				return series.Errorf(manifest.ErrConflict, "another node has retired %s", name)
 			}
 			delete(unused, name)
 		}

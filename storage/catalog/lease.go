@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"time"
 
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -133,7 +134,7 @@ func holds(ctx context.Context, t *transaction) error {
 	case err != nil:
 		return fmt.Errorf("look up lease %s: %w", l.Name, err)
 	case held == 0:
-		return series.Errorf(ErrConflict, "commit under lease %s: %w", l.Name, ErrLost)
+		return series.Errorf(manifest.ErrConflict, "commit under lease %s: %w", l.Name, ErrLost)
 	}
 	return nil
 }

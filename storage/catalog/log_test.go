@@ -18,6 +18,7 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -48,7 +49,7 @@ func TestEveryTableIsClassified(t *testing.T) {
 		t.Error("a transaction bypassed the log")
 	}
 	_, err := r.plain(r.database).Commit(t.Context(), addition("a"))
-	wantRefusal(t, err, ErrUnchanged, "without its bucket")
+	wantRefusal(t, err, manifest.ErrUnchanged, "without its bucket")
 }
 
 func TestCloneNeverBecomesSecondWriter(t *testing.T) {
@@ -305,7 +306,7 @@ func TestConflictIsFinalDespiteLateUpload(t *testing.T) {
 	l, err := c.Acquire(t.Context(), "compactor/a", "a", time.Hour)
 	r.must(err)
 	r.bucket.onPut.Store(&putHook{entryPrefix, func(func() error) error { return errInjected }})
-	if _, err = c.Commit(UnderLease(t.Context(), l), addition("a")); err == nil || errors.Is(err, ErrUnchanged) {
+	if _, err = c.Commit(UnderLease(t.Context(), l), addition("a")); err == nil || errors.Is(err, manifest.ErrUnchanged) {
 		t.Fatalf("got %v, want an unknown outcome", err)
 	}
 	r.bucket.onPut.Store(&putHook{"", func(func() error) error { return errInjected }})
@@ -535,7 +536,7 @@ func TestConcurrentCommitsDuringFailover(t *testing.T) {
 				if i >= 10 {
 					e.Remove = []string{"missing"}
 				}
-				if _, err := []*Catalog{a, b}[i%2].Commit(t.Context(), e); i < 10 && err != nil || i >= 10 && !errors.Is(err, ErrConflict) {
+				if _, err := []*Catalog{a, b}[i%2].Commit(t.Context(), e); i < 10 && err != nil || i >= 10 && !errors.Is(err, manifest.ErrConflict) {
 					t.Errorf("%s: %v", e.Token, err)
 				}
 			})

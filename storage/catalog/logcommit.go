@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -129,7 +130,7 @@ func (l *bucketLog) commit(ctx context.Context, batch []*logRequest) (staged boo
 			s, own, err = l.stage(ctx, t, batch)
 			return err
 		})
-		if own != nil && !errors.Is(err, ErrUnchanged) {
+		if own != nil && !errors.Is(err, manifest.ErrUnchanged) {
 			l.undecided = own
 			if err == nil {
 				err = l.finish(ctx, own)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/internal/rowsum"
 	"herringbone/storage/series"
 )
 
@@ -214,7 +215,7 @@ func (c tableChanges) merge(ctx context.Context, t *transaction) error {
 
 func (c tableChanges) writeCounted(ctx context.Context, t *transaction, s *accessState) error {
 	count := func(n int64, row logRow) {
-		sum := newChecksum()
+		sum := rowsum.New()
 		for _, v := range row {
 			sum.Text(fmt.Sprint(v))
 		}

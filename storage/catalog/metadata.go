@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"herringbone/internal/human"
+	"herringbone/internal/rowsum"
 	"herringbone/storage/series"
 )
 
@@ -369,7 +370,7 @@ func writeMetadata(ctx context.Context, t *transaction, list []observedMetadata)
 // variant stands for type, help and unit in the primary key: a help text is too
 // long for an index.
 func variant(m *series.Metadata) string {
-	var c checksumFields
+	var c rowsum.Fields
 	c.Text(m.Type, m.Help, m.Unit)
 	sum := sha256.Sum256(c.Bytes)
 	return hex.EncodeToString(sum[:16])

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -122,7 +123,7 @@ func TestServerAway(t *testing.T) {
 		end()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		_, err := c.Commit(ctx, addition(name))
-		if !errors.Is(err, series.ErrOverload) || !errors.Is(err, ErrUnchanged) || strings.Contains(err.Error(), storagetest.PostgresPassword) {
+		if !errors.Is(err, series.ErrOverload) || !errors.Is(err, manifest.ErrUnchanged) || strings.Contains(err.Error(), storagetest.PostgresPassword) {
 			t.Errorf("%s: commit: %v", name, err)
 		}
 		if err := c.Current(ctx); err == nil {

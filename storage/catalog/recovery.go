@@ -8,9 +8,6 @@ import (
 	"herringbone/storage/series"
 )
 
-// IsShardLog reports whether a WAL is shared by the replicas of a shard, rather than private to one node.
-func IsShardLog(log string) bool { return ofCluster(log) }
-
 // DeleteBucketProperties deletes the bucket properties whose names start with prefix.
 func (c *Catalog) DeleteBucketProperties(ctx context.Context, prefix string) error {
 	err := c.changeProperty(ctx, prefix, func(t *transaction) error { return deleteProperties(ctx, t, prefix) })

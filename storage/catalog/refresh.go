@@ -112,7 +112,8 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) 
 	if err != nil {
 		return nil, err
 	}
-	if err := next.readFields(ctx, t, s.Version()); err != nil {
+	next, err = readFields(ctx, t, next, s.Version())
+	if err != nil {
 		return nil, err
 	}
 	return next, errors.Join(proof(next, st), tablesProof(next, tables))

@@ -3,17 +3,17 @@ package catalog
 import (
 	"context"
 	"database/sql"
-	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"unique"
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/rowsum"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -69,7 +69,7 @@ func (r *fileRow) Values() []any {
 	return []any{
 		f.ID, string(f.Tenant), string(f.Kind), f.Day, f.Days, f.Partition, f.Level, f.Name, f.Size,
 		hex.EncodeToString(f.SHA256[:]), f.Tail, int64(f.TailCRC), f.Rows, f.Series, f.MinT, f.MaxT,
-		encodeText(f.MinName), encodeText(f.MaxName), f.Seq, f.Writer, f.Created, f.Clean, flagNumber(f.SamplesDropped), r.Changed, r.DeletedAt, int64(r.Sum()),
+		encodeText(f.MinName), encodeText(f.MaxName), f.Seq, f.Writer, f.Created, f.Clean, rowsum.Flag(f.SamplesDropped), r.Changed, r.DeletedAt, int64(r.Sum()),
 		f.FieldSet,
 	}
 }
@@ -217,7 +217,7 @@ func scanPosition(row scanner) (p WALPosition, err error) {
 	return p, nil
 }
 
-// clusterPositions returns those of ofCluster.
+// clusterPositions returns those of IsShardLog.
 func clusterPositions(ctx context.Context, t *transaction) (list []WALPosition, err error) {
 	found, err := t.Query(ctx, `SELECT `+positionColumns+` FROM wal_positions WHERE substr(node, 1, 8) = 'replicas'`)
 	if err != nil {
@@ -229,7 +229,7 @@ func clusterPositions(ctx context.Context, t *transaction) (list []WALPosition, 
 		if err != nil {
 			return nil, err
 		}
-		if ofCluster(p.Node) {
+		if manifest.IsShardLog(p.Node) {
 			list = append(list, p)
 		}
 	}
@@ -248,7 +248,7 @@ func writePosition(ctx context.Context, t *transaction, p WALPosition, version i
 }
 
 func positionChecksum(node string, segment, changed int64) uint32 {
-	var c checksumFields
+	var c rowsum.Fields
 	c.Text(node)
 	c.Numbers(segment, changed)
 	return c.Sum()
@@ -265,7 +265,7 @@ type catalogState struct {
 }
 
 func (s catalogState) checksum() uint32 {
-	var c checksumFields
+	var c rowsum.Fields
 	c.Numbers(s.Version, s.Purged, s.Live, int64(s.Digest))
 	return c.Sum()
 }
@@ -334,14 +334,14 @@ func newTableEdit(t Table, changed int64) (TableEdit, []any) {
 	list, _ := json.Marshal(names) // Texts can always be written.
 	f := TableEdit{Table: t.Shared(), Changed: changed}
 	key, long := encodeKey(t.Metric)
-	f.Sum = factChecksum(string(t.Tenant), decodeText(key), string(list), flagNumber(t.Histograms), flagNumber(t.Starts), changed)
-	return f, []any{string(t.Tenant), key, changed, string(list), flagNumber(t.Histograms), flagNumber(t.Starts), int64(f.Sum), long}
+	f.Sum = factChecksum(string(t.Tenant), decodeText(key), string(list), rowsum.Flag(t.Histograms), rowsum.Flag(t.Starts), changed)
+	return f, []any{string(t.Tenant), key, changed, string(list), rowsum.Flag(t.Histograms), rowsum.Flag(t.Starts), int64(f.Sum), long}
 }
 
 // factChecksum is over the key of a metric. That has the hash of a long name, and nodes of
 // versions that know no long names can check it.
 func factChecksum(tenant, metric, labels string, histograms, starts, changed int64) uint32 {
-	c := newChecksum()
+	c := rowsum.New()
 	c.Text(tenant, metric, labels)
 	c.Numbers(histograms, starts, changed)
 	return c.Sum()
@@ -391,7 +391,7 @@ func readTablesState(ctx context.Context, t *transaction) (TablesState, error) {
 		return s, stateError("table state", err)
 	}
 	s.Digest, s.Complete = uint32(digest), complete != 0
-	if int64(s.Digest) != digest || flagNumber(s.Complete) != complete || int64(s.Checksum()) != sum {
+	if int64(s.Digest) != digest || rowsum.Flag(s.Complete) != complete || int64(s.Checksum()) != sum {
 		return s, series.Errorf(series.ErrCorrupt, "table state is corrupt: checksum mismatch")
 	}
 	return s, nil
@@ -399,7 +399,7 @@ func readTablesState(ctx context.Context, t *transaction) (TablesState, error) {
 
 func writeTablesState(ctx context.Context, t *transaction, s TablesState) error {
 	_, err := t.Exec(ctx, `UPDATE tables_state SET row_count = ?, digest = ?, complete = ?, checksum = ? WHERE id = 1`,
-		s.Rows, int64(s.Digest), flagNumber(s.Complete), int64(s.Checksum()))
+		s.Rows, int64(s.Digest), rowsum.Flag(s.Complete), int64(s.Checksum()))
 	if err != nil {
 		return fmt.Errorf("write table state: %w", err)
 	}
@@ -492,38 +492,6 @@ func writeTombstonesState(ctx context.Context, t *transaction, s TombstonesState
 }
 
 // What follows sums the fields of a row, so that a changed one is seen.
-
-// checksumFields collects the fields of a row: texts with their length before them,
-// numbers as varints, so that no two lists of fields have the same bytes.
-type checksumFields struct{ Bytes []byte }
-
-// newChecksum has space for a usual file.
-func newChecksum() checksumFields { return checksumFields{Bytes: make([]byte, 0, 384)} }
-
-func (c *checksumFields) Text(values ...string) {
-	for _, v := range values {
-		c.Bytes = binary.AppendUvarint(c.Bytes, uint64(len(v)))
-		c.Bytes = append(c.Bytes, v...)
-	}
-}
-
-func (c *checksumFields) Numbers(values ...int64) {
-	for _, v := range values {
-		c.Bytes = binary.AppendVarint(c.Bytes, v)
-	}
-}
-
-// Sum is the CRC-32C of what was collected.
-func (c *checksumFields) Sum() uint32 {
-	return crc32.Checksum(c.Bytes, crc32.MakeTable(crc32.Castagnoli))
-}
-
-func flagNumber(b bool) int64 {
-	if b {
-		return 1
-	}
-	return 0
-}
 
 // interned returns the one copy of texts that many files have in common.
 func interned(s string) string { return unique.Make(s).Value() }

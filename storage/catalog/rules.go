@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"herringbone/internal/rowsum"
 	"herringbone/storage/series"
 )
 
@@ -26,7 +27,7 @@ type RuleGroupsVersion struct {
 }
 
 func (s *accessState) addRuleGroup(n int64, g RuleGroup) {
-	sum := newChecksum()
+	sum := rowsum.New()
 	sum.Text(string(g.Tenant), g.Namespace, g.Name, g.Definition)
 	s.Rows += n
 	s.Digest += uint32(n) * sum.Sum()
@@ -159,7 +160,7 @@ type RuleCheckpoint struct {
 const ruleCheckpointsKept = 30 * 24 * time.Hour
 
 func (p RuleCheckpoint) checksum() int64 {
-	sum := newChecksum()
+	sum := rowsum.New()
 	sum.Text(p.ID, string(p.Tenant), p.State)
 	sum.Numbers(p.Slot)
 	return int64(sum.Sum())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"herringbone/internal/rowsum"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -99,7 +100,7 @@ func wantOld(t *testing.T, c *Catalog) {
 // schema 5 read the rows of the others. They know no other name than the key.
 func TestLongNameInOlderNodes(t *testing.T) {
 	_, values := newTableEdit(Table{Tenant: "t", Metric: strings.Repeat("\x01", 3000)}, 7)
-	sum := newChecksum()
+	sum := rowsum.New()
 	sum.Text("t", decodeText(values[1].(string)), "[]")
 	sum.Numbers(0, 0, 7)
 	if values[6] != int64(sum.Sum()) {

@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -106,7 +107,7 @@ func random(t *testing.T) *rand.Rand {
 // file is a valid file of the given name and day.
 func file(id string, day int64) File {
 	return File{
-		ID: id, Tenant: series.DefaultTenant, Kind: Samples, Day: day, Days: 1, Name: "objects/" + id, Size: 1000,
+		ID: id, Tenant: series.DefaultTenant, Kind: manifest.Samples, Day: day, Days: 1, Name: "objects/" + id, Size: 1000,
 		Rows: 10, Series: 2, MinT: day * series.DayMillis, MaxT: (day+1)*series.DayMillis - 1, MinName: "a", MaxName: "z",
 		Writer: "node",
 	}
@@ -348,7 +349,7 @@ func changed(t *testing.T, open Open) {
 
 func roundTrip(t *testing.T, open Open) {
 	f := File{
-		ID: "01", Tenant: "t-1", Kind: Exemplars, Day: -7, Days: 7, Partition: "__name__~8=3,zone=eu%2C1", Level: 2,
+		ID: "01", Tenant: "t-1", Kind: manifest.Exemplars, Day: -7, Days: 7, Partition: "__name__~8=3,zone=eu%2C1", Level: 2,
 		Name: "t-1/exemplars/ö.parquet", Size: 1 << 40, SHA256: [32]byte{0: 1, 31: 255}, Tail: 1 << 33, TailCRC: math.MaxUint32,
 		Rows: 1 << 41, Series: 1 << 35, MinT: -7 * series.DayMillis, MaxT: -1, MinName: "a'\"?$1", MaxName: "ü\x01",
 		Seq: 99, Writer: "node-1", Created: 1700000000123,
@@ -419,7 +420,7 @@ func forgottenToken(t *testing.T, open Open) {
 	commit(t, c, add("1", file("a", 1))) // Just in time.
 	now = now.Add(time.Millisecond)
 	commit(t, c, add("3", file("c", 1)))
-	if _, err := c.Commit(t.Context(), add("1", file("a", 1))); !errors.Is(err, ErrConflict) {
+	if _, err := c.Commit(t.Context(), add("1", file("a", 1))); !errors.Is(err, manifest.ErrConflict) {
 		t.Fatalf("a forgotten edit was committed again: %v", err)
 	}
 }
@@ -445,7 +446,7 @@ func conflict(t *testing.T, open Open) {
 		t.Run(name, func(t *testing.T) {
 			e.Token = "token"
 			_, err := c.Commit(t.Context(), e)
-			if !errors.Is(err, ErrConflict) || !errors.Is(err, series.ErrInvalid) {
+			if !errors.Is(err, manifest.ErrConflict) || !errors.Is(err, series.ErrInvalid) {
 				t.Fatalf("got %v", err)
 			}
 			wantPosition(t, c, "n", 5)
@@ -494,7 +495,7 @@ func invalid(t *testing.T, open Open) {
 	for name, e := range tests {
 		t.Run(name, func(t *testing.T) {
 			_, err := c.Commit(t.Context(), e)
-			if !errors.Is(err, series.ErrInvalid) || errors.Is(err, ErrConflict) {
+			if !errors.Is(err, series.ErrInvalid) || errors.Is(err, manifest.ErrConflict) {
 				t.Fatalf("got %v", err)
 			}
 			same(t, "version", int64(0), c.Snapshot().Version())
@@ -508,7 +509,7 @@ func cancelled(t *testing.T, open Open) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	e := add("1", file("a", 1))
-	if _, err := c.Commit(ctx, e); err == nil || errors.Is(err, ErrConflict) {
+	if _, err := c.Commit(ctx, e); err == nil || errors.Is(err, manifest.ErrConflict) {
 		t.Fatalf("got %v", err)
 	}
 	same(t, "files", []string{"a"}, ids(all(commit(t, c, e))))
@@ -693,7 +694,7 @@ func fences(t *testing.T, open Open) {
 	refused := func(when string) {
 		t.Helper()
 		for what, do := range work {
-			if err := do(); !errors.Is(err, ErrLost) || !errors.Is(err, ErrConflict) {
+			if err := do(); !errors.Is(err, ErrLost) || !errors.Is(err, manifest.ErrConflict) {
 				t.Errorf("%s, %s: %v", when, what, err)
 			}
 		}
@@ -790,7 +791,7 @@ func masks(t *testing.T, open Open) {
 		"its tags exclude the first":  {merged(func(f *File) { f.Partition = "__name__=n" }), nil},
 		"of another tenant":           {merged(func(f *File) { f.Tenant = "other" }), []string{"foreign"}},
 		"of a tenant that has none":   {merged(func(f *File) { f.Tenant = "third" }), nil},
-		"aggregates are files too":    {merged(func(f *File) { f.Kind = Aggregates(300_000) }), []string{"narrow"}},
+		"aggregates are files too":    {merged(func(f *File) { f.Kind = manifest.Aggregates(300_000) }), []string{"narrow"}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -822,8 +823,8 @@ func compacted(t *testing.T, open Open) {
 		return f
 	}
 	files := []File{
-		of("a", Samples, 1, false), of("b", Aggregates(300_000), 1, true),
-		of("c", Aggregates(3_600_000), 0, true), of("d", Exemplars, 0, false),
+		of("a", manifest.Samples, 1, false), of("b", manifest.Aggregates(300_000), 1, true),
+		of("c", manifest.Aggregates(3_600_000), 0, true), of("d", manifest.Exemplars, 0, false),
 	}
 	commit(t, c, Edit{Token: "2", Add: files, Remove: []string{"old"}})
 	for _, c := range []*Catalog{c, open(t, DefaultOptions())} {
@@ -835,20 +836,20 @@ func compacted(t *testing.T, open Open) {
 		wantSound(t, c)
 	}
 	tests := map[string]File{
-		"clean below 0":            of("x", Samples, -1, false),
-		"clean beyond the version": of("x", Samples, 3, false),
-		"samples dropped":          of("x", Samples, 0, true),
-		"exemplars alone":          of("x", Exemplars, 0, true),
-		"not whole seconds":        of("x", Aggregates(1500), 0, false),
-		"does not divide the day":  of("x", Aggregates(7*60_000), 0, false),
-		"longer than a day":        of("x", Aggregates(2*series.DayMillis), 0, false),
+		"clean below 0":            of("x", manifest.Samples, -1, false),
+		"clean beyond the version": of("x", manifest.Samples, 3, false),
+		"samples dropped":          of("x", manifest.Samples, 0, true),
+		"exemplars alone":          of("x", manifest.Exemplars, 0, true),
+		"not whole seconds":        of("x", manifest.Aggregates(1500), 0, false),
+		"does not divide the day":  of("x", manifest.Aggregates(7*60_000), 0, false),
+		"longer than a day":        of("x", manifest.Aggregates(2*series.DayMillis), 0, false),
 		"another name for 5m":      of("x", "aggregates-300s", 0, false),
 		"nothing of a resolution":  of("x", "aggregates-0s", 0, false),
 		"no resolution":            of("x", "aggregates-", 0, false),
 	}
 	for name, f := range tests {
 		t.Run(name, func(t *testing.T) {
-			if _, err := c.Commit(t.Context(), add("x", f)); !errors.Is(err, series.ErrInvalid) || errors.Is(err, ErrConflict) {
+			if _, err := c.Commit(t.Context(), add("x", f)); !errors.Is(err, series.ErrInvalid) || errors.Is(err, manifest.ErrConflict) {
 				t.Fatalf("got %v", err)
 			}
 		})
@@ -1001,7 +1002,7 @@ func orphanCandidates(t *testing.T, open Open) {
 	same(t, "before an hour", []string{"objects/b 0s"}, list(now, 10))
 
 	e := add("3", file("c", 1), file("b", 1))
-	if _, err := c.Commit(t.Context(), e); !errors.Is(err, ErrConflict) {
+	if _, err := c.Commit(t.Context(), e); !errors.Is(err, manifest.ErrConflict) {
 		t.Fatalf("a candidate was added: %v", err)
 	}
 	same(t, "files", []string{"live"}, ids(all(c.Snapshot())))
@@ -1115,7 +1116,7 @@ func randomHeld(r *rand.Rand, id string) held {
 	template := templates[r.IntN(len(templates))]
 	h := held{file: randomFile(r, id)}
 	f := &h.file
-	f.Tenant, f.Kind, f.SamplesDropped, f.MinT, f.MaxT = series.DefaultTenant, Samples, false, 1<<62, -1<<62
+	f.Tenant, f.Kind, f.SamplesDropped, f.MinT, f.MaxT = series.DefaultTenant, manifest.Samples, false, 1<<62, -1<<62
 	for len(h.series) < 1+r.IntN(3) {
 		ls := randomSeries(r)
 		if len(h.series) == 0 {
@@ -1163,9 +1164,9 @@ func pruning(t *testing.T, open Open) {
 	for range 1000 {
 		matchers := randomMatchers(r)
 		question := randomFile(r, "question")
-		found := ids(s.Files(series.DefaultTenant, Samples, question.MinT, question.MaxT, matchers...))
+		found := ids(s.Files(series.DefaultTenant, manifest.Samples, question.MinT, question.MaxT, matchers...))
 		kept += len(found)
-		p := s.Explain(series.DefaultTenant, Samples, question.MinT, question.MaxT, matchers...)
+		p := s.Explain(series.DefaultTenant, manifest.Samples, question.MinT, question.MaxT, matchers...)
 		if p.Left != len(found) || p.Known != len(holds) || p.Time+p.Tags+p.Names+p.Left != p.Known {
 			t.Fatalf("%v in %d … %d: %d files are left; explained by %+v", matchers, question.MinT, question.MaxT, len(found), p)
 		}
@@ -1239,15 +1240,15 @@ func pruned(t *testing.T, open Open) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			same(t, "files", tt.want, ids(c2.Files(series.DefaultTenant, Samples, tt.minT, tt.maxT, tt.matchers...)))
+			same(t, "files", tt.want, ids(c2.Files(series.DefaultTenant, manifest.Samples, tt.minT, tt.maxT, tt.matchers...)))
 		})
 	}
 	up := []*labels.Matcher{equal(labels.MetricName, "up"), equal("zone", "eu")}
-	same(t, "explained", Pruning{Known: 8, Time: 2, Names: 2, Left: 4}, c2.Explain(series.DefaultTenant, Samples, 0, 0, up...))
+	same(t, "explained", manifest.Pruning{Known: 8, Time: 2, Names: 2, Left: 4}, c2.Explain(series.DefaultTenant, manifest.Samples, 0, 0, up...))
 	up[1] = equal("zone", "us")
-	same(t, "explained", Pruning{Known: 8, Time: 2, Tags: 1, Names: 2, Left: 3}, c2.Explain(series.DefaultTenant, Samples, 0, 0, up...))
-	same(t, "of another tenant", 0, len(c2.Files("other", Samples, 0, day)))
-	same(t, "of another kind", 0, len(c2.Files(series.DefaultTenant, Exemplars, 0, day)))
+	same(t, "explained", manifest.Pruning{Known: 8, Time: 2, Tags: 1, Names: 2, Left: 3}, c2.Explain(series.DefaultTenant, manifest.Samples, 0, 0, up...))
+	same(t, "of another tenant", 0, len(c2.Files("other", manifest.Samples, 0, day)))
+	same(t, "of another kind", 0, len(c2.Files(series.DefaultTenant, manifest.Exemplars, 0, day)))
 }
 
 func immutable(t *testing.T, open Open) {
@@ -1255,7 +1256,7 @@ func immutable(t *testing.T, open Open) {
 	commit(t, c, add("1", file("a", 1), file("b", 1), file("c", 2)))
 	old := c.Snapshot()
 	want := all(old)
-	found := old.Files(series.DefaultTenant, Samples, math.MinInt64, math.MaxInt64)
+	found := old.Files(series.DefaultTenant, manifest.Samples, math.MinInt64, math.MaxInt64)
 	same(t, "the whole of time", []string{"a", "b", "c"}, ids(found))
 	commit(t, c, Edit{Token: "2", Add: []File{file("d", 1), file("e", 0)}, Remove: []string{"a", "c"}})
 	now := commit(t, c, add("3", file("f", 2)))
@@ -1272,7 +1273,7 @@ func randomFile(r *rand.Rand, id string) File {
 	f := file(id, int64(r.IntN(12)-6))
 	f.Days = days
 	f.Tenant = series.Tenant([]string{"default", "t1", "t2"}[r.IntN(3)])
-	f.Kind = []Kind{Samples, Samples, Exemplars, Aggregates(300_000)}[r.IntN(4)]
+	f.Kind = []Kind{manifest.Samples, manifest.Samples, manifest.Exemplars, manifest.Aggregates(300_000)}[r.IntN(4)]
 	f.SamplesDropped = f.Kind.Resolution() > 0 && r.IntN(2) == 0
 	f.Partition = fmt.Sprintf("__name__~2=%d", r.IntN(2))
 	length := int64(days) * series.DayMillis
@@ -1481,7 +1482,7 @@ func refreshes(t *testing.T, c *Catalog) bool {
 
 func onlyForward(t *testing.T, c *Catalog, last *int64) bool {
 	s := c.Snapshot()
-	n := len(s.Files(series.DefaultTenant, Samples, 0, math.MaxInt64))
+	n := len(s.Files(series.DefaultTenant, manifest.Samples, 0, math.MaxInt64))
 	if n != s.Len() || s.Version() < *last {
 		t.Errorf("version %d after %d, %d of %d files", s.Version(), *last, n, s.Len())
 		return false
@@ -1515,7 +1516,7 @@ func stale(t *testing.T, open Open) {
 	c := open(t, DefaultOptions())
 	aggregates := func(id string, day int64) File {
 		f := file(id, day)
-		f.Kind, f.Level = Aggregates(300_000), 2
+		f.Kind, f.Level = manifest.Aggregates(300_000), 2
 		f.MinName, f.MaxName = id, id
 		return f
 	}
@@ -1533,7 +1534,7 @@ func stale(t *testing.T, open Open) {
 	for name, e := range conflicts {
 		t.Run(name, func(t *testing.T) {
 			e.Token = "token"
-			if _, err := c.Commit(t.Context(), e); !errors.Is(err, ErrConflict) {
+			if _, err := c.Commit(t.Context(), e); !errors.Is(err, manifest.ErrConflict) {
 				t.Fatalf("got %v", err)
 			}
 			same(t, "files", all(before), all(c.Snapshot()))
@@ -1541,7 +1542,7 @@ func stale(t *testing.T, open Open) {
 		})
 	}
 	minute := aggregates("minute", 1)
-	minute.Kind = Aggregates(60_000)
+	minute.Kind = manifest.Aggregates(60_000)
 	zone := aggregates("zone", 1)
 	zone.Partition = "zone=eu"
 	fine := map[string]Edit{
@@ -1671,7 +1672,7 @@ func tablesStay(t *testing.T, open Open) {
 // tombstone is a valid one of the given id that hides one metric for ever.
 func tombstone(id, metric string) Tombstone {
 	return Tombstone{
-		ID: id, Tenant: series.DefaultTenant, Cause: Deleted, Matchers: []*labels.Matcher{equal("__name__", metric)},
+		ID: id, Tenant: series.DefaultTenant, Cause: manifest.Deleted, Matchers: []*labels.Matcher{equal("__name__", metric)},
 		MinT: math.MinInt64, MaxT: math.MaxInt64,
 	}
 }
@@ -1679,7 +1680,7 @@ func tombstone(id, metric string) Tombstone {
 // everything is a tombstone with all that one can have, and what is hard to keep.
 func everything() Tombstone {
 	return Tombstone{
-		ID: "01", Tenant: "t-1", Cause: Expired, Rule: "d\"ö\x01,{}", MinT: math.MinInt64, MaxT: -5, Created: 1700000000123, Hidden: 1 << 60,
+		ID: "01", Tenant: "t-1", Cause: manifest.Expired, Rule: "d\"ö\x01,{}", MinT: math.MinInt64, MaxT: -5, Created: 1700000000123, Hidden: 1 << 60,
 		Matchers: []*labels.Matcher{
 			equal("__name__", "a'\"<&>?$1\x00"),
 			labels.MustNewMatcher(labels.MatchNotEqual, "ü", ""),
@@ -1748,7 +1749,7 @@ func receipts(t *testing.T, open Open) {
 	now := time.UnixMilli(1_700_000_000_000)
 	c := open(t, clock(&now))
 	expired := tombstone("3", "c")
-	expired.Cause, expired.Rule = Expired, "rule"
+	expired.Cause, expired.Rule = manifest.Expired, "rule"
 	b := tombstone("2", "b")
 	b.Hidden = 9
 	commit(t, c, lay("1", tombstone("1", "a"), b))
@@ -1799,7 +1800,7 @@ func tombstoneConflicts(t *testing.T, open Open) {
 		t.Run(name, func(t *testing.T) {
 			e.Token = "token"
 			e.Add = []File{file("x", 1)}
-			if _, err := c.Commit(t.Context(), e); !errors.Is(err, ErrConflict) {
+			if _, err := c.Commit(t.Context(), e); !errors.Is(err, manifest.ErrConflict) {
 				t.Fatalf("got %v", err)
 			}
 			for _, c := range []*Catalog{c, open(t, DefaultOptions())} {
@@ -1847,7 +1848,7 @@ func invalidTombstones(t *testing.T, open Open) {
 	c := open(t, DefaultOptions())
 	for name, e := range tests {
 		t.Run(name, func(t *testing.T) {
-			if _, err := c.Commit(t.Context(), e); !errors.Is(err, series.ErrInvalid) || errors.Is(err, ErrConflict) {
+			if _, err := c.Commit(t.Context(), e); !errors.Is(err, series.ErrInvalid) || errors.Is(err, manifest.ErrConflict) {
 				t.Fatalf("got %v", err)
 			}
 			same(t, "version", int64(0), c.Snapshot().Version())
@@ -1881,7 +1882,7 @@ func (b *tombstoneModel) edit(r *rand.Rand, token string) Edit {
 		one := tombstone(number("t", r.IntN(1000))+number("-", b.next), "a")
 		one.Tenant, one.Hidden = series.Tenant([]string{"default", "t1"}[r.IntN(2)]), r.Int64N(100)
 		if r.IntN(2) == 0 {
-			one.Cause, one.Rule = Expired, "rule"
+			one.Cause, one.Rule = manifest.Expired, "rule"
 		}
 		e.Tombstones = append(e.Tombstones, one)
 	}
@@ -1913,7 +1914,7 @@ func (b *tombstoneModel) apply(e Edit, version int64, now time.Time, age time.Du
 	}
 	for id, t := range b.known {
 		past := now.UnixMilli() - t.Done
-		if t.Done > 0 && (past > age.Milliseconds() || t.Cause == Expired && past > 7*series.DayMillis) {
+		if t.Done > 0 && (past > age.Milliseconds() || t.Cause == manifest.Expired && past > 7*series.DayMillis) {
 			delete(b.known, id)
 		}
 	}
@@ -1926,7 +1927,7 @@ func (b *tombstoneModel) want(t *testing.T, c *Catalog) {
 		if one.Done == 0 {
 			live = append(live, one)
 		}
-		if one.Cause == Deleted {
+		if one.Cause == manifest.Deleted {
 			done = append(done, one)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"herringbone/internal/rowsum"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -37,7 +38,7 @@ func (r *usageRow) values() ([]any, error) {
 }
 
 func (r *usageRow) checksum(value string) int64 {
-	c := newChecksum()
+	c := rowsum.New()
 	c.Numbers(r.Day.Day)
 	c.Text(string(r.Tenant), r.part, r.token, value)
 	return int64(c.Sum())

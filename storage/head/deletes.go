@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/record"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -22,7 +22,7 @@ type Stamp struct {
 // unstamped precedes no delete.
 var unstamped = Stamp{Time: math.MaxInt64, Version: math.MaxInt64}
 
-func (s Stamp) precedes(t *catalog.Tombstone) bool { return s.Version < t.Seq && s.Time <= t.Created }
+func (s Stamp) precedes(t *manifest.Tombstone) bool { return s.Version < t.Seq && s.Time <= t.Created }
 
 // Fields adds what applies to the following samples. If they are imported, those before historyBefore activate no series. Otherwise
 // it is math.MinInt64. The stamp may be nil. Each number is a metadata record without metrics, which earlier releases ignore.
@@ -71,9 +71,9 @@ func WriteTime(frame []byte) int64 {
 
 // Deletes are the delete requests that a RecordReader applies to the frames that precede them. One goroutine uses it at a time.
 type Deletes struct {
-	byTenant map[series.Tenant][]*catalog.Tombstone
-	byLabel  map[requiredLabel][]*catalog.Tombstone
-	bySeries map[*Chunks][]*catalog.Tombstone
+	byTenant map[series.Tenant][]*manifest.Tombstone
+	byLabel  map[requiredLabel][]*manifest.Tombstone
+	bySeries map[*Chunks][]*manifest.Tombstone
 	// Removed counts the samples and exemplars that were left out.
 	Removed map[series.Tenant]int
 }
@@ -85,13 +85,13 @@ type requiredLabel struct {
 }
 
 // NewDeletes returns nil if the list is empty.
-func NewDeletes(list []catalog.Tombstone) *Deletes {
+func NewDeletes(list []manifest.Tombstone) *Deletes {
 	if len(list) == 0 {
 		return nil
 	}
 	d := &Deletes{
-		byTenant: map[series.Tenant][]*catalog.Tombstone{}, byLabel: map[requiredLabel][]*catalog.Tombstone{},
-		bySeries: map[*Chunks][]*catalog.Tombstone{}, Removed: map[series.Tenant]int{},
+		byTenant: map[series.Tenant][]*manifest.Tombstone{}, byLabel: map[requiredLabel][]*manifest.Tombstone{},
+		bySeries: map[*Chunks][]*manifest.Tombstone{}, Removed: map[series.Tenant]int{},
 	}
 	for i, t := range list {
 		key := requiredLabel{tenant: t.Tenant}
@@ -107,7 +107,7 @@ func NewDeletes(list []catalog.Tombstone) *Deletes {
 }
 
 // matching returns the requests that select a series.
-func (d *Deletes) matching(t series.Tenant, ls labels.Labels) (found []*catalog.Tombstone) {
+func (d *Deletes) matching(t series.Tenant, ls labels.Labels) (found []*manifest.Tombstone) {
 	try := func(l labels.Label) {
 		for _, by := range d.byLabel[requiredLabel{t, l}] {
 			if by.HidesSeries(ls) {
@@ -121,7 +121,7 @@ func (d *Deletes) matching(t series.Tenant, ls labels.Labels) (found []*catalog.
 }
 
 // Of returns the requests of a tenant.
-func (d *Deletes) Of(t series.Tenant) []*catalog.Tombstone { return d.byTenant[t] }
+func (d *Deletes) Of(t series.Tenant) []*manifest.Tombstone { return d.byTenant[t] }
 
 // deleted reports whether a sample or exemplar of the current frame is to be left out.
 func (o *Origin) deleted(t series.Tenant, s *Chunks, at int64) bool {
@@ -134,7 +134,9 @@ func (o *Origin) deleted(t series.Tenant, s *Chunks, at int64) bool {
 		own = d.matching(t, s.Labels())
 		d.bySeries[s] = own
 	}
-	if !slices.ContainsFunc(own, func(by *catalog.Tombstone) bool { return by.MinT <= at && at <= by.MaxT && o.fields.stamp.precedes(by) }) {
+	if !slices.ContainsFunc(own, func(by *manifest.Tombstone) bool {
+		return by.MinT <= at && at <= by.MaxT && o.fields.stamp.precedes(by)
+	}) {
 		return false
 	}
 	d.Removed[t]++

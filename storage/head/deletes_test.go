@@ -8,16 +8,16 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 func TestDeletesFindTheRequestsOfASeries(t *testing.T) {
 	r := seed.Rand(t)
 	pick := func(from ...string) string { return from[r.IntN(len(from))] }
-	list := make([]catalog.Tombstone, 300)
+	list := make([]manifest.Tombstone, 300)
 	for i := range list {
-		list[i] = catalog.Tombstone{ID: fmt.Sprint(i), Tenant: series.Tenant(pick("x", "y"))}
+		list[i] = manifest.Tombstone{ID: fmt.Sprint(i), Tenant: series.Tenant(pick("x", "y"))}
 		for range 1 + r.IntN(3) {
 			list[i].Matchers = append(list[i].Matchers, labels.MustNewMatcher(labels.MatchType(r.IntN(4)), pick("a", "b", "c"), pick("", "1", "2")))
 		}

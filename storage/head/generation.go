@@ -13,7 +13,7 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -93,8 +93,8 @@ func (g *Generation) Empty() bool { return g.bytes.Load() == 0 }
 func (g *Generation) Grow(bytes int64) { g.bytes.Add(bytes) }
 
 // Tables returns the tables of all tenants.
-func (g *Generation) Tables() []catalog.Table {
-	var tables []catalog.Table
+func (g *Generation) Tables() []manifest.Table {
+	var tables []manifest.Table
 	for _, m := range g.Tenants() {
 		tables = append(tables, m.Tables()...)
 	}
@@ -407,14 +407,14 @@ func (m *Tenant) TimeRange() (minT, maxT int64) { return m.times.minT.Load(), m.
 
 // Tables returns the tables of series that have samples, by metric. It is
 // shared: do not modify it.
-func (m *Tenant) Tables() []catalog.Table {
+func (m *Tenant) Tables() []manifest.Table {
 	m.updateTables()
 	return m.tables.all()
 }
 
 // Table returns the table of one metric; ok is false if there are no samples of
 // it. It is shared: do not modify it.
-func (m *Tenant) Table(metric string) (t catalog.Table, ok bool) {
+func (m *Tenant) Table(metric string) (t manifest.Table, ok bool) {
 	m.updateTables()
 	return m.tables.of(metric)
 }

@@ -8,7 +8,7 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -19,32 +19,32 @@ type tableIndex struct {
 	mu      sync.Mutex // Guards what follows.
 	seen    int        // Series that were looked at.
 	waiting []*Chunks
-	tables  map[string]*catalog.Table
-	sorted  []catalog.Table // The tables by metric; nil: to be made again.
+	tables  map[string]*manifest.Table
+	sorted  []manifest.Table // The tables by metric; nil: to be made again.
 }
 
 // all returns the tables by metric.
-func (x *tableIndex) all() []catalog.Table {
+func (x *tableIndex) all() []manifest.Table {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.sorted == nil {
-		x.sorted = make([]catalog.Table, 0, len(x.tables))
+		x.sorted = make([]manifest.Table, 0, len(x.tables))
 		for _, t := range x.tables {
 			x.sorted = append(x.sorted, *t)
 		}
-		slices.SortFunc(x.sorted, func(a, b catalog.Table) int { return cmp.Compare(a.Metric, b.Metric) })
+		slices.SortFunc(x.sorted, func(a, b manifest.Table) int { return cmp.Compare(a.Metric, b.Metric) })
 	}
 	return x.sorted
 }
 
 // of returns the table of one metric; ok is false if there is none.
-func (x *tableIndex) of(metric string) (t catalog.Table, ok bool) {
+func (x *tableIndex) of(metric string) (t manifest.Table, ok bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if found := x.tables[metric]; found != nil {
 		return *found, true
 	}
-	return catalog.Table{}, false
+	return manifest.Table{}, false
 }
 
 // update looks at those of the tenant's series that are new, and at what kinds of
@@ -80,7 +80,7 @@ func (x *tableIndex) add(tenant series.Tenant, ls promlabels.Labels) {
 	if t != nil && has(t.Labels, ls) {
 		return
 	}
-	one := catalog.Table{Tenant: tenant, Metric: strings.Clone(metric)}
+	one := manifest.Table{Tenant: tenant, Metric: strings.Clone(metric)}
 	ls.Range(func(l promlabels.Label) {
 		if l.Name != promlabels.MetricName {
 			one.Labels = append(one.Labels, strings.Clone(l.Name))
@@ -124,9 +124,9 @@ func (x *tableIndex) addKinds(kinds *notedKinds) {
 	}
 }
 
-func (x *tableIndex) put(t *catalog.Table) {
+func (x *tableIndex) put(t *manifest.Table) {
 	if x.tables == nil {
-		x.tables = map[string]*catalog.Table{}
+		x.tables = map[string]*manifest.Table{}
 	}
 	x.tables[t.Metric], x.sorted = t, nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -83,7 +84,7 @@ func (b *builder) write(ctx context.Context) (metadata string, err error) {
 	deadline := time.Now().Add(b.turn)
 	for i, f := range b.files {
 		related := b.related(f)
-		inputs := b.digest(append([]*catalog.File{f}, related...))
+		inputs := b.digest(append([]*manifest.File{f}, related...))
 		p := b.earlier(f)
 		if p.Inputs != inputs {
 			if len(b.staged) > 0 && time.Now().After(deadline) {
@@ -113,15 +114,15 @@ func (b *builder) write(ctx context.Context) (metadata string, err error) {
 }
 
 // related returns the other files that decide which rows of f are hidden.
-func (c *contents) related(f *catalog.File) []*catalog.File {
-	if f.Kind == catalog.Samples {
+func (c *contents) related(f *manifest.File) []*manifest.File {
+	if f.Kind == manifest.Samples {
 		return c.catalog.Overwriting(f)
 	}
 	return c.adjacent(f)
 }
 
 // earlier returns what an earlier build prepared for f, or the zero value if that cannot be reused.
-func (b *builder) earlier(f *catalog.File) (p prepared) {
+func (b *builder) earlier(f *manifest.File) (p prepared) {
 	if json.Unmarshal([]byte(b.known[f.Name]), &p) != nil {
 		return prepared{}
 	}
@@ -137,10 +138,10 @@ func (b *builder) earlier(f *catalog.File) (p prepared) {
 }
 
 // prepare finds the hidden rows of f. It keeps the earlier delete file if they are the same.
-func (b *builder) prepare(ctx context.Context, f *catalog.File, related []*catalog.File, earlier prepared) (p prepared, err error) {
+func (b *builder) prepare(ctx context.Context, f *manifest.File, related []*manifest.File, earlier prepared) (p prepared, err error) {
 	var hidden *rowSet
 	var merges bool
-	if f.Kind == catalog.Samples {
+	if f.Kind == manifest.Samples {
 		hidden, err = b.hiddenSamples(ctx, f, related)
 	} else {
 		hidden, merges, err = b.hiddenIntervals(ctx, f, related)

@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -15,7 +15,7 @@ const windowRows = 1 << 18
 // hiddenSamples returns the rows of a sample file that SQL does not show: staleness markers, rows under tombstones, and
 // rows that one of the later files overwrites. An earlier file can win only against a marker, which is hidden anyway.
 // At most two files are open at a time.
-func (b *builder) hiddenSamples(ctx context.Context, f *catalog.File, later []*catalog.File) (*rowSet, error) {
+func (b *builder) hiddenSamples(ctx context.Context, f *manifest.File, later []*manifest.File) (*rowSet, error) {
 	own, err := b.openSamples(ctx, f)
 	if err != nil {
 		return nil, err
@@ -45,13 +45,13 @@ func (b *builder) hiddenSamples(ctx context.Context, f *catalog.File, later []*c
 // sampleFile is an open sample file.
 type sampleFile struct {
 	*block.Reader
-	mask    catalog.Mask
+	mask    manifest.Mask
 	scan    *block.Scan // Of all times. It keeps the last page, which the next series usually shares.
 	samples series.Samples
 	release func()
 }
 
-func (b *builder) openSamples(ctx context.Context, f *catalog.File) (*sampleFile, error) {
+func (b *builder) openSamples(ctx context.Context, f *manifest.File) (*sampleFile, error) {
 	r, release, err := b.opts.Store.OpenFile(ctx, f)
 	if err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func (f *sampleFile) hideDeleted(ctx context.Context, hidden *rowSet) error {
 	for all.Next() {
 		ref := all.Entry().Ref()
 		end := ref.FirstRow + ref.Rows
-		var mask catalog.Mask
+		var mask manifest.Mask
 		if f.mask != nil {
 			mask = f.mask.Of(ref.Labels())
 		}

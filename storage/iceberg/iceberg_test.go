@@ -29,6 +29,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/iceberg/icebergtest"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -84,13 +85,13 @@ func (f *fixture) IcebergTenants() []series.Tenant {
 	return []series.Tenant{compacttest.Tenant}
 }
 
-func (f *fixture) OpenFile(_ context.Context, file *catalog.File) (*block.Reader, func(), error) {
+func (f *fixture) OpenFile(_ context.Context, file *manifest.File) (*block.Reader, func(), error) {
 	f.opened++
 	r, err := block.Open(bytes.NewReader(f.get(file.Name)), file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
 	return r, func() {}, err
 }
 
-func (f *fixture) OpenAggregates(_ context.Context, file *catalog.File) (*block.AggregateReader, func(), error) {
+func (f *fixture) OpenAggregates(_ context.Context, file *manifest.File) (*block.AggregateReader, func(), error) {
 	r, err := block.OpenAggregates(bytes.NewReader(f.get(file.Name)), file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
 	return r, func() {}, err
 }
@@ -105,7 +106,7 @@ func (f *fixture) objects() int { return len(storagetest.List(f.t, f.Bucket, "")
 type points map[string]map[int64]float64
 
 // add commits a file of samples, or of intervals if resolution is not 0.
-func (f *fixture) add(p points, resolution int64) *catalog.File {
+func (f *fixture) add(p points, resolution int64) *manifest.File {
 	fields, err := f.Catalog.Snapshot().Fields(compacttest.Tenant).Register(f.t.Context(), f.Catalog, compacttest.Tenant, []string{"a"})
 	f.must(err)
 	o := block.Options{Labels: []string{"a"}, Iceberg: true, Fields: fields.List(), BlockSeries: 1}
@@ -118,9 +119,9 @@ func (f *fixture) add(p points, resolution int64) *catalog.File {
 			f.must(add(labels.FromStrings("__name__", "m", "a", a), &s))
 		}
 	}
-	kind := catalog.Samples
+	kind := manifest.Samples
 	if resolution > 0 {
-		kind = catalog.Aggregates(resolution)
+		kind = manifest.Aggregates(resolution)
 	}
 	file := f.Write(plan.Unit{Day: compacttest.Day, Days: 1}, 0, kind, func(out *bytes.Buffer) (block.Meta, error) {
 		if resolution == 0 {
@@ -240,7 +241,7 @@ func TestLongSeriesAreReadInWindows(t *testing.T) {
 	first[2*(rows-5)], second[0], second[2*(rows-2)] = marker, 2, 2
 	older, newer := f.add(points{"x": first}, 0), f.add(points{"x": second}, 0)
 	b := &builder{Service: f.service, contents: f.service.newContents(f.table("samples"), catalog.Position{}, catalog.IcebergTable{})}
-	hidden, err := b.hiddenSamples(t.Context(), older, []*catalog.File{newer})
+	hidden, err := b.hiddenSamples(t.Context(), older, []*manifest.File{newer})
 	f.must(err)
 	if got, want := slices.Collect(hidden.all), []int64{0, rows - 5, rows - 2}; !slices.Equal(got, want) {
 		t.Errorf("hidden rows %v, want %v", got, want)
@@ -363,7 +364,7 @@ func TestOnlyObjectsOfSnapshotsAreOpened(t *testing.T) {
 		t.Error("a file that no snapshot includes was opened")
 	}
 	first := f.publish("samples")
-	f.Edit(catalog.Edit{Remove: []string{file.ID}})
+	f.Edit(manifest.Edit{Remove: []string{file.ID}})
 	if f.publish("samples"); !opens(file.Name) {
 		t.Error("a file of a held snapshot was not opened")
 	}

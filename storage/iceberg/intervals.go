@@ -8,7 +8,7 @@ import (
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -17,7 +17,7 @@ import (
 // extra data file with the merged rows.
 
 // adjacent returns the downsampled files that may have another part of an interval in f, in the order of writing.
-func (c *contents) adjacent(f *catalog.File) (list []*catalog.File) {
+func (c *contents) adjacent(f *manifest.File) (list []*manifest.File) {
 	resolution := f.Kind.Resolution()
 	for _, g := range c.catalog.Files(f.Tenant, f.Kind, f.MinT-resolution, f.MaxT+resolution) {
 		if (continues(f, g) || continues(g, f)) && f.MayShareSeries(g) {
@@ -27,23 +27,23 @@ func (c *contents) adjacent(f *catalog.File) (list []*catalog.File) {
 	return list
 }
 
-func midnight(f *catalog.File) int64 { return f.Day * series.DayMillis }
+func midnight(f *manifest.File) int64 { return f.Day * series.DayMillis }
 
 // continues reports whether the first interval of later may have begun in earlier.
-func continues(earlier, later *catalog.File) bool {
+func continues(earlier, later *manifest.File) bool {
 	return later.MinT == midnight(later) && earlier.Day+int64(earlier.Days) == later.Day && earlier.MaxT > later.MinT-later.Kind.Resolution()
 }
 
 // intervalFile is an open downsampled file.
 type intervalFile struct {
 	*block.AggregateReader
-	mask    catalog.Mask
+	mask    manifest.Mask
 	release func()
 	cursor  cursor
 	part    aggregate.Buckets // See readPart.
 }
 
-func (b *builder) openIntervals(ctx context.Context, f *catalog.File) (*intervalFile, error) {
+func (b *builder) openIntervals(ctx context.Context, f *manifest.File) (*intervalFile, error) {
 	r, release, err := b.opts.Store.OpenAggregates(ctx, f)
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (b *builder) openIntervals(ctx context.Context, f *catalog.File) (*interval
 }
 
 // visible reports whether SQL shows an interval. mask is that of its series.
-func visible(a *aggregate.Buckets, i int, mask catalog.Mask) bool {
+func visible(a *aggregate.Buckets, i int, mask manifest.Mask) bool {
 	return a.Counts[i] > 0 && !mask.Meets(a.FirstTimes[i], a.LastTimes[i])
 }
 
@@ -72,7 +72,7 @@ func (f *intervalFile) readPart(ref block.Ref, end int64) (bool, error) {
 
 // hiddenIntervals returns the rows of a downsampled file that SQL does not show as they are: intervals that have only a
 // staleness marker or meet a tombstone, and parts of merged intervals. merges is true if one of those began before f.
-func (b *builder) hiddenIntervals(ctx context.Context, f *catalog.File, adjacent []*catalog.File) (hidden *rowSet, merges bool, err error) {
+func (b *builder) hiddenIntervals(ctx context.Context, f *manifest.File, adjacent []*manifest.File) (hidden *rowSet, merges bool, err error) {
 	own, err := b.openIntervals(ctx, f)
 	if err != nil {
 		return nil, false, err
@@ -157,7 +157,7 @@ func (f *intervalFile) hideParts(ctx context.Context, other *intervalFile, end i
 }
 
 // writeMerged writes a downsampled file with the intervals that end at the start of f and began in an adjacent file.
-func (b *builder) writeMerged(ctx context.Context, w io.Writer, f *catalog.File, adjacent []*catalog.File) (rows int64, err error) {
+func (b *builder) writeMerged(ctx context.Context, w io.Writer, f *manifest.File, adjacent []*manifest.File) (rows int64, err error) {
 	own, err := b.openIntervals(ctx, f)
 	if err != nil {
 		return 0, err

@@ -12,6 +12,7 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -41,7 +42,7 @@ func (s *Service) Load(ctx context.Context, t Table) (Snapshot, error) {
 
 // completeBefore returns "" if the time is unknown. The files are still readable then, for example while a shard is down.
 func (s *Service) completeBefore(ctx context.Context, t Table) string {
-	if s.opts.FlushedBefore == nil || t.kind != catalog.Samples {
+	if s.opts.FlushedBefore == nil || t.kind != manifest.Samples {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, flushedTimeout)
@@ -129,7 +130,7 @@ func (s *Service) load(ctx context.Context, t Table) (Snapshot, error) {
 func (s *Service) checkIntact(ctx context.Context, c *contents) error {
 	quarantined, err := s.opts.Catalog.Quarantined(ctx)
 	for _, q := range quarantined {
-		if slices.ContainsFunc(c.files, func(f *catalog.File) bool { return f.ID == q.ID }) {
+		if slices.ContainsFunc(c.files, func(f *manifest.File) bool { return f.ID == q.ID }) {
 			return series.Errorf(series.ErrCorrupt, "table %s is unavailable because file %s is corrupt; restore the file from a backup, or delete its data", c.Name, q.Name)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -50,7 +50,7 @@ var columnTypes = map[string]iceberg.Type{
 // schema returns the table's schema and its highest field ID.
 func (c *contents) schema() (_ *iceberg.Schema, lastID int) {
 	fixed := block.SampleColumns()
-	if c.kind != catalog.Samples {
+	if c.kind != manifest.Samples {
 		fixed = block.AggregateColumns()
 	}
 	var fields []iceberg.NestedField
@@ -78,7 +78,7 @@ type entry struct {
 }
 
 // dataEntry describes f, or an object with rows of f. Engines answer min and max from the time bounds, so they must be exact.
-func dataEntry(f *catalog.File, o object, minT, maxT int64) entry {
+func dataEntry(f *manifest.File, o object, minT, maxT int64) entry {
 	bound := func(t int64) []byte {
 		if r := f.Kind.Resolution(); r > 0 {
 			t += (r - t%r) % r // The end of its interval.

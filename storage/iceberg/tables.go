@@ -20,6 +20,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -27,8 +28,8 @@ import (
 type Store interface {
 	Iceberg(series.Tenant) bool
 	IcebergTenants() []series.Tenant
-	OpenFile(context.Context, *catalog.File) (_ *block.Reader, release func(), err error)
-	OpenAggregates(context.Context, *catalog.File) (_ *block.AggregateReader, release func(), err error)
+	OpenFile(context.Context, *manifest.File) (_ *block.Reader, release func(), err error)
+	OpenAggregates(context.Context, *manifest.File) (_ *block.AggregateReader, release func(), err error)
 }
 
 // Options configure a Service.
@@ -84,7 +85,7 @@ func (s *Service) Namespace(t series.Tenant) (Namespace, bool) {
 type Table struct {
 	Namespace
 	Name string
-	kind catalog.Kind
+	kind manifest.Kind
 }
 
 func (t Table) id() string { return t.ID + "/" + t.Name }
@@ -94,7 +95,7 @@ func (s *Service) Tables(ctx context.Context, n Namespace) ([]Table, error) {
 	if err := s.opts.Catalog.Current(ctx); err != nil {
 		return nil, err
 	}
-	list := []Table{{n, "samples", catalog.Samples}}
+	list := []Table{{n, "samples", manifest.Samples}}
 	for _, kind := range s.opts.Catalog.Snapshot().Kinds(n.Tenant) {
 		if r := kind.Resolution(); r > 0 {
 			list = append(list, Table{n, "samples_" + model.Duration(time.Duration(r)*time.Millisecond).String(), kind})
@@ -125,8 +126,8 @@ func (s *Service) Open(ctx context.Context, n Namespace, name string) (bucket.Ob
 // contents is what a table consists of at one catalog version.
 type contents struct {
 	Table
-	catalog  *catalog.Snapshot
-	files    []*catalog.File
+	catalog  *manifest.Snapshot
+	files    []*manifest.File
 	location string
 	// salt is part of every digest. It changes when earlier objects may be missing or contain wrong paths.
 	salt        string
@@ -169,7 +170,7 @@ func (s *Service) locationOf(p catalog.Position, row catalog.IcebergTable) strin
 func (c *contents) url(name string) string { return c.location + "/" + name }
 
 // digest identifies a list of files together with their tombstones.
-func (c *contents) digest(files []*catalog.File) string {
+func (c *contents) digest(files []*manifest.File) string {
 	h := c.newHash()
 	for _, f := range files {
 		fmt.Fprintln(h, "file", f.ID)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // arrange chooses files and says in which order they were written. Their IDs rise with time.
@@ -93,25 +93,25 @@ func (w *rebuilder) follow(ctx context.Context) error {
 
 // flushed reports whether a flush wrote g, so that its ID shows when its samples were written. The compactor also writes
 // level-0 files, with new IDs: it cleans them, which sets Clean, and converts them, which keeps Created.
-func flushed(g *catalog.File) bool {
+func flushed(g *manifest.File) bool {
 	id, err := ulid.ParseStrict(g.ID)
 	return g.Level == 0 && g.Clean == 0 && (err != nil || g.Created >= ulid.Time(id.Time()).UnixMilli())
 }
 
 // mayOverlap reports whether two files may hold samples of the same series and time.
-func (f *foundFile) mayOverlap(g *catalog.File) bool {
+func (f *foundFile) mayOverlap(g *manifest.File) bool {
 	return g.Tenant == f.Tenant && g.MinT <= f.MaxT && g.MaxT >= f.MinT
 }
 
 // precedes reports whether g may hold overwrites of f's samples.
-func (f *foundFile) precedes(g *catalog.File) bool {
+func (f *foundFile) precedes(g *manifest.File) bool {
 	return g.ID > f.ID && f.mayOverlap(g) && (flushed(g) || g.Seq > f.after)
 }
 
 func (f *foundFile) placeBefore(seq int64) { f.Seq = max(1, min(f.Seq, seq-1)) }
 
 // unordered reports whether the place of f may be wrong relative to the live file g.
-func (w *rebuilder) unordered(f *foundFile, g *catalog.File) bool {
+func (w *rebuilder) unordered(f *foundFile, g *manifest.File) bool {
 	if !f.mayOverlap(g) {
 		return false
 	}
@@ -130,7 +130,7 @@ func (w *rebuilder) unordered(f *foundFile, g *catalog.File) bool {
 
 // revive repeats a completed delete, at its original place in the order of writes, if a file that was
 // written before it may hold matching samples.
-func (w *rebuilder) revive(t catalog.Tombstone) {
+func (w *rebuilder) revive(t manifest.Tombstone) {
 	needed := false
 	for _, f := range w.found {
 		before := f.File
@@ -156,13 +156,13 @@ const filesPerCommit = 500
 
 // add commits the files, with all tables first.
 func (w *rebuilder) add(ctx context.Context) error {
-	known := slices.SortedFunc(maps.Values(w.tables), func(a, b catalog.Table) int {
+	known := slices.SortedFunc(maps.Values(w.tables), func(a, b manifest.Table) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Metric, b.Metric))
 	})
 	for n := 0; len(w.found) > 0; n++ {
 		part := w.found[:min(len(w.found), filesPerCommit)]
 		w.found = w.found[len(part):]
-		e := catalog.Edit{Token: fmt.Sprintf("rebuild/%s/%d", part[0].ID, n), Tables: known, Tombstones: w.revived}
+		e := manifest.Edit{Token: fmt.Sprintf("rebuild/%s/%d", part[0].ID, n), Tables: known, Tombstones: w.revived}
 		for _, f := range part {
 			e.Add = append(e.Add, f.File)
 			w.Added++

@@ -11,6 +11,7 @@ import (
 
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // history is a catalog whose commits and snapshots a test dates itself.
@@ -20,7 +21,7 @@ type history struct {
 }
 
 // newHistory starts with one committed flush, which it returns.
-func newHistory(t *testing.T, shared bool) (*history, catalog.File) {
+func newHistory(t *testing.T, shared bool) (*history, manifest.File) {
 	h := &history{guarded: guarded{rig: newRig(t)}, now: start}
 	h.shared = shared
 	h.samples("k=1", 0, 0, 0, 5, "a")
@@ -31,22 +32,22 @@ func newHistory(t *testing.T, shared bool) (*history, catalog.File) {
 	h.must(err)
 	t.Cleanup(func() { _ = c.Close() })
 	h.catalog, h.owner = c, owner.New(owner.Options{Catalog: c, Bucket: h.bucket, Alone: true})
-	h.edit(catalog.Edit{Token: "flush/first", Add: files})
+	h.edit(manifest.Edit{Token: "flush/first", Add: files})
 	h.must(h.owner.Adopt(t.Context()))
 	return h, files[0]
 }
 
-func (h *history) edit(e catalog.Edit) {
+func (h *history) edit(e manifest.Edit) {
 	h.t.Helper()
 	_, err := h.catalog.Commit(h.t.Context(), e)
 	h.must(err)
 }
 
 // add commits a file with the time range of like.
-func (h *history) add(like catalog.File, level, minute int, seq int64, remove ...string) catalog.File {
+func (h *history) add(like manifest.File, level, minute int, seq int64, remove ...string) manifest.File {
 	like.ID, like.Level, like.Seq, like.Name = id(minute), level, seq, h.samples("k=1", level, minute, seq, 5, "a")
 	like.Created = start.Add(time.Duration(minute) * time.Minute).UnixMilli()
-	h.edit(catalog.Edit{Token: like.ID, Add: []catalog.File{like}, Remove: remove})
+	h.edit(manifest.Edit{Token: like.ID, Add: []manifest.File{like}, Remove: remove})
 	return like
 }
 
@@ -55,7 +56,7 @@ func TestInterruptedFlushAfterPurge(t *testing.T) {
 	interrupted := h.samples("k=1", 0, 1, 0, 5, "a")
 	overwrite := h.add(first, 0, 2, 0)
 	merged := h.add(first, 1, 3, h.catalog.Snapshot().Version(), first.ID, overwrite.ID)
-	for _, f := range []catalog.File{first, overwrite} {
+	for _, f := range []manifest.File{first, overwrite} {
 		h.must(h.bucket.Delete(t.Context(), f.Name))
 	}
 	h.must(h.catalog.Purge(t.Context(), []string{first.ID, overwrite.ID}))
@@ -75,7 +76,7 @@ func TestUnlistedFlushesKeepTheirOrder(t *testing.T) {
 	h.must(h.owner.Save(t.Context()))
 	_, c, _ := h.run()
 	var order []string
-	for _, f := range c.Snapshot().Files("t", catalog.Samples, first.MinT, first.MinT) {
+	for _, f := range c.Snapshot().Files("t", manifest.Samples, first.MinT, first.MinT) {
 		order = append(order, f.Name)
 	}
 	if !slices.Equal(order, want) {
@@ -86,12 +87,12 @@ func TestUnlistedFlushesKeepTheirOrder(t *testing.T) {
 func TestErasedTenantKeepsNoNames(t *testing.T) {
 	h, first := newHistory(t, false)
 	h.samples("k=1", 0, 1, 0, 5, "secret")
-	request := catalog.Tombstone{
-		ID: id(2), Tenant: "t", Cause: catalog.Deleted, MinT: math.MinInt64, MaxT: math.MaxInt64, Created: start.Add(2 * time.Minute).UnixMilli(),
+	request := manifest.Tombstone{
+		ID: id(2), Tenant: "t", Cause: manifest.Deleted, MinT: math.MinInt64, MaxT: math.MaxInt64, Created: start.Add(2 * time.Minute).UnixMilli(),
 		Matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, "__name__", "")},
 	}
-	h.edit(catalog.Edit{Token: "delete", Tombstones: []catalog.Tombstone{request}})
-	h.edit(catalog.Edit{Token: "erase", Erase: &catalog.Erasure{Tenant: "t", Request: request.ID}})
+	h.edit(manifest.Edit{Token: "delete", Tombstones: []manifest.Tombstone{request}})
+	h.edit(manifest.Edit{Token: "erase", Erase: &manifest.Erasure{Tenant: "t", Request: request.ID}})
 	h.must(h.bucket.Delete(t.Context(), first.Name))
 	h.must(h.catalog.Purge(t.Context(), []string{first.ID}))
 	h.must(h.owner.Save(t.Context()))

@@ -12,7 +12,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -111,7 +111,7 @@ func (w *rebuilder) sharesSeries(ctx context.Context, f *foundFile, others []*fo
 func (w *rebuilder) coverageOf(ctx context.Context, f *foundFile, others []*foundFile) (c coverage, err error) {
 	err = w.withParts(ctx, f, others, func(own part, parts []part) error {
 		// Each resolution is counted separately, because several can describe the same samples.
-		byKind := map[catalog.Kind][]span{}
+		byKind := map[manifest.Kind][]span{}
 		for _, p := range parts {
 			spans, err := p.spans()
 			if err != nil {
@@ -123,9 +123,9 @@ func (w *rebuilder) coverageOf(ctx context.Context, f *foundFile, others []*foun
 			slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.first, b.first) })
 			byKind[kind] = slices.CompactFunc(spans, func(a, b span) bool { return a.first == b.first })
 		}
-		withLate := map[catalog.Kind][]span{}
+		withLate := map[manifest.Kind][]span{}
 		for kind, spans := range byKind {
-			late := slices.DeleteFunc(slices.Clone(byKind[catalog.Samples]), func(s span) bool { return s.total(spans).count > 0 })
+			late := slices.DeleteFunc(slices.Clone(byKind[manifest.Samples]), func(s span) bool { return s.total(spans).count > 0 })
 			withLate[kind] = slices.SortedFunc(slices.Values(append(late, spans...)), func(a, b span) int { return cmp.Compare(a.first, b.first) })
 		}
 		spans, err := own.spans()
@@ -139,9 +139,9 @@ func (w *rebuilder) coverageOf(ctx context.Context, f *foundFile, others []*foun
 
 // add looks for a span of the given resolution among sorted spans. withLate adds the raw samples between them, which coarser
 // intervals may include.
-func (c *coverage) add(s span, resolution int64, byKind, withLate map[catalog.Kind][]span) {
+func (c *coverage) add(s span, resolution int64, byKind, withLate map[manifest.Kind][]span) {
 	// Raw samples with other values, or more of them, were written later.
-	if raw := s.total(byKind[catalog.Samples]); raw.count >= s.count && raw.first == s.first && raw.last == s.last {
+	if raw := s.total(byKind[manifest.Samples]); raw.count >= s.count && raw.first == s.first && raw.last == s.last {
 		c.raw = true
 		return
 	}

@@ -16,13 +16,13 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // foundFile is an object in the bucket that may be a data file.
 type foundFile struct {
-	catalog.File
+	manifest.File
 	short    bool  // Partition is only the beginning of the key.
 	sequence int64 // That it tells itself.
 	version  int64 // Of the catalog when it was flushed, or 0.
@@ -91,8 +91,8 @@ func (w *rebuilder) find(ctx context.Context) error {
 		case orphaned[i.Name]:
 			adopted = append(adopted, i.Name)
 		}
-		w.found = append(w.found, &foundFile{short: parts.Short, File: catalog.File{
-			ID: parts.ID, Tenant: parts.Tenant, Kind: catalog.Kind(parts.Kind), Day: parts.Day, Days: parts.Days, Partition: parts.Key,
+		w.found = append(w.found, &foundFile{short: parts.Short, File: manifest.File{
+			ID: parts.ID, Tenant: parts.Tenant, Kind: manifest.Kind(parts.Kind), Day: parts.Day, Days: parts.Days, Partition: parts.Key,
 			Level: parts.Level, Name: i.Name, Size: i.Size, Created: written.UnixMilli(),
 		}})
 		total += i.Size
@@ -154,7 +154,7 @@ func (f *foundFile) compacted() bool { return f.Level > 0 || f.sequence > 0 }
 
 // erasedBy reports whether a completed delete, such as that of a tenant's erasure, covers the whole file.
 // Adding the file would bring back its metric and label names.
-func (f *foundFile) erasedBy(t catalog.Tombstone) bool {
+func (f *foundFile) erasedBy(t manifest.Tombstone) bool {
 	return t.Done != 0 && t.Tenant == f.Tenant && t.Created > f.Created && t.MinT <= f.MinT && t.MaxT >= f.MaxT && len(t.Except) == 0 &&
 		!slices.ContainsFunc(t.Matchers, func(m *promlabels.Matcher) bool {
 			return m.Name != promlabels.MetricName || m.Type != promlabels.MatchNotEqual || m.Value != ""
@@ -177,7 +177,7 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (err error) {
 	f.Size, f.SHA256, f.Tail, f.TailCRC = e.Size, e.SHA256, e.Size-e.Tail, e.TailCRC
 	f.Rows, f.Series, f.MinT, f.MaxT, f.MinName, f.MaxName = e.Rows, e.Series, e.MinT, e.MaxT, e.MinName, e.MaxName
 	f.Writer, f.sequence, f.version, f.iceberg, f.format = e.Writer, e.Sequence, e.CatalogVersion, e.Iceberg, e.Format
-	if f.Kind == catalog.Exemplars {
+	if f.Kind == manifest.Exemplars {
 		return f.Validate()
 	}
 	opened, err := storage.OpenObject(o, &f.File)

@@ -18,6 +18,7 @@ import (
 	background "herringbone/internal/work"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -141,7 +142,7 @@ func (g *Guard) enterRestoredLocked(p catalog.Position) error {
 		return err
 	}
 	for _, e := range entries {
-		if e.Name() != "wal" && !strings.HasPrefix(e.Name(), catalog.ShardDir(0)) {
+		if e.Name() != "wal" && !strings.HasPrefix(e.Name(), manifest.ShardDir(0)) {
 			continue
 		}
 		segments, err := wal.List(fsys.OS, filepath.Join(g.dir, e.Name()))

@@ -11,6 +11,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/wal"
 )
 
@@ -31,7 +32,7 @@ func (g *guarded) must(err error) {
 
 func newGuarded(t *testing.T) *guarded {
 	g := &guarded{rig: newRig(t)}
-	log := filepath.Join(g.dir, catalog.ShardDir(1))
+	log := filepath.Join(g.dir, manifest.ShardDir(1))
 	g.must(errors.Join(os.Mkdir(log, 0o700), os.WriteFile(filepath.Join(log, wal.Name(1)), nil, 0o600)))
 	g.must(g.start(filepath.Join(t.TempDir(), "catalog.db"))) // Like a directory of an earlier release, it has no record.
 	g.must(g.owner.Check(t.Context()))
@@ -54,7 +55,7 @@ func (g *guarded) start(path string) (err error) {
 }
 
 func (g *guarded) commit() {
-	_, err := g.catalog.Commit(g.t.Context(), catalog.Edit{Token: rand.Text(), WAL: &catalog.WALPosition{Node: rand.Text(), Segment: 1}})
+	_, err := g.catalog.Commit(g.t.Context(), manifest.Edit{Token: rand.Text(), WAL: &manifest.WALPosition{Node: rand.Text(), Segment: 1}})
 	g.must(errors.Join(err, g.guard.Record(g.t.Context(), g.catalog, g.owner)))
 }
 
@@ -118,7 +119,7 @@ func TestGuardRefusesLostCommitAtHigherVersion(t *testing.T) {
 	old := g.dump()
 	g.commit()
 	g.offline(old, func(c *catalog.Catalog) error {
-		_, err := c.Commit(t.Context(), catalog.Edit{Token: "another node", Least: 100})
+		_, err := c.Commit(t.Context(), manifest.Edit{Token: "another node", Least: 100})
 		return err
 	})
 	g.offline(old, func(c *catalog.Catalog) error {
@@ -136,7 +137,7 @@ func TestGuardRefusesLostCommitAtHigherVersion(t *testing.T) {
 func TestGuardRefusesWALFromBeforeRestore(t *testing.T) {
 	g := newGuarded(t)
 	g.commit()
-	restored, log := g.dump(), filepath.Join(g.dir, catalog.ShardDir(1))
+	restored, log := g.dump(), filepath.Join(g.dir, manifest.ShardDir(1))
 	g.offline(restored, func(c *catalog.Catalog) error { return c.MarkRestored(t.Context()) })
 	g.wantRefused(restored)
 	g.must(os.Remove(filepath.Join(g.dir, positionName)))

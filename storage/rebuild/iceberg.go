@@ -11,7 +11,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"herringbone/storage"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -20,7 +20,7 @@ import (
 func (w *rebuilder) recoverFields(ctx context.Context) error {
 	byTenant := map[series.Tenant][]*foundFile{}
 	for _, f := range slices.Backward(w.found) {
-		if f.Kind != catalog.Exemplars {
+		if f.Kind != manifest.Exemplars {
 			byTenant[f.Tenant] = append(byTenant[f.Tenant], f)
 		}
 	}
@@ -41,7 +41,7 @@ func (w *rebuilder) recoverTenantFields(ctx context.Context, t series.Tenant, fi
 	if len(files) == 0 {
 		return nil
 	}
-	r, seen := &catalog.Registration{Tenant: t}, map[series.Field]bool{}
+	r, seen := &manifest.Registration{Tenant: t}, map[series.Field]bool{}
 	err := w.eachLayout(ctx, files, func(_ *foundFile, columns []series.Field, _ []string) {
 		for _, c := range columns {
 			if !seen[c] {
@@ -53,13 +53,13 @@ func (w *rebuilder) recoverTenantFields(ctx context.Context, t series.Tenant, fi
 		return err
 	}
 	slices.SortStableFunc(r.Fields, func(a, b series.Field) int { return cmp.Compare(a.ID, b.ID) })
-	s, err := w.catalog.Commit(ctx, catalog.Edit{Token: "rebuild/fields/" + ulid.Make().String(), Register: r})
+	s, err := w.catalog.Commit(ctx, manifest.Edit{Token: "rebuild/fields/" + ulid.Make().String(), Register: r})
 	if err != nil {
 		return err
 	}
 	fields := s.Fields(t)
 	return w.eachLayout(ctx, files, func(f *foundFile, columns []series.Field, mapped []string) {
-		if f.FieldSet = catalog.UnknownFieldSet; fields.Match(columns, mapped) {
+		if f.FieldSet = manifest.UnknownFieldSet; fields.Match(columns, mapped) {
 			f.FieldSet = fields.Set()
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -20,7 +20,7 @@ func (r *rig) iceberg(minute int, sequence int64, fields []series.Field, names .
 	for _, name := range names {
 		ls.Set(name, "x")
 	}
-	return r.put(catalog.Samples, "k=1", 0, minute, func(w io.Writer) error {
+	return r.put(manifest.Samples, "k=1", 0, minute, func(w io.Writer) error {
 		b, err := block.NewWriter(w, block.Options{Sequence: sequence, Labels: names, Iceberg: true, Fields: fields})
 		if err == nil {
 			err = b.Append(ls.Labels(), some(1))
@@ -45,7 +45,7 @@ func TestIcebergFieldsAreRecovered(t *testing.T) {
 	if d := cmp.Diff(fields, s.Fields("t").List()); d != "" {
 		t.Errorf("fields (-want +got):\n%s", d)
 	}
-	if ready := names(slices.DeleteFunc(files, func(f catalog.File) bool { return !s.IcebergReady(&f) })); !slices.Equal(ready, want) {
+	if ready := names(slices.DeleteFunc(files, func(f manifest.File) bool { return !s.IcebergReady(&f) })); !slices.Equal(ready, want) {
 		t.Errorf("ready files are %v, want %v", ready, want)
 	}
 	if !slices.Equal(report.Iceberg, []series.Tenant{"t"}) {

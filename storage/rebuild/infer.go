@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // infer chooses and orders the files of a bucket that has no catalog snapshot. Where the files do not show
@@ -14,7 +14,7 @@ func (w *rebuilder) infer(ctx context.Context) error {
 	type partition struct{ tenant, key string }
 	partitions := map[partition][]*foundFile{}
 	for _, f := range w.found {
-		if f.Kind != catalog.Exemplars {
+		if f.Kind != manifest.Exemplars {
 			p := partition{string(f.Tenant), f.Partition}
 			partitions[p] = append(partitions[p], f)
 		}
@@ -35,16 +35,16 @@ func (w *rebuilder) infer(ctx context.Context) error {
 
 // markReplacedByRange marks compacted files of raw samples or exemplars that overlap a later file of the same partition and level.
 func (w *rebuilder) markReplacedByRange(ctx context.Context) error {
-	later := map[catalog.File][]*foundFile{}
+	later := map[manifest.File][]*foundFile{}
 	for _, f := range slices.Backward(w.found) {
 		if f.Level == 0 || f.Kind.Resolution() > 0 {
 			continue
 		}
-		place := catalog.File{Tenant: f.Tenant, Kind: f.Kind, Day: f.Day, Days: f.Days, Partition: f.Partition, Level: f.Level}
+		place := manifest.File{Tenant: f.Tenant, Kind: f.Kind, Day: f.Day, Days: f.Days, Partition: f.Partition, Level: f.Level}
 		f.replaced = slices.ContainsFunc(later[place], func(l *foundFile) bool { return overlap(f, l) })
 		// Within one metric, only the contents can tell.
 		ties := slices.DeleteFunc(slices.Clone(later[place]), func(l *foundFile) bool { return !f.mayOverlap(&l.File) || !f.MayShareSeries(&l.File) })
-		if !f.replaced && f.Kind == catalog.Samples && len(ties) > 0 {
+		if !f.replaced && f.Kind == manifest.Samples && len(ties) > 0 {
 			c, err := w.coverageOf(ctx, f, ties)
 			if err != nil {
 				return err
@@ -76,7 +76,7 @@ func (w *rebuilder) inferPartition(ctx context.Context, files []*foundFile) erro
 	slices.SortFunc(aggregates, func(a, b *foundFile) int { // The finest resolution first, then the newest file.
 		return cmp.Or(cmp.Compare(a.Kind.Resolution(), b.Kind.Resolution()), cmp.Compare(b.ID, a.ID))
 	})
-	later := map[catalog.Kind][]*foundFile{}
+	later := map[manifest.Kind][]*foundFile{}
 	for _, f := range aggregates {
 		var err error
 		// Name ranges are not enough here: one compaction writes files whose series are interleaved.

@@ -11,7 +11,7 @@ import (
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -35,7 +35,7 @@ func TestInferOnlyCopies(t *testing.T) {
 		},
 		"a coarser file includes late samples": func(r *rig) (_, _ []string) {
 			only := []string{r.downsampled("k=1", fine, 1, 500, "a")}
-			r.put(catalog.Samples, "k=1", 0, 2, func(w io.Writer) error {
+			r.put(manifest.Samples, "k=1", 0, 2, func(w io.Writer) error {
 				b, err := block.NewWriter(w, block.Options{})
 				if err != nil {
 					return err
@@ -103,7 +103,7 @@ func TestInferOnlyCopies(t *testing.T) {
 					continue
 				}
 				for _, raw := range files {
-					if f.Kind.Resolution() > 0 && raw.Kind == catalog.Samples && f.MayReplace(&raw) {
+					if f.Kind.Resolution() > 0 && raw.Kind == manifest.Samples && f.MayReplace(&raw) {
 						t.Errorf("%s counts as up to date", f.Name)
 					}
 				}
@@ -132,7 +132,7 @@ func TestReplacedFileOfOneMetricIsLeftOut(t *testing.T) {
 // flush writes a level-0 file that records a catalog version.
 func (r *rig) flush(minute int, version int64) string {
 	r.t.Helper()
-	return r.put(catalog.Samples, "k=1", 0, minute, func(w io.Writer) error {
+	return r.put(manifest.Samples, "k=1", 0, minute, func(w io.Writer) error {
 		b, err := block.NewWriter(w, block.Options{CatalogVersion: version})
 		if err != nil {
 			return err
@@ -160,10 +160,10 @@ func TestUnlistedFlushFollowsConvertedFile(t *testing.T) {
 	h.must(h.bucket.Delete(t.Context(), first.Name))
 	overwrite, converted := h.flush(1, 1), first
 	converted.ID, converted.Name = id(2), h.samples("k=1", 0, 2, first.Seq, 5, "a")
-	h.edit(catalog.Edit{Token: "convert", Add: []catalog.File{converted}, Remove: []string{first.ID}})
+	h.edit(manifest.Edit{Token: "convert", Add: []manifest.File{converted}, Remove: []string{first.ID}})
 	h.must(h.owner.Save(t.Context()))
 	_, c, _ := h.run()
-	if files := c.Snapshot().Files("t", catalog.Samples, first.MinT, first.MaxT); len(files) != 2 || files[1].Name != overwrite {
+	if files := c.Snapshot().Files("t", manifest.Samples, first.MinT, first.MaxT); len(files) != 2 || files[1].Name != overwrite {
 		t.Errorf("order of writes: %v", files)
 	}
 }
@@ -172,7 +172,7 @@ func TestUnlistedFlushFollowsConvertedFile(t *testing.T) {
 func TestCoverageNeedsTheSameTimestamps(t *testing.T) {
 	var c coverage
 	raw := []span{{first: 11, last: 11, count: 1}, {first: 12, last: 12, count: 1}, {first: 13, last: 13, count: 1}}
-	c.add(span{first: 10, last: 20, count: 2}, 300_000, map[catalog.Kind][]span{catalog.Samples: raw}, nil)
+	c.add(span{first: 10, last: 20, count: 2}, 300_000, map[manifest.Kind][]span{manifest.Samples: raw}, nil)
 	if want := (coverage{unique: true}); c != want {
 		t.Errorf("coverage %+v, want %+v", c, want)
 	}
@@ -198,7 +198,7 @@ func TestOrderSurvivesASecondRebuild(t *testing.T) {
 func TestAggregatesInTheGapOfOthers(t *testing.T) {
 	r := newRig(t)
 	for minute, hours := range [][]int64{{1, 3}, {2}} {
-		r.put(catalog.Aggregates(300_000), "k", 2, minute+1, func(w io.Writer) error {
+		r.put(manifest.Aggregates(300_000), "k", 2, minute+1, func(w io.Writer) error {
 			b, err := block.NewAggregateWriter(w, block.AggregateOptions{Resolution: 300_000, Options: block.Options{Level: 2, Sequence: 1}})
 			if err != nil {
 				return err

@@ -15,6 +15,7 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -68,9 +69,9 @@ type rebuilder struct {
 	found     []*foundFile
 	tables    tables
 	templates map[series.Tenant]series.Template
-	revived   []catalog.Tombstone // See follow.
-	stale     bool                // The newest copy of the catalog is unreadable.
-	behind    bool                // The snapshot lacks a commit that the data directory records.
+	revived   []manifest.Tombstone // See follow.
+	stale     bool                 // The newest copy of the catalog is unreadable.
+	behind    bool                 // The snapshot lacks a commit that the data directory records.
 }
 
 // Run makes a catalog in a new SQLite database, whose file is not there yet. It changes
@@ -160,8 +161,8 @@ func RecordWALPositions(ctx context.Context, c *catalog.Catalog, files fsys.FS, 
 	if _, err := RecordPrivateWALPosition(ctx, c, files, dir, node); err != nil {
 		return err
 	}
-	for shard := range catalog.MostShards {
-		if _, err := advance(ctx, c, files, filepath.Join(dir, catalog.ShardDir(shard)), catalog.ShardLog(shard)); err != nil {
+	for shard := range manifest.MostShards {
+		if _, err := advance(ctx, c, files, filepath.Join(dir, manifest.ShardDir(shard)), manifest.ShardLog(shard)); err != nil {
 			return err
 		}
 	}
@@ -187,7 +188,7 @@ func advance(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, log st
 	if err != nil || flushed <= known {
 		return false, err
 	}
-	_, err = c.Commit(ctx, catalog.Edit{Token: fmt.Sprintf("log/%s/%d", log, flushed), WAL: &catalog.WALPosition{Node: log, Segment: flushed}})
+	_, err = c.Commit(ctx, manifest.Edit{Token: fmt.Sprintf("log/%s/%d", log, flushed), WAL: &manifest.WALPosition{Node: log, Segment: flushed}})
 	return err == nil, err
 }
 

@@ -21,6 +21,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -54,7 +55,7 @@ func id(minute int) string {
 }
 
 // put writes a file of one tenant.
-func (r *rig) put(kind catalog.Kind, key string, level, minute int, fill func(io.Writer) error) (name string) {
+func (r *rig) put(kind manifest.Kind, key string, level, minute int, fill func(io.Writer) error) (name string) {
 	r.t.Helper()
 	name = series.ObjectName("t", kind, day, 1, key, level, id(minute))
 	w, err := r.bucket.Create(r.t.Context(), name)
@@ -72,7 +73,7 @@ func (r *rig) put(kind catalog.Kind, key string, level, minute int, fill func(io
 // samples writes some of each metric.
 func (r *rig) samples(key string, level, minute int, sequence int64, rows int, metrics ...string) string {
 	r.t.Helper()
-	return r.put(catalog.Samples, key, level, minute, func(w io.Writer) error {
+	return r.put(manifest.Samples, key, level, minute, func(w io.Writer) error {
 		b, err := block.NewWriter(w, block.Options{Level: level, Sequence: sequence, Writer: "node", Labels: []string{"job"}, BlockSeries: 1})
 		if err != nil {
 			return err
@@ -112,7 +113,7 @@ func (r *rig) aggregates(key string, minute, rows int) string {
 
 func (r *rig) downsampled(key string, resolution int64, minute, rows int, metrics ...string) string {
 	r.t.Helper()
-	return r.put(catalog.Aggregates(resolution), key, 2, minute, func(w io.Writer) error {
+	return r.put(manifest.Aggregates(resolution), key, 2, minute, func(w io.Writer) error {
 		b, err := block.NewAggregateWriter(w, block.AggregateOptions{Resolution: resolution, Options: block.Options{Level: 2, Sequence: 1 + r.flushes}})
 		if err != nil {
 			return err
@@ -130,7 +131,7 @@ func (r *rig) downsampled(key string, resolution int64, minute, rows int, metric
 }
 
 // run makes the catalog again, and returns its live files in the order of writing.
-func (r *rig) run() (Report, *catalog.Catalog, []catalog.File) {
+func (r *rig) run() (Report, *catalog.Catalog, []manifest.File) {
 	r.t.Helper()
 	path := filepath.Join(r.t.TempDir(), "new.db")
 	report, err := Run(r.t.Context(), path, Options{
@@ -151,15 +152,15 @@ func (r *rig) run() (Report, *catalog.Catalog, []catalog.File) {
 	if found, err := c.Check(r.t.Context()); err != nil || len(found) > 0 {
 		r.t.Errorf("check: %v, %v", found, err)
 	}
-	var files []catalog.File
+	var files []manifest.File
 	for f := range c.Snapshot().All() {
 		files = append(files, *f)
 	}
-	slices.SortFunc(files, func(a, b catalog.File) int { return int(a.Seq - b.Seq) })
+	slices.SortFunc(files, func(a, b manifest.File) int { return int(a.Seq - b.Seq) })
 	return report, c, files
 }
 
-func names(files []catalog.File) (names []string) {
+func names(files []manifest.File) (names []string) {
 	for _, f := range files {
 		names = append(names, f.Name)
 	}
@@ -175,7 +176,7 @@ func TestFilesAlone(t *testing.T) {
 	beside := r.samples("k=1", 2, 4, 8, 5, "c", "d") // Cut inside c.
 	late := []string{r.samples("k=1", 0, 5, 0, 5, "a"), r.samples("k=1", 0, 6, 0, 5, "a")}
 	long := strings.Repeat("v", 250)
-	r.put(catalog.Samples, series.Template{{Label: "job"}, {Label: "__name__"}}.Key(labels.FromStrings("job", "x", "__name__", long)), 0, 7, func(w io.Writer) error {
+	r.put(manifest.Samples, series.Template{{Label: "job"}, {Label: "__name__"}}.Key(labels.FromStrings("job", "x", "__name__", long)), 0, 7, func(w io.Writer) error {
 		b, err := block.NewWriter(w, block.Options{})
 		if err == nil {
 			err = b.Append(labels.FromStrings("__name__", long, "job", "x"), some(1))
@@ -185,11 +186,11 @@ func TestFilesAlone(t *testing.T) {
 		}
 		return err
 	})
-	r.put(catalog.Samples, "k=1", 0, 8, func(w io.Writer) error { _, err := fmt.Fprint(w, "PAR1 is no file"); return err })
+	r.put(manifest.Samples, "k=1", 0, 8, func(w io.Writer) error { _, err := fmt.Fprint(w, "PAR1 is no file"); return err })
 
 	report, c, files := r.run()
 	want := append([]string{input, beside, merged}, late...)
-	ordinary := slices.DeleteFunc(slices.Clone(files), func(f catalog.File) bool { return f.Partition == "job=x,__name__="+long })
+	ordinary := slices.DeleteFunc(slices.Clone(files), func(f manifest.File) bool { return f.Partition == "job=x,__name__="+long })
 	if diff := cmp.Diff(want, names(ordinary)); diff != "" {
 		t.Errorf("files in the order of writing (-want +got):\n%s", diff)
 	}
@@ -226,7 +227,7 @@ func TestAggregatesNextToOtherSeries(t *testing.T) {
 	r.samples("k=1", 2, 1, 1, 1000, "b", "c")
 	want := r.aggregates("k=1", 2, 1000)
 	_, _, files := r.run()
-	if !slices.ContainsFunc(files, func(f catalog.File) bool { return f.Name == want && f.SamplesDropped }) {
+	if !slices.ContainsFunc(files, func(f manifest.File) bool { return f.Name == want && f.SamplesDropped }) {
 		t.Errorf("%s is not among %v", want, names(files))
 	}
 }
@@ -260,11 +261,11 @@ func TestDeletedStaysSo(t *testing.T) {
 	r := newRig(t)
 	r.samples("k=1", 0, 1, 0, 5, "a")
 	_, c, _ := r.run()
-	deleted := catalog.Tombstone{
-		ID: id(3), Tenant: "t", Cause: catalog.Deleted, MinT: 0, MaxT: (day + 1) * series.DayMillis, Created: start.Add(3 * time.Minute).UnixMilli(),
+	deleted := manifest.Tombstone{
+		ID: id(3), Tenant: "t", Cause: manifest.Deleted, MinT: 0, MaxT: (day + 1) * series.DayMillis, Created: start.Add(3 * time.Minute).UnixMilli(),
 		Matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "__name__", "a")},
 	}
-	if _, err := c.Commit(t.Context(), catalog.Edit{Token: "delete", Tombstones: []catalog.Tombstone{deleted}}); err != nil {
+	if _, err := c.Commit(t.Context(), manifest.Edit{Token: "delete", Tombstones: []manifest.Tombstone{deleted}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := owner.New(owner.Options{Catalog: c, Bucket: r.bucket, Alone: true}).Save(t.Context()); err != nil {
@@ -320,11 +321,11 @@ func TestUncommittedFlush(t *testing.T) {
 	r := newRig(t)
 	later := r.samples("k=1", 0, 2, 0, 5, "b")
 	_, c, _ := r.run()
-	deleted := catalog.Tombstone{
-		ID: id(3), Tenant: "t", Cause: catalog.Deleted, MinT: 0, MaxT: (day + 1) * series.DayMillis, Created: start.Add(3 * time.Minute).UnixMilli(),
+	deleted := manifest.Tombstone{
+		ID: id(3), Tenant: "t", Cause: manifest.Deleted, MinT: 0, MaxT: (day + 1) * series.DayMillis, Created: start.Add(3 * time.Minute).UnixMilli(),
 		Matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "__name__", "a")},
 	}
-	for _, e := range []catalog.Edit{{Token: "delete", Tombstones: []catalog.Tombstone{deleted}}, {Token: "lift", Lift: []string{deleted.ID}}} {
+	for _, e := range []manifest.Edit{{Token: "delete", Tombstones: []manifest.Tombstone{deleted}}, {Token: "lift", Lift: []string{deleted.ID}}} {
 		if _, err := c.Commit(t.Context(), e); err != nil {
 			t.Fatal(err)
 		}
@@ -335,7 +336,7 @@ func TestUncommittedFlush(t *testing.T) {
 	left, rewritten := r.samples("k=1", 0, 1, 0, 5, "a", "b"), r.samples("k=1", 0, 4, 0, 5, "a")
 	_, c, _ = r.run()
 	var order []string
-	for _, f := range c.Snapshot().Files("t", catalog.Samples, deleted.MinT, deleted.MaxT) {
+	for _, f := range c.Snapshot().Files("t", manifest.Samples, deleted.MinT, deleted.MaxT) {
 		order = append(order, f.Name)
 		if hidden := len(c.Snapshot().Mask(f)) > 0; hidden != (f.Name == left) {
 			t.Errorf("the delete applies to %s: %t", f.Name, hidden)

@@ -8,13 +8,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/storage"
-	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 )
 
 // tables is what files hold, by tenant and metric.
-type tables map[string]catalog.Table
+type tables map[string]manifest.Table
 
-func (u tables) add(t catalog.Table) {
+func (u tables) add(t manifest.Table) {
 	key := string(t.Tenant) + "/" + t.Metric
 	if known, ok := u[key]; ok {
 		t = known.Union(&t)
@@ -28,7 +28,7 @@ func (w *rebuilder) readTables(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(readers)
 	for _, f := range w.found {
-		if f.Kind == catalog.Exemplars {
+		if f.Kind == manifest.Exemplars {
 			continue
 		}
 		g.Go(func() error {
@@ -37,7 +37,7 @@ func (w *rebuilder) readTables(ctx context.Context) error {
 				mu.Lock()
 				defer mu.Unlock()
 				for _, m := range metrics {
-					w.tables.add(catalog.Table{Tenant: f.Tenant, Metric: m.Name, Labels: m.Labels, Histograms: m.Histograms, Starts: m.Starts})
+					w.tables.add(manifest.Table{Tenant: f.Tenant, Metric: m.Name, Labels: m.Labels, Histograms: m.Histograms, Starts: m.Starts})
 				}
 				return err
 			})

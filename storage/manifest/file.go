@@ -1,4 +1,4 @@
-package catalog
+package manifest
 
 import (
 	"cmp"
@@ -6,10 +6,12 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unique"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/rowsum"
 	"herringbone/storage/series"
 )
 
@@ -21,20 +23,21 @@ const (
 	Samples   Kind = "samples"
 	Exemplars Kind = "exemplars"
 
-	aggregatesPrefix = "aggregates-"
+	// AggregatesPrefix starts the name of every kind of aggregates.
+	AggregatesPrefix = "aggregates-"
 )
 
 // Aggregates is the kind of files whose rows are aggregate.Buckets of a
 // resolution in milliseconds: "aggregates-5m". It must be whole seconds, at most
 // a day, and divide the day.
 func Aggregates(resolution int64) Kind {
-	return Kind(aggregatesPrefix + model.Duration(time.Duration(resolution)*time.Millisecond).String())
+	return Kind(AggregatesPrefix + model.Duration(time.Duration(resolution)*time.Millisecond).String())
 }
 
 // Resolution is the resolution in milliseconds of a kind of aggregates, 0 of
 // other kinds. Each resolution has one kind: "aggregates-300s" is none.
 func (k Kind) Resolution() int64 {
-	text, ok := strings.CutPrefix(string(k), aggregatesPrefix)
+	text, ok := strings.CutPrefix(string(k), AggregatesPrefix)
 	if !ok {
 		return 0
 	}
@@ -147,11 +150,11 @@ func compareFiles(a, b *File) int {
 
 // collect adds every field of f. Clean, SamplesDropped and FieldSet are younger than the others: a
 // file without them has the checksum it had before there were any.
-func (f *File) collect(c *checksumFields) {
+func (f *File) collect(c *rowsum.Fields) {
 	c.Text(f.ID, string(f.Tenant), string(f.Kind), f.Partition, f.Name, string(f.SHA256[:]), f.MinName, f.MaxName, f.Writer)
 	c.Numbers(f.Day, int64(f.Days), int64(f.Level), f.Size, f.Tail, int64(f.TailCRC), f.Rows, f.Series, f.MinT, f.MaxT, f.Seq, f.Created)
 	if f.Clean != 0 || f.SamplesDropped {
-		c.Numbers(f.Clean, flagNumber(f.SamplesDropped))
+		c.Numbers(f.Clean, rowsum.Flag(f.SamplesDropped))
 	}
 	if f.FieldSet != 0 { // This also makes older nodes reject the row, and so never open the file.
 		c.Numbers(f.FieldSet)
@@ -160,14 +163,14 @@ func (f *File) collect(c *checksumFields) {
 
 // Checksum is what a live file adds to the digest of the catalog.
 func (f *File) Checksum() uint32 {
-	c := newChecksum()
+	c := rowsum.New()
 	f.collect(&c)
 	return c.Sum()
 }
 
 // RowChecksum is what the row of f carries.
 func (f *File) RowChecksum(changed, deletedAt int64) uint32 {
-	c := newChecksum()
+	c := rowsum.New()
 	f.collect(&c)
 	c.Numbers(changed, deletedAt)
 	return c.Sum()
@@ -218,198 +221,5 @@ func (f *File) nameMayMatch(m *labels.Matcher) bool {
 
 func (f *File) inNames(name string) bool { return f.MinName <= name && name <= f.MaxName }
 
-// Table is what the series of one metric have between them: the columns of the
-// table that SQL shows for it. It says what there may be. A table only grows,
-// also when the files that had a label were removed.
-type Table struct {
-	Tenant     series.Tenant
-	Metric     string
-	Labels     []string // Sorted, without __name__; nil if there are none.
-	Histograms bool     // Some sample is a native histogram.
-	Starts     bool     // Some sample has a start timestamp.
-}
-
-// Validate refuses a table that cannot be meant. The error wraps
-// series.ErrInvalid.
-func (t *Table) Validate() error {
-	if _, err := series.ParseTenant(string(t.Tenant)); err != nil {
-		return fmt.Errorf("table %.60q: %w", t.Metric, err)
-	}
-	return t.validateColumns()
-}
-
-func (t *Table) validateColumns() error {
-	if t.Metric == "" {
-		return series.Errorf(series.ErrInvalid, "table has no name")
-	}
-	for i, l := range t.Labels {
-		if l == "" || l == labels.MetricName || i > 0 && t.Labels[i-1] >= l {
-			return series.Errorf(series.ErrInvalid, "table %.60q: label %.60q is empty, out of order or __name__", t.Metric, l)
-		}
-	}
-	return nil
-}
-
-func compareTables(a, b *Table) int {
-	return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Metric, b.Metric))
-}
-
-// Union returns a table with everything that t or o has. They are of the same
-// metric; the result shares no memory that either could change.
-func (t *Table) Union(o *Table) Table {
-	u := Table{Tenant: t.Tenant, Metric: t.Metric, Histograms: t.Histograms || o.Histograms, Starts: t.Starts || o.Starts}
-	if n := max(len(t.Labels), len(o.Labels)); n > 0 {
-		u.Labels = make([]string, 0, n)
-	}
-	a, b := t.Labels, o.Labels
-	for len(a) > 0 && len(b) > 0 {
-		switch c := cmp.Compare(a[0], b[0]); {
-		case c < 0:
-			u.Labels, a = append(u.Labels, a[0]), a[1:]
-		case c > 0:
-			u.Labels, b = append(u.Labels, b[0]), b[1:]
-		default:
-			u.Labels, a, b = append(u.Labels, a[0]), a[1:], b[1:]
-		}
-	}
-	u.Labels = append(append(u.Labels, a...), b...)
-	return u
-}
-
-// Beyond returns what t has and known, which may be nil, has not; ok is false if
-// that is nothing.
-func (t *Table) Beyond(known *Table) (news Table, ok bool) {
-	if known == nil {
-		return *t, true
-	}
-	if slices.Equal(t.Labels, known.Labels) && t.Histograms == known.Histograms && t.Starts == known.Starts {
-		return Table{}, false
-	}
-	news = Table{Tenant: t.Tenant, Metric: t.Metric}
-	rest := known.Labels
-	for _, l := range t.Labels {
-		for len(rest) > 0 && rest[0] < l {
-			rest = rest[1:]
-		}
-		if len(rest) == 0 || rest[0] != l {
-			news.Labels = append(news.Labels, l)
-		}
-	}
-	news.Histograms = t.Histograms && !known.Histograms
-	news.Starts = t.Starts && !known.Starts
-	return news, len(news.Labels) > 0 || news.Histograms || news.Starts
-}
-
-// mergeTables returns the union of two lists sorted by metric, whose tables it
-// leaves as they are.
-func mergeTables(known, news []*Table) []*Table {
-	out := make([]*Table, 0, len(known)+len(news))
-	for _, t := range news {
-		at, found := slices.BinarySearchFunc(known, t, compareTables)
-		out = append(out, known[:at]...)
-		known = known[at:]
-		if found {
-			u := known[0].Union(t)
-			t, known = &u, known[1:]
-		}
-		if n := len(out); n > 0 && compareTables(out[n-1], t) == 0 { // Two edits' news of one table.
-			u := out[n-1].Union(t)
-			out[n-1] = &u
-			continue
-		}
-		out = append(out, t)
-	}
-	return append(out, known...)
-}
-
-// TableEdit is one row of the tables: what one edit added to a table.
-type TableEdit struct {
-	Table
-	Changed int64 // Version of the edit.
-	Sum     uint32
-}
-
-// TablesState is what the rows of tables must add up to.
-type TablesState struct {
-	Rows     int64
-	Digest   uint32
-	Complete bool // They tell of every live file.
-}
-
-func (s TablesState) Checksum() uint32 {
-	var c checksumFields
-	c.Numbers(s.Rows, int64(s.Digest), flagNumber(s.Complete))
-	return c.Sum()
-}
-
-func (s *TablesState) Add(f TableEdit) {
-	s.Rows++
-	s.Digest += f.Sum
-}
-
-// Shared returns t with texts that are one copy and nobody else's memory.
-func (t Table) Shared() Table {
-	t.Tenant, t.Metric = series.Tenant(interned(string(t.Tenant))), interned(t.Metric)
-	var labels []string
-	for _, l := range t.Labels {
-		labels = append(labels, interned(l))
-	}
-	t.Labels = labels
-	return t
-}
-
-// Finding is one thing that should not be.
-type Finding struct {
-	File string // ID of the file it is about, if it is about one.
-	What string // For people.
-}
-
-// DeletedFile is a file that an edit removed.
-type DeletedFile struct {
-	File
-	At      int64 // Time of the removal in milliseconds.
-	Version int64 // Of the commit that removed it.
-}
-
-// Sighting is one thing that a metric was said to mean, and when.
-type Sighting struct {
-	series.Metadata
-	First int64 // Milliseconds.
-	Last  int64 // Milliseconds; may be behind by Options.MetadataSeenEvery.
-}
-
-// OrphanCandidate is an object that no file of the catalog, live or removed, names. No
-// edit can add it any more, so it can be removed when it has been one for long
-// enough.
-type OrphanCandidate struct {
-	Name string
-	At   int64 // When it was recorded, in milliseconds.
-}
-
-func (s *OrphanCandidate) Checksum() uint32 {
-	c := newChecksum()
-	c.Text(s.Name)
-	c.Numbers(s.At)
-	return c.Sum()
-}
-
-// Quarantined is a live file that was found damaged.
-type Quarantined struct {
-	ID   string // Of the file.
-	Name string // Of its object.
-	What string // What was found first, for people.
-	At   int64  // When, in milliseconds.
-}
-
-func (q *Quarantined) Checksum() uint32 {
-	c := newChecksum()
-	c.Text(q.ID, q.What)
-	c.Numbers(q.At)
-	return c.Sum()
-}
-
-// Totals are the sums over all files.
-type Totals struct {
-	LiveFiles, LiveBytes       int64
-	RemovedFiles, RemovedBytes int64 // Removed and not purged yet.
-}
+// interned returns the one copy of texts that many files have in common.
+func interned(s string) string { return unique.Make(s).Value() }

@@ -1,6 +1,7 @@
-package catalog
+package manifest
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"math"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/rowsum"
 	"herringbone/storage/series"
 )
 
@@ -66,6 +68,22 @@ func (t *Tombstone) HidesSeries(ls labels.Labels) bool {
 func (t *Tombstone) Hides(f *File) bool {
 	return t.Tenant == f.Tenant && t.Seq > f.Seq && t.Seq > f.Clean && t.MinT <= f.MaxT && t.MaxT >= f.MinT &&
 		f.namesMayMatch(t.Matchers) && series.KeyMayMatch(f.Partition, t.Matchers)
+}
+
+// Key identifies a request. Version 0.4.0 asks for a flush without the ID, so the key is then what the request selects.
+func (t *Tombstone) Key() string {
+	if t.ID != "" {
+		return t.ID
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %d %d %v", t.Tenant, t.MinT, t.MaxT, t.Matchers)))
+}
+
+// AllSeries is the only matcher of the request that erases a tenant.
+var AllSeries = labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")
+
+// Erases reports whether t is the request that erases its tenant, or equivalent to it.
+func (t *Tombstone) Erases() bool {
+	return t.MinT == math.MinInt64 && t.MaxT == math.MaxInt64 && len(t.Matchers) == 1 && t.Matchers[0].String() == AllSeries.String()
 }
 
 // Purge says that an edit's outputs lack rows that a tombstone hid.
@@ -130,7 +148,7 @@ func matchersFault(list []*labels.Matcher) string {
 // Checksum is what the row carries, and what a live one adds to the digest of
 // all. It is over the matchers, not over the JSON that they are stored as.
 func (t *Tombstone) Checksum() uint32 {
-	c := newChecksum()
+	c := rowsum.New()
 	c.Text(t.ID, string(t.Tenant), string(t.Cause), t.Rule)
 	collectMatchers(&c, t.Matchers)
 	c.Numbers(int64(len(t.Except)))
@@ -141,7 +159,7 @@ func (t *Tombstone) Checksum() uint32 {
 	return c.Sum()
 }
 
-func collectMatchers(c *checksumFields, list []*labels.Matcher) {
+func collectMatchers(c *rowsum.Fields, list []*labels.Matcher) {
 	c.Numbers(int64(len(list)))
 	for _, m := range list {
 		c.Text(m.Name, m.Type.String(), m.Value)
@@ -168,7 +186,7 @@ type TombstonesState struct {
 }
 
 func (s TombstonesState) Checksum() uint32 {
-	var c checksumFields
+	var c rowsum.Fields
 	c.Numbers(s.Live, int64(s.Digest), s.Version)
 	return c.Sum()
 }

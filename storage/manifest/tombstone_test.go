@@ -1,4 +1,4 @@
-package catalog
+package manifest
 
 import (
 	"math"
@@ -11,6 +11,9 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/storage/series"
 )
+
+// secondDay is a file that covers all of 2 January 1970.
+var secondDay = File{ID: "a", Tenant: series.DefaultTenant, Kind: Samples, Day: 1, Days: 1, MinT: series.DayMillis, MaxT: 2*series.DayMillis - 1}
 
 func testMatcher(op labels.MatchType, name, value string) *labels.Matcher {
 	return labels.MustNewMatcher(op, name, value)
@@ -46,7 +49,7 @@ func TestHidesSeries(t *testing.T) {
 
 // A tombstone may hide rows of a file from its first to its last millisecond.
 func TestHidesFilesThatItMeets(t *testing.T) {
-	f := sampleFile("a", 1)
+	f := secondDay
 	f.Seq = 3
 	for _, tt := range []struct {
 		minT, maxT int64
@@ -96,8 +99,8 @@ func TestMaskOf(t *testing.T) {
 
 // TestNoTombstones: a tenant without tombstones pays nothing for its masks.
 func TestNoTombstones(t *testing.T) {
-	f := sampleFile("a", 1)
-	other := sampleTombstone("x")
+	f := secondDay
+	other := Tombstone{ID: "x", Tenant: "other", Cause: Deleted, MinT: math.MinInt64, MaxT: math.MaxInt64}
 	s := (&Snapshot{}).Apply(Change{Version: 2, Add: []*File{&f}, Tombstones: []*Tombstone{&other}})
 	if n := testing.AllocsPerRun(100, func() {
 		if s.Mask(&f) != nil {

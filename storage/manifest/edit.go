@@ -1,4 +1,4 @@
-package catalog
+package manifest
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
@@ -20,10 +21,6 @@ var ErrConflict = series.Errorf(series.ErrInvalid, "catalog conflict")
 // ErrUnchanged is wrapped by every error after which the catalog is certainly
 // unchanged: nothing names the objects that were to be added.
 var ErrUnchanged = errors.New("the catalog is unchanged")
-
-// ErrUnavailable: the catalog's database cannot be reached now. Errors that wrap it wrap
-// series.ErrOverload too.
-var ErrUnavailable = errors.New("the catalog database is unavailable")
 
 // Edit is one change of the catalog, applied whole or not at all.
 type Edit struct {
@@ -73,8 +70,8 @@ type Edit struct {
 	Register *Registration
 	// Erase, if not nil, is all that the edit does.
 	Erase *Erasure
-
-	layout *Layout // See SetLayout.
+	// Layout, if not nil, is stored with the position of ShardsLog. Catalog.SetLayout sets both.
+	Layout *Layout
 }
 
 // WALPosition says that everything in the segments up to and including Segment
@@ -171,9 +168,6 @@ func (e *Edit) validateTombstones() error {
 	}
 	return nil
 }
-
-// ErrUnknown: the catalog knows nothing of that id.
-var ErrUnknown = series.Errorf(series.ErrInvalid, "not found in the catalog")
 
 // Apply returns the snapshot after ch. It copies only the parts that ch touches
 // and, of the sets they are in, the list of parts.
@@ -286,9 +280,44 @@ type Change struct {
 	Version     int64
 	Add, Remove []*File
 	Flushed     bool          // What is added was in the memory of this process, where reads found it.
-	Logs        []WALPosition // Of ofCluster: those that may have changed.
+	Logs        []WALPosition // Of IsShardLog: those that may have changed.
 	Layout      *Layout       // nil: unchanged.
 	Facts       []TableEdit
 	Complete    bool         // Tables became complete.
 	Tombstones  []*Tombstone // As they are now: added, with more purged, or lifted. In this order.
+}
+
+// Flush identifies the writes that one flush has stored. A segment number cannot do that, because the copies of a segment
+// on replicas and in disk snapshots can differ. storage/wal/FORMAT.md describes how it is used.
+type Flush struct {
+	Segment uint64 `json:"segment"`
+	// Frames has the number of the last frame of each origin, which is the random ID of the writing process.
+	Frames map[uint64]uint64 `json:"frames,omitempty"`
+	// Until is when the segment stopped accepting writes, in Unix milliseconds, or 0 if that is unknown.
+	Until int64 `json:"until,omitempty"`
+	// Through is the WAL position that the flush committed, and Version the commit's. The catalog sets both.
+	Through uint64 `json:"through"`
+	Version int64  `json:"version"`
+}
+
+// Erasure removes a deleted tenant from the catalog, as part of an Edit that does nothing else. Its files are removed and
+// later garbage-collected. Its tables, label fields, metadata and delete requests are dropped, and only UsageWithDeleted returns its usage.
+type Erasure struct {
+	Tenant series.Tenant
+	// Request is the ID of the delete request that covers all of the tenant's samples. It is the only one that is kept,
+	// because recovery must not bring those samples back.
+	Request string
+}
+
+// KnownDeletes are the delete requests that some unflushed samples are known not to undo.
+type KnownDeletes struct {
+	Through int64                // All up to this version.
+	Flushed map[string]time.Time // When the samples were flushed for later ones, by Tombstone.Key.
+}
+
+// FlushedFor reports whether a request is in Flushed.
+func (k *KnownDeletes) FlushedFor(t Tombstone) bool {
+	_, found := k.Flushed[t.ID]
+	t.ID = ""
+	return found || k.Flushed[t.Key()].UnixMilli() >= t.Created
 }

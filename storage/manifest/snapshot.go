@@ -1,4 +1,4 @@
-package catalog
+package manifest
 
 import (
 	"cmp"
@@ -33,9 +33,9 @@ type Snapshot struct {
 	tombstonesState TombstonesState
 
 	fields      map[series.Tenant]Fields
-	fieldsState accessState
+	fieldsState FieldsState
 
-	logs    map[string]uint64 // Those of ofCluster: the last segment that files hold.
+	logs    map[string]uint64 // Those of IsShardLog: the last segment that files hold.
 	layout  *Layout           // nil: it was never changed.
 	history history
 }
@@ -366,8 +366,8 @@ func ShardDir(shard int) string {
 	return fmt.Sprint("wal-replicas-", shard)
 }
 
-// ofCluster reports whether a log is that of a cluster's shards, not of one node.
-func ofCluster(log string) bool { return log == replicas || strings.HasPrefix(log, replicas+"/") }
+// IsShardLog reports whether a WAL is shared by the replicas of a shard, rather than private to one node.
+func IsShardLog(log string) bool { return log == replicas || strings.HasPrefix(log, replicas+"/") }
 
 // MostShards is how many there may be.
 const MostShards = 255
@@ -389,12 +389,16 @@ func (s Shards) Segment() uint64 {
 	return n
 }
 
-func shardsOf(segment uint64) Shards {
+// ShardsAt is the inverse of Shards.Segment.
+func ShardsAt(segment uint64) Shards {
 	if segment == 0 { // It was never changed.
 		return Shards{From: 1, Count: 1}
 	}
 	return Shards{Epoch: segment >> 17, From: int(segment >> 8 & 0xff), Count: int(segment & 0xff), Closed: segment>>16&1 == 0}
 }
+
+// Position returns the last segment of a cluster's WAL that files hold, or 0.
+func (s *Snapshot) Position(log string) uint64 { return s.logs[log] }
 
 // ShardFlushed is the last segment of a shard's log that files hold, with all before it; 0
 // if there is none.
