@@ -247,7 +247,7 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./remote/election ./remote/forward ./remote/pipeline \
 	./ring ./rules ./sql/pgwire ./storage ./storage/backup \
 	./storage/block ./storage/bucket ./storage/bucket/cache ./storage/bucket/owner ./storage/catalog ./storage/head ./storage/limits \
-	./storage/queries ./storage/rebuild ./storage/wal ./internal/work
+	./storage/queries ./storage/read ./storage/rebuild ./storage/wal ./internal/work
 RACE_E2E := TestReload TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries
 
 # Tests that need an emulator, slow tests with one client at a time, and large variants of other tests.

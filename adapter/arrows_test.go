@@ -18,13 +18,13 @@ const module = "herringbone/"
 // Beside that, a service imports no other service; package tests may use anything.
 var order = []string{
 	// The words that all share, and what knows nothing of samples.
-	"internal/human", "internal/stall", "internal/fsys", "internal/work", "internal/instrument",
+	"internal/human", "internal/rowsum", "internal/stall", "internal/fsys", "internal/work", "internal/instrument",
 	"storage/series", "storage/status", "storage/aggregate", "storage/usage", "storage/queries",
-	"storage/restrict", "storage/limits",
+	"storage/restrict", "storage/limits", "storage/manifest",
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
 	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog", "storage/wal",
-	"storage/head", "storage", "storage/backup", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
+	"storage/head", "storage/read", "storage", "storage/backup", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
 	// Services.
 	"remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",

@@ -10,8 +10,8 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/internal/human"
-	"herringbone/storage"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -115,7 +115,7 @@ func (e freedEstimate) shareOr(unknown float64) float64 {
 // estimateFreed estimates what some rules free of a raw file, if an aggregate takes the space of perAggregate samples.
 func (s surveyor) estimateFreed(ctx context.Context, f *manifest.File, state int, rules []*plan.Rule, draws int64, perAggregate float64) (e freedEstimate, err error) {
 	mask := s.selectiveMask(f, state)
-	err = eachWithFile(ctx, s, f, [][]int64{drawRows(f.Size, draws)}, func(index *storage.OpenFile, positions []int64) error {
+	err = eachWithFile(ctx, s, f, [][]int64{drawRows(f.Size, draws)}, func(index *read.OpenFile, positions []int64) error {
 		return index.Reader.SamplesAt(ctx, f.Size, positions, func(ls labels.Labels, samples *series.Samples, i int) {
 			last, made := samples.Len()-1, map[int64]bool{}
 			if t := samples.Times[i]; mask.Of(ls).Covers(t, t) {

@@ -11,10 +11,10 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -117,7 +117,7 @@ func (s surveyor) findDuplicates(ctx context.Context, newer, files []*manifest.F
 	weight, passed := float64(sum)/float64(len(points)), int64(0)
 	for _, f := range newer {
 		n, _ := slices.BinarySearch(points, passed+f.Rows)
-		err := eachWithFile(ctx, s, f, points[:n], func(index *storage.OpenFile, point int64) error {
+		err := eachWithFile(ctx, s, f, points[:n], func(index *read.OpenFile, point int64) error {
 			scan := newTimeScan(index)
 			defer scan.close()
 			return index.EachRefIn(ctx, point-passed, point-passed+1, func(ref block.Ref) error {
@@ -134,7 +134,7 @@ func (s surveyor) findDuplicates(ctx context.Context, newer, files []*manifest.F
 	}
 	for _, f := range files {
 		wanted := slices.DeleteFunc(s.visibleIn(f, drawn), func(r *drawnRow) bool { return r.duplicate || !mayRepeat(r.file, f) })
-		err := eachWithFile(ctx, s, f, wanted, func(index *storage.OpenFile, r *drawnRow) error {
+		err := eachWithFile(ctx, s, f, wanted, func(index *read.OpenFile, r *drawnRow) error {
 			_, _, err := s.findIn(ctx, index, r)
 			return err
 		})
@@ -176,7 +176,7 @@ func (e fileError) Error() string {
 func (e fileError) Unwrap() error { return e.err }
 
 // eachWithFile opens a file unless there are no items.
-func eachWithFile[T any](ctx context.Context, s surveyor, f *manifest.File, items []T, fn func(*storage.OpenFile, T) error) error {
+func eachWithFile[T any](ctx context.Context, s surveyor, f *manifest.File, items []T, fn func(*read.OpenFile, T) error) error {
 	if len(items) == 0 {
 		return nil
 	}
@@ -195,7 +195,7 @@ func eachWithFile[T any](ctx context.Context, s surveyor, f *manifest.File, item
 
 // findIn reports whether a file has a raw sample, which it returns, or a visible aggregate for the series and time of a row. If so, it
 // marks the row.
-func (s surveyor) findIn(ctx context.Context, index *storage.OpenFile, r *drawnRow) (sample series.Samples, found bool, err error) {
+func (s surveyor) findIn(ctx context.Context, index *read.OpenFile, r *drawnRow) (sample series.Samples, found bool, err error) {
 	var ref block.Ref
 	err = index.Match(ctx, &series.Query{Matchers: r.matchers, MinT: r.t, MaxT: r.t}, func(e block.Entry) bool {
 		if labels.Equal(e.TemporaryLabels(), r.labels) {

@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -35,7 +35,7 @@ func (s *surveyor) pinned(f *manifest.File) bool {
 // lookUp appends what some files have for rows to versions.
 func (s *surveyor) lookUp(ctx context.Context, files []*manifest.File, rows []*drawnRow, versions map[*drawnRow][]version) error {
 	for _, f := range files {
-		err := eachWithFile(ctx, *s, f, s.visibleIn(f, rows), func(index *storage.OpenFile, r *drawnRow) error {
+		err := eachWithFile(ctx, *s, f, s.visibleIn(f, rows), func(index *read.OpenFile, r *drawnRow) error {
 			sample, found, err := s.findIn(ctx, index, r)
 			if found && (sample.Len() > 0 || r.sample.HistogramAt(0) == nil) {
 				versions[r] = append(versions[r], version{f, sample, s.pinned(f)})
@@ -122,7 +122,7 @@ func (r *repeat) add(own version, older, newer []version, share float64) (overwr
 
 // draw returns random rows of a file, each with a probability in proportion to its size.
 func (s *surveyor) draw(ctx context.Context, f *manifest.File, n int64) (drawn []*drawnRow, err error) {
-	err = eachWithFile(ctx, *s, f, [][]int64{drawRows(f.Size, n)}, func(index *storage.OpenFile, positions []int64) error {
+	err = eachWithFile(ctx, *s, f, [][]int64{drawRows(f.Size, n)}, func(index *read.OpenFile, positions []int64) error {
 		return index.Reader.SamplesAt(ctx, f.Size, positions, func(ls labels.Labels, samples *series.Samples, i int) {
 			r := newDrawnRow(f, ls.Copy(), samples.Times[i])
 			r.sample.AppendRange(samples, i, i+1)

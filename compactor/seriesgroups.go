@@ -13,10 +13,10 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -79,13 +79,13 @@ func (c *groupCache) sweep(unused time.Duration) {
 func hasIndex(f *manifest.File) bool { return f.Kind == manifest.Samples || f.Kind.Resolution() > 0 }
 
 // openIndex opens the series index of a file of samples or aggregates.
-func openIndex(ctx context.Context, b bucket.Bucket, f *manifest.File) (index *storage.OpenFile, closeIndex func(), err error) {
+func openIndex(ctx context.Context, b bucket.Bucket, f *manifest.File) (index *read.OpenFile, closeIndex func(), err error) {
 	o, err := bucket.OpenSized(ctx, b, f.Name, f.Size)
 	if err != nil {
 		return nil, nil, err
 	}
 	closeIndex = func() { _ = o.Close() } // It was only read.
-	opened, err := storage.OpenObject(o, f)
+	opened, err := read.OpenObject(o, f)
 	if err != nil {
 		closeIndex()
 		return nil, nil, err

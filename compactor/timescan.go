@@ -3,9 +3,9 @@ package compactor
 import (
 	"math"
 
-	"herringbone/storage"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -16,7 +16,7 @@ type timeScan struct {
 	buffer     series.Samples
 }
 
-func newTimeScan(f *storage.OpenFile) *timeScan {
+func newTimeScan(f *read.OpenFile) *timeScan {
 	if f.Reader != nil {
 		return &timeScan{samples: f.Reader.Scan(math.MinInt64, math.MaxInt64)}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -230,13 +231,7 @@ func (s *Store) unflushedExemplars(ctx context.Context, t series.Tenant, minT, m
 		return nil, fmt.Errorf("select unflushed exemplars: %w", err)
 	}
 	defer view.Close()
-	found := exemplarUnion{}
-	for _, g := range view.Generations {
-		if m := g.Tenant(t); m != nil {
-			found.addMemory(m, minT, maxT, sets)
-		}
-	}
-	return found.sorted(), nil
+	return read.ExemplarsInMemory(view, t, minT, maxT, sets...), nil
 }
 
 // unflushedLabels is LabelValues for what is in the memory of this node, or LabelNames if
@@ -247,15 +242,11 @@ func (s *Store) unflushedLabels(ctx context.Context, t series.Tenant, name strin
 		return nil, fmt.Errorf("read unflushed labels: %w", err)
 	}
 	defer view.Close()
-	ask := labelValuesLookup(ctx, name)
-	if name == "" {
-		ask = labelNamesLookup(ctx)
-	}
-	lists, err := askAll(ask.ofView(ctx, view, t, q))
+	list, err := read.LabelsInMemory(ctx, view, t, name, q)
 	if err != nil {
 		return nil, fmt.Errorf("read unflushed labels: %w", err)
 	}
-	return mergeStrings(lists), nil
+	return list, nil
 }
 
 // unflushedTables is Tables for what is in the memory of this node.

@@ -16,6 +16,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -281,7 +282,7 @@ type hidden struct {
 
 // hiddenIn tells what t hides in one file and mask, of the tombstones before it,
 // does not.
-func hiddenIn(ctx context.Context, opened *FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (h hidden, err error) {
+func hiddenIn(ctx context.Context, opened *read.FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (h hidden, err error) {
 	if !t.Hides(f) {
 		return hidden{}, nil
 	}
@@ -306,7 +307,7 @@ func hiddenIn(ctx context.Context, opened *FileCache, f *manifest.File, t *manif
 // countIn counts the rows or exemplars of one file that t hides and mask does
 // not. Indexes answer where series lie whole inside its range; otherwise samples
 // are read.
-func countIn(ctx context.Context, opened *FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (int64, error) {
+func countIn(ctx context.Context, opened *read.FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (int64, error) {
 	if f.Kind == manifest.Exemplars {
 		return hiddenExemplars(ctx, opened, f, t, mask)
 	}
@@ -319,7 +320,7 @@ func countIn(ctx context.Context, opened *FileCache, f *manifest.File, t *manife
 }
 
 // hiddenRows counts the rows of an open file that t hides and mask does not.
-func hiddenRows(ctx context.Context, o *OpenFile, t *manifest.Tombstone, mask manifest.Mask) (rows int64, err error) {
+func hiddenRows(ctx context.Context, o *read.OpenFile, t *manifest.Tombstone, mask manifest.Mask) (rows int64, err error) {
 	read := hiddenSamples(o, t)
 	if o.Aggregates != nil {
 		read = hiddenBuckets(o, t)
@@ -342,7 +343,7 @@ func hiddenRows(ctx context.Context, o *OpenFile, t *manifest.Tombstone, mask ma
 	return rows, cmp.Or(err, readErr, ctx.Err())
 }
 
-func hiddenSamples(o *OpenFile, t *manifest.Tombstone) func(block.Ref, manifest.Mask) (int64, error) {
+func hiddenSamples(o *read.OpenFile, t *manifest.Tombstone) func(block.Ref, manifest.Mask) (int64, error) {
 	var samples series.Samples
 	return func(r block.Ref, own manifest.Mask) (int64, error) {
 		scan := o.Reader.Scan(t.MinT, t.MaxT)
@@ -356,7 +357,7 @@ func hiddenSamples(o *OpenFile, t *manifest.Tombstone) func(block.Ref, manifest.
 	}
 }
 
-func hiddenBuckets(o *OpenFile, t *manifest.Tombstone) func(block.Ref, manifest.Mask) (int64, error) {
+func hiddenBuckets(o *read.OpenFile, t *manifest.Tombstone) func(block.Ref, manifest.Mask) (int64, error) {
 	var buckets aggregate.Buckets
 	return func(r block.Ref, own manifest.Mask) (n int64, err error) {
 		buckets.Reset()
@@ -373,14 +374,14 @@ func hiddenBuckets(o *OpenFile, t *manifest.Tombstone) func(block.Ref, manifest.
 	}
 }
 
-func hiddenExemplars(ctx context.Context, opened *FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (n int64, err error) {
+func hiddenExemplars(ctx context.Context, opened *read.FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (n int64, err error) {
 	x, err := opened.Exemplars(ctx, f)
 	if err != nil {
 		return 0, err
 	}
 	for _, e := range x.Select(t.MinT, t.MaxT, t.Matchers) {
 		if t.HidesSeries(e.Labels) {
-			n += int64(len(visibleExemplars(&e, mask)))
+			n += int64(len(read.VisibleExemplars(&e, mask)))
 		}
 	}
 	return n, nil

@@ -18,11 +18,7 @@
 // # Reads
 //
 // A query takes memory first and the catalog's snapshot second (view.go), so that a sample in motion
-// between them is seen once or twice, never zero times. Series are found by indexes alone (select.go);
-// the catalog prunes files before one is opened (filecache.go keeps them open). Samples are decoded when
-// the caller asks for a series; what is in several places is put together by series.Merge, and rows that
-// tombstones hide are cut out. Where compaction made aggregates, aggregates.go returns them for the
-// time in which they tell of all samples of a series, and samples elsewhere. SQL reads files by itself:
+// between them is seen once or twice, never zero times. Package read does the rest. SQL reads files by itself:
 // Tables (tables.go), Unflushed (unflushed.go) and, after that, Snapshot tell it what there is.
 //
 // # Deletes

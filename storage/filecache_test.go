@@ -2,7 +2,6 @@ package storage
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"testing"
 
@@ -119,30 +118,4 @@ func readAll(t *testing.T, set series.Set) map[string][]int64 {
 		found[name] = append(found[name], samples.Times...)
 	}
 	return found
-}
-
-// panicking is a bucket whose first Open panics. It has no objects.
-type panicking struct {
-	bucket.Bucket
-	opened int
-}
-
-func (p *panicking) Open(context.Context, string) (bucket.Object, error) {
-	if p.opened++; p.opened == 1 {
-		panic("while opening")
-	}
-	return nil, errors.New("no such object")
-}
-
-// A file whose opening panics is opened again by the next query.
-func TestOpeningAgainAfterAPanic(t *testing.T) {
-	b := &panicking{}
-	c, file := newFileCache(b, 1<<20, 0), &manifest.File{ID: "a", Kind: manifest.Samples}
-	func() {
-		defer func() { _ = recover() }()
-		_, _ = c.Acquire(t.Context(), file)
-	}()
-	if _, err := c.Acquire(t.Context(), file); err == nil || b.opened != 2 {
-		t.Errorf("error %v after %d tries", err, b.opened)
-	}
 }

@@ -22,6 +22,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -219,7 +220,7 @@ func checkContents(ctx context.Context, o bucket.Object, file *manifest.File) er
 		_, err := block.OpenExemplars(o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
 		return err
 	}
-	opened, err := OpenObject(o, file)
+	opened, err := read.OpenObject(o, file)
 	if err != nil {
 		return err
 	}
@@ -373,14 +374,14 @@ func (f *checker) cutFiles() map[manifest.File][]*manifest.File {
 // checkPair reports how many series are in both files at the same time, and
 // names the first.
 func (f *checker) checkPair(ctx context.Context, a, b *manifest.File) error {
-	var pair [2]*OpenFile
+	var pair [2]*read.OpenFile
 	for i, file := range []*manifest.File{a, b} {
 		o, err := f.bucket.Open(ctx, file.Name)
 		if err != nil {
 			return fmt.Errorf("open %s: %w", file.Name, err)
 		}
 		defer o.Close()
-		if pair[i], err = OpenObject(o, file); err != nil {
+		if pair[i], err = read.OpenObject(o, file); err != nil {
 			return err
 		}
 	}
@@ -415,7 +416,7 @@ func (f *checker) checkPair(ctx context.Context, a, b *manifest.File) error {
 }
 
 // seriesOfPair returns the series of two files in the order of series.Compare, or none if their ranges are disjoint.
-func seriesOfPair(ctx context.Context, pair [2]*OpenFile) (left, right []block.Ref, err error) {
+func seriesOfPair(ctx context.Context, pair [2]*read.OpenFile) (left, right []block.Ref, err error) {
 	if overlap, err := block.SeriesRangesOverlap(ctx, pair[0].File, pair[1].File); err != nil || !overlap {
 		return nil, nil, err
 	}
@@ -427,7 +428,7 @@ func seriesOfPair(ctx context.Context, pair [2]*OpenFile) (left, right []block.R
 }
 
 // partsOverlap reports whether two files have a series at the same time. Aggregates of late samples may lie between older ones.
-func partsOverlap(pair [2]*OpenFile, left, right block.Ref) (bool, error) {
+func partsOverlap(pair [2]*read.OpenFile, left, right block.Ref) (bool, error) {
 	if overlap := left.MinT <= right.MaxT && left.MaxT >= right.MinT; !overlap || pair[0].Aggregates == nil {
 		return overlap, nil
 	}

@@ -19,6 +19,7 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -30,12 +31,14 @@ import (
 // files, Close. A store that is killed at any time loses nothing that Append
 // acknowledged.
 type Store struct {
+	*read.Reader
+
 	opts    Options                 // As at the start.
 	latest  atomic.Pointer[Options] // See Tune.
 	fs      fsys.FS
 	bucket  bucket.Bucket
 	catalog *catalog.Catalog
-	files   *FileCache
+	files   *read.FileCache
 	log     *slog.Logger
 	metrics *metrics
 	tenants *tenantMetrics
@@ -94,11 +97,12 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, o 
 	}
 	s := &Store{
 		opts: o, fs: fs, bucket: b, catalog: c, log: log, metrics: newMetrics(reg), known: head.NewRegistry(o.Limits),
-		files:   newFileCache(readBucket(b, o.MaxOpenFiles, reg), o.IndexCacheBytes, o.PageCacheBytes),
+		files:   read.NewFileCache(readBucket(b, o.MaxOpenFiles, reg), o.IndexCacheBytes, o.PageCacheBytes),
 		process: 1 + rand.Uint64N(1<<53), note: note{neighbours: o.Neighbours},
 		appenders: newAppenderPool(), woken: make(chan struct{}, 1), changed: make(chan struct{}), flushing: make(flushLock, 1),
 		setAside: make(chan struct{}, 1),
 	}
+	s.Reader = read.NewReader(s.files, read.Sources{View: s.readView, Snapshot: s.Snapshot, Shards: o.Others})
 	s.known.MayAdd = o.MayAdd
 	s.known.SetMost(o.maxSeriesBytes())
 	s.latest.Store(&o)

@@ -13,6 +13,7 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -141,7 +142,7 @@ const tablesToken = "tables"
 // of tables. It does so once, and reads the index of one file at a time. If a file is
 // damaged, it adds those of the others and tries again at the next start: a query for
 // that file is an error anyway.
-func backfillTables(ctx context.Context, c *catalog.Catalog, opened *FileCache, log *slog.Logger) error {
+func backfillTables(ctx context.Context, c *catalog.Catalog, opened *read.FileCache, log *slog.Logger) error {
 	snapshot := c.Snapshot()
 	if snapshot.TablesComplete() {
 		return nil
@@ -172,7 +173,7 @@ func backfillTables(ctx context.Context, c *catalog.Catalog, opened *FileCache, 
 	return nil
 }
 
-func backfillFile(ctx context.Context, opened *FileCache, f *manifest.File, found tableUnion) error {
+func backfillFile(ctx context.Context, opened *read.FileCache, f *manifest.File, found tableUnion) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/head"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -28,23 +29,22 @@ func (s *Store) Unflushed(ctx context.Context, t series.Tenant, q series.Query) 
 	return s.selectUnflushed(ctx, t, q, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
 }
 
-func (s *Store) selectUnflushed(ctx context.Context, t series.Tenant, q series.Query, ask askOthers) (series.Set, error) {
+func (s *Store) selectUnflushed(ctx context.Context, t series.Tenant, q series.Query, ask read.AskShards) (series.Set, error) {
 	view, err := s.unflushedView(ctx, t, ask)
 	if err != nil {
 		return nil, fmt.Errorf("select unflushed series: %w", err)
 	}
 	defer view.Close()
-	hits, err := memoryHits(ctx, view, t, q)
+	set, err := read.SelectInMemory(ctx, view, t, q)
 	if err != nil {
 		return nil, fmt.Errorf("select unflushed series: %w", err)
 	}
-	set := &seriesSet{files: s.files, query: q}
-	return set, set.merge(ctx, nil, hits)
+	return set, nil
 }
 
 // unflushedView returns what is in memory and not in files, for a caller who takes the snapshot
 // next. That is current then.
-func (s *Store) unflushedView(ctx context.Context, t series.Tenant, ask askOthers) (*head.View, error) {
+func (s *Store) unflushedView(ctx context.Context, t series.Tenant, ask read.AskShards) (*head.View, error) {
 	if ask == nil { // Another node is asking, and its layout decides which shards to read.
 		t = AllTenants
 	}
@@ -103,11 +103,9 @@ func (s *Store) UnflushedSince(ctx context.Context, t series.Tenant, since Memor
 		return c, nil
 	}
 	q.MinT, q.MaxT = c.Times[0].MinT, c.Times[len(c.Times)-1].MaxT
-	hits, err := memoryHits(ctx, view, t, q)
+	c.Set, err = read.SelectInMemory(ctx, view, t, q)
 	if err != nil {
 		return c, fmt.Errorf("select unflushed series: %w", err)
 	}
-	set := &seriesSet{files: s.files, query: q}
-	c.Set = set
-	return c, set.merge(ctx, nil, hits)
+	return c, nil
 }

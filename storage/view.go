@@ -8,11 +8,9 @@ import (
 
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
-
-// askOthers sends a read's request to Options.Others and returns their samples. With nil, only this node's memory is read.
-type askOthers func() ([]*head.Generation, error)
 
 // maxLooks bounds how often a reader looks again because tombstones came or went
 // between its look at memory and its look at the catalog, which are a few
@@ -31,7 +29,7 @@ const maxLooks = 100
 // read's question to Others, if there are any; what it returns is in the view.
 //
 // The caller closes the view of memory when it has found its series.
-func (s *Store) readView(ctx context.Context, t series.Tenant, ask askOthers) (*head.View, *manifest.Snapshot, error) {
+func (s *Store) readView(ctx context.Context, t series.Tenant, ask read.AskShards) (*head.View, *manifest.Snapshot, error) {
 	if err := s.current(ctx, t); err != nil {
 		return nil, nil, err
 	}
@@ -88,7 +86,7 @@ func (s *Store) current(ctx context.Context, t series.Tenant) error {
 
 // viewWithOthers returns what is in memory, here and elsewhere. What was flushed elsewhere before
 // that was asked is in the catalog's snapshot when it returns.
-func (s *Store) viewWithOthers(ctx context.Context, t series.Tenant, ask askOthers) (*head.View, error) {
+func (s *Store) viewWithOthers(ctx context.Context, t series.Tenant, ask read.AskShards) (*head.View, error) {
 	var theirs []*head.Generation
 	if ask != nil && s.AsksOthers(t) {
 		var err error

@@ -9,10 +9,10 @@ import (
 
 	"github.com/prometheus/prometheus/model/value"
 
-	"herringbone/storage"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -38,7 +38,7 @@ type part struct {
 
 // openedFile keeps the page that was read last, because series are read in file order.
 type openedFile struct {
-	*storage.OpenFile
+	*read.OpenFile
 	samples  *block.Scan // nil for downsampled data.
 	sequence int64
 }
@@ -63,7 +63,7 @@ func (w *rebuilder) withParts(ctx context.Context, f *foundFile, others []*found
 			}
 			return nil
 		}
-		return w.withFile(ctx, files[next], func(o *storage.OpenFile) error {
+		return w.withFile(ctx, files[next], func(o *read.OpenFile) error {
 			file := &openedFile{OpenFile: o, sequence: files[next].sequence}
 			if o.Reader != nil {
 				file.samples = o.Reader.Scan(f.MinT, f.MaxT)

@@ -12,11 +12,11 @@ import (
 	promlabels "github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
 
-	"herringbone/storage"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -180,7 +180,7 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (err error) {
 	if f.Kind == manifest.Exemplars {
 		return f.Validate()
 	}
-	opened, err := storage.OpenObject(o, &f.File)
+	opened, err := read.OpenObject(o, &f.File)
 	if err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (err error) {
 }
 
 // withFile calls use with the index of a file that has been examined.
-func (w *rebuilder) withFile(ctx context.Context, f *foundFile, use func(*storage.OpenFile) error) (err error) {
+func (w *rebuilder) withFile(ctx context.Context, f *foundFile, use func(*read.OpenFile) error) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -212,7 +212,7 @@ func (w *rebuilder) withFile(ctx context.Context, f *foundFile, use func(*storag
 		return err
 	}
 	defer func() { err = errors.Join(err, o.Close()) }()
-	opened, err := storage.OpenObject(o, &f.File)
+	opened, err := read.OpenObject(o, &f.File)
 	if err != nil {
 		return err
 	}
@@ -221,7 +221,7 @@ func (w *rebuilder) withFile(ctx context.Context, f *foundFile, use func(*storag
 
 // complete finds the partition key of a file whose name has only its beginning: that of any of
 // its series.
-func (w *rebuilder) complete(ctx context.Context, f *foundFile, opened *storage.OpenFile) error {
+func (w *rebuilder) complete(ctx context.Context, f *foundFile, opened *read.OpenFile) error {
 	template, ok := w.templates[f.Tenant]
 	if !ok {
 		template = series.DefaultTemplate()

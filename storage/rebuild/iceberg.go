@@ -10,8 +10,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"herringbone/storage"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -68,7 +68,7 @@ func (w *rebuilder) recoverTenantFields(ctx context.Context, t series.Tenant, fi
 // eachLayout calls visit with the label columns of each Iceberg-compatible file, and the labels in its __labels__ map.
 func (w *rebuilder) eachLayout(ctx context.Context, files []*foundFile, visit func(f *foundFile, columns []series.Field, mapped []string)) error {
 	for _, f := range files {
-		err := w.withFile(ctx, f, func(opened *storage.OpenFile) error {
+		err := w.withFile(ctx, f, func(opened *read.OpenFile) error {
 			l, err := opened.Layout(ctx)
 			if err != nil {
 				return err

@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"herringbone/storage"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 )
 
 // tables is what files hold, by tenant and metric.
@@ -32,7 +32,7 @@ func (w *rebuilder) readTables(ctx context.Context) error {
 			continue
 		}
 		g.Go(func() error {
-			return w.withFile(ctx, f, func(opened *storage.OpenFile) error {
+			return w.withFile(ctx, f, func(opened *read.OpenFile) error {
 				metrics, err := opened.Metrics(ctx)
 				mu.Lock()
 				defer mu.Unlock()

@@ -1,4 +1,4 @@
-package storage
+package read
 
 import (
 	"context"
@@ -22,9 +22,9 @@ import (
 
 // Select implements series.Source. It finds series by indexes alone; samples are
 // read when Series.Read asks for them.
-func (s *Store) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
-	set := &seriesSet{files: s.files, query: q, trace: series.TraceOf(ctx).Begin(q), readsAll: true}
-	if err := s.findSeries(ctx, t, q, set, nil); err != nil {
+func (r *Reader) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
+	set := &seriesSet{files: r.files, query: q, trace: series.TraceOf(ctx).Begin(q), readsAll: true}
+	if err := r.findSeries(ctx, t, q, set, nil); err != nil {
 		return nil, errors.Join(fmt.Errorf("select series: %w", err), set.Close())
 	}
 	return set, nil
@@ -32,8 +32,8 @@ func (s *Store) Select(ctx context.Context, t series.Tenant, q series.Query) (se
 
 // findSeries fills set with samples and with aggregates of the resolutions that uses,
 // which may be nil, says yes to.
-func (s *Store) findSeries(ctx context.Context, t series.Tenant, q series.Query, set *seriesSet, uses func(resolution int64) bool) error {
-	view, snapshot, err := s.readView(ctx, t, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
+func (r *Reader) findSeries(ctx context.Context, t series.Tenant, q series.Query, set *seriesSet, uses func(resolution int64) bool) error {
+	view, snapshot, err := r.from.View(ctx, t, func() ([]*head.Generation, error) { return r.from.Shards.Select(ctx, t, q) })
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package storage
+package read
 
 import (
 	"container/list"
@@ -42,15 +42,15 @@ const (
 	openFileBytes = 512
 )
 
-// newFileCache returns a cache of at most limit bytes of indexes and, if pageBytes is
+// NewFileCache returns a cache of at most limit bytes of indexes and, if pageBytes is
 // not 0, of decoded pages beside them.
-func newFileCache(b bucket.Bucket, limit, pageBytes int64) *FileCache {
+func NewFileCache(b bucket.Bucket, limit, pageBytes int64) *FileCache {
 	f := &FileCache{bucket: b, indexes: block.NewIndexCache(0), open: map[string]*OpenFile{}, recent: list.New()}
 	f.Resize(limit, pageBytes)
 	return f
 }
 
-// Resize changes the bounds of newFileCache. Files that are open when the cache of pages is
+// Resize changes the bounds of NewFileCache. Files that are open when the cache of pages is
 // turned on use it when they are opened again.
 func (f *FileCache) Resize(limit, pageBytes int64) {
 	f.mu.Lock()

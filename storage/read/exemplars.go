@@ -1,4 +1,4 @@
-package storage
+package read
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 )
 
 // SelectExemplars implements series.ExemplarSource: memory first, then files.
-func (s *Store) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
-	view, snapshot, err := s.readView(ctx, t, func() ([]*head.Generation, error) { return s.opts.Others.Exemplars(ctx, t, minT, maxT, sets...) })
+func (r *Reader) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
+	view, snapshot, err := r.from.View(ctx, t, func() ([]*head.Generation, error) { return r.from.Shards.Exemplars(ctx, t, minT, maxT, sets...) })
 	if err != nil {
 		return nil, fmt.Errorf("select exemplars: %w", err)
 	}
@@ -26,13 +26,13 @@ func (s *Store) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT
 		}
 	}
 	for _, f := range snapshot.Files(t, manifest.Exemplars, minT, maxT) {
-		x, err := s.files.Exemplars(ctx, f)
+		x, err := r.files.Exemplars(ctx, f)
 		if err != nil {
 			return nil, fmt.Errorf("select exemplars: %w", err)
 		}
 		mask := snapshot.Mask(f)
 		for _, e := range x.Select(minT, maxT, sets...) {
-			if list := visibleExemplars(&e, mask); len(list) > 0 {
+			if list := VisibleExemplars(&e, mask); len(list) > 0 {
 				found.add(e.Labels, list)
 			}
 		}
@@ -81,9 +81,9 @@ func (u exemplarUnion) sorted() []series.ExemplarSeries {
 	return out
 }
 
-// visibleExemplars returns the exemplars that the mask of their file does not
+// VisibleExemplars returns the exemplars that the mask of their file does not
 // hide.
-func visibleExemplars(e *series.ExemplarSeries, mask manifest.Mask) []series.Exemplar {
+func VisibleExemplars(e *series.ExemplarSeries, mask manifest.Mask) []series.Exemplar {
 	if mask == nil {
 		return e.Exemplars
 	}

@@ -1,4 +1,4 @@
-package storage
+package read
 
 import (
 	"cmp"
@@ -17,8 +17,8 @@ import (
 
 // Resolutions implements aggregate.Source from the catalog and, where samples were dropped,
 // from the files that are left of them.
-func (s *Store) Resolutions(ctx context.Context, t series.Tenant, q series.Query) ([]aggregate.Resolution, error) {
-	snapshot := s.catalog.Snapshot()
+func (r *Reader) Resolutions(ctx context.Context, t series.Tenant, q series.Query) ([]aggregate.Resolution, error) {
+	snapshot := r.from.Snapshot()
 	var found []aggregate.Resolution
 	for _, kind := range snapshot.Kinds(t) {
 		if kind.Resolution() == 0 {
@@ -31,7 +31,7 @@ func (s *Store) Resolutions(ctx context.Context, t series.Tenant, q series.Query
 				continue
 			}
 			var err error
-			if dropped, err = s.tells(ctx, snapshot, f, &q); err != nil {
+			if dropped, err = r.tells(ctx, snapshot, f, &q); err != nil {
 				return nil, fmt.Errorf("look up downsampled data: %w", err)
 			}
 			if dropped {
@@ -48,12 +48,12 @@ func (s *Store) Resolutions(ctx context.Context, t series.Tenant, q series.Query
 
 // tells reports whether a file of aggregates has samples of a matching series in the
 // query's range. Mostly the first series tells.
-func (s *Store) tells(ctx context.Context, snapshot *manifest.Snapshot, f *manifest.File, q *series.Query) (bool, error) {
-	open, err := s.files.Acquire(ctx, f)
+func (r *Reader) tells(ctx context.Context, snapshot *manifest.Snapshot, f *manifest.File, q *series.Query) (bool, error) {
+	open, err := r.files.Acquire(ctx, f)
 	if err != nil {
 		return false, err
 	}
-	defer s.files.Release(open)
+	defer r.files.Release(open)
 	mask := snapshot.Mask(f)
 	lastEnd := min(q.MaxT, math.MaxInt64-f.Kind.Resolution()) + f.Kind.Resolution() // Of a bucket that MaxT is in.
 	scan := open.Aggregates.Scan(aggregate.First, q.MinT, lastEnd)
@@ -81,14 +81,14 @@ func (s *Store) tells(ctx context.Context, snapshot *manifest.Snapshot, f *manif
 
 // SelectAggregates implements aggregate.Source. Which of a series'
 // samples are replaced by aggregates is decided at once, by indexes: see chooseRanges.
-func (s *Store) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
+func (r *Reader) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
 	if q.Resolution <= 0 {
 		return nil, series.Errorf(series.ErrInvalid, "select downsampled data: resolution must be positive, got %d ms", q.Resolution)
 	}
 	set := &aggregateSet{resolution: q.Resolution, columns: q.Columns}
-	set.seriesSet = &seriesSet{files: s.files, query: q.Query, trace: series.TraceOf(ctx).Begin(q.Query)}
+	set.seriesSet = &seriesSet{files: r.files, query: q.Query, trace: series.TraceOf(ctx).Begin(q.Query)}
 	set.minT, set.maxT = inner(q.MinT, q.MaxT, q.Resolution)
-	if err := s.findSeries(ctx, t, q.Query, set.seriesSet, q.Uses); err != nil {
+	if err := r.findSeries(ctx, t, q.Query, set.seriesSet, q.Uses); err != nil {
 		return nil, errors.Join(fmt.Errorf("select downsampled data: %w", err), set.Close())
 	}
 	set.buckets = make([]bucketScan, len(set.scans))

@@ -1,4 +1,4 @@
-package storage
+package read
 
 import (
 	"cmp"
@@ -20,8 +20,8 @@ import (
 )
 
 // LabelNames implements series.Source from indexes alone.
-func (s *Store) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
-	lists, err := s.eachIndex(ctx, t, q, labelNamesLookup(ctx))
+func (r *Reader) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
+	lists, err := r.eachIndex(ctx, t, q, labelNamesLookup(ctx))
 	if err != nil {
 		return nil, fmt.Errorf("label names: %w", err)
 	}
@@ -29,8 +29,8 @@ func (s *Store) LabelNames(ctx context.Context, t series.Tenant, q series.Query)
 }
 
 // LabelValues implements series.Source from indexes alone.
-func (s *Store) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
-	lists, err := s.eachIndex(ctx, t, q, labelValuesLookup(ctx, name))
+func (r *Reader) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
+	lists, err := r.eachIndex(ctx, t, q, labelValuesLookup(ctx, name))
 	if err != nil {
 		return nil, fmt.Errorf("values of label %q: %w", name, err)
 	}
@@ -81,10 +81,10 @@ func (a *labelQuestions) of(each func(yield func(promlabels.Labels))) []string {
 
 // eachIndex asks every generation that has samples in the range, then every file
 // that may have matching series, and returns their answers, each sorted.
-func (s *Store) eachIndex(ctx context.Context, t series.Tenant, q series.Query, ask labelQuestions) ([][]string, error) {
+func (r *Reader) eachIndex(ctx context.Context, t series.Tenant, q series.Query, ask labelQuestions) ([][]string, error) {
 	var theirs [][]string
-	view, snapshot, err := s.readView(ctx, t, func() (_ []*head.Generation, err error) {
-		theirs, err = s.opts.Others.Labels(ctx, t, ask.name, q)
+	view, snapshot, err := r.from.View(ctx, t, func() (_ []*head.Generation, err error) {
+		theirs, err = r.from.Shards.Labels(ctx, t, ask.name, q)
 		return nil, err
 	})
 	if err != nil {
@@ -97,8 +97,8 @@ func (s *Store) eachIndex(ctx context.Context, t series.Tenant, q series.Query, 
 	}
 	files := append(snapshot.Files(t, manifest.Samples, q.MinT, q.MaxT, q.Matchers...), samplesDroppedFiles(snapshot, t, &q)...)
 	inFiles := stringSet{memory: queries.ReservationOf(ctx), has: map[string]struct{}{}}
-	err = s.files.eachFile(ctx, files, func(i int) error {
-		return ask.inFile(ctx, s.files, files[i], snapshot.Mask(files[i]), q, func(list []string) error { return inFiles.add(ctx, list) })
+	err = r.files.eachFile(ctx, files, func(i int) error {
+		return ask.inFile(ctx, r.files, files[i], snapshot.Mask(files[i]), q, func(list []string) error { return inFiles.add(ctx, list) })
 	})
 	if err != nil {
 		return nil, err

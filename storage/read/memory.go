@@ -1,0 +1,46 @@
+package read
+
+import (
+	"context"
+
+	promlabels "github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/head"
+	"herringbone/storage/series"
+)
+
+// This file reads memory alone: for other shards, and for SQL, which reads the files by itself.
+
+// SelectInMemory is Reader.Select without files. The set stays valid after the view is closed.
+func SelectInMemory(ctx context.Context, view *head.View, t series.Tenant, q series.Query) (series.Set, error) {
+	hits, err := memoryHits(ctx, view, t, q)
+	if err != nil {
+		return nil, err
+	}
+	set := &seriesSet{query: q}
+	return set, set.merge(ctx, nil, hits)
+}
+
+// ExemplarsInMemory is Reader.SelectExemplars without files.
+func ExemplarsInMemory(view *head.View, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) []series.ExemplarSeries {
+	found := exemplarUnion{}
+	for _, g := range view.Generations {
+		if m := g.Tenant(t); m != nil {
+			found.addMemory(m, minT, maxT, sets)
+		}
+	}
+	return found.sorted()
+}
+
+// LabelsInMemory is Reader.LabelValues without files, or Reader.LabelNames if name is "". It ignores the query's limit.
+func LabelsInMemory(ctx context.Context, view *head.View, t series.Tenant, name string, q series.Query) ([]string, error) {
+	ask := labelValuesLookup(ctx, name)
+	if name == "" {
+		ask = labelNamesLookup(ctx)
+	}
+	lists, err := askAll(ask.ofView(ctx, view, t, q))
+	if err != nil {
+		return nil, err
+	}
+	return mergeStrings(lists), nil
+}

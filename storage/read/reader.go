@@ -1,0 +1,47 @@
+// Package read finds series and reads their samples, in memory and in files together.
+//
+// Series are found by indexes alone (select.go). The catalog's snapshot prunes files before one is opened, and
+// filecache.go keeps them open. Samples are decoded when the caller asks for a series: what is in several places is
+// put together by series.Merge, and rows that tombstones hide are cut out. Where compaction made aggregates,
+// aggregates.go returns them for the time in which they cover all samples of a series, and samples elsewhere.
+package read
+
+import (
+	"context"
+
+	promlabels "github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/head"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// Reader is a series.Source, a series.ExemplarSource and an aggregate.Source. It is safe for concurrent use.
+type Reader struct {
+	files *FileCache
+	from  Sources
+}
+
+// NewReader returns a reader that opens files through the given cache.
+func NewReader(files *FileCache, from Sources) *Reader { return &Reader{files: files, from: from} }
+
+// Sources is what a Reader needs from its store.
+type Sources struct {
+	// View returns memory and files in a state in which no sample is missing from both. The caller closes the view.
+	View func(context.Context, series.Tenant, AskShards) (*head.View, *manifest.Snapshot, error)
+	// Snapshot returns the live files without waiting for anything.
+	Snapshot func() *manifest.Snapshot
+	Shards   Shards
+}
+
+// AskShards sends a read's request to the other shards and returns their samples. Sources.View calls it at the point
+// where a concurrent flush on those shards cannot hide a sample. With nil, only this node's memory is read.
+type AskShards func() ([]*head.Generation, error)
+
+// Shards reads the unflushed samples of the tenant's other shards.
+type Shards interface {
+	Select(ctx context.Context, t series.Tenant, q series.Query) ([]*head.Generation, error)
+	Exemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]*head.Generation, error)
+	// Labels returns each shard's sorted values of a label, or its label names if name is "".
+	Labels(ctx context.Context, t series.Tenant, name string, q series.Query) ([][]string, error)
+}
