@@ -13,7 +13,7 @@ import (
 	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/internal/human"
-	"herringbone/storage"
+	"herringbone/storage/fsck"
 )
 
 // errFindings means that a command ran to its end and has reported findings.
@@ -29,7 +29,7 @@ func runFsck(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 	}
 	err := offline.Run(ctx, cfg, f.DataDir, how, func(d *node.Dir) error {
 		var read atomic.Int64
-		o := storage.CheckOptions{
+		o := fsck.Options{
 			Node: d.Node, Orphans: f.orphans, RecordOrphans: f.orphans,
 			Read: func(bytes int64) { read.Add(bytes) },
 		}
@@ -38,7 +38,7 @@ func runFsck(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 			return err
 		}
 		defer terminal.Show(os.Stderr, "fsck", func() (int64, int64) { return read.Load(), totals.LiveBytes })()
-		return storage.CheckFiles(ctx, d.FS, d.Objects.Stored, d.Catalog, f.DataDir, o, func(f storage.Finding) {
+		return fsck.Run(ctx, d.FS, d.Objects.Stored, d.Catalog, f.DataDir, o, func(f fsck.Finding) {
 			findings++
 			fmt.Fprintf(stdout, "%s: %s\n", f.Kind, f.What)
 		})

@@ -21,6 +21,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/storage"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/fsck"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -181,7 +182,7 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 				maintain(25 * time.Hour)
 				maintain(25 * time.Hour)
 			}
-			y.must(storage.CheckFiles(t.Context(), fsys.OS, y.bucket, y.catalog, t.TempDir(), storage.CheckOptions{}, func(f storage.Finding) {
+			y.must(fsck.Run(t.Context(), fsys.OS, y.bucket, y.catalog, t.TempDir(), fsck.Options{}, func(f fsck.Finding) {
 				if strings.Contains(f.What, "overlap") {
 					t.Error(f.What)
 				}

@@ -14,28 +14,29 @@ import (
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/fsys"
+	"herringbone/storage/fsck"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
 
-func (r *rig) fsck(o CheckOptions) (found []Finding) {
+func (r *rig) fsck(o fsck.Options) (found []fsck.Finding) {
 	r.t.Helper()
 	o.Node = r.opts.Node
-	err := CheckFiles(context.Background(), r.fs, r.bucket, r.catalog, r.dir, o, func(f Finding) { found = append(found, f) })
+	err := fsck.Run(context.Background(), r.fs, r.bucket, r.catalog, r.dir, o, func(f fsck.Finding) { found = append(found, f) })
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	return found
 }
 
-func wantFindings(t *testing.T, got []Finding, kind FindingKind, names ...string) {
+func wantFindings(t *testing.T, got []fsck.Finding, kind fsck.FindingKind, names ...string) {
 	t.Helper()
 	if len(got) != len(names) {
 		t.Fatalf("findings %+v, want %d", got, len(names))
 	}
 	for _, name := range names {
-		if !slices.ContainsFunc(got, func(f Finding) bool { return f.Kind == kind && strings.Contains(f.What, name) }) {
+		if !slices.ContainsFunc(got, func(f fsck.Finding) bool { return f.Kind == kind && strings.Contains(f.What, name) }) {
 			t.Errorf("findings %+v, want one of kind %s that names %s", got, kind, name)
 		}
 	}
@@ -53,7 +54,7 @@ func TestFsckKnowsOrphans(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wantFindings(t, r.fsck(CheckOptions{Orphans: true}), Orphan)
+	wantFindings(t, r.fsck(fsck.Options{Orphans: true}), fsck.Orphan)
 	const orphan = "default/samples/1970-01-01/all/L0-orphan.parquet"
 	w, err := r.bucket.Create(ctx, orphan)
 	if err != nil {
@@ -73,15 +74,15 @@ func TestFsckKnowsOrphans(t *testing.T) {
 		}
 		return len(list)
 	}
-	wantFindings(t, r.fsck(CheckOptions{Orphans: true}), Orphan, orphan)
+	wantFindings(t, r.fsck(fsck.Options{Orphans: true}), fsck.Orphan, orphan)
 	if n := candidates(); n != 0 {
 		t.Errorf("%d orphan candidates, fsck was not asked to record them", n)
 	}
-	wantFindings(t, r.fsck(CheckOptions{Orphans: true, RecordOrphans: true}), Orphan, orphan)
+	wantFindings(t, r.fsck(fsck.Options{Orphans: true, RecordOrphans: true}), fsck.Orphan, orphan)
 	if n := candidates(); n != 1 {
 		t.Errorf("%d orphan candidates, there is one orphan", n)
 	}
-	wantFindings(t, r.fsck(CheckOptions{Orphans: true}), Orphan, orphan+" is in the bucket but not in the catalog; it has been an orphan candidate since")
+	wantFindings(t, r.fsck(fsck.Options{Orphans: true}), fsck.Orphan, orphan+" is in the bucket but not in the catalog; it has been an orphan candidate since")
 }
 
 func TestFsckNamesQuarantinedFiles(t *testing.T) {
@@ -95,7 +96,7 @@ func TestFsckNamesQuarantinedFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wantFindings(t, r.fsck(CheckOptions{}), quarantine, name)
+	wantFindings(t, r.fsck(fsck.Options{}), fsck.Quarantine, name)
 }
 
 // Files of one level that were cut inside a metric may share its name, and no
@@ -118,9 +119,9 @@ func TestFsckFindsSeriesInTwoFilesOfALevel(t *testing.T) {
 	put("a", 1000, 2000)
 	put("b", 1000, 2000)
 	put("a", 3000)
-	wantFindings(t, r.fsck(CheckOptions{}), Catalog)
+	wantFindings(t, r.fsck(fsck.Options{}), fsck.Catalog)
 	bad := put("b", 1500, 1600)
-	wantFindings(t, r.fsck(CheckOptions{}), Catalog, bad.Name)
+	wantFindings(t, r.fsck(fsck.Options{}), fsck.Catalog, bad.Name)
 }
 
 // The logs that a node has as one of a cluster are read as well.
@@ -142,7 +143,7 @@ func TestFsckFindsDamageInTheLogOfACluster(t *testing.T) {
 	if err := errors.Join(s.Sync(s.Size()), s.Close()); err != nil {
 		t.Fatal(err)
 	}
-	wantFindings(t, r.fsck(CheckOptions{}), WAL)
+	wantFindings(t, r.fsck(fsck.Options{}), fsck.WAL)
 	files, err := os.ReadDir(dir)
 	if err != nil || len(files) != 1 {
 		t.Fatalf("%d files, %v", len(files), err)
@@ -156,5 +157,5 @@ func TestFsckFindsDamageInTheLogOfACluster(t *testing.T) {
 	if err := os.WriteFile(name, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantFindings(t, r.fsck(CheckOptions{}), WAL, "is corrupt")
+	wantFindings(t, r.fsck(fsck.Options{}), fsck.WAL, "is corrupt")
 }

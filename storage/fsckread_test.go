@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/fsck"
 )
 
 // failingBucket has objects that cannot be read.
@@ -49,9 +50,9 @@ func TestFsckGoesOnAfterAFileThatCannotBeRead(t *testing.T) {
 		names = append(names, f.Name)
 		b.errs[f.Name] = syscall.EIO
 	}
-	wantFindings(t, r.fsck(CheckOptions{}), damaged, names...)
+	wantFindings(t, r.fsck(fsck.Options{}), fsck.Damaged, names...)
 	b.errs[names[1]] = syscall.EMFILE
-	err := CheckFiles(t.Context(), r.fs, b, r.catalog, r.dir, CheckOptions{Node: r.opts.Node}, func(Finding) {})
+	err := fsck.Run(t.Context(), r.fs, b, r.catalog, r.dir, fsck.Options{Node: r.opts.Node}, func(fsck.Finding) {})
 	if !errors.Is(err, syscall.EMFILE) {
 		t.Errorf("without descriptors: %v", err)
 	}

@@ -27,6 +27,7 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/fsck"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -301,7 +302,7 @@ func checkFsck(t *testing.T, r *rig, orphans bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = CheckFiles(ctx, r.fs, b, c, r.dir, CheckOptions{Node: r.opts.Node, Orphans: orphans}, func(f Finding) {
+	err = fsck.Run(ctx, r.fs, b, c, r.dir, fsck.Options{Node: r.opts.Node, Orphans: orphans}, func(f fsck.Finding) {
 		t.Errorf("fsck: %s: %s", f.Kind, f.What)
 	})
 	if err != nil {

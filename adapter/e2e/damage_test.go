@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"herringbone/storage"
+	"herringbone/storage/fsck"
 	"herringbone/storage/series"
 )
 
@@ -132,8 +133,8 @@ func (c *localStore) checkDamaged(before map[string]string) error {
 // mustFind runs fsck, which must name the file.
 func (c *localStore) mustFind(name string) error {
 	var all []string
-	err := storage.CheckFiles(context.Background(), c.fs, c.bucket, c.catalog, c.dir, storage.CheckOptions{Node: storage.DefaultOptions().Node},
-		func(f storage.Finding) { all = append(all, f.What) })
+	err := fsck.Run(context.Background(), c.fs, c.bucket, c.catalog, c.dir, fsck.Options{Node: storage.DefaultOptions().Node},
+		func(f fsck.Finding) { all = append(all, f.What) })
 	if err != nil {
 		return fmt.Errorf("%w: fsck: %w", errWrong, err)
 	}

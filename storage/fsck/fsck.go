@@ -1,4 +1,9 @@
-package storage
+// Package fsck compares what a stopped node has on disk with its catalog: every
+// object with its row, its checksum and its contents, files of a level with each
+// other, the WAL with its position, and the bucket's listing with what is named.
+//
+// It changes nothing, but for recording orphan candidates if it is asked to.
+package fsck
 
 import (
 	"cmp"
@@ -27,16 +32,10 @@ import (
 	"herringbone/storage/wal"
 )
 
-// This file compares what a stopped node has on disk with its catalog: every
-// object with its row, its checksum and its contents, files of a level with each
-// other, the WAL with its position, and the bucket's listing with what is named.
-//
-// It changes nothing, but for recording orphan candidates if it is asked to.
-
-// CheckFiles compares catalog, objects and WAL of a store that is not running, and
+// Run compares catalog, objects and WAL of a store that is not running, and
 // calls report with each finding. It changes nothing, but for orphan candidates if it is
 // asked to record them. The error is for what kept it from looking.
-func CheckFiles(ctx context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, dir string, o CheckOptions, report func(Finding)) error {
+func Run(ctx context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, dir string, o Options, report func(Finding)) error {
 	f := checker{fs: fs, bucket: b, catalog: c, dir: dir, opts: o, report: report, named: map[string]bool{}, damaged: map[string]bool{}}
 	for _, step := range []func(context.Context) error{f.checkCatalog, f.checkQuarantine, f.checkFiles, f.checkOverlaps, f.checkWAL, f.checkOrphans} {
 		if err := step(ctx); err != nil {
@@ -61,7 +60,7 @@ func (f *checker) checkQuarantine(ctx context.Context) error {
 		return err
 	}
 	for _, q := range list {
-		f.found(quarantine, "file %s was found corrupt at %s: %s", q.Name, when(q.At), q.What)
+		f.found(Quarantine, "file %s was found corrupt at %s: %s", q.Name, when(q.At), q.What)
 	}
 	return nil
 }
@@ -121,17 +120,17 @@ type FindingKind string
 // The kinds of finding.
 const (
 	Catalog FindingKind = "catalog"
-	missing FindingKind = "missing"
-	damaged FindingKind = "damaged"
+	Missing FindingKind = "missing"
+	Damaged FindingKind = "damaged"
 	WAL     FindingKind = "wal"
 	Orphan  FindingKind = "orphan"
-	// quarantine is a file that was found damaged earlier: compaction leaves it
+	// Quarantine is a file that was found damaged earlier: compaction leaves it
 	// alone until it is acquitted.
-	quarantine FindingKind = "quarantine"
+	Quarantine FindingKind = "quarantine"
 )
 
-// CheckOptions choose what is checked.
-type CheckOptions struct {
+// Options choose what is checked.
+type Options struct {
 	Node string // Whose WAL position holds for the directory.
 	// Orphans also lists the bucket and reports objects that no catalog row names,
 	// of a live file or of a removed one: harmless garbage of flushes and
@@ -149,7 +148,7 @@ type checker struct {
 	bucket  bucket.Bucket
 	catalog *catalog.Catalog
 	dir     string
-	opts    CheckOptions
+	opts    Options
 	report  func(Finding)
 	named   map[string]bool // Objects of live files.
 	damaged map[string]bool // IDs of live files that are missing or damaged.
@@ -192,24 +191,24 @@ func (f *checker) fault(ctx context.Context, kind FindingKind, err error) error 
 func (f *checker) checkFile(ctx context.Context, file *manifest.File) (FindingKind, error) {
 	o, err := f.bucket.Open(ctx, file.Name)
 	if errors.Is(err, bucket.ErrNotFound) {
-		return missing, fmt.Errorf("file %s is listed in the catalog but missing from the bucket", file.Name)
+		return Missing, fmt.Errorf("file %s is listed in the catalog but missing from the bucket", file.Name)
 	}
 	if err != nil {
-		return damaged, fmt.Errorf("file %s cannot be opened: %w", file.Name, err)
+		return Damaged, fmt.Errorf("file %s cannot be opened: %w", file.Name, err)
 	}
 	defer o.Close()
 	if o.Size() != file.Size {
-		return damaged, fmt.Errorf("file %s is %d bytes, but the catalog records %d", file.Name, o.Size(), file.Size)
+		return Damaged, fmt.Errorf("file %s is %d bytes, but the catalog records %d", file.Name, o.Size(), file.Size)
 	}
 	sum := sha256.New()
 	if _, err := io.Copy(sum, io.NewSectionReader(o, 0, file.Size)); err != nil {
-		return damaged, fmt.Errorf("file %s cannot be read: %w", file.Name, err)
+		return Damaged, fmt.Errorf("file %s cannot be read: %w", file.Name, err)
 	}
 	if [32]byte(sum.Sum(nil)) != file.SHA256 {
-		return damaged, fmt.Errorf("file %s does not match the checksum in the catalog", file.Name)
+		return Damaged, fmt.Errorf("file %s does not match the checksum in the catalog", file.Name)
 	}
 	if err := checkContents(ctx, o, file); err != nil {
-		return damaged, fmt.Errorf("file %s: %w", file.Name, err)
+		return Damaged, fmt.Errorf("file %s: %w", file.Name, err)
 	}
 	return "", nil
 }
