@@ -245,7 +245,7 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 # has few other tests. GOFLAGS also applies to the binary that those build. SQLite is C code translated to Go, and
 # is not instrumented.
 RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./remote/election ./remote/forward ./remote/pipeline \
-	./ring ./rules ./sql/pgwire ./storage ./storage/backup \
+	./ring ./ring/member ./rules ./sql/pgwire ./storage ./storage/backup \
 	./storage/block ./storage/bucket ./storage/bucket/cache ./storage/bucket/owner ./storage/catalog ./storage/head ./storage/limits \
 	./storage/queries ./storage/read ./storage/rebuild ./storage/wal ./internal/work
 RACE_E2E := TestReload TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries

@@ -4,11 +4,9 @@
 // # Which nodes there are
 //
 // A Ring is the other nodes as one of them sees them (ring.go): Open before the node's store, Serve when that
-// has replayed its log, Run until told to stop. A Node is what is known of one (node.go). Nodes that share a
-// catalog have a name there, divide the work on files (names.go), and hold a lease for each duty that
-// is done once per cluster (duty.go). Those that share no more than that can
-// tell each other little (neighbours.go). Nodes of a cluster have a place in a shard as well (places.go), which
-// they take, leave and lose (join.go). Gossip says who answers (gossip.go, transport.go).
+// has replayed its log, Run until told to stop. A Node is what is known of one (node.go). Package member
+// has what all nodes that share a catalog do: names, duties and reports. Nodes of a cluster have a place in a shard
+// as well (places.go), which they take, leave and lose (join.go). Gossip says who answers (gossip.go, transport.go).
 //
 // # Nodes that keep the same samples
 //

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"herringbone/internal/seed"
+	"herringbone/ring/member"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
@@ -126,16 +127,16 @@ func TestWritableNodeRecordsLoss(t *testing.T) {
 			for _, successor := range []string{"a", "other"} {
 				start := nodesOf(t, sqlitePath(t))
 				old := start("a", "old", false)
-				err := old.tellAbout(t.Context(), About{WALState: catalog.WALState{Writable: true}})
+				err := old.TellAbout(t.Context(), member.About{WALState: catalog.WALState{Writable: true}})
 				if err == nil && stop == "clean" {
-					err = old.releaseNames(t.Context())
+					err = old.ReleaseNames(t.Context())
 				}
 				if err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(2 * nameTerm)
 				m := start(successor, "new", false)
-				_ = m.forgetUnflushed(t.Context(), "a") // It fails if there is nothing to forget.
+				_ = m.ForgetUnflushed(t.Context(), "a") // It fails if there is nothing to forget.
 				wantLosses(t, m.catalog, want)
 			}
 		}

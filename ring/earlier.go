@@ -18,6 +18,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/internal/instrument"
 	"herringbone/internal/work"
+	"herringbone/ring/member"
 	"herringbone/storage"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
@@ -200,8 +201,8 @@ type walRecovery struct {
 	// held has the series with rejected samples. They are skipped in older segments, which might
 	// otherwise fill the same timestamps with older values.
 	held      map[tenantSeries]bool
-	rejection error // The first one.
-	lease     *Duty // Deletes wait for it: see catalog.RecoveryLeasePrefix.
+	rejection error        // The first one.
+	lease     *member.Duty // Deletes wait for it: see catalog.RecoveryLeasePrefix.
 }
 
 type tenantSeries struct {
@@ -312,8 +313,8 @@ func (w *walRecovery) recoverSegment(ctx context.Context, dir string, segment ui
 	if _, err := wal.Verify(w.files, dir, segment, true, unflushed); err != nil {
 		return result, err
 	}
-	w.lease = &Duty{catalog: w.catalog, name: catalog.RecoveryLeasePrefix + w.node, holder: w.node}
-	if err := w.lease.acquire(ctx); err != nil {
+	w.lease = member.NewDuty(w.catalog, catalog.RecoveryLeasePrefix+w.node, w.node)
+	if err := w.lease.Acquire(ctx); err != nil {
 		return result, err
 	}
 	defer w.lease.Release()
@@ -350,8 +351,8 @@ func (w *walRecovery) recoverMetric(ctx context.Context, t series.Tenant, name s
 	result.unchecked += d.unchecked
 	var rejection error
 	for part := range d.missing.Parts(partSamples) {
-		if !w.lease.kept() {
-			return fmt.Errorf("%s: %w", w.lease.name, catalog.ErrLost)
+		if !w.lease.Kept() {
+			return fmt.Errorf("%s: %w", catalog.RecoveryLeasePrefix+w.node, catalog.ErrLost)
 		}
 		written, err := w.sink.Append(ctx, t, part)
 		switch {

@@ -25,6 +25,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/internal/seed"
+	"herringbone/ring/member"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
@@ -91,7 +92,7 @@ func (n *neighbourNode) open() (err error) {
 	}
 	n.catalog = openShared(n.t, n.url, with)
 	n.ring, err = Open(ctx, Options{
-		Catalog: n.catalog, Shared: true, Self: Node{ID: o.Node, Name: n.name, Size: 1}, About: About{Roles: []string{"ingest"}, StoreFormat: series.LatestFormat},
+		Catalog: n.catalog, Shared: true, Self: Node{ID: o.Node, Name: n.name, Size: 1}, About: member.About{Roles: []string{"ingest"}, StoreFormat: series.LatestFormat},
 		Files: quick, Dir: n.dir, Limits: o.Limits, Registerer: prometheus.NewRegistry(), Logger: log,
 	})
 	if err != nil {
@@ -110,7 +111,7 @@ func (n *neighbourNode) open() (err error) {
 }
 
 // run starts the node's loops, unless it is cut off: simulated time would stand still while one waits for the catalog and
-// another for its mutex. Unlike holdNames, they release no lease when they end.
+// another for its mutex. Unlike HoldNames, they release no lease when they end.
 func (n *neighbourNode) run() {
 	if n.cutOff.Load() || n.store == nil {
 		return
@@ -121,12 +122,12 @@ func (n *neighbourNode) run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var loops sync.WaitGroup
 	loops.Go(func() { _ = n.store.Run(ctx) })
-	loops.Go(func() { _ = n.ring.answerNeighbours(ctx, n.ring.log, n.ring.calls.Load().ask) })
-	loops.Go(func() { _ = n.ring.reportAppliedDeletes(ctx, n.ring.log, n.ring.appliedDeletes) })
+	loops.Go(func() { _ = n.ring.AnswerNeighbours(ctx, n.ring.log, n.ring.calls.Load().ask) })
+	loops.Go(func() { _ = n.ring.ReportAppliedDeletes(ctx, n.ring.log, n.ring.appliedDeletes) })
 	loops.Go(func() { look(ctx, n.catalog) })
 	loops.Go(func() {
 		for ctx.Err() == nil {
-			_ = n.ring.takeNames(ctx)
+			_ = n.ring.TakeNames(ctx)
 			select {
 			case <-ctx.Done():
 			case <-time.After(heartbeat):
@@ -177,7 +178,7 @@ func (n *neighbourNode) deleteOrForget(name string, other *neighbourNode) {
 		if try == 10 {
 			n.t.Fatal(err)
 		}
-		_ = n.ring.forgetUnflushed(n.t.Context(), other.name) // It fails while the node has its lease.
+		_ = n.ring.ForgetUnflushed(n.t.Context(), other.name) // It fails while the node has its lease.
 	}
 }
 
@@ -245,7 +246,7 @@ func forgottenNodeWorld(t *testing.T, r *rand.Rand) {
 		case 8:
 			if a.store != nil && r.IntN(2) == 0 && a.store.Flush(t.Context()) == nil {
 				a.halt()
-				_ = a.ring.releaseNames(t.Context())
+				_ = a.ring.ReleaseNames(t.Context())
 			}
 			a.crash()
 		case 9:

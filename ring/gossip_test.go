@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// member is a node of a test, which can be cut off.
-type member struct {
+// gossiper is a node of a test, which can be cut off.
+type gossiper struct {
 	*gossip
 	changed chan struct{}
 	cut     atomic.Bool
@@ -23,9 +23,9 @@ type member struct {
 }
 
 // startMember begins one that knows the addresses of seeds.
-func (n *network) startMember(t *testing.T, id, cluster string, seeds ...*member) *member {
+func (n *network) startMember(t *testing.T, id, cluster string, seeds ...*gossiper) *gossiper {
 	t.Helper()
-	m := &member{changed: make(chan struct{}, 100), ended: make(chan error, 1)}
+	m := &gossiper{changed: make(chan struct{}, 100), ended: make(chan error, 1)}
 	m.gossip = newGossip(Options{
 		Self: Node{ID: id, Name: "node " + id, Address: id + ":1"}, Cluster: cluster,
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
@@ -63,7 +63,7 @@ func (n *network) startMember(t *testing.T, id, cluster string, seeds ...*member
 }
 
 // await waits until a node sees so many others, and so many of them up.
-func (m *member) await(t *testing.T, known, up int) {
+func (m *gossiper) await(t *testing.T, known, up int) {
 	t.Helper()
 	late := time.After(time.Minute)
 	for len(m.all()) != known || len(m.up()) != up {
@@ -83,7 +83,7 @@ func TestGossip(t *testing.T) {
 		a := n.startMember(t, "a", "x")
 		b, c := n.startMember(t, "b", "x", a), n.startMember(t, "c", "x", a)
 		other := n.startMember(t, "other", "y", a)
-		all := []*member{a, b, c}
+		all := []*gossiper{a, b, c}
 		for _, m := range all {
 			m.await(t, 2, 2)
 		}

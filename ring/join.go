@@ -283,12 +283,12 @@ func (r *Ring) ServeForget(w http.ResponseWriter, req *http.Request) {
 	switch {
 	case name != "" && req.FormValue("disk") != "":
 		http.Error(w, "specify either node or disk, not both", http.StatusBadRequest)
-	case r.Member.catalog != nil && req.FormValue("disk") != "":
-		respond(w, r.forgetDisk(req.Context(), req.FormValue("disk")))
+	case r.Shared() && req.FormValue("disk") != "":
+		respond(w, r.ForgetDisk(req.Context(), req.FormValue("disk")))
 	case r.keeps():
 		respond(w, r.forget(req.Context(), name))
-	case r.Member.catalog != nil:
-		respond(w, r.forgetUnflushed(req.Context(), name))
+	case r.Shared():
+		respond(w, r.ForgetUnflushed(req.Context(), name))
 	default:
 		http.Error(w, noCluster, http.StatusBadRequest)
 	}

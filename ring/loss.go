@@ -8,12 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
-	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 )
 
@@ -40,40 +38,6 @@ func (r *Ring) recordShardLoss(ctx context.Context, generation uint64, present [
 	}
 	r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
 	return backup.RecordLoss(ctx, r.opts.Catalog, loss)
-}
-
-// takeOver acquires a lease of this node. If that is its name, and another data directory had it, the unflushed samples of that
-// directory are recorded as lost first: afterwards the catalog no longer knows of them.
-func (m *Member) takeOver(ctx context.Context, lease string) (catalog.Lease, error) {
-	if err := m.catalog.Current(ctx); err != nil {
-		return catalog.Lease{}, err
-	}
-	for _, h := range m.catalog.Holders() {
-		if h.Lease != lease || h.ID == m.id {
-			continue
-		}
-		if h.Up {
-			return catalog.Lease{}, fmt.Errorf("acquire lease %s: %w", lease, catalog.ErrHeld)
-		}
-		if err := m.recordNodeLoss(ctx, h, "started with a new data directory"); err != nil {
-			return catalog.Lease{}, err
-		}
-	}
-	return m.catalog.Acquire(ctx, lease, m.id, nameTerm)
-}
-
-// recordNodeLoss records a loss if the holder of a name may have had unflushed samples in a private WAL. Unflushed alone
-// does not say so: the node may have been unable to set it, and the catalog log omits it while Writable is set.
-func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event string) error {
-	var told About
-	if _ = json.Unmarshal([]byte(h.About), &told); !told.Unflushed && !told.Writable { // Another version may have other fields.
-		return nil
-	}
-	err := backup.RecordLoss(ctx, m.catalog, backup.Loss{WAL: h.ID, Cause: "node " + strings.TrimPrefix(h.Lease, namePrefix) + " " + event})
-	if err != nil {
-		return err
-	}
-	return backup.SetWALInUse(ctx, m.catalog, h.ID, "") // The loss has been recorded.
 }
 
 // restoredPrefix begins the names of the old WALs that come from a backup.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/ring/member"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -30,15 +31,52 @@ func TestNeighbours(t *testing.T) {
 	})
 }
 
-type starts func(name, id string, unflushed bool) *Member
+// heartbeat and nameTerm are how often a member renews its name, and for how long.
+const (
+	heartbeat = 10 * time.Second
+	nameTerm  = 30 * time.Second
+)
+
+// joined is a member with its connection to the catalog.
+type joined struct {
+	*member.Member
+	catalog *catalog.Catalog
+	name    string
+}
+
+func catalogAt(t *testing.T, path string) *catalog.Catalog {
+	t.Helper()
+	c, err := catalog.OpenSQLite(t.Context(), path, catalog.DefaultOptions(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func join(t *testing.T, c *catalog.Catalog, name, id string) joined {
+	t.Helper()
+	return joinWith(t, c, member.Options{Name: name, ID: id, Compacts: true})
+}
+
+func joinWith(t *testing.T, c *catalog.Catalog, o member.Options) joined {
+	t.Helper()
+	m, err := member.Join(t.Context(), c, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return joined{m, c, o.Name}
+}
+
+type starts func(name, id string, unflushed bool) joined
 
 func nodesOf(t *testing.T, url string) starts {
-	return func(name, id string, unflushed bool) *Member {
+	return func(name, id string, unflushed bool) joined {
 		t.Helper()
 		c := openShared(t, url, catalog.DefaultOptions())
 		t.Cleanup(func() { c.Close() })
 		m := join(t, c, name, id)
-		if err := m.tellAbout(t.Context(), About{WALState: catalog.WALState{Unflushed: unflushed}}); err != nil {
+		if err := m.TellAbout(t.Context(), member.About{WALState: catalog.WALState{Unflushed: unflushed}}); err != nil {
 			t.Fatal(err)
 		}
 		return m
@@ -49,42 +87,41 @@ func nodesOf(t *testing.T, url string) starts {
 // they have: also of one that was killed, and of a cluster if it is in none.
 func testUnflushed(t *testing.T, start starts) {
 	a, b := start("a", "1", true), start("b", "2", false)
-	check := func(m *Member, inCluster bool, want ...string) {
+	check := func(m joined, want ...string) {
 		t.Helper()
 		if err := m.catalog.Current(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		m.inCluster = inCluster
 		if got := m.Unflushed(); !slices.Equal(got, want) {
 			t.Errorf("node %s finds %q, want %q", m.name, got, want)
 		}
 	}
-	check(a, false)
-	check(b, false, "a")
+	check(a)
+	check(b, "a")
 	if err := a.ReportUnflushed(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
-	check(b, false)
+	check(b)
 	if err := a.ReportUnflushed(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
 	join(t, a.catalog, "a", "1") // Killed and started again: until it has replayed its log, nothing has changed.
-	check(b, false, "a")
+	check(b, "a")
 	start("renamed", "1", true)
-	check(b, false, "renamed")
+	check(b, "renamed")
 	if _, err := takePlace(t.Context(), b.catalog, Node{ID: "3", Name: "c", Address: "c:1", Size: 3}); err != nil {
 		t.Fatal(err)
 	}
-	check(b, false, "renamed", "c")
-	check(b, true, "renamed")
+	check(b, "renamed", "c")
+	check(joinWith(t, b.catalog, member.Options{Name: "b", ID: "2", InCluster: true}), "renamed")
 }
 
 // A delete waits for a node that accepts writes even if that node reports nothing unflushed: it may have
 // been unable to. A clean stop ends this, and a crash does not.
 func testWritable(t *testing.T, url string) {
 	a := nodesOf(t, url)("a", "1", false)
-	start := func() *Member {
-		r, err := Open(t.Context(), Options{Catalog: a.catalog, Shared: true, Self: Node{ID: "2", Name: "b", Size: 1}, About: About{Roles: []string{"ingest"}}})
+	start := func() *member.Member {
+		r, err := Open(t.Context(), Options{Catalog: a.catalog, Shared: true, Self: Node{ID: "2", Name: "b", Size: 1}, About: member.About{Roles: []string{"ingest"}}})
 		if err == nil {
 			err = r.ReportUnflushed(t.Context(), false)
 		}
@@ -98,20 +135,24 @@ func testWritable(t *testing.T, url string) {
 		defer cancel()
 		return a.Ask(ctx, []byte("flush"), nil)
 	}
-	b := start()
+	start()
 	if ask(500*time.Millisecond) == nil {
 		t.Error("a delete did not wait for a running node")
 	}
 	if names := a.Unflushed(); len(names) > 0 {
 		t.Errorf("queries warn of %v", names)
 	}
-	if err := a.catalog.Release(t.Context(), b.leases[0]); err != nil { // As if it had expired.
+	held, err := a.catalog.Leases(t.Context(), member.NamePrefix+"b")
+	if err != nil || len(held) != 1 {
+		t.Fatal(held, err)
+	}
+	if err := a.catalog.Release(t.Context(), held[0]); err != nil { // As if it had expired.
 		t.Fatal(err)
 	}
 	if err := ask(time.Minute); err == nil || !strings.Contains(err.Error(), "node b") {
 		t.Errorf("after a crash: %v", err)
 	}
-	if err := errors.Join(start().releaseNames(t.Context()), ask(time.Minute)); err != nil {
+	if err := errors.Join(start().ReleaseNames(t.Context()), ask(time.Minute)); err != nil {
 		t.Errorf("after a clean stop: %v", err)
 	}
 }
@@ -122,11 +163,11 @@ func testQuestions(t *testing.T, start starts) {
 	a, b, c := start("a", "1", true), start("b", "2", true), start("c", "3", false)
 	var done atomic.Int64
 	var running sync.WaitGroup
-	for _, m := range []*Member{a, b} {
+	for _, m := range []joined{a, b} {
 		ctx, stop := context.WithCancel(t.Context())
 		running.Go(func() { _ = m.catalog.Follow(ctx, slog.New(slog.DiscardHandler)) })
 		running.Go(func() {
-			_ = m.answerNeighbours(ctx, slog.New(slog.DiscardHandler), func(_ context.Context, text []byte, _ func([]byte) error) error {
+			_ = m.AnswerNeighbours(ctx, slog.New(slog.DiscardHandler), func(_ context.Context, text []byte, _ func([]byte) error) error {
 				if done.Add(1) == 1 {
 					return errors.New("a flush that fails is tried again")
 				}
@@ -146,10 +187,10 @@ func testQuestions(t *testing.T, start starts) {
 	if n := done.Load(); n != 5 {
 		t.Errorf("asked %d times, want 5", n)
 	}
-	if err := c.forgetUnflushed(t.Context(), "b"); !errors.Is(err, series.ErrInvalid) {
+	if err := c.ForgetUnflushed(t.Context(), "b"); !errors.Is(err, series.ErrInvalid) {
 		t.Errorf("a node that is running was forgotten: %v", err)
 	}
-	if err := b.releaseNames(t.Context()); err != nil {
+	if err := b.ReleaseNames(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Ask(t.Context(), []byte("flush"), nil); !errors.Is(err, series.ErrNotReady) || !strings.Contains(err.Error(), "node b") {
@@ -159,7 +200,7 @@ func testQuestions(t *testing.T, start starts) {
 	if _, err := c.catalog.UpdateBucketProperty(t.Context(), report, func(string) string { return `{"format":2,"expires":"2999-01-01T00:00:00Z"}` }); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.forgetUnflushed(t.Context(), "b"); err != nil {
+	if err := c.ForgetUnflushed(t.Context(), "b"); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := c.catalog.BucketProperty(t.Context(), report); err != nil || strings.Contains(text, "2999") {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"herringbone/ring/member"
 )
 
 // Node is a node of a cluster, as others know it. What has a name in JSON is written into the catalog by
@@ -129,13 +131,16 @@ func (r *Ring) known(ctx context.Context, which func(Node) bool) ([]Node, error)
 	return found, nil
 }
 
+// listedFor is how long a node is listed that is not up.
+const listedFor = 24 * time.Hour
+
 // Statuses returns the nodes that share this one's catalog, by name, this one among them; none if nobody
 // can. Who is lost is told by gossip within seconds, by the catalog half a minute later.
-func (r *Ring) Statuses(ctx context.Context) ([]Status, error) {
-	if r.Member.catalog == nil {
-		return []Status{}, nil
+func (r *Ring) Statuses(ctx context.Context) ([]member.Status, error) {
+	if !r.Shared() {
+		return []member.Status{}, nil
 	}
-	list, err := r.statuses(ctx, listedFor)
+	list, err := r.UsedWithin(ctx, listedFor)
 	if err != nil || !r.inCluster {
 		return list, err
 	}
@@ -143,7 +148,7 @@ func (r *Ring) Statuses(ctx context.Context) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	names, err := r.opts.Catalog.Leases(ctx, namePrefix)
+	names, err := r.opts.Catalog.Leases(ctx, member.NamePrefix)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +158,7 @@ func (r *Ring) Statuses(ctx context.Context) ([]Status, error) {
 		ids[n.Name] = n.ID
 	}
 	for _, l := range names {
-		ids[strings.TrimPrefix(l.Name, namePrefix)] = l.Holder
+		ids[strings.TrimPrefix(l.Name, member.NamePrefix)] = l.Holder
 	}
 	others, reached := r.members.Load().others, r.quorum.reached()
 	for i := range list {

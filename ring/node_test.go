@@ -65,7 +65,7 @@ func TestMembersOfHangingCatalog(t *testing.T) {
 func TestStatusOfReplacedNode(t *testing.T) {
 	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
 	r := newRing(Options{Catalog: c, Self: Node{ID: "1", Name: "a", Size: 3}})
-	r.Member = join(t, c, "a", "1")
+	r.Member = join(t, c, "a", "1").Member
 	r.inCluster = true
 	join(t, c, "b", "new")
 	for i := range 50 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/ring/member"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -34,7 +35,7 @@ func TestLayoutNeedsUpgradedNodes(t *testing.T) {
 		return r
 	}
 	coordinator := open("node-a")
-	if err := open("node-b").tellAbout(ctx, About{Version: "0.3.0"}); err != nil {
+	if err := open("node-b").TellAbout(ctx, member.About{Version: "0.3.0"}); err != nil {
 		t.Fatal(err)
 	}
 	check := func(next manifest.Assignment) error {

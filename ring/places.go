@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/ring/member"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -23,7 +24,7 @@ import (
 // (remember.go) is for as long as the catalog is away.
 
 const (
-	placePrefix = "replica/"
+	placePrefix = member.SlotPrefix
 	// forGood is the term of a place.
 	forGood = 100 * 365 * 24 * time.Hour
 )
@@ -102,7 +103,7 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error)
 		if err != nil {
 			return self, err
 		}
-		up, err := c.Leases(ctx, namePrefix)
+		up, err := c.Leases(ctx, member.NamePrefix)
 		if err != nil {
 			return self, err
 		}
@@ -232,7 +233,7 @@ func settlePlace(ctx context.Context, c *catalog.Catalog, id string) error {
 // inUse are the shards that have series.
 func placeFor(self Node, all []place, up []catalog.Lease, inUse []int) (place, error) {
 	lives := func(name string) bool {
-		return slices.ContainsFunc(up, func(l catalog.Lease) bool { return l.Name == namePrefix+name && l.Holder != self.ID })
+		return slices.ContainsFunc(up, func(l catalog.Lease) bool { return l.Name == member.NamePrefix+name && l.Holder != self.ID })
 	}
 	if lives(self.Name) {
 		return place{}, fmt.Errorf("a node named %q is already running with a different data directory (catalog.node must be unique): %w", self.Name, catalog.ErrHeld)
@@ -296,7 +297,7 @@ func findNode(ctx context.Context, c *catalog.Catalog, name string) (Node, error
 	if err != nil {
 		return Node{}, err
 	}
-	up, err := c.Leases(ctx, namePrefix+name)
+	up, err := c.Leases(ctx, member.NamePrefix+name)
 	if err != nil {
 		return Node{}, err
 	}
@@ -305,7 +306,7 @@ func findNode(ctx context.Context, c *catalog.Catalog, name string) (Node, error
 		if p.free() || p.Name != name {
 			continue
 		}
-		lives := slices.ContainsFunc(up, func(l catalog.Lease) bool { return l.Name == namePrefix+name && l.Holder == p.lease.Holder })
+		lives := slices.ContainsFunc(up, func(l catalog.Lease) bool { return l.Name == member.NamePrefix+name && l.Holder == p.lease.Holder })
 		if err != nil || !lives {
 			found, err = p.Node, nil
 			found.ID = p.lease.Holder
@@ -322,14 +323,7 @@ func leavePlace(ctx context.Context, c *catalog.Catalog, id string) error {
 
 // forgetNode is leavePlace for a node that will not come back: its name is released as well.
 func forgetNode(ctx context.Context, c *catalog.Catalog, id string) error {
-	held, err := c.Leases(ctx, "")
-	for _, l := range held {
-		kind := l.Name[:strings.IndexByte(l.Name, '/')+1]
-		if err == nil && l.Holder == id && slices.Contains([]string{namePrefix, trafficPrefix, compactorPrefix, dutyPrefix}, kind) {
-			err = c.Release(ctx, l)
-		}
-	}
-	if err != nil {
+	if err := member.Forget(ctx, c, id); err != nil {
 		return err
 	}
 	return leavePlace(ctx, c, id)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"herringbone/ring/member"
 	"herringbone/storage/series"
 )
 
@@ -22,27 +23,10 @@ const QueryPartPath = "/cluster/v1/query-part"
 // partStartTimeout is how long a node may take to start a part.
 const partStartTimeout = 2 * time.Second
 
-// QueryEndpoint is where a node accepts parts of queries.
-type QueryEndpoint struct {
-	ID      string `json:"id"` // See Node.ID.
-	Address string `json:"address"`
-	// ServerName is the name to verify the node's certificate against, if that is not the host of Address.
-	ServerName string `json:"server_name,omitempty"`
-}
-
-// queryNodes are the other running nodes that accept parts.
-type queryNodes struct {
-	names     []string // Sorted.
-	endpoints []QueryEndpoint
-}
-
 // AnnounceQueryParts tells the other nodes that this node accepts parts of queries at its cluster address. They notice
 // within one heartbeat.
 func (r *Ring) AnnounceQueryParts(ctx context.Context, serverName string) error {
-	r.telling.Lock()
-	defer r.telling.Unlock()
-	r.about.QueryParts = &QueryEndpoint{ID: r.opts.Self.ID, Address: r.opts.Self.Address, ServerName: serverName}
-	return r.tellLocked(ctx)
+	return r.AnnounceQueryEndpoint(ctx, member.QueryEndpoint{ID: r.opts.Self.ID, Address: r.opts.Self.Address, ServerName: serverName})
 }
 
 // AddressOfReplica reports whether this node's cluster address belongs to a replica, which may be down at the moment.
@@ -65,14 +49,15 @@ func QueryPartHandler(id string, serve http.HandlerFunc) http.Handler {
 
 // QueryPeers sends parts of queries to other nodes. It implements engine.Peers.
 type QueryPeers struct {
-	member *Member
+	member *member.Member
 	http   *http.Client
 }
 
 // QueryPeers returns the peers of a node that belongs to a cluster. Each result has its own connections.
 func (r *Ring) QueryPeers(dial func(ctx context.Context, address, serverName string) (net.Conn, error)) *QueryPeers {
 	return &QueryPeers{r.Member, NewClient(func(ctx context.Context, address string) (net.Conn, error) {
-		for _, e := range r.queryNodes.Load().endpoints {
+		_, endpoints := r.QueryEndpoints()
+		for _, e := range endpoints {
 			if e.Address == address {
 				return dial(ctx, address, e.ServerName)
 			}
@@ -85,20 +70,18 @@ var errNoQueryParts = series.Errorf(series.ErrNotReady, "the node no longer acce
 
 // Names returns the nodes that accepted parts at the last heartbeat.
 func (p *QueryPeers) Names() []string {
-	if nodes := p.member.queryNodes.Load(); nodes != nil {
-		return nodes.names
-	}
-	return nil
+	names, _ := p.member.QueryEndpoints()
+	return names
 }
 
 // Send returns the response of a node once it has started the part. The error wraps series.ErrOverload if the node is busy.
 func (p *QueryPeers) Send(ctx context.Context, name string, request []byte) (io.ReadCloser, error) {
-	nodes := p.member.queryNodes.Load()
-	at := slices.Index(nodes.names, name)
+	names, endpoints := p.member.QueryEndpoints()
+	at := slices.Index(names, name)
 	if at < 0 {
 		return nil, errNoQueryParts
 	}
-	to := nodes.endpoints[at]
+	to := endpoints[at]
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+to.Address+QueryPartPath, bytes.NewReader(request))
 	if err != nil {
 		return nil, fmt.Errorf("invalid address: %w", err)

@@ -19,6 +19,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/internal/instrument"
 	"herringbone/internal/work"
+	"herringbone/ring/member"
 	"herringbone/storage"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
@@ -30,7 +31,7 @@ type Options struct {
 	Catalog *catalog.Catalog
 	// Shared: other nodes can share the catalog. They know this one by Self.Name, and by About.
 	Shared bool
-	About  About
+	About  member.About
 	// Compacts: it takes part in the work on files.
 	Compacts bool
 
@@ -65,13 +66,15 @@ type Options struct {
 //
 // A node alone has one as well. It has no address.
 type Ring struct {
-	*Member         // Among the nodes that share the catalog.
-	*client         // Calls the others of its shard.
-	asker   *client // Asks other shards.
-	opts    Options
-	self    Node // With its place; written before others know it.
-	log     *slog.Logger
-	metrics *metrics
+	*member.Member         // Among the nodes that share the catalog.
+	*client                // Calls the others of its shard.
+	asker          *client // Asks other shards.
+	opts           Options
+	self           Node // With its place; written before others know it.
+	log            *slog.Logger
+	metrics        *metrics
+
+	inCluster bool // It shares its catalog, and queries the replicas of a cluster.
 
 	rollbacks prometheus.Counter
 
@@ -137,7 +140,7 @@ const (
 // newRing returns a Ring that knows no other node yet.
 func newRing(o Options) *Ring {
 	r := &Ring{
-		Member: alone(), changing: make(chan struct{}, 1), opts: o, self: o.Self, log: o.Logger,
+		Member: member.Alone(), changing: make(chan struct{}, 1), opts: o, self: o.Self, log: o.Logger,
 		changed: make(chan struct{}, 1), removed: make(chan struct{}), origin: 1 + rand.Uint64N(1<<63),
 		outbox: newOutbox(), quorum: newQuorum(o.Self.Size / 2), streams: newStreams(), lost: newLost(), notes: notes{dir: o.Dir},
 	}
@@ -167,15 +170,16 @@ func newRing(o Options) *Ring {
 func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 	r := newRing(o)
 	if o.Shared {
-		if r.Member, err = joinCatalog(ctx, o.Catalog, o.Self.Name, o.Self.ID, o.Compacts); err != nil {
+		self := member.Options{Name: o.Self.Name, ID: o.Self.ID, Compacts: o.Compacts, InCluster: o.Self.Size > 1, Replica: o.Listen != nil}
+		if r.Member, err = member.Join(ctx, o.Catalog, self); err != nil {
 			return nil, err
 		}
-		r.inCluster, r.isReplica = o.Self.Size > 1, o.Listen != nil
+		r.inCluster = self.InCluster
 		o.About.LayoutFormat = catalog.LayoutFormat
 		o.About.AssignedShard = o.Self.Assigned
-		o.About.Unflushed = !r.isReplica
-		o.About.Writable = !r.isReplica && slices.Contains(o.About.Roles, "ingest")
-		if err := r.tellAbout(ctx, o.About); err != nil {
+		o.About.Unflushed = !self.Replica
+		o.About.Writable = !self.Replica && slices.Contains(o.About.Roles, "ingest")
+		if err := r.TellAbout(ctx, o.About); err != nil {
 			return nil, err
 		}
 	}
@@ -209,7 +213,7 @@ func (r *Ring) Alone() bool { return !r.keeps() }
 
 // Connect completes the options of this node's store.
 func (r *Ring) Connect(o *storage.Options) {
-	if r.Member.catalog != nil {
+	if r.Shared() {
 		o.Neighbours = r.Member
 	}
 	if r.clustered() {
@@ -228,7 +232,7 @@ func (r *Ring) Serve(s *storage.Store) series.Sink {
 		r.appliedDeletes = s.AppliedDeletes
 		r.earlier = newEarlier(r, s, s)
 		r.earlier.flushFrozen = s.FlushFrozen
-		if r.Member.catalog != nil && !r.clustered() {
+		if r.Shared() && !r.clustered() {
 			r.earlier.flushAll = s.FlushAll
 		}
 		return s
@@ -279,8 +283,8 @@ func (r *Ring) Run(ctx context.Context) error {
 	if r.earlier != nil {
 		run(r.earlier.run)
 	}
-	if r.Member.catalog != nil {
-		run(r.holdNames)
+	if r.Shared() {
+		run(r.HoldNames)
 	}
 	switch {
 	case r.keeps():
@@ -289,10 +293,10 @@ func (r *Ring) Run(ctx context.Context) error {
 		run(r.router.run)
 		run(r.addStableShards)
 		run(r.keepCheckpoint)
-	case r.Member.catalog != nil: // The nodes of a cluster ask each other.
-		run(func(ctx context.Context) error { return r.answerNeighbours(ctx, r.log, r.calls.Load().ask) })
+	case r.Shared(): // The nodes of a cluster ask each other.
+		run(func(ctx context.Context) error { return r.AnswerNeighbours(ctx, r.log, r.calls.Load().ask) })
 		if slices.Contains(r.opts.About.Roles, "ingest") {
-			run(func(ctx context.Context) error { return r.reportAppliedDeletes(ctx, r.log, r.appliedDeletes) })
+			run(func(ctx context.Context) error { return r.ReportAppliedDeletes(ctx, r.log, r.appliedDeletes) })
 		}
 	}
 	return g.Wait()
@@ -339,7 +343,7 @@ func (r *Ring) finishCalls() {
 
 // Close releases the node's duties and its address, even if Run was never called.
 func (r *Ring) Close() error {
-	r.releaseDuties()
+	r.ReleaseDuties()
 	if r.listener == nil {
 		return nil
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -100,26 +98,6 @@ func TestActiveSeriesOfTenantWithoutFiles(t *testing.T) {
 	if got := n.store.KnownSeriesIn(series.DefaultTenant); got != 1 {
 		t.Errorf("%d series count, want 1", got)
 	}
-}
-
-func TestTrafficOfRunningNodes(t *testing.T) {
-	c := catalogAt(t, sqlitePath(t))
-	a, b := join(t, c, "a", "1"), join(t, c, "b", "2")
-	exchange := func(m *Member, own limits.Traffic, want ...limits.Traffic) {
-		t.Helper()
-		if got, err := m.exchangeTraffic(t.Context(), own); err != nil || !reflect.DeepEqual(got, want) {
-			t.Fatalf("%s sees %v, want %v: %v", m.name, got, want, err)
-		}
-	}
-	busy := limits.Traffic{"t": {{Fraction: 0.5, Throttled: true}}}
-	exchange(a, busy)
-	exchange(b, busy, busy)
-	exchange(a, nil, busy)
-	exchange(b, busy)
-	if _, err := c.Acquire(t.Context(), trafficPrefix+b.name, b.id, nameTerm-trafficStale); err != nil { // As after a missed heartbeat.
-		t.Fatal(err)
-	}
-	exchange(a, nil)
 }
 
 func TestOnlyLastingLinkFailuresAreErrors(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"herringbone/internal/work"
+	"herringbone/ring/member"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -234,11 +235,11 @@ func (r *Ring) checkChange(ctx context.Context, change *manifest.Layout) error {
 // outdatedNodes returns the nodes that understand only a shard count, and are running or hold a replica slot. Other
 // stopped nodes do not matter, because their version cannot open the catalog again.
 func (r *Ring) outdatedNodes(ctx context.Context) (names []string, err error) {
-	nodes, err := r.opts.Catalog.Descriptions(ctx, namePrefix, forGood)
+	nodes, err := r.opts.Catalog.Descriptions(ctx, member.NamePrefix, forGood)
 	for _, d := range nodes {
-		name := strings.TrimPrefix(d.Name, namePrefix)
+		name := strings.TrimPrefix(d.Name, member.NamePrefix)
 		registered := d.Left > 0 || slices.ContainsFunc(r.members.Load().all, func(n Node) bool { return n.Name == name })
-		var about About
+		var about member.About
 		if registered && json.Unmarshal([]byte(d.About), &about) == nil && about.LayoutFormat < catalog.LayoutFormat {
 			names = append(names, name)
 		}

@@ -85,10 +85,10 @@ func (r *Ring) AwaitRemoval(ctx context.Context) bool {
 
 // assignedShards returns the shards that nodes are configured for, by node name.
 func (r *Ring) assignedShards(ctx context.Context) (map[string]*int, error) {
-	if r.Member.catalog == nil {
+	if !r.Shared() {
 		return nil, nil
 	}
-	nodes, err := r.statuses(ctx, forGood)
+	nodes, err := r.UsedWithin(ctx, forGood)
 	assigned := map[string]*int{}
 	for _, n := range nodes {
 		assigned[n.Name] = n.AssignedShard

@@ -40,7 +40,7 @@ type Catalog interface {
 	Report(ctx context.Context, name, node, text string, term time.Duration) error
 }
 
-// Duty is a named lease. See ring.Duty.
+// Duty is a named lease. See member.Duty.
 type Duty interface {
 	Held() bool
 	HeldByOther() bool

@@ -15,6 +15,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/server"
 	"herringbone/ring"
+	"herringbone/ring/member"
 	"herringbone/storage/block"
 	"herringbone/storage/series"
 )
@@ -29,7 +30,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	bucket := sha256.Sum256([]byte(n.cfg.Bucket.URL)) // Another cluster has another one.
 	o := ring.Options{
 		Catalog: n.dir.Catalog, Shared: !n.cfg.Catalog.Embedded(), Compacts: n.compacts(),
-		About: ring.About{
+		About: member.About{
 			Version: version.Version, URL: n.options.ExternalURL,
 			FileFormat: block.LatestFormat, StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),
 		},

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"herringbone/ring"
+	"herringbone/ring/member"
 	"herringbone/storage/series"
 )
 
@@ -80,7 +80,7 @@ func (n *node) raiseFormat(ctx context.Context, allowed series.StoreFormat, conn
 
 // commonFormat returns the highest version up to allowed that all nodes accept, and the nodes that accept less than allowed.
 // A node's silence counts only for as long as this node has been connected, because an outage of the catalog silences all nodes.
-func commonFormat(nodes []ring.Status, allowed series.StoreFormat, connected time.Duration) (common series.StoreFormat, lower []string) {
+func commonFormat(nodes []member.Status, allowed series.StoreFormat, connected time.Duration) (common series.StoreFormat, lower []string) {
 	common = allowed
 	for _, other := range nodes {
 		silent := min(time.Since(other.Heartbeat), connected)

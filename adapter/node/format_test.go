@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/ring"
+	"herringbone/ring/member"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -25,7 +26,7 @@ func TestFormatWaitsForAllNodes(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	join := func(name string, format series.StoreFormat) *ring.Ring {
 		r, err := ring.Open(t.Context(), ring.Options{
-			Catalog: c, Shared: true, Self: ring.Node{ID: name, Name: name, Size: 1}, About: ring.About{StoreFormat: format, AllowedFormat: format},
+			Catalog: c, Shared: true, Self: ring.Node{ID: name, Name: name, Size: 1}, About: member.About{StoreFormat: format, AllowedFormat: format},
 			Registerer: prometheus.NewRegistry(), Logger: log,
 		})
 		if err != nil {
@@ -73,7 +74,7 @@ func TestStoppedNodeHoldsTheFormatForAWhile(t *testing.T) {
 		{2 * formatPatience, formatPatience / 2, series.BaseFormat},
 		{2 * formatPatience, 2 * formatPatience, series.LatestFormat},
 	} {
-		if got, _ := commonFormat([]ring.Status{{Heartbeat: time.Now().Add(-tt.silent)}}, series.LatestFormat, tt.connected); got != tt.want {
+		if got, _ := commonFormat([]member.Status{{Heartbeat: time.Now().Add(-tt.silent)}}, series.LatestFormat, tt.connected); got != tt.want {
 			t.Errorf("%+v: got format %d", tt, got)
 		}
 	}

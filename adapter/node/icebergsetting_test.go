@@ -13,6 +13,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/ring"
+	"herringbone/ring/member"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 )
@@ -27,7 +28,7 @@ func TestIcebergNeedsUpgradedNodes(t *testing.T) {
 	defer c.Close()
 	join := func(name string, fileFormat int) *ring.Ring {
 		r, err := ring.Open(t.Context(), ring.Options{
-			Catalog: c, Shared: true, Self: ring.Node{ID: name, Name: name, Size: 1}, About: ring.About{FileFormat: fileFormat},
+			Catalog: c, Shared: true, Self: ring.Node{ID: name, Name: name, Size: 1}, About: member.About{FileFormat: fileFormat},
 			Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {

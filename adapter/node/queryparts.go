@@ -21,7 +21,7 @@ type queryParts struct {
 	// A replica serves handler on its existing listener. Any other node listens on this address.
 	listen     string
 	trust      *certReloader
-	serverName string // See ring.QueryEndpoint.
+	serverName string // See member.QueryEndpoint.
 }
 
 // prepareQueryParts decides whether a node of a cluster accepts parts. It returns the handler for its cluster address, which

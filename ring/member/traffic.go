@@ -1,9 +1,10 @@
-package ring
+package member
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"herringbone/storage/catalog"
@@ -20,17 +21,17 @@ const (
 
 // ShareRateLimits exchanges traffic with the other nodes of the catalog until ctx ends. While the catalog is unavailable,
 // the shares stay as they are.
-func (r *Ring) ShareRateLimits(ctx context.Context, l *limits.Limiter) error {
-	if r.Member.catalog == nil {
+func (m *Member) ShareRateLimits(ctx context.Context, log *slog.Logger, l *limits.Limiter) error {
+	if m.catalog == nil {
 		return nil
 	}
 	for measured := time.Now().Add(-trafficEvery); ; {
 		own := l.MeasureTraffic(time.Since(measured))
 		measured = time.Now()
-		if others, err := r.exchangeTraffic(ctx, own); err == nil {
+		if others, err := m.exchangeTraffic(ctx, own); err == nil {
 			l.ShareWith(others)
 		} else {
-			r.log.Debug("could not update this node's share of the rate limits", "err", err)
+			log.Debug("could not update this node's share of the rate limits", "err", err)
 		}
 		select {
 		case <-ctx.Done():

@@ -1,4 +1,4 @@
-package ring
+package member
 
 import (
 	"context"
@@ -27,7 +27,11 @@ const (
 	nameTerm  = 30 * time.Second
 	heartbeat = nameTerm / 3
 
-	namePrefix      = "node/"
+	// NamePrefix is followed by the name of a node, and names its lease.
+	NamePrefix = "node/"
+	// SlotPrefix begins the names of the replica slots of a cluster, which package ring assigns.
+	SlotPrefix = "replica/"
+
 	compactorPrefix = "compactor/"
 )
 
@@ -36,9 +40,9 @@ const (
 type Member struct {
 	catalog   *catalog.Catalog
 	name      string
-	id        string                        // See joinCatalog.
+	id        string                        // See Join.
 	compactor string                        // The name of its lease as a compactor; "" if it is none.
-	leases    []catalog.Lease               // Its own. Of joinCatalog and holdNames alone.
+	leases    []catalog.Lease               // Its own. Of Join and HoldNames alone.
 	work      atomic.Pointer[catalog.Lease] // That as a compactor; nil if it is none.
 	others    atomic.Pointer[[]string]      // Leases of compactors; nil before it is one of them.
 
@@ -51,35 +55,48 @@ type Member struct {
 
 	asking  sync.Mutex // Held throughout Ask: a node has one question at a time.
 	telling sync.Mutex // Guards about, and is held while it is written.
-	about   *About     // See tellAbout; nil before.
+	about   *About     // See TellAbout; nil before.
 }
 
-// alone is a node whose catalog nobody shares: it owns and leads everything.
-func alone() *Member {
+// Alone returns a node whose catalog nobody shares: it owns and leads everything.
+func Alone() *Member {
 	m := &Member{compactor: compactorPrefix}
 	m.others.Store(&[]string{})
 	return m
 }
 
-// joinCatalog takes the node's name. Identity tells this node's data directory from others: a
+// Shared reports whether other nodes can share the catalog.
+func (m *Member) Shared() bool { return m.catalog != nil }
+
+// Options describe a node that joins a catalog.
+type Options struct {
+	Name      string
+	ID        string // Of its data directory.
+	Compacts  bool
+	InCluster bool // It queries the replicas of a cluster for their unflushed samples.
+	Replica   bool // It is one of those replicas.
+}
+
+// Join takes the node's name. The ID tells this node's data directory from others: a
 // process that was killed is followed at once by one on the same directory, and after half a minute
 // by one on another. The error wraps catalog.ErrHeld if a node of that name lives elsewhere. While the
-// database is away there is no error, and holdNames takes the name when it is back; until then the node
+// database is away there is no error, and HoldNames takes the name when it is back; until then the node
 // owns and leads nothing.
-func joinCatalog(ctx context.Context, c *catalog.Catalog, name, identity string, compacts bool) (*Member, error) {
-	m := &Member{catalog: c, name: name, id: identity}
-	if compacts {
-		m.compactor = compactorPrefix + name
+func Join(ctx context.Context, c *catalog.Catalog, o Options) (*Member, error) {
+	m := &Member{catalog: c, name: o.Name, id: o.ID, inCluster: o.InCluster, isReplica: o.Replica}
+	if o.Compacts {
+		m.compactor = compactorPrefix + o.Name
 	}
-	// holdNames does so later where the database is away, or too busy to answer in time.
-	if err := m.takeNames(ctx); err != nil && !errors.Is(err, catalog.ErrUnavailable) && !errors.Is(err, series.ErrOverload) {
+	// HoldNames does so later where the database is away, or too busy to answer in time.
+	if err := m.TakeNames(ctx); err != nil && !errors.Is(err, catalog.ErrUnavailable) && !errors.Is(err, series.ErrOverload) {
 		return nil, err
 	}
 	return m, nil
 }
 
-func (m *Member) takeNames(ctx context.Context) error {
-	names := []string{namePrefix + m.name, trafficPrefix + m.name}
+// TakeNames acquires the leases of this node, and publishes its description.
+func (m *Member) TakeNames(ctx context.Context) error {
+	names := []string{NamePrefix + m.name, trafficPrefix + m.name}
 	if m.compactor != "" {
 		names = append(names, m.compactor)
 	}
@@ -165,7 +182,7 @@ func (m *Member) findOthers(ctx context.Context) error {
 		names = append(names, l.Name)
 	}
 	m.others.Store(&names)
-	nodes, err := m.catalog.Descriptions(ctx, namePrefix, 0)
+	nodes, err := m.catalog.Descriptions(ctx, NamePrefix, 0)
 	if err != nil {
 		return err
 	}
@@ -174,8 +191,8 @@ func (m *Member) findOthers(ctx context.Context) error {
 	for _, d := range nodes {
 		var told About
 		_ = json.Unmarshal([]byte(d.About), &told) // Another version may tell other things.
-		if d.Name != namePrefix+m.name && told.QueryParts != nil {
-			peers.names, peers.endpoints = append(peers.names, strings.TrimPrefix(d.Name, namePrefix)), append(peers.endpoints, *told.QueryParts)
+		if d.Name != NamePrefix+m.name && told.QueryParts != nil {
+			peers.names, peers.endpoints = append(peers.names, strings.TrimPrefix(d.Name, NamePrefix)), append(peers.endpoints, *told.QueryParts)
 		}
 	}
 	m.queryNodes.Store(&peers)
@@ -187,15 +204,15 @@ func (m *Member) repairAbout(ctx context.Context, nodes []catalog.Description) {
 	m.telling.Lock()
 	defer m.telling.Unlock()
 	about, err := json.Marshal(m.about)
-	if err == nil && m.about != nil && slices.ContainsFunc(nodes, func(d catalog.Description) bool { return d.Name == namePrefix+m.name && d.About != string(about) }) {
+	if err == nil && m.about != nil && slices.ContainsFunc(nodes, func(d catalog.Description) bool { return d.Name == NamePrefix+m.name && d.About != string(about) }) {
 		_ = m.tellLocked(ctx)
 	}
 }
 
-// holdNames renews the leases until ctx ends and then releases them. It returns an error if
+// HoldNames renews the leases until ctx ends and then releases them. It returns an error if
 // another node has taken the name: this one must not go on. While the database is away
 // nobody can take it.
-func (m *Member) holdNames(ctx context.Context) error {
+func (m *Member) HoldNames(ctx context.Context) error {
 	if err := m.awaitNames(ctx); err != nil {
 		return err
 	}
@@ -204,7 +221,7 @@ func (m *Member) holdNames(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			return m.releaseNames(context.WithoutCancel(ctx))
+			return m.ReleaseNames(context.WithoutCancel(ctx))
 		case <-tick.C:
 		}
 		for i, l := range m.leases {
@@ -219,13 +236,13 @@ func (m *Member) holdNames(ctx context.Context) error {
 	}
 }
 
-// awaitNames takes the names if joinCatalog could not.
+// awaitNames takes the names if Join could not.
 func (m *Member) awaitNames(ctx context.Context) error {
 	for len(m.leases) == 0 {
 		if err := m.catalog.Await(ctx); err != nil {
 			return err
 		}
-		err := m.takeNames(ctx)
+		err := m.TakeNames(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -243,8 +260,8 @@ func (m *Member) awaitNames(ctx context.Context) error {
 	return nil
 }
 
-// releaseNames releases the leases. Without an answer they expire.
-func (m *Member) releaseNames(ctx context.Context) error {
+// ReleaseNames releases the leases. Without an answer they expire.
+func (m *Member) ReleaseNames(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	m.telling.Lock()
@@ -257,6 +274,18 @@ func (m *Member) releaseNames(ctx context.Context) error {
 		_ = m.catalog.Release(ctx, l)
 	}
 	return nil
+}
+
+// Forget releases the name, compaction share and duties of the node with an ID, which will not come back.
+func Forget(ctx context.Context, c *catalog.Catalog, id string) error {
+	held, err := c.Leases(ctx, "")
+	for _, l := range held {
+		kind := l.Name[:strings.IndexByte(l.Name, '/')+1]
+		if err == nil && l.Holder == id && slices.Contains([]string{NamePrefix, trafficPrefix, compactorPrefix, dutyPrefix}, kind) {
+			err = c.Release(ctx, l)
+		}
+	}
+	return err
 }
 
 // Owns reports whether compaction of a partition is this node's. Of all that compact one has
@@ -312,7 +341,7 @@ type About struct {
 	AllowedFormat series.StoreFormat `json:"allowed_format,omitempty"`
 	// QueryParts is set if the node accepts parts of split queries.
 	QueryParts *QueryEndpoint `json:"query_parts,omitempty"`
-	// AssignedShard is Node.Assigned.
+	// AssignedShard is ring.Node.Assigned.
 	AssignedShard *int `json:"assigned_shard,omitempty"`
 	// LayoutFormat is the highest version of the shard layout that it understands. Releases up to 0.3.0 omit it.
 	LayoutFormat int `json:"layout_format,omitempty"`
@@ -330,20 +359,17 @@ type Status struct {
 	// Replica is set by who asks, of nodes that keep the same samples as that one: whether it
 	// reaches them.
 	Replica *bool `json:"replica,omitempty"`
-	// Shard is set likewise, of nodes that keep samples of a cluster: see Node.Shard.
+	// Shard is set likewise, of nodes that keep samples of a cluster: see ring.Node.Shard.
 	Shard *int `json:"shard,omitempty"`
-	// New is set likewise, of nodes that do not count as replicas yet: see Node.New.
+	// New is set likewise, of nodes that do not count as replicas yet: see ring.Node.New.
 	New bool `json:"new,omitempty"`
 	// ClockAhead is set likewise: how far, in seconds, its clock is before that of who asks.
 	ClockAhead *float64 `json:"clock_ahead_seconds,omitempty"`
 }
 
-// listedFor is how long a node is listed that is not up.
-const listedFor = 24 * time.Hour
-
-// tellAbout tells the others about this node, or lets holdNames do so if it has no name yet. It is called
+// TellAbout tells the others about this node, or lets HoldNames do so if it has no name yet. It is called
 // before that.
-func (m *Member) tellAbout(ctx context.Context, a About) error {
+func (m *Member) TellAbout(ctx context.Context, a About) error {
 	m.telling.Lock()
 	m.about = &a
 	m.telling.Unlock()
@@ -353,16 +379,16 @@ func (m *Member) tellAbout(ctx context.Context, a About) error {
 	return m.tell(ctx)
 }
 
-// statuses returns the nodes that have used the catalog within some time, by name, this one among them, without what only a
+// UsedWithin returns the nodes that have used the catalog within some time, by name, this one among them, without what only a
 // cluster knows.
-func (m *Member) statuses(ctx context.Context, within time.Duration) ([]Status, error) {
-	list, err := m.catalog.Descriptions(ctx, namePrefix, within)
+func (m *Member) UsedWithin(ctx context.Context, within time.Duration) ([]Status, error) {
+	list, err := m.catalog.Descriptions(ctx, NamePrefix, within)
 	if err != nil {
 		return nil, err
 	}
 	now, all := time.Now(), make([]Status, len(list))
 	for i, d := range list {
-		all[i] = Status{Name: strings.TrimPrefix(d.Name, namePrefix), Heartbeat: now.Add(d.Left - nameTerm).UTC(), Up: d.Left > 0}
+		all[i] = Status{Name: strings.TrimPrefix(d.Name, NamePrefix), Heartbeat: now.Add(d.Left - nameTerm).UTC(), Up: d.Left > 0}
 		_ = json.Unmarshal([]byte(d.About), &all[i].About) // Another version may tell other things.
 		all[i].Answered, all[i].Writable = nil, false      // Only deletes need these.
 	}

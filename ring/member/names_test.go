@@ -1,4 +1,4 @@
-package ring
+package member
 
 import (
 	"context"
@@ -26,7 +26,7 @@ func catalogAt(t *testing.T, path string) *catalog.Catalog {
 
 func join(t *testing.T, c *catalog.Catalog, name, identity string) *Member {
 	t.Helper()
-	m, err := joinCatalog(t.Context(), c, name, identity, true)
+	m, err := Join(t.Context(), c, Options{Name: name, ID: identity, Compacts: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestNames(t *testing.T) {
 	killed := join(t, c, "a", "a-1")
 	waiting, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := joinCatalog(waiting, c, "a", "a-2", true); !errors.Is(err, catalog.ErrHeld) {
+	if _, err := Join(waiting, c, Options{Name: "a", ID: "a-2", Compacts: true}); !errors.Is(err, catalog.ErrHeld) {
 		t.Errorf("a second node of the name: %v", err)
 	}
 	renewed := make(chan error, 1)
@@ -50,7 +50,7 @@ func TestNames(t *testing.T) {
 		_, err := c.Renew(t.Context(), killed.leases[0], 2*nameTerm)
 		renewed <- err
 	}()
-	if _, err := joinCatalog(t.Context(), c, "a", "a-2", true); !errors.Is(err, catalog.ErrHeld) {
+	if _, err := Join(t.Context(), c, Options{Name: "a", ID: "a-2", Compacts: true}); !errors.Is(err, catalog.ErrHeld) {
 		t.Errorf("a second node beside one that lives: %v", err)
 	}
 	if err := <-renewed; err != nil {
@@ -62,7 +62,7 @@ func TestNames(t *testing.T) {
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
-	if err := next.holdNames(ctx); err != nil {
+	if err := next.HoldNames(ctx); err != nil {
 		t.Fatal(err)
 	}
 	join(t, c, "a", "a-2")
@@ -113,14 +113,14 @@ func TestStatus(t *testing.T) {
 	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
 	a, b := join(t, c, "a", "1"), join(t, c, "b", "2")
 	told := About{Roles: []string{"query", "ingest"}, Version: "1.2", URL: "https://example.com/b"}
-	if err := b.tellAbout(t.Context(), told); err != nil {
+	if err := b.TellAbout(t.Context(), told); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.releaseNames(t.Context()); err != nil {
+	if err := a.ReleaseNames(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	list, err := a.statuses(t.Context(), listedFor)
+	list, err := a.UsedWithin(t.Context(), time.Hour)
 	if err != nil || len(list) != 2 {
 		t.Fatalf("%+v, %v", list, err)
 	}
@@ -146,7 +146,7 @@ func TestJoinWhileTheDatabaseIsBusy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := joinCatalog(t.Context(), c, "a", "1", true)
+	m, err := Join(t.Context(), c, Options{Name: "a", ID: "1", Compacts: true})
 	if err := errors.Join(err, busy.Rollback()); err != nil {
 		t.Fatal(err)
 	}

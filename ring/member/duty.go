@@ -1,4 +1,4 @@
-package ring
+package member
 
 import (
 	"context"
@@ -35,20 +35,26 @@ type Duty struct {
 	renewal *time.Timer
 }
 
+// NewDuty returns a duty with any lease name, which works also on a catalog that is not shared. Its user releases it.
+func NewDuty(c *catalog.Catalog, lease, holder string) *Duty {
+	return &Duty{catalog: c, name: lease, holder: holder}
+}
+
 // Duty returns the duty with the given name. Calls with the same name return the same value.
 func (m *Member) Duty(name string) *Duty {
-	d, _ := m.duties.LoadOrStore(name, &Duty{catalog: m.catalog, name: dutyPrefix + name, holder: m.id})
+	d, _ := m.duties.LoadOrStore(name, NewDuty(m.catalog, dutyPrefix+name, m.id))
 	return d.(*Duty)
 }
 
-func (m *Member) releaseDuties() {
+// ReleaseDuties releases every duty that this node holds.
+func (m *Member) ReleaseDuties() {
 	for _, d := range m.duties.Range {
 		d.(*Duty).Release()
 	}
 }
 
 // Held reports whether this node has the duty, and acquires it if no node does. The lease is then
-// renewed in the background until Release or Ring.Close.
+// renewed in the background until Release or ReleaseDuties.
 func (d *Duty) Held() bool {
 	if d.catalog == nil {
 		return true
@@ -74,8 +80,8 @@ func (d *Duty) Held() bool {
 	return d.acquireLocked(ctx) == nil
 }
 
-// acquire takes the lease, which is then renewed as after Held.
-func (d *Duty) acquire(ctx context.Context) error {
+// Acquire takes the lease, which is then renewed as after Held.
+func (d *Duty) Acquire(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.acquireLocked(ctx)
@@ -96,8 +102,8 @@ func (d *Duty) acquireLocked(ctx context.Context) error {
 	return nil
 }
 
-// kept reports whether the lease has lasted since acquire.
-func (d *Duty) kept() bool {
+// Kept reports whether the lease has lasted since Acquire.
+func (d *Duty) Kept() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return time.Now().Before(d.expires)

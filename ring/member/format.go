@@ -1,4 +1,4 @@
-package ring
+package member
 
 import (
 	"context"
@@ -12,7 +12,7 @@ func (m *Member) Registered(ctx context.Context) ([]Status, error) {
 	if m.catalog == nil {
 		return nil, nil
 	}
-	return m.statuses(ctx, 100*365*24*time.Hour)
+	return m.UsedWithin(ctx, 100*365*24*time.Hour)
 }
 
 // ExcludeOlder makes sure that no node runs that cannot read a format version. It revokes the names of such nodes that have
@@ -21,7 +21,7 @@ func (m *Member) ExcludeOlder(ctx context.Context, format series.StoreFormat) er
 	nodes, err := m.Registered(ctx)
 	for _, other := range nodes {
 		if err == nil && max(other.StoreFormat, series.BaseFormat) < format {
-			err = m.catalog.Revoke(ctx, namePrefix+other.Name)
+			err = m.catalog.Revoke(ctx, NamePrefix+other.Name)
 		}
 	}
 	return err

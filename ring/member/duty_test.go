@@ -1,17 +1,18 @@
-package ring
+package member
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 // Each duty has one holder among the nodes that want it, whichever node leads compaction.
 func TestDuties(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := catalogAt(t, sqlitePath(t))
 		a, b := join(t, c, "a", "1"), join(t, c, "b", "2")
-		defer a.releaseDuties()
-		defer b.releaseDuties()
+		defer a.ReleaseDuties()
+		defer b.ReleaseDuties()
 		check := func(when string, m *Member, duty string, want bool) {
 			t.Helper()
 			if got := m.Duty(duty).Held(); got != want {
@@ -32,13 +33,13 @@ func TestDuties(t *testing.T) {
 		check("after a release", a, "usage", true)
 		check("after a release", b, "usage", false)
 
-		if err := forgetNode(t.Context(), c, "1"); err != nil {
+		if err := Forget(t.Context(), c, "1"); err != nil {
 			t.Fatal(err)
 		}
 		check("holder forgotten", b, "backup", true)
 		time.Sleep(dutyTerm / 2)
 		check("holder forgotten", a, "backup", false)
 
-		check("single node", alone(), "backup", true)
+		check("single node", Alone(), "backup", true)
 	})
 }

@@ -1,4 +1,4 @@
-package ring
+package member
 
 import (
 	"context"
@@ -46,7 +46,7 @@ func (m *Member) tell(ctx context.Context) error {
 		return err
 	}
 	for _, h := range m.catalog.Holders() {
-		if h.ID == m.id && h.Lease != namePrefix+m.name && strings.HasPrefix(h.Lease, namePrefix) {
+		if h.ID == m.id && h.Lease != NamePrefix+m.name && strings.HasPrefix(h.Lease, NamePrefix) {
 			if err := m.catalog.DescribeNode(ctx, catalog.Lease{Name: h.Lease, Holder: h.ID}, catalog.WALState{}); err != nil {
 				return err
 			}
@@ -63,7 +63,7 @@ func (m *Member) tellLocked(ctx context.Context) error {
 	if m.about == nil { // What the process before told still holds.
 		return nil
 	}
-	return m.catalog.DescribeNode(ctx, catalog.Lease{Name: namePrefix + m.name, Holder: m.id}, m.about)
+	return m.catalog.DescribeNode(ctx, catalog.Lease{Name: NamePrefix + m.name, Holder: m.id}, m.about)
 }
 
 // Unflushed implements storage.Neighbours: it names the nodes whose memory this one cannot ask for. A node
@@ -87,15 +87,17 @@ type neighbour struct {
 
 func (m *Member) unflushed() (list []neighbour) {
 	for _, h := range m.catalog.Holders() {
-		place := strings.HasPrefix(h.Lease, placePrefix)
+		place := strings.HasPrefix(h.Lease, SlotPrefix)
 		switch {
 		case h.ID == m.id, place && m.inCluster, strings.HasPrefix(h.Lease, questionPrefix):
 		case place:
-			var n Node
+			var n struct {
+				Name string `json:"name"`
+			}
 			_ = json.Unmarshal([]byte(h.About), &n)
 			list = append(list, neighbour{Holder: h, name: n.Name, place: true})
 		default:
-			n := neighbour{Holder: h, name: strings.TrimPrefix(h.Lease, namePrefix)}
+			n := neighbour{Holder: h, name: strings.TrimPrefix(h.Lease, NamePrefix)}
 			_ = json.Unmarshal([]byte(h.About), &n.told) // Another version may tell other things.
 			list = append(list, n)
 		}
@@ -192,9 +194,12 @@ func (m *Member) end(ctx context.Context, l catalog.Lease) {
 	_ = m.catalog.Release(ctx, l)
 }
 
-// answerNeighbours does what other nodes ask for until ctx ends, by calling do. What fails is tried again as long
+// answerer responds to the request of another node. It is storage.Store.AnswerQuestion.
+type answerer = func(ctx context.Context, question []byte, emit func(part []byte) error) error
+
+// AnswerNeighbours does what other nodes ask for until ctx ends, by calling do. What fails is tried again as long
 // as it is asked for.
-func (m *Member) answerNeighbours(ctx context.Context, log *slog.Logger, do answerer) error {
+func (m *Member) AnswerNeighbours(ctx context.Context, log *slog.Logger, do answerer) error {
 	tries := work.Retry{What: "flush requested by a delete on another node", First: 100 * time.Millisecond, Most: 2 * time.Second, Log: log}
 	for {
 		changed := m.catalog.Changed()
@@ -242,9 +247,9 @@ func (m *Member) answer(ctx context.Context, do answerer) error {
 	return errors.Join(errs...)
 }
 
-// reportAppliedDeletes keeps the catalog from dropping delete requests that this node may yet miss, until ctx ends. applied is
+// ReportAppliedDeletes keeps the catalog from dropping delete requests that this node may yet miss, until ctx ends. applied is
 // storage.Store.AppliedDeletes.
-func (m *Member) reportAppliedDeletes(ctx context.Context, log *slog.Logger, applied func() int64) error {
+func (m *Member) ReportAppliedDeletes(ctx context.Context, log *slog.Logger, applied func() int64) error {
 	tries := work.Retry{What: "report of the applied delete requests", First: time.Second, Most: heartbeat, Log: log}
 	var reported int64
 	var reportedAt time.Time
@@ -266,15 +271,15 @@ func (m *Member) reportAppliedDeletes(ctx context.Context, log *slog.Logger, app
 	}
 }
 
-// forgetUnflushed ends the wait for what a node has in no file: it is lost for good. The error wraps
+// ForgetUnflushed ends the wait for what a node has in no file: it is lost for good. The error wraps
 // series.ErrInvalid if it is running, or has no such samples.
-func (m *Member) forgetUnflushed(ctx context.Context, name string) error {
+func (m *Member) ForgetUnflushed(ctx context.Context, name string) error {
 	if err := m.catalog.Current(ctx); err != nil {
 		return err
 	}
 	for _, h := range m.catalog.Holders() {
 		switch {
-		case h.Lease != namePrefix+name:
+		case h.Lease != NamePrefix+name:
 		case h.Up:
 			return series.Errorf(series.ErrInvalid, "node %.100q is running, or was running less than 30 seconds ago", name)
 		default:
@@ -291,12 +296,12 @@ func (m *Member) forgetUnflushed(ctx context.Context, name string) error {
 	return series.Errorf(series.ErrInvalid, "there is no node named %.100q with unflushed samples", name)
 }
 
-// forgetDisk stops keeping delete requests for the return of the data directory with an ID.
-func (m *Member) forgetDisk(ctx context.Context, id string) error {
+// ForgetDisk stops keeping delete requests for the return of the data directory with an ID.
+func (m *Member) ForgetDisk(ctx context.Context, id string) error {
 	if err := m.catalog.Current(ctx); err != nil {
 		return err
 	}
-	writes := func(h catalog.Holder) bool { return h.ID == id && h.Up && strings.HasPrefix(h.Lease, namePrefix) } // Not in another role.
+	writes := func(h catalog.Holder) bool { return h.ID == id && h.Up && strings.HasPrefix(h.Lease, NamePrefix) } // Not in another role.
 	if slices.ContainsFunc(m.catalog.Holders(), writes) {
 		return series.Errorf(series.ErrInvalid, "the node with disk %.100q is running, or was running less than 30 seconds ago", id)
 	}
