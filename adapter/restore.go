@@ -18,8 +18,8 @@ import (
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
 	"herringbone/internal/human"
-	"herringbone/ring"
 	"herringbone/storage/backup"
+	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 )
 
@@ -99,7 +99,7 @@ func (b *backupCommands) restoreUnflushed(ctx context.Context, cfg config.Config
 	if !node.IsDataDir(dir) || !cfg.Roles.Has(config.Ingest) {
 		return fmt.Errorf("%s is not the data directory of a node with the ingest role: run the command on such a node, with its --data.dir", dir)
 	}
-	if err := ring.RestoreWAL(dir, s.Point, func(to string) (int64, error) { return s.DownloadWAL(ctx, b.unflushed, to) }); err != nil {
+	if err := oldwal.Restore(dir, s.Store, s.Time, func(to string) (int64, error) { return s.DownloadWAL(ctx, b.unflushed, to) }); err != nil {
 		return err
 	}
 	fmt.Fprintf(stdout, "Copied the WAL into %s. Within seconds, or at its next start, the node adds the missing samples and logs \"recovered samples from an old WAL\".\n"+

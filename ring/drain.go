@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 )
 
@@ -47,7 +48,7 @@ func (r *Ring) Drain(ctx context.Context) error {
 
 // checkRecovered returns an error while old WAL segments await recovery.
 func (r *Ring) checkRecovered() error {
-	if n := countSetAside(r.opts.Dir, ".wal"); n > 0 {
+	if n := oldwal.CountPending(r.opts.Dir); n > 0 {
 		return fmt.Errorf("old WAL segments have not been recovered yet: %d", n)
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
+	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 )
 
@@ -154,19 +155,19 @@ func TestRestoredWALOnlyFillsGaps(t *testing.T) {
 			a.put(name, 2)
 		}
 		uploaded := copyDisk(t, filepath.Join(a.dir, manifest.ShardDir(0)))
-		point, version := backup.Point{Time: time.Now()}, a.catalog.Snapshot().Version()
+		at, version := time.Now(), a.catalog.Snapshot().Version()
 		for _, n := range c.nodes {
 			c.network.isolate(n.number, true)
 		}
 		c.replaceDisks(c.nodes...)
 		a.put("overwritten", 3)
 		a.deleteSeries("deleted")
-		if err := RestoreWAL(a.dir, point, func(dir string) (int64, error) { return version, os.CopyFS(dir, os.DirFS(uploaded)) }); err != nil {
+		if err := oldwal.Restore(a.dir, "", at, func(dir string) (int64, error) { return version, os.CopyFS(dir, os.DirFS(uploaded)) }); err != nil {
 			t.Fatal(err)
 		}
 		a.until("recovered", a.ring.checkRecovered)
 		c.wantAfterRecovery(map[string]map[int64]float64{"lost": {0: 2}, "overwritten": {0: 3}})
-		if n := countSetAside(a.dir, keptSuffix); n != 1 {
+		if n := oldwal.CountKept(a.dir); n != 1 {
 			t.Errorf("%d segments were kept, want the one with the conflicting value", n)
 		}
 	})

@@ -136,9 +136,9 @@ func (c *cluster) readmit(n *node) {
 	c.connected()
 	c.settled()
 	n.until("done with its old WAL", func() error {
-		left, err := filepath.Glob(filepath.Join(n.dir, "*"+earlierSuffix+"*"))
+		left, err := filepath.Glob(filepath.Join(n.dir, "*-earlier-*"))
 		for _, dir := range left {
-			if kept, _ := filepath.Glob(filepath.Join(dir, "*"+keptSuffix)); len(kept) == 0 {
+			if kept, _ := filepath.Glob(filepath.Join(dir, "*.kept")); len(kept) == 0 {
 				return fmt.Errorf("%s is left", dir)
 			}
 			if segments, err := wal.List(quick, dir); err != nil || len(segments) > 0 {

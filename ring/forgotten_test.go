@@ -525,7 +525,7 @@ func (b *hookedBucket) Create(ctx context.Context, name string) (bucket.Writer, 
 func TestOldWALNeedsAllLaterDeletes(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)
-		e, _, dir := oldWAL(t)
+		_, _, dir := oldWAL(t)
 		b.append("own", 1)
 		b.deleteOrForget("a", a)
 		b.overflowRequests(a)
@@ -533,12 +533,12 @@ func TestOldWALNeedsAllLaterDeletes(t *testing.T) {
 		if err := b.open(); err != nil {
 			t.Fatal(err)
 		}
-		e.catalog, e.source, e.exemplars, e.sink = b.catalog, b.store, b.store, b.store
-		if err := e.recoverWAL(t.Context(), dir); err != nil {
+		e := b.recovery(b.store)
+		if err := e.RecoverWAL(t.Context(), dir); err != nil {
 			t.Fatal(err)
 		}
 		b.expect(map[string]map[int64]float64{"own": {1: 1}})
-		if kept, _ := filepath.Glob(filepath.Join(dir, "*"+keptSuffix)); len(kept) != 1 {
+		if kept, _ := filepath.Glob(filepath.Join(dir, "*.kept")); len(kept) != 1 {
 			t.Errorf("kept segments: %v", kept)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/catalog"
+	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 )
 
@@ -59,7 +60,7 @@ func (r *Ring) join(ctx context.Context) (err error) {
 	if err := r.notes.change(func(m *memo) { *m = memo{Nodes: saved.Nodes, Layout: r.shardMap()} }); err != nil {
 		return err
 	}
-	return setAside(r.opts.Files, r.opts.Dir, r.self.Shard, r.self.New)
+	return oldwal.SetAside(r.opts.Files, r.opts.Dir, r.self.Shard, r.self.New)
 }
 
 // keepPlace takes this node's place again if all, the nodes that have one, lack it: it was forgotten, but

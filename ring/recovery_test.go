@@ -17,8 +17,10 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/ring/member"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
+	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -77,10 +79,7 @@ func TestForgottenNodeHasTheOnlyCopy(t *testing.T) {
 				b.mustWrite("deleted before", 2, 2)
 				b.mustWrite("deleted after", 2, 2)
 				b.until("aware of the delete", func() error {
-					known, err := readCheckpoint(filepath.Join(b.dir, manifest.ShardDir(0)))
-					if err == nil && known.CatalogVersion == 0 {
-						err = errors.New("there is no checkpoint")
-					}
+					_, err := os.Stat(filepath.Join(b.dir, manifest.ShardDir(0), "checkpoint.json"))
 					return err
 				})
 				c.continueWithout(a, b, wiped, test.running, test.flushes)
@@ -134,21 +133,28 @@ func (limitedSink) Append(_ context.Context, _ series.Tenant, b *series.Batch) (
 }
 
 // oldWAL returns the recovery of a WAL with one sample of the series "a" into a new cluster.
-func oldWAL(t *testing.T) (e *earlier, into *node, dir string) {
+func oldWAL(t *testing.T) (e *oldwal.Recovery, into *node, dir string) {
 	t.Helper()
 	return oldWALWith(t, func(from *node) { from.mustWrite("a", 1, 1) })
 }
 
 // oldWALWith is oldWAL for whatever fill writes.
-func oldWALWith(t *testing.T, fill func(*node)) (e *earlier, into *node, dir string) {
+func oldWALWith(t *testing.T, fill func(*node)) (e *oldwal.Recovery, into *node, dir string) {
 	t.Helper()
 	from := newCluster(t, 1).nodes[0]
 	from.restartWithoutFlushes()
 	fill(from)
 	from.kill()
 	into = newCluster(t, 1).nodes[0]
-	return &earlier{files: quick, catalog: into.catalog, source: into.store, exemplars: into.store, sink: into.router, log: into.ring.log, node: into.id},
-		into, filepath.Join(from.dir, manifest.ShardDir(0))
+	return into.recovery(into.router), into, filepath.Join(from.dir, manifest.ShardDir(0))
+}
+
+// recovery returns a recovery into the node's store that runs only on request.
+func (n *node) recovery(sink series.Sink) *oldwal.Recovery {
+	return &oldwal.Recovery{
+		Files: quick, Catalog: n.catalog, Source: n.store, Exemplars: n.store, Sink: sink, Log: n.ring.log, Node: n.id,
+		Lease: member.NewDuty(n.catalog, catalog.RecoveryLeasePrefix+n.id, n.id),
+	}
 }
 
 // Samples that are deleted while an old WAL is compared with the cluster do not count as missing.
@@ -157,11 +163,11 @@ func TestDeleteDuringRecovery(t *testing.T) {
 		e, n, dir := oldWAL(t)
 		n.mustWrite("a", 1, 1)
 		var deletes sync.WaitGroup
-		e.source = deletingSource{n.store, func() {
+		e.Source = deletingSource{n.store, func() {
 			deletes.Go(func() { n.deleteSeries("a") })
 			time.Sleep(time.Second)
 		}}
-		if err := e.recoverWAL(t.Context(), dir); err != nil {
+		if err := e.RecoverWAL(t.Context(), dir); err != nil {
 			t.Fatal(err)
 		}
 		deletes.Wait()
@@ -173,10 +179,10 @@ func TestDeleteDuringRecovery(t *testing.T) {
 func TestRecoveryDuringDelete(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)
-		e, _, dir := oldWAL(t)
-		e.catalog, e.source, e.exemplars, e.sink = a.catalog, a.store, a.store, a.store
+		_, _, dir := oldWAL(t)
+		e := a.recovery(a.store)
 		a.halt()
-		recoverOnce := sync.OnceValue(func() error { return e.recoverWAL(t.Context(), dir) })
+		recoverOnce := sync.OnceValue(func() error { return e.RecoverWAL(t.Context(), dir) })
 		a.ring.calls.Store(&calls{ask: func(ctx context.Context, question []byte, emit func([]byte) error) error {
 			return errors.Join(a.store.AnswerQuestion(ctx, question, emit), recoverOnce())
 		}})
@@ -193,15 +199,15 @@ func TestRecoveryDuringDelete(t *testing.T) {
 func TestRecoveryKeepsRejectedSamples(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e, n, dir := oldWAL(t)
-		e.sink = limitedSink{}
-		if err := e.recoverWAL(t.Context(), dir); err == nil {
+		e.Sink = limitedSink{}
+		if err := e.RecoverWAL(t.Context(), dir); err == nil {
 			t.Error("recovery succeeded although its samples were rejected")
 		}
 		if left, err := wal.List(quick, dir); err != nil || len(left) != 1 {
 			t.Fatalf("segments left: %v, %v", left, err)
 		}
-		e.sink = n.router
-		if err := e.recoverWAL(t.Context(), dir); err != nil {
+		e.Sink = n.router
+		if err := e.RecoverWAL(t.Context(), dir); err != nil {
 			t.Fatal(err)
 		}
 		n.expect(map[string]map[int64]float64{"a": {1: 1}})
@@ -248,16 +254,16 @@ func TestRecoveryContinuesAfterRejection(t *testing.T) {
 			from.mustWrite("rejected", 1, 9)
 			from.mustWrite("other", 2, 2)
 		})
-		e.sink = pickySink{n.router, 9}
-		if err := e.recoverWAL(t.Context(), dir); err == nil || !strings.Contains(err.Error(), "too many series") {
+		e.Sink = pickySink{n.router, 9}
+		if err := e.RecoverWAL(t.Context(), dir); err == nil || !strings.Contains(err.Error(), "too many series") {
 			t.Errorf("recovery returned %v", err)
 		}
 		n.expect(map[string]map[int64]float64{"other": {1: 1, 2: 2}})
 		if left, err := wal.List(quick, dir); err != nil || len(left) != 2 {
 			t.Errorf("segments left: %v, %v", left, err)
 		}
-		e.sink = n.router
-		if err := e.recoverWAL(t.Context(), dir); err != nil {
+		e.Sink = n.router
+		if err := e.RecoverWAL(t.Context(), dir); err != nil {
 			t.Fatal(err)
 		}
 		n.expect(map[string]map[int64]float64{"other": {1: 1, 2: 2}, "rejected": {1: 9}})
@@ -298,11 +304,11 @@ func TestRecoveryKeepsWhatItDoesNotRestore(t *testing.T) {
 					t.Fatal(err)
 				}
 				for range 2 { // The next start must leave a kept segment alone.
-					if err := e.recoverWAL(t.Context(), dir); err != nil && !errors.Is(err, os.ErrNotExist) {
+					if err := e.RecoverWAL(t.Context(), dir); err != nil && !errors.Is(err, os.ErrNotExist) {
 						t.Fatal(err)
 					}
 				}
-				kept, err := filepath.Glob(filepath.Join(dir, "*"+keptSuffix))
+				kept, err := filepath.Glob(filepath.Join(dir, "*.kept"))
 				if err != nil || (len(kept) == 1) != (test.warning != "") {
 					t.Errorf("kept segments: %v, %v", kept, err)
 				}
@@ -318,16 +324,16 @@ func TestRecoveryKeepsWhatItDoesNotRestore(t *testing.T) {
 func TestCheckpointAheadOfRestoredCatalog(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e, n, dir := oldWAL(t)
-		text, err := json.Marshal(map[string]int{"format": checkpointFormat, "catalog_version": 1000, "last_delete": 1})
+		text, err := json.Marshal(map[string]int{"format": 1, "catalog_version": 1000, "last_delete": 1})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, checkpointName), text, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, "checkpoint.json"), text, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		n.mustWrite("a", 1, 1)
 		n.deleteSeries("a")
-		if err := e.recoverWAL(t.Context(), dir); err != nil {
+		if err := e.RecoverWAL(t.Context(), dir); err != nil {
 			t.Fatal(err)
 		}
 		n.expect(map[string]map[int64]float64{})

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"herringbone/storage"
 	"herringbone/storage/catalog"
+	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 )
 
@@ -56,7 +56,7 @@ func (n *node) recovered() {
 	n.t.Helper()
 	n.until("done with its old segments", func() error {
 		n.startMoved()
-		left, err := filepath.Glob(filepath.Join(n.dir, storage.UnflushedDir, "*", "*.wal"))
+		left, err := filepath.Glob(filepath.Join(n.dir, oldwal.UnflushedDir, "*", "*.wal"))
 		if len(left) > 0 {
 			return fmt.Errorf("it has %v", left)
 		}

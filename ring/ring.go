@@ -23,6 +23,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
+	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 )
 
@@ -98,7 +99,7 @@ type Ring struct {
 	store    atomic.Pointer[localStore] // See localStore.
 	calls    atomic.Pointer[calls]
 	router   *router
-	earlier  *earlier
+	recovery *oldwal.Recovery
 	listener net.Listener
 	server   *http.Server
 
@@ -230,16 +231,16 @@ func (r *Ring) Serve(s *storage.Store) series.Sink {
 	if !r.keeps() {
 		r.calls.Store(&calls{ask: s.AnswerQuestion})
 		r.appliedDeletes = s.AppliedDeletes
-		r.earlier = newEarlier(r, s, s)
-		r.earlier.flushFrozen = s.FlushFrozen
+		r.recovery = r.newRecovery(s, s)
+		r.recovery.FlushFrozen = s.FlushFrozen
 		if r.Shared() && !r.clustered() {
-			r.earlier.flushAll = s.FlushAll
+			r.recovery.FlushAll = s.FlushAll
 		}
 		return s
 	}
 	r.open(s)
 	r.router = newRouter(r, s)
-	r.earlier = newEarlier(r, s, r.router)
+	r.recovery = r.newRecovery(s, r.router)
 	r.router.moveSeries = func(ctx context.Context, before, now *manifest.Layout) { r.moveActiveSeries(ctx, s, before, now) }
 	r.calls.Store(&calls{ask: s.AnswerQuestion, append: r.router.take})
 	return r.router
@@ -280,8 +281,8 @@ func (r *Ring) localStore() (localStore, error) {
 func (r *Ring) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(loop func(context.Context) error) { g.Go(func() error { return loop(ctx) }) }
-	if r.earlier != nil {
-		run(r.earlier.run)
+	if r.recovery != nil {
+		run(r.recovery.Run)
 	}
 	if r.Shared() {
 		run(r.HoldNames)

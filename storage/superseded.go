@@ -10,6 +10,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
+	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -17,11 +18,7 @@ import (
 // A segment is superseded once the catalog's WAL position has passed it. It is then never replayed. It is removed if its
 // writes are in files, and otherwise set aside for recovery. See "Segment identity" in wal/FORMAT.md.
 
-// UnflushedDir is the directory, in the data directory, for superseded segments with writes that no flush has stored.
-// Its subdirectories are named after the WAL directories.
-const UnflushedDir = "unflushed"
-
-// SetAside receives a value after the store has moved segments to UnflushedDir.
+// SetAside receives a value after the store has moved segments to oldwal.UnflushedDir.
 func (s *Store) SetAside() <-chan struct{} { return s.setAside }
 
 // announceSetAside is called after a series of segments, because recovery must begin with the newest.
@@ -119,7 +116,7 @@ func (s *Store) keepUnflushed(ctx context.Context, segment uint64, frames map[ui
 }
 
 func (s *Store) moveAside(segment uint64) error {
-	from, to := s.walDir(), filepath.Join(s.opts.Dir, UnflushedDir, filepath.Base(s.walDir()))
+	from, to := s.walDir(), filepath.Join(s.opts.Dir, oldwal.UnflushedDir, filepath.Base(s.walDir()))
 	err := fsys.MkdirAll(s.fs, to)
 	if err == nil {
 		err = s.fs.Rename(filepath.Join(from, wal.Name(segment)), filepath.Join(to, wal.Name(segment)))

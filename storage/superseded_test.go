@@ -14,6 +14,7 @@ import (
 	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -103,7 +104,7 @@ func (r *revertible) want(setAside int, values ...float64) {
 	for set.Next() {
 		r.must(set.At().Read(&got))
 	}
-	aside, _ := wal.List(fsys.OS, filepath.Join(r.opts.Dir, UnflushedDir, "wal"))
+	aside, _ := wal.List(fsys.OS, filepath.Join(r.opts.Dir, oldwal.UnflushedDir, "wal"))
 	if !slices.Equal(got.Values, values) || len(aside) != setAside {
 		r.t.Errorf("got %v with %d segments set aside, want %v with %d", got.Values, len(aside), values, setAside)
 	}

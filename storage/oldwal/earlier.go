@@ -1,4 +1,4 @@
-package ring
+package oldwal
 
 import (
 	"context"
@@ -16,10 +16,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/fsys"
-	"herringbone/internal/instrument"
 	"herringbone/internal/work"
-	"herringbone/ring/member"
-	"herringbone/storage"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
@@ -28,18 +25,22 @@ import (
 	"herringbone/storage/wal"
 )
 
+// UnflushedDir is the directory, in the data directory, for superseded segments with writes that no flush has stored.
+// Its subdirectories are named after the WAL directories.
+const UnflushedDir = "unflushed"
+
 // earlierSuffix is behind the name of a log that was set aside.
 const earlierSuffix = "-earlier-"
 
-// earlierPoll is how often a node looks for the result of RestoreWAL.
+// earlierPoll is how often a node looks for the result of Restore.
 const earlierPoll = 5 * time.Second
 
 // keptSuffix is appended to the name of a segment that has data which recovery does not restore.
 const keptSuffix = ".kept"
 
-// setAside renames the logs in a node's data directory that belong to places which others have now:
+// SetAside renames the logs in a node's data directory that belong to places which others have now:
 // those of other shards, and its own if the node is new in its place. They are handed over later.
-func setAside(files fsys.FS, dir string, shard int, isNew bool) error {
+func SetAside(files fsys.FS, dir string, shard int, isNew bool) error {
 	for n := range manifest.MostShards {
 		log := filepath.Join(dir, manifest.ShardDir(n))
 		if n == shard && !isNew {
@@ -62,48 +63,53 @@ func setAside(files fsys.FS, dir string, shard int, isNew bool) error {
 	return nil
 }
 
-// earlier gives a cluster what a node has in the logs that were set aside. Mostly the cluster has all
+// Recovery gives a cluster what a node has in the logs that were set aside. Mostly the cluster has all
 // of it: a node that has another one's place counts only when everything from before is in files.
 // What is missing there was on disks that were lost.
-type earlier struct {
-	files      fsys.FS
-	dir        string // The node's data directory.
-	limits     series.Limits
-	catalog    *catalog.Catalog // Says what was deleted. None of it is written again.
-	source     series.Source    // What the cluster has.
-	exemplars  series.ExemplarSource
-	sink       series.Sink
-	log        *slog.Logger
-	node       string          // The name of the node's private WAL in the catalog.
-	standalone bool            // The WALs of replica slots wait until the node is a replica again.
-	more       <-chan struct{} // See storage.Store.SetAside.
-	// flushFrozen is set on an unreplicated node, and flushAll if it also has neighbours: see prepare.
-	flushFrozen, flushAll func(context.Context) error
-	othersFlushed         bool
+type Recovery struct {
+	Files      fsys.FS
+	Dir        string // The node's data directory.
+	Limits     series.Limits
+	Catalog    *catalog.Catalog // Says what was deleted. None of it is written again.
+	Source     series.Source    // What the cluster has.
+	Exemplars  series.ExemplarSource
+	Sink       series.Sink
+	Log        *slog.Logger
+	Node       string          // The name of the node's private WAL in the catalog.
+	Standalone bool            // The WALs of replica slots wait until the node is a replica again.
+	More       <-chan struct{} // See storage.Store.SetAside.
+	// FlushFrozen is set on an unreplicated node, and FlushAll if it also has neighbours: see prepare.
+	FlushFrozen, FlushAll func(context.Context) error
+	Lease                 Lease
+
+	othersFlushed bool
 }
+
+// Lease is the node's lease with catalog.RecoveryLeasePrefix. Deletes wait while it is held.
+type Lease interface {
+	Acquire(context.Context) error
+	Kept() bool // Reports whether it has lasted since Acquire.
+	Release()
+}
+
+// CountPending returns the number of segments in a data directory that await recovery.
+func CountPending(dir string) int { return countSetAside(dir, ".wal") }
+
+// CountKept returns the number of segments in a data directory that were kept.
+func CountKept(dir string) int { return countSetAside(dir, keptSuffix) }
 
 // countSetAside returns the number of files with a suffix in the old WALs of a data directory.
 func countSetAside(dir, suffix string) (n int) {
-	for _, parent := range []string{"*" + earlierSuffix + "*", storage.UnflushedDir + "/*"} {
+	for _, parent := range []string{"*" + earlierSuffix + "*", UnflushedDir + "/*"} {
 		names, _ := fs.Glob(os.DirFS(dir), parent+"/*"+suffix) // The pattern is valid.
 		n += len(names)
 	}
 	return n
 }
 
-func newEarlier(r *Ring, s *storage.Store, sink series.Sink) *earlier {
-	instrument.New(r.opts.Registerer, "herringbone_wal_").GaugeFunc("kept_segments",
-		"Number of old WAL segments that were renamed to *.kept, because they may have writes that recovery did not restore.",
-		func() float64 { return float64(countSetAside(r.opts.Dir, keptSuffix)) })
-	return &earlier{
-		files: r.opts.Files, dir: r.opts.Dir, limits: r.opts.Limits, catalog: r.opts.Catalog,
-		source: s, exemplars: s, sink: sink, log: r.log, node: r.self.ID, standalone: !r.keeps(), more: s.SetAside(),
-	}
-}
-
-// run recovers segments as they are set aside, until ctx ends.
-func (e *earlier) run(ctx context.Context) error {
-	tries := work.Retry{What: "recovery of an old WAL", First: time.Second, Most: time.Minute, Log: e.log}
+// Run recovers segments as they are set aside, until ctx ends.
+func (e *Recovery) Run(ctx context.Context) error {
+	tries := work.Retry{What: "recovery of an old WAL", First: time.Second, Most: time.Minute, Log: e.Log}
 	for {
 		retry := time.After(earlierPoll)
 		if err := e.handOverAll(ctx); err == nil {
@@ -115,7 +121,7 @@ func (e *earlier) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-e.more:
+		case <-e.More:
 		case <-retry:
 		}
 	}
@@ -123,32 +129,32 @@ func (e *earlier) run(ctx context.Context) error {
 
 // prepare completes what a recovery must see, because it only fills gaps: the newest superseded segment, which is set aside by a
 // flush, and the samples of the neighbours. Those are flushed only once, however often the recovery is retried.
-func (e *earlier) prepare(ctx context.Context) error {
-	if e.flushFrozen == nil {
+func (e *Recovery) prepare(ctx context.Context) error {
+	if e.FlushFrozen == nil {
 		return nil
 	}
-	if err := e.flushFrozen(ctx); err != nil || e.flushAll == nil || e.othersFlushed {
+	if err := e.FlushFrozen(ctx); err != nil || e.FlushAll == nil || e.othersFlushed {
 		return err
 	}
 	e.othersFlushed = true
-	if err := e.flushAll(ctx); err != nil {
-		e.log.Warn("could not flush the other nodes before recovering an old WAL; its samples may replace their unflushed ones", "err", err)
+	if err := e.FlushAll(ctx); err != nil {
+		e.Log.Warn("could not flush the other nodes before recovering an old WAL; its samples may replace their unflushed ones", "err", err)
 	}
 	return nil
 }
 
-func (e *earlier) handOverAll(ctx context.Context) error {
-	entries, err := e.files.ReadDir(e.dir)
+func (e *Recovery) handOverAll(ctx context.Context) error {
+	entries, err := e.Files.ReadDir(e.Dir)
 	if err != nil {
 		return fmt.Errorf("list old WAL directories: %w", err)
 	}
 	var errs []error
 	for _, entry := range entries {
-		if entry.Dir && (!e.standalone || strings.HasPrefix(entry.Name, restoredPrefix)) && strings.Contains(entry.Name, earlierSuffix) {
-			errs = append(errs, e.recoverWAL(ctx, filepath.Join(e.dir, entry.Name)))
+		if entry.Dir && (!e.Standalone || strings.HasPrefix(entry.Name, restoredPrefix)) && strings.Contains(entry.Name, earlierSuffix) {
+			errs = append(errs, e.RecoverWAL(ctx, filepath.Join(e.Dir, entry.Name)))
 		}
-		if entry.Name == storage.UnflushedDir {
-			errs = append(errs, e.recoverUnflushed(ctx, "wal", e.node))
+		if entry.Name == UnflushedDir {
+			errs = append(errs, e.recoverUnflushed(ctx, "wal", e.Node))
 			for shard := range manifest.MostShards {
 				errs = append(errs, e.recoverUnflushed(ctx, manifest.ShardDir(shard), manifest.ShardLog(shard)))
 			}
@@ -158,9 +164,9 @@ func (e *earlier) handOverAll(ctx context.Context) error {
 }
 
 // recoverUnflushed recovers the frames that flushes have left out of the superseded segments of one WAL.
-func (e *earlier) recoverUnflushed(ctx context.Context, walDir, walName string) error {
-	dir := filepath.Join(e.dir, storage.UnflushedDir, walDir)
-	segments, err := wal.List(e.files, dir)
+func (e *Recovery) recoverUnflushed(ctx context.Context, walDir, walName string) error {
+	dir := filepath.Join(e.Dir, UnflushedDir, walDir)
+	segments, err := wal.List(e.Files, dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -170,14 +176,14 @@ func (e *earlier) recoverUnflushed(ctx context.Context, walDir, walName string) 
 	if err := e.prepare(ctx); err != nil {
 		return err
 	}
-	if segments, err = wal.List(e.files, dir); err != nil {
+	if segments, err = wal.List(e.Files, dir); err != nil {
 		return err
 	}
-	flushes, err := e.catalog.Flushes(ctx, walName)
+	flushes, err := e.Catalog.Flushes(ctx, walName)
 	if err != nil {
 		return err
 	}
-	w := walRecovery{earlier: e, held: map[tenantSeries]bool{}}
+	w := walRecovery{Recovery: e, held: map[tenantSeries]bool{}}
 	for _, segment := range slices.Backward(segments) {
 		if flush, ok := flushes.Of(segment); ok {
 			// A delete flushes what it covers, so only those after the flush apply.
@@ -195,14 +201,13 @@ func (e *earlier) recoverUnflushed(ctx context.Context, walDir, walName string) 
 
 // walRecovery is one pass over an old WAL, from its newest segment to its oldest.
 type walRecovery struct {
-	*earlier
+	*Recovery
 	known   checkpoint
 	flushed map[uint64]uint64 // The frames to skip in the current segment; see manifest.Flush.
 	// held has the series with rejected samples. They are skipped in older segments, which might
 	// otherwise fill the same timestamps with older values.
 	held      map[tenantSeries]bool
-	rejection error        // The first one.
-	lease     *member.Duty // Deletes wait for it: see catalog.RecoveryLeasePrefix.
+	rejection error // The first one.
 }
 
 type tenantSeries struct {
@@ -224,22 +229,22 @@ type unrestored struct {
 	unchecked int // Samples to which a delete may apply that the catalog no longer lists.
 }
 
-// recoverWAL removes each segment of a WAL once the cluster has its samples. Rejected samples, for example
+// RecoverWAL removes each segment of a WAL once the cluster has its samples. Rejected samples, for example
 // by a series limit, keep their segment and cause an error, but do not hold up other series.
-func (e *earlier) recoverWAL(ctx context.Context, dir string) error {
-	segments, err := wal.List(e.files, dir)
+func (e *Recovery) RecoverWAL(ctx context.Context, dir string) error {
+	segments, err := wal.List(e.Files, dir)
 	if err == nil && len(segments) > 0 {
 		err = e.prepare(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	w := walRecovery{earlier: e, held: map[tenantSeries]bool{}}
+	w := walRecovery{Recovery: e, held: map[tenantSeries]bool{}}
 	if w.known, err = readCheckpoint(dir); err != nil {
 		return err
 	}
 	if w.known.Store != "" {
-		store, err := e.catalog.BucketProperty(ctx, owner.IdentityProperty)
+		store, err := e.Catalog.BucketProperty(ctx, owner.IdentityProperty)
 		if err != nil {
 			return err
 		}
@@ -255,54 +260,54 @@ func (e *earlier) recoverWAL(ctx context.Context, dir string) error {
 	if w.rejection != nil {
 		return fmt.Errorf("%s: %w", dir, w.rejection)
 	}
-	_ = e.files.Remove(filepath.Join(dir, checkpointName)) // There may be none.
-	_ = e.files.Remove(dir)                                // It stays if corrupt records or segments were kept in it.
+	_ = e.Files.Remove(filepath.Join(dir, checkpointName)) // There may be none.
+	_ = e.Files.Remove(dir)                                // It stays if corrupt records or segments were kept in it.
 	return nil
 }
 
 // finishSegment recovers a segment and removes it, unless it must be retried or may have the only copy of something.
 func (w *walRecovery) finishSegment(ctx context.Context, dir string, segment uint64) error {
 	if segment <= w.known.FlushedSegment {
-		return wal.Remove(w.files, dir, segment)
+		return wal.Remove(w.Files, dir, segment)
 	}
 	result, err := w.recoverSegment(ctx, dir, segment)
 	if err != nil {
 		return fmt.Errorf("%s, segment %d: %w", dir, segment, err)
 	}
 	if result.written > 0 || !result.incomplete {
-		w.log.Info("recovered samples from an old WAL", "dir", dir, "segment", segment, "samples", result.written)
+		w.Log.Info("recovered samples from an old WAL", "dir", dir, "segment", segment, "samples", result.written)
 	}
 	switch {
 	case result.incomplete:
 		return nil
 	case result.unrestored == unrestored{}:
-		return wal.Remove(w.files, dir, segment)
+		return wal.Remove(w.Files, dir, segment)
 	}
 	return w.keep(dir, segment, "an old WAL segment has samples or exemplars that were not restored; the segment was kept",
 		"conflicting_samples", result.conflicts, "exemplars", result.exemplars, "samples_older_than_the_delete_history", result.unchecked)
 }
 
 // keep renames a segment, so that it is neither recovered nor removed, and logs why.
-func (e *earlier) keep(dir string, segment uint64, why string, details ...any) error {
+func (e *Recovery) keep(dir string, segment uint64, why string, details ...any) error {
 	name := filepath.Join(dir, wal.Name(segment))
-	if err := e.files.Rename(name, name+keptSuffix); err != nil {
+	if err := e.Files.Rename(name, name+keptSuffix); err != nil {
 		return fmt.Errorf("keep a segment of an old WAL: %w", err)
 	}
-	e.log.Warn(why, append(details, "saved_to", name+keptSuffix)...)
-	return e.files.SyncDir(dir)
+	e.Log.Warn(why, append(details, "saved_to", name+keptSuffix)...)
+	return e.Files.SyncDir(dir)
 }
 
 // recoverSegment writes the samples of a segment that the cluster is missing.
 func (w *walRecovery) recoverSegment(ctx context.Context, dir string, segment uint64) (result segmentResult, err error) {
-	g := head.NewGeneration(head.NewRegistry(w.limits))
+	g := head.NewGeneration(head.NewRegistry(w.Limits))
 	defer func() { g.Retire(time.Now()) }()
 	r := head.NewRecordReader(g, time.Now().Unix())
-	report, err := wal.Replay(w.files, dir, segment, true, r.Definitions)
+	report, err := wal.Replay(w.Files, dir, segment, true, r.Definitions)
 	if err != nil {
 		return result, err
 	}
 	for _, d := range report.Damaged {
-		w.log.Error("skipped a corrupt record in an old WAL", "segment", d.Segment, "offset", d.Offset, "kept_in", d.Aside)
+		w.Log.Error("skipped a corrupt record in an old WAL", "segment", d.Segment, "offset", d.Offset, "kept_in", d.Aside)
 	}
 	unflushed := func(frame []byte) error {
 		if h, _ := head.ParseFrame(frame); h.Origin != 0 && h.Number <= w.flushed[h.Origin] {
@@ -310,14 +315,13 @@ func (w *walRecovery) recoverSegment(ctx context.Context, dir string, segment ui
 		}
 		return r.Samples(frame)
 	}
-	if _, err := wal.Verify(w.files, dir, segment, true, unflushed); err != nil {
+	if _, err := wal.Verify(w.Files, dir, segment, true, unflushed); err != nil {
 		return result, err
 	}
-	w.lease = member.NewDuty(w.catalog, catalog.RecoveryLeasePrefix+w.node, w.node)
-	if err := w.lease.Acquire(ctx); err != nil {
+	if err := w.Lease.Acquire(ctx); err != nil {
 		return result, err
 	}
-	defer w.lease.Release()
+	defer w.Lease.Release()
 	for _, m := range g.Tenants() {
 		names := map[string][]*head.Chunks{}
 		for _, s := range m.All() {
@@ -351,10 +355,10 @@ func (w *walRecovery) recoverMetric(ctx context.Context, t series.Tenant, name s
 	result.unchecked += d.unchecked
 	var rejection error
 	for part := range d.missing.Parts(partSamples) {
-		if !w.lease.Kept() {
-			return fmt.Errorf("%s: %w", catalog.RecoveryLeasePrefix+w.node, catalog.ErrLost)
+		if !w.Lease.Kept() {
+			return fmt.Errorf("%s: %w", catalog.RecoveryLeasePrefix+w.Node, catalog.ErrLost)
 		}
-		written, err := w.sink.Append(ctx, t, part)
+		written, err := w.Sink.Append(ctx, t, part)
 		switch {
 		case errors.Is(err, series.ErrLimit) || errors.Is(err, series.ErrInvalid):
 			rejection = err

@@ -1,4 +1,4 @@
-package ring
+package oldwal
 
 import (
 	"context"
@@ -37,7 +37,7 @@ func (w *walRecovery) compare(ctx context.Context, t series.Tenant, name string,
 	if d.exemplars, err = w.missingExemplars(ctx, t, q.Matchers, list); err != nil || len(left) == 0 {
 		return &d, err
 	}
-	set, err := w.source.Select(ctx, t, q)
+	set, err := w.Source.Select(ctx, t, q)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (w *walRecovery) compare(ctx context.Context, t series.Tenant, name string,
 	for key, s := range left {
 		d.add(key, s, &series.Samples{}, deleted)
 	}
-	dropped, err := w.catalog.LastDroppedReceipt(ctx, t) // After the deletes, so that none is missed in between.
+	dropped, err := w.Catalog.LastDroppedReceipt(ctx, t) // After the deletes, so that none is missed in between.
 	if dropped.Seq > w.known.CatalogVersion {
 		d.unchecked, d.missing = len(d.missing.Samples)+len(d.missing.Histograms), series.Batch{}
 	}
@@ -72,7 +72,7 @@ func (w *walRecovery) compare(ctx context.Context, t series.Tenant, name string,
 // deletes returns the deletes that apply to the WAL. Call it after a query, not before: otherwise the
 // samples of a delete in between would look as if they were missing.
 func (w *walRecovery) deletes(ctx context.Context, t series.Tenant) ([]manifest.Tombstone, error) {
-	all, err := w.catalog.Receipts(ctx, t, math.MaxInt32)
+	all, err := w.Catalog.Receipts(ctx, t, math.MaxInt32)
 	return slices.DeleteFunc(all, w.known.covers), err
 }
 
@@ -137,7 +137,7 @@ func (w *walRecovery) missingExemplars(ctx context.Context, t series.Tenant, met
 	if minT > maxT {
 		return 0, nil
 	}
-	found, err := w.exemplars.SelectExemplars(ctx, t, minT, maxT, metric)
+	found, err := w.Exemplars.SelectExemplars(ctx, t, minT, maxT, metric)
 	if err != nil {
 		return 0, err
 	}

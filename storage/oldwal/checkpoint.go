@@ -1,4 +1,4 @@
-package ring
+package oldwal
 
 import (
 	"context"
@@ -8,10 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"herringbone/internal/fsys"
-	"herringbone/internal/work"
+	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 )
 
@@ -39,42 +38,17 @@ func (c checkpoint) covers(t manifest.Tombstone) bool {
 const (
 	checkpointName   = "checkpoint.json"
 	checkpointFormat = 1
-	// checkpointEvery is how often the catalog's snapshot, which is in memory, is checked for deletes.
-	checkpointEvery = 200 * time.Millisecond
 	// recentDeletes is how many deletes are searched for the newest: they can commit out of order.
 	recentDeletes = 100
 )
 
-// keepCheckpoint updates the checkpoint of this node's WAL until ctx ends.
-func (r *Ring) keepCheckpoint(ctx context.Context) error {
-	tries := work.Retry{What: "writing the WAL checkpoint", First: time.Second, Most: time.Minute, Log: r.log}
-	for saved := int64(0); ; {
-		pause := checkpointEvery
-		if s := r.opts.Catalog.Snapshot(); r.opts.Catalog.Known() && s.TombstonesVersion() != saved && !r.left.Load() {
-			if err := r.writeCheckpoint(ctx, s); err == nil {
-				saved = s.TombstonesVersion()
-				tries.Succeeded()
-			} else if ctx.Err() == nil {
-				pause = tries.Failed(err)
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(pause):
-		}
-	}
-}
-
-func (r *Ring) writeCheckpoint(ctx context.Context, s *manifest.Snapshot) error {
-	if _, err := r.Confirm(ctx); err != nil {
-		return err
-	}
-	deletes, err := r.opts.Catalog.Receipts(ctx, "", recentDeletes)
+// WriteCheckpoint replaces the checkpoint of a shard's WAL in a data directory.
+func WriteCheckpoint(ctx context.Context, from *catalog.Catalog, s *manifest.Snapshot, dataDir string, shard int) error {
+	deletes, err := from.Receipts(ctx, "", recentDeletes)
 	if err != nil {
 		return err
 	}
-	c := checkpoint{Format: checkpointFormat, CatalogVersion: s.Version(), FlushedSegment: s.ShardFlushed(r.self.Shard)}
+	c := checkpoint{Format: checkpointFormat, CatalogVersion: s.Version(), FlushedSegment: s.ShardFlushed(shard)}
 	for _, t := range deletes {
 		c.LastDelete = max(c.LastDelete, t.Created)
 	}
@@ -82,7 +56,7 @@ func (r *Ring) writeCheckpoint(ctx context.Context, s *manifest.Snapshot) error 
 	if err != nil {
 		return err
 	}
-	return fsys.Replace(filepath.Join(r.opts.Dir, manifest.ShardDir(r.self.Shard), checkpointName), text)
+	return fsys.Replace(filepath.Join(dataDir, manifest.ShardDir(shard), checkpointName), text)
 }
 
 // readCheckpoint returns the checkpoint of a WAL directory, or the zero value if it has none.
