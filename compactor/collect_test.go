@@ -14,7 +14,7 @@ import (
 	"herringbone/storage/manifest"
 )
 
-func (y *testNode) remove(files ...catalog.File) {
+func (y *testNode) remove(files ...manifest.File) {
 	y.t.Helper()
 	var e manifest.Edit
 	for _, f := range files {

@@ -93,7 +93,7 @@ func New(o Options) (*Compactor, error) {
 	if o.MayDelete != nil {
 		c.collector.MayDelete = o.MayDelete
 	}
-	c.scrubber = newScrubber(o.Catalog, o.stored(), c.now, o.Registerer)
+	c.scrubber = newScrubber(o.Catalog, o.stored(), c.scrubOverdueSeconds, o.Registerer)
 	return c, nil
 }
 

@@ -37,7 +37,7 @@ func newMetrics(reg prometheus.Registerer, c *catalog.Catalog, journal *journal)
 	f.GaugeFunc("backlog_bytes", "Total input size of the jobs in the latest compaction plan, plus the files that are due but must wait for those jobs.", func() float64 { return float64(journal.Backlog().Bytes) })
 	for _, step := range []string{stepCompact, stepExpire, stepCollect, stepOrphans, stepScrub} {
 		f.LabeledGaugeFunc("last_success_timestamp_seconds",
-			"Unix time at which each step (compaction, retention, garbage collection, orphan scan, scrub) last succeeded, or 0 if it has not succeeded since startup.",
+			"Unix time at which each step (compaction, retention, garbage collection, orphan scan, scrub) last succeeded, or 0 if it has not succeeded since startup. The time of the last scrub pass survives restarts.",
 			prometheus.Labels{"step": step}, func() float64 { return seconds(journal.LastSuccess(step)) })
 	}
 	if reg != nil {

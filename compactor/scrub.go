@@ -9,8 +9,8 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
@@ -34,16 +34,16 @@ import (
 type Scrubber struct {
 	catalog    *catalog.Catalog
 	bucket     bucket.Bucket
-	now        func() time.Time
 	metrics    *scrubMetrics
 	quarantine *quarantine
 	unread     *unread
+	progress   atomic.Pointer[scrubProgress] // As it was last loaded or saved. nil if scheduled passes have not started.
 }
 
-// newScrubber makes a Scrubber; now is the clock.
-func newScrubber(c *catalog.Catalog, b bucket.Bucket, now func() time.Time, reg prometheus.Registerer) *Scrubber {
-	m := newScrubMetrics(reg)
-	return &Scrubber{catalog: c, bucket: b, now: now, metrics: m, quarantine: &quarantine{catalog: c, metrics: m}, unread: newUnread()}
+// newScrubber makes a Scrubber. overdue is the value of a metric.
+func newScrubber(c *catalog.Catalog, b bucket.Bucket, overdue func() float64, reg prometheus.Registerer) *Scrubber {
+	m := newScrubMetrics(reg, overdue)
+	return &Scrubber{catalog: c, bucket: b, metrics: m, quarantine: &quarantine{catalog: c, metrics: m}, unread: newUnread()}
 }
 
 // Quarantined reads the IDs of the files that are set aside.
@@ -58,39 +58,36 @@ func (x *Scrubber) LastQuarantined() []catalog.Quarantined { return x.quarantine
 // WasRead notes that a file could be read: earlier failures do not count any more.
 func (x *Scrubber) WasRead(id string) { x.unread.succeeded(id) }
 
-// Began is when the walk began; zero before the first.
-func (s *Walk) Began() time.Time { return s.began }
-
-// One reads the next file and reports whether there was one; if not, the next call
-// begins a new walk. The error names damage that was not known before, or says why
-// the file could not be read. The next call goes on with the file after it, but tries
-// the same one again if descriptors or memory were used up (series.Exhausted).
+// One reads the next file and reports whether there was one. The error names damage that was not known before, or says why the
+// file could not be read. The next call goes on with the file after it, unless the error is transient.
 func (x *Scrubber) One(ctx context.Context, s *Walk) (bool, error) {
-	snapshot := x.catalog.Snapshot()
-	if s.after == "" {
-		s.began = x.now()
-		x.metrics.scrubBegan(snapshot)
-	}
-	f := s.next(snapshot)
+	f := s.next(x.catalog.Snapshot())
 	if f == nil {
-		s.after = ""
 		return false, nil
 	}
-	before := s.after
-	s.after = f.ID
 	v, err := s.Read(ctx, x.bucket, f)
-	x.metrics.scrubbed(f, v.bytes)
+	x.metrics.scrubBytes.Add(float64(v.bytes))
 	switch {
 	case errors.Is(err, syscall.EIO):
-		return true, x.Unreadable(ctx, f, err)
-	case series.Exhausted(err):
-		s.after = before
-		return true, err
-	case err != nil:
-		return true, err
+		err = x.Unreadable(ctx, f, err)
+	case err == nil:
+		x.unread.succeeded(f.ID)
+		err = x.Pass(ctx, f, v)
 	}
-	x.unread.succeeded(f.ID)
-	return true, x.Pass(ctx, f, v)
+	if !transient(ctx, err) {
+		s.after = f.ID
+		x.metrics.scrubbed(f)
+	}
+	return true, err
+}
+
+// transient reports whether an error says nothing about the file, such as a shutdown or an outage of the bucket. Skipping files
+// after such errors would complete a pass that has not read them.
+func transient(ctx context.Context, err error) bool {
+	if err == nil || errors.Is(err, syscall.EIO) {
+		return false
+	}
+	return ctx.Err() != nil || series.Exhausted(err) || errors.Is(err, series.ErrOverload)
 }
 
 // Pass acts on what reading a file told.
@@ -169,8 +166,8 @@ type Walk struct {
 	limit *rate.Limiter // nil: none.
 	chunk []byte
 
-	after string    // ID of the file that was read last; "" before the first.
-	began time.Time // Of this walk; zero before the first.
+	after     string // ID of the file that was read last; "" before the first.
+	rechecked bool   // The quarantined files have been read since the node started.
 }
 
 // newWalk makes a walk that reads at most so many bytes a second; 0: as fast as
@@ -370,8 +367,9 @@ type scrubMetrics struct {
 	scrubLeft   prometheus.Gauge
 }
 
-func newScrubMetrics(reg prometheus.Registerer) *scrubMetrics {
+func newScrubMetrics(reg prometheus.Registerer, overdue func() float64) *scrubMetrics {
 	f := instrument.New(reg, "herringbone_compactor_")
+	f.GaugeFunc("scrub_overdue_seconds", "Time by which the current scrub pass is overdue, or 0. A pass should be complete one scrub.interval after it was due to begin.", overdue)
 	return &scrubMetrics{
 		damaged:     f.Gauge("quarantined_files", "Number of live files known to be corrupt or missing."),
 		quarantined: f.GaugeVec("quarantined_file", "Set to 1 for each live file known to be corrupt or missing, limited to the first 20 by name.", "file"),
@@ -392,17 +390,18 @@ func (m *scrubMetrics) showQuarantined(list []catalog.Quarantined) {
 	}
 }
 
-func (m *scrubMetrics) scrubBegan(s *manifest.Snapshot) {
+func (m *scrubMetrics) scrubBegan(s *manifest.Snapshot, after string) {
 	var bytes int64
 	for f := range s.All() {
-		bytes += f.Size
+		if f.ID > after {
+			bytes += f.Size
+		}
 	}
 	m.scrubLeft.Set(float64(bytes))
 }
 
-func (m *scrubMetrics) scrubbed(f *manifest.File, read int64) {
+func (m *scrubMetrics) scrubbed(f *manifest.File) {
 	m.scrubFiles.Inc()
-	m.scrubBytes.Add(float64(read))
 	m.scrubLeft.Sub(float64(f.Size))
 }
 
@@ -410,69 +409,4 @@ func (m *scrubMetrics) scrubbed(f *manifest.File, read int64) {
 func firstByName(list []catalog.Quarantined, n int) []catalog.Quarantined {
 	sorted := slices.SortedFunc(slices.Values(list), func(a, b catalog.Quarantined) int { return cmp.Compare(a.Name, b.Name) })
 	return sorted[:min(len(sorted), n)]
-}
-
-// scrubLoop reads one file after the other until ctx ends.
-func (c *Compactor) scrubLoop(ctx context.Context) {
-	s := newWalk(c.opts.Scrub.BytesPerSecond)
-	tries := c.retry("scrub")
-	for ctx.Err() == nil {
-		more := true
-		err := guarded("scrub", func() (err error) {
-			if !c.leads() {
-				more = false
-				return nil
-			}
-			more, err = c.scrubOne(c.leased(ctx), s)
-			return err
-		})
-		switch {
-		case ctx.Err() != nil:
-			return
-		case exhausted(err):
-			c.scrubber.CountError()
-			wait(ctx, tries.Failed(err), nil)
-			continue
-		case err != nil:
-			c.scrubber.CountError()
-			c.opts.log().Error("failed to scrub a file", "err", err)
-		}
-		tries.Succeeded()
-		if !more {
-			wait(ctx, max(c.tuned().Interval, s.Began().Add(c.opts.Scrub.Interval).Sub(c.now())), nil)
-			c.refresh(ctx)
-		}
-	}
-}
-
-// refresh looks for what others have committed. If it cannot, the next round
-// says so, and the scrub walks over what was there.
-func (c *Compactor) refresh(ctx context.Context) { _ = c.opts.Catalog.Refresh(ctx) }
-
-// Scrub reads every live file once, at the rate of the options. Damage is put in
-// quarantine; what was not known is returned as an error that names the files.
-func (c *Compactor) Scrub(ctx context.Context) error {
-	if err := c.opts.Catalog.Refresh(ctx); err != nil {
-		return fmt.Errorf("scrub: %w", err)
-	}
-	s := newWalk(c.opts.Scrub.BytesPerSecond)
-	var errs []error
-	for {
-		more, err := c.scrubOne(ctx, s)
-		if err != nil {
-			errs = append(errs, err)
-		}
-		if !more || exhausted(err) || ctx.Err() != nil {
-			return errors.Join(errs...)
-		}
-	}
-}
-
-// scrubOne reads the next file and notes the end of a walk.
-func (c *Compactor) scrubOne(ctx context.Context, s *Walk) (bool, error) {
-	more, err := c.scrubber.One(ctx, s)
-	if !more {
-		c.journal.Done(stepScrub, c.now())
-	}
-	return more, err
 }

@@ -1,7 +1,9 @@
 package compactor
 
 import (
+	"context"
 	"crypto/sha256"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +16,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
+	"herringbone/storage/series"
 )
 
 // flip changes one byte of an object.
@@ -145,20 +148,91 @@ func TestScrubReadsAtABoundedRate(t *testing.T) {
 	})
 }
 
-func TestScrubReadsEachFileOnceAWalk(t *testing.T) {
-	y := newTestNode(t, nil)
-	y.add(nil, nil, nil)
-	s := newWalk(0)
-	for walk := range 2 {
-		for i, want := range []bool{true, true, true, false} {
-			more, err := y.scrubOne(t.Context(), s)
-			y.must(err)
-			if more != want {
-				t.Fatalf("walk %d, call %d: %t", walk, i, more)
-			}
+// scrubAtMost restarts the node, and lets it scrub until it has read some files and loses the leadership. It returns how many it read.
+func (y *testNode) scrubAtMost(files float64, change func(*Options)) (read float64, err error) {
+	y.t.Helper()
+	scrubbed := func() float64 { return y.metric("herringbone_compactor_scrubbed_files_total") }
+	y.rebuild(func(o *Options) {
+		o.Leads = func() bool { return scrubbed() < files }
+		if change != nil {
+			change(o)
 		}
+	})
+	_, err = y.scrubIfDue(y.t.Context(), newWalk(0))
+	return scrubbed(), err
+}
+
+func (y *testNode) wantScrubbed(when string, files, want float64) {
+	y.t.Helper()
+	read, err := y.scrubAtMost(files, nil)
+	y.must(err)
+	if read != want {
+		y.t.Fatalf("%s: read %v files, want %v", when, read, want)
 	}
-	if n := y.metric("herringbone_compactor_scrubbed_files_total"); n != 6 || y.Status().LastSuccess[stepScrub].IsZero() {
-		t.Errorf("%v files read in two walks", n)
+}
+
+func TestScrubContinuesAfterARestart(t *testing.T) {
+	t.Parallel()
+	y := newTestNode(t, nil)
+	interval := y.opts.Scrub.Interval
+	files := y.add(nil, nil, nil, nil, nil)
+	y.flip(files[4].Name, 7)
+	overdue := func() time.Duration {
+		return time.Duration(y.metric("herringbone_compactor_scrub_overdue_seconds")) * time.Second
 	}
+
+	y.wantScrubbed("first run", 2, 2)
+	y.now = y.now.Add(interval + time.Hour)
+	y.wantScrubbed("second run", 2, 2)
+	if left := y.metric("herringbone_compactor_scrub_left_bytes"); left != float64(files[4].Size) || overdue() != time.Hour {
+		t.Errorf("%v bytes left and overdue by %v, want one file and an hour", left, overdue())
+	}
+	y.wantScrubbed("third run", 2, 1)
+	if diff := cmp.Diff([]string{files[4].ID}, y.quarantined()); diff != "" || overdue() != 0 {
+		t.Fatalf("overdue by %v after the pass; quarantined: %s", overdue(), diff)
+	}
+
+	y.wantScrubbed("the next pass, which is due already", 9, 5)
+	completed := y.now
+	y.now = y.now.Add(interval - time.Second)
+	y.flip(files[4].Name, 7)
+	y.wantScrubbed("before the pass after that is due", 9, 0)
+	if last := y.Status().LastSuccess[stepScrub]; !last.Equal(completed) {
+		t.Errorf("the last pass ended at %v, want %v", last, completed)
+	}
+	if got := y.quarantined(); got != nil {
+		t.Errorf("the restored file is still quarantined after a restart: %v", got)
+	}
+
+	y.now = completed.Add(2*interval + time.Minute)
+	y.wantScrubbed("a node that does not lead", 0, 0)
+	if overdue() != time.Minute {
+		t.Errorf("a pass that nobody began is overdue by %v, want a minute", overdue())
+	}
+	y.now = completed.Add(-time.Hour)
+	y.wantScrubbed("after the clock went back", 9, 5)
+}
+
+// unavailableFrom is a bucket that has an outage when one object is opened.
+type unavailableFrom struct {
+	bucket.Bucket
+	name string
+}
+
+func (b unavailableFrom) Open(ctx context.Context, name string) (bucket.Object, error) {
+	if name == b.name {
+		return nil, series.Errorf(series.ErrOverload, "the object store is unavailable")
+	}
+	return b.Bucket.Open(ctx, name)
+}
+
+func TestScrubSkipsNoFileDuringAnOutage(t *testing.T) {
+	t.Parallel()
+	y := newTestNode(t, nil)
+	files := y.add(nil, nil, nil)
+	read, err := y.scrubAtMost(9, func(o *Options) { o.Stored = unavailableFrom{y.bucket, files[1].Name} })
+	if read != 1 || !errors.Is(err, series.ErrOverload) || !y.Status().LastSuccess[stepScrub].IsZero() {
+		t.Fatalf("read %v files, last pass at %v: %v", read, y.Status().LastSuccess[stepScrub], err)
+	}
+	y.wantScrubbed("after the outage", 9, 2)
 }

@@ -250,6 +250,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has corrupt or missing data files (count: {{ $value }}). Queries that need them are failing."
           runbook: docs/runbook.md#herringbonefilesdamaged
+      - alert: HerringboneScrubOverdue
+        expr: herringbone_compactor_scrub_overdue_seconds > 0
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} has not verified all data files within scrub.interval. Corrupt files may go unnoticed."
+          runbook: docs/runbook.md#herringbonescruboverdue
 
   - name: herringbone-queries
     rules:

@@ -16,6 +16,7 @@ tests:
       - { series: 'herringbone_remote_write_rejected_samples_total{job="herringbone",instance="a:9201",reason="older_than_retention"}', values: '0x100 7x500' }
       - { series: 'herringbone_http_requests_total{job="herringbone",instance="a:9201",handler="write",code="401"}', values: '0x100 1x500' }
       - { series: 'herringbone_http_requests_total{job="herringbone",instance="a:9201",handler="query",code="401"}', values: '0+1x600' }
+      - { series: 'herringbone_compactor_scrub_overdue_seconds{job="herringbone",instance="a:9201"}', values: '0x100 60+60x19 0x479' }
       - { series: 'herringbone_wal_failures_total{job="herringbone",instance="a:9201"}', values: '0x600' }
       - { series: 'herringbone_wal_sync_duration_seconds_bucket{job="herringbone",instance="a:9201",le="0.5"}', values: '0+100x600' }
       - { series: 'herringbone_wal_sync_duration_seconds_bucket{job="herringbone",instance="a:9201",le="+Inf"}', values: '0+100x600' }
@@ -86,6 +87,8 @@ tests:
       - { alertname: HerringboneNotificationsFail, eval_time: 9h }
       - { alertname: HerringboneFilesDamaged, eval_time: 1h50m }
       - { alertname: HerringboneFilesDamaged, eval_time: 9h }
+      - { alertname: HerringboneScrubOverdue, eval_time: 1h50m }
+      - { alertname: HerringboneScrubOverdue, eval_time: 9h }
       - { alertname: HerringboneQueriesFail, eval_time: 1h50m }
       - { alertname: HerringboneQueriesFail, eval_time: 9h }
       - { alertname: HerringboneQueryMemoryShort, eval_time: 1h50m }
@@ -494,6 +497,20 @@ tests:
             exp_annotations:
               summary: "a:9201 has corrupt or missing data files (count: 3). Queries that need them are failing."
               runbook: docs/runbook.md#herringbonefilesdamaged
+
+  - name: HerringboneScrubOverdue
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_compactor_scrub_overdue_seconds{job="herringbone",instance="a:9201"}', values: '0x10 60+60x90' }
+    alert_rule_test:
+      - { alertname: HerringboneScrubOverdue, eval_time: 1h }
+      - alertname: HerringboneScrubOverdue
+        eval_time: 1h15m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "a:9201 has not verified all data files within scrub.interval. Corrupt files may go unnoticed."
+              runbook: docs/runbook.md#herringbonescruboverdue
 
   - name: HerringboneQueriesFail
     interval: 1m

@@ -39,10 +39,14 @@ func writeBucketProperty(ctx context.Context, t *transaction, name, value string
 // BackupProperties is the prefix of the bucket properties that record the progress of backups.
 const BackupProperties = "backup/"
 
+// ScrubProperties is the prefix of the bucket properties that record the progress of the scrubber.
+const ScrubProperties = "scrub/"
+
 // changeProperty runs a transaction that changes a bucket property. Backup progress is not logged: a backup must continue
-// without the bucket, and starts a new timeline when it finds that the database has gone back.
+// without the bucket, and starts a new timeline when it finds that the database has gone back. Nor is the progress of the
+// scrubber, which changes often and only saves work.
 func (c *Catalog) changeProperty(ctx context.Context, name string, fn func(*transaction) error) error {
-	if !strings.HasPrefix(name, BackupProperties) {
+	if !strings.HasPrefix(name, BackupProperties) && !strings.HasPrefix(name, ScrubProperties) {
 		return c.marked(ctx, fn)
 	}
 	return c.locked(ctx, fn)
