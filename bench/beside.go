@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"herringbone/bench/workload"
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -87,7 +88,7 @@ func (o besideOptions) measure(ctx context.Context, node *workload.Server, out i
 		return cmp.Or(steady.Enter(phase), c.Measure(workload.CPUTime, node.PID(), f), steady.Enter(""))
 	}
 	for i := 0; i < o.Windows && err == nil; i++ {
-		if err = window("off", &off, func() error { return workload.Pause(ctx, o.Window) }); err == nil {
+		if err = window("off", &off, func() error { return work.Sleep(ctx, o.Window) }); err == nil {
 			err = window("on", &on, func() error { return o.compact(ctx, node, &r.Work) })
 		}
 		if errors.Is(err, errNothingLeft) {

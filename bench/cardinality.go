@@ -18,6 +18,7 @@ import (
 
 	"herringbone/adapter/terminal"
 	"herringbone/bench/workload"
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -265,7 +266,7 @@ func (l *scrapeLoad) sendScrapes(ctx context.Context, s *workload.Server, from, 
 	next := l.encodeAhead(from, to)
 	for scrape := from; scrape < to; scrape++ {
 		bodies := next()
-		if err := workload.Pause(ctx, time.Until(due)); err != nil {
+		if err := work.Sleep(ctx, time.Until(due)); err != nil {
 			return 0, err
 		}
 		next = l.encodeAhead(scrape+1, to)
@@ -328,7 +329,7 @@ func (l *scrapeLoad) sendAll(ctx context.Context, bodies [][]workload.Request, b
 			for n, b := range list {
 				due := begin.Add(l.options.Pace * time.Duration(n) / time.Duration(len(list)))
 				if wait := time.Until(due); wait > 0 {
-					if err := workload.Pause(ctx, wait); err != nil {
+					if err := work.Sleep(ctx, wait); err != nil {
 						return err
 					}
 				}

@@ -20,6 +20,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"herringbone/bench/workload"
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -93,7 +94,7 @@ func (r *fleetRun) storeRecording(ctx context.Context) error {
 			return fmt.Errorf("import into %s: %w", s.Peer.Name, err)
 		}
 	}
-	if err := workload.Pause(ctx, r.Settle/4); err != nil {
+	if err := work.Sleep(ctx, r.Settle/4); err != nil {
 		return err
 	}
 	return r.addDiskUse(ctx, "Bytes per sample, recording", 1.5, int64(r.recording.Samples))

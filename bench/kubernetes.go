@@ -14,6 +14,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"herringbone/bench/workload"
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -337,10 +338,8 @@ func (r *kubernetesRun) addHistory(ctx context.Context, queries *clusterQueries)
 func (r *kubernetesRun) awaitIdle(ctx context.Context) error {
 	var before time.Duration
 	for wait := r.Settle; r.Settle > 0; wait = time.Second {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(wait):
+		if err := work.Sleep(ctx, wait); err != nil {
+			return err
 		}
 		var total time.Duration
 		for _, s := range r.servers {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/bench/workload"
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -100,7 +101,7 @@ func (r *kubernetesRun) measureRealtime(ctx context.Context) error {
 func (r *kubernetesRun) scrapeOnTime(ctx context.Context, w *writeRun, scraped chan<- int) (lags []time.Duration, err error) {
 	for scrape := range r.Cluster.Scrapes() {
 		due := r.Cluster.Time(scrape)
-		if err := workload.Pause(ctx, time.Until(due)); err != nil {
+		if err := work.Sleep(ctx, time.Until(due)); err != nil {
 			return nil, err
 		}
 		if err := w.load(ctx, scrape, scrape+1); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"herringbone/bench/workload"
+	"herringbone/internal/work"
 )
 
 // This file records real exporters for the fleet benchmark.
@@ -53,7 +54,7 @@ func record(ctx context.Context, o recordOptions, out io.Writer) error {
 		scraper.Config = fmt.Sprintf(recordConfig, strings.TrimPrefix(exporter.Base, "http://"), strings.TrimPrefix(node.Base, "http://"))
 		fmt.Fprintf(out, "recording into %s until %s\n", node.Base, time.Now().Add(o.Duration).Format(time.TimeOnly))
 		// Prometheus sends its remaining samples when it stops.
-		if err := workload.WithServer(ctx, scraper, func(*workload.Server) error { return workload.Pause(ctx, o.Duration) }); err != nil {
+		if err := workload.WithServer(ctx, scraper, func(*workload.Server) error { return work.Sleep(ctx, o.Duration) }); err != nil {
 			return err
 		}
 		samples, err := node.Get(ctx, "/api/v1/export?"+url.Values{"match[]": {`{job!=""}`}}.Encode())

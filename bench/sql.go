@@ -22,6 +22,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"herringbone/bench/workload"
+	"herringbone/internal/work"
 	"herringbone/sql/duck"
 	"herringbone/storage/series"
 )
@@ -476,7 +477,7 @@ func (b *sqlBench) readSlowly(ctx context.Context, statement string) (n int64, e
 			return n, fmt.Errorf("read response after %d bytes: %w", n, err)
 		}
 		ahead := time.Duration(float64(n)/float64(b.ReadRate)*float64(time.Second)) - time.Since(begin)
-		if err := workload.Pause(ctx, max(0, ahead)); err != nil {
+		if err := work.Sleep(ctx, max(0, ahead)); err != nil {
 			return n, err
 		}
 	}

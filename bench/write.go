@@ -19,6 +19,7 @@ import (
 
 	"herringbone/adapter/terminal"
 	"herringbone/bench/workload"
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -202,7 +203,7 @@ func (r *writeRun) settle(ctx context.Context, d time.Duration) error {
 			return err
 		}
 	}
-	return workload.Pause(ctx, d)
+	return work.Sleep(ctx, d)
 }
 
 func (r *writeRun) result() writeResult {
@@ -415,7 +416,7 @@ func (a *arriving) connection(ctx context.Context, i int, s *workload.Sender) (t
 	due := time.Now()
 	for {
 		request, more := a.feeds[i].Next(a.load.Steps())
-		if !more || workload.Pause(ctx, time.Until(due)) != nil {
+		if !more || work.Sleep(ctx, time.Until(due)) != nil {
 			return times, nil
 		}
 		a.steps[i].Store(int64(request.Step))

@@ -154,10 +154,8 @@ func retryOnOverload(ctx context.Context, retry bool, f func() error) error {
 		case !errors.Is(err, series.ErrOverload):
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := work.Sleep(ctx, pause); err != nil {
+			return err
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -164,10 +165,7 @@ func (s *shardNodes) attempt(client context.Context, to Node, id string, last bo
 			if !last && time.Since(began) >= unclaimedTimeout && s.ring.forwards.closeUnclaimed(id) {
 				cancel(fmt.Errorf("did not start writing within %v", unclaimedTimeout))
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(probeEvery):
-			}
+			_ = work.Sleep(ctx, probeEvery) // The loop checks the context.
 		}
 	})
 	defer watch.Stop()
@@ -206,10 +204,8 @@ func (s *shardNodes) fence(ctx context.Context, generation uint64) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, routePause) != nil {
 			return fmt.Errorf("seal WAL segment %d: %w", generation, err)
-		case <-time.After(routePause):
 		}
 	}
 }

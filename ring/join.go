@@ -39,10 +39,8 @@ func (r *Ring) enter(ctx context.Context) error {
 			tries.Succeeded()
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, tries.Failed(err)) != nil {
 			return err
-		case <-time.After(tries.Failed(err)):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -176,10 +177,8 @@ func (r *Ring) addStableShards(ctx context.Context) error {
 			}
 		}
 		before = stable
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, stableEvery) != nil {
 			return nil
-		case <-time.After(stableEvery):
 		}
 	}
 }

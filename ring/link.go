@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -118,10 +119,7 @@ func (l *link) run(ctx context.Context) {
 		if statusOf(err) == http.StatusForbidden {
 			l.lookSoon()
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(tries.failed(err, l.shardMap().Epoch)):
-		}
+		_ = work.Sleep(ctx, tries.failed(err, l.shardMap().Epoch)) // The loop checks the context.
 	}
 }
 

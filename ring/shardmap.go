@@ -60,10 +60,8 @@ func (r *router) run(ctx context.Context) error {
 	for {
 		var now *manifest.Layout // Read under the lock, so that it cannot replace a later one that was saved in between.
 		if err := r.ring.notes.change(func(m *memo) { now = r.ring.shardMap(); m.Layout = now }); err != nil {
-			select {
-			case <-ctx.Done():
+			if work.Sleep(ctx, tries.Failed(err)) != nil {
 				return nil
-			case <-time.After(tries.Failed(err)):
 			}
 			continue
 		}
@@ -340,10 +338,8 @@ func (r *Ring) awaitAdoption(ctx context.Context, shard int, epoch uint64) error
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, followEvery) != nil {
 			return series.Errorf(series.ErrNotReady, "a majority of shard %d did not confirm within %v that it has paused writes", shard, adoptTimeout)
-		case <-time.After(followEvery):
 		}
 	}
 }

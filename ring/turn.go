@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 )
 
@@ -50,10 +51,8 @@ func (r *Ring) Turn(ctx context.Context, generation uint64) (end func(), done bo
 		case !errors.Is(err, catalog.ErrHeld):
 			return nil, false, err
 		}
-		select {
-		case <-ctx.Done():
-			return nil, false, ctx.Err()
-		case <-time.After(flushPause):
+		if err := work.Sleep(ctx, flushPause); err != nil {
+			return nil, false, err
 		}
 	}
 }
@@ -130,10 +129,8 @@ func (r *Ring) endLost(ctx context.Context) {
 		case <-r.lost.news:
 		}
 		for !r.end(ctx, r.lost.generation.Load()) {
-			select {
-			case <-ctx.Done():
+			if work.Sleep(ctx, firstPause) != nil {
 				return
-			case <-time.After(firstPause):
 			}
 		}
 	}

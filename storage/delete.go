@@ -12,6 +12,7 @@ import (
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/human"
+	"herringbone/internal/work"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
@@ -76,10 +77,8 @@ func retryDuringRecovery(ctx context.Context, try func() error) error {
 		if !errors.Is(err, catalog.ErrRecovering) || time.Since(began) > maxRecoveryWait {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, recoveryPoll) != nil {
 			return errors.Join(err, ctx.Err())
-		case <-time.After(recoveryPoll):
 		}
 	}
 }

@@ -313,12 +313,7 @@ func (s *Store) flushOldest(ctx context.Context) error {
 	defer s.unpin()
 	err := s.flushInTurn(ctx, g)
 	if errors.Is(err, series.ErrEarlier) { // This node has it now, unless it is in files: it comes first.
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(earlierFlushPause):
-			return nil
-		}
+		return work.Sleep(ctx, earlierFlushPause)
 	}
 	if err != nil {
 		return fmt.Errorf("flush WAL segment %d: %w", g.seq, series.Classify(err))

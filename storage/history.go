@@ -3,8 +3,8 @@ package storage
 import (
 	"context"
 	"slices"
-	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -59,9 +59,7 @@ func (s *Store) awaitHistoryMemory(ctx context.Context, b *series.Batch) error {
 	defer cancel()
 	for s.known.HistoryFull() { // It polls, because a running query can hold flushed series.
 		s.wake()
-		select {
-		case <-time.After(holdLook):
-		case <-ctx.Done():
+		if work.Sleep(ctx, holdLook) != nil {
 			return s.notFlushed()
 		}
 	}

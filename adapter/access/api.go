@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/common/model"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -451,10 +452,8 @@ func (a *API) revokeAccess(ctx context.Context, name series.Tenant) error {
 		}
 	}
 	if a.Gate.Mode() != Off && a.Settle > 0 {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(a.Settle):
+		if err := work.Sleep(ctx, a.Settle); err != nil {
+			return err
 		}
 	}
 	if err := a.awaitNodes(ctx, name, k.version); err != nil {
@@ -495,10 +494,8 @@ func (a *API) awaitNodes(ctx context.Context, name series.Tenant, version int64)
 			return httpErrorf(http.StatusServiceUnavailable, "tenant %s is locked, but was not deleted because these nodes %s: %s. Run the delete again when %s",
 				name, problem, strings.Join(nodes, ", "), when)
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(time.Second):
+		if err := work.Sleep(ctx, time.Second); err != nil {
+			return err
 		}
 	}
 }

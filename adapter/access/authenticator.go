@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"herringbone/internal/stall"
+	"herringbone/internal/work"
 	"herringbone/promql"
 	"herringbone/storage/catalog"
 	"herringbone/storage/restrict"
@@ -317,10 +318,7 @@ func (g *Authenticator) Await(ctx context.Context) error {
 			return err
 		}
 		if err != nil {
-			select {
-			case <-ctx.Done():
-			case <-time.After(time.Second):
-			}
+			_ = work.Sleep(ctx, time.Second) // The loop checks the context.
 		}
 	}
 	return nil

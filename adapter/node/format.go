@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/ring/member"
 	"herringbone/storage/series"
 )
@@ -41,10 +42,8 @@ func (n *node) followFormat(allowed series.StoreFormat) func(context.Context) er
 			case n.dir.Catalog.Format() > allowed:
 				report(slog.LevelWarn, "storage.max_format_version has no effect, because the format version of the store is already higher")
 			}
-			select {
-			case <-ctx.Done():
+			if work.Sleep(ctx, formatInterval) != nil {
 				return nil
-			case <-time.After(formatInterval):
 			}
 		}
 	}

@@ -100,10 +100,8 @@ func askCluster(ctx context.Context, c config.ClusterConfig, addresses []string,
 				return parseShared(text)
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return config.Shared{}, ctx.Err()
-		case <-time.After(pause):
+		if err := work.Sleep(ctx, pause); err != nil {
+			return config.Shared{}, err
 		}
 	}
 }

@@ -93,9 +93,6 @@ func (n *node) announceQueryParts(ctx context.Context) {
 func (n *node) retry(ctx context.Context, what string, try func(context.Context) error) {
 	tries := work.Retry{What: what, First: time.Second, Most: 10 * time.Second, Log: n.log}
 	for err := try(ctx); err != nil && ctx.Err() == nil; err = try(ctx) {
-		select {
-		case <-ctx.Done():
-		case <-time.After(tries.Failed(err)):
-		}
+		_ = work.Sleep(ctx, tries.Failed(err)) // The loop checks the context.
 	}
 }

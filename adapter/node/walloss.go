@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"herringbone/adapter/config"
+	"herringbone/internal/work"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 )
@@ -34,12 +35,10 @@ func (n *node) recordWALUse(ctx context.Context) func(context.Context) error {
 	err := n.setWALInUse(ctx, use)
 	return func(ctx context.Context) error {
 		for err != nil { // An unavailable catalog is reported elsewhere.
-			select {
-			case <-ctx.Done():
+			if work.Sleep(ctx, time.Second) != nil {
 				return nil
-			case <-time.After(time.Second):
-				err = n.setWALInUse(ctx, use)
 			}
+			err = n.setWALInUse(ctx, use)
 		}
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"herringbone/internal/human"
+	"herringbone/internal/work"
 	"herringbone/remote"
 	"herringbone/storage/series"
 )
@@ -143,10 +144,8 @@ func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 				wait = min(time.Duration(seconds)*time.Second, time.Minute)
 			}
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		if err := work.Sleep(ctx, wait); err != nil {
+			return nil, err
 		}
 		pause = min(2*pause, 10*time.Second)
 	}

@@ -21,6 +21,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -320,7 +321,7 @@ func (s *Server) WaitIdle(ctx context.Context) error {
 	}
 	for len(s.Peer.busy) > 0 {
 		// VictoriaMetrics caches its metrics for one second.
-		if err := Pause(ctx, 2*time.Second); err != nil {
+		if err := work.Sleep(ctx, 2*time.Second); err != nil {
 			return fmt.Errorf("wait for %s to finish merging: %w", s.Peer.Name, err)
 		}
 		if busy, err := s.Metric(ctx, s.Peer.busy...); err != nil || busy == 0 {
@@ -512,7 +513,7 @@ func (s *Sender) Send(ctx context.Context, b Request) error {
 		if attempt == s.retries {
 			return fmt.Errorf("gave up after %d retries: %w", attempt, err)
 		}
-		if err := Pause(ctx, min(max(backoff, wait), maxBackoff)); err != nil {
+		if err := work.Sleep(ctx, min(max(backoff, wait), maxBackoff)); err != nil {
 			return err
 		}
 		backoff = min(2*backoff, maxBackoff)
@@ -573,18 +574,6 @@ func retryAfter(h http.Header, now time.Time) time.Duration {
 		return max(0, at.Sub(now))
 	}
 	return 0
-}
-
-// Pause waits for d or until ctx ends.
-func Pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // Pace keeps connections together: none gets more than lead steps ahead of the

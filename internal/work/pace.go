@@ -99,13 +99,9 @@ func rest(worked time.Duration, share float64) time.Duration {
 }
 
 func (p *Pace) pause(d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	began := time.Now()
-	select {
-	case <-p.ctx.Done():
-		return p.ctx.Err()
-	case <-t.C:
+	if err := Sleep(p.ctx, d); err != nil {
+		return err
 	}
 	p.began = time.Now()
 	p.looked = p.began

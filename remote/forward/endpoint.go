@@ -23,6 +23,7 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 	promremote "github.com/prometheus/prometheus/storage/remote"
 
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -215,10 +216,8 @@ func (s *sender) flush(ctx context.Context, r *forwardRequest) error {
 // samples from records, and returns the status of the last response.
 func (s *sender) post(ctx context.Context, t series.Tenant, records []payload) (int, error) {
 	for attempt, backoff := 0, s.minBackoff; ; attempt, backoff = attempt+1, min(2*backoff, s.maxBackoff) {
-		select {
-		case <-ctx.Done():
-			return 0, ctx.Err()
-		case <-time.After(time.Until(time.Unix(0, s.notBefore.Load()))):
+		if err := work.Sleep(ctx, time.Until(time.Unix(0, s.notBefore.Load()))); err != nil {
+			return 0, err
 		}
 		x := &exchange{tenant: t}
 		err := s.attempt(context.WithValue(ctx, exchangeKey{}, x), records, attempt)

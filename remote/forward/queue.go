@@ -19,6 +19,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/internal/human"
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -361,10 +362,8 @@ func (l *lane) run(ctx context.Context) {
 		} else if sent {
 			continue
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, l.queue.batchDeadline) != nil {
 			return
-		case <-time.After(l.queue.batchDeadline):
 		}
 		l.mu.Lock()
 		if len(l.closed) == 0 {

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"herringbone/internal/work"
 	"herringbone/remote/election"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
@@ -226,10 +227,8 @@ func (p *Pipeline) reportStalls(ctx context.Context, w *pendingWrite) (stop func
 	waiting, cancel := context.WithCancel(ctx)
 	go func() {
 		for {
-			select {
-			case <-waiting.Done():
+			if work.Sleep(waiting, every) != nil {
 				return
-			case <-time.After(every):
 			}
 			for _, s := range elected {
 				p.tracker.Report(waiting, s.vote, catalog.Report{Outcome: election.Failed})

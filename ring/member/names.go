@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -135,10 +136,8 @@ func (m *Member) acquire(ctx context.Context, name string) (catalog.Lease, error
 			return l, errors.Join(fmt.Errorf("a node named %q is already running with a different data directory (catalog.node must be unique): %w", m.name, err), lookErr)
 		}
 		last = left
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, min(left, time.Second)) != nil {
 			return l, fmt.Errorf("wait for another node named %q to stop: %w", m.name, err)
-		case <-time.After(min(left, time.Second)):
 		}
 	}
 }
@@ -250,10 +249,8 @@ func (m *Member) awaitNames(ctx context.Context) error {
 		case !errors.Is(err, series.ErrOverload):
 			return err
 		default:
-			select {
-			case <-ctx.Done():
+			if work.Sleep(ctx, time.Second) != nil {
 				return nil
-			case <-time.After(time.Second):
 			}
 		}
 	}

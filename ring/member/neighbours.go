@@ -263,10 +263,8 @@ func (m *Member) ReportAppliedDeletes(ctx context.Context, log *slog.Logger, app
 				pause = tries.Failed(err)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, pause) != nil {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 )
@@ -33,10 +34,8 @@ func (m *Member) ShareRateLimits(ctx context.Context, log *slog.Logger, l *limit
 		} else {
 			log.Debug("could not update this node's share of the rate limits", "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, trafficEvery) != nil {
 			return nil
-		case <-time.After(trafficEvery):
 		}
 	}
 }

@@ -110,10 +110,8 @@ func (c *Continuous) Run(ctx context.Context) {
 				return nil
 			})
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, pause) != nil {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"herringbone/internal/fsys"
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -222,10 +223,8 @@ type LossReporter struct {
 func (r *LossReporter) Run(ctx context.Context) {
 	for {
 		_ = r.Report(ctx) // An unavailable catalog is reported elsewhere.
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, lossPoll) != nil {
 			return
-		case <-time.After(lossPoll):
 		}
 	}
 }

@@ -279,7 +279,7 @@ func (c *Catalog) Await(ctx context.Context) error {
 		if err != nil && !errors.Is(err, ErrUnavailable) && ctx.Err() == nil {
 			return fmt.Errorf("open catalog %s: %w", c.db.Place, err)
 		}
-		if err != nil && pause(ctx, awaitPause) != nil {
+		if err != nil && work.Sleep(ctx, awaitPause) != nil {
 			break
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/pressly/goose/v3/lock"
 	"github.com/prometheus/common/version"
 
+	"herringbone/internal/work"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -363,10 +364,8 @@ func (d *database) retry(ctx context.Context, try func() error) error {
 		if !errors.Is(err, series.ErrOverload) || errors.Is(err, errPartlyRestored) || time.Since(began) >= d.patience {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, pause/2+rand.N(pause)) != nil {
 			return err
-		case <-time.After(pause/2 + rand.N(pause)):
 		}
 	}
 }

@@ -305,12 +305,3 @@ func (l *bucketLog) state(ctx context.Context) (s logState, err error) {
 	}
 	return s, nil
 }
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -288,7 +289,7 @@ func (l *bucketLog) upload(ctx context.Context, e *logEntry) error {
 		if !l.ReadOnly {
 			break
 		}
-		if waited == challengePolls || pause(ctx, l.Interval/pollsPerInterval) != nil {
+		if waited == challengePolls || work.Sleep(ctx, l.Interval/pollsPerInterval) != nil {
 			return errNeedsWriter
 		}
 	}

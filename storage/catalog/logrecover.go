@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/series"
@@ -340,7 +341,7 @@ func (r *reconciler) getPermission(ctx context.Context, behind bool) error {
 		}
 	}
 	for i := 0; i < challengePolls && (!running || r.c.Shared()); i++ {
-		if err := pause(ctx, r.Interval/pollsPerInterval); err != nil {
+		if err := work.Sleep(ctx, r.Interval/pollsPerInterval); err != nil {
 			return err
 		}
 		answered, err := r.objects.exists(ctx, entryName(r.view.last+1))
@@ -523,7 +524,7 @@ func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
 	}
 	end.Seq = v.last
 	for try := 0; err == nil && p.Log.behind(end) && try < 10; try++ { // A running node may be about to apply the entry.
-		if err = pause(ctx, 100*time.Millisecond); err == nil {
+		if err = work.Sleep(ctx, 100*time.Millisecond); err == nil {
 			p, err = c.Position(ctx)
 		}
 	}

@@ -74,7 +74,7 @@ func (c *Catalog) AwaitDatabase(ctx context.Context) error {
 		if !errors.Is(err, ErrUnavailable) {
 			return err
 		}
-		if err := pause(ctx, awaitPause); err != nil {
+		if err := work.Sleep(ctx, awaitPause); err != nil {
 			return err
 		}
 	}
@@ -161,7 +161,7 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 func (l *bucketLog) repeat(ctx context.Context, what string, step func(due bool) error) error {
 	tries := work.Retry{What: what, First: l.Interval, Most: l.Interval, Log: l.Logger}
 	var err error
-	for n := 1; pause(ctx, l.Interval) == nil; n++ {
+	for n := 1; work.Sleep(ctx, l.Interval) == nil; n++ {
 		err = step(err != nil || n%reconcileEvery == 0)
 		if rejected := l.c.rejected.Load(); rejected != nil {
 			return *rejected

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/series"
 )
@@ -309,9 +310,6 @@ func (c *Catalog) listen(ctx context.Context, news chan<- int64) {
 		if err != nil && ctx.Err() == nil {
 			c.metrics.followErrors.Inc()
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(listenPause):
-		}
+		_ = work.Sleep(ctx, listenPause) // The loop checks the context.
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
@@ -118,10 +119,8 @@ func (s *Service) load(ctx context.Context, t Table) (Snapshot, error) {
 			}
 			s.poke()
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, pause) != nil {
 			return Snapshot{}, context.Cause(ctx)
-		case <-time.After(pause):
 		}
 	}
 }

@@ -176,10 +176,8 @@ func (g *Guard) Run(ctx context.Context, c *catalog.Catalog, own *owner.Owner, l
 		case ctx.Err() == nil && !errors.Is(err, catalog.ErrUnavailable): // An outage is reported elsewhere.
 			pause = retry.Failed(err)
 		}
-		select {
-		case <-ctx.Done():
+		if background.Sleep(ctx, pause) != nil {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

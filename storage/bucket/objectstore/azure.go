@@ -22,6 +22,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 )
 
@@ -130,10 +131,8 @@ func (c *Azure) Copy(ctx context.Context, from Client, name string, sha256 [32]b
 		if value(status) != blob.CopyStatusTypePending {
 			return fmt.Errorf("%w: copy status is %q", errOtherCopy, value(status))
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := work.Sleep(ctx, time.Second); err != nil {
+			return err
 		}
 		var now blob.GetPropertiesResponse
 		now, err = c.blob(name).GetProperties(ctx, nil)

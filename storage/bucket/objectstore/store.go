@@ -35,6 +35,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 )
@@ -230,12 +231,7 @@ func (s *Store) tryFor(ctx context.Context, kind, name string, bytes int, longer
 		case ctx.Err() != nil:
 			return ctx.Err()
 		}
-		timer := time.NewTimer(pause)
-		select {
-		case <-timer.C:
-		case <-budget.Done():
-		}
-		timer.Stop()
+		_ = work.Sleep(budget, pause) // Both contexts are checked below.
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

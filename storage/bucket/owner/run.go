@@ -45,8 +45,7 @@ func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool
 		if err != nil && ctx.Err() == nil {
 			pause = tries.Failed(err)
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, pause) != nil {
 			if o.Catalog.Logged() || !leads() || changes() == saved {
 				return nil
 			}
@@ -56,7 +55,6 @@ func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool
 				o.Log.Warn("failed to copy the catalog to the bucket; a rebuilt catalog would lack the latest deletes and changes to tenants and tokens", "err", err)
 			}
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }
