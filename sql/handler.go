@@ -17,6 +17,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/prometheus/common/model"
 
+	"herringbone/internal/envelope"
 	"herringbone/internal/stall"
 	"herringbone/sql/duck"
 	"herringbone/sql/format"
@@ -390,9 +391,7 @@ func parseParam(v any) (any, error) {
 
 // failure is the body of an error, in the envelope of Prometheus' API.
 type failure struct {
-	Status    string `json:"status"`
-	ErrorType string `json:"errorType"`
-	Error     string `json:"error"`
+	envelope.Response
 	// Position is the byte of the statement at which the error is, if known.
 	Position *int `json:"position,omitempty"`
 }
@@ -400,7 +399,7 @@ type failure struct {
 // classify chooses the status and the body for err. It handles the errors that are specific to SQL, and leaves the rest
 // to status.Of.
 func classify(err error) (code int, f failure) {
-	f = failure{Status: "error", Error: err.Error()}
+	f = failure{Response: envelope.Failure("", err.Error())}
 	var s *syntax.Error
 	var d *duck.Error
 	code, _ = status.Of(err)

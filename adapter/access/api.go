@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/common/model"
 
+	"herringbone/internal/envelope"
 	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
@@ -74,7 +75,7 @@ func jsonHandler(f func(*http.Request, *identity) (any, error)) http.Handler {
 			respondError(w, cmp.Or(accessLost(r.Context()), err))
 			return
 		}
-		respond(w, http.StatusOK, map[string]any{"status": "success", "data": data})
+		envelope.Write(w, http.StatusOK, envelope.Success(data).Sorted())
 	})
 }
 

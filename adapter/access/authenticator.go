@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/internal/envelope"
 	"herringbone/internal/stall"
 	"herringbone/internal/work"
 	"herringbone/promql"
@@ -571,11 +572,5 @@ func respondError(w http.ResponseWriter, err error) {
 	if code == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "5")
 	}
-	respond(w, code, map[string]any{"status": "error", "errorType": status.Type(code), "error": err.Error()})
-}
-
-func respond(w http.ResponseWriter, status int, body any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(body) // The client may have disconnected.
+	envelope.Write(w, code, envelope.Failure(status.Type(code), err.Error()).Sorted())
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"herringbone/adapter/access"
+	"herringbone/internal/envelope"
 	"herringbone/storage/series"
 )
 
@@ -40,10 +41,10 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 		refuse(err).ServeHTTP(w, r)
 		return
 	}
-	writeJSON(w, http.StatusOK, map[string]any{"status": "success", "data": identityStatus{
+	envelope.Write(w, http.StatusOK, envelope.Success(identityStatus{
 		Caller: caller, Store: position.Store, MultiTenancy: n.routes.auth.Mode() != access.Off, AnyTenant: only == nil,
 		TokenMode: access.InTokenMode(r.Context()), AdminAPI: n.routes.adminEnabled(r.Context()), DeleteMarker: marker,
-	}})
+	}).Sorted())
 }
 
 // deleteMarker is a hash of the tenant's newest delete request and the catalog's epoch. The request's ID would show when a

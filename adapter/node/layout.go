@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"herringbone/internal/envelope"
 	"herringbone/ring"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -50,9 +51,9 @@ func (do layoutAction) handler(a *api) http.Handler {
 		}
 		switch {
 		case err == nil:
-			writeJSON(w, http.StatusOK, map[string]any{"status": "success", "data": status})
+			envelope.Write(w, http.StatusOK, envelope.Success(status).Sorted())
 		case errors.Is(err, series.ErrInvalid):
-			writeJSON(w, http.StatusBadRequest, map[string]string{"status": "error", "errorType": "bad_data", "error": err.Error()})
+			envelope.Write(w, http.StatusBadRequest, envelope.Failure("bad_data", err.Error()).Sorted())
 		default:
 			w.Header().Set("Retry-After", retryAfter)
 			refuse(err).ServeHTTP(w, req)

@@ -13,7 +13,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -34,6 +33,7 @@ import (
 	"herringbone/adapter/server"
 	"herringbone/adapter/telemetry"
 	"herringbone/compactor"
+	"herringbone/internal/envelope"
 	"herringbone/internal/human"
 	"herringbone/promql"
 	"herringbone/remote"
@@ -576,14 +576,5 @@ func (l *life) refuse(w http.ResponseWriter, _ *http.Request) {
 		msg = fmt.Sprintf("%s (%s of %s of the WAL)", msg, human.Bytes(r.Done), human.Bytes(r.Total))
 	}
 	w.Header().Set("Retry-After", retryAfter)
-	writeJSON(w, http.StatusServiceUnavailable, map[string]string{
-		"status": "error", "errorType": "unavailable", "error": msg,
-	})
-}
-
-func writeJSON(w http.ResponseWriter, status int, v any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	// The only possible error is that the client has disconnected.
-	_ = json.NewEncoder(w).Encode(v)
+	envelope.Write(w, http.StatusServiceUnavailable, envelope.Failure("unavailable", msg).Sorted())
 }

@@ -15,6 +15,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/compactor"
+	"herringbone/internal/envelope"
 	"herringbone/internal/human"
 	"herringbone/promql"
 	"herringbone/sql"
@@ -281,7 +282,7 @@ func (n *node) onlyStatus(next http.Handler) http.Handler {
 // refuse answers every request with 503 and an error, in the format of Prometheus' API.
 func refuse(why error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusServiceUnavailable, map[string]string{"status": "error", "errorType": "unavailable", "error": why.Error()})
+		envelope.Write(w, http.StatusServiceUnavailable, envelope.Failure("unavailable", why.Error()).Sorted())
 	})
 }
 
@@ -294,7 +295,7 @@ func (n *node) serveNodes(w http.ResponseWriter, r *http.Request) {
 		refuse(err).ServeHTTP(w, r)
 		return
 	}
-	writeJSON(w, http.StatusOK, map[string]any{"status": "success", "data": nodes})
+	envelope.Write(w, http.StatusOK, envelope.Success(nodes).Sorted())
 }
 
 // ownerCheckTimeout limits how long startup waits for the bucket ownership check. The node accepts writes even

@@ -19,6 +19,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/page"
+	"herringbone/internal/envelope"
 	"herringbone/remote"
 	"herringbone/ring"
 	"herringbone/storage/iceberg/rest"
@@ -451,7 +452,7 @@ func (r *routes) instrumentAs(label string, next http.Handler) http.Handler {
 }
 
 func serveVersion(w http.ResponseWriter, _ *http.Request) {
-	writeJSON(w, http.StatusOK, map[string]string{
+	envelope.Write(w, http.StatusOK, map[string]string{
 		"version":   version.Version,
 		"revision":  version.GetRevision(),
 		"branch":    version.Branch,

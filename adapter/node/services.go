@@ -17,6 +17,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/compactor"
+	"herringbone/internal/envelope"
 	"herringbone/internal/human"
 	"herringbone/promql"
 	"herringbone/remote/forward"
@@ -155,7 +156,7 @@ func (n *node) showConfig(c config.Config) error {
 func (n *node) guardAdmin(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/api/v1/admin/tsdb/") && !n.routes.adminEnabled(r.Context()) {
-			writeJSON(w, http.StatusForbidden, map[string]string{"status": "error", "errorType": "unavailable", "error": adminOff})
+			envelope.Write(w, http.StatusForbidden, envelope.Failure("unavailable", adminOff).Sorted())
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -353,7 +354,7 @@ func (l *life) serveReady(w http.ResponseWriter, req *http.Request) {
 		fmt.Fprintf(w, "Herringbone is Ready for writes. Queries are waiting for the catalog: %v\n", away)
 	default:
 		w.Header().Set("Retry-After", retryAfter)
-		writeJSON(w, http.StatusServiceUnavailable, l.report())
+		envelope.Write(w, http.StatusServiceUnavailable, l.report())
 	}
 }
 
@@ -371,5 +372,5 @@ func (l *life) serveProbe(w http.ResponseWriter, req *http.Request, p probe) {
 	r := l.report()
 	r.Waits = err.Error()
 	w.Header().Set("Retry-After", retryAfter)
-	writeJSON(w, http.StatusServiceUnavailable, r)
+	envelope.Write(w, http.StatusServiceUnavailable, r)
 }

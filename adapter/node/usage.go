@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"herringbone/adapter/access"
+	"herringbone/internal/envelope"
 	"herringbone/sql/format"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
@@ -84,7 +85,7 @@ func parseUsageQuery(r *http.Request, now time.Time) (q usageQuery, err error) {
 // serveUsage is GET /api/v1/tenants/usage.
 func (n *node) serveUsage(w http.ResponseWriter, r *http.Request) {
 	fail := func(status int, kind string, err error) {
-		writeJSON(w, status, map[string]string{"status": "error", "errorType": kind, "error": err.Error()})
+		envelope.Write(w, status, envelope.Failure(kind, err.Error()).Sorted())
 	}
 	q, err := parseUsageQuery(r, time.Now())
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/internal/envelope"
 	"herringbone/remote"
 	"herringbone/remote/election"
 )
@@ -57,5 +58,5 @@ func (n *node) serveElections(w http.ResponseWriter, r *http.Request) {
 		refuse(err).ServeHTTP(w, r)
 		return
 	}
-	writeJSON(w, http.StatusOK, map[string]any{"status": "success", "data": list})
+	envelope.Write(w, http.StatusOK, envelope.Success(list).Sorted())
 }

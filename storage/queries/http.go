@@ -2,7 +2,6 @@ package queries
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/envelope"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 	"herringbone/storage/usage"
@@ -213,20 +213,12 @@ func limit(r *http.Request, name string, usual int) (int, error) {
 	return n, nil
 }
 
-// response is the envelope of Prometheus' API.
-type response struct {
-	Status    string `json:"status"`
-	Data      any    `json:"data,omitempty"`
-	ErrorType string `json:"errorType,omitempty"`
-	Error     string `json:"error,omitempty"`
-}
-
 // answer sends what data returns for the request's tenant.
 func answer[T any](tenantOf func(*http.Request) (T, error), data func(*http.Request, T) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		tenant, err := tenantOf(r)
 		if err != nil && !errors.Is(err, series.ErrInvalid) {
-			respond(w, http.StatusUnauthorized, response{Status: "error", ErrorType: "bad_data", Error: err.Error()})
+			envelope.Write(w, http.StatusUnauthorized, envelope.Failure("bad_data", err.Error()))
 			return
 		}
 		var found any
@@ -234,19 +226,13 @@ func answer[T any](tenantOf func(*http.Request) (T, error), data func(*http.Requ
 			found, err = data(r, tenant)
 		}
 		if err == nil {
-			respond(w, http.StatusOK, response{Status: "success", Data: found})
+			envelope.Write(w, http.StatusOK, envelope.Success(found))
 			return
 		}
 		code := http.StatusNotFound
 		if !errors.Is(err, errNotRunning) {
 			code = status.Prepare(w, err)
 		}
-		respond(w, code, response{Status: "error", ErrorType: status.Type(code), Error: err.Error()})
+		envelope.Write(w, code, envelope.Failure(status.Type(code), err.Error()))
 	})
-}
-
-func respond(w http.ResponseWriter, code int, body response) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(body) // The client has disconnected.
 }

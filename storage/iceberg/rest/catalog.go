@@ -5,7 +5,6 @@ package rest
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -13,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/internal/envelope"
 	"herringbone/storage/iceberg"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
@@ -104,10 +104,8 @@ func (s *Server) handle(pattern string, answer func(*Server, *http.Request) (any
 }
 
 func respond(w http.ResponseWriter, code int, body any) {
-	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(body) // The client may have disconnected.
+	envelope.Write(w, code, body)
 }
 
 // notFound is an error with a type from the REST specification.
