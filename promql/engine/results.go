@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"container/list"
 	"context"
 	"fmt"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/internal/instrument"
+	"herringbone/internal/lru"
 	"herringbone/promql/columnar"
 	"herringbone/promql/queryable"
 	"herringbone/storage/limits"
@@ -90,9 +90,7 @@ type Results struct {
 	metrics *metrics
 
 	mu      sync.Mutex // Guards what follows.
-	entries map[string]*list.Element
-	recent  *list.List // Of *entry, the last used first.
-	bytes   int64
+	entries lru.Cache[string, *entry]
 }
 
 // entry is the answer for consecutive steps. It is replaced, not changed.
@@ -101,7 +99,6 @@ type entry struct {
 	steps   stepRange
 	version series.Version // As of which it was true at last.
 	matrix  prom.Matrix
-	bytes   int64
 }
 
 // entryBytes is what an entry takes beside its matrix and its key.
@@ -109,7 +106,7 @@ const entryBytes = 300
 
 // NewResults returns a cache of at most size bytes. changes prove that answers still hold.
 func NewResults(changes series.Changes, size int64, reg prometheus.Registerer) *Results {
-	c := &Results{changes: queryable.Tenants{Changes: changes}, size: size, entries: map[string]*list.Element{}, recent: list.New()}
+	c := &Results{changes: queryable.Tenants{Changes: changes}, size: size}
 	c.metrics = newMetrics(reg, c)
 	return c
 }
@@ -210,54 +207,35 @@ func (a *cacheResult) steady() bool { return len(a.Warnings) == 0 && !a.Tied }
 func (c *Results) get(key string) *entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	found := c.entries[key]
-	if found == nil {
-		return nil
-	}
-	c.recent.MoveToFront(found)
-	return found.Value.(*entry)
+	return c.entries.Get(key)
 }
 
 // put keeps an answer in the place of the one that was there. What is used least leaves.
 func (c *Results) put(e *entry, a cacheResult) {
 	e.matrix = a.Matrix
-	e.bytes = sizeOf(a.Matrix) + int64(len(e.key)) + entryBytes
+	bytes := sizeOf(a.Matrix) + int64(len(e.key)) + entryBytes
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if old := c.entries[e.key]; old != nil {
-		c.remove(old)
+	if bytes > c.size/4 { // One panel is not worth all others.
+		c.entries.Remove(e.key)
+		return
 	}
-	if e.bytes > c.size/4 {
-		return // One panel is not worth all others.
-	}
-	c.entries[e.key] = c.recent.PushFront(e)
-	c.bytes += e.bytes
-	for c.bytes > c.size {
-		c.remove(c.recent.Back())
-	}
+	c.entries.Put(e.key, e, bytes)
+	c.entries.Evict(c.size)
 }
 
 // drop forgets an answer that would only be tried in vain.
 func (c *Results) drop(key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if old := c.entries[key]; old != nil {
-		c.remove(old)
-	}
-}
-
-// remove is called with Results.mu held.
-func (c *Results) remove(at *list.Element) {
-	e := c.recent.Remove(at).(*entry)
-	delete(c.entries, e.key)
-	c.bytes -= e.bytes
+	c.entries.Remove(key)
 }
 
 // use returns how many answers there are, and their bytes.
 func (c *Results) use() (entries int, bytes int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.entries), c.bytes
+	return c.entries.Len(), c.entries.Bytes()
 }
 
 type metrics struct {

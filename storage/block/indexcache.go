@@ -1,13 +1,13 @@
 package block
 
 import (
-	"container/list"
 	"context"
 	"fmt"
 	"sync"
 
 	"golang.org/x/sync/singleflight"
 
+	"herringbone/internal/lru"
 	"herringbone/storage/block/encoding"
 	"herringbone/storage/queries"
 )
@@ -17,11 +17,9 @@ import (
 type IndexCache struct {
 	loading singleflight.Group
 
-	mu      sync.Mutex
-	limit   int64
-	bytes   int64
-	entries map[indexKey]*list.Element
-	recent  list.List // Of indexEntry, most recently used first.
+	mu    sync.Mutex
+	limit int64
+	parts lru.Cache[indexKey, indexPart]
 }
 
 type indexKey struct {
@@ -31,25 +29,19 @@ type indexKey struct {
 
 type indexPart interface{ sizeBytes() int64 }
 
-type indexEntry struct {
-	key   indexKey
-	part  indexPart
-	bytes int64
-}
-
 // indexEntryBytes is the cache's own memory for an entry.
 const indexEntryBytes = 160
 
 // NewIndexCache returns a cache of at most limit bytes.
 func NewIndexCache(limit int64) *IndexCache {
-	return &IndexCache{limit: limit, entries: map[indexKey]*list.Element{}}
+	return &IndexCache{limit: limit}
 }
 
 // Bytes returns the size of the cached parts.
 func (c *IndexCache) Bytes() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.bytes
+	return c.parts.Bytes()
 }
 
 // Resize changes the limit.
@@ -57,18 +49,14 @@ func (c *IndexCache) Resize(limit int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.limit = limit
-	c.evict()
+	c.parts.Evict(limit)
 }
 
 // Drop removes the parts of the named files.
 func (c *IndexCache) Drop(files map[string]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for key, e := range c.entries {
-		if files[key.file] {
-			c.remove(e)
-		}
-	}
+	c.parts.RemoveFunc(func(key indexKey) bool { return files[key.file] })
 }
 
 // fits reports whether a part of that size could be cached.
@@ -88,12 +76,7 @@ func (c *IndexCache) get(key indexKey) indexPart {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e := c.entries[key]
-	if e == nil {
-		return nil
-	}
-	c.recent.MoveToFront(e)
-	return e.Value.(indexEntry).part
+	return c.parts.Get(key)
 }
 
 // put adds or replaces a part, unless it is larger than the cache.
@@ -107,24 +90,8 @@ func (c *IndexCache) put(key indexKey, part indexPart) {
 	if bytes > c.limit {
 		return
 	}
-	if e := c.entries[key]; e != nil {
-		c.remove(e)
-	}
-	c.entries[key] = c.recent.PushFront(indexEntry{key, part, bytes})
-	c.bytes += bytes
-	c.evict()
-}
-
-func (c *IndexCache) evict() {
-	for c.bytes > c.limit {
-		c.remove(c.recent.Back())
-	}
-}
-
-func (c *IndexCache) remove(e *list.Element) {
-	entry := c.recent.Remove(e).(indexEntry)
-	delete(c.entries, entry.key)
-	c.bytes -= entry.bytes
+	c.parts.Put(key, part, bytes)
+	c.parts.Evict(c.limit)
 }
 
 // loadPart calls load and caches its result. Concurrent calls for one key share a load, which therefore must not depend on

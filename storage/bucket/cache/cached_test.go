@@ -210,8 +210,8 @@ func TestBound(t *testing.T) {
 			return err
 		})
 		// Files have holes, which their sizes count.
-		if err != nil || b.disk.bytes > limit || held > 3*limit {
-			t.Fatalf("%d bytes are counted, %d are there, %d allowed, %v", b.disk.bytes, held, limit, err)
+		if err != nil || b.disk.entries.Bytes() > limit || held > 3*limit {
+			t.Fatalf("%d bytes are counted, %d are there, %d allowed, %v", b.disk.entries.Bytes(), held, limit, err)
 		}
 	}
 }

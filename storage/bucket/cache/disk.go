@@ -2,7 +2,6 @@ package cache
 
 import (
 	"cmp"
-	"container/list"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -24,6 +23,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/internal/instrument"
+	"herringbone/internal/lru"
 	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 )
@@ -36,11 +36,9 @@ type disk struct {
 	metrics *metrics
 	failing atomic.Bool // The last bytes that came could not be kept.
 
-	mu      sync.Mutex // Guards what follows, and entry.element and entry.bytes.
+	mu      sync.Mutex // Guards what follows.
 	limit   int64
-	bytes   int64
-	entries map[string]*entry // By the name of their files.
-	recent  *list.List        // Of *entry, the most recently used first.
+	entries lru.Cache[string, *entry] // By the name of their files, with the bytes that the files hold.
 }
 
 const (
@@ -50,7 +48,7 @@ const (
 )
 
 func openDisk(dir string, limit int64, reg prometheus.Registerer) (*disk, error) {
-	d := &disk{dir: dir, limit: limit, entries: map[string]*entry{}, recent: list.New()}
+	d := &disk{dir: dir, limit: limit}
 	f := instrument.New(reg, "herringbone_object_cache_")
 	d.metrics = newMetrics(f)
 	d.measure(f)
@@ -72,9 +70,9 @@ func (d *disk) measure(f instrument.Factory) {
 			return float64(value())
 		}
 	}
-	f.GaugeFunc("bytes", "Size of the data in the local cache.", locked(func() int64 { return d.bytes }))
+	f.GaugeFunc("bytes", "Size of the data in the local cache.", locked(d.entries.Bytes))
 	f.GaugeFunc("limit_bytes", "Maximum size of the local cache.", locked(func() int64 { return d.limit }))
-	f.GaugeFunc("objects", "Number of objects that are fully or partly in the local cache.", locked(func() int64 { return int64(len(d.entries)) }))
+	f.GaugeFunc("objects", "Number of objects that are fully or partly in the local cache.", locked(func() int64 { return int64(d.entries.Len()) }))
 }
 
 // fileName is what an object's files are called, without suffix: object names may be
@@ -93,7 +91,8 @@ func (d *disk) path(file, suffix string) string {
 func (d *disk) scan() error {
 	type found struct {
 		*entry
-		used time.Time
+		bytes int64
+		used  time.Time
 	}
 	var all []found
 	err := filepath.WalkDir(d.dir, func(path string, f fs.DirEntry, err error) error {
@@ -108,26 +107,24 @@ func (d *disk) scan() error {
 		if err != nil {
 			return err
 		}
-		e, err := readEntry(file, path)
+		e, bytes, err := readEntry(file, path)
 		if err != nil {
 			d.remove(file)
 			return nil
 		}
-		all = append(all, found{e, info.ModTime()})
+		all = append(all, found{e, bytes, info.ModTime()})
 		return nil
 	})
 	if err != nil {
 		return err
 	}
 	slices.SortFunc(all, func(a, b found) int { return cmp.Or(a.used.Compare(b.used), strings.Compare(a.file, b.file)) })
-	for _, f := range all {
-		f.element = d.recent.PushFront(f.entry)
-		d.entries[f.file] = f.entry
-		d.bytes += f.bytes
-	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.evictLocked()
+	for _, f := range all {
+		d.entries.Put(f.file, f.entry, f.bytes)
+	}
+	d.evictLocked(d.limit)
 	return nil
 }
 
@@ -141,45 +138,43 @@ func (d *disk) entry(object string, size int64) *entry {
 	file := fileName(object)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if e := d.entries[file]; e != nil && e.size == size {
-		d.recent.MoveToFront(e.element)
+	e := d.entries.Get(file)
+	if e != nil && e.size == size {
 		return e
-	} else if e != nil {
+	}
+	if e != nil {
 		d.dropLocked(e)
 	}
-	e := newEntry(file, size)
-	d.addLocked(e)
+	e = newEntry(file, size)
+	d.addLocked(e, 0)
 	return e
 }
 
-func (d *disk) addLocked(e *entry) {
-	e.element = d.recent.PushFront(e)
-	d.entries[e.file] = e
-	d.bytes += e.bytes
-	d.evictLocked()
+func (d *disk) addLocked(e *entry, bytes int64) {
+	d.entries.Put(e.file, e, bytes)
+	d.evictLocked(d.limit)
 }
 
 // grew counts bytes that were added to e, and makes space for them.
 func (d *disk) grew(e *entry, bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if e.element == nil { // Its files were removed meanwhile, and perhaps made again.
-		if d.entries[e.file] == nil {
-			d.remove(e.file)
-		}
-		return
+	switch d.entries.Peek(e.file) {
+	case e:
+		d.entries.Grow(e.file, bytes)
+		d.evictLocked(d.limit)
+	case nil: // Its files were removed meanwhile, and perhaps made again.
+		d.remove(e.file)
+	default: // The files now belong to a newer entry.
 	}
-	e.bytes += bytes
-	d.bytes += bytes
-	d.evictLocked()
 }
 
-// evictLocked removes the entries that were not used for longest until the rest fits.
+// evictLocked removes the entries that were not used for longest until the rest fits in limit bytes.
 // The last used one stays: somebody reads it.
-func (d *disk) evictLocked() {
-	for d.bytes > d.limit && d.recent.Len() > 1 {
+func (d *disk) evictLocked(limit int64) {
+	for d.entries.Bytes() > limit && d.entries.Len() > 1 {
 		d.metrics.evictions.Inc()
-		d.dropLocked(d.recent.Back().Value.(*entry))
+		d.dropLocked(d.entries.Oldest())
 	}
 }
 
@@ -188,19 +183,16 @@ func (d *disk) evictLocked() {
 func (d *disk) makeSpace(n int64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	before := d.bytes
-	for d.bytes > before-n && d.recent.Len() > 1 {
-		d.metrics.evictions.Inc()
-		d.dropLocked(d.recent.Back().Value.(*entry))
-	}
-	return d.bytes < before
+	before := d.entries.Bytes()
+	d.evictLocked(before - n)
+	return d.entries.Bytes() < before
 }
 
 // drop forgets an object and removes its files. Readers that have them open can go on.
 func (d *disk) drop(object string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if e := d.entries[fileName(object)]; e != nil {
+	if e := d.entries.Peek(fileName(object)); e != nil {
 		d.dropLocked(e)
 	}
 }
@@ -209,17 +201,14 @@ func (d *disk) drop(object string) {
 func (d *disk) forget(e *entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if e.element != nil {
+	if d.entries.Peek(e.file) == e {
 		d.dropLocked(e)
 	}
 }
 
 func (d *disk) dropLocked(e *entry) {
-	d.recent.Remove(e.element)
-	e.element = nil
 	e.epoch.Add(1)
-	delete(d.entries, e.file)
-	d.bytes -= e.bytes
+	d.entries.Remove(e.file)
 	d.remove(e.file)
 }
 
@@ -270,10 +259,6 @@ type entry struct {
 	sums    []uint32
 	flights map[int]*flight // By chunk.
 	streams map[int]int     // How many chunks to fetch at once where a reader goes on, by chunk.
-
-	// Guarded by disk.mu.
-	element *list.Element // nil: its files were removed.
-	bytes   int64         // That the files hold.
 }
 
 func newEntry(file string, size int64) *entry {
@@ -311,20 +296,21 @@ const (
 	sumsRecord = 8
 )
 
-// readEntry reads the file of checksums at path.
-func readEntry(file, path string) (*entry, error) {
+// readEntry reads the file of checksums at path. It also returns the size of the chunks that are stored.
+func readEntry(file, path string) (*entry, int64, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if len(b) < sumsHead || string(b[:len(sumsMagic)]) != string(sumsMagic) {
-		return nil, errors.New("invalid checksum file")
+		return nil, 0, errors.New("invalid checksum file")
 	}
 	size := int64(binary.LittleEndian.Uint64(b[len(sumsMagic):]))
 	if size < 0 || size > 1<<44 {
-		return nil, fmt.Errorf("invalid object size: %d bytes", size)
+		return nil, 0, fmt.Errorf("invalid object size: %d bytes", size)
 	}
 	e := newEntry(file, size)
+	var bytes int64
 	for b = b[sumsHead:]; len(b) >= sumsRecord; b = b[sumsRecord:] {
 		i := int(binary.LittleEndian.Uint32(b))
 		if i >= len(e.states) {
@@ -332,11 +318,11 @@ func readEntry(file, path string) (*entry, error) {
 		}
 		if e.states[i] == missing {
 			from, to := e.chunk(i)
-			e.bytes += to - from
+			bytes += to - from
 		}
 		e.states[i], e.sums[i] = stored, binary.LittleEndian.Uint32(b[4:])
 	}
-	return e, nil
+	return e, bytes, nil
 }
 
 // appendSums writes records of chunks from first on, after a head if the file is new.
@@ -555,14 +541,14 @@ func (d *disk) adopt(object, path string, size int64, sums []uint32) {
 		_ = os.Remove(path) // Or the next start does.
 		return
 	}
-	e.bytes = e.have(0, sums)
+	bytes := e.have(0, sums)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if other := d.entries[e.file]; other != nil { // Somebody read the object meanwhile.
+	if other := d.entries.Peek(e.file); other != nil { // Somebody read the object meanwhile.
 		d.dropLocked(other)
 		return
 	}
-	d.addLocked(e)
+	d.addLocked(e, bytes)
 }
 
 // read fills p from offset off of the object's copy, whose chunks first to last are
