@@ -1,11 +1,9 @@
 package storage
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -13,8 +11,6 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/internal/work"
-	"herringbone/storage/aggregate"
-	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/read"
@@ -241,18 +237,30 @@ func (d *deletion) count(ctx context.Context, snapshot *manifest.Snapshot) (sum 
 	t := d.tombstone
 	t.Seq = snapshot.Version() + 1 // So that it hides what is there.
 	counted := map[string]hidden{}
+	var fresh []*manifest.File
 	for _, kind := range snapshot.Kinds(t.Tenant) {
 		for _, f := range snapshot.Files(t.Tenant, kind, t.MinT, t.MaxT, t.Matchers...) {
-			h, known := d.counted[f.ID]
-			if !known {
-				if h, err = d.look(ctx, f, &t, snapshot.Mask(f)); err != nil {
-					return hidden{}, fmt.Errorf("count deleted rows: %w", err)
-				}
+			if h, known := d.counted[f.ID]; known {
+				counted[f.ID] = h
+			} else {
+				fresh = append(fresh, f)
 			}
-			counted[f.ID] = h
-			sum.rows += h.rows
-			sum.needed = sum.needed || h.needed
 		}
+	}
+	results := make([]hidden, len(fresh))
+	err = d.files.EachFile(ctx, fresh, func(ctx context.Context, i int) (err error) {
+		results[i], err = d.look(ctx, fresh[i], &t, snapshot.Mask(fresh[i]))
+		return err
+	})
+	if err != nil {
+		return hidden{}, fmt.Errorf("count deleted rows: %w", err)
+	}
+	for i, f := range fresh {
+		counted[f.ID] = results[i]
+	}
+	for _, h := range counted {
+		sum.rows += h.rows
+		sum.needed = sum.needed || h.needed
 	}
 	d.counted = counted
 	return sum, nil
@@ -287,7 +295,7 @@ func hiddenIn(ctx context.Context, opened *read.FileCache, f *manifest.File, t *
 	}
 	var n int64
 	if f.Kind.Resolution() == 0 || f.SamplesDropped { // Other rows tell of samples that are counted.
-		if n, err = countIn(ctx, opened, f, t, mask); err != nil {
+		if n, err = opened.CountHidden(ctx, f, t, mask); err != nil {
 			return hidden{}, err
 		}
 	}
@@ -295,93 +303,10 @@ func hiddenIn(ctx context.Context, opened *read.FileCache, f *manifest.File, t *
 		h.rows = n
 	}
 	if deletes := mask.Deletes(); n == 0 && len(deletes) < len(mask) {
-		if n, err = countIn(ctx, opened, f, t, deletes); err != nil {
+		if n, err = opened.CountHidden(ctx, f, t, deletes); err != nil {
 			return hidden{}, err
 		}
 	}
 	h.needed = n > 0
 	return h, nil
-}
-
-// countIn counts the rows or exemplars of one file that t hides and mask does
-// not. Indexes answer where series lie whole inside its range; otherwise samples
-// are read.
-func countIn(ctx context.Context, opened *read.FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (int64, error) {
-	if f.Kind == manifest.Exemplars {
-		return hiddenExemplars(ctx, opened, f, t, mask)
-	}
-	o, err := opened.Acquire(ctx, f)
-	if err != nil {
-		return 0, err
-	}
-	defer opened.Release(o)
-	return hiddenRows(ctx, o, t, mask)
-}
-
-// hiddenRows counts the rows of an open file that t hides and mask does not.
-func hiddenRows(ctx context.Context, o *read.OpenFile, t *manifest.Tombstone, mask manifest.Mask) (rows int64, err error) {
-	read := hiddenSamples(o, t)
-	if o.Aggregates != nil {
-		read = hiddenBuckets(o, t)
-	}
-	var readErr error
-	err = o.Match(ctx, &series.Query{Matchers: t.Matchers, MinT: t.MinT, MaxT: t.MaxT}, func(e block.Entry) bool {
-		r, ls := e.Ref(), e.Labels()
-		own := mask.Of(ls)
-		switch {
-		case !t.HidesSeries(ls) || own.Covers(max(r.MinT, t.MinT), min(r.MaxT, t.MaxT)):
-		case own == nil && r.MinT >= t.MinT && r.MaxT <= t.MaxT:
-			rows += r.Rows
-		default:
-			var n int64
-			n, readErr = read(r, own)
-			rows += n
-		}
-		return readErr == nil && ctx.Err() == nil
-	})
-	return rows, cmp.Or(err, readErr, ctx.Err())
-}
-
-func hiddenSamples(o *read.OpenFile, t *manifest.Tombstone) func(block.Ref, manifest.Mask) (int64, error) {
-	var samples series.Samples
-	return func(r block.Ref, own manifest.Mask) (int64, error) {
-		scan := o.Reader.Scan(t.MinT, t.MaxT)
-		defer scan.Close()
-		samples.Reset()
-		if err := scan.Read(r, &samples); err != nil {
-			return 0, err
-		}
-		own.Cut(&samples)
-		return int64(samples.Len()), nil
-	}
-}
-
-func hiddenBuckets(o *read.OpenFile, t *manifest.Tombstone) func(block.Ref, manifest.Mask) (int64, error) {
-	var buckets aggregate.Buckets
-	return func(r block.Ref, own manifest.Mask) (n int64, err error) {
-		buckets.Reset()
-		if err := o.Aggregates.Read(r, math.MinInt64, math.MaxInt64, &buckets); err != nil {
-			return 0, err
-		}
-		for i := range buckets.Len() {
-			from, to := buckets.Times(i)
-			if from <= t.MaxT && to >= t.MinT && !own.Meets(from, to) {
-				n++
-			}
-		}
-		return n, nil
-	}
-}
-
-func hiddenExemplars(ctx context.Context, opened *read.FileCache, f *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (n int64, err error) {
-	x, err := opened.Exemplars(ctx, f)
-	if err != nil {
-		return 0, err
-	}
-	for _, e := range x.Select(t.MinT, t.MaxT, t.Matchers) {
-		if t.HidesSeries(e.Labels) {
-			n += int64(len(read.VisibleExemplars(&e, mask)))
-		}
-	}
-	return n, nil
 }

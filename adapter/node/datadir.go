@@ -267,8 +267,7 @@ func unrecoverableChanges(c *catalog.Catalog) func() int64 {
 // Objects is where the files of a node are: in its data directory, or in an object
 // store with copies on the disk.
 type Objects struct {
-	bucket.Bucket // For the store: it bounds its descriptors itself.
-
+	Bucket     bucket.Bucket // For the store: it bounds its descriptors itself.
 	Background bucket.Bucket // For compaction and checks.
 	Stored     bucket.Bucket // As Background, without copies: what is really there.
 	// Remote says that opening an object takes no descriptor.

@@ -96,7 +96,7 @@ func (n *node) open(ctx context.Context) error {
 	_ = dir.guard.Record(ctx, dir.Catalog, dir.Owner) // Before the first write. guardCatalog retries, and reports errors.
 	n.ring.Connect(&o)
 	n.openLimits(&o)
-	s, err := storage.Open(ctx, dir.FS, dir.Objects, dir.Catalog, o, n.registry, n.log)
+	s, err := storage.Open(ctx, dir.FS, dir.Objects.Bucket, dir.Catalog, o, n.registry, n.log)
 	if err != nil {
 		return fmt.Errorf("open store: %w", err)
 	}

@@ -253,7 +253,15 @@ type copying struct {
 	fails bool
 }
 
-func (c copying) CopyFrom(ctx context.Context, _ any, name string, size int64, sum [32]byte) (bool, error) {
+func (c copying) Remote() bucket.Remote { return copyingStore{copying: c} }
+
+type copyingStore struct {
+	bucket.Remote
+	copying copying
+}
+
+func (s copyingStore) CopyFrom(ctx context.Context, _ any, name string, size int64, sum [32]byte) (bool, error) {
+	c := s.copying
 	if c.fails {
 		storagetest.Put(c.t, c.Bucket, name, "")
 		return true, nil

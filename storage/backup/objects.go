@@ -71,8 +71,8 @@ type Opener interface {
 //
 // The caller believes that the file is not at the destination. Otherwise use ReplaceFile.
 func CopyFile(ctx context.Context, from Opener, to bucket.Bucket, f catalog.ExportedFile, pace *work.Pace) error {
-	if c, ok := to.(bucket.Copier); ok {
-		copied, err := c.CopyFrom(ctx, from, f.Name, f.Size, f.SHA256)
+	if remote := to.Remote(); remote != nil {
+		copied, err := remote.CopyFrom(ctx, from, f.Name, f.Size, f.SHA256)
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math"
 	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -111,6 +110,9 @@ func (r *AggregateReader) scan(columns aggregate.Columns, minEnd, maxEnd int64, 
 // called before Read.
 func (s *AggregateScan) Count(r *series.Reads) { s.pages.Count(r) }
 
+// Limit is Scan.Limit.
+func (s *AggregateScan) Limit(b *PageBudget) { s.pages.account.budget = b }
+
 // Close lets go of memory. The file stays open.
 func (s *AggregateScan) Close() { s.pages.Close() }
 
@@ -118,9 +120,7 @@ func (s *AggregateScan) Close() { s.pages.Close() }
 // They are shared: they must not be changed, and are valid until add returns. A
 // damaged file is a corruptError.
 func (s *AggregateScan) Read(ref Ref, add func(*aggregate.Buckets)) error {
-	// What a bucket holds may begin before its end, but not after it.
-	ref.MaxT = math.MaxInt64
-	for group := range ref.groups(s.minEnd, s.maxEnd) {
+	for group := range ref.bucketGroups(s.minEnd, s.maxEnd) {
 		rows, err := s.pages.Load(group)
 		if err != nil {
 			return fmt.Errorf("read downsampled data: %w", err)
@@ -131,7 +131,7 @@ func (s *AggregateScan) Read(ref Ref, add func(*aggregate.Buckets)) error {
 		part := rows.Slice(from+first, from+last)
 		add(&part)
 	}
-	return nil
+	return s.pages.pause()
 }
 
 // AggregateOptions steer an AggregateWriter.
@@ -456,9 +456,10 @@ func (c *aggregateColumns) Finish(p *encoding.Press) error {
 // one goroutine. The group read last is kept. Close must be called once, unless
 // there is no cache.
 type aggregatePageReader struct {
-	kinds []int // The columns, as positions in Group.Pages.
-	cache *Cache
-	pages aggregatePages
+	kinds   []int // The columns, as positions in Group.Pages.
+	cache   *Cache
+	pages   aggregatePages
+	account pageAccount
 
 	group int // What rows holds; -1 is none.
 	rows  aggregate.Buckets
@@ -502,7 +503,21 @@ func aggregateKinds(columns aggregate.Columns) []int {
 func (r *aggregatePageReader) Count(reads *series.Reads) { r.pages.reads = reads }
 
 // Close lets go of memory.
-func (r *aggregatePageReader) Close() { r.release() }
+func (r *aggregatePageReader) Close() {
+	r.release()
+	r.account.close()
+}
+
+// pause is called between two series. It lets go of the current group unless the budget allows keeping it.
+func (r *aggregatePageReader) pause() error {
+	keep, err := r.account.keep(int64(8 * len(r.kinds) * len(r.rows.Ends)))
+	if !keep {
+		r.release()
+		clear(r.own[:])
+		r.none = decoded{}
+	}
+	return err
+}
 
 // Load returns group g with the columns asked for. It is shared: it must not be
 // changed, and is valid until the next call.

@@ -10,9 +10,10 @@ import (
 	"herringbone/internal/lru"
 	"herringbone/storage/block/encoding"
 	"herringbone/storage/queries"
+	"herringbone/storage/series"
 )
 
-// IndexCache holds the recently used parts of series indexes: roots, series blocks, postings and layouts. Parts are
+// IndexCache holds the recently used parts of series indexes: roots, series blocks, postings, layouts and resolved selectors. Parts are
 // immutable, and stay valid after their eviction. It is safe for concurrent use. A nil IndexCache holds nothing.
 type IndexCache struct {
 	loading singleflight.Group
@@ -23,14 +24,21 @@ type IndexCache struct {
 }
 
 type indexKey struct {
-	file   string
-	offset int64
+	file     string
+	offset   int64           // Of the part in the file, or one of the constants below.
+	selector series.Identity // For selectionOffset.
 }
+
+// Offsets of parts that are computed.
+const (
+	layoutOffset    = -1
+	selectionOffset = -2
+)
 
 type indexPart interface{ sizeBytes() int64 }
 
 // indexEntryBytes is the cache's own memory for an entry.
-const indexEntryBytes = 160
+const indexEntryBytes = 192
 
 // NewIndexCache returns a cache of at most limit bytes.
 func NewIndexCache(limit int64) *IndexCache {
@@ -127,7 +135,7 @@ func reserve(ctx context.Context, bytes int64) (release func(), err error) {
 
 // readPart returns a part of a split index from the cache, or reads, verifies and parses it. parse must not keep its argument.
 func readPart[T indexPart](ctx context.Context, f *File, at location, parse func(body []byte) (T, error)) (part T, err error) {
-	key := indexKey{f.file.Name, at.offset}
+	key := indexKey{file: f.file.Name, offset: at.offset}
 	if part, ok := f.indexes.get(key).(T); ok {
 		return part, nil
 	}

@@ -4,106 +4,164 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sort"
-	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/series"
 )
 
-// coversFile reports whether the query's range includes all samples of the file.
-func (l *lookup) coversFile() bool {
-	return !slices.ContainsFunc(l.root.blocks, func(b rootBlock) bool { return b.minT < l.q.MinT || b.maxT > l.q.MaxT })
+// This file finds label names and values. It reads a series block only to decide on a string that the root and the postings leave
+// open, and that no other file has contributed yet. Most files of a long range have no new names, and need only their root.
+
+// certain returns the candidates that match whatever their series block says.
+func (l *lookup) certain() spans {
+	if l.certainKnown || len(l.unchecked) > 0 {
+		return l.certainSeries
+	}
+	l.certainSeries, l.certainKnown = l.candidates, true
+	if l.root.minT < l.q.MinT || l.root.maxT > l.q.MaxT {
+		var inside spans
+		for i := range l.root.blocks {
+			if b := &l.root.blocks[i]; b.minT >= l.q.MinT && b.maxT <= l.q.MaxT {
+				inside = inside.add(b.series)
+			}
+		}
+		l.certainSeries = appendIntersection(nil, inside, l.candidates)
+	}
+	for _, hidden := range l.partial.series {
+		l.certainSeries = l.certainSeries.without(hidden)
+	}
+	return l.certainSeries
 }
 
-// anyMatches reports whether one of some candidates matches. exact means that all candidates do.
-func (l *lookup) anyMatches(some spans, exact bool) (bool, error) {
-	if exact || len(some) == 0 {
-		return len(some) > 0, nil
+// anyMatches reports whether one of some candidates matches.
+func (l *lookup) anyMatches(some spans) (bool, error) {
+	if some.intersects(l.certain()) {
+		return true, nil
 	}
-	for n := range l.blocks(some) {
-		matched, known := l.matched[n]
-		if !known { // Each block is read at most once, however many values are checked.
-			within := l.root.blocks[n].series
-			err := l.each(appendIntersection(nil, spans{within}, l.candidates), func(_ int, matches []int32) error {
-				for _, i := range matches {
-					matched = matched.add(span{within.first + i, within.first + i + 1})
-				}
-				return nil
-			})
-			if err != nil {
-				return false, err
+	found, err := l.verify([]openValue{{series: some}}, nil)
+	return len(found) > 0, err
+}
+
+// openValue is a string that belongs to the result if one of some candidates matches.
+type openValue struct {
+	text   string
+	series spans
+}
+
+// verify appends the values that have a matching series to found. It works in rounds, so that the blocks for all values are
+// fetched together. Mostly a value's first block decides. A lookup reads each block at most once.
+func (l *lookup) verify(open []openValue, found []string) ([]string, error) {
+	if l.matched == nil && len(open) > 0 {
+		l.matched = map[int]spans{}
+	}
+	for blocksPerValue := 1; len(open) > 0; blocksPerValue *= windowGrowth {
+		var blocks []int
+		undecided := open[:0]
+		for _, v := range open {
+			matches, unread := l.probe(v.series, blocksPerValue)
+			if matches {
+				found = append(found, v.text)
+			} else if len(unread) > 0 {
+				undecided, blocks = append(undecided, v), append(blocks, unread...)
 			}
-			l.matched[n] = matched
 		}
-		if len(appendIntersection(nil, matched, some)) > 0 {
+		open = undecided
+		if err := l.matchBlocks(blocks); err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
+}
+
+// probe reports whether one of some series is known to match. Otherwise it returns up to limit blocks that could tell.
+func (l *lookup) probe(some spans, limit int) (matches bool, unread []int) {
+	for n := range l.blocks(some) {
+		matched, read := l.matched[n]
+		if matched.intersects(some) {
 			return true, nil
 		}
+		if !read {
+			unread = append(unread, n)
+		}
+		if len(unread) == limit {
+			break
+		}
 	}
-	return false, nil
+	return false, unread
 }
 
-func (l *lookup) exact() bool { return len(l.unchecked) == 0 && l.coversFile() }
-
-// everySeries reports whether every series of the file is a candidate.
-func (l *lookup) everySeries() bool {
-	return len(l.candidates) == 1 && l.candidates[0] == span{0, int32(l.root.series)}
-}
-
-// LabelNames returns the sorted label names of the matching series.
-func (f *File) LabelNames(ctx context.Context, q *series.Query) (names []string, err error) {
-	err = f.lookUp(ctx, q, func(l *lookup) error {
-		used := make([]bool, len(l.root.labels))
-		all := l.everySeries() && l.exact()
-		some := all
-		if !all {
-			err := l.each(l.candidates, func(_ int, matches []int32) error {
-				some = true
-				l.current.eachName(matches, func(name string) {
-					if i, ok := sort.Find(len(used), func(i int) int { return strings.Compare(name, l.root.labels[i].name) }); ok {
-						used[i] = true
-					}
-				})
-				if !slices.Contains(used, false) {
-					return errStop
-				}
-				return nil
-			})
-			if err != nil && !errors.Is(err, errStop) {
-				return err
-			}
-		}
-		for i := range used {
-			if all || used[i] {
-				names = append(names, strings.Clone(l.root.labels[i].name))
-			}
-		}
-		if some {
-			names = sortedUnique(append(names, labels.MetricName))
-		}
+// matchBlocks adds some blocks to l.matched.
+func (l *lookup) matchBlocks(blocks []int) error {
+	slices.Sort(blocks)
+	var within spans
+	for _, n := range blocks {
+		within, l.matched[n] = within.add(l.root.blocks[n].series), nil
+	}
+	l.window = maxWindow
+	return l.each(appendIntersection(nil, within, l.candidates), func(n int, matches []int32) error {
+		l.matched[n] = spans(nil).addEach(l.current.firstSeries, matches)
 		return nil
 	})
-	return names, err
 }
 
-// EachLabelValue calls add with the values of a label in the matching series, some at a time. Values can repeat, and share
-// their memory with the index, so add must copy those that it keeps.
-func (f *File) EachLabelValue(ctx context.Context, name string, q *series.Query, add func(values []string) error) error {
-	return f.lookUp(ctx, q, func(l *lookup) error {
-		switch label := l.root.label(name); {
-		case name == labels.MetricName:
-			return l.metricNames(add)
-		case label == nil:
-			return nil
-		case l.root.whole == nil && l.costsMoreThan(label.postingsBytes()):
-			return l.valuesByPostings(label, add)
+// addMatching adds to result those of n values that have a matching series, and returns how many of them it has afterwards, as
+// far as they have candidates.
+func (l *lookup) addMatching(result *StringSet, n int, value func(i int) (string, spans)) (int, error) {
+	var found []string
+	var open []openValue
+	certain, known := l.certain(), 0
+	for i := range n {
+		text, list := value(i)
+		switch {
+		case list.intersects(certain):
+			found = append(found, text)
+		case !list.intersects(l.candidates):
+		case result.has(text):
+			known++
+		default:
+			open = append(open, openValue{text, appendIntersection(nil, list, l.candidates)})
 		}
-		var values []string
-		return l.each(l.candidates, func(_ int, matches []int32) error {
-			values = l.current.appendLabelValues(values[:0], name, matches)
-			return add(values)
+	}
+	found, err := l.verify(open, found)
+	if err != nil {
+		return 0, err
+	}
+	return known + len(found), result.Add(l.ctx, found)
+}
+
+// LabelValues adds the values of a label in the matching series to result. If q has a limit, it may leave out all values but
+// that many of the lowest.
+func (f *File) LabelValues(ctx context.Context, name string, q *series.Query, result *StringSet) error {
+	index, release, err := f.root(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	metrics, label := index.metrics, index.label(name)
+	isName := name == labels.MetricName
+	if !isName && label == nil || isName && result.hasAll(len(metrics), func(i int) string { return metrics[i].name }) {
+		return nil
+	}
+	l := f.newLookup(ctx, index, q)
+	if err := l.plan(); err != nil {
+		return err
+	}
+	switch {
+	case isName:
+		one := make(spans, 1)
+		_, err := l.addMatching(result, len(metrics), func(i int) (string, spans) {
+			one[0] = metrics[i].series
+			return metrics[i].name, one
 		})
+		return err
+	case index.whole == nil && l.costsMoreThan(label.postingsBytes()):
+		return l.valuesByPostings(label, result)
+	}
+	var values []string
+	return l.each(l.candidates, func(_ int, matches []int32) error {
+		values = l.current.appendLabelValues(values[:0], name, matches)
+		return result.Add(ctx, values)
 	})
 }
 
@@ -114,43 +172,130 @@ func (l *rootLabel) postingsBytes() (n int64) {
 	return n
 }
 
-func (l *lookup) metricNames(add func([]string) error) error {
-	var names []string
-	var some spans
-	exact := l.exact()
-	for i := range l.root.metrics {
-		m := &l.root.metrics[i]
-		some = appendIntersection(some[:0], spans{m.series}, l.candidates)
-		if found, err := l.anyMatches(some, exact); err != nil {
-			return err
-		} else if found {
-			names = append(names, m.name)
-		}
+func (l *lookup) valuesByPostings(label *rootLabel, result *StringSet) error {
+	window, total := maxWindow, 0
+	if l.q.Limit > 0 {
+		window = firstWindow
 	}
-	return add(names)
+	return l.file.eachPostings(l.ctx, l.root, label.blocks, window, func(_ int, p *postings) error {
+		n, err := l.addMatching(result, len(p.values), func(i int) (string, spans) { return p.values[i], p.seriesOf(i) })
+		total += n
+		if err == nil && l.q.Limit > 0 && total >= l.q.Limit {
+			return errStop
+		}
+		return err
+	})
 }
 
-func (l *lookup) valuesByPostings(label *rootLabel, add func([]string) error) error {
-	var some spans
-	var values []string
-	exact := l.exact()
-	for _, b := range label.blocks {
-		p, err := l.file.postings(l.ctx, l.root, b.location)
-		if err != nil {
-			return err
-		}
-		values = values[:0]
-		for i, v := range p.values {
-			some = appendIntersection(some[:0], p.seriesOf(i), l.candidates)
-			if found, err := l.anyMatches(some, exact); err != nil {
-				return err
-			} else if found {
-				values = append(values, v)
-			}
-		}
-		if err := add(values); err != nil {
-			return err
+// LabelNames adds the label names of the matching series to result.
+func (f *File) LabelNames(ctx context.Context, q *series.Query, result *StringSet) error {
+	index, release, err := f.root(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if result.has(labels.MetricName) && result.hasAll(len(index.labels), func(i int) string { return index.labels[i].name }) {
+		return nil
+	}
+	l := f.newLookup(ctx, index, q)
+	if err := l.plan(); err != nil {
+		return err
+	}
+	var names []string
+	var open []*rootLabel
+	var postingsBytes int64
+	uncertain := index.series - l.certain().count()
+	for i := range index.labels {
+		label := &index.labels[i]
+		if label.series > uncertain { // Then one of the certain series has it.
+			names = append(names, label.name)
+		} else if !result.has(label.name) {
+			open, postingsBytes = append(open, label), postingsBytes+label.postingsBytes()
 		}
 	}
-	return nil
+	some, err := l.anyMatches(l.candidates)
+	if err != nil || !some {
+		return err
+	}
+	names = append(names, labels.MetricName)
+	switch {
+	case len(open) == 0:
+	case index.whole == nil && l.costsMoreThan(postingsBytes):
+		names, err = l.namesByPostings(open, names)
+	default:
+		names, err = l.namesBySeries(open, names)
+	}
+	if err != nil {
+		return err
+	}
+	return result.Add(ctx, names)
+}
+
+// namesByPostings appends those of the open labels that a matching series has.
+func (l *lookup) namesByPostings(open []*rootLabel, names []string) ([]string, error) {
+	// In each round, a label that is still open checks more of its postings blocks.
+	for from, to := 0, 1; len(open) > 0; from, to = to, to*windowGrowth {
+		var blocks []rootPostings
+		var owners []string
+		for _, label := range open {
+			for _, b := range label.blocks[from:min(to, len(label.blocks))] {
+				blocks, owners = append(blocks, b), append(owners, label.name)
+			}
+		}
+		var undecided []openValue
+		err := l.file.eachPostings(l.ctx, l.root, blocks, maxWindow, func(block int, p *postings) error {
+			var some spans
+			for i := range p.values {
+				if p.seriesOf(i).intersects(l.certain()) {
+					names = append(names, owners[block])
+					return nil
+				}
+				some = appendIntersection(some, p.seriesOf(i), l.candidates)
+			}
+			undecided = append(undecided, openValue{owners[block], some.sorted()})
+			return nil
+		})
+		if err == nil {
+			names, err = l.verify(undecided, names)
+		}
+		if err != nil {
+			return nil, err
+		}
+		names = sortedUnique(names)
+		open = slices.DeleteFunc(open, func(label *rootLabel) bool {
+			_, found := slices.BinarySearch(names, label.name)
+			return found || to >= len(label.blocks)
+		})
+	}
+	return names, nil
+}
+
+// namesBySeries is namesByPostings for candidates whose series blocks are smaller than those postings.
+func (l *lookup) namesBySeries(open []*rootLabel, names []string) ([]string, error) {
+	missing := make(map[string]bool, len(open))
+	for _, label := range open {
+		missing[label.name] = true
+	}
+	l.window = firstWindow
+	err := l.each(l.candidates, func(_ int, matches []int32) error {
+		l.current.eachName(matches, func(name string) {
+			if missing[name] {
+				names = append(names, name)
+				delete(missing, name)
+			}
+		})
+		if len(missing) == 0 {
+			return errStop
+		}
+		return nil
+	})
+	return names, unlessStopped(err)
+}
+
+// unlessStopped returns nil for errStop.
+func unlessStopped(err error) error {
+	if errors.Is(err, errStop) {
+		return nil
+	}
+	return err
 }

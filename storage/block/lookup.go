@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"sort"
 	"strings"
@@ -15,7 +16,7 @@ import (
 )
 
 // This file finds series and labels in an index. A series matches a query if it satisfies all matchers, and the time from
-// its first to its last sample overlaps the query's range. Query.Limit is left to the caller.
+// its first to its last sample overlaps the query's range. The file's mask must not hide it throughout that range.
 
 // lookup is one query on one file.
 type lookup struct {
@@ -26,10 +27,20 @@ type lookup struct {
 
 	candidates spans             // They include all matching series.
 	unchecked  []*labels.Matcher // The matchers that candidates may not satisfy.
+	partial    Tombstones        // Those that hide some candidates for a part of the query's range.
 
+	window  int    // The number of blocks that each fetches at first.
 	current *Index // The block that was read last.
 	tests   []*test
-	matched map[int]spans // By block, for anyMatches.
+
+	// For label lookups.
+	certainSeries spans
+	certainKnown  bool
+	matched       map[int]spans // The matching series of the blocks that have been read.
+}
+
+func (f *File) newLookup(ctx context.Context, t *root, q *series.Query) *lookup {
+	return &lookup{ctx: ctx, file: f, root: t, q: q, window: maxWindow}
 }
 
 // lookUp plans a query and calls run.
@@ -39,16 +50,24 @@ func (f *File) lookUp(ctx context.Context, q *series.Query, run func(*lookup) er
 		return err
 	}
 	defer release()
-	l := &lookup{ctx: ctx, file: f, root: t, q: q, matched: map[int]spans{}}
+	l := f.newLookup(ctx, t, q)
 	if err := l.plan(); err != nil {
 		return err
 	}
-	return run(l)
+	return unlessStopped(run(l))
 }
 
-// plan narrows the candidates by metric name, and then by postings for as long as those are smaller than the series blocks
-// that they could save.
-func (l *lookup) plan() (err error) {
+// plan finds the candidates.
+func (l *lookup) plan() error {
+	if err := l.narrowByMatchers(); err != nil {
+		return err
+	}
+	return l.narrowByMask()
+}
+
+// narrowByMatchers narrows the candidates by metric name, and then by postings for as long as those are smaller than the series
+// blocks that they could save.
+func (l *lookup) narrowByMatchers() (err error) {
 	var names []*labels.Matcher
 	var searches []valueSearch
 	for _, m := range l.q.Matchers {
@@ -107,6 +126,17 @@ func (l *lookup) blocks(s spans) func(yield func(int, spans) bool) {
 	}
 }
 
+// locations yields where the blocks of some series are, from block first on.
+func (l *lookup) locations(first int, s spans) iter.Seq[location] {
+	return func(yield func(location) bool) {
+		for n := range l.blocks(s) {
+			if n >= first && !yield(l.root.blocks[n].location) {
+				return
+			}
+		}
+	}
+}
+
 // costsMoreThan reports whether the series blocks of the candidates have more than the given uncompressed size.
 func (l *lookup) costsMoreThan(bytes int64) bool {
 	for n := range l.blocks(l.candidates) {
@@ -134,8 +164,14 @@ var errStop = errors.New("stop")
 // each calls fn for each block in which some of the given candidates match, with their positions in it.
 func (l *lookup) each(candidates spans, fn func(block int, matches []int32) error) error {
 	var matches []int32
+	window := partWindow{size: l.window}
 	for n, rest := range l.blocks(candidates) {
 		within := l.root.blocks[n].series
+		if l.file.file.fetcher != nil && l.root.whole == nil {
+			if err := window.advance(l.ctx, l.file, l.locations(n, rest)); err != nil {
+				return err
+			}
+		}
 		if l.current == nil || l.current.firstSeries != within.first {
 			x, err := l.file.block(l.ctx, l.root, n)
 			if err != nil {
@@ -154,6 +190,9 @@ func (l *lookup) each(candidates spans, fn func(block int, matches []int32) erro
 				}
 			}
 		}
+		if !l.partial.Empty() {
+			matches = slices.DeleteFunc(matches, l.hidden)
+		}
 		if len(matches) > 0 {
 			if err := fn(n, matches); err != nil {
 				return err
@@ -167,7 +206,8 @@ func (l *lookup) each(candidates spans, fn func(block int, matches []int32) erro
 // that keep the series use Find instead.
 func (f *File) Match(ctx context.Context, q *series.Query, fn func(Entry) bool) error {
 	return f.lookUp(ctx, q, func(l *lookup) error {
-		err := l.each(l.candidates, func(_ int, matches []int32) error {
+		l.window = firstWindow
+		return l.each(l.candidates, func(_ int, matches []int32) error {
 			for _, i := range matches {
 				if !fn(Entry{l.current, i}) {
 					return errStop
@@ -175,10 +215,6 @@ func (f *File) Match(ctx context.Context, q *series.Query, fn func(Entry) bool) 
 			}
 			return nil
 		})
-		if errors.Is(err, errStop) {
-			return nil
-		}
-		return err
 	})
 }
 
@@ -187,10 +223,15 @@ func (f *File) Match(ctx context.Context, q *series.Query, fn func(Entry) bool) 
 // If most of a block matches, the entries refer to the cached block, so that wide queries share its label sets. Those are built
 // on demand, and a caller that needs many reserves Entry.LabelBytes for each. Other series are copied, so that a narrow query holds no
 // block. Their label sets come from pool, which all files of a query should share.
+//
+// If the query needs only labels and has a limit, Find may stop when it has found that many series.
 func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) (found []Entry, err error) {
 	var copies *Index
 	err = f.lookUp(ctx, q, func(l *lookup) error {
-		l.prefetch()
+		limited := q.NoSamples && q.Limit > 0
+		if limited {
+			l.window = firstWindow
+		}
 		return l.each(l.candidates, func(n int, matches []int32) error {
 			x, count := l.current, int64(len(matches))
 			dense := 2*len(matches) >= x.series()
@@ -204,7 +245,7 @@ func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) (foun
 			if dense && x.labels == nil {
 				x = x.withLabelCache()
 				if l.root.whole == nil {
-					f.indexes.put(indexKey{f.file.Name, l.root.blocks[n].offset}, x)
+					f.indexes.put(indexKey{file: f.file.Name, offset: l.root.blocks[n].offset}, x)
 				}
 			} else if !dense {
 				if copies == nil {
@@ -223,6 +264,9 @@ func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) (foun
 					e = copies.copySeries(e, shared)
 				}
 				found = append(found, e)
+			}
+			if limited && len(found) >= q.Limit {
+				return errStop
 			}
 			return nil
 		})

@@ -103,11 +103,11 @@ func describe(number int, ls labels.Labels, id series.Identity, s *series.Sample
 	return fmt.Sprint(number, ls, id, s.Times, s.Values)
 }
 
-// scanFor evaluates a query without an index.
+// scanFor evaluates a query without an index. It skips series without samples.
 func scanFor(all []one, q *series.Query, label string) (want lookupResult) {
 	names, values := map[string]bool{}, map[string]bool{}
 	for i, x := range all {
-		if !series.Matches(x.ls, q.Matchers) || x.s.Times[0] > q.MaxT || x.s.Times[x.s.Len()-1] < q.MinT {
+		if x.s == nil || !series.Matches(x.ls, q.Matchers) || x.s.Times[0] > q.MaxT || x.s.Times[x.s.Len()-1] < q.MinT {
 			continue
 		}
 		want.found = append(want.found, describe(i, x.ls, series.IdentityOf(series.AppendKey(nil, x.ls)), x.s))
@@ -120,12 +120,16 @@ func scanFor(all []one, q *series.Query, label string) (want lookupResult) {
 	return want
 }
 
-func labelValues(ctx context.Context, r *Reader, name string, q *series.Query) (all []string, err error) {
-	err = r.EachLabelValue(ctx, name, q, func(values []string) error {
-		all = append(all, values...)
-		return nil
-	})
-	return sortedUnique(all), err
+func labelValues(ctx context.Context, r *Reader, name string, q *series.Query) ([]string, error) {
+	var values StringSet
+	err := r.LabelValues(ctx, name, q, &values)
+	return values.Sorted(), err
+}
+
+func labelNames(ctx context.Context, r *Reader, q *series.Query) ([]string, error) {
+	var names StringSet
+	err := r.LabelNames(ctx, q, &names)
+	return names.Sorted(), err
 }
 
 func lookUpAll(ctx context.Context, r *Reader, q *series.Query, label string) (got lookupResult, err error) {
@@ -145,7 +149,7 @@ func lookUpAll(ctx context.Context, r *Reader, q *series.Query, label string) (g
 		got.matched = append(got.matched, read(e))
 		return true
 	})
-	names, namesErr := r.LabelNames(ctx, q)
+	names, namesErr := labelNames(ctx, r, q)
 	values, valuesErr := labelValues(ctx, r, label, q)
 	got.names, got.values = append(got.names, names...), append(got.values, values...)
 	return got, errors.Join(append(errs, findErr, matchErr, namesErr, valuesErr)...)
@@ -365,7 +369,7 @@ func FuzzSplitIndex(f *testing.F) {
 			return
 		}
 		r := file.cached(bytes.NewReader(file.bytes), 1<<30)
-		r.indexes.put(indexKey{r.Name(), offset}, part)
+		r.indexes.put(indexKey{file: r.Name(), offset: offset}, part)
 		for _, q := range lookups {
 			_, _ = lookUpAll(t.Context(), r, q, "Zone")
 		}

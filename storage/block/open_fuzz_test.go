@@ -107,7 +107,7 @@ func small(f *testing.F) written {
 
 func readEverything(r *Reader) {
 	ctx := context.Background()
-	_, _ = r.LabelNames(ctx, query(nil, minTime, maxTime))
+	_, _ = labelNames(ctx, r, query(nil, minTime, maxTime))
 	_, _ = labelValues(ctx, r, "id", query([]*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "foo", ".*x")}, minTime, maxTime))
 	_ = r.Verify(ctx)
 	if has, _ := r.Summary(ctx); has.Rows < 1<<20 {

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"herringbone/storage/block/encoding"
+	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 )
 
@@ -125,6 +126,16 @@ func (c *Cache) missing(file string, groups []*Group) []*Group {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.DeleteFunc(groups, func(g *Group) bool { return c.entries[cacheKey{file: file, group: g.Key}] != nil })
+}
+
+// has reports whether a column of a page group is cached in any form. c may be nil.
+func (c *Cache) has(file string, group, column int) bool {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.entries[cacheKey{file, group, column, false}] != nil || c.entries[cacheKey{file, group, column, true}] != nil
 }
 
 // take returns the entry of key, calling load if nobody has. The caller must
@@ -251,6 +262,14 @@ func (c *Cache) takeSpare(part *cachePart) *decoded {
 type held struct {
 	page  *decoded // nil: none.
 	entry *cacheEntry
+}
+
+// bytes is the memory of the page group.
+func (h held) bytes() int64 {
+	if h.entry != nil && h.entry.bytes > 0 { // It does not change once the entry is ready.
+		return h.entry.bytes
+	}
+	return h.page.sizeBytes()
 }
 
 // decoded is one page group as arrays, one element a row.
@@ -460,6 +479,8 @@ type source struct {
 	Name  string // For errors; also what the file is called in Cache.
 	Form  *form
 	Cache *Cache // nil: there is none.
+
+	fetcher bucket.Fetcher // File, if it is in an object store.
 }
 
 // pageReader reads and decompresses pages. It is used by one goroutine.

@@ -645,7 +645,11 @@ type sampleReader struct {
 	current held
 	spare   *decoded // Memory of the page before, if there is no cache.
 	ahead   *ahead
-	wide    bool // Prefetch was called, so many series will be read.
+	wide    bool     // Prefetch was called, so many series will be read.
+	plan    []*Group // Of Prefetch, until the first read starts ahead.
+
+	account pageAccount
+	counted *decoded // The page that account was last checked for.
 }
 
 // newSampleReader begins to read from a file.
@@ -663,6 +667,22 @@ func (r *sampleReader) Close() {
 		r.ahead.close()
 	}
 	r.release()
+	r.account.close()
+}
+
+// pause is called between two series. It lets go of the current page unless the budget allows keeping it.
+func (r *sampleReader) pause() error {
+	if r.account.budget == nil || r.current.page == r.counted {
+		return nil
+	}
+	r.counted = r.current.page
+	keep, err := r.account.keep(r.current.bytes())
+	if !keep {
+		r.release()
+		r.spare = nil
+		r.wide = r.ahead != nil // A page that may be loaded again for each series is not worth decoding in full.
+	}
+	return err
 }
 
 // Append appends those of rows [from, to) of a group that are in minT … maxT. They
@@ -686,6 +706,9 @@ func (r *sampleReader) group(g *Group, partial bool) (*decoded, error) {
 		return r.current.page, nil
 	}
 	r.release()
+	if err := r.startAhead(); err != nil {
+		return nil, err
+	}
 	h, ok, err := r.ahead.take(g.Key)
 	if !ok {
 		spare := r.spare
@@ -708,19 +731,40 @@ func (r *sampleReader) release() {
 	case !r.ahead.reuse(r.current.page):
 		r.spare = r.current.page
 	}
-	r.current = held{}
+	r.current, r.counted = held{}, nil
 }
 
-// Prefetch says which groups will be read, in rising order, and begins to decode
-// them on another processor. Groups may be left out. It starts nothing if it was
+// Prefetch says which groups will be read, in rising order, so that they are decoded
+// on another processor. Groups may be left out. It starts nothing if it was
 // called before or if there is little to read.
 func (r *sampleReader) Prefetch(plan []*Group) {
 	r.wide = true
 	if c := r.pages.file.Cache; c != nil {
 		plan = c.missing(r.pages.file.Name, plan)
 	}
-	if r.ahead != nil || len(plan) < 2 {
-		return
+	if r.ahead == nil && len(plan) >= 2 {
+		r.plan = plan
+	}
+}
+
+// decodedRowBytes is the memory of a decoded float sample.
+const decodedRowBytes = 16
+
+// startAhead starts to decode the groups of Prefetch, if the budget allows it.
+func (r *sampleReader) startAhead() error {
+	plan := r.plan
+	if plan == nil {
+		return nil
+	}
+	r.plan = nil
+	var largest int64
+	for _, g := range plan {
+		largest = max(largest, int64(g.Rows)*decodedRowBytes+int64(g.Pages[pageHistogram].Raw)*expansion)
+	}
+	// Besides those that wait, one group is being decoded, and one read.
+	allowed, err := r.account.decodeAhead(largest * int64(min(len(plan), aheadPages+2)))
+	if !allowed {
+		return err
 	}
 	r.ahead = &ahead{
 		pages: samplePages{pageReader: pageReader{file: r.pages.file, reads: r.pages.reads}},
@@ -730,6 +774,7 @@ func (r *sampleReader) Prefetch(plan []*Group) {
 		stop:  make(chan struct{}),
 	}
 	go r.ahead.run()
+	return nil
 }
 
 // pageTimes are the times of a page group as arithmetic sequences: scrapes come at an even

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"iter"
 	"math"
 	"slices"
 	"sort"
@@ -31,6 +32,44 @@ func (s spans) add(next span) spans {
 		return s
 	}
 	return append(s, next)
+}
+
+// spanBytes is the memory of a span.
+const spanBytes = 8
+
+// addEach appends the series of a block that are at some positions. first is the number of the block's first series.
+func (s spans) addEach(first int32, positions []int32) spans {
+	for _, i := range positions {
+		s = s.add(span{first + i, first + i + 1})
+	}
+	return s
+}
+
+// count returns the number of series.
+func (s spans) count() (n int) {
+	for _, one := range s {
+		n += int(one.end - one.first)
+	}
+	return n
+}
+
+func (s spans) has(series int32) bool {
+	s = s.from(series)
+	return len(s) > 0 && s[0].first <= series
+}
+
+// intersects reports whether a series is in both sets.
+func (s spans) intersects(other spans) bool {
+	if len(s) > len(other) {
+		s, other = other, s
+	}
+	for _, one := range s {
+		other = other.from(one.first)
+		if len(other) > 0 && other[0].first < one.end {
+			return true
+		}
+	}
+	return false
 }
 
 // from returns the ranges that end after a series.
@@ -189,6 +228,37 @@ func (f *File) postings(ctx context.Context, t *root, at location) (*postings, e
 	return readPart(ctx, f, at, func(body []byte) (*postings, error) { return parsePostings(body, t.series) })
 }
 
+// eachPostings calls fn with some postings blocks and their positions in the list, until it returns an error or errStop. window is
+// the number of blocks to fetch at first.
+func (f *File) eachPostings(ctx context.Context, t *root, blocks []rootPostings, window int, fn func(i int, p *postings) error) error {
+	ahead := partWindow{size: window}
+	for i := range blocks {
+		if f.file.fetcher != nil {
+			if err := ahead.advance(ctx, f, postingsLocations(blocks[i:])); err != nil {
+				return err
+			}
+		}
+		p, err := f.postings(ctx, t, blocks[i].location)
+		if err == nil {
+			err = fn(i, p)
+		}
+		if err != nil {
+			return unlessStopped(err)
+		}
+	}
+	return nil
+}
+
+func postingsLocations(blocks []rootPostings) iter.Seq[location] {
+	return func(yield func(location) bool) {
+		for i := range blocks {
+			if !yield(blocks[i].location) {
+				return
+			}
+		}
+	}
+}
+
 // blockOf returns the number of the postings block that would hold a value.
 func (l *rootLabel) blockOf(value string) int {
 	return max(sort.Search(len(l.blocks), func(i int) bool { return l.blocks[i].lowest > value })-1, 0)
@@ -242,12 +312,12 @@ func literalValues(m *labels.Matcher) []string {
 func (f *File) narrow(ctx context.Context, t *root, s *valueSearch, candidates spans) (spans, error) {
 	var found spans
 	values := s.values
-	for _, b := range s.blocks {
-		p, err := f.postings(ctx, t, s.label.blocks[b].location)
-		if err != nil {
-			return nil, err
-		}
-		for ; len(values) > 0 && s.label.blockOf(values[0]) == b; values = values[1:] {
+	blocks := make([]rootPostings, len(s.blocks))
+	for i, b := range s.blocks {
+		blocks[i] = s.label.blocks[b]
+	}
+	err := f.eachPostings(ctx, t, blocks, maxWindow, func(n int, p *postings) error {
+		for ; len(values) > 0 && s.label.blockOf(values[0]) == s.blocks[n]; values = values[1:] {
 			if i, ok := slices.BinarySearch(p.values, values[0]); ok {
 				found = appendIntersection(found, candidates, p.seriesOf(i))
 			}
@@ -257,6 +327,10 @@ func (f *File) narrow(ctx context.Context, t *root, s *valueSearch, candidates s
 				found = appendIntersection(found, candidates, p.seriesOf(i))
 			}
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	if s.excludes {
 		return candidates.without(found.sorted()), nil

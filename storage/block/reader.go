@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block/encoding"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -33,7 +34,8 @@ type corruptError = encoding.CorruptError
 type File struct {
 	file    source
 	tail    tail
-	indexes *IndexCache // It holds the root and the other parts, unless it is nil.
+	indexes *IndexCache   // It holds the root and the other parts, unless it is nil.
+	mask    manifest.Mask // See WithMask.
 
 	// Without a cache, the file keeps these.
 	own    *root
@@ -66,7 +68,7 @@ func Open(r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32) (*
 // OpenCached is Open for a file whose index is held only by a cache. It reads nothing. pages may be nil.
 func OpenCached(r io.ReaderAt, size int64, name string, tailOffset int64, tailCRC uint32, indexes *IndexCache, pages *Cache) *Reader {
 	return &Reader{File{
-		file: source{File: r, Name: name, Form: &samples, Cache: pages}, tail: tail{tailOffset, size - tailOffset, tailCRC}, indexes: indexes,
+		file: newSource(r, name, pages), tail: tail{tailOffset, size - tailOffset, tailCRC}, indexes: indexes,
 	}}
 }
 
@@ -123,7 +125,7 @@ func (f *File) Layout(ctx context.Context) (*Layout, error) {
 	if f.layout != nil && f.layout.Load() != nil {
 		return f.layout.Load(), nil
 	}
-	key := indexKey{f.file.Name, -1}
+	key := indexKey{file: f.file.Name, offset: layoutOffset}
 	if l, ok := f.indexes.get(key).(*Layout); ok {
 		return l, nil
 	}
@@ -137,6 +139,9 @@ func (f *File) Layout(ctx context.Context) (*Layout, error) {
 		return nil, fmt.Errorf("read layout: %w", err)
 	}
 	defer releaseTail()
+	if err := f.fetchTail(ctx, f.tail.size); err != nil {
+		return nil, fmt.Errorf("read layout: %w", err)
+	}
 	return loadPart(ctx, f.indexes, key, func() (*Layout, error) {
 		footer, err := f.readFooter()
 		if err != nil {
@@ -235,6 +240,12 @@ func (r *Ref) groups(minT, maxT int64) iter.Seq[*Group] {
 	}
 }
 
+// bucketGroups is groups for the buckets that end in minEnd … maxEnd.
+func (r Ref) bucketGroups(minEnd, maxEnd int64) iter.Seq[*Group] {
+	r.MaxT = math.MaxInt64 // A bucket can end after the last sample of the series.
+	return r.groups(minEnd, maxEnd)
+}
+
 // Scan reads samples of a time range. It is used by one goroutine. Reading
 // series in file order is the fast way: the page decoded last is kept. Close
 // must be called once.
@@ -252,6 +263,9 @@ func (r *Reader) Scan(minT, maxT int64) *Scan {
 // called before Prefetch and Read.
 func (s *Scan) Count(r *series.Reads) { s.pages.Count(r) }
 
+// Limit makes the scan hold pages between reads only within a budget. It must be called before Prefetch and Read.
+func (s *Scan) Limit(b *PageBudget) { s.pages.account.budget = b }
+
 // Close lets go of memory and waits for what runs ahead. The file stays open.
 func (s *Scan) Close() { s.pages.Close() }
 
@@ -267,11 +281,11 @@ func (s *Scan) Read(ref Ref, dst *series.Samples) error {
 			return fmt.Errorf("read samples: %w", err)
 		}
 	}
-	return nil
+	return s.pages.pause()
 }
 
-// Prefetch says that the given series will be read, in the order of Select, and
-// begins to decode their pages on another processor. Series may be left out.
+// Prefetch says that the given series will be read, in the order of Select, so
+// that their pages are decoded on another processor. Series may be left out.
 // It starts nothing if it was called before or if there is little to read.
 //
 // If the series are many, or fill at least half of their pages, the scan decodes whole pages from then on.

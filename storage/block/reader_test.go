@@ -344,7 +344,7 @@ func checkLabels(t *testing.T, r *Reader, want []one, matchers []*labels.Matcher
 			values[v] = true
 		}
 	}
-	if d := cmp.Diff(sortedKeys(names), orPanic(r.LabelNames(t.Context(), query(matchers, minT, maxT)))); d != "" {
+	if d := cmp.Diff(sortedKeys(names), orPanic(labelNames(t.Context(), r, query(matchers, minT, maxT)))); d != "" {
 		t.Fatalf("%s: wrong names (-want +got):\n%s", about, d)
 	}
 	if d := cmp.Diff(sortedKeys(values), orPanic(labelValues(t.Context(), r, "id", query(matchers, minT, maxT)))); d != "" {

@@ -15,14 +15,16 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block/encoding"
+	"herringbone/storage/bucket"
 )
 
 // root is the part of a series index that every lookup needs. It is immutable.
 type root struct {
 	series             int
 	rows               int64
-	micros             bool // Pages store timestamps in microseconds.
-	histograms, starts bool // Some row has one.
+	micros             bool  // Pages store timestamps in microseconds.
+	histograms, starts bool  // Some row has one.
+	minT, maxT         int64 // Of all samples.
 
 	metrics []rootMetric // Sorted by name.
 	labels  []rootLabel  // Sorted by name, without __name__.
@@ -141,6 +143,7 @@ func wholeRoot(x *Index) *root {
 	t.whole = x
 	if t.series > 0 {
 		t.blocks = []rootBlock{{series: span{0, int32(t.series)}, minT: slices.Min(x.minT), maxT: slices.Max(x.maxT)}}
+		t.minT, t.maxT = t.blocks[0].minT, t.blocks[0].maxT
 	}
 	t.size = int64(1+len(t.metrics)+len(t.labels)) * rootEntryBytes
 	return t
@@ -154,15 +157,28 @@ func (f *File) root(ctx context.Context) (t *root, release func(), err error) {
 	if f.own != nil {
 		return f.own, func() {}, nil
 	}
-	key := indexKey{f.file.Name, f.tail.offset}
+	key := f.rootKey()
 	if t, ok := f.indexes.get(key).(*root); ok {
 		return t, func() {}, nil
 	}
 	return f.loadRoot(ctx, key)
 }
 
+func (f *File) rootKey() indexKey { return indexKey{file: f.file.Name, offset: f.tail.offset} }
+
+// NeedsWholeIndex reports whether the next lookup has to parse an index that is not split, which takes far more memory than the
+// index does in the file.
+func (f *File) NeedsWholeIndex(ctx context.Context) (bool, error) {
+	if f.own != nil || f.indexes.get(f.rootKey()) != nil {
+		return false, nil
+	}
+	header, err := f.readStartOfTail(ctx, min(f.tail.size, blobHeaderBytes))
+	version, _, _ := blobHeader(header)
+	return version < splitIndexVersion, err
+}
+
 func (f *File) loadRoot(ctx context.Context, key indexKey) (t *root, release func(), err error) {
-	b, err := f.readStartOfTail(min(f.tail.size, firstRead))
+	b, err := f.readStartOfTail(ctx, min(f.tail.size, firstRead))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -175,7 +191,7 @@ func (f *File) loadRoot(ctx context.Context, key indexKey) (t *root, release fun
 		return nil, nil, err
 	}
 	defer releaseStored()
-	if b, err = f.verifiedIndex(b); err != nil {
+	if b, err = f.verifiedIndex(ctx, b); err != nil {
 		return nil, nil, err
 	}
 	_, raw, _ := blobHeader(b)
@@ -205,12 +221,23 @@ func blobHeader(b []byte) (version byte, raw, stored uint64) {
 }
 
 // readStartOfTail returns bytes that have not been verified.
-func (f *File) readStartOfTail(n int64) ([]byte, error) {
+func (f *File) readStartOfTail(ctx context.Context, n int64) ([]byte, error) {
 	if f.tail.offset < int64(len(parquetMagic)) || f.tail.size < footerEnd || f.tail.size > maxBytes {
 		return nil, f.corrupt(f.tail.offset, fmt.Errorf("tail offset is outside the file (%d bytes)", f.tail.offset+f.tail.size))
 	}
+	if err := f.fetchTail(ctx, max(n, firstRead)); err != nil {
+		return nil, err
+	}
 	b := make([]byte, n)
 	return b, encoding.ReadAt(f.file.File, f.file.Name, b, f.tail.offset)
+}
+
+// fetchTail prepares up to n bytes from the start of the tail to be read.
+func (f *File) fetchTail(ctx context.Context, n int64) error {
+	if f.file.fetcher == nil {
+		return nil
+	}
+	return f.file.fetch(ctx, bucket.Range{Offset: f.tail.offset, Size: min(n, f.tail.size)})
 }
 
 // parseIndex parses the result of verifiedIndex.
@@ -232,12 +259,12 @@ func (f *File) parseIndex(b []byte) (*root, error) {
 
 // verifiedIndex returns enough of the tail to parse the root. The root of a split index is followed by the checksum of the
 // footer, so it can be verified against the checksum of the whole tail without reading the footer.
-func (f *File) verifiedIndex(b []byte) ([]byte, error) {
+func (f *File) verifiedIndex(ctx context.Context, b []byte) ([]byte, error) {
 	version, _, stored := blobHeader(b)
 	if n := int64(stored) + blobHeaderBytes + 2*crc32.Size; version >= splitIndexVersion && stored < maxBytes && n < f.tail.size {
 		if n > int64(len(b)) {
 			var err error
-			if b, err = f.readStartOfTail(n); err != nil {
+			if b, err = f.readStartOfTail(ctx, n); err != nil {
 				return nil, err
 			}
 		}
@@ -247,6 +274,9 @@ func (f *File) verifiedIndex(b []byte) ([]byte, error) {
 		}
 	} else if int64(len(b)) == f.tail.size && crc32.Checksum(b, encoding.Castagnoli) == f.tail.crc {
 		return b, f.checkFooter(b)
+	}
+	if err := f.fetchTail(ctx, f.tail.size); err != nil {
+		return nil, err
 	}
 	return f.readTail()
 }
@@ -342,11 +372,13 @@ func (p *rootParser) metrics(t *root) {
 
 func (p *rootParser) blocks(t *root) {
 	t.blocks = make([]rootBlock, p.Count(9))
+	t.minT, t.maxT = maxTime, minTime
 	var last rootBlock
 	for i := range t.blocks {
 		b := rootBlock{series: p.span(last.series.end), minT: last.minT + p.Varint()}
 		b.maxT, b.location = b.minT+int64(p.Uvarint()), p.location()
 		t.blocks[i], last = b, b
+		t.minT, t.maxT = min(t.minT, b.minT), max(t.maxT, b.maxT)
 	}
 	if int(last.series.end) != t.series {
 		p.Fail()

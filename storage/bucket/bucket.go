@@ -59,28 +59,8 @@ type Bucket interface {
 	// order of names. An error of fn ends the listing and is returned. Objects
 	// that come and go meanwhile may be listed or not.
 	List(ctx context.Context, prefix string, fn func(Info) error) error
-}
-
-// Sized is a Bucket that can open an object whose size the caller knows without looking
-// for it. That it is missing, or has another size, shows when it is read.
-type Sized interface {
-	OpenSized(ctx context.Context, name string, size int64) (Object, error)
-}
-
-// OpenSized opens an object that has size bytes, with one request less where b is Sized.
-func OpenSized(ctx context.Context, b Bucket, name string, size int64) (Object, error) {
-	if s, ok := b.(Sized); ok {
-		return s.OpenSized(ctx, name, size)
-	}
-	return b.Open(ctx, name)
-}
-
-// Copier is a Bucket whose store can make copies itself, so that their bytes do not pass through this process.
-type Copier interface {
-	// CopyFrom makes an object of the one that has the same name in another place. It returns false, and there is
-	// no copy, if the store cannot do so, does not want to, or cannot tell that the copy has this SHA-256: then
-	// the caller copies the bytes, and learns what is wrong. An object that is there already is left as it is.
-	CopyFrom(ctx context.Context, from any, name string, size int64, sha256 [32]byte) (bool, error)
+	// Remote returns nil unless the objects are in an object store.
+	Remote() Remote
 }
 
 // Writer writes one object. It is for one goroutine at a time.

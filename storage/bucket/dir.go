@@ -32,6 +32,9 @@ type Directory struct {
 
 var _ Bucket = (*Directory)(nil)
 
+// Remote implements Bucket.
+func (*Directory) Remote() Remote { return nil }
+
 // Dir opens the bucket in the directory root and makes it if needed. What
 // writers left unnamed is removed, so only one process may have it open: the
 // caller holds a lock.

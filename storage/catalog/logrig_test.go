@@ -51,6 +51,8 @@ type memoryWriter struct {
 	name string
 }
 
+func (*memoryBucket) Remote() bucket.Remote { return nil }
+
 func (b *memoryBucket) Create(_ context.Context, name string) (bucket.Writer, error) {
 	return &memoryWriter{b: b, name: name}, bucket.CheckName(name)
 }

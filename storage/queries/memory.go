@@ -556,6 +556,19 @@ func ReservationOf(ctx context.Context) *Reservation {
 // Reserve adds n bytes to the reservation that ctx carries, if there is one.
 func Reserve(ctx context.Context, n int64) error { return ReservationOf(ctx).Grow(ctx, n) }
 
+// allowanceShare is the fraction of a query's remaining memory that Allowance gives to one purpose.
+const allowanceShare = 8
+
+// Allowance returns how much the context's query should reserve for something that only makes it faster, such as concurrent
+// requests. It is at most limit, and leaves most of the query's memory for what the query cannot do without.
+func Allowance(ctx context.Context, limit int64) int64 {
+	r := ReservationOf(ctx)
+	if r == nil {
+		return limit
+	}
+	return max(min(r.Left()/allowanceShare, limit), 0)
+}
+
 // BudgetOptions steer NewBudget.
 type BudgetOptions struct {
 	Size       int64                 // Bytes of all queries together, at least MinMemory.

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
@@ -24,19 +25,11 @@ func (r *Reader) Resolutions(ctx context.Context, t series.Tenant, q series.Quer
 		if kind.Resolution() == 0 {
 			continue
 		}
-		kept, dropped := false, false
-		for _, f := range snapshot.Files(t, kind, q.MinT, q.MaxT, q.Matchers...) {
-			if !f.SamplesDropped {
-				kept = true
-				continue
-			}
-			var err error
-			if dropped, err = r.tells(ctx, snapshot, f, &q); err != nil {
-				return nil, fmt.Errorf("look up downsampled data: %w", err)
-			}
-			if dropped {
-				break
-			}
+		all := snapshot.Files(t, kind, q.MinT, q.MaxT, q.Matchers...)
+		kept := slices.ContainsFunc(all, func(f *manifest.File) bool { return !f.SamplesDropped })
+		dropped, err := r.anyTells(ctx, snapshot, slices.DeleteFunc(all, func(f *manifest.File) bool { return !f.SamplesDropped }), &q)
+		if err != nil {
+			return nil, fmt.Errorf("look up downsampled data: %w", err)
 		}
 		if kept || dropped {
 			found = append(found, aggregate.Resolution{Millis: kind.Resolution(), SamplesDropped: dropped})
@@ -44,6 +37,19 @@ func (r *Reader) Resolutions(ctx context.Context, t series.Tenant, q series.Quer
 	}
 	slices.SortFunc(found, func(a, b aggregate.Resolution) int { return cmp.Compare(a.Millis, b.Millis) })
 	return found, nil
+}
+
+// anyTells reports whether tells is true for one of some files. Mostly it is for the first.
+func (r *Reader) anyTells(ctx context.Context, snapshot *manifest.Snapshot, files []*manifest.File, q *series.Query) (bool, error) {
+	var found atomic.Bool
+	err := r.files.eachFileUntil(ctx, files, 1, func(int) bool { return found.Load() }, func(ctx context.Context, i int) error {
+		tells, err := r.tells(ctx, snapshot, files[i], q)
+		if tells {
+			found.Store(true)
+		}
+		return err
+	})
+	return found.Load(), err
 }
 
 // tells reports whether a file of aggregates has samples of a matching series in the
@@ -54,20 +60,24 @@ func (r *Reader) tells(ctx context.Context, snapshot *manifest.Snapshot, f *mani
 		return false, err
 	}
 	defer r.files.Release(open)
-	mask := snapshot.Mask(f)
+	fileMask := snapshot.Mask(f)
 	lastEnd := min(q.MaxT, math.MaxInt64-f.Kind.Resolution()) + f.Kind.Resolution() // Of a bucket that MaxT is in.
 	scan := open.Aggregates.Scan(aggregate.First, q.MinT, lastEnd)
 	defer scan.Close()
 	var found bool
 	var readErr error
-	err = open.Match(ctx, q, func(e block.Entry) bool {
-		ref := e.Ref()
-		if found = mask == nil && (ref.MinT >= q.MinT || ref.MaxT <= q.MaxT); found || mask != nil && hides(mask, e, q) {
-			return !found
+	err = open.WithMask(fileMask).Match(ctx, q, func(e block.Entry) bool {
+		ref, mask := e.Ref(), fileMask
+		if mask != nil {
+			mask = mask.Of(e.TemporaryLabels())
+		}
+		found = mask == nil && (ref.MinT >= q.MinT || ref.MaxT <= q.MaxT)
+		if found {
+			return false
 		}
 		readErr = scan.Read(ref, func(a *aggregate.Buckets) {
 			if mask != nil {
-				a = unhidden(a, mask.Of(ref.Labels()))
+				a = unhidden(a, mask)
 			}
 			for i := range a.Len() {
 				first, last := a.Times(i)
@@ -97,6 +107,7 @@ func (r *Reader) SelectAggregates(ctx context.Context, t series.Tenant, q aggreg
 			return nil, errors.Join(fmt.Errorf("select downsampled data: %w", err), set.Close())
 		}
 	}
+	set.prepareReads(ctx, set.planAggregates)
 	return set, nil
 }
 
@@ -126,6 +137,9 @@ func (s *aggregateSet) choose() error {
 			return err
 		}
 		s.used = append(s.used, used)
+		for _, c := range used {
+			s.buckets[hits[c.hit].order].unread++
+		}
 		for _, h := range hits {
 			if h.memory == nil && !s.skips(h, used) {
 				needed[h.order] = append(needed[h.order], h.entry)
@@ -235,10 +249,7 @@ func (s *aggregateSet) partOf(h hit, f *manifest.File) manifest.Part {
 
 // maskOf returns the tombstones that hide rows of a hit in a file.
 func (s *aggregateSet) maskOf(h hit) manifest.Mask {
-	if m := s.scans[h.order].mask; m != nil {
-		return m.Of(h.entry.TemporaryLabels())
-	}
-	return nil
+	return s.scans[h.order].maskOf(h.entry)
 }
 
 // replaces reports whether aggregates whose samples are kept may answer in c, and cuts
@@ -280,8 +291,9 @@ type aggregateSet struct {
 // bucketScan reads one file of aggregates for one query.
 type bucketScan struct {
 	between bool       // There may be samples between rows that are all that is left.
-	mu      sync.Mutex // Guards scan.
+	mu      sync.Mutex // Guards what follows.
 	scan    *block.AggregateScan
+	unread  int // The number of ranges that have not been read.
 }
 
 // aggregateRange is a range of time in which a series' aggregates in one file are used.
@@ -381,6 +393,9 @@ type foundAggregates struct {
 
 // Read implements aggregate.Series.
 func (f *foundAggregates) Read(samples *series.Samples, buckets *aggregate.Buckets) error {
+	if err := f.set.fetchPages(int(f.position)); err != nil {
+		return err
+	}
 	if err := f.readSamples(samples); err != nil {
 		return err
 	}
@@ -455,14 +470,25 @@ func (s *aggregateSet) readBuckets(h hit, add func(*aggregate.Buckets)) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.scan == nil {
-		columns := s.columns
-		if f.mask != nil || b.between {
-			columns |= aggregate.First // It depends on a bucket's times whether it is hidden, and which samples are beside it.
-		}
-		b.scan = f.open.Aggregates.Scan(columns, s.minT, s.maxT)
+		b.scan = f.open.Aggregates.Scan(s.columnsOf(h), s.minT, s.maxT)
 		b.scan.Count(s.trace.Reads())
+		b.scan.Limit(s.pages)
 	}
-	return b.scan.Read(h.ref(), add)
+	err := b.scan.Read(h.ref(), add)
+	b.unread--
+	if b.unread == 0 { // Its pages are of no more use, unless a series is read again.
+		b.scan.Close()
+		b.scan = nil
+	}
+	return err
+}
+
+// columnsOf returns the columns that are read from the file of aggregates of a hit.
+func (s *aggregateSet) columnsOf(h hit) aggregate.Columns {
+	if !s.scans[h.order].tombstones.Empty() || s.buckets[h.order].between {
+		return s.columns | aggregate.First // It depends on a bucket's times whether it is hidden, and which samples are beside it.
+	}
+	return s.columns
 }
 
 // aggregatesOf returns the file of aggregates that a hit is in, or nil.

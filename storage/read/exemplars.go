@@ -9,6 +9,7 @@ import (
 
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
+	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -25,19 +26,53 @@ func (r *Reader) SelectExemplars(ctx context.Context, t series.Tenant, minT, max
 			found.addMemory(m, minT, maxT, sets)
 		}
 	}
-	for _, f := range snapshot.Files(t, manifest.Exemplars, minT, maxT) {
-		x, err := r.files.Exemplars(ctx, f)
-		if err != nil {
-			return nil, fmt.Errorf("select exemplars: %w", err)
-		}
-		mask := snapshot.Mask(f)
-		for _, e := range x.Select(minT, maxT, sets...) {
-			if list := VisibleExemplars(&e, mask); len(list) > 0 {
-				found.add(e.Labels, list)
-			}
+	files := snapshot.Files(t, manifest.Exemplars, minT, maxT)
+	inFiles := make([][]series.ExemplarSeries, len(files))
+	err = r.files.EachFile(ctx, files, func(ctx context.Context, i int) (err error) {
+		inFiles[i], err = r.exemplarsIn(ctx, files[i], snapshot.Mask(files[i]), minT, maxT, sets)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("select exemplars: %w", err)
+	}
+	for _, list := range inFiles {
+		for _, e := range list {
+			found.add(e.Labels, e.Exemplars)
 		}
 	}
 	return found.sorted(), nil
+}
+
+const (
+	// exemplarBytes is the memory of an exemplar in the result of a file, without its labels.
+	exemplarBytes = 32
+	// parsedExemplarBytes estimates the memory of an exemplar in a parsed file, with a trace ID.
+	parsedExemplarBytes = 128
+)
+
+// exemplarsIn returns the visible exemplars of one file, and reserves their memory.
+func (r *Reader) exemplarsIn(ctx context.Context, f *manifest.File, mask manifest.Mask, minT, maxT int64, sets [][]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
+	memory, parsed := queries.ReservationOf(ctx), f.Size+f.Rows*parsedExemplarBytes
+	if err := memory.Grow(ctx, parsed); err != nil {
+		return nil, err
+	}
+	defer memory.Shrink(parsed)
+	x, err := r.files.Exemplars(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	var found []series.ExemplarSeries
+	var bytes int64
+	for _, e := range x.Select(minT, maxT, sets...) {
+		visible := visibleExemplars(&e, mask)
+		if len(visible) > 0 {
+			found = append(found, series.ExemplarSeries{Labels: e.Labels, Exemplars: visible})
+		}
+		for i := range visible {
+			bytes += exemplarBytes + int64(visible[i].Labels.ByteSize())
+		}
+	}
+	return found, memory.Grow(ctx, bytes)
 }
 
 // addMemory adds the exemplars of matching series in memory.
@@ -81,9 +116,9 @@ func (u exemplarUnion) sorted() []series.ExemplarSeries {
 	return out
 }
 
-// VisibleExemplars returns the exemplars that the mask of their file does not
+// visibleExemplars returns the exemplars that the mask of their file does not
 // hide.
-func VisibleExemplars(e *series.ExemplarSeries, mask manifest.Mask) []series.Exemplar {
+func visibleExemplars(e *series.ExemplarSeries, mask manifest.Mask) []series.Exemplar {
 	if mask == nil {
 		return e.Exemplars
 	}

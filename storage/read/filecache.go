@@ -8,9 +8,6 @@ import (
 	"maps"
 	"sync"
 
-	"golang.org/x/sync/semaphore"
-
-	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
@@ -21,6 +18,7 @@ import (
 // a bucket.Limited below it closes those of files that are open here, and opens them again when they are read.
 type FileCache struct {
 	bucket  bucket.Bucket
+	remote  bucket.Remote // nil for a directory.
 	indexes *block.IndexCache
 
 	mu     sync.Mutex // Guards what follows and OpenFile's users, element and size.
@@ -45,7 +43,7 @@ const (
 // NewFileCache returns a cache of at most limit bytes of indexes and, if pageBytes is
 // not 0, of decoded pages beside them.
 func NewFileCache(b bucket.Bucket, limit, pageBytes int64) *FileCache {
-	f := &FileCache{bucket: b, indexes: block.NewIndexCache(0), open: map[string]*OpenFile{}, recent: list.New()}
+	f := &FileCache{bucket: b, remote: b.Remote(), indexes: block.NewIndexCache(0), open: map[string]*OpenFile{}, recent: list.New()}
 	f.Resize(limit, pageBytes)
 	return f
 }
@@ -307,30 +305,8 @@ func (f *FileCache) Exemplars(ctx context.Context, file *manifest.File) (*block.
 		return nil, err
 	}
 	defer o.Close()
-	return block.OpenExemplars(o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
-}
-
-const (
-	// largeTailBytes is the size of a tail from which only two files are searched at a time. An index that is not split is parsed
-	// as a whole, and reserves far more memory than its size.
-	largeTailBytes = 1 << 20
-	// lookupsPerCore is how many files in an object store one read searches at a time. Such lookups mostly wait.
-	lookupsPerCore = 8
-)
-
-// eachFile calls fn with the position of each file, concurrently. It returns the error for the first file that fails.
-func (f *FileCache) eachFile(ctx context.Context, files []*manifest.File, fn func(i int) error) error {
-	workers := work.Cores()
-	if _, remote := f.bucket.(bucket.Sized); remote {
-		workers = lookupsPerCore * workers
+	if err := block.FetchFile(ctx, o, file.Name); err != nil {
+		return nil, err
 	}
-	slots := semaphore.NewWeighted(2 * largeTailBytes)
-	return work.EachWith(workers, len(files), func(i int) error {
-		n := min(files[i].Tail, largeTailBytes)
-		if err := slots.Acquire(ctx, n); err != nil {
-			return err
-		}
-		defer slots.Release(n)
-		return fn(i)
-	})
+	return block.OpenExemplars(o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
 }

@@ -15,6 +15,8 @@ type panicking struct {
 	opened int
 }
 
+func (*panicking) Remote() bucket.Remote { return nil }
+
 func (p *panicking) Open(context.Context, string) (bucket.Object, error) {
 	if p.opened++; p.opened == 1 {
 		panic("while opening")

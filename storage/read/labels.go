@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
-	"sync"
+	"time"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
@@ -15,7 +14,6 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -42,17 +40,12 @@ func (r *Reader) LabelValues(ctx context.Context, t series.Tenant, name string, 
 type labelQuestions struct {
 	name   string // Of the label whose values are asked for; "": names are.
 	memory func(*head.Tenant) ([]string, error)
-	file   func(f *OpenFile, q *series.Query, add func([]string) error) error
 	series func(ls promlabels.Labels, add func(string))
 }
 
 func labelNamesLookup(ctx context.Context) labelQuestions {
 	return labelQuestions{
 		memory: func(m *head.Tenant) ([]string, error) { return m.LabelNames(ctx) },
-		file: func(f *OpenFile, q *series.Query, add func([]string) error) error {
-			names, err := f.LabelNames(ctx, q)
-			return cmp.Or(err, add(names))
-		},
 		series: func(ls promlabels.Labels, add func(string)) { ls.Range(func(l promlabels.Label) { add(l.Name) }) },
 	}
 }
@@ -61,9 +54,6 @@ func labelValuesLookup(ctx context.Context, name string) labelQuestions {
 	return labelQuestions{
 		name:   name,
 		memory: func(m *head.Tenant) ([]string, error) { return m.LabelValues(ctx, name) },
-		file: func(f *OpenFile, q *series.Query, add func([]string) error) error {
-			return f.EachLabelValue(ctx, name, q, add)
-		},
 		series: func(ls promlabels.Labels, add func(string)) {
 			if v := ls.Get(name); v != "" {
 				add(v)
@@ -95,39 +85,60 @@ func (r *Reader) eachIndex(ctx context.Context, t series.Tenant, q series.Query,
 	if err != nil {
 		return nil, err
 	}
-	files := append(snapshot.Files(t, manifest.Samples, q.MinT, q.MaxT, q.Matchers...), samplesDroppedFiles(snapshot, t, &q)...)
-	inFiles := stringSet{memory: queries.ReservationOf(ctx), has: map[string]struct{}{}}
-	err = r.files.eachFile(ctx, files, func(i int) error {
-		return ask.inFile(ctx, r.files, files[i], snapshot.Mask(files[i]), q, func(list []string) error { return inFiles.add(ctx, list) })
-	})
+	inFiles, err := r.labelsInFiles(ctx, snapshot, t, ask.name, q)
 	if err != nil {
 		return nil, err
 	}
-	return append(slices.Concat(inMemory, theirs), slices.Sorted(maps.Keys(inFiles.has))), nil
+	return append(slices.Concat(inMemory, theirs), inFiles), nil
 }
 
-// stringSet collects the results of files, so that its memory follows the result and not the number of files.
-type stringSet struct {
-	memory *queries.Reservation
-	mu     sync.Mutex
-	has    map[string]struct{}
-}
-
-// stringSetEntryBytes is the memory for a string in a stringSet and in the sorted result, without its text.
-const stringSetEntryBytes = 64
-
-// add copies the strings that are new. It is safe for concurrent use.
-func (s *stringSet) add(ctx context.Context, list []string) error {
-	bytes := 0
-	s.mu.Lock()
-	for _, text := range list {
-		if _, known := s.has[text]; !known {
-			s.has[strings.Clone(text)] = struct{}{}
-			bytes += len(text) + stringSetEntryBytes
-		}
+// labelsInFiles returns the sorted values of a label, or the label names if name is "". With a limit, it stops at the newest
+// files that have enough.
+func (r *Reader) labelsInFiles(ctx context.Context, snapshot *manifest.Snapshot, t series.Tenant, name string, q series.Query) ([]string, error) {
+	files := append(samplesDroppedFiles(snapshot, t, &q), snapshot.Files(t, manifest.Samples, q.MinT, q.MaxT, q.Matchers...)...)
+	// This order also leaves the files that the start of the range cuts for last, when few of their strings are new.
+	slices.Reverse(files)
+	firstRound := len(files)
+	if q.Limit > 0 {
+		firstRound = firstLimitedRound
 	}
-	s.mu.Unlock()
-	return s.memory.Grow(ctx, int64(bytes))
+	var result block.StringSet
+	enough := func(int) bool { return result.Len() >= q.Limit }
+	err := r.files.eachFileUntil(ctx, files, firstRound, enough, func(ctx context.Context, i int) error {
+		return r.labelsInFile(ctx, files[i], snapshot.Mask(files[i]), name, q, &result)
+	})
+	return result.Sorted(), err
+}
+
+func (r *Reader) labelsInFile(ctx context.Context, f *manifest.File, mask manifest.Mask, name string, q series.Query, result *block.StringSet) error {
+	o, err := r.files.Acquire(ctx, f)
+	if err != nil {
+		return err
+	}
+	defer r.files.Release(o)
+	// The root of the index lists a file's metric and label names. For a part of its time, each would take a series block.
+	listsNames := len(q.Matchers) == 0 && (name == "" || name == promlabels.MetricName)
+	if listsNames && nearRange(f.MinT, f.MaxT, &q) && !cutsFile(mask, f) {
+		q.MinT, q.MaxT = f.MinT, f.MaxT
+	}
+	if name == "" {
+		return o.WithMask(mask).LabelNames(ctx, &q, result)
+	}
+	return o.WithMask(mask).LabelValues(ctx, name, &q, result)
+}
+
+// rangeSlack is how far a file or a memory generation may reach beyond the range of a lookup without matchers, and still be
+// searched as a whole.
+const rangeSlack = int64(24 * time.Hour / time.Millisecond)
+
+// nearRange reports whether minT … maxT is within rangeSlack of the query's range.
+func nearRange(minT, maxT int64, q *series.Query) bool {
+	return minT+rangeSlack >= q.MinT && maxT-rangeSlack <= q.MaxT
+}
+
+// cutsFile reports whether a tombstone covers only a part of the file's time. What it hides then depends on the query's range.
+func cutsFile(mask manifest.Mask, f *manifest.File) bool {
+	return slices.ContainsFunc(mask, func(t *manifest.Tombstone) bool { return t.MinT > f.MinT || t.MaxT < f.MaxT })
 }
 
 // ofView are the questions to the generations that have samples in the range.
@@ -151,10 +162,10 @@ func askAll(asked []func() ([]string, error)) ([][]string, error) {
 	return lists, err
 }
 
-// inMemory asks a whole memory if there are no matchers: its label index answers
-// at once, if only for the whole of its time.
+// inMemory uses the label index of a generation if it can. That index is fast, but knows neither matchers nor times.
 func (a *labelQuestions) inMemory(ctx context.Context, m *head.Tenant, q series.Query) ([]string, error) {
-	if len(q.Matchers) == 0 {
+	minT, maxT := m.TimeRange()
+	if len(q.Matchers) == 0 && nearRange(minT, maxT, &q) {
 		return a.memory(m)
 	}
 	found, err := m.Match(ctx, q)
@@ -166,31 +177,6 @@ func (a *labelQuestions) inMemory(ctx context.Context, m *head.Tenant, q series.
 			yield(ms.Labels())
 		}
 	}), nil
-}
-
-// inFile searches one file. If tombstones apply to it, it looks at each matching series. Otherwise a lookup without matchers
-// covers the whole time of the file, so that it reads no series.
-func (a *labelQuestions) inFile(ctx context.Context, cache *FileCache, f *manifest.File, mask manifest.Mask, q series.Query, add func([]string) error) error {
-	o, err := cache.Acquire(ctx, f)
-	if err != nil {
-		return err
-	}
-	defer cache.Release(o)
-	if mask == nil {
-		if len(q.Matchers) == 0 {
-			q.MinT, q.MaxT = f.MinT, f.MaxT
-		}
-		return a.file(o, &q, add)
-	}
-	list := a.of(func(yield func(promlabels.Labels)) {
-		err = o.Match(ctx, &q, func(e block.Entry) bool {
-			if !hides(mask, e, &q) {
-				yield(e.Labels())
-			}
-			return true
-		})
-	})
-	return cmp.Or(err, add(list))
 }
 
 // upTo returns the first limit strings, or all if limit is 0.

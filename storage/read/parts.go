@@ -51,6 +51,9 @@ func (f *foundSeries) Parts(size int64) []series.Part {
 func (f *foundSeries) part(hits []int, rows, minT, maxT int64) series.Part {
 	slices.Sort(hits) // In the order of writing: the later write wins.
 	return series.Part{Stored: rows, Read: func(dst *series.Samples) error {
+		if err := f.set.fetchPages(int(f.position)); err != nil {
+			return err
+		}
 		pieces := make([]*series.Samples, len(hits))
 		for i, n := range hits {
 			pieces[i] = samplesPool.Get().(*series.Samples)

@@ -55,7 +55,7 @@ func (s *seriesSet) proves(f *fileScan, e block.Entry, ref *block.Ref) bool {
 	if f.open.Reader == nil {
 		return false // It is of aggregates.
 	}
-	if first, last := s.within(ref.MinT, ref.MaxT); f.mask != nil && f.mask.Of(e.TemporaryLabels()).Meets(first, last) {
+	if first, last := s.within(ref.MinT, ref.MaxT); f.maskOf(e).Meets(first, last) {
 		return false
 	}
 	_, known := ref.Presence.EndsStale()

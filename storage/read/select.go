@@ -1,6 +1,7 @@
 package read
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,10 +24,11 @@ import (
 // Select implements series.Source. It finds series by indexes alone; samples are
 // read when Series.Read asks for them.
 func (r *Reader) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
-	set := &seriesSet{files: r.files, query: q, trace: series.TraceOf(ctx).Begin(q), readsAll: true}
+	set := &seriesSet{files: r.files, query: q, trace: series.TraceOf(ctx).Begin(q)}
 	if err := r.findSeries(ctx, t, q, set, nil); err != nil {
 		return nil, errors.Join(fmt.Errorf("select series: %w", err), set.Close())
 	}
+	set.prepareReads(ctx, set.planSamples)
 	return set, nil
 }
 
@@ -63,6 +65,17 @@ func (r *Reader) findSeries(ctx context.Context, t series.Tenant, q series.Query
 	return set.merge(ctx, lists, inMemory)
 }
 
+// prepareReads makes the reads of the set count against the context's query. See pageFetcher.planSeries.
+func (s *seriesSet) prepareReads(ctx context.Context, planSeries func(*block.PagePlan, int, []hit)) {
+	if len(s.scans) == 0 {
+		return
+	}
+	s.pages = block.NewPageBudget(ctx)
+	if s.files.remote != nil {
+		s.fetcher = &pageFetcher{ctx: ctx, remote: s.files.remote, planSeries: planSeries}
+	}
+}
+
 // samplesDroppedFiles returns the files of aggregates that are all that is left of some
 // samples, as far as the query may ask for them.
 func samplesDroppedFiles(snapshot *manifest.Snapshot, t series.Tenant, q *series.Query) (files []*manifest.File) {
@@ -87,7 +100,7 @@ func (s *seriesSet) explain(snapshot *manifest.Snapshot, t series.Tenant, kinds 
 	s.trace.Pruned(sum.Known, sum.Time, sum.Tags, sum.Names)
 }
 
-// scanBytes is what a query reserves in its budget of memory for a file that is read.
+// scanBytes is what a query reserves in its budget of memory for a file that is read, apart from its pages.
 const scanBytes = 2 << 10
 
 // seriesSet is the answer to one Select.
@@ -97,8 +110,9 @@ type seriesSet struct {
 	scans []*fileScan
 	hits  []hit
 	trace *series.Selection // nil: nobody asks.
-	// readsAll is false if aggregates may replace some samples.
-	readsAll bool
+
+	pages   *block.PageBudget
+	fetcher *pageFetcher // nil on a local disk.
 
 	next  int // In hits.
 	count int
@@ -111,13 +125,14 @@ const slabSeries = 256
 
 // fileScan reads one file for one query.
 type fileScan struct {
-	open  *OpenFile
-	mask  manifest.Mask // What hides rows of the file; mostly nil.
-	found []block.Entry // The series whose samples may be read, in the file's order.
-	span  instrument.Span
-	mu    sync.Mutex // Guards what follows.
-	scan  *block.Scan
-	last  time.Time // Of the last read, if span is on.
+	open       *OpenFile
+	tombstones block.Tombstones // Empty unless one selects a series that was found.
+	found      []block.Entry    // The series whose samples may be read, in the file's order.
+	span       instrument.Span
+	mu         sync.Mutex // Guards what follows.
+	scan       *block.Scan
+	reads      int       // The number of series that were read.
+	last       time.Time // Of the last read, if span is on.
 }
 
 // mostFileSpans is how many files of a Select get a span each. More spans would push
@@ -128,13 +143,21 @@ const mostFileSpans = 100
 // are mostly in a page or two.
 const prefetchFrom = 8
 
-// openFiles opens files for the set and returns each one's matching series.
+// openFiles opens files for the set and returns each one's matching series. If only a limited number of label sets is needed, it
+// stops at the newest files that have enough.
 func (s *seriesSet) openFiles(ctx context.Context, snapshot *manifest.Snapshot, files []*manifest.File) ([][]hit, error) {
+	firstRound := len(files)
+	if s.query.NoSamples && s.query.Limit > 0 {
+		firstRound = firstLimitedRound
+		slices.SortStableFunc(files, func(a, b *manifest.File) int { return cmp.Compare(b.MaxT, a.MaxT) })
+	}
 	scans, lists := make([]*fileScan, len(files)), make([][]hit, len(files))
+	enough := func(searched int) bool { return hasSeries(lists[:searched], s.query.Limit) }
 	var pool block.LabelPool
-	err := s.files.eachFile(ctx, files, func(i int) (err error) {
-		if scans[i], err = s.openFile(ctx, files[i], snapshot.Mask(files[i]), i < mostFileSpans); err == nil {
-			lists[i], err = s.findIn(ctx, scans[i], int32(i), &pool)
+	err := s.files.eachFileUntil(ctx, files, firstRound, enough, func(ctx context.Context, i int) (err error) {
+		scans[i], err = s.openFile(ctx, files[i], i < mostFileSpans)
+		if err == nil {
+			lists[i], err = s.findIn(ctx, scans[i], snapshot.Mask(files[i]), int32(i), &pool)
 		}
 		return err
 	})
@@ -146,14 +169,28 @@ func (s *seriesSet) openFiles(ctx context.Context, snapshot *manifest.Snapshot, 
 	if err != nil {
 		return nil, err
 	}
-	for _, scan := range scans {
+	for _, scan := range s.scans {
 		f := scan.open.Entry
 		s.trace.Opened(series.TracedFile{Name: f.Name, Level: f.Level, Rows: f.Rows, MinT: f.MinT, MaxT: f.MaxT, Series: int64(len(scan.found))})
 	}
-	return lists, nil
+	return lists[:len(s.scans)], nil
 }
 
-func (s *seriesSet) openFile(ctx context.Context, f *manifest.File, mask manifest.Mask, spanned bool) (*fileScan, error) {
+// hasSeries reports whether the lists have at least n different series.
+func hasSeries(lists [][]hit, n int) bool {
+	seen := map[series.Identity]struct{}{}
+	for _, list := range lists {
+		for i := range list {
+			seen[list[i].identity()] = struct{}{}
+			if len(seen) >= n {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (s *seriesSet) openFile(ctx context.Context, f *manifest.File, spanned bool) (*fileScan, error) {
 	var span instrument.Span
 	if spanned {
 		_, span = instrument.Step(ctx, "read file")
@@ -165,37 +202,48 @@ func (s *seriesSet) openFile(ctx context.Context, f *manifest.File, mask manifes
 	}
 	span.Text("file", f.Name)
 	span.Number("rows", f.Rows)
-	return &fileScan{open: o, mask: mask, span: span}, nil
+	return &fileScan{open: o, span: span}, nil
 }
 
 // findIn returns the matching series of an open file, which is number order of the set.
-func (s *seriesSet) findIn(ctx context.Context, f *fileScan, order int32, pool *block.LabelPool) ([]hit, error) {
-	found, err := f.open.Find(ctx, &s.query, pool)
-	if f.mask != nil {
-		found = slices.DeleteFunc(found, func(e block.Entry) bool { return hides(f.mask, e, &s.query) })
-	}
-	if err == nil {
-		err = queries.Reserve(ctx, scanBytes+int64(len(found))*hitBytes)
-	}
+func (s *seriesSet) findIn(ctx context.Context, f *fileScan, mask manifest.Mask, order int32, pool *block.LabelPool) ([]hit, error) {
+	found, err := f.open.WithMask(mask).Find(ctx, &s.query, pool)
 	if err != nil {
 		return nil, err
 	}
-	if q := &s.query; f.open.Reader != nil && s.readsAll && !q.NoSamples && !q.Newest && q.Presence == 0 {
-		f.open.Reader.PrefetchPages(found, q.MinT, q.MaxT, s.trace.Reads())
+	f.found = found
+	if err := f.resolve(ctx, mask); err != nil {
+		return nil, err
+	}
+	if err := queries.Reserve(ctx, scanBytes+int64(len(found))*hitBytes+f.tombstones.Bytes()); err != nil {
+		return nil, err
 	}
 	hits := make([]hit, len(found))
 	for i, e := range found {
 		hits[i] = hit{entry: e, order: order}
 	}
-	f.found = found
 	f.span.Number("series_found", int64(len(found)))
 	return hits, nil
 }
 
-// hides reports whether the mask hides all of a series that is in the query's range.
-func hides(mask manifest.Mask, e block.Entry, q *series.Query) bool {
-	m, r := mask.Of(e.TemporaryLabels()), e.Ref()
-	return m != nil && m.Covers(max(r.MinT, q.MinT), min(r.MaxT, q.MaxT))
+// resolve sets f.tombstones.
+func (f *fileScan) resolve(ctx context.Context, mask manifest.Mask) error {
+	if len(mask) == 0 || len(f.found) == 0 {
+		return nil
+	}
+	tombstones, err := f.open.Resolve(ctx, mask)
+	if !tombstones.Empty() && slices.ContainsFunc(f.found, func(e block.Entry) bool { return tombstones.Of(e.Number()) != nil }) {
+		f.tombstones = tombstones
+	}
+	return err
+}
+
+// maskOf returns the tombstones that select a series that was found.
+func (f *fileScan) maskOf(e block.Entry) manifest.Mask {
+	if f.tombstones.Empty() {
+		return nil
+	}
+	return f.tombstones.Of(e.Number())
 }
 
 // merge makes the set's hits of those in files and those in memory.
@@ -234,9 +282,9 @@ func (s *seriesSet) Next() bool {
 	if s.next >= len(s.hits) || s.query.Limit > 0 && s.count >= s.query.Limit {
 		return false
 	}
-	s.cur = foundSeries{set: s, hits: sameSeries(s.hits[s.next:])}
+	s.cur = foundSeries{set: s, hits: sameSeries(s.hits[s.next:]), position: int32(s.count)}
 	if s.count%head.PrefetchSeries == 0 {
-		s.cur.ahead = min(head.PrefetchSeries*len(s.cur.hits), len(s.hits)-s.next)
+		s.cur.ahead = int32(min(head.PrefetchSeries*len(s.cur.hits), len(s.hits)-s.next))
 	}
 	s.next += len(s.cur.hits)
 	s.count++
@@ -280,9 +328,10 @@ func (s *seriesSet) Close() error {
 
 // foundSeries is one series in all its places, in the order of writing.
 type foundSeries struct {
-	set   *seriesSet
-	hits  []hit // Those of the next series lie behind them.
-	ahead int   // How many hits its Read prefetches, with its own; 0: that of another series does.
+	set      *seriesSet
+	hits     []hit // Those of the next series lie behind them.
+	position int32 // In the set.
+	ahead    int32 // How many hits its Read prefetches, with its own; 0: that of another series does.
 }
 
 func (f *foundSeries) Labels() promlabels.Labels { return f.hits[0].labels() }
@@ -303,6 +352,9 @@ func (f *foundSeries) Read(dst *series.Samples) error {
 }
 
 func (f *foundSeries) read(dst *series.Samples) error {
+	if err := f.set.fetchPages(int(f.position)); err != nil {
+		return err
+	}
 	if len(f.hits) == 1 {
 		return f.set.read(f.hits[0], dst)
 	}
@@ -372,6 +424,7 @@ func (s *seriesSet) read(h hit, dst *series.Samples) error {
 	if f.scan == nil {
 		f.scan = f.open.Reader.Scan(s.query.MinT, s.query.MaxT)
 		f.scan.Count(s.trace.Reads())
+		f.scan.Limit(s.pages)
 		if ahead := s.unproven(f); len(ahead) >= prefetchFrom {
 			f.scan.Prefetch(refsOf(ahead))
 		}
@@ -382,9 +435,12 @@ func (s *seriesSet) read(h hit, dst *series.Samples) error {
 	if f.span.On() {
 		f.last = time.Now()
 	}
-	if f.mask != nil {
-		f.mask.Of(h.entry.TemporaryLabels()).Cut(dst)
+	f.reads++
+	if f.reads == len(f.found) { // Its pages are of no more use, unless a series is read again.
+		f.scan.Close()
+		f.scan = nil
 	}
+	f.maskOf(h.entry).Cut(dst)
 	return nil
 }
 

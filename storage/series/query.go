@@ -16,7 +16,8 @@ type Query struct {
 	MinT     int64 // Milliseconds, included.
 	MaxT     int64 // Milliseconds, included.
 	// Limit is the greatest number of series (of values, for label questions)
-	// that the caller wants; 0 is all.
+	// that the caller wants; 0 is all. If more match, a lookup of labels (see also
+	// NoSamples) may return any of them, not only those that sort first.
 	Limit int
 	// Unsorted: series may come in any order, which is cheaper where they are very
 	// many.
@@ -44,7 +45,7 @@ type Query struct {
 type Source interface {
 	// Select returns the matching series that have samples in the range as far
 	// as indexes tell; a returned series may turn out to be empty. The caller
-	// closes the set.
+	// closes the set, and keeps ctx alive until then: reads use it too.
 	Select(ctx context.Context, tenant Tenant, q Query) (Set, error)
 	// LabelNames returns the sorted names used by matching series. Time ranges
 	// are applied as far as indexes tell, without reading samples.

@@ -39,10 +39,7 @@ import (
 // here as long as it is in the directory.
 type Bucket struct{ copies }
 
-var (
-	_ bucket.Bucket = (*Bucket)(nil)
-	_ bucket.Copier = (*Bucket)(nil)
-)
+var _ bucket.Bucket = (*Bucket)(nil)
 
 // Open returns a bucket with copies in the directory dir, of at most limit bytes. It
 // finds what an earlier process left there. Only one process may have it open: the
@@ -52,7 +49,7 @@ func Open(s Store, dir string, limit int64, reg prometheus.Registerer) (*Bucket,
 	if err != nil {
 		return nil, fmt.Errorf("open object cache: %w", err)
 	}
-	return &Bucket{copies{store: s, disk: d, ahead: newReadAhead()}}, nil
+	return &Bucket{copies{store: s, disk: d, ahead: newReadAhead(), fetches: make(chan struct{}, s.Concurrency())}}, nil
 }
 
 // Close waits for what is being fetched ahead of readers. Nobody may read any more.
@@ -87,16 +84,24 @@ func (b *Bucket) Open(ctx context.Context, name string) (bucket.Object, error) {
 	return &object{copies: &b.copies, name: name, size: info.Size}, nil
 }
 
-// OpenSized implements bucket.Sized: it asks nobody. That an object is missing, or has
-// another size, shows when it is read.
-func (b *Bucket) OpenSized(_ context.Context, name string, size int64) (bucket.Object, error) {
+// Remote implements bucket.Bucket.
+func (b *Bucket) Remote() bucket.Remote { return b }
+
+// Concurrency implements bucket.Remote.
+func (b *Bucket) Concurrency() int { return cap(b.fetches) }
+
+// CacheBytes implements bucket.Remote.
+func (b *Bucket) CacheBytes() int64 { return b.disk.limit }
+
+// OpenSized implements bucket.Remote. The object is a bucket.Fetcher.
+func (b *Bucket) OpenSized(name string, size int64) (bucket.Object, error) {
 	if err := bucket.CheckName(name); err != nil {
 		return nil, fmt.Errorf("open object: %w", err)
 	}
 	return &object{copies: &b.copies, name: name, size: size}, nil
 }
 
-// CopyFrom implements bucket.Copier, for what another Bucket or a Reader has in the same store.
+// CopyFrom implements bucket.Remote, for what another Bucket or a Reader has in the same store.
 func (b *Bucket) CopyFrom(ctx context.Context, from any, name string, size int64, sha256 [32]byte) (bool, error) {
 	switch f := from.(type) {
 	case *Bucket:
@@ -106,7 +111,7 @@ func (b *Bucket) CopyFrom(ctx context.Context, from any, name string, size int64
 	case Reader:
 		from = f.Store
 	}
-	c, ok := b.store.(bucket.Copier)
+	c, ok := b.store.(copier)
 	if err := bucket.CheckName(name); err != nil || !ok {
 		return false, err
 	}
@@ -115,6 +120,11 @@ func (b *Bucket) CopyFrom(ctx context.Context, from any, name string, size int64
 		return false, fmt.Errorf("copy object %s: %w", name, err)
 	}
 	return copied, nil
+}
+
+// copier is a Store that can copy objects.
+type copier interface {
+	CopyFrom(ctx context.Context, from any, name string, size int64, sha256 [32]byte) (bool, error)
 }
 
 // Delete implements bucket.Bucket.
@@ -186,32 +196,6 @@ func (o *object) ReadCounted(p []byte, off int64) (n int, fetched int64, err err
 		}
 	}
 	return n, fetched, end
-}
-
-// Prefetch starts to fetch the missing chunks of a range, unless too many prefetches are running. It returns the number of bytes
-// that it has requested.
-func (o *object) Prefetch(off, n int64) (requested int64) {
-	c := o.copies
-	if n <= 0 || off < 0 || off+n > o.size || c.disk.failing.Load() {
-		return 0
-	}
-	select {
-	case c.ahead.prefetches <- struct{}{}:
-	default:
-		return 0
-	}
-	e := c.disk.entry(o.name, o.size)
-	for i, last := int(off/chunkBytes), int((off+n-1)/chunkBytes); i <= last; i++ {
-		if _, f, mine := e.plan(i, last, false); mine {
-			c.ahead.running.Go(func() {
-				defer func() { <-c.ahead.prefetches }()
-				c.fetch(context.Background(), o.name, e, f)
-			})
-			return int64(len(f.data))
-		}
-	}
-	<-c.ahead.prefetches
-	return 0
 }
 
 // Refresh makes the next ReadAt of these bytes fetch them from the store: a reader found
@@ -395,6 +379,17 @@ func (d direct) Open(ctx context.Context, name string) (bucket.Object, error) {
 	return Reader{d.store}.Open(ctx, name)
 }
 
+// Remote implements bucket.Bucket.
+func (d direct) Remote() bucket.Remote { return d }
+
+// OpenSized implements bucket.Remote. Like Open, it bypasses the cache.
+func (d direct) OpenSized(name string, size int64) (bucket.Object, error) {
+	if err := bucket.CheckName(name); err != nil {
+		return nil, fmt.Errorf("open object: %w", err)
+	}
+	return &directObject{store: d.store, name: name, size: size}, nil
+}
+
 // Reader opens objects of a Store without any copies.
 type Reader struct{ Store Store }
 
@@ -442,7 +437,11 @@ func (o *directObject) ReadAt(p []byte, off int64) (n int, err error) {
 				o.buf = make([]byte, 0, min(directBytes, o.size))
 			}
 			buf := o.buf[:min(int64(cap(o.buf)), o.size-at)]
-			if _, err := o.store.Get(context.Background(), o.name, buf, at); err != nil {
+			size, err := o.store.Get(context.Background(), o.name, buf, at)
+			if err == nil && size != o.size {
+				err = series.Errorf(series.ErrCorrupt, "size is %d bytes, expected %d", size, o.size)
+			}
+			if err != nil {
 				return n, fmt.Errorf("read object %s: %w", o.name, err)
 			}
 			o.from, o.buf = at, buf
@@ -455,8 +454,6 @@ func (o *directObject) ReadAt(p []byte, off int64) (n int, err error) {
 const (
 	// mostAhead is how many requests for chunks that nobody asked for yet run at once.
 	mostAhead = 8
-	// maxPrefetches is how many requests for announced reads run at once.
-	maxPrefetches = 64
 	// A reader for whom so many chunks were fetched at once is taken to go on further. Less would
 	// fetch for questions about a single series what they never read.
 	steady = 4
@@ -464,13 +461,12 @@ const (
 
 // readAhead bounds what is fetched before somebody asks for it.
 type readAhead struct {
-	slots      chan struct{}
-	prefetches chan struct{} // For object.Prefetch.
-	running    sync.WaitGroup
+	slots   chan struct{}
+	running sync.WaitGroup
 }
 
 func newReadAhead() *readAhead {
-	return &readAhead{slots: make(chan struct{}, mostAhead), prefetches: make(chan struct{}, maxPrefetches)}
+	return &readAhead{slots: make(chan struct{}, mostAhead)}
 }
 
 // goesOn returns how many chunks were fetched at once before one of first to last, where

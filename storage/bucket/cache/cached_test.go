@@ -67,6 +67,8 @@ func (m *memory) Stat(_ context.Context, name string) (bucket.Info, error) {
 	return bucket.Info{Name: name, Size: int64(len(o))}, nil
 }
 
+func (*memory) Concurrency() int { return 4 }
+
 func newMemory(rng *rand.Rand, sizes map[string]int) *memory {
 	m := &memory{objects: map[string][]byte{}}
 	for name, size := range sizes {
@@ -97,7 +99,7 @@ func check(t *testing.T, rng *rand.Rand, b *Bucket, m *memory, reads int) {
 	t.Helper()
 	for range reads {
 		for name, want := range m.objects {
-			o, err := b.OpenSized(t.Context(), name, int64(len(want)))
+			o, err := b.OpenSized(name, int64(len(want)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -224,7 +226,7 @@ func testFetchedOnce(t *testing.T) {
 	m := newMemory(rng, map[string]int{"a": 50_000})
 	m.wait = make(chan struct{})
 	b := open(t, m, t.TempDir(), 1<<30)
-	o, err := b.OpenSized(t.Context(), "a", 50_000)
+	o, err := b.OpenSized("a", 50_000)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -251,7 +253,7 @@ func TestScan(t *testing.T) {
 	const size = 20_000_000
 	m := newMemory(rng, map[string]int{"a": size})
 	b := open(t, m, t.TempDir(), 1<<30)
-	o, err := b.OpenSized(t.Context(), "a", size)
+	o, err := b.OpenSized("a", size)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +290,7 @@ func TestFullDisk(t *testing.T) {
 		free := fsystest.Fill(t, dir)
 		check(t, rng, b, m, 10)
 		m.bytes.Store(0)
-		o, err := b.OpenSized(t.Context(), "a", 3_000_000)
+		o, err := b.OpenSized("a", 3_000_000)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -324,7 +326,7 @@ func TestReadAhead(t *testing.T) {
 	rng := newRand(t)
 	m := newMemory(rng, map[string]int{"a": 200 * chunkBytes})
 	b := open(t, m, t.TempDir(), 1<<30)
-	o, err := b.OpenSized(t.Context(), "a", 200*chunkBytes)
+	o, err := b.OpenSized("a", 200*chunkBytes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -359,35 +361,74 @@ func TestReadAhead(t *testing.T) {
 	}
 }
 
-// Prefetched ranges are requested at the same time, and reads of them request nothing more.
-func TestPrefetch(t *testing.T) { synctest.Test(t, testPrefetch) }
+// Neighbouring ranges share a request, no more requests run than the store allows, and reads request nothing more.
+func TestFetch(t *testing.T) { synctest.Test(t, testFetch) }
 
-func testPrefetch(t *testing.T) {
-	const size = 20 * chunkBytes
+func testFetch(t *testing.T) {
+	const size = 100 * chunkBytes
 	m := newMemory(newRand(t), map[string]int{"a": size})
 	m.wait = make(chan struct{})
-	o, err := open(t, m, t.TempDir(), 1<<30).OpenSized(t.Context(), "a", size)
+	o, err := open(t, m, t.TempDir(), 1<<30).OpenSized("a", size)
 	if err != nil {
 		t.Fatal(err)
 	}
-	offsets := []int64{100, 200, 7*chunkBytes - 50, 15 * chunkBytes}
-	var requested int64
-	for _, off := range offsets {
-		requested += o.(*object).Prefetch(off, 100)
+	f := o.(bucket.Fetcher)
+	ranges := []bucket.Range{{Offset: 50 * chunkBytes, Size: 40 * chunkBytes}}
+	for _, offset := range []int64{15 * chunkBytes, 100, 200, 7*chunkBytes - 50, 8 * chunkBytes, 20 * chunkBytes} {
+		ranges = append(ranges, bucket.Range{Offset: offset, Size: 100})
+	}
+	var requested atomic.Int64
+	for _, r := range f.Missing(ranges) {
+		go func() {
+			n, err := f.Fetch(t.Context(), r)
+			if err != nil {
+				t.Error(err)
+			}
+			requested.Add(n)
+		}()
 	}
 	synctest.Wait()
-	if m.gets.Load() != 3 || requested != 4*chunkBytes {
-		t.Errorf("%d requests are waiting for %d bytes, want 3 for 4 chunks", m.gets.Load(), requested)
+	if n := m.gets.Load(); n != int64(m.Concurrency()) {
+		t.Errorf("%d requests are running, want %d", n, m.Concurrency())
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := f.Fetch(ctx, bucket.Range{Offset: 30 * chunkBytes, Size: 1}); !errors.Is(err, context.Canceled) {
+		t.Errorf("a cancelled fetch returned %v", err)
 	}
 	close(m.wait)
 	synctest.Wait()
-	for _, off := range offsets {
-		p := make([]byte, 100)
-		if _, err := o.ReadAt(p, off); err != nil || !bytes.Equal(p, m.objects["a"][off:][:100]) || o.(*object).Prefetch(off, 100) != 0 {
-			t.Errorf("offset %d: error %v, or wrong bytes, or fetched again", off, err)
+	for _, r := range ranges {
+		p := make([]byte, r.Size)
+		if _, err := o.ReadAt(p, r.Offset); err != nil || !bytes.Equal(p, m.objects["a"][r.Offset:r.End()]) {
+			t.Errorf("offset %d: error %v, or wrong bytes", r.Offset, err)
 		}
 	}
-	if n := m.gets.Load(); n != 3 {
-		t.Errorf("%d requests, want 3", n)
+	synctest.Wait()
+	if n, left := m.gets.Load(), f.Missing(ranges); n != 6 || requested.Load() != 46*chunkBytes || len(left) > 0 {
+		t.Errorf("got %d requests for %d chunks, and %v is missing; want 6 for 46", n, requested.Load()/chunkBytes, left)
+	}
+}
+
+// A wrapper neither adds a request to OpenSized, nor makes a direct bucket use the cache.
+func TestOpenSizedThroughWrappers(t *testing.T) {
+	m := newMemory(newRand(t), map[string]int{"a": 1000})
+	b := open(t, m, t.TempDir(), 1<<30)
+	if _, err := b.File(t.Context(), "a", 1000); err != nil {
+		t.Fatal(err)
+	}
+	delete(m.objects, "a") // Any request now fails.
+	read := func(b bucket.Bucket) error {
+		o, err := bucket.OpenSized(t.Context(), struct{ bucket.Bucket }{bucket.NewLimited(b, 1)}, "a", 1000)
+		if err == nil {
+			_, err = o.ReadAt(make([]byte, 1000), 0)
+		}
+		return err
+	}
+	if err := read(b); err != nil {
+		t.Errorf("cached: %v", err)
+	}
+	if err := read(b.Direct()); !errors.Is(err, bucket.ErrNotFound) {
+		t.Errorf("direct: got %v, want a missing object", err)
 	}
 }

@@ -231,9 +231,7 @@ func (d *disk) temp() (*os.File, error) {
 	return f, err
 }
 
-// chunkBytes is what objects are cut into. Smaller ones fetch less that nobody asked
-// for, larger ones need fewer checksums.
-const chunkBytes = 64 << 10
+const chunkBytes = bucket.ChunkBytes
 
 // state is what is known of a chunk.
 type state uint8
@@ -356,6 +354,8 @@ type Store interface {
 	Stat(ctx context.Context, name string) (bucket.Info, error)
 	Delete(ctx context.Context, name string) error
 	List(ctx context.Context, prefix string, fn func(bucket.Info) error) error
+	// Concurrency is the number of requests that run at the same time. Others wait.
+	Concurrency() int
 }
 
 // copies are objects of a store and what the directory holds of them.
@@ -363,6 +363,8 @@ type copies struct {
 	store Store
 	disk  *disk
 	ahead *readAhead
+	// fetches has a slot for each running request of object.Fetch.
+	fetches chan struct{}
 }
 
 // read reads some of p: what is in the directory, or comes in one request.

@@ -57,7 +57,7 @@ type Options struct {
 
 // Default are options for a store in the same region.
 func Default() Options {
-	return Options{Patience: 30 * time.Second, Requests: 32, PartBytes: 16 << 20}
+	return Options{Patience: 30 * time.Second, Requests: 128, PartBytes: 16 << 20}
 }
 
 // Validate names the first option that cannot work.
@@ -122,6 +122,9 @@ func (s *Store) renewed(refused *Client) bool {
 // Requests is how many requests were made.
 func (s *Store) Requests() int64 { return s.metrics.all.Load() }
 
+// Concurrency is Options.Requests.
+func (s *Store) Concurrency() int { return cap(s.slots) }
+
 // Get fills p with the object's bytes from offset off on, and returns the size of the
 // whole object.
 func (s *Store) Get(ctx context.Context, name string, p []byte, off int64) (size int64, err error) {
@@ -132,7 +135,7 @@ func (s *Store) Get(ctx context.Context, name string, p []byte, off int64) (size
 	return size, err
 }
 
-// CopyFrom implements bucket.Copier, for what another Store has with the same server. It asks once: whoever then copies
+// CopyFrom is that of bucket.Remote, for what another Store has with the same server. It asks once: whoever then copies
 // the bytes tries again when the server is busy.
 func (s *Store) CopyFrom(ctx context.Context, from any, name string, size int64, sha256 [32]byte) (bool, error) {
 	other, ok := from.(*Store)

@@ -1,0 +1,28 @@
+package read
+
+import (
+	"context"
+
+	"herringbone/storage/manifest"
+)
+
+// NarrowMask returns those tombstones of a mask that select a series of the file whose own time range meets the tombstone's, or nil
+// if there are none. The others hide no row of the file. See block.File.NarrowMask.
+func (f *FileCache) NarrowMask(ctx context.Context, file *manifest.File, mask manifest.Mask) (manifest.Mask, error) {
+	if len(mask) == 0 {
+		return nil, nil
+	}
+	if file.Kind == manifest.Exemplars {
+		x, err := f.Exemplars(ctx, file)
+		if err != nil {
+			return nil, err
+		}
+		return x.NarrowMask(mask), nil
+	}
+	o, err := f.Acquire(ctx, file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Release(o)
+	return o.NarrowMask(ctx, mask)
+}
