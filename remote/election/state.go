@@ -120,7 +120,8 @@ func (s state) onRequest(m moment, r Request, overloaded time.Time) state {
 	}
 	s.probes = s.probes.with(r.probe, s.Elected != "" && r.Replica != s.Elected)
 	if r.Replica == s.Elected {
-		if s.heard = m.now; s.Report.Outcome != Rejected && s.phase(m) >= overdue {
+		s.heard = m.now
+		if s.Report.Outcome != Rejected && s.phase(m) >= overdue {
 			s.Report.Outcome = pending // The standby must keep its backlog until this write is stored.
 		}
 	}
@@ -146,32 +147,86 @@ func (s state) onResult(m moment, replica string, r catalog.Report) state {
 	return s
 }
 
-// call returns the catalog call that is due on behalf of a replica, if any. outcome is pending before its write.
+// call returns the catalog call on behalf of a replica, and whether to make it now. outcome is that of the replica's write,
+// or pending before the write. A call does one of three things:
+//
+//   - For the elected replica, it renews the entry and publishes the node's Report.
+//   - For a standby, it usually only reads the entry. Silence is never, so it cannot replace the elected replica.
+//   - For a standby that may take over, it asks to replace the elected replica. The catalog checks the silence again,
+//     because another node may have renewed the entry since this one read it.
 func (s state) call(m moment, replica, outcome string) (c catalog.Candidate, due bool) {
-	c = catalog.Candidate{Name: replica, Silence: never, Pause: m.timeout, Report: s.Report}
-	r, every, idle, p := s.Report, m.syncInterval(), m.since(s.synced), s.phase(m)
-	if replica != s.Elected {
-		c.Report = catalog.Report{Outcome: pending, Interval: r.Interval}
-		if p == vacant && !s.offline && (r.Outcome != Rejected || outcome == Stored) {
-			c.Silence, c.Floor = s.patience(m)+every, max(s.Floor, r.Progress)
-			if r.Outcome == Stored && r.Progress != 0 { // Other nodes can be this far ahead of the catalog.
-				c.Floor = max(c.Floor, s.shared.Progress+every.Milliseconds())
-			}
-			return c, true
-		}
-		return c, m.since(s.heard) >= every && (idle >= every || p == overdue && !s.offline && idle >= time.Second)
+	c = catalog.Candidate{Name: replica, Silence: never, Pause: m.timeout}
+	if replica == s.Elected {
+		c.Report = s.Report
+		return c, s.renewalDue(m, outcome)
 	}
+	c.Report = catalog.Report{Outcome: pending, Interval: s.Report.Interval}
+	if !s.mayTakeOver(m, outcome) {
+		return c, s.refreshDue(m)
+	}
+	c.Silence = s.patience(m) + m.syncInterval()
+	c.Floor = s.successorFloor(m)
+	return c, true
+}
+
+// mayTakeOver reports whether a standby whose write has this outcome may ask to be elected.
+func (s state) mayTakeOver(m moment, outcome string) bool {
+	if s.offline || s.phase(m) != vacant {
+		return false
+	}
+	if s.Report.Outcome == Rejected {
+		// The replicas scrape the same targets, so the standby's samples may be invalid too. A failover would then gain nothing.
+		return outcome == Stored
+	}
+	return true
+}
+
+// successorFloor returns the timestamp up to which the elected replica may have been stored. Its successor is stored only
+// after that, because interleaved samples of two replicas would look like counter resets.
+func (s state) successorFloor(m moment) int64 {
+	floor := max(s.Floor, s.Report.Progress)
+	wasAdvancing := s.Report.Outcome == Stored && s.Report.Progress != 0
+	if wasAdvancing { // Other nodes can be this far ahead of the catalog: see renewalDue.
+		floor = max(floor, s.shared.Progress+m.syncInterval().Milliseconds())
+	}
+	return floor
+}
+
+// refreshDue reports whether a standby's request should read the entry again.
+func (s state) refreshDue(m moment) bool {
+	if m.since(s.heard) < m.syncInterval() {
+		return false // The elected replica writes to this node, and its own calls keep the copy current.
+	}
+	age := m.since(s.synced)
+	if s.phase(m) == overdue && !s.offline {
+		// The standby has to retry until this node sees a renewal, so it looks more often.
+		return age >= min(time.Second, m.syncInterval())
+	}
+	return age >= m.syncInterval()
+}
+
+// renewalDue reports whether a write of the elected replica should call the catalog.
+func (s state) renewalDue(m moment, outcome string) bool {
+	local, shared, interval := s.Report, s.shared, m.syncInterval()
 	switch {
-	case s.offline:
-		return c, idle >= every
-	case r.Outcome != s.shared.Outcome: // Outcomes can alternate with every request, so good news can wait.
-		return c, r.Outcome != Stored || s.shared.Outcome != Failed || m.since(s.recovered) >= min(time.Second, every)
-	case r.Outcome == Rejected, r.Outcome == Failed && outcome != Failed:
-		return c, false
-	case outcome == pending:
-		return c, m.since(s.renewed) >= m.timeout
+	case s.offline: // Each attempt can delay a write by callTimeout.
+		return m.since(s.synced) >= interval
+	case local.Outcome == Stored && shared.Outcome == Failed:
+		// Outcomes can alternate with every request. Good news can wait, because standbys only retry meanwhile.
+		return m.since(s.recovered) >= min(time.Second, interval)
+	case local.Outcome != shared.Outcome: // Other nodes decide by it whether to acknowledge a standby.
+		return true
+	case local.Outcome == Rejected: // It counts as silence, so the entry must expire.
+		return false
+	case local.Outcome == Failed && outcome != Failed: // Only another failure shows that the replica is still blocked.
+		return false
+	case outcome == pending: // The renewal normally follows the write, when the outcome is known.
+		return m.since(s.renewed) >= m.timeout
 	}
-	return c, m.since(s.renewed) >= every || r.RetryAfter-s.shared.RetryAfter >= every || r.Progress-s.shared.Progress > every.Milliseconds()
+	entryIsOld := m.since(s.renewed) >= interval
+	mustWaitLonger := local.RetryAfter-shared.RetryAfter >= interval       // The entry would expire while the replica waits.
+	isFarAhead := local.Progress-shared.Progress > interval.Milliseconds() // successorFloor relies on this bound.
+	return entryIsOld || mustWaitLonger || isFarAhead
 }
 
 // onReply handles the catalog's entry. asked is the node's Report at the start of the call.
@@ -179,7 +234,8 @@ func (s state) onReply(m moment, asked catalog.Report, e catalog.Election) state
 	if s.shared.Outcome == Failed && e.Report.Outcome == Stored {
 		s.recovered = m.now
 	}
-	if s.shared = e.Report; e.Elected != s.Elected {
+	s.shared = e.Report
+	if e.Elected != s.Elected {
 		s.heard = time.Time{}
 	} else {
 		if s.Report != asked { // Another write has finished meanwhile.
@@ -187,7 +243,8 @@ func (s state) onReply(m moment, asked catalog.Report, e catalog.Election) state
 		}
 		e.Report.Progress = max(s.shared.Progress, s.Report.Progress)
 	}
-	if s.Election = e; s.offline { // The entry could not be renewed.
+	s.Election = e
+	if s.offline { // The entry could not be renewed.
 		s.grace = later(s.grace, m.now.Add(s.patience(m)))
 	}
 	s.renewed, s.synced, s.offline = m.now.Add(-e.Silent), m.now, false
@@ -196,7 +253,10 @@ func (s state) onReply(m moment, asked catalog.Report, e catalog.Election) state
 
 // onError handles a failed call on behalf of a replica.
 func (s state) onError(m moment, replica string) state {
-	if s.synced, s.offline = m.now, true; s.Elected == "" || replica != s.Elected && s.phase(m) == vacant {
+	s.synced = m.now
+	s.offline = true
+	replacesSilentReplica := replica != s.Elected && s.phase(m) == vacant
+	if s.Elected == "" || replacesSilentReplica { // Guess, so that the cluster is stored without the catalog.
 		s.Election = catalog.Election{Elected: replica, Report: catalog.Report{Outcome: pending}}
 		s.renewed, s.heard = time.Time{}, m.now
 	}

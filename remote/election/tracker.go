@@ -111,12 +111,14 @@ func (t *Tracker) sync(ctx context.Context, v Vote, outcome string) {
 		t.unlocked(func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 			defer cancel()
-			if entry, err = t.elect(ctx, c.name, candidate); err != nil && !before.offline {
+			entry, err = t.elect(ctx, c.name, candidate)
+			if err != nil && !before.offline {
 				t.log.Warn("cannot read the elected HA replica from the catalog, using the last known state", "cluster", c.name, "err", err)
 			}
 		})
 		close(c.calling)
-		if c.calling = nil; err == nil {
+		c.calling = nil
+		if err == nil {
 			c.state = c.onReply(v.now(), before.Report, entry)
 		} else {
 			c.state = c.onError(v.now(), v.replica)
