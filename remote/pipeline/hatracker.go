@@ -2,7 +2,6 @@ package pipeline
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +25,14 @@ import (
 // replica per cluster is elected (package election). Its series are stored without the replica label, so they stay the same
 // after a failover, and the series of the other replicas are dropped. Every series is decided on its own, because a target
 // can override the cluster label.
+//
+// A write goes through four steps:
+//
+//  1. findSources groups its series by cluster and replica.
+//  2. vote gets a verdict for each of these sources: the range of timestamps to store, and whether the client must retry.
+//  3. haFilter applies the verdicts.
+//  4. After the remaining stages, reportOutcomes tells the elections whether the elected replicas were stored. A standby
+//     discards what is acknowledged, so it is acknowledged only while that is the case.
 
 // HATracker configures HA deduplication.
 type HATracker struct {
@@ -64,17 +71,31 @@ const maxHAValue = 512
 // haSource is the part of a write that comes from one replica of one cluster.
 type haSource struct {
 	election.Request
-	vote             election.Vote
-	reason           series.Reason // Set if its series are rejected.
-	why              string
-	stored, rejected bool // At least one of its samples was.
+	vote election.Vote
+
+	// If reason is set, the source has no vote and all its series are rejected.
+	reason series.Reason
+	why    string
+
+	// Whether at least one of its samples was stored or rejected. reportOutcomes sets them.
+	stored, rejected bool
 }
+
+// storesNothing reports whether the verdict excludes all samples of the source. That is so for every standby, except for a
+// replaced replica that still delivers samples from before the failover.
+func (s *haSource) storesNothing() bool {
+	return !s.vote.Elected && s.vote.Before <= max(0, s.Oldest)
+}
+
+// stores reports whether the verdict includes a timestamp.
+func (s *haSource) stores(t int64) bool { return s.vote.After < t && t < s.vote.Before }
 
 // haSeries describes an entry of the caller's batch.
 type haSeries struct {
-	source                  *haSource // nil if it lacks one of the two labels.
-	from, to                int32     // The replica label in its key.
-	sampleEnd, histogramEnd int32     // In the batch.
+	source   *haSource // nil if the series lacks one of the two labels. It is then stored unchanged.
+	from, to int32     // Where the replica label is in its key.
+	// Where its samples and histograms end in the batch. They start where those of the previous series end.
+	sampleEnd, histogramEnd int32
 }
 
 // haLabels are a cluster label and a replica label as they are encoded in a key. Comparing them is much faster than
@@ -83,69 +104,105 @@ type haLabels struct{ cluster, replica []byte }
 
 // findIn reports whether a key has both labels, and where the replica label is.
 func (l *haLabels) findIn(key []byte) (from, to int, found bool) {
-	hasCluster := false
-	for i := 0; l.replica != nil && i < len(key); {
-		_, n := protowire.ConsumeBytes(key[i+1:])
-		next := i + 1 + n
-		switch {
-		case n < 0:
+	if l.replica == nil {
+		return 0, 0, false
+	}
+	hasCluster, hasReplica := false, false
+	for start := 0; start < len(key); {
+		// A label is a one-byte protobuf tag, followed by a length and that many bytes.
+		_, n := protowire.ConsumeBytes(key[start+1:])
+		if n < 0 {
 			return 0, 0, false
-		case bytes.Equal(key[i:next], l.replica):
-			from, to = i, next
-		case bytes.Equal(key[i:next], l.cluster):
+		}
+		end := start + 1 + n
+		switch {
+		case bytes.Equal(key[start:end], l.replica):
+			from, to, hasReplica = start, end, true
+		case bytes.Equal(key[start:end], l.cluster):
 			hasCluster = true
 		}
-		if i = next; hasCluster && to > 0 {
+		if hasCluster && hasReplica {
 			return from, to, true
 		}
+		start = end
 	}
 	return 0, 0, false
 }
 
-// findSources fills w.haSources and w.haSeries.
+// The memory that a write reserves for each haSeries, and for each haSource in addition to its names.
+const haSeriesBytes, haSourceBytes = 24, 512
+
+// sourceFinder assigns the series of one write to their sources.
+type sourceFinder struct {
+	write   *pendingWrite
+	options *HATracker
+	known   map[[2]string]*haSource // By cluster and replica.
+
+	// The source of the previous series, which is nearly always that of the next one too.
+	previous       *haSource
+	previousLabels haLabels
+}
+
+// find returns the source of a series and the position of its replica label. It adds new sources to the write.
+func (f *sourceFinder) find(key []byte) (haSeries, error) {
+	from, to, sameSource := f.previousLabels.findIn(key)
+	if sameSource {
+		return haSeries{source: f.previous, from: int32(from), to: int32(to)}, nil
+	}
+	replica, from, to := series.FindLabel(key, f.options.ReplicaLabel)
+	cluster, clusterFrom, clusterTo := series.FindLabel(key, f.options.ClusterLabel)
+	if len(replica) == 0 || len(cluster) == 0 {
+		f.previous, f.previousLabels = nil, haLabels{}
+		return haSeries{}, nil
+	}
+	names := [2]string{string(cluster), string(replica)}
+	source := f.known[names]
+	if source == nil {
+		if err := f.write.Reserve(int64(haSourceBytes + len(cluster) + len(replica))); err != nil {
+			return haSeries{}, err
+		}
+		source = &haSource{Request: election.Request{Cluster: names[0], Replica: names[1]}}
+		f.known[names] = source
+		f.write.haSources = append(f.write.haSources, source)
+	}
+	f.previous = source
+	f.previousLabels = haLabels{cluster: key[clusterFrom:clusterTo], replica: key[from:to]}
+	return haSeries{source: source, from: int32(from), to: int32(to)}, nil
+}
+
+// findSources fills w.haSources and w.haSeries, and shows each source the timestamps of its samples. The election needs
+// them to know how far a replica has got, and how often it scrapes.
 func (w *pendingWrite) findSources(o *HATracker) error {
-	const seriesBytes, sourceBytes = 24, 512
-	if err := w.Reserve(seriesBytes * int64(len(w.Batch.Entries))); err != nil {
+	if err := w.Reserve(haSeriesBytes * int64(len(w.Batch.Entries))); err != nil {
 		return err
 	}
-	var previous haLabels // Nearly always those of the next series too.
-	var s haSeries
-	known := map[[2]string]*haSource{}
+	finder := sourceFinder{write: w, options: o, known: map[[2]string]*haSource{}}
+	var sampleStart, histogramStart int32
 	for _, e := range w.Batch.Entries {
-		from, to, same := previous.findIn(e.Key)
-		if !same {
-			var replica []byte
-			replica, from, to = series.FindLabel(e.Key, o.ReplicaLabel)
-			cluster, clusterFrom, clusterTo := series.FindLabel(e.Key, o.ClusterLabel)
-			if previous, s.source = (haLabels{}), nil; len(replica) > 0 && len(cluster) > 0 {
-				names := [2]string{string(cluster), string(replica)}
-				if known[names] == nil {
-					if err := w.Reserve(int64(sourceBytes + len(cluster) + len(replica))); err != nil {
-						return err
-					}
-					known[names] = &haSource{Request: election.Request{Cluster: names[0], Replica: names[1]}}
-					w.haSources = append(w.haSources, known[names])
-				}
-				previous, s.source = haLabels{cluster: e.Key[clusterFrom:clusterTo], replica: e.Key[from:to]}, known[names]
-			}
+		s, err := finder.find(e.Key)
+		if err != nil {
+			return err
 		}
+		s.sampleEnd = sampleStart + int32(e.Samples)
+		s.histogramEnd = histogramStart + int32(e.Histograms)
 		if s.source != nil {
 			hash := series.HashKey(e.Key)
-			for _, x := range w.Batch.Samples[s.sampleEnd:][:e.Samples] {
+			for _, x := range w.Batch.Samples[sampleStart:s.sampleEnd] {
 				s.source.Observe(hash, x.T)
 			}
-			for _, x := range w.Batch.Histograms[s.histogramEnd:][:e.Histograms] {
+			for _, x := range w.Batch.Histograms[histogramStart:s.histogramEnd] {
 				s.source.Observe(hash, x.T)
 			}
 		}
-		s = haSeries{s.source, int32(from), int32(to), s.sampleEnd + int32(e.Samples), s.histogramEnd + int32(e.Histograms)}
 		w.haSeries = append(w.haSeries, s)
+		sampleStart, histogramStart = s.sampleEnd, s.histogramEnd
 	}
 	return nil
 }
 
-// deduplicate drops the series of standby replicas and removes the replica label from the rest. It is the first stage.
-func (p *Pipeline) deduplicate(ctx context.Context, w *pendingWrite) (failed error) {
+// deduplicate drops the series of standby replicas and removes the replica label from the rest. It must be the first
+// stage, because w.haSeries matches the entries of the caller's batch by position.
+func (p *Pipeline) deduplicate(ctx context.Context, w *pendingWrite) error {
 	o := &w.settings.HATracker
 	if !o.Enabled {
 		if len(w.batch.Entries) > 0 {
@@ -153,66 +210,108 @@ func (p *Pipeline) deduplicate(ctx context.Context, w *pendingWrite) (failed err
 		}
 		return nil
 	}
-	if err := w.findSources(o); err != nil || len(w.haSources) == 0 {
+	if err := w.findSources(o); err != nil {
 		return err
 	}
+	if len(w.haSources) == 0 {
+		return nil
+	}
 	for _, s := range w.haSources {
-		if p.vote(ctx, w, s); ctx.Err() != nil {
-			return ctx.Err()
+		p.vote(ctx, w, s)
+		if err := ctx.Err(); err != nil { // Each vote can wait for the catalog.
+			return err
 		}
 	}
-	var s haSeries
-	rest := w.haSeries
-	err := w.filter(func(e *series.Entry) fate {
-		switch s, rest = rest[0], rest[1:]; {
-		case s.source == nil || failed != nil:
-			return kept
-		case s.source.reason != "":
-			return w.reject(e, s.source.reason, e.Len(), func() string { return s.source.why })
-		case !s.source.vote.Elected && s.source.vote.Before <= max(0, s.source.Oldest):
-			w.result.Deduplicated.AddEntry(e)
-			return dropped
-		}
-		key, err := w.keys.Take(len(e.Key) - int(s.to-s.from))
-		e.Key, failed = append(append(key, e.Key[:s.from]...), e.Key[s.to:]...), err
-		return kept
-	}, func(_ *series.Entry, it item) fate {
-		switch {
-		case s.source == nil || it.t > s.source.vote.After && it.t < s.source.vote.Before || !series.Storable(it.t):
-			return kept
-		case it.kind == kindSample:
-			w.result.Deduplicated.Samples++
-		case it.kind == kindHistogram:
-			w.result.Deduplicated.Histograms++
-		default:
-			w.result.Deduplicated.Exemplars++
-		}
-		return dropped
-	})
-	if err == nil && len(w.batch.Entries) == 0 {
+	f := haFilter{write: w, remaining: w.haSeries}
+	if err := w.filter(f.ofSeries, f.ofItem); err != nil {
+		return err
+	}
+	if len(w.batch.Entries) == 0 {
 		w.batch.Metadata = nil // The elected replica sends the same.
 	}
-	return cmp.Or(err, failed)
+	return f.err
 }
 
+// haFilter applies the verdicts to a write. pendingWrite.filter calls ofSeries once for each series, in order, and then
+// ofItem for the contents of that series.
+type haFilter struct {
+	write     *pendingWrite
+	remaining []haSeries
+	source    *haSource // Of the current series.
+	err       error     // A filter cannot stop early, so the first error fails the write afterwards.
+}
+
+func (f *haFilter) ofSeries(e *series.Entry) fate {
+	w, s := f.write, f.remaining[0]
+	f.remaining = f.remaining[1:]
+	f.source = s.source
+	switch {
+	case s.source == nil, f.err != nil:
+		return kept
+	case s.source.reason != "":
+		return w.reject(e, s.source.reason, e.Len(), func() string { return s.source.why })
+	case s.source.storesNothing():
+		w.result.Deduplicated.AddEntry(e)
+		return dropped
+	}
+	// The key belongs to the caller, so the replica label is removed in a copy.
+	key, err := w.keys.Take(len(e.Key) - int(s.to-s.from))
+	if err != nil {
+		f.err = err
+		return kept
+	}
+	key = append(key, e.Key[:s.from]...)
+	e.Key = append(key, e.Key[s.to:]...)
+	return kept
+}
+
+// ofItem drops what lies on the other replica's side of a failover.
+func (f *haFilter) ofItem(_ *series.Entry, it item) fate {
+	if f.source == nil || f.source.stores(it.t) {
+		return kept
+	}
+	if !series.Storable(it.t) {
+		return kept // It is no duplicate. A later stage rejects it, with a reason.
+	}
+	deduplicated := &f.write.result.Deduplicated
+	switch it.kind {
+	case kindSample:
+		deduplicated.Samples++
+	case kindHistogram:
+		deduplicated.Histograms++
+	default:
+		deduplicated.Exemplars++
+	}
+	return dropped
+}
+
+// validHAName reports whether the catalog can store the name of a cluster or replica.
+func validHAName(name string) bool {
+	return len(name) <= maxHAValue && utf8.ValidString(name) && !strings.Contains(name, "\x00")
+}
+
+// vote sets the verdict of a source, or the reason why its series are rejected.
 func (p *Pipeline) vote(ctx context.Context, w *pendingWrite, s *haSource) {
 	o := &w.settings.HATracker
-	for _, l := range [...][2]string{{o.ClusterLabel, s.Cluster}, {o.ReplicaLabel, s.Replica}} {
-		if len(l[1]) > maxHAValue || !utf8.ValidString(l[1]) || strings.IndexByte(l[1], 0) >= 0 { // The catalog could not store it.
-			s.reason, s.why = series.ReasonLabels, fmt.Sprintf("HA label %s=%.100q must be valid UTF-8 without NUL bytes, and at most %d bytes long", l[0], l[1], maxHAValue)
+	for _, l := range [...]struct{ name, value string }{{o.ClusterLabel, s.Cluster}, {o.ReplicaLabel, s.Replica}} {
+		if !validHAName(l.value) {
+			s.reason = series.ReasonLabels
+			s.why = fmt.Sprintf("HA label %s=%.100q must be valid UTF-8 without NUL bytes, and at most %d bytes long", l.name, l.value, maxHAValue)
 			return
 		}
 	}
 	if !w.admitVoter(s) {
 		return
 	}
-	var tracked bool
-	switch s.vote, tracked = p.tracker.Vote(ctx, w.Tenant, s.Request, o.FailoverTimeout); {
+	vote, tracked := p.tracker.Vote(ctx, w.Tenant, s.Request, o.FailoverTimeout)
+	s.vote = vote
+	switch {
 	case !tracked:
-		s.reason, s.why = series.ReasonLimit, fmt.Sprintf("more than %d HA clusters are active for this tenant; check that all replicas of a cluster have the same value for the label %s", election.MaxClusters, o.ClusterLabel)
-	case s.vote.Elected:
+		s.reason = series.ReasonLimit
+		s.why = fmt.Sprintf("more than %d HA clusters are active for this tenant; check that all replicas of a cluster have the same value for the label %s", election.MaxClusters, o.ClusterLabel)
+	case vote.Elected:
 		w.elected = append(w.elected, s)
-	case s.vote.Retry && w.deferred == nil:
+	case vote.Retry && w.deferred == nil:
 		// The other series are stored first, or two replicas that have each won one election could wait for each other forever.
 		w.deferred = series.Errorf(series.ErrOverload, "cannot confirm that the elected replica of HA cluster %q is being stored; retry later", s.Cluster)
 	}
@@ -223,13 +322,12 @@ func (p *Pipeline) reportStalls(ctx context.Context, w *pendingWrite) (stop func
 	if len(w.elected) == 0 {
 		return func() {}
 	}
-	elected, every := w.elected, w.settings.HATracker.FailoverTimeout/5
+	elected := w.elected                                 // The goroutine can outlive the write, and w is reused.
+	interval := w.settings.HATracker.FailoverTimeout / 5 // As often as an election is renewed.
 	waiting, cancel := context.WithCancel(ctx)
 	go func() {
-		for {
-			if work.Sleep(waiting, every) != nil {
-				return
-			}
+		for work.Sleep(waiting, interval) == nil {
+			// Failed renews the election, but makes the standbys retry, so they keep their samples in case this write fails.
 			for _, s := range elected {
 				p.tracker.Report(waiting, s.vote, catalog.Report{Outcome: election.Failed})
 			}
@@ -238,42 +336,55 @@ func (p *Pipeline) reportStalls(ctx context.Context, w *pendingWrite) (stop func
 	return cancel
 }
 
-// reportOutcomes tells each election what became of the write of its elected replica.
+// reportOutcomes tells each election what became of the write of its elected replica. err is the error of the whole write.
 func (p *Pipeline) reportOutcomes(ctx context.Context, w *pendingWrite, err error) {
-	storedAny := len(w.elected) > 0 && err == nil && w.result.Samples+w.result.Histograms > 0
-	if storedAny {
-		w.eachSource(w.sampleIndex[:len(w.batch.Samples)], w.histogramIndex[:len(w.batch.Histograms)], func(s *haSource) { s.stored = true })
+	storedAny := err == nil && w.result.Samples+w.result.Histograms > 0
+	if storedAny && len(w.elected) > 0 {
+		// These are the positions in the caller's batch of what has passed all stages.
+		samples := w.sampleIndex[:len(w.batch.Samples)]
+		histograms := w.histogramIndex[:len(w.batch.Histograms)]
+		w.eachSource(samples, histograms, func(s *haSource) { s.stored = true })
 	}
+	// Each stage appends its own rejections, so the lists as a whole are not in order.
 	slices.Sort(w.rejectedSamples)
 	slices.Sort(w.rejectedHistograms)
 	w.eachSource(w.rejectedSamples, w.rejectedHistograms, func(s *haSource) { s.rejected = true })
 	for _, s := range w.elected {
-		r := catalog.Report{Outcome: election.Dropped}
-		switch limit := (*limits.Error)(nil); {
-		case errors.As(err, &limit):
-			r.Outcome, r.RetryAfter = election.Failed, limit.After
-		case err != nil:
-			r.Outcome = election.Failed
-		case s.stored:
-			r.Outcome, r.Progress = election.Stored, s.Newest
-		case s.rejected:
-			r.Outcome = election.Rejected
-		}
-		p.tracker.Report(context.WithoutCancel(ctx), s.vote, r)
+		// The standbys depend on the outcome even if this client has disconnected.
+		p.tracker.Report(context.WithoutCancel(ctx), s.vote, s.outcome(err))
 	}
 }
 
-// eachSource calls f for the sources of samples and histograms, which are sorted indexes into the caller's batch.
+// outcome returns the report for a write that ended with err. One stored sample shows that the replica works, so it
+// outweighs any number of rejected ones.
+func (s *haSource) outcome(err error) catalog.Report {
+	var limit *limits.Error
+	switch {
+	case errors.As(err, &limit): // The replica will be silent for as long as it was told to wait.
+		return catalog.Report{Outcome: election.Failed, RetryAfter: limit.After}
+	case err != nil:
+		return catalog.Report{Outcome: election.Failed}
+	case s.stored:
+		return catalog.Report{Outcome: election.Stored, Progress: s.Newest}
+	case s.rejected:
+		return catalog.Report{Outcome: election.Rejected}
+	default:
+		return catalog.Report{Outcome: election.Dropped}
+	}
+}
+
+// eachSource calls f with the source of each series that has one of the samples or histograms. Both are sorted indexes
+// into the caller's batch.
 func (w *pendingWrite) eachSource(samples, histograms []int32, f func(*haSource)) {
 	for _, s := range w.haSeries {
-		before := len(samples) + len(histograms)
+		found := false
 		for len(samples) > 0 && samples[0] < s.sampleEnd {
-			samples = samples[1:]
+			samples, found = samples[1:], true
 		}
 		for len(histograms) > 0 && histograms[0] < s.histogramEnd {
-			histograms = histograms[1:]
+			histograms, found = histograms[1:], true
 		}
-		if s.source != nil && len(samples)+len(histograms) < before {
+		if found && s.source != nil {
 			f(s.source)
 		}
 	}
