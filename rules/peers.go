@@ -11,6 +11,10 @@ import (
 	"herringbone/storage/series"
 )
 
+// The nodes that evaluate rules never call each other to divide the work. Each publishes a report in the catalog and reads
+// those of the others. From the same reports, all nodes compute the same owner for a group. They read at different times,
+// so they can briefly disagree, which is why a node also claims a group before it starts it: see reserve.
+
 const (
 	reportPrefix = "rules/node/"
 	dutyPrefix   = "duty/" // Of the lease behind a Duty.
@@ -38,22 +42,34 @@ type peers struct {
 	legacy map[string]bool
 }
 
-// owner selects the node for a group by rendezvous hashing, so that few groups move when a node comes or goes. It prefers
-// nodes that can deliver the group's alerts.
+// canEvaluate reports whether the node can own a group. All nodes know the groups of the API, but their rule files can differ.
+func (r *report) canEvaluate(g *Group) bool {
+	hasGroup := !g.fromFile || r.Files[g.id]
+	return r.Available && hasGroup
+}
+
+// owner selects the node for a group by rendezvous hashing, so that few groups move when a node comes or goes. It returns
+// "" if no node can evaluate the group.
 func (p *peers) owner(g *Group) (owner string) {
+	// The top bit of a score is not part of the hash, so any node that can deliver the group's alerts beats all that cannot.
+	const deliversAlerts = 1 << 63
 	var best uint64
 	for node, r := range p.reports {
+		if !r.canEvaluate(g) {
+			continue
+		}
 		score := xxhash.Sum64String(node+g.id) >> 1
 		if r.Notifies[g.Tenant] {
-			score |= 1 << 63
+			score |= deliversAlerts
 		}
-		if r.Available && (!g.fromFile || r.Files[g.id]) && score >= best {
+		if score >= best {
 			owner, best = node, score
 		}
 	}
 	return owner
 }
 
+// runsElsewhere reports whether another node claims a group, or evaluates it under a lease.
 func (p *peers) runsElsewhere(g *Group) bool {
 	for node, r := range p.reports {
 		if node != p.self && r.Running[g.id] {
@@ -63,14 +79,22 @@ func (p *peers) runsElsewhere(g *Group) bool {
 	return p.legacy[g.lease()]
 }
 
+// report returns the current report of this node.
 func (m *Manager) report() *report {
 	r := &report{
-		Address: m.opts.Address, Available: m.evaluating.Load(), Ticked: m.senders.ticked.Load(), Senders: m.senders.report(),
-		Files: map[string]bool{}, Running: map[string]bool{}, Notifies: map[series.Tenant]bool{},
+		Address:   m.opts.Address,
+		Available: m.evaluating.Load(),
+		Ticked:    m.senders.ticked.Load(),
+		Senders:   m.senders.report(),
+		Files:     map[string]bool{},
+		Running:   map[string]bool{},
+		Notifies:  map[series.Tenant]bool{},
 	}
 	v := m.view.Load()
 	for _, g := range v.groups {
-		if r.Notifies[g.Tenant] = len(v.settings.alerting(m.opts.Limits(g.Tenant).Alertmanager).AlertmanagerConfigs) > 0; g.fromFile {
+		alerting := v.settings.alerting(m.opts.Limits(g.Tenant).Alertmanager)
+		r.Notifies[g.Tenant] = len(alerting.AlertmanagerConfigs) > 0
+		if g.fromFile {
 			r.Files[g.id] = true
 		}
 	}
@@ -82,6 +106,8 @@ func (m *Manager) report() *report {
 	return r
 }
 
+// publishReport writes this node's report, which is valid for term. The lock covers both building and writing it, because
+// an older report that was written last would withdraw a claim.
 func (m *Manager) publishReport(ctx context.Context, term time.Duration) error {
 	m.reporting.Lock()
 	defer m.reporting.Unlock()
@@ -103,23 +129,16 @@ func (m *Manager) exchange(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, r := range others {
-		if r.Available && !m.evaluating.Load() { // Senders had a node to write to, so there was no outage for them.
-			m.senders.ticked.Store(min(max(m.senders.ticked.Load(), r.Ticked+saveEvery.Milliseconds()), time.Now().UnixMilli()))
-		}
-	}
-	if m.peers.Load() == nil {
+	m.discountOutage(others)
+	firstExchange := m.peers.Load() == nil
+	if firstExchange { // This must precede publishReport, which overwrites the report of the node's previous process.
 		if err := m.restoreSenders(ctx); err != nil {
 			return err
 		}
 	}
 	m.senders.merge(others, m.settings.Load())
 	p.reports[p.self] = m.report()
-	every := saveEvery
-	if len(others) == 0 && !m.opts.Cluster { // Only this node's next process reads it.
-		every = min(reportTerm/3, m.settings.Load().retryWindow())
-	}
-	if time.Since(m.reported) >= every {
+	if time.Since(m.reported) >= m.reportInterval(others) {
 		if err := m.publishReport(ctx, reportTerm); err != nil {
 			return err
 		}
@@ -129,35 +148,79 @@ func (m *Manager) exchange(ctx context.Context) error {
 	return nil
 }
 
+// discountOutage shortens the outage that this node will assume when it starts to evaluate. While another node was available,
+// senders had a node to write to, so there was no outage for them.
+func (m *Manager) discountOutage(others []*report) {
+	if m.evaluating.Load() {
+		return
+	}
+	for _, r := range others {
+		if !r.Available {
+			continue
+		}
+		availableUntil := r.Ticked + saveEvery.Milliseconds() // Its next report is due then.
+		ticked := max(m.senders.ticked.Load(), availableUntil)
+		m.senders.ticked.Store(min(ticked, time.Now().UnixMilli()))
+	}
+}
+
+// reportInterval returns how often this node publishes its report.
+func (m *Manager) reportInterval(others []*report) time.Duration {
+	standalone := len(others) == 0 && !m.opts.Cluster
+	if standalone { // Only this node's next process reads the report.
+		return min(reportTerm/3, m.settings.Load().retryWindow())
+	}
+	return saveEvery
+}
+
+// readReports returns the valid reports of the other nodes, both in p and as a list.
 func (m *Manager) readReports(ctx context.Context) (p *peers, others []*report, err error) {
 	p = &peers{read: time.Now(), self: m.opts.Node, reports: map[string]*report{}, legacy: map[string]bool{}}
 	leases, err := m.opts.Catalog.Leases(ctx, dutyPrefix+"rules/")
 	if err != nil {
 		return nil, nil, err
 	}
-	list, err := m.opts.Catalog.Descriptions(ctx, reportPrefix, reportTerm) // A crashed node's leases can outlast its report.
+	// This includes recently expired reports. A crashed node's leases can outlast its report, and it must not be mistaken
+	// for a node that publishes none.
+	list, err := m.opts.Catalog.Descriptions(ctx, reportPrefix, reportTerm)
 	if err != nil {
 		return nil, nil, err
 	}
-	reporting := map[string]bool{p.self: true}
+	publishes := map[string]bool{p.self: true}
 	for _, d := range list {
-		node, r := strings.TrimPrefix(d.Name, reportPrefix), new(report)
-		if reporting[node] = true; node != p.self && d.Left > 0 && json.Unmarshal([]byte(d.About), r) == nil {
-			p.reports[node], others = r, append(others, r)
+		node := strings.TrimPrefix(d.Name, reportPrefix)
+		publishes[node] = true
+		expired := d.Left <= 0
+		if node == p.self || expired {
+			continue
+		}
+		r, ok := parseReport(d.About)
+		if ok {
+			p.reports[node] = r
+			others = append(others, r)
 		}
 	}
 	for _, l := range leases {
-		p.legacy[strings.TrimPrefix(l.Name, dutyPrefix)] = !reporting[l.Holder]
+		p.legacy[strings.TrimPrefix(l.Name, dutyPrefix)] = !publishes[l.Holder]
 	}
 	return p, others, nil
 }
 
-// restoreSenders recalls which senders there were when a node was last available.
+// parseReport returns false for an unreadable report. Callers skip it, so that one node cannot stop the rules of all.
+func parseReport(text string) (r *report, ok bool) {
+	r = new(report)
+	err := json.Unmarshal([]byte(text), r)
+	return r, err == nil
+}
+
+// restoreSenders recalls which senders there were when any node was last available, so that rules wait for their backlog
+// after an outage of all nodes. It therefore reads expired reports too, including this node's own.
 func (m *Manager) restoreSenders(ctx context.Context) error {
 	list, err := m.opts.Catalog.Descriptions(ctx, reportPrefix, maxRenewal)
 	latest := new(report)
 	for _, d := range list {
-		if r := new(report); json.Unmarshal([]byte(d.About), r) == nil && r.Ticked > latest.Ticked {
+		r, ok := parseReport(d.About)
+		if ok && r.Ticked > latest.Ticked {
 			latest = r
 		}
 	}
