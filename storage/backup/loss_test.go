@@ -3,9 +3,11 @@ package backup_test
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -61,13 +63,60 @@ func TestLostWALStaysRestorable(t *testing.T) {
 	}
 }
 
+// TestRepeatedLosses reports two losses, and checks whether the second is recorded as a new one.
 func TestRepeatedLosses(t *testing.T) {
-	n := open(t, t.TempDir())
-	for _, tenures := range []map[string]int64{nil, nil, {"a": 1, "b": 2}, {"a": 1, "b": 2}, {"a": 1, "b": 2, "c": 2}, {"a": 1, "b": 3}} {
-		must(t, backup.RecordLoss(t.Context(), n.catalog, backup.Loss{WAL: "lost", Tenures: tenures}))
+	t.Parallel()
+	type tenures = map[string]int64
+	private := backup.Loss{WAL: "private"}
+	shard := func(continuing tenures) backup.Loss {
+		return backup.Loss{WAL: manifest.ShardLog(0), Tenures: continuing}
 	}
-	if all, err := backup.Losses(t.Context(), n.catalog); err != nil || len(all) != 3 {
-		t.Errorf("got %+v, %v; want no repetitions", all, err)
+	pair := shard(tenures{"a": 1, "b": 2})
+	for _, c := range []struct {
+		name          string
+		first, second backup.Loss
+		between       func(t *testing.T, n *node)
+		wantNew       bool
+	}{
+		{name: "the same private WAL", first: private, second: private},
+		{name: "another private WAL", first: private, second: backup.Loss{WAL: "other"}, wantNew: true},
+		{name: "another node whose WAL is unknown", first: backup.Loss{Node: "a"}, second: backup.Loss{Node: "b"}, wantNew: true},
+		{
+			name: "a new process has used the WAL", first: private, second: private, wantNew: true,
+			between: func(t *testing.T, n *node) {
+				must(t, backup.SetWALInUse(t.Context(), n.catalog, private.WAL, "new process"))
+			},
+		},
+		{name: "the same replicas continue", first: pair, second: pair},
+		{name: "a replica has joined", first: pair, second: shard(tenures{"a": 1, "b": 2, "c": 2})},
+		{name: "a replica has left", first: pair, second: shard(tenures{"a": 1}), wantNew: true},
+		{name: "a replica has lost its slot and returned", first: pair, second: shard(tenures{"a": 1, "b": 3}), wantNew: true},
+		{name: "only the second loss names replicas", first: shard(nil), second: pair, wantNew: true},
+		{name: "only the first loss names replicas", first: pair, second: shard(nil), wantNew: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			n := open(t, t.TempDir())
+			c.first.Cause, c.second.Cause = "first", "second"
+			must(t, backup.RecordLoss(t.Context(), n.catalog, c.first))
+			if c.between != nil {
+				c.between(t, n)
+			}
+			must(t, backup.RecordLoss(t.Context(), n.catalog, c.second))
+
+			want := []backup.Loss{c.first}
+			if c.wantNew {
+				want = append(want, c.second)
+			}
+			got, err := backup.Losses(t.Context(), n.catalog)
+			must(t, err)
+			sameReport := func(a, b backup.Loss) bool {
+				return a.Cause == b.Cause && a.WAL == b.WAL && a.Node == b.Node && maps.Equal(a.Tenures, b.Tenures)
+			}
+			if !slices.EqualFunc(got, want, sameReport) {
+				t.Errorf("the recorded losses are %+v, want %+v", got, want)
+			}
+		})
 	}
 }
 
