@@ -21,7 +21,7 @@ type Series struct {
 
 	// holders is how many generations hold samples of the series, or left.
 	holders atomic.Int32
-	history atomic.Bool  // See history.go.
+	history atomic.Bool  // See imported.go.
 	silent  atomic.Int64 // When its last sample came, as far as released holders know; Unix seconds.
 }
 

@@ -8,7 +8,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file paces imports, so that their series fit in the memory that active series leave free. See head/history.go.
+// This file paces imports, so that their series fit in the memory that active series leave free. See head/imported.go.
 
 // historyBefore returns the timestamp before which imported samples are history. now is in Unix seconds.
 func (s *Store) historyBefore(now int64) int64 {
