@@ -1,9 +1,9 @@
 #!/bin/sh
 # Prints the version in the VERSION file, in a form that dpkg and rpm sort correctly:
 #
-#   0.5.0-dev   0.5.0~dev.20260131120000.gabcdef1  (the commit's time in UTC, and its hash)
-#   0.5.0-rc.1  0.5.0~rc.1
-#   0.5.0       0.5.0
+#   0.6.0-dev   0.6.0~dev.20260131120000.gabcdef1  (the commit's time in UTC, and its hash)
+#   0.6.0-rc.1  0.6.0~rc.1
+#   0.6.0       0.6.0
 #
 # ".dirty" is appended if the checkout has uncommitted changes.
 set -eu
