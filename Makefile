@@ -83,7 +83,7 @@ FUZZTIME  ?= 10000x
 FUZZ_DIRS ?= .
 CYCLES    ?= 10
 
-.PHONY: run server build install dist docs page test unit test-integration integration-tools race race-packages race-e2e fuzz crash long bench bench-kubernetes bench-synthetic check lint types \
+.PHONY: run server build install dist docs page test unit test-integration integration-tools race race-packages race-e2e fuzz crash long bench bench-kubernetes bench-bucket bench-synthetic check lint types \
 	integration-packages postgres emulator gotestsum prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
 
 run: server
@@ -335,6 +335,12 @@ bench: build victoriametrics $(RECORDING)
 # Ten days of a Kubernetes cluster with churn. BENCHFLAGS=steady measures the ingestion of a million series instead.
 bench-kubernetes: build victoriametrics
 	./bin/herringbone bench kubernetes $(BENCHFLAGS) --victoria-metrics $(VICTORIAMETRICS)
+
+# A year of history in S3. The first run builds the store, and later runs reuse it.
+BUCKET_STORE ?= $(CACHE)/bucket-year
+
+bench-bucket: build versitygw
+	./bin/herringbone bench kubernetes bucket --versitygw $(VERSITYGW) --store $(BUCKET_STORE) $(BENCHFLAGS)
 
 $(CACHE)/recording-%.jsonl: | build $(PROMETHEUS) $(NODE_EXPORTER)
 	./bin/herringbone bench record $@ --duration $* --prometheus $(PROMETHEUS) --node-exporter $(NODE_EXPORTER)

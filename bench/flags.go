@@ -34,7 +34,7 @@ func register(app *kingpin.Application) map[string]func(ctx context.Context) err
 	commands := simulate.Commands(app)
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, func(context.Context) error){
 		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand, recordCommand, fleetCommand,
-		kubernetesHistoryCommand, kubernetesSteadyCommand, kubernetesRealtimeCommand,
+		kubernetesHistoryCommand, kubernetesSteadyCommand, kubernetesRealtimeCommand, kubernetesBucketCommand,
 	} {
 		clause, run := add(app)
 		commands[clause.FullCommand()] = run

@@ -169,9 +169,7 @@ func counter(reg *prometheus.Registry, name string) (float64, error) {
 
 // startOver starts our binary in an empty directory and asks it for one series.
 func startOver(ctx context.Context, o SharedOptions, server, dir string, out io.Writer) error {
-	p := workload.Herringbone(o.Adapter, fmt.Sprintf(
-		"catalog: {url: %q, node: added}\nbucket: {url: s3://%s/%s, endpoint: %q, region: %s, path_style: true, access_key: %s, secret_key: %s}\n",
-		o.Postgres, s3Bucket, comparedPrefix, server, s3Region, s3Access, s3Secret))
+	p := workload.Herringbone(o.Adapter, fmt.Sprintf("catalog: {url: %q, node: added}\n", o.Postgres)+workload.BucketConfig(server, comparedPrefix))
 	p.Args = append(p.Args, "--roles=ingest,query")
 	begin := time.Now()
 	s, err := p.Start(ctx, dir)

@@ -334,26 +334,6 @@ func (q question) times(ctx context.Context, sides []*side, asks int, cold bool)
 	return medians, nil
 }
 
-// Of the S3 server that is started.
-const (
-	s3Bucket = "metrics"
-	s3Access = "herringbone"
-	s3Secret = "only-on-loopback"
-	s3Region = "us-east-1"
-)
-
-// startS3 starts versitygw over a directory below root.
-func startS3(ctx context.Context, binary, root string) (*workload.Server, error) {
-	p := workload.Peer{
-		Name: "versitygw", Binary: binary, Version: "--version", Ready: "/health",
-		Args: []string{"--port", "$ADDRESS", "--access", s3Access, "--secret", s3Secret, "--region", s3Region, "--health", "/health", "--quiet", "posix", "$DIR"},
-	}
-	if err := os.MkdirAll(filepath.Join(root, p.Name, "data", s3Bucket), 0o755); err != nil {
-		return nil, err
-	}
-	return p.Start(ctx, root)
-}
-
 // objects are those of an S3 server below a prefix, with what was asked for.
 type objects struct {
 	*objectstore.Store
@@ -363,7 +343,8 @@ type objects struct {
 func openObjects(server, prefix string) (*objects, error) {
 	o := objectstore.Default()
 	c, err := objectstore.NewS3(objectstore.S3Options{
-		Bucket: s3Bucket, Prefix: prefix, Endpoint: server, Region: s3Region, PathStyle: true, AccessKey: s3Access, SecretKey: s3Secret,
+		Bucket: workload.S3Bucket, Prefix: prefix, Endpoint: server, Region: workload.S3Region, PathStyle: true,
+		AccessKey: workload.S3AccessKey, SecretKey: workload.S3SecretKey,
 	}, o.Requests)
 	if err != nil {
 		return nil, err

@@ -21,7 +21,7 @@ func Shared(ctx context.Context, o SharedOptions, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, remove()) }()
-	server, err := startS3(ctx, o.S3, dir)
+	server, err := workload.StartS3(ctx, o.S3, dir)
 	if err != nil {
 		return err
 	}

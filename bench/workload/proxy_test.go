@@ -1,0 +1,59 @@
+package workload
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+func TestProxyCountsReadsOfFiles(t *testing.T) {
+	t.Parallel()
+	const concurrent = 4
+	var arrived sync.WaitGroup
+	arrived.Add(concurrent)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/concurrent") {
+			arrived.Done()
+			arrived.Wait()
+		}
+		io.WriteString(w, "ten bytes.")
+	}))
+	defer server.Close()
+	proxy, err := StartProxy(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proxy.Close()
+	client := NewClient(concurrent, time.Minute)
+	defer client.CloseIdleConnections()
+	send := func(method, path string) error {
+		return Fetch(t.Context(), client, method, proxy.URL+path, nil, io.Discard)
+	}
+
+	if err := send(http.MethodGet, "/earlier.parquet"); err != nil {
+		t.Fatal(err)
+	}
+	got, err := proxy.Measure(time.Millisecond, func() error {
+		for _, request := range [][2]string{
+			{http.MethodHead, "/a.parquet"}, {http.MethodGet, "/a.parquet"}, {http.MethodPut, "/b.parquet"}, {http.MethodGet, "/log/1"},
+		} {
+			if err := send(request[0], request[1]); err != nil {
+				return err
+			}
+		}
+		var g errgroup.Group
+		for range concurrent {
+			g.Go(func() error { return send(http.MethodGet, "/concurrent.parquet") })
+		}
+		return g.Wait()
+	})
+	if want := (Traffic{Requests: 2 + concurrent, Bytes: 10 * (1 + concurrent), RoundTrips: 3}); err != nil || got != want {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+}
