@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 
-	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
@@ -77,10 +76,9 @@ func TestChosenResolution(t *testing.T) {
 		"samples were dropped, and it does not fit":      {"max_over_time(g[1h])", "60", far, "", dropped, "aggregates of 5m, approximately (times and ranges are not aligned to 5m, only to 1m)"},
 		"what is left cannot be made a coarser one":      {"max_over_time(g[1h])", "3600", far, "", []aggregate.Resolution{{Millis: 5 * querytest.Minute, SamplesDropped: true}, {Millis: 12 * querytest.Minute}}, "aggregates of 5m, combined to 1h"},
 		"what is left does not go together":              {"max_over_time(g[1h])", "60", far, "", []aggregate.Resolution{{Millis: 5 * querytest.Minute, SamplesDropped: true}, {Millis: 12 * querytest.Minute, SamplesDropped: true}}, "error: the stored resolutions cannot be combined, but part of the time range only has data downsampled to 12m"},
-		"samples were dropped that the function needs":   {"stddev_over_time(g[1h])", "3600", far, "", dropped, "error: g: stddev_over_time requires raw samples, but part of the time range only has data downsampled to 5m; query a more recent time range"},
+		"samples were dropped that the function needs":   {"stddev_over_time(g[1h])", "3600", far, "", dropped, "aggregates of 5m, approximately (stddev_over_time requires raw samples)"},
 		"samples were dropped that were asked for":       {"max_over_time(g[1h])", "3600", far, "raw", dropped, "error: g: raw samples were requested, but part of the time range only has data downsampled to 5m; query a more recent time range"},
 		"a word that is no resolution":                   {"g", "", far, "coarse", bothResolutions, `error: max_source_resolution must be a duration, "raw" or "auto"`},
-		"the function's own name is not for users":       {"rate on aggregates(g[5m])", "", far, "", bothResolutions, "error: …"},
 		"a label that looks like one of ours is a label": {`g{__aggregates__="5m"}`, "", far, "", bothResolutions, "aggregates of 1h"},
 	}
 	d := &querytest.Downsampled{Memory: steady(t), Share: 10}
@@ -96,15 +94,11 @@ func TestChosenResolution(t *testing.T) {
 				target += "&start=" + at + "&end=25200&step=" + tt.step
 			}
 			w := get(h, target)
-			want, open := strings.CutSuffix(tt.want, "…")
-			got := explainedFrom(w.Body.String())
-			if got != want && (!open || w.Code != http.StatusBadRequest) {
+			got, want := explainedFrom(w.Body.String()), tt.want
+			if got != want {
 				if text, ok := strings.CutPrefix(want, "error: "); !ok || w.Code/100 != 4 || !strings.Contains(strings.ReplaceAll(w.Body.String(), `\"`, `"`), text) {
 					t.Errorf("%d: got %q, want %q:\n%s", w.Code, got, want, w.Body)
 				}
-			}
-			if strings.Contains(w.Body.String(), queryable.RowsSuffix) && !open {
-				t.Errorf("a name of ours is shown: %s", w.Body)
 			}
 		})
 	}
@@ -125,12 +119,14 @@ func TestApproximateAnswers(t *testing.T) {
 		"rate goes by the times of first and last samples": {"rate(c_total[1h])", 7230, "0.01666"},
 		"increase of a window shorter than a bucket":       {"increase(c_total[5m])", 7230, "5"},
 		"count of a window shorter than a bucket":          {"count_over_time(g[5m])", 7200, "5"},
-		"the last value is that of the last bucket":        {"g", 7260, "120"},
-		"timestamp":                     {"timestamp(g)", 7260, "7200"},
-		"absent":                        {"absent(g) or vector(7)", 7260, "7"},
-		"maximum":                       {"max_over_time(g[2h])", 7260, "120"},
-		"average within an aggregation": {"sum(avg_over_time(g[1h])) + 1", 7260, "91.5"},
-		"at a time of its own within arithmetic and a sign": {"-(g @ 7260)", 100, "-120"},
+		"a selector sees the first sample of its interval": {"g", 7260, "121"},
+		"timestamp": {"timestamp(g)", 7290, "7260"},
+		"absent":    {"absent(g) or vector(7)", 9000, "7"},
+		"the maximum covers every touched interval":         {"max_over_time(g[2h])", 7260, "180"},
+		"the average weighs the intervals":                  {"sum(avg_over_time(g[1h])) + 1", 9000, "121.5"},
+		"a window within an interval gets its rate":         {"rate(c_total[2m]) * 60", 9000, "1"},
+		"other functions see first and last samples":        {"changes(g[2m])", 9000, "2"},
+		"at a time of its own within arithmetic and a sign": {"-(g @ 7260)", 100, "-121"},
 	}
 	d := &querytest.Downsampled{Memory: steady(t), Share: 10, Known: []aggregate.Resolution{{Millis: querytest.Hour, SamplesDropped: true}}}
 	h := aggregatedAPI(t, d)

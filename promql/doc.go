@@ -11,20 +11,13 @@
 //
 // Where there are aggregates, a query first chooses for each of its selectors
 // the coarsest resolution that answers exactly. Evaluation times, offsets and
-// ranges must be its multiples (engine/resolution.go), and buckets must tell the function
-// enough (Columns in queryable/buckets.go). The selector gets a substitution, and
-// the call above it may be replaced by one that understands buckets
-// (engine/resolution.go, queryable/rows.go); the rest of the expression
-// stays as it is. Such a Select reads buckets and samples as one series of points.
+// ranges must be its multiples (engine/resolution.go), and aggregates must hold what the function
+// needs. The selector gets a substitution, and then reads aggregates and raw samples together. Both
+// engines compute range functions from them with the same code (queryable/window.go).
 //
-// The request parameter max_source_resolution is "raw" or "0s" (samples only), a
-// duration (aggregates up to that resolution, even where they are not exact) or
-// "auto" (the same, with a fifth of the step). Where only aggregates are kept and
-// they do not fit, the answer is approximate and says so in a warning; a function
-// that needs samples there is an error. In an approximate answer, a bucket counts
-// where its last sample lies, and windows shorter than a bucket are widened to
-// one. Remote-read, federation and requests for series and labels never use
-// aggregates.
+// The request parameter max_source_resolution allows coarser aggregates, or none (engine.Limit). Where those
+// do not fit the windows, or are all that is kept, the result is approximate and has a warning.
+// Remote read, federation and requests for series and labels never use aggregates.
 //
 // A request to explain runs such a query. Its Selects record in a series.Trace
 // for each selector what they found and read, and the answer is this plan

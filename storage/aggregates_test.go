@@ -364,6 +364,33 @@ func TestAggregatesThatAreAllThatIsLeft(t *testing.T) {
 	equalWindows(t, want5, got, "after a delete")
 }
 
+func TestOnlyDroppedReturnsExistingRawSamples(t *testing.T) {
+	r := newRig(t, nil)
+	r.twoDays()
+	r.aggregate(firstDay, 1, 5*minute, true, func() {})
+	r.aggregate(firstDay+1, 1, 5*minute, false, func() {})
+	set, err := r.store.SelectAggregates(t.Context(), tenant, aggregate.Query{Query: all(), Resolution: 5 * minute, OnlyDropped: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer set.Close()
+	var samples series.Samples
+	var aggregates aggregate.Buckets
+	if !set.Next() {
+		t.Fatalf("no series: %v", set.Err())
+	}
+	if err := set.At().Read(&samples, &aggregates); err != nil {
+		t.Fatal(err)
+	}
+	var aggregated int64
+	for _, n := range aggregates.Counts {
+		aggregated += n
+	}
+	if samples.Len() != 24*60 || aggregated != 24*60 {
+		t.Errorf("got %d raw and %d aggregated samples, want one day of each", samples.Len(), aggregated)
+	}
+}
+
 // retention commits a tombstone of a rule that hides what is older than a time, and returns
 // what lifts it, as relaxing the rule does.
 func (r *rig) retention(until int64) (relax func()) {

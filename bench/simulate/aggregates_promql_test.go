@@ -81,8 +81,8 @@ var askedSeries = []labels.Labels{
 
 // Whatever is written, late too, and however rules of downsampling and retention change while
 // files are flushed and merged: PromQL answers from aggregates what the samples say that are
-// kept, and where samples were dropped, what they said. It refuses an answer, or calls it
-// approximate, only where matching samples were dropped.
+// kept, and where samples were dropped, what they said. It calls a result
+// approximate only where matching samples were dropped.
 //
 // SEEDS is how many histories there are, SEED the first of them.
 func TestPromQLByAggregates(t *testing.T) {
@@ -454,7 +454,7 @@ func (w *asked) holds() bool {
 			return q.selected(ls) && told[ls.String()].meets(q.start*1000-q.back+1, q.end*1000)
 		})
 		what := fmt.Sprintf("%s from %s to %s by %d s", q.expr, time.Unix(q.start, 0).UTC(), time.Unix(q.end, 0).UTC(), q.step)
-		if dropped && (got.status == http.StatusUnprocessableEntity || approximate) {
+		if dropped && approximate {
 			continue
 		}
 		if got.status != http.StatusOK || approximate {

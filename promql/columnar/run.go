@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/schema"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/promql/queryable"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -278,6 +279,8 @@ type Source interface {
 // Query is a whole query, with what its evaluation may use.
 type Query struct {
 	Source Source
+	// Substitutions say which selectors read aggregates. It may be nil.
+	Substitutions *queryable.Substitutions
 	// Statement is preprocessed, and is not changed.
 	Statement *parser.EvalStmt
 	Options   Options

@@ -41,8 +41,9 @@ const (
 // their rows are put out in the order of the series.
 type reading struct {
 	*Evaluator
-	found []series.Series
-	out   func(metric labels.Labels, values []float64) error
+	choice *queryable.Choice // nil if the selector reads only raw samples.
+	found  []series.Series
+	out    func(metric labels.Labels, values []float64) error
 	// Rows have no labels, as nobody looks at them: to make those of a million series
 	// takes longer than to count them.
 	unlabelled bool
@@ -62,16 +63,17 @@ type reading struct {
 // worker is one core's part of a reading.
 type worker struct {
 	*reading
-	computer computer
-	samples  series.Samples
-	reserved int64 // Bytes, for samples.
-	rows     []float64
-	metrics  []labels.Labels
+	computer    computer
+	samples     series.Samples
+	downsampled queryable.Downsampled
+	reserved    int64 // Bytes, for samples and downsampled.
+	rows        []float64
+	metrics     []labels.Labels
 }
 
 // read selects series and puts out a row for each. q says which
 // samples the rows are made of. newComputer is called once a core, by this goroutine.
-func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer func() computer, out func(labels.Labels, []float64) error) error {
+func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer func(*worker) computer, out func(labels.Labels, []float64) error) error {
 	// The last bits of an aggregate depend on the order of its series. A range query needs the same order for every part of
 	// its range, because parts are cached, and evaluated on other nodes. Counts do not depend on it, and a query that depends on
 	// the order of their groups is never divided.
@@ -83,7 +85,7 @@ func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer fu
 		return err
 	}
 	defer set.Close()
-	r := &reading{Evaluator: e, out: out, unlabelled: e.Unlabelled(n)}
+	r := &reading{Evaluator: e, choice: e.Query.Substitutions.Of(n.LabelMatchers), out: out, unlabelled: e.Unlabelled(n)}
 	r.turn = sync.NewCond(&r.mu)
 	for set.Next() {
 		if err := e.Limits.AddSeries(1); err != nil {
@@ -118,13 +120,14 @@ func portionOf(found, cores, steps int) int {
 }
 
 // share reads with several workers, of which this goroutine is one.
-func (r *reading) share(cores int, newComputer func() computer) error {
-	computers := make([]computer, cores)
-	for i := range computers {
-		computers[i] = newComputer()
+func (r *reading) share(cores int, newComputer func(*worker) computer) error {
+	workers := make([]*worker, cores)
+	for i := range workers {
+		workers[i] = &worker{reading: r}
+		workers[i].computer = newComputer(workers[i])
 	}
 	stop := func() { r.fail(nil) } // Nobody waits for its turn.
-	work.Run(cores, stop, r.Limits.Share(func(i int) { r.work(computers[i]) }))
+	work.Run(cores, stop, r.Limits.Share(func(i int) { r.work(workers[i]) }))
 	return r.err
 }
 
@@ -139,14 +142,14 @@ func (r *reading) fail(err error) {
 }
 
 // work takes portions until there is none.
-func (r *reading) work(c computer) {
+func (r *reading) work(w *worker) {
 	most := min(r.portion, len(r.found))
 	size := most * r.Grid.Steps
 	if err := r.Grow(int64(size) * 8); err != nil {
 		r.fail(err)
 		return
 	}
-	w := &worker{reading: r, computer: c, rows: make([]float64, size), metrics: make([]labels.Labels, most)}
+	w.rows, w.metrics = make([]float64, size), make([]labels.Labels, most)
 	for !r.failed.Load() {
 		p := r.next.Add(1) - 1
 		if int(p)*r.portion >= len(r.found) {
@@ -188,17 +191,25 @@ func (w *worker) compute(part []series.Series) error {
 
 // load reads the samples of a series.
 func (w *worker) load(s series.Series) error {
-	if err := s.Read(&w.samples); err != nil {
+	var n int
+	var err error
+	if w.choice != nil {
+		n, err = w.loadDownsampled(s)
+	} else {
+		err = s.Read(&w.samples)
+		n = w.samples.Len()
+	}
+	if err != nil {
 		return err
 	}
-	w.Running.Read(w.samples.Len())
-	if err := w.Limits.AddSamples(w.samples.Len()); err != nil {
+	w.Running.Read(n)
+	if err := w.Limits.AddSamples(n); err != nil {
 		return err
 	}
 	switch {
 	case w.samples.Histograms != nil:
 		return fallback("the data contains native histograms")
-	case w.samples.Len() > w.Options.MaxSamples:
+	case max(n, w.samples.Len()) > w.Options.MaxSamples:
 		return fallback("a series exceeds the query's sample limit")
 	}
 	if progress := w.Query.Progress; progress != nil {
@@ -207,7 +218,7 @@ func (w *worker) load(s series.Series) error {
 			return err
 		}
 	}
-	if more := int64(cap(w.samples.Times)+cap(w.samples.Values))*8 - w.reserved; more > 0 {
+	if more := int64(cap(w.samples.Times)+cap(w.samples.Values))*8 + w.downsampledBytes() - w.reserved; more > 0 {
 		w.reserved += more
 		return w.Grow(more)
 	}
@@ -255,7 +266,7 @@ func readCurrent(e *Evaluator, n *parser.VectorSelector, times bool, out func(la
 	if !times && e.OnlyPresence(n) {
 		q.Presence = l.Back
 	}
-	return read(e, n, q, func() computer { return newCurrentReader(l) }, func(metric labels.Labels, values []float64) error {
+	return read(e, n, q, func(*worker) computer { return newCurrentReader(l) }, func(metric labels.Labels, values []float64) error {
 		if isEmptyRow(values) {
 			return nil
 		}
@@ -286,20 +297,24 @@ func evalRangeCall(e *Evaluator, n *parser.Call, at int, out Sink) error {
 	}
 	m := n.Args[at].(*parser.MatrixSelector)
 	var readers []*windowReader
-	newReader := func() computer {
+	newReader := func(w *worker) computer { // w is nil for a subquery.
 		r := newWindowReader(places(e, m), function(), e.Done)
 		readers = append(readers, r)
-		if e.Options.UseStarts && usesStarts[n.Func.Name] {
-			return withoutStarts{r}
+		var c computer = r
+		if w != nil && w.choice != nil {
+			c = &downsampledReader{raw: r, choice: w.choice, series: &w.downsampled}
 		}
-		return r
+		if e.Options.UseStarts && usesStarts[n.Func.Name] {
+			return withoutStarts{c}
+		}
+		return c
 	}
 	c := &calledRows{
 		Evaluator: e, call: n, out: out, distinct: distinct{},
 		keepsName: n.Func.Name == "last_over_time" || n.Func.Name == "first_over_time",
 	}
 	if nested != nil {
-		if err := readSubquery(e, nested, newReader(), c); err != nil {
+		if err := readSubquery(e, nested, newReader(nil), c); err != nil {
 			return err
 		}
 		e.Warnings.Merge(warnings)
@@ -329,17 +344,17 @@ func places(e *Evaluator, n *parser.MatrixSelector) Places {
 }
 
 // withoutStarts leaves series with start timestamps to Prometheus' engine.
-type withoutStarts struct{ *windowReader }
+type withoutStarts struct{ computer }
 
 func (r withoutStarts) Compute(metric labels.Labels, s *series.Samples, values []float64) error {
 	if s.Starts != nil {
 		return fallback("the data contains start timestamps")
 	}
-	return r.windowReader.Compute(metric, s, values)
+	return r.computer.Compute(metric, s, values)
 }
 
 // readWindows reads the samples of all windows of a selector.
-func readWindows(e *Evaluator, m *parser.MatrixSelector, newReader func() computer, c *calledRows) error {
+func readWindows(e *Evaluator, m *parser.MatrixSelector, newReader func(*worker) computer, c *calledRows) error {
 	selector := m.VectorSelector.(*parser.VectorSelector)
 	first, last := e.Grid.Start, e.Grid.End
 	if selector.Timestamp != nil {

@@ -184,7 +184,8 @@ func pickInt(rng *rand.Rand, of ...int64) int64 { return of[rng.IntN(len(of))] }
 // random samples, of which random parts are aggregated, with those of samples.
 func TestAggregatesAnswerAsSamplesDo(t *testing.T) {
 	rng := seed.Rand(t)
-	plain, engines := aggregateEngine(false), []*Engine{aggregateEngine(false), aggregateEngine(true)}
+	plain, engines := aggregateEngine(false), []*Engine{aggregateEngine(false), aggregateEngine(true), aggregateEngine(false), aggregateEngine(true)}
+	engines[2].Columnar, engines[3].Columnar = true, true
 	asked, used, aligned := 0, 0, 0
 	for range 12 {
 		m := downsampledMemory(rng)
@@ -193,7 +194,7 @@ func TestAggregatesAnswerAsSamplesDo(t *testing.T) {
 			raw := queryable.New(m, series.DefaultTenant, 0)
 			q := queryable.New(d, series.DefaultTenant, 0).WithAggregates(d)
 			for range 80 {
-				a, e := randomQuestion(rng), engines[rng.IntN(2)]
+				a, e := randomQuestion(rng), engines[rng.IntN(len(engines))]
 				d.Selects.Store(0)
 				d.Buckets.Store(0)
 				want := a.query(t, t.Context(), plain, raw)

@@ -49,7 +49,7 @@ func New(opts prom.EngineOpts, concurrency int, m *Metrics) *Engine {
 		opts.Reg = prometheus.WrapRegistererWith(prometheus.Labels{"engine": "whole"}, reg)
 	}
 	m.limit.Set(float64(concurrency))
-	queryable.RegisterRowFunctions()
+	queryable.RegisterRangeFunctions()
 	registerInterrupts()
 	return &Engine{
 		prometheus: prom.NewEngine(opts),
@@ -82,7 +82,7 @@ func (e *Engine) lookback(opts prom.QueryOpts) time.Duration {
 // have none.
 func (e *Engine) substituted(q storage.Queryable) (storage.Queryable, *queryable.Substitutions) {
 	if own, ok := q.(*queryable.Queryable); ok {
-		return own.Substituted(e.options.TypedMetrics)
+		return own.Substituted()
 	}
 	return q, nil
 }
@@ -159,7 +159,9 @@ func (q *query) evaluate(ctx context.Context, running int) *prom.Result {
 	by := byColumns
 	res, left := q.columnar(ctx, running, p)
 	if left != nil {
+		restore := p.widenRanges()
 		by, res = byPrometheus, execInterruptibly(ctx, q.Query)
+		restore()
 	}
 	q.explain.evaluated(by, left)
 	q.engine.Metrics.evaluated.WithLabelValues(by).Inc()
@@ -316,22 +318,21 @@ func (q *query) Cancel() {
 // columnar evaluates the query by columns. An error, which is a *columnar.FallbackError, says why
 // Prometheus' engine must evaluate it; what was reserved was given back then.
 func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Result, error) {
-	if err := q.checkColumnar(p); err != nil {
+	if err := q.checkColumnar(); err != nil {
 		return nil, err
 	}
 	stmt := q.Query.Statement().(*parser.EvalStmt)
-	c := columnar.Query{Source: q.source.ColumnSource(), Statement: stmt, Options: q.engine.options, Cores: min(idleCores(running), limits.QueryOf(ctx).Cores())}
+	c := columnar.Query{
+		Source: q.source.ColumnSource(), Substitutions: q.substitutions, Statement: stmt, Options: q.engine.options,
+		Cores: min(idleCores(running), limits.QueryOf(ctx).Cores()),
+	}
 	c.Options.LookbackDelta = stmt.LookbackDelta
 	if err := columnar.Check(stmt.Expr, c.Options); err != nil {
 		return nil, err
 	}
 	memory := queries.ReservationOf(ctx)
 	held, again := memory.Held(), limits.QueryOf(ctx).Checkpoint()
-	answer, err := q.fromResults(ctx, stmt, func(s *parser.EvalStmt) (columnar.Answer, error) {
-		part := c
-		part.Statement = s
-		return q.runOrSplit(ctx, part)
-	})
+	answer, err := q.runColumnar(ctx, c, p)
 	var left *columnar.FallbackError
 	if errors.As(err, &left) {
 		memory.Settle(held)
@@ -345,8 +346,25 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 	return &prom.Result{Value: answer.Value, Warnings: answer.Warnings}, nil
 }
 
+var errDownsampled = errors.New("the query reads downsampled data")
+
+// runColumnar evaluates c with the help of the results cache and of other nodes, unless it reads aggregates. The choice of
+// a resolution depends on the whole range, so such a result cannot be assembled from parts.
+func (q *query) runColumnar(ctx context.Context, c columnar.Query, p *plan) (columnar.Answer, error) {
+	if p.Substitutes() {
+		q.explain.keeps(errDownsampled)
+		q.explain.notSplit(errDownsampled)
+		return runColumns(ctx, c)
+	}
+	return q.fromResults(ctx, c.Statement, func(s *parser.EvalStmt) (columnar.Answer, error) {
+		part := c
+		part.Statement = s
+		return q.runOrSplit(ctx, part)
+	})
+}
+
 // checkColumnar returns an error if the query, whatever its expression, is none for columns.
-func (q *query) checkColumnar(p *plan) error {
+func (q *query) checkColumnar() error {
 	stmt, ok := q.Query.Statement().(*parser.EvalStmt)
 	why := ""
 	switch {
@@ -358,8 +376,6 @@ func (q *query) checkColumnar(p *plan) error {
 		why = "the query may produce long labels"
 	case !plainTime(stmt.Start) || !plainTime(stmt.End):
 		why = errFarTime.Error()
-	case p.Substitutes():
-		why = "the query reads downsampled data"
 	default:
 		return nil
 	}

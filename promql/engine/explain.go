@@ -302,7 +302,7 @@ type planner struct {
 
 // node walks in the order of parser.Inspect.
 func (p *planner) node(n parser.Node) *PlanNode {
-	out := &PlanNode{Type: nodeType(n), Expr: queryable.WithoutRows(n.String())}
+	out := &PlanNode{Type: nodeType(n), Expr: n.String()}
 	switch n := n.(type) {
 	case *parser.VectorSelector:
 		p.selector(out, n)

@@ -23,8 +23,8 @@ import (
 //
 // Life story: survey finds each selector with the times at which it is
 // evaluated and the function that asks; choose takes the coarsest
-// resolution that answers exactly, or the one that a limit allows; rewrite tells the substitutions and changes the calls above a selector so that
-// they understand buckets. All of it is pure but for asking a Source which
+// resolution that answers exactly, or the one that a limit allows; newPlan tells the substitutions.
+// All of it is pure but for asking a Source which
 // resolutions there are.
 //
 // A bucket knows the times and values of its first and last sample, their number and their
@@ -38,7 +38,10 @@ import (
 // An error means that there is no answer: the samples that one would need were
 // dropped. It wraps series.ErrInvalid.
 func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.Choice, error) {
-	c := &queryable.Choice{Column: s.column, Reads: s.reads, Scale: 1}
+	c := &queryable.Choice{Reads: s.reads, Function: s.function, Lookback: s.lookback}
+	if s.matrix != nil {
+		c.Range = s.matrix.Range
+	}
 	var dropped []int64
 	for _, r := range known {
 		if r.SamplesDropped {
@@ -51,20 +54,25 @@ func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.
 		c.Why = s.samples
 	case limit.kind == limitRaw:
 		c.Why = "raw samples were requested"
+	case s.inexact != "":
+		c.Why = s.inexact
 	default:
 		take(c, s, known, dropped, limit)
 	}
-	if c.Resolution >= c.DroppedBelow {
-		combine(c, s)
-		return c, nil
+	if c.Resolution < c.DroppedBelow {
+		if !madeOf(c.DroppedBelow, dropped) {
+			c.Why = "the stored resolutions cannot be combined"
+		}
+		if s.samples != "" || limit.kind == limitRaw || !madeOf(c.DroppedBelow, dropped) {
+			return nil, &queryable.SamplesDroppedError{Expr: s.node.String(), Why: c.Why, DroppedBelow: c.DroppedBelow}
+		}
+		c.Resolution = c.DroppedBelow
+		c.Approximate = s.inexact != "" || s.grid%c.DroppedBelow != 0
+		c.OnlyDropped = c.Approximate // The request did not ask for this approximation, so raw samples are used where they exist.
 	}
-	if !madeOf(c.DroppedBelow, dropped) {
-		c.Why = "the stored resolutions cannot be combined"
+	if c.Approximate {
+		c.Reads |= aggregate.First // An aggregate may be cut anywhere after its first sample.
 	}
-	if s.samples != "" || limit.kind == limitRaw || !madeOf(c.DroppedBelow, dropped) {
-		return nil, &queryable.SamplesDroppedError{Expr: s.node.String(), Why: c.Why, DroppedBelow: c.DroppedBelow}
-	}
-	c.Resolution, c.Approximate = c.DroppedBelow, s.grid%c.DroppedBelow != 0
 	combine(c, s)
 	return c, nil
 }
@@ -113,6 +121,10 @@ var errReplaced = series.Errorf(series.ErrNotReady, "raw samples were replaced b
 
 // warning is the annotation of an approximate answer.
 func warning(c *queryable.Choice, s *selector) error {
+	if s.inexact != "" {
+		return fmt.Errorf("%w: %w: %s uses data downsampled to %s, although %s",
+			annotations.PromQLWarning, aggregate.ErrApproximate, s.node.String(), queryable.MillisText(c.Resolution), s.inexact)
+	}
 	cure := "align start, step, ranges and offsets to " + queryable.MillisText(c.Resolution)
 	if c.DroppedBelow < c.Resolution {
 		cure += ", or omit max_source_resolution"
@@ -176,15 +188,19 @@ var errFarTime = errors.New("the time range is too far from the present")
 
 // selector is one selector of a statement and what its use asks of aggregates.
 type selector struct {
-	node *parser.VectorSelector
+	node     *parser.VectorSelector
+	matrix   *parser.MatrixSelector // nil for an instant vector selector.
+	function string                 // The range function that matrix is an argument of, if any.
+	lookback int64                  // Of an instant vector selector, in milliseconds.
 	// grid is the greatest number of milliseconds that divides every time at
 	// which the selector is evaluated, less its offset, and its range. Whole
 	// buckets answer it exactly if their resolution divides grid; 0: any does.
-	grid   int64
-	column queryable.Column
-	reads  aggregate.Columns // Of the aggregates that answer it.
+	grid  int64
+	reads aggregate.Columns // Of the aggregates that answer it.
 	// samples says why it needs samples whatever the grid; "": it does not.
 	samples string
+	// inexact says why aggregates give only an approximate result whatever the grid. It is empty if they can be exact.
+	inexact string
 	// minT … maxT are the samples that the engine will ask for.
 	minT, maxT int64
 }
@@ -265,7 +281,7 @@ func (v *surveyor) subquery(n *parser.SubqueryExpr, s scope) scope {
 
 func (v *surveyor) instant(n *parser.VectorSelector, parent parser.Node, s scope) {
 	found := v.selector(n, s, v.lookback)
-	found.column, found.reads = queryable.ColumnLast, aggregate.Last
+	found.reads, found.lookback = aggregate.Last, v.lookback.Milliseconds()
 	if call, ok := parent.(*parser.Call); ok && call.Func.Name == "start_timestamp" {
 		found.samples = "start_timestamp requires raw samples"
 	}
@@ -274,18 +290,21 @@ func (v *surveyor) instant(n *parser.VectorSelector, parent parser.Node, s scope
 func (v *surveyor) matrix(n *parser.MatrixSelector, parent parser.Node, s scope) {
 	found := v.selector(n.VectorSelector.(*parser.VectorSelector), s, n.Range)
 	found.grid = gcd(found.grid, n.Range.Milliseconds())
-	call, ok := parent.(*parser.Call)
+	found.matrix, found.reads = n, aggregate.First|aggregate.Last
+	if call, ok := parent.(*parser.Call); ok {
+		found.function = call.Func.Name
+	}
+	f, exact := queryable.RangeFunctions[found.function]
+	if exact {
+		found.reads = f.Reads
+	}
 	switch {
-	case !ok:
-		found.samples = "the query returns raw samples"
-	case v.starts && (call.Func.Name == "rate" || call.Func.Name == "increase"):
-		found.samples = "start timestamps require raw samples"
-	default:
-		use, ok := queryable.Columns[call.Func.Name]
-		if !ok {
-			found.samples = call.Func.Name + " requires raw samples"
-		}
-		found.column, found.reads = use.Column, use.Reads
+	case found.function == "":
+		found.inexact = "the query returns raw samples"
+	case !exact:
+		found.inexact = found.function + " requires raw samples"
+	case v.starts && (found.function == "rate" || found.function == "increase"):
+		found.inexact = "start timestamps require raw samples"
 	}
 	if n.Range <= 0 {
 		found.samples = "the range is empty"
@@ -338,7 +357,7 @@ type plan struct {
 }
 
 // newPlan chooses what the selectors of a statement are answered from, and
-// changes it accordingly. m, which may be nil, are the query's substitutions;
+// records that in m. m, which may be nil, are the query's substitutions;
 // subqueryStep is that of subqueries that name none; starts says that start
 // timestamps count as samples of counters. counted counts selectors by what
 // answers them. It must be called once, right before the query runs: it looks at which
@@ -365,8 +384,10 @@ func newPlan(ctx context.Context, resolution Limit, s parser.Statement, m *query
 			return nil, err
 		}
 		p.choices = append(p.choices, c)
+		if c.Resolution > 0 && len(s.node.LabelMatchers) > 0 {
+			m.Chosen[s.node.LabelMatchers[0]] = c
+		}
 	}
-	rewrite(p.substitutions, stmt, p.choices)
 	return p, nil
 }
 
@@ -409,120 +430,21 @@ func (p *plan) Finish(ctx context.Context, res *prom.Result) *prom.Result {
 	return res
 }
 
-// rewrite tells m what the selectors of stmt are answered from, and changes the calls above
-// them so that they understand it. choices are in the order of parser.Inspect.
-func rewrite(m *queryable.Substitutions, stmt *parser.EvalStmt, choices []*queryable.Choice) {
-	r := rewriter{lookback: stmt.LookbackDelta, chosen: map[*parser.VectorSelector]*queryable.Choice{}}
-	parser.Inspect(stmt.Expr, func(n parser.Node, _ []parser.Node) error {
-		if s, ok := n.(*parser.VectorSelector); ok {
-			c := choices[0]
-			choices = choices[1:]
-			if c.Resolution > 0 && len(s.LabelMatchers) > 0 {
-				own := *c // Its scale is that of one selector.
-				r.chosen[s], m.Chosen[s.LabelMatchers[0]] = &own, &own
+// widenRanges prepares the statement for the Prometheus engine, and returns a function that undoes it. See
+// queryable.RegisterRangeFunctions.
+func (p *plan) widenRanges() (restore func()) {
+	set := func(rangeOf func(*queryable.Choice) time.Duration) {
+		for i, s := range p.selectors {
+			if s.matrix != nil {
+				s.matrix.Range = rangeOf(p.choices[i])
 			}
 		}
-		return nil
-	})
-	if len(r.chosen) > 0 {
-		stmt.Expr = r.expr(stmt.Expr)
 	}
-}
-
-// rewriter changes an expression in place.
-type rewriter struct {
-	lookback time.Duration
-	chosen   map[*parser.VectorSelector]*queryable.Choice
-}
-
-func (r *rewriter) expr(e parser.Expr) parser.Expr {
-	switch n := e.(type) {
-	case *parser.VectorSelector:
-		return r.instant(n)
-	case *parser.Call:
-		r.call(n)
-	case *parser.BinaryExpr:
-		n.LHS, n.RHS = r.expr(n.LHS), r.expr(n.RHS)
-	case *parser.AggregateExpr:
-		n.Expr = r.expr(n.Expr)
-		if n.Param != nil {
-			n.Param = r.expr(n.Param)
-		}
-	case *parser.UnaryExpr:
-		n.Expr = r.expr(n.Expr)
-	case *parser.ParenExpr:
-		n.Expr = r.expr(n.Expr)
-	case *parser.SubqueryExpr:
-		n.Expr = r.expr(n.Expr)
-	case *parser.StepInvariantExpr:
-		n.Expr = r.expr(n.Expr)
+	if !p.Substitutes() {
+		return func() {}
 	}
-	return e
-}
-
-func (r *rewriter) call(n *parser.Call) {
-	for i, arg := range n.Args {
-		switch a := arg.(type) {
-		case *parser.MatrixSelector:
-			r.matrixCall(n, a)
-		case *parser.VectorSelector:
-			n.Args[i] = r.instantCall(n, a)
-		default:
-			n.Args[i] = r.expr(arg)
-		}
-	}
-}
-
-func (r *rewriter) matrixCall(n *parser.Call, m *parser.MatrixSelector) {
-	c := r.chosen[m.VectorSelector.(*parser.VectorSelector)]
-	if c == nil {
-		return
-	}
-	if c.Column == queryable.ColumnRows {
-		n.Func = queryable.RowsFunction(n.Func)
-	}
-	if least := time.Duration(c.Resolution) * time.Millisecond; m.Range < least {
-		c.Scale = float64(m.Range) / float64(least)
-		m.Range = least
-	}
-}
-
-// instantCall is instant for an argument of n, which may be one of the functions
-// that look at a selector rather than at its value.
-func (r *rewriter) instantCall(n *parser.Call, s *parser.VectorSelector) parser.Expr {
-	c := r.chosen[s]
-	if c == nil || !c.Approximate {
-		return s
-	}
-	switch n.Func.Name {
-	case "timestamp":
-		n.Func = parser.Functions["ts_of_last_over_time"]
-	case "absent":
-		n.Func = parser.Functions["absent_over_time"]
-	default:
-		return r.instant(s)
-	}
-	return r.window(s, c)
-}
-
-// instant gives a selector that is answered approximately a window in which a
-// bucket ends: where the last sample of one is older than the lookback, its
-// series is still there.
-func (r *rewriter) instant(s *parser.VectorSelector) parser.Expr {
-	c := r.chosen[s]
-	if c == nil || !c.Approximate {
-		return s
-	}
-	return &parser.Call{
-		Func:     parser.Functions["last_over_time"],
-		Args:     parser.Expressions{r.window(s, c)},
-		PosRange: s.PosRange,
-	}
-}
-
-func (r *rewriter) window(s *parser.VectorSelector, c *queryable.Choice) *parser.MatrixSelector {
-	length := r.lookback + time.Duration(c.Resolution)*time.Millisecond
-	return &parser.MatrixSelector{VectorSelector: s, Range: length, EndPos: s.PosRange.End}
+	set((*queryable.Choice).Reach)
+	return func() { set(func(c *queryable.Choice) time.Duration { return c.Range }) }
 }
 
 // rawOnly allows no downsampled data.

@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"herringbone/promql/queryable"
 	"herringbone/storage/limits"
 )
 
@@ -28,7 +27,7 @@ var (
 // registerInterrupts makes every function of a range vector fail once its query has been interrupted.
 var registerInterrupts = sync.OnceFunc(func() {
 	for name, call := range prom.FunctionCalls {
-		f := parser.Functions[strings.TrimSuffix(name, queryable.RowsSuffix)]
+		f := parser.Functions[name]
 		if call == nil || f == nil || !slices.Contains(f.ArgTypes, parser.ValueTypeMatrix) {
 			continue
 		}

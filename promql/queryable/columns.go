@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 )
 
@@ -20,7 +21,8 @@ type ColumnSource struct{ querier *querier }
 // ColumnSource returns one for one query.
 func (q *Queryable) ColumnSource() *ColumnSource { return &ColumnSource{q.querier(0, 0)} }
 
-// Select returns the series of the n-th selector of a query. The caller closes the set.
+// Select returns the series of the n-th selector of a query. The caller closes the set. If the selector has a
+// substitution, each series is a DownsampledSeries.
 func (c *ColumnSource) Select(ctx context.Context, n int, query series.Query) (series.Set, error) {
 	if c.querier.trace != nil {
 		ctx = series.WithTrace(ctx, c.querier.trace(n))
@@ -28,6 +30,9 @@ func (c *ColumnSource) Select(ctx context.Context, n int, query series.Query) (s
 	tenants, err := TenantsOf(ctx, c.querier.fallback)
 	if err != nil {
 		return nil, err
+	}
+	if choice := c.querier.substitutions.Of(query.Matchers); choice != nil {
+		return c.selectAggregates(ctx, tenants, choice, query)
 	}
 	set, err := c.querier.source.Select(ctx, tenants, query)
 	if err != nil {
@@ -37,6 +42,28 @@ func (c *ColumnSource) Select(ctx context.Context, n int, query series.Query) (s
 		return nil, errors.Join(SourceError(fmt.Errorf("expanding series: %w", err)), closed(set))
 	}
 	return set, nil
+}
+
+func (c *ColumnSource) selectAggregates(ctx context.Context, t series.TenantSet, choice *Choice, q series.Query) (series.Set, error) {
+	widening := (choice.Reach() - choice.Range).Milliseconds()
+	whole := choice.wholeIntervals(series.Query{Matchers: q.Matchers, MinT: q.MinT - widening, MaxT: q.MaxT})
+	set, err := c.querier.source.SelectAggregates(ctx, t, choice.aggregateQuery(whole))
+	if err != nil {
+		return nil, SourceError(fmt.Errorf("expanding series: %w", err))
+	}
+	return downsampledSet{set}, nil
+}
+
+type downsampledSet struct{ aggregate.Set }
+
+func (s downsampledSet) At() series.Series { return DownsampledSeries{s.Set.At()} }
+
+// DownsampledSeries is a series with aggregates. Downsampled.Read reads all of it.
+type DownsampledSeries struct{ aggregate.Series }
+
+// Read implements series.Series. It returns only the raw samples.
+func (s DownsampledSeries) Read(dst *series.Samples) error {
+	return s.Series.Read(dst, &aggregate.Buckets{})
 }
 
 func closed(c io.Closer) error { return c.Close() }

@@ -4,9 +4,9 @@
 // Life story of a Select (queryable.go): a set asks the Source when it is first advanced
 // (set.go), reads one series at a time into columns that are reused, and the engine walks
 // them through an iterator (set.go; histograms: resets.go). How many samples one querier
-// may hold is bounded. A Select with a substitution (substitutions.go) reads buckets and samples as
-// one series of points instead (buckets.go), which functions on rows understand
-// (rows.go). Samples that were dropped are an error, never a shorter answer
+// may hold is bounded. A Select with a substitution (substitutions.go) reads aggregates and samples as
+// one series of points instead (buckets.go, downsampled.go), and range functions look at the aggregates
+// themselves (rangecall.go, window.go). Samples that were dropped are an error, never a shorter answer
 // (queryable.go). Remote-read takes the same series in chunks (set.go).
 //
 // Prometheus' engine cannot be asked how much memory it uses, but all that it holds comes from

@@ -68,14 +68,13 @@ func (q *Queryable) Traced(trace func(n int) *series.Trace) *Queryable {
 }
 
 // Substituted returns a Queryable for one query and its substitutions, which are
-// empty; nil if there are no aggregates. typed says that metrics have their type
-// in a label.
-func (q *Queryable) Substituted(typed bool) (*Queryable, *Substitutions) {
+// empty; nil if there are no aggregates.
+func (q *Queryable) Substituted() (*Queryable, *Substitutions) {
 	if q.source.Aggregates == nil {
 		return q, nil
 	}
 	own := *q
-	own.substitutions = &Substitutions{Source: q.source, Chosen: map[*labels.Matcher]*Choice{}, typed: typed, Fallback: q.fallback}
+	own.substitutions = &Substitutions{Source: q.source, Chosen: map[*labels.Matcher]*Choice{}, Fallback: q.fallback}
 	return &own, own.substitutions
 }
 
@@ -117,7 +116,7 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 	account := newAccount(ctx, q.use, q.selects, hints)
 	q.selects++
 	query := q.query(hints, matchers)
-	if c := q.substitutions.of(matchers); c != nil {
+	if c := q.substitutions.Of(matchers); c != nil {
 		return newBucketSet(ctx, q, q.substitutions, c, query, account)
 	}
 	query.Unsorted = !sorted && (hints == nil || hints.Step == 0) // Range queries use the order of the columnar engine.

@@ -18,18 +18,46 @@ type Choice struct {
 	// Combined is the resolution of the buckets that are made of them: as long as
 	// fit into the selector's windows.
 	Combined int64
-	Column   Column
 	Reads    aggregate.Columns
-	// Approximate: whole buckets do not fit into the selector's windows; a bucket
-	// counts where its last sample lies.
+	// Approximate is set if the windows of the selector cut intervals, or if its function needs more than aggregates hold.
 	Approximate bool
+	// OnlyDropped restricts aggregates to the series and times whose raw samples were dropped.
+	OnlyDropped bool
 	// DroppedBelow is the coarsest resolution, in milliseconds, that is all that is
 	// kept for part of the time; 0: all samples are kept.
 	DroppedBelow int64
 	// Why says, for people, why nothing coarser was chosen; "": nothing is coarser.
 	Why string
-	// Scale is what sums over a window that was widened are multiplied by.
-	Scale float64
+
+	// Function is the name of the range function that the selector is an argument of, if any.
+	Function string
+	// Range is that of a range vector selector, and 0 for an instant vector selector.
+	Range time.Duration
+	// Lookback is that of an instant vector selector in milliseconds, and 0 for a range vector selector.
+	Lookback int64
+}
+
+// Reach returns how far a range function may look back from the end of its window. See Window.WidenedStart.
+func (c *Choice) Reach() time.Duration {
+	if !c.Approximate || c.Function == "" {
+		return c.Range
+	}
+	return max(c.Range, 2*time.Duration(c.Combined)*time.Millisecond)
+}
+
+// wholeIntervals extends a query to the intervals that its range begins in and, for an approximate result, ends in.
+func (c *Choice) wholeIntervals(q series.Query) series.Query {
+	q.MinT = FloorTo(q.MinT-1, c.Combined) + 1
+	if c.Approximate {
+		q.MaxT = CeilTo(q.MaxT, c.Combined)
+	} else {
+		q.MaxT = FloorTo(q.MaxT, c.Combined)
+	}
+	return q
+}
+
+func (c *Choice) aggregateQuery(q series.Query) aggregate.Query {
+	return aggregate.Query{Query: q, Resolution: c.Combined, Coarsest: c.Resolution, Columns: c.Reads, OnlyDropped: c.OnlyDropped}
 }
 
 // From describes for people what the selector is answered from.
@@ -71,13 +99,12 @@ func MillisText(ms int64) string {
 type Substitutions struct {
 	Source Tenants
 	Chosen map[*labels.Matcher]*Choice
-	typed  bool // Metrics have their type in a label.
 
 	Fallback series.Tenant // Of contexts that carry none.
 }
 
-// of returns what was chosen for a Select, nil: samples.
-func (m *Substitutions) of(matchers []*labels.Matcher) *Choice {
+// Of returns what was chosen for a Select, nil: samples.
+func (m *Substitutions) Of(matchers []*labels.Matcher) *Choice {
 	if m == nil || len(matchers) == 0 {
 		return nil
 	}

@@ -115,8 +115,6 @@ type Downsampled struct {
 	Salt  uint64
 	Share uint64 // Of ten units, so many have aggregates.
 	Known []aggregate.Resolution
-	// droppedBefore: the samples of units that end by then were dropped.
-	droppedBefore int64
 
 	Selects, aggregated, Buckets atomic.Int64
 }
@@ -141,11 +139,11 @@ func (d *Downsampled) SelectAggregates(ctx context.Context, t series.Tenant, q a
 	return &downsampledSet{Set: set, of: d, query: q}, err
 }
 
-// covered reports whether a unit of a series has aggregates.
-func (d *Downsampled) covered(ls labels.Labels, unit int64) bool {
+// Covered reports whether a unit of a series has aggregates.
+func (d *Downsampled) Covered(ls labels.Labels, unit int64) bool {
 	h := fnv.New64a()
 	_, _ = fmt.Fprint(h, ls, unit, d.Salt)
-	return h.Sum64()%10 < d.Share || (unit+1)*Unit <= d.droppedBefore
+	return h.Sum64()%10 < d.Share
 }
 
 type downsampledSet struct {
@@ -186,7 +184,7 @@ func (s *downsampledSeries) unit(unit int64, all *series.Samples, from, to int, 
 	q := s.set.query
 	part := &series.Samples{}
 	part.AppendRange(all, from, to)
-	if !s.set.of.covered(s.Labels(), unit) || slices.ContainsFunc(part.Histograms, func(h series.Histogram) bool { return h.H != nil }) {
+	if !s.set.of.Covered(s.Labels(), unit) || slices.ContainsFunc(part.Histograms, func(h series.Histogram) bool { return h.H != nil }) {
 		first, end := part.Range(q.MinT, q.MaxT)
 		samples.AppendRange(part, first, end)
 		return

@@ -76,6 +76,8 @@ type Query struct {
 	// Coarsest bounds the resolution of aggregates that are read; 0 does not.
 	Coarsest int64
 	Columns  Columns
+	// OnlyDropped returns raw samples wherever they still exist.
+	OnlyDropped bool
 }
 
 // Uses reports whether buckets that are asked for may be made of aggregates of

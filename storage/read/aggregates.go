@@ -95,7 +95,7 @@ func (r *Reader) SelectAggregates(ctx context.Context, t series.Tenant, q aggreg
 	if q.Resolution <= 0 {
 		return nil, series.Errorf(series.ErrInvalid, "select downsampled data: resolution must be positive, got %d ms", q.Resolution)
 	}
-	set := &aggregateSet{resolution: q.Resolution, columns: q.Columns}
+	set := &aggregateSet{resolution: q.Resolution, columns: q.Columns, onlyDropped: q.OnlyDropped}
 	set.seriesSet = &seriesSet{files: r.files, query: q.Query, trace: series.TraceOf(ctx).Begin(q.Query)}
 	set.minT, set.maxT = inner(q.MinT, q.MaxT, q.Resolution)
 	if err := r.findSeries(ctx, t, q.Query, set.seriesSet, q.Uses); err != nil {
@@ -171,7 +171,7 @@ func (s *aggregateSet) chooseRanges(hits []hit) (aggregateRanges, error) {
 			if c := (aggregateRange{max(ref.MinT, s.minT), min(ref.MaxT, s.maxT), i, true}); c.minT <= c.maxT {
 				dropped = append(dropped, c)
 			}
-		default:
+		case !s.onlyDropped:
 			u := series.Unit{Day: file.Day, Days: file.Days}
 			if c := (aggregateRange{max(u.First(), s.minT), min(u.End()-1, s.maxT), i, false}); c.minT <= c.maxT {
 				kept = append(kept, c)
@@ -280,12 +280,13 @@ func (s *aggregateSet) checkRawSamplesIn(hits []hit, c aggregateRange) {
 // hits are in files of aggregates.
 type aggregateSet struct {
 	*seriesSet
-	resolution int64
-	columns    aggregate.Columns
-	minT, maxT int64             // Times of the buckets that may be used.
-	used       []aggregateRanges // By series.
-	buckets    []bucketScan      // By file, as scans.
-	originals  []manifest.Part   // Scratch of chooseRanges.
+	resolution  int64
+	columns     aggregate.Columns
+	onlyDropped bool              // Aggregates whose raw samples still exist are not used.
+	minT, maxT  int64             // Times of the buckets that may be used.
+	used        []aggregateRanges // By series.
+	buckets     []bucketScan      // By file, as scans.
+	originals   []manifest.Part   // Scratch of chooseRanges.
 }
 
 // bucketScan reads one file of aggregates for one query.

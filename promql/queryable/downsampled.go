@@ -1,0 +1,83 @@
+package queryable
+
+import (
+	"math"
+
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage/aggregate"
+	"herringbone/storage/series"
+)
+
+// This file presents the aggregates of a series as samples, for selectors and functions that know nothing of aggregates.
+
+// Downsampled holds one series of a selector that reads aggregates. No raw sample lies between the first and the last sample
+// of an aggregate.
+type Downsampled struct {
+	Samples    series.Samples
+	Aggregates aggregate.Buckets
+}
+
+// Read replaces the contents of d with s.
+func (d *Downsampled) Read(s aggregate.Series) error { return s.Read(&d.Samples, &d.Aggregates) }
+
+// NeedsSamples reports whether the series must be read again from raw samples, because aggregates that begin or end with
+// NaN in old files do not record counter resets.
+func (d *Downsampled) NeedsSamples(c *Choice) bool {
+	return c.DroppedBelow == 0 && !d.Aggregates.TellsResets()
+}
+
+var staleValue = math.Float64frombits(value.StaleNaN)
+
+// Points replaces the contents of dst with the raw samples, and with the first sample, the last sample and the staleness
+// marker of each aggregate. The first sample is omitted if c does not read it.
+func (d *Downsampled) Points(dst *series.Samples, c *Choice) {
+	dst.Reset()
+	a := &d.Aggregates
+	firsts, lasts := a.Firsts, a.Lasts
+	switch {
+	case c.Reads&aggregate.Min != 0:
+		firsts, lasts = a.Mins, a.Mins
+	case c.Reads&aggregate.Max != 0:
+		firsts, lasts = a.Maxs, a.Maxs
+	case c.Reads&aggregate.Last == 0: // Sums and counts use the points only to find the windows that are not empty.
+		lasts = make([]float64, a.Len())
+	}
+	next := 0
+	for i, count := range a.Counts {
+		at := a.LastTimes[i]
+		if count == 0 {
+			at = a.Stales[i]
+		}
+		from := next
+		for next < d.Samples.Len() && d.Samples.Times[next] < at {
+			next++
+		}
+		if from < next {
+			dst.AppendRange(&d.Samples, from, next)
+		}
+		if count > 1 && c.Reads&aggregate.First != 0 {
+			for t, every := a.FirstTimes[i], repeatEvery(a, i, c.Lookback); t < at; t += every {
+				dst.AppendFloat(t, firsts[i], 0)
+			}
+		}
+		if count > 0 {
+			dst.AppendFloat(at, lasts[i], 0)
+		}
+		if a.Stales[i] != 0 { // Range functions ignore it, but instant selectors and the resets of histograms do not.
+			dst.AppendFloat(a.Stales[i], staleValue, 0)
+		}
+	}
+	dst.AppendRange(&d.Samples, next, d.Samples.Len())
+}
+
+// repeatEvery returns how often the first sample of aggregate i is repeated, in milliseconds. An instant selector needs the
+// repetitions to see the series throughout an interval that is longer than the lookback. Extending the lookback instead
+// would keep series alive after their end. There are never many more repetitions than there were samples.
+func repeatEvery(a *aggregate.Buckets, i int, lookback int64) int64 {
+	span := a.LastTimes[i] - a.FirstTimes[i]
+	if lookback == 0 {
+		return span
+	}
+	return max(lookback, span/(a.Counts[i]-1))
+}
