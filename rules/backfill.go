@@ -68,6 +68,7 @@ type backfill struct {
 	rule  *rule
 	out   *output
 	total int
+	end   time.Time // Of the whole backfill.
 
 	evaluated, stored int // Steps.
 }
@@ -98,7 +99,7 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 	}
 	g.deletion = m.opts.Deletions()[t]
 	g.identify(groups, g.rules[n["rule"]].key)
-	b := &backfill{Manager: m, group: g, rule: newRule(&g.rules[n["rule"]]), out: newOutput()}
+	b := &backfill{Manager: m, group: g, rule: newRule(&g.rules[n["rule"]]), out: newOutput(), end: time.UnixMilli(n["end"])}
 	sc := g.schedule(m.settings.Load())
 	// A year is added and subtracted so that the arithmetic also holds in the first interval after 1970.
 	shift := (365*24*time.Hour/sc.interval + 1) * sc.interval
@@ -177,9 +178,7 @@ func (b *backfill) needsInstantQueries() bool {
 func (b *backfill) queryRange(ctx context.Context, start time.Time, steps int, step time.Duration, record func(int, promql.Vector) error) error {
 	var failed error
 	err := b.opts.Engine()(ctx, b.group.Tenant, b.rule.text, start, start.Add(time.Duration(steps)*step), step, func(v parser.Value, warnings annotations.Annotations) error {
-		if err := b.rule.accept(warnings); err != nil {
-			return err
-		}
+		b.rule.noteWarnings(warnings)
 		matrix, ok := v.(promql.Matrix)
 		if !ok {
 			return fmt.Errorf("range query returned a %s", v.Type())
@@ -217,6 +216,9 @@ func queryError(err error) error {
 func (b *backfill) write(ctx context.Context) error {
 	out := b.out
 	if b.out = newOutput(); len(out.batch.Entries) > 0 {
+		if err := b.checkNotHidden(ctx, &out.batch); err != nil {
+			return err
+		}
 		written, err := b.store(ctx, b.group, &out.batch)
 		if err == nil {
 			_, err = rejections(&written)

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/internal/work"
+	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -72,6 +73,8 @@ type Options struct {
 	MaxConcurrency int // The number of rules that are evaluated at the same time. History gets another quarter.
 	Registerer     prometheus.Registerer
 	Logger         *slog.Logger
+	// Aggregates lets a backfill check that its output will be visible. It may be nil.
+	Aggregates aggregate.Source
 }
 
 // Settings are what a reload can change.
@@ -268,7 +271,8 @@ func (m *Manager) instantQuery(g *Group, r *rule) promrules.QueryFunc {
 			default:
 				return series.Errorf(series.ErrInvalid, "rule result is not a vector or scalar")
 			}
-			return r.accept(warnings)
+			r.noteWarnings(warnings)
+			return nil
 		})
 		if err == nil {
 			err = m.checkTenant(ctx, g)

@@ -234,18 +234,22 @@ func TestBackfillOrder(t *testing.T) {
 func TestApproximateResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
+		var result parser.Value = promql.Scalar{V: 1}
 		w.engine = func(_ context.Context, _ series.Tenant, _ string, _, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
-			return use(promql.Scalar{V: 1}, annotations.New().Add(aggregate.ErrApproximate))
+			return use(result, annotations.New().Add(aggregate.ErrApproximate))
 		}
 		m, kill := w.run("{name: g, rules: [{record: r, expr: input}, {alert: A, expr: input}]}", fixedDuty{})
 		defer kill()
 		time.Sleep(2 * time.Minute)
-		if r := w.state(m).Rules; !strings.Contains(r[0].Error, "approximate") || len(r[1].Warnings) != 1 || len(r[1].Alerts) != 1 {
+		if r := w.state(m).Rules; r[0].Error != "" || len(r[0].Warnings) != 1 || len(r[1].Warnings) != 1 || len(r[1].Alerts) != 1 {
 			t.Errorf("the state is %+v", r)
 		}
 		request := httptest.NewRequest("POST", "/?file=n&rule=0&steps=20&start=0&end=600000", strings.NewReader(oneRule))
-		if err := m.serveBackfill(httptest.NewRecorder(), request, "t"); err == nil || !strings.Contains(err.Error(), "approximate") {
-			t.Errorf("backfill: %v", err)
+		synctest.Wait()
+		result = promql.Matrix{{Floats: []promql.FPoint{{T: 0, F: 1}}}}
+		res := httptest.NewRecorder()
+		if err := m.serveBackfill(res, request, "t"); err != nil || !strings.Contains(res.Body.String(), "approximate") {
+			t.Errorf("backfill: %s, %v", res.Body, err)
 		}
 	})
 }

@@ -15,21 +15,17 @@ import (
 // maxWarnings is the number of warnings that a rule retains per evaluation.
 const maxWarnings = 5
 
-// accept notes the warnings of a query. A recording rule rejects an approximate result, because its samples could not be
-// told from exact ones.
-func (r *rule) accept(warnings annotations.Annotations) error {
+// noteWarnings retains the warnings of a query, for the rules API and the web UI.
+func (r *rule) noteWarnings(warnings annotations.Annotations) {
 	for _, w := range warnings {
-		switch approximate := errors.Is(w, aggregate.ErrApproximate); {
-		case approximate && r.recording != nil:
-			return fmt.Errorf("the result is not recorded: %w (set align_evaluation_time_on_interval, interval and query_offset on the group)", w)
-		case approximate:
+		switch {
+		case errors.Is(w, aggregate.ErrApproximate):
 			r.warnings = r.warnings[:min(len(r.warnings), maxWarnings-1)] // Others must not crowd it out.
 			r.addWarning(w)
 		case !errors.Is(w, annotations.PromQLInfo):
 			r.addWarning(w)
 		}
 	}
-	return nil
 }
 
 func (r *rule) addWarning(w error) {

@@ -53,7 +53,7 @@ func (n *node) openRules() error {
 		return err
 	}
 	o := rules.Options{
-		Catalog: n.dir.Catalog, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
+		Catalog: n.dir.Catalog, Aggregates: n.store, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
 		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Address: n.cfg.Cluster.Address(), Peers: n.rulePeers.client,
 		Engine:    func() rules.QueryFunc { return n.promql.Load().Evaluate },
 		Duty:      func(name string) rules.Duty { return n.ring.Duty(name) },
