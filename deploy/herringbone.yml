@@ -80,6 +80,10 @@ query:
     max_concurrency: 20
     # How far back an instant selector looks for the latest sample. Must be greater than 0.
     lookback_delta: 5m
+    # Default for the max_source_resolution parameter: exact, step, raw, auto or a duration.
+    # With downsampling, step is recommended: long range queries then read downsampled data, and
+    # short ones stay exact. Rules ignore it.
+    max_source_resolution: exact
     # In a cluster, split a range query by time across nodes if it is expected to read at least
     # this many samples. The results are identical. With 0, this node neither splits queries nor
     # evaluates parts for other nodes.

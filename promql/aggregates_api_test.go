@@ -8,10 +8,13 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/promql/querytest"
 	"herringbone/storage/aggregate"
@@ -71,6 +74,12 @@ func TestChosenResolution(t *testing.T) {
 		"a forced resolution that fits":                  {"max_over_time(g[1h])", "3600", far, "1h", bothResolutions, "aggregates of 1h"},
 		"auto is a fifth of the step":                    {"max_over_time(g[1h])", "1501", far, "auto", bothResolutions, "aggregates of 5m, approximately (1h is coarser than max_source_resolution)"},
 		"auto with a short step":                         {"max_over_time(g[1h])", "300", far, "auto", bothResolutions, "samples (5m is coarser than max_source_resolution)"},
+		"step with the range that Grafana uses":          {"rate(c_total[20m15s])", "1200", far, "step", bothResolutions, "aggregates of 5m, approximately (times and ranges are not aligned to 1h, only to 15s)"},
+		"step with a short step":                         {"rate(c_total[1h])", "120", far, "step", bothResolutions, "samples (times and ranges are not aligned to 5m, only to 2m)"},
+		"step with a short range":                        {"rate(c_total[1m])", "3600", far, "step", bothResolutions, "samples (times and ranges are not aligned to 5m, only to 1m)"},
+		"step with a finer subquery":                     {"max_over_time(g[1h:1m])", "3600", far, "step", bothResolutions, "samples (times and ranges are not aligned to 5m, only to 1m)"},
+		"step in an instant query":                       {"max_over_time(g[1h:7m])", "", near, "step", bothResolutions, "samples (times and ranges are not aligned to 5m, only to 7m)"},
+		"step where raw samples are needed":              {"irate(c_total[1h])", "3600", far, "step", bothResolutions, "samples (irate requires raw samples)"},
 		"nothing is aggregated":                          {"max_over_time(g[1h])", "3600", far, "", nil, "samples"},
 		"samples were dropped, and it fits":              {"max_over_time(g[1h])", "300", far, "", dropped, "aggregates of 5m (times and ranges are not aligned to 1h, only to 5m)"},
 		"samples were dropped, and it does not fit":      {"max_over_time(g[1h])", "60", far, "", dropped, "aggregates of 5m, approximately (times and ranges are not aligned to 5m, only to 1m)"},
@@ -78,7 +87,7 @@ func TestChosenResolution(t *testing.T) {
 		"what is left does not go together":              {"max_over_time(g[1h])", "60", far, "", []aggregate.Resolution{{Millis: 5 * querytest.Minute, SamplesDropped: true}, {Millis: 12 * querytest.Minute, SamplesDropped: true}}, "error: the stored resolutions cannot be combined, but part of the time range only has data downsampled to 12m"},
 		"samples were dropped that the function needs":   {"stddev_over_time(g[1h])", "3600", far, "", dropped, "aggregates of 5m, approximately (stddev_over_time requires raw samples)"},
 		"samples were dropped that were asked for":       {"max_over_time(g[1h])", "3600", far, "raw", dropped, "error: g: raw samples were requested, but part of the time range only has data downsampled to 5m; query a more recent time range"},
-		"a word that is no resolution":                   {"g", "", far, "coarse", bothResolutions, `error: max_source_resolution must be a duration, "raw" or "auto"`},
+		"a word that is no resolution":                   {"g", "", far, "coarse", bothResolutions, `error: max_source_resolution must be a duration, "exact", "step", "raw" or "auto"`},
 		"a label that looks like one of ours is a label": {`g{__aggregates__="5m"}`, "", far, "", bothResolutions, "aggregates of 1h"},
 	}
 	d := &querytest.Downsampled{Memory: steady(t), Share: 10}
@@ -101,6 +110,24 @@ func TestChosenResolution(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestDefaultResolution(t *testing.T) {
+	d := &querytest.Downsampled{Memory: steady(t), Share: 10, Known: bothResolutions}
+	a := testAPI(t, d.Memory, func(o *Options) { o.Source, o.Aggregates, o.MaxSourceResolution = d, d, "step" })
+	const expr = "rate(c_total[20m15s])"
+	for parameter, want := range map[string]bool{"": true, "exact": false} {
+		w := get(a.Handler(), "/api/v1/query_range?start=7200&end=25200&step=1200&query="+expr+"&max_source_resolution="+parameter)
+		if got := strings.Contains(w.Body.String(), "approximate"); w.Code != http.StatusOK || got != want {
+			t.Errorf("max_source_resolution=%s: %d %s", parameter, w.Code, w.Body)
+		}
+	}
+	err := a.Evaluate(t.Context(), series.DefaultTenant, expr, time.Unix(7200, 0), time.Unix(25200, 0), 20*time.Minute, func(_ parser.Value, w annotations.Annotations) error {
+		return errors.Join(w.AsErrors()...)
+	})
+	if err != nil {
+		t.Errorf("the default applies to rules: %v", err)
 	}
 }
 

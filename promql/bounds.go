@@ -1,6 +1,7 @@
 package promql
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -223,7 +224,7 @@ func listsLabels(before parser.ItemType) bool {
 // the parameters that web/api/v1 would misunderstand.
 func (a *API) withResolution(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		limit, err := checkParameters(r)
+		limit, err := checkParameters(r, a.opts.MaxSourceResolution)
 		if err != nil {
 			a.respondError(w, r, http.StatusBadRequest, badData, err)
 			return
@@ -237,10 +238,10 @@ func (a *API) withResolution(next http.Handler) http.Handler {
 	})
 }
 
-func checkParameters(r *http.Request) (limit engine.Limit, err error) {
+func checkParameters(r *http.Request, defaultResolution string) (limit engine.Limit, err error) {
 	switch path := strings.TrimPrefix(r.URL.Path, "/api/v1"); path {
 	case "/query", "/query_range", "/explain":
-		if limit, err = engine.ParseLimit(r.FormValue("max_source_resolution")); err != nil {
+		if limit, err = engine.ParseLimit(cmp.Or(r.FormValue("max_source_resolution"), defaultResolution)); err != nil {
 			return limit, err
 		}
 		err = checkTimes(r, "time", "start", "end")

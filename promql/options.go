@@ -31,6 +31,8 @@ type Options struct {
 	Metadata  series.MetadataSource // nil: there is none.
 	// Aggregates answers what does not need samples. nil: there are none.
 	Aggregates aggregate.Source
+	// MaxSourceResolution applies to HTTP requests without that parameter. Empty means exact.
+	MaxSourceResolution string
 
 	// Scope returns the tenants of a request and the series that it may access. The parameters in a form body narrow those
 	// further. An error returns 400 if it wraps series.ErrInvalid, and otherwise 401. nil: all of series.DefaultTenant.
@@ -140,6 +142,9 @@ func (o *Options) Validate() error {
 	}
 	if o.MaxLength < 0 || o.MaxNodes < 0 {
 		return series.Errorf(series.ErrInvalid, "MaxLength and MaxNodes must not be negative")
+	}
+	if _, err := engine.ParseLimit(o.MaxSourceResolution); err != nil {
+		return series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	if o.Source == nil {
 		return series.Errorf(series.ErrInvalid, "no Source")

@@ -595,6 +595,9 @@ type QueryConfig struct {
 	MaxConcurrency int `yaml:"max_concurrency"`
 	// How far back an instant selector looks for the latest sample. Must be greater than 0.
 	LookbackDelta Duration `yaml:"lookback_delta"`
+	// Default for the max_source_resolution parameter: exact, step, raw, auto or a duration. With downsampling,
+	// step is recommended: long range queries then read downsampled data, and short ones stay exact. Rules ignore it.
+	MaxSourceResolution string `yaml:"max_source_resolution"`
 	// In a cluster, split a range query by time across nodes if it is expected to read at least this many
 	// samples. The results are identical. With 0, this node neither splits queries nor evaluates parts for
 	// other nodes.

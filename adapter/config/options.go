@@ -238,18 +238,19 @@ func (l LimitsConfig) checks() (list []check) {
 func defaultQueryConfig() QueryConfig {
 	o := promql.DefaultOptions()
 	return QueryConfig{
-		MemoryWait:        Duration(queries.DefaultMemoryWait),
-		MaxSamples:        o.MaxSamples,
-		MaxLength:         Size(o.MaxLength),
-		MaxNodes:          o.MaxNodes,
-		Timeout:           Duration(o.Timeout),
-		MaxConcurrency:    o.MaxConcurrency,
-		LookbackDelta:     Duration(o.LookbackDelta),
-		Columnar:          o.Columnar,
-		KeepResults:       true,
-		SplitMinSamples:   o.SplitMinSamples,
-		ReadMaxSamples:    o.ReadSampleLimit,
-		ReadMaxConcurrent: o.ReadConcurrency,
+		MemoryWait:          Duration(queries.DefaultMemoryWait),
+		MaxSamples:          o.MaxSamples,
+		MaxLength:           Size(o.MaxLength),
+		MaxNodes:            o.MaxNodes,
+		Timeout:             Duration(o.Timeout),
+		MaxConcurrency:      o.MaxConcurrency,
+		LookbackDelta:       Duration(o.LookbackDelta),
+		MaxSourceResolution: "exact",
+		Columnar:            o.Columnar,
+		KeepResults:         true,
+		SplitMinSamples:     o.SplitMinSamples,
+		ReadMaxSamples:      o.ReadSampleLimit,
+		ReadMaxConcurrent:   o.ReadConcurrency,
 	}
 }
 
@@ -273,6 +274,7 @@ func (q QueryConfig) Options() promql.Options {
 	o.Timeout = time.Duration(q.Timeout)
 	o.MaxConcurrency = q.MaxConcurrency
 	o.LookbackDelta = time.Duration(q.LookbackDelta)
+	o.MaxSourceResolution = q.MaxSourceResolution
 	o.Columnar = q.Columnar
 	o.SplitMinSamples = q.SplitMinSamples
 	o.ReadSampleLimit = q.ReadMaxSamples

@@ -110,6 +110,8 @@ func refusal(s *selector, resolution int64, limit Limit) string {
 	switch {
 	case limit.kind == limitForced && resolution > limit.millis:
 		return queryable.MillisText(resolution) + " is coarser than max_source_resolution"
+	case limit.kind == limitStep && resolution <= s.detail:
+		return ""
 	case limit.kind != limitForced && s.grid%resolution != 0:
 		return fmt.Sprintf("times and ranges are not aligned to %s, only to %s", queryable.MillisText(resolution), queryable.MillisText(s.grid))
 	}
@@ -127,7 +129,7 @@ func warning(c *queryable.Choice, s *selector) error {
 	}
 	cure := "align start, step, ranges and offsets to " + queryable.MillisText(c.Resolution)
 	if c.DroppedBelow < c.Resolution {
-		cure += ", or omit max_source_resolution"
+		cure += ", or set max_source_resolution=exact"
 	}
 	return fmt.Errorf("%w: %w: %s uses data downsampled to %s, whose intervals do not align with the query windows; %s",
 		annotations.PromQLWarning, aggregate.ErrApproximate, s.node.String(), queryable.MillisText(c.Resolution), cure)
@@ -146,15 +148,18 @@ const (
 	limitRaw                     // Samples only.
 	limitForced                  // The coarsest up to millis, exact or not.
 	limitAuto                    // As forced, with a fifth of the step.
+	limitStep                    // The coarsest that is exact, or not longer than the selector's step and range.
 )
 
-var errBadResolution = errors.New(`max_source_resolution must be a duration, "raw" or "auto"`)
+var errBadResolution = errors.New(`max_source_resolution must be a duration, "exact", "step", "raw" or "auto"`)
 
 // ParseLimit reads the parameter; "" is exact.
 func ParseLimit(text string) (Limit, error) {
 	switch text {
-	case "":
+	case "", "exact":
 		return Limit{}, nil
+	case "step":
+		return Limit{kind: limitStep}, nil
 	case "raw", "0":
 		return Limit{kind: limitRaw}, nil
 	case "auto":
@@ -171,16 +176,16 @@ func ParseLimit(text string) (Limit, error) {
 }
 
 // of is the limit for a query with that step; 0 is an instant query, for which
-// auto means exact.
+// auto and step mean exact.
 func (l Limit) of(step time.Duration) Limit {
-	if l.kind != limitAuto {
-		return l
-	}
-	if step == 0 {
-		return Limit{}
-	}
 	const points = 5 // A step, as Thanos has it.
-	return Limit{kind: limitForced, millis: step.Milliseconds() / points}
+	switch {
+	case step == 0 && (l.kind == limitAuto || l.kind == limitStep):
+		return Limit{}
+	case l.kind == limitAuto:
+		return Limit{kind: limitForced, millis: step.Milliseconds() / points}
+	}
+	return l
 }
 
 // errFarTime: the arithmetic of times would overflow.
@@ -195,8 +200,10 @@ type selector struct {
 	// grid is the greatest number of milliseconds that divides every time at
 	// which the selector is evaluated, less its offset, and its range. Whole
 	// buckets answer it exactly if their resolution divides grid; 0: any does.
-	grid  int64
-	reads aggregate.Columns // Of the aggregates that answer it.
+	grid int64
+	// detail is the shorter of the selector's range and the step at which it is evaluated, in milliseconds.
+	detail int64
+	reads  aggregate.Columns // Of the aggregates that answer it.
 	// samples says why it needs samples whatever the grid; "": it does not.
 	samples string
 	// inexact says why aggregates give only an approximate result whatever the grid. It is empty if they can be exact.
@@ -212,6 +219,7 @@ func (s *selector) query() series.Query {
 
 // scope is what a node knows of those above it.
 type scope struct {
+	step       int64 // Of the innermost subquery, or of the query.
 	times      int64 // Divides every evaluation time; see selector.grid.
 	minT, maxT int64 // The first and the last evaluation time.
 	info       bool  // Below info(), which reads as it likes.
@@ -233,7 +241,7 @@ type surveyor struct {
 // yet, in the order of parser.Inspect.
 func survey(stmt *parser.EvalStmt, subqueryStep time.Duration, starts bool) []*selector {
 	start, end, step := stmt.Start.UnixMilli(), stmt.End.UnixMilli(), stmt.Interval.Milliseconds()
-	s := scope{times: start, minT: start, maxT: end}
+	s := scope{step: step, times: start, minT: start, maxT: end}
 	if step > 0 && start+step <= end {
 		s.times = gcd(start, step)
 	}
@@ -275,7 +283,7 @@ func (v *surveyor) subquery(n *parser.SubqueryExpr, s scope) scope {
 	}
 	s.minT -= offset + n.Range.Milliseconds()
 	s.maxT -= offset
-	s.times = step.Milliseconds()
+	s.step, s.times = step.Milliseconds(), step.Milliseconds()
 	return s
 }
 
@@ -289,7 +297,7 @@ func (v *surveyor) instant(n *parser.VectorSelector, parent parser.Node, s scope
 
 func (v *surveyor) matrix(n *parser.MatrixSelector, parent parser.Node, s scope) {
 	found := v.selector(n.VectorSelector.(*parser.VectorSelector), s, n.Range)
-	found.grid = gcd(found.grid, n.Range.Milliseconds())
+	found.grid, found.detail = gcd(found.grid, n.Range.Milliseconds()), min(found.detail, n.Range.Milliseconds())
 	found.matrix, found.reads = n, aggregate.First|aggregate.Last
 	if call, ok := parent.(*parser.Call); ok {
 		found.function = call.Func.Name
@@ -318,10 +326,11 @@ func (v *surveyor) selector(n *parser.VectorSelector, s scope, back time.Duratio
 	}
 	offset := n.OriginalOffset.Milliseconds()
 	found := &selector{
-		node: n,
-		grid: gcd(s.times, offset),
-		minT: s.minT - offset - back.Milliseconds() + 1,
-		maxT: s.maxT - offset,
+		node:   n,
+		grid:   gcd(s.times, offset),
+		detail: s.step,
+		minT:   s.minT - offset - back.Milliseconds() + 1,
+		maxT:   s.maxT - offset,
 	}
 	switch {
 	case s.info:
