@@ -353,6 +353,19 @@ func TestFlushNeighbours(t *testing.T) {
 	})
 }
 
+func TestWarningOfOtherWriters(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		b.ring.warnOfOtherWriters()
+		a.crash()
+		b.deleteOrForget("x", a)
+		b.ring.warnOfOtherWriters()
+		if log := b.log.String(); strings.Count(log, "without a cluster") != 1 || !strings.Contains(log, "nodes=[a]") {
+			t.Errorf("want one warning, while node a was running:\n%s", log)
+		}
+	})
+}
+
 func TestForgetDisk(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)

@@ -297,10 +297,19 @@ func (r *Ring) Run(ctx context.Context) error {
 	case r.Shared(): // The nodes of a cluster ask each other.
 		run(func(ctx context.Context) error { return r.AnswerNeighbours(ctx, r.log, r.calls.Load().ask) })
 		if slices.Contains(r.opts.About.Roles, "ingest") {
+			r.warnOfOtherWriters()
 			run(func(ctx context.Context) error { return r.ReportAppliedDeletes(ctx, r.log, r.appliedDeletes) })
 		}
 	}
 	return g.Wait()
+}
+
+// warnOfOtherWriters is for a node that accepts writes without replication.
+func (r *Ring) warnOfOtherWriters() {
+	if others := r.OtherWriters(); len(others) > 0 {
+		r.log.Warn("other nodes accept writes into this catalog without a cluster, so queries miss their unflushed samples; "+
+			"add a cluster block to the configuration of all nodes", "nodes", others)
+	}
 }
 
 // finishMost is how long a stop waits for what other nodes have asked.

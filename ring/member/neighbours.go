@@ -77,6 +77,16 @@ func (m *Member) Unflushed() (names []string) {
 	return names
 }
 
+// OtherWriters returns the other running nodes that accept writes outside a cluster, as of the catalog's last Current.
+func (m *Member) OtherWriters() (names []string) {
+	for _, n := range m.unflushed() {
+		if n.Up && n.told.Writable {
+			names = append(names, n.name)
+		}
+	}
+	return names
+}
+
 // neighbour is a node that may have unflushed samples: one that Unflushed names, or one that is Writable.
 type neighbour struct {
 	catalog.Holder
