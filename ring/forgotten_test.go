@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -29,6 +28,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -40,6 +40,7 @@ type neighbourNode struct {
 	objects bucket.Bucket
 	disk    fullDisk
 	cutOff  atomic.Bool // From the catalog.
+	paused  bool        // It starts no loops.
 }
 
 // fullDisk can be set to create no file until one is removed.
@@ -81,7 +82,7 @@ func newNeighbours(t *testing.T) (a, b *neighbourNode) {
 }
 
 func (n *neighbourNode) open() (err error) {
-	ctx, log, o := n.t.Context(), slog.New(slog.DiscardHandler), storage.DefaultOptions()
+	ctx, log, o := n.t.Context(), slog.New(slog.NewTextHandler(&n.log, nil)), storage.DefaultOptions()
 	o.Dir, o.Node = n.dir, n.name+"-"+n.id
 	with := catalog.DefaultOptions()
 	with.Later, with.Away = true, func() error {
@@ -113,7 +114,7 @@ func (n *neighbourNode) open() (err error) {
 // run starts the node's loops, unless it is cut off: simulated time would stand still while one waits for the catalog and
 // another for its mutex. Unlike HoldNames, they release no lease when they end.
 func (n *neighbourNode) run() {
-	if n.cutOff.Load() || n.store == nil {
+	if n.cutOff.Load() || n.paused || n.store == nil {
 		return
 	}
 	if err := n.catalog.Await(n.t.Context()); err != nil {
@@ -189,6 +190,14 @@ func (n *neighbourNode) overflowRequests(other *neighbourNode) {
 	}
 	time.Sleep(3 * heartbeat)
 	n.deleteOrForget("x", other)
+}
+
+func (n *neighbourNode) hasDroppedRequests() bool {
+	missed, err := n.catalog.DeletesAfter(n.t.Context(), series.DefaultTenant, manifest.DeletePosition{})
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return missed.Incomplete[series.DefaultTenant]
 }
 
 // A node is cut off from the catalog, stops or crashes, is forgotten, and starts again with or without the catalog, while both
@@ -330,8 +339,8 @@ func TestMissedDeleteIsNotDisplaced(t *testing.T) {
 		time.Sleep(time.Minute)
 		a.expect(map[string]map[int64]float64{"kept": {1: 1}})
 		b.deleteOrForget("x", a)
-		if dropped, err := b.catalog.LastDroppedReceipt(t.Context(), series.DefaultTenant); dropped.Seq == 0 || err != nil {
-			t.Errorf("the requests are still listed after the node has applied them: %v", err)
+		if !b.hasDroppedRequests() {
+			t.Error("the requests are still listed after the node has applied them")
 		}
 	})
 }
@@ -383,8 +392,8 @@ func TestForgetDisk(t *testing.T) {
 		forget(http.StatusNoContent)
 		forget(http.StatusBadRequest)
 		b.deleteOrForget("x", a)
-		if dropped, err := b.catalog.LastDroppedReceipt(t.Context(), series.DefaultTenant); dropped.Seq == 0 || err != nil {
-			t.Errorf("the requests are still kept: %v", err)
+		if !b.hasDroppedRequests() {
+			t.Error("the requests are still kept")
 		}
 	})
 }
@@ -531,30 +540,6 @@ func (b *hookedBucket) Create(ctx context.Context, name string) (bucket.Writer, 
 		b.beforeCreate()
 	}
 	return b.Bucket.Create(ctx, name)
-}
-
-// Once the catalog has dropped a delete request that may apply to an old WAL, that is kept instead of recovered. A node's own
-// WAL is replayed in full.
-func TestOldWALNeedsAllLaterDeletes(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		a, b := newNeighbours(t)
-		_, _, dir := oldWAL(t)
-		b.append("own", 1)
-		b.deleteOrForget("a", a)
-		b.overflowRequests(a)
-		b.crash()
-		if err := b.open(); err != nil {
-			t.Fatal(err)
-		}
-		e := b.recovery(b.store)
-		if err := e.RecoverWAL(t.Context(), dir); err != nil {
-			t.Fatal(err)
-		}
-		b.expect(map[string]map[int64]float64{"own": {1: 1}})
-		if kept, _ := filepath.Glob(filepath.Join(dir, "*.kept")); len(kept) != 1 {
-			t.Errorf("kept segments: %v", kept)
-		}
-	})
 }
 
 // A restore replays a WAL against a catalog that nobody shares.

@@ -26,33 +26,34 @@ func (r *Ring) newRecovery(s *storage.Store, sink series.Sink) *oldwal.Recovery 
 	}
 }
 
-// checkpointEvery is how often the catalog's snapshot, which is in memory, is checked for deletes.
-const checkpointEvery = 200 * time.Millisecond
+// watermarkInterval is how often the catalog's snapshot, which is in memory, is checked for deletes.
+const watermarkInterval = 200 * time.Millisecond
 
-// keepCheckpoint updates the checkpoint of this node's WAL until ctx ends.
-func (r *Ring) keepCheckpoint(ctx context.Context) error {
-	tries := work.Retry{What: "writing the WAL checkpoint", First: time.Second, Most: time.Minute, Log: r.log}
-	for saved := int64(0); ; {
-		pause := checkpointEvery
-		if s := r.opts.Catalog.Snapshot(); r.opts.Catalog.Known() && s.TombstonesVersion() != saved && !r.left.Load() {
-			if err := r.writeCheckpoint(ctx, s); err == nil {
+// updateWatermark records next to this replica's WAL which deletes it has seen, until ctx ends. See oldwal.WriteWatermark.
+func (r *Ring) updateWatermark(ctx context.Context) error {
+	tries := work.Retry{What: "recording the latest delete next to the WAL", First: time.Second, Most: time.Minute, Log: r.log}
+	var saved int64 // A Snapshot.TombstonesVersion.
+	for {
+		pause := watermarkInterval
+		s := r.opts.Catalog.Snapshot()
+		outdated := r.opts.Catalog.Known() && s.TombstonesVersion() != saved
+		if outdated && !r.left.Load() {
+			if err := r.writeWatermark(ctx, s); err == nil {
 				saved = s.TombstonesVersion()
 				tries.Succeeded()
 			} else if ctx.Err() == nil {
 				pause = tries.Failed(err)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if work.Sleep(ctx, pause) != nil {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }
 
-func (r *Ring) writeCheckpoint(ctx context.Context, s *manifest.Snapshot) error {
-	if _, err := r.Confirm(ctx); err != nil {
+func (r *Ring) writeWatermark(ctx context.Context, s *manifest.Snapshot) error {
+	if _, err := r.Confirm(ctx); err != nil { // It still has its slot, so it had it when the snapshot was taken.
 		return err
 	}
-	return oldwal.WriteCheckpoint(ctx, r.opts.Catalog, s, r.opts.Dir, r.self.Shard)
+	return oldwal.WriteWatermark(ctx, r.opts.Catalog, s, r.opts.Dir, r.self.Shard)
 }

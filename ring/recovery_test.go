@@ -321,7 +321,7 @@ func TestRecoveryKeepsWhatItDoesNotRestore(t *testing.T) {
 }
 
 // A catalog that was restored uses version numbers again. Its new deletes still apply to an old WAL.
-func TestCheckpointAheadOfRestoredCatalog(t *testing.T) {
+func TestWatermarkAheadOfRestoredCatalog(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e, n, dir := oldWAL(t)
 		text, err := json.Marshal(map[string]int{"format": 1, "catalog_version": 1000, "last_delete": 1})

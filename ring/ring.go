@@ -293,7 +293,7 @@ func (r *Ring) Run(ctx context.Context) error {
 		run(r.gossip.run)
 		run(r.router.run)
 		run(r.addStableShards)
-		run(r.keepCheckpoint)
+		run(r.updateWatermark)
 	case r.Shared(): // The nodes of a cluster ask each other.
 		run(func(ctx context.Context) error { return r.AnswerNeighbours(ctx, r.log, r.calls.Load().ask) })
 		if slices.Contains(r.opts.About.Roles, "ingest") {

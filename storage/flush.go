@@ -398,6 +398,9 @@ func (s *Store) flush(ctx context.Context, g *generation) (err error) {
 	if err := s.catalog.StoreMetadata(ctx); err != nil { // It goes with the segment.
 		return err
 	}
+	if err := s.keepWithheld(g); err != nil {
+		return err
+	}
 	var counted samplesByDay
 	frames := g.frames() // First, because a read may still add some.
 	files, err := s.writeFiles(ctx, g, &counted)

@@ -3,8 +3,8 @@ package storage
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -12,11 +12,20 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
+	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 )
 
-// A delete makes Neighbours flush first, but not those that were forgotten or had stopped cleanly. Such a node applies the delete
-// itself, by reading its WAL again. See "Missed deletes" in wal/FORMAT.md.
+// A delete makes Neighbours flush first, but not those that were forgotten or had stopped cleanly. Such a node applies the
+// delete itself:
+//
+//  1. Before each read and flush, it checks the catalog for deletes that it did not flush for (checkDeletes).
+//  2. If there is one, it drops its memory, and fails reads until it has flushed (applyMissedDeletes).
+//  3. The flush reads the WAL again, without the deleted samples (missedDeletes). If the catalog no longer lists all of a
+//     tenant's requests, it leaves out all of that tenant's samples, and keeps a copy of the segment (keepWithheld).
+//  4. The commit fails if another delete has arrived in the meantime (knownDeletes).
+//
+// A start begins at step 3. See also "Missed deletes" in wal/FORMAT.md.
 
 // deleteTracker tells the deletes that this process has flushed for from those that it has missed.
 type deleteTracker struct {
@@ -126,7 +135,8 @@ func (s *Store) applyMissedDeletes(ctx context.Context) error {
 	return err
 }
 
-// AppliedDeletes returns a catalog version up to which this node's WAL needs no delete request, or 0.
+// AppliedDeletes returns a catalog version up to which this node's WAL needs no delete request, or 0. The node reports it
+// to the catalog, and missedDeletes relies on that report after a restart.
 func (s *Store) AppliedDeletes() int64 {
 	checked := s.deletes.version()
 	view, err := s.View() // It fails until the generations from before that version have been flushed.
@@ -137,10 +147,10 @@ func (s *Store) AppliedDeletes() int64 {
 	return checked
 }
 
-// hasDeletedSeries reports whether missed deletes have removed samples. Memory still has their labels, so it must not be queried.
+// hasDeletedSeries reports whether samples were left out for missed deletes. Memory still has their labels, so it must not be queried.
 func (g *generation) hasDeletedSeries() bool {
 	d := g.reader.Load().Deletes
-	return d != nil && len(d.Removed) > 0
+	return d != nil && (len(d.Removed) > 0 || d.Withheld > 0)
 }
 
 // knownDeletes returns the deletes that the flush of a generation does not undo, or nil if it cannot undo any.
@@ -153,26 +163,40 @@ func (s *Store) knownDeletes(g *generation) *manifest.KnownDeletes {
 	return known
 }
 
-// deletesSince returns the deletes that may apply to frames of some tenants, written at or after a time, or nil.
-func (s *Store) deletesSince(ctx context.Context, written int64, tenants []*head.Tenant) (*head.Deletes, error) {
-	if written == math.MaxInt64 {
+// missedDeletes returns what to leave out of a segment of this node's WAL, or nil.
+func (s *Store) missedDeletes(ctx context.Context, stamps head.EarliestStamp) (*head.Deletes, error) {
+	position, stamped := stamps.Position()
+	if !stamped { // A replica, a node with its own catalog, or a version before 0.5.0 wrote it.
 		return nil, nil
 	}
-	list, err := s.catalog.ReceiptsSince(ctx, written)
+	// A segment outlives the deletes that match nothing in it, and the catalog may drop those once the node has reported
+	// them as applied. They must not make the list incomplete.
+	applied, err := s.catalog.AppliedDeletes(ctx, s.opts.Node)
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range tenants {
-		dropped, err := s.catalog.LastDroppedReceipt(ctx, m.ID)
-		if err != nil {
-			return nil, err
-		}
-		if dropped.Created >= written { // The node may well have flushed for them, so its samples must stay.
-			s.log.Warn("some delete requests since this WAL segment was written are no longer listed; if this node has missed them, their samples reappear",
-				"tenant", m.ID, "since", time.UnixMilli(written).UTC())
-		}
+	position.Version = max(position.Version, applied)
+	missed, err := s.catalog.DeletesAfter(ctx, "", position)
+	if err != nil {
+		return nil, err
 	}
-	return head.NewDeletes(slices.DeleteFunc(list, s.deletes.known().FlushedFor)), nil
+	if s.opts.FromBackup {
+		missed.Incomplete = nil
+	}
+	requests := slices.DeleteFunc(missed.Requests, s.deletes.known().FlushedFor)
+	return head.NewDeletes(requests, missed.Incomplete), nil
+}
+
+// keepWithheld saves the segment of a generation that is about to be flushed, if samples were withheld from it.
+func (s *Store) keepWithheld(g *generation) error {
+	d := g.reader.Load().Deletes
+	if d == nil || d.Withheld == 0 {
+		return nil
+	}
+	if err := oldwal.Withhold(s.fs, s.log, s.opts.Dir, s.walDir(), g.seq, d.Withheld); err != nil {
+		return fmt.Errorf("keep a copy of the segment, because its samples may have been deleted: %w", err)
+	}
+	return nil
 }
 
 // reportDeleted logs what the deletes have removed from a segment, and drops the series of erased tenants from memory.

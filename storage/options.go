@@ -21,6 +21,9 @@ type Options struct {
 	// ReadOnly: appends are refused, and no log is written. What is in one that is there is
 	// replayed and flushed.
 	ReadOnly bool
+	// FromBackup means that the WAL was assembled from those of a restore point. The deletes up to that point had flushed
+	// these nodes, so no samples are withheld for requests that the catalog no longer lists.
+	FromBackup bool
 	// GenerationBytes and GenerationBytesPerSeries say at how much memory a
 	// generation is frozen and flushed: the first, and the second for each known
 	// series. Its WAL gets the second twice. At most MaxFrozen more generations wait for their flush.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"path/filepath"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -259,15 +258,17 @@ func (s *Store) readBack(ctx context.Context, g *generation) error {
 
 // readSegment adds what is in a segment to m, the generation of r, without the samples of missed deletes.
 func (s *Store) readSegment(ctx context.Context, m *head.Generation, newest bool, r *head.RecordReader) error {
-	seq, written := m.Number, int64(math.MaxInt64)
+	seq := m.Number
+	var stamps head.EarliestStamp
 	report, err := wal.Replay(s.fs, s.walDir(), seq, newest, func(frame []byte) error {
-		written = min(written, head.WriteTime(frame))
+		stamps.Add(frame)
 		return r.Definitions(frame)
 	})
 	if err != nil {
 		return err
 	}
-	if r.Deletes, err = s.deletesSince(ctx, written, m.Tenants()); err != nil {
+	r.Deletes, err = s.missedDeletes(ctx, stamps)
+	if err != nil {
 		return err
 	}
 	if _, err := wal.Replay(s.fs, s.walDir(), seq, newest, r.Samples); err != nil {

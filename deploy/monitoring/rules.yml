@@ -112,6 +112,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found corrupt WAL records at startup."
           runbook: docs/runbook.md#herringbonelogdamaged
+      - alert: HerringboneWALSegmentsKept
+        expr: herringbone_wal_kept_segments > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} has kept old WAL segments with data that it could not safely restore."
+          runbook: docs/runbook.md#herringbonewalsegmentskept
       - alert: HerringboneTooManySeries
         expr: herringbone_storage_memory_pressure > 1
         for: 1h

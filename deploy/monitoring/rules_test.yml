@@ -22,6 +22,7 @@ tests:
       - { series: 'herringbone_wal_sync_duration_seconds_bucket{job="herringbone",instance="a:9201",le="+Inf"}', values: '0+100x600' }
       - { series: 'herringbone_storage_wal_damaged_records_total{job="herringbone",instance="a:9201"}', values: '0x600' }
       - { series: 'herringbone_storage_wal_orphan_samples_total{job="herringbone",instance="a:9201"}', values: '0x600' }
+      - { series: 'herringbone_wal_kept_segments{job="herringbone",instance="a:9201"}', values: '0x600' }
       - { series: 'herringbone_storage_memory_pressure{job="herringbone",instance="a:9201"}', values: '0.9x600' }
       - { series: 'herringbone_disk_size_bytes{job="herringbone",instance="a:9201"}', values: '1000x600' }
       - { series: 'herringbone_disk_free_bytes{job="herringbone",instance="a:9201"}', values: '500-0.1x600' }
@@ -59,6 +60,8 @@ tests:
       - { alertname: HerringboneLogSlow, eval_time: 9h }
       - { alertname: HerringboneLogDamaged, eval_time: 1h50m }
       - { alertname: HerringboneLogDamaged, eval_time: 9h }
+      - { alertname: HerringboneWALSegmentsKept, eval_time: 1h50m }
+      - { alertname: HerringboneWALSegmentsKept, eval_time: 9h }
       - { alertname: HerringboneTooManySeries, eval_time: 1h50m }
       - { alertname: HerringboneTooManySeries, eval_time: 9h }
       - { alertname: HerringboneDiskFull, eval_time: 1h50m }
@@ -228,6 +231,21 @@ tests:
             exp_annotations:
               summary: "a:9201 found corrupt WAL records at startup."
               runbook: docs/runbook.md#herringbonelogdamaged
+
+  - name: HerringboneWALSegmentsKept
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_wal_kept_segments{job="herringbone",instance="a:9201"}', values: '0x5 1x10 0x10' }
+    alert_rule_test:
+      - { alertname: HerringboneWALSegmentsKept, eval_time: 5m }
+      - alertname: HerringboneWALSegmentsKept
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "a:9201 has kept old WAL segments with data that it could not safely restore."
+              runbook: docs/runbook.md#herringbonewalsegmentskept
+      - { alertname: HerringboneWALSegmentsKept, eval_time: 20m }
 
   - name: HerringboneTooManySeries
     interval: 1m

@@ -178,6 +178,7 @@ func (st *stage) run(ctx context.Context, pick func(*manifest.Snapshot) map[stri
 	}
 	o := storage.DefaultOptions()
 	o.Dir, o.Node = st.dir, "restore-"+rand.Text()
+	o.FromBackup = true
 	if st.templates != nil {
 		if o.Templates, err = st.templates(ctx, c); err != nil {
 			return fmt.Errorf("read the tenant settings: %w", err)

@@ -67,6 +67,21 @@ func (c *Catalog) ReportAppliedDeletes(ctx context.Context, node string, version
 	return nil
 }
 
+// AppliedDeletes returns the version of a node's last report, or 0. Expiry only ends the catalog's promise to keep later
+// requests: the node's WAL still needs none of the earlier ones.
+func (c *Catalog) AppliedDeletes(ctx context.Context, node string) (version int64, err error) {
+	err = c.look(ctx, func(t *transaction) error {
+		reports, err := readAppliedDeletes(ctx, t)
+		for _, r := range reports {
+			if r.node == node {
+				version = r.Version
+			}
+		}
+		return err
+	})
+	return version, err
+}
+
 // ForgetAppliedDeletes stops keeping requests for a node, and reports whether any were kept for it.
 func (c *Catalog) ForgetAppliedDeletes(ctx context.Context, node string) (found bool, err error) {
 	err = c.marked(ctx, func(t *transaction) error {

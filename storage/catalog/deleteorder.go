@@ -25,8 +25,18 @@ func checkDeletes(ctx context.Context, t *transaction, k *KnownDeletes) error {
 	if k == nil {
 		return nil
 	}
-	if state, err := readTombstonesState(ctx, t); err != nil || state.Version <= k.Through {
+	state, err := readTombstonesState(ctx, t)
+	if err != nil || state.Version <= k.Through {
 		return err
+	}
+	dropped, err := readAllDropped(ctx, t)
+	if err != nil {
+		return err
+	}
+	for _, last := range dropped {
+		if last.Seq > k.Through { // The request is gone, so nothing shows that it was known.
+			return ErrUnknownDelete
+		}
 	}
 	return eachTombstone(ctx, t, func(request *Tombstone, err error) error {
 		if err != nil || k.FlushedFor(*request) {
@@ -36,9 +46,33 @@ func checkDeletes(ctx context.Context, t *transaction, k *KnownDeletes) error {
 	}, `WHERE cause = ? AND seq > ?`, string(manifest.Deleted), k.Through)
 }
 
-// ReceiptsSince returns the delete requests that were created at or after a time in Unix milliseconds.
-func (c *Catalog) ReceiptsSince(ctx context.Context, created int64) ([]Tombstone, error) {
-	return c.receipts(ctx, `WHERE cause = ? AND created >= ?`, string(manifest.Deleted), created)
+// DeletesAfter returns the delete requests that apply to the samples at a position, and whether that list is complete.
+// The tenant "" selects all tenants. Every WAL that may have missed a delete is read with this list.
+func (c *Catalog) DeletesAfter(ctx context.Context, tenant series.Tenant, p manifest.DeletePosition) (missed manifest.MissedDeletes, err error) {
+	// One transaction reads both, so a request that is being dropped is seen as either listed or dropped.
+	err = c.look(ctx, func(t *transaction) error {
+		dropped, err := readAllDropped(ctx, t)
+		if err != nil {
+			return err
+		}
+		missed = manifest.MissedDeletes{Incomplete: map[series.Tenant]bool{}}
+		for of, last := range dropped {
+			selected := tenant == "" || of == tenant
+			if selected && last.mayFollow(p) {
+				missed.Incomplete[of] = true
+			}
+		}
+		return eachTombstone(ctx, t, func(request *Tombstone, err error) error {
+			if err == nil && p.Precedes(request.Seq, request.Created) {
+				missed.Requests = append(missed.Requests, *request)
+			}
+			return err
+		}, `WHERE cause = ? AND ? IN ('', tenant) AND (seq > ? OR created >= ?)`, string(manifest.Deleted), string(tenant), p.Version, p.Time)
+	})
+	if err != nil {
+		return manifest.MissedDeletes{}, fmt.Errorf("list missed delete requests: %w", err)
+	}
+	return missed, nil
 }
 
 // withoutErased returns the metadata that no later erasure of its tenant covers. A node that missed one may still have some waiting.

@@ -7,51 +7,73 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
-// droppedPrefix is followed by a tenant, and names the bucket property with its LastDroppedReceipt.
+// droppedPrefix is followed by a tenant, and names the bucket property with its droppedReceipts.
 const droppedPrefix = "dropped-receipts/"
 
-// Dropped has the highest Seq and Created of some delete requests.
-type Dropped struct {
+// droppedReceipts has the highest Seq and Created of the delete requests of a tenant that are no longer listed.
+type droppedReceipts struct {
 	Seq     int64 `json:"seq"`
 	Created int64 `json:"created"`
 }
 
-func (d Dropped) and(o Dropped) Dropped { return Dropped{max(d.Seq, o.Seq), max(d.Created, o.Created)} }
-
-// LastDroppedReceipt describes the delete requests of a tenant that Receipts no longer lists. It is zero if there are none.
-func (c *Catalog) LastDroppedReceipt(ctx context.Context, tenant series.Tenant) (d Dropped, err error) {
-	err = c.look(ctx, func(t *transaction) error {
-		d, err = readLastDropped(ctx, t, string(tenant))
-		return err
-	})
-	return d, err
+func (d droppedReceipts) and(o droppedReceipts) droppedReceipts {
+	return droppedReceipts{max(d.Seq, o.Seq), max(d.Created, o.Created)}
 }
 
-func readLastDropped(ctx context.Context, t *transaction, tenant string) (d Dropped, err error) {
+// mayFollow reports whether one of the requests may apply to the samples at a position.
+func (d droppedReceipts) mayFollow(p manifest.DeletePosition) bool {
+	if p.Time == 0 { // No request was listed when the position was taken. Those dropped before must not count as later.
+		return d.Seq > p.Version
+	}
+	return p.Precedes(d.Seq, d.Created)
+}
+
+// readAllDropped returns the tenants that have dropped requests.
+func readAllDropped(ctx context.Context, t *transaction) (map[series.Tenant]droppedReceipts, error) {
+	all := map[series.Tenant]droppedReceipts{}
+	err := each(ctx, t, "dropped delete requests", func(row scanner) error {
+		var name, text string
+		if err := row.Scan(&name, &text); err != nil {
+			return err
+		}
+		tenant := strings.TrimPrefix(name, droppedPrefix)
+		d, err := parseDropped(tenant, text)
+		all[series.Tenant(tenant)] = d
+		return err
+	}, `SELECT name, value FROM bucket WHERE name LIKE ?`, droppedPrefix+"%")
+	return all, err
+}
+
+func readLastDropped(ctx context.Context, t *transaction, tenant string) (droppedReceipts, error) {
 	text, err := readBucketProperty(ctx, t, droppedPrefix+tenant)
 	if err != nil {
-		return d, err
+		return droppedReceipts{}, err
 	}
+	return parseDropped(tenant, text)
+}
+
+func parseDropped(tenant, text string) (d droppedReceipts, err error) {
 	if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &d); err != nil {
 		return d, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s%s: %w", droppedPrefix, tenant, err)
 	}
 	return d, nil
 }
 
-// dropTombstones removes the tombstones whose IDs a query returns, and updates LastDroppedReceipt.
+// dropTombstones removes the tombstones whose IDs a query returns, and updates their tenants' droppedReceipts.
 func dropTombstones(ctx context.Context, t *transaction, ids string, args ...any) error {
-	last := map[string]Dropped{} // By tenant.
+	last := map[string]droppedReceipts{} // By tenant.
 	err := each(ctx, t, "old tombstones", func(row scanner) error {
 		var tenant, cause string
-		var d Dropped
+		var d droppedReceipts
 		err := row.Scan(&tenant, &cause, &d.Seq, &d.Created)
 		if cause != string(manifest.Deleted) {
-			d = Dropped{}
+			d = droppedReceipts{}
 		}
 		last[tenant] = last[tenant].and(d)
 		return err
@@ -70,7 +92,7 @@ func dropTombstones(ctx context.Context, t *transaction, ids string, args ...any
 	return nil
 }
 
-func raiseLastDropped(ctx context.Context, t *transaction, tenant string, d Dropped) error {
+func raiseLastDropped(ctx context.Context, t *transaction, tenant string, d droppedReceipts) error {
 	before, err := readLastDropped(ctx, t, tenant)
 	if err != nil || before.and(d) == before {
 		return err

@@ -1984,7 +1984,9 @@ func boundedReceipts(t *testing.T, open Open) {
 	commit(t, c, lay("first", effective, other, tombstone("pending", "m")))
 	commit(t, c, Edit{Token: "second", Lift: []string{"effective", "other"}})
 	for _, id := range []string{"1", "2", "3", "4"} {
-		commit(t, c, lay("add"+id, tombstone(id, strings.Repeat("x", maxReceiptBytes/2))))
+		request := tombstone(id, strings.Repeat("x", maxReceiptBytes/2))
+		request.Created = 1000
+		commit(t, c, lay("add"+id, request))
 		commit(t, c, Edit{Token: "lift" + id, Lift: []string{id}})
 	}
 	for id, want := range map[string]error{"effective": nil, "other": nil, "pending": nil, "1": ErrUnknown, "2": ErrUnknown, "3": nil, "4": nil} {
@@ -1993,9 +1995,28 @@ func boundedReceipts(t *testing.T, open Open) {
 		}
 	}
 	third, err := c.Receipt(t.Context(), "3")
-	for tenant, want := range map[series.Tenant]int64{"default": third.Seq - 2, "other": 0} {
-		if got, e := c.LastDroppedReceipt(t.Context(), tenant); got.Seq != want || errors.Join(err, e) != nil {
-			t.Errorf("the last dropped request of %s is %+v, want %d: %v", tenant, got, want, errors.Join(err, e))
+	if err != nil {
+		t.Fatal(err)
+	}
+	lastDropped, at := third.Seq-2, third.Created
+	for name, test := range map[string]struct {
+		tenant   series.Tenant
+		position manifest.DeletePosition
+		complete bool
+	}{
+		"unknown position":                   {"default", manifest.DeletePosition{}, false},
+		"another tenant":                     {"other", manifest.DeletePosition{}, true},
+		"before the dropped request":         {"default", manifest.DeletePosition{Version: lastDropped - 1, Time: at}, false},
+		"after the dropped request":          {"default", manifest.DeletePosition{Version: lastDropped, Time: at}, true},
+		"taken while no request was listed":  {"default", manifest.DeletePosition{Version: lastDropped}, true},
+		"from before a catalog restore":      {"default", manifest.DeletePosition{Version: 1000, Time: 1}, false},
+		"written before the dropped request": {"default", manifest.DeletePosition{Time: 1, Exact: true}, false},
+		"written later, without the catalog": {"default", manifest.DeletePosition{Time: at + 1, Exact: true}, true},
+		"written later, with a slow clock":   {"default", manifest.DeletePosition{Version: lastDropped, Time: 1, Exact: true}, true},
+	} {
+		missed, err := c.DeletesAfter(t.Context(), test.tenant, test.position)
+		if complete := len(missed.Incomplete) == 0; complete != test.complete || err != nil {
+			t.Errorf("%s: complete is %t, want %t: %v", name, complete, test.complete, err)
 		}
 	}
 	wantSound(t, c)
@@ -2083,8 +2104,12 @@ func forgottenReceipts(t *testing.T, open Open) {
 	if _, err := c.Receipt(t.Context(), "a"); !errors.Is(err, ErrUnknown) {
 		t.Fatalf("an older one: %v", err)
 	}
-	if last, err := c.LastDroppedReceipt(t.Context(), "default"); last.Seq == 0 || err != nil {
+	if missed, err := c.DeletesAfter(t.Context(), "default", manifest.DeletePosition{}); !missed.Incomplete["default"] || err != nil {
 		t.Errorf("the dropped request was not recorded: %v", err)
+	}
+	flushed := map[string]time.Time{"b": now, "c": now, "d": now}
+	if err := c.CheckDeletes(t.Context(), &KnownDeletes{Flushed: flushed}); !errors.Is(err, ErrUnknownDelete) {
+		t.Errorf("a node that knows all requests but the dropped one: %v", err)
 	}
 	if err := behind.Refresh(t.Context()); err != nil {
 		t.Fatal(err)

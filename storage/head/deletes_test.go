@@ -22,7 +22,7 @@ func TestDeletesFindTheRequestsOfASeries(t *testing.T) {
 			list[i].Matchers = append(list[i].Matchers, labels.MustNewMatcher(labels.MatchType(r.IntN(4)), pick("a", "b", "c"), pick("", "1", "2")))
 		}
 	}
-	d := NewDeletes(list)
+	d := NewDeletes(list, nil)
 	for range 50 {
 		ls := labels.NewBuilder(labels.EmptyLabels()).Set("a", pick("", "1", "2")).Set("b", pick("", "1", "2")).Set("c", pick("1", "3")).Labels()
 		got := d.matching("x", ls)

@@ -2,7 +2,6 @@ package oldwal
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 
@@ -14,100 +13,116 @@ import (
 	"herringbone/storage/series"
 )
 
-// difference is what an old WAL has and the cluster does not, leaving out what was deleted.
+// Both comparisons in this file query the store first and list the deletes second. In the other order, the samples of a
+// delete in between would be neither in the store nor covered by the list, and would look as if they were missing.
+
+// metric is the series of a segment that have one tenant and metric name.
+type metric struct {
+	tenant series.Tenant
+	name   string
+	series []*head.Chunks
+}
+
+func (m metric) matchers() []*labels.Matcher {
+	return []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, m.name)}
+}
+
+// difference is what a segment has and the store does not, apart from what was deleted.
 type difference struct {
-	missing series.Batch
-	unrestored
+	missing series.Batch // Safe to write.
+	left    unrestored
 }
 
 func seriesKey(ls labels.Labels) string { return string(series.AppendKey(nil, ls)) }
 
-// compare compares some series of a metric with the cluster.
-func (w *walRecovery) compare(ctx context.Context, t series.Tenant, name string, list []*head.Chunks) (*difference, error) {
-	left, q := map[string]*head.Chunks{}, series.Query{MinT: math.MaxInt64, MaxT: math.MinInt64}
-	for _, s := range list {
-		if minT, maxT, ok := s.TimeRange(); ok {
-			left[seriesKey(s.Labels())] = s
+// compare compares the samples and exemplars of a metric with those in the store.
+func (s *segmentRecovery) compare(ctx context.Context, m metric) (d difference, err error) {
+	d, err = s.compareSamples(ctx, m)
+	if err != nil {
+		return d, err
+	}
+	d.left.exemplars, err = s.countMissingExemplars(ctx, m)
+	return d, err
+}
+
+func (s *segmentRecovery) compareSamples(ctx context.Context, m metric) (d difference, err error) {
+	unmatched := map[string]*head.Chunks{} // By key: the series that the store has not returned yet.
+	q := series.Query{Matchers: m.matchers(), MinT: math.MaxInt64, MaxT: math.MinInt64}
+	for _, chunks := range m.series {
+		if minT, maxT, ok := chunks.TimeRange(); ok {
+			unmatched[seriesKey(chunks.Labels())] = chunks
 			q.MinT, q.MaxT = min(q.MinT, minT), max(q.MaxT, maxT)
 		}
 	}
-	q.Matchers = []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, name)}
-	var d difference
-	var err error
-	if d.exemplars, err = w.missingExemplars(ctx, t, q.Matchers, list); err != nil || len(left) == 0 {
-		return &d, err
+	if len(unmatched) == 0 {
+		return d, nil
 	}
-	set, err := w.Source.Select(ctx, t, q)
+	set, err := s.Source.Select(ctx, m.tenant, q)
 	if err != nil {
-		return nil, err
+		return d, err
 	}
 	defer set.Close()
-	deleted, err := w.deletes(ctx, t)
+	missed, err := s.Catalog.DeletesAfter(ctx, m.tenant, s.position)
 	if err != nil {
-		return nil, err
+		return d, err
 	}
-	var there series.Samples
+	var stored series.Samples
 	for set.Next() {
 		key := seriesKey(set.At().Labels())
-		s := left[key]
-		if s == nil {
+		chunks := unmatched[key]
+		if chunks == nil {
 			continue
 		}
-		if err := set.At().Read(&there); err != nil {
-			return nil, err
+		if err := set.At().Read(&stored); err != nil {
+			return d, err
 		}
-		d.add(key, s, &there, deleted)
-		delete(left, key)
+		d.add(key, chunks, &stored, missed.Requests)
+		delete(unmatched, key)
 	}
-	for key, s := range left {
-		d.add(key, s, &series.Samples{}, deleted)
+	for key, chunks := range unmatched {
+		d.add(key, chunks, &series.Samples{}, missed.Requests)
 	}
-	dropped, err := w.Catalog.LastDroppedReceipt(ctx, t) // After the deletes, so that none is missed in between.
-	if dropped.Seq > w.known.CatalogVersion {
-		d.unchecked, d.missing = len(d.missing.Samples)+len(d.missing.Histograms), series.Batch{}
+	if missed.Incomplete[m.tenant] && !s.approved { // Any of the gaps may be the work of an unlisted delete.
+		d.left.withheld = len(d.missing.Samples) + len(d.missing.Histograms)
+		d.missing = series.Batch{}
 	}
-	return &d, errors.Join(err, set.Err())
-}
-
-// deletes returns the deletes that apply to the WAL. Call it after a query, not before: otherwise the
-// samples of a delete in between would look as if they were missing.
-func (w *walRecovery) deletes(ctx context.Context, t series.Tenant) ([]manifest.Tombstone, error) {
-	all, err := w.Catalog.Receipts(ctx, t, math.MaxInt32)
-	return slices.DeleteFunc(all, w.known.covers), err
+	return d, set.Err()
 }
 
 // deletedTimes returns a function that reports whether a timestamp of a series was deleted.
-func deletedTimes(deleted []manifest.Tombstone, ls labels.Labels) func(at int64) bool {
-	deleted = slices.DeleteFunc(slices.Clone(deleted), func(t manifest.Tombstone) bool { return !t.HidesSeries(ls) })
+func deletedTimes(requests []manifest.Tombstone, ls labels.Labels) func(at int64) bool {
+	matching := slices.DeleteFunc(slices.Clone(requests), func(t manifest.Tombstone) bool { return !t.HidesSeries(ls) })
 	return func(at int64) bool {
-		return slices.ContainsFunc(deleted, func(t manifest.Tombstone) bool { return t.MinT <= at && at <= t.MaxT })
+		return slices.ContainsFunc(matching, func(t manifest.Tombstone) bool { return t.MinT <= at && at <= t.MaxT })
 	}
 }
 
-// add compares the samples of a series with those that the cluster has.
-func (d *difference) add(key string, s *head.Chunks, there *series.Samples, deleted []manifest.Tombstone) {
-	isDeleted := deletedTimes(deleted, s.Labels())
+// add compares the samples of one series with those in the store.
+func (d *difference) add(key string, chunks *head.Chunks, stored *series.Samples, requests []manifest.Tombstone) {
+	isDeleted := deletedTimes(requests, chunks.Labels())
 	var own series.Samples
-	s.Read(&own, math.MinInt64, math.MaxInt64)
-	b, entry := &d.missing, series.Entry{Key: []byte(key)}
+	chunks.Read(&own, math.MinInt64, math.MaxInt64)
+	entry := series.Entry{Key: []byte(key)}
 	for i, at := range own.Times {
-		j, known := slices.BinarySearch(there.Times, at)
-		switch h := own.HistogramAt(i); {
-		case isDeleted(at):
-		case known:
-			if !sameValue(&own, i, there, j) {
-				d.conflicts++
+		if isDeleted(at) {
+			continue
+		}
+		if j, found := slices.BinarySearch(stored.Times, at); found {
+			if !sameValue(&own, i, stored, j) {
+				d.left.conflicts++
 			}
-		case h != nil:
-			b.Histograms = append(b.Histograms, *h)
+			continue
+		}
+		if h := own.HistogramAt(i); h != nil {
+			d.missing.Histograms = append(d.missing.Histograms, *h)
 			entry.Histograms++
-		default:
-			b.Samples = append(b.Samples, series.Sample{T: at, Start: own.StartAt(i), V: own.Values[i]})
+		} else {
+			d.missing.Samples = append(d.missing.Samples, series.Sample{T: at, Start: own.StartAt(i), V: own.Values[i]})
 			entry.Samples++
 		}
 	}
 	if entry.Samples+entry.Histograms > 0 {
-		b.Entries = append(b.Entries, entry)
+		d.missing.Entries = append(d.missing.Entries, entry)
 	}
 }
 
@@ -126,43 +141,46 @@ func sameValue(a *series.Samples, i int, b *series.Samples, j int) bool {
 	return normalized(x).Equals(normalized(y))
 }
 
-// missingExemplars counts the exemplars of some series of a metric that the cluster does not have.
-func (w *walRecovery) missingExemplars(ctx context.Context, t series.Tenant, metric []*labels.Matcher, list []*head.Chunks) (n int, err error) {
+// exemplarKey identifies an exemplar.
+type exemplarKey struct {
+	series, labels string
+	t              int64
+	value          uint64
+}
+
+func keyOfExemplar(ls labels.Labels, e series.Exemplar) exemplarKey {
+	return exemplarKey{seriesKey(ls), seriesKey(e.Labels), e.T, math.Float64bits(e.V)}
+}
+
+// countMissingExemplars counts the exemplars of a metric that the store does not have and that were not deleted.
+func (s *segmentRecovery) countMissingExemplars(ctx context.Context, m metric) (n int, err error) {
 	minT, maxT := int64(math.MaxInt64), int64(math.MinInt64)
-	for _, s := range list {
-		for _, e := range s.ExemplarsIn(math.MinInt64, math.MaxInt64) {
+	for _, chunks := range m.series {
+		for _, e := range chunks.ExemplarsIn(math.MinInt64, math.MaxInt64) {
 			minT, maxT = min(minT, e.T), max(maxT, e.T)
 		}
 	}
 	if minT > maxT {
 		return 0, nil
 	}
-	found, err := w.Exemplars.SelectExemplars(ctx, t, minT, maxT, metric)
+	found, err := s.Exemplars.SelectExemplars(ctx, m.tenant, minT, maxT, m.matchers())
 	if err != nil {
 		return 0, err
 	}
-	deleted, err := w.deletes(ctx, t)
+	missed, err := s.Catalog.DeletesAfter(ctx, m.tenant, s.position)
 	if err != nil {
 		return 0, err
 	}
-	type identity struct {
-		series, labels string
-		t              int64
-		value          uint64
-	}
-	identify := func(ls labels.Labels, e series.Exemplar) identity {
-		return identity{seriesKey(ls), seriesKey(e.Labels), e.T, math.Float64bits(e.V)}
-	}
-	there := map[identity]bool{}
-	for _, s := range found {
-		for _, e := range s.Exemplars {
-			there[identify(s.Labels, e)] = true
+	stored := map[exemplarKey]bool{}
+	for _, of := range found {
+		for _, e := range of.Exemplars {
+			stored[keyOfExemplar(of.Labels, e)] = true
 		}
 	}
-	for _, s := range list {
-		isDeleted := deletedTimes(deleted, s.Labels())
-		for _, e := range s.ExemplarsIn(minT, maxT) {
-			if !there[identify(s.Labels(), e)] && !isDeleted(e.T) {
+	for _, chunks := range m.series {
+		isDeleted := deletedTimes(missed.Requests, chunks.Labels())
+		for _, e := range chunks.ExemplarsIn(minT, maxT) {
+			if !stored[keyOfExemplar(chunks.Labels(), e)] && !isDeleted(e.T) {
 				n++
 			}
 		}

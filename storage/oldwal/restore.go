@@ -1,7 +1,6 @@
 package oldwal
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -11,29 +10,23 @@ import (
 	"herringbone/internal/fsys"
 )
 
-// restoredPrefix begins the names of the old WALs that come from a backup.
-const restoredPrefix = "restored"
-
-// Restore adds an old WAL to the data directory of a node, which may be running and recovers it like its own (earlier.go).
-// download is backup.Snapshot.DownloadWAL for the restore point that a store made at a time.
-func Restore(dataDir string, store string, at time.Time, download func(dir string) (version int64, err error)) (err error) {
-	dir, err := os.MkdirTemp(dataDir, restoredPrefix)
+// Restore adds a WAL from a backup to the data directory of a node, which may be running and recovers it like its own.
+// store and at identify the restore point, and download is its backup.Snapshot.DownloadWAL.
+func Restore(dataDir, store string, at time.Time, download func(dir string) (version int64, err error)) (err error) {
+	dir, err := os.MkdirTemp(dataDir, restoredPrefix) // The node ignores it until it is renamed.
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	c := checkpoint{Format: checkpointFormat, LastDelete: at.UnixMilli(), Store: store}
-	if c.CatalogVersion, err = download(dir); err != nil {
-		return err
-	}
-	text, err := json.Marshal(c)
-	if err == nil {
-		err = fsys.Replace(filepath.Join(dir, checkpointName), text)
-	}
+	version, err := download(dir)
 	if err != nil {
 		return err
 	}
+	mark := watermark{Format: watermarkFormat, CatalogVersion: version, LastDelete: at.UnixMilli(), Store: store}
+	if err := mark.write(dir); err != nil {
+		return err
+	}
 	// Directories are recovered in the order of their names.
-	name := fmt.Sprint(restoredPrefix, earlierSuffix, time.Now().UnixNano())
+	name := fmt.Sprint(restoredPrefix, earlierInfix, time.Now().UnixNano())
 	return errors.Join(os.Rename(dir, filepath.Join(dataDir, name)), fsys.OS.SyncDir(dataDir))
 }

@@ -67,7 +67,16 @@ func (d Damage) Unwrap() error { return series.ErrCorrupt }
 // the replay is not complete: bytes could not be read or kept aside,
 // ErrVersion, or ErrForeign.
 func Replay(files fsys.FS, dir string, seq uint64, newest bool, fn func(rec []byte) error) (Report, error) {
-	return replay(files, dir, seq, newest, fn, func(e *evidence, d *Damage, infix string) (err error) {
+	return replay(files, filepath.Join(dir, Name(seq)), seq, newest, fn, saveDamage(files))
+}
+
+// ReplayFile is Replay for a segment that has any file name and may have been the newest.
+func ReplayFile(files fsys.FS, path string, seq uint64, fn func(rec []byte) error) (Report, error) {
+	return replay(files, path, seq, true, fn, saveDamage(files))
+}
+
+func saveDamage(files fsys.FS) func(*evidence, *Damage, string) error {
+	return func(e *evidence, d *Damage, infix string) (err error) {
 		d.Aside, err = e.keep(infix, d.Offset, d.Length)
 		if err == nil && infix == tornInfix {
 			err = files.Truncate(d.Segment, d.Offset)
@@ -76,18 +85,18 @@ func Replay(files fsys.FS, dir string, seq uint64, newest bool, fn func(rec []by
 			err = nil
 		}
 		return err
-	})
+	}
 }
 
 // Verify is Replay without a change of any file.
 func Verify(files fsys.FS, dir string, seq uint64, newest bool, fn func(rec []byte) error) (Report, error) {
-	return replay(files, dir, seq, newest, fn, func(*evidence, *Damage, string) error { return nil })
+	return replay(files, filepath.Join(dir, Name(seq)), seq, newest, fn, func(*evidence, *Damage, string) error { return nil })
 }
 
-func replay(files fsys.FS, dir string, seq uint64, newest bool, fn func([]byte) error,
+func replay(files fsys.FS, path string, seq uint64, newest bool, fn func([]byte) error,
 	secure func(*evidence, *Damage, string) error,
 ) (r Report, err error) {
-	r.Segment = filepath.Join(dir, Name(seq))
+	r.Segment = path
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("replay WAL segment %s: %w", r.Segment, err)
@@ -101,7 +110,7 @@ func replay(files fsys.FS, dir string, seq uint64, newest bool, fn func([]byte) 
 	if r.Bytes, err = file.Size(); err != nil {
 		return r, err
 	}
-	e := &evidence{files: files, dir: dir, seq: seq, from: file}
+	e := &evidence{files: files, dir: filepath.Dir(path), seq: seq, from: file}
 	s := scan{window: window{file: file, size: r.Bytes}, seq: seq}
 	s.record = func(rec []byte, _ int64) error {
 		r.Records++
