@@ -17,25 +17,35 @@ import (
 	"herringbone/internal/integrationtest"
 )
 
-// released is the last release, whose nodes are upgraded here.
-const released = "a7d01331"
+const (
+	// released is the last release, whose nodes are upgraded here.
+	released = release050
+	// lastWithFormat1 is 0.4.0, the last release that cannot open the current format version.
+	lastWithFormat1 = "a7d01331"
+)
 
-// findReleased returns its program, which is built once and kept outside the repository.
+// findReleased returns the binary of the last release.
 func findReleased(t *testing.T) string {
+	t.Helper()
+	return findBinary(t, released)
+}
+
+// findBinary returns the binary of a commit, which is built once and kept outside the repository.
+func findBinary(t *testing.T, commit string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)
 	}
-	name := filepath.Join(cache, "herringbone", "herringbone-"+released)
+	name := filepath.Join(cache, "herringbone", "herringbone-"+commit)
 	if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
 		return name
 	}
-	if err := exec.Command("git", "cat-file", "-e", released+"^{commit}").Run(); err != nil {
-		t.Fatalf("this clone lacks the commit %s, whose program is upgraded: git fetch --unshallow gets it", released)
+	if err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
+		t.Fatalf("this clone lacks the commit %s, whose program is upgraded: git fetch --unshallow gets it", commit)
 	}
 	source := t.TempDir()
-	run(t, "sh", "-euc", `git -C ../.. archive "$1" | tar -x -C "$2"`, "sh", released, source)
+	run(t, "sh", "-euc", `git -C ../.. archive "$1" | tar -x -C "$2"`, "sh", commit, source)
 	beside := fmt.Sprintf("%s.%d", name, os.Getpid())
 	// These are the Makefile's flags, so the packages that have not changed since the release come from the build cache.
 	run(t, "go", "-C", source, "build", "-trimpath", "-tags", cmp.Or(os.Getenv("HERRINGBONE_TAGS"), "osusergo"), "-o", beside, "./adapter")
@@ -57,10 +67,11 @@ func TestUpgrade(t *testing.T) {
 	t.Run("shards", upgradeTwoShards)
 }
 
-// upgradeWithHeldFormat returns to the release without a backup while the format version is held, and not after it has risen.
+// upgradeWithHeldFormat returns to 0.4.0 without a backup while the format version is held, and not after it has risen.
+// The last release has the current format version, so it can still take over.
 func upgradeWithHeldFormat(t *testing.T) {
 	const count = 5000 // Enough for a split index.
-	n, old := newNode(t, ""), findReleased(t)
+	n, old := newNode(t, ""), findBinary(t, lastWithFormat1)
 	run := func(binary, config string, generation int) {
 		t.Helper()
 		n.binary = binary
@@ -85,8 +96,10 @@ func upgradeWithHeldFormat(t *testing.T) {
 	run(adapterBinary, "", 4)
 	out, err := exec.CommandContext(t.Context(), old, "fsck", "--data.dir="+n.dir).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "the catalog requires") {
-		t.Errorf("the release opens a store with a newer format: %v\n%s", err, out)
+		t.Errorf("0.4.0 opens a store with a newer format: %v\n%s", err, out)
 	}
+	run(findReleased(t), "", 5)
+	run(adapterBinary, "", 6)
 }
 
 func upgradeAndRollBack(t *testing.T) {
@@ -145,8 +158,8 @@ func upgradeAndRollBack(t *testing.T) {
 	}
 	n := r.nodes[0]
 	documented(restore)
-	// The nodes have recorded commits that the dump lacks, so they would reject the catalog as stale.
-	run(t, old, "catalog", "claim", "--config.file="+n.config, "--data.dir="+n.dir)
+	// The catalog log has commits that the dump lacks, and the nodes would catch up with them.
+	run(t, old, "catalog", "claim", "--abandon-commits", "--config.file="+n.config, "--data.dir="+n.dir)
 	restart(old)
 	write("again")
 	for _, n := range all {
