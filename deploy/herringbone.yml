@@ -101,8 +101,8 @@ sql:
     # 30% of runtime.memory_limit, so each query gets less in a small container. Changes require
     # a restart.
     max_memory: 512MiB
-    # Maximum disk space per query for data that does not fit in memory. 0B disables spilling to
-    # disk. Changes require a restart.
+    # Maximum disk space per query for data that does not fit in memory, and the same again for
+    # rows that are copied out of larger files. 0B disables both. Changes require a restart.
     max_temp: 2GiB
     # Number of threads per query. 0 means one per CPU core. Changes require a restart.
     threads: 0

@@ -46,7 +46,8 @@
 //	     share, see unflushed.go (before the catalog: what is flushed meanwhile is
 //	     then seen twice, and deduplicated, but never missed)
 //	  ── catalog snapshot ── prune by time, tags, names ── prune by series index
-//	  ── verify checksums ── hard-link into the child's directory
+//	  ── into the child's directory: extracts of the selected rows, or hard links to
+//	     whole files with verified checksums (see provide.go)
 //	  ── views ── run ── stream ── remove the links ── give the child back
 //
 // A statement of the kind "the newest n rows" takes the last four steps several

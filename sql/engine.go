@@ -35,6 +35,7 @@ type Engine struct {
 	opts     EngineOptions          // Without the limits, which Tune changes.
 	limits   atomic.Pointer[Limits] // See Tune.
 	verified *checkedFiles
+	disk     *disk
 	overlaps *plan.Overlaps
 	// unflushed has what is only in memory.
 	unflushed *unflushedFiles
@@ -55,9 +56,13 @@ func NewEngine(o EngineOptions) (*Engine, error) {
 	if o.Names == nil {
 		o.Names = queries.NewNames()
 	}
+	if o.DiskSpace == nil {
+		o.DiskSpace = spaceOf(o.Pool.Dir())
+	}
+	space := &disk{measure: o.DiskSpace}
 	e := &Engine{
-		opts: o, verified: newCheckedFiles(o.Path, o.Drop), overlaps: plan.NewOverlaps(), trees: newTrees(),
-		unflushed: newUnflushedFiles(o.Store, filepath.Join(o.Pool.Dir(), "unflushed")),
+		opts: o, disk: space, verified: newCheckedFiles(o.Path, o.Drop), overlaps: plan.NewOverlaps(), trees: newTrees(),
+		unflushed: newUnflushedFiles(o.Store, filepath.Join(o.Pool.Dir(), "unflushed"), space),
 		metrics:   newMetrics(o.Registerer),
 	}
 	e.limits.Store(&o.Limits)
@@ -189,6 +194,13 @@ type Tables interface {
 	Table(tenant series.Tenant, metric string) (t manifest.Table, ok bool, err error)
 }
 
+// Cache is the local cache of an object store. See cache.Bucket.
+type Cache interface {
+	CacheBytes() int64
+	Has(name string) bool
+	Pin(name string, size int64) (unpin func(), ok bool)
+}
+
 // EngineOptions steer New.
 type EngineOptions struct {
 	Store Store
@@ -200,6 +212,10 @@ type EngineOptions struct {
 	// Drop is told that the bytes at Path are not the file's. It returns true if Path
 	// may bring others. nil: it never does.
 	Drop func(f *manifest.File) bool
+	// Cache holds the copies that Path makes. It is nil if the files are on the local disk.
+	Cache Cache
+	// DiskSpace returns the free and total bytes of the file system of the pool's directory. nil: the kernel is asked.
+	DiskSpace func() (free, total int64, err error)
 	// Filter, if not nil, returns the series that the caller may read and delete, whatever its protocol.
 	Filter func(ctx context.Context) (restrict.Filter, error)
 	// MayDelete, if not nil, returns an error if the caller is not allowed to run DELETE.

@@ -240,6 +240,7 @@ func (q *query) physicalOf(b *strings.Builder, r *relation, indent int) error {
 func (q *query) scan(b *strings.Builder, r *relation, sources []*plan.Source, indent int) error {
 	byLevel := map[int][]*plan.Source{}
 	var levels []int
+	var extracts, extractedRows, extractedBytes int64
 	for _, s := range sources {
 		if s.Memory() && r.indexed != nil {
 			f := r.indexed.trace.Figures()
@@ -255,10 +256,17 @@ func (q *query) scan(b *strings.Builder, r *relation, sources []*plan.Source, in
 			line(b, indent, "ParquetExec: unflushed rows=%d, time=%s", s.Rows, span(s.MinT, s.MaxT))
 			continue
 		}
+		if s.Extract != nil {
+			extracts, extractedRows, extractedBytes = extracts+1, extractedRows+s.Extract.Rows, extractedBytes+s.Extract.Bytes
+			continue
+		}
 		if byLevel[s.File.Level] == nil {
 			levels = append(levels, s.File.Level)
 		}
 		byLevel[s.File.Level] = append(byLevel[s.File.Level], s)
+	}
+	if extracts > 0 {
+		line(b, indent, "ExtractExec: files=%d, rows copied by series index=%d, size=%s", extracts, extractedRows, human.Bytes(extractedBytes))
 	}
 	slices.Sort(levels)
 	for _, level := range levels {

@@ -288,8 +288,12 @@ func release(batches []arrow.RecordBatch) {
 // prefetchFiles bounds what is read ahead of a step.
 const prefetchFiles = 4
 
-// prefetch makes the kernel read the files of the next step while this one runs.
+// prefetch makes the kernel read the files of the next step while this one runs. It never downloads a file, and does nothing
+// for a statement that needs only some series.
 func (q *query) prefetch(sources []*plan.Source) {
+	if q.engine.opts.Cache != nil || q.relations[0].selectsSeries() {
+		return
+	}
 	n := 0
 	for _, s := range sources {
 		if s.Memory() || n == prefetchFiles || q.relations[0].linked(s.File) != nil {
@@ -451,6 +455,9 @@ func (q *query) stream(windows []window) (*Answer, error) {
 }
 
 func (q *query) startWindow(w window) (*worker.Rows, error) {
+	if err := q.discardExcept(q.relations[0], w.sources); err != nil { // Windows move in one direction.
+		return nil, err
+	}
 	if err := q.makeView(q.relations[0], w.sources, w.minT, w.maxT); err != nil {
 		return nil, q.shown(err)
 	}

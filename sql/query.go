@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -50,7 +51,12 @@ type query struct {
 	tables    systemSchema
 	made      []string // Names of the tables that are not read from sample files.
 	report    report
-	fetched   series.Reads // Counts whole files that came from an object store.
+	fetched   series.Reads // Counts what came from an object store for whole files and extracts.
+
+	// What the statement holds on the local disk.
+	pins       map[string]pin // By file ID.
+	extracted  atomic.Int64   // The size of all extracts.
+	spillBytes int64          // Claimed for the worker.
 }
 
 // end releases everything. err is the error that the query ended with.
@@ -63,6 +69,10 @@ func (q *query) end(err error) {
 	for _, release := range q.releases {
 		release()
 	}
+	for _, p := range q.pins {
+		p.unpin()
+	}
+	q.engine.disk.release(q.spillBytes)
 	q.cancel()
 	q.engine.metrics.ended(q, err)
 	q.engine.history.Add(q.running, result(err), err)
@@ -214,7 +224,7 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 	most.MaxRows, most.rowsBy = admitted.RowLimit(most.MaxRows, "sql.max_rows")
 	q := &query{
 		engine: e, limits: &most, tenant: tenant, filter: filter, request: r, ctx: ctx, cancel: cancel, span: span,
-		admitted: admitted, memory: admitted.Memory(), running: admitted.Running(),
+		admitted: admitted, memory: admitted.Memory(), running: admitted.Running(), pins: map[string]pin{},
 	}
 	q.tables = systemSchema{Store: e.storeFor(ctx), Tenant: tenant, Running: e.opts.Tracker, Ended: &e.history, Usage: e.opts.Usage}
 	defer func() {
@@ -250,7 +260,10 @@ func (q *query) run() (*Answer, error) {
 	if q.session, err = q.engine.opts.Pool.Take(q.ctx, q.tenant); err != nil {
 		return nil, fmt.Errorf("wait for an SQL process: %w", err)
 	}
-	if err := q.session.Bound(q.admitted.SQLMemory()); err != nil {
+	if q.spillBytes, err = q.engine.disk.claimSpill(q.engine.opts.Pool.TempBytes()); err != nil {
+		return nil, err
+	}
+	if err := q.session.Bound(q.admitted.SQLMemory(), q.spillBytes); err != nil {
 		return nil, err
 	}
 	if err := q.session.Configure(q.ctx, q.request.Settings); err != nil {

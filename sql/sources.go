@@ -413,8 +413,8 @@ type relation struct {
 	matchers []*labels.Matcher
 	residual restrict.Filter // The statement's filter, unless matchers include it.
 	tests    []plan.Test
-	// narrow adds conditions such as LIKE to matchers, for reading by index. Scans must not use it: their views apply only the
-	// tests, so the other series' deleted and overwritten rows would reach the statement's expressions.
+	// narrow adds conditions such as LIKE to matchers, for reading by index and for extracts. Views apply only the tests, so
+	// they must find deleted and overwritten rows by matchers. Otherwise those would reach the statement's expressions.
 	narrow []*labels.Matcher
 
 	set       series.Set      // What is in memory; nil once it is handed over.
@@ -504,8 +504,23 @@ func (r *relation) linked(f *manifest.File) *linkedPart {
 	return nil
 }
 
-// openers is how many files of one query are opened and checked at a time.
-const openers = 4
+// How many files of one query are opened, checked or extracted at a time. Reads from an object store mostly wait.
+const (
+	localOpeners  = 4
+	remoteOpeners = 16
+)
+
+func (e *Engine) openers() int {
+	if e.opts.Cache != nil {
+		return remoteOpeners
+	}
+	return localOpeners
+}
+
+// isLocal reports whether all of a file is on the local disk.
+func (e *Engine) isLocal(f *manifest.File) bool {
+	return e.opts.Cache == nil || e.opts.Cache.Has(f.Name)
+}
 
 // live are the opened files among list that have a matching series.
 func (r *relation) live(list []*manifest.File) []*plan.Source {
@@ -533,7 +548,7 @@ func (q *query) open(r *relation, files []*manifest.File) error {
 	}
 	var mu sync.Mutex // Guards the fields of q and r that the goroutines change.
 	g, ctx := errgroup.WithContext(q.ctx)
-	g.SetLimit(openers)
+	g.SetLimit(q.engine.openers())
 	for _, f := range todo {
 		g.Go(func() error {
 			index, release, err := q.index(ctx, r, f)
@@ -564,12 +579,15 @@ func (q *query) open(r *relation, files []*manifest.File) error {
 func (q *query) link(r *relation, sources []*plan.Source) error {
 	var mu sync.Mutex // Guards the fields of q and r that the goroutines change.
 	g, ctx := errgroup.WithContext(series.WithReads(q.ctx, &q.fetched))
-	g.SetLimit(openers)
+	g.SetLimit(localOpeners) // A download makes several requests at a time.
 	for _, s := range sources {
-		if s.Memory() || s.Path != "" {
-			continue
-		}
 		g.Go(func() error {
+			if !q.engine.isLocal(s.File) {
+				if err := q.engine.disk.claim(s.File.Size); err != nil {
+					return err
+				}
+				defer q.engine.disk.release(s.File.Size)
+			}
 			hashed, err := q.engine.verified.Link(ctx, s.File, func(path string) (err error) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -602,7 +620,14 @@ func (q *query) newSource(f *manifest.File, index *block.File, r *relation) (*pl
 		})
 	}
 	linked := r.linked(f)
-	if mask := q.snapshot.Mask(f); mask != nil && linked == nil {
+	var mask manifest.Mask
+	if linked == nil {
+		var err error
+		if mask, err = index.NarrowMask(q.ctx, q.snapshot.Mask(f)); err != nil {
+			return nil, err
+		}
+	}
+	if mask != nil {
 		var err error
 		found := plan.NewMasked(mask, func(yield func(block.Ref) bool) { err = each(r.minT(), r.maxT(), yield) })
 		if err != nil {
@@ -715,7 +740,8 @@ func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) 
 			return q.makeIndexed(r, minT, maxT)
 		}
 	}
-	if err := q.link(r, sources); err != nil {
+	sources, err := q.provide(r, sources)
+	if err != nil {
 		return err
 	}
 	if err := q.scanInParallel(sources); err != nil {
@@ -726,7 +752,6 @@ func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) 
 		return q.execView(r, r.table, minT, maxT)
 	}
 	all := r.selectsAll(r.table.Metric) && r.minT() == plan.MinTime && r.maxT() == plan.MaxTime
-	var err error
 	r.groups = plan.Groups(sources, func(i, j int) (o plan.Overlap) {
 		if err == nil {
 			o, err = q.engine.overlaps.Of(q.ctx, r.table.Metric, all, sources[i], sources[j])

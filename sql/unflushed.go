@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -48,6 +49,7 @@ const (
 type unflushedFiles struct {
 	store Files
 	dir   string // On the file system of the children's.
+	disk  *disk
 
 	mu     sync.Mutex // Guards tables and the fields of each table.
 	tables map[unflushedKey]*unflushedTable
@@ -75,8 +77,8 @@ type unflushedPart struct {
 	times   []series.TimeRange // Of which it has everything that was in memory.
 }
 
-func newUnflushedFiles(store Files, dir string) *unflushedFiles {
-	return &unflushedFiles{store: store, dir: dir, tables: map[unflushedKey]*unflushedTable{}}
+func newUnflushedFiles(store Files, dir string, disk *disk) *unflushedFiles {
+	return &unflushedFiles{store: store, dir: dir, disk: disk, tables: map[unflushedKey]*unflushedTable{}}
 }
 
 // Known reports whether there are files of a metric.
@@ -280,7 +282,7 @@ func (u *unflushedFiles) write(list []series.Series, change storage.UnflushedCha
 			remove([]*unflushedPart{p})
 		}
 	}()
-	meta, err := writeSamples(f, list, change.Times)
+	meta, err := writeSamples(claimingWriter{u.disk, f}, list, change.Times)
 	if err != nil {
 		return nil, series.Classify(err)
 	}
@@ -302,7 +304,7 @@ func (u *unflushedFiles) write(list []series.Series, change storage.UnflushedCha
 	return p, nil
 }
 
-func writeSamples(f *os.File, list []series.Series, times []series.TimeRange) (block.Meta, error) {
+func writeSamples(f io.Writer, list []series.Series, times []series.TimeRange) (block.Meta, error) {
 	slices.SortFunc(list, func(a, b series.Series) int { return series.Compare(a.Labels(), b.Labels()) })
 	o := block.LevelOptions(0)
 	o.Effort, o.RowGroupRows = block.Uncompressed, unflushedGroup

@@ -29,7 +29,7 @@ func TestUnflushedFilesDoNotExpireWhileInUse(t *testing.T) {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	u := newUnflushedFiles(store, t.TempDir())
+	u := newUnflushedFiles(store, t.TempDir(), nil)
 	table := u.acquire(key)
 	u.replace(table, []*unflushedPart{{path: path}})
 	u.release(table)

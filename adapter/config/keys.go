@@ -639,7 +639,8 @@ type SQLConfig struct {
 	// Maximum memory per query. Must be at least 32MiB. All SQL workers together are capped at 30% of
 	// runtime.memory_limit, so each query gets less in a small container.
 	MaxMemory Size `yaml:"max_memory" reload:"no"`
-	// Maximum disk space per query for data that does not fit in memory. 0B disables spilling to disk.
+	// Maximum disk space per query for data that does not fit in memory, and the same again for rows that are copied out of
+	// larger files. 0B disables both.
 	MaxTemp Size `yaml:"max_temp" reload:"no"`
 	// Number of threads per query. 0 means one per CPU core.
 	Threads int `yaml:"threads" reload:"no"`

@@ -280,6 +280,8 @@ type Objects struct {
 	// false if there are no copies.
 	Drop  func(*manifest.File) bool
 	Close func() error
+	// Cache holds the copies. It is nil if there are none.
+	Cache *cache.Bucket
 }
 
 // OpenObjects opens the configured bucket. The caller holds the lock
@@ -335,7 +337,7 @@ func openRemote(cfg config.Config, dir string, reg prometheus.Registerer) (_ *Ob
 		return nil, errors.Join(err, unlock())
 	}
 	return &Objects{
-		Bucket: b, Background: b, Stored: b.Direct(), Remote: true, SQLDir: sqlDir,
+		Bucket: b, Background: b, Stored: b.Direct(), Remote: true, SQLDir: sqlDir, Cache: b,
 		Path:  func(ctx context.Context, f *manifest.File) (string, error) { return b.File(ctx, f.Name, f.Size) },
 		Drop:  func(f *manifest.File) bool { b.Drop(f.Name); return true },
 		Close: func() error { return errors.Join(b.Close(), unlock()) },

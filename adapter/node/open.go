@@ -233,6 +233,9 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 		return access.CheckPermission(ctx, access.Delete)
 	}
 	o.Path, o.Drop = n.dir.Objects.Path, n.dir.Objects.Drop
+	if n.dir.Objects.Remote {
+		o.Cache = n.dir.Objects.Cache
+	}
 	e, err := sql.NewEngine(o)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)

@@ -74,10 +74,21 @@ func TestSQLAggregates(t *testing.T) {
 	for i, resolution := range []int64{300_000, 3_600_000, day} {
 		seed := first + uint64(i)
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
-			aggregates{rig: newRig(t, nil), rng: rand.New(rand.NewPCG(seed, 2)), resolution: resolution, all: map[string]labels.Labels{}}.run()
+			var extracts func(*rig, *sql.EngineOptions)
+			if i != 1 {
+				extracts = func(_ *rig, o *sql.EngineOptions) { o.Cache = emptyCache{} }
+			}
+			aggregates{rig: newRig(t, extracts), rng: rand.New(rand.NewPCG(seed, 2)), resolution: resolution, all: map[string]labels.Labels{}}.run()
 		})
 	}
 }
+
+// emptyCache makes every file look as if it had to be downloaded, so that statements with a filter use extracts.
+type emptyCache struct{}
+
+func (emptyCache) CacheBytes() int64                { return math.MaxInt64 }
+func (emptyCache) Has(string) bool                  { return false }
+func (emptyCache) Pin(string, int64) (func(), bool) { return func() {}, true }
 
 type aggregates struct {
 	*rig
@@ -108,7 +119,8 @@ func (h aggregates) run() {
 	name := `"c@` + strings.TrimPrefix(string(manifest.Aggregates(h.resolution)), "aggregates-") + `"`
 	h.check(name, units, "")
 	from := start + h.rng.Int64N(3*day)
-	h.check(name, units, fmt.Sprintf(" WHERE time >= make_timestamptz(%d) AND job = '1'", from*1000))
+	where := fmt.Sprintf(" WHERE time >= make_timestamptz(%d) AND job = '1'", from*1000)
+	h.check(name, units, where)
 	for range 3 {
 		t := manifest.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchType(h.rng.IntN(2)), []string{"job", "Zone", "min"}[h.rng.IntN(3)], []string{"1", "x", ""}[h.rng.IntN(3)])}}
 		t.MinT = start + h.rng.Int64N(4*day)
@@ -122,6 +134,7 @@ func (h aggregates) run() {
 			hideBuckets(u, t, h.all)
 		}
 		h.check(name, units, "")
+		h.check(name, units, where)
 	}
 	h.tables(name)
 }

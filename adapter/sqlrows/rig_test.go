@@ -47,6 +47,17 @@ type rig struct {
 // newRig makes it; change, if not nil, changes the engine's options.
 func newRig(t testing.TB, change func(r *rig, o *sql.EngineOptions)) *rig {
 	t.Helper()
+	return rigSetup{}.open(t, change)
+}
+
+// rigSetup has the less usual options of a rig. Zero values select the defaults.
+type rigSetup struct {
+	bucket    func(*bucket.Directory) bucket.Bucket // Returns what the store uses instead of the directory, without a page cache.
+	tempBytes int64
+}
+
+func (s rigSetup) open(t testing.TB, change func(r *rig, o *sql.EngineOptions)) *rig {
+	t.Helper()
 	ctx, dir := t.Context(), t.TempDir()
 	r := &rig{t: t}
 	var err error
@@ -63,11 +74,18 @@ func newRig(t testing.TB, change func(r *rig, o *sql.EngineOptions)) *rig {
 	o := storage.DefaultOptions()
 	o.Dir = filepath.Join(dir, "data")
 	must(os.MkdirAll(o.Dir, 0o777))
-	r.store, err = storage.Open(ctx, fsys.OS, r.objects, r.catalog, o, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+	var objects bucket.Bucket = r.objects
+	if s.bucket != nil {
+		objects, o.PageCacheBytes = s.bucket(r.objects), 0
+	}
+	r.store, err = storage.Open(ctx, fsys.OS, objects, r.catalog, o, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	must(err)
 	must(r.store.Replay(ctx))
 	children := worker.Default()
 	children.Dir, children.Children, children.Prepare = filepath.Join(dir, "children"), 2, sql.Prepare()
+	if s.tempBytes > 0 {
+		children.TempBytes = s.tempBytes
+	}
 	pool, err := worker.NewPool(children, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	must(err)
 	run, stop := context.WithCancel(context.Background())

@@ -4,7 +4,10 @@
 // choose what to admit and evict in the background, so they can exceed their limit, and can drop an entry that was just added.
 package lru
 
-import "container/list"
+import (
+	"container/list"
+	"iter"
+)
 
 // Cache maps keys to values that each have a size in bytes. The zero value is an empty cache.
 //
@@ -47,8 +50,18 @@ func (c *Cache[K, V]) Peek(key K) (value V) {
 	return e.Value.(*entry[K, V]).value
 }
 
-// Oldest returns the least recently used value. The cache must not be empty.
-func (c *Cache[K, V]) Oldest() V { return c.recent.Back().Value.(*entry[K, V]).value }
+// OldestFirst yields the values, starting with the least recently used. The caller may remove the current entry.
+func (c *Cache[K, V]) OldestFirst() iter.Seq[V] {
+	return func(yield func(V) bool) {
+		for e := c.recent.Back(); e != nil; {
+			value := e.Value.(*entry[K, V]).value
+			e = e.Prev()
+			if !yield(value) {
+				return
+			}
+		}
+	}
+}
 
 // Put adds or replaces an entry, which becomes the most recently used.
 func (c *Cache[K, V]) Put(key K, value V, bytes int64) {

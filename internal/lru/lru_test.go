@@ -30,8 +30,8 @@ func TestCache(t *testing.T) {
 			}
 			tc.change(&c)
 			bytes, got := c.Bytes(), ""
-			for range c.Len() {
-				key := keyOf[c.Oldest()]
+			for oldest := range c.OldestFirst() {
+				key := keyOf[oldest]
 				got += c.Peek(key)
 				c.Remove(key)
 				if value := c.Get(key); value != "" {

@@ -10,7 +10,6 @@ import (
 	"os/signal"
 	"runtime"
 	"runtime/debug"
-	"strconv"
 	"sync"
 	"syscall"
 	"time"
@@ -206,12 +205,13 @@ func (c *child) handle(r request) ([]byte, error) {
 		return nil, c.instance.Configure(s)
 	case KindReset:
 		return nil, c.reset()
-	case KindMemory:
-		n, err := strconv.ParseInt(string(r.payload), 10, 64)
-		if err != nil {
+	case KindLimits:
+		var l Limits
+		if err := json.Unmarshal(r.payload, &l); err != nil {
 			return nil, err
 		}
-		c.opts.MemoryBytes, c.uses = n, instanceUses // An instance cannot change it.
+		c.opts.MemoryBytes, c.opts.TempBytes = l.MemoryBytes, l.TempBytes
+		c.uses = instanceUses // An instance cannot change them.
 		return nil, c.reset()
 	case KindProbe:
 		if Probe != nil {

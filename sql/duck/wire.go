@@ -35,6 +35,7 @@ import (
 //	query   JSON statement, parameters   → (meta body)* ok
 //	params  SQL text                     → ok: JSON of the parameters' types
 //	set     JSON of Settings             → ok
+//	limits  JSON of Limits; makes a new instance → ok
 //	reset   nothing; clears the instance, or makes a new one → ok
 //	cancel  nothing, and no answer of its own: ends the running request
 //
@@ -59,7 +60,7 @@ const (
 	KindParams Kind = 'P'
 	KindSet    Kind = 'O'
 	KindReset  Kind = 'N'
-	KindMemory Kind = 'M'
+	KindLimits Kind = 'M'
 	KindCancel Kind = 'C'
 	KindProbe  Kind = 'T' // Tests only; see Probe.
 
@@ -326,9 +327,12 @@ func (v value) decode() (any, error) {
 	return nil, fmt.Errorf("value of unknown type %q: %w", v.Type, ErrProtocol)
 }
 
+// Limits is the payload of KindLimits. It replaces the fields of Options that have the same names.
+type Limits struct{ MemoryBytes, TempBytes int64 }
+
 // CPUMessage is what a child writes to stderr at the limit of its CPU time.
 const CPUMessage = "CPU time limit exceeded"
 
 // NeedsMemory names the settings that an operator can change. DuckDB spills to disk
 // only what it can.
-const NeedsMemory = "the query exceeded its memory limit (sql.max_memory or the tenant's limits.sql_memory_per_query, and sql.max_temp on disk)"
+const NeedsMemory = "the query exceeded its memory limit (sql.max_memory or the tenant's limits.sql_memory_per_query, and sql.max_temp or the free space on disk)"

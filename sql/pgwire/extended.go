@@ -332,7 +332,7 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 	}
 	r := &result{
 		grant: grant, cancel: cancel, answer: answer, formats: p.formats, zone: c.settings.zone(), types: pgtype.NewMap(),
-		spool: spool{create: grant.Engine.TempFile, space: c.server.spoolSpace},
+		spool: spool{create: grant.Engine.TempFile, write: grant.Engine.WriteTemp, space: c.server.spoolSpace},
 	}
 	r.working.Store(true)
 	if p.columns, err = numericColumns(answer.Schema, decimal); err == nil {

@@ -11,7 +11,8 @@ import (
 // spool is a queue of messages. Its two ends are in memory, and the rest is in a temporary file.
 type spool struct {
 	create func() (*os.File, error)
-	space  *semaphore.Weighted // The disk space of all spools.
+	write  func(bytes int64, write func() error) error // See sql.Engine.WriteTemp.
+	space  *semaphore.Weighted                         // The disk space of all spools.
 
 	head, tail    []byte
 	file          *os.File
@@ -35,7 +36,10 @@ func (s *spool) makeRoom() bool {
 		s.file, err = s.create()
 	}
 	if err == nil {
-		_, err = s.file.WriteAt(s.tail, s.written)
+		err = s.write(size, func() error {
+			_, err := s.file.WriteAt(s.tail, s.written)
+			return err
+		})
 	}
 	if err != nil {
 		s.space.Release(size)

@@ -39,6 +39,9 @@ type Source struct {
 	Stale   bool     // It may have staleness markers.
 	Masked  *Masked  // What tombstones hide of it.
 
+	// Extract is set if Path has only the selected rows of File. Columns, Names, Mapped and Stale then describe that copy.
+	Extract *Extract
+
 	// Unflushed: it is a file of what is only in memory. All such files together have it once: what
 	// this one has of the times in Except does not count.
 	Unflushed bool
@@ -48,6 +51,9 @@ type Source struct {
 	// are left out. fn must not keep them.
 	Each func(minT, maxT int64, fn func(block.Ref) bool) error
 }
+
+// Extract is the size of a copy of some rows of a file.
+type Extract struct{ Rows, Bytes int64 }
 
 // Memory reports whether s is what is not flushed yet.
 func (s *Source) Memory() bool { return s.File == nil }

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -72,6 +73,9 @@ func NewPool(o Options, reg prometheus.Registerer, log *slog.Logger) (*Pool, err
 
 // Dir is Options.Dir. What others than the pool put there is removed when Run starts.
 func (p *Pool) Dir() string { return p.opts.Dir }
+
+// TempBytes is Options.TempBytes.
+func (p *Pool) TempBytes() int64 { return p.opts.TempBytes }
 
 // Busy reports whether a query is waiting for a child.
 func (p *Pool) Busy() bool { return p.queue(0) > 0 }
@@ -154,7 +158,7 @@ type process struct {
 
 	tenant series.Tenant // Empty: of no tenant yet. Guarded by Pool.mu.
 	uses   int
-	memory int64 // See Session.Bound; 0: as it was started.
+	limits duck.Limits // See Session.Bound.
 	cage   duck.Cage
 }
 
@@ -166,6 +170,7 @@ func (p *process) tmp() string   { return filepath.Join(p.dir, "tmp") }
 // when the thread ends.
 func start(o Options, n uint64) (_ *process, err error) {
 	p := &process{dir: filepath.Join(o.Dir, strconv.FormatUint(n, 10)), stderr: &stderrHead{}, ended: make(chan struct{})}
+	p.limits = duck.Limits{MemoryBytes: o.MemoryBytes, TempBytes: o.TempBytes}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("start SQL process: %w", err)
@@ -356,24 +361,23 @@ type Session struct {
 	before time.Duration // That the child had used.
 }
 
-// Bound gives the child no more memory than so many bytes, or with 0 what all have. It keeps that for its tenant's next
-// queries. The error says that the child does not answer.
-func (s *Session) Bound(bytes int64) error {
+// Bound lowers the limits of the child, which keeps them for its tenant's next queries. A memoryBytes of 0 means the pool's limit.
+// A tempBytes of 0 disables spilling. The error says that the child does not answer.
+func (s *Session) Bound(memoryBytes, tempBytes int64) error {
 	o := &s.pool.opts
-	if bytes == 0 || bytes > o.MemoryBytes {
-		bytes = o.MemoryBytes
-	}
-	if s.proc.memory == 0 {
-		s.proc.memory = o.MemoryBytes
-	}
-	if s.proc.memory == bytes {
+	limits := duck.Limits{MemoryBytes: min(cmp.Or(memoryBytes, o.MemoryBytes), o.MemoryBytes), TempBytes: min(tempBytes, o.TempBytes)}
+	if s.proc.limits == limits {
 		return nil
 	}
-	if _, err := s.proc.ask(duck.KindMemory, strconv.AppendInt(nil, bytes, 10), o.StartAfter); err != nil {
-		s.unfit = true
-		return series.Errorf(series.ErrOverload, "set SQL process memory limit: %w", err)
+	text, err := json.Marshal(limits)
+	if err == nil {
+		_, err = s.proc.ask(duck.KindLimits, text, o.StartAfter)
 	}
-	s.proc.memory = bytes
+	if err != nil {
+		s.unfit = true
+		return series.Errorf(series.ErrOverload, "set SQL process limits: %w", err)
+	}
+	s.proc.limits = limits
 	return nil
 }
 

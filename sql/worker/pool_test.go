@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -221,6 +222,31 @@ func TestWithin(t *testing.T) {
 	}
 }
 
+func TestBoundTemp(t *testing.T) {
+	o := options(t)
+	o.TempBytes = 64 << 20
+	p := newPool(t, o)
+	for bytes, want := range map[int64]string{16 << 20: "16.0 MiB", 1 << 40: "64.0 MiB"} {
+		s := take(t, p, acme)
+		if err := s.Bound(0, bytes); err != nil {
+			t.Fatal(err)
+		}
+		res, err := s.Query(t.Context(), "SELECT current_setting('max_temp_directory_size')", duck.Params{}, worker.QueryOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for res.Next() {
+			got = strings.Clone(res.Batch().Column(0).ValueStr(0))
+		}
+		if got != want {
+			t.Errorf("bound to %d bytes it may spill %q, want %s: %v", bytes, got, want, res.Err())
+		}
+		res.Close()
+		s.Close()
+	}
+}
+
 // A tenant's memory is that of its child, also for the next query, and can be taken back.
 func TestBoundMemory(t *testing.T) {
 	p := newPool(t, options(t))
@@ -229,7 +255,7 @@ func TestBoundMemory(t *testing.T) {
 		want  string
 	}{{48 << 20, "48.0 MiB"}, {48 << 20, "48.0 MiB"}, {0, ""}, {1 << 50, ""}} {
 		s := take(t, p, acme)
-		if err := s.Bound(c.bytes); err != nil {
+		if err := s.Bound(c.bytes, 0); err != nil {
 			t.Fatal(err)
 		}
 		res, err := s.Query(t.Context(), "SELECT current_setting('memory_limit')", duck.Params{}, worker.QueryOptions{})

@@ -211,7 +211,7 @@ const fetchers = 4
 
 // File returns the path of a file with the whole object, which has size bytes, and
 // fetches what is missing. The file may be removed at any time to make space for
-// others; a hard link that is made at once keeps it. Its bytes are to be compared with
+// others, unless it is pinned. Its bytes are to be compared with
 // a checksum, and if they differ, Drop makes the next File fetch all of them.
 func (b *Bucket) File(ctx context.Context, name string, size int64) (string, error) {
 	if err := bucket.CheckName(name); err != nil {

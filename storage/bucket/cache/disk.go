@@ -39,6 +39,9 @@ type disk struct {
 	mu      sync.Mutex // Guards what follows.
 	limit   int64
 	entries lru.Cache[string, *entry] // By the name of their files, with the bytes that the files hold.
+
+	pins        map[string]int // How often each object is pinned, by the name of its files.
+	pinnedBytes int64          // The full size of these objects.
 }
 
 const (
@@ -48,7 +51,7 @@ const (
 )
 
 func openDisk(dir string, limit int64, reg prometheus.Registerer) (*disk, error) {
-	d := &disk{dir: dir, limit: limit}
+	d := &disk{dir: dir, limit: limit, pins: map[string]int{}}
 	f := instrument.New(reg, "herringbone_object_cache_")
 	d.metrics = newMetrics(f)
 	d.measure(f)
@@ -170,11 +173,18 @@ func (d *disk) grew(e *entry, bytes int64) {
 }
 
 // evictLocked removes the entries that were not used for longest until the rest fits in limit bytes.
-// The last used one stays: somebody reads it.
+// Pinned ones stay, and so does the last used one: somebody reads it.
 func (d *disk) evictLocked(limit int64) {
-	for d.entries.Bytes() > limit && d.entries.Len() > 1 {
-		d.metrics.evictions.Inc()
-		d.dropLocked(d.entries.Oldest())
+	left := d.entries.Len()
+	for e := range d.entries.OldestFirst() {
+		if d.entries.Bytes() <= limit || left == 1 {
+			return
+		}
+		left--
+		if d.pins[e.file] == 0 {
+			d.metrics.evictions.Inc()
+			d.dropLocked(e)
+		}
 	}
 }
 

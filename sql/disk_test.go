@@ -1,0 +1,32 @@
+package sql
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestClaimsNeverReachTheHeadroom(t *testing.T) {
+	const total, room = 1 << 40, 100 << 20
+	d := &disk{measure: func() (int64, int64, error) { return maxHeadroom + room, total, nil }}
+	var claimed int64
+	for _, c := range []struct{ limit, want int64 }{{3 << 20, 3 << 20}, {2 << 30, 16 << 20}, {0, 0}} {
+		got, err := d.claimSpill(c.limit)
+		if err != nil || got != c.want {
+			t.Fatalf("a worker with a limit of %d may spill %d bytes, want %d: %v", c.limit, got, c.want, err)
+		}
+		claimed += got
+	}
+	if err := d.claim(room - claimed); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := d.claimSpill(2 << 30); got != 0 || err != nil {
+		t.Errorf("a worker may spill %d bytes without any room: %v", got, err)
+	}
+	if err := d.claim(1); !errors.Is(err, errNoDiskSpace) {
+		t.Errorf("claimed the headroom: %v", err)
+	}
+	d.release(1)
+	if err := d.claim(1); err != nil {
+		t.Error(err)
+	}
+}
