@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -27,8 +28,10 @@ type object struct {
 
 // prepared is what a snapshot needs for one data file. It is stored as the file's note in the catalog.
 type prepared struct {
-	// Inputs is the digest of the file and of those that decide which of its rows are hidden.
+	// Inputs is the digest of the files and the matching tombstones that decide which rows are hidden. See inputs.go.
 	Inputs string `json:"inputs"`
+	// Candidates is that digest with all tombstones that may match, if it is different.
+	Candidates string `json:"candidates,omitempty"`
 	// Omitted is set if all rows are hidden.
 	Omitted bool    `json:"omitted,omitempty"`
 	Deletes *object `json:"deletes,omitempty"`
@@ -48,23 +51,20 @@ func (u unfinished) Error() string {
 type builder struct {
 	*Service
 	*contents
-	known  map[string]string // The notes of the table's objects in the catalog.
-	staged map[string]string // The objects and notes that this build adds.
-	names  []string          // The objects of the snapshot.
+	known  map[string]string        // The notes of the table's objects in the catalog.
+	staged map[string]string        // The objects and notes that this build adds.
+	masks  map[string]manifest.Mask // By file ID. See narrowMasks.
+	names  []string                 // The objects of the snapshot.
 }
 
 // build publishes a snapshot and returns the name of its metadata object. Even after an error, the catalog records the
 // objects that were written, so that they are either reused or deleted.
 func (s *Service) build(ctx context.Context, c *contents, previous catalog.IcebergTable) (metadata string, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
-		}
-	}()
+	defer recoverAsError(&err)
 	if err := s.dropIfLost(ctx, previous); err != nil {
 		return "", err
 	}
-	b := &builder{Service: s, contents: c, staged: map[string]string{}}
+	b := &builder{Service: s, contents: c, staged: map[string]string{}, masks: map[string]manifest.Mask{}}
 	if b.known, err = s.opts.Catalog.IcebergObjects(ctx, c.id()); err != nil {
 		return "", err
 	}
@@ -79,27 +79,81 @@ func (s *Service) build(ctx context.Context, c *contents, previous catalog.Icebe
 	return metadata, s.opts.Catalog.PublishIcebergSnapshot(ctx, row, b.names)
 }
 
-func (b *builder) write(ctx context.Context) (metadata string, err error) {
-	var data, deletes []entry
-	deadline := time.Now().Add(b.turn)
+// recoverAsError turns a panic into an error. It must be deferred.
+func recoverAsError(err *error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+	}
+}
+
+// outdatedFile is a data file whose note may no longer hold.
+type outdatedFile struct {
+	index      int              // In contents.files.
+	inputs     []*manifest.File // The file, and then the related ones.
+	candidates string
+}
+
+// prepareAll returns what is prepared for each file, after it has brought that up to date.
+func (b *builder) prepareAll(ctx context.Context) ([]prepared, error) {
+	all := make([]prepared, len(b.files))
+	var outdated []outdatedFile
 	for i, f := range b.files {
-		related := b.related(f)
-		inputs := b.digest(append([]*manifest.File{f}, related...))
-		p := b.earlier(f)
-		if p.Inputs != inputs {
-			if len(b.staged) > 0 && time.Now().After(deadline) {
-				return "", unfinished{i, len(b.files)}
-			}
-			if p, err = b.prepare(ctx, f, related, p); err != nil {
-				return "", err
-			}
-			p.Inputs = inputs
-			note, err := json.Marshal(p)
-			if err != nil {
-				return "", err
-			}
-			b.staged[f.Name] = string(note)
+		inputs := append([]*manifest.File{f}, b.related(f)...)
+		candidates := b.inputsDigest(inputs, b.catalog.Mask)
+		all[i] = b.earlier(f)
+		if candidates != all[i].Candidates && candidates != all[i].Inputs {
+			outdated = append(outdated, outdatedFile{i, inputs, candidates})
 		}
+	}
+	deadline, done := time.Now().Add(b.turn), len(b.files)-len(outdated)
+	for batch := range slices.Chunk(outdated, narrowers) {
+		var inputs []*manifest.File
+		for _, o := range batch {
+			inputs = append(inputs, o.inputs...)
+		}
+		if err := b.narrowMasks(ctx, inputs); err != nil {
+			return nil, err
+		}
+		for _, o := range batch {
+			if len(b.staged) > 0 && time.Now().After(deadline) {
+				return nil, unfinished{done, len(b.files)}
+			}
+			if err := b.update(ctx, o, &all[o.index]); err != nil {
+				return nil, err
+			}
+			done++
+		}
+	}
+	return all, nil
+}
+
+// update brings p up to date and stages it. It reads the file's rows only if a related file or a matching tombstone has changed.
+func (b *builder) update(ctx context.Context, o outdatedFile, p *prepared) (err error) {
+	f, inputs := o.inputs[0], b.inputsDigest(o.inputs, b.maskOf)
+	if inputs != p.Inputs {
+		if *p, err = b.prepare(ctx, f, o.inputs[1:], *p); err != nil {
+			return err
+		}
+	}
+	p.Inputs, p.Candidates = inputs, ""
+	if o.candidates != inputs {
+		p.Candidates = o.candidates
+	}
+	note, err := json.Marshal(p)
+	if err == nil {
+		b.staged[f.Name] = string(note)
+	}
+	return err
+}
+
+func (b *builder) write(ctx context.Context) (metadata string, err error) {
+	all, err := b.prepareAll(ctx)
+	if err != nil {
+		return "", err
+	}
+	var data, deletes []entry
+	for i, f := range b.files {
+		p := all[i]
 		if !p.Omitted {
 			data = append(data, dataEntry(f, object{f.Name, f.Size, f.Rows}, f.MinT, f.MaxT))
 		}

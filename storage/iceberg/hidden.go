@@ -56,7 +56,7 @@ func (b *builder) openSamples(ctx context.Context, f *manifest.File) (*sampleFil
 	if err != nil {
 		return nil, err
 	}
-	return &sampleFile{Reader: r, mask: b.catalog.Mask(f), scan: r.Scan(math.MinInt64, math.MaxInt64), release: release}, nil
+	return &sampleFile{Reader: r, mask: b.maskOf(f), scan: r.Scan(math.MinInt64, math.MaxInt64), release: release}, nil
 }
 
 func (f *sampleFile) close() {
@@ -101,14 +101,15 @@ func (f *sampleFile) hideDeleted(ctx context.Context, hidden *rowSet) error {
 	if err != nil || !layout.Stale && f.mask == nil {
 		return err
 	}
+	tombstones, err := f.Resolve(ctx, f.mask)
+	if err != nil {
+		return err
+	}
 	all := f.Cursor(ctx)
 	for all.Next() {
 		ref := all.Entry().Ref()
 		end := ref.FirstRow + ref.Rows
-		var mask manifest.Mask
-		if f.mask != nil {
-			mask = f.mask.Of(ref.Labels())
-		}
+		mask := tombstones.Of(ref.Number)
 		switch {
 		case mask.Covers(ref.MinT, ref.MaxT):
 			hidden.add(ref.FirstRow, end)

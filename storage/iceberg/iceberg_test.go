@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -50,7 +51,7 @@ type fixture struct {
 	publisher   *publisher
 	disabled    bool
 	incarnation string
-	opened      int // Counts the files that were opened.
+	opened      atomic.Int64 // Counts the files that were opened.
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -86,7 +87,7 @@ func (f *fixture) IcebergTenants() []series.Tenant {
 }
 
 func (f *fixture) OpenFile(_ context.Context, file *manifest.File) (*block.Reader, func(), error) {
-	f.opened++
+	f.opened.Add(1)
 	r, err := block.Open(bytes.NewReader(f.get(file.Name)), file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
 	return r, func() {}, err
 }
@@ -271,10 +272,10 @@ func TestEarlierWorkIsReused(t *testing.T) {
 	f.add(points{"x": {1: 1, 2: marker, 9: 1}}, 0)
 	before := f.publish("samples")
 	f.start() // As after a restart, or on another node.
-	f.opened = 0
+	f.opened.Store(0)
 	f.add(points{"x": {100: 1}}, 0)
-	if after := f.publish("samples"); f.opened != 1 || !slices.Equal(after.DeleteFiles, before.DeleteFiles) {
-		t.Errorf("opened %d files, and the delete files changed from %v to %v", f.opened, before.DeleteFiles, after.DeleteFiles)
+	if after := f.publish("samples"); f.opened.Load() != 1 || !slices.Equal(after.DeleteFiles, before.DeleteFiles) {
+		t.Errorf("opened %d files, and the delete files changed from %v to %v", f.opened.Load(), before.DeleteFiles, after.DeleteFiles)
 	}
 	f.add(points{"x": {5: 1}}, 0) // It overlaps the first file, but overwrites nothing.
 	if after := f.publish("samples"); !slices.Equal(after.DeleteFiles, before.DeleteFiles) {
@@ -288,6 +289,45 @@ func TestEarlierWorkIsReused(t *testing.T) {
 	if after := f.publish("samples"); slices.Equal(after.DeleteFiles, before.DeleteFiles) {
 		t.Error("a delete file of an earlier epoch was reused")
 	}
+}
+
+func TestTombstonesCostOnlyWhereHiddenRowsChange(t *testing.T) {
+	f := newFixture(t)
+	f.add(points{"dev": {1: 1}, "x": {2: 1}}, 0)
+	f.add(points{"x": {11: 1}}, 0)
+	f.add(points{"dev": {101: 1, 105: 1}, "y": {109: 1}}, 0)
+	var rule []string
+	expireUpTo := func(cutoff int64) {
+		id := fmt.Sprint("rule-", cutoff)
+		f.Edit(manifest.Edit{Lift: rule, Tombstones: []manifest.Tombstone{{
+			ID: id, Tenant: compacttest.Tenant, Cause: manifest.Expired, Rule: "dev", Matchers: compacttest.Selector(t, "a", "dev"),
+			MinT: math.MinInt64, MaxT: dayStart + cutoff, Created: 1,
+		}}})
+		rule = []string{id}
+	}
+	// A file is opened once to look up its tombstones, and again if its hidden rows must be found.
+	step := func(what string, opens int64, rows ...string) {
+		t.Helper()
+		f.opened.Store(0)
+		f.want(text(f.publish("samples")), rows...)
+		if got := f.opened.Load(); got != opens {
+			t.Errorf("%s: opened files %d times, want %d", what, got, opens)
+		}
+	}
+	step("no tombstone", 3, "dev 1", "x 2", "x 11", "dev 101", "dev 105", "y 109")
+	expireUpTo(50)
+	step("a rule that matches one of two files", 3, "x 2", "x 11", "dev 101", "dev 105", "y 109")
+	expireUpTo(60)
+	f.start()
+	step("a step between files, after a restart", 0, "x 2", "x 11", "dev 101", "dev 105", "y 109")
+	expireUpTo(102)
+	step("a step into a file", 2, "x 2", "x 11", "dev 105", "y 109")
+	expireUpTo(106)
+	step("a step within that file", 2, "x 2", "x 11", "y 109")
+	f.delete("y", 0, 1000)
+	step("a delete that matches one of three files", 4, "x 2", "x 11")
+	f.Edit(manifest.Edit{Lift: rule})
+	step("without the rule", 5, "dev 1", "x 2", "x 11", "dev 101", "dev 105")
 }
 
 func TestLoadWaitsForACurrentSnapshot(t *testing.T) {

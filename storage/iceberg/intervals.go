@@ -48,7 +48,7 @@ func (b *builder) openIntervals(ctx context.Context, f *manifest.File) (*interva
 	if err != nil {
 		return nil, err
 	}
-	return &intervalFile{AggregateReader: r, mask: b.catalog.Mask(f), release: release, cursor: newCursor(ctx, &r.File)}, nil
+	return &intervalFile{AggregateReader: r, mask: b.maskOf(f), release: release, cursor: newCursor(ctx, &r.File)}, nil
 }
 
 // visible reports whether SQL shows an interval. mask is that of its series.
@@ -103,12 +103,16 @@ func (f *intervalFile) hideDeleted(ctx context.Context, hidden *rowSet) error {
 	if err != nil || !layout.Stale && f.mask == nil {
 		return err
 	}
+	tombstones, err := f.Resolve(ctx, f.mask)
+	if err != nil {
+		return err
+	}
 	scan := f.Scan(aggregate.First, math.MinInt64, math.MaxInt64)
 	defer scan.Close()
 	all := f.Cursor(ctx)
 	for all.Next() {
 		ref := all.Entry().Ref()
-		row, mask := ref.FirstRow, f.mask.Of(ref.Labels())
+		row, mask := ref.FirstRow, tombstones.Of(ref.Number)
 		if !layout.Stale && mask == nil {
 			continue
 		}

@@ -169,7 +169,7 @@ func (s *Service) locationOf(p catalog.Position, row catalog.IcebergTable) strin
 
 func (c *contents) url(name string) string { return c.location + "/" + name }
 
-// digest identifies a list of files together with their tombstones.
+// digest identifies a list of files together with their tombstones. Nodes of all versions must compute the same value.
 func (c *contents) digest(files []*manifest.File) string {
 	h := c.newHash()
 	for _, f := range files {
