@@ -46,6 +46,7 @@ type savedRule struct {
 	Alerts   []savedAlert  `json:"alerts,omitempty"`
 	Warnings []string      `json:"warnings,omitempty"`
 	Progress progress      `json:"progress,omitzero"`
+	Repair   repairState   `json:"repair,omitzero"`
 }
 
 type savedAlert struct {
@@ -56,8 +57,7 @@ type savedAlert struct {
 	FiredAt         time.Time     `json:"firedAt,omitzero"`
 	ResolvedAt      time.Time     `json:"resolvedAt,omitzero"`
 	KeepFiringSince time.Time     `json:"keepFiringSince,omitzero"`
-	ValidUntil      time.Time     `json:"validUntil,omitzero"`
-	ResolveAfter    time.Time     `json:"resolveAfter,omitzero"` // See delayResolution.
+	notice
 }
 
 func (a *savedAlert) state() promrules.AlertState {
@@ -70,12 +70,11 @@ func (a *savedAlert) state() promrules.AlertState {
 	return promrules.StatePending
 }
 
-// alert leaves LastSentAt unset: the previous owner may have stopped before the notification was delivered.
 func (a *savedAlert) alert() promrules.Alert {
 	value, _ := strconv.ParseFloat(a.Value, 64) // Only informational.
 	return promrules.Alert{
 		State: a.state(), Labels: a.Labels, Annotations: a.Annotations, Value: value,
-		ActiveAt: a.ActiveAt, FiredAt: a.FiredAt, ResolvedAt: a.ResolvedAt, KeepFiringSince: a.KeepFiringSince, ValidUntil: a.ValidUntil,
+		ActiveAt: a.ActiveAt, FiredAt: a.FiredAt, ResolvedAt: a.ResolvedAt, KeepFiringSince: a.KeepFiringSince,
 	}
 }
 
@@ -90,8 +89,7 @@ func (r *rule) save() savedRule {
 	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
 		s.Alerts = append(s.Alerts, savedAlert{
 			Labels: a.Labels, Annotations: a.Annotations, Value: strconv.FormatFloat(a.Value, 'e', -1, 64),
-			ActiveAt: a.ActiveAt, FiredAt: a.FiredAt, ResolvedAt: a.ResolvedAt, KeepFiringSince: a.KeepFiringSince, ValidUntil: a.ValidUntil,
-			ResolveAfter: r.firedLate[a.Labels.Hash()],
+			ActiveAt: a.ActiveAt, FiredAt: a.FiredAt, ResolvedAt: a.ResolvedAt, KeepFiringSince: a.KeepFiringSince,
 		})
 	})
 	slices.SortFunc(s.Alerts, func(a, b savedAlert) int { return labels.Compare(a.Labels, b.Labels) })

@@ -4,9 +4,11 @@
 // that is assigned to this node (ownership.go, peers.go).
 //
 // A runner (runner.go) evaluates its group at fixed times, called slots, which are the same on every node. Each rule has
-// its own progress, and waits only for the tenant's senders (senders.go) and for the rules that it reads (inputs.go).
-// Two lanes (lane.go) share the work. The live lane (live.go) skips to the present, and alone changes alerts. The history
-// lane (history.go) fills in what was skipped. Firing alerts are renewed independently of both (renew.go).
+// its own progress, and waits for the rules that it reads (inputs.go). Only after an outage does it also wait for the
+// tenant's senders (senders.go, wait.go). Three lanes (lane.go) share the work. The live lane (live.go) skips to the
+// present, and alone changes alerts and decides what is sent (notice.go). At low priority, the catch-up lane (catchup.go)
+// fills in what was skipped, and the repair lane (repair.go) corrects recorded series after late samples. Firing alerts
+// are renewed independently of all three (renew.go).
 //
 // A checkpoint with the progress and the alerts is saved to the catalog within seconds, and the group's next owner continues
 // from it. Evaluating a slot twice is harmless, because it writes the same samples again.

@@ -25,7 +25,7 @@ func newGroupMetrics(f instrument.Factory) *groupMetrics {
 		lastDuration:     f.GaugeVec("group_last_duration_seconds", "Total duration of the latest evaluations of a group's rules.", "tenant", "file", "group"),
 		late:             f.GaugeVec("group_overdue_seconds", "How long the next evaluation of a group's most delayed rule is overdue.", "tenant", "file", "group"),
 		history:          f.GaugeVec("group_history_lag_seconds", "Age of the oldest evaluation of a group that still has to be filled in.", "tenant", "file", "group"),
-		senderDelay:      f.GaugeVec("group_sender_lag_seconds", "How far the tenant's slowest sender is behind the time that a group would query now.", "tenant", "file", "group"),
+		senderDelay:      f.GaugeVec("group_sender_lag_seconds", "While a group waits after an outage, how far the slowest sender is behind the time that it would query. Otherwise 0.", "tenant", "file", "group"),
 		unrouted:         f.GaugeVec("group_rules_without_alertmanager", "Number of alerting rules in a group whose tenant has no Alertmanager.", "tenant", "file", "group"),
 	}
 }

@@ -90,9 +90,15 @@ func (v *view) mayRead(from input, target func(input) bool) bool {
 	return false
 }
 
+// ruleProgress is what the readers of a rule know about it.
+type ruleProgress struct {
+	progress
+	repair repairState
+}
+
 // source is how far an input has got.
 type source struct {
-	progress
+	ruleProgress
 	name     string
 	schedule schedule
 	lead     time.Duration // From a slot of the reader to the latest time at which the input's result is visible to it.
@@ -110,18 +116,19 @@ func (r *runner) sourcesOf(ctx context.Context, st *ruleState) (list sources) {
 	for _, in := range v.inputsOf(r.group.Tenant, st.ruleDefinition) {
 		sc, key := in.group.schedule(v.settings), in.group.rules[in.index].key
 		s := source{name: in.group.rules[in.index].name(), schedule: sc, lead: min(sc.offset-r.schedule.offset, -1), past: in.past}
-		var exists bool
-		if s.progress, exists = r.progressOf(ctx, in.group, key); !exists {
+		p, exists := r.progressOf(ctx, in.group, key)
+		if !exists {
 			continue
 		}
-		earlier := ownGroup(in) && in.index < st.index
-		if earlier {
+		s.ruleProgress = p
+		precedes := ownGroup(in) && in.index < st.index
+		if precedes {
 			s.lead = 0
 		} else if in.group.Align && r.group.Align && !ownGroup(in) && !v.mayRead(in, ownGroup) {
 			s.lead = min(sc.offset-r.schedule.offset, 0)
 		}
 		// The slots that a failing rule has given up are not results. In a cycle they have to count, or it would never recover.
-		if s.Failing && s.Filled.After(s.Last) && in.group.rules[in.index].Record != "" && (earlier || !v.mayRead(in, self)) {
+		if s.Failing && s.Filled.After(s.Last) && in.group.rules[in.index].Record != "" && (precedes || !v.mayRead(in, self)) {
 			s.Filled = s.Last
 		}
 		list = append(list, s)
@@ -164,11 +171,11 @@ func (list sources) delay() (most time.Duration) {
 type remoteProgress struct {
 	mu    sync.Mutex
 	read  time.Time
-	rules map[string]progress // nil until the catalog has been read.
+	rules map[string]ruleProgress // nil until the catalog has been read.
 }
 
 // progressOf returns the progress of a rule on any node. A rule that has never been started has none.
-func (m *Manager) progressOf(ctx context.Context, g *Group, key string) (p progress, exists bool) {
+func (m *Manager) progressOf(ctx context.Context, g *Group, key string) (p ruleProgress, exists bool) {
 	m.mu.Lock()
 	r := m.runners[g.id]
 	m.mu.Unlock()
@@ -176,7 +183,7 @@ func (m *Manager) progressOf(ctx context.Context, g *Group, key string) (p progr
 		r.state.Lock()
 		defer r.state.Unlock()
 		if st := r.byKey[key]; st != nil {
-			return st.progress, true
+			return ruleProgress{st.progress, st.repair}, true
 		}
 		return p, false
 	}
@@ -192,9 +199,9 @@ func (m *Manager) progressOf(ctx context.Context, g *Group, key string) (p progr
 		cancel()
 		c.mu.Lock()
 		if c.read = time.Now(); err == nil {
-			c.rules = map[string]progress{}
+			c.rules = map[string]ruleProgress{}
 			for key, s := range saved[g.id].byKey() {
-				c.rules[key] = saved[g.id].progressOf(s)
+				c.rules[key] = ruleProgress{saved[g.id].progressOf(s), s.Repair}
 			}
 		}
 	}

@@ -12,7 +12,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// lane is one of the two jobs of a runner: evaluating the present (live.go), or filling in the past (history.go).
+// lane is one of the jobs of a runner: evaluating the present (live.go), filling gaps (catchup.go), or correcting
+// results after late samples (repair.go).
 type lane struct {
 	capacity
 	// due reports cheaply whether a rule may have work, and plan returns that work or nil. settle records its outcome.
@@ -51,12 +52,14 @@ type task struct {
 	*worker
 	state          *ruleState
 	slot, previous time.Time
-	final          bool          // All of its input has arrived.
+	final          bool          // The rules that it reads have no gaps.
 	inputErr       error         // If set, the rule fails without being evaluated.
 	unobserved     time.Duration // Skipped since previous, during an interruption.
-	alerts         []savedAlert  // For the history of an alerting rule.
-	inGap          bool          // The live lane has skipped the slot, or will skip it.
-	liveSeries     seriesSet     // What the live lane has written last, if inGap is set.
+	held           bool          // The slot had to wait for a sender.
+	silent         bool          // Its alerts are not sent.
+	alerts         []savedAlert  // For catching up on an alerting rule.
+	missed         bool          // The live lane has skipped the slot, or will skip it.
+	liveSeries     seriesSet     // What the live lane has written last, if missed is set.
 
 	turn      turn
 	samples   promql.Vector
@@ -163,9 +166,9 @@ func (r *runner) evaluate(ctx context.Context, l *lane, t *task) {
 // those that have disappeared need a staleness marker.
 func (t *task) record(ctx context.Context, e *evaluation) (promql.Vector, error) {
 	if t.rule.written == nil {
-		earlier := *e
-		earlier.slot = t.previous
-		samples, err := t.rule.eval(ctx, &earlier)
+		before := *e
+		before.slot = t.previous
+		samples, err := t.rule.eval(ctx, &before)
 		if temporary(err) {
 			return nil, err
 		}

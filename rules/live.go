@@ -2,13 +2,14 @@ package rules
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
-	promrules "github.com/prometheus/prometheus/rules"
 )
+
+// onSchedule is how late an evaluation can be and still send its slot as the start of an alert, as Prometheus does.
+const onSchedule = 10 * time.Second
 
 // runLive keeps every rule at the present. It is the only lane that changes alerts or sends notifications.
 func (r *runner) runLive(ctx context.Context) {
@@ -25,7 +26,7 @@ func (r *runner) runLive(ctx context.Context) {
 		r.state.Lock()
 		if slices.ContainsFunc(r.rules, func(st *ruleState) bool { return st.Filled.Before(slot) }) {
 			wait = min(wait, sc.interval/10, pollEvery)
-			wake(r.wakeHistory)
+			wake(r.wakeBackground)
 		}
 		r.state.Unlock()
 		if !worked {
@@ -40,7 +41,7 @@ func (r *runner) runLive(ctx context.Context) {
 
 func (r *runner) dueLive(st *ruleState, h horizon) bool {
 	if now := time.Now().Round(0); st.Last.After(now.Add(time.Minute)) { // The clock was set back.
-		st.progress, st.finalFrom = progressAt(now), time.Time{}
+		st.progress = progressAt(now)
 	}
 	if h.present.IsZero() {
 		st.interrupted, st.blocked = true, time.Time{}
@@ -56,11 +57,11 @@ func (r *runner) planLive(st *ruleState, h horizon, inputs sources) *task {
 	slot, slack := next, min(2*inputs.delay(), h.MaxWait)
 	if next.Before(h.Oldest) {
 		// A slow input never has the present slot, so its readers follow it at its own pace.
-		for slot = h.present; !inputs.usable(slot) && slot.After(next) && h.present.Sub(slot)+step <= slack && h.skipping(slot.Add(-step)) == nil; {
+		for slot = h.present; !inputs.usable(slot) && slot.After(next) && h.present.Sub(slot)+step <= slack; {
 			slot = slot.Add(-step)
 		}
 	} else {
-		for !inputs.usable(slot) && slot.Before(h.present) && h.skipping(slot.Add(step)) == nil { // An input may have skipped it.
+		for !inputs.usable(slot) && slot.Before(h.present) { // An input may have skipped it.
 			slot = slot.Add(step)
 		}
 	}
@@ -80,10 +81,14 @@ func (r *runner) planLive(st *ruleState, h horizon, inputs sources) *task {
 		r.warn("evaluating a rule although the rules that it reads have not caught up within rules.max_wait", "rule", st.name())
 	}
 	t := &task{worker: &st.live, state: st, slot: slot, previous: st.Last}
-	t.final = st.Alert != "" || !slot.After(h.arrived) && inputs.complete(slot)
-	if st.interrupted || slices.ContainsFunc(h.Outages, func(o outage) bool { return o.To.After(st.Last) && o.From.Before(slot) }) {
+	t.final = st.Alert != "" || inputs.complete(slot)
+	if st.interrupted || st.Last.Before(h.Resumed) {
 		t.unobserved = slot.Sub(r.schedule.after(st.Last))
 	}
+	// If waits keep following each other, a rule with a slow input may never reach the last held slot.
+	starved := h.now.Sub(st.notified) > 2*h.MaxWait+step
+	t.held = !slot.After(h.Held)
+	t.silent = slot.Before(h.Held) && !starved
 	return t
 }
 
@@ -101,32 +106,33 @@ func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.V
 	if err != nil {
 		return nil, err
 	}
-	validFor := e.validFor(r.schedule)
-	if late := time.Since(t.slot); late > validFor/4 {
-		validFor += late
-	}
-	due := rule.delayResolution(rule.due(t.slot, e.ResendDelay, validFor), e)
-	saved := rule.save()
+	alerts := rule.save().Alerts
 	r.state.Lock() // A renewal must not overtake the notification that resolves an alert.
 	defer r.state.Unlock()
 	if ctx.Err() == nil {
-		t.state.saved.Alerts, t.state.renewAt = saved.Alerts, r.nextRenewal(e.Settings, saved.Alerts)
-		r.notify(e.Settings, rule.ruleDefinition, due)
+		r.updateAlerts(t, alerts, e.Settings)
 	}
 	return samples, nil
 }
 
-// delayResolution withholds the resolution of an alert that fired late, for as long as it was late. Held slots run without
-// a pause, so the Alertmanager would otherwise see the alert resolve before it has notified anyone.
-func (r *rule) delayResolution(due []*promrules.Alert, e *evaluation) []*promrules.Alert {
-	now := time.Now()
-	maps.DeleteFunc(r.firedLate, func(_ uint64, until time.Time) bool { return until.Before(now) })
-	return slices.DeleteFunc(due, func(a *promrules.Alert) bool {
-		if late := now.Sub(e.slot); late > e.tolerance() && a.FiredAt.Equal(e.slot) {
-			r.firedLate[a.Labels.Hash()] = now.Add(min(late, e.MaxWait))
-		}
-		return !a.ResolvedAt.IsZero() && !r.firedLate[a.Labels.Hash()].IsZero() // It is due again after the resend delay.
-	})
+// updateAlerts replaces the alerts of a rule with the result of a task, and sends those that are due. Groups go through
+// their held slots at different speeds, so the states in between are not sent: an alert could overtake the one that
+// inhibits it. Renewals meanwhile preserve what the Alertmanager has. The caller holds r.state.
+func (r *runner) updateAlerts(t *task, alerts []savedAlert, s *Settings) {
+	st := t.state
+	copyNotices(alerts, st.saved.Alerts)
+	st.saved.Alerts = alerts
+	if t.silent {
+		withhold(alerts)
+		return
+	}
+	now := time.Now().Round(0)
+	st.notified = now
+	st.renewAt = now.Add(r.schedule.interval + s.ResendDelay/2) // Once the next evaluation is overdue.
+	if !t.held && now.Sub(t.slot) <= onSchedule {
+		now = t.slot
+	}
+	r.notify(s, st.ruleDefinition, dueAlerts(alerts, t.slot, now, s.ResendDelay, s.validFor(r.schedule)))
 }
 
 func (r *runner) settleLive(t *task) {
@@ -135,25 +141,23 @@ func (r *runner) settleLive(t *task) {
 		r.warn("rule evaluation has warnings", "rule", st.name(), "warning", saved.Warnings[0])
 	}
 	saved.Broken = !t.evaluated && (!failed || st.saved.Broken) // Only a successful evaluation revives its alerts.
+	copyNotices(saved.Alerts, st.saved.Alerts)
 	if st.saved, st.Failing = saved, failed; t.slot.After(st.attempted) {
 		st.attempted = t.slot
 	}
-	// Alerting continues while writes fail. The history lane writes the missing series.
+	// Alerting continues while writes fail. The catch-up lane writes the missing series.
 	if st.interrupted = failed && (st.Record != "" || !t.evaluated); st.interrupted {
 		return
 	}
-	if t.slot.After(r.schedule.after(st.Last)) {
-		st.Resumed, st.finalFrom = t.slot, time.Time{}
-	}
-	st.Last, st.Delay, t.retryAt = t.slot, time.Since(t.slot), time.Time{}
+	consecutive := t.slot.Equal(r.schedule.after(t.previous))
 	switch {
 	case failed:
-		st.Resumed, st.finalFrom = r.schedule.after(t.slot), time.Time{}
-	case !t.final:
-		st.finalFrom = time.Time{}
-	case !st.Filled.Before(t.previous) && t.slot.Equal(r.schedule.after(t.previous)):
-		r.closeGap(st)
-	case st.finalFrom.IsZero():
-		st.finalFrom = t.slot
+		st.Resumed = r.schedule.after(t.slot)
+	case t.slot.After(r.schedule.after(st.Last)):
+		st.Resumed = t.slot
+	case t.final && consecutive && !st.Filled.Before(t.previous):
+		st.Filled = later(st.Filled, t.slot)
+		r.reset(&st.catchUp)
 	}
+	st.Last, st.Delay, t.retryAt = t.slot, time.Since(t.slot), time.Time{}
 }

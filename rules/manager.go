@@ -70,7 +70,7 @@ type Options struct {
 	ConfirmDeletions func(context.Context) error
 	// MultiTenant reports whether notifications need a label that identifies the tenant.
 	MultiTenant    func() bool
-	MaxConcurrency int // The number of rules that are evaluated at the same time. History gets another quarter.
+	MaxConcurrency int // The number of rules that are evaluated at the same time. Catch-up and repair get another quarter.
 	Registerer     prometheus.Registerer
 	Logger         *slog.Logger
 	// Aggregates lets a backfill check that its output will be visible. It may be nil.
@@ -104,6 +104,12 @@ func (s *Settings) alerting(name string) config.AlertingConfig {
 // tolerance is how late an evaluation can be and still count as current.
 func (s *Settings) tolerance() time.Duration { return min(s.ResendDelay, time.Minute) }
 
+// allowedLag is how old a sample can be on arrival without being late. Without a query offset, every sample would be.
+func (s *Settings) allowedLag() time.Duration { return cmp.Or(s.QueryOffset, s.tolerance()) }
+
+// minOutage is the longest pause of the node that does not count as an outage, because clients make up for it in time.
+func (s *Settings) minOutage() time.Duration { return max(s.retryWindow(), pausedAfter) }
+
 // retryWindow is the time within which a client that has a backlog is expected to write again.
 func (s *Settings) retryWindow() time.Duration { return min(s.QueryOffset, time.Minute) / 2 }
 
@@ -127,7 +133,7 @@ type Manager struct {
 	evaluating  atomic.Bool           // The node is available.
 	fenced      atomic.Bool           // See checkFence.
 
-	liveCapacity, historyCapacity capacity
+	liveCapacity, backgroundCapacity capacity
 
 	refreshing sync.Mutex // Held while view is replaced.
 	assigning  sync.Mutex // Held while runners are started and stopped.
@@ -158,7 +164,7 @@ type view struct {
 func New(o Options, s Settings) (*Manager, error) {
 	m := &Manager{
 		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: newNotifier(o.Registerer, o.Logger),
-		liveCapacity: newCapacity(o.MaxConcurrency), historyCapacity: newCapacity(o.MaxConcurrency / 4),
+		liveCapacity: newCapacity(o.MaxConcurrency), backgroundCapacity: newCapacity(o.MaxConcurrency / 4),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders{log: o.Logger},
 		memory: &stateMemory{limit: maxStateBytes, used: map[series.Tenant]int64{}},
 	}

@@ -68,7 +68,7 @@ func TestModel(t *testing.T) {
 				faults[pick(2)]() // During the recovery.
 				time.Sleep(4 * time.Minute)
 			}
-			time.Sleep(2 * time.Minute)
+			s.awaitRepair()
 			s.checkHistory()
 			s.checkNotifications()
 			s.checkBlinks("Blink")
@@ -84,7 +84,6 @@ func (s *simulation) faults(wait func(time.Duration), pick func(int) int) []func
 			s.change(end)
 		}
 	}
-	job := jobs[pick(len(jobs))]
 	return []func(){
 		func() { // A reload that edits a group.
 			set := settingsWith(s.t, fmt.Sprintf("%slimit: %d\n", s.groups, 10+pick(100)))
@@ -104,10 +103,14 @@ func (s *simulation) faults(wait func(time.Duration), pick func(int) int) []func
 			s.restartAll(func() { time.Sleep(4 * time.Minute); wait(8 * time.Minute) })
 			time.Sleep(5 * time.Second)
 		},
-		during(4*time.Minute, func() { s.speed[job] = 0 }, func() { s.speed[job] = 5 }),
+		func() { s.partition(func() { wait(3 * time.Minute) }) },
 		func() { s.loseCatalog(func() { wait(10 * time.Minute) }) },
 		during(10*time.Minute, func() { s.coldErr = promql.ErrStorage{Err: os.ErrClosed} }, func() { s.coldErr = nil }),
-		during(3*time.Minute, func() { s.writesFail = true }, func() { s.writesFail = false }),
+		func() {
+			from := time.Now()
+			during(3*time.Minute, func() { s.writesFail = true }, func() { s.writesFail = false })()
+			s.downtimes = append(s.downtimes, downtime{from, time.Now(), false})
+		},
 	}
 }
 
@@ -131,6 +134,28 @@ func (s *simulation) loseCatalog(wait func()) {
 	s.downtimes = append(s.downtimes, downtime{from, time.Now(), false})
 }
 
+// partition keeps all senders from writing.
+func (s *simulation) partition(wait func()) {
+	from := time.Now()
+	s.setSpeed(0, jobs...)
+	wait()
+	s.setSpeed(5, jobs...)
+	s.downtimes = append(s.downtimes, downtime{from, time.Now(), false})
+}
+
+func (s *simulation) setSpeed(speed int, jobs ...string) {
+	s.change(func() {
+		for _, job := range jobs {
+			s.speed[job] = speed
+		}
+	})
+}
+
+// justRestarted reports whether the nodes were renewing the alerts from before a restart at that time.
+func (s *simulation) justRestarted(at time.Time) bool {
+	return slices.ContainsFunc(s.downtimes, func(d downtime) bool { return d.restart && at.Sub(d.to).Abs() < time.Minute })
+}
+
 func (s *simulation) checkNotifications() {
 	fail := func(n notification, what string) { s.t.Fatalf("at %v, %v %s", n.at.Sub(s.start), n.Labels, what) }
 	for _, n := range s.notifications("Never") {
@@ -139,11 +164,11 @@ func (s *simulation) checkNotifications() {
 	last := map[string]notification{}
 	for _, n := range s.notifications("Always") {
 		previous, known := last[n.Labels.String()]
-		prompt := slices.ContainsFunc(s.downtimes, func(d downtime) bool { return d.restart && n.at.Sub(d.to).Abs() < time.Minute })
+		resumed := slices.ContainsFunc(s.downtimes, func(d downtime) bool { return n.at.After(d.from) && n.at.Sub(d.to) < 2*time.Minute })
 		switch last[n.Labels.String()] = n; {
-		case !n.EndsAt.After(n.at) || known && !n.StartsAt.Equal(previous.StartsAt):
+		case !n.EndsAt.After(n.at) || known && !n.StartsAt.Equal(previous.StartsAt) && !resumed:
 			fail(n, "was resolved")
-		case known && n.at.After(previous.EndsAt) && !prompt:
+		case known && n.at.After(previous.EndsAt) && !s.justRestarted(n.at):
 			fail(n, "had expired")
 		}
 	}
@@ -157,32 +182,25 @@ func (s *simulation) checkNotifications() {
 	}
 }
 
-// checkBlinks checks that an alert on the metric blink fired whenever a node was running, and never for the time of an outage.
+// checkBlinks checks that an alert on the metric blink fired only while its condition held, and always unless that was
+// during a downtime or the wait after it.
 func (s *simulation) checkBlinks(alert string) {
 	const period = 8 * time.Minute
 	fired := map[time.Duration]bool{}
-	for _, n := range s.notifications(alert) {
-		queried, late := n.StartsAt.Add(-time.Minute), n.at.Sub(n.StartsAt)
-		cycle := (queried.Sub(s.start) + 2*time.Minute).Truncate(period) - period // That of minutes 6 to 8 is 0.
-		for _, d := range s.downtimes {
-			if n.StartsAt.Sub(d.from) > 10*time.Second && d.to.Sub(n.StartsAt) > time.Minute {
-				s.t.Fatalf("%s fired for %v, during an outage", alert, n.StartsAt.Sub(s.start))
-			}
-			if d.to.After(n.StartsAt) && d.from.Before(n.at) {
-				late -= min(d.to.Sub(d.from), 6*time.Minute)
-			}
+	for _, e := range s.alertmanager().started {
+		if e.name != alert || s.justRestarted(e.at) {
+			continue
 		}
-		// An alert on a recorded series can be one slot behind.
-		if !blinks(queried) && (alert == "Blink" || !blinks(queried.Add(-30*time.Second))) || !fired[cycle] && late > 7*time.Minute {
-			s.t.Fatalf("at %v, %s fired for %v", n.at.Sub(s.start), alert, n.StartsAt.Sub(s.start))
+		queried := e.at.Add(-time.Minute)
+		if !blinks(queried) && !blinks(queried.Add(-70*time.Second)) { // It can be one interval behind.
+			s.t.Fatalf("%s fired at %v", alert, e.at.Sub(s.start))
 		}
-		fired[cycle] = fired[cycle] || n.EndsAt.After(n.at)
+		fired[(queried.Sub(s.start)+2*time.Minute).Truncate(period)-period] = true // The cycle of minutes 6 to 8 is 0.
 	}
 	for cycle := time.Duration(0); cycle+10*time.Minute < time.Since(s.start); cycle += period {
 		from, to := s.start.Add(cycle+7*time.Minute), s.start.Add(cycle+9*time.Minute)
-		if !fired[cycle] && !slices.ContainsFunc(s.downtimes, func(d downtime) bool {
-			return d.to.After(from) && (d.from.Before(to) || d.to.Sub(d.from) > 5*time.Minute && d.from.Sub(to) < 5*time.Minute)
-		}) {
+		interrupted := slices.ContainsFunc(s.downtimes, func(d downtime) bool { return d.from.Before(to) && from.Sub(d.to) < 5*time.Minute })
+		if !fired[cycle] && !interrupted {
 			s.t.Errorf("%s did not fire for the condition at %v", alert, from.Sub(s.start))
 		}
 	}
@@ -196,7 +214,7 @@ const waitingGroups = `
 {name: c, interval: 30s, rules: [{alert: OtherGroup, expr: 'r:blink', for: 30s}]}`
 
 // TestModelOfWaiting interrupts groups while they hold the slots of minutes 7 to 9, in which a condition begins and ends.
-// The sender that they wait for then returns or is gone.
+// The tenant is silent meanwhile. Then its senders return, or all but one.
 func TestModelOfWaiting(t *testing.T) {
 	rnd := seed.Rand(t)
 	runs, _ := strconv.Atoi(os.Getenv("SEEDS"))
@@ -228,14 +246,17 @@ func TestModelOfWaiting(t *testing.T) {
 						s.kill(2)
 					}
 					time.Sleep(350 * time.Second)
-					s.change(func() { s.speed["b"] = 0 })
-					time.Sleep(195 * time.Second)
-					upTo(20 * time.Second)()
-					c.interrupt(s)
-					if upTo(20 * time.Second)(); !gone {
-						s.change(func() { s.speed["b"] = 5 + rnd.Perm(30)[0] })
+					s.partition(func() {
+						time.Sleep(160 * time.Second)
+						upTo(20 * time.Second)()
+						c.interrupt(s)
+						upTo(20 * time.Second)()
+					})
+					s.setSpeed(5+rnd.Perm(30)[0], jobs...)
+					if gone {
+						s.setSpeed(0, "b")
 					}
-					time.Sleep(5 * time.Minute)
+					time.Sleep(7 * time.Minute)
 					for _, alert := range []string{"Blink", "SameGroup", "OtherGroup"} {
 						s.checkBlinks(alert)
 					}
@@ -255,8 +276,22 @@ func TestLostSenderFiresAbsentAlert(t *testing.T) {
 		then     func(*simulation)
 		from, to time.Duration
 	}{
-		{"silent", func(*simulation) {}, 4 * time.Minute, 6 * time.Minute},
-		{"removed", func(s *simulation) { s.nodes[0].Observe("t", scrape("b", time.Now(), staleMarker)) }, 0, 135 * time.Second},
+		{"one of several", func(*simulation) {}, 90 * time.Second, 185 * time.Second},
+		{"with all others", func(s *simulation) { s.setSpeed(0, jobs...) }, 4 * time.Minute, 305 * time.Second},
+		{"removed before a restart", func(s *simulation) {
+			s.nodes[0].Observe("t", scrape("b", time.Now(), staleMarker))
+			time.Sleep(15 * time.Second)
+			s.restartAll(func() { time.Sleep(2 * time.Minute) })
+		}, 0, 2 * time.Minute},
+		{"long before a restart", func(s *simulation) {
+			time.Sleep(3 * time.Minute)
+			s.restartAll(func() { time.Sleep(time.Minute) })
+			time.Sleep(90 * time.Second)
+			if late := s.nodes[0].overdue(time.Now()); late > time.Second {
+				s.t.Errorf("the group is %v overdue", late)
+			}
+			s.change(func() { s.notified = nil })
+		}, 0, 2 * time.Minute},
 		{"after a restart", func(s *simulation) { s.kill(0); time.Sleep(time.Hour); s.startNode(0) }, 4 * time.Minute, 305 * time.Second},
 		{"never catching up", func(s *simulation) {
 			s.kill(0)
@@ -281,29 +316,16 @@ func TestLostSenderFiresAbsentAlert(t *testing.T) {
 	}
 }
 
-// The condition holds from minute 6 to minute 8, while the rules wait for job b.
-func TestAlertsHeldForSenderAreNotLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := simulate(t, 1, "{name: g, interval: 15s, rules: [{record: 'r:blink', expr: blink}, {alert: A, expr: 'r:blink', for: 90s}]}")
-		defer s.stop()
-		time.Sleep(340 * time.Second)
-		s.change(func() { s.speed["b"], s.notified = 0, nil })
-		time.Sleep(5 * time.Minute)
-		s.restartAll(func() {}) // Just after the held slots were evaluated.
-		time.Sleep(time.Minute)
-		if sent := s.notifications("A"); len(sent) == 0 || sent[len(sent)-1].Resolved() {
-			t.Error("the alert was not sent, or was resolved at once")
-		}
-	})
-}
-
-// A throttled sender releases slots so slowly that the resend delay, which is counted in slots, outlasts the alert.
+// After an outage, a throttled sender releases slots slowly, and they are evaluated silently.
 func TestSlowSenderDoesNotLetAlertsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, 1, "{name: g, interval: 10s, rules: [{alert: A, expr: raw}]}")
 		defer s.stop()
 		at := time.Now()
 		for i := range 45 {
+			if i == 27 {
+				s.restartAll(func() { time.Sleep(40 * time.Second) })
+			}
 			if time.Sleep(10 * time.Second); i >= 27 {
 				time.Sleep(28 * time.Second)
 			}
@@ -357,9 +379,12 @@ func TestIrregularSendersAreNotAwaited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, 1, oneRule)
 		defer s.stop()
-		m := s.nodes[0]
 		for i := range 20 {
+			if i%5 == 1 {
+				s.restartAll(func() { time.Sleep(35 * time.Second) })
+			}
 			time.Sleep(time.Minute)
+			m := s.nodes[0]
 			if m.Observe("t", scrape("late", time.Now().Add(-10*time.Minute), 1)); i%4 == 0 {
 				m.Observe("t", scrape("cron", time.Now(), 1))
 			}
@@ -370,18 +395,38 @@ func TestIrregularSendersAreNotAwaited(t *testing.T) {
 	})
 }
 
+// A sender that stays behind after an interruption is awaited once, although the tenant is silent between its writes.
+func TestWaitsDoNotFollowEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, oneRule)
+		defer s.stop()
+		time.Sleep(4 * time.Minute)
+		s.setSpeed(0, jobs...)
+		for i := range 10 {
+			time.Sleep(2 * time.Minute)
+			if late := s.nodes[0].overdue(time.Now()); i > 2 && late > time.Second {
+				t.Fatalf("the group is %v overdue", late)
+			}
+			s.nodes[0].Observe("t", scrape("a", time.Now().Add(-90*time.Second), 1))
+		}
+	})
+}
+
 func TestRepeatedSamplesAreNotABacklog(t *testing.T) {
 	for stuck := range 2 {
 		synctest.Test(t, func(t *testing.T) {
 			s := simulate(t, 1, oneRule)
 			defer s.stop()
 			time.Sleep(4 * time.Minute)
-			m, at := s.nodes[0], time.Now()
+			at := time.Now()
 			for i := range 40 {
+				if i == 30 {
+					s.restartAll(func() { time.Sleep(time.Minute) })
+				}
 				time.Sleep(scrapeEvery)
-				m.Observe("t", scrape("a", at.Add(time.Duration(i%2*stuck)*time.Second), 1))
+				s.nodes[0].Observe("t", scrape("a", at.Add(time.Duration(i%2*stuck)*time.Second), 1))
 			}
-			if late := m.overdue(time.Now()); late > time.Second {
+			if late := s.nodes[0].overdue(time.Now()); late > time.Second {
 				t.Errorf("with %d repeated samples, the group is %v overdue", stuck+1, late)
 			}
 		})

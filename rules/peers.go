@@ -31,6 +31,7 @@ type report struct {
 	Running   map[string]bool                           `json:"running"`  // The IDs of the groups that it claims. See reserve.
 	Notifies  map[series.Tenant]bool                    `json:"notifies"` // Whether it has Alertmanagers for a tenant.
 	Senders   map[series.Tenant]map[uint64]senderReport `json:"senders"`
+	Late      map[series.Tenant]lateSamples             `json:"late,omitempty"`
 }
 
 // peers is the state of all nodes at one time. It is immutable.
@@ -85,11 +86,11 @@ func (m *Manager) report() *report {
 		Address:   m.opts.Address,
 		Available: m.evaluating.Load(),
 		Ticked:    m.senders.ticked.Load(),
-		Senders:   m.senders.report(),
 		Files:     map[string]bool{},
 		Running:   map[string]bool{},
 		Notifies:  map[series.Tenant]bool{},
 	}
+	r.Senders, r.Late = m.senders.report()
 	v := m.view.Load()
 	for _, g := range v.groups {
 		alerting := v.settings.alerting(m.opts.Limits(g.Tenant).Alertmanager)

@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	promrules "github.com/prometheus/prometheus/rules"
 )
 
 // maxRenewal is the age at which saved state says nothing about the present, as after the restore of an old backup.
@@ -31,37 +29,20 @@ func (m *Manager) renewAll(ctx context.Context) {
 	}
 }
 
-// nextRenewal returns when to renew alerts that were just evaluated: once the next evaluation is overdue, or one of them is
-// about to expire. Evaluations alone do not prevent that, because they count the resend delay in slots, which a sender can slow down.
-func (r *runner) nextRenewal(s *Settings, alerts []savedAlert) time.Time {
-	at := time.Now().Add(r.schedule.interval + s.ResendDelay/2)
-	for _, a := range alerts {
-		if latest := a.ValidUntil.Add(-s.validFor(r.schedule) / 4); a.state() == promrules.StateFiring && latest.Before(at) {
-			at = latest
-		}
-	}
-	return at
-}
-
 func (r *runner) renewAlerts() {
 	if r.senderFor(r.opts.Limits(r.group.Tenant).Alertmanager) == nil { // Discovery may still be running.
 		return
 	}
-	s, now := r.settings.Load(), time.Now()
+	s, now := r.settings.Load(), time.Now().Round(0)
 	r.state.Lock()
 	defer r.state.Unlock()
 	for _, st := range r.rules {
-		if st.saved.Broken || now.Before(st.renewAt) {
+		outdated := now.Sub(st.Last) >= maxRenewal+r.schedule.interval
+		if st.saved.Broken || outdated || now.Before(st.renewAt) {
 			continue
 		}
-		var firing []*promrules.Alert
-		for _, saved := range st.saved.Alerts {
-			if a := saved.alert(); a.State == promrules.StateFiring && now.Sub(st.Last) < maxRenewal+r.schedule.interval {
-				a.ValidUntil = now.Add(s.validFor(r.schedule))
-				firing = append(firing, &a)
-			}
-		}
-		st.renewAt = now.Add(s.ResendDelay)
-		r.notify(s, st.ruleDefinition, firing)
+		due, updated := renewedAlerts(st.saved.Alerts, now, s.validFor(r.schedule))
+		st.saved.Alerts, st.renewAt = updated, now.Add(s.ResendDelay)
+		r.notify(s, st.ruleDefinition, due)
 	}
 }

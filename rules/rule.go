@@ -48,19 +48,17 @@ type rule struct {
 	recording *promrules.RecordingRule
 	alerting  *promrules.AlertingRule
 
-	written   seriesSet // By the last successful evaluation.
-	started   time.Time
-	duration  time.Duration
-	err       error
-	warnings  []string
-	firedLate map[uint64]time.Time // See delayResolution.
-	reserved  int64                // See stateMemory.
+	written  seriesSet // By the last successful evaluation.
+	started  time.Time
+	duration time.Duration
+	err      error
+	warnings []string
+	reserved int64 // See stateMemory.
 }
 
 func newRule(d *ruleDefinition) *rule {
 	r, unused := &rule{ruleDefinition: d}, &parser.NumberLiteral{} // eval runs the query itself.
 	if none := labels.EmptyLabels(); d.Alert != "" {
-		r.firedLate = map[uint64]time.Time{}
 		r.alerting = promrules.NewAlertingRule(d.Alert, unused, time.Duration(d.For), time.Duration(d.KeepFiringFor), none, none, none, "", true, slog.New(slog.DiscardHandler))
 	} else {
 		r.recording = promrules.NewRecordingRule(d.Record, unused, d.labels)
@@ -214,7 +212,7 @@ func (r *rule) restore(ctx context.Context, saved []savedAlert) error {
 	var written promql.Vector
 	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
 		if s := byHash[a.Labels.Hash()]; s != nil {
-			*a, r.firedLate[a.Labels.Hash()] = s.alert(), s.ResolveAfter
+			*a = s.alert()
 		}
 		if a.State != promrules.StateInactive {
 			b := labels.NewBuilder(a.Labels)
@@ -241,22 +239,10 @@ func (r *rule) postpone(d time.Duration) {
 // shift moves the history of the alerts by d, to follow a change in the slot at which a given time is queried.
 func (r *rule) shift(d time.Duration) {
 	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
-		for _, t := range []*time.Time{&a.ActiveAt, &a.FiredAt, &a.ResolvedAt, &a.KeepFiringSince, &a.LastSentAt} {
+		for _, t := range []*time.Time{&a.ActiveAt, &a.FiredAt, &a.ResolvedAt, &a.KeepFiringSince} {
 			if !t.IsZero() {
 				*t = t.Add(d)
 			}
 		}
 	})
-}
-
-// due returns copies of the alerts that have to be sent at a slot, by the same rules as Prometheus.
-func (r *rule) due(slot time.Time, resendDelay, validFor time.Duration) (due []*promrules.Alert) {
-	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
-		if a.State != promrules.StatePending && (a.ResolvedAt.After(a.LastSentAt) || a.LastSentAt.Add(resendDelay).Before(slot)) {
-			a.LastSentAt, a.ValidUntil = slot, slot.Add(validFor)
-			sent := *a
-			due = append(due, &sent)
-		}
-	})
-	return due
 }

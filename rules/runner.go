@@ -25,20 +25,24 @@ type progress struct {
 
 func progressAt(t time.Time) progress { return progress{Filled: t, Resumed: t, Last: t} }
 
-// ruleState is what the live and history lanes know about a rule. It is guarded by runner.state.
+// ruleState is what the lanes know about a rule. It is guarded by runner.state.
 type ruleState struct {
 	*ruleDefinition
 	index int
 	progress
-	live, history worker
+	repair repairState
+
+	live, catchUp, repairer worker
 
 	saved       savedRule // The result of the latest live evaluation.
 	attempted   time.Time // Its slot.
-	finalFrom   time.Time // If set, the live results from this slot to Last are final.
+	notified    time.Time // When it last had an evaluation that was not silent, or when the runner started.
 	blocked     time.Time // Since when its inputs have been missing.
 	interrupted bool      // It has had to wait since Last, as opposed to being slow.
 	renewAt     time.Time // When its firing alerts are sent again, unless it is evaluated first.
 }
+
+func (st *ruleState) workers() []*worker { return []*worker{&st.live, &st.catchUp, &st.repairer} }
 
 // runner evaluates one version of a group.
 type runner struct {
@@ -51,12 +55,12 @@ type runner struct {
 	rules    []*ruleState
 	byKey    map[string]*ruleState
 
-	cancel                context.CancelFunc
-	tasks                 sync.WaitGroup
-	done                  chan struct{}
-	stopped               time.Time // When it was suspended. Guarded by Manager.mu.
-	wakeLive, wakeHistory chan struct{}
-	latest                atomic.Pointer[checkpoint] // nil before the group's first slot.
+	cancel                   context.CancelFunc
+	tasks                    sync.WaitGroup
+	done                     chan struct{}
+	stopped                  time.Time // When it was suspended. Guarded by Manager.mu.
+	wakeLive, wakeBackground chan struct{}
+	latest                   atomic.Pointer[checkpoint] // nil before the group's first slot.
 
 	state       sync.Mutex // Never held during a query or write. Once the runner is cancelled, results are discarded.
 	orphans     seriesSet  // Written by rules that have been removed from the group.
@@ -70,7 +74,7 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 	r := &runner{
 		Manager: m, group: g, schedule: g.schedule(m.view.Load().settings), counters: m.metrics.of(g),
 		log:  m.opts.Logger.With("tenant", g.Tenant, "file", g.Namespace, "group", g.Name),
-		done: make(chan struct{}), wakeLive: make(chan struct{}, 1), wakeHistory: make(chan struct{}, 1),
+		done: make(chan struct{}), wakeLive: make(chan struct{}, 1), wakeBackground: make(chan struct{}, 1),
 		orphans: seriesSet{}, byKey: map[string]*ruleState{},
 	}
 	r.latest.Store(from)
@@ -91,20 +95,26 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 	saved, shift := from.byKey(), min(r.schedule.offset-from.Offset, 0)
 	for i := range g.rules {
 		d := &g.rules[i]
-		st := &ruleState{ruleDefinition: d, index: i, saved: saved[d.key], interrupted: true, attempted: from.Slot}
+		st := &ruleState{ruleDefinition: d, index: i, saved: saved[d.key], interrupted: true, attempted: from.Slot, notified: time.Now()}
 		if st.saved.Progress.Last.IsZero() { // Version 0.4 let alerts expire after any error.
 			st.saved.Broken = st.saved.Error != ""
 		}
 		p := from.progressOf(st.saved)
 		st.progress = progress{Filled: p.Filled.Add(shift), Resumed: p.Resumed.Add(shift), Last: p.Last.Add(shift), Failing: p.Failing}
-		st.live.rule, st.history.rule, st.saved.Key = newRule(d), newRule(d), d.key
-		st.live.rule.duration, st.history.rule.duration = st.saved.Duration, st.saved.Duration
+		st.saved.Key = d.key
+		for _, w := range st.workers() {
+			w.rule = newRule(d)
+			w.rule.duration = st.saved.Duration
+		}
+		r.restoreRepair(st)
 		if rule := st.live.rule; d.Alert != "" {
 			if err := rule.restore(ctx, st.saved.Alerts); err != nil {
 				r.log.Error("could not restore the state of alerts", "rule", d.name(), "err", err)
 			}
 			rule.shift(shift)
-			st.live.written, st.saved.Alerts = rule.written, rule.save().Alerts
+			alerts := rule.save().Alerts
+			restoreNotices(alerts, st.saved.Alerts)
+			st.live.written, st.saved.Alerts = rule.written, alerts
 		} else if st.saved.Started.IsZero() {
 			st.live.written = seriesSet{}
 		}
@@ -139,13 +149,14 @@ func (r *runner) run(ctx context.Context) {
 		r.account(st.live.rule, st.live.rule.cost())
 	}
 	r.renewAlerts()
-	r.tasks.Go(func() { r.runHistory(ctx) })
+	r.tasks.Go(func() { r.runBackground(ctx) })
 	r.tasks.Go(func() { r.watchSlots(ctx) })
 	r.runLive(ctx)
 	r.tasks.Wait()
 	for _, st := range r.rules {
-		r.account(st.live.rule, 0)
-		r.account(st.history.rule, 0)
+		for _, w := range st.workers() {
+			r.account(w.rule, 0)
+		}
 	}
 }
 
@@ -157,7 +168,7 @@ func (r *runner) snapshot() *checkpoint {
 	}
 	for i, st := range r.rules {
 		s := st.saved
-		s.Progress = st.progress
+		s.Progress, s.Repair = st.progress, st.repair
 		c.Rules, c.Duration = append(c.Rules, s), c.Duration+s.Duration
 		if st.attempted.Before(c.Slot) {
 			c.Slot = st.attempted

@@ -16,22 +16,36 @@ import (
 	"herringbone/storage/series"
 )
 
+// Rules run on schedule, whatever a single sender does. They wait only after an interruption that affects all senders of
+// a tenant: an outage of Herringbone, or a silence of the whole tenant. Each sender is in one of three states:
+//
+//	ignored -> steady   it has been on time for the length of the query offset
+//	steady  -> awaited  an interruption, if the sender was on time when that began
+//	awaited -> awaited  another outage, which starts the wait again
+//	awaited -> steady   it has caught up, and stayed so for the retry window
+//	awaited -> ignored  MaxWait has passed; it is not awaited again before it has caught up
+//	any     -> (gone)   it has been silent for MaxWait, not counting outages
+//
+// The states follow from timestamps that only grow. Every node merges those of the others and applies the same
+// transitions, so it does not matter which node receives the samples and which evaluates the groups.
+
 const (
 	// maxSenders is the number of senders that are told apart per tenant. Any others count as one.
 	maxSenders = 1000
-	// pausedAfter is the shortest gap between two ticks that counts as an outage of the node.
+	// pausedAfter is the shortest pause that can count as an outage, whatever the settings.
 	pausedAfter = 3 * time.Second
 )
 
 // senderState is what nodes tell each other about a sender, in Unix milliseconds. Every field only grows, so states are
 // merged by taking the maximum.
 type senderState struct {
-	Newest int64 `json:"newest"`          // The timestamp of its newest sample.
-	Ended  int64 `json:"ended,omitempty"` // The timestamp of its newest staleness marker.
-	Floor  int64 `json:"floor,omitempty"` // Older samples are not a backlog: it has been on time since, or only repeats them.
-	// These two are moved forward by the length of an outage, which is not the sender's fault.
-	Heard  int64 `json:"heard"`            // When it last made progress.
-	OnTime int64 `json:"onTime,omitempty"` // When it was last sending steadily and on time.
+	Newest   int64 `json:"newest"`             // The timestamp of its newest sample.
+	Ended    int64 `json:"ended,omitempty"`    // The timestamp of its newest staleness marker.
+	Floor    int64 `json:"floor,omitempty"`    // Older samples are not a backlog: it has been on time since, or only repeats them.
+	Heard    int64 `json:"heard"`              // When it last made progress, moved forward by the length of each outage since.
+	OnTime   int64 `json:"onTime,omitempty"`   // When it was last sending steadily and on time.
+	WaitFrom int64 `json:"waitFrom,omitempty"` // When the latest wait for it began.
+	CaughtUp int64 `json:"caughtUp,omitempty"` // When it had last been within the allowed lag for the retry window.
 }
 
 // senderReport adds how far the backlog that one node is receiving has got, or 0.
@@ -46,6 +60,7 @@ type sender struct {
 	senderState
 	name        string
 	steadyFrom  int64       // Newest, when it was first seen on time.
+	behindAt    int64       // When it was last seen beyond the allowed lag.
 	late        []lateWrite // Recent ones, ascending in both fields.
 	tail        lateWrite   // The oldest of them, and when that timestamp first arrived.
 	peerBacklog int64
@@ -95,6 +110,11 @@ func (s *sender) position() int64 { return earliest(s.Newest, earliest(s.backlog
 // it, so occasional pushes and sources that are always late hold up nothing.
 func (s *sender) check(now int64, set *Settings) {
 	s.late = slices.DeleteFunc(s.late, func(w lateWrite) bool { return now-w.second*1000 > (set.retryWindow() + time.Second).Milliseconds() })
+	if s.position() < now-set.allowedLag().Milliseconds() {
+		s.behindAt = now
+	} else if now-max(s.behindAt, s.WaitFrom) >= set.retryWindow().Milliseconds() { // Its other queues have had time to retry.
+		s.CaughtUp = now
+	}
 	allowed := (set.QueryOffset + set.tolerance()).Milliseconds()
 	if s.position() < now-allowed {
 		s.steadyFrom = 0
@@ -106,16 +126,45 @@ func (s *sender) check(now int64, set *Settings) {
 	}
 }
 
-// awaited reports whether rules wait for the sender. One that ends with staleness markers was removed on purpose.
+// waiting reports whether a wait for the sender has begun and has not ended.
+func (s *sender) waiting(now int64, set *Settings) bool {
+	return s.CaughtUp < s.WaitFrom && now-s.WaitFrom < set.MaxWait.Milliseconds()
+}
+
+// awaited reports whether the sender holds up rules. One that ends with staleness markers was removed on purpose.
 func (s *sender) awaited(now int64, set *Settings) bool {
 	ended := s.Ended > s.Newest && s.position() == s.Newest
-	return !ended && now-s.OnTime < (set.MaxCatchUp+set.MaxWait).Milliseconds()
+	return s.waiting(now, set) && !ended
+}
+
+// steadyAt reports whether the sender was steady and on time when an interruption began.
+func (s *sender) steadyAt(began int64, set *Settings) bool {
+	return s.OnTime != 0 && s.CaughtUp >= s.WaitFrom && s.position() >= began-(set.QueryOffset+set.tolerance()).Milliseconds()
 }
 
 // tenantSenders are the senders of one tenant.
 type tenantSenders struct {
 	mu   sync.Mutex
 	byID map[uint64]*sender
+	late lateSamples
+}
+
+// beginWait starts a wait if there has been an interruption. outage is the length of one that has just ended, or 0.
+func (t *tenantSenders) beginWait(now, outage int64, set *Settings) {
+	var heard int64
+	for _, s := range t.byID {
+		heard = max(heard, s.Heard)
+	}
+	silent := now-heard > set.allowedLag().Milliseconds()
+	if outage == 0 && !silent {
+		return
+	}
+	began := min(heard, now-outage)
+	for _, s := range t.byID {
+		if s.steadyAt(began, set) || outage > 0 && s.waiting(now-outage, set) {
+			s.WaitFrom = now
+		}
+	}
 }
 
 func (t *tenantSenders) get(id uint64) *sender {
@@ -134,7 +183,6 @@ type senders struct {
 	tenants sync.Map     // series.Tenant to *tenantSenders.
 	ticked  atomic.Int64 // When the node was last known to be available, in Unix milliseconds.
 	resumed atomic.Int64 // When its last outage ended.
-	settled atomic.Int64 // When clients will have reconnected after the last outage.
 }
 
 func (s *senders) with(t series.Tenant, f func(*tenantSenders)) {
@@ -160,7 +208,7 @@ func (s *senders) track(groups []*Group) {
 		wanted[g.Tenant] = true
 	}
 	for t := range wanted {
-		s.tenants.LoadOrStore(t, &tenantSenders{byID: map[uint64]*sender{}})
+		s.tenants.LoadOrStore(t, &tenantSenders{byID: map[uint64]*sender{}, late: lateSamples{}})
 	}
 	for t := range s.tenants.Range {
 		if !wanted[t.(series.Tenant)] {
@@ -173,9 +221,13 @@ func (s *senders) track(groups []*Group) {
 type delivery struct {
 	key           []byte // Of one of its series.
 	newest, ended int64
+	oldest        int64 // Among the samples since repairFrom, or 0.
 }
 
-func (d *delivery) add(t int64, v float64) {
+func (d *delivery) add(t int64, v float64, repairFrom int64) {
+	if t >= repairFrom {
+		d.oldest = earliest(d.oldest, t)
+	}
 	if value.IsStaleNaN(v) {
 		d.ended = max(d.ended, t)
 	} else {
@@ -205,7 +257,7 @@ func senderID(key []byte, senderLabels []string) (id uint64) {
 	return id + series.HashLabels(key, hash)
 }
 
-func deliveries(b *series.Batch, senderLabels []string) map[uint64]*delivery {
+func deliveries(b *series.Batch, senderLabels []string, repairFrom int64) map[uint64]*delivery {
 	found, samples, histograms := map[uint64]*delivery{}, b.Samples, b.Histograms
 	for _, e := range b.Entries {
 		id := senderID(e.Key, senderLabels)
@@ -218,13 +270,13 @@ func deliveries(b *series.Batch, senderLabels []string) map[uint64]*delivery {
 			found[id] = d
 		}
 		for _, s := range samples[:e.Samples] {
-			d.add(s.T, s.V)
+			d.add(s.T, s.V, repairFrom)
 		}
 		for _, h := range histograms[:e.Histograms] {
 			if h.H != nil {
-				d.add(h.T, h.H.Sum)
+				d.add(h.T, h.H.Sum, repairFrom)
 			} else {
-				d.add(h.T, h.FH.Sum)
+				d.add(h.T, h.FH.Sum, repairFrom)
 			}
 		}
 		samples, histograms = samples[e.Samples:], histograms[e.Histograms:]
@@ -235,12 +287,16 @@ func deliveries(b *series.Batch, senderLabels []string) map[uint64]*delivery {
 // Observe notes the samples that a write has stored. It does not retain the batch.
 func (m *Manager) Observe(t series.Tenant, b *series.Batch) {
 	set := m.settings.Load()
-	if _, tracked := m.senders.tenants.Load(t); !tracked || b.Origin != series.OriginLive || set.MaxWait == 0 {
+	if _, tracked := m.senders.tenants.Load(t); !tracked || b.Origin != series.OriginLive {
 		return
 	}
-	found, now := deliveries(b, set.SenderLabels), time.Now().UnixMilli()
+	now := time.Now().UnixMilli()
+	found := deliveries(b, set.SenderLabels, now-set.MaxCatchUp.Milliseconds())
 	m.senders.with(t, func(ts *tenantSenders) {
 		for id, d := range found {
+			if d.oldest != 0 && d.oldest < now-set.allowedLag().Milliseconds() {
+				ts.late.add(t, d.oldest, time.UnixMilli(now))
+			}
 			s := ts.get(id)
 			if s.receive(min(d.newest, now), min(d.ended, now), now, set); s.name == "" {
 				name := labels.NewBuilder(labels.EmptyLabels())
@@ -254,48 +310,55 @@ func (m *Manager) Observe(t series.Tenant, b *series.Batch) {
 	})
 }
 
-// tick is called every second while the node is available. It forgets senders that have been silent for too long.
+// tick is called every second while the node is available. It applies the transitions that depend on time.
 func (s *senders) tick(set *Settings) {
-	now := time.Now().UnixMilli()
-	outage := now - s.ticked.Load()
-	if outage > pausedAfter.Milliseconds() {
-		s.resumed.Store(now)
-		s.settled.Store(max(s.settled.Load(), now+min(outage, set.retryWindow().Milliseconds())))
-	} else if outage >= 0 {
-		outage = 0
-	} else { // The clock was set back.
-		s.settled.Store(0)
+	now, previous := time.Now().UnixMilli(), s.ticked.Load()
+	var outage int64
+	if now-previous > set.minOutage().Milliseconds() {
+		outage = now - previous
 	}
+	if outage > 0 || now < s.resumed.Load() { // The clock may have been set back.
+		s.resumed.Store(now)
+	}
+	reconnected := now-s.resumed.Load() >= set.retryWindow().Milliseconds()
 	s.each(func(t series.Tenant, ts *tenantSenders) {
-		maps.DeleteFunc(ts.byID, func(_ uint64, one *sender) bool {
-			if one.Heard = min(one.Heard+outage, now); one.OnTime != 0 {
-				one.OnTime = min(one.OnTime+outage, now)
-			}
-			if now >= s.settled.Load() || one.OnTime == 0 {
+		ts.beginWait(now, outage, set)
+		for id, one := range ts.byID {
+			one.Heard = min(one.Heard+outage, now)
+			if reconnected || one.OnTime == 0 {
 				one.check(now, set)
 			}
 			gone := now-one.Heard >= set.MaxWait.Milliseconds()
-			if gone && one.awaited(now, set) && one.name != "" {
-				s.log.Warn("rules no longer wait for a sender that has been silent for rules.max_wait", "tenant", t, "sender", one.name)
+			timedOut := one.CaughtUp < one.WaitFrom && !one.waiting(now, set)
+			if (gone || timedOut) && one.awaited(previous, set) && one.name != "" {
+				s.log.Warn("rules no longer wait for a sender that has not caught up within rules.max_wait", "tenant", t, "sender", one.name)
 			}
-			return gone
-		})
+			if gone {
+				delete(ts.byID, id)
+			}
+		}
 	})
 	s.ticked.Store(now)
 }
 
 // reconnecting reports whether an outage of the node has ended so recently that a backlog may not have shown itself yet.
 // That does not concern a group that was created afterwards, and delays no group by more than its query offset.
-func (s *senders) reconnecting(at, created time.Time, offset time.Duration) bool {
+func (s *senders) reconnecting(at, created time.Time, offset time.Duration, set *Settings) bool {
 	now := at.UnixMilli()
-	if now-s.ticked.Load() > pausedAfter.Milliseconds() {
+	if now-s.ticked.Load() > set.minOutage().Milliseconds() { // The next tick will find an outage.
 		return true
 	}
 	resumed := s.resumed.Load()
-	return created.UnixMilli() < resumed && now < min(s.settled.Load(), resumed+offset.Milliseconds())
+	return created.UnixMilli() < resumed && now < resumed+min(set.retryWindow(), offset).Milliseconds()
 }
 
-// slowest returns how far the slowest sender of a tenant is behind, and its labels if this node knows them.
+// oldestLate returns the timestamp of the tenant's oldest late sample for the repair rounds in (after, until], or 0.
+func (s *senders) oldestLate(t series.Tenant, after, until time.Time) (timestamp int64) {
+	s.with(t, func(ts *tenantSenders) { timestamp = ts.late.oldest(after, until) })
+	return timestamp
+}
+
+// slowest returns how far the slowest awaited sender of a tenant is behind, and its labels if this node knows them.
 func (s *senders) slowest(t series.Tenant, set *Settings, at time.Time) (delay time.Duration, name string) {
 	now, oldest := at.UnixMilli(), int64(math.MaxInt64)
 	s.with(t, func(ts *tenantSenders) {
@@ -311,15 +374,18 @@ func (s *senders) slowest(t series.Tenant, set *Settings, at time.Time) (delay t
 	return at.Sub(time.UnixMilli(oldest)), name
 }
 
-func (s *senders) report() map[series.Tenant]map[uint64]senderReport {
-	all := map[series.Tenant]map[uint64]senderReport{}
+func (s *senders) report() (map[series.Tenant]map[uint64]senderReport, map[series.Tenant]lateSamples) {
+	all, late := map[series.Tenant]map[uint64]senderReport{}, map[series.Tenant]lateSamples{}
 	s.each(func(t series.Tenant, ts *tenantSenders) {
 		all[t] = make(map[uint64]senderReport, len(ts.byID))
 		for id, one := range ts.byID {
 			all[t][id] = senderReport{one.senderState, one.backlog()}
 		}
+		if len(ts.late) > 0 {
+			late[t] = maps.Clone(ts.late)
+		}
 	})
-	return all
+	return all, late
 }
 
 // merge adds what other nodes have received, or this node before a restart.
@@ -330,6 +396,7 @@ func (s *senders) merge(reports []*report, set *Settings) {
 			one.peerBacklog = 0
 		}
 		for _, r := range reports {
+			ts.late.merge(r.Late[t])
 			for id, theirs := range r.Senders[t] {
 				if theirs.Heard <= expired {
 					continue
@@ -338,9 +405,11 @@ func (s *senders) merge(reports []*report, set *Settings) {
 				one.senderState = senderState{
 					max(one.Newest, theirs.Newest), max(one.Ended, theirs.Ended), max(one.Floor, theirs.Floor),
 					max(one.Heard, theirs.Heard), max(one.OnTime, theirs.OnTime),
+					max(one.WaitFrom, theirs.WaitFrom), max(one.CaughtUp, theirs.CaughtUp),
 				}
 				one.peerBacklog = earliest(one.peerBacklog, theirs.Backlog)
 			}
 		}
+		ts.late.expire(time.Now().Add(-set.MaxCatchUp))
 	})
 }

@@ -41,13 +41,18 @@ type simulation struct {
 	speed      map[string]int                  // By job: the most scrapes that it sends per scrapeEvery.
 	recorded   map[[2]string]map[int64]float64 // By metric and job.
 	notified   []notification
-	coldErr    error // Of queries for the metric cold.
+	incidents  []incident    // The series of the metric incident, with their index as the label id.
+	rawQueries map[int64]int // By time: how often the metric raw was queried.
+	coldErr    error         // Of queries for the metric cold.
 	writesFail bool
 	cutOff     string // The node that cannot reach the catalog.
 	peersFail  bool
 }
 
-// downtime is a period in which no node could evaluate rules.
+// incident has times since the start of a simulation.
+type incident struct{ from, to time.Duration }
+
+// downtime is a period in which no node could evaluate rules, or no sender could write.
 type downtime struct {
 	from, to time.Time
 	restart  bool
@@ -63,7 +68,7 @@ var jobs = []string{"a", "b", "c"}
 func simulate(t *testing.T, nodes int, groups string) *simulation {
 	s := &simulation{
 		world: newWorld(t, ""), groups: groups, nodes: make([]*Manager, nodes), kills: make([]func(), nodes),
-		sent: map[string]time.Time{}, speed: map[string]int{}, recorded: map[[2]string]map[int64]float64{},
+		sent: map[string]time.Time{}, speed: map[string]int{}, recorded: map[[2]string]map[int64]float64{}, rawQueries: map[int64]int{},
 	}
 	for _, job := range jobs {
 		s.sent[job], s.speed[job] = s.start, 5
@@ -210,6 +215,12 @@ func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at
 	if expr == "cold" && s.coldErr != nil {
 		return s.coldErr
 	}
+	if expr == "incident" {
+		return use(s.incidentsAt(at), nil)
+	}
+	if expr == "raw" {
+		s.rawQueries[at.UnixMilli()]++
+	}
 	var v promql.Vector
 	for _, job := range jobs {
 		if f, found := s.value(expr, job, at); found {
@@ -219,18 +230,30 @@ func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at
 	return use(v, nil)
 }
 
+// incidentsAt returns the incidents that job a has reported.
+func (s *simulation) incidentsAt(at time.Time) (v promql.Vector) {
+	scraped, found := s.value("raw", "a", at)
+	for id, in := range s.incidents {
+		if found && in.from.Seconds() <= scraped && scraped < in.to.Seconds() {
+			v = append(v, promql.Sample{Metric: labels.FromStrings("id", fmt.Sprint(id)), F: 1})
+		}
+	}
+	return v
+}
+
 // blinks is true for two minutes out of eight.
 func blinks(at time.Time) bool { return at.Unix()/120%4 == 3 }
 
-// value evaluates an expression for one job. The name of a recorded metric contains a colon.
+// value evaluates an expression for one job. The name of a recorded metric contains a colon. The value of any other
+// metric is the time of its latest sample, with a lookback of one minute.
 func (s *simulation) value(expr, job string, at time.Time) (v float64, found bool) {
 	if inner, is := strings.CutPrefix(expr, "absent("); is {
 		_, found = s.value(strings.TrimSuffix(inner, ")"), job, at)
 		return 1, !found && at.Sub(s.start) > 2*time.Minute
 	}
 	if !strings.Contains(expr, ":") {
-		last := at.Truncate(scrapeEvery)
-		return last.Sub(s.start).Seconds(), !last.After(s.sent[job]) && (expr != "blink" || blinks(at))
+		last := earlier(at.Truncate(scrapeEvery), s.sent[job])
+		return last.Sub(s.start).Seconds(), at.Sub(last) < time.Minute && (expr != "blink" || blinks(at))
 	}
 	metric, sum := strings.CutPrefix(strings.TrimSuffix(expr, "[5m])"), "sum_over_time(")
 	var newest int64
@@ -244,6 +267,12 @@ func (s *simulation) value(expr, job string, at time.Time) (v float64, found boo
 		}
 	}
 	return v, found
+}
+
+// awaitRepair returns when the samples that arrive within the next scrape interval have been used in a repair.
+func (s *simulation) awaitRepair() {
+	round := repairRounds("t").after(time.Now().Add(scrapeEvery + reportTerm))
+	time.Sleep(time.Until(round.Add(2 * time.Minute)))
 }
 
 // checkHistory compares every recorded series with an evaluation of the final data.

@@ -378,18 +378,18 @@ type RulesConfig struct {
 	// Label that identifies the tenant in alerts sent to Alertmanagers when multi-tenancy is enabled. An
 	// existing label of the same name gets the prefix exported_.
 	TenantLabel string `yaml:"tenant_label" rare:"yes"`
-	// How far back to catch up on evaluations that were missed during a restart or an outage. 0s skips all
-	// but the latest.
+	// How far back to catch up on evaluations that were missed during an outage, and to evaluate recording
+	// rules again after late samples. 0s disables both.
 	MaxCatchUp Duration `yaml:"max_catch_up"`
-	// Maximum time that alerts wait for a sender that is silent or behind, or for the rules whose results
-	// they read. 0s disables waiting for senders.
+	// Maximum time that rules wait for senders after an outage or when their whole tenant is silent, or for
+	// the rules whose results they read. 0s disables waiting for senders.
 	MaxWait Duration `yaml:"max_wait"`
-	// Labels whose values tell the senders of a tenant apart. Rules wait for the slowest sender.
+	// Labels whose values tell the senders of a tenant apart. After an outage, rules wait for the slowest sender.
 	SenderLabels []string `yaml:"sender_labels" rare:"yes"`
 	// Minimum time before a firing alert is sent to Alertmanagers again. Must be at least 1s.
 	ResendDelay Duration `yaml:"resend_delay" rare:"yes"`
-	// Maximum number of rules that are evaluated concurrently. A quarter as many can fill in missed
-	// evaluations in addition. Must be at least 1.
+	// Maximum number of rules that are evaluated concurrently. A quarter as many can fill in or repair
+	// past evaluations in addition. Must be at least 1.
 	MaxConcurrency int `yaml:"max_concurrency" rare:"yes" reload:"no"`
 }
 

@@ -59,6 +59,14 @@ func TestRulesTakeover(t *testing.T) {
 		}
 		return nil
 	})
+	for _, n := range c.nodes { // Two of them read the catalog. An alert that was not saved as firing would start again.
+		await(t, "the firing alerts to be saved", time.Minute, func() error {
+			if text, err := n.get("/api/v1/alerts"); strings.Count(string(text), `"state":"firing"`) != 2 {
+				return fmt.Errorf("%s %w", text, err)
+			}
+			return nil
+		})
+	}
 	for i := range envNumber(t, "RULE_TAKEOVERS", 2) {
 		owner := awaitRuleOwner(t, c.nodes, -1)
 		cut := func(off bool) {

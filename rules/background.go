@@ -1,0 +1,67 @@
+package rules
+
+import (
+	"context"
+	"time"
+)
+
+// runBackground runs the two lanes of low priority. A group is repaired only while none of its gaps can be filled.
+func (r *runner) runBackground(ctx context.Context) {
+	catchUp, repair := r.catchUpLane(), r.repairLane()
+	for ctx.Err() == nil {
+		pause := r.prepareBackground()
+		if r.pass(ctx, catchUp) || r.pass(ctx, repair) {
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-r.wakeBackground:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// prepareBackground updates which slots the lanes have to evaluate. It returns how long they can pause if none is ready.
+func (r *runner) prepareBackground() (pause time.Duration) {
+	h := r.horizon()
+	rounds := repairRounds(r.group.Tenant)
+	pause = min(rounds.after(h.now).Sub(h.now), time.Minute) // The clock may change.
+	r.state.Lock()
+	defer r.state.Unlock()
+	for _, st := range r.rules {
+		r.skipExpired(st, h)
+		r.updateRepair(st, h, rounds.atOrBefore(h.now))
+		if st.repair.active() {
+			pause = min(pause, pollEvery)
+		}
+	}
+	return pause
+}
+
+// liveIsQueued reports whether live evaluations of the tenant are waiting for their turn.
+func (r *runner) liveIsQueued() bool {
+	queued, _ := r.liveCapacity.slots.Waiting(r.group.Tenant)
+	return queued > 0
+}
+
+// reset frees the series that a worker remembers. It has to be called when the worker's next slot does not follow its last.
+func (r *runner) reset(w *worker) {
+	if !w.busy {
+		w.written, w.rule.written = nil, nil
+		r.account(w.rule, 0)
+	}
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,147 @@
+package rules
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/prometheus/promql"
+
+	"herringbone/storage/series"
+)
+
+// The repair lane evaluates recording rules again after late samples have arrived.
+//
+// Repairs happen in rounds, at times that are the same on every node. The node that receives a late sample notes its
+// timestamp for the tenant's next round, and the reports of the nodes spread that. At the time of the round, each recording
+// rule goes back to the oldest such timestamp, and evaluates its slots in order until it reaches Filled. Nothing has to be
+// acknowledged, because each rule remembers the last round that it has joined.
+//
+// A repair does not change a rule's progress, so neither of the other lanes ever waits for it.
+
+const repairEvery = 10 * time.Minute
+
+// repairRounds returns the times of a tenant's rounds. They differ between tenants, which spreads the load.
+func repairRounds(t series.Tenant) schedule {
+	seconds := xxhash.Sum64String(string(t)) % uint64(repairEvery/time.Second)
+	return schedule{interval: repairEvery, phase: time.Duration(seconds) * time.Second}
+}
+
+// lateSamples has the timestamp of a tenant's oldest late sample for each round that has one, both in Unix milliseconds.
+// Past rounds are retained for groups that were not running at the time.
+type lateSamples map[int64]int64
+
+// add notes a sample for the first round that all other nodes will hear of in time.
+func (l lateSamples) add(t series.Tenant, timestamp int64, now time.Time) {
+	round := repairRounds(t).after(now.Add(reportTerm)).UnixMilli()
+	l[round] = earliest(l[round], timestamp)
+}
+
+func (l lateSamples) merge(other lateSamples) {
+	for round, oldest := range other {
+		l[round] = earliest(l[round], oldest)
+	}
+}
+
+// expire removes the rounds before a time.
+func (l lateSamples) expire(before time.Time) {
+	maps.DeleteFunc(l, func(round, _ int64) bool { return round < before.UnixMilli() })
+}
+
+// oldest returns the oldest timestamp of the rounds in (after, until], or 0.
+func (l lateSamples) oldest(after, until time.Time) (timestamp int64) {
+	for round, oldest := range l {
+		if round > after.UnixMilli() && round <= until.UnixMilli() {
+			timestamp = earliest(timestamp, oldest)
+		}
+	}
+	return timestamp
+}
+
+// repairState says how far a recording rule has been repaired. It is zero for an alerting rule, and for a rule that a
+// node of version 0.5 evaluates.
+type repairState struct {
+	// A repair must only overwrite results of the same expression at the same times. Version identifies those, and the
+	// slots up to Since are from before they last changed.
+	Version uint64    `json:"version"`
+	Since   time.Time `json:"since"`
+	Round   time.Time `json:"round"`         // The last round that the rule has joined.
+	Next    time.Time `json:"next,omitzero"` // The next slot to evaluate again. Zero if there is none.
+}
+
+func (s repairState) active() bool { return !s.Next.IsZero() }
+
+// restoreRepair continues from the saved state of a rule, unless the rule is new or has changed.
+func (r *runner) restoreRepair(st *ruleState) {
+	if st.Record == "" {
+		return
+	}
+	version := xxhash.Sum64String(fmt.Sprint(r.schedule, st.text))
+	st.repair = st.saved.Repair
+	if st.repair.Version != version {
+		st.repair = repairState{Version: version, Since: st.Last, Round: repairRounds(r.group.Tenant).atOrBefore(time.Now())}
+	}
+}
+
+func (r *runner) repairLane() *lane {
+	eval := func(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) { return t.record(ctx, e) }
+	return &lane{capacity: r.backgroundCapacity, due: r.dueRepair, plan: r.planRepair, eval: eval, settle: r.settleRepair}
+}
+
+// updateRepair lets a rule join the current round, and ends its repair once it has reached Filled. The caller holds r.state.
+func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
+	reportsPending := h.arrived.IsZero() // Just after an outage, the other nodes may not have reported their samples yet.
+	if st.Record == "" || st.repairer.busy || reportsPending {
+		return
+	}
+	sc, next := r.schedule, st.repair.Next
+	if !round.Equal(st.repair.Round) {
+		if oldest := r.senders.oldestLate(r.group.Tenant, st.repair.Round, round); oldest != 0 {
+			first := sc.after(time.UnixMilli(oldest - 1).Add(sc.offset)) // The first slot that can read the sample.
+			if next.IsZero() || first.Before(next) {
+				next = first
+			}
+		}
+		st.repair.Round = round
+	}
+	if !next.IsZero() {
+		next = later(next, sc.after(later(st.repair.Since, h.now.Add(-h.MaxCatchUp))))
+	}
+	if next.After(st.Filled) {
+		next = time.Time{}
+	}
+	if !next.Equal(st.repair.Next) {
+		st.repair.Next = next
+		r.reset(&st.repairer)
+	}
+}
+
+func (r *runner) dueRepair(st *ruleState, h horizon) bool {
+	return st.repair.active() && st.repairer.idle(h.now) && !st.repair.Next.After(st.Filled) && !r.liveIsQueued()
+}
+
+func (r *runner) planRepair(st *ruleState, _ horizon, inputs sources) *task {
+	slot := st.repair.Next
+	if !inputs.repaired(slot, st.repair.Round) {
+		return nil
+	}
+	return &task{worker: &st.repairer, state: st, slot: slot, previous: slot.Add(-r.schedule.interval)}
+}
+
+func (r *runner) settleRepair(t *task) {
+	if !temporary(t.rule.err) {
+		t.state.repair.Next = r.schedule.after(t.slot)
+	}
+}
+
+// repaired reports whether all inputs have been evaluated again in a round, as far as a slot of the reader needs them.
+func (list sources) repaired(slot, round time.Time) bool {
+	return !slices.ContainsFunc(list, func(s source) bool {
+		notJoined := !s.repair.Round.IsZero() && s.repair.Round.Before(round)
+		notReached := s.repair.active() && !s.repair.Next.After(slot.Add(s.lead))
+		return notJoined || notReached
+	})
+}
