@@ -3,7 +3,6 @@ package rules
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"herringbone/internal/envelope"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -42,7 +42,7 @@ func (m *Manager) Handler(tenantOf func(*http.Request) (series.TenantSet, error)
 			}
 			if err != nil {
 				code := status.Prepare(w, err)
-				writeJSON(w, code, apiv1.Response{Status: "error", ErrorType: status.Type(code), Error: redact(err.Error())})
+				envelope.Write(w, code, envelope.Failure(status.Type(code), redact(err.Error())))
 			}
 		})
 	}
@@ -60,14 +60,8 @@ func singleTenant(serve func(http.ResponseWriter, *http.Request, series.Tenant) 
 }
 
 func respond(w http.ResponseWriter, code int, data any) error {
-	writeJSON(w, code, apiv1.Response{Status: "success", Data: data})
+	envelope.Write(w, code, envelope.Success(data))
 	return nil
-}
-
-func writeJSON(w http.ResponseWriter, code int, body apiv1.Response) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(body) // It only fails if the client has disconnected.
 }
 
 // states returns the latest checkpoints of groups: from memory if this node evaluates them, or else from the catalog.

@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/prometheus/util/strutil"
 
 	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -198,7 +199,7 @@ func (n *notifier) send(ctx, running context.Context, client *http.Client, req *
 			_ = res.Body.Close()
 			err = fmt.Errorf("the Alertmanager returned %s: %s", res.Status, strings.TrimSpace(string(reason)))
 		}
-		if permanent || running.Err() != nil || !sleep(ctx, pause) {
+		if permanent || running.Err() != nil || work.Sleep(ctx, pause) != nil {
 			n.failures.Inc()
 			return nil, err
 		}

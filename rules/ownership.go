@@ -40,18 +40,18 @@ func (m *Manager) Run(ctx context.Context) error {
 		return nil
 	}
 	loops.Go(func() {
-		for sleep(ctx, pollEvery/2) {
+		for work.Sleep(ctx, pollEvery/2) == nil {
 			m.renewAll(ctx)
 		}
 	})
 	loops.Go(func() {
-		for sleep(ctx, pollEvery) {
+		for work.Sleep(ctx, pollEvery) == nil {
 			m.checkFence(ctx)
 		}
 	})
 	loops.Go(func() { m.every(ctx, pollEvery, "exchanging rule state with other nodes", m.exchange) })
 	loops.Go(func() { m.every(ctx, saveEvery, "saving rule checkpoints", m.checkpoints.save) })
-	for sleep(ctx, pollEvery/4) {
+	for work.Sleep(ctx, pollEvery/4) == nil {
 		if len(m.view.Load().groups) > 0 && m.peers.Load() != nil && m.available(ctx) == nil {
 			m.evaluateWhileAvailable(ctx)
 		}
@@ -70,7 +70,7 @@ func (m *Manager) withdraw(ctx context.Context) {
 
 func (m *Manager) every(ctx context.Context, interval time.Duration, what string, f func(context.Context) error) {
 	tries := work.Retry{What: what, First: interval, Most: interval, Log: m.opts.Logger}
-	for again := true; again; again = sleep(ctx, interval) {
+	for again := true; again; again = work.Sleep(ctx, interval) == nil {
 		if err := f(ctx); err == nil {
 			tries.Succeeded()
 		} else if ctx.Err() == nil {
@@ -92,7 +92,7 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 	defer watcher.Wait()
 	watcher.Go(func() {
 		defer cancel()
-		for good := time.Now(); sleep(ctx, pollEvery); {
+		for good := time.Now(); work.Sleep(ctx, pollEvery) == nil; {
 			if err := m.available(ctx); err == nil {
 				good = time.Now()
 			} else if ctx.Err() == nil && time.Since(good) > unavailableAfter {
@@ -104,7 +104,7 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 	m.senders.tick(m.settings.Load())
 	m.evaluating.Store(true)
 	watcher.Go(func() {
-		for sleep(ctx, pollEvery) {
+		for work.Sleep(ctx, pollEvery) == nil {
 			m.senders.tick(m.settings.Load())
 		}
 	})

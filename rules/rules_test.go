@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -82,7 +83,7 @@ func (w *world) query(ctx context.Context, t series.Tenant, expr string, at, _ t
 	if w.engine != nil {
 		return w.engine(ctx, t, expr, at, at, 0, use)
 	}
-	if err := w.locked(func() {}); err != nil || !sleep(ctx, w.queryTime) {
+	if err := w.locked(func() {}); err != nil || work.Sleep(ctx, w.queryTime) != nil {
 		return series.ErrNotReady
 	}
 	var failure error

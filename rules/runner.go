@@ -232,13 +232,3 @@ func wake(c chan<- struct{}) {
 	default:
 	}
 }
-
-// sleep reports whether it slept for d before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}

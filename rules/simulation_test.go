@@ -21,6 +21,7 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -79,7 +80,7 @@ func simulate(t *testing.T, nodes int, groups string) *simulation {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		for i := 0; sleep(ctx, scrapeEvery); i++ {
+		for i := 0; work.Sleep(ctx, scrapeEvery) == nil; i++ {
 			s.change(func() { s.deliver(i) })
 		}
 	}()
@@ -205,9 +206,9 @@ func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at
 		time.Sleep(10 * time.Minute)
 	}
 	if expr == "medium" {
-		sleep(ctx, time.Second)
+		_ = work.Sleep(ctx, time.Second)
 	}
-	if expr == "slow" && !sleep(ctx, 100*time.Second) || !sleep(ctx, 200*time.Millisecond) {
+	if expr == "slow" && work.Sleep(ctx, 100*time.Second) != nil || work.Sleep(ctx, 200*time.Millisecond) != nil {
 		return ctx.Err()
 	}
 	s.lock.Lock()

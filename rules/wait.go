@@ -3,6 +3,8 @@ package rules
 import (
 	"context"
 	"time"
+
+	"herringbone/internal/work"
 )
 
 // timeline decides which slots of a group are evaluated live, and when. It is saved with the group's state, so it does
@@ -99,6 +101,6 @@ func (r *runner) watchSlots(ctx context.Context) {
 		if slot := r.schedule.atOrBefore(h.now); slot.After(h.present) && slot.After(r.created) {
 			r.publish(ctx)
 		}
-		sleep(ctx, min(time.Until(r.schedule.after(h.now)), time.Minute)) // The clock may change.
+		_ = work.Sleep(ctx, min(time.Until(r.schedule.after(h.now)), time.Minute)) // The clock may change.
 	}
 }
