@@ -254,11 +254,11 @@ global:
 rules:
     # Tenant that the rules in rule_files query and write to.
     tenant: default
-    # How far back to catch up on evaluations that were missed during a restart or an outage. 0s
-    # skips all but the latest.
+    # How far back to catch up on evaluations that were missed during an outage, and to evaluate
+    # recording rules again after late samples. 0s disables both.
     max_catch_up: 1h
-    # Maximum time that alerts wait for a sender that is silent or behind, or for the rules
-    # whose results they read. 0s disables waiting for senders.
+    # Maximum time that rules wait for senders after an outage or when their whole tenant is
+    # silent, or for the rules whose results they read. 0s disables waiting for senders.
     max_wait: 5m
 
 # HTTP server settings. The listen address is set with --web.listen-address, and TLS and basic
