@@ -122,7 +122,7 @@ func writePlan(ctx context.Context, w io.Writer, c *catalog.Catalog, k *compacto
 	}
 	fmt.Fprintf(&b, "\nGarbage collection:\n%s%s (%s) removed from the catalog before %s would be deleted.\n",
 		human.Count(len(due), "file"), more, human.Bytes(sizeOf(due)), calendar(before))
-	b.WriteString("\nThis plan does not include follow-up jobs or expiry by size, and does not check retention.max_share and collection.max_share.\n")
+	b.WriteString("\nThis plan does not include follow-up jobs or expiry by size, and does not check retention.delay, retention.max_share and collection.max_share.\n")
 	_, err = io.WriteString(w, b.String())
 	return err
 }

@@ -59,15 +59,16 @@ type commandLine struct {
 
 	run, checkConfig, checkHealth, printConfig, fsck, compact, migrate, rebuild, claim, resumeRetention, version, sql, bench, completion *kingpin.CmdClause
 
-	shell     sqlShell
-	backup    backupCommands
-	imports   importCommands
-	exports   exportCommands
-	tenants   tenantCommands
-	cluster   clusterCommands
-	health    healthCommand
-	rules     ruleCommands
-	shellName string // completion: whose.
+	shell             sqlShell
+	backup            backupCommands
+	imports           importCommands
+	exports           exportCommands
+	tenants           tenantCommands
+	cluster           clusterCommands
+	retentionCommands retentionCommands
+	health            healthCommand
+	rules             ruleCommands
+	shellName         string // completion: whose.
 }
 
 func newCommandLine() *commandLine {
@@ -91,7 +92,7 @@ func newCommandLine() *commandLine {
 	c.fsck.Flag("orphans", "Also report orphans: objects that the catalog does not reference. They are harmless leftovers of interrupted work, and a running node deletes them after a few days (see collection.orphan_age). This changes the catalog, so a copy takes over the bucket as a node would.").BoolVar(&c.orphans)
 	c.compact = c.app.Command("compact", "Compact the data of a stopped node. Runs retention, compaction and garbage collection until no work is left, then prints a summary.")
 	c.compact.Flag("plan", "Dry run: print the compaction jobs, the retention cutoffs with the files that they affect, and the objects due for deletion. Follow-up jobs and max_share limits are not evaluated.").BoolVar(&c.plan)
-	c.compact.Flag("override-retention", "Apply this command's retention and downsampling settings even if the node last ran with different ones. This can permanently delete samples that the node would retain.").BoolVar(&c.override)
+	c.compact.Flag("override-retention", "Apply this command's retention and downsampling settings even if the node last ran with different ones, without waiting for retention.delay or a confirmation. This can permanently delete samples that the node would retain.").BoolVar(&c.override)
 	c.migrate = c.app.Command("migrate-storage", "Copy a stopped node's data to another bucket or catalog. Copies the files and the catalog to the locations in --config.file and verifies them. The source is left in place. If the command is interrupted, run it again.")
 	c.migrate.Flag("from", "Configuration file that specifies the source bucket and catalog. By default, both are in the data directory.").PlaceHolder("FILE").StringVar(&c.migrateFrom)
 	catalog := c.app.Command("catalog", "Recover from a lost or restored catalog.")
@@ -107,6 +108,7 @@ func newCommandLine() *commandLine {
 	c.rules.register(c.app)
 	c.tenants.register(c.app)
 	c.cluster.register(c.app)
+	c.retentionCommands.register(c.app)
 	c.version = c.app.Command("version", "Print the version and exit.")
 	c.completion = c.app.Command("completion", "Print a shell completion script. To enable it in bash, run: source <(herringbone completion bash)")
 	c.completion.Arg("shell", "Shell: bash, zsh or fish.").Required().EnumVar(&c.shellName, slices.Sorted(maps.Keys(completions))...)

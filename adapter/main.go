@@ -96,7 +96,7 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 	if run := cli.tenants.commands[command]; run != nil {
 		return run(ctx, stdout)
 	}
-	for _, commands := range []map[string]func(context.Context, io.Writer) error{cli.exports.commands, cli.imports.commands, cli.cluster.commands} {
+	for _, commands := range []map[string]func(context.Context, io.Writer) error{cli.exports.commands, cli.imports.commands, cli.cluster.commands, cli.retentionCommands.commands} {
 		if run := commands[command]; run != nil {
 			return run(ctx, stdout)
 		}

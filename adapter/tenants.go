@@ -44,6 +44,7 @@ type tenantCommands struct {
 	newMode    string
 	outputFile string
 	yes        bool
+	confirm    bool
 	expires    bool // Whether --expires-in was given.
 }
 
@@ -64,7 +65,9 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 	add(tenant, "list", "List tenants.", c.listTenants)
 	named(add(tenant, "create", "Create a tenant.", c.createTenant)).Arg("settings", settings).StringsVar(&c.settings)
 	named(add(tenant, "show", "Show a tenant's settings.", c.showTenant))
-	named(add(tenant, "set", "Change a tenant's settings.", c.setTenant)).Arg("settings", settings).Required().StringsVar(&c.settings)
+	set := named(add(tenant, "set", "Change a tenant's settings.", c.setTenant))
+	set.Arg("settings", settings).Required().StringsVar(&c.settings)
+	set.Flag("confirm", "Allow the change to expire more than retention.max_share of the tenant's data. It still waits for retention.delay.").BoolVar(&c.confirm)
 	named(add(tenant, "delete", "Permanently delete a tenant, including its samples and settings, and revoke its tokens.", c.deleteTenant)).
 		Flag("yes", "Do not ask for confirmation. The command only asks on a terminal.").BoolVar(&c.yes)
 	c.mode = tenant.Command("mode", "Show or change the tenant mode of the store, by accessing the catalog directly. Running nodes adopt a change within 10 seconds.")
@@ -206,7 +209,11 @@ func (c *tenantCommands) setTenant(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	return c.show(ctx, out, http.MethodPatch, tenantPath(c.name), map[string]any{"settings": settings})
+	body := map[string]any{"settings": settings}
+	if c.confirm { // Older nodes reject the field.
+		body["confirm"] = true
+	}
+	return c.show(ctx, out, http.MethodPatch, tenantPath(c.name), body)
 }
 
 // show prints the tenant that a call answers.
@@ -413,6 +420,9 @@ func (c *connection) call(ctx context.Context, method, path string, body, data a
 		return err
 	}
 	defer answer.Body.Close() // Only read.
+	if answer.StatusCode == http.StatusNoContent && data == nil {
+		return nil
+	}
 	text, err = io.ReadAll(answer.Body)
 	if err != nil {
 		return fmt.Errorf("read response from %s: %w", redactURL(c.url), err)

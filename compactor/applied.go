@@ -7,235 +7,170 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
-
-	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
-// appliedProperty is the catalog property that holds appliedRetention, as JSON.
+// appliedProperty is the catalog property that holds the accepted settings, as the JSON of allSettings. Nodes of version 0.5.0
+// read and rewrite it, and drop the fields that they do not know.
 const appliedProperty = "retention-applied"
 
-// appliedRetention records the settings that retention last accepted, so that the next run can tell a change from data that
-// expires in the normal course.
-type appliedRetention struct {
-	Format  int                       `json:"format"` // 1.
-	Default periods                   `json:"default"`
-	Tenants map[series.Tenant]periods `json:"tenants,omitempty"` // Those that differ from Default.
-	Sizes   map[series.Tenant]int64   `json:"sizes,omitempty"`   // As Options.SizeLimits.
-	Refused map[series.Tenant]refusal `json:"refusals,omitempty"`
-	Raised  raisedSettings            `json:"raised,omitzero"`
-
+// allSettings has the settings of every scope.
+type allSettings struct {
+	Format       int                                 `json:"format"` // 1.
+	Default      periods                             `json:"default"`
+	Tenants      map[series.Tenant]periods           `json:"tenants,omitempty"` // Those that differ from Default.
+	Sizes        map[series.Tenant]int64             `json:"sizes,omitempty"`
 	Downsampling map[series.Tenant]downsamplingRules `json:"downsampling,omitempty"`
+
+	// Refused has the changes that version 0.5.0 refused. It is only read.
+	Refused map[series.Tenant]struct {
+		Share float64 `json:"share"`
+	} `json:"refusals,omitempty"`
 }
 
-// periods are the retention rules of a tenant, followed by its default period.
-type periods []period
-
-type period struct {
-	Match plan.Selector `json:"match,omitempty"` // Type (0 to 3 for =, !=, =~ and !~), Name and Value. Not compiled.
-	Keep  time.Duration `json:"keep"`            // Nanoseconds; 0 is forever.
+type downsamplingRules struct {
+	Rules ruleList `json:"accepted"`
+	Since int64    `json:"since"` // When they were accepted, in milliseconds. Only version 0.5.0 uses it.
 }
 
-func periodsOf(policy *plan.Policy, t series.Tenant) (list periods) {
-	for _, h := range policy.Horizons(t, time.Time{}) {
-		p := period{Keep: h.Keep}
-		for _, m := range h.Matchers {
-			p.Match = append(p.Match, &labels.Matcher{Type: m.Type, Name: m.Name, Value: m.Value})
-		}
-		list = append(list, p)
+func newAllSettings(byDefault periods) *allSettings {
+	return &allSettings{
+		Format: 1, Default: byDefault,
+		Tenants: map[series.Tenant]periods{}, Sizes: map[series.Tenant]int64{}, Downsampling: map[series.Tenant]downsamplingRules{},
 	}
-	return list
 }
 
-func (list periods) String() string {
-	texts := make([]string, len(list))
-	for i, p := range list {
-		if texts[i] = model.Duration(p.Keep).String(); p.Keep == 0 {
-			texts[i] = "forever"
-		}
-		if len(p.Match) > 0 {
-			texts[i] += " for " + p.Match.String()
-		}
-	}
-	return strings.Join(texts, ", ")
-}
-
-func (p period) sameSelector(other period) bool { return reflect.DeepEqual(p.Match, other.Match) }
-
-func (list periods) has(p period) bool {
-	return slices.ContainsFunc(list, func(own period) bool { return own.Keep == p.Keep && own.sameSelector(p) })
-}
-
-// covers reports whether list provably keeps every series at least as long as next does.
-func (list periods) covers(next periods) bool {
-	for _, p := range list {
-		removed := !slices.ContainsFunc(next, p.sameSelector)
-		for _, n := range next {
-			replaces := removed || n.sameSelector(p) || len(p.Match) == 0 && !slices.ContainsFunc(list, n.sameSelector)
-			if replaces && lowered(int64(n.Keep), int64(p.Keep)) {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-// replaceIn returns o with these periods for all tenants.
-func (list periods) replaceIn(o Options) (_ Options, err error) {
-	o.Retention, o.TenantKeep, o.DefaultKeep = nil, nil, 0
-	for _, p := range list {
-		if len(p.Match) == 0 {
-			o.DefaultKeep = p.Keep
-			continue
-		}
-		rule := plan.RetentionRule{Keep: p.Keep}
-		if rule.Matchers, err = compiled(p.Match); err != nil {
-			return o, err
-		}
-		o.Retention = append(o.Retention, rule)
-	}
-	return o, nil
-}
-
-// compiled returns a usable copy of a selector that was read from JSON.
-func compiled(s plan.Selector) (own plan.Selector, _ error) {
-	for _, m := range s {
-		m, err := labels.NewMatcher(m.Type, m.Name, m.Value)
-		if err != nil {
-			return nil, err
-		}
-		own = append(own, m)
-	}
-	return own, nil
-}
-
-// policy returns the policy of these periods for all tenants.
-func (list periods) policy(downsampling []plan.Rule) *plan.Policy {
-	o, _ := list.replaceIn(Options{Rules: downsampling}) // readRecord has checked the selectors.
-	return newTunable(o).policy
-}
-
-// configuredPeriods returns a record of all periods in o, without size limits.
-func configuredPeriods(o *tunable) appliedRetention {
-	a := appliedRetention{Format: 1, Default: periodsOf(o.policy, ""), Tenants: map[series.Tenant]periods{}}
+func configuredSettings(o *tunable) *allSettings {
+	a := newAllSettings(periodsOf(o.policy, ""))
 	tenants := slices.Collect(maps.Keys(o.TenantKeep))
 	for _, r := range o.Retention {
 		tenants = append(tenants, r.Tenant)
 	}
 	for _, t := range tenants {
-		if own := periodsOf(o.policy, t); !reflect.DeepEqual(own, a.Default) {
+		if own := periodsOf(o.policy, t); own.String() != a.Default.String() {
 			a.Tenants[t] = own
 		}
 	}
+	for scope, limit := range o.SizeLimits {
+		if limit > 0 {
+			a.Sizes[scope] = limit
+		}
+	}
+	for _, r := range o.Rules {
+		a.Downsampling[r.Tenant] = downsamplingRules{Rules: append(a.Downsampling[r.Tenant].Rules, r)}
+	}
 	return a
 }
 
-// configuredSettings is configuredPeriods with the size limits.
-func configuredSettings(o *tunable) appliedRetention {
-	a := configuredPeriods(o)
-	a.Sizes, a.Refused = map[series.Tenant]int64{}, map[series.Tenant]refusal{}
-	maps.Copy(a.Sizes, o.SizeLimits)
-	maps.DeleteFunc(a.Sizes, func(_ series.Tenant, limit int64) bool { return limit == 0 })
-	return a
-}
-
-func (a appliedRetention) of(t series.Tenant) periods {
-	if own, found := a.Tenants[t]; found {
-		return own
+func (a *allSettings) of(scope series.Tenant) settings {
+	if scope == WholeStore {
+		return settings{Size: a.Sizes[scope]}
 	}
-	return a.Default
-}
-
-// policies returns what is in force for a tenant: its accepted periods, and the longer ones of refused changes.
-func (a appliedRetention) policies(t series.Tenant, downsampling []plan.Rule) plan.Policies {
-	all := plan.Policies{a.of(t).policy(downsampling)}
-	for _, list := range a.Refused[t].Longer {
-		all = append(all, list.policy(downsampling))
+	own, found := a.Tenants[scope]
+	if !found {
+		own = a.Default
 	}
-	return all
+	return settings{Periods: own, Size: a.Sizes[scope], Rules: a.Downsampling[scope].Rules}
 }
 
-func (a *appliedRetention) valid() bool {
-	all := append(slices.Collect(maps.Values(a.Tenants)), a.Default)
-	all = slices.Concat(all, a.Raised.Default, slices.Concat(slices.Collect(maps.Values(a.Raised.Tenants))...))
-	for _, r := range a.Refused {
-		all = append(all, r.Longer...)
+// add records the settings of a scope that has none yet. previous is the record that a is going to replace.
+func (a *allSettings) add(scope series.Tenant, s settings, previous *allSettings, now time.Time) {
+	if scope != WholeStore && s.Periods.String() != a.Default.String() {
+		a.Tenants[scope] = s.Periods
 	}
-	return a.Format == 1 && !slices.ContainsFunc(all, func(list periods) bool { _, err := list.replaceIn(Options{}); return err != nil })
-}
-
-// readApplied returns the record and its text.
-func (c *Compactor) readApplied(ctx context.Context) (a appliedRetention, text string, err error) {
-	if a, text, err = readRecord(ctx, c.opts.Catalog); err == nil && text == "" {
-		a = firstRecord(c.opts.Previous, c.tuned().Options)
+	if s.Size > 0 {
+		a.Sizes[scope] = s.Size
 	}
-	return a, text, err
-}
-
-// firstRecord has the periods of Options.Previous, or else the current ones.
-func firstRecord(previous *Options, now Options) appliedRetention {
-	return configuredPeriods(newTunable(*cmp.Or(previous, &now)))
-}
-
-func readRecord(ctx context.Context, c *catalog.Catalog) (a appliedRetention, text string, err error) {
-	if text, err = c.BucketProperty(ctx, appliedProperty); err == nil {
-		a, err = parseRecord(text)
+	if len(s.Rules) == 0 {
+		return
 	}
-	return a, text, err
-}
-
-func parseRecord(text string) (a appliedRetention, err error) {
-	if text != "" && (json.Unmarshal([]byte(text), &a) != nil || !a.valid()) {
-		err = fmt.Errorf("the catalog property %s is corrupt or was written by a later release", appliedProperty)
+	rules := previous.Downsampling[scope]
+	if rules.Rules.String() != s.Rules.String() {
+		rules = downsamplingRules{Rules: s.Rules, Since: now.UnixMilli()}
 	}
-	return a, err
+	a.Downsampling[scope] = rules
 }
 
-// AppliedOptions returns o with the settings that retention last accepted for a tenant, if any are recorded.
-func AppliedOptions(ctx context.Context, c *catalog.Catalog, t series.Tenant, o Options) (Options, error) {
-	a, text, err := readRecord(ctx, c)
-	if err != nil || text == "" {
-		return o, err
+// scopes returns the scopes that have settings of their own, possibly more than once.
+func (a *allSettings) scopes() []series.Tenant {
+	all := slices.Collect(maps.Keys(a.Tenants))
+	all = slices.AppendSeq(all, maps.Keys(a.Sizes))
+	return slices.AppendSeq(all, maps.Keys(a.Downsampling))
+}
+
+// acceptedRecord is a value of appliedProperty. It is never modified.
+type acceptedRecord struct {
+	*allSettings
+	text string // Empty if the catalog has none.
+}
+
+var errUnreadableRecord = errors.New("is corrupt or was written by a later release")
+
+func parseAccepted(text string) (*acceptedRecord, error) {
+	var a allSettings
+	if json.Unmarshal([]byte(text), &a) != nil || a.Format != 1 {
+		return nil, fmt.Errorf("the catalog property %s %w", appliedProperty, errUnreadableRecord)
 	}
-	o.SizeLimits, o.Rules = a.Sizes, a.rules()
-	return a.of(t).replaceIn(o)
+	return &acceptedRecord{&a, text}, nil
 }
 
-// saveApplied replaces the record that a run with some settings has read. It keeps what has been raised since.
-func (c *Compactor) saveApplied(ctx context.Context, used *tunable, a, old appliedRetention, oldText string) error {
-	if text, err := json.Marshal(a); err != nil || string(text) == oldText {
+// readAccepted returns the accepted settings, and remembers them for the status. Until there is a record, they are the periods of
+// Options.Previous, or else the configured ones.
+func (c *Compactor) readAccepted(ctx context.Context) (*acceptedRecord, error) {
+	text, err := c.opts.Catalog.BucketProperty(ctx, appliedProperty)
+	if err != nil {
+		return nil, err
+	}
+	if text == "" {
+		first := newTunable(*cmp.Or(c.opts.Previous, &c.tuned().Options)).configured
+		first.Sizes, first.Downsampling = nil, nil
+		return &acceptedRecord{allSettings: first}, nil
+	}
+	if last := c.accepted.Load(); last != nil && last.text == text {
+		return last, nil
+	}
+	record, err := parseAccepted(text)
+	if err == nil {
+		c.accepted.Store(record)
+	}
+	return record, err
+}
+
+// saveAccepted replaces the record that a retention run has read. It fails if another node has changed it since.
+func (c *Compactor) saveAccepted(ctx context.Context, old *acceptedRecord, next *allSettings) error {
+	text, err := json.Marshal(next)
+	if err != nil || string(text) == old.text {
 		return err
 	}
-	return updateRecord(ctx, c.opts.Catalog, func(stored appliedRetention) appliedRetention {
-		if now := c.tuned(); now != used || !reflect.DeepEqual(stored.Raised, old.Raised) {
-			a.Raised = stored.Raised
-			a.noteRaised(configuredSettings(now))
-		}
-		return a
-	})
-}
-
-// updateRecord changes the record atomically. change gets the zero value if there is none, and may be called several times.
-func updateRecord(ctx context.Context, c *catalog.Catalog, change func(appliedRetention) appliedRetention) error {
-	var invalid error
-	_, err := c.UpdateBucketProperty(ctx, appliedProperty, func(old string) string {
-		var a appliedRetention
-		if a, invalid = parseRecord(old); invalid != nil {
-			return old
-		}
-		var text []byte
-		if text, invalid = json.Marshal(change(a)); invalid != nil {
-			return old
+	stored, err := c.opts.Catalog.UpdateBucketProperty(ctx, appliedProperty, func(stored string) string {
+		if stored != old.text {
+			return stored
 		}
 		return string(text)
 	})
-	return errors.Join(err, invalid)
+	if err != nil {
+		return err
+	}
+	if stored != string(text) {
+		return series.Errorf(series.ErrOverload, "another node has recorded other retention settings; try again")
+	}
+	c.accepted.Store(&acceptedRecord{next, stored})
+	return nil
+}
+
+// acceptedOf returns the accepted settings of a tenant, and whether the catalog has a record of them.
+func acceptedOf(ctx context.Context, c *catalog.Catalog, t series.Tenant) (settings, bool, error) {
+	text, err := c.BucketProperty(ctx, appliedProperty)
+	if err != nil || text == "" {
+		return settings{}, false, err
+	}
+	record, err := parseAccepted(text)
+	if err != nil {
+		return settings{}, false, err
+	}
+	return record.of(t), true, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -170,7 +171,7 @@ func (c *Collector) collect(ctx context.Context, due []catalog.DeletedFile) erro
 // check returns what of due may be deleted. It is an error if that would be too large a share
 // of all bytes. Files that others took the place of do not count, and may be deleted in any
 // case: of them, compaction alone makes any share. The same applies to the files of deleted tenants,
-// and to those that a size limit expired.
+// and to those that retention or a job removed, even if the outputs have expired since: that decision has had its own check.
 func (c *Collector) check(ctx context.Context, due []catalog.DeletedFile) ([]catalog.DeletedFile, error) {
 	if len(due) == 0 {
 		return nil, nil
@@ -180,16 +181,20 @@ func (c *Collector) check(ctx context.Context, due []catalog.DeletedFile) ([]cat
 	if err != nil {
 		return nil, fmt.Errorf("garbage collection: %w", err)
 	}
-	superseded, err := c.catalog.RemovedBy(ctx, merge.SupersedeToken, due)
-	if err != nil {
-		return nil, fmt.Errorf("garbage collection: %w", err)
+	intended := map[int64]bool{} // By the version of the commit.
+	for _, token := range []string{merge.CompactToken, merge.SupersedeToken, plan.ExpireToken} {
+		versions, err := c.catalog.RemovedBy(ctx, token, due)
+		if err != nil {
+			return nil, fmt.Errorf("garbage collection: %w", err)
+		}
+		maps.Copy(intended, versions)
 	}
 	var taken []catalog.DeletedFile
 	bytes, looked := int64(0), int64(0)
 	for i := range due {
 		f := &due[i].File
 		looked += f.Size
-		if f.Seq < erased[f.Tenant] || replaced(s, f) || superseded[due[i].Version] || expiredBySize(s, f) {
+		if f.Seq < erased[f.Tenant] || intended[due[i].Version] || replaced(s, f) {
 			taken = append(taken, due[i])
 		} else {
 			bytes += f.Size

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,19 +53,15 @@ type Compactor struct {
 	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
 	noOps      *noOpJobs
 	oldIndexes fileFacts[bool]
-	labels     fileFacts[plan.Labels]
 	rewritten  rewrittenBytes
 	expired    fileFacts[bool]
-	groups     groupCache
-	probes     probeCache
 
-	expiring sync.Mutex                            // Held throughout a retention run. Guards flushErr and replaced.
-	flushErr error                                 // Of flushForChange in this interval.
-	replaced map[series.Tenant]*fileFacts[float64] // By scope. See findAwaiting.
-	sizes    sizeStatus
-
-	keepFree   atomic.Int64 // The disk space that backfills must leave while raw samples await downsampling, or 0.
-	roundBytes atomic.Int64 // What the jobs of the current round have written.
+	retainNow chan struct{}                  // Asks Run for a retention run; holds one.
+	runWanted atomic.Bool                    // No run has started since the last requestRetention.
+	expiring  sync.Mutex                     // Held throughout a retention run. Guards flushErr.
+	flushErr  error                          // Of retentionRun.flush in this interval.
+	accepted  atomic.Pointer[acceptedRecord] // As last read or written; nil before that.
+	sizes     sizeStatus
 }
 
 // New returns a compactor. It starts nothing.
@@ -74,7 +71,7 @@ func New(o Options) (*Compactor, error) {
 	}
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c := &Compactor{
-		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(), replaced: map[series.Tenant]*fileFacts[float64]{},
+		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(), retainNow: make(chan struct{}, 1),
 		poke: make(chan struct{}, 1), working: make(chan struct{}, 1), pauseWarning: rate.Sometimes{Interval: time.Minute},
 	}
 	c.current.Store(newTunable(o))
@@ -86,7 +83,7 @@ func New(o Options) (*Compactor, error) {
 	c.executor = c.merger
 	c.metrics = newMetrics(o.Registerer, o.Catalog, c.journal)
 	c.registerConversionMetrics()
-	c.registerSizeMetrics()
+	c.registerRetentionMetrics()
 	refused := func(step string) { c.metrics.refused.WithLabelValues(step).Inc() }
 	c.collector = newCollector(o.Catalog, o.Bucket, o.Collect, o.Orphans, refused, o.Registerer)
 	c.collector.lastErasure = o.LastErasure
@@ -97,11 +94,13 @@ func New(o Options) (*Compactor, error) {
 	return c, nil
 }
 
-func (c *Compactor) now() time.Time {
-	if c.opts.Now == nil {
+func (c *Compactor) now() time.Time { return c.opts.now() }
+
+func (o *Options) now() time.Time {
+	if o.Now == nil {
 		return time.Now()
 	}
-	return c.opts.Now()
+	return o.Now()
 }
 
 func (c *Compactor) leads() bool { return c.opts.Leads == nil || c.opts.Leads() }
@@ -116,6 +115,12 @@ func (c *Compactor) leased(ctx context.Context) context.Context {
 
 // Poke says that something has changed, so that Run looks now.
 func (c *Compactor) Poke() { signal(c.poke) }
+
+// requestRetention makes Run start a retention run ahead of its interval, unless another one starts first.
+func (c *Compactor) requestRetention() {
+	c.runWanted.Store(true)
+	signal(c.retainNow)
+}
 
 // noted notes the success of a step if err is nil. It returns err.
 func (c *Compactor) noted(step string, err error) error {
@@ -204,13 +209,14 @@ type Options struct {
 	DefaultKeep       time.Duration                   // 0: for ever.
 	TenantKeep        map[series.Tenant]time.Duration // Instead of DefaultKeep; 0: for ever.
 	RetentionInterval time.Duration
-	// MaxExpireShare, 0 … 1: retention refuses to take away more than this share of
-	// a tenant's bytes at once, if a setting has changed or it is of more than Collect.MinFiles files.
-	// What was hidden before does not count.
+	// RetentionDelay is how long a change that may keep less waits before it touches files.
+	RetentionDelay time.Duration
+	// MaxExpireShare, 0 to 1: a change that expires a larger fraction of the bytes is held until it is confirmed. With unchanged
+	// settings, a run is blocked if it expires that much in more than Collect.MinFiles files.
 	MaxExpireShare float64
-	// RetentionConfirmed applies changed settings without comparing them with the previous ones.
+	// RetentionConfirmed applies all changes at once.
 	RetentionConfirmed bool
-	// RetentionTemporary keeps these settings from being recorded as the accepted ones.
+	// RetentionTemporary keeps these settings from being recorded as accepted or pending.
 	RetentionTemporary bool
 	// Flush writes the unflushed samples of all nodes to files. It may be nil.
 	Flush func(context.Context) error
@@ -246,6 +252,7 @@ func DefaultOptions() Options {
 		Duty:              1,
 		DutyUnderLoad:     0.25,
 		RetentionInterval: 10 * time.Minute,
+		RetentionDelay:    24 * time.Hour,
 		MaxExpireShare:    0.5,
 		LongestQuery:      30 * time.Minute,
 		Collect:           CollectorOptions{Interval: 10 * time.Minute, Grace: time.Hour, IcebergHold: 6 * time.Hour, MaxShare: 0.5, MinFiles: 10},
@@ -297,6 +304,8 @@ func (o Options) validateRetention() error {
 	switch {
 	case o.RetentionInterval <= 0:
 		return errors.New("compactor: RetentionInterval is not positive")
+	case o.RetentionDelay < 0:
+		return errors.New("compactor: RetentionDelay is negative")
 	case o.DefaultKeep < 0:
 		return errors.New("compactor: DefaultKeep is negative")
 	case !share(o.MaxExpireShare):
@@ -356,11 +365,21 @@ func (o Options) log() *slog.Logger {
 // tunable is what Tune can change. It never changes itself.
 type tunable struct {
 	Options
-	policy *plan.Policy
+	policy     *plan.Policy
+	configured *allSettings
 }
 
 func newTunable(o Options) *tunable {
-	return &tunable{Options: o, policy: plan.NewPolicy(o.Retention, o.DefaultKeep, o.TenantKeep, o.Rules)}
+	t := &tunable{Options: o, policy: plan.NewPolicy(o.Retention, o.DefaultKeep, o.TenantKeep, o.Rules)}
+	t.configured = configuredSettings(t)
+	return t
+}
+
+func (t *tunable) sameRetention(other *tunable) bool {
+	differs := func(scope series.Tenant) bool { return !t.configured.of(scope).equal(other.configured.of(scope)) }
+	return t.RetentionDelay == other.RetentionDelay && t.MaxExpireShare == other.MaxExpireShare &&
+		t.configured.Default.String() == other.configured.Default.String() &&
+		!slices.ContainsFunc(slices.Concat(t.configured.scopes(), other.configured.scopes()), differs)
 }
 
 // levelsMemory is what the inputs of a merge may take: the rest is for outputs.
@@ -377,9 +396,11 @@ func (c *Compactor) Run(ctx context.Context) error {
 	var g errgroup.Group
 	g.Go(func() error { c.compactLoop(ctx); return nil })
 	g.Go(func() error { c.partitioningLoop(ctx); return nil })
-	retain, collect := make(chan struct{}, 1), make(chan struct{}, 1)
-	g.Go(func() error { c.paceBySize(ctx, retain, collect); return nil })
-	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, retain, func(ctx context.Context, early bool) error { return c.retain(ctx, c.now(), early) })
+	collect := make(chan struct{}, 1)
+	g.Go(func() error { c.paceBySize(ctx, collect); return nil })
+	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, c.retainNow, func(ctx context.Context, early bool) error {
+		return c.retain(ctx, c.now(), early, approval{})
+	})
 	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, collect, func(ctx context.Context, _ bool) error { return c.Collect(ctx, c.now()) })
 	if c.opts.Orphans.Interval > 0 {
 		c.loop(ctx, &g, "collection of orphans", c.opts.Orphans.Interval, nil, func(ctx context.Context, _ bool) error { return c.CollectOrphans(ctx, c.now()) })
@@ -454,8 +475,8 @@ func (c *Compactor) compactLoop(ctx context.Context) {
 }
 
 // retain applies retention and ends the deletes that are done.
-func (c *Compactor) retain(ctx context.Context, now time.Time, early bool) error {
-	return errors.Join(c.expire(ctx, now, early), c.LiftDone(ctx))
+func (c *Compactor) retain(ctx context.Context, now time.Time, early bool, by approval) error {
+	return errors.Join(c.expire(ctx, now, early, by), c.LiftDone(ctx))
 }
 
 // Collect deletes the objects of files that were removed long enough before now;
@@ -475,13 +496,15 @@ func (c *Compactor) CollectOrphans(ctx context.Context, now time.Time) error {
 type OnceOptions struct {
 	Now time.Time // Instead of Options.Now; zero is that.
 
-	Expire   bool // Retention.
-	Compact  bool // Jobs, until there are none.
-	Jobs     int  // With Compact: end after so many jobs, or a few more if several run at once; 0 is all.
-	CleanAll bool // With Compact: also all deletes.
-	Collect  bool // Objects of files that were removed long enough ago.
-	Orphans  bool // Objects that the catalog does not know.
-	Scrub    bool // Every file, once.
+	Expire   bool   // Retention.
+	EndWaits bool   // With Expire: apply the waiting changes, unless a change is held.
+	Confirm  string // With Expire: apply the pending change with this ID.
+	Compact  bool   // Jobs, until there are none.
+	Jobs     int    // With Compact: end after so many jobs, or a few more if several run at once; 0 is all.
+	CleanAll bool   // With Compact: also all deletes.
+	Collect  bool   // Objects of files that were removed long enough ago.
+	Orphans  bool   // Objects that the catalog does not know.
+	Scrub    bool   // Every file, once.
 }
 
 // RunOnce takes each of the chosen steps once and returns when they are done. A
@@ -499,7 +522,7 @@ func (c *Compactor) RunOnce(ctx context.Context, o OnceOptions) error {
 			errs = append(errs, guarded(name, do))
 		}
 	}
-	step(o.Expire, "retention", func() error { return c.retain(ctx, at(), false) })
+	step(o.Expire, "retention", func() error { return c.retain(ctx, at(), false, approval{id: o.Confirm, endWaits: o.EndWaits}) })
 	step(o.Compact, "compaction", func() error { return c.settle(ctx, at, o.CleanAll, o.Jobs) })
 	step(o.Collect, "collection", func() error { return c.Collect(ctx, at()) })
 	step(o.Orphans, "collection of orphans", func() error { return c.CollectOrphans(ctx, at()) })
@@ -549,7 +572,10 @@ func (c *Compactor) Tune(o Options) error {
 	o.MemoryBytes, o.Levels.MaxFileBytes = c.opts.MemoryBytes, c.opts.Levels.MaxFileBytes
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c.merger.Pace(o.ReadBytesPerSecond, o.WriteBytesPerSecond, o.Duty, o.DutyUnderLoad)
-	c.current.Store(newTunable(o))
+	next := newTunable(o)
+	if old := c.current.Swap(next); !old.sameRetention(next) { // Queries follow a change from the next run on.
+		c.requestRetention()
+	}
 	c.Poke()
 	return nil
 }

@@ -4,146 +4,215 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
-	"reflect"
 	"slices"
 	"time"
 
 	"herringbone/compactor/plan"
 	"herringbone/internal/human"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
-// Expire applies retention once: tombstones for rows that are older than their
-// series' rules or a size limit allow, and files that are old as a whole removed. One tenant's
-// error does not hold up the periods of the others, but may postpone size limits.
+// Expire runs retention once. It reviews the configured settings, applies the changes that are due, and expires the samples that
+// are older than the accepted periods and size limits allow. The error wraps plan.ErrRefused while a change is held.
 func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
-	return c.expire(ctx, now, false)
+	return c.expire(ctx, now, false, approval{})
 }
 
-// expire is Expire, but early runs, which growth starts between the intervals, do not act on failures. They do not retry a
-// failed flush, whose files on other nodes would start the next run, and their read errors do not count towards a quarantine.
-func (c *Compactor) expire(ctx context.Context, now time.Time, early bool) error {
+// retentionRun is the state of one call of expire.
+type retentionRun struct {
+	*tunable
+	compactor *Compactor
+	catalog   *catalog.Catalog
+	log       *slog.Logger
+	now       time.Time
+	approval  approval
+
+	previous *acceptedRecord
+	state    retentionState // As in the catalog.
+	flushErr error
+
+	accepted map[series.Tenant]settings // Of all scopes.
+	pending  map[series.Tenant]change
+}
+
+// expire is Expire with an approval. Early runs are those that start between the intervals.
+func (c *Compactor) expire(ctx context.Context, now time.Time, early bool, by approval) error {
 	c.expiring.Lock()
 	defer c.expiring.Unlock()
+	if early && !c.runWanted.Load() {
+		return nil
+	}
 	if !early {
 		c.flushErr = nil
 	}
-	if err := c.opts.Catalog.Refresh(ctx); err != nil {
+	r, err := c.startRun(ctx, now, by)
+	if err != nil {
+		return err
+	}
+	if err := r.review(ctx); err != nil {
 		return fmt.Errorf("apply retention: %w", err)
 	}
-	if paused, err := c.opts.Catalog.BucketProperty(ctx, owner.RetentionPausedProperty); err != nil {
-		return fmt.Errorf("apply retention: %w", err)
-	} else if paused != "" {
-		c.metrics.refused.WithLabelValues("expire").Inc()
-		return series.Errorf(plan.ErrRefused, `retention has been paused since the catalog was rebuilt at %s. Check the retention settings of all tenants, then run "herringbone catalog resume-retention"`, paused)
+	return c.noted(stepExpire, r.apply(ctx))
+}
+
+func (c *Compactor) startRun(ctx context.Context, now time.Time, by approval) (*retentionRun, error) {
+	if err := c.opts.Catalog.Refresh(ctx); err != nil {
+		return nil, fmt.Errorf("apply retention: %w", err)
+	}
+	paused, err := c.opts.Catalog.BucketProperty(ctx, owner.RetentionPausedProperty)
+	if err != nil {
+		return nil, fmt.Errorf("apply retention: %w", err)
+	}
+	if paused != "" {
+		c.metrics.refused.WithLabelValues(stepExpire).Inc()
+		return nil, series.Errorf(plan.ErrRefused, `retention has been paused since the catalog was rebuilt at %s. Check the retention settings of all tenants, then run "herringbone catalog resume-retention"`, paused)
 	}
 	if c.opts.BeforeExpire != nil {
 		if err := c.opts.BeforeExpire(ctx); err != nil {
-			return fmt.Errorf("apply retention: %w", err)
+			return nil, fmt.Errorf("apply retention: %w", err)
 		}
 	}
-	previous, text, err := c.readApplied(ctx)
+	c.runWanted.Store(false) // Before the settings and the files are read.
+	r := &retentionRun{
+		tunable: c.tuned(), compactor: c, catalog: c.opts.Catalog, log: c.opts.log(), now: now, approval: by,
+		accepted: map[series.Tenant]settings{}, pending: map[series.Tenant]change{},
+	}
+	r.approval.all = r.RetentionConfirmed
+	if r.previous, err = c.readAccepted(ctx); err == nil {
+		r.state, err = retentionStateOf(r.catalog.Snapshot())
+	}
 	if err != nil {
-		return fmt.Errorf("apply retention: %w", err)
+		return nil, fmt.Errorf("apply retention: %w", err)
 	}
-	tuned := c.tuned()
-	check := &changeCheck{maxShare: tuned.MaxExpireShare, old: previous, next: configuredSettings(tuned), limits: tuned.SizeLimits, refusals: map[series.Tenant]error{}}
-	check.next.Downsampling = previous.withRules(tuned.Rules, now)
-	checked := !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1
-	if checked && c.opts.Flush != nil && check.needsFlush() {
-		if c.flushErr == nil {
-			c.flushErr = c.flushForChange(ctx)
-		}
-		err = c.flushErr
-	}
-	f := forecast{c.surveyor(c.opts.Catalog.Snapshot()), tuned.Rules, c.walBytes(), now, plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles}}
-	check.old = previous.withRaised(check.next, f.snapshot.Tenants())
-	if checked {
-		check.run(ctx, f)
-	}
-	failed := c.expireByAge(ctx, f, tuned, check)
-	errs, record := []error{err, failed}, check.next
-	for _, scope := range slices.Sorted(maps.Keys(check.refusals)) {
-		c.metrics.refused.WithLabelValues(stepExpire).Inc()
-		errs = append(errs, check.refusals[scope])
-	}
-	if err != nil { // The change is applied to the files that passed the check, and checked again in the next run.
-		record = previous
-		record.Refused = map[series.Tenant]refusal{}
-		maps.Copy(record.Refused, previous.Refused)
-		maps.DeleteFunc(check.next.Refused, func(_ series.Tenant, r refusal) bool { return r.Share <= check.maxShare })
-		maps.Copy(record.Refused, check.next.Refused)
-	}
-	if !tuned.RetentionTemporary {
-		errs = append(errs, c.saveApplied(ctx, tuned, record, previous, text))
-	}
-	if failed != nil && len(check.next.Sizes) > 0 { // They would expire other data instead.
-		return errors.Join(append(errs, errors.New("the size limits wait for the next run"))...)
-	}
-	return c.noted(stepExpire, errors.Join(append(errs, c.expireBySize(ctx, tuned, check.next, now, early))...))
+	return r, nil
 }
 
-// flushTimeout keeps a failing flush from holding up the expiry that may free space for it.
-const flushTimeout = 2 * time.Minute
+// apply is the second half of a run. Its order makes it safe to stop anywhere:
+//
+//  1. Samples expire by age. A change that is due stays pending in the catalog until this has succeeded, so that the next run does
+//     not mistake its large expiry for a clock jump.
+//  2. The accepted settings are recorded.
+//  3. The size limits apply to what is left.
+//  4. The pending changes are recorded. Tombstones hide by now what the applied ones hid from queries.
+func (r *retentionRun) apply(ctx context.Context) error {
+	errs := []error{r.flushErr, r.checkApproval()}
+	failed := false
+	for _, scope := range slices.Sorted(maps.Keys(r.accepted)) {
+		err := r.applyScope(ctx, scope)
+		failed = failed || err != nil && !errors.Is(err, plan.ErrRefused)
+		errs = append(errs, err)
+	}
+	if err := r.saveAccepted(ctx); err != nil {
+		return errors.Join(append(errs, fmt.Errorf("record the retention settings: %w", err))...)
+	}
+	errs = append(errs, r.expireBySize(ctx, failed), r.reportPending())
+	r.state.Changes, r.state.Hidden = r.pending, r.hidden()
+	return errors.Join(append(errs, r.compactor.saveState(ctx, r.state))...)
+}
 
-// flushForChange flushes, because the check of a change sees only files.
-func (c *Compactor) flushForChange(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
-	defer cancel()
-	if err := errors.Join(c.opts.Flush(ctx), c.opts.Catalog.Refresh(ctx)); err != nil {
-		return fmt.Errorf("flush before checking the new retention settings: %w", err)
+// applyScope applies the pending change of a scope if it is due, and expires a tenant's samples by age.
+func (r *retentionRun) applyScope(ctx context.Context, scope series.Tenant) error {
+	c, isPending := r.pending[scope]
+	if isPending && c.applies(r.now, r.approval) {
+		if err := r.expireByAge(ctx, scope, c.To.Periods, r.guardFor(scope, c)); err != nil {
+			return err
+		}
+		r.accepted[scope] = c.To
+		delete(r.pending, scope)
+		return nil
+	}
+	if isPending && c.State == stateWaiting && c.From.Size != c.To.Size && r.compactor.diskIsNearlyFull(c.To.Size) {
+		r.log.Warn("the new size limit of "+scopeName(scope)+" applies without waiting, because the disk is nearly full", "change", c.ID)
+		c.From.Size = c.To.Size
+		r.accepted[scope], r.pending[scope] = c.From, c
+		if c.From.equal(c.To) {
+			delete(r.pending, scope)
+		}
+	}
+	if isPending && c.pausesExpiry() {
+		return nil
+	}
+	return r.expireByAge(ctx, scope, r.accepted[scope].Periods, r.clockGuard())
+}
+
+// clockGuard blocks a run in which much expires at once although the periods are unchanged.
+func (r *retentionRun) clockGuard() plan.Guard {
+	return plan.Guard{Share: r.MaxExpireShare, Files: r.Collect.MinFiles}
+}
+
+// guardFor returns the guard for the run that applies a change. New periods have waited or been confirmed, so they may expire any
+// share, unless the old ones show that the clock has jumped. After a pause, those have a backlog and show nothing.
+func (r *retentionRun) guardFor(t series.Tenant, c change) plan.Guard {
+	if t == WholeStore || c.From.Periods.String() == c.To.Periods.String() {
+		return r.clockGuard()
+	}
+	old := c.From.Periods.policy(c.To.Rules).Expiry(r.catalog.Snapshot(), t, r.now, r.clockGuard())
+	if old.Refused != nil && !c.pausesExpiry() {
+		return r.clockGuard()
+	}
+	return plan.Guard{Share: 1}
+}
+
+func (r *retentionRun) expireByAge(ctx context.Context, t series.Tenant, list periods, guard plan.Guard) error {
+	if t == WholeStore {
+		return nil
+	}
+	policy := list.policy(r.configured.of(t).Rules)
+	var blocked error
+	err := r.compactor.applyExpiry(ctx, t, list.String(), func(s *manifest.Snapshot) plan.Expiry {
+		e := policy.Expiry(s, t, r.now, guard)
+		blocked = e.Refused
+		return e
+	})
+	if err == nil && blocked != nil {
+		r.compactor.metrics.refused.WithLabelValues(stepExpire).Inc()
+		return blocked
+	}
+	return err
+}
+
+// saveAccepted records r.accepted.
+func (r *retentionRun) saveAccepted(ctx context.Context) error {
+	if r.RetentionTemporary {
+		return nil
+	}
+	// The default periods apply to the tenants that are not in r.accepted. After a failed flush, those may have samples.
+	next := newAllSettings(r.configured.Default)
+	if r.flushErr != nil {
+		next.Default = r.previous.Default
+	}
+	for scope, s := range r.accepted {
+		next.add(scope, s, r.previous.allSettings, r.now)
+	}
+	if err := r.compactor.saveAccepted(ctx, r.previous, next); err != nil {
+		return err
+	}
+	for _, scope := range slices.Sorted(maps.Keys(r.accepted)) {
+		if from, to := r.previous.of(scope), r.accepted[scope]; !from.equal(to) {
+			r.log.Info("retention changed", "tenant", scope, "from", from.String(), "to", to.String())
+			r.compactor.Poke()
+		}
 	}
 	return nil
-}
-
-// expireByAge applies the retention periods that have passed the check.
-func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable, check *changeCheck) error {
-	var errs []error
-	for _, t := range f.snapshot.Tenants() {
-		from, to, policies := check.old.of(t), check.next.of(t), check.next.policies(t, f.downsampling)
-		changed := check.refusals[t] == nil && (!reflect.DeepEqual(from, to) || len(check.old.Refused[t].Longer) > 0)
-		var blocked error
-		err := c.applyExpiry(ctx, f.snapshot, t, to.String(), func(s *manifest.Snapshot) plan.Expiry {
-			f.snapshot = s
-			e := f.expiry(ctx, policies, t, f.guard)
-			if e.Refused != nil && changed && !tuned.RetentionConfirmed && !f.blocked(ctx, check.old, t) {
-				unguarded := f.guard // The cause is not the clock but the change, which has passed its check.
-				unguarded.Share = 1
-				e = f.expiry(ctx, policies, t, unguarded)
-			}
-			if blocked = e.Refused; blocked != nil && changed {
-				return plan.Expiry{}
-			}
-			return e
-		})
-		if errs = append(errs, err); blocked != nil {
-			check.refusals[t] = errors.Join(check.refusals[t], blocked)
-		}
-		if changed && (blocked != nil || err != nil) {
-			check.postpone(t, 0)
-			check.waitFor(t)
-		} else if !reflect.DeepEqual(from, to) && !tuned.RetentionTemporary {
-			c.opts.log().Info("retention changed", "tenant", t, "from", from.String(), "to", to.String())
-		}
-	}
-	return errors.Join(errs...)
 }
 
 const expiryAttempts = 5
 
 // applyExpiry plans again if it loses a race with compaction, because a size limit would otherwise expire other data instead.
-func (c *Compactor) applyExpiry(ctx context.Context, s *manifest.Snapshot, t series.Tenant, setting string, expiry func(*manifest.Snapshot) plan.Expiry) (err error) {
+func (c *Compactor) applyExpiry(ctx context.Context, t series.Tenant, setting string, expiry func(*manifest.Snapshot) plan.Expiry) (err error) {
 	for range expiryAttempts {
-		if err = c.commitExpiry(ctx, t, expiry(s), setting); !c.lost(err) {
+		err = c.commitExpiry(ctx, t, expiry(c.opts.Catalog.Snapshot()), setting)
+		if !c.lost(err) {
 			return err
 		}
 		if err := c.opts.Catalog.Refresh(ctx); err != nil {
 			return fmt.Errorf("apply retention for tenant %s: %w", t, err)
 		}
-		s = c.opts.Catalog.Snapshot()
 	}
 	return err
 }

@@ -7,7 +7,9 @@ import (
 	"slices"
 	"sync"
 
+	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -23,19 +25,6 @@ type fileFact[T any] struct {
 	failures int
 }
 
-// known returns the results by key.
-func (c *fileFacts[T]) known() map[string]T {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	results := map[string]T{}
-	for key, fact := range c.facts {
-		if fact.known {
-			results[key] = fact.value
-		}
-	}
-	return results
-}
-
 // fileCheck is a file to read. Its key changes whenever the result may change.
 type fileCheck struct {
 	*manifest.File
@@ -46,7 +35,7 @@ type fileCheck struct {
 //
 // It stops at the first error, so that an outage does not delay the plan. A file that has failed goes behind all others. Corrupt
 // and missing files yield the zero value without an error, because reporting them is the scrubber's job.
-func (c *fileFacts[T]) update(ctx context.Context, checks []fileCheck, limit int, read func(*manifest.File) (T, error)) (_ map[string]T, failed error) {
+func (c *fileFacts[T]) update(ctx context.Context, checks []fileCheck, limit int, load func(*manifest.File) (T, error)) (_ map[string]T, failed error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	facts := make(map[string]fileFact[T], len(checks))
@@ -61,7 +50,7 @@ func (c *fileFacts[T]) update(ctx context.Context, checks []fileCheck, limit int
 		return cmp.Or(cmp.Compare(facts[a.key].failures, facts[b.key].failures), cmp.Compare(a.Level, b.Level), cmp.Compare(b.Series, a.Series))
 	})
 	for _, f := range unknown[:min(limit, len(unknown))] {
-		value, err := read(f.File)
+		value, err := load(f.File)
 		if ctx.Err() != nil {
 			break
 		}
@@ -83,4 +72,21 @@ func (c *fileFacts[T]) update(ctx context.Context, checks []fileCheck, limit int
 		}
 	}
 	return results, failed
+}
+
+func hasIndex(f *manifest.File) bool { return f.Kind == manifest.Samples || f.Kind.Resolution() > 0 }
+
+// openIndex opens the series index of a file of samples or aggregates.
+func openIndex(ctx context.Context, b bucket.Bucket, f *manifest.File) (index *read.OpenFile, closeIndex func(), err error) {
+	o, err := bucket.OpenSized(ctx, b, f.Name, f.Size)
+	if err != nil {
+		return nil, nil, err
+	}
+	closeIndex = func() { _ = o.Close() } // It was only read.
+	opened, err := read.OpenObject(o, f)
+	if err != nil {
+		closeIndex()
+		return nil, nil, err
+	}
+	return opened, closeIndex, nil
 }

@@ -27,14 +27,14 @@ func (c *Compactor) collectionPause() time.Duration {
 
 // paceBySize starts retention and compaction whenever the files of the store or of a tenant have grown by one step of its size
 // limit. While there is any limit, it also starts garbage collection often enough to add little to the grace period.
-func (c *Compactor) paceBySize(ctx context.Context, retain, collect chan<- struct{}) {
+func (c *Compactor) paceBySize(ctx context.Context, collect chan<- struct{}) {
 	var lowest storedBytes
 	tick := time.Tick(c.collectionPause())
 	for ctx.Err() == nil {
 		next, began := c.opts.Catalog.NextSnapshot(), time.Now()
 		var grown bool
 		if lowest, grown = lowest.follow(c.opts.Catalog.Snapshot(), c.tuned().SizeLimits); grown {
-			signal(retain)
+			c.requestRetention()
 			c.Poke()
 		}
 		wait(ctx, restFactor*time.Since(began), nil)

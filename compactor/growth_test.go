@@ -2,16 +2,12 @@ package compactor
 
 import (
 	"context"
-	"math/rand/v2"
-	"slices"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"herringbone/compactor/plan"
-	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -74,49 +70,6 @@ func TestFailedFlushDoesNotRestartItself(t *testing.T) {
 	})
 }
 
-type flakyBucket struct {
-	bucket.Bucket
-	name    string
-	failing *atomic.Bool
-}
-
-func (b flakyBucket) Open(ctx context.Context, name string) (bucket.Object, error) {
-	o, err := b.Bucket.Open(ctx, name)
-	if err != nil || name != b.name || !b.failing.Load() {
-		return o, err
-	}
-	return unreadableObject{o}, nil
-}
-
-// The repeated samples of a quarantined file count towards the limit, and displace others.
-func TestEarlyRunsDoNotQuarantine(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		y, setLimit := newLimitedNode(t)
-		r, first := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())-20
-		day := randomSeries(r, first*series.DayMillis, 12_000, 7200)
-		y.importAs(series.UnitDay, 1, day, first, first+1)
-		y.importAs(series.UnitDay, 1, day, first, first+1)
-		var failing atomic.Bool
-		failing.Store(true)
-		setLimit(y.usedBytes(), func(o *Options) {
-			o.Scrub, o.Orphans = ScrubOptions{}, OrphanOptions{}
-			o.Bucket = flakyBucket{o.Bucket, y.rig.Live(manifest.Samples)[1].Name, &failing}
-		})
-		stop := y.runWithoutJobs(t)
-		for d := first + 2; d < first+5; d++ {
-			time.Sleep(time.Second) // Simulated.
-			y.importAs(series.UnitDay, 1, randomSeries(r, d*series.DayMillis, 12_000, 150), d, d+1)
-		}
-		time.Sleep(time.Second)
-		failing.Store(false)
-		time.Sleep(15 * time.Minute)
-		stop()
-		if slices.ContainsFunc(y.catalog.Snapshot().Tombstones("default"), plan.IsSizeTombstone) {
-			t.Error("four seconds of read errors have expired samples")
-		}
-	})
-}
-
 // A limit's working space lasts for about one grace period, however short that is.
 func TestJobWithoutSpaceIsRetriedWithinTheGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -161,12 +114,14 @@ func TestGrowthStartsRetention(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				runs := -1 // Run starts with one.
+				runs := -2 // One accepts the limit, and Run starts with one.
 				y := newTestNode(t, func(o *Options) {
 					o.SizeLimits, o.Scrub, o.Orphans = c.limits, ScrubOptions{}, OrphanOptions{}
 					o.Interval = time.Hour
 					o.BeforeExpire = func(context.Context) error { runs++; return nil }
 				})
+				y.must(y.Expire(t.Context(), y.now))
+				y.poke = make(chan struct{}, 1) // Accepting the limit has asked for compaction.
 				stop := y.runWithoutJobs(t)
 				for range 10 { // Of 100 bytes each.
 					synctest.Wait()

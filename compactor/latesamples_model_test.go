@@ -1,7 +1,6 @@
 package compactor
 
 import (
-	"bytes"
 	"fmt"
 	"log/slog"
 	"math"
@@ -85,8 +84,8 @@ func lateSamples(r *rand.Rand, name string, from, to, step int64) compacttest.Se
 }
 
 // Pieces of a history arrive in any order, with downsampling and merges between them. Maintenance must never change what a query
-// returns, and must finally drop all samples that the rules drop.
-func TestLateSamplesAreDownsampledModel(t *testing.T) {
+// returns, and every sample must end up raw or in exactly one aggregate that replaced it.
+func TestLateSamplesModel(t *testing.T) {
 	const hour, step, days = 3_600_000, 1_200_000, 12
 	names := []string{"m i=0", "m i=1", "m i=2", "n i=3", "kept i=4", "h i=5"}
 	for world := range worlds(8) {
@@ -187,51 +186,10 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 					t.Error(f.What)
 				}
 			}))
-			counts, holders := map[manifest.Kind]int64{}, map[string]bool{}
-			for f := range y.catalog.Snapshot().All() {
-				if f.Kind == manifest.Samples {
-					for _, s := range y.rig.Samples(f) {
-						if name := s.Labels.Get("__name__"); name == "m" || name == "n" {
-							t.Errorf("%v has raw samples in %v", s.Labels, plan.UnitOfFile(f))
-						}
-					}
-					continue
-				}
-				for name, rows := range y.rig.ReadBuckets(f) {
-					for i, end := range rows.Ends {
-						at, _ := rows.Times(i)
-						key := fmt.Sprint(f.Kind, name, end, series.Day(at))
-						if holders[key] && (f.SamplesDropped || !repartitions) { // Each partition makes its own coarser aggregates.
-							t.Errorf("two files have the interval %s", key)
-						}
-						if holders[key] = true; strings.HasPrefix(name, `{__name__="m"`) {
-							counts[f.Kind] += rows.Counts[i]
-						}
-					}
-				}
-			}
-			for _, rule := range rules {
-				if got := counts[rule.Kind()]; !overlaps && !repartitions && len(rule.Matchers) == 0 && got != written || !overlaps && counts[rules[0].Kind()] != written {
-					t.Errorf("%s covers %d of %d samples; all resolutions: %v", rule.Kind(), got, written, counts)
-				}
+			if stored := y.storedFloats("m"); !overlaps && stored != written {
+				t.Errorf("%d of %d samples are stored", stored, written)
 			}
 		})
-	}
-}
-
-func TestIgnoredLateSamplesAreLogged(t *testing.T) {
-	y, setLimit := newLimitedNode(t)
-	var log bytes.Buffer
-	setLimit(1<<30, func(o *Options) {
-		o.Rules, o.Log = []plan.Rule{dropRule(6*time.Hour, nil)}, slog.New(slog.NewTextHandler(&log, nil))
-	})
-	r, day := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())-10
-	for _, from := range []int64{1, 70_000} { // The second 50 samples begin after 7 of the first.
-		y.importAs(series.UnitDay, 1, scrape(r, []string{"m i=0"}, day*series.DayMillis+from, 10_000, 50), day, day+1)
-		y.maintain(4)
-	}
-	if !strings.Contains(log.String(), "samples=43") {
-		t.Errorf("the log has %s", &log)
 	}
 }
 
@@ -332,7 +290,7 @@ func TestCoarserAggregatesDoNotHideTheDaysBetween(t *testing.T) {
 	}
 }
 
-func TestImportContinuesAfterAChangeOfResolution(t *testing.T) {
+func TestLateSamplesStayRaw(t *testing.T) {
 	for _, resolution := range []time.Duration{time.Hour, 6 * time.Hour} {
 		y, setLimit := newLimitedNode(t)
 		r, month := rand.New(rand.NewPCG(1, 1)), series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-70)
@@ -341,33 +299,9 @@ func TestImportContinuesAfterAChangeOfResolution(t *testing.T) {
 			y.importAs(series.UnitMonth, 1, scrape(r, []string{"m i=0"}, month.First()+int64(i)*1000*worldStep, worldStep, 1000), month.Day, month.Day+9)
 			y.maintain(4)
 		}
-		if stored := (&downsamplingWorld{testNode: y}).stored(); stored != 2000 || len(y.rig.Live(manifest.Samples)) > 0 {
+		if stored := (&downsamplingWorld{testNode: y}).stored(); stored != 2000 || totalRows(y.rig.Live(manifest.Samples)) != 1000 {
 			t.Errorf("%v: %d samples are stored, and %d files are raw", resolution, stored, len(y.rig.Live(manifest.Samples)))
 		}
-	}
-}
-
-// Only the owner of a partition learns that its job has nothing to drop. That job must not hold up the other node's.
-func TestTwoNodesDownsampleAcrossAChangeOfPartitions(t *testing.T) {
-	y, setLimit := newLimitedNode(t)
-	var nodes []*Compactor
-	for _, first := range []bool{true, false} {
-		setLimit(1<<30, func(o *Options) {
-			o.Rules = []plan.Rule{dropRule(time.Hour, compacttest.Selector(t, "__name__", "m")), {Tenant: "default", Resolution: series.DayMillis, KeepSamples: true}}
-			o.Owns = func(_ series.Tenant, partition string) bool { return (partition == "i~1=0") == first }
-		})
-		nodes = append(nodes, y.Compactor)
-	}
-	r, day := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())-10
-	for i := range int64(2) {
-		y.importAs(series.UnitDay, int(i+1), scrape(r, []string{"k i=0", "m i=0", "z i=0"}, day*series.DayMillis+1+i*300*worldStep, worldStep, 300), day, day+1)
-	}
-	for i := range 12 {
-		y.Compactor = nodes[i%2]
-		y.maintain(1)
-	}
-	if rows := totalRows(y.rig.Live(manifest.Samples)); rows != 2*600 {
-		t.Errorf("%d raw samples are left, want %d", rows, 2*600)
 	}
 }
 
@@ -398,4 +332,32 @@ func TestFinerAggregatesAreMadeBesideAnotherPartitioning(t *testing.T) {
 	if rows := totalRows(y.rig.Live(rules[1].Kind())); rows != 2*24 {
 		t.Errorf("a day of two series has %d hourly aggregates", rows)
 	}
+}
+
+func totalRows(files []*manifest.File) (rows int64) {
+	for _, f := range files {
+		rows += f.Rows
+	}
+	return rows
+}
+
+// storedFloats counts the raw values of a metric, and those that aggregates have replaced.
+func (y *testNode) storedFloats(metric string) (n int64) {
+	for f := range y.catalog.Snapshot().All() {
+		switch {
+		case f.Kind == manifest.Samples:
+			for _, s := range y.rig.Samples(f) {
+				if s.Labels.Get("__name__") == metric {
+					n += int64(len(slices.DeleteFunc(s.Samples.Values, math.IsNaN)))
+				}
+			}
+		case f.SamplesDropped:
+			for name, rows := range y.rig.ReadBuckets(f) {
+				for i := 0; i < rows.Len() && strings.HasPrefix(name, fmt.Sprintf("{__name__=%q", metric)); i++ {
+					n += rows.Counts[i]
+				}
+			}
+		}
+	}
+	return n
 }

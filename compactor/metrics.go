@@ -52,7 +52,7 @@ func newMetrics(reg prometheus.Registerer, c *catalog.Catalog, journal *journal)
 		paused:       f.Counter("paused_seconds_total", "Total time that successful compaction jobs were paused to yield CPU to requests or to respect compaction.duty and throughput limits."),
 		lostRaces:    f.Counter("lost_races_total", "Total number of compaction commits that conflicted with another commit. This is harmless: the work is planned again."),
 		failures:     f.CounterVec("failures_total", "Total number of failures in maintenance steps other than compaction jobs.", "step"),
-		refused:      f.CounterVec("refused_total", "Total number of times a safety limit stopped a step (expire, collect or orphans) from deleting too much data. The server log reports which setting to change.", "step"),
+		refused:      f.CounterVec("refused_total", "Total number of times a safety limit stopped a step (expire, collect or orphans) from deleting too much data. Each retention run counts the changes that are held. The server log reports what to do.", "step"),
 		expiredFiles: f.CounterVec("expired_files_total", "Total number of whole files removed by retention, by row kind.", "rows"),
 		expiredBytes: f.CounterVec("expired_bytes_total", "Total size of whole files removed by retention, by row kind.", "rows"),
 	}
@@ -66,7 +66,10 @@ func newMetrics(reg prometheus.Registerer, c *catalog.Catalog, journal *journal)
 	return m
 }
 
-func (c *Compactor) registerSizeMetrics() {
+func (c *Compactor) registerRetentionMetrics() {
+	if c.opts.Registerer != nil {
+		c.opts.Registerer.MustRegister(retentionCollector{c})
+	}
 	f := instrument.New(c.opts.Registerer, "herringbone_compactor_")
 	f.GaugeFunc("size_limit_bytes", "Size limit of the store that is in force (storage.retention_size), or 0 if there is none.", func() float64 { return float64(c.StoreSize().LimitBytes) })
 	f.GaugeFunc("size_used_bytes", "Size of the live files, the files that await deletion and this node's WAL, or 0 if the store has no size limit.", func() float64 { return float64(c.StoreSize().UsedBytes) })

@@ -2,8 +2,6 @@ package compactor
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"syscall"
 
@@ -28,21 +26,13 @@ func (c *Compactor) warnIfDiskIsSmaller(limit int64) {
 	}
 }
 
-// roomForFiles returns the bytes that the files of a tenant or of WholeStore may take on the local disk, including its
-// reserve, and the size of the disk.
-func (c *Compactor) roomForFiles(ctx context.Context, scope series.Tenant) (room, disk int64, err error) {
-	room = c.roundBytes.Load() + c.walBytes()
-	files, err := c.opts.Catalog.Totals(ctx)
-	free, total, diskErr := c.opts.DiskSpace() // After the totals, so that it includes whatever garbage collection has taken from them.
-	if err = errors.Join(diskErr, err); err != nil {
-		return 0, 0, fmt.Errorf("measure the disk space for samples that await downsampling: %w", err)
+// diskIsNearlyFull reports whether less is free on a local disk than the reserve under a limit.
+func (c *Compactor) diskIsNearlyFull(limit int64) bool {
+	if c.opts.DiskSpace == nil {
+		return false
 	}
-	for f := range c.opts.Catalog.Snapshot().All() {
-		if scope != WholeStore && f.Tenant != scope {
-			room -= f.Size
-		}
-	}
-	return room + free + files.LiveBytes + files.RemovedBytes, total, nil
+	free, total, err := c.opts.DiskSpace()
+	return err == nil && free < reserve(total, limit)
 }
 
 // endangeredReserve returns a part of the reserved space if the reserve applies, and a write of some bytes would leave less.
@@ -71,19 +61,14 @@ func (c *Compactor) reserveApplies(storeLimit int64) bool {
 	return false
 }
 
-// MayBackfill keeps backfills, which can outrun garbage collection, out of the reserved space, and out of the space that
-// downsampling needs. The error wraps series.ErrBackfillPaused.
+// MayBackfill keeps backfills, which can outrun garbage collection, out of the reserved space. The error wraps
+// series.ErrBackfillPaused.
 func (c *Compactor) MayBackfill() error {
-	reserved, advice := c.endangeredReserve(0, func(all int64) int64 { return all }), "add space if garbage collection does not free any within collection.grace"
-	if needed := c.keepFree.Load(); needed > 0 {
-		if free, _, err := c.opts.DiskSpace(); err == nil && free < needed { // If the disk has failed, the write reports it.
-			reserved, advice = needed, "downsampling is due to free space after compaction.settle and collection.grace, unless a change to its rules was refused"
-		}
-	}
+	reserved := c.endangeredReserve(0, func(all int64) int64 { return all })
 	if reserved == 0 {
 		return nil
 	}
-	err := fmt.Errorf("%w while less than %s of disk space is free; %s", series.ErrBackfillPaused, human.Bytes(reserved), advice)
+	err := fmt.Errorf("%w while less than %s of disk space is free; add space if garbage collection does not free any within collection.grace", series.ErrBackfillPaused, human.Bytes(reserved))
 	c.pauseWarning.Do(func() { c.opts.log().Warn("the disk is almost full", "err", err) })
 	return err
 }
@@ -100,11 +85,10 @@ func (c *Compactor) MayIngest() error {
 	return nil
 }
 
-// mayWrite leaves a quarter of the reserved space to live writes. The rest is more than the largest unit that compaction makes.
+// mayWrite leaves a quarter of the reserved space to live writes.
 func (c *Compactor) mayWrite(bytes int) error {
 	if reserved := c.endangeredReserve(int64(bytes), func(all int64) int64 { return all / 4 }); reserved > 0 {
 		return fmt.Errorf("the last %s are reserved for live writes; add space if this persists: %w", human.Bytes(reserved), syscall.ENOSPC)
 	}
-	c.roundBytes.Add(int64(bytes))
 	return nil
 }

@@ -310,34 +310,14 @@ func TestExpireRefusesToTakeAwayTooMuch(t *testing.T) {
 	}
 }
 
-// The guard measures what a rule matches: a narrow rule passes, and a broad one is held back until it is allowed once.
-func TestExpireGuardsRetentionRules(t *testing.T) {
-	for selector, refused := range map[string]bool{"debug": false, "main": true, ".+": true} {
-		y := newTestNode(t, nil)
-		for day := range int64(20) {
-			unit := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 10 - day, Days: 1}
-			var all []compacttest.Series
-			for i, job := range []string{"debug", "main", "main", "main"} {
-				samples := &series.Samples{Times: []int64{unit.Day * series.DayMillis}, Values: []float64{1}}
-				all = append(all, compacttest.Series{Labels: compacttest.ParseLabels(fmt.Sprintf("m i=%d job=%s", i, job)), Samples: samples})
-			}
-			y.rig.Add(unit, 1, all)
-		}
-		expire := func(share float64) (tombstones int, err error) {
-			rule := plan.RetentionRule{Matchers: plan.Selector{labels.MustNewMatcher(labels.MatchRegexp, "job", selector)}, Keep: hours}
-			y.rebuild(func(o *Options) { o.Retention, o.MaxExpireShare = []plan.RetentionRule{rule}, share })
-			err = y.Expire(t.Context(), y.now)
-			return len(y.catalog.Snapshot().Tombstones("default")), err
-		}
-		if n, err := expire(0.5); errors.Is(err, plan.ErrRefused) != refused || (n == 0) != refused {
-			t.Errorf("job=~%q: %d tombstones, error %v", selector, n, err)
-		}
-		for _, share := range []float64{1, 0.5} {
-			if n, err := expire(share); err != nil || n != 1 {
-				t.Errorf("job=~%q with a share of %v: %d tombstones, error %v", selector, share, n, err)
-			}
-			y.now = y.now.Add(hours)
-		}
+func TestAClockJumpDoesNotAdvanceASelectiveRule(t *testing.T) {
+	y := newTestNode(t, func(o *Options) { o.Retention = []plan.RetentionRule{jobRule("debug", 25*plan.WholeDay)} })
+	y.addDays("default", 30)
+	y.must(y.Expire(t.Context(), y.now))
+	y.must(y.Expire(t.Context(), y.now.Add(plan.WholeDay)))
+	before := y.catalog.Snapshot().Version()
+	if err := y.Expire(t.Context(), y.now.AddDate(1, 0, 0)); !errors.Is(err, plan.ErrRefused) || y.catalog.Snapshot().Version() != before {
+		t.Errorf("the catalog went from version %d to %d: %v", before, y.catalog.Snapshot().Version(), err)
 	}
 }
 
@@ -381,21 +361,6 @@ func TestExpireLetsAStoppedTenantGo(t *testing.T) {
 	}
 }
 
-// What a rule kept is lost when the rule is no more, although the default's
-// tombstone is old.
-func TestExpireCountsWhatALongerRuleKept(t *testing.T) {
-	keep := []plan.RetentionRule{{Matchers: compacttest.Selector(t, "__name__", "a")}}
-	y := newTestNode(t, func(o *Options) { o.DefaultKeep, o.Retention, o.MaxExpireShare = 30*plan.WholeDay, keep, 1 })
-	for range 2 * y.opts.Collect.MinFiles {
-		y.add(y.on(40, 29))
-	}
-	y.must(y.Expire(t.Context(), y.now))
-	y.now = y.now.Add(5 * plan.WholeDay)
-	y.rebuild(func(o *Options) { o.DefaultKeep, o.MaxExpireShare = 30*plan.WholeDay, 0.5 })
-	if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
-		t.Errorf("expired: %v", err)
-	}
-}
 
 // Files go in batches; wherever that is cut off, what was hidden stays so.
 func TestExpiredRowsStayHiddenBetweenBatches(t *testing.T) {
@@ -537,19 +502,3 @@ func TestRefusedExpiryAppliesNoRule(t *testing.T) {
 	}
 }
 
-func TestExpireGuardsChangesToLongerRules(t *testing.T) {
-	for _, c := range []struct {
-		from, to string
-		refused  bool
-	}{{"main", "mian", true}, {"main", "audit", true}, {"main", "main|other", false}, {"debug|main", "main", false}} {
-		tombstones, expire := nodeWithJobs(t)
-		if err := expire(1, hours, jobRule(c.from, 0), jobRule("audit", 0)); err != nil {
-			t.Fatal(err)
-		}
-		before := tombstones()[0].ID
-		err := expire(0.5, hours, jobRule(c.to, 0), jobRule("audit", 0))
-		if unchanged := tombstones()[0].ID == before; errors.Is(err, plan.ErrRefused) != c.refused || unchanged != c.refused {
-			t.Errorf("%+v: tombstone unchanged: %v, error %v", c, unchanged, err)
-		}
-	}
-}

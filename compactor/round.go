@@ -67,7 +67,6 @@ func (c *Compactor) round(ctx context.Context, r round) (tally, error) {
 	r.tries.sweep(c.now())
 	first := c.pick(jobs, r)
 	errs := c.workAll(ctx, snapshot, first)
-	c.roundBytes.Store(0)
 	first = first[:len(errs)]
 	c.takeTurns(jobs, first)
 	t := tally{ran: len(first)}
@@ -134,16 +133,12 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
-	set, err := c.scrubber.Quarantined(ctx)
-	if err != nil {
-		return nil, nil, fmt.Errorf("plan: %w", err)
-	}
 	now := c.now
 	if r.now != nil {
 		now = r.now
 	}
-	tuned := c.tuned()
-	limits, s, err := c.measureQuotas(ctx)
+	s := c.opts.Catalog.Snapshot()
+	state, limits, err := c.planState(ctx, s, now())
 	if err != nil {
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
@@ -153,14 +148,10 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 	}
 	var jobs, blocked []plan.Job
 	err = guarded("plan", func() error {
-		state := plan.State{
-			Files: s.All(), Mask: s.Mask, Quarantined: set, NoOps: c.noOps.set(), Now: now().UnixMilli(),
-			Levels: tuned.Levels, Rules: tuned.Rules, Keep: tuned.policy.Longest, CleanAll: r.cleanAll, CleanNow: c.opts.CleanNow,
-			Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, Expired: c.expiredFiles(ctx, s),
-		}
+		state.CleanAll = r.cleanAll
+		maps.Copy(state.Expired, c.expiredFiles(ctx, s))
 		c.describeIndexes(ctx, s, &state)
-		limits.constrain(&state)
-		jobs = c.planWithLabels(ctx, &state)
+		jobs = c.plan(state)
 		blocked = c.blockedJobs(state)
 		return nil
 	})
@@ -169,6 +160,37 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 	}
 	c.journal.Planned(slices.Concat(jobs, blocked))
 	return jobs, s, nil
+}
+
+// planState returns what the planner needs to know from the catalog, and the size limits in force.
+func (c *Compactor) planState(ctx context.Context, s *manifest.Snapshot, now time.Time) (plan.State, quotas, error) {
+	quarantined, err := c.scrubber.Quarantined(ctx)
+	if err != nil {
+		return plan.State{}, nil, err
+	}
+	accepted, err := c.readAccepted(ctx)
+	if errors.Is(err, errUnreadableRecord) { // Retention runs report it. Merges must go on.
+		accepted, err = &acceptedRecord{allSettings: newAllSettings(nil)}, nil
+	}
+	if err != nil {
+		return plan.State{}, nil, err
+	}
+	tuned := c.tuned()
+	limits, err := c.measureQuotas(ctx, s, accepted.Sizes)
+	if err != nil {
+		return plan.State{}, nil, err
+	}
+	state := plan.State{
+		Files: s.All(), Mask: s.Mask, Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(),
+		Levels: tuned.Levels, Rules: tuned.Rules, Keep: tuned.policy.Longest, CleanNow: c.opts.CleanNow,
+		Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, Expired: map[string]bool{}, DropsWait: map[series.Tenant]bool{},
+	}
+	// Both sides must agree: the configured rules may be a mistake, and the accepted ones may be about to be withdrawn.
+	for t, configured := range tuned.configured.Downsampling {
+		state.DropsWait[t] = tuned.RetentionDelay > 0 && configured.Rules.String() != accepted.of(t).Rules.String()
+	}
+	limits.constrain(&state)
+	return state, limits, nil
 }
 
 // blockedJobs returns the jobs that are due, but need a quarantined file.
@@ -189,8 +211,7 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	var first, preferred []plan.Job
 	for _, j := range jobs {
 		switch {
-		// Only the node that applies retention knows of duplicates.
-		case c.opts.Owns != nil && !r.cleanAll && j.Kind != plan.Deduplicate && !c.opts.Owns(j.Tenant, j.Partition):
+		case c.opts.Owns != nil && !r.cleanAll && !c.opts.Owns(j.Tenant, j.Partition):
 		case !r.tries.ready(j, c.now()):
 		case r.prefer != nil && r.prefer(j):
 			preferred = append(preferred, j)
@@ -266,9 +287,11 @@ func (c *Compactor) work(ctx context.Context, s *manifest.Snapshot, j plan.Job) 
 		c.addRewritten(j.Tenant, res.OutputBytes)
 		c.addRewritten(WholeStore, res.OutputBytes)
 	}
-	if res.Ignored > 0 {
-		c.opts.log().Warn("removed late samples that fall within existing aggregates; the aggregates lack them unless they were sent before, or were in another partition",
-			"tenant", j.Tenant, "days", j.Unit.String(), "samples", res.Ignored)
+	if res.Dropped > 0 {
+		c.opts.log().Info("replaced raw samples with aggregates", "tenant", j.Tenant, "partition", j.Partition, "days", j.Unit.String(), "samples", res.Dropped)
+	}
+	if j.FreesSpace { // A size cutoff may be waiting for it.
+		c.requestRetention()
 	}
 	if isNoOp(j, res) {
 		c.noOps.add(j)

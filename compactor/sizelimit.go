@@ -1,17 +1,11 @@
 package compactor
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
-	"sync"
-	"sync/atomic"
-	"syscall"
-	"time"
 
 	"herringbone/compactor/plan"
 	"herringbone/internal/human"
@@ -19,303 +13,130 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file keeps the store and its tenants within their size limits.
-//
-// Expiry frees nothing until the grace period is over, so it cannot wait for the limit to be reached. It keeps the retained rows
-// and the WAL within 80% of the limit. The rest is four margins of 5%, for:
-//
-//   - expired, deleted and repeated rows in live files. Beyond the margin, those files are rewritten.
-//   - files that await deletion. Beyond the margin, compaction waits if space is short.
-//   - the output of a running job. Windows, days and longer units that exceed the margin are not merged.
-//   - the data that arrives during one grace period.
+// This file turns size limits into cutoff times. It counts the bytes that the catalog lists, and never predicts what compaction
+// will free. It waits for the jobs that free space instead, as long as there is room to wait.
 
-// WholeStore is the key of the store's limit in Options.SizeLimits.
-const WholeStore series.Tenant = ""
+// Percentages of a size limit. The first four are compared with the unexpired bytes of the live files.
+const (
+	// Above fullPercent, samples that are older than the retained ones are rejected.
+	fullPercent = 75
+	// Above retainedPercent, the jobs that free space are due at once. When there are none, the oldest samples expire.
+	retainedPercent = 80
+	// Above importPercent, including garbage, imports wait.
+	importPercent = 85
+	// Above forcedPercent, the oldest samples expire although such jobs are due.
+	forcedPercent = 90
+	// marginPercent is allowed for expired rows in live files, and again for garbage.
+	marginPercent = 5
+	// unitPercent is the largest unit of time that merges create.
+	unitPercent = 10
+)
 
-// quota is one size limit and what counts towards it.
-type quota struct {
-	*survey
-	limit, budget, garbage, wal int64
-	rewritten                   int64 // By recent jobs that free space.
-	partitions                  int
-	applied                     *appliedRetention // The record that has the limit.
-}
+func percentOf(bytes, percent int64) int64 { return bytes/100*percent + bytes%100*percent/100 }
 
-func tenantsOf(s *manifest.Snapshot, scope series.Tenant) []series.Tenant {
-	if scope == WholeStore {
-		return s.Tenants()
-	}
-	return []series.Tenant{scope}
-}
-
-func (q *quota) margin() int64 { return q.limit / 20 }
-
-func (q *quota) used() int64 { return q.live + q.garbage + q.wal }
-
-// budget returns the bytes that retained rows may use under a limit, where 0 means none.
-func budget(scope series.Tenant, limit, wal int64) int64 {
-	if limit == 0 {
-		return math.MaxInt64
-	} else if scope != WholeStore {
-		wal = 0
-	}
-	return limit - limit/5 - min(wal, limit/4) // A larger WAL predates the limit, and is about to be flushed.
-}
-
-func (c *Compactor) walBytes() int64 {
-	if c.opts.WALBytes == nil {
-		return 0
-	}
-	return c.opts.WALBytes()
-}
-
-// lowered compares two limits, where 0 means none.
-func lowered(previous, limit int64) bool { return limit != 0 && (previous == 0 || limit < previous) }
-
-// garbageFiles are the files that await deletion.
-type garbageFiles map[series.Tenant][]*manifest.File
-
-func (c *Compactor) garbage(ctx context.Context) (garbageFiles, error) {
-	files, err := c.opts.Catalog.Deleted(ctx, c.now().Add(plan.WholeDay), math.MaxInt32)
-	garbage := garbageFiles{}
-	for i := range files {
-		garbage[files[i].Tenant] = append(garbage[files[i].Tenant], &files[i].File)
-	}
-	return garbage, err
-}
-
-// measure returns the quota of a tenant or of WholeStore. It surveys the files only if they exceed the budget, or have repeats left
-// from when they did.
-func (c *Compactor) measure(s *manifest.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles, surveyOf func([]*manifest.File) *survey) *quota {
-	q, files := &quota{limit: limit, garbage: totalSize(garbage[scope]), rewritten: c.addRewritten(scope, 0)}, plan.FilesOf(s, tenantsOf(s, scope)...)
-	if scope == WholeStore {
-		for _, files := range garbage {
-			q.garbage += totalSize(files)
-		}
-		q.wal = c.walBytes()
-	}
-	partitions := map[[3]string]bool{}
-	for _, f := range files {
-		partitions[[3]string{string(f.Tenant), string(f.Kind), f.Partition}] = true
-	}
-	q.survey, q.budget, q.partitions = &survey{live: totalSize(files)}, budget(scope, limit, q.wal), len(partitions)
-	if q.live > q.budget || limit > 0 && slices.ContainsFunc(files, c.probes.repeated) {
-		q.survey = surveyOf(files)
-	}
-	return q
-}
-
-func totalSize(files []*manifest.File) (bytes int64) {
-	for _, f := range files {
-		bytes += f.Size
-	}
-	return bytes
-}
-
-func scopeName(scope series.Tenant) string {
-	if scope == WholeStore {
-		return "the store"
-	}
-	return "tenant " + string(scope)
-}
-
-// expireBySize applies the tenants' limits, and then the store's limit to what is left. Rows that only a refused change keeps do not
-// count, so that they cannot displace rows that the accepted settings keep.
-func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied appliedRetention, now time.Time, early bool) error {
-	limits, accepted := applied.Sizes, map[series.Tenant]manifest.Mask{}
-	c.warnIfDiskIsSmaller(limits[WholeStore])
-	for t, r := range applied.Refused {
-		if len(r.Longer) > 0 {
-			accepted[t] = tombstonesOf(applied.of(t).policy(tuned.Rules).Horizons(t, now), t)
-		}
-	}
-	garbage, err := c.garbage(ctx)
-	if err != nil {
-		return fmt.Errorf("apply size limits: %w", err)
-	}
-	quarantined, err := c.scrubber.Quarantined(ctx)
-	if err != nil {
-		return fmt.Errorf("apply size limits: %w", err)
-	}
-	c.probes.sweep(c.opts.Catalog.Snapshot())
-	maps.DeleteFunc(c.replaced, func(scope series.Tenant, _ *fileFacts[float64]) bool { return limits[scope] == 0 })
-	// A quarantined file only delays the downsampling of its unit, so the state omits the quarantine.
-	state := plan.State{NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: applied.rules()}
+// expireBySize applies the tenants' limits, and then the store's limit to what is left. After any failure to expire samples, no
+// further cutoff advances, because other samples would go in their place.
+func (r *retentionRun) expireBySize(ctx context.Context, failed bool) error {
+	r.compactor.warnIfDiskIsSmaller(r.accepted[WholeStore].Size)
+	r.updateLimits()
 	var errs []error
-	var keepFree int64
-	for _, scope := range append(c.opts.Catalog.Snapshot().Tenants(), WholeStore) {
-		if scope != WholeStore && limits[scope] == 0 { // The store's pass also ends the tombstones of removed limits.
-			continue
-		}
-		if scope == WholeStore && errors.Join(errs...) != nil { // Other tenants would lose what a failed one should have freed.
-			errs = append(errs, errors.New("the size limit of the store, if any, waits for the next run"))
-			break
-		}
-		s := c.opts.Catalog.Snapshot()
-		by := c.surveyor(s)
-		by.periods[underOld], by.quarantined = accepted, quarantined
-		var err error
-		var due awaiting
-		q := c.measure(s, scope, limits[scope], nil, func(files []*manifest.File) *survey {
-			err, due = by.findRepeats(ctx, files), c.findAwaiting(ctx, by, scope, files, state)
-			by.freed = due.shares
-			return by.survey(ctx, files, allReads)
-		})
-		if err != nil {
-			if unreadable := (fileError{}); !early && errors.As(err, &unreadable) && errors.Is(err, syscall.EIO) { // It must not hold up the limit forever.
-				err = c.scrubber.Unreadable(ctx, unreadable.file, err)
-			}
+	for _, scope := range slices.Backward(slices.Sorted(maps.Keys(r.state.Limits))) { // WholeStore is last.
+		if failed || scope == WholeStore && len(errs) > 0 {
+			errs = append(errs, fmt.Errorf("the size limit of %s waits for the next run", scopeName(scope)))
+		} else if err := r.applyLimit(ctx, scope); err != nil {
 			errs = append(errs, fmt.Errorf("apply the size limit of %s: %w", scopeName(scope), err))
-			continue
-		}
-		q.keepHidden(nil)
-		if q.unreadable > 0 && ctx.Err() == nil {
-			c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", cmp.Or(q.err, series.ErrCorrupt))
-		}
-		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) - q.changed // Doubt beyond a margin waits for rewrites.
-		cutoff, free, err := c.cutoffAfterDownsampling(ctx, scope, q, limits[WholeStore], due, doubt, now)
-		keepFree, errs = max(keepFree, free), append(errs, err)
-		for _, t := range tenantsOf(s, scope) {
-			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *manifest.Snapshot) plan.Expiry {
-				e := tuned.policy.SizeExpiry(s, t, cutoff, garbage[t], now)
-				garbage[t] = append(garbage[t], e.Remove...)
-				return e
-			})
-			errs = append(errs, err)
 		}
 	}
-	c.keepFree.Store(keepFree)
-	_, _, err = c.measureQuotas(ctx) // For the status.
+	for _, t := range r.catalog.Snapshot().Tenants() { // This ends the tombstones of removed limits.
+		errs = append(errs, r.expireUpTo(ctx, t, noCutoff, "an earlier size limit"))
+	}
+	_, err := r.compactor.measureQuotas(ctx, r.catalog.Snapshot(), r.acceptedSizes()) // For the status.
 	return errors.Join(append(errs, err)...)
 }
 
-// quotas are all size limits in force, by tenant or WholeStore.
-type quotas map[series.Tenant]*quota
-
-// SizeRecord is a size limit and its usage.
-type SizeRecord struct {
-	Tenant       string `json:"tenant"` // "" for the store.
-	LimitBytes   int64  `json:"limit_bytes"`
-	UsedBytes    int64  `json:"used_bytes"` // Live files, and the two below.
-	GarbageBytes int64  `json:"garbage_bytes"`
-	WALBytes     int64  `json:"wal_bytes"`
-}
-
-// sizeStatus keeps the measurement that started last, because the planner and retention measure concurrently.
-type sizeStatus struct {
-	started atomic.Int64
-	mu      sync.Mutex
-	number  int64
-	records []SizeRecord // Sorted by tenant.
-}
-
-func (s *sizeStatus) store(number int64, records []SizeRecord) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if number > s.number {
-		s.number, s.records = number, records
+func (r *retentionRun) acceptedSizes() map[series.Tenant]int64 {
+	sizes := map[series.Tenant]int64{}
+	for scope, s := range r.accepted {
+		if s.Size > 0 {
+			sizes[scope] = s.Size
+		}
 	}
+	return sizes
 }
 
-func (s *sizeStatus) load() []SizeRecord {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return append([]SizeRecord{}, s.records...)
+// updateLimits gives r.state an entry for each accepted limit.
+func (r *retentionRun) updateLimits() {
+	limits := map[series.Tenant]limitState{}
+	for scope, bytes := range r.acceptedSizes() {
+		l, known := r.state.Limits[scope]
+		if !known {
+			l.Cutoff = noCutoff
+		}
+		if !known && r.previous.Sizes[scope] == bytes {
+			l.WaitUntil = r.now.Add(r.RetentionDelay).UnixMilli()
+		}
+		waitIsOver := r.now.UnixMilli() >= l.WaitUntil || r.RetentionDelay == 0
+		if waitIsOver || r.approval.all || r.approval.endWaits || bytes < l.Bytes || r.compactor.diskIsNearlyFull(bytes) {
+			l.WaitUntil = 0
+		}
+		l.Bytes = bytes
+		limits[scope] = l
+	}
+	r.state.Limits = limits
 }
 
-// measureQuotas measures the limits that the last retention run accepted, on whichever node, in the snapshot that it returns.
-func (c *Compactor) measureQuotas(ctx context.Context) (quotas, *manifest.Snapshot, error) {
-	number := c.sizes.started.Add(1)
-	s := c.opts.Catalog.Snapshot()
-	c.groups.sweep(time.Minute + 2*c.opts.RetentionInterval)
-	all, records := quotas{}, []SizeRecord{}
-	if len(c.tuned().SizeLimits) > 0 {
-		applied, _, err := c.readApplied(ctx)
+// applyLimit advances the cutoff of a limit, and expires the samples up to it.
+//
+// The history stays contiguous, because a recorded cutoff both rejects older writes and expires those that were already on their
+// way. It is recorded before anything expires, and forgotten once the scope has room for older samples again.
+func (r *retentionRun) applyLimit(ctx context.Context, scope series.Tenant) error {
+	l, data := r.state.Limits[scope], r.dataOf(scope)
+	if data.extents.retained() <= percentOf(l.Bytes, fullPercent) {
+		r.state.Limits[scope] = limitState{Bytes: l.Bytes, Cutoff: noCutoff, WaitUntil: l.WaitUntil}
+		return nil
+	}
+	if l.WaitUntil != 0 {
+		return nil
+	}
+	cutoff := data.sizeCutoff(l.Bytes, retainedPercent)
+	if cutoff > l.Cutoff {
+		due, err := r.spaceIsDue(ctx, scope)
 		if err != nil {
-			return nil, nil, err
+			return err
 		}
-		garbage, err := c.garbage(ctx)
-		if err != nil {
-			return nil, nil, err
-		}
-		by := c.surveyor(s)
-		by.repeats = c.probes.repeats()
-		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
-			q := c.measure(s, scope, applied.Sizes[scope], garbage, func(files []*manifest.File) *survey { return by.survey(ctx, files, expiryChecksPerPlan) })
-			q.applied = &applied
-			all[scope], records = q, append(records, SizeRecord{string(scope), q.limit, q.used(), q.garbage, q.wal})
+		if due {
+			r.compactor.Poke()
+			cutoff = data.sizeCutoff(l.Bytes, forcedPercent)
 		}
 	}
-	c.sizes.store(number, records)
-	return all, s, nil
-}
-
-// StoreSize returns the store's size limit and its last measured usage, or zeros if it has no limit.
-func (c *Compactor) StoreSize() SizeRecord {
-	if records := c.sizes.load(); len(records) > 0 && records[0].Tenant == string(WholeStore) {
-		return records[0]
-	}
-	return SizeRecord{}
-}
-
-func (all quotas) of(t series.Tenant) []*quota {
-	return slices.DeleteFunc([]*quota{all[t], all[WholeStore]}, func(q *quota) bool { return q == nil })
-}
-
-// constrain tells the planner how large units may be, which rules apply, and which files to rewrite: those that may shrink the most.
-func (all quotas) constrain(state *plan.State) {
-	if len(all) == 0 {
-		return
-	}
-	state.MaxUnitBytes = func(t series.Tenant, partitionBytes int64) int64 {
-		bytes := int64(math.MaxInt64)
-		for _, q := range all.of(t) { // A unit expires in all partitions at once, so they share the margin.
-			share := max(float64(partitionBytes)/float64(max(q.live, 1)), 1/float64(max(q.partitions, 1)))
-			bytes = min(bytes, int64(share*float64(q.margin())))
-		}
-		return bytes
-	}
-	slices.Collect(maps.Values(all))[0].applied.restrict(state)
-	rewrite := map[string]bool{}
-	maps.Copy(rewrite, state.Expired)
-	state.Expired, state.Duplicates = rewrite, map[string]plan.Duplicate{}
-	for _, q := range all {
-		excess := float64(q.live-q.margin()) + q.unproven + q.changed - q.unreadable - retained(q.extents, current, math.MinInt64)
-		for _, f := range slices.SortedFunc(maps.Keys(q.hidden), func(a, b *manifest.File) int {
-			return cmp.Or(cmp.Compare(q.hidden[b], q.hidden[a]), cmp.Compare(a.ID, b.ID))
-		}) {
-			if excess <= 0 || state.Quarantined[f.ID] {
-				continue
-			}
-			if excess -= q.hidden[f] * float64(f.Size); q.repeats[f.ID] != nil {
-				for id, d := range q.repeats[f.ID].rewrite {
-					state.Duplicates[id] = state.Duplicates[id].And(d)
-				}
-			} else {
-				rewrite[f.ID] = true
-			}
+	if cutoff > l.Cutoff && cutoff >= data.extents.oldest() {
+		l.Cutoff, l.MovedAt = cutoff, r.now.UnixMilli()
+		r.state.Limits[scope] = l
+		if err := r.compactor.saveState(ctx, r.state); err != nil {
+			return err
 		}
 	}
+	var errs []error
+	for _, t := range tenantsOf(r.catalog.Snapshot(), scope) {
+		errs = append(errs, r.expireUpTo(ctx, t, l.Cutoff, human.Bytes(l.Bytes)+" for "+scopeName(scope)))
+	}
+	return errors.Join(errs...)
 }
 
-// admit reports whether a job may start, and if so counts its inputs as garbage. A job waits only for space that garbage
-// collection is going to free, so it cannot wait forever. Jobs that shrink their inputs are held back only by their recent outputs.
-func (all quotas) admit(j plan.Job, flushesUrgent bool) bool {
-	bytes := totalSize(j.FilesRead())
-	full := func(q *quota) bool {
-		return q.garbage > q.margin() && q.used()+bytes > q.limit-2*q.margin() && (!j.Shrinks || q.rewritten > q.margin())
-	}
-	urgent := flushesUrgent && slices.ContainsFunc(j.FilesRead(), (*manifest.File).Flushed)
-	if !urgent && slices.ContainsFunc(all.of(j.Tenant), full) {
-		return false
-	}
-	for _, q := range all.of(j.Tenant) {
-		q.garbage, q.rewritten = q.garbage+bytes, q.rewritten+bytes
-	}
-	return true
+func (r *retentionRun) expireUpTo(ctx context.Context, t series.Tenant, cutoff int64, setting string) error {
+	return r.compactor.applyExpiry(ctx, t, setting, func(s *manifest.Snapshot) plan.Expiry { return r.policy.SizeExpiry(s, t, cutoff, r.now) })
 }
 
-// expiredBySize reports whether a size limit accounts for the removal of f.
-func expiredBySize(s *manifest.Snapshot, f *manifest.File) bool {
-	return slices.ContainsFunc(s.Mask(f), plan.IsSizeTombstone)
+// spaceIsDue reports whether a job is due that frees space in a scope, on any node. It reads no object.
+func (r *retentionRun) spaceIsDue(ctx context.Context, scope series.Tenant) (bool, error) {
+	s := r.catalog.Snapshot()
+	state, _, err := r.compactor.planState(ctx, s, r.now)
+	if err != nil {
+		return false, err
+	}
+	state.Files = slices.Values(plan.FilesOf(s, tenantsOf(s, scope)...))
+	if r.catalog.Format() >= series.SplitIndexFormat {
+		state.SplitIndex = func(*manifest.File) bool { return true }
+	}
+	return slices.ContainsFunc(r.compactor.plan(state), func(j plan.Job) bool { return j.FreesSpace }), nil
 }

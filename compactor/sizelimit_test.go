@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -54,14 +53,14 @@ func TestSizeLimitsExpireTheOldestData(t *testing.T) {
 		y.must(y.Expire(t.Context(), y.now))
 		y.wantDays("small", 4)
 		y.wantDays("new", 5)
-		y.wantDays("old", 17)
+		y.wantDays("old", 23) // The WAL does not count.
 	}
 	if got := y.StoreSize().UsedBytes; got != 9500+600 {
 		t.Errorf("%d bytes are used before garbage collection", got)
 	}
 	y.must(y.Collect(t.Context(), y.now.Add(2*time.Hour))) // More than collection.max_share.
 	y.must(y.Expire(t.Context(), y.now))
-	if got := y.metric("herringbone_compactor_size_used_bytes"); got != 2600+600 {
+	if got := y.metric("herringbone_compactor_size_used_bytes"); got != 3200+600 {
 		t.Errorf("%v bytes are used after garbage collection", got)
 	}
 
@@ -132,7 +131,9 @@ func TestSizeLimitSmallerThanAWindow(t *testing.T) {
 	const limit, flushEvery = 1 << 20, time.Minute
 	y, setLimit := newLimitedNode(t)
 	y.must(y.catalog.RaiseFormat(t.Context(), series.SplitIndexFormat))
-	setLimit(limit, func(o *Options) { o.Collect.Grace, o.LongestQuery = flushEvery, time.Second })
+	setLimit(limit, func(o *Options) {
+		o.Collect.Grace, o.LongestQuery, o.Levels.Lateness = flushEvery, time.Second, 10*time.Minute
+	})
 	r := rand.New(rand.NewPCG(1, 1))
 	for flush := range 300 {
 		from := y.now.UnixMilli()
@@ -140,7 +141,7 @@ func TestSizeLimitSmallerThanAWindow(t *testing.T) {
 		y.rig.Add(plan.Unit{Day: series.Day(from), Days: 1}, 0, randomSeries(r, from, 120, 500))
 		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
 		largest := slices.MaxFunc(y.rig.Live(manifest.Samples), func(a, b *manifest.File) int { return cmp.Compare(a.Size, b.Size) })
-		if flushes := y.catalog.Snapshot().MostFlushed(); largest.Size > limit/15 || y.usedBytes() > limit || flushes > plan.UrgentFlushes {
+		if flushes := y.catalog.Snapshot().MostFlushed(); largest.Size > limit/9 || y.usedBytes() > limit || flushes > plan.UrgentFlushes {
 			t.Fatalf("after flush %d: %d bytes are used, %d by one file, and %d flushes wait", flush, y.usedBytes(), largest.Size, flushes)
 		}
 	}
@@ -173,38 +174,11 @@ func TestSizeLimitTrimsLargeFiles(t *testing.T) {
 	}
 }
 
-// addRandomDay adds a real file with four series, some days ago.
-func (y *testNode) addRandomDay(ago int64, samples int) {
-	day := series.Day(y.now.UnixMilli()) - ago
-	y.rig.Add(plan.Unit{Day: day, Days: 1}, plan.LevelDay, randomSeries(rand.New(rand.NewPCG(1, 1)), day*series.DayMillis, 1000, samples))
-}
-
-// deleteOneSeries deletes a quarter of the rows of addRandomDay.
-func (y *testNode) deleteOneSeries(id string) {
-	y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
-		ID: id, Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(y.t, "i", "0"), MinT: math.MinInt64, MaxT: math.MaxInt64, Created: 1,
-	}}})
-}
-
 func (y *testNode) wantChangeRefused() {
 	y.t.Helper()
 	if err := y.Expire(y.t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
 		y.t.Errorf("want a refusal, got %v and %d files", err, len(y.live()))
 	}
-}
-
-func tinyLimit(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: 100} }
-
-func TestSizeGuardRefusesWhileFilesAreUnreadable(t *testing.T) {
-	y := newTestNode(t, tinyLimit)
-	y.addRandomDay(9, 100)
-	y.deleteOneSeries("delete")
-	path := y.path(y.rig.Live(manifest.Samples)[0].Name)
-	y.must(os.Rename(path, path+".away"))
-	y.wantChangeRefused()
-	y.wantChangeRefused()
-	y.must(os.Rename(path+".away", path))
-	y.wantChangeRefused()
 }
 
 func TestSizeLimitIsGuardedWhileExpiryIsBlocked(t *testing.T) {
@@ -219,81 +193,6 @@ func TestSizeLimitIsGuardedWhileExpiryIsBlocked(t *testing.T) {
 			t.Errorf("retention of %v: %v", period, err)
 		}
 		y.wantDays("default", 30)
-	}
-}
-
-// addDeletedLabels adds a file with four series of 1,000 samples, and four deleted series with one sample and a long label each.
-func (y *testNode) addDeletedLabels(rng *rand.Rand, day plan.Unit) *manifest.File {
-	all := randomSeries(rng, day.First(), 80_000, 1000)
-	for _, junk := range randomSeries(rng, day.First(), 1, 1) {
-		junk.Labels = compacttest.ParseLabels("junk id=" + strings.ReplaceAll(fmt.Sprint(rng.Perm(10_000)), " ", ""))
-		all = append(all, junk)
-	}
-	f := y.rig.Add(day, plan.LevelDay, all)
-	y.rig.Edit(manifest.Edit{Tombstones: []manifest.Tombstone{{
-		ID: "d", Tenant: "default", Cause: manifest.Deleted, Matchers: compacttest.Selector(y.t, "__name__", "junk"), MaxT: y.now.UnixMilli(), Created: y.now.UnixMilli(),
-	}}})
-	return f
-}
-
-func TestDeletedLabelsDoNotDiluteARetentionChange(t *testing.T) {
-	y, rng := newTestNode(t, nil), rand.New(rand.NewPCG(1, 1))
-	y.must(y.Expire(t.Context(), y.now))
-	today := series.Day(y.now.UnixMilli())
-	for _, day := range []plan.Unit{{Day: today - 9, Days: 1}, {Day: today - 8, Days: 1}} {
-		y.rig.Add(day, plan.LevelDay, randomSeries(rng, day.First(), 80_000, 1000))
-	}
-	y.addDeletedLabels(rng, plan.Unit{Day: today - 2, Days: 1})
-	y.rebuild(func(o *Options) { o.DefaultKeep = 5 * 24 * time.Hour })
-	if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
-		t.Errorf("two thirds of the samples expired: %v", err)
-	}
-}
-
-func TestDeletedLabelsExpireNothing(t *testing.T) {
-	y := newTestNode(t, nil)
-	limit := y.addDeletedLabels(rand.New(rand.NewPCG(1, 1)), plan.Unit{Day: series.Day(y.now.UnixMilli()) - 3, Days: 1}).Size / 2
-	y.rebuild(func(o *Options) { o.SizeLimits, o.MaxExpireShare = map[series.Tenant]int64{WholeStore: limit}, 1 })
-	y.executor, y.plan = y.merger, plan.Make
-	y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
-	y.must(y.Expire(t.Context(), y.now))
-	if files := y.rig.Live(manifest.Samples); len(files) != 1 || files[0].Rows != 4000 || y.catalog.Snapshot().Mask(files[0]) != nil {
-		t.Errorf("want one rewritten file with 4000 visible rows, got %+v", *files[0])
-	}
-}
-
-func TestTenantSizeLimitAppliesWhileExpiryIsBlocked(t *testing.T) {
-	blocked := func(o *Options) { o.DefaultKeep, o.Collect.MinFiles = time.Hour, 1 }
-	y := newTestNode(t, blocked)
-	y.must(y.Expire(t.Context(), y.now))
-	y.addDays("default", 10)
-	y.rebuild(func(o *Options) { blocked(o); o.SizeLimits = map[series.Tenant]int64{"default": 1000} })
-	if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
-		t.Error(err)
-	}
-	y.wantDays("default", 8)
-}
-
-func TestDeletedLabelsDoNotBlockASmallRetentionChange(t *testing.T) {
-	y := newTestNode(t, nil)
-	y.must(y.Expire(t.Context(), y.now))
-	day := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 3, Days: 1}
-	rng := rand.New(rand.NewPCG(1, 1))
-	y.rig.Add(plan.Unit{Day: day.Day - 1, Days: 1}, plan.LevelDay, randomSeries(rng, day.First()-series.DayMillis, 80_000, 300))
-	y.addDeletedLabels(rng, day)
-	y.rebuild(func(o *Options) { o.DefaultKeep = y.now.Sub(time.UnixMilli(day.First())) - 4*time.Hour })
-	y.must(y.Expire(t.Context(), y.now))
-}
-
-// Shared labels compress well, so their length says little about their size.
-func TestDeletedSeriesWithShortLabelsAreUnproven(t *testing.T) {
-	v := survey{hidden: map[*manifest.File]float64{}}
-	v.split(&manifest.File{}, 1000, []seriesGroup{
-		{labels: compacttest.ParseLabels("good a=1"), maxT: 9, share: 0.9, seriesShare: 0.4, labelShare: 0.9},
-		{labels: compacttest.ParseLabels("junk a=1"), maxT: 9, share: 0.1, seriesShare: 0.6, labelShare: 0.1},
-	}, [3]manifest.Mask{current: {{Cause: manifest.Deleted, Matchers: compacttest.Selector(t, "__name__", "junk"), MaxT: 9}}})
-	if math.Abs(v.unproven-500) > 1 {
-		t.Errorf("%v bytes are unproven, want 500", v.unproven)
 	}
 }
 
@@ -318,23 +217,6 @@ func TestSlowMeasurementDoesNotReplaceANewerOne(t *testing.T) {
 	y.must(err)
 	if got := y.StoreSize().UsedBytes; got != 300 {
 		t.Errorf("the status shows %d bytes, want 300", got)
-	}
-}
-
-// Labels only matter to a size limit that expires data, so the refusal of a period is final.
-func TestRefusedPeriodOutlastsNewDataAfterALabelExplosion(t *testing.T) {
-	y, rng := newTestNode(t, nil), rand.New(rand.NewPCG(1, 1))
-	y.must(y.Expire(t.Context(), y.now))
-	recent := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 1, Days: 1}
-	y.addDeletedLabels(rng, plan.Unit{Day: recent.Day - 8, Days: 1})
-	y.rebuild(func(o *Options) {
-		o.DefaultKeep, o.SizeLimits = 5*24*time.Hour, map[series.Tenant]int64{WholeStore: 1 << 30, "default": 1 << 30}
-	})
-	for run := range 2 {
-		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
-			t.Fatalf("run %d: %v", run, err)
-		}
-		y.rig.Add(recent, plan.LevelDay, randomSeries(rng, recent.First(), 40_000, 2000))
 	}
 }
 

@@ -3,7 +3,6 @@ package compactor
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,6 +18,7 @@ import (
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/internal/envelope"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -41,6 +41,8 @@ type Status struct {
 	Running     []JobRecord          `json:"running"`
 	Recent      []JobRecord          `json:"recent"` // That ended, newest first.
 	Retention   []RetentionRecord    `json:"retention"`
+	Pending     []ChangeRecord       `json:"pending_changes"`
+	History     []HistoryRecord      `json:"history"`
 	SizeLimits  []SizeRecord         `json:"size_limits"`
 	Tombstones  []ReceiptRecord      `json:"tombstones"` // Deletes that still hide rows.
 	Quarantined []QuarantineRecord   `json:"quarantined"`
@@ -61,7 +63,7 @@ type RetentionRecord struct {
 	// HiddenUntil is the last time that a tombstone hides by now; nil: there is nothing
 	// to hide but what went as whole files.
 	HiddenUntil *time.Time `json:"hidden_until"`
-	// ExpiredAt is when a size limit set this cutoff. It does not apply to later writes.
+	// ExpiredAt is when a size limit last advanced this cutoff.
 	ExpiredAt *time.Time `json:"expired_at,omitempty"`
 }
 
@@ -410,7 +412,7 @@ func (d deletes) list(w http.ResponseWriter, r *http.Request) {
 		respondFailure(w, err)
 		return
 	}
-	e := envelope{Status: "success"}
+	e := envelope.Success(nil)
 	if len(all) > receiptsLimit {
 		all = all[:receiptsLimit]
 		e.Warnings = []string{fmt.Sprintf("only the %d most recent delete requests are listed; look up older ones by ID", receiptsLimit)}
@@ -420,7 +422,7 @@ func (d deletes) list(w http.ResponseWriter, r *http.Request) {
 		list[i] = receiptOf(&all[i])
 	}
 	e.Data = list
-	respond(w, http.StatusOK, e)
+	envelope.Write(w, http.StatusOK, e)
 }
 
 func (d deletes) one(w http.ResponseWriter, r *http.Request) {
@@ -432,7 +434,7 @@ func (d deletes) one(w http.ResponseWriter, r *http.Request) {
 	ts, err := d.from.Receipt(r.Context(), r.PathValue("id"))
 	switch {
 	case err == nil && ts.Cause == manifest.Deleted && ts.Tenant == t:
-		respond(w, http.StatusOK, envelope{Status: "success", Data: receiptOf(&ts)})
+		envelope.Write(w, http.StatusOK, envelope.Success(receiptOf(&ts)))
 	case err == nil || errors.Is(err, catalog.ErrUnknown):
 		respondError(w, http.StatusNotFound, "not_found", errors.New("delete request not found"))
 	default:
@@ -444,32 +446,12 @@ func (d deletes) one(w http.ResponseWriter, r *http.Request) {
 // API.
 func JSON(from func() Status) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		respond(w, http.StatusOK, envelope{Status: "success", Data: from()})
+		envelope.Write(w, http.StatusOK, envelope.Success(from()))
 	})
 }
 
-// envelope is the form of every answer of Prometheus' API.
-type envelope struct {
-	Status    string   `json:"status"`
-	Data      any      `json:"data,omitempty"`
-	Warnings  []string `json:"warnings,omitempty"`
-	ErrorType string   `json:"errorType,omitempty"`
-	Error     string   `json:"error,omitempty"`
-}
-
-func respond(w http.ResponseWriter, code int, e envelope) {
-	body, err := json.Marshal(e)
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(code)
-	_, _ = w.Write(append(body, '\n')) // The client may have disconnected.
-}
-
 func respondError(w http.ResponseWriter, code int, kind string, err error) {
-	respond(w, code, envelope{Status: "error", ErrorType: kind, Error: err.Error()})
+	envelope.Write(w, code, envelope.Failure(kind, err.Error()))
 }
 
 // respondFailure answers an error of the catalog by its class.
@@ -484,33 +466,15 @@ func (c *Compactor) Status() Status {
 	snapshot := c.opts.Catalog.Snapshot()
 	s := Status{
 		Node: c.opts.Node, Time: c.now().UTC(), Version: snapshot.Version(), Levels: levelsOf(snapshot), SizeLimits: c.sizes.load(),
-		Retention: []RetentionRecord{}, Tombstones: []ReceiptRecord{}, Quarantined: []QuarantineRecord{}, Iceberg: c.conversions(snapshot),
+		Tombstones: []ReceiptRecord{}, Quarantined: []QuarantineRecord{}, Iceberg: c.conversions(snapshot),
 	}
 	c.journal.Show(&s)
-	tenants := snapshot.Tenants()
-	for _, r := range s.SizeLimits { // A limit may have expired all files of its tenant.
-		if t := series.Tenant(r.Tenant); t != WholeStore {
-			tenants = append(tenants, t)
-		}
-	}
-	slices.Sort(tenants)
-	for _, t := range slices.Compact(tenants) {
-		hiddenUntil := map[string]int64{}
-		var bySize *manifest.Tombstone // The latest.
+	c.showRetention(&s, snapshot)
+	for _, t := range snapshot.Tenants() {
 		for _, ts := range snapshot.Tombstones(t) {
-			if plan.IsSizeTombstone(ts) {
-				bySize = ts
-			} else if ts.Cause == manifest.Expired {
-				hiddenUntil[ts.Rule] = ts.MaxT
-			} else {
+			if ts.Cause == manifest.Deleted {
 				s.Tombstones = append(s.Tombstones, receiptOf(ts))
 			}
-		}
-		for _, h := range c.tuned().policy.Horizons(t, c.now()) {
-			s.Retention = append(s.Retention, retentionRecordOf(string(t), h, hiddenUntil))
-		}
-		if bySize != nil {
-			s.Retention = append(s.Retention, RetentionRecord{string(t), plan.SizeRule, "limited by size", calendar(bySize.MaxT), calendar(bySize.MaxT), calendar(bySize.Created)})
 		}
 	}
 	for _, q := range c.scrubber.LastQuarantined() {
@@ -526,7 +490,7 @@ func (c *Compactor) Maintenance() map[string]http.Handler {
 	call := func(f func(ctx context.Context, r *http.Request) error) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch err := f(r.Context(), r); {
-			case errors.Is(err, errJobs):
+			case errors.Is(err, errJobs), errors.Is(err, errUnknownChange):
 				http.Error(w, err.Error(), http.StatusBadRequest)
 				return
 			case errors.Is(err, plan.ErrRefused): // Trying again does not help: a setting forbids it.
@@ -547,8 +511,12 @@ func (c *Compactor) Maintenance() map[string]http.Handler {
 			}
 			return c.RunOnce(ctx, OnceOptions{Compact: true, Jobs: jobs})
 		}),
-		"/-/expire": call(func(ctx context.Context, _ *http.Request) error {
-			return c.RunOnce(ctx, OnceOptions{Expire: true})
+		"/-/expire": call(func(ctx context.Context, r *http.Request) error {
+			id := r.FormValue("change")
+			if id == "" && r.Form.Has("change") { // A script with an unset variable must not end all waits.
+				return errUnknownChange
+			}
+			return c.RunOnce(ctx, OnceOptions{Expire: true, Confirm: id, EndWaits: id == ""})
 		}),
 		"/-/collect": call(func(ctx context.Context, _ *http.Request) error {
 			return c.RunOnce(ctx, OnceOptions{Collect: true})

@@ -57,7 +57,7 @@ func (y *testNode) rebuild(change func(*Options)) {
 	o := DefaultOptions()
 	o.Catalog, o.Bucket, o.Node, o.Registerer = y.catalog, y.bucket, "n", y.metrics
 	o.Now = func() time.Time { return y.now }
-	o.Log = slog.New(slog.DiscardHandler)
+	o.Log, o.RetentionDelay = slog.New(slog.DiscardHandler), 0
 	if change != nil {
 		change(&o)
 	}

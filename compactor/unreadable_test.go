@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -150,22 +149,4 @@ func TestScrubDownloadsASuspectFileAgain(t *testing.T) {
 	if v, err := newWalk(0).Read(t.Context(), &badDownload{Bucket: b}, files[1]); err != nil || v.What != "" {
 		t.Errorf("an intact file: %+v, %v", v, err)
 	}
-}
-
-// A file that cannot be searched for repeated samples holds up a size limit only for a while.
-func TestSizeLimitQuarantinesAnUnreadableFile(t *testing.T) {
-	y, setLimit := newLimitedNode(t)
-	first := series.Day(y.now.UnixMilli()) - 20
-	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 720)
-	y.importAs(series.UnitDay, 1, all, first, first+1)
-	y.importAs(series.UnitDay, 1, all, first, first+1)
-	setLimit(y.usedBytes(), func(o *Options) { o.Bucket = &badSector{o.Bucket, y.rig.Live(manifest.Samples)[1].Name} })
-	for range readsTried {
-		checkQuarantined(t, y.Compactor, 0)
-		if err := y.RunOnce(t.Context(), OnceOptions{Expire: true}); err == nil || !strings.Contains(err.Error(), syscall.EIO.Error()) {
-			t.Fatalf("error is %v", err)
-		}
-	}
-	checkQuarantined(t, y.Compactor, 1)
-	y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true}))
 }

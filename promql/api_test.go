@@ -161,7 +161,7 @@ func TestBuildInfoHasNoFeatures(t *testing.T) {
 }
 
 func TestRuntimeInfo(t *testing.T) {
-	h := testAPI(t, filled(t), func(o *Options) { o.Retention = "15d" }).Handler()
+	h := testAPI(t, filled(t), func(o *Options) { o.Retention = func() string { return "15d" } }).Handler()
 	if w := get(h, "/api/v1/status/runtimeinfo"); w.Code != 200 || !strings.Contains(w.Body.String(), `"storageRetention":"15d"`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}

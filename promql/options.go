@@ -95,9 +95,9 @@ type Options struct {
 	Config      func() string     // Text of the configuration, without secrets. nil: empty.
 	Flags       map[string]string // Command line, without secrets.
 	Build       Build
-	Retention   string // For people.
-	ExternalURL string // How clients reach this node, for openapi.yaml.
-	CORSOrigin  string // Regular expression of allowed origins, anchored. "": any.
+	Retention   func() string // For people. It may be nil.
+	ExternalURL string        // How clients reach this node, for openapi.yaml.
+	CORSOrigin  string        // Regular expression of allowed origins, anchored. "": any.
 }
 
 // Build says what program this is.

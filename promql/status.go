@@ -55,7 +55,7 @@ func (a *API) runtimeInfo() (apiv1.RuntimeInfo, error) {
 		GOMEMLIMIT:          debug.SetMemoryLimit(-1),
 		GOGC:                os.Getenv("GOGC"),
 		GODEBUG:             os.Getenv("GODEBUG"),
-		StorageRetention:    a.opts.Retention,
+		StorageRetention:    a.retention(),
 	}, nil
 }
 
@@ -218,4 +218,11 @@ func (a *API) serveCleanTombstones(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	w.WriteHeader(http.StatusNoContent)
+}
+
+func (a *API) retention() string {
+	if a.opts.Retention == nil {
+		return ""
+	}
+	return a.opts.Retention()
 }

@@ -186,7 +186,7 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req
 		return err
 	}
 	if req.origin == series.OriginImport {
-		if err := h.opts.Pipeline.MayBackfill(); err != nil {
+		if err := h.opts.Pipeline.MayImport(r.Context(), tenant); err != nil {
 			return err
 		}
 	}

@@ -223,7 +223,7 @@ func (s *stream) process(ctx context.Context, last bool) error {
 	if err != nil || last {
 		return err
 	}
-	return retryOnOverload(ctx, true, func() error { return cmp.Or(s.mayWrite(), s.h.opts.Pipeline.MayBackfill()) })
+	return retryOnOverload(ctx, true, func() error { return cmp.Or(s.mayWrite(), s.h.opts.Pipeline.MayImport(ctx, s.lease.tenant)) })
 }
 
 func (s *stream) releasePiece() {

@@ -204,8 +204,8 @@ func (s *Store) MemoryBytes() (n int64) {
 	return n
 }
 
-// Snapshot returns the files that the catalog knows now, without I/O.
-func (s *Store) Snapshot() *manifest.Snapshot { return s.catalog.Snapshot() }
+// Snapshot returns the files that the catalog knows now, as queries see them, without I/O.
+func (s *Store) Snapshot() *manifest.Snapshot { return s.catalog.Snapshot().ForQueries() }
 
 // OpenFile returns the reader of a file with samples, from the cache of open files
 // if it is there. The caller calls release once, after its last use of the reader.

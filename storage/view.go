@@ -39,7 +39,7 @@ func (s *Store) readView(ctx context.Context, t series.Tenant, ask read.AskShard
 		if err != nil {
 			return nil, nil, err
 		}
-		snapshot := s.catalog.Snapshot()
+		snapshot := s.Snapshot()
 		after := snapshot.TombstonesVersion()
 		if after == before {
 			view.DropFlushed(snapshot.ShardFlushed(s.opts.Shard))

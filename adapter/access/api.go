@@ -33,8 +33,9 @@ type API struct {
 	FlushNeighbours func(context.Context) (absent bool, err error)
 	// WouldExpire, if not nil, reports whether settings could delete samples that the tenant already has.
 	WouldExpire func(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error)
-	// CheckChange, if not nil, returns an error if replacing a tenant's settings would delete too much of its data.
-	CheckChange func(ctx context.Context, t series.Tenant, old, next json.RawMessage) error
+	// CheckChange, if not nil, returns an error if replacing a tenant's settings would delete too much of its data
+	// and the request has not confirmed that.
+	CheckChange func(ctx context.Context, t series.Tenant, old, next json.RawMessage, confirmed bool) error
 	// Outdated, if not nil, returns the nodes that must be upgraded before a tenant can have these settings.
 	Outdated func(ctx context.Context, settings json.RawMessage) ([]string, error)
 	// Delete erases a tenant's data and returns the ID of the delete request.
@@ -235,6 +236,7 @@ func (a *API) SetTenant() http.Handler {
 	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		var patch struct {
 			Settings map[string]any `json:"settings"`
+			Confirm  bool           `json:"confirm"`
 		}
 		if err := decodeBody(r, &patch); err != nil {
 			return nil, err
@@ -246,15 +248,15 @@ func (a *API) SetTenant() http.Handler {
 		if err := a.checkNodes(r.Context(), patch.Settings); err != nil {
 			return nil, err
 		}
-		return a.patchSettings(r.Context(), i, v.Name, patch.Settings)
+		return a.patchSettings(r.Context(), i, v.Name, patch.Settings, patch.Confirm)
 	})
 }
 
 var errUnchecked = errors.New("the change has not been checked")
 
-// patchSettings applies a merge patch. CheckChange can read files, so it runs outside the catalog transaction, and runs
+// patchSettings applies a merge patch. CheckChange uses the catalog, so it runs outside the catalog transaction, and runs
 // again if the settings have changed in the meantime.
-func (a *API) patchSettings(ctx context.Context, i *identity, name series.Tenant, patch map[string]any) (any, error) {
+func (a *API) patchSettings(ctx context.Context, i *identity, name series.Tenant, patch map[string]any, confirmed bool) (any, error) {
 	var from, to json.RawMessage
 	for checked := false; ; checked = true {
 		result, err := a.change(ctx, i, name, func(old *Tenant) (*Tenant, error) {
@@ -268,7 +270,7 @@ func (a *API) patchSettings(ctx context.Context, i *identity, name series.Tenant
 		if !errors.Is(err, errUnchecked) {
 			return result, err
 		}
-		if err := a.CheckChange(ctx, name, from, to); err != nil {
+		if err := a.CheckChange(ctx, name, from, to, confirmed); err != nil {
 			return nil, err
 		}
 	}

@@ -131,9 +131,9 @@ type StorageConfig struct {
 	// How long to retain samples. Older samples are deleted, and rejected on write. 0s retains samples
 	// forever; any other value must be at least 1h. The --storage.retention flag takes precedence.
 	Retention Duration `yaml:"retention"`
-	// Maximum size of the data files, including those that await deletion, plus the WAL. The oldest samples of
-	// all tenants expire first, starting at 80% of this size. 0B means no limit; any other value must be at
-	// least 16MiB. The --storage.tsdb.retention.size flag takes precedence.
+	// Size limit of the data files. The oldest samples of all tenants expire when the live files exceed 80%
+	// of it. The rest is working space. 0B means no limit; any other value must be at least 16MiB. The
+	// --storage.tsdb.retention.size flag takes precedence.
 	RetentionSize Size `yaml:"retention_size"`
 	// Retention periods for specific series. If several rules match a series, the shortest period applies.
 	// If none matches, the tenant's retention period applies, or storage.retention if the tenant has none.
@@ -707,11 +707,14 @@ type CompactionConfig struct {
 
 // RetentionConfig is the section retention.
 type RetentionConfig struct {
-	// How often retention is enforced. It also runs whenever the files grow by 1% of a size limit. Must be
-	// greater than 0.
+	// How often retention is enforced. It also runs after a change of the settings, and whenever the files
+	// grow by 1% of a size limit. Must be greater than 0.
 	Interval Duration `yaml:"interval" reload:"no" rare:"yes"`
-	// Safety limit: the largest fraction of a tenant's data that a shorter retention period or a lower size
-	// limit can expire. It also blocks a run in which that much expires by age in more than
+	// How long a shorter period, a lower size limit or a changed downsampling rule waits before it deletes
+	// anything. Undoing the change within this time restores all data. 0s applies changes at once.
+	Delay Duration `yaml:"delay"`
+	// Safety limit: a change that would expire more than this fraction of a tenant's or the store's bytes is
+	// held until you confirm it. It also blocks a run in which that much expires by age in more than
 	// collection.min_files files, as after a clock jump.
 	MaxShare float64 `yaml:"max_share"`
 }

@@ -297,7 +297,7 @@ func defaultCompactionConfig() CompactionConfig {
 
 func defaultRetentionConfig() RetentionConfig {
 	o := compactor.DefaultOptions()
-	return RetentionConfig{Interval: Duration(o.RetentionInterval), MaxShare: o.MaxExpireShare}
+	return RetentionConfig{Interval: Duration(o.RetentionInterval), Delay: Duration(o.RetentionDelay), MaxShare: o.MaxExpireShare}
 }
 
 func defaultCollectionConfig() CollectionConfig {
@@ -332,6 +332,7 @@ func (c Config) CompactorOptions(limit int64) (compactor.Options, error) {
 	o.DefaultKeep, o.TenantKeep = time.Duration(c.Storage.Retention), c.Tenants.keep()
 	o.SizeLimits = c.sizeLimits()
 	o.RetentionInterval, o.MaxExpireShare = time.Duration(c.Retention.Interval), c.Retention.MaxShare
+	o.RetentionDelay = time.Duration(c.Retention.Delay)
 	o.LongestQuery = time.Duration(max(c.Query.Timeout, c.SQL.MaxTimeout))
 	o.Collect = compactor.CollectorOptions{
 		Interval: time.Duration(c.Collection.Interval), Grace: time.Duration(c.Collection.Grace),
@@ -528,6 +529,7 @@ func (s CompactionConfig) checks() []check {
 func (r RetentionConfig) checks() []check {
 	return []check{
 		{r.Interval > 0, "retention.interval", "greater than 0", r.Interval},
+		{r.Delay >= 0, "retention.delay", "0s or more", r.Delay},
 		{isShare(r.MaxShare), "retention.max_share", "between 0 and 1", r.MaxShare},
 	}
 }

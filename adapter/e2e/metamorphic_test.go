@@ -80,8 +80,9 @@ type history struct {
 	from int64 // Milliseconds; samples are in the historyDays after it.
 	log  []string
 
-	outcomes map[string]int // Of the samples sent since the node started: see predict.
-	tenants  *tenantModel   // nil without multi-tenancy.
+	sizeCutoff int64          // The latest one that limitSize has seen.
+	outcomes   map[string]int // Of the samples sent since the node started: see predict.
+	tenants    *tenantModel   // nil without multi-tenancy.
 }
 
 // newHistory begins one; more is added to the configuration.
@@ -117,6 +118,7 @@ func (h *history) run() {
 		historySteps[h.rng.IntN(len(historySteps))](h)
 		if h.tenants != nil && h.rng.IntN(2) == 0 {
 			h.tenants.step()
+			h.expire() // The node does so when a tenant's retention changes.
 		}
 		h.checkCounts()
 		h.checkSamples()

@@ -1,59 +1,102 @@
 package e2e
 
 import (
-	"encoding/json"
+	"cmp"
 	"fmt"
+	"math"
 	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
 	"time"
 )
 
-// limitSize gives the default tenant a size limit that its files exceed, applies it, and removes it again. Everything up to the
-// cutoff that the node reports must be gone for good, and nothing else, not even older samples that are written later.
+// limitSize gives the default tenant a size limit near the size of its files, applies it, and removes it again. The first cutoff
+// must be where the model expects it from the list of files. Everything up to the last one must be gone for good, and nothing else,
+// not even older samples that are written later.
 func (h *history) limitSize() {
 	setLimit := func(size string) {
 		h.mustDo(http.MethodPatch, "/api/v1/admin/tenants/default", "application/json", `{"settings": {"retention_size": `+size+`}}`)
 		h.expire()
 	}
-	setLimit(`"1TiB"`)
-	defer setLimit("null")
-	live, before := h.sizeStatus()
-	if live == 0 {
+	h.expire()
+	h.post("/-/compact") // The files then stay as they are until the limit applies.
+	files := h.listFiles()
+	if len(files) == 0 {
 		return
 	}
-	limit := live * int64(70+h.rng.IntN(40)) / 100
-	setLimit(fmt.Sprintf(`"%dB"`, limit))
-	setLimit(`"1TiB"`) // Until then, an early retention run can advance the cutoff.
-	_, after := h.sizeStatus()
-	if after.ExpiredAt.After(before.ExpiredAt) { // Otherwise enough had expired before.
-		h.note("limit %d bytes to %d: %d samples expire up to %d", live, limit, h.model.remove(0, after.Cutoff.UnixMilli(), everything), after.Cutoff.UnixMilli())
+	live, logged := files.bytesAfter(math.MinInt64), len(h.loggedSizeCutoffs())
+	limit := math.Floor(live * float64(70+h.rng.IntN(70)) / 100)
+	setLimit(fmt.Sprintf(`"%.0fB"`, limit))
+	setLimit("null") // Until then, another retention run can advance the cutoff.
+	cutoffs := h.loggedSizeCutoffs()[logged:]
+
+	// The limit keeps 80%, or 90% while compaction is due. The files may still have rows behind an earlier cutoff, which do not
+	// count, and a cutoff within aggregates is rounded down to the hour. Each file's share is rounded too.
+	oldest := slices.MinFunc(files, func(a, b listedFile) int { return cmp.Compare(a.minT, b.minT) })
+	first, rounding := int64(oldest.minT), float64(len(files))
+	if len(cutoffs) > 0 {
+		first = cutoffs[0]
+		if kept := files.bytesAfter(first - 1); kept+rounding < 0.8*limit {
+			h.t.Fatalf("a limit of %.0f bytes expired up to %d, which leaves only %.0f of %.0f bytes", limit, first, kept, live)
+		}
+	}
+	if kept := files.bytesAfter(max(first+time.Hour.Milliseconds(), h.sizeCutoff)); kept-rounding > 0.9*limit {
+		h.t.Fatalf("a limit of %.0f bytes has the cutoffs %v, which leave %.0f of %.0f bytes", limit, cutoffs, kept, live)
+	}
+	for _, cutoff := range cutoffs {
+		h.sizeCutoff = max(h.sizeCutoff, cutoff)
+		h.note("limit %.0f bytes to %.0f: %d samples expire up to %d", live, limit, h.model.remove(0, cutoff, everything), cutoff)
 	}
 }
 
-type sizeCutoff struct {
-	Tenant, Rule string
-	Cutoff       time.Time
-	ExpiredAt    time.Time `json:"expired_at"`
+type listedFile struct{ bytes, minT, maxT float64 }
+
+type listedFiles []listedFile
+
+// listFiles returns the live files of the default tenant.
+func (h *history) listFiles() (files listedFiles) {
+	answer, err := patient(func() (sqlAnswer, error) {
+		return h.sqlRows("SELECT bytes, epoch_ms(min_time), epoch_ms(max_time) FROM system.files")
+	})
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	for _, row := range answer.Rows {
+		var numbers [3]float64
+		for i := range numbers {
+			if numbers[i], err = strconv.ParseFloat(fmt.Sprint(row[i]), 64); err != nil {
+				h.t.Fatal(err)
+			}
+		}
+		files = append(files, listedFile{numbers[0], numbers[1], numbers[2]})
+	}
+	return files
 }
 
-// sizeStatus returns the default tenant's live bytes, and the cutoff of its latest size tombstone.
-func (h *history) sizeStatus() (live int64, cutoff sizeCutoff) {
-	var status struct {
-		Data struct {
-			Retention []sizeCutoff
-			Limits    []struct {
-				Used    int64 `json:"used_bytes"`
-				Garbage int64 `json:"garbage_bytes"`
-			} `json:"size_limits"`
+// bytesAfter prorates the files by time.
+func (files listedFiles) bytesAfter(cutoff int64) (bytes float64) {
+	for _, f := range files {
+		bytes += f.bytes * min(max((f.maxT-float64(cutoff))/(f.maxT-f.minT+1), 0), 1)
+	}
+	return bytes
+}
+
+var sizeCutoffLine = regexp.MustCompile(`msg="samples expired" tenant=default .* rule=size up_to=(\S+)`)
+
+// loggedSizeCutoffs returns the default tenant's size cutoffs since the node started, in order.
+func (h *history) loggedSizeCutoffs() (cutoffs []int64) {
+	log, err := os.ReadFile(h.process.log)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	for _, match := range sizeCutoffLine.FindAllSubmatch(log, -1) {
+		at, err := time.Parse(time.RFC3339, string(match[1]))
+		if err != nil {
+			h.t.Fatal(err)
 		}
+		cutoffs = append(cutoffs, at.UnixMilli())
 	}
-	text := h.mustDo(http.MethodGet, "/api/v1/status/compactor", "", "")
-	if err := json.Unmarshal([]byte(text), &status); err != nil || len(status.Data.Limits) != 1 {
-		h.t.Fatalf("no size limit in %s: %v", text, err)
-	}
-	for _, r := range status.Data.Retention {
-		if r.Tenant == "default" && r.Rule == "size" {
-			cutoff = r
-		}
-	}
-	return status.Data.Limits[0].Used - status.Data.Limits[0].Garbage, cutoff
+	return cutoffs
 }

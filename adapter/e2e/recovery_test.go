@@ -189,6 +189,7 @@ func (r *recovery) changeTenant() {
 		r.t.Fatal(err)
 	}
 	r.tenants[name] = retention
+	r.expire() // The node does so when a tenant's retention changes.
 }
 
 // awaitBackup returns when the lag metric promises that everything written so far can be restored.

@@ -86,7 +86,7 @@ func TestPartialRestoreKeepsEveryKindOfSample(t *testing.T) {
 
 func TestPartialRestoreOfDownsampledSeries(t *testing.T) {
 	t.Parallel()
-	n, location := newNode(t, "downsampling: [{resolution: 1h, after: 10d, keep_samples: false}]\ncompaction: {settle: 0s, level0_age: 0s, late_age: 0s}\n"), t.TempDir()
+	n, location := newNode(t, "downsampling: [{resolution: 1h, after: 10d, keep_samples: false}]\nretention: {delay: 0s}\ncompaction: {settle: 0s, level0_age: 0s, late_age: 0s}\n"), t.TempDir()
 	n.startReady()
 	now := time.Now()
 	n.importText(fmt.Sprintf("m 1 %d\nm 2 %d\n", now.Add(-100*24*time.Hour).UnixMilli(), now.UnixMilli()))

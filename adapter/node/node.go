@@ -122,7 +122,6 @@ type node struct {
 	children func(context.Context) error
 	// compactor is nil when it is switched off or not open.
 	compactor *compactor.Compactor
-	raises    *compactor.RaiseRecorder   // nil without the compact role.
 	sql       *sql.Engine                // nil: SQL is off, or not open.
 	promql    atomic.Pointer[promql.API] // The one in service. Reloads replace it.
 	rulePeers rulePeers
@@ -307,7 +306,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		openErr = n.open(ctx)
 	}
 	endRules := func() {}
-	leaves := n.cfg.Cluster.LeaveOnStop // Later on, n.cfg belongs to reloads.
+	leaves, compactRole := n.cfg.Cluster.LeaveOnStop, n.cfg.Roles.Has(config.Compact) // Later on, n.cfg belongs to reloads.
 	if openErr == nil {
 		n.recordRetention(n.cfg)
 		n.loop(loops, g, n.store.Run)
@@ -333,7 +332,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		g.Go(func() error { return n.followAccess(lasting) })
 		n.loop(loops, g, n.publishIceberg)
 		n.loop(loops, g, n.forecastDisk())
-		if n.raises != nil {
+		if compactRole {
 			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })
 		}
 		n.life.enter(phaseReady)

@@ -171,7 +171,6 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	if !n.cfg.Roles.Has(config.Compact) {
 		return nil, nil
 	}
-	n.raises = &compactor.RaiseRecorder{Catalog: n.dir.Catalog, Previous: n.previousRetention()}
 	if !n.cfg.Compaction.Enabled {
 		n.log.Warn("compaction, retention and garbage collection are disabled because compaction.enabled is false")
 		return nil, nil
@@ -188,7 +187,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	o.MayDelete, o.CleanNow = n.dir.Owner.MayDelete, n.limits.AtStorageLimit
 	o.LastErasure, o.BeforeExpire = n.auth.LastDeletion, n.beforeExpire
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
-	o.WALBytes, o.Previous, o.Flush = n.walBytes, n.raises.Previous, n.store.FlushAll
+	o.WALBytes, o.Previous, o.Flush = n.walBytes, n.previousRetention(), n.store.FlushAll
 	if !n.dir.Objects.Remote {
 		o.DiskSpace = n.diskSpace
 	}

@@ -114,7 +114,6 @@ func (r *reloader) tenantsChanged() {
 	if err := r.node.tune(r.node.cfg); err != nil {
 		r.node.log.Error("could not apply tenant settings, keeping the previous ones", "err", err)
 	}
-	r.node.tryRecordRaises(context.Background())
 	if err := r.applyMode(); err != nil {
 		r.node.log.Error("could not apply the tenant mode to the query API", "err", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"herringbone/adapter/config"
@@ -35,7 +36,6 @@ func compacts(c *config.Config) bool { return c.Roles.Has(config.Compact) && c.C
 // publishRetention tells nodes that do not compact which retention settings apply. After a failure, the next retention run
 // tries again.
 func (n *node) publishRetention(ctx context.Context) {
-	n.tryRecordRaises(ctx)
 	c := n.applied.Load()
 	if c == nil || !compacts(c) || !n.dir.Catalog.Shared() {
 		return
@@ -43,28 +43,6 @@ func (n *node) publishRetention(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, publishWithin)
 	defer cancel()
 	if err := n.writeRetentionProperty(ctx, c); err != nil {
-		n.log.Warn("could not record the retention settings in the catalog", "err", err)
-	}
-}
-
-// recordRaises guards what is written under a higher period or limit before the next retention run.
-func (n *node) recordRaises(ctx context.Context) error {
-	c := n.applied.Load()
-	if c == nil || n.raises == nil || !n.auth.Loaded() {
-		return nil
-	}
-	o, err := n.compactorOptions(*c, 0)
-	if err != nil {
-		return err
-	}
-	return n.raises.Record(ctx, o)
-}
-
-// tryRecordRaises leaves a failure to the next retention run.
-func (n *node) tryRecordRaises(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, publishWithin)
-	defer cancel()
-	if err := n.recordRaises(ctx); err != nil {
 		n.log.Warn("could not record the retention settings in the catalog", "err", err)
 	}
 }
@@ -103,15 +81,11 @@ func (n *node) retentionConfig(ctx context.Context) (config.Config, error) {
 // beforeExpire applies the latest tenant settings, so that a retention run does not use a period that has been extended.
 func (n *node) beforeExpire(ctx context.Context) error {
 	n.publishRetention(ctx)
-	if err := n.auth.Read(ctx); err != nil {
-		return err
-	}
-	return n.recordRaises(ctx)
+	return n.auth.Read(ctx)
 }
 
-// checkRetentionChange rejects tenant settings whose retention period, rules, size limit or downsampling would expire more than
-// retention.max_share of the tenant's data. The compactor would refuse them too, but only at its next run.
-func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, next json.RawMessage) error {
+// checkRetentionChange rejects tenant settings that retention would hold, unless the request confirms them.
+func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, next json.RawMessage, confirmed bool) error {
 	c, err := n.retentionConfig(ctx)
 	if err == nil {
 		err = config.CheckTenantSettings(next)
@@ -119,40 +93,38 @@ func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, n
 	if err != nil || c.Retention.MaxShare >= 1 {
 		return err
 	}
-	share, err := n.expiredByChange(ctx, c, t, old, next)
-	if err != nil || share <= c.Retention.MaxShare {
-		return err
-	}
-	return series.Errorf(series.ErrInvalid, "the new retention settings would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. "+
-		"After a delete, the estimate can be too high until clean_tombstones has rewritten the files. If this is intended, raise retention.max_share temporarily on the nodes with the compact role",
-		100*share, t, 100*c.Retention.MaxShare)
-}
-
-// expiredByChange estimates the fraction of a tenant's flushed data that a change of its settings would expire.
-func (n *node) expiredByChange(ctx context.Context, c config.Config, t series.Tenant, old, next json.RawMessage) (share float64, err error) {
 	var options [2]compactor.Options
 	for i, settings := range []json.RawMessage{old, next} {
 		s, _ := config.StoredTenantSettings(settings) // Unreadable settings retain everything.
 		if options[i], err = c.WithTenants(map[series.Tenant]config.TenantSettings{t: s}).CompactorOptions(0); err != nil {
-			return 0, err
+			return err
 		}
 	}
-	if err := n.dir.Catalog.Refresh(ctx); err != nil {
-		return 0, err
+	if confirmed {
+		return compactor.ConfirmChange(ctx, n.dir.Catalog, t, options[1], time.Now())
 	}
-	since := func(from compactor.Options) (float64, error) {
-		return compactor.ExpiredByChange(ctx, n.dir.Objects.Background, n.dir.Catalog.Snapshot(), t, from, options[1], time.Now())
-	}
-	// A request that shortens anything is judged as the next retention run will judge it, with the changes that are still pending.
-	if share, err = since(options[0]); err == nil && share > 0 && share <= c.Retention.MaxShare {
-		if options[0], err = compactor.AppliedOptions(ctx, n.dir.Catalog, t, options[0]); err == nil {
-			share, err = since(options[0])
-		}
-	}
+	share, err := compactor.ShareOfChange(ctx, n.dir.Catalog, t, options[0], options[1], time.Now())
 	if err != nil {
-		return 0, fmt.Errorf("check how much data the new retention settings would expire: %w", err)
+		return fmt.Errorf("check how much data the new retention settings would expire: %w", err)
 	}
-	return share, nil
+	if share <= c.Retention.MaxShare {
+		return nil
+	}
+	return series.Errorf(series.ErrInvalid, "the new retention settings would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. "+
+		`If this is intended, add --confirm to the command, or "confirm": true to the request`, 100*share, t, 100*c.Retention.MaxShare)
+}
+
+// describeRetention returns the default period and the store's size limit that are in force, as Prometheus shows them.
+func (n *node) describeRetention(c config.StorageConfig) string {
+	period, size := compactor.InForce(n.dir.Catalog.Snapshot(), time.Duration(c.Retention), int64(c.RetentionSize))
+	var parts []string
+	if period > 0 {
+		parts = append(parts, config.Duration(period).String())
+	}
+	if size > 0 {
+		parts = append(parts, config.Size(size).String())
+	}
+	return cmp.Or(strings.Join(parts, " or "), "unlimited")
 }
 
 // wouldExpire reports whether giving a tenant its first settings could delete any of its samples.

@@ -59,12 +59,15 @@ func TestPendingRetentionChangesAddUp(t *testing.T) {
 func TestUnflushedImportUnderARaisedPeriodIsGuarded(t *testing.T) {
 	n := tenantNode(t)
 	set, do := tenantWithHistory(t, n), requester(t, n)
-	set(http.StatusOK, `"retention": "40d"`)
-	do(http.StatusNoContent, "", http.MethodPost, "/-/expire", "")
-	set(http.StatusOK, `"retention": "1y"`)
-	for i := range time.Duration(60) {
-		do(http.StatusNoContent, "acme", http.MethodPost, "/write", fmt.Sprint("m value=1 ", time.Now().Add(-100*24*time.Hour+i*time.Minute).UnixNano()))
+	for _, period := range []string{`"40d"`, `"1y"`} {
+		set(http.StatusOK, `"retention": `+period)
+		do(http.StatusNoContent, "", http.MethodPost, "/-/expire", "")
 	}
+	var lines strings.Builder
+	for i := range time.Duration(6000) {
+		fmt.Fprintf(&lines, "m value=%v %d\n", math.Sin(float64(i)), time.Now().Add(-100*24*time.Hour+i*time.Minute).UnixNano())
+	}
+	do(http.StatusNoContent, "acme", http.MethodPost, "/write", lines.String())
 	set(http.StatusOK, `"retention": "40d"`)
 	do(http.StatusConflict, "", http.MethodPost, "/-/expire", "")
 }
@@ -82,11 +85,11 @@ func tenantWithHistory(t *testing.T, n *node) func(status int, settings string) 
 	}
 }
 
-func TestAdvanceRetentionCheckCoversRules(t *testing.T) {
+func TestAdvanceRetentionCheckCoversRulesForAllSeries(t *testing.T) {
 	set := tenantWithHistory(t, tenantNode(t))
-	set(http.StatusBadRequest, `"retention_rules": [{"match": "{job='a'}", "keep": "1d"}]`)
-	set(http.StatusOK, `"retention_rules": [{"match": "{job='b'}", "keep": "1d"}]`)
-	set(http.StatusOK, `"retention_rules": [{"match": "{job='a'}", "keep": "1y"}]`)
+	set(http.StatusBadRequest, `"retention_rules": [{"match": "{__name__=~'.+'}", "keep": "1d"}]`)
+	set(http.StatusOK, `"retention_rules": [{"match": "{job='a'}", "keep": "1d"}]`) // It waits.
+	set(http.StatusOK, `"retention_rules": [{"match": "{__name__=~'.+'}", "keep": "1y"}]`)
 	set(http.StatusOK, `"retention": "1d"`) // The rule retains everything.
 	set(http.StatusBadRequest, `"retention_rules": null`)
 }

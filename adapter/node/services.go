@@ -84,9 +84,15 @@ func (n *node) openPipeline(store series.Sink) (err error) {
 	if n.forward, err = n.openForwarder(); err != nil || !n.cfg.Roles.Has(config.Ingest) {
 		return err
 	}
+	retention, err := n.cfg.CompactorOptions(0)
+	if err != nil {
+		return err
+	}
+	retention.Catalog = n.dir.Catalog
+	admission := compactor.NewAdmission(retention)
 	n.pipeline = pipeline.New(pipeline.Options{
 		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, CheckSpace: n.checkSpace, Forward: n.stored,
-		Registerer: n.registry, Logger: n.log,
+		MayImport: admission.MayImport, AgeBounds: admission.Bounds, Registerer: n.registry, Logger: n.log,
 	})
 	return n.configurePipeline(n.cfg)
 }
@@ -212,13 +218,7 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 	o.Gatherer, o.Logger = n.gatherer, n.log
 	o.Config = func() string { return *n.shownConfig.Load() }
 	o.Flags, o.ExternalURL = n.options.Flags, n.options.ExternalURL
-	o.Retention = "unlimited"
-	if r := c.Storage.Retention; r > 0 {
-		o.Retention = r.String()
-	}
-	if size := c.Storage.RetentionSize; size > 0 { // As Prometheus shows it.
-		o.Retention = strings.TrimPrefix(o.Retention+" or ", "unlimited or ") + size.String()
-	}
+	o.Retention = func() string { return n.describeRetention(c.Storage) }
 	o.CORSOrigin = n.options.CORSOrigin
 	if o.CORSOrigin == "" {
 		o.CORSOrigin = noOrigin

@@ -32,7 +32,7 @@ func (w *task) convertFile(in plan.Input) error {
 		seq: in.Seq, clean: in.Clean, samplesDropped: in.SamplesDropped, created: in.Created,
 	}
 	if in.Kind == manifest.Samples {
-		return w.rewriteSamples(s, t, nil)
+		return w.rewriteSamples(s, t)
 	}
 	to := w.newOutputs(t, []*source{s})
 	var buckets aggregate.Buckets

@@ -180,14 +180,7 @@ func (w *task) dropSamples() error {
 	if err != nil {
 		return err
 	}
-	candidates := sources
-	aggregates := slices.DeleteFunc(slices.Clone(w.job.Inputs), func(in plan.Input) bool { return w.job.Reads(in.File) })
-	if !w.job.Direct && len(aggregates) > 0 {
-		if candidates, err = w.openInputs(aggregates); err != nil {
-			return err
-		}
-	}
-	if drops, err := w.drops(candidates); err != nil || !drops {
+	if drops, err := w.drops(sources); err != nil || !drops {
 		w.idle = true
 		return err
 	}
@@ -214,9 +207,7 @@ func (w *task) drops(sources []*source) (bool, error) {
 			continue
 		}
 		histograms := false
-		if parts[0].Kind == manifest.Samples {
-			err = m.stream(parts, func(s *series.Samples) error { histograms = histograms || hasHistogram(s); return nil })
-		}
+		err = m.stream(parts, func(s *series.Samples) error { histograms = histograms || hasHistogram(s); return nil })
 		if err != nil || !histograms {
 			return err == nil, err
 		}

@@ -136,11 +136,11 @@ func (w *task) cleanSamples(in plan.Input, t target) error {
 	if err != nil {
 		return err
 	}
-	return w.rewriteSamples(s, t, nil)
+	return w.rewriteSamples(s, t)
 }
 
-// rewriteSamples writes the samples of s that its mask does not hide. omitted, which may be nil, marks series by their number.
-func (w *task) rewriteSamples(s *source, t target, omitted []bool) error {
+// rewriteSamples writes the samples of s that its mask does not hide.
+func (w *task) rewriteSamples(s *source, t target) error {
 	sources := []*source{s}
 	m := newMerger(w)
 	to := w.newOutputs(t, sources)
@@ -148,12 +148,7 @@ func (w *task) rewriteSamples(s *source, t target, omitted []bool) error {
 	if w.job.Kind == plan.Convert && s.Flushed() {
 		to.maxSeries = 0 // Each part would count as a flush.
 	}
-	err := w.eachSeries(sources, func(parts []part) error {
-		if omitted != nil && omitted[parts[0].ref.Number] {
-			return nil
-		}
-		return w.mergeSeries(m, parts, to, nil)
-	})
+	err := w.eachSeries(sources, func(parts []part) error { return w.mergeSeries(m, parts, to, nil) })
 	if err != nil {
 		return err
 	}
@@ -169,7 +164,6 @@ type Result struct {
 	Duplicates              int64 // Rows that a later written one replaced, or that became one bucket with another.
 	Hidden                  int64 // Rows that tombstones hid.
 	Dropped                 int64 // Samples that only aggregates are left of.
-	Ignored                 int64 // Of Duplicates and Dropped, the samples between the first and the last of an existing aggregate.
 	Aggregated              int64 // Samples that stay: they went into aggregates, or no rule wanted them there.
 
 	Ranges int              // Of series, which were merged separately.
@@ -229,12 +223,8 @@ func (w *task) run() error {
 		err = w.clean()
 	case w.job.Kind == plan.Convert:
 		err = w.convert()
-	case w.job.Kind == plan.Deduplicate:
-		err = w.deduplicate()
 	case w.job.Rows == manifest.Exemplars:
 		err = w.mergeExemplars(w.inputs(), w.target(w.job.Rows, w.inputs()))
-	case w.job.Extends():
-		err = w.extendAggregates()
 	case w.job.Kind == plan.DropSamples:
 		err = w.dropSamples()
 	case w.job.Kind == plan.Coarsen, w.job.Kind == plan.Merge && w.job.Rows.Resolution() > 0:
@@ -262,23 +252,26 @@ func (w *task) result() Result {
 	}
 	r.Duplicates = w.rows.duplicates + w.buckets.duplicates
 	r.Hidden = w.rows.hidden + w.buckets.hidden
-	r.Dropped, r.Ignored, r.Aggregated = w.rows.dropped, w.ignored, w.rows.aggregated
+	r.Dropped, r.Aggregated = w.rows.dropped, w.rows.aggregated
 	return r
 }
 
-// SupersedeToken is the prefix of the commit tokens of jobs whose inputs are replaced by files of another kind, unit or age. Garbage
-// collection could not otherwise tell those inputs from lost files.
-const SupersedeToken = "supersede/"
+// The prefixes of the commit tokens of jobs. They tell garbage collection that the inputs were removed on purpose. Version 0.5.0
+// knows only SupersedeToken, which is for outputs of another kind or unit.
+const (
+	CompactToken   = "compact/"
+	SupersedeToken = "supersede/"
+)
 
 // commit exchanges inputs and outputs in the catalog. An outcome that is not
 // known is asked for once more: the same token commits once.
 func (w *task) commit() error {
 	e := manifest.Edit{
-		Token: "compact/" + ulid.Make().String(),
+		Token: CompactToken + ulid.Make().String(),
 		Add:   w.made, Remove: w.removed(), Needs: w.needed(), Purged: w.purges(),
-		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean || w.job.Kind == plan.Convert, ChangesSamples: w.job.Kind == plan.Deduplicate,
+		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean || w.job.Kind == plan.Convert,
 	}
-	if w.job.Kind == plan.Deduplicate || w.job.Kind == plan.DropSamples || w.job.Split {
+	if w.job.Kind == plan.DropSamples || w.job.Split {
 		e.Token = SupersedeToken + ulid.Make().String()
 	}
 	if w.idle || len(e.Add) == 0 && len(e.Remove) == 0 {
@@ -407,8 +400,6 @@ type task struct {
 	keep    bool            // Objects stay: they are committed, or may be.
 	idle    bool            // There is nothing to do: the inputs stay as well.
 
-	ignored int64 // See Result.Ignored.
-
 	rows ledger // Of samples or exemplars.
 	// buckets is the ledger of aggregates that were read.
 	buckets ledger
@@ -489,11 +480,7 @@ func (w *task) open(s *source) error {
 		if s.samples, err = block.Open(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC); err != nil {
 			return damaged(f, err)
 		}
-		minT, maxT := int64(math.MinInt64), int64(math.MaxInt64)
-		if w.job.Kind == plan.Deduplicate && !s.Remove {
-			minT, maxT = w.job.From, w.job.To
-		}
-		s.scan = s.samples.Scan(minT, maxT)
+		s.scan = s.samples.Scan(math.MinInt64, math.MaxInt64)
 		s.index = &s.samples.File
 	} else {
 		if s.buckets, err = block.OpenAggregates(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC); err != nil {

@@ -80,6 +80,9 @@ type output struct {
 	countedRows int64 // … and rows then: later ones wait in the writer.
 }
 
+// samplesPerAggregate is a low estimate of how many raw samples take the space of one aggregate. It only affects where files are cut.
+const samplesPerAggregate = 4
+
 func (w *task) newOutputs(t target, from []*source) *outputs {
 	o := &outputs{target: t, w: w, labels: labelNames(from), spellings: map[string]string{}, maxBytes: w.x.opts.MaxFileBytes, maxSeries: w.job.MaxSeries, open: map[int64]*output{}}
 	bytes, rows := int64(0), int64(0)
@@ -92,7 +95,7 @@ func (w *task) newOutputs(t target, from []*source) *outputs {
 	o.rowBytes = float64(bytes) / float64(max(rows, 1))
 	if w.job.MaxFileBytes > 0 {
 		if o.maxBytes = min(o.maxBytes, w.job.MaxFileBytes); t.kind != manifest.Samples {
-			o.rowBytes *= plan.SamplesPerAggregate
+			o.rowBytes *= samplesPerAggregate
 		}
 	}
 	return o

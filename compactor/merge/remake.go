@@ -2,6 +2,7 @@ package merge
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"herringbone/compactor/plan"
@@ -118,4 +119,52 @@ func (r *remaker) remake(all []part) error {
 	})
 	r.w.buckets.in += int64(r.down.buckets.Len())
 	return err
+}
+
+// fold sets dst to the aggregates of old, which may be finer, and of the float samples in a time range, as PromQL combines
+// them. It reports whether there are histograms too.
+func (m *merger) fold(dst, old *aggregate.Buckets, samples []part, minT, maxT, resolution int64) (histograms bool, err error) {
+	dst.Reset()
+	next := 0 // In old.
+	pass := func(t int64) {
+		from := next
+		for ; next < old.Len(); next++ {
+			if _, last := old.Times(next); last >= t {
+				break
+			}
+		}
+		rows := old.Slice(from, next)
+		aggregate.Coarsen(dst, &rows, resolution)
+	}
+	err = m.stream(slices.Clone(samples), func(s *series.Samples) error {
+		m.w.rows.aggregated += int64(s.Len())
+		if hasHistogram(s) {
+			s, histograms = floatsOf(s), true
+		}
+		for from, end := s.Range(minT, maxT); from < end; {
+			pass(s.Times[from])
+			inside, after := end, end
+			if next < old.Len() {
+				inside, after = s.Range(old.Times(next))
+			}
+			if inside = min(inside, end); from < inside {
+				before := view(s, from, inside)
+				aggregate.Append(dst, &before, resolution)
+			}
+			from = after
+		}
+		return nil
+	})
+	pass(math.MaxInt64)
+	return histograms, err
+}
+
+func floatsOf(s *series.Samples) *series.Samples {
+	var floats series.Samples
+	for i, t := range s.Times {
+		if s.HistogramAt(i) == nil {
+			floats.AppendFloat(t, s.Values[i], 0)
+		}
+	}
+	return &floats
 }

@@ -284,10 +284,8 @@ func TestPlanConvergesUnderASizeLimit(t *testing.T) {
 			h := newHistory(t, seed)
 			limit := h.rowSize << h.rng.IntN(6)
 			h.in.MaxUnitBytes = func(series.Tenant, int64) int64 { return limit }
-			h.in.RulesSince = map[series.Tenant]int64{"default": 0}
-			if h.rng.IntN(2) == 0 {
-				h.in.Labels = func(f *manifest.File) Labels { return sameLabels(f.Size / 2) }
-			}
+			needsSpace := h.rng.IntN(2) == 0
+			h.in.NeedsSpace = func(series.Tenant) bool { return needsSpace }
 			h.live()
 			h.end()
 		})

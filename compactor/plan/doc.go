@@ -2,7 +2,7 @@
 // in, jobs come out; no I/O, no clock, no order that the catalog does not promise.
 //
 // Life story: Make (plan.go) sorts the live files by partition and asks
-// for one kind of work after the other: duplicates (deduplicate.go), tiers (tiers.go) and windows of the open day, days up to
+// for one kind of work after the other: tiers (tiers.go) and windows of the open day, days up to
 // centuries, rows that deletes hide (levels.go), aggregates of samples and of aggregates
 // (downsample.go). retention.go says what expires. The most urgent jobs come first.
 //

@@ -10,15 +10,13 @@ import (
 	"herringbone/storage/series"
 )
 
-// downsample plans aggregates of a partition key's samples, and afterwards, if a
-// rule says so, that the samples go. It works on the largest units that the
+// downsample plans aggregates of a partition key's samples, or, if a rule says so, that
+// aggregates replace them: see replace.go. It works on the largest units that the
 // samples were merged to; a file that was left alone counts as its unit's.
 //
 // Aggregates are made from samples as long as there are samples, in the commit that merges
 // them, so they are never older than what they were made of. Only what is all that is left is
 // merged from aggregates.
-//
-// Samples are dropped only once per unit, except under a size limit: see replace.go.
 func (p *planner) downsample(sh *partitionFiles) {
 	if sh.kind != manifest.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
 		return
@@ -28,21 +26,13 @@ func (p *planner) downsample(sh *partitionFiles) {
 		if len(rules) == 0 || !p.calm(u) || p.removeWideAggregates(sh, u.Unit) {
 			continue
 		}
-		if p.limited(sh) {
-			if j, ok := p.replacement(sh, u); ok {
-				p.replace(sh, u, j)
-				continue
-			} else if p.awaitsMoreLateData(sh, u) {
-				continue
-			}
-		}
 		if len(p.samplesDropped(sh, u.Unit)) > 0 {
 			continue
 		}
-		if j := p.aggregate(sh, u, rules); len(j.Rules) > 0 {
+		if j, ok := p.replacement(sh, u); ok {
+			p.replace(sh, u, j)
+		} else if j := p.aggregate(sh, u, rules); len(j.Rules) > 0 {
 			p.addIfFree(j)
-		} else {
-			p.dropSamples(sh, u)
 		}
 	}
 }
@@ -169,6 +159,18 @@ func alike(rules []*Rule, kind manifest.Kind) (same []*Rule) {
 	return same
 }
 
+// aggregatesIn returns all aggregates of a partition that overlap a unit.
+func (p *planner) aggregatesIn(sh *partitionFiles, u Unit) (found []*manifest.File) {
+	for _, of := range p.aggregated[sh.tenant] {
+		for _, a := range of.files {
+			if a.Partition == sh.partition && Overlap(UnitOfFile(a), u) {
+				found = append(found, a)
+			}
+		}
+	}
+	return found
+}
+
 // aggregates returns those of a kind and partition key inside of a unit's days
 // that can be made again, damaged ones too: they are replaced, not read.
 func (p *planner) aggregates(sh *partitionFiles, kind manifest.Kind, u Unit) []*manifest.File {
@@ -224,7 +226,7 @@ func lastDue(u Unit, rules []*Rule) int64 {
 // way, and the aggregates that it replaces: those that are due, and those of
 // which there are aggregates, which would seem older than the merged samples.
 func (p *planner) carried(sh *partitionFiles, u Unit) (old []*manifest.File, rules []*Rule) {
-	if sh.kind != manifest.Samples || p.partlyDropped(sh, u) {
+	if sh.kind != manifest.Samples || len(p.samplesDropped(sh, u)) > 0 {
 		return nil, nil
 	}
 	replaced := map[manifest.Kind]bool{}
@@ -256,24 +258,6 @@ func (p *planner) whole(sh *partitionFiles, u Unit, files []*manifest.File) bool
 		}
 	}
 	return n == len(files)
-}
-
-// dropSamples plans that samples go of which there are aggregates.
-func (p *planner) dropSamples(sh *partitionFiles, u *unitFiles) {
-	var dropping [][]*Rule
-	for _, rules := range p.dropping(sh, u.Unit) {
-		old := p.aggregates(sh, rules[0].Kind(), u.Unit)
-		if !p.fresh(old, u, rules) {
-			continue // Not there: none of the samples is for the rules.
-		}
-		if _, newest := created(old); !p.aged(newest, p.Levels.Settle) {
-			return
-		}
-		dropping = append(dropping, rules)
-	}
-	if j, ok := p.dropJob(sh, u, dropping); ok && !slices.ContainsFunc(p.foreign(sh, u.Unit), isOriginal) {
-		p.addIfFree(j)
-	}
 }
 
 // dropping returns the rules of each resolution of which some drop samples, all are due, and
@@ -338,9 +322,6 @@ func (p *planner) coarsen(sh *partitionFiles) {
 		}
 	}
 	for _, u := range topUnits(slices.DeleteFunc(dropped, func(f *manifest.File) bool { return !f.SamplesDropped })) {
-		if slices.ContainsFunc(u.lower, p.isExtended) {
-			continue
-		}
 		u.lower = slices.DeleteFunc(u.lower, func(f *manifest.File) bool { return f.Kind != sh.kind })
 		for _, r := range p.due(sh, u.Unit) {
 			if len(u.lower) > 0 && p.coarsest(sh, r, u.Unit) && p.calm(u) {
@@ -417,11 +398,10 @@ func (p *planner) samplesDropped(sh *partitionFiles, u Unit) (found []*manifest.
 	return found
 }
 
-// staysApart reports whether a unit's aggregates must not be merged. They would seem newer than late samples that are due to be
-// added, or could enclose aggregates of another partitioning, with which queries cannot share an interval.
+// staysApart reports whether a unit's aggregates must not be merged. They could enclose aggregates of another partitioning, with
+// which queries cannot share an interval.
 func (p *planner) staysApart(sh *partitionFiles, u *unitFiles) bool {
-	return slices.ContainsFunc(slices.Concat(u.lower, u.own), p.isExtended) ||
-		slices.ContainsFunc(p.foreign(sh, u.Unit), func(f *manifest.File) bool { return f.SamplesDropped || p.limited(sh) })
+	return slices.ContainsFunc(p.foreign(sh, u.Unit), func(f *manifest.File) bool { return f.SamplesDropped })
 }
 
 // maxCovered bounds the days that covered looks at one by one. The unit of all
@@ -437,7 +417,7 @@ const maxCovered = 40_000
 // could never be dropped themselves.
 func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*manifest.File) bool {
 	if sh.kind.Resolution() == 0 {
-		return !enclosesDropped(u, p.samplesDropped(sh, u)) && (!p.limited(sh) || !enclosesDropped(u, p.foreign(sh, u)))
+		return !enclosesDropped(u, p.samplesDropped(sh, u))
 	}
 	if u.Days > maxCovered {
 		return false

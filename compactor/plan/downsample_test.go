@@ -123,12 +123,12 @@ func TestPlanAggregates(t *testing.T) {
 			now: "d62 00:00", files: []string{"a L0 d0 00:00-01:00 seq 3", "b L0 d0 00:00-01:00 seq 4", "c L0 d0 00:00-01:00 seq 5 age 1h"}, rules: []Rule{five}, bad: []string{"c"},
 			want: []string{"L4 d0+31: a b (closed month)"},
 		},
-		"samples go when their aggregates have settled": {
+		"samples go when they have settled": {
 			now: "d62 00:00", files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 1h"}, rules: []Rule{drop},
 			want: []string{"drop_samples L4 d0+31: m x +5m (aggregates-5m replace the raw samples)"},
 		},
 		"not before": {
-			now: "d62 00:00", files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 59m"}, rules: []Rule{drop},
+			now: "d62 00:00", files: []string{"m L4 d0 seq 3 age 59m", "x L4 d0 seq 3 rows aggregates-5m"}, rules: []Rule{drop},
 		},
 		"also where another rule of the resolution keeps those of some series": {
 			now: "d62 00:00", files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 1h"}, rules: []Rule{drop, early},

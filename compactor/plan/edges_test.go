@@ -59,11 +59,11 @@ func TestMonthsThatBorderDoNotMeet(t *testing.T) {
 	runScenarios(t, map[string]scenario{
 		"the next month's samples are dropped": {
 			now: "d95 00:00", rules: drop, files: []string{"m L4 d0 seq 3", "x L4 d31 seq 3 rows aggregates-5m dropped"},
-			want: []string{"downsample aggregates-5m L4 d0+31: [m] +5m (aggregates-5m due)"},
+			want: []string{"drop_samples L4 d0+31: m +5m (aggregates-5m replace the raw samples)"},
 		},
 		"those of the month before are": {
 			now: "d95 00:00", rules: drop, files: []string{"x L4 d0 seq 3 rows aggregates-5m dropped", "m L4 d31 seq 3"},
-			want: []string{"downsample aggregates-5m L4 d31+28: [m] +5m (aggregates-5m due)"},
+			want: []string{"drop_samples L4 d31+28: m +5m (aggregates-5m replace the raw samples)"},
 		},
 	})
 }

@@ -304,7 +304,9 @@ func (p *planner) mergeWindows(sh *partitionFiles) {
 	}
 	slices.Sort(order)
 	for _, d := range order {
-		if u := days[d]; p.tiered(sh, u) {
+		u := days[d]
+		u.hurried = p.hurries(sh, u)
+		if p.tiered(sh, u) {
 			p.mergeTiers(sh, u)
 		} else {
 			p.mergeDay(sh, u)
@@ -314,7 +316,7 @@ func (p *planner) mergeWindows(sh *partitionFiles) {
 
 // mergeDay plans one merge of the oldest files of level 0 directly into their windows.
 func (p *planner) mergeDay(sh *partitionFiles, u *unitFiles) {
-	why := p.whyLevel0(u.Unit, u.lower, p.Levels.Level0Files)
+	why := p.whyLevel0(u, u.lower, p.Levels.Level0Files)
 	if why == "" {
 		return
 	}
@@ -340,12 +342,12 @@ func (p *planner) addWindowMerge(sh *partitionFiles, level int, u Unit, files []
 
 // whyLevel0 says why level 0 files of a day should be merged now, or "" if they should not. Fewer than enough runs in a closed
 // day wait for the day's own merge.
-func (p *planner) whyLevel0(day Unit, files []*manifest.File, enough int) string {
+func (p *planner) whyLevel0(day *unitFiles, files []*manifest.File, enough int) string {
 	if len(files) == 0 {
 		return ""
 	}
 	age := p.Levels.Level0Age
-	if p.closed(day) {
+	if p.closed(day.Unit) {
 		age = max(age, p.Levels.LateAge)
 	}
 	oldest, _ := created(files)
@@ -354,6 +356,8 @@ func (p *planner) whyLevel0(day Unit, files []*manifest.File, enough int) string
 		return "several L0"
 	case p.aged(oldest, age):
 		return "old L0"
+	case day.hurried:
+		return "overlapping files"
 	}
 	return ""
 }
@@ -459,8 +463,9 @@ func (p *planner) deleted(f *manifest.File) bool {
 	if p.Mask == nil {
 		return false
 	}
+	urgent := func() bool { return p.CleanAll || p.needsSpace(f.Tenant) || p.CleanNow != nil && p.CleanNow(f.Tenant) }
 	for _, t := range p.Mask(f) {
-		if t.Cause == manifest.Deleted && (p.CleanAll || p.aged(t.Created, p.Levels.CleanAge) || p.CleanNow != nil && p.CleanNow(f.Tenant)) {
+		if t.Cause == manifest.Deleted && (p.aged(t.Created, p.Levels.CleanAge) || urgent()) {
 			return true
 		}
 	}

@@ -182,20 +182,19 @@ func (m *model) plan() ([]Job, snapshot) {
 	seen := map[string]bool{}
 	for _, j := range jobs {
 		for _, f := range j.Inputs {
-			if seen[f.ID] && f.Partition == j.Partition || m.live[f.ID] == nil {
+			if seen[f.ID] || m.live[f.ID] == nil {
 				m.t.Fatalf("%v: input %s is in two jobs or not live", j, f.ID)
 			}
 			if m.bad[f.ID] && f.Kind.Resolution() == 0 {
 				m.t.Fatalf("%v: damaged input %s", j, f.ID)
 			}
-			extended := j.Extends() && f.SamplesDropped && UnitOfFile(f.File).Contains(j.Unit)
-			if inside := f.Partition == j.Partition && j.Unit.Contains(UnitOfFile(f.File)); f.Tenant != j.Tenant || !inside && (!j.Extends() || !Overlap(j.Unit, UnitOfFile(f.File))) {
+			if f.Tenant != j.Tenant || f.Partition != j.Partition || !j.Unit.Contains(UnitOfFile(f.File)) {
 				m.t.Fatalf("%v: input %s does not belong", j, f.ID)
 			}
-			if f.SamplesDropped && j.Rows != f.Kind && j.Kind != Coarsen && !extended {
+			if f.SamplesDropped && j.Rows != f.Kind && j.Kind != Coarsen {
 				m.t.Fatalf("%v: would lose %s, which is all that is left", j, f.ID)
 			}
-			seen[f.ID] = seen[f.ID] || f.Partition == j.Partition
+			seen[f.ID] = true
 			s.masks[f.ID] = m.mask(f.File)
 		}
 		var lower, own []*manifest.File
@@ -221,10 +220,6 @@ func (m *model) run(j Job, s snapshot) {
 	m.version++
 	before := m.ids
 	samples, rest := m.merged(j, s)
-	if j.Extends() {
-		m.extend(j, s, samples)
-		return
-	}
 	if j.Kind == DropSamples {
 		instead := func(r row) int64 { return KeptInstead(j.Rules, r.labels()) }
 		kept := slices.DeleteFunc(slices.Clone(samples), func(r row) bool { return instead(r) > 0 })
@@ -274,45 +269,6 @@ func (m *model) run(j Job, s snapshot) {
 	}
 	if !removes && m.ids == before {
 		m.noOps[j.ID()] = true
-	}
-}
-
-// extend writes the dropped rows that no aggregates have, and rewrites the raw files without them.
-func (m *model) extend(j Job, s snapshot, samples []row) {
-	_, aggregates := m.merged(Job{Inputs: slices.DeleteFunc(slices.Clone(j.Inputs), func(in Input) bool { return !in.SamplesDropped })}, s)
-	own, blocked := map[int]bool{}, map[int]bool{}
-	inside := func(r row) bool { return j.Unit.First() <= r.t && r.t < j.Unit.End() }
-	for _, f := range slices.DeleteFunc(j.files(), func(f *manifest.File) bool { return f.Kind != manifest.Samples }) {
-		rows := m.live[f.ID].rows
-		for i, r := range rows {
-			own[r.series] = own[r.series] || f.Partition == j.Partition
-			blocked[r.series] = blocked[r.series] || i > 0 && rows[i-1].series == r.series && inside(rows[i-1]) != inside(r)
-		}
-	}
-	dropped := func(r row) bool {
-		return KeptInstead(j.Rules, r.labels()) > 0 && own[r.series] && !blocked[r.series] && inside(r)
-	}
-	if !slices.ContainsFunc(samples, dropped) {
-		m.noOps[j.ID()] = true
-		return
-	}
-	added := map[manifest.Kind][]row{}
-	for _, r := range samples {
-		kind := manifest.Aggregates(KeptInstead(j.Rules, r.labels()))
-		if _, found := slices.BinarySearchFunc(aggregates[kind], r, compareRows); dropped(r) && !found {
-			added[kind] = append(added[kind], r)
-		}
-	}
-	for _, kind := range slices.Sorted(maps.Keys(added)) {
-		m.output(j, s, kind, added[kind], true)
-	}
-	for _, f := range j.FilesRead() {
-		if rows := slices.DeleteFunc(slices.Clone(m.live[f.ID].rows), dropped); len(rows) < len(m.live[f.ID].rows) {
-			if delete(m.live, f.ID); len(rows) > 0 {
-				rewritten := *f
-				m.add(&rewritten, rows)
-			}
-		}
 	}
 }
 

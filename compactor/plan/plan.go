@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -20,7 +21,7 @@ import (
 
 // Make returns what should be done, the most urgent first: what has many files
 // of level 0, because they cost queries most, then what is oldest. Jobs of one
-// plan share no input of their own partitions, so they may run side by side; each keeps the order of
+// plan share no input, so they may run side by side; each keeps the order of
 // writing whatever becomes of the others. After a commit the plan is made anew.
 //
 // It is a fixed point, where Make returns nothing and will not with time, when
@@ -38,14 +39,13 @@ import (
 func Make(in State) []Job {
 	p := newPlanner(in)
 	for _, sh := range p.partitions { // First, because a merge of the same files may have to wait for space.
-		p.deduplicate(sh)
 		p.replaceFirst(sh)
+		p.mergeBackfills(sh)
 	}
 	for _, sh := range p.partitions {
 		p.mergeUnits(sh, false)
 		p.mergeWindows(sh)
 		p.mergeUnits(sh, true)
-		p.mergeLeftovers(sh)
 	}
 	for _, sh := range p.partitions {
 		p.clean(sh)
@@ -131,15 +131,13 @@ type State struct {
 	SplitIndex func(*manifest.File) bool
 	// Expired has the IDs of the files that are rewritten because many of their rows have expired.
 	Expired map[string]bool
-	// Duplicates has the files that are deduplicated, by ID.
-	Duplicates map[string]Duplicate
 	// MaxUnitBytes returns how much of a partition may be merged into one window, day or longer unit: math.MaxInt64 for a tenant
 	// without a size limit. It may be nil.
 	MaxUnitBytes func(t series.Tenant, partitionBytes int64) int64
-	// Labels is called for files that are too large to merge unless they share labels. It may be nil.
-	Labels func(*manifest.File) Labels
-	// RulesSince has the time since which the Rules of a tenant under a size limit have been accepted.
-	RulesSince map[series.Tenant]int64
+	// NeedsSpace reports whether a size limit of a tenant is about to expire samples. It may be nil.
+	NeedsSpace func(series.Tenant) bool
+	// DropsWait has the tenants whose Rules must not drop raw samples yet.
+	DropsWait map[series.Tenant]bool
 }
 
 // planner is a plan that is being made.
@@ -152,7 +150,6 @@ type planner struct {
 	mixed      map[series.Tenant]bool              // Tenants with several templates.
 	taken      map[string]bool                     // IDs of files that a job of the plan has.
 	waiting    map[string]bool                     // IDs of files that a merge will have, but not yet.
-	extended   map[string]bool                     // IDs of aggregates that late samples are due to be added to.
 	queued     map[*manifest.File]int              // Files that are due, with the index of the job that they wait for.
 	jobs       []Job
 }
@@ -163,8 +160,6 @@ type partitionFiles struct {
 	template string           // What all keys made by one template have in common.
 	files    []*manifest.File // In the order of writing.
 	bytes    int64
-	// lateBytes is the size of the raw files that are due to be dropped, and that arrived after others of their days were.
-	lateBytes int64
 }
 
 type partitionKey struct {
@@ -182,7 +177,7 @@ func newPlanner(in State) *planner {
 	p := &planner{
 		State: in, byKey: map[partitionKey]*partitionFiles{}, siblings: map[siblingKey][]*partitionFiles{},
 		aggregated: map[series.Tenant][]*partitionFiles{}, mixed: map[series.Tenant]bool{},
-		taken: map[string]bool{}, waiting: map[string]bool{}, extended: map[string]bool{}, queued: map[*manifest.File]int{},
+		taken: map[string]bool{}, waiting: map[string]bool{}, queued: map[*manifest.File]int{},
 	}
 	if in.Files == nil {
 		return p
@@ -232,16 +227,12 @@ func (p *planner) isTaken(f *manifest.File) bool { return p.taken[f.ID] }
 func (p *planner) damaged(f *manifest.File) bool { return p.Quarantined[f.ID] }
 
 func (p *planner) add(j Job) {
-	for _, f := range j.Inputs { // Another node may own the other partitions. A race for their files ends in a conflict.
-		p.taken[f.ID] = p.taken[f.ID] || f.Partition == j.Partition
+	for _, f := range j.Inputs {
+		p.taken[f.ID] = true
 	}
 	j.Iceberg = p.Iceberg[j.Tenant]
 	read := j.FilesRead()
-	opened := slices.Concat(read, j.Compared)
-	if j.Extends() {
-		opened = append(j.files(), j.Compared...)
-	}
-	_, j.InputMemory = p.cost(p.Levels.runs(opened))
+	_, j.InputMemory = p.cost(p.Levels.runs(slices.Concat(read, j.Compared)))
 	j.MaxSeries, j.Ranges = p.Levels.maxFileSeries(), int(p.outputs(read))
 	p.applyLimit(&j)
 	p.jobs = append(p.jobs, j)
@@ -249,7 +240,7 @@ func (p *planner) add(j Job) {
 
 // addIfFree adds a job unless another one has any of its inputs.
 func (p *planner) addIfFree(j Job) {
-	if !slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] && f.Partition == j.Partition }) {
+	if !slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) {
 		p.add(j)
 	}
 }
@@ -325,13 +316,10 @@ const (
 	DropSamples Kind = "drop_samples"
 	// Convert copies each input to a file in the tenant's current format. It keeps all rows, even hidden ones.
 	Convert Kind = "convert"
-	// Deduplicate rewrites its first input without the samples that older files already have or that fall within aggregates without
-	// samples, and with the values that newer files have for the others. The other inputs are aggregates, which it removes.
-	Deduplicate Kind = "deduplicate"
 )
 
 // Job is one piece of work: its inputs are read, its outputs take their place in
-// one commit. All files of a job are of one tenant and one partition key, except Compared, and where it Extends.
+// one commit. All files of a job are of one tenant and one partition key.
 //
 // Ownership: inputs are the catalog's; do not modify them.
 type Job struct {
@@ -346,19 +334,15 @@ type Job struct {
 	Window int64
 	// Split makes a Clean job of samples write level 0 files of the next smaller units: see SplitUnit.
 	Split bool
-	// Direct makes DropSamples drop samples although none of their series has aggregates yet.
-	Direct bool
 	// Inputs are in the order of writing, aggregates that outputs replace after
 	// them. Those with Remove go when the outputs come, the others are only read.
 	// Aggregates among the inputs of Merge of samples, Downsample and DropSamples are not read,
 	// nor are those of Coarsen's own resolution: the outputs replace them. A Merge
-	// of samples without samples takes aggregates away, to be made again. See also Extends.
+	// of samples without samples takes aggregates away, to be made again.
 	Inputs []Input
-	// Compared has, for Deduplicate, the files that are searched for the input's samples between From and To. For Coarsen and
-	// for Clean of aggregates, it has the originals from which single series are made again. Where a job Extends, it has
-	// the raw files of the day before, with which the first interval begins. Several jobs of a plan may read them.
+	// Compared has, for Coarsen and for Clean of aggregates, the originals from which single series are made again. Several
+	// jobs of a plan may read them.
 	Compared []*manifest.File
-	From, To int64
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
 	// is made, a Merge of old samples makes them on the way, so that they never
 	// seem older than the samples they were made of. Those of Coarsen have one resolution.
@@ -368,6 +352,8 @@ type Job struct {
 	Iceberg bool
 	// Shrinks is set under a size limit if the job often writes much less than it reads.
 	Shrinks bool
+	// FreesSpace is set, while the tenant needs space, if the job removes deleted rows, possible duplicates or raw samples.
+	FreesSpace bool
 	// MaxFileBytes, if not 0, lowers the size at which outputs are cut.
 	MaxFileBytes int64
 
@@ -404,10 +390,10 @@ func (j *Job) Check() error {
 		return invalid("job has no downsampling rule")
 	}
 	for _, in := range j.Inputs {
-		if in.Tenant != j.Tenant || in.Partition != j.Partition && !j.Extends() {
+		if in.Tenant != j.Tenant || in.Partition != j.Partition {
 			return invalid("input " + in.ID + " belongs to another tenant or partition")
 		}
-		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == DropSamples || j.Kind == Deduplicate || j.Kind == Merge && j.Rows == manifest.Samples) {
+		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == DropSamples || j.Kind == Merge && j.Rows == manifest.Samples) {
 			return invalid("input " + in.ID + " is the only remaining copy of its data")
 		}
 	}
@@ -420,25 +406,12 @@ func (j *Job) Reads(f *manifest.File) bool {
 	case Clean, Convert:
 		return true
 	case Downsample, DropSamples:
-		return f.Kind == manifest.Samples && f.Partition == j.Partition
+		return f.Kind == manifest.Samples
 	case Coarsen:
 		return f.Kind != j.Rows
 	default:
 		return f.Kind == j.Rows
 	}
-}
-
-// Extends reports whether the job drops raw samples where others have been dropped, or where another partitioning has files. Its
-// inputs are all files that may have its series in its unit. The executor reads them all, and replaces only those that change.
-func (j *Job) Extends() bool {
-	return j.Kind == DropSamples && slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.SamplesDropped || in.Partition != j.Partition })
-}
-
-func (j *Job) files() (files []*manifest.File) {
-	for _, in := range j.Inputs {
-		files = append(files, in.File)
-	}
-	return files
 }
 
 // FilesRead are the inputs that the job reads.
@@ -462,7 +435,7 @@ type Rule struct {
 	Resolution int64    // Milliseconds; divides the day.
 	After      int64    // Age in milliseconds at which aggregates are made.
 	// KeepSamples: the samples stay as long as retention lets them. If it is false,
-	// they are dropped once the aggregates have settled, or at the same time under a size limit.
+	// the aggregates replace them in one commit.
 	KeepSamples bool
 	// KeepSamplesOf selects series whose samples stay even if KeepSamples is false.
 	KeepSamplesOf []Selector
@@ -529,6 +502,23 @@ type Selector []*labels.Matcher
 
 // Matches reports whether the series is chosen.
 func (s Selector) Matches(ls labels.Labels) bool { return series.Matches(ls, s) }
+
+// MatchesAll reports whether the selector provably chooses every series. All series have a name.
+func (s Selector) MatchesAll() bool {
+	return !slices.ContainsFunc(s, func(m *labels.Matcher) bool {
+		anything := m.Type == labels.MatchRegexp && m.Value == ".*"
+		notEmpty := m.Type == labels.MatchRegexp && m.Value == ".+" || m.Value == "" && (m.Type == labels.MatchNotEqual || m.Type == labels.MatchNotRegexp)
+		return !anything && (!notEmpty || m.Name != labels.MetricName)
+	})
+}
+
+// UnmarshalJSON compiles the matchers.
+func (s *Selector) UnmarshalJSON(text []byte) error {
+	var matchers manifest.Matchers
+	err := json.Unmarshal(text, &matchers)
+	*s = Selector(matchers)
+	return err
+}
 
 // String is the selector as PromQL writes it: {a="b",c=~"d.*"}.
 func (s Selector) String() string {

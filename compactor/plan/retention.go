@@ -95,6 +95,23 @@ func (p *Policy) Horizons(t series.Tenant, now time.Time) []Horizon {
 	return all
 }
 
+// General returns the horizon of the series that no selective rule matches: that of the shortest rule for all series, or else the
+// default, which is the last.
+func General(hs []Horizon) Horizon {
+	general, ruled := hs[len(hs)-1], false
+	for _, h := range hs[:len(hs)-1] {
+		if h.Matchers.MatchesAll() && (!ruled || longer(general.Keep, h.Keep)) {
+			general, ruled = h, true
+		}
+	}
+	return general
+}
+
+// MayHide reports whether the horizon reaches any file of a tenant.
+func (h Horizon) MayHide(s *manifest.Snapshot, t series.Tenant) bool {
+	return h.expires(staying{snapshot: s, tenant: t}, nil)
+}
+
 func (p *Policy) defaultKeep(t series.Tenant) time.Duration {
 	if keep, ok := p.tenant[t]; ok {
 		return keep
@@ -164,6 +181,15 @@ func (h Horizon) Tombstone(t series.Tenant, id string, now time.Time) manifest.T
 	}
 }
 
+// Waiting is what hides the horizon's rows from queries while its change waits.
+func (h Horizon) Waiting(t series.Tenant) manifest.WaitingCutoff {
+	c := manifest.WaitingCutoff{Tenant: t, Matchers: manifest.Matchers(h.Matchers), MaxT: h.MaxT}
+	for _, list := range h.Except {
+		c.Except = append(c.Except, list)
+	}
+	return c
+}
+
 func exceptText(lists [][]*labels.Matcher) string {
 	var b strings.Builder
 	for _, ms := range lists {
@@ -183,6 +209,9 @@ func leastMultiple(a, b int64) int64 {
 	}
 	return a / x * b
 }
+
+// ExpireToken is the prefix of the commit tokens with which retention removes files.
+const ExpireToken = "expire/"
 
 // ExpireBatch bounds the files that one edit removes.
 const ExpireBatch = 500
@@ -221,6 +250,19 @@ func (p *Policy) Expiry(s *manifest.Snapshot, t series.Tenant, now time.Time, g 
 	}
 	slices.Sort(e.lift)
 	return e
+}
+
+// advance replaces a horizon's tombstone, which may be nil, if it is outdated.
+func (e *Expiry) advance(h Horizon, had *manifest.Tombstone, files staying, now time.Time) {
+	if h.settled(files, had) {
+		return
+	}
+	if had != nil {
+		e.lift = append(e.lift, had.ID)
+	}
+	if h.expires(files, nil) {
+		e.tombstones = append(e.tombstones, h.Tombstone(files.tenant, ulid.Make().String(), now))
+	}
 }
 
 // ruleTombstones returns the newest live tombstone of each rule, and the IDs of
@@ -277,19 +319,17 @@ type staying struct {
 type loss struct {
 	tenant series.Tenant
 	files  []*manifest.File // To remove.
-	count  int              // They, and files that the default rule hides, if some of it is to be seen now.
+	count  int              // They, and files that the general horizon hides, if some of it is to be seen now.
 	bytes  int64            // Of what is to be seen now in those counted.
 	all    int64            // Bytes of the tenant.
-
-	// Files that are not counted above, of which rules may hide some series, and what is lost if they match all.
-	ruled      []*manifest.File
-	ruledBytes int64
 }
 
 func (p *Policy) loss(s *manifest.Snapshot, t series.Tenant, hs []Horizon, live map[string]*manifest.Tombstone) loss {
 	l := loss{tenant: t}
-	byDefault := hs[len(hs)-1].MaxT
-	rules := slices.Concat(hs[:len(hs)-1], removedRules(hs, live[defaultRule]))
+	general, applied := General(hs), int64(math.MinInt64)
+	if had := live[general.Rule]; had != nil {
+		applied = had.MaxT // Also for files that compaction has written since.
+	}
 	for _, kind := range s.Kinds(t) {
 		for _, f := range s.Files(t, kind, math.MinInt64, math.MaxInt64) {
 			l.all += f.Size
@@ -297,10 +337,10 @@ func (p *Policy) loss(s *manifest.Snapshot, t series.Tenant, hs []Horizon, live 
 			case f.MaxT <= expired(f, hs):
 				l.files = append(l.files, f)
 				l.add(f, masked(f, hs, live))
-			case f.MaxT <= byDefault && f.MaxT > reach(live[defaultRule], f):
-				l.add(f, reach(live[defaultRule], f))
+			case f.MaxT <= general.MaxT:
+				l.add(f, applied)
 			default:
-				l.addRuled(f, rules, live)
+				l.add(f, passedSince(f, hs, live))
 			}
 		}
 	}
@@ -315,46 +355,29 @@ func (l *loss) add(f *manifest.File, until int64) {
 		return
 	}
 	l.count++
-	l.bytes += bytesAfter(f, until)
+	l.bytes += BytesAfter(f, until)
 }
 
-// removedRules returns the rules that the default tombstone still excepts but that no longer exist, each with the
-// default cutoff, which applies to its series from now on.
-func removedRules(hs []Horizon, byDefault *manifest.Tombstone) []Horizon {
-	if byDefault == nil {
-		return nil
-	}
-	var removed []Horizon
-	for _, matchers := range byDefault.Except {
-		name := Selector(matchers).String()
-		if !slices.ContainsFunc(hs, func(h Horizon) bool { return h.Rule == name }) {
-			removed = append(removed, Horizon{Rule: name, Matchers: matchers, MaxT: hs[len(hs)-1].MaxT})
+// passedSince returns the earliest previous cutoff of the rules whose new cutoff is past f, or f.MaxT if there are none.
+func passedSince(f *manifest.File, hs []Horizon, live map[string]*manifest.Tombstone) int64 {
+	since := f.MaxT
+	for _, h := range hs {
+		if had := live[h.Rule]; had != nil && had.MaxT < since && f.MaxT <= h.MaxT && h.mayHold(f) {
+			since = had.MaxT
 		}
 	}
-	return removed
+	return since
 }
 
-// addRuled records f if it is past the cutoff of a current or removed rule that has not been applied that far yet.
-func (l *loss) addRuled(f *manifest.File, rules []Horizon, live map[string]*manifest.Tombstone) {
-	until := f.MaxT
-	for _, h := range rules {
-		applied := int64(math.MinInt64)
-		if had := live[h.Rule]; had != nil {
-			applied = had.MaxT // Also for files that compaction has written since.
-		}
-		if applied < until && f.MaxT <= h.MaxT && h.mayHold(f) {
-			until = applied
-		}
+// BytesAfter returns the bytes of the rows of f that are later than until, as if they were spread evenly over its time range.
+func BytesAfter(f *manifest.File, until int64) int64 {
+	switch {
+	case until < f.MinT:
+		return f.Size
+	case until >= f.MaxT:
+		return 0
 	}
-	if until < f.MaxT {
-		l.ruled, l.ruledBytes = append(l.ruled, f), l.ruledBytes+bytesAfter(f, until)
-	}
-}
-
-// bytesAfter estimates the bytes of the rows of f that are later than until.
-func bytesAfter(f *manifest.File, until int64) int64 {
-	from := max(float64(until), float64(f.MinT)-1)
-	return int64(float64(f.Size) * (float64(f.MaxT) - from) / (float64(f.MaxT) - float64(f.MinT) + 1))
+	return int64(math.Ceil(float64(f.Size) * (float64(f.MaxT) - float64(until)) / (float64(f.MaxT) - float64(f.MinT) + 1)))
 }
 
 // masked is like expired, of what the tombstones of these same rules hide by now.
@@ -390,26 +413,18 @@ func idsOf(files []*manifest.File) map[string]bool {
 	return ids
 }
 
-// Guard refuses what looks like a mistake, also if no setting is known to have changed, as after a clock jump.
+// Guard blocks a run in which more than Share of the bytes and more than Files files expire at once, as after a clock jump. The
+// catalog cannot tell how much a selective rule matches, so it counts only for the files that its cutoff has passed since the last run.
 type Guard struct {
 	Share float64
 	Files int
-	// Expiring estimates the visible bytes of some files that the policy hides. It is called only if retention rules could exceed
-	// Share. If it is nil, all rows count.
-	Expiring func([]*manifest.File) int64
 }
 
 func (g Guard) check(l loss) error {
-	ruled := l.ruledBytes
-	l.count += len(l.ruled)
-	allowed := func(bytes int64) bool { return l.count <= g.Files || float64(bytes) <= g.Share*float64(l.all) }
-	if ruled > 0 && g.Expiring != nil && !allowed(l.bytes+ruled) {
-		ruled = min(ruled, g.Expiring(l.ruled))
-	}
-	if l.bytes += ruled; allowed(l.bytes) {
+	if l.count <= g.Files || float64(l.bytes) <= g.Share*float64(l.all) {
 		return nil
 	}
-	return series.Errorf(ErrRefused, "retention would expire samples in %s (%.0f%% of the data) of tenant %s, exceeding retention.max_share (%.0f%%) and collection.min_files (%d); nothing was removed. If this is intended, raise retention.max_share temporarily",
+	return series.Errorf(ErrRefused, "retention would expire samples in %s (%.0f%% of the data) of tenant %s, exceeding retention.max_share (%.0f%%) and collection.min_files (%d); nothing was removed. Check the clock. If it is right, raise retention.max_share temporarily",
 		human.Count(l.count, "file"), 100*float64(l.bytes)/float64(l.all), l.tenant, 100*g.Share, g.Files)
 }
 
@@ -424,7 +439,7 @@ func (e Expiry) Edits() []manifest.Edit {
 	}
 	edits := make([]manifest.Edit, len(batches))
 	for i, batch := range batches {
-		edits[i].Token, edits[i].Base = "expire/"+ulid.Make().String(), e.base
+		edits[i].Token, edits[i].Base = ExpireToken+ulid.Make().String(), e.base
 		for _, f := range batch {
 			edits[i].Remove = append(edits[i].Remove, f.ID)
 		}

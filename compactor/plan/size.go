@@ -12,7 +12,7 @@ import (
 )
 
 // This file applies the cutoff time of a size limit, in the same way as a retention period. However, a size limit's
-// tombstone is not renewed for later writes, and not revoked when the limit is raised.
+// tombstone is not revoked when the limit is raised.
 
 // SizeRule names the tombstones of size limits.
 const SizeRule = "size"
@@ -32,19 +32,26 @@ func FilesOf(s *manifest.Snapshot, tenants ...series.Tenant) (files []*manifest.
 	return files
 }
 
-// SizeExpiry expires a tenant's rows up to a cutoff, which may be math.MinInt64. garbage is the tenant's files that await
-// deletion. A tombstone lasts until those that it covers are gone, because it tells garbage collection why they were removed.
-func (p *Policy) SizeExpiry(s *manifest.Snapshot, t series.Tenant, cutoff int64, garbage []*manifest.File, now time.Time) Expiry {
+// SizeCutoff rounds a cutoff down to the tenant's downsampling intervals if it falls within aggregates, which expire whole.
+func (p *Policy) SizeCutoff(s *manifest.Snapshot, t series.Tenant, cutoff int64) int64 {
+	for _, kind := range s.Kinds(t) {
+		if kind.Resolution() > 0 && slices.ContainsFunc(s.Files(t, kind, cutoff, cutoff), func(f *manifest.File) bool { return cutoff < f.MaxT }) {
+			step := max(p.step[t], 1)
+			return cutoff - (cutoff%step+step)%step
+		}
+	}
+	return cutoff
+}
+
+// SizeExpiry expires a tenant's rows up to a cutoff, which may be math.MinInt64. It ends the tombstones that hide nothing.
+func (p *Policy) SizeExpiry(s *manifest.Snapshot, t series.Tenant, cutoff int64, now time.Time) Expiry {
 	e := Expiry{base: s.Version()}
 	old := slices.DeleteFunc(slices.Clone(s.Tombstones(t)), func(ts *manifest.Tombstone) bool { return !IsSizeTombstone(ts) })
 	if cutoff == math.MinInt64 && len(old) == 0 {
 		return e
 	}
 	files, advances := FilesOf(s, t), false
-	if slices.ContainsFunc(files, func(f *manifest.File) bool { return f.Kind.Resolution() > 0 && f.MinT <= cutoff && cutoff < f.MaxT }) {
-		step := max(p.step[t], 1) // Aggregates expire in whole intervals.
-		cutoff -= (cutoff%step + step) % step
-	}
+	cutoff = p.SizeCutoff(s, t, cutoff)
 	for _, f := range files {
 		expired := int64(math.MinInt64)
 		for _, ts := range old {
@@ -61,8 +68,7 @@ func (p *Policy) SizeExpiry(s *manifest.Snapshot, t series.Tenant, cutoff int64,
 		e.tombstones = append(e.tombstones, Horizon{Rule: SizeRule, MaxT: cutoff}.Tombstone(t, ulid.Make().String(), now))
 	}
 	for _, ts := range old {
-		needed := slices.ContainsFunc(garbage, ts.Hides) || slices.ContainsFunc(files, ts.Hides)
-		if !needed || advances && ts.MaxT <= cutoff {
+		if !slices.ContainsFunc(files, ts.Hides) || advances && ts.MaxT <= cutoff {
 			e.lift = append(e.lift, ts.ID)
 		}
 	}

@@ -68,19 +68,17 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 			p.closeWindow(sh, u, inside[w])
 		}
 		if n >= maxTiers {
-			p.addTiers(sh, u.Unit, inside[w], most, p.combines, "many tiers")
-		} else if crowded {
-			p.addTiers(sh, u.Unit, inside[w], most, p.freesLabels, "repeated labels")
+			p.addTiers(sh, u.Unit, inside[w], most, "many tiers")
 		}
 	}
 	flushes := slices.DeleteFunc(slices.Clone(u.lower), func(f *manifest.File) bool { return !p.free(f) || isTier(f) && !p.straddles(f) })
 	// Batches grow with the number of tiers, so that frequent flushes do not need a second round of merges, and with the
 	// number of outputs, so that a merge does not add files.
 	batch := max(p.Levels.Level0Files, min(max(tiers, int(p.outputs(flushes))), maxTierFlushes))
-	if why := p.whyLevel0(u.Unit, flushes, batch); why != "" {
-		p.addTiers(sh, u.Unit, flushes, most, p.combines, why)
+	if why := p.whyLevel0(u, flushes, batch); why != "" {
+		p.addTiers(sh, u.Unit, flushes, most, why)
 	} else if len(incomplete) > 0 {
-		p.addTiers(sh, u.Unit, flushes, most, p.combines, "closed window")
+		p.addTiers(sh, u.Unit, flushes, most, "closed window")
 	}
 }
 
@@ -98,15 +96,16 @@ func (p *planner) straddles(f *manifest.File) bool {
 func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*manifest.File) {
 	touch := func(lower []*manifest.File) []*manifest.File { return p.touchedWindows(lower, u.own) }
 	own := touch(files)
-	due := size(files) >= size(own) || p.settled(files) && p.late(files, own)
-	if !due || p.oversized(sh, slices.Concat(own, files)) || p.whyLevel0(u.Unit, files, p.Levels.Level0Files) == "" {
+	all := slices.Concat(own, files)
+	due := u.hurried || size(files) >= size(own) || p.settled(files) && p.late(files, own)
+	if !due || p.oversized(sh, all) && !mayRepeat(files, all) || p.whyLevel0(u, files, p.Levels.Level0Files) == "" {
 		return
 	}
 	if !p.fits(files, own) {
 		// Flushes go first, because in the old format only a few of them fit in a job.
 		flushes := slices.DeleteFunc(slices.Clone(files), isTier)
 		const why = "too many L0 for one job"
-		if p.addTiers(sh, u.Unit, flushes, math.MaxInt64, p.combines, why) || p.addTiers(sh, u.Unit, files, math.MaxInt64, p.combines, why) {
+		if p.addTiers(sh, u.Unit, flushes, math.MaxInt64, why) || p.addTiers(sh, u.Unit, files, math.MaxInt64, why) {
 			p.queue(slices.Concat(files, own))
 			return
 		}
@@ -123,13 +122,12 @@ func (p *planner) combines(files []*manifest.File, maxBytes int64) bool {
 }
 
 // addTiers plans the worthwhile merges of files into tiers, each within maxBytes or of one run, and reports whether there are any.
-func (p *planner) addTiers(sh *partitionFiles, u Unit, files []*manifest.File, maxBytes int64, worthwhile func([]*manifest.File, int64) bool, why string) (planned bool) {
+func (p *planner) addTiers(sh *partitionFiles, u Unit, files []*manifest.File, maxBytes int64, why string) (planned bool) {
 	nothing := func([]*manifest.File) []*manifest.File { return nil }
-	worth := func(lower, _ []*manifest.File) bool { return worthwhile(lower, maxBytes) }
+	worth := func(lower, _ []*manifest.File) bool { return p.combines(lower, maxBytes) }
 	runs := p.Levels.runs(slices.DeleteFunc(slices.Clone(files), p.unavailable))
 	for len(runs) > 0 {
-		n, _ := p.boundedMerge(runs, maxBytes)
-		batch := p.fitting(runs[:n], nothing)
+		batch := p.fitting(runs[:runsWithin(runs, maxBytes)], nothing)
 		lower, _ := p.arrange(sh, batch, nothing, worth)
 		if len(lower) == 0 { // The last run may still be merged with those after it.
 			runs = runs[max(1, len(p.Levels.runs(batch))-1):]

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 
 	"herringbone/storage/manifest"
@@ -39,6 +38,7 @@ type unitFiles struct {
 	level      int
 	own, lower []*manifest.File
 	partial    bool // A merge may take only as many of lower as fit.
+	hurried    bool // See planner.hurries.
 }
 
 // flushed returns the flushed files of this very unit, of several days.
@@ -161,21 +161,13 @@ func (p *planner) stuck(u *unitFiles) bool {
 // runs for long, and needs as much free space.
 const maxUnitBytes = 64 << 30
 
-// maxBytes applies State.MaxUnitBytes.
-func (p *planner) maxBytes(sh *partitionFiles) int64 {
-	if p.MaxUnitBytes == nil {
-		return math.MaxInt64
-	}
-	return p.MaxUnitBytes(sh.tenant, sh.bytes)
-}
-
-func (p *planner) limited(sh *partitionFiles) bool { return p.maxBytes(sh) < math.MaxInt64 }
-
 // mergeable reports whether a unit may be merged now, and leaves in lower only what
 // may be. all: that is whatever is in the unit, so smaller units have nothing to do.
 func (p *planner) mergeable(sh *partitionFiles, u *unitFiles, isUsed bool) (all, ok bool) {
 	closed, flushed := p.closed(u.Unit), u.flushed()
-	overShare := p.oversized(sh, slices.Concat(u.own, u.lower))
+	files := slices.Concat(u.own, u.lower)
+	// Files of this very unit can lose their duplicates only in its own merge.
+	overShare := p.oversized(sh, files) && (sh.kind.Resolution() > 0 || !mayRepeat(slices.Concat(u.own, flushed), files))
 	huge := overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes && !u.blocks()
 	switch {
 	case closed && !huge && (isUsed || len(u.own)+len(flushed) > 0), !closed && !overShare && isUsed && p.sparse(sh, u):
@@ -251,6 +243,7 @@ func (p *planner) mergeUnit(sh *partitionFiles, u *unitFiles) bool {
 	switch {
 	case len(lower) == 0:
 		return false
+	case p.hurries(sh, u):
 	case len(u.own) == 0 && !p.settled(lower) && !many:
 		return false // Until then the smaller units go on.
 	case len(own) > 0 && (!p.settled(lower) && !many || !p.late(due, own)):

@@ -156,6 +156,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has reported usage above a size limit for a day."
           runbook: docs/runbook.md#herringbonesizelimitexceeded
+      - alert: HerringboneRetentionChangePending
+        expr: max without (instance, pod) (herringbone_compactor_pending_retention_changes) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "A retention change is {{ $labels.state }}. Undo it if it is a mistake: it deletes data when it applies."
+          runbook: docs/runbook.md#herringboneretentionchangepending
+      - alert: HerringboneHistoryCutBySizeLimit
+        expr: |
+          max without (instance, pod) (
+            (time() - herringbone_compactor_size_cutoff_timestamp_seconds) < herringbone_compactor_retention_period_seconds / 2
+          )
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "A size limit has cut the history of tenant {{ $labels.tenant }} to {{ $value | humanizeDuration }}, less than half of its retention period."
+          runbook: docs/runbook.md#herringbonehistorycutbysizelimit
       - alert: HerringboneFlushesFail
         expr: increase(herringbone_storage_flush_failures_total[10m]) > 0
         for: 15m

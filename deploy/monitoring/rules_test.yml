@@ -33,6 +33,9 @@ tests:
       - { series: 'herringbone_compactor_jobs_total{job="herringbone",instance="a:9201",kind="level1",result="failed"}', values: '0x100 1x500' }
       - { series: 'herringbone_compactor_failures_total{job="herringbone",instance="a:9201",step="retention"}', values: '0x600' }
       - { series: 'herringbone_compactor_refused_total{job="herringbone",instance="a:9201",step="expire"}', values: '0x600' }
+      - { series: 'herringbone_compactor_pending_retention_changes{job="herringbone",instance="a:9201",state="waiting"}', values: '0x600' }
+      - { series: 'herringbone_compactor_retention_period_seconds{job="herringbone",instance="a:9201",tenant="a"}', values: '1728000x600' }
+      - { series: 'herringbone_compactor_size_cutoff_timestamp_seconds{job="herringbone",instance="a:9201",tenant="a"}', values: '-1000000+60x600' }
       - { series: 'herringbone_catalog_quarantined_files{job="herringbone",instance="a:9201"}', values: '0x600' }
       - { series: 'herringbone_http_requests_total{job="herringbone",instance="a:9201",handler="query",code="200"}', values: '0+100x600' }
       - { series: 'herringbone_http_requests_total{job="herringbone",instance="a:9201",handler="query",code="503"}', values: '0+2x600' }
@@ -76,6 +79,10 @@ tests:
       - { alertname: HerringboneCompactionBehind, eval_time: 9h }
       - { alertname: HerringboneCompactionFails, eval_time: 1h50m }
       - { alertname: HerringboneCompactionFails, eval_time: 9h }
+      - { alertname: HerringboneRetentionChangePending, eval_time: 1h50m }
+      - { alertname: HerringboneRetentionChangePending, eval_time: 9h }
+      - { alertname: HerringboneHistoryCutBySizeLimit, eval_time: 1h50m }
+      - { alertname: HerringboneHistoryCutBySizeLimit, eval_time: 9h }
       - { alertname: HerringboneRemovalRefused, eval_time: 1h50m }
       - { alertname: HerringboneRemovalRefused, eval_time: 9h }
       - { alertname: HerringboneBackupBehind, eval_time: 1h50m }
@@ -303,6 +310,42 @@ tests:
             exp_annotations:
               summary: "a:9201 has reported usage above a size limit for a day."
               runbook: docs/runbook.md#herringbonesizelimitexceeded
+
+  - name: HerringboneRetentionChangePending
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_compactor_pending_retention_changes{job="herringbone",instance="a:9201",state="waiting"}', values: '0x9 1x10 0x10' }
+      - { series: 'herringbone_compactor_pending_retention_changes{job="herringbone",instance="b:9201",state="waiting"}', values: '0x9 1x10 0x10' }
+      - { series: 'herringbone_compactor_pending_retention_changes{job="herringbone",instance="a:9201",state="held"}', values: '0x30' }
+    alert_rule_test:
+      - { alertname: HerringboneRetentionChangePending, eval_time: 9m }
+      - alertname: HerringboneRetentionChangePending
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, state: waiting }
+            exp_annotations:
+              summary: "A retention change is waiting. Undo it if it is a mistake: it deletes data when it applies."
+              runbook: docs/runbook.md#herringboneretentionchangepending
+      - { alertname: HerringboneRetentionChangePending, eval_time: 25m }
+
+  # The tenants have 10 days of history. Only "cut" has both a size cutoff and a period of more than 20 days.
+  - name: HerringboneHistoryCutBySizeLimit
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_compactor_size_cutoff_timestamp_seconds{job="herringbone",instance="a:9201",tenant="cut"}', values: '-864000+60x90' }
+      - { series: 'herringbone_compactor_retention_period_seconds{job="herringbone",instance="a:9201",tenant="cut"}', values: '1814400x90' }
+      - { series: 'herringbone_compactor_size_cutoff_timestamp_seconds{job="herringbone",instance="a:9201",tenant="short"}', values: '-864000+60x90' }
+      - { series: 'herringbone_compactor_retention_period_seconds{job="herringbone",instance="a:9201",tenant="short"}', values: '1641600x90' }
+      - { series: 'herringbone_compactor_retention_period_seconds{job="herringbone",instance="a:9201",tenant="young"}', values: '1814400x90' }
+    alert_rule_test:
+      - { alertname: HerringboneHistoryCutBySizeLimit, eval_time: 50m }
+      - alertname: HerringboneHistoryCutBySizeLimit
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, tenant: cut }
+            exp_annotations:
+              summary: "A size limit has cut the history of tenant cut to 10d 0h 0m 0s, less than half of its retention period."
+              runbook: docs/runbook.md#herringbonehistorycutbysizelimit
 
   - name: HerringboneFlushesFail
     interval: 1m

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,6 +36,11 @@ type Options struct {
 	Elect election.ElectFunc
 	// CheckSpace returns an error while there is no disk space for old samples, or for any.
 	CheckSpace func(backfill bool) error
+	// MayImport returns an error while a size limit has no room for a tenant's imports.
+	MayImport func(context.Context, series.Tenant) error
+	// AgeBounds returns the retention period that applies to writes instead of the configured one, and the earliest time that
+	// the size limits have room for.
+	AgeBounds func(t series.Tenant, configured time.Duration) (period time.Duration, oldest int64)
 	// Forward receives the samples that were stored. It must not keep or modify the batch.
 	Forward    func(series.Tenant, *series.Batch)
 	Registerer prometheus.Registerer
@@ -80,6 +86,11 @@ func New(o Options) *Pipeline {
 	}
 	if o.Now == nil {
 		o.Now = time.Now
+	}
+	if o.AgeBounds == nil {
+		o.AgeBounds = func(_ series.Tenant, configured time.Duration) (time.Duration, int64) {
+			return configured, math.MinInt64
+		}
 	}
 	if o.Limits == nil {
 		none := &limits.Limits{}
@@ -196,7 +207,7 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 	if err := w.checkFilter(); err != nil {
 		return err
 	}
-	if err := w.checkTimes(p.opts.Now()); err != nil {
+	if err := p.checkTimes(w); err != nil {
 		return err
 	}
 	if origin == series.OriginLive && p.opts.CheckSpace != nil {
@@ -305,13 +316,18 @@ func allBefore(b *series.Batch, t int64) bool {
 		!slices.ContainsFunc(b.Histograms, func(h series.Histogram) bool { return h.T >= t })
 }
 
-// MayBackfill returns an error while old samples are paused. Write applies it only to live batches. Importers call it before each
-// part of their input, so that they hold nothing while they wait.
-func (p *Pipeline) MayBackfill() error {
-	if p.opts.CheckSpace == nil {
+// MayImport returns an error while there is no space for a tenant's imports. Importers call it before each part of their input,
+// so that they hold nothing while they wait.
+func (p *Pipeline) MayImport(ctx context.Context, t series.Tenant) error {
+	if p.opts.CheckSpace != nil {
+		if err := p.opts.CheckSpace(true); err != nil {
+			return err
+		}
+	}
+	if p.opts.MayImport == nil {
 		return nil
 	}
-	return p.opts.CheckSpace(true)
+	return p.opts.MayImport(ctx, t)
 }
 
 // Overloaded reports that a write was turned away before it reached the pipeline. It may have come from an elected
@@ -322,15 +338,18 @@ func (p *Pipeline) Overloaded(t series.Tenant, origin series.Origin) {
 	}
 }
 
-// checkTimes rejects samples that are older than the tenant's retention or have a timestamp that cannot be stored.
-func (w *pendingWrite) checkTimes(now time.Time) error {
-	oldest := int64(-series.MaxStoredTime)
+// checkTimes rejects samples that are older than the tenant retains, or have a timestamp that cannot be stored.
+func (p *Pipeline) checkTimes(w *pendingWrite) error {
 	var retention time.Duration
 	if w.settings.Retention != nil {
-		if retention = w.settings.Retention(w.Tenant); retention > 0 {
-			oldest = now.Add(-retention).UnixMilli()
-		}
+		retention = w.settings.Retention(w.Tenant)
 	}
+	retention, oldestBySize := p.opts.AgeBounds(w.Tenant, retention)
+	oldestByAge := int64(-series.MaxStoredTime)
+	if retention > 0 {
+		oldestByAge = p.opts.Now().Add(-retention).UnixMilli()
+	}
+	oldest := max(oldestByAge, oldestBySize)
 	if timesWithin(w.batch, oldest) {
 		return nil
 	}
@@ -346,7 +365,11 @@ func (w *pendingWrite) checkTimes(now time.Time) error {
 			})
 		case it.t < oldest && it.kind != kindExemplar:
 			return w.reject(e, series.ReasonTooOld, 1, func() string {
-				return fmt.Sprintf("%s: sample at %s is older than the retention period of %v", Describe(e.Key), time.UnixMilli(it.t).UTC().Format(time.RFC3339), model.Duration(retention))
+				at := func(t int64) string { return time.UnixMilli(t).UTC().Format(time.RFC3339) }
+				if it.t >= oldestByAge {
+					return fmt.Sprintf("%s: sample at %s is older than the size limit has room for, which is back to %s", Describe(e.Key), at(it.t), at(oldest))
+				}
+				return fmt.Sprintf("%s: sample at %s is older than the retention period of %v", Describe(e.Key), at(it.t), model.Duration(retention))
 			})
 		}
 		return kept

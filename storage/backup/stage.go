@@ -164,6 +164,11 @@ func (st *stage) run(ctx context.Context, pick func(*manifest.Snapshot) map[stri
 	if err := detach(ctx, c); err != nil {
 		return err
 	}
+	if c.Snapshot().RetentionState() != "" { // A change that was waiting must neither hide restored samples nor be overdue.
+		if _, err := c.Commit(ctx, manifest.Edit{Token: "retention/" + rand.Text(), RetentionState: new(string)}); err != nil {
+			return err
+		}
+	}
 	files := st.export.Files
 	if pick != nil {
 		picked := pick(c.Snapshot())

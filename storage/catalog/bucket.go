@@ -36,6 +36,17 @@ func writeBucketProperty(ctx context.Context, t *transaction, name, value string
 	return err
 }
 
+// retentionStateProperty holds Snapshot.RetentionState. Only commits change it, so that other nodes notice.
+const retentionStateProperty = "retention-state"
+
+func (w *edition) retentionState(ctx context.Context, t *transaction) error {
+	if w.edit.RetentionState == nil {
+		return nil
+	}
+	w.Change.RetentionState = w.edit.RetentionState
+	return writeBucketProperty(ctx, t, retentionStateProperty, *w.edit.RetentionState)
+}
+
 // BackupProperties is the prefix of the bucket properties that record the progress of backups.
 const BackupProperties = "backup/"
 

@@ -167,7 +167,7 @@ func (w *edition) write(ctx context.Context, t *transaction) error {
 	}
 	w.Change = Change{Version: w.version(st), Flushed: w.edit.WAL != nil}
 	steps := []func(context.Context, *transaction) error{
-		w.checkBase, w.checkDeleteOrder, w.planErasure, w.needs, w.remove, w.alone, w.add, w.tables, w.register, w.tombstones, w.usage, w.erase, w.recordFlush, w.position, w.token,
+		w.checkBase, w.checkDeleteOrder, w.planErasure, w.needs, w.remove, w.alone, w.add, w.tables, w.register, w.tombstones, w.usage, w.erase, w.retentionState, w.recordFlush, w.position, w.token,
 	}
 	for _, step := range steps {
 		if err := step(ctx, t); err != nil {
@@ -309,7 +309,7 @@ func live(ctx context.Context, t *transaction, ids []string) ([]*fileRow, error)
 }
 
 // alone refuses an edit if somebody else has added aggregates, since it was
-// planned, where it adds some or changes their samples. It runs after the removals.
+// planned, where it adds some. It runs after the removals.
 func (w *edition) alone(ctx context.Context, t *transaction) error {
 	if w.edit.Base <= 0 || w.edit.Rewrite {
 		return nil
@@ -320,18 +320,11 @@ func (w *edition) alone(ctx context.Context, t *transaction) error {
 			files = append(files, f)
 		}
 	}
-	if w.edit.ChangesSamples {
-		files = w.Change.Remove
-	}
 	for _, f := range files {
-		kind := string(f.Kind)
-		if f.Kind == manifest.Samples {
-			kind = manifest.AggregatesPrefix + "%"
-		}
 		var id string
 		err := t.QueryRow(ctx, `SELECT id FROM files WHERE changed > ? AND deleted_at = 0
-			AND tenant = ? AND kind LIKE ? AND partition_key = ? AND day < ? AND day + days > ? LIMIT 1`,
-			w.edit.Base, string(f.Tenant), kind, f.Partition, f.Day+int64(f.Days), f.Day).Scan(&id)
+			AND tenant = ? AND kind = ? AND partition_key = ? AND day < ? AND day + days > ? LIMIT 1`,
+			w.edit.Base, string(f.Tenant), string(f.Kind), f.Partition, f.Day+int64(f.Days), f.Day).Scan(&id)
 		switch {
 		case errors.Is(err, sql.ErrNoRows):
 		case err != nil:

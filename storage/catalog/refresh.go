@@ -101,6 +101,11 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) 
 		if ch.Facts, err = tableEdits(ctx, t, s.Version()); err != nil {
 			return nil, err
 		}
+		retention, err := readBucketProperty(ctx, t, retentionStateProperty)
+		if err != nil {
+			return nil, err
+		}
+		ch.RetentionState = &retention
 	}
 	ch.Complete = tables.Complete
 	if ch.Logs, err = clusterPositions(ctx, t); err != nil {

@@ -39,8 +39,6 @@ type Edit struct {
 	Base int64
 	// Rewrite means that the added files contain only rows of the removed ones, so they do not conflict with later aggregates.
 	Rewrite bool
-	// ChangesSamples makes the edit conflict with later aggregates of any resolution, in the partitions and days of the removed files.
-	ChangesSamples bool
 	// Least, if not 0, is the least number that the commit may get.
 	Least int64
 	// Tables is what the added files hold, by table. It is added to what is known
@@ -68,6 +66,8 @@ type Edit struct {
 	Recoveries *int64
 	// Register, if not nil, adds label fields.
 	Register *Registration
+	// RetentionState, if not nil, replaces that of the snapshot. It is a JSON object with the WaitingCutoffs in "hidden", or empty.
+	RetentionState *string
 	// Erase, if not nil, is all that the edit does.
 	Erase *Erasure
 	// Layout, if not nil, is stored with the position of ShardsLog. Catalog.SetLayout sets both.
@@ -194,7 +194,13 @@ func (s *Snapshot) Apply(ch Change) *Snapshot {
 	}
 	next.tablesState.Complete = next.tablesState.Complete || ch.Complete
 	next.layTombstones(ch.Tombstones, ch.Version)
-	next.history = s.history.after(s.version, &ch)
+	next.retention = s.retention
+	var waitingChanged []alteration
+	if ch.RetentionState != nil && *ch.RetentionState != s.retention.text {
+		next.retention = parseRetentionState(*ch.RetentionState)
+		waitingChanged = next.retention.changesSince(s.retention, ch.Version)
+	}
+	next.history = s.history.after(s.version, &ch, waitingChanged)
 	edits := map[fileSetKey]map[partKey]*partEdit{}
 	for _, f := range ch.Add {
 		e := editOf(edits, f)
@@ -285,6 +291,8 @@ type Change struct {
 	Facts       []TableEdit
 	Complete    bool         // Tables became complete.
 	Tombstones  []*Tombstone // As they are now: added, with more purged, or lifted. In this order.
+
+	RetentionState *string // nil: unchanged.
 }
 
 // Flush identifies the writes that one flush has stored. A segment number cannot do that, because the copies of a segment

@@ -32,6 +32,9 @@ type Snapshot struct {
 	tombstones      map[series.Tenant][]*Tombstone // Live ones, by Seq.
 	tombstonesState TombstonesState
 
+	retention         retentionState
+	hiddenFromQueries map[series.Tenant][]*Tombstone // Set only by ForQueries.
+
 	fields      map[series.Tenant]Fields
 	fieldsState FieldsState
 
@@ -293,12 +296,11 @@ type alteration struct {
 // mostAlterations bounds the history: of older commits, nothing is known any more.
 const mostAlterations = 1000
 
-// after returns the history with ch in it, which came after the version before.
-func (h history) after(before int64, ch *Change) history {
+// after returns the history with ch in it, which came after the version before, and with what it changed of waiting cutoffs.
+func (h history) after(before int64, ch *Change, news []alteration) history {
 	if ch.Version <= h.since {
 		return h
 	}
-	var news []alteration
 	if !ch.Flushed {
 		for _, f := range ch.Add {
 			if f.Kind == Samples && f.Seq > before {

@@ -224,6 +224,11 @@ func (s *Snapshot) Mask(f *File) Mask {
 			m = append(m, t)
 		}
 	}
+	for _, t := range s.hiddenFromQueries[f.Tenant] {
+		if t.Hides(f) {
+			m = append(m, t)
+		}
+	}
 	return m
 }
 

@@ -1,13 +1,14 @@
 import { useState } from 'react';
 import { send } from '../api/client';
 
-/** ActionButton posts once and says how it went. */
-export function ActionButton({ path, name }: { path: string; name: string }) {
+/** ActionButton posts once and says how it went. With a question, it asks for confirmation first. */
+export function ActionButton({ path, name, params = {}, question }: { path: string; name: string; params?: Record<string, string>; question?: string }) {
   const [state, setState] = useState<'ready' | 'running' | 'done' | Error>('ready');
   const act = async () => {
+    if (question && !window.confirm(question)) return;
     setState('running');
     try {
-      await send(path, {}, { method: 'POST' });
+      await send(path, params, { method: 'POST' });
       setState('done');
     } catch (e) {
       setState(e as Error);

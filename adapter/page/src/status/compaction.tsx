@@ -7,7 +7,7 @@ import { type Column, DataGrid } from '../parts/grid';
 import { Empty, Failure, Loading } from '../parts/state';
 import { Time } from '../parts/time';
 import { Figure } from '../query/plan';
-import { type CompactorStatus, type Job, type SizeLimit, compactorStatus } from './compactor';
+import { type CompactorStatus, type Job, type PendingChange, type SizeLimit, compactorStatus } from './compactor';
 
 const refresh = 5000;
 
@@ -19,6 +19,9 @@ export function Compaction() {
   if (!asked.data) return <Loading />;
   const s = asked.data;
   const jobs = [...s.running, ...s.recent];
+  const pending = s.pending_changes ?? [];
+  const oldest = new Map(s.history?.map((h) => [h.tenant, h.oldest]));
+  const inForce = s.retention.map((r) => ({ ...r, oldest: oldest.get(r.tenant) }));
   return (
     <>
       <section className="panel">
@@ -31,6 +34,13 @@ export function Compaction() {
         </dl>
         <Maintenance />
       </section>
+      {pending.length > 0 && (
+        <section className="panel">
+          <h2>Pending retention changes</h2>
+          <p>No data has been deleted yet. To undo a change, restore the previous settings. Queries already follow a waiting change.</p>
+          <DataGrid label="Pending retention changes" columns={pendingChanges} rows={pending} />
+        </section>
+      )}
       {s.quarantined.length > 0 && (
         <section className="note bad">
           <h2>Corrupt or missing files</h2>
@@ -46,8 +56,8 @@ export function Compaction() {
         {jobs.length === 0 ? <Empty>No compaction jobs have run since the node started.</Empty> : <DataGrid label="Jobs" columns={jobColumns} rows={jobs} />}
       </section>
       <section className="panel">
-        <h2>Retention</h2>
-        {s.retention.length === 0 ? <Empty>No files yet.</Empty> : <DataGrid label="Retention" columns={retention} rows={s.retention} />}
+        <h2>Retention in force</h2>
+        {s.retention.length === 0 ? <Empty>No files yet.</Empty> : <DataGrid label="Retention" columns={retention} rows={inForce} />}
       </section>
       {!!s.size_limits?.length && (
         <section className="panel">
@@ -61,10 +71,12 @@ export function Compaction() {
 
 const steps = [['-/flush', 'Flush memory'], ['-/compact', 'Compact'], ['-/expire', 'Apply retention'], ['-/collect', 'Run garbage collection']] as const;
 
+const questions: Record<string, string> = { '-/expire': 'Apply retention now? Waiting changes apply too, and can no longer be undone.' };
+
 /** Maintenance does now what the node does in its own time. */
 function Maintenance() {
   if (!mayAdminister(useSession())) return null;
-  return <div className="actions">{steps.map(([path, name]) => <ActionButton key={path} path={path} name={name} />)}</div>;
+  return <div className="actions">{steps.map(([path, name]) => <ActionButton key={path} path={path} name={name} question={questions[path]} />)}</div>;
 }
 
 const levels: Column<CompactorStatus['levels'][number]>[] = [
@@ -98,12 +110,30 @@ const jobColumns: Column<Job>[] = [
   { name: 'Reason', cell: (j) => <span title={j.why}>{j.error ? `${j.why}: ${j.error}` : j.why}</span> },
 ];
 
-const retention: Column<CompactorStatus['retention'][number]>[] = [
+const retention: Column<CompactorStatus['retention'][number] & { oldest?: string | null }>[] = [
   { name: 'Tenant', cell: (r) => r.tenant },
   { name: 'Rule', cell: (r) => <code>{r.rule}</code> },
   { name: 'Retention period', cell: (r) => r.keep },
   { name: 'Cutoff', cell: (r) => r.cutoff && <Time at={r.cutoff} /> },
   { name: 'Marked as deleted up to', cell: (r) => r.hidden_until && <Time at={r.hidden_until} /> },
+  { name: "Tenant's oldest data", cell: (r) => r.oldest && <Time at={r.oldest} /> },
+];
+
+function Confirm({ change }: { change: PendingChange }) {
+  if (!mayAdminister(useSession())) return <code>{change.confirm}</code>;
+  const question = `Apply change ${change.id} now, for all tenants that it lists? The samples that it expires are deleted permanently.`;
+  return <ActionButton key={change.id} path="-/expire" params={{ change: change.id }} name="Confirm" question={question} />;
+}
+
+const pendingChanges: Column<PendingChange>[] = [
+  { name: 'ID', cell: (c) => <code>{c.id}</code> },
+  { name: 'Tenant', cell: (c) => c.tenant || 'All tenants' },
+  { name: 'State', cell: (c) => c.state },
+  { name: 'From', cell: (c) => c.from },
+  { name: 'To', cell: (c) => c.to },
+  { name: 'Expires', cell: (c) => <span title="Selective rules and downsampling are not counted.">{short(c.bytes, 'bytes', 3)} ({Math.round(100 * c.share)}%)</span> },
+  { name: 'Applies', cell: (c) => (c.applies_at ? <Time at={c.applies_at} /> : 'When confirmed') },
+  { name: 'Apply now', cell: (c) => <Confirm change={c} /> },
 ];
 
 const sizeLimits: Column<SizeLimit>[] = [
@@ -111,4 +141,5 @@ const sizeLimits: Column<SizeLimit>[] = [
   { name: 'Limit', cell: (r) => short(r.limit_bytes, 'bytes', 3) },
   { name: 'Used', cell: (r) => short(r.used_bytes, 'bytes', 3) },
   { name: 'Awaiting deletion', cell: (r) => short(r.garbage_bytes, 'bytes', 3) },
+  { name: 'Enforced', cell: (r) => (r.waits_until ? <>From <Time at={r.waits_until} /></> : 'Now') },
 ];

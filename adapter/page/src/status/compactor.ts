@@ -48,6 +48,8 @@ export interface CompactorStatus {
   recent: Job[];
   size_limits?: SizeLimit[];
   retention: { tenant: string; rule: string; keep: string; cutoff: string | null; hidden_until: string | null }[];
+  pending_changes?: PendingChange[];
+  history?: { tenant: string; oldest: string | null }[];
   tombstones: Receipt[];
   quarantined: { name: string; what: string; found: string }[];
   last_success: Record<string, string>;
@@ -62,4 +64,18 @@ export interface SizeLimit {
   limit_bytes: number;
   used_bytes: number;
   garbage_bytes: number;
+  waits_until?: string;
+}
+
+/** PendingChange is a retention change of a tenant, or of the store's limit if tenant is empty. One edit has one ID. */
+export interface PendingChange {
+  id: string;
+  tenant: string;
+  state: 'waiting' | 'held';
+  from: string;
+  to: string;
+  bytes: number;
+  share: number;
+  applies_at: string | null;
+  confirm: string;
 }

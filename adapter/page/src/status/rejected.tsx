@@ -10,7 +10,7 @@ const metric = 'herringbone_remote_write_rejected_samples_total';
 const refresh = 15_000;
 
 const causes: Record<string, string> = {
-  older_than_retention: 'Backfill beyond the retention period, or an incorrect clock',
+  older_than_retention: 'Backfill beyond the retention period or size limit, or an incorrect clock',
   too_far_in_future: 'Incorrect client clock, or timestamps in the wrong unit',
   invalid_time: 'Timestamps in the wrong unit',
   invalid_labels: 'Invalid or duplicate labels, or no metric name',

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"github.com/alecthomas/kingpin/v2"
+
+	"herringbone/compactor"
+	"herringbone/internal/human"
+)
+
+// retentionCommands are the subcommands of herringbone retention.
+type retentionCommands struct {
+	commands map[string]func(context.Context, io.Writer) error // By their full names.
+
+	connection connection
+	format     string
+	id         string
+}
+
+func (c *retentionCommands) register(app *kingpin.Application) {
+	retention := app.Command("retention", "Show the retention settings in force, and confirm changes. Connects to a node with the compact role.")
+	status := retention.Command("status", "Show the periods and size limits in force, each tenant's oldest data, and the pending changes.")
+	status.Flag("format", "Output format: table or json.").Default("table").EnumVar(&c.format, "table", "json")
+	confirm := retention.Command("confirm", "Apply one pending change now. The samples that it expires are deleted permanently. Requires the admin API.")
+	confirm.Arg("id", "ID of the change, as shown by herringbone retention status.").Required().StringVar(&c.id)
+	c.connection.register(status)
+	c.connection.register(confirm)
+	c.commands = map[string]func(context.Context, io.Writer) error{status.FullCommand(): c.status, confirm.FullCommand(): c.confirm}
+}
+
+// retentionStatus is the part of compactor.Status that is about retention.
+type retentionStatus struct {
+	Retention  []compactor.RetentionRecord `json:"retention"`
+	SizeLimits []compactor.SizeRecord      `json:"size_limits"`
+	History    []compactor.HistoryRecord   `json:"history"`
+	Pending    []compactor.ChangeRecord    `json:"pending_changes"`
+}
+
+func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
+	var s retentionStatus
+	if err := c.connection.call(ctx, http.MethodGet, "/api/v1/status/compactor", nil, &s); err != nil {
+		return err
+	}
+	if c.format == "json" {
+		return json.NewEncoder(out).Encode(s)
+	}
+	oldest := map[string]*time.Time{}
+	for _, h := range s.History {
+		oldest[h.Tenant] = h.Oldest
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "TENANT\tRULE\tPERIOD\tCUTOFF\tOLDEST DATA")
+	for _, r := range s.Retention {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", r.Tenant, r.Rule, r.Keep, optionalTime(r.Cutoff), optionalTime(oldest[r.Tenant]))
+	}
+	for _, l := range s.SizeLimits {
+		fmt.Fprintf(w, "\nSize limit of %s: %s, of which %s is used.\n", tenantOrStore(l.Tenant), human.Bytes(l.LimitBytes), human.Bytes(l.UsedBytes))
+		if l.WaitsUntil != nil {
+			fmt.Fprintf(w, "  After an upgrade or restore, it expires nothing until %s.\n", optionalTime(l.WaitsUntil))
+		}
+	}
+	if len(s.Pending) == 0 {
+		fmt.Fprintln(w, "\nNo changes are pending.")
+	}
+	for _, p := range s.Pending {
+		applies := "when you confirm it"
+		if p.AppliesAt != nil {
+			applies = optionalTime(p.AppliesAt) + ", unless you undo it"
+		}
+		fmt.Fprintf(w, "\nChange %s of %s is %s.\n  From:\t%s\n  To:\t%s\n", p.ID, tenantOrStore(p.Tenant), p.State, p.From, p.To)
+		fmt.Fprintf(w, "  Expires:\tabout %s (%.0f%%), not counting selective rules and downsampling\n", human.Bytes(p.Bytes), 100*p.Share)
+		fmt.Fprintf(w, "  Applies:\t%s\n  To apply now:\t%s\n", applies, p.Confirm)
+	}
+	return w.Flush()
+}
+
+func (c *retentionCommands) confirm(ctx context.Context, out io.Writer) error {
+	var s retentionStatus
+	if err := c.connection.call(ctx, http.MethodGet, "/api/v1/status/compactor", nil, &s); err != nil {
+		return err
+	}
+	// Older nodes would ignore the parameter and report success.
+	if !slices.ContainsFunc(s.Pending, func(p compactor.ChangeRecord) bool { return p.ID == c.id }) {
+		return fmt.Errorf("no pending change has the ID %q; see herringbone retention status", c.id)
+	}
+	if err := c.connection.call(ctx, http.MethodPost, "/-/expire?change="+url.QueryEscape(c.id), nil, nil); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(out, "Applied change %s. Garbage collection frees the space after collection.grace.\n", c.id)
+	return err
+}
+
+func optionalTime(t *time.Time) string {
+	if t == nil {
+		return "-"
+	}
+	return calendar(*t)
+}
+
+func tenantOrStore(tenant string) string {
+	if tenant == "" {
+		return "the store"
+	}
+	return "tenant " + tenant
+}

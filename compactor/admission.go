@@ -1,0 +1,169 @@
+package compactor
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"herringbone/compactor/plan"
+	"herringbone/internal/human"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// Admission applies retention to writes. It needs only the catalog, so it works on nodes that do not compact. It is safe for
+// concurrent use.
+type Admission struct {
+	opts Options // Only Catalog, Now, Levels.Lateness and Collect are used.
+
+	view     atomic.Pointer[admissionView]
+	building sync.Mutex // Held while a view is built.
+
+	importing sync.Mutex // Guards pauses.
+	pauses    map[series.Tenant]importPause
+}
+
+// NewAdmission returns the admission for the catalog in o.
+func NewAdmission(o Options) *Admission {
+	return &Admission{opts: o, pauses: map[series.Tenant]importPause{}}
+}
+
+// admissionView is what writes need to know about one snapshot. It is never modified.
+type admissionView struct {
+	snapshot *manifest.Snapshot
+	longest  map[series.Tenant]time.Duration // The longest accepted period of the tenants with a pending change; 0 is forever.
+	limits   map[series.Tenant]limitUsage
+}
+
+type limitUsage struct {
+	limit, retained int64
+	oldestAllowed   int64
+}
+
+// current returns the view of the latest snapshot, or nil if there are no limits and no pending changes.
+func (a *Admission) current() *admissionView {
+	s := a.opts.Catalog.Snapshot()
+	if s.RetentionState() == "" {
+		return nil
+	}
+	if v := a.view.Load(); v != nil && v.snapshot == s {
+		return v
+	}
+	a.building.Lock()
+	defer a.building.Unlock()
+	s = a.opts.Catalog.Snapshot()
+	v := a.view.Load()
+	if v == nil || v.snapshot != s {
+		v = a.newView(s)
+		a.view.Store(v)
+	}
+	return v
+}
+
+func (a *Admission) newView(s *manifest.Snapshot) *admissionView {
+	v := &admissionView{snapshot: s, longest: map[series.Tenant]time.Duration{}, limits: map[series.Tenant]limitUsage{}}
+	state, _ := retentionStateOf(s) // Retention runs report the error.
+	for t, c := range state.Changes {
+		v.longest[t] = c.From.Periods.policy(nil).Longest(t)
+	}
+	for scope, l := range state.Limits {
+		extents := extentsOf(s, scope)
+		u := limitUsage{limit: l.Bytes, retained: extents.retained(), oldestAllowed: math.MinInt64}
+		switch {
+		case l.Cutoff != noCutoff:
+			u.oldestAllowed = l.Cutoff + 1
+		case u.retained > percentOf(l.Bytes, fullPercent):
+			u.oldestAllowed = min(extents.oldest(), a.opts.now().Add(-a.opts.Levels.Lateness).UnixMilli())
+		}
+		v.limits[scope] = u
+	}
+	return v
+}
+
+// Bounds returns how old a tenant's samples may be. period is the configured maximum age, or the accepted one if that is longer
+// while a change is pending; 0 is any. oldest is the earliest time that the size limits have room for, or math.MinInt64.
+func (a *Admission) Bounds(t series.Tenant, configured time.Duration) (period time.Duration, oldest int64) {
+	period, oldest = configured, math.MinInt64
+	v := a.current()
+	if v == nil {
+		return period, oldest
+	}
+	if accepted, pending := v.longest[t]; pending {
+		period = larger(period, accepted)
+	}
+	for _, scope := range [...]series.Tenant{t, WholeStore} {
+		if u, limited := v.limits[scope]; limited {
+			oldest = max(oldest, u.oldestAllowed)
+		}
+	}
+	return period, oldest
+}
+
+// minImportPatience is longer than the pause between the retries of an import.
+const minImportPatience = time.Minute
+
+// importPause is a period in which imports wait for space in a scope.
+type importPause struct {
+	retained, garbage int64
+	checked           time.Time
+	progressed        time.Time // When the pause began, or either size last fell.
+}
+
+// MayImport returns an error while a size limit has no room for a tenant's imports. It wraps series.ErrBackfillPaused while
+// compaction and garbage collection are making room, and series.ErrInvalid once they have freed nothing for two grace periods.
+func (a *Admission) MayImport(ctx context.Context, t series.Tenant) error {
+	v := a.current()
+	if v == nil || v.limits[t].limit+v.limits[WholeStore].limit == 0 {
+		return nil
+	}
+	garbage, err := garbageBytes(ctx, a.opts.Catalog, a.opts.now())
+	if err != nil {
+		return nil // Writes continue while the catalog is unavailable.
+	}
+	for _, scope := range [...]series.Tenant{t, WholeStore} {
+		if u, limited := v.limits[scope]; limited {
+			if err := a.checkRoom(v.snapshot, scope, u, garbage[scope]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (a *Admission) checkRoom(s *manifest.Snapshot, scope series.Tenant, u limitUsage, garbage int64) error {
+	a.importing.Lock()
+	defer a.importing.Unlock()
+	if u.retained+garbage <= percentOf(u.limit, importPercent) {
+		delete(a.pauses, scope)
+		return nil
+	}
+	now, p, patience := a.opts.now(), a.pauses[scope], max(2*a.garbageLifetime(s, scope), minImportPatience)
+	isNew := now.Sub(p.checked) > patience
+	if isNew || u.retained < p.retained || garbage < p.garbage {
+		p.progressed = now
+	}
+	p.retained, p.garbage, p.checked = u.retained, garbage, now
+	a.pauses[scope] = p
+	full := fmt.Sprintf("%s uses more than %d%% of its size limit", scopeName(scope), importPercent)
+	if scope != WholeStore { // The store's size is not for tenants to know.
+		full += " of " + human.Bytes(u.limit)
+	}
+	if now.Sub(p.progressed) > patience {
+		return series.Errorf(series.ErrInvalid, "cannot import: %s, and no space has been freed since %s; raise the limit or delete data", full, p.progressed.UTC().Format(time.RFC3339))
+	}
+	return fmt.Errorf("%w while %s; compaction and garbage collection are freeing space", series.ErrBackfillPaused, full)
+}
+
+// garbageLifetime returns how long the removed files of a scope may stay.
+func (a *Admission) garbageLifetime(s *manifest.Snapshot, scope series.Tenant) time.Duration {
+	for _, t := range tenantsOf(s, scope) {
+		if slices.ContainsFunc(plan.FilesOf(s, t), s.IcebergReady) {
+			return max(a.opts.Collect.Grace, a.opts.Collect.IcebergHold)
+		}
+	}
+	return a.opts.Collect.Grace
+}

@@ -1,0 +1,142 @@
+package compactor
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// This file decides what becomes of new settings. It does no I/O.
+//
+// Every scope has accepted settings, which govern its files, and at most one pending change:
+//
+//	New settings                                State      Queries     Files
+//	provably keep as much, or there is no data  accepted   follow      follow
+//	expire up to max_share                      waiting    follow      unchanged until the delay ends
+//	expire more                                 held       unchanged   unchanged
+//
+// The share is rough on purpose. It only decides whether somebody must confirm. What protects the data is the delay, during which
+// undoing the change restores everything, so a better estimate would prevent no loss.
+
+type changeState string
+
+const (
+	stateAccepted changeState = "accepted"
+	stateWaiting  changeState = "waiting"
+	stateHeld     changeState = "held"
+)
+
+// change is the pending change of one scope. The scopes that one edit changes have the same ID.
+type change struct {
+	ID    string      `json:"id"`
+	State changeState `json:"state"`
+	From  settings    `json:"from"` // The accepted settings.
+	To    settings    `json:"to"`
+	// Share and Bytes are what the change would have expired when it was first seen.
+	Share float64 `json:"share"`
+	Bytes int64   `json:"bytes"`
+	// Provisional means that some samples may not have been counted. Each run then classifies the change again.
+	Provisional bool `json:"provisional,omitempty"`
+	// Since and Deadline are the start and the end of the wait, in milliseconds. A held change has neither.
+	Since    int64 `json:"since,omitempty"`
+	Deadline int64 `json:"deadline,omitempty"`
+}
+
+// storedData is what the catalog tells about the samples of a scope.
+type storedData struct {
+	extents extents
+	// incomplete means that a flush has failed, so there may be samples that are in no file.
+	incomplete bool
+	now        time.Time
+	lateness   time.Duration
+}
+
+// cutoff returns the time up to which some settings expire all series.
+func (d storedData) cutoff(s settings) int64 {
+	return max(s.Periods.cutoff(d.now), d.sizeCutoff(s.Size, retainedPercent))
+}
+
+// sizeCutoff returns the earliest time after which the data fits in a percentage of a limit. It stays behind the present by the
+// lateness, so that a limit never expires or rejects live samples.
+func (d storedData) sizeCutoff(limit, percent int64) int64 {
+	if limit == 0 {
+		return math.MinInt64
+	}
+	return min(d.extents.cutoff(percentOf(limit, percent)), d.now.Add(-d.lateness).UnixMilli())
+}
+
+// withSafeParts returns the accepted settings with each part of next that provably keeps as much.
+func withSafeParts(accepted, next settings) settings {
+	if next.Periods.covers(accepted.Periods) {
+		accepted.Periods = next.Periods
+	}
+	if !next.Rules.dropsSamples() {
+		accepted.Rules = next.Rules
+	}
+	accepted.Size = larger(accepted.Size, next.Size)
+	return accepted
+}
+
+// classify returns the change from the accepted settings to the next ones, without an ID or a deadline.
+func classify(accepted, next settings, data storedData, maxShare float64) change {
+	c := change{From: withSafeParts(accepted, next), To: next, Provisional: data.incomplete}
+	noData := len(data.extents) == 0 && !data.incomplete
+	if c.From.equal(next) || noData {
+		c.State = stateAccepted
+		return c
+	}
+	kept := data.extents.bytesAfter(data.cutoff(c.From))
+	c.Bytes = max(kept-data.extents.bytesAfter(data.cutoff(next)), 0)
+	c.Share = float64(c.Bytes) / float64(max(kept, 1))
+	c.State = stateWaiting
+	if c.Share > maxShare {
+		c.State = stateHeld
+	}
+	return c
+}
+
+// changeID names the edit that gave some scopes new settings.
+func changeID(changes map[series.Tenant]change) string {
+	var lines []string
+	for scope, c := range changes {
+		lines = append(lines, fmt.Sprintf("%q %s", scope, c.To.key()))
+	}
+	slices.Sort(lines)
+	return shortHash(strings.Join(lines, "\n"))
+}
+
+// scheduled returns a pending change with its state and deadline under the current options. A held change starts to wait once
+// maxShare allows it. A waiting one is never held again.
+func (c change) scheduled(now time.Time, delay time.Duration, maxShare float64) change {
+	if c.State == stateHeld && c.Share > maxShare {
+		return c
+	}
+	c.State = stateWaiting
+	if c.Since == 0 {
+		c.Since = now.UnixMilli()
+	}
+	c.Deadline = c.Since + delay.Milliseconds()
+	return c
+}
+
+// approval is what an administrator has asked a retention run to apply.
+type approval struct {
+	id       string // This change, whether it is waiting or held.
+	endWaits bool   // All waiting changes.
+	all      bool   // All changes.
+}
+
+// applies reports whether a pending change is to be applied now.
+func (c change) applies(now time.Time, by approval) bool {
+	if by.all || by.id == c.ID {
+		return true
+	}
+	return c.State == stateWaiting && !c.Provisional && (by.endWaits || now.UnixMilli() >= c.Deadline)
+}
+
+// pausesExpiry reports whether the accepted periods must not be applied, because the new ones may keep what they expire.
+func (c change) pausesExpiry() bool { return !c.From.Periods.covers(c.To.Periods) }

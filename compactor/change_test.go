@@ -1,0 +1,321 @@
+package compactor
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"herringbone/compactor/compacttest"
+	"herringbone/compactor/plan"
+	"herringbone/storage/bucket"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+func TestClassify(t *testing.T) {
+	y := newTestNode(t, nil)
+	y.now = y.now.Truncate(plan.WholeDay)
+	y.addDays("default", 100) // 10,000 bytes.
+	keep := func(days time.Duration, rules ...period) settings {
+		return settings{Periods: append(rules, period{Keep: days * plan.WholeDay})}
+	}
+	rule := func(name string, days time.Duration) period {
+		return period{Match: compacttest.Selector(t, "__name__", name), Keep: days * plan.WholeDay}
+	}
+	drops, keeps := settings{Rules: ruleList{{Resolution: 60_000}}}, settings{Rules: ruleList{{Resolution: 60_000, KeepSamples: true}}}
+	for name, c := range map[string]struct {
+		from, to settings
+		state    changeState
+		bytes    int64
+	}{
+		"a longer period":                        {keep(40), keep(400), stateAccepted, 0},
+		"no period":                              {keep(40), keep(0), stateAccepted, 0},
+		"a shorter period that expires nothing":  {keep(400), keep(200), stateWaiting, 0},
+		"a shorter period at the threshold":      {keep(400), keep(50), stateWaiting, 5000},
+		"a shorter period above the threshold":   {keep(400), keep(4), stateHeld, 9600},
+		"the share is of what is retained":       {keep(20), keep(9), stateHeld, 1100},
+		"a shorter selective rule":               {keep(400), keep(400, rule("debug_.*", 1)), stateWaiting, 0},
+		"a longer selective rule":                {keep(40), keep(40, rule("audit", 400)), stateAccepted, 0},
+		"a longer selective rule is removed":     {keep(40, rule("audit", 400)), keep(40), stateWaiting, 0},
+		"a shorter selective rule is removed":    {keep(40, rule("debug", 4)), keep(40), stateAccepted, 0},
+		"a rule for all series":                  {keep(400), keep(400, rule(".+", 4)), stateHeld, 9600},
+		"a rule for all series hides the period": {keep(400, rule(".+", 90)), keep(4, rule(".+", 90)), stateWaiting, 0},
+		"a higher limit":                         {settings{Size: 100}, settings{Size: 200}, stateAccepted, 0},
+		"a first limit":                          {settings{}, settings{Size: 10_000}, stateWaiting, 2000},
+		"a much lower limit":                     {settings{Size: 10_000}, settings{Size: 2500}, stateHeld, 6000},
+		"a rule that drops raw samples":          {keeps, drops, stateWaiting, 0},
+		"a rule that stops dropping them":        {drops, keeps, stateAccepted, 0},
+	} {
+		data := storedData{extents: extentsOf(y.catalog.Snapshot(), "default"), now: y.now}
+		if got := classify(c.from, c.to, data, 0.5); got.State != c.state || got.Bytes != c.bytes {
+			t.Errorf("%s: %s for %d bytes, want %s for %d", name, got.State, got.Bytes, c.state, c.bytes)
+		}
+		if got := classify(c.from, c.to, storedData{now: y.now}, 0.5); got.State != stateAccepted {
+			t.Errorf("%s: %s without data", name, got.State)
+		}
+	}
+}
+
+// withPeriods restarts with the default delay, and a period in days for each tenant.
+func (y *testNode) withPeriods(days map[series.Tenant]time.Duration, change ...func(*Options)) {
+	y.rebuild(func(o *Options) {
+		o.RetentionDelay, o.TenantKeep = DefaultOptions().RetentionDelay, map[series.Tenant]time.Duration{}
+		for t, n := range days {
+			o.TenantKeep[t] = n * plan.WholeDay
+		}
+		for _, f := range change {
+			f(o)
+		}
+	})
+}
+
+// nodeWithHistory has accepted to retain forever 100 days of each tenant.
+func nodeWithHistory(t *testing.T, tenants ...series.Tenant) *testNode {
+	y := newTestNode(t, nil)
+	y.now = y.now.Truncate(plan.WholeDay)
+	y.must(y.Expire(t.Context(), y.now))
+	for _, tenant := range tenants {
+		y.addDays(tenant, 100)
+	}
+	return y
+}
+
+func (y *testNode) postExpire(query string) int {
+	w := httptest.NewRecorder()
+	y.Maintenance()["/-/expire"].ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/-/expire"+query, nil))
+	return w.Code
+}
+
+func (y *testNode) wantFiles(t series.Tenant, least, most int) {
+	y.t.Helper()
+	if n := len(plan.FilesOf(y.catalog.Snapshot(), t)); n < least || n > most {
+		y.t.Fatalf("tenant %s has %d files, want %d to %d", t, n, least, most)
+	}
+}
+
+func TestAConfirmationAppliesOnlyItsChange(t *testing.T) {
+	y := nodeWithHistory(t, "typo", "meant", "also", "small")
+	for _, days := range []map[series.Tenant]time.Duration{{"typo": 4}, {"typo": 4, "small": 90}, {"typo": 4, "small": 90, "meant": 14, "also": 14}} {
+		y.withPeriods(days)
+		if code := y.postExpire(""); code != http.StatusConflict {
+			t.Fatalf("with a held change, the status is %d", code)
+		}
+	}
+	pending := y.Status().Pending // also, meant, small and typo.
+	if len(pending) != 4 || pending[0].ID != pending[1].ID || pending[2].AppliesAt == nil || pending[3].AppliesAt != nil {
+		t.Fatalf("pending changes: %+v", pending)
+	}
+	for _, r := range y.Status().Retention {
+		if r.Keep != "forever" {
+			t.Errorf("the status shows %+v as in force", r)
+		}
+	}
+	for query, want := range map[string]int{"?change=unknown": 400, "?change=": 400, "?change=" + pending[0].ID: 204} {
+		if code := y.postExpire(query); code != want {
+			t.Errorf("%s: status %d, want %d", query, code, want)
+		}
+	}
+	y.wantFiles("meant", 14, 15)
+	y.wantFiles("also", 14, 15)
+	y.wantFiles("small", 100, 100)
+	y.wantFiles("typo", 100, 100)
+	if got := y.metric("herringbone_compactor_pending_retention_changes"); got != 2 {
+		t.Errorf("%v changes are pending", got)
+	}
+}
+
+func TestGarbageCollectionDoesNotAskAgain(t *testing.T) {
+	y := nodeWithHistory(t, "default")
+	y.withPeriods(map[series.Tenant]time.Duration{"default": 4}, func(o *Options) { o.RetentionConfirmed = true })
+	y.must(y.Expire(t.Context(), y.now))
+	y.must(y.Collect(t.Context(), y.now.Add(2*time.Hour)))
+	if got := y.metric("herringbone_compactor_collected_files_total"); got < 95 {
+		t.Errorf("%v files were deleted", got)
+	}
+}
+
+func TestRaisingMaxShareStartsTheWait(t *testing.T) {
+	y := nodeWithHistory(t, "default")
+	days := map[series.Tenant]time.Duration{"default": 4}
+	y.withPeriods(days)
+	y.wantChangeRefused()
+	y.now = y.now.Add(48 * time.Hour)
+	y.wantChangeRefused()
+	y.withPeriods(days, func(o *Options) { o.MaxExpireShare = 1 })
+	y.must(y.Expire(t.Context(), y.now))
+	y.withPeriods(days)
+	y.must(y.Expire(t.Context(), y.now.Add(24*time.Hour-time.Second)))
+	y.wantFiles("default", 100, 100)
+	y.must(y.Expire(t.Context(), y.now.Add(24*time.Hour)))
+	y.wantFiles("default", 1, 2)
+}
+
+func TestAChangeConfirmedInAdvanceWaits(t *testing.T) {
+	for name, c := range map[string]struct {
+		confirmed time.Duration
+		age       time.Duration
+		held      bool
+	}{"the same settings": {4, time.Minute, false}, "other settings": {5, time.Minute, true}, "long ago": {4, 2 * time.Hour, true}} {
+		y := nodeWithHistory(t, "default")
+		y.must(ConfirmChange(t.Context(), y.catalog, "default", Options{DefaultKeep: c.confirmed * plan.WholeDay}, y.now.Add(-c.age)))
+		y.withPeriods(map[series.Tenant]time.Duration{"default": 4})
+		if err := y.Expire(t.Context(), y.now); errors.Is(err, plan.ErrRefused) != c.held {
+			t.Errorf("%s: %v", name, err)
+		}
+		y.wantFiles("default", 100, 100)
+	}
+}
+
+func TestAFailedExpiryLeavesTheChangePendingAndTheLimitsAlone(t *testing.T) {
+	y := nodeWithHistory(t, "a", "b")
+	y.rebuild(func(o *Options) {
+		o.TenantKeep, o.SizeLimits = map[series.Tenant]time.Duration{"a": 60 * plan.WholeDay}, map[series.Tenant]int64{"b": 10_000}
+	})
+	r, err := y.startRun(t.Context(), y.now, approval{})
+	y.must(err)
+	y.must(r.review(t.Context()))
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := r.applyScope(cancelled, "a"); err == nil || r.accepted["a"].Periods.String() != "forever" || len(r.pending) != 2 {
+		t.Errorf("accepted %v: %v", r.accepted, err)
+	}
+	y.must(r.applyScope(t.Context(), "b"))
+	if err := r.expireBySize(t.Context(), true); err == nil {
+		t.Error("the limit did not report that it waits")
+	}
+	y.wantFiles("b", 100, 100)
+}
+
+func TestANearlyFullDiskEndsTheWaitOfALimit(t *testing.T) {
+	y := nodeWithHistory(t, "default")
+	free := int64(5000)
+	y.withPeriods(map[series.Tenant]time.Duration{"default": 60}, func(o *Options) {
+		o.SizeLimits, o.DiskSpace = map[series.Tenant]int64{WholeStore: 10_000}, func() (int64, int64, error) { return free, 15_000, nil }
+	})
+	y.must(y.Expire(t.Context(), y.now))
+	y.wantFiles("default", 100, 100)
+	free = 1000
+	y.must(y.Expire(t.Context(), y.now))
+	y.wantFiles("default", 80, 80) // The period still waits.
+}
+
+// The record is as version 0.5.0 writes it, for a store above its limit and a refused rule.
+func TestRecordOfVersion050(t *testing.T) {
+	const record = `{"format":1,"default":[{"keep":0}],"sizes":{"":10000},` +
+		`"refusals":{"b":{"change":["1d for {i=~\"0\"}"],"limits":[0,10000],"settings":["1d for {i=~\"0\"}"],"share":0.9}},"raised":{"sizes":{"":20000}},` +
+		`"downsampling":{"a":{"accepted":[{"Tenant":"a","Matchers":[{"Type":2,"Name":"i","Value":"0"}],"Resolution":60000,"After":0,"KeepSamples":false,"KeepSamplesOf":null}],"since":5}}}`
+	y := nodeWithHistory(t, "a", "b")
+	_, err := y.catalog.UpdateBucketProperty(t.Context(), appliedProperty, func(string) string { return record })
+	y.must(err)
+	y.withPeriods(nil, func(o *Options) {
+		o.SizeLimits = map[series.Tenant]int64{WholeStore: 10_000}
+		o.Retention = []plan.RetentionRule{{Tenant: "b", Matchers: compacttest.Selector(t, "i", "0"), Keep: plan.WholeDay}}
+		o.Rules = []plan.Rule{{Tenant: "a", Matchers: compacttest.Selector(t, "i", "0"), Resolution: 60_000}}
+	})
+	for range 2 {
+		y.wantChangeRefused()
+		y.wantFiles("a", 100, 100)
+	}
+	if s := y.Status(); len(s.Pending) != 1 || s.Pending[0].Tenant != "b" || s.SizeLimits[0].WaitsUntil == nil {
+		t.Errorf("pending changes: %+v, limits: %+v", s.Pending, s.SizeLimits)
+	}
+	y.now = y.now.Add(24 * time.Hour)
+	y.wantChangeRefused()
+	y.wantFiles("a", 40, 40)
+	if text, _ := y.catalog.BucketProperty(t.Context(), appliedProperty); !strings.Contains(text, `"KeepSamplesOf":null}],"since":5}`) {
+		t.Errorf("the record is now %s", text)
+	}
+}
+
+// noBucket panics on any use.
+type noBucket struct{ bucket.Bucket }
+
+func TestRetentionReadsNoObject(t *testing.T) {
+	y := nodeWithHistory(t, "default")
+	y.addDays("default", 10)
+	y.rig.AddTombstone(math.MinInt64, math.MaxInt64, compacttest.Selector(t, "i", "0")...)
+	y.rebuild(func(o *Options) {
+		o.Bucket, o.SizeLimits = noBucket{}, map[series.Tenant]int64{WholeStore: 10_000}
+		o.Rules = []plan.Rule{{Tenant: "default", Resolution: 60_000}}
+	})
+	y.plan = plan.Make
+	y.must(y.Expire(t.Context(), y.now))
+	y.wantFiles("default", 90, 90) // Jobs are due, so it keeps 90%.
+	y.plan = func(plan.State) []plan.Job { return nil }
+	y.must(y.Expire(t.Context(), y.now))
+	y.wantFiles("default", 80, 80)
+	if got, want := y.metric("herringbone_compactor_oldest_sample_timestamp_seconds"), seconds(y.now.Add(-70*plan.WholeDay)); got != want {
+		t.Errorf("the oldest sample is at %v, want %v", got, want)
+	}
+}
+
+func TestWritesFollowTheLongerPeriodAndTheSizeLimit(t *testing.T) {
+	y := nodeWithHistory(t, "a", "b")
+	a := NewAdmission(y.opts)
+	daysAgo := func(n time.Duration) int64 { return y.now.Add(-n * plan.WholeDay).UnixMilli() }
+	for _, c := range []struct {
+		name          string
+		limit, oldest int64
+	}{{"room", 14_000, math.MinInt64}, {"above 75%", 13_000, daysAgo(100)}, {"with a cutoff", 10_000, daysAgo(80)}, {"raised", 20_000, math.MinInt64}} {
+		y.rebuild(func(o *Options) {
+			o.SizeLimits, o.TenantKeep = map[series.Tenant]int64{"a": c.limit}, map[series.Tenant]time.Duration{"b": 4 * plan.WholeDay}
+		})
+		y.wantChangeRefused()
+		if _, oldest := a.Bounds("a", 0); oldest != c.oldest {
+			t.Errorf("%s: the oldest allowed time is %d, want %d", c.name, oldest, c.oldest)
+		}
+		if period, oldest := a.Bounds("b", 4*plan.WholeDay); period != 0 || oldest != math.MinInt64 {
+			t.Errorf("%s: a tenant with a held period accepts %v, from %d", c.name, period, oldest)
+		}
+	}
+}
+
+func TestImportsWaitForGarbageAndThenFail(t *testing.T) {
+	y := nodeWithHistory(t, "default")
+	y.rebuild(func(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: 10_000} })
+	y.must(y.Expire(t.Context(), y.now))
+	a := NewAdmission(y.opts)
+	for hour, want := range []error{series.ErrBackfillPaused, series.ErrBackfillPaused, series.ErrBackfillPaused, series.ErrInvalid} {
+		if err := a.MayImport(t.Context(), "other"); !errors.Is(err, want) {
+			t.Errorf("after %d hours: %v, want %v", hour, err, want)
+		}
+		y.now = y.now.Add(time.Hour)
+	}
+	y.must(y.Collect(t.Context(), y.now))
+	y.must(a.MayImport(t.Context(), "other"))
+}
+
+func TestWaitingChangesReachOtherNodesAndTheResultsCache(t *testing.T) {
+	y := nodeWithHistory(t, "default", "other")
+	other, err := catalog.OpenSQLite(t.Context(), y.rig.Path, catalog.DefaultOptions(), nil)
+	y.must(err)
+	defer func() { y.must(other.Close()) }()
+	for _, days := range []time.Duration{60, 0} {
+		before := other.Snapshot().Version()
+		y.withPeriods(map[series.Tenant]time.Duration{"default": days})
+		y.must(y.Expire(t.Context(), y.now))
+		y.must(other.Refresh(t.Context()))
+		s := other.Snapshot()
+		oldest := plan.FilesOf(s, "default")[0]
+		for _, f := range plan.FilesOf(s, "default") {
+			if f.MinT < oldest.MinT {
+				oldest = f
+			}
+		}
+		if hidden := s.ForQueries().Mask(oldest) != nil; hidden != (days > 0) || s.Mask(oldest) != nil || len(s.Tombstones("default")) > 0 {
+			t.Errorf("%d days: hidden from queries: %v, from jobs: %v", days, hidden, s.Mask(oldest))
+		}
+		changed := s.ChangedSince(before, "default", oldest.MinT, math.MaxInt64)
+		if len(changed) != 1 || changed[0].MinT != oldest.MinT || changed[0].MaxT > y.now.Add(-60*plan.WholeDay).UnixMilli() {
+			t.Errorf("%d days: changed times: %v", days, changed)
+		}
+		if changed := s.ChangedSince(before, "other", 0, math.MaxInt64); len(changed) > 0 {
+			t.Errorf("%d days: changed times of another tenant: %v", days, changed)
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package compactor
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+
+	"github.com/oklog/ulid/v2"
+
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// retentionState is what retention runs pass on to each other, and to the queries and writes of all nodes. It is part of every
+// catalog snapshot, as the JSON in Snapshot.RetentionState.
+type retentionState struct {
+	Format  int                          `json:"format"` // 1.
+	Changes map[series.Tenant]change     `json:"changes,omitempty"`
+	Limits  map[series.Tenant]limitState `json:"limits,omitempty"` // One for each accepted size limit.
+	// Hidden is what the waiting changes hide from queries.
+	Hidden []manifest.WaitingCutoff `json:"hidden,omitempty"`
+}
+
+// limitState is the state of an accepted size limit. Times are in milliseconds.
+type limitState struct {
+	Bytes int64 `json:"bytes"`
+	// Cutoff is the time up to which samples expire and are rejected, or noCutoff. MovedAt is when it last advanced.
+	Cutoff  int64 `json:"cutoff"`
+	MovedAt int64 `json:"moved_at,omitempty"`
+	// WaitUntil is set for a limit that was restored from a backup, or that version 0.5.0 accepted. That version did not count
+	// all bytes, so the first cutoff may expire a lot.
+	WaitUntil int64 `json:"wait_until,omitempty"`
+}
+
+const noCutoff = math.MinInt64
+
+// retentionStateOf returns a copy of a snapshot's state. After an error, it is empty.
+func retentionStateOf(s *manifest.Snapshot) (retentionState, error) {
+	empty := func() retentionState {
+		return retentionState{Format: 1, Changes: map[series.Tenant]change{}, Limits: map[series.Tenant]limitState{}}
+	}
+	state := empty()
+	if text := s.RetentionState(); text != "" && (json.Unmarshal([]byte(text), &state) != nil || state.Format != 1) {
+		return empty(), fmt.Errorf("the retention state in the catalog %w", errUnreadableRecord)
+	}
+	return state, nil
+}
+
+// saveState commits the state unless the catalog already has it.
+func (c *Compactor) saveState(ctx context.Context, state retentionState) error {
+	var text string
+	if len(state.Changes)+len(state.Limits) > 0 {
+		encoded, err := json.Marshal(state)
+		if err != nil {
+			return err
+		}
+		text = string(encoded)
+	}
+	s := c.opts.Catalog.Snapshot()
+	if text == s.RetentionState() || c.tuned().RetentionTemporary {
+		return nil
+	}
+	_, err := c.opts.Catalog.Commit(ctx, manifest.Edit{Token: "retention/" + ulid.Make().String(), Base: s.Version(), RetentionState: &text})
+	if err != nil {
+		return fmt.Errorf("record the retention state: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,181 @@
+package compactor
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// This file shows the retention settings in force and the pending changes, in the status and as metrics. It does no I/O.
+
+// ChangeRecord is the pending change of one tenant or of the store's limit. Those of one edit have the same ID.
+type ChangeRecord struct {
+	ID     string `json:"id"`
+	Tenant string `json:"tenant"` // "" for the store.
+	State  string `json:"state"`  // waiting or held.
+	From   string `json:"from"`
+	To     string `json:"to"`
+	// Bytes and Share are what the change would have expired when it was first seen, without selective rules and downsampling.
+	Bytes     int64      `json:"bytes"`
+	Share     float64    `json:"share"`
+	AppliesAt *time.Time `json:"applies_at"` // nil while it is held.
+	Confirm   string     `json:"confirm"`    // The command that applies it now.
+}
+
+// HistoryRecord says how far back a tenant's files reach.
+type HistoryRecord struct {
+	Tenant string     `json:"tenant"`
+	Oldest *time.Time `json:"oldest"`
+}
+
+// inForce returns the settings that govern the files. An offline command shows its own.
+func (c *Compactor) inForce() *allSettings {
+	tuned, accepted := c.tuned(), c.accepted.Load()
+	if accepted == nil || tuned.RetentionTemporary || tuned.RetentionConfirmed {
+		return tuned.configured
+	}
+	return accepted.allSettings
+}
+
+// showRetention adds retention to a status that has its size limits.
+func (c *Compactor) showRetention(s *Status, snapshot *manifest.Snapshot) {
+	state, _ := retentionStateOf(snapshot) // Retention runs report the error.
+	s.Retention, s.History, s.Pending = []RetentionRecord{}, []HistoryRecord{}, []ChangeRecord{}
+	for _, scope := range slices.Sorted(maps.Keys(state.Changes)) {
+		s.Pending = append(s.Pending, changeRecordOf(scope, state.Changes[scope]))
+	}
+	for i, r := range s.SizeLimits {
+		if until := state.Limits[series.Tenant(r.Tenant)].WaitUntil; until != 0 {
+			s.SizeLimits[i].WaitsUntil = calendar(until)
+		}
+	}
+	tenants := slices.AppendSeq(snapshot.Tenants(), maps.Keys(state.Limits)) // A limit may have expired all files of its tenant.
+	slices.Sort(tenants)
+	inForce := c.inForce()
+	for _, t := range slices.Compact(tenants) {
+		if t == WholeStore {
+			continue
+		}
+		hiddenUntil := map[string]int64{}
+		for _, ts := range snapshot.Tombstones(t) {
+			if ts.Cause == manifest.Expired {
+				hiddenUntil[ts.Rule] = ts.MaxT
+			}
+		}
+		own := inForce.of(t)
+		for _, h := range own.Periods.policy(own.Rules).Horizons(t, c.now()) {
+			s.Retention = append(s.Retention, retentionRecordOf(string(t), h, hiddenUntil))
+		}
+		if l := latestCutoff(snapshot, state, t); l.Cutoff != noCutoff {
+			s.Retention = append(s.Retention, RetentionRecord{string(t), plan.SizeRule, "limited by size", calendar(l.Cutoff), calendar(l.Cutoff), calendar(l.MovedAt)})
+		}
+		s.History = append(s.History, HistoryRecord{Tenant: string(t), Oldest: calendar(extentsOf(snapshot, t).oldest())})
+	}
+}
+
+func changeRecordOf(scope series.Tenant, c change) ChangeRecord {
+	r := ChangeRecord{
+		ID: c.ID, Tenant: string(scope), State: string(c.State), From: c.From.String(), To: c.To.String(),
+		Bytes: c.Bytes, Share: c.Share, Confirm: "herringbone retention confirm " + c.ID,
+	}
+	if c.State == stateWaiting {
+		r.AppliesAt = calendar(c.Deadline)
+	}
+	return r
+}
+
+// cutoffOf returns the state of the limit with the later cutoff, of the tenant's and the store's.
+func (state retentionState) cutoffOf(t series.Tenant) limitState {
+	latest := limitState{Cutoff: noCutoff}
+	for _, scope := range []series.Tenant{t, WholeStore} {
+		if l, limited := state.Limits[scope]; limited && l.Cutoff > latest.Cutoff {
+			latest = l
+		}
+	}
+	return latest
+}
+
+// latestCutoff is cutoffOf, or else the cutoff of an earlier limit that still hides rows.
+func latestCutoff(s *manifest.Snapshot, state retentionState, t series.Tenant) limitState {
+	l := state.cutoffOf(t)
+	if l.Cutoff != noCutoff {
+		return l
+	}
+	for _, ts := range s.Tombstones(t) {
+		if plan.IsSizeTombstone(ts) {
+			l.Cutoff, l.MovedAt = ts.MaxT, ts.Created
+		}
+	}
+	return l
+}
+
+// InForce returns the default period and the store's size limit that govern the files, given the configured ones. They differ
+// while a change is pending for the default tenant or the store.
+func InForce(s *manifest.Snapshot, period time.Duration, size int64) (time.Duration, int64) {
+	state, _ := retentionStateOf(s) // Retention runs report the error.
+	if c, pending := state.Changes[WholeStore]; pending {
+		size = c.From.Size
+	}
+	byDefault := func(list periods) time.Duration { return list[len(list)-1].Keep }
+	if c, pending := state.Changes[series.DefaultTenant]; pending && len(c.From.Periods) > 0 && len(c.To.Periods) > 0 && byDefault(c.To.Periods) == period {
+		period = byDefault(c.From.Periods)
+	}
+	return period, size
+}
+
+var (
+	descOldest = prometheus.NewDesc("herringbone_compactor_oldest_sample_timestamp_seconds",
+		"Unix time from which each tenant's files have retained data.", []string{"tenant"}, nil)
+	descPeriod = prometheus.NewDesc("herringbone_compactor_retention_period_seconds",
+		"Retention period in force for the series that no selective rule matches, for each tenant that has one.", []string{"tenant"}, nil)
+	descSizeCutoff = prometheus.NewDesc("herringbone_compactor_size_cutoff_timestamp_seconds",
+		"Unix time up to which a size limit expires and rejects samples, for each tenant whose limit or store is full.", []string{"tenant"}, nil)
+	descPending = prometheus.NewDesc("herringbone_compactor_pending_retention_changes",
+		"Number of retention changes that have not been applied to the files, by state: waiting or held.", []string{"state"}, nil)
+)
+
+// retentionCollector exports the state of retention as of each scrape.
+type retentionCollector struct{ compactor *Compactor }
+
+// Describe implements prometheus.Collector.
+func (retentionCollector) Describe(ch chan<- *prometheus.Desc) {
+	for _, desc := range []*prometheus.Desc{descOldest, descPeriod, descSizeCutoff, descPending} {
+		ch <- desc
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (r retentionCollector) Collect(ch chan<- prometheus.Metric) {
+	gauge := func(desc *prometheus.Desc, value float64, label string) {
+		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, label)
+	}
+	s, inForce := r.compactor.opts.Catalog.Snapshot(), r.compactor.inForce()
+	state, _ := retentionStateOf(s) // Retention runs report the error.
+	for _, t := range s.Tenants() {
+		if oldest := extentsOf(s, t).oldest(); oldest != math.MaxInt64 {
+			gauge(descOldest, float64(oldest)/1000, string(t))
+		}
+		if period := inForce.of(t).Periods.general(); period > 0 {
+			gauge(descPeriod, period.Seconds(), string(t))
+		}
+		if cutoff := state.cutoffOf(t).Cutoff; cutoff != noCutoff {
+			gauge(descSizeCutoff, float64(cutoff)/1000, string(t))
+		}
+	}
+	ids := map[changeState]map[string]bool{stateWaiting: {}, stateHeld: {}}
+	for _, c := range state.Changes {
+		if same := ids[c.State]; same != nil {
+			same[c.ID] = true
+		}
+	}
+	for state, same := range ids {
+		gauge(descPending, float64(len(same)), string(state))
+	}
+}

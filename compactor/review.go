@@ -1,0 +1,193 @@
+package compactor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"herringbone/compactor/plan"
+	"herringbone/internal/human"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// This file is the first half of a retention run. It compares the configured settings with the accepted ones, and finds the
+// pending changes.
+
+// review sets r.accepted and r.pending. It classifies only the changes that no earlier run has seen.
+func (r *retentionRun) review(ctx context.Context) error {
+	if r.hasNewChange() {
+		r.flushErr = r.flush(ctx)
+	}
+	fresh := map[series.Tenant]change{}
+	for _, scope := range r.scopes() {
+		next := r.configured.of(scope)
+		r.accepted[scope] = withSafeParts(r.previous.of(scope), next)
+		if r.accepted[scope].equal(next) {
+			continue
+		}
+		if known, found := r.knownChange(scope); found {
+			known.From = r.accepted[scope]
+			r.pending[scope] = known
+			continue
+		}
+		c := classify(r.accepted[scope], next, r.dataOf(scope), r.MaxExpireShare)
+		if c.State == stateAccepted {
+			r.accepted[scope] = next
+			continue
+		}
+		if refused := r.previous.Refused[scope].Share; refused > r.MaxExpireShare {
+			c.State, c.Share = stateHeld, max(c.Share, refused)
+		}
+		fresh[scope] = c
+	}
+	if err := r.addPending(ctx, fresh); err != nil {
+		return err
+	}
+	for scope, c := range r.pending {
+		r.pending[scope] = c.scheduled(r.now, r.RetentionDelay, r.MaxExpireShare)
+	}
+	return nil
+}
+
+// addPending makes the changes of one edit pending. Those that were confirmed in advance are not held.
+func (r *retentionRun) addPending(ctx context.Context, fresh map[series.Tenant]change) error {
+	if len(fresh) == 0 {
+		return nil
+	}
+	confirmed, err := readConfirmations(ctx, r.catalog)
+	if err != nil {
+		return err
+	}
+	id := changeID(fresh)
+	for scope, c := range fresh {
+		c.ID = id
+		if confirmed.cover(scope, c.To, r.now) {
+			c.State = stateWaiting
+		}
+		r.pending[scope] = c
+	}
+	return nil
+}
+
+// scopes returns WholeStore, and the tenants that have files or settings of their own.
+func (r *retentionRun) scopes() []series.Tenant {
+	all := slices.Concat([]series.Tenant{WholeStore}, r.catalog.Snapshot().Tenants(), r.previous.scopes(), r.configured.scopes())
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// knownChange returns the change to the configured settings, if an earlier run has classified it.
+func (r *retentionRun) knownChange(scope series.Tenant) (change, bool) {
+	c, found := r.state.Changes[scope]
+	return c, found && !c.Provisional && c.To.equal(r.configured.of(scope))
+}
+
+// hasNewChange reports whether there are settings to classify, possibly for a tenant that has no files yet.
+func (r *retentionRun) hasNewChange() bool {
+	if !r.configured.Default.covers(r.previous.Default) {
+		return true
+	}
+	return slices.ContainsFunc(r.scopes(), func(scope series.Tenant) bool {
+		next := r.configured.of(scope)
+		_, seen := r.knownChange(scope)
+		return !seen && !withSafeParts(r.previous.of(scope), next).equal(next)
+	})
+}
+
+// flushTimeout keeps a failing flush from holding up the expiry that may free space for it.
+const flushTimeout = 2 * time.Minute
+
+// flush moves all samples to files, because a change is classified by the catalog. Early runs do not retry a flush that has
+// failed: the files that it writes on other nodes would start the next run.
+func (r *retentionRun) flush(ctx context.Context) error {
+	c := r.compactor
+	unguarded := r.approval.all || r.MaxExpireShare >= 1 && r.RetentionDelay == 0
+	if c.opts.Flush == nil || unguarded {
+		return nil
+	}
+	if c.flushErr != nil {
+		return c.flushErr
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	if err := errors.Join(c.opts.Flush(ctx), r.catalog.Refresh(ctx)); err != nil {
+		c.flushErr = fmt.Errorf("flush before checking the new retention settings: %w", err)
+	}
+	return c.flushErr
+}
+
+func (r *retentionRun) dataOf(scope series.Tenant) storedData {
+	return storedData{extents: extentsOf(r.catalog.Snapshot(), scope), incomplete: r.flushErr != nil, now: r.now, lateness: r.Levels.Lateness}
+}
+
+// errUnknownChange means that a confirmation names no pending change.
+var errUnknownChange = errors.New("no pending retention change has this ID")
+
+// checkApproval rejects a confirmation that names no pending change. It also keeps all changes waiting while one is held, because
+// they may be parts of the same mistake.
+func (r *retentionRun) checkApproval() error {
+	named := false
+	for _, c := range r.pending {
+		named = named || c.ID == r.approval.id
+		if c.State == stateHeld {
+			r.approval.endWaits = false
+		}
+	}
+	if r.approval.id != "" && !named {
+		return fmt.Errorf("%w: %.40q", errUnknownChange, r.approval.id)
+	}
+	return nil
+}
+
+// reportPending logs the changes that have started to wait, and returns an error for each held one. With a confirmation, the
+// result is about that change alone.
+func (r *retentionRun) reportPending() error {
+	var errs []error
+	for _, scope := range slices.Sorted(maps.Keys(r.pending)) {
+		c, before := r.pending[scope], r.state.Changes[scope]
+		switch {
+		case c.State == stateHeld && r.approval.id == "":
+			r.compactor.metrics.refused.WithLabelValues(stepExpire).Inc()
+			errs = append(errs, series.Errorf(plan.ErrRefused,
+				`change %s of %s (from %s to %s) would expire about %.0f%% of its data, exceeding retention.max_share (%.0f%%); the change was not applied. Undo it, or run "herringbone retention confirm %[1]s"`,
+				c.ID, scopeName(scope), c.From, c.To, math.Ceil(100*c.Share), 100*r.MaxExpireShare))
+		case c.State == stateWaiting && (before.ID != c.ID || before.State != c.State):
+			r.log.Warn("a retention change of "+scopeName(scope)+" is waiting; undo it before it applies to keep the data",
+				"change", c.ID, "from", c.From.String(), "to", c.To.String(), "expires", human.Bytes(c.Bytes), "applies_at", time.UnixMilli(c.Deadline).UTC())
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// hidden returns what the waiting changes hide from queries.
+func (r *retentionRun) hidden() (all []manifest.WaitingCutoff) {
+	s := r.catalog.Snapshot()
+	for _, scope := range slices.Sorted(maps.Keys(r.pending)) {
+		c := r.pending[scope]
+		if c.State != stateWaiting {
+			continue
+		}
+		if c.From.Periods.String() != c.To.Periods.String() {
+			for _, h := range c.To.Periods.policy(c.To.Rules).Horizons(scope, r.now) {
+				if h.MayHide(s, scope) {
+					all = append(all, h.Waiting(scope))
+				}
+			}
+		}
+		if c.From.Size == c.To.Size {
+			continue
+		}
+		cutoff := r.dataOf(scope).sizeCutoff(c.To.Size, retainedPercent)
+		for _, t := range tenantsOf(s, scope) {
+			if (plan.Horizon{MaxT: cutoff}).MayHide(s, t) {
+				all = append(all, manifest.WaitingCutoff{Tenant: t, MaxT: r.policy.SizeCutoff(s, t, cutoff)})
+			}
+		}
+	}
+	return all
+}
