@@ -55,7 +55,11 @@ func (s *simulation) alertmanager() *alertmanager {
 			s.t.Errorf("at %v, %v ends before it starts", n.at.Sub(s.start), n.Labels)
 		}
 		am.flushUntil(n.at)
+		before := len(am.started)
 		am.receive(n)
+		if age := n.at.Sub(n.StartsAt); len(am.started) > before && age > groupWait/2 {
+			s.t.Errorf("at %v, %v is new but started %v ago, which defeats group_wait", n.at.Sub(s.start), n.Labels, age)
+		}
 	}
 	am.flushUntil(time.Now())
 	return am
