@@ -24,7 +24,8 @@ func (f *FileCache) EachFile(ctx context.Context, files []*manifest.File, fn fun
 		if err != nil {
 			return err
 		}
-		if n = min(n, largeIndexBytes); n > 0 {
+		n = min(n, largeIndexBytes)
+		if n > 0 {
 			if err := acquire(ctx, parsing, n); err != nil {
 				return err
 			}
@@ -43,16 +44,16 @@ func acquire(ctx context.Context, s *semaphore.Weighted, n int64) error {
 }
 
 // concurrency returns how many files a query searches at a time. In an object store, that is as many as the node may make
-// requests, if their buffers fit in half of the query's remaining memory.
+// requests, if what they fetch fits in the local cache and in half of the query's remaining memory.
 func (f *FileCache) concurrency(ctx context.Context) int {
 	if f.remote == nil {
 		return work.Cores()
 	}
-	files := f.remote.Concurrency()
+	space := f.remote.CacheBytes()
 	if memory := queries.ReservationOf(ctx); memory != nil {
-		files = min(files, int(memory.Left()/2/block.LookupFetchBytes))
+		space = min(space, memory.Left()/2)
 	}
-	return max(files, work.Cores())
+	return max(min(f.remote.Concurrency(), int(space/block.LookupFetchBytes)), work.Cores())
 }
 
 // An index that is not split is parsed as a whole, as is a file of exemplars. That reserves far more memory than their size.

@@ -67,7 +67,7 @@ func (f *pageFetcher) plan(hits []hit, limit int) {
 			if current != nil {
 				size = maxBatchBytes
 			}
-			current = &pageBatch{first: position, plan: block.PagePlan{MaxBytes: cache / 2}} // One series can be larger than a batch.
+			current = &pageBatch{first: position, plan: block.PagePlan{MaxBytes: max(cache/2, 1)}} // One series can exceed a batch.
 			f.batches = append(f.batches, current)
 		}
 		same := sameSeries(hits)

@@ -1,7 +1,8 @@
 // Package read finds series and reads their samples, in memory and in files together.
 //
 // Series are found by indexes alone (select.go). The catalog's snapshot prunes files before one is opened, and
-// filecache.go keeps them open. Samples are decoded when the caller asks for a series: what is in several places is
+// filecache.go keeps them open. In an object store, many files are searched at once (eachfile.go), and pages are fetched
+// in batches (fetch.go). Samples are decoded when the caller asks for a series: what is in several places is
 // put together by series.Merge, and rows that tombstones hide are cut out. Where compaction made aggregates,
 // aggregates.go returns them for the time in which they cover all samples of a series, and samples elsewhere.
 package read
