@@ -57,8 +57,8 @@ func fetch(ctx context.Context, requests []request, maxBytes int64, reads *serie
 	if err != nil {
 		return err
 	}
-	defer release()
 	return work.Wait(ctx, func() error {
+		defer release() // Before this call needs a core again, because those who have one may be waiting for memory.
 		memory := semaphore.NewWeighted(allowed)
 		g, running := errgroup.WithContext(ctx)
 		g.SetLimit(maxFetchers)
