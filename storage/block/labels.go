@@ -108,7 +108,7 @@ func (l *lookup) matchBlocks(blocks []int) error {
 // addMatching adds to result those of n values that have a matching series, and returns how many of them it has afterwards, as
 // far as they have candidates.
 func (l *lookup) addMatching(result *StringSet, n int, value func(i int) (string, spans)) (int, error) {
-	var found []string
+	found := l.found[:0]
 	var open []openValue
 	certain, known := l.certain(), 0
 	for i := range n {
@@ -127,6 +127,7 @@ func (l *lookup) addMatching(result *StringSet, n int, value func(i int) (string
 	if err != nil {
 		return 0, err
 	}
+	l.found = found
 	return known + len(found), result.Add(l.ctx, found)
 }
 

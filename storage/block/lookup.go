@@ -37,6 +37,7 @@ type lookup struct {
 	certainSeries spans
 	certainKnown  bool
 	matched       map[int]spans // The matching series of the blocks that have been read.
+	found         []string      // Scratch of addMatching.
 }
 
 func (f *File) newLookup(ctx context.Context, t *root, q *series.Query) *lookup {

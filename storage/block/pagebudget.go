@@ -26,8 +26,16 @@ func NewPageBudget(ctx context.Context) *PageBudget {
 	return &PageBudget{ctx: ctx, limit: queries.Allowance(ctx, math.MaxInt64)}
 }
 
-// take reserves n bytes, unless the scans would then hold more than limit.
+// busyPageShare is the fraction of a query's memory that its pages may take while the node has none to spare.
+const busyPageShare = 8
+
+// take reserves n bytes, unless the scans would then hold more than limit. Queries that fit together without pages must not fail
+// because each of them keeps its share, so the limit is lower on a busy node.
 func (b *PageBudget) take(n, limit int64) (bool, error) {
+	memory := queries.ReservationOf(b.ctx)
+	if !memory.HasSpare(n) {
+		limit = min(limit, memory.Held()/busyPageShare)
+	}
 	b.mu.Lock()
 	fits := b.used+n <= limit
 	if fits {
@@ -37,7 +45,7 @@ func (b *PageBudget) take(n, limit int64) (bool, error) {
 	if !fits {
 		return false, nil
 	}
-	err := queries.Reserve(b.ctx, n) // An error ends the query, so used no longer matters.
+	err := memory.Grow(b.ctx, n) // An error ends the query, so used no longer matters.
 	return err == nil, err
 }
 

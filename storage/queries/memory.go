@@ -526,6 +526,21 @@ func (r *Reservation) Left() int64 {
 	return most - r.Held()
 }
 
+// spareShare is the fraction of the large queries' memory up to which it counts as plentiful.
+const spareShare = 4
+
+// HasSpare reports whether the query could take n more bytes without bringing any query closer to a wait.
+func (r *Reservation) HasSpare(n int64) bool {
+	if r == nil {
+		return true
+	}
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	staysSmall := r.large == 0 && r.small+n <= b.first && n <= b.small.free()
+	return staysSmall || b.large.used+r.small+n <= b.large.size/spareShare
+}
+
 // Close gives everything back. No Grow may wait then; one that follows, of a
 // goroutine that has not noticed the end, takes nothing. Closing twice is harmless.
 func (r *Reservation) Close() {
