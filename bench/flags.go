@@ -4,7 +4,7 @@
 // starts it.
 //
 // A workload.Load describes the samples. The write and query commands use servers that are already running. The compare,
-// cardinality, fleet and kubernetes commands start the servers that serverOptions selects. The beside, sql and unflushed
+// cardinality, fleet, weeks and kubernetes commands start the servers that serverOptions selects. The beside, sql and unflushed
 // commands start one node, and package simulate runs weeks in minutes.
 //
 // Package workload generates the samples, starts the servers, sends requests and measures their cost.
@@ -33,7 +33,7 @@ import (
 func register(app *kingpin.Application) map[string]func(ctx context.Context) error {
 	commands := simulate.Commands(app)
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, func(context.Context) error){
-		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand, recordCommand, fleetCommand,
+		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand, recordCommand, fleetCommand, weeksCommand,
 		kubernetesHistoryCommand, kubernetesSteadyCommand, kubernetesRealtimeCommand, kubernetesBucketCommand,
 	} {
 		clause, run := add(app)

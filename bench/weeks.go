@@ -1,0 +1,244 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/kingpin/v2"
+	"github.com/prometheus/common/model"
+
+	"herringbone/bench/workload"
+	"herringbone/storage/series"
+)
+
+// This file measures a dashboard over weeks of data. One node goes through three phases: raw samples, aggregates next to
+// them, and aggregates only. In each phase it takes turns with VictoriaMetrics, which always has the raw samples.
+
+type weeksOptions struct {
+	serverOptions
+	Recording, Dashboard, Root, JSON string
+	Hosts, Days, Rounds              int
+	Resolution, Timeout              time.Duration
+}
+
+func weeksCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
+	c := app.Command("weeks", "Load a dashboard over weeks of raw and downsampled data, and report its errors and its CPU time next to VictoriaMetrics.")
+	o := weeksOptions{Timeout: 2 * time.Hour}
+	c.Arg("recording", "File from the record command, or any export in that format that includes a node exporter.").Required().StringVar(&o.Recording)
+	c.Flag("dashboard", "Grafana dashboard as a JSON file, with the variables $job and $node or $instance. Defaults to the host dashboard of the fleet command.").StringVar(&o.Dashboard)
+	c.Flag("hosts", "Number of hosts.").Default("3").IntVar(&o.Hosts)
+	c.Flag("days", "Number of days of samples.").Default("14").IntVar(&o.Days)
+	c.Flag("resolution", "Resolution of the aggregates.").Default("5m").DurationVar(&o.Resolution)
+	c.Flag("rounds", "Number of timed loads of the dashboard, whose median is reported.").Default("5").IntVar(&o.Rounds)
+	o.flags(c, false)
+	c.Flag("root", "Directory in which to keep data and logs. By default, they are temporary.").StringVar(&o.Root)
+	runFlags(c, &o.Timeout, &o.JSON)
+	return c, func(ctx context.Context) error { return runWeeks(ctx, o, os.Stdout) }
+}
+
+// weeksConfig lets compaction and downsampling run as soon as they are requested.
+const weeksConfig = "compaction: {settle: 0s, lateness: 0s, level0_age: 0s, late_age: 0s}\n"
+
+// weeksPhase is one state of the stored data.
+type weeksPhase struct {
+	name        string
+	downsampled bool
+	keepSamples bool
+	resolution  string  // The parameter max_source_resolution.
+	target      float64 // For the CPU time over all days.
+}
+
+var weeksPhases = []weeksPhase{
+	{name: "raw", keepSamples: true, target: 1},
+	{name: "raw and aggregates", downsampled: true, keepSamples: true, resolution: "step", target: 0.4},
+	{name: "aggregates only", downsampled: true, resolution: "step", target: 0.4},
+}
+
+type weeksRun struct {
+	weeksOptions
+	serverTable
+	load    workload.Load
+	queries []panelQuery
+	client  *http.Client
+	out     io.Writer
+	raw     map[time.Duration][]panelResult // The results from raw samples, by span.
+}
+
+func runWeeks(ctx context.Context, o weeksOptions, out io.Writer) error {
+	if o.Hosts < 1 || o.Days < 2 || o.Rounds < 1 || o.Resolution <= 0 {
+		return series.Errorf(series.ErrInvalid, "--hosts and --rounds must be at least 1, --days at least 2, and --resolution positive")
+	}
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
+	defer cancel()
+	recording, err := workload.ReadRecording(o.Recording)
+	if err != nil {
+		return err
+	}
+	r := &weeksRun{
+		weeksOptions: o, out: out, client: workload.NewClient(dashboardConnections, 5*time.Minute),
+		queries: hostPanels(recording.MetricNames()), raw: map[time.Duration][]panelResult{},
+	}
+	defer r.client.CloseIdleConnections()
+	if o.Dashboard != "" {
+		if r.queries, err = readDashboard(o.Dashboard); err != nil {
+			return err
+		}
+	}
+	// The load ends two days ago, so that all of it is old enough to be downsampled.
+	length, end := time.Duration(o.Days)*workload.Day, time.Now().Truncate(workload.Day).Add(-2*workload.Day)
+	r.load = workload.Load{
+		Series: o.Hosts * recording.SeriesPerHost(), Start: end.Add(-length), Duration: length, Step: recording.Interval, Seed: 1, Recording: recording,
+	}
+	fmt.Fprintf(out, "%s\nrecording: %v\n%d queries, %d hosts × %d series × %d days\n", machine(), recording, len(r.queries), o.Hosts, recording.SeriesPerHost(), o.Days)
+	o.configure = func(p *workload.Peer) {
+		if p.Name != victoriaServer {
+			p.Config = weeksConfig
+		}
+	}
+	err = o.withServers(ctx, o.Root, o.Root != "", out, func(servers []*workload.Server) error {
+		r.servers = servers
+		return r.run(ctx)
+	})
+	if len(r.rows) == 0 {
+		return err
+	}
+	r.print(out)
+	return errors.Join(err, workload.WriteJSON(o.JSON, r.rows))
+}
+
+func (r *weeksRun) run(ctx context.Context) error {
+	w := defaultWriteOptions()
+	w.Load, w.Settle, w.Timeout = r.load, 0, r.Timeout
+	w.Shape.Connections, w.Shape.Pregenerate = 4, false
+	for _, s := range r.servers {
+		w.Targets = append(w.Targets, s.WriteTarget())
+	}
+	if _, err := measureWrites(ctx, &w, io.Discard); err != nil {
+		return err
+	}
+	for _, phase := range weeksPhases {
+		if err := r.enter(ctx, phase); err != nil {
+			return fmt.Errorf("%s: %w", phase.name, err)
+		}
+		for _, span := range []time.Duration{3 * time.Hour, workload.Day, r.load.Duration} {
+			if err := r.measure(ctx, phase, span); err != nil {
+				return fmt.Errorf("%s: %w", phase.name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// node returns the server under test.
+func (r *weeksRun) node() *workload.Server { return r.servers[len(r.servers)-1] }
+
+// enter downsamples the data as the phase requires, and measures its size. Only the node under test downsamples.
+func (r *weeksRun) enter(ctx context.Context, phase weeksPhase) error {
+	if phase.downsampled {
+		rule := fmt.Sprintf("downsampling: [{resolution: %v, after: 1d, keep_samples: %v}]\n", model.Duration(r.Resolution), phase.keepSamples)
+		if err := r.node().Reload(ctx, weeksConfig+rule); err != nil {
+			return err
+		}
+	}
+	if err := r.addDiskUse(ctx, "Bytes per raw sample, "+phase.name, 0, r.load.Samples()); err != nil {
+		return err
+	}
+	if phase.keepSamples {
+		return nil
+	}
+	perSample := r.rows[len(r.rows)-1].Values[r.node().Peer.Name]
+	r.rows = append(r.rows, tableRow{Name: "Bytes per aggregate", Values: map[string]float64{r.node().Peer.Name: perSample * float64(r.Resolution) / float64(r.load.Step)}})
+	return r.checkDropped(ctx)
+}
+
+// checkDropped returns an error if any day still has raw samples, which would make the results look better than they are.
+func (r *weeksRun) checkDropped(ctx context.Context) error {
+	for noon := r.load.Start.Add(workload.Day / 2); noon.Before(r.load.End()); noon = noon.Add(workload.Day) {
+		q := instantQuery("node_load1", noon)
+		q.params.Set("max_source_resolution", "raw")
+		_, err := workload.Get(ctx, r.client, q.address(r.node().Base))
+		if err == nil || !strings.Contains(err.Error(), "downsampled") {
+			return errors.Join(fmt.Errorf("the raw samples of %s were not dropped", noon.Format(time.DateOnly)), err)
+		}
+	}
+	return nil
+}
+
+// measure adds the CPU time and the errors of the dashboard over one span. Round 0 is not timed, and provides the results.
+func (r *weeksRun) measure(ctx context.Context, phase weeksPhase, span time.Duration) error {
+	// Like "now" in Grafana, the end is not a multiple of the resolution.
+	view := dashboardView{end: r.load.End().Add(-17 * time.Minute), span: span, scrapeInterval: r.load.Step}
+	cpu, results := make([][]float64, len(r.servers)), make([][]panelResult, len(r.servers))
+	for round := range r.Rounds + 1 {
+		view.host = workload.HostName(round % r.Hosts)
+		for i, s := range r.servers {
+			requests := view.requests(r.queries)
+			for _, q := range requests {
+				q.uncached()
+				if s == r.node() && phase.resolution != "" {
+					q.params.Set("max_source_resolution", phase.resolution)
+				}
+			}
+			var cost workload.Cost
+			bodies, err := sendQueries(ctx, r.client, s, requests, &cost)
+			if err == nil && round == 0 {
+				results[i], err = parsePanelResults(requests, bodies)
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %w", s.Peer.Name, err)
+			}
+			if round > 0 {
+				cpu[i] = append(cpu[i], workload.Millis(cost.CPU))
+			}
+		}
+	}
+	target := 0.0
+	if span == r.load.Duration {
+		target = phase.target
+	}
+	return errors.Join(
+		r.addRow(fmt.Sprintf("CPU, %s, %v (ms)", phase.name, view), target, func(i int, _ *workload.Server) (float64, error) {
+			slices.Sort(cpu[i])
+			return cpu[i][len(cpu[i])/2], nil
+		}),
+		r.addErrors(phase, view, results),
+	)
+}
+
+// addErrors compares the results of each server with those of the node's raw samples, and lists the node's worst queries.
+func (r *weeksRun) addErrors(phase weeksPhase, view dashboardView, results [][]panelResult) error {
+	const tolerance = 0.1
+	if !phase.downsampled {
+		r.raw[view.span] = results[len(results)-1]
+	}
+	raw, withData := r.raw[view.span], 0
+	for _, result := range raw {
+		if len(result.means) > 0 {
+			withData++
+		}
+	}
+	if withData == 0 {
+		return fmt.Errorf("none of %d queries returned any series", len(raw))
+	}
+	return r.addRow(fmt.Sprintf("  Of %d queries with data, the mean is more than 10%% off in", withData), 0, func(i int, s *workload.Server) (float64, error) {
+		wrong := 0
+		for n, want := range raw {
+			off := results[i][n].errorAgainst(want)
+			if off <= tolerance {
+				continue
+			}
+			wrong++
+			if s == r.node() {
+				fmt.Fprintf(r.out, "%s, %v: %.0f%% off, %d of %d raw points are zero: %s\n", phase.name, view, 100*off, want.zeros, want.points, want.query)
+			}
+		}
+		return float64(wrong), nil
+	})
+}
