@@ -83,7 +83,7 @@ FUZZTIME  ?= 10000x
 FUZZ_DIRS ?= .
 CYCLES    ?= 10
 
-.PHONY: run server build install dist docs page test unit test-integration integration-tools race race-packages race-e2e fuzz crash long bench bench-kubernetes bench-bucket bench-synthetic check lint types \
+.PHONY: run server build install dist docs page test unit test-integration integration-tools race race-packages race-e2e fuzz crash long bench bench-weeks bench-kubernetes bench-bucket bench-synthetic check lint types \
 	integration-packages postgres emulator gotestsum prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
 
 run: server
@@ -331,6 +331,10 @@ RECORDING   ?= $(CACHE)/recording-$(RECORD_TIME).jsonl
 
 bench: build victoriametrics $(RECORDING)
 	./bin/herringbone bench fleet $(RECORDING) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
+
+# A dashboard over two weeks of raw and downsampled data. BENCHFLAGS=--dashboard=FILE uses a Grafana dashboard.
+bench-weeks: build victoriametrics $(RECORDING)
+	./bin/herringbone bench weeks $(RECORDING) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
 
 # Ten days of a Kubernetes cluster with churn. BENCHFLAGS=steady measures the ingestion of a million series instead.
 bench-kubernetes: build victoriametrics
