@@ -15,6 +15,7 @@ import (
 
 	"herringbone/storage"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 )
@@ -144,8 +145,21 @@ func testUnreplicatedNodeWithholds(t *testing.T, how string) {
 	}
 	kept := a.wantWithheld("3")
 
+	if !strings.Contains(a.log.String(), "tenants=[default]") {
+		t.Error("the warning does not name the tenant")
+	}
+
+	// Retention removes files like this. The other tenant's samples were flushed, so they must not come back.
+	for _, f := range b.store.Snapshot().Files("other", manifest.Samples, 0, 1) {
+		if _, err := b.catalog.Commit(t.Context(), manifest.Edit{Token: f.ID + "/expired", Remove: []string{f.ID}}); err != nil {
+			t.Fatal(err)
+		}
+	}
 	b.deleteOrForget("later delete", a)
 	a.approve(kept)
+	if names, err := a.store.LabelNames(t.Context(), "other", series.Query{MaxT: 1}); len(names) > 0 || err != nil {
+		t.Errorf("the expired samples of another tenant were restored: %v, %v", names, err)
+	}
 	a.expect(samplesBySeries{"written again": {1: 1}, "unlisted delete": {1: 1}})
 }
 
@@ -176,6 +190,30 @@ func TestOldWALIsWithheld(t *testing.T) {
 		b.expect(samplesBySeries{"written again": {1: 1}, "unlisted delete": {1: 1}})
 		if _, err := os.Stat(filepath.Dir(kept)); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("the old WAL directory was not removed: %v", err)
+		}
+	})
+}
+
+// Without a position, a delete may be older than the samples that it covers. Their only copy must then stay.
+func TestApprovedSegmentWithoutPositionIsKept(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		b.deleteOrForget("written again", a)
+		_, _, dir := oldWALWith(t, func(from *node) {
+			from.mustWrite("written again", 1, 1)
+			from.mustWrite("never deleted", 1, 1)
+		})
+		segments, _ := filepath.Glob(filepath.Join(dir, "*.wal"))
+		to := filepath.Join(b.dir, oldwal.UnflushedDir, manifest.ShardDir(0))
+		for _, name := range segments {
+			if err := errors.Join(os.MkdirAll(to, 0o700), os.Rename(name, filepath.Join(to, filepath.Base(name)+".restore"))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		b.runRecovery()
+		b.expect(samplesBySeries{"never deleted": {1: 1}})
+		if kept := b.keptFiles(); len(kept) != 1 || !strings.Contains(b.log.String(), "samples_that_may_be_deleted=1") {
+			t.Errorf("kept segments: %v, with the log:\n%.5000s", kept, b.log.String())
 		}
 	})
 }

@@ -150,7 +150,7 @@ func (s *Store) AppliedDeletes() int64 {
 // hasDeletedSeries reports whether samples were left out for missed deletes. Memory still has their labels, so it must not be queried.
 func (g *generation) hasDeletedSeries() bool {
 	d := g.reader.Load().Deletes
-	return d != nil && (len(d.Removed) > 0 || d.Withheld > 0)
+	return d != nil && (len(d.Removed) > 0 || len(d.Withheld) > 0)
 }
 
 // knownDeletes returns the deletes that the flush of a generation does not undo, or nil if it cannot undo any.
@@ -190,7 +190,7 @@ func (s *Store) missedDeletes(ctx context.Context, stamps head.EarliestStamp) (*
 // keepWithheld saves the segment of a generation that is about to be flushed, if samples were withheld from it.
 func (s *Store) keepWithheld(g *generation) error {
 	d := g.reader.Load().Deletes
-	if d == nil || d.Withheld == 0 {
+	if d == nil || len(d.Withheld) == 0 {
 		return nil
 	}
 	if err := oldwal.Withhold(s.fs, s.log, s.opts.Dir, s.walDir(), g.seq, d.Withheld); err != nil {

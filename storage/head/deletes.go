@@ -104,7 +104,7 @@ type Deletes struct {
 
 	// Removed counts the samples and exemplars that a request covers, and Withheld the other ones that were left out.
 	Removed  map[series.Tenant]int
-	Withheld int
+	Withheld map[series.Tenant]int
 }
 
 // requiredLabel is a label that all series of a request have. It is empty if the request has no such label.
@@ -124,6 +124,7 @@ func NewDeletes(list []manifest.Tombstone, withhold map[series.Tenant]bool) *Del
 		bySeries: map[*Chunks][]*manifest.Tombstone{},
 		withhold: withhold,
 		Removed:  map[series.Tenant]int{},
+		Withheld: map[series.Tenant]int{},
 	}
 	for i := range list {
 		request := &list[i]
@@ -192,7 +193,7 @@ func (o *Origin) deleted(t series.Tenant, s *Chunks, at int64) bool {
 		d.Removed[t]++
 		return true
 	case d.withhold[t]:
-		d.Withheld++
+		d.Withheld[t]++
 		return true
 	}
 	return false

@@ -30,6 +30,7 @@ func (m metric) matchers() []*labels.Matcher {
 // difference is what a segment has and the store does not, apart from what was deleted.
 type difference struct {
 	missing series.Batch // Safe to write.
+	deleted int          // Samples that a listed delete covers.
 	left    unrestored
 }
 
@@ -86,6 +87,9 @@ func (s *segmentRecovery) compareSamples(ctx context.Context, m metric) (d diffe
 		d.left.withheld = len(d.missing.Samples) + len(d.missing.Histograms)
 		d.missing = series.Batch{}
 	}
+	if s.approved && !s.located { // The deletes may precede the samples, of which the file may be the only copy.
+		d.left.unordered = d.deleted
+	}
 	return d, set.Err()
 }
 
@@ -105,6 +109,7 @@ func (d *difference) add(key string, chunks *head.Chunks, stored *series.Samples
 	entry := series.Entry{Key: []byte(key)}
 	for i, at := range own.Times {
 		if isDeleted(at) {
+			d.deleted++
 			continue
 		}
 		if j, found := slices.BinarySearch(stored.Times, at); found {

@@ -6,9 +6,14 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
+	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"herringbone/internal/fsys"
+	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
 
@@ -20,23 +25,46 @@ const (
 	approvedSuffix = ".restore"
 )
 
+// tenantsSuffix names the file that lists the tenants whose samples a flush has withheld from a segment, one per line.
+// Only those are recovered. The others were flushed, so their gaps are the work of later deletes or of retention.
+const tenantsSuffix = ".tenants"
+
 // unrestored counts what a segment has, the store lacks, and the node does not write.
 type unrestored struct {
 	conflicts int // Samples for which the store has another value.
 	exemplars int
 	withheld  int // Samples that a delete may cover which the catalog no longer lists.
+	unordered int // Samples that a listed delete covers, but that may have been written after it.
 }
 
 func (u *unrestored) add(o unrestored) {
 	u.conflicts += o.conflicts
 	u.exemplars += o.exemplars
 	u.withheld += o.withheld
+	u.unordered += o.unordered
 }
 
 // warn tells the administrator why a file was kept. The runbook explains the attributes.
-func (u unrestored) warn(log *slog.Logger, file string) {
+func (u unrestored) warn(log *slog.Logger, file string, tenants []series.Tenant) {
 	log.Warn("an old WAL segment has samples or exemplars that were not restored; the segment was kept",
-		"conflicting_samples", u.conflicts, "exemplars", u.exemplars, "samples_older_than_the_delete_history", u.withheld, "saved_to", file)
+		"conflicting_samples", u.conflicts, "exemplars", u.exemplars, "samples_older_than_the_delete_history", u.withheld, "saved_to", file,
+		"samples_that_may_be_deleted", u.unordered, "tenants", tenants)
+}
+
+func (s segment) tenantsPath() string {
+	return filepath.Join(filepath.Dir(s.path), wal.Name(s.number)+tenantsSuffix)
+}
+
+// withheldTenants returns the only tenants to recover from a segment, or nil for all.
+func (s segment) withheldTenants() (tenants []series.Tenant, err error) {
+	text, err := os.ReadFile(s.tenantsPath())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for name := range strings.FieldsSeq(string(text)) {
+		tenants = append(tenants, series.Tenant(name))
+	}
+	return tenants, err
 }
 
 // keep renames a segment to *.kept, and returns its new path.
@@ -53,21 +81,31 @@ func (s segment) keep(files fsys.FS) (string, error) {
 //
 // It must precede the commit of that flush, after which the segment is removed even if the node crashes. It makes a copy,
 // because until that commit the WAL still needs the segment for the samples of other tenants.
-func Withhold(files fsys.FS, log *slog.Logger, dataDir, walDir string, number uint64, samples int) error {
+func Withhold(files fsys.FS, log *slog.Logger, dataDir, walDir string, number uint64, samples map[series.Tenant]int) error {
 	dir := filepath.Join(dataDir, UnflushedDir, withheldDir)
 	name := filepath.Join(dir, wal.Name(number))
+	if err := fsys.MkdirAll(files, dir); err != nil {
+		return err
+	}
+	tenants := slices.Sorted(maps.Keys(samples))
+	var left unrestored
+	var list []byte
+	for _, t := range tenants {
+		left.withheld += samples[t]
+		list = fmt.Appendln(list, t)
+	}
+	if err := fsys.Replace(name+tenantsSuffix, list); err != nil { // First, so that the copy never exists without it.
+		return err
+	}
 	for _, suffix := range []string{keptSuffix, approvedSuffix} {
 		if _, err := files.Stat(name + suffix); err == nil { // An earlier attempt to flush has made the copy.
 			return files.SyncDir(dir)
 		}
 	}
-	if err := fsys.MkdirAll(files, dir); err != nil {
-		return err
-	}
 	if err := copyFile(files, filepath.Join(walDir, wal.Name(number)), name+keptSuffix); err != nil {
 		return err
 	}
-	unrestored{withheld: samples}.warn(log, name+keptSuffix)
+	left.warn(log, name+keptSuffix, tenants)
 	return files.SyncDir(dir)
 }
 

@@ -120,7 +120,7 @@ func (r *Recovery) RecoverWAL(ctx context.Context, dir string) error {
 	}
 	p := newPass(r)
 	for _, s := range segments {
-		s.position = mark.position()
+		s.position, s.located = mark.position(), mark != watermark{}
 		if s.number <= mark.FlushedSegment {
 			err = s.remove(r.Files)
 		} else {
@@ -179,7 +179,7 @@ func (r *Recovery) recoverUnflushed(ctx context.Context, subdir, walName string)
 		if known {
 			// A delete flushes what it covers, so only those after the flush apply.
 			s.position = manifest.DeletePosition{Version: flush.Version, Time: math.MaxInt64}
-			s.flushed = flush.Frames
+			s.located, s.flushed = true, flush.Frames
 		}
 		if known || s.approved {
 			err = p.finish(ctx, s)

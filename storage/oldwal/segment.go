@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -28,6 +30,7 @@ type segment struct {
 	approved bool // See approvedSuffix.
 
 	position manifest.DeletePosition // The deletes after it apply. It is zero if it is unknown, and then all do.
+	located  bool                    // The position is known.
 	flushed  map[uint64]uint64       // The last frame that is in files, by origin.
 }
 
@@ -35,6 +38,7 @@ func (s segment) remove(files fsys.FS) error {
 	if err := files.Remove(s.path); err != nil {
 		return fmt.Errorf("remove a segment of an old WAL: %w", err)
 	}
+	_ = files.Remove(s.tenantsPath()) // Most segments have none, and it has no effect without its segment.
 	return files.SyncDir(filepath.Dir(s.path))
 }
 
@@ -62,11 +66,12 @@ type segmentRecovery struct {
 	written int
 	retry   bool // Some of its series are held.
 	left    unrestored
+	tenants map[series.Tenant]bool // Those that left counts.
 }
 
 // finish recovers a segment. It then removes the file, unless that must be retried or may have the only copy of something.
 func (p *pass) finish(ctx context.Context, from segment) error {
-	s := segmentRecovery{pass: p, segment: from}
+	s := segmentRecovery{pass: p, segment: from, tenants: map[series.Tenant]bool{}}
 	dir := filepath.Dir(s.path)
 	if err := s.fillGaps(ctx); err != nil {
 		return fmt.Errorf("%s, segment %d: %w", dir, s.number, err)
@@ -82,7 +87,7 @@ func (p *pass) finish(ctx context.Context, from segment) error {
 	}
 	kept, err := s.keep(p.Files)
 	if err == nil {
-		s.left.warn(p.Log, kept)
+		s.left.warn(p.Log, kept, slices.Sorted(maps.Keys(s.tenants)))
 	}
 	return err
 }
@@ -94,12 +99,19 @@ func (s *segmentRecovery) fillGaps(ctx context.Context) error {
 	if err := s.read(ctx, g); err != nil {
 		return err
 	}
+	only, err := s.withheldTenants()
+	if err != nil {
+		return err
+	}
 	// Without the lease, a delete could commit between a comparison and the write that follows it.
 	if err := s.Lease.Acquire(ctx); err != nil {
 		return err
 	}
 	defer s.Lease.Release()
 	for _, tenant := range g.Tenants() {
+		if only != nil && !slices.Contains(only, tenant.ID) {
+			continue
+		}
 		byMetric := map[string][]*head.Chunks{}
 		for _, chunks := range tenant.All() {
 			if s.held[tenantSeries{tenant.ID, seriesKey(chunks.Labels())}] {
@@ -133,7 +145,7 @@ func (s *segmentRecovery) read(ctx context.Context, g *head.Generation) error {
 		s.Log.Error("skipped a corrupt record in an old WAL", "segment", d.Segment, "offset", d.Offset, "kept_in", d.Aside)
 	}
 	earliest, stamped := stamps.Position()
-	if stamped && s.approved && s.position == (manifest.DeletePosition{}) {
+	if stamped && s.approved && !s.located {
 		reader.Deletes, err = s.orderByStamps(ctx, earliest)
 		if err != nil {
 			return err
@@ -157,6 +169,7 @@ func (s *segmentRecovery) orderByStamps(ctx context.Context, earliest manifest.D
 	}
 	// The version is read before the list, so that no delete falls between the two.
 	s.position = manifest.DeletePosition{Version: s.Catalog.Snapshot().Version(), Time: math.MaxInt64}
+	s.located = true
 	missed, err := s.Catalog.DeletesAfter(ctx, "", earliest)
 	return head.NewDeletes(missed.Requests, nil), err
 }
@@ -167,7 +180,10 @@ func (s *segmentRecovery) recoverMetric(ctx context.Context, m metric) error {
 	if err != nil {
 		return err
 	}
-	s.left.add(d.left)
+	if d.left != (unrestored{}) {
+		s.left.add(d.left)
+		s.tenants[m.tenant] = true
+	}
 	var rejection error
 	for batch := range d.missing.Parts(batchSamples) {
 		if !s.Lease.Kept() {
