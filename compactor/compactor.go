@@ -52,6 +52,7 @@ type Compactor struct {
 	working    chan struct{}         // Holds one while a round is under way.
 	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
 	noOps      *noOpJobs
+	deletes    *deleteMatches
 	oldIndexes fileFacts[bool]
 	rewritten  rewrittenBytes
 	expired    fileFacts[bool]
@@ -71,7 +72,7 @@ func New(o Options) (*Compactor, error) {
 	}
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c := &Compactor{
-		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(), retainNow: make(chan struct{}, 1),
+		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(), deletes: newDeleteMatches(), retainNow: make(chan struct{}, 1),
 		poke: make(chan struct{}, 1), working: make(chan struct{}, 1), pauseWarning: rate.Sometimes{Interval: time.Minute},
 	}
 	c.current.Store(newTunable(o))
@@ -395,6 +396,7 @@ func (o Options) levelsMemory() int64 {
 func (c *Compactor) Run(ctx context.Context) error {
 	var g errgroup.Group
 	g.Go(func() error { c.compactLoop(ctx); return nil })
+	g.Go(func() error { c.checkDeletesLoop(ctx); return nil })
 	g.Go(func() error { c.partitioningLoop(ctx); return nil })
 	collect := make(chan struct{}, 1)
 	g.Go(func() error { c.paceBySize(ctx, collect); return nil })
@@ -455,6 +457,7 @@ func (c *Compactor) compactLoop(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		signal(c.deletes.wake) // The round may have seen new requests or added files.
 		for _, e := range t.errs {
 			c.opts.log().Error("compaction job failed", "err", e)
 		}
@@ -538,6 +541,7 @@ func (c *Compactor) settle(ctx context.Context, now func() time.Time, cleanAll b
 	var errs []error
 	ran := 0
 	for {
+		unchecked := c.checkDeletes(ctx)
 		t, err := c.round(ctx, round{now: now, cleanAll: cleanAll, tries: tries, most: max(most-ran, 0)})
 		errs = append(errs, t.errs...)
 		if series.DiskFull(t.exhausted) { // Smaller jobs may find space.
@@ -547,13 +551,19 @@ func (c *Compactor) settle(ctx context.Context, now func() time.Time, cleanAll b
 			return fmt.Errorf("compact: %w", errors.Join(append(errs, err)...))
 		}
 		if ran += t.ran; t.ran == 0 || most > 0 && ran >= most {
-			return errors.Join(errs...)
+			return errors.Join(append(errs, unchecked)...)
 		}
 	}
 }
 
 // Planned is what would be done now.
 func (c *Compactor) Planned(ctx context.Context) ([]plan.Job, error) {
+	if err := c.opts.Catalog.Refresh(ctx); err != nil {
+		return nil, fmt.Errorf("plan: %w", err)
+	}
+	if _, err := c.deletes.check(ctx, c.opts.Bucket, c.opts.Catalog.Snapshot); err != nil {
+		return nil, fmt.Errorf("plan: %w", err)
+	}
 	jobs, _, err := c.planned(ctx, &round{})
 	return jobs, err
 }

@@ -148,7 +148,7 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 	}
 	var jobs, blocked []plan.Job
 	err = guarded("plan", func() error {
-		state.CleanAll = r.cleanAll
+		state.CleanAll, state.Mask = r.cleanAll, maskWith(s, c.deletes.hides)
 		maps.Copy(state.Expired, c.expiredFiles(ctx, s))
 		c.describeIndexes(ctx, s, &state)
 		jobs = c.plan(state)
@@ -181,7 +181,7 @@ func (c *Compactor) planState(ctx context.Context, s *manifest.Snapshot, now tim
 		return plan.State{}, nil, err
 	}
 	state := plan.State{
-		Files: s.All(), Mask: s.Mask, Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(),
+		Files: s.All(), Mask: maskWith(s, c.deletes.mayHide), Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(),
 		Levels: tuned.Levels, Rules: tuned.Rules, Keep: tuned.policy.Longest, CleanNow: c.opts.CleanNow,
 		Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, Expired: map[string]bool{}, DropsWait: map[series.Tenant]bool{},
 	}
@@ -377,7 +377,7 @@ func (c *Compactor) lift(ctx context.Context, s *manifest.Snapshot, tenants []se
 	edit := manifest.Edit{Token: "lift/" + ulid.Make().String(), Base: s.Version()}
 	for _, t := range tenants {
 		for _, ts := range s.Tombstones(t) {
-			if ts.Cause == manifest.Deleted && len(edit.Lift) < liftMost && len(hiddenBy(s, ts, 1)) == 0 {
+			if ts.Cause == manifest.Deleted && len(edit.Lift) < liftMost && c.hiddenBy(s, ts) == nil {
 				edit.Lift = append(edit.Lift, ts.ID)
 			}
 		}
@@ -391,17 +391,16 @@ func (c *Compactor) lift(ctx context.Context, s *manifest.Snapshot, tenants []se
 	return nil
 }
 
-// hiddenBy returns up to limit files of which ts may hide rows.
-func hiddenBy(s *manifest.Snapshot, ts *manifest.Tombstone, limit int) []*manifest.File {
-	var files []*manifest.File
+// hiddenBy returns a file of which a delete request may hide rows, or nil if there is none.
+func (c *Compactor) hiddenBy(s *manifest.Snapshot, ts *manifest.Tombstone) *manifest.File {
 	for _, kind := range s.Kinds(ts.Tenant) {
 		for _, f := range s.Files(ts.Tenant, kind, ts.MinT, ts.MaxT, ts.Matchers...) {
-			if len(files) < limit && ts.Hides(f) {
-				files = append(files, f)
+			if c.deletes.mayHide(ts, f) {
+				return f
 			}
 		}
 	}
-	return files
+	return nil
 }
 
 // tombstoneTenants is the tenants with files, and those without any that have
@@ -431,6 +430,7 @@ func (c *Compactor) CleanTombstones(ctx context.Context) error {
 	var errs []error
 	tries, retried := newBackoff(), until
 	for {
+		unchecked := c.checkDeletes(ctx)
 		left := c.uncleaned(until)
 		if left == nil {
 			return c.LiftDone(ctx)
@@ -446,7 +446,7 @@ func (c *Compactor) CleanTombstones(ctx context.Context) error {
 		case t.ran == 0 && len(errs) == 0 && c.opts.Catalog.Snapshot().Version() > retried: // It may have lost races to another node.
 			tries, retried = newBackoff(), c.opts.Catalog.Snapshot().Version()
 		case t.ran == 0:
-			errs = append(errs, fmt.Errorf("file %s still contains rows covered by delete request %s", left.files[0].Name, left.tombstones[0].ID))
+			errs = append(errs, unchecked, fmt.Errorf("file %s still contains rows covered by delete request %s", left.file.Name, left.tombstones[0].ID))
 			return fmt.Errorf("clean tombstones: %w", errors.Join(errs...))
 		}
 	}
@@ -455,7 +455,7 @@ func (c *Compactor) CleanTombstones(ctx context.Context) error {
 // uncleaned holds deletes, and files with rows that they hide.
 type uncleaned struct {
 	tombstones []*manifest.Tombstone
-	files      []*manifest.File // Some that the first tombstone hides rows of.
+	file       *manifest.File // One that the first tombstone hides rows of.
 }
 
 // uncleaned returns the deletes up to a version that still hide rows, or nil.
@@ -467,12 +467,12 @@ func (c *Compactor) uncleaned(until int64) *uncleaned {
 			if ts.Cause != manifest.Deleted || ts.Seq > until {
 				continue
 			}
-			files := hiddenBy(s, ts, 1)
-			if len(files) == 0 {
+			file := c.hiddenBy(s, ts)
+			if file == nil {
 				continue
 			}
 			if len(u.tombstones) == 0 {
-				u.files = files
+				u.file = file
 			}
 			u.tombstones = append(u.tombstones, ts)
 		}

@@ -413,6 +413,9 @@ func (p *planner) touchedWindows(lower, own []*manifest.File) []*manifest.File {
 	return found
 }
 
+// whyDelete is the Job.Why of a rewrite for a delete request.
+const whyDelete = "delete"
+
 // WhyRetention is the Job.Why of a rewrite for State.Expired.
 const WhyRetention = "retention"
 
@@ -430,7 +433,7 @@ func (p *planner) clean(sh *partitionFiles) {
 		}
 		j := Job{
 			Kind: Clean, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: f.Level, Unit: UnitOfFile(f),
-			Inputs: inputs([]*manifest.File{f}, true), Why: "delete",
+			Inputs: inputs([]*manifest.File{f}, true), Why: whyDelete,
 		}
 		if !p.deleted(f) {
 			j.Why = WhyRetention

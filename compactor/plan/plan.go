@@ -19,7 +19,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// Make returns what should be done, the most urgent first: what has many files
+// Make returns what should be done, the most urgent first: by priority, then what has many files
 // of level 0, because they cost queries most, then what is oldest. Jobs of one
 // plan share no input, so they may run side by side; each keeps the order of
 // writing whatever becomes of the others. After a commit the plan is made anew.
@@ -67,14 +67,31 @@ func Make(in State) []Job {
 	return p.jobs
 }
 
-func compareJobs(a, b Job) int {
-	if (a.Kind == Convert) != (b.Kind == Convert) { // Conversion has the lowest priority.
-		if a.Kind == Convert {
-			return 1
-		}
-		return -1
+// The priorities of jobs, the most urgent first.
+const (
+	priorityNewData = iota
+	priorityHistory
+	priorityPurge // Queries do not see the rows anyway.
+	priorityConversion
+)
+
+// priority keeps the jobs that a delete request or a new rule causes all over the history from delaying the merges of new data.
+func (j *Job) priority() int {
+	isNew := func(in Input) bool { return in.Flushed() || j.Kind == Merge && in.Level < LevelDay }
+	switch {
+	case j.Kind == Convert:
+		return priorityConversion
+	case (j.Why == whyDelete || j.Why == WhyRetention) && !j.FreesSpace:
+		return priorityPurge
+	case slices.ContainsFunc(j.Inputs, isNew):
+		return priorityNewData
 	}
+	return priorityHistory
+}
+
+func compareJobs(a, b Job) int {
 	return cmp.Or(
+		cmp.Compare(a.priority(), b.priority()),
 		-cmp.Compare(a.flushed(), b.flushed()),
 		cmp.Compare(a.Unit.Day, b.Unit.Day),
 		cmp.Compare(a.Unit.Days, b.Unit.Days),
