@@ -167,7 +167,9 @@ func TestReadingALongHistory(t *testing.T) {
 		t.Errorf("pages took %d requests for %d files", n, historyDays)
 	}
 
+	s.mu.Lock()
 	s.down = true
+	s.mu.Unlock()
 	r.close()
 	r.open() // Only the cache on disk is left.
 	readPod(r.selectSet(t.Context(), onePod))
@@ -295,12 +297,12 @@ func checkPagesCountAgainstTheQuery(t *testing.T, r *rig) {
 		memory := budget.Open()
 		memory.SetLimit(limit, func(int64) error { return series.ErrLimit })
 		set := r.selectSet(queries.WithReservation(t.Context(), memory), all())
-		before := memory.Held()
+		before := memory.InUse()
 		if n := len(readAll(t, set)["m"]); n != 5*historyDays*historyRows {
 			t.Errorf("limit %d: read %d samples", limit, n)
 		}
-		if limit > pages && memory.Peak() < pages || memory.Held() != before {
-			t.Errorf("limit %d: reserved %d bytes before reading, %d at most and %d afterwards", limit, before, memory.Peak(), memory.Held())
+		if limit > pages && memory.Peak() < pages || memory.InUse() != before {
+			t.Errorf("limit %d: reserved %d bytes before reading, %d at most and %d afterwards", limit, before, memory.Peak(), memory.InUse())
 		}
 		memory.Close()
 	}

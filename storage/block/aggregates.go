@@ -131,7 +131,8 @@ func (s *AggregateScan) Read(ref Ref, add func(*aggregate.Buckets)) error {
 		part := rows.Slice(from+first, from+last)
 		add(&part)
 	}
-	return s.pages.pause()
+	s.pages.pause()
+	return nil
 }
 
 // AggregateOptions steer an AggregateWriter.
@@ -509,14 +510,12 @@ func (r *aggregatePageReader) Close() {
 }
 
 // pause is called between two series. It lets go of the current group unless the budget allows keeping it.
-func (r *aggregatePageReader) pause() error {
-	keep, err := r.account.keep(int64(8 * len(r.kinds) * len(r.rows.Ends)))
-	if !keep {
+func (r *aggregatePageReader) pause() {
+	if !r.account.keep(int64(8 * len(r.kinds) * len(r.rows.Ends))) {
 		r.release()
 		clear(r.own[:])
 		r.none = decoded{}
 	}
-	return err
 }
 
 // Load returns group g with the columns asked for. It is shared: it must not be

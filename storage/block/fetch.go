@@ -52,8 +52,7 @@ func fetch(ctx context.Context, requests []request, maxBytes int64, reads *serie
 	if total == 0 {
 		return nil
 	}
-	allowed := max(queries.Allowance(ctx, maxBytes)/bucket.ChunkBytes, 1) * bucket.ChunkBytes
-	release, err := reserve(ctx, min(total, allowed))
+	allowed, release, err := reserveBuffers(ctx, total, maxBytes)
 	if err != nil {
 		return err
 	}
@@ -81,6 +80,27 @@ func fetch(ctx context.Context, requests []request, maxBytes int64, reads *serie
 		}
 		return ctx.Err()
 	})
+}
+
+// busyFetchShare is the fraction of its usual memory that a fetch waits for if the node has none to spare.
+const busyFetchShare = 32
+
+// reserveBuffers takes memory for running requests of a total size, in whole chunks. It is spare memory, unless there is so little
+// of that that the fetch would hardly make progress.
+func reserveBuffers(ctx context.Context, total, maxBytes int64) (bytes int64, release func(), err error) {
+	memory := queries.ReservationOf(ctx)
+	usual := max(queries.Allowance(ctx, maxBytes)/bucket.ChunkBytes, 1)
+	chunks := min(usual, (total+bucket.ChunkBytes-1)/bucket.ChunkBytes)
+	least := min(chunks, max(usual/busyFetchShare, 1))
+	for ; chunks >= least; chunks /= 2 {
+		spare := chunks * bucket.ChunkBytes
+		if memory.TakeSpare(spare) {
+			return spare, func() { memory.ReturnSpare(spare) }, nil
+		}
+	}
+	bytes = least * bucket.ChunkBytes
+	release, err = reserve(ctx, bytes)
+	return bytes, release, err
 }
 
 // splitRequests yields requests of at most size bytes.

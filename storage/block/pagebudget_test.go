@@ -36,14 +36,14 @@ func TestPagesBetweenReadsStayWithinTheBudget(t *testing.T) {
 					held += s.pages.current.bytes()
 				}
 			}
-			if held == 0 || held > memory.Held() || memory.Held() > limit/8 {
-				t.Errorf("the scans hold %d bytes, and %d are reserved", held, memory.Held())
+			if held == 0 || held > memory.InUse() || memory.InUse() > limit/8 {
+				t.Errorf("the scans hold %d bytes, and %d are reserved", held, memory.InUse())
 			}
 		}
 		for _, s := range scans {
 			s.Close()
 		}
-		if n := memory.Held(); n != 0 {
+		if n := memory.InUse(); n != 0 {
 			t.Errorf("%d bytes are reserved after the scans were closed", n)
 		}
 	}
@@ -62,11 +62,7 @@ func TestPagesLeaveMemoryForOtherQueries(t *testing.T) {
 		budget, kept := NewPageBudget(queries.WithReservation(t.Context(), memory)), 0
 		for range 365 {
 			account := pageAccount{budget: budget}
-			granted, err := account.keep(page)
-			if err != nil {
-				t.Fatalf("query %d: %v", i, err)
-			}
-			if granted {
+			if account.keep(page) {
 				kept++
 			}
 		}

@@ -671,18 +671,16 @@ func (r *sampleReader) Close() {
 }
 
 // pause is called between two series. It lets go of the current page unless the budget allows keeping it.
-func (r *sampleReader) pause() error {
+func (r *sampleReader) pause() {
 	if r.account.budget == nil || r.current.page == r.counted {
-		return nil
+		return
 	}
 	r.counted = r.current.page
-	keep, err := r.account.keep(r.current.bytes())
-	if !keep {
+	if !r.account.keep(r.current.bytes()) {
 		r.release()
 		r.spare = nil
 		r.wide = r.ahead != nil // A page that may be loaded again for each series is not worth decoding in full.
 	}
-	return err
 }
 
 // Append appends those of rows [from, to) of a group that are in minT … maxT. They
@@ -706,9 +704,7 @@ func (r *sampleReader) group(g *Group, partial bool) (*decoded, error) {
 		return r.current.page, nil
 	}
 	r.release()
-	if err := r.startAhead(); err != nil {
-		return nil, err
-	}
+	r.startAhead()
 	h, ok, err := r.ahead.take(g.Key)
 	if !ok {
 		spare := r.spare
@@ -751,10 +747,10 @@ func (r *sampleReader) Prefetch(plan []*Group) {
 const decodedRowBytes = 16
 
 // startAhead starts to decode the groups of Prefetch, if the budget allows it.
-func (r *sampleReader) startAhead() error {
+func (r *sampleReader) startAhead() {
 	plan := r.plan
 	if plan == nil {
-		return nil
+		return
 	}
 	r.plan = nil
 	var largest int64
@@ -762,9 +758,8 @@ func (r *sampleReader) startAhead() error {
 		largest = max(largest, int64(g.Rows)*decodedRowBytes+int64(g.Pages[pageHistogram].Raw)*expansion)
 	}
 	// Besides those that wait, one group is being decoded, and one read.
-	allowed, err := r.account.decodeAhead(largest * int64(min(len(plan), aheadPages+2)))
-	if !allowed {
-		return err
+	if !r.account.decodeAhead(largest * int64(min(len(plan), aheadPages+2))) {
+		return
 	}
 	r.ahead = &ahead{
 		pages: samplePages{pageReader: pageReader{file: r.pages.file, reads: r.pages.reads}},
@@ -774,7 +769,6 @@ func (r *sampleReader) startAhead() error {
 		stop:  make(chan struct{}),
 	}
 	go r.ahead.run()
-	return nil
 }
 
 // pageTimes are the times of a page group as arithmetic sequences: scrapes come at an even

@@ -281,7 +281,8 @@ func (s *Scan) Read(ref Ref, dst *series.Samples) error {
 			return fmt.Errorf("read samples: %w", err)
 		}
 	}
-	return s.pages.pause()
+	s.pages.pause()
+	return nil
 }
 
 // Prefetch says that the given series will be read, in the order of Select, so

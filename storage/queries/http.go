@@ -66,7 +66,7 @@ func (r *Running) shown(v Viewer, now time.Time) shown {
 		Start: seconds(r.From), End: seconds(r.To), Step: seconds(r.Step),
 		Client: r.Client, Agent: r.Agent,
 		Began: seconds(r.Began.UnixMilli()), Seconds: now.Sub(r.Began).Seconds(),
-		Samples: r.Samples(), Rows: r.Rows(), Memory: r.memory.Held(), Percent: r.Percent(),
+		Samples: r.Samples(), Rows: r.Rows(), Memory: r.memory.InUse(), Percent: r.Percent(),
 	}
 }
 

@@ -52,6 +52,7 @@ type Budget struct {
 	holders int       // Reservations with bytes of large.
 	blocked int       // Those of them that wait.
 	parked  int64     // Bytes of small whose queries wait for large.
+	spare   int64     // Of all queries. See TakeSpare.
 	queue   []*waiter // See before.
 }
 
@@ -65,6 +66,7 @@ type account struct {
 	number  uint64 // In the order of opening.
 	small   int64  // Bytes of the small lane.
 	large   int64  // Bytes of the rest; one of the two is 0.
+	spare   int64  // Bytes of TakeSpare.
 	peak    int64  // The most that it had.
 	waiting int    // Calls of Grow that wait.
 	parked  int64  // Its part of Budget.parked.
@@ -155,7 +157,7 @@ func (b *Budget) Most() int64 {
 func (b *Budget) Reserved() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.small.used + b.large.used
+	return b.small.used + b.large.used + b.spare
 }
 
 // Waiting is how many queries wait.
@@ -221,7 +223,7 @@ func (b *Budget) takeLarge(a *account, n int64) {
 		}
 	}
 	a.large += n
-	a.peak = max(a.peak, a.large)
+	a.peak = max(a.peak, a.large+a.spare)
 	b.large.used += n
 	b.small.used -= a.small
 	a.small = 0
@@ -390,7 +392,7 @@ func (r *Reservation) take(n int64) (w *waiter, grown bool, err error) {
 	}
 	if r.large == 0 && held+n <= b.first && n <= b.small.free() {
 		r.small += n
-		r.peak = max(r.peak, r.small)
+		r.peak = max(r.peak, r.small+r.spare)
 		b.small.used += n
 		return nil, false, nil
 	}
@@ -476,7 +478,7 @@ func (r *Reservation) Shrink(n int64) {
 	b.dispatch()
 }
 
-// Settle gives back all but n bytes.
+// Settle gives back all but n bytes. Spare memory stays until it is returned.
 func (r *Reservation) Settle(n int64) {
 	if r == nil {
 		return
@@ -484,7 +486,7 @@ func (r *Reservation) Settle(n int64) {
 	r.Shrink(r.Held() - n)
 }
 
-// Held is the bytes that it has.
+// Held is the bytes that it has, without spare memory.
 func (r *Reservation) Held() int64 {
 	if r == nil {
 		return 0
@@ -526,21 +528,6 @@ func (r *Reservation) Left() int64 {
 	return most - r.Held()
 }
 
-// spareShare is the fraction of the large queries' memory up to which it counts as plentiful.
-const spareShare = 4
-
-// HasSpare reports whether the query could take n more bytes without bringing any query closer to a wait.
-func (r *Reservation) HasSpare(n int64) bool {
-	if r == nil {
-		return true
-	}
-	b := r.budget
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	staysSmall := r.large == 0 && r.small+n <= b.first && n <= b.small.free()
-	return staysSmall || b.large.used+r.small+n <= b.large.size/spareShare
-}
-
 // Close gives everything back. No Grow may wait then; one that follows, of a
 // goroutine that has not noticed the end, takes nothing. Closing twice is harmless.
 func (r *Reservation) Close() {
@@ -552,6 +539,7 @@ func (r *Reservation) Close() {
 	defer b.mu.Unlock()
 	r.refused = context.Canceled
 	b.release(&r.account, r.small+r.large)
+	b.releaseSpare(&r.account, r.spare)
 	b.dispatch()
 }
 
@@ -570,19 +558,6 @@ func ReservationOf(ctx context.Context) *Reservation {
 
 // Reserve adds n bytes to the reservation that ctx carries, if there is one.
 func Reserve(ctx context.Context, n int64) error { return ReservationOf(ctx).Grow(ctx, n) }
-
-// allowanceShare is the fraction of a query's remaining memory that Allowance gives to one purpose.
-const allowanceShare = 8
-
-// Allowance returns how much the context's query should reserve for something that only makes it faster, such as concurrent
-// requests. It is at most limit, and leaves most of the query's memory for what the query cannot do without.
-func Allowance(ctx context.Context, limit int64) int64 {
-	r := ReservationOf(ctx)
-	if r == nil {
-		return limit
-	}
-	return max(min(r.Left()/allowanceShare, limit), 0)
-}
 
 // BudgetOptions steer NewBudget.
 type BudgetOptions struct {
