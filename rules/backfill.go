@@ -219,7 +219,7 @@ func (b *backfill) write(ctx context.Context) error {
 		if err := b.checkNotHidden(ctx, &out.batch); err != nil {
 			return err
 		}
-		written, err := b.store(ctx, b.group, &out.batch)
+		written, err := b.store(ctx, b.opts.Sink, b.group, &out.batch)
 		if err == nil {
 			_, err = rejections(&written)
 		}

@@ -9,7 +9,7 @@ import (
 func (r *runner) runBackground(ctx context.Context) {
 	catchUp, repair := r.catchUpLane(), r.repairLane()
 	for ctx.Err() == nil {
-		pause := r.prepareBackground()
+		pause := r.prepareBackground(ctx)
 		if r.pass(ctx, catchUp) || r.pass(ctx, repair) {
 			continue
 		}
@@ -22,18 +22,24 @@ func (r *runner) runBackground(ctx context.Context) {
 }
 
 // prepareBackground updates which slots the lanes have to evaluate. It returns how long they can pause if none is ready.
-func (r *runner) prepareBackground() (pause time.Duration) {
+func (r *runner) prepareBackground(ctx context.Context) (pause time.Duration) {
 	h := r.horizon()
 	rounds := repairRounds(r.group.Tenant)
 	pause = min(rounds.after(h.now).Sub(h.now), time.Minute) // The clock may change.
+	changed := false
 	r.state.Lock()
-	defer r.state.Unlock()
 	for _, st := range r.rules {
 		r.skipExpired(st, h)
+		before := st.repair
 		r.updateRepair(st, h, rounds.atOrBefore(h.now))
+		changed = changed || st.repair != before
 		if st.repair.active() {
 			pause = min(pause, pollEvery)
 		}
+	}
+	r.state.Unlock()
+	if changed && r.latest.Load() != nil { // The repairs of readers on other nodes wait for this.
+		r.publish(ctx)
 	}
 	return pause
 }

@@ -12,18 +12,18 @@ import (
 // The catch-up lane evaluates the slots that the live lane has skipped, or has evaluated while an input had a gap. It
 // goes through a rule's slots in order, and advances Filled by one slot at a time:
 //
-//	  complete     |    missed     | evaluated live |  future
-//	-------------Filled---------Resumed------------Last---------->
+//	  complete     |    missed     | live, inputs had a gap | live and final |  future
+//	-------------Filled---------Resumed-----------------finalFrom-----------Last---------->
 //
-// It is done when Filled reaches Last. From then on, the live lane advances both. The slots after Resumed are evaluated a
-// second time, because their inputs may have been incomplete, and because series that existed only during the gap need a
-// staleness marker.
+// It is done when Filled reaches finalFrom, so its work does not grow while it runs. That slot is evaluated a second time,
+// because series that existed only during the gap need a staleness marker. Filled then jumps to Last, and the live lane
+// advances both.
 //
 // The lane can also pass Last, over slots that the live lane is going to skip. A recording rule that reads its own past
 // could otherwise never continue: the live lane would wait for the gap to be filled, and this lane for the live lane.
 
 func (r *runner) catchUpLane() *lane {
-	return &lane{capacity: r.backgroundCapacity, due: r.dueCatchUp, plan: r.planCatchUp, eval: evalCatchUp, settle: r.settleCatchUp}
+	return &lane{capacity: r.backgroundCapacity, sink: r.opts.Sink, due: r.dueCatchUp, plan: r.planCatchUp, eval: evalCatchUp, settle: r.settleCatchUp}
 }
 
 // catchUpEnd returns the last slot that the catch-up lane may evaluate for a rule.
@@ -51,7 +51,21 @@ func (r *runner) skipExpired(st *ruleState, h horizon) {
 		r.counters.missed.add(float64(missed))
 		r.warn("skipping rule evaluations that are older than rules.max_catch_up", "skipped", int64(missed))
 	}
-	st.Filled = expired
+	r.reset(&st.catchUp)
+	r.fill(st, expired)
+}
+
+// fill notes that the slots of a rule up to a time need no more work. The caller holds r.state.
+func (r *runner) fill(st *ruleState, until time.Time) {
+	st.Filled = later(st.Filled, until)
+	if !st.finalFrom.IsZero() && !st.Filled.Before(st.finalFrom) {
+		r.closeGap(st)
+	}
+}
+
+// closeGap notes that all slots up to Last are final.
+func (r *runner) closeGap(st *ruleState) {
+	st.Filled, st.finalFrom = later(st.Filled, st.Last), time.Time{}
 	r.reset(&st.catchUp)
 }
 
@@ -121,7 +135,7 @@ func (r *runner) settleCatchUp(t *task) {
 		return
 	}
 	st := t.state
-	st.Filled = later(st.Filled, t.slot)
+	r.fill(st, t.slot)
 	// A recording rule has no state besides its series, so the live lane can continue from this slot.
 	if st.Record != "" && t.slot.After(st.Last) && !st.live.busy {
 		st.progress, st.live.written = progressAt(t.slot), t.written

@@ -32,11 +32,11 @@ func (m *Manager) checkTenant(ctx context.Context, g *Group) error {
 }
 
 // store writes the results of a group.
-func (m *Manager) store(ctx context.Context, g *Group, b *series.Batch) (series.Written, error) {
+func (m *Manager) store(ctx context.Context, sink series.Sink, g *Group, b *series.Batch) (series.Written, error) {
 	if err := m.checkTenant(ctx, g); err != nil {
 		return series.Written{}, err
 	}
-	return m.opts.Sink.Append(ctx, g.Tenant, b)
+	return sink.Append(ctx, g.Tenant, b)
 }
 
 // DeleteTenant stops a tenant's evaluations on this node, and deletes its stored groups and all of its alert state.

@@ -10,8 +10,8 @@
 // fills in what was skipped, and the repair lane (repair.go) corrects recorded series after late samples. Firing alerts
 // are renewed independently of all three (renew.go).
 //
-// A checkpoint with the progress and the alerts is saved to the catalog within seconds, and the group's next owner continues
-// from it. Evaluating a slot twice is harmless, because it writes the same samples again.
+// The progress and the alerts are saved to the catalog within seconds, and the group's next owner continues from that
+// saved state. Evaluating a slot twice is harmless, because it writes the same samples again.
 //
 // Prometheus' rules package provides the semantics of a single rule (rule.go). Its Group and Manager are not used: they
 // cannot restore keep_firing_for, do not retry, and wait for one commit per rule.

@@ -16,6 +16,7 @@ import (
 // results after late samples (repair.go).
 type lane struct {
 	capacity
+	sink series.Sink
 	// due reports cheaply whether a rule may have work, and plan returns that work or nil. settle records its outcome.
 	// All three are called with runner.state held.
 	due    func(*ruleState, horizon) bool
@@ -196,7 +197,7 @@ func (r *runner) flush(ctx context.Context, l *lane, b *batch) {
 	var err error
 	if len(b.batch.Entries) > 0 {
 		writing, cancel := context.WithTimeout(ctx, writeTimeout)
-		written, err = r.store(writing, r.group, &b.batch)
+		written, err = r.store(writing, l.sink, r.group, &b.batch)
 		cancel()
 	}
 	b.settle(&written, classifyWrite(err))

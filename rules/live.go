@@ -14,7 +14,7 @@ const onSchedule = 10 * time.Second
 // runLive keeps every rule at the present. It is the only lane that changes alerts or sends notifications.
 func (r *runner) runLive(ctx context.Context) {
 	sc := r.schedule
-	l := &lane{capacity: r.liveCapacity, due: r.dueLive, plan: r.planLive, eval: r.evalLive, settle: r.settleLive}
+	l := &lane{capacity: r.liveCapacity, sink: r.opts.Sink, due: r.dueLive, plan: r.planLive, eval: r.evalLive, settle: r.settleLive}
 	for ctx.Err() == nil {
 		slot := sc.atOrBefore(time.Now())
 		worked := r.pass(ctx, l)
@@ -23,8 +23,9 @@ func (r *runner) runLive(ctx context.Context) {
 			r.endOrphans(ctx, time.Now())
 		}
 		wait := min(time.Until(sc.after(slot)), time.Minute) // The clock may change.
+		r.sendWithheld(ctx)
 		r.state.Lock()
-		if slices.ContainsFunc(r.rules, func(st *ruleState) bool { return st.Filled.Before(slot) }) {
+		if slices.ContainsFunc(r.rules, func(st *ruleState) bool { return st.Filled.Before(slot) || st.withheld }) {
 			wait = min(wait, sc.interval/10, pollEvery)
 			wake(r.wakeBackground)
 		}
@@ -50,46 +51,75 @@ func (r *runner) dueLive(st *ruleState, h horizon) bool {
 }
 
 func (r *runner) planLive(st *ruleState, h horizon, inputs sources) *task {
-	next, step := h.next(st.Last), r.schedule.interval
+	next := h.next(st.Last)
 	if next.After(h.present) {
 		return nil
 	}
-	slot, slack := next, min(2*inputs.delay(), h.MaxWait)
-	if next.Before(h.Oldest) {
-		// A slow input never has the present slot, so its readers follow it at its own pace.
-		for slot = h.present; !inputs.usable(slot) && slot.After(next) && h.present.Sub(slot)+step <= slack; {
-			slot = slot.Add(-step)
-		}
-	} else {
+	slot := h.chooseSlot(next, inputs)
+	if inputs.usable(slot) {
+		st.blocked = time.Time{}
+		return h.liveTask(st, slot, inputs)
+	}
+	return r.planWithoutInputs(st, h, inputs, slot)
+}
+
+// chooseSlot returns the slot for a rule that could continue at next. Its inputs may not be usable yet.
+func (h horizon) chooseSlot(next time.Time, inputs sources) time.Time {
+	step := h.schedule.interval
+	if keepsUp := !next.Before(h.Oldest); keepsUp {
+		slot := next
 		for !inputs.usable(slot) && slot.Before(h.present) { // An input may have skipped it.
 			slot = slot.Add(step)
 		}
+		return slot
 	}
+	// The rule skips to the present. A slow input never has that slot, so its readers follow it at its own pace.
+	slot, limit := h.present, later(next, h.present.Add(-h.slack(inputs)))
+	for !inputs.usable(slot) && !slot.Add(-step).Before(limit) {
+		slot = slot.Add(-step)
+	}
+	return slot
+}
+
+// slack is how far behind the present a rule can be merely because its inputs are slow.
+func (h horizon) slack(inputs sources) time.Duration { return min(2*inputs.delay(), h.MaxWait) }
+
+// planWithoutInputs decides whether a rule whose inputs lack a slot fails, keeps waiting, or is evaluated anyway.
+func (r *runner) planWithoutInputs(st *ruleState, h horizon, inputs sources, slot time.Time) *task {
 	if st.blocked.IsZero() {
 		st.blocked = h.now
 	}
-	if waited := h.now.Sub(st.blocked); inputs.usable(slot) {
-		st.blocked = time.Time{}
-	} else if err := inputs.failure(slot); err != nil && waited >= h.tolerance() {
+	waited, err := h.now.Sub(st.blocked), inputs.failure(slot)
+	switch {
+	case err != nil && waited >= h.tolerance():
 		st.blocked = h.now.Add(-h.tolerance()) // The input needs time to catch up once it works again.
 		return &task{worker: &st.live, state: st, slot: h.present, inputErr: err}
-	} else if waited < max(h.MaxWait, h.tolerance()) {
-		st.interrupted = st.interrupted || waited > h.tolerance()+slack
+	case waited < max(h.MaxWait, h.tolerance()):
+		st.interrupted = st.interrupted || waited > h.tolerance()+h.slack(inputs)
 		return nil
-	} else {
-		slot = h.present
-		r.warn("evaluating a rule although the rules that it reads have not caught up within rules.max_wait", "rule", st.name())
 	}
+	r.warn("evaluating a rule although the rules that it reads have not caught up within rules.max_wait", "rule", st.name())
+	return h.liveTask(st, h.present, inputs)
+}
+
+func (h horizon) liveTask(st *ruleState, slot time.Time, inputs sources) *task {
 	t := &task{worker: &st.live, state: st, slot: slot, previous: st.Last}
 	t.final = st.Alert != "" || inputs.complete(slot)
-	if st.interrupted || st.Last.Before(h.Resumed) {
-		t.unobserved = slot.Sub(r.schedule.after(st.Last))
-	}
-	// If waits keep following each other, a rule with a slow input may never reach the last held slot.
-	starved := h.now.Sub(st.notified) > 2*h.MaxWait+step
 	t.held = !slot.After(h.Held)
-	t.silent = slot.Before(h.Held) && !starved
+	t.silent = h.silent(st, slot)
+	if st.interrupted || st.Last.Before(h.Resumed) {
+		t.unobserved = slot.Sub(h.schedule.after(st.Last))
+	}
 	return t
+}
+
+// silent reports whether the alerts of a slot are withheld. How far a group gets during a wait depends on its interval and
+// its offset, so an alert could overtake the one that inhibits it. The end of the wait is the same for all of the tenant's
+// groups. Each rule then evaluates its remaining held slots, and sends only the last state.
+func (h horizon) silent(st *ruleState, slot time.Time) bool {
+	// If waits keep following each other, a rule would otherwise never send anything.
+	starved := h.now.Sub(st.notified) > 2*h.MaxWait+h.schedule.interval
+	return (h.waiting || slot.Before(h.Held)) && !starved
 }
 
 func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) {
@@ -115,24 +145,47 @@ func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.V
 	return samples, nil
 }
 
-// updateAlerts replaces the alerts of a rule with the result of a task, and sends those that are due. Groups go through
-// their held slots at different speeds, so the states in between are not sent: an alert could overtake the one that
-// inhibits it. Renewals meanwhile preserve what the Alertmanager has. The caller holds r.state.
+// updateAlerts replaces the alerts of a rule with the result of a task, and sends those that are due. While they are
+// withheld, renewals preserve what the Alertmanager has. The caller holds r.state.
 func (r *runner) updateAlerts(t *task, alerts []savedAlert, s *Settings) {
-	st := t.state
+	st, now := t.state, time.Now().Round(0)
 	copyNotices(alerts, st.saved.Alerts)
 	st.saved.Alerts = alerts
-	if t.silent {
-		withhold(alerts)
-		return
+	switch {
+	case t.silent:
+		st.withheld = true
+		withhold(alerts, now)
+	case !t.held && now.Sub(t.slot) <= onSchedule:
+		r.sendAlerts(st, t.slot, t.slot, s)
+	default:
+		r.sendAlerts(st, t.slot, now, s)
 	}
-	now := time.Now().Round(0)
-	st.notified = now
-	st.renewAt = now.Add(r.schedule.interval + s.ResendDelay/2) // Once the next evaluation is overdue.
-	if !t.held && now.Sub(t.slot) <= onSchedule {
-		now = t.slot
+}
+
+// sendWithheld sends the alerts of the rules that have no slot left to evaluate when a wait ends. Their next slot can be
+// far off, and they may inhibit alerts that other groups are sending now.
+func (r *runner) sendWithheld(ctx context.Context) {
+	h, sent := r.horizon(), false
+	r.state.Lock()
+	for _, st := range r.rules {
+		st.withheld = st.withheld && !st.saved.Broken
+		if st.withheld && !h.waiting && !st.Last.Before(h.present) && ctx.Err() == nil {
+			st.saved.Alerts = slices.Clone(st.saved.Alerts) // The published state shares them.
+			r.sendAlerts(st, st.Last, h.now.Round(0), h.Settings)
+			sent = true
+		}
 	}
-	r.notify(s, st.ruleDefinition, dueAlerts(alerts, t.slot, now, s.ResendDelay, s.validFor(r.schedule)))
+	r.state.Unlock()
+	if sent {
+		r.publish(ctx)
+	}
+}
+
+// sendAlerts sends the alerts that are due after a slot. New ones start at the given time. The caller holds r.state.
+func (r *runner) sendAlerts(st *ruleState, slot, start time.Time, s *Settings) {
+	st.withheld, st.notified = false, time.Now().Round(0)
+	st.renewAt = st.notified.Add(r.schedule.interval + s.ResendDelay/2) // Once the next evaluation is overdue.
+	r.notify(s, st.ruleDefinition, dueAlerts(st.saved.Alerts, slot, start, s.ResendDelay, s.validFor(r.schedule)))
 }
 
 func (r *runner) settleLive(t *task) {
@@ -149,15 +202,26 @@ func (r *runner) settleLive(t *task) {
 	if st.interrupted = failed && (st.Record != "" || !t.evaluated); st.interrupted {
 		return
 	}
-	consecutive := t.slot.Equal(r.schedule.after(t.previous))
-	switch {
-	case failed:
-		st.Resumed = r.schedule.after(t.slot)
-	case t.slot.After(r.schedule.after(st.Last)):
-		st.Resumed = t.slot
-	case t.final && consecutive && !st.Filled.Before(t.previous):
-		st.Filled = later(st.Filled, t.slot)
-		r.reset(&st.catchUp)
+	r.advance(t, failed)
+	st.Delay, t.retryAt = time.Since(t.slot), time.Time{}
+}
+
+// advance moves the progress of a rule to a slot that has been evaluated live. See the diagram in catchup.go.
+func (r *runner) advance(t *task, writeFailed bool) {
+	st, sc := t.state, r.schedule
+	if skipped := t.slot.After(sc.after(st.Last)); skipped {
+		st.Resumed, st.finalFrom = t.slot, time.Time{}
 	}
-	st.Last, st.Delay, t.retryAt = t.slot, time.Since(t.slot), time.Time{}
+	st.Last = t.slot
+	noGap := t.slot.Equal(sc.after(t.previous)) && !st.Filled.Before(t.previous)
+	switch {
+	case writeFailed:
+		st.Resumed, st.finalFrom = sc.after(t.slot), time.Time{}
+	case !t.final:
+		st.finalFrom = time.Time{}
+	case noGap:
+		r.closeGap(st)
+	case st.finalFrom.IsZero():
+		st.finalFrom = t.slot
+	}
 }

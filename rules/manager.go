@@ -57,11 +57,14 @@ type Options struct {
 	Catalog Catalog
 	Engine  func() QueryFunc // Returns the current query engine, which a reload can replace.
 	Sink    series.Sink      // If nil, the node serves the API but evaluates nothing.
-	Duty    func(name string) Duty
-	Node    string       // The holder of this node's duties.
-	Cluster bool         // Every node can read all samples, so groups are spread over the nodes.
-	Address string       // Where other nodes of the cluster reach StatusPath.
-	Peers   *http.Client // Calls them.
+	// RepairSink stores results that replace earlier ones. It must not forward them, because most destinations reject a
+	// second value for a timestamp. It is required if Sink is set.
+	RepairSink series.Sink
+	Duty       func(name string) Duty
+	Node       string       // The holder of this node's duties.
+	Cluster    bool         // Every node can read all samples, so groups are spread over the nodes.
+	Address    string       // Where other nodes of the cluster reach StatusPath.
+	Peers      *http.Client // Calls them.
 	// Available returns an error if the node cannot query or cannot write.
 	Available func(context.Context) error
 	Limits    func(series.Tenant) *limits.Limits
@@ -107,8 +110,11 @@ func (s *Settings) tolerance() time.Duration { return min(s.ResendDelay, time.Mi
 // allowedLag is how old a sample can be on arrival without being late. Without a query offset, every sample would be.
 func (s *Settings) allowedLag() time.Duration { return cmp.Or(s.QueryOffset, s.tolerance()) }
 
-// minOutage is the longest pause of the node that does not count as an outage, because clients make up for it in time.
+// minOutage is the longest time without an available node that is not an outage, because clients make up for it in time.
 func (s *Settings) minOutage() time.Duration { return max(s.retryWindow(), pausedAfter) }
+
+// minStall is the longest time for which no node can run a group without that being a stall. See timeline.
+func (s *Settings) minStall() time.Duration { return max(s.tolerance(), pausedAfter) }
 
 // retryWindow is the time within which a client that has a backlog is expected to write again.
 func (s *Settings) retryWindow() time.Duration { return min(s.QueryOffset, time.Minute) / 2 }
@@ -132,6 +138,8 @@ type Manager struct {
 	reported    time.Time             // Belongs to exchange.
 	evaluating  atomic.Bool           // The node is available.
 	fenced      atomic.Bool           // See checkFence.
+
+	runningSince time.Time // When the node first became available. Belongs to Run.
 
 	liveCapacity, backgroundCapacity capacity
 
@@ -166,7 +174,7 @@ func New(o Options, s Settings) (*Manager, error) {
 		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: newNotifier(o.Registerer, o.Logger),
 		liveCapacity: newCapacity(o.MaxConcurrency), backgroundCapacity: newCapacity(o.MaxConcurrency / 4),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders{log: o.Logger},
-		memory: &stateMemory{limit: maxStateBytes, used: map[series.Tenant]int64{}},
+		memory: &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}},
 	}
 	m.checkpoints = &checkpoints{catalog: o.Catalog, checkTenant: m.checkTenant, unsaved: map[string]*unsavedCheckpoint{}}
 	m.view.Store(&view{})

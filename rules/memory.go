@@ -41,12 +41,19 @@ func (r *rule) cost() (n int64) {
 	return n
 }
 
+// allowance is the memory of one tenant in one lane. Each lane has its own copy of a rule's series, so with a shared
+// allowance, background work could make a live rule fail.
+type allowance struct {
+	tenant series.Tenant
+	lane   int // The index in ruleState.workers.
+}
+
 // stateMemory accounts for the state of stored groups. It is safe for concurrent use.
 type stateMemory struct {
-	limit int64 // Per tenant.
+	limit int64 // Per allowance.
 
 	mu   sync.Mutex
-	used map[series.Tenant]int64
+	used map[allowance]int64
 }
 
 // reserve raises the reservation of a rule to n, if the tenant's limit allows that.
@@ -56,10 +63,11 @@ func (m *stateMemory) reserve(t series.Tenant, r *rule, n int64) error {
 	if n <= r.reserved {
 		return nil
 	}
-	if m.used[t]+n-r.reserved > m.limit {
+	a := allowance{t, r.lane}
+	if m.used[a]+n-r.reserved > m.limit {
 		return series.Errorf(series.ErrLimit, "the alerts and recorded series of the tenant's rules would exceed the limit of %s of memory: aggregate their results, or remove rules", human.Bytes(m.limit))
 	}
-	m.used[t], r.reserved = m.used[t]+n-r.reserved, n
+	m.used[a], r.reserved = m.used[a]+n-r.reserved, n
 	return nil
 }
 
@@ -67,8 +75,10 @@ func (m *stateMemory) reserve(t series.Tenant, r *rule, n int64) error {
 func (m *stateMemory) set(t series.Tenant, r *rule, n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.used[t], r.reserved = m.used[t]+n-r.reserved, n; m.used[t] == 0 {
-		delete(m.used, t)
+	a := allowance{t, r.lane}
+	m.used[a], r.reserved = m.used[a]+n-r.reserved, n
+	if m.used[a] == 0 {
+		delete(m.used, a)
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 )
 
-// notice is what the Alertmanager has been told about an alert. It lags behind the alert while held slots are evaluated.
+// notice is what the Alertmanager has been told about an alert. It lags behind the alert while evaluations are silent.
 //
 // Groups run independently, so an alert can be sent before the one that inhibits it. The Alertmanager allows for that by
 // delaying the first notification by group_wait, but it counts that delay from StartsAt. Whenever an alert is new to the
@@ -15,9 +15,14 @@ import (
 type notice struct {
 	StartsAt   time.Time `json:"startsAt,omitzero"`   // Set from the first send of a firing alert until that of its resolution.
 	ValidUntil time.Time `json:"validUntil,omitzero"` // When it expires in the Alertmanager.
-	Unsent     bool      `json:"unsent,omitempty"`    // It fired at a held slot, and has not been sent since.
+	Unsent     bool      `json:"unsent,omitempty"`    // It fired at a silent evaluation, and has not been sent since.
 	// lastSlot is that of the last send. It is not saved, because the process may stop before the alert is delivered.
 	lastSlot time.Time
+}
+
+// expired reports whether the Alertmanager has dropped the alert. If ValidUntil is unknown, it is assumed to have it.
+func (n *notice) expired(now time.Time) bool {
+	return !n.ValidUntil.IsZero() && n.ValidUntil.Before(now)
 }
 
 // copyNotices gives alerts the notices that they had in an earlier list.
@@ -32,22 +37,28 @@ func copyNotices(alerts, from []savedAlert) {
 }
 
 // restoreNotices is like copyNotices, for a list from another runner.
-func restoreNotices(alerts, from []savedAlert) {
+//
+// Nodes that have lost the catalog renew their alerts, but cannot save that. A saved ValidUntil that has passed while this
+// node was running therefore does not show that the alert has expired.
+func restoreNotices(alerts, from []savedAlert, runningSince time.Time) {
 	copyNotices(alerts, from)
 	for i := range alerts {
 		a := &alerts[i]
 		a.lastSlot = time.Time{}
+		if a.expired(time.Now()) && !a.expired(runningSince) {
+			a.ValidUntil = time.Time{}
+		}
 		if a.state() == promrules.StateFiring && !a.Unsent && a.StartsAt.IsZero() { // Saved by version 0.5 or earlier.
 			a.StartsAt = a.FiredAt
 		}
 	}
 }
 
-// withhold notes which alerts have fired without being sent.
-func withhold(alerts []savedAlert) {
+// withhold notes which alerts fire without the Alertmanager having them.
+func withhold(alerts []savedAlert, now time.Time) {
 	for i := range alerts {
-		if a := &alerts[i]; a.state() == promrules.StateFiring && a.StartsAt.IsZero() {
-			a.Unsent = true
+		if a := &alerts[i]; a.state() == promrules.StateFiring && (a.StartsAt.IsZero() || a.expired(now)) {
+			a.StartsAt, a.Unsent = time.Time{}, true
 		}
 	}
 }
@@ -74,10 +85,11 @@ func dueAlerts(alerts []savedAlert, slot, now time.Time, resendDelay, validFor t
 }
 
 // renewedAlerts returns the alerts that fire as far as the Alertmanager knows, and a copy of the list with their new notices.
+// One that has expired would page again, so only an evaluation can send it.
 func renewedAlerts(alerts []savedAlert, now time.Time, validFor time.Duration) (due []*promrules.Alert, updated []savedAlert) {
 	updated = slices.Clone(alerts)
 	for i := range updated {
-		if a := &updated[i]; !a.StartsAt.IsZero() {
+		if a := &updated[i]; !a.StartsAt.IsZero() && !a.expired(now) {
 			due = append(due, a.sendFiring(now, validFor))
 		}
 	}

@@ -52,7 +52,8 @@ func (m *Manager) Run(ctx context.Context) error {
 	loops.Go(func() { m.every(ctx, pollEvery, "exchanging rule state with other nodes", m.exchange) })
 	loops.Go(func() { m.every(ctx, saveEvery, "saving rule checkpoints", m.checkpoints.save) })
 	for work.Sleep(ctx, pollEvery/4) == nil {
-		if len(m.view.Load().groups) > 0 && m.peers.Load() != nil && m.available(ctx) == nil {
+		// Without current reports, the node would take its own absence for an outage, and make all nodes wait.
+		if len(m.view.Load().groups) > 0 && m.peers.Load().current() && m.available(ctx) == nil {
 			m.evaluateWhileAvailable(ctx)
 		}
 	}
@@ -101,6 +102,9 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 			}
 		}
 	})
+	if m.runningSince.IsZero() {
+		m.runningSince = time.Now()
+	}
 	m.senders.tick(m.settings.Load())
 	m.evaluating.Store(true)
 	watcher.Go(func() {

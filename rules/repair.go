@@ -17,8 +17,9 @@ import (
 //
 // Repairs happen in rounds, at times that are the same on every node. The node that receives a late sample notes its
 // timestamp for the tenant's next round, and the reports of the nodes spread that. At the time of the round, each recording
-// rule goes back to the oldest such timestamp, and evaluates its slots in order until it reaches Filled. Nothing has to be
-// acknowledged, because each rule remembers the last round that it has joined.
+// rule goes back to the oldest such timestamp, and evaluates its slots in order until it reaches Last. It stays behind
+// Filled, which leaves a gap to the catch-up lane. Nothing has to be acknowledged, because each rule remembers the last
+// round that it has joined.
 //
 // A repair does not change a rule's progress, so neither of the other lanes ever waits for it.
 
@@ -88,10 +89,10 @@ func (r *runner) restoreRepair(st *ruleState) {
 
 func (r *runner) repairLane() *lane {
 	eval := func(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) { return t.record(ctx, e) }
-	return &lane{capacity: r.backgroundCapacity, due: r.dueRepair, plan: r.planRepair, eval: eval, settle: r.settleRepair}
+	return &lane{capacity: r.backgroundCapacity, sink: r.opts.RepairSink, due: r.dueRepair, plan: r.planRepair, eval: eval, settle: r.settleRepair}
 }
 
-// updateRepair lets a rule join the current round, and ends its repair once it has reached Filled. The caller holds r.state.
+// updateRepair lets a rule join the current round, and ends its repair once it has reached Last. The caller holds r.state.
 func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 	reportsPending := h.arrived.IsZero() // Just after an outage, the other nodes may not have reported their samples yet.
 	if st.Record == "" || st.repairer.busy || reportsPending {
@@ -110,7 +111,7 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 	if !next.IsZero() {
 		next = later(next, sc.after(later(st.repair.Since, h.now.Add(-h.MaxCatchUp))))
 	}
-	if next.After(st.Filled) {
+	if next.After(st.Last) {
 		next = time.Time{}
 	}
 	if !next.Equal(st.repair.Next) {

@@ -54,6 +54,7 @@ type rule struct {
 	err      error
 	warnings []string
 	reserved int64 // See stateMemory.
+	lane     int   // Whose allowance that counts toward.
 }
 
 func newRule(d *ruleDefinition) *rule {

@@ -202,7 +202,7 @@ func (w *world) run(group string, duty fixedDuty) (m *Manager, kill func()) {
 		dutyOf = func(lease string) Duty { return fixedDuty{lost: !strings.Contains(lease, owned[0].Name)} }
 	}
 	m, err := New(Options{
-		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, Duty: dutyOf,
+		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, RepairSink: w, Duty: dutyOf,
 		Available: func(context.Context) error { return w.locked(func() {}) }, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} },
 		Deletions: w.knownDeletions, ConfirmDeletions: w.confirmDeletions,
 		MultiTenant: func() bool { return false }, MaxConcurrency: 2, Logger: slog.New(slog.DiscardHandler),

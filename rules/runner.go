@@ -21,6 +21,8 @@ type progress struct {
 	Last    time.Time     `json:"last"`
 	Delay   time.Duration `json:"delay"`             // From Last until its results were stored.
 	Failing bool          `json:"failing,omitempty"` // Its latest evaluation had a temporary error.
+	// The slots from finalFrom to Last have final results. It is zero if there is no gap or no such slot, and is not saved.
+	finalFrom time.Time
 }
 
 func progressAt(t time.Time) progress { return progress{Filled: t, Resumed: t, Last: t} }
@@ -36,7 +38,8 @@ type ruleState struct {
 
 	saved       savedRule // The result of the latest live evaluation.
 	attempted   time.Time // Its slot.
-	notified    time.Time // When it last had an evaluation that was not silent, or when the runner started.
+	notified    time.Time // When its alerts were last due to be sent, or when the runner started.
+	withheld    bool      // Its latest evaluation was silent, and its alerts have not been sent since.
 	blocked     time.Time // Since when its inputs have been missing.
 	interrupted bool      // It has had to wait since Last, as opposed to being slow.
 	renewAt     time.Time // When its firing alerts are sent again, unless it is evaluated first.
@@ -69,7 +72,7 @@ type runner struct {
 	warnings    work.Repeated
 }
 
-// newRunner continues from a checkpoint, which may be nil, and from the stopped runner of the group's previous version.
+// newRunner continues from saved state, which may be nil, and from the stopped runner of the group's previous version.
 func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, previous *runner) *runner {
 	r := &runner{
 		Manager: m, group: g, schedule: g.schedule(m.view.Load().settings), counters: m.metrics.of(g),
@@ -102,9 +105,9 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 		p := from.progressOf(st.saved)
 		st.progress = progress{Filled: p.Filled.Add(shift), Resumed: p.Resumed.Add(shift), Last: p.Last.Add(shift), Failing: p.Failing}
 		st.saved.Key = d.key
-		for _, w := range st.workers() {
+		for lane, w := range st.workers() {
 			w.rule = newRule(d)
-			w.rule.duration = st.saved.Duration
+			w.rule.lane, w.rule.duration = lane, st.saved.Duration
 		}
 		r.restoreRepair(st)
 		if rule := st.live.rule; d.Alert != "" {
@@ -113,7 +116,8 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 			}
 			rule.shift(shift)
 			alerts := rule.save().Alerts
-			restoreNotices(alerts, st.saved.Alerts)
+			restoreNotices(alerts, st.saved.Alerts, m.runningSince)
+			st.withheld = slices.ContainsFunc(alerts, func(a savedAlert) bool { return a.Unsent })
 			st.live.written, st.saved.Alerts = rule.written, alerts
 		} else if st.saved.Started.IsZero() {
 			st.live.written = seriesSet{}
@@ -213,7 +217,7 @@ func (r *runner) endOrphans(ctx context.Context, slot time.Time) {
 	clear(r.orphans)
 	r.state.Unlock()
 	if len(out.batch.Entries) > 0 {
-		if _, err := r.store(ctx, r.group, &out.batch); err != nil {
+		if _, err := r.store(ctx, r.opts.Sink, r.group, &out.batch); err != nil {
 			r.log.Warn("could not write staleness markers for removed rules", "err", err)
 		}
 	}

@@ -17,7 +17,8 @@ import (
 )
 
 // Rules run on schedule, whatever a single sender does. They wait only after an interruption that affects all senders of
-// a tenant: an outage of Herringbone, or a silence of the whole tenant. Each sender is in one of three states:
+// a tenant: an outage, in which no node is available for longer than minOutage, or a silence of the whole tenant. Each
+// sender is in one of three states:
 //
 //	ignored -> steady   it has been on time for the length of the query offset
 //	steady  -> awaited  an interruption, if the sender was on time when that began
@@ -32,7 +33,7 @@ import (
 const (
 	// maxSenders is the number of senders that are told apart per tenant. Any others count as one.
 	maxSenders = 1000
-	// pausedAfter is the shortest pause that can count as an outage, whatever the settings.
+	// pausedAfter is the shortest pause that can count as an outage or a stall, whatever the settings.
 	pausedAfter = 3 * time.Second
 )
 

@@ -42,6 +42,7 @@ type simulation struct {
 	speed      map[string]int                  // By job: the most scrapes that it sends per scrapeEvery.
 	recorded   map[[2]string]map[int64]float64 // By metric and job.
 	notified   []notification
+	forwarded  map[int64]int // By time: how often the series r:raw of job a was written other than by a repair.
 	incidents  []incident    // The series of the metric incident, with their index as the label id.
 	rawQueries map[int64]int // By time: how often the metric raw was queried.
 	coldErr    error         // Of queries for the metric cold.
@@ -70,6 +71,7 @@ func simulate(t *testing.T, nodes int, groups string) *simulation {
 	s := &simulation{
 		world: newWorld(t, ""), groups: groups, nodes: make([]*Manager, nodes), kills: make([]func(), nodes),
 		sent: map[string]time.Time{}, speed: map[string]int{}, recorded: map[[2]string]map[int64]float64{}, rawQueries: map[int64]int{},
+		forwarded: map[int64]int{},
 	}
 	for _, job := range jobs {
 		s.sent[job], s.speed[job] = s.start, 5
@@ -102,6 +104,7 @@ func (s *simulation) change(f func()) {
 func (s *simulation) startNode(i int) {
 	s.prepare = func(m *Manager) {
 		m.opts.Node, m.opts.Cluster, m.opts.Sink = fmt.Sprint("node-", i), len(s.nodes) > 1, s
+		m.opts.RepairSink = repairSink{s}
 		m.opts.Address, m.opts.Peers = m.opts.Node, &http.Client{Transport: s}
 		m.opts.Available = func(context.Context) error {
 			err := s.locked(func() {})
@@ -183,7 +186,17 @@ func (s *simulation) notifications(alert string) (list []notification) {
 	return list
 }
 
+type repairSink struct{ *simulation }
+
+func (s repairSink) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
+	return s.store(b, false)
+}
+
 func (s *simulation) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
+	return s.store(b, true)
+}
+
+func (s *simulation) store(b *series.Batch, forward bool) (series.Written, error) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if s.writesFail {
@@ -197,6 +210,9 @@ func (s *simulation) Append(_ context.Context, _ series.Tenant, b *series.Batch)
 			s.recorded[key] = map[int64]float64{}
 		}
 		s.recorded[key][b.Samples[i].T] = b.Samples[i].V
+		if forward && key == [2]string{"r:raw", "a"} {
+			s.forwarded[b.Samples[i].T]++
+		}
 	}
 	return series.Written{}, nil
 }
@@ -204,6 +220,9 @@ func (s *simulation) Append(_ context.Context, _ series.Tenant, b *series.Batch)
 func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
 	if expr == "stuck" {
 		time.Sleep(10 * time.Minute)
+	}
+	if expr == "heavy" {
+		_ = work.Sleep(ctx, 8*time.Second)
 	}
 	if expr == "medium" {
 		_ = work.Sleep(ctx, time.Second)

@@ -171,14 +171,14 @@ func (s *simulation) checkPages(absent bool) map[int]time.Duration {
 	}
 	for _, e := range am.started {
 		id, _ := strconv.Atoi(e.id)
-		if at := e.at.Sub(s.start); e.name == "Cause" && at > s.incidents[id].to+100*time.Second && !s.justRestarted(e.at) {
+		if at := e.at.Sub(s.start); e.name == "Cause" && at > s.incidents[id].to+100*time.Second {
 			s.t.Errorf("at %v, the incident that ended at %v was sent", at, s.incidents[id].to)
 		}
 	}
 	return paged
 }
 
-// A repair evaluates each slot once, and leaves those alone that an earlier version of the rule has recorded.
+// A repair evaluates each slot once, is not forwarded, and leaves those alone that an earlier version of the rule has recorded.
 func TestRepairOnlyOverwritesOwnResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, 1, "{name: g, rules: [{record: 'r:raw', expr: cold}]}")
@@ -193,6 +193,11 @@ func TestRepairOnlyOverwritesOwnResults(t *testing.T) {
 		time.Sleep(30 * time.Minute)
 		s.lock.Lock()
 		defer s.lock.Unlock()
+		for at, n := range s.forwarded {
+			if n > 1 {
+				t.Errorf("%v was forwarded %d times", time.UnixMilli(at).Sub(s.start), n)
+			}
+		}
 		repeated := 0
 		for at, n := range s.rawQueries {
 			repeated += n - 1

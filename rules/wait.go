@@ -13,14 +13,18 @@ import (
 //	future   -> released  it is due, and the tenant is not waiting for a sender that is behind it (see senders.go)
 //	future   -> held      it is due during such a wait
 //	held     -> released  its samples have arrived, or the wait has ended
-//	released -> done      the live lane evaluates it, in order; silently if a later slot was held too
+//	released -> done      the live lane evaluates it, in order; silently during a wait, or if a later slot was held
 //	released -> skipped   for one rule, if it fails or is so slow that Oldest passes its next slot
-//	any      -> skipped   no runner sees a slot within the tolerance, which is an outage; only its last slot remains
+//	any      -> skipped   no runner sees a slot within the tolerance, which is a stall; only its last slot remains
 //
 // Skipped slots are left to the catch-up lane, which never changes an alert.
+//
+// A stall is not the same as an outage. An outage (see senders.go) concerns the samples: no node has accepted them, so
+// senders have a backlog, and rules wait. A stall concerns one group: no node has run it, so its slots are too old to
+// alert on. A brief outage causes no stall, and a slow takeover is a stall without an outage.
 type timeline struct {
 	Seen    time.Time     `json:"seen"`             // Slots up to this time have left the future state.
-	Resumed time.Time     `json:"resumed,omitzero"` // The last slot of the latest outage.
+	Resumed time.Time     `json:"resumed,omitzero"` // The last slot of the latest stall.
 	Held    time.Time     `json:"held,omitzero"`    // The latest slot that was held.
 	Oldest  time.Time     `json:"oldest"`           // A rule whose next slot is older continues at the latest released one.
 	Spent   time.Duration `json:"spent,omitempty"`  // The time that rules have had to catch up since Oldest was set.
@@ -35,7 +39,7 @@ func (l *timeline) see(now time.Time, sc schedule, s *Settings) time.Duration {
 	case elapsed < -time.Minute: // The clock was set back.
 		*l = timelineAt(now)
 		return 0
-	case now.Sub(unseen) > max(s.tolerance(), pausedAfter):
+	case now.Sub(unseen) > s.minStall():
 		last := sc.atOrBefore(now)
 		*l = timeline{Seen: now, Resumed: last, Oldest: last}
 		return 0
@@ -60,10 +64,11 @@ type horizon struct {
 	schedule schedule
 	now      time.Time
 	arrived  time.Time // The latest slot that does not have to wait for samples, or zero.
-	present  time.Time // The same, but zero if an outage has skipped that slot.
+	present  time.Time // The same, but zero if a stall has skipped that slot.
+	waiting  bool      // The tenant is waiting for a sender, even if no slot of this group is held.
 }
 
-// next returns the first slot after last that no outage skips.
+// next returns the first slot after last that no stall skips.
 func (h horizon) next(last time.Time) time.Time {
 	return h.schedule.after(later(last, h.Resumed.Add(-1)))
 }
@@ -75,8 +80,10 @@ func (r *runner) horizon() horizon {
 	sc, l := r.schedule, &r.timeline
 	h := horizon{Settings: r.settings.Load(), schedule: sc, now: time.Now()}
 	elapsed := l.see(h.now.Round(0), sc, h.Settings)
-	if h.MaxWait == 0 || !r.senders.reconnecting(h.now, r.created, sc.offset, h.Settings) {
-		delay, _ := r.senders.slowest(r.group.Tenant, h.Settings, h.now)
+	reconnecting := h.MaxWait > 0 && r.senders.reconnecting(h.now, r.created, sc.offset, h.Settings)
+	delay, _ := r.senders.slowest(r.group.Tenant, h.Settings, h.now)
+	h.waiting = reconnecting || delay > 0
+	if !reconnecting {
 		if sc.offset == 0 && delay <= h.QueryOffset+h.tolerance() { // The group does not want to wait for samples in transit.
 			delay = 0
 		}

@@ -63,7 +63,7 @@ func (n *node) openRules() error {
 		MultiTenant: func() bool { return n.auth.Mode() != access.Off },
 	}
 	if n.pipeline != nil {
-		o.Sink = n.pipeline
+		o.Sink, o.RepairSink = n.pipeline, n.pipeline.WithoutForwarding()
 	}
 	n.rules, err = rules.New(o, s)
 	n.rulePeers.manager.Store(n.rules)

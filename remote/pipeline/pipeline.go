@@ -152,6 +152,8 @@ type Write struct {
 	AllOrNothing bool
 	// SkipRelabel is for series that have been relabelled before, such as restored series.
 	SkipRelabel bool
+	// SkipForward is for samples that replace forwarded ones. Most destinations would reject them.
+	SkipForward bool
 	// Reserve, if set, is called before the pipeline allocates memory in proportion to the batch.
 	Reserve func(bytes int64) error
 	// OnReject, if set, is called with the index in Batch of each sample and histogram that is rejected.
@@ -161,6 +163,15 @@ type Write struct {
 // Append implements series.Sink for callers that do not decode anything.
 func (p *Pipeline) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
 	return p.Write(ctx, Write{Tenant: t, Batch: b})
+}
+
+// WithoutForwarding returns a sink whose writes have SkipForward set.
+func (p *Pipeline) WithoutForwarding() series.Sink { return unforwarded{p} }
+
+type unforwarded struct{ pipeline *Pipeline }
+
+func (u unforwarded) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+	return u.pipeline.Write(ctx, Write{Tenant: t, Batch: b, SkipForward: true})
 }
 
 // Write passes a batch through all stages. The result accounts for every sample, histogram and exemplar exactly once.
@@ -251,7 +262,7 @@ func (p *Pipeline) store(ctx context.Context, w *pendingWrite) error {
 	if reduceErr := w.reduceTo(stored); reduceErr != nil {
 		return cmp.Or(err, reduceErr)
 	}
-	if p.opts.Forward != nil && w.Batch.Origin != series.OriginSelf && !w.empty() {
+	if p.opts.Forward != nil && w.Batch.Origin != series.OriginSelf && !w.SkipForward && !w.empty() {
 		p.opts.Forward(w.Tenant, w.batch)
 	}
 	return err

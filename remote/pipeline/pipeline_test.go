@@ -210,6 +210,16 @@ func TestOrigins(t *testing.T) {
 	}
 }
 
+func TestWithoutForwarding(t *testing.T) {
+	var got stored
+	p := New(Options{Store: &got, Forward: func(series.Tenant, *series.Batch) { t.Error("the batch was forwarded") }})
+	b := batchOf(labels.FromStrings(metricName, "m"))
+	b.Origin = series.OriginRule
+	if _, err := p.WithoutForwarding().Append(t.Context(), "a", b); err != nil || len(got) != 1 {
+		t.Errorf("stored %q, %v", got, err)
+	}
+}
+
 func TestAllOrNothing(t *testing.T) {
 	good := labels.FromStrings(metricName, "good")
 	for name, tt := range map[string]struct {
