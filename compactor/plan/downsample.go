@@ -398,10 +398,16 @@ func (p *planner) samplesDropped(sh *partitionFiles, u Unit) (found []*manifest.
 	return found
 }
 
-// staysApart reports whether a unit's aggregates must not be merged. They could enclose aggregates of another partitioning, with
-// which queries cannot share an interval.
+// staysApart reports whether a unit's aggregates must not be merged. A merge joins the parts of an interval that two files have,
+// and queries ignore whatever lies between them: late samples, or the data of another partitioning.
 func (p *planner) staysApart(sh *partitionFiles, u *unitFiles) bool {
-	return slices.ContainsFunc(p.foreign(sh, u.Unit), func(f *manifest.File) bool { return f.SamplesDropped })
+	if slices.ContainsFunc(p.foreign(sh, u.Unit), isOriginal) {
+		return true
+	}
+	return slices.ContainsFunc(p.originals(sh, u.Unit), func(raw *manifest.File) bool {
+		droppedEarlier := func(a *manifest.File) bool { return a.Seq < raw.Seq }
+		return raw.Kind == manifest.Samples && slices.ContainsFunc(p.samplesDropped(sh, UnitOfFile(raw)), droppedEarlier)
+	})
 }
 
 // maxCovered bounds the days that covered looks at one by one. The unit of all

@@ -166,8 +166,12 @@ const maxUnitBytes = 64 << 30
 func (p *planner) mergeable(sh *partitionFiles, u *unitFiles, isUsed bool) (all, ok bool) {
 	closed, flushed := p.closed(u.Unit), u.flushed()
 	files := slices.Concat(u.own, u.lower)
-	// Files of this very unit can lose their duplicates only in its own merge.
-	overShare := p.oversized(sh, files) && (sh.kind.Resolution() > 0 || !mayRepeat(slices.Concat(u.own, flushed), files))
+	// Files of this very unit can lose their duplicates only in its own merge, so that is allowed at any size. It may never find
+	// the space, so the rewrites that free some go first.
+	deduplicates := func() bool {
+		return sh.kind.Resolution() == 0 && mayRepeat(slices.Concat(u.own, flushed), files) && !slices.ContainsFunc(files, p.dirty)
+	}
+	overShare := p.oversized(sh, files) && !deduplicates()
 	huge := overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes && !u.blocks()
 	switch {
 	case closed && !huge && (isUsed || len(u.own)+len(flushed) > 0), !closed && !overShare && isUsed && p.sparse(sh, u):
