@@ -65,10 +65,11 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 	for _, l := range s.SizeLimits {
 		fmt.Fprintf(w, "\nSize limit of %s: %s, of which %s is used.\n", tenantOrStore(l.Tenant), human.Bytes(l.LimitBytes), human.Bytes(l.UsedBytes))
 		if l.WaitsUntil != nil {
-			fmt.Fprintf(w, "  After an upgrade or restore, it expires nothing until %s.\n", optionalTime(l.WaitsUntil))
+			fmt.Fprintf(w, "  The files exceed 80%% of it after an upgrade or restore. Unless you raise it, the oldest data expires at %s.\n", optionalTime(l.WaitsUntil))
 		}
 	}
-	if len(s.Pending) == 0 {
+	limitWaits := slices.ContainsFunc(s.SizeLimits, func(l compactor.SizeRecord) bool { return l.WaitsUntil != nil })
+	if len(s.Pending) == 0 && !limitWaits {
 		fmt.Fprintln(w, "\nNo changes are pending.")
 	}
 	for _, p := range s.Pending {

@@ -140,3 +140,6 @@ func (c change) applies(now time.Time, by approval) bool {
 
 // pausesExpiry reports whether the accepted periods must not be applied, because the new ones may keep what they expire.
 func (c change) pausesExpiry() bool { return !c.From.Periods.covers(c.To.Periods) }
+
+// pausesDrops reports whether no raw samples are dropped, because the new downsampling rules are not accepted yet.
+func (c change) pausesDrops() bool { return c.From.Rules.String() != c.To.Rules.String() }

@@ -213,7 +213,7 @@ func TestRecordOfVersion050(t *testing.T) {
 	_, err := y.catalog.UpdateBucketProperty(t.Context(), appliedProperty, func(string) string { return record })
 	y.must(err)
 	y.withPeriods(nil, func(o *Options) {
-		o.SizeLimits = map[series.Tenant]int64{WholeStore: 10_000}
+		o.SizeLimits = map[series.Tenant]int64{WholeStore: 12_000} // Raised with the upgrade.
 		o.Retention = []plan.RetentionRule{{Tenant: "b", Matchers: compacttest.Selector(t, "i", "0"), Keep: plan.WholeDay}}
 		o.Rules = []plan.Rule{{Tenant: "a", Matchers: compacttest.Selector(t, "i", "0"), Resolution: 60_000}}
 	})
@@ -224,12 +224,49 @@ func TestRecordOfVersion050(t *testing.T) {
 	if s := y.Status(); len(s.Pending) != 1 || s.Pending[0].Tenant != "b" || s.SizeLimits[0].WaitsUntil == nil {
 		t.Errorf("pending changes: %+v, limits: %+v", s.Pending, s.SizeLimits)
 	}
+	if got := y.metric("herringbone_compactor_pending_retention_changes"); got != 2 {
+		t.Errorf("the alert sees %v changes, want the rule and the limit", got)
+	}
 	y.now = y.now.Add(24 * time.Hour)
 	y.wantChangeRefused()
-	y.wantFiles("a", 40, 40)
+	y.wantFiles("a", 48, 48)
 	if text, _ := y.catalog.BucketProperty(t.Context(), appliedProperty); !strings.Contains(text, `"KeepSamplesOf":null}],"since":5}`) {
 		t.Errorf("the record is now %s", text)
 	}
+}
+
+func TestALimitWaitsForTheDropsThatAPendingChangeHoldsUp(t *testing.T) {
+	y := nodeWithHistory(t, "default")
+	limit := func(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: 12_500} }
+	y.rebuild(limit)
+	y.must(y.Expire(t.Context(), y.now))
+	y.add(y.on(1, 1), y.on(2, 2), y.on(3, 3))
+	y.withPeriods(nil, limit, func(o *Options) { o.Rules = []plan.Rule{{Tenant: "default", Resolution: 60_000}} })
+	y.must(y.Expire(t.Context(), y.now))
+	y.wantFiles("default", 103, 103)
+}
+
+func TestTheAdvanceCheckComparesWithTheAcceptedSettings(t *testing.T) {
+	y := nodeWithHistory(t, "default")
+	keep := func(days time.Duration) Options { return Options{DefaultKeep: days * plan.WholeDay} }
+	for days, want := range map[time.Duration]float64{10: 0, 30: 0.7} { // From a pending period of 10 days.
+		if share, err := ShareOfChange(t.Context(), y.catalog, "default", keep(10), keep(days), y.now); err != nil || share != want {
+			t.Errorf("%d days: the share is %v, want %v: %v", days, share, want, err)
+		}
+	}
+}
+
+func TestAChangeKeepsItsDeadlineWhileFlushesFail(t *testing.T) {
+	y := nodeWithHistory(t, "default")
+	y.withPeriods(map[series.Tenant]time.Duration{"default": 90}, func(o *Options) { o.Flush = func(context.Context) error { return errTest } })
+	for _, after := range []time.Duration{0, 30 * time.Hour} {
+		if err := y.Expire(t.Context(), y.now.Add(after)); !errors.Is(err, errTest) || !y.Status().Pending[0].AppliesAt.Equal(y.now.Add(24*time.Hour)) {
+			t.Fatalf("after %v: %+v: %v", after, y.Status().Pending, err)
+		}
+	}
+	y.wantFiles("default", 100, 100)
+	y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Confirm: y.Status().Pending[0].ID}))
+	y.wantFiles("default", 90, 91)
 }
 
 // noBucket panics on any use.

@@ -13,11 +13,11 @@ import (
 
 // This file lets the tenant API check a change before it stores it, and confirm it in advance. That can happen on any node.
 
-// ShareOfChange returns the fraction of a tenant's flushed data that the settings in next expire, if they keep less than those in
-// old. It also compares them with the accepted settings, as the next retention run will.
+// ShareOfChange returns the fraction of a tenant's flushed data that the settings in next expire, if they differ from those in
+// old. It compares them with both those and the accepted settings, as the next retention run will.
 func ShareOfChange(ctx context.Context, c *catalog.Catalog, t series.Tenant, old, next Options, now time.Time) (float64, error) {
 	from, to := newTunable(old).configured.of(t), newTunable(next).configured.of(t)
-	if to.Periods.covers(from.Periods) && !lowered(from.Size, to.Size) {
+	if confirmationKey(from) == confirmationKey(to) {
 		return 0, nil
 	}
 	if err := c.Refresh(ctx); err != nil {

@@ -100,7 +100,10 @@ func (c *Compactor) startRun(ctx context.Context, now time.Time, by approval) (*
 //  3. The size limits apply to what is left.
 //  4. The pending changes are recorded. Tombstones hide by now what the applied ones hid from queries.
 func (r *retentionRun) apply(ctx context.Context) error {
-	errs := []error{r.flushErr, r.checkApproval()}
+	errs := []error{r.checkApproval()}
+	if r.approval.id == "" { // A confirmation does not depend on the flush.
+		errs = append(errs, r.flushErr)
+	}
 	failed := false
 	for _, scope := range slices.Sorted(maps.Keys(r.accepted)) {
 		err := r.applyScope(ctx, scope)

@@ -361,7 +361,6 @@ func TestExpireLetsAStoppedTenantGo(t *testing.T) {
 	}
 }
 
-
 // Files go in batches; wherever that is cut off, what was hidden stays so.
 func TestExpiredRowsStayHiddenBetweenBatches(t *testing.T) {
 	y := newTestNode(t, func(o *Options) { o.DefaultKeep, o.MaxExpireShare = 30*plan.WholeDay, 1 })
@@ -501,4 +500,3 @@ func TestRefusedExpiryAppliesNoRule(t *testing.T) {
 		t.Errorf("%d tombstones, error %v", len(tombstones()), err)
 	}
 }
-

@@ -175,6 +175,11 @@ func (r retentionCollector) Collect(ch chan<- prometheus.Metric) {
 			same[c.ID] = true
 		}
 	}
+	for scope, l := range state.Limits {
+		if l.WaitUntil != 0 {
+			ids[stateWaiting]["the limit of "+scopeName(scope)] = true
+		}
+	}
 	for state, same := range ids {
 		gauge(descPending, float64(len(same)), string(state))
 	}

@@ -40,8 +40,12 @@ func (r *retentionRun) review(ctx context.Context) error {
 			r.accepted[scope] = next
 			continue
 		}
-		if refused := r.previous.Refused[scope].Share; refused > r.MaxExpireShare {
-			c.State, c.Share = stateHeld, max(c.Share, refused)
+		c.Share = max(c.Share, r.previous.Refused[scope].Share)
+		if provisional := r.state.Changes[scope]; provisional.To.equal(next) {
+			c.Share, c.Since = max(c.Share, provisional.Share), provisional.Since
+		}
+		if c.Share > r.MaxExpireShare {
+			c.State, c.Since = stateHeld, 0
 		}
 		fresh[scope] = c
 	}

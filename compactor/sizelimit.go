@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"herringbone/compactor/plan"
 	"herringbone/internal/human"
@@ -72,17 +73,29 @@ func (r *retentionRun) updateLimits() {
 		if !known {
 			l.Cutoff = noCutoff
 		}
-		if !known && r.previous.Sizes[scope] == bytes {
+		acceptedEarlier := !known && r.previous.Sizes[scope] > 0 && bytes >= r.previous.Sizes[scope]
+		if acceptedEarlier {
 			l.WaitUntil = r.now.Add(r.RetentionDelay).UnixMilli()
 		}
-		waitIsOver := r.now.UnixMilli() >= l.WaitUntil || r.RetentionDelay == 0
-		if waitIsOver || r.approval.all || r.approval.endWaits || bytes < l.Bytes || r.compactor.diskIsNearlyFull(bytes) {
+		if l.WaitUntil != 0 && r.firstCutoffIsDue(scope, l, bytes) {
 			l.WaitUntil = 0
+		}
+		if acceptedEarlier && l.WaitUntil != 0 {
+			r.log.Warn("the files of "+scopeName(scope)+" exceed 80% of its size limit; raise the limit before it applies to keep the oldest data",
+				"limit", human.Bytes(bytes), "applies_at", time.UnixMilli(l.WaitUntil).UTC())
 		}
 		l.Bytes = bytes
 		limits[scope] = l
 	}
 	r.state.Limits = limits
+}
+
+// firstCutoffIsDue reports whether the wait of limitState.WaitUntil ends. bytes is the limit that is accepted now.
+func (r *retentionRun) firstCutoffIsDue(scope series.Tenant, l limitState, bytes int64) bool {
+	waitIsOver := r.now.UnixMilli() >= l.WaitUntil || r.RetentionDelay == 0
+	approved := r.approval.all || r.approval.endWaits || bytes < l.Bytes // A lower limit has had its own wait.
+	fits := r.dataOf(scope).extents.retained() <= percentOf(bytes, retainedPercent)
+	return waitIsOver || approved || fits || r.compactor.diskIsNearlyFull(bytes)
 }
 
 // applyLimit advances the cutoff of a limit, and expires the samples up to it.
@@ -127,8 +140,13 @@ func (r *retentionRun) expireUpTo(ctx context.Context, t series.Tenant, cutoff i
 	return r.compactor.applyExpiry(ctx, t, setting, func(s *manifest.Snapshot) plan.Expiry { return r.policy.SizeExpiry(s, t, cutoff, r.now) })
 }
 
-// spaceIsDue reports whether a job is due that frees space in a scope, on any node. It reads no object.
+// spaceIsDue reports whether a job is due that frees space in a scope, on any node, or a pending change holds one up. It reads no object.
 func (r *retentionRun) spaceIsDue(ctx context.Context, scope series.Tenant) (bool, error) {
+	for t, c := range r.pending {
+		if (scope == WholeStore || scope == t) && (c.pausesExpiry() || c.pausesDrops()) {
+			return true, nil
+		}
+	}
 	s := r.catalog.Snapshot()
 	state, _, err := r.compactor.planState(ctx, s, r.now)
 	if err != nil {

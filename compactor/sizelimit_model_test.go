@@ -54,6 +54,8 @@ type downsamplingWorld struct {
 	disk    int64      // 0 for an object store.
 	others  int64      // What other programs use of the disk.
 	worker  *Compactor // In a cluster, it runs the jobs, and the test node only applies retention.
+	refused bool       // An import has failed for lack of room.
+	admit   *Admission
 	cluster bool
 	failing bool                 // All jobs fail.
 	steady  bool                 // No node restarts.
@@ -104,6 +106,7 @@ func (w *downsamplingWorld) start() {
 	if w.worker = node(true); w.cluster {
 		node(false)
 	}
+	w.admit = NewAdmission(w.opts)
 }
 
 // diskBytes includes the outputs of running jobs.
@@ -134,12 +137,18 @@ func (w *downsamplingWorld) step(d time.Duration) {
 	}
 }
 
+func (w *downsamplingWorld) importsWait() bool {
+	err := cmp.Or(w.MayBackfill(), w.admit.MayImport(w.t.Context(), "default"))
+	w.refused = w.refused || errors.Is(err, series.ErrInvalid)
+	return err != nil
+}
+
 // backfill writes the days before today in order, a minute apart, and waits while backfills are paused.
 func (w *downsamplingWorld) backfill(days int64, check func()) {
 	w.t.Helper()
 	today := series.Day(w.now.UnixMilli())
-	for day, pauses := today-days, 0; day < today; check() {
-		if w.MayBackfill() != nil {
+	for day, pauses := today-days, 0; day < today && !w.refused; check() {
+		if w.importsWait() {
 			if w.step(31 * time.Minute); pauses == 200 {
 				w.t.Fatal("backfills stay paused")
 			}
@@ -203,7 +212,7 @@ func TestSizeLimitKeepsWhatFitsAfterDownsamplingModel(t *testing.T) {
 				w.step(61 * time.Minute)
 				check()
 			}
-			if used := w.usedBytes(); used > w.limit*4/5 || w.stored() != w.written {
+			if used := w.usedBytes(); used > w.limit*4/5 || w.stored() != w.written || w.refused {
 				t.Errorf("%d of %d bytes hold %d of %d samples", used, w.limit, w.stored(), w.written)
 			}
 		})
@@ -233,7 +242,7 @@ func TestSizeLimitHoldsWithFutileDownsamplingModel(t *testing.T) {
 	}
 }
 
-// A backfill sends one series after another, over weeks or a month, and exceeds the disk. It must finish, with any rule.
+// A backfill sends one series after another, over weeks or a month, and exceeds the disk. It must finish or be refused, with any rule.
 // Live writes must then continue without filling the disk, which requires files small enough to rewrite.
 func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 	for world := range worlds(4) {
@@ -252,8 +261,8 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 			if world%4 == 3 {
 				dropped = 4
 			}
-			for i, pauses := 0, 0; i < 100; {
-				if w.MayBackfill() != nil {
+			for i, pauses := 0, 0; i < 100 && !w.refused; {
+				if w.importsWait() {
 					if w.step(31 * time.Minute); pauses == 300 {
 						t.Fatalf("backfills stay paused at series %d", i)
 					}
@@ -272,7 +281,7 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 				w.importAs(series.UnitDay, 1, scrape(r, w.names, from, 2000, 1800), series.Day(from), series.Day(w.now.UnixMilli())+1)
 				w.step(0)
 			}
-			if used := w.usedBytes(); used > w.limit*21/20 {
+			if used := w.usedBytes(); used > percentOf(w.limit, 100+unitPercent) { // The limit and one job.
 				t.Errorf("%d of %d bytes are used", used, w.limit)
 			}
 		})

@@ -172,7 +172,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 		return nil, nil
 	}
 	if !n.cfg.Compaction.Enabled {
-		n.log.Warn("compaction, retention and garbage collection are disabled because compaction.enabled is false")
+		n.log.Warn("compaction, retention and garbage collection are disabled because compaction.enabled is false; waiting retention changes and size cutoffs stay as they are until a node runs retention")
 		return nil, nil
 	}
 	limit, err := Memory()
