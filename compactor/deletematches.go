@@ -185,7 +185,7 @@ func (m *deleteMatches) check(ctx context.Context, b bucket.Bucket, snapshot fun
 		g.Go(func() error {
 			defer tails.Release(tail)
 			err := guarded("check "+f.Name, func() error { return m.checkFile(ctx, indexes, f) })
-			if transient(ctx, err) {
+			if transient(ctx, ofObjectAlone(ctx, b, err)) {
 				outage.Store(true)
 			}
 			return err

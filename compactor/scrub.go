@@ -66,6 +66,7 @@ func (x *Scrubber) One(ctx context.Context, s *Walk) (bool, error) {
 		return false, nil
 	}
 	v, err := s.Read(ctx, x.bucket, f)
+	err = ofObjectAlone(ctx, x.bucket, err)
 	x.metrics.scrubBytes.Add(float64(v.bytes))
 	switch {
 	case errors.Is(err, syscall.EIO):
@@ -88,6 +89,24 @@ func transient(ctx context.Context, err error) bool {
 		return false
 	}
 	return ctx.Err() != nil || series.Exhausted(err) || errors.Is(err, series.ErrOverload)
+}
+
+// absentObject is a name that no object has.
+const absentObject = "availability-probe"
+
+// ofObjectAlone turns the error of a read into one that is not transient if the bucket responds to another request. An object
+// store reports an object that is archived, or whose key is lost, like an outage, and waiting for it would hold up all later files.
+func ofObjectAlone(ctx context.Context, b bucket.Bucket, err error) error {
+	if !errors.Is(err, series.ErrOverload) || series.Exhausted(err) {
+		return err
+	}
+	o, probeErr := b.Open(ctx, absentObject)
+	if probeErr == nil {
+		_ = o.Close()
+	} else if !errors.Is(probeErr, bucket.ErrNotFound) {
+		return err
+	}
+	return errors.New(err.Error())
 }
 
 // Pass acts on what reading a file told.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -213,24 +214,37 @@ func TestScrubContinuesAfterARestart(t *testing.T) {
 	y.wantScrubbed("after the clock went back", 9, 5)
 }
 
-// unavailableFrom is a bucket that has an outage when one object is opened.
-type unavailableFrom struct {
+// refusing is a bucket that refuses one object, or has an outage from the moment when that object is opened.
+type refusing struct {
 	bucket.Bucket
-	name string
+	name   string
+	outage bool
+	down   atomic.Bool
 }
 
-func (b unavailableFrom) Open(ctx context.Context, name string) (bucket.Object, error) {
-	if name == b.name {
+func (b *refusing) Open(ctx context.Context, name string) (bucket.Object, error) {
+	if name == b.name || b.down.Load() {
+		b.down.Store(b.outage)
 		return nil, series.Errorf(series.ErrOverload, "the object store is unavailable")
 	}
 	return b.Bucket.Open(ctx, name)
+}
+
+func TestScrubContinuesAfterARefusedObject(t *testing.T) {
+	t.Parallel()
+	y := newTestNode(t, nil)
+	files := y.add(nil, nil, nil)
+	read, err := y.scrubAtMost(9, func(o *Options) { o.Stored = &refusing{Bucket: y.bucket, name: files[1].Name} })
+	if read != 3 || err != nil {
+		t.Errorf("the pass covered %v of 3 files: %v", read, err)
+	}
 }
 
 func TestScrubSkipsNoFileDuringAnOutage(t *testing.T) {
 	t.Parallel()
 	y := newTestNode(t, nil)
 	files := y.add(nil, nil, nil)
-	read, err := y.scrubAtMost(9, func(o *Options) { o.Stored = unavailableFrom{y.bucket, files[1].Name} })
+	read, err := y.scrubAtMost(9, func(o *Options) { o.Stored = &refusing{Bucket: y.bucket, name: files[1].Name, outage: true} })
 	if read != 1 || !errors.Is(err, series.ErrOverload) || !y.Status().LastSuccess[stepScrub].IsZero() {
 		t.Fatalf("read %v files, last pass at %v: %v", read, y.Status().LastSuccess[stepScrub], err)
 	}

@@ -148,6 +148,7 @@ func (c *Compactor) recheckQuarantined(ctx context.Context, walk *Walk) error {
 			continue
 		}
 		verdict, err := walk.Read(ctx, c.scrubber.bucket, f)
+		err = ofObjectAlone(ctx, c.scrubber.bucket, err)
 		if err == nil {
 			err = c.scrubber.Pass(ctx, f, verdict)
 		}
