@@ -25,6 +25,8 @@ var errNoDiskSpace = series.Errorf(series.ErrOverload, "not enough free disk spa
 // statements therefore cannot all be promised the same free space.
 type disk struct {
 	measure func() (free, total int64, err error)
+	// dedicated means that the WAL is on another file system. Nothing is left free then, because the object cache may fill this one.
+	dedicated bool
 
 	mu      sync.Mutex // Guards claimed.
 	claimed int64
@@ -39,13 +41,21 @@ func spaceOf(dir string) func() (free, total int64, err error) {
 	}
 }
 
+// onDifferentDevices reports whether two directories are known to be on different file systems.
+func onDifferentDevices(a, b string) bool {
+	var x, y unix.Stat_t
+	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Dev != y.Dev
+}
+
 // roomLocked returns the bytes that can still be claimed, and those that must stay free.
 func (d *disk) roomLocked() (room, headroom int64, err error) {
 	free, total, err := d.measure()
 	if err != nil {
 		return 0, 0, fmt.Errorf("measure free disk space: %w", series.Classify(err))
 	}
-	headroom = min(total/10, maxHeadroom)
+	if !d.dedicated {
+		headroom = min(total/10, maxHeadroom)
+	}
 	return max(0, free-headroom-d.claimed), headroom, nil
 }
 

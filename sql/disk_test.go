@@ -30,3 +30,13 @@ func TestClaimsNeverReachTheHeadroom(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestDiskWithoutTheWALHasNoHeadroom(t *testing.T) {
+	dir := t.TempDir()
+	for wal, want := range map[string]error{dir: errNoDiskSpace, "": errNoDiskSpace, "/proc": nil} {
+		d := &disk{measure: func() (int64, int64, error) { return 1 << 30, 20 << 30, nil }, dedicated: onDifferentDevices(dir, wal)}
+		if err := d.claim(1 << 20); !errors.Is(err, want) {
+			t.Errorf("with the WAL in %q, got %v, want %v", wal, err, want)
+		}
+	}
+}

@@ -59,7 +59,7 @@ func NewEngine(o EngineOptions) (*Engine, error) {
 	if o.DiskSpace == nil {
 		o.DiskSpace = spaceOf(o.Pool.Dir())
 	}
-	space := &disk{measure: o.DiskSpace}
+	space := &disk{measure: o.DiskSpace, dedicated: onDifferentDevices(o.Pool.Dir(), o.WALDir)}
 	e := &Engine{
 		opts: o, disk: space, verified: newCheckedFiles(o.Path, o.Drop), overlaps: plan.NewOverlaps(), trees: newTrees(),
 		unflushed: newUnflushedFiles(o.Store, filepath.Join(o.Pool.Dir(), "unflushed"), space),
@@ -214,6 +214,8 @@ type EngineOptions struct {
 	Drop func(f *manifest.File) bool
 	// Cache holds the copies that Path makes. It is nil if the files are on the local disk.
 	Cache Cache
+	// WALDir is the directory of the WAL. If it is empty, the WAL is assumed to share the file system of the pool's directory.
+	WALDir string
 	// DiskSpace returns the free and total bytes of the file system of the pool's directory. nil: the kernel is asked.
 	DiskSpace func() (free, total int64, err error)
 	// Filter, if not nil, returns the series that the caller may read and delete, whatever its protocol.

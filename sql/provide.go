@@ -115,6 +115,11 @@ func (r *relation) selectsSeries() bool {
 // selection is the size of what a statement selects from a file, according to its index.
 type selection struct{ series, rows int64 }
 
+// fits reports whether an extract would have fewer rows than a limit, and few enough series for its index to be built in memory.
+func (s selection) fits(rows int64) bool {
+	return s.rows < rows && s.series*extractSeriesBytes <= extractMemory
+}
+
 // measure reports whether r selects so few rows of a file that they should be extracted. If so, it also returns their size.
 func (r *relation) measure(ctx context.Context, s *plan.Source, local bool) (selected selection, few bool, err error) {
 	limit := s.File.Rows / downloadShare
@@ -129,9 +134,9 @@ func (r *relation) measure(ctx context.Context, s *plan.Source, local bool) (sel
 	err = r.eachSelected(ctx, s, func(e block.Entry) bool {
 		selected.series++
 		selected.rows += share(e.Ref(), minT, maxT)
-		return selected.rows < limit
+		return selected.fits(limit)
 	})
-	return selected, selected.rows < limit, err
+	return selected, selected.fits(limit), err
 }
 
 // metricRows returns the number of rows in a file of the metrics that r selects.

@@ -231,6 +231,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 		}
 		return access.CheckPermission(ctx, access.Delete)
 	}
+	o.WALDir, _ = n.store.Log()
 	o.Path, o.Drop = n.dir.Objects.Path, n.dir.Objects.Drop
 	if n.dir.Objects.Remote {
 		o.Cache = n.dir.Objects.Cache
