@@ -49,6 +49,9 @@ func (n *neighbourNode) wantWithheld(samples string) string {
 	if log := n.log.String(); strings.Count(log, warning) != 1 {
 		n.t.Errorf("want one warning with %q in:\n%.5000s", warning, log)
 	}
+	if tenants, err := os.ReadFile(strings.TrimSuffix(kept[0], ".kept") + ".tenants"); string(tenants) != "default\n" {
+		n.t.Errorf("the segment is kept for the tenants %q: %v", tenants, err)
+	}
 	return kept[0]
 }
 

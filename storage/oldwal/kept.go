@@ -25,8 +25,8 @@ const (
 	approvedSuffix = ".restore"
 )
 
-// tenantsSuffix names the file that lists the tenants whose samples a flush has withheld from a segment, one per line.
-// Only those are recovered. The others were flushed, so their gaps are the work of later deletes or of retention.
+// tenantsSuffix names the file that lists the tenants for whose sake a segment is kept, one per line.
+// Only those are recovered. The samples of the others have been stored, so their gaps are the work of later deletes or of retention.
 const tenantsSuffix = ".tenants"
 
 // unrestored counts what a segment has, the store lacks, and the node does not write.
@@ -53,6 +53,15 @@ func (u unrestored) warn(log *slog.Logger, file string, tenants []series.Tenant)
 
 func (s segment) tenantsPath() string {
 	return filepath.Join(filepath.Dir(s.path), wal.Name(s.number)+tenantsSuffix)
+}
+
+// saveTenants must precede the creation of the kept file, which would otherwise be approved for all tenants.
+func saveTenants(path string, tenants []series.Tenant) error {
+	var list []byte
+	for _, t := range tenants {
+		list = fmt.Appendln(list, t)
+	}
+	return fsys.Replace(path, list)
 }
 
 // withheldTenants returns the only tenants to recover from a segment, or nil for all.
@@ -89,12 +98,10 @@ func Withhold(files fsys.FS, log *slog.Logger, dataDir, walDir string, number ui
 	}
 	tenants := slices.Sorted(maps.Keys(samples))
 	var left unrestored
-	var list []byte
-	for _, t := range tenants {
-		left.withheld += samples[t]
-		list = fmt.Appendln(list, t)
+	for _, n := range samples {
+		left.withheld += n
 	}
-	if err := fsys.Replace(name+tenantsSuffix, list); err != nil { // First, so that the copy never exists without it.
+	if err := saveTenants(name+tenantsSuffix, tenants); err != nil {
 		return err
 	}
 	for _, suffix := range []string{keptSuffix, approvedSuffix} {

@@ -85,9 +85,13 @@ func (p *pass) finish(ctx context.Context, from segment) error {
 	case s.left == unrestored{}:
 		return s.remove(p.Files)
 	}
+	tenants := slices.Sorted(maps.Keys(s.tenants))
+	if err := saveTenants(s.tenantsPath(), tenants); err != nil {
+		return err
+	}
 	kept, err := s.keep(p.Files)
 	if err == nil {
-		s.left.warn(p.Log, kept, slices.Sorted(maps.Keys(s.tenants)))
+		s.left.warn(p.Log, kept, tenants)
 	}
 	return err
 }
