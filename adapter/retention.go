@@ -73,12 +73,16 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 		fmt.Fprintln(w, "\nNo changes are pending.")
 	}
 	for _, p := range s.Pending {
-		applies := "when you confirm it"
+		applies, queries := "when you confirm it", "unchanged"
 		if p.AppliesAt != nil {
-			applies = optionalTime(p.AppliesAt) + ", unless you undo it"
+			applies, queries = optionalTime(p.AppliesAt)+", unless you undo it", "already follow the new periods and limit"
+		}
+		expires := "not estimated; selective rules and downsampling can remove any amount"
+		if p.Bytes > 0 {
+			expires = fmt.Sprintf("about %s (%.0f%%), plus what selective rules and downsampling remove", human.Bytes(p.Bytes), 100*p.Share)
 		}
 		fmt.Fprintf(w, "\nChange %s of %s is %s.\n  From:\t%s\n  To:\t%s\n", p.ID, tenantOrStore(p.Tenant), p.State, p.From, p.To)
-		fmt.Fprintf(w, "  Expires:\tabout %s (%.0f%%), not counting selective rules and downsampling\n", human.Bytes(p.Bytes), 100*p.Share)
+		fmt.Fprintf(w, "  Expires:\t%s\n  Queries:\t%s\n", expires, queries)
 		fmt.Fprintf(w, "  Applies:\t%s\n  To apply now:\t%s\n", applies, p.Confirm)
 	}
 	return w.Flush()

@@ -162,7 +162,7 @@ func (r *retentionRun) reportPending() error {
 				c.ID, scopeName(scope), c.From, c.To, math.Ceil(100*c.Share), 100*r.MaxExpireShare))
 		case c.State == stateWaiting && (before.ID != c.ID || before.State != c.State):
 			r.log.Warn("a retention change of "+scopeName(scope)+" is waiting; undo it before it applies to keep the data",
-				"change", c.ID, "from", c.From.String(), "to", c.To.String(), "expires", human.Bytes(c.Bytes), "applies_at", time.UnixMilli(c.Deadline).UTC())
+				"change", c.ID, "from", c.From.String(), "to", c.To.String(), "expires_at_least", human.Bytes(c.Bytes), "applies_at", time.UnixMilli(c.Deadline).UTC())
 		}
 	}
 	return errors.Join(errs...)
