@@ -1,0 +1,87 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"herringbone/bench/workload"
+	"herringbone/storage/storagetest"
+)
+
+// bucketBenchResult is what herringbone bench kubernetes bucket writes with --json.
+type bucketBenchResult struct {
+	Files          int
+	FilesWithPod   int `json:"files_with_deleted_pod"`
+	FilesRewritten int `json:"files_rewritten"`
+	Loads          map[string]struct {
+		workload.Traffic
+		TimedOut bool `json:"timed_out"`
+	}
+}
+
+// TestBenchBucket counts the object store requests of the real binary at two lengths of history. The benchmark itself
+// checks the results of all queries.
+func TestBenchBucket(t *testing.T) {
+	t.Parallel()
+	const shortDays, longDays, partitions = 4, 16, 6
+	versitygw := storagetest.Binary(t)
+	var short, long bucketBenchResult
+	var g errgroup.Group
+	for days, result := range map[int]*bucketBenchResult{shortDays: &short, longDays: &long} {
+		file := filepath.Join(t.TempDir(), "result.json")
+		// A high latency keeps requests that are sent together overlapping, even on a busy machine.
+		cmd := benchCommand(t, "kubernetes", "bucket", fmt.Sprint("--days=", days), fmt.Sprint("--partitions=", partitions),
+			"--latency=250ms", "--versitygw="+versitygw, "--json="+file)
+		g.Go(func() error {
+			out, err := cmd.CombinedOutput()
+			t.Logf("%d days:\n%s", days, out)
+			if err != nil {
+				return err
+			}
+			if !regexp.MustCompile(`(?s)\nMeasurement +herringbone +target(\n[^\n]+ [\d.]+ +[\d.]+( \(missed\))?){9}\n$`).Match(out) {
+				return fmt.Errorf("%d days: the table of targets is incomplete", days)
+			}
+			text, err := os.ReadFile(file)
+			if err != nil {
+				return err
+			}
+			return json.Unmarshal(text, &[]*bucketBenchResult{result})
+		})
+	}
+	if err := g.Wait(); err != nil {
+		t.Fatal(err)
+	}
+
+	traffic := func(r bucketBenchResult, name string) workload.Traffic {
+		load, measured := r.Loads[name]
+		if !measured || load.TimedOut {
+			t.Fatalf("%s: not measured, or timed out", name)
+		}
+		return load.Traffic
+	}
+	atMost := func(what string, got, limit int) {
+		t.Helper()
+		if got <= 0 || got > limit {
+			t.Errorf("%s: got %d, want 1 to %d", what, got, limit)
+		}
+	}
+	const lastDay = "One pod's dashboard, last day, cold"
+	atMost("requests for the last day", traffic(long, lastDay).Requests, traffic(short, lastDay).Requests*5/4)
+	for _, r := range []bucketBenchResult{short, long} {
+		atMost("round trips for a histogram", traffic(r, "One pod's histogram, 60 days, cold").RoundTrips, 10)
+		names := traffic(r, "Metric names, 60 days, cold")
+		atMost("round trips for metric names", names.RoundTrips, 10)
+		atMost("requests for metric names", names.Requests, 3*r.Files)
+		atMost("bytes for one series in SQL", int(traffic(r, "One series in SQL, 60 days, cold").Bytes), 2*int(traffic(r, "One series in PromQL, 60 days, cold").Bytes))
+		atMost("files rewritten to delete a pod", r.FilesRewritten, r.FilesWithPod)
+		if warm := traffic(r, "Metric and label names, all days, warm"); warm.Requests != 0 {
+			t.Errorf("a repeated lookup made %d requests", warm.Requests)
+		}
+	}
+}
