@@ -91,6 +91,8 @@ var twoDoors = map[string][]string{
 	"database/sql":           {"sql"},           // DuckDB's driver speaks it as well.
 	"google.golang.org/grpc": {"remote", "sql"}, // OTLP errors carry gRPC status codes, and Flight SQL is a gRPC service.
 
+	"github.com/alecthomas/kingpin": {"bench"}, // The second binary has its own flags.
+
 	// Rule files are YAML, and rules use the types of PromQL and of the Prometheus API.
 	"go.yaml.in/yaml/v3":                      {"rules"},
 	"github.com/prometheus/prometheus/promql": {"rules"},
@@ -188,12 +190,13 @@ func TestOneDoorEach(t *testing.T) {
 		if s.test {
 			continue
 		}
+		top, _, _ := strings.Cut(s.folder, "/")
 		for _, p := range s.imports {
 			if p == "testing" {
 				t.Errorf("%s imports testing", s.file)
 			}
 			for dependency, door := range doors {
-				if under(p, dependency) && !under(s.folder, door) && !slices.Contains(twoDoors[dependency], service(s.folder)) {
+				if under(p, dependency) && !under(s.folder, door) && !slices.Contains(twoDoors[dependency], top) {
 					t.Errorf("%s imports %s, whose door is %s", s.file, p, door)
 				}
 			}
