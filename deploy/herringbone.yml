@@ -4,10 +4,9 @@ storage:
     # samples forever; any other value must be at least 1h. The --storage.retention flag takes
     # precedence.
     retention: 0s
-    # Maximum size of the data files, including those that await deletion, plus the WAL. The
-    # oldest samples of all tenants expire first, starting at 80% of this size. 0B means no
-    # limit; any other value must be at least 16MiB. The --storage.tsdb.retention.size flag
-    # takes precedence.
+    # Size limit of the data files. The oldest samples of all tenants expire when the live files
+    # exceed 80% of it. The rest is working space. 0B means no limit; any other value must be at
+    # least 16MiB. The --storage.tsdb.retention.size flag takes precedence.
     retention_size: 0B
     # Memory for active series and unflushed samples, at least 16MiB. 0B means 40% of the Go
     # memory limit (see runtime.memory_limit), or 70% without the query role. The more memory
@@ -289,9 +288,13 @@ compaction:
 
 # Retention enforcement. To set the retention period, use storage.retention.
 retention:
-    # Safety limit: the largest fraction of a tenant's data that a shorter retention period or a
-    # lower size limit can expire. It also blocks a run in which that much expires by age in
-    # more than collection.min_files files, as after a clock jump.
+    # How long a shorter period, a lower size limit or a changed downsampling rule waits before
+    # it deletes anything. Undoing the change within this time restores all data. 0s applies
+    # changes at once.
+    delay: 1d
+    # Safety limit: a change that would expire more than this fraction of a tenant's or the
+    # store's bytes is held until you confirm it. It also blocks a run in which that much
+    # expires by age in more than collection.min_files files, as after a clock jump.
     max_share: 0.5
 
 # Garbage collection deletes the objects of files that were removed from the catalog. Changes
