@@ -26,6 +26,10 @@ type allSettings struct {
 	Sizes        map[series.Tenant]int64             `json:"sizes,omitempty"`
 	Downsampling map[series.Tenant]downsamplingRules `json:"downsampling,omitempty"`
 
+	// StateIsCurrent means that the retentionState in the catalog belongs to this record. Version 0.5.0 does not maintain that
+	// state. Its first retention run drops this field, even with unchanged settings, because it compares the records as text.
+	StateIsCurrent bool `json:"state_is_current,omitempty"`
+
 	// Refused has the changes that version 0.5.0 refused. It is only read.
 	Refused map[series.Tenant]struct {
 		Share float64 `json:"share"`
@@ -76,6 +80,9 @@ func (a *allSettings) of(scope series.Tenant) settings {
 	}
 	return settings{Periods: own, Size: a.Sizes[scope], Rules: a.Downsampling[scope].Rules}
 }
+
+// limits reports whether a tenant is under its own size limit or the store's.
+func (a *allSettings) limits(t series.Tenant) bool { return a.Sizes[t] > 0 || a.Sizes[WholeStore] > 0 }
 
 // add records the settings of a scope that has none yet. previous is the record that a is going to replace.
 func (a *allSettings) add(scope series.Tenant, s settings, previous *allSettings, now time.Time) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/compactor/plan"
 	"herringbone/storage/series"
 )
 
@@ -53,6 +54,7 @@ type storedData struct {
 	incomplete bool
 	now        time.Time
 	lateness   time.Duration
+	storeLimit int64 // The configured size limit of the store; 0 is none.
 }
 
 // cutoff returns the time up to which some settings expire all series.
@@ -69,12 +71,16 @@ func (d storedData) sizeCutoff(limit, percent int64) int64 {
 	return min(d.extents.cutoff(percentOf(limit, percent)), d.now.Add(-d.lateness).UnixMilli())
 }
 
-// withSafeParts returns the accepted settings with each part of next that provably keeps as much.
-func withSafeParts(accepted, next settings) settings {
+// withSafeParts returns the accepted settings with each part of next that provably keeps as much. Under the scope's or the
+// store's size limit, a new downsampling rule is not such a part even if it keeps the raw samples: its aggregates displace history.
+func withSafeParts(accepted, next settings, storeLimit int64) settings {
 	if next.Periods.covers(accepted.Periods) {
 		accepted.Periods = next.Periods
 	}
-	if !next.Rules.dropsSamples() {
+	limited := next.Size > 0 || storeLimit > 0
+	addsRules := slices.ContainsFunc(next.Rules, func(r plan.Rule) bool { return !accepted.Rules.contains(r) })
+	mayDisplace := limited && addsRules
+	if !next.Rules.dropsSamples() && !mayDisplace {
 		accepted.Rules = next.Rules
 	}
 	accepted.Size = larger(accepted.Size, next.Size)
@@ -83,7 +89,7 @@ func withSafeParts(accepted, next settings) settings {
 
 // classify returns the change from the accepted settings to the next ones, without an ID or a deadline.
 func classify(accepted, next settings, data storedData, maxShare float64) change {
-	c := change{From: withSafeParts(accepted, next), To: next, Provisional: data.incomplete}
+	c := change{From: withSafeParts(accepted, next, data.storeLimit), To: next, Provisional: data.incomplete}
 	noData := len(data.extents) == 0 && !data.incomplete
 	if c.From.equal(next) || noData {
 		c.State = stateAccepted
@@ -142,4 +148,6 @@ func (c change) applies(now time.Time, by approval) bool {
 func (c change) pausesExpiry() bool { return !c.From.Periods.covers(c.To.Periods) }
 
 // pausesDrops reports whether no raw samples are dropped, because the new downsampling rules are not accepted yet.
-func (c change) pausesDrops() bool { return c.From.Rules.String() != c.To.Rules.String() }
+func (c change) pausesDrops() bool {
+	return c.From.Rules.String() != c.To.Rules.String() && (c.From.Rules.dropsSamples() || c.To.Rules.dropsSamples())
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -50,6 +52,9 @@ func TestClassify(t *testing.T) {
 		"a much lower limit":                     {settings{Size: 10_000}, settings{Size: 2500}, stateHeld, 6000},
 		"a rule that drops raw samples":          {keeps, drops, stateWaiting, 0},
 		"a rule that stops dropping them":        {drops, keeps, stateAccepted, 0},
+		"a rule that keeps raw samples":          {settings{}, keeps, stateAccepted, 0},
+		"such a rule under a limit":              {settings{Size: 20_000}, settings{Size: 20_000, Rules: keeps.Rules}, stateWaiting, 0},
+		"such a rule is removed under a limit":   {settings{Size: 20_000, Rules: keeps.Rules}, settings{Size: 20_000}, stateAccepted, 0},
 	} {
 		data := storedData{extents: extentsOf(y.catalog.Snapshot(), "default"), now: y.now}
 		if got := classify(c.from, c.to, data, 0.5); got.State != c.state || got.Bytes != c.bytes {
@@ -232,6 +237,97 @@ func TestRecordOfVersion050(t *testing.T) {
 	y.wantFiles("a", 48, 48)
 	if text, _ := y.catalog.BucketProperty(t.Context(), appliedProperty); !strings.Contains(text, `"KeepSamplesOf":null}],"since":5}`) {
 		t.Errorf("the record is now %s", text)
+	}
+}
+
+func TestWaitsRestartAfterARollback(t *testing.T) {
+	for name, stops := range map[string]bool{"a whole run": false, "a run that stops after recording the settings": true} {
+		t.Run(name, func(t *testing.T) {
+			y := nodeWithHistory(t, "period", "waits")
+			y.addDays("cut", 100)
+			runVersion050 := func() {
+				const record = `{"format":1,"default":[{"keep":0}],"sizes":{"cut":10000,"waits":10000}}`
+				_, err := y.catalog.UpdateBucketProperty(t.Context(), appliedProperty, func(string) string { return record })
+				y.must(err)
+			}
+			y.withPeriods(map[series.Tenant]time.Duration{"period": 90}, func(o *Options) {
+				o.SizeLimits = map[series.Tenant]int64{"cut": 10_000, "waits": 10_000}
+			})
+			runVersion050()
+			y.must(y.Expire(t.Context(), y.now))
+			state, err := retentionStateOf(y.catalog.Snapshot())
+			y.must(err)
+			state.Limits["cut"] = limitState{Bytes: 10_000, Cutoff: y.now.Add(-80 * plan.WholeDay).UnixMilli()}
+			y.must(y.saveState(t.Context(), state))
+
+			runVersion050()
+			y.now = y.now.Add(48 * time.Hour)
+			if stops {
+				r, err := y.startRun(t.Context(), y.now, approval{})
+				y.must(err)
+				y.must(r.review(t.Context()))
+				y.must(r.saveAccepted(t.Context()))
+			}
+			for _, after := range []time.Duration{0, 23 * time.Hour} {
+				y.must(y.Expire(t.Context(), y.now.Add(after)))
+				for _, tenant := range []series.Tenant{"period", "waits", "cut"} {
+					y.wantFiles(tenant, 100, 100)
+				}
+			}
+			y.must(y.Expire(t.Context(), y.now.Add(24*time.Hour)))
+			y.wantFiles("period", 87, 88)
+			y.wantFiles("waits", 80, 80)
+			y.wantFiles("cut", 80, 80)
+		})
+	}
+}
+
+func TestNewRulesWaitUnderASizeLimit(t *testing.T) {
+	hourly := plan.Rule{Tenant: "default", Resolution: 3_600_000, KeepSamples: true}
+	typo := plan.Rule{Tenant: "default", Resolution: 60_000, KeepSamples: true}
+	narrow := typo
+	narrow.Matchers = compacttest.Selector(t, "i", "0")
+	for name, c := range map[string]struct {
+		limited series.Tenant
+		before  []plan.Rule
+		waits   bool
+	}{
+		"a new rule under the store's limit":  {WholeStore, []plan.Rule{hourly}, true},
+		"a new rule under the tenant's limit": {"default", []plan.Rule{hourly}, true},
+		"a wider rule":                        {WholeStore, []plan.Rule{hourly, narrow}, true},
+		"only another tenant has a limit":     {"other", []plan.Rule{hourly}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			y, setLimit := newLimitedNode(t)
+			start := func(rules ...plan.Rule) {
+				setLimit(0, func(o *Options) {
+					o.SizeLimits, o.Rules, o.RetentionDelay = map[series.Tenant]int64{c.limited: 1 << 30}, rules, 24*time.Hour
+				})
+			}
+			has := func(kind manifest.Kind) bool { return len(y.rig.Live(kind)) > 0 }
+			start(c.before...)
+			y.maintain(1)
+			day := series.Day(y.now.UnixMilli()) - 10
+			y.importAs(series.UnitDay, 1, randomSeries(rand.New(rand.NewPCG(1, 1)), day*series.DayMillis+1, worldStep, 100), day, day+1)
+			y.now = y.now.Add(2 * time.Hour)
+
+			start(hourly, typo)
+			y.must(y.Settle(t.Context())) // Before retention has seen the rule.
+			y.maintain(3)
+			pending := y.Status().Pending
+			if waiting := len(pending) == 1 && pending[0].State == "waiting"; waiting != c.waits {
+				t.Errorf("pending changes: %+v", pending)
+			}
+			if has(typo.Kind()) == c.waits || !has(hourly.Kind()) {
+				t.Errorf("aggregates of the new rule: %v, of the accepted one: %v", has(typo.Kind()), has(hourly.Kind()))
+			}
+			y.now = y.now.Add(24 * time.Hour)
+			y.maintain(1)
+			if pending := y.Status().Pending; len(pending) > 0 || !has(typo.Kind()) {
+				t.Errorf("after the delay, pending changes: %+v, aggregates: %v", pending, has(typo.Kind()))
+			}
+		})
 	}
 }
 

@@ -84,7 +84,7 @@ func (c *Compactor) startRun(ctx context.Context, now time.Time, by approval) (*
 	}
 	r.approval.all = r.RetentionConfirmed
 	if r.previous, err = c.readAccepted(ctx); err == nil {
-		r.state, err = retentionStateOf(r.catalog.Snapshot())
+		r.state, err = c.currentState(ctx, r.previous)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("apply retention: %w", err)
@@ -186,6 +186,7 @@ func (r *retentionRun) saveAccepted(ctx context.Context) error {
 	}
 	// The default periods apply to the tenants that are not in r.accepted. After a failed flush, those may have samples.
 	next := newAllSettings(r.configured.Default)
+	next.StateIsCurrent = true
 	if r.flushErr != nil {
 		next.Default = r.previous.Default
 	}

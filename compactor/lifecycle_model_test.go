@@ -50,6 +50,7 @@ type modelSettings struct {
 	keep      time.Duration
 	debugRule bool // The series debug is kept for two days.
 	dropRule  bool // Hourly aggregates replace the series m.
+	keepRule  bool // All series also get half-hourly aggregates.
 	limit     int64
 }
 
@@ -82,6 +83,7 @@ type lifecycleModel struct {
 	pending              map[series.Tenant]*modelChange
 	cutoff               map[series.Tenant]int64 // By scope: the size cutoff in force.
 	mayDrop              map[series.Tenant]bool  // A rule that drops raw samples has been accepted.
+	mayAggregate         map[series.Tenant]bool  // A rule that keeps them has been accepted.
 
 	samples map[modelSample]bool // The value is true while nothing explains its absence.
 	rows    map[string][]compacttest.Series
@@ -118,7 +120,7 @@ func newLifecycleModel(t *testing.T) *lifecycleModel {
 	m := &lifecycleModel{
 		testNode: newTestNode(t, nil), r: seed.Rand(t),
 		configured: map[series.Tenant]modelSettings{}, accepted: map[series.Tenant]modelSettings{}, pending: map[series.Tenant]*modelChange{},
-		cutoff: map[series.Tenant]int64{"a": noCutoff, "b": noCutoff, WholeStore: noCutoff}, mayDrop: map[series.Tenant]bool{},
+		cutoff: map[series.Tenant]int64{"a": noCutoff, "b": noCutoff, WholeStore: noCutoff}, mayDrop: map[series.Tenant]bool{}, mayAggregate: map[series.Tenant]bool{},
 		samples: map[modelSample]bool{}, rows: map[string][]compacttest.Series{}, buckets: map[string]map[string]*aggregate.Buckets{},
 	}
 	m.restart()
@@ -149,6 +151,9 @@ func (m *lifecycleModel) restart() {
 			}
 			if s.debugRule {
 				o.Retention = append(o.Retention, plan.RetentionRule{Tenant: scope, Matchers: compacttest.Selector(m.t, "__name__", "debug"), Keep: s.keepOf("debug")})
+			}
+			if s.keepRule {
+				o.Rules = append(o.Rules, plan.Rule{Tenant: scope, Resolution: modelHour / 2, After: series.DayMillis, KeepSamples: true})
 			}
 			if s.dropRule {
 				o.Rules = append(o.Rules, plan.Rule{Tenant: scope, Matchers: compacttest.Selector(m.t, "__name__", "m"), Resolution: modelHour, After: series.DayMillis})
@@ -208,13 +213,15 @@ func (m *lifecycleModel) write(tenant series.Tenant, from, to int64) {
 func (m *lifecycleModel) edit() {
 	scope := oneOf(m.r, modelScopes...)
 	s := m.configured[scope]
-	switch kind := m.r.IntN(5); {
+	switch kind := m.r.IntN(6); {
 	case scope == WholeStore || kind == 0:
 		s.limit = m.bytesAfter(scope, noCutoff) * oneOf[int64](m.r, 0, 20, 100, 110, 300) / 100
 	case kind == 1:
 		s.debugRule = !s.debugRule
 	case kind == 2:
 		s.dropRule = !s.dropRule
+	case kind == 3:
+		s.keepRule = !s.keepRule
 	default:
 		s.keep = oneOf[time.Duration](m.r, 0, 3, 16, 18, 40) * plan.WholeDay
 	}
@@ -360,7 +367,11 @@ func (m *lifecycleModel) review(scope series.Tenant) (mustHold *bool) {
 	if next.keepsAsLongAs(old) {
 		old.keep, old.debugRule = next.keep, next.debugRule
 	}
-	old.limit, old.dropRule = larger(old.limit, next.limit), old.dropRule && next.dropRule
+	mayDisplace := next.keepRule && !old.keepRule && next.limit+m.configured[WholeStore].limit > 0
+	if !next.dropRule && !mayDisplace {
+		old.dropRule, old.keepRule = false, next.keepRule
+	}
+	old.limit = larger(old.limit, next.limit)
 	m.accepted[scope] = old
 	switch c := m.pending[scope]; {
 	case old == next || (c == nil || c.to != next) && len(plan.FilesOf(m.catalog.Snapshot(), tenantsOf(m.catalog.Snapshot(), scope)...)) == 0:
@@ -425,6 +436,7 @@ func (m *lifecycleModel) run(by approval, approved ...series.Tenant) {
 			m.t.Fatalf("%s has the change %+v, want %+v; accepted: %+v", scopeName(scope), got, c, m.accepted[scope])
 		}
 		m.mayDrop[scope] = m.mayDrop[scope] || m.accepted[scope].dropRule
+		m.mayAggregate[scope] = m.mayAggregate[scope] || m.accepted[scope].keepRule
 	}
 	m.expireByAge()
 	m.expireBySize()
@@ -481,7 +493,7 @@ func (m *lifecycleModel) expireBySize() {
 		if kept := m.bytesAfter(scope, l.Cutoff); kept+smallestFile < limit*80/100 && !cutFurther {
 			m.t.Fatalf("%s keeps only %d bytes under a limit of %d", scopeName(scope), kept, limit)
 		}
-		mayBeRounded := m.mayDrop["a"] || m.mayDrop["b"]
+		mayBeRounded := m.mayDrop["a"] || m.mayDrop["b"] || m.mayAggregate["a"] || m.mayAggregate["b"]
 		if !strings.Contains(m.log.String(), "rule=size") && !mayBeRounded {
 			m.t.Fatalf("the cutoff of %s is not logged: %s", scopeName(scope), &m.log)
 		}
@@ -533,6 +545,11 @@ func (m *lifecycleModel) check() {
 	m.t.Helper()
 	stored, queried := m.read(m.catalog.Snapshot()), m.read(m.catalog.Snapshot().ForQueries())
 	waiting := func(scope series.Tenant) bool { return m.pending[scope] != nil && !m.pending[scope].held }
+	for f := range m.catalog.Snapshot().All() {
+		if f.Kind.Resolution() == modelHour/2 && !m.mayAggregate[f.Tenant] {
+			m.t.Fatalf("tenant %s has aggregates of a rule that was never accepted", f.Tenant)
+		}
+	}
 	for s, required := range m.samples {
 		aggregated, isStored := stored[s]
 		_, isQueried := queried[s]

@@ -35,16 +35,28 @@ type limitState struct {
 
 const noCutoff = math.MinInt64
 
+func emptyState() retentionState {
+	return retentionState{Format: 1, Changes: map[series.Tenant]change{}, Limits: map[series.Tenant]limitState{}}
+}
+
 // retentionStateOf returns a copy of a snapshot's state. After an error, it is empty.
 func retentionStateOf(s *manifest.Snapshot) (retentionState, error) {
-	empty := func() retentionState {
-		return retentionState{Format: 1, Changes: map[series.Tenant]change{}, Limits: map[series.Tenant]limitState{}}
-	}
-	state := empty()
+	state := emptyState()
 	if text := s.RetentionState(); text != "" && (json.Unmarshal([]byte(text), &state) != nil || state.Format != 1) {
-		return empty(), fmt.Errorf("the retention state in the catalog %w", errUnreadableRecord)
+		return emptyState(), fmt.Errorf("the retention state in the catalog %w", errUnreadableRecord)
 	}
 	return state, nil
+}
+
+// currentState returns the state that a retention run starts from. After version 0.5.0 has run retention, the old deadlines and
+// cutoffs are discarded, so all waits restart as on the first upgrade. That is committed at once: the run records StateIsCurrent
+// before its own state, and may stop in between.
+func (c *Compactor) currentState(ctx context.Context, accepted *acceptedRecord) (retentionState, error) {
+	state, err := retentionStateOf(c.opts.Catalog.Snapshot())
+	if err != nil || accepted.StateIsCurrent {
+		return state, err
+	}
+	return emptyState(), c.saveState(ctx, emptyState())
 }
 
 // saveState commits the state unless the catalog already has it.

@@ -26,7 +26,7 @@ func (r *retentionRun) review(ctx context.Context) error {
 	fresh := map[series.Tenant]change{}
 	for _, scope := range r.scopes() {
 		next := r.configured.of(scope)
-		r.accepted[scope] = withSafeParts(r.previous.of(scope), next)
+		r.accepted[scope] = withSafeParts(r.previous.of(scope), next, r.configured.Sizes[WholeStore])
 		if r.accepted[scope].equal(next) {
 			continue
 		}
@@ -99,7 +99,7 @@ func (r *retentionRun) hasNewChange() bool {
 	return slices.ContainsFunc(r.scopes(), func(scope series.Tenant) bool {
 		next := r.configured.of(scope)
 		_, seen := r.knownChange(scope)
-		return !seen && !withSafeParts(r.previous.of(scope), next).equal(next)
+		return !seen && !withSafeParts(r.previous.of(scope), next, r.configured.Sizes[WholeStore]).equal(next)
 	})
 }
 
@@ -126,7 +126,10 @@ func (r *retentionRun) flush(ctx context.Context) error {
 }
 
 func (r *retentionRun) dataOf(scope series.Tenant) storedData {
-	return storedData{extents: extentsOf(r.catalog.Snapshot(), scope), incomplete: r.flushErr != nil, now: r.now, lateness: r.Levels.Lateness}
+	return storedData{
+		extents: extentsOf(r.catalog.Snapshot(), scope), incomplete: r.flushErr != nil,
+		now: r.now, lateness: r.Levels.Lateness, storeLimit: r.configured.Sizes[WholeStore],
+	}
 }
 
 // errUnknownChange means that a confirmation names no pending change.

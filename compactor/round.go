@@ -182,7 +182,7 @@ func (c *Compactor) planState(ctx context.Context, s *manifest.Snapshot, now tim
 	}
 	state := plan.State{
 		Files: s.All(), Mask: maskWith(s, c.deletes.mayHide), Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(),
-		Levels: tuned.Levels, Rules: tuned.Rules, Keep: tuned.policy.Longest, CleanNow: c.opts.CleanNow,
+		Levels: tuned.Levels, Rules: tuned.rulesInForce(accepted.allSettings), Keep: tuned.policy.Longest, CleanNow: c.opts.CleanNow,
 		Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, Expired: map[string]bool{}, DropsWait: map[series.Tenant]bool{},
 	}
 	// Both sides must agree: the configured rules may be a mistake, and the accepted ones may be about to be withdrawn.
@@ -191,6 +191,18 @@ func (c *Compactor) planState(ctx context.Context, s *manifest.Snapshot, now tim
 	}
 	limits.constrain(&state)
 	return state, limits, nil
+}
+
+// rulesInForce returns the configured downsampling rules that may make aggregates. Under a size limit, those are the accepted ones,
+// because undoing a rule does not restore the history that its aggregates have displaced.
+func (t *tunable) rulesInForce(accepted *allSettings) []plan.Rule {
+	if t.RetentionDelay == 0 {
+		return t.Rules
+	}
+	return slices.DeleteFunc(slices.Clone(t.Rules), func(r plan.Rule) bool {
+		limited := t.configured.limits(r.Tenant) || accepted.limits(r.Tenant)
+		return limited && !accepted.of(r.Tenant).Rules.contains(r)
+	})
 }
 
 // blockedJobs returns the jobs that are due, but need a quarantined file.

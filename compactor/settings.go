@@ -160,3 +160,8 @@ func (list ruleList) String() string {
 func (list ruleList) dropsSamples() bool {
 	return slices.ContainsFunc(list, func(r plan.Rule) bool { return !r.KeepSamples })
 }
+
+func (list ruleList) contains(rule plan.Rule) bool {
+	text := rule.String()
+	return slices.ContainsFunc(list, func(r plan.Rule) bool { return r.Tenant == rule.Tenant && r.String() == text })
+}
