@@ -186,10 +186,40 @@ func TestLateSamplesModel(t *testing.T) {
 					t.Error(f.What)
 				}
 			}))
+			y.wantDistinctIntervals(repartitions)
+			dropped := slices.ContainsFunc(y.rig.Live(rules[0].Kind()), func(f *manifest.File) bool { return f.SamplesDropped })
+			if !dropped && !repartitions { // Periods with two partitionings stay raw.
+				t.Error("no raw samples were dropped")
+			}
 			if stored := y.storedFloats("m"); !overlaps && stored != written {
 				t.Errorf("%d of %d samples are stored", stored, written)
 			}
 		})
+	}
+}
+
+// wantDistinctIntervals checks that no two files have an aggregate for the same series, interval and day. After a change of
+// partitions, each partition makes its own aggregates of the samples that stay raw.
+func (y *testNode) wantDistinctIntervals(repartitioned bool) {
+	y.t.Helper()
+	seen := map[string]bool{}
+	for f := range y.catalog.Snapshot().All() {
+		if f.Kind == manifest.Samples {
+			continue
+		}
+		for name, rows := range y.rig.ReadBuckets(f) {
+			for i, end := range rows.Ends {
+				at, _ := rows.Times(i)
+				key := fmt.Sprint(f.Kind, name, end, series.Day(at))
+				if repartitioned && !f.SamplesDropped {
+					key += f.Partition
+				}
+				if seen[key] {
+					y.t.Errorf("two files have the interval %s", key)
+				}
+				seen[key] = true
+			}
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -60,6 +61,7 @@ type downsamplingWorld struct {
 	failing bool                 // All jobs fail.
 	steady  bool                 // No node restarts.
 	written int64                // Samples.
+	cutoff  int64                // The latest size cutoff so far, or 0.
 	grace   time.Duration        // 0 for the default.
 	keep    []plan.RetentionRule // They are not guarded.
 }
@@ -129,6 +131,9 @@ func (w *downsamplingWorld) step(d time.Duration) {
 		w.start()
 	}
 	w.must(w.RunOnce(w.t.Context(), OnceOptions{Expire: true, Collect: true}))
+	state, err := retentionStateOf(w.catalog.Snapshot())
+	w.must(err)
+	w.cutoff = max(w.cutoff, state.cutoffOf("default").Cutoff)
 	if err := w.worker.Settle(w.t.Context()); !errors.Is(err, syscall.ENOSPC) { // Such jobs are retried.
 		w.must(err)
 	}
@@ -175,6 +180,46 @@ func (w *downsamplingWorld) stored() (n int64) {
 		}
 	}
 	return n
+}
+
+// wantStoredAfterCutoff checks that queries can see all accepted samples after the size cutoff, raw or in aggregates. It starts at a
+// multiple of the resolution, because aggregates expire in whole intervals.
+func (w *downsamplingWorld) wantStoredAfterCutoff(accepted []compacttest.Series, resolution time.Duration) {
+	w.t.Helper()
+	step := resolution.Milliseconds()
+	after := (w.cutoff + step - 1) / step * step
+	want, got := map[string]int64{}, map[string]int64{}
+	count := func(counts map[string]int64, all []compacttest.Series, mask manifest.Mask) {
+		for _, s := range all {
+			name, hidden := s.Labels.String(), mask.Of(s.Labels)
+			for _, t := range s.Samples.Times {
+				if t > after && !hidden.Meets(t, t) {
+					counts[name]++
+				}
+			}
+		}
+	}
+	count(want, accepted, nil)
+	s := w.catalog.Snapshot()
+	for f := range s.All() {
+		if f.Kind == manifest.Samples {
+			count(got, w.rig.Samples(f), s.Mask(f))
+		}
+		if !f.SamplesDropped {
+			continue
+		}
+		hidden := s.Mask(f).Of(compacttest.ParseLabels("m")) // A size limit hides the same times of all series.
+		for name, b := range w.rig.ReadBuckets(f) {
+			for i := range b.Len() {
+				if first, last := b.Times(i); first > after && !hidden.Meets(first, last) {
+					got[name] += b.Counts[i]
+				}
+			}
+		}
+	}
+	if len(want) == 0 || !maps.Equal(got, want) {
+		w.t.Errorf("after %v, the stored samples are\n%v\nand the accepted ones are\n%v", time.UnixMilli(after).UTC(), got, want)
+	}
 }
 
 func dropRule(resolution time.Duration, match plan.Selector) plan.Rule {
@@ -261,6 +306,7 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 			if world%4 == 3 {
 				dropped = 4
 			}
+			var accepted []compacttest.Series
 			for i, pauses := 0, 0; i < 100 && !w.refused; {
 				if w.importsWait() {
 					if w.step(31 * time.Minute); pauses == 300 {
@@ -270,21 +316,68 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 					continue
 				}
 				name := fmt.Sprintf("%s i=%d", map[bool]string{true: "m", false: "kept"}[i%4 < dropped], i)
-				w.importAs(unit, 1, scrape(r, []string{name}, month.First(), 480_000, 28*180), month.Day, month.Day+28)
+				one := scrape(r, []string{name}, month.First(), 480_000, 28*180)
+				accepted = append(accepted, one...)
+				w.importAs(unit, 1, one, month.Day, month.Day+28)
 				if i++; i%3 == 0 {
 					w.step(20 * time.Minute)
 				}
 			}
+			if len(accepted) < 50 { // Their raw samples take about 60% of the limit.
+				t.Errorf("only %d series were accepted", len(accepted))
+			}
+			w.wantStoredAfterCutoff(accepted, 6*time.Hour)
 			for range 24 { // 4% of the limit per grace period.
 				from := w.now.UnixMilli()
 				w.now = w.now.Add(61 * time.Minute)
-				w.importAs(series.UnitDay, 1, scrape(r, w.names, from, 2000, 1800), series.Day(from), series.Day(w.now.UnixMilli())+1)
+				live := scrape(r, w.names, from, 2000, 1800)
+				accepted = append(accepted, live...)
+				w.importAs(series.UnitDay, 1, live, series.Day(from), series.Day(w.now.UnixMilli())+1)
 				w.step(0)
 			}
+			w.wantStoredAfterCutoff(accepted, 6*time.Hour)
 			if used := w.usedBytes(); used > percentOf(w.limit, 100+unitPercent) { // The limit and one job.
 				t.Errorf("%d of %d bytes are used", used, w.limit)
 			}
 		})
+	}
+}
+
+// Samples that cannot be downsampled expire before they fill the disk, which step checks.
+func TestFailingDownsamplingDoesNotFillTheDisk(t *testing.T) {
+	t.Parallel()
+	for _, scope := range []series.Tenant{WholeStore, "default"} {
+		r := rand.New(rand.NewPCG(1, 1))
+		w := newDownsamplingWorld(t, r, "m")
+		w.disk, w.cluster, w.scope, w.failing, w.rules = w.limit*100/85, false, scope, true, []plan.Rule{dropRule(6*time.Hour, nil)}
+		w.start()
+		first := series.Day(w.now.UnixMilli()) - 30
+		for day := first; day < first+20; day++ { // They are not paused, like the samples of a replica.
+			w.importAs(series.UnitDay, 2, scrape(r, w.names, day*series.DayMillis, worldStep, worldPerDay), day, day+1)
+			w.step(0)
+			w.step(61 * time.Minute)
+		}
+		if w.cutoff == 0 || !w.importsWait() {
+			t.Errorf("under a limit for %s, the cutoff is %d, and imports wait: %v", scopeName(scope), w.cutoff, w.importsWait())
+		}
+	}
+}
+
+// Its limit is small, but a tenant that takes most of the disk and cannot be downsampled must leave the whole reserve.
+func TestStalledTenantLeavesTheReserve(t *testing.T) {
+	t.Parallel()
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m")
+	w.disk, w.cluster, w.scope, w.failing, w.rules = 8*w.limit, false, "default", true, []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.start()
+	w.step(0)
+	for day := series.Day(w.now.UnixMilli()) - 300; w.usedBytes() < w.disk*94/100; day++ {
+		w.importAs(series.UnitDay, 1, scrape(r, w.names, day*series.DayMillis, worldStep, worldPerDay), day, day+1)
+	}
+	w.step(0)
+	w.step(61 * time.Minute)
+	if used := w.diskBytes(); used > w.limit {
+		t.Errorf("the tenant uses %d bytes of the disk under a limit of %d", used, w.limit)
 	}
 }
 

@@ -196,6 +196,33 @@ func TestSizeLimitIsGuardedWhileExpiryIsBlocked(t *testing.T) {
 	}
 }
 
+func TestTenantSizeLimitAppliesWhileExpiryIsBlocked(t *testing.T) {
+	y := newTestNode(t, func(o *Options) {
+		o.DefaultKeep, o.Collect.MinFiles, o.SizeLimits = time.Hour, 1, map[series.Tenant]int64{"default": 1000}
+	})
+	y.must(y.Expire(t.Context(), y.now))
+	y.addDays("default", 10)
+	y.wantChangeRefused()
+	y.wantDays("default", 8)
+}
+
+func TestRewritesOfOneTenantDoNotHoldBackAnother(t *testing.T) {
+	const limit = 10_000
+	y := nodeWithHistory(t, "default")
+	y.rebuild(func(o *Options) { o.SizeLimits = map[series.Tenant]int64{"default": limit} })
+	y.must(y.Expire(t.Context(), y.now)) // The tenant is full, and has garbage.
+	job := plan.Job{Tenant: "default", Shrinks: true, Inputs: []plan.Input{{File: y.rig.Live(manifest.Samples)[0], Remove: true}}}
+	for _, scope := range []series.Tenant{"large", WholeStore, "default"} {
+		y.addRewritten(scope, limit)
+		var r round
+		_, _, err := y.planned(t.Context(), &r)
+		y.must(err)
+		if admitted := r.admit(job); admitted != (scope != "default") {
+			t.Errorf("after rewrites of %s, the job is admitted: %v", scopeName(scope), admitted)
+		}
+	}
+}
+
 func TestSlowMeasurementDoesNotReplaceANewerOne(t *testing.T) {
 	var overtake func()
 	y := newTestNode(t, func(o *Options) {
