@@ -323,7 +323,7 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 					w.step(20 * time.Minute)
 				}
 			}
-			if len(accepted) < 50 { // Their raw samples take about 60% of the limit.
+			if len(accepted) < 50 { // These fit without any downsampling.
 				t.Errorf("only %d series were accepted", len(accepted))
 			}
 			w.wantStoredAfterCutoff(accepted, 6*time.Hour)
