@@ -45,8 +45,8 @@ func TestPendingRetentionChangesAddUp(t *testing.T) {
 	n := tenantNode(t)
 	set := tenantWithHistory(t, n)
 	var lines strings.Builder // Enough that the size of a file follows its time range.
-	for i := range time.Duration(30 * 720) {
-		fmt.Fprintf(&lines, "m,job=a value=%v %d\n", math.Sin(float64(i)), time.Now().Add(-2*i*time.Minute).UnixNano())
+	for i := range time.Duration(30 * 2880) {
+		fmt.Fprintf(&lines, "m,job=a value=%v %d\n", math.Sin(float64(i)), time.Now().Add(-30*i*time.Second).UnixNano())
 	}
 	do := requester(t, n)
 	do(http.StatusNoContent, "acme", http.MethodPost, "/write", lines.String())
