@@ -217,6 +217,16 @@ func (h *handbook) checkRules(t *testing.T) {
 	names = append(names, snapshotAge)
 	// These exist only for rule groups. TestRulesAlertmanagerPerTenant checks them.
 	names = append(names, ruleGroupMetrics...)
+	// These exist only with a retention period and a full size limit, so the generated reference has to vouch for them.
+	reference, err := os.ReadFile("../../docs/reference/metrics.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"herringbone_compactor_retention_period_seconds", "herringbone_compactor_size_cutoff_timestamp_seconds"} {
+		if strings.Contains(string(reference), "`"+name+"`") {
+			names = append(names, name)
+		}
+	}
 	rules := alertRules(t)
 	for _, r := range rules {
 		names = append(names, r.Record)
