@@ -154,7 +154,7 @@ func (r *runner) updateAlerts(t *task, alerts []savedAlert, s *Settings) {
 	switch {
 	case t.silent:
 		st.withheld = true
-		withhold(alerts, now)
+		withhold(alerts)
 	case !t.held && now.Sub(t.slot) <= onSchedule:
 		r.sendAlerts(st, t.slot, t.slot, s)
 	default:

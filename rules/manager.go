@@ -139,8 +139,6 @@ type Manager struct {
 	evaluating  atomic.Bool           // The node is available.
 	fenced      atomic.Bool           // See checkFence.
 
-	runningSince time.Time // When the node first became available. Belongs to Run.
-
 	liveCapacity, backgroundCapacity capacity
 
 	refreshing sync.Mutex // Held while view is replaced.

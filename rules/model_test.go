@@ -151,9 +151,9 @@ func (s *simulation) setSpeed(speed int, jobs ...string) {
 	})
 }
 
-// expiredInRestart reports whether a notification ran out while all nodes were down or starting.
-func (s *simulation) expiredInRestart(n notification) bool {
-	return slices.ContainsFunc(s.downtimes, func(d downtime) bool { return d.restart && n.EndsAt.After(d.from) && n.EndsAt.Sub(d.to) < time.Minute })
+// justRestarted reports whether the nodes were renewing the alerts from before a restart at that time.
+func (s *simulation) justRestarted(at time.Time) bool {
+	return slices.ContainsFunc(s.downtimes, func(d downtime) bool { return d.restart && at.Sub(d.to).Abs() < time.Minute })
 }
 
 func (s *simulation) checkNotifications() {
@@ -165,11 +165,10 @@ func (s *simulation) checkNotifications() {
 	for _, n := range s.notifications("Always") {
 		previous, known := last[n.Labels.String()]
 		resumed := slices.ContainsFunc(s.downtimes, func(d downtime) bool { return n.at.After(d.from) && n.at.Sub(d.to) < 2*time.Minute })
-		expired := known && n.at.After(previous.EndsAt)
 		switch last[n.Labels.String()] = n; {
-		case !n.EndsAt.After(n.at) || known && !n.StartsAt.Equal(previous.StartsAt) && !resumed && !expired:
+		case !n.EndsAt.After(n.at) || known && !n.StartsAt.Equal(previous.StartsAt) && !resumed:
 			fail(n, "was resolved")
-		case expired && !s.expiredInRestart(previous):
+		case known && n.at.After(previous.EndsAt) && !s.justRestarted(n.at):
 			fail(n, "had expired")
 		}
 	}
@@ -189,7 +188,7 @@ func (s *simulation) checkBlinks(alert string) {
 	const period = 8 * time.Minute
 	fired := map[time.Duration]bool{}
 	for _, e := range s.alertmanager().started {
-		if e.name != alert {
+		if e.name != alert || s.justRestarted(e.at) {
 			continue
 		}
 		queried := e.at.Add(-time.Minute)

@@ -20,11 +20,6 @@ type notice struct {
 	lastSlot time.Time
 }
 
-// expired reports whether the Alertmanager has dropped the alert. If ValidUntil is unknown, it is assumed to have it.
-func (n *notice) expired(now time.Time) bool {
-	return !n.ValidUntil.IsZero() && n.ValidUntil.Before(now)
-}
-
 // copyNotices gives alerts the notices that they had in an earlier list.
 func copyNotices(alerts, from []savedAlert) {
 	notices := make(map[uint64]notice, len(from))
@@ -37,28 +32,22 @@ func copyNotices(alerts, from []savedAlert) {
 }
 
 // restoreNotices is like copyNotices, for a list from another runner.
-//
-// Nodes that have lost the catalog renew their alerts, but cannot save that. A saved ValidUntil that has passed while this
-// node was running therefore does not show that the alert has expired.
-func restoreNotices(alerts, from []savedAlert, runningSince time.Time) {
+func restoreNotices(alerts, from []savedAlert) {
 	copyNotices(alerts, from)
 	for i := range alerts {
 		a := &alerts[i]
 		a.lastSlot = time.Time{}
-		if a.expired(time.Now()) && !a.expired(runningSince) {
-			a.ValidUntil = time.Time{}
-		}
 		if a.state() == promrules.StateFiring && !a.Unsent && a.StartsAt.IsZero() { // Saved by version 0.5 or earlier.
 			a.StartsAt = a.FiredAt
 		}
 	}
 }
 
-// withhold notes which alerts fire without the Alertmanager having them.
-func withhold(alerts []savedAlert, now time.Time) {
+// withhold notes which alerts fire without having been sent.
+func withhold(alerts []savedAlert) {
 	for i := range alerts {
-		if a := &alerts[i]; a.state() == promrules.StateFiring && (a.StartsAt.IsZero() || a.expired(now)) {
-			a.StartsAt, a.Unsent = time.Time{}, true
+		if a := &alerts[i]; a.state() == promrules.StateFiring && a.StartsAt.IsZero() {
+			a.Unsent = true
 		}
 	}
 }
@@ -85,11 +74,13 @@ func dueAlerts(alerts []savedAlert, slot, now time.Time, resendDelay, validFor t
 }
 
 // renewedAlerts returns the alerts that fire as far as the Alertmanager knows, and a copy of the list with their new notices.
-// One that has expired would page again, so only an evaluation can send it.
+//
+// That includes those that have expired in an outage, although their incident may have ended and then pages once more. Alerts
+// expire at different times, so leaving them out could renew a symptom without the cause that inhibits it.
 func renewedAlerts(alerts []savedAlert, now time.Time, validFor time.Duration) (due []*promrules.Alert, updated []savedAlert) {
 	updated = slices.Clone(alerts)
 	for i := range updated {
-		if a := &updated[i]; !a.StartsAt.IsZero() && !a.expired(now) {
+		if a := &updated[i]; !a.StartsAt.IsZero() {
 			due = append(due, a.sendFiring(now, validFor))
 		}
 	}

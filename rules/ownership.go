@@ -102,9 +102,6 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 			}
 		}
 	})
-	if m.runningSince.IsZero() {
-		m.runningSince = time.Now()
-	}
 	m.senders.tick(m.settings.Load())
 	m.evaluating.Store(true)
 	watcher.Go(func() {

@@ -171,7 +171,7 @@ func (s *simulation) checkPages(absent bool) map[int]time.Duration {
 	}
 	for _, e := range am.started {
 		id, _ := strconv.Atoi(e.id)
-		if at := e.at.Sub(s.start); e.name == "Cause" && at > s.incidents[id].to+100*time.Second {
+		if at := e.at.Sub(s.start); e.name == "Cause" && at > s.incidents[id].to+100*time.Second && !s.justRestarted(e.at) {
 			s.t.Errorf("at %v, the incident that ended at %v was sent", at, s.incidents[id].to)
 		}
 	}

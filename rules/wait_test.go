@@ -39,21 +39,19 @@ func TestWaitPreservesInhibitionAcrossSchedules(t *testing.T) {
 	}
 }
 
-func TestExpiredAlertIsNotRenewed(t *testing.T) {
+// A cause expires sooner than a symptom with a longer interval. It must not be missing while that is renewed.
+func TestExpiredAlertIsRenewedDuringTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := simulate(t, 1, "{name: g, rules: [{alert: Cause, expr: incident}]}")
+		s := simulate(t, 1, "{name: g, rules: [{alert: A, expr: raw}]}")
 		defer s.stop()
-		s.change(func() { s.incidents = []incident{{time.Minute, 7 * time.Minute}, {time.Minute, time.Hour}} })
-		time.Sleep(5 * time.Minute)
-		s.restartAll(func() { time.Sleep(10 * time.Minute) })
-		time.Sleep(7 * time.Minute)
-		starts := map[string]int{}
-		for _, e := range s.alertmanager().started {
-			starts[e.id]++
-		}
-		if starts["0"] != 1 || starts["1"] != 2 {
-			t.Errorf("the ended incident was new %d times, and the lasting one %d times", starts["0"], starts["1"])
-		}
+		time.Sleep(4 * time.Minute)
+		s.partition(func() {
+			s.restartAll(func() { time.Sleep(6 * time.Minute) })
+			time.Sleep(time.Minute)
+			if sent := s.notifications("A"); !sent[len(sent)-1].EndsAt.After(time.Now()) {
+				t.Errorf("the alert has been missing since %v", sent[len(sent)-1].EndsAt.Sub(s.start))
+			}
+		})
 	})
 }
 
