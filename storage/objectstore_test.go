@@ -245,8 +245,12 @@ func TestLimitReachesOldFiles(t *testing.T) {
 	}
 	q := series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64, NoSamples: true, Limit: 2}
 	r.wantValues("pod", q, "always", "old")
-	if set := r.selectSet(t.Context(), q); !set.Next() || !set.Next() {
-		t.Error("want two series")
+	found := 0
+	for set := r.selectSet(t.Context(), q); set.Next(); {
+		found++
+	}
+	if found != 2 {
+		t.Errorf("got %d series, want 2", found)
 	}
 }
 
