@@ -287,7 +287,7 @@ func (h *handbook) writeOldDays(t *testing.T) {
 
 var (
 	// clientCommand matches a command that connects to a node, and the rest of its line.
-	clientCommand = regexp.MustCompile(`(herringbone (?:sql|check-health|tenant [a-z]+|token (?:create|list|revoke)|(?:import|export) [a-z]+))(.*)`)
+	clientCommand = regexp.MustCompile(`(herringbone (?:sql|check-health|retention status|tenant [a-z]+|token (?:create|list|revoke)|(?:import|export) [a-z]+))(.*)`)
 	urlHost       = regexp.MustCompile(`\b[a-z0-9]+://([^/\s'"]+)`)
 )
 
