@@ -23,8 +23,6 @@ const (
 	AppliedReportInterval = 12 * time.Hour
 	// MaxAbsence is how long requests are kept for a node that has stopped reporting.
 	MaxAbsence = 14 * 24 * time.Hour
-	// maxUnappliedBytes bounds the requests of a tenant that are kept for such nodes.
-	maxUnappliedBytes = 32 << 20
 )
 
 // appliedDeletes is a node's last report.
@@ -153,14 +151,14 @@ func (c *Catalog) CheckUnapplied(ctx context.Context, tenant series.Tenant) erro
 		if err != nil || least.node == "" {
 			return err
 		}
-		var size int64
+		var size int
 		err = t.QueryRow(ctx, `SELECT CAST(coalesce(sum(LENGTH(matchers) + ?), 0) AS BIGINT) FROM tombstones WHERE tenant = ? AND cause = ? AND seq > ?`,
 			receiptRowBytes, string(tenant), string(manifest.Deleted), least.Version).Scan(&size)
-		if err != nil || size < maxUnappliedBytes {
+		if err != nil || size < c.opts.MaxUnappliedBytes {
 			return err
 		}
 		return series.Errorf(series.ErrLimit, "node %s has not applied the last %s of delete requests of tenant %s: retry when it has, or after %s. "+
 			"If its disk is permanently lost, an administrator can forget it (POST /-/replicas/forget?disk=%[1]s)",
-			least.node, human.Bytes(maxUnappliedBytes), tenant, time.UnixMilli(least.Expires).UTC().Format(time.RFC3339))
+			least.node, human.Bytes(int64(c.opts.MaxUnappliedBytes)), tenant, time.UnixMilli(least.Expires).UTC().Format(time.RFC3339))
 	})
 }

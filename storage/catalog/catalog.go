@@ -315,6 +315,11 @@ type Options struct {
 	// ReceiptAge is how long a tombstone of the cause Deleted is remembered after
 	// it was lifted. Others are for a week.
 	ReceiptAge time.Duration
+	// MaxReceiptBytes bounds a tenant's completed delete requests. Those that matched nothing have a budget of their
+	// own, so that they do not displace the record of real deletions.
+	MaxReceiptBytes int
+	// MaxUnappliedBytes bounds the delete requests of a tenant that are kept for nodes that have not applied them.
+	MaxUnappliedBytes int
 	// MetadataCacheBytes bounds the memory for metadata that is known to be
 	// stored. What does not fit is written again when it is seen again.
 	MetadataCacheBytes int64
@@ -330,6 +335,8 @@ func DefaultOptions() Options {
 	return Options{
 		TokenAge:           30 * 24 * time.Hour,
 		ReceiptAge:         400 * 24 * time.Hour,
+		MaxReceiptBytes:    2 << 20,
+		MaxUnappliedBytes:  32 << 20,
 		MetadataCacheBytes: 32 << 20,
 		MetadataSeenEvery:  time.Hour,
 	}
@@ -342,6 +349,10 @@ func (o Options) Validate() error {
 		return errors.New("catalog: TokenAge is not positive")
 	case o.ReceiptAge <= 0:
 		return errors.New("catalog: ReceiptAge is not positive")
+	case o.MaxReceiptBytes <= 0:
+		return errors.New("catalog: MaxReceiptBytes is not positive")
+	case o.MaxUnappliedBytes <= 0:
+		return errors.New("catalog: MaxUnappliedBytes is not positive")
 	case o.MetadataCacheBytes < 0:
 		return errors.New("catalog: MetadataCacheBytes is negative")
 	case o.MetadataSeenEvery <= 0:

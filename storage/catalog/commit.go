@@ -102,7 +102,10 @@ func (c *Catalog) refused(rows []error) {
 }
 
 func (c *Catalog) settings() commitSettings {
-	return commitSettings{Now: c.opts.now().UnixMilli(), TokenAge: c.opts.TokenAge, ReceiptAge: c.opts.ReceiptAge, Known: c.Snapshot(), Holds: holds}
+	return commitSettings{
+		Now: c.opts.now().UnixMilli(), TokenAge: c.opts.TokenAge, ReceiptAge: c.opts.ReceiptAge,
+		MaxReceiptBytes: c.opts.MaxReceiptBytes, Known: c.Snapshot(), Holds: holds,
+	}
 }
 
 // Receipt returns the tombstone of an id, live or lifted, as it is in the
@@ -194,10 +197,11 @@ func (w *edition) write(ctx context.Context, t *transaction) error {
 
 // commitSettings are what a commit depends on beside the edit and the tables.
 type commitSettings struct {
-	Now        int64 // Milliseconds.
-	TokenAge   time.Duration
-	ReceiptAge time.Duration
-	Known      *Snapshot // For what tables are news.
+	Now             int64 // Milliseconds.
+	TokenAge        time.Duration
+	ReceiptAge      time.Duration
+	MaxReceiptBytes int
+	Known           *Snapshot // For what tables are news.
 	// Holds is asked, before anything is changed, whether the caller may commit still.
 	Holds func(context.Context, *transaction) error
 }
@@ -592,13 +596,8 @@ const (
 	forgetAtOnce = 1000
 )
 
-const (
-	// maxReceiptBytes bounds a tenant's completed delete requests. Those that matched nothing have a budget of their
-	// own, so that they do not displace the record of real deletions.
-	maxReceiptBytes = 2 << 20
-	// receiptRowBytes is the estimated size of a row without its matchers.
-	receiptRowBytes = 200
-)
+// receiptRowBytes is the estimated size of a row without its matchers.
+const receiptRowBytes = 200
 
 // trimReceipts drops the oldest completed delete requests of each tenant for which the edit completes one. It ignores
 // those that a node has yet to apply.
@@ -618,7 +617,7 @@ func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 				PARTITION BY hidden > 0 ORDER BY done DESC, seq DESC, id DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS newer
 			FROM tombstones WHERE tenant = ? AND cause = ? AND done > 0 AND seq <= ?) AS completed
 			WHERE newer > ? AND id NOT IN (SELECT value FROM bucket WHERE name = ?)`,
-			receiptRowBytes, string(changed.Tenant), string(manifest.Deleted), applied.Version, maxReceiptBytes, erasurePrefix+string(changed.Tenant))
+			receiptRowBytes, string(changed.Tenant), string(manifest.Deleted), applied.Version, w.MaxReceiptBytes, erasurePrefix+string(changed.Tenant))
 		if err != nil {
 			return err
 		}

@@ -1978,13 +1978,15 @@ func tombstoneHistory(t *testing.T, open Open) {
 }
 
 func boundedReceipts(t *testing.T, open Open) {
-	c := open(t, DefaultOptions())
+	o := DefaultOptions()
+	o.MaxReceiptBytes = 8 << 10
+	c := open(t, o)
 	effective, other := tombstone("effective", "m"), tombstone("other", "m")
 	effective.Hidden, other.Tenant = 1, "other"
 	commit(t, c, lay("first", effective, other, tombstone("pending", "m")))
 	commit(t, c, Edit{Token: "second", Lift: []string{"effective", "other"}})
 	for _, id := range []string{"1", "2", "3", "4"} {
-		request := tombstone(id, strings.Repeat("x", maxReceiptBytes/2))
+		request := tombstone(id, strings.Repeat("x", o.MaxReceiptBytes/2))
 		request.Created = 1000
 		commit(t, c, lay("add"+id, request))
 		commit(t, c, Edit{Token: "lift" + id, Lift: []string{id}})
@@ -2025,7 +2027,9 @@ func boundedReceipts(t *testing.T, open Open) {
 // Requests that a node has not applied stay listed up to a limit, until it applies them or its report expires.
 func unappliedReceipts(t *testing.T, open Open) {
 	now, ctx := time.UnixMilli(1_700_000_000_000), t.Context()
-	c := open(t, clock(&now))
+	o := clock(&now)
+	o.MaxReceiptBytes, o.MaxUnappliedBytes = 8<<10, 128<<10
+	c := open(t, o)
 	requests := 0
 	add := func(size int) {
 		requests++
@@ -2050,7 +2054,7 @@ func unappliedReceipts(t *testing.T, open Open) {
 	report("slow", 0)
 	for range 4 {
 		expect(requests, nil)
-		add(maxUnappliedBytes / 4)
+		add(o.MaxUnappliedBytes / 4)
 	}
 	now = now.Add(MaxAbsence)
 	report("slow", 0)
@@ -2067,7 +2071,7 @@ func unappliedReceipts(t *testing.T, open Open) {
 	if text, err := c.BucketProperty(ctx, appliedPrefix+"away"); text != "" || err != nil {
 		t.Errorf("the expired report is %q: %v", text, err)
 	}
-	add(maxUnappliedBytes)
+	add(o.MaxUnappliedBytes)
 	expect(3, series.ErrLimit)
 	if absent, err := c.AnyAbsent(ctx); !absent || err != nil {
 		t.Errorf("a node without a lease is absent: %t, %v", absent, err)
