@@ -258,13 +258,19 @@ RACE_SKIP := TestAzure TestGCS TestKeptStepsOfSuite TestKeptStepsOfRandomQueries
 	TestLookupCostFollowsTheResult TestIndexMemoryIsReserved TestElectionModel TestElectionModelWithHealthyReplicas \
 	TestElectionModelWithShortOutages TestKeepsUpWithRejectedSeries TestSearchIsBounded TestForwardRelabelHugeLabel
 
+# Tests that repeat one path on many inputs. Only make long-race runs them with the race detector.
+RACE_SLOW := TestLookupsAgreeWithScan TestTombstonesAgreeWithLabels TestExamineDamaged TestWriteErrorIsNeverLost TestExtremesOpen \
+	TestEveryFlippedByteIsHarmlessOrFound TestEveryFlippedByteOfAggregatesIsHarmlessOrFound TestEveryFlippedByte TestEveryZeroedStretch \
+	TestRandomDamage TestPowerLoss TestEveryShortageIsSurvived TestScrapesPerFlush TestInterruptions TestMeteredTemplates \
+	TestLogBranchModel TestThereAndBack TestLabelAccess TestAccessMatrix TestEveryReadRouteEnforcesEveryLimit TestCoordinatorDies
+
 RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
 	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"
 
 race: race-packages race-e2e
 
 race-packages: versitygw postgres
-	SCHEDULES=40 OUTAGES=4 $(RACEENV) $(GOTEST) -skip $(call pattern,$(RACE_SKIP)) $(RACE_PKG)
+	SCHEDULES=40 OUTAGES=4 $(RACEENV) $(GOTEST) -skip $(call pattern,$(RACE_SKIP) $(RACE_SLOW)) $(RACE_PKG)
 
 race-e2e: versitygw postgres
 	$(RACEENV) $(GOTEST) -run $(call pattern,$(RACE_E2E)) ./adapter ./adapter/e2e
@@ -288,11 +294,12 @@ crash: prometheus
 	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) -v -timeout 120m -run '^TestCrash$$' ./adapter/e2e
 
 # For a nightly run or before a release. Each part must stay under an hour on 2 cores, and all of them under three.
-LONG_TARGETS := long-unit long-model long-cluster long-fuzz long-release long-arm64
+LONG_TARGETS := long-unit long-model long-cluster long-race long-fuzz long-release long-arm64
 
 .PHONY: $(LONG_TARGETS)
 long: $(LONG_TARGETS)
 $(LONG_TARGETS): export SEED ?= random
+$(LONG_TARGETS): export THOROUGH := 1
 $(LONG_TARGETS): export PATH := $(PATH):/usr/sbin:/sbin
 
 long-unit: integration-tools
@@ -301,7 +308,7 @@ long-unit: integration-tools
 
 LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared \
 	TestMetamorphicLayout TestMetamorphicTenantsOnTwoNodes TestNodesShareCatalogAndBucket TestSQLAgreesWithPromQL TestOTLPAgreesWithPrometheus \
-	TestSplitQueries TestIcebergTables TestIcebergShared TestMetamorphicCatalogLoss
+	TestSplitQueries TestIcebergTables TestIcebergShared TestMetamorphicCatalogLoss TestFlippedParquet
 
 long-model: integration-tools
 	CYCLES=40 SEEDS=20 SHARED_SEEDS=10 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_MODEL)) ./adapter/e2e
@@ -310,6 +317,9 @@ LONG_CLUSTER := TestNetwork TestRulesTakeover TestReplicasCrash TestShards
 
 long-cluster: integration-tools
 	NETWORK_CYCLES=18 RULE_TAKEOVERS=9 CLUSTER_CYCLES=12 SHARD_CYCLES=10 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_CLUSTER)) ./adapter/e2e
+
+long-race:
+	$(MAKE) race-packages RACE_SLOW=
 
 long-fuzz:
 	$(MAKE) fuzz FUZZTIME=50000x

@@ -21,6 +21,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -34,7 +35,7 @@ var errPowerLost = errors.New("power lost")
 // Remove the sync in the WAL or in the bucket, or commit before the objects are
 // durable, and this fails.
 func TestPowerLossLosesNothingAcknowledged(t *testing.T) {
-	runs := 60
+	runs := seed.Cases(20, 60)
 	if n, err := strconv.Atoi(os.Getenv("POWER_LOSSES")); err == nil {
 		runs = n
 	}

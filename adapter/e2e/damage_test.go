@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"herringbone/internal/seed"
 	"herringbone/storage"
 	"herringbone/storage/fsck"
 	"herringbone/storage/series"
@@ -72,7 +73,7 @@ func TestFlippedParquet(t *testing.T) {
 	rng := newRand(t)
 	c, files, before := newFlushed(t, rng)
 	detected := 0
-	const flips = 2000
+	flips := seed.Cases(600, 2000)
 	for n := range flips {
 		name := files[rng.IntN(len(files))]
 		size := fileSize(t, name)

@@ -30,7 +30,7 @@ import (
 func TestMetamorphic(t *testing.T) {
 	t.Parallel()
 	first := seed.For(t)
-	for seed := first; seed < first+envNumber(t, "SEEDS", 8); seed++ {
+	for seed := first; seed < first+envNumber(t, "SEEDS", 5); seed++ {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed, "")

@@ -32,7 +32,7 @@ func TestNetwork(t *testing.T) {
 	if !withNetwork(t) {
 		return
 	}
-	for size, cycles := range map[int]uint64{3: 9, 5: 3} {
+	for size, cycles := range map[int]uint64{3: 9, 5: 2} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
 			n := newNetworkTest(t, size, 1)
 			troubles := []func(){n.killEach, n.loseDisk, n.part, n.partOneWay, n.unplug, n.loseDisk, n.pause, n.stopCatalog, n.killAll}

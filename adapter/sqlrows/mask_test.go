@@ -66,7 +66,7 @@ func (m model) rows(metric string) []string {
 // in every way there is to read.
 func TestSQLHidesWhatIsDeleted(t *testing.T) {
 	first := seed.For(t)
-	for i := range uint64(3) {
+	for i := range uint64(seed.Cases(1, 3)) {
 		seed := first + i
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			history{rng: rand.New(rand.NewPCG(seed, 1)), rig: newRig(t, nil), model: model{}}.run()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -20,7 +21,8 @@ import (
 // after the last write a fixed point with the documented number of files comes.
 func TestPlanConverges(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(300) {
+	histories := seed.Cases(100, 300)
+	for seed := range uint64(histories) {
 		if t.Failed() {
 			return
 		}

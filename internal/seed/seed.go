@@ -32,6 +32,14 @@ func Rand(t testing.TB) *rand.Rand {
 	return rand.New(rand.NewPCG(For(t), uint64(crc32.ChecksumIEEE([]byte(t.Name())))))
 }
 
+// Cases returns how many random cases a test runs: quick by default, and thorough if THOROUGH is set, as in make long.
+func Cases(quick, thorough int) int {
+	if os.Getenv("THOROUGH") != "" {
+		return thorough
+	}
+	return quick
+}
+
 func parse(setting string) (uint64, error) {
 	switch setting {
 	case "":

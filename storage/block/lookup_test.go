@@ -161,7 +161,7 @@ func (f written) cached(r io.ReaderAt, bytes int64) *Reader {
 
 func TestLookupsAgreeWithScan(t *testing.T) {
 	rnd := seed.Rand(t)
-	for range 40 {
+	for range seed.Cases(15, 40) {
 		all := churningSeries(rnd, 1+rnd.IntN(300))
 		o := Options{BlockSeries: []int{0, 1, 2, 5, 16}[rnd.IntN(5)], PageRows: 1 + rnd.IntN(60), RowGroupRows: 500, Iceberg: rnd.IntN(3) == 0}
 		f := write(t, o, all)

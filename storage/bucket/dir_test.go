@@ -158,14 +158,14 @@ func TestUnnamedObjectsAreRemovedAtOpen(t *testing.T) {
 // object is there, and what is there is whole.
 func TestPowerLoss(t *testing.T) {
 	rng := seed.Rand(t)
-	points := 0
-	for range 35 {
+	runs, points := seed.Cases(12, 35), 0
+	for range runs {
 		points += losePower(t, rng)
 		if t.Failed() {
 			return
 		}
 	}
-	if points < 4000 {
+	if points < 114*runs {
 		t.Errorf("only %d crash points", points)
 	}
 	t.Logf("%d crash points", points)

@@ -62,8 +62,8 @@ func (l *ledger) random(writer, i int) string {
 // power loss at any time, and after another one during recovery.
 func TestPowerLoss(t *testing.T) {
 	rng := seed.Rand(t)
-	points := 0
-	for range 40 {
+	runs, points := seed.Cases(15, 40), 0
+	for range runs {
 		l := &ledger{disk: fsystest.NewCrash(), rng: rng, sent: map[string]bool{}, acked: map[string]bool{}}
 		l.run(t)
 		for _, im := range l.images {
@@ -77,7 +77,7 @@ func TestPowerLoss(t *testing.T) {
 		}
 		points += len(l.images)
 	}
-	if points < 5000 {
+	if points < 125*runs {
 		t.Errorf("only %d crash points", points)
 	}
 	t.Logf("%d crash points", points)

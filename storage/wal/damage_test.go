@@ -81,7 +81,7 @@ func TestMisplacedBlocks(t *testing.T) {
 		for _, records := range [][]string{aligned, randomRecords(rng, 60, block)} {
 			w := write(t, records...)
 			blocks := len(w.bytes) / block
-			for range 300 {
+			for range seed.Cases(100, 300) {
 				image := slices.Clone(w.bytes)
 				a, b := rng.IntN(blocks)*block, rng.IntN(blocks)*block
 				if rng.IntN(2) == 0 { // So that frames, not only blocks, line up.
