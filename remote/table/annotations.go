@@ -107,3 +107,35 @@ func (m *Mapping) applyDeclaredTypes() error {
 	}
 	return nil
 }
+
+// ignoreResultAndTable skips the two columns in which InfluxDB names a query result and numbers its tables. In other
+// files, and as tags, columns with these names are data.
+func (m *Mapping) ignoreResultAndTable(sample []Row) {
+	find := func(names ...string) int {
+		return slices.IndexFunc(m.columns, func(c column) bool { return slices.Contains(names, c.name) })
+	}
+	ignore := func(i int) {
+		if m.columns[i].role == roleOpen {
+			m.columns[i].role = roleIgnored
+		}
+	}
+	result, table := find("result"), find("table")
+	hasDefaultName := result >= 0 && firstText(sample, result) == "_result"
+	if hasDefaultName {
+		ignore(result)
+	}
+	if table < 0 || !isDigits(firstText(sample, table)) {
+		return
+	}
+	// InfluxDB writes an empty column for annotations, then result and table, and counts from 0. Clients may omit columns.
+	adjacent := result >= 0 && table == result+1
+	startsLikeResult := adjacent && (result == 1 && m.columns[0].name == "" || result == 0 && firstText(sample, table) == "0")
+	hasReservedColumn := find("_measurement", "_field", "_value", "_start", "_stop") >= 0
+	if !hasDefaultName && !startsLikeResult && !hasReservedColumn {
+		return
+	}
+	ignore(table)
+	if adjacent {
+		ignore(result)
+	}
+}

@@ -188,8 +188,7 @@ func (c *CSV) begin(r records) error {
 			rows[rival].Number, rows[at].Number, option("time_column"), option("format"))
 	}
 	if at < 0 {
-		return invalid("no header row found: none of the first %d lines has a column named time, timestamp or date, or is followed by dates; set %s, or %s for a file without a header, for example 1:time:rfc3339,2:label:host,3:metric:temperature",
-			maxTitleRows, option("time_column"), option("format"))
+		return errNoHeader(rows)
 	}
 	for i := range rows[:at] {
 		if err := c.annotate(&rows[i]); err != nil {
@@ -214,6 +213,23 @@ func (c *CSV) begin(r records) error {
 	}
 	c.keepData(header.units)
 	return nil
+}
+
+// errNoHeader explains why no row was recognised as the header. A file can have one, but lack a time column.
+func errNoHeader(rows []Row) error {
+	data := slices.IndexFunc(rows, func(row Row) bool { return hasDigitCell(&row) })
+	if data < 1 || len(rows[data-1].Cells) < 2 || len(rows[data-1].Cells) != len(rows[data].Cells) {
+		return invalid("no header row found: none of the first %d lines has a column named time, timestamp or date, or is followed by dates; set %s, or %s for a file without a header, for example 1:time:rfc3339,2:label:host,3:metric:temperature",
+			maxTitleRows, option("time_column"), option("format"))
+	}
+	header := &rows[data-1]
+	has := func(name string) bool {
+		return slices.ContainsFunc(header.Cells, func(cell Cell) bool { return oneOf(strings.TrimSpace(cell.Text), name) })
+	}
+	if has("year") && has("month") {
+		return invalid("line %d: separate columns for the year, month and day are not supported; combine them into one column with times such as 2026-01-31 12:00", header.Number)
+	}
+	return invalid("no time column found in the header in line %d: none is named time, timestamp or date, or has dates; set %s", header.Number, option("time_column"))
 }
 
 // keepData moves the start of the data up to the first skipped row that the mapping can read.

@@ -135,6 +135,16 @@ func TestCSV(t *testing.T) {
 		"repeating IDs":    {text: "ts,deviceId,a\n1769860800,1,5\n1769860801,2,6\n1769860802,1,7\n", says: "--label-column"},
 		"missing value":    {query: "missing_value=---", text: "time,a\nNOON,---\nNOON,---\nLATER,1.5\n", want: "a 1.5@60"},
 
+		"table and result":     {text: "_time,table,result,n\nNOON,users,ok,1\n", want: "n{result=ok,table=users} 1@0"},
+		"numbered table":       {text: "result,table,_time,n\nok,7,NOON,1\n", want: "table{result=ok} 7@0; n{result=ok} 1@0"},
+		"tags, not a result":   {text: "_time,_measurement,_field,_value,result,table\nNOON,m,f,1,ok,users\n", want: "m_f{result=ok,table=users} 1@0"},
+		"unannotated result":   {text: ",result,table,_time,n\n,mean,3,NOON,1\n", want: "n 1@0"},
+		"result from pandas":   {text: "result,table,_time,n\nmean,0,NOON,1\n", want: "n 1@0"},
+		"reordered result":     {text: "_time,table,n,result\nNOON,2,1,_result\n", want: "n 1@0"},
+		"only the table index": {text: "table,_time,_measurement,f\n2,NOON,m,1\n", want: "m_f 1@0"},
+		"date in parts":        {text: "year,month,day,hour,a\n2026,1,31,12,1\n", says: "combine them into one column"},
+		"header without time":  {text: "host,a\nx,1\n", says: "no time column found in the header in line 1"},
+
 		"declared roles":   {text: "#datatype measurement,tag,double,boolean,ignored,dateTime:number\nm,rack,w,ok,x,at\np,1,5,true,y,1769860800\n", want: "p_w{rack=1} 5@0; p_ok{rack=1} 1@0"},
 		"declared layout":  {text: "#datatype measurement,long,dateTime:2006-02-01\n#default p,,\nm,w,time\n,5,2026-01-02\n", want: "p_w 5@43200"},
 		"declared format":  {text: "#datatype measurement,boolean:y:n,dateTime\nm,w,time\np,y,NOON\n", says: `"boolean:y:n"`},
@@ -203,11 +213,14 @@ func TestTimeHeadings(t *testing.T) {
 		"refused": {
 			"(PDH-CSV 4.0) (Pacific Standard Time)(480)", "Time (US/Eastern)", "Time_EST", "time_cet", "TIME_PDT", "Time (+09:00)", "time-0500", "Time UTC+1", "time_utc_plus_2",
 			"localTime", "Time WIB", "Time [Beijing]", "time_new_york", "Zeit (MESZ)", "时间（北京）", "Time America/Argentina/Salta",
-			"time (UTC–5)", "time GMT＋9", "time (–05:00)",
+			"time (UTC–5)", "time GMT＋9", "time (–05:00)", "Time ET", "time_est", "pst_time", "India Standard Time", "Time (EAT)", "Time Pacific/Wake",
 		},
-		"warned": {"Fecha", "pickup_datetime", "Time (logger)", "ORDER_DATE"},
+		"warned": {
+			"Fecha", "pickup_datetime", "Time (logger)", "ORDER_DATE", "PLC Time", "DB time", "ETL_date", "Time (Server)", "Timestamp (Sensor)",
+			"est_arrival", "dst_time", "Date et heure", "wake_time", "Factory Time", "timestamp_tz", strings.Repeat("long ", 60),
+		},
 		"accepted": {
-			"Date/Time", "created_at", "START_TIME", "TimeStamp", "Time (UTC+00:00)", "obsTimeUtc", "Time (UTC 00:00)", "Time UTC [24h]", "Time (ISO-8601)", "Date (YYYY-MM-DD HH:MM)",
+			"Date/Time", "created_at", "START_TIME", "TimeStamp", "Time (UTC+00:00)", "obsTimeUtc", "Time (UTC 00:00)", "Time UTC [24h]", "Time (ISO-8601)", "Date (YYYY-MM-DD HH:MM)", "Greenwich Mean Time",
 			"(PDH-CSV 4.0) (Coordinated Universal Time)(0)",
 		},
 	} {
@@ -339,6 +352,57 @@ func TestDecoratedReadingsWarn(t *testing.T) {
 		}
 		if r, err := importCSV("", text); err != nil || len(r.samples) != manyWords || len(r.warnings) != warnings {
 			t.Errorf("%s: %+v, %v", format, r, err)
+		}
+	}
+}
+
+func TestGuessedRoles(t *testing.T) {
+	const refused = ""
+	for _, tt := range []struct {
+		heading, cells, first string
+		warnings              int
+	}{
+		{"c", "500.1MiB", refused, 0},
+		{"c", "0B|1.5kB|2.25MB", refused, 0},
+		{"c", "1.5MiB / 2GiB|1.6MiB / 2GiB", refused, 0},
+		{"c", "OFFLINE|20,5kWh|21,5kWh", refused, 0},
+		{"c", "1W|2W|3W|4W|5W|6W|7W|8W|9W|10W", refused, 0},
+		{"c", "OFFLINE|OFFLINE|OFFLINE|20.5|21.5", refused, 0},
+		{"device_id", "1|2|1", refused, 0},
+		{"c", "beta|beta|beta|1.1|1.2", "a{c=beta} 1@0", 1},
+		{"c", "office|office|office|1.1|1.2", "a{c=office} 1@0", 1},
+		{"c", "error|error|error|200|404", "a{c=error} 1@0", 1},
+		{"c", "1m|5m|15m", "a{c=1m} 1@0", 1},
+		{"c", "2.4GHz|5GHz", "a{c=2.4GHz} 1@0", 1},
+		{"c", "2xx|4xx|1080p|1st|1.2b|1.2.3", "a{c=2xx} 1@0", 0},
+		{"status_id", "0|1|0", "a 1@0", 1},
+	} {
+		header, rows := "time;a;"+tt.heading+"\n", ""
+		cells := strings.Split(tt.cells, "|")
+		for i, cell := range cells {
+			rows += fmt.Sprintf("%d;1;%s\n", noon/1000+int64(i), cell)
+		}
+		r, err := importCSV("", header+rows)
+		if tt.first != refused {
+			if err != nil || len(r.samples) < len(cells) || r.samples[0] != tt.first || len(r.warnings) != tt.warnings {
+				t.Errorf("%s: %+v, %v", tt.cells, r, err)
+			}
+			continue
+		}
+		if len(r.samples) > 0 || !strings.Contains(fmt.Sprint(err), "--label-column") {
+			t.Errorf("%s was not refused: %+v, %v", tt.cells, r, err)
+		}
+		if r, err := importCSV("label_column=3", header+rows); err != nil || len(r.samples) != len(cells) || r.warnings != nil {
+			t.Errorf("%s as a label: %+v, %v", tt.cells, r, err)
+		}
+	}
+}
+
+func TestLateReadingsWithUnits(t *testing.T) {
+	for _, before := range []string{"", "---", "starting"} {
+		text := "time,a,memory\n" + strings.Repeat("NOON,1,"+before+"\n", SampleRows) + "LATER,1,500.1MiB\nLATER,1,500.2MiB\n"
+		if _, err := importCSV("", text); !strings.Contains(fmt.Sprint(err), "attached unit") {
+			t.Errorf("after %q: %v", before, err)
 		}
 	}
 }

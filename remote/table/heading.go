@@ -1,11 +1,11 @@
 package table
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 )
 
 // This file decides whether the header of a table allows reading its times as UTC.
@@ -17,22 +17,29 @@ var (
 	headingFormat = regexp.MustCompile(`(?i)(iso|rfc)[-_ ]?\d+|\b[ymdjt]{1,4}([-/.][ymdjt]{1,4}){2}(hh)?\b|\b(yy|mm|dd|t?hh|ss)+\b|\d{4}-\d\d-\d\d|pdh-.sv`)
 	headingOffset = regexp.MustCompile(`(?i)((utc|gmt)[\p{Pd}\p{Sm}_ ]*(plus|minus)?[_ ]?|\+ ?|(^|[^\pL\d])[\p{Pd}−])[0:]*[1-9][\d:]*|-\d\d:?[03]0`)
 
-	utcWords = strings.Fields("utc gmt ut z zulu universal")
+	utcWords = strings.Fields("utc gmt ut z zulu universal greenwich")
 	// plainWords say which time a column has, or how it is written.
 	plainWords = slices.Concat(timeNames, utcWords, strings.Fields(`t dt stamp day month year hour index unnamed etc coordinated
 		unix epoch iso excel s ms us ns sec seconds milliseconds h am pm at of on in and
 		start end stop begin from to first last period interval created updated changed recorded measured event sample reading`))
-	// zoneWords refer to a zone even in lower case and outside brackets.
-	zoneWords = regexp.MustCompile(`^(lo[ck]al.*|ortszeit|tz|(time)?zone|standard|daylight|summer|winter|eastern|central|mountain|pacific|western|atlantic|` +
-		`([ecmpl]|ak|a[ecw]|nz)[sd]?t|[cew]es?t|mes?z|[abdhijkn]st|msk|sast|(hk|sg|br)t)$`)
+	// zoneWords name a zone wherever they are. Local time counts, because it is written to tell it from UTC.
+	zoneWords = regexp.MustCompile(`^(lo[ck]al(e|e?zeit|time|date|datetime|timestamp)?|ortszeit|eastern|central|mountain|pacific|western|atlantic|beijing|北京.*|` +
+		`([cmpl]|ak|a[cew]|nz)[sd]t|edt|[ce]es?t|mes?z|[bhijkn]st|msk|sast|(hk|sg|br|pk|ph|my|np)t|wita?|wib)$`)
+	// zoneHomonyms are abbreviations of zones that have other meanings too, as in est_arrival, dst_time and "date et heure".
+	zoneHomonyms = strings.Fields("et ct mt pt lt est wet west aet ast adt gst idt ndt hdt irst ict trt art clt cot pet uyt vet cat eat wat")
+	// zonePhrase matches names such as India Standard Time.
+	zonePhrase = regexp.MustCompile(`(?i)(standard|daylight|summer|winter)[-_ ]?(time|saving|zeit)`)
+	// placeHomonyms are in the time zone database, but are more likely to be ordinary words.
+	placeHomonyms = strings.Fields("factory wake midway north south west oral nome easter christmas reunion resolute")
 )
 
-// explainHeading returns the first text in a time heading that may name a zone other than UTC. If there is none, it
+// explainHeading returns the first text in a time heading that names a zone other than UTC. If there is none, it
 // returns the first word that it does not understand, unless the heading says that the times are in UTC.
 func explainHeading(heading string) (zone, unexplained string) {
 	const maxHeading = 256 // Bounds the lookups in the time zone database.
 	if len(heading) > maxHeading {
-		return heading, ""
+		zone, _ = explainHeading(heading[:maxHeading])
+		return zone, heading
 	}
 	heading = headingFormat.ReplaceAllLiteralString(heading, " ")
 	if offset := headingOffset.FindString(heading); offset != "" {
@@ -40,19 +47,24 @@ func explainHeading(heading string) (zone, unexplained string) {
 	}
 	words := headingWord.FindAllString(heading, -1)
 	saysUTC := slices.ContainsFunc(words, func(word string) bool { return oneOf(word, utcWords...) })
-	qualifier := heading[strings.IndexAny(heading+"(", "([,（"):]
+	if phrase := zonePhrase.FindString(heading); phrase != "" && !saysUTC {
+		return phrase, ""
+	}
 	for i, word := range words {
 		if oneOf(word, plainWords...) {
 			continue
 		}
-		abbreviation := len(word) >= 2 && len(word) <= 5 && word == strings.ToUpper(word) && heading != strings.ToUpper(heading)
-		properName := !unicode.IsLower([]rune(word)[0]) && strings.Contains(qualifier, word)
-		if zoneWords.MatchString(strings.ToLower(word)) || !saysUTC && (abbreviation || properName || startsWithPlace(words[i:])) {
+		if zoneWords.MatchString(strings.ToLower(word)) {
 			return word, ""
 		}
-		if unexplained == "" && !saysUTC {
-			unexplained = word
+		if saysUTC {
+			continue
 		}
+		writtenAsZone := word == strings.ToUpper(word) || i == len(words)-1
+		if writtenAsZone && oneOf(word, zoneHomonyms...) || !oneOf(word, placeHomonyms...) && startsWithPlace(words[i:]) {
+			return word, ""
+		}
+		unexplained = cmp.Or(unexplained, word)
 	}
 	return "", unexplained
 }

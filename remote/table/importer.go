@@ -126,6 +126,9 @@ func (m *Mapping) decideOpen(r *Row, i int) error {
 		m.decide(i, s)
 		c.variety.observe(r, i)
 		c.number.unit = strings.Join(s.units, "")
+		if c.provisional {
+			return m.checkGuessedLabel(i)
+		}
 	}
 	return nil
 }
@@ -142,7 +145,7 @@ func (m *Mapping) checkProvisional(r *Row, i int) error {
 		return fmt.Errorf("%s has numbers, but was read as a label because its first cells are text; set %s or %s", m.describe(i), option("label_column"), option("value_column"))
 	}
 	c.provisional = c.seen.texts < settledTexts || len(c.variety.words) < manyWords
-	if s.numbers == 0 {
+	if s.numbers == 0 && c.variety.quantities() == 0 {
 		return nil
 	}
 	return m.checkGuessedLabel(i)

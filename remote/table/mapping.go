@@ -78,7 +78,7 @@ func NewMapping(o *Options, h Header, sample []Row) (*Mapping, error) {
 		if err := m.findTime(sample); err != nil {
 			return nil, err
 		}
-		m.applyLayout()
+		m.applyLayout(sample)
 		if err := m.applyDeclaredTypes(); err != nil {
 			return nil, err
 		}
@@ -255,7 +255,7 @@ func looksLikeDate(text string) bool {
 }
 
 // applyLayout assigns the roles that follow from well-known headings.
-func (m *Mapping) applyLayout() {
+func (m *Mapping) applyLayout(sample []Row) {
 	take := func(r role, names ...string) int {
 		i := m.open(names...)
 		if i >= 0 {
@@ -264,9 +264,9 @@ func (m *Mapping) applyLayout() {
 		return i
 	}
 	if m.columns[m.times[0]].name == "_time" { // InfluxDB. These columns describe the query, not the data.
-		for _, name := range []string{"result", "table", "_start", "_stop"} {
-			take(roleIgnored, name)
-		}
+		m.ignoreResultAndTable(sample)
+		take(roleIgnored, "_start")
+		take(roleIgnored, "_stop")
 		if m.names == nil && m.open("_measurement") >= 0 && (m.open("_field") >= 0 || m.open("_value") < 0) {
 			m.names = append(m.names, take(roleName, "_measurement"))
 		}

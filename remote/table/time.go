@@ -28,7 +28,7 @@ type timeFormat struct {
 	inferred bool
 	zone     *time.Location
 
-	headingZone string // Text in the header that may name a zone. Times without an offset then require the time zone option.
+	headingZone string // Text in the header that names a zone. Times without an offset then require the time zone option.
 	assumingUTC func() // If set, it is called for the first time without an offset.
 }
 
@@ -268,7 +268,7 @@ func parseOffset(text string) (seconds int, ok bool) {
 // inZone converts a wall-clock time, given in UTC, from the zone of the file.
 func (f *timeFormat) inZone(wall time.Time) (int64, error) {
 	if f.headingZone != "" {
-		return 0, fmt.Errorf("%.40q in the header may name a time zone; set %s to UTC, a name such as Europe/Berlin or an offset such as UTC-05:00", f.headingZone, option("time_zone"))
+		return 0, fmt.Errorf("%.40q in the header names a time zone; set %s to UTC, a name such as Europe/Berlin or an offset such as UTC-05:00", f.headingZone, option("time_zone"))
 	}
 	if f.assumingUTC != nil {
 		f.assumingUTC()
