@@ -336,7 +336,8 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 				w.step(0)
 			}
 			w.wantStoredAfterCutoff(accepted, 6*time.Hour)
-			if used := w.usedBytes(); used > percentOf(w.limit, 100+unitPercent) { // The limit and one job.
+			// The bound in the manual: the limit, one job, and the files that were replaced during the last grace period.
+			if used := w.usedBytes(); used > percentOf(w.limit, 100+unitPercent+4) {
 				t.Errorf("%d of %d bytes are used", used, w.limit)
 			}
 		})
