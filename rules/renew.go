@@ -11,7 +11,7 @@ import (
 const maxRenewal = 24 * time.Hour
 
 // renewAll keeps firing alerts from expiring in the Alertmanager while their rules cannot be evaluated. It also works
-// without the store and the catalog.
+// without the store and the catalog. While no node can run a group, that lasts for an hour, or MaxCatchUp if that is longer.
 func (m *Manager) renewAll(ctx context.Context) {
 	_ = m.opts.ConfirmDeletions(ctx) // During a catalog outage, tenants are assumed to exist.
 	v, p := m.view.Load(), m.peers.Load()

@@ -21,7 +21,8 @@ import (
 // Filled, which leaves a gap to the catch-up lane. Nothing has to be acknowledged, because each rule remembers the last
 // round that it has joined.
 //
-// A repair does not change a rule's progress, so neither of the other lanes ever waits for it.
+// A repair does not change a rule's progress, so neither of the other lanes ever waits for it. It only overwrites:
+// a sample that was recorded because the late ones were missing, such as the result of absent, stays.
 
 const repairEvery = 10 * time.Minute
 

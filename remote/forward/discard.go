@@ -23,6 +23,7 @@ func (f *Forwarder) Discard(t series.Tenant) error {
 }
 
 // discard spares the segments that were opened after the tenant's entry in deletions. A node that has missed the deletion may have some.
+// Its earlier segments can also have writes of the name's next owner, which are then stored but not forwarded.
 func (q *queue) discard(t series.Tenant, deletions series.Deletions) error {
 	q.mu.Lock()
 	l := q.lanes[filepath.Join(q.dir, tenantLanesDir, string(t))]

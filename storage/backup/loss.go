@@ -21,6 +21,14 @@ import (
 //
 // The record is written before the step that it describes, so a crash cannot hide a loss. As a result, one loss can be
 // reported many times, and Loss.repeats decides which reports are new. In doubt, a report counts as new.
+//
+// Some losses leave no trace, and are not reported:
+//
+//   - An unreplicated node could not call SetWALInUse after its last start, because the catalog was unavailable.
+//   - Replicas lose their WALs but keep the rest of their data directories, and with that their identities.
+//   - A disk is reverted to a snapshot from after its last flush, or the catalog is unavailable at the next start. Either way,
+//     RecordMissingWAL finds a segment. At format version 1, an embedded catalog is reverted along with the WAL.
+//   - A salvage looks only at the node that runs it, and not at other unreplicated nodes.
 
 // Loss records that the store has continued without the unflushed part of a WAL.
 type Loss struct {
