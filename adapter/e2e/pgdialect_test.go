@@ -2,10 +2,13 @@ package e2e
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -14,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"herringbone/sql/pgcatalog"
 	"herringbone/storage/storagetest"
 )
 
@@ -112,6 +116,8 @@ var pgStatements = []string{
 
 var pgRefusal = regexp.MustCompile(`support|division|must be|not allowed|cannot repeat`)
 
+var pgFixedParam = regexp.MustCompile(`\{\{[^}]*\}\}`)
+
 var pgSymbol, pgParam = regexp.MustCompile(`<[a-z]+>`), regexp.MustCompile(`\{[^}]*\}`)
 
 func generatePgStatement(r *rand.Rand, start string) (text string, params [][]byte) {
@@ -121,7 +127,12 @@ func generatePgStatement(r *rand.Rand, start string) (text string, params [][]by
 			return choices[r.IntN(len(choices))]
 		})
 	}
-	text = pgParam.ReplaceAllStringFunc(text, func(value string) string {
+	return extractPgParams(text, pgParam)
+}
+
+// extractPgParams replaces the values in braces with parameters.
+func extractPgParams(template string, pattern *regexp.Regexp) (text string, params [][]byte) {
+	text = pattern.ReplaceAllStringFunc(template, func(value string) string {
 		params = append(params, []byte(strings.Trim(value, "{}")))
 		return fmt.Sprint("$", len(params))
 	})
@@ -143,6 +154,8 @@ func pgTextRows(t *testing.T, c *pgx.Conn, text string, params [][]byte) (lines 
 					return nil, err
 				}
 				row[i] = fmt.Append(nil, v)
+			case oid == pgtype.JSONOID:
+				row[i] = jsonTokens(t, cell)
 			case err != nil, oid == pgtype.TextOID, oid == pgtype.VarcharOID:
 			case f == 0:
 				row[i] = []byte("0")
@@ -153,6 +166,21 @@ func pgTextRows(t *testing.T, c *pgx.Conn, text string, params [][]byte) (lines 
 		lines = append(lines, string(bytes.Join(row, []byte("|"))))
 	}
 	return append(lines, "end"), result.Err
+}
+
+// jsonTokens removes the differences in white space and in the notation of numbers from a JSON text.
+func jsonTokens(t *testing.T, text []byte) (tokens []byte) {
+	if !json.Valid(text) {
+		t.Errorf("invalid JSON: %s", text)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	for {
+		token, err := decoder.Token()
+		if err != nil {
+			return tokens
+		}
+		tokens = fmt.Appendf(tokens, "%#v ", token)
+	}
 }
 
 func mustExecPg(t *testing.T, c *pgx.Conn, text string) {
@@ -181,45 +209,92 @@ func writeAroundDST(t *testing.T, n *clientNode, reference *pgx.Conn) {
 	}
 }
 
+// pgComparison runs statements on a node and on PostgreSQL.
+type pgComparison struct {
+	t               *testing.T
+	ours, reference *pgx.Conn
+	zone            string
+	called          map[string]bool // The functions in the statements that must give equal results.
+}
+
+// equal requires the same result from both.
+func (c *pgComparison) equal(text string, params [][]byte) {
+	for _, name := range pgcatalog.Calls(text) {
+		c.called[name] = true
+	}
+	got, err := pgTextRows(c.t, c.ours, text, params)
+	c.check(text, params, got, err)
+}
+
+// equalOrRejected also accepts an error that explains what is not supported.
+func (c *pgComparison) equalOrRejected(text string, params [][]byte) {
+	got, err := pgTextRows(c.t, c.ours, text, params)
+	if err == nil || !pgRefusal.MatchString(err.Error()) {
+		c.check(text, params, got, err)
+	}
+}
+
+func (c *pgComparison) check(text string, params [][]byte, got []string, err error) {
+	want, wantErr := pgTextRows(c.t, c.reference, text, params)
+	if err != nil || wantErr != nil {
+		c.t.Errorf("%s: %.600s %q: got %v, PostgreSQL %v", c.zone, text, params, err, wantErr)
+		return
+	}
+	for i := range want {
+		if got[i] != want[i] {
+			c.t.Errorf("%s: %.600s %q: row %d is\n%.600s, want\n%.600s", c.zone, text, params, i, got[i], want[i])
+			return
+		}
+	}
+}
+
+func (c *pgComparison) equalCopies() {
+	for _, options := range []string{"", "CSV HEADER", "(FORMAT binary)", "WITH (FORMAT csv, DELIMITER '-', NULL 'eu', HEADER false)"} {
+		text := `COPY (SELECT time, dc, job, '' AS e, E'\t\n,' AS s FROM m ORDER BY time LIMIT 7) TO STDOUT ` + options
+		var got, want bytes.Buffer
+		_, wantErr := c.reference.PgConn().CopyTo(c.t.Context(), &want, text)
+		if _, err := c.ours.PgConn().CopyTo(c.t.Context(), &got, text); err != nil || wantErr != nil || got.String() != want.String() {
+			c.t.Errorf("%s:\n got %q, %v\nwant %q, %v", text, &got, err, &want, wantErr)
+		}
+	}
+}
+
 func TestPgwireMatchesPostgreSQL(t *testing.T) {
 	t.Parallel()
-	reference := connectPgx(t, storagetest.SharedPostgres(t).Database())
+	c := &pgComparison{t: t, reference: connectPgx(t, storagetest.SharedPostgres(t).Database()), called: map[string]bool{}}
 	n := newClientNode(t, "dialect: postgresql", "")
 	n.startReady()
-	writeAroundDST(t, n, reference)
+	writeAroundDST(t, n, c.reference)
 	r := rand.New(rand.NewPCG(1, 1))
 	for _, zone := range []string{"Europe/Berlin", "UTC", "America/New_York", "Asia/Kathmandu"} {
-		ours := connectPgx(t, n.dsn("", "")+"&timezone="+zone)
-		mustExecPg(t, reference, "SET TIME ZONE '"+zone+"'")
-		for i := range len(pgStatements) + 90 {
-			start := []string{"<query>", "<typed>", "<doubtful>"}[i%3]
-			text, params := generatePgStatement(r, start)
-			if i < len(pgStatements) {
-				start, text, params = "", pgStatements[i], nil
-			}
-			want, wantErr := pgTextRows(t, reference, text, params)
-			got, err := pgTextRows(t, ours, text, params)
-			if start == "<doubtful>" && err != nil && pgRefusal.MatchString(err.Error()) {
-				continue
-			}
-			if err != nil || wantErr != nil {
-				t.Errorf("%s: %s %q: got %v, PostgreSQL %v", zone, text, params, err, wantErr)
-				continue
-			}
-			for i := range want {
-				if got[i] != want[i] {
-					t.Errorf("%s: %s %q: row %d is %s, want %s", zone, text, params, i, got[i], want[i])
-					break
-				}
-			}
+		c.zone, c.ours = zone, connectPgx(t, n.dsn("", "")+"&timezone="+zone)
+		mustExecPg(t, c.reference, "SET TIME ZONE '"+zone+"'")
+		for _, text := range slices.Concat(pgStatements, pgTimeStatements) {
+			c.equal(extractPgParams(text, pgFixedParam))
 		}
-		for _, options := range []string{"", "CSV HEADER", "(FORMAT binary)", "WITH (FORMAT csv, DELIMITER '-', NULL 'eu', HEADER false)"} {
-			text := `COPY (SELECT time, dc, job, '' AS e, E'\t\n,' AS s FROM m ORDER BY time LIMIT 7) TO STDOUT ` + options
-			var got, want bytes.Buffer
-			_, wantErr := reference.PgConn().CopyTo(t.Context(), &want, text)
-			if _, err := ours.PgConn().CopyTo(t.Context(), &got, text); err != nil || wantErr != nil || got.String() != want.String() {
-				t.Errorf("%s:\n got %q, %v\nwant %q, %v", text, &got, err, &want, wantErr)
-			}
+		for range 30 {
+			c.equal(generatePgStatement(r, "<query>"))
+			c.equal(generatePgStatement(r, "<typed>"))
+			c.equalOrRejected(generatePgStatement(r, "<doubtful>"))
+		}
+		c.equalCopies()
+	}
+	for _, text := range pgFunctionStatements {
+		c.equal(extractPgParams(text, pgFixedParam))
+	}
+	for _, text := range pgRejectedStatements {
+		c.equalOrRejected(extractPgParams(text, pgFixedParam))
+	}
+
+	// A function runs without a notice only if this test has compared it.
+	for _, name := range pgcatalog.Verified {
+		if !c.called[name] {
+			t.Errorf("pgcatalog.Verified lists %s, but no statement calls it", name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.called)) {
+		if !slices.Contains(pgcatalog.Verified, name) {
+			t.Errorf("a statement calls %s, but pgcatalog.Verified does not list it", name)
 		}
 	}
 }

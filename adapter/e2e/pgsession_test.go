@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
 )
@@ -75,6 +76,82 @@ func pgParameterTypes(t *testing.T, n *clientNode) {
 	} {
 		if d, err := c.Prepare(t.Context(), "", "SELECT 1 FROM cpu WHERE "+condition); err != nil || fmt.Sprint(d.ParamOIDs) != fmt.Sprint(want) {
 			t.Errorf("%s: got %v, %v, want %v", condition, d, err, want)
+		}
+	}
+}
+
+func pgDeclaredTypes(t *testing.T, n *clientNode) {
+	for _, dialect := range []string{"duckdb", "postgresql"} {
+		c := connectPgx(t, n.dsn("", "")+"&timezone=Asia/Tokyo&dialect="+dialect)
+		for _, test := range []struct {
+			text          string
+			value         []byte
+			want          string
+			oid, wantType uint32
+		}{
+			{"SELECT $1 - interval '1 day'", []byte("2020-01-02T00:00:00Z"), "2020-01-01 09:00:00+09", pgtype.TimestamptzOID, pgtype.TimestamptzOID},
+			{"SELECT $1 = '2020-01-02 00:00:00'", []byte("2020-01-02"), "t", pgtype.TimestamptzOID, pgtype.BoolOID},
+			{"SELECT date_trunc('day', $1)", nil, "", pgtype.TimestamptzOID, pgtype.TimestamptzOID},
+			{"SELECT coalesce($1, 7) / 2", nil, "3.5", pgtype.Float8OID, pgtype.Float8OID},
+			{"SELECT round($1)", []byte("2.5"), "3", pgtype.NumericOID, pgtype.NumericOID},
+			{"SELECT count(*) FROM promql('sum(cpu)', $1, $1, '1m')", []byte("2026-01-02T03:00:00Z"), "1", pgtype.TimestamptzOID, pgtype.Int8OID},
+		} {
+			r := c.PgConn().ExecParams(t.Context(), test.text, [][]byte{test.value}, []uint32{test.oid}, nil, nil).Read()
+			if r.Err != nil || string(r.Rows[0][0]) != test.want || r.FieldDescriptions[0].DataTypeOID != test.wantType {
+				t.Errorf("%s: %s: got %q, %v, %v, want %s of type %d", dialect, test.text, r.Rows, r.FieldDescriptions, r.Err, test.want, test.wantType)
+			}
+		}
+		r := c.PgConn().ExecParams(t.Context(), "EXPLAIN SELECT count(*) FROM cpu WHERE time < $1", [][]byte{[]byte("2026-01-02T04:00:00Z")},
+			[]uint32{pgtype.TimestamptzOID}, nil, nil).Read()
+		if plan := fmt.Sprintf("%s", r.Rows); r.Err != nil || !strings.Contains(plan, "pruned: by time 1,") {
+			t.Errorf("%s: a declared timestamp does not prune the other day's file: %v\n%s", dialect, r.Err, plan)
+		}
+	}
+}
+
+// pgAddedFunctions covers the default dialect, and statements that are described before they run. TestPgwireMatchesPostgreSQL
+// covers the results in the other dialect.
+func pgAddedFunctions(t *testing.T, n *clientNode) {
+	c, other := connectPgx(t, n.dsn("", "")), connectPgx(t, n.dsn("", "")+"&dialect=postgresql")
+	for _, c := range []*pgx.Conn{c, other} {
+		wantRows(t, c, "a: 0%|map[host:a n:8];b: 100%|map[host:b n:8]",
+			"SELECT format('%s: %s%%', host, min(value)), json_build_object('host', host, 'n', count(*)) FROM cpu GROUP BY host ORDER BY 1")
+		wantRows(t, c, "3.5|[a]|2026-01-02T02:30:00Z|4", `SELECT percentile_cont($1) WITHIN GROUP (ORDER BY value::numeric(10, 0)), json_agg(DISTINCT host),
+			min(date_bin($2, time, $3)), max(width_bucket(value, 0, 10, 5)) FROM cpu WHERE host = 'a'`, 0.5, "1 hour", "2020-01-01T00:30:00Z")
+		wantRows(t, c, "3", "SELECT count(*) FROM generate_series($1::timestamptz, '2026-01-04T03:00:00Z', '1 day')", "2026-01-02T03:00:00Z")
+	}
+	wantRows(t, c, "0.5%s|false", "SELECT format('{:.1f}%s', 0.5::double), min(host) || 'b' ~ 'a' FROM cpu WHERE current_user <> ''")
+	wantRows(t, other, "3.5|3.5", "SELECT median(extract(day FROM d)), quantile_cont(extract(day FROM d), 0.5) FROM (VALUES (DATE '2026-01-02'), (DATE '2026-01-05')) t(d)")
+}
+
+func pgNotices(t *testing.T, n *clientNode) {
+	config, err := pgx.ParseConfig(n.dsn("", ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var notices []string
+	config.OnNotice = func(_ *pgconn.PgConn, notice *pgconn.Notice) {
+		_, names, _ := strings.Cut(notice.Message, ": ")
+		notices = append(notices, notice.Severity+" "+names)
+	}
+	c, err := pgx.ConnectConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close(t.Context())
+	const untested = "SELECT median(value), avg(value), reverse(min(host)), median(1) FROM cpu"
+	for _, step := range []struct{ text, want string }{
+		{untested, ""},
+		{"SET dialect = postgresql", ""},
+		{untested, "NOTICE median, reverse"},
+		{"SELECT avg(value) FROM cpu", ""},
+		{"SELECT reverse(relname), pg_table_size(oid) FROM pg_class", ""},
+		{"SET client_min_messages = warning", ""},
+		{untested, ""},
+	} {
+		notices = nil
+		if _, err := pgRows(t.Context(), c, step.text, pgx.QueryExecModeDescribeExec); err != nil || strings.Join(notices, ";") != step.want {
+			t.Errorf("%s: got %q, %v, want %q", step.text, notices, err, step.want)
 		}
 	}
 }

@@ -137,6 +137,7 @@ func TestPgwire(t *testing.T) {
 		"parameters": pgParameters, "errors": pgErrors, "session": pgSession, "cancel": pgCancel,
 		"libpq": pgLibPQ, "portals": pgPortals, "limits": pgLimits,
 		"dialects": pgDialects, "default types": pgDefaultTypes, "parameter types": pgParameterTypes, "new label": pgNewLabel, "cursors": pgCursors,
+		"declared types": pgDeclaredTypes, "added functions": pgAddedFunctions, "notices": pgNotices,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, n) })
 	}

@@ -25,6 +25,7 @@ type macro struct {
 func (s Settings) macros() []macro {
 	trunc := dateTrunc(s)
 	list := []macro{{name: "date_trunc", definition: trunc}, {name: "datetrunc", definition: trunc}, {name: "time_bucket", definition: timeBucket}}
+	list = append(list, insertedMacros...)
 	if s.PostgreSQL {
 		if list = append(list, postgresMacros...); s.Zone != "" {
 			list = append(list, elapsedMinus)

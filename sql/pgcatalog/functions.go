@@ -14,8 +14,8 @@ const keywords = `string_split('all analyse analyze and any array as asc asymmet
 // sessionWords are the functions that need no parentheses.
 var sessionWords = []string{"current_user", "session_user", "current_role", "current_catalog", "current_schema"}
 
-// sharedFunctions also exist in DuckDB, so a call does not make a statement a catalog query.
-var sharedFunctions = map[string]bool{"format": true}
+// unknownStatistics return NULL, so that clients can list tables with their sizes. Queries on data cannot call them.
+var unknownStatistics = strings.Fields("pg_table_size pg_relation_size pg_total_relation_size pg_indexes_size pg_database_size pg_stat_get_numscans")
 
 // The lookups rename their columns, so that these cannot hide a column that an argument refers to.
 const (
@@ -50,10 +50,8 @@ var functions = func() map[string]string {
 			`ELSE '"' || replace(#1, '"', '""') || '"' END`,
 		"parse_ident": `list_transform(regexp_extract_all(#1, '"(?:[^"]|"")*"|[^."]+'), lambda __p: ` +
 			`CASE WHEN __p[1] = '"' THEN replace(__p[2:-2], '""', '"') ELSE lower(__p) END)`,
-		"array_lower": "CASE WHEN len(#1) > 0 THEN 1 END", "array_upper": "nullif(len(#1), 0)",
-		"json_build_object": "NULL::JSON",                         // Clients use it only to describe identity columns.
-		"format":            "format",                             // See rewriter.format.
-		"set_config":        "#1", "pg_advisory_unlock_all": "''", // No advisory lock can be taken.
+		"array_lower": "CASE WHEN array_length(#1, #2) > 0 THEN 1 END", "array_upper": "nullif(array_length(#1, #2), 0)",
+		"set_config": "#1", "pg_advisory_unlock_all": "''", // No advisory lock can be taken.
 		"pg_my_temp_schema": "0", "pg_is_other_temp_schema": "false",
 	}
 	for template, names := range map[string]string{
@@ -61,7 +59,7 @@ var functions = func() map[string]string {
 		"true":  "pg_table_is_visible pg_type_is_visible pg_function_is_visible pg_collation_is_visible pg_has_role",
 		"NULL::VARCHAR": `obj_description col_description shobj_description pg_get_expr pg_get_constraintdef pg_get_indexdef pg_get_viewdef
 			pg_get_serial_sequence pg_get_partkeydef pg_tablespace_location`,
-		"NULL::BIGINT": "pg_table_size pg_relation_size pg_total_relation_size pg_indexes_size pg_database_size pg_stat_get_numscans",
+		"NULL::BIGINT": strings.Join(unknownStatistics, " "),
 		"regexp_matches(coalesce(#3, #2), '(?i)select|usage|connect')": `has_table_privilege has_any_column_privilege has_schema_privilege
 			has_database_privilege`,
 	} {

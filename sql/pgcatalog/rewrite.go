@@ -1,4 +1,7 @@
-// Package pgcatalog translates the statements of PostgreSQL clients for the engine. dialect.go applies to all of them.
+// Package pgcatalog translates the statements of PostgreSQL clients for the engine.
+//
+// Rewrite makes up to four passes. replaceCalls adds and corrects functions, compareRows corrects comparisons of rows,
+// translate corrects operators and casts, and catalogQuery emulates the catalog.
 //
 // A query on the catalog becomes an ordinary one: the tables of pg_catalog and information_schema become common
 // table expressions over system.columns, and PostgreSQL's functions, casts and operators become DuckDB's. The engine then
@@ -35,7 +38,8 @@ type Session struct {
 type rewriter struct {
 	session Session
 	tables  map[string]bool // The keys of tables that are used.
-	catalog bool            // The statement uses the catalog.
+	catalog bool            // The statement uses a table, function or type of the catalog.
+	sources sources
 	budget  int
 	err     error
 }
@@ -52,7 +56,7 @@ func Rewrite(text string, session func() Session) (string, error) {
 		}
 		return text, nil // The engine reports the syntax error.
 	}
-	r := &rewriter{session: session(), catalog: usesCatalog(list), tables: map[string]bool{}, budget: maxBytes}
+	r := &rewriter{session: session(), catalog: usesCatalog(list), sources: findSources(list), tables: map[string]bool{}, budget: maxBytes}
 	for _, value := range r.session.Params {
 		if text, ok := value.(string); ok && r.session.PostgreSQL {
 			r.checkTimestamps(text)
@@ -62,6 +66,10 @@ func Rewrite(text string, session func() Session) (string, error) {
 	if r.catalog {
 		list = unqualify(list, false)
 	}
+	list = r.reparse(r.replaceCalls(list))
+	if r.strict() {
+		list = r.reparse(r.compareRows(list, false))
+	}
 	if after := r.translate(list, "").String(); after != before {
 		text = after
 	}
@@ -69,6 +77,25 @@ func Rewrite(text string, session func() Session) (string, error) {
 		return text, r.err
 	}
 	return r.catalogQuery(text)
+}
+
+// strict reports whether the statement must give PostgreSQL's result or fail.
+func (r *rewriter) strict() bool { return r.session.PostgreSQL && !r.sources.introspects() }
+
+// onlyCatalog reports whether the statement uses the catalog and no data. Then ~ and format have PostgreSQL's meaning in
+// both dialects.
+func (r *rewriter) onlyCatalog() bool { return r.catalog && !r.sources.data }
+
+// reparse turns the raw SQL that a pass has inserted into tokens for the next one.
+func (r *rewriter) reparse(l items) items {
+	if r.err != nil {
+		return nil
+	}
+	l, ok := parse(l.String())
+	if !ok {
+		r.refuse("the statement is nested too deeply")
+	}
+	return l
 }
 
 // numberParams replaces ? with $n, because a translation can repeat an operand.
@@ -130,7 +157,7 @@ func usesCatalog(l items) bool {
 			}
 		case l.at(i - 1).is("."):
 		case isTable(it.name) && l.at(i-1).is("from", "join"),
-			functions[it.name] != "" && l.at(i+1).is("(") && !sharedFunctions[it.name],
+			functions[it.name] != "" && l.at(i+1).is("("),
 			it.is(sessionWords...),
 			it.is("regclass", "regtype") && l.at(i-1).is(":"),
 			usesCatalog(it.inner):
@@ -253,8 +280,8 @@ func (r *rewriter) call(name string, arguments items) item {
 	if name == "set_config" && len(args) != 1 { // See setConfig.
 		return r.refuse("set_config is supported only in a SELECT without FROM or WHERE")
 	}
-	if name == "format" {
-		return r.format(arguments.at(0).text, args)
+	if slices.Contains(unknownStatistics, name) && r.sources.data {
+		return r.refuse("%s is supported only in catalog queries, where it returns NULL: see system.files for sizes", name)
 	}
 	return r.expand(functions[name], args...)
 }
@@ -280,27 +307,6 @@ func (r *rewriter) fill(template string, pairs ...string) string {
 	return strings.NewReplacer(append(pairs,
 		"#database", syntax.QuoteText(s.Database), "#user", syntax.QuoteText(s.User), "#pid", strconv.Itoa(int(s.ProcessID)),
 	)...).Replace(template)
-}
-
-// format translates format('%I.%s', …). A layout without such directives is left to DuckDB's function.
-func (r *rewriter) format(layout string, args []string) item {
-	if !strings.HasPrefix(layout, "'") || !strings.Contains(layout, "%") {
-		return raw("format(" + strings.Join(args, ",") + ")")
-	}
-	pieces := strings.Split(strings.TrimSuffix(layout[1:], "'"), "%")
-	parts := []string{"'" + pieces[0] + "'"}
-	for i, piece := range pieces[1:] {
-		if piece == "" || i+1 >= len(args) || piece[0] != 'I' && piece[0] != 's' {
-			r.err = series.Errorf(series.ErrInvalid, "format supports only %%I and %%s, with one argument each")
-			break
-		}
-		value := args[i+1]
-		if piece[0] == 'I' {
-			value = r.expand(functions["quote_ident"], value).text
-		}
-		parts = append(parts, value, "'"+piece[1:]+"'")
-	}
-	return raw("concat(" + strings.Join(parts, ",") + ")")
 }
 
 // tableFunction translates the call at l[i] in a FROM clause.

@@ -59,8 +59,11 @@ func FuzzRewrite(f *testing.F) {
 	f.Add(`WITH x AS (SELECT 1 FROM pg_index) SELECT CAST(a[1] AS name), 'x'::regtype FROM information_schema.columns WHERE b ~* $1::text`)
 	f.Add(`::regclass ~ e operator() pg_catalog.`)
 	f.Add(`SELECT round(a::numeric), CAST(1.5 AS numeric), extract(second FROM t), set_config('a', $1, true), a !~~* CASE END, b SIMILAR TO`)
+	f.Add(`SELECT json_agg(DISTINCT a), format('%s', b), percentile_cont($1) WITHIN GROUP (ORDER BY c) FROM t WHERE (a, b) NOT IN ((1, 2)) OR ROW(a) < ROW(b)`)
+	f.Add(`SELECT median(), median(,), format(,), json_agg(DISTINCT), ROW() = ROW(), (,) IN (), generate_series(,,'a'), x::numeric(), percentile_cont() WITHIN GROUP ()`)
 	f.Fuzz(func(t *testing.T, text string) {
 		ParamUses(text)
+		Calls(text)
 		if got, _ := Rewrite(text, func() Session { return Session{PostgreSQL: true} }); len(got) > 20*len(text)+4*maxBytes {
 			t.Errorf("%d bytes became %d", len(text), len(got))
 		}
@@ -96,6 +99,40 @@ func TestDialectRefusesOtherMeanings(t *testing.T) {
 			if _, err := Rewrite("SELECT "+text, func() Session { return Session{PostgreSQL: dialect} }); (err != nil) != (refused && dialect) {
 				t.Errorf("%s, PostgreSQL dialect %v: got %v", text, dialect, err)
 			}
+		}
+	}
+}
+
+func TestCalls(t *testing.T) {
+	for text, want := range map[string]string{
+		`SELECT DISTINCT ON (a) "Hour"(t), count(*) FILTER (WHERE a IN (1)), x::decimal(3), ROW(1) FROM m`: "count hour",
+		"WITH day(d) AS (SELECT 1) SELECT pg_catalog.reverse(a) FROM day AS month(m)":                      "reverse",
+		// Queries on the catalog.
+		"WITH c AS (FROM pg_class) SELECT reverse(a), extract(day FROM t) FROM c, unnest(b) u":       "",
+		"SELECT reverse(a) FROM (pg_class c JOIN information_schema.tables ON a IS DISTINCT FROM b)": "",
+		"SELECT reverse(a), (SELECT 1 FROM pg_index, pg_opfamily) FROM pg_class":                     "",
+		// Queries that also read data.
+		"SELECT reverse(a) FROM pg_class JOIN pg_type ON true, cpu":  "reverse",
+		"SELECT reverse(a), (SELECT 1 FROM pg_up) FROM pg_class":     "reverse",
+		"SELECT reverse(a) FROM pg_class, public.pg_settings":        "reverse",
+		"SELECT reverse(a) FROM pg_class, promql('up', 0, 1, '1m') ": "reverse",
+	} {
+		if got := strings.Join(Calls(text), " "); got != want {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+// Every prefix of a statement, with its brackets closed, must be translated without a panic.
+func TestIncompleteStatements(t *testing.T) {
+	words := strings.Fields(`SELECT median ( DISTINCT a , 1 ) , json_agg ( DISTINCT a ) OVER w , format ( '%s' , a ) , string_agg ( DISTINCT a , NULL ) ,
+		percentile_cont ( 1 ) WITHIN GROUP ( ORDER BY a DESC ) FILTER ( WHERE a ) , CAST ( a AS numeric ( 1 , 0 ) ) , date_trunc ( 'day' , t )
+		FROM generate_series ( 'a' , b , 'c' ) WHERE ROW ( a , b ) NOT BETWEEN ( 1 , 2 ) AND ROW ( 3 , 4 ) OR ( a , b ) <> ALL ( SELECT 1 ) OR ( a , b ) NOT IN ( ( 1 , 2 ) )`)
+	for end := range words {
+		text := strings.Join(words[:end+1], " ")
+		text += strings.Repeat(")", strings.Count(text, "(")-strings.Count(text, ")"))
+		if got, err := Rewrite(text, func() Session { return Session{PostgreSQL: true} }); got == "" && err == nil {
+			t.Errorf("%s was lost", text)
 		}
 	}
 }

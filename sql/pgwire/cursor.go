@@ -69,7 +69,7 @@ func (p *portal) inner() *portal {
 
 // query returns the query in DECLARE or COPY. It shares the types of the parameters with s.
 func (s *statement) query() *statement {
-	return &statement{source: source{text: s.command.query, offset: -1}, params: s.params, uses: s.uses}
+	return &statement{source: source{text: s.command.query, offset: -1}, declared: s.declared, params: s.params, uses: s.uses}
 }
 
 func (c *conn) declare(p *portal) error {

@@ -16,6 +16,7 @@ import (
 
 // SQLSTATE codes.
 const (
+	successful            = "00000"
 	warning               = "01000"
 	protocolViolation     = "08P01"
 	notSupported          = "0A000"

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -20,9 +21,10 @@ import (
 // statement is a prepared statement. It holds no resources in the engine.
 type statement struct {
 	source
-	command *command // A session statement, or nil.
-	params  []uint32 // The types. 0 is a type that is neither declared nor inferred yet.
-	columns []column // As described to the client, or nil.
+	command  *command // A session statement, or nil.
+	declared []uint32 // The types in the Parse message.
+	params   []uint32 // The types. 0 is a type that is neither declared nor inferred yet.
+	columns  []column // As described to the client, or nil.
 
 	lastColumns []column                   // Of the last portal. JDBC describes one portal and reuses that description.
 	uses        map[int]pgcatalog.ParamUse // Of the parameters whose types are not declared, by number.
@@ -30,7 +32,7 @@ type statement struct {
 }
 
 func (s *statement) size() int {
-	return len(s.text) + 4*len(s.params) + 48*len(s.uses) + columnBytes(s.columns) + columnBytes(s.lastColumns)
+	return len(s.text) + 4*(len(s.params)+len(s.declared)) + 48*len(s.uses) + columnBytes(s.columns) + columnBytes(s.lastColumns)
 }
 
 func columnBytes(columns []column) (n int) {
@@ -66,7 +68,7 @@ func (c *conn) newStatement(src source, declared []uint32) (*statement, error) {
 	if count > maxParams {
 		return nil, errorf(limitExceeded, "a statement can have at most %d parameters", maxParams)
 	}
-	s := &statement{source: src, command: command, params: make([]uint32, count)}
+	s := &statement{source: src, command: command, declared: slices.Clone(declared), params: make([]uint32, count)}
 	for i, oid := range declared {
 		if oid != unknownOID {
 			s.params[i] = oid
@@ -224,7 +226,7 @@ func (c *conn) admitPortal(name string, p *portal) error {
 // request makes the engine's request for a statement. examples says that it is only described.
 func (c *conn) request(s *statement, values []any, examples bool) (sql.Request, error) {
 	settings := c.settings.engine()
-	text, err := pgcatalog.Rewrite(castParams(renameSchema(s.text), s.params), func() pgcatalog.Session {
+	text, err := pgcatalog.Rewrite(renameSchema(s.castParams()), func() pgcatalog.Session {
 		session := c.session()
 		session.KeepNumeric = s.keepNumeric
 		if session.PostgreSQL = settings.PostgreSQL; !examples {
@@ -342,9 +344,22 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 		r.close()
 		return err
 	}
+	c.noteUnverified(p.statement)
 	p.rows, r.columns = r, p.columns
 	r.park()
 	return nil
+}
+
+// noteUnverified sends a notice if a statement in the PostgreSQL dialect calls functions that could give other results there.
+func (c *conn) noteUnverified(s *statement) {
+	level := syntax.Fold(c.settings.get("client_min_messages"))
+	if !c.settings.engine().PostgreSQL || level == "warning" || level == "error" {
+		return
+	}
+	if names := pgcatalog.Unverified(s.text); len(names) > 0 {
+		notice := pgError{code: successful, message: "these functions are not tested against PostgreSQL, and their results may differ: " + strings.Join(names, ", ")}
+		c.send((*pgproto3.NoticeResponse)(notice.response("NOTICE")))
+	}
 }
 
 // checkColumns makes sure that the client reads a result with the right description. A new label changes SELECT *.

@@ -131,7 +131,7 @@ func FuzzStatement(f *testing.F) {
 				t.Fatalf("%q moved to %q", s.text, renamed)
 			}
 			_, _ = new(conn).newStatement(s, nil)
-			_ = castParams(s.text, []uint32{pgtype.DateOID, 0})
+			_ = (&statement{source: s, params: []uint32{pgtype.DateOID, 0}}).castParams()
 			for _, p := range syntax.Placeholders(s.text) {
 				if c := s.text[p.Start:p.End][0]; c != '$' && c != '?' {
 					t.Fatalf("%v is not a parameter of %q", p, s.text)

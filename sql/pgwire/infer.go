@@ -100,7 +100,7 @@ func (c *conn) inferParams(s *statement, needed int) (*sql.Description, error) {
 	}
 	// In the DuckDB dialect, a parameter is text unless the engine infers its type, and programs pass strings for it.
 	postgres := c.settings.engine().PostgreSQL
-	probe := &statement{source: s.source, params: slices.Clone(s.params), keepNumeric: !postgres && numericWord.MatchString(s.text)}
+	probe := &statement{source: s.source, declared: s.declared, params: slices.Clone(s.params), keepNumeric: !postgres && numericWord.MatchString(s.text)}
 	for i, oid := range probe.params {
 		if cast := s.uses[i+1].Cast; postgres || strings.HasPrefix(cast, "oid") { // Drivers look up types by OID.
 			probe.params[i] = cmp.Or(oid, castOID(cast))
@@ -130,7 +130,7 @@ func (c *conn) inferParams(s *statement, needed int) (*sql.Description, error) {
 	for i := max(needed, 0); i < len(s.params); i++ {
 		s.params[i] = cmp.Or(probe.params[i], typeOID(d.ParamType(i+1)))
 	}
-	if probe.keepNumeric || castParams(s.text, s.params) != castParams(probe.text, probe.params) { // Casts can change the names and types of columns.
+	if probe.keepNumeric || s.castParams() != probe.castParams() { // Casts can change the names and types of columns.
 		return nil, nil
 	}
 	return d, nil

@@ -18,10 +18,10 @@ var numericWord = regexp.MustCompile(`(?i)\b(numeric|decimal|dec)\b`)
 
 // decimalColumns returns the columns of that description, or nil if it does not differ.
 func (c *conn) decimalColumns(s *statement) ([]column, error) {
-	if !numericWord.MatchString(s.text) {
+	if !numericWord.MatchString(s.text) && !slices.Contains(s.declared, pgtype.NumericOID) {
 		return nil, nil
 	}
-	probe := &statement{source: s.source, params: s.params, keepNumeric: true}
+	probe := &statement{source: s.source, declared: s.declared, params: s.params, keepNumeric: true}
 	kept, _ := c.request(probe, nil, true) // The statement itself reports errors.
 	if actual, _ := c.request(s, nil, true); kept.SQL == actual.SQL {
 		return nil, nil

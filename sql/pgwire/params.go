@@ -40,22 +40,41 @@ func paramType(oid uint32) string {
 	return "VARCHAR"
 }
 
-// castParams casts the parameters whose values the engine can only receive as strings.
-func castParams(text string, types []uint32) string {
+// castParams returns the statement's text with a cast for each parameter whose value does not tell the engine its type.
+func (s *statement) castParams() string {
 	var b strings.Builder
 	done := 0
-	for _, p := range syntax.Placeholders(text) {
-		if p.Number > len(types) {
+	for _, p := range syntax.Placeholders(s.text) {
+		if p.Number > len(s.params) {
 			continue
 		}
-		switch name := paramType(types[p.Number-1]); name {
-		case "", "BOOLEAN", "INTEGER", "BIGINT", "DOUBLE", "BLOB", "TIMESTAMPTZ", "VARCHAR":
-		default:
-			fmt.Fprintf(&b, "%s($%d::%s)", text[done:p.Start], p.Number, name)
+		if cast := s.paramCast(p.Number); cast != "" {
+			b.WriteString(s.text[done:p.Start] + cast)
 			done = p.End
 		}
 	}
-	return b.String() + text[done:]
+	return b.String() + s.text[done:]
+}
+
+// paramCast returns the expression that gives a parameter its type, or "" if it needs none. It must not depend on the value,
+// because the names of the result's columns would change with it.
+func (s *statement) paramCast(number int) string {
+	oid := s.params[number-1]
+	declared := number <= len(s.declared) && s.declared[number-1] == oid
+	name := paramType(oid)
+	switch name {
+	case "", "INTEGER", "BIGINT", "VARCHAR": // The engine recognizes limits and label values only without a cast.
+		return ""
+	case "BOOLEAN", "DOUBLE", "BLOB", "TIMESTAMPTZ":
+		// NULL has no type, and a timestamp can be a string. That is harmless if the type comes from the statement.
+		if !declared {
+			return ""
+		}
+	}
+	if oid == pgtype.NumericOID {
+		return fmt.Sprintf("$%d::numeric ", number)
+	}
+	return fmt.Sprintf("($%d::%s)", number, name)
 }
 
 // dateWithOffset matches a date as JDBC's setDate sends it, such as 2020-01-01 +02. The engine cannot parse that.

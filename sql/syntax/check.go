@@ -555,7 +555,8 @@ var scalars = []group{
 		row_to_json to_json`},
 	{"words about the session that tell nothing", `current_catalog current_database current_role current_schema current_schemas
 		current_user session_user user version pg_typeof typeof`},
-	{"macros of the PostgreSQL dialect", "__pg_cast_text __pg_output_text __pg_series_start"},
+	{"macros of the PostgreSQL dialect", `__pg_cast_text __pg_date_bin __pg_interpolable __pg_json __pg_not_row __pg_numeric
+		__pg_output_text __pg_series_bound __pg_series_start __pg_to_hex __pg_width_bucket`},
 	{"flow", "error nullif"},
 }
 
@@ -685,6 +686,12 @@ func set(groups []group) map[string]bool {
 		}
 	}
 	return names
+}
+
+// IsFunction reports whether a statement may call the function with this name, in lower case.
+func IsFunction(name string) bool {
+	r := all()
+	return r.Scalar[name] || r.Aggregate[name] || r.Table[name]
 }
 
 // Reason says why a function is denied; "" if it is not.
