@@ -19,7 +19,7 @@ const (
 	maxFilterExpanded = 64 << 10
 )
 
-// ParseFilter returns a filter for the series that match any of the selectors. Errors wrap series.ErrInvalid.
+// ParseFilter returns a filter for the series that match any of the selectors, none of which may be empty. Errors wrap series.ErrInvalid.
 func ParseFilter(texts []string) (restrict.Filter, error) {
 	if err := checkFilterSize(texts); err != nil {
 		return restrict.Filter{}, err
@@ -32,6 +32,9 @@ func ParseFilter(texts []string) (restrict.Filter, error) {
 		var err error
 		if selectors[i], err = parser.NewParser(parser.Options{}).ParseMetricSelector(text); err != nil {
 			return restrict.Filter{}, series.Errorf(series.ErrInvalid, `invalid label selector %.200q, expected the form {namespace="shop"}: %w`, text, err)
+		}
+		if len(selectors[i]) == 0 { // A proxy may have built it from an empty list of permissions.
+			return restrict.Filter{}, series.Errorf(series.ErrInvalid, "label selectors must not be empty, because %.200q would allow all series; omit them if that is intended", text)
 		}
 	}
 	return newFilter(selectors...)

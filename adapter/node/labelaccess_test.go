@@ -392,7 +392,7 @@ func (x teams) parameters() {
 		{x.whole, `extra_filters[]={team="a"}`, `extra_filters[]={team=~".*"}`, "2"},
 		{x.whole, `extra_label=team=a')+OR+('a'='a`, "", "0"},
 		{x.whole, `extra_filters[]={team=~"(?<n>a).*"}`, "", "3"},
-		{token, "extra_filters[]={}", "", "3"},
+		{token, `extra_filters[]={team=~".*"}`, "", "3"},
 		{token, "extra_label=team=secret", "", "0"},
 		{token, "", `extra_filters[]={team="secret"}&extra_filters[]={id="3"}`, "1"},
 	} {
@@ -404,10 +404,14 @@ func (x teams) parameters() {
 	}
 	for _, bad := range []string{
 		"extra_label=team", "extra_label==a", "extra_label=team=%ff", "extra_label=team=a;b", "extra_label=__tenant_id__=a", "extra_filters[]=",
+		"extra_filters[]={}", "extra_filters={+}", `extra_filters[]={team="a"}&extra_filters[]={}`,
 		"extra_filters[]={a", "extra_filters[0]=m", strings.Repeat("extra_filters=m&", 101), `extra_filters={a=~"` + strings.Repeat("x{1000}", 100) + `"}`,
 	} {
 		x.status(bad, x.call(x.whole, "POST /api/v1/read?"+bad, string(readRequests(x.t)["/api/v1/read"][0].body)), "400")
 		x.status(bad, x.call(x.whole, "POST /api/v1/labels", bad, formType), "400")
+		x.status(bad, x.call(x.whole, sqlRequest("SELECT count(*) FROM m"), bad, formType), "400")
+		x.status(bad, x.call(x.whole, "POST /api/v1/admin/tsdb/delete_series?match[]=m&"+bad, ""), "400")
+		x.status(bad, x.call(x.whole, "POST /api/v1/admin/tsdb/delete_series?match[]=m", bad, formType), "400")
 	}
 }
 
