@@ -107,6 +107,7 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 	if err != nil || time.Duration(keep) < time.Hour {
 		return fmt.Errorf("invalid --keep %q: expected a duration of at least 1h, e.g. 30d", b.keep)
 	}
+	b.node.keepsParameter = anyParameter // Unlike a restore, which shares the connection.
 	client, err := b.node.client()
 	if err != nil {
 		return err

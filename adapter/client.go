@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 
@@ -35,10 +37,38 @@ type connection struct {
 
 	caFile, certFile, keyFile string
 	skipVerify                bool
+
+	// keepsParameter reports whether the command sends a parameter of the URL with all of its requests. client rejects the
+	// others, because one that is dropped may have been a restriction. If it is nil, the command keeps none.
+	keepsParameter func(name string) bool
+}
+
+func anyParameter(string) bool { return true }
+
+func isLabelRestriction(parameter string) bool {
+	return parameter == "extra_label" || parameter == "extra_filters[]" || parameter == "extra_filters"
+}
+
+// checkParameters fails if the command would drop a part of the URL.
+func (c *connection) checkParameters(base *url.URL) error {
+	if base.Fragment != "" {
+		return errors.New("invalid --url: the text after # would not be sent; write # as %23")
+	}
+	parameters, err := url.ParseQuery(base.RawQuery)
+	if err != nil {
+		return fmt.Errorf("invalid parameters in --url: %w", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(parameters)) {
+		if c.keepsParameter == nil || !c.keepsParameter(name) {
+			return fmt.Errorf("this command does not support the parameter %q in --url: remove it, and see --help for an equivalent flag", name)
+		}
+	}
+	return nil
 }
 
 func (c *connection) register(command *kingpin.CmdClause) {
-	c.registerURL(command, "Base URL of the node. The scheme defaults to https with --ca-file or --cert-file, and to http otherwise.").
+	c.registerURL(command, "Base URL of the node. The scheme defaults to https with --ca-file or --cert-file, and to http otherwise. "+
+		"For sql and export, it can have the parameters extra_label and extra_filters[].").
 		Default(strings.TrimPrefix(terminal.DefaultURL, "http://"))
 	c.registerCredentials(command)
 }
@@ -93,6 +123,9 @@ func (c *connection) client() (*http.Client, error) {
 	base, err := url.Parse(c.url)
 	if err != nil || base.Host == "" {
 		return nil, fmt.Errorf("invalid --url %q: expected a URL such as http://127.0.0.1:9201", redactURL(c.url))
+	}
+	if err := c.checkParameters(base); err != nil {
+		return nil, err
 	}
 	if err := c.authorize(&http.Request{Header: http.Header{}}); err != nil { // Fail before the first request.
 		return nil, err

@@ -179,3 +179,37 @@ func TestDefaultURLFollowsTLSFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestURLParametersAreKeptOrRejected(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	n := startNode(t, t.TempDir(), "--self-monitoring=false", "--web.enable-admin-api")
+	defer n.stop(t)
+	writeFile(t, dir+"/in.csv", "time,team,up\n2026-01-31T12:00:00Z,shop,1\n2026-01-31T12:00:00Z,billing,1\n")
+	wantOutput(t, 0, "2 samples", "import", "csv", dir+"/in.csv", "--url="+n.url)
+
+	restricted := "--url=" + n.url + "/?extra_label=team=shop"
+	for _, args := range [][]string{
+		{"sql", "SELECT team FROM up", restricted},
+		{"export", "csv", restricted},
+		{"export", "jsonl", restricted},
+		{"export", "openmetrics", "--url=" + n.url + `?extra_filters[]={team="shop", job=""}`},
+	} {
+		if out, code := runAdapter(args...); code != 0 || !strings.Contains(out, "shop") || strings.Contains(out, "billing") {
+			t.Errorf("%v: exit code %d: %s", args, code, out)
+		}
+	}
+	wantOutput(t, 0, "1 sample", "export", "tsdb", dir+"/blocks", restricted)
+	wantOutput(t, 1, "cannot be restricted", "backup", "--to="+dir+"/backup", restricted)
+
+	for _, args := range [][]string{{"import", "csv", dir + "/in.csv"}, {"import", "tsdb", dir + "/blocks"}, {"tenant", "list"}, {"check-health"}} {
+		wantOutput(t, 1, `does not support the parameter "extra_label"`, append(args, restricted)...)
+	}
+	for suffix, want := range map[string]string{
+		"?match[]=up":                       `does not support the parameter "match[]"`,
+		"?extra_label=team=a;b":             "invalid parameters",
+		"?extra_label=a=#1&extra_label=b=c": "would not be sent",
+	} {
+		wantOutput(t, 1, want, "export", "csv", "--url="+n.url+suffix)
+	}
+}

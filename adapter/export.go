@@ -74,6 +74,7 @@ func (c *exportCommands) register(app *kingpin.Application) {
 		arg.StringVar(&c.to)
 		c.selection.register(command)
 		c.node.register(command)
+		c.node.keepsParameter = isLabelRestriction // Others could widen the selection of the flags.
 		return command
 	}
 	const file = "Output file, compressed if its name ends in .gz or .zst. Defaults to standard output."

@@ -47,6 +47,17 @@ func NewNode(address string, client *http.Client) (*Node, error) {
 // String is the node's URL without a password.
 func (n *Node) String() string { return n.base.Redacted() }
 
+// address returns the URL of a request. It keeps the parameters of the node's URL, which may restrict the request.
+func (n *Node) address(path string, query url.Values) string {
+	parameters := n.base.Query()
+	for name, values := range query {
+		parameters[name] = append(parameters[name], values...)
+	}
+	address := n.base.JoinPath(path)
+	address.RawQuery = parameters.Encode()
+	return address.String()
+}
+
 // request is one that can be repeated.
 type request struct {
 	method, path string
@@ -103,9 +114,7 @@ func misconfigured(err error) bool {
 // sendOnce sends a request without retrying. On success, the status is below 300 and the caller closes the
 // response body.
 func (n *Node) sendOnce(ctx context.Context, r request) (*http.Response, error) {
-	address := n.base.JoinPath(r.path)
-	address.RawQuery = r.query.Encode()
-	req, err := http.NewRequestWithContext(ctx, r.method, address.String(), bytes.NewReader(r.body))
+	req, err := http.NewRequestWithContext(ctx, r.method, n.address(r.path, r.query), bytes.NewReader(r.body))
 	if err != nil {
 		return nil, err
 	}
@@ -192,9 +201,7 @@ func (c Counts) String() string {
 // Upload sends a text of any size, which is read once, to one of the node's ways in, and returns how many samples
 // were written. With an error there can be some, too.
 func (n *Node) Upload(ctx context.Context, path string, query url.Values, body io.Reader) (Counts, error) {
-	address := n.base.JoinPath(path)
-	address.RawQuery = query.Encode()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address.String(), io.NopCloser(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, n.address(path, query), io.NopCloser(body))
 	if err != nil {
 		return Counts{}, err
 	}
