@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -98,6 +100,33 @@ func TestActiveSeriesOfTenantWithoutFiles(t *testing.T) {
 	if got := n.store.KnownSeriesIn(series.DefaultTenant); got != 1 {
 		t.Errorf("%d series count, want 1", got)
 	}
+}
+
+func TestDeleteFreesActiveSeriesOnAllNodes(t *testing.T) {
+	t.Parallel()
+	c := &cluster{t: t, size: 3, url: sqlitePath(t), silent: true, tune: func(o *storage.Options) { o.FlushInterval = time.Second }}
+	c.begin(3)
+	c.connected()
+	first := c.nodes[0]
+	awaitSeries := func(want int) {
+		for _, n := range c.nodes {
+			n.until("counting the active series", func() error {
+				if got := n.store.KnownSeriesIn(series.DefaultTenant); got != want {
+					return fmt.Errorf("%d series, want %d", got, want)
+				}
+				return nil
+			})
+		}
+	}
+	for _, name := range []string{"kept", "deleted"} {
+		first.until("written", func() error { return first.write(name, series.Sample{T: time.Now().UnixMilli(), V: 1}) })
+	}
+	awaitSeries(2)
+	first.until("deleted", func() error {
+		_, err := first.store.Delete(t.Context(), series.DefaultTenant, math.MinInt64, math.MaxInt64, []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "series", "deleted")})
+		return err
+	})
+	awaitSeries(1)
 }
 
 func TestOnlyLastingLinkFailuresAreErrors(t *testing.T) {

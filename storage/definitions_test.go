@@ -91,7 +91,7 @@ func TestSilentSeriesLeave(t *testing.T) {
 	}
 	r.append(floats("alive", 3000))
 	now = now.Add(r.opts.SeriesIdle / 2)
-	r.store.maintain()
+	r.store.maintain(t.Context())
 	if got := r.store.KnownSeries(); got != 1 {
 		t.Errorf("%d series are known, want the one that is alive", got)
 	}

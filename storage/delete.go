@@ -55,6 +55,7 @@ func (s *Store) delete(ctx context.Context, t series.Tenant, minT, maxT int64, m
 	if err != nil {
 		return manifest.Tombstone{}, fmt.Errorf("delete series: %w", err)
 	}
+	s.freeDeletedSeries(ctx)
 	s.metrics.deletes.Inc()
 	s.metrics.deletedRows.Add(float64(receipt.Hidden))
 	return receipt, nil

@@ -48,7 +48,7 @@ func (s *Store) Run(ctx context.Context) error {
 		} else {
 			tries.Succeeded()
 		}
-		s.maintain()
+		s.maintain(ctx)
 		s.note.settle(ctx, s.allFlushed)
 	}
 }
@@ -57,13 +57,14 @@ func (s *Store) Run(ctx context.Context) error {
 // own, and is not called while Run runs.
 func (s *Store) Maintain(ctx context.Context) error {
 	err := s.FlushDue(ctx)
-	s.maintain()
+	s.maintain(ctx)
 	return err
 }
 
 // maintain does what Run does now and then beside flushing. It is not called twice at a time.
-func (s *Store) maintain() {
+func (s *Store) maintain(ctx context.Context) {
 	s.repeatDefinitions()
+	s.freeDeletedSeries(ctx)
 	s.purge()
 	s.known.EvictHistory() // What queries held during the flush.
 	s.warnOfPressure()

@@ -102,19 +102,19 @@ func TestGenerationLimit(t *testing.T) {
 func TestPressureIsSaid(t *testing.T) {
 	in, log := open(t, func(o *Options) { o.GenerationBytes, o.GenerationBytesPerSeries = 1<<20, 0 })
 	write(t, in, 1000)
-	in.maintain()
+	in.maintain(t.Context())
 	if in.pressure() >= 1 || strings.Contains(log.String(), "too small") {
 		t.Errorf("pressure %v with 1000 series; log: %s", in.pressure(), log)
 	}
 	write(t, in, 5000)
-	in.maintain()
-	in.maintain()
+	in.maintain(t.Context())
+	in.maintain(t.Context())
 	if in.pressure() <= 1 || strings.Count(log.String(), "too many active series for storage.memory") != 1 {
 		t.Errorf("pressure %v with 5000 series; log: %s", in.pressure(), log)
 	}
 	in.tuned().GenerationBytes = 10 << 20
-	in.maintain()
-	in.maintain()
+	in.maintain(t.Context())
+	in.maintain(t.Context())
 	if strings.Count(log.String(), "memory pressure resolved") != 1 {
 		t.Errorf("log: %s", log)
 	}
@@ -123,7 +123,7 @@ func TestPressureIsSaid(t *testing.T) {
 func TestPressureNamesTheWALLimit(t *testing.T) {
 	in, log := open(t, func(o *Options) { o.GenerationBytes, o.MaxLogBytes = 100<<20, 4<<20 })
 	write(t, in, 5000)
-	in.maintain()
+	in.maintain(t.Context())
 	if !strings.Contains(log.String(), "too many active series for storage.max_log") {
 		t.Errorf("log: %s", log)
 	}

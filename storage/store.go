@@ -69,6 +69,7 @@ type Store struct {
 	unchecked bool      // Replay could not call checkPosition. Guarded by flushing.
 
 	deletes deleteTracker
+	freed   freedDeletes
 
 	setAside chan struct{} // See SetAside. Holds one.
 	moved    atomic.Bool   // See announceSetAside.
@@ -103,6 +104,7 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, o 
 		setAside: make(chan struct{}, 1),
 	}
 	s.Reader = read.NewReader(s.files, read.Sources{View: s.readView, Snapshot: s.Snapshot, Shards: o.Others})
+	s.freed.version = c.Snapshot().Version()
 	s.known.MayAdd = o.MayAdd
 	s.known.SetMost(o.maxSeriesBytes())
 	s.latest.Store(&o)

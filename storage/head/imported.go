@@ -1,8 +1,14 @@
 package head
 
-import "math"
+import (
+	"context"
+	"math"
 
-// A series is history if it has only imported samples that were already older than the idle period when they arrived.
+	promlabels "github.com/prometheus/prometheus/model/labels"
+)
+
+// A series is history if it has only imported samples that were already older than the idle period when they arrived,
+// or if its recent samples were deleted.
 // History uses only spare memory, and leaves the registry as soon as no generation holds it.
 // A replayed or replicated series starts as history, and its samples activate it as they did on the writer: see RecordWriter.History.
 
@@ -43,6 +49,27 @@ func (t *Index) Activate(s *Series) {
 		defer t.mu.Unlock()
 		t.activateLocked(s)
 	}
+}
+
+// Deactivate makes the matching series history, because their recent samples were deleted. They stop counting towards
+// the limits of live series at once, even if a query still holds them. A later write activates them again.
+func (t *Index) Deactivate(ctx context.Context, matchers []*promlabels.Matcher) error {
+	found := false
+	err := t.Match(ctx, matchers, func(s *Series) bool {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if !s.isHistory() && !s.Left() && !s.exempt { // Exempt series count towards no limit.
+			t.countSeries(s, -1)
+			s.history.Store(true)
+			t.countSeries(s, 1)
+			found = true
+		}
+		return true
+	})
+	if found {
+		t.evictable.Store(true)
+	}
+	return err
 }
 
 // Admit activates a series for a write, unless that is history. A series that was history is subject to the

@@ -1,0 +1,56 @@
+package storage
+
+import (
+	"context"
+	"sync"
+
+	"herringbone/storage/manifest"
+)
+
+// A series stops being active when its recent samples are deleted. The node that serves the request frees its own series
+// before it responds. The other nodes find the request in the catalog, so replicas, other shards and nodes that were
+// unreachable need no message. A series that was written again in between is freed too. That loses no sample, and its
+// next write counts it as a new series.
+
+// freedDeletes is how far freeDeletedSeries has read the delete requests.
+type freedDeletes struct {
+	mu      sync.Mutex // Held throughout freeDeletedSeries, so that a request is applied once.
+	version int64      // Of the catalog.
+}
+
+// freeDeletedSeries applies new delete requests to the active series. After an error, the next call tries again.
+func (s *Store) freeDeletedSeries(ctx context.Context) {
+	s.freed.mu.Lock()
+	defer s.freed.mu.Unlock()
+	snapshot := s.catalog.Snapshot()
+	if snapshot.TombstonesVersion() <= s.freed.version {
+		return
+	}
+	if err := s.freeSeriesDeletedBetween(ctx, s.freed.version, snapshot.Version()); err != nil {
+		s.log.Debug("cannot free deleted series yet", "err", err)
+		return
+	}
+	s.freed.version = snapshot.Version()
+}
+
+func (s *Store) freeSeriesDeletedBetween(ctx context.Context, after, through int64) error {
+	// The snapshot would not do: it lacks the requests that compaction has already completed. The series of a request that
+	// is older than the idle period have left anyway.
+	idle := s.tuned().SeriesIdle.Milliseconds()
+	found, err := s.catalog.DeletesAfter(ctx, "", manifest.DeletePosition{Version: after, Time: s.now().UnixMilli() - idle, Exact: true})
+	if err != nil {
+		return err
+	}
+	for _, request := range found.Requests {
+		known := s.known.Tenant(request.Tenant)
+		coversRecentSamples := request.MinT <= request.Created-idle && request.MaxT >= request.Created
+		if known == nil || !coversRecentSamples || request.Seq > through {
+			continue
+		}
+		if err := known.Deactivate(ctx, request.Matchers); err != nil {
+			return err
+		}
+		s.wake() // Run evicts the series.
+	}
+	return nil
+}
