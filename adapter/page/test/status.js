@@ -39,6 +39,22 @@ visit('cardinality shows large and unread metrics', 'status?show=cardinality', a
   await page.getByRole('region', { name: 'Values of __name__ with the most series' }).getByText('sensor_celsius').waitFor();
 });
 
+visit('the change in cardinality follows the selector and the date', 'status?show=cardinality', async (page) => {
+  const noon = new Date(Date.now() - 2 * 86_400_000).toISOString().slice(0, 11) + '12:00:00Z';
+  const row = (team, id, hours) => `${Date.parse(noon) + hours * 3_600_000 - 60_000},${team},s${id},1`;
+  // In the last hour of that day, shop grows from 1 to 3 series, and billing from 0 to 5.
+  const rows = [row('shop', 0, 11), ...[0, 1, 2].map((id) => row('shop', id, 12)), ...[0, 1, 2, 3, 4].map((id) => row('billing', id, 12))];
+  assert.equal((await fetch(`${base}api/v1/import/csv`, { method: 'POST', body: `time,team,id,grown\n${rows.join('\n')}\n` })).status, 204);
+  try {
+    await page.getByLabel('Selector').fill('{team="shop"}');
+    await page.getByLabel('Date').fill(noon.slice(0, 10));
+    await page.getByRole('button', { name: 'Apply' }).click();
+    await page.getByRole('row', { name: /^grown 3 [\d.]+% \+2 –$/ }).waitFor();
+  } finally {
+    await fetch(`${base}api/v1/admin/tsdb/delete_series?match[]=grown`, { method: 'POST' });
+  }
+});
+
 visit('memory is flushed, and its files are shown', 'compactor', async (page) => {
   await page.getByRole('button', { name: 'Flush memory' }).click();
   await page.getByRole('button', { name: 'Flush memory ✓' }).waitFor({ timeout: 220_000 }); // A flush yields to other work on a busy machine.

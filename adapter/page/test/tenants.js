@@ -127,9 +127,11 @@ visit('Explore and cardinality work under series_per_query', 'explore?metric=lim
   await page.getByRole('img', { name: 'Graph of 1 series' }).waitFor();
   await page.goto(`${byToken}status?show=cardinality`);
   await page.getByText('limits.series_per_query').waitFor();
+  const counted = page.waitForResponse((r) => r.url().endsWith('api/v1/query') && r.ok()); // Only the selected series are within the limit.
   await page.getByRole('region', { name: 'Metrics by daily usage' }).getByRole('button', { name: 'limited_small' }).click();
   await page.getByRole('heading', { name: '1 matching series' }).waitFor();
-  await page.getByRole('columnheader', { name: 'Change (1h)' }).waitFor({ state: 'detached' });
+  await counted;
+  await page.getByRole('row', { name: /^limited_small 1 100.0% – –$/ }).waitFor();
   assert.equal(await page.getByRole('alert').count(), 0);
 }, { node: byToken, allowed: ['401', '422'] });
 

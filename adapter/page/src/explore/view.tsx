@@ -38,12 +38,13 @@ const firstQueries = [
 ] as const;
 
 function Start({ metrics, missing }: { metrics: Metric[]; missing: string | null }) {
-  const { multiTenancy, tenant } = useSession();
+  const { multiTenancy, tenant, selectors } = useSession();
   const examples = firstQueries.filter(([, expr]) => tenant === 'default' || !expr.includes('herringbone'));
   if (metrics.length === 0) {
     return (
       <section className="start">
         <h1>No metrics yet</h1>
+        {selectors && <p>Your access is restricted to <code>{selectors.join(' or ')}</code>, which matches no series.</p>}
         <p>Configure a client to send data to this node. New metrics appear here automatically.</p>
         <Senders />
       </section>
@@ -53,7 +54,7 @@ function Start({ metrics, missing }: { metrics: Metric[]; missing: string | null
     <section className="start">
       <h1>{missing === null ? 'Select a metric' : 'Metric not found'}</h1>
       {missing !== null && <p>No series found for <code>{missing}</code>.</p>}
-      <p>This {multiTenancy ? 'tenant' : 'node'} has {count(metrics.length, 'metric')}. Select a metric to see its graph and labels, or try an example query:</p>
+      <p>{selectors ? <>Your access is restricted to <code>{selectors.join(' or ')}</code>, which matches</> : `This ${multiTenancy ? 'tenant' : 'node'} has`} {count(metrics.length, 'metric')}. Select a metric to see its graph and labels, or try an example query:</p>
       <ul className="links">
         {examples.map(([about, expr]) => {
           const panel = { ...newPanel(expr), tab: expr.startsWith('topk') ? ('table' as const) : ('graph' as const) };

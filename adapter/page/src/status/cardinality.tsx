@@ -1,6 +1,6 @@
 import { useState } from 'react';
 import { ApiError, data } from '../api/client';
-import { queryInstant, queryRange } from '../api/prometheus';
+import { type Instant, queryRange } from '../api/prometheus';
 import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { count, whole } from '../format/number';
@@ -74,7 +74,7 @@ function OverLimit({ error, onMetric }: { error: Error; onMetric: (name: string)
           <section className="panel">
             <h2>Metrics by daily usage</h2>
             <DataGrid label="Metrics by daily usage" columns={usageColumns} rows={rows} height={320} onRow={(u) => onMetric(u.metric!)} />
-            <p className="quiet">Series are counted every few minutes.</p>
+            <p className="quiet">This list ignores the selector and the date. Series are counted every few minutes.</p>
           </section>
         )}
         <Unread />
@@ -83,11 +83,14 @@ function OverLimit({ error, onMetric }: { error: Error; onMetric: (name: string)
   );
 }
 
+/** An empty selector means all series here, but extra_filters[] rejects it. */
+const emptySelector = /^\s*(\{\s*\}\s*)?$/;
+
 function SelectionForm({ of, choose }: { of: Selection; choose: (of: Selection) => void }) {
   const [match, setMatch] = useState(of.match);
   const [date, setDate] = useState(of.date);
   return (
-    <form className="panel delete-form" onSubmit={(e) => (e.preventDefault(), choose({ ...of, match, date }))}>
+    <form className="panel delete-form" onSubmit={(e) => (e.preventDefault(), choose({ ...of, match: emptySelector.test(match) ? '' : match, date }))}>
       <label className="field wide"><span>Selector</span><input value={match} placeholder="All series" spellCheck={false} onChange={(e) => setMatch(e.target.value)} /></label>
       <label className="field"><span>Date</span><input type="date" value={date} onChange={(e) => setDate(e.target.value)} /></label>
       <button type="submit">Apply</button>
@@ -101,12 +104,12 @@ function Counts({ of, all, choose }: { of: Selection; all: Statistics; choose: (
   return (
     <>
       {title ? <section className="panel"><h2>{title}</h2></section> : <Growth total={total} />}
-      <Metrics rows={all.seriesCountByMetricName} total={total} />
+      <Metrics key={`${of.date} ${of.match}`} of={of} rows={all.seriesCountByMetricName} total={total} />
       <div className="columns-wide">
         <Table title="Labels with the most values" rows={all.labelValueCountByLabelName} name={(n) => n} onRow={(r) => choose({ ...of, label: r.name })} />
         {of.label && <Table title={`Values of ${of.label} with the most series`} rows={all.seriesCountByFocusLabelValue ?? []} total={total} name={(n) => n} />}
         <Table title="Label pairs with the most series" rows={all.seriesCountByLabelValuePair} total={total} name={(n) => n} />
-        <Unread />
+        {!of.match && <Unread />}
       </div>
     </>
   );
@@ -132,20 +135,24 @@ const spans = [['Change (1h)', '1h'], ['Change (1d)', '1d']] as const;
 
 type ByMetric = Map<string, number>;
 
-/** seriesByMetric counts those that have a sample. No selector names a metric: that would count as reading it. */
-async function seriesByMetric(offset: string, signal: AbortSignal): Promise<ByMetric> {
-  const { data: found } = await queryInstant(`count by (__name__) ({__name__!=""}${offset})`, Date.now() / 1000, signal);
+/** endOf returns when the selected day ends, or the current time if that is earlier, in Unix seconds. */
+const endOf = ({ date }: Selection) => Math.min(Date.now(), date ? Date.parse(date) + 86_400_000 - 1 : Infinity) / 1000;
+
+/** seriesByMetric counts the selected series that have a sample. The query names no metric: that would count as reading it. */
+async function seriesByMetric(of: Selection, offset: string, signal: AbortSignal): Promise<ByMetric> {
+  const params = { query: `count by (__name__) ({__name__!=""}${offset})`, time: String(endOf(of)), 'extra_filters[]': of.match || undefined };
+  const found = await data<Instant>('api/v1/query', params, { method: 'POST', signal });
   return new Map(found.resultType === 'vector' ? found.result.map((s) => [s.metric.__name__ ?? '', Number(s.value?.[1])]) : []);
 }
 
 /** Metrics lists the largest ones, and how they grow. */
-function Metrics({ rows, total }: { rows: Counted[]; total: number }) {
-  const asked = useAnswer((signal) => Promise.all(['', ...spans.map(([, ago]) => ` offset ${ago}`)].map((offset) => seriesByMetric(offset, signal))), []);
+function Metrics({ of, rows, total }: { of: Selection; rows: Counted[]; total: number }) {
+  const asked = useAnswer((signal) => Promise.all(['', ...spans.map(([, ago]) => ` offset ${ago}`)].map((offset) => seriesByMetric(of, offset, signal))), [of.match, of.date]);
   const [now, ...before] = asked.data ?? [];
   const growth = spans.map(([name], i): Column<Counted> => {
     const then = before[i];
     const grown = (r: Counted) => (now && then && then.size > 0 ? (now.get(r.name) ?? 0) - (then.get(r.name) ?? 0) : null);
-    return { name, number: true, key: grown, cell: (r) => signed(grown(r)), title: 'Change in the number of series with samples. A dash means that there is no earlier data to compare with.' };
+    return { name, number: true, key: grown, cell: (r) => signed(grown(r)), title: `Change in the number of series with samples${of.date && ', up to the end of the selected day'}. A dash means that there is no earlier data to compare with.` };
   });
   return (
     <>

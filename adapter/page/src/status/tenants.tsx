@@ -231,7 +231,7 @@ function TokenForm({ attempt }: { attempt: (act: () => Promise<unknown>) => Prom
       <label className="field"><span>Name</span><input value={name} required placeholder="grafana" spellCheck={false} onChange={(e) => setName(e.target.value)} /></label>
       <label className="field"><span>Tenant</span><input value={tenant} required spellCheck={false} onChange={(e) => setTenant(e.target.value)} /></label>
       {typed.map((text, i) => (
-        <label key={i} className="field wide">
+        <label key={i} className="field wide selector">
           <span>{i === 0 ? 'Restrict to series (optional)' : 'Or series'}</span>
           <input value={text} placeholder={session.selectors?.[0] ?? '{namespace="shop"}'} spellCheck={false} onChange={(e) => setTyped(typed.map((s, k) => (k === i ? e.target.value : s)))} />
         </label>
