@@ -41,6 +41,14 @@ func TestRequireHeaderWithoutModeWarns(t *testing.T) {
 	}
 }
 
+func TestRulePatternWithoutFilesWarns(t *testing.T) {
+	c := Default()
+	c.RuleFiles = []string{"*.go", "missing/*.yml"}
+	if got := c.Warnings(); len(got) != 1 || got[0] != `the pattern "missing/*.yml" in rule_files matches no file` {
+		t.Errorf("warnings: %q", got)
+	}
+}
+
 func TestBackupURLUnderTheWrongKeyWarns(t *testing.T) {
 	for to, want := range map[string]int{"": 1, "s3://backups": 0} {
 		c := Default()

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
+	"herringbone/rules"
 )
 
 // Warnings describes settings that are valid but have no effect.
@@ -30,6 +31,11 @@ func (c Config) Warnings() (warnings []string) {
 	}
 	if c.Tenants.RequireHeader && c.Tenants.ExplicitOff() {
 		warnings = append(warnings, "tenants.require_header has no effect, because tenants.mode is off")
+	}
+	for _, pattern := range c.RuleFiles {
+		if paths, err := rules.MatchFiles([]string{pattern}); err == nil && len(paths) == 0 {
+			warnings = append(warnings, fmt.Sprintf("the pattern %q in rule_files matches no file", pattern))
+		}
 	}
 	warnings = append(warnings, c.retentionWarnings()...)
 	return append(warnings, keepSamplesWarnings(c.Downsampling)...)

@@ -9,6 +9,7 @@ import (
 var (
 	unknownField   = regexp.MustCompile(`field (.+) not found in type \S+`)
 	duplicateField = regexp.MustCompile(`field (.+) already set in type \S+`)
+	plainNumber    = regexp.MustCompile(`^[-+]?\d+(\.\d+)?(\.\.\.)?$`) // The libraries shorten long values.
 	wrongType      = regexp.MustCompile("cannot unmarshal (!\\S*)(?: (`[^`]*`))? into ([^\\s;]+)")
 )
 
@@ -24,6 +25,9 @@ func YAML(message string) string {
 		if want == "" && collection != "" {
 			return collection + " is not allowed here"
 		}
+		if m[1] == "!!str" && validWithoutQuotes(want, strings.Trim(m[2], "`")) {
+			return "expected " + want + ", got the string " + m[2] + ": remove the quotes"
+		}
 		// Named string types accept any scalar, so a named type that rejects one is a struct.
 		return "expected " + cmp.Or(want, "a block of keys") + ", got " + cmp.Or(collection, m[2])
 	})
@@ -38,4 +42,15 @@ func expected(goType string) string {
 		return "an integer"
 	}
 	return map[string]string{"float64": "a number", "bool": "true or false", "string": "a string"}[goType]
+}
+
+// validWithoutQuotes reports whether a string spells the kind of value that expected has described.
+func validWithoutQuotes(want, value string) bool {
+	switch want {
+	case "an integer", "a number":
+		return plainNumber.MatchString(value)
+	case "true or false":
+		return value == "true" || value == "false"
+	}
+	return false
 }
