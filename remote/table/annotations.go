@@ -112,7 +112,7 @@ func (m *Mapping) applyDeclaredTypes() error {
 // files, and as tags, columns with these names are data.
 func (m *Mapping) ignoreResultAndTable(sample []Row) {
 	find := func(names ...string) int {
-		return slices.IndexFunc(m.columns, func(c column) bool { return slices.Contains(names, c.name) })
+		return slices.IndexFunc(m.columns, func(c column) bool { return oneOf(c.name, names...) })
 	}
 	ignore := func(i int) {
 		if m.columns[i].role == roleOpen {
@@ -124,12 +124,16 @@ func (m *Mapping) ignoreResultAndTable(sample []Row) {
 	if hasDefaultName {
 		ignore(result)
 	}
-	if table < 0 || !isDigits(firstText(sample, table)) {
+	if table < 0 {
+		return
+	}
+	number := strings.TrimSuffix(firstText(sample, table), ".0") // As pandas writes integers in a column with gaps.
+	if !isDigits(number) {
 		return
 	}
 	// InfluxDB writes an empty column for annotations, then result and table, and counts from 0. Clients may omit columns.
 	adjacent := result >= 0 && table == result+1
-	startsLikeResult := adjacent && (result == 1 && m.columns[0].name == "" || result == 0 && firstText(sample, table) == "0")
+	startsLikeResult := adjacent && (result == 1 && m.columns[0].name == "" || result == 0 && number == "0")
 	hasReservedColumn := find("_measurement", "_field", "_value", "_start", "_stop") >= 0
 	if !hasDefaultName && !startsLikeResult && !hasReservedColumn {
 		return

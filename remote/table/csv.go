@@ -229,7 +229,8 @@ func errNoHeader(rows []Row) error {
 	if has("year") && has("month") {
 		return invalid("line %d: separate columns for the year, month and day are not supported; combine them into one column with times such as 2026-01-31 12:00", header.Number)
 	}
-	return invalid("no time column found in the header in line %d: none is named time, timestamp or date, or has dates; set %s", header.Number, option("time_column"))
+	return invalid("no time column found in the header in line %d: none is named time, timestamp or date, or has dates in a known format; set %s, and %s if necessary",
+		header.Number, option("time_column"), option("time_format"))
 }
 
 // keepData moves the start of the data up to the first skipped row that the mapping can read.

@@ -142,6 +142,7 @@ func TestCSV(t *testing.T) {
 		"result from pandas":   {text: "result,table,_time,n\nmean,0,NOON,1\n", want: "n 1@0"},
 		"reordered result":     {text: "_time,table,n,result\nNOON,2,1,_result\n", want: "n 1@0"},
 		"only the table index": {text: "table,_time,_measurement,f\n2,NOON,m,1\n", want: "m_f 1@0"},
+		"result in capitals":   {text: ",RESULT,TABLE,_START,_TIME,n\n,mean,0.0,NOON,NOON,1\n", want: "n 1@0"},
 		"date in parts":        {text: "year,month,day,hour,a\n2026,1,31,12,1\n", says: "combine them into one column"},
 		"header without time":  {text: "host,a\nx,1\n", says: "no time column found in the header in line 1"},
 

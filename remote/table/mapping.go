@@ -263,7 +263,7 @@ func (m *Mapping) applyLayout(sample []Row) {
 		}
 		return i
 	}
-	if m.columns[m.times[0]].name == "_time" { // InfluxDB. These columns describe the query, not the data.
+	if oneOf(m.columns[m.times[0]].name, "_time") { // InfluxDB. These columns describe the query, not the data.
 		m.ignoreResultAndTable(sample)
 		take(roleIgnored, "_start")
 		take(roleIgnored, "_stop")
