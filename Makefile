@@ -342,7 +342,7 @@ RECORDING   ?= $(CACHE)/recording-$(RECORD_TIME).jsonl
 bench: build victoriametrics $(RECORDING)
 	./bin/herringbone bench fleet $(RECORDING) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
 
-# A dashboard over two weeks of raw and downsampled data. BENCHFLAGS=--dashboard=FILE uses a Grafana dashboard.
+# A dashboard over two weeks of raw and downsampled data. In BENCHFLAGS, --dashboard=FILE uses a Grafana dashboard, and --store=DIR reuses the data.
 bench-weeks: build victoriametrics $(RECORDING)
 	./bin/herringbone bench weeks $(RECORDING) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
 

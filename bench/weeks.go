@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
-	"github.com/prometheus/common/model"
 
 	"herringbone/bench/workload"
 	"herringbone/storage/series"
@@ -23,9 +22,9 @@ import (
 
 type weeksOptions struct {
 	serverOptions
-	Recording, Dashboard, Root, JSON string
-	Hosts, Days, Rounds              int
-	Resolution, Timeout              time.Duration
+	Recording, Dashboard, Store, Root, JSON string
+	Hosts, Days, Rounds                     int
+	Resolution, Timeout                     time.Duration
 }
 
 func weeksCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
@@ -38,13 +37,11 @@ func weeksCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Co
 	c.Flag("resolution", "Resolution of the aggregates.").Default("5m").DurationVar(&o.Resolution)
 	c.Flag("rounds", "Number of timed loads of the dashboard, whose median is reported.").Default("5").IntVar(&o.Rounds)
 	o.flags(c, false)
+	c.Flag("store", "Directory in which to keep the ingested and downsampled data for later runs. Measurements use a copy. By default, it is temporary.").StringVar(&o.Store)
 	c.Flag("root", "Directory in which to keep data and logs. By default, they are temporary.").StringVar(&o.Root)
 	runFlags(c, &o.Timeout, &o.JSON)
 	return c, func(ctx context.Context) error { return runWeeks(ctx, o, os.Stdout) }
 }
-
-// weeksConfig lets compaction and downsampling run as soon as they are requested.
-const weeksConfig = "compaction: {settle: 0s, lateness: 0s, level0_age: 0s, late_age: 0s}\n"
 
 // weeksPhase is one state of the stored data.
 type weeksPhase struct {
@@ -71,7 +68,7 @@ type weeksRun struct {
 	raw     map[time.Duration][]panelResult // The results from raw samples, by span.
 }
 
-func runWeeks(ctx context.Context, o weeksOptions, out io.Writer) error {
+func runWeeks(ctx context.Context, o weeksOptions, out io.Writer) (err error) {
 	if o.Hosts < 1 || o.Days < 2 || o.Rounds < 1 || o.Resolution <= 0 {
 		return series.Errorf(series.ErrInvalid, "--hosts and --rounds must be at least 1, --days at least 2, and --resolution positive")
 	}
@@ -80,6 +77,12 @@ func runWeeks(ctx context.Context, o weeksOptions, out io.Writer) error {
 	recording, err := workload.ReadRecording(o.Recording)
 	if err != nil {
 		return err
+	}
+	if o.Store == "" {
+		if o.Store, err = os.MkdirTemp("", "herringbone-bench-"); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(o.Store)) }()
 	}
 	r := &weeksRun{
 		weeksOptions: o, out: out, client: workload.NewClient(dashboardConnections, 5*time.Minute),
@@ -91,21 +94,16 @@ func runWeeks(ctx context.Context, o weeksOptions, out io.Writer) error {
 			return err
 		}
 	}
-	// The load ends two days ago, so that all of it is old enough to be downsampled.
-	length, end := time.Duration(o.Days)*workload.Day, time.Now().Truncate(workload.Day).Add(-2*workload.Day)
-	r.load = workload.Load{
-		Series: o.Hosts * recording.SeriesPerHost(), Start: end.Add(-length), Duration: length, Step: recording.Interval, Seed: 1, Recording: recording,
+	if err := r.openStore(recording); err != nil {
+		return err
 	}
 	fmt.Fprintf(out, "%s\nrecording: %v\n%d queries, %d hosts × %d series × %d days\n", machine(), recording, len(r.queries), o.Hosts, recording.SeriesPerHost(), o.Days)
-	o.configure = func(p *workload.Peer) {
-		if p.Name != victoriaServer {
-			p.Config = weeksConfig
+	for _, phase := range weeksPhases {
+		if err = r.run(ctx, phase); err != nil {
+			err = fmt.Errorf("%s: %w", phase.name, err)
+			break
 		}
 	}
-	err = o.withServers(ctx, o.Root, o.Root != "", out, func(servers []*workload.Server) error {
-		r.servers = servers
-		return r.run(ctx)
-	})
 	if len(r.rows) == 0 {
 		return err
 	}
@@ -113,40 +111,37 @@ func runWeeks(ctx context.Context, o weeksOptions, out io.Writer) error {
 	return errors.Join(err, workload.WriteJSON(o.JSON, r.rows))
 }
 
-func (r *weeksRun) run(ctx context.Context) error {
-	w := defaultWriteOptions()
-	w.Load, w.Settle, w.Timeout = r.load, 0, r.Timeout
-	w.Shape.Connections, w.Shape.Pregenerate = 4, false
-	for _, s := range r.servers {
-		w.Targets = append(w.Targets, s.WriteTarget())
-	}
-	if _, err := measureWrites(ctx, &w, io.Discard); err != nil {
+func (r *weeksRun) run(ctx context.Context, phase weeksPhase) error {
+	peers, err := r.peers(io.Discard)
+	if err != nil {
 		return err
 	}
-	for _, phase := range weeksPhases {
-		if err := r.enter(ctx, phase); err != nil {
-			return fmt.Errorf("%s: %w", phase.name, err)
+	for _, p := range peers {
+		if err := r.build(ctx, p, phase); err != nil {
+			return err
+		}
+	}
+	o := r.serverOptions
+	o.configure = func(p *workload.Peer) { *p = r.inPhase(*p, phase) }
+	return o.withServers(ctx, r.Root, r.Root != "", r.out, func(servers []*workload.Server) error {
+		r.servers = servers
+		if err := r.addSizes(ctx, phase); err != nil {
+			return err
 		}
 		for _, span := range []time.Duration{3 * time.Hour, workload.Day, r.load.Duration} {
 			if err := r.measure(ctx, phase, span); err != nil {
-				return fmt.Errorf("%s: %w", phase.name, err)
+				return err
 			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // node returns the server under test.
 func (r *weeksRun) node() *workload.Server { return r.servers[len(r.servers)-1] }
 
-// enter downsamples the data as the phase requires, and measures its size. Only the node under test downsamples.
-func (r *weeksRun) enter(ctx context.Context, phase weeksPhase) error {
-	if phase.downsampled {
-		rule := fmt.Sprintf("downsampling: [{resolution: %v, after: 1d, keep_samples: %v}]\n", model.Duration(r.Resolution), phase.keepSamples)
-		if err := r.node().Reload(ctx, weeksConfig+rule); err != nil {
-			return err
-		}
-	}
+// addSizes measures the size of the data in a phase.
+func (r *weeksRun) addSizes(ctx context.Context, phase weeksPhase) error {
 	if err := r.addDiskUse(ctx, "Bytes per raw sample, "+phase.name, 0, r.load.Samples()); err != nil {
 		return err
 	}

@@ -53,6 +53,8 @@ type Peer struct {
 	busy    []string // Metrics that are 0 when no flush or merge is pending.
 	Size    []string // Metrics that add up to the size of the live files, including indexes.
 	Sync    string   // What an acknowledgement means for the disk.
+
+	InitialData string // If set, the server starts with a copy of this data directory.
 }
 
 // Prometheus returns a Prometheus server that accepts remote write.
@@ -152,6 +154,11 @@ func (p Peer) Start(ctx context.Context, root string) (*Server, error) {
 		return nil, fmt.Errorf("start %s: %s %w", p.Name, p.Binary, ErrAbsent)
 	}
 	s := &Server{Peer: p, Version: readVersion(ctx, path, p.Version), Dir: filepath.Join(root, p.Name), client: NewClient(2, 30*time.Minute)}
+	if p.InitialData != "" {
+		if err := os.CopyFS(filepath.Join(s.Dir, "data"), os.DirFS(p.InitialData)); err != nil {
+			return nil, fmt.Errorf("start %s: %w", p.Name, err)
+		}
+	}
 	return s, s.start(ctx)
 }
 
