@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
@@ -22,19 +24,21 @@ func (b *backfill) checkNotHidden(ctx context.Context, batch *series.Batch) erro
 		return nil
 	}
 	times, q := timesBySeries(batch)
-	q.Matchers = []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, b.rule.Record)}
+	q.Matchers = b.outputMatchers()
 	resolutions, err := b.opts.Aggregates.Resolutions(ctx, b.group.Tenant, q)
 	if err != nil {
 		return err
 	}
-	for _, r := range resolutions {
+	for _, r := range slices.Backward(resolutions) { // The coarsest first, because a delete removes the most of it.
 		if !r.SamplesDropped {
 			continue
 		}
-		wanted := aggregate.Query{Query: q, Resolution: r.Millis, Coarsest: r.Millis, Columns: aggregate.First, OnlyDropped: true}
-		wanted.MinT, wanted.MaxT = q.MinT-r.Millis, q.MaxT+r.Millis // Only whole intervals are returned.
-		if err := b.checkAggregates(ctx, wanted, times); err != nil {
+		first, err := b.firstHidden(ctx, q, r.Millis, times)
+		if err != nil {
 			return err
+		}
+		if first != math.MaxInt64 {
+			return b.hiddenError(ctx, first, r.Millis)
 		}
 	}
 	return nil
@@ -60,9 +64,20 @@ func timesBySeries(batch *series.Batch) (map[string][]int64, series.Query) {
 	return times, all
 }
 
-// checkAggregates is checkNotHidden for the aggregates that q selects.
-func (b *backfill) checkAggregates(ctx context.Context, q aggregate.Query, times map[string][]int64) error {
-	set, err := b.opts.Aggregates.SelectAggregates(ctx, b.group.Tenant, q)
+// outputMatchers select the series that the rule may write.
+func (b *backfill) outputMatchers() []*labels.Matcher {
+	matchers := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, b.rule.Record)}
+	b.rule.labels.Range(func(l labels.Label) {
+		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
+	})
+	return matchers
+}
+
+// eachDropped calls visit with the aggregates of each series around the range of q, if their raw samples were dropped.
+func (b *backfill) eachDropped(ctx context.Context, q series.Query, resolution int64, visit func(labels.Labels, *aggregate.Buckets)) error {
+	q.MinT, q.MaxT = q.MinT-resolution, q.MaxT+resolution // Only whole intervals are returned.
+	wanted := aggregate.Query{Query: q, Resolution: resolution, Coarsest: resolution, Columns: aggregate.First, OnlyDropped: true}
+	set, err := b.opts.Aggregates.SelectAggregates(ctx, b.group.Tenant, wanted)
 	if err != nil {
 		return err
 	}
@@ -71,25 +86,51 @@ func (b *backfill) checkAggregates(ctx context.Context, q aggregate.Query, times
 	var aggregates aggregate.Buckets
 	for set.Next() {
 		s := set.At()
-		written := times[string(series.AppendKey(nil, s.Labels()))]
-		if written == nil {
-			continue
-		}
 		if err := s.Read(&samples, &aggregates); err != nil {
 			return err
 		}
-		for i := range aggregates.Len() {
-			first, last := aggregates.Times(i)
-			if from, to := series.Between(written, first, last); from < to {
-				return hiddenError(s.Labels(), written[from], b.end)
-			}
-		}
+		visit(s.Labels(), &aggregates)
 	}
 	return set.Err()
 }
 
-func hiddenError(ls labels.Labels, from int64, to time.Time) error {
-	return httpError{fmt.Errorf("%.300s has only downsampled data at this time, which would hide the new samples: "+
-		"delete the series of this rule from %s to %s, and run the backfill again",
-		ls.String(), time.UnixMilli(from).UTC().Format(time.RFC3339), to.UTC().Format(time.RFC3339)), http.StatusConflict}
+// firstHidden returns the earliest of the times that an aggregate would hide, or math.MaxInt64.
+func (b *backfill) firstHidden(ctx context.Context, q series.Query, resolution int64, times map[string][]int64) (int64, error) {
+	earliest := int64(math.MaxInt64)
+	err := b.eachDropped(ctx, q, resolution, func(ls labels.Labels, a *aggregate.Buckets) {
+		written := times[string(series.AppendKey(nil, ls))]
+		for i := range a.Len() {
+			first, last := a.Times(i)
+			if from, to := series.Between(written, first, last); from < to {
+				earliest = min(earliest, written[from])
+			}
+		}
+	})
+	return earliest, err
+}
+
+// hiddenError explains how to continue a backfill whose samples are hidden from the time first on.
+//
+// A delete removes every interval that it touches. So the advice names whole intervals, and a backfill that covers them all.
+// The range ends with the last aggregate that is in the way, which leaves later raw samples alone.
+func (b *backfill) hiddenError(ctx context.Context, first, resolution int64) error {
+	matchers, end := b.outputMatchers(), b.end.UnixMilli()
+	to := first - 1 - (first-1+resolution)%resolution + resolution // The end of its interval.
+	from := to - resolution + 1
+	err := b.eachDropped(ctx, series.Query{Matchers: matchers, MinT: first, MaxT: end}, resolution, func(_ labels.Labels, a *aggregate.Buckets) {
+		for i := range a.Len() {
+			if begins, _ := a.Times(i); begins <= end {
+				to = max(to, a.Ends[i])
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	text := func(t int64) string { return time.UnixMilli(t).UTC().Format(time.RFC3339Nano) }
+	selector := &parser.VectorSelector{LabelMatchers: matchers}
+	return httpError{fmt.Errorf("from %s on, this rule has only downsampled data, which would hide the new samples: "+
+		"to keep that data, run the backfill with --end=%s; to replace it, check that the rule's inputs still exist, "+
+		"delete %s from %s to %s, and run the backfill with --start=%[4]s --end=%[6]s",
+		text(first), text(first-1), selector, text(from), text(to), text(max(to, end))), http.StatusConflict}
 }

@@ -36,7 +36,7 @@ func TestBackfillRejectsHiddenOutput(t *testing.T) {
 		source := &querytest.Downsampled{Memory: stored, Share: 10, Known: []aggregate.Resolution{{Millis: querytest.Hour, SamplesDropped: tt.dropped}}}
 		g := settingsWith(t, oneRule).Files[0]
 		g.Tenant = series.DefaultTenant
-		b := &backfill{Manager: &Manager{opts: Options{Aggregates: source}}, group: g, rule: newRule(&g.rules[0]), out: newOutput(), end: time.Unix(3600, 0)}
+		b := &backfill{Manager: &Manager{opts: Options{Aggregates: source}}, group: g, rule: newRule(&g.rules[0]), out: newOutput(), end: time.Unix(60, 0)}
 		b.out.append(tt.series, tt.at, &promql.Sample{F: 1})
 		err := b.checkNotHidden(context.Background(), &b.out.batch)
 		if !tt.hidden {
@@ -45,8 +45,11 @@ func TestBackfillRejectsHiddenOutput(t *testing.T) {
 			}
 			continue
 		}
+		// The backfill ends within an interval, all of which a delete would remove.
+		const advice = `delete {__name__="r"} from 1970-01-01T00:00:00.001Z to 1970-01-01T01:00:00Z, ` +
+			"and run the backfill with --start=1970-01-01T00:00:00.001Z --end=1970-01-01T01:00:00Z"
 		var refusal httpError
-		if err = b.write(context.Background()); !errors.As(err, &refusal) || refusal.code != http.StatusConflict || !strings.Contains(err.Error(), "to 1970-01-01T01:00:00Z") {
+		if err = b.write(context.Background()); !errors.As(err, &refusal) || refusal.code != http.StatusConflict || !strings.Contains(err.Error(), advice) {
 			t.Errorf("%s: got %v, want a conflict that names the range to delete", name, err)
 		}
 	}
