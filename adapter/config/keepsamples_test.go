@@ -42,7 +42,8 @@ func TestOverriddenKeepSamplesWarns(t *testing.T) {
 		"{resolution: 5m, after: 1d, keep_samples: true, tenant: elsewhere}": 0,
 		"{resolution: 1h, after: 9d, keep_samples: true, match: node_load}":  0,
 		"{resolution: 5m, after: 1d, keep_samples: false}":                   0,
-		"{resolution: 5m, after: 1d}":                                        0,
+		"{resolution: 5m, after: 1d}":                                        1, // PromQL would not read it.
+		"{resolution: 6h, after: 1d}":                                        0,
 	} {
 		c := Default()
 		if err := decode([]byte("downsampling: ["+drop+", "+other+"]"), &c); err != nil {

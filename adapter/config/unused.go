@@ -50,7 +50,7 @@ func (s TenantSettings) Warnings() []string {
 	return warnings
 }
 
-// keepSamplesWarnings describes the rules whose keep_samples: false is overridden by keepSamplesOf.
+// keepSamplesWarnings describes the rules whose keep_samples: false is overridden by keepSamplesOf, or hides a finer resolution.
 func keepSamplesWarnings(list []DownsamplingRule) (warnings []string) {
 	rules := make([]plan.Rule, len(list))
 	for i, r := range list {
@@ -61,13 +61,17 @@ func keepSamplesWarnings(list []DownsamplingRule) (warnings []string) {
 	}
 	for i, drop := range rules {
 		for j, keep := range rules {
-			if list[j].KeepSamples == nil || !keep.KeepSamples || !overridable(drop, keep) ||
-				excludes(drop.Matchers, keep.Matchers) || excludes(keep.Matchers, drop.Matchers) {
+			if !keep.KeepSamples || !overridable(drop, keep) || excludes(drop.Matchers, keep.Matchers) || excludes(keep.Matchers, drop.Matchers) {
 				continue
 			}
-			warnings = append(warnings, fmt.Sprintf("keep_samples: true in downsampling[%d] overrides keep_samples: false in downsampling[%d], so the raw samples "+
-				"of series that match both rules are not dropped: to drop them, remove keep_samples from downsampling[%[1]d]", j, i))
-			break
+			switch {
+			case list[j].KeepSamples != nil:
+				warnings = append(warnings, fmt.Sprintf("keep_samples: true in downsampling[%d] overrides keep_samples: false in downsampling[%d], so the raw samples "+
+					"of series that match both rules are not dropped: to drop them, remove keep_samples from downsampling[%[1]d]", j, i))
+			case keep.Resolution < drop.Resolution:
+				warnings = append(warnings, fmt.Sprintf("PromQL does not read the aggregates of downsampling[%d] where downsampling[%d] has dropped the raw samples, "+
+					"although they still use space: to query the finer resolution, set keep_samples: false in downsampling[%[1]d] instead", j, i))
+			}
 		}
 	}
 	return warnings
