@@ -131,6 +131,50 @@ func TestDefaultResolution(t *testing.T) {
 	}
 }
 
+// reportedChanges implements series.Changes with a fixed list.
+type reportedChanges struct{ ranges []series.TimeRange }
+
+func (c *reportedChanges) VersionOf(context.Context, series.Tenant) (series.Version, error) {
+	return series.Version{}, nil
+}
+
+func (c *reportedChanges) ChangedSince(context.Context, series.Tenant, series.Version, series.Query) []series.TimeRange {
+	return c.ranges
+}
+
+func TestApproximateResultsAreCached(t *testing.T) {
+	d, changes := &querytest.Downsampled{Memory: steady(t), Share: 10, Known: bothResolutions[1:]}, &reportedChanges{}
+	h := testAPI(t, d.Memory, func(o *Options) { o.Source, o.Aggregates, o.Changes, o.ResultsBytes = d, d, changes, 1<<20 }).Handler()
+	query := func(parameters string) string {
+		return get(h, "/api/v1/query_range?start=7260&end=36060&step=3600&query=max_over_time(g[1h15s])&max_source_resolution="+parameters).Body.String()
+	}
+	first, read := query("step"), d.Buckets.Load()
+	if again := query("step"); again != first || !strings.Contains(again, "approximate") || d.Buckets.Load() != read {
+		t.Errorf("read %d more aggregates, and got\n%s\nafter\n%s", d.Buckets.Load()-read, again, first)
+	}
+	if got, want := query("exact"), query("exact&nocache=1"); got != want {
+		t.Errorf("an exact query got\n%s\nwant\n%s", got, want)
+	}
+	// The step at 05:01 reads the interval until 06:00, although its window ends earlier.
+	late := series.Sample{T: 5*querytest.Hour + 30*querytest.Minute + 1, V: 9999}
+	batch := &series.Batch{Entries: []series.Entry{{Key: series.AppendKey(nil, labels.FromStrings("__name__", "g")), Samples: 1}}, Samples: []series.Sample{late}}
+	if _, err := d.Append(t.Context(), series.DefaultTenant, batch); err != nil {
+		t.Fatal(err)
+	}
+	changes.ranges = []series.TimeRange{{MinT: late.T, MaxT: late.T}}
+	if got, want := query("step"), query("step&nocache=1"); got != want || got == first {
+		t.Errorf("after a late sample, got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestNoWarningForSeriesWithoutAggregates(t *testing.T) {
+	h := aggregatedAPI(t, &querytest.Downsampled{Memory: steady(t), Share: 0, Known: bothResolutions})
+	w := get(h, "/api/v1/query_range?start=7200&end=25200&step=1200&query=rate(c_total[20m15s])&max_source_resolution=step")
+	if w.Code != http.StatusOK || strings.Contains(w.Body.String(), "approximate") {
+		t.Errorf("%d %s", w.Code, w.Body)
+	}
+}
+
 func explainedFrom(text string) string {
 	_, after, _ := strings.Cut(text, "  from: ")
 	line, _, _ := strings.Cut(after, "\n")
@@ -153,6 +197,7 @@ func TestApproximateAnswers(t *testing.T) {
 		"the average weighs the intervals":                  {"sum(avg_over_time(g[1h])) + 1", 9000, "121.5"},
 		"a window within an interval gets its rate":         {"rate(c_total[2m]) * 60", 9000, "1"},
 		"other functions see first and last samples":        {"changes(g[2m])", 9000, "2"},
+		"a function that makes long labels":                 {`label_join(rate(c_total[2m]) * 60, "a", ""` + strings.Repeat(`, "b"`, 30) + ")", 9000, "1"},
 		"at a time of its own within arithmetic and a sign": {"-(g @ 7260)", 100, "-121"},
 	}
 	d := &querytest.Downsampled{Memory: steady(t), Share: 10, Known: []aggregate.Resolution{{Millis: querytest.Hour, SamplesDropped: true}}}

@@ -17,7 +17,7 @@ const aggregateBytes = 11 * 8
 // returns the number of raw samples and aggregates.
 func (w *worker) loadDownsampled(s series.Series) (int, error) {
 	d := &w.downsampled
-	if err := d.Read(s.(queryable.DownsampledSeries).Series); err != nil {
+	if err := d.Read(s.(queryable.DownsampledSeries).Series, w.choice); err != nil {
 		return 0, err
 	}
 	if d.NeedsSamples(w.choice) {
@@ -35,7 +35,7 @@ func (w *worker) loadDownsampled(s series.Series) (int, error) {
 // downsampledBytes returns the memory of w.downsampled.
 func (w *worker) downsampledBytes() int64 {
 	d := &w.downsampled
-	return int64(cap(d.Samples.Times)+cap(d.Samples.Values))*8 + int64(cap(d.Aggregates.Ends))*aggregateBytes
+	return int64(d.Samples.Len())*pointBytes + int64(d.Aggregates.Len())*aggregateBytes
 }
 
 // downsampledReader applies a range function to series with aggregates.

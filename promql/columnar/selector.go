@@ -63,12 +63,31 @@ type reading struct {
 // worker is one core's part of a reading.
 type worker struct {
 	*reading
-	computer    computer
+	*buffers
+	computer computer
+	reserved int64 // Bytes, for samples and downsampled.
+	metrics  []labels.Labels
+}
+
+// buffers are the arrays of a worker. They are pooled, because a dashboard sends many queries that each read a few long series.
+type buffers struct {
 	samples     series.Samples
 	downsampled queryable.Downsampled
-	reserved    int64 // Bytes, for samples and downsampled.
 	rows        []float64
-	metrics     []labels.Labels
+}
+
+var bufferPool = sync.Pool{New: func() any { return new(buffers) }}
+
+// maxPooledBytes keeps the buffers of unusually long series out of the pool, where no query accounts for them.
+const maxPooledBytes = 16 << 20
+
+// release returns the worker's buffers to the pool.
+func (w *worker) release() {
+	if w.reserved+int64(cap(w.rows))*8 <= maxPooledBytes {
+		w.samples.Reset() // Drops references to histograms.
+		w.downsampled.Reset()
+		bufferPool.Put(w.buffers)
+	}
 }
 
 // read selects series and puts out a row for each. q says which
@@ -123,7 +142,8 @@ func portionOf(found, cores, steps int) int {
 func (r *reading) share(cores int, newComputer func(*worker) computer) error {
 	workers := make([]*worker, cores)
 	for i := range workers {
-		workers[i] = &worker{reading: r}
+		workers[i] = &worker{reading: r, buffers: bufferPool.Get().(*buffers)}
+		defer workers[i].release()
 		workers[i].computer = newComputer(workers[i])
 	}
 	stop := func() { r.fail(nil) } // Nobody waits for its turn.
@@ -149,7 +169,7 @@ func (r *reading) work(w *worker) {
 		r.fail(err)
 		return
 	}
-	w.rows, w.metrics = make([]float64, size), make([]labels.Labels, most)
+	w.rows, w.metrics = slices.Grow(w.rows[:0], size)[:size], make([]labels.Labels, most)
 	for !r.failed.Load() {
 		p := r.next.Add(1) - 1
 		if int(p)*r.portion >= len(r.found) {
@@ -218,7 +238,9 @@ func (w *worker) load(s series.Series) error {
 			return err
 		}
 	}
-	if more := int64(cap(w.samples.Times)+cap(w.samples.Values))*8 + w.downsampledBytes() - w.reserved; more > 0 {
+	// The capacity of a pooled array depends on earlier queries. So this counts the length, and the quarter that append adds to it.
+	used := int64(w.samples.Len())*pointBytes + w.downsampledBytes()
+	if more := used + used/4 - w.reserved; more > 0 {
 		w.reserved += more
 		return w.Grow(more)
 	}

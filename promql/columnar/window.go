@@ -29,8 +29,8 @@ type Windows struct {
 	to     []int32
 	Places
 
-	placed []int64 // The times that from and to are of.
-	places int     // How often windows were placed. While it stays the same, so do from and to.
+	placed placement // Of from and to.
+	places int       // How often windows were placed. While it stays the same, so do from and to.
 
 	resets []int32 // Samples that are less than the one before; see findResets.
 
@@ -81,7 +81,7 @@ func newWindowReader(p Places, f windowFunction, done func() error) *windowReade
 func (r *windowReader) Compute(metric labels.Labels, s *series.Samples, values []float64) error {
 	dropStale(s)
 	r.times, r.values = s.Times, s.Values
-	if !slices.Equal(r.times, r.placed) { // All series of a target mostly have the same times.
+	if !r.placed.fits(r.times) {
 		r.place()
 	}
 	return r.function(&r.Windows, metric, values)
@@ -102,21 +102,48 @@ func dropStale(s *series.Samples) {
 	s.Times, s.Values = s.Times[:kept], s.Values[:kept]
 }
 
+// placement remembers the timestamps for which steps were last matched with samples. All series of a target mostly have the same.
+type placement struct {
+	times []int64
+	known bool
+}
+
+func (p *placement) fits(times []int64) bool { return p.known && slices.Equal(times, p.times) }
+
+// set remembers times, unless comparing them would cost more than matching the steps again.
+func (p *placement) set(times []int64, steps int) {
+	const maxSamplesPerStep = 8
+	p.known = len(times) <= maxSamplesPerStep*steps
+	if p.known {
+		p.times = append(p.times[:0], times...)
+	}
+}
+
+// cursor moves forward through timestamps. Steps and samples are usually evenly spaced, so it first tries the distance of its last
+// move, and then rarely looks at more than two samples.
+type cursor struct{ at, stride int }
+
+// pass moves to the first timestamp after t, and returns its index. t must not decrease between calls.
+func (c *cursor) pass(times []int64, t int64) int {
+	i := min(c.at+c.stride, len(times))
+	for i > c.at && times[i-1] > t {
+		i--
+	}
+	for i < len(times) && times[i] <= t {
+		i++
+	}
+	c.at, c.stride = i, i-c.at
+	return i
+}
+
 // place finds the window of each step.
 func (r *windowReader) place() {
-	r.placed = append(r.placed[:0], r.times...)
+	r.placed.set(r.times, len(r.from))
 	r.places++
-	times := r.times
-	from, to := 0, 0
+	var from, to cursor
 	begin := r.Start
 	for i := range r.from {
-		for to < len(times) && times[to] <= begin+r.Length {
-			to++
-		}
-		for from < to && times[from] <= begin {
-			from++
-		}
-		r.from[i], r.to[i] = int32(from), int32(to)
+		r.from[i], r.to[i] = int32(from.pass(r.times, begin)), int32(to.pass(r.times, begin+r.Length))
 		begin += r.Step
 	}
 }
@@ -125,8 +152,8 @@ func (r *windowReader) place() {
 // unless it is a staleness marker. It is used by one goroutine.
 type currentReader struct {
 	Lookups
-	placed []int64 // The times that at is of.
-	at     []int32 // By step: the number of its sample, from 1; 0 is none.
+	placed placement // Of at.
+	at     []int32   // By step: the number of its sample, from 1; 0 is none.
 }
 
 // Lookups are when samples are looked up, in milliseconds.
@@ -145,7 +172,7 @@ func newCurrentReader(m Lookups) *currentReader {
 
 // Compute fills values, which are absent.
 func (l *currentReader) Compute(_ labels.Labels, s *series.Samples, values []float64) error {
-	if !slices.Equal(s.Times, l.placed) {
+	if !l.placed.fits(s.Times) {
 		l.place(s.Times)
 	}
 	for i, at := range l.at[:len(values)] {
@@ -165,13 +192,11 @@ func (l *currentReader) Compute(_ labels.Labels, s *series.Samples, values []flo
 }
 
 func (l *currentReader) place(times []int64) {
-	l.placed = append(l.placed[:0], times...)
-	at := 0 // Samples before at are not later than the step.
+	l.placed.set(times, len(l.at))
+	var next cursor
 	t := l.First
 	for i := range l.at {
-		for at < len(times) && times[at] <= t {
-			at++
-		}
+		at := next.pass(times, t) // Samples before at are not later than the step.
 		l.at[i] = 0
 		if at > 0 && times[at-1] > t-l.Back {
 			l.at[i] = int32(at)

@@ -144,14 +144,12 @@ func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
 
 // evaluate evaluates the whole query by columns or, if that cannot be, by Prometheus' engine.
 func (q *query) evaluate(ctx context.Context, running int) *prom.Result {
-	resolution := q.options.Resolution
 	if q.made.unusual() {
 		if err := q.made.reserve(ctx, 0); err != nil { // Also if no series is read.
 			return &prom.Result{Err: err}
 		}
-		resolution = rawOnly // Functions on aggregates want their own sets.
 	}
-	p, err := newPlan(ctx, resolution, q.Query.Statement(), q.substitutions, q.engine.options.SubqueryStep, q.engine.options.UseStarts, q.engine.Metrics.selectors)
+	p, err := newPlan(ctx, q.options.Resolution, q.Query.Statement(), q.substitutions, q.engine.options.SubqueryStep, q.engine.options.UseStarts, q.engine.Metrics.selectors)
 	if err != nil {
 		return &prom.Result{Err: err}
 	}
@@ -346,20 +344,27 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 	return &prom.Result{Value: answer.Value, Warnings: answer.Warnings}, nil
 }
 
-var errDownsampled = errors.New("the query reads downsampled data")
+var (
+	errDownsampled    = errors.New("the query reads downsampled data")
+	errSamplesDropped = errors.New("the query covers a time whose raw samples were dropped")
+)
 
-// runColumnar evaluates c with the help of the results cache and of other nodes, unless it reads aggregates. The choice of
-// a resolution depends on the whole range, so such a result cannot be assembled from parts.
+// runColumnar evaluates c with the help of the results cache and of other nodes. The choice of a resolution depends on the whole
+// range, so other nodes cannot evaluate a part of a query that reads aggregates.
 func (q *query) runColumnar(ctx context.Context, c columnar.Query, p *plan) (columnar.Answer, error) {
+	run := q.runOrSplit
 	if p.Substitutes() {
-		q.explain.keeps(errDownsampled)
 		q.explain.notSplit(errDownsampled)
-		return runColumns(ctx, c)
+		run = runColumns
 	}
-	return q.fromResults(ctx, c.Statement, func(s *parser.EvalStmt) (columnar.Answer, error) {
+	if p.needsDropped() { // Dropping samples changes results, and is not reported to the cache as a change.
+		q.explain.keeps(errSamplesDropped)
+		return run(ctx, c)
+	}
+	return q.fromResults(ctx, c.Statement, p, func(s *parser.EvalStmt) (columnar.Answer, error) {
 		part := c
 		part.Statement = s
-		return q.runOrSplit(ctx, part)
+		return run(ctx, part)
 	})
 }
 

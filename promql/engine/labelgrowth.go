@@ -150,6 +150,9 @@ func (s *reservingSet) Next() bool {
 	return s.err == nil
 }
 
+// Unwrap lets range functions find the aggregates of the set.
+func (s *reservingSet) Unwrap() storage.SeriesSet { return s.SeriesSet }
+
 func (s *reservingSet) Err() error {
 	if s.err != nil {
 		return s.err

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +54,7 @@ func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.
 	case s.samples != "":
 		c.Why = s.samples
 	case limit.kind == limitRaw:
-		c.Why = "raw samples were requested"
+		c.Why = cmp.Or(limit.why, "raw samples were requested")
 	case s.inexact != "":
 		c.Why = s.inexact
 	default:
@@ -139,6 +140,7 @@ func warning(c *queryable.Choice, s *selector) error {
 type Limit struct {
 	kind   limitKind
 	millis int64
+	why    string // Why only raw samples are allowed, if that is not the request's choice.
 }
 
 type limitKind uint8
@@ -409,6 +411,36 @@ func (p *plan) Substitutes() bool {
 	return p != nil && slices.ContainsFunc(p.choices, func(c *queryable.Choice) bool { return c.Resolution > 0 })
 }
 
+// needsDropped reports whether any selector covers a time whose raw samples were dropped.
+func (p *plan) needsDropped() bool {
+	return p != nil && slices.ContainsFunc(p.choices, func(c *queryable.Choice) bool { return c.DroppedBelow > 0 })
+}
+
+// describe adds to a query of the results cache what its selectors read.
+func (p *plan) describe(q *cacheQuery) {
+	if !p.Substitutes() {
+		return
+	}
+	for _, c := range p.choices {
+		q.Sources += c.From() + ";"
+		if c.Approximate {
+			q.Margin = max(q.Margin, 2*c.Combined) // See queryable.Window.WidenedStart.
+		}
+	}
+}
+
+// usedAggregates reports whether the evaluation has read any aggregate so far.
+func (p *plan) usedAggregates() bool {
+	return p != nil && slices.ContainsFunc(p.choices, func(c *queryable.Choice) bool { return c.Used.Load() })
+}
+
+// assumeAggregates makes Finish warn about every approximate selector. It is for steps that were evaluated earlier.
+func (p *plan) assumeAggregates() {
+	for _, c := range p.choices {
+		c.Used.Store(true)
+	}
+}
+
 func (p *plan) known(ctx context.Context, s *selector) ([]aggregate.Resolution, error) {
 	known, err := p.substitutions.Source.Resolutions(ctx, p.tenants, s.query())
 	return known, queryable.SourceError(err)
@@ -432,7 +464,7 @@ func (p *plan) Finish(ctx context.Context, res *prom.Result) *prom.Result {
 			}
 		}
 		p.counted.WithLabelValues(c.Kind()).Inc()
-		if c.Approximate {
+		if c.Approximate && (c.Used.Load() || c.DroppedBelow > 0) {
 			res.Warnings.Add(warning(c, s))
 		}
 	}
@@ -455,6 +487,3 @@ func (p *plan) widenRanges() (restore func()) {
 	set((*queryable.Choice).Reach)
 	return func() { set(func(c *queryable.Choice) time.Duration { return c.Range }) }
 }
-
-// rawOnly allows no downsampled data.
-var rawOnly, _ = ParseLimit("raw")

@@ -39,7 +39,7 @@ import (
 
 // fromResults answers from what is kept, if anything can be, and evaluates the other steps by
 // run.
-func (q *query) fromResults(ctx context.Context, stmt *parser.EvalStmt, run func(*parser.EvalStmt) (columnar.Answer, error)) (columnar.Answer, error) {
+func (q *query) fromResults(ctx context.Context, stmt *parser.EvalStmt, p *plan, run func(*parser.EvalStmt) (columnar.Answer, error)) (columnar.Answer, error) {
 	if q.kept == nil {
 		return run(stmt)
 	}
@@ -51,6 +51,7 @@ func (q *query) fromResults(ctx context.Context, stmt *parser.EvalStmt, run func
 		Tenants: tenants, Filter: limits.FilterOf(ctx), Expr: q.kept, Start: stmt.Start.UnixMilli(), End: stmt.End.UnixMilli(), Step: stmt.Interval.Milliseconds(),
 		Lookback: stmt.LookbackDelta, MaxSamples: q.engine.options.MaxSamples,
 	}
+	p.describe(asked)
 	var whole columnar.Answer
 	answer, report, err := q.engine.Results.Answer(ctx, asked, func(first, last int64) (cacheResult, error) {
 		steps := *stmt
@@ -58,12 +59,15 @@ func (q *query) fromResults(ctx context.Context, stmt *parser.EvalStmt, run func
 		part, err := run(&steps)
 		whole.Peak = max(whole.Peak, part.Peak)
 		matrix, _ := part.Value.(prom.Matrix)
-		return cacheResult{Matrix: matrix, Warnings: part.Warnings, Tied: part.Tied}, err
+		return cacheResult{Matrix: matrix, Warnings: part.Warnings, Tied: part.Tied, Downsampled: p.usedAggregates()}, err
 	})
 	if err != nil {
 		return columnar.Answer{}, err
 	}
 	q.explain.kept(report)
+	if answer.Downsampled && report.Kept > 0 {
+		p.assumeAggregates()
+	}
 	whole.Value, whole.Warnings = answer.Matrix, answer.Warnings
 	return whole, nil
 }
@@ -75,6 +79,8 @@ type cacheResult struct {
 	// Tied: the choice between equal values fell by the order of series, which may depend on
 	// the range.
 	Tied bool
+	// Downsampled is set if any step may have been computed from aggregates.
+	Downsampled bool
 }
 
 // cacheReport says what became of a query.
@@ -99,6 +105,8 @@ type entry struct {
 	steps   stepRange
 	version series.Version // As of which it was true at last.
 	matrix  prom.Matrix
+
+	downsampled bool // See cacheResult.
 }
 
 // entryBytes is what an entry takes beside its matrix and its key.
@@ -140,7 +148,7 @@ func (c *Results) Answer(ctx context.Context, q *cacheQuery, evaluate func(first
 		return cacheResult{}, cacheReport{}, err
 	}
 	if a.steady() {
-		c.put(next, cacheResult{Matrix: join([]prom.Matrix{a.Matrix})}) // Of the size that is counted.
+		c.put(next, cacheResult{Matrix: join([]prom.Matrix{a.Matrix}), Downsampled: a.Downsampled}) // Of the size that is counted.
 	} else {
 		c.drop(next.key)
 	}
@@ -158,6 +166,10 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, eva
 	}
 	both := stepRange{max(known.steps.first, whole.first), min(known.steps.last, whole.last)}
 	windows := windowsOf(q.Expr, q.Lookback)
+	for i := range windows {
+		windows[i].back += q.Margin
+		windows[i].front -= q.Margin
+	}
 	spans := missing(q, windows, both, expired(ctx, c.changes, q, windows, both, known.version))
 	r := cacheReport{Kept: whole.steps(q.Step)}
 	for _, s := range spans {
@@ -167,10 +179,10 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, eva
 		return cacheResult{}, cacheReport{}, nil
 	}
 	if len(spans) == 0 && known.steps == whole {
-		return cacheResult{Matrix: known.matrix}, r, nil
+		return cacheResult{Matrix: known.matrix, Downsampled: known.downsampled}, r, nil
 	}
 	var parts []prom.Matrix
-	at := whole.first
+	at, downsampled := whole.first, known.downsampled
 	for _, s := range spans {
 		if at < s.first {
 			parts = append(parts, within(known.matrix, stepRange{at, s.first - q.Step}))
@@ -183,7 +195,7 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, eva
 			return cacheResult{}, cacheReport{}, nil
 		}
 		parts = append(parts, part.Matrix)
-		at = s.last + q.Step
+		at, downsampled = s.last+q.Step, downsampled || part.Downsampled
 	}
 	if at <= whole.last {
 		parts = append(parts, within(known.matrix, stepRange{at, whole.last}))
@@ -198,7 +210,7 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, eva
 	if err := queries.Reserve(ctx, sizeOfAll(parts)); err != nil {
 		return cacheResult{}, cacheReport{}, fmt.Errorf("assemble result: %w", err)
 	}
-	return cacheResult{Matrix: join(parts)}, r, nil
+	return cacheResult{Matrix: join(parts), Downsampled: downsampled}, r, nil
 }
 
 // steady reports whether the steps of an answer are the same with any range.
@@ -212,7 +224,7 @@ func (c *Results) get(key string) *entry {
 
 // put keeps an answer in the place of the one that was there. What is used least leaves.
 func (c *Results) put(e *entry, a cacheResult) {
-	e.matrix = a.Matrix
+	e.matrix, e.downsampled = a.Matrix, a.Downsampled
 	bytes := sizeOf(a.Matrix) + int64(len(e.key)) + entryBytes
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -397,11 +409,16 @@ type cacheQuery struct {
 	Step       int64
 	Lookback   time.Duration
 	MaxSamples int // That it may hold at once.
+
+	// Sources says which resolution each selector reads. It is empty if all read raw samples.
+	Sources string
+	// Margin is how far beyond its windows a step may depend on samples, because it reads whole intervals.
+	Margin int64
 }
 
 // key is equal for queries that may share steps.
 func (q *cacheQuery) key() string {
-	return fmt.Sprintf("%s%s\x00%d %d %d\x00%s", q.Tenants, q.Filter, q.Step, (q.Start%q.Step+q.Step)%q.Step, q.Lookback, columnar.Key(q.Expr))
+	return fmt.Sprintf("%s%s\x00%d %d %d %s\x00%s", q.Tenants, q.Filter, q.Step, (q.Start%q.Step+q.Step)%q.Step, q.Lookback, q.Sources, columnar.Key(q.Expr))
 }
 
 // stepRange is consecutive steps, both included: their times in milliseconds.

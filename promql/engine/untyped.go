@@ -37,6 +37,7 @@ func (q *query) evaluateUntyped(ctx context.Context, res *prom.Result) *prom.Res
 		whole.Close()
 		return res
 	}
+	rawOnly := Limit{kind: limitRaw, why: "merging series that differ only in type or unit requires raw samples"}
 	p, err := newPlan(ctx, rawOnly, whole.Statement(), q.substitutions, q.engine.options.SubqueryStep, q.engine.options.UseStarts, q.engine.Metrics.selectors)
 	if err != nil {
 		whole.Close()

@@ -94,7 +94,7 @@ func (s *bucketSeries) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 
 func (s *bucketSeries) read(it *iterator) {
 	d := &s.set.series
-	if err := d.Read(s.Series); err != nil {
+	if err := d.Read(s.Series, s.set.choice); err != nil {
 		it.fail(err)
 		return
 	}

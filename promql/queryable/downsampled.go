@@ -18,8 +18,20 @@ type Downsampled struct {
 	Aggregates aggregate.Buckets
 }
 
-// Read replaces the contents of d with s.
-func (d *Downsampled) Read(s aggregate.Series) error { return s.Read(&d.Samples, &d.Aggregates) }
+// Read replaces the contents of d with s, which is a series of the selector with the choice c.
+func (d *Downsampled) Read(s aggregate.Series, c *Choice) error {
+	err := s.Read(&d.Samples, &d.Aggregates)
+	if d.Aggregates.Len() > 0 {
+		c.Used.Store(true)
+	}
+	return err
+}
+
+// Reset empties d and keeps its memory.
+func (d *Downsampled) Reset() {
+	d.Samples.Reset()
+	d.Aggregates.Reset()
+}
 
 // NeedsSamples reports whether the series must be read again from raw samples, because aggregates that begin or end with
 // NaN in old files do not record counter resets.

@@ -7,6 +7,7 @@ import (
 
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
@@ -40,8 +41,12 @@ func bucketSetOf(arg parser.Expr) *bucketSet {
 	if !ok {
 		return nil
 	}
-	set, _ := m.VectorSelector.(*parser.VectorSelector).UnexpandedSeriesSet.(*bucketSet)
-	return set
+	set := m.VectorSelector.(*parser.VectorSelector).UnexpandedSeriesSet
+	if wrapper, ok := set.(interface{ Unwrap() storage.SeriesSet }); ok {
+		set = wrapper.Unwrap()
+	}
+	found, _ := set.(*bucketSet)
+	return found
 }
 
 // rangeCall is the state of one call in a query. The engine evaluates all steps of a series before it reads the next one.

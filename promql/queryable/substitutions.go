@@ -1,6 +1,7 @@
 package queryable
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -35,6 +36,9 @@ type Choice struct {
 	Range time.Duration
 	// Lookback is that of an instant vector selector in milliseconds, and 0 for a range vector selector.
 	Lookback int64
+
+	// Used is set while the query runs, once it has read an aggregate. The selected series may have none.
+	Used atomic.Bool
 }
 
 // Reach returns how far a range function may look back from the end of its window. See Window.WidenedStart.

@@ -363,8 +363,16 @@ func (f *foundSeries) read(dst *series.Samples) error {
 			return err
 		}
 	}
-	parts := make([]*series.Samples, len(f.hits))
-	for i, h := range f.hits {
+	dst.Reset()
+	files := f.set.consecutiveFiles(f.hits)
+	for _, h := range files {
+		if err := f.set.appendFile(h, dst); err != nil {
+			return err
+		}
+	}
+	later := f.hits[len(files):]
+	parts := make([]*series.Samples, len(later))
+	for i, h := range later {
 		part := samplesPool.Get().(*series.Samples)
 		defer samplesPool.Put(part)
 		if err := f.set.read(h, part); err != nil {
@@ -372,8 +380,31 @@ func (f *foundSeries) read(dst *series.Samples) error {
 		}
 		parts[i] = part
 	}
-	series.Merge(dst, parts...)
+	series.MergeInto(dst, parts...)
 	return nil
+}
+
+// consecutiveFiles returns the hits in files in time order, if they need no merge: they do not overlap, and no tombstone selects
+// them. Otherwise it returns nil. Hits in files always come before those in memory.
+func (s *seriesSet) consecutiveFiles(hits []hit) []hit {
+	n := 0
+	for ; n < len(hits) && hits[n].memory == nil; n++ {
+		if s.scans[hits[n].order].maskOf(hits[n].entry) != nil {
+			return nil
+		}
+	}
+	files := hits[:n]
+	byTime := func(a, b hit) int { return cmp.Compare(a.ref().MinT, b.ref().MinT) }
+	if !slices.IsSortedFunc(files, byTime) {
+		files = slices.Clone(files)
+		slices.SortFunc(files, byTime)
+	}
+	for i := 1; i < n; i++ {
+		if files[i].ref().MinT <= files[i-1].ref().MaxT {
+			return nil
+		}
+	}
+	return files
 }
 
 // prefetch is for readers that go on with the next series.
@@ -414,8 +445,17 @@ func (s *seriesSet) read(h hit, dst *series.Samples) error {
 		h.memory.Read(dst, s.query.MinT, s.query.MaxT)
 		return nil
 	}
-	f := s.scans[h.order]
 	dst.Reset()
+	if err := s.appendFile(h, dst); err != nil {
+		return err
+	}
+	s.scans[h.order].maskOf(h.entry).Cut(dst)
+	return nil
+}
+
+// appendFile appends the samples of a hit in a file, including those that tombstones hide.
+func (s *seriesSet) appendFile(h hit, dst *series.Samples) error {
+	f := s.scans[h.order]
 	if f.open.Reader == nil {
 		return nil // Of aggregates: found for its labels.
 	}
@@ -440,7 +480,6 @@ func (s *seriesSet) read(h hit, dst *series.Samples) error {
 		f.scan.Close()
 		f.scan = nil
 	}
-	f.maskOf(h.entry).Cut(dst)
 	return nil
 }
 

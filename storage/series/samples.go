@@ -179,7 +179,27 @@ func Replaces(earlierStale, laterStale bool) bool {
 // part.
 func Merge(dst *Samples, parts ...*Samples) {
 	dst.Reset()
+	appendMerged(dst, nonEmpty(parts))
+}
+
+// MergeInto is Merge with the samples of dst as the oldest written part. It does not move those that precede all other parts.
+func MergeInto(dst *Samples, parts ...*Samples) {
 	parts = nonEmpty(parts)
+	earliest := int64(math.MaxInt64)
+	for _, p := range parts {
+		earliest = min(earliest, p.Times[0])
+	}
+	if from, to := dst.Range(earliest, math.MaxInt64); from < to {
+		overlap := &Samples{}
+		overlap.AppendRange(dst, from, to)
+		Cut(dst, earliest, math.MaxInt64)
+		parts = slices.Insert(parts, 0, overlap)
+	}
+	appendMerged(dst, parts)
+}
+
+// appendMerged appends the union of parts, which come from nonEmpty.
+func appendMerged(dst *Samples, parts []*Samples) {
 	for len(parts) > 1 {
 		first, limit, alone := lead(parts)
 		p := parts[first]
