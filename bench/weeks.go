@@ -17,7 +17,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file measures a dashboard over weeks of data. One node goes through three phases: raw samples, aggregates next to
+// This file measures a dashboard over weeks of data. A node is measured in three phases: raw samples, aggregates next to
 // them, and aggregates only. In each phase it takes turns with VictoriaMetrics, which always has the raw samples.
 
 type weeksOptions struct {

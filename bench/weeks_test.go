@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"math"
 	"os"
 	"path/filepath"
@@ -8,6 +9,9 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"herringbone/bench/workload"
+	"herringbone/storage/series"
 )
 
 func TestDashboardRequests(t *testing.T) {
@@ -60,5 +64,20 @@ func TestPanelErrors(t *testing.T) {
 		if got := parse(tt.got).errorAgainst(parse(tt.raw)); got != tt.want {
 			t.Errorf("%s: the error is %v, want %v", name, got, tt.want)
 		}
+	}
+}
+
+func TestWeeksStoreKeepsItsShape(t *testing.T) {
+	t.Parallel()
+	store := filepath.Join(t.TempDir(), "store")
+	open := func(days int) error {
+		r := &weeksRun{weeksOptions: weeksOptions{Store: store, Hosts: 1, Days: days}}
+		return r.openStore(&workload.Recording{})
+	}
+	if err := errors.Join(open(3), open(3)); err != nil {
+		t.Fatal(err)
+	}
+	if err := open(4); !errors.Is(err, series.ErrInvalid) {
+		t.Errorf("a store of 3 days was opened for 4: %v", err)
 	}
 }
