@@ -294,7 +294,7 @@ crash: prometheus
 	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) -v -timeout 120m -run '^TestCrash$$' ./adapter/e2e
 
 # For a nightly run or before a release. Each part must stay under an hour on 2 cores, and all of them under three.
-LONG_TARGETS := long-unit long-model long-cluster long-race long-fuzz long-release long-arm64
+LONG_TARGETS := long-unit long-model long-cluster long-race long-year long-fuzz long-release long-arm64
 
 .PHONY: $(LONG_TARGETS)
 long: $(LONG_TARGETS)
@@ -320,6 +320,9 @@ long-cluster: integration-tools
 
 long-race:
 	$(MAKE) race-packages RACE_SLOW=
+
+long-year:
+	LONG=1 $(GOTEST) -v -run $(call pattern,TestYear) ./adapter/node
 
 long-fuzz:
 	$(MAKE) fuzz FUZZTIME=50000x

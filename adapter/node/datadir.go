@@ -371,7 +371,8 @@ func OpenObjectStore(cfg config.Config, reg prometheus.Registerer) (*objectstore
 	return store, nil
 }
 
-func openClient(o config.StoreOptions, requests int) (objectstore.Client, error) {
+// openClient is a variable so that a test can run a node on an object store in memory.
+var openClient = func(o config.StoreOptions, requests int) (objectstore.Client, error) {
 	switch o := o.(type) {
 	case objectstore.S3Options:
 		return objectstore.NewS3(o, requests)
