@@ -131,6 +131,19 @@ func (l *lookup) addMatching(result *StringSet, n int, value func(i int) (string
 	return known + len(found), result.Add(l.ctx, found)
 }
 
+// HasNewNames reports whether the file has a metric name that known lacks, or a label name if metrics is false. It reads only the root.
+func (f *File) HasNewNames(ctx context.Context, metrics bool, known *StringSet) (bool, error) {
+	index, release, err := f.root(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer release()
+	if metrics {
+		return !known.hasAll(len(index.metrics), func(i int) string { return index.metrics[i].name }), nil
+	}
+	return !known.has(labels.MetricName) || !known.hasAll(len(index.labels), func(i int) string { return index.labels[i].name }), nil
+}
+
 // LabelValues adds the values of a label in the matching series to result. If q has a limit, it may leave out all values but
 // that many of the lowest.
 func (f *File) LabelValues(ctx context.Context, name string, q *series.Query, result *StringSet) error {
@@ -141,7 +154,7 @@ func (f *File) LabelValues(ctx context.Context, name string, q *series.Query, re
 	defer release()
 	metrics, label := index.metrics, index.label(name)
 	isName := name == labels.MetricName
-	if !isName && label == nil || isName && result.hasAll(len(metrics), func(i int) string { return metrics[i].name }) {
+	if !isName && label == nil {
 		return nil
 	}
 	l := f.newLookup(ctx, index, q)
@@ -195,9 +208,6 @@ func (f *File) LabelNames(ctx context.Context, q *series.Query, result *StringSe
 		return err
 	}
 	defer release()
-	if result.has(labels.MetricName) && result.hasAll(len(index.labels), func(i int) string { return index.labels[i].name }) {
-		return nil
-	}
 	l := f.newLookup(ctx, index, q)
 	if err := l.plan(); err != nil {
 		return err

@@ -105,20 +105,28 @@ func (r *Reader) labelsInFiles(ctx context.Context, snapshot *manifest.Snapshot,
 	var result block.StringSet
 	enough := func(int) bool { return result.Len() >= q.Limit }
 	err := r.files.eachFileUntil(ctx, files, firstRound, enough, func(ctx context.Context, i int) error {
-		return r.labelsInFile(ctx, files[i], snapshot.Mask(files[i]), name, q, &result)
+		return r.labelsInFile(ctx, snapshot, files[i], name, q, &result)
 	})
 	return result.Sorted(), err
 }
 
-func (r *Reader) labelsInFile(ctx context.Context, f *manifest.File, mask manifest.Mask, name string, q series.Query, result *block.StringSet) error {
+func (r *Reader) labelsInFile(ctx context.Context, snapshot *manifest.Snapshot, f *manifest.File, name string, q series.Query, result *block.StringSet) error {
 	o, err := r.files.Acquire(ctx, f)
 	if err != nil {
 		return err
 	}
 	defer r.files.Release(o)
-	// The root of the index lists a file's metric and label names. For a part of its time, each would take a series block.
-	listsNames := len(q.Matchers) == 0 && (name == "" || name == promlabels.MetricName)
-	if listsNames && nearRange(f.MinT, f.MaxT, &q) && !cutsFile(mask, f) {
+	// The root of the index lists a file's metric and label names. Most files have no new ones, whatever their tombstones hide.
+	listsNames := name == "" || name == promlabels.MetricName
+	if listsNames {
+		hasNew, err := o.HasNewNames(ctx, name != "", result)
+		if err != nil || !hasNew {
+			return err
+		}
+	}
+	mask := snapshot.Mask(f)
+	// For a part of the file's time, each name would take a series block.
+	if listsNames && len(q.Matchers) == 0 && nearRange(f.MinT, f.MaxT, &q) && !cutsFile(mask, f) {
 		q.MinT, q.MaxT = f.MinT, f.MaxT
 	}
 	if name == "" {
