@@ -181,7 +181,7 @@ func (c *Compactor) planState(ctx context.Context, s *manifest.Snapshot, now tim
 		return plan.State{}, nil, err
 	}
 	state := plan.State{
-		Files: s.All(), Mask: maskWith(s, c.deletes.mayHide), Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(),
+		Files: s.All(), Mask: maskWith(s, c.deletes.mayHide), Quarantined: quarantined, NoOps: c.noOps.set(s), Now: now.UnixMilli(),
 		Levels: tuned.Levels, Rules: tuned.rulesInForce(accepted.allSettings), Keep: tuned.policy.Longest, CleanNow: c.opts.CleanNow,
 		Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, Expired: map[string]bool{}, DropsWait: map[series.Tenant]bool{},
 	}
@@ -507,18 +507,14 @@ func (u *uncleaned) touches(j plan.Job) bool {
 	return false
 }
 
-// maxNoOpJobs bounds how many jobs are remembered. Beyond it all are forgotten,
-// which costs no more than running them again.
-const maxNoOpJobs = 10000
-
-// noOpJobs remembers jobs that had nothing to commit, so that they are not
-// planned for ever.
+// noOpJobs remembers jobs that had nothing to commit, so that they are not planned for ever. A downsampling rule for a few metrics
+// leaves one for most old files, so their number cannot be capped: the forgotten ones would run again and displace the others.
 type noOpJobs struct {
-	mu  sync.Mutex // Guards ids.
-	ids map[string]bool
+	mu     sync.Mutex          // Guards byFile.
+	byFile map[string][]string // Job IDs, by the ID of the job's first input.
 }
 
-func newNoOpJobs() *noOpJobs { return &noOpJobs{ids: map[string]bool{}} }
+func newNoOpJobs() *noOpJobs { return &noOpJobs{byFile: map[string][]string{}} }
 
 // isNoOp reports whether a job that succeeded changed nothing: it makes something new of
 // inputs that stay, or drops samples, and there was nothing to make or to drop.
@@ -534,15 +530,20 @@ func isNoOp(j plan.Job, r merge.Result) bool {
 func (b *noOpJobs) add(j plan.Job) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.ids) >= maxNoOpJobs {
-		clear(b.ids)
-	}
-	b.ids[j.ID()] = true
+	file := j.Inputs[0].ID
+	b.byFile[file] = append(b.byFile[file], j.ID())
 }
 
-// set is a copy.
-func (b *noOpJobs) set() map[string]bool {
+// set returns the IDs of the jobs, and forgets those whose file is no longer live.
+func (b *noOpJobs) set(s *manifest.Snapshot) map[string]bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return maps.Clone(b.ids)
+	ids, live := map[string]bool{}, make(map[string][]string, len(b.byFile))
+	for f := range s.All() {
+		for _, id := range b.byFile[f.ID] {
+			ids[id], live[f.ID] = true, b.byFile[f.ID]
+		}
+	}
+	b.byFile = live
+	return ids
 }

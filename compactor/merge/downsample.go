@@ -11,9 +11,50 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/block"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
+
+// downsample runs a job that only adds aggregates. If its rules match no series, nothing records that, and the job comes again after
+// every restart. It must therefore find that out from the postings, without walking through the series.
+func (w *task) downsample() error {
+	for _, in := range w.job.Inputs {
+		if in.Remove { // Outdated aggregates are replaced in any case.
+			return w.mergeSamples()
+		}
+	}
+	for _, in := range w.job.Inputs {
+		matches, err := w.rulesMatch(in)
+		if err != nil {
+			return err
+		}
+		if matches {
+			return w.mergeSamples()
+		}
+	}
+	return nil
+}
+
+// rulesMatch reports whether one of the job's rules matches a series of an input.
+func (w *task) rulesMatch(in plan.Input) (matches bool, err error) {
+	s := &source{Input: in}
+	defer s.close()
+	if err := w.open(s); err != nil {
+		return false, err
+	}
+	for _, r := range w.job.Rules {
+		q := series.Query{Matchers: r.Matchers, MinT: math.MinInt64, MaxT: math.MaxInt64}
+		err := s.index.Match(w.ctx, &q, func(block.Entry) bool {
+			matches = true
+			return false
+		})
+		if err != nil || matches {
+			return matches, damaged(in.File, err)
+		}
+	}
+	return false, nil
+}
 
 // downsampler makes the aggregates of one resolution of the series that pass by.
 type downsampler struct {

@@ -156,6 +156,20 @@ func TestAggregatesAreThoseOfTheSamples(t *testing.T) {
 	}
 }
 
+func TestDownsamplingWithoutMatchingSeriesWalksNone(t *testing.T) {
+	r := newRig(t, Options{})
+	s := &series.Samples{}
+	s.AppendFloat(compacttest.Day*series.DayMillis+5, 1, 0)
+	r.Add(day(compacttest.Day), 2, []compacttest.Series{{Labels: labels.FromStrings("__name__", "m", "a", "1"), Samples: s}})
+	j := r.job(plan.Downsample, manifest.Samples, 2, day(compacttest.Day), r.Live(manifest.Samples)...)
+	j.Inputs[0].Remove = false
+	j.Rules = rules(hour)
+	j.Rules[0].Matchers = plan.Selector{labels.MustNewMatcher(labels.MatchEqual, "a", "2")}
+	if res := r.run(j); res.Outputs != 0 || res.Aggregated != 0 {
+		t.Errorf("%d outputs, and %d rows were walked", res.Outputs, res.Aggregated)
+	}
+}
+
 func TestOnlyMatchingSeriesHaveAggregates(t *testing.T) {
 	r := newRig(t, Options{})
 	s := &series.Samples{}
