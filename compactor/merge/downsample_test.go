@@ -383,7 +383,7 @@ func TestCleanOfAggregatesWithoutSamples(t *testing.T) {
 	r.AddTombstone(minT, maxT)
 	res := r.run(r.job(plan.Clean, manifest.Aggregates(fiveMinutes), 2, day(compacttest.Day), r.Live(manifest.Aggregates(fiveMinutes))...))
 	equal(t, "aggregates", want, r.buckets(fiveMinutes))
-	if res.Hidden == 0 || len(res.Purged) != 1 || res.Purged[0].Rows != 0 || res.Purged[0].Files != 1 {
+	if res.Hidden == 0 || len(res.Purged) != 1 || res.Purged[0].Rows != res.Hidden || res.Purged[0].Files != 1 {
 		t.Errorf("%d buckets hidden, receipts get %+v", res.Hidden, res.Purged)
 	}
 }

@@ -229,6 +229,8 @@ func (w *task) run() error {
 		err = w.dropSamples()
 	case w.job.Kind == plan.Coarsen, w.job.Kind == plan.Merge && w.job.Rows.Resolution() > 0:
 		err = w.mergeBuckets()
+	case w.job.Kind == plan.Downsample:
+		err = w.downsample()
 	default:
 		err = w.mergeSamples()
 	}
@@ -349,17 +351,20 @@ func (w *task) needed() []string {
 	return ids
 }
 
-// purges is what the receipts of tombstones get to know: rows of samples, which
-// is what they count, and files of any kind.
+// purges is what the receipts of tombstones get to know: files of any kind, and the rows that
+// they count. Those are samples, and aggregates whose samples have been dropped.
 func (w *task) purges() []manifest.Purge {
 	by := map[string]*manifest.Purge{}
-	kinds := w.kinds()
+	counted := map[string]bool{} // By file ID.
+	for _, in := range w.job.Inputs {
+		counted[in.ID] = in.Kind == manifest.Samples || in.SamplesDropped
+	}
 	for _, l := range []*ledger{&w.rows, &w.buckets} {
 		for p, rows := range l.purged {
 			if by[p.tombstone] == nil {
 				by[p.tombstone] = &manifest.Purge{Tombstone: p.tombstone}
 			}
-			if kinds[p.file] == manifest.Samples {
+			if counted[p.file] {
 				by[p.tombstone].Rows += rows
 			}
 			by[p.tombstone].Files++
@@ -370,15 +375,6 @@ func (w *task) purges() []manifest.Purge {
 		all = append(all, *by[id])
 	}
 	return all
-}
-
-// kinds of the inputs, by ID.
-func (w *task) kinds() map[string]manifest.Kind {
-	kinds := map[string]manifest.Kind{}
-	for _, in := range w.job.Inputs {
-		kinds[in.ID] = in.Kind
-	}
-	return kinds
 }
 
 // task is one job being run.
