@@ -68,6 +68,7 @@ func (x *Scrubber) One(ctx context.Context, s *Walk) (bool, error) {
 	v, err := s.Read(ctx, x.bucket, f)
 	err = ofObjectAlone(ctx, x.bucket, err)
 	x.metrics.scrubBytes.Add(float64(v.bytes))
+	readFailed := err != nil
 	switch {
 	case errors.Is(err, syscall.EIO):
 		err = x.Unreadable(ctx, f, err)
@@ -78,6 +79,9 @@ func (x *Scrubber) One(ctx context.Context, s *Walk) (bool, error) {
 	if !transient(ctx, err) {
 		s.after = f.ID
 		x.metrics.scrubbed(f)
+		if readFailed {
+			s.skipped++
+		}
 	}
 	return true, err
 }
@@ -186,6 +190,7 @@ type Walk struct {
 	chunk []byte
 
 	after     string // ID of the file that was read last; "" before the first.
+	skipped   int    // The number of files up to there that could not be read.
 	rechecked bool   // The quarantined files have been read since the node started.
 }
 
@@ -384,6 +389,7 @@ type scrubMetrics struct {
 	scrubBytes  prometheus.Counter
 	scrubErrors prometheus.Counter
 	scrubLeft   prometheus.Gauge
+	skipped     prometheus.Gauge
 }
 
 func newScrubMetrics(reg prometheus.Registerer, overdue func() float64) *scrubMetrics {
@@ -396,6 +402,7 @@ func newScrubMetrics(reg prometheus.Registerer, overdue func() float64) *scrubMe
 		scrubBytes:  f.Counter("scrubbed_bytes_total", "Total bytes read by the scrubber."),
 		scrubErrors: f.Counter("scrub_errors_total", "Total number of files that the scrubber newly found to be corrupt or unreadable."),
 		scrubLeft:   f.Gauge("scrub_left_bytes", "Bytes remaining in the current scrub pass."),
+		skipped:     f.Gauge("scrub_skipped_files", "Number of files that the latest scrub pass could not read."),
 	}
 }
 

@@ -238,6 +238,20 @@ func TestScrubContinuesAfterARefusedObject(t *testing.T) {
 	if read != 3 || err != nil {
 		t.Errorf("the pass covered %v of 3 files: %v", read, err)
 	}
+
+	check := func(wantSkipped float64) {
+		t.Helper()
+		skipped, last := y.metric("herringbone_compactor_scrub_skipped_files"), y.Status().LastSuccess[stepScrub]
+		if skipped != wantSkipped || last.IsZero() != (wantSkipped > 0) {
+			t.Errorf("%v files were skipped, want %v; the last success was at %v", skipped, wantSkipped, last)
+		}
+	}
+	check(1)
+	y.wantScrubbed("after a restart", 9, 0)
+	check(1)
+	y.now = y.now.Add(y.opts.Scrub.Interval)
+	y.wantScrubbed("the next pass", 9, 3)
+	check(0)
 }
 
 func TestScrubSkipsNoFileDuringAnOutage(t *testing.T) {

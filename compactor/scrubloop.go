@@ -28,7 +28,9 @@ type scrubProgress struct {
 	// Running is set until the pass is complete. It has read the files with IDs up to After.
 	Running bool   `json:"running,omitempty"`
 	After   string `json:"after,omitempty"`
-	// Completed is when a pass last ended.
+	// Skipped counts the files that it could not read.
+	Skipped int `json:"skipped,omitempty"`
+	// Completed is when a pass last ended without skipping any.
 	Completed time.Time `json:"completed,omitzero"`
 }
 
@@ -46,6 +48,15 @@ func (p scrubProgress) due(interval time.Duration, now time.Time) time.Time {
 // overdue returns by how long a pass has missed its deadline, which is one interval after it was due.
 func (p scrubProgress) overdue(interval time.Duration, now time.Time) time.Duration {
 	return max(0, now.Sub(p.due(interval, now).Add(interval)))
+}
+
+// ended returns the state after the last file of the pass.
+func (p scrubProgress) ended(now time.Time) scrubProgress {
+	p.Running, p.After = false, ""
+	if p.Skipped == 0 {
+		p.Completed = now
+	}
+	return p
 }
 
 // scrubOverdueSeconds is the value of a metric.
@@ -84,6 +95,7 @@ func (c *Compactor) saveScrubProgress(ctx context.Context, p scrubProgress) erro
 
 func (c *Compactor) showScrubProgress(p scrubProgress) {
 	c.scrubber.progress.Store(&p)
+	c.scrubber.metrics.skipped.Set(float64(p.Skipped))
 	if p.Completed.After(c.journal.LastSuccess(stepScrub)) {
 		c.journal.Done(stepScrub, p.Completed)
 	}
@@ -161,7 +173,7 @@ func (c *Compactor) recheckQuarantined(ctx context.Context, walk *Walk) error {
 
 // scrubPass reads the files after the position of p, until the pass is complete or this node no longer leads.
 func (c *Compactor) scrubPass(ctx context.Context, walk *Walk, p scrubProgress) error {
-	walk.after = p.After
+	walk.after, walk.skipped = p.After, p.Skipped
 	c.scrubber.metrics.scrubBegan(c.opts.Catalog.Snapshot(), p.After)
 	var saved time.Time
 	for c.leads() {
@@ -180,9 +192,9 @@ func (c *Compactor) scrubPass(ctx context.Context, walk *Walk, p scrubProgress) 
 			c.scrubber.CountError()
 			c.opts.log().Error("failed to scrub a file", "err", err)
 		case !more:
-			return c.saveScrubProgress(ctx, scrubProgress{Began: p.Began, Completed: c.now()})
+			return c.saveScrubProgress(ctx, p.ended(c.now()))
 		}
-		p.After = walk.after
+		p.After, p.Skipped = walk.after, walk.skipped
 	}
 	return c.saveScrubProgress(ctx, p)
 }
@@ -201,7 +213,7 @@ func (c *Compactor) Scrub(ctx context.Context) error {
 		if err != nil {
 			errs = append(errs, err)
 		}
-		if !more {
+		if !more && walk.skipped == 0 {
 			c.journal.Done(stepScrub, c.now())
 		}
 		if !more || transient(ctx, err) {

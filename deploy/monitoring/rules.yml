@@ -273,7 +273,7 @@ groups:
           summary: "{{ $labels.instance }} has corrupt or missing data files (count: {{ $value }}). Queries that need them are failing."
           runbook: docs/runbook.md#herringbonefilesdamaged
       - alert: HerringboneScrubOverdue
-        expr: herringbone_compactor_scrub_overdue_seconds > 0
+        expr: herringbone_compactor_scrub_overdue_seconds > 0 or herringbone_compactor_scrub_skipped_files > 0
         for: 1h
         labels: { severity: ticket }
         annotations:

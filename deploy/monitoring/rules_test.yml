@@ -573,6 +573,21 @@ tests:
               summary: "a:9201 has not verified all data files within scrub.interval. Corrupt files may go unnoticed."
               runbook: docs/runbook.md#herringbonescruboverdue
 
+  - name: HerringboneScrubOverdue after skipped files
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_compactor_scrub_overdue_seconds{job="herringbone",instance="a:9201"}', values: '0x100' }
+      - { series: 'herringbone_compactor_scrub_skipped_files{job="herringbone",instance="a:9201"}', values: '0x10 3x90' }
+    alert_rule_test:
+      - { alertname: HerringboneScrubOverdue, eval_time: 1h }
+      - alertname: HerringboneScrubOverdue
+        eval_time: 1h15m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "a:9201 has not verified all data files within scrub.interval. Corrupt files may go unnoticed."
+              runbook: docs/runbook.md#herringbonescruboverdue
+
   - name: HerringboneQueriesFail
     interval: 1m
     input_series:
