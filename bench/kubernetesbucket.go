@@ -26,7 +26,8 @@ type bucketOptions struct {
 	Store             string
 	Latency           time.Duration
 	Deadline          time.Duration // For each measurement.
-	Only, JSON        string
+	Only              []string
+	JSON              string
 	Timeout           time.Duration
 }
 
@@ -42,7 +43,7 @@ func kubernetesBucketCommand(app *kingpin.Application) (*kingpin.CmdClause, func
 	c.Flag("store", "Directory in which to keep the store for later runs. Measurements use a copy. By default, it is temporary.").StringVar(&o.Store)
 	c.Flag("latency", "Delay added to each object store request during a measurement.").Default("30ms").DurationVar(&o.Latency)
 	c.Flag("deadline", "Time after which a measurement is reported as timed out.").Default("2m").DurationVar(&o.Deadline)
-	c.Flag("only", "Run only the measurements whose name contains this string.").StringVar(&o.Only)
+	c.Flag("only", "Run only the measurements whose name contains this string. Repeatable.").StringsVar(&o.Only)
 	runFlags(c, &o.Timeout, &o.JSON)
 	return c, func(ctx context.Context) error { return runBucket(ctx, o, os.Stdout) }
 }
@@ -55,13 +56,18 @@ func (o bucketOptions) validate() error {
 		return series.Errorf(series.ErrInvalid, "--partitions is %d, but must be between 1 and 256", h.Partitions)
 	case o.Latency < 0 || o.Deadline <= 0:
 		return series.Errorf(series.ErrInvalid, "--latency must not be negative, and --deadline must be positive")
-	case !slices.ContainsFunc(bucketLoadNames, o.selects):
-		return series.Errorf(series.ErrInvalid, "--only must be part of one of these names: %s", strings.Join(bucketLoadNames, "; "))
+	}
+	for _, part := range o.Only {
+		if !slices.ContainsFunc(bucketLoadNames, func(name string) bool { return strings.Contains(name, part) }) {
+			return series.Errorf(series.ErrInvalid, "--only must be part of one of these names: %s", strings.Join(bucketLoadNames, "; "))
+		}
 	}
 	return nil
 }
 
-func (o bucketOptions) selects(name string) bool { return strings.Contains(name, o.Only) }
+func (o bucketOptions) selects(name string) bool {
+	return len(o.Only) == 0 || slices.ContainsFunc(o.Only, func(part string) bool { return strings.Contains(name, part) })
+}
 
 func runBucket(ctx context.Context, o bucketOptions, out io.Writer) (err error) {
 	if err := o.validate(); err != nil {

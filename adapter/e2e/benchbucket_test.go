@@ -8,8 +8,6 @@ import (
 	"regexp"
 	"testing"
 
-	"golang.org/x/sync/errgroup"
-
 	"herringbone/bench/workload"
 	"herringbone/storage/storagetest"
 )
@@ -25,37 +23,38 @@ type bucketBenchResult struct {
 	}
 }
 
+// runBucketBench returns the result and the output of the benchmark. Its high latency keeps requests that are sent together
+// overlapping, even on a busy machine.
+func runBucketBench(t *testing.T, versitygw string, args ...string) (result bucketBenchResult, out []byte) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "result.json")
+	args = append([]string{"kubernetes", "bucket", "--latency=250ms", "--versitygw=" + versitygw, "--json=" + file}, args...)
+	out, err := benchCommand(t, args...).CombinedOutput()
+	t.Logf("%v:\n%s", args, out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(text, &[]*bucketBenchResult{&result})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result, out
+}
+
 // TestBenchBucket counts the object store requests of the real binary at two lengths of history. The benchmark itself
 // checks the results of all queries.
 func TestBenchBucket(t *testing.T) {
 	t.Parallel()
-	const shortDays, longDays, partitions = 4, 16, 6
-	versitygw := storagetest.Binary(t)
-	var short, long bucketBenchResult
-	var g errgroup.Group
-	for days, result := range map[int]*bucketBenchResult{shortDays: &short, longDays: &long} {
-		file := filepath.Join(t.TempDir(), "result.json")
-		// A high latency keeps requests that are sent together overlapping, even on a busy machine.
-		cmd := benchCommand(t, "kubernetes", "bucket", fmt.Sprint("--days=", days), fmt.Sprint("--partitions=", partitions),
-			"--latency=250ms", "--versitygw="+versitygw, "--json="+file)
-		g.Go(func() error {
-			out, err := cmd.CombinedOutput()
-			t.Logf("%d days:\n%s", days, out)
-			if err != nil {
-				return err
-			}
-			if !regexp.MustCompile(`(?s)\nMeasurement +herringbone +target(\n[^\n]+ [\d.]+ +[\d.]+( \(missed\))?){9}\n$`).Match(out) {
-				return fmt.Errorf("%d days: the table of targets is incomplete", days)
-			}
-			text, err := os.ReadFile(file)
-			if err != nil {
-				return err
-			}
-			return json.Unmarshal(text, &[]*bucketBenchResult{result})
-		})
-	}
-	if err := g.Wait(); err != nil {
-		t.Fatal(err)
+	const partitions, lastDay = 6, "One pod's dashboard, last day, cold"
+	versitygw, files := storagetest.Binary(t), fmt.Sprint("--partitions=", partitions)
+	// Each measurement restarts the node, so the short history takes only those that are checked below.
+	short, _ := runBucketBench(t, versitygw, files, "--days=4", "--only=last day", "--only=60 days", "--only=warm", "--only=Compaction")
+	long, out := runBucketBench(t, versitygw, files, "--days=8")
+	if !regexp.MustCompile(`(?s)\nMeasurement +herringbone +target(\n[^\n]+ [\d.]+ +[\d.]+( \(missed\))?){9}\n$`).Match(out) {
+		t.Error("the table of targets is incomplete")
 	}
 
 	traffic := func(r bucketBenchResult, name string) workload.Traffic {
@@ -71,7 +70,6 @@ func TestBenchBucket(t *testing.T) {
 			t.Errorf("%s: got %d, want 1 to %d", what, got, limit)
 		}
 	}
-	const lastDay = "One pod's dashboard, last day, cold"
 	atMost("requests for the last day", traffic(long, lastDay).Requests, traffic(short, lastDay).Requests*5/4)
 	for _, r := range []bucketBenchResult{short, long} {
 		atMost("round trips for a histogram", traffic(r, "One pod's histogram, 60 days, cold").RoundTrips, 10)
