@@ -57,6 +57,11 @@ func (c *Compactor) expire(ctx context.Context, now time.Time, early bool, by ap
 	if err := r.review(ctx); err != nil {
 		return fmt.Errorf("apply retention: %w", err)
 	}
+	if !c.leads() {
+		if err := r.checkFollower(); err != nil {
+			return err
+		}
+	}
 	return c.noted(stepExpire, r.apply(ctx))
 }
 
