@@ -132,14 +132,18 @@ func TestPgwire(t *testing.T) {
 	n := newClientNode(t, "", "sql: {timeout: 5m}")
 	n.startReady()
 	n.writeCPU()
-	t.Run("types", func(t *testing.T) { pgTypes(t, n) }) // Before the others add tables.
-	for name, test := range map[string]func(*testing.T, *clientNode){
-		"parameters": pgParameters, "errors": pgErrors, "session": pgSession, "cancel": pgCancel,
-		"libpq": pgLibPQ, "portals": pgPortals, "limits": pgLimits,
-		"dialects": pgDialects, "default types": pgDefaultTypes, "parameter types": pgParameterTypes, "new label": pgNewLabel, "cursors": pgCursors,
-		"declared types": pgDeclaredTypes, "added functions": pgAddedFunctions, "notices": pgNotices,
+	// The parts share one node, so their order is fixed. The first two count tables and files, which later parts add.
+	for _, part := range []struct {
+		name string
+		test func(*testing.T, *clientNode)
+	}{
+		{"types", pgTypes}, {"declared types", pgDeclaredTypes},
+		{"parameters", pgParameters}, {"errors", pgErrors}, {"session", pgSession}, {"cancel", pgCancel},
+		{"libpq", pgLibPQ}, {"portals", pgPortals}, {"limits", pgLimits}, {"cursors", pgCursors},
+		{"default types", pgDefaultTypes}, {"parameter types", pgParameterTypes}, {"added functions", pgAddedFunctions},
+		{"notices", pgNotices}, {"new label", pgNewLabel}, {"dialects", pgDialects},
 	} {
-		t.Run(name, func(t *testing.T) { test(t, n) })
+		t.Run(part.name, func(t *testing.T) { part.test(t, n) })
 	}
 	idle := connectPgx(t, n.dsn("", ""))
 	n.process.stop()
