@@ -23,7 +23,7 @@ var order = []string{
 	"storage/restrict", "storage/limits", "storage/manifest",
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
-	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog", "storage/wal",
+	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog/db", "storage/catalog", "storage/wal",
 	"storage/head", "storage/oldwal", "storage/read", "storage/fsck", "storage", "storage/backup", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
 	// Services.
 	"remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",
@@ -68,9 +68,9 @@ var doors = map[string]string{
 	"github.com/landlock-lsm":                 "sql/duck",
 	"github.com/chzyer/readline":              "adapter/terminal",
 	"github.com/schollz/progressbar":          "adapter/terminal",
-	"modernc.org/sqlite":                      "storage/catalog",
-	"github.com/jackc/pgx":                    "storage/catalog",
-	"github.com/pressly/goose":                "storage/catalog",
+	"modernc.org/sqlite":                      "storage/catalog/db",
+	"github.com/jackc/pgx":                    "storage/catalog/db",
+	"github.com/pressly/goose":                "storage/catalog/db",
 	"database/sql":                            "storage/catalog",
 	"github.com/minio/minio-go":               "storage/bucket/objectstore",
 	"github.com/Azure":                        "storage/bucket/objectstore",

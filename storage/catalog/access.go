@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"herringbone/internal/rowsum"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -91,8 +92,8 @@ func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error)
 // its error is returned and nothing changes.
 func (c *Catalog) UpdateAccess(ctx context.Context, name string, change func(old string) (string, error)) error {
 	var refused error
-	err := c.marked(ctx, func(t *transaction) error {
-		s, err := scanAccessState(t.QueryRow(ctx, `UPDATE access_state SET version = version WHERE id = 1 RETURNING `+accessColumns))
+	err := c.write(ctx, db.DatabaseFirst, func(t *transaction) error {
+		s, err := scanAccessState(t.LockState("access_state", accessColumns))
 		if err != nil {
 			return err
 		}

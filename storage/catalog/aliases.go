@@ -1,6 +1,9 @@
 package catalog
 
-import "herringbone/storage/manifest"
+import (
+	"herringbone/storage/catalog/db"
+	"herringbone/storage/manifest"
+)
 
 // The catalog stores the types of package manifest, and uses them under their own names. Other packages import manifest.
 type (
@@ -22,3 +25,6 @@ type (
 	TombstonesState = manifest.TombstonesState
 	WALPosition     = manifest.WALPosition
 )
+
+// MoveSQLite renames the files of a SQLite catalog, or removes them if to is "".
+func MoveSQLite(from, to string) error { return db.MoveSQLite(from, to) }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/internal/human"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -34,7 +35,7 @@ type appliedDeletes struct {
 
 // ReportAppliedDeletes keeps the requests after a catalog version listed for a node. A lower version than before only renews the report.
 func (c *Catalog) ReportAppliedDeletes(ctx context.Context, node string, version int64) error {
-	err := c.marked(ctx, func(t *transaction) error {
+	err := c.write(ctx, db.DatabaseFirst, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err
@@ -82,7 +83,7 @@ func (c *Catalog) AppliedDeletes(ctx context.Context, node string) (version int6
 
 // ForgetAppliedDeletes stops keeping requests for a node, and reports whether any were kept for it.
 func (c *Catalog) ForgetAppliedDeletes(ctx context.Context, node string) (found bool, err error) {
-	err = c.marked(ctx, func(t *transaction) error {
+	err = c.write(ctx, db.DatabaseFirst, func(t *transaction) error {
 		reports, err := readAppliedDeletes(ctx, t)
 		if err != nil || !slices.ContainsFunc(reports, func(r appliedDeletes) bool { return r.node == node }) {
 			return err

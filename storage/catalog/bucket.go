@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"herringbone/internal/human"
+	"herringbone/storage/catalog/db"
 )
 
 // BucketProperty returns the value of a bucket property, or "" if it is not set.
@@ -58,21 +59,9 @@ const ScrubProperties = "scrub/"
 // scrubber, which changes often and only saves work.
 func (c *Catalog) changeProperty(ctx context.Context, name string, fn func(*transaction) error) error {
 	if !strings.HasPrefix(name, BackupProperties) && !strings.HasPrefix(name, ScrubProperties) {
-		return c.marked(ctx, fn)
+		return c.write(ctx, db.DatabaseFirst, fn)
 	}
-	return c.locked(ctx, fn)
-}
-
-// locked is database.Change after every commit before it, for rows that are not logged.
-func (c *Catalog) locked(ctx context.Context, fn func(*transaction) error) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
-	return c.db.Change(ctx, func(t *transaction) error {
-		if _, err := lockState(ctx, t); err != nil {
-			return err
-		}
-		return fn(t)
-	})
+	return c.writeInOrder(ctx, fn)
 }
 
 func deleteProperties(ctx context.Context, t *transaction, prefix string) error {
@@ -110,7 +99,7 @@ func (c *Catalog) CountObjects(ctx context.Context, names []string) (n int, err 
 		args[i] = name
 	}
 	err = c.look(ctx, func(t *transaction) error {
-		return t.QueryRow(ctx, `SELECT count(*) FROM files WHERE name IN (`+Placeholders(len(args))+`)`, args...).Scan(&n)
+		return t.QueryRow(ctx, `SELECT count(*) FROM files WHERE name IN (`+db.Placeholders(len(args))+`)`, args...).Scan(&n)
 	})
 	if err != nil {
 		return 0, fmt.Errorf("look up %s in the catalog: %w", human.Count(len(names), "object"), err)
@@ -123,7 +112,7 @@ func (c *Catalog) CountObjects(ctx context.Context, names []string) (n int, err 
 // anew: what was written before is then worth nothing. A stale catalog is not exported.
 func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error) {
 	at := c.opts.now().UnixMilli()
-	err = c.verified(ctx, c.db.Look, func(t *transaction, p Position) (err error) {
+	err = c.verified(ctx, c.db.Read, func(t *transaction, p Position) (err error) {
 		if p.stale != "" { // Commands may open a stale catalog, but must not back it up.
 			return staleError{p.stale}
 		}

@@ -17,6 +17,7 @@ import (
 	"herringbone/internal/human"
 	"herringbone/internal/instrument"
 	"herringbone/internal/work"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -154,11 +155,11 @@ func OpenSQLite(ctx context.Context, path string, o Options, reg prometheus.Regi
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	db, err := connectSQLite(path)
+	d, err := wrap(db.OpenSQLite(path))
 	if err != nil {
 		return nil, fmt.Errorf("open catalog %s: %w", path, err)
 	}
-	return openDatabase(ctx, db, o, reg)
+	return openDatabase(ctx, d, o, reg)
 }
 
 // OpenPostgres opens the catalog in a PostgreSQL database, which must exist, and makes its
@@ -169,38 +170,40 @@ func OpenPostgres(ctx context.Context, url string, o Options, reg prometheus.Reg
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	db, err := connectPostgres(url)
+	d, err := wrap(db.OpenPostgres(url))
 	if err != nil {
 		return nil, fmt.Errorf("open catalog: %w", err)
 	}
-	return openDatabase(ctx, db, o, reg)
+	return openDatabase(ctx, d, o, reg)
 }
 
 // ReachPostgres connects to the database of a URL as OpenPostgres does, and changes nothing. It
 // returns the place of the database, without a password.
 func ReachPostgres(ctx context.Context, url string) (place string, err error) {
-	db, err := connectPostgres(url)
+	d, err := db.OpenPostgres(url)
 	if err != nil {
 		return "", err
 	}
-	return db.Place, errors.Join(db.Reach(ctx), db.Close())
+	return d.Place, errors.Join(d.Reach(ctx), d.Close())
 }
 
-// openDatabase opens the catalog in db. It closes db after an error.
-func openDatabase(ctx context.Context, db *database, o Options, reg prometheus.Registerer) (*Catalog, error) {
-	c := newCatalog(db, o, reg)
-	if err := c.start(ctx); err != nil && !(o.Later && (!o.NeedsDatabase || db.migrated.Load()) && errors.Is(err, ErrUnavailable)) {
-		return nil, errors.Join(fmt.Errorf("open catalog %s: %w", db.Place, err), c.Close())
+// openDatabase opens the catalog in d. It closes d after an error.
+func openDatabase(ctx context.Context, d *database, o Options, reg prometheus.Registerer) (*Catalog, error) {
+	c := newCatalog(d, o, reg)
+	if err := c.start(ctx); err != nil && !(o.Later && (!o.NeedsDatabase || d.Migrated()) && errors.Is(err, ErrUnavailable)) {
+		return nil, errors.Join(fmt.Errorf("open catalog %s: %w", d.Place, err), c.Close())
 	}
 	return c, nil
 }
 
-func newCatalog(db *database, o Options, reg prometheus.Registerer) *Catalog {
-	db.shared, db.away = db.shared || o.Shared, o.Away
-	if o.Away != nil {
-		db.patience, db.silence = patience, responseTimeout
+func newCatalog(d *database, o Options, reg prometheus.Registerer) *Catalog {
+	if o.Shared {
+		d.Share()
 	}
-	c := &Catalog{db: db, opts: o, metrics: newMetrics(reg), refusals: make(chan []error, 1)}
+	if o.Away != nil {
+		d.SimulateOutages(o.Away)
+	}
+	c := &Catalog{db: d, opts: o, metrics: newMetrics(reg), refusals: make(chan []error, 1)}
 	instrument.New(reg, "herringbone_catalog_").GaugeFunc("format_version", "Format version of the store, which determines what this node writes.",
 		func() float64 { return float64(c.Format()) })
 	c.own.commits = o.Commits
@@ -213,10 +216,10 @@ func newCatalog(db *database, o Options, reg prometheus.Registerer) *Catalog {
 
 func (c *Catalog) start(ctx context.Context) (err error) {
 	defer func() { c.answered(err) }()
-	if err := c.db.gone(); err != nil {
+	if err := c.db.SimulatedOutage(); err != nil {
 		return err
 	}
-	if c.db.Shared() || !c.db.migrated.Load() { // A file is not checked again while the bucket is unavailable.
+	if c.db.Shared() || !c.db.Migrated() { // A file is not checked again while the bucket is unavailable.
 		found, err := c.db.Damage(ctx, false)
 		if err != nil {
 			return fmt.Errorf("check database: %w", err)
@@ -489,7 +492,7 @@ func (c *Catalog) clock(ctx context.Context, t *transaction) (now int64, err err
 // not known is no error, so that Purge may be repeated; one of a live file is an
 // ErrConflict, and then nothing is forgotten.
 func (c *Catalog) Purge(ctx context.Context, ids []string) error {
-	err := c.logged(ctx, func(t *transaction) error { return purge(ctx, t, ids) })
+	err := c.write(ctx, db.LogFirst, func(t *transaction) error { return purge(ctx, t, ids) })
 	if err != nil {
 		return fmt.Errorf("purge %s: %w", human.Count(len(ids), "file"), err)
 	}
@@ -497,15 +500,15 @@ func (c *Catalog) Purge(ctx context.Context, ids []string) error {
 }
 
 func purge(ctx context.Context, t *transaction, ids []string) error {
-	st, err := lockState(ctx, t)
+	st, err := lockState(t)
 	if err != nil {
 		return err
 	}
 	if err := holds(ctx, t); err != nil {
 		return err
 	}
-	for page := range slices.Chunk(ids, rowsAtOnce) {
-		where, list := `WHERE id IN (`+Placeholders(len(page))+`)`, anyList(page)
+	for page := range slices.Chunk(ids, db.RowsAtOnce) {
+		where, list := `WHERE id IN (`+db.Placeholders(len(page))+`)`, anyList(page)
 		err := eachFile(ctx, t, func(r *fileRow, err error) error {
 			if err == nil && r.DeletedAt == 0 {
 				err = series.Errorf(manifest.ErrConflict, "file %s is still live", r.ID)
@@ -529,7 +532,7 @@ func (c *Catalog) Totals(ctx context.Context) (Totals, error) {
 	count := func(t *transaction, where string, files, bytes *int64) error {
 		return t.QueryRow(ctx, `SELECT count(*), CAST(coalesce(sum(size), 0) AS BIGINT) FROM files WHERE `+where).Scan(files, bytes)
 	}
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.db.Read(ctx, func(t *transaction) error {
 		if err := count(t, `deleted_at = 0`, &sum.LiveFiles, &sum.LiveBytes); err != nil {
 			return err
 		}

@@ -1,9 +1,21 @@
 package catalog
 
 import (
+	"database/sql"
 	"path/filepath"
 	"testing"
 )
+
+// readPool and writePool run statements that the catalog would reject.
+func readPool(c *Catalog) *sql.DB {
+	read, _ := c.db.PoolsForTests()
+	return read
+}
+
+func writePool(c *Catalog) *sql.DB {
+	_, write := c.db.PoolsForTests()
+	return write
+}
 
 // TestSQLite runs the suite with a log, and TestPostgres without one.
 func TestSQLite(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/internal/instrument"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -50,10 +51,11 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	var at Position
 	if c.log != nil && c.Known() && !c.Logged() { // The database may have lost the start of the log.
 		if err := c.log.reconcile(ctx); err != nil {
-			return nil, "error", unchangedError{logUnavailable(err)}
+			return nil, "error", db.Unchanged(logUnavailable(err))
 		}
 	}
-	err = c.verified(ctx, c.logged, func(t *transaction, p Position) (err error) {
+	write := func(ctx context.Context, fn func(*transaction) error) error { return c.write(ctx, db.LogFirst, fn) }
+	err = c.verified(ctx, write, func(t *transaction, p Position) (err error) {
 		if p.stale != "" && e.Base > 0 { // Commands may open a stale catalog, but must not compact it.
 			return staleError{p.stale}
 		}
@@ -157,7 +159,7 @@ func writeEdit(ctx context.Context, t *transaction, e *Edit, s commitSettings) (
 }
 
 func (w *edition) write(ctx context.Context, t *transaction) error {
-	st, err := lockState(ctx, t)
+	st, err := lockState(t)
 	if err != nil {
 		return err
 	}
@@ -261,7 +263,7 @@ func (w *edition) remove(ctx context.Context, t *transaction) error {
 	if err != nil {
 		return fmt.Errorf("remove files: %w", err)
 	}
-	for page := range slices.Chunk(found, rowsAtOnce) {
+	for page := range slices.Chunk(found, db.RowsAtOnce) {
 		sums, ids := []any{w.Change.Version, max(w.Now, 1)}, []any(nil) // 0 would mean live.
 		for _, r := range page {
 			r.Changed, r.DeletedAt = w.Change.Version, max(w.Now, 1)
@@ -269,7 +271,7 @@ func (w *edition) remove(ctx context.Context, t *transaction) error {
 			w.Change.Remove = append(w.Change.Remove, &r.File)
 		}
 		_, err := t.Exec(ctx, `UPDATE files SET changed = ?, deleted_at = ?, checksum = CASE id `+strings.Repeat(`WHEN ? THEN CAST(? AS BIGINT) `, len(page))+`END
-			WHERE id IN (`+Placeholders(len(page))+`)`, append(sums, ids...)...)
+			WHERE id IN (`+db.Placeholders(len(page))+`)`, append(sums, ids...)...)
 		if err != nil {
 			return fmt.Errorf("remove files: %w", err)
 		}
@@ -286,7 +288,7 @@ func (w *edition) remove(ctx context.Context, t *transaction) error {
 // is not live.
 func live(ctx context.Context, t *transaction, ids []string) ([]*fileRow, error) {
 	list := make([]*fileRow, 0, len(ids))
-	for page := range slices.Chunk(ids, rowsAtOnce) {
+	for page := range slices.Chunk(ids, db.RowsAtOnce) {
 		found := make(map[string]*fileRow, len(page))
 		err := eachFile(ctx, t, func(r *fileRow, err error) error {
 			if err == nil && !slices.Contains(page, r.ID) { // A damaged index leads to another row.
@@ -294,7 +296,7 @@ func live(ctx context.Context, t *transaction, ids []string) ([]*fileRow, error)
 			}
 			found[r.ID] = r
 			return err
-		}, `WHERE id IN (`+Placeholders(len(page))+`)`, anyList(page)...)
+		}, `WHERE id IN (`+db.Placeholders(len(page))+`)`, anyList(page)...)
 		if err != nil {
 			return nil, err
 		}
@@ -352,12 +354,12 @@ func (w *edition) add(ctx context.Context, t *transaction) error {
 		list[i] = fileRow{File: f, Changed: w.Change.Version}
 		w.Change.Add = append(w.Change.Add, &f)
 	}
-	for page := range slices.Chunk(w.edit.Add, rowsAtOnce) {
+	for page := range slices.Chunk(w.edit.Add, db.RowsAtOnce) {
 		if err := mayAdd(ctx, t, page); err != nil {
 			return err
 		}
 	}
-	err := t.Insert(ctx, Insertion{
+	err := t.Insert(ctx, db.Insertion{
 		Into: `files (` + fileColumns + `)`, Rows: len(list), Row: func(i int) []any { return list[i].Values() },
 	})
 	if err != nil {
@@ -373,7 +375,7 @@ func mayAdd(ctx context.Context, t *transaction, files []File) error {
 	for i := range files {
 		names, ids = append(names, files[i].Name), append(ids, files[i].ID)
 	}
-	some := Placeholders(len(files))
+	some := db.Placeholders(len(files))
 	var name, what string
 	err := t.QueryRow(ctx, `SELECT name, 'an orphan candidate' FROM suspects WHERE name IN (`+some+`)
 		UNION ALL SELECT name, 'already known' FROM files WHERE name IN (`+some+`)
@@ -410,7 +412,7 @@ func (w *edition) tables(ctx context.Context, t *transaction) error {
 		return err
 	}
 	edits := make([]TableEdit, len(news))
-	err = t.Insert(ctx, Insertion{
+	err = t.Insert(ctx, db.Insertion{
 		Into: `tables (` + tableColumns + `)`,
 		Rows: len(news),
 		Row: func(i int) (values []any) {
@@ -574,7 +576,7 @@ func (w *edition) addTombstones(ctx context.Context, t *transaction, st *Tombsto
 		if err != nil {
 			return fmt.Errorf("add tombstone %s: %w", now.ID, err)
 		}
-		n, err := affectedRows(t.Exec(ctx, `INSERT INTO tombstones (`+tombstoneColumns+`) VALUES (`+Placeholders(tombstoneColumnCount)+`) ON CONFLICT DO NOTHING`, values...))
+		n, err := affectedRows(t.Exec(ctx, `INSERT INTO tombstones (`+tombstoneColumns+`) VALUES (`+db.Placeholders(tombstoneColumnCount)+`) ON CONFLICT DO NOTHING`, values...))
 		switch {
 		case err != nil:
 			return fmt.Errorf("add tombstone %s: %w", now.ID, err)

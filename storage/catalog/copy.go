@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"unicode/utf8"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -63,10 +64,10 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 	if done {
 		return n, true, nil
 	}
-	for _, t := range tables {
-		_, err := t.pages(ctx, from, func(columns []string, page [][]any) error {
+	for _, t := range copiedTables {
+		_, err := from.pages(ctx, t, func(columns []string, page [][]any) error {
 			p.step(len(page))
-			return to.db.Change(ctx, func(tx *transaction) error { return rowsOf(t.name, columns, page).write(ctx, tx) })
+			return to.db.Write(ctx, db.Direct, func(tx *transaction) error { return writeRows(ctx, tx, db.RowsOf(t.Name, columns, page)) })
 		})
 		if err != nil {
 			return 0, false, err
@@ -76,7 +77,7 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 	if err != nil {
 		return 0, false, err
 	}
-	if name := source.differs(copied, states...); name != "" {
+	if name := source.differs(copied, stateTables...); name != "" {
 		return 0, false, series.Errorf(series.ErrCorrupt, "copy of table %s does not match the source: got %+v, expected %+v", name, copied[name], source[name])
 	}
 	if after, err := from.leases(ctx); err != nil || after != before {
@@ -89,12 +90,12 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 // written through one is seen through the other.
 func differ(ctx context.Context, from, to *CopyEnd) (err error) {
 	name := begun + "-" + rand.Text()
-	err = from.db.Change(ctx, func(t *transaction) error {
+	err = from.db.Write(ctx, db.Direct, func(t *transaction) error {
 		_, err := t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, '', 0, 0) ON CONFLICT (name) DO NOTHING`, name)
 		return err
 	})
 	defer func() {
-		err = errors.Join(err, from.db.Change(ctx, func(t *transaction) error {
+		err = errors.Join(err, from.db.Write(ctx, db.Direct, func(t *transaction) error {
 			_, err := t.Exec(ctx, `DELETE FROM leases WHERE name = ?`, name)
 			return err
 		}))
@@ -103,7 +104,7 @@ func differ(ctx context.Context, from, to *CopyEnd) (err error) {
 		return fmt.Errorf("write to catalog %s: %w", from.db.Place, err)
 	}
 	var seen int
-	err = to.db.Look(ctx, func(t *transaction) error {
+	err = to.db.Read(ctx, func(t *transaction) error {
 		return t.QueryRow(ctx, `SELECT count(*) FROM leases WHERE name = ?`, name).Scan(&seen)
 	})
 	switch {
@@ -130,8 +131,8 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 	if err != nil {
 		return false, err
 	}
-	err = d.db.Change(ctx, func(t *transaction) error {
-		state, err := lockState(ctx, t)
+	err = d.db.Write(ctx, db.Direct, func(t *transaction) error {
+		state, err := lockState(t)
 		if err != nil {
 			return err
 		}
@@ -148,8 +149,8 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 		case id == source.id():
 			return nil
 		}
-		for _, table := range tables { // The source was another when this was begun.
-			if _, err := t.Exec(ctx, `DELETE FROM `+table.name); err != nil {
+		for _, table := range copiedTables { // The source was another when this was begun.
+			if _, err := t.Exec(ctx, `DELETE FROM `+table.Name); err != nil {
 				return err
 			}
 		}
@@ -165,14 +166,14 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 
 // finish makes a catalog whole that has all rows.
 func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
-	var all []tableChanges
-	err := from.db.Look(ctx, func(t *transaction) error {
+	var all []db.TableChanges
+	err := from.db.Read(ctx, func(t *transaction) error {
 		columns, slots, err := read(ctx, t, nil, `SELECT * FROM leases WHERE `+replicaLeases)
 		if err != nil {
 			return err
 		}
-		all = []tableChanges{rowsOf("leases", columns, slots)}
-		for _, name := range states {
+		all = []db.TableChanges{db.RowsOf("leases", columns, slots)}
+		for _, name := range stateTables {
 			var s sum
 			columns, page, err := read(ctx, t, &s, `SELECT * FROM `+name)
 			if err != nil {
@@ -181,14 +182,14 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 			if s != source[name] {
 				return fmt.Errorf("%s changed during the copy: %w", name, ErrRunning)
 			}
-			all = append(all, rowsOf(name, columns, page))
+			all = append(all, db.RowsOf(name, columns, page))
 		}
 		return nil
 	})
 	if err != nil {
 		return fmt.Errorf("read the state of catalog %s: %w", from.db.Place, err)
 	}
-	err = to.db.Change(ctx, func(t *transaction) error {
+	err = to.db.Write(ctx, db.Direct, func(t *transaction) error {
 		r, err := t.Exec(ctx, `DELETE FROM leases WHERE name = ?`, begun)
 		if err != nil {
 			return err
@@ -197,7 +198,7 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 			return err // This was committed, and the reply was lost.
 		}
 		for _, rows := range all {
-			if err := rows.write(ctx, t); err != nil {
+			if err := writeRows(ctx, t, rows); err != nil {
 				return err
 			}
 		}
@@ -240,15 +241,15 @@ type contents map[string]sum
 // contents reads all of a catalog. step is called with the number of rows of each page.
 func (d *CopyEnd) contents(ctx context.Context, step func(int)) (contents, error) {
 	all := contents{}
-	for _, t := range tables {
-		s, err := t.pages(ctx, d, func(_ []string, page [][]any) error { step(len(page)); return nil })
+	for _, t := range copiedTables {
+		s, err := d.pages(ctx, t, func(_ []string, page [][]any) error { step(len(page)); return nil })
 		if err != nil {
 			return nil, err
 		}
-		all[t.name] = s
+		all[t.Name] = s
 	}
-	err := d.db.Look(ctx, func(t *transaction) error {
-		for _, name := range states {
+	err := d.db.Read(ctx, func(t *transaction) error {
+		for _, name := range stateTables {
 			var s sum
 			if _, _, err := read(ctx, t, &s, `SELECT * FROM `+name); err != nil {
 				return err
@@ -265,8 +266,8 @@ func (d *CopyEnd) contents(ctx context.Context, step func(int)) (contents, error
 
 // rows is how many there are.
 func (c contents) rows() (n int64) {
-	for _, t := range tables {
-		n += c[t.name].Rows
+	for _, t := range copiedTables {
+		n += c[t.Name].Rows
 	}
 	return n
 }
@@ -274,10 +275,10 @@ func (c contents) rows() (n int64) {
 // id is a text that is another for every other contents.
 func (c contents) id() string {
 	h := sha256.New()
-	for _, t := range tables {
-		fmt.Fprint(h, c[t.name], " ")
+	for _, t := range copiedTables {
+		fmt.Fprint(h, c[t.Name], " ")
 	}
-	for _, name := range states {
+	for _, name := range stateTables {
 		fmt.Fprint(h, c[name], " ")
 	}
 	return hex.EncodeToString(h.Sum(nil))
@@ -300,11 +301,11 @@ func (c contents) differs(other contents, except ...string) string {
 
 // count is the number of rows to copy.
 func (d *CopyEnd) count(ctx context.Context) (n int64, err error) {
-	err = d.db.Look(ctx, func(t *transaction) error {
+	err = d.db.Read(ctx, func(t *transaction) error {
 		n = 0
-		for _, table := range tables {
+		for _, table := range copiedTables {
 			var rows int64
-			if err := t.QueryRow(ctx, `SELECT count(*) FROM `+table.name).Scan(&rows); err != nil {
+			if err := t.QueryRow(ctx, `SELECT count(*) FROM `+table.Name).Scan(&rows); err != nil {
 				return err
 			}
 			n += rows
@@ -330,25 +331,25 @@ type CopyEnd struct {
 // OpenSQLiteCopy opens the catalog in a file, which is made if there is none. The caller holds
 // the lock of the data directory.
 func OpenSQLiteCopy(ctx context.Context, path, node string) (*CopyEnd, error) {
-	db, err := connectSQLite(path)
-	return openCopy(ctx, db, node, err)
+	d, err := wrap(db.OpenSQLite(path))
+	return openCopy(ctx, d, node, err)
 }
 
 // OpenPostgresCopy opens the catalog in a PostgreSQL database. No error has the password of
 // the URL.
 func OpenPostgresCopy(ctx context.Context, url, node string) (*CopyEnd, error) {
-	db, err := connectPostgres(url)
-	return openCopy(ctx, db, node, err)
+	d, err := wrap(db.OpenPostgres(url))
+	return openCopy(ctx, d, node, err)
 }
 
-func openCopy(ctx context.Context, db *database, node string, err error) (*CopyEnd, error) {
+func openCopy(ctx context.Context, d *database, node string, err error) (*CopyEnd, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open catalog: %w", err)
 	}
-	if err := db.Migrate(ctx); err != nil {
-		return nil, errors.Join(fmt.Errorf("open catalog %s: %w", db.Place, err), db.Close())
+	if err := d.Migrate(ctx); err != nil {
+		return nil, errors.Join(fmt.Errorf("open catalog %s: %w", d.Place, err), d.Close())
 	}
-	return &CopyEnd{db: db, node: node}, nil
+	return &CopyEnd{db: d, node: node}, nil
 }
 
 // Close lets go of the database.
@@ -369,7 +370,7 @@ const (
 // joins, stays or leaves. The error wraps ErrRunning if one has not expired.
 func (d *CopyEnd) leases(ctx context.Context) (sum, error) {
 	var s sum
-	err := d.db.Look(ctx, func(t *transaction) error {
+	err := d.db.Read(ctx, func(t *transaction) error {
 		var running int
 		if err := t.QueryRow(ctx, `SELECT count(*) FROM leases WHERE expires_at > `+t.Now()+` AND `+nodeLeases).Scan(&running); err != nil {
 			return err
@@ -412,79 +413,51 @@ func (s *sum) add(row []any) error {
 }
 
 // read returns the rows of a query and the names of its columns, and adds the rows to s unless it is nil.
-func read(ctx context.Context, t *transaction, s *sum, query string, args ...any) (columns []string, all [][]any, err error) {
-	found, err := t.Query(ctx, query, args...)
-	if err != nil {
-		return nil, nil, err
+func read(ctx context.Context, t *transaction, s *sum, query string, args ...any) (columns []string, rows [][]any, err error) {
+	columns, rows, err = t.QueryAll(ctx, query, args...)
+	if err != nil || s == nil {
+		return columns, rows, err
 	}
-	defer found.Close()
-	if columns, err = found.Columns(); err != nil {
-		return nil, nil, err
-	}
-	for found.Next() {
-		row, to := make([]any, len(columns)), make([]any, len(columns))
-		for i := range row {
-			to[i] = &row[i]
-		}
-		if err := found.Scan(to...); err != nil {
+	for _, row := range rows {
+		if err := s.add(row); err != nil {
 			return nil, nil, err
 		}
-		if s != nil {
-			if err := s.add(row); err != nil {
-				return nil, nil, err
-			}
-		}
-		all = append(all, row)
 	}
-	return columns, all, found.Err()
+	return columns, rows, nil
 }
 
-func index(columns []string, name string) int {
-	for i, c := range columns {
-		if c == name {
-			return i
+// copiedTables are copied page by page. finish copies the stateTables, and some of the leases.
+var copiedTables, stateTables = func() (copied []db.Table, states []string) {
+	for _, t := range db.Tables {
+		if t.Key != nil && t.Name != "leases" {
+			copied = append(copied, t)
+		}
+		if t.State != "" {
+			states = append(states, t.State)
 		}
 	}
-	panic("BUG: no column " + name)
-}
-
-// table is one whose rows are copied one by one.
-type table struct {
-	name string
-	key  string // Its primary key.
-}
-
-// tables are all of the catalog but leases, of which finish copies some.
-// Files come first: without the states they are damage, which keeps nodes away.
-var tables = []table{
-	{"files", "id"}, {"tables", "tenant, metric, changed"}, {"tombstones", "id"}, {"wal_positions", "node"}, {"commits", "token"},
-	{"suspects", "name"}, {"quarantine", "file_id"}, {"metadata", "tenant, metric, variant"}, {"bucket", "name"}, {"access", "name"},
-	{"usage", "day, tenant, part"}, {"rule_groups", "tenant, namespace, name"}, {"rule_checkpoints", "id"},
-	{"label_fields", "tenant, field_id"},
-}
-
-// states are the tables of one row each.
-var states = []string{"catalog_state", "tables_state", "tombstones_state", "access_state", "rule_groups_state", "label_fields_state"}
+	return copied, states
+}()
 
 // pageRows is how many rows are copied at a time.
 const pageRows = 500
 
 // pages calls visit with all rows of a table, some at a time, and returns their sum.
-func (t table) pages(ctx context.Context, d *CopyEnd, visit func(columns []string, page [][]any) error) (sum, error) {
+func (d *CopyEnd) pages(ctx context.Context, t db.Table, visit func(columns []string, page [][]any) error) (sum, error) {
 	var all sum
-	keys := strings.Split(t.key, ", ")
+	key := strings.Join(t.Key, ", ")
 	after, args := "", []any(nil)
 	for {
 		var columns []string
 		var page [][]any
 		var s sum
-		err := d.db.Look(ctx, func(tx *transaction) (err error) {
+		err := d.db.Read(ctx, func(tx *transaction) (err error) {
 			s = sum{}
-			columns, page, err = read(ctx, tx, &s, fmt.Sprintf(`SELECT * FROM %s %s ORDER BY %s LIMIT %d`, t.name, after, t.key, pageRows), args...)
+			columns, page, err = read(ctx, tx, &s, fmt.Sprintf(`SELECT * FROM %s %s ORDER BY %s LIMIT %d`, t.Name, after, key, pageRows), args...)
 			return err
 		})
 		if err != nil {
-			return all, fmt.Errorf("read table %s of catalog %s: %w", t.name, d.db.Place, err)
+			return all, fmt.Errorf("read table %s of catalog %s: %w", t.Name, d.db.Place, err)
 		}
 		all.Rows += s.Rows
 		all.Digest += s.Digest
@@ -494,9 +467,6 @@ func (t table) pages(ctx context.Context, d *CopyEnd, visit func(columns []strin
 		if err := visit(columns, page); err != nil {
 			return all, err
 		}
-		after, args = fmt.Sprintf("WHERE (%s) > (%s)", t.key, Placeholders(len(keys))), nil
-		for _, key := range keys {
-			args = append(args, page[len(page)-1][index(columns, key)])
-		}
+		after, args = fmt.Sprintf("WHERE (%s) > (%s)", key, db.Placeholders(len(t.Key))), t.KeyOf(columns, page[len(page)-1])
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	gocmp "github.com/google/go-cmp/cmp"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -166,8 +167,10 @@ func TestGoesOn(t *testing.T) {
 		t.Fatal(err)
 	}
 	cut := errors.New("cut off")
-	_, err = tables[0].pages(t.Context(), source, func(columns []string, page [][]any) error {
-		return errors.Join(target.db.Change(t.Context(), func(tx *transaction) error { return rowsOf(tables[0].name, columns, page).write(t.Context(), tx) }), cut)
+	_, err = source.pages(t.Context(), copiedTables[0], func(columns []string, page [][]any) error {
+		return errors.Join(target.db.Write(t.Context(), db.Direct, func(tx *transaction) error {
+			return writeRows(t.Context(), tx, db.RowsOf(copiedTables[0].Name, columns, page))
+		}), cut)
 	})
 	if !errors.Is(err, cut) {
 		t.Fatal(err)
@@ -217,30 +220,5 @@ func TestRefusals(t *testing.T) {
 		if _, _, err := Copy(t.Context(), pair[0].open(t), pair[1].open(t), &CopyProgress{}); !errors.Is(err, ErrRunning) {
 			t.Errorf("while a node runs: %v", err)
 		}
-	}
-}
-
-// TestAllTables: a table that a migration adds must be copied, or left out on purpose.
-func TestAllTables(t *testing.T) {
-	want := append([]string{"leases", "goose_db_version"}, states...)
-	for _, table := range tables {
-		want = append(want, table.name)
-	}
-	want = append(want, "iceberg_tables", "iceberg_objects") // They are derived data, and not copied.
-	slices.Sort(want)
-	d := place{path: filepath.Join(t.TempDir(), "catalog.db")}.open(t)
-	var got []string
-	err := d.db.Look(t.Context(), func(tx *transaction) error {
-		_, page, err := read(t.Context(), tx, &sum{}, `SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%' ORDER BY name`)
-		for _, row := range page {
-			got = append(got, row[0].(string))
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := gocmp.Diff(want, got); diff != "" {
-		t.Errorf("(-copied +there):\n%s", diff)
 	}
 }

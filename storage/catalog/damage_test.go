@@ -95,7 +95,7 @@ func tampered(t *testing.T, whole, statement string) (c *Catalog, path string) {
 	t.Helper()
 	path = copyOf(t, whole)
 	c = openSQLite(t, path)
-	if _, err := c.db.Write.Exec(statement); err != nil {
+	if _, err := writePool(c).Exec(statement); err != nil {
 		t.Fatal(err)
 	}
 	return c, path
@@ -179,7 +179,7 @@ func TestDamagedIndex(t *testing.T) {
 	path, _ := sample(t)
 	c := openSQLite(t, path)
 	var page, size int64
-	row := c.db.Read.QueryRow(`SELECT rootpage, page_size FROM sqlite_master, pragma_page_size WHERE name = 'commits_committed_at'`)
+	row := readPool(c).QueryRow(`SELECT rootpage, page_size FROM sqlite_master, pragma_page_size WHERE name = 'commits_committed_at'`)
 	if err := row.Scan(&page, &size); err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@
 // behind catches up. LOG.md specifies that protocol.
 //
 // Start with catalog.go, commit.go, refresh.go, what else is kept there (leases, metadata,
-// orphans), and at the bottom rows.go and database.go. FORMAT.md describes the tables.
+// orphans), and at the bottom rows.go, database.go and package db. FORMAT.md describes the tables.
 // Every row that decides what exists carries a checksum, and the state row the number and
 // the sum of all live rows: a damaged or vanished row is an error that wraps
 // series.ErrCorrupt, never a shorter answer.

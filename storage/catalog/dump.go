@@ -9,16 +9,14 @@ import (
 	"hash/fnv"
 	"io"
 	"slices"
-	"strings"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // This file writes a whole catalog as text, and makes a database of that again.
-//
-// It is lines of JSON: a dumpHeader; for each table its name and columns, then an array a row;
-// in the end the number of rows. FORMAT.md has it in full.
+// The dump starts with a dumpHeader, and package db encodes its tables. FORMAT.md has it in full.
 
 // dumpHeader is the first line.
 type dumpHeader struct {
@@ -33,22 +31,6 @@ type dumpHeader struct {
 // dumpFormat is the version of the export format.
 const dumpFormat = 1
 
-// dumpSection starts a table. The last section has no table, and holds the total number of rows.
-type dumpSection struct {
-	Table   string   `json:"table,omitempty"`
-	Columns []string `json:"columns,omitempty"`
-	Rows    int64    `json:"rows,omitempty"`
-}
-
-// dumpTables lists the tables that a catalog export contains. Of the leases, only replica slots are exported.
-var dumpTables = []string{
-	"catalog_state", "tables_state", "tombstones_state", "access_state", "bucket", "leases", "access",
-	"files", "tables", "tombstones", "wal_positions", "commits", "suspects", "quarantine", "metadata", "usage",
-	"rule_groups_state", "rule_groups", "rule_checkpoints", "label_fields_state", "label_fields",
-}
-
-var errTruncatedDump = errors.New("unexpected end of file")
-
 // readDump creates a SQLite database at path, which must not exist, from the output of writeDump. Errors for
 // corrupt input wrap series.ErrCorrupt.
 func readDump(ctx context.Context, r io.Reader, path string) (h dumpHeader, err error) {
@@ -59,13 +41,13 @@ func readDump(ctx context.Context, r io.Reader, path string) (h dumpHeader, err 
 	}()
 	lines := json.NewDecoder(r)
 	lines.UseNumber()
-	if err := next(lines, &h); err != nil {
+	if err := db.DecodeLine(lines, &h); err != nil {
 		return h, err
 	}
 	if h.Format != dumpFormat {
 		return h, series.Errorf(series.ErrInvalid, "unsupported dump format %d: this binary supports format %d", h.Format, dumpFormat)
 	}
-	d, err := connectSQLite(path)
+	d, err := wrap(db.OpenSQLite(path))
 	if err != nil {
 		return h, err
 	}
@@ -73,7 +55,7 @@ func readDump(ctx context.Context, r io.Reader, path string) (h dumpHeader, err 
 	if err := d.MigrateTo(ctx, h.Schema); err != nil { // Later migrations change what is in the tables.
 		return h, err
 	}
-	err = d.Change(ctx, func(t *transaction) error {
+	err = d.Write(ctx, db.Direct, func(t *transaction) error {
 		if err := readTables(ctx, t, lines); err != nil || h.Log.Seq == 0 {
 			return err
 		}
@@ -88,92 +70,25 @@ func readDump(ctx context.Context, r io.Reader, path string) (h dumpHeader, err 
 	return h, d.Migrate(ctx)
 }
 
-// next reads a value. Bytes that are none, or that end, are damage.
-func next(lines *json.Decoder, to any) error {
-	err := lines.Decode(to)
-	if errors.Is(err, io.EOF) {
-		err = errTruncatedDump
-	}
-	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) || errors.Is(err, errTruncatedDump) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return series.Errorf(series.ErrCorrupt, "dump is corrupt: %w", err)
-	}
-	return err
-}
-
 // readTables replaces the contents of the tables that a dump has. Leases other than replica slots are kept.
 func readTables(ctx context.Context, t *transaction, lines *json.Decoder) error {
-	var page tableChanges
-	var total, size int64
-	for {
-		var line json.RawMessage
-		if err := next(lines, &line); err != nil {
-			return err
-		}
-		isRow := line[0] == '[' && page.Table != ""
-		if len(page.Rows) > 0 && (!isRow || len(page.Rows) == pageRows || size > 4<<20) {
-			if err := page.validate(); err != nil {
-				return fmt.Errorf("dump is corrupt: %w", err)
-			}
-			if err := page.write(ctx, t); err != nil {
-				return err
-			}
-			page.Rows, size = nil, 0
-		}
-		if isRow {
-			row, err := values(line, len(page.Columns))
-			if err != nil {
-				return err
-			}
-			page.Rows, total, size = append(page.Rows, row), total+1, size+int64(len(line))
-			continue
-		}
-		var s dumpSection
-		if err := json.Unmarshal(line, &s); err != nil {
-			return series.Errorf(series.ErrCorrupt, "dump is corrupt: %w", err)
-		}
-		if s.Table == "" {
-			if s.Rows != total {
-				return series.Errorf(series.ErrCorrupt, "dump is corrupt: row count is %d, expected %d", total, s.Rows)
-			}
-			return nil
-		}
-		if !slices.Contains(dumpTables, s.Table) {
-			return series.Errorf(series.ErrCorrupt, "dump is corrupt: unknown table %.40q", s.Table)
-		}
-		statement := `DELETE FROM ` + s.Table
-		if s.Table == "leases" {
+	empty := func(table string) error {
+		statement := `DELETE FROM ` + table
+		if table == "leases" {
 			statement += ` WHERE ` + replicaLeases
 		}
-		if _, err := t.Exec(ctx, statement); err != nil {
-			return err
-		}
-		page = tableChanges{Table: s.Table, Columns: s.Columns}
+		_, err := t.Exec(ctx, statement)
+		return err
 	}
+	return db.ReadDump(lines, empty, func(page db.TableChanges) error { return writeRows(ctx, t, page) })
 }
 
-// values reads a row: texts and whole numbers.
-func values(line json.RawMessage, n int) ([]any, error) {
-	var row []any
-	decoder := json.NewDecoder(strings.NewReader(string(line)))
-	decoder.UseNumber()
-	if err := decoder.Decode(&row); err != nil {
-		return nil, series.Errorf(series.ErrCorrupt, "dump is corrupt: %w", err)
+// writeRows writes rows from the log, a dump or another database.
+func writeRows(ctx context.Context, t *transaction, c db.TableChanges) error {
+	if c.Table == "leases" { // A node may have renewed its name since.
+		return t.Apply(ctx, c, `leases.`+replicaLeases+` OR leases.expires_at <= excluded.expires_at`)
 	}
-	if len(row) != n {
-		return nil, series.Errorf(series.ErrCorrupt, "dump is corrupt: row has %d values, expected %d", len(row), n)
-	}
-	for i, v := range row {
-		number, ok := v.(json.Number)
-		if !ok {
-			continue
-		}
-		whole, err := number.Int64()
-		if err != nil {
-			return nil, series.Errorf(series.ErrCorrupt, "dump is corrupt: %w", err)
-		}
-		row[i] = whole
-	}
-	return row, nil
+	return t.Apply(ctx, c, "")
 }
 
 // writeDump writes the state that a transaction sees to the writer that begin returns. It returns the version.
@@ -195,15 +110,7 @@ func writeDump(ctx context.Context, t *transaction, h dumpHeader, begin func() (
 	if err := lines.Encode(h); err != nil {
 		return 0, err
 	}
-	total := int64(0)
-	for _, table := range dumpTables {
-		n, err := writeTable(ctx, t, table, h.filter(table), lines)
-		if err != nil {
-			return 0, fmt.Errorf("table %s: %w", table, err)
-		}
-		total += n
-	}
-	return h.Version, lines.Encode(dumpSection{Rows: total})
+	return h.Version, t.WriteDump(ctx, lines, h.filter)
 }
 
 // filter selects the rows of a table that a dump has. A checkpoint also has the marks, and the nodes that a delete must wait for.
@@ -219,34 +126,6 @@ func (h dumpHeader) filter(table string) string {
 		return ` WHERE name NOT LIKE '` + logPrefix + `%'`
 	}
 	return ""
-}
-
-func writeTable(ctx context.Context, t *transaction, table, filter string, lines *json.Encoder) (n int64, err error) {
-	found, err := t.Query(ctx, `SELECT * FROM `+table+filter)
-	if err != nil {
-		return 0, err
-	}
-	defer found.Close()
-	columns, err := found.Columns()
-	if err != nil {
-		return 0, err
-	}
-	if err := lines.Encode(dumpSection{Table: table, Columns: columns}); err != nil {
-		return 0, err
-	}
-	row, to := make([]any, len(columns)), make([]any, len(columns))
-	for i := range row {
-		to[i] = &row[i]
-	}
-	for ; found.Next(); n++ {
-		if err := found.Scan(to...); err != nil {
-			return n, err
-		}
-		if err := lines.Encode(row); err != nil {
-			return n, err
-		}
-	}
-	return n, found.Err()
 }
 
 // Exported is what Export wrote of files and logs, without a database of it.
@@ -272,54 +151,35 @@ type ExportedFile struct {
 func ReadExported(r io.Reader) (e Exported, err error) {
 	lines := json.NewDecoder(r)
 	var h dumpHeader
-	if err := next(lines, &h); err != nil {
+	if err := db.DecodeLine(lines, &h); err != nil {
 		return e, fmt.Errorf("read catalog dump: %w", err)
 	}
 	e.Version, e.Logs, e.Notes = h.Version, map[string]uint64{}, map[string]string{}
-	var s dumpSection
-	for {
-		var line json.RawMessage
-		if err := next(lines, &line); err != nil {
-			return e, fmt.Errorf("read catalog dump: %w", err)
-		}
-		if line[0] != '[' {
-			s = dumpSection{}
-			if err := json.Unmarshal(line, &s); err != nil || s.Table == "" {
-				return e, err
-			}
-			continue
-		}
-		if !slices.Contains([]string{"files", "wal_positions", "bucket", "access", "rule_groups", "tombstones"}, s.Table) {
-			continue
-		}
-		row, err := values(line, len(s.Columns))
-		if err == nil {
-			err = e.add(s, row)
-		}
-		if err != nil {
-			return e, fmt.Errorf("read catalog dump: table %s: %w", s.Table, err)
-		}
+	tables := []string{"files", "wal_positions", "bucket", "access", "rule_groups", "tombstones"}
+	if err := db.ScanDump(lines, tables, e.add); err != nil {
+		return e, fmt.Errorf("read catalog dump: %w", err)
 	}
+	return e, nil
 }
 
-func (e *Exported) add(s dumpSection, row []any) error {
-	text := func(column string) (v string) { v, _ = row[slices.Index(s.Columns, column)].(string); return v }
-	number := func(column string) (n int64) { n, _ = row[slices.Index(s.Columns, column)].(int64); return n }
-	if s.Table == "tombstones" {
+func (e *Exported) add(table string, columns []string, row []any) error {
+	text := func(column string) (v string) { v, _ = row[slices.Index(columns, column)].(string); return v }
+	number := func(column string) (n int64) { n, _ = row[slices.Index(columns, column)].(int64); return n }
+	if table == "tombstones" {
 		if text("cause") != string(manifest.Expired) {
 			e.addAdminState(text("id"))
 		}
 		return nil
 	}
-	if s.Table == "access" || s.Table == "rule_groups" {
+	if table == "access" || table == "rule_groups" {
 		e.addAdminState(row...)
 		return nil
 	}
-	if s.Table == "bucket" {
+	if table == "bucket" {
 		e.Notes[text("name")] = text("value")
 		return nil
 	}
-	if s.Table == "wal_positions" {
+	if table == "wal_positions" {
 		e.Logs[text("node")] = uint64(number("segment"))
 		return nil
 	}

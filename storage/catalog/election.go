@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"time"
 	"unicode/utf8"
+
+	"herringbone/storage/catalog/db"
 )
 
 const (
@@ -78,7 +80,7 @@ func (c *Catalog) Elect(ctx context.Context, name string, candidate Candidate) (
 	if err := c.Away(); err != nil {
 		return e, fmt.Errorf("elect %s: %w", name, err)
 	}
-	err = c.db.Change(ctx, func(t *transaction) error {
+	err = c.write(ctx, db.NotLogged, func(t *transaction) error {
 		before, err := readElection(ctx, t, name)
 		if e = before; err != nil || e.Elected != "" && e.Elected != candidate.Name && e.Silent < candidate.Silence {
 			return err
@@ -88,11 +90,10 @@ func (c *Catalog) Elect(ctx context.Context, name string, candidate Candidate) (
 		if err != nil {
 			return err
 		}
-		var times int64
-		err = t.QueryRow(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+`, ?)
+		times, err := t.ExecReturning("fence", `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+`, ?)
 			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at, about = excluded.about
-			WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now()+` - ? RETURNING fence`,
-			electionPrefix+name, candidate.Name, string(about), candidate.Silence.Milliseconds()).Scan(&times)
+			WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now()+` - ?`,
+			electionPrefix+name, candidate.Name, string(about), candidate.Silence.Milliseconds())
 		if errors.Is(err, sql.ErrNoRows) { // Another node was faster.
 			e, err = readElection(ctx, t, name)
 		} else if err == nil && times == 1 { // With each new name the old ones are cleared away.
@@ -129,7 +130,7 @@ func decodeElection(holder string, ago int64, about string) (e Election) {
 // Elections returns the elections whose names start with a prefix, by the rest of their names.
 func (c *Catalog) Elections(ctx context.Context, prefix string) (found map[string]Election, err error) {
 	prefix = electionPrefix + prefix
-	err = c.db.Look(ctx, func(t *transaction) error {
+	err = c.db.Read(ctx, func(t *transaction) error {
 		found = map[string]Election{}
 		rows, err := t.Query(ctx, `SELECT name, holder, `+t.Now()+` - expires_at, about FROM leases WHERE substr(name, 1, ?) = ?`,
 			utf8.RuneCountInString(prefix), prefix)
@@ -156,7 +157,7 @@ func (c *Catalog) Elections(ctx context.Context, prefix string) (found map[strin
 // ForgetElections removes the elections whose names start with a prefix. The next candidate to ask is elected.
 func (c *Catalog) ForgetElections(ctx context.Context, prefix string) error {
 	prefix = electionPrefix + prefix
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `DELETE FROM leases WHERE substr(name, 1, ?) = ?`, utf8.RuneCountInString(prefix), prefix)
 		return err
 	})

@@ -15,7 +15,7 @@ func TestExportHasAllTables(t *testing.T) {
 	if _, err := c.Export(t.Context(), func() (io.Writer, error) { text.Reset(); return &text, nil }); err != nil {
 		t.Fatal(err)
 	}
-	found, err := c.db.Read.Query(`SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%' AND name <> 'goose_db_version'
+	found, err := readPool(c).Query(`SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%' AND name <> 'goose_db_version'
 		AND name NOT IN ('iceberg_tables', 'iceberg_objects')`) // They are derived data.
 	if err != nil {
 		t.Fatal(err)

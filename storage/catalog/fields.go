@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"herringbone/internal/rowsum"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -34,7 +35,7 @@ func selectFields(ctx context.Context, t *transaction, where string, args ...any
 		if err := row.Scan(&tenant, &f.ID, &f.Label, &f.Column); err != nil {
 			return fmt.Errorf("read label fields: %w", err)
 		}
-		f.Label, f.Column = interned(decodeText(f.Label)), interned(f.Column)
+		f.Label, f.Column = interned(db.DecodeText(f.Label)), interned(f.Column)
 		rows[tenant] = append(rows[tenant], f)
 		return nil
 	}, `SELECT tenant, field_id, label, column_name FROM label_fields `+where+` ORDER BY field_id`, args...)
@@ -93,10 +94,10 @@ func (w *edition) register(ctx context.Context, t *transaction) error {
 		return err
 	}
 	added := r.Assign(known[r.Tenant])
-	err = t.Insert(ctx, Insertion{
+	err = t.Insert(ctx, db.Insertion{
 		Into: `label_fields (tenant, field_id, label, column_name, changed)`, Rows: len(added),
 		Row: func(i int) []any {
-			return []any{string(r.Tenant), int64(added[i].ID), encodeText(added[i].Label), added[i].Column, w.Change.Version}
+			return []any{string(r.Tenant), int64(added[i].ID), db.EncodeText(added[i].Label), added[i].Column, w.Change.Version}
 		},
 	})
 	if err != nil {
@@ -118,7 +119,7 @@ func eraseFields(ctx context.Context, t *transaction, tenant series.Tenant) erro
 
 func (in *inspection) fields(ctx context.Context, t *transaction) error {
 	_, err := readFields(ctx, t, &Snapshot{}, 0)
-	if errors.Is(classifyScan(err), series.ErrCorrupt) {
+	if errors.Is(db.ClassifyScan(err), series.ErrCorrupt) {
 		in.find("", err.Error())
 		return nil
 	}

@@ -91,7 +91,7 @@ func TestDamagedFields(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "catalog.db")
 		c := openSQLite(t, path)
 		register(t, c, "job", "pod")
-		if _, err := c.db.Write.Exec(damage); err != nil {
+		if _, err := writePool(c).Exec(damage); err != nil {
 			t.Fatal(err)
 		}
 		if found, err := c.Check(t.Context()); err != nil || len(found) != 1 {

@@ -5,19 +5,17 @@ import (
 	"errors"
 	"fmt"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
 // The format version of a store is recorded as the schema version of its catalog, because every release rejects a schema that is
 // too new for it. Opening a catalog migrates it only to the schema of the base format. Later migrations are applied by RaiseFormat.
 
-// baseSchema is the schema version of series.BaseFormat. Each later format has one migration.
-const baseSchema = 12
-
-func schemaOf(f series.StoreFormat) int64 { return baseSchema + int64(f-series.BaseFormat) }
+func schemaOf(f series.StoreFormat) int64 { return db.BaseSchema + int64(f-series.BaseFormat) }
 
 func (d *database) format() series.StoreFormat {
-	return series.BaseFormat + series.StoreFormat(max(d.schema.Load()-baseSchema, 0))
+	return series.BaseFormat + series.StoreFormat(max(d.Schema()-db.BaseSchema, 0))
 }
 
 // Format returns the store's format version as of Open, RefreshFormat or RaiseFormat. It does no I/O.
@@ -26,13 +24,13 @@ func (c *Catalog) Format() series.StoreFormat { return c.db.format() }
 // RefreshFormat reads the format version, which another node may have raised.
 func (c *Catalog) RefreshFormat(ctx context.Context) error {
 	var schema int64
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.db.Read(ctx, func(t *transaction) error {
 		return t.QueryRow(ctx, `SELECT max(version_id) FROM goose_db_version`).Scan(&schema)
 	})
 	if err != nil {
 		return fmt.Errorf("read the format version: %w", err)
 	}
-	c.db.schema.Store(schema)
+	c.db.SetSchema(schema)
 	return nil
 }
 

@@ -3,6 +3,7 @@ package catalog
 import (
 	"bytes"
 	"io"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -28,7 +29,7 @@ func TestFormatRisesOnlyOnRequestAndIsKept(t *testing.T) {
 		return c
 	}
 	c, other := openAt("a.db", series.BaseFormat), openAt("a.db", series.BaseFormat)
-	if schema := c.db.schema.Load(); schema != 12 {
+	if schema := c.db.Schema(); schema != 12 {
 		t.Fatalf("the schema version is %d, which release 0.4.0 rejects", schema)
 	}
 	check(c.RaiseFormat(t.Context(), series.LatestFormat))
@@ -58,7 +59,7 @@ func TestFormatRisesOnlyOnRequestAndIsKept(t *testing.T) {
 }
 
 func TestEveryLaterMigrationIsAFormat(t *testing.T) {
-	files, err := migrations.ReadDir("migrations")
+	files, err := os.ReadDir("db/migrations")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -58,7 +59,7 @@ func (c *Catalog) OwnCommits() OwnCommits {
 
 // Lacks reports whether the catalog has lost one of a node's commits, or is marked as stale.
 func (c *Catalog) Lacks(ctx context.Context, own OwnCommits) (lacks bool, err error) {
-	err = c.db.Look(ctx, func(t *transaction) error {
+	err = c.db.Read(ctx, func(t *transaction) error {
 		p, err := readHistoryPosition(ctx, t)
 		if err != nil {
 			return err
@@ -93,7 +94,7 @@ func (c *Catalog) firstLost(ctx context.Context, t *transaction, p Position, com
 
 // PurgedVersion returns the latest version whose removed files the catalog may have forgotten.
 func (c *Catalog) PurgedVersion(ctx context.Context) (version int64, err error) {
-	err = c.db.Look(ctx, func(t *transaction) error {
+	err = c.db.Read(ctx, func(t *transaction) error {
 		st, err := readState(ctx, t)
 		version = st.Purged
 		return err
@@ -164,7 +165,7 @@ func (c *Catalog) reject(ctx context.Context, err error) error {
 	if stale := (staleError{}); errors.As(err, &stale) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), markTimeout)
 		defer cancel()
-		err := c.db.Change(ctx, func(t *transaction) error {
+		err := c.db.Write(ctx, db.Direct, func(t *transaction) error {
 			_, err := t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING`, staleProperty, stale.mark)
 			return err
 		})

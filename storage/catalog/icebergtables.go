@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -38,7 +39,7 @@ func (c *Catalog) IcebergTable(ctx context.Context, id string) (IcebergTable, er
 }
 
 func (c *Catalog) icebergTables(ctx context.Context, where string, args ...any) (found map[string]IcebergTable, err error) {
-	err = c.db.Look(ctx, func(t *transaction) error {
+	err = c.db.Read(ctx, func(t *transaction) error {
 		found = map[string]IcebergTable{}
 		return each(ctx, t, "Iceberg tables", func(row scanner) error {
 			var r IcebergTable
@@ -65,7 +66,7 @@ func (c *Catalog) SetIcebergStatus(ctx context.Context, id, status string) error
 func (c *Catalog) changeIceberg(ctx context.Context, statement string, args ...any) error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, statement, args...)
 		return err
 	})
@@ -77,7 +78,7 @@ func (c *Catalog) changeIceberg(ctx context.Context, statement string, args ...a
 
 // IcebergObjects returns the notes, by name, of a table's staged objects and of the objects of its current snapshot.
 func (c *Catalog) IcebergObjects(ctx context.Context, id string) (notes map[string]string, err error) {
-	err = c.db.Look(ctx, func(t *transaction) error {
+	err = c.db.Read(ctx, func(t *transaction) error {
 		notes, err = icebergObjects(ctx, t, id)
 		return err
 	})
@@ -97,16 +98,16 @@ func icebergObjects(ctx context.Context, t *transaction, id string) (map[string]
 // StageIcebergObjects records objects for a table's next snapshot, or replaces their notes.
 func (c *Catalog) StageIcebergObjects(ctx context.Context, id string, notes map[string]string) error {
 	names := slices.Sorted(maps.Keys(notes))
-	err := c.alone(ctx, func(t *transaction) error {
+	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		if _, err := t.Exec(ctx, `INSERT INTO iceberg_tables (id) VALUES (?) ON CONFLICT DO NOTHING`, id); err != nil {
 			return err
 		}
-		return t.Insert(ctx, Insertion{
+		return t.Insert(ctx, db.Insertion{
 			Into: `iceberg_objects (name, table_id, note, published, retired_at)`, Rows: len(names),
 			Then: `ON CONFLICT (name) DO UPDATE SET table_id = excluded.table_id, note = excluded.note, retired_at = 0`,
 			Row:  func(i int) []any { return []any{names[i], id, notes[names[i]], int64(0), int64(0)} },
 		})
-	})
+	}))
 	if err != nil {
 		return fmt.Errorf("record Iceberg objects: %w", err)
 	}
@@ -116,7 +117,7 @@ func (c *Catalog) StageIcebergObjects(ctx context.Context, id string, notes map[
 // PublishIcebergSnapshot replaces a table's snapshot with one that consists of the named objects, and retires the
 // table's other objects. It is an ErrConflict if one of the named objects is not staged or has been retired.
 func (c *Catalog) PublishIcebergSnapshot(ctx context.Context, table IcebergTable, names []string) error {
-	err := c.alone(ctx, func(t *transaction) error {
+	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		unused, err := icebergObjects(ctx, t, table.ID)
 		if err != nil {
 			return err
@@ -131,8 +132,8 @@ func (c *Catalog) PublishIcebergSnapshot(ctx context.Context, table IcebergTable
 		if err != nil {
 			return err
 		}
-		for page := range slices.Chunk(slices.Collect(maps.Keys(unused)), rowsAtOnce) {
-			retire := `UPDATE iceberg_objects SET retired_at = ? WHERE name IN (` + Placeholders(len(page)) + `)`
+		for page := range slices.Chunk(slices.Collect(maps.Keys(unused)), db.RowsAtOnce) {
+			retire := `UPDATE iceberg_objects SET retired_at = ? WHERE name IN (` + db.Placeholders(len(page)) + `)`
 			if _, err := t.Exec(ctx, retire, append([]any{now}, anyList(page)...)...); err != nil {
 				return err
 			}
@@ -143,7 +144,7 @@ func (c *Catalog) PublishIcebergSnapshot(ctx context.Context, table IcebergTable
 		_, err = t.Exec(ctx, `UPDATE iceberg_tables SET metadata = ?, fingerprint = ?, version = ?, requested = 0, status = '' WHERE id = ?`,
 			table.Metadata, table.Fingerprint, table.Version, table.ID)
 		return err
-	})
+	}))
 	if err != nil {
 		return fmt.Errorf("commit Iceberg snapshot: %w", err)
 	}
@@ -152,7 +153,7 @@ func (c *Catalog) PublishIcebergSnapshot(ctx context.Context, table IcebergTable
 
 // DropIcebergTable removes a table and retires its objects.
 func (c *Catalog) DropIcebergTable(ctx context.Context, id string) error {
-	err := c.alone(ctx, func(t *transaction) error {
+	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err
@@ -162,7 +163,7 @@ func (c *Catalog) DropIcebergTable(ctx context.Context, id string) error {
 		}
 		_, err = t.Exec(ctx, `DELETE FROM iceberg_tables WHERE id = ?`, id)
 		return err
-	})
+	}))
 	if err != nil {
 		return fmt.Errorf("drop Iceberg table: %w", err)
 	}
@@ -171,7 +172,7 @@ func (c *Catalog) DropIcebergTable(ctx context.Context, id string) error {
 
 // IcebergTableOf returns the ID of the table whose current or held snapshots include an object, or "".
 func (c *Catalog) IcebergTableOf(ctx context.Context, name string) (id string, err error) {
-	err = c.db.Look(ctx, func(t *transaction) error {
+	err = c.db.Read(ctx, func(t *transaction) error {
 		err := t.QueryRow(ctx, `SELECT table_id FROM iceberg_objects WHERE name = ? AND published = 1`, name).Scan(&id)
 		if errors.Is(err, sql.ErrNoRows) {
 			return nil

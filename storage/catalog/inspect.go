@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -15,13 +16,13 @@ import (
 
 // inspectRows looks for damage in the database and between it and a snapshot, which is
 // taken after the database was read.
-func inspectRows(ctx context.Context, db *database, snapshot func() *Snapshot) ([]Finding, error) {
-	lines, err := db.Damage(ctx, true)
+func inspectRows(ctx context.Context, d *database, snapshot func() *Snapshot) ([]Finding, error) {
+	lines, err := d.Damage(ctx, true)
 	if err != nil {
 		return nil, err
 	}
 	var in inspection
-	err = db.Look(ctx, func(t *transaction) error {
+	err = d.Read(ctx, func(t *transaction) error {
 		in = inspection{}
 		for _, line := range lines {
 			in.find("", "database: "+line)
@@ -75,7 +76,7 @@ func (in *inspection) read(ctx context.Context, t *transaction) (err error) {
 
 func (in *inspection) access(ctx context.Context, t *transaction) error {
 	_, err := readAccess(ctx, t, -1)
-	if errors.Is(classifyScan(err), series.ErrCorrupt) {
+	if errors.Is(db.ClassifyScan(err), series.ErrCorrupt) {
 		in.find("", err.Error())
 		return nil
 	}
@@ -97,7 +98,7 @@ func (in *inspection) tables(ctx context.Context, t *transaction) error {
 	}
 	counted := TablesState{Complete: st.Complete}
 	err = eachTableEdit(ctx, t, math.MinInt64, func(f TableEdit, err error) error {
-		if err != nil && !errors.Is(classifyScan(err), series.ErrCorrupt) {
+		if err != nil && !errors.Is(db.ClassifyScan(err), series.ErrCorrupt) {
 			return err
 		}
 		if err == nil {
@@ -117,7 +118,7 @@ func (in *inspection) tables(ctx context.Context, t *transaction) error {
 }
 
 func (in *inspection) row(r *fileRow, err error) error {
-	if err != nil && !errors.Is(classifyScan(err), series.ErrCorrupt) {
+	if err != nil && !errors.Is(db.ClassifyScan(err), series.ErrCorrupt) {
 		return err
 	}
 	f := &r.File
@@ -238,7 +239,7 @@ func (in *inspection) tombstones(ctx context.Context, t *transaction) error {
 	in.laid = st
 	counted := TombstonesState{Version: st.Version}
 	err = eachTombstone(ctx, t, func(found *Tombstone, err error) error {
-		if err != nil && !errors.Is(classifyScan(err), series.ErrCorrupt) {
+		if err != nil && !errors.Is(db.ClassifyScan(err), series.ErrCorrupt) {
 			return err
 		}
 		if err == nil {

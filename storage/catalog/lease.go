@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"time"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -33,8 +34,8 @@ var (
 // another has it.
 func (c *Catalog) Acquire(ctx context.Context, name, holder string, term time.Duration) (Lease, error) {
 	l := Lease{Name: name, Holder: holder}
-	err := c.db.Change(ctx, func(t *transaction) error {
-		if _, err := lockState(ctx, t); err != nil {
+	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+		if _, err := lockState(t); err != nil {
 			return err
 		}
 		return l.acquire(ctx, t, term)
@@ -62,18 +63,21 @@ func (l *Lease) acquire(ctx context.Context, t *transaction, term time.Duration)
 // error wraps ErrLost if somebody took it.
 func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease, error) {
 	next := l // Of an attempt whose commit may have succeeded, too.
-	err := c.db.Change(ctx, func(t *transaction) error {
-		err := t.QueryRow(ctx, `UPDATE leases SET fence = fence + CASE WHEN expires_at <= `+t.Now()+` THEN 1 ELSE 0 END, expires_at = `+t.Now()+` + ?
-			WHERE name = ? AND holder = ? AND fence IN (?, ?) RETURNING fence`,
-			term.Milliseconds(), l.Name, l.Holder, l.Fence, next.Fence).Scan(&next.Fence)
+	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+		fence, err := t.ExecReturning("fence", `UPDATE leases SET fence = fence + CASE WHEN expires_at <= `+t.Now()+` THEN 1 ELSE 0 END, expires_at = `+t.Now()+` + ?
+			WHERE name = ? AND holder = ? AND fence IN (?, ?)`,
+			term.Milliseconds(), l.Name, l.Holder, l.Fence, next.Fence)
 		if errors.Is(err, sql.ErrNoRows) && c.Logged() { // Fences only rise, so a lower one means that the database has lost the lease.
-			err = t.QueryRow(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, ?, `+t.Now()+` + ?)
+			fence, err = t.ExecReturning("fence", `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, ?, `+t.Now()+` + ?)
 				ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = excluded.fence, expires_at = excluded.expires_at
-				WHERE leases.fence < ? AND (leases.holder = excluded.holder OR leases.expires_at <= `+t.Now()+`) RETURNING fence`,
-				l.Name, l.Holder, l.Fence+1, term.Milliseconds(), l.Fence).Scan(&next.Fence)
+				WHERE leases.fence < ? AND (leases.holder = excluded.holder OR leases.expires_at <= `+t.Now()+`)`,
+				l.Name, l.Holder, l.Fence+1, term.Milliseconds(), l.Fence)
 		}
 		if errors.Is(err, sql.ErrNoRows) {
 			return ErrLost
+		}
+		if err == nil {
+			next.Fence = fence
 		}
 		return err
 	})
@@ -85,7 +89,7 @@ func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease
 
 // Release lets others have the lease at once. One that another took is no error.
 func (c *Catalog) Release(ctx context.Context, l Lease) error {
-	if err := c.db.Change(ctx, func(t *transaction) error { return l.release(ctx, t) }); err != nil {
+	if err := c.write(ctx, db.NotLogged, func(t *transaction) error { return l.release(ctx, t) }); err != nil {
 		return fmt.Errorf("release lease %s: %w", l.Name, err)
 	}
 	return nil
@@ -98,7 +102,7 @@ func (l *Lease) release(ctx context.Context, t *transaction) error {
 
 // Revoke makes an expired lease impossible to renew. The error wraps ErrHeld if it has not expired.
 func (c *Catalog) Revoke(ctx context.Context, name string) error {
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
 		n, err := affectedRows(t.Exec(ctx, `UPDATE leases SET fence = fence + 2 WHERE name = ? AND expires_at <= `+t.Now(), name)) // Renew accepts two fences.
 		if err == nil && n == 0 {
 			return ErrHeld
@@ -139,10 +143,20 @@ func holds(ctx context.Context, t *transaction) error {
 	return nil
 }
 
+// fenced returns fn for a caller that may work under a lease. The transaction must have locked the state.
+func fenced(ctx context.Context, fn func(*transaction) error) func(*transaction) error {
+	return func(t *transaction) error {
+		if err := holds(ctx, t); err != nil {
+			return err
+		}
+		return fn(t)
+	}
+}
+
 // Leases returns those whose names begin with a prefix and that have not expired, by name. It omits replica slots.
 func (c *Catalog) Leases(ctx context.Context, prefix string) ([]Lease, error) {
 	var list []Lease
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.db.Read(ctx, func(t *transaction) error {
 		list = nil
 		return each(ctx, t, "leases", func(row scanner) error {
 			var l Lease
@@ -176,7 +190,7 @@ type Holder struct {
 // Describe notes beside a lease what its holder tells others of itself, also when it has expired. Nodes
 // that Follow a catalog of a server look at once whether it concerns them.
 func (c *Catalog) Describe(ctx context.Context, l Lease, about string) error {
-	if err := c.db.Change(ctx, func(t *transaction) error { return l.describe(ctx, t, about) }); err != nil {
+	if err := c.write(ctx, db.NotLogged, func(t *transaction) error { return l.describe(ctx, t, about) }); err != nil {
 		return fmt.Errorf("update holder details for lease %s: %w", l.Name, err)
 	}
 	return nil
@@ -216,7 +230,7 @@ func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about interface{ aw
 		text = nil
 	}
 	update := func(t *transaction) error { return l.describe(ctx, t, string(text)) }
-	err = c.db.Change(ctx, func(t *transaction) error {
+	err = c.write(ctx, db.NotLogged, func(t *transaction) error { // It only leaves a mark, and does not wait for the log.
 		var awaited bool
 		if err := t.QueryRow(ctx, `SELECT count(*) > 0 FROM leases WHERE name = ? AND `+awaitedNodes, l.Name).Scan(&awaited); err != nil {
 			return err
@@ -237,7 +251,7 @@ func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about interface{ aw
 // leases that have expired, but not longer than so long ago.
 func (c *Catalog) Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]Description, error) {
 	var list []Description
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.db.Read(ctx, func(t *transaction) error {
 		list = nil
 		return each(ctx, t, "leases", func(row scanner) error {
 			var d Description
@@ -257,7 +271,7 @@ func (c *Catalog) Descriptions(ctx context.Context, prefix string, ago time.Dura
 // Vacate forgets all leases, and what their holders told of themselves: those of a catalog that was
 // restored elsewhere were other nodes'.
 func (c *Catalog) Vacate(ctx context.Context) error {
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.db.Write(ctx, db.Direct, func(t *transaction) error { // A restored catalog has no log yet.
 		_, err := t.Exec(ctx, `DELETE FROM leases`)
 		return err
 	})

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -126,9 +127,8 @@ func newBucketLog(c *Catalog, o LogOptions) *bucketLog {
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.conditional.Store(o.Alone)
 	if o.Alone && !c.Shared() { // A copy has its own files. A takeover after each reboot would fail on a full disk.
-		c.db.fingerprint = `'local'`
+		c.db.Fingerprint = `'local'`
 	}
-	c.db.guarded = true
 	c.db.floor.Store(&o.Seen)
 	return l
 }
@@ -205,10 +205,10 @@ func (c *Catalog) caughtUp(ctx context.Context, attempt func() error) error {
 	return err
 }
 
-// look is database.Look for logged rows. It does not read a database that is known to be behind.
+// look is database.Read for logged rows. It does not read a database that is known to be behind.
 func (c *Catalog) look(ctx context.Context, fn func(*transaction) error) error {
 	return c.caughtUp(ctx, func() error {
-		return c.db.Look(ctx, func(t *transaction) error {
+		return c.db.Read(ctx, func(t *transaction) error {
 			if c.log != nil {
 				if _, err := c.admitted(ctx, t); err != nil {
 					return err
@@ -230,18 +230,17 @@ func (c *Catalog) admitted(ctx context.Context, t *transaction) (Position, error
 
 // behindIfEmpty returns errBehind if err means that the database of a store with a log was replaced with an empty one.
 func (t *transaction) behindIfEmpty(err error) error {
-	if missingTable(err) && (Position{}).lacks(t.floor) {
+	if db.IsMissingTable(err) && (Position{}).lacks(t.floor) {
 		return errBehind
 	}
 	return err
 }
 
-// lockPosition makes other writers wait, and returns the position. The transaction may then write to logged tables.
+// lockPosition makes other writers wait, and returns the position.
 func lockPosition(ctx context.Context, t *transaction) (Position, error) {
-	if _, err := lockState(ctx, t); err != nil {
+	if _, err := lockState(t); err != nil {
 		return Position{}, t.behindIfEmpty(err)
 	}
-	t.logAware = true
 	return readHistoryPosition(ctx, t)
 }
 
@@ -270,7 +269,7 @@ func readLogState(ctx context.Context, t *transaction, position func(context.Con
 	}
 	var staged string
 	err = t.QueryRow(ctx, `SELECT coalesce((SELECT value FROM bucket WHERE name = ?), ''), EXISTS (SELECT 1 FROM bucket WHERE `+isMark+`),
-		EXISTS (SELECT 1 FROM bucket WHERE name = ?), (SELECT max(version_id) FROM goose_db_version), `+t.db.fingerprint,
+		EXISTS (SELECT 1 FROM bucket WHERE name = ?), (SELECT max(version_id) FROM goose_db_version), `+t.Fingerprint(),
 		stagedProperty, refusedProperty).Scan(&staged, &s.marks, &s.refused, &s.schema, &s.fingerprint)
 	if err != nil || staged == "" {
 		return s, err
@@ -290,15 +289,15 @@ func (l *bucketLog) state(ctx context.Context) (s logState, err error) {
 		s, err = readLogState(ctx, t, readHistoryPosition)
 		return err
 	}
-	if err = l.c.db.Look(ctx, read); missingTable(err) && (Position{}).lacks(l.c.db.floor.Load()) {
+	if err = l.c.db.Read(ctx, read); db.IsMissingTable(err) && (Position{}).lacks(l.c.db.floor.Load()) {
 		if err = l.c.db.MigrateTo(ctx, schemaOf(logFormat)); err == nil {
-			err = l.c.db.Look(ctx, read)
+			err = l.c.db.Read(ctx, read)
 		}
 	}
 	if err == nil && s.Log.Seq > 0 && s.schema < schemaOf(logFormat) { // A dump was restored into tables that a node had created.
-		err = errPartlyRestored
+		err = db.ErrPartlyRestored
 	} else if errors.Is(err, series.ErrCorrupt) {
-		err = cmp.Or(l.c.db.checkRestore(ctx), err)
+		err = cmp.Or(l.c.db.CheckRestore(ctx), err)
 	}
 	if err != nil {
 		return s, fmt.Errorf("read the database's log position: %w", err)

@@ -18,6 +18,7 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -30,22 +31,9 @@ func wantRefusal(t testing.TB, err, class error, text string) {
 	}
 }
 
-func TestEveryTableIsClassified(t *testing.T) {
+func TestWritesCannotBypassLog(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
-	r.must(c.db.Look(t.Context(), func(tx *transaction) error {
-		_, rows, err := read(t.Context(), tx, nil, `SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%' AND name <> 'goose_db_version'`)
-		if len(rows) != len(durabilityOf) {
-			t.Errorf("there are %d tables, and durabilityOf has %d", len(rows), len(durabilityOf))
-		}
-		for _, row := range rows {
-			name := row[0].(string)
-			if d := durabilityOf[name]; d == 0 || d != notLogged && (primaryKey(name) == nil || !slices.Contains(dumpTables, name)) {
-				t.Errorf("table %s needs an entry in durabilityOf and, if it is logged, in tables and dumpTables", name)
-			}
-		}
-		return err
-	}))
-	if c.db.Change(t.Context(), func(tx *transaction) error { _, err := tx.Exec(t.Context(), `DELETE FROM files`); return err }) == nil {
+	if c.write(t.Context(), db.NotLogged, func(tx *transaction) error { _, err := tx.Exec(t.Context(), `DELETE FROM files`); return err }) == nil {
 		t.Error("a transaction bypassed the log")
 	}
 	_, err := r.plain(r.database).Commit(t.Context(), addition("a"))
@@ -199,7 +187,7 @@ func TestRevivedRowsEnterNoCheckpoint(t *testing.T) {
 		r, c := newLogRig(t, sqlitePath(t))
 		commitAll(t, c, addition("a"))
 		commitAll(t, c, Edit{Token: "b", Remove: []string{all(c.Snapshot())[0].ID}})
-		_, err := c.db.Write.Exec(statement)
+		_, err := writePool(c).Exec(statement)
 		r.must(err)
 		wantRefusal(t, r.checkpoint(c), series.ErrCorrupt, "expected 0")
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -39,7 +40,7 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logEntry) (err e
 		}
 	}
 	defer abort()
-	err = l.c.db.Look(ctx, func(t *transaction) error {
+	err = l.c.db.Read(ctx, func(t *transaction) error {
 		abort()
 		s, err := readLogState(ctx, t, readHistoryPosition)
 		switch {
@@ -139,7 +140,7 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 	}
 	return r.advance(ctx, h.Schema, h.Log, func(t *transaction) error {
 		lines := json.NewDecoder(z)
-		if err := errors.Join(z.Reset(bytes.NewReader(content)), next(lines, &dumpHeader{})); err != nil {
+		if err := errors.Join(z.Reset(bytes.NewReader(content)), db.DecodeLine(lines, &dumpHeader{})); err != nil {
 			return err
 		}
 		var last OwnCommit

@@ -10,6 +10,7 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -25,14 +26,14 @@ var (
 	errSuperseded = errors.New("the catalog log has another entry at this position")
 )
 
-// logged is database.Change for rows that are logged first. The transaction has locked the catalog's state.
+// logged is Catalog.write for rows that are logged first. The transaction has locked the catalog's state.
 func (c *Catalog) logged(ctx context.Context, fn func(*transaction) error) error {
 	if err := c.ready(); err != nil {
-		return unchangedError{err}
+		return db.Unchanged(err)
 	}
 	if c.log == nil || c.log.instance() == "" {
 		c.writing.Lock()
-		err := c.db.Change(ctx, func(t *transaction) error {
+		err := c.db.Write(ctx, db.LogFirst, func(t *transaction) error {
 			p, err := lockPosition(ctx, t)
 			if err != nil {
 				return err
@@ -75,7 +76,7 @@ func (l *bucketLog) submit(ctx context.Context, r *logRequest) error {
 	l.mu.Lock()
 	if err := errors.Join(ctx.Err(), l.ctx.Err()); err != nil {
 		l.mu.Unlock()
-		return unchangedError{err}
+		return db.Unchanged(err)
 	}
 	if l.waiting = append(l.waiting, r); !l.draining {
 		l.draining = true
@@ -106,14 +107,14 @@ func (l *bucketLog) drain() {
 		if l.failing.Store(err != nil); err != nil && staged {
 			err = logUnavailable(fmt.Errorf("%w (the change may still take effect)", err))
 		} else if err != nil {
-			err = unchangedError{logUnavailable(err)}
+			err = db.Unchanged(logUnavailable(err))
 		}
 		for _, r := range batch {
 			switch {
 			case err != nil:
 				r.done <- err
 			case r.result != nil && !staged:
-				r.done <- unchangedError{r.result}
+				r.done <- db.Unchanged(r.result)
 			default:
 				r.done <- r.result
 			}
@@ -126,7 +127,7 @@ func (l *bucketLog) commit(ctx context.Context, batch []*logRequest) (staged boo
 	for {
 		var s logState
 		var own *logEntry
-		err := l.c.db.Change(ctx, func(t *transaction) (err error) {
+		err := l.c.db.Write(ctx, db.LogFirst, func(t *transaction) (err error) {
 			staged = staged || own != nil // The transaction is being retried.
 			s, own, err = l.stage(ctx, t, batch)
 			return err
@@ -193,7 +194,7 @@ func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logReque
 		return s, nil, err
 	}
 	e := l.nextEntry(s)
-	if e.Changes = byTable(changes); t.erases {
+	if e.Changes = db.ByTable(changes); t.erases {
 		e.Erased = e.Seq
 	}
 	if s.marks {
@@ -202,20 +203,20 @@ func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logReque
 		}
 	}
 	for _, c := range slices.Concat(e.Changes, e.Marked) {
-		e.Tentative = e.Tentative && durabilityOf[c.Table] == byRow
+		e.Tentative = e.Tentative && db.TableNamed(c.Table).Durability == db.ByRow
 	}
 	return s, e, e.stage(ctx, t)
 }
 
 // rehearse runs a batch, rolls it back, and returns the changes of the requests that succeeded.
-func rehearse(ctx context.Context, t *transaction, batch []*logRequest) (all []rowChange, err error) {
+func rehearse(ctx context.Context, t *transaction, batch []*logRequest) (all []db.RowChange, err error) {
 	for i, r := range batch {
 		savepoint := fmt.Sprint("SAVEPOINT request", i)
 		if _, err := t.Exec(ctx, savepoint); err != nil {
 			return nil, err
 		}
-		changes, err := t.record(r.run)
-		switch r.result = t.db.classify(classifyScan(err)); {
+		changes, err := t.Record(func() error { return r.run(t) })
+		switch r.result = t.Classify(err); {
 		case err == nil:
 			all = append(all, changes...)
 		case errors.Is(r.result, series.ErrOverload):
@@ -306,7 +307,7 @@ func (l *bucketLog) upload(ctx context.Context, e *logEntry) error {
 // applyStaged applies an entry that is in the log, unless another node has done so.
 func (l *bucketLog) applyStaged(ctx context.Context, e *logEntry) error {
 	var p Position
-	err := l.c.db.Change(ctx, func(t *transaction) (err error) {
+	err := l.c.db.Write(ctx, db.Direct, func(t *transaction) (err error) {
 		if p, err = lockPosition(ctx, t); err != nil || !p.Log.before(e.LogPosition) {
 			return err
 		}
@@ -337,7 +338,7 @@ func (e *logEntry) apply(ctx context.Context, t *transaction) error {
 		return err
 	}
 	for _, c := range e.Changes {
-		if err := c.write(ctx, t); err != nil {
+		if err := writeRows(ctx, t, c); err != nil {
 			return fmt.Errorf("apply %s: %w", entryName(e.Seq), err)
 		}
 	}

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"herringbone/internal/rowsum"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -41,7 +41,7 @@ func (c *Catalog) marked(ctx context.Context, fn func(*transaction) error) error
 		err := c.caughtUp(ctx, func() error {
 			c.writing.Lock()
 			defer c.writing.Unlock()
-			return c.db.Change(ctx, func(t *transaction) (err error) {
+			return c.db.Write(ctx, db.DatabaseFirst, func(t *transaction) (err error) {
 				if before, err = readLogState(ctx, t, c.admitted); err != nil {
 					return err
 				}
@@ -73,14 +73,14 @@ func (c *Catalog) mark(ctx context.Context, t *transaction, fn func(*transaction
 	if p.Log.Instance == "" {
 		return false, fn(t)
 	}
-	changes, err := t.record(fn)
+	changes, err := t.Record(func() error { return fn(t) })
 	if err != nil || len(changes) == 0 {
 		return false, err
 	}
 	return true, writeMark(ctx, t, markName(c.opts.now().UnixMilli())+newLogID(), changes)
 }
 
-func writeMark(ctx context.Context, t *transaction, name string, rows []rowChange) error {
+func writeMark(ctx context.Context, t *transaction, name string, rows []db.RowChange) error {
 	text, err := json.Marshal(rows)
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func keepMarked(ctx context.Context, t *transaction, at int64, load func() error
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(marks, func(name string, _ []rowChange) bool { return name < markName(at+1) })
+	maps.DeleteFunc(marks, func(name string, _ []db.RowChange) bool { return name < markName(at+1) })
 	rows, err := markedRows(ctx, t, marks)
 	if err == nil {
 		err = load()
@@ -103,8 +103,8 @@ func keepMarked(ctx context.Context, t *transaction, at int64, load func() error
 	if err != nil {
 		return err
 	}
-	for _, c := range byTable(rows) {
-		if err := c.merge(ctx, t); err != nil {
+	for _, c := range db.ByTable(rows) {
+		if err := mergeRows(ctx, t, c); err != nil {
 			return err
 		}
 	}
@@ -117,15 +117,17 @@ func keepMarked(ctx context.Context, t *transaction, at int64, load func() error
 }
 
 // readMarks returns the keys of the marked rows, by the name of their mark.
-func readMarks(ctx context.Context, t *transaction) (map[string][]rowChange, error) {
-	marks := map[string][]rowChange{}
+func readMarks(ctx context.Context, t *transaction) (map[string][]db.RowChange, error) {
+	marks := map[string][]db.RowChange{}
 	return marks, each(ctx, t, "unlogged changes", func(row scanner) (err error) {
 		var name, text string
 		if err := row.Scan(&name, &text); err != nil {
 			return err
 		}
-		marks[name], err = decodeJSON[[]rowChange]([]byte(text))
-		if err != nil || slices.ContainsFunc(marks[name], func(c rowChange) bool { return len(c.Key) == 0 || len(c.Key) != len(primaryKey(c.Table)) }) {
+		var keys []db.RowChange
+		err = json.Unmarshal([]byte(text), &keys)
+		marks[name] = keys
+		if err != nil || slices.ContainsFunc(marks[name], func(c db.RowChange) bool { return len(c.Key) == 0 || len(c.Key) != len(db.TableNamed(c.Table).Key) }) {
 			return series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s is invalid", name)
 		}
 		return nil
@@ -133,9 +135,9 @@ func readMarks(ctx context.Context, t *transaction) (map[string][]rowChange, err
 }
 
 // markedRows returns the current state of the marked rows.
-func markedRows(ctx context.Context, t *transaction, marks map[string][]rowChange) (rows []rowChange, err error) {
+func markedRows(ctx context.Context, t *transaction, marks map[string][]db.RowChange) (rows []db.RowChange, err error) {
 	for _, c := range slices.Concat(slices.Collect(maps.Values(marks))...) {
-		if c, err = readRow(ctx, t, c.Table, c.Key); err != nil {
+		if c, err = t.ReadRow(ctx, c.Table, c.Key); err != nil {
 			return nil, err
 		}
 		rows = append(rows, c)
@@ -150,15 +152,15 @@ func (e *logEntry) addMarked(ctx context.Context, t *transaction) error {
 		return err
 	}
 	rows, err := markedRows(ctx, t, marks)
-	e.Marks, e.Marked = slices.Sorted(maps.Keys(marks)), byTable(rows)
+	e.Marks, e.Marked = slices.Sorted(maps.Keys(marks)), db.ByTable(rows)
 	return err
 }
 
 // applyMarked removes an entry's marks. A database that has all of them already has those rows, or later ones.
 func (e *logEntry) applyMarked(ctx context.Context, t *transaction) error {
 	var found int64
-	for page := range slices.Chunk(e.Marks, rowsAtOnce) {
-		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name IN (`+Placeholders(len(page))+`)`, anyList(page)...))
+	for page := range slices.Chunk(e.Marks, db.RowsAtOnce) {
+		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name IN (`+db.Placeholders(len(page))+`)`, anyList(page)...))
 		if err != nil {
 			return err
 		}
@@ -177,26 +179,27 @@ func (e *logEntry) applyMarked(ctx context.Context, t *transaction) error {
 	}
 	deleted := map[string]bool{}
 	for _, c := range local {
-		deleted[c.id()] = c.row == nil
+		deleted[c.ID()] = c.Row() == nil
 	}
 	for _, c := range e.Marked {
-		c.Rows = slices.DeleteFunc(slices.Clone(c.Rows), func(row logRow) bool {
-			return deleted[rowChange{Table: c.Table, Key: keyOf(c.Table, c.Columns, row)}.id()]
+		c.Rows = slices.DeleteFunc(slices.Clone(c.Rows), func(row db.Row) bool {
+			return deleted[db.RowChange{Table: c.Table, Key: db.TableNamed(c.Table).KeyOf(c.Columns, row)}.ID()]
 		})
-		if err := c.merge(ctx, t); err != nil {
+		if err := mergeRows(ctx, t, c); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// merge writes marked rows to a database that may have other changes. The totals of a table are therefore adjusted
+// mergeRows writes marked rows to a database that may have other changes. The totals of a table are therefore adjusted
 // instead of copied, and its version rises above both, so that nodes read the table again.
-func (c tableChanges) merge(ctx context.Context, t *transaction) error {
-	if durabilityOf[c.Table] != databaseFirst {
-		return c.write(ctx, t)
+func mergeRows(ctx context.Context, t *transaction, c db.TableChanges) error {
+	table := db.TableNamed(c.Table)
+	if table.Durability != db.DatabaseFirst {
+		return writeRows(ctx, t, c)
 	}
-	totals := strings.TrimSuffix(c.Table, "_state") + "_state"
+	totals := table.State
 	s, err := scanAccessState(t.QueryRow(ctx, `SELECT `+accessColumns+` FROM `+totals+` WHERE id = 1`))
 	if err != nil {
 		return err
@@ -206,15 +209,15 @@ func (c tableChanges) merge(ctx context.Context, t *transaction) error {
 			logged, _ := row[max(slices.Index(c.Columns, "version"), 0)].(int64)
 			s.Version = max(s.Version, logged) + 1
 		}
-	} else if err := c.writeCounted(ctx, t, &s); err != nil {
+	} else if err := writeCounted(ctx, t, c, &s); err != nil {
 		return err
 	}
 	_, err = t.Exec(ctx, `UPDATE `+totals+` SET version = ?, row_count = ?, digest = ?, checksum = ? WHERE id = 1`, s.Version, s.Rows, int64(s.Digest), int64(s.checksum()))
 	return err
 }
 
-func (c tableChanges) writeCounted(ctx context.Context, t *transaction, s *accessState) error {
-	count := func(n int64, row logRow) {
+func writeCounted(ctx context.Context, t *transaction, c db.TableChanges, s *accessState) error {
+	count := func(n int64, row db.Row) {
 		sum := rowsum.New()
 		for _, v := range row {
 			sum.Text(fmt.Sprint(v))
@@ -224,17 +227,17 @@ func (c tableChanges) writeCounted(ctx context.Context, t *transaction, s *acces
 	}
 	keys := slices.Clone(c.Deleted)
 	for _, row := range c.Rows {
-		keys = append(keys, keyOf(c.Table, c.Columns, row))
+		keys = append(keys, db.TableNamed(c.Table).KeyOf(c.Columns, row))
 		count(1, row)
 	}
 	for _, key := range keys {
-		old, err := readRow(ctx, t, c.Table, key)
+		old, err := t.ReadRow(ctx, c.Table, key)
 		if err != nil {
 			return err
 		}
-		if old.row != nil {
-			count(-1, old.row)
+		if old.Row() != nil {
+			count(-1, old.Row())
 		}
 	}
-	return c.write(ctx, t)
+	return writeRows(ctx, t, c)
 }

@@ -14,6 +14,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 
 	"herringbone/internal/seed"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -55,7 +56,7 @@ type logModel struct {
 	step   int
 	nodes  []*Catalog
 	want   *Catalog
-	images [][]tableChanges
+	images [][]db.TableChanges
 	late   []func() error   // Uploads that have failed, and may still arrive.
 	wrong  [3]*memoryBucket // By address. The first one is at the address of the right bucket.
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -135,7 +136,7 @@ func (r *reconciler) checkNotEmpty(ctx context.Context) error {
 // countFiles returns the number of live files, and how many of them are in the bucket.
 func (r *reconciler) countFiles(ctx context.Context) (live, found int, err error) {
 	missing := map[string]bool{}
-	err = r.c.db.Look(ctx, func(t *transaction) error {
+	err = r.c.db.Read(ctx, func(t *transaction) error {
 		return eachFile(ctx, t, func(f *fileRow, err error) error { missing[f.Name] = true; return err }, `WHERE deleted_at = 0`)
 	})
 	if live = len(missing); err == nil && live > 0 {
@@ -239,5 +240,5 @@ func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions, prepare func() err
 
 // detachLog makes the database forget its log position, so that it can be changed without a bucket.
 func (c *Catalog) detachLog(ctx context.Context) error {
-	return c.db.Change(ctx, func(t *transaction) error { return deleteProperties(ctx, t, logPrefix) })
+	return c.db.Write(ctx, db.Direct, func(t *transaction) error { return deleteProperties(ctx, t, logPrefix) })
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"herringbone/internal/seed"
+	"herringbone/storage/catalog/db"
 )
 
 // TestLogBranchModel copies databases and buckets, and uses them in any combination. Neither may lose a commit, unless an
@@ -24,7 +25,7 @@ func TestLogBranchModel(t *testing.T) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			rig, first := newLogRig(t, sqlitePath(t))
 			m := &branchModel{logRig: rig, abandoned: map[string]bool{}, buckets: []*branchBucket{{memoryBucket: rig.bucket, address: "home"}}}
-			m.databases = [][]tableChanges{rig.image(first)}
+			m.databases = [][]db.TableChanges{rig.image(first)}
 			m.must(first.Close())
 			rng := rand.New(rand.NewPCG(seed.For(t), i))
 			for step := range 40 {
@@ -43,7 +44,7 @@ type branchBucket struct {
 
 type branchModel struct {
 	*logRig
-	databases [][]tableChanges
+	databases [][]db.TableChanges
 	buckets   []*branchBucket
 	abandoned map[string]bool
 }

@@ -18,6 +18,7 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -51,9 +52,9 @@ type logEntry struct {
 	Shared      bool   `json:"shared"` // The database is PostgreSQL.
 	Writer      string `json:"writer"` // For error messages.
 
-	Changes []tableChanges `json:"changes,omitempty"`
-	Marks   []string       `json:"marks,omitempty"`
-	Marked  []tableChanges `json:"marked,omitempty"`
+	Changes []db.TableChanges `json:"changes,omitempty"`
+	Marks   []string          `json:"marks,omitempty"`
+	Marked  []db.TableChanges `json:"marked,omitempty"`
 
 	encoded []byte
 }
@@ -96,7 +97,7 @@ func decodeEntry(encoded []byte) (*logEntry, error) {
 		return nil, series.Errorf(ErrWrongHistory, "the catalog log requires a later version of Herringbone")
 	}
 	for _, c := range slices.Concat(e.Changes, e.Marked) {
-		err = cmp.Or(err, c.validate())
+		err = cmp.Or(err, c.Validate())
 	}
 	if err != nil {
 		return nil, series.Errorf(series.ErrCorrupt, "the entry is corrupt: %w", err)
@@ -252,13 +253,13 @@ func (v logView) abandoned() logView {
 
 // viewFor is view for a database at p, which an earlier release may have used to claim the bucket. A claim records the
 // name of the last checkpoint.
-func (b logObjects) viewFor(ctx context.Context, db *database, p Position) (logView, error) {
+func (b logObjects) viewFor(ctx context.Context, d *database, p Position) (logView, error) {
 	v, err := b.view(ctx)
 	if h := v.head; h == nil || p.Log.Seq > 0 || p.Store != h.Store || p.Restored != h.Restored || p.Epoch <= h.StoreEpoch {
 		return v, err
 	}
 	var claimed string
-	err = db.Look(ctx, func(t *transaction) (err error) {
+	err = d.Read(ctx, func(t *transaction) (err error) {
 		claimed, err = readBucketProperty(ctx, t, owner.CopiesProperty)
 		return err
 	})

@@ -12,6 +12,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -139,7 +140,7 @@ func (r *reconciler) checkpointAhead() bool {
 func (r *reconciler) join(ctx context.Context) error {
 	s := r.db
 	r.observe(s.Position)
-	r.c.db.schema.Store(s.schema)
+	r.c.db.SetSchema(s.schema)
 	r.joined.Store(&LogPosition{Instance: s.Log.Instance, Fingerprint: s.fingerprint})
 	if !r.view.covers(s.Log) && !r.ReadOnly {
 		return r.writeCheckpoint(ctx, nil)
@@ -192,7 +193,7 @@ func (r *reconciler) startLog(ctx context.Context, floor *Position) error {
 		return series.Errorf(ErrWrongHistory, "%w", err)
 	}
 	if err == nil {
-		err = r.c.verified(ctx, r.c.db.Look, func(*transaction, Position) error { return nil })
+		err = r.c.verified(ctx, r.c.db.Read, func(*transaction, Position) error { return nil })
 	}
 	if err != nil {
 		return err
@@ -209,7 +210,7 @@ func (r *reconciler) interrupted() bool {
 // recover handles a database that is not current.
 func (r *reconciler) recover(ctx context.Context, floor *Position) error {
 	s, v := r.db, r.view
-	if err := r.c.db.checkRestore(ctx); err != nil {
+	if err := r.c.db.CheckRestore(ctx); err != nil {
 		return err
 	}
 	if err := r.checkStore(ctx); err != nil {
@@ -411,7 +412,7 @@ func (r *reconciler) takeOver(ctx context.Context, startEpoch bool) error {
 
 // change runs a transaction unless the database has changed since it was read.
 func (r *reconciler) change(ctx context.Context, fn func(*transaction, logState) error) error {
-	return r.c.db.Change(ctx, func(t *transaction) error {
+	return r.c.db.Write(ctx, db.Direct, func(t *transaction) error {
 		s, err := readLogState(ctx, t, lockPosition)
 		if err != nil {
 			return err

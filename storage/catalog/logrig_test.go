@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/catalog/db"
 )
 
 var errInjected = errors.New("injected failure")
@@ -183,16 +184,24 @@ func (r *logRig) checkpoint(c *Catalog) error {
 	return c.MaintainLog(r.t.Context())
 }
 
+func dumpedTables() []string {
+	names := append([]string{"leases"}, stateTables...)
+	for _, table := range copiedTables {
+		names = append(names, table.Name)
+	}
+	return names
+}
+
 // image returns all rows of a database.
-func (r *logRig) image(c *Catalog) (image []tableChanges) {
-	r.must(c.db.Look(r.t.Context(), func(t *transaction) error {
+func (r *logRig) image(c *Catalog) (image []db.TableChanges) {
+	r.must(c.db.Read(r.t.Context(), func(t *transaction) error {
 		image = nil
-		for _, name := range dumpTables {
-			columns, rows, err := read(t.ctx, t, nil, `SELECT * FROM `+name)
+		for _, name := range dumpedTables() {
+			columns, rows, err := read(r.t.Context(), t, nil, `SELECT * FROM `+name)
 			if err != nil {
 				return err
 			}
-			image = append(image, rowsOf(name, columns, rows))
+			image = append(image, db.RowsOf(name, columns, rows))
 		}
 		return nil
 	}))
@@ -200,12 +209,11 @@ func (r *logRig) image(c *Catalog) (image []tableChanges) {
 }
 
 // revert replaces the contents of a database, without telling its users.
-func (r *logRig) revert(c *Catalog, image []tableChanges) {
-	r.must(c.db.Change(r.t.Context(), func(t *transaction) error {
-		t.logAware = true
+func (r *logRig) revert(c *Catalog, image []db.TableChanges) {
+	r.must(c.db.Write(r.t.Context(), db.Direct, func(t *transaction) error {
 		for _, table := range image {
-			_, err := t.Exec(t.ctx, `DELETE FROM `+table.Table)
-			if err = errors.Join(err, table.write(t.ctx, t)); err != nil {
+			_, err := t.Exec(r.t.Context(), `DELETE FROM `+table.Table)
+			if err = errors.Join(err, writeRows(r.t.Context(), t, table)); err != nil {
 				return err
 			}
 		}
@@ -219,11 +227,11 @@ func (r *logRig) durable(c *Catalog) (rows []string) {
 		for _, row := range table.Rows {
 			name, _ := row[0].(string)
 			switch {
-			case durabilityOf[table.Table] == notLogged, table.Table == "bucket" && (name == "catalog" || strings.HasPrefix(name, logPrefix)):
+			case db.TableNamed(table.Table).Durability == db.NotLogged, table.Table == "bucket" && (name == "catalog" || strings.HasPrefix(name, logPrefix)):
 				continue
 			case table.Table == "leases": // Without the fence and the time.
-				row = logRow{row[0], row[1], row[4]}
-			case durabilityOf[table.Table] == databaseFirst && slices.Contains(states, table.Table): // Without the version.
+				row = db.Row{row[0], row[1], row[4]}
+			case db.TableNamed(table.Table).Durability == db.DatabaseFirst && slices.Contains(stateTables, table.Table): // Without the version.
 				row = row[2:4]
 			}
 			rows = append(rows, fmt.Sprintf("%s %#v", table.Table, row))

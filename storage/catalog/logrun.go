@@ -70,7 +70,7 @@ func (c *Catalog) AwaitDatabase(ctx context.Context) error {
 		return c.Await(ctx)
 	}
 	for !c.Known() {
-		err := c.verified(ctx, c.db.Look, func(*transaction, Position) error { return nil })
+		err := c.verified(ctx, c.db.Read, func(*transaction, Position) error { return nil })
 		if !errors.Is(err, ErrUnavailable) {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/internal/rowsum"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -35,7 +36,7 @@ func (c *Catalog) PutMetadata(ctx context.Context, tenant series.Tenant, list []
 // writeMetadata leaves out what the database refuses.
 func (c *Catalog) writeMetadata(ctx context.Context, list []observedMetadata) error {
 	var refused []error
-	err := c.db.Change(ctx, func(t *transaction) (err error) {
+	err := c.write(ctx, db.NotLogged, func(t *transaction) (err error) {
 		if list, err = c.withoutErased(ctx, t, list); err != nil || len(list) == 0 {
 			return err
 		}
@@ -110,7 +111,7 @@ func (c *Catalog) Metadata(ctx context.Context, tenant series.Tenant, metric str
 func (c *Catalog) MetadataHistory(ctx context.Context, tenant series.Tenant, metric string) ([]Sighting, error) {
 	waiting := c.waiting.All() // Before: it may be stored meanwhile.
 	var sightings []Sighting
-	err := c.db.Look(ctx, func(t *transaction) (err error) {
+	err := c.db.Read(ctx, func(t *transaction) (err error) {
 		if waiting, err = c.withoutErased(ctx, t, waiting); err == nil {
 			sightings, err = readSightings(ctx, t, tenant, metric)
 		}
@@ -348,7 +349,7 @@ func overlaySightings(list []observedMetadata, tenant series.Tenant, metric stri
 // left out and returned as errors.
 func writeMetadata(ctx context.Context, t *transaction, list []observedMetadata) (refused []error, err error) {
 	list = merge(list)
-	err = t.Insert(ctx, Insertion{
+	err = t.Insert(ctx, db.Insertion{
 		Into: `metadata (tenant, metric, variant, type, help, unit, first_seen, last_seen, long_metric)`,
 		Then: `ON CONFLICT (tenant, metric, variant) DO UPDATE SET
 			first_seen = CASE WHEN excluded.first_seen < metadata.first_seen THEN excluded.first_seen ELSE metadata.first_seen END,
@@ -356,9 +357,9 @@ func writeMetadata(ctx context.Context, t *transaction, list []observedMetadata)
 		Rows: len(list),
 		Row: func(i int) []any {
 			m := &list[i].key.Metadata
-			key, long := encodeKey(m.Metric)
+			key, long := db.EncodeKey(m.Metric)
 			return []any{string(list[i].key.tenant), key, variant(m),
-				encodeText(m.Type), encodeText(m.Help), encodeText(m.Unit), list[i].first, list[i].last, long}
+				db.EncodeText(m.Type), db.EncodeText(m.Help), db.EncodeText(m.Unit), list[i].first, list[i].last, long}
 		},
 		Skip: func(i int, err error) {
 			refused = append(refused, fmt.Errorf("metadata for metric %.200q: %w", list[i].key.Metric, err))
@@ -381,7 +382,7 @@ func readSightings(ctx context.Context, t *transaction, tenant series.Tenant, me
 	args := []any{string(tenant)}
 	if metric != "" {
 		statement += ` AND metric = ?`
-		key, _ := encodeKey(metric)
+		key, _ := db.EncodeKey(metric)
 		args = append(args, key)
 	}
 	rows, err := t.Query(ctx, statement, args...)
@@ -396,9 +397,9 @@ func readSightings(ctx context.Context, t *transaction, tenant series.Tenant, me
 		if err := rows.Scan(&key, &long, &s.Type, &s.Help, &s.Unit, &s.First, &s.Last); err != nil {
 			return nil, err
 		}
-		s.Metric = decodeKey(key, long)
+		s.Metric = db.DecodeKey(key, long)
 		for _, text := range []*string{&s.Type, &s.Help, &s.Unit} {
-			*text = decodeText(*text)
+			*text = db.DecodeText(*text)
 		}
 		sightings = append(sightings, s)
 	}

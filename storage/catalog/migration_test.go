@@ -32,7 +32,7 @@ func TestBeforeCompactor(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, statement := range withoutCompactor {
-		if _, err := c.db.Write.Exec(statement); err != nil {
+		if _, err := writePool(c).Exec(statement); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -81,7 +81,7 @@ func TestDamagedMigrations(t *testing.T) {
 	} {
 		path, _ := sample(t)
 		c := openSQLite(t, path)
-		if _, err := c.db.Write.Exec(damage); err != nil {
+		if _, err := writePool(c).Exec(damage); err != nil {
 			t.Fatal(err)
 		}
 		c.Close()
@@ -99,7 +99,7 @@ func TestOlderProgram(t *testing.T) {
 	} {
 		path, _ := sample(t)
 		c := openSQLite(t, path)
-		if _, err := c.db.Write.Exec(note); err != nil {
+		if _, err := writePool(c).Exec(note); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.db.Reach(t.Context()); !errors.Is(err, series.ErrInvalid) {

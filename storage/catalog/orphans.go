@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"herringbone/internal/human"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -30,18 +31,18 @@ func (c *Catalog) AddOrphanCandidates(ctx context.Context, names []string) (int,
 }
 
 func addOrphanCandidates(ctx context.Context, t *transaction, names []string, now int64) (n int, err error) {
-	for page := range slices.Chunk(names, rowsAtOnce) {
+	for page := range slices.Chunk(names, db.RowsAtOnce) {
 		files := map[string]bool{}
 		collect := func(r *fileRow, err error) error {
 			files[r.Name] = true
 			return err
 		}
-		if err := eachFile(ctx, t, collect, `WHERE name IN (`+Placeholders(len(page))+`)`, anyList(page)...); err != nil {
+		if err := eachFile(ctx, t, collect, `WHERE name IN (`+db.Placeholders(len(page))+`)`, anyList(page)...); err != nil {
 			return n, err
 		}
 		orphans := slices.DeleteFunc(slices.Clone(page), func(name string) bool { return files[name] })
 		n += len(orphans)
-		err := t.Insert(ctx, Insertion{
+		err := t.Insert(ctx, db.Insertion{
 			Into: `suspects (name, found_at, checksum)`, Then: `ON CONFLICT DO NOTHING`, Rows: len(orphans),
 			Row: func(i int) []any {
 				s := OrphanCandidate{Name: orphans[i], At: now}
@@ -80,8 +81,8 @@ func (c *Catalog) OrphanCandidates(ctx context.Context, before time.Time, limit 
 // one is no error.
 func (c *Catalog) ForgetOrphanCandidates(ctx context.Context, names []string) error {
 	err := c.changeWatched(ctx, func(t *transaction) error {
-		for page := range slices.Chunk(names, rowsAtOnce) {
-			if _, err := t.Exec(ctx, `DELETE FROM suspects WHERE name IN (`+Placeholders(len(page))+`)`, anyList(page)...); err != nil {
+		for page := range slices.Chunk(names, db.RowsAtOnce) {
+			if _, err := t.Exec(ctx, `DELETE FROM suspects WHERE name IN (`+db.Placeholders(len(page))+`)`, anyList(page)...); err != nil {
 				return err
 			}
 		}

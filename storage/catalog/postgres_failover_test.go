@@ -75,7 +75,7 @@ func TestReadOnlySessions(t *testing.T) {
 	}
 	// Sessions that are open turn read-only, as when their server is demoted in its place.
 	for range postgresSessions {
-		if _, err := c.db.Write.Exec(`SET default_transaction_read_only = on`); err != nil {
+		if _, err := writePool(c).Exec(`SET default_transaction_read_only = on`); err != nil {
 			t.Fatal(err)
 		}
 	}

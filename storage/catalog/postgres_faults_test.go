@@ -97,7 +97,7 @@ func TestSerialisationFailureAtEachStatement(t *testing.T) {
 			t.Fatalf("failure at statement %d: %v", failed+1, err)
 		}
 		var next int64
-		if err := c.db.Read.QueryRow(`SELECT last_value FROM writes`).Scan(&next); err != nil {
+		if err := readPool(c).QueryRow(`SELECT last_value FROM writes`).Scan(&next); err != nil {
 			t.Fatal(err)
 		}
 		if next <= int64(failed) { // The commit has fewer statements.
@@ -251,7 +251,7 @@ func TestRemovalsByOneClock(t *testing.T) {
 		t.Fatal(err)
 	}
 	var at int64
-	if err := c.db.Read.QueryRow(`SELECT deleted_at FROM files WHERE id = 'a'`).Scan(&at); err != nil || time.Until(time.UnixMilli(at)) < 12*time.Hour {
+	if err := readPool(c).QueryRow(`SELECT deleted_at FROM files WHERE id = 'a'`).Scan(&at); err != nil || time.Until(time.UnixMilli(at)) < 12*time.Hour {
 		t.Errorf("removed at %v, %v", time.UnixMilli(at), err)
 	}
 	for age, want := range map[time.Duration]int{time.Hour: 0, -time.Hour: 1} {

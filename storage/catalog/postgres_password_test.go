@@ -44,7 +44,7 @@ func TestPasswordChanges(t *testing.T) {
 
 	run(`ALTER ROLE node PASSWORD 'second'`)
 	run(`SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = 'node'`)
-	if err := c.db.Read.Ping(); err == nil {
+	if err := readPool(c).Ping(); err == nil {
 		t.Error("the server takes the password from before")
 	}
 	committed := make(chan error)

@@ -36,7 +36,7 @@ func TestManyRowsInFewStatements(t *testing.T) {
 		t.Fatal(err)
 	}
 	var statements int
-	if err := c.db.Read.QueryRow(`SELECT last_value FROM statements`).Scan(&statements); err != nil || statements > 10 {
+	if err := readPool(c).QueryRow(`SELECT last_value FROM statements`).Scan(&statements); err != nil || statements > 10 {
 		t.Errorf("%d statements, %v", statements, err)
 	}
 	if n := len(c.Snapshot().Tables("t")); n != names {

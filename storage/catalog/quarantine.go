@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -58,7 +59,7 @@ func (c *Catalog) Acquit(ctx context.Context, fileID string) error {
 // first.
 func (c *Catalog) Quarantined(ctx context.Context) ([]Quarantined, error) {
 	var list []Quarantined
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.db.Read(ctx, func(t *transaction) error {
 		list = nil
 		return eachQuarantined(ctx, t, func(q Quarantined, live bool, err error) error {
 			if live {
@@ -73,20 +74,10 @@ func (c *Catalog) Quarantined(ctx context.Context) ([]Quarantined, error) {
 	return list, nil
 }
 
-// alone is locked for a caller that may work under a lease.
-func (c *Catalog) alone(ctx context.Context, fn func(*transaction) error) error {
-	return c.locked(ctx, func(t *transaction) error {
-		if err := holds(ctx, t); err != nil {
-			return err
-		}
-		return fn(t)
-	})
-}
-
 // changeWatched changes the orphan candidates or the quarantine, and updates their metrics.
 func (c *Catalog) changeWatched(ctx context.Context, fn func(*transaction) error) error {
 	var left watched
-	err := c.logged(ctx, func(t *transaction) error {
+	err := c.write(ctx, db.LogFirst, func(t *transaction) error {
 		if err := holds(ctx, t); err != nil {
 			return err
 		}
@@ -123,7 +114,7 @@ func eachQuarantined(ctx context.Context, t *transaction, visit func(q Quarantin
 
 // unquarantine takes files out of quarantine and returns how many it took out.
 func unquarantine(ctx context.Context, t *transaction, ids ...any) (int64, error) {
-	n, err := affectedRows(t.Exec(ctx, `DELETE FROM quarantine WHERE file_id IN (`+Placeholders(len(ids))+`)`, ids...))
+	n, err := affectedRows(t.Exec(ctx, `DELETE FROM quarantine WHERE file_id IN (`+db.Placeholders(len(ids))+`)`, ids...))
 	if err != nil {
 		return 0, fmt.Errorf("release files from quarantine: %w", err)
 	}

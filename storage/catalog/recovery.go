@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -20,37 +21,31 @@ func (c *Catalog) DeleteBucketProperties(ctx context.Context, prefix string) err
 // CheckEmptyPostgres returns an error that wraps ErrOccupied if a PostgreSQL database holds a catalog, and another error
 // if the user cannot create one. Unlike opening the catalog, it neither creates nor migrates tables.
 func CheckEmptyPostgres(ctx context.Context, url string) (err error) {
-	db, err := connectPostgres(url)
+	d, err := db.OpenPostgres(url)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, db.Close()) }()
-	queries := map[string]string{"leases": `SELECT 1 FROM leases WHERE expires_at > ` + db.now}
-	for _, t := range tables {
-		queries[t.name] = `SELECT 1 FROM ` + t.name
+	defer func() { err = errors.Join(err, d.Close()) }()
+	conditions := map[string]string{"leases": `expires_at > ` + d.Now()}
+	for _, t := range copiedTables {
+		conditions[t.Name] = `true`
 	}
-	for name, query := range queries {
-		var found bool
-		err := db.Read.QueryRowContext(ctx, `SELECT to_regclass($1) IS NOT NULL`, name).Scan(&found)
-		if err == nil && found {
-			err = db.Read.QueryRowContext(ctx, `SELECT EXISTS (`+query+`)`).Scan(&found)
-		}
+	for name, condition := range conditions {
+		found, err := d.HasRows(ctx, name, condition)
 		if err != nil {
-			return fmt.Errorf("check the database %s: %w", db.Place, err)
+			return fmt.Errorf("check the database %s: %w", d.Place, err)
 		}
 		if found {
-			return series.Errorf(ErrOccupied, "the database %s already contains a catalog: set catalog.url to an empty database", db.Place)
+			return series.Errorf(ErrOccupied, "the database %s already contains a catalog: set catalog.url to an empty database", d.Place)
 		}
 	}
-	var allowed bool
-	err = db.Read.QueryRowContext(ctx, `SELECT NOT pg_is_in_recovery() AND
-		coalesce(has_table_privilege(to_regclass('files'), 'INSERT'), has_schema_privilege(current_schema(), 'CREATE'), false)`).Scan(&allowed)
+	allowed, err := d.MayCreate(ctx)
 	if err != nil {
-		return fmt.Errorf("check the database %s: %w", db.Place, err)
+		return fmt.Errorf("check the database %s: %w", d.Place, err)
 	}
 	if !allowed {
 		return series.Errorf(series.ErrInvalid, "cannot create the catalog in the database %s: it must be a primary, and the user needs the CREATE privilege "+
-			"on the schema and must own any existing catalog tables", db.Place)
+			"on the schema and must own any existing catalog tables", d.Place)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -31,7 +33,7 @@ func (c *Catalog) refresh(ctx context.Context) error {
 	known := c.current.Load()
 	var next, instead *Snapshot
 	var watched watched
-	err := c.verified(ctx, c.db.Look, func(t *transaction, _ Position) error {
+	err := c.verified(ctx, c.db.Read, func(t *transaction, _ Position) error {
 		st, err := readState(ctx, t)
 		if err != nil {
 			return err
@@ -191,6 +193,37 @@ func (c *Catalog) Current(ctx context.Context) error {
 	return c.rounds.Ask(ctx, c.askVersion)
 }
 
+// state is the catalog in a few numbers.
+type state struct {
+	version int64    // Of the last commit.
+	digest  uint32   // Of the files that are live after it.
+	holders []Holder // See Catalog.Holders.
+
+	fingerprint string // See db.DB.Fingerprint.
+}
+
+// readVersion is one statement, and one round trip: what it says of nodes is as old as the version.
+func (d *database) readVersion(ctx context.Context) (s state, err error) {
+	query := `SELECT ` + d.Fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + d.Now() + `, false)
+			FROM catalog_state LEFT JOIN leases ON ` + awaitedNodes + `
+				OR (name LIKE 'replica/%' OR name LIKE 'question/%') AND expires_at > ` + d.Now() + `
+			WHERE id = 1 ORDER BY name`
+	err = d.Select(ctx, query, func(found *sql.Rows) error {
+		s = state{}
+		for found.Next() {
+			var h Holder
+			if err := found.Scan(&s.fingerprint, &s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up); err != nil {
+				return err
+			}
+			if h.Lease != "" {
+				s.holders = append(s.holders, h)
+			}
+		}
+		return nil
+	})
+	return s, err
+}
+
 // askTime bounds how long a question to the database takes. A query waits for at most two: for
 // that under way, and for its own.
 const askTime = 2 * time.Second
@@ -199,13 +232,13 @@ func (c *Catalog) askVersion() error {
 	ctx, cancel := context.WithTimeout(context.Background(), askTime)
 	defer cancel()
 	c.metrics.versionChecks.Inc()
-	now, err := c.db.Version(ctx)
+	now, err := c.db.readVersion(ctx)
 	if err == nil && c.Logged() && now.fingerprint != c.log.joined.Load().Fingerprint { // A failover may have lost commits that this node has not seen.
 		if err = c.log.reconcile(ctx); err == nil {
-			now, err = c.db.Version(ctx)
+			now, err = c.db.readVersion(ctx)
 		}
 	}
-	if missingTable(err) && c.Logged() {
+	if db.IsMissingTable(err) && c.Logged() {
 		err = logUnavailable(errBehind)
 	}
 	if c.answered(err); err != nil {
@@ -267,7 +300,7 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 	news := make(chan int64, 1)
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	if c.db.listening != nil {
+	if c.db.CanListen() {
 		var listening sync.WaitGroup
 		ctx, stop := context.WithCancel(ctx)
 		listening.Go(func() { c.listen(ctx, news) })
@@ -286,7 +319,7 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 				"rows", len(rows), "first", rows[0])
 		case <-tick.C:
 			if err = c.Current(ctx); err == nil { // Neither a stale mark nor every lost commit changes the version.
-				err = c.verified(ctx, c.db.Look, func(*transaction, Position) error { return nil })
+				err = c.verified(ctx, c.db.Read, func(*transaction, Position) error { return nil })
 			}
 		case <-news: // Versions are asked for, not taken from it: it may have dropped one.
 			err = c.Current(ctx)

@@ -13,12 +13,30 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/rowsum"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // scanner is a sql.Row or sql.Rows.
-type scanner interface{ Scan(dest ...any) error }
+type scanner = db.Scanner
+
+// affectedRows is the number of rows that a statement changed.
+func affectedRows(r sql.Result, err error) (int64, error) {
+	if err != nil {
+		return 0, err
+	}
+	return r.RowsAffected()
+}
+
+// anyList returns texts as arguments of a statement.
+func anyList(texts []string) []any {
+	list := make([]any, len(texts))
+	for i, text := range texts {
+		list[i] = text
+	}
+	return list
+}
 
 // each calls visit with every row that a query returns, until it returns an error.
 // what the rows are is for errors of the query.
@@ -69,7 +87,7 @@ func (r *fileRow) Values() []any {
 	return []any{
 		f.ID, string(f.Tenant), string(f.Kind), f.Day, f.Days, f.Partition, f.Level, f.Name, f.Size,
 		hex.EncodeToString(f.SHA256[:]), f.Tail, int64(f.TailCRC), f.Rows, f.Series, f.MinT, f.MaxT,
-		encodeText(f.MinName), encodeText(f.MaxName), f.Seq, f.Writer, f.Created, f.Clean, rowsum.Flag(f.SamplesDropped), r.Changed, r.DeletedAt, int64(r.Sum()),
+		db.EncodeText(f.MinName), db.EncodeText(f.MaxName), f.Seq, f.Writer, f.Created, f.Clean, rowsum.Flag(f.SamplesDropped), r.Changed, r.DeletedAt, int64(r.Sum()),
 		f.FieldSet,
 	}
 }
@@ -92,7 +110,7 @@ func scanFile(from scanner) (fileRow, error) {
 	}
 	f.Tenant, f.Kind = series.Tenant(interned(tenant)), Kind(interned(kind))
 	f.Partition, f.Writer = interned(f.Partition), interned(f.Writer)
-	f.MinName, f.MaxName = interned(decodeText(f.MinName)), interned(decodeText(f.MaxName))
+	f.MinName, f.MaxName = interned(db.DecodeText(f.MinName)), interned(db.DecodeText(f.MaxName))
 	if tailCRC < 0 || tailCRC > math.MaxUint32 {
 		return r, rowDamage(f, "tail checksum is out of range")
 	}
@@ -279,8 +297,8 @@ func readState(ctx context.Context, t *transaction) (catalogState, error) {
 
 // lockState reads the state and makes every other writer wait until the
 // transaction ends, so that versions become visible in their order.
-func lockState(ctx context.Context, t *transaction) (catalogState, error) {
-	return scanState(t.QueryRow(ctx, `UPDATE catalog_state SET version = version WHERE id = 1 RETURNING `+stateColumns))
+func lockState(t *transaction) (catalogState, error) {
+	return scanState(t.LockState("catalog_state", stateColumns))
 }
 
 // stateError is what is wrong if a state, which is always there, was not read.
@@ -333,8 +351,8 @@ func newTableEdit(t Table, changed int64) (TableEdit, []any) {
 	}
 	list, _ := json.Marshal(names) // Texts can always be written.
 	f := TableEdit{Table: t.Shared(), Changed: changed}
-	key, long := encodeKey(t.Metric)
-	f.Sum = factChecksum(string(t.Tenant), decodeText(key), string(list), rowsum.Flag(t.Histograms), rowsum.Flag(t.Starts), changed)
+	key, long := db.EncodeKey(t.Metric)
+	f.Sum = factChecksum(string(t.Tenant), db.DecodeText(key), string(list), rowsum.Flag(t.Histograms), rowsum.Flag(t.Starts), changed)
 	return f, []any{string(t.Tenant), key, changed, string(list), rowsum.Flag(t.Histograms), rowsum.Flag(t.Starts), int64(f.Sum), long}
 }
 
@@ -354,12 +372,12 @@ func scanFact(from scanner) (TableEdit, error) {
 	if err := from.Scan(&tenant, &key, &changed, &list, &histograms, &starts, &sum, &long); err != nil {
 		return TableEdit{}, fmt.Errorf("read tables: %w", err)
 	}
-	metric := decodeKey(key, long)
+	metric := db.DecodeKey(key, long)
 	f := TableEdit{Table: Table{Tenant: series.Tenant(tenant), Metric: metric, Histograms: histograms != 0, Starts: starts != 0}, Changed: changed}
-	f.Sum = factChecksum(tenant, decodeText(key), list, histograms, starts, changed)
+	f.Sum = factChecksum(tenant, db.DecodeText(key), list, histograms, starts, changed)
 	whole := true
 	if long != "" {
-		again, _ := encodeKey(metric)
+		again, _ := db.EncodeKey(metric)
 		whole = again == key
 		if int64(f.Sum) != sum { // Its key was the whole name when it was written.
 			f.Sum = factChecksum(tenant, metric, list, histograms, starts, changed)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"herringbone/internal/rowsum"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -87,8 +88,8 @@ func (c *Catalog) RuleGroups(ctx context.Context, known RuleGroupsVersion) (list
 // and may modify the slice. change may be called more than once. If it fails, nothing changes and its error is returned.
 func (c *Catalog) ChangeRuleGroups(ctx context.Context, tenant series.Tenant, change func([]RuleGroup) ([]RuleGroup, error)) error {
 	var rejected error
-	err := c.marked(ctx, func(t *transaction) error {
-		s, err := scanRuleGroupsState(t.QueryRow(ctx, `UPDATE rule_groups_state SET version = version WHERE id = 1 RETURNING `+accessColumns))
+	err := c.write(ctx, db.DatabaseFirst, func(t *transaction) error {
+		s, err := scanRuleGroupsState(t.LockState("rule_groups_state", accessColumns))
 		if err != nil {
 			return err
 		}
@@ -141,7 +142,7 @@ func replaceRuleGroups(ctx context.Context, t *transaction, s accessState, remov
 
 func (in *inspection) ruleGroups(ctx context.Context, t *transaction) error {
 	_, _, err := readRuleGroups(ctx, t, nil)
-	if errors.Is(classifyScan(err), series.ErrCorrupt) {
+	if errors.Is(db.ClassifyScan(err), series.ErrCorrupt) {
 		in.find("", err.Error())
 		return nil
 	}
@@ -170,7 +171,7 @@ func (p RuleCheckpoint) checksum() int64 {
 // in the future, so a node that has lost its lease cannot undo its successor's progress.
 func (c *Catalog) SaveRuleCheckpoints(ctx context.Context, list []RuleCheckpoint) error {
 	saved := slices.DeleteFunc(slices.Clone(list), func(p RuleCheckpoint) bool { return p.State == "" })
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
 		for _, p := range list {
 			if p.State != "" {
 				continue
@@ -179,7 +180,7 @@ func (c *Catalog) SaveRuleCheckpoints(ctx context.Context, list []RuleCheckpoint
 				return err
 			}
 		}
-		return t.Insert(ctx, Insertion{
+		return t.Insert(ctx, db.Insertion{
 			Into: `rule_checkpoints (id, tenant, slot, state, checksum)`, Rows: len(saved),
 			Row: func(i int) []any {
 				p := saved[i]
@@ -210,10 +211,10 @@ func (c *Catalog) RuleCheckpoints(ctx context.Context, ids []string) (map[string
 		found[p.ID] = p
 		return nil
 	}
-	for page := range slices.Chunk(ids, rowsAtOnce) {
-		err := c.db.Look(ctx, func(t *transaction) error {
+	for page := range slices.Chunk(ids, db.RowsAtOnce) {
+		err := c.db.Read(ctx, func(t *transaction) error {
 			return each(ctx, t, "rule checkpoints", visit,
-				`SELECT id, tenant, slot, state, checksum FROM rule_checkpoints WHERE id IN (`+Placeholders(len(page))+`)`, anyList(page)...)
+				`SELECT id, tenant, slot, state, checksum FROM rule_checkpoints WHERE id IN (`+db.Placeholders(len(page))+`)`, anyList(page)...)
 		})
 		if err != nil {
 			return nil, fmt.Errorf("read rule checkpoints: %w", err)
@@ -225,7 +226,7 @@ func (c *Catalog) RuleCheckpoints(ctx context.Context, ids []string) (map[string
 // RuleSlots returns the time of every checkpoint, by ID.
 func (c *Catalog) RuleSlots(ctx context.Context) (map[string]int64, error) {
 	slots := map[string]int64{}
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.db.Read(ctx, func(t *transaction) error {
 		return each(ctx, t, "rule checkpoints", func(row scanner) error {
 			var id string
 			var slot int64
@@ -242,7 +243,7 @@ func (c *Catalog) RuleSlots(ctx context.Context) (map[string]int64, error) {
 
 // ExpireRuleCheckpoints deletes the checkpoints of groups that have not been evaluated for a long time.
 func (c *Catalog) ExpireRuleCheckpoints(ctx context.Context) error {
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `DELETE FROM rule_checkpoints WHERE slot < `+t.Now()+` - ?`, ruleCheckpointsKept.Milliseconds())
 		return err
 	})
@@ -257,7 +258,7 @@ func (c *Catalog) DeleteRules(ctx context.Context, tenant series.Tenant) error {
 	if err := c.ChangeRuleGroups(ctx, tenant, func([]RuleGroup) ([]RuleGroup, error) { return nil, nil }); err != nil {
 		return err
 	}
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `DELETE FROM rule_checkpoints WHERE tenant = ?`, string(tenant))
 		return err
 	})

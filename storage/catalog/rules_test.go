@@ -55,7 +55,7 @@ func suiteRules(t *testing.T, open Open) {
 	if slots, err := c.RuleSlots(ctx); err != nil || len(slots) != 0 {
 		t.Errorf("checkpoints from 1970 were retained: %v, %v", slots, err)
 	}
-	_, err = c.db.Write.Exec(`UPDATE rule_groups SET definition = 'changed'`)
+	_, err = writePool(c).Exec(`UPDATE rule_groups SET definition = 'changed'`)
 	must(err)
 	if _, _, err := c.RuleGroups(ctx, RuleGroupsVersion{}); !errors.Is(err, series.ErrCorrupt) {
 		t.Errorf("a modified row: %v", err)

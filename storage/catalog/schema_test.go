@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"herringbone/internal/rowsum"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -20,14 +21,14 @@ func TestReleasedSchemas(t *testing.T) {
 	for _, schema := range []int64{3, 5} {
 		t.Run(fmt.Sprint("SQLite ", schema), func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "catalog.db")
-			db, err := connectSQLite(path)
-			fillOld(t, db, err, schema)
+			d, err := wrap(db.OpenSQLite(path))
+			fillOld(t, d, err, schema)
 			wantOld(t, openSQLite(t, path))
 		})
 		t.Run(fmt.Sprint("PostgreSQL ", schema), func(t *testing.T) {
 			url := server.Database()
-			db, err := connectPostgres(url)
-			fillOld(t, db, err, schema)
+			d, err := wrap(db.OpenPostgres(url))
+			fillOld(t, d, err, schema)
 			wantOld(t, connect(t, url))
 		})
 	}
@@ -37,20 +38,20 @@ func TestReleasedSchemas(t *testing.T) {
 var oldMetrics = []string{strings.Repeat("long", 1500), strings.Repeat("long", 1500) + "er", "up"}
 
 // fillOld writes a file and its tables as schemas up to 5 have them.
-func fillOld(t *testing.T, db *database, err error, schema int64) {
+func fillOld(t *testing.T, d *database, err error, schema int64) {
 	t.Helper()
 	if err == nil {
-		err = db.MigrateTo(t.Context(), schema)
+		err = d.MigrateTo(t.Context(), schema)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer db.Close()
+	defer d.Close()
 	write := func(ctx context.Context, tx *transaction) error {
 		f := fileRow{File: sampleFile("a", 1), Changed: 1}
 		f.Seq = 1
 		columns, values := strings.TrimSuffix(fileColumns, ", field_set"), f.Values()[:26]
-		if _, err := tx.Exec(ctx, `INSERT INTO files (`+columns+`) VALUES (`+Placeholders(len(values))+`)`, values...); err != nil {
+		if _, err := tx.Exec(ctx, `INSERT INTO files (`+columns+`) VALUES (`+db.Placeholders(len(values))+`)`, values...); err != nil {
 			return err
 		}
 		tables := TablesState{Complete: true}
@@ -70,7 +71,7 @@ func fillOld(t *testing.T, db *database, err error, schema int64) {
 		}
 		return writeState(ctx, tx, catalogState{Version: 1, Live: 1, Digest: f.File.Checksum()})
 	}
-	if err := db.Change(t.Context(), func(tx *transaction) error { return write(t.Context(), tx) }); err != nil {
+	if err := d.Write(t.Context(), db.Direct, func(tx *transaction) error { return write(t.Context(), tx) }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -101,7 +102,7 @@ func wantOld(t *testing.T, c *Catalog) {
 func TestLongNameInOlderNodes(t *testing.T) {
 	_, values := newTableEdit(Table{Tenant: "t", Metric: strings.Repeat("\x01", 3000)}, 7)
 	sum := rowsum.New()
-	sum.Text("t", decodeText(values[1].(string)), "[]")
+	sum.Text("t", db.DecodeText(values[1].(string)), "[]")
 	sum.Numbers(0, 0, 7)
 	if values[6] != int64(sum.Sum()) {
 		t.Errorf("checksum %v, want %d", values[6], sum.Sum())
@@ -114,7 +115,7 @@ func TestTamperedLongName(t *testing.T) {
 	if _, err := c.Commit(t.Context(), Edit{Token: "1", Tables: []Table{{Tenant: "t", Metric: strings.Repeat("m", 3000)}}}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.db.Write.Exec(`UPDATE tables SET long_metric = 'x' || substr(long_metric, 2)`); err != nil {
+	if _, err := writePool(c).Exec(`UPDATE tables SET long_metric = 'x' || substr(long_metric, 2)`); err != nil {
 		t.Fatal(err)
 	}
 	if found, err := c.Check(t.Context()); err != nil || len(found) == 0 {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"herringbone/storage/catalog/db"
 )
 
 // The leases table also stores replica slots and reports, which are not leases. Earlier releases read them there.
@@ -73,7 +75,7 @@ func (c *Catalog) ReleaseSlot(ctx context.Context, s Slot) error {
 }
 
 func (c *Catalog) changeSlot(ctx context.Context, name string, fn func(*transaction) error) error {
-	if err := c.logged(ctx, fn); err != nil {
+	if err := c.write(ctx, db.LogFirst, fn); err != nil {
 		return fmt.Errorf("update slot %s: %w", name, err)
 	}
 	return nil
@@ -81,7 +83,7 @@ func (c *Catalog) changeSlot(ctx context.Context, name string, fn func(*transact
 
 // Report replaces what a node has published under a name. Descriptions returns it. Reports are not logged.
 func (c *Catalog) Report(ctx context.Context, name, node, text string, term time.Duration) error {
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+` + ?, ?)
 			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at, about = excluded.about`,
 			name, node, term.Milliseconds(), text)

@@ -40,7 +40,7 @@ func TestSQLiteSettings(t *testing.T) {
 	}
 	for pragma, value := range want {
 		var got string
-		if err := c.db.Write.QueryRow(`PRAGMA ` + pragma).Scan(&got); err != nil || got != value {
+		if err := writePool(c).QueryRow(`PRAGMA ` + pragma).Scan(&got); err != nil || got != value {
 			t.Errorf("%s is %q, %v; want %q", pragma, got, err, value)
 		}
 	}
@@ -50,7 +50,7 @@ func TestSQLiteSettings(t *testing.T) {
 			t.Errorf("%s: %v, %v; want mode 0600", path+suffix, file, err)
 		}
 	}
-	if _, err := c.db.Read.Exec(`DELETE FROM files`); err == nil {
+	if _, err := readPool(c).Exec(`DELETE FROM files`); err == nil {
 		t.Error("the pool for reading can write")
 	}
 }
@@ -60,7 +60,7 @@ func TestSQLiteSettings(t *testing.T) {
 func TestSQLiteVersion(t *testing.T) {
 	var got [3]int
 	var text string
-	if err := openSQLite(t, filepath.Join(t.TempDir(), "catalog.db")).db.Read.QueryRow(`SELECT sqlite_version()`).Scan(&text); err != nil {
+	if err := readPool(openSQLite(t, filepath.Join(t.TempDir(), "catalog.db"))).QueryRow(`SELECT sqlite_version()`).Scan(&text); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := fmt.Sscanf(text, "%d.%d.%d", &got[0], &got[1], &got[2]); err != nil || slices.Compare(got[:], []int{3, 51, 3}) < 0 {
@@ -71,10 +71,10 @@ func TestSQLiteVersion(t *testing.T) {
 func TestSQLiteBusy(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "catalog.db")
 	c, other := openSQLite(t, path), openSQLite(t, path)
-	if _, err := c.db.Write.Exec(`PRAGMA busy_timeout = 1`); err != nil {
+	if _, err := writePool(c).Exec(`PRAGMA busy_timeout = 1`); err != nil {
 		t.Fatal(err)
 	}
-	hold, err := other.db.Write.Begin()
+	hold, err := writePool(other).Begin()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
@@ -643,14 +644,14 @@ func elections(t *testing.T, open Open) {
 	}
 	change := func(statement string) {
 		t.Helper()
-		if err := a.db.Change(t.Context(), func(tx *transaction) error { _, err := tx.Exec(t.Context(), statement); return err }); err != nil {
+		if err := a.db.Write(t.Context(), db.Direct, func(tx *transaction) error { _, err := tx.Exec(t.Context(), statement); return err }); err != nil {
 			t.Fatal(err)
 		}
 	}
 	change(`UPDATE leases SET expires_at = expires_at - 90000000 WHERE name = 'elected/eu'`) // More than a day.
 	elect(b, "new", "one", time.Hour, "one")
 	var names int
-	if err := a.db.Look(t.Context(), func(tx *transaction) error {
+	if err := a.db.Read(t.Context(), func(tx *transaction) error {
 		return tx.QueryRow(t.Context(), `SELECT count(*) FROM leases WHERE name LIKE 'elected/%'`).Scan(&names)
 	}); err != nil || names != 2 {
 		t.Errorf("%d names are remembered, %v; want us and new", names, err)
@@ -2159,7 +2160,7 @@ func suiteAccess(t *testing.T, open Open) {
 	if found, err := a.Check(ctx); err != nil || len(found) > 0 {
 		t.Errorf("check: %v, %v", found, err)
 	}
-	if _, err := a.db.Write.Exec(`DELETE FROM access`); err != nil {
+	if _, err := writePool(a).Exec(`DELETE FROM access`); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.Access(ctx, -1); !errors.Is(err, series.ErrCorrupt) {
@@ -2213,7 +2214,7 @@ func suiteUsage(t *testing.T, open Open) {
 	if found, err := a.Check(ctx); err != nil || len(found) > 0 {
 		t.Errorf("check: %v, %v", found, err)
 	}
-	if _, err := a.db.Write.Exec(`UPDATE usage SET value = '{}'`); err != nil {
+	if _, err := writePool(a).Exec(`UPDATE usage SET value = '{}'`); err != nil {
 		t.Fatal(err)
 	}
 	if found, err := a.Check(ctx); err != nil || len(found) != 4 {

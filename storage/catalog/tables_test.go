@@ -24,7 +24,7 @@ func TestBeforeTables(t *testing.T) {
 	path, want := sample(t)
 	c := openSQLite(t, path)
 	for _, statement := range append(slices.Clone(withoutCompactor), `DROP TABLE tables`, `DROP TABLE tables_state`, `DELETE FROM goose_db_version WHERE version_id = 2`) {
-		if _, err := c.db.Write.Exec(statement); err != nil {
+		if _, err := writePool(c).Exec(statement); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -49,7 +49,7 @@ func TestBeforeTables(t *testing.T) {
 func TestKnownTablesWriteNothing(t *testing.T) {
 	c := openSQLite(t, filepath.Join(t.TempDir(), "catalog.db"))
 	rows := func() (n int) {
-		if err := c.db.Read.QueryRow(`SELECT count(*) FROM tables`).Scan(&n); err != nil {
+		if err := readPool(c).QueryRow(`SELECT count(*) FROM tables`).Scan(&n); err != nil {
 			t.Fatal(err)
 		}
 		return n

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"herringbone/internal/rowsum"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -69,7 +70,7 @@ func addUsage(ctx context.Context, t *transaction, part, token string, list []us
 		byDay[list[i].Day] = append(byDay[list[i].Day], &list[i])
 	}
 	for day, list := range byDay {
-		for page := range slices.Chunk(list, rowsAtOnce) {
+		for page := range slices.Chunk(list, db.RowsAtOnce) {
 			if err := addUsageOf(ctx, t, part, token, day, page); err != nil {
 				return err
 			}
@@ -83,7 +84,7 @@ func addUsageOf(ctx context.Context, t *transaction, part, token string, day int
 	for _, d := range list {
 		args = append(args, string(d.Tenant))
 	}
-	err := eachUsage(ctx, t, func(r *usageRow) { rows[r.Tenant] = r }, `WHERE day = ? AND part = ? AND tenant IN (`+Placeholders(len(list))+`)`, args...)
+	err := eachUsage(ctx, t, func(r *usageRow) { rows[r.Tenant] = r }, `WHERE day = ? AND part = ? AND tenant IN (`+db.Placeholders(len(list))+`)`, args...)
 	if err != nil {
 		return err
 	}
@@ -111,7 +112,7 @@ func writeUsage(ctx context.Context, t *transaction, rows []*usageRow) error {
 			return err
 		}
 	}
-	err := t.Insert(ctx, Insertion{
+	err := t.Insert(ctx, db.Insertion{
 		Into: `usage (` + usageColumns + `)`, Rows: len(rows), Row: func(i int) []any { return values[i] },
 		Then: `ON CONFLICT (day, tenant, part) DO UPDATE SET token = excluded.token, value = excluded.value, checksum = excluded.checksum`,
 	})
@@ -132,12 +133,12 @@ func (c *Catalog) AddUsage(ctx context.Context, node, token string, list []usage
 			current = append(current, d)
 		}
 	}
-	err := c.alone(ctx, func(t *transaction) error {
+	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		if err := addUsage(ctx, t, "node/"+node, token, current); err != nil {
 			return err
 		}
 		return addUsage(ctx, t, usageOfDeleted+"/node/"+node, token, deleted)
-	})
+	}))
 	if err != nil {
 		return fmt.Errorf("save tenant usage: %w", err)
 	}
@@ -158,7 +159,7 @@ func readRetiredUsage(ctx context.Context, t *transaction, day int64) (RetiredUs
 
 // RetiredUsage is called before the series of a day are counted for SetUsage.
 func (c *Catalog) RetiredUsage(ctx context.Context, day int64) (retired RetiredUsage, err error) {
-	err = c.db.Look(ctx, func(t *transaction) (err error) {
+	err = c.db.Read(ctx, func(t *transaction) (err error) {
 		retired, err = readRetiredUsage(ctx, t, day)
 		return err
 	})
@@ -171,7 +172,7 @@ func (c *Catalog) RetiredUsage(ctx context.Context, day int64) (retired RetiredU
 // SetUsage replaces what files tell of a day, and forgets days before the first one that is kept. It skips tenants that were
 // erased after before was read, because the name's next owner would see their metric names.
 func (c *Catalog) SetUsage(ctx context.Context, before RetiredUsage, list []usage.Day, first int64) error {
-	err := c.alone(ctx, func(t *transaction) error {
+	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		if _, err := t.Exec(ctx, `DELETE FROM usage WHERE day < ?`, first); err != nil {
 			return fmt.Errorf("delete old usage records: %w", err)
 		}
@@ -186,7 +187,7 @@ func (c *Catalog) SetUsage(ctx context.Context, before RetiredUsage, list []usag
 			}
 		}
 		return writeUsage(ctx, t, rows)
-	})
+	}))
 	if err != nil {
 		return fmt.Errorf("save tenant storage usage: %w", err)
 	}
@@ -207,12 +208,12 @@ func (c *Catalog) UsageWithDeleted(ctx context.Context, of []series.Tenant, day 
 func (c *Catalog) usage(ctx context.Context, of []series.Tenant, day int64, log string, deleted bool) (list []usage.Day, flushed uint64, err error) {
 	where, args := `WHERE day = ?`, []any{day}
 	if of != nil {
-		where += ` AND tenant IN (` + Placeholders(len(of)) + `)`
+		where += ` AND tenant IN (` + db.Placeholders(len(of)) + `)`
 		for _, t := range of {
 			args = append(args, string(t))
 		}
 	}
-	err = c.db.Look(ctx, func(t *transaction) (err error) {
+	err = c.db.Read(ctx, func(t *transaction) (err error) {
 		list = nil
 		if flushed, err = readPosition(ctx, t, log); err != nil {
 			return err

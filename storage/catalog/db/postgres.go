@@ -1,4 +1,4 @@
-package catalog
+package db
 
 import (
 	"context"
@@ -43,10 +43,10 @@ const (
 // because PgBouncer refuses connections that begin with them.
 const sessionSettings = `SET lock_timeout = '10s'; SET idle_in_transaction_session_timeout = '5s'; SET synchronous_commit = 'on'`
 
-// connectPostgres opens the database of a PostgreSQL URL; the first use connects. No
+// OpenPostgres opens the database of a PostgreSQL URL; the first use connects. No
 // error has the URL's password. Its parameter password_file names a file with nothing but
 // the password, which is read for each connection: passwords are changed while nodes run.
-func connectPostgres(url string) (*database, error) {
+func OpenPostgres(url string) (*DB, error) {
 	config, err := pgx.ParseConfig(url)
 	if err != nil { // Its text has most of the URL.
 		return nil, series.Errorf(series.ErrInvalid, "the catalog URL is not a valid PostgreSQL URL (postgres://user:password@host:port/database)")
@@ -70,12 +70,12 @@ func connectPostgres(url string) (*database, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("prepare migrations: %w", err), db.Close())
 	}
-	return &database{
+	return &DB{
 		Place:       fmt.Sprintf("%s on PostgreSQL at %s:%d", config.Database, config.Host, config.Port),
 		shared:      true,
 		listening:   config,
-		fingerprint: `(SELECT oid || '/' || extract(epoch FROM pg_postmaster_start_time()) FROM pg_database WHERE datname = current_database())`,
-		Write:       db, Read: db, migrator: goose.DialectPostgres, locker: locker, patience: patience, silence: responseTimeout, maxInsertValues: maxInsertValues, now: `CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT)`, placeholders: numbered, classify: classifyPostgres,
+		Fingerprint: `(SELECT oid || '/' || extract(epoch FROM pg_postmaster_start_time()) FROM pg_database WHERE datname = current_database())`,
+		write:       db, read: db, migrator: goose.DialectPostgres, locker: locker, patience: patience, silence: responseTimeout, maxInsertValues: maxInsertValues, now: `CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT)`, placeholders: numbered, classify: classifyPostgres,
 		// The transactions of the catalog lock its state row first, and then must see what
 		// was committed while they waited.
 		writing: &sql.TxOptions{Isolation: sql.LevelReadCommitted},
@@ -154,14 +154,14 @@ func classifyPostgres(err error) error {
 	return err
 }
 
-// readOnly: the session cannot write, as those of a standby.
-func readOnly(err error) bool {
+// isStandby: the session cannot write, as those of a standby.
+func isStandby(err error) bool {
 	var failure *pgconn.PgError
 	return errors.As(err, &failure) && failure.Code == "25006"
 }
 
-// missingTable reports whether err means that a table does not exist in PostgreSQL.
-func missingTable(err error) bool {
+// IsMissingTable reports whether err means that a table does not exist in PostgreSQL.
+func IsMissingTable(err error) bool {
 	var failure *pgconn.PgError
 	return errors.As(err, &failure) && failure.Code == "42P01"
 }
@@ -184,8 +184,8 @@ func connectionLost(err error) bool {
 const channel = "herringbone_catalog"
 
 // Announce tells listeners of other processes the version that t commits, once it has.
-func (t *transaction) Announce(ctx context.Context, version int64) error {
-	if t.db.listening == nil {
+func (t *Tx) Announce(ctx context.Context, version int64) error {
+	if !t.db.isPostgres() {
 		return nil
 	}
 	if _, err := t.Exec(ctx, `SELECT pg_notify(?, ?)`, channel, strconv.FormatInt(version, 10)); err != nil {
@@ -194,10 +194,13 @@ func (t *transaction) Announce(ctx context.Context, version int64) error {
 	return nil
 }
 
+// CanListen reports whether the database supports Listen.
+func (d *DB) CanListen() bool { return d.isPostgres() }
+
 // Listen calls heard with the version of each commit of any process, until ctx or the
 // connection ends. It first calls it with 0, when it has begun to listen: what was
 // committed before is not announced again.
-func (d *database) Listen(ctx context.Context, heard func(version int64)) error {
+func (d *DB) Listen(ctx context.Context, heard func(version int64)) error {
 	config := d.listening.Copy()
 	if err := readPassword(ctx, config); err != nil {
 		return fmt.Errorf("connect for notifications: %w", err)
@@ -222,37 +225,25 @@ func (d *database) Listen(ctx context.Context, heard func(version int64)) error 
 	}
 }
 
-// state is the catalog in a few numbers.
-type state struct {
-	version int64    // Of the last commit.
-	digest  uint32   // Of the files that are live after it.
-	holders []Holder // See Catalog.Holders.
+// Now is Tx.Now for Select and HasRows.
+func (d *DB) Now() string { return d.now }
 
-	fingerprint string // See database.fingerprint.
+// HasRows reports whether a table exists in PostgreSQL, and has a row that meets a condition. It needs no migration.
+func (d *DB) HasRows(ctx context.Context, table, condition string) (found bool, err error) {
+	query := `SELECT EXISTS (SELECT 1 FROM ` + table + ` WHERE ` + condition + `)`
+	if _, err := readOnly.check(query); err != nil {
+		return false, err
+	}
+	err = d.read.QueryRowContext(ctx, `SELECT to_regclass($1) IS NOT NULL`, table).Scan(&found)
+	if err == nil && found {
+		err = d.read.QueryRowContext(ctx, query).Scan(&found)
+	}
+	return found, err
 }
 
-// Version is one statement, and one round trip: what it says of nodes is as old as the version.
-func (d *database) Version(ctx context.Context) (s state, err error) {
-	err = d.again(ctx, func(ctx context.Context, _ *silence) error {
-		s = state{}
-		found, err := d.Read.QueryContext(ctx, `SELECT `+d.fingerprint+`, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > `+d.now+`, false)
-			FROM catalog_state LEFT JOIN leases ON `+awaitedNodes+`
-				OR (name LIKE 'replica/%' OR name LIKE 'question/%') AND expires_at > `+d.now+`
-			WHERE id = 1 ORDER BY name`)
-		if err != nil {
-			return d.classify(err)
-		}
-		defer found.Close()
-		for found.Next() {
-			var h Holder
-			if err := found.Scan(&s.fingerprint, &s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up); err != nil {
-				return d.classify(err)
-			}
-			if h.Lease != "" {
-				s.holders = append(s.holders, h)
-			}
-		}
-		return d.classify(found.Err())
-	})
-	return s, err
+// MayCreate reports whether the user can create or fill the tables in PostgreSQL. It needs no migration.
+func (d *DB) MayCreate(ctx context.Context) (allowed bool, err error) {
+	err = d.read.QueryRowContext(ctx, `SELECT NOT pg_is_in_recovery() AND
+		coalesce(has_table_privilege(to_regclass('files'), 'INSERT'), has_schema_privilege(current_schema(), 'CREATE'), false)`).Scan(&allowed)
+	return allowed, err
 }

@@ -1,4 +1,4 @@
-package catalog
+package db
 
 import (
 	"context"
@@ -19,8 +19,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// connectSQLite opens the database in one file, making it if there is none.
-func connectSQLite(path string) (*database, error) {
+// OpenSQLite opens the database in one file, making it if there is none.
+func OpenSQLite(path string) (*DB, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return nil, fmt.Errorf("find %s: %w", path, err)
@@ -38,9 +38,9 @@ func connectSQLite(path string) (*database, error) {
 	if err != nil {
 		return nil, errors.Join(err, write.Close())
 	}
-	d := &database{Place: path, now: `CAST(unixepoch('subsec') * 1000 AS INTEGER)`, Write: write, Read: read, migrator: goose.DialectSQLite3}
+	d := &DB{Place: path, now: `CAST(unixepoch('subsec') * 1000 AS INTEGER)`, write: write, read: read, migrator: goose.DialectSQLite3}
 	d.placeholders = func(statement string) string { return statement }
-	d.fingerprint = "'" + fileFingerprint(path) + "'"
+	d.Fingerprint = "'" + fileFingerprint(path) + "'"
 	d.classify = classifySQLite
 	d.Damage = d.sqliteDamage
 	return d, nil
@@ -92,7 +92,7 @@ func openPool(path string, connections int, parameter string) (*sql.DB, error) {
 
 // sqliteDamage runs SQLite's own check. Damage so bad that the check itself
 // cannot run is a finding too.
-func (d *database) sqliteDamage(ctx context.Context, thorough bool) (found []string, err error) {
+func (d *DB) sqliteDamage(ctx context.Context, thorough bool) (found []string, err error) {
 	statement := `PRAGMA quick_check(100)`
 	if thorough {
 		statement = `PRAGMA integrity_check(100)`
@@ -102,7 +102,7 @@ func (d *database) sqliteDamage(ctx context.Context, thorough bool) (found []str
 			found, err = append(found, err.Error()), nil
 		}
 	}()
-	rows, err := d.Read.QueryContext(ctx, statement)
+	rows, err := d.read.QueryContext(ctx, statement)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func classifySQLite(err error) error {
 		return series.Errorf(series.ErrOverload, "%w: %w", err, syscall.ENOSPC)
 	case sqlite3.SQLITE_NOMEM:
 		return series.Errorf(series.ErrOverload, "%w: %w", err, syscall.ENOMEM)
-	case sqlite3.SQLITE_CANTOPEN: // The file is there: connectSQLite has made it.
+	case sqlite3.SQLITE_CANTOPEN: // The file is there: OpenSQLite has made it.
 		return series.Errorf(series.ErrOverload, "%w (too many open files, or permission denied)", err)
 	}
 	if failure.Code() == sqlite3.SQLITE_IOERR_SHMSIZE {

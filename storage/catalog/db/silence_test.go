@@ -1,4 +1,4 @@
-package catalog
+package db
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 // TestSilence: a server that says nothing for long is lost, but a transaction of many
 // statements may take longer than that.
 func TestSilence(t *testing.T) {
-	d, err := connectPostgres(storagetest.Database(t))
+	d, err := OpenPostgres(storagetest.Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func TestSilence(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	sleep := func(times int, seconds float64) error {
-		return d.Look(ctx, func(tx *transaction) error {
+		return d.Read(ctx, func(tx *Tx) error {
 			for range times {
 				if _, err := tx.Exec(ctx, `SELECT pg_sleep(?)`, seconds); err != nil {
 					return err

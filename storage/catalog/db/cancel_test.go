@@ -1,26 +1,21 @@
-package catalog
+package db
 
 import (
 	"context"
 	"database/sql"
 	"errors"
-	"path/filepath"
 	"runtime"
 	"testing"
 )
 
 // TestCancelBeforeCommit: the caller gets its context's error, so that a timeout is not reported as an internal error.
 func TestCancelBeforeCommit(t *testing.T) {
-	c, err := OpenSQLite(t.Context(), filepath.Join(t.TempDir(), "catalog.db"), DefaultOptions(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	d := openSQLite(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	err = c.db.Look(ctx, func(tx *transaction) error {
+	err := d.Read(ctx, func(tx *Tx) error {
 		for cancel(); ; runtime.Gosched() { // Until database/sql has rolled back.
-			if _, err := tx.ExecContext(t.Context(), `SELECT 1`); errors.Is(err, sql.ErrTxDone) {
+			if _, err := tx.tx.ExecContext(t.Context(), `SELECT 1`); errors.Is(err, sql.ErrTxDone) {
 				return nil
 			}
 		}
