@@ -303,7 +303,7 @@ $(LONG_TARGETS): export THOROUGH := 1
 $(LONG_TARGETS): export PATH := $(PATH):/usr/sbin:/sbin
 
 long-unit: integration-tools
-	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=50000 SCHEDULES=2000 OUTAGES=40 RECOVERIES=500 $(INTEGRATIONENV) $(GOTEST) \
+	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=50000 SCHEDULES=2000 OUTAGES=40 RECOVERIES=500 LOG_HISTORIES=500 $(INTEGRATIONENV) $(GOTEST) \
 		$$($(GO) list -tags '$(tags)' ./... | grep -v /adapter/e2e$$)
 
 LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared \
@@ -311,7 +311,7 @@ LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRec
 	TestSplitQueries TestIcebergTables TestIcebergShared TestMetamorphicCatalogLoss TestFlippedParquet
 
 long-model: integration-tools
-	CYCLES=40 SEEDS=20 SHARED_SEEDS=10 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_MODEL)) ./adapter/e2e
+	CYCLES=40 SEEDS=20 SHARED_SEEDS=10 CATALOG_LOSSES=50 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_MODEL)) ./adapter/e2e
 
 LONG_CLUSTER := TestNetwork TestRulesTakeover TestReplicasCrash TestShards
 

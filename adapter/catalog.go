@@ -34,6 +34,9 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 		return nil
 	case r.Replayed:
 		fmt.Fprintf(stdout, "Recovered the catalog from the log in the bucket: %s. Unflushed samples are only in the nodes' data directories and in backups.\n", human.Count(r.Copied, "file"))
+		if r.WentBack {
+			fmt.Fprintln(stdout, "Warning: the bucket was restored to an earlier state. Later flushes, deletes and changes to tenants, tokens and rules no longer apply.")
+		}
 	case r.Copy.IsZero():
 		fmt.Fprintf(stdout, "The bucket has no catalog snapshot. Rebuilt the catalog from the data files alone: %s, %s.\n"+
 			"Not recovered: tenants, their settings, tokens and rule groups; delete requests (deleted samples reappear unless compaction and garbage collection had removed them); metric metadata, "+
@@ -96,7 +99,10 @@ func printUnrecovered(stdout io.Writer, r *rebuild.Report, shared bool) {
 
 // claimBucket makes the catalog of a stopped node the owner of its bucket, and starts a new backup timeline.
 func claimBucket(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	files, behind, err := offline.Claim(ctx, cfg, f.DataDir, f.abandon)
+	if f.incomplete && !f.abandon {
+		return errors.New("--allow-missing-files requires --abandon-commits")
+	}
+	files, behind, err := offline.Claim(ctx, cfg, f.DataDir, offline.ClaimOptions{Abandon: f.abandon, AllowMissing: f.incomplete})
 	if err != nil {
 		return err
 	}

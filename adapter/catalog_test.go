@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"net/http"
 	"net/url"
 	"os"
@@ -180,6 +181,42 @@ func TestRebuildDoesNotTurnTenantsOff(t *testing.T) {
 	if out, _ := runAdapter("tenant", "mode", "--data.dir="+dir); strings.TrimSpace(out) != "token" {
 		t.Errorf("mode: %s", out)
 	}
+}
+
+// TestRestoredBucket: a bucket that has gone back is used only after the administrator has chosen one of the two states.
+func TestRestoredBucket(t *testing.T) {
+	dir, backup, at := t.TempDir(), t.TempDir(), time.Now()
+	objects := filepath.Join(dir, "objects")
+	write := func(series int) {
+		t.Helper()
+		p := startNode(t, dir, "--self-monitoring=false")
+		push(t, p.url, series, at)
+		p.stop(t)
+	}
+	write(10)
+	if err := os.CopyFS(backup, os.DirFS(objects)); err != nil {
+		t.Fatal(err)
+	}
+	write(20)
+	if err := errors.Join(os.RemoveAll(objects), os.CopyFS(objects, os.DirFS(backup))); err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		command, says string
+		code          int
+	}{
+		{"--web.listen-address=127.0.0.1:0", "restored to an earlier state", 1},
+		{"catalog claim", "restored to an earlier state", 1},
+		{"catalog claim --abandon-commits", "no commits were abandoned", 1},
+		{"catalog rebuild", "Warning: the bucket was restored", 0},
+	} {
+		if out, code := runAdapter(append(strings.Fields(tt.command), "--data.dir="+dir)...); code != tt.code || !strings.Contains(out, tt.says) {
+			t.Fatalf("%s: exit code %d, output %s", tt.command, code, out)
+		}
+	}
+	p := startNode(t, dir, "--self-monitoring=false")
+	wantPushed(t, p.url, 10, at)
+	p.stop(t)
 }
 
 // TestRestoredCatalog: a catalog from a backup can catch up with the log,

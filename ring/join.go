@@ -22,6 +22,10 @@ var ErrMoved = errors.New("this node was forgotten while it was running, or the 
 
 // enter gives this node its place, from the catalog or, while that is away, from memory.
 func (r *Ring) enter(ctx context.Context) error {
+	if r.opts.Catalog.Provisional() && r.recall() { // Taking its place may need a write to the bucket.
+		r.log.Warn("the catalog log is unavailable; starting with the last known cluster membership")
+		return nil
+	}
 	if !r.opts.Catalog.Known() {
 		if r.recall() {
 			r.log.Warn("the catalog is unavailable; starting with the last known cluster membership", "err", r.opts.Catalog.Away())
@@ -72,6 +76,9 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 		r.joining.Store(true)
 	}
 	if !r.left.Load() && (r.joining.Load() || r.recalled.Load()) { // Since the latter, it may have another address.
+		if err := r.opts.Catalog.LogUnread(); err != nil { // An outdated catalog would look as if this node had moved.
+			return nil, err
+		}
 		again, err := r.register(ctx)
 		if err != nil {
 			return nil, err

@@ -97,6 +97,9 @@ func (d *deletion) run(ctx context.Context) (_ manifest.Tombstone, err error) {
 	}
 	t := &d.tombstone
 	q := series.Query{Matchers: t.Matchers, MinT: t.MinT, MaxT: t.MaxT}
+	if err := d.catalog.CatchUp(ctx); err != nil {
+		return manifest.Tombstone{}, err
+	}
 	if err := d.refreshLayout(ctx); err != nil {
 		return manifest.Tombstone{}, err
 	}

@@ -301,6 +301,9 @@ func (s *Store) flushFrozenLocked(ctx context.Context) error {
 // flushOldest flushes the oldest frozen generation. The catalog is asked first: without
 // it, files would be written for nothing.
 func (s *Store) flushOldest(ctx context.Context) error {
+	if err := s.catalog.CatchUp(ctx); err != nil {
+		return err
+	}
 	if err := s.catalog.Current(ctx); err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ import (
 // Damaged records are set aside and logged with their place, the others are
 // replayed; only a segment that cannot be read at all is an error.
 func (s *Store) Replay(ctx context.Context) error {
-	if s.catalog.Known() { // Else the next start does it.
+	if s.catalog.Known() && !s.catalog.Provisional() { // Else the next start does it.
 		if err := backfillTables(ctx, s.catalog, s.files, s.log); err != nil {
 			return fmt.Errorf("replay: %w", err)
 		}
@@ -45,7 +45,7 @@ func (s *Store) replay(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("replay: list segments: %w", err)
 	}
-	done, away := s.catalog.WALPosition(ctx, s.logName())
+	done, away := s.replayPosition(ctx, segments)
 	// Without the catalog, a node without a log does not know where that begins. What others have flushed of
 	// one that it shares, it is told before it flushes anything; and who was there for the last flush is in
 	// each quorum, so nothing is acknowledged in a generation that has ended.
@@ -105,6 +105,21 @@ func (s *Store) replay(ctx context.Context) error {
 	}
 	s.wake()
 	return nil
+}
+
+// replayPosition returns the last flushed segment. A catalog that has not been compared with its log may have an earlier
+// one. It is used only if the WAL continues from it, because replay then removes no segment and chooses no number by it.
+// Segments that turn out to be flushed are dropped later: see superseded.
+func (s *Store) replayPosition(ctx context.Context, segments []uint64) (uint64, error) {
+	unread := s.catalog.LogUnread()
+	done, err := s.catalog.WALPosition(ctx, s.logName())
+	if err != nil || unread == nil || s.opts.ReadOnly {
+		return done, err
+	}
+	if len(segments) == 0 || segments[0] <= done || s.ownLog() && checkPosition(done, segments[0]) != nil {
+		return 0, unread
+	}
+	return done, nil
 }
 
 // settleOtherLogs is for a node that joins a cluster with what it has in its log from before, which nobody

@@ -75,6 +75,9 @@ func (s *Store) current(ctx context.Context, t series.Tenant) error {
 			return err
 		}
 	}
+	if s.catalog.LogUnread() != nil {
+		series.PartialOf(ctx).Doubt("the object store is unavailable, so this node cannot check that its catalog has the latest flushes and deletes")
+	}
 	if lack := series.PartialOf(ctx); lack != nil && s.opts.Neighbours != nil {
 		if names := s.opts.Neighbours.Unflushed(); len(names) > 0 {
 			lack.Lacks(fmt.Sprintf("recent samples on node %s are not flushed yet, and this node cannot query other nodes; add a cluster block to its configuration to include them",

@@ -28,7 +28,7 @@ import (
 func TestMetamorphicCatalogLoss(t *testing.T) {
 	t.Parallel()
 	objects, databases, first := storagetest.StartS3(t), storagetest.SharedPostgres(t), seed.For(t)
-	for n := first; n < first+envNumber(t, "SHARED_SEEDS", 2); n++ {
+	for n := first; n < first+envNumber(t, "CATALOG_LOSSES", envNumber(t, "SHARED_SEEDS", 2)); n++ {
 		t.Run(fmt.Sprintf("SEED=%d", n), func(t *testing.T) {
 			t.Parallel()
 			r := &catalogLoss{recovery: &recovery{databases: databases, tenants: map[string]string{}}, proxy: newS3Proxy(t, objects.URL, seed.Rand(t))}

@@ -153,3 +153,25 @@ func TestKillAfterUpload(t *testing.T) {
 	f.process.stop()
 	f.fsck()
 }
+
+// TestStartWhileS3IsDown: a node that cannot read the catalog log serves queries with a warning, and flushes when it can.
+func TestStartWhileS3IsDown(t *testing.T) {
+	t.Parallel()
+	f := newFaulty(t)
+	f.write()
+	f.process.kill()
+	f.proxy.set(s3Fault{"403", s3Status(http.StatusForbidden, "AccessDenied")}, 1)
+	f.startReady()
+	f.write()
+	warns := func() bool {
+		return strings.Contains(f.mustDo(http.MethodGet, "/api/v1/query?query=written", "", ""), "cannot check that its catalog")
+	}
+	if err := f.ask(); err != nil || !warns() {
+		t.Fatalf("during the outage: %v, warning: %v", err, warns())
+	}
+	f.proxy.set(s3Fault{}, 0)
+	f.flush()
+	if err := f.ask(); err != nil || warns() {
+		t.Fatalf("after the outage: %v, warning: %v", err, warns())
+	}
+}

@@ -122,7 +122,8 @@ func LogOptions(cfg config.Config, dir string, b *Objects) catalog.LogOptions {
 	} else if location, err := cfg.Bucket.Location(); err == nil { // It includes the Azure storage account.
 		address = location
 	}
-	return catalog.LogOptions{Bucket: own.Bucket, Place: own.Place, Self: own.Self, Alone: own.Alone, Address: address}
+	name, _ := cfg.Catalog.Name() // Without a name, this node's own lease counts as another node's.
+	return catalog.LogOptions{Bucket: own.Bucket, Place: own.Place, Self: own.Self, Node: name, Alone: own.Alone, Address: address}
 }
 
 // absolute is the whole path of dir for people, or dir if the working directory is gone.

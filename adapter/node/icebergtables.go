@@ -37,7 +37,7 @@ func (n *node) openIceberg() (_ http.Handler, err error) {
 
 // publishIceberg runs the publisher once the files and the tenants' settings are known.
 func (n *node) publishIceberg(ctx context.Context) error {
-	if err := n.dir.Catalog.Await(ctx); err != nil || ctx.Err() != nil {
+	if err := n.dir.Catalog.AwaitLog(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
 	if err := n.auth.Await(ctx); err != nil || ctx.Err() != nil {

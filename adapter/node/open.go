@@ -138,11 +138,12 @@ func (n *node) openLimits(o *storage.Options) {
 // takes no writes, or does not know where its log begins.
 func (n *node) replay(ctx context.Context) error {
 	err := n.replayWAL(ctx)
-	if !errors.Is(err, catalog.ErrUnavailable) || n.dir.Catalog.Known() {
+	settled := n.dir.Catalog.Known() && !n.dir.Catalog.Provisional()
+	if !errors.Is(err, catalog.ErrUnavailable) || settled {
 		return err
 	}
-	n.log.Warn("waiting for the catalog", "err", n.dir.Catalog.Away())
-	if err := n.dir.Catalog.Await(ctx); err != nil || ctx.Err() != nil {
+	n.log.Warn("waiting for the catalog", "err", err)
+	if err := n.dir.Catalog.AwaitLog(ctx); err != nil || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
 	return n.replayWAL(ctx)
@@ -150,7 +151,7 @@ func (n *node) replay(ctx context.Context) error {
 
 // compact runs the compactor, once it is known which files there are, and how long tenants keep theirs.
 func (n *node) compact(ctx context.Context, r *reloader) error {
-	if err := n.dir.Catalog.Await(ctx); err != nil || ctx.Err() != nil {
+	if err := n.dir.Catalog.AwaitLog(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
 	if n.accessVersion < 0 {

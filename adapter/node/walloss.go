@@ -48,6 +48,9 @@ func (n *node) setWALInUse(ctx context.Context, use string) error {
 	if !n.dir.Catalog.Known() {
 		return catalog.ErrUnavailable
 	}
+	if err := n.dir.Catalog.LogUnread(); err != nil { // Catching up could replace the record with an older one.
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, walUseTimeout)
 	defer cancel()
 	return backup.SetWALInUse(ctx, n.dir.Catalog, n.dir.Node, use)

@@ -29,6 +29,8 @@ type Rebuilt struct {
 	Advanced bool
 	// Replayed says that the catalog was recovered from the log. Report.Copied is then the number of files.
 	Replayed bool
+	// WentBack says that the log had lost commits, and that the store now continues without them.
+	WentBack bool
 	// Before is the file that an earlier catalog is in now, "" if there was none.
 	Before string
 	// Mode is the tenant mode that was chosen because the rebuilt catalog had none. It is Off if none was chosen.
@@ -74,7 +76,49 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, ignoreLog bool,
 	default:
 		err = r.salvage(ctx, cfg, dir, p)
 	}
+	if !errors.Is(err, catalog.ErrLogBehind) {
+		return r, err
+	}
+	// The bucket was restored to an earlier state, and the administrator has chosen it.
+	replaced := old == catalogMissing || old == catalogUnusable
+	switch {
+	case replaced:
+		err = r.continueFromLog(ctx, cfg, dir)
+	case !cfg.Catalog.Embedded(): // The error asks for an empty database.
+	case ignoreLog:
+		r = Rebuilt{Before: replacedCatalog(dir)}
+		err = r.salvage(ctx, cfg, dir, p)
+	case logged:
+		r = Rebuilt{Before: replacedCatalog(dir)}
+		err = r.replaceFromLog(ctx, cfg, dir)
+	}
 	return r, err
+}
+
+// replaceFromLog replaces a SQLite catalog that is ahead of its bucket. If the bucket's state cannot be used either, it puts
+// the catalog back.
+func (r *Rebuilt) replaceFromLog(ctx context.Context, cfg config.Config, dir string) error {
+	err := r.catchUp(ctx, cfg, dir)
+	if errors.Is(err, catalog.ErrLogBehind) {
+		err = r.continueFromLog(ctx, cfg, dir)
+	}
+	if _, statErr := os.Stat(r.Before); err == nil || statErr != nil {
+		return err
+	}
+	path := filepath.Join(dir, node.CatalogName)
+	return errors.Join(err, catalog.MoveSQLite(path, ""), catalog.MoveSQLite(r.Before, path))
+}
+
+// continueFromLog claims the bucket for a database that has just been recovered from the log, but lacks commits that the
+// data directory has seen. The claim starts an epoch, which makes the other nodes accept that too.
+func (r *Rebuilt) continueFromLog(ctx context.Context, cfg config.Config, dir string) error {
+	return withDir(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
+		r.Replayed, r.WentBack, r.Copied = true, true, d.Catalog.Snapshot().Len()
+		if err := claim(ctx, cfg, dir, d, false); err != nil {
+			return err
+		}
+		return accept(ctx, cfg, dir, d.Catalog)
+	})
 }
 
 // replacedCatalog returns a new name for a SQLite catalog that a command replaces.
@@ -166,9 +210,15 @@ func accept(ctx context.Context, cfg config.Config, dir string, c *catalog.Catal
 	return rebuild.Accept(ctx, c, dir)
 }
 
+// ClaimOptions are the flags of "catalog claim".
+type ClaimOptions struct {
+	Abandon      bool // Do not catch up with the log.
+	AllowMissing bool // Abandon commits even if files of the catalog are missing.
+}
+
 // Claim makes the store continue from the catalog of a stopped node. A catalog that is behind the log first catches up, unless
-// abandon is set. It returns the number of files, and whether the catalog was behind.
-func Claim(ctx context.Context, cfg config.Config, dir string, abandon bool) (files int, behind bool, err error) {
+// o.Abandon is set. It returns the number of files, and whether the catalog was behind.
+func Claim(ctx context.Context, cfg config.Config, dir string, o ClaimOptions) (files int, behind bool, err error) {
 	var p catalog.Position
 	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) (err error) {
 		if p, err = d.Catalog.Position(ctx); err != nil {
@@ -179,7 +229,7 @@ func Claim(ctx context.Context, cfg config.Config, dir string, abandon bool) (fi
 	if behind = errors.Is(err, catalog.ErrWrongHistory); err != nil && !behind {
 		return 0, false, err
 	}
-	if (behind || p.Log.Seq > 0) && !abandon { // This also fails for a wrong bucket.
+	if (behind || p.Log.Seq > 0) && !o.Abandon { // This also fails for a wrong bucket.
 		if err := Run(ctx, cfg, dir, node.Recover, func(*node.Dir) error { return nil }); err != nil {
 			if errors.Is(err, catalog.ErrWrongBucket) || !behind && !errors.Is(err, catalog.ErrWrongHistory) { // There is nothing to abandon.
 				return 0, false, err
@@ -189,7 +239,13 @@ func Claim(ctx context.Context, cfg config.Config, dir string, abandon bool) (fi
 	}
 	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
 		files = d.Catalog.Snapshot().Len()
-		return d.Catalog.ClaimLog(ctx, node.LogOptions(cfg, dir, d.Objects), func() error { return rebuild.Claim(ctx, d.Catalog, d.FS, dir, d.Node) })
+		return claim(ctx, cfg, dir, d, o.AllowMissing || !o.Abandon) // A catalog that has caught up replaces no other state.
 	})
 	return files, behind, err
+}
+
+func claim(ctx context.Context, cfg config.Config, dir string, d *node.Dir, allowMissing bool) error {
+	o := node.LogOptions(cfg, dir, d.Objects)
+	o.AllowMissing = allowMissing
+	return d.Catalog.ClaimLog(ctx, o, func() error { return rebuild.Claim(ctx, d.Catalog, d.FS, dir, d.Node) })
 }

@@ -257,7 +257,7 @@ func partialWarnings(ctx context.Context) (w annotations.Annotations) {
 
 // AddPartialWarnings adds what series.Partial has noted of a query.
 func AddPartialWarnings(ctx context.Context, to *annotations.Annotations) {
-	for _, lack := range series.PartialOf(ctx).Lack() {
+	for _, lack := range series.PartialOf(ctx).Warnings() {
 		to.Add(fmt.Errorf("%w: the result may be incomplete: %s", annotations.PromQLWarning, lack))
 	}
 }

@@ -117,7 +117,7 @@ func sendResult(ctx context.Context, r sql.Request, stream flight.FlightService_
 	if err := a.Err(); err != nil {
 		return err
 	}
-	for _, lack := range series.PartialOf(ctx).Lack() {
+	for _, lack := range series.PartialOf(ctx).Warnings() {
 		stream.SetTrailer(metadata.Pairs("warning", strconv.QuoteToASCII("the result may be incomplete: "+lack)))
 	}
 	return out.Close()

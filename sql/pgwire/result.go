@@ -93,7 +93,7 @@ func (r *result) finish(err error) {
 		if err != nil && r.grant.Context.Err() != nil {
 			err = context.Cause(r.grant.Context)
 		}
-		r.lack = series.PartialOf(r.grant.Context).Lack()
+		r.lack = series.PartialOf(r.grant.Context).Warnings()
 		_ = r.answer.Close() // The error was already returned by Err.
 		r.grant.End()
 		r.cancel(nil)

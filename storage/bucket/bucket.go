@@ -34,6 +34,8 @@ var (
 	ErrNotFound = series.Errorf(series.ErrCorrupt, "object not found")
 	// ErrExists means that there is an object of that name already.
 	ErrExists = series.Errorf(series.ErrInvalid, "object already exists")
+	// ErrFoundByLookup is the ErrExists of a store without conditional writes. Two writers at the same moment may both succeed there.
+	ErrFoundByLookup = series.Errorf(ErrExists, "object already exists")
 	// ErrName means that no object can have that name, see CheckName.
 	ErrName = series.Errorf(series.ErrInvalid, "invalid object name")
 )

@@ -239,7 +239,7 @@ func (c *Catalog) start(ctx context.Context) (err error) {
 	return c.refresh(ctx)
 }
 
-// ready returns an error until the database has been compared with the log.
+// ready returns an error until the database has been compared with the log, or may be read without that.
 func (c *Catalog) ready() error {
 	if c.log == nil || c.Known() {
 		return nil
@@ -384,6 +384,7 @@ type metrics struct {
 	unavailable      prometheus.Gauge
 	wentBack         prometheus.Counter
 	restored         prometheus.Counter
+	logRetries       prometheus.Counter
 	metadataWrites   prometheus.Counter
 	metadataBytes    prometheus.Gauge
 	refusedRows      prometheus.Counter
@@ -404,6 +405,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		unavailable:      f.Gauge("unavailable", "Whether the most recent request to the catalog database got no response (1) or not (0)."),
 		wentBack:         f.Counter("went_back_total", "Total number of times this process found the database empty or behind the catalog log, for example after a failover to a lagging standby."),
 		restored:         f.Counter("commits_restored_total", "Total number of catalog log entries that this process reapplied after the database lost them."),
+		logRetries:       f.Counter("log_retries_total", "Total number of times a commit or a recovery paused and started again, because the catalog log and the database kept changing or disagreeing."),
 		metadataWrites:   f.Counter("metadata_writes_total", "Total number of metric metadata rows written because they were new or due for a refresh."),
 		refusedRows:      f.Counter("refused_rows_total", "Total number of table schema and metric metadata rows that the database rejected because of their content."),
 		metadataBytes:    f.Gauge("metadata_cache_bytes", "Memory used by the cache of stored metric metadata."),

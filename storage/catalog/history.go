@@ -159,8 +159,10 @@ func (c *Catalog) reject(ctx context.Context, err error) error {
 		return *earlier
 	}
 	class, text := ErrWrongHistory, err.Error()
-	if errors.Is(err, ErrWrongBucket) {
-		class = ErrWrongBucket
+	for _, narrower := range []error{ErrWrongBucket, ErrLogBehind} {
+		if errors.Is(err, narrower) {
+			class = narrower
+		}
 	}
 	if stale := (staleError{}); errors.As(err, &stale) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), markTimeout)

@@ -14,7 +14,9 @@ import (
 	"syscall"
 	"time"
 
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
+	"herringbone/storage/catalog/bucketlog"
 	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
@@ -38,7 +40,8 @@ const (
 type LogOptions struct {
 	Bucket bucket.Bucket // It must not cache reads.
 	Place  string        // Of the bucket, for error messages.
-	Self   string        // This node, for the error messages of others.
+	Self   string        // The host name and data directory. Entries record it as their writer.
+	Node   string        // The name of this node in a shared database.
 	// Address is how the log records the bucket. It does not change when a data directory with local files is moved.
 	Address string
 	// MayMove lets the log move to this bucket if no file is left behind. Nodes set it, and commands do not.
@@ -51,36 +54,17 @@ type LogOptions struct {
 	Seen Position
 	// Confirmed means that an administrator has asked for a recovery, so the data directory need not belong to the store.
 	Confirmed bool
+	// AllowMissing lets ClaimLog keep a catalog whose files are not all in the bucket.
+	AllowMissing bool
 	// Interval is the time between polls, which must be the same on all nodes. 0 means 2 seconds.
 	Interval time.Duration
 	Logger   *slog.Logger // nil discards messages.
 }
 
-// LogPosition identifies the last entry that a database has applied. Seq is 0 if there is none.
-type LogPosition struct {
-	Epoch    int64  `json:"epoch"`
-	Seq      int64  `json:"seq"`
-	ID       string `json:"id"`
-	Instance string `json:"instance"`
-	// Fingerprint is that of the instance's database. It is empty in a database that is being recovered.
-	Fingerprint string `json:"fingerprint"`
-	// Erased is the last entry that erased a tenant.
-	Erased int64 `json:"erased,omitempty"`
-	// Bucket is the LogOptions.Address that the entry was written to.
-	Bucket string `json:"bucket"`
-	// Branch is a random ID that changes when the log moves to another bucket, is started again or is claimed.
-	Branch string `json:"branch"`
-	// Origin is the last entry before this branch.
-	Origin logPoint `json:"origin,omitzero"`
-	// Ancestors holds, by address, the last entry that earlier branches of this history wrote there. It is never modified.
-	Ancestors map[string]logPoint `json:"ancestors"`
-	// Tentative means that only leases and bucket properties have changed since Origin.
-	Tentative bool `json:"tentative,omitempty"`
-}
+// LogPosition identifies the last entry that a database has applied.
+type LogPosition = bucketlog.Position
 
-func (p LogPosition) before(q LogPosition) bool { return p.point().before(q.point()) }
-
-func (p LogPosition) write(ctx context.Context, t *transaction) error {
+func writeLogPosition(ctx context.Context, t *transaction, p LogPosition) error {
 	text, err := json.Marshal(p)
 	if err != nil {
 		return err
@@ -93,7 +77,7 @@ func (p Position) lacks(floor *Position) bool {
 	if floor == nil || floor.Log.Seq == 0 {
 		return false
 	}
-	return p.Store == "" || p.Store == floor.Store && p.Epoch <= floor.Epoch && p.Log.behind(floor.Log)
+	return p.Store == "" || p.Store == floor.Store && p.Epoch <= floor.Epoch && p.Log.Behind(floor.Log)
 }
 
 // bucketLog is one process's connection to the log. A catalog without LogOptions has none.
@@ -107,8 +91,15 @@ type bucketLog struct {
 	probed      atomic.Bool
 	failing     atomic.Bool // The last attempt to use the log failed.
 
-	reconciling chan struct{} // Full during reconcile.
-	waitingAt   int64         // The end of the log when awaitRecovery was first called.
+	sighted      atomic.Pointer[sighting]    // The entry that this process has last found in its bucket.
+	provisional  atomic.Pointer[provisional] // Set while queries use a database that this process has not joined.
+	outdated     atomic.Int64                // Not 0 if the database was found to be behind since the last refresh.
+	checkpointed atomic.Pointer[checkpoint]  // A checkpoint that maintainLog has found to be recent.
+
+	reconciling chan struct{} // Full during reconcile. It guards the next two fields.
+	waitingAt   int64         // See bucketlog.Evidence.WaitingSince.
+	slow        bool          // See promptly.
+	retries     work.Repeated // See pause.
 
 	ctx     context.Context // Ends when the catalog is closed.
 	stop    context.CancelFunc
@@ -165,13 +156,23 @@ func (l *bucketLog) admit(p Position, floor *Position) error {
 	if l == nil {
 		return nil
 	}
-	if p.Log.Seq > 0 && p.Log.Fingerprint == "" || p.lacks(floor) {
+	recovering := p.Log.Seq > 0 && p.Log.Fingerprint == "" && !l.foundAtEnd(p.Log)
+	if recovering || p.lacks(floor) {
 		return errBehind
 	}
 	if l.instance() != "" {
 		l.observe(p)
 	}
 	return nil
+}
+
+// pause is called before a loop repeats an attempt that normally succeeds at once, so that it neither spins nor goes unnoticed.
+func (l *bucketLog) pause(ctx context.Context, repetition int, cause error) error {
+	l.c.metrics.logRetries.Inc()
+	if times, say := l.retries.Again(time.Now()); say {
+		l.Logger.Warn("the catalog log and its database keep changing or disagreeing; will retry", "err", cause, "times", times)
+	}
+	return work.Sleep(ctx, l.Interval/pollsPerInterval*time.Duration(min(repetition, pollsPerInterval)))
 }
 
 // logUnavailable reports any failure of the log as an outage. It hides the class of the cause, because a caller that sees

@@ -425,22 +425,36 @@ func TestCorruptEntry(t *testing.T) {
 }
 
 func TestStartWithoutBucket(t *testing.T) {
+	ctx := t.Context()
 	r, c := newLogRig(t, sqlitePath(t))
 	r.bucket.overwrites = true
 	image := r.image(c)
 	commitAll(t, c, addition("a"))
+	o, latest := r.options(), r.position(c)
 	r.revert(c, image)
-	o := r.options()
 	o.Later = true
 	r.bucket.down.Store(true)
 	c, err := r.open(r.database, o)
 	r.must(err)
-	_, err = c.WALPosition(t.Context(), "n")
+	r.must(errors.Join(c.Current(ctx), c.AwaitDatabase(ctx), historyUses["export"](t, c))) // Queries and backups continue.
+	wantRefusal(t, c.LogUnread(), ErrUnavailable, errInjected.Error())
+	wantRefusal(t, c.CatchUp(ctx), ErrUnavailable, errInjected.Error())
+	_, err = c.ConfirmLog(ctx)
 	wantRefusal(t, err, ErrUnavailable, errInjected.Error())
-	wantRefusal(t, c.Current(t.Context()), ErrUnavailable, errInjected.Error())
-	r.must(errors.Join(c.AwaitDatabase(t.Context()), historyUses["export"](t, c))) // Backups continue.
+
+	o.Log.Seen = latest // This node knows that the database is behind.
+	informed, err := r.open(r.database, o)
+	r.must(err)
+	_, err = informed.WALPosition(ctx, "n")
+	wantRefusal(t, err, ErrUnavailable, errInjected.Error())
+	wantRefusal(t, informed.Current(ctx), ErrUnavailable, errInjected.Error())
+
 	r.bucket.down.Store(false)
-	r.must(c.Await(t.Context()))
+	_, err = c.Commit(ctx, addition("planned without the log"))
+	wantRefusal(t, err, manifest.ErrUnchanged, "try again")
+	if c.Provisional() || c.Snapshot().Len() != 1 {
+		t.Fatalf("the node has %d files, and has not caught up", c.Snapshot().Len())
+	}
 
 	other := r.node() // Without conditional writes, it must look before it writes.
 	image = r.image(c)

@@ -99,11 +99,14 @@ func (r *reconciler) loadCheckpoint(ctx context.Context, after LogPosition, why 
 	reasons := why.Error()
 	for _, c := range slices.Backward(r.view.checkpoints) {
 		// The checkpoint of another epoch is obsolete, or its first entry was never committed.
-		if !after.before(LogPosition{Epoch: c.epoch, Seq: c.seq}) || r.view.intact() && c.epoch != r.view.head.Epoch {
+		if !after.Before(LogPosition{Epoch: c.epoch, Seq: c.seq}) || r.view.intact() && c.epoch != r.view.head.Epoch {
 			continue
 		}
 		err := r.load(ctx, c)
 		if !errors.Is(err, series.ErrCorrupt) {
+			return err
+		}
+		if err := r.unchanged(ctx); err != nil { // Another node's recovery removes the rows that this one was waiting for.
 			return err
 		}
 		r.Logger.Warn("skipping a corrupt catalog checkpoint", "name", c.name, "err", err)
@@ -144,7 +147,7 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 			return err
 		}
 		var last OwnCommit
-		moved := r.db.Log.Seq > 0 && r.db.Log.settled().Bucket != h.Log.Bucket && !r.db.Log.sameLog(h.Log) && h.Log.includes(r.db.Log)
+		moved := r.db.Log.Seq > 0 && r.db.Log.Settled().Bucket != h.Log.Bucket && !r.db.Log.SameBranch(h.Log) && h.Log.Includes(r.db.Log)
 		if r.db.Log.Seq == 0 || moved { // An earlier release may have continued with this database, or a copy of it may have moved.
 			err := t.QueryRow(ctx, `SELECT token, committed_at FROM commits ORDER BY committed_at DESC LIMIT 1`).Scan(&last.Token, &last.At)
 			if err != nil && !errors.Is(err, sql.ErrNoRows) {
@@ -186,15 +189,20 @@ func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
 	if err != nil {
 		return err
 	}
+	recent := func(k checkpoint) bool {
+		sameHistory := k.epoch == p.Log.Epoch && k.seq > p.Log.Erased
+		return sameHistory && p.Log.Seq-k.seq < checkpointEntries && c.opts.now().Sub(time.UnixMilli(k.at)).Abs() < maxAge
+	}
+	if k := l.checkpointed.Load(); k != nil && recent(*k) { // An idle node need not list the bucket every minute.
+		return nil
+	}
 	x, err := l.objects.index(ctx)
 	if err != nil {
 		return err
 	}
 	erase := p.Log.Erased > 0 && (x.trimmed <= p.Log.Erased || slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.seq <= p.Log.Erased }))
-	recent := func(k checkpoint) bool {
-		return k.epoch == p.Log.Epoch && p.Log.Seq-k.seq < checkpointEntries && c.opts.now().Sub(time.UnixMilli(k.at)).Abs() < maxAge
-	}
-	if !erase && slices.ContainsFunc(x.checkpoints, recent) {
+	if i := slices.IndexFunc(x.checkpoints, recent); i >= 0 && !erase {
+		l.checkpointed.Store(&x.checkpoints[i])
 		return nil
 	}
 	// This proves that the database is current. The last entry is never trimmed, so it must not be the erasure.
@@ -211,6 +219,7 @@ func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
 }
 
 // trim keeps the last two checkpoints of an epoch, the entries after them and all recent entries, but nothing up to an erasure.
+// It also keeps the checkpoints of abandonedCheckpoints.
 func (l *bucketLog) trim(ctx context.Context, p LogPosition) error {
 	x, err := l.objects.index(ctx)
 	kept := slices.DeleteFunc(slices.Clone(x.checkpoints), func(c checkpoint) bool { return c.epoch != p.Epoch || c.seq <= p.Erased })
@@ -245,11 +254,70 @@ func (l *bucketLog) trim(ctx context.Context, p LogPosition) error {
 	if _, err := bucket.DeleteAll(ctx, l.Bucket, entries); err != nil {
 		return err
 	}
+	abandoned, err := l.abandonedCheckpoints(ctx, x, p)
+	if err != nil {
+		return err
+	}
 	for _, c := range x.checkpoints {
-		if !slices.Contains(kept, c) && (c.epoch <= p.Epoch || c.seq <= kept[0].seq) {
+		if !slices.Contains(kept, c) && !slices.Contains(abandoned, c) && (c.epoch <= p.Epoch || c.seq <= kept[0].seq) {
 			x.obsolete = append(x.obsolete, c.name)
 		}
 	}
 	_, err = bucket.DeleteAll(ctx, l.Bucket, x.obsolete)
 	return err
+}
+
+// abandonedCheckpoints returns the last checkpoint of each earlier epoch, for as long as it lists a file that is in the
+// bucket and is no longer live. After a mistaken claim, nothing else says how those files fit together.
+func (l *bucketLog) abandonedCheckpoints(ctx context.Context, x logIndex, p LogPosition) (abandoned []checkpoint, err error) {
+	last := map[int64]checkpoint{}
+	for _, c := range x.checkpoints {
+		if c.epoch < p.Epoch && c.seq > p.Erased {
+			last[c.epoch] = c
+		}
+	}
+	if len(last) == 0 {
+		return nil, nil
+	}
+	live := map[string]bool{}
+	for f := range l.c.Snapshot().All() {
+		live[f.Name] = true
+	}
+	for _, c := range last {
+		found, err := l.listsOtherFile(ctx, c, live)
+		if err != nil && !errors.Is(err, series.ErrCorrupt) {
+			return nil, err
+		}
+		if found {
+			abandoned = append(abandoned, c)
+		}
+	}
+	return abandoned, nil
+}
+
+// listsOtherFile reports whether a checkpoint lists a file that exists and is not in live.
+func (l *bucketLog) listsOtherFile(ctx context.Context, c checkpoint, live map[string]bool) (bool, error) {
+	// ReadCopy would report a failed download as corruption, and the checkpoint would be deleted.
+	content, err := l.objects.get(ctx, c.name)
+	if err != nil {
+		return false, err
+	}
+	z, err := zstd.NewReader(bytes.NewReader(content), zstd.WithDecoderConcurrency(1))
+	if err != nil {
+		return false, err
+	}
+	defer z.Close()
+	listed, err := ReadExported(z)
+	if err != nil {
+		return false, series.Errorf(series.ErrCorrupt, "%s is corrupt: %w", c.name, err)
+	}
+	for _, f := range listed.Files {
+		if live[f.Name] {
+			continue
+		}
+		if found, err := l.objects.exists(ctx, f.Name); found || err != nil {
+			return found, err
+		}
+	}
+	return false, nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
@@ -29,6 +30,9 @@ var (
 // logged is Catalog.write for rows that are logged first. The transaction has locked the catalog's state.
 func (c *Catalog) logged(ctx context.Context, fn func(*transaction) error) error {
 	if err := c.ready(); err != nil {
+		return db.Unchanged(err)
+	}
+	if err := c.rejectUnreadPlan(ctx); err != nil {
 		return db.Unchanged(err)
 	}
 	if c.log == nil || c.log.instance() == "" {
@@ -124,38 +128,108 @@ func (l *bucketLog) drain() {
 
 // commit returns nil when the results of a batch are final. staged reports whether an attempt has an unknown outcome.
 func (l *bucketLog) commit(ctx context.Context, batch []*logRequest) (staged bool, err error) {
-	for {
-		var s logState
-		var own *logEntry
-		err := l.c.db.Write(ctx, db.LogFirst, func(t *transaction) (err error) {
-			staged = staged || own != nil // The transaction is being retried.
-			s, own, err = l.stage(ctx, t, batch)
-			return err
-		})
-		if own != nil && !errors.Is(err, manifest.ErrUnchanged) {
-			l.undecided = own
-			if err == nil {
-				err = l.finish(ctx, own)
-			}
-			if err == nil {
-				l.undecided = nil
-				return staged, nil
-			}
-			staged = true
-		} else if err == nil && s.staged != nil {
-			err = l.finish(ctx, s.staged)
-		} else if err == nil {
-			if err = l.checkEnd(ctx, s.Log); err == nil {
-				return staged, nil
-			}
+	for reconciled := 0; ; {
+		done, unknown, err := l.attempt(ctx, batch)
+		staged = staged || unknown
+		if done {
+			return staged, nil
 		}
 		if errors.Is(err, errBehind) || errors.Is(err, errSuperseded) {
+			if reconciled > 0 { // Reconciling has not helped.
+				if err := l.pause(ctx, reconciled, err); err != nil {
+					return staged, err
+				}
+			}
+			reconciled++
 			err = l.reconcile(ctx)
 		}
 		if err != nil {
 			return staged, err
 		}
 	}
+}
+
+// attempt tries once to commit a batch. If it is neither done nor has failed, it has dealt with another node's entry
+// instead. unknown reports whether it has staged an entry whose outcome it does not know.
+func (l *bucketLog) attempt(ctx context.Context, batch []*logRequest) (done, unknown bool, err error) {
+	if l.instance() != "" && !l.sightedRecently() {
+		if err := l.confirm(ctx, l.c.LogPosition()); err != nil {
+			return false, false, err
+		}
+	}
+	var s logState
+	var own *logEntry
+	err = l.c.db.Write(ctx, db.LogFirst, func(t *transaction) (err error) {
+		unknown = unknown || own != nil // The transaction is being retried.
+		s, own, err = l.stage(ctx, t, batch)
+		return err
+	})
+	switch {
+	case own != nil && !errors.Is(err, manifest.ErrUnchanged):
+		l.undecided = own
+		if err == nil {
+			err = l.finish(ctx, own)
+		}
+		if err != nil {
+			return false, true, err
+		}
+		l.undecided = nil
+		return true, unknown, nil
+	case errors.Is(err, errUnsighted):
+		return false, unknown, l.confirm(ctx, s.Log)
+	case err != nil:
+		return false, unknown, err
+	case s.staged != nil:
+		return false, unknown, l.finish(ctx, s.staged)
+	}
+	err = l.checkEnd(ctx, s.Log)
+	return err == nil, unknown, err
+}
+
+// A node commits only to a bucket that has its database's last entry. Otherwise, it would continue the log in a bucket
+// that was restored to an earlier state, or in a copy that other nodes do not use. The check precedes staging, because any
+// node may finish a staged entry, while the entry's files are in this node's bucket.
+//
+// A request for every commit would add half to its latency, so a successful upload counts as the check for sightingAge.
+// No restore takes less than that, and if one did, the next reconcile would find the gap that it leaves. That does not
+// extend to an entry which was written to another address: only this bucket can show that it is the same one.
+
+// sightingAge is how long finding an entry in the bucket shows that the bucket has not gone back.
+const sightingAge = 2 * time.Second
+
+// sighting records that the bucket had an entry.
+type sighting struct {
+	id string
+	at time.Time
+}
+
+// errUnsighted means that confirm must be called before an entry is staged.
+var errUnsighted = errors.New("the last log entry was written to another address")
+
+func (l *bucketLog) sight(p LogPosition) { l.sighted.Store(&sighting{p.ID, l.c.opts.now()}) }
+
+func (l *bucketLog) sightedRecently() bool {
+	s := l.sighted.Load()
+	return s != nil && l.c.opts.now().Sub(s.at).Abs() < sightingAge
+}
+
+// unsighted reports whether an entry was written to another address, and has not been found at this one.
+func (l *bucketLog) unsighted(p LogPosition) bool {
+	s := l.sighted.Load()
+	return p.Bucket != l.Address && (s == nil || s.id != p.ID)
+}
+
+// confirm returns errBehind unless the bucket has the entry at p.
+func (l *bucketLog) confirm(ctx context.Context, p LogPosition) error {
+	found, err := l.objects.exists(ctx, entryName(p.Seq))
+	if err != nil {
+		return fmt.Errorf("read the catalog log: %w", err)
+	}
+	if !found {
+		return errBehind
+	}
+	l.sight(p)
+	return nil
 }
 
 // checkEnd returns errBehind unless the log ends at p. A conflict or a change without effect is final only then.
@@ -181,6 +255,9 @@ func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logReque
 			return s, nil, errNeedsWriter
 		}
 		return s, nil, errBehind
+	}
+	if l.unsighted(s.Log) {
+		return s, nil, errUnsighted
 	}
 	if s.staged != nil {
 		return s, nil, nil
@@ -236,7 +313,7 @@ func (l *bucketLog) nextEntry(s logState) *logEntry {
 	e.Seq, e.ID = e.Seq+1, newLogID()
 	if e.Bucket != l.Address {
 		e.Bucket = l.Address
-		e.branchFrom(true, s.Log)
+		e.StartBranch(newLogID(), true, s.Log)
 	}
 	return e
 }
@@ -274,6 +351,7 @@ func (l *bucketLog) finish(ctx context.Context, e *logEntry) error {
 	if !x.covers(e.LogPosition) {
 		return errSuperseded
 	}
+	l.sight(e.LogPosition)
 	return l.applyStaged(ctx, e)
 }
 
@@ -297,8 +375,9 @@ func (l *bucketLog) upload(ctx context.Context, e *logEntry) error {
 	err := l.objects.put(ctx, name, e.encoded)
 	if err == nil && !l.conditional.Load() && !l.probed.Swap(true) {
 		again := l.objects.put(ctx, name, e.encoded)
-		if l.conditional.Store(errors.Is(again, bucket.ErrExists)); again == nil {
-			l.Logger.Warn("the object store ignores conditional writes, so it cannot stop two copies of the catalog database from writing at the same moment")
+		l.conditional.Store(errors.Is(again, bucket.ErrExists))
+		if again == nil || errors.Is(again, bucket.ErrFoundByLookup) {
+			l.Logger.Warn("the object store ignores or rejects conditional writes, so it cannot stop two copies of the catalog database from writing at the same moment")
 		}
 	}
 	return err
@@ -308,7 +387,7 @@ func (l *bucketLog) upload(ctx context.Context, e *logEntry) error {
 func (l *bucketLog) applyStaged(ctx context.Context, e *logEntry) error {
 	var p Position
 	err := l.c.db.Write(ctx, db.Direct, func(t *transaction) (err error) {
-		if p, err = lockPosition(ctx, t); err != nil || !p.Log.before(e.LogPosition) {
+		if p, err = lockPosition(ctx, t); err != nil || !p.Log.Before(e.LogPosition) {
 			return err
 		}
 		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name = ? AND value = ?`, stagedProperty, base64.StdEncoding.EncodeToString(e.encoded)))
@@ -321,7 +400,7 @@ func (l *bucketLog) applyStaged(ctx context.Context, e *logEntry) error {
 		if err := e.apply(ctx, t); err != nil {
 			return err
 		}
-		if err := e.write(ctx, t); err != nil {
+		if err := writeLogPosition(ctx, t, e.LogPosition); err != nil {
 			return err
 		}
 		return t.Announce(ctx, 0)

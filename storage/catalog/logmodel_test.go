@@ -19,8 +19,10 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-// TestLogModel compares nodes whose database and uploads fail with a catalog that gets the same changes and no faults.
-func TestLogModel(t *testing.T) { runLogModel(t, cmp.Or(os.Getenv("SEEDS"), "3"), sqlitePath) }
+// TestLogModel compares nodes whose database, bucket and uploads fail with a catalog that gets the same changes and no faults.
+func TestLogModel(t *testing.T) {
+	runLogModel(t, cmp.Or(os.Getenv("LOG_HISTORIES"), "3"), sqlitePath)
+}
 
 func TestLogModelPostgres(t *testing.T) {
 	storagetest.SharedPostgres(t)
@@ -42,6 +44,7 @@ func runLogModel(t *testing.T, histories string, database func(testing.TB) strin
 				m.clock.Add(1)
 				m.change()
 				m.disturb()
+				m.disturbBucket()
 			}
 			m.compare()
 			m.revert(m.nodes[0], m.images[0])
@@ -59,6 +62,8 @@ type logModel struct {
 	images [][]db.TableChanges
 	late   []func() error   // Uploads that have failed, and may still arrive.
 	wrong  [3]*memoryBucket // By address. The first one is at the address of the right bucket.
+	copies []bucketCopy
+	wanted [][]db.TableChanges // Images of want.
 }
 
 // onNode runs do on a random node. A node that missed a takeover which the database then lost has stopped, and is restarted.
@@ -180,9 +185,10 @@ func (m *logModel) change() {
 		removed, err := m.want.Deleted(ctx, time.Now(), 1)
 		if m.must(err); len(removed) > 0 {
 			m.changeLogged(func(c *Catalog) error { return c.Purge(ctx, []string{removed[0].ID}) })
+			delete(m.bucket.objects, removed[0].Name)
 		}
 	default:
-		e := m.edit()
+		e := m.upload(m.edit())
 		m.changeLogged(func(c *Catalog) error { _, err := c.Commit(ctx, e); return err })
 	}
 }
@@ -248,9 +254,13 @@ func (m *logModel) compare() {
 		if diff := gocmp.Diff(m.durable(m.want), m.durable(c)); diff != "" {
 			m.t.Fatalf("step %d: the database differs (-want +got):\n%s", m.step, diff)
 		}
-		if got, want := c.Snapshot(), m.want.Snapshot(); got.Digest() != want.Digest() || got.TombstonesState() != want.TombstonesState() {
-			m.t.Fatalf("step %d: the snapshot has version %d, want %d", m.step, got.Version(), want.Version())
-		}
+		m.compareSnapshot(c)
 		return nil
 	}))
+}
+
+func (m *logModel) compareSnapshot(c *Catalog) {
+	if got, want := c.Snapshot(), m.want.Snapshot(); got.Digest() != want.Digest() || got.TombstonesState() != want.TombstonesState() {
+		m.t.Fatalf("step %d: the snapshot has version %d, want %d", m.step, got.Version(), want.Version())
+	}
 }

@@ -50,7 +50,7 @@ type logEntry struct {
 	Restored    int64  `json:"restored"`
 	Schema      int64  `json:"schema"`
 	Shared      bool   `json:"shared"` // The database is PostgreSQL.
-	Writer      string `json:"writer"` // For error messages.
+	Writer      string `json:"writer"` // LogOptions.Self.
 
 	Changes []db.TableChanges `json:"changes,omitempty"`
 	Marks   []string          `json:"marks,omitempty"`
@@ -205,12 +205,18 @@ func (x logIndex) covers(p LogPosition) bool {
 	return p.Seq >= x.trimmed && slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.epoch == p.Epoch })
 }
 
+// checkpointAfter reports whether a checkpoint of a position's epoch is later than the position.
+func (x logIndex) checkpointAfter(p LogPosition) bool {
+	return slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.epoch == p.Epoch && c.seq > p.Seq })
+}
+
 // logView is the state of the log at one time.
 type logView struct {
 	logIndex
 	last int64 // The number of the last entry, or 0 if there is no log.
 	// head is that entry. If it is corrupt, head is an earlier one, or nil.
 	head *logEntry
+	gap  bool // An entry between the last checkpoint and the last entry is missing.
 }
 
 // view finds the end of the log. It lists a thousand numbers at a time, starting at the last checkpoint.
@@ -232,6 +238,9 @@ func (b logObjects) view(ctx context.Context) (v logView, err error) {
 	if err == nil && len(found) == 0 {
 		err = b.List(ctx, entryPrefix, visit)
 	}
+	if err == nil {
+		found, err = b.confirmListing(ctx, &v, found)
+	}
 	if err != nil {
 		return v, err
 	}
@@ -244,6 +253,35 @@ func (b logObjects) view(ctx context.Context) (v logView, err error) {
 		}
 	}
 	return v, nil
+}
+
+// confirmListing asks for each entry that a listing lacks, because some stores list a new object only after a while. It
+// sets v.last and v.gap, and returns found with the entries that follow it.
+func (b logObjects) confirmListing(ctx context.Context, v *logView, found []int64) ([]int64, error) {
+	for seq := max(v.highest+1, v.trimmed); seq < v.last && !v.gap; seq++ {
+		if _, listed := slices.BinarySearch(found, seq); listed {
+			continue
+		}
+		exists, err := b.exists(ctx, entryName(seq))
+		if err != nil {
+			return nil, err
+		}
+		v.gap = !exists
+	}
+	// An epoch can skip numbers, so the log continues either after the last listed entry or at the last checkpoint.
+	for _, from := range []int64{max(v.last+1, v.trimmed), v.highest} {
+		for seq := from; seq > v.last; seq++ {
+			exists, err := b.exists(ctx, entryName(seq))
+			if err != nil {
+				return nil, err
+			}
+			if !exists {
+				break
+			}
+			found, v.last = append(found, seq), seq
+		}
+	}
+	return found, nil
 }
 
 // abandoned returns the view of a log that the store has left behind in a rollback to an earlier release.
@@ -269,9 +307,12 @@ func (b logObjects) viewFor(ctx context.Context, d *database, p Position) (logVi
 	return v, err
 }
 
-// endsAt reports whether p is the end of the log. A corrupt last entry can only be compared by its number.
-func (v logView) endsAt(p LogPosition) bool {
-	return p.Seq == v.last && (!v.intact() || v.head.ID == p.ID)
+// writer returns the writer of the last readable entry.
+func (v logView) writer() string {
+	if v.head == nil {
+		return ""
+	}
+	return v.head.Writer
 }
 
 func (v logView) intact() bool { return v.head != nil && v.head.Seq == v.last }

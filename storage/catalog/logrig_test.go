@@ -23,6 +23,9 @@ var errInjected = errors.New("injected failure")
 // memoryBucket is an object store with faults.
 type memoryBucket struct {
 	down       atomic.Bool
+	full       atomic.Bool  // It rejects uploads.
+	lag        atomic.Int64 // Listings lack this many of the newest log entries.
+	requests   atomic.Int64
 	overwrites bool // It ignores conditional writes.
 	latency    time.Duration
 	// onPut, if set, replaces the next upload whose name has the prefix.
@@ -38,6 +41,7 @@ type putHook struct {
 }
 
 func (b *memoryBucket) request(do func() error) error {
+	b.requests.Add(1)
 	if time.Sleep(b.latency); b.down.Load() {
 		return errInjected
 	}
@@ -63,6 +67,9 @@ func (w *memoryWriter) Abort() error { return nil }
 func (w *memoryWriter) Commit() error {
 	put := func() error {
 		return w.b.request(func() error {
+			if w.b.full.Load() {
+				return errInjected
+			}
 			if w.b.objects[w.name] != nil && !w.b.overwrites {
 				return bucket.ErrExists
 			}
@@ -76,7 +83,17 @@ func (w *memoryWriter) Commit() error {
 	return put()
 }
 
-type memoryObject struct{ *bytes.Reader }
+type memoryObject struct {
+	*bytes.Reader
+	b *memoryBucket
+}
+
+// ReadAt is a second request.
+func (o memoryObject) ReadAt(p []byte, off int64) (int, error) {
+	o.b.requests.Add(1)
+	time.Sleep(o.b.latency)
+	return o.Reader.ReadAt(p, off)
+}
 
 func (memoryObject) Close() error { return nil }
 
@@ -85,12 +102,9 @@ func (b *memoryBucket) Open(_ context.Context, name string) (o bucket.Object, er
 		if b.objects[name] == nil {
 			return bucket.ErrNotFound
 		}
-		o = memoryObject{bytes.NewReader(b.objects[name])}
+		o = memoryObject{bytes.NewReader(b.objects[name]), b}
 		return nil
 	})
-	if err == nil {
-		time.Sleep(b.latency) // Reading takes a second request.
-	}
 	return o, err
 }
 
@@ -102,8 +116,10 @@ func (b *memoryBucket) Delete(_ context.Context, name string) error {
 func (b *memoryBucket) List(_ context.Context, prefix string, fn func(bucket.Info) error) error {
 	var names []string
 	err := b.request(func() error { names = slices.Sorted(maps.Keys(b.objects)); return nil })
+	entries := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasPrefix(name, entryPrefix) || strings.Contains(name, ".") })
+	hidden := entries[max(0, len(entries)-int(b.lag.Load())):]
 	for _, name := range names {
-		if err == nil && strings.HasPrefix(name, prefix) {
+		if err == nil && strings.HasPrefix(name, prefix) && !slices.Contains(hidden, name) {
 			err = fn(bucket.Info{Name: name})
 		}
 	}
@@ -239,6 +255,31 @@ func (r *logRig) durable(c *Catalog) (rows []string) {
 	}
 	slices.Sort(rows)
 	return rows
+}
+
+// upload stores the files that an edit adds.
+func (r *logRig) upload(e Edit) Edit {
+	for _, f := range e.Add {
+		r.must(logObjects{r.bucket}.touch(r.t.Context(), f.Name))
+	}
+	return e
+}
+
+// restoreBucket replaces the contents of the bucket, which takes some time.
+func (r *logRig) restoreBucket(objects map[string][]byte) {
+	r.bucket.objects = maps.Clone(objects)
+	r.clock.Add(sightingAge.Milliseconds())
+}
+
+// wantObjects checks that a bucket has not changed, apart from challenges.
+func (r *logRig) wantObjects(b *memoryBucket, want map[string][]byte) {
+	r.t.Helper()
+	names := func(objects map[string][]byte) []string {
+		return slices.DeleteFunc(slices.Sorted(maps.Keys(objects)), func(name string) bool { return strings.HasSuffix(name, ".challenge") })
+	}
+	if got, want := names(b.objects), names(want); !slices.Equal(got, want) {
+		r.t.Fatalf("the bucket has %v, want %v", got, want)
+	}
 }
 
 func setAccess(ctx context.Context, c *Catalog, name, value string) error {

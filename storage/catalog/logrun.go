@@ -14,31 +14,27 @@ import (
 // This file keeps a running node in step with the log. See LOG.md.
 
 const (
-	// reconcileEvery is the number of polls after which a node reconciles anyway, and checks whether a checkpoint is due.
-	reconcileEvery = 30
-	// startWait is how long opening a catalog waits for the bucket, if it can continue without.
+	// lookAheadEvery is the number of polls after which a node looks for an entry that it does not know, and checks whether
+	// a checkpoint is due. After reconcileEvery polls, it reconciles anyway. Both bound how long queries can be outdated
+	// in rare cases. Commits and garbage collection do not depend on them.
+	lookAheadEvery = 30
+	reconcileEvery = 15 * lookAheadEvery
+	// startWait is how long a node waits for the bucket, if it can continue without.
 	startWait = 5 * time.Second
 	// stopWait limits the checkpoint at shutdown.
 	stopWait = 5 * time.Second
 )
 
-// start reconciles before the catalog is first read. A store that is not known to have a log can be read without its bucket.
+// start reconciles before the catalog is first read. During an outage of the bucket, the catalog can still be read if it is
+// provisional, or is not known to have a log.
 func (l *bucketLog) start(ctx context.Context) error {
 	s, err := l.state(ctx)
 	if err != nil {
 		return err
 	}
-	if l.c.Away() == nil && l.c.opts.Later {
-		bounded, cancel := context.WithTimeout(ctx, startWait)
-		defer cancel()
-		if _, err = l.objects.index(bounded); err != nil {
-			err = logUnavailable(errors.New("read the catalog log in " + l.Place + ": " + err.Error()))
-		}
-	}
-	if err == nil {
-		err = l.reconcile(ctx)
-	}
-	if errors.Is(err, ErrUnavailable) && s.Log.Seq == 0 && !s.lacks(l.c.db.floor.Load()) {
+	err = l.reconcile(ctx)
+	withoutLog := s.Log.Seq == 0 && !s.lacks(l.c.db.floor.Load())
+	if errors.Is(err, ErrUnavailable) && (withoutLog || l.c.opts.Later && l.c.Logged()) {
 		l.failing.Store(true)
 		return nil
 	}
@@ -82,38 +78,73 @@ func (c *Catalog) AwaitDatabase(ctx context.Context) error {
 }
 
 // Logged reports whether this process has found that the store has a log.
-func (c *Catalog) Logged() bool { return c.log != nil && c.log.instance() != "" }
+func (c *Catalog) Logged() bool {
+	// In this order, because join sets the instance before it clears provisional.
+	return c.log != nil && (c.log.provisional.Load() != nil || c.log.instance() != "")
+}
 
 // LogPosition returns the latest position that the log is known to have reached. It does no I/O.
 func (c *Catalog) LogPosition() LogPosition { return cmp.Or(c.db.floor.Load(), &Position{}).Log }
 
 // poll notices a database that has gone back, finishes the work of other processes, and answers a challenge.
-func (l *bucketLog) poll(ctx context.Context) error {
+func (l *bucketLog) poll(ctx context.Context) error { return l.pollOnce(ctx, true) }
+
+// pollOnce is poll. Without lookAhead, an idle node makes a single request, for a challenge. That is enough to notice a
+// takeover by a starting node, which leaves its challenge behind, and a failover changes the fingerprint.
+func (l *bucketLog) pollOnce(ctx context.Context, lookAhead bool) error {
 	floor := l.c.db.floor.Load()
 	s, err := l.state(ctx)
 	if err != nil || s.schema < schemaOf(logFormat) && !s.lacks(floor) {
 		return err
 	}
-	doubtful := !s.owned() || s.lacks(floor) || s.Log.Instance != l.instance()
+	doubtful := !s.owned() || s.lacks(floor) || s.Log.Instance != l.instance() || l.provisional.Load() != nil
+	challenged := false
 	if !doubtful {
 		l.observe(s.Position)
-		if doubtful, err = l.objects.exists(ctx, entryName(s.Log.Seq+1)); err != nil {
+		if challenged, doubtful, err = l.probe(ctx, s.Log, lookAhead); err != nil {
 			return err
 		}
 	}
 	if doubtful {
 		err = l.reconcile(ctx)
 	}
-	if err == nil && !l.ReadOnly && l.instance() != "" {
-		var challenged bool
-		if challenged, err = l.objects.exists(ctx, challengeName(s.Log.Seq+1)); err == nil && (challenged && !doubtful || s.marks || s.staged != nil) {
-			err = l.submit(ctx, &logRequest{force: challenged})
-		}
+	writes := !l.ReadOnly && l.instance() != ""
+	if err == nil && writes && (challenged || s.marks || s.staged != nil) {
+		err = l.submit(ctx, &logRequest{force: challenged})
 	}
 	if err == nil && l.c.Known() && (doubtful || s.staged != nil || s.Version != l.c.Snapshot().Version()) {
 		err = l.c.Refresh(ctx)
 	}
 	return err
+}
+
+// probe reports whether a challenge is waiting for the entry after p, or else whether the log does not end at p.
+func (l *bucketLog) probe(ctx context.Context, p LogPosition, lookAhead bool) (challenged, doubtful bool, err error) {
+	if l.unsighted(p) {
+		if err := l.confirm(ctx, p); errors.Is(err, errBehind) {
+			return false, true, nil
+		} else if err != nil {
+			return false, false, err
+		}
+	}
+	if !l.ReadOnly {
+		if challenged, err = l.objects.exists(ctx, challengeName(p.Seq+1)); err != nil {
+			return false, false, err
+		}
+	}
+	if lookAhead || challenged || l.ReadOnly {
+		doubtful, err = l.objects.exists(ctx, entryName(p.Seq+1))
+	}
+	return challenged && !doubtful, doubtful, err
+}
+
+// recordAddress appends an entry if this node has another address than the last writer. Otherwise, a node that starts with
+// the earlier address would not be asked to prove that it is the same bucket.
+func (l *bucketLog) recordAddress(ctx context.Context) error {
+	if l.ReadOnly || !l.c.Shared() || l.instance() == "" || l.c.LogPosition().Bucket == l.Address {
+		return nil
+	}
+	return l.submit(ctx, &logRequest{force: true})
 }
 
 // RunLog polls the log until ctx ends, and maintains it while leads returns true. It returns an error that wraps
@@ -125,11 +156,12 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		return l.repeat(ctx, "following the catalog log", func(due bool) (err error) {
-			if due || l.failing.Load() {
+		_ = l.recordAddress(ctx) // The next commit records it too, and polls report an outage.
+		return l.repeat(ctx, "following the catalog log", func(n int, failed bool) (err error) {
+			if n%reconcileEvery == 0 || failed || l.failing.Load() {
 				_, err = c.SyncLog(ctx)
 			} else {
-				err = l.poll(ctx)
+				err = l.pollOnce(ctx, n%lookAheadEvery == 0)
 			}
 			l.failing.Store(err != nil)
 			return err
@@ -137,9 +169,10 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 	})
 	g.Go(func() error {
 		var erased int64
-		return l.repeat(ctx, "writing a catalog checkpoint", func(due bool) error {
+		return l.repeat(ctx, "writing a catalog checkpoint", func(n int, failed bool) error {
 			latest := c.LogPosition().Erased
-			if !due && latest == erased || !leads() {
+			due := n%lookAheadEvery == 0 || failed || latest != erased
+			if !due || !leads() {
 				return nil
 			}
 			erased = latest
@@ -157,12 +190,12 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 	return nil
 }
 
-// repeat calls step at every interval. due is true for every reconcileEvery calls, and after a failure.
-func (l *bucketLog) repeat(ctx context.Context, what string, step func(due bool) error) error {
+// repeat calls step at every interval. n counts the calls, and failed reports whether the last one failed.
+func (l *bucketLog) repeat(ctx context.Context, what string, step func(n int, failed bool) error) error {
 	tries := work.Retry{What: what, First: l.Interval, Most: l.Interval, Log: l.Logger}
 	var err error
 	for n := 1; work.Sleep(ctx, l.Interval) == nil; n++ {
-		err = step(err != nil || n%reconcileEvery == 0)
+		err = step(n, err != nil)
 		if rejected := l.c.rejected.Load(); rejected != nil {
 			return *rejected
 		}

@@ -30,6 +30,7 @@ func (c *Catalog) Refresh(ctx context.Context) error {
 }
 
 func (c *Catalog) refresh(ctx context.Context) error {
+	refreshed := c.log.beginRefresh()
 	known := c.current.Load()
 	var next, instead *Snapshot
 	var watched watched
@@ -59,6 +60,7 @@ func (c *Catalog) refresh(ctx context.Context) error {
 	}
 	c.publish(next, instead)
 	c.metrics.watch(watched)
+	refreshed()
 	return nil
 }
 
@@ -187,10 +189,22 @@ func (c *Catalog) Current(ctx context.Context) error {
 	if err := c.rejected.Load(); err != nil {
 		return *err
 	}
-	if err := c.ready(); err != nil || !c.db.Shared() {
+	if err := c.ready(); err != nil {
 		return err
 	}
-	return c.rounds.Ask(ctx, c.askVersion)
+	switch {
+	case c.db.Shared():
+		return c.rounds.Ask(ctx, c.askVersion)
+	case c.log.snapshotOutdated():
+		return c.rounds.Ask(ctx, c.refreshBriefly)
+	}
+	return nil
+}
+
+func (c *Catalog) refreshBriefly() error {
+	ctx, cancel := context.WithTimeout(context.Background(), askTime)
+	defer cancel()
+	return c.Refresh(ctx)
 }
 
 // state is the catalog in a few numbers.
@@ -233,8 +247,8 @@ func (c *Catalog) askVersion() error {
 	defer cancel()
 	c.metrics.versionChecks.Inc()
 	now, err := c.db.readVersion(ctx)
-	if err == nil && c.Logged() && now.fingerprint != c.log.joined.Load().Fingerprint { // A failover may have lost commits that this node has not seen.
-		if err = c.log.reconcile(ctx); err == nil {
+	if err == nil && c.Logged() && !c.log.readable(now.fingerprint) { // A failover may have lost commits that this node has not seen.
+		if err = c.log.reconcile(ctx); err == nil || c.log.readable(now.fingerprint) {
 			now, err = c.db.readVersion(ctx)
 		}
 	}
@@ -244,7 +258,7 @@ func (c *Catalog) askVersion() error {
 	if c.answered(err); err != nil {
 		return fmt.Errorf("read catalog version: %w", err)
 	}
-	if s := c.current.Load(); s == nil || s.Version() != now.version || s.Digest() != now.digest {
+	if s := c.current.Load(); s == nil || s.Version() != now.version || s.Digest() != now.digest || c.log.snapshotOutdated() {
 		err = c.Refresh(ctx)
 	}
 	if err == nil { // Last: who reads Holders before Snapshot misses no sample in both.

@@ -142,8 +142,9 @@ type Changes interface {
 type Partial struct {
 	accepts bool // Errors, because some nodes could not be asked.
 
-	mu   sync.Mutex // Guards lack.
-	lack []string
+	mu    sync.Mutex // Guards lack and doubt.
+	lack  []string
+	doubt string
 }
 
 type partialKey struct{}
@@ -184,6 +185,29 @@ func (p *Partial) Lacks(text string) {
 	if !slices.Contains(p.lack, text) {
 		p.lack = append(p.lack, text)
 	}
+}
+
+// Doubt notes why an answer cannot be shown to be current. Unlike Lacks, it does not keep rules from using the answer.
+func (p *Partial) Doubt(text string) {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.doubt = text
+}
+
+// Warnings returns what the client of a query must be told: Lack, and the doubt, if any.
+func (p *Partial) Warnings() []string {
+	if p == nil {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.doubt == "" {
+		return slices.Clone(p.lack)
+	}
+	return append(slices.Clone(p.lack), p.doubt)
 }
 
 // Lack returns what was noted.

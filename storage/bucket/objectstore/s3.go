@@ -2,10 +2,12 @@ package objectstore
 
 import (
 	"context"
+	"crypto/md5"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"strings"
@@ -82,10 +84,24 @@ func putOptions(writer string) minio.PutObjectOptions {
 // Put implements Client. The server compares what arrives with the
 // checksum, which is part of the request's signature.
 func (c *S3) Put(ctx context.Context, name string, b Body) error {
+	digest, err := contentMD5(b)
+	if err != nil {
+		return err
+	}
 	return c.ifNew(ctx, name, putOptions(b.Writer), func(o minio.PutObjectOptions) error {
-		_, err := c.core.PutObject(ctx, c.bucket, c.key(name), b.Reader(), b.Size, "", hex.EncodeToString(b.SHA256[:]), o)
+		_, err := c.core.PutObject(ctx, c.bucket, c.key(name), b.Reader(), b.Size, digest, hex.EncodeToString(b.SHA256[:]), o)
 		return err
 	})
+}
+
+// contentMD5 returns the Content-MD5 header, without which a bucket with Object Lock rejects uploads. Amazon also accepts
+// x-amz-checksum headers, but many compatible servers do not.
+func contentMD5(b Body) (string, error) {
+	h := md5.New()
+	if _, err := io.Copy(h, b.Reader()); err != nil {
+		return "", fmt.Errorf("read the content to upload: %w", err)
+	}
+	return base64.StdEncoding.EncodeToString(h.Sum(nil)), nil
 }
 
 // ifNew calls make, which makes an object, if there is none of that name. A server that does
@@ -101,7 +117,7 @@ func (c *S3) ifNew(ctx context.Context, name string, o minio.PutObjectOptions, m
 	}
 	switch _, _, err := c.Stat(ctx, name); {
 	case err == nil:
-		return bucket.ErrExists
+		return bucket.ErrFoundByLookup
 	case !errors.Is(err, bucket.ErrNotFound):
 		return err
 	}
@@ -204,8 +220,12 @@ func (c *S3) Begin(ctx context.Context, name, writer string) (string, error) {
 
 // PutPart implements multipart.
 func (c *S3) PutPart(ctx context.Context, name, upload string, n int, b Body) (string, error) {
+	digest, err := contentMD5(b)
+	if err != nil {
+		return "", err
+	}
 	p, err := c.core.PutObjectPart(ctx, c.bucket, c.key(name), upload, n, b.Reader(), b.Size,
-		minio.PutObjectPartOptions{Sha256Hex: hex.EncodeToString(b.SHA256[:]), DisableContentSha256: true})
+		minio.PutObjectPartOptions{Md5Base64: digest, Sha256Hex: hex.EncodeToString(b.SHA256[:]), DisableContentSha256: true})
 	return p.ETag, classifyS3(err)
 }
 

@@ -162,11 +162,26 @@ func TestNoConditions(t *testing.T) {
 		if err := s.Put(t.Context(), name, strings.NewReader(content), int64(len(content))); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if err := s.Put(t.Context(), name, strings.NewReader("another"), 7); !errors.Is(err, bucket.ErrExists) {
+		if err := s.Put(t.Context(), name, strings.NewReader("another"), 7); !errors.Is(err, bucket.ErrFoundByLookup) {
 			t.Errorf("second object %s: %v", name, err)
 		}
 		if i, err := s.Stat(t.Context(), name); err != nil || i.Size != int64(len(content)) {
 			t.Errorf("%s: %+v, %v", name, i, err)
+		}
+	}
+}
+
+// TestObjectLock: a bucket with a default retention requires a checksum header on every upload. The server verifies it.
+func TestObjectLock(t *testing.T) {
+	s := behind(t, func(r *http.Request) int {
+		if r.Method == http.MethodPut && r.Header.Get("Content-MD5") == "" {
+			return http.StatusForbidden
+		}
+		return 0
+	})
+	for name, content := range map[string]string{"small": "content", "large": strings.Repeat("0123456789abcdef", 1_100_000)} {
+		if err := s.Put(t.Context(), name, strings.NewReader(content), int64(len(content))); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -1,0 +1,204 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// compactedStore returns a store whose file a has been replaced by b and collected, and its database and bucket from before that.
+func compactedStore(t *testing.T) (r *logRig, c *Catalog, dump string, objects map[string][]byte) {
+	r, c = newLogRig(t, sqlitePath(t))
+	commitAll(t, c, r.upload(addition("a")))
+	dump, objects = sqlitePath(t), maps.Clone(r.bucket.objects)
+	r.revert(r.plain(dump), r.image(c))
+	commitAll(t, c, r.upload(Edit{Token: "b", Add: []File{sampleFile("b", 1)}, Remove: []string{"a"}}))
+	r.must(r.checkpoint(c))
+	delete(r.bucket.objects, "objects/a")
+	return r, c, dump, objects
+}
+
+func TestAbandonedCommits(t *testing.T) {
+	ctx := t.Context()
+	r, _, dump, _ := compactedStore(t)
+	old, before := r.plain(dump), maps.Clone(r.bucket.objects)
+	claim := func() error { return old.ClaimLog(ctx, *r.options().Log, func() error { return old.StartEpoch(ctx) }) }
+	position := r.position(old)
+	wantRefusal(t, claim(), ErrWrongBucket, "catalog rebuild")
+	r.wantObjects(r.bucket, before)
+	if now := r.position(old); now.Log.ID != position.Log.ID || now.Epoch != position.Epoch {
+		t.Fatalf("the refusal has changed the database to %+v", now)
+	}
+
+	r.upload(addition("a"))
+	r.must(claim())
+	r.database = dump
+	c := r.node()
+	for _, want := range []bool{true, true, true, false} {
+		if !want {
+			delete(r.bucket.objects, "objects/b")
+		}
+		r.must(r.checkpoint(c))
+		x, err := c.log.objects.index(ctx)
+		r.must(err)
+		if kept := x.checkpoints[0].epoch == position.Log.Epoch; kept != want {
+			t.Fatalf("the abandoned checkpoint is kept: %v, but its file exists: %v", kept, want)
+		}
+	}
+}
+
+func TestQuarantinedFileMayBeMissing(t *testing.T) {
+	r, c, _, objects := compactedStore(t)
+	r.must(c.Quarantine(t.Context(), "b", "missing"))
+	r.restoreBucket(objects)
+	wantFiles(t, r.node(), 1)
+}
+
+// The upload of an entry is retried while the bucket is being restored, so it follows entries that are gone.
+func TestBucketRestoredDuringUpload(t *testing.T) {
+	r, c, _, objects := compactedStore(t)
+	r.bucket.onPut.Store(&putHook{entryPrefix, func(put func() error) error {
+		r.restoreBucket(objects)
+		return put()
+	}})
+	commitAll(t, c, deleteEdit("c"))
+	_, err := c.ConfirmLog(t.Context()) // Garbage collection would delete a.
+	wantRefusal(t, err, ErrLogBehind, "restored to an earlier state")
+}
+
+func TestSecondEndpointIsAccepted(t *testing.T) {
+	ctx := t.Context()
+	r, running := newLogRig(t, sqlitePath(t))
+	_, err := running.Acquire(ctx, nodeLeasePrefix+"a", "a", time.Hour)
+	r.must(err)
+	r.bucket.onPut.Store(&putHook{entryPrefix, func(challenge func() error) error { return errors.Join(challenge(), running.log.pollOnce(ctx, false)) }})
+	o := r.options()
+	o.Log.Address, o.Log.Node = "second endpoint", "b"
+	second, err := r.open(r.database, o)
+	r.must(err)
+	for i := range 4 {
+		commitAll(t, []*Catalog{second, running}[i%2], addition(fmt.Sprint(i)))
+	}
+	wantFiles(t, second, 4)
+
+	o.Log.Address, o.Log.Node = "third endpoint", "a" // A node does not wait for its own previous run.
+	_, err = r.open(r.database, o)
+	r.must(err)
+}
+
+func TestCopyDoesNotSilentlyWin(t *testing.T) {
+	r, _ := newLogRig(t, sqlitePath(t))
+	as := func(writer string) Options {
+		o := r.options()
+		o.Shared, o.Log.Self = false, writer
+		return o
+	}
+	staging := sqlitePath(t)
+	r.revert(r.plain(staging), r.image(r.plain(r.database)))
+	c, err := r.open(staging, as("staging"))
+	r.must(err)
+	commitAll(t, c, deleteEdit("billing"))
+	before := r.position(r.plain(r.database))
+	_, err = r.open(r.database, as("production"))
+	wantRefusal(t, err, ErrWrongHistory, `run "herringbone catalog rebuild"`)
+	wantRefusal(t, err, ErrWrongHistory, `run "herringbone catalog claim --abandon-commits"`)
+	if now := r.position(r.plain(r.database)); now.Log.ID != before.Log.ID {
+		t.Fatal("the refusal has changed the database")
+	}
+	o := as("production")
+	o.Log.Confirmed = true
+	c, err = r.open(r.database, o)
+	r.must(err)
+	if c.Snapshot().TombstonesState().Live != 1 {
+		t.Error("the rebuild has not applied the copy's delete")
+	}
+}
+
+// After a reboot, a node serves queries from a full bucket, and notices later that a copy has continued the log.
+func TestFullBucketAfterReboot(t *testing.T) {
+	ctx := t.Context()
+	r, original := newLogRig(t, sqlitePath(t))
+	commitAll(t, original, addition("a"))
+	rebooted, o := sqlitePath(t), r.options()
+	r.revert(r.plain(rebooted), r.image(original))
+	r.bucket.full.Store(true)
+	_, err := r.open(rebooted, o)
+	wantRefusal(t, err, ErrUnavailable, errInjected.Error()) // A command does not continue.
+	o.Later = true
+	c, err := r.open(rebooted, o)
+	r.must(err)
+	r.must(errors.Join(c.Current(ctx), c.LogUnread(), c.Away()))
+	wantFiles(t, c, 1)
+	_, err = c.Commit(ctx, addition("b"))
+	wantRefusal(t, err, ErrUnavailable, errInjected.Error())
+
+	r.bucket.full.Store(false)
+	commitAll(t, original, addition("b"))
+	r.bucket.full.Store(true)
+	_, err = c.ConfirmLog(ctx)
+	wantRefusal(t, err, ErrUnavailable, errInjected.Error())
+	if r.must(c.Current(ctx)); c.Snapshot().Len() != 2 {
+		t.Errorf("queries see %d files", c.Snapshot().Len())
+	}
+}
+
+// After a stale listing, version 0.5.0 staged an epoch at a number that exists.
+func TestSupersededEntryIsDiscarded(t *testing.T) {
+	ctx := t.Context()
+	r, c := newLogRig(t, sqlitePath(t))
+	commitAll(t, c, addition("a"))
+	stuck := &reconciler{bucketLog: c.log}
+	r.must(stuck.look(ctx))
+	stuck.view.last--
+	if err := stuck.takeOver(ctx, true); !errors.Is(err, errSuperseded) {
+		t.Fatal(err)
+	}
+	commitAll(t, c, addition("b"))
+	r.database = sqlitePath(t)
+	wantFiles(t, r.node(), 2)
+}
+
+func TestRequestsPerCommit(t *testing.T) {
+	r, a := newLogRig(t, sqlitePath(t))
+	b := r.node()
+	requests := func(c *Catalog) int64 {
+		before := r.bucket.requests.Load()
+		commitAll(t, c, addition(strings.ToUpper(newLogID())))
+		return r.bucket.requests.Load() - before
+	}
+	requests(b) // It probes conditional writes.
+	if got := []int64{requests(a), requests(a), requests(b)}; got[0] != 2 || got[1] != 2 || got[2] != 2 {
+		t.Errorf("busy nodes made %v requests, want an upload and a listing each", got)
+	}
+	r.clock.Add(sightingAge.Milliseconds())
+	if got := requests(a); got != 3 {
+		t.Errorf("an idle node made %d requests, want a lookup too", got)
+	}
+}
+
+// TestIdleRequests measures the figure in the manual.
+func TestIdleRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &logRig{t: t, bucket: &memoryBucket{objects: map[string][]byte{}}}
+		o := r.options()
+		o.Shared, o.Now, o.Log.Interval = false, nil, 0
+		c, err := r.open(sqlitePath(t), o)
+		r.must(err)
+		r.must(c.RaiseFormat(t.Context(), logFormat))
+		ctx, stop := context.WithCancel(t.Context())
+		done, before := make(chan error), r.bucket.requests.Load()
+		go func() { done <- c.RunLog(ctx, func() bool { return true }) }()
+		time.Sleep(time.Hour + time.Second)
+		perDay := 24 * (r.bucket.requests.Load() - before)
+		stop()
+		r.must(<-done)
+		if t.Logf("%d requests per day", perDay); perDay < 43_200 || perDay > 47_000 {
+			t.Errorf("an idle node makes %d requests per day", perDay)
+		}
+	})
+}

@@ -1,0 +1,236 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"herringbone/internal/work"
+	"herringbone/storage/bucket"
+	"herringbone/storage/catalog/bucketlog"
+	"herringbone/storage/catalog/db"
+)
+
+// This file reads the bucketlog.Facts, and gathers their Evidence.
+
+const (
+	// A node that waits for another one checks several times per LogOptions.Interval, for three intervals.
+	pollsPerInterval = 8
+	challengePolls   = 3 * pollsPerInterval
+	// nodeLeasePrefix is followed by the name of a running node.
+	nodeLeasePrefix = "node/"
+)
+
+// readFacts reads the database before and after the bucket, because other nodes keep committing.
+func (r *reconciler) readFacts(ctx context.Context) error {
+	floor := r.c.db.floor.Load()
+	before, err := r.state(ctx)
+	if err != nil {
+		return err
+	}
+	r.db, r.read = before, true
+	if err := r.readLog(ctx, floor); err != nil {
+		return err
+	}
+	if r.db, err = r.state(ctx); err != nil {
+		return err
+	}
+	if r.view.last == 0 && r.db.Store == "" && r.instance() == "" { // A new store, unless the bucket's owner objects.
+		floor = nil
+		r.c.db.floor.Store(nil)
+	}
+	return r.describe(ctx, before, floor)
+}
+
+// readLog sets r.view. If that fails, queries may go on without it.
+func (r *reconciler) readLog(ctx context.Context, floor *Position) error {
+	read := func(ctx context.Context) (err error) {
+		r.view, err = r.objects.viewFor(ctx, r.c.db, r.db.Position)
+		return err
+	}
+	queriesWait := !r.c.Known() || r.db.Log.Seq > 0 && !r.readable(r.db.fingerprint)
+	if !queriesWait {
+		return read(ctx)
+	}
+	err := r.promptly(ctx, read)
+	if err != nil && ctx.Err() == nil && !errors.Is(err, ErrWrongHistory) { // A caller's deadline says nothing about the bucket.
+		r.serveUnread(r.db, floor, err)
+	}
+	return err
+}
+
+// promptly limits requests that a node's queries wait for. After one has timed out, queries no longer wait, and later
+// requests get the bucket's own timeout, so that a slow bucket still works.
+func (r *reconciler) promptly(ctx context.Context, do func(context.Context) error) error {
+	if !r.c.opts.Later || r.slow {
+		return do(ctx)
+	}
+	bounded, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	err := do(bounded)
+	r.slow = err != nil && bounded.Err() != nil && ctx.Err() == nil
+	if r.slow {
+		return errors.New(err.Error()) // Callers must not take it for their own deadline.
+	}
+	return err
+}
+
+// describe sets r.facts from r.db and r.view, and reads the facts that only some states need.
+func (r *reconciler) describe(ctx context.Context, before logState, floor *Position) (err error) {
+	s, v, seen, f := r.db, r.view, cmp.Or(floor, &Position{}), &r.facts
+	f.DB = bucketlog.Database{
+		At: s.Log, Earlier: before.Log, Changed: !s.same(before), Staged: s.staged.describe(), Fingerprint: s.fingerprint,
+		Store: s.Store, Restored: s.Restored, Empty: s.Store == "" && s.Version == 0, Shared: r.c.Shared(),
+		FormatOne: s.schema < schemaOf(logFormat), Refused: s.refused, LacksSeen: s.lacks(floor),
+	}
+	f.Log = bucketlog.Log{
+		Last: v.last, Head: v.head.describe(), Trimmed: v.trimmed, Highest: v.highest, Gap: v.gap,
+		Covers: v.covers(s.Log), CheckpointAhead: v.checkpointAfter(s.Log),
+	}
+	f.Process = bucketlog.Process{
+		Address: r.Address, Writer: r.Self, Instance: r.instance(),
+		Node: r.MayMove, ReadOnly: r.ReadOnly, Alone: r.Alone, Confirmed: r.Confirmed, AllowMissing: r.AllowMissing, CanWait: r.c.opts.Later && !r.c.Known(),
+		DirStore: r.Seen.Store, DirRestored: r.Seen.Restored, Seen: seen.Log, SeenStore: seen.Store,
+	}
+	// A count describes one state of the database, and silence one end of the log.
+	f.Evidence.Files = nil
+	f.Evidence.Silent = v.last > 0 && r.silentAt == v.last
+	f.Evidence.WaitingSince = r.waitingAt
+	if v.last > 0 {
+		err = r.c.db.CheckRestore(ctx)
+		f.DB.Restoring = errors.Is(err, db.ErrPartlyRestored)
+		if err != nil && !f.DB.Restoring {
+			return err
+		}
+	}
+	if f.NeedsMove() {
+		if f.Log.Invited, err = r.objects.exists(ctx, invitationName(s.Log)); err != nil {
+			return err
+		}
+	}
+	if f.AtNewAddress() {
+		nodes, err := r.c.Leases(ctx, nodeLeasePrefix)
+		f.DB.OtherNodes = slices.ContainsFunc(nodes, func(l Lease) bool { return l.Name != nodeLeasePrefix+r.Node })
+		return err
+	}
+	return nil
+}
+
+// describe returns nil for a nil entry.
+func (e *logEntry) describe() *bucketlog.Entry {
+	if e == nil {
+		return nil
+	}
+	return &bucketlog.Entry{Position: e.LogPosition, StartsEpoch: e.startsEpoch(), Store: e.Store, Restored: e.Restored, Shared: e.Shared, Writer: e.Writer}
+}
+
+// countFiles compares the live files with the bucket. Quarantined files are known to be lost or corrupt in every history.
+func (r *reconciler) countFiles(ctx context.Context) error {
+	unlisted := map[string]bool{}
+	err := r.c.db.Read(ctx, func(t *transaction) error {
+		clear(unlisted)
+		add := func(f *fileRow, err error) error {
+			unlisted[f.Name] = true
+			return err
+		}
+		return eachFile(ctx, t, add, `WHERE deleted_at = 0 AND id NOT IN (SELECT file_id FROM quarantine)`)
+	})
+	files := &bucketlog.Files{Live: len(unlisted)}
+	if err == nil && files.Live > 0 {
+		err = r.Bucket.List(ctx, "", func(i bucket.Info) error {
+			delete(unlisted, i.Name)
+			return nil
+		})
+	}
+	if err != nil {
+		return err
+	}
+	// The listing may lack new files. One file that is really missing decides, so the rest are not confirmed.
+	for i, name := range slices.Sorted(maps.Keys(unlisted)) {
+		found, err := r.objects.exists(ctx, name)
+		if err != nil {
+			return err
+		}
+		if !found {
+			files.Missing, files.Example = len(unlisted)-i, name
+			break
+		}
+	}
+	r.facts.Evidence.Files = files
+	return nil
+}
+
+// writeChallenge asks whoever uses the log to append an entry. A failure of the bucket is evidence, and not an error.
+func (r *reconciler) writeChallenge(ctx context.Context) (written bool, err error) {
+	r.writeErr = r.promptly(ctx, func(ctx context.Context) error { return r.objects.touch(ctx, challengeName(r.view.last+1)) })
+	if ctx.Err() != nil {
+		return false, ctx.Err()
+	}
+	r.facts.Evidence.Unwritable = r.writeErr != nil
+	return r.writeErr == nil, nil
+}
+
+// awaitEntry reports whether the log grows within three poll intervals. It calls check after each look at the bucket.
+func (r *reconciler) awaitEntry(ctx context.Context, check func(context.Context) error) (bool, error) {
+	for range challengePolls {
+		if err := work.Sleep(ctx, r.Interval/pollsPerInterval); err != nil {
+			return false, err
+		}
+		grown, err := r.objects.exists(ctx, entryName(r.view.last+1))
+		if err == nil {
+			err = check(ctx)
+		}
+		if grown || err != nil {
+			return grown, err
+		}
+	}
+	return false, nil
+}
+
+// challenge finds out whether another database uses the log. An entry from a node of this database is no answer: that
+// node stages it here first, which unchanged notices.
+func (r *reconciler) challenge(ctx context.Context) error {
+	if written, err := r.writeChallenge(ctx); !written {
+		return err
+	}
+	r.Logger.Info("the catalog database was restarted, copied or restored; checking that no other database is using the bucket")
+	answered, err := r.awaitEntry(ctx, r.unchanged)
+	switch {
+	case err != nil:
+		return err
+	case answered:
+		r.facts.Evidence.Answers++
+		return errAgain
+	}
+	r.silentAt, r.facts.Evidence.Silent = r.view.last, true
+	return nil
+}
+
+// challengeNodes finds out whether the running nodes of this database write to this bucket.
+func (r *reconciler) challengeNodes(ctx context.Context) error {
+	if written, err := r.writeChallenge(ctx); !written {
+		return err
+	}
+	r.Logger.Info("this node has another bucket address than the last writer of the catalog; checking that the running nodes use the same bucket",
+		"address", r.Address, "last_address", r.db.Log.Bucket)
+	answered, err := r.awaitEntry(ctx, func(context.Context) error { return nil })
+	r.facts.Evidence.NodesAnswered = answered
+	r.facts.Evidence.NodeRounds++
+	return thenAgain(err)
+}
+
+// watch returns errAgain if another node changes the database within three poll intervals.
+func (r *reconciler) watch(ctx context.Context) error {
+	for range challengePolls {
+		if err := work.Sleep(ctx, r.Interval/pollsPerInterval); err != nil {
+			return err
+		}
+		if err := r.unchanged(ctx); err != nil {
+			return err
+		}
+	}
+	r.facts.Evidence.Silent = true
+	return nil
+}

@@ -1,0 +1,130 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"herringbone/internal/work"
+	"herringbone/storage/bucket"
+	"herringbone/storage/series"
+)
+
+// This file applies the entries that a database lacks.
+
+// replayBatch is how many entries are downloaded at once, and applied in one transaction.
+const replayBatch = 16
+
+// replay brings the database closer to the end of the log.
+func (r *reconciler) replay(ctx context.Context) error {
+	if r.db.Log.Seq == 0 || r.db.Log.Fingerprint != "" {
+		r.Logger.Warn("the catalog database is empty or has lost commits; recovering from the log in the bucket", "database_entry", r.db.Log.Seq, "last_entry", r.view.last,
+			"last_writer", r.view.writer())
+		r.c.metrics.wentBack.Inc()
+	}
+	if r.db.Log.Seq == 0 || r.db.Log.Seq >= r.view.last {
+		return r.loadCheckpoint(ctx, r.db.Log, errors.New("the database cannot continue from a log entry"))
+	}
+	if r.view.last-r.db.Log.Seq > 2*checkpointEntries && !r.db.marks && r.view.checkpointAfter(r.db.Log) {
+		if err := r.loadCheckpoint(ctx, r.db.Log, errBehind); !errors.Is(err, series.ErrCorrupt) {
+			return err
+		}
+	}
+	for r.db.Log.Seq < r.view.last {
+		entries, err := r.download(ctx)
+		if len(entries) == 0 && errors.Is(err, series.ErrCorrupt) {
+			return r.loadCheckpoint(ctx, r.db.Log, err)
+		} else if len(entries) == 0 {
+			return err
+		}
+		last := entries[len(entries)-1]
+		err = r.advance(ctx, last.Schema, last.LogPosition, func(t *transaction) (err error) {
+			for i := 0; i < len(entries) && err == nil; i++ {
+				err = entries[i].apply(ctx, t)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		r.c.metrics.restored.Add(float64(len(entries)))
+	}
+	return nil
+}
+
+// download returns the next entries that continue the database's history, and why there are no more.
+func (r *reconciler) download(ctx context.Context) ([]*logEntry, error) {
+	at := r.db.Log
+	entries := make([]*logEntry, min(r.view.last-at.Seq, replayBatch))
+	errs := make([]error, len(entries))
+	var downloads sync.WaitGroup
+	for i := range entries {
+		downloads.Go(func() { entries[i], errs[i] = r.objects.entry(ctx, at.Seq+1+int64(i)) })
+	}
+	downloads.Wait()
+	x, err := r.objects.index(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i, e := range entries {
+		if errs[i] != nil {
+			return entries[:i], errs[i]
+		}
+		if e.Seq < x.trimmed || e.Previous != at.ID {
+			return entries[:i], series.Errorf(series.ErrCorrupt, "%s does not continue the database's history", entryName(e.Seq))
+		}
+		at = e.LogPosition
+	}
+	return entries, nil
+}
+
+// advance runs a transaction that moves the database to a position that it did not stage.
+func (r *reconciler) advance(ctx context.Context, schema int64, to LogPosition, fn func(*transaction) error) error {
+	if schema > r.db.schema {
+		if err := r.c.db.MigrateTo(ctx, schema); err != nil {
+			return err
+		}
+	}
+	to.Fingerprint = ""
+	err := r.change(ctx, func(t *transaction, _ logState) error {
+		if err := fn(t); err != nil {
+			return err
+		}
+		if _, err := t.Exec(ctx, `DELETE FROM bucket WHERE name = ?`, stagedProperty); err != nil {
+			return err
+		}
+		return writeLogPosition(ctx, t, to)
+	})
+	if err == nil {
+		r.db.Log, r.db.staged = to, nil
+		r.outdated.Add(1)
+	}
+	return err
+}
+
+// CheckLog returns an error if the log in a bucket has entries that the database lacks. It changes nothing.
+func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
+	p, err := c.Position(ctx)
+	if err != nil {
+		return err
+	}
+	v, err := logObjects{b}.viewFor(ctx, c.db, p)
+	if err != nil || v.last == 0 || v.head != nil && p.Store != "" && p.Store != v.head.Store {
+		return err
+	}
+	end := p.Log
+	if v.head != nil {
+		end = v.head.LogPosition
+	}
+	end.Seq = v.last
+	for try := 0; err == nil && p.Log.Behind(end) && try < 10; try++ { // A running node may be about to apply the entry.
+		if err = work.Sleep(ctx, 100*time.Millisecond); err == nil {
+			p, err = c.Position(ctx)
+		}
+	}
+	if err == nil && p.Log.Behind(end) {
+		return series.Errorf(ErrWrongHistory, "the catalog is stale: its database is behind the log in the bucket. Start a node, or run \"herringbone catalog rebuild\", to catch up")
+	}
+	return err
+}
