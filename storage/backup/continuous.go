@@ -138,7 +138,8 @@ func (c *Continuous) finish(ctx context.Context) {
 // Step uploads the node's WAL. If the node leads, Step also creates a restore point and returns it.
 func (c *Continuous) Step(ctx context.Context) (*Point, error) {
 	p, err := c.step(ctx)
-	if errors.Is(err, errForked) && c.o.Catalog.Known() { // A reverted catalog catches up with its log first.
+	compared := c.o.Catalog.Known() && c.o.Catalog.LogUnread() == nil
+	if errors.Is(err, errForked) && compared { // A reverted catalog catches up with its log first.
 		c.o.Log.Warn("starting a new backup timeline, because this store is a copy or was reverted to an earlier state", "reason", err)
 		if err = EndTimeline(ctx, c.o.Catalog); err == nil {
 			p, err = c.step(ctx)

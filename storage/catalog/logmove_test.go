@@ -113,7 +113,7 @@ func TestLogDoesNotStartWithoutTheFiles(t *testing.T) {
 		}
 		r.bucket = &memoryBucket{objects: map[string][]byte{}}
 		_, err := r.open(r.database, r.options())
-		wantRefusal(t, err, ErrWrongBucket, "none of the catalog's 1 file:")
+		wantRefusal(t, err, ErrWrongBucket, "none of the catalog's files")
 		o, prepare := *r.options().Log, func() error { return c.StartEpoch(t.Context()) }
 		wantRefusal(t, c.ClaimLog(t.Context(), o, prepare), ErrWrongBucket, "--allow-missing-files")
 		o.AllowMissing = true

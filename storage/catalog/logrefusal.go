@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 
-	"herringbone/internal/human"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/bucketlog"
 	"herringbone/storage/catalog/db"
@@ -128,7 +127,7 @@ func (r *reconciler) errForked() error {
 func (r *reconciler) missingFiles() string {
 	files := r.facts.Evidence.Files
 	if files.Missing == files.Live {
-		return fmt.Sprintf("%s has none of the catalog's %s", r.Place, human.Count(files.Live, "file"))
+		return r.Place + " has none of the catalog's files"
 	}
 	return fmt.Sprintf("%s lacks %d of the catalog's %d files, such as %s", r.Place, files.Missing, files.Live, files.Example)
 }

@@ -207,6 +207,9 @@ func (r *Recovery) pending(ctx context.Context, dir string) ([]segment, error) {
 	if err != nil || len(segments) == 0 {
 		return nil, err
 	}
+	if err := r.Catalog.CatchUp(ctx); err != nil { // Otherwise the recovery could write deleted samples again.
+		return nil, err
+	}
 	if err := r.prepare(ctx); err != nil {
 		return nil, err
 	}
