@@ -93,9 +93,6 @@ func (r *reconciler) pass(ctx context.Context) error {
 	}
 	for {
 		d := bucketlog.Decide(r.facts)
-		if checkDecision != nil {
-			checkDecision(r, d)
-		}
 		r.publish(d)
 		var err error
 		switch d.Action {
@@ -115,9 +112,6 @@ func (r *reconciler) pass(ctx context.Context) error {
 		}
 	}
 }
-
-// checkDecision lets the model tests compare each decision with that of the previous implementation.
-var checkDecision func(*reconciler, bucketlog.Decision)
 
 // publish tells the rest of the process whether it may read the database while the action runs, and if it fails.
 func (r *reconciler) publish(d bucketlog.Decision) {
