@@ -16,7 +16,7 @@ import (
 
 // appliedProperty is the catalog property that holds the accepted settings, as the JSON of allSettings. Nodes of version 0.5.0
 // read and rewrite it, and drop the fields that they do not know.
-const appliedProperty = "retention-applied"
+const appliedProperty = catalog.RetentionAppliedProperty
 
 // allSettings has the settings of every scope.
 type allSettings struct {

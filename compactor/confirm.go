@@ -34,7 +34,7 @@ func ShareOfChange(ctx context.Context, c *catalog.Catalog, t series.Tenant, old
 
 const (
 	// confirmedProperty is the catalog property that holds confirmations, as JSON.
-	confirmedProperty = "retention-confirmed"
+	confirmedProperty = catalog.RetentionConfirmedProperty
 	// confirmationLifetime is how long a confirmation waits for a retention run. A change that is first seen later is held.
 	confirmationLifetime = time.Hour
 )

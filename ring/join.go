@@ -180,7 +180,7 @@ func (r *Ring) leave(ctx context.Context) error {
 		return err
 	}
 	if !r.idle() {
-		lease, err := r.opts.Catalog.Acquire(ctx, fmt.Sprint("leave/", r.self.Shard), r.self.ID, leaveTerm)
+		lease, err := r.opts.Catalog.Acquire(ctx, fmt.Sprint(catalog.LeaveLeasePrefix, r.self.Shard), r.self.ID, leaveTerm)
 		if errors.Is(err, catalog.ErrHeld) {
 			return series.Errorf(series.ErrNotReady, "another replica of shard %d is leaving", r.self.Shard)
 		}

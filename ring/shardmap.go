@@ -45,7 +45,7 @@ const (
 	// maxDrained bounds Assignment.Drained.
 	maxDrained = 2000
 
-	changeLease = "shards"
+	changeLease = catalog.ShardChangeLease
 	changeTerm  = 10 * time.Second
 )
 

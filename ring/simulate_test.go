@@ -84,7 +84,7 @@ func TestLeaseExpiresInSimulatedTime(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := catalogAt(t, sqlitePath(t))
 		for _, holder := range []string{"a", "b"} {
-			if _, err := c.Acquire(t.Context(), "lease", holder, time.Hour); err != nil {
+			if _, err := c.Acquire(t.Context(), "duty/a", holder, time.Hour); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(2 * time.Hour)

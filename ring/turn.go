@@ -16,7 +16,7 @@ import (
 
 const (
 	// flushLease is held by the node that flushes for all of a shard.
-	flushLease = "flush"
+	flushLease = catalog.FlushLease
 	// flushTerm is how long the others wait for one that was killed meanwhile. Should two
 	// flush, the catalog takes what the first one commits.
 	flushTerm = 6 * time.Second

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
@@ -16,8 +17,8 @@ import (
 // so they can briefly disagree, which is why a node also claims a group before it starts it: see reserve.
 
 const (
-	reportPrefix = "rules/node/"
-	dutyPrefix   = "duty/" // Of the lease behind a Duty.
+	reportPrefix = catalog.RulesReportPrefix
+	dutyPrefix   = catalog.DutyLeasePrefix // Of the lease behind a Duty.
 	// reportTerm is how long groups stay with a node that has crashed or lost the catalog.
 	reportTerm = 30 * time.Second
 )

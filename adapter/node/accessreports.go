@@ -14,7 +14,7 @@ import (
 
 // Each ingesting node on a shared catalog records which version of the tokens it uses, so that a tenant's deletion can wait
 // for it. The record is the description of a lease with a term of zero: it excludes nobody, and expires at the time of the report.
-const reportPrefix = "tokens/"
+const reportPrefix = catalog.TokensReportPrefix
 
 // connectReports requires a shared catalog.
 func (n *node) connectReports() error {

@@ -12,11 +12,12 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/compactor"
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
 // retentionProperty is the catalog property in which compacting nodes publish their retentionDefaults, as JSON.
-const retentionProperty = "retention-defaults"
+const retentionProperty = catalog.RetentionDefaultsProperty
 
 // publishWithin bounds how long an unavailable catalog delays publishRetention.
 const publishWithin = 2 * time.Second

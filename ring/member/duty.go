@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	dutyPrefix = "duty/"
+	dutyPrefix = catalog.DutyLeasePrefix
 	// dutyTerm is how long a duty stays with a node that has crashed or lost the catalog.
 	dutyTerm = 30 * time.Second
 	// dutyTimeout bounds each catalog call, and is the minimum time between attempts to acquire a duty.

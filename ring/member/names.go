@@ -29,11 +29,11 @@ const (
 	heartbeat = nameTerm / 3
 
 	// NamePrefix is followed by the name of a node, and names its lease.
-	NamePrefix = "node/"
+	NamePrefix = catalog.NodeLeasePrefix
 	// SlotPrefix begins the names of the replica slots of a cluster, which package ring assigns.
-	SlotPrefix = "replica/"
+	SlotPrefix = catalog.SlotPrefix
 
-	compactorPrefix = "compactor/"
+	compactorPrefix = catalog.CompactorLeasePrefix
 )
 
 // Member is this node among those that share its catalog. It is storage.Neighbours. All exported

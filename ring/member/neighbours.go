@@ -116,7 +116,7 @@ func (m *Member) unflushed() (list []neighbour) {
 }
 
 const (
-	questionPrefix = "question/"
+	questionPrefix = catalog.QuestionLeasePrefix
 	// answeredWithin bounds how long a question waits.
 	answeredWithin = 20 * time.Second
 	// askAgain is for changes that were not announced.

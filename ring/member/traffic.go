@@ -14,7 +14,7 @@ import (
 
 const (
 	// trafficPrefix names the lease whose description is a node's limits.Traffic. It ends with the lease on the node's name.
-	trafficPrefix = "traffic/"
+	trafficPrefix = catalog.TrafficLeasePrefix
 	trafficEvery  = 5 * time.Second
 	// trafficStale is how long after its last heartbeat a node loses its share. Its clients have probably failed over.
 	trafficStale = heartbeat + time.Second

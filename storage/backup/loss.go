@@ -50,9 +50,9 @@ type Loss struct {
 }
 
 const (
-	lossesProperty = "losses"
+	lossesProperty = catalog.LossesProperty
 	// inUsePrefix is followed by the name of a private WAL: see SetWALInUse. A restore deletes it with the losses.
-	inUsePrefix = lossesProperty + "/in-use/"
+	inUsePrefix = catalog.WALInUseProperties
 	maxLosses   = 32
 	// lossNotice is how long a loss is logged by every node that starts. The supplied alert lasts as long.
 	lossNotice = 24 * time.Hour

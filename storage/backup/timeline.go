@@ -22,7 +22,7 @@ import (
 // The nodes of a store coordinate their backup through bucket properties in the catalog, so one catalog export is
 // a consistent view of the files, the WAL positions and the uploaded WAL ranges.
 const (
-	propertyPrefix   = "backup/"
+	propertyPrefix   = catalog.BackupProperties
 	timelineProperty = propertyPrefix + "timeline" // The ID of the current timeline.
 	newestProperty   = propertyPrefix + "newest"   // The coverage of the newest complete restore point.
 	reportPrefix     = propertyPrefix + "wal/"     // Followed by a node name: that node's report.

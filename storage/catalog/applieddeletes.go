@@ -2,11 +2,9 @@ package catalog
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"herringbone/internal/human"
@@ -18,8 +16,6 @@ import (
 // This file keeps delete requests for the unreplicated nodes that may have missed them. See "Missed deletes" in wal/FORMAT.md.
 
 const (
-	// appliedPrefix is followed by the ID of a node, and names the bucket property with its appliedDeletes.
-	appliedPrefix = "applied-deletes/"
 	// AppliedReportInterval is how often a node must repeat ReportAppliedDeletes.
 	AppliedReportInterval = 12 * time.Hour
 	// MaxAbsence is how long requests are kept for a node that has stopped reporting.
@@ -49,16 +45,12 @@ func (c *Catalog) ReportAppliedDeletes(ctx context.Context, node string, version
 			if r.node == node {
 				own.Version = max(version, r.Version)
 			} else if r.Expires < now {
-				if _, err := t.Exec(ctx, `DELETE FROM bucket WHERE name = ?`, appliedPrefix+r.node); err != nil {
+				if err := appliedProperty.delete(ctx, t, r.node); err != nil {
 					return err
 				}
 			}
 		}
-		text, err := json.Marshal(own)
-		if err != nil {
-			return err
-		}
-		return writeBucketProperty(ctx, t, appliedPrefix+node, string(text))
+		return appliedProperty.write(ctx, t, node, own)
 	})
 	if err != nil {
 		return fmt.Errorf("report the applied delete requests: %w", err)
@@ -89,8 +81,7 @@ func (c *Catalog) ForgetAppliedDeletes(ctx context.Context, node string) (found 
 			return err
 		}
 		found = true
-		_, err = t.Exec(ctx, `DELETE FROM bucket WHERE name = ?`, appliedPrefix+node)
-		return err
+		return appliedProperty.delete(ctx, t, node)
 	})
 	return found, err
 }
@@ -114,18 +105,10 @@ func (c *Catalog) AnyAbsent(ctx context.Context) (absent bool, err error) {
 }
 
 func readAppliedDeletes(ctx context.Context, t *transaction) (reports []appliedDeletes, err error) {
-	err = each(ctx, t, "applied delete requests", func(row scanner) error {
-		var name, text string
-		if err := row.Scan(&name, &text); err != nil {
-			return err
-		}
-		r := appliedDeletes{node: strings.TrimPrefix(name, appliedPrefix)}
-		if err := json.Unmarshal([]byte(text), &r); err != nil {
-			return series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", name, err)
-		}
+	err = appliedProperty.each(ctx, t, func(node string, r appliedDeletes) {
+		r.node = node
 		reports = append(reports, r)
-		return nil
-	}, `SELECT name, value FROM bucket WHERE name LIKE ? ORDER BY name`, appliedPrefix+"%")
+	})
 	return reports, err
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"herringbone/internal/human"
 	"herringbone/storage/catalog/db"
@@ -37,9 +36,6 @@ func writeBucketProperty(ctx context.Context, t *transaction, name, value string
 	return err
 }
 
-// retentionStateProperty holds Snapshot.RetentionState. Only commits change it, so that other nodes notice.
-const retentionStateProperty = "retention-state"
-
 func (w *edition) retentionState(ctx context.Context, t *transaction) error {
 	if w.edit.RetentionState == nil {
 		return nil
@@ -48,20 +44,13 @@ func (w *edition) retentionState(ctx context.Context, t *transaction) error {
 	return writeBucketProperty(ctx, t, retentionStateProperty, *w.edit.RetentionState)
 }
 
-// BackupProperties is the prefix of the bucket properties that record the progress of backups.
-const BackupProperties = "backup/"
-
-// ScrubProperties is the prefix of the bucket properties that record the progress of the scrubber.
-const ScrubProperties = "scrub/"
-
-// changeProperty runs a transaction that changes a bucket property. Backup progress is not logged: a backup must continue
-// without the bucket, and starts a new timeline when it finds that the database has gone back. Nor is the progress of the
-// scrubber, which changes often and only saves work.
+// changeProperty runs a transaction that changes the bucket properties with a name or prefix. It cannot change those that are
+// logged first, which belong to commits.
 func (c *Catalog) changeProperty(ctx context.Context, name string, fn func(*transaction) error) error {
-	if !strings.HasPrefix(name, BackupProperties) && !strings.HasPrefix(name, ScrubProperties) {
-		return c.write(ctx, db.DatabaseFirst, fn)
+	if rowDurability("bucket", name, false) == db.NotLogged {
+		return c.writeInOrder(ctx, fn)
 	}
-	return c.writeInOrder(ctx, fn)
+	return c.write(ctx, db.DatabaseFirst, fn)
 }
 
 func deleteProperties(ctx context.Context, t *transaction, prefix string) error {
@@ -70,7 +59,7 @@ func deleteProperties(ctx context.Context, t *transaction, prefix string) error 
 }
 
 // UpdateBucketProperty atomically replaces a bucket property and returns its new value. change receives the
-// current value and returns the new one. It may be called several times.
+// current value and returns the new one. It may be called several times. The name must be declared in kinds.go.
 func (c *Catalog) UpdateBucketProperty(ctx context.Context, name string, change func(old string) string) (value string, err error) {
 	err = c.changeProperty(ctx, name, func(t *transaction) error {
 		old, err := readBucketProperty(ctx, t, name)
@@ -86,6 +75,15 @@ func (c *Catalog) UpdateBucketProperty(ctx context.Context, name string, change 
 		return "", fmt.Errorf("save bucket property %s: %w", name, err)
 	}
 	return value, nil
+}
+
+// DeleteBucketProperties deletes the bucket properties whose names start with prefix.
+func (c *Catalog) DeleteBucketProperties(ctx context.Context, prefix string) error {
+	err := c.changeProperty(ctx, prefix, func(t *transaction) error { return deleteProperties(ctx, t, prefix) })
+	if err != nil {
+		return fmt.Errorf("delete the catalog notes %s*: %w", prefix, err)
+	}
+	return nil
 }
 
 // CountObjects returns how many of the names, which differ from each other, are objects of

@@ -245,7 +245,6 @@ func (r *catalogReplay) join(ctx context.Context, nodes int) error {
 		for _, l := range []struct{ name, about string }{
 			{"node/" + name, fmt.Sprintf(`{"roles":["ingest","query","compact"],"version":"0.4.0","url":"http://%s:9201","file_format":2}`, name)},
 			{"compactor/" + name, ""},
-			{fmt.Sprint("replica/", r.nodes), fmt.Sprintf(`{"id":%q,"name":%q,"address":"%[2]s:9295","size":3}`, id, name)},
 		} {
 			lease, err := c.Acquire(ctx, l.name, id, time.Hour)
 			if err == nil && l.about != "" {
@@ -257,6 +256,13 @@ func (r *catalogReplay) join(ctx context.Context, nodes int) error {
 			if len(r.leases) < 2 {
 				r.leases = append(r.leases, lease)
 			}
+		}
+		slot, err := c.TakeSlot(ctx, fmt.Sprint("replica/", r.nodes), id)
+		if err == nil {
+			err = c.DescribeSlot(ctx, slot, fmt.Sprintf(`{"id":%q,"name":%q,"address":"%[2]s:9295","size":3}`, id, name))
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil

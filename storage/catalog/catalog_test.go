@@ -6,6 +6,8 @@ import (
 	"testing"
 )
 
+func errorOf[T any](_ T, err error) error { return err }
+
 // readPool and writePool run statements that the catalog would reject.
 func readPool(c *Catalog) *sql.DB {
 	read, _ := c.db.PoolsForTests()

@@ -89,7 +89,7 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 // differ returns ErrSame if both are one database, whatever their addresses say: what is
 // written through one is seen through the other.
 func differ(ctx context.Context, from, to *CopyEnd) (err error) {
-	name := begun + "-" + rand.Text()
+	name := transferLease + "-" + rand.Text()
 	err = from.db.Write(ctx, db.Direct, func(t *transaction) error {
 		_, err := t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, '', 0, 0) ON CONFLICT (name) DO NOTHING`, name)
 		return err
@@ -137,7 +137,7 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 			return err
 		}
 		var id string
-		err = t.QueryRow(ctx, `SELECT holder FROM leases WHERE name = ?`, begun).Scan(&id)
+		err = t.QueryRow(ctx, `SELECT holder FROM leases WHERE name = ?`, transferLease).Scan(&id)
 		switch {
 		case err != nil && !errors.Is(err, sql.ErrNoRows):
 			return err
@@ -155,7 +155,7 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 			}
 		}
 		_, err = t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, 0, 0)
-			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder`, begun, source.id())
+			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder`, transferLease, source.id())
 		return err
 	})
 	if err != nil {
@@ -190,7 +190,7 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 		return fmt.Errorf("read the state of catalog %s: %w", from.db.Place, err)
 	}
 	err = to.db.Write(ctx, db.Direct, func(t *transaction) error {
-		r, err := t.Exec(ctx, `DELETE FROM leases WHERE name = ?`, begun)
+		r, err := t.Exec(ctx, `DELETE FROM leases WHERE name = ?`, transferLease)
 		if err != nil {
 			return err
 		}
@@ -355,15 +355,11 @@ func openCopy(ctx context.Context, d *database, node string, err error) (*CopyEn
 // Close lets go of the database.
 func (d *CopyEnd) Close() error { return d.db.Close() }
 
-// begun is the name of a lease, expired from the start, that a catalog has as long as it
-// was copied in part. Its holder is the id of what it is copied from.
-const begun = "transfer"
-
 // Places in a cluster are leases that nodes have for good, also while they are stopped: they are
 // copied. The others end with the nodes that have them.
 const (
-	replicaLeases = `name LIKE 'replica/%'`
-	nodeLeases    = `name NOT LIKE 'replica/%'`
+	replicaLeases = `name LIKE '` + SlotPrefix + `%'`
+	nodeLeases    = `name NOT LIKE '` + SlotPrefix + `%'`
 )
 
 // leases returns the sum of all leases but that of Copy, which changes whenever a node
@@ -379,7 +375,7 @@ func (d *CopyEnd) leases(ctx context.Context) (sum, error) {
 			return ErrRunning
 		}
 		s = sum{}
-		_, _, err := read(ctx, t, &s, `SELECT name, holder, fence, expires_at FROM leases WHERE name <> ?`, begun)
+		_, _, err := read(ctx, t, &s, `SELECT name, holder, fence, expires_at FROM leases WHERE name <> ?`, transferLease)
 		return err
 	})
 	if err != nil {

@@ -21,6 +21,7 @@ func wrap(d *db.DB, err error) (*database, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.RowDurability = rowDurability
 	return &database{DB: d}, nil
 }
 

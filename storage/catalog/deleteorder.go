@@ -91,10 +91,6 @@ func (c *Catalog) withoutErased(ctx context.Context, t *transaction, list []obse
 	return list, err
 }
 
-// RecoveryLeasePrefix is followed by the ID of a node. The node holds that lease while it writes the samples of an old WAL, after
-// applying the deletes that it has found. A delete in progress would miss those samples.
-const RecoveryLeasePrefix = "recovery/"
-
 // ErrRecovering means that a recovery is running, or has run since Edit.Recoveries was read.
 var ErrRecovering = series.Errorf(series.ErrNotReady, "a node is recovering an old WAL")
 

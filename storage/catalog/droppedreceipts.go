@@ -1,20 +1,14 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
-
-// droppedPrefix is followed by a tenant, and names the bucket property with its droppedReceipts.
-const droppedPrefix = "dropped-receipts/"
 
 // droppedReceipts has the highest Seq and Created of the delete requests of a tenant that are no longer listed.
 type droppedReceipts struct {
@@ -37,32 +31,8 @@ func (d droppedReceipts) mayFollow(p manifest.DeletePosition) bool {
 // readAllDropped returns the tenants that have dropped requests.
 func readAllDropped(ctx context.Context, t *transaction) (map[series.Tenant]droppedReceipts, error) {
 	all := map[series.Tenant]droppedReceipts{}
-	err := each(ctx, t, "dropped delete requests", func(row scanner) error {
-		var name, text string
-		if err := row.Scan(&name, &text); err != nil {
-			return err
-		}
-		tenant := strings.TrimPrefix(name, droppedPrefix)
-		d, err := parseDropped(tenant, text)
-		all[series.Tenant(tenant)] = d
-		return err
-	}, `SELECT name, value FROM bucket WHERE name LIKE ?`, droppedPrefix+"%")
+	err := droppedProperty.each(ctx, t, func(tenant string, d droppedReceipts) { all[series.Tenant(tenant)] = d })
 	return all, err
-}
-
-func readLastDropped(ctx context.Context, t *transaction, tenant string) (droppedReceipts, error) {
-	text, err := readBucketProperty(ctx, t, droppedPrefix+tenant)
-	if err != nil {
-		return droppedReceipts{}, err
-	}
-	return parseDropped(tenant, text)
-}
-
-func parseDropped(tenant, text string) (d droppedReceipts, err error) {
-	if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &d); err != nil {
-		return d, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s%s: %w", droppedPrefix, tenant, err)
-	}
-	return d, nil
 }
 
 // dropTombstones removes the tombstones whose IDs a query returns, and updates their tenants' droppedReceipts.
@@ -93,13 +63,9 @@ func dropTombstones(ctx context.Context, t *transaction, ids string, args ...any
 }
 
 func raiseLastDropped(ctx context.Context, t *transaction, tenant string, d droppedReceipts) error {
-	before, err := readLastDropped(ctx, t, tenant)
+	before, err := droppedProperty.read(ctx, t, tenant)
 	if err != nil || before.and(d) == before {
 		return err
 	}
-	text, err := json.Marshal(before.and(d))
-	if err != nil {
-		return err
-	}
-	return writeBucketProperty(ctx, t, droppedPrefix+tenant, string(text))
+	return droppedProperty.write(ctx, t, tenant, before.and(d))
 }

@@ -13,12 +13,8 @@ import (
 	"herringbone/storage/catalog/db"
 )
 
-const (
-	// electionPrefix begins the names of leases that Elect gives.
-	electionPrefix = "elected/"
-	// electionKept is how long one is remembered that no candidate asks for any more.
-	electionKept = 24 * time.Hour
-)
+// electionKept is how long an election is remembered that no candidate asks for any more.
+const electionKept = 24 * time.Hour
 
 // Candidate asks to be elected, or to stay elected.
 type Candidate struct {

@@ -34,10 +34,6 @@ func (w *edition) planErasure(ctx context.Context, t *transaction) error {
 	}, `WHERE tenant = ? AND done = 0`, tenant)
 }
 
-// erasurePrefix is followed by a tenant, and names the bucket property with its latest Erasure.Request. The requests of the name's
-// next owner do not displace that one.
-const erasurePrefix = "erasure/"
-
 // erase drops the rows that remain after the tenant's files have been removed and its tombstones lifted.
 func (w *edition) erase(ctx context.Context, t *transaction) error {
 	e := w.edit.Erase
@@ -48,7 +44,7 @@ func (w *edition) erase(ctx context.Context, t *transaction) error {
 	if _, err := t.Exec(ctx, `DELETE FROM tombstones WHERE tenant = ? AND id <> ?`, string(e.Tenant), e.Request); err != nil {
 		return fmt.Errorf("erase delete requests: %w", err)
 	}
-	if _, err := t.Exec(ctx, `DELETE FROM bucket WHERE name = ?`, droppedPrefix+string(e.Tenant)); err != nil {
+	if err := droppedProperty.delete(ctx, t, string(e.Tenant)); err != nil {
 		return fmt.Errorf("erase delete requests: %w", err)
 	}
 	if err := writeBucketProperty(ctx, t, erasurePrefix+string(e.Tenant), e.Request); err != nil {

@@ -2,8 +2,6 @@ package catalog
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -23,7 +21,6 @@ type Flushes struct {
 }
 
 const (
-	flushesPrefix    = "flushes/" // Followed by the name of a WAL, it names the bucket property with its Flushes.
 	maxRecentFlushes = 32
 	maxOlderOrigins  = 64
 )
@@ -89,7 +86,7 @@ func (f *Flushes) add(previous uint64, flush Flush) {
 
 // Flushes returns the record of a WAL's flushes.
 func (c *Catalog) Flushes(ctx context.Context, wal string) (*Flushes, error) {
-	text, err := c.BucketProperty(ctx, flushesPrefix+wal)
+	text, err := c.BucketProperty(ctx, flushesProperty.name(wal))
 	if err != nil {
 		return nil, err
 	}
@@ -98,13 +95,13 @@ func (c *Catalog) Flushes(ctx context.Context, wal string) (*Flushes, error) {
 
 // Flushes returns the record of a WAL's flushes in an export.
 func (e *Exported) Flushes(wal string) (*Flushes, error) {
-	return parseFlushes(wal, e.Notes[flushesPrefix+wal])
+	return parseFlushes(wal, e.Notes[flushesProperty.name(wal)])
 }
 
 func parseFlushes(wal, text string) (*Flushes, error) {
-	var f Flushes
-	if err := json.Unmarshal([]byte(text), &f); err != nil && text != "" {
-		return nil, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s%s: %w", flushesPrefix, wal, err)
+	f, err := flushesProperty.decode(wal, text)
+	if err != nil {
+		return nil, err
 	}
 	return &f, nil
 }
@@ -123,19 +120,11 @@ func (w *edition) recordFlush(ctx context.Context, t *transaction) error {
 	if flush.Segment <= previous {
 		return series.Errorf(manifest.ErrConflict, "the WAL of node %s is already flushed up to segment %d, which includes segment %d", wal, previous, flush.Segment)
 	}
-	text, err := readBucketProperty(ctx, t, flushesPrefix+wal)
-	if err != nil {
-		return err
-	}
-	all, err := parseFlushes(wal, text)
+	all, err := flushesProperty.read(ctx, t, wal)
 	if err != nil {
 		return err
 	}
 	flush.Through, flush.Version = w.edit.WAL.Segment, w.Change.Version
 	all.add(previous, flush)
-	encoded, err := json.Marshal(all)
-	if err != nil {
-		return fmt.Errorf("encode the flushes of node %s: %w", wal, err)
-	}
-	return writeBucketProperty(ctx, t, flushesPrefix+wal, string(encoded))
+	return flushesProperty.write(ctx, t, wal, all)
 }

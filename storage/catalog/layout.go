@@ -1,9 +1,7 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -18,12 +16,8 @@ func (c *Catalog) SetLayout(ctx context.Context, l *Layout) error {
 	return err
 }
 
-const (
-	// layoutProperty is the bucket property that holds a storedLayout, as JSON.
-	layoutProperty = "shard-layout"
-	// LayoutFormat is the version of that JSON.
-	LayoutFormat = 1
-)
+// LayoutFormat is the version of the JSON in which the layout is stored.
+const LayoutFormat = 1
 
 // storedLayout is written together with the position of ShardsLog, and is valid only while that position
 // equals Segment. Version 0.3.0 writes only the position.
@@ -41,11 +35,7 @@ func (w *edition) writeLayout(ctx context.Context, t *transaction) error {
 		return nil
 	}
 	w.Change.Layout = w.edit.Layout
-	text, err := json.Marshal(storedLayout{Format: LayoutFormat, Segment: segment, Layout: *w.edit.Layout})
-	if err != nil {
-		return fmt.Errorf("encode the shard layout: %w", err)
-	}
-	return writeBucketProperty(ctx, t, layoutProperty, string(text))
+	return layoutProperty.write(ctx, t, "", storedLayout{Format: LayoutFormat, Segment: segment, Layout: *w.edit.Layout})
 }
 
 // readLayout returns the layout that belongs to the positions in logs, or nil if s already has it.
@@ -54,13 +44,9 @@ func readLayout(ctx context.Context, t *transaction, s *Snapshot, logs []WALPosi
 	if at < 0 || logs[at].Segment == s.Position(manifest.ShardsLog) {
 		return nil, nil
 	}
-	text, err := readBucketProperty(ctx, t, layoutProperty)
+	stored, err := layoutProperty.read(ctx, t, "")
 	if err != nil {
-		return nil, fmt.Errorf("read the shard layout: %w", err)
-	}
-	var stored storedLayout
-	if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &stored); err != nil {
-		return nil, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", layoutProperty, err)
+		return nil, err
 	}
 	switch {
 	case stored.Segment != logs[at].Segment:

@@ -217,7 +217,7 @@ func (s WALState) awaited() bool { return s.Unflushed || s.Writable }
 
 // awaitedNodes is WALState.awaited in SQL. Every query evaluates it, so only descriptions with some flag set are parsed.
 // Other rows need not be JSON.
-const awaitedNodes = `CASE WHEN name LIKE 'node/%' AND about LIKE '%true%' THEN 'true' IN (jsonb(about) -> 'unflushed', jsonb(about) -> 'writable') END`
+const awaitedNodes = `CASE WHEN name LIKE '` + NodeLeasePrefix + `%' AND about LIKE '%true%' THEN 'true' IN (jsonb(about) -> 'unflushed', jsonb(about) -> 'writable') END`
 
 // DescribeNode is Describe for the lease on a node's name. about embeds WALState and is stored as JSON. It is logged
 // whenever deletes start or stop waiting for the node, because a recovered catalog must know that.

@@ -9,15 +9,6 @@ import (
 	"herringbone/storage/series"
 )
 
-// DeleteBucketProperties deletes the bucket properties whose names start with prefix.
-func (c *Catalog) DeleteBucketProperties(ctx context.Context, prefix string) error {
-	err := c.changeProperty(ctx, prefix, func(t *transaction) error { return deleteProperties(ctx, t, prefix) })
-	if err != nil {
-		return fmt.Errorf("delete the catalog notes %s*: %w", prefix, err)
-	}
-	return nil
-}
-
 // CheckEmptyPostgres returns an error that wraps ErrOccupied if a PostgreSQL database holds a catalog, and another error
 // if the user cannot create one. Unlike opening the catalog, it neither creates nor migrates tables.
 func CheckEmptyPostgres(ctx context.Context, url string) (err error) {

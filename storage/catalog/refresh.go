@@ -220,7 +220,7 @@ type state struct {
 func (d *database) readVersion(ctx context.Context) (s state, err error) {
 	query := `SELECT ` + d.Fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + d.Now() + `, false)
 			FROM catalog_state LEFT JOIN leases ON ` + awaitedNodes + `
-				OR (name LIKE 'replica/%' OR name LIKE 'question/%') AND expires_at > ` + d.Now() + `
+				OR (` + replicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + d.Now() + `
 			WHERE id = 1 ORDER BY name`
 	err = d.Select(ctx, query, func(found *sql.Rows) error {
 		s = state{}

@@ -24,7 +24,7 @@ func TestSlotsAndAwaitedNodes(t *testing.T) {
 
 			for name, about := range map[string]string{
 				"node/a": `{"unflushed":true}`, "node/b": `{"version":"0.4.0","writable":true}`,
-				"node/c": `{"other":{"unflushed":true}}`, "node/d": "", "other": "not JSON",
+				"node/c": `{"other":{"unflushed":true}}`, "node/d": "", "tokens/a": "not JSON",
 			} {
 				l, err := c.Acquire(ctx, name, name, time.Hour)
 				r.must(errors.Join(err, c.Describe(ctx, l, about)))

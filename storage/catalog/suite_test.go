@@ -193,14 +193,14 @@ func bucketNotes(t *testing.T, open Open) {
 	for _, c := range catalogs {
 		writers.Go(func() {
 			for range 10 {
-				if _, err := c.UpdateBucketProperty(t.Context(), "x", func(old string) string { return old + "'" }); err != nil {
+				if _, err := c.UpdateBucketProperty(t.Context(), "copies", func(old string) string { return old + "'" }); err != nil {
 					t.Error(err)
 				}
 			}
 		})
 	}
 	writers.Wait()
-	for name, want := range map[string]string{"x": "''''''''''''''''''''", "y": ""} {
+	for name, want := range map[string]string{"copies": "''''''''''''''''''''", "y": ""} {
 		if got, err := catalogs[0].BucketProperty(t.Context(), name); err != nil || got != want {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
@@ -228,13 +228,14 @@ func exported(t *testing.T, open Open) {
 		Tables: []Table{{Tenant: "t", Metric: "m\x00", Labels: []string{"a", "ü"}}}, Tombstones: []Tombstone{tombstone("hides", "m")},
 	})
 	commit(t, c, Edit{Token: "2", Remove: []string{"removed"}})
-	for _, name := range []string{"replica/0", "node/a"} { // Only the first is for good.
-		if _, err := c.Acquire(t.Context(), name, "a", time.Hour); err != nil {
-			t.Fatal(err)
-		}
+	if _, err := c.TakeSlot(t.Context(), "replica/0", "a"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Acquire(t.Context(), "node/a", "a", time.Hour); err != nil { // Unlike the slot, it is not exported.
+		t.Fatal(err)
 	}
 	err := c.PutMetadata(t.Context(), "t", []series.Metadata{{Metric: "m", Help: "<help>\n"}}, now)
-	_, noteErr := c.UpdateBucketProperty(t.Context(), "x", func(string) string { return "noted" })
+	_, noteErr := c.UpdateBucketProperty(t.Context(), "copies", func(string) string { return "noted" })
 	if err := errors.Join(err, noteErr); err != nil {
 		t.Fatal(err)
 	}
@@ -261,7 +262,7 @@ func exported(t *testing.T, open Open) {
 		"removed":  func(c *Catalog) (any, error) { return c.Deleted(t.Context(), now.Add(time.Hour), 10) },
 		"metadata": func(c *Catalog) (any, error) { return c.MetadataHistory(t.Context(), "t", "") },
 		"places":   func(c *Catalog) (any, error) { return c.Slots(t.Context()) },
-		"note":     func(c *Catalog) (any, error) { return c.BucketProperty(t.Context(), "x") },
+		"note":     func(c *Catalog) (any, error) { return c.BucketProperty(t.Context(), "copies") },
 	} {
 		want, err := ask(c)
 		got, readErr := ask(read)
@@ -670,7 +671,7 @@ func fences(t *testing.T, open Open) {
 	a, b := open(t, DefaultOptions()), open(t, DefaultOptions())
 	commit(t, a, Edit{Token: "1", Add: []File{file("a", 1), file("b", 1)}})
 	commit(t, a, Edit{Token: "2", Remove: []string{"b"}})
-	l, err := a.Acquire(t.Context(), "work", "a", time.Hour)
+	l, err := a.Acquire(t.Context(), "duty/work", "a", time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}

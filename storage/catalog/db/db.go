@@ -52,6 +52,9 @@ type DB struct {
 	schema          atomic.Int64 // The schema version, as last seen.
 	// Fingerprint is an SQL expression whose value differs in a copy of the database.
 	Fingerprint string
+	// RowDurability returns the durability that a transaction needs to write or delete a row of a ByRow table. Set it before
+	// the first use. If it is nil, only Direct transactions can change those tables.
+	RowDurability func(table, name string, deleted bool) Durability
 	// classify gives an error of the driver its class.
 	classify func(error) error
 	// Damage asks the database to check itself, quickly or thoroughly, and returns what

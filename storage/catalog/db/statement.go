@@ -21,6 +21,9 @@ import (
 // It accepts the few forms in which the first words show everything that a statement can change, and rejects all others.
 // That excludes WITH, which can contain changes in PostgreSQL, a second statement, and comments, which could hide the
 // RETURNING clause that is appended to find the changed rows.
+//
+// In a ByRow table, the text of a statement does not show which rows it changes. Those are checked after it has run, so
+// the caller must return the error, which rolls the change back.
 
 // ErrRejected means that a statement is not allowed in its transaction. It is a defect of the caller.
 var ErrRejected = errors.New("BUG: the catalog rejected a statement")
@@ -174,14 +177,36 @@ func (t *Tx) exec(statement string, args []any, plain func(string, []any) (sql.R
 	if err != nil {
 		return nil, err
 	}
-	if e.table.Name == "" || t.changes == nil {
+	recorded := e.table.Name != "" && t.changes != nil
+	if !recorded && !t.checksRows(e.table) {
 		return plain(statement, args)
 	}
 	_, rows, err := t.change(e, statement, args, "")
 	return driver.RowsAffected(len(rows)), err
 }
 
-// change runs a checked statement, records the rows that it changed, and returns at least one column of them.
+func (t *Tx) checksRows(table Table) bool { return table.Durability == ByRow && t.durability != Direct }
+
+// checkRow returns an error unless the transaction may change a row.
+func (t *Tx) checkRow(e effect, key Row) error {
+	if !t.checksRows(e.table) {
+		return nil
+	}
+	name, _ := key[0].(string)
+	needed := Direct
+	if t.db.RowDurability != nil {
+		needed = t.db.RowDurability(e.table.Name, name, e.deletes)
+	}
+	if needed == Direct {
+		return fmt.Errorf("%w: the name %.80q is not declared for table %s", ErrRejected, name, e.table.Name)
+	}
+	if t.durability < needed {
+		return fmt.Errorf("%w: the durability of row %.80q of table %s is %q, and the transaction's is %q", ErrRejected, name, e.table.Name, needed, t.durability)
+	}
+	return nil
+}
+
+// change runs a checked statement, checks and records the rows that it changed, and returns at least one column of them.
 func (t *Tx) change(e effect, statement string, args []any, column string) (columns []string, rows [][]any, err error) {
 	if e.table.Key == nil {
 		return nil, nil, rejected(statement, "its changes cannot be recorded")
@@ -198,6 +223,9 @@ func (t *Tx) change(e effect, statement string, args []any, column string) (colu
 	}
 	for _, row := range rows {
 		c := RowChange{Table: e.table.Name, Key: e.table.KeyOf(columns, row)}
+		if err := t.checkRow(e, c.Key); err != nil {
+			return nil, nil, err
+		}
 		if !e.deletes {
 			c.columns, c.row = columns, row
 		}

@@ -7,7 +7,7 @@ import "slices"
 type Durability int
 
 const (
-	// ByRow is the durability of a table whose rows differ by their name.
+	// ByRow is the durability of a table whose rows differ by their name. See DB.RowDurability.
 	ByRow Durability = iota - 1
 	readOnly
 	// NotLogged rows are only in the database and its dumps, unless a more durable transaction writes them.
