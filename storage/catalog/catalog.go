@@ -528,6 +528,16 @@ func purge(ctx context.Context, t *transaction, ids []string) error {
 	return writeState(ctx, t, st)
 }
 
+// PurgedVersion returns the latest version whose removed files the catalog may have forgotten.
+func (c *Catalog) PurgedVersion(ctx context.Context) (version int64, err error) {
+	err = c.db.Read(ctx, func(t *transaction) error {
+		st, err := readState(ctx, t)
+		version = st.Purged
+		return err
+	})
+	return version, err
+}
+
 // Totals counts the files in the database, all tenants and kinds together.
 func (c *Catalog) Totals(ctx context.Context) (Totals, error) {
 	var sum Totals
