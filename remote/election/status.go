@@ -21,8 +21,13 @@ type Status struct {
 	Failovers int       `json:"failovers"`
 }
 
+// Lister is the part of the catalog that List reads.
+type Lister interface {
+	Elections(ctx context.Context, prefix string) (found map[string]catalog.Election, err error)
+}
+
 // List returns a tenant's elections, sorted by cluster. It reads the catalog, so all nodes return the same.
-func List(ctx context.Context, c *catalog.Catalog, t series.Tenant) ([]Status, error) {
+func List(ctx context.Context, c Lister, t series.Tenant) ([]Status, error) {
 	entries, err := c.Elections(ctx, Prefix(t))
 	list := []Status{}
 	for _, name := range slices.Sorted(maps.Keys(entries)) {

@@ -18,13 +18,21 @@ const (
 	dutyTimeout = 2 * time.Second
 )
 
+// Leases is the part of the catalog that grants leases.
+type Leases interface {
+	Acquire(ctx context.Context, name, holder string, term time.Duration) (catalog.Lease, error)
+	Renew(ctx context.Context, l catalog.Lease, term time.Duration) (catalog.Lease, error)
+	Release(ctx context.Context, l catalog.Lease) error
+	Leases(ctx context.Context, prefix string) ([]catalog.Lease, error)
+}
+
 // Duty is work that one node does for all nodes that share a catalog. Each duty has its own named
 // lease, and only nodes that call Held compete for it, so it never falls to a node that is not
 // configured to do it. All methods are safe for concurrent use.
 //
 // A holder that stalls can outlast its lease, so the work must tolerate a brief overlap of two nodes.
 type Duty struct {
-	catalog *catalog.Catalog // nil: no other node shares the catalog.
+	catalog Leases // nil: no other node shares the catalog.
 	name    string
 	holder  string
 
@@ -36,7 +44,7 @@ type Duty struct {
 }
 
 // NewDuty returns a duty with any lease name, which works also on a catalog that is not shared. Its user releases it.
-func NewDuty(c *catalog.Catalog, lease, holder string) *Duty {
+func NewDuty(c Leases, lease, holder string) *Duty {
 	return &Duty{catalog: c, name: lease, holder: holder}
 }
 

@@ -36,10 +36,29 @@ const (
 	compactorPrefix = catalog.CompactorLeasePrefix
 )
 
+// Catalog is the part of the catalog that a member uses. It cannot change files.
+type Catalog interface {
+	Leases
+	backup.Records
+
+	Await(ctx context.Context) error
+	Current(ctx context.Context) error
+	Changed() <-chan struct{}
+	Holders() []catalog.Holder
+
+	Revoke(ctx context.Context, name string) error
+	Describe(ctx context.Context, l catalog.Lease, about string) error
+	DescribeNode(ctx context.Context, l catalog.Lease, about catalog.NodeDescription) error
+	Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]catalog.Description, error)
+
+	ReportAppliedDeletes(ctx context.Context, node string, version int64) error
+	ForgetAppliedDeletes(ctx context.Context, node string) (found bool, err error)
+}
+
 // Member is this node among those that share its catalog. It is storage.Neighbours. All exported
 // methods may be called from any goroutine.
 type Member struct {
-	catalog   *catalog.Catalog
+	catalog   Catalog
 	name      string
 	id        string                        // See Join.
 	compactor string                        // The name of its lease as a compactor; "" if it is none.
@@ -83,7 +102,7 @@ type Options struct {
 // by one on another. The error wraps catalog.ErrHeld if a node of that name lives elsewhere. While the
 // database is away there is no error, and HoldNames takes the name when it is back; until then the node
 // owns and leads nothing.
-func Join(ctx context.Context, c *catalog.Catalog, o Options) (*Member, error) {
+func Join(ctx context.Context, c Catalog, o Options) (*Member, error) {
 	m := &Member{catalog: c, name: o.Name, id: o.ID, inCluster: o.InCluster, isReplica: o.Replica}
 	if o.Compacts {
 		m.compactor = compactorPrefix + o.Name
@@ -274,7 +293,7 @@ func (m *Member) ReleaseNames(ctx context.Context) error {
 }
 
 // Forget releases the name, compaction share and duties of the node with an ID, which will not come back.
-func Forget(ctx context.Context, c *catalog.Catalog, id string) error {
+func Forget(ctx context.Context, c Leases, id string) error {
 	held, err := c.Leases(ctx, "")
 	for _, l := range held {
 		kind := l.Name[:strings.IndexByte(l.Name, '/')+1]

@@ -90,8 +90,16 @@ func (l *Loss) hasReplicas(tenures map[string]int64) bool {
 // recentAt reports whether the loss is still being announced at time t.
 func (l *Loss) recentAt(t time.Time) bool { return t.Sub(l.Detected) <= lossNotice }
 
+// Records is the part of the catalog in which nodes record their WALs and losses.
+type Records interface {
+	BucketProperty(ctx context.Context, name string) (value string, err error)
+	UpdateBucketProperty(ctx context.Context, name string, change func(old string) string) (value string, err error)
+	Flushes(ctx context.Context, wal string) (*catalog.Flushes, error)
+	WALPosition(ctx context.Context, node string) (segment uint64, err error)
+}
+
 // RecordLoss adds a loss to the catalog, unless it is already recorded.
-func RecordLoss(ctx context.Context, c *catalog.Catalog, l Loss) error {
+func RecordLoss(ctx context.Context, c Records, l Loss) error {
 	flushes, err := c.Flushes(ctx, l.WAL)
 	if err != nil {
 		return err
@@ -135,7 +143,7 @@ func appendLoss(list string, l Loss) (string, error) {
 
 // SetWALInUse records whether a private WAL may have unflushed samples. use identifies the process that writes to it,
 // and is "" once its final flush has succeeded.
-func SetWALInUse(ctx context.Context, c *catalog.Catalog, name, use string) error {
+func SetWALInUse(ctx context.Context, c Records, name, use string) error {
 	recorded, err := c.BucketProperty(ctx, inUsePrefix+name)
 	if err != nil {
 		return err
@@ -185,7 +193,7 @@ func RecordMissingWAL(ctx context.Context, c *catalog.Catalog, dir, name string)
 }
 
 // Losses returns the latest losses, oldest first.
-func Losses(ctx context.Context, c *catalog.Catalog) ([]Loss, error) {
+func Losses(ctx context.Context, c Records) ([]Loss, error) {
 	text, err := c.BucketProperty(ctx, lossesProperty)
 	if err != nil {
 		return nil, err

@@ -36,7 +36,7 @@ var noTimeline = strings.Repeat("0", ulid.EncodedSize)
 
 // Timeline returns the ID of the catalog's current timeline, and starts one if there is none.
 // IDs sort by the time at which their timelines started.
-func Timeline(ctx context.Context, c *catalog.Catalog) (string, error) {
+func Timeline(ctx context.Context, c Records) (string, error) {
 	if id, err := c.BucketProperty(ctx, timelineProperty); id != "" || err != nil {
 		return id, err
 	}
@@ -91,7 +91,7 @@ type coverage struct {
 	Positions map[string]uint64 `json:"positions"`
 }
 
-func writeProperty(ctx context.Context, c *catalog.Catalog, name string, value any) error {
+func writeProperty(ctx context.Context, c Records, name string, value any) error {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (p *Point) unreportedWarning() string {
 
 // Forget leaves the private WAL of a node that is permanently lost out of all later restore points,
 // unless the node reports again. Call it before the store accepts deletes without that node.
-func Forget(ctx context.Context, c *catalog.Catalog, node string) error {
+func Forget(ctx context.Context, c Records, node string) error {
 	return expireReport(ctx, c, node, func(report) bool { return true })
 }
 
@@ -179,7 +179,7 @@ func Forget(ctx context.Context, c *catalog.Catalog, node string) error {
 // of another directory under that name, and the directory's own report under its previous name. Neither
 // WAL will be flushed under the reported name, so replaying it would undo later deletes and overwrites.
 // Every node that shares a catalog must call it before it serves, even if it has no backup configured.
-func TakeName(ctx context.Context, c *catalog.Catalog, node, directory string) error {
+func TakeName(ctx context.Context, c Records, node, directory string) error {
 	previous, err := c.BucketProperty(ctx, directoryPrefix+directory)
 	if err == nil && previous != "" && previous != node {
 		err = expireReport(ctx, c, previous, func(r report) bool { return r.Directory == directory })
@@ -190,7 +190,7 @@ func TakeName(ctx context.Context, c *catalog.Catalog, node, directory string) e
 	return expireReport(ctx, c, node, func(r report) bool { return r.Directory != directory })
 }
 
-func expireReport(ctx context.Context, c *catalog.Catalog, node string, obsolete func(report) bool) error {
+func expireReport(ctx context.Context, c Records, node string, obsolete func(report) bool) error {
 	var invalid error
 	_, err := c.UpdateBucketProperty(ctx, reportPrefix+node, func(text string) string {
 		if text == "" {
@@ -225,7 +225,7 @@ func continuousOnly(all []pointName) []pointName {
 const recordedPoints = 32
 
 // recordPoint records the name of a manifest before it is written, so that checkFork recognizes it.
-func recordPoint(ctx context.Context, c *catalog.Catalog, name string) error {
+func recordPoint(ctx context.Context, c Records, name string) error {
 	_, err := c.UpdateBucketProperty(ctx, writtenProperty, func(text string) string {
 		names := append(strings.Fields(text), name)
 		return strings.Join(names[max(0, len(names)-recordedPoints):], "\n")

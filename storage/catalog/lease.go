@@ -215,13 +215,16 @@ type WALState struct {
 
 func (s WALState) awaited() bool { return s.Unflushed || s.Writable }
 
+// NodeDescription is WALState, or a struct that embeds it.
+type NodeDescription interface{ awaited() bool }
+
 // awaitedNodes is WALState.awaited in SQL. Every query evaluates it, so only descriptions with some flag set are parsed.
 // Other rows need not be JSON.
 const awaitedNodes = `CASE WHEN name LIKE '` + NodeLeasePrefix + `%' AND about LIKE '%true%' THEN 'true' IN (jsonb(about) -> 'unflushed', jsonb(about) -> 'writable') END`
 
-// DescribeNode is Describe for the lease on a node's name. about embeds WALState and is stored as JSON. It is logged
+// DescribeNode is Describe for the lease on a node's name. about is stored as JSON. It is logged
 // whenever deletes start or stop waiting for the node, because a recovered catalog must know that.
-func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about interface{ awaited() bool }) error {
+func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about NodeDescription) error {
 	text, err := json.Marshal(about)
 	if err != nil {
 		return fmt.Errorf("encode the node description: %w", err)

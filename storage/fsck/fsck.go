@@ -32,10 +32,21 @@ import (
 	"herringbone/storage/wal"
 )
 
+// CheckedCatalog is the part of the catalog that a check uses.
+type CheckedCatalog interface {
+	Check(ctx context.Context) ([]catalog.Finding, error)
+	Snapshot() *manifest.Snapshot
+	WALPosition(ctx context.Context, node string) (segment uint64, err error)
+	Quarantined(ctx context.Context) ([]catalog.Quarantined, error)
+	Deleted(ctx context.Context, t time.Time, limit int) ([]catalog.DeletedFile, error)
+	OrphanCandidates(ctx context.Context, before time.Time, limit int) ([]catalog.OrphanCandidate, error)
+	AddOrphanCandidates(ctx context.Context, names []string) (int, error)
+}
+
 // Run compares catalog, objects and WAL of a store that is not running, and
 // calls report with each finding. It changes nothing, but for orphan candidates if it is
 // asked to record them. The error is for what kept it from looking.
-func Run(ctx context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, dir string, o Options, report func(Finding)) error {
+func Run(ctx context.Context, fs fsys.FS, b bucket.Bucket, c CheckedCatalog, dir string, o Options, report func(Finding)) error {
 	f := checker{fs: fs, bucket: b, catalog: c, dir: dir, opts: o, report: report, named: map[string]bool{}, damaged: map[string]bool{}}
 	for _, step := range []func(context.Context) error{f.checkCatalog, f.checkQuarantine, f.checkFiles, f.checkOverlaps, f.checkWAL, f.checkOrphans} {
 		if err := step(ctx); err != nil {
@@ -146,7 +157,7 @@ type Options struct {
 type checker struct {
 	fs      fsys.FS
 	bucket  bucket.Bucket
-	catalog *catalog.Catalog
+	catalog CheckedCatalog
 	dir     string
 	opts    Options
 	report  func(Finding)

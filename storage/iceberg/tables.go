@@ -32,9 +32,28 @@ type Store interface {
 	OpenAggregates(context.Context, *manifest.File) (_ *block.AggregateReader, release func(), err error)
 }
 
+// Catalog is the part of the catalog that Iceberg tables use. It cannot change files.
+type Catalog interface {
+	Current(ctx context.Context) error
+	Snapshot() *manifest.Snapshot
+	Position(ctx context.Context) (p catalog.Position, err error)
+	Format() series.StoreFormat
+	Quarantined(ctx context.Context) ([]catalog.Quarantined, error)
+
+	IcebergTables(ctx context.Context) (map[string]catalog.IcebergTable, error)
+	IcebergTable(ctx context.Context, id string) (catalog.IcebergTable, error)
+	IcebergTableOf(ctx context.Context, name string) (id string, err error)
+	IcebergObjects(ctx context.Context, id string) (notes map[string]string, err error)
+	RequestIcebergSnapshot(ctx context.Context, id string) error
+	SetIcebergStatus(ctx context.Context, id, status string) error
+	StageIcebergObjects(ctx context.Context, id string, notes map[string]string) error
+	PublishIcebergSnapshot(ctx context.Context, table catalog.IcebergTable, names []string) error
+	DropIcebergTable(ctx context.Context, id string) error
+}
+
 // Options configure a Service.
 type Options struct {
-	Catalog *catalog.Catalog
+	Catalog Catalog
 	Bucket  bucket.Bucket
 	Store   Store
 	// Location is the URL of the bucket as engines know it, without a trailing slash.

@@ -21,12 +21,23 @@ import (
 // pollInterval is how often a node looks for files that others have added: restored WALs and approved segments.
 const pollInterval = 5 * time.Second
 
+// Catalog is the part of the catalog that a recovery uses.
+type Catalog interface {
+	CatchUp(ctx context.Context) error
+	Current(ctx context.Context) error
+	Snapshot() *manifest.Snapshot
+	BucketProperty(ctx context.Context, name string) (value string, err error)
+	Flushes(ctx context.Context, wal string) (*catalog.Flushes, error)
+	DeletesAfter(ctx context.Context, tenant series.Tenant, p manifest.DeletePosition) (missed manifest.MissedDeletes, err error)
+	Receipts(ctx context.Context, tenant series.Tenant, limit int) ([]manifest.Tombstone, error)
+}
+
 // Recovery writes the samples of a node's old WALs that the store is missing. One goroutine uses it at a time.
 type Recovery struct {
 	Files   fsys.FS
 	Dir     string // The node's data directory.
 	Node    string // The name of the node's private WAL in the catalog.
-	Catalog *catalog.Catalog
+	Catalog Catalog
 	Lease   Lease
 	Limits  series.Limits
 	Log     *slog.Logger

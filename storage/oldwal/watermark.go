@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 
 	"herringbone/internal/fsys"
-	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 )
 
@@ -41,7 +40,7 @@ func (w watermark) position() manifest.DeletePosition {
 
 // WriteWatermark records that the WAL of a shard needs none of the deletes in a snapshot. The node must still hold its
 // replica slot: otherwise those deletes may not have flushed this WAL.
-func WriteWatermark(ctx context.Context, c *catalog.Catalog, s *manifest.Snapshot, dataDir string, shard int) error {
+func WriteWatermark(ctx context.Context, c Catalog, s *manifest.Snapshot, dataDir string, shard int) error {
 	deletes, err := c.Receipts(ctx, "", recentDeletes)
 	if err != nil {
 		return err
