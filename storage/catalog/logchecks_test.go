@@ -74,7 +74,7 @@ func TestBucketRestoredDuringUpload(t *testing.T) {
 func TestSecondEndpointIsAccepted(t *testing.T) {
 	ctx := t.Context()
 	r, running := newLogRig(t, sqlitePath(t))
-	_, err := running.Acquire(ctx, nodeLeasePrefix+"a", "a", time.Hour)
+	_, err := running.Acquire(ctx, NodeLeasePrefix+"a", "a", time.Hour)
 	r.must(err)
 	r.bucket.onPut.Store(&putHook{entryPrefix, func(challenge func() error) error { return errors.Join(challenge(), running.log.pollOnce(ctx, false)) }})
 	o := r.options()

@@ -19,8 +19,6 @@ const (
 	// A node that waits for another one checks several times per LogOptions.Interval, for three intervals.
 	pollsPerInterval = 8
 	challengePolls   = 3 * pollsPerInterval
-	// nodeLeasePrefix is followed by the name of a running node.
-	nodeLeasePrefix = "node/"
 )
 
 // readFacts reads the database before and after the bucket, because other nodes keep committing.
@@ -111,8 +109,8 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 		}
 	}
 	if f.AtNewAddress() {
-		nodes, err := r.c.Leases(ctx, nodeLeasePrefix)
-		f.DB.OtherNodes = slices.ContainsFunc(nodes, func(l Lease) bool { return l.Name != nodeLeasePrefix+r.Node })
+		nodes, err := r.c.Leases(ctx, NodeLeasePrefix)
+		f.DB.OtherNodes = slices.ContainsFunc(nodes, func(l Lease) bool { return l.Name != NodeLeasePrefix+r.Node })
 		return err
 	}
 	return nil

@@ -102,7 +102,7 @@ func (m *logModel) changeAddressOfOneNode() {
 	objects, image, o := maps.Clone(m.bucket.objects), m.image(m.nodes[0]), m.options()
 	copied := &memoryBucket{objects: maps.Clone(objects)}
 	o.Log.Bucket, o.Log.Address = copied, "copy"
-	_, err := m.nodes[0].Acquire(ctx, nodeLeasePrefix+"a", "a", time.Hour)
+	_, err := m.nodes[0].Acquire(ctx, NodeLeasePrefix+"a", "a", time.Hour)
 	m.must(err)
 	_, err = m.open(m.database, o)
 	wantRefusal(m.t, err, ErrWrongBucket, "do not respond in copy")
