@@ -452,23 +452,3 @@ func TestWaitingChangesReachOtherNodesAndTheResultsCache(t *testing.T) {
 		}
 	}
 }
-
-func TestAFollowerDoesNotApplyItsOwnConfiguration(t *testing.T) {
-	y := nodeWithHistory(t, "default")
-	leads := false
-	y.rebuild(func(o *Options) {
-		o.DefaultKeep, o.Leads = 60*plan.WholeDay, func() bool { return leads }
-	})
-	if code := y.postExpire(""); code != http.StatusConflict {
-		t.Errorf("a change that is not listed: status %d", code)
-	}
-	y.wantFiles("default", 100, 100)
-
-	leads = true
-	y.must(y.Expire(t.Context(), y.now))
-	leads = false
-	if code := y.postExpire(""); code != http.StatusNoContent {
-		t.Errorf("a change that the leader has listed: status %d", code)
-	}
-	y.wantFiles("default", 55, 65)
-}

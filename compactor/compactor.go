@@ -414,19 +414,18 @@ func (c *Compactor) Run(ctx context.Context) error {
 }
 
 // loop takes a step at once and then in intervals. When woken, it takes an extra, early one. If it failed because something
-// was used up, the next try comes sooner.
+// was used up, the next try comes sooner. A step that falls due on a follower is taken as soon as that node becomes the leader.
 func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, every time.Duration, wake <-chan struct{}, step func(ctx context.Context, early bool) error) {
 	tries := c.retry(name)
 	g.Go(func() error {
 		var due time.Time
 		for ctx.Err() == nil {
+			if !c.leads() {
+				wait(ctx, leaderPoll, nil)
+				continue
+			}
 			pause, early := every, time.Now().Before(due)
-			err := guarded(name, func() error {
-				if !c.leads() {
-					return nil
-				}
-				return step(c.leased(ctx), early)
-			})
+			err := guarded(name, func() error { return step(c.leased(ctx), early) })
 			switch {
 			case err == nil, errors.Is(err, catalog.ErrLost) && c.lost(err): // Others do it now.
 				tries.Succeeded()

@@ -31,6 +31,7 @@ type retentionRun struct {
 	log       *slog.Logger
 	now       time.Time
 	approval  approval
+	leads     bool // This node runs retention by itself.
 
 	previous *acceptedRecord
 	state    retentionState // As in the catalog.
@@ -50,17 +51,15 @@ func (c *Compactor) expire(ctx context.Context, now time.Time, early bool, by ap
 	if !early {
 		c.flushErr = nil
 	}
-	r, err := c.startRun(ctx, now, by)
+	r, err := c.startListedRun(ctx, now, by)
 	if err != nil {
 		return err
 	}
 	if err := r.review(ctx); err != nil {
 		return fmt.Errorf("apply retention: %w", err)
 	}
-	if !c.leads() {
-		if err := r.checkFollower(); err != nil {
-			return err
-		}
+	if err := r.checkListed(); err != nil { // Again, because a flush may have given more tenants files.
+		return err
 	}
 	return c.noted(stepExpire, r.apply(ctx))
 }
@@ -82,9 +81,12 @@ func (c *Compactor) startRun(ctx context.Context, now time.Time, by approval) (*
 			return nil, fmt.Errorf("apply retention: %w", err)
 		}
 	}
-	c.runWanted.Store(false) // Before the settings and the files are read.
+	leads := c.leads()
+	if leads {
+		c.runWanted.Store(false) // Before the settings and the files are read.
+	}
 	r := &retentionRun{
-		tunable: c.tuned(), compactor: c, catalog: c.opts.Catalog, log: c.opts.log(), now: now, approval: by,
+		tunable: c.tuned(), compactor: c, catalog: c.opts.Catalog, log: c.opts.log(), now: now, approval: by, leads: leads,
 		accepted: map[series.Tenant]settings{}, pending: map[series.Tenant]change{},
 	}
 	r.approval.all = r.RetentionConfirmed

@@ -97,10 +97,15 @@ func (r *retentionRun) hasNewChange() bool {
 		return true
 	}
 	return slices.ContainsFunc(r.scopes(), func(scope series.Tenant) bool {
-		next := r.configured.of(scope)
 		_, seen := r.knownChange(scope)
-		return !seen && !withSafeParts(r.previous.of(scope), next, r.configured.Sizes[WholeStore]).equal(next)
+		return !seen && !r.keepsAsMuch(scope)
 	})
+}
+
+// keepsAsMuch reports whether the configured settings of a scope provably keep as much as the accepted ones.
+func (r *retentionRun) keepsAsMuch(scope series.Tenant) bool {
+	next := r.configured.of(scope)
+	return withSafeParts(r.previous.of(scope), next, r.configured.Sizes[WholeStore]).equal(next)
 }
 
 // flushTimeout keeps a failing flush from holding up the expiry that may free space for it.
@@ -149,33 +154,6 @@ func (r *retentionRun) checkApproval() error {
 		return fmt.Errorf("%w: %.40q", errUnknownChange, r.approval.id)
 	}
 	return nil
-}
-
-// checkFollower guards a run that an administrator requests from a node that does not run retention. During a rollout or an undo,
-// that node can have another configuration than the one whose changes the status shows. It must then neither apply a change that
-// nobody has seen, nor replace the pending changes because of a confirmation that it does not know.
-func (r *retentionRun) checkFollower() error {
-	if err := r.checkApproval(); err != nil {
-		return err
-	}
-	for scope, c := range r.pending {
-		listed := r.state.Changes[scope].To.equal(c.To)
-		if !listed && r.changesSharedSettings(scope) {
-			return series.Errorf(plan.ErrRefused, "this node is configured with other retention settings for %s (%s) than the node that runs retention; "+
-				"nothing was applied. Give all nodes the same configuration, and retry", scopeName(scope), c.To)
-		}
-	}
-	return nil
-}
-
-// changesSharedSettings reports whether this node's configuration differs from the accepted settings in a part that applies to a
-// scope and that the tenant API cannot set. Changes through that API are the same on all nodes.
-func (r *retentionRun) changesSharedSettings(scope series.Tenant) bool {
-	previous, next := r.previous.of(scope), r.configured.of(scope)
-	if scope == WholeStore {
-		return previous.Size != next.Size
-	}
-	return !r.configured.Default.covers(r.previous.Default) || previous.Rules.String() != next.Rules.String()
 }
 
 // reportPending logs the changes that have started to wait, and returns an error for each held one. With a confirmation, the
