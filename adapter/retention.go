@@ -63,7 +63,8 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", r.Tenant, r.Rule, r.Keep, optionalTime(r.Cutoff), optionalTime(oldest[r.Tenant]))
 	}
 	for _, l := range s.SizeLimits {
-		fmt.Fprintf(w, "\nSize limit of %s: %s, of which %s is used.\n", tenantOrStore(l.Tenant), human.Bytes(l.LimitBytes), human.Bytes(l.UsedBytes))
+		fmt.Fprintf(w, "\nSize limit of %s: %s, of which %s is used, including %s of files that await deletion.\n",
+			tenantOrStore(l.Tenant), human.Bytes(l.LimitBytes), human.Bytes(l.UsedBytes), human.Bytes(l.GarbageBytes))
 		if l.WaitsUntil != nil {
 			fmt.Fprintf(w, "  The files exceed 80%% of it after an upgrade or restore. Unless you raise it, the oldest data expires at %s.\n", optionalTime(l.WaitsUntil))
 		}

@@ -38,7 +38,7 @@ export function Compaction() {
         <section className="panel">
           <h2>Pending retention changes</h2>
           <p>No data has been deleted yet. To undo a change, restore the previous settings. Queries already follow a waiting change.</p>
-          <DataGrid label="Pending retention changes" columns={pendingChanges} rows={pending} />
+          <DataGrid label="Pending retention changes" columns={pendingChanges(pending)} rows={pending} />
         </section>
       )}
       {s.quarantined.length > 0 && (
@@ -119,13 +119,17 @@ const retention: Column<CompactorStatus['retention'][number] & { oldest?: string
   { name: "Tenant's oldest data", cell: (r) => r.oldest && <Time at={r.oldest} /> },
 ];
 
-function Confirm({ change }: { change: PendingChange }) {
-  if (!mayAdminister(useSession())) return <code>{change.confirm}</code>;
+// One edit has a row for each tenant, and a single button, because it is confirmed as a whole.
+function Confirm({ change, all }: { change: PendingChange; all: PendingChange[] }) {
+  const allowed = mayAdminister(useSession());
+  const rows = all.filter((c) => c.id === change.id);
+  if (rows[0] !== change) return <>With the other rows of this ID</>;
+  if (!allowed) return <code>{change.confirm}</code>;
   const question = `Apply change ${change.id} now, for all tenants that it lists? The samples that it expires are deleted permanently.`;
-  return <ActionButton key={change.id} path="-/expire" params={{ change: change.id }} name="Confirm" question={question} />;
+  return <ActionButton key={change.id} path="-/expire" params={{ change: change.id }} name={rows.length > 1 ? `Confirm all ${rows.length} rows` : 'Confirm'} question={question} />;
 }
 
-const pendingChanges: Column<PendingChange>[] = [
+const pendingChanges = (all: PendingChange[]): Column<PendingChange>[] => [
   { name: 'ID', cell: (c) => <code>{c.id}</code> },
   { name: 'Tenant', cell: (c) => c.tenant || 'All tenants' },
   { name: 'State', cell: (c) => c.state },
@@ -133,7 +137,7 @@ const pendingChanges: Column<PendingChange>[] = [
   { name: 'To', cell: (c) => c.to },
   { name: 'Expires', cell: (c) => <span title="Selective rules and downsampling are not counted.">{c.bytes ? `${short(c.bytes, 'bytes', 3)} (${Math.round(100 * c.share)}%) or more` : 'Not estimated'}</span> },
   { name: 'Applies', cell: (c) => (c.applies_at ? <Time at={c.applies_at} /> : 'When confirmed') },
-  { name: 'Apply now', cell: (c) => <Confirm change={c} /> },
+  { name: 'Apply now', cell: (c) => <Confirm change={c} all={all} /> },
 ];
 
 const sizeLimits: Column<SizeLimit>[] = [
