@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
@@ -37,8 +36,8 @@ func (b *backfill) checkNotHidden(ctx context.Context, batch *series.Batch) erro
 		if err != nil {
 			return err
 		}
-		if first != math.MaxInt64 {
-			return b.hiddenError(ctx, first, r.Millis)
+		if first != nil {
+			return b.hiddenError(ctx, *first, r.Millis)
 		}
 	}
 	return nil
@@ -94,30 +93,39 @@ func (b *backfill) eachDropped(ctx context.Context, q series.Query, resolution i
 	return set.Err()
 }
 
-// firstHidden returns the earliest of the times that an aggregate would hide, or math.MaxInt64.
-func (b *backfill) firstHidden(ctx context.Context, q series.Query, resolution int64, times map[string][]int64) (int64, error) {
-	earliest := int64(math.MaxInt64)
+// hiddenSample is a sample that an aggregate would hide.
+type hiddenSample struct {
+	series string
+	t      int64
+}
+
+// firstHidden returns the earliest of the times that an aggregate would hide, or nil.
+func (b *backfill) firstHidden(ctx context.Context, q series.Query, resolution int64, times map[string][]int64) (*hiddenSample, error) {
+	var earliest *hiddenSample
 	err := b.eachDropped(ctx, q, resolution, func(ls labels.Labels, a *aggregate.Buckets) {
 		written := times[string(series.AppendKey(nil, ls))]
 		for i := range a.Len() {
 			first, last := a.Times(i)
-			if from, to := series.Between(written, first, last); from < to {
-				earliest = min(earliest, written[from])
+			from, to := series.Between(written, first, last)
+			if from < to && (earliest == nil || written[from] < earliest.t) {
+				earliest = &hiddenSample{series: ls.String(), t: written[from]}
 			}
 		}
 	})
 	return earliest, err
 }
 
-// hiddenError explains how to continue a backfill whose samples are hidden from the time first on.
+// hiddenError reports the range in which downsampled data blocks the backfill. A delete removes every interval that it touches,
+// so the range has whole intervals. It ends with the last aggregate that is in the way.
 //
-// A delete removes every interval that it touches. So the advice names whole intervals, and a backfill that covers them all.
-// The range ends with the last aggregate that is in the way, which leaves later raw samples alone.
-func (b *backfill) hiddenError(ctx context.Context, first, resolution int64) error {
-	matchers, end := b.outputMatchers(), b.end.UnixMilli()
-	to := first - 1 - (first-1+resolution)%resolution + resolution // The end of its interval.
+// The message has neither a selector nor flags to copy. A request covers only a part of one rule's backfill, and cannot tell
+// which series with the rule's name come from other rules or senders.
+func (b *backfill) hiddenError(ctx context.Context, first hiddenSample, resolution int64) error {
+	end := b.end.UnixMilli()
+	to := first.t - 1 - (first.t-1+resolution)%resolution + resolution // The end of its interval.
 	from := to - resolution + 1
-	err := b.eachDropped(ctx, series.Query{Matchers: matchers, MinT: first, MaxT: end}, resolution, func(_ labels.Labels, a *aggregate.Buckets) {
+	q := series.Query{Matchers: b.outputMatchers(), MinT: first.t, MaxT: end}
+	err := b.eachDropped(ctx, q, resolution, func(_ labels.Labels, a *aggregate.Buckets) {
 		for i := range a.Len() {
 			if begins, _ := a.Times(i); begins <= end {
 				to = max(to, a.Ends[i])
@@ -128,9 +136,9 @@ func (b *backfill) hiddenError(ctx context.Context, first, resolution int64) err
 		return err
 	}
 	text := func(t int64) string { return time.UnixMilli(t).UTC().Format(time.RFC3339Nano) }
-	selector := &parser.VectorSelector{LabelMatchers: matchers}
-	return httpError{fmt.Errorf("from %s on, this rule has only downsampled data, which would hide the new samples: "+
-		"to keep that data, run the backfill with --end=%s; to replace it, check that the rule's inputs still exist, "+
-		"delete %s from %s to %s, and run the backfill with --start=%[4]s --end=%[6]s",
-		text(first), text(first-1), selector, text(from), text(to), text(max(to, end))), http.StatusConflict}
+	return httpError{fmt.Errorf("from %s to %s, series such as %s have only downsampled data, which would hide the new samples. "+
+		"To keep that data, backfill the times before and after this range. "+
+		"To replace it, check that the rule's inputs still exist, delete the rule's series in this range, and repeat the backfill, widened to cover the range. "+
+		"Other rules or senders may write the same metric, so first check what your selector matches",
+		text(from), text(to), first.series), http.StatusConflict}
 }

@@ -46,8 +46,7 @@ func TestBackfillRejectsHiddenOutput(t *testing.T) {
 			continue
 		}
 		// The backfill ends within an interval, all of which a delete would remove.
-		const advice = `delete {__name__="r"} from 1970-01-01T00:00:00.001Z to 1970-01-01T01:00:00Z, ` +
-			"and run the backfill with --start=1970-01-01T00:00:00.001Z --end=1970-01-01T01:00:00Z"
+		const advice = `from 1970-01-01T00:00:00.001Z to 1970-01-01T01:00:00Z, series such as {__name__="r"} have`
 		var refusal httpError
 		if err = b.write(context.Background()); !errors.As(err, &refusal) || refusal.code != http.StatusConflict || !strings.Contains(err.Error(), advice) {
 			t.Errorf("%s: got %v, want a conflict that names the range to delete", name, err)
