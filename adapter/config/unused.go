@@ -70,7 +70,7 @@ func keepSamplesWarnings(list []DownsamplingRule) (warnings []string) {
 					"of series that match both rules are not dropped: to drop them, remove keep_samples from downsampling[%[1]d]", j, i))
 			case keep.Resolution < drop.Resolution:
 				warnings = append(warnings, fmt.Sprintf("PromQL does not read the aggregates of downsampling[%d] where downsampling[%d] has dropped the raw samples, "+
-					"although they still use space: to query the finer resolution, set keep_samples: false in downsampling[%[1]d] instead", j, i))
+					"although they still use space", j, i))
 			}
 		}
 	}
