@@ -83,7 +83,9 @@ const maxPooledBytes = 16 << 20
 
 // release returns the worker's buffers to the pool.
 func (w *worker) release() {
-	if w.reserved+int64(cap(w.rows))*8 <= maxPooledBytes {
+	points := int64(cap(w.samples.Times) + cap(w.downsampled.Samples.Times))
+	size := points*pointBytes + int64(cap(w.downsampled.Aggregates.Ends))*aggregateBytes + int64(cap(w.rows))*8
+	if size <= maxPooledBytes {
 		w.samples.Reset() // Drops references to histograms.
 		w.downsampled.Reset()
 		bufferPool.Put(w.buffers)
