@@ -108,38 +108,49 @@ func (m *Mapping) applyDeclaredTypes() error {
 	return nil
 }
 
-// ignoreResultAndTable skips the two columns in which InfluxDB names a query result and numbers its tables. In other
-// files, and as tags, columns with these names are data.
+// ignoreResultAndTable skips the two columns in which InfluxDB names a query result and numbers its tables. An extract
+// may have no other sign of its origin than the heading _time, so they are kept only if their cells show that they are data.
 func (m *Mapping) ignoreResultAndTable(sample []Row) {
 	find := func(names ...string) int {
 		return slices.IndexFunc(m.columns, func(c column) bool { return oneOf(c.name, names...) })
 	}
-	ignore := func(i int) {
-		if m.columns[i].role == roleOpen {
-			m.columns[i].role = roleIgnored
+	ignore := func(i int, certain bool) {
+		c := &m.columns[i]
+		if c.role != roleOpen || c.group == "true" { // An option has set its role, or it is a tag.
+			return
+		}
+		c.role = roleIgnored
+		if !certain {
+			m.options.warn("%s is skipped as part of an InfluxDB query result; to choose its role, %s", m.describe(i), chooseRole())
 		}
 	}
 	result, table := find("result"), find("table")
 	hasDefaultName := result >= 0 && firstText(sample, result) == "_result"
-	if hasDefaultName {
-		ignore(result)
-	}
-	if table < 0 {
-		return
-	}
-	number := strings.TrimSuffix(firstText(sample, table), ".0") // As pandas writes integers in a column with gaps.
-	if !isDigits(number) {
-		return
-	}
-	// InfluxDB writes an empty column for annotations, then result and table, and counts from 0. Clients may omit columns.
-	adjacent := result >= 0 && table == result+1
-	startsLikeResult := adjacent && (result == 1 && m.columns[0].name == "" || result == 0 && number == "0")
+	hasAnnotationColumn := m.columns[0].name == "" && result == 1
 	hasReservedColumn := find("_measurement", "_field", "_value", "_start", "_stop") >= 0
-	if !hasDefaultName && !startsLikeResult && !hasReservedColumn {
-		return
+	fromInfluxDB := hasDefaultName || hasAnnotationColumn || hasReservedColumn
+
+	numbered := table >= 0 && isTableNumber(firstText(sample, table))
+	if numbered {
+		ignore(table, fromInfluxDB)
 	}
-	ignore(table)
-	if adjacent {
-		ignore(result)
+	tableIsData := table >= 0 && !numbered
+	switch {
+	case result < 0:
+	case hasDefaultName || numbered && table == result+1:
+		ignore(result, fromInfluxDB)
+	case !tableIsData && hasOneName(sample, result):
+		ignore(result, false)
 	}
+}
+
+func isTableNumber(text string) bool {
+	return isDigits(strings.TrimSuffix(text, ".0")) // As pandas writes integers in a column with gaps.
+}
+
+// hasOneName reports whether all cells of a column are the same word.
+func hasOneName(sample []Row, i int) bool {
+	name := firstText(sample, i)
+	differs := func(r Row) bool { return r.Err == nil && r.textAt(i) != name }
+	return name != "" && !startsWithDigit(name) && !slices.ContainsFunc(sample, differs)
 }

@@ -218,7 +218,8 @@ func (c *CSV) begin(r records) error {
 // errNoHeader explains why no row was recognised as the header. A file can have one, but lack a time column.
 func errNoHeader(rows []Row) error {
 	data := slices.IndexFunc(rows, func(row Row) bool { return hasDigitCell(&row) })
-	if data < 1 || len(rows[data-1].Cells) < 2 || len(rows[data-1].Cells) != len(rows[data].Cells) {
+	followsHeader := data > 0 && len(rows[data].Cells) > 1 && len(rows[data-1].Cells) == len(rows[data].Cells)
+	if !followsHeader {
 		return invalid("no header row found: none of the first %d lines has a column named time, timestamp or date, or is followed by dates; set %s, or %s for a file without a header, for example 1:time:rfc3339,2:label:host,3:metric:temperature",
 			maxTitleRows, option("time_column"), option("format"))
 	}

@@ -136,7 +136,6 @@ func TestCSV(t *testing.T) {
 		"missing value":    {query: "missing_value=---", text: "time,a\nNOON,---\nNOON,---\nLATER,1.5\n", want: "a 1.5@60"},
 
 		"table and result":     {text: "_time,table,result,n\nNOON,users,ok,1\n", want: "n{result=ok,table=users} 1@0"},
-		"numbered table":       {text: "result,table,_time,n\nok,7,NOON,1\n", want: "table{result=ok} 7@0; n{result=ok} 1@0"},
 		"tags, not a result":   {text: "_time,_measurement,_field,_value,result,table\nNOON,m,f,1,ok,users\n", want: "m_f{result=ok,table=users} 1@0"},
 		"unannotated result":   {text: ",result,table,_time,n\n,mean,3,NOON,1\n", want: "n 1@0"},
 		"result from pandas":   {text: "result,table,_time,n\nmean,0,NOON,1\n", want: "n 1@0"},
@@ -215,10 +214,11 @@ func TestTimeHeadings(t *testing.T) {
 			"(PDH-CSV 4.0) (Pacific Standard Time)(480)", "Time (US/Eastern)", "Time_EST", "time_cet", "TIME_PDT", "Time (+09:00)", "time-0500", "Time UTC+1", "time_utc_plus_2",
 			"localTime", "Time WIB", "Time [Beijing]", "time_new_york", "Zeit (MESZ)", "时间（北京）", "Time America/Argentina/Salta",
 			"time (UTC–5)", "time GMT＋9", "time (–05:00)", "Time ET", "time_est", "pst_time", "India Standard Time", "Time (EAT)", "Time Pacific/Wake",
+			"Time (India)", "Time (China)", "Time (Germany)", "Time (UK)", "Korea Time", "Time (New Zealand)", "Time (SAMT)", "Time (AZT)", "Time (UZT)",
 		},
 		"warned": {
 			"Fecha", "pickup_datetime", "Time (logger)", "ORDER_DATE", "PLC Time", "DB time", "ETL_date", "Time (Server)", "Timestamp (Sensor)",
-			"est_arrival", "dst_time", "Date et heure", "wake_time", "Factory Time", "timestamp_tz", strings.Repeat("long ", 60),
+			"est_arrival", "dst_time", "Date et heure", "wake_time", "Factory Time", "timestamp_tz", "china_order_date", strings.Repeat("long ", 60),
 		},
 		"accepted": {
 			"Date/Time", "created_at", "START_TIME", "TimeStamp", "Time (UTC+00:00)", "obsTimeUtc", "Time (UTC 00:00)", "Time UTC [24h]", "Time (ISO-8601)", "Date (YYYY-MM-DD HH:MM)", "Greenwich Mean Time",
@@ -357,19 +357,46 @@ func TestDecoratedReadingsWarn(t *testing.T) {
 	}
 }
 
+// numbered formats the numbers from 1 to n, and joins them with "|".
+func numbered(format string, n int) string {
+	cells := make([]string, n)
+	for i := range cells {
+		cells[i] = fmt.Sprintf(format, i+1)
+	}
+	return strings.Join(cells, "|")
+}
+
 func TestGuessedRoles(t *testing.T) {
 	const refused = ""
 	for _, tt := range []struct {
 		heading, cells, first string
 		warnings              int
 	}{
-		{"c", "500.1MiB", refused, 0},
-		{"c", "0B|1.5kB|2.25MB", refused, 0},
-		{"c", "1.5MiB / 2GiB|1.6MiB / 2GiB", refused, 0},
-		{"c", "OFFLINE|20,5kWh|21,5kWh", refused, 0},
-		{"c", "1W|2W|3W|4W|5W|6W|7W|8W|9W|10W", refused, 0},
+		{"c", numbered("500.%dMiB", manyQuantities), refused, 0},
+		{"c", "0B|1.5kB|" + numbered("2.%dMB", manyQuantities), refused, 0},
+		{"c", numbered("1.%dMiB / 2GiB", manyQuantities), refused, 0},
+		{"c", "OFFLINE|" + numbered("%d,5kWh", manyQuantities), refused, 0},
+		{"c", numbered("%dW", manyQuantities), refused, 0},
+		{"c", "20.1|NoConn|NoConn|NoConn|20.5", refused, 0},
+		{"c", "Calibrating|Calibrating|Calibrating|20.5|20.7", refused, 0},
+		{"c", strings.Repeat("Purging|", 11) + numbered("20.%d", manyNumbers), refused, 0},
 		{"c", "OFFLINE|OFFLINE|OFFLINE|20.5|21.5", refused, 0},
 		{"device_id", "1|2|1", refused, 0},
+		{"device_id", "1|1|2|2", refused, 0},
+		{"turbine_id", "1|2|1|2", refused, 0},
+		{"customerId", "1|2|1|2", refused, 0},
+		{"run_id", "1|1|2|2", "a 1@0", 1},
+		{"error_id", "1|2|1|2", "a 1@0", 1},
+		{"c", "500.1MiB|500.2MiB", "a{c=500.1MiB} 1@0", 1},
+		{"band", "2.4GHz|2.4GHz|2.4GHz", "a{band=2.4GHz} 1@0", 1},
+		{"rail", "3.3V|1.8V|5V|3.3V", "a{rail=3.3V} 1@0", 1},
+		{"particle", "0.3um|0.5um|1.0um|2.5um|5.0um|10um", "a{particle=0.3um} 1@0", 1},
+		{"depth", "0.5m|1.5m|2m", "a{depth=0.5m} 1@0", 1},
+		{"disk", "1.92TB|3.84TB|7.68TB|1.92TB", "a{disk=1.92TB} 1@0", 1},
+		{"block", "4k|8k|16k|32k|64k|128k|256k|512k|1M|2M", "a{block=4k} 1@0", 1},
+		{"room", "1A|1B|1C|2A|2B|2C|3A|3B|3C|4A|4B", "a{room=1A} 1@0", 1},
+		{"room", numbered("%dA", 50) + "|" + numbered("%dA", 50), "a{room=1A} 1@0", 1},
+		{"room", numbered("%dA", 11) + "|" + numbered("%d", manyNumbers), "a{room=1A} 1@0", 1},
 		{"c", "beta|beta|beta|1.1|1.2", "a{c=beta} 1@0", 1},
 		{"c", "office|office|office|1.1|1.2", "a{c=office} 1@0", 1},
 		{"c", "error|error|error|200|404", "a{c=error} 1@0", 1},
@@ -401,9 +428,63 @@ func TestGuessedRoles(t *testing.T) {
 
 func TestLateReadingsWithUnits(t *testing.T) {
 	for _, before := range []string{"", "---", "starting"} {
-		text := "time,a,memory\n" + strings.Repeat("NOON,1,"+before+"\n", SampleRows) + "LATER,1,500.1MiB\nLATER,1,500.2MiB\n"
+		text := "time,a,memory\n"
+		for i := range SampleRows + manyQuantities {
+			cell := before
+			if i >= SampleRows {
+				cell = fmt.Sprintf("%d.5MiB", i)
+			}
+			text += fmt.Sprintf("%d,1,%s\n", noon/1000+int64(i), cell)
+			if i != SampleRows+1 {
+				continue
+			}
+			if r, err := importCSV("", text); err != nil || len(r.warnings) != 1 {
+				t.Errorf("two readings after %q: %q, %v", before, r.warnings, err)
+			}
+		}
 		if _, err := importCSV("", text); !strings.Contains(fmt.Sprint(err), "attached unit") {
 			t.Errorf("after %q: %v", before, err)
+		}
+	}
+}
+
+func TestRolesFollowTimes(t *testing.T) {
+	rooms, memory, turbines := "time,room,a\n", "time,gpu,memory\n", "time,turbine_id,a\n"
+	for i := range int64(100) {
+		rooms += fmt.Sprintf("NOON,%dA,1\n", i)
+		memory += fmt.Sprintf("%d,%d,%d.5MiB\n", noon/1000+i/2, i%2, i)
+		turbines += fmt.Sprintf("%d,%d,1\n", noon/1000+i%50*2+i/50, i/50)
+	}
+	if r, err := importCSV("", rooms); err != nil || len(r.samples) != 100 || len(r.warnings) != 1 {
+		t.Errorf("many rooms at one time: %d samples, %q, %v", len(r.samples), r.warnings, err)
+	}
+	if _, err := importCSV("", memory); !strings.Contains(fmt.Sprint(err), "attached unit") {
+		t.Errorf("two readings at each time: %v", err)
+	}
+	if _, err := importCSV("", turbines); !strings.Contains(fmt.Sprint(err), "repeating IDs") {
+		t.Errorf("rows sorted by their source: %v", err)
+	}
+}
+
+func TestInfluxDBExtracts(t *testing.T) {
+	for _, tt := range []struct {
+		query, text, want string
+		warnings          int
+	}{
+		{"", "table,_time,host,n\n0,NOON,a,1\n1,NOON,b,2\n", "n{host=a} 1@0; n{host=b} 2@0", 1},
+		{"", "result,table,_time,n\nmean,3,NOON,1\n", "n 1@0", 2},
+		{"", "_time,result,table,n\nNOON,mean,3,1\nLATER,mean,4,2\n", "n 1@0; n 2@60", 2},
+		{"", "result,_time,n\nmean,NOON,1\nmean,LATER,2\n", "n 1@0; n 2@60", 1},
+		{"", "result,table,_time,n\n_result,3,NOON,1\n", "n 1@0", 0},
+		{"", influxTables, "room_temp{host=a} 20.5@0; door_open{floor=1} 1@0; disk_free{id=7} 5@0", 0},
+		{"", "_time,result,n\nNOON,ok,1\nNOON,failed,2\n", "n{result=ok} 1@0; n{result=failed} 2@0", 0},
+		{"", "_time,result\nNOON,5\n", "result 5@0", 0},
+		{"", "#group,false,true,false\n,_time,table,n\n,NOON,7,1\n", "n{table=7} 1@0", 0},
+		{"label_column=result&label_column=table", "result,table,_time,n\nok,7,NOON,1\n", "n{result=ok,table=7} 1@0", 0},
+	} {
+		r, err := importCSV(tt.query, tt.text)
+		if err != nil || strings.Join(r.samples, "; ") != tt.want || len(r.warnings) != tt.warnings {
+			t.Errorf("%q: %+v, %v", tt.text, r, err)
 		}
 	}
 }

@@ -26,7 +26,13 @@ var (
 	zoneWords = regexp.MustCompile(`^(lo[ck]al(e|e?zeit|time|date|datetime|timestamp)?|ortszeit|eastern|central|mountain|pacific|western|atlantic|beijing|北京.*|` +
 		`([cmpl]|ak|a[cew]|nz)[sd]t|edt|[ce]es?t|mes?z|[bhijkn]st|msk|sast|(hk|sg|br|pk|ph|my|np)t|wita?|wib)$`)
 	// zoneHomonyms are abbreviations of zones that have other meanings too, as in est_arrival, dst_time and "date et heure".
-	zoneHomonyms = strings.Fields("et ct mt pt lt est wet west aet ast adt gst idt ndt hdt irst ict trt art clt cot pet uyt vet cat eat wat")
+	zoneHomonyms = strings.Fields(`et ct mt pt lt est wet west aet ast adt gst idt ndt hdt irst ict trt art clt cot pet uyt vet cat eat wat
+		samt yekt omst novt krat irkt yakt vlat magt pett azt uzt kgt tjt tmt almt aqtt mmt bnt fjt pgt pyt`)
+	// regions are countries and other places that the time zone database does not name.
+	regions = strings.Fields(`argentina austria bangladesh belgium brazil britain california canada chile china colombia czechia delhi denmark
+		deutschland england finland france germany greece hungary india indonesia ireland italy kenya korea malaysia mexico mumbai nepal
+		netherlands nigeria norway nz pakistan peru philippines romania russia spain sweden switzerland taiwan texas thailand uae uk
+		ukraine usa vietnam zealand`)
 	// zonePhrase matches names such as India Standard Time.
 	zonePhrase = regexp.MustCompile(`(?i)(standard|daylight|summer|winter)[-_ ]?(time|saving|zeit)`)
 	// placeHomonyms are in the time zone database, but are more likely to be ordinary words.
@@ -47,7 +53,8 @@ func explainHeading(heading string) (zone, unexplained string) {
 	}
 	words := headingWord.FindAllString(heading, -1)
 	saysUTC := slices.ContainsFunc(words, func(word string) bool { return oneOf(word, utcWords...) })
-	if phrase := zonePhrase.FindString(heading); phrase != "" && !saysUTC {
+	phrase := zonePhrase.FindString(heading)
+	if phrase != "" && !saysUTC {
 		return phrase, ""
 	}
 	for i, word := range words {
@@ -60,13 +67,24 @@ func explainHeading(heading string) (zone, unexplained string) {
 		if saysUTC {
 			continue
 		}
-		writtenAsZone := word == strings.ToUpper(word) || i == len(words)-1
-		if writtenAsZone && oneOf(word, zoneHomonyms...) || !oneOf(word, placeHomonyms...) && startsWithPlace(words[i:]) {
+		if startsWithZone(words[i:]) {
 			return word, ""
 		}
 		unexplained = cmp.Or(unexplained, word)
 	}
 	return "", unexplained
+}
+
+// startsWithZone reports whether the first of the remaining words of a heading is used as the name of a zone.
+func startsWithZone(words []string) bool {
+	word, isLast := words[0], len(words) == 1
+	switch {
+	case oneOf(word, zoneHomonyms...) && (isLast || word == strings.ToUpper(word)):
+		return true
+	case oneOf(word, regions...):
+		return isLast || oneOf(words[1], "time") // Unlike china_order_date.
+	}
+	return !oneOf(word, placeHomonyms...) && startsWithPlace(words)
 }
 
 // startsWithPlace reports whether the first one or two words are a region or a place in the time zone database.

@@ -145,7 +145,7 @@ func (m *Mapping) checkProvisional(r *Row, i int) error {
 		return fmt.Errorf("%s has numbers, but was read as a label because its first cells are text; set %s or %s", m.describe(i), option("label_column"), option("value_column"))
 	}
 	c.provisional = c.seen.texts < settledTexts || len(c.variety.words) < manyWords
-	if s.numbers == 0 && c.variety.quantities() == 0 {
+	if s.numbers == 0 && len(c.variety.quantities) == 0 {
 		return nil
 	}
 	return m.checkGuessedLabel(i)

@@ -52,6 +52,7 @@ type Mapping struct {
 	format   timeFormat
 
 	sampledUntil int // The number of the last row that NewMapping saw.
+	rowsPerTime  int // The most rows with the same time that it saw.
 }
 
 var timeNames = []string{"time", "timestamp", "ts", "date", "datetime", "date time", "_time", "last_changed", "zeit", "uhrzeit", "datum", "zeitstempel"}
