@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -213,6 +214,54 @@ func TestRestoredBucket(t *testing.T) {
 		if out, code := runAdapter(append(strings.Fields(tt.command), "--data.dir="+dir)...); code != tt.code || !strings.Contains(out, tt.says) {
 			t.Fatalf("%s: exit code %d, output %s", tt.command, code, out)
 		}
+	}
+	p := startNode(t, dir, "--self-monitoring=false")
+	wantPushed(t, p.url, 10, at)
+	p.stop(t)
+}
+
+// TestIncompleteRestoredBucket: if a restored bucket lacks a file of its own log, the advice keeps the other files.
+func TestIncompleteRestoredBucket(t *testing.T) {
+	dir, backup, at := t.TempDir(), t.TempDir(), time.Now()
+	objects := filepath.Join(dir, "objects")
+	write := func(series int) (files []string) {
+		t.Helper()
+		p := startNode(t, dir, "--self-monitoring=false")
+		push(t, p.url, series, at)
+		p.stop(t)
+		err := filepath.WalkDir(objects, func(path string, _ os.DirEntry, err error) error {
+			if strings.HasSuffix(path, ".parquet") {
+				files = append(files, path)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return files
+	}
+	first := write(10)
+	for _, file := range write(20) {
+		if slices.Contains(first, file) {
+			continue
+		}
+		if err := os.Remove(file); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.CopyFS(backup, os.DirFS(objects)); err != nil {
+		t.Fatal(err)
+	}
+	write(30)
+	if err := errors.Join(os.RemoveAll(objects), os.CopyFS(objects, os.DirFS(backup))); err != nil {
+		t.Fatal(err)
+	}
+	out, code := runAdapter("catalog", "rebuild", "--data.dir="+dir)
+	if code != 1 || !strings.Contains(out, "catalog rebuild --salvage") || strings.Contains(out, "claim") {
+		t.Fatalf("rebuild: exit code %d, output %s", code, out)
+	}
+	if out, _ := runAdapter("catalog", "rebuild", "--salvage", "--data.dir="+dir); !strings.Contains(out, "Rebuilt the catalog") {
+		t.Fatalf("salvage: %s", out)
 	}
 	p := startNode(t, dir, "--self-monitoring=false")
 	wantPushed(t, p.url, 10, at)

@@ -114,7 +114,9 @@ func (r *Rebuilt) replaceFromLog(ctx context.Context, cfg config.Config, dir str
 func (r *Rebuilt) continueFromLog(ctx context.Context, cfg config.Config, dir string) error {
 	return withDir(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
 		r.Replayed, r.WentBack, r.Copied = true, true, d.Catalog.Snapshot().Len()
-		if err := claim(ctx, cfg, dir, d, false); err != nil {
+		o := node.LogOptions(cfg, dir, d.Objects)
+		o.Confirmed = true
+		if err := claim(ctx, dir, d, o); err != nil {
 			return err
 		}
 		return accept(ctx, cfg, dir, d.Catalog)
@@ -239,13 +241,13 @@ func Claim(ctx context.Context, cfg config.Config, dir string, o ClaimOptions) (
 	}
 	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
 		files = d.Catalog.Snapshot().Len()
-		return claim(ctx, cfg, dir, d, o.AllowMissing || !o.Abandon) // A catalog that has caught up replaces no other state.
+		log := node.LogOptions(cfg, dir, d.Objects)
+		log.AllowMissing = o.AllowMissing || !o.Abandon // A catalog that has caught up replaces no other state.
+		return claim(ctx, dir, d, log)
 	})
 	return files, behind, err
 }
 
-func claim(ctx context.Context, cfg config.Config, dir string, d *node.Dir, allowMissing bool) error {
-	o := node.LogOptions(cfg, dir, d.Objects)
-	o.AllowMissing = allowMissing
+func claim(ctx context.Context, dir string, d *node.Dir, o catalog.LogOptions) error {
 	return d.Catalog.ClaimLog(ctx, o, func() error { return rebuild.Claim(ctx, d.Catalog, d.FS, dir, d.Node) })
 }

@@ -34,6 +34,8 @@ const (
 	refusedProperty  = logPrefix + "refused"
 	markPrefix       = logPrefix + "mark/"
 	isMark           = `name LIKE '` + markPrefix + `%'`
+
+	addressCheckPrefix = logPrefix + "address-check/"
 )
 
 // LogOptions connect a catalog to the log in its bucket.
@@ -251,6 +253,7 @@ type logState struct {
 	staged      *logEntry
 	marks       bool
 	refused     bool // Another database has answered its challenge.
+	asked       bool // An address check is waiting for an answer.
 	schema      int64
 	fingerprint string // The actual one.
 }
@@ -270,8 +273,9 @@ func readLogState(ctx context.Context, t *transaction, position func(context.Con
 	}
 	var staged string
 	err = t.QueryRow(ctx, `SELECT coalesce((SELECT value FROM bucket WHERE name = ?), ''), EXISTS (SELECT 1 FROM bucket WHERE `+isMark+`),
-		EXISTS (SELECT 1 FROM bucket WHERE name = ?), (SELECT max(version_id) FROM goose_db_version), `+t.Fingerprint(),
-		stagedProperty, refusedProperty).Scan(&staged, &s.marks, &s.refused, &s.schema, &s.fingerprint)
+		EXISTS (SELECT 1 FROM bucket WHERE name = ?), EXISTS (SELECT 1 FROM bucket WHERE `+isOpenAddressCheck+`),
+		(SELECT max(version_id) FROM goose_db_version), `+t.Fingerprint(),
+		stagedProperty, refusedProperty).Scan(&staged, &s.marks, &s.refused, &s.asked, &s.schema, &s.fingerprint)
 	if err != nil || staged == "" {
 		return s, err
 	}

@@ -205,8 +205,18 @@ func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
 		l.checkpointed.Store(&x.checkpoints[i])
 		return nil
 	}
-	// This proves that the database is current. The last entry is never trimmed, so it must not be the erasure.
-	if err := l.submit(ctx, &logRequest{force: erase}); err != nil {
+	s, err := l.state(ctx)
+	if err != nil {
+		return err
+	}
+	if erase || s.marks || s.staged != nil { // The last entry is never trimmed, so it must not be the erasure.
+		if err := l.submit(ctx, &logRequest{force: erase}); err != nil {
+			return err
+		}
+	}
+	// This proves that the database is current. A restored bucket may show only as a gap in the log, and nothing looks for
+	// gaps below a checkpoint.
+	if err := l.reconcile(ctx); err != nil {
 		return err
 	}
 	if err := l.writeCheckpoint(ctx, nil); err != nil {
@@ -267,8 +277,9 @@ func (l *bucketLog) trim(ctx context.Context, p LogPosition) error {
 	return err
 }
 
-// abandonedCheckpoints returns the last checkpoint of each earlier epoch, for as long as it lists a file that is in the
-// bucket and is no longer live. After a mistaken claim, nothing else says how those files fit together.
+// abandonedCheckpoints returns the last checkpoint of each earlier epoch, for as long as entries continue from it, or it
+// lists a file that is in the bucket and is no longer live. After a mistaken claim, nothing else says how those
+// files fit together.
 func (l *bucketLog) abandonedCheckpoints(ctx context.Context, x logIndex, p LogPosition) (abandoned []checkpoint, err error) {
 	last := map[int64]checkpoint{}
 	for _, c := range x.checkpoints {
@@ -284,6 +295,14 @@ func (l *bucketLog) abandonedCheckpoints(ctx context.Context, x logIndex, p LogP
 		live[f.Name] = true
 	}
 	for _, c := range last {
+		next, err := l.objects.entry(ctx, c.seq+1)
+		if err != nil && !errors.Is(err, series.ErrCorrupt) {
+			return nil, err
+		}
+		if err == nil && next.Previous == c.id {
+			abandoned = append(abandoned, c)
+			continue
+		}
 		found, err := l.listsOtherFile(ctx, c, live)
 		if err != nil && !errors.Is(err, series.ErrCorrupt) {
 			return nil, err

@@ -71,21 +71,113 @@ func TestBucketRestoredDuringUpload(t *testing.T) {
 	wantRefusal(t, err, ErrLogBehind, "restored to an earlier state")
 }
 
-func TestSecondEndpointIsAccepted(t *testing.T) {
+// A checkpoint after the gap would hide it.
+func TestNoCheckpointInRestoredBucket(t *testing.T) {
+	r, c, _, objects := compactedStore(t)
+	r.bucket.onPut.Store(&putHook{entryPrefix, func(put func() error) error {
+		r.restoreBucket(objects)
+		return put()
+	}})
+	commitAll(t, c, deleteEdit("c"))
+	wantRefusal(t, r.checkpoint(c), ErrLogBehind, "restored to an earlier state")
+	_, err := r.open(r.database, r.options())
+	wantRefusal(t, err, ErrLogBehind, "restored to an earlier state")
+}
+
+// After a crash, the abandoned files are listed only by the entries that follow the last checkpoint.
+func TestAbandonedEntriesKeepTheirCheckpoint(t *testing.T) {
 	ctx := t.Context()
-	r, running := newLogRig(t, sqlitePath(t))
-	_, err := running.Acquire(ctx, NodeLeasePrefix+"a", "a", time.Hour)
+	r, c := newLogRig(t, sqlitePath(t))
+	r.bucket.modified = time.UnixMilli(r.clock.Load())
+	dump := sqlitePath(t)
+	old := r.plain(dump)
+	r.revert(old, r.image(c))
+	commitAll(t, c, r.upload(addition("a")))
+	abandoned := r.position(c).Log.Epoch
+	r.must(old.ClaimLog(ctx, *r.options().Log, func() error { return old.StartEpoch(ctx) }))
+	r.database = dump
+	c = r.node()
+	for _, want := range []bool{true, false} {
+		r.must(r.checkpoint(c))
+		x, err := c.log.objects.index(ctx)
+		r.must(err)
+		if kept := x.covers(LogPosition{Epoch: abandoned, Seq: x.trimmed}); kept != want {
+			t.Fatalf("the abandoned checkpoint is kept: %v, want %v", kept, want)
+		}
+		r.clock.Add(logRetention.Milliseconds())
+	}
+}
+
+// startBeside starts node b with another address while node a is running. beforePoll runs before each of a's polls. The
+// time is simulated, so that a's answer is never late.
+func startBeside(t *testing.T, r *logRig, a *Catalog, b *memoryBucket, beforePoll func()) (*Catalog, error) {
+	_, err := a.Acquire(t.Context(), NodeLeasePrefix+"a", "a", time.Hour)
 	r.must(err)
-	r.bucket.onPut.Store(&putHook{entryPrefix, func(challenge func() error) error { return errors.Join(challenge(), running.log.pollOnce(ctx, false)) }})
 	o := r.options()
-	o.Log.Address, o.Log.Node = "second endpoint", "b"
-	second, err := r.open(r.database, o)
+	o.Log.Bucket, o.Log.Address, o.Log.Node, o.Log.Interval = b, "second address", "b", time.Second
+	var c *Catalog
+	done := make(chan error)
+	go func() {
+		var err error
+		c, err = r.open(r.database, o)
+		done <- err
+	}()
+	for {
+		select {
+		case err := <-done:
+			return c, err
+		case <-time.After(o.Log.Interval):
+			beforePoll()
+			r.must(a.log.pollOnce(t.Context(), false))
+		}
+	}
+}
+
+// A live mirror gets every entry that the running node appends.
+func TestMirrorIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, running := newLogRig(t, sqlitePath(t))
+		mirror := &memoryBucket{objects: maps.Clone(r.bucket.objects)}
+		_, err := startBeside(t, r, running, mirror, func() {
+			commitAll(t, running, addition(strings.ToUpper(newLogID())))
+			r.must(mirror.request(func() error { maps.Copy(mirror.objects, r.bucket.objects); return nil }))
+		})
+		wantRefusal(t, err, ErrWrongBucket, "a copy or a mirror")
+		commitAll(t, running, addition("a"))
+	})
+}
+
+func TestOnlyWritersAreAskedAboutAnAddress(t *testing.T) {
+	ctx := t.Context()
+	r, c := newLogRig(t, sqlitePath(t))
+	lease, err := c.Acquire(ctx, NodeLeasePrefix+"q", "q", time.Hour)
+	r.must(err)
+	o := r.options()
+	o.Log.Address, o.Log.Node = "second address", "w"
+	start := func(about string) error {
+		r.must(c.Describe(ctx, lease, about))
+		_, err := r.open(r.database, o)
+		return err
+	}
+	r.must(start(`{"roles":["query"]}`))
+	wantRefusal(t, start(`{"roles":["ingest","query"]}`), ErrWrongBucket, "stop all nodes and start them with the new one")
+	_, err = c.Acquire(ctx, CompactorLeasePrefix+"q", "q", time.Hour)
+	r.must(err)
+	wantRefusal(t, start(`{"roles":["compact"]}`), ErrWrongBucket, "have not confirmed")
+}
+
+func TestSecondEndpointIsAccepted(t *testing.T) { synctest.Test(t, secondEndpointIsAccepted) }
+
+func secondEndpointIsAccepted(t *testing.T) {
+	r, running := newLogRig(t, sqlitePath(t))
+	second, err := startBeside(t, r, running, r.bucket, func() {})
 	r.must(err)
 	for i := range 4 {
 		commitAll(t, []*Catalog{second, running}[i%2], addition(fmt.Sprint(i)))
 	}
 	wantFiles(t, second, 4)
 
+	o := r.options()
 	o.Log.Address, o.Log.Node = "third endpoint", "a" // A node does not wait for its own previous run.
 	_, err = r.open(r.database, o)
 	r.must(err)

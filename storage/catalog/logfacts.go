@@ -109,8 +109,7 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 		}
 	}
 	if f.AtNewAddress() {
-		nodes, err := r.c.Leases(ctx, NodeLeasePrefix)
-		f.DB.OtherNodes = slices.ContainsFunc(nodes, func(l Lease) bool { return l.Name != NodeLeasePrefix+r.Node })
+		f.DB.OtherNodes, err = r.otherWriters(ctx)
 		return err
 	}
 	return nil
@@ -160,9 +159,9 @@ func (r *reconciler) countFiles(ctx context.Context) error {
 	return nil
 }
 
-// writeChallenge asks whoever uses the log to append an entry. A failure of the bucket is evidence, and not an error.
-func (r *reconciler) writeChallenge(ctx context.Context) (written bool, err error) {
-	r.writeErr = r.promptly(ctx, func(ctx context.Context) error { return r.objects.touch(ctx, challengeName(r.view.last+1)) })
+// writeChallenge creates the object of a challenge. A failure of the bucket is evidence, and not an error.
+func (r *reconciler) writeChallenge(ctx context.Context, name string) (written bool, err error) {
+	r.writeErr = r.promptly(ctx, func(ctx context.Context) error { return r.objects.touch(ctx, name) })
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
@@ -170,15 +169,15 @@ func (r *reconciler) writeChallenge(ctx context.Context) (written bool, err erro
 	return r.writeErr == nil, nil
 }
 
-// awaitEntry reports whether the log grows within three poll intervals. It calls check after each look at the bucket.
-func (r *reconciler) awaitEntry(ctx context.Context, check func(context.Context) error) (bool, error) {
+// awaitEntry reports whether the log grows within three poll intervals. It returns errAgain if the database changes.
+func (r *reconciler) awaitEntry(ctx context.Context) (bool, error) {
 	for range challengePolls {
 		if err := work.Sleep(ctx, r.Interval/pollsPerInterval); err != nil {
 			return false, err
 		}
 		grown, err := r.objects.exists(ctx, entryName(r.view.last+1))
 		if err == nil {
-			err = check(ctx)
+			err = r.unchanged(ctx)
 		}
 		if grown || err != nil {
 			return grown, err
@@ -190,11 +189,11 @@ func (r *reconciler) awaitEntry(ctx context.Context, check func(context.Context)
 // challenge finds out whether another database uses the log. An entry from a node of this database is no answer: that
 // node stages it here first, which unchanged notices.
 func (r *reconciler) challenge(ctx context.Context) error {
-	if written, err := r.writeChallenge(ctx); !written {
+	if written, err := r.writeChallenge(ctx, challengeName(r.view.last+1)); !written {
 		return err
 	}
 	r.Logger.Info("the catalog database was restarted, copied or restored; checking that no other database is using the bucket")
-	answered, err := r.awaitEntry(ctx, r.unchanged)
+	answered, err := r.awaitEntry(ctx)
 	switch {
 	case err != nil:
 		return err
@@ -204,19 +203,6 @@ func (r *reconciler) challenge(ctx context.Context) error {
 	}
 	r.silentAt, r.facts.Evidence.Silent = r.view.last, true
 	return nil
-}
-
-// challengeNodes finds out whether the running nodes of this database write to this bucket.
-func (r *reconciler) challengeNodes(ctx context.Context) error {
-	if written, err := r.writeChallenge(ctx); !written {
-		return err
-	}
-	r.Logger.Info("this node has another bucket address than the last writer of the catalog; checking that the running nodes use the same bucket",
-		"address", r.Address, "last_address", r.db.Log.Bucket)
-	answered, err := r.awaitEntry(ctx, func(context.Context) error { return nil })
-	r.facts.Evidence.NodesAnswered = answered
-	r.facts.Evidence.NodeRounds++
-	return thenAgain(err)
 }
 
 // watch returns errAgain if another node changes the database within three poll intervals.

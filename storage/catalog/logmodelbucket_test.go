@@ -105,7 +105,7 @@ func (m *logModel) changeAddressOfOneNode() {
 	_, err := m.nodes[0].Acquire(ctx, NodeLeasePrefix+"a", "a", time.Hour)
 	m.must(err)
 	_, err = m.open(m.database, o)
-	wantRefusal(m.t, err, ErrWrongBucket, "do not respond in copy")
+	wantRefusal(m.t, err, ErrWrongBucket, "have not confirmed that copy is the same bucket")
 
 	m.revert(m.nodes[0], image) // Without the lease.
 	stray, err := m.open(m.database, o)

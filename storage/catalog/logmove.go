@@ -11,7 +11,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file holds what "migrate-storage" and "catalog claim" do to the log. See "Which bucket" in LOG.md.
+// This file holds what "migrate-storage" and "catalog claim" do to the log. See "Reconciling" in LOG.md.
 
 // look reads the database and the bucket for a command. The catalog was opened without LogOptions.
 func (r *reconciler) look(ctx context.Context) (err error) {
@@ -132,6 +132,8 @@ func (r *reconciler) checkClaim(ctx context.Context) error {
 	switch {
 	case d.Action == bucketlog.StartEpoch:
 		return nil
+	case d.State == bucketlog.Incomplete && r.Confirmed:
+		return r.errIncompleteLog()
 	case d.State == bucketlog.Incomplete:
 		return r.errIncompleteClaim()
 	}

@@ -32,10 +32,12 @@ const (
 	checkpointName = copyPrefix + "%010d-e%dt%di%s"
 	copySuffix     = ".jsonl.zst"
 	trimPrefix     = copyPrefix + "trimmed-"
+
+	challengeSuffix = ".challenge"
 )
 
 func entryName(seq int64) string     { return fmt.Sprintf("%s%016d", entryPrefix, seq) }
-func challengeName(seq int64) string { return entryName(seq) + ".challenge" }
+func challengeName(seq int64) string { return entryName(seq) + challengeSuffix }
 func newLogID() string               { return strings.ToLower(rand.Text()[:16]) }
 
 func invitationName(p LogPosition) string { return entryName(0) + ".invitation-" + p.ID }

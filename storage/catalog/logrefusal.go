@@ -57,8 +57,7 @@ func (r *reconciler) refuse(ctx context.Context, d bucketlog.Decision) error {
 func (r *reconciler) explainState(state bucketlog.Row) error {
 	switch state {
 	case bucketlog.NewAddress:
-		return series.Errorf(ErrWrongBucket, "the running nodes of this catalog last wrote to %s, and do not respond in %s, so that may be another bucket or a copy: check bucket.url and bucket.endpoint. "+
-			"To move the store, stop all nodes and run \"herringbone migrate-storage\"", r.db.Log.Bucket, r.Address)
+		return r.errNewAddress()
 	case bucketlog.Restoring:
 		return db.ErrPartlyRestored
 	case bucketlog.Corrupt:
@@ -118,6 +117,16 @@ func (r *reconciler) explainPermission(row bucketlog.Row) error {
 	}
 }
 
+func (r *reconciler) errNewAddress() error {
+	const moveAdvice = `To move the store to another bucket, stop all nodes and run "herringbone migrate-storage"`
+	if r.facts.Evidence.NodesDenied {
+		return series.Errorf(ErrWrongBucket, "the running nodes of this catalog use %s, and do not see what this node writes to %s, so that is another bucket, a copy or a mirror: "+
+			"check bucket.url and bucket.endpoint. %s", r.db.Log.Bucket, r.Address, moveAdvice)
+	}
+	return series.Errorf(ErrWrongBucket, "the running nodes of this catalog last wrote to %s, and have not confirmed that %s is the same bucket. They cannot if they run version 0.5.0, or cannot reach their own address. "+
+		"Check bucket.url and bucket.endpoint. If only the address has changed, stop all nodes and start them with the new one. %s", r.db.Log.Bucket, r.Address, moveAdvice)
+}
+
 func (r *reconciler) errForked() error {
 	return series.Errorf(ErrWrongBucket, "this catalog was last used with %s, and the log in %s has other commits: check --config.file and bucket.url. "+
 		"To continue from that log instead, replace the database with an empty one (or move catalog.db away) and run \"herringbone catalog rebuild\"", r.db.Log.Bucket, r.Place)
@@ -148,6 +157,14 @@ func (r *reconciler) errIncomplete() error {
 	}
 	return series.Errorf(ErrLogBehind, "%s, and has no catalog log. Nothing was changed. "+
 		"To continue from the files that it has, stop all nodes and run \"herringbone catalog rebuild --salvage\" %s. %s", r.missingFiles(), emptyFirst, lostAdvice)
+}
+
+// errIncompleteLog explains why "catalog rebuild" does not continue from a restored bucket. It must not suggest a claim,
+// which would keep a catalog that does not list the files with the only copy of the missing samples.
+func (r *reconciler) errIncompleteLog() error {
+	return series.Errorf(ErrWrongBucket, "the bucket was restored to an earlier state, and does not match its own log: %s. The bucket was not changed. "+
+		"Put the missing files back and repeat this command, or run \"herringbone catalog rebuild --salvage\" %s to continue from the files that it has. "+
+		"That loses the deletes and the changes to tenants, tokens and rules since the last checkpoint", r.missingFiles(), emptyFirst)
 }
 
 // errIncompleteClaim explains why ClaimLog does not abandon commits.

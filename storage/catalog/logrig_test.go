@@ -28,6 +28,7 @@ type memoryBucket struct {
 	requests   atomic.Int64
 	overwrites bool // It ignores conditional writes.
 	latency    time.Duration
+	modified   time.Time // Of every object.
 	// onPut, if set, replaces the next upload whose name has the prefix.
 	onPut atomic.Pointer[putHook]
 
@@ -112,7 +113,7 @@ func (b *memoryBucket) Delete(_ context.Context, name string) error {
 	return b.request(func() error { delete(b.objects, name); return nil })
 }
 
-// List reports every object as old, so the log is trimmed as early as possible.
+// List reports every object as old unless b.modified is set, so the log is trimmed as early as possible.
 func (b *memoryBucket) List(_ context.Context, prefix string, fn func(bucket.Info) error) error {
 	var names []string
 	err := b.request(func() error { names = slices.Sorted(maps.Keys(b.objects)); return nil })
@@ -120,7 +121,7 @@ func (b *memoryBucket) List(_ context.Context, prefix string, fn func(bucket.Inf
 	hidden := entries[max(0, len(entries)-int(b.lag.Load())):]
 	for _, name := range names {
 		if err == nil && strings.HasPrefix(name, prefix) && !slices.Contains(hidden, name) {
-			err = fn(bucket.Info{Name: name})
+			err = fn(bucket.Info{Name: name, Modified: b.modified})
 		}
 	}
 	return err

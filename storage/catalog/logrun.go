@@ -109,6 +109,9 @@ func (l *bucketLog) pollOnce(ctx context.Context, lookAhead bool) error {
 		err = l.reconcile(ctx)
 	}
 	writes := !l.ReadOnly && l.instance() != ""
+	if err == nil && writes && s.asked {
+		err = l.answerAddressChecks(ctx)
+	}
 	if err == nil && writes && (challenged || s.marks || s.staged != nil) {
 		err = l.submit(ctx, &logRequest{force: challenged})
 	}

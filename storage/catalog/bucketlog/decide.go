@@ -60,7 +60,7 @@ const (
 const (
 	CountFiles     Action = "count files"
 	Challenge      Action = "challenge"       // Ask any other database that uses the log to append an entry.
-	ChallengeNodes Action = "challenge nodes" // Ask the other nodes of this database to append an entry.
+	ChallengeNodes Action = "challenge nodes" // Ask the other nodes of this database to find a new object.
 	Watch          Action = "watch"           // Give other nodes three poll intervals to recover the database.
 )
 
@@ -91,7 +91,7 @@ const maxNodeRounds = 6
 //
 // The order matters. The rows up to Current only continue what the database has already decided. Every refusal follows
 // Changing, so it rests on a database that stood still while the bucket was read. Every row that chooses between two
-// histories follows all refusals, so nothing has changed when a process stops.
+// histories follows all refusals, so no entry, file or logged row has changed when a process stops.
 func Decide(f Facts) Decision {
 	switch {
 	case f.unprovenAddress():
@@ -220,6 +220,8 @@ func (f Facts) proveAddress() Action {
 	switch {
 	case f.Evidence.Unwritable:
 		return Wait
+	case f.Evidence.NodesDenied:
+		return Stop
 	case f.Evidence.NodeRounds < maxNodeRounds:
 		return ChallengeNodes
 	}

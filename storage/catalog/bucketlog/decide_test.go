@@ -70,6 +70,7 @@ func with(changes ...change) []change { return changes }
 var cases = []testCase{
 	{"bucket.url changes on one node", with(postgres, newAddress, otherNodes), Decision{NewAddress, "", ChallengeNodes}},
 	{"the running nodes never answer there", with(postgres, newAddress, otherNodes, func(f *Facts) { f.Evidence.NodeRounds = maxNodeRounds }), Decision{NewAddress, "", Stop}},
+	{"a mirror of the bucket", with(postgres, newAddress, otherNodes, func(f *Facts) { f.Evidence.NodesDenied = true }), Decision{NewAddress, "", Stop}},
 	{"the running nodes cannot be asked", with(postgres, newAddress, otherNodes, fullBucket), Decision{NewAddress, "", Wait}},
 	{"a crash after an upload", with(logGrew, staged(12, "12", "first")), Decision{Uploaded, "", Apply}},
 	{"another node is about to apply its entry", with(running, logGrew, staged(12, "12", "first")), Decision{Uploaded, "", ApplyAndServe}},
@@ -102,6 +103,8 @@ var cases = []testCase{
 	{"the bucket was restored after an epoch was staged", with(logShrank, missingFile, staged(11, "11", "second"), func(f *Facts) { f.DB.Staged.StartsEpoch = true }), Decision{Incomplete, "", Stop}},
 	{"the log and a file are lost", with(noLog, missingFile), Decision{Incomplete, "", Stop}},
 	{"database and bucket were both reverted", with(func(f *Facts) { f.DB.LacksSeen = true }), Decision{Stale, "", Stop}},
+	{"the log is lost during a recovery", with(noLog, allFiles, func(f *Facts) { f.DB.At.Fingerprint = "" }), Decision{Stale, "", Stop}},
+	{"only a later checkpoint is left", with(noLog, allFiles, func(f *Facts) { f.Log.CheckpointAhead = true }), Decision{Stale, "", Stop}},
 	{"only the log is lost", with(noLog, allFiles), Decision{OtherBucket, Unopposed, StartLog}},
 	{"an invitation although a file is lost", with(newAddress, noLog, func(f *Facts) { f.Log.Invited = true }), Decision{OtherBucket, Unopposed, StartLog}},
 	{"a move back to the first bucket", with(movedAway(false), allFiles, silence), Decision{OtherBucket, Silent, StartEpoch}},
@@ -161,6 +164,25 @@ func TestDecideClaim(t *testing.T) {
 	} {
 		if got := DecideClaim(c.facts()); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestReadable(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		changes []change
+		want    bool
+	}{
+		{"a reboot", with(rebooted, fullBucket), true},
+		{"a new address with the last entry", with(postgres, newAddress, otherNodes, fullBucket), true},
+		{"a new address with later entries", with(postgres, newAddress, otherNodes, fullBucket, logGrew), false},
+		{"a reverted disk", with(logGrew, fullBucket), false},
+		{"a refused copy", with(rebooted, func(f *Facts) { f.DB.Refused = true }), false},
+	} {
+		f := testCase{changes: c.changes}.facts()
+		if got := f.Readable(Decide(f)); got != c.want {
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 	}
 }

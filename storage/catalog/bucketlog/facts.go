@@ -33,7 +33,7 @@ type Database struct {
 	Restoring   bool // A dump is being restored into it.
 	Refused     bool // Another database has answered its challenge in an earlier run.
 	LacksSeen   bool // It lacks entries that this process or its data directory has seen.
-	OtherNodes  bool // Other nodes hold leases in it. It is read only if Facts.AtNewAddress.
+	OtherNodes  bool // Other nodes that write hold leases in it. It is read only if Facts.AtNewAddress.
 }
 
 // Log is what the bucket says.
@@ -80,8 +80,9 @@ type Evidence struct {
 	Unwritable bool // The bucket has failed to store the challenge.
 
 	// Set by ChallengeNodes.
-	NodesAnswered bool
-	NodeRounds    int // How many challenges they have left unanswered.
+	NodesAnswered bool // A running node has found the challenge in its own bucket.
+	NodesDenied   bool // It has looked, and has not found it.
+	NodeRounds    int  // How often they have been asked.
 
 	Reloaded bool // Set by LoadCheckpoint.
 
@@ -133,7 +134,8 @@ func (f Facts) AtNewAddress() bool {
 }
 
 // unprovenAddress reports whether the running nodes may be using another bucket than this process. A copy of a bucket has
-// the same contents as a second endpoint of it, so only an entry that they append now can tell the two apart.
+// the same contents as a second endpoint of it, and a live mirror keeps them, so only an object that this process writes can
+// tell them apart.
 func (f Facts) unprovenAddress() bool {
 	otherStore := f.Log.Head != nil && f.Log.Head.Store != f.DB.Store // Foreign stops it without a write.
 	return f.AtNewAddress() && f.DB.OtherNodes && !f.Evidence.NodesAnswered && !otherStore

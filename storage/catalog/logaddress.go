@@ -1,0 +1,116 @@
+package catalog
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+
+	"herringbone/internal/work"
+	"herringbone/storage/catalog/db"
+)
+
+// This file finds out whether a starting node with another address has the same bucket as the running nodes.
+//
+// Nothing that the node reads in its bucket can show that, because a live mirror has every entry too. So the node writes an
+// object with a random name, and asks the running nodes through the database whether their bucket has it.
+
+// The value of an address check is the name of its object, until a node replaces it with one of these.
+const (
+	objectFound   = "found"
+	objectMissing = "missing"
+)
+
+const isOpenAddressCheck = `name LIKE '` + addressCheckPrefix + `%' AND value NOT IN ('` + objectFound + `', '` + objectMissing + `')`
+
+// otherWriters reports whether other nodes that write to the bucket hold leases. Query nodes neither commit nor answer.
+func (r *reconciler) otherWriters(ctx context.Context) (bool, error) {
+	nodes, err := r.c.Descriptions(ctx, NodeLeasePrefix, 0)
+	if err != nil {
+		return false, err
+	}
+	for _, node := range nodes {
+		var about struct{ Roles []string }
+		_ = json.Unmarshal([]byte(node.About), &about) // A node that has not described itself yet may ingest.
+		mayIngest := len(about.Roles) == 0 || slices.Contains(about.Roles, "ingest")
+		if mayIngest && node.Name != NodeLeasePrefix+r.Node {
+			return true, nil
+		}
+	}
+	compactors, err := r.c.Leases(ctx, CompactorLeasePrefix)
+	return slices.ContainsFunc(compactors, func(l Lease) bool { return l.Name != CompactorLeasePrefix+r.Node }), err
+}
+
+// challengeNodes asks the running nodes whether they see a new object in this bucket. The object is trimmed with the log.
+func (r *reconciler) challengeNodes(ctx context.Context) error {
+	id := newLogID()
+	object, property := entryName(r.view.last+1)+"."+id+challengeSuffix, addressCheckPrefix+id
+	if written, err := r.writeChallenge(ctx, object); !written {
+		return err
+	}
+	r.Logger.Info("this node has another bucket address than the last writer of the catalog; checking that the running nodes use the same bucket",
+		"address", r.Address, "last_address", r.db.Log.Bucket)
+	err := r.c.write(ctx, db.NotLogged, func(t *transaction) error { return writeBucketProperty(ctx, t, property, object) })
+	if err != nil {
+		return err
+	}
+	answer, err := r.awaitAnswer(ctx, property)
+	r.facts.Evidence.NodesAnswered, r.facts.Evidence.NodesDenied = answer == objectFound, answer == objectMissing
+	r.facts.Evidence.NodeRounds++
+	// If this fails, the row remains, and a running node answers it once.
+	removal := r.c.write(ctx, db.NotLogged, func(t *transaction) error { return deleteProperties(ctx, t, property) })
+	return thenAgain(errors.Join(err, removal))
+}
+
+// awaitAnswer returns the answer to an address check, or "" if there is none within three poll intervals.
+func (r *reconciler) awaitAnswer(ctx context.Context, property string) (string, error) {
+	for range challengePolls {
+		if err := work.Sleep(ctx, r.Interval/pollsPerInterval); err != nil {
+			return "", err
+		}
+		var value string
+		err := r.c.db.Read(ctx, func(t *transaction) (err error) {
+			value, err = readBucketProperty(ctx, t, property)
+			return err
+		})
+		if err != nil || value == objectFound || value == objectMissing {
+			return value, err
+		}
+	}
+	return "", nil
+}
+
+// answerAddressChecks tells starting nodes whether this node's bucket has their objects.
+func (l *bucketLog) answerAddressChecks(ctx context.Context) error {
+	var objects []string
+	err := l.c.db.Read(ctx, func(t *transaction) error {
+		objects = nil
+		return each(ctx, t, "address checks", func(row scanner) error {
+			var object string
+			err := row.Scan(&object)
+			objects = append(objects, object)
+			return err
+		}, `SELECT value FROM bucket WHERE `+isOpenAddressCheck)
+	})
+	if err != nil {
+		return err
+	}
+	for _, object := range objects {
+		found, err := l.objects.exists(ctx, object)
+		if err != nil {
+			return err
+		}
+		answer := objectMissing
+		if found {
+			answer = objectFound
+		}
+		err = l.c.write(ctx, db.NotLogged, func(t *transaction) error {
+			_, err := t.Exec(ctx, `UPDATE bucket SET value = ? WHERE value = ? AND `+isOpenAddressCheck, answer, object)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
