@@ -29,6 +29,8 @@ type allSettings struct {
 	// StateIsCurrent means that the retentionState in the catalog belongs to this record. Version 0.5.0 does not maintain that
 	// state. Its first retention run drops this field, even with unchanged settings, because it compares the records as text.
 	StateIsCurrent bool `json:"state_is_current,omitempty"`
+	// Configuration is the retentionKey of the node that wrote this record. Followers compare it with their own.
+	Configuration string `json:"configuration,omitempty"`
 
 	// Refused has the changes that version 0.5.0 refused. It is only read.
 	Refused map[series.Tenant]struct {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -366,21 +367,25 @@ func (o Options) log() *slog.Logger {
 // tunable is what Tune can change. It never changes itself.
 type tunable struct {
 	Options
-	policy     *plan.Policy
-	configured *allSettings
+	policy       *plan.Policy
+	configured   *allSettings
+	retentionKey string // See retentionKeyOf.
 }
 
 func newTunable(o Options) *tunable {
 	t := &tunable{Options: o, policy: plan.NewPolicy(o.Retention, o.DefaultKeep, o.TenantKeep, o.Rules)}
 	t.configured = configuredSettings(t)
+	t.retentionKey = retentionKeyOf(t)
 	return t
 }
 
-func (t *tunable) sameRetention(other *tunable) bool {
-	differs := func(scope series.Tenant) bool { return !t.configured.of(scope).equal(other.configured.of(scope)) }
-	return t.RetentionDelay == other.RetentionDelay && t.MaxExpireShare == other.MaxExpireShare &&
-		t.configured.Default.String() == other.configured.Default.String() &&
-		!slices.ContainsFunc(slices.Concat(t.configured.scopes(), other.configured.scopes()), differs)
+// retentionKeyOf returns a hash of everything in the configuration that decides what a retention run does.
+func retentionKeyOf(t *tunable) string {
+	lines := []string{fmt.Sprint(t.RetentionDelay, t.MaxExpireShare, t.Levels.Lateness, t.Collect.MinFiles, t.configured.Default)}
+	for _, scope := range slices.Sorted(slices.Values(t.configured.scopes())) {
+		lines = append(lines, fmt.Sprintf("%q %s", scope, t.configured.of(scope).key()))
+	}
+	return shortHash(strings.Join(lines, "\n"))
 }
 
 // levelsMemory is what the inputs of a merge may take: the rest is for outputs.
@@ -582,7 +587,7 @@ func (c *Compactor) Tune(o Options) error {
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c.merger.Pace(o.ReadBytesPerSecond, o.WriteBytesPerSecond, o.Duty, o.DutyUnderLoad)
 	next := newTunable(o)
-	if old := c.current.Swap(next); !old.sameRetention(next) { // Queries follow a change from the next run on.
+	if old := c.current.Swap(next); old.retentionKey != next.retentionKey { // Queries follow a change from the next run on.
 		c.requestRetention()
 	}
 	c.Poke()

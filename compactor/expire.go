@@ -51,15 +51,12 @@ func (c *Compactor) expire(ctx context.Context, now time.Time, early bool, by ap
 	if !early {
 		c.flushErr = nil
 	}
-	r, err := c.startListedRun(ctx, now, by)
+	r, err := c.startAgreedRun(ctx, now, by)
 	if err != nil {
 		return err
 	}
 	if err := r.review(ctx); err != nil {
 		return fmt.Errorf("apply retention: %w", err)
-	}
-	if err := r.checkListed(); err != nil { // Again, because a flush may have given more tenants files.
-		return err
 	}
 	return c.noted(stepExpire, r.apply(ctx))
 }
@@ -193,7 +190,7 @@ func (r *retentionRun) saveAccepted(ctx context.Context) error {
 	}
 	// The default periods apply to the tenants that are not in r.accepted. After a failed flush, those may have samples.
 	next := newAllSettings(r.configured.Default)
-	next.StateIsCurrent = true
+	next.StateIsCurrent, next.Configuration = true, r.retentionKey
 	if r.flushErr != nil {
 		next.Default = r.previous.Default
 	}

@@ -11,49 +11,37 @@ import (
 
 // This file guards a retention run that an administrator requests from a follower: a node that does not run retention by itself.
 //
-// During a rollout or an undo, a follower can have other settings than the leader, whose changes the status shows. If it ended the
-// waits by its own settings, it would apply a change that nobody has seen. So it runs only with the changes that the leader has listed.
+// During a rollout or an undo, a follower can have another configuration than the leader, whose changes the status shows. A run with
+// that configuration could apply a change that nobody has seen, end a wait, or revert a confirmed change. So every run records the
+// key of its configuration, and a follower runs only if it has the recorded one. It then does exactly what the leader would do.
 
 const (
-	// leaderWait is how long a follower waits for the leader to list a change. A script may request a run right after it has
-	// changed a tenant, before the leader has noticed that.
+	// leaderWait is how long a follower waits for the leader to record its configuration. A script may request a run right after it
+	// has changed a tenant, before the leader has noticed that.
 	leaderWait = 30 * time.Second
-	// leaderPoll is how often a follower checks what the leader has listed, and whether it has become the leader.
+	// leaderPoll is how often a follower checks that record, and whether it has become the leader.
 	leaderPoll = 500 * time.Millisecond
 )
 
-// startListedRun is startRun, except that a follower first waits until its changes are listed.
-func (c *Compactor) startListedRun(ctx context.Context, now time.Time, by approval) (*retentionRun, error) {
+var errOtherConfiguration = series.Errorf(plan.ErrRefused, "nothing was applied, because the node that runs retention has another version, "+
+	"or other retention or downsampling settings, than this node; retry when all nodes have the same")
+
+// startAgreedRun is startRun, except that a follower first waits until the leader has run with the same configuration.
+func (c *Compactor) startAgreedRun(ctx context.Context, now time.Time, by approval) (*retentionRun, error) {
 	deadline := time.Now().Add(leaderWait)
 	for {
 		r, err := c.startRun(ctx, now, by)
 		if err != nil {
 			return nil, err
 		}
-		err = r.checkListed()
-		if err == nil || time.Now().After(deadline) {
-			return r, err
+		if r.leads || r.previous.Configuration == r.retentionKey {
+			return r, nil
+		}
+		if time.Now().After(deadline) {
+			return nil, errOtherConfiguration
 		}
 		if err := work.Sleep(ctx, leaderPoll); err != nil {
 			return nil, err
 		}
 	}
-}
-
-// checkListed refuses the run of a follower whose settings would start, replace or withdraw a pending change.
-func (r *retentionRun) checkListed() error {
-	if r.leads {
-		return nil
-	}
-	for _, scope := range r.scopes() {
-		own := r.configured.of(scope)
-		listed, isPending := r.state.Changes[scope]
-		sameChange := isPending && listed.To.equal(own)
-		noChange := !isPending && r.keepsAsMuch(scope)
-		if !sameChange && !noChange {
-			return series.Errorf(plan.ErrRefused, "the node that runs retention has not listed this node's settings for %s (%s), so nothing was applied. "+
-				`Give all nodes the same configuration, and retry once "herringbone retention status" shows the change`, scopeName(scope), own)
-		}
-	}
-	return nil
 }

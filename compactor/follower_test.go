@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"fmt"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -50,20 +51,34 @@ func TestAFollowerAppliesOnlyListedChanges(t *testing.T) {
 	}
 }
 
-func TestAFollowerLeavesTheLeadersChangeAlone(t *testing.T) {
-	for _, days := range []time.Duration{0, 55, 70} {
+func TestAFollowerWithAnotherConfigurationChangesNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		days     time.Duration // The leader's period. The follower has it too, unless it changes that.
+		applied  bool
+		follower func(*Options)
+	}{
+		"it lacks the change":        {days: 60, follower: keepDays(0)},
+		"it has a shorter period":    {days: 60, follower: keepDays(55)},
+		"it has no delay":            {days: 60, follower: func(o *Options) { o.RetentionDelay = 0 }},
+		"it would not hold the typo": {days: 4, follower: func(o *Options) { o.MaxExpireShare = 1 }},
+		"it lacks an applied change": {days: 60, applied: true, follower: keepDays(0)},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			y := nodeWithHistory(t, "default")
-			y.must(y.configure(true, keepDays(60)).Expire(t.Context(), y.now))
-			listed := y.catalog.Snapshot().RetentionState()
-			y.configure(false, keepDays(days))
+			_ = y.configure(true, keepDays(c.days)).RunOnce(t.Context(), OnceOptions{Expire: true, EndWaits: c.applied}) // A held change is an error.
+			stored := func() string {
+				accepted, err := y.catalog.BucketProperty(t.Context(), appliedProperty)
+				y.must(err)
+				return fmt.Sprint(accepted, y.catalog.Snapshot().Version())
+			}
+			before := stored()
+			y.configure(false, func(o *Options) { keepDays(c.days)(o); c.follower(o) })
 			if code := y.postExpire(""); code != http.StatusConflict {
-				t.Errorf("%d days: status %d", days, code)
+				t.Errorf("%s: status %d", name, code)
 			}
-			if got := y.catalog.Snapshot().RetentionState(); got != listed {
-				t.Errorf("%d days: the state went from %s to %s", days, listed, got)
+			if after := stored(); after != before {
+				t.Errorf("%s: the catalog went from %s to %s", name, before, after)
 			}
-			y.wantFiles("default", 100, 100)
 		})
 	}
 }
