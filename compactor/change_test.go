@@ -452,3 +452,15 @@ func TestWaitingChangesReachOtherNodesAndTheResultsCache(t *testing.T) {
 		}
 	}
 }
+
+func TestAChangeThatIsHeldCanBeConfirmedThroughTheTenantAPI(t *testing.T) {
+	y := nodeWithHistory(t, "default")
+	y.withPeriods(map[series.Tenant]time.Duration{"default": 4})
+	y.wantChangeRefused()
+	y.must(ConfirmChange(t.Context(), y.catalog, "default", y.tuned().Options, y.now))
+	y.must(y.Expire(t.Context(), y.now))
+	if pending := y.Status().Pending; len(pending) != 1 || pending[0].State != string(stateWaiting) {
+		t.Errorf("pending changes: %+v", pending)
+	}
+	y.wantFiles("default", 100, 100)
+}
