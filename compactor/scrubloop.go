@@ -20,6 +20,8 @@ const (
 	scrubSaveInterval = time.Second
 	// scrubPollInterval is how often an idle leader reloads the progress, in case another node has taken over.
 	scrubPollInterval = time.Hour
+	// scrubRetryDelay is how long after its end a pass returns to the first file that it could not read.
+	scrubRetryDelay = 24 * time.Hour
 )
 
 // scrubProgress is the state of the latest pass. The zero value says that there has been none.
@@ -28,8 +30,11 @@ type scrubProgress struct {
 	// Running is set until the pass is complete. It has read the files with IDs up to After.
 	Running bool   `json:"running,omitempty"`
 	After   string `json:"after,omitempty"`
-	// Skipped counts the files that it could not read.
-	Skipped int `json:"skipped,omitempty"`
+	// Skipped counts the files that it could not read. The first of them follows the ID in RetryAfter.
+	Skipped    int    `json:"skipped,omitempty"`
+	RetryAfter string `json:"retry_after,omitempty"`
+	// RetryAt is when a pass that has ended with skipped files continues from there.
+	RetryAt time.Time `json:"retry_at,omitzero"`
 	// Completed is when a pass last ended without skipping any.
 	Completed time.Time `json:"completed,omitzero"`
 }
@@ -45,6 +50,20 @@ func (p scrubProgress) due(interval time.Duration, now time.Time) time.Time {
 	return p.Began.Add(interval)
 }
 
+// next returns the pass to run now, or else how long it is until there is one.
+func (p scrubProgress) next(interval time.Duration, now time.Time) (scrubProgress, time.Duration) {
+	until := p.due(interval, now).Sub(now)
+	switch {
+	case p.Running:
+		return p, 0
+	case until <= 0:
+		return scrubProgress{Began: now, Running: true, Completed: p.Completed}, 0
+	case !p.RetryAt.IsZero() && !now.Before(p.RetryAt):
+		return scrubProgress{Began: p.Began, Running: true, After: p.RetryAfter, Completed: p.Completed}, 0
+	}
+	return p, until
+}
+
 // overdue returns by how long a pass has missed its deadline, which is one interval after it was due.
 func (p scrubProgress) overdue(interval time.Duration, now time.Time) time.Duration {
 	return max(0, now.Sub(p.due(interval, now).Add(interval)))
@@ -55,6 +74,8 @@ func (p scrubProgress) ended(now time.Time) scrubProgress {
 	p.Running, p.After = false, ""
 	if p.Skipped == 0 {
 		p.Completed = now
+	} else {
+		p.RetryAt = now.Add(scrubRetryDelay)
 	}
 	return p
 }
@@ -139,12 +160,9 @@ func (c *Compactor) scrubIfDue(ctx context.Context, walk *Walk) (pause time.Dura
 		}
 		walk.rechecked = true
 	}
-	now := c.now()
-	if until := p.due(c.opts.Scrub.Interval, now).Sub(now); until > 0 {
+	p, until := p.next(c.opts.Scrub.Interval, c.now())
+	if until > 0 {
 		return max(pause, min(until, scrubPollInterval)), nil
-	}
-	if !p.Running {
-		p = scrubProgress{Began: now, Running: true, Completed: p.Completed}
 	}
 	return pause, c.scrubPass(ctx, walk, p)
 }
@@ -193,6 +211,9 @@ func (c *Compactor) scrubPass(ctx context.Context, walk *Walk, p scrubProgress) 
 			c.opts.log().Error("failed to scrub a file", "err", err)
 		case !more:
 			return c.saveScrubProgress(ctx, p.ended(c.now()))
+		}
+		if p.Skipped == 0 && walk.skipped > 0 {
+			p.RetryAfter = p.After
 		}
 		p.After, p.Skipped = walk.after, walk.skipped
 	}
