@@ -24,16 +24,21 @@ func (w *task) downsample() error {
 			return w.mergeSamples()
 		}
 	}
+	matches, err := w.rulesMatchAnyInput()
+	if err != nil || !matches {
+		return err
+	}
+	return w.mergeSamples()
+}
+
+func (w *task) rulesMatchAnyInput() (bool, error) {
 	for _, in := range w.job.Inputs {
 		matches, err := w.rulesMatch(in)
-		if err != nil {
-			return err
-		}
-		if matches {
-			return w.mergeSamples()
+		if err != nil || matches {
+			return matches, err
 		}
 	}
-	return nil
+	return false, nil
 }
 
 // rulesMatch reports whether one of the job's rules matches a series of an input.
@@ -217,6 +222,11 @@ func (w *task) newDropper(sources []*source) *dropper {
 }
 
 func (w *task) dropSamples() error {
+	matches, err := w.rulesMatchAnyInput() // Much cheaper than drops, which walks through the series.
+	if err != nil || !matches {
+		w.idle = true
+		return err
+	}
 	sources, err := w.openAll(anyFile)
 	if err != nil {
 		return err
