@@ -262,7 +262,11 @@ RACE_SKIP := TestAzure TestGCS TestKeptStepsOfSuite TestKeptStepsOfRandomQueries
 RACE_SLOW := TestLookupsAgreeWithScan TestTombstonesAgreeWithLabels TestExamineDamaged TestWriteErrorIsNeverLost TestExtremesOpen \
 	TestEveryFlippedByteIsHarmlessOrFound TestEveryFlippedByteOfAggregatesIsHarmlessOrFound TestEveryFlippedByte TestEveryZeroedStretch \
 	TestRandomDamage TestPowerLoss TestEveryShortageIsSurvived TestScrapesPerFlush TestInterruptions TestMeteredTemplates \
-	TestLogBranchModel TestThereAndBack TestLabelAccess TestAccessMatrix TestEveryReadRouteEnforcesEveryLimit TestCoordinatorDies
+	TestLogBranchModel TestThereAndBack TestLabelAccess TestAccessMatrix TestEveryReadRouteEnforcesEveryLimit TestCoordinatorDies \
+	TestModelOfSituations
+
+# The models are much slower with the race detector, so they run few histories, except in make long-race.
+RACE_CASES := SCHEDULES=20 OUTAGES=2 SEEDS=1 RECOVERIES=10 LOG_HISTORIES=1
 
 RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
 	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"
@@ -270,7 +274,7 @@ RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
 race: race-packages race-e2e
 
 race-packages: versitygw postgres
-	SCHEDULES=40 OUTAGES=4 $(RACEENV) $(GOTEST) -skip $(call pattern,$(RACE_SKIP) $(RACE_SLOW)) $(RACE_PKG)
+	$(RACE_CASES) $(RACEENV) $(GOTEST) -skip $(call pattern,$(RACE_SKIP) $(RACE_SLOW)) $(RACE_PKG)
 
 race-e2e: versitygw postgres
 	$(RACEENV) $(GOTEST) -run $(call pattern,$(RACE_E2E)) ./adapter ./adapter/e2e
@@ -319,7 +323,7 @@ long-cluster: integration-tools
 	NETWORK_CYCLES=18 RULE_TAKEOVERS=9 CLUSTER_CYCLES=12 SHARD_CYCLES=10 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_CLUSTER)) ./adapter/e2e
 
 long-race:
-	$(MAKE) race-packages RACE_SLOW=
+	$(MAKE) race-packages RACE_SLOW= RACE_CASES='SCHEDULES=40 OUTAGES=4'
 
 long-year:
 	LONG=1 $(GOTEST) -v -run $(call pattern,TestYear) ./adapter/node
