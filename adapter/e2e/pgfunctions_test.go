@@ -26,6 +26,9 @@ var pgFunctionStatements = []string{
 	`SELECT round(length(job), 1) / 2, trunc(1234, -2) / 7, value::numeric(12, 2), CAST(value AS numeric(12)), (value / 1e21)::numeric(3, 0) FROM m ORDER BY time`,
 	`SELECT width_bucket(value, 0, 3.5, 7), width_bucket(value, 3.5, -0.5, 4), width_bucket(length(job), 3, 8, 2) / 2, width_bucket(0.29, 0, 1, 100),
 		width_bucket(0.6, 0, 0.2 * 5, 5), width_bucket(value, {{0}}, {{1}}, {{3}}), width_bucket(value, 0, NULL, 2), width_bucket('inf'::float8, 0, 1, 2) FROM m ORDER BY time`,
+	`SELECT width_bucket(0.57::float8::numeric, 0, 1, 100), avg(n)::int, CAST(avg(n) AS bigint),
+		avg(n::float8)::int, abs(sign(min(n))) / 2, (SELECT s / 2 FROM (SELECT round(5, 0) AS s) q) FROM (VALUES (2), (3)) t(n)`,
+	"SELECT time::timestamp(1), CAST(time AS timestamp(2)), value::numeric(12, 2)::varchar(3), -.5::numeric(3, 1), 1.25::numeric(3, 1), 1.5e-3::numeric(9, 6), sum(1) OVER ()::numeric(9, 1) FROM m ORDER BY m.time",
 	// Text.
 	`SELECT ascii(dc), chr(233), char_length(job || 'é'), concat_ws('-', dc, value), left(job, -1), right(job, 2), lpad(job, 5, 'xy'), rpad(dc, 5, 'x'),
 		ltrim(job, 'an'), rtrim(job, 'px'), trim(' ' || dc), md5(job), position('e' IN job), strpos(job, ''), repeat('ab', 2), replace(job, 'e', dc), lower(job),
@@ -41,6 +44,8 @@ var pgFunctionStatements = []string{
 		job = ANY(a), job <> ALL(a) FROM (SELECT *, string_to_array(CASE dc WHEN 'eu' THEN job WHEN 'us' THEN '' END, '-') AS a FROM m) t ORDER BY time`,
 	`WITH t(n, a) AS (VALUES (1, ARRAY[1]), (2, ARRAY[1, NULL]), (3, ARRAY[]::int[]), (4, NULL))
 		SELECT to_json(x.a || y.a), x.a @> y.a, x.a <@ y.a FROM t x, t y ORDER BY x.n, y.n`,
+	`SELECT array_to_string(ARRAY[1, 0.5]::float8[], ','), array_to_string(ARRAY[true], ','), array_to_string(ARRAY[interval '2 months'], ','),
+		array_to_string(ARRAY[NULL::int], ','), to_json(ARRAY[0.1::real, 1, NULL, 'NaN'::real, '-inf'::real]), array_upper(ARRAY[1], 1), to_json(array_agg(DISTINCT 1.5))`,
 	"SELECT x FROM unnest(ARRAY[2, NULL, 1]) x ORDER BY x",
 	`SELECT json_build_object('job', job, 1, value, 'dc', dc, 'n', NULL, 'in', json_build_object('a', ARRAY[value, 'NaN', '-inf', NULL], 'i', interval '14 months')),
 		json_build_object('v', value)->>'v' = '0', json_build_object(), row_to_json(m), to_json('{"__pg_double":1.0}'::text), to_json(nullif(value, 0)) FROM m ORDER BY time`,
@@ -71,19 +76,20 @@ var pgFunctionStatements = []string{
 		SELECT (dc, job) IN (SELECT * FROM s), (dc, job) <> ALL (SELECT * FROM s), (dc, job) = ANY (SELECT * FROM s WHERE false) FROM m ORDER BY time`,
 	"SELECT count(*) FROM m WHERE (dc, job) NOT IN (SELECT dc, job FROM m WHERE job = 'API')",
 	"SELECT job FROM m WHERE (time, job) IN (('2025-10-25T09:00:00Z', 'node_exp'), ('2025-11-01T09:00:00Z', 'API'))",
-	"SELECT count(*) FROM m WHERE (dc, job) NOT IN (" + strings.Repeat("('eu', 'API'), ", 2000) + "('us', 'api-1'))",
+	"SELECT count(*) FROM m WHERE (dc, job) NOT IN (" + strings.Repeat("('eu', 'API'), ", 4000) + "('us', 'api-1'))",
+	`SELECT dc, (dc, count(*)) NOT IN (VALUES ('eu', 60), ('us', 1)), (dc, count(*)) IN (SELECT NULL, 1), (dc, row_number() OVER (ORDER BY dc)) IN (SELECT 'us', 2),
+		(dc, (SELECT 1), count(*)) IN (SELECT 'eu', 1, 60) FROM m GROUP BY dc HAVING ('x', count(*)) NOT IN (SELECT 'x', 1) ORDER BY dc`,
+	`WITH v(x) AS (VALUES (1), (2), (NULL)), t AS (SELECT a.x AS a, b.x AS b FROM v a, v b)
+		SELECT (a, b) > ALL (SELECT 1, x FROM v), (a, b) <= ANY (SELECT 1, 2), (a, b) <> ANY (SELECT x, 1 FROM v), (a, b) = ALL (SELECT 1, 2 WHERE false),
+		t IS NULL, t IS NOT NULL FROM t ORDER BY a, b`,
 	"SELECT count(*) FROM generate_series(1, 2) g WHERE g IS NOT NULL",
 }
 
 // pgRejectedStatements would have other results than in PostgreSQL, or fail there too.
 var pgRejectedStatements = []string{
-	"SELECT count(*) FROM m WHERE (dc, job) > ALL (SELECT dc, job FROM m)",
-	"SELECT count(*) FROM m WHERE m IS NOT NULL",
 	"SELECT format('%L', job) FROM m",
-	"SELECT format('{}', job) FROM m",
 	"SELECT format(job, dc) FROM m",
 	"SELECT to_json(ROW(1, 2))",
-	"SELECT json_agg(value::real) FROM m",
 	"SELECT pg_relation_size('m'), count(*) FROM m",
 	"SELECT date_bin('1 month', time, '2025-01-01') FROM m",
 	"SELECT date_bin('-1 hour', time, '2025-01-01') FROM m",
@@ -91,11 +97,7 @@ var pgRejectedStatements = []string{
 	"SELECT width_bucket(value, 0, 1, 0) FROM m",
 	"SELECT width_bucket('NaN'::float8, 0, 1, 2)",
 	"SELECT date_trunc('century', time) FROM m",
-	"SELECT time::timestamp(1) FROM m",
-	"SELECT (string_to_array(job, '-'))[-1] FROM m",
 	"SELECT split_part(job, {{}}, 1) FROM m",
 	"SELECT string_agg(job, NULL) FROM m",
 	"SELECT to_hex(-1)",
-	"SELECT sha256('a')",
-	"SELECT pg_size_pretty(count(*)) FROM m",
 }

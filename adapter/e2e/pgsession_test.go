@@ -118,9 +118,10 @@ func pgAddedFunctions(t *testing.T, n *clientNode) {
 			"SELECT format('%s: %s%%', host, min(value)), json_build_object('host', host, 'n', count(*)) FROM cpu GROUP BY host ORDER BY 1")
 		wantRows(t, c, "3.5|[a]|2026-01-02T02:30:00Z|4", `SELECT percentile_cont($1) WITHIN GROUP (ORDER BY value::numeric(10, 0)), json_agg(DISTINCT host),
 			min(date_bin($2, time, $3)), max(width_bucket(value, 0, 10, 5)) FROM cpu WHERE host = 'a'`, 0.5, "1 hour", "2020-01-01T00:30:00Z")
+		wantRows(t, c, "4", "SELECT width_bucket('0.9999999999999999'::float8, 0, 1, 4)")
 		wantRows(t, c, "3", "SELECT count(*) FROM generate_series($1::timestamptz, '2026-01-04T03:00:00Z', '1 day')", "2026-01-02T03:00:00Z")
 	}
-	wantRows(t, c, "0.5%s|false", "SELECT format('{:.1f}%s', 0.5::double), min(host) || 'b' ~ 'a' FROM cpu WHERE current_user <> ''")
+	wantRows(t, c, "0.5%s|true", "SELECT format('{:.1f}%s', 0.5::double), min(host) || 'b' ~ 'a' FROM cpu WHERE current_user <> ''")
 	wantRows(t, other, "3.5|3.5", "SELECT median(extract(day FROM d)), quantile_cont(extract(day FROM d), 0.5) FROM (VALUES (DATE '2026-01-02'), (DATE '2026-01-05')) t(d)")
 }
 
@@ -131,8 +132,8 @@ func pgNotices(t *testing.T, n *clientNode) {
 	}
 	var notices []string
 	config.OnNotice = func(_ *pgconn.PgConn, notice *pgconn.Notice) {
-		_, names, _ := strings.Cut(notice.Message, ": ")
-		notices = append(notices, notice.Severity+" "+names)
+		subject := notice.Message[strings.LastIndex(notice.Message, ":")+1:]
+		notices = append(notices, notice.Severity+" "+strings.TrimSpace(subject))
 	}
 	c, err := pgx.ConnectConfig(t.Context(), config)
 	if err != nil {
@@ -145,6 +146,10 @@ func pgNotices(t *testing.T, n *clientNode) {
 		{"SET dialect = postgresql", ""},
 		{untested, "NOTICE median, reverse"},
 		{"SELECT avg(value) FROM cpu", ""},
+		{"SELECT sha256('a')", "NOTICE sha256"},
+		{"SELECT ([1, 2])[-1], ([1, 2])[-2]", "NOTICE a negative subscript counts from the end, unlike in PostgreSQL"},
+		{"SELECT format('{}', 1)", "NOTICE format replaces {} with its arguments, unlike in PostgreSQL"},
+		{"SELECT current_user::char(3)", "NOTICE use text or varchar(n)"},
 		{"SELECT reverse(relname), pg_table_size(oid) FROM pg_class", ""},
 		{"SET client_min_messages = warning", ""},
 		{untested, ""},

@@ -141,7 +141,7 @@ func TestPgwire(t *testing.T) {
 		{"parameters", pgParameters}, {"errors", pgErrors}, {"session", pgSession}, {"cancel", pgCancel},
 		{"libpq", pgLibPQ}, {"portals", pgPortals}, {"limits", pgLimits}, {"cursors", pgCursors},
 		{"default types", pgDefaultTypes}, {"parameter types", pgParameterTypes}, {"added functions", pgAddedFunctions},
-		{"notices", pgNotices}, {"new label", pgNewLabel}, {"dialects", pgDialects},
+		{"notices", pgNotices}, {"released results", pgReleasedResults}, {"new label", pgNewLabel}, {"dialects", pgDialects},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.test(t, n) })
 	}

@@ -1,5 +1,7 @@
 package duck
 
+import "strings"
+
 // This file defines PostgreSQL's functions on times and numbers. postgresql.go explains the techniques.
 
 // dateBin defines date_bin(stride, t, origin), which rounds t down to origin plus a multiple of stride. Unlike in
@@ -50,7 +52,7 @@ func widthBucket() string {
 		reject("isnan("+x+"::DOUBLE)", "width_bucket does not support NaN")+
 		" WHEN "+directed(offset)+" < 0 THEN 0"+
 		" WHEN "+directed(sqlCall("subtract", x, last))+" >= 0 THEN "+n+" + 1"+
-		" WHEN "+hasType(sqlCall("add", offset, width), "DOUBLE")+" THEN trunc("+overWidth(scaled)+" + 1)"+
+		" WHEN "+hasType(sqlCall("add", offset, width), "DOUBLE")+" THEN least(trunc("+overWidth(scaled)+" + 1), "+n+")"+ // Rounding can reach n + 1.
 		" ELSE "+exactQuotient+" + 1 END") + "::INTEGER"
 }
 
@@ -63,11 +65,11 @@ func seriesBound() string {
 	return "(bound, other) AS " + sqlCall("cast_to_type", "bound", zonedDate("other"))
 }
 
-// interpolable defines the input of a percentile. A number becomes a DOUBLE, and other values keep their types.
+// interpolable defines the input of a percentile. An integer or decimal becomes a DOUBLE, and other values keep their types.
 func interpolable() string {
 	// DECIMAL is a family of types, so the types to keep are listed instead. This has the type of x unless it is one of them.
 	typeToReplace := "x"
-	for _, kept := range []string{"TIMESTAMPTZ", "TIMESTAMP", "DATE", "TIME", "INTERVAL", "VARCHAR", "BOOLEAN"} {
+	for _, kept := range strings.Fields("TIMESTAMPTZ TIMESTAMP TIMESTAMP_S TIMESTAMP_MS TIMESTAMP_NS DATE TIME TIMETZ INTERVAL VARCHAR UUID BLOB BOOLEAN FLOAT") {
 		typeToReplace = retype(typeToReplace, kept, "DOUBLE")
 	}
 	return "(x) AS " + sqlCall("replace_type", "x", typeToReplace, "NULL::DOUBLE")
@@ -76,12 +78,38 @@ func interpolable() string {
 // numeric turns an integer into a DECIMAL, which keeps it out of integer division. A float stays a float.
 const numeric = "(x) AS x * 1::DECIMAL(1, 0)"
 
-// toHex defines to_hex. The digits of a negative number depend on the width of its type, which is often larger in DuckDB.
-func toHex() string {
-	return "(x) AS " + once("x::BIGINT", "CASE"+reject("__v < 0", "to_hex does not support negative numbers")+"ELSE lower(to_hex(__v)) END")
+// exactDecimal defines the operand of a cast to numeric(precision, scale). It converts through text, because the DOUBLE 1.005
+// is slightly less than the decimal 1.005.
+func exactDecimal() string {
+	return "(x) AS " + retype(typedNull("x"), "BOOLEAN", "INTEGER") + "::VARCHAR::DECIMAL(38, 18)"
 }
 
-// notRow defines the operand of x IS NULL if x may be a table. PostgreSQL tests all its columns, and DuckDB none.
-func notRow() string {
-	return "(x) AS CASE" + reject("typeof(x) LIKE 'STRUCT(%)'", "IS NULL is not supported for a whole row: test one of its columns") + "ELSE x END"
+// roundTime defines x::timestamp(digits).
+func roundTime() string {
+	const rounded = "make_timestamp(round(epoch_us(__v), subtract(digits, 6)))" // NULL for an infinite time.
+	return "(x, digits) AS " + once("x::TIMESTAMP", sqlCall("coalesce", rounded, "__v"))
+}
+
+// toHex defines to_hex. The digits of a negative number depend on the width of its type, which is often larger in DuckDB.
+// For the types that PostgreSQL does not accept, such as strings, it is DuckDB's function.
+func toHex() string {
+	const isInteger = "typeof(__v) IN ('TINYINT', 'SMALLINT', 'INTEGER', 'BIGINT')"
+	return "(x) AS " + once("x", "CASE WHEN NOT "+isInteger+" THEN to_hex(__v)"+
+		reject("prefix(__v::VARCHAR, '-')", "to_hex does not support negative numbers")+"ELSE lower(to_hex(__v)) END")
+}
+
+// nullRow defines the operand of x IS [NOT] NULL if x may be a table. PostgreSQL tests all its columns, and DuckDB none. So a
+// row becomes NULL if all of its columns are, or for IS NOT NULL if any is. Only JSON can list the fields of any struct.
+func nullRow() string {
+	const (
+		types   = "json_type(to_json(x), '$.*')"
+		anyNull = "list_contains(" + types + ", 'NULL')"
+		allNull = "list_has_all(['NULL'], " + types + ")"
+	)
+	return "(x, negated) AS CASE WHEN typeof(x) NOT LIKE 'STRUCT(%)' THEN x WHEN negated AND " + anyNull + " OR " + allNull + " THEN NULL ELSE x END"
+}
+
+// anyTrue defines the OR of a list of booleans, which is NULL if none is true and one is NULL. A NULL list is empty.
+func anyTrue() string {
+	return "(x) AS " + once("x", "CASE WHEN list_contains(__v, true) THEN true WHEN list_count(__v) < len(__v) THEN NULL ELSE false END")
 }

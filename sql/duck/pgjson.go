@@ -14,6 +14,7 @@ package duck
 // jsonTags are the types that step 1 wraps, with the keys of their objects.
 var jsonTags = []struct{ typ, key string }{
 	{"TIMESTAMPTZ", "__pg_time"}, {"TIMESTAMP", "__pg_time"}, {"INTERVAL", "__pg_interval"}, {"DOUBLE", "__pg_double"},
+	{"FLOAT", "__pg_real"},
 }
 
 // jsonCorrections are steps 2 and 3, in order.
@@ -21,9 +22,12 @@ var jsonCorrections = []struct{ pattern, replacement string }{
 	{`(\{"__pg_time":"[^"]* [^"]*[+-]\d\d)"`, `\1:00"`}, // The offset +02 becomes +02:00.
 	{`(\{"__pg_time":"[^" ]*) `, `\1T`},                 // A T separates the date from the time.
 	{`(\{"__pg_interval":"[^"]*mon)th`, `\1`},           // 2 months becomes 2 mons.
-	{`(\{"__pg_double":)(NaN|-?Infinity)`, `\1"\2"`},    // JSON has no such numbers.
-	{`(\{"__pg_double":-?\d+)\.0\}`, `\1}`},             // 1.0 becomes 1.
-	{`\{"__pg_(?:time|interval|double)":([^}]*)\}`, `\1`},
+	{`(\{"__pg_real":")-?nan`, `\1NaN`},
+	{`(\{"__pg_real":"-?)inf`, `\1Infinity`},
+	{`\{"__pg_real":"([^"]*)"`, `{"__pg_double":\1`}, // The text of a real becomes a number.
+	{`(\{"__pg_double":)(NaN|-?Infinity)`, `\1"\2"`}, // JSON has no such numbers.
+	{`(\{"__pg_double":-?\d+)\.0\}`, `\1}`},          // 1.0 becomes 1.
+	{`\{"__pg_(?:time|interval|double|real)":([^}]*)\}`, `\1`},
 }
 
 // toJSON defines to_json(x).
@@ -32,13 +36,14 @@ func toJSON() string {
 	for _, tag := range jsonTags {
 		tagged = retype(tagged, tag.typ, "UNION("+tag.key+" "+tag.typ+")")
 	}
+	tagged = retype(tagged, "UNION(__pg_real FLOAT)", "UNION(__pg_real VARCHAR)") // As a number, 0.1 would be 0.10000000149011612.
 	text := sqlCall("to_json", tagged) + "::VARCHAR"
 	for _, c := range jsonCorrections {
 		text = sqlCall("regexp_replace", text, Quote(c.pattern), Quote(c.replacement), "'g'")
 	}
 	// The name of a struct's field is followed by a space, so a type that directly follows STRUCT( has none.
-	const unsupportedType = `regexp_matches(typeof(__v), '\b(FLOAT|BLOB)\b|STRUCT\((TIMESTAMP WITH|STRUCT\(|[^ "]+[,)]|"NULL"[,)])')`
+	const unsupportedType = `regexp_matches(typeof(__v), '\bBLOB\b|STRUCT\((TIMESTAMP WITH|STRUCT\(|[^ "]+[,)]|"NULL"[,)])')`
 	return "(x) AS " + once("x", "CASE WHEN __v IS NULL THEN NULL"+
-		reject(unsupportedType, "conversion to JSON is not supported for real, bytea and rows without column names")+
+		reject(unsupportedType, "conversion to JSON is not supported for bytea and rows without column names")+
 		"ELSE "+text+" END") + "::JSON"
 }

@@ -56,6 +56,7 @@ func subtraction() string {
 // containment defines @> or <@, where whole and part are the names of the operands a and b. DuckDB ignores a NULL in part,
 // whereas no array contains it in PostgreSQL.
 func containment(whole, part string) string {
-	hasNoNulls := sqlCall("list_count", part) + " = " + sqlCall("len", part)
+	list := part + "::VARCHAR[]" // It can be a string constant.
+	hasNoNulls := sqlCall("list_count", list) + " = " + sqlCall("len", list)
 	return "(a, b) AS CASE WHEN " + whole + " IS NOT NULL THEN " + sqlCall("list_has_all", whole, part) + " AND " + hasNoNulls + " END"
 }

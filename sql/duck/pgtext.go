@@ -55,6 +55,17 @@ func outputText() string {
 	return "(x) AS " + once("x", "CASE WHEN "+hasType("__v", "BOOLEAN")+" THEN left(__v::VARCHAR, 1) ELSE "+asText("__v")+" END")
 }
 
+// arrayToString defines array_to_string(a, separator). It converts the types whose text differs, and returns an empty string
+// if all elements are NULL.
+func arrayToString() string {
+	element := "CASE WHEN " + hasType("__e", "BOOLEAN") + " THEN left(__e::VARCHAR, 1)" +
+		" WHEN typeof(__e) IN ('DOUBLE', 'INTERVAL') THEN " + asText("__e") + " ELSE __e::VARCHAR END"
+	joined := sqlCall("array_to_string", "list_transform(__v, lambda __e: "+element+")", "separator")
+	// The second branch makes an untyped NULL or a string constant a list.
+	list := "CASE WHEN true THEN a ELSE [] END"
+	return "(a, separator) AS " + once(list, "CASE WHEN __v IS NOT NULL AND separator IS NOT NULL THEN coalesce("+joined+", '') END")
+}
+
 // concatenation defines a || b. It converts an operand to PostgreSQL's text first, unless it is a list or binary. A list
 // that is NULL is skipped, whereas a string that is NULL makes the result NULL.
 func concatenation() string {

@@ -44,7 +44,12 @@ var insertedMacros = []macro{
 	{name: "__pg_interpolable", definition: interpolable()},
 	{name: "__pg_numeric", definition: numeric},
 	{name: "__pg_to_hex", definition: toHex()},
-	{name: "__pg_not_row", definition: notRow()},
+	{name: "__pg_null_row", definition: nullRow()},
+	{name: "__pg_any", definition: anyTrue()},
+	{name: "__pg_exact_decimal", definition: exactDecimal()},
+	{name: "__pg_round_time", definition: roundTime()},
+	{name: "__pg_real_to_double", definition: "(x) AS " + retype("x", "FLOAT", "DOUBLE")},
+	{name: "__pg_array_to_string", definition: arrayToString()},
 }
 
 // elapsedMinus is needed only if the session has a time zone.

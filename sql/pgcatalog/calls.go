@@ -1,6 +1,7 @@
 package pgcatalog
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,6 +19,9 @@ type functionCall struct {
 	inner   items // Everything between the brackets.
 	args    []items
 	clauses items // WITHIN GROUP, FILTER and OVER.
+
+	divided   bool // Its result can reach a division.
+	toInteger bool // Its result is cast to an integer.
 }
 
 // as returns the same call of another function.
@@ -32,7 +36,11 @@ func (l items) isCall(i int) bool {
 	before := l.at(i - 1)
 	isType := before.is(":") && l.at(i-2).is(":")
 	followsBrackets := before.is("(") && !l.at(i-2).is("on") // DISTINCT ON (a) f(b) is a call.
-	return l[i].name != "" && l.at(i+1).is("(") && !before.is("as") && !isType && !followsBrackets && !l.definesWith(i)
+	if l[i].name == "" || !l.at(i+1).is("(") {
+		return false
+	}
+	isAlias := before.is("as") || l.definesWith(i)
+	return !isType && !isAlias && !followsBrackets
 }
 
 // callEnd returns the position after the call whose name is l[i].
@@ -50,11 +58,13 @@ func (l items) callEnd(i int) int {
 	return end
 }
 
-// replaceCalls replaces the calls in l. One that is a whole column of the result is named after its function.
-func (r *rewriter) replaceCalls(l items) (out items) {
+// replaceCalls replaces the calls in l. divided says that a value in l can reach a division outside l.
+func (r *rewriter) replaceCalls(l items, divided bool) (out items) {
 	l = slices.Clone(l)
+	inQuotient := l.quotients()
 	for i := range l {
-		l[i].inner = r.replaceCalls(l[i].inner)
+		feedsQuery := r.divides && l[i].inner.isQuery()
+		l[i].inner = r.replaceCalls(l[i].inner, divided || inQuotient[i] || feedsQuery)
 	}
 	columnEnds := l.selectItems()
 	for i := 0; i < len(l) && r.err == nil; i++ {
@@ -63,23 +73,59 @@ func (r *rewriter) replaceCalls(l items) (out items) {
 			continue
 		}
 		end := l.callEnd(i)
-		c := functionCall{name: l[i].name, inner: l[i+1].inner, args: l[i+1].inner.split(","), clauses: l[i+2 : end]}
+		c := functionCall{
+			name: l[i].name, inner: l[i+1].inner, args: l[i+1].inner.split(","), clauses: l[i+2 : end],
+			divided: divided || inQuotient[i], toInteger: l.castsToInteger(i, end),
+		}
+		if r.session.Uncorrected && c.name == "generate_series" && !r.inFrom(l, i) { // DuckDB accepts strings there.
+			out = append(out, l[i])
+			continue
+		}
 		text := r.addedFunction(c)
 		if text == "" && r.strict() {
 			r.checkCall(c)
 			text = r.correctedFunction(c)
 		}
+		if columnEnds[i] == end && r.namesColumn(c) {
+			text = cmp.Or(text, c.as(c.name)) + " AS " + syntax.QuoteName(c.name) + " "
+		}
 		if text == "" {
 			out = append(out, l[i])
 			continue
-		}
-		if columnEnds[i] == end {
-			text += " AS " + syntax.QuoteName(c.name) + " "
 		}
 		out = append(out, raw(text))
 		i = end - 1
 	}
 	return out
+}
+
+// namesColumn reports whether a call that is a whole column is named after its function. DuckDB's own functions keep the
+// names that they have in the uncorrected statement.
+func (r *rewriter) namesColumn(c functionCall) bool {
+	isAdded := slices.Contains([]string{"date_bin", "width_bucket", "json_agg", "json_build_object"}, c.name)
+	return isAdded || c.name == "format" && r.catalog
+}
+
+// quotients reports for each item whether the expression that it belongs to contains a division outside brackets.
+func (l items) quotients() []bool {
+	inQuotient := make([]bool, len(l))
+	for start := 0; start < len(l); {
+		end := start + l[start:].index(",", "from", "where", "having", "order", "union")
+		divides := l[start:end].index("/") < end-start
+		for i := start; i < end; i++ {
+			inQuotient[i] = divides
+		}
+		start = end + 1
+	}
+	return inQuotient
+}
+
+// castsToInteger reports whether l[start:end] is the operand of a cast to an integer type.
+func (l items) castsToInteger(start, end int) bool {
+	if l.at(end).is(":") && l.at(end+1).is(":") {
+		return l.at(end + 2).is(integerTypes...)
+	}
+	return start == 0 && l.at(end).is("as") && l.at(end+1).is(integerTypes...)
 }
 
 // addedFunction returns the replacement for a call that has PostgreSQL's meaning in both dialects, or "".
@@ -102,7 +148,7 @@ func (r *rewriter) addedFunction(c functionCall) string {
 	case "format":
 		return r.format(c)
 	case "percentile_cont":
-		return percentile(c)
+		return r.percentile(c)
 	case "generate_series":
 		return r.timeSeries(c)
 	}
@@ -111,25 +157,47 @@ func (r *rewriter) addedFunction(c functionCall) string {
 
 // correctedFunction returns the replacement for a call whose result differs in DuckDB, or "".
 func (r *rewriter) correctedFunction(c functionCall) string {
-	switch count := len(c.args); {
-	case c.name == "corr": // It is NaN only if an input is constant, because NaN as an input is an error.
+	switch c.name {
+	case "corr": // It is NaN only if an input is constant, because NaN as an input is an error.
 		return "nullif(" + c.as("corr") + ", 'NaN'::DOUBLE)"
-	case c.name == "regr_slope": // NaN is the right result if an input is NaN.
+	case "regr_slope": // NaN is the right result if an input is NaN.
 		return r.expand("CASE WHEN #1 <> 0 THEN #2 END", c.as("regr_sxx"), c.as("regr_slope")).text
-	case c.name == "median", c.name == "quantile_cont", c.name == "mad":
-		return interpolate(c)
-	case c.name == "sign", (c.name == "round" || c.name == "trunc") && count == 2:
-		return "__pg_numeric(" + c.as(c.name) + ")"
-	case (c.name == "to_json" || c.name == "row_to_json" || c.name == "array_to_json") && count == 1:
-		return c.as("__pg_json")
-	case c.name == "to_hex" && count == 1:
-		return c.as("__pg_to_hex")
-	case (c.name == "array_agg" || c.name == "string_agg") && c.inner.at(0).is("distinct"):
-		return r.sortDistinct(c).as(c.name)
-	case c.name == "array_cat" && count == 2:
-		return r.expand("CASE WHEN #1 IS NOT NULL OR #2 IS NOT NULL THEN array_cat(#1, #2) END", c.arg(0), c.arg(1)).text
-	case c.name == "string_to_array" && count == 2 && !r.onlyCatalog(): // Catalog queries call it in FROM.
-		return r.expand("CASE WHEN #1 = '' THEN [] ELSE string_to_array(#1, #2) END", c.arg(0), c.arg(1)).text
+	case "median", "quantile_cont", "mad":
+		return r.interpolate(c)
+	case "avg":
+		if c.toInteger { // The average of integers is a numeric, whose halves round away from zero.
+			return "round(" + c.as("avg") + ")"
+		}
+	case "sign", "round", "trunc":
+		// These return an integer for an integer. Only a division makes that wrong, so elsewhere the type stays.
+		returnsInteger := c.name == "sign" || len(c.args) == 2
+		if returnsInteger && c.divided {
+			return "__pg_numeric(" + c.as(c.name) + ")"
+		}
+	case "array_agg", "string_agg":
+		if c.inner.at(0).is("distinct") {
+			return r.sortDistinct(c).as(c.name)
+		}
+	case "to_json", "row_to_json", "array_to_json":
+		if len(c.args) == 1 {
+			return c.as("__pg_json")
+		}
+	case "to_hex":
+		if len(c.args) == 1 {
+			return c.as("__pg_to_hex")
+		}
+	case "array_to_string":
+		if len(c.args) == 2 {
+			return c.as("__pg_array_to_string")
+		}
+	case "array_cat":
+		if len(c.args) == 2 {
+			return r.expand("CASE WHEN #1 IS NOT NULL OR #2 IS NOT NULL THEN array_cat(#1, #2) END", c.arg(0), c.arg(1)).text
+		}
+	case "string_to_array":
+		if len(c.args) == 2 && !r.onlyCatalog() { // Catalog queries call it in FROM.
+			return r.expand("CASE WHEN #1 = '' THEN [] ELSE string_to_array(#1, #2) END", c.arg(0), c.arg(1)).text
+		}
 	}
 	return ""
 }
@@ -137,13 +205,10 @@ func (r *rewriter) correctedFunction(c functionCall) string {
 // checkCall rejects the calls whose results differ and are not corrected.
 func (r *rewriter) checkCall(c functionCall) {
 	switch c.name {
-	case "sha256":
-		r.refuse("sha256 is not supported in the PostgreSQL dialect, where it would return bytea: use md5 or sha1")
-	case "pg_size_pretty":
-		r.refuse("pg_size_pretty is not supported: use format_bytes")
 	case "date_trunc":
 		unit, _ := r.textValue(c.inner[:c.inner.index(",")])
-		if unit = syntax.Fold(unit); strings.HasPrefix(unit, "cent") || strings.HasPrefix(unit, "millenn") {
+		unit = syntax.Fold(unit)
+		if strings.HasPrefix(unit, "cent") || strings.HasPrefix(unit, "millenn") {
 			r.refuse("date_trunc does not support centuries and millennia")
 		}
 	case "split_part", "string_to_array", "string_agg":
@@ -158,7 +223,8 @@ func (r *rewriter) checkDelimiter(c functionCall) {
 	}
 	text, isLiteral := c.args[1].literal()
 	empty, null := isLiteral && text == "", c.args[1].at(0).is("null")
-	if number := c.args[1].param(); number > 0 && number <= len(r.session.Params) {
+	number := c.args[1].param()
+	if number > 0 && number <= len(r.session.Params) {
 		value := r.session.Params[number-1]
 		empty, null = value == "", value == nil
 	}
@@ -177,12 +243,17 @@ func (r *rewriter) sortDistinct(c functionCall) functionCall {
 		return c
 	}
 	value := c.args[0][1:]
-	if _, constant := value.literal(); constant { // DuckDB does not sort by one.
+	if !slices.ContainsFunc(value, item.canVary) { // DuckDB does not sort by a constant.
 		return c
 	}
 	r.spend(len(value.String()))
 	c.inner = slices.Concat(c.inner, items{raw("ORDER BY " + value.String())})
 	return c
+}
+
+// canVary reports whether an item can refer to a column.
+func (it item) canVary() bool {
+	return it.is("(", "[") || it.name != "" && !it.is("null", "true", "false")
 }
 
 func (r *rewriter) jsonObject(c functionCall) string {
@@ -197,9 +268,10 @@ func (r *rewriter) jsonObject(c functionCall) string {
 }
 
 // percentile makes percentile_cont interpolate in double precision. DuckDB keeps the scale of a DECIMAL input.
-func percentile(c functionCall) string {
+func (r *rewriter) percentile(c functionCall) string {
 	order := c.clauses.at(2).inner
-	if !c.clauses.at(0).is("within") || len(order) < 3 {
+	hasOrder := c.clauses.at(0).is("within") && len(order) >= 3
+	if !hasOrder || r.session.Uncorrected {
 		return ""
 	}
 	fraction := c.inner.String()
@@ -207,13 +279,25 @@ func percentile(c functionCall) string {
 		fraction += "::DOUBLE"
 	}
 	end := max(order.index("asc", "desc", "nulls"), 2)
-	return "percentile_cont(" + fraction + ") WITHIN GROUP (ORDER BY __pg_interpolable(" + order[2:end].String() + ") " +
-		order[end:].String() + ")" + c.clauses[3:].String()
+	input := r.interpolable(order[2:end])
+	if r.strict() {
+		input = "__pg_real_to_double(" + input + ")"
+	}
+	return "percentile_cont(" + fraction + ") WITHIN GROUP (ORDER BY " + input + " " + order[end:].String() + ")" + c.clauses[3:].String()
+}
+
+// interpolable converts the input of a percentile. The client still receives a numeric for a numeric, because the type
+// comes from the statement with KeepNumeric.
+func (r *rewriter) interpolable(input items) string {
+	if r.session.KeepNumeric {
+		return input.String()
+	}
+	return "__pg_interpolable(" + input.String() + ")"
 }
 
 // interpolate does the same for DuckDB's own percentiles. The PostgreSQL dialect has decimals where DuckDB has integers,
 // such as the result of extract.
-func interpolate(c functionCall) string {
+func (r *rewriter) interpolate(c functionCall) string {
 	start, end := 0, c.inner.index(",", "order", "ignore", "respect")
 	if c.inner.at(0).is("distinct", "all") {
 		start = 1
@@ -221,7 +305,7 @@ func interpolate(c functionCall) string {
 	if start >= end {
 		return ""
 	}
-	input := raw("__pg_interpolable(" + c.inner[start:end].String() + ")")
+	input := raw(r.interpolable(c.inner[start:end]))
 	c.inner = slices.Concat(c.inner[:start], items{input}, c.inner[end:])
 	return c.as(c.name)
 }
@@ -258,26 +342,34 @@ func (r *rewriter) timeSeries(c functionCall) string {
 var (
 	// duckDBField matches a field in a template for DuckDB's format, such as {} or {:.2f}.
 	duckDBField = regexp.MustCompile(`\{\d*(:[^{}]*)?\}`)
+	// postgresDirective matches a directive in a template for PostgreSQL's format, such as %s or %1$-5I.
+	postgresDirective = regexp.MustCompile(`%[-\d$*]*[sIL]`)
 	// formatPart matches a directive in a template for PostgreSQL's format, or the text between two.
 	formatPart = regexp.MustCompile(`(?s)%.?|[^%]+`)
 )
 
 // format translates format('%s (%I)', a, b). DuckDB has a function of that name, whose templates look like '{} ({})'.
 func (r *rewriter) format(c functionCall) string {
-	if len(c.args) == 0 {
+	untranslated := r.session.Uncorrected && !r.catalog
+	if len(c.args) == 0 || untranslated {
 		return ""
 	}
 	template, known := r.textValue(c.args[0])
-	hasDirective := strings.Contains(template, "%")
-	fitsOnlyPostgreSQL := len(c.args) > 1 && !duckDBField.MatchString(template)
-	isPostgreSQL := r.session.PostgreSQL || hasDirective && (fitsOnlyPostgreSQL || r.onlyCatalog())
+	fillsFields := len(c.args) > 1 && duckDBField.MatchString(template)
+	hasPercent, hasDirective := strings.Contains(template, "%"), postgresDirective.MatchString(template)
+	isPlainText := known && !strings.ContainsAny(template, "%{}") // Also if it is a parameter and the statement is only described.
+	fitsOnlyPostgreSQL := len(c.args) > 1 && !fillsFields
+	isPostgreSQL := r.session.PostgreSQL || hasPercent && (fitsOnlyPostgreSQL || r.onlyCatalog())
 	switch {
-	case !isPostgreSQL:
+	case !isPostgreSQL, isPlainText:
+		return ""
+	case fillsFields && !hasDirective: // PostgreSQL would ignore the arguments, so the author means DuckDB's function.
+		if r.strict() {
+			r.notify("format replaces {} with its arguments, unlike in PostgreSQL")
+		}
 		return ""
 	case !known:
 		return r.refuseFormat("the template of format must be a string constant or a parameter")
-	case template == "": // Also if it is a parameter and the statement is only described.
-		return c.as("format")
 	}
 	var parts []string
 	next := 1
@@ -287,7 +379,7 @@ func (r *rewriter) format(c functionCall) string {
 			parts = append(parts, "'%'")
 		case part[0] != '%':
 			parts = append(parts, syntax.QuoteText(part))
-		case next == len(c.args) || part != "%s" && part != "%I":
+		case next == len(c.args), part != "%s" && part != "%I":
 			return r.refuseFormat(formatUsage)
 		case part == "%I":
 			parts = append(parts, r.expand(functions["quote_ident"], c.arg(next)).text)

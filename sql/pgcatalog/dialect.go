@@ -16,7 +16,7 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 	original := l
 	l = slices.Clone(l)
 	for i := range l {
-		if l[i].is("(") && l.at(i-1).is("round", "trunc") {
+		if l[i].is("(") && l.at(i-1).is("round", "trunc", "__pg_width_bucket") {
 			l[i].inner = exactArgument(l[i].inner)
 		}
 		l[i].inner = r.translate(l[i].inner, l.at(i-1).name)
@@ -25,9 +25,9 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 	if r.session.PostgreSQL {
 		nameCasts(l, suffixes)
 	}
-	if r.strict() {
-		r.textCasts(original, parent, suffixes)
-		r.checkSyntax(original, parent)
+	if r.strictText() {
+		r.correctCasts(original, parent, suffixes)
+		r.checkSubscripts(original)
 	}
 	out = suffixes[0]
 	for i := 0; i < len(l) && r.err == nil; i++ {
@@ -42,9 +42,6 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 		case isType && !l.at(i+1).is("(") && it.isNumeric():
 			out = append(out, raw(numericType(l, i)))
 		case isType && it.isNumeric():
-			if r.strict() && l.roundsDigits(i) {
-				out = throughExactDecimal(out)
-			}
 			out = append(out, it)
 			if digits, _ := strconv.Atoi(l[i+1].inner.at(0).text); digits > maxPrecision {
 				l[i+1].inner[0].text = strconv.Itoa(maxPrecision) // A value that needs more is an error.
@@ -71,7 +68,7 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 				l[i+1].inner = r.series(l[i+1].inner)
 			}
 			out, i = withColumnAlias(out, l[i:i+2], l, i)
-		case it.name != "" && l.at(i+1).is("("):
+		case r.namesFunction(it) && l.at(i+1).is("("):
 			if call, ok := r.function(it.name, l[i+1].inner, original[i+1].inner); ok {
 				it, i = call, i+1
 			}
@@ -84,34 +81,23 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 	return out
 }
 
+// namesFunction reports whether an item before brackets can be the name of a function that is translated.
+func (r *rewriter) namesFunction(it item) bool {
+	return it.word || it.name != "" && !r.session.Uncorrected
+}
+
 // isType reports whether l[i] starts the type of a cast.
 func (l items) isType(i int, parent string) bool {
 	return l.at(i-1).is(":") && l.at(i-2).is(":") || l.at(i-1).is("as") && (parent == "cast" || parent == "try_cast")
 }
 
-// selectItems maps the start of each item of the select lists in l to its end.
-func (l items) selectItems() map[int]int {
-	ends := map[int]int{}
-	start := -1
-	for i := 0; i <= len(l); i++ {
-		switch it := l.at(i); {
-		case it.is("select"), it.is("distinct") && i == start:
-			start = i + 1
-		case start >= 0 && (i == len(l) || it.is(",", "from", "union", "except", "intersect") || it.is(afterFrom...)):
-			ends[start] = i
-			start = -1
-			if it.is(",") {
-				start = i + 1
-			}
-		}
-	}
-	return ends
-}
-
 // nameCasts names a cast in a select list after its column. ORDER BY then refers to the cast, as in PostgreSQL.
+//
+// It stops at WITHIN GROUP and IS DISTINCT FROM. Continuing would rename columns that programs depend on.
 func nameCasts(l items, suffixes map[int]items) {
-	for start, end := range l.selectItems() {
-		if name := l[start:end].castColumn(); name != "" {
+	for start, end := range l.selectItemsUntil(l.isClauseKeyword) {
+		name := l[start:end].castColumn()
+		if name != "" {
 			suffixes[end] = items{raw("AS " + name + " ")}
 		}
 	}
@@ -158,7 +144,7 @@ var decimalLiteral = regexp.MustCompile(`(?:^|[ '(,*/=<>])-?(\d{1,19})(?:\.(\d{1
 // numericType returns the type for the numeric without a precision at l[i], to which DuckDB would give three decimal
 // places. A literal stays exact. No DECIMAL has the range of sample values, so anything else is a DOUBLE.
 func numericType(l items, i int) string {
-	if l.at(i+1).is(":") && l.at(i+3).is("int", "integer", "smallint", "bigint", "int2", "int4", "int8") {
+	if l.at(i+1).is(":") && l.at(i+3).is(integerTypes...) {
 		return strings.TrimPrefix(exactDecimal, "::") // A DOUBLE would round halves to even.
 	}
 	if l[i-1].is("as") && (i > 4 || l.operandEnd(0) != i-1) || l[i-1].is(":") && !l.at(i-3).isNumber() && !l.at(i-3).isString() {
@@ -180,32 +166,14 @@ func literalType(text string) string {
 // exactDecimal converts through text, because the DOUBLE 1.005 is slightly less than the decimal 1.005.
 const exactDecimal = "::VARCHAR::DECIMAL(38, 18)"
 
-// roundsDigits reports whether the cast to the numeric(precision, scale) at l[i] can go through exactDecimal without a loss.
-func (l items) roundsDigits(i int) bool {
-	precision, _ := strconv.Atoi(l[i+1].inner.at(0).text)
-	scale, _ := strconv.Atoi(l[i+1].inner.at(2).text)
-	return scale <= 16 && precision-scale <= 20 && !l.at(i+2).is("[")
-}
-
-// throughExactDecimal changes the beginning of a cast, which ends with :: or AS, to convert its operand to exactDecimal first.
-func throughExactDecimal(cast items) items {
-	last := len(cast) - 1
-	if cast.at(last).is("as") {
-		return items{{text: "(", inner: cast[:last]}, {text: exactDecimal}, raw("AS")}
-	}
-	return append(cast, item{text: strings.TrimPrefix(exactDecimal, "::") + "::"})
-}
-
-// checkSyntax rejects subscripts and types that have another meaning in DuckDB.
-func (r *rewriter) checkSyntax(l items, parent string) {
+// checkSubscripts sends a notice for a negative subscript. It is out of range in PostgreSQL, so the author means DuckDB's.
+func (r *rewriter) checkSubscripts(l items) {
+	isNegative := func(bound items) bool { return bound.at(0).is("-") }
 	for i, it := range l {
 		before := l.at(i - 1)
-		isSubscript := it.is("[") && before.endsOperand() && !before.is("array") && !before.is(notFunctions...)
-		switch {
-		case isSubscript && slices.ContainsFunc(it.inner.split(":"), func(bound items) bool { return bound.at(0).is("-") }):
-			r.refuse("negative subscripts are not supported: use list_extract to count from the end")
-		case it.is("timestamp") && l.isType(i, parent) && l.at(i+1).is("(") && !l[i+1].inner.at(0).is("0", "3", "6"):
-			r.refuse("the precision of a timestamp must be 0, 3 or 6")
+		followsValue := before.endsOperand() && !before.is("array") && !before.is(notFunctions...)
+		if it.is("[") && followsValue && slices.ContainsFunc(it.inner.split(":"), isNegative) {
+			r.notify("a negative subscript counts from the end, unlike in PostgreSQL")
 		}
 	}
 }
@@ -247,7 +215,9 @@ func (l items) beforeMatch() item {
 
 // match translates the operator that starts with the ~ at l[i]. In DuckDB, a regular expression must match the whole string.
 func (r *rewriter) match(out, l items, i int, suffixes map[int]items) (_ items, last int) {
-	if !r.session.PostgreSQL && !r.onlyCatalog() || l.at(i+1).is("~") && l.at(i+2).is("~") {
+	inDuckDB := !r.session.PostgreSQL && !r.catalog
+	isGlob := l.at(i+1).is("~") && l.at(i+2).is("~")
+	if inDuckDB || isGlob {
 		return append(out, l[i]), i
 	}
 	like, keyword, prefix := l.at(i+1).is("~"), "LIKE ", "(?s).*(?:"
@@ -337,11 +307,11 @@ func (r *rewriter) function(name string, arguments, original items) (_ item, ok 
 		return r.expand("nullif(array_length(#1, #2), 0)", arg(0), arg(1)), true
 	case name == "regexp_matches":
 		return r.refuse("regexp_matches is not supported in the PostgreSQL dialect: use ~ or regexp_extract"), true
-	case name == "generate_series" && r.strict():
+	case name == "generate_series" && r.strictText():
 		return r.refuse("generate_series is supported only in FROM"), true
-	case (name == "regexp_replace" || strings.HasPrefix(name, "regexp_split_to_")) && r.strict():
-		return r.regexpCall(name, args, original.split(",")), true
-	case (name == "concat" || name == "concat_ws") && r.strict():
+	case (name == "regexp_replace" || strings.HasPrefix(name, "regexp_split_to_")) && r.strictText():
+		return r.regexpCall(name, args, original.split(","))
+	case (name == "concat" || name == "concat_ws") && r.strictText():
 		return call(name, args, "__pg_output_text"), true
 	case name == "extract" && arguments.at(1).is("from"):
 		return r.datePart(syntax.QuoteText(strings.Trim(arguments[0].text, `'"`)), arguments[2:].String(), "DECIMAL(18, 0)"), true

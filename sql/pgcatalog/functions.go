@@ -50,7 +50,7 @@ var functions = func() map[string]string {
 			`ELSE '"' || replace(#1, '"', '""') || '"' END`,
 		"parse_ident": `list_transform(regexp_extract_all(#1, '"(?:[^"]|"")*"|[^."]+'), lambda __p: ` +
 			`CASE WHEN __p[1] = '"' THEN replace(__p[2:-2], '""', '"') ELSE lower(__p) END)`,
-		"array_lower": "CASE WHEN array_length(#1, #2) > 0 THEN 1 END", "array_upper": "nullif(array_length(#1, #2), 0)",
+		"array_lower": "CASE WHEN len(#1) > 0 THEN 1 END", "array_upper": "nullif(len(#1), 0)",
 		"set_config": "#1", "pg_advisory_unlock_all": "''", // No advisory lock can be taken.
 		"pg_my_temp_schema": "0", "pg_is_other_temp_schema": "false",
 	}

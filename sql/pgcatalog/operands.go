@@ -66,6 +66,26 @@ func (l items) patternEnd(i int) int {
 // notFunctions are the other keywords that can precede an operand in brackets or quotes.
 var notFunctions = strings.Fields("like ilike to escape from for in zone all both leading trailing placing symmetric qualify")
 
+// isExponentSign reports whether l[i] is the sign in a number such as 1e-5.
+func (l items) isExponentSign(i int) bool {
+	before := l.at(i - 1)
+	endsWithE := before.isNumber() && strings.HasSuffix(strings.ToLower(before.text), "e")
+	return endsWithE && l[i].is("+", "-") && !l[i].spaced
+}
+
+// openingBefore returns the position of the opener that the closer at l[i] belongs to, or 0.
+func (l items) openingBefore(i int, opener, closer string) int {
+	for depth := 1; depth > 0 && i > 0; {
+		i--
+		if l[i].is(closer) {
+			depth++
+		} else if l[i].is(opener) {
+			depth--
+		}
+	}
+	return i
+}
+
 // castOperandStart returns where the operand of the :: at l[end] starts.
 func (l items) castOperandStart(end int) int {
 	i := end - 1
@@ -73,19 +93,18 @@ func (l items) castOperandStart(end int) int {
 		it, before := l[i], l[i-1]
 		named := before.name != "" && !before.is(beforeOperand...) && !before.is(notFunctions...)
 		switch {
+		case it.is(".") && before.isNumber() && !it.spaced: // 1.5 is three tokens.
+			i--
+		case it.isNumber() && l.isExponentSign(i-1):
+			i -= 2
 		case before.is(":") && l.at(i-2).is(":"), it.is("zone") && l.at(i-2).is("with", "without"):
 			i -= 3
 		case before.is(".", "over", "within") && !it.isNumber():
 			i -= 2
 		case it.is("end"):
-			for depth := 1; depth > 0 && i > 0; {
-				if i--; l[i].is("end") {
-					depth++
-				} else if l[i].is("case") {
-					depth--
-				}
-			}
-			return i
+			return l.openingBefore(i, "case", "end")
+		case it.is("}"):
+			return l.openingBefore(i, "{", "}")
 		case before.is("$", "."), it.is("[") && before.endsOperand(), it.is("filter") && before.is("("),
 			(it.is("(", "precision", "varying") || it.isString()) && named, it.isString() && l.at(i-3).is("with", "without"),
 			it.word && before.isString() && l.at(i-2).is("interval"):

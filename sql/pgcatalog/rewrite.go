@@ -11,6 +11,7 @@
 package pgcatalog
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -30,7 +31,13 @@ type Session struct {
 	Settings       map[string]string // By name.
 	PostgreSQL     bool              // The dialect is PostgreSQL's instead of DuckDB's.
 	KeepNumeric    bool              // A numeric without a precision stays a DECIMAL, which has the right type but rounds.
-	Params         []any
+	// Uncorrected leaves out the corrections that release 0.5.0 did not make. Such a statement is only described, to get the
+	// column names that programs depend on.
+	Uncorrected   bool
+	Params        []any
+	NumericParams []int // The numbers of the parameters that the caller has written as $1::numeric.
+	// Notice tells the client that a construct has DuckDB's meaning. It is nil if the statement is only described.
+	Notice func(message string)
 	// Set implements set_config and returns the new value. It is nil if the statement is only described.
 	Set func(name, value string, local bool) (string, error)
 }
@@ -40,6 +47,8 @@ type rewriter struct {
 	tables  map[string]bool // The keys of tables that are used.
 	catalog bool            // The statement uses a table, function or type of the catalog.
 	sources sources
+	divides bool // The statement contains a division.
+	notices []string
 	budget  int
 	err     error
 }
@@ -57,6 +66,7 @@ func Rewrite(text string, session func() Session) (string, error) {
 		return text, nil // The engine reports the syntax error.
 	}
 	r := &rewriter{session: session(), catalog: usesCatalog(list), sources: findSources(list), tables: map[string]bool{}, budget: maxBytes}
+	r.divides = list.contains("/")
 	for _, value := range r.session.Params {
 		if text, ok := value.(string); ok && r.session.PostgreSQL {
 			r.checkTimestamps(text)
@@ -66,9 +76,9 @@ func Rewrite(text string, session func() Session) (string, error) {
 	if r.catalog {
 		list = unqualify(list, false)
 	}
-	list = r.reparse(r.replaceCalls(list))
+	list = r.reparse(r.replaceCalls(list, false))
 	if r.strict() {
-		list = r.reparse(r.compareRows(list, false))
+		list = r.reparse(r.compareRows(list, false, false))
 	}
 	if after := r.translate(list, "").String(); after != before {
 		text = after
@@ -79,11 +89,35 @@ func Rewrite(text string, session func() Session) (string, error) {
 	return r.catalogQuery(text)
 }
 
-// strict reports whether the statement must give PostgreSQL's result or fail.
-func (r *rewriter) strict() bool { return r.session.PostgreSQL && !r.sources.introspects() }
+// strict reports whether the statement must give PostgreSQL's result, fail, or send a notice.
+func (r *rewriter) strict() bool {
+	return r.session.PostgreSQL && !r.session.Uncorrected && !r.sources.introspects()
+}
 
-// onlyCatalog reports whether the statement uses the catalog and no data. Then ~ and format have PostgreSQL's meaning in
-// both dialects.
+// strictText is strict for the corrections that release 0.5.0 made in statements that do not use the catalog.
+func (r *rewriter) strictText() bool { return r.strict() || r.session.PostgreSQL && !r.catalog }
+
+// notify sends a notice, once for each statement.
+func (r *rewriter) notify(message string) {
+	if r.session.Notice == nil || slices.Contains(r.notices, message) {
+		return
+	}
+	r.notices = append(r.notices, message)
+	r.session.Notice(message)
+}
+
+// refuseText rejects a string operation whose result can differ. A statement that uses the catalog gets a notice instead,
+// because release 0.5.0 ran it.
+func (r *rewriter) refuseText(format string, args ...any) {
+	if r.catalog {
+		r.notify("the result may differ from PostgreSQL's: " + fmt.Sprintf(format, args...))
+		return
+	}
+	r.refuse(format, args...)
+}
+
+// onlyCatalog reports whether the statement uses the catalog and no data. Then format has PostgreSQL's meaning in both
+// dialects.
 func (r *rewriter) onlyCatalog() bool { return r.catalog && !r.sources.data }
 
 // reparse turns the raw SQL that a pass has inserted into tokens for the next one.
@@ -211,6 +245,11 @@ func (l items) mentions(name string) bool {
 	return slices.ContainsFunc(l, func(it item) bool { return it.name == name || it.inner.mentions(name) })
 }
 
+// contains reports whether l has a keyword or symbol at any depth.
+func (l items) contains(symbol string) bool {
+	return slices.ContainsFunc(l, func(it item) bool { return it.is(symbol) || it.inner.contains(symbol) })
+}
+
 // localName is the name of a table's common table expression.
 func localName(table string) string {
 	return syntax.QuoteName(table[strings.IndexByte(table, '.')+1:])
@@ -282,6 +321,10 @@ func (r *rewriter) call(name string, arguments items) item {
 	}
 	if slices.Contains(unknownStatistics, name) && r.sources.data {
 		return r.refuse("%s is supported only in catalog queries, where it returns NULL: see system.files for sizes", name)
+	}
+	isBound := name == "array_lower" || name == "array_upper"
+	if isBound && len(args) == 2 && strings.Trim(args[1], "( )") != "1" {
+		return r.expand("CASE WHEN array_length(#1, #2) > 0 THEN "+functions[name]+" END", args...)
 	}
 	return r.expand(functions[name], args...)
 }

@@ -117,7 +117,8 @@ func TestCalls(t *testing.T) {
 		"SELECT reverse(a) FROM pg_class, public.pg_settings":        "reverse",
 		"SELECT reverse(a) FROM pg_class, promql('up', 0, 1, '1m') ": "reverse",
 	} {
-		if got := strings.Join(Calls(text), " "); got != want {
+		got := strings.Join(Calls(text), " ")
+		if got != want {
 			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
 	}

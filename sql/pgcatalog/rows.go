@@ -13,22 +13,25 @@ import (
 //
 // In a filter, such as WHERE or ON, NULL and false have the same effect. Some comparisons have a cheaper form there.
 
-// compareRows translates the comparisons in l. inFilter says that l as a whole is a filter.
-func (r *rewriter) compareRows(l items, inFilter bool) (out items) {
+// compareRows translates the comparisons in l. inFilter says that l as a whole is a filter, and inWhere that it is in a
+// WHERE or ON clause.
+func (r *rewriter) compareRows(l items, inFilter, inWhere bool) (out items) {
 	l = slices.Clone(l)
-	filters := findFilters(l, inFilter)
+	filters := findFilters(l, inFilter, inWhere)
 	for i := range l {
-		l[i].inner = r.compareRows(l[i].inner, filters.isTerm(i, i+1))
+		l[i].inner = r.compareRows(l[i].inner, filters.isTerm(i, i+1), filters.inWhere[i])
 	}
 	for i := 0; i < len(l) && r.err == nil; i++ {
-		switch condition, end := r.rowCondition(l, i, filters); {
+		condition, end := r.rowCondition(l, i, filters)
+		switch {
 		case condition != "":
 			r.spend(len(condition))
 			out = append(out, raw("("+condition+")"))
 			i = end - 1
 		case r.testsWholeRow(l, i):
-			out = append(out, raw("__pg_not_row("+l[i].text+")"))
-		case l.comparesWithArray(i) && (l[i].is("all") || !filters.endsTerm(i, i+2)):
+			test, _ := l.nullTestAt(i + 1)
+			out = append(out, raw(fmt.Sprintf("__pg_null_row(%s, %t)", l[i].text, test == "IS NOT NULL")))
+		case l.comparesWithArray(i) && filters.arrayNullMatters(i):
 			// DuckDB takes a NULL array for an empty one. An array of one NULL makes the result NULL.
 			out = append(out, l[i], raw("(coalesce("+l[i+1].inner.String()+", [NULL]))"))
 			i++
@@ -41,17 +44,23 @@ func (r *rewriter) compareRows(l items, inFilter bool) (out items) {
 
 // filters knows which parts of a list are filters.
 type filters struct {
-	list   items
-	inside []bool // For each item: it is in a filter, and not in the operand of a NOT.
+	list    items
+	inside  []bool // For each item: it is in a filter, and not in the operand of a NOT.
+	inWhere []bool // For each item: it is in a WHERE or ON clause, which cannot contain aggregates or window functions.
 }
 
-func findFilters(l items, inFilter bool) filters {
-	f := filters{list: l, inside: make([]bool, len(l))}
+func findFilters(l items, inFilter, inWhere bool) filters {
+	f := filters{list: l, inside: make([]bool, len(l)), inWhere: make([]bool, len(l))}
 	negated := false
 	for i, it := range l {
 		f.inside[i] = inFilter && !negated
+		f.inWhere[i] = inWhere
+		startsWhere := it.is("where") || it.is("on") && !l.at(i-1).is("distinct")
+		if startsWhere || it.is("select", "by", "having", "qualify") {
+			inWhere = startsWhere
+		}
 		switch {
-		case it.is("where", "having", "when"), it.is("on") && !l.at(i-1).is("distinct"):
+		case startsWhere, it.is("having", "when"):
 			inFilter, negated = true, false
 		case it.is("select", "by", "case", "then", "else", "end", ","):
 			inFilter = false
@@ -71,8 +80,12 @@ func (f filters) isTerm(start, end int) bool {
 // endsTerm reports whether list[start:end] is the last part of such a term.
 func (f filters) endsTerm(start, end int) bool {
 	next := f.list.at(end)
-	return f.inside[start] && (end == len(f.list) || next.is("and", "or", "then") || next.is(afterTable...))
+	ends := end == len(f.list) || next.is("and", "or", "then") || next.is(afterTable...)
+	return f.inside[start] && ends
 }
+
+// arrayNullMatters reports whether a NULL array after the ANY or ALL at list[i] has another effect than an empty one.
+func (f filters) arrayNullMatters(i int) bool { return f.list[i].is("all") || !f.endsTerm(i, i+2) }
 
 // row is the fields of a row constructor, each in brackets.
 type row []string
@@ -113,7 +126,8 @@ func (fields row) test(test, join string) string {
 // operatorAt returns the comparison operator that starts at l[i], or "". Each of its characters is an item.
 func (l items) operatorAt(i int) string {
 	for _, operator := range []string{"<=", ">=", "<>", "!=", "=", "<", ">"} {
-		if l.at(i).is(operator[:1]) && (len(operator) == 1 || l.at(i+1).is(operator[1:])) {
+		restMatches := len(operator) == 1 || l.at(i+1).is(operator[1:])
+		if l.at(i).is(operator[:1]) && restMatches {
 			return operator
 		}
 	}
@@ -154,11 +168,14 @@ func (r *rewriter) rowCondition(l items, start int, f filters) (condition string
 	if left == nil {
 		return "", 0
 	}
-	if test, end := l.nullTestAt(i); test != "" {
+	test, end := l.nullTestAt(i)
+	if test != "" {
 		return left.test(test, "AND"), end
 	}
-	if operator := l.operatorAt(i); operator != "" {
-		return r.rowOperator(left, operator, l, i+len(operator))
+	place := place{inWhere: f.inWhere[start]}
+	operator := l.operatorAt(i)
+	if operator != "" {
+		return r.rowOperator(left, operator, l, i+len(operator), place)
 	}
 	not := ""
 	if l.at(i).is("not") {
@@ -167,7 +184,8 @@ func (r *rewriter) rowCondition(l items, start int, f filters) (condition string
 	}
 	switch {
 	case l.at(i).is("in") && l.at(i+1).is("("):
-		condition, end = r.rowIn(left, l[i+1].inner, not == "" && f.isTerm(start, i+2)), i+2
+		place.inFilter = not == "" && f.isTerm(start, i+2)
+		condition, end = r.rowIn(left, l[i+1].inner, place), i+2
 	case l.at(i).is("between"):
 		condition, end = r.rowBetween(left, l, i+1)
 	}
@@ -178,22 +196,29 @@ func (r *rewriter) rowCondition(l items, start int, f filters) (condition string
 }
 
 // rowOperator translates the comparison of left with the operand at l[i].
-func (r *rewriter) rowOperator(left row, operator string, l items, i int) (condition string, end int) {
-	if right, end := l.rowAt(i); right != nil {
+func (r *rewriter) rowOperator(left row, operator string, l items, i int, at place) (condition string, end int) {
+	right, end := l.rowAt(i)
+	if right != nil {
 		return r.compare(left, operator, right), end
 	}
-	if !l.at(i).is("any", "some", "all") || !l.at(i+1).inner.isQuery() {
+	query := l.at(i + 1).inner
+	isQuantified := l.at(i).is("any", "some", "all") && query.isQuery()
+	if !isQuantified || query.selectsStruct(left) {
 		return "", 0
 	}
-	switch all := l[i].is("all"); {
+	all := l[i].is("all")
+	switch {
 	case operator == "=" && !all:
-		return r.rowIn(left, l[i+1].inner, false), i + 2
-	case (operator == "<>" || operator == "!=") && all:
-		return "NOT (" + r.rowIn(left, l[i+1].inner, false) + ")", i + 2
+		return r.rowIn(left, query, at), i + 2
+	case isInequality(operator) && all:
+		return "NOT (" + r.rowIn(left, query, at) + ")", i + 2
+	case all:
+		return "NOT " + anyRow(left, query.String(), func(a, b row) string { return "NOT " + r.compare(a, operator, b) }), i + 2
 	}
-	r.refuse("comparing a row with a subquery is supported only for IN, NOT IN, = ANY and <> ALL")
-	return "", 0
+	return anyRow(left, query.String(), func(a, b row) string { return r.compare(a, operator, b) }), i + 2
 }
+
+func isInequality(operator string) bool { return operator == "<>" || operator == "!=" }
 
 // rowBetween translates left BETWEEN low AND high, where low starts at l[i].
 func (r *rewriter) rowBetween(left row, l items, i int) (condition string, end int) {
@@ -211,7 +236,7 @@ func (r *rewriter) compare(left row, operator string, right row) string {
 		return r.refuse("the rows in a comparison must have the same number of fields").text
 	}
 	join := " AND "
-	if operator == "<>" || operator == "!=" {
+	if isInequality(operator) {
 		join = " OR "
 	}
 	ordered := join == " AND " && operator != "="
@@ -231,58 +256,6 @@ func (r *rewriter) compare(left row, operator string, right row) string {
 	return "(" + b.String() + ")"
 }
 
-// maxAlternatives is the length up to which a list after IN becomes conditions joined by OR. The engine limits those.
-const maxAlternatives = 1000
-
-// rowIn translates left IN (list), where list is rows or a subquery.
-func (r *rewriter) rowIn(left row, list items, inFilter bool) string {
-	if list.isQuery() {
-		return r.rowInQuery(left, list.String(), inFilter)
-	}
-	var rows []row
-	for _, element := range list.split(",") {
-		right, end := element.rowAt(0)
-		if right == nil || end != len(element) {
-			return r.refuse("the list after IN must consist of rows such as (1, 2)").text
-		}
-		rows = append(rows, right)
-	}
-	parts := make([]string, len(rows))
-	if len(rows) > maxAlternatives {
-		for i, right := range rows {
-			parts[i] = right.String()
-		}
-		return r.rowInQuery(left, "VALUES "+strings.Join(parts, ", "), inFilter)
-	}
-	if len(rows)*len(left.String()) > r.budget {
-		return r.refuse("the statement is too complex").text
-	}
-	for i, right := range rows {
-		parts[i] = r.compare(left, "=", right)
-	}
-	return strings.Join(parts, " OR ")
-}
-
-// rowInQuery translates left IN (query). DuckDB finds the same matches as PostgreSQL, which is enough for a filter.
-//
-// Without a match, the result is NULL if the comparison with some row is NULL, and otherwise false. That requires a NULL
-// on one side, so each of the two searches joins only the rows that have one.
-func (r *rewriter) rowInQuery(left row, query string, inFilter bool) string {
-	builtIn := left.String() + " IN (" + query + ")"
-	if inFilter {
-		return builtIn
-	}
-	var columns row
-	for i := range left {
-		columns = append(columns, fmt.Sprint("__field", i))
-	}
-	search := func(side row) string {
-		return fmt.Sprintf("EXISTS (SELECT 1 FROM (%s) __rows(%s) WHERE %s AND %s IS NULL)",
-			query, strings.Join(columns, ", "), side.test("IS NULL", "OR"), r.compare(left, "=", columns))
-	}
-	return "CASE WHEN " + builtIn + " THEN true WHEN " + search(left) + " OR " + search(columns) + " THEN NULL ELSE false END"
-}
-
 // testsWholeRow reports whether l[i] may be a table in t IS NULL. Only DuckDB knows whether a column has the same name.
 func (r *rewriter) testsWholeRow(l items, i int) bool {
 	test, _ := l.nullTestAt(i + 1)
@@ -295,5 +268,6 @@ func (l items) comparesWithArray(i int) bool {
 		return false
 	}
 	array := l[i+1].inner
-	return !array.isQuery() && !array.at(0).is("array", "[") && !array.at(0).isString()
+	isLiteral := array.at(0).is("array", "[") || array.at(0).isString()
+	return !array.isQuery() && !isLiteral
 }

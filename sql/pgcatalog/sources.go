@@ -34,7 +34,8 @@ func (l items) definesWith(i int) bool {
 	if l.at(as).is("(") {
 		as++
 	}
-	return l.at(i-1).is("with", "recursive", ",") && l.at(as).is("as") && l.at(as+1).is("(", "materialized", "not")
+	precedesQuery := l.at(as).is("as") && l.at(as+1).is("(", "materialized", "not")
+	return l.at(i-1).is("with", "recursive", ",") && precedesQuery
 }
 
 func (l items) collectWithNames(names map[string]bool) {
@@ -61,12 +62,15 @@ func (s *sources) add(l items, withNames map[string]bool, query, joined bool) {
 	for i, it := range l {
 		isTable := atTable
 		atTable = false
-		switch before := l.at(i - 1); {
+		before := l.at(i - 1)
+		startsFrom := query && it.is("from") && !before.is("distinct", ".", "as")
+		endsFrom := (it.is("select") || it.is(afterFrom...)) && !before.is(".", "as")
+		switch {
 		case it.is("(", "["):
 			s.add(it.inner, withNames, it.inner.isQuery(), isTable && !it.inner.isQuery())
-		case query && it.is("from") && !before.is("distinct", ".", "as"), inFrom && it.is("join", ",", "lateral", "only"):
+		case startsFrom, inFrom && it.is("join", ",", "lateral", "only"):
 			inFrom, atTable, inCondition = true, true, false
-		case !before.is(".", "as") && (it.is("select") || it.is(afterFrom...)):
+		case endsFrom:
 			inFrom = false
 		case it.is("on"):
 			inCondition = true

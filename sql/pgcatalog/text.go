@@ -7,46 +7,6 @@ import (
 	"strings"
 )
 
-// textCasts wraps the operand of each cast to text in a macro of package duck that formats it as PostgreSQL does.
-func (r *rewriter) textCasts(l items, parent string, suffixes map[int]items) {
-	for i := 0; i < len(l) && r.err == nil; i++ {
-		if !l.isType(i, parent) || !slices.Contains(textTypes, l[i].name) {
-			continue
-		}
-		start, end, next, length := 0, i-1, i+1, ""
-		if l[end].is(":") {
-			end--
-			start = l.castOperandStart(end)
-		}
-		if l.at(next).is("varying") {
-			next++
-		} else if l[i].name != "text" && l[i].name != "varchar" {
-			r.refuse("blank-padded character types are not supported: use text or varchar(n)")
-		}
-		if l.at(next).is("(") {
-			length, next = ", "+l[next].inner.String(), next+1
-		}
-		operand := l[start:end]
-		_, same := r.textValue(operand)
-		if n := operand.param(); n > 0 && n <= len(r.session.Params) {
-			_, float := r.session.Params[n-1].(float64)
-			same = !float
-		}
-		if length == "" && (same || l.at(next).is("[")) {
-			continue
-		}
-		text, isNumeric := operand.String(), "false"
-		if probe := typeProbe(operand).String(); probe != text || operand.mentions("numeric") || operand.mentions("decimal") {
-			isNumeric = "typeof(" + probe + ") <> 'DOUBLE'"
-		}
-		r.spend(len(text))
-		suffixes[start] = append(suffixes[start], raw("__pg_cast_text("))
-		suffixes[end] = append(suffixes[end], raw(", "+isNumeric+length+")"))
-	}
-}
-
-var textTypes = []string{"text", "varchar", "character", "char", "bpchar", "nchar"}
-
 // textValue returns the value of a string constant or a parameter, ignoring brackets and casts to text. The value of a
 // parameter is empty if it is NULL or the statement is only described.
 func (r *rewriter) textValue(l items) (_ string, ok bool) {
@@ -72,36 +32,40 @@ func (r *rewriter) textValue(l items) (_ string, ok bool) {
 var replacementEscape = regexp.MustCompile(`(?s)\\.?`)
 
 // regexpCall translates regexp_replace and regexp_split_to_*, whose results depend on where a match ends.
-func (r *rewriter) regexpCall(name string, args, original []items) item {
+func (r *rewriter) regexpCall(name string, args, original []items) (_ item, ok bool) {
+	refuse := func(format string, args ...any) (item, bool) {
+		r.refuseText(format, args...)
+		return item{}, false
+	}
 	required := 2
 	if name == "regexp_replace" {
 		required = 3
 	}
 	if len(args) != len(original) || len(args) != required && len(args) != required+1 {
-		return r.refuse("%s supports %d arguments and optional flags", name, required)
+		return refuse("%s supports %d arguments and optional flags", name, required)
 	}
 	values := make([]string, 4)
 	for i := 1; i < len(args); i++ {
 		var ok bool
 		if values[i], ok = r.textValue(original[i]); !ok {
-			return r.refuse("argument %d of %s must be a string constant or a parameter", i+1, name)
+			return refuse("argument %d of %s must be a string constant or a parameter", i+1, name)
 		}
 	}
 	pattern, flags := values[1], values[required]
 	parsed, err := resyntax.Parse(pattern, resyntax.Perl)
 	if err != nil || !greedyIsLongest(parsed) || strings.Contains(strings.ReplaceAll(pattern, "(?:", ""), "(?") || strings.Trim(flags, "gi") != "" {
-		return r.refuse("%s supports only the flags g and i, and patterns without alternatives, repeated groups, lazy quantifiers or word boundaries", name)
+		return refuse("%s supports only the flags g and i, and patterns without alternatives, repeated groups, lazy quantifiers or word boundaries", name)
 	}
 	if pattern != "" && matchesEmpty(parsed) && (required == 2 || strings.Contains(flags, "g")) {
-		return r.refuse("%s cannot repeat a pattern that matches the empty string: use + instead of *", name)
+		return refuse("%s cannot repeat a pattern that matches the empty string: use + instead of *", name)
 	}
 	for _, e := range replacementEscape.FindAllString(values[2], -1) {
 		if e != `\\` && (len(e) != 2 || e[1] < '1' || e[1] > '9' || pattern != "" && int(e[1]-'0') > parsed.MaxCap()) {
-			return r.refuse(`%s is not supported in a replacement: use \1 to \9 for the pattern's groups, and \\ for a backslash`, e)
+			return refuse(`%s is not supported in a replacement: use \1 to \9 for the pattern's groups, and \\ for a backslash`, e)
 		}
 	}
 	args[1] = items{raw("'(?s)' || (" + args[1].String() + ")")} // A dot matches a newline.
-	return call(name, args, "")
+	return call(name, args, ""), true
 }
 
 // call returns a call of a function, with wrapper applied to each argument.

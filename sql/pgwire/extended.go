@@ -29,6 +29,7 @@ type statement struct {
 	lastColumns []column                   // Of the last portal. JDBC describes one portal and reuses that description.
 	uses        map[int]pgcatalog.ParamUse // Of the parameters whose types are not declared, by number.
 	keepNumeric bool                       // See decimalColumns.
+	uncorrected *uncorrected               // See uncorrectedColumns.
 }
 
 func (s *statement) size() int {
@@ -37,7 +38,7 @@ func (s *statement) size() int {
 
 func columnBytes(columns []column) (n int) {
 	for _, c := range columns {
-		n += len(c.name) + 32
+		n += len(c.name) + len(c.renamed) + 48
 	}
 	return n
 }
@@ -228,9 +229,12 @@ func (c *conn) request(s *statement, values []any, examples bool) (sql.Request, 
 	settings := c.settings.engine()
 	text, err := pgcatalog.Rewrite(renameSchema(s.castParams()), func() pgcatalog.Session {
 		session := c.session()
-		session.KeepNumeric = s.keepNumeric
-		if session.PostgreSQL = settings.PostgreSQL; !examples {
-			session.Params, session.Set = values, c.settings.setConfig
+		session.PostgreSQL, session.KeepNumeric, session.NumericParams = settings.PostgreSQL, s.keepNumeric, s.numericParams()
+		if s.uncorrected != nil {
+			session.Uncorrected, session.Params = true, s.uncorrected.values
+		}
+		if !examples {
+			session.Params, session.Set, session.Notice = values, c.settings.setConfig, c.notify
 		}
 		return session
 	})
@@ -312,8 +316,11 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 		}
 		return checkFormats(p.formats, len(p.columns))
 	}
-	var decimal []column
+	var decimal, original []column
 	if p.statement.columns == nil {
+		if original, err = c.uncorrectedColumns(p.statement, p.values); err != nil {
+			return err
+		}
 		if decimal, err = c.decimalColumns(p.statement); err != nil {
 			return err
 		}
@@ -338,6 +345,7 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 	}
 	r.working.Store(true)
 	if p.columns, err = numericColumns(answer.Schema, decimal); err == nil {
+		renameColumns(p.columns, original)
 		err = c.checkColumns(p, describes)
 	}
 	if err != nil {
@@ -352,14 +360,23 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 
 // noteUnverified sends a notice if a statement in the PostgreSQL dialect calls functions that could give other results there.
 func (c *conn) noteUnverified(s *statement) {
-	level := syntax.Fold(c.settings.get("client_min_messages"))
-	if !c.settings.engine().PostgreSQL || level == "warning" || level == "error" {
+	if !c.settings.engine().PostgreSQL {
 		return
 	}
-	if names := pgcatalog.Unverified(s.text); len(names) > 0 {
-		notice := pgError{code: successful, message: "these functions are not tested against PostgreSQL, and their results may differ: " + strings.Join(names, ", ")}
-		c.send((*pgproto3.NoticeResponse)(notice.response("NOTICE")))
+	names := pgcatalog.Unverified(s.text)
+	if len(names) > 0 {
+		c.notify("these functions are not tested against PostgreSQL, and their results may differ: " + strings.Join(names, ", "))
 	}
+}
+
+// notify sends a notice, unless client_min_messages hides it.
+func (c *conn) notify(message string) {
+	level := syntax.Fold(c.settings.get("client_min_messages"))
+	if level == "warning" || level == "error" {
+		return
+	}
+	notice := pgError{code: successful, message: message}
+	c.send((*pgproto3.NoticeResponse)(notice.response("NOTICE")))
 }
 
 // checkColumns makes sure that the client reads a result with the right description. A new label changes SELECT *.

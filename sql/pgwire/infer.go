@@ -156,10 +156,15 @@ func (c *conn) infer(s *statement) error {
 	if err != nil {
 		return err
 	}
+	original, err := c.uncorrectedColumns(s, nil)
+	if err != nil {
+		return err
+	}
 	described := statement{}
 	if described.columns, err = numericColumns(d.Schema, decimal); err != nil {
 		return err
 	}
+	renameColumns(described.columns, original)
 	if err := c.reserve(described.size()); err != nil {
 		return err
 	}

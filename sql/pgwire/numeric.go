@@ -16,9 +16,14 @@ import (
 
 var numericWord = regexp.MustCompile(`(?i)\b(numeric|decimal|dec)\b`)
 
+// numericFunction matches the functions that return a numeric in the PostgreSQL dialect. Percentiles of it are computed as a
+// DOUBLE too.
+var numericFunction = regexp.MustCompile(`(?i)\b(extract|round|trunc)\b`)
+
 // decimalColumns returns the columns of that description, or nil if it does not differ.
 func (c *conn) decimalColumns(s *statement) ([]column, error) {
-	if !numericWord.MatchString(s.text) && !slices.Contains(s.declared, pgtype.NumericOID) {
+	mentionsNumeric := numericWord.MatchString(s.text) || numericFunction.MatchString(s.text)
+	if !mentionsNumeric && !slices.Contains(s.declared, pgtype.NumericOID) {
 		return nil, nil
 	}
 	probe := &statement{source: s.source, declared: s.declared, params: s.params, keepNumeric: true}

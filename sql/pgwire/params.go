@@ -40,7 +40,7 @@ func paramType(oid uint32) string {
 	return "VARCHAR"
 }
 
-// castParams returns the statement's text with a cast for each parameter whose value does not tell the engine its type.
+// castParams returns the statement's text with a cast for each parameter whose type the engine cannot infer from its value.
 func (s *statement) castParams() string {
 	var b strings.Builder
 	done := 0
@@ -48,7 +48,8 @@ func (s *statement) castParams() string {
 		if p.Number > len(s.params) {
 			continue
 		}
-		if cast := s.paramCast(p.Number); cast != "" {
+		cast := s.paramCast(p.Number)
+		if cast != "" {
 			b.WriteString(s.text[done:p.Start] + cast)
 			done = p.End
 		}
@@ -75,6 +76,16 @@ func (s *statement) paramCast(number int) string {
 		return fmt.Sprintf("$%d::numeric ", number)
 	}
 	return fmt.Sprintf("($%d::%s)", number, name)
+}
+
+// numericParams returns the numbers of the parameters that paramCast casts to numeric.
+func (s *statement) numericParams() (numbers []int) {
+	for i, oid := range s.declared {
+		if oid == pgtype.NumericOID {
+			numbers = append(numbers, i+1)
+		}
+	}
+	return numbers
 }
 
 // dateWithOffset matches a date as JDBC's setDate sends it, such as 2020-01-01 +02. The engine cannot parse that.

@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"math"
@@ -23,9 +24,13 @@ const maxColumns = math.MaxInt16
 
 // column is a result column as the client sees it.
 type column struct {
-	name string
+	name string // In the engine's result.
 	oid  uint32
+	// renamed replaces name for the client, unless it is empty. See names.go.
+	renamed string
 }
+
+func (c column) clientName() string { return cmp.Or(c.renamed, c.name) }
 
 // scalarOIDs are PostgreSQL's types for DuckDB's. Nested types other than lists of these are json, and the rest is text.
 var scalarOIDs = map[string]uint32{
@@ -85,7 +90,7 @@ func columnsOf(schema *arrow.Schema) ([]column, error) {
 		if err != nil {
 			return nil, err
 		}
-		columns[i] = column{cString(f.Name), oid}
+		columns[i] = column{name: cString(f.Name), oid: oid}
 	}
 	return columns, nil
 }
@@ -98,7 +103,7 @@ func rowDescription(columns []column, formats []int16) *pgproto3.RowDescription 
 			size = -1
 		}
 		d.Fields = append(d.Fields, pgproto3.FieldDescription{
-			Name: []byte(c.name), DataTypeOID: c.oid, DataTypeSize: size, TypeModifier: -1, Format: formatOf(formats, i),
+			Name: []byte(c.clientName()), DataTypeOID: c.oid, DataTypeSize: size, TypeModifier: -1, Format: formatOf(formats, i),
 		})
 	}
 	return d
@@ -308,7 +313,7 @@ func (b *batch) binaryEncoder(m *pgtype.Map, col column, arr arrow.Array, text f
 		scratch = text(scratch[:0], i)
 		out, err := convert(m, col.oid, pgproto3.TextFormat, scratch, dst)
 		if err != nil || out == nil {
-			b.err = errorf(dataException, "column %q: cannot send %.100q in binary format; cast the column to text", col.name, scratch)
+			b.err = errorf(dataException, "column %q: cannot send %.100q in binary format; cast the column to text", col.clientName(), scratch)
 			return dst
 		}
 		return out

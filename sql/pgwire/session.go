@@ -43,9 +43,9 @@ func (m *command) columns() []column {
 	case m.tag != "SHOW":
 		return nil
 	case m.name == "all":
-		return []column{{"name", pgtype.TextOID}, {"setting", pgtype.TextOID}}
+		return []column{{name: "name", oid: pgtype.TextOID}, {name: "setting", oid: pgtype.TextOID}}
 	}
-	return []column{{knownSettings[m.name].name, pgtype.TextOID}}
+	return []column{{name: knownSettings[m.name].name, oid: pgtype.TextOID}}
 }
 
 // maxCommandWords is more than any valid session statement has: each word of a value adds to maxSettingBytes.
