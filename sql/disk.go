@@ -16,10 +16,10 @@ import (
 // The files of a statement last for minutes, so on a large disk the WAL needs only what it can grow by in that time.
 const maxHeadroom = 4 << 30
 
-// errNoDiskSpace says that a statement would take the disk space that is left to the WAL.
+// errNoDiskSpace means that a statement would use the disk space that is reserved for the WAL.
 var errNoDiskSpace = series.Errorf(series.ErrOverload, "not enough free disk space for the query")
 
-// disk keeps everything that SQL writes out of the last part of the disk. It is safe for concurrent use.
+// disk prevents SQL from using the last free space on the disk. It is safe for concurrent use.
 //
 // A writer claims space before it writes, and releases the claim once the file system counts the bytes as used. Concurrent
 // statements therefore cannot all be promised the same free space.
@@ -74,9 +74,9 @@ func (d *disk) claim(bytes int64) error {
 	return nil
 }
 
-// claimSpill sets aside up to limit bytes for a worker, which spills without asking. The caller releases them.
+// claimSpill sets aside up to limit bytes for a worker, which does not claim space for each write. The caller releases them.
 //
-// A worker gets at most a quarter of the room, so that other files and statements still fit. That is rounded down to a power of
+// A worker gets at most a quarter of the available space, so that other files and statements still fit. That is rounded down to a power of
 // two, because a worker has to reopen DuckDB whenever its limit changes.
 func (d *disk) claimSpill(limit int64) (bytes int64, err error) {
 	d.mu.Lock()
@@ -110,7 +110,7 @@ func (w claimingWriter) Write(p []byte) (int, error) {
 	return w.file.Write(p)
 }
 
-// WriteTemp calls write, which adds bytes to a TempFile, unless that would take the space that is left to the WAL.
+// WriteTemp calls write, which adds bytes to a TempFile, unless that would use the space that is reserved for the WAL.
 func (e *Engine) WriteTemp(bytes int64, write func() error) error {
 	if err := e.disk.claim(bytes); err != nil {
 		return err

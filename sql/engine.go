@@ -216,7 +216,7 @@ type EngineOptions struct {
 	Cache Cache
 	// WALDir is the directory of the WAL. If it is empty, the WAL is assumed to share the file system of the pool's directory.
 	WALDir string
-	// DiskSpace returns the free and total bytes of the file system of the pool's directory. nil: the kernel is asked.
+	// DiskSpace returns the free and total bytes of the file system of the pool's directory. It defaults to statfs.
 	DiskSpace func() (free, total int64, err error)
 	// Filter, if not nil, returns the series that the caller may read and delete, whatever its protocol.
 	Filter func(ctx context.Context) (restrict.Filter, error)

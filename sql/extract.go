@@ -17,7 +17,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file writes extracts. An extract has the format of the file that it stands for, and takes that file's place in the
+// This file writes extracts. An extract has the format of the file that it is copied from, and replaces that file in the
 // view. So it keeps staleness markers, overwritten rows and partly deleted series, which the view removes.
 
 const (
@@ -30,11 +30,11 @@ const (
 	// maxFetchAhead bounds those requests, which need memory while they run.
 	maxFetchAhead = 4 << 20
 
-	// The memory for writing an extract: in any case, for each series, and for each row of the current row group.
+	// The memory for writing an extract: a fixed amount, one for each series, and one for each row of the current row group.
 	extractBytes, extractSeriesBytes, extractRowBytes = 1 << 20, 600, 48
 )
 
-// errTempLimit says that the extracts of a statement exceed sql.max_temp.
+// errTempLimit means that the extracts of a statement exceed sql.max_temp.
 var errTempLimit = series.Errorf(series.ErrLimit, "the query selects too many rows")
 
 // extract copies the selected rows of a file into the worker's directory, and makes s describe the copy.
@@ -55,7 +55,8 @@ func (q *query) extract(ctx context.Context, r *relation, s *plan.Source, select
 	}
 	out := &extractFile{query: q, file: claimingWriter{q.engine.disk, f}}
 	defer func() {
-		if err = errors.Join(err, f.Close()); s.Extract == nil {
+		err = errors.Join(err, f.Close())
+		if s.Extract == nil {
 			_ = os.Remove(f.Name()) // Otherwise the session removes it.
 			q.extracted.Add(-out.bytes)
 		}

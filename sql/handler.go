@@ -176,7 +176,7 @@ func (w *heldWriter) release() error {
 	if !w.released {
 		w.released = true
 		w.to.Header().Set("Content-Type", w.format.ContentType())
-		for _, lack := range w.lack.Warnings() { // No format has a place for it.
+		for _, lack := range w.lack.Warnings() { // No output format has a field for warnings.
 			w.to.Header().Add("Warning", "199 herringbone "+strconv.QuoteToASCII("the result may be incomplete: "+lack))
 		}
 		w.to.WriteHeader(http.StatusOK)

@@ -27,7 +27,7 @@ import (
 // called from any goroutine.
 type checkedFiles struct {
 	path func(ctx context.Context, f *manifest.File) (string, error)
-	drop func(f *manifest.File) bool // nil: never.
+	drop func(f *manifest.File) bool // If it is nil, no file is dropped.
 
 	flight singleflight.Group
 	mu     sync.Mutex

@@ -17,22 +17,22 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file decides how each file gets to the worker, which can read only local files.
+// This file decides how each data file reaches the worker, which can read only local files.
 //
 // A whole file is linked into the worker's directory. Before that it is downloaded, unless it is local, and read once for its
 // checksum. An extract is a new file with only the selected rows, which are read page by page as PromQL reads them. It costs
 // far more CPU time per row than a scan, so it is used only where it saves enough reading.
 
 const (
-	// downloadShare: a file is downloaded if a statement selects at least 1/downloadShare of its rows. This bounds the bytes
-	// that are fetched in vain.
+	// A file is downloaded if a statement selects at least 1/downloadShare of its rows. This bounds the bytes that are fetched
+	// but not needed.
 	downloadShare = 2
-	// scanShare: a local file is scanned if a statement selects at least 1/scanShare of the rows of its metrics. DuckDB skips
+	// A local file is scanned if a statement selects at least 1/scanShare of the rows of its metrics. DuckDB skips
 	// a row about this many times faster than a row is copied.
 	scanShare = 64
 )
 
-// provide gives the worker the files of sources, and returns those of sources that have rows to read.
+// provide gives the worker the files of sources, and returns the sources that have rows to read.
 func (q *query) provide(r *relation, sources []*plan.Source) ([]*plan.Source, error) {
 	todo := slices.DeleteFunc(slices.Clone(sources), func(s *plan.Source) bool { return s.Path != "" || s.Extract != nil })
 	if err := q.extractAll(r, todo); err != nil {
@@ -48,12 +48,13 @@ func (q *query) provide(r *relation, sources []*plan.Source) ([]*plan.Source, er
 	return slices.DeleteFunc(slices.Clone(sources), func(s *plan.Source) bool { return s.Extract != nil && s.Extract.Rows == 0 }), nil
 }
 
-// extractAll makes extracts of those sources for which that is better than the whole file.
+// extractAll makes extracts of the sources for which that is cheaper than using the whole file.
 func (q *query) extractAll(r *relation, sources []*plan.Source) error {
 	if q.request.Scan || q.engine.opts.Pool.TempBytes() == 0 {
 		return nil
 	}
-	// The pages for an extract can push a whole file out of the cache. So the cached files come last, once no more have left it.
+	// Fetching the pages for an extract can evict a whole file from the cache. The cached files are therefore handled last,
+	// after a round in which none was evicted.
 	for {
 		var local, remote []*plan.Source
 		for _, s := range sources {
@@ -73,14 +74,16 @@ func (q *query) extractAll(r *relation, sources []*plan.Source) error {
 	}
 }
 
-// extractEach is extractAll for files that are all on the local disk, or all not.
+// extractEach is extractAll for files that are either all local or all remote.
 func (q *query) extractEach(r *relation, sources []*plan.Source, local bool) error {
 	memory := semaphore.NewWeighted(extractMemory)
 	g, ctx := errgroup.WithContext(q.ctx)
 	g.SetLimit(q.engine.openers())
 	for _, s := range sources {
-		if local && (!r.selectsSeries() || q.engine.verified.Known(s.File)) {
-			continue // DuckDB skips other metrics and times by itself, and a verified file need not be read again.
+		// DuckDB skips other metrics and times by itself, and a verified file need not be read again.
+		scanIsCheap := local && (!r.selectsSeries() || q.engine.verified.Known(s.File))
+		if scanIsCheap {
+			continue
 		}
 		g.Go(func() error {
 			selected, few, err := r.measure(ctx, s, local)
@@ -88,7 +91,8 @@ func (q *query) extractEach(r *relation, sources []*plan.Source, local bool) err
 				return err
 			}
 			err = q.extract(ctx, r, s, selected, memory)
-			if local && (errors.Is(err, errTempLimit) || errors.Is(err, errNoDiskSpace)) {
+			lacksSpace := errors.Is(err, errTempLimit) || errors.Is(err, errNoDiskSpace)
+			if local && lacksSpace {
 				return nil // A link needs no space.
 			}
 			return err
@@ -155,7 +159,8 @@ func (r *relation) metricRows(ctx context.Context, index *block.File) (rows int6
 func (r *relation) eachSelected(ctx context.Context, s *plan.Source, fn func(block.Entry) bool) error {
 	minT, maxT := r.times()
 	return s.Index.Match(ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
-		return !r.allows(e) || !s.Masked.Shows(e.Ref(), minT, maxT) || fn(e)
+		selected := r.allows(e) && s.Masked.Shows(e.Ref(), minT, maxT)
+		return !selected || fn(e)
 	})
 }
 
@@ -172,7 +177,7 @@ func (q *query) pin(sources []*plan.Source) error {
 		bytes += p.bytes
 	}
 	for _, s := range sources {
-		if _, pinned := q.pins[s.File.ID]; !pinned {
+		if _, ok := q.pins[s.File.ID]; !ok {
 			files = append(files, s.File)
 			bytes += s.File.Size
 		}
@@ -201,7 +206,8 @@ type pin struct {
 // discardExcept frees the disk space of all files of r that are not among needed. No later view may use them.
 func (q *query) discardExcept(r *relation, needed []*plan.Source) error {
 	for _, s := range r.sources {
-		if s.Memory() || s.Unflushed || slices.Contains(needed, s) {
+		isDataFile := !s.Memory() && !s.Unflushed
+		if !isDataFile || slices.Contains(needed, s) {
 			continue
 		}
 		if err := os.Remove(s.Path); err != nil {
@@ -210,7 +216,7 @@ func (q *query) discardExcept(r *relation, needed []*plan.Source) error {
 		if s.Extract != nil {
 			q.extracted.Add(-s.Extract.Bytes)
 		}
-		if p, pinned := q.pins[s.File.ID]; pinned {
+		if p, ok := q.pins[s.File.ID]; ok {
 			p.unpin()
 			delete(q.pins, s.File.ID)
 		}

@@ -15,7 +15,8 @@ func TestExtractsAreBoundedInRowsAndSeries(t *testing.T) {
 		"as many series as fit in memory": {selection{series: maxSeries, rows: maxSeries}, true},
 		"one more series":                 {selection{series: maxSeries + 1, rows: maxSeries + 1}, false},
 	} {
-		if got := c.selected.fits(rowLimit); got != c.fits {
+		got := c.selected.fits(rowLimit)
+		if got != c.fits {
 			t.Errorf("%s: fits is %t, want %t", name, got, c.fits)
 		}
 	}

@@ -51,7 +51,7 @@ type query struct {
 	tables    systemSchema
 	made      []string // Names of the tables that are not read from sample files.
 	report    report
-	fetched   series.Reads // Counts what came from an object store for whole files and extracts.
+	fetched   series.Reads // Counts the reads from an object store for whole files and extracts.
 
 	// What the statement holds on the local disk.
 	pins       map[string]pin // By file ID.

@@ -396,7 +396,7 @@ func (r *relation) allows(e block.Entry) bool {
 
 // pruning counts files by what excluded them.
 type pruning struct {
-	manifest.Pruning // Filled for EXPLAIN alone: counting looks at every file.
+	manifest.Pruning // Set only for EXPLAIN, because counting examines every file.
 
 	bySeries int
 	masked   int // Opened files that tombstones hide something of.
@@ -421,8 +421,8 @@ type relation struct {
 	list      []series.Series // Of set, if these are few rows.
 	memory    *plan.Source    // These, handed over. nil: nothing.
 	loaded    plan.Memory
-	unflushed []*linkedPart    // What is in memory, if it was not handed over.
-	files     []*manifest.File // What the catalog leaves, oldest written first, and those of unflushed.
+	unflushed []*linkedPart    // The samples in memory, unless they were loaded into the worker.
+	files     []*manifest.File // The files that remain after pruning, in the order of writing, and those of unflushed.
 	pruned    pruning
 	opened    map[string]*plan.Source // By file ID; nil: no series matches.
 	sources   []*plan.Source          // Of the newest view.

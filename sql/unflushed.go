@@ -70,7 +70,7 @@ type unflushedTable struct {
 
 // unflushedPart is one file. It does not change.
 type unflushedPart struct {
-	file    manifest.File // Not one of the catalog's.
+	file    manifest.File // It is not in the catalog.
 	path    string
 	index   *block.Reader // Its Scan is not used.
 	version storage.MemoryVersion

@@ -211,7 +211,7 @@ func (c *child) handle(r request) ([]byte, error) {
 			return nil, err
 		}
 		c.opts.MemoryBytes, c.opts.TempBytes = l.MemoryBytes, l.TempBytes
-		c.uses = instanceUses // An instance cannot change them.
+		c.uses = instanceUses // The limits of an open instance cannot be changed.
 		return nil, c.reset()
 	case KindProbe:
 		if Probe != nil {

@@ -203,8 +203,8 @@ func (o *Overlaps) Of(ctx context.Context, metric string, all bool, a, b *Source
 // Masked is what tombstones hide of a file. nil hides nothing.
 type Masked struct {
 	hidden []hidden
-	of     map[int32]manifest.Mask // By number of the series in the file.
-	asked  map[string]bool         // Names of the labels that the tombstones ask for.
+	of     map[int32]manifest.Mask // By the series' number in the file.
+	asked  map[string]bool         // Names of the labels that the tombstones match on.
 }
 
 // hidden is a series of which tombstones hide something.

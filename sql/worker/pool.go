@@ -36,7 +36,7 @@ type Pool struct {
 	m     *metrics
 	log   *slog.Logger
 	slots *work.FairSemaphore[series.Tenant] // One for each session.
-	wake  chan struct{}                      // Tells Run to look at the processes.
+	wake  chan struct{}                      // Makes Run check the processes.
 
 	notStarted, notRemoved work.Repeated
 
@@ -362,7 +362,7 @@ type Session struct {
 }
 
 // Bound lowers the limits of the child, which keeps them for its tenant's next queries. A memoryBytes of 0 means the pool's limit.
-// A tempBytes of 0 disables spilling. The error says that the child does not answer.
+// A tempBytes of 0 disables spilling. An error means that the child does not respond.
 func (s *Session) Bound(memoryBytes, tempBytes int64) error {
 	o := &s.pool.opts
 	limits := duck.Limits{MemoryBytes: min(cmp.Or(memoryBytes, o.MemoryBytes), o.MemoryBytes), TempBytes: min(tempBytes, o.TempBytes)}
