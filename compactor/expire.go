@@ -31,7 +31,6 @@ type retentionRun struct {
 	log       *slog.Logger
 	now       time.Time
 	approval  approval
-	leads     bool // This node runs retention by itself.
 
 	previous *acceptedRecord
 	state    retentionState // As in the catalog.
@@ -61,7 +60,7 @@ func (c *Compactor) expire(ctx context.Context, now time.Time, early bool, by ap
 	return c.noted(stepExpire, r.apply(ctx))
 }
 
-func (c *Compactor) startRun(ctx context.Context, now time.Time, by approval) (*retentionRun, error) {
+func (c *Compactor) startRun(ctx context.Context, now time.Time, by approval, leads bool) (*retentionRun, error) {
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
 		return nil, fmt.Errorf("apply retention: %w", err)
 	}
@@ -78,12 +77,11 @@ func (c *Compactor) startRun(ctx context.Context, now time.Time, by approval) (*
 			return nil, fmt.Errorf("apply retention: %w", err)
 		}
 	}
-	leads := c.leads()
 	if leads {
 		c.runWanted.Store(false) // Before the settings and the files are read.
 	}
 	r := &retentionRun{
-		tunable: c.tuned(), compactor: c, catalog: c.opts.Catalog, log: c.opts.log(), now: now, approval: by, leads: leads,
+		tunable: c.tuned(), compactor: c, catalog: c.opts.Catalog, log: c.opts.log(), now: now, approval: by,
 		accepted: map[series.Tenant]settings{}, pending: map[series.Tenant]change{},
 	}
 	r.approval.all = r.RetentionConfirmed

@@ -19,22 +19,23 @@ const (
 	// leaderWait is how long a follower waits for the leader to record its configuration. A script may request a run right after it
 	// has changed a tenant, before the leader has noticed that.
 	leaderWait = 30 * time.Second
-	// leaderPoll is how often a follower checks that record, and whether it has become the leader.
+	// leaderPoll is how often a follower checks that record, or whether it has become the leader.
 	leaderPoll = 500 * time.Millisecond
 )
 
 var errOtherConfiguration = series.Errorf(plan.ErrRefused, "nothing was applied, because the node that runs retention has another version, "+
 	"or other retention or downsampling settings, than this node; retry when all nodes have the same")
 
-// startAgreedRun is startRun, except that a follower first waits until the leader has run with the same configuration.
+// startAgreedRun is startRun, except that a follower first waits until the leader has run with the same configuration. Becoming
+// the leader meanwhile does not count, because the request was made before anybody could see this node's changes.
 func (c *Compactor) startAgreedRun(ctx context.Context, now time.Time, by approval) (*retentionRun, error) {
-	deadline := time.Now().Add(leaderWait)
+	leads, deadline := c.leads(), time.Now().Add(leaderWait)
 	for {
-		r, err := c.startRun(ctx, now, by)
+		r, err := c.startRun(ctx, now, by, leads)
 		if err != nil {
 			return nil, err
 		}
-		if r.leads || r.previous.Configuration == r.retentionKey {
+		if leads || r.previous.Configuration == r.retentionKey {
 			return r, nil
 		}
 		if time.Now().After(deadline) {

@@ -83,6 +83,19 @@ func TestAFollowerWithAnotherConfigurationChangesNothing(t *testing.T) {
 	}
 }
 
+func TestARequestToAFollowerIsRefusedIfItBecomesTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		y := nodeWithHistory(t, "default")
+		var leads atomic.Bool
+		y.withPeriods(nil, keepDays(60), func(o *Options) { o.Leads = leads.Load })
+		time.AfterFunc(leaderWait/2, func() { leads.Store(true) })
+		if code := y.postExpire(""); code != http.StatusConflict {
+			t.Errorf("status %d", code)
+		}
+		y.wantFiles("default", 100, 100)
+	})
+}
+
 // Queries follow a waiting change until a retention run has seen the undo.
 func TestANewLeaderRunsRetentionAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
