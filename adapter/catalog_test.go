@@ -222,6 +222,11 @@ func TestRestoredBucket(t *testing.T) {
 
 // TestIncompleteRestoredBucket: if a restored bucket lacks a file of its own log, the advice keeps the other files.
 func TestIncompleteRestoredBucket(t *testing.T) {
+	t.Run("the catalog is ahead", func(t *testing.T) { incompleteRestoredBucket(t, false) })
+	t.Run("the disk is lost", func(t *testing.T) { incompleteRestoredBucket(t, true) })
+}
+
+func incompleteRestoredBucket(t *testing.T, diskLost bool) {
 	dir, backup, at := t.TempDir(), t.TempDir(), time.Now()
 	objects := filepath.Join(dir, "objects")
 	write := func(series int) (files []string) {
@@ -252,7 +257,12 @@ func TestIncompleteRestoredBucket(t *testing.T) {
 	if err := os.CopyFS(backup, os.DirFS(objects)); err != nil {
 		t.Fatal(err)
 	}
-	write(30)
+	if diskLost {
+		dir = t.TempDir()
+		objects = filepath.Join(dir, "objects")
+	} else {
+		write(30)
+	}
 	if err := errors.Join(os.RemoveAll(objects), os.CopyFS(objects, os.DirFS(backup))); err != nil {
 		t.Fatal(err)
 	}

@@ -194,7 +194,7 @@ func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) er
 		}
 		if errors.Is(err, catalog.ErrWrongHistory) {
 			return series.Errorf(catalog.ErrWrongHistory, "the catalog was recovered from the log, but this node has made later commits that the log lacks. "+
-				"Use the database that has them. To discard them and their samples, run \"herringbone catalog claim\"")
+				"Use the database that has them. To discard them and their samples, run \"herringbone catalog claim --abandon-commits\"")
 		}
 		return err
 	})

@@ -139,7 +139,10 @@ func TestLogMoves(t *testing.T) {
 	wantRefusal(t, r.plain(r.database).InviteLog(ctx, *at("home").Log), ErrWrongBucket, "has other commits")
 	o := at("home")
 	o.Log.Confirmed = true
-	c, err := r.open(sqlitePath(t), o)
+	_, err := r.open(sqlitePath(t), o)
+	wantRefusal(t, err, ErrLogBehind, "--salvage") // The file was never uploaded to this bucket.
+	r.upload(addition("a"))
+	c, err = r.open(sqlitePath(t), o)
 	if r.must(err); !slices.Equal(r.durable(c), want) {
 		t.Error("the rebuilt catalog differs")
 	}

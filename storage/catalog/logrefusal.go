@@ -149,6 +149,8 @@ func (r *reconciler) errNoFiles() error {
 func (r *reconciler) errIncomplete() error {
 	files := r.facts.Evidence.Files
 	switch {
+	case r.facts.Rebuilt():
+		return r.errIncompleteLog()
 	case r.view.last > 0:
 		return series.Errorf(ErrLogBehind, "%s, and its log has lost commits, so it was restored to an earlier state. Nothing was changed. "+
 			"To continue from the bucket, stop all nodes and run \"herringbone catalog rebuild\" %s. %s", r.missingFiles(), emptyFirst, lostAdvice)
@@ -159,10 +161,10 @@ func (r *reconciler) errIncomplete() error {
 		"To continue from the files that it has, stop all nodes and run \"herringbone catalog rebuild --salvage\" %s. %s", r.missingFiles(), emptyFirst, lostAdvice)
 }
 
-// errIncompleteLog explains why "catalog rebuild" does not continue from a restored bucket. It must not suggest a claim,
+// errIncompleteLog explains why "catalog rebuild" does not continue from the log. It must not suggest a claim,
 // which would keep a catalog that does not list the files with the only copy of the missing samples.
 func (r *reconciler) errIncompleteLog() error {
-	return series.Errorf(ErrWrongBucket, "the bucket was restored to an earlier state, and does not match its own log: %s. The bucket was not changed. "+
+	return series.Errorf(ErrLogBehind, "%s, although its own log lists them, so it may have been restored from an incomplete copy. Do not start a node, which could delete the only other copy of their samples. "+
 		"Put the missing files back and repeat this command, or run \"herringbone catalog rebuild --salvage\" %s to continue from the files that it has. "+
 		"That loses the deletes and the changes to tenants, tokens and rules since the last checkpoint", r.missingFiles(), emptyFirst)
 }

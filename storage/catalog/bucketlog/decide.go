@@ -121,11 +121,11 @@ func Decide(f Facts) Decision {
 		return Decision{State: Left, Action: Stop}
 	case f.forked():
 		return Decision{State: Forked, Action: Stop}
-	case f.replacesLog() && f.Evidence.Files == nil:
+	case f.needsFiles() && f.Evidence.Files == nil:
 		return Decision{State: Unchecked, Action: CountFiles}
 	case f.wrongBucket():
 		return Decision{State: WrongBucket, Action: Stop}
-	case f.replacesLog() && f.Evidence.Files.Missing > 0:
+	case f.needsFiles() && f.Evidence.Files.Missing > 0:
 		return Decision{State: Incomplete, Action: Stop}
 	case f.stale():
 		return Decision{State: Stale, Action: Stop}

@@ -101,6 +101,7 @@ var cases = []testCase{
 	{"the bucket was restored to an earlier epoch", with(logGrew, missingFile, func(f *Facts) { f.Log.Head.Epoch-- }), Decision{Incomplete, "", Stop}},
 	{"the bucket was restored during an upload", with(running, missingFile, func(f *Facts) { f.Log.Gap = true }), Decision{Incomplete, "", Stop}},
 	{"the bucket was restored after an epoch was staged", with(logShrank, missingFile, staged(11, "11", "second"), func(f *Facts) { f.DB.Staged.StartsEpoch = true }), Decision{Incomplete, "", Stop}},
+	{"a rebuild from a log that is newer than the files", with(confirmed, missingFile, func(f *Facts) { f.DB.At.Fingerprint = "" }), Decision{Incomplete, "", Stop}},
 	{"the log and a file are lost", with(noLog, missingFile), Decision{Incomplete, "", Stop}},
 	{"database and bucket were both reverted", with(func(f *Facts) { f.DB.LacksSeen = true }), Decision{Stale, "", Stop}},
 	{"the log is lost during a recovery", with(noLog, allFiles, func(f *Facts) { f.DB.At.Fingerprint = "" }), Decision{Stale, "", Stop}},

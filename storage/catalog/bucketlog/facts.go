@@ -302,6 +302,17 @@ func (f Facts) ahead() bool {
 // is exempt, because migrate-storage has copied and verified every file that still exists.
 func (f Facts) replacesLog() bool { return f.uninvitedMove() || f.ahead() }
 
+// Rebuilt reports whether a command has recovered the database from the log, and has not taken over yet.
+func (f Facts) Rebuilt() bool {
+	caughtUp := f.Log.Last > 0 && !f.NeedsMove() && !f.ahead() && !f.behind()
+	return f.Process.Confirmed && f.recovering() && caughtUp
+}
+
+// needsFiles reports whether the database may continue only if the bucket has all its live files. A rebuild follows a
+// disaster, after which the bucket may be a copy whose log is newer than its files. Garbage collection would then delete
+// the inputs of a compaction whose output was never copied.
+func (f Facts) needsFiles() bool { return f.replacesLog() || f.Rebuilt() }
+
 // behind reports whether the log has entries that the database must apply.
 func (f Facts) behind() bool {
 	if f.Log.Last == 0 || f.NeedsMove() || f.ahead() {
