@@ -181,7 +181,7 @@ func TestAFailedExpiryLeavesTheChangePendingAndTheLimitsAlone(t *testing.T) {
 	y.rebuild(func(o *Options) {
 		o.TenantKeep, o.SizeLimits = map[series.Tenant]time.Duration{"a": 60 * plan.WholeDay}, map[series.Tenant]int64{"b": 10_000}
 	})
-	r, err := y.startRun(t.Context(), y.now, approval{})
+	r, err := y.startRun(t.Context(), y.now, approval{}, true)
 	y.must(err)
 	y.must(r.review(t.Context()))
 	cancelled, cancel := context.WithCancel(t.Context())
@@ -263,7 +263,7 @@ func TestWaitsRestartAfterARollback(t *testing.T) {
 			runVersion050()
 			y.now = y.now.Add(48 * time.Hour)
 			if stops {
-				r, err := y.startRun(t.Context(), y.now, approval{})
+				r, err := y.startRun(t.Context(), y.now, approval{}, true)
 				y.must(err)
 				y.must(r.review(t.Context()))
 				y.must(r.saveAccepted(t.Context()))
