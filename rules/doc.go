@@ -11,7 +11,8 @@
 // are renewed independently of all three (renew.go).
 //
 // The progress and the alerts are saved to the catalog within seconds, and the group's next owner continues from that
-// saved state. Evaluating a slot twice is harmless, because it writes the same samples again.
+// saved state. It can repeat the last few slots, which writes the same samples again unless a rule reads its own results
+// or its inputs have changed. Repairs go back much further, so they exclude those cases (see repair.go).
 //
 // Prometheus' rules package provides the semantics of a single rule (rule.go). Its Group and Manager are not used: they
 // cannot restore keep_firing_for, do not retry, and wait for one commit per rule.

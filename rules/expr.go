@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -19,6 +20,9 @@ type expression struct {
 	selectors []selector
 	readsMore bool // It may read series that its selectors do not match.
 	usesRange bool // It refers to the start, end or step of the query.
+	// reach bounds how far before the time of the query it reads, without the lookback. It is not valid if unbounded is set.
+	reach     time.Duration
+	unbounded bool
 }
 
 // selector is a series selector without its regular expressions.
@@ -50,6 +54,8 @@ func summarize(expr parser.Expr) expression {
 	parser.Inspect(expr, func(n parser.Node, path []parser.Node) error {
 		switch n := n.(type) {
 		case *parser.VectorSelector:
+			reach, known := reachOf(append(slices.Clip(path), n))
+			e.reach, e.unbounded = max(e.reach, reach), e.unbounded || !known
 			s := selector{past: n.OriginalOffset != 0 || n.OriginalOffsetExpr != nil || n.Timestamp != nil || slices.ContainsFunc(path, isRange)}
 			for _, m := range n.LabelMatchers {
 				if m.Name == labels.MetricName && m.Type == labels.MatchEqual {
@@ -73,6 +79,28 @@ func summarize(expr parser.Expr) expression {
 		return nil
 	})
 	return e
+}
+
+// reachOf adds up the ranges and offsets on the path to a selector. Fixed times and computed durations make that unknown.
+func reachOf(path []parser.Node) (reach time.Duration, known bool) {
+	for _, n := range path {
+		var window, offset time.Duration
+		var unknown bool
+		switch n := n.(type) {
+		case *parser.VectorSelector:
+			offset, unknown = n.OriginalOffset, n.Timestamp != nil || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil
+		case *parser.MatrixSelector:
+			window, unknown = n.Range, n.RangeExpr != nil
+		case *parser.SubqueryExpr:
+			window, offset = n.Range, n.OriginalOffset
+			unknown = n.Timestamp != nil || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil || n.RangeExpr != nil
+		}
+		if unknown || offset < 0 { // A negative offset would see more in a repair than it could at first.
+			return 0, false
+		}
+		reach += window + offset
+	}
+	return reach, true
 }
 
 func isRegexp(m *labels.Matcher) bool {

@@ -103,6 +103,8 @@ type source struct {
 	schedule schedule
 	lead     time.Duration // From a slot of the reader to the latest time at which the input's result is visible to it.
 	past     bool
+	// repairLead replaces lead in a repair, which sees every result up to its own timestamp, whatever the order of the rules.
+	repairLead time.Duration
 }
 
 type sources []source
@@ -120,7 +122,7 @@ func (r *runner) sourcesOf(ctx context.Context, st *ruleState) (list sources) {
 		if !exists {
 			continue
 		}
-		s.ruleProgress = p
+		s.ruleProgress, s.repairLead = p, sc.offset-r.schedule.offset
 		precedes := ownGroup(in) && in.index < st.index
 		if precedes {
 			s.lead = 0

@@ -65,6 +65,7 @@ type task struct {
 	turn      turn
 	samples   promql.Vector
 	evaluated bool // Only the write can have failed.
+	discarded bool // Nothing is written, so the slot keeps its earlier result.
 }
 
 // batch is the output of tasks that share a write.
@@ -179,7 +180,7 @@ func (t *task) record(ctx context.Context, e *evaluation) (promql.Vector, error)
 }
 
 func (r *runner) collect(b *batch, t *task) {
-	if b.tasks = append(b.tasks, t); t.evaluated {
+	if b.tasks = append(b.tasks, t); t.evaluated && !t.discarded {
 		b.add(t.rule, t.samples, t.slot.Add(-r.schedule.offset).UnixMilli())
 		r.endUnknownSeries(b, t)
 	}

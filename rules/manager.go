@@ -36,6 +36,7 @@ type Catalog interface {
 	ExpireRuleCheckpoints(context.Context) error
 	RuleSlots(context.Context) (map[string]int64, error)
 	DeleteRules(context.Context, series.Tenant) error
+	Receipts(ctx context.Context, t series.Tenant, limit int) ([]catalog.Tombstone, error) // Delete requests, newest first.
 	Leases(ctx context.Context, prefix string) ([]catalog.Lease, error)
 	Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]catalog.Description, error)
 	Report(ctx context.Context, name, node, text string, term time.Duration) error
@@ -60,11 +61,13 @@ type Options struct {
 	// RepairSink stores results that replace earlier ones. It must not forward them, because most destinations reject a
 	// second value for a timestamp. It is required if Sink is set.
 	RepairSink series.Sink
-	Duty       func(name string) Duty
-	Node       string       // The holder of this node's duties.
-	Cluster    bool         // Every node can read all samples, so groups are spread over the nodes.
-	Address    string       // Where other nodes of the cluster reach StatusPath.
-	Peers      *http.Client // Calls them.
+	// Retained returns the age up to which all samples of a tenant are certain to remain as raw samples, or 0 for any age.
+	Retained func(series.Tenant) time.Duration
+	Duty     func(name string) Duty
+	Node     string       // The holder of this node's duties.
+	Cluster  bool         // Every node can read all samples, so groups are spread over the nodes.
+	Address  string       // Where other nodes of the cluster reach StatusPath.
+	Peers    *http.Client // Calls them.
 	// Available returns an error if the node cannot query or cannot write.
 	Available func(context.Context) error
 	Limits    func(series.Tenant) *limits.Limits
@@ -86,6 +89,7 @@ type Settings struct {
 	Parser         parser.Parser // Validates rules that arrive through the API.
 	Interval       time.Duration // For groups that have none.
 	QueryOffset    time.Duration // For groups that have none.
+	LookbackDelta  time.Duration
 	MaxCatchUp     time.Duration
 	MaxWait        time.Duration // For senders, and for the rules that a rule reads.
 	SenderLabels   []string

@@ -23,8 +23,55 @@ import (
 //
 // A repair does not change a rule's progress, so neither of the other lanes ever waits for it. It only overwrites:
 // a sample that was recorded because the late ones were missing, such as the result of absent, stays.
+//
+// Invariant: a repair replaces a result only if it can see everything that the first evaluation saw, and nothing of its
+// own output. Every other slot keeps its first result, which is always safe. repairable decides that for a rule, and
+// inputsIntact for a slot. Both judge by the whole tenant, and say no when in doubt.
+//
+// The catch-up lane does not follow this rule. Apart from the slot that ends a gap, it evaluates slots that have no result,
+// or one from incomplete inputs, so what remains of the data is the best there is.
 
-const repairEvery = 10 * time.Minute
+const (
+	repairEvery = 10 * time.Minute
+	// deleteMargin allows for the time from a delete request until it takes effect, and for the clocks of other nodes.
+	deleteMargin = time.Minute
+)
+
+// repairable reports whether a rule reads a known range of time, and cannot read its own results, even through other rules.
+func (r *runner) repairable(st *ruleState) bool {
+	self := func(in input) bool { return in.group.id == r.group.id && in.index == st.index }
+	return !st.unbounded && !r.view.Load().mayRead(input{group: r.group, index: st.index}, self)
+}
+
+// inputsIntact reports whether nothing that a slot reads or writes can have been deleted, expired or replaced by aggregates
+// since its first evaluation.
+func (r *runner) inputsIntact(ctx context.Context, st *ruleState, slot time.Time, set *Settings) (bool, error) {
+	oldestRead := slot.Add(-r.schedule.offset).Add(-st.reach).Add(-set.LookbackDelta)
+	retained := r.opts.Retained(r.group.Tenant)
+	if retained > 0 && time.Since(oldestRead) >= retained {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+	defer cancel()
+	latest, err := r.opts.Catalog.Receipts(ctx, r.group.Tenant, 1)
+	if err != nil {
+		return false, series.Errorf(series.ErrNotReady, "%s", err.Error())
+	}
+	return len(latest) == 0 || slot.After(time.UnixMilli(latest[0].Created).Add(deleteMargin)), nil
+}
+
+// evalRepair checks the inputs after the query, because they can be removed while it runs.
+func (r *runner) evalRepair(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) {
+	samples, err := t.record(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	intact, err := r.inputsIntact(ctx, t.state, t.slot, e.Settings)
+	if err == nil && !intact {
+		t.discarded, t.rule.written = true, seriesOf(samples)
+	}
+	return samples, err
+}
 
 // repairRounds returns the times of a tenant's rounds. They differ between tenants, which spreads the load.
 func repairRounds(t series.Tenant) schedule {
@@ -89,8 +136,7 @@ func (r *runner) restoreRepair(st *ruleState) {
 }
 
 func (r *runner) repairLane() *lane {
-	eval := func(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) { return t.record(ctx, e) }
-	return &lane{capacity: r.backgroundCapacity, sink: r.opts.RepairSink, due: r.dueRepair, plan: r.planRepair, eval: eval, settle: r.settleRepair}
+	return &lane{capacity: r.backgroundCapacity, sink: r.opts.RepairSink, due: r.dueRepair, plan: r.planRepair, eval: r.evalRepair, settle: r.settleRepair}
 }
 
 // updateRepair lets a rule join the current round, and ends its repair once it has reached Last. The caller holds r.state.
@@ -126,6 +172,10 @@ func (r *runner) dueRepair(st *ruleState, h horizon) bool {
 }
 
 func (r *runner) planRepair(st *ruleState, _ horizon, inputs sources) *task {
+	if !r.repairable(st) {
+		st.repair.Next = time.Time{}
+		return nil
+	}
 	slot := st.repair.Next
 	if !inputs.repaired(slot, st.repair.Round) {
 		return nil
@@ -140,10 +190,11 @@ func (r *runner) settleRepair(t *task) {
 }
 
 // repaired reports whether all inputs have been evaluated again in a round, as far as a slot of the reader needs them.
+// Rules that read each other are not repairable, so they cannot deadlock here.
 func (list sources) repaired(slot, round time.Time) bool {
 	return !slices.ContainsFunc(list, func(s source) bool {
 		notJoined := !s.repair.Round.IsZero() && s.repair.Round.Before(round)
-		notReached := s.repair.active() && !s.repair.Next.After(slot.Add(s.lead))
+		notReached := s.repair.active() && !s.repair.Next.After(slot.Add(s.repairLead))
 		return notJoined || notReached
 	})
 }

@@ -45,6 +45,8 @@ type world struct {
 	writes             int
 	reports            map[string]storedReport
 	leaseHolder        string
+	deleteRequests     []catalog.Tombstone
+	retained           time.Duration
 	deletions, known   series.Deletions // In the catalog, and on the node.
 	checkpoints        map[string]catalog.RuleCheckpoint
 }
@@ -121,6 +123,16 @@ func (worldCatalog) RuleGroups(_ context.Context, v catalog.RuleGroupsVersion) (
 }
 func (worldCatalog) ExpireRuleCheckpoints(context.Context) error         { return nil }
 func (worldCatalog) RuleSlots(context.Context) (map[string]int64, error) { return nil, nil }
+
+func (c worldCatalog) Receipts(context.Context, series.Tenant, int) (list []catalog.Tombstone, err error) {
+	err = c.locked(func() { list = c.deleteRequests })
+	return list, err
+}
+
+func (w *world) retainedFor(series.Tenant) (d time.Duration) {
+	_ = w.locked(func() { d = w.retained })
+	return d
+}
 
 func (c worldCatalog) RuleCheckpoints(_ context.Context, ids []string) (map[string]catalog.RuleCheckpoint, error) {
 	found := map[string]catalog.RuleCheckpoint{}
@@ -204,7 +216,7 @@ func (w *world) run(group string, duty fixedDuty) (m *Manager, kill func()) {
 	m, err := New(Options{
 		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, RepairSink: w, Duty: dutyOf,
 		Available: func(context.Context) error { return w.locked(func() {}) }, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} },
-		Deletions: w.knownDeletions, ConfirmDeletions: w.confirmDeletions,
+		Deletions: w.knownDeletions, ConfirmDeletions: w.confirmDeletions, Retained: w.retainedFor,
 		MultiTenant: func() bool { return false }, MaxConcurrency: 2, Logger: slog.New(slog.DiscardHandler),
 	}, s)
 	if err != nil {

@@ -24,7 +24,7 @@ import (
 //	steady  -> awaited  an interruption, if the sender was on time when that began
 //	awaited -> awaited  another outage, which starts the wait again
 //	awaited -> steady   it has caught up, and stayed so for the retry window
-//	awaited -> ignored  MaxWait has passed; it is not awaited again before it has caught up
+//	awaited -> ignored  MaxWait has passed; it is not awaited again before it has caught up or is steady again
 //	any     -> (gone)   it has been silent for MaxWait, not counting outages
 //
 // The states follow from timestamps that only grow. Every node merges those of the others and applies the same
@@ -46,7 +46,10 @@ type senderState struct {
 	Heard    int64 `json:"heard"`              // When it last made progress, moved forward by the length of each outage since.
 	OnTime   int64 `json:"onTime,omitempty"`   // When it was last sending steadily and on time.
 	WaitFrom int64 `json:"waitFrom,omitempty"` // When the latest wait for it began.
-	CaughtUp int64 `json:"caughtUp,omitempty"` // When it had last been within the allowed lag for the retry window.
+	CaughtUp int64 `json:"caughtUp,omitempty"` // When it had last been within its usual lag for the retry window.
+	// The last time that it advanced while it was steady and not awaited, and Newest at that time. They differ by its usual lag.
+	UsualAt     int64 `json:"usualAt,omitempty"`
+	UsualNewest int64 `json:"usualNewest,omitempty"`
 }
 
 // senderReport adds how far the backlog that one node is receiving has got, or 0.
@@ -61,7 +64,7 @@ type sender struct {
 	senderState
 	name        string
 	steadyFrom  int64       // Newest, when it was first seen on time.
-	behindAt    int64       // When it was last seen beyond the allowed lag.
+	behindAt    int64       // When it was last seen beyond its usual lag.
 	late        []lateWrite // Recent ones, ascending in both fields.
 	tail        lateWrite   // The oldest of them, and when that timestamp first arrived.
 	peerBacklog int64
@@ -111,7 +114,7 @@ func (s *sender) position() int64 { return earliest(s.Newest, earliest(s.backlog
 // it, so occasional pushes and sources that are always late hold up nothing.
 func (s *sender) check(now int64, set *Settings) {
 	s.late = slices.DeleteFunc(s.late, func(w lateWrite) bool { return now-w.second*1000 > (set.retryWindow() + time.Second).Milliseconds() })
-	if s.position() < now-set.allowedLag().Milliseconds() {
+	if s.position() < now-s.caughtUpLag(set) {
 		s.behindAt = now
 	} else if now-max(s.behindAt, s.WaitFrom) >= set.retryWindow().Milliseconds() { // Its other queues have had time to retry.
 		s.CaughtUp = now
@@ -124,7 +127,17 @@ func (s *sender) check(now int64, set *Settings) {
 	s.steadyFrom = earliest(s.steadyFrom, s.Newest)
 	if s.Newest-s.steadyFrom >= max(set.QueryOffset, pausedAfter).Milliseconds() {
 		s.OnTime, s.Floor = now, max(s.Floor, s.position()-allowed)
+		if s.Newest > s.UsualNewest && !s.waiting(now, set) {
+			s.UsualAt, s.UsualNewest = now, s.Newest
+		}
 	}
+}
+
+// caughtUpLag is the lag in milliseconds at which the sender has no backlog. A steady sender can always be somewhat later
+// than the query offset, and then only has to return to that lag. The retry window allows for the pauses between its writes.
+func (s *sender) caughtUpLag(set *Settings) int64 {
+	usual := s.UsualAt - s.UsualNewest + set.retryWindow().Milliseconds()
+	return min(max(usual, set.allowedLag().Milliseconds()), (set.QueryOffset + set.tolerance()).Milliseconds())
 }
 
 // waiting reports whether a wait for the sender has begun and has not ended.
@@ -140,7 +153,8 @@ func (s *sender) awaited(now int64, set *Settings) bool {
 
 // steadyAt reports whether the sender was steady and on time when an interruption began.
 func (s *sender) steadyAt(began int64, set *Settings) bool {
-	return s.OnTime != 0 && s.CaughtUp >= s.WaitFrom && s.position() >= began-(set.QueryOffset+set.tolerance()).Milliseconds()
+	recovered := s.CaughtUp >= s.WaitFrom || s.OnTime > s.WaitFrom+set.MaxWait.Milliseconds()
+	return s.OnTime != 0 && recovered && s.position() >= began-(set.QueryOffset+set.tolerance()).Milliseconds()
 }
 
 // tenantSenders are the senders of one tenant.
@@ -407,6 +421,7 @@ func (s *senders) merge(reports []*report, set *Settings) {
 					max(one.Newest, theirs.Newest), max(one.Ended, theirs.Ended), max(one.Floor, theirs.Floor),
 					max(one.Heard, theirs.Heard), max(one.OnTime, theirs.OnTime),
 					max(one.WaitFrom, theirs.WaitFrom), max(one.CaughtUp, theirs.CaughtUp),
+					max(one.UsualAt, theirs.UsualAt), max(one.UsualNewest, theirs.UsualNewest),
 				}
 				one.peerBacklog = earliest(one.peerBacklog, theirs.Backlog)
 			}

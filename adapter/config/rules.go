@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -88,11 +89,39 @@ func (c Config) RuleSettings() (s rules.Settings, err error) {
 		Parser: c.Query.Options().Parser(), Interval: time.Duration(c.Global.EvaluationInterval), QueryOffset: time.Duration(c.Global.RuleQueryOffset),
 		MaxCatchUp: time.Duration(c.Rules.MaxCatchUp), ResendDelay: time.Duration(c.Rules.ResendDelay),
 		ExternalLabels: labels.FromMap(c.Global.ExternalLabels), TenantLabel: c.Rules.TenantLabel, Alerting: *c.Alerting.prometheus(c.Alerting.Alertmanagers),
-		MaxWait: time.Duration(c.Rules.MaxWait), SenderLabels: c.Rules.SenderLabels, NamedAlerting: map[string]promconfig.AlertingConfig{},
+		LookbackDelta: time.Duration(c.Query.LookbackDelta),
+		MaxWait:       time.Duration(c.Rules.MaxWait), SenderLabels: c.Rules.SenderLabels, NamedAlerting: map[string]promconfig.AlertingConfig{},
 	}
 	for name, list := range c.Alerting.NamedAlertmanagers {
 		s.NamedAlerting[name] = *c.Alerting.prometheus(list)
 	}
 	s.Files, err = rules.LoadFiles(c.RuleFiles, series.Tenant(c.Rules.Tenant), s.Parser)
 	return s, err
+}
+
+// sizeLimitSpares is the age up to which a size limit expires nothing.
+const sizeLimitSpares = Duration(2 * time.Hour)
+
+// Retained returns the age up to which no setting expires or drops any raw sample of a tenant, or 0 if none ever does.
+func (c Config) Retained(t series.Tenant) time.Duration {
+	applies := func(tenant string) bool { return tenant == "" || tenant == string(t) }
+	period, found := c.Tenants.Retention[string(t)]
+	if !found {
+		period = c.Storage.Retention
+	}
+	if c.Storage.RetentionSize > 0 || c.Tenants.RetentionSize[string(t)] > 0 {
+		period = min(cmp.Or(period, sizeLimitSpares), sizeLimitSpares)
+	}
+	all := TenantSettings{Retention: &period}
+	for _, r := range c.Storage.RetentionRules {
+		if applies(r.Tenant) {
+			all.RetentionRules = append(all.RetentionRules, r)
+		}
+	}
+	for _, r := range c.Downsampling {
+		if applies(r.Tenant) {
+			all.Downsampling = append(all.Downsampling, r)
+		}
+	}
+	return all.ShortestRetention()
 }

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -59,6 +60,7 @@ func (n *node) openRules() error {
 		Duty:      func(name string) rules.Duty { return n.ring.Duty(name) },
 		Available: n.canEvaluateRules,
 		Limits:    func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
+		Retained:  func(t series.Tenant) time.Duration { return n.tenantLimits.Load().config.Retained(t) },
 		Deletions: n.auth.Deletions, ConfirmDeletions: n.auth.ConfirmDeletions,
 		MultiTenant: func() bool { return n.auth.Mode() != access.Off },
 	}

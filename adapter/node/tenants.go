@@ -105,6 +105,7 @@ func (n *node) compactorOptions(c config.Config, limit int64) (compactor.Options
 type tenantLimits struct {
 	overrides map[series.Tenant]*limits.Limits
 	defaults  *limits.Limits
+	config    config.Config // Includes the settings of the tenants.
 }
 
 func (l *tenantLimits) of(t series.Tenant) *limits.Limits {
@@ -116,7 +117,7 @@ func (l *tenantLimits) of(t series.Tenant) *limits.Limits {
 
 // limitsOf returns the limits of c with those that are set for tenants in the catalog.
 func (n *node) limitsOf(c config.Config) *tenantLimits {
-	all := &tenantLimits{overrides: map[series.Tenant]*limits.Limits{}, defaults: c.Limits.Limits()}
+	all := &tenantLimits{overrides: map[series.Tenant]*limits.Limits{}, defaults: c.Limits.Limits(), config: n.withTenants(c)}
 	for t, s := range n.tenantSettings() {
 		if own, err := s.LimitsOver(c.Limits); err != nil {
 			n.log.Error("could not apply tenant limits, using the default limits", "tenant", t, "err", err)

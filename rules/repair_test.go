@@ -1,0 +1,75 @@
+package rules
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"herringbone/storage/catalog"
+)
+
+// Job b is late for the samples of minutes 4 to 8, so the first result at minute 7 lacks it.
+func TestRepairNeedsIntactInputs(t *testing.T) {
+	const raw = "{record: 'r:raw', expr: raw}"
+	for _, c := range []struct {
+		name, rules       string
+		deleted, retained time.Duration
+		repaired          bool
+	}{
+		{name: "earlier delete and long retention", rules: raw, deleted: time.Minute, retained: time.Hour, repaired: true},
+		{name: "later delete", rules: raw, deleted: 8 * time.Minute},
+		{name: "range may have expired", rules: "{record: 'r:raw', expr: 'rate(raw[30m] offset 30m)'}", retained: time.Hour},
+		{name: "fixed time", rules: "{record: 'r:raw', expr: 'raw @ 100'}"},
+		{name: "reads itself", rules: `{record: 'r:raw', expr: '{__name__=~".+"}'}`},
+		{name: "precedes its input", rules: "{record: 'r:raw', expr: 'r:input'}, {record: 'r:input', expr: raw}", repaired: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				s := simulate(t, 1, "{name: g, align_evaluation_time_on_interval: true, rules: ["+c.rules+"]}")
+				defer s.stop()
+				time.Sleep(4 * time.Minute)
+				s.setSpeed(0, "b")
+				time.Sleep(270 * time.Second)
+				_ = s.locked(func() {
+					s.retained, s.deleteRequests = c.retained, []catalog.Tombstone{{Created: s.start.Add(c.deleted).UnixMilli()}}
+				})
+				s.setSpeed(100, "b")
+				s.awaitRepair()
+				s.change(func() {
+					got := s.recorded[[2]string{"r:raw", "b"}][s.start.Add(7*time.Minute).UnixMilli()]
+					if repaired := got == 420; repaired != c.repaired {
+						t.Errorf("the result is %v, want repaired = %v", got, c.repaired)
+					}
+				})
+			})
+		})
+	}
+}
+
+func TestLaggingSenderIsAwaitedAfterEachOutage(t *testing.T) {
+	set := settingsWith(t, "")
+	ts, now := &tenantSenders{byID: map[uint64]*sender{}}, time.Now().UnixMilli()
+	s := ts.get(1)
+	send := func(seconds int, lag time.Duration) {
+		for range seconds {
+			now += 1000
+			s.receive(now-lag.Milliseconds(), 0, now, &set)
+			s.check(now, &set)
+		}
+	}
+	send(300, 30*time.Second)
+	// After the first outage, it is later than before, so that wait times out. Then that is its usual lag.
+	for i, caughtUp := range []bool{false, true, true} {
+		now += 600_000
+		ts.beginWait(now, 600_000, &set)
+		if !s.awaited(now, &set) {
+			t.Fatalf("not awaited after outage %d", i)
+		}
+		send(120, 90*time.Second)
+		if s.awaited(now, &set) == caughtUp {
+			t.Errorf("after outage %d, want caught up = %v", i, caughtUp)
+		}
+		send(300, 90*time.Second)
+	}
+}
