@@ -49,7 +49,7 @@ func TestRepairNeedsIntactInputs(t *testing.T) {
 
 func TestLaggingSenderIsAwaitedAfterEachOutage(t *testing.T) {
 	set := settingsWith(t, "")
-	ts, now := &tenantSenders{byID: map[uint64]*sender{}}, time.Now().UnixMilli()
+	ts, now := &tenantSenders{byID: map[uint64]*sender{}}, int64(1e12)
 	s := ts.get(1)
 	send := func(seconds int, lag time.Duration) {
 		for range seconds {
@@ -66,10 +66,10 @@ func TestLaggingSenderIsAwaitedAfterEachOutage(t *testing.T) {
 		if !s.awaited(now, &set) {
 			t.Fatalf("not awaited after outage %d", i)
 		}
-		send(120, 90*time.Second)
+		send(120, 110*time.Second)
 		if s.awaited(now, &set) == caughtUp {
 			t.Errorf("after outage %d, want caught up = %v", i, caughtUp)
 		}
-		send(300, 90*time.Second)
+		send(300, 110*time.Second)
 	}
 }

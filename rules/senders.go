@@ -91,7 +91,7 @@ func (s *sender) receive(newest, ended, now int64, set *Settings) {
 	if s.Ended = max(s.Ended, ended); newest > s.Newest {
 		s.Newest, s.Heard = newest, now
 	}
-	if s.OnTime == 0 || newest < s.Floor || newest >= now-set.QueryOffset.Milliseconds() {
+	if s.OnTime == 0 || newest < s.Floor || newest >= now-s.usualLag(set) {
 		return
 	}
 	if newest == s.tail.newest && now-s.tail.second*1000 > (set.retryWindow()+time.Second).Milliseconds() {
@@ -114,7 +114,7 @@ func (s *sender) position() int64 { return earliest(s.Newest, earliest(s.backlog
 // it, so occasional pushes and sources that are always late hold up nothing.
 func (s *sender) check(now int64, set *Settings) {
 	s.late = slices.DeleteFunc(s.late, func(w lateWrite) bool { return now-w.second*1000 > (set.retryWindow() + time.Second).Milliseconds() })
-	if s.position() < now-s.caughtUpLag(set) {
+	if s.position() < now-max(s.usualLag(set), set.allowedLag().Milliseconds()) {
 		s.behindAt = now
 	} else if now-max(s.behindAt, s.WaitFrom) >= set.retryWindow().Milliseconds() { // Its other queues have had time to retry.
 		s.CaughtUp = now
@@ -133,11 +133,11 @@ func (s *sender) check(now int64, set *Settings) {
 	}
 }
 
-// caughtUpLag is the lag in milliseconds at which the sender has no backlog. A steady sender can always be somewhat later
+// usualLag is the lag in milliseconds up to which the sender has no backlog. A steady sender can always be somewhat later
 // than the query offset, and then only has to return to that lag. The retry window allows for the pauses between its writes.
-func (s *sender) caughtUpLag(set *Settings) int64 {
+func (s *sender) usualLag(set *Settings) int64 {
 	usual := s.UsualAt - s.UsualNewest + set.retryWindow().Milliseconds()
-	return min(max(usual, set.allowedLag().Milliseconds()), (set.QueryOffset + set.tolerance()).Milliseconds())
+	return min(max(usual, set.QueryOffset.Milliseconds()), (set.QueryOffset + set.tolerance()).Milliseconds())
 }
 
 // waiting reports whether a wait for the sender has begun and has not ended.
