@@ -167,7 +167,7 @@ func TestAChangeConfirmedInAdvanceWaits(t *testing.T) {
 		held      bool
 	}{"the same settings": {4, time.Minute, false}, "other settings": {5, time.Minute, true}, "long ago": {4, 2 * time.Hour, true}} {
 		y := nodeWithHistory(t, "default")
-		y.must(ConfirmChange(t.Context(), y.catalog, "default", Options{DefaultKeep: c.confirmed * plan.WholeDay}, y.now.Add(-c.age)))
+		y.must(ConfirmChange(t.Context(), y.catalog, "default", Options{}, Options{DefaultKeep: c.confirmed * plan.WholeDay}, y.now.Add(-c.age)))
 		y.withPeriods(map[series.Tenant]time.Duration{"default": 4})
 		if err := y.Expire(t.Context(), y.now); errors.Is(err, plan.ErrRefused) != c.held {
 			t.Errorf("%s: %v", name, err)
@@ -453,14 +453,10 @@ func TestWaitingChangesReachOtherNodesAndTheResultsCache(t *testing.T) {
 	}
 }
 
-func TestAChangeThatIsHeldCanBeConfirmedThroughTheTenantAPI(t *testing.T) {
+func TestARequestThatLeavesRetentionUnchangedConfirmsNothing(t *testing.T) {
 	y := nodeWithHistory(t, "default")
 	y.withPeriods(map[series.Tenant]time.Duration{"default": 4})
+	withTypo := y.tuned().Options
+	y.must(ConfirmChange(t.Context(), y.catalog, "default", withTypo, withTypo, y.now))
 	y.wantChangeRefused()
-	y.must(ConfirmChange(t.Context(), y.catalog, "default", y.tuned().Options, y.now))
-	y.must(y.Expire(t.Context(), y.now))
-	if pending := y.Status().Pending; len(pending) != 1 || pending[0].State != string(stateWaiting) {
-		t.Errorf("pending changes: %+v", pending)
-	}
-	y.wantFiles("default", 100, 100)
 }

@@ -71,9 +71,14 @@ func readConfirmations(ctx context.Context, c *catalog.Catalog) (confirmations, 
 	return parseConfirmations(text), err
 }
 
-// ConfirmChange keeps a tenant's settings in next from being held. They still wait for the delay.
-func ConfirmChange(ctx context.Context, c *catalog.Catalog, t series.Tenant, next Options, now time.Time) error {
-	own := confirmation{Settings: confirmationKey(newTunable(next).configured.of(t)), Until: now.Add(confirmationLifetime).UnixMilli()}
+// ConfirmChange keeps a tenant's settings in next from being held. They still wait for the delay. If they equal those in old, it
+// confirms nothing: a request about something else must not confirm a mistake in the configuration file.
+func ConfirmChange(ctx context.Context, c *catalog.Catalog, t series.Tenant, old, next Options, now time.Time) error {
+	from, to := newTunable(old).configured.of(t), newTunable(next).configured.of(t)
+	if confirmationKey(from) == confirmationKey(to) {
+		return nil
+	}
+	own := confirmation{Settings: confirmationKey(to), Until: now.Add(confirmationLifetime).UnixMilli()}
 	_, err := c.UpdateBucketProperty(ctx, confirmedProperty, func(old string) string {
 		all := parseConfirmations(old)
 		maps.DeleteFunc(all, func(_ series.Tenant, c confirmation) bool { return c.Until < now.UnixMilli() })

@@ -49,12 +49,7 @@ func (r *retentionRun) review(ctx context.Context) error {
 		}
 		fresh[scope] = c
 	}
-	id := changeID(fresh)
-	for scope, c := range fresh {
-		c.ID = id
-		r.pending[scope] = c
-	}
-	if err := r.releaseConfirmed(ctx); err != nil {
+	if err := r.addPending(ctx, fresh); err != nil {
 		return err
 	}
 	for scope, c := range r.pending {
@@ -63,20 +58,22 @@ func (r *retentionRun) review(ctx context.Context) error {
 	return nil
 }
 
-// releaseConfirmed lets the held changes wait that were confirmed through the tenant API.
-func (r *retentionRun) releaseConfirmed(ctx context.Context) error {
-	if len(r.pending) == 0 {
+// addPending makes the changes of one edit pending. Those that were confirmed in advance are not held.
+func (r *retentionRun) addPending(ctx context.Context, fresh map[series.Tenant]change) error {
+	if len(fresh) == 0 {
 		return nil
 	}
 	confirmed, err := readConfirmations(ctx, r.catalog)
 	if err != nil {
 		return err
 	}
-	for scope, c := range r.pending {
+	id := changeID(fresh)
+	for scope, c := range fresh {
+		c.ID = id
 		if confirmed.cover(scope, c.To, r.now) {
 			c.State = stateWaiting
-			r.pending[scope] = c
 		}
+		r.pending[scope] = c
 	}
 	return nil
 }

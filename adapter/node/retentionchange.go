@@ -102,7 +102,7 @@ func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, n
 		}
 	}
 	if confirmed {
-		return compactor.ConfirmChange(ctx, n.dir.Catalog, t, options[1], time.Now())
+		return compactor.ConfirmChange(ctx, n.dir.Catalog, t, options[0], options[1], time.Now())
 	}
 	share, err := compactor.ShareOfChange(ctx, n.dir.Catalog, t, options[0], options[1], time.Now())
 	if err != nil {
