@@ -37,8 +37,13 @@ const (
 	deleteMargin = time.Minute
 )
 
-// repairable reports whether a rule reads a known range of time, and cannot read its own results, even through other rules.
+// repairable reports whether a rule reads a known range of time that is shorter than what the tenant surely retains, and cannot
+// read its own results, even through other rules.
 func (r *runner) repairable(st *ruleState) bool {
+	retained := r.opts.Retained(r.group.Tenant)
+	if retained > 0 && st.reach >= retained {
+		return false
+	}
 	self := func(in input) bool { return in.group.id == r.group.id && in.index == st.index }
 	return !st.unbounded && !r.view.Load().mayRead(input{group: r.group, index: st.index}, self)
 }
