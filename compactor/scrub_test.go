@@ -250,6 +250,13 @@ func TestScrubContinuesAfterARefusedObject(t *testing.T) {
 	y.wantScrubbed("after a restart", 9, 0)
 	check(1)
 	y.now = y.now.Add(scrubRetryDelay)
+	read, err = y.scrubAtMost(9, func(o *Options) { o.Stored = &refusing{Bucket: y.bucket, name: files[1].Name} })
+	if read != 1 || err != nil {
+		t.Errorf("a retry while the fault lasts covered %v files, want 1: %v", read, err)
+	}
+	y.wantScrubbed("until the next retry", 9, 0)
+	check(1)
+	y.now = y.now.Add(scrubRetryDelay)
 	y.wantScrubbed("the retry, which starts at the skipped file", 9, 2)
 	check(0)
 	y.now = y.now.Add(scrubRetryDelay)

@@ -33,7 +33,7 @@ type scrubProgress struct {
 	// Skipped counts the files that it could not read. The first of them follows the ID in RetryAfter.
 	Skipped    int    `json:"skipped,omitempty"`
 	RetryAfter string `json:"retry_after,omitempty"`
-	// RetryAt is when a pass that has ended with skipped files continues from there.
+	// RetryAt is when a pass that has ended with skipped files tries that file again.
 	RetryAt time.Time `json:"retry_at,omitzero"`
 	// Completed is when a pass last ended without skipping any.
 	Completed time.Time `json:"completed,omitzero"`
@@ -48,20 +48,6 @@ func (p scrubProgress) due(interval time.Duration, now time.Time) time.Time {
 		return p.Began
 	}
 	return p.Began.Add(interval)
-}
-
-// next returns the pass to run now, or else how long it is until there is one.
-func (p scrubProgress) next(interval time.Duration, now time.Time) (scrubProgress, time.Duration) {
-	until := p.due(interval, now).Sub(now)
-	switch {
-	case p.Running:
-		return p, 0
-	case until <= 0:
-		return scrubProgress{Began: now, Running: true, Completed: p.Completed}, 0
-	case !p.RetryAt.IsZero() && !now.Before(p.RetryAt):
-		return scrubProgress{Began: p.Began, Running: true, After: p.RetryAfter, Completed: p.Completed}, 0
-	}
-	return p, until
 }
 
 // overdue returns by how long a pass has missed its deadline, which is one interval after it was due.
@@ -160,11 +146,40 @@ func (c *Compactor) scrubIfDue(ctx context.Context, walk *Walk) (pause time.Dura
 		}
 		walk.rechecked = true
 	}
-	p, until := p.next(c.opts.Scrub.Interval, c.now())
-	if until > 0 {
-		return max(pause, min(until, scrubPollInterval)), nil
+	now := c.now()
+	until := p.due(c.opts.Scrub.Interval, now).Sub(now)
+	switch {
+	case p.Running:
+		return pause, c.scrubPass(ctx, walk, p)
+	case until <= 0:
+		return pause, c.scrubPass(ctx, walk, scrubProgress{Began: now, Running: true, Completed: p.Completed})
+	case p.Skipped > 0 && !now.Before(p.RetryAt):
+		return pause, c.retrySkipped(ctx, walk, p)
 	}
-	return pause, c.scrubPass(ctx, walk, p)
+	return max(pause, min(until, scrubPollInterval)), nil
+}
+
+// retrySkipped continues a pass that has ended from its first skipped file, if that file is readable again. A lasting fault
+// therefore costs one attempt per scrubRetryDelay.
+func (c *Compactor) retrySkipped(ctx context.Context, walk *Walk, p scrubProgress) error {
+	walk.after, walk.skipped = p.RetryAfter, 0
+	leased := c.leased(ctx)
+	_, err := c.scrubber.One(leased, walk)
+	if transient(leased, err) {
+		return err
+	}
+	if err != nil {
+		c.scrubFailed(err)
+	}
+	if walk.skipped > 0 {
+		return c.saveScrubProgress(ctx, p.ended(c.now()))
+	}
+	return c.scrubPass(ctx, walk, scrubProgress{Began: p.Began, Running: true, After: walk.after, Completed: p.Completed})
+}
+
+func (c *Compactor) scrubFailed(err error) {
+	c.scrubber.CountError()
+	c.opts.log().Error("failed to scrub a file", "err", err)
 }
 
 // recheckQuarantined releases the files that were restored while the node was stopped. A pass may not reach them for weeks.
@@ -207,8 +222,7 @@ func (c *Compactor) scrubPass(ctx context.Context, walk *Walk, p scrubProgress) 
 		case transient(leased, err):
 			return errors.Join(err, c.saveScrubProgress(ctx, p))
 		case err != nil:
-			c.scrubber.CountError()
-			c.opts.log().Error("failed to scrub a file", "err", err)
+			c.scrubFailed(err)
 		case !more:
 			return c.saveScrubProgress(ctx, p.ended(c.now()))
 		}
