@@ -51,7 +51,6 @@ type variety struct {
 
 	// Numbers with an attached unit, which are not words.
 	quantities      map[uint64]bool // The hashes of up to SampleRows different ones.
-	quantityCells   int
 	quantityExample string
 }
 
@@ -63,7 +62,6 @@ func (v *variety) observe(r *Row, i int) survey {
 	}
 	hash := maphash.String(cellSeed, text)
 	if v.quantities[hash] {
-		v.quantityCells++
 		return survey{texts: 1}
 	}
 	s := surveyColumn([]Row{{Cells: r.Cells, Err: r.Err}}, i)
@@ -79,7 +77,6 @@ func (v *variety) observe(r *Row, i int) survey {
 		if len(v.quantities) < SampleRows {
 			v.quantities[hash] = true
 		}
-		v.quantityCells++
 	case strings.ContainsFunc(text, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }):
 		v.words.add(text)
 		v.names = v.names || !failureWord.MatchString(text)
@@ -101,12 +98,11 @@ func (v *variety) mostlyQuantities() bool {
 }
 
 // hasAttachedUnits reports whether the column has readings such as 500.1MiB. One cell cannot show that, because 2.4GHz
-// and 3.3V are good labels. But a label has few values, or repeats them, or needs them to tell apart the rows of one time.
+// and 3.3V are good labels. But a label has few values, or needs them to tell apart the rows of one time.
 func (v *variety) hasAttachedUnits(rowsPerTime int) bool {
 	different := len(v.quantities)
-	rarelyRepeats := 2*different > v.quantityCells
 	changesWithTime := different > 2*rowsPerTime
-	return v.mostlyQuantities() && different >= manyQuantities && rarelyRepeats && changesWithTime
+	return v.mostlyQuantities() && different >= manyQuantities && changesWithTime
 }
 
 func chooseRole() string {

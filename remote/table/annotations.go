@@ -108,8 +108,8 @@ func (m *Mapping) applyDeclaredTypes() error {
 	return nil
 }
 
-// ignoreResultAndTable skips the two columns in which InfluxDB names a query result and numbers its tables. An extract
-// may have no other sign of its origin than the heading _time, so they are kept only if their cells show that they are data.
+// ignoreResultAndTable skips the two columns in which InfluxDB names a query result and numbers its tables. Other programs
+// use the heading _time too, so that alone is no sign of InfluxDB.
 func (m *Mapping) ignoreResultAndTable(sample []Row) {
 	find := func(names ...string) int {
 		return slices.IndexFunc(m.columns, func(c column) bool { return oneOf(c.name, names...) })
@@ -131,26 +131,15 @@ func (m *Mapping) ignoreResultAndTable(sample []Row) {
 	fromInfluxDB := hasDefaultName || hasAnnotationColumn || hasReservedColumn
 
 	numbered := table >= 0 && isTableNumber(firstText(sample, table))
-	if numbered {
+	isPair := numbered && result >= 0 && table == result+1
+	if numbered && (fromInfluxDB || isPair) {
 		ignore(table, fromInfluxDB)
 	}
-	tableIsData := table >= 0 && !numbered
-	switch {
-	case result < 0:
-	case hasDefaultName || numbered && table == result+1:
+	if hasDefaultName || isPair {
 		ignore(result, fromInfluxDB)
-	case !tableIsData && hasOneName(sample, result):
-		ignore(result, false)
 	}
 }
 
 func isTableNumber(text string) bool {
 	return isDigits(strings.TrimSuffix(text, ".0")) // As pandas writes integers in a column with gaps.
-}
-
-// hasOneName reports whether all cells of a column are the same word.
-func hasOneName(sample []Row, i int) bool {
-	name := firstText(sample, i)
-	differs := func(r Row) bool { return r.Err == nil && r.textAt(i) != name }
-	return name != "" && !startsWithDigit(name) && !slices.ContainsFunc(sample, differs)
 }

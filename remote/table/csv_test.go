@@ -395,7 +395,7 @@ func TestGuessedRoles(t *testing.T) {
 		{"disk", "1.92TB|3.84TB|7.68TB|1.92TB", "a{disk=1.92TB} 1@0", 1},
 		{"block", "4k|8k|16k|32k|64k|128k|256k|512k|1M|2M", "a{block=4k} 1@0", 1},
 		{"room", "1A|1B|1C|2A|2B|2C|3A|3B|3C|4A|4B", "a{room=1A} 1@0", 1},
-		{"room", numbered("%dA", 50) + "|" + numbered("%dA", 50), "a{room=1A} 1@0", 1},
+		{"c", strings.Repeat(numbered("500.%dMiB", manyQuantities)+"|", 5) + "500.1MiB", refused, 0},
 		{"room", numbered("%dA", 11) + "|" + numbered("%d", manyNumbers), "a{room=1A} 1@0", 1},
 		{"c", "beta|beta|beta|1.1|1.2", "a{c=beta} 1@0", 1},
 		{"c", "office|office|office|1.1|1.2", "a{c=office} 1@0", 1},
@@ -471,10 +471,10 @@ func TestInfluxDBExtracts(t *testing.T) {
 		query, text, want string
 		warnings          int
 	}{
-		{"", "table,_time,host,n\n0,NOON,a,1\n1,NOON,b,2\n", "n{host=a} 1@0; n{host=b} 2@0", 1},
+		{"", "table,_time,n\n7,NOON,1\n", "table 7@0; n 1@0", 0},
 		{"", "result,table,_time,n\nmean,3,NOON,1\n", "n 1@0", 2},
 		{"", "_time,result,table,n\nNOON,mean,3,1\nLATER,mean,4,2\n", "n 1@0; n 2@60", 2},
-		{"", "result,_time,n\nmean,NOON,1\nmean,LATER,2\n", "n 1@0; n 2@60", 1},
+		{"", "result,_time,n\nmean,NOON,1\nmean,LATER,2\n", "n{result=mean} 1@0; n{result=mean} 2@60", 0},
 		{"", "result,table,_time,n\n_result,3,NOON,1\n", "n 1@0", 0},
 		{"", influxTables, "room_temp{host=a} 20.5@0; door_open{floor=1} 1@0; disk_free{id=7} 5@0", 0},
 		{"", "_time,result,n\nNOON,ok,1\nNOON,failed,2\n", "n{result=ok} 1@0; n{result=failed} 2@0", 0},
