@@ -24,6 +24,7 @@ var releasedStatements = []releasedStatement{
 		want: `round(min("value"), 2) 701 = 0; (round(max("value"), 2) // 2) 701 = 53.5; sign(max("value")) 21 = 1`},
 	{dialect: "postgresql", text: "SELECT * FROM (SELECT median(value), median(value::numeric(9, 1)), median(value::real) FROM cpu)",
 		want: `median("value") 701 = 53.5; median(CAST("value" AS DECIMAL(9, 1))) 1700 = 53.5; median(CAST("value" AS FLOAT)) 700 = 53.5`},
+	{dialect: "postgresql", text: "SELECT round(value, -1) AS r FROM cpu WHERE value / 2 > 53 GROUP BY round(value, -1)", want: "r 701 = 110"},
 	{dialect: "postgresql", text: "SELECT (1, 2) < (1, 3), to_json(1), to_hex('a')",
 		want: `(main."row"(1, 2) < main."row"(1, 3)) 16 = t; to_json(1) 114 = 1; to_hex('a') 25 = 61`},
 	{dialect: "duckdb", text: "SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY value) FROM cpu", want: `quantile_cont(0.5 ORDER BY "value") 701 = 53.5`},

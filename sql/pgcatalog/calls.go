@@ -110,7 +110,7 @@ func (r *rewriter) namesColumn(c functionCall) bool {
 func (l items) quotients() []bool {
 	inQuotient := make([]bool, len(l))
 	for start := 0; start < len(l); {
-		end := start + l[start:].index(",", "from", "where", "having", "order", "union")
+		end := start + l[start:].index(",", "from", "where", "group", "having", "order", "union")
 		divides := l[start:end].index("/") < end-start
 		for i := start; i < end; i++ {
 			inQuotient[i] = divides
