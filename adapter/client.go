@@ -45,11 +45,6 @@ type connection struct {
 
 func anyParameter(string) bool { return true }
 
-// isNotSelection is false for the parameters that select series and times in other APIs. SQL ignores them, so a DELETE would cover more.
-func isNotSelection(parameter string) bool {
-	return !slices.Contains([]string{"match[]", "match", "start", "end"}, parameter)
-}
-
 func isLabelRestriction(parameter string) bool {
 	return parameter == "extra_label" || parameter == "extra_filters[]" || parameter == "extra_filters"
 }

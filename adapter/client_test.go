@@ -205,7 +205,7 @@ func TestURLParametersAreKeptOrRejected(t *testing.T) {
 	for _, args := range [][]string{{"import", "csv", dir + "/in.csv"}, {"import", "tsdb", dir + "/blocks"}, {"tenant", "list"}, {"check-health"}} {
 		wantOutput(t, 1, `does not support the parameter "extra_label"`, append(args, restricted)...)
 	}
-	wantOutput(t, 1, `does not support the parameter "match[]"`, "sql", "DELETE FROM up WHERE true", "--url="+n.url+`?match[]={team="shop"}`)
+	wantOutput(t, 1, `does not restrict a DELETE`, "sql", "DELETE FROM up WHERE true", "--url="+n.url+`?match[]={team="shop"}`)
 	for suffix, want := range map[string]string{
 		"?match[]=up":                       `does not support the parameter "match[]"`,
 		"?extra_label=team=a;b":             "invalid parameters",

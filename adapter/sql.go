@@ -29,7 +29,7 @@ func (s *sqlShell) register(app *kingpin.Application) *kingpin.CmdClause {
 	}
 	c.Arg("query", "SQL statements, separated by semicolons. If omitted, statements are read from --file or standard input. On a terminal, an interactive shell opens.").StringVar(&o.Query)
 	s.connection.register(c)
-	s.connection.keepsParameter = isNotSelection
+	s.connection.keepsParameter = anyParameter
 	c.Flag("format", "Output format: "+strings.Join(names, ", ")+" or expanded.").Default("pretty").EnumVar(&o.Format, append(names, "expanded")...)
 	c.Flag("file", "Read statements from this file.").Short('f').StringVar(&s.file)
 	c.Flag("param", "Query parameter: a value for $1, $2 and so on, in order, or name=value for $name. Repeatable.").Short('p').StringsVar(&o.Params)

@@ -24,6 +24,8 @@ func (q *query) mayDelete() error {
 	switch {
 	case q.command.Analyze:
 		return syntax.ErrorAt(-1, "EXPLAIN ANALYZE would execute the DELETE; use EXPLAIN without ANALYZE")
+	case q.request.IgnoredSelection != "":
+		return series.Errorf(series.ErrInvalid, "the parameter %q does not restrict a DELETE; use a WHERE clause, extra_label or extra_filters[]", q.request.IgnoredSelection)
 	case q.command.Explain:
 		return nil
 	case !q.request.Writes:

@@ -96,6 +96,9 @@ type Request struct {
 	Relay bool
 	// Writes says that the statement may be a DELETE.
 	Writes bool
+	// IgnoredSelection names a parameter of the request that selects series or times in other APIs, but not in SQL. A DELETE
+	// would cover more than its sender expects, so it is rejected.
+	IgnoredSelection string
 	// ReadOnly says that the protocol does not support DELETE at all.
 	ReadOnly bool
 	// Examples tells Describe that Params are not the real values. Each is an example of its type, or nil to have the

@@ -236,6 +236,11 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 		return nil, o, series.Errorf(series.ErrInvalid, `parameter "query" is required`)
 	}
 	out.SQL, out.Writes = f.Query, r.Method == http.MethodPost
+	for _, name := range []string{"match[]", "match", "start", "end"} {
+		if r.Form.Has(name) || r.URL.Query().Has(name) { // The form is not parsed if the body is JSON.
+			out.IgnoredSelection = name
+		}
+	}
 	if out.Params, err = ParseParams(f.Params); err != nil {
 		return nil, o, err
 	}
