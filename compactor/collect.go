@@ -134,6 +134,8 @@ func (c *Collector) collectFiles(ctx context.Context, before, held time.Time) er
 	if may, err := c.MayDelete(ctx, before); err != nil || !may {
 		return errors.Join(refused, err)
 	}
+	due, kept := c.withoutLastCopies(ctx, due)
+	refused = errors.Join(refused, kept)
 	for len(due) > 0 {
 		n := min(len(due), collectBatch)
 		if err := c.collect(ctx, due[:n]); err != nil {

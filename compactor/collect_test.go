@@ -56,6 +56,23 @@ func TestCollectLeavesQueriesTheirFiles(t *testing.T) {
 	}
 }
 
+func TestCollectKeepsTheInputsOfAMissingFile(t *testing.T) {
+	y := newTestNode(t, nil)
+	input := y.add(nil)[0]
+	output := input
+	output.ID, output.Name, output.Level = input.ID+"0", input.Name+"0", 1
+	y.rig.Edit(manifest.Edit{Add: []manifest.File{output}, Remove: []string{input.ID}})
+	later := y.now.Add(1000 * hours)
+	if err := y.Collect(t.Context(), later); err == nil || !strings.Contains(err.Error(), output.Name) || !y.has(input.Name) {
+		t.Fatalf("without the output: %v; the input exists: %v", err, y.has(input.Name))
+	}
+	y.rig.Put(output.Name, []byte("x"))
+	y.must(y.Collect(t.Context(), later))
+	if y.has(input.Name) {
+		t.Error("the input is still there")
+	}
+}
+
 func TestCollectGoesByTheCatalogAlone(t *testing.T) {
 	y := newTestNode(t, nil)
 	live := y.add(nil)[0]
@@ -154,6 +171,9 @@ func TestCollectRefusesToDeleteTooMuch(t *testing.T) {
 		y := newTestNode(t, few)
 		y.add(nil, nil, nil, nil, nil, nil, nil, nil)
 		y.must(y.Settle(t.Context()))
+		for f := range y.catalog.Snapshot().All() { // The fake job writes no output.
+			y.rig.Put(f.Name, []byte("x"))
+		}
 		y.must(y.Collect(t.Context(), y.now.Add(2*hours)))
 		if got := y.metric("herringbone_compactor_collected_files_total"); got != 8 {
 			t.Errorf("%v files collected", got)

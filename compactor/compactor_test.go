@@ -326,6 +326,9 @@ func TestRunOnceTakesEachStepAtItsTime(t *testing.T) {
 	if n := len(y.live()); n != 1 {
 		t.Errorf("%d files live", n)
 	}
+	for f := range y.catalog.Snapshot().All() { // The fake job writes no output.
+		y.rig.Put(f.Name, []byte("x"))
+	}
 	o.Now = y.now.Add(2 * hours)
 	y.must(y.RunOnce(t.Context(), o))
 	if got := y.metric("herringbone_compactor_collected_files_total"); got != 3 {

@@ -232,7 +232,7 @@ func (w *rebuilder) claimBucket(ctx context.Context) error {
 	if err := claim(ctx); err != nil {
 		return err
 	}
-	w.Kept = len(w.Uncertain) > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0
+	w.Kept = len(w.Uncertain) > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0 || len(w.Missing) > 0 // A file that was left out may have replaced a missing one.
 	if !w.Kept && !w.Copy.IsZero() {
 		return nil // What the copy says of it holds.
 	}
