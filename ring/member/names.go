@@ -361,6 +361,8 @@ type About struct {
 	AssignedShard *int `json:"assigned_shard,omitempty"`
 	// LayoutFormat is the highest version of the shard layout that it understands. Releases up to 0.3.0 omit it.
 	LayoutFormat int `json:"layout_format,omitempty"`
+	// AddressChecks is set if it tells starting nodes whether they have its bucket. Releases up to 0.5.0 omit it.
+	AddressChecks bool `json:"address_checks,omitempty"`
 	catalog.WALState
 	// Answered are the questions of other nodes that it has done, as far as they still ask: see Ask.
 	Answered []string `json:"answered,omitempty"`

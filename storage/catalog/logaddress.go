@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 
 	"herringbone/internal/work"
 	"herringbone/storage/catalog/db"
@@ -23,22 +24,31 @@ const (
 
 const isOpenAddressCheck = `name LIKE '` + addressCheckPrefix + `%' AND value NOT IN ('` + objectFound + `', '` + objectMissing + `')`
 
-// otherWriters reports whether other nodes that write to the bucket hold leases. Query nodes neither commit nor answer.
+// otherWriters reports whether other nodes that write to the bucket hold leases, and can be asked. Query nodes neither commit
+// nor answer. Nodes of 0.5.0 cannot answer, and must not keep a cluster with several endpoints from upgrading node by node.
 func (r *reconciler) otherWriters(ctx context.Context) (bool, error) {
 	nodes, err := r.c.Descriptions(ctx, NodeLeasePrefix, 0)
 	if err != nil {
 		return false, err
 	}
+	notAsked := map[string]bool{r.Node: true}
 	for _, node := range nodes {
-		var about struct{ Roles []string }
+		var about struct {
+			Roles         []string `json:"roles"`
+			AddressChecks bool     `json:"address_checks"`
+		}
 		_ = json.Unmarshal([]byte(node.About), &about) // A node that has not described itself yet may ingest.
-		mayIngest := len(about.Roles) == 0 || slices.Contains(about.Roles, "ingest")
-		if mayIngest && node.Name != NodeLeasePrefix+r.Node {
+		name, described := strings.TrimPrefix(node.Name, NodeLeasePrefix), len(about.Roles) > 0
+		if described && !about.AddressChecks {
+			notAsked[name] = true
+		}
+		mayIngest := !described || slices.Contains(about.Roles, "ingest")
+		if mayIngest && !notAsked[name] {
 			return true, nil
 		}
 	}
 	compactors, err := r.c.Leases(ctx, CompactorLeasePrefix)
-	return slices.ContainsFunc(compactors, func(l Lease) bool { return l.Name != CompactorLeasePrefix+r.Node }), err
+	return slices.ContainsFunc(compactors, func(l Lease) bool { return !notAsked[strings.TrimPrefix(l.Name, CompactorLeasePrefix)] }), err
 }
 
 // challengeNodes asks the running nodes whether they see a new object in this bucket. The object is trimmed with the log.

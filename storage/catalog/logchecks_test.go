@@ -159,11 +159,13 @@ func TestOnlyWritersAreAskedAboutAnAddress(t *testing.T) {
 		_, err := r.open(r.database, o)
 		return err
 	}
-	r.must(start(`{"roles":["query"]}`))
-	wantRefusal(t, start(`{"roles":["ingest","query"]}`), ErrWrongBucket, "stop all nodes and start them with the new one")
+	r.must(start(`{"roles":["query"],"address_checks":true}`))
+	r.must(start(`{"roles":["ingest","query"]}`)) // Version 0.5.0.
+	wantRefusal(t, start(`{"roles":["ingest","query"],"address_checks":true}`), ErrWrongBucket, "stop all nodes and start them with the new one")
 	_, err = c.Acquire(ctx, CompactorLeasePrefix+"q", "q", time.Hour)
 	r.must(err)
-	wantRefusal(t, start(`{"roles":["compact"]}`), ErrWrongBucket, "have not confirmed")
+	r.must(start(`{"roles":["compact"]}`))
+	wantRefusal(t, start(`{"roles":["compact"],"address_checks":true}`), ErrWrongBucket, "have not confirmed")
 }
 
 func TestSecondEndpointIsAccepted(t *testing.T) { synctest.Test(t, secondEndpointIsAccepted) }
