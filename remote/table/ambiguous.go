@@ -51,6 +51,7 @@ type variety struct {
 
 	// Numbers with an attached unit, which are not words.
 	quantities      map[uint64]bool // The hashes of up to SampleRows different ones.
+	withFraction    int             // How many of them have a fraction.
 	quantityExample string
 }
 
@@ -76,6 +77,9 @@ func (v *variety) observe(r *Row, i int) survey {
 		}
 		if len(v.quantities) < SampleRows {
 			v.quantities[hash] = true
+			if strings.ContainsAny(text, ".,") {
+				v.withFraction++
+			}
 		}
 	case strings.ContainsFunc(text, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }):
 		v.words.add(text)
@@ -98,11 +102,11 @@ func (v *variety) mostlyQuantities() bool {
 }
 
 // hasAttachedUnits reports whether the column has readings such as 500.1MiB. One cell cannot show that, because 2.4GHz
-// and 3.3V are good labels. But a label has few values, or needs them to tell apart the rows of one time.
+// and 3.3V are good labels. But a label has few values, or needs them to tell apart the rows of one time. Whole numbers
+// prove nothing, because the reading 15W has the shape of the rack 15A.
 func (v *variety) hasAttachedUnits(rowsPerTime int) bool {
-	different := len(v.quantities)
-	changesWithTime := different > 2*rowsPerTime
-	return v.mostlyQuantities() && different >= manyQuantities && changesWithTime
+	changesWithTime := len(v.quantities) > 2*rowsPerTime
+	return v.mostlyQuantities() && v.withFraction >= manyQuantities && changesWithTime
 }
 
 func chooseRole() string {

@@ -376,7 +376,7 @@ func TestGuessedRoles(t *testing.T) {
 		{"c", "0B|1.5kB|" + numbered("2.%dMB", manyQuantities), refused, 0},
 		{"c", numbered("1.%dMiB / 2GiB", manyQuantities), refused, 0},
 		{"c", "OFFLINE|" + numbered("%d,5kWh", manyQuantities), refused, 0},
-		{"c", numbered("%dW", manyQuantities), refused, 0},
+		{"rack", numbered("%dA", 45) + "|1A", "a{rack=1A} 1@0", 1},
 		{"c", "20.1|NoConn|NoConn|NoConn|20.5", refused, 0},
 		{"c", "Calibrating|Calibrating|Calibrating|20.5|20.7", refused, 0},
 		{"c", strings.Repeat("Purging|", 11) + numbered("20.%d", manyNumbers), refused, 0},
