@@ -87,7 +87,7 @@ func (f *extractFile) Write(p []byte) (int, error) {
 	f.bytes += int64(len(p))
 	limit := f.query.engine.opts.Pool.TempBytes()
 	if f.query.extracted.Add(int64(len(p))) > limit {
-		return 0, fmt.Errorf("%w: they exceed the limit of %s on the local disk (sql.max_temp); narrow the time range or add label filters", errTempLimit, human.Bytes(limit))
+		return 0, fmt.Errorf("%w: they exceed the limit of %s on the local disk (sql.max_temp); %s", errTempLimit, human.Bytes(limit), readLessAdvice)
 	}
 	return f.file.Write(p)
 }

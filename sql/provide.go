@@ -32,6 +32,10 @@ const (
 	scanShare = 64
 )
 
+// readLessAdvice ends the errors of statements that read too much.
+const readLessAdvice = "narrow the time range or add label filters; " +
+	"a filter limits what is read only in the SELECT that names the table, and each table of a join needs its own"
+
 // provide gives the worker the files of sources, and returns the sources that have rows to read.
 func (q *query) provide(r *relation, sources []*plan.Source) ([]*plan.Source, error) {
 	todo := slices.DeleteFunc(slices.Clone(sources), func(s *plan.Source) bool { return s.Path != "" || s.Extract != nil })
@@ -184,8 +188,8 @@ func (q *query) pin(sources []*plan.Source) error {
 	}
 	if bytes > cache.CacheBytes() {
 		q.engine.metrics.limit("cache")
-		return series.Errorf(series.ErrLimit, "the query needs %s of files on the local disk, which exceeds the cache of %s (cache.size): narrow the time range or add label filters",
-			human.Bytes(bytes), human.Bytes(cache.CacheBytes()))
+		return series.Errorf(series.ErrLimit, "the query needs %s of files on the local disk, which exceeds the cache of %s (cache.size): %s",
+			human.Bytes(bytes), human.Bytes(cache.CacheBytes()), readLessAdvice)
 	}
 	for _, f := range files {
 		unpin, ok := cache.Pin(f.Name, f.Size)

@@ -544,7 +544,7 @@ func (q *query) open(r *relation, files []*manifest.File) error {
 	q.report.files += len(todo)
 	if most := q.limits.MaxFiles; most > 0 && q.report.files > most {
 		q.engine.metrics.limit("files")
-		return series.Errorf(series.ErrLimit, "the query reads more than %s (sql.max_files): narrow the time range or add label filters", human.Count(most, "file"))
+		return series.Errorf(series.ErrLimit, "the query reads more than %s (sql.max_files): %s", human.Count(most, "file"), readLessAdvice)
 	}
 	var mu sync.Mutex // Guards the fields of q and r that the goroutines change.
 	g, ctx := errgroup.WithContext(q.ctx)
