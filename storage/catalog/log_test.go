@@ -57,7 +57,7 @@ func TestCloneNeverBecomesSecondWriter(t *testing.T) {
 		_, err := r.open(path, r.options())
 		r.bucket.onPut.Store(nil)
 		wantRefusal(t, err, ErrWrongHistory, "is in use")
-		commitAll(t, original, addition("a"))
+		commitAll(t, original, r.upload(addition("a")))
 
 		o := r.options() // From now on, the original does not respond.
 		_, err = r.open(path, o)
@@ -259,7 +259,7 @@ func TestNewDisksNeedConfirmation(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
 	e := addition("a")
 	e.Add[0].MaxName = "z\xff"
-	commitAll(t, c, e)
+	commitAll(t, c, r.upload(e))
 	path, o := sqlitePath(t), r.options()
 	o.Log.Seen = Position{}
 	_, err := r.open(path, o)
