@@ -52,6 +52,7 @@ var pgFunctionStatements = []string{
 	`SELECT json_agg(DISTINCT dc), json_agg(value) FILTER (WHERE value > 1e10), json_agg(json_build_object('v', value) ORDER BY time DESC),
 		to_json(array_agg(DISTINCT value)), string_agg(DISTINCT dc, ','), string_agg(DISTINCT 'a', ','), string_agg(dc, '' ORDER BY time) FROM m GROUP BY job ORDER BY job`,
 	// Aggregates and windows.
+	"SELECT (1 / percentile_disc(0.5) WITHIN GROUP (ORDER BY round(n, -1)))::float8 FROM (VALUES (12)) t(n)",
 	`SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY v::numeric(12, 0)), percentile_cont(0.33) WITHIN GROUP (ORDER BY extract(hour FROM time) DESC),
 		percentile_cont({{0.4}}) WITHIN GROUP (ORDER BY round(v::numeric, 1)) FILTER (WHERE v < 3), percentile_cont(0.3) WITHIN GROUP (ORDER BY v::real),
 		percentile_disc(0.25) WITHIN GROUP (ORDER BY v DESC) FROM (SELECT *, least(value, 4) AS v FROM m) t GROUP BY job, dc ORDER BY job, dc`,

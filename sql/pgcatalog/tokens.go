@@ -114,7 +114,10 @@ func (it item) is(any ...string) bool {
 // index returns the position of the first of the keywords, or len(l).
 func (l items) index(keywords ...string) int {
 	for i, it := range l {
-		if it.is(keywords...) && !l.at(i-1).is(".", "as") && (!it.is("from") || !l.at(i-1).is("distinct")) {
+		before := l.at(i - 1)
+		isName := before.is(".", "as")
+		inPhrase := it.is("from") && before.is("distinct") || it.is("group") && before.is("within")
+		if it.is(keywords...) && !isName && !inPhrase {
 			return i
 		}
 	}
