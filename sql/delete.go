@@ -19,13 +19,13 @@ import (
 	"herringbone/storage/series"
 )
 
-// mayDelete reports why a DELETE may not run. EXPLAIN of one is always allowed.
+// mayDelete reports why a DELETE may not run. EXPLAIN of one needs no permission.
 func (q *query) mayDelete() error {
 	switch {
 	case q.command.Analyze:
 		return syntax.ErrorAt(-1, "EXPLAIN ANALYZE would execute the DELETE; use EXPLAIN without ANALYZE")
 	case q.request.IgnoredSelection != "":
-		return series.Errorf(series.ErrInvalid, "the parameter %q does not restrict a DELETE; use a WHERE clause, extra_label or extra_filters[]", q.request.IgnoredSelection)
+		return series.Errorf(series.ErrInvalid, "%s does not restrict a DELETE; use a WHERE clause, extra_label or extra_filters[]", q.request.IgnoredSelection)
 	case q.command.Explain:
 		return nil
 	case !q.request.Writes:

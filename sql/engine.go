@@ -96,8 +96,8 @@ type Request struct {
 	Relay bool
 	// Writes says that the statement may be a DELETE.
 	Writes bool
-	// IgnoredSelection names a parameter of the request that selects series or times in other APIs, but not in SQL. A DELETE
-	// would cover more than its sender expects, so it is rejected.
+	// IgnoredSelection describes a part of the request that may be meant to select series or times, but has no effect. A DELETE
+	// could cover more than its sender expects, so it is rejected.
 	IgnoredSelection string
 	// ReadOnly says that the protocol does not support DELETE at all.
 	ReadOnly bool

@@ -236,11 +236,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 		return nil, o, series.Errorf(series.ErrInvalid, `parameter "query" is required`)
 	}
 	out.SQL, out.Writes = f.Query, r.Method == http.MethodPost
-	for _, name := range []string{"match[]", "match", "start", "end"} {
-		if r.Form.Has(name) || r.URL.Query().Has(name) { // The form is not parsed if the body is JSON.
-			out.IgnoredSelection = name
-		}
-	}
+	out.IgnoredSelection = ignoredSelection(r)
 	if out.Params, err = ParseParams(f.Params); err != nil {
 		return nil, o, err
 	}
@@ -256,6 +252,21 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 	}
 	o.Int64AsString, o.Spreadsheet = f.Int64AsString, f.Spreadsheet
 	return out, o, nil
+}
+
+// ignoredSelection returns Request.IgnoredSelection: a parameter that selects in other APIs, or a body that is not read.
+func ignoredSelection(r *http.Request) string {
+	for _, name := range []string{"match[]", "match", "start", "end"} {
+		if r.Form.Has(name) || r.URL.Query().Has(name) { // The form is not parsed if the body is JSON.
+			return fmt.Sprintf("the parameter %q", name)
+		}
+	}
+	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	isRead := kind == "application/json" || kind == "application/x-www-form-urlencoded"
+	if r.ContentLength != 0 && !isRead {
+		return fmt.Sprintf("a body of type %.60q", kind)
+	}
+	return ""
 }
 
 func readFields(w http.ResponseWriter, r *http.Request) (f fields, err error) {

@@ -2,6 +2,7 @@ package sql
 
 import (
 	"errors"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -36,6 +37,24 @@ func TestSpreadsheetParameter(t *testing.T) {
 		}
 		if err != nil && (!errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), c.err)) {
 			t.Errorf("%s: %v", c.body, err)
+		}
+	}
+}
+
+func TestIgnoredSelection(t *testing.T) {
+	for _, tt := range []struct{ parameters, kind, body, want string }{
+		{"", "", "", ""},
+		{"&extra_label=a=b", "application/x-www-form-urlencoded", "format=csv", ""},
+		{"", "application/x-www-form-urlencoded", "end=5", `the parameter "end"`},
+		{"&match[]=up", "application/json", `{"query":"x"}`, `the parameter "match[]"`},
+		{"", "multipart/form-data; boundary=x", "--x--", `a body of type "multipart/form-data"`},
+		{"", "text/plain", "extra_label=a=b", `a body of type "text/plain"`},
+	} {
+		r := httptest.NewRequest(http.MethodPost, "/api/v1/sql?query=x"+tt.parameters, strings.NewReader(tt.body))
+		r.Header.Set("Content-Type", tt.kind)
+		got, _, err := readRequest(httptest.NewRecorder(), r)
+		if err != nil || got.IgnoredSelection != tt.want {
+			t.Errorf("%+v: got %+v, %v", tt, got, err)
 		}
 	}
 }
