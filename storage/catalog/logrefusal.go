@@ -123,7 +123,7 @@ func (r *reconciler) errNewAddress() error {
 		return series.Errorf(ErrWrongBucket, "the running nodes of this catalog use %s, and do not see what this node writes to %s, so that is another bucket, a copy or a mirror: "+
 			"check bucket.url and bucket.endpoint. %s", r.db.Log.Bucket, r.Address, moveAdvice)
 	}
-	return series.Errorf(ErrWrongBucket, "the running nodes of this catalog last wrote to %s, and have not confirmed that %s is the same bucket. They cannot if they run version 0.5.0, or cannot reach their own address. "+
+	return series.Errorf(ErrWrongBucket, "the running nodes of this catalog last wrote to %s, and have not confirmed that %s is the same bucket. They cannot if their own address is unreachable. "+
 		"Check bucket.url and bucket.endpoint. If only the address has changed, stop all nodes and start them with the new one. %s", r.db.Log.Bucket, r.Address, moveAdvice)
 }
 
