@@ -151,9 +151,7 @@ function Metrics({ of, rows, total }: { of: Selection; rows: Counted[]; total: n
   const [now, ...before] = asked.data ?? [];
   const growth = spans.map(([name], i): Column<Counted> => {
     const then = before[i];
-    // A selector may well have matched nothing earlier. Without one, an empty result means that the history is too short.
-    const comparable = then && (then.size > 0 || of.match);
-    const grown = (r: Counted) => (now && comparable ? (now.get(r.name) ?? 0) - (then.get(r.name) ?? 0) : null);
+    const grown = (r: Counted) => (now && then && then.size > 0 ? (now.get(r.name) ?? 0) - (then.get(r.name) ?? 0) : null);
     return { name, number: true, key: grown, cell: (r) => signed(grown(r)), title: `Change in the number of series with samples${of.date && ', up to the end of the selected day'}. A dash means that there is no earlier data to compare with.` };
   });
   return (
