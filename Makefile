@@ -333,7 +333,7 @@ long-fuzz:
 
 long-release: integration-tools
 	@.ci/require mmdebstrap rpm
-	LONG=1 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,TestUpgrade TestPackages TestInstallFromClone \
+	LONG=1 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,TestUpgrade TestPackages TestImage TestInstallFromClone \
 		TestBenchBeside TestBenchCardinality TestBenchSQL TestBenchShared) ./adapter/e2e
 
 long-arm64: integration-packages emulator

@@ -37,6 +37,7 @@ func withPackages(t *testing.T, build func(dir string)) (dir string, inside bool
 
 // TestImage runs the container image with a real Prometheus.
 func TestImage(t *testing.T) {
+	integrationtest.Long(t, "long-release")
 	t.Parallel()
 	if dir, inside := withPackages(t, func(dir string) { makePackages(t, dir, "1.0.0", "image") }); inside {
 		testImage(t, dir)
