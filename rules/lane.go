@@ -180,7 +180,8 @@ func (t *task) record(ctx context.Context, e *evaluation) (promql.Vector, error)
 }
 
 func (r *runner) collect(b *batch, t *task) {
-	if b.tasks = append(b.tasks, t); t.evaluated && !t.discarded {
+	b.tasks = append(b.tasks, t)
+	if t.evaluated && !t.discarded {
 		b.add(t.rule, t.samples, t.slot.Add(-r.schedule.offset).UnixMilli())
 		r.endUnknownSeries(b, t)
 	}

@@ -215,7 +215,8 @@ func (m *Mapping) checkIdentifier(sample []Row, i int) error {
 	repeats := isID && len(ids) > 1 && len(ids) < cells
 	namesSource := subject == "" || oneOf(subject, sourceWords...)
 	mayBeSource := !oneOf(subject, stateWords...)
-	if repeats && (namesSource || mayBeSource && m.alternates(sample, i)) {
+	alternatingSources := repeats && mayBeSource && m.alternates(sample, i)
+	if repeats && namesSource || alternatingSources {
 		return invalid("%s has repeating IDs, so it could be a label or readings; %s", m.describe(i), chooseRole())
 	}
 	m.options.warn("%s may be an ID, but is imported as a metric; to choose its role, %s", m.describe(i), chooseRole())

@@ -116,8 +116,9 @@ func (l items) index(keywords ...string) int {
 	for i, it := range l {
 		before := l.at(i - 1)
 		isName := before.is(".", "as")
-		inPhrase := it.is("from") && before.is("distinct") || it.is("group") && before.is("within")
-		if it.is(keywords...) && !isName && !inPhrase {
+		distinctFrom := it.is("from") && before.is("distinct")
+		withinGroup := it.is("group") && before.is("within")
+		if it.is(keywords...) && !isName && !distinctFrom && !withinGroup {
 			return i
 		}
 	}

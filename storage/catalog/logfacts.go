@@ -42,7 +42,7 @@ func (r *reconciler) readFacts(ctx context.Context) error {
 	return r.describe(ctx, before, floor)
 }
 
-// readLog sets r.view. If that fails, queries may go on without it.
+// readLog sets r.view. If that fails, queries may continue without it.
 func (r *reconciler) readLog(ctx context.Context, floor *Position) error {
 	read := func(ctx context.Context) (err error) {
 		r.view, err = r.objects.viewFor(ctx, r.c.db, r.db.Position)

@@ -225,7 +225,7 @@ func (r *reconciler) owner() *owner.Owner {
 	return owner.New(owner.Options{Catalog: r.c, Bucket: r.Bucket, Place: r.Place, Self: r.Self, Alone: r.Alone, Log: r.Logger})
 }
 
-// checkOwner applies the checks of format version 1 before a log starts: those of the owner marker, the snapshots and the
+// checkOwner applies the checks of format version 1 before a log starts. They cover the owner marker, the snapshots and the
 // node's own commits. A first log needs only one of the files, because there is no other history to choose.
 func (r *reconciler) checkOwner(ctx context.Context) error {
 	own := r.owner()

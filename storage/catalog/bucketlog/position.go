@@ -15,7 +15,7 @@ type Position struct {
 	Seq      int64  `json:"seq"`
 	ID       string `json:"id"`
 	Instance string `json:"instance"`
-	// Fingerprint is that of the instance's database. It is empty in a database that is being recovered.
+	// Fingerprint identifies the instance's database. It is empty in a database that is being recovered.
 	Fingerprint string `json:"fingerprint"`
 	// Erased is the last entry that erased a tenant.
 	Erased int64 `json:"erased,omitempty"`
