@@ -172,7 +172,7 @@ func (c *Compactor) saveAccepted(ctx context.Context, old *acceptedRecord, next 
 }
 
 // acceptedOf returns the accepted settings of a tenant, and whether the catalog has a record of them.
-func acceptedOf(ctx context.Context, c *catalog.Catalog, t series.Tenant) (settings, bool, error) {
+func acceptedOf(ctx context.Context, c PropertyReader, t series.Tenant) (settings, bool, error) {
 	text, err := c.BucketProperty(ctx, appliedProperty)
 	if err != nil || text == "" {
 		return settings{}, false, err

@@ -62,7 +62,7 @@ type Collector struct {
 	// the bucket alone. It can be changed before the first use.
 	MayDelete func(ctx context.Context, removed time.Time) (bool, error)
 
-	catalog *catalog.Catalog
+	catalog GarbageCatalog
 	bucket  bucket.Bucket
 	objects CollectorOptions
 	orphans OrphanOptions
@@ -74,7 +74,7 @@ type Collector struct {
 
 // newCollector makes a Collector. refused is told of each step that refuses to
 // take away too much at once: collect, orphans.
-func newCollector(c *catalog.Catalog, b bucket.Bucket, objects CollectorOptions, orphans OrphanOptions, refused func(step string), reg prometheus.Registerer) *Collector {
+func newCollector(c GarbageCatalog, b bucket.Bucket, objects CollectorOptions, orphans OrphanOptions, refused func(step string), reg prometheus.Registerer) *Collector {
 	o := owner.New(owner.Options{Catalog: c, Bucket: b, Place: "the bucket", Alone: true})
 	return &Collector{MayDelete: o.MayDelete, catalog: c, bucket: b, objects: objects, orphans: orphans, refused: refused, metrics: newCollectMetrics(reg)}
 }

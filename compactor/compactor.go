@@ -160,7 +160,7 @@ func guarded(what string, do func() error) (err error) {
 
 // Options steer a Compactor. Those without a default must be set.
 type Options struct {
-	Catalog *catalog.Catalog
+	Catalog Catalog
 	Bucket  bucket.Bucket
 	// Stored is what the checks of stored bytes read; nil: Bucket. It differs where Bucket
 	// has copies.

@@ -15,7 +15,7 @@ import (
 
 // ShareOfChange returns the fraction of a tenant's flushed data that the settings in next expire, if they differ from those in
 // old. It compares them with both those and the accepted settings, as the next retention run will.
-func ShareOfChange(ctx context.Context, c *catalog.Catalog, t series.Tenant, old, next Options, now time.Time) (float64, error) {
+func ShareOfChange(ctx context.Context, c RetentionReader, t series.Tenant, old, next Options, now time.Time) (float64, error) {
 	from, to := newTunable(old).configured.of(t), newTunable(next).configured.of(t)
 	if confirmationKey(from) == confirmationKey(to) {
 		return 0, nil
@@ -66,14 +66,14 @@ func parseConfirmations(text string) confirmations {
 	return all
 }
 
-func readConfirmations(ctx context.Context, c *catalog.Catalog) (confirmations, error) {
+func readConfirmations(ctx context.Context, c PropertyReader) (confirmations, error) {
 	text, err := c.BucketProperty(ctx, confirmedProperty)
 	return parseConfirmations(text), err
 }
 
 // ConfirmChange keeps a tenant's settings in next from being held. They still wait for the delay. If they equal those in old, it
 // confirms nothing: a request about something else must not confirm a mistake in the configuration file.
-func ConfirmChange(ctx context.Context, c *catalog.Catalog, t series.Tenant, old, next Options, now time.Time) error {
+func ConfirmChange(ctx context.Context, c PropertyCatalog, t series.Tenant, old, next Options, now time.Time) error {
 	from, to := newTunable(old).configured.of(t), newTunable(next).configured.of(t)
 	if confirmationKey(from) == confirmationKey(to) {
 		return nil

@@ -12,7 +12,6 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/human"
 	"herringbone/storage/bucket/owner"
-	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -27,7 +26,7 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 type retentionRun struct {
 	*tunable
 	compactor *Compactor
-	catalog   *catalog.Catalog
+	catalog   RetentionReader
 	log       *slog.Logger
 	now       time.Time
 	approval  approval

@@ -10,7 +10,6 @@ import (
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
 	"herringbone/internal/instrument"
-	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 )
 
@@ -31,7 +30,7 @@ type metrics struct {
 	expiredBytes *prometheus.CounterVec
 }
 
-func newMetrics(reg prometheus.Registerer, c *catalog.Catalog, journal *journal) *metrics {
+func newMetrics(reg prometheus.Registerer, c FileReader, journal *journal) *metrics {
 	f := instrument.New(reg, "herringbone_compactor_")
 	f.GaugeFunc("backlog_jobs", "Number of jobs in the latest compaction plan, including those that a quarantined file blocks.", func() float64 { return float64(journal.Backlog().Jobs) })
 	f.GaugeFunc("backlog_bytes", "Total input size of the jobs in the latest compaction plan, plus the files that are due but must wait for those jobs.", func() float64 { return float64(journal.Backlog().Bytes) })

@@ -32,7 +32,7 @@ import (
 // Scrubber reads files again, compares them with their checksums, and keeps the
 // list of those that are damaged. Its methods may be called from any goroutine.
 type Scrubber struct {
-	catalog    *catalog.Catalog
+	catalog    ScrubCatalog
 	bucket     bucket.Bucket
 	metrics    *scrubMetrics
 	quarantine *quarantine
@@ -41,7 +41,7 @@ type Scrubber struct {
 }
 
 // newScrubber makes a Scrubber. overdue is the value of a metric.
-func newScrubber(c *catalog.Catalog, b bucket.Bucket, overdue func() float64, reg prometheus.Registerer) *Scrubber {
+func newScrubber(c ScrubCatalog, b bucket.Bucket, overdue func() float64, reg prometheus.Registerer) *Scrubber {
 	m := newScrubMetrics(reg, overdue)
 	return &Scrubber{catalog: c, bucket: b, metrics: m, quarantine: &quarantine{catalog: c, metrics: m}, unread: newUnread()}
 }
@@ -285,7 +285,7 @@ func (s *Walk) wait(ctx context.Context, n int) error {
 
 // quarantine is the catalog's list of damaged files, as metrics show it.
 type quarantine struct {
-	catalog *catalog.Catalog
+	catalog ScrubCatalog
 	metrics *scrubMetrics
 
 	mu   sync.Mutex // Guards list.

@@ -357,7 +357,7 @@ var (
 )
 
 // levelsCollector shows what a catalog has, as of each scrape.
-type levelsCollector struct{ Catalog *catalog.Catalog }
+type levelsCollector struct{ Catalog FileReader }
 
 // Describe implements prometheus.Collector.
 func (*levelsCollector) Describe(ch chan<- *prometheus.Desc) {

@@ -42,7 +42,7 @@ func (p place) free() bool { return p.lease.Holder == "" }
 func (p place) gone() bool { return p.lease.Holder != p.ID }
 
 // places returns those that somebody has or had.
-func places(ctx context.Context, c *catalog.Catalog) ([]place, error) {
+func places(ctx context.Context, c SlotCatalog) ([]place, error) {
 	told, err := c.Slots(ctx)
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func places(ctx context.Context, c *catalog.Catalog) ([]place, error) {
 }
 
 // readNodes returns the nodes that have a place.
-func readNodes(ctx context.Context, c *catalog.Catalog) ([]Node, error) {
+func readNodes(ctx context.Context, c SlotCatalog) ([]Node, error) {
 	all, err := places(ctx, c)
 	if err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func shardOfPlace(place string, size int) int {
 //
 // Errors: series.ErrInvalid if others know of another size of shards, or have all places;
 // catalog.ErrHeld if another node has the name.
-func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error) {
+func takePlace(ctx context.Context, c SlotCatalog, self Node) (Node, error) {
 	for {
 		all, err := places(ctx, c)
 		if err != nil {
@@ -169,7 +169,7 @@ func placeNamed(all []place, name string) place {
 // shard as New makes such a node set its WAL aside and recover it when it returns, instead of deleting it.
 //
 // It returns an error if a node that is not in present has returned in the meantime.
-func markVacantPlaces(ctx context.Context, c *catalog.Catalog, self Node, present []Node) error {
+func markVacantPlaces(ctx context.Context, c SlotCatalog, self Node, present []Node) error {
 	for changed := true; changed; { // The last pass verifies the marks.
 		changed = false
 		all, err := places(ctx, c)
@@ -196,7 +196,7 @@ func markVacantPlaces(ctx context.Context, c *catalog.Catalog, self Node, presen
 
 var errNotReplica = series.Errorf(series.ErrNotReady, "this node is no longer a replica")
 
-func describe(ctx context.Context, c *catalog.Catalog, s catalog.Slot, self Node) error {
+func describe(ctx context.Context, c SlotCatalog, s catalog.Slot, self Node) error {
 	about, err := self.description()
 	if err != nil {
 		return err
@@ -215,7 +215,7 @@ func (n Node) description() (string, error) {
 }
 
 // settlePlace notes that a node is not New any more.
-func settlePlace(ctx context.Context, c *catalog.Catalog, id string) error {
+func settlePlace(ctx context.Context, c SlotCatalog, id string) error {
 	all, err := places(ctx, c)
 	if err != nil {
 		return err
@@ -292,7 +292,7 @@ func placeFor(self Node, all []place, up []catalog.Lease, inUse []int) (place, e
 
 // findNode returns the node of a name that has a place. If there are two, it is the one that is
 // gone. The error wraps series.ErrInvalid if there is none.
-func findNode(ctx context.Context, c *catalog.Catalog, name string) (Node, error) {
+func findNode(ctx context.Context, c SlotCatalog, name string) (Node, error) {
 	all, err := places(ctx, c)
 	if err != nil {
 		return Node{}, err
@@ -317,12 +317,12 @@ func findNode(ctx context.Context, c *catalog.Catalog, name string) (Node, error
 
 // leavePlace gives the place of a node to others. What only it had is lost: the caller sees to it
 // that there is no such thing.
-func leavePlace(ctx context.Context, c *catalog.Catalog, id string) error {
+func leavePlace(ctx context.Context, c SlotCatalog, id string) error {
 	return releasePlaces(ctx, c, func(s catalog.Slot) bool { return s.Holder == id })
 }
 
 // forgetNode is leavePlace for a node that will not come back: its name is released as well.
-func forgetNode(ctx context.Context, c *catalog.Catalog, id string) error {
+func forgetNode(ctx context.Context, c Catalog, id string) error {
 	if err := member.Forget(ctx, c, id); err != nil {
 		return err
 	}
@@ -330,7 +330,7 @@ func forgetNode(ctx context.Context, c *catalog.Catalog, id string) error {
 }
 
 // releasePlaces frees the selected slots.
-func releasePlaces(ctx context.Context, c *catalog.Catalog, which func(catalog.Slot) bool) error {
+func releasePlaces(ctx context.Context, c SlotCatalog, which func(catalog.Slot) bool) error {
 	all, err := c.Slots(ctx)
 	for _, s := range all {
 		if err == nil && s.Holder != "" && which(s) {

@@ -29,7 +29,7 @@ import (
 
 // Options steer a Ring.
 type Options struct {
-	Catalog *catalog.Catalog
+	Catalog Catalog
 	// Shared: other nodes can share the catalog. They know this one by Self.Name, and by About.
 	Shared bool
 	About  member.About

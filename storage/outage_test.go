@@ -27,6 +27,7 @@ import (
 // away is a store whose catalog is on a server that can be stopped.
 type away struct {
 	*Store
+	catalog *catalog.Catalog // The store has only a part of it.
 	t       *testing.T
 	server  *storagetest.Postgres
 	url     string
@@ -61,6 +62,7 @@ func (a *away) start() {
 		a.t.Fatal(err)
 	}
 	a.log.Reset()
+	a.catalog = c
 	a.Store, err = Open(a.t.Context(), fsys.OS, b, c, o, prometheus.NewRegistry(), slog.New(slog.NewTextHandler(&a.log, nil)))
 	if err != nil {
 		a.t.Fatal(err)

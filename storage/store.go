@@ -16,7 +16,6 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
 	"herringbone/storage/read"
@@ -37,7 +36,7 @@ type Store struct {
 	latest  atomic.Pointer[Options] // See Tune.
 	fs      fsys.FS
 	bucket  bucket.Bucket
-	catalog *catalog.Catalog
+	catalog Catalog
 	files   *read.FileCache
 	log     *slog.Logger
 	metrics *metrics
@@ -86,7 +85,7 @@ type Store struct {
 
 // Open returns a store over b and c, which stay the caller's. It reads nothing
 // yet and starts no goroutine. The caller holds the Lock of o.Dir.
-func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, o Options, reg prometheus.Registerer, log *slog.Logger) (*Store, error) {
+func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c Catalog, o Options, reg prometheus.Registerer, log *slog.Logger) (*Store, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}

@@ -22,10 +22,11 @@ import (
 // revertible is a store whose data directory can be replaced, while its catalog and bucket continue.
 type revertible struct {
 	*Store
-	t      *testing.T
-	remote string
-	clock  time.Time
-	outage atomic.Bool
+	catalog *catalog.Catalog // The store has only a part of it.
+	t       *testing.T
+	remote  string
+	clock   time.Time
+	outage  atomic.Bool
 }
 
 func newRevertible(t *testing.T) *revertible {
@@ -67,6 +68,7 @@ func (r *revertible) start(dir string) {
 	r.clock = r.clock.Add(time.Second)
 	o := DefaultOptions()
 	o.Dir, o.Now = dir, func() time.Time { return r.clock }
+	r.catalog = c
 	r.Store, err = Open(r.t.Context(), files, b, c, o, nil, slog.New(slog.DiscardHandler))
 	r.must(err)
 	r.must(r.Replay(r.t.Context()))

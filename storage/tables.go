@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
 	"herringbone/storage/read"
@@ -142,7 +141,7 @@ const tablesToken = "tables"
 // of tables. It does so once, and reads the index of one file at a time. If a file is
 // damaged, it adds those of the others and tries again at the next start: a query for
 // that file is an error anyway.
-func backfillTables(ctx context.Context, c *catalog.Catalog, opened *read.FileCache, log *slog.Logger) error {
+func backfillTables(ctx context.Context, c FileCatalog, opened *read.FileCache, log *slog.Logger) error {
 	snapshot := c.Snapshot()
 	if snapshot.TablesComplete() {
 		return nil

@@ -58,7 +58,7 @@ type Backup struct {
 	// flushed everything, so that no WAL is needed.
 	interval time.Duration
 	// The remaining fields are set only for a continuous backup.
-	catalog      *catalog.Catalog
+	catalog      ExportCatalog
 	started      time.Time             // See Point.Started.
 	replicated   bool                  // See Options.Replicated.
 	whileCopying func(context.Context) // See keepingUp.

@@ -17,7 +17,6 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
-	"herringbone/storage/catalog"
 )
 
 // processStart precedes every write that this process has accepted.
@@ -25,7 +24,7 @@ var processStart = time.Now()
 
 // Options configure the continuous backup of one node.
 type Options struct {
-	Catalog *catalog.Catalog
+	Catalog Catalog
 	Files   Opener
 	// Open opens the backup location. It is called until it succeeds.
 	Open func(context.Context) (b bucket.Bucket, closeBucket func() error, err error)

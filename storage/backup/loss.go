@@ -90,14 +90,6 @@ func (l *Loss) hasReplicas(tenures map[string]int64) bool {
 // recentAt reports whether the loss is still being announced at time t.
 func (l *Loss) recentAt(t time.Time) bool { return t.Sub(l.Detected) <= lossNotice }
 
-// Records is the part of the catalog in which nodes record their WALs and losses.
-type Records interface {
-	BucketProperty(ctx context.Context, name string) (value string, err error)
-	UpdateBucketProperty(ctx context.Context, name string, change func(old string) string) (value string, err error)
-	Flushes(ctx context.Context, wal string) (*catalog.Flushes, error)
-	WALPosition(ctx context.Context, node string) (segment uint64, err error)
-}
-
 // RecordLoss adds a loss to the catalog, unless it is already recorded.
 func RecordLoss(ctx context.Context, c Records, l Loss) error {
 	flushes, err := c.Flushes(ctx, l.WAL)
@@ -166,7 +158,7 @@ func HasPrivateWAL(dir string, after uint64) (bool, error) {
 
 // RecordMissingWAL records a loss if a private WAL is in use, but the data directory has at most its flushed segments, as on
 // a disk snapshot. Call it before the node creates one.
-func RecordMissingWAL(ctx context.Context, c *catalog.Catalog, dir, name string) error {
+func RecordMissingWAL(ctx context.Context, c MissingWALCatalog, dir, name string) error {
 	// A node that has a WAL must be able to start without the catalog. The position is then 0, and any segment counts.
 	var flushed uint64
 	if c.Known() {

@@ -94,7 +94,7 @@ func (s *Snapshot) DownloadWAL(ctx context.Context, name, dir string) (version i
 
 // LossReporter shows the recorded losses in the metrics and the server log of a node.
 type LossReporter struct {
-	Catalog  *catalog.Catalog
+	Catalog  Records
 	Location *Location // Its To is "" without continuous backup.
 	Metrics  *Metrics
 	Log      *slog.Logger

@@ -14,7 +14,6 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
-	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
@@ -23,7 +22,7 @@ const Path = "/api/v1/admin/backup/"
 
 // Handler serves the requests below Path.
 type Handler struct {
-	Catalog *catalog.Catalog
+	Catalog ExportCatalog
 	Files   Opener
 	// Flush writes the unflushed samples of all nodes to files.
 	Flush func(context.Context) error

@@ -51,7 +51,7 @@ func Timeline(ctx context.Context, c Records) (string, error) {
 // EndTimeline makes the next backup start a new timeline, which uses nothing of the WAL uploaded so
 // far. Call it whenever WAL names or positions may change their meaning: on restore, migration and
 // rebuild. It is idempotent.
-func EndTimeline(ctx context.Context, c *catalog.Catalog) error {
+func EndTimeline(ctx context.Context, c Timelines) error {
 	return c.DeleteBucketProperties(ctx, propertyPrefix)
 }
 
