@@ -107,7 +107,10 @@ func (b *backfill) firstHidden(ctx context.Context, q series.Query, resolution i
 		for i := range a.Len() {
 			first, last := a.Times(i)
 			from, to := series.Between(written, first, last)
-			if from < to && (earliest == nil || written[from] < earliest.t) {
+			if from >= to {
+				continue
+			}
+			if earliest == nil || written[from] < earliest.t {
 				earliest = &hiddenSample{series: ls.String(), t: written[from]}
 			}
 		}

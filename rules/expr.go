@@ -85,17 +85,21 @@ func summarize(expr parser.Expr) expression {
 func reachOf(path []parser.Node) (reach time.Duration, known bool) {
 	for _, n := range path {
 		var window, offset time.Duration
-		var unknown bool
+		var fixedTime, computedDuration bool
 		switch n := n.(type) {
 		case *parser.VectorSelector:
-			offset, unknown = n.OriginalOffset, n.Timestamp != nil || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil
+			offset = n.OriginalOffset
+			fixedTime = n.Timestamp != nil || n.StartOrEnd != 0
+			computedDuration = n.OriginalOffsetExpr != nil
 		case *parser.MatrixSelector:
-			window, unknown = n.Range, n.RangeExpr != nil
+			window = n.Range
+			computedDuration = n.RangeExpr != nil
 		case *parser.SubqueryExpr:
 			window, offset = n.Range, n.OriginalOffset
-			unknown = n.Timestamp != nil || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil || n.RangeExpr != nil
+			fixedTime = n.Timestamp != nil || n.StartOrEnd != 0
+			computedDuration = n.OriginalOffsetExpr != nil || n.RangeExpr != nil
 		}
-		if unknown || offset < 0 { // A negative offset would see more in a repair than it could at first.
+		if fixedTime || computedDuration || offset < 0 { // A negative offset would see more in a repair than it could at first.
 			return 0, false
 		}
 		reach += window + offset

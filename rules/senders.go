@@ -154,7 +154,8 @@ func (s *sender) awaited(now int64, set *Settings) bool {
 // steadyAt reports whether the sender was steady and on time when an interruption began.
 func (s *sender) steadyAt(began int64, set *Settings) bool {
 	recovered := s.CaughtUp >= s.WaitFrom || s.OnTime > s.WaitFrom+set.MaxWait.Milliseconds()
-	return s.OnTime != 0 && recovered && s.position() >= began-(set.QueryOffset+set.tolerance()).Milliseconds()
+	upToDate := s.position() >= began-(set.QueryOffset+set.tolerance()).Milliseconds()
+	return s.OnTime != 0 && recovered && upToDate
 }
 
 // tenantSenders are the senders of one tenant.

@@ -116,7 +116,12 @@ func (s *Store) replayPosition(ctx context.Context, segments []uint64) (uint64, 
 	if err != nil || unread == nil || s.opts.ReadOnly {
 		return done, err
 	}
-	if len(segments) == 0 || segments[0] <= done || s.ownLog() && checkPosition(done, segments[0]) != nil {
+	if len(segments) == 0 {
+		return 0, unread
+	}
+	hasFlushedSegments := segments[0] <= done
+	hasGap := s.ownLog() && checkPosition(done, segments[0]) != nil
+	if hasFlushedSegments || hasGap {
 		return 0, unread
 	}
 	return done, nil

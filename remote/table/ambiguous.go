@@ -168,7 +168,8 @@ func (m *Mapping) checkGuessedRoles(sample []Row) error {
 				c.variety.observe(&sample[r], i)
 			}
 			words, first := len(c.variety.words), firstText(sample, i)
-			looksNumeric := words == 0 || words == manyWords && decoratedNumber.MatchString(first)
+			decoratedNumbers := words == manyWords && decoratedNumber.MatchString(first)
+			looksNumeric := words == 0 || decoratedNumbers
 			err = m.checkGuessedLabel(i)
 			if err == nil && looksNumeric && !c.warned {
 				m.warnNumericLabel(i, first)
@@ -216,7 +217,8 @@ func (m *Mapping) checkIdentifier(sample []Row, i int) error {
 	namesSource := subject == "" || oneOf(subject, sourceWords...)
 	mayBeSource := !oneOf(subject, stateWords...)
 	alternatingSources := repeats && mayBeSource && m.alternates(sample, i)
-	if repeats && namesSource || alternatingSources {
+	namedSources := repeats && namesSource
+	if namedSources || alternatingSources {
 		return invalid("%s has repeating IDs, so it could be a label or readings; %s", m.describe(i), chooseRole())
 	}
 	m.options.warn("%s may be an ID, but is imported as a metric; to choose its role, %s", m.describe(i), chooseRole())

@@ -78,8 +78,9 @@ func explainHeading(heading string) (zone, unexplained string) {
 // startsWithZone reports whether the first of the remaining words of a heading is used as the name of a zone.
 func startsWithZone(words []string) bool {
 	word, isLast := words[0], len(words) == 1
+	writtenAsZone := isLast || word == strings.ToUpper(word)
 	switch {
-	case oneOf(word, zoneHomonyms...) && (isLast || word == strings.ToUpper(word)):
+	case oneOf(word, zoneHomonyms...) && writtenAsZone:
 		return true
 	case oneOf(word, regions...):
 		return isLast || oneOf(words[1], "time") // Unlike china_order_date.

@@ -103,7 +103,8 @@ func (r *rewriter) replaceCalls(l items, divided bool) (out items) {
 // names that they have in the uncorrected statement.
 func (r *rewriter) namesColumn(c functionCall) bool {
 	isAdded := slices.Contains([]string{"date_bin", "width_bucket", "json_agg", "json_build_object"}, c.name)
-	return isAdded || c.name == "format" && r.catalog
+	isCatalogFormat := c.name == "format" && r.catalog
+	return isAdded || isCatalogFormat
 }
 
 // quotients reports for each item whether the expression that it belongs to contains a division outside brackets.
@@ -253,7 +254,8 @@ func (r *rewriter) sortDistinct(c functionCall) functionCall {
 
 // canVary reports whether an item can refer to a column.
 func (it item) canVary() bool {
-	return it.is("(", "[") || it.name != "" && !it.is("null", "true", "false")
+	isName := it.name != "" && !it.is("null", "true", "false")
+	return isName || it.is("(", "[")
 }
 
 func (r *rewriter) jsonObject(c functionCall) string {
@@ -359,7 +361,10 @@ func (r *rewriter) format(c functionCall) string {
 	hasPercent, hasDirective := strings.Contains(template, "%"), postgresDirective.MatchString(template)
 	isPlainText := known && !strings.ContainsAny(template, "%{}") // Also if it is a parameter and the statement is only described.
 	fitsOnlyPostgreSQL := len(c.args) > 1 && !fillsFields
-	isPostgreSQL := r.session.PostgreSQL || hasPercent && (fitsOnlyPostgreSQL || r.onlyCatalog())
+	isPostgreSQL := r.session.PostgreSQL
+	if !isPostgreSQL && hasPercent {
+		isPostgreSQL = fitsOnlyPostgreSQL || r.onlyCatalog()
+	}
 	switch {
 	case !isPostgreSQL, isPlainText:
 		return ""

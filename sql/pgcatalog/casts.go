@@ -20,7 +20,9 @@ func (r *rewriter) correctCasts(l items, parent string, suffixes map[int]items) 
 		}
 		isText := slices.Contains(textTypes, l[i].name)
 		mustNotFail := parent == "try_cast" && l[i-1].is("as") // The macros for numbers and times fail for invalid input.
-		canRound := r.strict() && !mustNotFail && l.at(i+1).is("(") && !l.at(i+2).is("[")
+		hasModifier, isArray := l.at(i+1).is("("), l.at(i+2).is("[")
+		scalarWithModifier := hasModifier && !isArray
+		canRound := r.strict() && !mustNotFail && scalarWithModifier
 		if !isText && !canRound {
 			continue
 		}
@@ -61,7 +63,8 @@ func (r *rewriter) textCast(operand, to items) (macro, arguments string) {
 		_, float := r.session.Params[number-1].(float64)
 		same = !float
 	}
-	if length == "" && (same || to.at(next).is("[")) {
+	needsNoFormatting := same || to.at(next).is("[")
+	if length == "" && needsNoFormatting {
 		return "", ""
 	}
 	operand = r.withFloatParams(operand)

@@ -81,9 +81,18 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 	return out
 }
 
+// replacesOrSplits reports whether a function replaces or splits text by a regular expression.
+func replacesOrSplits(name string) bool {
+	return name == "regexp_replace" || strings.HasPrefix(name, "regexp_split_to_")
+}
+
 // namesFunction reports whether an item before brackets can be the name of a function that is translated.
 func (r *rewriter) namesFunction(it item) bool {
-	return it.word || it.name != "" && !r.session.Uncorrected
+	if it.word {
+		return true
+	}
+	isQuotedName := it.name != ""
+	return isQuotedName && !r.session.Uncorrected
 }
 
 // isType reports whether l[i] starts the type of a cast.
@@ -309,7 +318,7 @@ func (r *rewriter) function(name string, arguments, original items) (_ item, ok 
 		return r.refuse("regexp_matches is not supported in the PostgreSQL dialect: use ~ or regexp_extract"), true
 	case name == "generate_series" && r.strictText():
 		return r.refuse("generate_series is supported only in FROM"), true
-	case (name == "regexp_replace" || strings.HasPrefix(name, "regexp_split_to_")) && r.strictText():
+	case replacesOrSplits(name) && r.strictText():
 		return r.regexpCall(name, args, original.split(","))
 	case (name == "concat" || name == "concat_ws") && r.strictText():
 		return call(name, args, "__pg_output_text"), true

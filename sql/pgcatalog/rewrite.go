@@ -95,7 +95,10 @@ func (r *rewriter) strict() bool {
 }
 
 // strictText is strict for the corrections that release 0.5.0 made in statements that do not use the catalog.
-func (r *rewriter) strictText() bool { return r.strict() || r.session.PostgreSQL && !r.catalog }
+func (r *rewriter) strictText() bool {
+	alwaysCorrected := r.session.PostgreSQL && !r.catalog
+	return r.strict() || alwaysCorrected
+}
 
 // notify sends a notice, once for each statement.
 func (r *rewriter) notify(message string) {

@@ -55,7 +55,8 @@ func findFilters(l items, inFilter, inWhere bool) filters {
 	for i, it := range l {
 		f.inside[i] = inFilter && !negated
 		f.inWhere[i] = inWhere
-		startsWhere := it.is("where") || it.is("on") && !l.at(i-1).is("distinct")
+		startsJoinCondition := it.is("on") && !l.at(i-1).is("distinct")
+		startsWhere := it.is("where") || startsJoinCondition
 		if startsWhere || it.is("select", "by", "having", "qualify") {
 			inWhere = startsWhere
 		}

@@ -118,7 +118,8 @@ func (l items) index(keywords ...string) int {
 		isName := before.is(".", "as")
 		distinctFrom := it.is("from") && before.is("distinct")
 		withinGroup := it.is("group") && before.is("within")
-		if it.is(keywords...) && !isName && !distinctFrom && !withinGroup {
+		hasOtherMeaning := isName || distinctFrom || withinGroup
+		if it.is(keywords...) && !hasOtherMeaning {
 			return i
 		}
 	}

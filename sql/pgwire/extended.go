@@ -318,7 +318,8 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 	}
 	var decimal, original []column
 	if p.statement.columns == nil {
-		if original, err = c.uncorrectedColumns(p.statement, p.values); err != nil {
+		original, err = c.uncorrectedColumns(p.statement, p.values)
+		if err != nil {
 			return err
 		}
 		if decimal, err = c.decimalColumns(p.statement); err != nil {

@@ -127,7 +127,10 @@ const (
 )
 
 func (k rowKind) matches(name string) bool {
-	return name == k.name || strings.HasSuffix(k.name, "/") && strings.HasPrefix(name, k.name)
+	if strings.HasSuffix(k.name, "/") {
+		return strings.HasPrefix(name, k.name)
+	}
+	return name == k.name
 }
 
 // rowDurability implements db.DB.RowDurability.

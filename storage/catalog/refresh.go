@@ -248,7 +248,8 @@ func (c *Catalog) askVersion() error {
 	c.metrics.versionChecks.Inc()
 	now, err := c.db.readVersion(ctx)
 	if err == nil && c.Logged() && !c.log.readable(now.fingerprint) { // A failover may have lost commits that this node has not seen.
-		if err = c.log.reconcile(ctx); err == nil || c.log.readable(now.fingerprint) {
+		err = c.log.reconcile(ctx)
+		if err == nil || c.log.readable(now.fingerprint) {
 			now, err = c.db.readVersion(ctx)
 		}
 	}
@@ -258,7 +259,9 @@ func (c *Catalog) askVersion() error {
 	if c.answered(err); err != nil {
 		return fmt.Errorf("read catalog version: %w", err)
 	}
-	if s := c.current.Load(); s == nil || s.Version() != now.version || s.Digest() != now.digest || c.log.snapshotOutdated() {
+	s := c.current.Load()
+	matchesDatabase := s != nil && s.Version() == now.version && s.Digest() == now.digest
+	if !matchesDatabase || c.log.snapshotOutdated() {
 		err = c.Refresh(ctx)
 	}
 	if err == nil { // Last: who reads Holders before Snapshot misses no sample in both.

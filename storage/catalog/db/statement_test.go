@@ -135,7 +135,11 @@ func TestTransactionNeedsDurabilityOfTable(t *testing.T) {
 				_, err := tx.Exec(t.Context(), `DELETE FROM `+table)
 				return err
 			})
-			if want := slices.Contains(tables, table); want && err != nil || !want && !errors.Is(err, ErrRejected) {
+			var want error
+			if !slices.Contains(tables, table) {
+				want = ErrRejected
+			}
+			if !errors.Is(err, want) {
 				t.Errorf("table %s, durability %q: got %v", table, durability, err)
 			}
 		}
