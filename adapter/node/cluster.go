@@ -31,7 +31,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	o := ring.Options{
 		Catalog: n.dir.Catalog, Shared: !n.cfg.Catalog.Embedded(), Compacts: n.compacts(),
 		About: member.About{
-			Version: version.Version, URL: n.options.ExternalURL, AddressChecks: true,
+			Version: version.Version, URL: n.options.ExternalURL,
 			FileFormat: block.LatestFormat, StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),
 		},
 		Self: ring.Node{ID: n.dir.Node, Address: c.Address(), Size: c.Replicas, Zone: c.Zone, Assigned: c.AssignedShard()}, Cluster: hex.EncodeToString(bucket[:]),

@@ -45,6 +45,7 @@ type Catalog interface {
 	Current(ctx context.Context) error
 	Changed() <-chan struct{}
 	Holders() []catalog.Holder
+	AnswersAddressChecks() bool
 
 	Revoke(ctx context.Context, name string) error
 	Describe(ctx context.Context, l catalog.Lease, about string) error
@@ -217,12 +218,17 @@ func (m *Member) findOthers(ctx context.Context) error {
 	return nil
 }
 
-// repairAbout describes this node again if the database has lost its description. The next heartbeat retries after an error.
+// repairAbout describes this node again if its description has changed, or the database has lost it. The next heartbeat
+// retries after an error.
 func (m *Member) repairAbout(ctx context.Context, nodes []catalog.Description) {
 	m.telling.Lock()
 	defer m.telling.Unlock()
+	if m.about == nil {
+		return
+	}
+	m.about.AddressChecks = m.catalog.AnswersAddressChecks()
 	about, err := json.Marshal(m.about)
-	if err == nil && m.about != nil && slices.ContainsFunc(nodes, func(d catalog.Description) bool { return d.Name == NamePrefix+m.name && d.About != string(about) }) {
+	if err == nil && slices.ContainsFunc(nodes, func(d catalog.Description) bool { return d.Name == NamePrefix+m.name && d.About != string(about) }) {
 		_ = m.tellLocked(ctx)
 	}
 }
@@ -361,7 +367,7 @@ type About struct {
 	AssignedShard *int `json:"assigned_shard,omitempty"`
 	// LayoutFormat is the highest version of the shard layout that it understands. Releases up to 0.3.0 omit it.
 	LayoutFormat int `json:"layout_format,omitempty"`
-	// AddressChecks is set if it tells starting nodes whether they have its bucket. Releases up to 0.5.0 omit it.
+	// AddressChecks is Catalog.AnswersAddressChecks, which Member keeps up to date. Releases up to 0.5.0 omit it.
 	AddressChecks bool `json:"address_checks,omitempty"`
 	catalog.WALState
 	// Answered are the questions of other nodes that it has done, as far as they still ask: see Ask.

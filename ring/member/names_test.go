@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,6 +67,40 @@ func TestNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	join(t, c, "a", "a-2")
+}
+
+// joiningCatalog is a catalog that has not joined its log at first.
+type joiningCatalog struct {
+	*catalog.Catalog
+	joined bool
+}
+
+func (c *joiningCatalog) AnswersAddressChecks() bool { return c.joined }
+
+func TestDescriptionFollowsAddressChecks(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	c := &joiningCatalog{Catalog: catalogAt(t, sqlitePath(t))}
+	m, err := Join(ctx, c, Options{Name: "a", ID: "a-1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := m.TellAbout(ctx, About{Roles: []string{"ingest"}}); err != nil {
+		t.Fatal(err)
+	}
+	for _, joined := range []bool{false, true} {
+		c.joined = joined
+		if err := m.findOthers(ctx); err != nil { // A heartbeat.
+			t.Fatal(err)
+		}
+		nodes, err := c.Descriptions(ctx, NamePrefix, 0)
+		if err != nil || len(nodes) != 1 {
+			t.Fatal(nodes, err)
+		}
+		if got := strings.Contains(nodes[0].About, `"address_checks":true`); got != joined {
+			t.Errorf("joined: %v, but the description is %s", joined, nodes[0].About)
+		}
+	}
 }
 
 // Each partition has one owner, each member about its share, and one leads.

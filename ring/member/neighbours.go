@@ -63,6 +63,7 @@ func (m *Member) tellLocked(ctx context.Context) error {
 	if m.about == nil { // What the process before told still holds.
 		return nil
 	}
+	m.about.AddressChecks = m.catalog.AnswersAddressChecks()
 	return m.catalog.DescribeNode(ctx, catalog.Lease{Name: NamePrefix + m.name, Holder: m.id}, m.about)
 }
 

@@ -79,7 +79,8 @@ func (p Position) lacks(floor *Position) bool {
 	if floor == nil || floor.Log.Seq == 0 {
 		return false
 	}
-	return p.Store == "" || p.Store == floor.Store && p.Epoch <= floor.Epoch && p.Log.Behind(floor.Log)
+	sameHistory := p.Store == floor.Store && p.Epoch <= floor.Epoch // A later epoch has replaced what was seen.
+	return p.Store == "" || sameHistory && p.Log.Behind(floor.Log)
 }
 
 // bucketLog is one process's connection to the log. A catalog without LogOptions has none.
@@ -144,7 +145,11 @@ func (l *bucketLog) instance() string {
 // observe records that the log has reached a position.
 func (l *bucketLog) observe(p Position) {
 	for floor := &l.c.db.floor; p.Log.Seq > 0; {
-		if old := floor.Load(); p.lacks(old) || floor.CompareAndSwap(old, &p) {
+		old := floor.Load()
+		if p.lacks(old) {
+			return
+		}
+		if floor.CompareAndSwap(old, &p) {
 			return
 		}
 	}
@@ -197,8 +202,10 @@ func (outageError) Unwrap() error   { return ErrUnavailable }
 // caughtUp calls attempt, and calls it again after catching up if the database was behind.
 func (c *Catalog) caughtUp(ctx context.Context, attempt func() error) error {
 	err := attempt()
-	if c.log != nil && c.Known() && ctx.Value(reconcilingKey{}) == nil && errors.Is(err, errBehind) {
-		if err = c.log.reconcile(ctx); err == nil {
+	mayReconcile := c.log != nil && c.Known() && ctx.Value(reconcilingKey{}) == nil
+	if mayReconcile && errors.Is(err, errBehind) {
+		err = c.log.reconcile(ctx)
+		if err == nil {
 			err = attempt()
 		}
 	}
@@ -264,11 +271,21 @@ func (s logState) owned() bool { return s.Log.Seq > 0 && s.Log.Fingerprint == s.
 func (s logState) hasStaged(id string) bool { return s.staged != nil && s.staged.ID == id }
 
 func (s logState) same(other logState) bool {
-	return reflect.DeepEqual(s.Log, other.Log) && s.Store == other.Store && (s.staged == nil && other.staged == nil || s.staged != nil && other.hasStaged(s.staged.ID))
+	sameStaged := other.staged == nil
+	if s.staged != nil {
+		sameStaged = other.hasStaged(s.staged.ID)
+	}
+	return sameStaged && s.Store == other.Store && reflect.DeepEqual(s.Log, other.Log)
+}
+
+// isMember reports whether a database belongs to the instance of this process, and has every entry that was seen at floor.
+func (l *bucketLog) isMember(s logState, floor *Position) bool {
+	return s.owned() && !s.lacks(floor) && s.Log.Instance == l.instance()
 }
 
 func readLogState(ctx context.Context, t *transaction, position func(context.Context, *transaction) (Position, error)) (s logState, err error) {
-	if s.Position, err = position(ctx, t); err != nil {
+	s.Position, err = position(ctx, t)
+	if err != nil {
 		return s, err
 	}
 	var staged string
@@ -294,8 +311,11 @@ func (l *bucketLog) state(ctx context.Context) (s logState, err error) {
 		s, err = readLogState(ctx, t, readHistoryPosition)
 		return err
 	}
-	if err = l.c.db.Read(ctx, read); db.IsMissingTable(err) && (Position{}).lacks(l.c.db.floor.Load()) {
-		if err = l.c.db.MigrateTo(ctx, schemaOf(logFormat)); err == nil {
+	err = l.c.db.Read(ctx, read)
+	emptied := db.IsMissingTable(err) && (Position{}).lacks(l.c.db.floor.Load())
+	if emptied {
+		err = l.c.db.MigrateTo(ctx, schemaOf(logFormat))
+		if err == nil {
 			err = l.c.db.Read(ctx, read)
 		}
 	}

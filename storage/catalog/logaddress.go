@@ -24,8 +24,17 @@ const (
 
 const isOpenAddressCheck = `name LIKE '` + addressCheckPrefix + `%' AND value NOT IN ('` + objectFound + `', '` + objectMissing + `')`
 
+// AnswersAddressChecks reports whether starting nodes should ask this one about their bucket. They should not while it has
+// only served queries, and has never joined the log: it cannot answer, and nodes that start during an outage would wait for
+// each other. It cannot commit either, and its own address is checked before it joins. It does no I/O.
+func (c *Catalog) AnswersAddressChecks() bool {
+	// In this order, because join sets the instance before it clears provisional.
+	return c.log != nil && (!c.Provisional() || c.log.instance() != "")
+}
+
 // otherWriters reports whether other nodes that write to the bucket hold leases, and can be asked. Query nodes neither commit
 // nor answer. Nodes of 0.5.0 cannot answer, and must not keep a cluster with several endpoints from upgrading node by node.
+// For the others, see AnswersAddressChecks.
 func (r *reconciler) otherWriters(ctx context.Context) (bool, error) {
 	nodes, err := r.c.Descriptions(ctx, NodeLeasePrefix, 0)
 	if err != nil {

@@ -29,7 +29,8 @@ const (
 // writeCheckpoint uploads the state of the database. epoch, if not nil, is the staged entry that starts an epoch with that state.
 func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logEntry) (err error) {
 	if epoch != nil {
-		if x, err := l.objects.index(ctx); err != nil || slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.id == epoch.ID }) {
+		x, err := l.objects.index(ctx)
+		if err != nil || slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.id == epoch.ID }) {
 			return err
 		}
 	}
@@ -57,7 +58,8 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logEntry) (err e
 			return err
 		}
 		at := l.c.opts.now().UnixMilli()
-		if w, err = l.Bucket.Create(ctx, fmt.Sprintf(checkpointName, s.Log.Seq, s.Log.Epoch, at, s.Log.ID)+copySuffix); err != nil {
+		w, err = l.Bucket.Create(ctx, fmt.Sprintf(checkpointName, s.Log.Seq, s.Log.Epoch, at, s.Log.ID)+copySuffix)
+		if err != nil {
 			return err
 		}
 		z, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<18))
@@ -99,7 +101,8 @@ func (r *reconciler) loadCheckpoint(ctx context.Context, after LogPosition, why 
 	reasons := why.Error()
 	for _, c := range slices.Backward(r.view.checkpoints) {
 		// The checkpoint of another epoch is obsolete, or its first entry was never committed.
-		if !after.Before(LogPosition{Epoch: c.epoch, Seq: c.seq}) || r.view.intact() && c.epoch != r.view.head.Epoch {
+		otherEpoch := r.view.intact() && c.epoch != r.view.head.Epoch
+		if otherEpoch || !after.Before(LogPosition{Epoch: c.epoch, Seq: c.seq}) {
 			continue
 		}
 		err := r.load(ctx, c)
@@ -127,7 +130,8 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 	}
 	defer z.Close()
 	var h dumpHeader
-	if err = json.NewDecoder(z).Decode(&h); err == nil {
+	err = json.NewDecoder(z).Decode(&h)
+	if err == nil {
 		_, err = io.Copy(io.Discard, z)
 	}
 	if err == nil && (h.Log.ID != c.id || h.Format != dumpFormat) {
@@ -136,9 +140,11 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 	if err != nil {
 		return series.Errorf(series.ErrCorrupt, "the checkpoint is corrupt: %w", err)
 	}
-	if e, err := r.objects.entry(ctx, c.seq); err == nil && e.ID != c.id {
+	e, err := r.objects.entry(ctx, c.seq)
+	if err == nil && e.ID != c.id {
 		return series.Errorf(series.ErrCorrupt, "it does not belong to %s", entryName(c.seq))
-	} else if err != nil && !errors.Is(err, series.ErrCorrupt) {
+	}
+	if err != nil && !errors.Is(err, series.ErrCorrupt) {
 		return err
 	}
 	return r.advance(ctx, h.Schema, h.Log, func(t *transaction) error {
@@ -146,33 +152,50 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 		if err := errors.Join(z.Reset(bytes.NewReader(content)), db.DecodeLine(lines, &dumpHeader{})); err != nil {
 			return err
 		}
-		var last OwnCommit
-		moved := r.db.Log.Seq > 0 && r.db.Log.Settled().Bucket != h.Log.Bucket && !r.db.Log.SameBranch(h.Log) && h.Log.Includes(r.db.Log)
-		if r.db.Log.Seq == 0 || moved { // An earlier release may have continued with this database, or a copy of it may have moved.
-			err := t.QueryRow(ctx, `SELECT token, committed_at FROM commits ORDER BY committed_at DESC LIMIT 1`).Scan(&last.Token, &last.At)
-			if err != nil && !errors.Is(err, sql.ErrNoRows) {
-				return err
-			}
+		last, err := r.commitToKeep(ctx, t, h)
+		if err != nil {
+			return err
 		}
 		if err := keepMarked(ctx, t, h.At, func() error { return readTables(ctx, t, lines) }); err != nil {
 			return err
 		}
-		var kept bool
-		err := t.QueryRow(ctx, `SELECT EXISTS (SELECT 1 FROM commits WHERE token = ? AND committed_at = ?)`, last.Token, last.At).Scan(&kept)
-		if err != nil {
+		if err := r.checkKept(ctx, t, last, h); err != nil {
 			return err
-		}
-		if !kept && last.At > h.At-r.c.opts.TokenAge.Milliseconds()/2 {
-			if moved {
-				return r.errForked()
-			}
-			return series.Errorf(ErrWrongHistory, "the catalog database has commits that the log in %s lacks: either bucket.url is wrong, or the store was rolled back to an earlier release. "+
-				"Its last commit was at %s, and the log's checkpoint is from %s. To keep the database and discard the log's other commits, stop all nodes and run "+
-				"\"herringbone catalog claim --abandon-commits\". An empty database would lose everything since the rollback",
-				r.Place, time.UnixMilli(last.At).UTC().Format(time.RFC3339), time.UnixMilli(h.At).UTC().Format(time.RFC3339))
 		}
 		return deleteProperties(ctx, t, BackupProperties) // They are outdated, so the backup starts a new timeline.
 	})
+}
+
+// errLacksCommit rolls back the loading of a checkpoint. See bucketlog.Evidence.CheckpointLacksCommit.
+var errLacksCommit = errors.New("the checkpoint lacks the database's last commit")
+
+// commitToKeep returns the database's last commit, unless positions alone show that the checkpoint has it. They do not if
+// an earlier release has continued with this database, or if a copy of its data directory, which has the same address, has
+// moved the log.
+func (r *reconciler) commitToKeep(ctx context.Context, t *transaction, h dumpHeader) (last OwnCommit, err error) {
+	at := r.db.Log
+	elsewhere := at.Settled().Bucket != h.Log.Bucket && !at.SameBranch(h.Log)
+	moved := elsewhere && h.Log.Includes(at)
+	if at.Seq > 0 && !moved {
+		return last, nil
+	}
+	err = t.QueryRow(ctx, `SELECT token, committed_at FROM commits ORDER BY committed_at DESC LIMIT 1`).Scan(&last.Token, &last.At)
+	if errors.Is(err, sql.ErrNoRows) {
+		return last, nil
+	}
+	return last, err
+}
+
+// checkKept returns errLacksCommit if a checkpoint that has been loaded lacks a commit whose token cannot have expired.
+func (r *reconciler) checkKept(ctx context.Context, t *transaction, last OwnCommit, h dumpHeader) error {
+	var kept bool
+	err := t.QueryRow(ctx, `SELECT EXISTS (SELECT 1 FROM commits WHERE token = ? AND committed_at = ?)`, last.Token, last.At).Scan(&kept)
+	mayHaveExpired := last.At <= h.At-r.c.opts.TokenAge.Milliseconds()/2
+	if err != nil || kept || mayHaveExpired {
+		return err
+	}
+	r.lastCommitAt, r.checkpointAt = last.At, h.At
+	return errLacksCommit
 }
 
 // MaintainLog writes a checkpoint if one is due, and then trims the log. It does nothing if there is no log.
@@ -200,8 +223,9 @@ func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
 	if err != nil {
 		return err
 	}
-	erase := p.Log.Erased > 0 && (x.trimmed <= p.Log.Erased || slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.seq <= p.Log.Erased }))
-	if i := slices.IndexFunc(x.checkpoints, recent); i >= 0 && !erase {
+	erase := p.Log.Erased > 0 && x.reachesBackTo(p.Log.Erased)
+	i := slices.IndexFunc(x.checkpoints, recent)
+	if i >= 0 && !erase {
 		l.checkpointed.Store(&x.checkpoints[i])
 		return nil
 	}
@@ -233,7 +257,8 @@ func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
 func (l *bucketLog) trim(ctx context.Context, p LogPosition) error {
 	x, err := l.objects.index(ctx)
 	kept := slices.DeleteFunc(slices.Clone(x.checkpoints), func(c checkpoint) bool { return c.epoch != p.Epoch || c.seq <= p.Erased })
-	if kept = kept[max(0, len(kept)-2):]; err != nil || len(kept) == 0 {
+	kept = kept[max(0, len(kept)-2):]
+	if err != nil || len(kept) == 0 {
 		return err
 	}
 	var entries []string
@@ -269,7 +294,9 @@ func (l *bucketLog) trim(ctx context.Context, p LogPosition) error {
 		return err
 	}
 	for _, c := range x.checkpoints {
-		if !slices.Contains(kept, c) && !slices.Contains(abandoned, c) && (c.epoch <= p.Epoch || c.seq <= kept[0].seq) {
+		needed := slices.Contains(kept, c) || slices.Contains(abandoned, c)
+		mayStartLaterEpoch := c.epoch > p.Epoch && c.seq > kept[0].seq
+		if !needed && !mayStartLaterEpoch {
 			x.obsolete = append(x.obsolete, c.name)
 		}
 	}

@@ -168,6 +168,55 @@ func TestOnlyWritersAreAskedAboutAnAddress(t *testing.T) {
 	wantRefusal(t, start(`{"roles":["compact"],"address_checks":true}`), ErrWrongBucket, "have not confirmed")
 }
 
+// Nodes that start during an outage of their new endpoint hold leases, and must not wait for each other.
+func TestNodeIsAskedOnlyAfterJoining(t *testing.T) {
+	r, first := newLogRig(t, sqlitePath(t))
+	o := r.options()
+	o.Later, o.Log.Address = true, "new endpoint"
+	r.bucket.down.Store(true)
+	c, err := r.open(r.database, o)
+	r.must(err)
+	if !first.AnswersAddressChecks() || c.AnswersAddressChecks() {
+		t.Fatalf("the running node is asked: %v, and the waiting node: %v", first.AnswersAddressChecks(), c.AnswersAddressChecks())
+	}
+	r.bucket.down.Store(false)
+	r.must(c.AwaitLog(t.Context()))
+	if !c.AnswersAddressChecks() {
+		t.Error("the node is not asked after it has joined")
+	}
+}
+
+// Each node has its own endpoint of a bucket that is restored. The test follows the advice in the errors.
+func TestRestoredBucketWithTwoEndpoints(t *testing.T) {
+	ctx := t.Context()
+	r, a := newLogRig(t, sqlitePath(t))
+	second := r.options()
+	second.Log.Address = "second endpoint"
+	b, err := r.open(r.database, second)
+	r.must(err)
+	commitAll(t, b, r.upload(addition("a")))
+	objects := maps.Clone(r.bucket.objects)
+	for i, c := range []*Catalog{a, b, a} {
+		commitAll(t, c, deleteEdit(fmt.Sprint(i)))
+	}
+	want := a.Snapshot().TombstonesState()
+	r.restoreBucket(objects)
+
+	_, err = r.open(r.database, second)
+	wantRefusal(t, err, ErrWrongBucket, "two addresses of one bucket, it has lost log entries, for example in a restore: first start a node with home")
+	_, err = r.open(r.database, r.options())
+	wantRefusal(t, err, ErrWrongBucket, "restored to an earlier state")
+	wantRefusal(t, err, ErrWrongBucket, "claim --abandon-commits")
+	offline := r.plain(r.database)
+	r.must(offline.ClaimLog(ctx, *r.options().Log, func() error { return offline.StartEpoch(ctx) }))
+	b, err = r.open(r.database, second)
+	r.must(err)
+	wantFiles(t, b, 1)
+	if got := b.Snapshot().TombstonesState(); got != want {
+		t.Errorf("the deletes are %+v, want %+v", got, want)
+	}
+}
+
 func TestSecondEndpointIsAccepted(t *testing.T) { synctest.Test(t, secondEndpointIsAccepted) }
 
 func secondEndpointIsAccepted(t *testing.T) {

@@ -48,7 +48,8 @@ func (c *Catalog) logged(ctx context.Context, fn func(*transaction) error) error
 			return fn(t)
 		})
 		c.writing.Unlock()
-		if c.log == nil || !errors.Is(err, errHasLog) && !errors.Is(err, errBehind) {
+		needsLog := errors.Is(err, errHasLog) || errors.Is(err, errBehind)
+		if c.log == nil || !needsLog {
 			return err
 		}
 	}
@@ -82,7 +83,8 @@ func (l *bucketLog) submit(ctx context.Context, r *logRequest) error {
 		l.mu.Unlock()
 		return db.Unchanged(err)
 	}
-	if l.waiting = append(l.waiting, r); !l.draining {
+	l.waiting = append(l.waiting, r)
+	if !l.draining {
 		l.draining = true
 		l.workers.Go(l.drain)
 	}
@@ -108,7 +110,8 @@ func (l *bucketLog) drain() {
 			return
 		}
 		staged, err := l.commit(l.ctx, batch)
-		if l.failing.Store(err != nil); err != nil && staged {
+		l.failing.Store(err != nil)
+		if err != nil && staged {
 			err = logUnavailable(fmt.Errorf("%w (the change may still take effect)", err))
 		} else if err != nil {
 			err = db.Unchanged(logUnavailable(err))
@@ -247,10 +250,11 @@ func (l *bucketLog) checkEnd(ctx context.Context, p LogPosition) error {
 
 // stage runs a batch and stages its changes. It returns no entry if there are none, or if s.staged must be finished first.
 func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logRequest) (s logState, _ *logEntry, err error) {
-	if s, err = readLogState(ctx, t, lockPosition); err != nil {
+	s, err = readLogState(ctx, t, lockPosition)
+	if err != nil {
 		return s, nil, err
 	}
-	if !s.owned() || s.lacks(t.floor) || s.Log.Instance != l.instance() || l.c.rejected.Load() != nil {
+	if !l.isMember(s, t.floor) || l.c.rejected.Load() != nil {
 		if l.ReadOnly && s.Log.Instance == l.instance() {
 			return s, nil, errNeedsWriter
 		}
@@ -267,11 +271,14 @@ func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logReque
 		return s, nil, u.stage(ctx, t)
 	}
 	changes, err := rehearse(ctx, t, batch)
-	if err != nil || len(changes) == 0 && !s.marks && !slices.ContainsFunc(batch, func(r *logRequest) bool { return r.force }) {
+	forced := slices.ContainsFunc(batch, func(r *logRequest) bool { return r.force })
+	needsEntry := len(changes) > 0 || s.marks || forced
+	if err != nil || !needsEntry {
 		return s, nil, err
 	}
 	e := l.nextEntry(s)
-	if e.Changes = db.ByTable(changes); t.erases {
+	e.Changes = db.ByTable(changes)
+	if t.erases {
 		e.Erased = e.Seq
 	}
 	if s.marks {
@@ -337,7 +344,9 @@ func (l *bucketLog) finish(ctx context.Context, e *logEntry) error {
 	err := l.upload(ctx, e)
 	if errors.Is(err, bucket.ErrExists) {
 		var found *logEntry
-		if found, err = l.objects.entry(ctx, e.Seq); errors.Is(err, series.ErrCorrupt) || err == nil && found.ID != e.ID {
+		found, err = l.objects.entry(ctx, e.Seq)
+		otherEntry := err == nil && found.ID != e.ID
+		if otherEntry || errors.Is(err, series.ErrCorrupt) {
 			return errSuperseded
 		}
 	}
@@ -387,7 +396,8 @@ func (l *bucketLog) upload(ctx context.Context, e *logEntry) error {
 func (l *bucketLog) applyStaged(ctx context.Context, e *logEntry) error {
 	var p Position
 	err := l.c.db.Write(ctx, db.Direct, func(t *transaction) (err error) {
-		if p, err = lockPosition(ctx, t); err != nil || !p.Log.Before(e.LogPosition) {
+		p, err = lockPosition(ctx, t)
+		if err != nil || !p.Log.Before(e.LogPosition) {
 			return err
 		}
 		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name = ? AND value = ?`, stagedProperty, base64.StdEncoding.EncodeToString(e.encoded)))

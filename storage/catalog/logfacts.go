@@ -32,7 +32,8 @@ func (r *reconciler) readFacts(ctx context.Context) error {
 	if err := r.readLog(ctx, floor); err != nil {
 		return err
 	}
-	if r.db, err = r.state(ctx); err != nil {
+	r.db, err = r.state(ctx)
+	if err != nil {
 		return err
 	}
 	if r.view.last == 0 && r.db.Store == "" && r.instance() == "" { // A new store, unless the bucket's owner objects.
@@ -92,8 +93,8 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 		Node: r.MayMove, ReadOnly: r.ReadOnly, Alone: r.Alone, Confirmed: r.Confirmed, AllowMissing: r.AllowMissing, CanWait: r.c.opts.Later && !r.c.Known(),
 		DirStore: r.Seen.Store, DirRestored: r.Seen.Restored, Seen: seen.Log, SeenStore: seen.Store,
 	}
-	// A count describes one state of the database, and silence one end of the log.
-	f.Evidence.Files = nil
+	// A count and a rejected checkpoint describe one state of the database, and silence one end of the log.
+	f.Evidence.Files, f.Evidence.CheckpointLacksCommit = nil, false
 	f.Evidence.Silent = v.last > 0 && r.silentAt == v.last
 	f.Evidence.WaitingSince = r.waitingAt
 	if v.last > 0 {
@@ -104,7 +105,8 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 		}
 	}
 	if f.NeedsMove() {
-		if f.Log.Invited, err = r.objects.exists(ctx, invitationName(s.Log)); err != nil {
+		f.Log.Invited, err = r.objects.exists(ctx, invitationName(s.Log))
+		if err != nil {
 			return err
 		}
 	}

@@ -42,7 +42,8 @@ func (c *Catalog) marked(ctx context.Context, fn func(*transaction) error) error
 			c.writing.Lock()
 			defer c.writing.Unlock()
 			return c.db.Write(ctx, db.DatabaseFirst, func(t *transaction) (err error) {
-				if before, err = readLogState(ctx, t, c.admitted); err != nil {
+				before, err = readLogState(ctx, t, c.admitted)
+				if err != nil {
 					return err
 				}
 				marked, err := c.mark(ctx, t, fn)
@@ -55,8 +56,12 @@ func (c *Catalog) marked(ctx context.Context, fn func(*transaction) error) error
 		}
 		bounded(markWait, func(ctx context.Context) error { return l.submit(ctx, &logRequest{}) })
 		after, err := l.state(context.WithoutCancel(ctx))
-		if err != nil || after.fingerprint == before.fingerprint && after.Log.Instance == before.Log.Instance && c.rejected.Load() == nil {
+		if err != nil {
 			return err
+		}
+		sameDatabase := after.fingerprint == before.fingerprint && after.Log.Instance == before.Log.Instance
+		if sameDatabase && c.rejected.Load() == nil {
+			return nil
 		}
 	}
 }
@@ -127,7 +132,8 @@ func readMarks(ctx context.Context, t *transaction) (map[string][]db.RowChange, 
 		var keys []db.RowChange
 		err = json.Unmarshal([]byte(text), &keys)
 		marks[name] = keys
-		if err != nil || slices.ContainsFunc(marks[name], func(c db.RowChange) bool { return len(c.Key) == 0 || len(c.Key) != len(db.TableNamed(c.Table).Key) }) {
+		invalidKey := func(c db.RowChange) bool { return len(c.Key) == 0 || len(c.Key) != len(db.TableNamed(c.Table).Key) }
+		if err != nil || slices.ContainsFunc(keys, invalidKey) {
 			return series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s is invalid", name)
 		}
 		return nil
@@ -137,7 +143,8 @@ func readMarks(ctx context.Context, t *transaction) (map[string][]db.RowChange, 
 // markedRows returns the current state of the marked rows.
 func markedRows(ctx context.Context, t *transaction, marks map[string][]db.RowChange) (rows []db.RowChange, err error) {
 	for _, c := range slices.Concat(slices.Collect(maps.Values(marks))...) {
-		if c, err = t.ReadRow(ctx, c.Table, c.Key); err != nil {
+		c, err = t.ReadRow(ctx, c.Table, c.Key)
+		if err != nil {
 			return nil, err
 		}
 		rows = append(rows, c)

@@ -36,6 +36,7 @@ func runLogModel(t *testing.T, histories string, database func(testing.TB) strin
 	}
 	for i := range n {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			t.Parallel()
 			rig, first := newLogRig(t, database(t))
 			m := &logModel{logRig: rig, rand: rand.New(rand.NewPCG(seed.For(t), i)), nodes: []*Catalog{first, rig.node()}, want: rig.plain(sqlitePath(t))}
 			m.images = append(m.images, m.image(m.want)) // An empty database.

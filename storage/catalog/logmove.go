@@ -8,17 +8,18 @@ import (
 
 	"herringbone/storage/catalog/bucketlog"
 	"herringbone/storage/catalog/db"
-	"herringbone/storage/series"
 )
 
 // This file holds what "migrate-storage" and "catalog claim" do to the log. See "Reconciling" in LOG.md.
 
 // look reads the database and the bucket for a command. The catalog was opened without LogOptions.
 func (r *reconciler) look(ctx context.Context) (err error) {
-	if r.view, err = r.objects.view(ctx); err != nil {
+	r.view, err = r.objects.view(ctx)
+	if err != nil {
 		return err
 	}
-	if r.db, err = r.state(ctx); err != nil {
+	r.db, err = r.state(ctx)
+	if err != nil {
 		return err
 	}
 	return r.describe(ctx, r.db, nil)
@@ -48,15 +49,14 @@ func (r *reconciler) checkDestination(ctx context.Context) error {
 	if err := r.look(ctx); err != nil {
 		return err
 	}
-	head, needsMove := r.view.head, r.facts.NeedsMove()
-	if needsMove && r.facts.HasOtherCommits() && head.Bucket == r.db.Log.Origin.Bucket {
-		return r.errForked()
+	d := bucketlog.DecideMigration(r.facts)
+	switch {
+	case d.Action == bucketlog.Invite:
+		return nil
+	case d.State == bucketlog.Behind:
+		return r.errDestinationAhead()
 	}
-	if head != nil && !needsMove && !r.db.Log.Includes(head.LogPosition) { // A node would catch up from it.
-		return series.Errorf(ErrWrongBucket, "the store was not moved: %s has commits of this store that this catalog lacks (last written by %s). "+
-			"If they are from a trial with a copy of the store, use an empty bucket or prefix. If the store already ran there, it needs no migration", r.Place, head.Writer)
-	}
-	return nil
+	return r.explainState(d.State)
 }
 
 // InviteLog allows the log to move to a bucket that the files were copied to, until the catalog changes again.

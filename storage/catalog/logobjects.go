@@ -186,15 +186,19 @@ func (b logObjects) index(ctx context.Context) (x logIndex, err error) {
 	err = b.List(ctx, copyPrefix, func(i bucket.Info) error {
 		c := checkpoint{name: i.Name}
 		name, isCopy := strings.CutSuffix(i.Name, copySuffix)
-		if n, _ := fmt.Sscanf(name, checkpointName, &c.seq, &c.epoch, &c.at, &c.id); isCopy && n == 4 && len(c.id) >= 16 {
+		fields, _ := fmt.Sscanf(name, checkpointName, &c.seq, &c.epoch, &c.at, &c.id)
+		var trimmed int64
+		markFields, _ := fmt.Sscanf(i.Name, trimPrefix+"%d", &trimmed)
+		switch {
+		case isCopy && fields == 4 && len(c.id) >= 16:
 			x.checkpoints = append(x.checkpoints, c)
-		} else if isCopy && n > 0 {
+		case isCopy && fields > 0:
 			x.obsolete, x.snapshot = append(x.obsolete, i.Name), c.seq
-		} else if n, _ := fmt.Sscanf(i.Name, trimPrefix+"%d", &x.trimmed); n == 1 {
+		case markFields == 1:
 			if mark != "" {
 				x.obsolete = append(x.obsolete, mark)
 			}
-			mark = i.Name
+			mark, x.trimmed = i.Name, trimmed
 		}
 		x.highest = max(x.highest, c.seq, x.trimmed)
 		return nil
@@ -212,6 +216,11 @@ func (x logIndex) checkpointAfter(p LogPosition) bool {
 	return slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.epoch == p.Epoch && c.seq > p.Seq })
 }
 
+// reachesBackTo reports whether the log still has an entry, or a checkpoint that is no later.
+func (x logIndex) reachesBackTo(seq int64) bool {
+	return x.trimmed <= seq || slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.seq <= seq })
+}
+
 // logView is the state of the log at one time.
 type logView struct {
 	logIndex
@@ -223,7 +232,8 @@ type logView struct {
 
 // view finds the end of the log. It lists a thousand numbers at a time, starting at the last checkpoint.
 func (b logObjects) view(ctx context.Context) (v logView, err error) {
-	if v.logIndex, err = b.index(ctx); err != nil {
+	v.logIndex, err = b.index(ctx)
+	if err != nil {
 		return v, err
 	}
 	var found []int64
@@ -250,7 +260,8 @@ func (b logObjects) view(ctx context.Context) (v logView, err error) {
 		return v.abandoned(), nil // Only a catalog that has claimed the bucket writes a snapshot after a checkpoint.
 	}
 	for _, seq := range slices.Backward(found) {
-		if v.head, err = b.entry(ctx, seq); !errors.Is(err, series.ErrCorrupt) {
+		v.head, err = b.entry(ctx, seq)
+		if !errors.Is(err, series.ErrCorrupt) {
 			return v, err
 		}
 	}
@@ -295,7 +306,9 @@ func (v logView) abandoned() logView {
 // name of the last checkpoint.
 func (b logObjects) viewFor(ctx context.Context, d *database, p Position) (logView, error) {
 	v, err := b.view(ctx)
-	if h := v.head; h == nil || p.Log.Seq > 0 || p.Store != h.Store || p.Restored != h.Restored || p.Epoch <= h.StoreEpoch {
+	sameStore := v.head != nil && p.Store == v.head.Store && p.Restored == v.head.Restored
+	mayHaveClaimed := sameStore && p.Log.Seq == 0 && p.Epoch > v.head.StoreEpoch
+	if !mayHaveClaimed {
 		return v, err
 	}
 	var claimed string

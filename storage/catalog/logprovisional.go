@@ -51,7 +51,8 @@ func (l *bucketLog) serveUnread(s logState, floor *Position, cause error) {
 	if l.foundAtEnd(s.Log) {
 		p.end = s.Log.ID
 	}
-	if old := l.provisional.Swap(p); old == nil || old.unread == nil {
+	old := l.provisional.Swap(p)
+	if old == nil || old.unread == nil {
 		l.Logger.Warn("the catalog log cannot be read; queries use the database as it is, and flushes and deletes wait for the bucket", "err", cause)
 	}
 }

@@ -46,6 +46,9 @@ type reconciler struct {
 	silentAt int64 // The end of the log when a challenge went unanswered.
 	writeErr error // Why a challenge could not be written.
 
+	// lastCommitAt and checkpointAt are the times that explain errLacksCommit, in milliseconds.
+	lastCommitAt, checkpointAt int64
+
 	claimed []LogPosition // The parents of the epoch that ClaimLog starts.
 }
 
@@ -67,7 +70,8 @@ func (l *bucketLog) reconcile(ctx context.Context) error {
 		err := r.pass(ctx)
 		if errors.Is(err, ErrWrongHistory) { // Another node may have recovered the database in the meantime.
 			refusal := err
-			if err = r.unchanged(ctx); err == nil {
+			err = r.unchanged(ctx)
+			if err == nil {
 				return l.c.reject(ctx, refusal)
 			}
 		}
@@ -75,7 +79,8 @@ func (l *bucketLog) reconcile(ctx context.Context) error {
 			if passes <= usualPasses {
 				continue
 			}
-			if err = l.pause(ctx, passes-usualPasses, err); err == nil {
+			err = l.pause(ctx, passes-usualPasses, err)
+			if err == nil {
 				continue
 			}
 		}
@@ -105,7 +110,11 @@ func (r *reconciler) pass(ctx context.Context) error {
 		case bucketlog.Watch:
 			err = r.watch(ctx)
 		default:
-			return r.act(ctx, d)
+			err = r.act(ctx, d)
+			if !errors.Is(err, errLacksCommit) {
+				return err
+			}
+			r.facts.Evidence.CheckpointLacksCommit, err = true, nil
 		}
 		if err != nil {
 			return err
@@ -226,21 +235,16 @@ func (r *reconciler) owner() *owner.Owner {
 }
 
 // checkOwner applies the checks of format version 1 before a log starts. They cover the owner marker, the snapshots and the
-// node's own commits. A first log needs only one of the files, because there is no other history to choose.
+// node's own commits.
 func (r *reconciler) checkOwner(ctx context.Context) error {
 	own := r.owner()
 	err := own.Check(ctx)
-	if err == nil && r.db.Log.Seq == 0 {
-		err = r.countFiles(ctx)
-		if files := r.facts.Evidence.Files; err == nil && files.Live > 0 && files.Missing == files.Live {
-			return r.errNoFiles()
-		}
-	}
 	if err == nil && !r.view.covers(r.db.Log) && !r.wroteLastCheckpoint() {
 		err = own.CheckNewest(ctx)
 	}
 	if errors.Is(err, owner.ErrNewerCopy) { // It may be the checkpoint of a node that is starting the log.
-		if now, err := r.objects.index(ctx); err != nil || now.highest > r.view.highest {
+		now, err := r.objects.index(ctx)
+		if err != nil || now.highest > r.view.highest {
 			return thenAgain(err)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/bucketlog"
@@ -73,12 +74,13 @@ func (r *reconciler) explainState(state bucketlog.Row) error {
 			"check bucket.url and catalog.url, or start this node with an empty data directory", r.Place)
 	case bucketlog.Left:
 		return series.Errorf(ErrWrongBucket, "the store has moved from %s to %s: check --config.file and bucket.url. "+
-			"If that bucket is lost, run \"herringbone catalog rebuild --salvage\"", r.Place, r.facts.Process.Seen.Settled().Bucket)
+			"If these are two addresses of one bucket, run this command with the second. If that bucket is lost, run \"herringbone catalog rebuild --salvage\"", r.Place, r.facts.Process.Seen.Settled().Bucket)
 	case bucketlog.Forked:
 		return r.errForked()
 	case bucketlog.WrongBucket:
 		return series.Errorf(ErrWrongBucket, "this catalog keeps its log and files in %s, but the configured bucket is %s: check --config.file and bucket.url. "+
-			"To move the store, stop all nodes and run \"herringbone migrate-storage\" with the old configuration as --from", r.db.Log.Bucket, r.Address)
+			"If these are two addresses of one bucket, it has lost log entries, for example in a restore: first start a node with %[1]s, which repairs the log or says how to continue. "+
+			"To move the store to another bucket, stop all nodes and run \"herringbone migrate-storage\" with the old configuration as --from", r.db.Log.Bucket, r.Address)
 	case bucketlog.Incomplete:
 		return r.errIncomplete()
 	case bucketlog.Stale:
@@ -128,8 +130,24 @@ func (r *reconciler) errNewAddress() error {
 }
 
 func (r *reconciler) errForked() error {
+	const rebuildAdvice = `replace the database with an empty one (or move catalog.db away) and run "herringbone catalog rebuild"`
+	switch {
+	case r.db.Log.Seq == 0:
+		return series.Errorf(ErrWrongHistory, "the catalog database has commits that the log in %s lacks: either bucket.url is wrong, or the store was rolled back to an earlier release. "+
+			"Its last commit was at %s, and the log's checkpoint is from %s. To keep the database and discard the log's other commits, stop all nodes and run "+
+			"\"herringbone catalog claim --abandon-commits\". An empty database would lose everything since the rollback",
+			r.Place, time.UnixMilli(r.lastCommitAt).UTC().Format(time.RFC3339), time.UnixMilli(r.checkpointAt).UTC().Format(time.RFC3339))
+	case r.facts.RestoredToEarlierBranch():
+		return series.Errorf(ErrWrongBucket, "the log in %s is older than this catalog, so the bucket was restored to an earlier state, or the configuration is wrong: check --config.file and bucket.url. "+
+			"To keep this catalog, which requires all its files, stop all nodes and run \"herringbone catalog claim --abandon-commits\". To continue from the bucket instead, %s", r.Place, rebuildAdvice)
+	}
 	return series.Errorf(ErrWrongBucket, "this catalog was last used with %s, and the log in %s has other commits: check --config.file and bucket.url. "+
-		"To continue from that log instead, replace the database with an empty one (or move catalog.db away) and run \"herringbone catalog rebuild\"", r.db.Log.Bucket, r.Place)
+		"To continue from that log instead, %s", r.db.Log.Bucket, r.Place, rebuildAdvice)
+}
+
+func (r *reconciler) errDestinationAhead() error {
+	return series.Errorf(ErrWrongBucket, "the store was not moved: %s has commits of this store that this catalog lacks (last written by %s). "+
+		"If they are from a trial with a copy of the store, use an empty bucket or prefix. If the store already ran there, it needs no migration", r.Place, r.view.writer())
 }
 
 // missingFiles describes the result of countFiles.

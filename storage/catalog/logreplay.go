@@ -26,7 +26,8 @@ func (r *reconciler) replay(ctx context.Context) error {
 	if r.db.Log.Seq == 0 || r.db.Log.Seq >= r.view.last {
 		return r.loadCheckpoint(ctx, r.db.Log, errors.New("the database cannot continue from a log entry"))
 	}
-	if r.view.last-r.db.Log.Seq > 2*checkpointEntries && !r.db.marks && r.view.checkpointAfter(r.db.Log) {
+	farBehind := r.view.last-r.db.Log.Seq > 2*checkpointEntries
+	if farBehind && !r.db.marks && r.view.checkpointAfter(r.db.Log) {
 		if err := r.loadCheckpoint(ctx, r.db.Log, errBehind); !errors.Is(err, series.ErrCorrupt) {
 			return err
 		}
@@ -110,7 +111,8 @@ func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
 		return err
 	}
 	v, err := logObjects{b}.viewFor(ctx, c.db, p)
-	if err != nil || v.last == 0 || v.head != nil && p.Store != "" && p.Store != v.head.Store {
+	otherStore := v.head != nil && p.Store != "" && p.Store != v.head.Store
+	if err != nil || v.last == 0 || otherStore {
 		return err
 	}
 	end := p.Log
@@ -119,7 +121,8 @@ func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
 	}
 	end.Seq = v.last
 	for try := 0; err == nil && p.Log.Behind(end) && try < 10; try++ { // A running node may be about to apply the entry.
-		if err = work.Sleep(ctx, 100*time.Millisecond); err == nil {
+		err = work.Sleep(ctx, 100*time.Millisecond)
+		if err == nil {
 			p, err = c.Position(ctx)
 		}
 	}

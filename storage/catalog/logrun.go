@@ -34,7 +34,8 @@ func (l *bucketLog) start(ctx context.Context) error {
 	}
 	err = l.reconcile(ctx)
 	withoutLog := s.Log.Seq == 0 && !s.lacks(l.c.db.floor.Load())
-	if errors.Is(err, ErrUnavailable) && (withoutLog || l.c.opts.Later && l.c.Logged()) {
+	servesQueries := l.c.opts.Later && l.c.Logged()
+	if errors.Is(err, ErrUnavailable) && (withoutLog || servesQueries) {
 		l.failing.Store(true)
 		return nil
 	}
@@ -53,7 +54,8 @@ func (c *Catalog) ConfirmLog(ctx context.Context) (logged bool, err error) {
 
 // SyncLog is ConfirmLog, but also finishes an entry that was being committed, and updates the snapshot.
 func (c *Catalog) SyncLog(ctx context.Context) (logged bool, err error) {
-	if logged, err = c.ConfirmLog(ctx); logged {
+	logged, err = c.ConfirmLog(ctx)
+	if logged {
 		err = c.log.poll(ctx)
 	}
 	return logged, err
@@ -94,14 +96,16 @@ func (l *bucketLog) poll(ctx context.Context) error { return l.pollOnce(ctx, tru
 func (l *bucketLog) pollOnce(ctx context.Context, lookAhead bool) error {
 	floor := l.c.db.floor.Load()
 	s, err := l.state(ctx)
-	if err != nil || s.schema < schemaOf(logFormat) && !s.lacks(floor) {
+	noLog := s.schema < schemaOf(logFormat) && !s.lacks(floor)
+	if err != nil || noLog {
 		return err
 	}
-	doubtful := !s.owned() || s.lacks(floor) || s.Log.Instance != l.instance() || l.provisional.Load() != nil
+	doubtful := !l.isMember(s, floor) || l.provisional.Load() != nil
 	challenged := false
 	if !doubtful {
 		l.observe(s.Position)
-		if challenged, doubtful, err = l.probe(ctx, s.Log, lookAhead); err != nil {
+		challenged, doubtful, err = l.probe(ctx, s.Log, lookAhead)
+		if err != nil {
 			return err
 		}
 	}
@@ -112,13 +116,18 @@ func (l *bucketLog) pollOnce(ctx context.Context, lookAhead bool) error {
 	if err == nil && writes && s.asked {
 		err = l.answerAddressChecks(ctx)
 	}
-	if err == nil && writes && (challenged || s.marks || s.staged != nil) {
+	needsEntry := challenged || s.marks || s.staged != nil
+	if err == nil && writes && needsEntry {
 		err = l.submit(ctx, &logRequest{force: challenged})
 	}
-	if err == nil && l.c.Known() && (doubtful || s.staged != nil || s.Version != l.c.Snapshot().Version()) {
-		err = l.c.Refresh(ctx)
+	if err != nil || !l.c.Known() {
+		return err
 	}
-	return err
+	mayHaveChanged := doubtful || s.staged != nil || s.Version != l.c.Snapshot().Version()
+	if mayHaveChanged {
+		return l.c.Refresh(ctx)
+	}
+	return nil
 }
 
 // probe reports whether a challenge is waiting for the entry after p, or else whether the log does not end at p.
@@ -131,7 +140,8 @@ func (l *bucketLog) probe(ctx context.Context, p LogPosition, lookAhead bool) (c
 		}
 	}
 	if !l.ReadOnly {
-		if challenged, err = l.objects.exists(ctx, challengeName(p.Seq+1)); err != nil {
+		challenged, err = l.objects.exists(ctx, challengeName(p.Seq+1))
+		if err != nil {
 			return false, false, err
 		}
 	}
@@ -144,7 +154,8 @@ func (l *bucketLog) probe(ctx context.Context, p LogPosition, lookAhead bool) (c
 // recordAddress appends an entry if this node has another address than the last writer. Otherwise, a node that starts with
 // the earlier address would not be asked to prove that it is the same bucket.
 func (l *bucketLog) recordAddress(ctx context.Context) error {
-	if l.ReadOnly || !l.c.Shared() || l.instance() == "" || l.c.LogPosition().Bucket == l.Address {
+	sharesLog := !l.ReadOnly && l.c.Shared() && l.instance() != ""
+	if !sharesLog || l.c.LogPosition().Bucket == l.Address {
 		return nil
 	}
 	return l.submit(ctx, &logRequest{force: true})
@@ -182,7 +193,8 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 			return c.MaintainLog(ctx)
 		})
 	})
-	if err := g.Wait(); err != nil || l.failing.Load() || !leads() {
+	err := g.Wait()
+	if err != nil || l.failing.Load() || !leads() {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWait)

@@ -52,8 +52,9 @@ const (
 	Join          Action = "join"            // Use the database as a member of its instance.
 	ApplyAndServe Action = "apply and serve" // Apply the staged entry, which this process's instance wrote.
 	ServeUnlogged Action = "serve without a log"
-	Wait          Action = "wait" // Report an outage. The caller tries again later.
-	Stop          Action = "stop" // Never use this database again.
+	Wait          Action = "wait"   // Report an outage. The caller tries again later.
+	Stop          Action = "stop"   // Never use this database again.
+	Invite        Action = "invite" // Allow the log to move to this bucket. Only DecideMigration returns it.
 )
 
 // These actions add to the Evidence, and change neither the database nor the log.
@@ -121,11 +122,11 @@ func Decide(f Facts) Decision {
 		return Decision{State: Left, Action: Stop}
 	case f.forked():
 		return Decision{State: Forked, Action: Stop}
-	case f.needsFiles() && f.Evidence.Files == nil:
+	case f.unchecked():
 		return Decision{State: Unchecked, Action: CountFiles}
 	case f.wrongBucket():
 		return Decision{State: WrongBucket, Action: Stop}
-	case f.needsFiles() && f.Evidence.Files.Missing > 0:
+	case f.incomplete():
 		return Decision{State: Incomplete, Action: Stop}
 	case f.stale():
 		return Decision{State: Stale, Action: Stop}
@@ -134,7 +135,7 @@ func Decide(f Facts) Decision {
 		return f.permit(OtherBucket, f.move())
 	case f.noLogYet():
 		return Decision{State: NoLog, Action: ServeUnlogged}
-	case f.Log.Last == 0:
+	case f.firstLog():
 		return Decision{State: FirstLog, Action: StartLog}
 	case f.ahead():
 		return f.permit(Ahead, StartEpoch)
@@ -197,6 +198,22 @@ func DecideClaim(f Facts) Decision {
 		return Decision{State: Incomplete, Action: Stop}
 	default:
 		return Decision{Action: StartEpoch}
+	}
+}
+
+// DecideMigration is Decide for the destination of "migrate-storage". The administrator's choice replaces the log there,
+// unless the store has continued in the bucket that this database left, or a node would catch up from that log.
+func DecideMigration(f Facts) Decision {
+	head := f.Log.Head
+	originContinued := f.hasOtherCommits() && head.Bucket == f.DB.At.Origin.Bucket
+	lacksEntries := head != nil && !f.DB.At.Includes(head.Position)
+	switch {
+	case f.NeedsMove() && originContinued:
+		return Decision{State: Forked, Action: Stop}
+	case !f.NeedsMove() && lacksEntries:
+		return Decision{State: Behind, Action: Stop}
+	default:
+		return Decision{Action: Invite}
 	}
 }
 

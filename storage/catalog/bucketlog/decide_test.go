@@ -33,6 +33,7 @@ func allFiles(f *Facts)     { f.Evidence.Files = &Files{Live: 3} }
 func missingFile(f *Facts)  { f.Evidence.Files = &Files{Live: 3, Missing: 1} }
 func logGrew(f *Facts)      { f.Log.Last, f.Log.Head.Seq, f.Log.Head.ID = 12, 12, "12" }
 func logShrank(f *Facts)    { f.Log.Last, f.Log.Head.Seq, f.Log.Head.ID = 8, 8, "8" }
+func earlierEpoch(f *Facts) { f.Log.Head.Epoch-- }
 func otherHost(f *Facts)    { f.Log.Head.Writer = "staging:/data" }
 func beforeLog(f *Facts)    { f.DB.At, f.DB.Earlier = Position{}, Position{} }
 func newDirectory(f *Facts) { f.Process.DirStore, f.Process.CanWait = "", true }
@@ -93,16 +94,21 @@ var cases = []testCase{
 		f.Process.Seen, f.Process.SeenStore = movedOn(f.Log.Head.Position, false), "store"
 	}), Decision{Left, "", Stop}},
 	{"commits in both buckets", with(movedAway(false), logGrew), Decision{Forked, "", Stop}},
+	{"a copy with a longer, earlier epoch", with(newAddress, logGrew, earlierEpoch), Decision{Forked, "", Stop}},
+	{"the bucket was restored to an earlier branch", with(movedAway(false), func(f *Facts) { f.DB.At.Bucket, f.DB.At.Origin.Branch = "home", "between" }), Decision{Forked, "", Stop}},
+	{"an earlier release has continued with the database", with(beforeLog, func(f *Facts) { f.Evidence.CheckpointLacksCommit = true }), Decision{Forked, "", Stop}},
 	{"the log has lost its end", with(logShrank), Decision{Unchecked, "", CountFiles}},
+	{"an upgrade starts", with(noLog, beforeLog), Decision{Unchecked, "", CountFiles}},
 	{"a new address without a file", with(newAddress, noLog, missingFile), Decision{WrongBucket, "", Stop}},
 	{"a running node's bucket lacks another node's entry", with(postgres, running, newAddress, logShrank, allFiles), Decision{WrongBucket, "", Stop}},
 	{"a command finds an outdated copy", with(newAddress, logShrank, allFiles, func(f *Facts) { f.Process.Node = false }), Decision{WrongBucket, "", Stop}},
 	{"the bucket was restored", with(logShrank, missingFile), Decision{Incomplete, "", Stop}},
-	{"the bucket was restored to an earlier epoch", with(logGrew, missingFile, func(f *Facts) { f.Log.Head.Epoch-- }), Decision{Incomplete, "", Stop}},
+	{"the bucket was restored to an earlier epoch", with(logGrew, missingFile, earlierEpoch), Decision{Incomplete, "", Stop}},
 	{"the bucket was restored during an upload", with(running, missingFile, func(f *Facts) { f.Log.Gap = true }), Decision{Incomplete, "", Stop}},
 	{"the bucket was restored after an epoch was staged", with(logShrank, missingFile, staged(11, "11", "second"), func(f *Facts) { f.DB.Staged.StartsEpoch = true }), Decision{Incomplete, "", Stop}},
 	{"a rebuild from a log that is newer than the files", with(confirmed, missingFile, func(f *Facts) { f.DB.At.Fingerprint = "" }), Decision{Incomplete, "", Stop}},
 	{"the log and a file are lost", with(noLog, missingFile), Decision{Incomplete, "", Stop}},
+	{"an upgrade without any file", with(noLog, beforeLog, func(f *Facts) { f.Evidence.Files = &Files{Live: 3, Missing: 3} }), Decision{Incomplete, "", Stop}},
 	{"database and bucket were both reverted", with(func(f *Facts) { f.DB.LacksSeen = true }), Decision{Stale, "", Stop}},
 	{"the log is lost during a recovery", with(noLog, allFiles, func(f *Facts) { f.DB.At.Fingerprint = "" }), Decision{Stale, "", Stop}},
 	{"only a later checkpoint is left", with(noLog, allFiles, func(f *Facts) { f.Log.CheckpointAhead = true }), Decision{Stale, "", Stop}},
@@ -110,10 +116,13 @@ var cases = []testCase{
 	{"an invitation although a file is lost", with(newAddress, noLog, func(f *Facts) { f.Log.Invited = true }), Decision{OtherBucket, Unopposed, StartLog}},
 	{"a move back to the first bucket", with(movedAway(false), allFiles, silence), Decision{OtherBucket, Silent, StartEpoch}},
 	{"format version 1", with(noLog, beforeLog, func(f *Facts) { f.DB.FormatOne = true }), Decision{NoLog, "", ServeUnlogged}},
-	{"an upgrade", with(noLog, beforeLog), Decision{FirstLog, "", StartLog}},
+	{"an upgrade", with(noLog, beforeLog, allFiles), Decision{FirstLog, "", StartLog}},
+	{"an upgrade although a file is lost", with(noLog, beforeLog, missingFile), Decision{FirstLog, "", StartLog}},
+	{"a new store", with(noLog, emptyDatabase, func(f *Facts) { f.Evidence.Files = &Files{} }), Decision{FirstLog, "", StartLog}},
 	{"entries are lost, and no files", with(logShrank, allFiles), Decision{Ahead, Unopposed, StartEpoch}},
 	{"back from a mistaken move", with(movedAway(true), logGrew, silence), Decision{Returning, Silent, LoadCheckpoint}},
 	{"a reverted disk", with(logGrew, silence), Decision{Behind, Silent, Replay}},
+	{"a copy with a shorter, later epoch", with(newAddress, logShrank, silence, func(f *Facts) { f.Log.Head.Epoch++ }), Decision{Behind, Silent, Replay}},
 	{"a reboot", with(rebooted, silence), Decision{Moved, Silent, StartEpoch}},
 
 	{"a query node is behind", with(postgres, readOnly, logGrew), Decision{Behind, QueryOnly, Wait}},
@@ -161,9 +170,25 @@ func TestDecideClaim(t *testing.T) {
 		{"files are lost", with(noLog, allow), Decision{Action: StartEpoch}},
 		{"the configuration is missing", with(newAddress, noLog, missingFile, allow), Decision{WrongBucket, "", Stop}},
 		{"another store's bucket", with(newAddress, allow, func(f *Facts) { f.Log.Head.Store = "other" }), Decision{Foreign, "", Stop}},
+		{"no entry is readable at another address", with(newAddress, allow, func(f *Facts) { f.Log.Head, f.Log.Covers = nil, false }), Decision{Corrupt, "", Wait}},
+		{"another restore's bucket", with(newAddress, allow, func(f *Facts) { f.Log.Head.Restored = 1 }), Decision{OtherRestore, "", Stop}},
 		{"commits in both buckets", with(movedAway(false), logGrew, allow), Decision{Forked, "", Stop}},
 	} {
 		if got := DecideClaim(c.facts()); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestDecideMigration(t *testing.T) {
+	for _, c := range []testCase{
+		{"the store has continued in the bucket that it left", with(movedAway(false), logGrew), Decision{Forked, "", Stop}},
+		{"a trial has run in the destination", with(newAddress, logGrew), Decision{Behind, "", Stop}},
+		{"an empty bucket", with(newAddress, noLog), Decision{Action: Invite}},
+		{"an outdated copy", with(newAddress, logShrank), Decision{Action: Invite}},
+		{"a move back", with(movedAway(false)), Decision{Action: Invite}},
+	} {
+		if got := DecideMigration(c.facts()); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
 		}
 	}

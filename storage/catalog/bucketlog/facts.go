@@ -33,7 +33,7 @@ type Database struct {
 	Restoring   bool // A dump is being restored into it.
 	Refused     bool // Another database has answered its challenge in an earlier run.
 	LacksSeen   bool // It lacks entries that this process or its data directory has seen.
-	OtherNodes  bool // Other nodes that write hold leases in it. It is read only if Facts.AtNewAddress.
+	OtherNodes  bool // Nodes that can answer an address check hold leases in it. It is read only if Facts.AtNewAddress.
 }
 
 // Log is what the bucket says.
@@ -84,7 +84,9 @@ type Evidence struct {
 	NodesDenied   bool // It has looked, and has not found it.
 	NodeRounds    int  // How often they have been asked.
 
-	Reloaded bool // Set by LoadCheckpoint.
+	// Set by LoadCheckpoint and Replay.
+	Reloaded              bool // A checkpoint has replaced a tentative branch.
+	CheckpointLacksCommit bool // A checkpoint was not loaded, because it lacks the database's last commit.
 
 	// WaitingSince is the end of the log when the process first found NewDisk, or 0.
 	WaitingSince int64
@@ -164,7 +166,8 @@ func (f Facts) interrupted() bool {
 // superseded reports whether the staged entry has a number that the database has already passed. It can never commit, and
 // would block all later commits. Version 0.5.0 staged such entries after a stale listing.
 func (f Facts) superseded() bool {
-	return f.DB.Staged != nil && f.DB.Staged.Seq <= f.DB.At.Seq && f.hasLastEntry() && !f.Process.ReadOnly
+	passed := f.DB.Staged != nil && f.DB.Staged.Seq <= f.DB.At.Seq
+	return passed && f.hasLastEntry() && !f.Process.ReadOnly
 }
 
 // current reports whether the process can use the database as it is.
@@ -239,6 +242,15 @@ func (f Facts) left() bool {
 	return elsewhere && seen.Includes(head.Position) && !head.Includes(seen)
 }
 
+// logIsOlder reports whether a log on the database's branch ends before the database's position. Numbers do not order
+// epochs: one that replaces a lost end can begin below it.
+func (f Facts) logIsOlder() bool {
+	at, head := f.DB.At, f.Log.Head
+	laterEpoch := head != nil && head.Epoch > at.Epoch
+	earlierEpoch := f.Log.intact() && head.Epoch < at.Epoch
+	return earlierEpoch || at.Seq > f.Log.Last && !laterEpoch
+}
+
 // NeedsMove reports whether the database has a position that the bucket's log, if any, does not continue from.
 func (f Facts) NeedsMove() bool {
 	at, head := f.DB.At, f.Log.Head
@@ -248,15 +260,15 @@ func (f Facts) NeedsMove() bool {
 	case head == nil:
 		return f.Log.Last == 0
 	case !f.otherBranch():
-		return at.Seq > f.Log.Last && !f.atRecordedAddress() // An outdated copy of the bucket.
+		return f.logIsOlder() && !f.atRecordedAddress() // An outdated copy of the bucket.
 	}
 	return !f.Log.endsAt(at) && !head.Includes(at)
 }
 
 func (f Facts) uninvitedMove() bool { return f.NeedsMove() && !f.Log.Invited }
 
-// HasOtherCommits reports whether the log is on another branch, and may have changes that the database lacks.
-func (f Facts) HasOtherCommits() bool {
+// hasOtherCommits reports whether the log is on another branch, and may have changes that the database lacks.
+func (f Facts) hasOtherCommits() bool {
 	return f.otherBranch() && !f.DB.At.Includes(f.Log.Head.Position)
 }
 
@@ -266,8 +278,21 @@ func (f Facts) earlierBranch() bool {
 	return f.otherBranch() && !f.Log.Head.Tentative && f.Log.Head.Branch != f.DB.At.Origin.Branch
 }
 
+// divergedCopy reports whether an outdated copy of the bucket has entries whose numbers the database's epoch has used again.
+// Nothing records whether the database had those entries when it started the epoch.
+func (f Facts) divergedCopy() bool {
+	return f.NeedsMove() && !f.otherBranch() && f.DB.At.Seq <= f.Log.Last
+}
+
+// RestoredToEarlierBranch reports whether the bucket at the recorded address has only the log of an earlier branch.
+func (f Facts) RestoredToEarlierBranch() bool {
+	return f.earlierBranch() && f.atRecordedAddress() && !f.hasOtherCommits()
+}
+
+// forked reports whether continuing from either side might discard commits of the other.
 func (f Facts) forked() bool {
-	return f.uninvitedMove() && (f.HasOtherCommits() || f.earlierBranch() && f.atRecordedAddress())
+	logMayHaveMore := f.hasOtherCommits() || f.divergedCopy() || f.RestoredToEarlierBranch()
+	return f.uninvitedMove() && logMayHaveMore || f.Evidence.CheckpointLacksCommit
 }
 
 // wrongBucket reports whether the log must not move to another address. It needs Evidence.Files.
@@ -285,16 +310,12 @@ func (f Facts) wrongBucket() bool {
 
 // ahead reports whether the log has lost entries that the database has.
 func (f Facts) ahead() bool {
-	at, head := f.DB.At, f.Log.Head
-	if f.Log.Last == 0 || f.otherBranch() || f.Log.CheckpointAhead {
+	if f.NeedsMove() || f.otherBranch() || f.Log.CheckpointAhead {
 		return false
 	}
-	lostEnd := at.Seq > f.Log.Last && (head == nil || at.Epoch >= head.Epoch)
-	// Numbers do not order epochs: one that replaces a lost end can begin below it.
-	lostEpoch := f.Log.intact() && at.Epoch > head.Epoch && f.atRecordedAddress()
 	// An upload that is retried while the bucket is being restored lands after the entries that were lost.
-	lostMiddle := f.Log.Gap && f.Log.endsAt(at)
-	return lostEnd || lostEpoch || lostMiddle
+	lostMiddle := f.Log.Gap && f.Log.endsAt(f.DB.At)
+	return f.logIsOlder() || lostMiddle
 }
 
 // replacesLog reports whether continuing would make the database's state replace the bucket's. Garbage collection then
@@ -308,10 +329,25 @@ func (f Facts) Rebuilt() bool {
 	return f.Process.Confirmed && f.recovering() && caughtUp
 }
 
-// needsFiles reports whether the database may continue only if the bucket has all its live files. A rebuild follows a
+// needsAllFiles reports whether the database may continue only if the bucket has all its live files. A rebuild follows a
 // disaster, after which the bucket may be a copy whose log is newer than its files. Garbage collection would then delete
 // the inputs of a compaction whose output was never copied.
-func (f Facts) needsFiles() bool { return f.replacesLog() || f.Rebuilt() }
+func (f Facts) needsAllFiles() bool { return f.replacesLog() || f.Rebuilt() }
+
+// unchecked reports whether the decision depends on files that have not been counted.
+func (f Facts) unchecked() bool {
+	return f.Evidence.Files == nil && (f.needsAllFiles() || f.firstLog())
+}
+
+// incomplete reports whether the bucket lacks files that the database needs. A first log replaces no other history, so one
+// file is enough to show that this is the store's bucket.
+func (f Facts) incomplete() bool {
+	files := f.Evidence.Files
+	if f.firstLog() {
+		return files.Live > 0 && files.Missing == files.Live
+	}
+	return f.needsAllFiles() && files.Missing > 0
+}
 
 // behind reports whether the log has entries that the database must apply.
 func (f Facts) behind() bool {
@@ -337,6 +373,9 @@ func (f Facts) noLogYet() bool {
 	return f.Log.Last == 0 && (f.DB.FormatOne || f.Process.ReadOnly)
 }
 
+// firstLog reports whether the process must start the log of a store that has never had one.
+func (f Facts) firstLog() bool { return f.Log.Last == 0 && !f.logged() && !f.noLogYet() }
+
 // returning reports whether the database is back from a tentative move, whose changes it must drop. The checkpoint
 // that it loads may be tentative too.
 func (f Facts) returning() bool {
@@ -352,7 +391,8 @@ func (f Facts) needsEpoch() bool {
 
 // otherKind reports whether catching up would replace the database that the store uses with one of another kind.
 func (f Facts) otherKind() bool {
-	return f.behind() && f.Log.Head != nil && f.Log.Head.Shared != f.DB.Shared && !f.Process.Confirmed
+	kindsDiffer := f.Log.Head != nil && f.Log.Head.Shared != f.DB.Shared
+	return f.behind() && kindsDiffer && !f.Process.Confirmed
 }
 
 // unopposed reports whether no other database can be writing the log.
@@ -375,5 +415,6 @@ func (f Facts) inUse() bool {
 // otherWriter reports whether the entries that a SQLite database lacks were written from another data directory. With
 // PostgreSQL, that is normal.
 func (f Facts) otherWriter() bool {
-	return f.behind() && !f.DB.Shared && !f.Process.Confirmed && f.Log.Head.Writer != f.Process.Writer
+	sqliteIsBehind := f.behind() && !f.DB.Shared
+	return sqliteIsBehind && !f.Process.Confirmed && f.Log.Head.Writer != f.Process.Writer
 }
