@@ -19,13 +19,19 @@ import (
 // rebuildCatalog rebuilds the catalog of a stopped node and reports what could not be recovered. It
 // returns errFindings if files are missing or corrupt, or if the order of writes or the choice of files is uncertain.
 func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
+	if f.incomplete && !f.salvage {
+		return errors.New("--allow-missing-files requires --salvage")
+	}
 	var p rebuild.Progress
 	shown := terminal.Show(os.Stderr, "catalog rebuild", p.Of)
-	r, err := offline.Rebuild(ctx, cfg, f.DataDir, f.salvage, &p)
+	r, err := offline.Rebuild(ctx, cfg, f.DataDir, offline.RebuildOptions{Salvage: f.salvage, AllowMissing: f.incomplete, Progress: &p})
 	shown()
 	switch {
 	case err != nil:
 		return err
+	case r.Sound && len(r.Missing) > 0:
+		fmt.Fprintf(stdout, "The catalog is intact. Warning: the bucket lacks %s, such as %s. %s\n", human.Count(len(r.Missing), "file"), r.Missing[0], missingAdvice)
+		return nil
 	case r.Sound && r.Advanced:
 		fmt.Fprintln(stdout, "The catalog is intact. Updated this node's WAL position: segments that are no longer in its data directory now count as flushed.")
 		return nil
@@ -81,8 +87,28 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 	if r.Before != "" {
 		fmt.Fprintf(stdout, "The previous catalog is in %s.\n", r.Before)
 	}
-	return errors.Join(printFindings(stdout, "damaged: ", r.Damaged), printFindings(stdout, "missing: ", r.Missing), printFindings(stdout, "order unknown: ", r.Unordered),
+	return errors.Join(printFindings(stdout, "damaged: ", r.Damaged), printMissing(stdout, r.Missing, f.incomplete), printFindings(stdout, "order unknown: ", r.Unordered),
 		printFindings(stdout, "uncertain: ", r.Uncertain))
+}
+
+const missingAdvice = `Queries that need a missing file fail. Put it back, or run "herringbone catalog rebuild --salvage --allow-missing-files" ` +
+	`(with PostgreSQL, first replace the database with an empty one) to continue from the files that the bucket has.`
+
+// printMissing lists the missing files. They are findings unless the administrator has accepted their loss.
+func printMissing(stdout io.Writer, names []string, allowed bool) error {
+	if len(names) == 0 {
+		return nil
+	}
+	if !allowed {
+		fmt.Fprintln(stdout, missingAdvice)
+		return printFindings(stdout, "missing: ", names)
+	}
+	fmt.Fprintf(stdout, "Removed %s from the catalog, and added the other files of the same days in their place. Samples that were in no other file are lost.\n",
+		human.Count(len(names), "missing file"))
+	for _, name := range names {
+		fmt.Fprintln(stdout, "removed: "+name)
+	}
+	return nil
 }
 
 // printUnrecovered says which changes a rebuild from a snapshot lacks.

@@ -267,15 +267,46 @@ func incompleteRestoredBucket(t *testing.T, diskLost bool) {
 		t.Fatal(err)
 	}
 	out, code := runAdapter("catalog", "rebuild", "--data.dir="+dir)
-	if code != 1 || !strings.Contains(out, "catalog rebuild --salvage") || strings.Contains(out, "claim") {
+	if code != 1 || !strings.Contains(out, "catalog rebuild --salvage --allow-missing-files") || strings.Contains(out, "claim") {
 		t.Fatalf("rebuild: exit code %d, output %s", code, out)
 	}
-	if out, _ := runAdapter("catalog", "rebuild", "--salvage", "--data.dir="+dir); !strings.Contains(out, "Rebuilt the catalog") {
-		t.Fatalf("salvage: %s", out)
+	if out, code := runAdapter("catalog", "rebuild", "--salvage", "--allow-missing-files", "--data.dir="+dir); code != 0 {
+		t.Fatalf("salvage: exit code %d, output %s", code, out)
 	}
 	p := startNode(t, dir, "--self-monitoring=false")
 	wantPushed(t, p.url, 10, at)
 	p.stop(t)
+}
+
+// TestMirrorLacksACompactedFile: the catalog is intact, and the bucket has the inputs of a compaction but not its output.
+// The output lacked a deleted series, which stays deleted.
+func TestMirrorLacksACompactedFile(t *testing.T) {
+	l := loseCatalog(t, true)
+	p := startNode(t, l.dir, "--self-monitoring=false", "--web.enable-admin-api")
+	res, err := http.Post(p.url+"/api/v1/admin/tsdb/clean_tombstones", "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if code, body := readAnswer(t, res); code != http.StatusNoContent {
+		t.Fatalf("clean_tombstones: %d %s", code, body)
+	}
+	p.stop(t)
+	outputs, _ := filepath.Glob(filepath.Join(l.dir, "objects/default/samples/*/*/L[1-9]-*")) // The pattern is valid.
+	for _, name := range outputs {
+		if err := os.Remove(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const advice = "catalog rebuild --salvage --allow-missing-files"
+	if out, _ := runAdapter("catalog", "rebuild", "--data.dir="+l.dir); !strings.Contains(out, advice) {
+		t.Fatalf("rebuild: %s", out)
+	}
+	for _, want := range []string{"removed: default/samples/", "nothing was done"} {
+		if out, code := runAdapter(append(strings.Fields(advice), "--data.dir="+l.dir)...); code != 0 || !strings.Contains(out, want) {
+			t.Fatalf("salvage: exit code %d, want %q in %s", code, want, out)
+		}
+	}
+	l.check()
 }
 
 // TestRestoredCatalog: a catalog from a backup can catch up with the log,

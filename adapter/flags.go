@@ -28,7 +28,7 @@ type flags struct {
 	orphans     bool   // fsck: also look for objects that no catalog row names.
 	plan        bool   // compact: only say what it would do.
 	abandon     bool   // catalog claim: do not catch up with the log.
-	incomplete  bool   // catalog claim: accept missing files.
+	incomplete  bool   // catalog claim and rebuild: accept missing files.
 	salvage     bool   // catalog rebuild: ignore the log.
 	override    bool   // compact: apply retention settings that differ from the node's.
 	expandEnv   bool
@@ -98,7 +98,8 @@ func newCommandLine() *commandLine {
 	c.migrate.Flag("from", "Configuration file that specifies the source bucket and catalog. By default, both are in the data directory.").PlaceHolder("FILE").StringVar(&c.migrateFrom)
 	catalog := c.app.Command("catalog", "Recover from a lost or restored catalog.")
 	c.rebuild = catalog.Command("rebuild", "Recover the catalog of a stopped node from the log in its bucket or, without a log, from snapshots and data files. Nodes that still have their data directory recover from the log by themselves. An intact catalog is left unchanged, unless the bucket was restored to an earlier state and lacks its files.")
-	c.rebuild.Flag("salvage", "Use snapshots and data files although there is a log, because the log is corrupt. Recent deletes and changes to tenants, tokens and rules are lost.").BoolVar(&c.salvage)
+	c.rebuild.Flag("salvage", "Use snapshots and data files although there is a log, because the log is corrupt or lists missing files. Recent deletes and changes to tenants, tokens and rules are lost.").BoolVar(&c.salvage)
+	c.rebuild.Flag("allow-missing-files", "With --salvage, remove the files that the bucket lacks from the catalog, and use any other files that have their samples, such as the inputs of a compaction. The remaining samples are lost.").BoolVar(&c.incomplete)
 	c.claim = catalog.Command("claim", "Make this catalog the owner of the bucket and of the backup location, after it has caught up with the catalog log. Files that it does not reference are deleted after a few days. Make sure that no node is running with another copy of the catalog.")
 	c.claim.Flag("abandon-commits", "Do not catch up. Later flushes, deletes and changes to tenants, tokens and rules are lost. Fails unless the bucket still has all files of this catalog.").BoolVar(&c.abandon)
 	c.claim.Flag("allow-missing-files", "With --abandon-commits, keep this catalog even if some of its files are missing. Their samples are lost, even if other files in the bucket contain them.").BoolVar(&c.incomplete)

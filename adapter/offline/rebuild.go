@@ -37,9 +37,16 @@ type Rebuilt struct {
 	Mode access.Mode
 }
 
-// Rebuild recovers the catalog of a stopped node from the log in its bucket. Without a log, or if ignoreLog is set, it salvages
-// the catalog with package rebuild. An intact catalog is left alone.
-func Rebuild(ctx context.Context, cfg config.Config, dir string, ignoreLog bool, p *rebuild.Progress) (r Rebuilt, err error) {
+// RebuildOptions are the flags of "catalog rebuild".
+type RebuildOptions struct {
+	Salvage      bool // Ignore the log.
+	AllowMissing bool // See rebuild.Options.
+	Progress     *rebuild.Progress
+}
+
+// Rebuild recovers the catalog of a stopped node from the log in its bucket. Without a log, or if o.Salvage is set, it salvages
+// the catalog with package rebuild. An intact catalog is left alone, unless it lacks files and o.AllowMissing is set.
+func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOptions) (r Rebuilt, err error) {
 	if _, err := os.Stat(dir); err != nil && cfg.Bucket.Directory() { // A wrong path makes no directory.
 		return r, fmt.Errorf("open the data directory: %w", err)
 	}
@@ -60,7 +67,10 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, ignoreLog bool,
 		return r, err
 	}
 	old, err := inspect(ctx, cfg, dir, logged)
-	if old == catalogBehind && ignoreLog {
+	if old == catalogIntact && err == nil {
+		r.Missing, err = missingFiles(ctx, cfg, dir)
+	}
+	if old == catalogBehind && o.Salvage || len(r.Missing) > 0 && o.AllowMissing {
 		old = catalogUnusable
 	}
 	if old == catalogUnusable && cfg.Catalog.Embedded() {
@@ -70,11 +80,11 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, ignoreLog bool,
 	case err != nil:
 	case old == catalogUnusable && !cfg.Catalog.Embedded():
 		err = errOccupied
-	case old == catalogIntact || logged && !ignoreLog:
+	case old == catalogIntact || logged && !o.Salvage:
 		r.Sound = old == catalogIntact
 		err = r.catchUp(ctx, cfg, dir)
 	default:
-		err = r.salvage(ctx, cfg, dir, p)
+		err = r.salvage(ctx, cfg, dir, o)
 	}
 	if !errors.Is(err, catalog.ErrLogBehind) {
 		return r, err
@@ -85,14 +95,22 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, ignoreLog bool,
 	case replaced:
 		err = r.continueFromLog(ctx, cfg, dir)
 	case !cfg.Catalog.Embedded(): // The error asks for an empty database.
-	case ignoreLog:
+	case o.Salvage:
 		r = Rebuilt{Before: replacedCatalog(dir)}
-		err = r.salvage(ctx, cfg, dir, p)
+		err = r.salvage(ctx, cfg, dir, o)
 	case logged:
 		r = Rebuilt{Before: replacedCatalog(dir)}
 		err = r.replaceFromLog(ctx, cfg, dir)
 	}
 	return r, err
+}
+
+func missingFiles(ctx context.Context, cfg config.Config, dir string) (names []string, err error) {
+	err = withDir(ctx, cfg, dir, node.Inspect, func(d *node.Dir) (err error) {
+		names, err = rebuild.MissingFiles(ctx, d.Catalog.Snapshot(), d.Objects.Stored)
+		return err
+	})
+	return names, err
 }
 
 // replaceFromLog replaces a SQLite catalog that is ahead of its bucket. If the bucket's state cannot be used either, it puts

@@ -21,14 +21,17 @@ import (
 )
 
 // salvage builds a catalog in a temporary SQLite database, and installs it.
-func (r *Rebuilt) salvage(ctx context.Context, cfg config.Config, dir string, p *rebuild.Progress) (err error) {
+func (r *Rebuilt) salvage(ctx context.Context, cfg config.Config, dir string, options RebuildOptions) (err error) {
 	b, err := openBucket(cfg, dir)
 	if err != nil {
 		return err
 	}
 	made := filepath.Join(dir, node.CatalogName+".new")
 	defer func() { err = errors.Join(err, catalog.MoveSQLite(made, ""), b.Close()) }()
-	o := rebuild.Options{FS: fsys.OS, Owner: node.OwnerOptions(cfg, dir, b), Dir: dir, Templates: tenantTemplates(cfg), Progress: p, Shared: !cfg.Catalog.Embedded()}
+	o := rebuild.Options{
+		FS: fsys.OS, Owner: node.OwnerOptions(cfg, dir, b), Dir: dir, Templates: tenantTemplates(cfg), Progress: options.Progress,
+		Shared: !cfg.Catalog.Embedded(), AllowMissing: options.AllowMissing,
+	}
 	if o.Node, err = node.CatalogNode(cfg, dir); err != nil {
 		return err
 	}

@@ -28,6 +28,16 @@ func (d droppedReceipts) mayFollow(p manifest.DeletePosition) bool {
 	return p.Precedes(d.Seq, d.Created)
 }
 
+// LastDroppedDelete returns the highest sequence number of a tenant's delete requests that Receipts no longer lists, or 0.
+func (c *Catalog) LastDroppedDelete(ctx context.Context, tenant series.Tenant) (seq int64, err error) {
+	err = c.look(ctx, func(t *transaction) error {
+		d, err := droppedProperty.read(ctx, t, string(tenant))
+		seq = d.Seq
+		return err
+	})
+	return seq, err
+}
+
 // readAllDropped returns the tenants that have dropped requests.
 func readAllDropped(ctx context.Context, t *transaction) (map[series.Tenant]droppedReceipts, error) {
 	all := map[series.Tenant]droppedReceipts{}

@@ -183,7 +183,7 @@ func (r *reconciler) errIncomplete() error {
 // which would keep a catalog that does not list the files with the only copy of the missing samples.
 func (r *reconciler) errIncompleteLog() error {
 	return series.Errorf(ErrLogBehind, "%s, although its own log lists them, so it may have been restored from an incomplete copy. Do not start a node, which could delete the only other copy of their samples. "+
-		"Put the missing files back and repeat this command, or run \"herringbone catalog rebuild --salvage\" %s to continue from the files that it has. "+
+		"Put the missing files back and repeat this command, or run \"herringbone catalog rebuild --salvage --allow-missing-files\" %s to continue from the files that it has. "+
 		"That loses the deletes and the changes to tenants, tokens and rules since the last checkpoint", r.missingFiles(), emptyFirst)
 }
 

@@ -3,7 +3,6 @@ package rebuild
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -16,10 +15,13 @@ import (
 // arrange chooses files and says in which order they were written. Their IDs rise with time.
 func (w *rebuilder) arrange(ctx context.Context) error {
 	slices.SortFunc(w.found, func(a, b *foundFile) int { return cmp.Compare(a.ID, b.ID) })
-	if !w.Copy.IsZero() {
-		return w.follow(ctx)
+	switch {
+	case w.Copy.IsZero():
+		return w.infer(ctx)
+	case len(w.reconsidered) > 0:
+		return w.arrangeIncomplete(ctx)
 	}
-	return w.infer(ctx)
+	return w.follow(ctx)
 }
 
 // follow orders the files that the copy does not list. Such a file was either committed after the copy,
@@ -131,7 +133,7 @@ func (w *rebuilder) unordered(f *foundFile, g *manifest.File) bool {
 // revive repeats a completed delete, at its original place in the order of writes, if a file that was
 // written before it may hold matching samples.
 func (w *rebuilder) revive(t manifest.Tombstone) {
-	needed := false
+	needed := slices.ContainsFunc(w.placed, func(f *foundFile) bool { return !f.live && t.Hides(&f.File) })
 	for _, f := range w.found {
 		before := f.File
 		if before.Seq = min(f.Seq, max(1, t.Seq-1)); t.Created > f.Created && t.Hides(&before) {
@@ -159,10 +161,11 @@ func (w *rebuilder) add(ctx context.Context) error {
 	known := slices.SortedFunc(maps.Values(w.tables), func(a, b manifest.Table) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Metric, b.Metric))
 	})
-	for n := 0; len(w.found) > 0; n++ {
+	for len(w.found) > 0 {
 		part := w.found[:min(len(w.found), filesPerCommit)]
 		w.found = w.found[len(part):]
-		e := manifest.Edit{Token: fmt.Sprintf("rebuild/%s/%d", part[0].ID, n), Tables: known, Tombstones: w.revived}
+		// The token is random, because an earlier rebuild may have added the same files.
+		e := manifest.Edit{Token: "rebuild/" + ulid.Make().String(), Tables: known, Tombstones: w.revived}
 		for _, f := range part {
 			e.Add = append(e.Add, f.File)
 			w.Added++

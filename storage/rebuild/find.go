@@ -33,6 +33,23 @@ type foundFile struct {
 	forgotten bool
 	iceberg   bool // It is Iceberg-compatible.
 	format    series.StoreFormat
+
+	// Only findIncomplete finds files that the snapshot knows.
+	recorded     bool // The snapshot has it as a live or removed file.
+	live         bool
+	liveOriginal bool // It is live, and not downsampled data whose raw samples were kept.
+}
+
+// newFoundFile returns what a listing shows of a data file.
+func newFoundFile(i bucket.Info, parts series.ObjectParts) *foundFile {
+	written := i.Modified
+	if id, err := ulid.ParseStrict(parts.ID); err == nil {
+		written = ulid.Time(id.Time())
+	}
+	return &foundFile{short: parts.Short, File: manifest.File{
+		ID: parts.ID, Tenant: parts.Tenant, Kind: manifest.Kind(parts.Kind), Day: parts.Day, Days: parts.Days, Partition: parts.Key,
+		Level: parts.Level, Name: i.Name, Size: i.Size, Created: written.UnixMilli(),
+	}}
 }
 
 // maxCommitDelay is how long before its commit a file may be written.
@@ -62,21 +79,17 @@ func (w *rebuilder) find(ctx context.Context) error {
 		orphaned[o.Name] = true
 	}
 	var adopted []string
-	total := int64(0)
 	err = w.Owner.Bucket.List(ctx, "", func(i bucket.Info) error {
 		delete(missing, i.Name)
 		parts, ours := series.ParseObjectName(i.Name)
-		if !ours || known[i.Name] {
+		if !ours || known[i.Name] || w.reconsidered[i.Name] != nil {
 			return nil
 		}
-		written := i.Modified
-		if id, err := ulid.ParseStrict(parts.ID); err == nil {
-			written = ulid.Time(id.Time())
-		}
+		f := newFoundFile(i, parts)
 		// A flush that a much later snapshot omits was never committed, unless the database has lost commits.
 		// Such a file is kept in the bucket if a loss is possible. It is added
 		// if the snapshot lacks a recorded commit and lists no later file: the store may have been idle since a loss.
-		omitted := written.Before(w.Copy.Add(-maxCommitDelay)) || orphaned[i.Name]
+		omitted := time.UnixMilli(f.Created).Before(w.Copy.Add(-maxCommitDelay)) || orphaned[i.Name]
 		abandoned := omitted && (!w.behind || parts.ID < last)
 		switch {
 		case w.Copy.IsZero():
@@ -91,11 +104,7 @@ func (w *rebuilder) find(ctx context.Context) error {
 		case orphaned[i.Name]:
 			adopted = append(adopted, i.Name)
 		}
-		w.found = append(w.found, &foundFile{short: parts.Short, File: manifest.File{
-			ID: parts.ID, Tenant: parts.Tenant, Kind: manifest.Kind(parts.Kind), Day: parts.Day, Days: parts.Days, Partition: parts.Key,
-			Level: parts.Level, Name: i.Name, Size: i.Size, Created: written.UnixMilli(),
-		}})
-		total += i.Size
+		w.found = append(w.found, f)
 		return nil
 	})
 	if err != nil {
@@ -105,7 +114,9 @@ func (w *rebuilder) find(ctx context.Context) error {
 		w.Missing = append(w.Missing, name)
 	}
 	slices.Sort(w.Missing)
-	w.Progress.total.Store(total)
+	for _, f := range w.found {
+		w.Progress.total.Add(f.Size)
+	}
 	return w.catalog.ForgetOrphanCandidates(ctx, append(adopted, w.Unlisted...))
 }
 
@@ -128,7 +139,9 @@ func (w *rebuilder) examine(ctx context.Context) error {
 			mu.Lock()
 			defer mu.Unlock()
 			// Like other compaction, the rewrite of a flushed file is repeated. Its ID is later than its samples were written.
-			if err == nil && (f.compacted() && !w.Copy.IsZero() || slices.ContainsFunc(receipts, f.erasedBy)) {
+			repeated := f.compacted() && !w.Copy.IsZero() && w.reconsidered[f.Name] == nil
+			erased := !f.live && slices.ContainsFunc(receipts, f.erasedBy)
+			if err == nil && (repeated || erased) {
 				w.Left++
 				f.Rows = 0
 				return nil

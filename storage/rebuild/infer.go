@@ -11,15 +11,26 @@ import (
 // infer chooses and orders the files of a bucket that has no catalog snapshot. Where the files do not show
 // whether a choice is right, it reports the file as uncertain.
 func (w *rebuilder) infer(ctx context.Context) error {
+	if err := w.choose(ctx, w.found); err != nil {
+		return err
+	}
+	w.discard(func(f *foundFile) bool { return f.replaced })
+	guessOrder(w.found, 0)
+	return nil
+}
+
+// choose marks the files that others have replaced, and the downsampled files that are the only copy of their data.
+// The files are sorted by ID.
+func (w *rebuilder) choose(ctx context.Context, all []*foundFile) error {
 	type partition struct{ tenant, key string }
 	partitions := map[partition][]*foundFile{}
-	for _, f := range w.found {
+	for _, f := range all {
 		if f.Kind != manifest.Exemplars {
 			p := partition{string(f.Tenant), f.Partition}
 			partitions[p] = append(partitions[p], f)
 		}
 	}
-	if err := w.markReplacedByRange(ctx); err != nil {
+	if err := w.markReplacedByRange(ctx, all); err != nil {
 		return err
 	}
 	for _, files := range partitions {
@@ -28,22 +39,28 @@ func (w *rebuilder) infer(ctx context.Context) error {
 		}
 	}
 	slices.Sort(w.Uncertain)
-	w.discard(func(f *foundFile) bool { return f.replaced })
-	w.guessOrder()
 	return nil
 }
 
+// rivals returns those of files that can make f redundant. Originals that were live at the same time cannot.
+func (f *foundFile) rivals(files []*foundFile) []*foundFile {
+	if !f.liveOriginal {
+		return files
+	}
+	return slices.DeleteFunc(slices.Clone(files), func(other *foundFile) bool { return other.live })
+}
+
 // markReplacedByRange marks compacted files of raw samples or exemplars that overlap a later file of the same partition and level.
-func (w *rebuilder) markReplacedByRange(ctx context.Context) error {
+func (w *rebuilder) markReplacedByRange(ctx context.Context, files []*foundFile) error {
 	later := map[manifest.File][]*foundFile{}
-	for _, f := range slices.Backward(w.found) {
+	for _, f := range slices.Backward(files) {
 		if f.Level == 0 || f.Kind.Resolution() > 0 {
 			continue
 		}
 		place := manifest.File{Tenant: f.Tenant, Kind: f.Kind, Day: f.Day, Days: f.Days, Partition: f.Partition, Level: f.Level}
 		f.replaced = slices.ContainsFunc(later[place], func(l *foundFile) bool { return overlap(f, l) })
 		// Within one metric, only the contents can tell.
-		ties := slices.DeleteFunc(slices.Clone(later[place]), func(l *foundFile) bool { return !f.mayOverlap(&l.File) || !f.MayShareSeries(&l.File) })
+		ties := slices.DeleteFunc(slices.Clone(f.rivals(later[place])), func(l *foundFile) bool { return !f.mayOverlap(&l.File) || !f.MayShareSeries(&l.File) })
 		if !f.replaced && f.Kind == manifest.Samples && len(ties) > 0 {
 			c, err := w.coverageOf(ctx, f, ties)
 			if err != nil {
@@ -80,14 +97,14 @@ func (w *rebuilder) inferPartition(ctx context.Context, files []*foundFile) erro
 	for _, f := range aggregates {
 		var err error
 		// Name ranges are not enough here: one compaction writes files whose series are interleaved.
-		if f.replaced, err = w.sharesSeries(ctx, f, later[f.Kind]); err != nil {
+		if f.replaced, err = w.sharesSeries(ctx, f, f.rivals(later[f.Kind])); err != nil {
 			return err
 		}
 		later[f.Kind] = append(later[f.Kind], f)
 		if f.replaced {
 			continue
 		}
-		c, err := w.coverageOf(ctx, f, originals)
+		c, err := w.coverageOf(ctx, f, f.rivals(originals))
 		if err != nil {
 			return err
 		}
@@ -119,11 +136,11 @@ func (w *rebuilder) inferPartition(ctx context.Context, files []*foundFile) erro
 }
 
 // guessOrder assigns sequence numbers. Only compacted files record theirs. A flushed file gets the lowest number that it
-// can have had. Higher numbers would be recorded by later compactions, and would mislead the next rebuild.
-func (w *rebuilder) guessOrder() {
-	var latest int64         // The highest catalog version that the files so far record.
+// can have had. Higher numbers would be recorded by later compactions, and would mislead the next rebuild. All flushes follow version.
+func guessOrder(files []*foundFile, version int64) {
+	latest := version        // The highest catalog version that the files so far record.
 	var flushes []*foundFile // The flushed files so far whose numbers are higher.
-	for _, f := range w.found {
+	for _, f := range files {
 		latest = max(latest, f.sequence, f.version)
 		if f.compacted() {
 			f.Seq = max(1, f.sequence)
@@ -141,7 +158,7 @@ func (w *rebuilder) guessOrder() {
 	}
 	// Nothing shows that these downsampled files are up to date. As the oldest files, they give way to
 	// their raw samples in PromQL, and the compactor generates them again.
-	for _, f := range w.found {
+	for _, f := range files {
 		if f.Kind.Resolution() > 0 && !f.SamplesDropped {
 			f.Seq = 1
 		}

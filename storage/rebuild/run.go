@@ -31,6 +31,8 @@ type Options struct {
 	Progress  *Progress // nil: nobody asks.
 	// Shared means that the catalog was in a database server, which can lose commits.
 	Shared bool
+	// AllowMissing removes the files that the bucket lacks from the catalog, and adds any other files that have their data.
+	AllowMissing bool
 }
 
 // Progress is how far Run is. Its method may be called from any goroutine.
@@ -72,6 +74,9 @@ type rebuilder struct {
 	revived   []manifest.Tombstone // See follow.
 	stale     bool                 // The newest copy of the catalog is unreadable.
 	behind    bool                 // The snapshot lacks a commit that the data directory records.
+	// reconsidered are the files, by name, of the partitions and days that lack a live file. See findIncomplete.
+	reconsidered map[string]*foundFile
+	placed       []*foundFile // The chosen ones among them whose sequence number is known.
 }
 
 // Run makes a catalog in a new SQLite database, whose file is not there yet. It changes
@@ -80,7 +85,7 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 	if o.Progress == nil {
 		o.Progress = &Progress{}
 	}
-	w := &rebuilder{Options: o, tables: tables{}}
+	w := &rebuilder{Options: o, tables: tables{}, reconsidered: map[string]*foundFile{}}
 	if err := w.restore(ctx, path); err != nil {
 		return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 	}
@@ -97,7 +102,7 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 		}
 	}
 	w.Copied = w.catalog.Snapshot().Len()
-	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.readTables, w.recoverFields, w.recoverFormat, w.add, w.positions, w.pauseRetention, w.claimBucket} {
+	for _, step := range []func(context.Context) error{w.findIncomplete, w.find, w.examine, w.arrange, w.readTables, w.recoverFields, w.recoverFormat, w.add, w.positions, w.pauseRetention, w.claimBucket} {
 		if err := step(ctx); err != nil {
 			return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 		}

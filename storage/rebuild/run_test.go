@@ -37,7 +37,9 @@ type rig struct {
 	bucket *bucket.Directory
 	shared bool
 	// flushes raises the sequence number of downsampled files.
-	flushes int64
+	flushes      int64
+	allowMissing bool
+	receiptBytes int // Replaces catalog.Options.MaxReceiptBytes unless it is 0.
 }
 
 func newRig(t *testing.T) *rig {
@@ -135,7 +137,7 @@ func (r *rig) run() (Report, *catalog.Catalog, []manifest.File) {
 	r.t.Helper()
 	path := filepath.Join(r.t.TempDir(), "new.db")
 	report, err := Run(r.t.Context(), path, Options{
-		FS: fsys.OS, Shared: r.shared, Dir: r.dir, Node: "node",
+		FS: fsys.OS, Shared: r.shared, AllowMissing: r.allowMissing, Dir: r.dir, Node: "node",
 		Templates: func(context.Context, *catalog.Catalog) (map[series.Tenant]series.Template, error) {
 			return map[series.Tenant]series.Template{"t": {{Label: "job"}, {Label: "__name__"}}}, nil
 		},
@@ -144,7 +146,11 @@ func (r *rig) run() (Report, *catalog.Catalog, []manifest.File) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	c, err := catalog.OpenSQLite(r.t.Context(), path, catalog.DefaultOptions(), nil)
+	options := catalog.DefaultOptions()
+	if r.receiptBytes > 0 {
+		options.MaxReceiptBytes = r.receiptBytes
+	}
+	c, err := catalog.OpenSQLite(r.t.Context(), path, options, nil)
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -317,13 +317,18 @@ func ObjectName[Kind ~string](t Tenant, kind Kind, day int64, days int, key stri
 	if days != 1 {
 		unit = fmt.Sprintf("%s+%dd", unit, days)
 	}
+	return fmt.Sprintf("%s/%s/%s/%s/L%d-%s.parquet", tenantFolder(t), kind, unit, PartitionFolder(key), level, id)
+}
+
+// PartitionFolder returns the last directory in the names of a partition's objects.
+func PartitionFolder(key string) string {
 	switch {
 	case key == "":
-		key = "all"
+		return "all"
 	case len(key) > longestKey:
-		key = fmt.Sprintf("%s-%016x", key[:longestKey-17], xxhash.Sum64String(key))
+		return fmt.Sprintf("%s-%016x", key[:longestKey-17], xxhash.Sum64String(key))
 	}
-	return fmt.Sprintf("%s/%s/%s/%s/L%d-%s.parquet", tenantFolder(t), kind, unit, key, level, id)
+	return key
 }
 
 // longTenant is for names that would be too long with each odd character written as three.

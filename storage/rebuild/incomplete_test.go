@@ -1,0 +1,201 @@
+package rebuild
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// mirror is a store whose snapshot and data files are copied at different times.
+type mirror struct {
+	*rig
+	catalog *catalog.Catalog
+}
+
+// open makes a catalog of the files that were written so far, and returns them in the order of writes.
+func (r *rig) open() (*mirror, []manifest.File) {
+	r.t.Helper()
+	_, c, files := r.run()
+	r.allowMissing = true
+	return &mirror{r, c}, files
+}
+
+func (m *mirror) must(err error) {
+	m.t.Helper()
+	if err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+func (m *mirror) commit(e manifest.Edit) {
+	m.t.Helper()
+	e.Token = id(100 + int(m.catalog.Snapshot().Version()))
+	_, err := m.catalog.Commit(m.t.Context(), e)
+	m.must(err)
+}
+
+// replace commits a job whose output is not in the bucket.
+func (m *mirror) replace(kind manifest.Kind, inputs ...manifest.File) manifest.File {
+	m.t.Helper()
+	out := inputs[len(inputs)-1]
+	out.ID, out.Kind, out.Level, out.Clean, out.SamplesDropped = id(8), kind, 2, m.catalog.Snapshot().Version(), kind.Resolution() > 0
+	out.Name = series.ObjectName(out.Tenant, kind, out.Day, out.Days, out.Partition, out.Level, out.ID)
+	e := manifest.Edit{Add: []manifest.File{out}}
+	for _, f := range inputs {
+		e.Remove = append(e.Remove, f.ID)
+	}
+	m.commit(e)
+	return out
+}
+
+// deleteWhile completes a delete of the metric a during which job runs.
+func (m *mirror) deleteWhile(request string, job func()) {
+	m.t.Helper()
+	m.commit(manifest.Edit{Tombstones: []manifest.Tombstone{{
+		ID: request, Tenant: "t", Cause: manifest.Deleted, MaxT: (day + 1) * series.DayMillis, Created: start.Add(5 * time.Minute).UnixMilli(),
+		Matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "__name__", "a")},
+	}}})
+	job()
+	m.commit(manifest.Edit{Lift: []string{request}})
+}
+
+func (m *mirror) save() {
+	m.t.Helper()
+	m.must(owner.New(owner.Options{Catalog: m.catalog, Bucket: m.bucket, Alone: true}).Save(m.t.Context()))
+}
+
+func (m *mirror) lose(names ...string) {
+	m.t.Helper()
+	for _, name := range names {
+		m.must(m.bucket.Delete(m.t.Context(), name))
+	}
+}
+
+// salvage checks the live files of the new catalog, in the order of writes, and that none is uncertain.
+func (m *mirror) salvage(want ...string) (*manifest.Snapshot, []manifest.File) {
+	m.t.Helper()
+	report, c, files := m.run()
+	if diff := cmp.Diff(want, names(files)); diff != "" {
+		m.t.Fatalf("live files (-want +got):\n%s", diff)
+	}
+	if len(report.Uncertain) > 0 || !report.Kept || report.Copied+report.Added != len(want) {
+		m.t.Errorf("%+v", report)
+	}
+	return c.Snapshot(), files
+}
+
+func TestInputsReplaceAMissingOutput(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []manifest.Kind{manifest.Samples, manifest.Aggregates(300_000)} {
+		for _, purged := range []bool{false, true} {
+			r := newRig(t)
+			want := []string{r.samples("k=1", 1, 1, 1, 5, "a"), r.samples("k=1", 0, 2, 0, 5, "a"), r.samples("k=1", 0, 3, 0, 5, "a")}
+			m, files := r.open()
+			m.replace(kind, files[:2]...)
+			if purged {
+				m.must(m.catalog.Purge(t.Context(), []string{files[0].ID, files[1].ID}))
+			}
+			m.save()
+			m.salvage(want...)
+		}
+	}
+}
+
+func TestOutputReplacesMissingInputs(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	inputs := []string{r.samples("k=1", 0, 1, 0, 5, "a"), r.samples("k=1", 0, 2, 0, 5, "a")}
+	m, _ := r.open()
+	m.save()
+	m.lose(inputs...)
+	output := r.samples("k=1", 1, 3, 50, 5, "a") // It includes flushes that followed the snapshot.
+	overwrite := r.samples("k=1", 0, 4, 0, 5, "a")
+	r.samples("k=2", 1, 5, 1, 5, "a") // This partition is complete without it.
+	m.salvage(output, overwrite)
+}
+
+func TestAggregatesReplaceMissingSamples(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	raw := r.samples("k=1", 2, 1, 1, 1000, "a")
+	m, _ := r.open()
+	m.save()
+	m.lose(raw)
+	if _, files := m.salvage(r.aggregates("k=1", 2, 1000)); !files[0].SamplesDropped {
+		t.Error("the aggregates are not marked as the only copy")
+	}
+}
+
+// A job that drops some raw samples writes aggregates and the remaining samples. Only the aggregates were copied.
+func TestInputReplacesPartOfAnOutput(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	raw := r.samples("k=1", 2, 1, 1, 1000, "a", "b")
+	m, files := r.open()
+	copied := m.replace(manifest.Samples, files...)
+	copied.ID, copied.Name, copied.Kind, copied.SamplesDropped = id(2), r.aggregates("k=1", 2, 1000), manifest.Aggregates(300_000), true
+	m.commit(manifest.Edit{Add: []manifest.File{copied}})
+	m.save()
+	m.salvage(raw)
+}
+
+func TestLiveOriginalsDoNotReplaceEachOther(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	first, lost := r.aggregates("k=1", 1, 1000), r.samples("k=1", 0, 3, 0, 5, "b")
+	m, files := r.open()
+	late := files[0]
+	late.ID, late.Name, late.Seq = id(2), r.aggregates("k=1", 2, 1), 0
+	m.commit(manifest.Edit{Add: []manifest.File{late}})
+	m.save()
+	m.lose(lost)
+	m.salvage(first, late.Name)
+}
+
+func TestReturningFileDoesNotUndoADelete(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	input := r.samples("k=1", 1, 1, 1, 5, "a", "b")
+	m, files := r.open()
+	m.deleteWhile(id(5), func() { m.replace(manifest.Samples, files...) })
+	m.save()
+	later := r.samples("k=1", 0, 20, 0, 5, "a")
+	s, files := m.salvage(input, later)
+	if len(s.Mask(&files[0])) != 1 || len(s.Mask(&files[1])) != 0 {
+		t.Errorf("deletes of the input: %v, and of the later flush: %v", s.Mask(&files[0]), s.Mask(&files[1]))
+	}
+}
+
+func TestFileOfAForgottenDeleteIsLeftOut(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.receiptBytes = 1
+	input := r.samples("k=1", 1, 1, 1, 5, "a", "b")
+	m, files := r.open()
+	m.deleteWhile(id(5), func() { m.replace(manifest.Samples, files...) })
+	m.deleteWhile(id(6), func() {})
+	m.save()
+	report, _, files := r.run()
+	if slices.Contains(names(files), input) || len(report.Uncertain) != 1 || !report.Kept {
+		t.Errorf("%v, %+v", names(files), report)
+	}
+}
+
+func TestMissingFilesStayListedByDefault(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.samples("k=1", 0, 1, 0, 5, "a")
+	m, files := r.open()
+	output := m.replace(manifest.Samples, files...)
+	m.save()
+	r.allowMissing = false
+	m.salvage(output.Name)
+}
