@@ -134,8 +134,10 @@ func (c *Collector) collectFiles(ctx context.Context, before, held time.Time) er
 	if may, err := c.MayDelete(ctx, before); err != nil || !may {
 		return errors.Join(refused, err)
 	}
-	due, kept := c.withoutLastCopies(ctx, due)
-	refused = errors.Join(refused, kept)
+	due, kept := withoutLastCopies(ctx, c, due, func(f catalog.DeletedFile) area { return areaOfFile(&f.File) })
+	if kept != nil {
+		refused = errors.Join(refused, fmt.Errorf("garbage collection: %w", kept))
+	}
 	for len(due) > 0 {
 		n := min(len(due), collectBatch)
 		if err := c.collect(ctx, due[:n]); err != nil {
@@ -339,7 +341,8 @@ func (c *Collector) deleteOrphans(ctx context.Context, before time.Time) error {
 	if err := c.guard(ctx, "orphans", len(list), share, "not referenced by the catalog"); err != nil {
 		return err
 	}
-	var errs []error
+	list, kept := withoutLastCopies(ctx, c, list, func(o catalog.OrphanCandidate) area { return areaOfObject(o.Name) })
+	errs := []error{kept}
 	for _, o := range list {
 		if err := c.deleteOrphan(ctx, o.Name); err != nil {
 			errs = append(errs, err)

@@ -57,19 +57,34 @@ func TestCollectLeavesQueriesTheirFiles(t *testing.T) {
 }
 
 func TestCollectKeepsTheInputsOfAMissingFile(t *testing.T) {
-	y := newTestNode(t, nil)
-	input := y.add(nil)[0]
-	output := input
-	output.ID, output.Name, output.Level = input.ID+"0", input.Name+"0", 1
-	y.rig.Edit(manifest.Edit{Add: []manifest.File{output}, Remove: []string{input.ID}})
-	later := y.now.Add(1000 * hours)
-	if err := y.Collect(t.Context(), later); err == nil || !strings.Contains(err.Error(), output.Name) || !y.has(input.Name) {
-		t.Fatalf("without the output: %v; the input exists: %v", err, y.has(input.Name))
-	}
-	y.rig.Put(output.Name, []byte("x"))
-	y.must(y.Collect(t.Context(), later))
-	if y.has(input.Name) {
-		t.Error("the input is still there")
+	for job, change := range map[string]func(*manifest.File){
+		"merge":                 func(f *manifest.File) { f.Level = 1 },
+		"conversion of a flush": func(*manifest.File) {},
+		"drop of raw samples": func(f *manifest.File) { // An interval has another timestamp than its samples.
+			f.Kind, f.SamplesDropped, f.Level, f.MinT, f.MaxT = manifest.Aggregates(300_000), true, 2, f.MinT+299_999, f.MinT+299_999
+		},
+	} {
+		t.Run(job, func(t *testing.T) {
+			y := newTestNode(t, nil)
+			inputs := y.add(nil, func(f *manifest.File) { f.Partition = "k=1" }, y.on(3, 3))
+			input := inputs[0]
+			output := input
+			output.ID, output.Name = input.ID+"0", input.Name+"0"
+			change(&output)
+			y.rig.Edit(manifest.Edit{Add: []manifest.File{output}, Remove: []string{input.ID, inputs[1].ID, inputs[2].ID}})
+			later := y.now.Add(1000 * hours)
+			if err := y.Collect(t.Context(), later); err == nil || !strings.Contains(err.Error(), output.Name) || !y.has(input.Name) {
+				t.Fatalf("without the output: %v; the input exists: %v", err, y.has(input.Name))
+			}
+			if y.has(inputs[1].Name) || y.has(inputs[2].Name) {
+				t.Error("a file of another partition or day was kept")
+			}
+			y.rig.Put(output.Name, []byte("x"))
+			y.must(y.Collect(t.Context(), later))
+			if y.has(input.Name) {
+				t.Error("the input is still there")
+			}
+		})
 	}
 }
 

@@ -23,6 +23,28 @@ func (y *testNode) stray(name string, age time.Duration) {
 // orphan is a name as objects have it.
 func orphan(id string) string { return series.ObjectName("default", "samples", 20779, 1, "", 0, id) }
 
+// An orphan can be the output of a job whose commit a restored bucket lacks, or an input whose record is gone.
+func TestOrphansAreKeptWhileAFileOfTheirDayIsMissing(t *testing.T) {
+	y := newTestNode(t, nil)
+	age := y.opts.Orphans.Age
+	missing := y.add(nil, nil)[0]
+	y.must(os.Remove(y.path(missing.Name)))
+	sameDay := series.ObjectName("default", manifest.Aggregates(300_000), missing.Day-3, 7, "", 3, "same")
+	y.stray(sameDay, 2*age)
+	y.stray(orphan("other"), 2*age)
+	y.must(y.CollectOrphans(t.Context(), y.now))
+	y.now = y.now.Add(2 * age)
+	err := y.CollectOrphans(t.Context(), y.now)
+	if err == nil || !strings.Contains(err.Error(), missing.Name) || !y.has(sameDay) || y.has(orphan("other")) {
+		t.Fatalf("%v; the orphan of that day exists: %v, and that of another day: %v", err, y.has(sameDay), y.has(orphan("other")))
+	}
+	y.remove(missing)
+	y.must(y.CollectOrphans(t.Context(), y.now))
+	if y.has(sameDay) {
+		t.Error("the orphan is still there")
+	}
+}
+
 func TestOrphansAreDeletedLate(t *testing.T) {
 	y := newTestNode(t, nil)
 	age := y.opts.Orphans.Age
