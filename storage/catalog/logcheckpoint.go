@@ -147,7 +147,15 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 	if err != nil && !errors.Is(err, series.ErrCorrupt) {
 		return err
 	}
-	return r.advance(ctx, h.Schema, h.Log, func(t *transaction) error {
+	entries, err := r.downloadToOrigin(ctx, h.Log)
+	if err != nil {
+		return err
+	}
+	schema, to := h.Schema, h.Log
+	if n := len(entries); n > 0 {
+		schema, to = entries[n-1].Schema, entries[n-1].LogPosition
+	}
+	return r.advance(ctx, schema, to, func(t *transaction) error {
 		lines := json.NewDecoder(z)
 		if err := errors.Join(z.Reset(bytes.NewReader(content)), db.DecodeLine(lines, &dumpHeader{})); err != nil {
 			return err
@@ -156,7 +164,13 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 		if err != nil {
 			return err
 		}
-		if err := keepMarked(ctx, t, h.At, func() error { return readTables(ctx, t, lines) }); err != nil {
+		replaceRows := func() error {
+			if err := readTables(ctx, t, lines); err != nil {
+				return err
+			}
+			return applyEntries(ctx, t, entries)
+		}
+		if err := keepMarked(ctx, t, h.At, replaceRows); err != nil {
 			return err
 		}
 		if err := r.checkKept(ctx, t, last, h); err != nil {

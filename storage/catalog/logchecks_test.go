@@ -234,6 +234,30 @@ func secondEndpointIsAccepted(t *testing.T) {
 	r.must(err)
 }
 
+// A database that returns from a mistaken move loads a checkpoint, and repeats entries that are older than its marks.
+func TestReturningKeepsMarkedChanges(t *testing.T) {
+	ctx := t.Context()
+	r, c := newLogRig(t, sqlitePath(t))
+	r.clock.Add(1)
+	r.must(setAccess(ctx, c, "token/a", "old"))
+	r.bucket.down.Store(true)
+	r.must(setAccess(ctx, c, "token/a", "new"))
+	r.must(c.Close())
+	r.bucket.down.Store(false)
+
+	o := r.options()
+	o.Log.Bucket, o.Log.Address = &memoryBucket{objects: map[string][]byte{}}, "wrong"
+	c, err := r.open(r.database, o)
+	r.must(err)
+	r.must(c.Close())
+
+	access, err := r.node().Access(ctx, -1)
+	r.must(err)
+	if got := access.Notes["token/a"]; got != "new" {
+		t.Errorf("the token is %q, want the change that was made during the outage", got)
+	}
+}
+
 func TestCopyDoesNotSilentlyWin(t *testing.T) {
 	r, _ := newLogRig(t, sqlitePath(t))
 	as := func(writer string) Options {

@@ -118,7 +118,9 @@ func (m *logModel) useWrongBucket() {
 	ctx, address, action := m.t.Context(), m.rand.IntN(len(m.wrong)), m.rand.IntN(4)
 	m.must(m.onNode(m.sync))
 	if m.rand.IntN(2) == 0 {
-		m.revert(m.nodes[0], m.images[m.rand.IntN(len(m.images))])
+		i := m.rand.IntN(len(m.images))
+		m.t.Logf("%d: revert to image %d", m.step, i)
+		m.revert(m.nodes[0], m.images[i])
 	}
 	if s, err := m.nodes[0].log.state(ctx); err != nil || s.Store == "" { // That would create another store.
 		m.must(err)
@@ -232,6 +234,7 @@ func (m *logModel) changeLogged(do func(*Catalog) error) {
 func (m *logModel) changeMarked(do func(*Catalog) error) {
 	m.must(do(m.want))
 	outage := m.rand.IntN(2) == 0
+	m.t.Logf("%d: change a token or rule group; outage: %v, next image: %d", m.step, outage, len(m.images))
 	m.must(m.onNode(func(c *Catalog) error {
 		if c.log.failing.Store(false); !outage {
 			return errors.Join(do(c), c.Current(m.t.Context()))

@@ -33,19 +33,14 @@ func (r *reconciler) replay(ctx context.Context) error {
 		}
 	}
 	for r.db.Log.Seq < r.view.last {
-		entries, err := r.download(ctx)
+		entries, err := r.download(ctx, r.db.Log, r.view.last)
 		if len(entries) == 0 && errors.Is(err, series.ErrCorrupt) {
 			return r.loadCheckpoint(ctx, r.db.Log, err)
 		} else if len(entries) == 0 {
 			return err
 		}
 		last := entries[len(entries)-1]
-		err = r.advance(ctx, last.Schema, last.LogPosition, func(t *transaction) (err error) {
-			for i := 0; i < len(entries) && err == nil; i++ {
-				err = entries[i].apply(ctx, t)
-			}
-			return err
-		})
+		err = r.advance(ctx, last.Schema, last.LogPosition, func(t *transaction) error { return applyEntries(ctx, t, entries) })
 		if err != nil {
 			return err
 		}
@@ -54,10 +49,37 @@ func (r *reconciler) replay(ctx context.Context) error {
 	return nil
 }
 
-// download returns the next entries that continue the database's history, and why there are no more.
-func (r *reconciler) download(ctx context.Context) ([]*logEntry, error) {
-	at := r.db.Log
-	entries := make([]*logEntry, min(r.view.last-at.Seq, replayBatch))
+func applyEntries(ctx context.Context, t *transaction, entries []*logEntry) error {
+	for _, e := range entries {
+		if err := e.apply(ctx, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// downloadToOrigin returns the entries after a checkpoint that a tentative database has already applied. They are older than
+// its marks, so they must be applied before the marked rows are put back. In a replay, they would overwrite those rows.
+func (r *reconciler) downloadToOrigin(ctx context.Context, at LogPosition) (all []*logEntry, err error) {
+	origin := r.db.Log.Origin
+	if !r.db.Log.Tentative || origin.Epoch != at.Epoch {
+		return nil, nil
+	}
+	last := min(origin.Seq, r.view.last)
+	for at.Seq < last {
+		entries, err := r.download(ctx, at, last)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, entries...)
+		at = all[len(all)-1].LogPosition
+	}
+	return all, nil
+}
+
+// download returns a batch of the entries that continue from at, up to number last, and why it is incomplete.
+func (r *reconciler) download(ctx context.Context, at LogPosition, last int64) ([]*logEntry, error) {
+	entries := make([]*logEntry, min(last-at.Seq, replayBatch))
 	errs := make([]error, len(entries))
 	var downloads sync.WaitGroup
 	for i := range entries {
