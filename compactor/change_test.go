@@ -167,7 +167,7 @@ func TestAChangeConfirmedInAdvanceWaits(t *testing.T) {
 		held      bool
 	}{"the same settings": {4, time.Minute, false}, "other settings": {5, time.Minute, true}, "long ago": {4, 2 * time.Hour, true}} {
 		y := nodeWithHistory(t, "default")
-		y.must(ConfirmChange(t.Context(), y.catalog, "default", Options{}, Options{DefaultKeep: c.confirmed * plan.WholeDay}, y.now.Add(-c.age)))
+		y.must(CheckChange(t.Context(), y.catalog, "default", keeping(0), keeping(c.confirmed), true, y.now.Add(-c.age)))
 		y.withPeriods(map[series.Tenant]time.Duration{"default": 4})
 		if err := y.Expire(t.Context(), y.now); errors.Is(err, plan.ErrRefused) != c.held {
 			t.Errorf("%s: %v", name, err)
@@ -342,13 +342,18 @@ func TestALimitWaitsForTheDropsThatAPendingChangeHoldsUp(t *testing.T) {
 	y.wantFiles("default", 103, 103)
 }
 
+// keeping returns options with a period in days.
+func keeping(days time.Duration) Options {
+	return Options{DefaultKeep: days * plan.WholeDay, MaxExpireShare: 0.5}
+}
+
 func TestTheAdvanceCheckComparesWithTheAcceptedSettings(t *testing.T) {
 	y := nodeWithHistory(t, "default")
-	keep := func(days time.Duration) Options { return Options{DefaultKeep: days * plan.WholeDay} }
-	for days, want := range map[time.Duration]float64{10: 0, 30: 0.7} { // From a pending period of 10 days.
-		if share, err := ShareOfChange(t.Context(), y.catalog, "default", keep(10), keep(days), y.now); err != nil || share != want {
-			t.Errorf("%d days: the share is %v, want %v: %v", days, share, want, err)
-		}
+	y.must(CheckChange(t.Context(), y.catalog, "default", keeping(0), keeping(10), true, y.now))
+	y.must(CheckChange(t.Context(), y.catalog, "default", keeping(10), keeping(10), false, y.now))
+	err := CheckChange(t.Context(), y.catalog, "default", keeping(10), keeping(30), false, y.now)
+	if !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), "about 70%") {
+		t.Errorf("from a pending period of 10 days to 30: %v", err)
 	}
 }
 
@@ -457,6 +462,46 @@ func TestARequestThatLeavesRetentionUnchangedConfirmsNothing(t *testing.T) {
 	y := nodeWithHistory(t, "default")
 	y.withPeriods(map[series.Tenant]time.Duration{"default": 4})
 	withTypo := y.tuned().Options
-	y.must(ConfirmChange(t.Context(), y.catalog, "default", withTypo, withTypo, y.now))
+	y.must(CheckChange(t.Context(), y.catalog, "default", withTypo, withTypo, true, y.now))
 	y.wantChangeRefused()
+}
+
+func TestARequestDoesNotConfirmAHeldChange(t *testing.T) {
+	withLimit := keeping(4)
+	withLimit.SizeLimits = map[series.Tenant]int64{"default": 1 << 30}
+	for name, classified := range map[string]bool{"after a retention run": true, "before one": false} {
+		y := nodeWithHistory(t, "default")
+		y.withPeriods(map[series.Tenant]time.Duration{"default": 4})
+		if classified {
+			y.wantChangeRefused()
+		}
+		for _, confirmed := range []bool{true, false} {
+			err := CheckChange(t.Context(), y.catalog, "default", keeping(4), withLimit, confirmed, y.now)
+			if !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), "from retention forever to retention 4d") {
+				t.Errorf("%s, confirmed = %v: %v", name, confirmed, err)
+			}
+			// A request can still override the mistake.
+			y.must(CheckChange(t.Context(), y.catalog, "default", keeping(4), keeping(400), confirmed, y.now))
+		}
+		if all, err := readConfirmations(t.Context(), y.catalog); err != nil || len(all) > 0 {
+			t.Errorf("%s: confirmations %v: %v", name, all, err)
+		}
+	}
+}
+
+func TestAConfirmedChangeCanBeFollowedByAnother(t *testing.T) {
+	for name, classified := range map[string]bool{"hours after a retention run": true, "before one": false} {
+		y := nodeWithHistory(t, "default")
+		y.must(CheckChange(t.Context(), y.catalog, "default", keeping(0), keeping(10), true, y.now))
+		if classified {
+			y.withPeriods(map[series.Tenant]time.Duration{"default": 10})
+			y.must(y.Expire(t.Context(), y.now))
+			y.now = y.now.Add(2 * confirmationLifetime)
+		}
+		y.must(CheckChange(t.Context(), y.catalog, "default", keeping(10), keeping(5), true, y.now))
+		y.withPeriods(map[series.Tenant]time.Duration{"default": 5})
+		if err := y.Expire(t.Context(), y.now); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }

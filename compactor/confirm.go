@@ -3,6 +3,7 @@ package compactor
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -13,23 +14,80 @@ import (
 
 // This file lets the tenant API check a change before it stores it, and confirm it in advance. That can happen on any node.
 
-// ShareOfChange returns the fraction of a tenant's flushed data that the settings in next expire, if they differ from those in
-// old. It compares them with both those and the accepted settings, as the next retention run will.
-func ShareOfChange(ctx context.Context, c RetentionReader, t series.Tenant, old, next Options, now time.Time) (float64, error) {
+// CheckChange returns an error if retention would hold a tenant's settings in next, unless the request confirms them. Confirmed
+// settings are not held, but still wait for the delay.
+//
+// A confirmation covers all of the tenant's settings, including those in old, which the request did not choose. So that it never
+// confirms a mistake in the configuration file, a request confirms nothing if it leaves retention unchanged or if old is held.
+func CheckChange(ctx context.Context, c Catalog, t series.Tenant, old, next Options, confirmed bool, now time.Time) error {
 	from, to := newTunable(old).configured.of(t), newTunable(next).configured.of(t)
 	if confirmationKey(from) == confirmationKey(to) {
-		return 0, nil
+		return nil
 	}
+	facts, err := readChangeFacts(ctx, c, t, from, next, now)
+	if err != nil {
+		return fmt.Errorf("check how much data the new retention settings would expire: %w", err)
+	}
+	// The next retention run compares with the accepted settings, and the caller expects a comparison with the previous ones.
+	share := max(facts.share(facts.accepted, to), facts.share(from, to))
+	needsConfirmation := share > next.MaxExpireShare
+	oldIsHeld := facts.holds(from)
+	switch {
+	case oldIsHeld && needsConfirmation:
+		return series.Errorf(series.ErrInvalid, "another retention change of tenant %s (from %s to %s) is held, and this request would confirm it too; nothing was changed. "+
+			`Undo or confirm that change first: see "herringbone retention status"`, t, facts.accepted, from)
+	case confirmed && !oldIsHeld:
+		return storeConfirmation(ctx, c, t, to, now)
+	case needsConfirmation:
+		return series.Errorf(series.ErrInvalid, "the new retention settings would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. "+
+			`If this is intended, add --confirm to the command, or "confirm": true to the request`, 100*share, t, 100*next.MaxExpireShare)
+	}
+	return nil
+}
+
+// changeFacts are what the catalog knows about the retention of one tenant.
+type changeFacts struct {
+	tenant    series.Tenant
+	accepted  settings
+	pending   change // Zero if there is none.
+	confirmed confirmations
+	data      storedData // Only the flushed data.
+	maxShare  float64
+}
+
+// readChangeFacts takes the current settings as accepted if retention has not run yet.
+func readChangeFacts(ctx context.Context, c RetentionReader, t series.Tenant, current settings, o Options, now time.Time) (changeFacts, error) {
 	if err := c.Refresh(ctx); err != nil {
-		return 0, err
+		return changeFacts{}, err
 	}
-	data := storedData{extents: extentsOf(c.Snapshot(), t), now: now, lateness: next.Levels.Lateness}
-	share := classify(from, to, data, next.MaxExpireShare).Share
-	accepted, found, err := acceptedOf(ctx, c, t)
-	if found {
-		share = max(share, classify(accepted, to, data, next.MaxExpireShare).Share)
+	snapshot := c.Snapshot()
+	state, stateErr := retentionStateOf(snapshot)
+	confirmed, confirmedErr := readConfirmations(ctx, c)
+	accepted, found, acceptedErr := acceptedOf(ctx, c, t)
+	if !found {
+		accepted = current
 	}
-	return share, err
+	return changeFacts{
+		tenant: t, accepted: accepted, pending: state.Changes[t], confirmed: confirmed, maxShare: o.MaxExpireShare,
+		data: storedData{extents: extentsOf(snapshot, t), now: now, lateness: o.Levels.Lateness},
+	}, errors.Join(stateErr, confirmedErr, acceptedErr)
+}
+
+// share returns the fraction of the tenant's data that a change expires.
+func (f changeFacts) share(from, to settings) float64 {
+	return classify(from, to, f.data, f.maxShare).Share
+}
+
+// holds reports whether retention has held some settings, or will when it sees them.
+func (f changeFacts) holds(s settings) bool {
+	isPending := f.pending.ID != "" && confirmationKey(f.pending.To) == confirmationKey(s)
+	switch {
+	case isPending && f.pending.State == stateHeld:
+		return true
+	case isPending && !f.pending.Provisional:
+		return false
+	}
+	return f.share(f.accepted, s) > f.maxShare && !f.confirmed.cover(f.tenant, s, f.data.now)
 }
 
 const (
@@ -71,13 +129,8 @@ func readConfirmations(ctx context.Context, c PropertyReader) (confirmations, er
 	return parseConfirmations(text), err
 }
 
-// ConfirmChange keeps a tenant's settings in next from being held. They still wait for the delay. If they equal those in old, it
-// confirms nothing: a request about something else must not confirm a mistake in the configuration file.
-func ConfirmChange(ctx context.Context, c PropertyCatalog, t series.Tenant, old, next Options, now time.Time) error {
-	from, to := newTunable(old).configured.of(t), newTunable(next).configured.of(t)
-	if confirmationKey(from) == confirmationKey(to) {
-		return nil
-	}
+// storeConfirmation replaces a tenant's confirmation, and removes those that have expired.
+func storeConfirmation(ctx context.Context, c PropertyCatalog, t series.Tenant, to settings, now time.Time) error {
 	own := confirmation{Settings: confirmationKey(to), Until: now.Add(confirmationLifetime).UnixMilli()}
 	_, err := c.UpdateBucketProperty(ctx, confirmedProperty, func(old string) string {
 		all := parseConfirmations(old)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -101,18 +100,7 @@ func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, n
 			return err
 		}
 	}
-	if confirmed {
-		return compactor.ConfirmChange(ctx, n.dir.Catalog, t, options[0], options[1], time.Now())
-	}
-	share, err := compactor.ShareOfChange(ctx, n.dir.Catalog, t, options[0], options[1], time.Now())
-	if err != nil {
-		return fmt.Errorf("check how much data the new retention settings would expire: %w", err)
-	}
-	if share <= c.Retention.MaxShare {
-		return nil
-	}
-	return series.Errorf(series.ErrInvalid, "the new retention settings would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. "+
-		`If this is intended, add --confirm to the command, or "confirm": true to the request`, 100*share, t, 100*c.Retention.MaxShare)
+	return compactor.CheckChange(ctx, n.dir.Catalog, t, options[0], options[1], confirmed, time.Now())
 }
 
 // describeRetention returns the default period and the store's size limit that are in force, as Prometheus shows them.
