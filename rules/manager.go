@@ -138,6 +138,7 @@ type Manager struct {
 	parsing     *work.FairSemaphore[series.Tenant] // See Manager.parse.
 	memory      *stateMemory
 	senders     senders
+	deleteTimes deleteTimes
 	peers       atomic.Pointer[peers] // nil until the first exchange.
 	reported    time.Time             // Belongs to exchange.
 	evaluating  atomic.Bool           // The node is available.
@@ -176,7 +177,8 @@ func New(o Options, s Settings) (*Manager, error) {
 		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: newNotifier(o.Registerer, o.Logger),
 		liveCapacity: newCapacity(o.MaxConcurrency), backgroundCapacity: newCapacity(o.MaxConcurrency / 4),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders{log: o.Logger},
-		memory: &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}},
+		memory:      &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}},
+		deleteTimes: deleteTimes{catalog: o.Catalog, latest: map[series.Tenant]observedDelete{}},
 	}
 	m.checkpoints = &checkpoints{catalog: o.Catalog, checkTenant: m.checkTenant, unsaved: map[string]*unsavedCheckpoint{}}
 	m.view.Store(&view{})

@@ -51,6 +51,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	})
 	loops.Go(func() { m.every(ctx, pollEvery, "exchanging rule state with other nodes", m.exchange) })
 	loops.Go(func() { m.every(ctx, saveEvery, "saving rule checkpoints", m.checkpoints.save) })
+	loops.Go(func() { m.every(ctx, observeDeletesEvery, "reading delete requests", m.observeDeletes) })
 	for work.Sleep(ctx, pollEvery/4) == nil {
 		// Without current reports, the node would take its own absence for an outage, and make all nodes wait.
 		if len(m.view.Load().groups) > 0 && m.peers.Load().current() && m.available(ctx) == nil {

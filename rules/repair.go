@@ -31,11 +31,7 @@ import (
 // The catch-up lane does not follow this rule. Apart from the slot that ends a gap, it evaluates slots that have no result,
 // or one from incomplete inputs, so what remains of the data is the best there is.
 
-const (
-	repairEvery = 10 * time.Minute
-	// deleteMargin allows for the time from a delete request until it takes effect, and for the clocks of other nodes.
-	deleteMargin = time.Minute
-)
+const repairEvery = 10 * time.Minute
 
 // repairable reports whether a rule reads a known range of time that is shorter than what the tenant surely retains, and cannot
 // read its own results, even through other rules.
@@ -56,13 +52,9 @@ func (r *runner) inputsIntact(ctx context.Context, st *ruleState, slot time.Time
 	if retained > 0 && time.Since(oldestRead) >= retained {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
-	defer cancel()
-	latest, err := r.opts.Catalog.Receipts(ctx, r.group.Tenant, 1)
-	if err != nil {
-		return false, series.Errorf(series.ErrNotReady, "%s", err.Error())
-	}
-	return len(latest) == 0 || slot.After(time.UnixMilli(latest[0].Created).Add(deleteMargin)), nil
+	// The first evaluation did not start before its slot, so it saw every delete that had taken effect by then.
+	deletedBy, err := r.deleteTimes.effectiveBy(ctx, r.group.Tenant)
+	return err == nil && slot.After(deletedBy), err
 }
 
 // evalRepair checks the inputs after the query, because they can be removed while it runs.

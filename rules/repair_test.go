@@ -6,18 +6,20 @@ import (
 	"time"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/series"
 )
 
 // Job b is late for the samples of minutes 4 to 8, so the first result at minute 7 lacks it.
 func TestRepairNeedsIntactInputs(t *testing.T) {
 	const raw = "{record: 'r:raw', expr: raw}"
 	for _, c := range []struct {
-		name, rules       string
-		deleted, retained time.Duration
-		repaired          bool
+		name, rules string
+		deleted     time.Duration // When a delete takes effect that was requested at the start.
+		retained    time.Duration
+		repaired    bool
 	}{
 		{name: "earlier delete and long retention", rules: raw, deleted: time.Minute, retained: time.Hour, repaired: true},
-		{name: "later delete", rules: raw, deleted: 8 * time.Minute},
+		{name: "slow delete that takes effect after the slot", rules: raw, deleted: 7*time.Minute + 10*time.Second},
 		{name: "range may have expired", rules: "{record: 'r:raw', expr: 'rate(raw[30m] offset 30m)'}", retained: time.Hour},
 		{name: "fixed time", rules: "{record: 'r:raw', expr: 'raw @ 100'}"},
 		{name: "reads itself", rules: `{record: 'r:raw', expr: '{__name__=~".+"}'}`},
@@ -28,12 +30,14 @@ func TestRepairNeedsIntactInputs(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := simulate(t, 1, "{name: g, align_evaluation_time_on_interval: true, rules: ["+c.rules+"]}")
 				defer s.stop()
+				if c.deleted > 0 {
+					request := catalog.Tombstone{ID: "slow", Created: s.start.UnixMilli()}
+					time.AfterFunc(c.deleted, func() { _ = s.locked(func() { s.deleteRequests = []catalog.Tombstone{request} }) })
+				}
 				time.Sleep(4 * time.Minute)
 				s.setSpeed(0, "b")
 				time.Sleep(270 * time.Second)
-				_ = s.locked(func() {
-					s.retained, s.deleteRequests = c.retained, []catalog.Tombstone{{Created: s.start.Add(c.deleted).UnixMilli()}}
-				})
+				_ = s.locked(func() { s.retained = c.retained })
 				s.setSpeed(100, "b")
 				s.awaitRepair()
 				s.change(func() {
@@ -45,6 +49,21 @@ func TestRepairNeedsIntactInputs(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCompletedDeleteNeedNotHaveBeenSeen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: g, rules: [{record: 'r:raw', expr: raw}]}")
+		defer s.stop()
+		yesterday := time.Now().Add(-24 * time.Hour)
+		for done, want := range map[int64]time.Time{0: time.Now(), yesterday.UnixMilli(): yesterday} {
+			_ = s.locked(func() { s.deleteRequests = []catalog.Tombstone{{ID: "old", Created: 1, Done: done}} })
+			restarted := deleteTimes{catalog: worldCatalog{world: s.world}, latest: map[series.Tenant]observedDelete{}}
+			if got, err := restarted.effectiveBy(t.Context(), series.DefaultTenant); err != nil || !got.Equal(want) {
+				t.Errorf("done at %d: effective by %v, want %v: %v", done, got, want, err)
+			}
+		}
+	})
 }
 
 func TestLaggingSenderIsAwaitedAfterEachOutage(t *testing.T) {
