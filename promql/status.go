@@ -3,10 +3,13 @@ package promql
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -163,6 +166,9 @@ func (a *API) serveDelete(w http.ResponseWriter, r *http.Request) {
 // delete one match[] after the other: its 400 for the second would come after the first was
 // deleted.
 func (a *API) parseDeletion(r *http.Request) (d deletion, err error) {
+	if err := checkNothingIgnored(r); err != nil {
+		return d, err
+	}
 	start, err := timeParameter(r, "start", apiv1.MinTime)
 	if err != nil {
 		return d, err
@@ -193,6 +199,30 @@ func (a *API) parseDeletion(r *http.Request) (d deletion, err error) {
 		d.selectors = append(d.selectors, matchers)
 	}
 	return d, nil
+}
+
+// checkNothingIgnored rejects a body that is not a form. It may have a time range or a filter, without which too much would be
+// deleted. Some clients send an empty JSON value with every POST request.
+func checkNothingIgnored(r *http.Request) error {
+	if r.MultipartForm != nil {
+		return nil
+	}
+	unread, err := io.ReadAll(r.Body) // boundForm has limited it, and has consumed a form.
+	if err != nil {
+		return fmt.Errorf("read body: %w", err)
+	}
+	ignored := []string{string(unread)}
+	for name := range r.PostForm {
+		if strings.HasPrefix(name, "{") { // curl -d sends JSON as a form.
+			ignored = append(ignored, name)
+		}
+	}
+	for _, text := range ignored {
+		if !slices.Contains([]string{"", "{}", "null"}, strings.TrimSpace(text)) {
+			return errors.New("the request body is not a form; send match[], start and end in the URL, or as application/x-www-form-urlencoded")
+		}
+	}
+	return nil
 }
 
 // checkDeleted refuses what Options.Delete would.

@@ -77,6 +77,30 @@ func TestRefusedDelete(t *testing.T) {
 	}
 }
 
+func TestDeleteRejectsABodyThatItWouldIgnore(t *testing.T) {
+	const form = "application/x-www-form-urlencoded"
+	for _, c := range []struct {
+		kind, body string
+		want       int
+	}{
+		{"application/json", `{"start": 1}`, http.StatusBadRequest},
+		{form, `{"start": 1}`, http.StatusBadRequest},
+		{"text/plain", "start=1", http.StatusBadRequest},
+		{"", "start=1", http.StatusBadRequest},
+		{form, "start=1", http.StatusNoContent},
+		{"application/json", "{}\n", http.StatusNoContent},
+		{"application/json", "", http.StatusNoContent},
+	} {
+		h, ranges := deletable(t)
+		r, w := httptest.NewRequest(http.MethodPost, deleteTarget+"?match[]=up", strings.NewReader(c.body)), httptest.NewRecorder()
+		r.Header.Set("Content-Type", c.kind)
+		h.ServeHTTP(w, r)
+		if deleted := len(*ranges) > 0; w.Code != c.want || deleted != (c.want == http.StatusNoContent) {
+			t.Errorf("%q as %q: %d %s, deleted %v", c.body, c.kind, w.Code, w.Body, *ranges)
+		}
+	}
+}
+
 // Whose fault it is that nothing was deleted, and whether to come back, is in the status.
 func TestFailedDelete(t *testing.T) {
 	for class, want := range map[error]int{
