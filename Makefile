@@ -244,10 +244,11 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 # The race detector runs the packages that share state between goroutines, and the end-to-end tests of code that
 # has few other tests. GOFLAGS also applies to the binary that those build. SQLite is C code translated to Go, and
 # is not instrumented.
-RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./remote/election ./remote/forward ./remote/pipeline \
-	./ring ./ring/member ./rules ./sql/pgwire ./storage ./storage/backup \
-	./storage/block ./storage/bucket ./storage/bucket/cache ./storage/bucket/owner ./storage/catalog ./storage/head ./storage/limits \
-	./storage/queries ./storage/read ./storage/rebuild ./storage/wal ./internal/work
+RACE_PKG ?= ./adapter/access ./promql/engine ./remote ./remote/election ./remote/forward ./remote/pipeline \
+	./ring/member ./rules ./sql/pgwire ./storage ./storage/bucket ./storage/bucket/cache ./storage/bucket/owner \
+	./storage/head ./storage/limits ./storage/queries ./storage/read ./storage/wal ./internal/work
+# Packages whose tests mostly open databases or encode files, which the race detector makes very slow. Only make long-race runs them.
+RACE_SLOW_PKG := ./adapter/node ./ring ./storage/backup ./storage/block ./storage/catalog ./storage/rebuild
 RACE_E2E := TestReload TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries
 
 # Tests that need an emulator, slow tests with one client at a time, and large variants of other tests.
@@ -263,7 +264,7 @@ RACE_SLOW := TestLookupsAgreeWithScan TestTombstonesAgreeWithLabels TestExamineD
 	TestEveryFlippedByteIsHarmlessOrFound TestEveryFlippedByteOfAggregatesIsHarmlessOrFound TestEveryFlippedByte TestEveryZeroedStretch \
 	TestRandomDamage TestPowerLoss TestEveryShortageIsSurvived TestScrapesPerFlush TestInterruptions TestMeteredTemplates \
 	TestLogBranchModel TestThereAndBack TestLabelAccess TestAccessMatrix TestEveryReadRouteEnforcesEveryLimit TestCoordinatorDies \
-	TestModelOfSituations
+	TestModelOfSituations TestModelOfWaiting TestPowerLossLosesNothingAcknowledged TestEnginesAgreeOnApproximateResults TestRelabelHugeLabel
 
 # The models are much slower with the race detector, so they run few histories, except in make long-race.
 RACE_CASES := SCHEDULES=20 OUTAGES=2 SEEDS=1 RECOVERIES=10 LOG_HISTORIES=1
@@ -312,7 +313,7 @@ long-unit: integration-tools
 
 LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared \
 	TestMetamorphicLayout TestMetamorphicTenantsOnTwoNodes TestNodesShareCatalogAndBucket TestSQLAgreesWithPromQL TestOTLPAgreesWithPrometheus \
-	TestSplitQueries TestIcebergTables TestIcebergShared TestMetamorphicCatalogLoss TestFlippedParquet
+	TestSplitQueries TestIcebergTables TestIcebergShared TestMetamorphicCatalogLoss TestFlippedParquet TestPrometheusSuite
 
 long-model: integration-tools
 	CYCLES=40 SEEDS=20 SHARED_SEEDS=10 CATALOG_LOSSES=50 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_MODEL)) ./adapter/e2e
@@ -323,7 +324,7 @@ long-cluster: integration-tools
 	NETWORK_CYCLES=18 RULE_TAKEOVERS=9 CLUSTER_CYCLES=12 SHARD_CYCLES=10 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_CLUSTER)) ./adapter/e2e
 
 long-race:
-	$(MAKE) race-packages RACE_SLOW= RACE_CASES='SCHEDULES=40 OUTAGES=4'
+	$(MAKE) race-packages RACE_PKG='$(RACE_PKG) $(RACE_SLOW_PKG)' RACE_SLOW= RACE_CASES='SCHEDULES=40 OUTAGES=4'
 
 long-year:
 	LONG=1 $(GOTEST) -v -run $(call pattern,TestYear) ./adapter/node

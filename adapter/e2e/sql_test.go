@@ -234,7 +234,11 @@ func newSQLDataOn(t *testing.T, config string) *sqlData {
 // written in both languages give equal numbers.
 func TestSQLAgreesWithPromQL(t *testing.T) {
 	t.Parallel()
-	newSQLData(t).agrees()
+	steps := []string{"in memory", "flushed", "overlapping in memory", "more files and memory"} // TestSQLAgreesWithPromQLShared checks others.
+	if seed.Thorough() {
+		steps = nil
+	}
+	newSQLData(t).agrees(steps...)
 }
 
 // agrees compares SQL with PromQL after each step, or only after the named ones.

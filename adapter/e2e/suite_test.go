@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	prom "github.com/prometheus/prometheus/promql"
 
+	"herringbone/internal/seed"
 	"herringbone/promql/engine"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
@@ -22,12 +23,16 @@ func TestPrometheusSuite(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	columnar := engine.NewMetrics(registry)
 	querytest.Run(t, func(tb testing.TB) []querytest.Store {
-		memory, files, split := newLocalStore(tb), newLocalStore(tb), newLocalStore(tb)
-		return []querytest.Store{
-			{Name: "memory", Sink: memory.store, Queries: memory.queries()},
+		files, split := newLocalStore(tb), newLocalStore(tb)
+		stores := []querytest.Store{
 			{Name: "files", Sink: files.store, Queries: files.queries(), Flush: func() { files.flush(tb) }},
 			{Name: "both", Sink: &splitSink{store: split.store, between: func() { split.flush(tb) }}, Queries: split.queries()},
 		}
+		if seed.Thorough() { // The split store covers samples in memory too.
+			memory := newLocalStore(tb)
+			stores = append(stores, querytest.Store{Name: "memory", Sink: memory.store, Queries: memory.queries()})
+		}
+		return stores
 	}, localEngine(true, columnar), localEngine(false, engine.NewMetrics(nil)))
 	families, err := registry.Gather()
 	if err != nil {
