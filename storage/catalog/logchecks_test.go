@@ -71,6 +71,23 @@ func TestBucketRestoredDuringUpload(t *testing.T) {
 	wantRefusal(t, err, ErrLogBehind, "restored to an earlier state")
 }
 
+// The restored log ends at the number of the database's last entry, but in an earlier epoch.
+func TestBucketRestoredToSameNumber(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	start := maps.Clone(r.bucket.objects)
+	commitAll(t, c, deleteEdit("a"), deleteEdit("b"))
+	earlier, last := maps.Clone(r.bucket.objects), r.position(c).Log.Seq
+	r.restoreBucket(start)
+	commitAll(t, c, r.upload(addition("c"))) // It starts an epoch first.
+	if got := r.position(c).Log.Seq; got != last {
+		t.Fatalf("the database is at entry %d, want %d", got, last)
+	}
+	r.restoreBucket(earlier)
+	_, err := c.Commit(t.Context(), deleteEdit("d"))
+	wantRefusal(t, err, ErrUnavailable, "restored to an earlier state")
+	r.wantObjects(r.bucket, earlier)
+}
+
 // A checkpoint after the gap would hide it.
 func TestNoCheckpointInRestoredBucket(t *testing.T) {
 	r, c, _, objects := compactedStore(t)
@@ -343,8 +360,8 @@ func TestRequestsPerCommit(t *testing.T) {
 		t.Errorf("busy nodes made %v requests, want an upload and a listing each", got)
 	}
 	r.clock.Add(sightingAge.Milliseconds())
-	if got := requests(a); got != 3 {
-		t.Errorf("an idle node made %d requests, want a lookup too", got)
+	if got := requests(a); got != 4 {
+		t.Errorf("an idle node made %d requests, want a lookup and a download of the last entry too", got)
 	}
 }
 

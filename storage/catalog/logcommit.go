@@ -222,14 +222,16 @@ func (l *bucketLog) unsighted(p LogPosition) bool {
 	return p.Bucket != l.Address && (s == nil || s.id != p.ID)
 }
 
-// confirm returns errBehind unless the bucket has the entry at p.
+// confirm returns errBehind unless the bucket has the entry at p. It compares the ID, because a bucket that was restored to
+// an earlier epoch can have another entry with the same number.
 func (l *bucketLog) confirm(ctx context.Context, p LogPosition) error {
-	found, err := l.objects.exists(ctx, entryName(p.Seq))
+	found, err := l.objects.entry(ctx, p.Seq)
+	otherEntry := err == nil && found.ID != p.ID
+	if otherEntry || errors.Is(err, series.ErrCorrupt) {
+		return errBehind
+	}
 	if err != nil {
 		return fmt.Errorf("read the catalog log: %w", err)
-	}
-	if !found {
-		return errBehind
 	}
 	l.sight(p)
 	return nil
