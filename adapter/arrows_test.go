@@ -18,7 +18,7 @@ const module = "herringbone/"
 // Beside that, a service imports no other service; package tests may use anything.
 var order = []string{
 	// The words that all share, and what knows nothing of samples.
-	"internal/human", "internal/rowsum", "internal/stall", "internal/fsys", "internal/work", "internal/instrument", "internal/envelope", "internal/lru",
+	"internal/human", "internal/rowsum", "internal/stall", "internal/fsys", "internal/work", "internal/instrument", "internal/envelope", "internal/form", "internal/lru",
 	"storage/series", "storage/status", "storage/aggregate", "storage/usage", "storage/queries",
 	"storage/restrict", "storage/limits", "storage/manifest",
 	// The parts of a store, and the store.

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/common/route"
 	"github.com/prometheus/prometheus/util/httputil"
 
+	"herringbone/internal/form"
 	"herringbone/internal/human"
 )
 
@@ -136,14 +137,7 @@ func (a *API) boundBody(next http.Handler) http.Handler {
 // boundForm parses the parameters of the URL and of the body.
 func boundForm(w http.ResponseWriter, r *http.Request) error {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-	if err := r.ParseForm(); err != nil {
-		return err
-	}
-	const inMemory = 32 << 20 // More than parts of such a body take, so none becomes a file.
-	if err := r.ParseMultipartForm(inMemory); err != nil && !errors.Is(err, http.ErrNotMultipart) {
-		return err
-	}
-	return nil
+	return form.Parse(r)
 }
 
 // boundRead reads the body of a remote-read request and puts it back.

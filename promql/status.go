@@ -3,13 +3,10 @@ package promql
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"runtime"
 	"runtime/debug"
-	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -19,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/model/timestamp"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"herringbone/internal/form"
 	"herringbone/promql/queryable"
 	"herringbone/storage/series"
 )
@@ -166,8 +164,8 @@ func (a *API) serveDelete(w http.ResponseWriter, r *http.Request) {
 // delete one match[] after the other: its 400 for the second would come after the first was
 // deleted.
 func (a *API) parseDeletion(r *http.Request) (d deletion, err error) {
-	if err := checkNothingIgnored(r); err != nil {
-		return d, err
+	if ignored := form.Ignored(r, "start", "end"); ignored != "" {
+		return d, fmt.Errorf("%s would be ignored, so nothing was deleted; send each of match[], start and end in the URL or in a form", ignored)
 	}
 	start, err := timeParameter(r, "start", apiv1.MinTime)
 	if err != nil {
@@ -199,30 +197,6 @@ func (a *API) parseDeletion(r *http.Request) (d deletion, err error) {
 		d.selectors = append(d.selectors, matchers)
 	}
 	return d, nil
-}
-
-// checkNothingIgnored rejects a body that is not a form. It may have a time range or a filter, without which too much would be
-// deleted. Some clients send an empty JSON value with every POST request.
-func checkNothingIgnored(r *http.Request) error {
-	if r.MultipartForm != nil {
-		return nil
-	}
-	unread, err := io.ReadAll(r.Body) // boundForm has limited it, and has consumed a form.
-	if err != nil {
-		return fmt.Errorf("read body: %w", err)
-	}
-	ignored := []string{string(unread)}
-	for name := range r.PostForm {
-		if strings.HasPrefix(name, "{") { // curl -d sends JSON as a form.
-			ignored = append(ignored, name)
-		}
-	}
-	for _, text := range ignored {
-		if !slices.Contains([]string{"", "{}", "null"}, strings.TrimSpace(text)) {
-			return errors.New("the request body is not a form; send match[], start and end in the URL, or as application/x-www-form-urlencoded")
-		}
-	}
-	return nil
 }
 
 // checkDeleted refuses what Options.Delete would.

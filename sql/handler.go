@@ -10,6 +10,7 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"herringbone/internal/envelope"
+	"herringbone/internal/form"
 	"herringbone/internal/stall"
 	"herringbone/sql/duck"
 	"herringbone/sql/format"
@@ -236,7 +238,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 		return nil, o, series.Errorf(series.ErrInvalid, `parameter "query" is required`)
 	}
 	out.SQL, out.Writes = f.Query, r.Method == http.MethodPost
-	out.IgnoredSelection = ignoredSelection(r)
+	out.IgnoredSelection = ignoredSelection(r, f.Query)
 	if out.Params, err = ParseParams(f.Params); err != nil {
 		return nil, o, err
 	}
@@ -254,17 +256,18 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 	return out, o, nil
 }
 
-// ignoredSelection returns Request.IgnoredSelection: a parameter that selects in other APIs, or a body that is not read.
-func ignoredSelection(r *http.Request) string {
-	for _, name := range []string{"match[]", "match", "start", "end"} {
-		if r.Form.Has(name) || r.URL.Query().Has(name) { // The form is not parsed if the body is JSON.
+// ignoredSelection returns Request.IgnoredSelection for a request whose statement has been read.
+func ignoredSelection(r *http.Request, statement string) string {
+	if ignored := form.Ignored(r, "params"); ignored != "" {
+		return ignored
+	}
+	if slices.ContainsFunc(r.Form["query"], func(other string) bool { return other != statement }) {
+		return "a second statement"
+	}
+	for _, name := range []string{"match[]", "match", "start", "end"} { // They select in other APIs.
+		if r.Form.Has(name) {
 			return fmt.Sprintf("the parameter %q", name)
 		}
-	}
-	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	isRead := kind == "application/json" || kind == "application/x-www-form-urlencoded"
-	if r.ContentLength != 0 && !isRead {
-		return fmt.Sprintf("a body of type %.60q", kind)
 	}
 	return ""
 }
@@ -284,7 +287,7 @@ func readFields(w http.ResponseWriter, r *http.Request) (f fields, err error) {
 		}
 		return f, nil
 	default:
-		if err := r.ParseForm(); err != nil {
+		if err := form.Parse(r); err != nil {
 			return f, invalid("read form", err)
 		}
 	}

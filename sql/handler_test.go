@@ -47,8 +47,12 @@ func TestIgnoredSelection(t *testing.T) {
 		{"&extra_label=a=b", "application/x-www-form-urlencoded", "format=csv", ""},
 		{"", "application/x-www-form-urlencoded", "end=5", `the parameter "end"`},
 		{"&match[]=up", "application/json", `{"query":"x"}`, `the parameter "match[]"`},
-		{"", "multipart/form-data; boundary=x", "--x--", `a body of type "multipart/form-data"`},
-		{"", "text/plain", "extra_label=a=b", `a body of type "text/plain"`},
+		{"&match[]=a;b", "application/json", `{"query":"x"}`, "a URL whose parameters cannot be parsed"},
+		{"", "application/json", `{"query":"y"}`, "a second statement"},
+		{"", "application/json", `{"query":"x"}` + "\n", ""},
+		{"", "multipart/form-data; boundary=x", "--x\r\nContent-Disposition: form-data; name=\"end\"\r\n\r\n5\r\n--x--", `the parameter "end"`},
+		{"", "application/x-www-form-urlencoded", `{"extra_label":"a=b"}`, "a body that is not a form"},
+		{"", "text/plain", "extra_label=a=b", "a body that is not a form"},
 	} {
 		r := httptest.NewRequest(http.MethodPost, "/api/v1/sql?query=x"+tt.parameters, strings.NewReader(tt.body))
 		r.Header.Set("Content-Type", tt.kind)
