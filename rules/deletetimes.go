@@ -26,10 +26,19 @@ type observedDelete struct {
 	firstSeen time.Time
 }
 
-// effectiveBy returns a time by which all of a tenant's delete requests had taken effect, or zero if it has none.
+// effectiveBy returns a time by which all of a tenant's delete requests had taken effect, or zero if it has none. While one may
+// be running, no past time qualifies.
 func (d *deleteTimes) effectiveBy(ctx context.Context, t series.Tenant) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
+	// A delete is announced until after its commit, so reading in this order misses none.
+	running, err := d.catalog.DeleteMayBeRunning(ctx, t)
+	if err != nil {
+		return time.Time{}, series.Errorf(series.ErrNotReady, "%s", err.Error())
+	}
+	if running {
+		return time.Now(), nil
+	}
 	newest, err := d.catalog.Receipts(ctx, t, 1)
 	if err != nil {
 		return time.Time{}, series.Errorf(series.ErrNotReady, "%s", err.Error())

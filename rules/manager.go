@@ -37,6 +37,7 @@ type Catalog interface {
 	RuleSlots(context.Context) (map[string]int64, error)
 	DeleteRules(context.Context, series.Tenant) error
 	Receipts(ctx context.Context, t series.Tenant, limit int) ([]catalog.Tombstone, error) // Delete requests, newest first.
+	DeleteMayBeRunning(context.Context, series.Tenant) (bool, error)
 	Leases(ctx context.Context, prefix string) ([]catalog.Lease, error)
 	Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]catalog.Description, error)
 	Report(ctx context.Context, name, node, text string, term time.Duration) error

@@ -24,9 +24,13 @@ import (
 // A repair does not change a rule's progress, so neither of the other lanes ever waits for it. It only overwrites:
 // a sample that was recorded because the late ones were missing, such as the result of absent, stays.
 //
-// Invariant: a repair replaces a result only if it can see everything that the first evaluation saw, and nothing of its
-// own output. Every other slot keeps its first result, which is always safe. repairable decides that for a rule, and
-// inputsIntact for a slot. Both judge by the whole tenant, and say no when in doubt.
+// Invariant: a repair replaces a result only if it can see everything that the first evaluation saw, nothing of its
+// own output, and only repaired results of other rules. Every other slot keeps its first result, which is always safe.
+// repairable decides that for a rule, and inputsIntact for a slot. Both judge by the whole tenant, and say no when in doubt.
+// A rule that skips a slot raises its repairState.Since, which makes its readers skip too.
+//
+// No repair starts while a delete is running, because the delete would not cover its output. As in the other lanes, the one
+// result per rule that is being written when a delete begins can survive it.
 //
 // The catch-up lane does not follow this rule. Apart from the slot that ends a gap, it evaluates slots that have no result,
 // or one from incomplete inputs, so what remains of the data is the best there is.
@@ -34,14 +38,17 @@ import (
 const repairEvery = 10 * time.Minute
 
 // repairable reports whether a rule reads a known range of time that is shorter than what the tenant surely retains, and cannot
-// read its own results, even through other rules.
+// read its own results, even through other rules. Nor may it read a later rule of its group: it first saw that rule's previous result.
 func (r *runner) repairable(st *ruleState) bool {
 	retained := r.opts.Retained(r.group.Tenant)
 	if retained > 0 && st.reach >= retained {
 		return false
 	}
+	v := r.view.Load()
 	self := func(in input) bool { return in.group.id == r.group.id && in.index == st.index }
-	return !st.unbounded && !r.view.Load().mayRead(input{group: r.group, index: st.index}, self)
+	follows := func(in input) bool { return in.group.id == r.group.id && in.index > st.index }
+	readsLaterRule := slices.ContainsFunc(v.inputsOf(r.group.Tenant, st.ruleDefinition), follows)
+	return !st.unbounded && !readsLaterRule && !v.mayRead(input{group: r.group, index: st.index}, self)
 }
 
 // inputsIntact reports whether nothing that a slot reads or writes can have been deleted, expired or replaced by aggregates
@@ -110,12 +117,12 @@ func (l lateSamples) oldest(after, until time.Time) (timestamp int64) {
 // repairState says how far a recording rule has been repaired. It is zero for an alerting rule, and for a rule that a
 // node of version 0.5 evaluates.
 type repairState struct {
-	// A repair must only overwrite results of the same expression at the same times. Version identifies those, and the
-	// slots up to Since are from before they last changed.
-	Version uint64    `json:"version"`
-	Since   time.Time `json:"since"`
-	Round   time.Time `json:"round"`         // The last round that the rule has joined.
-	Next    time.Time `json:"next,omitzero"` // The next slot to evaluate again. Zero if there is none.
+	// Version identifies the expression and the schedule. A repair must only overwrite results of the same ones.
+	Version uint64 `json:"version"`
+	// The slots up to Since keep their results: they are from another version, or a repair has skipped them.
+	Since time.Time `json:"since"`
+	Round time.Time `json:"round"`         // The last round that the rule has joined.
+	Next  time.Time `json:"next,omitzero"` // The next slot to evaluate again. Zero if there is none.
 }
 
 func (s repairState) active() bool { return !s.Next.IsZero() }
@@ -170,20 +177,40 @@ func (r *runner) dueRepair(st *ruleState, h horizon) bool {
 
 func (r *runner) planRepair(st *ruleState, _ horizon, inputs sources) *task {
 	if !r.repairable(st) {
-		st.repair.Next = time.Time{}
+		st.repair.Since, st.repair.Next = st.Last, time.Time{}
 		return nil
 	}
 	slot := st.repair.Next
 	if !inputs.repaired(slot, st.repair.Round) {
 		return nil
 	}
+	if first := inputs.firstConsistent(st.reach); slot.Before(first) {
+		st.repair.Since = earlier(r.schedule.atOrBefore(first.Add(-1)), st.Last) // updateRepair continues after that.
+		return nil
+	}
 	return &task{worker: &st.repairer, state: st, slot: slot, previous: slot.Add(-r.schedule.interval)}
 }
 
 func (r *runner) settleRepair(t *task) {
-	if !temporary(t.rule.err) {
-		t.state.repair.Next = r.schedule.after(t.slot)
+	if temporary(t.rule.err) {
+		return
 	}
+	state := &t.state.repair
+	if t.discarded || t.rule.err != nil {
+		state.Since = later(state.Since, t.slot)
+	}
+	state.Next = r.schedule.after(t.slot)
+}
+
+// firstConsistent returns the earliest time at which a rule that reaches so far back reads no result that an input has kept. Before
+// that, a repair could combine corrected and uncorrected inputs, such as the two sides of a ratio.
+func (list sources) firstConsistent(reach time.Duration) (first time.Time) {
+	for _, s := range list {
+		if !s.repair.Since.IsZero() {
+			first = later(first, s.schedule.after(s.repair.Since).Add(reach-s.repairLead))
+		}
+	}
+	return first
 }
 
 // repaired reports whether all inputs have been evaluated again in a round, as far as a slot of the reader needs them.

@@ -16,6 +16,7 @@ func TestRepairNeedsIntactInputs(t *testing.T) {
 		name, rules string
 		deleted     time.Duration // When a delete takes effect that was requested at the start.
 		retained    time.Duration
+		deleting    bool
 		repaired    bool
 	}{
 		{name: "earlier delete and long retention", rules: raw, deleted: time.Minute, retained: time.Hour, repaired: true},
@@ -23,7 +24,11 @@ func TestRepairNeedsIntactInputs(t *testing.T) {
 		{name: "range may have expired", rules: "{record: 'r:raw', expr: 'rate(raw[30m] offset 30m)'}", retained: time.Hour},
 		{name: "fixed time", rules: "{record: 'r:raw', expr: 'raw @ 100'}"},
 		{name: "reads itself", rules: `{record: 'r:raw', expr: '{__name__=~".+"}'}`},
-		{name: "precedes its input", rules: "{record: 'r:raw', expr: 'r:input'}, {record: 'r:input', expr: raw}", repaired: true},
+		{name: "running delete", rules: raw, deleting: true},
+		{name: "precedes its input", rules: "{record: 'r:raw', expr: 'r:input'}, {record: 'r:input', expr: raw}"},
+		{name: "follows its input", rules: "{record: 'r:input', expr: raw}, {record: 'r:raw', expr: 'r:input'}", repaired: true},
+		{name: "one input is not repaired", rules: "{record: 'r:fixed', expr: 'raw @ 100'}, {record: 'r:raw', expr: 'raw or r:fixed'}"},
+		{name: "an indirect input is not repaired", rules: "{record: 'r:fixed', expr: 'raw @ 100'}, {record: 'r:input', expr: 'r:fixed'}, {record: 'r:raw', expr: 'raw or r:input'}"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -37,7 +42,7 @@ func TestRepairNeedsIntactInputs(t *testing.T) {
 				time.Sleep(4 * time.Minute)
 				s.setSpeed(0, "b")
 				time.Sleep(270 * time.Second)
-				_ = s.locked(func() { s.retained = c.retained })
+				_ = s.locked(func() { s.retained, s.deleteRunning = c.retained, c.deleting })
 				s.setSpeed(100, "b")
 				s.awaitRepair()
 				s.change(func() {

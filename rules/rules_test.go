@@ -46,6 +46,7 @@ type world struct {
 	reports            map[string]storedReport
 	leaseHolder        string
 	deleteRequests     []catalog.Tombstone
+	deleteRunning      bool
 	retained           time.Duration
 	deletions, known   series.Deletions // In the catalog, and on the node.
 	checkpoints        map[string]catalog.RuleCheckpoint
@@ -127,6 +128,11 @@ func (worldCatalog) RuleSlots(context.Context) (map[string]int64, error) { retur
 func (c worldCatalog) Receipts(context.Context, series.Tenant, int) (list []catalog.Tombstone, err error) {
 	err = c.locked(func() { list = c.deleteRequests })
 	return list, err
+}
+
+func (c worldCatalog) DeleteMayBeRunning(context.Context, series.Tenant) (running bool, err error) {
+	err = c.locked(func() { running = c.deleteRunning })
+	return running, err
 }
 
 func (w *world) retainedFor(series.Tenant) (d time.Duration) {

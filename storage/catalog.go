@@ -38,8 +38,9 @@ type FileCatalog interface {
 	Flushes(ctx context.Context, wal string) (*catalog.Flushes, error)
 }
 
-// DeleteCatalog reads the delete requests, and what is needed to order them against unflushed samples and WAL recoveries.
+// DeleteCatalog announces and reads the delete requests, and what is needed to order them against unflushed samples and WAL recoveries.
 type DeleteCatalog interface {
+	AnnounceDelete(ctx context.Context, tenant series.Tenant, term time.Duration) error
 	Receipt(ctx context.Context, id string) (manifest.Tombstone, error)
 	DeletesAfter(ctx context.Context, tenant series.Tenant, p manifest.DeletePosition) (manifest.MissedDeletes, error)
 	CheckDeletes(ctx context.Context, known *catalog.KnownDeletes) error

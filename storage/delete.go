@@ -100,6 +100,11 @@ func (d *deletion) run(ctx context.Context) (_ manifest.Tombstone, err error) {
 	if err := d.catalog.CatchUp(ctx); err != nil {
 		return manifest.Tombstone{}, err
 	}
+	stopAnnouncing, err := d.announceDelete(ctx, t.Tenant)
+	if err != nil {
+		return manifest.Tombstone{}, err
+	}
+	defer stopAnnouncing()
 	if err := d.refreshLayout(ctx); err != nil {
 		return manifest.Tombstone{}, err
 	}

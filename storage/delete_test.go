@@ -32,6 +32,40 @@ func (r *rig) delete(minT, maxT int64, matchers ...*promlabels.Matcher) manifest
 	return d
 }
 
+func TestDeleteIsAnnouncedBeforeItFlushes(t *testing.T) {
+	r, watcher := newRig(t, nil), &flushWatcher{}
+	r.close()
+	r.wrapCatalog = func(c Catalog) Catalog { watcher.Catalog = c; return watcher }
+	r.open()
+	r.append(randomBatch(seeded(t), time.Now().UnixMilli()))
+	r.delete(math.MinInt64, math.MaxInt64, promlabels.MustNewMatcher(promlabels.MatchRegexp, "__name__", ".+"))
+	if !watcher.flushedWhileAnnounced.Load() {
+		t.Error("the delete was not announced when it flushed")
+	}
+	for of, want := range map[series.Tenant]bool{tenant: true, "other": false} {
+		if running, err := r.catalog.DeleteMayBeRunning(t.Context(), of); err != nil || running != want {
+			t.Errorf("tenant %s: running = %v: %v", of, running, err)
+		}
+	}
+}
+
+type flushWatcher struct {
+	Catalog
+	announced, flushedWhileAnnounced atomic.Bool
+}
+
+func (w *flushWatcher) AnnounceDelete(ctx context.Context, t series.Tenant, term time.Duration) error {
+	w.announced.Store(true)
+	return w.Catalog.AnnounceDelete(ctx, t, term)
+}
+
+func (w *flushWatcher) Commit(ctx context.Context, e manifest.Edit) (*manifest.Snapshot, error) {
+	if len(e.Add) > 0 && w.announced.Load() {
+		w.flushedWhileAnnounced.Store(true)
+	}
+	return w.Catalog.Commit(ctx, e)
+}
+
 // Whatever was deleted when, and wherever samples are: the answer is the model's,
 // and the receipt counts the rows.
 func TestDeletesInEveryLayout(t *testing.T) {

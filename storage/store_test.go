@@ -47,6 +47,8 @@ type rig struct {
 	log     *slog.Logger                      // nil: none.
 	metrics *prometheus.Registry              // Of the store that is open.
 	alter   func(*aggregate.Buckets)          // What aggregate writes; nil: not at all.
+
+	wrapCatalog func(Catalog) Catalog // May be nil.
 }
 
 func newRig(t *testing.T, change func(*Options)) *rig {
@@ -80,7 +82,11 @@ func (r *rig) open() {
 		log = slog.New(slog.DiscardHandler)
 	}
 	r.metrics = prometheus.NewPedanticRegistry()
-	r.store, err = Open(ctx, r.fs, opened, r.catalog, r.opts, r.metrics, log)
+	var used Catalog = r.catalog
+	if r.wrapCatalog != nil {
+		used = r.wrapCatalog(used)
+	}
+	r.store, err = Open(ctx, r.fs, opened, used, r.opts, r.metrics, log)
 	if err != nil {
 		r.t.Fatal(err)
 	}

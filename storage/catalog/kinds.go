@@ -36,6 +36,8 @@ const (
 	flushesProperty jsonProperty[Flushes]         = "flushes/"          // Followed by the name of a WAL.
 	droppedProperty jsonProperty[droppedReceipts] = "dropped-receipts/" // Followed by a tenant.
 	appliedProperty jsonProperty[appliedDeletes]  = appliedPrefix
+
+	runningDeleteProperty jsonProperty[int64] = "running-delete/" // Followed by a tenant.
 )
 
 var propertyKinds = []rowKind{
@@ -64,6 +66,7 @@ var propertyKinds = []rowKind{
 	{BackupProperties, mixedValues, db.NotLogged},
 	// The scrubber's progress changes often, and only saves work.
 	{ScrubProperties, jsonValue, db.NotLogged},
+	runningDeleteProperty.kind(db.NotLogged),
 	{logPrefix, mixedValues, db.NotLogged},
 }
 
