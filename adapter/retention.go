@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -94,14 +95,19 @@ func (c *retentionCommands) confirm(ctx context.Context, out io.Writer) error {
 	if err := c.connection.call(ctx, http.MethodGet, "/api/v1/status/compactor", nil, &s); err != nil {
 		return err
 	}
-	// Older nodes would ignore the parameter and report success.
-	if !slices.ContainsFunc(s.Pending, func(p compactor.ChangeRecord) bool { return p.ID == c.id }) {
+	var scopes []string
+	for _, p := range s.Pending {
+		if p.ID == c.id {
+			scopes = append(scopes, tenantOrStore(p.Tenant))
+		}
+	}
+	if len(scopes) == 0 { // Older nodes would ignore the parameter and report success.
 		return fmt.Errorf("no pending change has the ID %q; see herringbone retention status", c.id)
 	}
 	if err := c.connection.call(ctx, http.MethodPost, "/-/expire?change="+url.QueryEscape(c.id), nil, nil); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "Applied change %s. Garbage collection frees the space after collection.grace.\n", c.id)
+	_, err := fmt.Fprintf(out, "Applied change %s to %s. Garbage collection frees the space after collection.grace.\n", c.id, strings.Join(scopes, ", "))
 	return err
 }
 

@@ -23,6 +23,9 @@ type Admission struct {
 	view     atomic.Pointer[admissionView]
 	building sync.Mutex // Held while a view is built.
 
+	accepted   atomic.Pointer[acceptedPeriods] // nil until Refresh has found any.
+	refreshing sync.Mutex
+
 	importing sync.Mutex // Guards pauses.
 	pauses    map[series.Tenant]importPause
 }
@@ -35,7 +38,7 @@ func NewAdmission(o Options) *Admission {
 // admissionView is what writes need to know about one snapshot. It is never modified.
 type admissionView struct {
 	snapshot *manifest.Snapshot
-	longest  map[series.Tenant]time.Duration // The longest accepted period of the tenants with a pending change; 0 is forever.
+	hasFiles map[series.Tenant]bool
 	limits   map[series.Tenant]limitUsage
 }
 
@@ -44,12 +47,9 @@ type limitUsage struct {
 	oldestAllowed   int64
 }
 
-// current returns the view of the latest snapshot, or nil if there are no limits and no pending changes.
+// current returns the view of the latest snapshot.
 func (a *Admission) current() *admissionView {
 	s := a.opts.Catalog.Snapshot()
-	if s.RetentionState() == "" {
-		return nil
-	}
 	if v := a.view.Load(); v != nil && v.snapshot == s {
 		return v
 	}
@@ -65,11 +65,11 @@ func (a *Admission) current() *admissionView {
 }
 
 func (a *Admission) newView(s *manifest.Snapshot) *admissionView {
-	v := &admissionView{snapshot: s, longest: map[series.Tenant]time.Duration{}, limits: map[series.Tenant]limitUsage{}}
-	state, _ := retentionStateOf(s) // Retention runs report the error.
-	for t, c := range state.Changes {
-		v.longest[t] = c.From.Periods.policy(nil).Longest(t)
+	v := &admissionView{snapshot: s, hasFiles: map[series.Tenant]bool{}, limits: map[series.Tenant]limitUsage{}}
+	for _, t := range s.Tenants() {
+		v.hasFiles[t] = true
 	}
+	state, _ := retentionStateOf(s) // Retention runs report the error.
 	for scope, l := range state.Limits {
 		extents := extentsOf(s, scope)
 		u := limitUsage{limit: l.Bytes, retained: extents.retained(), oldestAllowed: math.MinInt64}
@@ -84,16 +84,13 @@ func (a *Admission) newView(s *manifest.Snapshot) *admissionView {
 	return v
 }
 
-// Bounds returns how old a tenant's samples may be. period is the configured maximum age, or the accepted one if that is longer
-// while a change is pending; 0 is any. oldest is the earliest time that the size limits have room for, or math.MinInt64.
+// Bounds returns how old a tenant's samples may be. period is the configured maximum age, or the accepted one if that is longer;
+// 0 is any. oldest is the earliest time that the size limits have room for, or math.MinInt64.
 func (a *Admission) Bounds(t series.Tenant, configured time.Duration) (period time.Duration, oldest int64) {
 	period, oldest = configured, math.MinInt64
-	v := a.current()
-	if v == nil {
-		return period, oldest
-	}
-	if accepted, pending := v.longest[t]; pending {
-		period = larger(period, accepted)
+	v, accepted := a.current(), a.accepted.Load()
+	if accepted != nil && v.hasFiles[t] { // The settings of a tenant without data are accepted at once.
+		period = larger(period, accepted.of(t))
 	}
 	for _, scope := range [...]series.Tenant{t, WholeStore} {
 		if u, limited := v.limits[scope]; limited {
@@ -117,7 +114,7 @@ type importPause struct {
 // compaction and garbage collection are making room, and series.ErrInvalid once they have freed nothing for two grace periods.
 func (a *Admission) MayImport(ctx context.Context, t series.Tenant) error {
 	v := a.current()
-	if v == nil || v.limits[t].limit+v.limits[WholeStore].limit == 0 {
+	if v.limits[t].limit+v.limits[WholeStore].limit == 0 {
 		return nil
 	}
 	garbage, err := garbageBytes(ctx, a.opts.Catalog, a.opts.now())

@@ -168,6 +168,9 @@ func (c *Compactor) saveAccepted(ctx context.Context, old *acceptedRecord, next 
 		return series.Errorf(series.ErrOverload, "another node has recorded other retention settings; try again")
 	}
 	c.accepted.Store(&acceptedRecord{next, stored})
+	if c.opts.AfterAccepting != nil {
+		c.opts.AfterAccepting(ctx)
+	}
 	return nil
 }
 

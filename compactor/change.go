@@ -2,6 +2,7 @@ package compactor
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -31,7 +32,7 @@ const (
 	stateHeld     changeState = "held"
 )
 
-// change is the pending change of one scope. The scopes that one edit changes have the same ID.
+// change is the pending change of one scope. Several can have the same ID: see withIDs.
 type change struct {
 	ID    string      `json:"id"`
 	State changeState `json:"state"`
@@ -105,14 +106,40 @@ func classify(accepted, next settings, data storedData, maxShare float64) change
 	return c
 }
 
-// changeID names the edit that gave some scopes new settings.
-func changeID(changes map[series.Tenant]change) string {
-	var lines []string
-	for scope, c := range changes {
-		lines = append(lines, fmt.Sprintf("%q %s", scope, c.To.key()))
+// withIDs names the changes that a run sees for the first time. They may come from several edits, and a confirmation must not apply
+// one that the administrator did not mean. So only those that set the same values share an ID, as all tenants do when the default changes.
+func withIDs(changes map[series.Tenant]change) map[series.Tenant]change {
+	members := map[string][]string{} // By change.newValues.
+	for _, scope := range slices.Sorted(maps.Keys(changes)) {
+		c := changes[scope]
+		members[c.newValues()] = append(members[c.newValues()], fmt.Sprintf("%q %s", scope, c.To.key()))
 	}
-	slices.Sort(lines)
-	return shortHash(strings.Join(lines, "\n"))
+	named := map[series.Tenant]change{}
+	for scope, c := range changes {
+		c.ID = shortHash(strings.Join(members[c.newValues()], "\n"))
+		named[scope] = c
+	}
+	return named
+}
+
+// newValues describes what a change sets, without the settings that it leaves as they are.
+func (c change) newValues() string {
+	var set periods
+	for _, p := range c.To.Periods {
+		same := func(old period) bool { return old.sameSelector(p) && old.Keep == p.Keep }
+		if !slices.ContainsFunc(c.From.Periods, same) {
+			set = append(set, p)
+		}
+	}
+	removed := slices.DeleteFunc(slices.Clone(c.From.Periods), func(old period) bool { return slices.ContainsFunc(c.To.Periods, old.sameSelector) })
+	text := fmt.Sprintf("%q without %q", set, removed)
+	if c.From.Size != c.To.Size {
+		text += fmt.Sprint(" size ", c.To.Size)
+	}
+	if c.From.Rules.String() != c.To.Rules.String() {
+		text += " rules " + c.To.Rules.String()
+	}
+	return text
 }
 
 // scheduled returns a pending change with its state and deadline under the current options. A held change starts to wait once

@@ -349,11 +349,30 @@ func keeping(days time.Duration) Options {
 
 func TestTheAdvanceCheckComparesWithTheAcceptedSettings(t *testing.T) {
 	y := nodeWithHistory(t, "default")
-	y.must(CheckChange(t.Context(), y.catalog, "default", keeping(0), keeping(10), true, y.now))
-	y.must(CheckChange(t.Context(), y.catalog, "default", keeping(10), keeping(10), false, y.now))
-	err := CheckChange(t.Context(), y.catalog, "default", keeping(10), keeping(30), false, y.now)
-	if !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), "about 70%") {
-		t.Errorf("from a pending period of 10 days to 30: %v", err)
+	err := CheckChange(t.Context(), y.catalog, "default", keeping(60), keeping(35), false, y.now)
+	if !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), "about 65%") {
+		t.Errorf("from a pending period of 60 days to 35: %v", err)
+	}
+}
+
+func TestAnEditThatKeepsAsMuchLeavesALargeChangeAsItIs(t *testing.T) {
+	withRule := keeping(10)
+	withRule.Rules = []plan.Rule{{Tenant: "default", Resolution: 60_000, KeepSamples: true}}
+	for name, next := range map[string]Options{"a longer period": keeping(30), "a downsampling rule": withRule} {
+		for _, held := range []bool{false, true} {
+			y := nodeWithHistory(t, "default")
+			if !held {
+				y.must(CheckChange(t.Context(), y.catalog, "default", keeping(0), keeping(10), true, y.now))
+			}
+			for _, o := range []Options{keeping(10), next} {
+				y.must(CheckChange(t.Context(), y.catalog, "default", keeping(10), o, false, y.now))
+				y.withPeriods(map[series.Tenant]time.Duration{"default": o.DefaultKeep / plan.WholeDay}, func(own *Options) { own.Rules = o.Rules })
+				if err := y.Expire(t.Context(), y.now); errors.Is(err, plan.ErrRefused) != held {
+					t.Errorf("%s, held = %v: %v", name, held, err)
+				}
+				y.now = y.now.Add(2 * confirmationLifetime)
+			}
+		}
 	}
 }
 
@@ -404,6 +423,7 @@ func TestWritesFollowTheLongerPeriodAndTheSizeLimit(t *testing.T) {
 			o.SizeLimits, o.TenantKeep = map[series.Tenant]int64{"a": c.limit}, map[series.Tenant]time.Duration{"b": 4 * plan.WholeDay}
 		})
 		y.wantChangeRefused()
+		a.Refresh(t.Context())
 		if _, oldest := a.Bounds("a", 0); oldest != c.oldest {
 			t.Errorf("%s: the oldest allowed time is %d, want %d", c.name, oldest, c.oldest)
 		}
@@ -411,6 +431,24 @@ func TestWritesFollowTheLongerPeriodAndTheSizeLimit(t *testing.T) {
 			t.Errorf("%s: a tenant with a held period accepts %v, from %d", c.name, period, oldest)
 		}
 	}
+}
+
+func TestWritesFollowTheAcceptedPeriodBeforeARetentionRun(t *testing.T) {
+	const typo = 4 * plan.WholeDay
+	y := nodeWithHistory(t, "default")
+	a := NewAdmission(y.opts)
+	wantPeriod := func(tenant series.Tenant, want time.Duration) {
+		t.Helper()
+		if period, _ := a.Bounds(tenant, typo); period != want {
+			t.Errorf("tenant %s accepts %v, want %v", tenant, period, want)
+		}
+	}
+	a.Refresh(t.Context())
+	wantPeriod("default", 0)
+	wantPeriod("empty", typo)
+	y.withPeriods(map[series.Tenant]time.Duration{"default": 4}, func(o *Options) { o.RetentionConfirmed, o.AfterAccepting = true, a.Refresh })
+	y.must(y.Expire(t.Context(), y.now))
+	wantPeriod("default", typo)
 }
 
 func TestImportsWaitForGarbageAndThenFail(t *testing.T) {
@@ -462,7 +500,9 @@ func TestARequestThatLeavesRetentionUnchangedConfirmsNothing(t *testing.T) {
 	y := nodeWithHistory(t, "default")
 	y.withPeriods(map[series.Tenant]time.Duration{"default": 4})
 	withTypo := y.tuned().Options
-	y.must(CheckChange(t.Context(), y.catalog, "default", withTypo, withTypo, true, y.now))
+	if err := CheckChange(t.Context(), y.catalog, "default", withTypo, withTypo, true, y.now); !errors.Is(err, series.ErrInvalid) {
+		t.Errorf("the request seems to have confirmed the change: %v", err)
+	}
 	y.wantChangeRefused()
 }
 
@@ -504,4 +544,31 @@ func TestAConfirmedChangeCanBeFollowedByAnother(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+}
+
+func TestRemovingAnOverrideDoesNotConfirmAMistakenDefault(t *testing.T) {
+	y := nodeWithHistory(t, "default", "own")
+	y.withPeriods(map[series.Tenant]time.Duration{"own": 300}, func(o *Options) { o.DefaultKeep = 4 * plan.WholeDay })
+	y.wantChangeRefused()
+	err := CheckChange(t.Context(), y.catalog, "own", keeping(300), keeping(4), true, y.now)
+	if !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), "of tenant default") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestOnlyChangesThatSetTheSameValuesShareAnID(t *testing.T) {
+	y := nodeWithHistory(t, "a", "limited", "own")
+	limit := func(o *Options) { o.SizeLimits = map[series.Tenant]int64{"limited": 1 << 30} }
+	y.withPeriods(nil, limit, func(o *Options) { o.RetentionConfirmed = true })
+	y.must(y.Expire(t.Context(), y.now))
+	y.withPeriods(map[series.Tenant]time.Duration{"own": 20}, limit, func(o *Options) { o.DefaultKeep = 5 * plan.WholeDay })
+	y.wantChangeRefused()
+	pending := y.Status().Pending
+	if len(pending) != 3 || pending[0].ID != pending[1].ID {
+		t.Fatalf("pending changes: %+v", pending)
+	}
+	y.postExpire("?change=" + pending[2].ID)
+	y.wantFiles("own", 20, 21)
+	y.wantFiles("a", 100, 100)
+	y.wantFiles("limited", 100, 100)
 }

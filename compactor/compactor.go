@@ -181,6 +181,8 @@ type Options struct {
 
 	// BeforeExpire, if not nil, is called before each retention run and may call Tune. If it fails, nothing expires.
 	BeforeExpire func(context.Context) error
+	// AfterAccepting, if not nil, is called when a retention run has changed the accepted settings.
+	AfterAccepting func(context.Context)
 
 	// LastErasure returns the ID of the delete request with which a tenant of that name was last erased, or "". It may be nil.
 	LastErasure func(series.Tenant) string

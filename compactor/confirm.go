@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"herringbone/storage/catalog"
@@ -17,11 +18,11 @@ import (
 // CheckChange returns an error if retention would hold a tenant's settings in next, unless the request confirms them. Confirmed
 // settings are not held, but still wait for the delay.
 //
-// A confirmation covers all of the tenant's settings, including those in old, which the request did not choose. So that it never
-// confirms a mistake in the configuration file, a request confirms nothing if it leaves retention unchanged or if old is held.
+// A confirmation covers all of the tenant's settings, including those from the configuration file, which the request did not choose.
+// So that it never confirms a mistake there, a request confirms nothing while any change is held, or the settings in old may yet be.
 func CheckChange(ctx context.Context, c Catalog, t series.Tenant, old, next Options, confirmed bool, now time.Time) error {
 	from, to := newTunable(old).configured.of(t), newTunable(next).configured.of(t)
-	if confirmationKey(from) == confirmationKey(to) {
+	if from.equal(to) && !confirmed {
 		return nil
 	}
 	facts, err := readChangeFacts(ctx, c, t, from, next, now)
@@ -30,17 +31,22 @@ func CheckChange(ctx context.Context, c Catalog, t series.Tenant, old, next Opti
 	}
 	// The next retention run compares with the accepted settings, and the caller expects a comparison with the previous ones.
 	share := max(facts.share(facts.accepted, to), facts.share(from, to))
-	needsConfirmation := share > next.MaxExpireShare
-	oldIsHeld := facts.holds(from)
+	isLarge := share > next.MaxExpireShare
+	keepsLess := !to.Periods.covers(from.Periods) || lowered(from.Size, to.Size)
+	heldScope, held, anyIsHeld := facts.heldChange(from)
+	oldIsHeld := anyIsHeld && heldScope == t
+	wouldConfirm := isLarge && (keepsLess || confirmed && oldIsHeld)
 	switch {
-	case oldIsHeld && needsConfirmation:
-		return series.Errorf(series.ErrInvalid, "another retention change of tenant %s (from %s to %s) is held, and this request would confirm it too; nothing was changed. "+
-			`Undo or confirm that change first: see "herringbone retention status"`, t, facts.accepted, from)
-	case confirmed && !oldIsHeld:
+	case anyIsHeld && wouldConfirm:
+		return series.Errorf(series.ErrInvalid, "a retention change of %s (from %s to %s) is held, so a request cannot confirm settings that exceed retention.max_share; "+
+			`nothing was changed. If that change is a mistake, undo it and repeat the request. "herringbone retention status" shows it`, scopeName(heldScope), held.From, held.To)
+	case keepsLess && isLarge && !confirmed:
+		return series.Errorf(series.ErrInvalid, "the new retention settings (%s) would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. "+
+			`If this is intended, add --confirm to the command, or "confirm": true to the request`, to, 100*share, t, 100*next.MaxExpireShare)
+	case keepsLess && confirmed && !anyIsHeld:
 		return storeConfirmation(ctx, c, t, to, now)
-	case needsConfirmation:
-		return series.Errorf(series.ErrInvalid, "the new retention settings would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. "+
-			`If this is intended, add --confirm to the command, or "confirm": true to the request`, 100*share, t, 100*next.MaxExpireShare)
+	case !keepsLess && isLarge && !oldIsHeld: // The old settings are large too, and were confirmed. These keep at least as much.
+		return storeConfirmation(ctx, c, t, to, now)
 	}
 	return nil
 }
@@ -49,7 +55,7 @@ func CheckChange(ctx context.Context, c Catalog, t series.Tenant, old, next Opti
 type changeFacts struct {
 	tenant    series.Tenant
 	accepted  settings
-	pending   change // Zero if there is none.
+	pending   map[series.Tenant]change // Of all scopes.
 	confirmed confirmations
 	data      storedData // Only the flushed data.
 	maxShare  float64
@@ -68,7 +74,7 @@ func readChangeFacts(ctx context.Context, c RetentionReader, t series.Tenant, cu
 		accepted = current
 	}
 	return changeFacts{
-		tenant: t, accepted: accepted, pending: state.Changes[t], confirmed: confirmed, maxShare: o.MaxExpireShare,
+		tenant: t, accepted: accepted, pending: state.Changes, confirmed: confirmed, maxShare: o.MaxExpireShare,
 		data: storedData{extents: extentsOf(snapshot, t), now: now, lateness: o.Levels.Lateness},
 	}, errors.Join(stateErr, confirmedErr, acceptedErr)
 }
@@ -78,13 +84,27 @@ func (f changeFacts) share(from, to settings) float64 {
 	return classify(from, to, f.data, f.maxShare).Share
 }
 
-// holds reports whether retention has held some settings, or will when it sees them.
+// heldChange returns the change to the tenant's current settings if retention holds it or will, or else another scope's held change.
+func (f changeFacts) heldChange(current settings) (scope series.Tenant, c change, found bool) {
+	if f.holds(current) {
+		return f.tenant, change{From: f.accepted, To: current}, true
+	}
+	for _, other := range slices.Sorted(maps.Keys(f.pending)) {
+		if other != f.tenant && f.pending[other].State == stateHeld {
+			return other, f.pending[other], true
+		}
+	}
+	return "", change{}, false
+}
+
+// holds reports whether retention has held some settings of the tenant, or will when it sees them.
 func (f changeFacts) holds(s settings) bool {
-	isPending := f.pending.ID != "" && confirmationKey(f.pending.To) == confirmationKey(s)
+	own, found := f.pending[f.tenant]
+	isPending := found && confirmationKey(own.To) == confirmationKey(s)
 	switch {
-	case isPending && f.pending.State == stateHeld:
+	case isPending && own.State == stateHeld:
 		return true
-	case isPending && !f.pending.Provisional:
+	case isPending && !own.Provisional:
 		return false
 	}
 	return f.share(f.accepted, s) > f.maxShare && !f.confirmed.cover(f.tenant, s, f.data.now)

@@ -174,6 +174,7 @@ func (m *lifecycleModel) Write(line []byte) (int, error) {
 
 // write flushes one file per day with the samples of a time range that the admission accepts.
 func (m *lifecycleModel) write(tenant series.Tenant, from, to int64) {
+	m.admit.Refresh(m.t.Context())
 	period, oldest := m.admit.Bounds(tenant, m.configured[tenant].keep)
 	if period > 0 {
 		oldest = max(oldest, m.now.Add(-period).UnixMilli())

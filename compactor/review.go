@@ -58,7 +58,7 @@ func (r *retentionRun) review(ctx context.Context) error {
 	return nil
 }
 
-// addPending makes the changes of one edit pending. Those that were confirmed in advance are not held.
+// addPending makes new changes pending. Those that were confirmed in advance are not held.
 func (r *retentionRun) addPending(ctx context.Context, fresh map[series.Tenant]change) error {
 	if len(fresh) == 0 {
 		return nil
@@ -67,9 +67,7 @@ func (r *retentionRun) addPending(ctx context.Context, fresh map[series.Tenant]c
 	if err != nil {
 		return err
 	}
-	id := changeID(fresh)
-	for scope, c := range fresh {
-		c.ID = id
+	for scope, c := range withIDs(fresh) {
 		if confirmed.cover(scope, c.To, r.now) {
 			c.State = stateWaiting
 		}

@@ -137,6 +137,9 @@ func (list periods) general() time.Duration {
 	return plan.General(list.policy(nil).Horizons("", time.Time{})).Keep
 }
 
+// longest returns the period of the series that are kept longest, or 0 if some are kept forever.
+func (list periods) longest() time.Duration { return list.policy(nil).Longest("") }
+
 // cutoff returns the time up to which the general period expires samples.
 func (list periods) cutoff(now time.Time) int64 {
 	keep := list.general()

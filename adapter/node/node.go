@@ -103,15 +103,16 @@ type node struct {
 	meter       usage.Meter
 	descriptors Descriptors
 
-	dir      *Dir               // nil until it is open.
-	ring     *ring.Ring         // The other nodes; nil until it is open.
-	store    *storage.Store     // nil until it is open.
-	forward  *forward.Forwarder // nil until it is open.
-	pipeline *pipeline.Pipeline // nil until the store is open, and without the ingest role.
-	write    *remote.Handler    // nil until the services are open, and without the ingest role.
-	self     *telemetry.Monitor // nil when switched off or not open.
-	limits   *limits.Limiter    // What tenants may do; nil until the store is open.
-	usage    *storage.Usage     // What they use, likewise.
+	dir       *Dir                 // nil until it is open.
+	ring      *ring.Ring           // The other nodes; nil until it is open.
+	store     *storage.Store       // nil until it is open.
+	forward   *forward.Forwarder   // nil until it is open.
+	pipeline  *pipeline.Pipeline   // nil until the store is open, and without the ingest role.
+	admission *compactor.Admission // Likewise.
+	write     *remote.Handler      // nil until the services are open, and without the ingest role.
+	self      *telemetry.Monitor   // nil when switched off or not open.
+	limits    *limits.Limiter      // What tenants may do; nil until the store is open.
+	usage     *storage.Usage       // What they use, likewise.
 	// accessVersion is the gate's version from before the tenants' settings were first applied; -1 if the catalog was unavailable.
 	accessVersion int64
 	openedMode    access.Mode // The mode for which the query handler was made. Guarded by reloader.mu once the node is open.
@@ -332,6 +333,9 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		g.Go(func() error { return n.followAccess(lasting) })
 		n.loop(loops, g, n.publishIceberg)
 		n.loop(loops, g, n.forecastDisk())
+		if n.admission != nil {
+			n.loop(loops, g, n.admission.Run)
+		}
 		if compactRole {
 			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })
 		}

@@ -109,7 +109,7 @@ func (n *node) open(ctx context.Context) error {
 		return err
 	}
 	n.restoreActiveSeries(ctx)
-	if err := n.openPipeline(n.ring.Serve(s)); err != nil {
+	if err := n.openPipeline(ctx, n.ring.Serve(s)); err != nil {
 		return err
 	}
 	if n.cfg.SelfMonitoring.Enabled && n.cfg.Roles.Has(config.Ingest) {
@@ -189,6 +189,9 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	o.LastErasure, o.BeforeExpire = n.auth.LastDeletion, n.beforeExpire
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
 	o.WALBytes, o.Previous, o.Flush = n.walBytes, n.previousRetention(), n.store.FlushAll
+	if n.admission != nil {
+		o.AfterAccepting = n.admission.Refresh
+	}
 	if !n.dir.Objects.Remote {
 		o.DiskSpace = n.diskSpace
 	}

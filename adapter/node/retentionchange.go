@@ -136,6 +136,9 @@ func (n *node) wouldExpire(ctx context.Context, t series.Tenant, settings json.R
 	if s.ShortestRetention() == 0 {
 		return false, nil
 	}
+	if n.dir.Catalog.Snapshot().HasWaitingCutoffs(t) { // The query below would miss samples that an undo brings back.
+		return true, nil
+	}
 	set, err := n.store.Select(ctx, t, series.Query{
 		MinT: math.MinInt64, MaxT: time.Now().Add(-s.ShortestRetention()).UnixMilli(), NoSamples: true, Unsorted: true,
 	})

@@ -80,7 +80,7 @@ func (n *node) openServices() error {
 }
 
 // openPipeline creates the write pipeline in front of store. It lasts as long as the node; reloads only change its settings.
-func (n *node) openPipeline(store series.Sink) (err error) {
+func (n *node) openPipeline(ctx context.Context, store series.Sink) (err error) {
 	if n.forward, err = n.openForwarder(); err != nil || !n.cfg.Roles.Has(config.Ingest) {
 		return err
 	}
@@ -89,10 +89,11 @@ func (n *node) openPipeline(store series.Sink) (err error) {
 		return err
 	}
 	retention.Catalog = n.dir.Catalog
-	admission := compactor.NewAdmission(retention)
+	n.admission = compactor.NewAdmission(retention)
+	n.admission.Refresh(ctx)
 	n.pipeline = pipeline.New(pipeline.Options{
 		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, CheckSpace: n.checkSpace, Forward: n.stored,
-		MayImport: admission.MayImport, AgeBounds: admission.Bounds, Registerer: n.registry, Logger: n.log,
+		MayImport: n.admission.MayImport, AgeBounds: n.admission.Bounds, Registerer: n.registry, Logger: n.log,
 	})
 	return n.configurePipeline(n.cfg)
 }

@@ -99,6 +99,9 @@ func (state retentionState) changesSince(old retentionState, version int64) (cha
 // RetentionState returns the text of the last Edit.RetentionState.
 func (s *Snapshot) RetentionState() string { return s.retention.text }
 
+// HasWaitingCutoffs reports whether a waiting retention change may hide samples of a tenant from queries.
+func (s *Snapshot) HasWaitingCutoffs(t series.Tenant) bool { return len(s.retention.waiting[t]) > 0 }
+
 // ForQueries returns s with the cutoffs of waiting retention changes in its masks. Whatever writes or removes files, or describes
 // them to other programs, must not use it.
 func (s *Snapshot) ForQueries() *Snapshot {
