@@ -57,6 +57,7 @@ type Catalog struct {
 	starting sync.Mutex // Held throughout Await.
 
 	rounds     work.SharedCall
+	readBacks  work.SharedCall
 	writing    sync.Mutex // Queues transactions that lock the state. Never held during a request to the bucket.
 	publishing sync.Mutex // Guards changes of current, and next.
 

@@ -82,13 +82,23 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	}
 	if s = c.Snapshot(); !done.Repeated && e.Erase == nil && e.Register == nil && s.Version() == done.Before.Version && s.Digest() == done.Before.Digest {
 		c.publish(s.Apply(done.Change), nil) // Nobody else committed since: this is all that is new.
-	} else if err := c.refresh(ctx); err != nil {
+	} else if err := c.readBacks.Ask(ctx, c.readBack); err != nil {
 		return nil, "error", logUnavailable(fmt.Errorf("read back commit: %w", err))
 	}
 	if c.db.Shared() && at.Log.Seq == 0 {
 		c.own.add(e, OwnCommit{Token: e.Token, At: done.At, Store: at.Store, Epoch: at.Epoch})
 	}
 	return c.current.Load(), result, nil
+}
+
+// readBackTimeout only keeps a database that hangs from holding up later commits. Each caller waits no longer than its own context allows.
+const readBackTimeout = 5 * time.Minute
+
+// readBack refreshes the snapshot once for all commits that end together, as those of one log entry do.
+func (c *Catalog) readBack() error {
+	ctx, cancel := context.WithTimeout(context.Background(), readBackTimeout)
+	defer cancel()
+	return c.refresh(ctx)
 }
 
 // refused counts rows that were left out of a commit, and lets Follow log them.
