@@ -83,8 +83,8 @@ func (r *runner) planCatchUp(st *ruleState, h horizon, inputs sources) *task {
 		return nil
 	}
 	t := &task{worker: &st.catchUp, state: st, slot: slot, previous: st.Filled, alerts: st.saved.Alerts}
-	t.missed = slot.Before(st.Resumed) || slot.After(st.Last)
-	t.liveSeries = st.live.written
+	t.endsUnknown = slot.Before(st.Resumed) || slot.After(st.Last)
+	t.knownSeries = st.live.written
 	return t
 }
 
@@ -120,10 +120,10 @@ func alertSamples(alerts []savedAlert, slot time.Time) (v promql.Vector) {
 // endUnknownSeries keeps a series of a missed slot from appearing in the present through the lookback. If the live lane
 // does not know the series, it gets a staleness marker at the next slot, whose evaluation overwrites it if the series continues.
 func (r *runner) endUnknownSeries(b *batch, t *task) {
-	if !t.missed || t.rule.recording == nil {
+	if !t.endsUnknown || t.rule.recording == nil {
 		return
 	}
-	known := t.liveSeries
+	known := t.knownSeries
 	if known == nil {
 		known = t.rule.written
 	}

@@ -23,6 +23,8 @@ type lane struct {
 	plan   func(*ruleState, horizon, sources) *task
 	settle func(*task)
 	eval   func(context.Context, *task, *evaluation) (promql.Vector, error)
+	// beforeWrite, if not nil, can fail a batch at the last moment.
+	beforeWrite func(context.Context, *batch) error
 }
 
 const maxQuickRun = 10 * time.Second
@@ -59,8 +61,8 @@ type task struct {
 	held           bool          // The slot had to wait for a sender.
 	silent         bool          // Its alerts are not sent.
 	alerts         []savedAlert  // For catching up on an alerting rule.
-	missed         bool          // The live lane has skipped the slot, or will skip it.
-	liveSeries     seriesSet     // What the live lane has written last, if missed is set.
+	endsUnknown    bool          // The next slot may not end this one's series. See endUnknownSeries.
+	knownSeries    seriesSet     // Those that another evaluation will end, if endsUnknown is set.
 
 	turn      turn
 	samples   promql.Vector
@@ -197,7 +199,11 @@ func (r *runner) flush(ctx context.Context, l *lane, b *batch) {
 	}
 	var written series.Written
 	var err error
-	if len(b.batch.Entries) > 0 {
+	hasOutput := len(b.batch.Entries) > 0
+	if hasOutput && l.beforeWrite != nil {
+		err = l.beforeWrite(ctx, b)
+	}
+	if hasOutput && err == nil {
 		writing, cancel := context.WithTimeout(ctx, writeTimeout)
 		written, err = r.store(writing, l.sink, r.group, &b.batch)
 		cancel()

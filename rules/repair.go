@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/storage/series"
 )
@@ -21,16 +23,19 @@ import (
 // Filled, which leaves a gap to the catch-up lane. Nothing has to be acknowledged, because each rule remembers the last
 // round that it has joined.
 //
-// A repair does not change a rule's progress, so neither of the other lanes ever waits for it. It only overwrites:
-// a sample that was recorded because the late ones were missing, such as the result of absent, stays.
+// A repair does not change a rule's progress, so neither of the other lanes ever waits for it.
+//
+// It can add series and overwrite values, but cannot remove a sample. A slot with a series that the new result lacks, such as a pod
+// that was replaced meanwhile, therefore keeps its first result: a sum over both would count twice. The series that a repair adds
+// get a staleness marker at the next slot, in case that one is kept. A marker never replaces a value, and a value replaces it.
 //
 // Invariant: a repair replaces a result only if it can see everything that the first evaluation saw, nothing of its
 // own output, and only repaired results of other rules. Every other slot keeps its first result, which is always safe.
 // repairable decides that for a rule, and inputsIntact for a slot. Both judge by the whole tenant, and say no when in doubt.
 // A rule that skips a slot raises its repairState.Since, which makes its readers skip too.
 //
-// No repair starts while a delete is running, because the delete would not cover its output. As in the other lanes, the one
-// result per rule that is being written when a delete begins can survive it.
+// No result is written while a delete is running, because the delete would not cover it. As in the other lanes, a write
+// that the store is already receiving when a delete begins can survive it.
 //
 // The catch-up lane does not follow this rule. Apart from the slot that ends a gap, it evaluates slots that have no result,
 // or one from incomplete inputs, so what remains of the data is the best there is.
@@ -64,17 +69,44 @@ func (r *runner) inputsIntact(ctx context.Context, st *ruleState, slot time.Time
 	return err == nil && slot.After(deletedBy), err
 }
 
-// evalRepair checks the inputs after the query, because they can be removed while it runs.
+// evalRepair checks the inputs last, because they can be removed while the queries run.
 func (r *runner) evalRepair(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) {
-	samples, err := t.record(ctx, e)
+	samples, err := t.rule.eval(ctx, e)
 	if err != nil {
 		return nil, err
 	}
-	intact, err := r.inputsIntact(ctx, t.state, t.slot, e.Settings)
-	if err == nil && !intact {
-		t.discarded, t.rule.written = true, seriesOf(samples)
+	stored, err := e.query(ctx, t.rule.storedResultQuery(), e.slot.Add(-e.offset))
+	if err != nil {
+		return nil, err
 	}
+	t.rule.written, t.knownSeries = seriesSet{}, seriesOf(stored) // The first evaluation has ended the series that it knew.
+	if !seriesOf(samples).containsAll(t.knownSeries) {
+		t.discarded = true
+		return nil, nil
+	}
+	intact, err := r.inputsIntact(ctx, t.state, t.slot, e.Settings)
+	t.discarded = !intact
 	return samples, err
+}
+
+// checkRepairBatch fails if a delete has begun while the results waited for the rest of their batch. Their next attempt discards them.
+func (r *runner) checkRepairBatch(ctx context.Context, b *batch) error {
+	deletedBy, err := r.deleteTimes.effectiveBy(ctx, r.group.Tenant)
+	outdated := func(t *task) bool { return t.evaluated && !t.discarded && !t.slot.After(deletedBy) }
+	if err == nil && slices.ContainsFunc(b.tasks, outdated) {
+		return series.Errorf(series.ErrNotReady, "a delete request began during the evaluation")
+	}
+	return err
+}
+
+// storedResultQuery returns a query for the samples that a recording rule has written at exactly the time of the query. It can also
+// match those of another rule with the same name, which only prevents repairs.
+func (d *ruleDefinition) storedResultQuery() string {
+	matchers := []*labels.Matcher{{Type: labels.MatchEqual, Name: labels.MetricName, Value: d.Record}}
+	d.labels.Range(func(l labels.Label) {
+		matchers = append(matchers, &labels.Matcher{Type: labels.MatchEqual, Name: l.Name, Value: l.Value})
+	})
+	return fmt.Sprintf("last_over_time(%s[1ms])", &parser.VectorSelector{LabelMatchers: matchers})
 }
 
 // repairRounds returns the times of a tenant's rounds. They differ between tenants, which spreads the load.
@@ -140,7 +172,10 @@ func (r *runner) restoreRepair(st *ruleState) {
 }
 
 func (r *runner) repairLane() *lane {
-	return &lane{capacity: r.backgroundCapacity, sink: r.opts.RepairSink, due: r.dueRepair, plan: r.planRepair, eval: r.evalRepair, settle: r.settleRepair}
+	return &lane{
+		capacity: r.backgroundCapacity, sink: r.opts.RepairSink,
+		due: r.dueRepair, plan: r.planRepair, eval: r.evalRepair, beforeWrite: r.checkRepairBatch, settle: r.settleRepair,
+	}
 }
 
 // updateRepair lets a rule join the current round, and ends its repair once it has reached Last. The caller holds r.state.
@@ -160,7 +195,10 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 		st.repair.Round = round
 	}
 	if !next.IsZero() {
-		next = later(next, sc.after(later(st.repair.Since, h.now.Add(-h.MaxCatchUp))))
+		if tooOld := earlier(sc.atOrBefore(h.now.Add(-h.MaxCatchUp)), st.Last); !next.After(tooOld) {
+			st.repair.Since = later(st.repair.Since, tooOld)
+		}
+		next = later(next, sc.after(st.repair.Since))
 	}
 	if next.After(st.Last) {
 		next = time.Time{}
@@ -188,7 +226,7 @@ func (r *runner) planRepair(st *ruleState, _ horizon, inputs sources) *task {
 		st.repair.Since = earlier(r.schedule.atOrBefore(first.Add(-1)), st.Last) // updateRepair continues after that.
 		return nil
 	}
-	return &task{worker: &st.repairer, state: st, slot: slot, previous: slot.Add(-r.schedule.interval)}
+	return &task{worker: &st.repairer, state: st, slot: slot, endsUnknown: true}
 }
 
 func (r *runner) settleRepair(t *task) {

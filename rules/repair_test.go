@@ -1,6 +1,8 @@
 package rules
 
 import (
+	"maps"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,6 +55,76 @@ func TestRepairNeedsIntactInputs(t *testing.T) {
 				})
 			})
 		})
+	}
+}
+
+func TestRepairWritesNothingOnceADeleteHasBegun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: g, align_evaluation_time_on_interval: true, rules: [{record: 'r:raw', expr: raw}, {record: 'r:other', expr: deleting}]}")
+		defer s.stop()
+		time.Sleep(4 * time.Minute)
+		s.setSpeed(0, "b")
+		time.Sleep(10 * time.Minute)
+		s.setSpeed(100, "b")
+		time.Sleep(scrapeEvery)
+		var before map[int64]float64
+		s.change(func() { before = maps.Clone(s.recorded[[2]string{"r:raw", "b"}]) })
+		s.awaitRepair()
+		s.change(func() {
+			for minute := range time.Duration(12) {
+				at := s.start.Add(minute * time.Minute).UnixMilli()
+				if got := s.recorded[[2]string{"r:raw", "b"}][at]; math.Float64bits(got) != math.Float64bits(before[at]) {
+					t.Errorf("minute %d changed from %v to %v", minute, before[at], got)
+				}
+			}
+		})
+	})
+}
+
+func TestReadersSkipWhatWasTooOldToRepair(t *testing.T) {
+	now := time.Now().Truncate(time.Minute)
+	r := &runner{schedule: schedule{interval: time.Minute}}
+	st := &ruleState{ruleDefinition: &ruleDefinition{}, progress: progressAt(now), repair: repairState{Round: now, Next: now.Add(-65 * time.Minute)}}
+	st.Record = "r:raw"
+	st.repairer.rule = newRule(st.ruleDefinition)
+	r.Manager, r.group = &Manager{memory: &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}}}, &Group{fromFile: true}
+	r.updateRepair(st, horizon{Settings: &Settings{MaxCatchUp: time.Hour}, now: now, arrived: now}, now)
+	inputs := sources{{ruleProgress: ruleProgress{repair: st.repair}, schedule: r.schedule}}
+	if got, want := inputs.firstConsistent(15*time.Minute), now.Add(-44*time.Minute); !got.Equal(want) {
+		t.Errorf("a reader of 15 minutes is repaired from %v, want %v", got, want)
+	}
+}
+
+// A repair cannot remove the old pod from the results of minutes 6 and 7, so the new one must not be visible next to it.
+func TestRepairDoesNotMixOldAndNewSeries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: g, align_evaluation_time_on_interval: true, rules: [{record: 'r:pods', expr: rollout}]}")
+		defer s.stop()
+		time.Sleep(4 * time.Minute)
+		s.setSpeed(0, "b")
+		time.Sleep(270 * time.Second)
+		s.setSpeed(100, "b")
+		s.awaitRepair()
+		s.change(func() {
+			for minute, want := range map[time.Duration]string{4: "a", 5: "ac", 6: "a", 7: "a", 9: "c"} {
+				var got string
+				for _, pod := range jobs {
+					if _, visible := s.value("r:pods", pod, s.start.Add(minute*time.Minute)); visible {
+						got += pod
+					}
+				}
+				if got != want {
+					t.Errorf("minute %d has the pods %q, want %q", minute, got, want)
+				}
+			}
+		})
+	})
+}
+
+func TestStoredResultQuery(t *testing.T) {
+	d := settingsWith(t, `{name: g, labels: {team: 'a"b'}, rules: [{record: 'r:x', expr: x, labels: {q: "0.9"}}]}`).Files[0].rules[0]
+	if got, want := d.storedResultQuery(), `last_over_time({__name__="r:x",q="0.9",team="a\"b"}[1ms])`; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

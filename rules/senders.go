@@ -307,7 +307,9 @@ func (m *Manager) Observe(t series.Tenant, b *series.Batch) {
 		return
 	}
 	now := time.Now().UnixMilli()
-	found := deliveries(b, set.SenderLabels, now-set.MaxCatchUp.Milliseconds())
+	// Samples from just before the limit count too, so that a repair knows when it leaves out a part of a backlog.
+	repairFrom := now - (set.MaxCatchUp + repairEvery).Milliseconds()
+	found := deliveries(b, set.SenderLabels, repairFrom)
 	m.senders.with(t, func(ts *tenantSenders) {
 		for id, d := range found {
 			if d.oldest != 0 && d.oldest < now-set.allowedLag().Milliseconds() {

@@ -209,6 +209,9 @@ func (s *simulation) store(b *series.Batch, forward bool) (series.Written, error
 		if s.recorded[key] == nil {
 			s.recorded[key] = map[int64]float64{}
 		}
+		if _, taken := s.recorded[key][b.Samples[i].T]; taken && value.IsStaleNaN(b.Samples[i].V) {
+			continue
+		}
 		s.recorded[key][b.Samples[i].T] = b.Samples[i].V
 		if forward && key == [2]string{"r:raw", "a"} {
 			s.forwarded[b.Samples[i].T]++
@@ -220,6 +223,9 @@ func (s *simulation) store(b *series.Batch, forward bool) (series.Written, error
 func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
 	if expr == "stuck" {
 		time.Sleep(10 * time.Minute)
+	}
+	if expr == "deleting" && time.Since(at) > 5*time.Minute { // A delete begins in the middle of a repair's batch.
+		_ = s.locked(func() { s.deleteRunning = true })
 	}
 	if expr == "heavy" {
 		_ = work.Sleep(ctx, 8*time.Second)
@@ -238,6 +244,9 @@ func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at
 	if expr == "incident" {
 		return use(s.incidentsAt(at), nil)
 	}
+	if selector, is := strings.CutPrefix(expr, `last_over_time({__name__="`); is {
+		return use(s.storedAt(strings.TrimSuffix(selector, `"}[1ms])`), at), nil)
+	}
 	if expr == "raw" {
 		s.rawQueries[at.UnixMilli()]++
 	}
@@ -248,6 +257,15 @@ func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at
 		}
 	}
 	return use(v, nil)
+}
+
+func (s *simulation) storedAt(metric string, at time.Time) (v promql.Vector) {
+	for _, job := range jobs {
+		if f, found := s.recorded[[2]string{metric, job}][at.UnixMilli()]; found && !value.IsStaleNaN(f) {
+			v = append(v, promql.Sample{Metric: labels.FromStrings(labels.MetricName, metric, "job", job), F: f})
+		}
+	}
+	return v
 }
 
 // incidentsAt returns the incidents that job a has reported.
@@ -270,6 +288,10 @@ func (s *simulation) value(expr, job string, at time.Time) (v float64, found boo
 	if inner, is := strings.CutPrefix(expr, "absent("); is {
 		_, found = s.value(strings.TrimSuffix(inner, ")"), job, at)
 		return 1, !found && at.Sub(s.start) > 2*time.Minute
+	}
+	if expr == "rollout" { // Job b reports that pod a runs until minute 6, and pod c from minute 5.
+		scraped := earlier(at.Truncate(scrapeEvery), s.sent["b"]).Sub(s.start)
+		return 1, job == "a" && scraped < 6*time.Minute || job == "c" && scraped >= 5*time.Minute
 	}
 	if !strings.Contains(expr, ":") {
 		last := earlier(at.Truncate(scrapeEvery), s.sent[job])
