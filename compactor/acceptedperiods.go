@@ -11,8 +11,8 @@ import (
 // This file keeps the accepted retention periods in memory for the write path.
 //
 // Senders do not retry a rejected sample, so undoing a mistaken period would not bring it back. A node therefore accepts what either
-// its own or the accepted period retains. That holds from the moment of an edit, before any retention run has seen it. An outdated
-// copy accepts samples for a few seconds after a shorter period has applied, and they then expire.
+// its own or the accepted period retains. For a tenant that has files, that holds before any retention run has seen the edit.
+// An outdated copy accepts samples for a few seconds after a shorter period has applied, and they then expire.
 
 const (
 	readAcceptedEvery = 5 * time.Second

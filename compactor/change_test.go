@@ -554,6 +554,14 @@ func TestRemovingAnOverrideDoesNotConfirmAMistakenDefault(t *testing.T) {
 	if !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), "of tenant default") {
 		t.Errorf("got %v", err)
 	}
+	// The mistaken default keeps more than a period that was confirmed before.
+	y.must(storeConfirmation(t.Context(), y.catalog, "own", newTunable(keeping(3)).configured.of("own"), y.now))
+	y.must(CheckChange(t.Context(), y.catalog, "own", keeping(3), keeping(4), false, y.now))
+	y.withPeriods(nil, func(o *Options) { o.DefaultKeep = 4 * plan.WholeDay })
+	y.wantChangeRefused()
+	if pending := y.Status().Pending; len(pending) != 2 || pending[1].State != string(stateHeld) {
+		t.Errorf("pending changes: %+v", pending)
+	}
 }
 
 func TestOnlyChangesThatSetTheSameValuesShareAnID(t *testing.T) {

@@ -34,18 +34,19 @@ func CheckChange(ctx context.Context, c Catalog, t series.Tenant, old, next Opti
 	isLarge := share > next.MaxExpireShare
 	keepsLess := !to.Periods.covers(from.Periods) || lowered(from.Size, to.Size)
 	heldScope, held, anyIsHeld := facts.heldChange(from)
-	oldIsHeld := anyIsHeld && heldScope == t
-	wouldConfirm := isLarge && (keepsLess || confirmed && oldIsHeld)
 	switch {
-	case anyIsHeld && wouldConfirm:
-		return series.Errorf(series.ErrInvalid, "a retention change of %s (from %s to %s) is held, so a request cannot confirm settings that exceed retention.max_share; "+
-			`nothing was changed. If that change is a mistake, undo it and repeat the request. "herringbone retention status" shows it`, scopeName(heldScope), held.From, held.To)
-	case keepsLess && isLarge && !confirmed:
+	case anyIsHeld && isLarge && (keepsLess || confirmed):
+		return series.Errorf(series.ErrInvalid, "a retention change of %s (from %s to %s) is held, so the new settings (%s), which exceed retention.max_share, cannot be confirmed; nothing was changed. "+
+			`Undo the held change if it is a mistake, or else confirm it by its ID, and repeat the request. "herringbone retention status" shows it`,
+			scopeName(heldScope), held.From, held.To, to)
+	case anyIsHeld:
+		return nil
+	case isLarge && keepsLess && !confirmed:
 		return series.Errorf(series.ErrInvalid, "the new retention settings (%s) would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. "+
 			`If this is intended, add --confirm to the command, or "confirm": true to the request`, to, 100*share, t, 100*next.MaxExpireShare)
-	case keepsLess && confirmed && !anyIsHeld:
+	case keepsLess && confirmed:
 		return storeConfirmation(ctx, c, t, to, now)
-	case !keepsLess && isLarge && !oldIsHeld: // The old settings are large too, and were confirmed. These keep at least as much.
+	case isLarge: // The old settings keep no more and are not held, so they were confirmed. That covers these too.
 		return storeConfirmation(ctx, c, t, to, now)
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 
 // This file shows the retention settings in force and the pending changes, in the status and as metrics. It does no I/O.
 
-// ChangeRecord is the pending change of one tenant or of the store's limit. Those of one edit have the same ID.
+// ChangeRecord is the pending change of one tenant or of the store's limit. Those that set the same values in one edit have the same ID.
 type ChangeRecord struct {
 	ID     string `json:"id"`
 	Tenant string `json:"tenant"` // "" for the store.
