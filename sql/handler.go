@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"mime"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/klauspost/compress/gzhttp"
@@ -265,7 +267,7 @@ func ignoredSelection(r *http.Request, statement string) string {
 		return "a second statement"
 	}
 	for _, name := range []string{"match[]", "match", "start", "end"} { // They select in other APIs.
-		if r.Form.Has(name) {
+		if strings.Join(r.Form[name], "") != "" {
 			return fmt.Sprintf("the parameter %q", name)
 		}
 	}
@@ -285,6 +287,7 @@ func readFields(w http.ResponseWriter, r *http.Request) (f fields, err error) {
 		if d.More() {
 			return f, series.Errorf(series.ErrInvalid, "request body contains more than one JSON value")
 		}
+		r.Body = io.NopCloser(io.MultiReader(d.Buffered(), r.Body)) // For ignoredSelection.
 		return f, nil
 	default:
 		if err := form.Parse(r); err != nil {

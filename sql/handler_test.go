@@ -48,10 +48,13 @@ func TestIgnoredSelection(t *testing.T) {
 		{"", "application/x-www-form-urlencoded", "end=5", `the parameter "end"`},
 		{"&match[]=up", "application/json", `{"query":"x"}`, `the parameter "match[]"`},
 		{"&match[]=a;b", "application/json", `{"query":"x"}`, "a URL whose parameters cannot be parsed"},
+		{"", "application/json; utf-8", `{"query":"x"}`, ""},
+		{"", "application/json", `{"query":"x"}},"extra_label":"a=b"}`, "a body that is not a form"},
 		{"", "application/json", `{"query":"y"}`, "a second statement"},
 		{"", "application/json", `{"query":"x"}` + "\n", ""},
 		{"", "multipart/form-data; boundary=x", "--x\r\nContent-Disposition: form-data; name=\"end\"\r\n\r\n5\r\n--x--", `the parameter "end"`},
-		{"", "application/x-www-form-urlencoded", `{"extra_label":"a=b"}`, "a body that is not a form"},
+		{"", "application/x-www-form-urlencoded", `{"extra_label":"a=b"}`, "text that is not a form parameter"},
+		{"&start=&end=", "", "", ""},
 		{"", "text/plain", "extra_label=a=b", "a body that is not a form"},
 	} {
 		r := httptest.NewRequest(http.MethodPost, "/api/v1/sql?query=x"+tt.parameters, strings.NewReader(tt.body))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,7 +17,8 @@ func Parse(r *http.Request) error {
 	if err := r.ParseForm(); err != nil {
 		return err
 	}
-	if !strings.HasPrefix(strings.ToLower(r.Header.Get("Content-Type")), "multipart/form-data") {
+	isMultipart := strings.HasPrefix(strings.ToLower(r.Header.Get("Content-Type")), "multipart/form-data")
+	if !isMultipart || r.ContentLength == 0 {
 		return nil
 	}
 	return r.ParseMultipartForm(32 << 20)
@@ -27,20 +29,24 @@ func Parse(r *http.Request) error {
 var parameterName = regexp.MustCompile(`^[\w.\-\[\]]+$`)
 
 // Ignored describes a part of a request that has no effect, or returns "". A request that deletes data must have none, because
-// that part may have been meant to restrict it. Ignored accepts only what it recognizes, and is called after the parameters
-// and any JSON body have been read. The handler uses just one value of the parameters in single.
+// that part may have been meant to restrict it. Unknown parameters do not count, as in Prometheus. Ignored is called after the
+// parameters or a JSON body have been read. The handler uses just one value of the parameters in single.
 func Ignored(r *http.Request, single ...string) string {
-	if err := r.ParseForm(); err != nil { // Only a handler that has read JSON has not parsed the URL yet.
-		return "a URL whose parameters cannot be parsed"
+	if r.Form == nil { // The handler has read JSON instead.
+		parameters, err := url.ParseQuery(r.URL.RawQuery)
+		if err != nil {
+			return "a URL whose parameters cannot be parsed"
+		}
+		r.Form = parameters
 	}
 	for _, name := range single {
 		if len(slices.Compact(slices.Clone(r.Form[name]))) > 1 {
 			return fmt.Sprintf("a second value of the parameter %q", name)
 		}
 	}
-	for name := range r.PostForm {
+	for name := range r.Form {
 		if !parameterName.MatchString(name) && !isEmpty(name) {
-			return "a body that is not a form"
+			return "text that is not a form parameter"
 		}
 	}
 	if r.MultipartForm != nil {

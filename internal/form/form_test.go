@@ -18,6 +18,7 @@ func TestIgnored(t *testing.T) {
 		{"", multipart, part(""), ""},
 		{"", "application/json", "{}\n", ""},
 		{"", encoded, "{}", ""},
+		{"", "multipart/form-data", "", ""},
 		{"", "text/plain", "null", ""},
 
 		{"end=5", encoded, "end=", "second value"},
@@ -25,6 +26,7 @@ func TestIgnored(t *testing.T) {
 		{"end=6", multipart, part(""), "second value"},
 		{"", multipart, part(`; filename="end"`), "file name"},
 		{"", "application/json", `{"end": 5}`, "not a form"},
+		{"%7B%22end%22%3A5%7D", "", "", "not a form"},
 		{"", "text/plain", "end=5", "not a form"},
 		{"", "", "end=5", "not a form"},
 		{"", encoded, `{"end": 5}`, "not a form"},
@@ -35,7 +37,9 @@ func TestIgnored(t *testing.T) {
 	} {
 		r := httptest.NewRequest(http.MethodPost, "/?"+c.query, strings.NewReader(c.body))
 		r.Header.Set("Content-Type", c.kind)
-		r.ContentLength = -1
+		if c.kind != "multipart/form-data" {
+			r.ContentLength = -1 // Chunked.
+		}
 		if err := Parse(r); err != nil {
 			t.Fatal(err)
 		}
