@@ -83,9 +83,10 @@ type Store struct {
 	current atomic.Pointer[Client]
 	renewal sync.Mutex // Held while Options.Renew is asked.
 	options Options
-	breaker breaker
-	slots   chan struct{}
-	metrics *metrics
+	// A store that is full fails writes and still serves reads, so failed writes do not count in readBreaker, which only reads obey.
+	breaker, readBreaker breaker
+	slots                chan struct{}
+	metrics              *metrics
 }
 
 // New returns a store over c. reg may be nil.
@@ -93,7 +94,7 @@ func New(c Client, o Options, reg prometheus.Registerer) (*Store, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Store{options: o, breaker: breaker{now: time.Now}, slots: make(chan struct{}, o.Requests)}
+	s := &Store{options: o, breaker: breaker{now: time.Now}, readBreaker: breaker{now: time.Now}, slots: make(chan struct{}, o.Requests)}
 	s.current.Store(&c)
 	s.metrics = newMetrics(reg, s.breaker.isOpen)
 	return s, nil
@@ -238,7 +239,7 @@ func (s *Store) tryFor(ctx context.Context, kind, name string, bytes int, longer
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if budget.Err() != nil || s.breaker.isOpen() {
+		if budget.Err() != nil || s.breakerFor(kind).isOpen() {
 			return fmt.Errorf("%w: %s %s: %w", ErrUnavailable, kind, name, err)
 		}
 		s.metrics.retries.Inc()
@@ -260,7 +261,7 @@ func (s *Store) once(ctx context.Context, kind string, bytes int, most, pause ti
 	case <-ctx.Done():
 		return fmt.Errorf("wait for one of %d object store request slots: %w", cap(s.slots), ctx.Err())
 	}
-	probe, err := s.breaker.allow()
+	probe, err := s.breakerFor(kind).allow()
 	if err != nil {
 		return fmt.Errorf("%w after repeated failures; last error: %w", ErrUnavailable, err)
 	}
@@ -274,8 +275,23 @@ func (s *Store) once(ctx context.Context, kind string, bytes int, most, pause ti
 	if errors.Is(err, context.Canceled) {
 		failure = nil // The caller gave up, which says nothing of the store.
 	}
-	s.breaker.done(probe, answered, failure)
+	s.breakerFor(kind).done(probe, answered, failure)
+	if isRead(kind) {
+		s.breaker.done(false, answered, failure)
+	} else if answered {
+		s.readBreaker.done(false, true, nil)
+	}
 	return err
+}
+
+func isRead(kind string) bool { return kind == "get" || kind == "head" || kind == "list" }
+
+// breakerFor returns the breaker that decides whether a kind of request is made.
+func (s *Store) breakerFor(kind string) *breaker {
+	if isRead(kind) {
+		return &s.readBreaker
+	}
+	return &s.breaker
 }
 
 // final reports whether an error is an answer that the same request would get again.

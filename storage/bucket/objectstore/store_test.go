@@ -240,6 +240,22 @@ func TestStoreThatIsDown(t *testing.T) {
 	})
 }
 
+func TestReadsContinueWhileWritesFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newScripted()
+		c.objects["x"] = "content"
+		s := newStore(t, c)
+		c.script = func(string) fault { return before }
+		if err := s.Put(t.Context(), "y", strings.NewReader("y"), 1); !errors.Is(err, ErrUnavailable) || !s.breaker.isOpen() {
+			t.Fatalf("the failed upload did not open the breaker: %v", err)
+		}
+		c.script = func(string) fault { return none }
+		if _, err := s.Get(t.Context(), "x", make([]byte, 7), 0); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestThrottling: a store that refuses a third of the requests makes calls slower, and none
 // fails. While it refuses all, few requests are made.
 func TestThrottling(t *testing.T) {
