@@ -122,6 +122,7 @@ var cases = []testCase{
 	{"entries are lost, and no files", with(logShrank, allFiles), Decision{Ahead, Unopposed, StartEpoch}},
 	{"back from a mistaken move", with(movedAway(true), logGrew, silence), Decision{Returning, Silent, LoadCheckpoint}},
 	{"a reverted disk", with(logGrew, silence), Decision{Behind, Silent, Replay}},
+	{"no entry is readable with local files", with(emptyDatabase, func(f *Facts) { f.Log.Head, f.Process.Alone = nil, true }), Decision{Behind, Unopposed, Replay}},
 	{"a copy with a shorter, later epoch", with(newAddress, logShrank, silence, func(f *Facts) { f.Log.Head.Epoch++ }), Decision{Behind, Silent, Replay}},
 	{"a reboot", with(rebooted, silence), Decision{Moved, Silent, StartEpoch}},
 
@@ -129,6 +130,7 @@ var cases = []testCase{
 	{"catalog.url is missing", with(logGrew, func(f *Facts) { f.Log.Head.Shared = true }), Decision{Behind, OtherKind, Stop}},
 	{"a failover", with(postgres, running, rebooted), Decision{Moved, Unopposed, TakeOver}},
 	{"a failover during a commit", with(postgres, running, staged(11, "11", "first"), rebooted), Decision{Moved, Unopposed, Finish}},
+	{"the last entry is corrupt", with(func(f *Facts) { f.Log.Head.Seq, f.Log.Head.ID = 9, "9" }), Decision{Moved, Unopposed, StartEpoch}},
 	{"local files in a renamed directory", with(logGrew, otherHost, func(f *Facts) { f.Process.Alone = true }), Decision{Behind, Unopposed, Replay}},
 	{"a copy has taken over", with(running, logGrew), Decision{Behind, Fenced, Stop}},
 	{"a takeover that this node has missed", with(postgres, running, logGrew, func(f *Facts) { f.Log.Head.Instance = "second" }), Decision{Behind, Fenced, Watch}},
