@@ -64,6 +64,7 @@ type Collector struct {
 
 	catalog GarbageCatalog
 	bucket  bucket.Bucket
+	stored  bucket.Bucket // See Options.Stored.
 	objects CollectorOptions
 	orphans OrphanOptions
 	refused func(step string) // Counts a refusal.
@@ -74,9 +75,9 @@ type Collector struct {
 
 // newCollector makes a Collector. refused is told of each step that refuses to
 // take away too much at once: collect, orphans.
-func newCollector(c GarbageCatalog, b bucket.Bucket, objects CollectorOptions, orphans OrphanOptions, refused func(step string), reg prometheus.Registerer) *Collector {
+func newCollector(c GarbageCatalog, b, stored bucket.Bucket, objects CollectorOptions, orphans OrphanOptions, refused func(step string), reg prometheus.Registerer) *Collector {
 	o := owner.New(owner.Options{Catalog: c, Bucket: b, Place: "the bucket", Alone: true})
-	return &Collector{MayDelete: o.MayDelete, catalog: c, bucket: b, objects: objects, orphans: orphans, refused: refused, metrics: newCollectMetrics(reg)}
+	return &Collector{MayDelete: o.MayDelete, catalog: c, bucket: b, stored: stored, objects: objects, orphans: orphans, refused: refused, metrics: newCollectMetrics(reg)}
 }
 
 type collectMetrics struct {

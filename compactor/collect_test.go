@@ -56,6 +56,21 @@ func TestCollectLeavesQueriesTheirFiles(t *testing.T) {
 	}
 }
 
+// emptyListings lists nothing, like a bucket whose listings lag behind.
+type emptyListings struct{ bucket.Bucket }
+
+func (emptyListings) List(context.Context, string, func(bucket.Info) error) error { return nil }
+
+func TestCollectConfirmsThatAFileIsMissing(t *testing.T) {
+	y := newTestNode(t, func(o *Options) { o.Stored = emptyListings{o.Bucket} })
+	removed := y.add(nil, nil)[0]
+	y.remove(removed)
+	y.must(y.Collect(t.Context(), y.now.Add(1000*hours)))
+	if y.has(removed.Name) {
+		t.Error("the removed file is still there")
+	}
+}
+
 func TestCollectKeepsTheInputsOfAMissingFile(t *testing.T) {
 	for job, change := range map[string]func(*manifest.File){
 		"merge":                 func(f *manifest.File) { f.Level = 1 },

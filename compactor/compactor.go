@@ -87,7 +87,7 @@ func New(o Options) (*Compactor, error) {
 	c.registerConversionMetrics()
 	c.registerRetentionMetrics()
 	refused := func(step string) { c.metrics.refused.WithLabelValues(step).Inc() }
-	c.collector = newCollector(o.Catalog, o.Bucket, o.Collect, o.Orphans, refused, o.Registerer)
+	c.collector = newCollector(o.Catalog, o.Bucket, o.stored(), o.Collect, o.Orphans, refused, o.Registerer)
 	c.collector.lastErasure = o.LastErasure
 	if o.MayDelete != nil {
 		c.collector.MayDelete = o.MayDelete

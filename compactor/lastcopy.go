@@ -2,6 +2,7 @@ package compactor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 
@@ -39,7 +40,7 @@ func areaOfObject(name string) area {
 
 // withoutLastCopies returns the garbage whose areas have all their live files, and an error if there is other garbage.
 func withoutLastCopies[T any](ctx context.Context, c *Collector, garbage []T, areaOf func(T) area) ([]T, error) {
-	check := areaCheck{snapshot: c.catalog.Snapshot(), bucket: c.bucket, listed: map[string]bool{}, stored: map[string]bool{}}
+	check := areaCheck{snapshot: c.catalog.Snapshot(), bucket: c.stored, listed: map[string]bool{}, stored: map[string]bool{}}
 	missingIn := map[area]string{}
 	var safe []T
 	var example string
@@ -68,7 +69,7 @@ func withoutLastCopies[T any](ctx context.Context, c *Collector, garbage []T, ar
 		human.Count(len(garbage)-len(safe), "file"), example)
 }
 
-// areaCheck looks for live files in the bucket. It lists their directories, once each, because the cache could answer Open.
+// areaCheck looks for live files in the bucket. It lists their directories, once each, which saves a request per file.
 type areaCheck struct {
 	snapshot *manifest.Snapshot
 	bucket   bucket.Bucket
@@ -83,15 +84,35 @@ func (c *areaCheck) missingFile(ctx context.Context, a area) (string, error) {
 			if series.PartitionFolder(f.Partition) != a.folder {
 				continue
 			}
-			if err := c.listDirectoryOf(ctx, f.Name); err != nil {
+			found, err := c.exists(ctx, f.Name)
+			if err != nil {
 				return "", fmt.Errorf("look for %s: %w", f.Name, err)
 			}
-			if !c.stored[f.Name] {
+			if !found {
 				return f.Name, nil
 			}
 		}
 	}
 	return "", nil
+}
+
+// exists reports whether the bucket has an object. A listing can lack new objects, so it requests any that is not listed.
+func (c *areaCheck) exists(ctx context.Context, name string) (bool, error) {
+	if err := c.listDirectoryOf(ctx, name); err != nil {
+		return false, err
+	}
+	if c.stored[name] {
+		return true, nil
+	}
+	o, err := c.bucket.Open(ctx, name)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	c.stored[name] = true
+	return true, o.Close()
 }
 
 func (c *areaCheck) listDirectoryOf(ctx context.Context, name string) error {
