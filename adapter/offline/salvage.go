@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -38,7 +39,12 @@ func (r *Rebuilt) salvage(ctx context.Context, cfg config.Config, dir string, op
 	if err := catalog.MoveSQLite(made, ""); err != nil {
 		return err
 	}
-	if r.Report, err = rebuild.Run(ctx, made, o); err != nil {
+	r.Report, err = rebuild.Run(ctx, made, o)
+	if errors.Is(err, rebuild.ErrOnlyCopy) {
+		return fmt.Errorf("%w. The bucket may have been restored from an incomplete copy. Nothing was changed. "+
+			"To continue from the files that it has, run \"herringbone catalog rebuild --salvage --allow-missing-files\"", err)
+	}
+	if err != nil {
 		return err
 	}
 	c, err := catalog.OpenSQLite(ctx, made, catalog.DefaultOptions(), nil)

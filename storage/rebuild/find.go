@@ -55,13 +55,19 @@ func newFoundFile(i bucket.Info, parts series.ObjectParts) *foundFile {
 // maxCommitDelay is how long before its commit a file may be written.
 const maxCommitDelay = time.Hour
 
-// find lists the bucket and keeps what the catalog lacks.
+// list reads the names in the bucket once, so that all later steps see the same objects.
+func (w *rebuilder) list(ctx context.Context) (err error) {
+	w.objects, w.Missing, err = listBucket(ctx, w.catalog.Snapshot(), w.Owner.Bucket)
+	return err
+}
+
+// find keeps the objects that the catalog lacks.
 func (w *rebuilder) find(ctx context.Context) error {
-	known, missing := map[string]bool{}, map[string]bool{}
+	known := map[string]bool{}
 	var last string // The highest ID that the snapshot lists.
 	for f := range w.catalog.Snapshot().All() {
 		last = max(last, f.ID)
-		known[f.Name], missing[f.Name] = true, true
+		known[f.Name] = true
 	}
 	removed, err := w.catalog.Deleted(ctx, endOfTime, math.MaxInt32)
 	if err != nil {
@@ -79,11 +85,10 @@ func (w *rebuilder) find(ctx context.Context) error {
 		orphaned[o.Name] = true
 	}
 	var adopted []string
-	err = w.Owner.Bucket.List(ctx, "", func(i bucket.Info) error {
-		delete(missing, i.Name)
+	for _, i := range w.objects {
 		parts, ours := series.ParseObjectName(i.Name)
 		if !ours || known[i.Name] || w.reconsidered[i.Name] != nil {
-			return nil
+			continue
 		}
 		f := newFoundFile(i, parts)
 		// A flush that a much later snapshot omits was never committed, unless the database has lost commits.
@@ -95,25 +100,17 @@ func (w *rebuilder) find(ctx context.Context) error {
 		case w.Copy.IsZero():
 		case parts.Level == 0 && abandoned && w.Shared:
 			w.Unlisted = append(w.Unlisted, i.Name)
-			return nil
-		case parts.Level > 0 || abandoned: // Compaction is repeated.
+			continue
+		case abandoned, parts.Level > 0 && omitted: // The inputs of so old an output precede the snapshot, which accounts for them.
 			if !orphaned[i.Name] {
 				w.Left++
 			}
-			return nil
+			continue
 		case orphaned[i.Name]:
 			adopted = append(adopted, i.Name)
 		}
 		w.found = append(w.found, f)
-		return nil
-	})
-	if err != nil {
-		return err
 	}
-	for name := range missing {
-		w.Missing = append(w.Missing, name)
-	}
-	slices.Sort(w.Missing)
 	for _, f := range w.found {
 		w.Progress.total.Add(f.Size)
 	}
@@ -129,7 +126,8 @@ func (w *rebuilder) examine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var mu sync.Mutex // Guards the report.
+	var mu sync.Mutex // Guards the report, w.skipped and unused.
+	unused := map[*foundFile]bool{}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(readers)
 	for _, f := range w.found {
@@ -138,17 +136,20 @@ func (w *rebuilder) examine(ctx context.Context) error {
 			w.Progress.done.Add(f.Size)
 			mu.Lock()
 			defer mu.Unlock()
-			// Like other compaction, the rewrite of a flushed file is repeated. Its ID is later than its samples were written.
+			// Compaction is repeated. That includes the rewrite of a flushed file, whose ID is later than its samples were written.
 			repeated := f.compacted() && !w.Copy.IsZero() && w.reconsidered[f.Name] == nil
 			erased := !f.live && slices.ContainsFunc(receipts, f.erasedBy)
 			if err == nil && (repeated || erased) {
 				w.Left++
-				f.Rows = 0
+				unused[f] = true
+				if !erased {
+					w.skipped = append(w.skipped, f)
+				}
 				return nil
 			}
-			if errors.Is(err, series.ErrCorrupt) || errors.Is(err, series.ErrInvalid) {
+			if isDamage(err) {
 				w.Damaged = append(w.Damaged, err.Error())
-				f.Rows = 0
+				unused[f] = true
 				return nil
 			}
 			return err
@@ -158,8 +159,13 @@ func (w *rebuilder) examine(ctx context.Context) error {
 		return err
 	}
 	slices.Sort(w.Damaged)
-	w.found = slices.DeleteFunc(w.found, func(f *foundFile) bool { return f.Rows == 0 })
+	w.found = slices.DeleteFunc(w.found, func(f *foundFile) bool { return unused[f] || f.Rows == 0 })
 	return nil
+}
+
+// isDamage reports whether an error of examineFile is a property of the file.
+func isDamage(err error) bool {
+	return errors.Is(err, series.ErrCorrupt) || errors.Is(err, series.ErrInvalid)
 }
 
 // compacted reports whether the compactor wrote the file. It keeps the level when it cleans or converts a flushed file.

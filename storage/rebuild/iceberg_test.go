@@ -68,7 +68,7 @@ func TestConversionAfterSnapshotIsRepeated(t *testing.T) {
 	h, first := newHistory(t, false)
 	overwrite := h.add(first, 0, 1, 0)
 	h.must(h.owner.Save(t.Context()))
-	h.iceberg(2, first.Seq, nil)
+	h.iceberg(2, first.Seq, nil, "job")
 	if _, _, files := h.run(); !slices.Equal(names(files), []string{first.Name, overwrite.Name}) {
 		t.Errorf("files are %v", names(files))
 	}

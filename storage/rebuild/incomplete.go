@@ -2,6 +2,7 @@ package rebuild
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"path"
@@ -9,37 +10,53 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 // A mirror of a running store copies the snapshot and the data files at different times. If the snapshot is the newer
 // one, it lists outputs that were not copied, and their inputs were. If it is the older one, it lists inputs that had been
-// deleted, and their outputs were copied. No job moves data to another partition or day, so any copy of a missing file's
-// data is in the same partition and days.
+// deleted, and their outputs were copied. Inputs that were flushed after the snapshot can be gone too, and then the only
+// sign is an output that the snapshot does not know. No job moves data to another partition or day, so any copy of a
+// missing file's data is in the same partition and days.
 //
 // With Options.AllowMissing, the files of those days are therefore chosen as if there were no snapshot. The snapshot
 // still supplies the order of writes and the delete requests, which are repeated for files that return.
+// Without it, unknown outputs are skipped, and the rebuild stops if that would lose samples.
 
-// MissingFiles returns the sorted names of the live files that a bucket lacks.
-func MissingFiles(ctx context.Context, s *manifest.Snapshot, b bucket.Bucket) ([]string, error) {
-	stored := map[string]bool{}
-	err := b.List(ctx, "", func(i bucket.Info) error {
-		stored[i.Name] = true
+// ErrOnlyCopy means that a rebuild needs Options.AllowMissing, because the inputs of a compaction are gone.
+var ErrOnlyCopy = errors.New("the snapshot does not list a compacted file that may be the only copy of its samples")
+
+// checkSkipped returns ErrOnlyCopy unless the new catalog has all samples of the skipped files.
+func (w *rebuilder) checkSkipped(ctx context.Context) error {
+	if len(w.skipped) == 0 {
 		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("list the bucket: %w", err)
 	}
-	var missing []string
-	for f := range s.All() {
-		if !stored[f.Name] {
-			missing = append(missing, f.Name)
+	files := slices.Clone(w.found)
+	for f := range w.catalog.Snapshot().All() {
+		if _, missing := slices.BinarySearch(w.Missing, f.Name); !missing {
+			files = append(files, &foundFile{File: *f})
 		}
 	}
-	slices.Sort(missing)
-	return missing, nil
+	originals := map[partitionID][]*foundFile{}
+	for _, f := range files {
+		if f.Kind == manifest.Samples || f.SamplesDropped {
+			originals[f.partitionID()] = append(originals[f.partitionID()], f)
+		}
+	}
+	for _, f := range w.skipped {
+		if f.Kind == manifest.Exemplars {
+			continue // Their contents cannot be compared.
+		}
+		c, err := w.coverageOf(ctx, f, originals[f.partitionID()])
+		if c.unique || errors.Is(err, series.ErrCorrupt) { // A corrupt file is no copy.
+			return fmt.Errorf("%w: %s", ErrOnlyCopy, f.Name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // partitionID names a partition as the names of its objects do.
@@ -57,9 +74,9 @@ func (f *foundFile) partitionID() partitionID {
 
 func (f *foundFile) days() series.Unit { return series.Unit{Day: f.Day, Days: f.Days} }
 
-// findIncomplete finds all objects in the partitions and days that lack a live file, whatever the snapshot says about them.
+// findIncomplete finds all objects in the partitions and days that may lack a file, whatever the snapshot says about them.
 func (w *rebuilder) findIncomplete(ctx context.Context) error {
-	if !w.AllowMissing {
+	if !w.AllowMissing || w.Copy.IsZero() {
 		return nil
 	}
 	files, err := w.recordedFiles(ctx)
@@ -67,19 +84,19 @@ func (w *rebuilder) findIncomplete(ctx context.Context) error {
 		return err
 	}
 	stored := map[string]bool{}
-	err = w.Owner.Bucket.List(ctx, "", func(i bucket.Info) error {
+	for _, i := range w.objects {
 		stored[i.Name] = true
 		if parts, ours := series.ParseObjectName(i.Name); ours && files[i.Name] == nil {
 			files[i.Name] = newFoundFile(i, parts)
 		}
-		return nil
-	})
-	if err != nil {
-		return err
 	}
 	incomplete := map[partitionID][]series.Unit{}
 	for name, f := range files {
-		if f.live && !stored[name] {
+		unknownOutput, err := w.isUnknownOutput(ctx, f)
+		if err != nil {
+			return err
+		}
+		if unknownOutput || f.live && !stored[name] {
 			incomplete[f.partitionID()] = append(incomplete[f.partitionID()], f.days())
 		}
 	}
@@ -102,6 +119,19 @@ func (w *rebuilder) findIncomplete(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// isUnknownOutput reports whether the compactor wrote f, and the snapshot has no record of it.
+func (w *rebuilder) isUnknownOutput(ctx context.Context, f *foundFile) (bool, error) {
+	if f.recorded {
+		return false, nil
+	}
+	if f.Level == 0 { // Only its contents tell a rewritten file from a flushed one.
+		if err := w.examineFile(ctx, f); err != nil && !isDamage(err) { // examine reports damage.
+			return false, err
+		}
+	}
+	return f.compacted(), nil
 }
 
 // recordedFiles returns the live and removed files of the snapshot by name.

@@ -1,7 +1,10 @@
 package rebuild
 
 import (
+	"errors"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -118,8 +121,85 @@ func TestOutputReplacesMissingInputs(t *testing.T) {
 	m.lose(inputs...)
 	output := r.samples("k=1", 1, 3, 50, 5, "a") // It includes flushes that followed the snapshot.
 	overwrite := r.samples("k=1", 0, 4, 0, 5, "a")
-	r.samples("k=2", 1, 5, 1, 5, "a") // This partition is complete without it.
 	m.salvage(output, overwrite)
+}
+
+// The inputs were flushed after the snapshot, and deleted before the mirror reached them. No file of the snapshot is missing.
+func TestOutputOfUnknownInputs(t *testing.T) {
+	t.Parallel()
+	for job, write := range map[string]func(*rig) string{
+		"merge":                      func(r *rig) string { return r.samples("k=1", 1, 20, 50, 9, "a") },
+		"merge in another partition": func(r *rig) string { return r.samples("k=2", 1, 20, 50, 5, "b") },
+		"rewrite of a flush":         func(r *rig) string { return r.samples("k=1", 0, 20, 50, 5, "b") },
+		"drop of raw samples": func(r *rig) string {
+			r.flushes = 50
+			return r.downsampled("k=1", 300_000, 20, 1000, "b")
+		},
+	} {
+		t.Run(job, func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t)
+			old := r.samples("k=1", 0, 1, 0, 5, "a")
+			m, _ := r.open()
+			m.save()
+			output := write(r)
+			r.allowMissing = false
+			if _, err := r.rebuild(filepath.Join(t.TempDir(), "refused.db")); !errors.Is(err, ErrOnlyCopy) {
+				t.Fatalf("without AllowMissing: got %v, want ErrOnlyCopy", err)
+			}
+			r.allowMissing = true
+			m.salvage(old, output)
+		})
+	}
+}
+
+func TestOutputsAreSkippedIfTheirInputsExist(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	old := r.samples("k=1", 0, 1, 0, 1000, "a")
+	m, _ := r.open()
+	m.save()
+	flush := r.samples("k=1", 0, 20, 0, 1000, "b")
+	r.samples("k=1", 1, 21, 50, 1000, "a", "b")
+	r.downsampled("k=1", 300_000, 22, 1000, "a", "b")
+	r.allowMissing = false
+	report, _, files := r.run()
+	if !slices.Equal(names(files), []string{old, flush}) || report.Left != 2 || report.Kept {
+		t.Errorf("%v, %+v", names(files), report)
+	}
+}
+
+func TestPartOfAnOutputIsReported(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	live := r.samples("k=1", 2, 1, 1, 5, "a", "b", "c")
+	m, _ := r.open()
+	m.save()
+	r.samples("k=1", 2, 20, 50, 9, "a", "b")
+	report, _, _ := r.run()
+	if len(report.Uncertain) != 1 || !strings.HasPrefix(report.Uncertain[0], live) || !report.Kept {
+		t.Errorf("%+v", report)
+	}
+}
+
+func TestUnlistedFileIsNotMissing(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	name := r.samples("k=1", 0, 1, 0, 5, "a")
+	other := r.samples("k=2", 0, 2, 0, 5, "a")
+	lost := r.samples("k=1", 0, 3, 0, 5, "b")
+	m, _ := r.open()
+	m.save()
+	m.lose(lost)
+	r.unlisted = name
+	missing, err := MissingFiles(t.Context(), m.catalog.Snapshot(), laggingListing{r.bucket, name})
+	if err != nil || !slices.Equal(missing, []string{lost}) {
+		t.Errorf("missing files: %v, %v", missing, err)
+	}
+	report, _, files := r.run()
+	if got := names(files); len(got) != 2 || !slices.Contains(got, name) || !slices.Contains(got, other) || !slices.Equal(report.Missing, []string{lost}) {
+		t.Errorf("%v, %+v", got, report)
+	}
 }
 
 func TestAggregatesReplaceMissingSamples(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
+	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
@@ -68,13 +69,15 @@ type rebuilder struct {
 	Options
 	Report
 	catalog   *catalog.Catalog
+	objects   []bucket.Info
 	found     []*foundFile
+	skipped   []*foundFile // Recent outputs of compaction that the snapshot does not know. See checkSkipped.
 	tables    tables
 	templates map[series.Tenant]series.Template
 	revived   []manifest.Tombstone // See follow.
 	stale     bool                 // The newest copy of the catalog is unreadable.
 	behind    bool                 // The snapshot lacks a commit that the data directory records.
-	// reconsidered are the files, by name, of the partitions and days that lack a live file. See findIncomplete.
+	// reconsidered are the files, by name, of the partitions and days that may lack a file. See findIncomplete.
 	reconsidered map[string]*foundFile
 	placed       []*foundFile // The chosen ones among them whose sequence number is known.
 }
@@ -102,7 +105,11 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 		}
 	}
 	w.Copied = w.catalog.Snapshot().Len()
-	for _, step := range []func(context.Context) error{w.findIncomplete, w.find, w.examine, w.arrange, w.readTables, w.recoverFields, w.recoverFormat, w.add, w.positions, w.pauseRetention, w.claimBucket} {
+	steps := []func(context.Context) error{
+		w.list, w.findIncomplete, w.find, w.examine, w.checkSkipped, w.arrange,
+		w.readTables, w.recoverFields, w.recoverFormat, w.add, w.positions, w.pauseRetention, w.claimBucket,
+	}
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 		}
@@ -237,7 +244,8 @@ func (w *rebuilder) claimBucket(ctx context.Context) error {
 	if err := claim(ctx); err != nil {
 		return err
 	}
-	w.Kept = len(w.Uncertain) > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0 || len(w.Missing) > 0 // A file that was left out may have replaced a missing one.
+	incomplete := w.AllowMissing || len(w.Missing) > 0 // A file that was left out may have replaced a missing one.
+	w.Kept = incomplete || len(w.Uncertain) > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0
 	if !w.Kept && !w.Copy.IsZero() {
 		return nil // What the copy says of it holds.
 	}

@@ -39,7 +39,8 @@ type rig struct {
 	// flushes raises the sequence number of downsampled files.
 	flushes      int64
 	allowMissing bool
-	receiptBytes int // Replaces catalog.Options.MaxReceiptBytes unless it is 0.
+	receiptBytes int    // Replaces catalog.Options.MaxReceiptBytes unless it is 0.
+	unlisted     string // An object that listings omit.
 }
 
 func newRig(t *testing.T) *rig {
@@ -132,17 +133,37 @@ func (r *rig) downsampled(key string, resolution int64, minute, rows int, metric
 	})
 }
 
-// run makes the catalog again, and returns its live files in the order of writing.
-func (r *rig) run() (Report, *catalog.Catalog, []manifest.File) {
-	r.t.Helper()
-	path := filepath.Join(r.t.TempDir(), "new.db")
-	report, err := Run(r.t.Context(), path, Options{
+// rebuild makes a catalog at path.
+func (r *rig) rebuild(path string) (Report, error) {
+	return Run(r.t.Context(), path, Options{
 		FS: fsys.OS, Shared: r.shared, AllowMissing: r.allowMissing, Dir: r.dir, Node: "node",
 		Templates: func(context.Context, *catalog.Catalog) (map[series.Tenant]series.Template, error) {
 			return map[series.Tenant]series.Template{"t": {{Label: "job"}, {Label: "__name__"}}}, nil
 		},
-		Owner: owner.Options{Bucket: r.bucket, Place: "the bucket", Alone: true},
+		Owner: owner.Options{Bucket: laggingListing{r.bucket, r.unlisted}, Place: "the bucket", Alone: true},
 	})
+}
+
+// laggingListing omits one object from listings.
+type laggingListing struct {
+	bucket.Bucket
+	name string
+}
+
+func (b laggingListing) List(ctx context.Context, prefix string, fn func(bucket.Info) error) error {
+	return b.Bucket.List(ctx, prefix, func(i bucket.Info) error {
+		if i.Name == b.name {
+			return nil
+		}
+		return fn(i)
+	})
+}
+
+// run makes the catalog again, and returns its live files in the order of writing.
+func (r *rig) run() (Report, *catalog.Catalog, []manifest.File) {
+	r.t.Helper()
+	path := filepath.Join(r.t.TempDir(), "new.db")
+	report, err := r.rebuild(path)
 	if err != nil {
 		r.t.Fatal(err)
 	}
