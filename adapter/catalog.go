@@ -43,6 +43,9 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 		if r.WentBack {
 			fmt.Fprintln(stdout, "Warning: the bucket was restored to an earlier state. Later flushes, deletes and changes to tenants, tokens and rules no longer apply.")
 		}
+		if len(r.Later) > 0 {
+			fmt.Fprintf(stdout, "Warning: left out %s written after the end of the log, such as %s. %s\n", human.Count(len(r.Later), "file"), r.Later[0], laterAdvice)
+		}
 	case r.Copy.IsZero():
 		fmt.Fprintf(stdout, "The bucket has no catalog snapshot. Rebuilt the catalog from the data files alone: %s, %s.\n"+
 			"Not recovered: tenants, their settings, tokens and rule groups; delete requests (deleted samples reappear unless compaction and garbage collection had removed them); metric metadata, "+
@@ -93,6 +96,9 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 
 const missingAdvice = `Queries that need a missing file fail. Put it back, or run "herringbone catalog rebuild --salvage --allow-missing-files" ` +
 	`(with PostgreSQL, first replace the database with an empty one) to continue from the files that the bucket has.`
+
+const laterAdvice = `That is harmless after an interrupted flush or compaction. If the bucket was restored from a mirror, queries lack the samples of such files. ` +
+	`To add them, run "herringbone catalog rebuild --salvage --allow-missing-files" (with PostgreSQL, first replace the database with an empty one) before you start a node.`
 
 // printMissing lists the missing files. They are findings unless the administrator has accepted their loss.
 func printMissing(stdout io.Writer, names []string, allowed bool) error {

@@ -278,6 +278,40 @@ func incompleteRestoredBucket(t *testing.T, diskLost bool) {
 	p.stop(t)
 }
 
+// TestMirrorHasFilesAfterItsLog: the mirror copied the log before the last flush, and the disk is lost.
+func TestMirrorHasFilesAfterItsLog(t *testing.T) {
+	source, dir, oldLog, at := t.TempDir(), t.TempDir(), t.TempDir(), time.Now()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	write := func(series int) {
+		t.Helper()
+		p := startNode(t, source, "--self-monitoring=false")
+		push(t, p.url, series, at)
+		p.stop(t)
+	}
+	write(10)
+	must(os.CopyFS(oldLog, os.DirFS(filepath.Join(source, "objects/_catalog"))))
+	write(20)
+	must(os.CopyFS(filepath.Join(dir, "objects"), os.DirFS(filepath.Join(source, "objects"))))
+	must(os.RemoveAll(filepath.Join(dir, "objects/_catalog")))
+	must(os.CopyFS(filepath.Join(dir, "objects/_catalog"), os.DirFS(oldLog)))
+
+	out, code := runAdapter("catalog", "rebuild", "--data.dir="+dir)
+	if code != 0 || !strings.Contains(out, "--salvage --allow-missing-files") || !strings.Contains(out, "are not deleted until") {
+		t.Fatalf("rebuild: exit code %d, output %s", code, out)
+	}
+	if out, code := runAdapter("catalog", "rebuild", "--salvage", "--allow-missing-files", "--data.dir="+dir); code != 0 {
+		t.Fatalf("salvage: exit code %d, output %s", code, out)
+	}
+	p := startNode(t, dir, "--self-monitoring=false")
+	wantPushed(t, p.url, 20, at)
+	p.stop(t)
+}
+
 // TestMirrorLacksACompactedFile: the catalog is intact, and the bucket has the inputs of a compaction but not its output.
 // The output lacked a deleted series, which stays deleted.
 func TestMirrorLacksACompactedFile(t *testing.T) {

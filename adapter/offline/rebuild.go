@@ -31,6 +31,8 @@ type Rebuilt struct {
 	Replayed bool
 	// WentBack says that the log had lost commits, and that the store now continues without them.
 	WentBack bool
+	// Later are the files that follow the end of the log that was replayed. See rebuild.Differences.
+	Later []string
 	// Before is the file that an earlier catalog is in now, "" if there was none.
 	Before string
 	// Mode is the tenant mode that was chosen because the rebuilt catalog had none. It is Off if none was chosen.
@@ -45,7 +47,7 @@ type RebuildOptions struct {
 }
 
 // Rebuild recovers the catalog of a stopped node from the log in its bucket. Without a log, or if o.Salvage is set, it salvages
-// the catalog with package rebuild. An intact catalog is left alone, unless it lacks files and o.AllowMissing is set.
+// the catalog with package rebuild. An intact catalog is left alone, unless it differs from the bucket and o.AllowMissing is set.
 func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOptions) (r Rebuilt, err error) {
 	if _, err := os.Stat(dir); err != nil && cfg.Bucket.Directory() { // A wrong path makes no directory.
 		return r, fmt.Errorf("open the data directory: %w", err)
@@ -67,10 +69,13 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 		return r, err
 	}
 	old, err := inspect(ctx, cfg, dir, logged)
+	var found rebuild.Differences
 	if old == catalogIntact && err == nil {
-		r.Missing, err = missingFiles(ctx, cfg, dir)
+		found, err = compareWithBucket(ctx, cfg, dir)
+		r.Missing = found.Missing
 	}
-	if old == catalogBehind && o.Salvage || len(r.Missing) > 0 && o.AllowMissing {
+	differs := len(found.Missing) > 0 || len(found.Unknown) > 0
+	if old == catalogBehind && o.Salvage || differs && o.AllowMissing {
 		old = catalogUnusable
 	}
 	if old == catalogUnusable && cfg.Catalog.Embedded() {
@@ -105,12 +110,23 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 	return r, err
 }
 
-func missingFiles(ctx context.Context, cfg config.Config, dir string) (names []string, err error) {
+func compareWithBucket(ctx context.Context, cfg config.Config, dir string) (found rebuild.Differences, err error) {
 	err = withDir(ctx, cfg, dir, node.Inspect, func(d *node.Dir) (err error) {
-		names, err = rebuild.MissingFiles(ctx, d.Catalog.Snapshot(), d.Objects.Stored)
+		found, err = rebuild.Compare(ctx, d.Catalog, d.Objects.Stored)
 		return err
 	})
-	return names, err
+	return found, err
+}
+
+// keepLaterFiles protects the files that follow the end of a log that was just replayed. Only the administrator knows
+// whether the bucket is from a mirror, in which case they can be the only copy of their samples.
+func (r *Rebuilt) keepLaterFiles(ctx context.Context, d *node.Dir) error {
+	found, err := rebuild.Compare(ctx, d.Catalog, d.Objects.Stored)
+	if err != nil || len(found.Later) == 0 {
+		return err
+	}
+	r.Later, r.Kept = found.Later, true
+	return rebuild.KeepOrphans(ctx, d.Catalog)
 }
 
 // replaceFromLog replaces a SQLite catalog that is ahead of its bucket. If the bucket's state cannot be used either, it puts
@@ -137,7 +153,10 @@ func (r *Rebuilt) continueFromLog(ctx context.Context, cfg config.Config, dir st
 		if err := claim(ctx, dir, d, o); err != nil {
 			return err
 		}
-		return accept(ctx, cfg, dir, d.Catalog)
+		if err := accept(ctx, cfg, dir, d.Catalog); err != nil {
+			return err
+		}
+		return r.keepLaterFiles(ctx, d)
 	})
 }
 
@@ -214,7 +233,10 @@ func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) er
 			return series.Errorf(catalog.ErrWrongHistory, "the catalog was recovered from the log, but this node has made later commits that the log lacks. "+
 				"Use the database that has them. To discard them and their samples, run \"herringbone catalog claim --abandon-commits\"")
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return r.keepLaterFiles(ctx, d)
 	})
 }
 

@@ -147,7 +147,7 @@ func (w *rebuilder) examine(ctx context.Context) error {
 				}
 				return nil
 			}
-			if isDamage(err) {
+			if errors.Is(err, series.ErrCorrupt) || errors.Is(err, series.ErrInvalid) {
 				w.Damaged = append(w.Damaged, err.Error())
 				unused[f] = true
 				return nil
@@ -161,11 +161,6 @@ func (w *rebuilder) examine(ctx context.Context) error {
 	slices.Sort(w.Damaged)
 	w.found = slices.DeleteFunc(w.found, func(f *foundFile) bool { return unused[f] || f.Rows == 0 })
 	return nil
-}
-
-// isDamage reports whether an error of examineFile is a property of the file.
-func isDamage(err error) bool {
-	return errors.Is(err, series.ErrCorrupt) || errors.Is(err, series.ErrInvalid)
 }
 
 // compacted reports whether the compactor wrote the file. It keeps the level when it cleans or converts a flushed file.

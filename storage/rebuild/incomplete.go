@@ -10,6 +10,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -20,8 +21,9 @@ import (
 // sign is an output that the snapshot does not know. No job moves data to another partition or day, so any copy of a
 // missing file's data is in the same partition and days.
 //
-// With Options.AllowMissing, the files of those days are therefore chosen as if there were no snapshot. The snapshot
-// still supplies the order of writes and the delete requests, which are repeated for files that return.
+// With Options.AllowMissing, the files are therefore chosen as if there were no snapshot, in every partition and day where
+// the snapshot and the bucket differ. The snapshot still supplies the order of writes and the delete requests, which are
+// repeated for files that return.
 // Without it, unknown outputs are skipped, and the rebuild stops if that would lose samples.
 
 // ErrOnlyCopy means that a rebuild needs Options.AllowMissing, because the inputs of a compaction are gone.
@@ -74,12 +76,12 @@ func (f *foundFile) partitionID() partitionID {
 
 func (f *foundFile) days() series.Unit { return series.Unit{Day: f.Day, Days: f.Days} }
 
-// findIncomplete finds all objects in the partitions and days that may lack a file, whatever the snapshot says about them.
+// findIncomplete finds all objects in the partitions and days that have a missing or an unknown file.
 func (w *rebuilder) findIncomplete(ctx context.Context) error {
 	if !w.AllowMissing || w.Copy.IsZero() {
 		return nil
 	}
-	files, err := w.recordedFiles(ctx)
+	files, err := recordedFiles(ctx, w.catalog)
 	if err != nil {
 		return err
 	}
@@ -92,11 +94,7 @@ func (w *rebuilder) findIncomplete(ctx context.Context) error {
 	}
 	incomplete := map[partitionID][]series.Unit{}
 	for name, f := range files {
-		unknownOutput, err := w.isUnknownOutput(ctx, f)
-		if err != nil {
-			return err
-		}
-		if unknownOutput || f.live && !stored[name] {
+		if !f.recorded || f.live && !stored[name] {
 			incomplete[f.partitionID()] = append(incomplete[f.partitionID()], f.days())
 		}
 	}
@@ -121,22 +119,9 @@ func (w *rebuilder) findIncomplete(ctx context.Context) error {
 	return nil
 }
 
-// isUnknownOutput reports whether the compactor wrote f, and the snapshot has no record of it.
-func (w *rebuilder) isUnknownOutput(ctx context.Context, f *foundFile) (bool, error) {
-	if f.recorded {
-		return false, nil
-	}
-	if f.Level == 0 { // Only its contents tell a rewritten file from a flushed one.
-		if err := w.examineFile(ctx, f); err != nil && !isDamage(err) { // examine reports damage.
-			return false, err
-		}
-	}
-	return f.compacted(), nil
-}
-
-// recordedFiles returns the live and removed files of the snapshot by name.
-func (w *rebuilder) recordedFiles(ctx context.Context) (map[string]*foundFile, error) {
-	removed, err := w.catalog.Deleted(ctx, endOfTime, math.MaxInt32)
+// recordedFiles returns the live and removed files of a catalog by name.
+func recordedFiles(ctx context.Context, c *catalog.Catalog) (map[string]*foundFile, error) {
+	removed, err := c.Deleted(ctx, endOfTime, math.MaxInt32)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +129,7 @@ func (w *rebuilder) recordedFiles(ctx context.Context) (map[string]*foundFile, e
 	for i := range removed {
 		files[removed[i].Name] = &foundFile{File: removed[i].File, recorded: true}
 	}
-	for f := range w.catalog.Snapshot().All() {
+	for f := range c.Snapshot().All() {
 		files[f.Name] = &foundFile{File: *f, recorded: true, live: true, liveOriginal: f.Kind.Resolution() == 0 || f.SamplesDropped}
 	}
 	for _, f := range files {

@@ -169,6 +169,24 @@ func TestOutputsAreSkippedIfTheirInputsExist(t *testing.T) {
 	}
 }
 
+// A node has run with the mirror's log for so long that the snapshot is much later than the flush that the log lacked.
+func TestOldUnknownFlushIsAdded(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	known := r.samples("k=1", 0, 1, 0, 5, "a")
+	m, _ := r.open()
+	m.save()
+	old, later := r.samples("k=2", 0, -120, 0, 5, "b"), r.samples("k=3", 0, 20, 0, 5, "c")
+	d, err := Compare(t.Context(), m.catalog, r.bucket)
+	m.must(err)
+	if diff := cmp.Diff(Differences{Unknown: []string{old, later}, Later: []string{later}}, d); diff != "" {
+		t.Errorf("differences (-want +got):\n%s", diff)
+	}
+	if _, _, files := r.run(); !slices.Equal(slices.Sorted(slices.Values(names(files))), []string{known, old, later}) {
+		t.Errorf("live files: %v", names(files))
+	}
+}
+
 func TestPartOfAnOutputIsReported(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -192,9 +210,9 @@ func TestUnlistedFileIsNotMissing(t *testing.T) {
 	m.save()
 	m.lose(lost)
 	r.unlisted = name
-	missing, err := MissingFiles(t.Context(), m.catalog.Snapshot(), laggingListing{r.bucket, name})
-	if err != nil || !slices.Equal(missing, []string{lost}) {
-		t.Errorf("missing files: %v, %v", missing, err)
+	d, err := Compare(t.Context(), m.catalog, laggingListing{r.bucket, name})
+	if err != nil || !slices.Equal(d.Missing, []string{lost}) {
+		t.Errorf("missing files: %v, %v", d.Missing, err)
 	}
 	report, _, files := r.run()
 	if got := names(files); len(got) != 2 || !slices.Contains(got, name) || !slices.Contains(got, other) || !slices.Equal(report.Missing, []string{lost}) {

@@ -77,7 +77,7 @@ type rebuilder struct {
 	revived   []manifest.Tombstone // See follow.
 	stale     bool                 // The newest copy of the catalog is unreadable.
 	behind    bool                 // The snapshot lacks a commit that the data directory records.
-	// reconsidered are the files, by name, of the partitions and days that may lack a file. See findIncomplete.
+	// reconsidered are the files, by name, of the partitions and days that have a missing or an unknown file. See findIncomplete.
 	reconsidered map[string]*foundFile
 	placed       []*foundFile // The chosen ones among them whose sequence number is known.
 }
@@ -246,15 +246,13 @@ func (w *rebuilder) claimBucket(ctx context.Context) error {
 	}
 	incomplete := w.AllowMissing || len(w.Missing) > 0 // A file that was left out may have replaced a missing one.
 	w.Kept = incomplete || len(w.Uncertain) > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0
-	if !w.Kept && !w.Copy.IsZero() {
+	if w.Kept {
+		return KeepOrphans(ctx, w.catalog)
+	}
+	if !w.Copy.IsZero() {
 		return nil // What the copy says of it holds.
 	}
-	_, err := w.catalog.UpdateBucketProperty(ctx, owner.BlockedDeletionProperty("orphans"), func(string) string {
-		if w.Kept {
-			return "1"
-		}
-		return ""
-	})
+	_, err := w.catalog.UpdateBucketProperty(ctx, owner.BlockedDeletionProperty("orphans"), func(string) string { return "" })
 	return err
 }
 
