@@ -23,7 +23,7 @@ import (
 // could otherwise never continue: the live lane would wait for the gap to be filled, and this lane for the live lane.
 
 func (r *runner) catchUpLane() *lane {
-	return &lane{capacity: r.backgroundCapacity, sink: r.opts.Sink, due: r.dueCatchUp, plan: r.planCatchUp, eval: evalCatchUp, settle: r.settleCatchUp}
+	return &lane{capacity: r.backgroundCapacity, due: r.dueCatchUp, plan: r.planCatchUp, eval: evalCatchUp, settle: r.settleCatchUp}
 }
 
 // catchUpEnd returns the last slot that the catch-up lane may evaluate for a rule.
@@ -83,8 +83,8 @@ func (r *runner) planCatchUp(st *ruleState, h horizon, inputs sources) *task {
 		return nil
 	}
 	t := &task{worker: &st.catchUp, state: st, slot: slot, previous: st.Filled, alerts: st.saved.Alerts}
-	t.endsUnknown = slot.Before(st.Resumed) || slot.After(st.Last)
-	t.knownSeries = st.live.written
+	t.missed = slot.Before(st.Resumed) || slot.After(st.Last)
+	t.liveSeries = st.live.written
 	return t
 }
 
@@ -120,10 +120,10 @@ func alertSamples(alerts []savedAlert, slot time.Time) (v promql.Vector) {
 // endUnknownSeries keeps a series of a missed slot from appearing in the present through the lookback. If the live lane
 // does not know the series, it gets a staleness marker at the next slot, whose evaluation overwrites it if the series continues.
 func (r *runner) endUnknownSeries(b *batch, t *task) {
-	if !t.endsUnknown || t.rule.recording == nil {
+	if !t.missed || t.rule.recording == nil {
 		return
 	}
-	known := t.knownSeries
+	known := t.liveSeries
 	if known == nil {
 		known = t.rule.written
 	}

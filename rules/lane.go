@@ -16,15 +16,12 @@ import (
 // results after late samples (repair.go).
 type lane struct {
 	capacity
-	sink series.Sink
 	// due reports cheaply whether a rule may have work, and plan returns that work or nil. settle records its outcome.
 	// All three are called with runner.state held.
 	due    func(*ruleState, horizon) bool
 	plan   func(*ruleState, horizon, sources) *task
 	settle func(*task)
 	eval   func(context.Context, *task, *evaluation) (promql.Vector, error)
-	// beforeWrite, if not nil, can fail a batch at the last moment.
-	beforeWrite func(context.Context, *batch) error
 }
 
 const maxQuickRun = 10 * time.Second
@@ -61,13 +58,15 @@ type task struct {
 	held           bool          // The slot had to wait for a sender.
 	silent         bool          // Its alerts are not sent.
 	alerts         []savedAlert  // For catching up on an alerting rule.
-	endsUnknown    bool          // The next slot may not end this one's series. See endUnknownSeries.
-	knownSeries    seriesSet     // Those that another evaluation will end, if endsUnknown is set.
+	missed         bool          // The live lane has skipped the slot, or will skip it.
+	liveSeries     seriesSet     // What the live lane has written last, if missed is set.
 
 	turn      turn
 	samples   promql.Vector
 	evaluated bool // Only the write can have failed.
-	discarded bool // Nothing is written, so the slot keeps its earlier result.
+
+	// A repair covers the slots from slot to until. Those up to keptUntil have kept their results.
+	until, keptUntil time.Time
 }
 
 // batch is the output of tasks that share a write.
@@ -183,7 +182,7 @@ func (t *task) record(ctx context.Context, e *evaluation) (promql.Vector, error)
 
 func (r *runner) collect(b *batch, t *task) {
 	b.tasks = append(b.tasks, t)
-	if t.evaluated && !t.discarded {
+	if t.evaluated {
 		b.add(t.rule, t.samples, t.slot.Add(-r.schedule.offset).UnixMilli())
 		r.endUnknownSeries(b, t)
 	}
@@ -199,13 +198,9 @@ func (r *runner) flush(ctx context.Context, l *lane, b *batch) {
 	}
 	var written series.Written
 	var err error
-	hasOutput := len(b.batch.Entries) > 0
-	if hasOutput && l.beforeWrite != nil {
-		err = l.beforeWrite(ctx, b)
-	}
-	if hasOutput && err == nil {
+	if len(b.batch.Entries) > 0 {
 		writing, cancel := context.WithTimeout(ctx, writeTimeout)
-		written, err = r.store(writing, l.sink, r.group, &b.batch)
+		written, err = r.store(writing, r.opts.Sink, r.group, &b.batch)
 		cancel()
 	}
 	b.settle(&written, classifyWrite(err))

@@ -14,7 +14,7 @@ const onSchedule = 10 * time.Second
 // runLive keeps every rule at the present. It is the only lane that changes alerts or sends notifications.
 func (r *runner) runLive(ctx context.Context) {
 	sc := r.schedule
-	l := &lane{capacity: r.liveCapacity, sink: r.opts.Sink, due: r.dueLive, plan: r.planLive, eval: r.evalLive, settle: r.settleLive}
+	l := &lane{capacity: r.liveCapacity, due: r.dueLive, plan: r.planLive, eval: r.evalLive, settle: r.settleLive}
 	for ctx.Err() == nil {
 		slot := sc.atOrBefore(time.Now())
 		worked := r.pass(ctx, l)

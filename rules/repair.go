@@ -8,9 +8,6 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/storage/series"
 )
@@ -19,20 +16,14 @@ import (
 //
 // Repairs happen in rounds, at times that are the same on every node. The node that receives a late sample notes its
 // timestamp for the tenant's next round, and the reports of the nodes spread that. At the time of the round, each recording
-// rule goes back to the oldest such timestamp, and evaluates its slots in order until it reaches Last. It stays behind
-// Filled, which leaves a gap to the catch-up lane. Nothing has to be acknowledged, because each rule remembers the last
-// round that it has joined.
-//
-// A repair does not change a rule's progress, so neither of the other lanes ever waits for it.
-//
-// It can add series and overwrite values, but cannot remove a sample. A slot with a series that the new result lacks, such as a pod
-// that was replaced meanwhile, therefore keeps its first result: a sum over both would count twice. The series that a repair adds
-// get a staleness marker at the next slot, in case that one is kept. A marker never replaces a value, and a value replaces it.
+// rule evaluates its slots again from the oldest such timestamp to Last (see repairrange.go). It first waits for the catch-up lane,
+// and for the repairs of the rules that it reads. Nothing has to be acknowledged, because each rule remembers the last round
+// that it has joined. A repair does not change a rule's progress, so neither of the other lanes ever waits for it.
 //
 // Invariant: a repair replaces a result only if it can see everything that the first evaluation saw, nothing of its
-// own output, and only repaired results of other rules. Every other slot keeps its first result, which is always safe.
-// repairable decides that for a rule, and inputsIntact for a slot. Both judge by the whole tenant, and say no when in doubt.
-// A rule that skips a slot raises its repairState.Since, which makes its readers skip too.
+// own output, and only repaired results of other rules. repairable decides that for a rule, and inputsLostUntil and firstConsistent
+// for its slots. They judge by the whole tenant, and say no when in doubt. A slot that fails keeps its first result, and so
+// do all earlier ones. The rule then raises its repairState.Since, which makes its readers skip too.
 //
 // No result is written while a delete is running, because the delete would not cover it. As in the other lanes, a write
 // that the store is already receiving when a delete begins can survive it.
@@ -56,57 +47,16 @@ func (r *runner) repairable(st *ruleState) bool {
 	return !st.unbounded && !readsLaterRule && !v.mayRead(input{group: r.group, index: st.index}, self)
 }
 
-// inputsIntact reports whether nothing that a slot reads or writes can have been deleted, expired or replaced by aggregates
-// since its first evaluation.
-func (r *runner) inputsIntact(ctx context.Context, st *ruleState, slot time.Time, set *Settings) (bool, error) {
-	oldestRead := slot.Add(-r.schedule.offset).Add(-st.reach).Add(-set.LookbackDelta)
-	retained := r.opts.Retained(r.group.Tenant)
-	if retained > 0 && time.Since(oldestRead) >= retained {
-		return false, nil
-	}
+// inputsLostUntil returns the time up to which a rule's slots read or wrote something that may have been deleted, expired or
+// replaced by aggregates since their first evaluation.
+func (r *runner) inputsLostUntil(ctx context.Context, st *ruleState, set *Settings) (time.Time, error) {
 	// The first evaluation did not start before its slot, so it saw every delete that had taken effect by then.
-	deletedBy, err := r.deleteTimes.effectiveBy(ctx, r.group.Tenant)
-	return err == nil && slot.After(deletedBy), err
-}
-
-// evalRepair checks the inputs last, because they can be removed while the queries run.
-func (r *runner) evalRepair(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) {
-	samples, err := t.rule.eval(ctx, e)
-	if err != nil {
-		return nil, err
+	lostUntil, err := r.deleteTimes.effectiveBy(ctx, r.group.Tenant)
+	if retained := r.opts.Retained(r.group.Tenant); retained > 0 {
+		readsBack := r.schedule.offset + st.reach + set.LookbackDelta
+		lostUntil = later(lostUntil, time.Now().Add(readsBack-retained))
 	}
-	stored, err := e.query(ctx, t.rule.storedResultQuery(), e.slot.Add(-e.offset))
-	if err != nil {
-		return nil, err
-	}
-	t.rule.written, t.knownSeries = seriesSet{}, seriesOf(stored) // The first evaluation has ended the series that it knew.
-	if !seriesOf(samples).containsAll(t.knownSeries) {
-		t.discarded = true
-		return nil, nil
-	}
-	intact, err := r.inputsIntact(ctx, t.state, t.slot, e.Settings)
-	t.discarded = !intact
-	return samples, err
-}
-
-// checkRepairBatch fails if a delete has begun while the results waited for the rest of their batch. Their next attempt discards them.
-func (r *runner) checkRepairBatch(ctx context.Context, b *batch) error {
-	deletedBy, err := r.deleteTimes.effectiveBy(ctx, r.group.Tenant)
-	outdated := func(t *task) bool { return t.evaluated && !t.discarded && !t.slot.After(deletedBy) }
-	if err == nil && slices.ContainsFunc(b.tasks, outdated) {
-		return series.Errorf(series.ErrNotReady, "a delete request began during the evaluation")
-	}
-	return err
-}
-
-// storedResultQuery returns a query for the samples that a recording rule has written at exactly the time of the query. It can also
-// match those of another rule with the same name, which only prevents repairs.
-func (d *ruleDefinition) storedResultQuery() string {
-	matchers := []*labels.Matcher{{Type: labels.MatchEqual, Name: labels.MetricName, Value: d.Record}}
-	d.labels.Range(func(l labels.Label) {
-		matchers = append(matchers, &labels.Matcher{Type: labels.MatchEqual, Name: l.Name, Value: l.Value})
-	})
-	return fmt.Sprintf("last_over_time(%s[1ms])", &parser.VectorSelector{LabelMatchers: matchers})
+	return lostUntil, err
 }
 
 // repairRounds returns the times of a tenant's rounds. They differ between tenants, which spreads the load.
@@ -154,7 +104,7 @@ type repairState struct {
 	// The slots up to Since keep their results: they are from another version, or a repair has skipped them.
 	Since time.Time `json:"since"`
 	Round time.Time `json:"round"`         // The last round that the rule has joined.
-	Next  time.Time `json:"next,omitzero"` // The next slot to evaluate again. Zero if there is none.
+	Next  time.Time `json:"next,omitzero"` // The first slot to evaluate again. Zero if there is none.
 }
 
 func (s repairState) active() bool { return !s.Next.IsZero() }
@@ -172,13 +122,10 @@ func (r *runner) restoreRepair(st *ruleState) {
 }
 
 func (r *runner) repairLane() *lane {
-	return &lane{
-		capacity: r.backgroundCapacity, sink: r.opts.RepairSink,
-		due: r.dueRepair, plan: r.planRepair, eval: r.evalRepair, beforeWrite: r.checkRepairBatch, settle: r.settleRepair,
-	}
+	return &lane{capacity: r.backgroundCapacity, due: r.dueRepair, plan: r.planRepair, eval: r.evalRepair, settle: r.settleRepair}
 }
 
-// updateRepair lets a rule join the current round, and ends its repair once it has reached Last. The caller holds r.state.
+// updateRepair lets a rule join the current round, and skips the slots that must keep their results. The caller holds r.state.
 func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 	reportsPending := h.arrived.IsZero() // Just after an outage, the other nodes may not have reported their samples yet.
 	if st.Record == "" || st.repairer.busy || reportsPending {
@@ -203,14 +150,11 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 	if next.After(st.Last) {
 		next = time.Time{}
 	}
-	if !next.Equal(st.repair.Next) {
-		st.repair.Next = next
-		r.reset(&st.repairer)
-	}
+	st.repair.Next = next
 }
 
 func (r *runner) dueRepair(st *ruleState, h horizon) bool {
-	return st.repair.active() && st.repairer.idle(h.now) && !st.repair.Next.After(st.Filled) && !r.liveIsQueued()
+	return st.repair.active() && st.repairer.idle(h.now) && !st.Filled.Before(st.Last) && !r.liveIsQueued()
 }
 
 func (r *runner) planRepair(st *ruleState, _ horizon, inputs sources) *task {
@@ -219,25 +163,25 @@ func (r *runner) planRepair(st *ruleState, _ horizon, inputs sources) *task {
 		return nil
 	}
 	slot := st.repair.Next
-	if !inputs.repaired(slot, st.repair.Round) {
+	if !inputs.repaired(st.repair.Round) {
 		return nil
 	}
 	if first := inputs.firstConsistent(st.reach); slot.Before(first) {
 		st.repair.Since = earlier(r.schedule.atOrBefore(first.Add(-1)), st.Last) // updateRepair continues after that.
 		return nil
 	}
-	return &task{worker: &st.repairer, state: st, slot: slot, endsUnknown: true}
+	return &task{worker: &st.repairer, state: st, slot: slot}
 }
 
+// settleRepair does not retry after a timeout, because the range only grows.
 func (r *runner) settleRepair(t *task) {
-	if temporary(t.rule.err) {
-		return
-	}
 	state := &t.state.repair
-	if t.discarded || t.rule.err != nil {
-		state.Since = later(state.Since, t.slot)
+	switch {
+	case t.rule.err == nil:
+		state.Since, state.Next = later(state.Since, t.keptUntil), time.Time{}
+	case !temporary(t.rule.err) || timedOut(t.rule.err):
+		state.Since, state.Next = later(state.Since, t.until), time.Time{}
 	}
-	state.Next = r.schedule.after(t.slot)
 }
 
 // firstConsistent returns the earliest time at which a rule that reaches so far back reads no result that an input has kept. Before
@@ -251,12 +195,11 @@ func (list sources) firstConsistent(reach time.Duration) (first time.Time) {
 	return first
 }
 
-// repaired reports whether all inputs have been evaluated again in a round, as far as a slot of the reader needs them.
-// Rules that read each other are not repairable, so they cannot deadlock here.
-func (list sources) repaired(slot, round time.Time) bool {
+// repaired reports whether all inputs have finished their repairs of a round. Rules that read each other are not repairable, so they
+// cannot deadlock here.
+func (list sources) repaired(round time.Time) bool {
 	return !slices.ContainsFunc(list, func(s source) bool {
 		notJoined := !s.repair.Round.IsZero() && s.repair.Round.Before(round)
-		notReached := s.repair.active() && !s.repair.Next.After(slot.Add(s.repairLead))
-		return notJoined || notReached
+		return notJoined || s.repair.active()
 	})
 }

@@ -60,7 +60,7 @@ func TestRepairNeedsIntactInputs(t *testing.T) {
 
 func TestRepairWritesNothingOnceADeleteHasBegun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := simulate(t, 1, "{name: g, align_evaluation_time_on_interval: true, rules: [{record: 'r:raw', expr: raw}, {record: 'r:other', expr: deleting}]}")
+		s := simulate(t, 1, "{name: g, align_evaluation_time_on_interval: true, rules: [{record: 'r:raw', expr: deleting}]}")
 		defer s.stop()
 		time.Sleep(4 * time.Minute)
 		s.setSpeed(0, "b")
@@ -95,7 +95,8 @@ func TestReadersSkipWhatWasTooOldToRepair(t *testing.T) {
 	}
 }
 
-// A repair cannot remove the old pod from the results of minutes 6 and 7, so the new one must not be visible next to it.
+// A repair cannot remove the old pod from the results of minutes 6 and 7, so the new one must not be visible next to it. Minute 5
+// could be corrected, but a counter would then fall back at minute 6.
 func TestRepairDoesNotMixOldAndNewSeries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, 1, "{name: g, align_evaluation_time_on_interval: true, rules: [{record: 'r:pods', expr: rollout}]}")
@@ -106,7 +107,7 @@ func TestRepairDoesNotMixOldAndNewSeries(t *testing.T) {
 		s.setSpeed(100, "b")
 		s.awaitRepair()
 		s.change(func() {
-			for minute, want := range map[time.Duration]string{4: "a", 5: "ac", 6: "a", 7: "a", 9: "c"} {
+			for minute, want := range map[time.Duration]string{4: "a", 5: "a", 6: "a", 7: "a", 9: "c"} {
 				var got string
 				for _, pod := range jobs {
 					if _, visible := s.value("r:pods", pod, s.start.Add(minute*time.Minute)); visible {
@@ -121,9 +122,9 @@ func TestRepairDoesNotMixOldAndNewSeries(t *testing.T) {
 	})
 }
 
-func TestStoredResultQuery(t *testing.T) {
+func TestOutputSelector(t *testing.T) {
 	d := settingsWith(t, `{name: g, labels: {team: 'a"b'}, rules: [{record: 'r:x', expr: x, labels: {q: "0.9"}}]}`).Files[0].rules[0]
-	if got, want := d.storedResultQuery(), `last_over_time({__name__="r:x",q="0.9",team="a\"b"}[1ms])`; got != want {
+	if got, want := d.outputSelector(), `{__name__="r:x",q="0.9",team="a\"b"}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -39,15 +39,6 @@ func seriesOf(v promql.Vector) seriesSet {
 	return set
 }
 
-func (s seriesSet) containsAll(other seriesSet) bool {
-	for key := range other {
-		if _, found := s[key]; !found {
-			return false
-		}
-	}
-	return true
-}
-
 // rule is a rule with its state. It belongs to one goroutine.
 type rule struct {
 	*ruleDefinition

@@ -82,9 +82,9 @@ func (w *world) setDown(down bool) {
 	w.down = down
 }
 
-func (w *world) query(ctx context.Context, t series.Tenant, expr string, at, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
+func (w *world) query(ctx context.Context, t series.Tenant, expr string, at, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
 	if w.engine != nil {
-		return w.engine(ctx, t, expr, at, at, 0, use)
+		return w.engine(ctx, t, expr, at, end, step, use)
 	}
 	if err := w.locked(func() {}); err != nil || work.Sleep(ctx, w.queryTime) != nil {
 		return series.ErrNotReady

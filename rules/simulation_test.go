@@ -202,29 +202,32 @@ func (s *simulation) store(b *series.Batch, forward bool) (series.Written, error
 	if s.writesFail {
 		return series.Written{}, os.ErrClosed
 	}
-	for i, e := range b.Entries {
+	samples := b.Samples
+	for _, e := range b.Entries {
 		metric, _, _ := series.FindLabel(e.Key, labels.MetricName)
 		job, _, _ := series.FindLabel(e.Key, "job")
 		key := [2]string{string(metric), string(job)}
 		if s.recorded[key] == nil {
 			s.recorded[key] = map[int64]float64{}
 		}
-		if _, taken := s.recorded[key][b.Samples[i].T]; taken && value.IsStaleNaN(b.Samples[i].V) {
-			continue
+		for _, sample := range samples[:e.Samples] {
+			if _, taken := s.recorded[key][sample.T]; !taken || !value.IsStaleNaN(sample.V) {
+				s.recorded[key][sample.T] = sample.V
+			}
+			if forward && key == [2]string{"r:raw", "a"} {
+				s.forwarded[sample.T]++
+			}
 		}
-		s.recorded[key][b.Samples[i].T] = b.Samples[i].V
-		if forward && key == [2]string{"r:raw", "a"} {
-			s.forwarded[b.Samples[i].T]++
-		}
+		samples = samples[e.Samples:]
 	}
 	return series.Written{}, nil
 }
 
-func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
+func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
 	if expr == "stuck" {
 		time.Sleep(10 * time.Minute)
 	}
-	if expr == "deleting" && time.Since(at) > 5*time.Minute { // A delete begins in the middle of a repair's batch.
+	if expr == "deleting" && step > 0 { // A delete begins during a repair's query.
 		_ = s.locked(func() { s.deleteRunning = true })
 	}
 	if expr == "heavy" {
@@ -244,8 +247,11 @@ func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at
 	if expr == "incident" {
 		return use(s.incidentsAt(at), nil)
 	}
-	if selector, is := strings.CutPrefix(expr, `last_over_time({__name__="`); is {
-		return use(s.storedAt(strings.TrimSuffix(selector, `"}[1ms])`), at), nil)
+	if step > 0 {
+		matrix := s.rangeOf(expr, at, end, step)
+		s.lock.Unlock() // use writes.
+		defer s.lock.Lock()
+		return use(matrix, nil)
 	}
 	if expr == "raw" {
 		s.rawQueries[at.UnixMilli()]++
@@ -259,13 +265,27 @@ func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at
 	return use(v, nil)
 }
 
-func (s *simulation) storedAt(metric string, at time.Time) (v promql.Vector) {
+func (s *simulation) rangeOf(expr string, start, end time.Time, step time.Duration) (m promql.Matrix) {
+	name := labels.NewBuilder(labels.EmptyLabels())
+	if selector, is := strings.CutPrefix(expr, `{__name__="`); is {
+		expr = strings.TrimSuffix(selector, `"}`)
+		name.Set(labels.MetricName, expr)
+	}
 	for _, job := range jobs {
-		if f, found := s.recorded[[2]string{metric, job}][at.UnixMilli()]; found && !value.IsStaleNaN(f) {
-			v = append(v, promql.Sample{Metric: labels.FromStrings(labels.MetricName, metric, "job", job), F: f})
+		result := promql.Series{Metric: name.Set("job", job).Labels()}
+		for at := start; !at.After(end); at = at.Add(step) {
+			if expr == "raw" && job == jobs[0] {
+				s.rawQueries[at.UnixMilli()]++
+			}
+			if f, found := s.value(expr, job, at); found {
+				result.Floats = append(result.Floats, promql.FPoint{T: at.UnixMilli(), F: f})
+			}
+		}
+		if len(result.Floats) > 0 {
+			m = append(m, result)
 		}
 	}
-	return v
+	return m
 }
 
 // incidentsAt returns the incidents that job a has reported.
