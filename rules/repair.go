@@ -31,10 +31,14 @@ import (
 // The catch-up lane does not follow this rule. Apart from the slot that ends a gap, it evaluates slots that have no result,
 // or one from incomplete inputs, so what remains of the data is the best there is.
 
-const repairEvery = 10 * time.Minute
+const (
+	repairEvery        = 10 * time.Minute
+	maxOutdatedRepairs = 4 // Of one rule in a row.
+)
 
 // repairable reports whether a rule reads a known range of time that is shorter than what the tenant surely retains, and cannot
 // read its own results, even through other rules. Nor may it read a later rule of its group: it first saw that rule's previous result.
+// Nor may it refer to the range of its query.
 func (r *runner) repairable(st *ruleState) bool {
 	retained := r.opts.Retained(r.group.Tenant)
 	if retained > 0 && st.reach >= retained {
@@ -44,7 +48,7 @@ func (r *runner) repairable(st *ruleState) bool {
 	self := func(in input) bool { return in.group.id == r.group.id && in.index == st.index }
 	follows := func(in input) bool { return in.group.id == r.group.id && in.index > st.index }
 	readsLaterRule := slices.ContainsFunc(v.inputsOf(r.group.Tenant, st.ruleDefinition), follows)
-	return !st.unbounded && !readsLaterRule && !v.mayRead(input{group: r.group, index: st.index}, self)
+	return !st.unbounded && !st.usesRange && !readsLaterRule && !v.mayRead(input{group: r.group, index: st.index}, self)
 }
 
 // inputsLostUntil returns the time up to which a rule's slots read or wrote something that may have been deleted, expired or
@@ -154,7 +158,8 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 }
 
 func (r *runner) dueRepair(st *ruleState, h horizon) bool {
-	return st.repair.active() && st.repairer.idle(h.now) && !st.Filled.Before(st.Last) && !r.liveIsQueued()
+	otherLanesAreDone := !st.live.busy && !st.Filled.Before(st.Last)
+	return st.repair.active() && st.repairer.idle(h.now) && otherLanesAreDone && !r.liveIsQueued()
 }
 
 func (r *runner) planRepair(st *ruleState, _ horizon, inputs sources) *task {
@@ -173,15 +178,22 @@ func (r *runner) planRepair(st *ruleState, _ horizon, inputs sources) *task {
 	return &task{worker: &st.repairer, state: st, slot: slot}
 }
 
-// settleRepair does not retry after a timeout, because the range only grows.
+// settleRepair does not retry after a timeout, because the range only grows. Nor does it keep trying a rule whose repair takes longer
+// than its interval, which is always outdated.
 func (r *runner) settleRepair(t *task) {
-	state := &t.state.repair
-	switch {
-	case t.rule.err == nil:
-		state.Since, state.Next = later(state.Since, t.keptUntil), time.Time{}
-	case !temporary(t.rule.err) || timedOut(t.rule.err):
-		state.Since, state.Next = later(state.Since, t.until), time.Time{}
+	st, err := t.state, t.rule.err
+	if t.outdated {
+		st.outdatedRepairs++
 	}
+	retry := t.outdated && st.outdatedRepairs < maxOutdatedRepairs || temporary(err) && !timedOut(err)
+	if retry {
+		return
+	}
+	kept := t.keptUntil
+	if err != nil || t.outdated {
+		kept = t.until
+	}
+	st.repair.Since, st.repair.Next, st.outdatedRepairs = later(st.repair.Since, kept), time.Time{}, 0
 }
 
 // firstConsistent returns the earliest time at which a rule that reaches so far back reads no result that an input has kept. Before

@@ -26,6 +26,8 @@ func TestRepairNeedsIntactInputs(t *testing.T) {
 		{name: "range may have expired", rules: "{record: 'r:raw', expr: 'rate(raw[30m] offset 30m)'}", retained: time.Hour},
 		{name: "fixed time", rules: "{record: 'r:raw', expr: 'raw @ 100'}"},
 		{name: "reads itself", rules: `{record: 'r:raw', expr: '{__name__=~".+"}'}`},
+		{name: "always overtaken by the live lane", rules: "{record: 'r:raw', expr: slowrange}"},
+		{name: "refers to the range of the query", rules: "{record: 'r:raw', expr: 'raw + range()'}"},
 		{name: "running delete", rules: raw, deleting: true},
 		{name: "precedes its input", rules: "{record: 'r:raw', expr: 'r:input'}, {record: 'r:input', expr: raw}"},
 		{name: "follows its input", rules: "{record: 'r:input', expr: raw}, {record: 'r:raw', expr: 'r:input'}", repaired: true},

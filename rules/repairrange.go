@@ -18,7 +18,7 @@ import (
 // This file repairs one rule, with one range query from the first slot to the rule's latest one.
 //
 // The replaced slots always reach up to the latest one, and each series is replaced in one write. A corrected result is
-// therefore never followed by an uncorrected one, which for a recorded counter would look like a reset.
+// therefore never followed by one that has seen fewer samples, which for a recorded counter would look like a reset.
 //
 // A repair can add series and overwrite values, but cannot remove a sample. If a slot shows a series that the new result lacks, such
 // as a pod that was replaced meanwhile, a sum over both would count twice. That slot keeps its first result, and so do all earlier ones.
@@ -38,7 +38,7 @@ type rangeRepair struct {
 // evalRepair writes the results itself, while the query's memory is still reserved.
 func (r *runner) evalRepair(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) {
 	r.state.Lock()
-	t.until = t.state.Last // Any later slot sees at least the samples that this repair sees.
+	t.until = t.state.Last
 	r.state.Unlock()
 	lostUntil, err := r.inputsLostUntil(ctx, t.state, e.Settings)
 	if err != nil {
@@ -64,7 +64,28 @@ func (r *runner) evalRepair(ctx context.Context, t *task, e *evaluation) (promql
 	if err != nil {
 		return nil, err
 	}
-	return nil, p.query(ctx, t.rule.text, func(result promql.Matrix) error { return p.replace(ctx, result, visible) })
+	err = p.query(ctx, t.rule.text, func(result promql.Matrix) error {
+		if p.liveLaneHasMoved() {
+			return errOutdated
+		}
+		return p.replace(ctx, result, visible)
+	})
+	t.outdated = errors.Is(err, errOutdated)
+	if t.outdated { // That is not a failure of the rule.
+		return nil, nil
+	}
+	return nil, err
+}
+
+var errOutdated = errors.New("the result of the repair is outdated")
+
+// liveLaneHasMoved reports whether a later slot may have been evaluated before the repair's query ended. If not, all later slots see at
+// least the samples that the repair has seen.
+func (p *rangeRepair) liveLaneHasMoved() bool {
+	p.state.Lock()
+	defer p.state.Unlock()
+	st := p.task.state
+	return st.live.busy || !st.Last.Equal(p.task.until)
 }
 
 // outputSelector selects the series of a recording rule. It can also match those of another rule with the same name, which prevents
@@ -212,8 +233,6 @@ func (p *rangeRepair) addSeries(b *series.Batch, name labels.Labels, s *promql.S
 	}
 }
 
-var errInputsLost = series.Errorf(series.ErrNotReady, "samples were deleted or expired during the evaluation")
-
 // write checks the inputs again, because they can have been removed since the query began. The next attempt then starts later.
 func (p *rangeRepair) write(ctx context.Context, b *series.Batch, from int) error {
 	if len(b.Entries) == 0 {
@@ -224,7 +243,7 @@ func (p *rangeRepair) write(ctx context.Context, b *series.Batch, from int) erro
 		return err
 	}
 	if !p.slot(from).After(lostUntil) {
-		return errInputsLost
+		return errOutdated
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()

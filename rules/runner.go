@@ -32,7 +32,8 @@ type ruleState struct {
 	*ruleDefinition
 	index int
 	progress
-	repair repairState
+	repair          repairState
+	outdatedRepairs int // See settleRepair.
 
 	live, catchUp, repairer worker
 

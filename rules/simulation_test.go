@@ -230,6 +230,9 @@ func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at
 	if expr == "deleting" && step > 0 { // A delete begins during a repair's query.
 		_ = s.locked(func() { s.deleteRunning = true })
 	}
+	if expr == "slowrange" && step > 0 {
+		_ = work.Sleep(ctx, 70*time.Second)
+	}
 	if expr == "heavy" {
 		_ = work.Sleep(ctx, 8*time.Second)
 	}
