@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -300,16 +301,35 @@ func TestMirrorHasFilesAfterItsLog(t *testing.T) {
 	must(os.RemoveAll(filepath.Join(dir, "objects/_catalog")))
 	must(os.CopyFS(filepath.Join(dir, "objects/_catalog"), os.DirFS(oldLog)))
 
-	out, code := runAdapter("catalog", "rebuild", "--data.dir="+dir)
-	if code != 0 || !strings.Contains(out, "--salvage --allow-missing-files") || !strings.Contains(out, "are not deleted until") {
-		t.Fatalf("rebuild: exit code %d, output %s", code, out)
-	}
-	if out, code := runAdapter("catalog", "rebuild", "--salvage", "--allow-missing-files", "--data.dir="+dir); code != 0 {
-		t.Fatalf("salvage: exit code %d, output %s", code, out)
+	// Salvage starts from the last checkpoint, so the first command must save what only the log has.
+	for _, c := range []struct{ flags, says string }{{"", "--salvage --allow-missing-files"}, {"--salvage --allow-missing-files", "snapshot taken at"}} {
+		out, code := runAdapter(slices.Concat([]string{"catalog", "rebuild", "--data.dir=" + dir}, strings.Fields(c.flags))...)
+		if code != 0 || !strings.Contains(out, c.says) || !strings.Contains(out, "are not deleted until") {
+			t.Fatalf("rebuild %s: exit code %d, output %s", c.flags, code, out)
+		}
+		if last, checkpoint := lastNumber(t, dir, "log/*[0-9]"), lastNumber(t, dir, "copy-[0-9]*"); c.flags == "" && checkpoint != last {
+			t.Errorf("the last checkpoint is at entry %d of %d", checkpoint, last)
+		}
 	}
 	p := startNode(t, dir, "--self-monitoring=false")
 	wantPushed(t, p.url, 20, at)
 	p.stop(t)
+}
+
+// lastNumber returns the highest entry number among the objects in _catalog that match a pattern.
+func lastNumber(t *testing.T, dir, pattern string) (last int) {
+	t.Helper()
+	names, err := filepath.Glob(filepath.Join(dir, "objects/_catalog", pattern))
+	if err != nil || len(names) == 0 {
+		t.Fatalf("no object matches %s: %v", pattern, err)
+	}
+	for _, name := range names {
+		digits, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(name), "copy-"), "-")
+		if n, err := strconv.Atoi(digits); err == nil {
+			last = max(last, n)
+		}
+	}
+	return last
 }
 
 // TestMirrorLacksACompactedFile: the catalog is intact, and the bucket has the inputs of a compaction but not its output.

@@ -75,7 +75,11 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 		r.Missing = found.Missing
 	}
 	differs := len(found.Missing) > 0 || len(found.Unknown) > 0
-	if old == catalogBehind && o.Salvage || differs && o.AllowMissing {
+	replacesIntact := differs && o.AllowMissing
+	if replacesIntact && cfg.Catalog.Embedded() { // Salvage starts from the last checkpoint, which must not lack a delete of this catalog.
+		err = withDir(ctx, cfg, dir, node.Recover, func(d *node.Dir) error { return d.Catalog.Checkpoint(ctx) })
+	}
+	if old == catalogBehind && o.Salvage || replacesIntact {
 		old = catalogUnusable
 	}
 	if old == catalogUnusable && cfg.Catalog.Embedded() {
@@ -84,7 +88,7 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 	switch {
 	case err != nil:
 	case old == catalogUnusable && !cfg.Catalog.Embedded():
-		err = errOccupied
+		err = fmt.Errorf("%w. If another node has just rebuilt that catalog, run \"herringbone catalog rebuild\" without flags instead", errOccupied)
 	case old == catalogIntact || logged && !o.Salvage:
 		r.Sound = old == catalogIntact
 		err = r.catchUp(ctx, cfg, dir)
@@ -126,7 +130,10 @@ func (r *Rebuilt) keepLaterFiles(ctx context.Context, d *node.Dir) error {
 		return err
 	}
 	r.Later, r.Kept = found.Later, true
-	return rebuild.KeepOrphans(ctx, d.Catalog)
+	if err := rebuild.KeepOrphans(ctx, d.Catalog); err != nil {
+		return err
+	}
+	return d.Catalog.Checkpoint(ctx) // A salvage that adds those files then starts from all that the log has.
 }
 
 // replaceFromLog replaces a SQLite catalog that is ahead of its bucket. If the bucket's state cannot be used either, it puts

@@ -217,6 +217,9 @@ func (c *Catalog) MaintainLog(ctx context.Context) error {
 	return c.maintainLog(ctx, checkpointInterval)
 }
 
+// Checkpoint is MaintainLog, but writes a checkpoint even if none is due.
+func (c *Catalog) Checkpoint(ctx context.Context) error { return c.maintainLog(ctx, 0) }
+
 func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
 	l := c.log
 	if l == nil || l.instance() == "" || l.ReadOnly {

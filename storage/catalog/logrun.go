@@ -199,7 +199,7 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWait)
 	defer cancel()
-	if err := c.maintainLog(ctx, 0); err != nil { // It saves what is not logged, such as the state of alerts.
+	if err := c.Checkpoint(ctx); err != nil { // It saves what is not logged, such as the state of alerts.
 		l.Logger.Warn("could not write a catalog checkpoint at shutdown; all commits are in the log", "err", err)
 	}
 	return nil

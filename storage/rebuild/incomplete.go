@@ -171,6 +171,10 @@ func (w *rebuilder) arrangeIncomplete(ctx context.Context) error {
 
 // chooseReconsidered discards the reconsidered files that are not needed, or that could bring back deleted samples.
 func (w *rebuilder) chooseReconsidered(ctx context.Context) error {
+	receipts, err := w.catalog.Receipts(ctx, "", math.MaxInt32)
+	if err != nil {
+		return err
+	}
 	var files []*foundFile
 	for _, f := range w.found {
 		if w.reconsidered[f.Name] == nil {
@@ -180,10 +184,14 @@ func (w *rebuilder) chooseReconsidered(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if unsafe {
+		switch {
+		case unsafe:
 			f.replaced = true
 			w.Uncertain = append(w.Uncertain, f.Name+" was left out because it may have samples of a delete request that is no longer recorded")
-		} else {
+		case w.wouldUndoLaterChange(f, receipts):
+			f.replaced = true
+			w.Uncertain = append(w.Uncertain, f.Name+" was left out because samples of its period were deleted or written after the store had continued without it")
+		default:
 			files = append(files, f)
 		}
 	}
@@ -195,6 +203,28 @@ func (w *rebuilder) chooseReconsidered(ctx context.Context) error {
 		return f.replaced || derived && w.reconsidered[f.Name] != nil
 	})
 	return nil
+}
+
+// wouldUndoLaterChange reports whether f is an unknown compacted file whose sequence number would place it after a delete or a flush
+// that happened after it was written. Its number is then from commits that the log lost, and the store has used that number again.
+func (w *rebuilder) wouldUndoLaterChange(f *foundFile, receipts []manifest.Tombstone) bool {
+	if f.recorded || !f.compacted() {
+		return false
+	}
+	contradicts := func(seq, created int64) bool { return created > f.Created && seq <= f.sequence }
+	for _, t := range receipts {
+		overlaps := t.Tenant == f.Tenant && t.MinT <= f.MaxT && t.MaxT >= f.MinT
+		if overlaps && contradicts(t.Seq, t.Created) {
+			return true
+		}
+	}
+	for _, g := range w.reconsidered { // It has all files of the same partition and days.
+		isLaterFlush := g.recorded && flushed(&g.File) && contradicts(g.Seq, g.Created)
+		if isLaterFlush && f.mayOverlap(&g.File) {
+			return true
+		}
+	}
+	return false
 }
 
 // mayPrecedeForgottenDelete reports whether f may have samples of a delete request that revive cannot repeat. A live file

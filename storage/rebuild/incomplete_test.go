@@ -287,6 +287,28 @@ func TestFileOfAForgottenDeleteIsLeftOut(t *testing.T) {
 	}
 }
 
+// The store continued from a log that lacked the output, and used its sequence number again.
+func TestOutputOfLostCommitsDoesNotUndoLaterChanges(t *testing.T) {
+	t.Parallel()
+	for _, change := range []string{"delete", "overwrite"} {
+		r := newRig(t)
+		r.samples("k=1", 0, 1, 0, 5, "a")
+		if change == "overwrite" {
+			r.samples("k=1", 0, 5, 0, 5, "a")
+		}
+		m, before := r.open()
+		if change == "delete" {
+			m.deleteWhile(id(5), func() {})
+		}
+		m.save()
+		output := r.samples("k=1", 1, 3, 50, 5, "a", "b")
+		report, _, files := r.run()
+		if !slices.Equal(names(files), names(before)) || len(report.Uncertain) != 1 || !strings.Contains(report.Uncertain[0], output) {
+			t.Errorf("%s: %v, %+v", change, names(files), report)
+		}
+	}
+}
+
 func TestMissingFilesStayListedByDefault(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
