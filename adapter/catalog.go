@@ -45,6 +45,7 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 		}
 		if len(r.Later) > 0 {
 			fmt.Fprintf(stdout, "Warning: left out %s written after the end of the log, such as %s. %s\n", human.Count(len(r.Later), "file"), r.Later[0], laterAdvice)
+			fmt.Fprintln(stdout, mirrorLoss)
 		}
 	case r.Copy.IsZero():
 		fmt.Fprintf(stdout, "The bucket has no catalog snapshot. Rebuilt the catalog from the data files alone: %s, %s.\n"+
@@ -97,6 +98,9 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 const missingAdvice = `Queries that need a missing file fail. Put it back, or run "herringbone catalog rebuild --salvage --allow-missing-files" ` +
 	`(with PostgreSQL, first replace the database with an empty one) to continue from the files that the bucket has.`
 
+// mirrorLoss is needed because the snapshot may have been written during the recovery, so its time does not bound the loss.
+const mirrorLoss = `If the bucket was restored from a mirror, all deletes and changes to tenants, tokens and rules since the mirror copied _catalog/ are lost.`
+
 const laterAdvice = `That is harmless after an interrupted flush or compaction. If the bucket was restored from a mirror, queries lack the samples of such files. ` +
 	`To add them, run "herringbone catalog rebuild --salvage --allow-missing-files" (with PostgreSQL, first replace the database with an empty one) before you start a node.`
 
@@ -120,6 +124,7 @@ func printMissing(stdout io.Writer, names []string, allowed bool) error {
 // printUnrecovered says which changes a rebuild from a snapshot lacks.
 func printUnrecovered(stdout io.Writer, r *rebuild.Report, shared bool) {
 	fmt.Fprintf(stdout, "Not recovered: delete requests, changes to tenants, tokens and rules, and new metric metadata after %s.\n", r.Copy.UTC().Format(time.RFC3339))
+	fmt.Fprintln(stdout, mirrorLoss)
 	if shared {
 		fmt.Fprintln(stdout, "Earlier changes that the database lost in a failover or restore before the snapshot was taken are not recovered either. This command cannot detect every such loss.")
 	}

@@ -316,6 +316,33 @@ func TestMirrorHasFilesAfterItsLog(t *testing.T) {
 	p.stop(t)
 }
 
+// TestSalvageOfACatalogThatIsAheadOfTheBucket: the disk survived, and the restored bucket lacks the last flush and its commit.
+func TestSalvageOfACatalogThatIsAheadOfTheBucket(t *testing.T) {
+	dir, mirror, at := t.TempDir(), t.TempDir(), time.Now()
+	objects := filepath.Join(dir, "objects")
+	for _, series := range []int{10, 20} {
+		p := startNode(t, dir, "--self-monitoring=false")
+		push(t, p.url, series, at)
+		p.stop(t)
+		if series > 10 {
+			continue
+		}
+		if err := os.CopyFS(mirror, os.DirFS(objects)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(os.RemoveAll(objects), os.CopyFS(objects, os.DirFS(mirror))); err != nil {
+		t.Fatal(err)
+	}
+	out, code := runAdapter("catalog", "rebuild", "--salvage", "--allow-missing-files", "--data.dir="+dir)
+	if code != 0 || !strings.Contains(out, "since the mirror copied") {
+		t.Fatalf("exit code %d, output %s", code, out)
+	}
+	p := startNode(t, dir, "--self-monitoring=false")
+	wantPushed(t, p.url, 10, at)
+	p.stop(t)
+}
+
 // lastNumber returns the highest entry number among the objects in _catalog that match a pattern.
 func lastNumber(t *testing.T, dir, pattern string) (last int) {
 	t.Helper()

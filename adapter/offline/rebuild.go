@@ -76,8 +76,10 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 	}
 	differs := len(found.Missing) > 0 || len(found.Unknown) > 0
 	replacesIntact := differs && o.AllowMissing
-	if replacesIntact && cfg.Catalog.Embedded() { // Salvage starts from the last checkpoint, which must not lack a delete of this catalog.
-		err = withDir(ctx, cfg, dir, node.Recover, func(d *node.Dir) error { return d.Catalog.Checkpoint(ctx) })
+	if replacesIntact && logged && cfg.Catalog.Embedded() {
+		if err := checkpointBeforeSalvage(ctx, cfg, dir); err != nil {
+			return r, err
+		}
 	}
 	if old == catalogBehind && o.Salvage || replacesIntact {
 		old = catalogUnusable
@@ -112,6 +114,16 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 		err = r.replaceFromLog(ctx, cfg, dir)
 	}
 	return r, err
+}
+
+// checkpointBeforeSalvage saves the deletes and other changes of a catalog that salvage is going to replace with the last checkpoint.
+// A catalog that is ahead of a restored bucket, and lacks files there, may not write to its log.
+func checkpointBeforeSalvage(ctx context.Context, cfg config.Config, dir string) error {
+	err := withDir(ctx, cfg, dir, node.Recover, func(d *node.Dir) error { return d.Catalog.Checkpoint(ctx) })
+	if errors.Is(err, catalog.ErrLogBehind) {
+		return nil
+	}
+	return err
 }
 
 func compareWithBucket(ctx context.Context, cfg config.Config, dir string) (found rebuild.Differences, err error) {
