@@ -189,6 +189,9 @@ func (r *runner) settleRepair(t *task) {
 	if retry {
 		return
 	}
+	if t.outdated {
+		r.warn("results are not corrected for late samples, because that takes longer than the time between two evaluations", "rule", st.name())
+	}
 	kept := t.keptUntil
 	if err != nil || t.outdated {
 		kept = t.until

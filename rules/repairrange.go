@@ -65,7 +65,7 @@ func (r *runner) evalRepair(ctx context.Context, t *task, e *evaluation) (promql
 		return nil, err
 	}
 	err = p.query(ctx, t.rule.text, func(result promql.Matrix) error {
-		if p.liveLaneHasMoved() {
+		if p.overtaken() {
 			return errOutdated
 		}
 		return p.replace(ctx, result, visible)
@@ -79,13 +79,13 @@ func (r *runner) evalRepair(ctx context.Context, t *task, e *evaluation) (promql
 
 var errOutdated = errors.New("the result of the repair is outdated")
 
-// liveLaneHasMoved reports whether a later slot may have been evaluated before the repair's query ended. If not, all later slots see at
+// overtaken reports whether a later slot may have been evaluated before the repair's query ended. If not, all later slots see at
 // least the samples that the repair has seen.
-func (p *rangeRepair) liveLaneHasMoved() bool {
+func (p *rangeRepair) overtaken() bool {
 	p.state.Lock()
 	defer p.state.Unlock()
 	st := p.task.state
-	return st.live.busy || !st.Last.Equal(p.task.until)
+	return st.live.busy || st.catchUp.busy || !st.Last.Equal(p.task.until)
 }
 
 // outputSelector selects the series of a recording rule. It can also match those of another rule with the same name, which prevents
