@@ -99,7 +99,7 @@ const missingAdvice = `Queries that need a missing file fail. Put it back, or ru
 	`(with PostgreSQL, first replace the database with an empty one) to continue from the files that the bucket has.`
 
 // mirrorLoss is needed because the snapshot may have been written during the recovery, so its time does not bound the loss.
-const mirrorLoss = `If the bucket was restored from a mirror, all deletes and changes to tenants, tokens and rules since the mirror copied _catalog/ are lost.`
+const mirrorLoss = `If the bucket was restored from a mirror, all deletes and changes to tenants, tokens and rules since the mirror copied _catalog/ are lost in any case.`
 
 const laterAdvice = `That is harmless after an interrupted flush or compaction. If the bucket was restored from a mirror, queries lack the samples of such files. ` +
 	`To add them, run "herringbone catalog rebuild --salvage --allow-missing-files" (with PostgreSQL, first replace the database with an empty one) before you start a node.`
