@@ -144,8 +144,8 @@ func (p *rangeRepair) replace(ctx context.Context, result promql.Matrix, visible
 	}
 	batch := series.Batch{Origin: series.OriginRule}
 	for i := range result {
-		key := string(names[i].Bytes(nil))
-		endedByLiveLane := visible[key] != nil && visible[key][p.slots-1]
+		shown := visible[string(names[i].Bytes(nil))]
+		endedByLiveLane := shown != nil && shown[p.slots-1]
 		p.addSeries(&batch, names[i], &result[i], from, endedByLiveLane)
 		if len(batch.Samples)+len(batch.Histograms) >= maxRepairBatch {
 			if err := p.write(ctx, &batch, from); err != nil {
