@@ -152,7 +152,7 @@ func parseSource(t *testing.T, root, path string) source {
 	}
 	folder := filepath.ToSlash(filepath.Dir(rel))
 	s := source{file: filepath.ToSlash(rel), folder: folder}
-	s.test = strings.HasSuffix(rel, "_test.go") || strings.HasSuffix(folder, "test") || folder == "internal/seed"
+	s.test = strings.HasSuffix(rel, "_test.go") || strings.HasSuffix(folder, "test") || folder == "internal/seed" || folder == "internal/tier"
 	for _, i := range f.Imports {
 		p, err := strconv.Unquote(i.Path.Value)
 		if err != nil {

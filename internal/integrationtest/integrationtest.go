@@ -64,3 +64,12 @@ func recordSkipped(t testing.TB) error {
 
 // packageDir is read before any test can change the working directory.
 var packageDir, _ = os.Getwd()
+
+// Slow marks a test that has no useful short size, and says why. It is skipped with -short, so
+// neither make test nor the race detector runs it. Prefer tier.Size.
+func Slow(t testing.TB, why string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skipf("%s; run it without -short", why)
+	}
+}
