@@ -13,12 +13,13 @@ func Cores() int { return runtime.GOMAXPROCS(0) }
 
 // Run calls work for 0 … n-1 at the same time, for 0 in this goroutine, and returns when all
 // calls have. If one panics, Run calls stop, which may end the others early, and then panics
-// itself: in the caller's goroutine a server recovers it.
+// itself, with the worker's stack: in the caller's goroutine a server recovers it.
 func Run(n int, stop func(), work func(i int)) {
 	panics := make([]any, n)
 	one := func(i int) {
 		defer func() {
-			if panics[i] = recover(); panics[i] != nil {
+			if value := recover(); value != nil {
+				panics[i] = withStack(value)
 				stop()
 			}
 		}()

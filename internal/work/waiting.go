@@ -61,6 +61,7 @@ func (p *waitingPool) work() {
 	defer func() {
 		w.giveCore()
 		if value := recover(); value != nil {
+			value = withStack(value)
 			p.panicked.Store(&value)
 			p.failed.Store(true)
 		}

@@ -3,6 +3,8 @@ package work
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -62,7 +64,7 @@ func TestEachWaitingReturnsErrorsAndPanics(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	defer func() {
-		if p := recover(); p != "bug" {
+		if p := recover(); !strings.HasPrefix(fmt.Sprint(p), "bug\n") {
 			t.Errorf("recovered %v", p)
 		}
 	}()
