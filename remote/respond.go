@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -20,23 +21,24 @@ func (h *handler) respondOne(w http.ResponseWriter, r *http.Request, req *reques
 	if err == nil {
 		err = rejectionError(req.written)
 	}
-	status, retryAfter := statusOf(err)
 	switch {
 	case err == nil && req.written.OnlyDeduplicated():
-		status = http.StatusAccepted
-		http.Error(w, "samples dropped: another replica of this HA cluster is elected", status)
-		return status
+		http.Error(w, "samples dropped: another replica of this HA cluster is elected", http.StatusAccepted)
+		return http.StatusAccepted
 	case err == nil:
-		w.WriteHeader(status)
-		return status
-	case retryAfter != "":
-		w.Header().Set("Retry-After", retryAfter)
-	case status == http.StatusMethodNotAllowed:
+		w.WriteHeader(http.StatusNoContent)
+		return http.StatusNoContent
+	}
+	code := status.Prepare(w, err)
+	if code == http.StatusMethodNotAllowed {
 		w.Header().Set("Allow", http.MethodPost)
 	}
-	http.Error(w, err.Error(), status)
-	h.log(r.Context(), status, err)
-	return status
+	if partial, ok := errors.AsType[*partialWriteError](err); ok {
+		w.Header().Set(status.PartialWriteHeader, strconv.Itoa(partial.accepted))
+	}
+	http.Error(w, err.Error(), code)
+	h.log(r.Context(), code, err)
+	return code
 }
 
 // respondTwo responds to remote write 2.0, which unlike 1.0 forbids series without samples.
@@ -86,11 +88,21 @@ func rejectionError(w series.Written) error {
 	return partialWrite(w)
 }
 
+// partialWriteError is the error of a write that was processed to its end, but had samples rejected.
+type partialWriteError struct {
+	error
+	accepted int // Samples and histograms.
+}
+
+func (e *partialWriteError) Unwrap() error { return e.error }
+
 // partialWrite describes a result in one line, because clients only log the first line of a response.
+// Nodes up to 0.6.0 parse its first words.
 func partialWrite(w series.Written) error {
 	n := w.Acknowledged()
-	return series.Errorf(series.ErrInvalid, "partial write: %s, %s and %s written; rejected: %s",
+	err := series.Errorf(series.ErrInvalid, "partial write: %s, %s and %s written; rejected: %s",
 		human.Count(n.Samples, "sample"), human.Count(n.Histograms, "histogram"), human.Count(n.Exemplars, "exemplar"), rejectionList(w.Rejected))
+	return &partialWriteError{error: err, accepted: n.Samples + n.Histograms}
 }
 
 func rejectionList(rejected []series.Rejection) string {

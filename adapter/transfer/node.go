@@ -18,6 +18,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/remote"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // Node is a running node, or anything else that takes remote-write 2.0 and answers remote-read. It may
@@ -70,6 +71,7 @@ type request struct {
 type responseError struct {
 	node   string
 	status int
+	header http.Header
 	text   string
 }
 
@@ -127,7 +129,7 @@ func (n *Node) sendOnce(ctx context.Context, r request) (*http.Response, error) 
 	}
 	defer answer.Body.Close() // Only read.
 	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096))
-	return answer, &responseError{node: n.String(), status: answer.StatusCode, text: strings.TrimSpace(string(text))}
+	return answer, &responseError{node: n.String(), status: answer.StatusCode, header: answer.Header, text: strings.TrimSpace(string(text))}
 }
 
 // send sends a request until it gets an answer that stays the same: while a node restarts, is overloaded
@@ -138,7 +140,7 @@ func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 	for {
 		answer, err := n.sendOnce(ctx, r)
 		var refused *responseError
-		if errors.As(err, &refused) && strings.Contains(refused.text, series.ErrBackfillPaused.Error()) {
+		if errors.As(err, &refused) && refused.importsPaused() {
 			since = time.Now()
 		}
 		if err == nil || ctx.Err() != nil || errors.As(err, &refused) && !refused.temporary() || misconfigured(err) || time.Since(since) > n.retryTimeout {
@@ -158,6 +160,12 @@ func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 		}
 		pause = min(2*pause, 10*time.Second)
 	}
+}
+
+// importsPaused reports whether the node is waiting for space.
+func (e *responseError) importsPaused() bool {
+	const legacyMessage = "imports and backfills are paused" // Nodes up to 0.6.0 send no header.
+	return e.header.Get(status.ImportsPausedHeader) == "true" || strings.Contains(e.text, legacyMessage)
 }
 
 // originHeader is remote.OriginHeader. With the value "import", a write bypasses HA deduplication.
@@ -223,5 +231,5 @@ func (n *Node) Upload(ctx context.Context, path string, query url.Values, body i
 		return written, nil
 	}
 	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096))
-	return written, &responseError{node: n.String(), status: answer.StatusCode, text: strings.TrimSpace(string(text))}
+	return written, &responseError{node: n.String(), status: answer.StatusCode, header: answer.Header, text: strings.TrimSpace(string(text))}
 }

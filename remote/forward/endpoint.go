@@ -25,6 +25,7 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 const (
@@ -111,9 +112,10 @@ func (to *endpoint) oldestAllowed() int64 {
 
 // exchange passes to and from the transport what Prometheus' client does not.
 type exchange struct {
-	tenant     series.Tenant
-	retryAfter time.Duration
-	status     int // Of the last response, after any redirects.
+	tenant       series.Tenant
+	retryAfter   time.Duration
+	status       int    // Of the last response, after any redirects.
+	partialWrite string // The value of status.PartialWriteHeader in that response.
 }
 
 type exchangeKey struct{}
@@ -140,6 +142,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	x.status, x.retryAfter = res.StatusCode, parseRetryAfter(res.Header.Get("Retry-After"), time.Now())
+	x.partialWrite = res.Header.Get(status.PartialWriteHeader)
 	switch res.StatusCode {
 	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther: // The client would follow with a GET, without the samples.
 		_ = res.Body.Close()
@@ -254,7 +257,7 @@ func (s *sender) attempt(ctx context.Context, records []payload, attempt int) er
 	written := all.samples
 	if err != nil {
 		x := ctx.Value(exchangeKey{}).(*exchange)
-		n, known := writtenDespite(err, stats)
+		n, known := x.writtenDespite(err, stats)
 		if !known || x.status != http.StatusBadRequest {
 			return err
 		}
@@ -266,9 +269,12 @@ func (s *sender) attempt(ctx context.Context, records []payload, attempt int) er
 }
 
 // writtenDespite returns how many samples of a rejected request were stored, if the receiver says that it has stored the
-// valid ones: in the headers of remote write 2.0, or in Herringbone's error message.
-func writtenDespite(rejection error, stats promremote.WriteResponseStats) (n int, known bool) {
-	if m := partialWrite.FindStringSubmatch(strings.ReplaceAll(rejection.Error(), ",", "")); m != nil {
+// valid ones: in Herringbone's header, in the error message of an older node, or in the headers of remote write 2.0.
+func (x *exchange) writtenDespite(rejection error, stats promremote.WriteResponseStats) (n int, known bool) {
+	if accepted, err := strconv.Atoi(x.partialWrite); err == nil && accepted >= 0 {
+		return accepted, true
+	}
+	if m := legacyPartialWrite.FindStringSubmatch(strings.ReplaceAll(rejection.Error(), ",", "")); m != nil {
 		samples, _ := strconv.Atoi(m[1])
 		histograms, _ := strconv.Atoi(m[2])
 		return samples + histograms, true
@@ -276,7 +282,8 @@ func writtenDespite(rejection error, stats promremote.WriteResponseStats) (n int
 	return stats.AllSamples(), stats.AllSamples() > 0
 }
 
-var partialWrite = regexp.MustCompile(`^[^:]*: partial write: (\d{1,9}) samples? (\d{1,9}) histogram`)
+// legacyPartialWrite matches the message of nodes up to 0.6.0, which send no header.
+var legacyPartialWrite = regexp.MustCompile(`^[^:]*: partial write: (\d{1,9}) samples? (\d{1,9}) histogram`)
 
 func (to *endpoint) reject(t series.Tenant, samples int, cause error) {
 	to.rejected.Add(float64(samples))

@@ -17,6 +17,15 @@ import (
 // Cancelled is the status that the Prometheus API returns for a cancelled query.
 const Cancelled = 499
 
+// Response headers that let a client act on an error without parsing its text.
+const (
+	// PartialWriteHeader comes with a 400 for a write whose valid samples were accepted. Its value is their
+	// number, including histograms.
+	PartialWriteHeader = "X-Herringbone-Partial-Write"
+	// ImportsPausedHeader comes with a 503 that lasts until there is space for imports. Its value is "true".
+	ImportsPausedHeader = "X-Herringbone-Imports-Paused"
+)
+
 // coded is an error that has its own status.
 type coded interface {
 	error
@@ -60,11 +69,14 @@ func Interrupted(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// Prepare returns the status for an error and sets the Retry-After header, if the error has one.
+// Prepare returns the status for an error and sets the headers that tell a client how to retry.
 func Prepare(w http.ResponseWriter, err error) int {
 	code, retryAfter := Of(err)
 	if retryAfter != "" {
 		w.Header().Set("Retry-After", retryAfter)
+	}
+	if errors.Is(err, series.ErrBackfillPaused) {
+		w.Header().Set(ImportsPausedHeader, "true")
 	}
 	return code
 }
