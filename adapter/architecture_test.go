@@ -101,8 +101,7 @@ var (
 )
 
 // Every file and folder that ARCHITECTURE mentions exists, and every name of
-// code is declared somewhere: in the file beside it, if it stands in
-// parentheses behind one.
+// code is declared somewhere.
 func TestArchitectureNamesExist(t *testing.T) {
 	text := architecture(t)
 	files := declarations(t)
@@ -144,17 +143,16 @@ func isDeclared(files map[string]map[string]bool, name string) bool {
 	return false
 }
 
-// A row of a table with a question, a file and a name leads to the code: the file
-// declares that name.
-func TestArchitectureAnswers(t *testing.T) {
+// If a name is followed by a file in parentheses, that file declares it.
+func TestArchitectureLocatesDeclarations(t *testing.T) {
 	files := declarations(t)
-	row := regexp.MustCompile("(?m)^\\| ([^|]+?) \\| `([^`]+\\.go)` \\| `([^`]+)`")
-	for _, m := range row.FindAllStringSubmatch(architecture(t), -1) {
-		question, file, name := m[1], m[2], m[3]
-		if names, ok := files[file]; !ok {
-			t.Errorf("%s: no Go file %s", question, file)
-		} else if !names[name] {
-			t.Errorf("%s: %s does not declare %s", question, file, name)
+	located := regexp.MustCompile("`([A-Z][\\w.]*)` \\(`([^`]+\\.go)`\\)").FindAllStringSubmatch(architecture(t), -1)
+	if len(located) == 0 {
+		t.Fatal("ARCHITECTURE.md has no name that is followed by its file in parentheses")
+	}
+	for _, m := range located {
+		if name, file := m[1], m[2]; !files[file][name] {
+			t.Errorf("%s does not declare %s", file, name)
 		}
 	}
 }

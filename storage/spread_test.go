@@ -46,7 +46,6 @@ func (r *rig) liveFiles() (files []*manifest.File) {
 
 // Samples of many years make few files, and all of them are found in these.
 func TestSamplesOfManyYearsMakeFewFiles(t *testing.T) {
-	rng := seeded(t)
 	for name, test := range map[string]struct {
 		span int64
 		n    int
@@ -58,6 +57,7 @@ func TestSamplesOfManyYearsMakeFewFiles(t *testing.T) {
 		"three days":             {2, 2000, 8 * 4},
 	} {
 		t.Run(name, func(t *testing.T) {
+			rng := seeded(t)
 			r := newRig(t, nil)
 			m := newModel()
 			now := time.Now()

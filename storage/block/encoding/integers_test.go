@@ -1,6 +1,7 @@
 package encoding
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"testing"
@@ -78,7 +79,9 @@ func TestDecodeDeltaRange(t *testing.T) {
 					v -= 1_000_000
 				}
 			}
-			for name, b := range map[string][]byte{"packed": AppendDelta(nil, values), "aligned": appendAlignedDelta(nil, values)} {
+			encodings := map[string][]byte{"packed": AppendDelta(nil, values), "aligned": appendAlignedDelta(nil, values)}
+			for _, name := range slices.Sorted(maps.Keys(encodings)) {
+				b := encodings[name]
 				theirs, err := new(delta.BinaryPackedEncoding).DecodeInt64(nil, b)
 				if err != nil || !slices.Equal(theirs, values) {
 					t.Fatalf("%s, width %d, %d values, parquet-go: %v", name, width, n, err)
