@@ -33,7 +33,7 @@ linters:
       forbid:
         - pattern: \.Skip(f|Now)?$
           pkg: ^testing$
-          msg: CI would not notice that the test never runs; use package integrationtest
+          msg: CI would not notice that the test never runs; use package tier or integrationtest
     staticcheck:
       # SA1019: labels.MetricName, which Prometheus itself goes on using.
       checks: ["all", "-SA1019", "-ST*", "-QF*"]
@@ -46,5 +46,5 @@ linters:
       # A test may close what it is done with, or not.
       - path: _test\.go
         linters: [errcheck, bodyclose]
-      - path: internal/(integrationtest|packagetest)/
+      - path: internal/(integrationtest|packagetest|tier)/
         linters: [forbidigo]

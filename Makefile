@@ -67,23 +67,22 @@ PKG       ?= ./...
 TESTFLAGS ?=
 REPORT    ?=
 
-# Many tests wait for servers, so more of them run at once than there are cores. Results are never
-# cached, because Go cannot see the binary that the end-to-end tests build. SQL workers have a nice
+# Many tests wait for servers, so more of them run at once than there are cores. SQL workers have a nice
 # value of 10, so tests at normal priority would starve each other's workers.
 CORES    := $(shell nproc)
 PARALLEL ?= $(shell echo $$(($(CORES) + 4)))
+COUNT    := -count=1
 RUNNER    = $(if $(REPORT),$(GOTESTSUM) --format=pkgname --format-hide-empty-pkg --hide-summary=skipped --jsonfile='$(REPORT)' --,$(GO) test)
-GOTEST    = nice -n 9 $(RUNNER) -tags '$(tags)' -vet=off -count=1 -timeout 60m -p $(shell echo $$(($(CORES) + 1))) -parallel $(PARALLEL) $(TESTFLAGS)
+GOTEST    = nice -n 9 $(RUNNER) -tags '$(tags)' -vet=off $(COUNT) -timeout 60m -p $(shell echo $$(($(CORES) + 1))) -parallel $(PARALLEL) $(TESTFLAGS)
 
-# The argument of -run or -skip for a list of tests.
-pattern = '^($(subst $() ,|,$(strip $(1))))$$'
+# The packages whose tests mention a word.
+packages_with = $(sort $(dir $(shell grep -rliwF --include='*_test.go' --exclude-dir=node_modules '$(1)' .)))
 
-# Inputs per fuzz target, and cycles of the crash test. make long uses more.
+# Inputs per fuzz target. make long uses more.
 FUZZTIME  ?= 10000x
 FUZZ_DIRS ?= .
-CYCLES    ?= 10
 
-.PHONY: run server build install dist docs page test unit test-integration integration-tools race race-packages race-e2e fuzz crash long bench bench-weeks bench-kubernetes bench-bucket bench-synthetic check lint types \
+.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz long bench bench-weeks bench-kubernetes bench-bucket bench-synthetic check lint types \
 	integration-packages postgres emulator gotestsum prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
 
 run: server
@@ -162,7 +161,7 @@ compiler-%:
 
 # Regenerates the reference pages and deploy/herringbone.yml from the code.
 docs:
-	UPDATE_DOCS=1 $(GOTEST) -run 'Reference|TestAnnotatedDefaults' ./adapter ./adapter/config ./adapter/node
+	UPDATE_DOCS=1 $(GOTEST) -run Reference $(call packages_with,UPDATE_DOCS)
 
 # The manifests for kubectl, which the chart makes. Their configuration is in files of its own.
 MANIFESTS ?= deploy/kubernetes
@@ -181,20 +180,22 @@ adapter/page/node_modules/.package-lock.json: adapter/page/package-lock.json
 	@.ci/require node=nodejs npm
 	cd adapter/page && npm ci --no-audit --no-fund
 
-# Unit tests, and end-to-end tests with the real binary and a real Prometheus. Needs no root and installs nothing system-wide.
+# The short tier: every package, and the main end-to-end tests with a real Prometheus. It needs no root and installs
+# nothing system-wide. Go reuses the results of unchanged packages, except the end-to-end tests, which read E2E_RUN.
+test unit: COUNT :=
 test unit: prometheus promtool
-	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) $(PKG)
-	@echo "Tests that need PostgreSQL, an object store, a browser or root were skipped. Run them with make test-integration."
+	E2E_RUN=$$(date +%s%N) $(TESTENV) $(GOTEST) -short $(PKG)
+	@echo "make test-integration runs more cases, and the tests that need PostgreSQL, an object store, a browser or root."
 
-# Every test, including those that make test skips, except those of make long.
-test-integration: export PATH := $(PATH):/usr/sbin:/sbin
+# The tier of CI: every test at its normal size, except those of make long.
+test-integration race: export PATH := $(PATH):/usr/sbin:/sbin
 test-integration: integration-tools
-	CYCLES=$(CYCLES) $(INTEGRATIONENV) $(GOTEST) $(PKG)
+	$(INTEGRATIONENV) $(GOTEST) $(PKG)
 
 integration-tools: integration-packages prometheus promtool versitygw gcs helm azurite
 
 integration-packages:
-	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "make test-integration needs root, to create network namespaces and install packages." >&2; exit 1; }
+	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "The integration tests need root, to create network namespaces and install packages." >&2; exit 1; }
 	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 prometheus-alertmanager systemd-analyze=systemd
 	@.ci/require influxd=influxdb vmctl=victoria-metrics
 
@@ -215,12 +216,17 @@ FLIGHT_JDBC_VERSION  := 18.2.0
 FLIGHT_JDBC          := $(CACHE)/flight-sql-jdbc-driver-$(FLIGHT_JDBC_VERSION).jar
 INTEROP_NODE         := $(CACHE)/interop-node/node_modules
 
-.PHONY: test-interop bench-iceberg
-test-interop: $(INTEROP_PYTHON)/requirements.txt $(FLIGHT_JDBC) $(INTEROP_NODE)/pg versitygw
+.PHONY: test-interop interop-tools bench-iceberg
+test-interop: long-interop
+long-interop: export HERRINGBONE_PYTHON := $(INTEROP_PYTHON)/bin/python
+long-interop: export HERRINGBONE_JDBC := $(JDBC)
+long-interop: export HERRINGBONE_FLIGHT_JDBC := $(FLIGHT_JDBC)
+long-interop: export NODE_PATH := $(INTEROP_NODE)
+long-interop: interop-tools
+
+interop-tools: $(INTEROP_PYTHON)/requirements.txt $(FLIGHT_JDBC) $(INTEROP_NODE)/pg versitygw
 	@.ci/require psql=postgresql-client javac=default-jdk-headless
 	@[ -e $(JDBC) ] || { apt-get update -qq && apt-get install -y -qq --no-install-recommends libpostgresql-jdbc-java; }
-	LONG=1 $(TESTENV) HERRINGBONE_PYTHON=$(INTEROP_PYTHON)/bin/python HERRINGBONE_JDBC=$(JDBC) HERRINGBONE_INTEGRATION=1 HERRINGBONE_VERSITYGW=$(VERSITYGW) \
-		HERRINGBONE_FLIGHT_JDBC=$(FLIGHT_JDBC) NODE_PATH=$(INTEROP_NODE) $(GOTEST) -run '^TestInterop' ./adapter/e2e
 
 $(FLIGHT_JDBC):
 	@.ci/require mvn=maven
@@ -241,44 +247,12 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 	$(INTEROP_PYTHON)/bin/pip install --quiet --no-compile --requirement $<
 	cp $< $@
 
-# The race detector runs the packages that share state between goroutines, and the end-to-end tests of code that
-# has few other tests. GOFLAGS also applies to the binary that those build. SQLite is C code translated to Go, and
-# is not instrumented.
-RACE_PKG ?= ./adapter/access ./promql/engine ./remote ./remote/election ./remote/forward ./remote/pipeline \
-	./ring/member ./rules ./sql/pgwire ./storage ./storage/bucket ./storage/bucket/cache ./storage/bucket/owner \
-	./storage/head ./storage/limits ./storage/queries ./storage/read ./storage/wal ./internal/work
-# Packages whose tests mostly open databases or encode files, which the race detector makes very slow. Only make long-race runs them.
-RACE_SLOW_PKG := ./adapter/node ./ring ./storage/backup ./storage/block ./storage/catalog ./storage/rebuild
-RACE_E2E := TestReload TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries
-
-# Tests that need an emulator, slow tests with one client at a time, and large variants of other tests.
-RACE_SKIP := TestAzure TestGCS TestKeptStepsOfSuite TestKeptStepsOfRandomQueries TestAggregatesAnswerAsSamplesDo TestImportOfAnySize \
-	TestImportsScaleLinearly TestBombsOfOtherProtocols TestSamplesOfManyYearsMakeFewFiles TestFlippedBytes TestForeignReadersReadTheSame \
-	TestMisplacedBlocks TestEveryNeededObject TestAggregatesTellWhatSamplesTell TestPresenceIsProven TestMetricsReference TestProtobufBombs \
-	TestDenseImports TestImportOfSeveralLongLines TestCSVQuotesInLargeImports TestDecodeMatchesGeneratedCode TestCorruptSplitIndex \
-	TestLookupCostFollowsTheResult TestIndexMemoryIsReserved TestElectionModel TestElectionModelWithHealthyReplicas \
-	TestElectionModelWithShortOutages TestKeepsUpWithRejectedSeries TestSearchIsBounded TestForwardRelabelHugeLabel
-
-# Tests that repeat one path on many inputs. Only make long-race runs them with the race detector.
-RACE_SLOW := TestLookupsAgreeWithScan TestTombstonesAgreeWithLabels TestExamineDamaged TestWriteErrorIsNeverLost TestExtremesOpen \
-	TestEveryFlippedByteIsHarmlessOrFound TestEveryFlippedByteOfAggregatesIsHarmlessOrFound TestEveryFlippedByte TestEveryZeroedStretch \
-	TestRandomDamage TestPowerLoss TestEveryShortageIsSurvived TestScrapesPerFlush TestInterruptions TestMeteredTemplates \
-	TestLogBranchModel TestThereAndBack TestLabelAccess TestAccessMatrix TestEveryReadRouteEnforcesEveryLimit TestCoordinatorDies \
-	TestModelOfSituations TestModelOfWaiting TestPowerLossLosesNothingAcknowledged TestEnginesAgreeOnApproximateResults TestRelabelHugeLabel
-
-# The models are much slower with the race detector, so they run few histories, except in make long-race.
-RACE_CASES := SCHEDULES=20 OUTAGES=2 SEEDS=1 RECOVERIES=10 LOG_HISTORIES=1
-
+# GOFLAGS also applies to the binary that the end-to-end tests build. SQLite is C code translated to Go, and is not instrumented.
 RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
 	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"
 
-race: race-packages race-e2e
-
-race-packages: versitygw postgres
-	$(RACE_CASES) $(RACEENV) $(GOTEST) -skip $(call pattern,$(RACE_SKIP) $(RACE_SLOW)) $(RACE_PKG)
-
-race-e2e: versitygw postgres
-	$(RACEENV) $(GOTEST) -run $(call pattern,$(RACE_E2E)) ./adapter ./adapter/e2e
+race long-race: integration-tools
+	$(RACEENV) $(GOTEST) -short $(PKG)
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
 # limit as a failure. Minimization is capped, or it would use up most of a short run. Only our own packages
@@ -294,59 +268,41 @@ fuzz:
 		done; \
 	done
 
-# Kills a node at random moments, CYCLES times, and checks that no acknowledged sample is lost. make test includes it.
-crash: prometheus
-	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) -v -timeout 120m -run '^TestCrash$$' ./adapter/e2e
+# For a nightly run or before a release. Each part can run alone, and must stay under an hour on 2 cores.
+# A part in LONG_TIERS runs the tests that declare its tier (see internal/tier).
+LONG_TIERS   := long-model long-cluster long-load long-year long-release long-arm64 long-sso long-interop
+LONG_TARGETS := long-unit long-race long-fuzz $(LONG_TIERS)
 
-# For a nightly run or before a release. Each part must stay under an hour on 2 cores, and all of them under three.
-LONG_TARGETS := long-unit long-model long-cluster long-race long-year long-fuzz long-release long-arm64 long-sso
-
-.PHONY: $(LONG_TARGETS)
+.PHONY: $(LONG_TARGETS) release-tools sso-tools
 long: $(LONG_TARGETS)
 $(LONG_TARGETS): export SEED ?= random
-$(LONG_TARGETS): export THOROUGH := 1
 $(LONG_TARGETS): export PATH := $(PATH):/usr/sbin:/sbin
 
+$(LONG_TIERS): long-%:
+	TIER=$* $(INTEGRATIONENV) $(GOTEST) $(call packages_with,tier.$*)
+
+long-model long-cluster long-release: integration-tools
+long-release: release-tools
+long-arm64: integration-packages emulator
+
 long-unit: integration-tools
-	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=50000 SCHEDULES=2000 OUTAGES=40 RECOVERIES=500 LOG_HISTORIES=500 SALVAGE_HISTORIES=200 $(INTEGRATIONENV) $(GOTEST) \
-		$$($(GO) list -tags '$(tags)' ./... | grep -v /adapter/e2e$$)
-
-LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared \
-	TestMetamorphicLayout TestMetamorphicTenantsOnTwoNodes TestNodesShareCatalogAndBucket TestSQLAgreesWithPromQL TestOTLPAgreesWithPrometheus \
-	TestSplitQueries TestIcebergTables TestIcebergShared TestMetamorphicCatalogLoss TestFlippedParquet TestPrometheusSuite
-
-long-model: integration-tools
-	CYCLES=40 SEEDS=20 SHARED_SEEDS=10 CATALOG_LOSSES=50 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_MODEL)) ./adapter/e2e
-
-LONG_CLUSTER := TestNetwork TestRulesTakeover TestReplicasCrash TestShards
-
-long-cluster: integration-tools
-	NETWORK_CYCLES=18 RULE_TAKEOVERS=9 CLUSTER_CYCLES=12 SHARD_CYCLES=10 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_CLUSTER)) ./adapter/e2e
-
-long-race:
-	$(MAKE) race-packages RACE_PKG='$(RACE_PKG) $(RACE_SLOW_PKG)' RACE_SLOW= RACE_CASES='SCHEDULES=40 OUTAGES=4'
-
-long-year:
-	LONG=1 $(GOTEST) -v -run $(call pattern,TestYear) ./adapter/node
+	TIER=unit $(INTEGRATIONENV) $(GOTEST) $$($(GO) list -tags '$(tags)' $(PKG) | grep -v /e2e$$)
 
 long-fuzz:
 	$(MAKE) fuzz FUZZTIME=50000x
 
-long-release: integration-tools
+release-tools:
 	@.ci/require mmdebstrap rpm
-	LONG=1 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,TestUpgrade TestPackages TestImage TestInstallFromClone \
-		TestBenchBeside TestBenchCardinality TestBenchSQL TestBenchShared) ./adapter/e2e
-
-long-arm64: integration-packages emulator
-	LONG=1 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,TestArm64) ./adapter/e2e
 
 # Single sign-on with a real Keycloak, from Maven Central.
 KEYCLOAK_VERSION := 26.7.3
 KEYCLOAK         := $(CACHE)/keycloak-$(KEYCLOAK_VERSION)
 
-long-sso: $(KEYCLOAK)
+long-sso: export HERRINGBONE_KEYCLOAK := $(KEYCLOAK)
+long-sso: sso-tools
+
+sso-tools: $(KEYCLOAK)
 	@.ci/require java=default-jre-headless node=nodejs npm chromium
-	LONG=1 $(INTEGRATIONENV) HERRINGBONE_KEYCLOAK=$(KEYCLOAK) $(GOTEST) -run $(call pattern,TestSingleSignOn) ./adapter/e2e
 
 $(KEYCLOAK):
 	@.ci/require mvn=maven

@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 )
 
 func TestMissingWALIsRecordedOnce(t *testing.T) {
+	tier.In(t, tier.CI)
 	for name, tt := range map[string]struct {
 		clean           bool
 		remove, command string // The bucket is never removed.

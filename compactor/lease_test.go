@@ -16,6 +16,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 )
 
@@ -37,7 +38,7 @@ func (p *pausing) Create(ctx context.Context, name string) (bucket.Writer, error
 // A node stands still in the middle of a merge, and another takes its share over. When it
 // goes on its commit is refused, and what it wrote is removed.
 func TestAPausedNodeCommitsNothing(t *testing.T) {
-	r := compacttest.New(t, fsys.OS, compacttest.Scratch(t))
+	r := compacttest.New(t, fsys.OS, catalogtest.Dir(t))
 	for i := range int64(4) {
 		samples := &series.Samples{Times: []int64{compacttest.Day*series.DayMillis + i}, Values: []float64{float64(i)}}
 		r.Add(plan.Unit{Day: compacttest.Day, Days: 1}, 0, []compacttest.Series{{Labels: labels.FromStrings("__name__", "m"), Samples: samples}})

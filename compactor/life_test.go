@@ -16,7 +16,9 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/fsys"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -36,7 +38,7 @@ type lifetime struct {
 }
 
 func newLifetime(t *testing.T, rng *rand.Rand) *lifetime {
-	l := &lifetime{rig: compacttest.New(t, fsys.OS, filepath.Join(compacttest.Scratch(t), "objects")), rng: rng, model: compacttest.Flat{}, keep: 60 * hours}
+	l := &lifetime{rig: compacttest.New(t, fsys.OS, filepath.Join(catalogtest.Dir(t), "objects")), rng: rng, model: compacttest.Flat{}, keep: 60 * hours}
 	l.now = time.UnixMilli(compacttest.Day*series.DayMillis + 1).UTC()
 	l.keeps = []plan.RetentionRule{
 		{Matchers: compacttest.Selector(t, "a", "0"), Keep: 9 * hours},
@@ -162,7 +164,7 @@ func (l *lifetime) step(t *testing.T) (string, error) {
 func TestLifeKeepsAndHidesTheRightRows(t *testing.T) {
 	t.Parallel()
 	rng := seed.Rand(t)
-	for life := range 6 {
+	for life := range tier.Size(1, 6, 18) {
 		l := newLifetime(t, rng)
 		var did []string
 		for range 60 {

@@ -13,6 +13,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -22,10 +23,11 @@ import (
 // other, while things are written and deleted: what is visible stays what a flat
 // model says, and one of two that do the same loses.
 func TestTwoNodesDoNoHarm(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Parallel()
 	rng := seed.Rand(t)
 	lost := 0.0
-	for range 3 {
+	for range tier.Size(1, 3, 9) {
 		lost += twoNodes(t, rng)
 	}
 	if lost == 0 {

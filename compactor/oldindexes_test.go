@@ -14,12 +14,13 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/fsys"
 	"herringbone/storage/block"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
 func TestLargeOldIndexesAreConvertedOnce(t *testing.T) {
-	r := compacttest.New(t, fsys.OS, compacttest.Scratch(t))
+	r := compacttest.New(t, fsys.OS, catalogtest.Dir(t))
 	r.Options = block.Options{}
 	rng := rand.New(rand.NewPCG(1, 2))
 	var all []compacttest.Series

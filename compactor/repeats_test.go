@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"reflect"
 	"slices"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -17,16 +15,14 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/block"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
-// worlds returns the number of random histories. SEEDS multiplies it.
-func worlds(n int) int {
-	factor, _ := strconv.Atoi(os.Getenv("SEEDS"))
-	return n * max(factor, 1)
-}
+// worlds returns the number of random histories of a test that runs n in CI.
+func worlds(n int) int { return tier.Size(1, n, 15*n) }
 
 // newLimitedNode runs real compaction. The limit is set later, and needs no confirmation.
 func newLimitedNode(t *testing.T) (y *testNode, setLimit func(int64, func(*Options))) {

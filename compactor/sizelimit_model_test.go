@@ -18,6 +18,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -266,6 +267,7 @@ func TestSizeLimitKeepsWhatFitsAfterDownsamplingModel(t *testing.T) {
 
 // The rule frees little or nothing, so the limit must expire data, and usage must return to it.
 func TestSizeLimitHoldsWithFutileDownsamplingModel(t *testing.T) {
+	tier.In(t, tier.Race)
 	for world := range worlds(6) {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Parallel()
@@ -290,6 +292,7 @@ func TestSizeLimitHoldsWithFutileDownsamplingModel(t *testing.T) {
 // A backfill sends one series after another, over weeks or a month, and exceeds the disk. It must finish or be refused, with any rule.
 // Live writes must then continue without filling the disk, which requires files small enough to rewrite.
 func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
+	tier.In(t, tier.Race)
 	for world := range worlds(4) {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Parallel()
@@ -346,8 +349,9 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 
 // Samples that cannot be downsampled expire before they fill the disk, which step checks.
 func TestFailingDownsamplingDoesNotFillTheDisk(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Parallel()
-	for _, scope := range []series.Tenant{WholeStore, "default"} {
+	for _, scope := range tier.First(1, []series.Tenant{WholeStore, "default"}) {
 		r := rand.New(rand.NewPCG(1, 1))
 		w := newDownsamplingWorld(t, r, "m")
 		w.disk, w.cluster, w.scope, w.failing, w.rules = w.limit*100/85, false, scope, true, []plan.Rule{dropRule(6*time.Hour, nil)}

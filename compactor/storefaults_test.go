@@ -23,6 +23,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/bucket/objectstore"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -222,7 +223,7 @@ func (s *faultyStore) open(t *testing.T) *cache.Bucket {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := cache.Open(remote, compacttest.Scratch(t), 1<<30, nil)
+	b, err := cache.Open(remote, catalogtest.Dir(t), 1<<30, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

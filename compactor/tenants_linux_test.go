@@ -11,11 +11,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"herringbone/compactor/compacttest"
 	"herringbone/internal/fsys"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 )
 
@@ -104,7 +104,7 @@ func (y *tenants) files() (most int) {
 
 // A file costs some kilobytes, a sync and a row of the catalog whatever is in it.
 func TestSmallTenantsHaveFewFiles(t *testing.T) {
-	y := newTenants(t, compacttest.Scratch(t), 3)
+	y := newTenants(t, catalogtest.Dir(t), 3)
 	y.hour(20)
 	y.flush()
 	if n := y.files(); n != 1 {

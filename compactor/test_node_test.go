@@ -23,6 +23,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -44,7 +45,7 @@ type testNode struct {
 func newTestNode(t *testing.T, change func(*Options)) *testNode {
 	t.Helper()
 	y := &testNode{t: t, now: time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC), metrics: prometheus.NewRegistry()}
-	y.rig = compacttest.NewAt(t, fsys.OS, filepath.Join(compacttest.Scratch(t), "objects"), func() time.Time { return y.now })
+	y.rig = compacttest.NewAt(t, fsys.OS, filepath.Join(catalogtest.Dir(t), "objects"), func() time.Time { return y.now })
 	y.catalog, y.bucket = y.rig.Catalog, y.rig.Bucket.(*bucket.Directory)
 	y.rebuild(change)
 	return y

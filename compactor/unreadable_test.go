@@ -15,6 +15,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -39,7 +40,7 @@ func (unreadableObject) ReadAt([]byte, int64) (int, error) { return 0, syscall.E
 
 // withBadSector is a compactor of three files, one of which the disk cannot read.
 func withBadSector(t *testing.T) (*Compactor, *badSector, []*manifest.File) {
-	r := compacttest.New(t, fsys.OS, filepath.Join(compacttest.Scratch(t), "objects"))
+	r := compacttest.New(t, fsys.OS, filepath.Join(catalogtest.Dir(t), "objects"))
 	for i := range int64(3) {
 		s := &series.Samples{Times: []int64{compacttest.Day*series.DayMillis + i}, Values: []float64{1}}
 		r.Add(plan.Unit{Day: compacttest.Day, Days: 1}, 0, []compacttest.Series{{Labels: compacttest.ParseLabels("m"), Samples: s}})

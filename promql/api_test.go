@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"herringbone/internal/tier"
 	"herringbone/promql/querytest"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
@@ -539,6 +540,7 @@ func peaks(tb testing.TB, b *queries.Budget, f func()) (heap, reserved int64) {
 // TestEstimates compares what queries reserve with what they hold: the estimates may
 // not be far below it.
 func TestEstimates(t *testing.T) {
+	tier.In(t, tier.CI)
 	const least, most = 0.75, 1.4
 	b := newBudget(t, 8<<30, 0)
 	source := wide(t, 1000)
@@ -622,6 +624,7 @@ func TestStreamedText(t *testing.T) {
 
 // TestStreamedMemory: an answer of 140 MB does not stand in memory.
 func TestStreamedMemory(t *testing.T) {
+	tier.In(t, tier.CI)
 	h := testAPI(t, wide(t, 1500), nil).Handler()
 	w := &discard{header: http.Header{}}
 	b := newBudget(t, queries.MinMemory, 0)

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/series"
 )
 
@@ -75,6 +76,7 @@ func TestBestCompressionIsAccepted(t *testing.T) {
 // Small messages that stand for large structs, and references that repeat large
 // symbols, are refused before they take memory out of proportion.
 func TestProtobufBombs(t *testing.T) {
+	tier.In(t, tier.CI)
 	const size = 4 << 20
 	fill := func(unit []byte) []byte { return bytes.Repeat(unit, size/len(unit)) }
 	refs := func(n int) []byte { return bytes.Repeat([]byte{1, 1}, n) }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"unicode/utf16"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/series"
 )
 
@@ -94,6 +95,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 // TestImportOfAnySize: a body that is larger than what a request may have is stored piece by piece, and errors name
 // its lines.
 func TestImportOfAnySize(t *testing.T) {
+	tier.In(t, tier.CI)
 	for path, line := range map[string]func(i int) string{
 		"": func(i int) string {
 			return fmt.Sprintf(`{"metric":{"__name__":"m","i":"%d"},"values":[1],"timestamps":[%d]}`, i%10, 1_600_000_000_000+i)

@@ -22,6 +22,7 @@ import (
 	"go.opentelemetry.io/collector/pdata/pmetric"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/series"
 )
 
@@ -271,6 +272,7 @@ func TestBadOTLP(t *testing.T) {
 // TestBombsOfOtherProtocols: a small body that decodes to a large one, or whose tags would be written out again
 // and again, is refused.
 func TestBombsOfOtherProtocols(t *testing.T) {
+	tier.In(t, tier.CI)
 	h, sink := testProtocols(t)
 	zeros := bytes.Repeat([]byte{0}, 200<<20)
 	tags := "m,a=" + strings.Repeat("x", 1<<20) + " " + strings.Repeat("f=1,", 1000) + "f=1"

@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"herringbone/internal/tier"
 	"herringbone/remote/pipeline"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -52,6 +53,7 @@ func wideCSV(labels, values, rows int) string {
 
 // Formats that are denser than remote write are accepted, and stored in batches whose memory is reserved and bounded.
 func TestDenseImports(t *testing.T) {
+	tier.In(t, tier.CI)
 	for name, tt := range map[string]struct {
 		path, body string
 		samples    int
@@ -205,6 +207,7 @@ h_created 7 10
 // One large import costs about as much CPU as the same lines in many small ones. With quadratic parsing it costs tens of
 // times as much, so the margin is wide enough for any machine and load.
 func TestImportsScaleLinearly(t *testing.T) {
+	tier.In(t, tier.CI)
 	const parts = 50
 	for name, tt := range map[string]struct {
 		path string

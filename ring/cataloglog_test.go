@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
@@ -24,7 +25,7 @@ import (
 // Each history has one such disaster. Ten of them share a cluster.
 func TestCatalogRecoveryHistories(t *testing.T) {
 	t.Parallel()
-	for i := range (countFromEnvironment(t, "RECOVERIES", 20) + 9) / 10 {
+	for i := range (tier.Size(10, 20, 500) + 9) / 10 {
 		t.Run(fmt.Sprint("cluster ", i), func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				h := newRecoveries(t, rand.New(rand.NewPCG(seed.For(t), uint64(i))), 3-i%2, 1+i%2)

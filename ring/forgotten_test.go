@@ -24,6 +24,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/ring/member"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
@@ -203,8 +204,9 @@ func (n *neighbourNode) hasDroppedRequests() bool {
 // A node is cut off from the catalog, stops or crashes, is forgotten, and starts again with or without the catalog, while both
 // nodes write and delete. Each delete removes exactly the earlier writes.
 func TestForgottenNodeModel(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Parallel()
-	for world := range countFromEnvironment(t, "SEEDS", 6) {
+	for world := range tier.Size(1, 6, 15) {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			simulate(t, func(t *testing.T) { forgottenNodeWorld(t, seed.Rand(t)) })
 		})

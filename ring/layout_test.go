@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -132,6 +133,7 @@ func (c *cluster) expectOverwritten(v float64) {
 
 // Each kind of change is interrupted at each step. The other nodes complete it if it has started.
 func TestCoordinatorDies(t *testing.T) {
+	tier.In(t, tier.Race)
 	withTwoShards(t, 0, func(c *cluster) {
 		coordinator, other, v := c.nodes[3], c.nodes[4], 1000.0
 		other.overwrite(v)

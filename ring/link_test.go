@@ -10,13 +10,13 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -27,7 +27,7 @@ func ringOf(t *testing.T, self Node, others ...Node) *Ring {
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	}
-	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	c := catalogAt(t, catalogtest.Path(t))
 	r := newRing(Options{Catalog: c, Self: self, Dir: t.TempDir(), Dial: dial, Logger: slog.New(slog.DiscardHandler)})
 	r.self.Shard = 0
 	r.read = func(context.Context) ([]Node, error) { return append(others, self), nil }

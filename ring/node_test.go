@@ -5,13 +5,13 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"testing"
 
 	"github.com/hashicorp/memberlist"
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/storagetest"
 )
 
@@ -63,7 +63,7 @@ func TestMembersOfHangingCatalog(t *testing.T) {
 
 // The node that replaces a lost disk is reported as up, although gossip remembers a dead node of its name.
 func TestStatusOfReplacedNode(t *testing.T) {
-	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	c := catalogAt(t, catalogtest.Path(t))
 	r := newRing(Options{Catalog: c, Self: Node{ID: "1", Name: "a", Size: 3}})
 	r.Member = join(t, c, "a", "1").Member
 	r.inCluster = true

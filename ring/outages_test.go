@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage"
 	"herringbone/storage/series"
 )
@@ -18,7 +19,7 @@ import (
 // every node.
 func TestOutages(t *testing.T) {
 	t.Parallel()
-	total := countFromEnvironment(t, "OUTAGES", 10)
+	total := tier.Size(2, 10, 40)
 	for i := 0; i*outagesOfACluster < total; i++ {
 		t.Run(fmt.Sprint("cluster ", i), func(t *testing.T) {
 			simulate(t, func(t *testing.T) { playOutages(t, min(total-i*outagesOfACluster, outagesOfACluster)) })

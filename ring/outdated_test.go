@@ -3,7 +3,6 @@ package ring
 import (
 	"errors"
 	"log/slog"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -11,6 +10,7 @@ import (
 
 	"herringbone/ring/member"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -19,7 +19,7 @@ import (
 func TestLayoutNeedsUpgradedNodes(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	c, err := catalog.OpenSQLite(ctx, filepath.Join(t.TempDir(), "catalog.db"), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(ctx, catalogtest.Path(t), catalog.DefaultOptions(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,11 +3,11 @@ package ring
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 	"reflect"
 	"testing"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 )
 
@@ -15,7 +15,7 @@ import (
 // places in a shard as a sample has copies; who comes later belongs to the next shard, until a
 // place is given away.
 func TestPlacesOfReplicas(t *testing.T) {
-	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	c := catalogAt(t, catalogtest.Path(t))
 	join := func(id, address string, size int) error {
 		_, err := takePlace(t.Context(), c, Node{ID: id, Name: "name of " + id, Address: address, Size: size})
 		return err
@@ -67,7 +67,7 @@ func TestPlacesOfReplicas(t *testing.T) {
 
 // Who has the place of a node that is lost for good can have its name at once.
 func TestNameOfALostNode(t *testing.T) {
-	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	c := catalogAt(t, catalogtest.Path(t))
 	join(t, c, "a", "lost")
 	if _, err := takePlace(t.Context(), c, Node{ID: "lost", Name: "a", Address: "a:1", Size: 3}); err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func TestNameOfALostNode(t *testing.T) {
 
 // A shard has no two nodes of a zone, in whatever order they come.
 func TestZones(t *testing.T) {
-	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	c := catalogAt(t, catalogtest.Path(t))
 	shards := map[int]string{}
 	for i, zone := range []string{"a", "a", "b", "c", "c", "b", "a"} {
 		r, err := takePlace(t.Context(), c, Node{ID: fmt.Sprint(i), Name: fmt.Sprint(i), Address: fmt.Sprint(i, ":1"), Size: 3, Zone: zone})
@@ -97,7 +97,7 @@ func TestZones(t *testing.T) {
 // A node that left or was forgotten has its place again, and is not new there if nobody else had it. One
 // that lost its disk has the place of its name or address.
 func TestPlaceOfWhoReturns(t *testing.T) {
-	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	c := catalogAt(t, catalogtest.Path(t))
 	joins := func(id, name, address string, shard int, isNew bool) {
 		t.Helper()
 		got, err := takePlace(t.Context(), c, Node{ID: id, Name: name, Address: address, Size: 3})

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage"
 	"herringbone/storage/series"
 )
@@ -80,7 +81,7 @@ func randomHistory(t *testing.T, size, shards int) {
 	c.begin(size * shards)
 	c.connected()
 	h := newHistory(c, rnd)
-	for i := range countFromEnvironment(t, "REPLICAS_STEPS", 200) {
+	for i := range tier.Size(60, 200, 600) {
 		h.step()
 		if i%50 == 49 {
 			h.settle()

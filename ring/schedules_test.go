@@ -14,6 +14,7 @@ import (
 
 	"herringbone/internal/integrationtest"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -24,7 +25,7 @@ import (
 // that a single node could have given.
 func TestSchedules(t *testing.T) {
 	t.Parallel()
-	each := (countFromEnvironment(t, "SCHEDULES", 200) + 3) / 4 // For each catalog and number of shards.
+	each := (tier.Size(20, 200, 2000) + 3) / 4 // For each catalog and number of shards.
 	for shards := 1; shards <= 2; shards++ {
 		for i := 0; i*schedulesOfACluster < each; i++ {
 			name, n := fmt.Sprintf("%d shards, cluster %d", shards, i), min(each-i*schedulesOfACluster, schedulesOfACluster)

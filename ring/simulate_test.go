@@ -2,10 +2,8 @@ package ring
 
 import (
 	"database/sql/driver"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,20 +62,6 @@ func onBothCatalogs(t *testing.T, test func(t *testing.T, url string)) {
 
 // sqlitePath returns the path for a new SQLite catalog.
 func sqlitePath(t *testing.T) string { return filepath.Join(t.TempDir(), "catalog") }
-
-// countFromEnvironment returns the positive number in an environment variable, or a default if it is not set.
-func countFromEnvironment(t *testing.T, name string, otherwise int) int {
-	t.Helper()
-	text := os.Getenv(name)
-	if text == "" {
-		return otherwise
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 {
-		t.Fatalf("%s must be a positive integer, not %q", name, text)
-	}
-	return n
-}
 
 // The catalog's clock follows simulated time.
 func TestLeaseExpiresInSimulatedTime(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/tier"
 	"herringbone/storage"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
@@ -90,7 +91,7 @@ func (n *neighbourNode) loseDelete(name string, other *neighbourNode) {
 // An unreplicated node that has missed a request which is no longer listed withholds that tenant's samples.
 func TestUnreplicatedNodeWithholds(t *testing.T) {
 	t.Parallel()
-	for _, how := range []string{"reconnects", "restarts", "crashes before its flush commits"} {
+	for _, how := range tier.First(1, []string{"reconnects", "restarts", "crashes before its flush commits"}) {
 		t.Run(how, func(t *testing.T) {
 			simulate(t, func(t *testing.T) { testUnreplicatedNodeWithholds(t, how) })
 		})
@@ -223,6 +224,7 @@ func TestApprovedSegmentWithoutPositionIsKept(t *testing.T) {
 
 // Requests that were dropped after the node had applied them withhold nothing, however long it then stays down.
 func TestAppliedDeletesWithholdNothing(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Parallel()
 	for name, down := range map[string]time.Duration{"restart": time.Second, "report and requests expired": 730 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -14,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/series"
 )
 
@@ -52,8 +52,7 @@ rules:
 // TestModel applies random faults whose backlogs stay within the bounds, and checks the notifications and the history.
 func TestModel(t *testing.T) {
 	rnd := seed.Rand(t)
-	runs, _ := strconv.Atoi(os.Getenv("SEEDS"))
-	for run := range max(runs, 2) {
+	for run := range tier.Size(2, 2, 15) {
 		synctest.Test(t, func(t *testing.T) {
 			s := simulate(t, 1+2*(run%2), modelGroups)
 			defer s.stop()
@@ -217,7 +216,6 @@ const waitingGroups = `
 // The tenant is silent meanwhile. Then its senders return, or all but one.
 func TestModelOfWaiting(t *testing.T) {
 	rnd := seed.Rand(t)
-	runs, _ := strconv.Atoi(os.Getenv("SEEDS"))
 	upTo := func(most time.Duration) func() {
 		return func() { time.Sleep(time.Duration(rnd.Float64() * float64(most))) }
 	}
@@ -237,7 +235,7 @@ func TestModelOfWaiting(t *testing.T) {
 		{"join", 3, func(s *simulation) { s.startNode(2) }},
 		{"crash", 3, func(s *simulation) { s.kill(rnd.Perm(2)[0]) }},
 	} {
-		for run := range max(runs, 2) {
+		for run := range tier.Size(1, 2, 15) {
 			t.Run(fmt.Sprint(c.name, " ", run), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					s, gone := simulate(t, c.nodes, waitingGroups), run%2 == 1

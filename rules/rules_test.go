@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/internal/tier"
 	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
@@ -302,7 +303,7 @@ func TestInterruptions(t *testing.T) {
 			return kill
 		},
 	} {
-		for at := 90 * time.Second; at < 22*time.Minute; at += 197 * time.Second {
+		for at := 90 * time.Second; at < 22*time.Minute; at += tier.Size[time.Duration](985, 197, 197) * time.Second {
 			if diff := cmp.Diff(want, record(at, interrupt)); diff != "" {
 				t.Fatalf("%s after %v (-want +got):\n%s", name, at, diff)
 			}

@@ -2,13 +2,13 @@ package rules
 
 import (
 	"fmt"
-	"os"
 	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 )
 
 // The cause of an incident fires 30 seconds before its symptoms. The recording rules read each other across groups.
@@ -86,8 +86,7 @@ var situations = []situation{
 // TestModelOfSituations compares the pages for random incidents with those of a run in which nothing unusual happens.
 func TestModelOfSituations(t *testing.T) {
 	rnd := seed.Rand(t)
-	runs, _ := strconv.Atoi(os.Getenv("SEEDS"))
-	for run := range max(runs, 1) {
+	for run := range tier.Size(1, 1, 15) {
 		random := func(most time.Duration) time.Duration { return time.Duration(rnd.Float64() * float64(most)) }
 		incidents := []incident{{2 * time.Minute, time.Hour}}
 		for at := 3 * time.Minute; at < 19*time.Minute; at += time.Minute {
@@ -95,7 +94,7 @@ func TestModelOfSituations(t *testing.T) {
 			incidents = append(incidents, incident{from, from + 2*time.Minute})
 		}
 		normal := situation{}.run(t, 1, 0, incidents)
-		for i, c := range situations {
+		for i, c := range tier.First(2, situations) {
 			nodes, begin := 3-2*((i+run)%2), 4*time.Minute+random(time.Minute)
 			t.Run(fmt.Sprintf("%s, %d nodes", c.name, nodes), func(t *testing.T) {
 				t.Parallel()

@@ -13,6 +13,7 @@ import (
 	promlabels "github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/manifest"
@@ -261,7 +262,7 @@ func TestAggregatesTellWhatSamplesTell(t *testing.T) {
 	rng := seeded(t)
 	resolutions := []int64{5 * minute, 60 * minute}
 	used := 0
-	for range 8 {
+	for range tier.Size(2, 8, 24) {
 		r := newRig(t, func(o *Options) { o.IndexCacheBytes = int64(rng.IntN(2)) << 16 })
 		for range 80 {
 			resolution := resolutions[rng.IntN(2)]
@@ -297,7 +298,7 @@ func TestAggregatesTellWhatSamplesTell(t *testing.T) {
 		r.close()
 		checkFsck(t, r, true)
 	}
-	if used < 400 {
+	if used < tier.Size(50, 400, 400) {
 		t.Errorf("only %d buckets were used: the test proves little", used)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -30,7 +31,7 @@ func TestAnswersOfSharedCatalogs(t *testing.T) {
 	ours, theirs := connect(), connect()
 	r := newRig(t, nil)
 	opts := r.opts
-	opts.Dir = tempDir(t)
+	opts.Dir = catalogtest.Dir(t)
 	s, err := Open(t.Context(), r.fs, r.bucket, ours, opts, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

@@ -21,8 +21,9 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/internal/fsys/fsystest"
-	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 )
 
@@ -35,10 +36,7 @@ var errPowerLost = errors.New("power lost")
 // Remove the sync in the WAL or in the bucket, or commit before the objects are
 // durable, and this fails.
 func TestPowerLossLosesNothingAcknowledged(t *testing.T) {
-	runs := seed.Cases(20, 60)
-	if n, err := strconv.Atoi(os.Getenv("POWER_LOSSES")); err == nil {
-		runs = n
-	}
+	runs := tier.Size(4, 20, 60)
 	rng := seeded(t)
 	acked := 0
 	for range runs {
@@ -52,7 +50,7 @@ func TestPowerLossLosesNothingAcknowledged(t *testing.T) {
 
 func losePower(t *testing.T, rng *rand.Rand) int {
 	fs := fsystest.NewCrash()
-	r := &rig{t: t, fs: fs, dir: tempDir(t), opts: DefaultOptions()}
+	r := &rig{t: t, fs: fs, dir: catalogtest.Dir(t), opts: DefaultOptions()}
 	r.opts.Dir = r.dir
 	r.opts.GenerationBytes = 64 << 10
 	r.opts.MaxFrozen = 2
@@ -100,17 +98,6 @@ func loseAt(rng *rand.Rand) fsystest.Hook {
 		}
 		return nil
 	}
-}
-
-// tempDir is in memory where it can be: the catalog of a power-loss test does
-// not lose power, and its syncs would be most of the time.
-func tempDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("/dev/shm", "herringbone")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
 }
 
 // mirror makes dir on the file system in memory too; the catalog is on the disk.
@@ -194,7 +181,7 @@ func TestFailedSyncEndsTheSegment(t *testing.T) {
 		for _, kind := range []fsystest.Kind{fsystest.Datasync, fsystest.Write} {
 			t.Run(fmt.Sprintf("%s %d", kind, n), func(t *testing.T) {
 				fs := fsystest.NewCrash()
-				r := &rig{t: t, fs: fs, dir: tempDir(t), opts: DefaultOptions()}
+				r := &rig{t: t, fs: fs, dir: catalogtest.Dir(t), opts: DefaultOptions()}
 				r.opts.Dir = r.dir
 				mirror(t, fs, r.dir)
 				r.open()
@@ -239,7 +226,7 @@ func TestFailedSyncEndsTheSegment(t *testing.T) {
 func TestFailedWriteIsDeletedFromTheLog(t *testing.T) {
 	for seed := range uint64(8) { // How much of the log outlasts the power loss is random.
 		fs := fsystest.NewCrash()
-		r := &rig{t: t, fs: fs, dir: tempDir(t), opts: DefaultOptions()}
+		r := &rig{t: t, fs: fs, dir: catalogtest.Dir(t), opts: DefaultOptions()}
 		r.opts.Dir = r.dir
 		mirror(t, fs, r.dir)
 		r.open()

@@ -16,6 +16,8 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/tier"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -28,7 +30,7 @@ import (
 // Leave out one of the removals in Store.writeObject, Store.flush or wal.create,
 // or a Classify, and this fails.
 func TestEveryShortageIsSurvived(t *testing.T) {
-	for _, s := range fsystest.Shortages {
+	for _, s := range tier.First(1, fsystest.Shortages) {
 		t.Run(s.Err.Error(), func(t *testing.T) {
 			goroutines := runtime.NumGoroutine()
 			n := int64(1)
@@ -52,7 +54,7 @@ func TestEveryShortageIsSurvived(t *testing.T) {
 // survive reports whether there was an n-th operation to fail at.
 func survive(t *testing.T, s fsystest.Shortage, n int64) (more bool) {
 	fs := fsystest.NewCrash()
-	r := &rig{t: t, fs: fs, dir: tempDir(t), opts: DefaultOptions()}
+	r := &rig{t: t, fs: fs, dir: catalogtest.Dir(t), opts: DefaultOptions()}
 	r.opts.Dir, r.opts.AppendWait = r.dir, time.Millisecond
 	mirror(t, fs, r.dir)
 	r.open()
@@ -219,7 +221,7 @@ func TestFailedFlushesPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		fs := fsystest.NewCrash()
-		r := &rig{t: t, fs: fs, dir: tempDir(t), opts: DefaultOptions(), log: slog.New(slog.NewTextHandler(&log, nil))}
+		r := &rig{t: t, fs: fs, dir: catalogtest.Dir(t), opts: DefaultOptions(), log: slog.New(slog.NewTextHandler(&log, nil))}
 		r.opts.Dir, r.opts.FlushInterval = r.dir, time.Second
 		mirror(t, fs, r.dir)
 		r.open()

@@ -17,6 +17,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 )
 
@@ -31,7 +32,7 @@ func open(t *testing.T, change func(*Options)) (*Store, *strings.Builder) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := catalog.OpenSQLite(context.Background(), filepath.Join(dir, "catalog.db"), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(context.Background(), catalogtest.In(t, dir), catalog.DefaultOptions(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

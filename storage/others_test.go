@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 )
 
@@ -37,7 +38,7 @@ func apart(t *testing.T, r *rig, n int) []*Store {
 	stores := make([]*Store, n+1)
 	for i := range stores {
 		o := r.opts
-		o.Dir, o.Node, o.ReadOnly = tempDir(t), fmt.Sprint("node-", i), i == n
+		o.Dir, o.Node, o.ReadOnly = catalogtest.Dir(t), fmt.Sprint("node-", i), i == n
 		o.Others = func(series.Tenant) (list []AskedNodes) {
 			for k := range n {
 				if k != i {

@@ -20,6 +20,7 @@ import (
 	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/head"
 	"herringbone/storage/series"
 )
@@ -51,7 +52,7 @@ func reopened(t *testing.T, fs fsys.FS, dir string, change func(*Options)) *Stor
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(dir, "catalog.db"), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(t.Context(), catalogtest.In(t, dir), catalog.DefaultOptions(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -46,6 +47,7 @@ func (r *rig) liveFiles() (files []*manifest.File) {
 
 // Samples of many years make few files, and all of them are found in these.
 func TestSamplesOfManyYearsMakeFewFiles(t *testing.T) {
+	tier.In(t, tier.CI)
 	for name, test := range map[string]struct {
 		span int64
 		n    int

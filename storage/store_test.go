@@ -27,6 +27,7 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/fsck"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
@@ -52,7 +53,7 @@ type rig struct {
 }
 
 func newRig(t *testing.T, change func(*Options)) *rig {
-	r := &rig{t: t, fs: fsys.OS, dir: tempDir(t)}
+	r := &rig{t: t, fs: fsys.OS, dir: catalogtest.Dir(t)}
 	r.opts = DefaultOptions()
 	r.opts.Dir, r.opts.BlockSeries = r.dir, 1
 	if change != nil {
@@ -74,7 +75,7 @@ func (r *rig) open() {
 	if r.wrap != nil {
 		opened = r.wrap(opened)
 	}
-	if r.catalog, err = catalog.OpenSQLite(ctx, filepath.Join(r.dir, "catalog.db"), catalog.DefaultOptions(), nil); err != nil {
+	if r.catalog, err = catalog.OpenSQLite(ctx, catalogtest.In(r.t, r.dir), catalog.DefaultOptions(), nil); err != nil {
 		r.t.Fatal(err)
 	}
 	log := r.log

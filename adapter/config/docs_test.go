@@ -60,7 +60,7 @@ func TestPrintedKeys(t *testing.T) {
 }
 
 // The annotated file of deploy is what the code says, and holds the defaults.
-func TestAnnotatedDefaults(t *testing.T) {
+func TestReferenceConfiguration(t *testing.T) {
 	const name = "../../deploy/herringbone.yml"
 	want, err := Print(Default(), PrintOptions{Comments: true})
 	if err != nil {

@@ -14,11 +14,13 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 // TestBalancer: with the balancer of deploy before three nodes, each of them is restarted, killed
 // and stands still for a while under load, and no write and no query fails.
 func TestBalancer(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	r := newReplicasTest(t, 3, 3)
 	b := newBalanced(t, r.nodes)
@@ -46,6 +48,7 @@ func TestBalancer(t *testing.T) {
 // TestBalancerLosesMachine: a machine that says nothing any more, not even that it refuses
 // connections, costs no request either.
 func TestBalancerLosesMachine(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	if !withNetwork(t) {
 		return

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 // TestBenchBeside runs herringbone bench beside at a small size: compaction does work
 // only in the windows in which it is on, and every stream is timed in both. The
 // times are not judged. Of two days one is over at any hour, and has work for a second.
 func TestBenchBeside(t *testing.T) {
-	integrationtest.Long(t, "long-release")
+	tier.In(t, tier.Release)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "results.json")
 	out, err := benchCommand(t, "beside", "--series=500", "--duration=48h", "--rate=4000", "--window=1s", "--windows=1",

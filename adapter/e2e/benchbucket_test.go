@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"herringbone/bench/workload"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -47,6 +48,7 @@ func runBucketBench(t *testing.T, versitygw string, args ...string) (result buck
 // TestBenchBucket counts the object store requests of the real binary at two lengths of history. The benchmark itself
 // checks the results of all queries.
 func TestBenchBucket(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	const partitions, lastDay = 6, "One pod's dashboard, last day, cold"
 	versitygw, files := storagetest.Binary(t), fmt.Sprint("--partitions=", partitions)
@@ -70,8 +72,8 @@ func TestBenchBucket(t *testing.T) {
 			t.Errorf("%s: got %d, want 1 to %d", what, got, limit)
 		}
 	}
-	// Concurrent panels share requests, so their number varies with timing, from 10 to 12. Their bytes do not.
-	atMost("requests for the last day", traffic(long, lastDay).Requests, traffic(short, lastDay).Requests*3/2)
+	// Concurrent panels share requests, so their number depends on scheduling. The files and bytes that they read do not.
+	atMost("files for the last day", traffic(long, lastDay).Files, traffic(short, lastDay).Files)
 	atMost("bytes for the last day", int(traffic(long, lastDay).Bytes), int(traffic(short, lastDay).Bytes)*5/4)
 	for _, r := range []bucketBenchResult{short, long} {
 		atMost("round trips for a histogram", traffic(r, "One pod's histogram, 60 days, cold").RoundTrips, 10)

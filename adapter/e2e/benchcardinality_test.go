@@ -9,12 +9,12 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 // The program's answers are right, and its figures are there.
 func TestBenchCardinality(t *testing.T) {
-	integrationtest.Long(t, "long-release")
+	tier.In(t, tier.Release)
 	t.Parallel()
 	results := filepath.Join(t.TempDir(), "results.json")
 	out, err := benchCommand(t, "cardinality", "--series=5000", "--scrapes=4", "--churn=0.1", "--rounds=1",

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 // TestBenchSQL runs herringbone bench sql at a small size: it writes, asks, and fails
 // by itself if an answer is not DuckDB's. The times are not judged.
 func TestBenchSQL(t *testing.T) {
-	integrationtest.Long(t, "long-release")
+	tier.In(t, tier.Release)
 	t.Parallel()
 	dir := t.TempDir()
 	first := benchSQL(t, dir, "--rows=600000", "--series=100", "--days=2", "--year-series=6", "--year-days=45", "--only=")

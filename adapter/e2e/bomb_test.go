@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"herringbone/internal/tier"
 )
 
 // bomb is a body of 48 bytes in snappy's block format that declares 2.5 GB.
@@ -74,6 +76,7 @@ remote_write: {max_body: 8MiB, max_decoded_body: 8MiB, max_bytes_in_flight: 40Mi
 // TestBombs: bodies that are large, or declare that they are, are refused and cost no
 // memory, also when many come at once.
 func TestBombs(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, bombConfig)
 	n.startReady()

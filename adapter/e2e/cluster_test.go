@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -17,6 +18,7 @@ import (
 // killed. Together they answer with what was written and not deleted, each of them with all of it unless
 // it warns, also when compactors on all three have merged the files.
 func TestNodesShareCatalogAndBucket(t *testing.T) {
+	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
 	rng := seed.Rand(t)
 	url, objects := storagetest.Database(t), storagetest.StartS3(t).URL
@@ -28,7 +30,7 @@ func TestNodesShareCatalogAndBucket(t *testing.T) {
 	}
 	written := newModel()
 	from := daysAgo(2).UnixMilli()
-	for i := range envNumber(t, "ROUNDS", 30) {
+	for i := range tier.Size[uint64](10, 30, 100) {
 		n := nodes[rng.IntN(len(nodes))]
 		list := []sent{{
 			labels: labels.FromStrings("__name__", "shared", "host", fmt.Sprint(rng.IntN(5))),

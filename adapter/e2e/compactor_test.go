@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/internal/tier"
 )
 
 // calmConfig is a node that compacts only when it is asked to.
@@ -51,6 +53,7 @@ func (n *runningNode) count(metric string) string {
 // TestDeleteReceipts: a delete counts in the next query of both languages, its
 // receipt tells what became of it, and cleaning makes it final.
 func TestDeleteReceipts(t *testing.T) {
+	tier.In(t, tier.Short)
 	t.Parallel()
 	n := newNode(t, calmConfig)
 	n.startReady()
@@ -118,6 +121,7 @@ func (n *runningNode) wantReceipt(id, state string, hidden, purged int) {
 
 // TestAdminIsOff: without --web.enable-admin-api nothing deletes.
 func TestAdminIsOff(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, calmConfig)
 	for i, a := range n.args {
@@ -138,6 +142,7 @@ func TestAdminIsOff(t *testing.T) {
 
 // TestCompactCommand: the plan of a stopped node is printed, then carried out.
 func TestCompactCommand(t *testing.T) {
+	tier.In(t, tier.Short)
 	t.Parallel()
 	n := newNode(t, calmConfig)
 	n.startReady()
@@ -198,6 +203,7 @@ func objectFiles(t *testing.T, dir string) (names []string) {
 // and by fsck; queries that need the file fail by its name, others do not, and
 // the rest is compacted.
 func TestScrubFindsDamage(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, calmConfig)
 	n.startReady()

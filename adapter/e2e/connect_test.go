@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
 // TestCheckConfigConnects: check-config --connect says whether a node would find its catalog and its
 // bucket, and changes neither.
 func TestCheckConfigConnects(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	database, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	check := func(config string) (string, error) {

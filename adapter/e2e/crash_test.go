@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 )
 
 // crashConfig makes flushes happen all the time. The indexes of the many small
@@ -49,10 +50,10 @@ type crashTest struct {
 // TestCrash: whatever was acknowledged is there after kill -9 at any time,
 // once, as it was sent, and nothing else is.
 func TestCrash(t *testing.T) {
+	tier.In(t, tier.Short, tier.Model)
 	t.Parallel()
-	cycles := int(envNumber(t, "CYCLES", 5))
+	cycles := tier.Size(2, 10, 40)
 	seed := seed.For(t)
-	t.Logf("CYCLES=%d", cycles)
 	c := &crashTest{t: t, node: newNode(t, crashConfig+splitJobs), rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}
 	base := c.began.Add(-40 * time.Hour).UnixMilli()
 	for n := range 4 {
@@ -69,7 +70,8 @@ func TestCrash(t *testing.T) {
 	t.Logf("%d kills, %d samples acknowledged, %d read back and compared; seed %d", c.kills, c.acked(), c.verdict.samples, seed)
 }
 
-func envNumber(t testing.TB, name string, otherwise uint64) uint64 {
+// envNumber returns a parameter of a benchmark. Tests use tier.Size.
+func envNumber(t *testing.B, name string, otherwise uint64) uint64 {
 	t.Helper()
 	text := os.Getenv(name)
 	if text == "" {

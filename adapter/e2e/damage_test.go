@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage"
 	"herringbone/storage/fsck"
 	"herringbone/storage/series"
@@ -69,11 +69,12 @@ func flip(t *testing.T, name string, offset int64, mask byte) (undo func()) {
 // TestFlippedParquet: with any byte of any file changed, each answer is the same
 // as before or an error that wraps ErrCorrupt, and fsck reports it.
 func TestFlippedParquet(t *testing.T) {
+	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
 	rng := newRand(t)
 	c, files, before := newFlushed(t, rng)
 	detected := 0
-	flips := seed.Cases(600, 2000)
+	flips := tier.Size(120, 600, 2000)
 	for n := range flips {
 		name := files[rng.IntN(len(files))]
 		size := fileSize(t, name)
@@ -150,6 +151,7 @@ func (c *localStore) mustFind(name string) error {
 // TestMissingParquet: a file that the catalog has and the disk has not is an
 // error that names it, and a finding of fsck.
 func TestMissingParquet(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	c, files, before := newFlushed(t, newRand(t))
 	for _, name := range files {
@@ -171,6 +173,7 @@ func TestMissingParquet(t *testing.T) {
 
 // TestTruncatedParquet: a file that lost its end is an error that names it.
 func TestTruncatedParquet(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	rng := newRand(t)
 	c, files, before := newFlushed(t, rng)

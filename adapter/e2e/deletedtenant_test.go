@@ -6,10 +6,13 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"testing"
+
+	"herringbone/internal/tier"
 )
 
 // The next owner of a deleted tenant's name inherits neither its HA election nor its forwarding queue.
 func TestDeletedTenantLeavesNoWriteState(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
 	defer receiver.Close()

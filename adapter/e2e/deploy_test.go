@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 const deploy = "../../deploy/"
@@ -44,6 +45,7 @@ func knownFlags(t *testing.T, file string, args []string) {
 
 // TestSystemdUnit: systemd takes the unit, and the node its flags.
 func TestSystemdUnit(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	integrationtest.Needs(t, "systemd-analyze")
 	text, err := os.ReadFile(deploy + "systemd/herringbone.service")
@@ -80,6 +82,7 @@ type composeFile struct {
 // TestCompose: whatever the services mount is there and is taken by the program that
 // reads it.
 func TestCompose(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	for dir, node := range map[string]string{"compose": "herringbone", "cluster": "a"} {
 		t.Run(dir, func(t *testing.T) { testCompose(t, deploy+dir+"/", node) })

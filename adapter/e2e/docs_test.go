@@ -24,6 +24,7 @@ import (
 
 	"herringbone/adapter/server/servertest"
 	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 	"herringbone/sql/duck"
 )
 
@@ -128,6 +129,7 @@ var exceptions = []struct {
 // TestDocuments runs every command, configuration and SQL statement that README
 // and docs show.
 func TestDocuments(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	integrationtest.Needs(t, "curl and the other programs that the manual uses")
 	blocks := docBlocks(t)

@@ -15,6 +15,7 @@ import (
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
 
+	"herringbone/internal/tier"
 	"herringbone/promql/querytest"
 )
 
@@ -84,6 +85,7 @@ func (j *judged) query(expr string, from, to time.Time, step time.Duration) matr
 // remote-write 2.0 have their restarts counted as Prometheus counts them, whether
 // their samples are in memory, in files or in both, or have aggregates.
 func TestStartTimestamps(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, calmConfig+"downsampling: [{resolution: 5m, after: 1h}]\n")
 	n.args = append(n.args, "--enable-feature=promql-delayed-name-removal,use-start-timestamps")
@@ -142,6 +144,7 @@ func TestStartTimestamps(t *testing.T) {
 // Every name that Prometheus' --enable-feature knows is known here, too, be it to say
 // that it has no meaning.
 func TestPrometheusFeatureNames(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	binary, err := findPrometheus()
 	if err != nil {

@@ -20,6 +20,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"herringbone/internal/tier"
 )
 
 type flightClient struct {
@@ -93,6 +95,7 @@ func wantCode(t *testing.T, err error, want codes.Code) {
 }
 
 func TestFlight(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Parallel()
 	n := newClientNode(t, "", "sql: {timeout: 5m}")
 	n.startReady()
@@ -160,6 +163,7 @@ func TestFlight(t *testing.T) {
 }
 
 func TestFlightStalledClientReleasesItsWorker(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Parallel()
 	n := newClientNode(t, "", "sql: {timeout: 10s}")
 	n.startReady()
@@ -172,6 +176,7 @@ func TestFlightStalledClientReleasesItsWorker(t *testing.T) {
 }
 
 func TestFlightTenants(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newTokenNode(t, "")
 	c := connectFlight(t, n.clientNode, insecure.NewCredentials())
@@ -226,6 +231,7 @@ func TestFlightTenants(t *testing.T) {
 }
 
 func TestFlightTLSAndPasswords(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n, secure := protectedNode(t)
 	c := connectFlight(t, n, credentials.NewTLS(secure))

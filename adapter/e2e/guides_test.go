@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 // guide runs the commands of a migration guide between a source server and a new node.
@@ -62,6 +63,7 @@ func (g guide) run(t *testing.T, address string, want ...string) {
 }
 
 func TestVictoriaMetricsGuide(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	address := freeAddress(t)
 	g := newGuide(t, newServer(t, "victoriametrics", "victoria-metrics", address,
@@ -81,6 +83,7 @@ func TestVictoriaMetricsGuide(t *testing.T) {
 }
 
 func TestInfluxDBGuide(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	dir, address := t.TempDir(), freeAddress(t)
 	config := fmt.Sprintf("reporting-enabled = false\nbind-address = %q\n[meta]\ndir = %q\n[data]\ndir = %q\nwal-dir = %q\n[http]\nbind-address = %q\n",

@@ -23,6 +23,7 @@ import (
 
 	"herringbone/adapter/server/servertest"
 	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 // renderChart returns the objects of the release "hb" for values in YAML and for values files of the chart.
@@ -215,6 +216,7 @@ func (p *localPod) start() {
 }
 
 func TestHelmPodStarts(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		values, prefix string
@@ -267,6 +269,7 @@ func TestHelmPodStarts(t *testing.T) {
 
 // Values that ask for security never produce an open node, although the image allows one.
 func TestHelmFailsClosed(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	for _, values := range []string{"insecure: false", "tls: {secret: s}"} {
 		p := newLocalPod(t, renderChart(t, values))
@@ -278,6 +281,7 @@ func TestHelmFailsClosed(t *testing.T) {
 }
 
 func TestHelmRejectsValues(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	for values, want := range map[string]string{
 		"readers: 2": "readers require config.catalog",
@@ -309,6 +313,7 @@ func TestHelmRejectsValues(t *testing.T) {
 
 // TestHelmAcceptsValues renders the chart and its notes as a conditional subchart, with unusual but correct values.
 func TestHelmAcceptsValues(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	parent := t.TempDir()
 	if err := errors.Join(
@@ -349,6 +354,7 @@ func TestHelmAcceptsValues(t *testing.T) {
 
 // A node whose name has changed cannot open its volume.
 func TestHelmKeepsNodeNames(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	const cluster = "replicas: 3\nconfig: {catalog: {url: a}, bucket: {url: b}, cluster: {replicas: 3}}\n"
 	const dnsName = "--catalog.node=$(POD).hb-nodes.$(NAMESPACE).svc.cluster.local"
@@ -390,6 +396,7 @@ func installedRelease(t *testing.T, arg string) string {
 }
 
 func TestHelmClusterPortAndProbeCertificate(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	text, err := helmTemplate(t, `
 config: {cluster: {listen: ""}}
@@ -404,6 +411,7 @@ probes: {certFile: /a.crt, keyFile: /a.key}
 }
 
 func TestHelmAcceptsAVariableAsSQLAddress(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	if text, err := helmTemplate(t, "config: {postgres: {listen: '${ADDRESS}'}}"); err != nil || strings.Contains(text, "targetPort: postgres") {
 		t.Errorf("error %v, chart:\n%s", err, text)
@@ -411,6 +419,7 @@ func TestHelmAcceptsAVariableAsSQLAddress(t *testing.T) {
 }
 
 func TestHelmTagTimeoutAndSQLPorts(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	text, err := helmTemplate(t, `
 image: {tag: 20260131}
@@ -433,6 +442,7 @@ config: {postgres: {listen: "0.0.0.0:5433"}, flight: {listen: ":8815"}}
 }
 
 func TestHelmProductionValues(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	all := renderChart(t, `
 clusterTLS: {secret: peers}
@@ -493,6 +503,7 @@ affinity: {nodeAffinity: {}}
 }
 
 func TestHelmChartVersion(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	version, err := os.ReadFile("../VERSION")
 	if err != nil {

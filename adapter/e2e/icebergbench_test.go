@@ -150,7 +150,7 @@ func BenchmarkIcebergSpark(b *testing.B) {
 	e.call(b, "spark", "SELECT job, sum(value) FROM herringbone.default.samples GROUP BY job") // Loads the classes.
 	n.process.stop()
 
-	rows := fromEnvironment(b, "ICEBERG_ROWS", 200_000_000)
+	rows := int(envNumber(b, "ICEBERG_ROWS", 200_000_000))
 	days := writeScanFiles(b, n.dir, rows)
 	var all dayTotals
 	for _, d := range days {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -21,7 +21,6 @@ type engines struct {
 }
 
 func startEngines(t testing.TB, sparkMaster string) *engines {
-	integrationtest.Long(t, "test-interop")
 	python := interopPython(t)
 	dir := t.TempDir()
 	log, err := os.Create(filepath.Join(dir, "log"))
@@ -184,6 +183,7 @@ func (e *engines) compare(t *testing.T, h *icebergHistory) {
 
 // TestInteropIceberg runs the manual's configuration and recipes in real engines. make test-interop installs them.
 func TestInteropIceberg(t *testing.T) {
+	tier.In(t, tier.Interop)
 	e := startEngines(t, "local[2]")
 	t.Run("local disk", func(t *testing.T) {
 		h := newIcebergHistory(t, "")
@@ -251,6 +251,7 @@ func (e *engines) checkCounterRecipe(t *testing.T, h *icebergHistory, engine, ke
 }
 
 func TestInteropClickHouse(t *testing.T) {
+	tier.In(t, tier.Interop)
 	e, s3 := startEngines(t, ""), storagetest.StartS3(t).URL
 	h := newIcebergHistory(t, overS3(s3, "a/b"))
 	e.call(t, "clickhouse", strings.NewReplacer(

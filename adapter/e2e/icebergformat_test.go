@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/internal/tier"
 )
 
 func (s *server) setIceberg(tenant string, on bool) error {
@@ -62,6 +64,7 @@ func (h *history) checkConverted() {
 // TestIcebergFormat queries files of both formats, in which the same column name stands for different labels, and
 // follows them through conversion and a rebuild without a snapshot.
 func TestIcebergFormat(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	const noCompaction = "compaction: {enabled: false}\n"
 	n := newNode(t, noCompaction)

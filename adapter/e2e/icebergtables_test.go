@@ -18,6 +18,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 	"github.com/minio/minio-go/v7/pkg/signer"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/iceberg/icebergtest"
 	"herringbone/storage/storagetest"
 )
@@ -122,6 +123,7 @@ func (n *runningNode) compareTables() {
 
 // TestIcebergTables reads the catalog, the manifests and all files as an engine does, and compares the rows with SQL.
 func TestIcebergTables(t *testing.T) {
+	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
 	h := newIcebergHistory(t, "")
 	first := h.loadTable("default", "samples")
@@ -161,6 +163,7 @@ func TestIcebergTables(t *testing.T) {
 
 // TestIcebergShared loads tables from a node that does not publish them, with the catalog in PostgreSQL.
 func TestIcebergShared(t *testing.T) {
+	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
 	database, s3 := storagetest.Database(t), storagetest.StartS3(t)
 	h := newIcebergHistory(t, onPostgres(database, "a")+overS3(s3.URL, "x/y"))
@@ -179,6 +182,7 @@ func TestIcebergShared(t *testing.T) {
 }
 
 func TestIcebergTenants(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newTokenNode(t, "")
 	enable := func(tenant string, on bool) {
@@ -248,6 +252,7 @@ func TestIcebergTenants(t *testing.T) {
 
 // TestIcebergBehindPasswords uses TLS, basic authentication, header mode and a route prefix.
 func TestIcebergBehindPasswords(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n, secure := protectedNode(t)
 	n.process.stop()
@@ -295,6 +300,7 @@ func TestIcebergBehindPasswords(t *testing.T) {
 }
 
 func TestIcebergIdentityAndCompleteness(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	seen := map[string]bool{}
 	for range 2 {

@@ -13,10 +13,13 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
+
+	"herringbone/internal/tier"
 )
 
 // Everything that a running Prometheus server with out-of-order ingestion returns is there after an import.
 func TestImportOutOfOrderPrometheus(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	const start, minute, hour = int64(1_700_006_400_000), int64(60_000), int64(3_600_000) // start is a block boundary.
 	source, config := newPrometheus(t, "source", "storage: {tsdb: {out_of_order_time_window: 2d}}\n",
@@ -61,6 +64,7 @@ func TestImportOutOfOrderPrometheus(t *testing.T) {
 }
 
 func TestImportAndExportNameTheirTenant(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	single, multi := newNode(t, ""), newNode(t, "tenants: {mode: token}\n")
 	single.startReady()

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 // TestInterop runs real clients against a node. make test-interop installs them.
 func TestInterop(t *testing.T) {
-	integrationtest.Long(t, "test-interop")
+	tier.In(t, tier.Interop)
 	python, jdbc := interopPython(t), os.Getenv("HERRINGBONE_JDBC")
 	n := newTokenNode(t, "")
 	writer := clientNode{runningNode: &runningNode{server: n.operator.withHeader("X-Scope-OrgID", "a")}}

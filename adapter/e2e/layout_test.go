@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/internal/tier"
 )
 
 // layoutStatus is the part of herringbone cluster status --format=json that tests use.
@@ -63,6 +65,7 @@ func (s *server) wantClusterError(text string, args ...string) {
 // TestShardOutage grows a cluster to six nodes and kills one shard. A tenant that is pinned to the other shard sees
 // no failed request at any node that is up.
 func TestShardOutage(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	r := prepareReplicas(t, 3, 6)
 	byName := map[string]*runningNode{}
@@ -182,6 +185,7 @@ func TestShardOutage(t *testing.T) {
 
 // TestLayoutSurvivesLostCatalog loses the catalog twice after a tenant has moved, and starts the shards in both orders.
 func TestLayoutSurvivesLostCatalog(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	r := prepareReplicas(t, 2, 4)
 	first, second := r.nodes[:2], r.nodes[2:]

@@ -31,6 +31,10 @@ func TestMain(m *testing.M) {
 	packagetest.Main(m)
 }
 
+// runVariable differs for each run of make test. Tests read it so that Go does not reuse their results: its
+// test cache notices environment variables, but not the sources of the binary that TestMain builds.
+const runVariable = "E2E_RUN"
+
 // adapterVariable names the binary where a test runs itself again.
 const adapterVariable = "E2E_ADAPTER"
 

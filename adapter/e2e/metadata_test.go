@@ -12,11 +12,14 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/model/labels"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"herringbone/internal/tier"
 )
 
 // TestMetadataTwo: metadata that comes with the series of a 2.0 request is what
 // the metadata API returns, by the name of the metric and not of its parts.
 func TestMetadataTwo(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, "")
 	n.startReady()

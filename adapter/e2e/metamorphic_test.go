@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 )
 
 // TestMetamorphic: whatever is written over whichever protocol, and in whatever order memory is flushed,
@@ -26,11 +27,12 @@ import (
 // killed, PromQL and SQL answer what a flat model of the writes and deletes says. Every fourth history runs in token
 // mode, and also creates, changes, deletes and re-creates other tenants.
 //
-// SEEDS is how many histories there are, SEED the first of them.
+// SEED is the first history.
 func TestMetamorphic(t *testing.T) {
+	tier.In(t, tier.Short, tier.Model)
 	t.Parallel()
 	first := seed.For(t)
-	for seed := first; seed < first+envNumber(t, "SEEDS", 5); seed++ {
+	for seed := first; seed < first+tier.Size[uint64](1, 5, 20); seed++ {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed, "")

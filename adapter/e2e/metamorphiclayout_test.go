@@ -11,16 +11,18 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
 // TestMetamorphicLayout is TestMetamorphic on two shards of two replicas. While samples are unflushed, shards are added
 // and removed, the tenant is pinned, and an idle node replaces a lost one.
 func TestMetamorphicLayout(t *testing.T) {
+	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
 	objects, databases := storagetest.StartS3(t), storagetest.SharedPostgres(t)
 	first := seed.For(t)
-	for n := first; n < first+envNumber(t, "SHARED_SEEDS", 1); n++ {
+	for n := first; n < first+tier.Size[uint64](1, 1, 10); n++ {
 		t.Run(fmt.Sprintf("SEED=%d", n), func(t *testing.T) {
 			newLayoutHistory(t, n, databases.Database(), overS3(objects.URL, fmt.Sprint(n))).run()
 		})

@@ -17,6 +17,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"go.yaml.in/yaml/v3"
+
+	"herringbone/internal/tier"
 )
 
 const monitoring = "../../deploy/monitoring/"
@@ -82,6 +84,7 @@ func alertRules(t *testing.T) (rules []struct{ Alert, Record, Expr string }) {
 
 // TestRunbook: every alert has its heading, and every heading its alert.
 func TestRunbook(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	text, err := os.ReadFile("../../docs/runbook.md")
 	if err != nil {
@@ -115,6 +118,7 @@ func promtool(t *testing.T, stdin []byte, args ...string) {
 }
 
 func TestRules(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	promtool(t, nil, "check", "rules", monitoring+"rules.yml")
 	promtool(t, nil, "test", "rules", monitoring+"rules_test.yml")
@@ -123,6 +127,7 @@ func TestRules(t *testing.T) {
 // TestMonitoring: on a node under load every query of the dashboards has an answer, and
 // every metric of the rules exists. (TestDocuments looks at those of the runbook.)
 func TestMonitoring(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	h := newHandbook(t)
 	stop := make(chan struct{})

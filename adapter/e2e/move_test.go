@@ -5,11 +5,14 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"herringbone/internal/tier"
 )
 
 // TestMoveInAndOut: what a real Prometheus has is brought to a node, from its directory while it runs; and from
 // there to another Prometheus, as blocks. Both answer as the first one does.
 func TestMoveInAndOut(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	began := time.Now().Add(-time.Minute).UnixMilli()
 	node := newNode(t, "")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -28,16 +29,17 @@ type networkTest struct {
 // directions, paused, or lose their disks, and the catalog is stopped. What was acknowledged is
 // there, on every node.
 func TestNetwork(t *testing.T) {
+	tier.In(t, tier.CI, tier.Cluster)
 	t.Parallel()
 	if !withNetwork(t) {
 		return
 	}
-	for size, cycles := range map[int]uint64{3: 9, 5: 2} {
+	for size, cycles := range map[int]int{3: 9, 5: 2} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
 			n := newNetworkTest(t, size, 1)
 			troubles := []func(){n.killEach, n.loseDisk, n.part, n.partOneWay, n.unplug, n.loseDisk, n.pause, n.stopCatalog, n.killAll}
 			n.rng.Shuffle(len(troubles), func(i, j int) { troubles[i], troubles[j] = troubles[j], troubles[i] })
-			for cycle := range int(envNumber(t, "NETWORK_CYCLES", cycles)) {
+			for cycle := range tier.Size(1, cycles, 18) {
 				n.cycle(cycle, troubles[cycle%len(troubles)])
 			}
 			n.nodes[0].flush()

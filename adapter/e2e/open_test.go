@@ -20,6 +20,7 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/tier"
 	"herringbone/sql/duck"
 )
 
@@ -42,6 +43,7 @@ func (n *runningNode) objects() []string {
 // TestFilesAreOpen: DuckDB alone and Arrow's own Parquet reader find in the files
 // the rows that our API shows.
 func TestFilesAreOpen(t *testing.T) {
+	tier.In(t, tier.Short)
 	t.Parallel()
 	d := newSQLDataOn(t, calmConfig)
 	d.write() // Once: files that overlap are for those to sort out who know which is newer.

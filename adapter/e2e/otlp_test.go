@@ -12,12 +12,14 @@ import (
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 )
 
 const otlpConfig = "otlp: {promote_resource_attributes: [region]}\n"
 
 // TestOTLPAgreesWithPrometheus: a node and a Prometheus get the same OTLP metrics, of all types, and answer alike.
 func TestOTLPAgreesWithPrometheus(t *testing.T) {
+	tier.In(t, tier.Short, tier.Model)
 	t.Parallel()
 	rnd := seed.Rand(t)
 	n := newNode(t, calmConfig+otlpConfig)

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -99,8 +100,9 @@ func (o *outageTest) wantAway(path string) {
 
 // TestOutageOfPostgres: the catalog's server is stopped under load, and the node is killed
 // meanwhile. It starts without it, takes writes until the log is full, and goes on by itself
-// when the server is back. OUTAGE is how many seconds that takes at least.
+// when the server is back.
 func TestOutageOfPostgres(t *testing.T) {
+	tier.In(t, tier.CI, tier.Cluster)
 	t.Parallel()
 	o := newOutageTest(t)
 	stopped := time.Now()
@@ -118,7 +120,7 @@ func TestOutageOfPostgres(t *testing.T) {
 	o.wantAway("/api/v1/sql?query=SELECT+1")
 	o.loadUntil(func() {
 		o.becomes("the log to be full", "herringbone_storage_log_full_refusals_total", above(0))
-		time.Sleep(time.Until(stopped.Add(time.Duration(envNumber(t, "OUTAGE", 0)) * time.Second))) // How long it lasts, nothing is awaited.
+		time.Sleep(time.Until(stopped.Add(tier.Size(0, 0, time.Minute)))) // How long it lasts, nothing is awaited.
 		o.database.Restart()
 		o.becomes("the log to be shorter", "herringbone_storage_log_bytes", func(v float64) bool { return v < 3<<20 })
 		written := o.metric("herringbone_storage_samples_appended_total")
@@ -133,6 +135,7 @@ func TestOutageOfPostgres(t *testing.T) {
 // TestClusterStartsWhileTheCatalogIsBusy: somebody has locked what a node needs for its place among
 // the replicas. It waits for that and does not end.
 func TestClusterStartsWhileTheCatalogIsBusy(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	url := storagetest.Database(t)
 	first := newNode(t, onPostgres(url, "a")) // It makes the tables.
@@ -172,6 +175,7 @@ func TestClusterStartsWhileTheCatalogIsBusy(t *testing.T) {
 // TestPostgresWithoutConnections: the catalog's server is killed under load, and when it is
 // back others have all its connections for a while.
 func TestPostgresWithoutConnections(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	const connections = 10
 	o := newOutageTest(t, fmt.Sprint("max_connections=", connections))

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 // packagesVariable passes the directory with the packages to a test's child process.
@@ -37,7 +38,7 @@ func withPackages(t *testing.T, build func(dir string)) (dir string, inside bool
 
 // TestImage runs the container image with a real Prometheus.
 func TestImage(t *testing.T) {
-	integrationtest.Long(t, "long-release")
+	tier.In(t, tier.Release)
 	t.Parallel()
 	if dir, inside := withPackages(t, func(dir string) { makePackages(t, dir, "1.0.0", "image") }); inside {
 		testImage(t, dir)
@@ -47,7 +48,7 @@ func TestImage(t *testing.T) {
 // TestPackages: on a system with nothing else, the program runs as a package starts it, takes what a real
 // Prometheus sends, and answers. Upgrades, and the way back that docs/operating/upgrading.md shows, keep all of that.
 func TestPackages(t *testing.T) {
-	integrationtest.Long(t, "long-release")
+	tier.In(t, tier.Release)
 	t.Parallel()
 	dir, inside := withPackages(t, func(dir string) {
 		makePackages(t, dir, "1.0.0", "deb,rpm")
@@ -370,7 +371,7 @@ func testImage(t *testing.T, dir string) {
 // TestArm64: what make dist makes for arm64 takes writes and answers PromQL on an emulated processor. SQL
 // cannot confine its processes there, and says so.
 func TestArm64(t *testing.T) {
-	integrationtest.Long(t, "long-arm64")
+	tier.In(t, tier.Arm64)
 	dir, inside := withPackages(t, func(dir string) {
 		run(t, "make", "-C", "../..", "dist", "ARCHITECTURES=arm64", "DIST="+filepath.Join(dir, "1.0.0"), "VERSION=1.0.0", "KINDS=image")
 	})
@@ -402,7 +403,7 @@ func TestArm64(t *testing.T) {
 // TestInstallFromClone: make install in a clone of any URL gives programs that somebody else runs, who
 // may not read the clone.
 func TestInstallFromClone(t *testing.T) {
-	integrationtest.Long(t, "long-release")
+	tier.In(t, tier.Release)
 	t.Parallel()
 	top, err := filepath.Abs("../..")
 	if err != nil {

@@ -12,12 +12,14 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
 // TestPrometheusPair: two Prometheus servers that scrape the same write to one node. Their series are there
 // once, and go on when the server that the node has elected is killed.
 func TestPrometheusPair(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, takesPairs)
 	n.startReady()
@@ -28,6 +30,7 @@ func TestPrometheusPair(t *testing.T) {
 
 // TestPrometheusPairOnCluster: the same where each server writes to another node of three, and the third one is asked.
 func TestPrometheusPairOnCluster(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	r := prepareReplicas(t, 3, 3)
 	for _, n := range r.nodes {
@@ -118,6 +121,7 @@ remote_write: [{url: %[3]q, protobuf_message: %[4]s, queue_config: {batch_send_d
 // TestPairOnSharedCatalog: nodes that share a catalog take the same one of a pair, whichever of them it
 // writes to.
 func TestPairOnSharedCatalog(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	url, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	config := func(node, failover string) string {

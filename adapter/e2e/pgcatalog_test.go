@@ -1,9 +1,14 @@
 package e2e
 
-import "testing"
+import (
+	"testing"
+
+	"herringbone/internal/tier"
+)
 
 // TestPgwireCatalog runs statements of the shapes that clients use to explore a database. TestInterop runs real clients.
 func TestPgwireCatalog(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newClientNode(t, "", "")
 	n.startReady()

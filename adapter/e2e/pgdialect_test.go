@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"herringbone/internal/tier"
 	"herringbone/sql/pgcatalog"
 	"herringbone/storage/storagetest"
 )
@@ -260,6 +261,7 @@ func (c *pgComparison) equalCopies() {
 }
 
 func TestPgwireMatchesPostgreSQL(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	c := &pgComparison{t: t, reference: connectPgx(t, storagetest.SharedPostgres(t).Database()), called: map[string]bool{}}
 	n := newClientNode(t, "dialect: postgresql", "")

@@ -26,6 +26,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"herringbone/adapter/server/servertest"
+	"herringbone/internal/tier"
 )
 
 // clientNode is a node that listens for the database protocols.
@@ -128,6 +129,7 @@ func inBackground(t *testing.T, c *pgx.Conn, text string) <-chan error {
 }
 
 func TestPgwire(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Parallel()
 	n := newClientNode(t, "", "sql: {timeout: 5m}")
 	n.startReady()
@@ -152,6 +154,7 @@ func TestPgwire(t *testing.T) {
 }
 
 func TestPgwireListsMetricsThatDifferInCase(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newClientNode(t, "", "")
 	n.startReady()
@@ -493,6 +496,7 @@ func (n *tokenNode) newToken(tenant, rights string) (token, id string) {
 }
 
 func TestPgwireTenants(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Parallel()
 	n := newTokenNode(t, "max_connections: 4, max_connections_per_tenant: 3")
 	for dsn, state := range map[string]string{
@@ -560,6 +564,7 @@ func protectedNode(t *testing.T) (*clientNode, *tls.Config) {
 }
 
 func TestPgwireTLSAndPasswords(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n, secure := protectedNode(t)
 	connect := func(database, password string, tls *tls.Config) error {

@@ -28,6 +28,7 @@ type process struct {
 // printed if the test fails.
 func start(t testing.TB, name, binary string, args ...string) *process {
 	t.Helper()
+	_ = os.Getenv(runVariable)
 	out, err := os.CreateTemp(t.TempDir(), name+"-*.log")
 	if err != nil {
 		t.Fatal(err)

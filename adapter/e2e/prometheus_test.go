@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"herringbone/internal/tier"
 )
 
 // twins compares a node with the Prometheus that wrote to it, and with another
@@ -23,6 +25,7 @@ type twins struct {
 // TestPrometheus: whatever a real Prometheus holds, the node returns identically:
 // from memory, from files, after a restart, after kill -9.
 func TestPrometheus(t *testing.T) {
+	tier.In(t, tier.Short)
 	t.Parallel()
 	if _, err := findPrometheus(); err != nil {
 		t.Fatal(err)

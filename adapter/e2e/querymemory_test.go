@@ -8,7 +8,6 @@ import (
 	"math"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/adapter/node"
+	"herringbone/internal/tier"
 )
 
 // queryMemorySize is a machine and what is asked of it. Go's limit is what it is there by
@@ -42,14 +42,12 @@ query: {memory_wait: 5s}
 )
 
 // TestQueryMemory asks the worst questions from many clients at once, beside a steady
-// ingest and small queries. With HERRINGBONE_QUERY_MEMORY=full it does so for five
+// ingest and small queries. At the long size, it does so for five
 // minutes on a machine of 2 GiB.
 func TestQueryMemory(t *testing.T) {
+	tier.In(t, tier.CI, tier.Load)
 	t.Parallel()
-	size := smallQueryMemory
-	if os.Getenv("HERRINGBONE_QUERY_MEMORY") == "full" {
-		size = fullQueryMemory
-	}
+	size := tier.Size(smallQueryMemory, smallQueryMemory, fullQueryMemory)
 	n := newNode(t, size.config+fmt.Sprintf("runtime: {memory_limit: %dB}\n", node.LimitOf(size.machine)))
 	n.client.Timeout = 10 * time.Minute // A large answer waits for its turn with the others.
 	n.startReady()

@@ -26,10 +26,13 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 	tracenoop "go.opentelemetry.io/otel/trace/noop"
 	"go.uber.org/zap"
+
+	"herringbone/internal/tier"
 )
 
 // TestRealSenders: what people send with, as the libraries are released, against one node.
 func TestRealSenders(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, calmConfig)
 	port := freeAddress(t)

@@ -18,6 +18,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/storagetest"
@@ -26,19 +27,21 @@ import (
 // TestMetamorphicRecovery is TestMetamorphic with continuous and on-demand backups, expiry, restores to
 // any restore point, lost catalogs and tenant changes. All of it uses one backup location.
 func TestMetamorphicRecovery(t *testing.T) {
+	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
-	runRecoveries(t, "SEEDS", nil, nil)
+	runRecoveries(t, tier.Size[uint64](1, 2, 20), nil, nil)
 }
 
 // TestMetamorphicRecoveryShared also migrates and restores between SQLite with local files and PostgreSQL with S3.
 func TestMetamorphicRecoveryShared(t *testing.T) {
+	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
-	runRecoveries(t, "SHARED_SEEDS", storagetest.StartS3(t), storagetest.SharedPostgres(t))
+	runRecoveries(t, tier.Size[uint64](1, 2, 10), storagetest.StartS3(t), storagetest.SharedPostgres(t))
 }
 
-func runRecoveries(t *testing.T, count string, objects *storagetest.S3, databases *storagetest.Databases) {
+func runRecoveries(t *testing.T, count uint64, objects *storagetest.S3, databases *storagetest.Databases) {
 	first := seed.For(t)
-	for n := first; n < first+envNumber(t, count, 2); n++ {
+	for n := first; n < first+count; n++ {
 		t.Run(fmt.Sprintf("SEED=%d", n), func(t *testing.T) {
 			t.Parallel()
 			r := &recovery{location: t.TempDir(), objects: objects, databases: databases, seed: n, tenants: map[string]string{}}

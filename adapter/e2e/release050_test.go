@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/parquet-go/parquet-go"
+
+	"herringbone/internal/tier"
 )
 
 // This file tests the store that release 0.5.0 wrote. testdata/released/README.md describes it.
@@ -28,26 +30,9 @@ const (
 // TestRelease050 checks the same contents in the release's data directory, in a catalog that is recovered from its log, and
 // in a restore of its backup.
 func TestRelease050(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
-	for name, prepare := range map[string]func(t *testing.T, dir string){
-		"data directory": func(t *testing.T, dir string) {
-			unpack(t, release050+"/data.tar.gz", dir)
-		},
-		"catalog log": func(t *testing.T, dir string) {
-			unpack(t, release050+"/data.tar.gz", dir)
-			for _, name := range []string{"catalog.db", "catalog.db-wal", "catalog.db-shm"} {
-				if err := os.Remove(filepath.Join(dir, name)); err != nil {
-					t.Fatal(err)
-				}
-			}
-		},
-		"backup": func(t *testing.T, dir string) {
-			backup := t.TempDir()
-			unpack(t, release050+"/backup.tar.gz", backup)
-			runCommand(t, true, "backup", "verify", "--from="+backup)
-			runCommand(t, true, "restore", "--from="+backup, "--to="+dir)
-		},
-	} {
+	for name, prepare := range waysToOpen(release050) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := store050{runningNode: newNode(t, release050Config)}

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"herringbone/internal/tier"
 )
 
 // TestReleasedData opens data directories that released versions wrote, named by their
@@ -22,6 +24,7 @@ import (
 //
 // A version is added by a directory of its own: these are never written anew.
 func TestReleasedData(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	var want map[string]json.RawMessage
 	if err := json.Unmarshal(unzip(t, "answers.json.gz"), &want); err != nil {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/iceberg/icebergtest"
 )
 
@@ -71,9 +74,33 @@ func forEachReleasedStore(t *testing.T, test func(t *testing.T, commit string, w
 	}
 }
 
+// waysToOpen returns the ways to fill a data directory from a release that has a catalog log.
+func waysToOpen(commit string) map[string]func(t *testing.T, dir string) {
+	return map[string]func(t *testing.T, dir string){
+		"data directory": func(t *testing.T, dir string) {
+			unpack(t, commit+"/data.tar.gz", dir)
+		},
+		"catalog log": func(t *testing.T, dir string) {
+			unpack(t, commit+"/data.tar.gz", dir)
+			for _, name := range []string{"catalog.db", "catalog.db-wal", "catalog.db-shm"} {
+				if err := os.Remove(filepath.Join(dir, name)); err != nil {
+					t.Fatal(err)
+				}
+			}
+		},
+		"backup": func(t *testing.T, dir string) {
+			backup := t.TempDir()
+			unpack(t, commit+"/backup.tar.gz", backup)
+			runCommand(t, true, "backup", "verify", "--from="+backup)
+			runCommand(t, true, "restore", "--from="+backup, "--to="+dir)
+		},
+	}
+}
+
 // TestReleasedStore checks that a release's data directory returns the same results as it is, after a flush and after a
 // compaction, and that its forwarding queue is delivered.
 func TestReleasedStore(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	forEachReleasedStore(t, func(t *testing.T, commit string, want releasedStore) {
 		const noCompaction = "compaction: {enabled: false}\n"
@@ -110,6 +137,7 @@ func TestReleasedStore(t *testing.T) {
 
 // TestReleasedBackup checks that a release's continuous backup verifies and restores.
 func TestReleasedBackup(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	forEachReleasedStore(t, func(t *testing.T, commit string, want releasedStore) {
 		backup, n := t.TempDir(), newNode(t, releasedConfig)

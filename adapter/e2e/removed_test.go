@@ -11,9 +11,12 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/internal/tier"
 )
 
 func TestRemovedNodeKeepsForwarding(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	var available, delivered atomic.Bool
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -16,6 +16,7 @@ import (
 
 	"herringbone/adapter/server/servertest"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -126,9 +127,10 @@ func (r *replicasTest) load(fn func()) {
 // others go on and answer with all of it; so do all when they are back, also when all were
 // killed at once.
 func TestReplicasCrash(t *testing.T) {
+	tier.In(t, tier.CI, tier.Cluster)
 	t.Parallel()
 	r := newReplicasTest(t, 3, 3)
-	for cycle := range int(envNumber(t, "CLUSTER_CYCLES", 4)) {
+	for cycle := range tier.Size(1, 4, 12) {
 		cohort := fmt.Sprintf("cycle-%d", cycle)
 		for _, w := range r.writers {
 			w.begin(cohort)
@@ -208,6 +210,7 @@ func TestReplicasCrash(t *testing.T) {
 // TestShards: nodes are added to a cluster and taken away again while it is written to. Series
 // get other places, and every node answers with all that was acknowledged.
 func TestShards(t *testing.T) {
+	tier.In(t, tier.CI, tier.Cluster)
 	t.Parallel()
 	r := newReplicasTest(t, 2, 4)
 	all := r.nodes
@@ -222,7 +225,7 @@ func TestShards(t *testing.T) {
 		})
 		t.Logf("%d shards after %v", count, time.Since(began).Round(time.Millisecond))
 	}
-	for cycle := range int(envNumber(t, "SHARD_CYCLES", 5)) {
+	for cycle := range tier.Size(1, 5, 10) {
 		count := 2 - cycle/2%2 // 2, 2, 1, 1, 2, …
 		cohort := fmt.Sprintf("cycle-%d", cycle)
 		for _, w := range r.writers {
@@ -288,6 +291,7 @@ func TestShards(t *testing.T) {
 // TestOneNodeBecomesFive: a node with data becomes the first of three under load, two more join and
 // leave again. Nothing is lost.
 func TestOneNodeBecomesFive(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	r := prepareReplicas(t, 3, 5)
 	all := r.nodes

@@ -12,6 +12,8 @@ import (
 
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
+
+	"herringbone/internal/tier"
 )
 
 // pendingChange returns the ID and the state of the only pending change, as herringbone retention status shows them.
@@ -43,6 +45,7 @@ func (n *runningNode) awaitChange(want string) (id string) {
 
 // Every kind of query follows a waiting change, but compaction and backups do not, so undoing it restores everything.
 func TestAWaitingRetentionChangeCanBeUndone(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	const day = 24 * time.Hour
 	n := newNode(t, "compaction: {settle: 0s, late_age: 0s}\n")

@@ -10,12 +10,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"herringbone/internal/tier"
 )
 
 // TestReturn: behind the balancer of deploy and under load, a node leaves and returns, one is
 // forgotten while it lives, and one loses its disk. Each has its place again by itself, or another one
 // if that was given away, and no write and no query fails.
 func TestReturn(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	r := newReplicasTest(t, 3, 4)
 	all := r.nodes

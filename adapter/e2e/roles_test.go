@@ -11,12 +11,14 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
 // TestRoles: of three nodes over one catalog and one bucket one takes writes, one answers
 // and one compacts. Each refuses the others' work by name.
 func TestRoles(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	url, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	with := map[string]*runningNode{}
@@ -79,6 +81,7 @@ func TestRoles(t *testing.T) {
 // TestLogOfAnEarlierRole: a node that takes no writes any more flushes what it was killed
 // with, and begins no log.
 func TestLogOfAnEarlierRole(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, "")
 	n.startReady()

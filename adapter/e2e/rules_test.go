@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 // postedAlert is an alert in the Alertmanager API.
@@ -206,6 +207,7 @@ func ruleInput(start time.Time, interval time.Duration) (list []sent, end time.T
 // TestRulesLikePrometheus gives Prometheus and Herringbone the same configuration and samples. On a busy
 // machine Prometheus misses evaluations, so the comparison is repeated with longer intervals.
 func TestRulesLikePrometheus(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	integrationtest.Needs(t, "Prometheus and Alertmanager")
 	for _, interval := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second} {
@@ -303,6 +305,7 @@ func compareRuleOutput(t *testing.T, prometheus, node *server, start, end time.T
 
 // TestRulesBackfill computes two chained rules over more than one request, with a query limit that forces smaller ones.
 func TestRulesBackfill(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, "limits: {range_per_query: 10h}\n")
 	n.startReady()
@@ -341,6 +344,7 @@ func TestRulesBackfill(t *testing.T) {
 
 // TestRulesReload edits a rule file, and kills the node while an alert is firing.
 func TestRulesReload(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Parallel()
 	const kept = "groups:\n- name: g\n  rules:\n  - {alert: A, expr: vector(1), for: 1s}\n  - {record: clock, expr: time()}\n"
 	file := tempRuleFile(t, kept)
@@ -378,6 +382,7 @@ func TestRulesReload(t *testing.T) {
 // TestRulesRecovery checks that stored groups and their alerts survive a restore and a catalog rebuild, and that
 // notifications identify the tenant.
 func TestRulesRecovery(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Parallel()
 	var notified alertLog
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

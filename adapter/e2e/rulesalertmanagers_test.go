@@ -8,12 +8,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"herringbone/internal/tier"
 )
 
 // ruleGroupMetrics are used by the supplied alerts and the runbook.
 var ruleGroupMetrics = []string{"herringbone_rules_group_failing_rules", "herringbone_rules_group_rules_without_alertmanager", "herringbone_rules_group_sender_lag_seconds"}
 
 func TestRulesAlertmanagerPerTenant(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	received, addresses := map[string]*alertLog{"own": {}, "shared": {}}, map[string]string{}
 	for tenant, log := range received {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -28,8 +29,9 @@ groups:
   - {alert: Kept, expr: vector(time() % 10) < 1, keep_firing_for: 15s}
 `
 
-// TestRulesTakeover kills or cuts off the node that evaluates a group, RULE_TAKEOVERS times.
+// TestRulesTakeover kills or cuts off the node that evaluates a group, several times.
 func TestRulesTakeover(t *testing.T) {
+	tier.In(t, tier.CI, tier.Cluster)
 	t.Parallel()
 	if !withNetwork(t) {
 		return
@@ -67,7 +69,7 @@ func TestRulesTakeover(t *testing.T) {
 			return nil
 		})
 	}
-	for i := range envNumber(t, "RULE_TAKEOVERS", 2) {
+	for i := range tier.Size[uint64](1, 2, 9) {
 		owner := awaitRuleOwner(t, c.nodes, -1)
 		cut := func(off bool) {
 			for other := range c.nodes {

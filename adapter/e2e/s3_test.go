@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/catalog"
 	"herringbone/storage/storagetest"
 )
@@ -31,6 +32,7 @@ func (n *runningNode) loseCopies() {
 // TestSQLAgreesWithPromQLShared is TestSQLAgreesWithPromQL for files in an object store and
 // a catalog in PostgreSQL; after its kill -9 the node has no local copies.
 func TestSQLAgreesWithPromQLShared(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	d := newSQLDataOn(t, onPostgres(storagetest.Database(t), "a")+overS3(storagetest.StartS3(t).URL, "a/b"))
 	d.agrees("overlapping files", "after kill -9")
@@ -45,6 +47,7 @@ func TestSQLAgreesWithPromQLShared(t *testing.T) {
 // TestObjectStores: files in Azure and in Google Cloud Storage are read after the loss of
 // the local copies and the catalog, by PromQL and SQL. Credentials are not shown.
 func TestObjectStores(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	a, g := storagetest.StartAzure(t), storagetest.StartGCS(t)
 	secret := filepath.Join(t.TempDir(), "key.json")
@@ -88,10 +91,11 @@ func (d *sqlData) survivesLoss(secret string) {
 // TestMetamorphicShared is TestMetamorphic for files in an object store and a catalog in
 // PostgreSQL.
 func TestMetamorphicShared(t *testing.T) {
+	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
 	objects, databases := storagetest.StartS3(t), storagetest.SharedPostgres(t)
 	first := seed.For(t)
-	for seed := first; seed < first+envNumber(t, "SHARED_SEEDS", 4); seed++ {
+	for seed := first; seed < first+tier.Size[uint64](1, 4, 10); seed++ {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			newHistory(t, seed, onPostgres(databases.Database(), "a")+overS3(objects.URL, fmt.Sprint(seed))).run()

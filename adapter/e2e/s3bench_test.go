@@ -4,14 +4,14 @@ import (
 	"regexp"
 	"testing"
 
-	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
 // TestBenchShared runs herringbone bench shared at a small size: both sides give the same
 // answers, and each part has its figures.
 func TestBenchShared(t *testing.T) {
-	integrationtest.Long(t, "long-release")
+	tier.In(t, tier.Release)
 	t.Parallel()
 	out, err := benchCommand(t, "shared", "--series=100", "--duration=24h", "--steady=1h", "--files=1100",
 		"--versitygw="+storagetest.Binary(t), "--postgres="+storagetest.Database(t)).CombinedOutput()

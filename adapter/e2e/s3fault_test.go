@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -94,6 +95,7 @@ func outage(t testing.TB, err error) error {
 // TestFaultsOfS3: while the store fails in one way or another, writes succeed and
 // answers are right or errors; when it works again, so does everything.
 func TestFaultsOfS3(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	f := newFaulty(t)
 	for _, fault := range s3Faults {
@@ -129,6 +131,7 @@ func TestFaultsOfS3(t *testing.T) {
 // TestKillAfterUpload: the node dies when the store has an object that the catalog does
 // not name yet. Nothing is lost and nothing is there twice.
 func TestKillAfterUpload(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	f := newFaulty(t)
 	for range 5 {
@@ -156,6 +159,7 @@ func TestKillAfterUpload(t *testing.T) {
 
 // TestStartWhileS3IsDown: a node that cannot read the catalog log serves queries with a warning, and flushes when it can.
 func TestStartWhileS3IsDown(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	f := newFaulty(t)
 	f.write()

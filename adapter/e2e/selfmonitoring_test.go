@@ -11,10 +11,13 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/internal/tier"
 )
 
 // A node stores its own metrics exactly while no scraper does.
 func TestSelfMonitoringYieldsToScraper(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, "self_monitoring: {interval: 1s}\nsql: {enabled: false}\n")
 	n.args = slices.DeleteFunc(n.args, func(arg string) bool { return arg == "--self-monitoring=false" })

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 const singleSignOnConfig = `
@@ -39,7 +39,7 @@ oidc:
 
 // TestSingleSignOn uses a real Keycloak for the web UI, a writer and Grafana. Then it rotates Keycloak's keys and stops it.
 func TestSingleSignOn(t *testing.T) {
-	integrationtest.Long(t, "long-sso")
+	tier.In(t, tier.SSO)
 	t.Parallel()
 	pageDependencies(t)
 	browser, err := exec.LookPath("chromium")

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/tier"
 )
 
 // sizeLimitConfig shortens only the grace period, and the timeouts that must be below it.
@@ -31,6 +32,7 @@ collection: {grace: 20ms}
 
 // A node with a size limit ingests three times the capacity of its disk, and retains the newest samples without gaps.
 func TestSizeLimitOnASmallDisk(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	const disk, limit, perBatch, step = 32 << 20, 16 << 20, 6000, 10_000
 	fsystest.SmallDisk(t, disk, func(dir string) {
@@ -85,6 +87,7 @@ func TestSizeLimitOnASmallDisk(t *testing.T) {
 
 // Imports, backfills and compaction stop before the disk is full, so that live writes continue. A running import waits.
 func TestDiskSpaceIsReservedForLiveWrites(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	const disk = 32 << 20
 	fsystest.SmallDisk(t, disk, func(dir string) {

@@ -18,6 +18,7 @@ import (
 
 	"herringbone/adapter/server/servertest"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -106,6 +107,7 @@ func restrictedToken(n *runningNode, selectors ...string) string {
 // survives the loss of one of them. They also apply the selectors of a restricted token. Two nodes of a query pool
 // exchange parts only with each other.
 func TestSplitQueries(t *testing.T) {
+	tier.In(t, tier.Race, tier.Model)
 	t.Parallel()
 	c, rng, replicaAddress := newSplitCluster(t), seed.Rand(t), freeAddress(t)
 	c.config = "tenants: {mode: token}\n"

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -21,6 +20,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/tier"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
@@ -32,19 +32,6 @@ import (
 func limited(n *runningNode, descriptors int) *runningNode {
 	n.args = append([]string{"-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, descriptors), n.binary}, n.args...)
 	n.binary = "/bin/sh"
-	return n
-}
-
-// fromEnvironment is a size that is larger where there is time for it.
-func fromEnvironment(t testing.TB, name string, small int) int {
-	text := os.Getenv(name)
-	if text == "" {
-		return small
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil {
-		t.Fatalf("%s: %v", name, err)
-	}
 	return n
 }
 
@@ -151,8 +138,9 @@ func (n *runningNode) liveFiles() (files, bytes int) {
 // TestSamplesOfTwentyYears: samples in random order over twenty years make few
 // files, fewer after compaction, and neither takes the node's descriptors.
 func TestSamplesOfTwentyYears(t *testing.T) {
+	tier.In(t, tier.CI, tier.Load)
 	t.Parallel()
-	samples := fromEnvironment(t, "HERRINGBONE_SPREAD_SAMPLES", 100_000)
+	samples := tier.Size(10_000, 100_000, 1_000_000)
 	n := limited(newNode(t, calmConfig), 1024)
 	n.client.Timeout = 10 * time.Minute
 	n.startReady()
@@ -263,8 +251,9 @@ func shard(ctx context.Context, b bucket.Bucket, day int64, key string) (manifes
 // TestShatteredStore: a store of very many files of a day opens with few
 // descriptors, answers, and is compacted to few files without a restart.
 func TestShatteredStore(t *testing.T) {
+	tier.In(t, tier.CI, tier.Load)
 	t.Parallel()
-	files := fromEnvironment(t, "HERRINGBONE_SHATTERED_FILES", 3000)
+	files := tier.Size(300, 3000, 10_000)
 	n := limited(newNode(t, calmConfig+"query: {timeout: 10m}\nsql: {timeout: 10m}\n"), 256)
 	n.client.Timeout = 10 * time.Minute
 	rows := shatter(t, n.dir, files)

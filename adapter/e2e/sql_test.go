@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 )
 
 // sqlAnswer is an answer in JSON.
@@ -200,7 +201,7 @@ func (d *sqlData) write() {
 	d.t.Helper()
 	var list []sent
 	seen := map[string]bool{}
-	for metric := range sqlTables {
+	for _, metric := range slices.Sorted(maps.Keys(sqlTables)) {
 		for range 1 + d.rng.IntN(4) {
 			ls := d.series(metric)
 			if metric == "samples" && d.rng.IntN(4) > 0 || metric == "only_old" || seen[ls.String()] {
@@ -233,9 +234,10 @@ func newSQLDataOn(t *testing.T, config string) *sqlData {
 // crash, SQL shows exactly the samples that remote read does, and aggregations
 // written in both languages give equal numbers.
 func TestSQLAgreesWithPromQL(t *testing.T) {
+	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
 	steps := []string{"in memory", "flushed", "overlapping in memory", "more files and memory"} // TestSQLAgreesWithPromQLShared checks others.
-	if seed.Thorough() {
+	if tier.Size(false, false, true) {
 		steps = nil
 	}
 	newSQLData(t).agrees(steps...)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"herringbone/internal/tier"
 )
 
 // hostile statements; @FILE@ is a path that must not come into being, SECRET one
@@ -57,6 +59,7 @@ func hostileLong() []string {
 // TestSQLHostile: each statement is refused or ended, none is a fault of the
 // node's, the next query answers, and no file has come into being.
 func TestSQLHostile(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	d := newSQLData(t)
 	for range 3 {

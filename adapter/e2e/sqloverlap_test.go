@@ -6,10 +6,13 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/internal/tier"
 )
 
 // Deduplication fits in the default memory limit with hundreds of label names and overlaps in every partition.
 func TestSQLDeduplicatesWideTables(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, "compaction: {enabled: false}\nself_monitoring: {enabled: false}\n")
 	n.startReady()

@@ -6,10 +6,13 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"herringbone/internal/tier"
 )
 
 // TestSQLProgressiveSubqueriesAndStreams compares each result with the one that progressive=false gives.
 func TestSQLProgressiveSubqueriesAndStreams(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, "influx: {skip_single_field: true}\ncompaction: {enabled: false}\nsql: {max_rows: 130000}")
 	n.startReady()

@@ -8,9 +8,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"herringbone/internal/tier"
 )
 
 func TestPromQLInSQL(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newClientNode(t, "", "limits: {concurrent_queries: 1}") // A second admission would wait forever.
 	n.startReady()

@@ -14,11 +14,14 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/internal/tier"
 )
 
 // TestSQLReadsWhatWasAcknowledged: a sample is in the answer to a statement that
 // begins after its write was answered, also while memory becomes files.
 func TestSQLReadsWhatWasAcknowledged(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	n := newNode(t, "storage: { memory_per_generation: 1MiB }\n")
 	n.startReady()
@@ -58,6 +61,7 @@ func TestSQLReadsWhatWasAcknowledged(t *testing.T) {
 // TestSQLOverHTTP: methods, encodings, parameters, compression, a client that goes
 // away, and what there is besides metrics.
 func TestSQLOverHTTP(t *testing.T) {
+	tier.In(t, tier.Short)
 	t.Parallel()
 	d := newSQLData(t)
 	for range 2 {

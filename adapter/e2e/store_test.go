@@ -20,6 +20,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 )
 
@@ -62,7 +63,8 @@ func (c *localStore) openStore(fs fsys.FS, dir string) error {
 // newLocalStore opens a store in a new directory, until the test ends.
 func newLocalStore(tb testing.TB) *localStore {
 	tb.Helper()
-	dir := tb.TempDir()
+	dir := catalogtest.Dir(tb)
+	catalogtest.In(tb, dir)
 	c, err := openParts(dir)
 	if err != nil {
 		tb.Fatal(err)

@@ -8,17 +8,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	prom "github.com/prometheus/prometheus/promql"
 
-	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/promql/engine"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
 	"herringbone/storage/series"
 )
 
-// TestPrometheusSuite runs Prometheus' own PromQL tests over real stores on a real disk, whose
+// TestPrometheusSuite runs Prometheus' own PromQL tests over real stores, whose
 // samples are in memory, in files or in both, with experimental features on and off. There is
 // no known gap.
 func TestPrometheusSuite(t *testing.T) {
+	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
 	registry := prometheus.NewRegistry()
 	columnar := engine.NewMetrics(registry)
@@ -28,7 +29,7 @@ func TestPrometheusSuite(t *testing.T) {
 			{Name: "files", Sink: files.store, Queries: files.queries(), Flush: func() { files.flush(tb) }},
 			{Name: "both", Sink: &splitSink{store: split.store, between: func() { split.flush(tb) }}, Queries: split.queries()},
 		}
-		if seed.Thorough() { // The split store covers samples in memory too.
+		if tier.Size(false, false, true) { // The split store covers samples in memory too.
 			memory := newLocalStore(tb)
 			stores = append(stores, querytest.Store{Name: "memory", Sink: memory.store, Queries: memory.queries()})
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -22,6 +23,7 @@ func wantStatus(s *server, method, path string, want int) error {
 
 // TestTenantMode follows a node without tenants.mode through changes of the store's mode and a catalog outage.
 func TestTenantMode(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	postgres := storagetest.StartPostgres(t)
 	catalog, objects := postgres.Database(), storagetest.StartS3(t).URL
@@ -83,6 +85,7 @@ func TestTenantMode(t *testing.T) {
 
 // TestTenantsOffDuringOutage restarts two nodes without their catalog, so that they cannot confirm the mode.
 func TestTenantsOffDuringOutage(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	postgres := storagetest.StartPostgres(t)
 	nodes := map[int]*runningNode{

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
@@ -19,6 +20,7 @@ import (
 // read as Grafana asks. Another tenant sees nothing, and a token that was revoked on one node is refused by the
 // other within ten seconds.
 func TestTenants(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	catalog, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	config := func(node string) string {

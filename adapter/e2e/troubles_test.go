@@ -14,13 +14,15 @@ import (
 	"time"
 
 	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
 // TestBalancerTroubles: behind the balancer of deploy, one node after the other gets into a trouble
 // of its own under load. It gets no requests that it cannot answer, none fails, nothing is lost, and
-// it takes part again by itself. TROUBLE is how many seconds each takes at least.
+// it takes part again by itself.
 func TestBalancerTroubles(t *testing.T) {
+	tier.In(t, tier.CI, tier.Cluster)
 	t.Parallel()
 	fsystest.SmallDisk(t, 256<<20, func(disk string) {
 		database, objects := storagetest.SharedPostgres(t), storagetest.StartS3(t).URL
@@ -44,7 +46,7 @@ func TestBalancerTroubles(t *testing.T) {
 			n.ready()
 		}
 		b := newBalanced(t, nodes)
-		least := time.Duration(envNumber(t, "TROUBLE", 0)) * time.Second
+		least := tier.Size(0, 0, 30*time.Second)
 		for _, trouble := range []struct {
 			name            string
 			writes, queries int // Nodes that get them meanwhile.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/internal/integrationtest"
+	"herringbone/internal/tier"
 )
 
 const (
@@ -59,7 +59,7 @@ func findBinary(t *testing.T, commit string) string {
 // to and asked through the balancer of deploy. No request fails, and nothing that was acknowledged is
 // lost. Then all go back as docs/operating/upgrading.md says, and have what they had.
 func TestUpgrade(t *testing.T) {
-	integrationtest.Long(t, "long-release")
+	tier.In(t, tier.CI, tier.Release)
 	t.Parallel()
 	t.Run("rollback", upgradeAndRollBack)
 	t.Run("format", upgradeWithHeldFormat)

@@ -32,6 +32,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/oidc"
 	"herringbone/adapter/oidc/oidctest"
+	"herringbone/internal/tier"
 	"herringbone/storage/iceberg/rest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -172,8 +173,12 @@ func sqlRequest(text string) string {
 }
 
 func TestLabelAccess(t *testing.T) {
+	tier.In(t, tier.Race)
 	t.Run("token", func(t *testing.T) { newTeams(t, nil).runParts() })
-	t.Run("OpenID Connect", func(t *testing.T) { newTeams(t, &teamIssuer{Provider: oidctest.New(t)}).runParts() })
+	t.Run("OpenID Connect", func(t *testing.T) {
+		tier.In(t, tier.CI)
+		newTeams(t, &teamIssuer{Provider: oidctest.New(t)}).runParts()
+	})
 }
 
 // runParts shares a node between the parts. Those that change data come last.

@@ -25,8 +25,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/config"
-	"herringbone/internal/integrationtest"
 	"herringbone/internal/packagetest"
+	"herringbone/internal/tier"
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/series"
 )
@@ -62,7 +62,7 @@ const (
 // TestYear runs a node with retention, downsampling, deletes, churn and daily restarts for a simulated year. Once the retention
 // period is full, nothing may grow any more, apart from the list of delete requests.
 func TestYear(t *testing.T) {
-	integrationtest.Long(t, "long-year")
+	tier.In(t, tier.Year)
 	if !packagetest.InChild(t, nil) { // It measures the whole process, and replaces openClient.
 		return
 	}

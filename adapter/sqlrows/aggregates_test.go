@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
@@ -71,7 +72,7 @@ func (r *rig) addUnit(u unit, all map[string]labels.Labels, resolution int64) {
 // share as one, without what is deleted.
 func TestSQLAggregates(t *testing.T) {
 	first := seed.For(t)
-	for i, resolution := range []int64{300_000, 3_600_000, day} {
+	for i, resolution := range tier.First(1, []int64{300_000, 3_600_000, day}) {
 		seed := first + uint64(i)
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			var extracts func(*rig, *sql.EngineOptions)
@@ -172,7 +173,7 @@ func (h aggregates) tables(name string) {
 // unit makes samples of some days and their aggregates.
 func (h aggregates) unit(first, days int64) unit {
 	u := unit{first, days, map[string]*aggregate.Buckets{}}
-	for k := range h.all {
+	for _, k := range slices.Sorted(maps.Keys(h.all)) {
 		var s series.Samples
 		t := first * day
 		if h.rng.IntN(3) == 0 {

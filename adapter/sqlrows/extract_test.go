@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
@@ -128,6 +129,7 @@ func (r *rig) plan(statement string) string {
 }
 
 func TestSQLFetchesWhatItSelects(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	const samples = 140_000 // Per file, which is more than is copied at a time.
 	r := newRemoteRig(t, 1<<30, 1<<30)

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/bench/workload"
+	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/storage/manifest"
 )
@@ -18,6 +19,7 @@ import (
 // TestManyLabels: tables of many columns are made with those that a statement needs, however it asks for
 // them.
 func TestManyLabels(t *testing.T) {
+	tier.In(t, tier.CI)
 	r := newRig(t, nil)
 	for i := range 100 {
 		n := strconv.Itoa(i)

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -66,7 +67,7 @@ func (m model) rows(metric string) []string {
 // in every way there is to read.
 func TestSQLHidesWhatIsDeleted(t *testing.T) {
 	first := seed.For(t)
-	for i := range uint64(seed.Cases(1, 3)) {
+	for i := range uint64(tier.Size(1, 1, 3)) {
 		seed := first + i
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			history{rng: rand.New(rand.NewPCG(seed, 1)), rig: newRig(t, nil), model: model{}}.run()
@@ -90,7 +91,7 @@ func (h history) run() {
 		h.model.write(p)
 		h.rig.write(p)
 	}
-	for step := range 40 {
+	for step := range tier.Size(10, 40, 40) {
 		switch n := h.rng.IntN(10); {
 		case n < 5:
 			var points []point

@@ -9,12 +9,14 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/storage/manifest"
 )
 
 // Each statement must return the same rows as one whose condition only DuckDB can evaluate.
 func TestLabelConditionsUseTheIndex(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	h := history{rng: seed.Rand(t), rig: newRig(t, nil)}
 	for range 3 {

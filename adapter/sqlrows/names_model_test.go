@@ -4,15 +4,14 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
@@ -146,7 +145,8 @@ func (n *names) check() {
 			n.t.Errorf("%s has %d rows, want %d", table, len(got), rows)
 		}
 		known := map[string]bool{}
-		for _, ls := range n.series {
+		for _, key := range slices.Sorted(maps.Keys(n.series)) {
+			ls := n.series[key]
 			if metric == "" || ls.Get("__name__") == metric {
 				ls.Range(func(l labels.Label) { known[l.Name] = known[l.Name] || n.rng.IntN(2) == 0 })
 			}
@@ -194,17 +194,10 @@ func (n *names) delete() {
 }
 
 // TestNamesModel compares what SQL counts by labels of odd names, and what it deletes,
-// with a model, while labels with more such names come. HERRINGBONE_NAMES is the number
-// of sets of names.
+// with a model, while labels with more such names come.
 func TestNamesModel(t *testing.T) {
 	rng := seed.Rand(t)
-	sets := 5
-	if s := os.Getenv("HERRINGBONE_NAMES"); s != "" {
-		var err error
-		if sets, err = strconv.Atoi(s); err != nil {
-			t.Fatal(err)
-		}
-	}
+	sets := tier.Size(1, 5, 20)
 	r := newRig(t, func(r *rig, o *sql.EngineOptions) { o.Delete = r.store.Delete })
 	for i := range sets {
 		n := &names{rig: r, rng: rng, tenant: series.Tenant(fmt.Sprintf("set-%d", i)), series: map[string]labels.Labels{}, samples: map[string]map[int64]float64{}}

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/storage/manifest"
 )
@@ -33,6 +34,7 @@ func (r *rig) counts(when string, want map[string]string) {
 
 // What a statement said before a series with another label came, it says afterwards.
 func TestSQLOfOthersLabels(t *testing.T) {
+	tier.In(t, tier.CI)
 	for name, tt := range map[string]struct {
 		mine, others []string // Labels with their values.
 		statement    string

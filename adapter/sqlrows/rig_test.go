@@ -21,6 +21,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -69,7 +70,7 @@ func (s rigSetup) open(t testing.TB, change func(r *rig, o *sql.EngineOptions)) 
 	}
 	r.objects, err = bucket.Dir(fsys.OS, filepath.Join(dir, "objects"))
 	must(err)
-	r.catalog, err = catalog.OpenSQLite(ctx, filepath.Join(dir, "catalog.db"), catalog.DefaultOptions(), prometheus.NewRegistry())
+	r.catalog, err = catalog.OpenSQLite(ctx, catalogtest.In(t, dir), catalog.DefaultOptions(), prometheus.NewRegistry())
 	must(err)
 	o := storage.DefaultOptions()
 	o.Dir = filepath.Join(dir, "data")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/storage"
 	"herringbone/storage/limits"
@@ -107,6 +108,7 @@ func TestSQLTenants(t *testing.T) {
 
 // TestOddTenants: names that mean something in a path, a pattern or a list of objects are names like others.
 func TestOddTenants(t *testing.T) {
+	tier.In(t, tier.CI)
 	s := newTenants(t, nil)
 	names := []series.Tenant{"...", "_catalog", "team's(a)", "*", "2A", series.Tenant(strings.Repeat("!", 150)), "A", "a"}
 	for i, name := range names {

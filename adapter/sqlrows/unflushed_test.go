@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -189,7 +190,7 @@ func TestUnflushedRows(t *testing.T) {
 	defer writer.Wait()
 	defer stop()
 	m.check("the first scrapes")
-	for range 8 {
+	for range tier.Size(1, 8, 8) {
 		done := m.step()
 		for m.rng.IntN(2) == 0 {
 			done += ", " + m.step()
@@ -243,6 +244,7 @@ func TestUnflushedSeriesAreReservedOnce(t *testing.T) {
 
 // The metric outgrows the budget after a wide statement has written its file.
 func TestNarrowStatementIsNotChargedForTheMetric(t *testing.T) {
+	tier.In(t, tier.CI)
 	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 40_000_000})
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/tier"
 	"herringbone/remote/table"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
@@ -137,6 +138,7 @@ func TestOmissions(t *testing.T) {
 }
 
 func TestConflictsAcrossBatches(t *testing.T) {
+	tier.In(t, tier.CI)
 	// Long labels make batches short. Each series occurs once in each half of the file.
 	const count = 6000
 	padding := strings.Repeat("x", 1000)

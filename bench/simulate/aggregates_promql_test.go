@@ -23,8 +23,10 @@ import (
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/promql"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
@@ -84,11 +86,11 @@ var askedSeries = []labels.Labels{
 // kept, and where samples were dropped, what they said. It calls a result
 // approximate only where matching samples were dropped.
 //
-// SEEDS is how many histories there are, SEED the first of them.
+// SEED is the first history.
 func TestPromQLByAggregates(t *testing.T) {
 	first, counters := seed.For(t), prometheus.NewRegistry()
 	api, truth, compared := newPromQL(t, counters), newPromQL(t, nil), map[bool]int{}
-	histories := number(t, "SEEDS", 2)
+	histories := tier.Size[uint64](0, 2, 15)
 	seeds := []uint64{1798176715201649137} // A day of five minutes is left within a month of hours.
 	for i := range histories {
 		seeds = append(seeds, first+i)
@@ -97,7 +99,7 @@ func TestPromQLByAggregates(t *testing.T) {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
 			w := &asked{t: t, rng: rand.New(rand.NewPCG(seed, 11)), dropped: map[string]*series.Samples{}, api: api, truth: truth, compared: compared}
 			var err error
-			w.node, err = openNode(t.Context(), inMemory(t), newClock(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)), nil)
+			w.node, err = openNode(t.Context(), catalogtest.Dir(t), newClock(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)), nil)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -3,29 +3,15 @@ package simulate
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"testing"
 	"time"
 
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/series"
 )
-
-// number reads an environment variable.
-func number(t *testing.T, name string, otherwise uint64) uint64 {
-	text := os.Getenv(name)
-	if text == "" {
-		return otherwise
-	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return n
-}
 
 func rule(resolution, afterDays int64, keep bool) plan.Rule {
 	return plan.Rule{Tenant: series.DefaultTenant, Resolution: resolution, After: afterDays * series.DayMillis, KeepSamples: keep}
@@ -35,13 +21,13 @@ func rule(resolution, afterDays int64, keep bool) plan.Rule {
 // whichever rules drop samples, what is left tells of every sample: at all
 // resolutions that can be made of it.
 //
-// SEEDS is how many histories there are, SEED the first of them. One that once
+// SEED is the first history. One that once
 // found coarse aggregates of a day in the way of finer ones of its month is always
 // among them.
 func TestAggregatesTellOfEverySample(t *testing.T) {
 	seeds := []uint64{74}
 	first := seed.For(t)
-	for i := range number(t, "SEEDS", 4) {
+	for i := range tier.Size[uint64](0, 4, 15) {
 		seeds = append(seeds, first+i)
 	}
 	for _, seed := range seeds {
@@ -87,6 +73,7 @@ func (w *told) step() {
 // The rules that docs/operating/downsampling.md shows, with samples dropped after the first: a year and
 // three months of steady writes.
 func TestCoarserRulesAfterSamplesWereDropped(t *testing.T) {
+	tier.In(t, tier.CI)
 	w := newTold(t, 1, time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC), func(_ *rand.Rand, o *compactor.Options) {
 		o.Rules = []plan.Rule{rule(bucketMillis, 30, false), rule(hourMillis, 180, true)}
 	})
@@ -112,6 +99,7 @@ func TestCoarserRulesAfterSamplesWereDropped(t *testing.T) {
 
 // A rule that drops samples is changed to another resolution.
 func TestARuleIsChangedAfterSamplesWereDropped(t *testing.T) {
+	tier.In(t, tier.CI)
 	for _, change := range [][2]int64{{hourMillis, bucketMillis}, {bucketMillis, hourMillis}} {
 		t.Run(fmt.Sprint(change), func(t *testing.T) {
 			w := newTold(t, 1, time.Date(2026, 1, 25, 0, 0, 0, 0, time.UTC), func(_ *rand.Rand, o *compactor.Options) {

@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/promql"
+	"herringbone/storage/catalog/catalogtest"
 )
 
 // What is only counted is answered from indexes where they prove it. Prometheus' engine, to
@@ -20,8 +22,8 @@ import (
 func TestCountsByIndexAreTrue(t *testing.T) {
 	seed := seed.For(t)
 	var proven int64
-	for i := range uint64(5) {
-		w := &watched{t: t, seed: seed + i, rng: rand.New(rand.NewPCG(seed+i, 7)), dir: inMemory(t)}
+	for i := range uint64(tier.Size(1, 5, 15)) {
+		w := &watched{t: t, seed: seed + i, rng: rand.New(rand.NewPCG(seed+i, 7)), dir: catalogtest.Dir(t)}
 		w.open(newClock(watchedBegin))
 		w.append(w.clock.now().Add(-40*time.Minute), 160, -1)
 		var judges *countJudges
@@ -33,7 +35,7 @@ func TestCountsByIndexAreTrue(t *testing.T) {
 		}
 		w.close()
 	}
-	if proven < 100 {
+	if proven < tier.Size[int64](5, 100, 100) {
 		t.Errorf("%d series were counted without reading them: the test shows little", proven)
 	}
 }

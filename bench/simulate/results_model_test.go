@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -22,7 +21,9 @@ import (
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/promql"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 )
 
@@ -52,15 +53,12 @@ type panel struct {
 var watchedBegin = time.Date(2026, 3, 1, 21, 0, 0, 0, time.UTC)
 
 // Answers are the same to the last byte whether they are kept or not, whatever happens to
-// the samples. RESULTS_HISTORIES is the number of histories, SEED the first one.
+// the samples. SEED is the first history.
 func TestKeptResultsAreTrue(t *testing.T) {
-	histories, seed := 8, seed.For(t)
-	if n, err := strconv.Atoi(os.Getenv("RESULTS_HISTORIES")); err == nil {
-		histories = n
-	}
+	histories, seed := tier.Size(1, 8, 24), seed.For(t)
 	var kept, evaluated float64
 	for i := range histories {
-		w := &watched{t: t, seed: seed + uint64(i), rng: rand.New(rand.NewPCG(seed+uint64(i), 7)), dir: inMemory(t)}
+		w := &watched{t: t, seed: seed + uint64(i), rng: rand.New(rand.NewPCG(seed+uint64(i), 7)), dir: catalogtest.Dir(t)}
 		w.open(newClock(watchedBegin))
 		same := w.run()
 		w.close()
@@ -78,7 +76,7 @@ func TestKeptResultsAreTrue(t *testing.T) {
 // Groups are added in the order of their first series, which changes when one leaves the
 // range: then so may the last digits of the steps that are left.
 func TestOrderOfGroupsIsNotKept(t *testing.T) {
-	w := &watched{t: t, rng: rand.New(rand.NewPCG(1, 7)), dir: inMemory(t)}
+	w := &watched{t: t, rng: rand.New(rand.NewPCG(1, 7)), dir: catalogtest.Dir(t)}
 	w.open(newClock(watchedBegin))
 	defer w.close()
 	const minute = int64(60_000)
@@ -105,16 +103,6 @@ func TestOrderOfGroupsIsNotKept(t *testing.T) {
 			return
 		}
 	}
-}
-
-// inMemory is a directory that costs no syncs, if there is one.
-func inMemory(t *testing.T) string {
-	dir, err := os.MkdirTemp("/dev/shm", "results")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
 }
 
 func (w *watched) note(format string, args ...any) {

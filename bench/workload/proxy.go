@@ -42,6 +42,8 @@ type readTarget struct{ path, byteRange string }
 type Traffic struct {
 	Requests int   `json:"requests"`
 	Bytes    int64 `json:"bytes"`
+	// Files is the number of different files that were read.
+	Files int `json:"files"`
 	// RoundTrips is the length of the longest chain of requests in which each starts after the previous one has ended.
 	RoundTrips int `json:"round_trips"`
 	// Repeated is the number of requests for a range that was also read in the previous period, or since then.
@@ -154,13 +156,16 @@ func sumReads(reads []*objectRead) Traffic {
 	slices.SortFunc(reads, func(a, b *objectRead) int { return a.end.Compare(b.end) })
 	t := Traffic{Requests: len(reads)}
 	var chainEnd time.Time
+	files := map[string]bool{}
 	for _, r := range reads {
+		files[r.target.path] = true
 		t.Bytes += r.bytes
 		if !r.start.Before(chainEnd) {
 			t.RoundTrips++
 			chainEnd = r.end
 		}
 	}
+	t.Files = len(files)
 	return t
 }
 

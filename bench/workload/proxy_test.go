@@ -53,7 +53,7 @@ func TestProxyCountsReadsOfFiles(t *testing.T) {
 		}
 		return g.Wait()
 	})
-	if want := (Traffic{Requests: 2 + concurrent, Bytes: 10 * (1 + concurrent), RoundTrips: 3}); err != nil || got != want {
+	if want := (Traffic{Requests: 2 + concurrent, Bytes: 10 * (1 + concurrent), Files: 2, RoundTrips: 3}); err != nil || got != want {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"herringbone/bench/workloadtest"
+	"herringbone/internal/tier"
 	"herringbone/storage/series"
 )
 
@@ -43,6 +44,7 @@ func drainSQL(t *testing.T, l SQLLoad, shards int) map[string][]workloadtest.Sta
 }
 
 func TestSQLLoadIsWhatItSays(t *testing.T) {
+	tier.In(t, tier.CI)
 	l := testSQLLoad()
 	got := drainSQL(t, l, 3)
 	if diff := cmp.Diff(drainSQL(t, l, 1), got); diff != "" {

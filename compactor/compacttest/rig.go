@@ -6,8 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -22,6 +20,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -54,7 +53,7 @@ func NewAt(t testing.TB, files fsys.FS, dir string, now func() time.Time) *Rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(Scratch(t), "catalog.db")
+	path := catalogtest.Path(t)
 	o := catalog.DefaultOptions()
 	if now != nil {
 		o.Now = now
@@ -65,17 +64,6 @@ func NewAt(t testing.TB, files fsys.FS, dir string, now func() time.Time) *Rig {
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return &Rig{T: t, Bucket: b, Catalog: c, Path: path, Options: block.Options{Labels: []string{"a", "b"}, PageRows: 64, BlockSeries: 1}}
-}
-
-// Scratch is a directory in memory, if there is one: syncs would be most of the
-// time.
-func Scratch(t testing.TB) string {
-	dir, err := os.MkdirTemp("/dev/shm", "compactor")
-	if large := os.Getenv("COMPACTOR_INPUT_BYTES") != ""; err != nil || large {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
 }
 
 // Series is a series as the tests hold it.

@@ -4,16 +4,15 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"runtime"
 	runmetrics "runtime/metrics"
-	"strconv"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/internal/tier"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
@@ -23,13 +22,10 @@ import (
 // A merge takes no more memory than its budget, however many samples there are:
 // not with many series, and not with a few that are very long.
 //
-// COMPACTOR_INPUT_BYTES=4294967296 makes inputs of about that size, in the default
-// budget.
+// At the long size, the inputs have about 1 GiB, and the budget is the default one.
 func TestMemoryOfAMerge(t *testing.T) {
-	budget, scale := int64(24<<20), 1
-	if n, err := strconv.ParseInt(os.Getenv("COMPACTOR_INPUT_BYTES"), 10, 64); err == nil {
-		budget, scale = defaultMemoryBytes, int(n/(50<<20))
-	}
+	tier.In(t, tier.CI)
+	budget, scale := tier.Size[int64](24<<20, 24<<20, defaultMemoryBytes), tier.Size(1, 1, 20)
 	shapes := map[string]struct{ files, series, samples int }{
 		"many series":      {6, 1000 * scale, 850},
 		"a few long ones":  {6, 2 * scale, 425_000},

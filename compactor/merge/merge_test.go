@@ -22,6 +22,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/internal/fsys/fsystest"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -129,10 +130,7 @@ func (h *chronicle) tombstone() {
 // and every row is accounted for.
 func TestMergeChangesNoAnswer(t *testing.T) {
 	t.Parallel()
-	runs := 24
-	if testing.Short() {
-		runs = 10
-	}
+	runs := tier.Size(6, 24, 100)
 	rng := seed.Rand(t)
 	for range runs {
 		mergeRandom(t, rng)
@@ -404,7 +402,7 @@ func TestADamagedInputIsNamed(t *testing.T) {
 	want := r.Visible()
 	found := 0
 	for at := range files[1].Size {
-		if at%293 != 0 && at < files[1].Size-40 {
+		if at%tier.Size[int64](2930, 293, 293) != 0 && at < files[1].Size-40 {
 			continue
 		}
 		r.x.opts.Bucket = &flipped{r.Bucket, files[1].Name, at}

@@ -11,6 +11,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -53,6 +54,7 @@ func TestRangesKeepOverwritesAndDeletes(t *testing.T) {
 }
 
 func TestMemoryDoesNotGrowWithSeries(t *testing.T) {
+	tier.In(t, tier.CI)
 	peak := func(count int) int64 {
 		r := newRig(t, Options{MemoryBytes: 32 << 20})
 		r.stream(day(compacttest.Day), plan.LevelFlushed, count, 2, 0)

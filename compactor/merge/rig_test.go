@@ -8,6 +8,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/fsys"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 )
 
@@ -19,7 +20,7 @@ type rig struct {
 
 func newRig(t testing.TB, o Options) *rig {
 	t.Helper()
-	return newRigOn(t, fsys.OS, filepath.Join(compacttest.Scratch(t), "objects"), o)
+	return newRigOn(t, fsys.OS, filepath.Join(catalogtest.Dir(t), "objects"), o)
 }
 
 func newRigOn(t testing.TB, files fsys.FS, dir string, o Options) *rig {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -21,7 +21,7 @@ import (
 // after the last write a fixed point with the documented number of files comes.
 func TestPlanConverges(t *testing.T) {
 	t.Parallel()
-	histories := seed.Cases(100, 300)
+	histories := tier.Size(10, 100, 300)
 	for seed := range uint64(histories) {
 		if t.Failed() {
 			return
@@ -281,7 +281,7 @@ func checkFixed(t *testing.T, l Levels, used []int, files []*manifest.File, coun
 // Under a size limit more files remain, but the newest write still wins and the jobs end.
 func TestPlanConvergesUnderASizeLimit(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(40) {
+	for seed := range uint64(tier.Size(5, 40, 120)) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			h := newHistory(t, seed)
 			limit := h.rowSize << h.rng.IntN(6)

@@ -7,6 +7,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 )
 
@@ -37,6 +38,7 @@ func checkSettled(t *testing.T, s *compacttest.Simulation) {
 }
 
 func TestLargeTenantsReachTheFixedPoint(t *testing.T) {
+	tier.In(t, tier.CI)
 	for millions, shards := range map[int]int{1: 1, 5: 2, 50: 10} {
 		for _, c := range []struct {
 			days           int

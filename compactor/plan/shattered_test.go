@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/series"
 )
 
@@ -12,6 +13,7 @@ import (
 // as it was done once, becomes a few files in a few jobs that read each row a few
 // times.
 func TestShatteredStoreBecomesFewFiles(t *testing.T) {
+	tier.In(t, tier.CI)
 	rng := rand.New(rand.NewPCG(1, 2))
 	l := DefaultLevels()
 	l.MemoryBytes = 192 << 20

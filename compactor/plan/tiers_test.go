@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -15,7 +16,7 @@ import (
 // few flushes are waiting. In the end, no sample may be left in two files.
 func TestPlanNeverStalls(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(100) {
+	for seed := range uint64(tier.Size(10, 100, 300)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 5))
 			l := DefaultLevels()

@@ -62,6 +62,9 @@ func runChild(t *testing.T, configure func(*exec.Cmd)) {
 		timeout = time.Until(deadline) * 9 / 10 // A child that hangs must time out first, or its stacks are lost.
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run="+Pattern(t), "-test.v", "-test.timeout="+timeout.String())
+	if testing.Short() {
+		cmd.Args = append(cmd.Args, "-test.short")
+	}
 	cmd.Env = append(os.Environ(), childVariable+"="+t.Name(), passedVariable+"="+passed)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if configure != nil {

@@ -32,17 +32,6 @@ func Rand(t testing.TB) *rand.Rand {
 	return rand.New(rand.NewPCG(For(t), uint64(crc32.ChecksumIEEE([]byte(t.Name())))))
 }
 
-// Thorough reports whether THOROUGH is set, as in make long.
-func Thorough() bool { return os.Getenv("THOROUGH") != "" }
-
-// Cases returns how many random cases a test runs: quick by default, and thorough in make long.
-func Cases(quick, thorough int) int {
-	if Thorough() {
-		return thorough
-	}
-	return quick
-}
-
 func parse(setting string) (uint64, error) {
 	switch setting {
 	case "":

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"regexp"
 	"slices"
 	"sort"
@@ -24,6 +23,7 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/promql/queryable"
 	"herringbone/storage/series"
 )
@@ -373,25 +373,13 @@ func points(v parser.Value) map[string]float64 {
 	return found
 }
 
-// cases is how many random queries are asked; an environment variable sets it.
-func cases(tb testing.TB, most int) int {
-	if s := os.Getenv("HERRINGBONE_DIFFERENTIAL_CASES"); s != "" {
-		n, err := strconv.Atoi(s)
-		if err != nil {
-			tb.Fatal(err)
-		}
-		return n
-	}
-	return most
-}
-
 // TestRandomQueries compares random expressions over random samples.
 func TestRandomQueries(t *testing.T) {
 	rng := seed.Rand(t)
 	const each = 500 // Questions of the same samples.
 	fallbacks := map[string]int{}
 	asked, left, refused, limited := 0, 0, 0, 0
-	for asked < cases(t, 6000) && !t.Failed() {
+	for asked < tier.Size(1500, 6000, 50_000) && !t.Failed() {
 		g := &generator{Rand: rng}
 		j := newJudge(t, g.samples(), []int{1_000_000, 1_000_000, 5000, 500}[rng.IntN(4)], rng.IntN(3) == 0)
 		for range each {

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/promql/promqltest"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
 	"herringbone/storage/aggregate"
@@ -187,7 +188,7 @@ func TestAggregatesAnswerAsSamplesDo(t *testing.T) {
 	plain, engines := aggregateEngine(false), []*Engine{aggregateEngine(false), aggregateEngine(true), aggregateEngine(false), aggregateEngine(true)}
 	engines[2].Columnar, engines[3].Columnar = true, true
 	asked, used, aligned := 0, 0, 0
-	for range 12 {
+	for range tier.Size(3, 12, 36) {
 		m := downsampledMemory(rng)
 		for _, known := range [][]aggregate.Resolution{{{Millis: 5 * querytest.Minute}}, {{Millis: 5 * querytest.Minute}, {Millis: querytest.Hour}}} {
 			d := &querytest.Downsampled{Memory: m, Salt: rng.Uint64(), Share: 5 + uint64(rng.IntN(6)), Known: known}

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	prom "github.com/prometheus/prometheus/promql"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
 	"herringbone/storage/aggregate"
@@ -154,7 +156,9 @@ func TestRateOfLinearCounterFromAggregates(t *testing.T) {
 	forEachSetup(t, linearCounter, func(t *testing.T, rng *rand.Rand, c *droppedCounter) {
 		for _, window := range append(randomWindows(rng), 31_000) {
 			perWindow := 2 * float64(window) / 1000
-			for function, want := range map[string]float64{"rate": 2, "increase": perWindow, "delta": perWindow, "irate": 2, "deriv": 2} {
+			results := map[string]float64{"rate": 2, "increase": perWindow, "delta": perWindow, "irate": 2, "deriv": 2}
+			for _, function := range slices.Sorted(maps.Keys(results)) {
+				want := results[function]
 				a := unaligned(rng, fmt.Sprintf("%s(x_total[%dms])", function, window))
 				got, _ := c.evaluate(t, a)
 				for _, at := range steps(a) {
@@ -308,7 +312,7 @@ func TestEnginesAgreeOnApproximateResults(t *testing.T) {
 		for _, resolution := range []int64{5 * querytest.Minute, querytest.Hour} {
 			d := &querytest.Downsampled{Memory: m, Salt: rng.Uint64(), Share: 7, Known: []aggregate.Resolution{{Millis: resolution, SamplesDropped: true}}}
 			q := queryable.New(d, series.DefaultTenant, 0).WithAggregates(d)
-			for range 100 {
+			for range tier.Size(20, 100, 300) {
 				a := randomQuestion(rng)
 				want, got := a.query(t, t.Context(), prometheus, q), a.query(t, t.Context(), columnar, q)
 				if dropped := new(queryable.SamplesDroppedError); errors.As(want.Err, &dropped) {

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
 	"herringbone/storage/series"
@@ -124,6 +125,7 @@ func fromCache(t *testing.T, steps *prometheus.Registry) bool {
 // TestKeptStepsOfSuite evaluates every expression of Prometheus' suite, over the suite's own
 // samples, as range queries both ways.
 func TestKeptStepsOfSuite(t *testing.T) {
+	tier.In(t, tier.CI)
 	for name, delayed := range map[string]bool{"names dropped at once": false, "names dropped late": true} {
 		t.Run(name, func(t *testing.T) {
 			d := newDiffer(t, delayed)
@@ -149,7 +151,7 @@ func TestKeptStepsOfRandomQueries(t *testing.T) {
 		return querytest.Near(x, y) || math.Abs(x-y) <= 1e-9
 	}
 	d.source = queryable.New(randomMemory(rng), series.DefaultTenant, 0)
-	for range 1500 {
+	for range tier.Size(400, 1500, 4500) {
 		start := time.UnixMilli(rng.Int64N(3 * 3600 * 1000))
 		step := time.Duration(1+rng.IntN(300_000)) * time.Millisecond
 		steps := 16 + rng.IntN(100)
@@ -157,7 +159,7 @@ func TestKeptStepsOfRandomQueries(t *testing.T) {
 		d.compare(t.Context(), qs, start, start.Add(time.Duration(steps)*step), step)
 	}
 	t.Logf("%d range queries, %d of them with kept steps", d.asked, d.joined)
-	if d.joined < 200 {
+	if d.joined < tier.Size(40, 200, 200) {
 		t.Errorf("only %d of %d queries had kept steps", d.joined, d.asked)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	prom "github.com/prometheus/prometheus/promql"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
 	"herringbone/storage/limits"
@@ -220,7 +221,7 @@ func TestSplitKeepsTheOrderOfSeries(t *testing.T) {
 func TestSplitRandomQueries(t *testing.T) {
 	rng := seed.Rand(t)
 	joined, withHistograms := 0.0, regexp.MustCompile(`\b[hi]\b`)
-	for round := range 6 {
+	for round := range tier.Size(2, 6, 18) {
 		m := &seriestest.Memory{}
 		for ls := range someSeries(30, 3, "c_total", "g", "h", "i") {
 			if name := ls.Get("__name__"); name == "c_total" || name == "g" || rng.IntN(10) == 0 { // The others have histograms.
@@ -250,7 +251,7 @@ func TestSplitRandomQueries(t *testing.T) {
 			t.Errorf("%v parts failed", failed)
 		}
 	}
-	if t.Logf("%v results were joined from parts", joined); joined < 100 {
+	if t.Logf("%v results were joined from parts", joined); joined < tier.Size[float64](25, 100, 100) {
 		t.Error("too few queries were split")
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -144,7 +145,7 @@ func (w *world) elected() *replica { return w.replicas[w.entry.Elected[0]-'0'] }
 func TestElectionModel(t *testing.T) {
 	base := seed.For(t)
 	for _, seconds := range []time.Duration{1, 5, 15, 30, 45, 60, 120, 300} {
-		for i := range uint64(15) {
+		for i := range uint64(tier.Size(2, 15, 45)) {
 			t.Run(fmt.Sprint(seconds*time.Second, "/", i), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					newWorld(t, rand.New(rand.NewPCG(base, i<<16+uint64(seconds))), seconds*time.Second).play()

@@ -5,13 +5,13 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 )
 
@@ -38,7 +38,7 @@ func join(t *testing.T, c *catalog.Catalog, name, identity string) *Member {
 // a process on the same directory.
 func TestNames(t *testing.T) {
 	t.Parallel()
-	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	c := catalogAt(t, catalogtest.Path(t))
 	killed := join(t, c, "a", "a-1")
 	waiting, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
@@ -105,7 +105,7 @@ func TestDescriptionFollowsAddressChecks(t *testing.T) {
 
 // Each partition has one owner, each member about its share, and one leads.
 func TestShares(t *testing.T) {
-	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	c := catalogAt(t, catalogtest.Path(t))
 	var all []*Member
 	for _, name := range []string{"a", "b", "c"} {
 		all = append(all, join(t, c, name, name))
@@ -145,7 +145,7 @@ func TestShares(t *testing.T) {
 
 // Every node sees what the others tell of themselves, and which of them have left.
 func TestStatus(t *testing.T) {
-	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	c := catalogAt(t, catalogtest.Path(t))
 	a, b := join(t, c, "a", "1"), join(t, c, "b", "2")
 	told := About{Roles: []string{"query", "ingest"}, Version: "1.2", URL: "https://example.com/b"}
 	if err := b.TellAbout(t.Context(), told); err != nil {
@@ -170,7 +170,7 @@ func TestStatus(t *testing.T) {
 // A node that starts while the database is too busy to answer gets its name when it is not.
 func TestJoinWhileTheDatabaseIsBusy(t *testing.T) {
 	t.Parallel() // The database waits ten seconds for a lock.
-	path := filepath.Join(t.TempDir(), "catalog.db")
+	path := catalogtest.Path(t)
 	c := catalogAt(t, path)
 	other, err := sql.Open("sqlite", path+"?_txlock=immediate")
 	if err != nil {

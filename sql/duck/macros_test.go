@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 )
 
 // Every call is compared, value and type, with the built-in function's.
@@ -21,14 +22,14 @@ func TestMacrosEqualTheBuiltIn(t *testing.T) {
 	parts := []string{"microseconds", "millisecond", "milliseconds", "second", "Seconds", "minute", "MIN", "hour", "hours", "day", "days",
 		"week", "weeks", "month", "quarter", "year", "isoyear", "decade", "century", "millennium"}
 	casts := []string{"t", "t::TIMESTAMP", "CASE WHEN isfinite(t) THEN t::DATE END", "t - TIMESTAMPTZ '2001-02-03 04:05:06+00'"}
-	for _, part := range parts {
+	for _, part := range tier.First(4, parts) {
 		for _, c := range casts {
 			same(t, i, "date_trunc", Quote(part), c)
 			same(t, i, "datetrunc", Quote(part), c)
 		}
 	}
 	same(t, i, "date_trunc", "CASE WHEN epoch_us(t) % 2 = 0 THEN 'hour' WHEN epoch_us(t) % 3 = 0 THEN 'month' END", "t")
-	for range 25 {
+	for range tier.Size(2, 25, 75) {
 		w := randomWidth(rng)
 		offset := fmt.Sprintf("INTERVAL '%d seconds'", rng.IntN(10_000_000)-5_000_000)
 		origin := fmt.Sprintf("make_timestamptz(%d)", rng.Int64N(4e15)-2e15)

@@ -15,6 +15,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/google/go-cmp/cmp"
 
+	"herringbone/internal/tier"
 	"herringbone/sql/duck"
 	"herringbone/sql/format"
 	"herringbone/storage/series"
@@ -231,6 +232,7 @@ func (c *counter) Close() error { panic("BUG: the writer is the caller's") }
 // TestStreams writes a million rows in every format: memory stays, and a writer
 // that fails is an error in the end.
 func TestStreams(t *testing.T) {
+	tier.In(t, tier.CI)
 	d := openDuck(t, true)
 	query := func(rows int) string {
 		return fmt.Sprintf("SELECT make_timestamptz(1700000000000000 + i * 1000) AS time, random() AS value, 'node-' || i %% 100 AS instance, md5(i::VARCHAR) AS noise FROM range(%d) r(i)", rows)

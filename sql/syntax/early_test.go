@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"herringbone/internal/tier"
 )
 
 func TestTop(t *testing.T) {
@@ -167,7 +169,7 @@ func TestStoppingEarlyLeavesTheAnswer(t *testing.T) {
 	must("CREATE OR REPLACE TABLE early_rows AS SELECT make_timestamptz(i * 1000000) AS time, CASE WHEN i % 4 > 0 THEN i * 7 % 50 END AS value, " +
 		"chr(97 + (i * 5 % 3)::INT) AS job, CASE WHEN i % 5 > 0 THEN 'k' END AS k FROM range(100) r(i)")
 	stopped := 0
-	for range 200 {
+	for range tier.Size(60, 200, 600) {
 		item := func() string {
 			return pick("*", "time", "value as time", "-epoch(time) as time", "time as ts", "value", "value as ts", "job", "time at time zone 'Asia/Tokyo' as x", "t.time")
 		}
@@ -214,7 +216,7 @@ func TestStoppingEarlyLeavesTheAnswer(t *testing.T) {
 			break
 		}
 	}
-	if stopped < 20 {
+	if stopped < tier.Size(3, 20, 20) {
 		t.Errorf("only %d stopped early", stopped)
 	}
 }

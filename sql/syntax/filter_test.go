@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"herringbone/internal/tier"
 )
 
 const syntaxDay = 86_400_000
@@ -219,7 +221,7 @@ func TestFilterLeavesTheAnswer(t *testing.T) {
 		return text
 	}
 	pruned := 0
-	for range 200 {
+	for range tier.Size(50, 200, 600) {
 		var text string
 		switch rng.IntN(5) {
 		case 0:
@@ -252,7 +254,7 @@ func TestFilterLeavesTheAnswer(t *testing.T) {
 			t.Fatalf("%s with %s (-all +pruned):\n%s", text, view, diff)
 		}
 	}
-	if pruned < 20 {
-		t.Errorf("only %d statements of 200 were pruned", pruned)
+	if pruned < tier.Size(3, 20, 20) {
+		t.Errorf("only %d statements were pruned", pruned)
 	}
 }

@@ -3,23 +3,19 @@ package syntax
 import (
 	"fmt"
 	"math"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"herringbone/internal/tier"
 )
 
 // TestTimesOfAnyCondition: a filter lets through every row that satisfies a condition
 // on time, however it is written. DuckDB judges the condition without any bound, over
 // the rows next to the bound's ends and others.
-//
-// TIME_CONDITIONS is how many conditions are tried.
 func TestTimesOfAnyCondition(t *testing.T) {
-	conditions := 300
-	if n, err := strconv.Atoi(os.Getenv("TIME_CONDITIONS")); err == nil {
-		conditions = n
-	}
+	conditions := tier.Size(60, 300, 3000)
 	rng, pick := chance(t)
 	w := timeWriter{rng.IntN, pick}
 	bounded, wrong := 0, 0

@@ -14,6 +14,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
+	"herringbone/internal/tier"
 	"herringbone/sql/duck"
 	"herringbone/sql/worker"
 	"herringbone/storage/series"
@@ -21,6 +22,7 @@ import (
 
 // A result of 1 GB passes through without staying anywhere.
 func TestBigResultIsNotKept(t *testing.T) {
+	tier.In(t, tier.CI)
 	p := newPool(t, options(t))
 	s := take(t, p, acme)
 	defer s.Close()

@@ -14,6 +14,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/sql/duck"
 )
 
@@ -73,7 +74,7 @@ func TestNonsenseFromAChild(t *testing.T) {
 	}
 	// The others have made a column a union without type codes, and one of fixed
 	// size too short.
-	for _, seed := range []uint64{seed.For(t), 1795348613118982779, 1795349142409914698} {
+	for _, seed := range tier.First(1, []uint64{seed.For(t), 1795348613118982779, 1795349142409914698}) {
 		t.Logf("seed %d", seed)
 		nonsense(t, p, good, rand.New(rand.NewPCG(seed, 1)))
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/tier"
 	"herringbone/sql/duck"
 	"herringbone/sql/worker"
 	"herringbone/storage/series"
@@ -19,6 +20,7 @@ const deepJSON = "SELECT json_structure(repeat('[', 100000) || repeat(']', 10000
 // Every statement ends with rows, an error or the death of the child, even one that
 // would never finish, and the next query succeeds.
 func TestStatementsOfDeath(t *testing.T) {
+	tier.In(t, tier.CI)
 	o := options(t)
 	o.MemoryBytes, o.TempBytes = 128<<20, 64<<20
 	o.KillAfter = 500 * time.Millisecond

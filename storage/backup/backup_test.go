@@ -19,6 +19,7 @@ import (
 
 	"herringbone/internal/integrationtest"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
@@ -50,7 +51,7 @@ func TestRandomHistory(t *testing.T) {
 	to := &fragile{Bucket: l.Bucket}
 	l.Bucket = to
 	c, was := l.continuous(n), map[time.Time]string{}
-	for step := range 40 {
+	for step := range tier.Size(24, 40, 40) {
 		n.randomStep(rnd)
 		l.now = l.now.Add(time.Duration(rnd.IntN(8)) * time.Hour)
 		if to.left.Store(math.MaxInt64); step%3 == 1 {

@@ -23,6 +23,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 )
 
@@ -47,7 +48,7 @@ func open(t *testing.T, dir string) *node {
 	must(t, backup.CheckFinished(dir))
 	b, err := bucket.Dir(fsys.OS, filepath.Join(dir, "objects"))
 	must(t, err)
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(dir, "catalog.db"), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(t.Context(), catalogtest.In(t, dir), catalog.DefaultOptions(), nil)
 	must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	must(t, owner.New(owner.Options{Catalog: c, Bucket: b}).Check(t.Context()))

@@ -13,6 +13,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/block/encoding"
 	"herringbone/storage/series"
 )
@@ -168,6 +169,7 @@ func readForeign(t *testing.T, b []byte, want []row) {
 }
 
 func TestForeignReadersReadTheSame(t *testing.T) {
+	tier.In(t, tier.CI)
 	for name, tt := range foreignCases(t) {
 		t.Run(name, func(t *testing.T) {
 			f := write(t, tt.o, tt.all)

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/block/encoding"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -161,7 +162,7 @@ func (f written) cached(r io.ReaderAt, bytes int64) *Reader {
 
 func TestLookupsAgreeWithScan(t *testing.T) {
 	rnd := seed.Rand(t)
-	for range seed.Cases(15, 40) {
+	for range tier.Size(3, 15, 40) {
 		all := churningSeries(rnd, 1+rnd.IntN(300))
 		o := Options{BlockSeries: []int{0, 1, 2, 5, 16}[rnd.IntN(5)], PageRows: 1 + rnd.IntN(60), RowGroupRows: 500, Iceberg: rnd.IntN(3) == 0}
 		f := write(t, o, all)

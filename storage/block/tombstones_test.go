@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -36,7 +37,7 @@ func (x one) timeRange() (minT, maxT int64) { return x.s.Times[0], x.s.Times[x.s
 func TestTombstonesAgreeWithLabels(t *testing.T) {
 	t.Parallel()
 	rnd := seed.Rand(t)
-	for range seed.Cases(12, 30) {
+	for range tier.Size(2, 12, 30) {
 		all := churningSeries(rnd, 1+rnd.IntN(300))
 		o := Options{BlockSeries: []int{0, 1, 2, 5, 16}[rnd.IntN(5)], PageRows: 60, Iceberg: rnd.IntN(3) == 0}
 		f := write(t, o, all)

@@ -16,6 +16,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/internal/fsys/fsystest"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -158,7 +159,7 @@ func TestUnnamedObjectsAreRemovedAtOpen(t *testing.T) {
 // object is there, and what is there is whole.
 func TestPowerLoss(t *testing.T) {
 	rng := seed.Rand(t)
-	runs, points := seed.Cases(12, 35), 0
+	runs, points := tier.Size(2, 12, 35), 0
 	for range runs {
 		points += losePower(t, rng)
 		if t.Failed() {

@@ -2,8 +2,9 @@ package catalog
 
 import (
 	"database/sql"
-	"path/filepath"
 	"testing"
+
+	"herringbone/storage/catalog/catalogtest"
 )
 
 func errorOf[T any](_ T, err error) error { return err }
@@ -22,7 +23,7 @@ func writePool(c *Catalog) *sql.DB {
 // TestSQLite runs the suite with a log, and TestPostgres without one.
 func TestSQLite(t *testing.T) {
 	runSuite(t, func(t *testing.T) Open {
-		path := filepath.Join(t.TempDir(), "catalog.db")
+		path := catalogtest.Path(t)
 		objects := &memoryBucket{objects: map[string][]byte{}}
 		return func(t *testing.T, o Options) *Catalog {
 			o.Log = &LogOptions{Bucket: objects, Alone: true}

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/series"
 )
 
@@ -207,7 +208,7 @@ func TestFlippedBytes(t *testing.T) {
 	r := seed.Rand(t)
 	answers := map[string]int{}
 	dir := t.TempDir()
-	for range 300 {
+	for range tier.Size(40, 300, 900) {
 		at := r.IntN(len(whole))
 		for whole[at] == 0 && r.IntN(4) > 0 { // Most of a small database is empty.
 			at = r.IntN(len(whole))

@@ -1,19 +1,17 @@
 package catalog
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"testing"
 	"time"
 
 	gocmp "github.com/google/go-cmp/cmp"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -21,20 +19,16 @@ import (
 
 // TestLogModel compares nodes whose database, bucket and uploads fail with a catalog that gets the same changes and no faults.
 func TestLogModel(t *testing.T) {
-	runLogModel(t, cmp.Or(os.Getenv("LOG_HISTORIES"), "3"), sqlitePath)
+	runLogModel(t, tier.Size[uint64](1, 3, 500), sqlitePath)
 }
 
 func TestLogModelPostgres(t *testing.T) {
 	storagetest.SharedPostgres(t)
-	runLogModel(t, cmp.Or(os.Getenv("SHARED_SEEDS"), "1"), storagetest.Database)
+	runLogModel(t, tier.Size[uint64](1, 1, 5), storagetest.Database)
 }
 
-func runLogModel(t *testing.T, histories string, database func(testing.TB) string) {
-	n, err := strconv.ParseUint(histories, 10, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range n {
+func runLogModel(t *testing.T, histories uint64, database func(testing.TB) string) {
+	for i := range histories {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
 			rig, first := newLogRig(t, database(t))

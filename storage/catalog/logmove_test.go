@@ -1,27 +1,21 @@
 package catalog
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"testing"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/catalog/db"
 )
 
 // TestLogBranchModel copies databases and buckets, and uses them in any combination. Neither may lose a commit, unless an
 // administrator has abandoned it with a claim or a migration. The store has no files, so only the log can refuse a bucket.
 func TestLogBranchModel(t *testing.T) {
-	n, err := strconv.ParseUint(cmp.Or(os.Getenv("SEEDS"), "6"), 10, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range n {
+	for i := range tier.Size[uint64](1, 6, 15) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			rig, first := newLogRig(t, sqlitePath(t))
 			m := &branchModel{logRig: rig, abandoned: map[string]bool{}, buckets: []*branchBucket{{memoryBucket: rig.bucket, address: "home"}}}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/catalog/db"
 )
 
@@ -136,7 +136,7 @@ type logRig struct {
 	seen     Position // What the data directories have recorded.
 }
 
-func sqlitePath(t testing.TB) string { return filepath.Join(t.TempDir(), "catalog.db") }
+func sqlitePath(t testing.TB) string { return catalogtest.Path(t) }
 
 func newLogRig(t testing.TB, database string) (*logRig, *Catalog) {
 	r := &logRig{t: t, bucket: &memoryBucket{objects: map[string][]byte{}}, database: database}

@@ -29,7 +29,8 @@ func TestPostings(t *testing.T) {
 		}
 		p.add(added)
 		removed, affected := map[promstorage.SeriesRef]struct{}{}, map[promlabels.Label]struct{}{}
-		for ref, s := range live {
+		for _, ref := range slices.Sorted(maps.Keys(live)) {
+			s := live[ref]
 			if rng.IntN(8) == 0 {
 				removed[ref] = struct{}{}
 				s.Labels.Range(func(l promlabels.Label) { affected[l] = struct{}{} })

@@ -36,7 +36,8 @@ func TestPace(t *testing.T) {
 			return before - step*[]int64{1, 1, 1, 2, math.MaxInt32/step + 1, math.MaxUint32 / step, math.MaxUint32/step + 1}[rng.IntN(7)]
 		},
 	}
-	for name, next := range paces {
+	for _, name := range slices.Sorted(maps.Keys(paces)) {
+		next := paces[name]
 		t.Run(name, func(t *testing.T) {
 			for range 200 {
 				g := NewGeneration(NewRegistry(series.DefaultLimits()))

@@ -2,7 +2,6 @@ package rebuild
 
 import (
 	"math"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 )
 
@@ -28,7 +28,7 @@ func newHistory(t *testing.T, shared bool) (*history, manifest.File) {
 	_, _, files := h.run()
 	o := catalog.DefaultOptions()
 	o.Now = func() time.Time { return h.now }
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), "catalog.db"), o, nil)
+	c, err := catalog.OpenSQLite(t.Context(), catalogtest.Path(t), o, nil)
 	h.must(err)
 	t.Cleanup(func() { _ = c.Close() })
 	h.catalog, h.owner = c, owner.New(owner.Options{Catalog: c, Bucket: h.bucket, Alone: true})

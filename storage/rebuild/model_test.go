@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -24,6 +23,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/internal/fsys"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
@@ -34,9 +34,8 @@ import (
 )
 
 // TestSalvageModel runs random histories on a real store, restores its bucket in several ways, and salvages each one.
-// The result must have the samples and exemplars of a plain map. SALVAGE_HISTORIES raises the number of histories.
+// The result must have the samples and exemplars of a plain map.
 func TestSalvageModel(t *testing.T) {
-	histories, _ := strconv.Atoi(os.Getenv("SALVAGE_HISTORIES"))
 	var shrinkOnce sync.Once // Shrinking takes many runs.
 	check := func(t *testing.T, steps []step) {
 		t.Parallel()
@@ -50,7 +49,7 @@ func TestSalvageModel(t *testing.T) {
 		}
 	}
 	t.Run("corrected samples", func(t *testing.T) { check(t, correctedSamples) })
-	for i := range max(histories, 3) {
+	for i := range tier.Size(1, 3, 200) {
 		t.Run(strconv.Itoa(i), func(t *testing.T) { check(t, randomSteps(seed.Rand(t))) })
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/internal/fsys/fsystest"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 )
 
 // image is a disk after a power loss, and what had been acknowledged before.
@@ -62,7 +63,7 @@ func (l *ledger) random(writer, i int) string {
 // power loss at any time, and after another one during recovery.
 func TestPowerLoss(t *testing.T) {
 	rng := seed.Rand(t)
-	runs, points := seed.Cases(15, 40), 0
+	runs, points := tier.Size(3, 15, 40), 0
 	for range runs {
 		l := &ledger{disk: fsystest.NewCrash(), rng: rng, sent: map[string]bool{}, acked: map[string]bool{}}
 		l.run(t)

@@ -9,6 +9,7 @@ import (
 
 	"herringbone/internal/fsys/fsystest"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 )
 
 // small is a segment of a few hundred bytes with all kinds of records: empty,
@@ -81,7 +82,7 @@ func TestMisplacedBlocks(t *testing.T) {
 		for _, records := range [][]string{aligned, randomRecords(rng, 60, block)} {
 			w := write(t, records...)
 			blocks := len(w.bytes) / block
-			for range seed.Cases(100, 300) {
+			for range tier.Size(20, 100, 300) {
 				image := slices.Clone(w.bytes)
 				a, b := rng.IntN(blocks)*block, rng.IntN(blocks)*block
 				if rng.IntN(2) == 0 { // So that frames, not only blocks, line up.

@@ -9,12 +9,13 @@ import (
 	"github.com/parquet-go/parquet-go/encoding/delta"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 )
 
 func TestDecodeDeltaUndoesParquetGo(t *testing.T) {
 	rnd := seed.Rand(t)
 	for width := range 65 {
-		for _, n := range []int{0, 1, 2, 32, 33, 34, 128, 129, 130, 1000} {
+		for _, n := range []int{0, 1, 2, 32, 33, 34, 128, 129, 130, tier.Size(260, 1000, 1000)} {
 			values := make([]int64, n)
 			v := rnd.Int64()
 			for i := range values {

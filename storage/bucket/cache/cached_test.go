@@ -6,9 +6,11 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -71,7 +73,8 @@ func (*memory) Concurrency() int { return 4 }
 
 func newMemory(rng *rand.Rand, sizes map[string]int) *memory {
 	m := &memory{objects: map[string][]byte{}}
-	for name, size := range sizes {
+	for _, name := range slices.Sorted(maps.Keys(sizes)) {
+		size := sizes[name]
 		p := make([]byte, size)
 		for i := range p {
 			p[i] = byte(rng.Uint32())
@@ -98,7 +101,8 @@ func open(t *testing.T, m *memory, dir string, limit int64) *Bucket {
 func check(t *testing.T, rng *rand.Rand, b *Bucket, m *memory, reads int) {
 	t.Helper()
 	for range reads {
-		for name, want := range m.objects {
+		for _, name := range slices.Sorted(maps.Keys(m.objects)) {
+			want := m.objects[name]
 			o, err := b.OpenSized(name, int64(len(want)))
 			if err != nil {
 				t.Fatal(err)
