@@ -19,7 +19,7 @@ import (
 
 const (
 	// released is the last release, whose nodes are upgraded here.
-	released = release050
+	released = release060
 	// lastWithFormat1 is 0.4.0, the last release that cannot open the current format version.
 	lastWithFormat1 = "a7d01331"
 )
