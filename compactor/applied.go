@@ -149,6 +149,25 @@ func (c *Compactor) readAccepted(ctx context.Context) (*acceptedRecord, error) {
 	return record, err
 }
 
+// AcceptFirstSettings records the configured settings as accepted, unless the catalog has a record already. The caller has
+// checked that the store has no samples, and accepts no write until this returns.
+//
+// The first retention run cannot do this. By then, self-monitoring or a client has written samples, so a new store looks like an
+// old one whose settings were edited.
+func (c *Compactor) AcceptFirstSettings(ctx context.Context) error {
+	configured, none := c.tuned().configured, newAllSettings(nil)
+	first := newAllSettings(configured.Default)
+	for _, scope := range configured.scopes() {
+		first.add(scope, configured.of(scope), none, c.now())
+	}
+	text, err := json.Marshal(first)
+	if err != nil {
+		return err
+	}
+	_, err = c.opts.Catalog.UpdateBucketProperty(ctx, appliedProperty, func(stored string) string { return cmp.Or(stored, string(text)) })
+	return err
+}
+
 // saveAccepted replaces the record that a retention run has read. It fails if another node has changed it since.
 func (c *Compactor) saveAccepted(ctx context.Context, old *acceptedRecord, next *allSettings) error {
 	text, err := json.Marshal(next)

@@ -22,7 +22,8 @@ import (
 //	expire more                                 held       unchanged   unchanged
 //
 // The share is rough on purpose. It only decides whether somebody must confirm. What protects the data is the delay, during which
-// undoing the change restores everything, so a better estimate would prevent no loss.
+// undoing the change restores everything, so a better estimate would prevent no loss. Data can arrive during the delay, so a waiting
+// change is classified again when it falls due.
 
 type changeState string
 
@@ -38,7 +39,7 @@ type change struct {
 	State changeState `json:"state"`
 	From  settings    `json:"from"` // The accepted settings.
 	To    settings    `json:"to"`
-	// Share and Bytes are what the change would have expired when it was first seen.
+	// Share and Bytes are what the change would have expired when it was first seen, or when it was held after its wait.
 	Share float64 `json:"share"`
 	Bytes int64   `json:"bytes"`
 	// Provisional means that some samples may not have been counted. Each run then classifies the change again.
@@ -143,7 +144,7 @@ func (c change) newValues() string {
 }
 
 // scheduled returns a pending change with its state and deadline under the current options. A held change starts to wait once
-// maxShare allows it. A waiting one is never held again.
+// maxShare allows it. Lowering maxShare does not hold a waiting one again.
 func (c change) scheduled(now time.Time, delay time.Duration, maxShare float64) change {
 	if c.State == stateHeld && c.Share > maxShare {
 		return c
@@ -156,6 +157,12 @@ func (c change) scheduled(now time.Time, delay time.Duration, maxShare float64) 
 	return c
 }
 
+// mayOutgrow reports whether a change waits because its share was within maxShare, and could exceed that. One that began to wait
+// with a larger share was allowed to by an administrator.
+func (c change) mayOutgrow(maxShare float64) bool {
+	return c.State == stateWaiting && c.Share <= maxShare && maxShare < 1
+}
+
 // approval is what an administrator has asked a retention run to apply.
 type approval struct {
 	id       string // This change, whether it is waiting or held.
@@ -163,9 +170,12 @@ type approval struct {
 	all      bool   // All changes.
 }
 
+// confirms reports whether the administrator has accepted a change, however much it expires.
+func (by approval) confirms(c change) bool { return by.all || by.id == c.ID }
+
 // applies reports whether a pending change is to be applied now.
 func (c change) applies(now time.Time, by approval) bool {
-	if by.all || by.id == c.ID {
+	if by.confirms(c) {
 		return true
 	}
 	return c.State == stateWaiting && !c.Provisional && (by.endWaits || now.UnixMilli() >= c.Deadline)

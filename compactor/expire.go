@@ -130,7 +130,7 @@ func (r *retentionRun) applyScope(ctx context.Context, scope series.Tenant) erro
 		delete(r.pending, scope)
 		return nil
 	}
-	if isPending && c.State == stateWaiting && c.From.Size != c.To.Size && r.compactor.diskIsNearlyFull(c.To.Size) {
+	if isPending && r.limitIsUrgent(c) {
 		r.log.Warn("the new size limit of "+scopeName(scope)+" applies without waiting, because the disk is nearly full", "change", c.ID)
 		c.From.Size = c.To.Size
 		r.accepted[scope], r.pending[scope] = c.From, c

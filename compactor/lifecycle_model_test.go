@@ -382,6 +382,27 @@ func (m *lifecycleModel) review(scope series.Tenant) (mustHold *bool) {
 	case c != nil && c.to == next:
 		return &c.held
 	}
+	share := m.share(scope, old, next)
+	m.pending[scope] = &modelChange{to: next, held: share > 0.5, since: m.now}
+	if math.Abs(share-0.5) < 0.02 {
+		return nil
+	}
+	return &m.pending[scope].held
+}
+
+// reviewDue is review for a waiting change that falls due without a confirmation.
+func (m *lifecycleModel) reviewDue(scope series.Tenant) (mustHold *bool) {
+	c := m.pending[scope]
+	share := m.share(scope, m.accepted[scope], c.to)
+	if math.Abs(share-0.5) < 0.02 {
+		return nil
+	}
+	c.held = share > 0.5
+	return &c.held
+}
+
+// share returns the fraction of a scope's bytes that a change expires.
+func (m *lifecycleModel) share(scope series.Tenant, old, next modelSettings) float64 {
 	kept := func(s modelSettings) float64 {
 		cutoff := int64(noCutoff)
 		if s.keep > 0 {
@@ -393,12 +414,7 @@ func (m *lifecycleModel) review(scope series.Tenant) (mustHold *bool) {
 		}
 		return bytes
 	}
-	share := 1 - kept(next)/kept(old)
-	m.pending[scope] = &modelChange{to: next, held: share > 0.5, since: m.now}
-	if math.Abs(share-0.5) < 0.02 {
-		return nil
-	}
-	return &m.pending[scope].held
+	return 1 - kept(next)/kept(old)
 }
 
 // run runs retention in the node and in the model. The changes of some scopes must apply because of the approval.
@@ -407,6 +423,10 @@ func (m *lifecycleModel) run(by approval, approved ...series.Tenant) {
 	mustHold := map[series.Tenant]*bool{}
 	for _, scope := range modelScopes {
 		mustHold[scope] = m.review(scope)
+		c, confirmed := m.pending[scope], by.id != "" && slices.Contains(approved, scope)
+		if c != nil && !c.held && !confirmed && (by.endWaits || !m.now.Before(c.since.Add(modelDelay))) {
+			mustHold[scope] = m.reviewDue(scope)
+		}
 	}
 	m.log.Reset()
 	err := guarded("retention", func() error { return m.expire(context.Background(), m.now, false, by) })
@@ -421,6 +441,9 @@ func (m *lifecycleModel) run(by approval, approved ...series.Tenant) {
 	shown := map[series.Tenant]ChangeRecord{}
 	for _, c := range m.Status().Pending {
 		shown[series.Tenant(c.Tenant)] = c
+		if by.endWaits && c.State == "held" {
+			approved = nil
+		}
 	}
 	blocked := err != nil && strings.Contains(err.Error(), "Check the clock")
 	for _, scope := range modelScopes {

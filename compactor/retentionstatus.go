@@ -22,7 +22,7 @@ type ChangeRecord struct {
 	State  string `json:"state"`  // waiting or held.
 	From   string `json:"from"`
 	To     string `json:"to"`
-	// Bytes and Share are what the change would have expired when it was first seen, without selective rules and downsampling.
+	// Bytes and Share are what the change would have expired when it was first seen or held, without selective rules and downsampling.
 	Bytes     int64      `json:"bytes"`
 	Share     float64    `json:"share"`
 	AppliesAt *time.Time `json:"applies_at"` // nil while it is held.

@@ -18,7 +18,7 @@ import (
 // This file is the first half of a retention run. It compares the configured settings with the accepted ones, and finds the
 // pending changes.
 
-// review sets r.accepted and r.pending. It classifies only the changes that no earlier run has seen.
+// review sets r.accepted and r.pending. It classifies the changes that no earlier run has seen, and those that are due.
 func (r *retentionRun) review(ctx context.Context) error {
 	if r.hasNewChange() {
 		r.flushErr = r.flush(ctx)
@@ -55,7 +55,41 @@ func (r *retentionRun) review(ctx context.Context) error {
 	for scope, c := range r.pending {
 		r.pending[scope] = c.scheduled(r.now, r.RetentionDelay, r.MaxExpireShare)
 	}
+	r.holdGrownChanges(ctx)
 	return nil
+}
+
+// holdGrownChanges classifies the waiting changes again that this run would apply without a confirmation, and holds those that
+// now expire too much, for example after an import.
+func (r *retentionRun) holdGrownChanges(ctx context.Context) {
+	var due []series.Tenant
+	for scope, c := range r.pending {
+		_, classifiedEarlier := r.knownChange(scope)
+		isDue := c.applies(r.now, r.approval) || r.limitIsUrgent(c)
+		if classifiedEarlier && isDue && c.mayOutgrow(r.MaxExpireShare) && !r.approval.confirms(c) {
+			due = append(due, scope)
+		}
+	}
+	if len(due) == 0 {
+		return
+	}
+	// A failed flush does not extend the wait, because it may need the space that the change frees.
+	if err := r.flush(ctx); err != nil {
+		r.log.Warn("checking the retention changes that are due without the unflushed samples", "err", err)
+	}
+	for _, scope := range due {
+		waiting := r.pending[scope]
+		again := classify(waiting.From, waiting.To, r.dataOf(scope), r.MaxExpireShare)
+		if again.State == stateHeld {
+			again.ID = waiting.ID
+			r.pending[scope] = again
+		}
+	}
+}
+
+// limitIsUrgent reports whether the size limit of a waiting change applies early, because the disk is nearly full.
+func (r *retentionRun) limitIsUrgent(c change) bool {
+	return c.State == stateWaiting && c.From.Size != c.To.Size && r.compactor.diskIsNearlyFull(c.To.Size)
 }
 
 // addPending makes new changes pending. Those that were confirmed in advance are not held.

@@ -65,6 +65,10 @@ func (r *retentionRun) acceptedSizes() map[series.Tenant]int64 {
 	return sizes
 }
 
+// upgradeGrace is the length of the wait of limitState.WaitUntil. Neither RetentionDelay nor approval.endWaits shortens it. Scripts
+// use those to apply their own changes, and here nobody has changed anything.
+const upgradeGrace = 24 * time.Hour
+
 // updateLimits gives r.state an entry for each accepted limit.
 func (r *retentionRun) updateLimits() {
 	limits := map[series.Tenant]limitState{}
@@ -75,7 +79,7 @@ func (r *retentionRun) updateLimits() {
 		}
 		acceptedEarlier := !known && r.previous.Sizes[scope] > 0 && bytes >= r.previous.Sizes[scope]
 		if acceptedEarlier {
-			l.WaitUntil = r.now.Add(r.RetentionDelay).UnixMilli()
+			l.WaitUntil = r.now.Add(upgradeGrace).UnixMilli()
 		}
 		if l.WaitUntil != 0 && r.firstCutoffIsDue(scope, l, bytes) {
 			l.WaitUntil = 0
@@ -92,8 +96,8 @@ func (r *retentionRun) updateLimits() {
 
 // firstCutoffIsDue reports whether the wait of limitState.WaitUntil ends. bytes is the limit that is accepted now.
 func (r *retentionRun) firstCutoffIsDue(scope series.Tenant, l limitState, bytes int64) bool {
-	waitIsOver := r.now.UnixMilli() >= l.WaitUntil || r.RetentionDelay == 0
-	approved := r.approval.all || r.approval.endWaits || bytes < l.Bytes // A lower limit has had its own wait.
+	waitIsOver := r.now.UnixMilli() >= l.WaitUntil
+	approved := r.approval.all || bytes < l.Bytes // A lower limit has had its own wait.
 	fits := r.dataOf(scope).extents.retained() <= percentOf(bytes, retainedPercent)
 	return waitIsOver || approved || fits || r.compactor.diskIsNearlyFull(bytes)
 }

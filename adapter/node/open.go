@@ -113,6 +113,7 @@ func (n *node) open(ctx context.Context) error {
 	if err := n.replay(ctx); err != nil {
 		return err
 	}
+	isEmpty := n.storeIsEmpty() // Before other replicas can send samples.
 	n.restoreActiveSeries(ctx)
 	n.registry.MustRegister(n.limits.TeamMetrics(s.KnownTenants))
 	if err := n.openPipeline(ctx, n.ring.Serve(s)); err != nil {
@@ -121,7 +122,13 @@ func (n *node) open(ctx context.Context) error {
 	if n.cfg.SelfMonitoring.Enabled && n.cfg.Roles.Has(config.Ingest) {
 		n.self = n.newSelfMonitor()
 	}
-	return n.openServices()
+	if err := n.openServices(); err != nil {
+		return err
+	}
+	if isEmpty {
+		n.acceptFirstRetention(ctx)
+	}
+	return nil
 }
 
 // openLimits makes what keeps tenants within their limits. The node's own metrics do not pass it.

@@ -1,11 +1,13 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"herringbone/adapter/config"
 	"herringbone/compactor"
@@ -55,6 +57,34 @@ func (n *node) previousRetention() *compactor.Options {
 		return nil
 	}
 	return &o
+}
+
+// storeIsEmpty reports whether the store is known to have no file, and no sample in this node's WAL, which has been replayed.
+func (n *node) storeIsEmpty() bool {
+	if c := n.dir.Catalog; !c.Known() || c.LogUnread() != nil { // The catalog log may list files that the database lacks.
+		return false
+	}
+	view, err := n.store.View()
+	if err != nil { // Some samples are only in the WAL.
+		return false
+	}
+	view.Close()
+	return len(n.store.Tenants()) == 0
+}
+
+// acceptFirstWithin bounds how long an unavailable catalog delays the start of an empty store.
+const acceptFirstWithin = 10 * time.Second
+
+// acceptFirstRetention makes the first settings of an empty store apply without waiting.
+func (n *node) acceptFirstRetention(ctx context.Context) {
+	if n.compactor == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, acceptFirstWithin)
+	defer cancel()
+	if err := n.compactor.AcceptFirstSettings(ctx); err != nil {
+		n.log.Warn(`could not record the first retention settings, so they may wait as a change does; check "herringbone retention status" before an import`, "err", err)
+	}
 }
 
 // CheckRetention returns an error unless the node of a data directory last ran with the retention settings in c.
