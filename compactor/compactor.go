@@ -56,7 +56,7 @@ type Compactor struct {
 	deletes    *deleteMatches
 	oldIndexes fileFacts[bool]
 	rewritten  rewrittenBytes
-	expired    fileFacts[bool]
+	expired    fileFacts[expiredCount]
 
 	retainNow chan struct{}                  // Asks Run for a retention run; holds one.
 	runWanted atomic.Bool                    // No run has started since the last requestRetention.

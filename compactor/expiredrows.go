@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"herringbone/compactor/plan"
 	"herringbone/storage/block"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -18,39 +19,97 @@ const (
 	expiredShare = 3
 	// minExpiredRows is the number of rows from which a rewrite is worthwhile.
 	minExpiredRows = 50_000
+	// Above fullPercent of a size limit, a file of any size is rewritten when one in displacingShare of its rows has expired and
+	// still counts towards the limit.
+	displacingShare = 10
 	// expiryChecksPerPlan bounds how much the search delays a plan.
 	expiryChecksPerPlan = 8
 )
 
-// expiredFiles returns the files that should be rewritten without their expired rows. Retention rules select series, so only a
-// file's index can tell. It is read again only when a cutoff advances within or just past the file's time range.
-func (c *Compactor) expiredFiles(ctx context.Context, s *manifest.Snapshot) map[string]bool {
-	var checks []fileCheck
+// expiredCount is the number of expired rows in a file.
+type expiredCount struct {
+	all int64
+	// selective are those of cutoffs that apply only to some series. The catalog cannot tell their size, so they count towards size
+	// limits. The others displace nothing, and rewriting early for them would copy every file of a full store about ten times.
+	selective int64
+}
+
+func (n expiredCount) worthRewriting(f *manifest.File) bool {
+	return n.all >= max(minExpiredRows, f.Rows/expiredShare)
+}
+
+func (n expiredCount) displaces(f *manifest.File) bool {
+	return n.selective*displacingShare >= max(f.Rows, 1)
+}
+
+// expiryChecks returns the files whose expired rows are counted, and those among them whose expired rows may displace history.
+// Retention rules select series, so only a file's index can tell. It is read again only when a cutoff advances within or just past
+// the file's time range.
+func expiryChecks(s *manifest.Snapshot, limits quotas) (all, urgent []fileCheck) {
+	for f := range s.All() {
+		isFull, isLarge := limits.isFull(f.Tenant), f.Rows >= minExpiredRows
+		if !hasIndex(f) || !isFull && !isLarge {
+			continue
+		}
+		rules := overdueRules(s, f)
+		check := fileCheck{f, f.ID}
+		for _, t := range rules {
+			check.key += fmt.Sprintf(" %q %v %d", t.Rule, t.Except, min(overdue(t), f.MaxT))
+		}
+		switch {
+		case isFull && slices.ContainsFunc(rules, isSelective):
+			all, urgent = append(all, check), append(urgent, check)
+		case isLarge && len(rules) > 0:
+			all = append(all, check)
+		}
+	}
+	return all, urgent
+}
+
+// describeExpired tells the planner which files to rewrite without their expired rows.
+func (c *Compactor) describeExpired(ctx context.Context, s *manifest.Snapshot, limits quotas, state *plan.State) {
+	checks, urgent := expiryChecks(s, limits)
+	isUnread := func(f fileCheck) bool { return c.expired.cached(f).unread() }
+	cutoffMayWait := slices.ContainsFunc(urgent, isUnread) // See mayDisplace.
+	counts, err := c.expired.update(ctx, checks, expiryChecksPerPlan, func(f *manifest.File) (expiredCount, error) {
+		return c.expiredRows(ctx, f, overdueRules(s, f))
+	})
+	switch {
+	case err != nil:
+		c.opts.log().Warn("could not count the expired rows of a file, will retry", "err", err)
+	case slices.ContainsFunc(urgent, isUnread):
+		c.Poke()
+	case cutoffMayWait:
+		c.requestRetention()
+	}
 	var liveBytes int64
 	for f := range s.All() {
 		liveBytes += f.Size
-		if !hasIndex(f) || f.Rows < minExpiredRows {
-			continue
-		}
-		key := f.ID
-		for _, t := range overdueRules(s, f) {
-			key += fmt.Sprintf(" %q %v %d", t.Rule, t.Except, min(overdue(t), f.MaxT))
-		}
-		if key != f.ID {
-			checks = append(checks, fileCheck{f, key})
-		}
-	}
-	found, err := c.expired.update(ctx, checks, expiryChecksPerPlan, func(f *manifest.File) (bool, error) {
-		rows, err := c.expiredRows(ctx, f, overdueRules(s, f))
-		return rows >= max(minExpiredRows, f.Rows/expiredShare), err
-	})
-	if err != nil {
-		c.opts.log().Warn("could not count the expired rows of a file, will retry", "err", err)
 	}
 	if c.addRewritten(WholeStore, 0) > max(liveBytes/garbageShare, minGarbageBytes) { // A new rule must not fill the disk.
-		return nil
+		return
 	}
-	return found
+	for _, f := range checks {
+		if counts[f.ID].worthRewriting(f.File) {
+			state.Expired[f.ID] = true
+		}
+	}
+	state.Displacing = map[string]bool{}
+	for _, f := range urgent {
+		state.Displacing[f.ID] = counts[f.ID].displaces(f.File)
+	}
+}
+
+// mayDisplace returns plan.State.Displacing without reading an object. It includes the files that the planner has yet to read,
+// because a size cutoff that does not wait for them cannot be undone.
+func (c *Compactor) mayDisplace(s *manifest.Snapshot, limits quotas) map[string]bool {
+	_, urgent := expiryChecks(s, limits)
+	files := map[string]bool{}
+	for _, f := range urgent {
+		fact := c.expired.cached(f)
+		files[f.ID] = fact.unread() || fact.value.displaces(f.File)
+	}
+	return files
 }
 
 // overdue returns the time up to which expired rows can cause a rewrite of their file. It is two steps behind the cutoff, so that
@@ -65,24 +124,29 @@ func overdueRules(s *manifest.Snapshot, f *manifest.File) manifest.Mask {
 }
 
 // expiredRows estimates how many rows the tombstones hide, assuming that each series has evenly spaced samples.
-func (c *Compactor) expiredRows(ctx context.Context, f *manifest.File, mask manifest.Mask) (total int64, err error) {
+func (c *Compactor) expiredRows(ctx context.Context, f *manifest.File, mask manifest.Mask) (count expiredCount, err error) {
 	index, closeIndex, err := openIndex(ctx, c.opts.Bucket, f)
 	if err != nil {
-		return 0, err
+		return count, err
 	}
 	defer closeIndex()
 	slices.SortFunc(mask, func(a, b *manifest.Tombstone) int { return cmp.Compare(b.MaxT, a.MaxT) })
 	for i, t := range mask {
+		var rows int64
 		err := index.Match(ctx, &series.Query{Matchers: t.Matchers, MinT: math.MinInt64, MaxT: overdue(t)}, func(e block.Entry) bool {
 			if ref, ls := e.Ref(), e.TemporaryLabels(); t.HidesSeries(ls) && len(mask[:i].Of(ls)) == 0 { // The latest cutoff counts.
 				first := float64(ref.MinT) - 1
-				total += int64(float64(ref.Rows) * (float64(min(t.MaxT, ref.MaxT)) - first) / max(float64(ref.MaxT)-first, 1))
+				rows += int64(float64(ref.Rows) * (float64(min(t.MaxT, ref.MaxT)) - first) / max(float64(ref.MaxT)-first, 1))
 			}
 			return true
 		})
 		if err != nil {
-			return 0, err
+			return count, err
+		}
+		count.all += rows
+		if isSelective(t) {
+			count.selective += rows
 		}
 	}
-	return total, nil
+	return count, nil
 }

@@ -19,11 +19,16 @@ type extent struct {
 func extentOf(s *manifest.Snapshot, f *manifest.File) extent {
 	e := extent{file: f, from: f.MinT}
 	for _, t := range s.Mask(f) {
-		if t.Cause == manifest.Expired && len(t.Except) == 0 && plan.Selector(t.Matchers).MatchesAll() {
+		if t.Cause == manifest.Expired && !isSelective(t) {
 			e.from = max(e.from, t.MaxT+1)
 		}
 	}
 	return e
+}
+
+// isSelective reports whether a tombstone may leave out some series.
+func isSelective(t *manifest.Tombstone) bool {
+	return len(t.Except) > 0 || !plan.Selector(t.Matchers).MatchesAll()
 }
 
 // bytesAfter returns the bytes of the unexpired rows that are later than a cutoff.

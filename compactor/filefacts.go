@@ -25,10 +25,20 @@ type fileFact[T any] struct {
 	failures int
 }
 
+// unread reports whether there has been no attempt to read the file.
+func (f fileFact[T]) unread() bool { return !f.known && f.failures == 0 }
+
 // fileCheck is a file to read. Its key changes whenever the result may change.
 type fileCheck struct {
 	*manifest.File
 	key string
+}
+
+// cached returns what update has found out about a file.
+func (c *fileFacts[T]) cached(f fileCheck) fileFact[T] {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.facts[f.key]
 }
 
 // update reads up to limit unknown files, and returns the known results by file ID. It forgets files that are not in checks.

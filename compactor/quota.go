@@ -21,6 +21,7 @@ import (
 type quota struct {
 	extents                   extents
 	limit, live, garbage, wal int64
+	full                      bool  // The unexpired bytes exceed fullPercent.
 	needsSpace                bool  // The unexpired bytes exceed retainedPercent.
 	rewritten                 int64 // By recent jobs that shrink their inputs.
 	partitions                int
@@ -59,7 +60,9 @@ func (c *Compactor) measure(s *manifest.Snapshot, scope series.Tenant, limit, ga
 		partitions[[3]string{string(e.file.Tenant), string(e.file.Kind), e.file.Partition}] = true
 	}
 	q.partitions = len(partitions)
-	q.needsSpace = q.extents.retained() > percentOf(limit, retainedPercent)
+	retained := q.extents.retained()
+	q.full = retained > percentOf(limit, fullPercent)
+	q.needsSpace = retained > percentOf(limit, retainedPercent)
 	return q
 }
 
@@ -128,6 +131,10 @@ func (c *Compactor) StoreSize() SizeRecord {
 
 func (all quotas) of(t series.Tenant) []*quota {
 	return slices.DeleteFunc([]*quota{all[t], all[WholeStore]}, func(q *quota) bool { return q == nil })
+}
+
+func (all quotas) isFull(t series.Tenant) bool {
+	return len(all) > 0 && slices.ContainsFunc(all.of(t), func(q *quota) bool { return q.full })
 }
 
 // constrain tells the planner how large units may be, who needs space, and which files to rewrite without their expired rows.

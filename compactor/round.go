@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -149,7 +148,7 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 	var jobs, blocked []plan.Job
 	err = guarded("plan", func() error {
 		state.CleanAll, state.Mask = r.cleanAll, maskWith(s, c.deletes.hides)
-		maps.Copy(state.Expired, c.expiredFiles(ctx, s))
+		c.describeExpired(ctx, s, limits, &state)
 		c.describeIndexes(ctx, s, &state)
 		jobs = c.plan(state)
 		blocked = c.blockedJobs(state)

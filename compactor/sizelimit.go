@@ -19,7 +19,7 @@ import (
 
 // Percentages of a size limit. The first four are compared with the unexpired bytes of the live files.
 const (
-	// Above fullPercent, samples that are older than the retained ones are rejected.
+	// Above fullPercent, samples that are older than the retained ones are rejected, and expired rows are removed sooner.
 	fullPercent = 75
 	// Above retainedPercent, the jobs that free space are due at once. When there are none, the oldest samples expire.
 	retainedPercent = 80
@@ -152,10 +152,11 @@ func (r *retentionRun) spaceIsDue(ctx context.Context, scope series.Tenant) (boo
 		}
 	}
 	s := r.catalog.Snapshot()
-	state, _, err := r.compactor.planState(ctx, s, r.now)
+	state, limits, err := r.compactor.planState(ctx, s, r.now)
 	if err != nil {
 		return false, err
 	}
+	state.Displacing = r.compactor.mayDisplace(s, limits)
 	state.Files = slices.Values(plan.FilesOf(s, tenantsOf(s, scope)...))
 	if r.catalog.Format() >= series.SplitIndexFormat {
 		state.SplitIndex = func(*manifest.File) bool { return true }

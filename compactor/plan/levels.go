@@ -416,12 +416,12 @@ func (p *planner) touchedWindows(lower, own []*manifest.File) []*manifest.File {
 // whyDelete is the Job.Why of a rewrite for a delete request.
 const whyDelete = "delete"
 
-// WhyRetention is the Job.Why of a rewrite for State.Expired.
+// WhyRetention is the Job.Why of a rewrite for State.Expired or State.Displacing.
 const WhyRetention = "retention"
 
 // clean plans that files are written again without what a delete hides, where
 // the delete is old enough and no merge does it on the way. It also rewrites
-// the files in State.Expired.
+// the files in State.Expired and State.Displacing.
 //
 // Aggregates without some buckets would seem to be whole, so they are removed and made again. Where samples
 // were dropped, that may be impossible for some series. There only the deleted ones are made again, which
@@ -458,7 +458,9 @@ func (p *planner) clean(sh *partitionFiles) {
 }
 
 // dirty reports whether f is due to be rewritten without its hidden rows.
-func (p *planner) dirty(f *manifest.File) bool { return p.Expired[f.ID] || p.deleted(f) }
+func (p *planner) dirty(f *manifest.File) bool {
+	return p.Expired[f.ID] || p.Displacing[f.ID] || p.deleted(f)
+}
 
 // deleted reports whether f has rows that a delete hides, and it is time to
 // carry that out.

@@ -100,7 +100,8 @@ func (p *planner) applyLimit(j *Job) {
 	}
 	if p.needsSpace(j.Tenant) {
 		deletes := slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.Remove && p.deleted(in.File) })
+		expires := slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.Remove && p.Displacing[in.ID] })
 		deduplicates := j.Kind == Merge && p.closed(j.Unit) && mayRepeat(read, read)
-		j.FreesSpace = j.FreesSpace || j.Kind == DropSamples || deletes || deduplicates
+		j.FreesSpace = j.FreesSpace || j.Kind == DropSamples || deletes || expires || deduplicates
 	}
 }

@@ -148,6 +148,8 @@ type State struct {
 	SplitIndex func(*manifest.File) bool
 	// Expired has the IDs of the files that are rewritten because many of their rows have expired.
 	Expired map[string]bool
+	// Displacing has the IDs of the files that are rewritten because their expired rows count towards a nearly full size limit.
+	Displacing map[string]bool
 	// MaxUnitBytes returns how much of a partition may be merged into one window, day or longer unit: math.MaxInt64 for a tenant
 	// without a size limit. It may be nil.
 	MaxUnitBytes func(t series.Tenant, partitionBytes int64) int64
@@ -369,7 +371,7 @@ type Job struct {
 	Iceberg bool
 	// Shrinks is set under a size limit if the job often writes much less than it reads.
 	Shrinks bool
-	// FreesSpace is set, while the tenant needs space, if the job removes deleted rows, possible duplicates or raw samples.
+	// FreesSpace is set, while the tenant needs space, if the job removes deleted or displacing rows, possible duplicates or raw samples.
 	FreesSpace bool
 	// MaxFileBytes, if not 0, lowers the size at which outputs are cut.
 	MaxFileBytes int64
