@@ -139,6 +139,8 @@ var (
 		"Unix time up to which a size limit expires and rejects samples, for each tenant whose limit or store is full.", []string{"tenant"}, nil)
 	descPending = prometheus.NewDesc("herringbone_compactor_pending_retention_changes",
 		"Number of retention changes that have not been applied to the files, by state: waiting or held.", []string{"state"}, nil)
+	descHiding = prometheus.NewDesc("herringbone_compactor_retention_changes_hiding_data",
+		"Number of waiting retention changes whose shorter periods or lower size limits reach stored data. Queries omit that data, and it is deleted when the change applies.", nil, nil)
 )
 
 // retentionCollector exports the state of retention as of each scrape.
@@ -146,7 +148,7 @@ type retentionCollector struct{ compactor *Compactor }
 
 // Describe implements prometheus.Collector.
 func (retentionCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{descOldest, descPeriod, descSizeCutoff, descPending} {
+	for _, desc := range []*prometheus.Desc{descOldest, descPeriod, descSizeCutoff, descPending, descHiding} {
 		ch <- desc
 	}
 }
@@ -183,4 +185,27 @@ func (r retentionCollector) Collect(ch chan<- prometheus.Metric) {
 	for state, same := range ids {
 		gauge(descPending, float64(len(same)), string(state))
 	}
+	hiding := map[string]bool{}
+	for scope, c := range state.Changes {
+		if c.State == stateWaiting && r.hidesData(s, scope, c) {
+			hiding[c.ID] = true
+		}
+	}
+	ch <- prometheus.MustNewConstMetric(descHiding, prometheus.GaugeValue, float64(len(hiding)))
+}
+
+// hidesData reports whether the catalog lists a file in which a waiting change may hide rows. Unlike retentionState.Hidden, it
+// ignores the periods that the change does not shorten, which reach the oldest files of any mature store.
+func (r retentionCollector) hidesData(s *manifest.Snapshot, scope series.Tenant, c change) bool {
+	now := r.compactor.now()
+	for _, h := range c.To.Periods.policy(c.To.Rules).Horizons(scope, now) {
+		if c.To.Periods.mayShorten(period{Match: h.Matchers, Keep: h.Keep}, c.From.Periods) && h.MayHide(s, scope) {
+			return true
+		}
+	}
+	if c.From.Size == c.To.Size {
+		return false
+	}
+	data := storedData{extents: extentsOf(s, scope), now: now, lateness: r.compactor.tuned().Levels.Lateness}
+	return data.sizeCutoff(c.To.Size, retainedPercent) >= data.extents.oldest()
 }

@@ -201,8 +201,12 @@ func (r *retentionRun) reportPending() error {
 				`change %s of %s (from %s to %s) would expire about %.0f%% of its data, exceeding retention.max_share (%.0f%%); the change was not applied. Undo it, or run "herringbone retention confirm %[1]s"`,
 				c.ID, scopeName(scope), c.From, c.To, math.Ceil(100*c.Share), 100*r.MaxExpireShare))
 		case c.State == stateWaiting && (before.ID != c.ID || before.State != c.State):
+			expires := "unknown" // Selective rules and downsampling are not measured.
+			if c.Bytes > 0 {
+				expires = human.Bytes(c.Bytes)
+			}
 			r.log.Warn("a retention change of "+scopeName(scope)+" is waiting; undo it before it applies to keep the data",
-				"change", c.ID, "from", c.From.String(), "to", c.To.String(), "expires_at_least", human.Bytes(c.Bytes), "applies_at", time.UnixMilli(c.Deadline).UTC())
+				"change", c.ID, "from", c.From.String(), "to", c.To.String(), "expires_at_least", expires, "applies_at", time.UnixMilli(c.Deadline).UTC())
 		}
 	}
 	return errors.Join(errs...)

@@ -102,20 +102,22 @@ func (list periods) String() string {
 
 func (p period) sameSelector(other period) bool { return p.Match.String() == other.Match.String() }
 
-// covers reports whether list provably keeps every series at least as long as other does. It compares each period of list with
-// all those of other that may apply to the same series instead.
+// covers reports whether list provably keeps every series at least as long as other does.
 func (list periods) covers(other periods) bool {
-	for _, p := range list {
-		onlyInList := !slices.ContainsFunc(other, p.sameSelector)
-		for _, o := range other {
-			overridesDefault := len(p.Match) == 0 && !slices.ContainsFunc(list, o.sameSelector)
-			mayApplyInstead := onlyInList || o.sameSelector(p) || overridesDefault
-			if mayApplyInstead && lowered(o.Keep, p.Keep) {
-				return false
-			}
+	return !slices.ContainsFunc(list, func(p period) bool { return list.mayShorten(p, other) })
+}
+
+// mayShorten compares one period of list with all those of other that may apply to the same series instead.
+func (list periods) mayShorten(p period, other periods) bool {
+	onlyInList := !slices.ContainsFunc(other, p.sameSelector)
+	for _, o := range other {
+		overridesDefault := len(p.Match) == 0 && !slices.ContainsFunc(list, o.sameSelector)
+		mayApplyInstead := onlyInList || o.sameSelector(p) || overridesDefault
+		if mayApplyInstead && lowered(o.Keep, p.Keep) {
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 // policy returns a policy with these periods for all tenants.

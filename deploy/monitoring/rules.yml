@@ -173,6 +173,13 @@ groups:
         annotations:
           summary: "A retention change is {{ $labels.state }}. Undo it if it is a mistake: it deletes data when it applies."
           runbook: docs/runbook.md#herringboneretentionchangepending
+      - alert: HerringboneRetentionChangeHidesData
+        expr: max without (instance, pod) (max_over_time(herringbone_compactor_retention_changes_hiding_data[5m])) > 0
+        for: 1h
+        labels: { severity: page }
+        annotations:
+          summary: "A retention change has hidden data from queries for an hour. Undo it before it deletes that data, or confirm it."
+          runbook: docs/runbook.md#herringboneretentionchangehidesdata
       - alert: HerringboneHistoryCutBySizeLimit
         expr: |
           max without (instance, pod) (

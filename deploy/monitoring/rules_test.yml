@@ -355,6 +355,22 @@ tests:
               runbook: docs/runbook.md#herringboneretentionchangepending
       - { alertname: HerringboneRetentionChangePending, eval_time: 25m }
 
+  # A restart does not reset the hour.
+  - name: HerringboneRetentionChangeHidesData
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_compactor_retention_changes_hiding_data{job="herringbone",instance="a:9201"}', values: '0x9 1x29 stale _ 1x39 0x20' }
+    alert_rule_test:
+      - { alertname: HerringboneRetentionChangeHidesData, eval_time: 69m }
+      - alertname: HerringboneRetentionChangeHidesData
+        eval_time: 71m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone }
+            exp_annotations:
+              summary: "A retention change has hidden data from queries for an hour. Undo it before it deletes that data, or confirm it."
+              runbook: docs/runbook.md#herringboneretentionchangehidesdata
+      - { alertname: HerringboneRetentionChangeHidesData, eval_time: 90m }
+
   # The tenants have 10 days of history. Only "cut" has both a size cutoff and a period of more than 20 days.
   - name: HerringboneHistoryCutBySizeLimit
     interval: 1m
