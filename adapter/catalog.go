@@ -30,24 +30,15 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 	switch {
 	case err != nil:
 		return err
-	case r.Sound && len(r.Missing) > 0:
-		fmt.Fprintf(stdout, "The catalog is intact. Warning: the bucket lacks %s, such as %s. %s\n", human.Count(len(r.Missing), "file"), r.Missing[0], missingAdvice)
-		return nil
-	case r.Sound && r.Advanced:
-		fmt.Fprintln(stdout, "The catalog is intact. Updated this node's WAL position: segments that are no longer in its data directory now count as flushed.")
-		return nil
 	case r.Sound:
-		fmt.Fprintln(stdout, "The catalog is intact and up to date: nothing was done.")
+		printIntact(stdout, &r, cfg)
 		return nil
 	case r.Replayed:
 		fmt.Fprintf(stdout, "Recovered the catalog from the log in the bucket: %s. Unflushed samples are only in the nodes' data directories and in backups.\n", human.Count(r.Copied, "file"))
 		if r.WentBack {
 			fmt.Fprintln(stdout, "Warning: the bucket was restored to an earlier state. Later flushes, deletes and changes to tenants, tokens and rules no longer apply.")
 		}
-		if len(r.Later) > 0 {
-			fmt.Fprintf(stdout, "Warning: left out %s written after the end of the log, such as %s. %s\n", human.Count(len(r.Later), "file"), r.Later[0], laterAdvice)
-			fmt.Fprintln(stdout, mirrorLoss)
-		}
+		printUnknown(stdout, r.Unknown)
 	case r.Copy.IsZero():
 		fmt.Fprintf(stdout, "The bucket has no catalog snapshot. Rebuilt the catalog from the data files alone: %s, %s.\n"+
 			"Not recovered: tenants, their settings, tokens and rule groups; delete requests (deleted samples reappear unless compaction and garbage collection had removed them); metric metadata, "+
@@ -88,7 +79,7 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 		}
 	}
 	if r.Kept {
-		fmt.Fprintln(stdout, "Files that were left out are not deleted until you set collection.max_share to 1.")
+		printKept(stdout, cfg)
 	}
 	if r.Before != "" {
 		fmt.Fprintf(stdout, "The previous catalog is in %s.\n", r.Before)
@@ -103,8 +94,54 @@ const missingAdvice = `Queries that need a missing file fail. Put it back, or ru
 // mirrorLoss is needed because the snapshot may have been written during the recovery, so its time does not bound the loss.
 const mirrorLoss = `If the bucket was restored from a mirror, all deletes and changes to tenants, tokens and rules since the mirror copied _catalog/ are lost in any case.`
 
-const laterAdvice = `That is harmless after an interrupted flush or compaction. If the bucket was restored from a mirror, queries lack the samples of such files. ` +
-	`To add them, run "herringbone catalog rebuild --salvage --allow-missing-files" (with PostgreSQL, first replace the database with an empty one) before you start a node.`
+const unknownAdvice = `They may be harmless leftovers of an interrupted flush or compaction, or of an earlier recovery. If the bucket was restored from a mirror, queries may lack their samples. ` +
+	`To add them, stop all nodes and run "herringbone catalog rebuild --salvage --allow-missing-files" (with PostgreSQL, first replace the database with an empty one).`
+
+// printIntact reports on a catalog that did not have to be rebuilt.
+func printIntact(stdout io.Writer, r *offline.Rebuilt, cfg config.Config) {
+	switch {
+	case len(r.Missing) > 0:
+		fmt.Fprintf(stdout, "The catalog is intact. Warning: the bucket lacks %s, such as %s. %s\n", human.Count(len(r.Missing), "file"), r.Missing[0], missingAdvice)
+	case r.Advanced:
+		fmt.Fprintln(stdout, "The catalog is intact. Updated this node's WAL position: segments that are no longer in its data directory now count as flushed.")
+	case len(r.Unknown) > 0:
+		fmt.Fprintln(stdout, "The catalog is usable, and was not rebuilt.")
+	default:
+		fmt.Fprintln(stdout, "The catalog is intact and up to date: nothing was done.")
+	}
+	printUnknown(stdout, r.Unknown)
+	if r.Kept {
+		printKept(stdout, cfg)
+	}
+}
+
+// maxUnknownListed keeps the advice on the screen.
+const maxUnknownListed = 10
+
+// printUnknown reports the files that the catalog has no record of. They are not findings, because any crash can leave some.
+func printUnknown(stdout io.Writer, names []string) {
+	if len(names) == 0 {
+		return
+	}
+	fmt.Fprintf(stdout, "Warning: the bucket has %s that the catalog does not know:\n", human.Count(len(names), "file"))
+	for _, name := range names[:min(len(names), maxUnknownListed)] {
+		fmt.Fprintln(stdout, "left out: "+name)
+	}
+	if len(names) > maxUnknownListed {
+		fmt.Fprintln(stdout, `"herringbone fsck --orphans" lists all of them.`)
+	}
+	fmt.Fprintln(stdout, unknownAdvice)
+	fmt.Fprintln(stdout, mirrorLoss)
+}
+
+// printKept says how long garbage collection spares the files that were left out.
+func printKept(stdout io.Writer, cfg config.Config) {
+	if cfg.Collection.MaxShare >= 1 {
+		fmt.Fprintln(stdout, `Warning: collection.max_share is 1, which allows the deletion of files that were left out. Lower it before you start a node, to keep them until you run "herringbone catalog resume-collection".`)
+		return
+	}
+	fmt.Fprintln(stdout, `Files that were left out are not deleted until you run "herringbone catalog resume-collection".`)
+}
 
 // printMissing lists the missing files. They are findings unless the administrator has accepted their loss.
 func printMissing(stdout io.Writer, names []string, allowed bool) error {
@@ -176,6 +213,20 @@ func resumeRetention(ctx context.Context, f flags, cfg config.Config, stdout io.
 		fmt.Fprintln(stdout, "Retention has been resumed and applies from its next run.")
 	default:
 		fmt.Fprintln(stdout, "Retention is not paused.")
+	}
+	return nil
+}
+
+// resumeCollection ends the pause that a rebuild put on the deletion of unknown files. The node may be running.
+func resumeCollection(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
+	paused, err := offline.ResumeCollection(ctx, cfg, f.DataDir)
+	switch {
+	case err != nil:
+		return err
+	case paused:
+		fmt.Fprintln(stdout, "Garbage collection has been resumed. It deletes the files that the catalog does not know, unless they exceed collection.max_share.")
+	default:
+		fmt.Fprintln(stdout, "Garbage collection of unknown files is not paused.")
 	}
 	return nil
 }

@@ -285,6 +285,12 @@ func incompleteRestoredBucket(t *testing.T, diskLost bool) {
 // TestMirrorHasFilesAfterItsLog: the mirror copied the log before the last flush, and the disk is lost.
 func TestMirrorHasFilesAfterItsLog(t *testing.T) {
 	tier.In(t, tier.CI)
+	t.Run("before a node starts", func(t *testing.T) { mirrorHasFilesAfterItsLog(t, false, false) })
+	t.Run("after a node has flushed", func(t *testing.T) { mirrorHasFilesAfterItsLog(t, true, false) })
+	t.Run("and has lost its catalog again", func(t *testing.T) { mirrorHasFilesAfterItsLog(t, true, true) })
+}
+
+func mirrorHasFilesAfterItsLog(t *testing.T, nodeRuns, losesCatalog bool) {
 	source, dir, oldLog, at := t.TempDir(), t.TempDir(), t.TempDir(), time.Now()
 	must := func(err error) {
 		t.Helper()
@@ -304,12 +310,22 @@ func TestMirrorHasFilesAfterItsLog(t *testing.T) {
 	must(os.CopyFS(filepath.Join(dir, "objects"), os.DirFS(filepath.Join(source, "objects"))))
 	must(os.RemoveAll(filepath.Join(dir, "objects/_catalog")))
 	must(os.CopyFS(filepath.Join(dir, "objects/_catalog"), os.DirFS(oldLog)))
+	if nodeRuns {
+		p := startNode(t, dir, "--self-monitoring=false")
+		push(t, p.url, 5, at)
+		p.stop(t)
+	}
+	if losesCatalog {
+		must(os.Remove(filepath.Join(dir, "catalog.db")))
+	}
 
 	for _, c := range []struct{ flags, says string }{{"", "--salvage --allow-missing-files"}, {"--salvage --allow-missing-files", "snapshot taken at"}} {
 		out, code := runAdapter(slices.Concat([]string{"catalog", "rebuild", "--data.dir=" + dir}, strings.Fields(c.flags))...)
 		if code != 0 || !strings.Contains(out, c.says) || !strings.Contains(out, "are not deleted until") {
 			t.Fatalf("rebuild %s: exit code %d, output %s", c.flags, code, out)
 		}
+		wantOutput(t, 0, "has been resumed", "catalog", "resume-collection", "--data.dir="+dir)
+		wantOutput(t, 0, "is not paused", "catalog", "resume-collection", "--data.dir="+dir)
 	}
 	p := startNode(t, dir, "--self-monitoring=false")
 	wantPushed(t, p.url, 20, at)

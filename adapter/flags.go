@@ -59,7 +59,7 @@ type commandLine struct {
 	flags
 	app *kingpin.Application
 
-	run, checkConfig, checkHealth, printConfig, fsck, compact, migrate, rebuild, claim, resumeRetention, version, sql, bench, completion *kingpin.CmdClause
+	run, checkConfig, checkHealth, printConfig, fsck, compact, migrate, rebuild, claim, resumeRetention, resumeCollection, version, sql, bench, completion *kingpin.CmdClause
 
 	shell             sqlShell
 	backup            backupCommands
@@ -105,6 +105,7 @@ func newCommandLine() *commandLine {
 	c.claim.Flag("abandon-commits", "Do not catch up. Later flushes, deletes and changes to tenants, tokens and rules are lost. Fails unless the bucket still has all files of this catalog.").BoolVar(&c.abandon)
 	c.claim.Flag("allow-missing-files", "With --abandon-commits, keep this catalog even if some of its files are missing. Their samples are lost, even if other files in the bucket contain them.").BoolVar(&c.incomplete)
 	c.resumeRetention = catalog.Command("resume-retention", "Resume retention after a catalog rebuild paused it. Check the retention settings of all tenants first. The server can be running.")
+	c.resumeCollection = catalog.Command("resume-collection", "Let garbage collection permanently delete the files that the catalog does not know, after a catalog rebuild has kept them. The server can be running.")
 	c.backup.register(c.app)
 	c.imports.register(c.app)
 	c.exports.register(c.app)

@@ -125,6 +125,8 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 		return rebuildCatalog(ctx, cli.flags, cfg, stdout)
 	case cli.claim.FullCommand():
 		return claimBucket(ctx, cli.flags, cfg, stdout)
+	case cli.resumeCollection.FullCommand():
+		return resumeCollection(ctx, cli.flags, cfg, stdout)
 	case cli.resumeRetention.FullCommand():
 		return resumeRetention(ctx, cli.flags, cfg, stdout)
 	case cli.backup.create.FullCommand():

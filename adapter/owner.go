@@ -20,7 +20,7 @@ import (
 func (c *commandLine) offlineDir(command string) string {
 	switch command {
 	case c.fsck.FullCommand(), c.compact.FullCommand(), c.migrate.FullCommand(), c.rebuild.FullCommand(), c.claim.FullCommand(),
-		c.resumeRetention.FullCommand(), c.tenants.mode.FullCommand(), c.tenants.first.FullCommand():
+		c.resumeRetention.FullCommand(), c.resumeCollection.FullCommand(), c.tenants.mode.FullCommand(), c.tenants.first.FullCommand():
 		return c.DataDir
 	case c.backup.restore.FullCommand():
 		if len(c.backup.match) == 0 && c.backup.tenant == "" {

@@ -340,6 +340,9 @@ func (c *Collector) deleteOrphans(ctx context.Context, before time.Time) error {
 	// If it does not know many, it is more likely that the catalog is the wrong one.
 	share := float64(len(list)) / float64(int64(len(list))+t.LiveFiles+t.RemovedFiles)
 	if err := c.guard(ctx, "orphans", len(list), share, "not referenced by the catalog"); err != nil {
+		if errors.Is(err, plan.ErrRefused) {
+			err = fmt.Errorf(`%w. If "herringbone catalog rebuild" has kept these files and you do not need them, run "herringbone catalog resume-collection" first`, err)
+		}
 		return err
 	}
 	list, kept := withoutLastCopies(ctx, c, list, func(o catalog.OrphanCandidate) area { return areaOfObject(o.Name) })

@@ -129,6 +129,19 @@ func ResumeRetention(ctx context.Context, cfg config.Config, dir string) (paused
 	return paused, err
 }
 
+// ResumeCollection lets garbage collection delete the unknown files that a rebuild has kept, and reports whether it was paused.
+// The node may be running.
+func ResumeCollection(ctx context.Context, cfg config.Config, dir string) (paused bool, err error) {
+	if err := checkUsed(cfg, dir); err != nil {
+		return false, err
+	}
+	err = withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) (err error) {
+		paused, err = rebuild.ReleaseOrphans(ctx, c)
+		return err
+	})
+	return paused, err
+}
+
 // TenantMode returns the mode recorded in the catalog of a data directory, whose node may be running.
 func TenantMode(ctx context.Context, cfg config.Config, dir string) (access.Mode, error) {
 	g := &access.Authenticator{}

@@ -31,8 +31,8 @@ type Rebuilt struct {
 	Replayed bool
 	// WentBack says that the log had lost commits, and that the store now continues without them.
 	WentBack bool
-	// Later are the files that follow the end of the log that was replayed. See rebuild.Differences.
-	Later []string
+	// Unknown are the files in the bucket that a sound or replayed catalog has no record of. See rebuild.Differences.
+	Unknown []string
 	// Before is the file that an earlier catalog is in now, "" if there was none.
 	Before string
 	// Mode is the tenant mode that was chosen because the rebuilt catalog had none. It is Off if none was chosen.
@@ -47,7 +47,7 @@ type RebuildOptions struct {
 }
 
 // Rebuild recovers the catalog of a stopped node from the log in its bucket. Without a log, or if o.Salvage is set, it salvages
-// the catalog with package rebuild. An intact catalog is left alone, unless it differs from the bucket and o.AllowMissing is set.
+// the catalog with package rebuild. An intact catalog keeps its files, unless it differs from the bucket and o.AllowMissing is set.
 func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOptions) (r Rebuilt, err error) {
 	if _, err := os.Stat(dir); err != nil && cfg.Bucket.Directory() { // A wrong path makes no directory.
 		return r, fmt.Errorf("open the data directory: %w", err)
@@ -92,7 +92,7 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 	case old == catalogUnusable && !cfg.Catalog.Embedded():
 		err = fmt.Errorf("%w. If another node has just rebuilt that catalog, run \"herringbone catalog rebuild\" without flags instead", errOccupied)
 	case old == catalogIntact || logged && !o.Salvage:
-		r.Sound = old == catalogIntact
+		r.Sound, r.Unknown = old == catalogIntact, found.Unknown
 		err = r.catchUp(ctx, cfg, dir)
 	default:
 		err = r.salvage(ctx, cfg, dir, o)
@@ -134,14 +134,23 @@ func compareWithBucket(ctx context.Context, cfg config.Config, dir string) (foun
 	return found, err
 }
 
-// keepLaterFiles protects the files that follow the end of a log that was just replayed. Only the administrator knows
-// whether the bucket is from a mirror, in which case they can be the only copy of their samples.
-func (r *Rebuilt) keepLaterFiles(ctx context.Context, d *node.Dir) error {
+// findUnknownFiles sets r.Unknown for a catalog that was just recovered from the log, and protects those files.
+func (r *Rebuilt) findUnknownFiles(ctx context.Context, d *node.Dir) error {
 	found, err := rebuild.Compare(ctx, d.Catalog, d.Objects.Stored)
-	if err != nil || len(found.Later) == 0 {
+	if err != nil {
 		return err
 	}
-	r.Later, r.Kept = found.Later, true
+	r.Unknown = found.Unknown
+	return r.keepUnknownFiles(ctx, d)
+}
+
+// keepUnknownFiles protects r.Unknown from garbage collection. Only the administrator knows whether the bucket is from a mirror,
+// in which case they can be the only copy of their samples.
+func (r *Rebuilt) keepUnknownFiles(ctx context.Context, d *node.Dir) error {
+	if len(r.Unknown) == 0 {
+		return nil
+	}
+	r.Kept = true
 	return rebuild.KeepOrphans(ctx, d.Catalog)
 }
 
@@ -172,7 +181,7 @@ func (r *Rebuilt) continueFromLog(ctx context.Context, cfg config.Config, dir st
 		if err := accept(ctx, cfg, dir, d.Catalog); err != nil {
 			return err
 		}
-		return r.keepLaterFiles(ctx, d)
+		return r.findUnknownFiles(ctx, d)
 	})
 }
 
@@ -239,8 +248,11 @@ func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) er
 	}
 	return withDir(ctx, cfg, dir, node.Recover, func(d *node.Dir) (err error) {
 		r.Replayed, r.Copied = !r.Sound, d.Catalog.Snapshot().Len()
-		if r.Advanced, err = rebuild.RecordPrivateWALPosition(ctx, d.Catalog, d.FS, dir, d.Node); err != nil || r.Sound {
+		if r.Advanced, err = rebuild.RecordPrivateWALPosition(ctx, d.Catalog, d.FS, dir, d.Node); err != nil {
 			return err
+		}
+		if r.Sound {
+			return r.keepUnknownFiles(ctx, d)
 		}
 		if err = accept(ctx, cfg, dir, d.Catalog); err == nil {
 			err = RejectStale(ctx, d.Catalog, dir)
@@ -252,7 +264,7 @@ func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) er
 		if err != nil {
 			return err
 		}
-		return r.keepLaterFiles(ctx, d)
+		return r.findUnknownFiles(ctx, d)
 	})
 }
 

@@ -16,10 +16,9 @@ import (
 // Differences are the data files about which a catalog and its bucket disagree. The names are sorted.
 type Differences struct {
 	Missing []string // Live files that the bucket lacks.
-	Unknown []string // Objects of which the catalog has no record.
-	// Later are the unknown objects that were written after all recorded files. They are from an interrupted flush or job,
-	// or from commits that a mirror's copy of the log lacks.
-	Later []string
+	// Unknown are the objects of which the catalog has no record. They are from an interrupted flush or job, or from commits that a
+	// mirror's copy of the log lacks. Their age does not tell which, because a node may have flushed since the mirror was restored.
+	Unknown []string
 }
 
 // Compare compares a catalog with its bucket, which must not have a cache.
@@ -32,19 +31,10 @@ func Compare(ctx context.Context, c *catalog.Catalog, b bucket.Bucket) (Differen
 	if err != nil {
 		return Differences{}, err
 	}
-	var lastID string
-	for _, f := range recorded {
-		lastID = max(lastID, f.ID)
-	}
 	d := Differences{Missing: missing}
 	for _, o := range objects {
-		parts, ours := series.ParseObjectName(o.Name)
-		if !ours || recorded[o.Name] != nil {
-			continue
-		}
-		d.Unknown = append(d.Unknown, o.Name)
-		if parts.ID > lastID {
-			d.Later = append(d.Later, o.Name)
+		if _, ours := series.ParseObjectName(o.Name); ours && recorded[o.Name] == nil {
+			d.Unknown = append(d.Unknown, o.Name)
 		}
 	}
 	return d, nil
@@ -54,6 +44,15 @@ func Compare(ctx context.Context, c *catalog.Catalog, b bucket.Bucket) (Differen
 func KeepOrphans(ctx context.Context, c *catalog.Catalog) error {
 	_, err := c.UpdateBucketProperty(ctx, owner.BlockedDeletionProperty("orphans"), func(string) string { return "1" })
 	return err
+}
+
+// ReleaseOrphans undoes KeepOrphans, and reports whether they were kept. Garbage collection still refuses to delete too large a share.
+func ReleaseOrphans(ctx context.Context, c *catalog.Catalog) (kept bool, err error) {
+	_, err = c.UpdateBucketProperty(ctx, owner.BlockedDeletionProperty("orphans"), func(old string) string {
+		kept = kept || old != ""
+		return ""
+	})
+	return kept, err
 }
 
 // listBucket returns the objects of a bucket, and the sorted names of the live files that it lacks.
