@@ -38,8 +38,8 @@ type connection struct {
 	caFile, certFile, keyFile string
 	skipVerify                bool
 
-	// keepsParameter reports whether the command sends a parameter of the URL with all of its requests. client rejects the
-	// others, because one that is dropped may have been a restriction. If it is nil, the command keeps none.
+	// keepsParameter reports whether the command sends a parameter of the URL with all of its requests. For the others,
+	// see dropParameters. If it is nil, the command keeps none.
 	keepsParameter func(name string) bool
 }
 
@@ -49,8 +49,14 @@ func isLabelRestriction(parameter string) bool {
 	return parameter == "extra_label" || parameter == "extra_filters[]" || parameter == "extra_filters"
 }
 
-// checkParameters fails if the command would drop a part of the URL.
-func (c *connection) checkParameters(base *url.URL) error {
+// isRestriction reports whether a parameter selects series or times in the HTTP API. The prefix also covers misspellings.
+func isRestriction(parameter string) bool {
+	return strings.HasPrefix(parameter, "extra_") || slices.Contains([]string{"match[]", "match", "start", "end"}, parameter)
+}
+
+// dropParameters removes the parameters that the command does not support from c.url, with a warning. It fails if that could drop
+// a restriction, because the command would then read or write other data than the user meant.
+func (c *connection) dropParameters(base url.URL) error {
 	if base.Fragment != "" {
 		return errors.New("invalid --url: the text after # would not be sent; write # as %23")
 	}
@@ -59,9 +65,16 @@ func (c *connection) checkParameters(base *url.URL) error {
 		return fmt.Errorf("invalid parameters in --url: %w", err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(parameters)) {
-		if c.keepsParameter == nil || !c.keepsParameter(name) {
+		if c.keepsParameter != nil && c.keepsParameter(name) {
+			continue
+		}
+		if isRestriction(name) {
 			return fmt.Errorf("this command does not support the parameter %q in --url: remove it, and see --help for an equivalent flag", name)
 		}
+		fmt.Fprintf(os.Stderr, "Warning: ignoring the parameter %q in --url, which this command does not support.\n", name)
+		parameters.Del(name)
+		base.RawQuery = parameters.Encode()
+		c.url = base.String()
 	}
 	return nil
 }
@@ -124,7 +137,7 @@ func (c *connection) client() (*http.Client, error) {
 	if err != nil || base.Host == "" {
 		return nil, fmt.Errorf("invalid --url %q: expected a URL such as http://127.0.0.1:9201", redactURL(c.url))
 	}
-	if err := c.checkParameters(base); err != nil {
+	if err := c.dropParameters(*base); err != nil {
 		return nil, err
 	}
 	if err := c.authorize(&http.Request{Header: http.Header{}}); err != nil { // Fail before the first request.

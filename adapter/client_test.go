@@ -192,7 +192,7 @@ func TestURLParametersAreKeptOrRejected(t *testing.T) {
 	for _, args := range [][]string{
 		{"sql", "SELECT team FROM up", restricted},
 		{"export", "csv", restricted},
-		{"export", "jsonl", restricted},
+		{"export", "jsonl", restricted + "&orgId=1"},
 		{"export", "openmetrics", "--url=" + n.url + `?extra_filters[]={team="shop", job=""}`},
 	} {
 		if out, code := runAdapter(args...); code != 0 || !strings.Contains(out, "shop") || strings.Contains(out, "billing") {
@@ -204,10 +204,15 @@ func TestURLParametersAreKeptOrRejected(t *testing.T) {
 
 	for _, args := range [][]string{{"import", "csv", dir + "/in.csv"}, {"import", "tsdb", dir + "/blocks"}, {"tenant", "list"}, {"check-health"}} {
 		wantOutput(t, 1, `does not support the parameter "extra_label"`, append(args, restricted)...)
+		out, code := runAdapter(append(args, "--url="+n.url+"/?orgId=1")...)
+		if code != 0 || strings.Count(out, `Warning: ignoring the parameter "orgId"`) != 1 {
+			t.Errorf("%v with a harmless parameter: exit code %d: %s", args, code, out)
+		}
 	}
 	wantOutput(t, 1, `does not restrict a DELETE`, "sql", "DELETE FROM up WHERE true", "--url="+n.url+`?match[]={team="shop"}`)
 	for suffix, want := range map[string]string{
 		"?match[]=up":                       `does not support the parameter "match[]"`,
+		"?orgId=1&start=5":                  `does not support the parameter "start"`,
 		"?extra_label=team=a;b":             "invalid parameters",
 		"?extra_label=a=#1&extra_label=b=c": "would not be sent",
 	} {

@@ -73,8 +73,17 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		stop := terminal.Show(os.Stderr, "compact", merged(k, counted))
 		err = k.RunOnce(ctx, compactor.OnceOptions{Expire: true, Compact: true, Collect: true})
 		stop()
-		return errors.Join(err, writeSummary(ctx, stdout, d.Catalog, k, counted, before))
+		return errors.Join(err, writeSummary(ctx, stdout, d.Catalog, k, counted, before), writeSkipped(stdout, k.Skipped()))
 	})
+}
+
+// writeSkipped names the retention settings that were not applied.
+func writeSkipped(w io.Writer, skipped []string) error {
+	if len(skipped) == 0 {
+		return nil
+	}
+	_, err := fmt.Fprintf(w, "Skipped %s.\nTo apply the skipped settings now, and permanently delete what they expire, add --override-retention.\n", strings.Join(skipped, ".\nSkipped "))
+	return err
 }
 
 // merged returns how many bytes the jobs have read, and how many the plans so far had.

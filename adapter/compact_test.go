@@ -3,6 +3,7 @@ package main
 import (
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 )
@@ -55,4 +56,21 @@ func TestCompactSaysWhatItDoes(t *testing.T) {
 		`Storage: 6 files \([\d.]+ KiB\) before, [23] files \([\d.]+ KiB\) now; `+someFiles+` awaiting garbage collection\.$`)
 	wantText(run(impatient, "--plan"), `Nothing to do\.$`, someFiles+` removed from the catalog before \S+Z would be deleted\.$`)
 	wantText(run(impatient), `Garbage collection: `+someFiles+` deleted\.$`, `Storage: .*; 0 files \(0 B\) awaiting`)
+}
+
+// The store has samples only in its WAL, and no record of settings. It is not new, so its first size limit waits.
+func TestCompactNamesTheChangeThatItSkips(t *testing.T) {
+	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "herringbone.yml")
+	writeFile(t, file, "compaction: {enabled: false}")
+	p := startNode(t, dir, "--self-monitoring=false", "--config.file="+file)
+	push(t, p.url, 10, time.Now())
+	p.kill(t)
+	writeFile(t, file, "storage: {retention_size: 1GiB}")
+	startNode(t, dir, "--self-monitoring=false", "--config.file="+file).stop(t)
+
+	compact := []string{"compact", "--data.dir=" + dir, "--config.file=" + file}
+	wantOutput(t, 0, "GiB), which is waiting.\nTo apply", compact...)
+	if out, code := runAdapter(append(compact, "--override-retention")...); code != 0 || strings.Contains(out, "Skipped") {
+		t.Errorf("exit code %d, output %s", code, out)
+	}
 }

@@ -60,8 +60,9 @@ type Compactor struct {
 
 	retainNow chan struct{}                  // Asks Run for a retention run; holds one.
 	runWanted atomic.Bool                    // No run has started since the last requestRetention.
-	expiring  sync.Mutex                     // Held throughout a retention run. Guards flushErr.
+	expiring  sync.Mutex                     // Held throughout a retention run. Guards flushErr and lastState.
 	flushErr  error                          // Of retentionRun.flush in this interval.
+	lastState retentionState                 // After the last run, even if RetentionTemporary kept it out of the catalog.
 	accepted  atomic.Pointer[acceptedRecord] // As last read or written; nil before that.
 	sizes     sizeStatus
 }

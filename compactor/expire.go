@@ -116,6 +116,7 @@ func (r *retentionRun) apply(ctx context.Context) error {
 	}
 	errs = append(errs, r.expireBySize(ctx, failed), r.reportPending())
 	r.state.Changes, r.state.Hidden = r.pending, r.hidden()
+	r.compactor.lastState = r.state
 	return errors.Join(append(errs, r.compactor.saveState(ctx, r.state))...)
 }
 

@@ -107,6 +107,9 @@ func TestTheGraceAfterAnUpgradeLastsADay(t *testing.T) {
 				t.Errorf("status %d", code)
 			}
 			y.wantFiles("default", 100, 100)
+			if skipped := y.Skipped(); len(skipped) != 1 {
+				t.Errorf("skipped settings: %q", skipped)
+			}
 		}
 		y.must(y.Expire(t.Context(), y.now.Add(time.Second)))
 		y.wantFiles("default", 80, 80)

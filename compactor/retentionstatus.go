@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -78,6 +79,22 @@ func (c *Compactor) showRetention(s *Status, snapshot *manifest.Snapshot) {
 		}
 		s.History = append(s.History, HistoryRecord{Tenant: string(t), Oldest: calendar(extentsOf(snapshot, t).oldest())})
 	}
+}
+
+// Skipped describes the settings that the last retention run did not apply to the files.
+func (c *Compactor) Skipped() (all []string) {
+	c.expiring.Lock()
+	defer c.expiring.Unlock()
+	for scope, pending := range c.lastState.Changes {
+		all = append(all, fmt.Sprintf("change %s of %s (from %s to %s), which is %s", pending.ID, scopeName(scope), pending.From, pending.To, pending.State))
+	}
+	for scope, l := range c.lastState.Limits {
+		if l.WaitUntil != 0 {
+			all = append(all, fmt.Sprintf("the size limit of %s, which waits for a day after an upgrade or restore", scopeName(scope)))
+		}
+	}
+	slices.Sort(all)
+	return all
 }
 
 func changeRecordOf(scope series.Tenant, c change) ChangeRecord {

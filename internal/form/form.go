@@ -63,5 +63,5 @@ func Ignored(r *http.Request, single ...string) string {
 
 // isEmpty accepts the empty JSON values that some clients send with every POST request.
 func isEmpty(body string) bool {
-	return slices.Contains([]string{"", "{}", "null"}, strings.TrimSpace(body))
+	return slices.Contains([]string{"", "{}", "[]", `""`, "null"}, strings.TrimSpace(body))
 }

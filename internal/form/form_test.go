@@ -20,6 +20,10 @@ func TestIgnored(t *testing.T) {
 		{"", encoded, "{}", ""},
 		{"", "multipart/form-data", "", ""},
 		{"", "text/plain", "null", ""},
+		{"", "application/json", "[]", ""},
+		{"", "application/json", `""`, ""},
+		{"", encoded, "[]\n", ""},
+		{"", encoded, `""`, ""},
 
 		{"end=5", encoded, "end=", "second value"},
 		{"end=5&end=6", "", "", "second value"},
