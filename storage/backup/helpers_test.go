@@ -45,10 +45,15 @@ type node struct {
 
 func open(t *testing.T, dir string) *node {
 	t.Helper()
+	return openWith(t, dir, catalog.DefaultOptions())
+}
+
+func openWith(t *testing.T, dir string, o catalog.Options) *node {
+	t.Helper()
 	must(t, backup.CheckFinished(dir))
 	b, err := bucket.Dir(fsys.OS, filepath.Join(dir, "objects"))
 	must(t, err)
-	c, err := catalog.OpenSQLite(t.Context(), catalogtest.In(t, dir), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(t.Context(), catalogtest.In(t, dir), o, nil)
 	must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	must(t, owner.New(owner.Options{Catalog: c, Bucket: b}).Check(t.Context()))
