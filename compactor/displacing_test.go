@@ -43,7 +43,7 @@ func TestAFullStoreFreesExpiredRowsFirst(t *testing.T) {
 			y.rebuild(func(o *Options) {
 				o.SizeLimits = map[series.Tenant]int64{c.scope: totalSize(y.rig.Live(manifest.Samples)) * 100 / c.percent}
 				o.Retention = []plan.RetentionRule{{Matchers: compacttest.Selector(t, "i", c.expired), Keep: 7 * plan.WholeDay}}
-				o.Levels.Units, o.DutyUnderLoad = nil, 1
+				o.DutyUnderLoad = 1
 			})
 			y.executor, y.plan = y.merger, plan.Make
 			for range days {
