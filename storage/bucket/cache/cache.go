@@ -14,6 +14,7 @@ package cache
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -241,7 +242,10 @@ func (b *Bucket) Drop(name string) { b.disk.drop(name) }
 func (b *Bucket) complete(ctx context.Context, name string, e *entry) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(fetchers)
-	for i := 0; i < len(e.states) && ctx.Err() == nil; {
+	for i := 0; i < len(e.states); {
+		if err := ctx.Err(); err != nil {
+			return cmp.Or(g.Wait(), err)
+		}
 		there, f, mine := e.plan(i, len(e.states)-1, false)
 		if f == nil {
 			i = there + 1
@@ -250,10 +254,15 @@ func (b *Bucket) complete(ctx context.Context, name string, e *entry) error {
 		i = f.first + (len(f.data)+chunkBytes-1)/chunkBytes
 		g.Go(func() error {
 			if mine {
-				b.fetch(ctx, name, e, f)
+				// Other readers may wait for it too, and must not fail if this one is cancelled.
+				b.ahead.running.Go(func() { b.fetch(context.Background(), name, e, f) })
 				series.ReadsOf(ctx).Fetched(int64(len(f.data)))
 			}
-			<-f.done
+			select {
+			case <-f.done:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
 			if f.err != nil {
 				return f.err
 			}
@@ -387,7 +396,7 @@ func (d direct) OpenSized(name string, size int64) (bucket.Object, error) {
 	if err := bucket.CheckName(name); err != nil {
 		return nil, fmt.Errorf("open object: %w", err)
 	}
-	return &directObject{store: d.store, name: name, size: size}, nil
+	return &directObject{ctx: context.Background(), store: d.store, name: name, size: size}, nil
 }
 
 // Reader opens objects of a Store without any copies.
@@ -402,7 +411,7 @@ func (r Reader) Open(ctx context.Context, name string) (bucket.Object, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open object %s: %w", name, err)
 	}
-	return &directObject{store: r.Store, name: name, size: info.Size}, nil
+	return &directObject{ctx: context.WithoutCancel(ctx), store: r.Store, name: name, size: info.Size}, nil
 }
 
 // directBytes is how much a directObject fetches at once.
@@ -410,6 +419,7 @@ const directBytes = 4 << 20
 
 // directObject reads in large steps, because its readers go from the start to the end.
 type directObject struct {
+	ctx   context.Context // It never ends, but may come from bucket.WithFailFast.
 	store Store
 	name  string
 	size  int64
@@ -437,7 +447,7 @@ func (o *directObject) ReadAt(p []byte, off int64) (n int, err error) {
 				o.buf = make([]byte, 0, min(directBytes, o.size))
 			}
 			buf := o.buf[:min(int64(cap(o.buf)), o.size-at)]
-			size, err := o.store.Get(context.Background(), o.name, buf, at)
+			size, err := o.store.Get(o.ctx, o.name, buf, at)
 			if err == nil && size != o.size {
 				err = series.Errorf(series.ErrCorrupt, "size is %d bytes, expected %d", size, o.size)
 			}

@@ -148,7 +148,7 @@ func (c *Azure) Get(ctx context.Context, name string, p []byte, off int64) (size
 		return 0, classifyAzure(err)
 	}
 	defer r.Body.Close() // Only read.
-	return readRange(value(r.ContentRange), r.Body, p, off)
+	return readRange(ctx, value(r.ContentRange), r.Body, p, off)
 }
 
 // Stat implements Client.

@@ -6,66 +6,109 @@ import (
 )
 
 const (
-	tolerated    = 6 // Failures in a row, of all callers, that open the breaker.
+	// A store is failing after this many consecutive failures of all callers, over at least briefFailure. The count alone
+	// says little, because one wave of parallel requests reaches it at once.
+	tolerated    = 6
+	briefFailure = time.Second
+
+	// The pause between probes doubles from the first to the longest.
 	firstPause   = time.Second
 	longestPause = 15 * time.Second
+	// idleGap is longer than any pause between retries or probes. Failures that are further apart are not one outage.
+	idleGap = longestPause + 2*longestWait
 )
 
-// breaker keeps callers from waiting for a store that is down. After some failures in a
-// row it is open: calls fail at once. After a pause, one request is let through; it
-// closes the breaker or begins a longer pause.
-type breaker struct {
-	now func() time.Time
+// health is what a breaker knows about the store. Any response makes it healthy.
+type health int
 
-	mu       sync.Mutex // Guards what follows.
-	failures int        // In a row.
-	cause    error      // The last failure.
-	open     bool
-	pause    time.Duration
-	until    time.Time // When the next request is let through.
-	probing  bool      // One is under way.
+const (
+	healthy health = iota
+	failing        // Calls that fail fast are rejected. The others keep retrying.
+	down           // All attempts have failed for the timeout. The breaker is open, and rejects every call.
+)
+
+// breaker keeps callers from waiting for a store that is down. Of the calls that it rejects, it lets one through after each
+// pause, as a probe. It is safe for concurrent use.
+type breaker struct {
+	timeout time.Duration
+
+	mu           sync.Mutex // Guards what follows.
+	health       health
+	lastResponse time.Time
+
+	// The current run of failures.
+	failures                  int
+	cause                     error     // The last failure.
+	silentSince               time.Time // Since when the first failed attempt had been waiting.
+	firstFailure, lastFailure time.Time
+
+	pause     time.Duration
+	nextProbe time.Time
+	probing   bool
 }
 
-// allow returns nil if a request may be made; done then takes its outcome, with probe.
-func (b *breaker) allow() (probe bool, err error) {
+// allow returns nil if a request may be made. If it is a probe, the caller must call endProbe.
+func (b *breaker) allow(failFast bool) (probe bool, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.open {
+	if !b.rejectsLocked(failFast) {
 		return false, nil
 	}
-	if b.probing || b.now().Before(b.until) {
+	if b.probing || time.Now().Before(b.nextProbe) {
 		return false, b.cause
 	}
 	b.probing = true
 	return true, nil
 }
 
-// done takes the outcome of a request. answered says that the store gave an answer,
-// whatever it was; failure is nil also if the caller gave up.
-func (b *breaker) done(probe, answered bool, failure error) {
+func (b *breaker) endProbe() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if probe {
-		b.probing = false
-	}
-	switch {
-	case answered:
-		b.failures, b.open, b.pause = 0, false, 0
-	case failure == nil:
-	default:
-		b.failures++
-		b.cause = failure
-		if probe || !b.open && b.failures >= tolerated {
-			b.open = true
-			b.pause = min(max(2*b.pause, firstPause), longestPause)
-			b.until = b.now().Add(b.pause)
+	b.probing = false
+}
+
+// responded records a response, or a part of one. That includes errors such as "not found".
+func (b *breaker) responded() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.health, b.failures, b.pause, b.lastResponse = healthy, 0, 0, time.Now()
+}
+
+// failed records the failure of an attempt that was started at began.
+func (b *breaker) failed(began time.Time, probe bool, cause error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now, before := time.Now(), b.health
+	if b.failures == 0 || began.Sub(b.lastFailure) > idleGap {
+		b.firstFailure, b.silentSince = now, began
+		if b.lastResponse.After(began) {
+			b.silentSince = b.lastResponse
 		}
+	}
+	b.failures++
+	b.cause, b.lastFailure = cause, now
+	switch {
+	case now.Sub(b.firstFailure) >= b.timeout:
+		b.health = down
+	case b.failures >= tolerated && now.Sub(b.silentSince) >= briefFailure:
+		b.health = max(b.health, failing)
+	}
+	if b.health != healthy && (probe || before == healthy) {
+		b.pause = min(max(2*b.pause, firstPause), longestPause)
+		b.nextProbe = now.Add(b.pause)
 	}
 }
 
-// isOpen reports whether calls fail at once.
-func (b *breaker) isOpen() bool {
+// rejects reports whether a call should stop retrying.
+func (b *breaker) rejects(failFast bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.open
+	return b.rejectsLocked(failFast)
 }
+
+func (b *breaker) rejectsLocked(failFast bool) bool {
+	return b.health == down || b.health == failing && failFast
+}
+
+// isOpen reports whether all calls fail at once.
+func (b *breaker) isOpen() bool { return b.rejects(false) }

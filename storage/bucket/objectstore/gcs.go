@@ -133,7 +133,7 @@ func (c *GCS) Get(ctx context.Context, name string, p []byte, off int64) (size i
 		return 0, err
 	}
 	defer answer.Body.Close() // Only read.
-	return readRange(answer.Header.Get("Content-Range"), answer.Body, p, off)
+	return readRange(ctx, answer.Header.Get("Content-Range"), answer.Body, p, off)
 }
 
 // Stat implements Client.

@@ -166,7 +166,7 @@ func (c *S3) Get(ctx context.Context, name string, p []byte, off int64) (size in
 		return 0, classifyS3(err)
 	}
 	defer body.Close() // Only read.
-	return readRange(header.Get("Content-Range"), body, p, off)
+	return readRange(ctx, header.Get("Content-Range"), body, p, off)
 }
 
 // Stat implements Client.

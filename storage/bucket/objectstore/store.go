@@ -20,7 +20,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/url"
@@ -35,7 +34,6 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/internal/instrument"
-	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 )
@@ -43,7 +41,7 @@ import (
 // Options steer a Store. Default has values for all.
 type Options struct {
 	// Patience is how long one call may take with all its tries, and a large object's
-	// upload for each of its parts.
+	// upload for each of its parts. Time in which data arrives does not count.
 	Patience time.Duration
 	// Requests is how many run at once; others wait.
 	Requests int
@@ -87,6 +85,9 @@ type Store struct {
 	breaker, readBreaker breaker
 	slots                chan struct{}
 	metrics              *metrics
+
+	lastReceived atomic.Pointer[time.Time]   // When any download last made progress.
+	queued       atomic.Pointer[func() bool] // See YieldTo.
 }
 
 // New returns a store over c. reg may be nil.
@@ -94,7 +95,7 @@ func New(c Client, o Options, reg prometheus.Registerer) (*Store, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Store{options: o, breaker: breaker{now: time.Now}, readBreaker: breaker{now: time.Now}, slots: make(chan struct{}, o.Requests)}
+	s := &Store{options: o, breaker: breaker{timeout: o.Patience}, readBreaker: breaker{timeout: o.Patience}, slots: make(chan struct{}, o.Requests)}
 	s.current.Store(&c)
 	s.metrics = newMetrics(reg, s.breaker.isOpen)
 	return s, nil
@@ -147,9 +148,9 @@ func (s *Store) CopyFrom(ctx context.Context, from any, name string, size int64,
 		return err == nil, err
 	}
 	longer := time.Duration(size) * time.Second / slowest
-	err := s.once(ctx, "copy", 0, min(answer, s.options.Patience/3)+longer, 0, func(ctx context.Context) error {
+	err := s.newCall("copy", 0, longer, func(ctx context.Context) error {
 		return s.client().Copy(ctx, other.client(), name, sha256)
-	})
+	}).attempt(ctx, 0)
 	switch {
 	case errors.Is(err, errOtherCopy):
 		return false, s.Delete(ctx, name)
@@ -201,87 +202,6 @@ func (s *Store) List(ctx context.Context, prefix string, fn func(bucket.Info) er
 		}
 		page = next
 	}
-}
-
-const (
-	firstWait   = 50 * time.Millisecond
-	longestWait = 3 * time.Second
-	// A request that moves bytes slower than this is given up.
-	slowest = 256 << 10 // Bytes a second.
-	// An answer is waited for this long, or for a third of Options.Patience.
-	answer = 10 * time.Second
-)
-
-// try calls f, which makes one request of a kind that moves some bytes, until the
-// store gives a final answer, the time is over or the breaker opens.
-func (s *Store) try(ctx context.Context, kind, name string, bytes int, f func(context.Context) error) error {
-	return s.tryFor(ctx, kind, name, bytes, time.Duration(bytes)*time.Second/slowest, f)
-}
-
-// tryFor is try for requests that may take some time longer than others.
-func (s *Store) tryFor(ctx context.Context, kind, name string, bytes int, longer time.Duration, f func(context.Context) error) error {
-	one := min(answer, s.options.Patience/3) + longer
-	budget, cancel := context.WithTimeout(ctx, s.options.Patience+longer)
-	defer cancel()
-	for wait := firstWait; ; wait = min(2*wait, longestWait) {
-		pause := wait/2 + rand.N(wait) // Callers that failed together do not come back together.
-		client := s.current.Load()
-		err := s.once(budget, kind, bytes, one, pause, f)
-		switch {
-		case errors.Is(err, ErrDenied) && s.renewed(client):
-			continue
-		case err == nil || final(err):
-			return err
-		case ctx.Err() != nil:
-			return ctx.Err()
-		}
-		_ = work.Sleep(budget, pause) // Both contexts are checked below.
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if budget.Err() != nil || s.breakerFor(kind).isOpen() {
-			return fmt.Errorf("%w: %s %s: %w", ErrUnavailable, kind, name, err)
-		}
-		s.metrics.retries.Inc()
-	}
-}
-
-// once makes one request, when there is a slot for it. A throttled one keeps the slot for
-// the pause after it, so that the more requests are throttled the fewer run at once.
-func (s *Store) once(ctx context.Context, kind string, bytes int, most, pause time.Duration, f func(context.Context) error) (err error) {
-	select {
-	case s.slots <- struct{}{}:
-		defer func() {
-			if errors.Is(err, ErrThrottled) {
-				time.AfterFunc(pause, func() { <-s.slots })
-				return
-			}
-			<-s.slots
-		}()
-	case <-ctx.Done():
-		return fmt.Errorf("wait for one of %d object store request slots: %w", cap(s.slots), ctx.Err())
-	}
-	probe, err := s.breakerFor(kind).allow()
-	if err != nil {
-		return fmt.Errorf("%w after repeated failures; last error: %w", ErrUnavailable, err)
-	}
-	ctx, cancel := context.WithTimeout(ctx, most)
-	defer cancel()
-	begin := time.Now()
-	err = f(ctx)
-	s.metrics.request(kind, bytes, time.Since(begin), err)
-	answered := err == nil || final(err) || errors.Is(err, ErrThrottled)
-	failure := err
-	if errors.Is(err, context.Canceled) {
-		failure = nil // The caller gave up, which says nothing of the store.
-	}
-	s.breakerFor(kind).done(probe, answered, failure)
-	if isRead(kind) {
-		s.breaker.done(false, answered, failure)
-	} else if answered {
-		s.readBreaker.done(false, true, nil)
-	}
-	return err
 }
 
 func isRead(kind string) bool { return kind == "get" || kind == "head" || kind == "list" }
@@ -368,7 +288,7 @@ func (s *Store) putParts(ctx context.Context, m multipart, name string, content 
 	if err != nil && !errors.Is(err, bucket.ErrExists) {
 		// Whether it worked does not matter to the caller: the store's own rules remove
 		// what is left of uploads.
-		_ = s.try(context.WithoutCancel(ctx), "delete", name, 0, func(ctx context.Context) error { return m.Cancel(ctx, name, upload) })
+		_ = s.try(bucket.WithFailFast(context.WithoutCancel(ctx)), "delete", name, 0, func(ctx context.Context) error { return m.Cancel(ctx, name, upload) })
 	}
 	return err
 }
@@ -516,17 +436,32 @@ func endpoint(text string, path bool) (*url.URL, error) {
 // readRange reads an answer to Client.Get into p and returns the size of the object.
 // contentRange must be about the bytes that were asked for: a cache between may answer
 // with others.
-func readRange(contentRange string, body io.Reader, p []byte, off int64) (size int64, err error) {
+func readRange(ctx context.Context, contentRange string, body io.Reader, p []byte, off int64) (size int64, err error) {
 	want := fmt.Sprintf("bytes %d-%d/", off, off+int64(len(p))-1)
 	text, ok := strings.CutPrefix(contentRange, want)
 	size, err = strconv.ParseInt(text, 10, 64)
 	if !ok || err != nil {
 		return 0, fmt.Errorf("requested range %s, got %q", want, contentRange)
 	}
-	if _, err := io.ReadFull(body, p); err != nil {
+	if _, err := io.ReadFull(progressReader{ctx, body}, p); err != nil {
 		return 0, fmt.Errorf("truncated response: %w", err)
 	}
 	return size, nil
+}
+
+// progressReader reports the progress of a download.
+type progressReader struct {
+	ctx  context.Context
+	body io.Reader
+}
+
+func (r progressReader) Read(p []byte) (int, error) {
+	// A read of a chunked HTTP body may not return until p is full.
+	n, err := r.body.Read(p[:min(len(p), 16<<10)])
+	if n > 0 {
+		reportProgress(r.ctx)
+	}
+	return n, err
 }
 
 type metrics struct {

@@ -229,7 +229,7 @@ func TestStoreThatIsDown(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		if took := time.Since(begin); took > 2*time.Minute || c.requests > 30 {
+		if took := time.Since(begin); took > 2*time.Minute+Default().Patience || c.requests > 40 {
 			t.Errorf("1000 calls took %v and %d requests", took, c.requests)
 		}
 		c.script = func(string) fault { return none }
