@@ -3,12 +3,14 @@ package sql
 import (
 	"fmt"
 	"io"
+	"math"
 	"math/bits"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
 	"herringbone/internal/human"
+	"herringbone/storage/bucket/cache"
 	"herringbone/storage/series"
 )
 
@@ -16,19 +18,38 @@ import (
 // The files of a statement last for minutes, so on a large disk the WAL needs only what it can grow by in that time.
 const maxHeadroom = 4 << 30
 
+// Files of up to smallBytes leave only 1/smallHeadroomShare of the headroom free, so that small statements still run on a nearly
+// full disk. That is more than the compactor requires for accepting writes.
+const (
+	smallBytes         = 16 << 20
+	smallHeadroomShare = 4
+)
+
 // errNoDiskSpace means that a statement would use the disk space that is reserved for the WAL.
 var errNoDiskSpace = series.Errorf(series.ErrOverload, "not enough free disk space for the query")
+
+// diskFullError is errNoDiskSpace with sizes in bytes.
+type diskFullError struct{ lacking, headroom int64 }
+
+func (e *diskFullError) Unwrap() error { return errNoDiskSpace }
+
+func (e *diskFullError) Error() string {
+	return fmt.Sprintf("%v: SQL leaves %s free for the WAL; add space or narrow the query", errNoDiskSpace, human.Bytes(e.headroom))
+}
 
 // disk prevents SQL from using the last free space on the disk. It is safe for concurrent use.
 //
 // A writer claims space before it writes, and releases the claim once the file system counts the bytes as used. Concurrent
-// statements therefore cannot all be promised the same free space.
+// statements therefore cannot all be promised the same free space. The claim for a download is its pin: the object cache counts
+// the bytes that have yet to arrive, and only once if several statements need the same file.
 type disk struct {
 	measure func() (free, total int64, err error)
+	cache   Cache // nil if the files are local.
 	// dedicated means that the WAL is on another file system. Nothing is left free then, because the object cache may fill this one.
+	// Downloads beyond the size of the cache still leave the headroom, because flushes write their files there.
 	dedicated bool
 
-	mu      sync.Mutex // Guards claimed.
+	mu      sync.Mutex // Guards claimed, and is held while files are pinned.
 	claimed int64
 }
 
@@ -47,28 +68,55 @@ func onDifferentDevices(a, b string) bool {
 	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Dev != y.Dev
 }
 
-// roomLocked returns the bytes that can still be claimed, and those that must stay free.
-func (d *disk) roomLocked() (room, headroom int64, err error) {
-	free, total, err := d.measure()
-	if err != nil {
-		return 0, 0, fmt.Errorf("measure free disk space: %w", series.Classify(err))
-	}
-	if !d.dedicated {
-		headroom = min(total/10, maxHeadroom)
-	}
-	return max(0, free-headroom-d.claimed), headroom, nil
+// space is the state of the disk, in bytes.
+type space struct {
+	room      int64 // What can still be claimed. It is negative if the headroom is in use.
+	headroom  int64 // What must stay free.
+	evictable int64 // What the object cache could add to room.
 }
 
-// claim sets aside space for bytes that are about to be written. The caller releases them.
-func (d *disk) claim(bytes int64) error {
+// spaceLocked returns the space for a small or a large writer.
+func (d *disk) spaceLocked(small bool) (space, error) {
+	var usage cache.Usage
+	if d.cache != nil {
+		usage = d.cache.Usage() // Before measuring, so that bytes that arrive in between count twice instead of not at all.
+	}
+	free, total, err := d.measure()
+	if err != nil {
+		return space{}, fmt.Errorf("measure free disk space: %w", series.Classify(err))
+	}
+	var headroom int64
+	if !d.dedicated || usage.Overflows {
+		headroom = min(total/10, maxHeadroom)
+	}
+	if small {
+		headroom /= smallHeadroomShare
+	}
+	return space{room: free - headroom - d.claimed - usage.Pending, headroom: headroom, evictable: usage.Evictable}, nil
+}
+
+// makeRoomLocked evicts unused files from the object cache until some bytes fit. It evicts nothing if that cannot be enough.
+func (d *disk) makeRoomLocked(bytes int64, small bool) error {
+	for { // Evicting an extract that a statement is reading frees nothing, so the disk is measured again.
+		s, err := d.spaceLocked(small)
+		lacking := bytes - s.room
+		if err != nil || lacking <= 0 {
+			return err
+		}
+		if lacking > s.evictable {
+			return &diskFullError{lacking: lacking - s.evictable, headroom: s.headroom}
+		}
+		d.cache.Evict(lacking)
+	}
+}
+
+// claim sets aside space for bytes that are about to be written, and bring their writer's files to a total size. The caller
+// releases them.
+func (d *disk) claim(bytes, total int64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	room, headroom, err := d.roomLocked()
-	if err != nil {
+	if err := d.makeRoomLocked(bytes, total <= smallBytes); err != nil {
 		return err
-	}
-	if bytes > room {
-		return fmt.Errorf("%w: SQL leaves %s free for the WAL; add space or narrow the query", errNoDiskSpace, human.Bytes(headroom))
 	}
 	d.claimed += bytes
 	return nil
@@ -81,11 +129,11 @@ func (d *disk) claim(bytes int64) error {
 func (d *disk) claimSpill(limit int64) (bytes int64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	room, _, err := d.roomLocked()
-	if err != nil || room < 4 {
+	s, err := d.spaceLocked(false)
+	if err != nil || s.room < 4 {
 		return 0, err
 	}
-	bytes = min(limit, 1<<(bits.Len64(uint64(room/4))-1))
+	bytes = min(limit, 1<<(bits.Len64(uint64(s.room/4))-1))
 	d.claimed += bytes
 	return bytes, nil
 }
@@ -96,23 +144,30 @@ func (d *disk) release(bytes int64) {
 	d.claimed -= bytes
 }
 
-// claimingWriter claims the space for each write.
-type claimingWriter struct {
-	disk *disk
-	file io.Writer
-}
-
-func (w claimingWriter) Write(p []byte) (int, error) {
-	if err := w.disk.claim(int64(len(p))); err != nil {
+// write claims space for the duration of a write. total includes its bytes.
+func (d *disk) write(file io.Writer, p []byte, total int64) (int, error) {
+	if err := d.claim(int64(len(p)), total); err != nil {
 		return 0, err
 	}
-	defer w.disk.release(int64(len(p)))
-	return w.file.Write(p)
+	defer d.release(int64(len(p)))
+	return file.Write(p)
+}
+
+// claimingWriter claims the space for each write.
+type claimingWriter struct {
+	disk  *disk
+	file  io.Writer
+	total int64
+}
+
+func (w *claimingWriter) Write(p []byte) (int, error) {
+	w.total += int64(len(p))
+	return w.disk.write(w.file, p, w.total)
 }
 
 // WriteTemp calls write, which adds bytes to a TempFile, unless that would use the space that is reserved for the WAL.
 func (e *Engine) WriteTemp(bytes int64, write func() error) error {
-	if err := e.disk.claim(bytes); err != nil {
+	if err := e.disk.claim(bytes, math.MaxInt64); err != nil { // A result can do without the file, so it never counts as small.
 		return err
 	}
 	defer e.disk.release(bytes)

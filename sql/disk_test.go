@@ -2,8 +2,13 @@ package sql
 
 import (
 	"errors"
+	"io"
 	"testing"
+
+	"herringbone/storage/bucket/cache"
 )
+
+const large = smallBytes + 1
 
 func TestClaimsNeverReachTheHeadroom(t *testing.T) {
 	const total, room = 1 << 40, 100 << 20
@@ -16,17 +21,17 @@ func TestClaimsNeverReachTheHeadroom(t *testing.T) {
 		}
 		claimed += got
 	}
-	if err := d.claim(room - claimed); err != nil {
+	if err := d.claim(room-claimed, large); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := d.claimSpill(2 << 30); got != 0 || err != nil {
 		t.Errorf("a worker may spill %d bytes without any room: %v", got, err)
 	}
-	if err := d.claim(1); !errors.Is(err, errNoDiskSpace) {
+	if err := d.claim(1, large); !errors.Is(err, errNoDiskSpace) {
 		t.Errorf("claimed the headroom: %v", err)
 	}
 	d.release(1)
-	if err := d.claim(1); err != nil {
+	if err := d.claim(1, large); err != nil {
 		t.Error(err)
 	}
 }
@@ -35,8 +40,38 @@ func TestDiskWithoutTheWALHasNoHeadroom(t *testing.T) {
 	dir := t.TempDir()
 	for wal, want := range map[string]error{dir: errNoDiskSpace, "": errNoDiskSpace, "/proc": nil} {
 		d := &disk{measure: func() (int64, int64, error) { return 1 << 30, 20 << 30, nil }, dedicated: onDifferentDevices(dir, wal)}
-		if err := d.claim(1 << 20); !errors.Is(err, want) {
+		if err := d.claim(1<<20, large); !errors.Is(err, want) {
 			t.Errorf("with the WAL in %q, got %v, want %v", wal, err, want)
+		}
+	}
+}
+
+func TestOnlySmallFilesUseTheHeadroom(t *testing.T) {
+	d := &disk{measure: func() (int64, int64, error) { return maxHeadroom / 2, 1 << 40, nil }}
+	w, p := &claimingWriter{disk: d, file: io.Discard}, make([]byte, smallBytes/16)
+	for i := range 17 {
+		if _, err := w.Write(p); errors.Is(err, errNoDiskSpace) != (i == 16) {
+			t.Errorf("write %d: %v", i, err)
+		}
+	}
+}
+
+// fixedUsage is a cache whose downloads never arrive.
+type fixedUsage struct {
+	Cache
+	usage cache.Usage
+}
+
+func (c fixedUsage) Usage() cache.Usage { return c.usage }
+
+func TestPendingDownloadsAreClaimed(t *testing.T) {
+	for _, dedicated := range []bool{false, true} {
+		d := &disk{
+			measure: func() (int64, int64, error) { return maxHeadroom + 100, 1 << 40, nil },
+			cache:   fixedUsage{usage: cache.Usage{Pending: 60, Overflows: true}}, dedicated: dedicated,
+		}
+		if tooMuch, rest := d.claim(41, large), d.claim(40, large); !errors.Is(tooMuch, errNoDiskSpace) || rest != nil {
+			t.Errorf("dedicated disk %t: got %v and %v", dedicated, tooMuch, rest)
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"herringbone/sql/worker"
 	"herringbone/storage"
 	"herringbone/storage/block"
+	"herringbone/storage/bucket/cache"
 	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
@@ -59,7 +60,7 @@ func NewEngine(o EngineOptions) (*Engine, error) {
 	if o.DiskSpace == nil {
 		o.DiskSpace = spaceOf(o.Pool.Dir())
 	}
-	space := &disk{measure: o.DiskSpace, dedicated: onDifferentDevices(o.Pool.Dir(), o.WALDir)}
+	space := &disk{measure: o.DiskSpace, cache: o.Cache, dedicated: onDifferentDevices(o.Pool.Dir(), o.WALDir)}
 	e := &Engine{
 		opts: o, disk: space, verified: newCheckedFiles(o.Path, o.Drop), overlaps: plan.NewOverlaps(), trees: newTrees(),
 		unflushed: newUnflushedFiles(o.Store, filepath.Join(o.Pool.Dir(), "unflushed"), space),
@@ -201,7 +202,11 @@ type Tables interface {
 type Cache interface {
 	CacheBytes() int64
 	Has(name string) bool
-	Pin(name string, size int64) (unpin func(), ok bool)
+	Pin(name string, size int64) (unpin func())
+	Usage() cache.Usage
+	Evict(bytes int64)
+	PutDerived(object, key, path string, size int64, description any)
+	Derived(object, key string) (path string, description any)
 }
 
 // EngineOptions steer New.

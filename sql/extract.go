@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"herringbone/internal/human"
 	"herringbone/sql/plan"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
@@ -34,11 +33,12 @@ const (
 	extractBytes, extractSeriesBytes, extractRowBytes = 1 << 20, 600, 48
 )
 
-// errTempLimit means that the extracts of a statement exceed sql.max_temp.
-var errTempLimit = series.Errorf(series.ErrLimit, "the query selects too many rows")
+// errTempLimit means that the extracts of a statement exceed sql.max_temp. It then uses whole files.
+var errTempLimit = errors.New("the copied rows exceed sql.max_temp")
 
 // extract copies the selected rows of a file into the worker's directory, and makes s describe the copy.
-func (q *query) extract(ctx context.Context, r *relation, s *plan.Source, selected selection, memory *semaphore.Weighted) (err error) {
+func (q *query) extract(ctx context.Context, r *relation, c candidate, memory *semaphore.Weighted) (err error) {
+	s, selected := c.source, c.selected
 	bytes := extractBytes + selected.series*extractSeriesBytes + min(selected.rows, extractGroup)*extractRowBytes
 	if err := memory.Acquire(ctx, min(bytes, extractMemory)); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (q *query) extract(ctx context.Context, r *relation, s *plan.Source, select
 	if err != nil {
 		return fmt.Errorf("copy rows of file %s: %w", s.File.Name, series.Classify(err))
 	}
-	out := &extractFile{query: q, file: claimingWriter{q.engine.disk, f}}
+	out := &extractFile{query: q, file: f}
 	defer func() {
 		err = errors.Join(err, f.Close())
 		if s.Extract == nil {
@@ -65,15 +65,31 @@ func (q *query) extract(ctx context.Context, r *relation, s *plan.Source, select
 	if err != nil {
 		return fmt.Errorf("copy rows of file %s: %w", s.File.Name, series.Classify(err))
 	}
+	info, err := f.Stat()
+	if err != nil {
+		return fmt.Errorf("copy rows of file %s: %w", s.File.Name, series.Classify(err))
+	}
+	x := &extractInfo{Extract: plan.Extract{Rows: meta.Rows, Bytes: out.bytes}, id: identityOf(info)}
 	if meta.Rows > 0 {
-		layout, err := layoutOf(ctx, f, meta, r.table.Resolution > 0)
+		x.layout, err = layoutOf(ctx, f, meta, r.table.Resolution > 0)
 		if err != nil {
 			return fmt.Errorf("copy rows of file %s: %w", s.File.Name, err)
 		}
-		s.Columns, s.Names, s.Mapped, s.Stale = layout.Labels, layout.Columns, layout.MapLabels, layout.Stale
 	}
-	s.Path, s.Extract = f.Name(), &plan.Extract{Rows: meta.Rows, Bytes: out.bytes}
+	if !c.local { // Otherwise it could evict the cached files that the statement is about to use.
+		q.engine.opts.Cache.PutDerived(s.File.Name, r.extractKey(s, selected), f.Name(), x.Bytes, x)
+	}
+	x.replace(s, f.Name())
 	return nil
+}
+
+// countExtracted counts bytes against sql.max_temp, unless they would exceed it.
+func (q *query) countExtracted(bytes int64) (fits bool) {
+	if q.extracted.Add(bytes) > q.engine.opts.Pool.TempBytes() {
+		q.extracted.Add(-bytes)
+		return false
+	}
+	return true
 }
 
 // extractFile counts what is written against the statement's limit.
@@ -84,12 +100,12 @@ type extractFile struct {
 }
 
 func (f *extractFile) Write(p []byte) (int, error) {
-	f.bytes += int64(len(p))
-	limit := f.query.engine.opts.Pool.TempBytes()
-	if f.query.extracted.Add(int64(len(p))) > limit {
-		return 0, fmt.Errorf("%w: they exceed the limit of %s on the local disk (sql.max_temp); %s", errTempLimit, human.Bytes(limit), readLessAdvice)
+	q := f.query
+	if !q.countExtracted(int64(len(p))) {
+		return 0, errTempLimit
 	}
-	return f.file.Write(p)
+	f.bytes += int64(len(p))
+	return q.engine.disk.write(f.file, p, q.extracted.Load())
 }
 
 func layoutOf(ctx context.Context, f *os.File, meta block.Meta, aggregates bool) (*block.Layout, error) {

@@ -99,11 +99,15 @@ func identify(path string, f *manifest.File) (identity, error) {
 	case info.Size() != f.Size:
 		return identity{}, series.Errorf(series.ErrCorrupt, "file %s is corrupt: size is %d bytes, but the catalog records %d", f.Name, info.Size(), f.Size)
 	}
+	return identityOf(info), nil
+}
+
+func identityOf(info fs.FileInfo) identity {
 	id := identity{size: info.Size(), modified: info.ModTime().UnixNano()}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		id.device, id.inode = uint64(st.Dev), st.Ino
 	}
-	return id, nil
+	return id
 }
 
 func hash(path string, f *manifest.File) error {

@@ -2,18 +2,19 @@ package sql
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
-	"herringbone/internal/human"
 	"herringbone/sql/plan"
 	"herringbone/storage/block"
-	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -21,7 +22,7 @@ import (
 //
 // A whole file is linked into the worker's directory. Before that it is downloaded, unless it is local, and read once for its
 // checksum. An extract is a new file with only the selected rows, which are read page by page as PromQL reads them. It costs
-// far more CPU time per row than a scan, so it is used only where it saves enough reading.
+// far more CPU time per row than a scan, so it is used only where it saves enough reading, and is cached for later statements.
 
 const (
 	// A file is downloaded if a statement selects at least 1/downloadShare of its rows. This bounds the bytes that are fetched
@@ -33,8 +34,7 @@ const (
 )
 
 // readLessAdvice ends the errors of statements that read too much.
-const readLessAdvice = "narrow the time range or add label filters; " +
-	"a filter or a small LIMIT reduces what is read only in the SELECT that names the table, and each table of a join needs its own"
+const readLessAdvice = "narrow the time range or add label filters; they work best in the SELECT that names the table"
 
 // provide gives the worker the files of sources, and returns the sources that have rows to read.
 func (q *query) provide(r *relation, sources []*plan.Source) ([]*plan.Source, error) {
@@ -44,6 +44,9 @@ func (q *query) provide(r *relation, sources []*plan.Source) ([]*plan.Source, er
 	}
 	whole := slices.DeleteFunc(todo, func(s *plan.Source) bool { return s.Extract != nil })
 	if err := q.pin(whole); err != nil {
+		if errors.Is(err, series.ErrLimit) {
+			q.engine.metrics.limit("cache")
+		}
 		return nil, err
 	}
 	if err := q.link(r, whole); err != nil {
@@ -80,31 +83,9 @@ func (q *query) extractAll(r *relation, sources []*plan.Source) error {
 
 // extractEach is extractAll for files that are either all local or all remote.
 func (q *query) extractEach(r *relation, sources []*plan.Source, local bool) error {
-	memory := semaphore.NewWeighted(extractMemory)
-	g, ctx := errgroup.WithContext(q.ctx)
-	g.SetLimit(q.engine.openers())
-	for _, s := range sources {
-		// DuckDB skips other metrics and times by itself, and a verified file need not be read again.
-		scanIsCheap := local && (!r.selectsSeries() || q.engine.verified.Known(s.File))
-		if scanIsCheap {
-			continue
-		}
-		g.Go(func() error {
-			selected, few, err := r.measure(ctx, s, local)
-			if err != nil || !few {
-				return err
-			}
-			err = q.extract(ctx, r, s, selected, memory)
-			lacksSpace := errors.Is(err, errTempLimit) || errors.Is(err, errNoDiskSpace)
-			if local && lacksSpace {
-				return nil // A link needs no space.
-			}
-			return err
-		})
-	}
-	err := g.Wait()
-	if errors.Is(err, errTempLimit) {
-		q.engine.metrics.limit("temp")
+	todo, err := q.findCandidates(r, sources, local)
+	if err == nil && (local || !q.downloadInstead(todo)) {
+		err = q.extractWhileTheyFit(r, todo)
 	}
 	for _, s := range sources {
 		if s.Extract != nil {
@@ -115,13 +96,84 @@ func (q *query) extractEach(r *relation, sources []*plan.Source, local bool) err
 	return err
 }
 
+// candidate is a file of which a statement selects so few rows that they should be copied.
+type candidate struct {
+	source   *plan.Source
+	selected selection
+	local    bool
+}
+
+// findCandidates returns the sources that should get a new extract. Those with a cached one get it now, before a new one can evict it.
+func (q *query) findCandidates(r *relation, sources []*plan.Source, local bool) ([]candidate, error) {
+	found := make([]candidate, len(sources))
+	g, ctx := errgroup.WithContext(q.ctx)
+	g.SetLimit(q.engine.openers())
+	for i, s := range sources {
+		// DuckDB skips other metrics and times by itself, and a verified file need not be read again.
+		scanIsCheap := local && (!r.selectsSeries() || q.engine.verified.Known(s.File))
+		if scanIsCheap {
+			continue
+		}
+		g.Go(func() error {
+			selected, few, err := r.measure(ctx, s, local)
+			if err != nil || !few {
+				return err
+			}
+			if local || !q.reuseExtract(r, s, selected) {
+				found[i] = candidate{s, selected, local}
+			}
+			return nil
+		})
+	}
+	err := g.Wait()
+	return slices.DeleteFunc(found, func(c candidate) bool { return c.source == nil }), err
+}
+
+// downloadInstead pins the whole files if their extracts are expected to exceed sql.max_temp, and reports whether it has done so.
+// That saves copying up to the limit first. If the disk is too small for all of them, some extracts may still make the rest fit.
+func (q *query) downloadInstead(candidates []candidate) bool {
+	var sources []*plan.Source
+	expected := float64(q.extracted.Load())
+	for _, c := range candidates {
+		f := c.source.File
+		expected += float64(f.Size) * float64(c.selected.rows) / float64(f.Rows)
+		sources = append(sources, c.source)
+	}
+	return expected > float64(q.engine.opts.Pool.TempBytes()) && q.pin(sources) == nil
+}
+
+// extractWhileTheyFit makes extracts until sql.max_temp or the disk is exhausted. The remaining files are then used whole.
+func (q *query) extractWhileTheyFit(r *relation, candidates []candidate) error {
+	var full atomic.Bool
+	memory := semaphore.NewWeighted(extractMemory)
+	g, ctx := errgroup.WithContext(q.ctx)
+	g.SetLimit(q.engine.openers())
+	for _, c := range candidates {
+		g.Go(func() error {
+			if full.Load() {
+				return nil
+			}
+			err := q.extract(ctx, r, c, memory)
+			if errors.Is(err, errTempLimit) || errors.Is(err, errNoDiskSpace) {
+				full.Store(true)
+				return nil
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}
+
 // selectsSeries reports whether the statement needs only some series of r's metrics.
 func (r *relation) selectsSeries() bool {
 	return r.residual.Restricts() || slices.ContainsFunc(r.narrow, func(m *labels.Matcher) bool { return m.Name != labels.MetricName })
 }
 
 // selection is the size of what a statement selects from a file, according to its index.
-type selection struct{ series, rows int64 }
+type selection struct {
+	series, rows int64
+	digest       []byte // Identifies the series.
+}
 
 // fits reports whether an extract would have fewer rows than a limit, and few enough series for its index to be built in memory.
 func (s selection) fits(rows int64) bool {
@@ -139,11 +191,15 @@ func (r *relation) measure(ctx context.Context, s *plan.Source, local bool) (sel
 		limit = rows / scanShare
 	}
 	minT, maxT := r.times()
+	digest, number := sha256.New(), make([]byte, 4)
 	err = r.eachSelected(ctx, s, func(e block.Entry) bool {
+		binary.LittleEndian.PutUint32(number, uint32(e.Number()))
+		digest.Write(number)
 		selected.series++
 		selected.rows += share(e.Ref(), minT, maxT)
 		return selected.fits(limit)
 	})
+	selected.digest = digest.Sum(nil)
 	return selected, selected.fits(limit), err
 }
 
@@ -168,45 +224,6 @@ func (r *relation) eachSelected(ctx context.Context, s *plan.Source, fn func(blo
 	})
 }
 
-// pin makes the files of sources count against the size of the object cache until the statement has ended. All are pinned before
-// any is downloaded, so that a statement that cannot fit fails at once.
-func (q *query) pin(sources []*plan.Source) error {
-	cache := q.engine.opts.Cache
-	if cache == nil {
-		return nil
-	}
-	var files []*manifest.File
-	var bytes int64
-	for _, p := range q.pins {
-		bytes += p.bytes
-	}
-	for _, s := range sources {
-		if _, ok := q.pins[s.File.ID]; !ok {
-			files = append(files, s.File)
-			bytes += s.File.Size
-		}
-	}
-	if bytes > cache.CacheBytes() {
-		q.engine.metrics.limit("cache")
-		return series.Errorf(series.ErrLimit, "the query needs %s of files on the local disk, which exceeds the cache of %s (cache.size): %s",
-			human.Bytes(bytes), human.Bytes(cache.CacheBytes()), readLessAdvice)
-	}
-	for _, f := range files {
-		unpin, ok := cache.Pin(f.Name, f.Size)
-		if !ok {
-			return series.Errorf(series.ErrOverload, "the files of other SQL queries fill the cache (cache.size); try again")
-		}
-		q.pins[f.ID] = pin{f.Size, unpin}
-	}
-	return nil
-}
-
-// pin is a file that a statement holds in the object cache.
-type pin struct {
-	bytes int64
-	unpin func()
-}
-
 // discardExcept frees the disk space of all files of r that are not among needed. No later view may use them.
 func (q *query) discardExcept(r *relation, needed []*plan.Source) error {
 	for _, s := range r.sources {
@@ -220,10 +237,7 @@ func (q *query) discardExcept(r *relation, needed []*plan.Source) error {
 		if s.Extract != nil {
 			q.extracted.Add(-s.Extract.Bytes)
 		}
-		if p, ok := q.pins[s.File.ID]; ok {
-			p.unpin()
-			delete(q.pins, s.File.ID)
-		}
+		q.unpin(s.File.ID)
 	}
 	return nil
 }

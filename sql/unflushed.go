@@ -282,7 +282,7 @@ func (u *unflushedFiles) write(list []series.Series, change storage.UnflushedCha
 			remove([]*unflushedPart{p})
 		}
 	}()
-	meta, err := writeSamples(claimingWriter{u.disk, f}, list, change.Times)
+	meta, err := writeSamples(&claimingWriter{disk: u.disk, file: f}, list, change.Times)
 	if err != nil {
 		return nil, series.Classify(err)
 	}

@@ -19,6 +19,7 @@ import (
 	"herringbone/sql"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
+	"herringbone/storage/bucket/cache"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -87,9 +88,13 @@ func TestSQLAggregates(t *testing.T) {
 // emptyCache makes every file look as if it had to be downloaded, so that statements with a filter use extracts.
 type emptyCache struct{}
 
-func (emptyCache) CacheBytes() int64                { return math.MaxInt64 }
-func (emptyCache) Has(string) bool                  { return false }
-func (emptyCache) Pin(string, int64) (func(), bool) { return func() {}, true }
+func (emptyCache) CacheBytes() int64                         { return math.MaxInt64 }
+func (emptyCache) Has(string) bool                           { return false }
+func (emptyCache) Pin(string, int64) func()                  { return func() {} }
+func (emptyCache) Usage() cache.Usage                        { return cache.Usage{} }
+func (emptyCache) Evict(int64)                               {}
+func (emptyCache) PutDerived(_, _, _ string, _ int64, _ any) {}
+func (emptyCache) Derived(_, _ string) (string, any)         { return "", nil }
 
 type aggregates struct {
 	*rig

@@ -67,27 +67,35 @@ type remoteRig struct {
 	*rig
 	remote *objectStore
 	cache  *cache.Bucket
-	free   atomic.Int64 // Of a disk of testDisk bytes.
+	free   atomic.Int64 // Of a disk of testDisk bytes, while the cache and the workers have no files.
+
+	cacheDir, workersDir string
 }
 
 const testDisk = 10 << 30
 
 func newRemoteRig(t *testing.T, cacheBytes, tempBytes int64) *remoteRig {
-	r := &remoteRig{}
+	r := &remoteRig{cacheDir: t.TempDir()}
 	r.free.Store(testDisk)
 	setup := rigSetup{tempBytes: tempBytes, bucket: func(dir *bucket.Directory) bucket.Bucket {
 		r.remote = &objectStore{Directory: dir}
 		var err error
-		if r.cache, err = cache.Open(r.remote, t.TempDir(), cacheBytes, nil); err != nil {
+		if r.cache, err = cache.Open(r.remote, r.cacheDir, cacheBytes, nil); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = r.cache.Close() })
 		return r.cache
 	}}
 	r.rig = setup.open(t, func(_ *rig, o *sql.EngineOptions) {
-		o.Cache = r.cache
+		o.Cache, r.workersDir = r.cache, o.Pool.Dir()
 		o.Path = func(ctx context.Context, f *manifest.File) (string, error) { return r.cache.File(ctx, f.Name, f.Size) }
-		o.DiskSpace = func() (int64, int64, error) { return r.free.Load(), testDisk, nil }
+		o.DiskSpace = func() (int64, int64, error) {
+			free := r.free.Load()
+			if free < testDisk { // Measuring is slow.
+				free -= r.usedBytes()
+			}
+			return free, testDisk, nil
+		}
 	})
 	return r
 }
@@ -218,56 +226,6 @@ func TestLocalFilesAreExtractedUntilVerified(t *testing.T) {
 	}
 }
 
-func TestLocalDiskUseIsLimited(t *testing.T) {
-	t.Parallel()
-	const samples = 12_000 // A file has about 750 kB, and an extract of one series 90 kB.
-	r := newRemoteRig(t, 2<<20, 500<<10)
-	r.fill(seed.Rand(t), 4, 8, samples)
-	const onePod, twoDays = "pod = 'pod-1'", "time < '2026-01-03 00:00:00+00'"
-	ask := func(statement string) (rows []string, fetched int64, err error) {
-		fetched = r.cold(func() { rows, err = r.ask(sql.Request{SQL: statement}) })
-		return rows, fetched, err
-	}
-	for _, c := range []struct {
-		name, where string
-		free        int64
-		rows        int
-		class       error
-		cause       string
-	}{
-		{name: "extracts that fit", where: onePod, free: testDisk, rows: 4 * samples},
-		{name: "extracts beyond the limit", where: "pod IN ('pod-1', 'pod-2', 'pod-3')", free: testDisk, class: series.ErrLimit, cause: "sql.max_temp"},
-		{name: "files beyond the cache", where: "true", free: testDisk, class: series.ErrLimit, cause: "cache.size"},
-		{name: "extracts on a full disk", where: onePod, free: testDisk / 10, class: series.ErrOverload, cause: "WAL"},
-		{name: "downloads on a full disk", where: twoDays, free: testDisk/10 + 100<<10, class: series.ErrOverload, cause: "WAL"},
-		{name: "few rows on a full disk", where: onePod + " AND time < '2026-01-02 00:00:00+00'", rows: samples},
-		{name: "files that fit, after failures", where: twoDays, free: testDisk/10 + 4<<20, rows: 2 * 8 * samples},
-	} {
-		r.free.Store(c.free)
-		rows, _, err := ask("SELECT count(value) FROM m WHERE " + c.where)
-		if c.class == nil && (err != nil || !slices.Equal(rows, []string{fmt.Sprint(c.rows)})) {
-			t.Errorf("%s: got %v, want %d: %v", c.name, rows, c.rows, err)
-		}
-		if c.class != nil && (!errors.Is(err, c.class) || !strings.Contains(err.Error(), c.cause)) {
-			t.Errorf("%s: got %v, want an error about %s", c.name, err, c.cause)
-		}
-	}
-
-	r.free.Store(testDisk)
-	open, err := r.engine.Run(t.Context(), tenant, sql.Request{SQL: "SELECT * FROM m WHERE " + twoDays})
-	if err != nil {
-		t.Fatal(err)
-	}
-	const otherDays = "SELECT count(value) FROM m WHERE time >= '2026-01-03 00:00:00+00'"
-	if _, err := r.ask(sql.Request{SQL: otherDays}); !errors.Is(err, series.ErrOverload) {
-		t.Errorf("while another statement fills the cache: %v", err)
-	}
-	if err := open.Close(); err != nil {
-		t.Fatal(err)
-	}
-	r.mustAsk(sql.Request{SQL: otherDays})
-}
-
 func TestFileThatLeavesTheCacheIsNotDownloadedAgain(t *testing.T) {
 	t.Parallel()
 	r := newRemoteRig(t, 1600<<10, 1<<30) // Two files and a little more.
@@ -280,12 +238,13 @@ func TestFileThatLeavesTheCacheIsNotDownloadedAgain(t *testing.T) {
 	}
 }
 
-// A sorted result holds only the files of its current time window, so it may be larger than the cache.
+// A sorted result holds only the files of its current time window, so it may be larger than the disk.
 func TestSortedResultReleasesFiles(t *testing.T) {
 	t.Parallel()
 	const days, samples = 3, 110_000 // A file has about 850 kB. The windows have one and two of them.
 	r := newRemoteRig(t, 2<<20, 1<<30)
 	r.fill(seed.Rand(t), days, 1, samples)
+	r.free.Store(smallHeadroom + 2<<20)
 	if rows := r.mustAsk(sql.Request{SQL: "SELECT value > 2 FROM m ORDER BY time"}); len(rows) != days*samples {
 		t.Errorf("got %d rows, want %d", len(rows), days*samples)
 	}

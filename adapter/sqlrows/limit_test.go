@@ -1,7 +1,6 @@
 package sqlrows
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -56,10 +55,6 @@ func TestUnorderedLimitDownloadsOnlyTheFilesItNeeds(t *testing.T) {
 		if len(rows) != c.rows || files != c.files || c.files == 0 && fetched > 0 {
 			t.Errorf("%s: got %d rows from %d files (%d bytes), want %d from %d", c.statement, len(rows), files, fetched, c.rows, c.files)
 		}
-	}
-	_, err := r.ask(sql.Request{SQL: "SELECT count(*) FROM (FROM m) WHERE pod = 'pod-1'"})
-	if !errors.Is(err, series.ErrLimit) || !strings.Contains(err.Error(), "only in the SELECT that names the table") {
-		t.Errorf("a filter outside the subquery: %v", err)
 	}
 }
 

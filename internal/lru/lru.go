@@ -50,6 +50,15 @@ func (c *Cache[K, V]) Peek(key K) (value V) {
 	return e.Value.(*entry[K, V]).value
 }
 
+// Size returns the size of an entry, or 0 if there is none. This does not count as a use.
+func (c *Cache[K, V]) Size(key K) int64 {
+	e := c.entries[key]
+	if e == nil {
+		return 0
+	}
+	return e.Value.(*entry[K, V]).bytes
+}
+
 // OldestFirst yields the values, starting with the least recently used. The caller may remove the current entry.
 func (c *Cache[K, V]) OldestFirst() iter.Seq[V] {
 	return func(yield func(V) bool) {

@@ -40,8 +40,13 @@ type disk struct {
 	limit   int64
 	entries lru.Cache[string, *entry] // By the name of their files, with the bytes that the files hold.
 
-	pins        map[string]int // How often each object is pinned, by the name of its files.
-	pinnedBytes int64          // The full size of these objects.
+	pins         map[string]int // How often each object is pinned, by the name of its files.
+	pinnedBytes  int64          // The full size of these objects.
+	pinnedStored int64          // How much of that is in the directory.
+
+	derived      map[string]map[*entry]bool // The entries from PutDerived, by their source.
+	derivedOrder lru.Cache[string, *entry]  // The same entries.
+	maxDerived   int
 }
 
 const (
@@ -51,7 +56,7 @@ const (
 )
 
 func openDisk(dir string, limit int64, reg prometheus.Registerer) (*disk, error) {
-	d := &disk{dir: dir, limit: limit, pins: map[string]int{}}
+	d := &disk{dir: dir, limit: limit, pins: map[string]int{}, derived: map[string]map[*entry]bool{}, maxDerived: maxDerived}
 	f := instrument.New(reg, "herringbone_object_cache_")
 	d.metrics = newMetrics(f)
 	d.measure(f)
@@ -155,7 +160,8 @@ func (d *disk) entry(object string, size int64) *entry {
 
 func (d *disk) addLocked(e *entry, bytes int64) {
 	d.entries.Put(e.file, e, bytes)
-	d.evictLocked(d.limit)
+	d.countPinnedLocked(e, bytes)
+	d.evictLocked(d.capacityLocked())
 }
 
 // grew counts bytes that were added to e, and makes space for them.
@@ -165,7 +171,8 @@ func (d *disk) grew(e *entry, bytes int64) {
 	switch d.entries.Peek(e.file) {
 	case e:
 		d.entries.Grow(e.file, bytes)
-		d.evictLocked(d.limit)
+		d.countPinnedLocked(e, bytes)
+		d.evictLocked(d.capacityLocked())
 	case nil: // Its files were removed meanwhile, and perhaps made again.
 		d.remove(e.file)
 	default: // The files now belong to a newer entry.
@@ -174,10 +181,13 @@ func (d *disk) grew(e *entry, bytes int64) {
 
 // evictLocked removes the entries that were not used for longest until the rest fits in limit bytes.
 // Pinned ones stay, and so does the last used one: somebody reads it.
-func (d *disk) evictLocked(limit int64) {
+func (d *disk) evictLocked(limit int64) { d.evictAllButLocked(1, limit) }
+
+// evictAllButLocked is evictLocked, but spares a given number of the most recently used entries.
+func (d *disk) evictAllButLocked(newest int, limit int64) {
 	left := d.entries.Len()
 	for e := range d.entries.OldestFirst() {
-		if d.entries.Bytes() <= limit || left == 1 {
+		if d.entries.Bytes() <= limit || left == newest {
 			return
 		}
 		left--
@@ -205,6 +215,9 @@ func (d *disk) drop(object string) {
 	if e := d.entries.Peek(fileName(object)); e != nil {
 		d.dropLocked(e)
 	}
+	for e := range d.derived[fileName(object)] {
+		d.dropLocked(e)
+	}
 }
 
 // forget drops e unless another entry has taken its place.
@@ -218,6 +231,8 @@ func (d *disk) forget(e *entry) {
 
 func (d *disk) dropLocked(e *entry) {
 	e.epoch.Add(1)
+	d.unlistDerivedLocked(e)
+	d.countPinnedLocked(e, -d.entries.Size(e.file))
 	d.entries.Remove(e.file)
 	d.remove(e.file)
 }
@@ -256,6 +271,10 @@ const (
 type entry struct {
 	file string
 	size int64 // Of the object, bytes.
+
+	// Only for an entry from PutDerived, which has no chunks.
+	source      string // The file name of the object that it was computed from.
+	description any
 
 	files sync.Mutex // Held while the files are written.
 	// epoch changes before other files take the place of those that were: a reader that
