@@ -583,10 +583,9 @@ func (q *query) link(r *relation, sources []*plan.Source) error {
 	for _, s := range sources {
 		g.Go(func() error {
 			if !q.engine.isLocal(s.File) {
-				if err := q.engine.disk.claim(s.File.Size); err != nil {
+				if err := q.checkDownloads(); err != nil {
 					return err
 				}
-				defer q.engine.disk.release(s.File.Size)
 			}
 			hashed, err := q.engine.verified.Link(ctx, s.File, func(path string) (err error) {
 				mu.Lock()
