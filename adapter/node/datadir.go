@@ -84,6 +84,8 @@ func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Desc
 		opened.guard, o.Verify, o.Commits = guard, guard.Verify, guard.Commits()
 		o.Later, o.NeedsDatabase = true, CheckExists(cfg, dir) != nil // A first start with a wrong address must fail.
 		o.Log.ReadOnly = !cfg.Catalog.Embedded() && !cfg.Roles.Has(config.Ingest) && !compacts(&cfg)
+		// After a start or a database failover, even queries from memory wait for these requests, which the node repeats anyway.
+		o.Log.Bucket, own.Bucket = bucket.FailFast(o.Log.Bucket), bucket.FailFast(own.Bucket)
 	}
 	if opened.Node, err = CatalogNode(cfg, dir); err == nil {
 		opened.Catalog, err = OpenCatalog(ctx, cfg, dir, o, reg)
@@ -261,6 +263,8 @@ type Objects struct {
 	Close func() error
 	// Cache holds the copies. It is nil if there are none.
 	Cache *cache.Bucket
+	// store is nil for local files.
+	store *objectstore.Store
 }
 
 // OpenObjects opens the configured bucket. The caller holds the lock
@@ -316,7 +320,7 @@ func openRemote(cfg config.Config, dir string, reg prometheus.Registerer) (_ *Ob
 		return nil, errors.Join(err, unlock())
 	}
 	return &Objects{
-		Bucket: b, Background: b, Stored: b.Direct(), Remote: true, SQLDir: sqlDir, Cache: b,
+		Bucket: b, Background: b, Stored: b.Direct(), Remote: true, SQLDir: sqlDir, Cache: b, store: store,
 		Path:  func(ctx context.Context, f *manifest.File) (string, error) { return b.File(ctx, f.Name, f.Size) },
 		Drop:  func(f *manifest.File) bool { b.Drop(f.Name); return true },
 		Close: func() error { return errors.Join(b.Close(), unlock()) },

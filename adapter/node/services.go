@@ -60,6 +60,9 @@ func (n *node) openServices() error {
 		return err
 	}
 	n.children = children
+	if store := n.dir.Objects.store; store != nil {
+		store.YieldTo(func() bool { return n.promql.Load().Busy() || n.sql != nil && n.sql.Busy() })
+	}
 	a := &api{
 		write: write, query: query, sql: sql, flush: n.store.FlushLocal, nodes: http.HandlerFunc(n.serveNodes), usage: http.HandlerFunc(n.serveUsage),
 		ring:     n.ring,

@@ -1,0 +1,4 @@
+package promql
+
+// Busy reports whether a query is waiting for others to finish.
+func (a *API) Busy() bool { return a.engine.Busy() }
