@@ -368,7 +368,7 @@ func (q *query) parse() error {
 			params[name] = syntax.Unbound{}
 		}
 	}
-	q.statement, err = syntax.ParseIn(q.request.Settings.Zone, ast, q.command.Select, params)
+	q.statement, err = q.parseSelect(ast, q.command.Select, params)
 	if err != nil {
 		return q.placed(err)
 	}

@@ -351,7 +351,7 @@ func (q *query) subquery() *syntax.Statement {
 	if err != nil {
 		return nil // If the worker has failed, the statement will report that.
 	}
-	st, err := syntax.ParseIn(q.request.Settings.Zone, ast, text, q.subqueryParams())
+	st, err := q.parseSelect(ast, text, q.subqueryParams())
 	if err != nil {
 		return nil // The whole statement was accepted, so it can still run without stopping early.
 	}

@@ -291,6 +291,11 @@ func (q *query) run() (*Answer, error) {
 	return q.answer()
 }
 
+// parseSelect checks the parse tree of the statement or of one of its subqueries.
+func (q *query) parseSelect(ast []byte, text string, params syntax.Params) (*syntax.Statement, error) {
+	return syntax.ParseIn(q.request.Settings.Zone, ast, text, params)
+}
+
 // answer runs the statement, progressively if that is right and wanted.
 func (q *query) answer() (*Answer, error) {
 	how, err := q.progressive()
