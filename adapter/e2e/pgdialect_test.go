@@ -68,7 +68,7 @@ var pgGrammar = map[string][]string{
 	"dividend":    {"value", "length(job)", "1.5", "interval '1 day'"},
 	"zero":        {"0", "0.0", "value", "{0}"},
 	"zone":        {"CET", "PST", "UTC+3", "IST"},
-	"unprintable": {"avg(length(job))", "extract(epoch FROM min(time))", "ARRAY[1, 2]", "1e6::real", "interval '-1 day 2 hours'"},
+	"unprintable": {"avg(length(job))", "extract(epoch FROM min(time))", "ARRAY[1, 2]", "interval '-1 day 2 hours'"},
 	"position":    {"'2'", "{2}", "3, -1"},
 	"ambiguous":   {"'a|ab'", "'b*'", "'a?(ab)?'", "'a+?.*'", `'\ba'`},
 	"escape":      {"&", "0", "1", "n"},

@@ -150,6 +150,9 @@ func pgNotices(t *testing.T, n *clientNode) {
 		{"SELECT ([1, 2])[-1], ([1, 2])[-2]", "NOTICE a negative subscript counts from the end, unlike in PostgreSQL"},
 		{"SELECT format('{}', 1)", "NOTICE format replaces {} with its arguments, unlike in PostgreSQL"},
 		{"SELECT current_user::char(3)", "NOTICE use text or varchar(n)"},
+		{"SELECT current_user, max(value)::real::text FROM cpu", "NOTICE cast it to float8"},
+		{"SELECT concat(x, '%') FROM (SELECT CAST(value AS float4) AS x FROM cpu) t", "NOTICE cast it to float8"},
+		{"SELECT max(value)::text AS real FROM cpu", ""},
 		{"SELECT reverse(relname), pg_table_size(oid) FROM pg_class", ""},
 		{"SET client_min_messages = warning", ""},
 		{untested, ""},
@@ -159,6 +162,7 @@ func pgNotices(t *testing.T, n *clientNode) {
 			t.Errorf("%s: got %q, %v, want %q", step.text, notices, err, step.want)
 		}
 	}
+	wantRows(t, c, "0.1|2|NaN|-Infinity", "SELECT 0.1::real::text, 2::real::text, 'NaN'::real::text, '-inf'::real::text")
 }
 
 func pgNewLabel(t *testing.T, n *clientNode) {

@@ -7,7 +7,16 @@ import "strings"
 
 // asText returns the variable v in PostgreSQL's text format. It fails for types and values whose format is not known to
 // be the same.
-func asText(v string) string {
+func asText(v string) string { return textWith(v, "") }
+
+// asTextOrReal also accepts a real, for which package pgcatalog sends a notice. PostgreSQL uses an exponent from 1e6 on.
+func asTextOrReal(v string) string {
+	return textWith(v, ` WHEN typeof($v) = 'FLOAT'
+		THEN regexp_replace(regexp_replace(replace($v::VARCHAR, 'inf', 'Infinity'), '-?nan', 'NaN'), '\.0$', '')`)
+}
+
+// textWith is asText with further branches.
+func textWith(v, more string) string {
 	// Each branch starts from DuckDB's text, and corrects it.
 	const (
 		// suffix matches the other integer types, from TINYINT to UHUGEINT.
@@ -35,7 +44,7 @@ func asText(v string) string {
 			WHEN typeof($v) = 'INTERVAL' AND NOT regexp_matches($v::VARCHAR, '-\d+ [a-z]+ \d')
 				THEN regexp_replace(replace($v::VARCHAR, 'month', 'mon'), '(-1 (year|mon|day))\b', '\1s', 'g')`
 	)
-	branches := strings.ReplaceAll(sameFormat+double+decimal+timestamp+interval, "$v", v)
+	branches := strings.ReplaceAll(sameFormat+double+decimal+timestamp+interval+more, "$v", v)
 	rejectRest := reject("true", "conversion to text is not supported for arrays, real, bytea, dates BC and intervals with mixed signs")
 	return "CASE" + branches + rejectRest + "END"
 }
@@ -46,13 +55,13 @@ func castToText() string {
 	const value, isNumeric = "__v[1]", "__v[2]"
 	rejectUnknownScale := reject(hasType(value, "DOUBLE")+" AND "+isNumeric,
 		"converting a numeric without a scale to text is not supported: use round(x::numeric, 2) or cast it to float8")
-	text := once("row(x, is_numeric)", "CASE"+rejectUnknownScale+"ELSE "+asText(value)+" END")
+	text := once("row(x, is_numeric)", "CASE"+rejectUnknownScale+"ELSE "+asTextOrReal(value)+" END")
 	return "(x, is_numeric) AS " + text + ", (x, is_numeric, n) AS left(" + text + ", n)"
 }
 
 // outputText defines the text that concat uses for an argument. Unlike a cast, it writes a boolean as t or f.
 func outputText() string {
-	return "(x) AS " + once("x", "CASE WHEN "+hasType("__v", "BOOLEAN")+" THEN left(__v::VARCHAR, 1) ELSE "+asText("__v")+" END")
+	return "(x) AS " + once("x", "CASE WHEN "+hasType("__v", "BOOLEAN")+" THEN left(__v::VARCHAR, 1) ELSE "+asTextOrReal("__v")+" END")
 }
 
 // arrayToString defines array_to_string(a, separator). It converts the types whose text differs, and returns an empty string

@@ -67,6 +67,7 @@ func (r *rewriter) textCast(operand, to items) (macro, arguments string) {
 	if length == "" && needsNoFormatting {
 		return "", ""
 	}
+	r.checkRealText()
 	operand = r.withFloatParams(operand)
 	text, probe := operand.String(), typeProbe(operand).String()
 	r.spend(len(text))
@@ -75,6 +76,26 @@ func (r *rewriter) textCast(operand, to items) (macro, arguments string) {
 		return "__pg_cast_text", ", typeof(" + probe + ") <> 'DOUBLE'" + length
 	}
 	return "__pg_cast_text", ", false" + length
+}
+
+// checkRealText sends a notice if a value that is converted to text can be a real. Only DuckDB knows its type, but no table of
+// samples has such a column, so the statement has to name the type.
+func (r *rewriter) checkRealText() {
+	if r.namesReal {
+		r.notify("the text of a real may differ from PostgreSQL's, for example 1000000 for 1e+06: cast it to float8")
+	}
+}
+
+// namesReal reports whether l has the type real, float4 or float(n) at any depth. parent is the word before its brackets.
+func (l items) namesReal(parent string) bool {
+	for i, it := range l {
+		isReal := it.name == "real" || it.name == "float4" || it.is("float") && l.at(i+1).is("(")
+		isType := l.isType(i, parent) || l.at(i+1).isString() || l.at(i+1).is("(")
+		if isReal && isType || it.inner.namesReal(l.at(i-1).name) {
+			return true
+		}
+	}
+	return false
 }
 
 // withFloatParams removes the casts of Session.NumericParams. Such a parameter is converted to text like the float that holds

@@ -321,6 +321,7 @@ func (r *rewriter) function(name string, arguments, original items) (_ item, ok 
 	case replacesOrSplits(name) && r.strictText():
 		return r.regexpCall(name, args, original.split(","))
 	case (name == "concat" || name == "concat_ws") && r.strictText():
+		r.checkRealText()
 		return call(name, args, "__pg_output_text"), true
 	case name == "extract" && arguments.at(1).is("from"):
 		return r.datePart(syntax.QuoteText(strings.Trim(arguments[0].text, `'"`)), arguments[2:].String(), "DECIMAL(18, 0)"), true

@@ -51,6 +51,8 @@ type rewriter struct {
 	notices []string
 	budget  int
 	err     error
+
+	namesReal bool // The statement uses the type real.
 }
 
 // Rewrite translates a statement for the engine. It returns the same text if there is nothing to translate.
@@ -76,6 +78,7 @@ func Rewrite(text string, session func() Session) (string, error) {
 	if r.catalog {
 		list = unqualify(list, false)
 	}
+	r.namesReal = list.namesReal("")
 	list = r.reparse(r.replaceCalls(list, false))
 	if r.strict() {
 		list = r.reparse(r.compareRows(list, false, false))
