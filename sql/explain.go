@@ -383,7 +383,14 @@ func (r *relation) predicate() string {
 	if r.indexed != nil {
 		matchers = r.narrow
 	}
-	return "{" + Matchers(matchers) + "} in " + span(r.minT(), r.maxT())
+	var spans []string
+	for _, t := range r.ref.Filter.Ranges {
+		spans = append(spans, span(t.MinT, t.MaxT))
+	}
+	if spans == nil {
+		return "no time can match the conditions"
+	}
+	return "{" + Matchers(matchers) + "} in " + strings.Join(spans, " or ")
 }
 
 // section is one part of a plan.

@@ -456,7 +456,7 @@ func (q *query) windows() ([]window, error) {
 			list, rows, wanted = append(list, w), 0, min(2*wanted, maxWindowRows)
 		}
 		err := s.Each(r.minT(), r.maxT(), func(ref block.Ref) bool {
-			rows += share(ref, r.minT(), r.maxT())
+			rows += rowsIn(ref, r.ranges)
 			return true
 		})
 		if err != nil {

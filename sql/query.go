@@ -293,7 +293,8 @@ func (q *query) run() (*Answer, error) {
 
 // parseSelect checks the parse tree of the statement or of one of its subqueries.
 func (q *query) parseSelect(ast []byte, text string, params syntax.Params) (*syntax.Statement, error) {
-	return syntax.ParseIn(q.request.Settings.Zone, ast, text, params)
+	deadline, _ := q.ctx.Deadline() // Run always sets one.
+	return syntax.ParseIn(syntax.Clock{Zone: q.request.Settings.Zone, Start: time.Now(), Deadline: deadline}, ast, text, params)
 }
 
 // answer runs the statement, progressively if that is right and wanted.

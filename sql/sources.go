@@ -190,16 +190,35 @@ func (q *query) resolve() ([]plan.Table, error) {
 	if err != nil {
 		return nil, err
 	}
+	q.statement.Resolve(columnTypes(q.samplesRefs(), found))
 	q.relations = nil
 	names := map[string]*relation{}
 	for i, ref := range q.samplesRefs() {
-		ref.Resolve(func(column string) bool { _, ok := found[i].Find(column); return ok })
 		r := &relation{ref: ref, schema: schema(ref), view: view(ref), table: found[i], opened: map[string]*plan.Source{}}
+		r.ranges = sampleRanges(ref.Filter, r.table.Resolution)
 		if err := q.addRelation(r, names); err != nil {
 			return nil, err
 		}
 	}
 	return found, nil
+}
+
+// columnTypes returns the schema of the tables that refs name.
+func columnTypes(refs []syntax.Table, tables []plan.Table) syntax.Schema {
+	byName := map[[2]string]*plan.Table{}
+	for i, ref := range refs {
+		byName[[2]string{ref.Schema, ref.Name}] = &tables[i]
+	}
+	return func(ref *syntax.Table, column string) (kind string, known bool) {
+		t := byName[[2]string{ref.Schema, ref.Name}]
+		if t == nil {
+			return "", false
+		}
+		if c, ok := t.Find(column); ok {
+			return c.Type(), true
+		}
+		return "", true
+	}
 }
 
 // samplesRefs are the statement's tables that are read from samples.
@@ -236,7 +255,7 @@ func (q *query) addRelation(r *relation, names map[string]*relation) error {
 		return series.Errorf(series.ErrInvalid, "table %q is also spelled %q: use the same spelling throughout the statement", other.ref.Name, r.ref.Name)
 	}
 	names[key] = r
-	r.restrict(syntaxParams(q.request.Params), q.filter)
+	r.restrict(q.filter)
 	q.relations = append(q.relations, r)
 	return nil
 }
@@ -292,14 +311,17 @@ func memorySource(name string, m *plan.Memory) *plan.Source {
 // prune asks the catalog for the files of r.
 func (q *query) prune(r *relation) {
 	minT, maxT := r.times()
-	r.files = q.snapshot.Files(q.tenant, r.kind(), minT, maxT, r.matchers...)
+	spanned := q.snapshot.Files(q.tenant, r.kind(), minT, maxT, r.matchers...)
+	r.files = slices.DeleteFunc(slices.Clone(spanned), r.skips)
+	inGaps := len(spanned) - len(r.files)
 	for _, p := range r.unflushed { // Written last.
-		if p.file.MinT <= maxT && p.file.MaxT >= minT {
-			r.files = append(slices.Clip(r.files), &p.file)
+		if !r.skips(&p.file) {
+			r.files = append(r.files, &p.file)
 		}
 	}
 	if q.command.Explain {
 		r.pruned.Pruning = q.snapshot.Explain(q.tenant, r.kind(), minT, maxT, r.matchers...)
+		r.pruned.Time += inGaps
 	}
 }
 
@@ -351,7 +373,7 @@ func (q *query) stubs() error {
 }
 
 // restrict turns what the statement asks of label columns, and its filter, into matchers.
-func (r *relation) restrict(params syntax.Params, filter restrict.Filter) {
+func (r *relation) restrict(filter restrict.Filter) {
 	if r.table.Metric != "" {
 		r.matchers = append(r.matchers, labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, r.table.Metric))
 	}
@@ -368,7 +390,7 @@ func (r *relation) restrict(params syntax.Params, filter restrict.Filter) {
 		r.residual = filter
 	}
 	r.narrow = slices.Clone(r.matchers)
-	for _, m := range r.ref.OtherMatchers(params) {
+	for _, m := range r.ref.OtherMatchers() {
 		if m.Name = r.labelOf(m.Name); m.Name != "" {
 			r.narrow = append(r.narrow, m)
 		}
@@ -413,6 +435,7 @@ type relation struct {
 	matchers []*labels.Matcher
 	residual restrict.Filter // The statement's filter, unless matchers include it.
 	tests    []plan.Test
+	ranges   []series.TimeRange // The parts of times that are needed.
 	// narrow adds conditions such as LIKE to matchers, for reading by index and for extracts. Views apply only the tests, so
 	// they must find deleted and overwritten rows by matchers. Otherwise those would reach the statement's expressions.
 	narrow []*labels.Matcher
@@ -655,7 +678,7 @@ func (q *query) newSource(f *manifest.File, index *block.File, r *relation) (*pl
 // execView makes the view of r with the columns of t.
 func (q *query) execView(r *relation, t plan.Table, minT, maxT int64) error {
 	r.viewed = true
-	v := plan.View{Table: t, Sources: r.sources, Groups: r.groups, MinT: minT, MaxT: maxT, Tests: r.tests, Filter: q.filter}
+	v := plan.View{Table: t, Sources: r.sources, Groups: r.groups, MinT: minT, MaxT: maxT, Ranges: r.ranges, Tests: r.tests, Filter: q.filter}
 	if t.Resolution == 0 {
 		v.Unused = q.unusedLabels(r)
 	}
@@ -796,6 +819,7 @@ const (
 // that is little enough to be read by index.
 func (q *query) fewRows(r *relation, sources []*plan.Source, minT, maxT int64) (bool, error) {
 	most := min(mostIndexed, maxCells/int64(len(q.needed(r).Columns)))
+	ranges := syntax.Clip(r.ranges, minT, maxT)
 	var wanted, all int64
 	for _, s := range sources {
 		if s.Memory() {
@@ -805,7 +829,7 @@ func (q *query) fewRows(r *relation, sources []*plan.Source, minT, maxT int64) (
 		all += s.File.Rows
 		err := s.Index.Match(q.ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
 			if ref := e.Ref(); r.allows(e) && s.Masked.Shows(ref, minT, maxT) {
-				wanted += share(ref, minT, maxT)
+				wanted += rowsIn(ref, ranges)
 			}
 			return wanted <= most
 		})
@@ -871,7 +895,7 @@ func (q *query) makeIndexed(r *relation, minT, maxT int64) error {
 	return q.execView(r, table, minT, maxT)
 }
 
-// selectIndexed finds the series. done ends their use.
+// selectIndexed finds the series, once for each time range. done ends their use.
 func (q *query) selectIndexed(r *relation, minT, maxT int64) (list []series.Series, done func() error, err error) {
 	ctx := q.ctx
 	r.indexed = &indexed{}
@@ -879,23 +903,33 @@ func (q *query) selectIndexed(r *relation, minT, maxT int64) (list []series.Seri
 		r.indexed.trace = &series.Trace{}
 		ctx = series.WithTrace(ctx, r.indexed.trace)
 	}
-	set, err := r.residual.Select(series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(s series.Query) (series.Set, error) {
-		return q.engine.opts.Store.Select(ctx, q.tenant, s)
-	})
-	if err != nil {
-		return nil, nil, err
+	var sets []series.Set
+	closeAll := func() (err error) {
+		for _, set := range sets {
+			err = errors.Join(err, set.Close())
+		}
+		return err
 	}
-	for set.Next() {
-		// A series with a label that is no column came into being after the columns
-		// were looked up.
-		if s := set.At(); r.knows(s.Labels()) {
-			list = append(list, s)
+	for _, t := range syntax.Clip(r.ranges, minT, maxT) {
+		set, err := r.residual.Select(series.Query{Matchers: r.narrow, MinT: t.MinT, MaxT: t.MaxT}, func(s series.Query) (series.Set, error) {
+			return q.engine.opts.Store.Select(ctx, q.tenant, s)
+		})
+		if err != nil {
+			return nil, nil, errors.Join(err, closeAll())
+		}
+		sets = append(sets, set)
+		for set.Next() {
+			// A series with a label that is no column came into being after the columns
+			// were looked up.
+			if s := set.At(); r.knows(s.Labels()) {
+				list = append(list, s)
+			}
+		}
+		if err := set.Err(); err != nil {
+			return nil, nil, errors.Join(err, closeAll())
 		}
 	}
-	if err := set.Err(); err != nil {
-		return nil, nil, errors.Join(err, set.Close())
-	}
-	return list, set.Close, nil
+	return list, closeAll, nil
 }
 
 // knows reports whether all labels are columns of r.

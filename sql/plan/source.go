@@ -244,13 +244,27 @@ func (v *View) tests(files []*Source) (conditions []string, everywhere bool) {
 
 // times are the conditions on time, left out where no source needs them. Of sources with times that
 // are excepted there is one.
+//
+// Deleted and overwritten rows are looked for only at the needed times, so no other rows may reach the statement's expressions.
 func (v *View) times(column string, sources []*Source) []string {
 	var out []string
-	if slices.ContainsFunc(sources, func(s *Source) bool { return s.MinT < v.MinT }) {
+	first, last := int64(MaxTime), int64(MinTime)
+	for _, s := range sources {
+		first, last = min(first, s.MinT), max(last, s.MaxT)
+		if !s.Memory() {
+			first, last = min(first, s.File.MinT), max(last, s.File.MaxT)
+		}
+	}
+	if first < v.MinT {
 		out = append(out, column+" >= "+literal(v.MinT))
 	}
-	if slices.ContainsFunc(sources, func(s *Source) bool { return s.MaxT > v.MaxT }) {
+	if last > v.MaxT {
 		out = append(out, column+" <= "+literal(v.MaxT))
+	}
+	for i := 1; i < len(v.Ranges); i++ {
+		if before, after := v.Ranges[i-1].MaxT, v.Ranges[i].MinT; first < after && last > before {
+			out = append(out, fmt.Sprintf("(%[1]s <= %[2]s OR %[1]s >= %[3]s)", column, literal(before), literal(after)))
+		}
 	}
 	for _, s := range sources {
 		for _, t := range s.Except {

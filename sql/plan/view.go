@@ -41,7 +41,9 @@ type View struct {
 	Groups  []Group
 	MinT    int64 // Rows outside are left out; MinTime and MaxTime leave out none.
 	MaxT    int64
-	Tests   []Test // What the query's own predicates say; wider is right too.
+	// Ranges are sorted and disjoint. Samples in the gaps between them are left out.
+	Ranges []series.TimeRange
+	Tests  []Test // What the query's own predicates say; wider is right too.
 	// Filter hides rows of files. Sources in memory must hold only rows that it allows.
 	Filter restrict.Filter
 	// Leakproof is the part of the statement's conditions that may run before Filter. See syntax.Table.Leakproof.

@@ -163,6 +163,9 @@ func (c *checker) expression(n Node, p place) error {
 		if err := c.function(n, false); err != nil {
 			return err
 		}
+		if class == "WINDOW" && p.sel != nil {
+			p.sel.windowed = true
+		}
 	case "COLUMN_REF":
 		names := n.Strs("column_names")
 		for i, name := range names {
@@ -255,7 +258,7 @@ type checker struct {
 	words  words
 	params Params
 	st     *Statement
-	zoned  bool // The time zone is not UTC.
+	clock  Clock
 
 	selects, subqueries, windows int
 	ctes, setops, aggregates     int
@@ -265,31 +268,32 @@ type checker struct {
 
 	names     map[string]bool // Every part of every column's name, folded.
 	relations map[string]bool // Names that may stand for a whole table, folded.
-	uses      []*use
+	uses      []*use          // Of tables, as opposed to subqueries and functions.
 	edits     []edit
 }
 
 // cte is a name made by WITH, and those made before it.
 type cte struct {
 	name  string
+	query *derived // nil inside its own recursive definition.
 	outer *cte
 }
 
-func (c *cte) has(name string) bool {
-	for ; c != nil; c = c.outer {
-		if c.name == name {
-			return true
-		}
+func (c *cte) find(name string) *cte {
+	for c != nil && c.name != name {
+		c = c.outer
 	}
-	return false
+	return c
 }
 
 // place is where the walk is.
 type place struct {
-	ctes   *cte
-	sel    *selection // nil outside of any SELECT.
-	frozen bool
-	depth  int
+	ctes    *cte
+	sel     *selection // nil outside of any SELECT.
+	defines *derived   // What the next query is the definition of, if anything.
+	frozen  bool
+	opaque  bool
+	depth   int
 }
 
 // Limits on constant arguments of functions that make much out of little.

@@ -23,9 +23,10 @@ func ParseDelete(ast []byte, text string, params Params) (*Statement, error) {
 		return nil, err
 	}
 	u := c.uses[0]
-	u.frozen = true // Its filter would be wider than the conditions are.
+	u.opaque = true // A Filter would be wider than the conditions are.
 	c.finish(root)
 	d := &deleter{checker: c, use: u, out: &Deletion{MinT: math.MinInt64, MaxT: math.MaxInt64}}
+	d.columnOf = func(n Node) string { return c.column(n, u) }
 	c.st.Delete = d.out
 	if err := d.condition(n.Node("where_clause"), false); err != nil {
 		return nil, err

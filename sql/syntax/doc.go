@@ -18,7 +18,7 @@
 // the reason is kept for the plan.
 //
 // tree.go is the tree as DuckDB writes it; check.go has all functions, each judged;
-// filter.go the expressions that need no table.
+// filter.go the expressions that need no table. prune.go explains how filters are derived.
 //
 // What is not its job: whether a table or a column exists, limits of memory, time
 // and rows. Functions that multiply their input can still be chained until memory

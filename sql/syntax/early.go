@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 )
 
@@ -106,8 +105,7 @@ func (c *checker) nearest(where Node, u *use, desc bool) bool {
 		if !desc {
 			far = op == "COMPARE_LESSTHAN" || op == "COMPARE_LESSTHANOREQUALTO"
 		}
-		_, known := c.params.Evaluate(e, true, time.Now())
-		if _, closed := closed(e); !far || !closed || moves(e) && !known && !c.params.Grows(e) {
+		if _, closed := closed(e); !far || !closed || !c.followsClock(e) {
 			return false
 		}
 	}
@@ -347,17 +345,19 @@ func (c *checker) table(n Node, p place) error {
 		p.frozen = true
 		c.samples++
 	}
-	switch kind {
-	case "JOIN":
+	if kind == "JOIN" {
 		return c.join(n, s, p)
+	}
+	u := p.sel.add(n, p)
+	switch kind {
 	case "BASE_TABLE":
-		if err := c.base(n, p); err != nil {
+		if err := c.base(u, p); err != nil {
 			return err
 		}
 	case "TABLE_FUNCTION":
 		return c.tableFunction(n, s, p)
 	case "PIVOT":
-		p.frozen = true
+		p.frozen, p.opaque = true, true
 		p.sel.star = true
 	case "SHOW_REF":
 		if err := c.show(n); err != nil {
@@ -365,6 +365,8 @@ func (c *checker) table(n Node, p place) error {
 		}
 	case "SUBQUERY":
 		c.subqueries++
+		p.defines = &derived{}
+		u.read(p.defines)
 	}
 	return c.fields(n, what, s, tableFields, p)
 }
@@ -402,8 +404,13 @@ func (c *checker) join(n Node, s shape, p place) error {
 	if err := c.table(n.Node("left"), left); err != nil {
 		return err
 	}
+	joined := &fromItem{join: n, left: p.sel.from, frozen: p.frozen}
 	if err := c.table(n.Node("right"), right); err != nil {
 		return err
+	}
+	if !p.opaque {
+		joined.right = p.sel.from
+		p.sel.from = joined
 	}
 	rest := maps.Clone(n)
 	delete(rest, "left")
@@ -457,6 +464,8 @@ func (c *checker) query(n Node, p place) error {
 	if !ok {
 		return ErrorAt(-1, "unknown kind of query %q", n.Str("type"))
 	}
+	defines := p.defines
+	p.defines, p.opaque = nil, false
 	var err error
 	if p.ctes, err = c.with(n, p); err != nil {
 		return err
@@ -467,7 +476,10 @@ func (c *checker) query(n Node, p place) error {
 		if c.selects++; c.selects > maxSelects {
 			return ErrorAt(-1, "the statement has more than %d SELECTs", maxSelects)
 		}
-		p.sel = &selection{node: n}
+		p.sel = &selection{node: n, defines: defines}
+		if defines != nil {
+			defines.selection = p.sel
+		}
 	case "SET_OPERATION_NODE":
 		c.setops++
 		p.sel = nil
@@ -494,7 +506,7 @@ func (c *checker) recursive(n Node, s shape, p place) error {
 	if err := c.fields(all, "a recursive query", left, queryFields, p); err != nil {
 		return err
 	}
-	p.ctes = &cte{Fold(n.Str("cte_name")), p.ctes}
+	p.ctes = &cte{name: Fold(n.Str("cte_name")), outer: p.ctes}
 	return c.fields(Node{"right": n["right"]}, "a recursive query", right, nil, p)
 }
 
@@ -507,10 +519,14 @@ func (c *checker) with(n Node, p place) (*cte, error) {
 		if value == nil || len(entry) != 2 {
 			return nil, ErrorAt(-1, "unsupported WITH syntax")
 		}
-		if err := c.fields(value, "WITH", cteShape, nil, p); err != nil {
+		query, inside := &derived{aliases: value.Strs("aliases")}, p
+		if value["key_targets"] == nil { // They could contain another query.
+			inside.defines = query
+		}
+		if err := c.fields(value, "WITH", cteShape, nil, inside); err != nil {
 			return nil, err
 		}
-		p.ctes = &cte{Fold(entry.Str("key")), p.ctes}
+		p.ctes = &cte{name: Fold(entry.Str("key")), query: query, outer: p.ctes}
 	}
 	for name := range n.Node("cte_map") {
 		if name != "map" {

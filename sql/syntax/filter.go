@@ -3,7 +3,6 @@ package syntax
 import (
 	"encoding/json"
 	"math"
-	stdregexp "regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,21 +21,6 @@ import (
 // name goes by another.
 var own = []string{"time", "value", "count", "sum", "start_time"}
 
-// filter reads a use's restriction off the WHERE of its SELECT.
-func (c *checker) filter(u *use) {
-	where := u.from.node.Node("where_clause")
-	if u.frozen || where == nil || u.from.node["sample"] != nil {
-		return
-	}
-	for _, n := range conjuncts(where) {
-		if test, ok := c.labelTest(n, u); ok {
-			u.only.labels = append(u.only.labels, test)
-			continue
-		}
-		u.only.bounds = append(u.only.bounds, c.timeBounds(n, u)...)
-	}
-}
-
 // conjuncts are the parts of a condition that must all be true.
 func conjuncts(n Node) []Node {
 	if n.Str("type") != "CONJUNCTION_AND" {
@@ -49,170 +33,9 @@ func conjuncts(n Node) []Node {
 	return parts
 }
 
-// labelTest reads column = 'x', 'x' = column, column IN ('x', …) and any of these
-// joined by OR for one column.
-func (c *checker) labelTest(n Node, u *use) (LabelTest, bool) {
-	var column string
-	var values []Node
-	switch n.Str("type") {
-	case "COMPARE_EQUAL":
-		column, values = c.column(n.Node("left"), u), []Node{n.Node("right")}
-		if column == "" {
-			column, values = c.column(n.Node("right"), u), []Node{n.Node("left")}
-		}
-	case "COMPARE_IN":
-		if children := n.Nodes("children"); len(children) > 1 {
-			column, values = c.column(children[0], u), children[1:]
-		}
-	case "CONJUNCTION_OR":
-		return c.anyOf(n.Nodes("children"), u)
-	}
-	if column == "" || slices.Contains(own, Fold(column)) {
-		return LabelTest{}, false
-	}
-	test := LabelTest{Column: column}
-	for _, v := range values {
-		if !isString(v, c.params) {
-			return LabelTest{}, false
-		}
-		test.Values = append(test.Values, stringOf(v, c.params))
-	}
-	return test.sorted(), true
-}
-
-func (c *checker) anyOf(parts []Node, u *use) (LabelTest, bool) {
-	var all LabelTest
-	for i, n := range parts {
-		test, ok := c.labelTest(n, u)
-		if !ok || i > 0 && Fold(test.Column) != Fold(all.Column) {
-			return LabelTest{}, false
-		}
-		all.Column = test.Column
-		all.Values = append(all.Values, test.Values...)
-	}
-	return all.sorted(), len(parts) > 0
-}
-
-func (t LabelTest) sorted() LabelTest {
-	slices.Sort(t.Values)
-	t.Values = slices.Compact(t.Values)
-	return t
-}
-
-// Resolve tells which columns the table has, by their names as DuckDB compares
-// them: without regard to the case of ASCII letters. Until then the filter rests
-// on assumptions. A condition on a name that is no column of the table is about
-// something else (an alias, a column of the query outside), and is dropped from
-// the filter; so are time bounds with a keyword like current_date if that is a
-// column.
-func (t *Table) Resolve(has func(column string) bool) {
-	for _, u := range t.uses {
-		u.only.labels = slices.DeleteFunc(u.only.labels, func(test LabelTest) bool { return !has(test.Column) })
-		u.only.bounds = slices.DeleteFunc(u.only.bounds, func(b bound) bool { return slices.ContainsFunc(b.value.keywords, has) })
-	}
-	t.hull()
-}
-
-// hull sets the filter to the union of what all uses need.
-func (t *Table) hull() {
-	t.Filter = Filter{MinT: math.MaxInt64, MaxT: math.MinInt64}
-	for i, u := range t.uses {
-		minT, maxT := u.only.times()
-		t.Filter.MinT, t.Filter.MaxT = min(t.Filter.MinT, minT), max(t.Filter.MaxT, maxT)
-		if i == 0 {
-			t.Filter.Labels = merge(u.only.labels)
-			continue
-		}
-		t.Filter.Labels = union(t.Filter.Labels, merge(u.only.labels))
-	}
-}
-
-// merge leaves one test for a column. Each alone is a right bound; the shortest
-// is the best.
-func merge(tests []LabelTest) []LabelTest {
-	var merged []LabelTest
-	for _, test := range tests {
-		i := slices.IndexFunc(merged, func(m LabelTest) bool { return Fold(m.Column) == Fold(test.Column) })
-		switch {
-		case i < 0:
-			merged = append(merged, test)
-		case len(test.Values) < len(merged[i].Values):
-			merged[i] = test
-		}
-	}
-	return merged
-}
-
-// union keeps the columns that both test, with the values of either.
-func union(a, b []LabelTest) []LabelTest {
-	var both []LabelTest
-	for _, test := range a {
-		i := slices.IndexFunc(b, func(m LabelTest) bool { return Fold(m.Column) == Fold(test.Column) })
-		if i >= 0 {
-			both = append(both, LabelTest{test.Column, slices.Concat(test.Values, b[i].Values)}.sorted())
-		}
-	}
-	return both
-}
-
 var flipped = map[string]string{
 	"COMPARE_EQUAL": "COMPARE_EQUAL", "COMPARE_LESSTHAN": "COMPARE_GREATERTHAN", "COMPARE_GREATERTHAN": "COMPARE_LESSTHAN",
 	"COMPARE_LESSTHANOREQUALTO": "COMPARE_GREATERTHANOREQUALTO", "COMPARE_GREATERTHANOREQUALTO": "COMPARE_LESSTHANOREQUALTO",
-}
-
-// timeBounds reads comparisons of u's column time with something that is known
-// before the query runs.
-func (c *checker) timeBounds(n Node, u *use) []bound {
-	isTime := func(n Node) bool { return Fold(c.column(n, u)) == "time" }
-	switch op := n.Str("type"); {
-	case op == "COMPARE_BETWEEN" && isTime(n.Node("input")):
-		return append(c.bound("COMPARE_GREATERTHANOREQUALTO", n.Node("lower")), c.bound("COMPARE_LESSTHANOREQUALTO", n.Node("upper"))...)
-	case flipped[op] == "":
-		return nil
-	case isTime(n.Node("left")):
-		return c.bound(op, n.Node("right"))
-	case isTime(n.Node("right")):
-		return c.bound(flipped[op], n.Node("left"))
-	default:
-		return nil
-	}
-}
-
-// clockSlack: now() is when a transaction began, by a clock that need not be read
-// as ours is.
-const clockSlack = time.Second
-
-// bound makes bounds of "time op e", if they will hold. What the bounds come to
-// is asked before the statement runs. An e that only grows as the clock goes on
-// is then greater when the statement runs: good for a lower bound, wrong for an
-// upper one.
-func (c *checker) bound(op string, e Node) []bound {
-	if op == "COMPARE_EQUAL" {
-		return append(c.bound("COMPARE_GREATERTHANOREQUALTO", e), c.bound("COMPARE_LESSTHANOREQUALTO", e)...)
-	}
-	keywords, ok := closed(e)
-	if !ok {
-		return nil
-	}
-	v := &boundValue{expr: e, keywords: keywords}
-	lower := op == "COMPARE_GREATERTHAN" || op == "COMPARE_GREATERTHANOREQUALTO"
-	computable := !moves(e) || lower && c.params.Grows(e) // By DuckDB, which knows the time zone.
-	now := time.Now().Add(-clockSlack)
-	switch {
-	case c.zoned && !computable: // Evaluate works in UTC, from which no zone is a day away.
-		now, v.slack = now.Add(-24*time.Hour), day
-	case c.zoned && moves(e): // Local time goes back when daylight saving time ends.
-		v.slack = 3600 * second
-	}
-	if t, ok := c.params.Evaluate(e, lower, now); ok && (!c.zoned || !computable) {
-		v.known = &t
-		return []bound{{op, v}}
-	}
-	if !computable {
-		return nil
-	}
-	c.st.values = append(c.st.values, v)
-	return []bound{{op, v}}
 }
 
 // finish turns what the bounds come to into the range. A comparison with
@@ -222,7 +45,7 @@ func (d *Deletion) finish() {
 		d.Nothing = true
 		return
 	}
-	d.MinT, d.MaxT = restriction{bounds: d.bounds}.times()
+	d.MinT, d.MaxT = d.times()
 	d.Nothing = d.Nothing || d.MinT > d.MaxT
 }
 
@@ -236,14 +59,11 @@ func (d *Deletion) Keywords() []string {
 	return words
 }
 
-// times is the range of times that a use needs, as far as the bounds are known.
-func (r restriction) times() (minT, maxT int64) {
+// times is the range of times within all bounds, which must be known.
+func (d *Deletion) times() (minT, maxT int64) {
 	minT, maxT = math.MinInt64, math.MaxInt64
-	for _, b := range r.bounds {
-		if b.value.known == nil {
-			continue
-		}
-		us := max(*b.value.known, math.MinInt64+1+b.value.slack) - b.value.slack
+	for _, b := range d.bounds {
+		us := *b.value.known
 		switch b.op {
 		case "COMPARE_GREATERTHANOREQUALTO":
 			minT = max(minT, -series.FloorDiv(-us, 1000))
@@ -262,7 +82,9 @@ func (r restriction) times() (minT, maxT int64) {
 type deleter struct {
 	*checker
 	use *use
-	out *Deletion
+	// columnOf returns the name of the column that an expression is, or "".
+	columnOf func(Node) string
+	out      *Deletion
 }
 
 const deletable = "DELETE supports only conditions on labels (=, <>, IN, IS NULL, LIKE, regexp_matches and their negations, with constants) and on time (comparisons, BETWEEN), joined by AND; OR can only join values of the same label"
@@ -320,7 +142,7 @@ func (d *deleter) truth(n Node, not bool) (s labelSet, ok bool) {
 		}
 	case "COMPARE_EQUAL", "COMPARE_NOTEQUAL", "COMPARE_DISTINCT_FROM", "COMPARE_NOT_DISTINCT_FROM":
 		column, value := n.Node("left"), n.Node("right")
-		if d.column(column, d.use) == "" {
+		if d.columnOf(column) == "" {
 			column, value = value, column
 		}
 		not = not != (op == "COMPARE_NOTEQUAL" || op == "COMPARE_DISTINCT_FROM")
@@ -361,7 +183,7 @@ func (d *deleter) either(parts []Node, not bool) (all labelSet, ok bool) {
 
 // label is the column that n names, with an empty set.
 func (d *deleter) label(n Node) (labelSet, bool) {
-	s := labelSet{column: d.column(n, d.use), at: n.Position()}
+	s := labelSet{column: d.columnOf(n), at: n.Position()}
 	return s, s.column != "" && Fold(s.column) != "time"
 }
 
@@ -447,7 +269,8 @@ func (d *deleter) require(s labelSet) {
 var information = []string{"tables", "columns", "schemata", "views"}
 
 // base judges a table by name and notes its use.
-func (c *checker) base(n Node, p place) error {
+func (c *checker) base(u *use, p place) error {
+	n := u.ref
 	name, schema := n.Str("table_name"), Fold(n.Str("schema_name"))
 	if err := c.spelled(n); err != nil {
 		return err
@@ -457,7 +280,8 @@ func (c *checker) base(n Node, p place) error {
 	}
 	switch schema {
 	case "":
-		if p.ctes.has(Fold(name)) {
+		if with := p.ctes.find(Fold(name)); with != nil {
+			u.read(with.query)
 			return nil
 		}
 	case "main":
@@ -478,14 +302,8 @@ func (c *checker) base(n Node, p place) error {
 		return ErrorAt(n.Position(), "table %s.%s is not available: the schemas are main, metric, system and information_schema",
 			n.Str("schema_name"), name)
 	}
-	alias := n.Str("alias")
-	if alias == "" {
-		alias = name
-	}
-	c.uses = append(c.uses, &use{
-		ref: n, from: p.sel, key: tableKey{schema, Fold(name)}, alias: Fold(alias),
-		frozen: p.frozen || n["column_name_alias"] != nil, star: n["column_name_alias"] != nil,
-	})
+	u.key = tableKey{schema, Fold(name)}
+	c.uses = append(c.uses, u)
 	return nil
 }
 
@@ -519,8 +337,7 @@ func (c *checker) spelled(n Node) error {
 
 // column is the name of the column of u's table that n is; "" if it is none, or
 // may be another table's. A name without its table's is u's only where the FROM
-// has no other table; it may still be an alias or a column of an outer query,
-// see Table.Resolve.
+// has no other table; it may still be an alias or a column of an outer query.
 func (c *checker) column(n Node, u *use) string {
 	names := n.Strs("column_names")
 	switch {
@@ -538,11 +355,10 @@ func (c *checker) column(n Node, u *use) string {
 // alone reports whether u is all that its SELECT reads from.
 func (u *use) alone() bool { return u.from.node.Node("from_table").Str("type") == "BASE_TABLE" }
 
-// Evaluate computes the commonest bounds without asking DuckDB: texts of times
-// with year to second, and now() minus or plus constant intervals, cut off to a
-// day, month and so on. ok is false for all others. A bound may be wider than the statement means, as the clock
-// and months allow; never narrower.
-func (p Params) Evaluate(e Node, lower bool, now time.Time) (microseconds int64, ok bool) {
+// Evaluate computes the commonest bounds in UTC without asking DuckDB: texts of times
+// with year to second, and now() minus or plus intervals of a fixed length, cut off to a
+// day, month and so on. ok is false for all others. A later now never gives an earlier result.
+func (p Params) Evaluate(e Node, now time.Time) (microseconds int64, ok bool) {
 	switch e.Str("class") {
 	case "CONSTANT", "PARAMETER":
 		t, ok := p.instant(e)
@@ -553,9 +369,6 @@ func (p Params) Evaluate(e Node, lower bool, now time.Time) (microseconds int64,
 			id := e.Node("cast_type").Str("id")
 			return t.UnixMicro(), id == "TIMESTAMP WITH TIME ZONE" || id == "TIMESTAMP" && offset == 0 // DuckDB leaves an offset out.
 		}
-	}
-	if !lower {
-		return 0, false
 	}
 	return p.fromNow(e, now)
 }
@@ -592,8 +405,7 @@ func digits(s string) int {
 	return n
 }
 
-// fromNow is the least that an expression of now() comes to from now on: the clock
-// goes on until the statement runs.
+// fromNow evaluates an expression of now().
 func (p Params) fromNow(e Node, now time.Time) (microseconds int64, ok bool) {
 	name, args := keyword(e), e.Nodes("children")
 	switch {
@@ -617,11 +429,11 @@ func (p Params) fromNow(e Node, now time.Time) (microseconds int64, ok bool) {
 		return truncate("day", now.UnixMicro())
 	case len(args) == 2 && (name == "-" || name == "+"):
 		t, ok := p.fromNow(args[0], now)
-		least, most, known := p.interval(args[1])
+		length, known := p.interval(args[1])
 		if name == "-" {
-			least = -most
+			length = -length
 		}
-		return t + least, ok && known
+		return t + length, ok && known
 	case len(args) == 2 && name == "date_trunc":
 		if t, ok := p.fromNow(args[1], now); ok {
 			return truncate(strings.ToLower(stringOf(args[0], p)), t)
@@ -635,13 +447,15 @@ func truncate(unit string, microseconds int64) (int64, bool) {
 	t := time.UnixMicro(microseconds).UTC()
 	year, month, date := t.Date()
 	switch unit {
-	case "minute", "hour":
-		return t.Truncate(time.Duration(units[unit][0]) * time.Microsecond).UnixMicro(), true
+	case "second", "minute", "hour":
+		return t.Truncate(time.Duration(units[unit]) * time.Microsecond).UnixMicro(), true
 	case "day":
 	case "week":
 		date -= (int(t.Weekday()) + 6) % 7
 	case "month":
 		date = 1
+	case "quarter":
+		month, date = month-(month-1)%3, 1
 	case "year":
 		month, date = time.January, 1
 	default:
@@ -656,10 +470,9 @@ const (
 	day    = 86_400 * second
 )
 
-// units of intervals, with the least and the most that one may come to.
-var units = map[string][2]int64{
-	"second": {second, second}, "minute": {60 * second, 60 * second}, "hour": {3600 * second, 3600 * second},
-	"day": {day, day}, "week": {7 * day, 7 * day}, "month": {28 * day, 31 * day}, "year": {365 * day, 366 * day},
+// units are the lengths of the units of intervals that have a fixed one in UTC.
+var units = map[string]int64{
+	"microsecond": 1, "millisecond": 1000, "second": second, "minute": 60 * second, "hour": 3600 * second, "day": day, "week": 7 * day,
 }
 
 // maxInterval keeps sums far from overflow.
@@ -667,7 +480,7 @@ const maxInterval = 1000
 
 // interval reads INTERVAL '3 days', INTERVAL 3 DAY, which is to_days(3), and the 3 that is
 // added to a date.
-func (p Params) interval(e Node) (least, most int64, ok bool) {
+func (p Params) interval(e Node) (microseconds int64, ok bool) {
 	var n int64
 	var unit string
 	switch {
@@ -683,10 +496,10 @@ func (p Params) interval(e Node) (least, most int64, ok bool) {
 		unit = "day"
 	}
 	u, known := units[strings.TrimSuffix(unit, "s")]
-	if !ok || !known || n < 0 || n > maxInterval {
-		return 0, 0, false
+	if !ok || !known || n < -maxInterval || n > maxInterval {
+		return 0, false
 	}
-	return n * u[0], n * u[1], true
+	return n * u, true
 }
 
 // whole is an integer constant, through what DuckDB puts around it: 3 DAY is
@@ -735,51 +548,6 @@ func moves(n Node) bool {
 	})
 	return found
 }
-
-// Grows reports whether n, which moves, never becomes less as the clock goes on.
-func (p Params) Grows(n Node) bool {
-	switch n.Str("class") {
-	case "COLUMN_REF":
-		word := keyword(n)
-		return word == "current_timestamp" || word == "current_date" || word == "localtimestamp"
-	case "CAST":
-		id := n.Node("cast_type").Str("id")
-		return (id == "TIMESTAMP WITH TIME ZONE" || id == "DATE") && p.Grows(n.Node("child"))
-	case "FUNCTION":
-		return p.functionGrows(Fold(n.Str("function_name")), n.Nodes("children"))
-	default:
-		return false
-	}
-}
-
-func (p Params) functionGrows(name string, args []Node) bool {
-	switch name {
-	case "now", "today", "current_date", "get_current_timestamp", "transaction_timestamp", "current_localtimestamp":
-		return len(args) == 0
-	case "ago":
-		return len(args) == 1 && p.steady(args[0])
-	case "-":
-		return len(args) == 2 && p.Grows(args[0]) && p.steady(args[1])
-	case "+":
-		return len(args) == 2 && (p.Grows(args[0]) && p.steady(args[1]) || p.Grows(args[1]) && p.steady(args[0]))
-	case "date_trunc", "datetrunc":
-		return len(args) == 2 && !moves(args[0]) && p.Grows(args[1])
-	default:
-		return false
-	}
-}
-
-// steady reports whether n is always the same and has no months: a month before the
-// 31st of March is the same day as one before the 30th, at an earlier time of the day if
-// midnight was in between.
-func (p Params) steady(n Node) bool {
-	return !moves(n) && every(n, func(n Node) bool {
-		return !monthly.MatchString(strings.TrimPrefix(n.Str("function_name"), "to_")) && !monthly.MatchString(stringOf(n, p))
-	})
-}
-
-// monthly finds units of months and more, as DuckDB spells them, and age().
-var monthly = stdregexp.MustCompile(`(?i)(^|[^a-z])(mon|q|y|dec|c|mil|age$)`)
 
 // onlyClocks reports whether nothing in n moves but with the clock.
 func onlyClocks(n Node) bool {

@@ -85,7 +85,7 @@ func TestTables(t *testing.T) {
 		{"select value from t where job = 'a' and job in ('a', 'b')", ".t(job value) job=a"},
 		{"select value from t where time >= '1970-01-02' and time < '1970-01-03'", ".t(time value) from 86400000 to 172799999"},
 		{"select value from t where time > '1970-01-02' and '1970-01-03' >= time", ".t(time value) from 86400001 to 172800000"},
-		{"select value from t where time > '1970-01-02 00:00:00.0005' and time < '1970-01-02 00:00:00.0005'", ".t(time value) from 86400001 to 86400000"},
+		{"select value from t where time > '1970-01-02 00:00:00.0005' and time < '1970-01-02 00:00:00.0005'", ".t(time value) from 0 to -1"},
 		{"select value from t where time >= '1969-12-31 23:59:59.9995' and time <= '1969-12-31 23:59:59.9995'", ".t(time value) from 0 to -1"},
 		{"select value from t where time between timestamptz '1970-01-02' and date '1970-01-02' + interval 1 day", ".t(time value) from 86400000 to 172800000"},
 		{"select value from t where time between timestamp '1970-01-02 00:00:00-05:00' and timestamptz '1970-01-02 00:00:00-05:00'", ".t(time value) from 86400000 to 104400000"},
@@ -98,7 +98,7 @@ func TestTables(t *testing.T) {
 		{"select value from t where time >= case when 1 in (1, 2) and not 1 between 2 and 3 then ['1970-01-02'::timestamptz][1] else coalesce(null, {'a': timestamp '1970-01-01'}.a) end",
 			".t(time value) from 86400000"},
 		{"select value from t where time > value and time < (select max(time) from t)", ".t(time value)"},
-		{"select value from t where time < now() and time <= ago(interval 1 hour) and time > timestamptz '2200-01-01' - (now() - timestamptz '2000-01-01')", ".t(time value)"},
+		{"select value from t where time < now() + to_seconds(random()) and time > timestamptz '2200-01-01' - (now() - timestamptz '2000-01-01')", ".t(time value)"},
 		// Columns.
 		{"select * from t", ".t(*)"}, {"select count(*) from t", ".t()"}, {"select t from t", ".t(*)"}, {"select x.* from t x", ".t(*)"}, {"describe t", ".t(*)"},
 		{"select t.a, count(*) from t, u x group by all order by all", ".t(a t)\n.u(a t)"}, {"select A from (select * from u) x, t", ".t(a)\n.u(*)"},
@@ -154,7 +154,7 @@ func TestMovingBounds(t *testing.T) {
 		st := mustParse(t, "select value from t where "+text, nil)
 		ask(t, st, nil)
 		now := time.Now().UnixMilli()
-		if f := st.Tables[0].Filter; f.MinT < now-3_700_000 || f.MinT > now || f.MaxT != math.MaxInt64 {
+		if f := st.Tables[0].Filter; f.MinT < now-3_700_000 || f.MinT > now || f.MaxT < now {
 			t.Errorf("%s: %+v, now %d", text, f, now)
 		}
 	}
@@ -164,22 +164,21 @@ func TestEndlessBounds(t *testing.T) {
 	st := mustParse(t, "select 1 from t where time >= 'infinity' and time <= '-infinity' and time > $1", Params{"1": "x"})
 	forever, never, odd := int64(math.MaxInt64), int64(-math.MaxInt64), int64(math.MinInt64)
 	st.SetBounds([]*int64{&forever, &never, &odd})
-	if f := st.Tables[0].Filter; f.MinT != math.MaxInt64/1000+1 || f.MaxT != -math.MaxInt64/1000-1 {
+	if f := st.Tables[0].Filter; len(f.Ranges) != 0 || f.MinT <= f.MaxT {
 		t.Errorf("%+v", f)
 	}
 }
 
 func TestResolve(t *testing.T) {
-	st := mustParse(t, "select 'a' as alias from t where alias = 'a' and job = 'x' and time > current_date - 1 and time < '1970-01-02'", nil)
+	st := mustParse(t, "select 'a' as alias from t where alias = 'a' and job = 'x' and time > current_date - 1 and time < '2200-01-01'", nil)
 	ask(t, st, nil)
-	has := map[string]bool{"job": true, "time": true, "value": true}
-	st.Tables[0].Resolve(func(column string) bool { return has[column] })
-	if f := st.Tables[0].Filter; len(f.Labels) != 1 || f.Labels[0].Column != "job" || f.MinT < 1e12 || f.MaxT != syntaxDay-1 {
+	end := time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli() - 1
+	st.Resolve(withLabels("job"))
+	if f := st.Tables[0].Filter; len(f.Labels) != 1 || f.Labels[0].Column != "job" || f.MinT < 1e12 || f.MaxT != end {
 		t.Errorf("%+v", f)
 	}
-	has["current_date"] = true
-	st.Tables[0].Resolve(func(column string) bool { return has[column] })
-	if f := st.Tables[0].Filter; f.MinT != math.MinInt64 || f.MaxT != syntaxDay-1 {
+	st.Resolve(withLabels("job", "current_date"))
+	if f := st.Tables[0].Filter; f.MinT != math.MinInt64 || f.MaxT != end {
 		t.Errorf("%+v", f)
 	}
 }

@@ -26,7 +26,7 @@ func (t *Table) Leakproof(params Params, resolve func(column string) (expression
 	l := leakproof{checker: &checker{params: params}, resolve: resolve}
 	var uses []string
 	for _, l.use = range t.uses {
-		if l.use.frozen || l.use.from.node["sample"] != nil {
+		if l.use.frozen || l.use.renames() || l.use.from.node["sample"] != nil {
 			return ""
 		}
 		uses = append(uses, l.condition(l.use.from.node.Node("where_clause")))

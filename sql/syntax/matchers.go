@@ -11,17 +11,8 @@ const maxMatcherBytes = 2 << 10
 
 // OtherMatchers returns the conditions on labels that every needed row satisfies and Filter.Labels cannot express, such as
 // LIKE, <> and IS NULL. They are named after columns. The caller must ignore those whose column is not a label of the table.
-func (t *Table) OtherMatchers(params Params) (matchers []*labels.Matcher) {
-	c := &checker{params: params}
-	var common []ColumnCondition
-	for i, u := range t.uses {
-		if own := c.otherConditions(u); i == 0 {
-			common = own
-		} else {
-			common = slices.DeleteFunc(common, func(condition ColumnCondition) bool { return !slices.Contains(own, condition) })
-		}
-	}
-	for _, condition := range common {
+func (t *Table) OtherMatchers() (matchers []*labels.Matcher) {
+	for _, condition := range t.Filter.others {
 		if m, err := labels.NewMatcher(condition.Type, condition.Column, condition.Value); err == nil {
 			matchers = append(matchers, m)
 		}
@@ -29,36 +20,75 @@ func (t *Table) OtherMatchers(params Params) (matchers []*labels.Matcher) {
 	return matchers
 }
 
-// otherConditions uses the translation of DELETE, which is exact, and skips the conditions that it does not support.
-func (c *checker) otherConditions(u *use) (all []ColumnCondition) {
-	budget := maxMatcherBytes
-	where := u.from.node.Node("where_clause")
-	if u.frozen || where == nil || u.from.node["sample"] != nil {
+// labelValues reads column = 'x', 'x' = column and column IN ('x', …).
+func (a *analysis) labelValues(s *selection, n Node) needs {
+	var operands []Node // The column comes first.
+	switch n.Str("type") {
+	case "COMPARE_EQUAL":
+		operands = []Node{n.Node("left"), n.Node("right")}
+		if isString(operands[0], a.params) {
+			slices.Reverse(operands)
+		}
+	case "COMPARE_IN":
+		operands = n.Nodes("children")
+	}
+	if len(operands) < 2 {
 		return nil
 	}
-	for _, n := range conjuncts(where) {
-		if _, ok := c.labelTest(n, u); ok {
-			continue
+	col := a.resolve(s.from, operands[0])
+	if !col.isLabel() {
+		return nil
+	}
+	c := unconstrained()
+	for _, v := range operands[1:] {
+		if !isString(v, a.params) {
+			return nil
 		}
-		not := false
-		for n.Str("type") == "OPERATOR_NOT" && len(n.Nodes("children")) == 1 {
-			n, not = n.Nodes("children")[0], !not
+		c.values = append(c.values, stringOf(v, a.params))
+	}
+	slices.Sort(c.values)
+	c.values, c.rejectsNull = slices.Compact(c.values), true
+	return needs{col: c}
+}
+
+// otherConditions uses the translation of DELETE, which is exact, and skips the conditions that it does not support.
+func (a *analysis) otherConditions(s *selection, n Node) needs {
+	not := false
+	for n.Str("type") == "OPERATOR_NOT" && len(n.Nodes("children")) == 1 {
+		n, not = n.Nodes("children")[0], !not
+	}
+	var col *column
+	d := &deleter{checker: a.checker, out: &Deletion{}}
+	d.columnOf = func(n Node) string {
+		found := a.resolve(s.from, n)
+		if !found.isLabel() || col != nil && found != col {
+			return ""
 		}
-		d := &deleter{checker: c, use: u, out: &Deletion{}}
-		if s, ok := d.truth(n, not); ok {
-			// In an outer join, leaving out a row produces NULLs, so the condition must reject those. Patterns always do.
-			if u.alone() || s.but == slices.Contains(s.values, "") {
-				d.require(s)
-			}
-		} else if d.pattern(n, not) != nil {
-			continue
-		}
-		for _, condition := range d.out.Columns {
-			if size := len(condition.Column) + len(condition.Value); size <= budget {
-				condition.Position, budget = -1, budget-size
-				all = append(all, condition)
-			}
+		col = found
+		return col.name
+	}
+	c := unconstrained()
+	if set, ok := d.truth(n, not); ok {
+		d.require(set)
+		c.rejectsNull = set.but == slices.Contains(set.values, "")
+	} else if d.pattern(n, not) == nil {
+		c.rejectsNull = true
+	} else {
+		return nil
+	}
+	for _, condition := range d.out.Columns {
+		c.others = append(c.others, ColumnCondition{Position: -1, Type: condition.Type, Value: condition.Value})
+	}
+	return needs{col: c}
+}
+
+// withinMatcherLimit returns as many of the conditions as maxMatcherBytes allows.
+func withinMatcherLimit(conditions []ColumnCondition) (kept []ColumnCondition) {
+	budget := maxMatcherBytes
+	for _, c := range conditions {
+		if size := max(len(c.Column)+len(c.Value), 1); size <= budget && !slices.Contains(kept, c) {
+			kept, budget = append(kept, c), budget-size
 		}
 	}
-	return all
+	return kept
 }

@@ -87,16 +87,8 @@ func (w words) arguments(first, last int) (texts []string) {
 
 // afterEpoch makes a time of an interval, so that BoundsQuery can evaluate it.
 func afterEpoch(interval Node) Node {
-	cast := func(n Node, to string) map[string]any {
-		return Node{"class": "CAST", "type": "OPERATOR_CAST", "child": map[string]any(n), "cast_type": Node{"id": to}, "try_cast": true}
-	}
-	text := func(s string) map[string]any {
-		return Node{"class": "CONSTANT", "type": "VALUE_CONSTANT", "value": Node{"type": Node{"id": "VARCHAR"}, "is_null": false, "value": s}}
-	}
-	call := func(name string, args ...any) map[string]any {
-		return Node{"class": "FUNCTION", "type": "FUNCTION", "function_name": name, "order_bys": Node{"type": "ORDER_MODIFIER"}, "children": args}
-	}
-	return call("timezone", text("UTC"), call("add", cast(text("1970-01-01"), "TIMESTAMP"), cast(interval, "INTERVAL")))
+	epoch := tryCastNode(textNode("1970-01-01"), "TIMESTAMP")
+	return callNode("timezone", textNode("UTC"), callNode("add", epoch, tryCastNode(interval, "INTERVAL")))
 }
 
 // closing returns the token that closes the parenthesis at token i, or -1.

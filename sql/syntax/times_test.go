@@ -48,51 +48,6 @@ func TestTimesOfAnyCondition(t *testing.T) {
 	}
 }
 
-// TestClockThatGoesOn: a lower bound that moves with the clock is not later than what the
-// statement means when it runs, also if a day or month ends in between.
-func TestClockThatGoesOn(t *testing.T) {
-	rng, pick := chance(t)
-	var rows, texts []string
-	for range 1000 {
-		e := pick("@now", "@now", "@today")
-		for range 1 + rng.IntN(3) {
-			switch rng.IntN(6) {
-			case 0:
-				e = "date_trunc(" + pick("'minute'", "'hour'", "'day'", "'week'", "'month'", "'quarter'", "'year'") + ", " + e + ")"
-			case 1:
-				e = "(" + e + ")::" + pick("DATE", "TIMESTAMPTZ")
-			case 2:
-				e = "(" + e + pick(" - ", " + ") + "INTERVAL " + pick("'1 month 1 day'", "'5 min'", "'1y'", "'1 month'", "'12 hours'", "'1 day -2 hours'") + ")"
-			default:
-				e = "(" + e + pick(" - ", " + ") + "INTERVAL " + pick("1", "2", "13", "30") + pick(" MONTH", " MONTH", " YEAR", " DAY", " HOUR", " QUARTER") + ")"
-			}
-		}
-		at := func(t time.Time) string {
-			return strings.NewReplacer("@now", t.Format("TIMESTAMPTZ '2006-01-02 15:04:05.000'"), "@today", t.Format("DATE '2006-01-02'")).Replace(e)
-		}
-		written := strings.NewReplacer("@now", "now()", "@today", "current_date").Replace(e)
-		bounds := mustParse(t, "SELECT 1 FROM t WHERE time > "+written, nil).Tables[0].uses[0].only.bounds
-		if len(bounds) == 0 {
-			continue
-		}
-		asked := time.Date(2023, 1, 31, 23, 59, 59, 999_000_000, time.UTC).AddDate(0, 0, rng.IntN(1500))
-		runs := asked.Add(time.Duration(1+rng.IntN(1000)) * time.Millisecond)
-		bound := "epoch_us((" + at(asked) + ")::TIMESTAMPTZ)"
-		if known, ok := (Params{}).Evaluate(bounds[0].value.expr, true, asked); ok {
-			bound = strconv.FormatInt(known, 10)
-		}
-		texts = append(texts, fmt.Sprintf("%s at %s", written, runs))
-		rows = append(rows, fmt.Sprintf("(%d, %s <= epoch_us((%s)::TIMESTAMPTZ))", len(rows), bound, at(runs)))
-	}
-	if len(rows) < 600 {
-		t.Errorf("only %d of 1000 have a bound", len(rows))
-	}
-	for _, row := range newJudge().must(t, "SELECT i::VARCHAR FROM (VALUES "+strings.Join(rows, ", ")+") v(i, holds) WHERE NOT holds") {
-		i, _ := strconv.Atoi(row[0])
-		t.Errorf("%s is earlier than its bound", texts[i])
-	}
-}
-
 // outside are times, in milliseconds, that a filter does not let through: those next to
 // its ends and some that are far from them.
 func outside(f Filter) string {

@@ -9,6 +9,7 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -179,18 +180,19 @@ func ErrorAt(position int, format string, args ...any) error {
 
 // Parse judges the tree that json_serialize_sql made of text (with skip_null,
 // skip_empty and skip_default) and reads off what the statement needs. text is a
-// Command's Select. Errors are of type *Error.
+// Command's Select. Errors are of type *Error. The statement must start in UTC, within a minute.
 func Parse(ast []byte, text string, params Params) (*Statement, error) {
-	return ParseIn("", ast, text, params)
+	now := time.Now()
+	return ParseIn(Clock{Start: now, Deadline: now.Add(time.Minute)}, ast, text, params)
 }
 
-// ParseIn is Parse for a statement that runs in a time zone. "" is UTC.
-func ParseIn(zone string, ast []byte, text string, params Params) (*Statement, error) {
+// ParseIn is Parse for a statement with any time zone and deadline.
+func ParseIn(clock Clock, ast []byte, text string, params Params) (*Statement, error) {
 	c, root, err := examine(ast, text, params)
 	if err != nil {
 		return nil, err
 	}
-	c.zoned = zone != ""
+	c.clock = clock
 	c.finish(root)
 	c.st.Describe = describes(root.Node("node")) || c.onlyProbesColumns(root.Node("node"))
 	c.early(root.Node("node"))
@@ -225,6 +227,8 @@ func (c *checker) finish(root Node) {
 	}
 	sort.Strings(c.st.Params)
 	c.collect()
+	c.st.pruner = newPruner(c, root)
+	c.st.pruner.setFilters()
 }
 
 // apply makes the edits.
@@ -298,7 +302,11 @@ func (s *Statement) BoundsQuery() (ast []byte, n int) {
 		return nil, 0
 	}
 	var list []Node
+	from := Node{"type": "EMPTY"}
 	for _, v := range s.values {
+		if v.overTicks {
+			from = s.pruner.clock.ticks()
+		}
 		every(v.expr, func(n Node) bool {
 			if is, ok := n["is_null"]; ok && is == false && n["value"] == nil {
 				n["value"] = "" // Left out by skip_empty, but wanted.
@@ -316,7 +324,7 @@ func (s *Statement) BoundsQuery() (ast []byte, n int) {
 		}})
 	}
 	ast, err := json.Marshal(Node{"error": false, "statements": []Node{{"node": Node{
-		"type": "SELECT_NODE", "cte_map": Node{"map": []any{}}, "select_list": list, "from_table": Node{"type": "EMPTY"},
+		"type": "SELECT_NODE", "cte_map": Node{"map": []any{}}, "select_list": list, "from_table": from,
 		"aggregate_handling": "STANDARD_HANDLING",
 	}}}})
 	if err != nil {
@@ -326,7 +334,7 @@ func (s *Statement) BoundsQuery() (ast []byte, n int) {
 }
 
 // SetBounds takes the answer of BoundsQuery, in its order, in microseconds since
-// the epoch; nil is unknown (NULL, too). It sets MinT and MaxT of the filters.
+// the epoch; nil is unknown (NULL, too). It sets the times of the filters.
 func (s *Statement) SetBounds(microseconds []*int64) {
 	for i, v := range s.values {
 		if i < len(microseconds) {
@@ -336,9 +344,7 @@ func (s *Statement) SetBounds(microseconds []*int64) {
 			}
 		}
 	}
-	for i := range s.Tables {
-		s.Tables[i].hull()
-	}
+	s.pruner.setFilters()
 	if s.Delete != nil {
 		s.Delete.finish()
 	}
@@ -355,9 +361,6 @@ func (c *checker) collect() {
 			c.st.Tables = append(c.st.Tables, Table{Schema: u.key.schema, Name: u.ref.Str("table_name")})
 		}
 		u.star = u.star || u.from.star || c.relations[u.alias]
-		if u.key.schema != "system" {
-			c.filter(u)
-		}
 		c.st.Tables[i].uses = append(c.st.Tables[i].uses, u)
 	}
 	names := make([]string, 0, len(c.names))
@@ -370,7 +373,9 @@ func (c *checker) collect() {
 		if !slices.ContainsFunc(t.uses, func(u *use) bool { return u.star }) {
 			t.Columns = slices.Clone(names)
 		}
-		t.hull()
+		for _, u := range t.uses {
+			u.table = t
+		}
 	}
 }
 
@@ -412,6 +417,7 @@ type Statement struct {
 	clauses []string // See checker.clauses.
 	values  []*boundValue
 	edits   []edit
+	pruner  *pruner
 }
 
 // Table is one table that a statement reads, under one name of one schema, in
@@ -441,11 +447,15 @@ type Filter struct {
 	// included; math.MinInt64 and MaxInt64 are open. They are open until
 	// SetBounds.
 	MinT, MaxT int64
+	// Ranges are the parts of MinT … MaxT that have needed rows. They are sorted and disjoint.
+	Ranges []series.TimeRange
+
+	others []ColumnCondition // See Table.OtherMatchers.
 }
 
 // LabelTest is passed by rows whose column has one of the values.
 type LabelTest struct {
-	Column string   // As written.
+	Column string   // In lower case.
 	Values []string // Sorted, without doubles.
 }
 
@@ -508,12 +518,6 @@ type ColumnCondition struct {
 	Value    string
 }
 
-// restriction is what one use of a table needs.
-type restriction struct {
-	labels []LabelTest
-	bounds []bound
-}
-
 // bound compares a table's column time with a value.
 type bound struct {
 	op    string // COMPARE_GREATERTHAN and so on: time op value.
@@ -522,10 +526,10 @@ type bound struct {
 
 // boundValue is an expression without columns, and what it comes to.
 type boundValue struct {
-	slack    int64 // By how many microseconds a lower bound can be less than known.
-	expr     Node
-	keywords []string // Keywords in it that could be columns of a table.
-	known    *int64   // Microseconds.
+	expr      Node
+	keywords  []string // Keywords in it that could be columns of a table.
+	known     *int64   // Microseconds.
+	overTicks bool     // expr is an aggregate over Clock.ticks.
 }
 
 // edit replaces remove bytes of the text at a position.
@@ -534,7 +538,7 @@ type edit struct {
 	insert     string
 }
 
-// use is one place of a statement that reads one table.
+// use is one place of a statement that reads one table, subquery or function.
 type use struct {
 	ref    Node
 	from   *selection
@@ -542,11 +546,19 @@ type use struct {
 	alias  string // The name it goes by in its SELECT, folded.
 	frozen bool   // Leaving rows out changes more than these rows' own results.
 	star   bool   // May need every column.
-	only   restriction
+	opaque bool   // No condition is traced to its columns.
+
+	// At most one of these is set.
+	table *Table
+	query *derived
 }
 
 // selection is a SELECT and what is known of it.
 type selection struct {
 	node Node
 	star bool // All columns of its tables are needed.
+
+	from     *fromItem
+	defines  *derived // nil unless it is all of a subquery in FROM or of a WITH query.
+	windowed bool     // It has a window function.
 }

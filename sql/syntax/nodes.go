@@ -1,0 +1,32 @@
+package syntax
+
+// This file builds parse trees for BoundsQuery. Their children have the types that decoding JSON gives, so that the methods of
+// Node can read them.
+
+const timestampTZ = "TIMESTAMP WITH TIME ZONE"
+
+type object = map[string]any
+
+func textNode(s string) object { return constantNode("VARCHAR", s) }
+
+func constantNode(kind string, value any) object {
+	return object{"class": "CONSTANT", "type": "VALUE_CONSTANT", "value": object{"type": object{"id": kind}, "is_null": value == nil, "value": value}}
+}
+
+func tryCastNode(n object, to string) object {
+	return object{"class": "CAST", "type": "OPERATOR_CAST", "child": n, "cast_type": object{"id": to}, "try_cast": true}
+}
+
+func callNode(name string, args ...object) object {
+	children := make([]any, len(args))
+	for i, arg := range args {
+		children[i] = arg
+	}
+	return object{"class": "FUNCTION", "type": "FUNCTION", "function_name": name, "order_bys": object{"type": "ORDER_MODIFIER"}, "children": children}
+}
+
+// ifTypeNode is CASE WHEN typeof(n) = kind THEN then ELSE otherwise END.
+func ifTypeNode(n object, kind string, then, otherwise object) object {
+	when := object{"class": "COMPARISON", "type": "COMPARE_EQUAL", "left": callNode("typeof", n), "right": textNode(kind)}
+	return object{"class": "CASE", "type": "CASE_EXPR", "case_checks": []any{object{"when_expr": when, "then_expr": then}}, "else_expr": otherwise}
+}

@@ -1,0 +1,237 @@
+package syntax
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// This file finds the table column that a name refers to, through joins, subqueries and WITH queries. It follows a subset of
+// DuckDB's rules, and gives up on everything else.
+
+// fromItem is a FROM clause or a part of one: either a use, or a join of two items.
+type fromItem struct {
+	use *use
+
+	join        Node
+	left, right *fromItem
+	frozen      bool // See use.frozen.
+}
+
+// derived is a subquery in FROM or a WITH query.
+type derived struct {
+	selection *selection // nil for a set operation or a recursive query.
+	aliases   []string   // The column names after the name of a WITH query.
+	readers   []*use
+}
+
+// add makes the use of a table reference, and leaves it in s.from for the enclosing join to pick up.
+func (s *selection) add(ref Node, p place) *use {
+	renamed := ref["column_name_alias"] != nil
+	u := &use{ref: ref, from: s, alias: Fold(cmp.Or(ref.Str("alias"), ref.Str("table_name"))), frozen: p.frozen, star: renamed}
+	if !p.opaque { // The tables inside a PIVOT are not visible outside it.
+		s.from = &fromItem{use: u}
+	}
+	return u
+}
+
+func (u *use) read(query *derived) {
+	if query != nil {
+		u.query, query.readers = query, append(query.readers, u)
+	}
+}
+
+// renames reports whether the use has a list of column names, as in t(a, b).
+func (u *use) renames() bool { return u.ref["column_name_alias"] != nil }
+
+// column is a column of a table, or a column of a use that passes one on unchanged. Within one analysis, equal columns are
+// the same pointer. A lookup returns nil if there is certainly no such column, and otherwise untraced if it cannot tell which.
+type column struct {
+	use        *use    // nil for the table's own column.
+	source     *column // The table's column, or the column inside the subquery.
+	name, kind string  // The name and SQL type in the table.
+	number     int     // Orders columns by their first mention.
+}
+
+var untraced = &column{}
+
+func (c *column) traced() bool  { return c != nil && c != untraced }
+func (c *column) isTime() bool  { return c.traced() && c.name == "time" }
+func (c *column) isLabel() bool { return c.traced() && c.kind == "VARCHAR" }
+
+// columnKey identifies a column of either a use or a table.
+type columnKey struct {
+	use   *use
+	table *Table
+	name  string
+}
+
+// resolve returns the column of from that the expression n is. It never returns nil: a name that from does not have is an
+// alias, or belongs to an outer query.
+func (a *analysis) resolve(from *fromItem, n Node) *column {
+	names := n.Strs("column_names")
+	if n.Str("class") != "COLUMN_REF" || len(names) == 0 || len(names) > 3 {
+		return untraced
+	}
+	name := Fold(names[len(names)-1])
+	if len(names) == 1 {
+		return cmp.Or(a.unqualified(from, name), untraced)
+	}
+	uses := a.named(from, Fold(names[len(names)-2]))
+	if len(uses) != 1 || len(names) == 3 && !uses[0].inSchema(Fold(names[0])) {
+		return untraced
+	}
+	return cmp.Or(a.columnOf(uses[0], name), untraced)
+}
+
+func (u *use) inSchema(schema string) bool {
+	return u.table != nil && u.ref.Str("alias") == "" && cmp.Or(u.key.schema, "main") == schema
+}
+
+// hidesRight reports whether the columns of a join's right side are visible only in its condition.
+func (f *fromItem) hidesRight() bool {
+	return f.join.Str("join_type") == "SEMI" || f.join.Str("join_type") == "ANTI"
+}
+
+// named returns the visible uses that have an alias.
+func (a *analysis) named(from *fromItem, alias string) []*use {
+	switch {
+	case from == nil || !a.spend(1):
+		return nil
+	case from.use != nil && from.use.alias == alias:
+		return []*use{from.use}
+	case from.use != nil:
+		return nil
+	case from.hidesRight():
+		return a.named(from.left, alias)
+	}
+	return append(a.named(from.left, alias), a.named(from.right, alias)...)
+}
+
+// unqualified looks up a column name without a table name.
+func (a *analysis) unqualified(from *fromItem, name string) *column {
+	if from == nil || !a.spend(1) {
+		return untraced
+	}
+	if from.use != nil {
+		return a.columnOf(from.use, name)
+	}
+	left, right := a.unqualified(from.left, name), a.unqualified(from.right, name)
+	inUsing := slices.ContainsFunc(from.join.Strs("using_columns"), is(name))
+	takesLeftValue := from.join.Str("join_type") != "RIGHT" && from.join.Str("join_type") != "FULL"
+	switch {
+	case right == nil, inUsing && takesLeftValue:
+		return left
+	case left == nil && !from.hidesRight():
+		return right
+	}
+	return untraced
+}
+
+// is returns a function that compares names with one in lower case.
+func is(name string) func(string) bool {
+	return func(other string) bool { return Fold(other) == name }
+}
+
+// columnOf looks up a column of one use.
+func (a *analysis) columnOf(u *use, name string) *column {
+	key := columnKey{use: u, name: name}
+	if c, ok := a.columns[key]; ok {
+		return c
+	}
+	c := untraced
+	switch {
+	case u.opaque:
+	case u.table != nil && !u.renames():
+		c = a.tableColumn(u.table, name)
+	case u.query != nil && u.query.selection != nil && !a.mayNameDuplicate(u, name):
+		c = a.output(u, name)
+	}
+	if c.traced() {
+		c = &column{use: u, source: c, name: c.name, kind: c.kind, number: len(a.columns)}
+	}
+	a.columns[key] = c
+	return c
+}
+
+func (a *analysis) tableColumn(t *Table, name string) *column {
+	key := columnKey{table: t, name: name}
+	if c, ok := a.columns[key]; ok {
+		return c
+	}
+	kind, known := a.schema(t, name)
+	switch {
+	case !known || t.Schema == "system":
+		return untraced
+	case kind == "":
+		return nil
+	}
+	a.columns[key] = &column{name: name, kind: kind, number: len(a.columns)}
+	return a.columns[key]
+}
+
+// mayNameDuplicate reports whether DuckDB may have generated a name. It renames the second x of a subquery to x_1.
+func (a *analysis) mayNameDuplicate(u *use, name string) bool {
+	stem, numbered := strings.CutSuffix(strings.TrimRight(name, "0123456789"), "_")
+	return numbered && (!a.spend(len(name)) || a.columnOf(u, stem) != nil)
+}
+
+// output returns the column inside the subquery that u reads under a name. The first item with that name counts.
+func (a *analysis) output(u *use, name string) *column {
+	s := u.query.selection
+	aliases := u.ref.Strs("column_name_alias")
+	aliases = append(aliases, u.query.aliases[min(len(aliases), len(u.query.aliases)):]...)
+	items := s.node.Nodes("select_list")
+	if !a.spend(len(items)) {
+		return untraced
+	}
+	for i, item := range items {
+		if item.Str("class") == "STAR" && i >= len(aliases) {
+			if c := a.fromStar(s.from, item, name); c != nil {
+				return c
+			}
+			continue
+		}
+		itemName := item.Str("alias")
+		if names := item.Strs("column_names"); itemName == "" && len(names) > 0 {
+			itemName = names[len(names)-1]
+		}
+		if i < len(aliases) {
+			itemName = aliases[i]
+		}
+		if itemName == "" || !a.isOneColumn(item) {
+			return untraced // DuckDB chooses the names.
+		}
+		if Fold(itemName) == name {
+			return a.resolve(s.from, item)
+		}
+	}
+	return nil
+}
+
+// isOneColumn reports whether an item of a select list cannot expand into several, as COLUMNS and the unnest of a struct do.
+func (a *analysis) isOneColumn(item Node) bool {
+	return every(item, func(n Node) bool {
+		return a.spend(1) && n.Str("class") != "STAR" && !all().Spreading[Fold(n.Str("function_name"))]
+	})
+}
+
+// fromStar looks up a name among the columns of * or t.*.
+func (a *analysis) fromStar(from *fromItem, star Node, name string) *column {
+	for field := range star {
+		if !slices.Contains([]string{"class", "type", "query_location", "relation_name", "exclude_list"}, field) {
+			return untraced
+		}
+	}
+	if slices.ContainsFunc(star.Strs("exclude_list"), is(name)) {
+		return untraced
+	}
+	if star["relation_name"] == nil {
+		return a.unqualified(from, name)
+	}
+	uses := a.named(from, Fold(star.Str("relation_name")))
+	if len(uses) != 1 {
+		return untraced
+	}
+	return a.columnOf(uses[0], name)
+}
