@@ -89,27 +89,60 @@ func (s *sink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (se
 	if err := s.checkWrite(l, a, writes, now); err != nil {
 		return series.Written{}, err
 	}
-	if l.SamplesPerSecond > 0 {
-		s.consume(a, samplesPerSecond, len(b.Samples)+len(b.Histograms), float64(l.SamplesPerSecond), now)
+	dropsExemplars := l.ExemplarsPerSecond > 0 && len(b.Exemplars) > 0 && a.rates[exemplarsPerSecond].retryAfter(float64(l.ExemplarsPerSecond), now) > 0
+	allowed := b
+	if dropsExemplars {
+		allowed = withoutExemplars(b)
 	}
-	if l.BytesPerSecond > 0 {
-		s.consume(a, bytesPerSecond, b.Bytes(), float64(l.BytesPerSecond), now)
-	}
-	if l.ExemplarsPerSecond == 0 || len(b.Exemplars) == 0 {
-		return s.next.Append(ctx, t, b)
-	}
-	if allowed := float64(l.ExemplarsPerSecond); a.rates[exemplarsPerSecond].retryAfter(allowed, now) <= 0 {
-		s.consume(a, exemplarsPerSecond, len(b.Exemplars), allowed, now)
-		return s.next.Append(ctx, t, b)
-	}
-	w, err := s.next.Append(ctx, t, withoutExemplars(b))
-	if err == nil || w.StoredAny() {
+	w, err := s.next.Append(ctx, t, allowed)
+	s.charge(l, a, allowed, w.RejectedKeys)
+	if dropsExemplars && (err == nil || w.StoredAny()) {
 		a.uses[exemplarsPerSecond].rejected.Add(int64(len(b.Exemplars)))
 		w.Reject(series.ReasonExemplarLimit, len(b.Exemplars), func() string {
 			return fmt.Sprintf("tenant %s exceeded its rate limit of %s per second%s (limits.%s)", t, human.Count(l.ExemplarsPerSecond, "exemplar"), s.sharingSuffix(t, exemplarsPerSecond), exemplarsPerSecond)
 		})
 	}
 	return w, err
+}
+
+// charge counts a finished write against the rate limits, except for the series that the store has rejected. Those are sent
+// again with every scrape, so one team at its series limit would use up the rates of all teams.
+//
+// Charging first and refunding later would still throttle others while the write runs. Instead, concurrent writes can
+// overfill a bucket, as one large write can. Later writes wait until it has drained, so the average rate holds.
+func (g *Limiter) charge(l *Limits, a *account, b *series.Batch, rejectedKeys []uint64) {
+	sent, rejected, now := costOf(b), costOfSeries(b, rejectedKeys), time.Now()
+	for k := range rateKinds {
+		if limit := l.of(k); limit > 0 {
+			g.consume(a, k, sent[k]-rejected[k], float64(limit), now)
+		}
+	}
+}
+
+// cost is how much of each rate limit a write uses.
+type cost [rateKinds]int
+
+func costOf(b *series.Batch) cost {
+	return cost{samplesPerSecond: len(b.Samples) + len(b.Histograms), bytesPerSecond: b.Bytes(), exemplarsPerSecond: len(b.Exemplars)}
+}
+
+// costOfSeries returns the cost of the entries whose series.HashKey is in a list. It sorts the list.
+func costOfSeries(b *series.Batch, keyHashes []uint64) (total cost) {
+	if len(keyHashes) == 0 {
+		return total
+	}
+	slices.Sort(keyHashes)
+	samples, histograms, exemplars := b.Samples, b.Histograms, b.Exemplars
+	for i, e := range b.Entries {
+		if _, listed := slices.BinarySearch(keyHashes, series.HashKey(e.Key)); listed {
+			one := series.Batch{Entries: b.Entries[i : i+1], Samples: samples[:e.Samples], Histograms: histograms[:e.Histograms], Exemplars: exemplars[:e.Exemplars]}
+			for k, n := range costOf(&one) {
+				total[k] += n
+			}
+		}
+		samples, histograms, exemplars = samples[e.Samples:], histograms[e.Histograms:], exemplars[e.Exemplars:]
+	}
+	return total
 }
 
 // Counts are the series that a tenant has: those of head.Counts.
