@@ -32,7 +32,7 @@ func TestOnlyTokensForAWholeClusterJoinItsElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPairNode(t, newBallot())
 		restrictTo(n.handler, "__name__", "up")
-		wantStatus(t, "a token for a part of the cluster", n.send(t, "eu", "b"), 400)
+		wantStatus(t, "a token for a part of the cluster, in its own election", n.send(t, "eu", "b"), 204)
 		restrictTo(n.handler, "cluster", "us")
 		wantStatus(t, "a token for another cluster", n.send(t, "eu", "b"), 400)
 		restrictTo(n.handler, "cluster", "eu")

@@ -17,8 +17,10 @@ func (n *node) eraseTenant(ctx context.Context, t series.Tenant) (request string
 	if err := n.rules.DeleteTenant(ctx, t); err != nil { // First, because rules write samples.
 		return "", err
 	}
-	if err := n.dir.Catalog.ForgetElections(ctx, election.Prefix(t)); err != nil {
-		return "", err
+	for _, prefix := range election.Prefixes(t) {
+		if err := n.dir.Catalog.ForgetElections(ctx, prefix); err != nil {
+			return "", err
+		}
 	}
 	n.forgetTenant(t)
 	if request, err = n.store.EraseTenant(ctx, t); err != nil {

@@ -46,6 +46,7 @@ const (
 // Request describes the samples of one replica in a write.
 type Request struct {
 	Cluster, Replica string
+	Scope            Scope
 	Oldest, Newest   int64
 	probe            probe
 }

@@ -3,8 +3,8 @@ package election
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"herringbone/storage/catalog"
@@ -19,6 +19,7 @@ type Status struct {
 	Renewed   time.Time `json:"renewed"`
 	LastWrite string    `json:"last_write"`
 	Failovers int       `json:"failovers"`
+	Selectors string    `json:"selectors,omitempty"` // See Scope.
 }
 
 // Lister is the part of the catalog that List reads.
@@ -28,11 +29,25 @@ type Lister interface {
 
 // List returns a tenant's elections, sorted by cluster. It reads the catalog, so all nodes return the same.
 func List(ctx context.Context, c Lister, t series.Tenant) ([]Status, error) {
-	entries, err := c.Elections(ctx, Prefix(t))
 	list := []Status{}
-	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		e := entries[name]
-		list = append(list, Status{name, e.Elected, e.Previous, time.Now().Add(-e.Silent).UTC(), cmp.Or(e.Report.Outcome, "stored"), e.Failovers})
+	for _, prefix := range Prefixes(t) {
+		entries, err := c.Elections(ctx, prefix)
+		if err != nil {
+			return nil, err
+		}
+		for name, e := range entries {
+			s := Status{
+				Cluster: name, Elected: e.Elected, Previous: e.Previous, Renewed: time.Now().Add(-e.Silent).UTC(),
+				LastWrite: cmp.Or(e.Report.Outcome, "stored"), Failovers: e.Failovers,
+			}
+			if prefix == scopedPrefix(t) {
+				s.Selectors, s.Cluster, _ = strings.Cut(name, scopeEnd)
+			}
+			list = append(list, s)
+		}
 	}
-	return list, err
+	slices.SortFunc(list, func(a, b Status) int {
+		return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Selectors, b.Selectors))
+	})
+	return list, nil
 }

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// MaxClusters is how many clusters a node tracks per tenant.
+	// MaxClusters is how many clusters a node tracks per tenant and scope, so one team cannot use up those of another.
 	MaxClusters = 1000
 	// forgetAfter is how long a cluster that sends nothing stays in memory, unless its tenant needs the room.
 	forgetAfter = 3 * maxInterval
@@ -24,9 +24,6 @@ const (
 
 // ElectFunc is catalog.Catalog.Elect.
 type ElectFunc func(ctx context.Context, name string, c catalog.Candidate) (catalog.Election, error)
-
-// Prefix is how the names of a tenant's elections start in the catalog.
-func Prefix(t series.Tenant) string { return string(t) + "/" }
 
 // Tracker runs a node's elections. It is safe for concurrent use.
 type Tracker struct {
@@ -40,8 +37,13 @@ type Tracker struct {
 }
 
 type tenant struct {
-	clusters          map[string]*cluster
-	overloaded, swept time.Time
+	scopes     map[Scope]*scopeClusters
+	overloaded time.Time
+}
+
+type scopeClusters struct {
+	clusters map[string]*cluster
+	swept    time.Time
 }
 
 type cluster struct {
@@ -65,12 +67,12 @@ type Vote struct {
 
 func (v Vote) now() moment { return moment{time.Now(), v.timeout} }
 
-// Vote decides about a request. It returns false if the tenant has too many clusters.
+// Vote decides about a request. It returns false if its scope has too many clusters.
 func (t *Tracker) Vote(ctx context.Context, name series.Tenant, r Request, timeout time.Duration) (Vote, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	v := Vote{replica: r.Replica, timeout: timeout}
-	of, c := t.find(v.now(), name, r.Cluster)
+	of, c := t.find(v.now(), name, r)
 	if c == nil {
 		return v, false
 	}
@@ -138,30 +140,41 @@ func (t *Tracker) unlocked(f func()) {
 	f()
 }
 
-// find returns a nil cluster if the tenant has too many.
-func (t *Tracker) find(m moment, name series.Tenant, clusterName string) (*tenant, *cluster) {
-	forget := func(of *tenant, idle time.Duration) bool { // The catalog still knows the elected replicas.
-		of.swept = m.now
-		maps.DeleteFunc(of.clusters, func(_ string, c *cluster) bool { return m.since(c.contact) > idle })
-		return len(of.clusters) == 0
-	}
+// find returns a nil cluster if the request's scope has too many.
+func (t *Tracker) find(m moment, name series.Tenant, r Request) (*tenant, *cluster) {
 	if m.since(t.swept) > forgetAfter {
 		t.swept = m.now
-		maps.DeleteFunc(t.tenants, func(_ series.Tenant, of *tenant) bool { return forget(of, max(forgetAfter, 2*m.timeout)) })
+		maps.DeleteFunc(t.tenants, func(_ series.Tenant, of *tenant) bool {
+			maps.DeleteFunc(of.scopes, func(_ Scope, s *scopeClusters) bool {
+				s.forgetIdle(m, max(forgetAfter, 2*m.timeout))
+				return len(s.clusters) == 0
+			})
+			return len(of.scopes) == 0
+		})
 	}
 	if t.tenants[name] == nil {
-		t.tenants[name] = &tenant{clusters: map[string]*cluster{}}
+		t.tenants[name] = &tenant{scopes: map[Scope]*scopeClusters{}}
 	}
 	of := t.tenants[name]
-	if of.clusters[clusterName] == nil {
-		if len(of.clusters) >= MaxClusters && m.since(of.swept) >= time.Second {
-			forget(of, m.timeout)
+	if of.scopes[r.Scope] == nil {
+		of.scopes[r.Scope] = &scopeClusters{clusters: map[string]*cluster{}}
+	}
+	s := of.scopes[r.Scope]
+	if s.clusters[r.Cluster] == nil {
+		if len(s.clusters) >= MaxClusters && m.since(s.swept) >= time.Second {
+			s.forgetIdle(m, m.timeout)
 		}
-		if len(of.clusters) < MaxClusters {
-			of.clusters[clusterName] = &cluster{name: Prefix(name) + clusterName}
+		if len(s.clusters) < MaxClusters {
+			s.clusters[r.Cluster] = &cluster{name: catalogName(name, r)}
 		}
 	}
-	return of, of.clusters[clusterName]
+	return of, s.clusters[r.Cluster]
+}
+
+// forgetIdle removes the clusters that have been silent. The catalog still knows their elected replicas.
+func (s *scopeClusters) forgetIdle(m moment, idle time.Duration) {
+	s.swept = m.now
+	maps.DeleteFunc(s.clusters, func(_ string, c *cluster) bool { return m.since(c.contact) > idle })
 }
 
 // Forget removes what this node knows about a tenant's elections.

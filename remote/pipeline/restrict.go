@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 
+	"herringbone/remote/election"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -84,27 +85,47 @@ func (w *pendingWrite) checkFilter() error {
 	return err
 }
 
-// admitVoter reports whether a source may take part in its election, and otherwise records why not. The filter must allow every
-// series of the cluster, because the elected replica replaces all others.
+// admitVoter chooses the election of a source. If there is none that it may take part in, it records why and returns false.
+//
+// The elected replica replaces all others, so only a writer that may write every series of a cluster joins the election that
+// unrestricted writers use. Any other competes only with writers that have the same selectors. checkFilter applies to both.
 func (w *pendingWrite) admitVoter(s *haSource) bool {
 	if !w.Filter.Restricts() {
 		return true
 	}
-	o := &w.settings.HATracker
-	renames := func(rule *relabel.Config) bool { return mayChange(rule, o.ClusterLabel, s.Cluster) } // Also with SkipRelabel: other replicas are relabelled.
-	if i := slices.IndexFunc(w.settings.RelabelRules, renames); i >= 0 {                             // A reload can cause this, so the client must keep its samples.
-		w.deferred = series.Errorf(series.ErrOverload, "an HA pair cannot use a token with label selectors while rule %d of receive_relabel_configs may change the label %s; change the rule or use an unrestricted token", i+1, o.ClusterLabel)
+	label := w.settings.HATracker.ClusterLabel
+	// The rules matter even with SkipRelabel, because other replicas are relabelled.
+	rule := slices.IndexFunc(w.settings.RelabelRules, func(r *relabel.Config) bool { return mayChange(r, label, s.Cluster) })
+	mayBeRenamed := rule >= 0
+	allowsAll := w.Filter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, s.Cluster)}))
+	switch {
+	case allowsAll && mayBeRenamed:
+		// A reload can cause this, so the client must keep its samples. In another election, it could be stored along with its partner.
+		w.deferred = series.Errorf(series.ErrOverload, "an HA pair cannot use a token that selects its cluster while rule %d of receive_relabel_configs may change the label %s; change that rule", rule+1, label)
 		r := w.settings.relabeler
 		r.blocksPair.Do(func() {
 			r.log.Warn("writes return 503 for this HA pair, and possibly for others", "tenant", w.Tenant, "cluster", s.Cluster, "err", w.deferred)
 		})
 		return false
-	}
-	if !w.Filter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, o.ClusterLabel, s.Cluster)})) {
-		s.reason, s.why = series.ReasonNotAllowed, fmt.Sprintf("a series with the label %s takes part in the HA election of its whole cluster, so the token needs a selector that allows all of {%s=%q}", o.ReplicaLabel, o.ClusterLabel, s.Cluster)
+	case allowsAll:
+		return true
+	case !mayBeRenamed && excludes(w.Filter, label, s.Cluster):
+		s.reason = series.ReasonNotAllowed
+		s.why = fmt.Sprintf("HA cluster %q: this request may only write series that match %.200s", s.Cluster, w.Filter)
 		return false
 	}
+	s.Scope = election.ScopeOf(w.Filter)
 	return true
+}
+
+// excludes reports whether each selector of a filter has a matcher that rejects a label value.
+func excludes(f restrict.Filter, label, value string) bool {
+	for _, selector := range f.Alternatives() {
+		if !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == label && !m.Matches(value) }) {
+			return false
+		}
+	}
+	return f.Restricts()
 }
 
 // mayChange reports whether a rule could set or remove a label that has some value.

@@ -7,6 +7,7 @@ import { Time } from '../parts/time';
 
 interface Election {
   cluster: string;
+  selectors?: string;
   elected: string;
   previous?: string;
   renewed: string;
@@ -15,7 +16,7 @@ interface Election {
 }
 
 const columns: Column<Election>[] = [
-  { name: 'Cluster', key: (e) => e.cluster, cell: (e) => e.cluster },
+  { name: 'Cluster', key: (e) => e.cluster, cell: (e) => (e.selectors ? `${e.cluster} ${e.selectors}` : e.cluster) },
   { name: 'Elected replica', key: (e) => e.elected, cell: (e) => e.elected },
   { name: 'Last seen', key: (e) => e.renewed, cell: (e) => <Time at={e.renewed} /> },
   { name: 'Last write', key: (e) => e.last_write, cell: (e) => e.last_write },
