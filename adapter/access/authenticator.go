@@ -427,6 +427,17 @@ func (g *Authenticator) identify(r *http.Request, need Requirement) (*identity, 
 	case s.mode == ByHeader:
 		return g.identifyByHeader(r, name)
 	}
+	idToken, err := g.Issuers.idToken(r)
+	if err != nil {
+		return nil, err
+	}
+	if idToken != "" {
+		i, err := g.identifyUser(r, idToken, need, name)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", IDTokenHeader, err)
+		}
+		return i, nil
+	}
 	if text, _ := tokenOf(r); g.isForIssuers(text) { // authenticate reports an error.
 		return g.identifyUser(r, text, need, name)
 	}
@@ -568,7 +579,7 @@ func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requ
 		case need.Right == Write && own.status < http.StatusInternalServerError:
 			g.droppedWrites.log(g.log(), r, "rejected a write because the client is not authorized; most clients drop the samples", own.status, err)
 		case errors.Is(err, errRenewToken):
-			g.retriedWrites.log(g.log(), r, "rejected a write because its token has expired; most clients retry", own.status, err)
+			g.retriedWrites.log(g.log(), r, "rejected a write because its token is not valid at present; most clients retry", own.status, err)
 		}
 	}
 	respondError(w, err)

@@ -224,18 +224,29 @@ func grantsOf(rules []*claimRule, claims map[string]any) (merged []Grant) {
 	return merged
 }
 
-// claimValues returns the text of a claim, or of each of its elements. A dot in the name can select a member of an
-// object, as in realm_access.roles, or be a part of a name, as in kubernetes.io.namespace.
+// claimValues returns the text of a claim, or of each of its elements. OAuth separates scopes with spaces, so each scope
+// follows the whole text. No other claim is split, or the group "former sre" would pass for "sre".
 func claimValues(claims map[string]any, name string) []string {
+	value := findClaim(claims, name)
+	isScopes := name == "scope" || name == "scp"
+	if text, _ := value.(string); isScopes && strings.Contains(text, " ") {
+		return append([]string{text}, strings.FieldsFunc(text, func(r rune) bool { return r == ' ' })...)
+	}
+	return textsOf(value)
+}
+
+// findClaim returns nil if the claim is absent. A dot in the name can select a member of an object, as in
+// realm_access.roles, or be a part of a name, as in kubernetes.io.namespace.
+func findClaim(claims map[string]any, name string) any {
 	if value, found := claims[name]; found {
-		return textsOf(value)
+		return value
 	}
 	for dot := range len(name) {
 		if name[dot] != '.' {
 			continue
 		}
 		if object, found := claims[name[:dot]].(map[string]any); found {
-			return claimValues(object, name[dot+1:])
+			return findClaim(object, name[dot+1:])
 		}
 	}
 	return nil
@@ -268,9 +279,9 @@ func describeClaims(rules []*claimRule, claims map[string]any) string {
 	}
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		switch values := claimValues(claims, name); {
+		switch values := textsOf(findClaim(claims, name)); {
 		case len(values) == 0:
-			parts = append(parts, "no claim "+name)
+			parts = append(parts, describeUnusableClaim(claims, name))
 		case len(values) > maxValues:
 			parts = append(parts, fmt.Sprintf("%s %.100q and %d more", name, values[:maxValues], len(values)-maxValues))
 		default:
@@ -278,4 +289,27 @@ func describeClaims(rules []*claimRule, claims map[string]any) string {
 		}
 	}
 	return strings.Join(parts, ", ")
+}
+
+// describeUnusableClaim says why a claim has no value that a rule could match.
+func describeUnusableClaim(claims map[string]any, name string) string {
+	switch value := findClaim(claims, name).(type) {
+	case map[string]any:
+		return fmt.Sprintf("an object as %s (a rule must select a member, as in %[1]s.NAME)", name)
+	case []any:
+		if len(value) == 0 {
+			return name + " []"
+		}
+		return fmt.Sprintf("a list without strings as %s", name)
+	}
+	// Entra ID marks its group overage in either way.
+	isReference := findClaim(claims, "_claim_names."+name) != nil
+	hasGroups, _ := claims["hasgroups"].(bool)
+	switch {
+	case name == "groups" && (isReference || hasGroups):
+		return "no list of groups, because the user is in too many (group overage): use app roles, or have the provider send only the groups that are assigned to the application"
+	case isReference:
+		return fmt.Sprintf("only a reference to the claim %s, which Herringbone does not follow", name)
+	}
+	return "no claim " + name
 }

@@ -48,7 +48,8 @@ func TestClaimIsALiteralValue(t *testing.T) {
 
 func TestClaimsMatch(t *testing.T) {
 	const token = `{"groups": ["team-a", "team-b", "team-", "old-team-c"], "realm_access": {"roles": ["ops"]}, "email": "a@example.org.evil", "email_verified": false,
-		"kubernetes.io": {"namespace": "shop"}, "https://example.org/team": "x", "id": 12}`
+		"kubernetes.io": {"namespace": "shop"}, "https://example.org/team": "x", "id": 12,
+		"scope": "openid metrics.read", "scp": "team.a  team.b", "title": "former sre"}`
 	var claims map[string]any
 	decoder := json.NewDecoder(strings.NewReader(token))
 	decoder.UseNumber()
@@ -67,6 +68,10 @@ func TestClaimsMatch(t *testing.T) {
 		"dots in a name":                   {readRule("https://example.org/team", "x"), `[{default false [read] []}]`},
 		"number":                           {readRule("id", "12"), `[{default false [read] []}]`},
 		"tenant from a group":              {ownTenant, `[{t-a false [read] []} {t-b false [read] []}]`},
+		"one scope":                        {readRule("scope", `metrics\.read`), `[{default false [read] []}]`},
+		"all scopes":                       {readRule("scope", `openid metrics\.read`), `[{default false [read] []}]`},
+		"each scope":                       {readRule("scp", `team\.(\w+)`, `{n="$1"}`), `[{default false [read] [{n="a"} {n="b"}]}]`},
+		"other claims are not split":       {readRule("title", "sre"), `[]`},
 		"anchored":                         {readRule("email", `x|.*@example\.org`), `[]`},
 		"absent claim":                     {readRule("roles", ".*"), `[]`},
 		"object":                           {readRule("realm_access", ".*"), `[]`},

@@ -27,10 +27,11 @@ import (
 // Issuer is an OpenID Connect provider whose tokens are accepted.
 type Issuer struct {
 	oidc.Connection
-	Audience  string
-	UserClaim string  // The claim that names a user. If it is "" or absent, defaultUserClaims apply.
-	SignIn    *SignIn // nil if the web UI has no button for this issuer.
-	Rules     []ClaimRule
+	Audiences           []string // A token must have one of them.
+	AcceptIDTokenHeader bool     // See Issuers.idToken.
+	UserClaim           string   // The claim that names a user. If it is "" or absent, defaultUserClaims apply.
+	SignIn              *SignIn  // nil if the web UI has no button for this issuer.
+	Rules               []ClaimRule
 }
 
 // SignIn is the public client with which the web UI signs in.
@@ -40,10 +41,30 @@ type SignIn struct {
 	Scopes   []string `json:"scopes"`
 }
 
-// Validate returns an error that starts with the setting that is invalid.
-func (c Issuer) Validate() error {
-	_, err := c.compile()
+// ValidateIssuers returns an error that starts with the setting that is invalid.
+func ValidateIssuers(configured []Issuer) error {
+	_, err := compileIssuers(configured)
 	return err
+}
+
+func compileIssuers(configured []Issuer) ([]*issuer, error) {
+	compiled := make([]*issuer, len(configured))
+	for n, c := range configured {
+		var err error
+		compiled[n], err = c.compile()
+		if err != nil {
+			return nil, fmt.Errorf("oidc[%d].%w", n, err)
+		}
+		for _, earlier := range configured[:n] {
+			switch {
+			case earlier.SameProvider(c.Connection):
+				return nil, fmt.Errorf("oidc[%d].issuer is listed twice: put all its audiences and rules in one entry, or give each entry its own jwks_url or jwks_file", n)
+			case earlier.Issuer == c.Issuer && earlier.AcceptIDTokenHeader != c.AcceptIDTokenHeader:
+				return nil, fmt.Errorf("oidc[%d].accept_id_token_header must be the same in all entries of an issuer", n)
+			}
+		}
+	}
+	return compiled, nil
 }
 
 // issuer is an Issuer in use. It is immutable.
@@ -56,14 +77,16 @@ type issuer struct {
 }
 
 func (c Issuer) compile() (*issuer, error) {
-	if err := oidc.CheckURL(c.Issuer); err != nil {
-		return nil, fmt.Errorf("issuer %w", err)
+	if err := c.Validate(); err != nil {
+		return nil, err
 	}
 	switch {
-	case c.Audience == "":
+	case len(c.Audiences) == 0 || slices.Contains(c.Audiences, ""):
 		return nil, errors.New("audience is required, or tokens for any other application would be accepted")
 	case c.SignIn != nil && c.SignIn.ClientID == "":
 		return nil, errors.New("sign_in.client_id is required")
+	case c.SignIn != nil && c.JWKS() != "":
+		return nil, errors.New("sign_in needs discovery, so it cannot be combined with jwks_url or jwks_file")
 	case len(c.Rules) == 0:
 		return nil, errors.New("rules must have at least one rule")
 	}
@@ -75,7 +98,11 @@ func (c Issuer) compile() (*issuer, error) {
 		}
 		compiled.rules = append(compiled.rules, rule)
 	}
-	decisive, err := json.Marshal([]any{c.Issuer, c.Audience, c.UserClaim, c.Rules})
+	settings := []any{c.Issuer, c.Audiences[0], c.UserClaim, c.Rules}
+	if len(c.Audiences) > 1 || c.JWKS() != "" { // Otherwise the fingerprint must equal that of 0.6.0 nodes.
+		settings = append(settings, c.Audiences, c.JWKS())
+	}
+	decisive, err := json.Marshal(settings)
 	compiled.fingerprint = fmt.Sprintf("%.12x", sha256.Sum256(decisive))
 	return compiled, err
 }
@@ -88,9 +115,10 @@ type Issuers struct {
 	// MinFetchInterval is oidc.Options.MinFetchInterval.
 	MinFetchInterval time.Duration
 
-	log           *slog.Logger
-	up            *prometheus.GaugeVec
-	expiredWrites prometheus.Counter
+	log             *slog.Logger
+	up              *prometheus.GaugeVec
+	expiredWrites   prometheus.Counter
+	retryableWrites *prometheus.CounterVec
 
 	configuring sync.Mutex
 	list        atomic.Pointer[[]*issuer]
@@ -102,11 +130,17 @@ type Issuers struct {
 // NewIssuers returns an empty set of issuers.
 func NewIssuers(reg prometheus.Registerer, log *slog.Logger) *Issuers {
 	f := instrument.New(reg, "herringbone_oidc_")
-	return &Issuers{
-		log:           log,
-		up:            f.GaugeVec("provider_up", "Whether the last attempt to fetch the keys of an OpenID Connect issuer succeeded.", "issuer"),
-		expiredWrites: f.Counter("expired_writes_total", "Total number of write requests that arrived with an expired OpenID Connect token, and were rejected with 503."),
+	s := &Issuers{
+		log:             log,
+		up:              f.GaugeVec("provider_up", "Whether the last attempt to fetch the keys of an OpenID Connect issuer succeeded. The jwks label is its jwks_url or jwks_file, if it has one.", "issuer", "jwks"),
+		expiredWrites:   f.Counter("expired_writes_total", "Total number of write requests that arrived with an expired OpenID Connect token, and were rejected with 503."),
+		retryableWrites: f.CounterVec("retryable_writes_total", "Total number of write requests that were rejected with 503 because of their OpenID Connect token, by reason: expired, not_yet_valid, unknown_key or ambiguous_key.", "reason"),
 	}
+	s.retryableWrites.WithLabelValues(reasonExpired)
+	for reason := range temporaryErrors {
+		s.retryableWrites.WithLabelValues(reason)
+	}
+	return s
 }
 
 // Configure replaces the issuers without contacting them. An issuer whose connection is unchanged keeps its keys.
@@ -114,13 +148,9 @@ func NewIssuers(reg prometheus.Registerer, log *slog.Logger) *Issuers {
 func (s *Issuers) Configure(configured []Issuer) error {
 	s.configuring.Lock()
 	defer s.configuring.Unlock()
-	next := make([]*issuer, len(configured))
-	for n, c := range configured {
-		var err error
-		next[n], err = c.compile()
-		if err != nil {
-			return fmt.Errorf("oidc[%d].%w", n, err)
-		}
+	next, err := compileIssuers(configured)
+	if err != nil {
+		return err
 	}
 	for _, old := range s.all() {
 		n := slices.IndexFunc(next, func(i *issuer) bool { return i.Connection == old.Connection })
@@ -132,7 +162,7 @@ func (s *Issuers) Configure(configured []Issuer) error {
 			continue
 		}
 		old.provider.Close()
-		s.up.DeleteLabelValues(old.Connection.Issuer)
+		s.up.DeleteLabelValues(old.Connection.Issuer, old.JWKS())
 	}
 	for _, i := range next {
 		if i.provider == nil {
@@ -149,7 +179,7 @@ func (s *Issuers) start(c oidc.Connection) *oidc.Provider {
 		if err == nil {
 			up = 1
 		}
-		s.up.WithLabelValues(c.Issuer).Set(up)
+		s.up.WithLabelValues(c.Issuer, c.JWKS()).Set(up)
 	}
 	return oidc.Start(oidc.Options{Connection: c, Log: s.log, Fetched: fetched, MinFetchInterval: s.MinFetchInterval})
 }
@@ -168,14 +198,31 @@ func (s *Issuers) all() []*issuer {
 	return nil
 }
 
-// find returns nil if the issuer is not configured.
-func (s *Issuers) find(url string) *issuer {
+// named returns the entries of an issuer. Kubernetes clusters often have the same one.
+func (s *Issuers) named(name string) (entries []*issuer) {
 	for _, i := range s.all() {
-		if i.Connection.Issuer == url {
+		if i.Connection.Issuer == name {
+			entries = append(entries, i)
+		}
+	}
+	return entries
+}
+
+// current returns an entry as it is configured now, or nil if it was removed.
+func (s *Issuers) current(old *issuer) *issuer {
+	for _, i := range s.all() {
+		if i.SameProvider(old.Connection) {
 			return i
 		}
 	}
 	return nil
+}
+
+// cached returns the user that a token was last verified as, or nil. The token may no longer be valid.
+func (s *Issuers) cached(text string) *user {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.users.Get(text)
 }
 
 // errProviderUnavailable has status 503, so that clients retry.
@@ -183,10 +230,7 @@ var errProviderUnavailable = &httpError{http.StatusServiceUnavailable, "cannot v
 
 // authenticate returns the user of a valid token.
 func (s *Issuers) authenticate(ctx context.Context, text string, need Requirement) (*user, error) {
-	s.mu.Lock()
-	u := s.users.Get(text)
-	s.mu.Unlock()
-	if u != nil && u.reusable() {
+	if u := s.cached(text); u != nil && u.reusable() {
 		return u, nil
 	}
 	u, err := s.verify(ctx, text, need)
@@ -202,31 +246,57 @@ func (s *Issuers) authenticate(ctx context.Context, text string, need Requiremen
 }
 
 func (s *Issuers) verify(ctx context.Context, text string, need Requirement) (*user, error) {
-	invalid := func(why error) error { return httpErrorf(http.StatusUnauthorized, "invalid token: %v", why) }
 	unverified, err := oidc.Parse(text)
 	if err != nil {
-		return nil, invalid(err)
+		return nil, s.rejection(err, need)
 	}
-	from := s.find(unverified.Issuer)
-	if from == nil {
-		return nil, invalid(fmt.Errorf("its issuer %.200q is not in the oidc block of this node's configuration", unverified.Issuer))
+	entries := s.named(unverified.Issuer)
+	if len(entries) == 0 {
+		return nil, s.rejection(fmt.Errorf("its issuer %.200q is not in the oidc block of this node's configuration", unverified.Issuer), need)
 	}
-	token, err := from.provider.Verify(ctx, unverified, from.Audience)
+	providers := make([]*oidc.Provider, len(entries))
+	for n, i := range entries {
+		providers[n] = i.provider
+	}
+	signer, err := oidc.FindSigner(ctx, unverified, providers)
+	if err != nil {
+		return nil, s.rejection(err, need)
+	}
+	from := entries[signer]
+	token, err := from.provider.Verify(ctx, unverified, from.Audiences)
 	if expired := new(oidc.ExpiredError); errors.As(err, &expired) {
 		if need.Right == Write {
 			s.expiredWrites.Inc()
+			s.retryableWrites.WithLabelValues(reasonExpired).Inc()
 		}
 		return nil, errExpired(userName(expired.Claims, from.UserClaim), need)
 	}
-	if errors.Is(err, oidc.ErrUnavailable) {
-		return nil, errProviderUnavailable
-	}
 	if err != nil {
-		return nil, invalid(err)
+		return nil, s.rejection(err, need)
 	}
 	u := newUser(s, from, token)
 	s.log.Info("verified an OpenID Connect token", "user", u.name, "issuer", from.Connection.Issuer, "expires", token.Expires.UTC(), "grants", len(u.grants))
 	return u, nil
+}
+
+const reasonExpired = "expired"
+
+// temporaryErrors can end without a change to the client. Their keys are the values of a metric's label.
+var temporaryErrors = map[string]error{"not_yet_valid": oidc.ErrNotYetValid, "unknown_key": oidc.ErrUnknownKey, "ambiguous_key": oidc.ErrAmbiguousKey}
+
+// rejection returns the response to a token that could not be verified. Prometheus drops its samples after a 401, and
+// keeps using the token until it expires, so a write gets 503 if the cause may be temporary.
+func (s *Issuers) rejection(why error, need Requirement) error {
+	if errors.Is(why, oidc.ErrUnavailable) {
+		return errProviderUnavailable
+	}
+	for reason, temporary := range temporaryErrors {
+		if need.Right == Write && errors.Is(why, temporary) {
+			s.retryableWrites.WithLabelValues(reason).Inc()
+			return fmt.Errorf("invalid token: %w; %w", why, errRenewToken)
+		}
+	}
+	return httpErrorf(http.StatusUnauthorized, "invalid token: %v", why)
 }
 
 // SignInMethod tells the web UI how to sign in with an issuer. The endpoints are empty until the provider has been reached.

@@ -110,7 +110,7 @@ func (u *user) expired() bool { return !time.Now().Before(u.token.Expires) }
 
 // reusable reports whether verifying the user's token again would give the same result.
 func (u *user) reusable() bool {
-	return !u.expired() && u.issuer == u.issuers.find(u.issuer.Connection.Issuer) && u.issuer.provider.Trusts(u.token)
+	return !u.expired() && u.issuer == u.issuers.current(u.issuer) && u.issuer.provider.Trusts(u.token)
 }
 
 // check returns an error if a running request must end: its token has expired, its key was withdrawn, or the configuration
@@ -121,13 +121,13 @@ func (u *user) check(need Requirement) error {
 	if u.expired() && !mayFinish {
 		return errExpired(u.name, need)
 	}
-	current := u.issuers.find(u.issuer.Connection.Issuer)
+	current := u.issuers.current(u.issuer)
 	switch {
 	case current == nil || !current.provider.Trusts(u.token):
 		return errAccessChanged
 	case current == u.issuer:
 		return nil
-	case current.Audience != u.issuer.Audience || !reflect.DeepEqual(grantsOf(current.rules, u.token.Claims), u.grants):
+	case !u.token.IsFor(current.Audiences) || !reflect.DeepEqual(grantsOf(current.rules, u.token.Claims), u.grants):
 		return errAccessChanged
 	}
 	return nil

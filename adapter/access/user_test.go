@@ -65,7 +65,7 @@ func (s *signOn) must(err error) {
 }
 
 func (s *signOn) configure(rules ...ClaimRule) {
-	s.must(s.gate.Issuers.Configure([]Issuer{{Connection: oidc.Connection{Issuer: s.provider.URL}, Audience: oidctest.Audience, Rules: rules}}))
+	s.must(s.gate.Issuers.Configure([]Issuer{{Connection: oidc.Connection{Issuer: s.provider.URL}, Audiences: []string{oidctest.Audience}, Rules: rules}}))
 	s.must(s.gate.Read(s.t.Context()))
 }
 
@@ -201,7 +201,9 @@ func TestProviderOutage(t *testing.T) {
 		t.Errorf("the log does not have both writes:\n%s", log)
 	}
 	s.log.Unlock()
-	forged := s.provider.Sign(oidctest.NewKey(t), map[string]any{"groups": "x", "exp": time.Now().Unix() - 1})
+	wrongKey := oidctest.NewKey(t)
+	wrongKey.KeyID = s.provider.Key().KeyID
+	forged := s.provider.Sign(wrongKey, map[string]any{"groups": "x", "exp": time.Now().Unix() - 1})
 	s.want(forged, Write, "", "", "401 invalid token")
 	s.want(s.provider.Token(map[string]any{"groups": "x", "aud": "other", "exp": time.Now().Unix() - 1}), Write, "", "", "401 invalid token")
 	s.want(s.provider.Token(map[string]any{"groups": "x", "iss": "https://other.example.org"}), Write, "", "", "401 invalid token: its issuer")

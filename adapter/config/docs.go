@@ -130,6 +130,8 @@ func kindName(t reflect.Type) string {
 		return "duration"
 	case reflect.TypeFor[Size]():
 		return "size"
+	case reflect.TypeFor[StringList]():
+		return "string or list"
 	case reflect.TypeOf(AlertingConfig{}.NamedAlertmanagers):
 		return "map of lists"
 	case reflect.TypeOf(TeamLimitsConfig{}.Overrides):

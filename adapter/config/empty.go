@@ -17,6 +17,8 @@ var notEmpty = []string{
 	"downsampling[].keep_samples",
 	"tenants.mode",
 	"tenants.require_header",
+	"oidc[].jwks_url",
+	"oidc[].jwks_file",
 	"oidc[].rules[].selectors",
 	"retention.max_share",
 	"collection.max_share",

@@ -433,10 +433,19 @@ type TenantsConfig struct {
 
 // OIDCIssuer is an element of the oidc block.
 type OIDCIssuer struct {
-	// URL of the issuer, exactly as in the `iss` claim of its tokens. It must use https, unless it is a loopback address.
+	// URL of the issuer, exactly as in the `iss` claim of its tokens. For discovery, it must use https, unless it is a
+	// loopback address. Entries can share an issuer if each has its own keys. A token then gets only the rules of the entry
+	// whose key has signed it.
 	Issuer string `yaml:"issuer"`
-	// Value that the `aud` claim of a token must contain.
-	Audience string `yaml:"audience"`
+	// Value that the `aud` claim of a token must contain, or a list of which it must contain one.
+	Audience StringList `yaml:"audience"`
+	// Authenticate a request with the ID token that Grafana forwards in `X-ID-Token`, unless `Authorization` has a
+	// Herringbone token. `audience` must include Grafana's client ID.
+	AcceptIDTokenHeader bool `yaml:"accept_id_token_header,omitempty"`
+	// URL of the issuer's JSON Web Key Set, instead of discovery. It must use https, unless it is a loopback address.
+	JWKSURL string `yaml:"jwks_url,omitempty"`
+	// File with the issuer's JSON Web Key Set, instead of discovery. Changes to the file need no reload.
+	JWKSFile string `yaml:"jwks_file,omitempty"`
 	// Claim that names the user in logs and in the list of queries. By default, the first of
 	// `preferred_username`, `email` and `sub` that a token has.
 	UserClaim string `yaml:"user_claim,omitempty"`
@@ -466,7 +475,7 @@ type OIDCSignIn struct {
 // OIDCRule is an element of the rules of an issuer.
 type OIDCRule struct {
 	// Anchored regular expressions by claim, which must all match. A list matches if one of its elements does.
-	// Select a nested claim with dots, as in `realm_access.roles`.
+	// `scope` and `scp` also match if one of their space-separated values does. Select a nested claim with dots, as in `realm_access.roles`.
 	Claims map[string]string `yaml:"claims"`
 	// Tenant that the rule gives access to. It must be `default` or have been created. It can contain `$1`.
 	Tenant string `yaml:"tenant,omitempty"`

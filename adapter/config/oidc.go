@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -24,8 +23,8 @@ func (c Config) Issuers() []access.Issuer {
 
 func (o OIDCIssuer) issuer() access.Issuer {
 	i := access.Issuer{
-		Connection: oidc.Connection{Issuer: o.Issuer, CAFile: o.CAFile, BearerTokenFile: o.BearerTokenFile},
-		Audience:   o.Audience, UserClaim: o.UserClaim,
+		Connection: oidc.Connection{Issuer: o.Issuer, CAFile: o.CAFile, BearerTokenFile: o.BearerTokenFile, JWKSURL: o.JWKSURL, JWKSFile: o.JWKSFile},
+		Audiences:  o.Audience, AcceptIDTokenHeader: o.AcceptIDTokenHeader, UserClaim: o.UserClaim,
 	}
 	for _, r := range o.Rules {
 		grant := access.Grant{Tenant: series.Tenant(r.Tenant), Operator: r.Operator, Selectors: r.Selectors}
@@ -55,21 +54,13 @@ func (c Config) validateOIDC() error {
 	if len(c.OIDC) > 0 && c.Tenants.ConfiguredMode() != access.ByToken {
 		return errors.New("oidc requires tenants.mode: token, because in other modes requests need no token")
 	}
-	for n, o := range c.OIDC {
-		if err := o.issuer().Validate(); err != nil {
-			return fmt.Errorf("oidc[%d].%w", n, err)
-		}
-		if slices.ContainsFunc(c.OIDC[:n], func(earlier OIDCIssuer) bool { return earlier.Issuer == o.Issuer }) {
-			return fmt.Errorf("oidc[%d].issuer is listed twice: put all its rules in one entry", n)
-		}
-	}
-	return nil
+	return access.ValidateIssuers(c.Issuers())
 }
 
 // resolveOIDCFiles resolves paths relative to the directory of the configuration file.
 func (c *Config) resolveOIDCFiles(dir string) {
 	for n := range c.OIDC {
-		for _, path := range []*string{&c.OIDC[n].CAFile, &c.OIDC[n].BearerTokenFile} {
+		for _, path := range []*string{&c.OIDC[n].CAFile, &c.OIDC[n].BearerTokenFile, &c.OIDC[n].JWKSFile} {
 			if *path != "" && !filepath.IsAbs(*path) {
 				*path = filepath.Join(dir, *path)
 			}

@@ -39,6 +39,26 @@ func (d *Duration) Set(text string) error {
 	return nil
 }
 
+// StringList is a list of strings. A single string can be written without brackets.
+type StringList []string
+
+// MarshalYAML implements yaml.Marshaler.
+func (l StringList) MarshalYAML() (any, error) {
+	if len(l) == 1 {
+		return l[0], nil
+	}
+	return []string(l), nil
+}
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (l *StringList) UnmarshalYAML(n *yaml.Node) error {
+	if n.Kind == yaml.SequenceNode {
+		return n.Decode((*[]string)(l))
+	}
+	*l = make(StringList, 1)
+	return n.Decode(&(*l)[0])
+}
+
 // Size is a number of bytes, written as in Prometheus: 512KiB, 64MiB, 1GiB. As
 // there, KB and KiB are both 1024 bytes. Kubernetes quantities such as 2Gi are accepted too.
 type Size int64

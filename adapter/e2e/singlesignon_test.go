@@ -79,6 +79,7 @@ func TestSingleSignOn(t *testing.T) {
 	bob := n.withToken(k.userToken("grafana", "bob"))
 	wantResult(t, "a token with the new key", seesOrders(bob, 3), http.StatusOK)
 	wantResult(t, "a token with the withdrawn key", seesOrders(withOldKey, 2), http.StatusUnauthorized)
+	wantResult(t, "a write with the withdrawn key", writeOrders(writer), http.StatusServiceUnavailable)
 
 	t.Log("The provider stops.")
 	writer = n.withToken(k.serviceAccountToken()) // The node has not seen this token, but knows its key.

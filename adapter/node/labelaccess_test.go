@@ -51,7 +51,8 @@ type teams struct {
 // teamIssuer is an OpenID Connect issuer with one rule for each of its tokens.
 type teamIssuer struct {
 	*oidctest.Provider
-	rules []access.ClaimRule
+	rules   []access.ClaimRule
+	idToken bool // HTTP requests send its tokens as Grafana sends an ID token.
 }
 
 // ownSeries are ways to select the series that "only" has.
@@ -131,7 +132,9 @@ func (x teams) userToken(tenant series.Tenant, selectors []string) string {
 	}
 	group := fmt.Sprint("group-", len(x.issuer.rules))
 	x.issuer.rules = append(x.issuer.rules, access.ClaimRule{Claims: map[string]string{"groups": group}, Grant: grant})
-	x.check(x.auth.Issuers.Configure([]access.Issuer{{Connection: oidc.Connection{Issuer: x.issuer.URL}, Audience: oidctest.Audience, Rules: x.issuer.rules}}))
+	x.check(x.auth.Issuers.Configure([]access.Issuer{{
+		Connection: oidc.Connection{Issuer: x.issuer.URL}, Audiences: []string{oidctest.Audience}, AcceptIDTokenHeader: x.issuer.idToken, Rules: x.issuer.rules,
+	}}))
 	// The token is longer than most passwords, as with a user who is in many groups.
 	return x.issuer.Token(map[string]any{"groups": append(slices.Repeat([]string{"an-unrelated-group"}, 400), group)})
 }
@@ -143,6 +146,10 @@ func (x teams) call(token, request, body string, contentType ...string) string {
 	method, target, _ := strings.Cut(request, " ")
 	r, w := httptest.NewRequest(method, target, strings.NewReader(body)), httptest.NewRecorder()
 	r.Header = http.Header{"Authorization": {"Bearer " + token}, "Content-Type": contentType}
+	if x.issuer != nil && x.issuer.idToken && !strings.HasPrefix(token, "herringbone_") {
+		r.Header.Set("Authorization", "Bearer opaque")
+		r.Header.Set(access.IDTokenHeader, token)
+	}
 	x.root.ServeHTTP(w, r)
 	return fmt.Sprint(w.Code, " ", w.Body)
 }
@@ -178,6 +185,10 @@ func TestLabelAccess(t *testing.T) {
 	t.Run("OpenID Connect", func(t *testing.T) {
 		tier.In(t, tier.CI)
 		newTeams(t, &teamIssuer{Provider: oidctest.New(t)}).runParts()
+	})
+	t.Run("ID token", func(t *testing.T) {
+		tier.In(t, tier.CI)
+		newTeams(t, &teamIssuer{Provider: oidctest.New(t), idToken: true}).runParts()
 	})
 }
 

@@ -24,7 +24,7 @@ func signOnNode(t testing.TB, provider *oidctest.Provider) *node {
 	cfg := config.Default()
 	cfg.Tenants.Mode, cfg.SelfMonitoring.Enabled, cfg.Postgres.Listen = "token", false, storagetest.FreeAddress(t)
 	cfg.OIDC = []config.OIDCIssuer{{
-		Issuer: provider.URL, Audience: oidctest.Audience, SignIn: config.OIDCSignIn{ClientID: "ui"},
+		Issuer: provider.URL, Audience: config.StringList{oidctest.Audience}, SignIn: config.OIDCSignIn{ClientID: "ui"},
 		Rules: []config.OIDCRule{{Claims: map[string]string{"groups": "team-(.+)"}, Tenant: "default", Permissions: []string{"read", "write"}, Selectors: []string{`{team="$1"}`}}},
 	}}
 	n := runNodeWith(t, cfg)
@@ -53,7 +53,7 @@ func TestSignOn(t *testing.T) {
 
 	operator, err := access.IssueOperatorToken(t.Context(), n.dir.Catalog, "operator")
 	x.check(err)
-	if want := fmt.Sprintf("herringbone_oidc_provider_up{issuer=%q} 1", provider.URL); !strings.Contains(x.ok(operator.Text, "GET /metrics", ""), want) {
+	if want := fmt.Sprintf(`herringbone_oidc_provider_up{issuer=%q,jwks=""} 1`, provider.URL); !strings.Contains(x.ok(operator.Text, "GET /metrics", ""), want) {
 		t.Errorf("/metrics lacks %s", want)
 	}
 
@@ -68,6 +68,25 @@ func TestSignOn(t *testing.T) {
 		t.Errorf("the connection ended with %v", err)
 	}
 	x.check(conn.Close(t.Context()))
+}
+
+func TestUnusableIssuerOnlyWarns(t *testing.T) {
+	up, down, twice := oidctest.New(t), oidctest.New(t), oidctest.New(t)
+	down.Down.Store(true)
+	cfg := config.Default()
+	cfg.OIDC = []config.OIDCIssuer{{Issuer: up.URL}, {Issuer: down.URL}, {Issuer: twice.URL}, {Issuer: twice.URL, JWKSURL: twice.URL + "/keys"}}
+	var out strings.Builder
+	if err := CheckConnectivity(t.Context(), cfg, &out); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"oidc[0]: found 1 key", "WARNING: oidc[1]", "502", "WARNING: oidc[3]", "the same key"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the output lacks %q:\n%s", want, &out)
+		}
+	}
+	if w := send(signOnNode(t, down).routes.handler(), http.MethodGet, "/-/ready", "", nil); w.Code != http.StatusOK {
+		t.Errorf("readiness without the provider: %d %s", w.Code, w.Body)
+	}
 }
 
 // BenchmarkSignOn reports the CPU time of a small query with an OpenID Connect token of 1.5 KB, relative to one of our

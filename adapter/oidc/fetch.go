@@ -8,10 +8,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 
 	gooidc "github.com/coreos/go-oidc/v3/oidc"
@@ -40,6 +42,10 @@ type key struct {
 	thumbprint string // Unlike the key ID, it changes with the key.
 }
 
+func hasKey(keys []key, thumbprint string) bool {
+	return slices.ContainsFunc(keys, func(k key) bool { return k.thumbprint == thumbprint })
+}
+
 // CheckURL returns an error unless a URL is safe to fetch keys from, or to send a user to.
 func CheckURL(text string) error {
 	u, err := url.Parse(text)
@@ -57,8 +63,14 @@ func CheckURL(text string) error {
 // isPlainHost reports whether a host can be put into a Content-Security-Policy without changing its meaning.
 func isPlainHost(host string) bool { return host != "" && !strings.ContainsAny(host, `;,'"*`) }
 
-// fetch repeats the discovery every time, so that a changed endpoint needs no restart.
 func fetch(ctx context.Context, c Connection) (published, error) {
+	if c.JWKSFile != "" {
+		keys, err := readKeys(c.JWKSFile)
+		if err != nil {
+			return published{}, fmt.Errorf("jwks_file: %w", err)
+		}
+		return published{keys: keys}, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	client, err := c.client()
@@ -66,7 +78,19 @@ func fetch(ctx context.Context, c Connection) (published, error) {
 		return published{}, err
 	}
 	defer client.CloseIdleConnections()
-	discovered, err := gooidc.NewProvider(gooidc.ClientContext(ctx, client), c.Issuer)
+	if c.JWKSURL == "" {
+		return discover(ctx, client, c.Issuer)
+	}
+	keys, err := fetchKeys(ctx, client, c.JWKSURL)
+	if err != nil {
+		return published{}, fmt.Errorf("jwks_url: %w", err)
+	}
+	return published{keys: keys}, nil
+}
+
+// discover is repeated for every fetch, so that a changed endpoint needs no restart.
+func discover(ctx context.Context, client *http.Client, issuer string) (published, error) {
+	discovered, err := gooidc.NewProvider(gooidc.ClientContext(ctx, client), issuer)
 	if err != nil {
 		return published{}, fmt.Errorf("discovery: %.500s", err.Error()) // It can contain a whole error page.
 	}
@@ -107,11 +131,24 @@ func fetchKeys(ctx context.Context, client *http.Client, address string) ([]key,
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("the response has status %s", response.Status)
 	}
+	return decodeKeys(response.Body)
+}
+
+func readKeys(name string) ([]key, error) {
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	keys, err := decodeKeys(io.LimitReader(file, maxResponseBytes))
+	return keys, errors.Join(err, file.Close())
+}
+
+func decodeKeys(r io.Reader) ([]key, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if err := json.NewDecoder(response.Body).Decode(&set); err != nil {
-		return nil, err
+	if err := json.NewDecoder(r).Decode(&set); err != nil {
+		return nil, fmt.Errorf("read the JSON Web Key Set: %w", err)
 	}
 	var keys []key
 	for _, text := range set.Keys {
@@ -120,7 +157,7 @@ func fetchKeys(ctx context.Context, client *http.Client, address string) ([]key,
 		}
 	}
 	if len(keys) == 0 { // More likely a broken provider than one that has withdrawn all its keys.
-		return nil, errors.New("the response has no usable key for signatures")
+		return nil, errors.New("the key set has no usable key for signatures")
 	}
 	return keys, nil
 }

@@ -1,6 +1,6 @@
 // Package oidc verifies the tokens of an OpenID Connect provider. What they allow is decided by package access.
 //
-// go-oidc checks signatures and claims. Its own key cache is not used, because it contacts the provider for every token
+// go-oidc checks signatures and issuers. Its own key cache is not used, because it contacts the provider for every token
 // with an unknown key, and keeps trusting a key that the provider has withdrawn until that happens.
 package oidc
 
@@ -24,13 +24,6 @@ const (
 
 // ErrUnavailable means that a token can be neither accepted nor rejected until the provider is back.
 var ErrUnavailable = errors.New("the identity provider is unavailable")
-
-// Connection says how to reach a provider. The files are optional, and are read for every fetch.
-type Connection struct {
-	Issuer          string
-	CAFile          string
-	BearerTokenFile string
-}
 
 // Options configure a Provider.
 type Options struct {
@@ -65,6 +58,9 @@ type state struct {
 func Start(o Options) *Provider {
 	if o.MinFetchInterval == 0 {
 		o.MinFetchInterval = minFetchInterval
+	}
+	if o.JWKS() != "" {
+		o.Log = o.Log.With("jwks", o.JWKS())
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	p := &Provider{opts: o, wanted: make(chan struct{}, 1), stop: stop, stopped: make(chan struct{})}

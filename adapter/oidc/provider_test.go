@@ -35,7 +35,10 @@ func verify(t *testing.T, p *Provider, text string) (*Token, error) {
 	if err != nil {
 		return nil, err
 	}
-	return p.Verify(t.Context(), u, oidctest.Audience)
+	if _, err := FindSigner(t.Context(), u, []*Provider{p}); err != nil {
+		return nil, err
+	}
+	return p.Verify(t.Context(), u, []string{oidctest.Audience})
 }
 
 func TestInvalidTokens(t *testing.T) {
@@ -108,7 +111,7 @@ func TestRotationAndOutage(t *testing.T) {
 	}
 
 	recovers()
-	want("withdrawn key", first, errSignature)
+	want("withdrawn key", first, ErrUnknownKey)
 	if p.Trusts(verified) {
 		t.Fatal("a withdrawn key is still trusted")
 	}
@@ -136,7 +139,7 @@ func TestUnknownKeysDoNotFloodTheProvider(t *testing.T) {
 		token := issuer.Sign(oidctest.NewKey(t), nil)
 		clients.Go(func() {
 			for range 3 {
-				if _, err := verify(t, p, token); !errors.Is(err, errSignature) {
+				if _, err := verify(t, p, token); !errors.Is(err, ErrUnknownKey) {
 					t.Errorf("got %v", err)
 				}
 			}
@@ -182,15 +185,15 @@ func TestFetchWithCAAndBearerToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := fetch(t.Context(), Connection{server.URL + "/good", ca, token}); err != nil || len(got.keys) != 1 || got.endpoints.Authorization != "" {
+	if got, err := fetch(t.Context(), Connection{Issuer: server.URL + "/good", CAFile: ca, BearerTokenFile: token}); err != nil || len(got.keys) != 1 || got.endpoints.Authorization != "" {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	for want, c := range map[string]Connection{
-		"certificate":    {server.URL + "/good", "", token},
-		"401":            {server.URL + "/good", ca, ""},
-		"must use https": {server.URL + "/plain", ca, token},
-		"redirects":      {server.URL + "/redirect", ca, token},
-		"no usable key":  {server.URL + "/empty", ca, token},
+		"certificate":    {Issuer: server.URL + "/good", BearerTokenFile: token},
+		"401":            {Issuer: server.URL + "/good", CAFile: ca},
+		"must use https": {Issuer: server.URL + "/plain", CAFile: ca, BearerTokenFile: token},
+		"redirects":      {Issuer: server.URL + "/redirect", CAFile: ca, BearerTokenFile: token},
+		"no usable key":  {Issuer: server.URL + "/empty", CAFile: ca, BearerTokenFile: token},
 	} {
 		if _, err := fetch(t.Context(), c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: got %v, want %q", c, err, want)

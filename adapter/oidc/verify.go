@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,9 +26,15 @@ type ExpiredError struct{ Claims map[string]any }
 
 func (e *ExpiredError) Error() string { return "it has expired" }
 
+// ErrNotYetValid means that a token was signed by its issuer for the right audience, but is valid only from a later time.
+var ErrNotYetValid = errors.New("its nbf (not before) time is in the future")
+
+// clockSkew is how far the issuer's clock may be ahead.
+const clockSkew = 5 * time.Minute
+
 // Unverified is a token that has only been parsed.
 type Unverified struct {
-	Issuer string // As the token claims. It only selects the Provider that verifies the token.
+	Issuer string // As the token claims. It only selects the providers that may verify the token.
 
 	text string
 	jws  *jose.JSONWebSignature
@@ -53,71 +60,64 @@ type Token struct {
 	Claims  map[string]any // Numbers are of type json.Number.
 	Expires time.Time
 
+	audiences  []string
 	signedWith string // See key.thumbprint.
 }
 
-// Verify checks the signature, issuer, audience and times of a token. It waits for a fetch if no known key has signed it.
-// An error other than ErrUnavailable means that the token is invalid.
-func (p *Provider) Verify(ctx context.Context, u *Unverified, audience string) (*Token, error) {
-	k, err := p.signingKey(ctx, u.jws)
-	if err != nil {
-		return nil, err
+// IsFor reports whether the token has any of the audiences.
+func (t *Token) IsFor(audiences []string) bool {
+	return slices.ContainsFunc(t.audiences, func(a string) bool { return slices.Contains(audiences, a) })
+}
+
+// Verify checks the signature, issuer, audience and times of a token. It uses only the known keys, so call FindSigner first.
+func (p *Provider) Verify(ctx context.Context, u *Unverified, audiences []string) (*Token, error) {
+	keys := p.state.Load().keys
+	i := slices.IndexFunc(keys, u.signedWith)
+	if i < 0 {
+		return nil, ErrUnknownKey
 	}
-	var claims map[string]any
-	decoder := json.NewDecoder(bytes.NewReader(u.jws.UnsafePayloadWithoutVerification())) // signingKey has verified it.
-	decoder.UseNumber()                                                                   // A long ID must not be rounded to another one.
-	if err := decoder.Decode(&claims); err != nil {
-		return nil, err
+	config := &gooidc.Config{
+		SupportedSigningAlgs: []string{u.header().Algorithm}, // Parse has checked it.
+		// checkClaims does both. go-oidc supports only one audience, and has no error type for a token that is not yet valid.
+		SkipClientIDCheck: true, SkipExpiryCheck: true,
 	}
-	config := &gooidc.Config{ClientID: audience, SupportedSigningAlgs: []string{u.jws.Signatures[0].Header.Algorithm}} // Parse has checked it.
-	verified, err := gooidc.NewVerifier(p.opts.Issuer, &gooidc.StaticKeySet{PublicKeys: []crypto.PublicKey{k.Key}}, config).Verify(ctx, u.text)
-	if expired := new(gooidc.TokenExpiredError); errors.As(err, &expired) {
-		if expired.Expiry.IsZero() {
-			return nil, errors.New("it has no exp claim")
-		}
-		return nil, &ExpiredError{Claims: claims}
-	}
+	verified, err := gooidc.NewVerifier(p.opts.Issuer, &gooidc.StaticKeySet{PublicKeys: []crypto.PublicKey{keys[i].Key}}, config).Verify(ctx, u.text)
 	if err != nil {
 		return nil, fmt.Errorf("%.500s", strings.TrimPrefix(err.Error(), "oidc: "))
 	}
-	return &Token{Claims: claims, Expires: verified.Expiry, signedWith: k.thumbprint}, nil
+	t := &Token{Expires: verified.Expiry, audiences: verified.Audience, signedWith: keys[i].thumbprint}
+	decoder := json.NewDecoder(bytes.NewReader(u.jws.UnsafePayloadWithoutVerification())) // It has now been verified.
+	decoder.UseNumber()                                                                   // A long ID must not be rounded to another one.
+	if err := decoder.Decode(&t.Claims); err != nil {
+		return nil, err
+	}
+	if err := t.checkClaims(audiences, time.Now()); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// checkClaims checks the audience first, because neither waiting nor renewing the token would correct it.
+func (t *Token) checkClaims(audiences []string, now time.Time) error {
+	switch {
+	case !t.IsFor(audiences):
+		return fmt.Errorf("expected audience %q, got %.300s", audiences, fmt.Sprintf("%q", t.audiences))
+	case t.Expires.IsZero():
+		return errors.New("it has no exp claim")
+	case t.Expires.Before(now):
+		return &ExpiredError{Claims: t.Claims}
+	case t.Claims["nbf"] == nil:
+		return nil
+	}
+	notBefore, err := strconv.ParseFloat(fmt.Sprint(t.Claims["nbf"]), 64)
+	if err != nil {
+		return errors.New("its nbf claim is not a number")
+	}
+	if notBefore > float64(now.Add(clockSkew).Unix()) {
+		return ErrNotYetValid
+	}
+	return nil
 }
 
 // Trusts reports whether the provider still publishes the key that has signed a token.
-func (p *Provider) Trusts(t *Token) bool {
-	return slices.ContainsFunc(p.state.Load().keys, func(k key) bool { return k.thumbprint == t.signedWith })
-}
-
-var errSignature = errors.New("no key of its issuer has signed it")
-
-// signingKey returns the key that has signed a token. Writers drop their samples after a 401, so it does not reject
-// the token with keys that were fetched before it arrived: the provider may have just rotated them.
-func (p *Provider) signingKey(ctx context.Context, jws *jose.JSONWebSignature) (key, error) {
-	header, arrived := jws.Signatures[0].Header, time.Now()
-	named := func(k key) bool { return header.KeyID != "" && k.KeyID == header.KeyID }
-	signed := func(k key) bool {
-		idMatches := header.KeyID == "" || named(k)
-		algorithmMatches := k.Algorithm == "" || k.Algorithm == header.Algorithm
-		if !idMatches || !algorithmMatches {
-			return false
-		}
-		_, err := jws.Verify(k.Key)
-		return err == nil
-	}
-	for s := p.state.Load(); ; {
-		if i := slices.IndexFunc(s.keys, signed); i >= 0 {
-			return s.keys[i], nil
-		}
-		switch {
-		case s.err != nil && !slices.ContainsFunc(s.keys, named):
-			return key{}, ErrUnavailable
-		case s.err != nil, s.began.After(arrived):
-			return key{}, errSignature
-		}
-		var err error
-		s, err = p.next(ctx, s)
-		if err != nil {
-			return key{}, err
-		}
-	}
-}
+func (p *Provider) Trusts(t *Token) bool { return hasKey(p.state.Load().keys, t.signedWith) }
