@@ -49,6 +49,8 @@ func (s *Store) AnswerQuestion(ctx context.Context, text []byte, emit func(part 
 			return err
 		}
 		return sendJSON(found, emit)
+	case askTeams:
+		return s.sendTeams(ctx, q.Tenant, q.Label, sets, emit)
 	case askWritten:
 		return s.sendWritten(ctx, &q, emit)
 	case askFlush:

@@ -22,6 +22,7 @@ const (
 	askExemplars kind = "exemplars"
 	askLabels    kind = "labels" // Names, or values of the one in Label.
 	askTables    kind = "tables"
+	askTeams     kind = "teams"     // Active series by their value of Label. Releases up to 0.6.0 reject it.
 	askWritten   kind = "written"   // See writes.
 	askFlush     kind = "flush"     // Nothing is answered: matching samples are brought to files.
 	askFlushAll  kind = "flush all" // Likewise: everything, of all tenants.
@@ -31,7 +32,7 @@ const (
 type question struct {
 	Kind      kind          `json:"kind"`
 	Tenant    series.Tenant `json:"tenant"`
-	Matchers  [][]matcher   `json:"matchers,omitempty"` // More than one set for exemplars only.
+	Matchers  [][]matcher   `json:"matchers,omitempty"` // More than one set for exemplars and teams only.
 	MinT      int64         `json:"min_time"`
 	MaxT      int64         `json:"max_time"`
 	Newest    bool          `json:"newest,omitempty"`

@@ -1,8 +1,15 @@
 package head
 
 import (
+	"context"
 	"iter"
+	"maps"
+	"slices"
 	"strings"
+
+	promlabels "github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/series"
 )
 
 // teamCounts counts series by their value of one label. Series without the label have the empty value.
@@ -72,4 +79,31 @@ func (t *Index) Teams(label string) iter.Seq2[string, int] {
 			}
 		}
 	}
+}
+
+// CountTeams is Teams for the series that match any of the selectors. If one matches all series, it only copies the counts.
+func (t *Index) CountTeams(ctx context.Context, label string, selectors [][]*promlabels.Matcher) (map[string]int, error) {
+	if slices.ContainsFunc(selectors, func(matchers []*promlabels.Matcher) bool { return len(selective(matchers)) == 0 }) {
+		return maps.Collect(t.Teams(label)), nil
+	}
+	teams := map[string]int{}
+	for i, matchers := range selectors {
+		err := t.Match(ctx, matchers, func(s *Series) bool {
+			counted := slices.ContainsFunc(selectors[:i], func(earlier []*promlabels.Matcher) bool { return series.Matches(s.Labels, earlier) })
+			if !counted && t.countsForTeam(s) {
+				teams[s.Labels.Get(label)]++
+			}
+			return ctx.Err() == nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return teams, ctx.Err()
+}
+
+func (t *Index) countsForTeam(s *Series) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return !s.exempt && !s.Left() && t.active.includes(s)
 }
