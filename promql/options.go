@@ -31,6 +31,8 @@ type Options struct {
 	Metadata  series.MetadataSource // nil: there is none.
 	// Aggregates answers what does not need samples. nil: there are none.
 	Aggregates aggregate.Source
+	// CountTeams is storage.Store.CountTeams. It is required if a tenant has limits per team.
+	CountTeams func(ctx context.Context, t series.Tenant, label string, selectors [][]*labels.Matcher) (map[string]int, error)
 	// MaxSourceResolution applies to HTTP requests without that parameter. Empty means exact.
 	MaxSourceResolution string
 

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/prometheus/prometheus/model/labels"
+	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
@@ -22,8 +23,7 @@ type teamsCardinality struct {
 	Teams     []limits.TeamUsage `json:"teams"`
 }
 
-// serveTeams is /api/v1/cardinality/teams. It counts with a query, like the other cardinality endpoints, because the counts
-// that enforce the limits cover only one shard and do not exist on query nodes.
+// serveTeams is /api/v1/cardinality/teams.
 func (a *API) serveTeams(w http.ResponseWriter, r *http.Request) {
 	s, err := a.selection(r, "selector", "limit", defaultTeamsLimit)
 	tenants := limits.TenantsOf(r.Context())
@@ -39,20 +39,30 @@ func (a *API) serveTeams(w http.ResponseWriter, r *http.Request) {
 		a.respond(w, r, teamsCardinality{Teams: []limits.TeamUsage{}})
 		return
 	}
+	ctx, response := r.Context(), apiv1.Response{Status: "success"}
+	counts, err := a.opts.CountTeams(ctx, tenants[0], l.Label, s.selectors)
+	if errors.Is(err, errors.ErrUnsupported) {
+		response.Warnings = []string{"the counts are estimated from recent samples, because " + err.Error()}
+		counts, err = a.estimateTeams(ctx, &s, l.Label)
+	}
+	if err != nil {
+		a.respondSourceError(w, r, limits.WrapTimeout(ctx, err))
+		return
+	}
+	// CountTeams ignores the caller's filter, so a team is shown only if the caller can read all its series.
+	filter := limits.FilterOf(ctx)
+	maps.DeleteFunc(counts, func(value string, _ int) bool {
+		return !filter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, l.Label, value)}))
+	})
+	response.Data = teamsCardinality{Label: l.Label, TeamCount: len(counts), MaxTeams: l.MaxTeams, Teams: l.Closest(maps.All(counts), s.limit)}
+	a.write(w, r, http.StatusOK, response)
+}
+
+// estimateTeams counts the selected series that have recent samples, by their value of a label.
+func (a *API) estimateTeams(ctx context.Context, s *selection, label string) (map[string]int, error) {
 	if a.opts.SeriesIdle > 0 {
 		s.minT = s.maxT - a.opts.SeriesIdle.Milliseconds()
 	}
-	counts, err := a.countTeams(r.Context(), &s, l.Label)
-	if err != nil {
-		a.respondSourceError(w, r, err)
-		return
-	}
-	a.respond(w, r, teamsCardinality{Label: l.Label, TeamCount: len(counts), MaxTeams: l.MaxTeams, Teams: l.Closest(maps.All(counts), s.limit)})
-}
-
-// countTeams counts the selected series by their value of a label. It omits the teams that the caller can only read a part
-// of: their counts would be too low, and their limits are not the caller's to know.
-func (a *API) countTeams(ctx context.Context, s *selection, label string) (map[string]int, error) {
 	counts := map[string]int{}
 	err := a.eachSeries(ctx, s, func(ls labels.Labels) error {
 		value := ls.Get(label)
@@ -63,10 +73,6 @@ func (a *API) countTeams(ctx context.Context, s *selection, label string) (map[s
 		}
 		counts[value]++
 		return nil
-	})
-	filter := limits.FilterOf(ctx)
-	maps.DeleteFunc(counts, func(value string, _ int) bool {
-		return !filter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, value)}))
 	})
 	return counts, err
 }

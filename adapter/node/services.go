@@ -216,7 +216,7 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 		}
 	}
 	o.Memory, o.Tracker, o.Limits = n.queryMemory, n.tracker, n.limits
-	o.SeriesIdle = time.Duration(c.Storage.SeriesIdle)
+	o.SeriesIdle, o.CountTeams = time.Duration(c.Storage.SeriesIdle), s.CountTeams
 	if n.parts.peers != nil {
 		o.Peers = n.parts.peers
 	}

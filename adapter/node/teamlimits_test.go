@@ -72,7 +72,15 @@ func TestSeriesLimitPerTeam(t *testing.T) {
 		t.Error("self-monitoring stores the name of a team")
 	}
 
-	x.ok(whole, `POST /api/v1/admin/tsdb/delete_series?match[]={ns="shop",id="2"}`, "")
+	// This removes all samples of the series, but does not free its place.
+	const remove = `POST /api/v1/admin/tsdb/delete_series?match[]={ns="shop",id="2"}`
+	x.ok(whole, fmt.Sprint(remove, "&start=", time.Now().Add(-time.Duration(cfg.Storage.SeriesIdle)/2).Unix()), "")
+	x.status("after a delete with a time range", write("m,ns=shop,id=3"), "400")
+	contains(x.ok(whole, list, ""), shop)
+	contains(x.ok(whole, list+`?selector={ns="shop"}`, ""), `"teams":[`+shop+`]`)
+
+	x.ok(whole, remove, "")
+	contains(x.ok(whole, list, ""), `{"value":"shop","activeSeries":1,"limit":2}`)
 	x.status("after a delete", write("m,ns=shop,id=3"), "204")
 
 	set(`{"label": "id", "max_teams": 100}`, func(l limits.TeamLimits) bool { return l.Label == "id" })

@@ -127,7 +127,7 @@ visit('Explore and cardinality work under series_per_query', 'explore?metric=lim
   await page.getByRole('img', { name: 'Graph of 1 series' }).waitFor();
   await page.goto(`${byToken}status?show=cardinality`);
   await page.getByText('limits.series_per_query').waitFor();
-  await page.getByText('The series of each team cannot be counted').waitFor();
+  await page.getByRole('heading', { name: 'Teams closest to their series limit' }).waitFor();
   const counted = page.waitForResponse((r) => r.url().endsWith('api/v1/query') && r.ok()); // Only the selected series are within the limit.
   await page.getByRole('region', { name: 'Metrics by daily usage' }).getByRole('button', { name: 'limited_small' }).click();
   await page.getByRole('heading', { name: '1 matching series' }).waitFor();
