@@ -49,6 +49,7 @@ groups:
         expr: |
           sum by (job, instance) (rate(herringbone_http_requests_total{handler=~"write|otlp|influx|import",code=~"401|403"}[5m])) > 0
           or sum by (job, instance) (rate(herringbone_oidc_expired_writes_total[5m])) > 0
+          or sum by (job, instance) (rate(herringbone_oidc_retryable_writes_total[5m])) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:

@@ -161,6 +161,7 @@ tests:
     input_series:
       - { series: 'herringbone_http_requests_total{job="herringbone",instance="a:9201",handler="write",code="401"}', values: '0+10x60' }
       - { series: 'herringbone_oidc_expired_writes_total{job="herringbone",instance="b:9201"}', values: '0+10x60' }
+      - { series: 'herringbone_oidc_retryable_writes_total{job="herringbone",instance="c:9201",reason="unknown_key"}', values: '0+10x60' }
     alert_rule_test:
       - { alertname: HerringboneWritesUnauthorized, eval_time: 9m }
       - alertname: HerringboneWritesUnauthorized
@@ -173,6 +174,10 @@ tests:
           - exp_labels: { severity: ticket, job: herringbone, instance: "b:9201" }
             exp_annotations:
               summary: "b:9201 is rejecting writes from clients that are not authorized."
+              runbook: docs/runbook.md#herringbonewritesunauthorized
+          - exp_labels: { severity: ticket, job: herringbone, instance: "c:9201" }
+            exp_annotations:
+              summary: "c:9201 is rejecting writes from clients that are not authorized."
               runbook: docs/runbook.md#herringbonewritesunauthorized
 
   - name: HerringboneIdentityProviderUnavailable
