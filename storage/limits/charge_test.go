@@ -2,8 +2,10 @@ package limits
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/prometheus/model/histogram"
 
@@ -44,6 +46,61 @@ func TestRejectedSeriesUseNoRateLimit(t *testing.T) {
 			if got := g.accounts()["a"].rates[k].level; got != float64(want) {
 				t.Errorf("%s was charged %v, want %d", k, got, want)
 			}
+		}
+	})
+}
+
+func TestConcurrentWritesStayWithinTheBurst(t *testing.T) {
+	const writes, samples = 30, 2000
+	for name, c := range map[string]struct {
+		rejectedKey []byte
+		admitted    int
+	}{
+		"stored series":   {admitted: 6},
+		"rejected series": {rejectedKey: batch(1).Entries[0].Key, admitted: writes},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := New(Options{Of: func(series.Tenant) *Limits { return &Limits{SamplesPerSecond: 1000} }})
+			release, results := make(chan struct{}), make(chan error)
+			s := g.Sink(rejecting{c.rejectedKey, func() { <-release }})
+			for range writes {
+				go func() {
+					_, err := s.Append(t.Context(), "a", batch(samples))
+					results <- err
+				}()
+			}
+			synctest.Wait()
+			close(release)
+			admitted := 0
+			for range writes {
+				if err := <-results; err != nil {
+					refused(t, err, 2*time.Second)
+				} else {
+					admitted++
+				}
+			}
+			if admitted != c.admitted {
+				t.Errorf("%s: %d writes admitted, want %d", name, admitted, c.admitted)
+			}
+		})
+	}
+}
+
+func TestWaitForAStalledWriteEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := New(Options{Of: func(series.Tenant) *Limits { return &Limits{SamplesPerSecond: 10} }})
+		stalled := &kept{meanwhile: func() {
+			ctx, cancel := context.WithCancel(t.Context())
+			cancel()
+			if _, err := g.Sink(&kept{}).Append(ctx, "a", batch(1)); !errors.Is(err, series.ErrOverload) {
+				t.Errorf("a cancelled write: %v", err)
+			}
+			if _, err := g.Sink(&kept{}).Append(t.Context(), "a", batch(1)); err != nil {
+				t.Errorf("once the bucket has drained: %v", err)
+			}
+		}}
+		if _, err := g.Sink(stalled).Append(t.Context(), "a", batch(200)); err != nil {
+			t.Error(err)
 		}
 	})
 }

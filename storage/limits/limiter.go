@@ -154,6 +154,9 @@ type account struct {
 	rates  [rateKinds]leakyBucket
 	writes atomic.Int64 // In flight.
 	uses   [kinds]limitUsage
+
+	charging sync.Mutex    // Makes checking and charging the rates one step, and guards settled.
+	settled  chan struct{} // Closed when the next write is settled. It is nil unless a write has waited for that.
 }
 
 const (

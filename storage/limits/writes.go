@@ -60,7 +60,7 @@ func (g *Limiter) checkWrite(l *Limits, a *account, writes int64, now time.Time)
 // Sink returns a sink that gives next what the limits of its tenant allow. What other nodes send, and the node's own
 // metrics, do not pass it.
 //
-// Errors are those of next, or an *Error: then nothing was written.
+// Errors are those of next, or an *Error or series.ErrOverload of its own: then nothing was written.
 func (g *Limiter) Sink(next series.Sink) series.Sink { return &sink{g, next} }
 
 type sink struct {
@@ -86,63 +86,24 @@ func (s *sink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (se
 	}
 	writes := a.writes.Add(1)
 	defer a.writes.Add(-1)
-	if err := s.checkWrite(l, a, writes, now); err != nil {
+	c, err := s.charge(ctx, l, a, writes, costOf(b))
+	if err != nil {
 		return series.Written{}, err
 	}
-	dropsExemplars := l.ExemplarsPerSecond > 0 && len(b.Exemplars) > 0 && a.rates[exemplarsPerSecond].retryAfter(float64(l.ExemplarsPerSecond), now) > 0
 	allowed := b
-	if dropsExemplars {
+	if c.dropsExemplars {
 		allowed = withoutExemplars(b)
 	}
-	w, err := s.next.Append(ctx, t, allowed)
-	s.charge(l, a, allowed, w.RejectedKeys)
-	if dropsExemplars && (err == nil || w.StoredAny()) {
+	var w series.Written
+	defer func() { s.settle(l, a, c, costOfSeries(allowed, w.RejectedKeys)) }()
+	w, err = s.next.Append(ctx, t, allowed)
+	if c.dropsExemplars && (err == nil || w.StoredAny()) {
 		a.uses[exemplarsPerSecond].rejected.Add(int64(len(b.Exemplars)))
 		w.Reject(series.ReasonExemplarLimit, len(b.Exemplars), func() string {
 			return fmt.Sprintf("tenant %s exceeded its rate limit of %s per second%s (limits.%s)", t, human.Count(l.ExemplarsPerSecond, "exemplar"), s.sharingSuffix(t, exemplarsPerSecond), exemplarsPerSecond)
 		})
 	}
 	return w, err
-}
-
-// charge counts a finished write against the rate limits, except for the series that the store has rejected. Those are sent
-// again with every scrape, so one team at its series limit would use up the rates of all teams.
-//
-// Charging first and refunding later would still throttle others while the write runs. Instead, concurrent writes can
-// overfill a bucket, as one large write can. Later writes wait until it has drained, so the average rate holds.
-func (g *Limiter) charge(l *Limits, a *account, b *series.Batch, rejectedKeys []uint64) {
-	sent, rejected, now := costOf(b), costOfSeries(b, rejectedKeys), time.Now()
-	for k := range rateKinds {
-		if limit := l.of(k); limit > 0 {
-			g.consume(a, k, sent[k]-rejected[k], float64(limit), now)
-		}
-	}
-}
-
-// cost is how much of each rate limit a write uses.
-type cost [rateKinds]int
-
-func costOf(b *series.Batch) cost {
-	return cost{samplesPerSecond: len(b.Samples) + len(b.Histograms), bytesPerSecond: b.Bytes(), exemplarsPerSecond: len(b.Exemplars)}
-}
-
-// costOfSeries returns the cost of the entries whose series.HashKey is in a list. It sorts the list.
-func costOfSeries(b *series.Batch, keyHashes []uint64) (total cost) {
-	if len(keyHashes) == 0 {
-		return total
-	}
-	slices.Sort(keyHashes)
-	samples, histograms, exemplars := b.Samples, b.Histograms, b.Exemplars
-	for i, e := range b.Entries {
-		if _, listed := slices.BinarySearch(keyHashes, series.HashKey(e.Key)); listed {
-			one := series.Batch{Entries: b.Entries[i : i+1], Samples: samples[:e.Samples], Histograms: histograms[:e.Histograms], Exemplars: exemplars[:e.Exemplars]}
-			for k, n := range costOf(&one) {
-				total[k] += n
-			}
-		}
-		samples, histograms, exemplars = samples[e.Samples:], histograms[e.Histograms:], exemplars[e.Exemplars:]
-	}
-	return total
 }
 
 // Counts are the series that a tenant has: those of head.Counts.
@@ -265,9 +226,10 @@ func (e *Error) IsRate() bool { return e.limit == samplesPerSecond || e.limit ==
 // leakyBucket enforces a per-second limit. It may be overfilled, so a single request can have any size; later
 // requests are then rejected until it has drained.
 type leakyBucket struct {
-	mu    sync.Mutex // Guards what follows.
-	level float64    // At the time of at.
-	at    time.Time
+	mu        sync.Mutex // Guards what follows.
+	level     float64    // At the time of at.
+	at        time.Time
+	unsettled float64 // What running writes have added to the level. It may be refunded.
 
 	since time.Time
 	taken float64 // Since then.
@@ -285,38 +247,27 @@ const (
 	maxRetryAfter = time.Minute
 )
 
-// retryAfter returns how long it takes until the bucket has room. It has room now if the result is not positive.
+// retryAfter returns how long it takes until the bucket has room, even if all running writes are refunded.
+// It has room now if the result is not positive.
 func (r *leakyBucket) retryAfter(perSecond float64, now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.leak(perSecond, now)
-	if r.level > perSecond*burstSeconds {
+	settled := r.level - r.unsettled
+	if settled > perSecond*burstSeconds {
 		r.throttled = now
 	}
-	return time.Duration(min((r.level/perSecond-burstSeconds)*float64(time.Second), float64(maxRetryAfter)))
+	return drainTime(settled, perSecond)
+}
+
+// drainTime returns how long a level takes to fall to the size of a burst.
+func drainTime(level, perSecond float64) time.Duration {
+	return time.Duration(min((level/perSecond-burstSeconds)*float64(time.Second), float64(maxRetryAfter)))
 }
 
 // leak is for those that hold r.mu.
 func (r *leakyBucket) leak(perSecond float64, now time.Time) {
 	if now.After(r.at) { // Another request may have looked at the clock later.
 		r.level, r.at = max(0, r.level-perSecond*now.Sub(r.at).Seconds()), now
-	}
-}
-
-// consume charges n units to a rate limit of perSecond. The smaller this node's share is, the more each unit costs.
-func (g *Limiter) consume(a *account, k kind, n int, perSecond float64, now time.Time) {
-	r, share := &a.rates[k], g.share(a.tenant, k)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.leak(perSecond, now)
-	r.level += float64(n) / share.allowed
-	r.unmeasured += float64(n) / perSecond
-	r.taken += float64(n)
-	if r.since.IsZero() {
-		r.since = now
-	}
-	if elapsed := now.Sub(r.since).Seconds(); elapsed >= burstSeconds {
-		a.recordUsage(k, r.taken/elapsed+share.elsewhere*perSecond, perSecond, now)
-		r.since, r.taken = now, 0
 	}
 }
