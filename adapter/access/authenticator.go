@@ -439,7 +439,8 @@ func (g *Authenticator) identify(r *http.Request, need Requirement) (*identity, 
 		return i, nil
 	}
 	if text, _ := tokenOf(r); g.isForIssuers(text) { // authenticate reports an error.
-		return g.identifyUser(r, text, need, name)
+		i, err := g.identifyUser(r, text, need, name)
+		return i, mentionIgnoredIDToken(r, err)
 	}
 	t, err := g.authenticate(r)
 	if err != nil {
@@ -578,7 +579,7 @@ func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requ
 		switch {
 		case need.Right == Write && own.status < http.StatusInternalServerError:
 			g.droppedWrites.log(g.log(), r, "rejected a write because the client is not authorized; most clients drop the samples", own.status, err)
-		case errors.Is(err, errRenewToken):
+		case errors.Is(err, errRenewToken), errors.Is(err, errSeparateKeys):
 			g.retriedWrites.log(g.log(), r, "rejected a write because its token is not valid at present; most clients retry", own.status, err)
 		}
 	}

@@ -1,6 +1,8 @@
 package access
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -49,4 +51,13 @@ func (s *Issuers) claimedIssuer(text string) string {
 		return ""
 	}
 	return unverified.Issuer
+}
+
+// mentionIgnoredIDToken adds advice to the 401 for an access token, if the request also has an ID token. err may be nil.
+func mentionIgnoredIDToken(r *http.Request, err error) error {
+	var rejected *httpError
+	if !errors.As(err, &rejected) || rejected.status != http.StatusUnauthorized || r.Header.Get(IDTokenHeader) == "" {
+		return err
+	}
+	return fmt.Errorf("%w; to use the request's %s header instead, set accept_id_token_header for its issuer", err, IDTokenHeader)
 }

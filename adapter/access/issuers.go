@@ -218,6 +218,13 @@ func (s *Issuers) current(old *issuer) *issuer {
 	return nil
 }
 
+// isOnlySigner reports whether an entry has the key of a token, and no other entry of its issuer does.
+func (s *Issuers) isOnlySigner(entry *issuer, t *oidc.Token) bool {
+	return entry.provider.Trusts(t) && !slices.ContainsFunc(s.all(), func(other *issuer) bool {
+		return other.Connection.Issuer == entry.Connection.Issuer && !other.SameProvider(entry.Connection) && other.provider.Trusts(t)
+	})
+}
+
 // cached returns the user that a token was last verified as, or nil. The token may no longer be valid.
 func (s *Issuers) cached(text string) *user {
 	s.mu.Lock()
@@ -284,6 +291,8 @@ const reasonExpired = "expired"
 // temporaryErrors can end without a change to the client. Their keys are the values of a metric's label.
 var temporaryErrors = map[string]error{"not_yet_valid": oidc.ErrNotYetValid, "unknown_key": oidc.ErrUnknownKey, "ambiguous_key": oidc.ErrAmbiguousKey}
 
+var errSeparateKeys = &httpError{http.StatusServiceUnavailable, "an administrator must give each entry its own keys"}
+
 // rejection returns the response to a token that could not be verified. Prometheus drops its samples after a 401, and
 // keeps using the token until it expires, so a write gets 503 if the cause may be temporary.
 func (s *Issuers) rejection(why error, need Requirement) error {
@@ -293,7 +302,11 @@ func (s *Issuers) rejection(why error, need Requirement) error {
 	for reason, temporary := range temporaryErrors {
 		if need.Right == Write && errors.Is(why, temporary) {
 			s.retryableWrites.WithLabelValues(reason).Inc()
-			return fmt.Errorf("invalid token: %w; %w", why, errRenewToken)
+			advice := errRenewToken
+			if errors.Is(why, oidc.ErrAmbiguousKey) {
+				advice = errSeparateKeys
+			}
+			return fmt.Errorf("invalid token: %w; %w", why, advice)
 		}
 	}
 	return httpErrorf(http.StatusUnauthorized, "invalid token: %v", why)

@@ -76,7 +76,7 @@ func TestClustersShareAnIssuer(t *testing.T) {
 	eu, us, claims := s.provider, oidctest.New(t), map[string]any{"groups": "x", "iss": name}
 	file := filepath.Join(t.TempDir(), "us.json")
 	saveKeys := func(of ...*oidctest.Provider) {
-		var keys []any
+		keys := []any{}
 		for _, p := range of {
 			keys = append(keys, new(p.Key()).Public())
 		}
@@ -94,7 +94,7 @@ func TestClustersShareAnIssuer(t *testing.T) {
 	s.want(us.Token(claims), Write, "", "", "b []")
 	posing := us.Key()
 	posing.KeyID = eu.Key().KeyID
-	s.want(us.Sign(posing, claims), Write, "a", "", "401")
+	s.want(us.Sign(posing, claims), Read, "a", "", "401")
 
 	// One cluster is down while the other rotates its key.
 	eu.Down.Store(true)
@@ -115,7 +115,14 @@ func TestClustersShareAnIssuer(t *testing.T) {
 	us.Rotate(false)
 	saveKeys(us, eu)
 	s.want(us.Token(claims), Write, "", "", "b []")
-	s.want(eu.Token(claims), Write, "", "", "503 invalid token: several oidc entries")
+	s.want(ofEU, Write, "", "", "503 invalid token: several oidc entries of its issuer have the same key; an administrator") // It was cached.
+
+	s.use(byFile)
+	ofUS := us.Token(claims)
+	s.want(ofUS, Read, "", "", "b []")
+	saveKeys()
+	s.want(us.Sign(oidctest.NewKey(t), claims), Read, "", "", "401") // The file is read again.
+	s.want(ofUS, Read, "", "", "401")
 }
 
 func TestIDTokenHeader(t *testing.T) {
@@ -159,7 +166,7 @@ func TestIDTokenHeader(t *testing.T) {
 
 	accepting.AcceptIDTokenHeader = false
 	s.use(accepting)
-	check("turned off", "401", "opaque", valid)
+	check("turned off", "401 invalid token: it is neither a Herringbone token nor a signed JSON Web Token; to use the request's X-ID-Token header instead, set accept_id_token_header", "opaque", valid)
 	check("turned off, malformed", "a", valid, "malformed")
 }
 

@@ -110,7 +110,7 @@ func (u *user) expired() bool { return !time.Now().Before(u.token.Expires) }
 
 // reusable reports whether verifying the user's token again would give the same result.
 func (u *user) reusable() bool {
-	return !u.expired() && u.issuer == u.issuers.current(u.issuer) && u.issuer.provider.Trusts(u.token)
+	return !u.expired() && u.issuer == u.issuers.current(u.issuer) && u.issuers.isOnlySigner(u.issuer, u.token)
 }
 
 // check returns an error if a running request must end: its token has expired, its key was withdrawn, or the configuration
@@ -123,7 +123,7 @@ func (u *user) check(need Requirement) error {
 	}
 	current := u.issuers.current(u.issuer)
 	switch {
-	case current == nil || !current.provider.Trusts(u.token):
+	case current == nil || !u.issuers.isOnlySigner(current, u.token):
 		return errAccessChanged
 	case current == u.issuer:
 		return nil

@@ -204,7 +204,8 @@ func TestProviderOutage(t *testing.T) {
 	wrongKey := oidctest.NewKey(t)
 	wrongKey.KeyID = s.provider.Key().KeyID
 	forged := s.provider.Sign(wrongKey, map[string]any{"groups": "x", "exp": time.Now().Unix() - 1})
-	s.want(forged, Write, "", "", "401 invalid token")
+	s.want(forged, Read, "", "", "401 invalid token")
+	s.want(forged, Write, "", "", "503 invalid token") // The key may have been replaced under the same ID.
 	s.want(s.provider.Token(map[string]any{"groups": "x", "aud": "other", "exp": time.Now().Unix() - 1}), Write, "", "", "401 invalid token")
 	s.want(s.provider.Token(map[string]any{"groups": "x", "iss": "https://other.example.org"}), Write, "", "", "401 invalid token: its issuer")
 	known := s.member("x")

@@ -59,6 +59,9 @@ func Probe(ctx context.Context, connections []Connection) []Probed {
 	for n, c := range connections {
 		fetches.Go(func() {
 			p, err := fetch(ctx, c)
+			if err == nil && len(p.keys) == 0 {
+				err = errNoKeys
+			}
 			results[n], keys[n] = Probed{Endpoints: p.endpoints, Keys: len(p.keys), Err: err}, p.keys
 		})
 	}

@@ -131,9 +131,16 @@ func fetchKeys(ctx context.Context, client *http.Client, address string) ([]key,
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("the response has status %s", response.Status)
 	}
-	return decodeKeys(response.Body)
+	keys, err := decodeKeys(response.Body)
+	if err == nil && len(keys) == 0 { // More likely a broken provider than one that has withdrawn all its keys.
+		return nil, errNoKeys
+	}
+	return keys, err
 }
 
+var errNoKeys = errors.New("the key set has no usable key for signatures")
+
+// readKeys accepts an empty list, with which an administrator withdraws all keys.
 func readKeys(name string) ([]key, error) {
 	file, err := os.Open(name)
 	if err != nil {
@@ -150,14 +157,14 @@ func decodeKeys(r io.Reader) ([]key, error) {
 	if err := json.NewDecoder(r).Decode(&set); err != nil {
 		return nil, fmt.Errorf("read the JSON Web Key Set: %w", err)
 	}
+	if set.Keys == nil {
+		return nil, errors.New("the JSON Web Key Set has no list of keys")
+	}
 	var keys []key
 	for _, text := range set.Keys {
 		if k, usable := parseKey(text); usable {
 			keys = append(keys, k)
 		}
-	}
-	if len(keys) == 0 { // More likely a broken provider than one that has withdrawn all its keys.
-		return nil, errors.New("the key set has no usable key for signatures")
 	}
 	return keys, nil
 }

@@ -13,11 +13,10 @@ import (
 
 var (
 	// ErrUnknownKey means that the key of a token is not published. It may have been withdrawn, or be very new.
+	// That includes a wrong signature under a published key ID, because a provider can reuse the ID for a new key.
 	ErrUnknownKey = errors.New("no key that its issuer publishes has signed it")
 	// ErrAmbiguousKey means that several providers have the key of a token. Choosing one could give it the access of another.
 	ErrAmbiguousKey = errors.New("several oidc entries of its issuer have the same key")
-
-	errSignature = errors.New("no key of its issuer has signed it")
 )
 
 // FindSigner returns the index of the provider whose key has signed a token.
@@ -42,11 +41,8 @@ func FindSigner(ctx context.Context, u *Unverified, providers []*Provider) (int,
 		}
 		failures = errors.Join(failures, err)
 	}
-	switch {
-	case errors.Is(failures, ErrUnavailable): // That provider may have the key, even if another uses the same key ID.
+	if errors.Is(failures, ErrUnavailable) { // That provider may have the key, even if another uses the same key ID.
 		return 0, ErrUnavailable
-	case errors.Is(failures, errSignature):
-		return 0, errSignature
 	}
 	return 0, ErrUnknownKey
 }
@@ -70,11 +66,9 @@ func (p *Provider) awaitKey(ctx context.Context, u *Unverified) error {
 	for s := p.state.Load(); !slices.ContainsFunc(s.keys, u.signedWith); {
 		down, current := s.err != nil, s.began.After(arrived)
 		switch {
-		case (down || current) && slices.ContainsFunc(s.keys, u.names):
-			return errSignature
-		case down:
+		case down && !slices.ContainsFunc(s.keys, u.names):
 			return ErrUnavailable
-		case current:
+		case down, current:
 			return ErrUnknownKey
 		}
 		var err error
