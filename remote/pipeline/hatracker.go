@@ -308,7 +308,7 @@ func (p *Pipeline) vote(ctx context.Context, w *pendingWrite, s *haSource) {
 	switch {
 	case !tracked:
 		s.reason = series.ReasonLimit
-		s.why = fmt.Sprintf("more than %d HA clusters are active for this tenant; check that all replicas of a cluster have the same value for the label %s", election.MaxClusters, o.ClusterLabel)
+		s.why = fmt.Sprintf("more than %d HA clusters are active for this tenant, or for the selectors of this token; check that all replicas of a cluster have the same value for the label %s", election.MaxClusters, o.ClusterLabel)
 	case vote.Elected:
 		w.elected = append(w.elected, s)
 	case vote.Retry && w.deferred == nil:

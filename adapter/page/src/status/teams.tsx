@@ -1,4 +1,4 @@
-import { ApiError, data } from '../api/client';
+import { ApiError, call } from '../api/client';
 import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { count, whole } from '../format/number';
@@ -30,12 +30,12 @@ function percent(t: Team) {
 /** TeamLimits lists the teams that are closest to their series limit, if the tenant has such a limit. */
 export function TeamLimits() {
   const severalTenants = useSession().tenant.includes('|');
-  const asked = useAnswer(async (signal) => (severalTenants ? undefined : data<Teams>('api/v1/cardinality/teams', { limit: '100' }, { signal })), [severalTenants]);
+  const asked = useAnswer(async (signal) => (severalTenants ? undefined : call<Teams>('api/v1/cardinality/teams', { limit: '100' }, { signal })), [severalTenants]);
   const status = asked.error instanceof ApiError ? asked.error.status : undefined;
   if (status === 422) return <p className="note warn">The series of each team cannot be counted within the query limits.</p>;
   if (asked.error) return status === 404 ? null : <Failure error={asked.error} />;
-  if (!asked.data?.teams.length) return null;
-  const { label, teamCount, teams } = asked.data;
+  if (!asked.data?.data.teams.length) return null;
+  const { label, teamCount, teams } = asked.data.data;
   const columns: Column<Team>[] = [
     { name: label, key: (t) => t.value, cell: (t) => t.value || `(no ${label})` },
     { name: 'Active series', number: true, key: (t) => t.activeSeries, cell: (t) => whole(t.activeSeries) },
@@ -45,6 +45,7 @@ export function TeamLimits() {
   return (
     <section className="panel">
       <h2>Teams closest to their series limit</h2>
+      {asked.data.warnings.map((text) => <p key={text} className="note warn">Warning: {text}.</p>)}
       <DataGrid label="Teams closest to their series limit" columns={columns} rows={teams} height={320} />
       {teamCount > teams.length && <p className="quiet">Showing {teams.length} of {count(teamCount, 'team')}.</p>}
     </section>
