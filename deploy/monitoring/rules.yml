@@ -61,7 +61,7 @@ groups:
         for: 10m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} cannot fetch the keys of {{ $labels.issuer }}. Its tokens get 503 unless the node already has their key."
+          summary: "{{ $labels.instance }} cannot fetch the keys of {{ $labels.issuer }}{{ with $labels.jwks }} from {{ . }}{{ end }}. Its tokens get 503 unless the node already has their key."
           runbook: docs/runbook.md#herringboneidentityproviderunavailable
       # One more failure may break the quorum and stop writes and queries.
       - alert: HerringboneReplicasMissing

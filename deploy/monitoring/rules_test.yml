@@ -183,15 +183,15 @@ tests:
   - name: HerringboneIdentityProviderUnavailable
     interval: 1m
     input_series:
-      - { series: 'herringbone_oidc_provider_up{job="herringbone",instance="a:9201",issuer="https://login.example.com"}', values: '0x60' }
+      - { series: 'herringbone_oidc_provider_up{job="herringbone",instance="a:9201",issuer="https://login.example.com",jwks="eu.json"}', values: '0x60' }
     alert_rule_test:
       - { alertname: HerringboneIdentityProviderUnavailable, eval_time: 9m }
       - alertname: HerringboneIdentityProviderUnavailable
         eval_time: 11m
         exp_alerts:
-          - exp_labels: { severity: page, job: herringbone, instance: "a:9201", issuer: "https://login.example.com" }
+          - exp_labels: { severity: page, job: herringbone, instance: "a:9201", issuer: "https://login.example.com", jwks: eu.json }
             exp_annotations:
-              summary: "a:9201 cannot fetch the keys of https://login.example.com. Its tokens get 503 unless the node already has their key."
+              summary: "a:9201 cannot fetch the keys of https://login.example.com from eu.json. Its tokens get 503 unless the node already has their key."
               runbook: docs/runbook.md#herringboneidentityproviderunavailable
 
   - name: HerringboneSamplesRejected
