@@ -51,7 +51,7 @@ func (r *downsampledReader) Compute(metric labels.Labels, s *series.Samples, val
 	if r.series.Aggregates.Len() == 0 {
 		return r.raw.Compute(metric, s, values)
 	}
-	r.window.Reset(r.series)
+	r.window.Reset(r.series, r.choice)
 	evaluate := queryable.RangeFunctions[r.choice.Function].Evaluate
 	if evaluate == nil {
 		return r.computeWidened(metric, s, values)

@@ -90,7 +90,7 @@ type asked struct {
 	aligned    bool          // Aggregates of 5 minutes must answer all of it.
 }
 
-func (a asked) query(t *testing.T, ctx context.Context, e *Engine, q *queryable.Queryable) *prom.Result {
+func (a asked) query(t *testing.T, ctx context.Context, e prom.QueryEngine, q *queryable.Queryable) *prom.Result {
 	t.Helper()
 	var query prom.Query
 	var err error

@@ -133,6 +133,11 @@ func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
 	waited := time.Since(begin)
 	held, again := memory.Held(), limits.QueryOf(ctx).Checkpoint()
 	res := q.evaluate(ctx, running)
+	if isDuplicateSeriesError(res.Err) && q.plan.mayHideGaps() {
+		memory.Settle(held)
+		again()
+		res = q.evaluateAtIntervalStarts(ctx, running)
+	}
 	if isDuplicateSeriesError(res.Err) {
 		memory.Settle(held)
 		again()
@@ -152,6 +157,10 @@ func (q *query) evaluate(ctx context.Context, running int) *prom.Result {
 	p, err := newPlan(ctx, q.options.Resolution, q.Query.Statement(), q.substitutions, q.engine.options.SubqueryStep, q.engine.options.UseStarts, q.engine.Metrics.selectors)
 	if err != nil {
 		return &prom.Result{Err: err}
+	}
+	q.plan = p
+	if q.atIntervalStarts {
+		p.moveToIntervalStarts()
 	}
 	q.explain.choose(p)
 	by := byColumns
@@ -200,6 +209,9 @@ type query struct {
 	kept      parser.Expr // As parsed, if its answer may be kept and put together; else nil.
 	made      length      // Of the labels that functions make of one series.
 	parseTime time.Duration
+
+	plan             *plan // Of the latest evaluation.
+	atIntervalStarts bool  // See evaluateAtIntervalStarts.
 
 	mu       sync.Mutex // Guards the two.
 	cancel   context.CancelFunc

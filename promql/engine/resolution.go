@@ -61,14 +61,11 @@ func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.
 		take(c, s, known, dropped, limit)
 	}
 	if c.Resolution < c.DroppedBelow {
-		if !madeOf(c.DroppedBelow, dropped) {
-			c.Why = "the stored resolutions cannot be combined"
-		}
-		if s.samples != "" || limit.kind == limitRaw || !madeOf(c.DroppedBelow, dropped) {
+		if s.samples != "" || limit.kind == limitRaw {
 			return nil, &queryable.SamplesDroppedError{Expr: s.node.String(), Why: c.Why, DroppedBelow: c.DroppedBelow}
 		}
-		c.Resolution = c.DroppedBelow
-		c.Approximate = s.inexact != "" || s.grid%c.DroppedBelow != 0
+		c.Resolution = commonMultiple(dropped)
+		c.Approximate = s.inexact != "" || s.grid%c.Resolution != 0
 		c.OnlyDropped = c.Approximate // The request did not ask for this approximation, so raw samples are used where they exist.
 	}
 	if c.Approximate {
@@ -85,6 +82,15 @@ func combine(c *queryable.Choice, s *selector) {
 	if c.Resolution > 0 && !c.Approximate && s.grid > 0 && s.grid <= s.maxT-s.minT+1 {
 		c.Combined = s.grid
 	}
+}
+
+// commonMultiple returns the least common multiple of some resolutions. Each divides a day, so the result does too.
+func commonMultiple(resolutions []int64) int64 {
+	multiple := int64(1)
+	for _, r := range resolutions {
+		multiple *= r / gcd(multiple, r)
+	}
+	return multiple
 }
 
 // madeOf reports whether a resolution is a multiple of all of dropped.
@@ -124,12 +130,16 @@ var errReplaced = series.Errorf(series.ErrNotReady, "raw samples were replaced b
 
 // warning is the annotation of an approximate answer.
 func warning(c *queryable.Choice, s *selector) error {
+	if c.AtIntervalStart {
+		return fmt.Errorf("%w: %w: %s is evaluated at the start of each %s interval, because series overlap within an interval of downsampled data",
+			annotations.PromQLWarning, aggregate.ErrApproximate, s.node.String(), queryable.MillisText(c.Resolution))
+	}
 	if s.inexact != "" {
 		return fmt.Errorf("%w: %w: %s uses data downsampled to %s, although %s",
 			annotations.PromQLWarning, aggregate.ErrApproximate, s.node.String(), queryable.MillisText(c.Resolution), s.inexact)
 	}
 	cure := "align start, step, ranges and offsets to " + queryable.MillisText(c.Resolution)
-	if c.DroppedBelow < c.Resolution {
+	if c.DroppedBelow < c.Resolution && !c.OnlyDropped {
 		cure += ", or set max_source_resolution=exact"
 	}
 	return fmt.Errorf("%w: %w: %s uses data downsampled to %s, whose intervals do not align with the query windows; %s",
@@ -304,14 +314,14 @@ func (v *surveyor) matrix(n *parser.MatrixSelector, parent parser.Node, s scope)
 	if call, ok := parent.(*parser.Call); ok {
 		found.function = call.Func.Name
 	}
-	f, exact := queryable.RangeFunctions[found.function]
-	if exact {
+	f, known := queryable.RangeFunctions[found.function]
+	if known {
 		found.reads = f.Reads
 	}
 	switch {
 	case found.function == "":
 		found.inexact = "the query returns raw samples"
-	case !exact:
+	case !known || f.NeverExact:
 		found.inexact = found.function + " requires raw samples"
 	case v.starts && (found.function == "rate" || found.function == "increase"):
 		found.inexact = "start timestamps require raw samples"
@@ -459,12 +469,12 @@ func (p *plan) Finish(ctx context.Context, res *prom.Result) *prom.Result {
 			return &prom.Result{Err: err, Warnings: res.Warnings}
 		}
 		for _, r := range known {
-			if r.SamplesDropped && r.Millis > c.DroppedBelow && r.Millis > c.Resolution {
+			if r.SamplesDropped && !c.CanRead(r.Millis) {
 				return &prom.Result{Err: queryable.SourceError(errReplaced), Warnings: res.Warnings}
 			}
 		}
 		p.counted.WithLabelValues(c.Kind()).Inc()
-		if c.Approximate && (c.Used.Load() || c.DroppedBelow > 0) {
+		if c.Approximate && (c.Used.Load() || c.DroppedBelow > 0 || c.AtIntervalStart) {
 			res.Warnings.Add(warning(c, s))
 		}
 	}

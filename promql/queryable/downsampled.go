@@ -42,8 +42,58 @@ func (d *Downsampled) NeedsSamples(c *Choice) bool {
 var staleValue = math.Float64frombits(value.StaleNaN)
 
 // Points replaces the contents of dst with the raw samples, and with the first sample, the last sample and the staleness
-// marker of each aggregate. The first sample is omitted if c does not read it.
+// marker of each aggregate. The first sample is omitted if c does not read it. With c.AtIntervalStart, those points are then
+// sampled at the start of each interval.
 func (d *Downsampled) Points(dst *series.Samples, c *Choice) {
+	if !c.AtIntervalStart {
+		d.points(dst, c)
+		return
+	}
+	var points series.Samples
+	d.points(&points, c)
+	holdIntervalStarts(dst, &points, c.Combined, c.Lookback)
+}
+
+// holdIntervalStarts replaces the contents of dst with a series in which an instant selector sees, throughout each interval,
+// what it sees in src at the start of that interval. Raw samples are treated alike, because another series may have only
+// aggregates at the same time.
+func holdIntervalStarts(dst, src *series.Samples, interval, lookback int64) {
+	const minRepeat = 10_000 // Milliseconds. It bounds the points that a request with a tiny lookback can create.
+	dst.Reset()
+	for i, t := range src.Times {
+		if src.IsStale(i) {
+			continue
+		}
+		currentUntil := t + lookback
+		if i+1 < src.Len() {
+			currentUntil = min(currentUntil, src.Times[i+1])
+		}
+		from, to := CeilTo(t, interval), CeilTo(currentUntil, interval)
+		if from == to {
+			continue
+		}
+		endHeldValue(dst, interval, from)
+		for start := from; start < to; start += interval {
+			for at := start; at < start+interval; at += max(lookback, minRepeat) {
+				dst.AppendRange(src, i, i+1)
+				dst.Times[dst.Len()-1] = at
+			}
+		}
+	}
+	endHeldValue(dst, interval, math.MaxInt64)
+}
+
+// endHeldValue adds a staleness marker after the interval of the last point, unless the next value begins there.
+func endHeldValue(dst *series.Samples, interval, next int64) {
+	if dst.Len() == 0 {
+		return
+	}
+	if end := FloorTo(dst.Times[dst.Len()-1], interval) + interval; end < next {
+		dst.AppendFloat(end, staleValue, 0)
+	}
+}
+
+func (d *Downsampled) points(dst *series.Samples, c *Choice) {
 	dst.Reset()
 	a := &d.Aggregates
 	firsts, lasts := a.Firsts, a.Lasts

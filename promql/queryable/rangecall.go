@@ -63,7 +63,7 @@ type rangeCall struct {
 
 // begin starts the next series.
 func (c *rangeCall) begin(d *Downsampled) {
-	c.window.Reset(d)
+	c.window.Reset(d, c.choice)
 	c.placed = false
 }
 

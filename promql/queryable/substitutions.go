@@ -22,6 +22,8 @@ type Choice struct {
 	Reads    aggregate.Columns
 	// Approximate is set if the windows of the selector cut intervals, or if its function needs more than aggregates hold.
 	Approximate bool
+	// AtIntervalStart gives an approximate instant vector selector the value that it had at the start of each interval.
+	AtIntervalStart bool
 	// OnlyDropped restricts aggregates to the series and times whose raw samples were dropped.
 	OnlyDropped bool
 	// DroppedBelow is the coarsest resolution, in milliseconds, that is all that is
@@ -41,6 +43,11 @@ type Choice struct {
 	Used atomic.Bool
 }
 
+// CanRead reports whether the selector can use aggregates of a resolution in place of their raw samples.
+func (c *Choice) CanRead(resolution int64) bool {
+	return resolution <= c.Resolution && c.Combined%resolution == 0
+}
+
 // Reach returns how far a range function may look back from the end of its window. See Window.WidenedStart.
 func (c *Choice) Reach() time.Duration {
 	if !c.Approximate || c.Function == "" {
@@ -52,6 +59,9 @@ func (c *Choice) Reach() time.Duration {
 // wholeIntervals extends a query to the intervals that its range begins in and, for an approximate result, ends in.
 func (c *Choice) wholeIntervals(q series.Query) series.Query {
 	q.MinT = FloorTo(q.MinT-1, c.Combined) + 1
+	if c.AtIntervalStart { // The lookback begins up to an interval earlier.
+		q.MinT -= c.Combined
+	}
 	if c.Approximate {
 		q.MaxT = CeilTo(q.MaxT, c.Combined)
 	} else {
@@ -69,6 +79,8 @@ func (c *Choice) From() string {
 	switch {
 	case c.Resolution == 0:
 		return "samples"
+	case c.AtIntervalStart:
+		return "aggregates of " + MillisText(c.Resolution) + ", at the start of each interval"
 	case c.Approximate:
 		return "aggregates of " + MillisText(c.Resolution) + ", approximately"
 	case c.Combined != c.Resolution:

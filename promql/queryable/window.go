@@ -24,11 +24,13 @@ type RangeFunction struct {
 	// Evaluate returns the result for a window that touches an aggregate. If it is nil, the usual function is applied to
 	// the points from Window.WidenedStart on.
 	Evaluate func(*Window) (v float64, ok bool)
+	// NeverExact is set if the result is approximate even for aligned windows.
+	NeverExact bool
 }
 
 const firstAndLast = aggregate.First | aggregate.Last
 
-// RangeFunctions are exact if their windows align with the intervals. All others only see the first and last samples.
+// RangeFunctions are those that understand aggregates. All others only see the first and last samples.
 var RangeFunctions = map[string]RangeFunction{
 	"last_over_time":        {Reads: aggregate.Last},
 	"ts_of_last_over_time":  {Reads: aggregate.Last},
@@ -36,14 +38,15 @@ var RangeFunctions = map[string]RangeFunction{
 	"absent_over_time":      {Reads: aggregate.Last},
 	"first_over_time":       {Reads: firstAndLast},
 	"ts_of_first_over_time": {Reads: firstAndLast},
-	"min_over_time":         {aggregate.Min, (*Window).minimum},
-	"max_over_time":         {aggregate.Max, (*Window).maximum},
-	"count_over_time":       {0, (*Window).count},
-	"sum_over_time":         {aggregate.Sum, (*Window).sum},
-	"avg_over_time":         {aggregate.Sum, (*Window).average},
-	"rate":                  {firstAndLast | aggregate.Increase, func(w *Window) (float64, bool) { return w.extrapolated(true, true) }},
-	"increase":              {firstAndLast | aggregate.Increase, func(w *Window) (float64, bool) { return w.extrapolated(true, false) }},
-	"delta":                 {firstAndLast, func(w *Window) (float64, bool) { return w.extrapolated(false, false) }},
+	"min_over_time":         {Reads: aggregate.Min, Evaluate: (*Window).minimum},
+	"max_over_time":         {Reads: aggregate.Max, Evaluate: (*Window).maximum},
+	"count_over_time":       {Reads: 0, Evaluate: (*Window).count},
+	"sum_over_time":         {Reads: aggregate.Sum, Evaluate: (*Window).sum},
+	"avg_over_time":         {Reads: aggregate.Sum, Evaluate: (*Window).average},
+	"rate":                  {Reads: firstAndLast | aggregate.Increase, Evaluate: func(w *Window) (float64, bool) { return w.extrapolated(true, true) }},
+	"increase":              {Reads: firstAndLast | aggregate.Increase, Evaluate: func(w *Window) (float64, bool) { return w.extrapolated(true, false) }},
+	"delta":                 {Reads: firstAndLast, Evaluate: func(w *Window) (float64, bool) { return w.extrapolated(false, false) }},
+	"irate":                 {Reads: firstAndLast | aggregate.Increase, Evaluate: (*Window).latestRate, NeverExact: true},
 }
 
 // Window moves forward over one series.
@@ -51,6 +54,7 @@ type Window struct {
 	samples    *series.Samples // Floats only, without staleness markers.
 	aggregates *aggregate.Buckets
 	firstTimes []int64 // Of the aggregates.
+	reach      int64   // Choice.Reach in milliseconds.
 
 	start, end             int64 // The window is (start, end].
 	from, to               int   // The aggregates that it touches.
@@ -59,10 +63,10 @@ type Window struct {
 
 // Reset places w before the start of d. It removes from d what range functions on floats ignore: staleness markers and
 // histograms.
-func (w *Window) Reset(d *Downsampled) {
+func (w *Window) Reset(d *Downsampled, c *Choice) {
 	keepFloats(&d.Samples)
 	dropEmpty(&d.Aggregates)
-	*w = Window{samples: &d.Samples, aggregates: &d.Aggregates, firstTimes: d.Aggregates.FirstTimes}
+	*w = Window{samples: &d.Samples, aggregates: &d.Aggregates, firstTimes: d.Aggregates.FirstTimes, reach: c.Reach().Milliseconds()}
 	if len(w.firstTimes) == 0 { // They are not read for aligned windows, which never cut an aggregate.
 		w.firstTimes = d.Aggregates.LastTimes
 	}
@@ -234,13 +238,19 @@ func (w *Window) sampleRun(i int) run {
 	return run{count: 1, first: v, last: v, firstTime: t, lastTime: t}
 }
 
-// aggregateRun returns the part of aggregate i that is in the window.
-func (w *Window) aggregateRun(i int, counter bool) run {
+// intervalRun returns all of aggregate i.
+func (w *Window) intervalRun(i int, counter bool) run {
 	a := w.aggregates
 	r := run{count: float64(a.Counts[i]), first: a.Firsts[i], last: a.Lasts[i], firstTime: a.FirstTimes[i], lastTime: a.LastTimes[i]}
 	if counter {
 		r.extra = aggregate.Resets(a.Increases[i], r.first, r.last)
 	}
+	return r
+}
+
+// aggregateRun returns the part of aggregate i that is in the window.
+func (w *Window) aggregateRun(i int, counter bool) run {
+	r := w.intervalRun(i, counter)
 	if r.firstTime > w.start && r.lastTime <= w.end {
 		return r
 	}
@@ -268,6 +278,32 @@ func (w *Window) wholeRun(counter bool) (all run) {
 		all.extend(w.sampleRun(next), counter)
 	}
 	return all
+}
+
+// latestRate computes irate as the rate of the window's last aggregate or raw sample, measured from the sample before it.
+// So all growth counts for exactly one interval, including that between two intervals.
+func (w *Window) latestRate() (float64, bool) {
+	latest := w.intervalRun(w.to-1, true)
+	if i := w.samplesTo - 1; i >= 0 && w.samples.Times[i] > latest.lastTime {
+		latest = w.sampleRun(i)
+	}
+	r := w.sampleBefore(latest.firstTime)
+	r.extend(latest, true)
+	return (r.last - r.first + r.extra) / seconds(r.lastTime-r.firstTime), r.firstTime < r.lastTime
+}
+
+// sampleBefore returns the last sample before t, or an empty run if there is none within the reach of the window.
+func (w *Window) sampleBefore(t int64) (r run) {
+	after := w.end - w.reach
+	if i, _ := slices.BinarySearch(w.aggregates.LastTimes, t); i > 0 && w.aggregates.LastTimes[i-1] > after {
+		after = w.aggregates.LastTimes[i-1]
+		v := w.aggregates.Lasts[i-1]
+		r = run{count: 1, first: v, last: v, firstTime: after, lastTime: after}
+	}
+	if i, _ := slices.BinarySearch(w.samples.Times, t); i > 0 && w.samples.Times[i-1] > after {
+		r = w.sampleRun(i - 1)
+	}
+	return r
 }
 
 // extrapolated computes rate, increase and delta, with the extrapolation of Prometheus.
