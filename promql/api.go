@@ -64,7 +64,7 @@ func New(opts Options) (*API, error) {
 	opts.requireAdmission()
 	a := &API{
 		opts:      opts,
-		queryable: queryable.New(opts.Source, "", opts.MaxSamples).WithAggregates(opts.Aggregates),
+		queryable: queryable.New(opts.Source, "", opts.MaxSamples).WithAggregates(opts.Aggregates).WithUsage(opts.RecordUnread),
 		origins:   origins,
 		metrics:   newMetrics(opts.Registerer),
 		log:       opts.Logger,

@@ -7,7 +7,6 @@ import (
 	"sort"
 	"strconv"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -128,9 +127,6 @@ type valueCounter struct {
 // the order of a map.
 func countValues(e *Evaluator, n *parser.AggregateExpr, out Sink) error {
 	label := text(n.Param)
-	if !model.UTF8Validation.IsValidLabelName(label) {
-		return fallback("count_values has an invalid label name")
-	}
 	by := newGrouping(n)
 	if !n.Without {
 		by.names = append(by.names, label)

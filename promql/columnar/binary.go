@@ -117,12 +117,17 @@ func newSide(e *Evaluator, expr parser.Expr, key func(labels.Labels) string) (*s
 	return s, err
 }
 
-// newSides evaluates both operands.
+// newSides evaluates both operands. It skips the right one if the left is empty, and the result must therefore be empty too.
+// Check has excluded the fill modifiers.
 func newSides(e *Evaluator, n *parser.BinaryExpr) (left, right *side, err error) {
 	key := matchingKey(n.VectorMatching)
-	if left, err = newSide(e, n.LHS, key); err == nil {
-		right, err = newSide(e, n.RHS, key)
+	if left, err = newSide(e, n.LHS, key); err != nil {
+		return nil, nil, err
 	}
+	if len(left.List) == 0 && n.Op != parser.LOR {
+		return left, &side{Rows: e.NewRows()}, nil
+	}
+	right, err = newSide(e, n.RHS, key)
 	return left, right, err
 }
 

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/grafana/regexp"
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -211,9 +210,9 @@ func text(e parser.Expr) string { return e.(*parser.StringLiteral).Val }
 // labelReplace evaluates the function of that name.
 func labelReplace(e *Evaluator, n *parser.Call, out Sink) error {
 	target, replacement, source := text(n.Args[1]), text(n.Args[2]), text(n.Args[3])
-	pattern, err := regexp.Compile("^(?s:" + text(n.Args[4]) + ")$")
+	pattern, err := replacePattern(n)
 	if err != nil {
-		return fallback("label_replace has an invalid regular expression")
+		return err
 	}
 	return relabel(e, n, target, out, func(metric labels.Labels) (string, bool) {
 		value := metric.Get(source)
@@ -222,15 +221,18 @@ func labelReplace(e *Evaluator, n *parser.Call, out Sink) error {
 	})
 }
 
+func replacePattern(n *parser.Call) (*regexp.Regexp, error) {
+	pattern, err := regexp.Compile("^(?s:" + text(n.Args[4]) + ")$")
+	if err != nil {
+		return nil, fallback("label_replace has an invalid regular expression")
+	}
+	return pattern, nil
+}
+
 // labelJoin evaluates the function of that name.
 func labelJoin(e *Evaluator, n *parser.Call, out Sink) error {
 	target, separator := text(n.Args[1]), text(n.Args[2])
 	values := make([]string, len(n.Args)-3)
-	for _, source := range n.Args[3:] {
-		if !model.UTF8Validation.IsValidLabelName(text(source)) {
-			return fallback("label_join has an invalid label name")
-		}
-	}
 	return relabel(e, n, target, out, func(metric labels.Labels) (string, bool) {
 		for i := range values {
 			values[i] = metric.Get(text(n.Args[i+3]))
@@ -241,9 +243,6 @@ func labelJoin(e *Evaluator, n *parser.Call, out Sink) error {
 
 // relabel sets a label of all series for which value has one.
 func relabel(e *Evaluator, n *parser.Call, target string, out Sink, value func(labels.Labels) (string, bool)) error {
-	if !model.UTF8Validation.IsValidLabelName(target) {
-		return fallback("%s has an invalid label name", n.Func.Name)
-	}
 	builder := labels.NewBuilder(labels.EmptyLabels())
 	unique := distinct{}
 	return e.Run(n.Args[0], func(r Row) error {

@@ -3,6 +3,7 @@ package columnar
 import (
 	"slices"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
@@ -62,6 +63,8 @@ func checkAggregation(n *parser.AggregateExpr) error {
 	switch {
 	case !slices.Contains(aggregations, n.Op):
 		return fallback("%s", n.Op)
+	case n.Op == parser.COUNT_VALUES && isInvalidLabelName(n.Param):
+		return fallback("count_values has an invalid label name")
 	case n.Op == parser.LIMIT_RATIO && !constant:
 		return fallback("%s has a non-numeric parameter", n.Op)
 	case n.Param != nil && hasFixedTime(n.Param):
@@ -137,6 +140,9 @@ func checkCall(n *parser.Call, once bool) error {
 		if windowFunctions[name] == nil && !called[name] {
 			break
 		}
+		if isParenthesized(n.Args[at]) {
+			return fallback("an argument of %s is in parentheses", name)
+		}
 		m := asSelector(n, at).Args[at].(*parser.MatrixSelector)
 		if m.VectorSelector.(*parser.VectorSelector).Timestamp != nil && !once {
 			return fallback("%s is applied to a fixed window at multiple steps", name)
@@ -148,10 +154,38 @@ func checkCall(n *parser.Call, once bool) error {
 		if name == "scalar" || name == "time" || name == "pi" {
 			return nil
 		}
+	case name == "label_replace", name == "label_join":
+		return checkLabelFunction(n)
 	case hasCall(n):
 		return nil
 	}
 	return fallback("unsupported function %s", name)
+}
+
+// checkLabelFunction finds mistakes in the text, which must be reported even if the call is in a skipped operand.
+func checkLabelFunction(n *parser.Call) error {
+	if slices.ContainsFunc(n.Args[1:], isParenthesized) {
+		return fallback("an argument of %s is in parentheses", n.Func.Name)
+	}
+	joins := n.Func.Name == "label_join"
+	if isInvalidLabelName(n.Args[1]) || joins && slices.ContainsFunc(n.Args[3:], isInvalidLabelName) {
+		return fallback("%s has an invalid label name", n.Func.Name)
+	}
+	if joins {
+		return nil
+	}
+	_, err := replacePattern(n)
+	return err
+}
+
+func isInvalidLabelName(e parser.Expr) bool {
+	return isParenthesized(e) || !model.UTF8Validation.IsValidLabelName(text(e))
+}
+
+// isParenthesized can be true of an argument only within the parameter of an aggregation, which Prometheus does not preprocess.
+func isParenthesized(e parser.Expr) bool {
+	_, ok := e.(*parser.ParenExpr)
+	return ok
 }
 
 func offsetFromFixed(n parser.Expr) bool {

@@ -157,6 +157,9 @@ func (j *judge) compare(q question) {
 	want := j.wanted(q)
 	again, _ := j.query(q) // The engine changes expressions.
 	expr := again.Statement().(*parser.EvalStmt).Expr
+	if want == nil && err == nil && skipsOperand(asked) {
+		return
+	}
 	if want == nil || err != nil {
 		if j.errors++; (want == nil) != (err != nil) && !j.refusesByChance(q, expr, err != nil) {
 			j.Errorf("%v: error %v, the engine's answer: %v", q, err, want != nil)
@@ -164,6 +167,9 @@ func (j *judge) compare(q question) {
 		return
 	}
 	mine := newAnswer(j, q, got.Value, got.Warnings)
+	if !slices.Equal(mine.annotations(), want.annotations()) && skipsOperand(asked) {
+		mine.Warnings, mine.Infos = want.Warnings, want.Infos
+	}
 	if j.differs(q, expr, mine, *want) {
 		if parts := byChance(expr); parts != nil {
 			for _, part := range parts {
@@ -175,6 +181,24 @@ func (j *judge) compare(q question) {
 		}
 		j.Errorf("%v, late names %v (-engine +columnar):\n%s", q, j.options.LateNames, cmp.Diff(want, &mine, cmpopts.IgnoreUnexported(answer{}), cmp.Transformer("text", func(b []byte) string { return string(b) })))
 	}
+}
+
+func (a answer) annotations() []string { return slices.Concat(a.Warnings, a.Infos) }
+
+// skipsOperand reports whether a join has an empty left side. The errors and annotations of its right side may then disappear.
+func skipsOperand(q Query) (skips bool) {
+	q.Options.MaxSamples = math.MaxInt
+	e, err := newEvaluator(context.Background(), &q, func(e *Evaluator, node parser.Expr, out Sink) error {
+		if n, ok := node.(*parser.BinaryExpr); ok && n.VectorMatching != nil && n.Op != parser.LOR {
+			rows := 0
+			if err := e.At(e.Grid).Run(n.LHS, func(Row) error { rows++; return nil }); err != nil {
+				return err
+			}
+			skips = skips || rows == 0
+		}
+		return evaluateNode(e, node, out)
+	})
+	return err == nil && e.Run(q.Statement.Expr, func(Row) error { return nil }) == nil && skips
 }
 
 // checkLimit checks that the engine, too, refuses a question because of its samples. It does not count

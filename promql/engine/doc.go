@@ -2,7 +2,7 @@
 // queries run at once: by columns (package columnar), at a fraction of the cost, or by
 // Prometheus' engine. The answers are the same.
 //
-// Life story of a query: New…Query parses it and prepares its explanation. Exec waits for a
+// Life story of a query: New…Query parses it, narrows its joins (narrow.go) and prepares its explanation. Exec waits for a
 // slot (gate.go), chooses aggregates (resolution.go) and evaluates (engine.go). Columns take
 // the whole query or leave it whole; steps whose answers are kept are not evaluated again, if
 // no step depends on the others (results.go, cacheable.go). Under the same condition, an expensive

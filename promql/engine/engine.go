@@ -249,7 +249,14 @@ func (e configured) NewRangeQuery(ctx context.Context, q storage.Queryable, opts
 	})
 }
 
-func (e configured) newQuery(q storage.Queryable, opts prom.QueryOpts, prepare prepare) (*query, error) {
+func (e configured) newQuery(q storage.Queryable, opts prom.QueryOpts, asWritten prepare) (*query, error) {
+	prepare := func(q storage.Queryable) (prom.Query, error) {
+		prepared, err := asWritten(q)
+		if err == nil {
+			narrowJoins(prepared.Statement())
+		}
+		return prepared, err
+	}
 	x := e.request.Explanation
 	counted, copies := e.counted(x.watch(q), opts)
 	q, substitutions := e.substituted(counted)
@@ -332,8 +339,9 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 		return nil, err
 	}
 	stmt := q.Query.Statement().(*parser.EvalStmt)
+	source := q.source.ColumnSource()
 	c := columnar.Query{
-		Source: q.source.ColumnSource(), Substitutions: q.substitutions, Statement: stmt, Options: q.engine.options,
+		Source: source, Substitutions: q.substitutions, Statement: stmt, Options: q.engine.options,
 		Cores: min(idleCores(running), limits.QueryOf(ctx).Cores()),
 	}
 	c.Options.LookbackDelta = stmt.LookbackDelta
@@ -348,6 +356,9 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 		memory.Settle(held)
 		again()
 		return nil, left
+	}
+	if err == nil {
+		err = source.RecordUnread(ctx, parser.ExtractSelectors(stmt.Expr))
 	}
 	if err != nil {
 		return &prom.Result{Err: engineError(err)}, nil

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 )
@@ -16,14 +18,42 @@ import (
 //
 // Concurrency: it is used by one goroutine. The sets that it returns are those of a
 // series.Source.
-type ColumnSource struct{ querier *querier }
+type ColumnSource struct {
+	querier   *querier
+	recordUse func(series.Tenant, []*labels.Matcher)
+	selected  map[int]bool
+}
 
 // ColumnSource returns one for one query.
-func (q *Queryable) ColumnSource() *ColumnSource { return &ColumnSource{q.querier(0, 0)} }
+func (q *Queryable) ColumnSource() *ColumnSource {
+	return &ColumnSource{querier: q.querier(0, 0), recordUse: q.recordUse, selected: map[int]bool{}}
+}
+
+// RecordUnread takes all selectors of a finished query, and adds those that Select did not get to the usage statistics.
+// Otherwise a metric would look unused if its selector is always skipped or cached.
+func (c *ColumnSource) RecordUnread(ctx context.Context, selectors [][]*labels.Matcher) error {
+	tenants, err := TenantsOf(ctx, c.querier.fallback)
+	if err != nil || c.recordUse == nil {
+		return err
+	}
+	for n, matchers := range selectors {
+		switch {
+		case c.selected[n]:
+		case len(tenants) == 1:
+			c.recordUse(tenants[0], matchers)
+		default:
+			for _, s := range shares(tenants, matchers) {
+				c.recordUse(s.tenant, s.matchers)
+			}
+		}
+	}
+	return nil
+}
 
 // Select returns the series of the n-th selector of a query. The caller closes the set. If the selector has a
 // substitution, each series is a DownsampledSeries.
 func (c *ColumnSource) Select(ctx context.Context, n int, query series.Query) (series.Set, error) {
+	c.selected[n] = true
 	if c.querier.trace != nil {
 		ctx = series.WithTrace(ctx, c.querier.trace(n))
 	}

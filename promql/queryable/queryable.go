@@ -34,6 +34,8 @@ type Queryable struct {
 	substitutions *Substitutions // Of one query; nil: all is answered from samples.
 
 	use Use // What a query reserves memory for.
+
+	recordUse func(series.Tenant, []*labels.Matcher) // See WithUsage.
 }
 
 var _ storage.SampleAndChunkQueryable = (*Queryable)(nil)
@@ -57,6 +59,13 @@ func New(source series.Source, fallback series.Tenant, maxSamples int) *Queryabl
 func (q *Queryable) WithAggregates(source aggregate.Source) *Queryable {
 	own := *q
 	own.source.Aggregates = source
+	return &own
+}
+
+// WithUsage returns a Queryable that calls record, which may be nil, for the selectors that a query did not have to read.
+func (q *Queryable) WithUsage(record func(series.Tenant, []*labels.Matcher)) *Queryable {
+	own := *q
+	own.recordUse = record
 	return &own
 }
 

@@ -1,0 +1,201 @@
+package engine
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/prometheus/model/labels"
+	prom "github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"herringbone/internal/seed"
+	"herringbone/internal/tier"
+	"herringbone/promql/queryable"
+	"herringbone/promql/querytest"
+	"herringbone/storage/limits"
+	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
+	"herringbone/storage/series"
+	"herringbone/storage/series/seriestest"
+)
+
+// podWorld has two hours of pods that come and go, some without a namespace or node. All values are small integers.
+type podWorld struct {
+	*testCluster
+	rng        *rand.Rand
+	memory     *seriestest.Memory
+	changes    *script
+	prometheus *prom.Engine
+}
+
+const worldPods = 12
+
+func newPodWorld(t *testing.T, rng *rand.Rand, lateNames bool, peers ...string) *podWorld {
+	w := &podWorld{rng: rng, memory: &seriestest.Memory{}, changes: &script{}}
+	w.testCluster = newTestCluster(t, queryable.New(&restrict.Source{Filter: limits.FilterOf, Series: w.memory}, "", 0), lateNames, peers...)
+	w.coordinator.Results = NewResults(w.changes, 16<<20, nil)
+	opts := querytest.Options()
+	opts.MaxSamples, opts.EnableDelayedNameRemoval = 5_000_000, lateNames
+	w.prometheus = prom.NewEngine(opts)
+	for pod := range worldPods {
+		if pod < 3 {
+			w.scrape(pod, 0, 2*querytest.Hour)
+			continue
+		}
+		from := rng.Int64N(2 * querytest.Hour)
+		w.scrape(pod, from, from+rng.Int64N(querytest.Hour))
+	}
+	return w
+}
+
+// scrape writes all metrics of a pod.
+func (w *podWorld) scrape(pod int, from, to int64) {
+	pairs := []string{"pod", fmt.Sprint(pod)}
+	if pod%3 > 0 {
+		pairs = append(pairs, "ns", fmt.Sprint(pod%3))
+	}
+	if pod%4 > 0 {
+		pairs = append(pairs, "node", fmt.Sprint(pod%4))
+	}
+	write := func(name string, base int, more ...string) {
+		var samples []series.Sample
+		for at := from; at < to; at += 30_000 {
+			samples = append(samples, series.Sample{T: at, V: float64(base + w.rng.IntN(10))})
+		}
+		writeSeries(w.t, w.memory, append(samples, series.Sample{T: to, V: staleMarker}), name, append(more, pairs...)...)
+	}
+	write("c_total", 0)
+	write("g", 0)
+	write("h_bucket", 0, "le", "1")
+	write("h_bucket", 10, "le", "+Inf")
+	w.changes.write(from, to)
+}
+
+func (w *podWorld) pick(s ...string) string { return s[w.rng.IntN(len(s))] }
+
+func (w *podWorld) selector() string {
+	matcher := w.pick("ns", "ns", "node", "pod") + w.pick(`="1"`, `!="1"`, `=""`, `!=""`, `=~"1|2|5"`, `=~"|2"`, `!~"[0-2]"`)
+	return w.pick("c_total", "g") + w.pick("", "{"+matcher+"}")
+}
+
+// exact returns an expression whose values are integers, so that comparisons do not depend on rounding.
+func (w *podWorld) exact(depth int) string {
+	on := w.pick("ns", "ns", "node", "ns, pod", "ns, node", "")
+	if depth == 0 {
+		return strings.NewReplacer("X", w.selector(), "ON", on).Replace(w.pick(
+			"X", "X", "X", "X offset 7m", "round(increase(X[4m]))", "max_over_time(X[45m])", "sum_over_time(X[50m])", "topk by (ON) (1, X)",
+			"X", "X", "(4 * quantile_over_time(0.25, X[40m]))", w.pick("X @ 3000", "vector(1)", "absent(X)", "ceil(histogram_quantile(0.1, h_bucket))"),
+		))
+	}
+	return strings.NewReplacer(
+		"X", w.exact(depth-1), "Y", w.exact(w.rng.IntN(depth)), "ON", on, "OP", w.pick("+", "-", ">=", "< bool"), "SET", w.pick("and", "or", "unless"),
+		"AGG", w.pick("sum", "min", "max", "count", "group"), "LABEL", w.pick("ns", "node", "other"),
+	).Replace(w.pick(
+		"(X OP Y)", "(X OP ignoring (LABEL) Y)", "(X OP on (ON) group_left AGG by (ON) (Y))", "(AGG by (ON) (X) OP on (ON) group_right () Y)",
+		"(X OP on (ns, pod) group_left (node) Y)", "(AGG by (ON) (X) OP sum by (ON) (Y))", "(X SET on (ON) Y)", "(X SET ignoring (LABEL) Y)", "(X SET Y)",
+		"AGG by (ON) (X)", "AGG without (LABEL) (X)", "(X OP 5)", "sort_desc(X)", "max_over_time((X)[9m:2m])",
+		`label_replace(X, "LABEL", "$1", "pod", "(.).*")`, `label_join(X, "LABEL", "", "node")`,
+		w.pick(`count_values by (ON) ("LABEL", abs(X))`, "quantile by (ON) (1, X)", "(X + fill (0) Y)", "(X OP scalar(count(Y)))"),
+	))
+}
+
+func (w *podWorld) query() asked {
+	a := asked{expr: w.exact(w.rng.IntN(4)), start: time.UnixMilli(w.rng.Int64N(90 * querytest.Minute))}
+	forms := []string{"X", "X", "X", "avg by (ns) (X / 7)", "stddev(X)"}
+	if w.rng.IntN(5) > 0 {
+		a.step = time.Duration(20+w.rng.IntN(200)) * time.Second
+		a.end = a.start.Add(time.Duration(w.rng.IntN(30)) * a.step)
+	}
+	a.expr = strings.ReplaceAll(w.pick(forms...), "X", a.expr)
+	return a
+}
+
+func (w *podWorld) evaluate(e prom.QueryEngine, a asked) *prom.Result {
+	w.t.Helper()
+	ctx, admitted, err := w.admitter.Admit(w.t.Context(), limits.Request{Tenants: w.tenants, Filter: w.filter, Kind: queries.PromQL})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	defer admitted.End(nil)
+	return a.query(w.t, ctx, e, w.source)
+}
+
+func (w *podWorld) hasJoin(text string) (found bool) {
+	expr, err := w.coordinator.parser.ParseExpr(text)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
+		n, ok := node.(*parser.BinaryExpr)
+		found = found || ok && n.VectorMatching != nil && n.Op != parser.LOR
+		return nil
+	})
+	return found
+}
+
+// difference compares a query with the Prometheus engine on the expression as written. A join may lose errors and annotations.
+func (w *podWorld) difference(a asked) (diff string, hasValues bool) {
+	w.t.Helper()
+	want, got := w.evaluate(w.prometheus, a), w.evaluate(w.coordinator, a)
+	if w.hasJoin(a.expr) {
+		if want.Err != nil {
+			return "", false
+		}
+		for key := range want.Warnings {
+			if got.Warnings[key] == nil {
+				delete(want.Warnings, key)
+			}
+		}
+	} else if want.Err == nil {
+		want.Warnings.AsStrings(a.expr, 0, 0) // Adds the positions.
+		got.Warnings.AsStrings(a.expr, 0, 0)
+		if fmt.Sprint(got.Warnings) != fmt.Sprint(want.Warnings) {
+			return fmt.Sprintf("-%v\n+%v", want.Warnings, got.Warnings), false
+		}
+	}
+	matrix, _ := want.Value.(prom.Matrix)
+	return querytest.Difference(want, got, func(x, y float64) bool { return querytest.Near(x, y) || math.Abs(x-y) < 1e-11 }), len(matrix) > 0
+}
+
+func TestRandomJoinsAgreeWithPrometheus(t *testing.T) {
+	t.Parallel()
+	rng := seed.Rand(t)
+	restricted := restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "ns", "1")}, []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotRegexp, "node", "1|2")})
+	var compared, withValues, cachedSteps, remoteParts float64
+	for round := range tier.Size(2, 30, 500) {
+		w := newPodWorld(t, rng, round%5 == 4, []string{"peer"}[:round%2]...)
+		w.coordinator.Columnar = round%7 != 6
+		for range 25 {
+			a := w.query()
+			for range 4 {
+				diff, hasValues := w.difference(a)
+				if diff != "" {
+					t.Fatalf("round %d, %+v, filter %v (-prometheus +ours):\n%s", round, a, w.filter, diff)
+				}
+				compared++
+				if hasValues {
+					withValues++
+				}
+				shift := time.Duration(rng.IntN(12)-3) * a.step
+				a.expr, a.start, a.end = " "+a.expr, a.start.Add(shift), a.end.Add(shift) // The space moves the positions of annotations.
+				switch late := rng.Int64N(2 * querytest.Hour); rng.IntN(6) {
+				case 0:
+					w.scrape(rng.IntN(worldPods), late, late+2*querytest.Minute)
+				case 1:
+					w.filter = []restrict.Filter{{}, restricted}[rng.IntN(2)]
+				}
+			}
+		}
+		cachedSteps += testutil.ToFloat64(w.coordinator.Results.metrics.kept)
+		remoteParts += w.counts().Remote
+	}
+	t.Logf("%v queries, %v with values, %v cached steps, %v remote parts", compared, withValues, cachedSteps, remoteParts)
+	if withValues < compared/3 || cachedSteps < compared/2 {
+		t.Error("too few results had values or were cached")
+	}
+}
