@@ -208,6 +208,7 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 	o := c.Query.Options()
 	o.Scope = access.Scope
 	o.Source, o.Exemplars, o.Metadata, o.Aggregates = n.askedFor.Source(s), s, s, n.askedFor.Aggregates(s)
+	o.RecordUnread = n.askedFor.Asked
 	if n.options.AdminAPI || n.auth.Mode() == access.ByToken {
 		o.Delete = n.deleteSeries(s)
 		o.CleanTombstones = func(context.Context) error { return errCompactorOff }
