@@ -225,6 +225,11 @@ func TestAggregatesAnswerAsSamplesDo(t *testing.T) {
 }
 
 func compareAggregated(a, b *prom.Result) string {
+	if m, ok := a.Value.(prom.Matrix); ok && len(m) == 0 { // The right side of the join in randomQuestion may have been skipped.
+		for _, res := range []*prom.Result{a, b} {
+			delete(res.Warnings, "PromQL info: ignored histogram in max aggregation")
+		}
+	}
 	return querytest.Difference(a, b, func(x, y float64) bool {
 		return querytest.Near(x, y) || math.Abs(x-y) <= 1e-9*max(math.Abs(x), math.Abs(y), 1e-3)
 	})
