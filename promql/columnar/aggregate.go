@@ -23,6 +23,8 @@ var aggregations = []parser.ItemType{
 type group struct {
 	metric   labels.Labels
 	dropName bool
+	span     span
+	bytes    int64 // Reserved.
 	Accumulator
 }
 
@@ -43,13 +45,18 @@ func evalAggregation(e *Evaluator, n *parser.AggregateExpr, out Sink) error {
 		key := by.key(r.Metric)
 		g := found[key]
 		if g == nil {
-			if err := e.Grow(accumulatorBytes(n.Op, e.Grid.Steps)); err != nil {
-				return err
-			}
-			g = &group{by.labels(r.Metric), r.DropName, newAccumulator(n.Op, e.Grid.Steps)}
+			g = &group{metric: by.labels(r.Metric), dropName: r.DropName, Accumulator: newAccumulator(n.Op)}
 			found[key], groups = g, append(groups, g)
 		}
-		g.Add(r.Values)
+		if grown := g.span.grownTo(r.span(), e.Grid.Steps); grown != g.span {
+			bytes := accumulatorBytes(n.Op, grown.len())
+			if err := e.Grow(bytes - g.bytes); err != nil {
+				return err
+			}
+			g.Widen(g.span, grown)
+			g.span, g.bytes = grown, bytes
+		}
+		g.Add(r.First-g.span.first, r.Values)
 		return nil
 	})
 	if err != nil {
@@ -57,10 +64,10 @@ func evalAggregation(e *Evaluator, n *parser.AggregateExpr, out Sink) error {
 	}
 	for i, g := range groups {
 		groups[i] = nil
-		if err := out(Row{Metric: g.metric, DropName: g.dropName, Values: g.Values()}); err != nil {
+		if err := out(Row{Metric: g.metric, DropName: g.dropName, First: g.span.first, Values: g.Values()}); err != nil {
 			return err
 		}
-		e.Shrink(accumulatorBytes(n.Op, e.Grid.Steps) * 2 / 3) // The collector lags behind.
+		e.Shrink(g.bytes * 2 / 3) // The collector lags behind.
 	}
 	return nil
 }
@@ -158,7 +165,7 @@ func (v *valueCounter) add(r Row) (err error) {
 			v.ofRow[bits] = of
 		}
 		if of.counts != nil {
-			of.counts[i]++
+			of.counts[r.First+i]++
 			continue
 		}
 		if len(of.rare) == cap(of.rare) {
@@ -168,12 +175,13 @@ func (v *valueCounter) add(r Row) (err error) {
 			}
 			of.rare = slices.Grow(of.rare, more)
 		}
-		if of.rare = append(of.rare, int32(i)); len(of.rare) > len(r.Values)/8 {
-			if err := v.Grow(int64(len(r.Values)) * 4); err != nil {
+		of.rare = append(of.rare, int32(r.First+i))
+		if len(of.rare) > v.Grid.Steps/8 {
+			if err := v.Grow(int64(v.Grid.Steps) * 4); err != nil {
 				return err
 			}
 			v.Shrink(int64(len(of.rare)) * 4)
-			of.spread(len(r.Values))
+			of.spread(v.Grid.Steps)
 		}
 	}
 	return nil
@@ -211,17 +219,20 @@ func (v *valueCounter) put(out Sink) error {
 	slices.SortFunc(all, func(a, b *valueCount) int { return labels.Compare(a.metric, b.metric) })
 	values := make([]float64, v.Grid.Steps)
 	for _, of := range all {
-		of.row(values)
-		if err := out(Row{Metric: of.metric, Values: values}); err != nil {
+		if err := out(of.row(values)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// row fills in the values of a series.
-func (c *valueCount) row(values []float64) {
-	clearRow(values)
+// row returns the series. values is a buffer for all steps.
+func (c *valueCount) row(values []float64) Row {
+	s := span{0, len(values)}
+	if c.counts == nil {
+		s = span{int(slices.Min(c.rare)), int(slices.Max(c.rare)) + 1}
+	}
+	clearRow(values[s.first:s.end])
 	for _, i := range c.rare {
 		if isAbsent(values[i]) {
 			values[i] = 0
@@ -233,6 +244,7 @@ func (c *valueCount) row(values []float64) {
 			values[i] = float64(n)
 		}
 	}
+	return Row{Metric: c.metric, First: s.first, Values: values[s.first:s.end]}
 }
 
 // grouped are the collected rows of an aggregation that needs all values of a step.
@@ -284,8 +296,8 @@ func selectSeries(e *Evaluator, n *parser.AggregateExpr, out Sink) error {
 	ranking := &ranking{Down: n.Op == parser.BOTTOMK}
 	var order []int // Of the rows that are kept, if there is one step.
 	for _, rows := range g.groups {
-		for i := range e.Grid.Steps {
-			g.keep(rows, i, keep(params[i]), ranking)
+		for i, active := range g.byStep(rows) {
+			g.keep(active, i, keep(params[i]), ranking)
 			e.Totals.Tied = e.Totals.Tied || ranking.Tied()
 			if e.Grid.Steps == 1 {
 				if n.Op == parser.TOPK || n.Op == parser.BOTTOMK {
@@ -356,13 +368,15 @@ func (g *grouped) sampled(e *Evaluator, n *parser.AggregateExpr, ratio float64) 
 func (g *grouped) keep(rows []int, step int, keep offer, r *ranking) {
 	r.Reset()
 	for _, i := range rows {
-		if v := g.List[i].Values[step]; !isAbsent(v) {
+		row := &g.List[i]
+		if v := row.Values[step-row.First]; !isAbsent(v) {
 			keep(r, ranked{Value: v, Row: i})
-			g.List[i].Values[step] = absentValue
+			row.Values[step-row.First] = absentValue
 		}
 	}
 	for _, item := range r.Items {
-		g.List[item.Row].Values[step] = item.Value
+		row := &g.List[item.Row]
+		row.Values[step-row.First] = item.Value
 	}
 }
 
@@ -383,17 +397,17 @@ func quantiles(e *Evaluator, n *parser.AggregateExpr, out Sink) error {
 	values := make([]float64, e.Grid.Steps)
 	ranking := &ranking{}
 	for _, rows := range g.groups {
-		for i := range values {
+		for i, active := range g.byStep(rows) {
 			ranking.Items = ranking.Items[:0]
-			for _, r := range rows {
-				if v := g.List[r].Values[i]; !isAbsent(v) {
+			for _, r := range active {
+				if v := g.List[r].at(i); !isAbsent(v) {
 					ranking.Items = append(ranking.Items, ranked{Value: v})
 				}
 			}
 			values[i] = ranking.Quantile(params[i])
 		}
-		first := g.List[rows[0]]
-		if err := out(Row{Metric: by.labels(first.Metric), DropName: first.DropName, Values: values}); err != nil {
+		first, s := g.List[rows[0]], g.hull(rows)
+		if err := out(Row{Metric: by.labels(first.Metric), DropName: first.DropName, First: s.first, Values: values[s.first:s.end]}); err != nil {
 			return err
 		}
 	}

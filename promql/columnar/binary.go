@@ -40,7 +40,7 @@ func withScalar(e *Evaluator, n *parser.BinaryExpr, vector, scalar parser.Expr, 
 	f := scalarFunction(n, right, swapped)
 	unique := distinct{}
 	err = e.Run(vector, func(r Row) error {
-		f(r.Values)
+		f(r.First, r.Values)
 		if changesMeaning(n) {
 			r.Metric, r.DropName = e.Unnamed(r.Metric), true
 			if err := unique.Add(r.Metric); err != nil {
@@ -59,14 +59,14 @@ func withScalar(e *Evaluator, n *parser.BinaryExpr, vector, scalar parser.Expr, 
 }
 
 // scalarFunction changes the values of a row.
-func scalarFunction(n *parser.BinaryExpr, scalar []float64, swapped bool) func([]float64) {
+func scalarFunction(n *parser.BinaryExpr, scalar []float64, swapped bool) func(first int, values []float64) {
 	op, comparison := arithmetic[n.Op], n.Op.IsComparisonOperator()
-	return func(values []float64) {
+	return func(first int, values []float64) {
 		for i, v := range values {
 			if isAbsent(v) {
 				continue
 			}
-			l, r := v, scalar[i]
+			l, r := v, scalar[first+i]
 			if swapped {
 				l, r = r, l
 			}
@@ -87,31 +87,14 @@ func scalarFunction(n *parser.BinaryExpr, scalar []float64, swapped bool) func([
 // side is one operand of an operator between vectors, collected.
 type side struct {
 	*Rows
-	keys  []string // The labels that must be equal in both operands, by row.
-	spans []span   // Of the rows.
+	keys []string // The labels that must be equal in both operands, by row.
 }
-
-// span is from the first to the last step of a row with a value.
-type span struct{ first, last int32 }
-
-func spanOf(values []float64) span {
-	s := span{0, int32(len(values)) - 1}
-	for s.first < s.last && isAbsent(values[s.first]) {
-		s.first++
-	}
-	for s.last > s.first && isAbsent(values[s.last]) {
-		s.last--
-	}
-	return s
-}
-
-func (s span) meets(o span) bool { return s.first <= o.last && o.first <= s.last }
 
 // newSide evaluates an operand. key gives the key of a series.
 func newSide(e *Evaluator, expr parser.Expr, key func(labels.Labels) string) (*side, error) {
 	s := &side{Rows: e.NewRows()}
 	err := e.Run(expr, func(r Row) error {
-		s.keys, s.spans = append(s.keys, key(r.Metric)), append(s.spans, spanOf(r.Values))
+		s.keys = append(s.keys, key(r.Metric))
 		return s.Add(r)
 	})
 	return s, err
@@ -167,8 +150,8 @@ type matched struct {
 
 // made is the rows of the many side that a row was made of.
 type made struct {
-	last  int    // Row.
-	taken []bool // Steps at which any has a value; nil: there is only one.
+	last  int      // Row.
+	taken *stepSet // Steps at which any has a value; nil: there is only one.
 }
 
 // match evaluates arithmetic or a comparison between vectors. Where matches may be ambiguous
@@ -187,18 +170,20 @@ func match(e *Evaluator, n *parser.BinaryExpr, out Sink) error {
 	}
 	m := &matched{Rows: e.NewRows(), byHash: map[uint64]int{}}
 	builder := labels.NewBuilder(labels.EmptyLabels())
-	values := make([]float64, e.Grid.Steps)
+	buffer := make([]float64, e.Grid.Steps)
 	for i, l := range many.List {
 		if err := e.Done(); err != nil {
 			return err
 		}
 		for _, k := range ones[many.keys[i]] {
-			r := one.List[k]
-			if !many.spans[i].meets(one.spans[k]) || combine(n, l.Values, r.Values, values) == 0 {
+			r := &one.List[k]
+			shared := l.span().intersect(r.span())
+			values := buffer[:shared.len()]
+			if len(values) == 0 || combine(n, l.within(shared), r.within(shared), values) == 0 {
 				continue
 			}
 			metric := matchedLabels(e, n, builder, l.Metric, r.Metric)
-			if err := m.insert(Row{Metric: metric, DropName: n.ReturnBool, Values: values}, i, many); err != nil {
+			if err := m.insert(Row{Metric: metric, DropName: n.ReturnBool, First: shared.first, Values: values}, i, many); err != nil {
 				return err
 			}
 		}
@@ -241,27 +226,8 @@ func (s *side) overlap(rows []int) bool {
 	if len(rows) < 2 {
 		return false
 	}
-	taken := make([]bool, len(s.List[rows[0]].Values))
-	for _, i := range rows {
-		if take(taken, s.List[i].Values) {
-			return true
-		}
-	}
-	return false
-}
-
-// take marks the steps at which a row has a value, until one is taken.
-func take(taken []bool, values []float64) bool {
-	for k, v := range values {
-		if isAbsent(v) {
-			continue
-		}
-		if taken[k] {
-			return true
-		}
-		taken[k] = true
-	}
-	return false
+	var taken stepSet
+	return slices.ContainsFunc(rows, func(i int) bool { return taken.add(&s.List[i], s.evaluator.Grid) })
 }
 
 // insert adds a row that was made of row i of the many side. One with the same labels is
@@ -275,19 +241,15 @@ func (m *matched) insert(r Row, i int, many *side) error {
 	}
 	if from := &m.from[at]; from.last != i { // Rows come in order.
 		if from.taken == nil {
-			from.taken = make([]bool, len(r.Values))
-			take(from.taken, many.List[from.last].Values)
+			from.taken = &stepSet{}
+			from.taken.add(&many.List[from.last], m.evaluator.Grid)
 		}
-		if from.last = i; take(from.taken, many.List[i].Values) {
+		from.last = i
+		if from.taken.add(&many.List[i], m.evaluator.Grid) {
 			return fallback("matched series may have identical labels")
 		}
 	}
-	for k, v := range r.Values {
-		if !isAbsent(v) {
-			m.List[at].Values[k] = v
-		}
-	}
-	return nil
+	return m.merge(at, r)
 }
 
 // combine applies an operator at the steps at which both rows have a value, and returns
@@ -345,7 +307,6 @@ func setOperator(e *Evaluator, n *parser.BinaryExpr, out Sink) error {
 	}
 	defer left.Free()
 	defer right.Free()
-	rows := left.List
 	switch n.Op {
 	case parser.LAND:
 		left.keep(right.steps(), true)
@@ -353,13 +314,13 @@ func setOperator(e *Evaluator, n *parser.BinaryExpr, out Sink) error {
 		left.keep(right.steps(), false)
 	case parser.LOR:
 		right.keep(left.steps(), false)
-		if rows, err = union(left.List, right.List); err != nil {
+		if err := left.union(right.List); err != nil {
 			return err
 		}
 	}
 	left.Release()
 	right.Release()
-	for _, r := range rows {
+	for _, r := range left.List {
 		if isEmptyRow(r.Values) {
 			continue
 		}
@@ -371,56 +332,43 @@ func setOperator(e *Evaluator, n *parser.BinaryExpr, out Sink) error {
 }
 
 // steps says at which steps there is any series of a key.
-func (s *side) steps() map[string][]bool {
-	found := map[string][]bool{}
-	for i, r := range s.List {
-		steps := found[s.keys[i]]
-		if steps == nil {
-			steps = make([]bool, len(r.Values))
-			found[s.keys[i]] = steps
-		}
-		for k, v := range r.Values {
-			steps[k] = steps[k] || !isAbsent(v)
-		}
+func (s *side) steps() map[string]stepSet {
+	found := map[string]stepSet{}
+	for i, key := range s.keys {
+		steps := found[key]
+		steps.add(&s.List[i], s.evaluator.Grid)
+		found[key] = steps
 	}
 	return found
 }
 
 // keep drops the values at steps at which other has, or has not, a series of the same key.
-func (s *side) keep(other map[string][]bool, with bool) {
+func (s *side) keep(other map[string]stepSet, with bool) {
 	for i, r := range s.List {
 		steps := other[s.keys[i]]
 		for k := range r.Values {
-			if (steps != nil && steps[k]) != with {
+			if steps.has(r.First+k) != with {
 				r.Values[k] = absentValue
 			}
 		}
 	}
 }
 
-// union returns the rows of both. Those with equal labels are one series.
-func union(left, right []Row) ([]Row, error) {
-	byHash := make(map[uint64]int, len(left)+len(right))
-	for i, r := range left {
+// union adds rows without copying them. Those with equal labels become one series.
+func (s *side) union(rows []Row) error {
+	byHash := make(map[uint64]int, len(s.List)+len(rows))
+	for i, r := range s.List {
 		byHash[r.Metric.Hash()] = i
 	}
-	for _, r := range right {
+	for _, r := range rows {
 		hash := r.Metric.Hash()
 		at, ok := byHash[hash]
 		if !ok {
-			byHash[hash] = len(left)
-			left = append(left, r)
-			continue
-		}
-		for k, v := range r.Values {
-			switch {
-			case isAbsent(v):
-			case isAbsent(left[at].Values[k]):
-				left[at].Values[k] = v
-			default:
-				return nil, fallback("series have identical labels")
-			}
+			byHash[hash] = len(s.List)
+			s.List = append(s.List, r)
+		} else if err := s.merge(at, r); err != nil {
+			return err
 		}
 	}
-	return left, nil
+	return nil
 }

@@ -67,13 +67,13 @@ func evalCall(e *Evaluator, n *parser.Call, out Sink) error {
 		return timestamp(e, s, out)
 	}
 	if f := mathFunctions[name]; f != nil {
-		return each(e, n.Args, func(values []float64, _ [][]float64) error { return apply(values, f) }, out)
+		return each(e, n.Args, func(_ int, values []float64, _ [][]float64) error { return apply(values, f) }, out)
 	}
 	return each(e, n.Args, calledOnValues(n, e.Grid), out)
 }
 
-// valueFunction changes the values of a row in place. scalars are the other arguments.
-type valueFunction func(values []float64, scalars [][]float64) error
+// valueFunction changes the values of a row, which begin at step first, in place. scalars are the other arguments.
+type valueFunction func(first int, values []float64, scalars [][]float64) error
 
 // each applies a function to each row of its first argument.
 func each(e *Evaluator, args parser.Expressions, f valueFunction, out Sink) error {
@@ -93,7 +93,7 @@ func each(e *Evaluator, args parser.Expressions, f valueFunction, out Sink) erro
 	}
 	unique := distinct{}
 	err = e.Run(args[0], func(r Row) error {
-		if err := f(r.Values, scalars); err != nil {
+		if err := f(r.First, r.Values, scalars); err != nil {
 			return err
 		}
 		r.Metric, r.DropName = e.Unnamed(r.Metric), true
@@ -114,15 +114,15 @@ func calledOnValues(n *parser.Call, g Grid) valueFunction {
 	for i := range arguments {
 		arguments[i] = make(prom.Vector, 1)
 	}
-	return func(values []float64, scalars [][]float64) error {
+	return func(first int, values []float64, scalars [][]float64) error {
 		for i, v := range values {
 			if isAbsent(v) {
 				continue
 			}
 			for k, s := range scalars {
-				arguments[k+1][0].F = s[i]
+				arguments[k+1][0].F = s[first+i]
 			}
-			helper.Ts = g.At(i)
+			helper.Ts = g.At(first + i)
 			arguments[0][0] = prom.Sample{F: v, T: helper.Ts}
 			result, _ := f(arguments, nil, n.Args, helper) // Those of one value warn of nothing.
 			values[i] = absentValue
@@ -158,12 +158,12 @@ func evalUnary(e *Evaluator, n *parser.UnaryExpr, out Sink) error {
 // timestamp evaluates the function for a selector: the times of its samples.
 func timestamp(e *Evaluator, n *parser.VectorSelector, out Sink) error {
 	unique := distinct{}
-	return readCurrent(e, n, true, func(metric labels.Labels, values []float64) error {
-		metric = e.Unnamed(metric)
-		if err := unique.Add(metric); err != nil {
+	return readCurrent(e, n, true, func(r Row) error {
+		r.Metric, r.DropName = e.Unnamed(r.Metric), true
+		if err := unique.Add(r.Metric); err != nil {
 			return err
 		}
-		return out(Row{Metric: metric, DropName: true, Values: values})
+		return out(r)
 	})
 }
 
@@ -185,7 +185,7 @@ func absent(e *Evaluator, n *parser.Call, out Sink) error {
 	present := func(r Row) error {
 		for i, v := range r.Values {
 			if !isAbsent(v) {
-				values[i] = absentValue
+				values[r.First+i] = absentValue
 			}
 		}
 		return nil
@@ -263,7 +263,8 @@ func relabel(e *Evaluator, n *parser.Call, target string, out Sink, value func(l
 type classic struct {
 	metric  labels.Labels
 	bounds  []float64
-	buckets [][]float64
+	buckets []Row
+	span    span // Of all buckets.
 }
 
 // histogramQuantile evaluates the function of that name over classic histograms.
@@ -285,11 +286,12 @@ func histogramQuantile(e *Evaluator, n *parser.Call, out Sink) error {
 	}
 	rows.Release()
 	unique := distinct{}
-	values := make([]float64, e.Grid.Steps)
+	buffer := make([]float64, e.Grid.Steps)
 	forced := make([]annotations.Annotations, e.Grid.Steps)
 	for _, h := range found {
 		h.sort()
-		quantile(e, n, h, quantiles, values, forced)
+		quantile(e, n, h, quantiles, buffer, forced)
+		values := buffer[h.span.first:h.span.end]
 		if isEmptyRow(values) {
 			continue
 		}
@@ -297,7 +299,7 @@ func histogramQuantile(e *Evaluator, n *parser.Call, out Sink) error {
 		if err := unique.Add(metric); err != nil {
 			return err
 		}
-		if err := out(Row{Metric: metric, DropName: true, Values: values}); err != nil {
+		if err := out(Row{Metric: metric, DropName: true, First: h.span.first, Values: values}); err != nil {
 			return err
 		}
 	}
@@ -340,7 +342,8 @@ func histograms(e *Evaluator, n *parser.Call, rows *Rows) ([]*classic, error) {
 		if err := rows.Add(r); err != nil {
 			return err
 		}
-		h.bounds, h.buckets = append(h.bounds, bound), append(h.buckets, rows.List[len(rows.List)-1].Values)
+		h.bounds, h.buckets = append(h.bounds, bound), append(h.buckets, rows.List[len(rows.List)-1])
+		h.span = h.span.hull(r.span())
 		return nil
 	})
 	return found, err
@@ -363,7 +366,7 @@ func (h *classic) sort() {
 		}
 		return 0
 	})
-	bounds, buckets := make([]float64, len(order)), make([][]float64, len(order))
+	bounds, buckets := make([]float64, len(order)), make([]Row, len(order))
 	for i, o := range order {
 		bounds[i], buckets[i] = h.bounds[o], h.buckets[o]
 		if i > 0 && !(bounds[i-1] < bounds[i]) { // Equal, or not a number.
@@ -373,14 +376,14 @@ func (h *classic) sort() {
 	h.bounds, h.buckets = bounds, buckets
 }
 
-// quantile computes the quantile of one histogram at each step.
+// quantile computes the quantile of one histogram at each step of its span.
 func quantile(e *Evaluator, n *parser.Call, h *classic, quantiles, values []float64, forced []annotations.Annotations) {
 	var buckets prom.Buckets
-	for i := range values {
+	for i := h.span.first; i < h.span.end; i++ {
 		buckets = buckets[:0]
-		for k, counts := range h.buckets {
-			if !isAbsent(counts[i]) {
-				buckets = append(buckets, prom.Bucket{UpperBound: h.bounds[k], Count: counts[i]})
+		for k := range h.buckets {
+			if count := h.buckets[k].at(i); !isAbsent(count) {
+				buckets = append(buckets, prom.Bucket{UpperBound: h.bounds[k], Count: count})
 			}
 		}
 		values[i] = absentValue

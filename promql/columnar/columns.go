@@ -8,35 +8,38 @@ import (
 	"github.com/prometheus/prometheus/util/kahansum"
 )
 
-// This file computes with rows of values: one for each step of a query, Absent where
+// This file computes with rows of values: one for each step of a span, Absent where
 // there is none, so that loops have no second array to look at.
 //
 // It has what Prometheus' engine does to numbers, with its additions in its order: means, aggregations of rows, the order of values (aggregate.go) and
 // operators. It knows no series and no expression.
 
-// Accumulator is one group at all steps. Rows come in the order in which the engine adds
+// Accumulator is one group at the steps of a span. Rows come in the order in which the engine adds
 // the values of a step.
 type Accumulator interface {
-	Add(values []float64)
+	// Widen changes the span, which is empty at first.
+	Widen(from, to span)
+	// Add adds values that begin offset steps into the span.
+	Add(offset int, values []float64)
 	// Values are the results. The Accumulator is not used any more.
 	Values() []float64
 }
 
 // newAccumulator makes one for an aggregation that needs no other argument.
-func newAccumulator(op parser.ItemType, steps int) Accumulator {
+func newAccumulator(op parser.ItemType) Accumulator {
 	switch op {
 	case parser.SUM:
-		return &sum{total: newRow(steps), c: make([]float64, steps)}
+		return &sum{}
 	case parser.AVG:
-		return &average{means: make([]mean, steps)}
+		return &average{}
 	case parser.MIN:
-		return &extreme{best: newRow(steps), sign: -1}
+		return &extreme{sign: -1}
 	case parser.MAX:
-		return &extreme{best: newRow(steps), sign: 1}
+		return &extreme{sign: 1}
 	case parser.STDDEV, parser.STDVAR:
-		return &spread{states: make([]variance, steps), root: op == parser.STDDEV}
+		return &spread{root: op == parser.STDDEV}
 	default:
-		return &number{n: newRow(steps), each: truth(op == parser.COUNT)}
+		return &number{each: truth(op == parser.COUNT)}
 	}
 }
 
@@ -57,8 +60,12 @@ func accumulatorBytes(op parser.ItemType, steps int) int64 {
 // sum adds with compensation c.
 type sum struct{ total, c []float64 }
 
-func (s *sum) Add(values []float64) {
-	total, c := s.total[:len(values)], s.c[:len(values)]
+func (s *sum) Widen(from, to span) {
+	s.total, s.c = widened(s.total, from, to, absentValue), widened(s.c, from, to, 0)
+}
+
+func (s *sum) Add(offset int, values []float64) {
+	total, c := s.total[offset:][:len(values)], s.c[offset:][:len(values)]
 	for i, v := range values {
 		switch {
 		case isAbsent(v):
@@ -82,8 +89,10 @@ func (s *sum) Values() []float64 {
 // average is avg.
 type average struct{ means []mean }
 
-func (a *average) Add(values []float64) {
-	means := a.means[:len(values)]
+func (a *average) Widen(from, to span) { a.means = widened(a.means, from, to, mean{}) }
+
+func (a *average) Add(offset int, values []float64) {
+	means := a.means[offset:][:len(values)]
 	for i, v := range values {
 		if !isAbsent(v) {
 			means[i].Add(v)
@@ -107,8 +116,10 @@ type extreme struct {
 	sign float64
 }
 
-func (x *extreme) Add(values []float64) {
-	best := x.best[:len(values)]
+func (x *extreme) Widen(from, to span) { x.best = widened(x.best, from, to, absentValue) }
+
+func (x *extreme) Add(offset int, values []float64) {
+	best := x.best[offset:][:len(values)]
 	for i, v := range values {
 		if isAbsent(v) {
 			continue
@@ -127,14 +138,16 @@ type number struct {
 	each float64
 }
 
-func (n *number) Add(values []float64) {
+func (n *number) Widen(from, to span) { n.n = widened(n.n, from, to, absentValue) }
+
+func (n *number) Add(offset int, values []float64) {
 	for i, v := range values {
 		switch {
 		case isAbsent(v):
-		case isAbsent(n.n[i]):
-			n.n[i] = 1
+		case isAbsent(n.n[offset+i]):
+			n.n[offset+i] = 1
 		default:
-			n.n[i] += n.each
+			n.n[offset+i] += n.each
 		}
 	}
 }
@@ -149,12 +162,14 @@ type spread struct {
 	root   bool // The standard deviation.
 }
 
-func (s *spread) Add(values []float64) {
+func (s *spread) Widen(from, to span) { s.states = widened(s.states, from, to, variance{}) }
+
+func (s *spread) Add(offset int, values []float64) {
 	for i, v := range values {
 		if isAbsent(v) {
 			continue
 		}
-		state := &s.states[i]
+		state := &s.states[offset+i]
 		if state.count++; state.count == 1 {
 			state.mean = v
 			if math.IsNaN(v) || math.IsInf(v, 0) {

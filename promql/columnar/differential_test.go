@@ -404,7 +404,7 @@ func TestRandomQueries(t *testing.T) {
 	fallbacks := map[string]int{}
 	asked, left, refused, limited := 0, 0, 0, 0
 	for asked < tier.Size(1500, 6000, 50_000) && !t.Failed() {
-		g := &generator{Rand: rng}
+		g := &generator{Rand: rng, churn: asked/each%2 == 0}
 		j := newJudge(t, g.samples(), []int{1_000_000, 1_000_000, 5000, 500}[rng.IntN(4)], rng.IntN(3) == 0)
 		for range each {
 			j.compare(g.question())

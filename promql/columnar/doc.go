@@ -3,7 +3,7 @@
 //
 // Life story of a query: Check (check.go) says whether every node of an expression can
 // be evaluated here. Run (run.go) walks the tree. Each node hands rows, which are one
-// series' values at all steps, to the sink of the node above it. At the bottom a selector
+// series' values at the steps that it spans (span.go), to the sink of the node above it. At the bottom a selector
 // reads one series after the other, on several cores (selector.go), and computes its row in
 // one pass (window.go). An aggregation adds a row to its group while it is in the processor's
 // cache (aggregate.go); what needs both sides of an operator collects the rows of one

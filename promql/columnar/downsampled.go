@@ -46,6 +46,15 @@ type downsampledReader struct {
 	window queryable.Window
 }
 
+// Focus implements computer.
+func (r *downsampledReader) Focus(s *series.Samples) span {
+	steps := r.raw.stepsOf(s.Times)
+	if ends := r.series.Aggregates.Ends; len(ends) > 0 {
+		steps = steps.hull(r.raw.stepsBetween(ends[0]-r.choice.Combined, ends[len(ends)-1]))
+	}
+	return r.raw.focusOn(steps)
+}
+
 // Compute fills values, which are absent. s comes from loadDownsampled.
 func (r *downsampledReader) Compute(metric labels.Labels, s *series.Samples, values []float64) error {
 	if r.series.Aggregates.Len() == 0 {

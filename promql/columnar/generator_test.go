@@ -17,7 +17,10 @@ import (
 )
 
 // generator makes random samples, and random questions of them.
-type generator struct{ *rand.Rand }
+type generator struct {
+	*rand.Rand
+	churn bool // All series begin and end at random times.
+}
 
 const (
 	hours        = 2
@@ -62,7 +65,7 @@ func (g *generator) series(m *seriestest.Memory, ls labels.Labels, slope int) {
 	b := &series.Batch{}
 	e := series.Entry{Key: series.AppendKey(nil, ls)}
 	from, to := int64(0), int64(columnarSpan)
-	if g.IntN(3) == 0 {
+	if g.IntN(3) == 0 || g.churn {
 		from, to = g.Int64N(columnarSpan), g.Int64N(columnarSpan)
 		from, to = min(from, to), max(from, to)
 	}

@@ -201,22 +201,22 @@ func TestJoinOfShortLivedSeries(t *testing.T) {
 	}
 }
 
-// A join of many short series is left to the engine, which holds only what there is.
+// A join of many series with long gaps is left to the engine, which holds only what there is.
 func TestSparseRowsAreNotKept(t *testing.T) {
 	m := &seriestest.Memory{}
 	b := &series.Batch{}
-	for i := range 25_000 {
+	for i := range 1500 {
 		key := series.AppendKey(nil, labels.FromStrings("__name__", "pod", "i", strconv.Itoa(i)))
-		b.Entries = append(b.Entries, series.Entry{Key: key, Samples: 1})
-		b.Samples = append(b.Samples, series.Sample{T: 400_000 + int64(i), V: 1})
+		b.Entries = append(b.Entries, series.Entry{Key: key, Samples: 2})
+		b.Samples = append(b.Samples, series.Sample{T: 10_000, V: 1}, series.Sample{T: 3590_000, V: 1})
 	}
 	if _, err := m.Append(t.Context(), series.DefaultTenant, b); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := run(t.Context(), t, m, "count(pod)", 2); err != nil {
+	if _, err := runSteps(t.Context(), t, m, "count(pod)", 2, time.Second); err != nil {
 		t.Error(err)
 	}
-	if _, err := run(t.Context(), t, m, "pod * pod", 2); !errors.As(err, new(*FallbackError)) {
+	if _, err := runSteps(t.Context(), t, m, "pod * pod", 2, time.Second); !errors.As(err, new(*FallbackError)) {
 		t.Errorf("a join: %v", err)
 	}
 }

@@ -158,8 +158,7 @@ func (e *Evaluator) forget(r *repeated) {
 func (e *Evaluator) replay(r *repeated, out Sink) error {
 	values := make([]float64, e.Grid.Steps)
 	for _, one := range r.rows {
-		copy(values, one.Values)
-		one.Values = values
+		one.Values = append(values[:0], one.Values...)
 		if err := out(one); err != nil {
 			return err
 		}

@@ -125,7 +125,7 @@ func (r *result) add(one Row) error {
 	}
 	for i, v := range one.Values {
 		if !isAbsent(v) {
-			points = append(points, prom.FPoint{T: r.evaluator.Grid.At(i), F: v})
+			points = append(points, prom.FPoint{T: r.evaluator.Grid.At(one.First + i), F: v})
 		}
 	}
 	r.matrix = append(r.matrix, prom.Series{Metric: one.Metric, Floats: points, DropName: one.DropName})
@@ -332,13 +332,14 @@ func (g Grid) At(i int) int64 { return g.Start + int64(i)*g.Step }
 // millis is a duration in milliseconds, as samples have their times.
 func millis(d time.Duration) int64 { return d.Milliseconds() }
 
-// Row is one series of a value, with a value for each step of the evaluation. It is
+// Row is one series of a value, with a value for each step of its span (span.go). It is
 // absentValue at steps without one. At least one step has a value.
 type Row struct {
 	Metric labels.Labels
 	// DropName: the metric's name does not belong to the result. It is still there if
 	// names are dropped late.
 	DropName bool
+	First    int // The step of Values[0].
 	Values   []float64
 }
 
@@ -352,8 +353,8 @@ const (
 	rowBytes = 80
 	// pointBytes is what a value takes with its time, as the engine holds it.
 	pointBytes = 16
-	// Copies of more bytes are given up if most of their steps are without values:
-	// Prometheus' engine holds only those that there are.
+	// Copies of more bytes are given up if their spans consist mostly of gaps:
+	// Prometheus' engine holds only the values.
 	maxSparse = 32 << 20
 )
 
@@ -363,28 +364,63 @@ type Rows struct {
 	evaluator *Evaluator
 	bytes     int64
 	samples   int
+
+	steps, filled int64 // The total length of the rows, and how much of it has values.
 }
 
 // NewRows returns an empty list. The caller frees it.
 func (e *Evaluator) NewRows() *Rows { return &Rows{evaluator: e} }
 
-// Add is a Sink that keeps a copy of the row.
+// Add is a Sink that keeps a trimmed copy of the row.
 func (r *Rows) Add(one Row) error {
+	one.trim()
 	n := present(one.Values)
 	r.samples += n
 	if err := r.evaluator.Hold(n); err != nil {
 		return err
 	}
-	bytes := int64(len(one.Values))*8 + rowBytes
-	if all := r.bytes + bytes; all > maxSparse && all > 4*pointBytes*int64(r.samples) {
-		return fallback("most series have values at only a few steps")
+	if err := r.grow(len(one.Values), n, rowBytes); err != nil {
+		return err
 	}
+	one.Values = slices.Clone(one.Values)
+	r.List = append(r.List, one)
+	return nil
+}
+
+// grow reserves memory for more steps, of which some are filled, and for overhead bytes.
+func (r *Rows) grow(steps, filled int, overhead int64) error {
+	r.steps += int64(steps)
+	r.filled += int64(filled)
+	if 8*r.steps > max(maxSparse, 4*pointBytes*r.filled) {
+		return fallback("most series have long gaps between a few values")
+	}
+	bytes := 8*int64(steps) + overhead
 	if err := r.evaluator.Grow(bytes); err != nil {
 		return err
 	}
 	r.bytes += bytes
-	one.Values = slices.Clone(one.Values)
-	r.List = append(r.List, one)
+	return nil
+}
+
+// merge copies the values of other into row i, which is the same series at other steps.
+func (r *Rows) merge(i int, other Row) error {
+	other.trim()
+	row := &r.List[i]
+	grown := row.span().grownTo(other.span(), r.evaluator.Grid.Steps)
+	if err := r.grow(grown.len()-len(row.Values), present(other.Values), 0); err != nil {
+		return err
+	}
+	row.Values = widened(row.Values, row.span(), grown, absentValue)
+	row.First = grown.first
+	for k, v := range other.Values {
+		switch at := other.First + k - row.First; {
+		case isAbsent(v):
+		case isAbsent(row.Values[at]):
+			row.Values[at] = v
+		default:
+			return fallback("series have identical labels")
+		}
+	}
 	return nil
 }
 
@@ -470,6 +506,6 @@ func (e *Evaluator) Once(n *parser.StepInvariantExpr, out Sink) error {
 		for i := range values {
 			values[i] = r.Values[0]
 		}
-		return out(Row{r.Metric, r.DropName, values})
+		return out(Row{Metric: r.Metric, DropName: r.DropName, Values: values})
 	})
 }

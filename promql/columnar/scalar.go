@@ -69,8 +69,8 @@ func (e *Evaluator) scalars(n *parser.BinaryExpr) ([]float64, error) {
 func (e *Evaluator) only(n *parser.Call) ([]float64, error) {
 	values := newRow(e.Grid.Steps)
 	err := e.Run(n.Args[0], func(r Row) error {
-		for i, v := range r.Values {
-			switch {
+		for k, v := range r.Values {
+			switch i := r.First + k; {
 			case isAbsent(v):
 			case isAbsent(values[i]):
 				values[i] = v

@@ -21,9 +21,24 @@ import (
 
 // computer makes the rows of one selector. Each core has its own.
 type computer interface {
-	// Compute fills values, which are absent. It may change the samples, which have no
+	// Focus returns the steps at which a series may have a value, and restricts the next Compute to them.
+	Focus(s *series.Samples) span
+	// Compute fills values, which are absent, for those steps. It may change the samples, which have no
 	// histograms.
 	Compute(metric labels.Labels, s *series.Samples, values []float64) error
+}
+
+// computeRow sets the span and values of r, which may be empty. buffer has room for all steps.
+func computeRow(c computer, r *Row, s *series.Samples, buffer []float64) error {
+	steps := c.Focus(s)
+	r.First, r.Values = steps.first, buffer[:steps.len()]
+	if len(r.Values) == 0 {
+		return nil
+	}
+	clearRow(r.Values)
+	err := c.Compute(r.Metric, s, r.Values)
+	r.trim()
+	return err
 }
 
 const (
@@ -43,7 +58,7 @@ type reading struct {
 	*Evaluator
 	choice *queryable.Choice // nil if the selector reads only raw samples.
 	found  []series.Series
-	out    func(metric labels.Labels, values []float64) error
+	out    Sink
 	// Rows have no labels, as nobody looks at them: to make those of a million series
 	// takes longer than to count them.
 	unlabelled bool
@@ -66,7 +81,7 @@ type worker struct {
 	*buffers
 	computer computer
 	reserved int64 // Bytes, for samples and downsampled.
-	metrics  []labels.Labels
+	computed []Row // Of the current portion.
 }
 
 // buffers are the arrays of a worker. They are pooled, because a dashboard sends many queries that each read a few long series.
@@ -92,9 +107,9 @@ func (w *worker) release() {
 	}
 }
 
-// read selects series and puts out a row for each. q says which
+// read selects series and puts out a row for each that has a value. q says which
 // samples the rows are made of. newComputer is called once a core, by this goroutine.
-func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer func(*worker) computer, out func(labels.Labels, []float64) error) error {
+func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer func(*worker) computer, out Sink) error {
 	// The last bits of an aggregate depend on the order of its series. A range query needs the same order for every part of
 	// its range, because parts are cached, and evaluated on other nodes. Counts do not depend on it, and a query that depends on
 	// the order of their groups is never divided.
@@ -171,7 +186,7 @@ func (r *reading) work(w *worker) {
 		r.fail(err)
 		return
 	}
-	w.rows, w.metrics = slices.Grow(w.rows[:0], size)[:size], make([]labels.Labels, most)
+	w.rows, w.computed = slices.Grow(w.rows[:0], size)[:size], make([]Row, most)
 	for !r.failed.Load() {
 		p := r.next.Add(1) - 1
 		if int(p)*r.portion >= len(r.found) {
@@ -188,7 +203,7 @@ func (r *reading) work(w *worker) {
 	}
 }
 
-// row is the i-th row of the portion in hand.
+// row is the buffer for the i-th row of the portion in hand.
 func (w *worker) row(i int) []float64 { return w.rows[i*w.Grid.Steps : (i+1)*w.Grid.Steps] }
 
 func (w *worker) compute(part []series.Series) error {
@@ -200,11 +215,9 @@ func (w *worker) compute(part []series.Series) error {
 			return err
 		}
 		if !w.unlabelled {
-			w.metrics[i] = s.Labels()
+			w.computed[i].Metric = s.Labels()
 		}
-		values := w.row(i)
-		clearRow(values)
-		if err := w.computer.Compute(w.metrics[i], &w.samples, values); err != nil {
+		if err := computeRow(w.computer, &w.computed[i], &w.samples, w.row(i)); err != nil {
 			return err
 		}
 	}
@@ -259,8 +272,11 @@ func (w *worker) put(p int64, n int) error {
 	if w.failed.Load() {
 		return nil
 	}
-	for i := range n {
-		if err := w.out(w.metrics[i], w.row(i)); err != nil {
+	for _, r := range w.computed[:n] {
+		if len(r.Values) == 0 {
+			continue
+		}
+		if err := w.out(r); err != nil {
 			return err
 		}
 	}
@@ -272,14 +288,12 @@ func (w *worker) put(p int64, n int) error {
 // evalLookback evaluates an instant vector selector: the newest sample of each step that is
 // not older than the lookback, unless it is a staleness marker.
 func evalLookback(e *Evaluator, n *parser.VectorSelector, out Sink) error {
-	return readCurrent(e, n, false, func(metric labels.Labels, values []float64) error {
-		return out(Row{Metric: metric, Values: values})
-	})
+	return readCurrent(e, n, false, out)
 }
 
 // readCurrent reads the current samples of a selector: their values, or their times in
 // seconds. Series without any are left out.
-func readCurrent(e *Evaluator, n *parser.VectorSelector, times bool, out func(labels.Labels, []float64) error) error {
+func readCurrent(e *Evaluator, n *parser.VectorSelector, times bool, out Sink) error {
 	l := lookups(e, n)
 	l.Times = times
 	first, last := l.First, l.First+int64(l.Steps-1)*l.Step
@@ -290,12 +304,7 @@ func readCurrent(e *Evaluator, n *parser.VectorSelector, times bool, out func(la
 	if !times && e.OnlyPresence(n) {
 		q.Presence = l.Back
 	}
-	return read(e, n, q, func(*worker) computer { return newCurrentReader(l) }, func(metric labels.Labels, values []float64) error {
-		if isEmptyRow(values) {
-			return nil
-		}
-		return out(metric, values)
-	})
+	return read(e, n, q, func(*worker) computer { return newCurrentReader(l) }, out)
 }
 
 func lookups(e *Evaluator, n *parser.VectorSelector) Lookups {
@@ -385,9 +394,7 @@ func readWindows(e *Evaluator, m *parser.MatrixSelector, newReader func(*worker)
 		first, last = *selector.Timestamp, *selector.Timestamp
 	}
 	offset := millis(selector.OriginalOffset)
-	return read(e, selector, series.Query{MinT: first - offset - millis(m.Range) + 1, MaxT: last - offset}, newReader, func(metric labels.Labels, values []float64) error {
-		return c.pass(Row{Metric: metric}, values)
-	})
+	return read(e, selector, series.Query{MinT: first - offset - millis(m.Range) + 1, MaxT: last - offset}, newReader, c.pass)
 }
 
 // rangeFunction returns what makes the function of a call for one core.
@@ -419,9 +426,9 @@ type calledRows struct {
 	noted     string // Metric that note asked about last.
 }
 
-// pass puts out the row of one series, if it has any value. of has its labels.
-func (c *calledRows) pass(of Row, values []float64) error {
-	if isEmptyRow(values) {
+// pass puts out the row of one series, if it has any value.
+func (c *calledRows) pass(of Row) error {
+	if isEmptyRow(of.Values) {
 		return nil
 	}
 	if c.call.Func.Name == "rate" || c.call.Func.Name == "increase" {
@@ -435,7 +442,6 @@ func (c *calledRows) pass(of Row, values []float64) error {
 			return err
 		}
 	}
-	of.Values = values
 	return c.out(of)
 }
 
@@ -480,8 +486,7 @@ func asSelector(n *parser.Call, at int) *parser.Call {
 	return &call
 }
 
-// maxSteps bounds the steps of one evaluation: rows have a value for each, whether or not
-// there is one.
+// maxSteps bounds the steps of one evaluation: buffers have room for each.
 const maxSteps = 50_000
 
 // subquerySteps are the steps of a subquery: multiples of its step that lie within the outer
@@ -522,13 +527,12 @@ func readSubquery(e *Evaluator, n *parser.SubqueryExpr, r computer, c *calledRow
 		samples.Reset()
 		for i, v := range one.Values {
 			if !isAbsent(v) {
-				samples.AppendFloat(g.At(i), v, 0)
+				samples.AppendFloat(g.At(one.First+i), v, 0)
 			}
 		}
-		clearRow(values)
-		if err := r.Compute(one.Metric, &samples, values); err != nil {
+		if err := computeRow(r, &one, &samples, values); err != nil {
 			return err
 		}
-		return c.pass(one, values)
+		return c.pass(one)
 	})
 }

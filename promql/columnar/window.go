@@ -27,7 +27,8 @@ type Windows struct {
 	values []float64
 	from   []int32 // The window of step i is from[i] … to[i], without to[i].
 	to     []int32
-	Places
+	Places // Of the steps in focus, which are numbered from 0.
+	focus  span
 
 	placed placement // Of from and to.
 	places int       // How often windows were placed. While it stays the same, so do from and to.
@@ -69,11 +70,38 @@ type windowFunction func(w *Windows, metric labels.Labels, values []float64) err
 type windowReader struct {
 	Windows
 	function windowFunction
+	all      Places
 }
 
 // newWindowReader makes a windowReader.
 func newWindowReader(p Places, f windowFunction, done func() error) *windowReader {
-	return &windowReader{Windows{from: make([]int32, p.Steps), to: make([]int32, p.Steps), Places: p, done: done}, f}
+	return &windowReader{Windows{from: make([]int32, p.Steps), to: make([]int32, p.Steps), done: done}, f, p}
+}
+
+// Focus implements computer.
+func (r *windowReader) Focus(s *series.Samples) span { return r.focusOn(r.stepsOf(s.Times)) }
+
+// stepsOf returns the steps whose windows overlap the range of some sorted timestamps.
+func (r *windowReader) stepsOf(times []int64) span {
+	if len(times) == 0 {
+		return span{}
+	}
+	return r.stepsBetween(times[0], times[len(times)-1])
+}
+
+func (r *windowReader) stepsBetween(minT, maxT int64) span {
+	return stepsBetween(r.all.Start, r.all.Step, r.all.Steps, minT-r.all.Length, maxT-1)
+}
+
+func (r *windowReader) focusOn(s span) span {
+	if s != r.focus {
+		r.focus, r.Places, r.placed.known = s, r.all, false
+		r.Steps = s.len()
+		r.Start += int64(s.first) * r.Step
+		r.First += int64(s.first) * r.Every
+		r.from, r.to = r.from[:r.Steps], r.to[:r.Steps]
+	}
+	return s
 }
 
 // Compute fills values, which are absent, with what the function makes of a series. It
@@ -152,8 +180,9 @@ func (r *windowReader) place() {
 // unless it is a staleness marker. It is used by one goroutine.
 type currentReader struct {
 	Lookups
+	focus  span      // It depends only on the timestamps, like at.
 	placed placement // Of at.
-	at     []int32   // By step: the number of its sample, from 1; 0 is none.
+	at     []int32   // By step in focus: the number of its sample, from 1; 0 is none.
 }
 
 // Lookups are when samples are looked up, in milliseconds.
@@ -168,6 +197,16 @@ type Lookups struct {
 // newCurrentReader makes a currentReader.
 func newCurrentReader(m Lookups) *currentReader {
 	return &currentReader{Lookups: m, at: make([]int32, m.Steps)}
+}
+
+// Focus implements computer.
+func (l *currentReader) Focus(s *series.Samples) span {
+	if s.Len() == 0 {
+		return span{}
+	}
+	l.focus = stepsBetween(l.First, l.Step, l.Steps, s.Times[0], s.Times[s.Len()-1]+l.Back-1)
+	l.at = l.at[:l.focus.len()]
+	return l.focus
 }
 
 // Compute fills values, which are absent.
@@ -194,7 +233,7 @@ func (l *currentReader) Compute(_ labels.Labels, s *series.Samples, values []flo
 func (l *currentReader) place(times []int64) {
 	l.placed.set(times, len(l.at))
 	var next cursor
-	t := l.First
+	t := l.First + int64(l.focus.first)*l.Step
 	for i := range l.at {
 		at := next.pass(times, t) // Samples before at are not later than the step.
 		l.at[i] = 0
@@ -258,7 +297,7 @@ func engineFunction(n *parser.Call, scalars [][]float64) windowFunction {
 				return err
 			}
 			for k, s := range scalars {
-				arguments[k][0].F = s[i]
+				arguments[k][0].F = s[w.focus.first+i]
 			}
 			matrix[0].Floats = points[w.from[i]:w.to[i]]
 			helper.Ts = w.First + int64(i)*w.Every
@@ -432,9 +471,7 @@ func (x *extrapolation) of(w *Windows) []reach {
 		return x.reaches
 	}
 	x.places = w.places
-	if x.reaches == nil {
-		x.reaches = make([]reach, len(w.from))
-	}
+	x.reaches = slices.Grow(x.reaches[:0], w.Steps)[:w.Steps]
 	for i := range x.reaches {
 		if w.to[i]-w.from[i] >= 2 {
 			x.reaches[i] = w.reach(i)
