@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -52,7 +54,7 @@ type panel struct {
 // watchedBegin is in the first hours of a day, so that histories see midnight.
 var watchedBegin = time.Date(2026, 3, 1, 21, 0, 0, 0, time.UTC)
 
-// Answers are the same to the last byte whether they are kept or not, whatever happens to
+// Answers are the same, apart from rounding, whether they are kept or not, whatever happens to
 // the samples. SEED is the first history.
 func TestKeptResultsAreTrue(t *testing.T) {
 	histories, seed := tier.Size(1, 8, 24), seed.For(t)
@@ -74,8 +76,8 @@ func TestKeptResultsAreTrue(t *testing.T) {
 }
 
 // Groups are added in the order of their first series, which changes when one leaves the
-// range: then so may the last digits of the steps that are left.
-func TestOrderOfGroupsIsNotKept(t *testing.T) {
+// range: then so may the last digits of the steps that are left, but no more.
+func TestOrderOfGroupsChangesOnlyRounding(t *testing.T) {
 	w := &watched{t: t, rng: rand.New(rand.NewPCG(1, 7)), dir: catalogtest.Dir(t)}
 	w.open(newClock(watchedBegin))
 	defer w.close()
@@ -285,7 +287,7 @@ func (w *watched) look() bool {
 		}
 		got := w.answer(form)
 		form.Set("nocache", "1")
-		if want := w.answer(form); got != want && !w.varies(form, got) {
+		if want := w.answer(form); got != want && !equivalent(p.query, got, want) && !w.varies(form, got) {
 			w.t.Errorf("seed %d: %s over %v by %v until %v\nkept      %s\nevaluated %s\nafter\n%s",
 				w.seed, p.query, p.span, p.step, end, got, want, strings.Join(w.done, "\n"))
 			return false
@@ -294,12 +296,33 @@ func (w *watched) look() bool {
 	return true
 }
 
+var (
+	sampleValue    = regexp.MustCompile(`,"(-?[0-9][^"]*)"\]`)
+	annotationList = regexp.MustCompile(`,"(warnings|infos)":.*\]`)
+	joinOperator   = regexp.MustCompile(` (\+|/|>|==|and|unless) `)
+)
+
+// equivalent reports whether two responses differ only by rounding, or by the annotations of a join. Those depend on whether
+// its right side was skipped.
+func equivalent(query, a, b string) bool {
+	if joinOperator.MatchString(query) {
+		a, b = annotationList.ReplaceAllString(a, ""), annotationList.ReplaceAllString(b, "")
+	}
+	near := func(a, b []string) bool {
+		x, errX := strconv.ParseFloat(a[1], 64)
+		y, errY := strconv.ParseFloat(b[1], 64)
+		return errX == nil && errY == nil && math.Abs(x-y) <= 1e-12*max(math.Abs(x), 1)
+	}
+	return sampleValue.ReplaceAllString(a, "") == sampleValue.ReplaceAllString(b, "") &&
+		slices.EqualFunc(sampleValue.FindAllStringSubmatch(a, -1), sampleValue.FindAllStringSubmatch(b, -1), near)
+}
+
 // varies reports whether evaluating anew gives an answer now and then: where Prometheus'
 // engine adds in the order of a map, the last digits are chance, and so is which of many equal
 // values topk chooses.
 func (w *watched) varies(form url.Values, answer string) bool {
 	for range 1000 {
-		if w.answer(form) == answer {
+		if equivalent(form.Get("query"), w.answer(form), answer) {
 			return true
 		}
 	}

@@ -435,11 +435,6 @@ func warnOfQuantiles(e *Evaluator, n *parser.AggregateExpr, params []float64) {
 // sortSeries evaluates sort, sort_by_label and those that sort down. They matter if there is
 // one step; then Prometheus' own function sorts.
 func sortSeries(e *Evaluator, n *parser.Call, out Sink) error {
-	defer func() { // After what its argument warns of, as in the engine.
-		if e.Grid.Start != e.Grid.End {
-			e.Warnings.Add(annotations.NewSortInRangeQueryWarning(n.PositionRange()))
-		}
-	}()
 	if e.Grid.Steps > 1 {
 		return e.Run(n.Args[0], out)
 	}

@@ -166,7 +166,7 @@ func (j *judge) compare(q question) {
 		}
 		return
 	}
-	mine := newAnswer(j, q, got.Value, got.Warnings)
+	mine := newAnswer(j, q, got.Value, got.Annotations(&asked))
 	if !slices.Equal(mine.annotations(), want.annotations()) && skipsOperand(asked) {
 		mine.Warnings, mine.Infos = want.Warnings, want.Infos
 	}

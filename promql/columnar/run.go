@@ -29,8 +29,9 @@ import (
 // Answer is the value of a query: a prom.Matrix, whose series are not sorted, or a prom.Vector
 // for an instant query.
 type Answer struct {
-	Value    parser.Value
-	Warnings annotations.Annotations
+	Value       parser.Value
+	Warnings    annotations.Annotations // Without those that Annotations adds.
+	NonCounters NonCounters
 	Totals
 }
 
@@ -57,7 +58,7 @@ func Run(ctx context.Context, q Query) (_ Answer, err error) {
 	if err := e.Done(); err != nil {
 		return Answer{}, err
 	}
-	return Answer{r.value(), *e.Warnings, *e.Totals}, nil
+	return Answer{r.value(), *e.Warnings, e.foundNonCounters(), *e.Totals}, nil
 }
 
 // evaluateNode is the Visitor of all nodes.
@@ -176,6 +177,10 @@ type Evaluator struct {
 	Totals     *Totals                   // Of the whole query.
 	repeated   map[parser.Node]*repeated // nil: nobody has looked for them yet.
 
+	calls       map[*parser.Call]int // See NonCounter.
+	nonCounters map[NonCounter]*stepSet
+	nested      bool // Grid is not that of the query.
+
 	// Both stand above this file: New sets them.
 	visit, evaluate Visitor
 }
@@ -188,6 +193,8 @@ type Totals struct {
 	// Tied: topk or bottomk chose between equal values. They prefer those of series that come
 	// first.
 	Tied bool
+	// NestedInfo is set if a NonCounter has no steps, because it was found in a subquery or at a fixed time.
+	NestedInfo bool
 
 	held int
 }
@@ -226,7 +233,7 @@ func (e *Evaluator) Find(n *parser.VectorSelector, q series.Query) (series.Set, 
 // At returns an evaluator for other steps.
 func (e *Evaluator) At(g Grid) *Evaluator {
 	other := *e
-	other.Grid, other.repeated = g, nil
+	other.Grid, other.repeated, other.nested = g, nil, true
 	return &other
 }
 
@@ -288,6 +295,11 @@ type Query struct {
 	// Progress, if not nil, is called concurrently after each series that is read. It gets the samples of that series, and
 	// an estimate of those in the selector's remaining series. An error ends the evaluation.
 	Progress func(samples int, remaining int64) error
+}
+
+// grid returns the steps of the query. An instant query has one.
+func (q *Query) grid() Grid {
+	return newGrid(q.Statement.Start.UnixMilli(), q.Statement.End.UnixMilli(), max(q.Statement.Interval.Milliseconds(), 1))
 }
 
 // Options are those of the Prometheus engine whose answers are given.
@@ -458,14 +470,12 @@ func newEvaluator(ctx context.Context, q *Query, evaluate Visitor) (*Evaluator, 
 	if err := queryError(ctx, "query execution"); err != nil {
 		return nil, err
 	}
-	expr, step := q.Statement.Expr, q.Statement.Interval.Milliseconds()
-	if q.Statement.Interval == 0 { // An instant query.
-		step = 1
-	}
+	expr := q.Statement.Expr
 	return &Evaluator{
-		ctx: ctx, Query: q, Options: &q.Options, Grid: newGrid(q.Statement.Start.UnixMilli(), q.Statement.End.UnixMilli(), step),
+		ctx: ctx, Query: q, Options: &q.Options, Grid: q.grid(),
 		Warnings: annotations.New(), Running: queries.Of(ctx), Limits: limits.QueryOf(ctx), Totals: &Totals{},
 		numbers: numberSelectors(expr), valueless: findValueless(expr), unlabelled: findUnlabelled(expr),
+		calls: numberCalls(q), nonCounters: map[NonCounter]*stepSet{},
 		visit: visitNode, evaluate: evaluate,
 	}, nil
 }

@@ -110,9 +110,8 @@ func (w *worker) release() {
 // read selects series and puts out a row for each that has a value. q says which
 // samples the rows are made of. newComputer is called once a core, by this goroutine.
 func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer func(*worker) computer, out Sink) error {
-	// The last bits of an aggregate depend on the order of its series. A range query needs the same order for every part of
-	// its range, because parts are cached, and evaluated on other nodes. Counts do not depend on it, and a query that depends on
-	// the order of their groups is never divided.
+	// The last bits of an aggregate depend on the order of its series. A range query uses the same order for every part of
+	// its range, because parts are cached, and evaluated on other nodes. Counts do not depend on it.
 	instant := e.Query.Statement.Interval == 0 && e.Grid.Steps <= 1
 	q.Matchers, q.Unsorted = n.LabelMatchers, instant || q.Presence != 0
 	q.AnyOrder = q.Presence != 0 && e.Unlabelled(n) // The series are only counted.
@@ -322,6 +321,7 @@ var usesStarts = map[string]bool{"rate": true, "irate": true, "increase": true, 
 // evalRangeCall evaluates a function of a range vector, which is argument at.
 func evalRangeCall(e *Evaluator, n *parser.Call, at int, out Sink) error {
 	nested, _ := n.Args[at].(*parser.SubqueryExpr)
+	number := e.calls[n]
 	n = asSelector(n, at)
 	var function func() windowFunction
 	warnings, err := e.Aside(func() (err error) { function, err = rangeFunction(e, n, at); return err })
@@ -343,7 +343,7 @@ func evalRangeCall(e *Evaluator, n *parser.Call, at int, out Sink) error {
 		return c
 	}
 	c := &calledRows{
-		Evaluator: e, call: n, out: out, distinct: distinct{},
+		Evaluator: e, call: n, number: number, out: out, distinct: distinct{},
 		keepsName: n.Func.Name == "last_over_time" || n.Func.Name == "first_over_time",
 	}
 	if nested != nil {
@@ -423,7 +423,7 @@ type calledRows struct {
 	out       Sink
 	distinct  distinct
 	keepsName bool
-	noted     string // Metric that note asked about last.
+	number    int // See NonCounter.
 }
 
 // pass puts out the row of one series, if it has any value.
@@ -432,7 +432,9 @@ func (c *calledRows) pass(of Row) error {
 		return nil
 	}
 	if c.call.Func.Name == "rate" || c.call.Func.Name == "increase" {
-		c.note(of.Metric)
+		if err := c.noteNonCounter(&of); err != nil {
+			return err
+		}
 	}
 	if !c.keepsName {
 		of.Metric, of.DropName = c.Unnamed(of.Metric), true
@@ -443,21 +445,6 @@ func (c *calledRows) pass(of Row) error {
 		}
 	}
 	return c.out(of)
-}
-
-// note says of a metric that it may not be a counter. Without types, it asks once for series
-// of one name that follow each other.
-func (c *calledRows) note(metric labels.Labels) {
-	if !c.Options.TypedMetrics {
-		name := metric.Get(labels.MetricName)
-		if name == c.noted {
-			return
-		}
-		c.noted = name
-	}
-	if info := queryable.Doubt(metric, c.Options.TypedMetrics, c.call.Args[0].PositionRange()); info != nil {
-		c.Warnings.Add(info)
-	}
 }
 
 // rangeArgument finds the argument that is a range vector.
@@ -489,23 +476,31 @@ func asSelector(n *parser.Call, at int) *parser.Call {
 // maxSteps bounds the steps of one evaluation: buffers have room for each.
 const maxSteps = 50_000
 
-// subquerySteps are the steps of a subquery: multiples of its step that lie within the outer
+// subqueryGrid returns the steps of a subquery: multiples of its step that lie within the outer
 // windows.
-func subquerySteps(e *Evaluator, n *parser.SubqueryExpr) (Grid, error) {
+func subqueryGrid(outer Grid, n *parser.SubqueryExpr, o *Options) Grid {
+	if outer.Steps == 0 {
+		return outer
+	}
 	offset := millis(n.OriginalOffset)
 	if n.Timestamp != nil {
-		offset += e.Grid.Start - *n.Timestamp
+		offset += outer.Start - *n.Timestamp
 	}
 	step := millis(n.Step)
 	if step == 0 {
-		step = millis(e.Options.SubqueryStep)
+		step = millis(o.SubqueryStep)
 	}
-	begin := e.Grid.Start - offset - millis(n.Range) // Not in the first window.
+	begin := outer.Start - offset - millis(n.Range) // Not in the first window.
 	start := step * (begin / step)
 	if start <= begin {
 		start += step
 	}
-	g := newGrid(start, e.Grid.At(e.Grid.Steps-1)-offset, step)
+	return newGrid(start, outer.At(outer.Steps-1)-offset, step)
+}
+
+// subquerySteps is subqueryGrid within maxSteps.
+func subquerySteps(e *Evaluator, n *parser.SubqueryExpr) (Grid, error) {
+	g := subqueryGrid(e.Grid, n, e.Options)
 	if g.Steps > maxSteps {
 		return g, fallback("a subquery has more than %d steps", maxSteps)
 	}

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -40,10 +39,7 @@ func (e *Engine) keeps(o QueryOptions, expr parser.Expr) error {
 
 // divisible returns an error unless the result of expr can be put together from results for parts of its range.
 func (e *Engine) divisible(expr parser.Expr) error {
-	if err := dependence(expr, e.options.LateNames); err != nil {
-		return err
-	}
-	return checkOrder(expr)
+	return dependence(expr, e.options.LateNames)
 }
 
 // dependentError says that evaluating a part of the range may not give the same
@@ -67,6 +63,8 @@ func (e *dependentError) Error() string {
 // series have samples anywhere in the range; and two series with the same labels, which
 // are an error in the whole range although they have no step in common. In doubt there is an
 // error. Whether topk or bottomk chose between equal values shows in the evaluation.
+//
+// The order in which an aggregation adds its series may also depend on the range. That changes only the rounding, and is accepted.
 func dependence(expr parser.Expr, lateNames bool) error {
 	return inspect(expr, lateNames, false)
 }
@@ -108,7 +106,7 @@ func nodeIndependent(node parser.Node) error {
 		dependent = m != nil && (m.FillValues.LHS != nil || m.FillValues.RHS != nil ||
 			slices.Contains(m.MatchingLabels, labels.MetricName) || slices.Contains(m.Include, labels.MetricName))
 	case *parser.Call:
-		dependent = dependentFunction(n.Func.Name)
+		dependent = dependentFunction(n)
 	case *parser.AggregateExpr:
 		dependent = slices.Contains(n.Grouping, labels.MetricName) || n.Op == parser.LIMITK || n.Op == parser.LIMIT_RATIO
 	case *parser.ParenExpr, *parser.UnaryExpr, *parser.NumberLiteral, *parser.StringLiteral:
@@ -131,108 +129,17 @@ func oneMetric(n *parser.VectorSelector) bool {
 	return false
 }
 
-func dependentFunction(name string) bool {
-	switch name {
+func dependentFunction(n *parser.Call) bool {
+	switch n.Func.Name {
 	case "start", "end", "range", "step": // Of the query.
 		return true
 	case "info": // Selects series for the whole range.
 		return true
-	case "sort", "sort_desc", "sort_by_label", "sort_by_label_desc": // Sort one step, and warn of several.
-		return true
-	case "label_replace", "label_join": // May make labels equal.
-		return true
+	case "label_replace", "label_join": // Several metric names prevent caching, as they do in a selector.
+		target, ok := n.Args[1].(*parser.StringLiteral)
+		return !ok || isReservedLabel(target.Val)
 	}
 	return false
-}
-
-// orderError says that an aggregation adds or compares series in an order that depends on
-// which of them have samples anywhere in the query's range: with another range, the last
-// bits of a sum or the choice between equal values may differ.
-type orderError struct{ node parser.Node }
-
-func (e *orderError) Error() string {
-	const most = 100
-	text := e.node.String()
-	if len(text) > most {
-		text = strings.ToValidUTF8(text[:most], "") + "…"
-	}
-	return fmt.Sprintf("the order of series may depend on the range in %s", text)
-}
-
-// checkOrder returns an *orderError if there is such an aggregation.
-func checkOrder(expr parser.Expr) error {
-	var err error
-	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
-		if a, ok := node.(*parser.AggregateExpr); ok && err == nil && ordered(a.Op) && !steady(a.Expr) {
-			err = &orderError{a}
-		}
-		return nil
-	})
-	return err
-}
-
-// ordered reports whether the order of the values matters to an aggregation. To min and
-// max, it is that of zeros with different signs. topk and bottomk say themselves when it
-// does, see cacheResult.Tied.
-func ordered(op parser.ItemType) bool {
-	switch op {
-	case parser.COUNT, parser.GROUP, parser.TOPK, parser.BOTTOMK:
-		return false
-	}
-	return true
-}
-
-// steady reports whether of any two series of expr the same one comes first, whatever the
-// range is. Those of a selector are sorted by labels. Groups come in the order of their
-// first series, and so do results of matches that several series may have in turn.
-func steady(expr parser.Expr) bool {
-	switch n := expr.(type) {
-	case *parser.VectorSelector, *parser.MatrixSelector:
-		return true
-	case *parser.ParenExpr:
-		return steady(n.Expr)
-	case *parser.UnaryExpr:
-		return steady(n.Expr)
-	case *parser.SubqueryExpr:
-		return steady(n.Expr)
-	case *parser.AggregateExpr:
-		switch n.Op {
-		case parser.TOPK, parser.BOTTOMK, parser.LIMITK, parser.LIMIT_RATIO, parser.COUNT_VALUES:
-			return false // For one time, and so for the last step alone, series come in the order of values.
-		}
-		return len(n.Grouping) == 0 && !n.Without // One group.
-	case *parser.Call:
-		return steadyCall(n)
-	case *parser.BinaryExpr:
-		return steadyBinary(n)
-	}
-	return false
-}
-
-func steadyCall(n *parser.Call) bool {
-	if n.Func.Name == "histogram_quantile" {
-		return false
-	}
-	for _, arg := range n.Args {
-		if t := arg.Type(); (t == parser.ValueTypeVector || t == parser.ValueTypeMatrix) && !steady(arg) {
-			return false
-		}
-	}
-	return true
-}
-
-func steadyBinary(n *parser.BinaryExpr) bool {
-	left, right := n.LHS.Type() == parser.ValueTypeVector, n.RHS.Type() == parser.ValueTypeVector
-	switch {
-	case !left:
-		return steady(n.RHS)
-	case !right:
-		return steady(n.LHS)
-	case n.Op == parser.LAND || n.Op == parser.LUNLESS:
-		return steady(n.LHS)
-	}
-	m := n.VectorMatching
-	return n.Op != parser.LOR && m.Card == parser.CardOneToOne && !m.On && len(m.MatchingLabels) == 0 && steady(n.LHS)
 }
 
 // window is what a selector reads for a step: samples of matching series that are at least

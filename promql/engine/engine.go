@@ -364,7 +364,7 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 		return &prom.Result{Err: engineError(err)}, nil
 	}
 	q.explain.held(answer.Peak)
-	return &prom.Result{Value: answer.Value, Warnings: answer.Warnings}, nil
+	return &prom.Result{Value: answer.Value, Warnings: answer.Annotations(&c)}, nil
 }
 
 var (

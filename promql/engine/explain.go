@@ -459,5 +459,12 @@ func (x *Explanation) keptText() string {
 	case x.results == cacheReport{}:
 		return "not cached: evaluated by the Prometheus engine"
 	}
-	return fmt.Sprintf("%s from cache, %d evaluated", human.Count(x.results.Kept, "step"), x.results.Evaluated)
+	text := fmt.Sprintf("%s from cache, %d evaluated", human.Count(x.results.Kept, "step"), x.results.Evaluated)
+	if x.results.NotStored != nil {
+		text += "; not cached: " + oneLine(x.results.NotStored)
+	}
+	return text
 }
+
+// oneLine lists the reasons that errors.Join has combined.
+func oneLine(reasons error) string { return strings.ReplaceAll(reasons.Error(), "\n", "; ") }

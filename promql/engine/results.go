@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
@@ -58,8 +59,9 @@ func (q *query) fromResults(ctx context.Context, stmt *parser.EvalStmt, p *plan,
 		steps.Start, steps.End = time.UnixMilli(first).UTC(), time.UnixMilli(last).UTC()
 		part, err := run(&steps)
 		whole.Peak = max(whole.Peak, part.Peak)
-		matrix, _ := part.Value.(prom.Matrix)
-		return cacheResult{Matrix: matrix, Warnings: part.Warnings, Tied: part.Tied, Downsampled: p.usedAggregates()}, err
+		result := newCacheResult(part)
+		result.Downsampled = p.usedAggregates()
+		return result, err
 	})
 	if err != nil {
 		return columnar.Answer{}, err
@@ -68,14 +70,16 @@ func (q *query) fromResults(ctx context.Context, stmt *parser.EvalStmt, p *plan,
 	if answer.Downsampled && report.Kept > 0 {
 		p.assumeAggregates()
 	}
-	whole.Value, whole.Warnings = answer.Matrix, answer.Warnings
+	whole.Value, whole.Warnings, whole.NonCounters = answer.Matrix, answer.Warnings, answer.NonCounters
 	return whole, nil
 }
 
 // cacheResult is what an evaluation returns, or several that were put together.
 type cacheResult struct {
-	Matrix   prom.Matrix // Of floats, sorted by labels. Nobody changes it any more.
-	Warnings annotations.Annotations
+	Matrix      prom.Matrix // Of floats, sorted by labels. Nobody changes it any more.
+	Warnings    annotations.Annotations
+	NonCounters columnar.NonCounters
+	NestedInfo  bool // See columnar.Totals.
 	// Tied: the choice between equal values fell by the order of series, which may depend on
 	// the range.
 	Tied bool
@@ -83,9 +87,15 @@ type cacheResult struct {
 	Downsampled bool
 }
 
+func newCacheResult(a columnar.Answer) cacheResult {
+	matrix, _ := a.Value.(prom.Matrix)
+	return cacheResult{Matrix: matrix, Warnings: a.Warnings, NonCounters: a.NonCounters, NestedInfo: a.NestedInfo, Tied: a.Tied}
+}
+
 // cacheReport says what became of a query.
 type cacheReport struct {
 	Kept, Evaluated int64 // Steps.
+	NotStored       error // Why the result was not added to the cache.
 }
 
 // Results keeps answers of one engine, the last one of each expression, step, tenant and filter. Its
@@ -106,6 +116,7 @@ type entry struct {
 	version series.Version // As of which it was true at last.
 	matrix  prom.Matrix
 
+	nonCounters columnar.NonCounters
 	downsampled bool // See cacheResult.
 }
 
@@ -138,7 +149,7 @@ func (c *Results) Answer(ctx context.Context, q *cacheQuery, evaluate func(first
 			return cacheResult{}, r, err
 		}
 		if r.Kept > 0 {
-			c.put(next, a)
+			r.NotStored = c.put(next, a)
 			c.metrics.count(r)
 			return a, r, nil
 		}
@@ -147,12 +158,12 @@ func (c *Results) Answer(ctx context.Context, q *cacheQuery, evaluate func(first
 	if err != nil {
 		return cacheResult{}, cacheReport{}, err
 	}
-	if a.steady() {
-		c.put(next, cacheResult{Matrix: join([]prom.Matrix{a.Matrix}), Downsampled: a.Downsampled}) // Of the size that is counted.
+	r := cacheReport{Evaluated: whole.steps(q.Step), NotStored: a.checkSteady()}
+	if r.NotStored == nil {
+		r.NotStored = c.put(next, cacheResult{Matrix: join([]prom.Matrix{a.Matrix}), NonCounters: a.NonCounters, Downsampled: a.Downsampled}) // Of the size that is counted.
 	} else {
 		c.drop(next.key)
 	}
-	r := cacheReport{Evaluated: whole.steps(q.Step)}
 	c.metrics.count(r)
 	return a, r, nil
 }
@@ -179,13 +190,18 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, eva
 		return cacheResult{}, cacheReport{}, nil
 	}
 	if len(spans) == 0 && known.steps == whole {
-		return cacheResult{Matrix: known.matrix, Downsampled: known.downsampled}, r, nil
+		return cacheResult{Matrix: known.matrix, NonCounters: known.nonCounters, Downsampled: known.downsampled}, r, nil
 	}
 	var parts []prom.Matrix
+	nonCounters := columnar.NonCounters{}
+	reuse := func(s stepRange) {
+		parts = append(parts, within(known.matrix, s))
+		nonCounters.Add(known.nonCounters, s.first, s.last+q.Step)
+	}
 	at, downsampled := whole.first, known.downsampled
 	for _, s := range spans {
 		if at < s.first {
-			parts = append(parts, within(known.matrix, stepRange{at, s.first - q.Step}))
+			reuse(stepRange{at, s.first - q.Step})
 		}
 		part, err := evaluate(s.first, s.last)
 		if err != nil {
@@ -195,10 +211,11 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, eva
 			return cacheResult{}, cacheReport{}, nil
 		}
 		parts = append(parts, part.Matrix)
+		nonCounters.Add(part.NonCounters, s.first, s.last+q.Step)
 		at, downsampled = s.last+q.Step, downsampled || part.Downsampled
 	}
 	if at <= whole.last {
-		parts = append(parts, within(known.matrix, stepRange{at, whole.last}))
+		reuse(stepRange{at, whole.last})
 	}
 	samples := 0
 	for _, m := range parts {
@@ -210,11 +227,34 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, eva
 	if err := queries.Reserve(ctx, sizeOfAll(parts)); err != nil {
 		return cacheResult{}, cacheReport{}, fmt.Errorf("assemble result: %w", err)
 	}
-	return cacheResult{Matrix: join(parts), Downsampled: downsampled}, r, nil
+	return cacheResult{Matrix: join(parts), NonCounters: nonCounters, Downsampled: downsampled}, r, nil
 }
 
 // steady reports whether the steps of an answer are the same with any range.
-func (a *cacheResult) steady() bool { return len(a.Warnings) == 0 && !a.Tied }
+func (a *cacheResult) steady() bool { return a.checkSteady() == nil }
+
+// Reasons for not caching a result, as explain shows them.
+var (
+	errAnnotated  = errors.New("the result has warnings or infos")
+	errNestedInfo = errors.New("a subquery uses a metric that might not be a counter")
+	errTied       = errors.New("topk or bottomk chose between equal values")
+	errTooLarge   = errors.New("the result exceeds a quarter of query.results_memory")
+)
+
+// checkSteady returns all reasons why a is not steady.
+func (a *cacheResult) checkSteady() error {
+	var reasons []error
+	if len(a.Warnings) > 0 {
+		reasons = append(reasons, errAnnotated)
+	}
+	if a.NestedInfo {
+		reasons = append(reasons, errNestedInfo)
+	}
+	if a.Tied {
+		reasons = append(reasons, errTied)
+	}
+	return errors.Join(reasons...)
+}
 
 func (c *Results) get(key string) *entry {
 	c.mu.Lock()
@@ -223,17 +263,18 @@ func (c *Results) get(key string) *entry {
 }
 
 // put keeps an answer in the place of the one that was there. What is used least leaves.
-func (c *Results) put(e *entry, a cacheResult) {
-	e.matrix, e.downsampled = a.Matrix, a.Downsampled
-	bytes := sizeOf(a.Matrix) + int64(len(e.key)) + entryBytes
+func (c *Results) put(e *entry, a cacheResult) error {
+	e.matrix, e.nonCounters, e.downsampled = a.Matrix, a.NonCounters, a.Downsampled
+	bytes := sizeOf(a.Matrix) + a.NonCounters.Bytes() + int64(len(e.key)) + entryBytes
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if bytes > c.size/4 { // One panel is not worth all others.
 		c.entries.Remove(e.key)
-		return
+		return errTooLarge
 	}
 	c.entries.Put(e.key, e, bytes)
 	c.entries.Evict(c.size)
+	return nil
 }
 
 // drop forgets an answer that would only be tried in vain.

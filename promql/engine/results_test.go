@@ -48,9 +48,10 @@ func TestDependence(t *testing.T) {
 		"rate(x[step() + 1m])":                false,
 		"max_over_time(x[5m:range() / 10])":   false,
 		"info(x)":                             false,
-		"sort(x)":                             false,
-		`label_replace(x, "a", "b", "c", "")`: false,
-		`label_join(x, "a", "b", "c")`:        false,
+		"sort(x)":                             true,
+		`label_replace(x, "a", "b", "c", "")`: true,
+		`label_join(x, "a", "b", "c")`:        true,
+		`label_join(x, "__name__", "", "c")`:  false,
 		"limitk(1, x)":                        false,
 		"limit_ratio(0.1, x)":                 false,
 		"topk(3, sum by (a) (x))":             true,
@@ -162,33 +163,6 @@ func TestWindowsOf(t *testing.T) {
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", text, diff)
-		}
-	}
-}
-
-func TestCheckOrder(t *testing.T) {
-	tests := map[string]bool{
-		"sum by (a) (rate(up[1m]))":                 true,
-		"sum(up)":                                   true,
-		"sum(up / down)":                            true,
-		"sum(up / on (a) down)":                     false,
-		"sum(up or down)":                           false,
-		"sum(up and on (a) down)":                   true,
-		"avg(sum(up))":                              true,
-		"avg(sum by (a) (up))":                      false,
-		"max(sum by (a) (up))":                      false, // Of 0 and -0, the first.
-		"count(sum by (a) (up))":                    true,
-		"sum by (a) (up) / sum by (a) (down)":       true,
-		"histogram_quantile(0.9, sum by (le) (up))": true,
-		"sum(histogram_quantile(0.9, up))":          false,
-		"topk(3, up)":                               true,
-		"topk(3, sum by (a) (up))":                  true, "sum(topk(3, up))": false,
-		"sum(max_over_time((sum by (a) (up))[5m:1m]))": false,
-		"sum(clamp_max(up, scalar(avg(sum(up)))))":     true,
-	}
-	for text, want := range tests {
-		if err := checkOrder(parse(t, text)); (err == nil) != want {
-			t.Errorf("%s: %v", text, err)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
+	"math"
 	"slices"
 	"sort"
 	"sync"
@@ -282,7 +283,15 @@ func (q *query) split(ctx context.Context, c columnar.Query, peers []string) (co
 	q.explain.split(explained, statements, summaries)
 	joined := join(matrices)
 	total.memory.Settle(total.held + sizeOf(joined))
-	return columnar.Answer{Value: joined, Totals: columnar.Totals{Peak: total.peak}}, nil
+	return columnar.Answer{Value: joined, NonCounters: joinNonCounters(summaries), Totals: columnar.Totals{Peak: total.peak}}, nil
+}
+
+func joinNonCounters(parts []*partSummary) columnar.NonCounters {
+	all := columnar.NonCounters{}
+	for _, p := range parts {
+		all.Add(p.NonCounters, math.MinInt64, math.MaxInt64)
+	}
+	return all
 }
 
 // partTotals adds up what the parts of a query used. The sums are upper bounds for a single evaluation, because each part

@@ -214,7 +214,6 @@ func TestSplitKeepsTheOrderOfSeries(t *testing.T) {
 	c := newTestCluster(t, queryable.New(shuffledSource{m}, "", 0), false, "peer")
 	c.compare(hourOf("stddev(g)"))
 	c.compare(hourOf("stddev(max_over_time(g[5m]))"))
-	c.compare(hourOf("stddev(group without () (g) * g offset 1m)")) // Its groups have no fixed order, so it is not split.
 	c.wantCounts(splitCounts{Split: 2, Remote: 2})
 }
 

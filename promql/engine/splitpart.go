@@ -51,6 +51,7 @@ type partSummary struct {
 	ResultSeries    int
 	ResultBytes     int64
 	Took            time.Duration
+	NonCounters     columnar.NonCounters
 
 	// Only peers set the rest: a local part is measured as part of its query.
 	PeerBytes int64 // Peak memory.
@@ -85,16 +86,16 @@ func evaluatePart(ctx context.Context, c columnar.Query) (prom.Matrix, *partSumm
 	}
 	answer, err := runColumns(ctx, c)
 	summary := &partSummary{Series: found.Load(), Samples: samples.Load(), Peak: answer.Peak, Took: time.Since(began)}
-	result := cacheResult{Warnings: answer.Warnings, Tied: answer.Tied}
+	result := newCacheResult(answer)
 	switch {
 	case errors.As(err, new(*columnar.FallbackError)):
 		summary.Undo = err.Error()
 	case err != nil:
 		return nil, summary, err
 	case !result.steady():
-		summary.Undo = "a part has warnings, infos, or ties in topk or bottomk"
+		summary.Undo, result.Matrix = oneLine(result.checkSteady()), nil
 	default:
-		result.Matrix, _ = answer.Value.(prom.Matrix)
+		summary.NonCounters = result.NonCounters
 		summary.ResultSeries, summary.ResultBytes = len(result.Matrix), sizeOf(result.Matrix)
 	}
 	forget()

@@ -1,0 +1,64 @@
+package engine
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"herringbone/internal/seed"
+)
+
+func TestRefreshesAreCachedAndSplit(t *testing.T) {
+	t.Parallel()
+	w := newPodWorld(t, seed.Rand(t), false, "peer")
+	for pod := worldPods; pod < 40; pod++ { // Enough series for a split.
+		w.scrape(pod, 0, 3600_000)
+	}
+	for _, expr := range []string{
+		"sum by (node) (rate(c_total[2m]) * on (ns, pod) group_left (node) topk by (ns, pod) (1, g))",
+		"avg(max by (pod) (g))", "sort_desc(sum by (ns) (g))", "max_over_time(sort(g)[2m:1m])",
+		`sum by (to) (label_replace(g, "to", "$1", "pod", "(.).*"))`, `label_join(g, "to", "-", "ns", "pod")`,
+		"sum(rate(g[2m])) or increase(g[3m])",
+	} {
+		r := hourOf(expr)
+		if e := w.explain(r); e.Totals.Parts != 2 {
+			t.Errorf("not split:\n%s", e.Text)
+		}
+		r.expr, r.start, r.end = "\n "+expr, r.start.Add(r.step), r.end.Add(r.step)
+		if e := w.explain(r); e.Totals.Results != "55 steps from cache, 1 evaluated" {
+			t.Errorf("not cached:\n%s", e.Text)
+		}
+		for _, end := range []time.Time{r.end, r.start} { // A single step has no warning about sorting.
+			if diff, _ := w.difference(asked{expr: "  " + expr, start: r.start, end: end, step: r.step}); diff != "" {
+				t.Errorf("%s:\n%s", expr, diff)
+			}
+		}
+	}
+}
+
+func TestCachedInfoFollowsItsSteps(t *testing.T) {
+	w := newPodWorld(t, seed.Rand(t), false)
+	w.scrape(99, 1200_000, 1500_000)
+	w.scrape(99, 2700_000, 3000_000)
+	for minute := range int64(60) {
+		a := asked{expr: `rate(g{pod="99"}[2m])`, start: time.Unix(60*minute, 0), end: time.Unix(60*minute+600, 0), step: time.Minute}
+		if diff, _ := w.difference(a); diff != "" {
+			t.Errorf("from minute %d:\n%s", minute, diff)
+		}
+	}
+}
+
+func TestExplainSaysWhyAResultIsNotCached(t *testing.T) {
+	w := newPodWorld(t, seed.Rand(t), false)
+	w.coordinator.Results = NewResults(w.changes, 8000, nil)
+	for expr, want := range map[string]string{
+		"quantile(2, topk(1, g * 0))":       errAnnotated.Error() + "; " + errTied.Error(),
+		"max_over_time(rate(g[2m])[5m:1m])": errNestedInfo.Error(),
+		"g":                                 errTooLarge.Error(),
+	} {
+		w.explain(hourOf(expr))
+		if got := w.explain(hourOf(expr)).Totals; got.KeptSteps > 0 || !strings.HasSuffix(got.Results, "not cached: "+want) {
+			t.Errorf("%s: %s", expr, got.Results)
+		}
+	}
+}
