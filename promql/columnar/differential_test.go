@@ -138,7 +138,7 @@ func (j *judge) compare(q question) {
 	}
 	defer query.Close()
 	j.asked++
-	asked := Query{Source: j.source.ColumnSource(), Statement: query.Statement().(*parser.EvalStmt), Options: j.options, Cores: j.cores}
+	asked := Query{Source: j.source.ColumnSource(), Statement: query.Statement().(*parser.EvalStmt), Options: j.options, Cores: j.cores, separateWindows: true}
 	var got Answer
 	if err = Check(asked.Statement.Expr, j.options); err == nil {
 		got, err = Run(context.Background(), asked)

@@ -1,5 +1,5 @@
 // Package columnar evaluates PromQL over whole columns of samples, with the answers
-// of Prometheus' engine to the last bit.
+// of Prometheus' engine. Only long, overlapping windows are rounded differently (overlap.go).
 //
 // Life story of a query: Check (check.go) says whether every node of an expression can
 // be evaluated here. Run (run.go) walks the tree. Each node hands rows, which are one

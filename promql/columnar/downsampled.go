@@ -99,6 +99,7 @@ func (r *downsampledReader) computeWidened(metric labels.Labels, points *series.
 		start = r.window.WidenedStart(r.choice)
 		for raw.from[i] > 0 && raw.times[raw.from[i]-1] > start {
 			raw.from[i]--
+			raw.widened = true
 		}
 	}
 	defer raw.place() // The next series may have the same times, and reuse the windows.

@@ -295,6 +295,9 @@ type Query struct {
 	// Progress, if not nil, is called concurrently after each series that is read. It gets the samples of that series, and
 	// an estimate of those in the selector's remaining series. An error ends the evaluation.
 	Progress func(samples int, remaining int64) error
+
+	// separateWindows disables overlap.go, so that tests can compare everything else with Prometheus bit by bit.
+	separateWindows bool
 }
 
 // grid returns the steps of the query. An instant query has one.

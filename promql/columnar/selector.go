@@ -399,9 +399,6 @@ func readWindows(e *Evaluator, m *parser.MatrixSelector, newReader func(*worker)
 
 // rangeFunction returns what makes the function of a call for one core.
 func rangeFunction(e *Evaluator, n *parser.Call, at int) (func() windowFunction, error) {
-	if f := windowFunctions[n.Func.Name]; f != nil {
-		return func() windowFunction { return f(n.Args[at].(*parser.MatrixSelector)) }, nil
-	}
 	scalars := make([][]float64, 0, len(n.Args)-1)
 	for i, arg := range n.Args {
 		if i == at {
@@ -413,7 +410,18 @@ func rangeFunction(e *Evaluator, n *parser.Call, at int) (func() windowFunction,
 		}
 		scalars = append(scalars, values)
 	}
-	return func() windowFunction { return engineFunction(n, scalars) }, nil
+	return func() windowFunction {
+		var separate windowFunction
+		if f := windowFunctions[n.Func.Name]; f != nil {
+			separate = f(n.Args[at].(*parser.MatrixSelector))
+		} else {
+			separate = engineFunction(n, scalars)
+		}
+		if e.Query.separateWindows {
+			return separate
+		}
+		return withSharing(n.Func.Name, scalars, separate)
+	}, nil
 }
 
 // calledRows passes on the rows that a function of a range vector made.

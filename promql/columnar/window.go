@@ -36,6 +36,7 @@ type Windows struct {
 	resets []int32 // Samples that are less than the one before; see findResets.
 
 	done    func() error // Returns an error once the query has been interrupted.
+	widened bool         // Some windows were extended, so from may not be sorted.
 	visited int          // Samples since the last call of done.
 
 	// Warnings are what functions have to say.
@@ -168,6 +169,7 @@ func (c *cursor) pass(times []int64, t int64) int {
 func (r *windowReader) place() {
 	r.placed.set(r.times, len(r.from))
 	r.places++
+	r.widened = false
 	var from, to cursor
 	begin := r.Start
 	for i := range r.from {
