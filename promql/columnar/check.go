@@ -2,33 +2,37 @@ package columnar
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// Check returns a FallbackError if an expression cannot be evaluated here, whatever the
+// Check returns a FallbackError with all reasons if an expression cannot be evaluated here, whatever the
 // samples are. The expression must be preprocessed, like those that Prometheus' engine
 // evaluates.
 func Check(expr parser.Expr, o Options) error {
-	if expr.Type() != parser.ValueTypeVector {
-		return fallback("the result is not an instant vector")
-	}
-	selectors := 0
-	parser.Inspect(expr, func(n parser.Node, _ []parser.Node) error {
-		if _, ok := n.(*parser.VectorSelector); ok {
-			selectors++
+	var reasons []string
+	report := func(why string) {
+		if !slices.Contains(reasons, why) {
+			reasons = append(reasons, why)
 		}
-		return nil
-	})
-	if selectors == 0 {
-		return fallback("the query has no selector")
 	}
-	return check(&o, expr, false)
+	if _, ok := unwrapped(expr).(*parser.MatrixSelector); ok {
+		report("the query returns raw samples")
+	}
+	if len(parser.ExtractSelectors(expr)) == 0 {
+		report("the query has no selector")
+	}
+	check(&o, expr, false, report)
+	if len(reasons) > 0 {
+		return &FallbackError{strings.Join(reasons, "; ")}
+	}
+	return nil
 }
 
-// check checks the tree below node. once: it is evaluated at one step.
-func check(o *Options, node parser.Node, once bool) error {
+// check reports what is unsupported in the tree below node. once: it is evaluated at one step.
+func check(o *Options, node parser.Node, once bool, report func(why string)) {
 	var err error
 	switch n := node.(type) {
 	case *parser.VectorSelector:
@@ -48,14 +52,11 @@ func check(o *Options, node parser.Node, once bool) error {
 		err = fallback("unsupported expression %s", n)
 	}
 	if err != nil {
-		return err
+		report(err.Error())
 	}
 	for child := range parser.ChildrenIter(node) {
-		if err := check(o, child, once); err != nil {
-			return err
-		}
+		check(o, child, once, report)
 	}
-	return nil
 }
 
 func checkAggregation(n *parser.AggregateExpr) error {

@@ -198,7 +198,10 @@ func skipsOperand(q Query) (skips bool) {
 		}
 		return evaluateNode(e, node, out)
 	})
-	return err == nil && e.Run(q.Statement.Expr, func(Row) error { return nil }) == nil && skips
+	if err == nil {
+		_, err = evaluateRoot(e, q.Statement.Expr)
+	}
+	return err == nil && skips
 }
 
 // checkLimit checks that the engine, too, refuses a question because of its samples. It does not count
@@ -393,6 +396,8 @@ func points(v parser.Value) map[string]float64 {
 		for _, s := range v {
 			found[s.Metric.String()] = s.F
 		}
+	case prom.Scalar:
+		found[""] = v.V
 	}
 	return found
 }

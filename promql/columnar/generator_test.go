@@ -137,6 +137,12 @@ func (g *generator) question() question {
 		q.step = []time.Duration{time.Duration(1+g.IntN(600_000)) * time.Millisecond, time.Minute, 15 * time.Second, 5 * time.Minute}[g.IntN(4)]
 		q.end = q.start.Add(time.Duration(g.Int64N(60 * int64(q.step))))
 	}
+	switch kind := g.IntN(12); {
+	case kind == 0:
+		q.text = g.scalar(1 + g.IntN(3))
+	case kind < 4 && q.step == 0:
+		q.text = fmt.Sprintf("(%s)[%s:%s]%s", q.text, g.pick("30s", "20m"), g.pick("1m", "37s", ""), g.modifier())
+	}
 	return q
 }
 

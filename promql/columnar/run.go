@@ -26,8 +26,8 @@ import (
 // and what stands in a query several times once (repeated.go). All other nodes are evaluated
 // by the Visitor that it was made with.
 
-// Answer is the value of a query: a prom.Matrix, whose series are not sorted, or a prom.Vector
-// for an instant query.
+// Answer is the value of a query: a prom.Matrix, whose series are not sorted, or for an instant query
+// the type of its expression.
 type Answer struct {
 	Value       parser.Value
 	Warnings    annotations.Annotations // Without those that Annotations adds.
@@ -51,14 +51,34 @@ func Run(ctx context.Context, q Query) (_ Answer, err error) {
 	if err != nil {
 		return Answer{}, err
 	}
-	r := &result{evaluator: e, instant: q.Statement.Interval == 0, distinct: distinct{}}
-	if err := e.Run(q.Statement.Expr, r.add); err != nil {
+	value, err := evaluateRoot(e, q.Statement.Expr)
+	if err != nil {
 		return Answer{}, err
 	}
 	if err := e.Done(); err != nil {
 		return Answer{}, err
 	}
-	return Answer{r.value(), *e.Warnings, e.foundNonCounters(), *e.Totals}, nil
+	return Answer{value, *e.Warnings, e.foundNonCounters(), *e.Totals}, nil
+}
+
+// evaluateRoot returns the value of the whole expression.
+func evaluateRoot(e *Evaluator, expr parser.Expr) (parser.Value, error) {
+	instant := e.Query.Statement.Interval == 0
+	if subquery, ok := unwrapped(expr).(*parser.SubqueryExpr); ok { // It is a range query in all but name.
+		g, err := subquerySteps(e, subquery)
+		if err != nil || g.Steps == 0 {
+			return prom.Matrix{}, err
+		}
+		e, expr, instant = e.At(g), subquery.Expr, false
+	}
+	r := &result{evaluator: e, instant: instant, distinct: distinct{}}
+	if err := e.Run(expr, r.add); err != nil {
+		return nil, err
+	}
+	if instant && expr.Type() == parser.ValueTypeScalar {
+		return prom.Scalar{T: r.vector[0].T, V: r.vector[0].F}, nil
+	}
+	return r.value(), nil
 }
 
 // evaluateNode is the Visitor of all nodes.
@@ -496,15 +516,15 @@ func numberSelectors(expr parser.Expr) map[*parser.VectorSelector]int {
 
 // visitNode evaluates a node, once if it is repeated.
 func visitNode(e *Evaluator, node parser.Expr, out Sink) error {
+	if e.repeated == nil && len(e.numbers) > 1 { // It is the whole of what is evaluated at these steps.
+		e.repeated = findRepeated(node)
+	}
 	if node.Type() == parser.ValueTypeScalar {
 		values, err := e.Scalar(node)
 		if err != nil {
 			return err
 		}
 		return out(Row{Values: values})
-	}
-	if e.repeated == nil && len(e.numbers) > 1 { // It is the whole of what is evaluated at these steps.
-		e.repeated = findRepeated(node)
 	}
 	if r := e.repeated[node]; r != nil {
 		return e.runRepeated(node, r, out)

@@ -32,7 +32,7 @@ func (e *Engine) keeps(o QueryOptions, expr parser.Expr) error {
 	case e.Results == nil:
 		return errNothingKept
 	case o.NoCache:
-		return errWithoutCache
+		return errors.Join(errWithoutCache, e.divisible(expr))
 	}
 	return e.divisible(expr)
 }
@@ -43,16 +43,23 @@ func (e *Engine) divisible(expr parser.Expr) error {
 }
 
 // dependentError says that evaluating a part of the range may not give the same
-// as cutting that part out of the whole, because of a node.
-type dependentError struct{ node parser.Node }
+// as cutting that part out of the whole, because of some nodes.
+type dependentError struct{ nodes []parser.Node }
 
 func (e *dependentError) Error() string {
-	const maxLength = 100
-	text := e.node.String()
-	if len(text) > maxLength {
-		text = strings.ToValidUTF8(text[:maxLength], "") + "…"
+	const maxNodes, maxLength = 10, 100
+	var texts []string
+	for _, node := range e.nodes[:min(len(e.nodes), maxNodes)] {
+		text := node.String()
+		if len(text) > maxLength {
+			text = strings.ToValidUTF8(text[:maxLength], "") + "…"
+		}
+		texts = append(texts, text)
 	}
-	return "steps may depend on the range because of " + text
+	if len(e.nodes) > maxNodes {
+		texts = append(texts, "…")
+	}
+	return "steps may depend on the range because of " + strings.Join(texts, ", ")
 }
 
 // dependence returns an error if a step of expr may not be evaluated without the others.
@@ -66,31 +73,29 @@ func (e *dependentError) Error() string {
 //
 // The order in which an aggregation adds its series may also depend on the range. That changes only the rounding, and is accepted.
 func dependence(expr parser.Expr, lateNames bool) error {
-	return inspect(expr, lateNames, false)
-}
-
-// inspect walks the tree below node. nested: a subquery is around it.
-func inspect(node parser.Node, lateNames, nested bool) error {
-	if err := nodeIndependent(node); err != nil {
-		return err
-	}
-	if b, ok := node.(*parser.BinaryExpr); ok && b.Op == parser.LOR && (nested || lateNames) {
-		// Two metrics below one function of a subquery; or one series that
-		// shall lose its name at some steps and keep it at others.
-		return &dependentError{node}
-	}
-	if _, ok := node.(*parser.SubqueryExpr); ok {
-		nested = true
-	}
-	for child := range parser.ChildrenIter(node) {
-		if err := inspect(child, lateNames, nested); err != nil {
-			return err
-		}
+	if nodes := dependentNodes(nil, expr, lateNames, false); len(nodes) > 0 {
+		return &dependentError{nodes}
 	}
 	return nil
 }
 
-func nodeIndependent(node parser.Node) error {
+// dependentNodes appends those in the tree below node to found. nested: a subquery is around it.
+func dependentNodes(found []parser.Node, node parser.Node, lateNames, nested bool) []parser.Node {
+	// Two metrics below one function of a subquery; or one series that
+	// shall lose its name at some steps and keep it at others.
+	b, isBinary := node.(*parser.BinaryExpr)
+	mixesNames := isBinary && b.Op == parser.LOR && (nested || lateNames)
+	if mixesNames || isDependent(node) {
+		found = append(found, node)
+	}
+	_, isSubquery := node.(*parser.SubqueryExpr)
+	for child := range parser.ChildrenIter(node) {
+		found = dependentNodes(found, child, lateNames, nested || isSubquery)
+	}
+	return found
+}
+
+func isDependent(node parser.Node) bool {
 	dependent := false
 	switch n := node.(type) {
 	case *parser.VectorSelector:
@@ -113,10 +118,7 @@ func nodeIndependent(node parser.Node) error {
 	default:
 		dependent = true
 	}
-	if dependent {
-		return &dependentError{node}
-	}
-	return nil
+	return dependent
 }
 
 // oneMetric reports whether dropping the metric name keeps series apart.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -277,7 +278,15 @@ func (e configured) newQuery(q storage.Queryable, opts prom.QueryOpts, asWritten
 		return nil, err
 	}
 	copies.of(whole.Statement())
-	x.describe(whole.Statement())
+	if x != nil { // It needs its own statement, because the Prometheus engine replaces subqueries while it runs.
+		explained, err := asWritten(q)
+		if err != nil {
+			return nil, err
+		}
+		defer explained.Close()
+		narrowed := narrowJoins(explained.Statement())
+		x.describe(explained.Statement(), narrowed)
+	}
 	return &query{
 		Query: whole, engine: e.Engine, options: e.request, explain: x, substitutions: substitutions, source: source, queryable: q, prepare: prepare, made: made,
 	}, nil
@@ -345,9 +354,6 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 		Cores: min(idleCores(running), limits.QueryOf(ctx).Cores()),
 	}
 	c.Options.LookbackDelta = stmt.LookbackDelta
-	if err := columnar.Check(stmt.Expr, c.Options); err != nil {
-		return nil, err
-	}
 	memory := queries.ReservationOf(ctx)
 	held, again := memory.Held(), limits.QueryOf(ctx).Checkpoint()
 	answer, err := q.runColumnar(ctx, c, p)
@@ -391,23 +397,29 @@ func (q *query) runColumnar(ctx context.Context, c columnar.Query, p *plan) (col
 	})
 }
 
-// checkColumnar returns an error if the query, whatever its expression, is none for columns.
+// checkColumnar returns all reasons for a fallback that do not depend on the data.
 func (q *query) checkColumnar() error {
 	stmt, ok := q.Query.Statement().(*parser.EvalStmt)
-	why := ""
-	switch {
-	case !ok || !q.engine.Columnar || q.source == nil:
-		why = "query.columnar is disabled"
-	case q.options.Statistics:
-		why = "query statistics were requested"
-	case q.made.unusual():
-		why = "the query may produce long labels"
-	case !plainTime(stmt.Start) || !plainTime(stmt.End):
-		why = errFarTime.Error()
-	default:
+	if !ok || !q.engine.Columnar || q.source == nil {
+		return &columnar.FallbackError{Why: "query.columnar is disabled"}
+	}
+	var reasons []string
+	if q.options.Statistics {
+		reasons = append(reasons, "query statistics were requested")
+	}
+	if q.made.unusual() {
+		reasons = append(reasons, "the query may produce long labels")
+	}
+	if !plainTime(stmt.Start) || !plainTime(stmt.End) {
+		reasons = append(reasons, errFarTime.Error())
+	}
+	if err := columnar.Check(stmt.Expr, q.engine.options); err != nil {
+		reasons = append(reasons, err.Error())
+	}
+	if len(reasons) == 0 {
 		return nil
 	}
-	return &columnar.FallbackError{Why: why}
+	return &columnar.FallbackError{Why: strings.Join(reasons, "; ")}
 }
 
 // plainTime reports whether t is so near that the engine's arithmetic on

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -28,6 +29,7 @@ type Explained struct {
 type ExplainTotals struct {
 	PlanReads
 	Filter        string        `json:"filter,omitempty"`            // See Explanation.Filter.
+	Rewritten     string        `json:"rewritten,omitempty"`         // The expression, if matchers were copied across joins.
 	Seconds       float64       `json:"seconds"`                     // Of the evaluation.
 	QueuedSeconds float64       `json:"queued_seconds"`              // Before it, waiting for a slot.
 	Samples       int64         `json:"engine_samples"`              // That were evaluated.
@@ -56,6 +58,9 @@ func (x *Explanation) Answer(verbose bool) *Explained {
 		Evaluator: x.evaluator, Because: x.because,
 		KeptSteps: x.results.Kept, Warnings: x.warnings, Infos: x.infos,
 	}}
+	if x.narrowed {
+		e.Totals.Rewritten = x.expr.String()
+	}
 	x.explainParts(&e.Totals)
 	if x.step > 0 {
 		e.Totals.Results = x.keptText()
@@ -90,6 +95,9 @@ func (x *Explanation) writeTotals(b *strings.Builder, t *ExplainTotals) {
 		steps := x.end.Sub(x.start)/x.step + 1
 		fmt.Fprintf(b, "range query from %s to %s, %s of %s\n", planTime(x.start.UnixMilli()), planTime(x.end.UnixMilli()), human.Count(steps, "step"), x.step)
 	}
+	if t.Rewritten != "" {
+		fmt.Fprintf(b, "rewritten: %s\n", t.Rewritten)
+	}
 	fmt.Fprintf(b, "evaluator: %s%s\n", x.evaluator, because(x.because))
 	if t.Filter != "" {
 		fmt.Fprintf(b, "restricted to %s: file and page statistics are hidden and shown as 0\n", t.Filter)
@@ -119,6 +127,7 @@ type Explanation struct {
 
 	mu        sync.Mutex // Guards what follows.
 	expr      parser.Expr
+	narrowed  bool // See narrowJoins.
 	start     time.Time
 	end       time.Time
 	step      time.Duration       // 0: an instant query.
@@ -129,7 +138,7 @@ type Explanation struct {
 	evaluator string
 	because   string // Why it is not columnar.
 
-	unkept  string      // Why the answer is not kept; "": it can be.
+	unkept  []string    // Why the cache is not used.
 	results cacheReport // Where its steps came from.
 
 	parts  []ExplainPart
@@ -155,7 +164,7 @@ func (x *Explanation) watch(q storage.Queryable) storage.Queryable {
 }
 
 // describe takes the query as the engine evaluates it.
-func (x *Explanation) describe(s parser.Statement) {
+func (x *Explanation) describe(s parser.Statement, narrowed bool) {
 	stmt, ok := s.(*parser.EvalStmt)
 	if x == nil || !ok {
 		return
@@ -163,6 +172,7 @@ func (x *Explanation) describe(s parser.Statement) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.expr, x.start, x.end, x.step = stmt.Expr, stmt.Start, stmt.End, stmt.Interval
+	x.narrowed = narrowed
 	x.selectors, x.others = nil, &series.Trace{}
 	parser.Inspect(stmt.Expr, func(n parser.Node, _ []parser.Node) error {
 		if _, ok := n.(*parser.VectorSelector); ok {
@@ -429,15 +439,15 @@ func (n *PlanNode) writeText(b *strings.Builder, depth int) {
 	}
 }
 
-// keeps says why the answer is not kept; nil: it can be.
+// keeps adds a reason for not using the cache, unless err is nil.
 func (x *Explanation) keeps(err error) {
 	if x == nil {
 		return
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.unkept = ""; err != nil {
-		x.unkept = err.Error()
+	if err != nil && !slices.Contains(x.unkept, oneLine(err)) {
+		x.unkept = append(x.unkept, oneLine(err))
 	}
 }
 
@@ -453,11 +463,12 @@ func (x *Explanation) kept(r cacheReport) {
 
 // keptText says in one line what became of the steps. Explanation.mu is held.
 func (x *Explanation) keptText() string {
-	switch {
-	case x.unkept != "":
-		return "not cached: " + x.unkept
-	case x.results == cacheReport{}:
-		return "not cached: evaluated by the Prometheus engine"
+	reasons := slices.Clone(x.unkept)
+	if x.evaluator == byPrometheus {
+		reasons = append(reasons, "evaluated by the Prometheus engine")
+	}
+	if len(reasons) > 0 {
+		return "not cached: " + strings.Join(reasons, "; ")
 	}
 	text := fmt.Sprintf("%s from cache, %d evaluated", human.Count(x.results.Kept, "step"), x.results.Evaluated)
 	if x.results.NotStored != nil {

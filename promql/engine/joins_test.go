@@ -106,10 +106,12 @@ func (w *podWorld) exact(depth int) string {
 
 func (w *podWorld) query() asked {
 	a := asked{expr: w.exact(w.rng.IntN(4)), start: time.UnixMilli(w.rng.Int64N(90 * querytest.Minute))}
-	forms := []string{"X", "X", "X", "avg by (ns) (X / 7)", "stddev(X)"}
+	forms := []string{"X", "X", "X", "avg by (ns) (X / 7)", "stddev(X)", "scalar(sum(X))"}
 	if w.rng.IntN(5) > 0 {
 		a.step = time.Duration(20+w.rng.IntN(200)) * time.Second
 		a.end = a.start.Add(time.Duration(w.rng.IntN(30)) * a.step)
+	} else {
+		forms = append(forms, "(X)[20m:3m]", "(X)[5m:] offset 1m")
 	}
 	a.expr = strings.ReplaceAll(w.pick(forms...), "X", a.expr)
 	return a

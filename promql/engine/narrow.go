@@ -36,12 +36,14 @@ const maxNarrowedMatchers = 256
 
 // narrowJoins adds the implied matchers to a statement. Its nodes keep their positions in the user's text, and each selector
 // keeps its first matcher, which identifies it in queryable.Substitutions.
-func narrowJoins(s parser.Statement) {
+func narrowJoins(s parser.Statement) (changed bool) {
 	if stmt, ok := s.(*parser.EvalStmt); ok {
 		for selector, matchers := range impliedMatchers(stmt.Expr) {
 			selector.LabelMatchers = slices.Concat(selector.LabelMatchers, matchers)
+			changed = true
 		}
 	}
+	return changed
 }
 
 // impliedMatchers returns the matchers that can be added to the selectors of expr without changing its result.

@@ -62,3 +62,29 @@ func TestExplainSaysWhyAResultIsNotCached(t *testing.T) {
 		}
 	}
 }
+
+func TestExplainShowsRewriteAndAllReasons(t *testing.T) {
+	w := newPodWorld(t, seed.Rand(t), false)
+	for expr, lines := range map[string][]string{
+		`g{ns="1"} * c_total`: {`rewritten: g{ns="1"} * c_total{ns="1"}`},
+		"scalar(sum(g))":      {"evaluator: columnar", "results: 0 steps from cache, 56 evaluated"},
+		`histogram_sum(g @ 5) + histogram_count(max_over_time((limitk(1, g{ns="1"} * g))[5m:1m]))`: {
+			`rewritten: histogram_sum(g @ 5.000) + histogram_count(max_over_time((limitk(1, g{ns="1"} * g{ns="1"}))[5m:1m]))`,
+			"evaluator: prometheus (unsupported function histogram_sum; unsupported function histogram_count)",
+			`results: not cached: steps may depend on the range because of g @ 5.000, limitk(1, g{ns="1"} * g); evaluated by the Prometheus engine`,
+		},
+		"max_over_time(vector(1)[5m:1m])": {"evaluator: prometheus (the query has no selector)"},
+	} {
+		text := w.explain(hourOf(expr)).Text
+		for _, line := range lines {
+			if !strings.Contains(text, line+"\n") {
+				t.Errorf("%q is missing:\n%s", line, text)
+			}
+		}
+	}
+	x := &Explanation{}
+	w.evaluate(w.coordinator.With(QueryOptions{Explanation: x}), asked{expr: "sum(g)[1h:5m]", start: time.Unix(3600, 0)})
+	if e := x.Answer(false); e.Totals.Evaluator != byColumns || e.Totals.Points != 12 || e.Totals.Rewritten != "" {
+		t.Error(e.Text)
+	}
+}

@@ -133,8 +133,8 @@ func (e *Engine) EvaluatePart(ctx context.Context, admitter limits.Admitter, sou
 	}
 	defer prepared.Close()
 	stmt := prepared.Statement().(*parser.EvalStmt)
-	narrowJoins(stmt)
-	x.describe(stmt)
+	narrowed := narrowJoins(stmt)
+	x.describe(stmt, narrowed)
 	// The coordinator has decided on raw samples for the whole range, so there is no plan to make.
 	c := columnar.Query{Source: x.watch(source).(*queryable.Queryable).ColumnSource(), Statement: stmt, Options: e.options}
 	c.Options.LookbackDelta = r.Lookback
