@@ -63,6 +63,10 @@ func TestChosenResolution(t *testing.T) {
 		"a start off the grid needs samples":             {"max_over_time(g[1h])", "3600", near, "", bothResolutions, "samples (times and ranges are not aligned to 5m, only to 1m)"},
 		"buckets as long as the windows allow":           {"avg_over_time(g[6h])", "7200", far, "", bothResolutions, "aggregates of 1h, combined to 2h"},
 		"an instant query":                               {"g", "", far, "", bothResolutions, "aggregates of 1h"},
+		"a long instant window":                          {"increase(c_total[4h])", "", near, "", bothResolutions, "aggregates of 1h, with raw samples at both ends"},
+		"a shorter instant window":                       {"increase(c_total[1h])", "", near, "step", bothResolutions, "aggregates of 5m, with raw samples at both ends"},
+		"an instant window without raw ends":             {"increase(c_total[4h])", "", near, "", dropped, "aggregates of 5m, approximately (times and ranges are not aligned to 5m, only to 1m)"},
+		"an instant window after a fallback":             {"histogram_sum(increase(c_total[4h]))", "", near, "", bothResolutions, "samples (the Prometheus engine needs aligned windows)"},
 		"an offset":                                      {"g offset 10m", "", far, "", bothResolutions, "aggregates of 5m (times and ranges are not aligned to 1h, only to 10m)"},
 		"a time of its own":                              {"g @ 7230", "3600", far, "", bothResolutions, "samples (times and ranges are not aligned to 5m, only to 2h30s)"},
 		"a subquery's step":                              {"max_over_time(g[50m:5m])", "60", near, "", bothResolutions, "aggregates of 5m (times and ranges are not aligned to 1h, only to 5m)"},
@@ -253,6 +257,19 @@ func TestSamplesDroppedMeanwhileAreAnError(t *testing.T) {
 	v := vanishing{&querytest.Downsampled{Memory: steady(t)}}
 	h := testAPI(t, v.Memory, func(o *Options) { o.Source, o.Aggregates = v, v }).Handler()
 	if w := get(h, "/api/v1/query?query=g&time=7260"); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "try again") {
+		t.Errorf("%d %s", w.Code, w.Body)
+	}
+}
+
+func (v vanishing) SelectAggregates(ctx context.Context, tenant series.Tenant, q aggregate.Query) (aggregate.Set, error) {
+	v.Known = []aggregate.Resolution{{Millis: querytest.Hour, SamplesDropped: true}}
+	return v.Downsampled.SelectAggregates(ctx, tenant, q)
+}
+
+func TestRawEndsDroppedMeanwhileAreAnError(t *testing.T) {
+	v := vanishing{&querytest.Downsampled{Memory: steady(t), Known: bothResolutions}}
+	h := testAPI(t, v.Memory, func(o *Options) { o.Source, o.Aggregates = v, v }).Handler()
+	if w := get(h, "/api/v1/query?query=sum_over_time(g[6h])&time=36060"); w.Code != http.StatusServiceUnavailable {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }

@@ -398,7 +398,7 @@ func (w *asked) tellTruth(told map[string]extents) {
 	w.truth.source = source{Source: memory}
 }
 
-// query is a range query of one selector.
+// query is a query of one selector. Without a step, it is an instant query.
 type query struct {
 	expr             string
 	selected         func(labels.Labels) bool
@@ -448,8 +448,12 @@ func (w *asked) holds() bool {
 	}
 	told := w.told()
 	w.tellTruth(told)
-	for range 12 {
+	for i := range 12 {
 		q := w.query()
+		if i%3 == 0 { // An unaligned instant query.
+			q.start += int64(137 * (i + 1))
+			q.end, q.step = q.start, 0
+		}
 		got, want := answerOf(w.api.api, q), answerOf(w.truth.api, q)
 		approximate := strings.Contains(got.warnings, "approximate")
 		dropped := slices.ContainsFunc(askedSeries, func(ls labels.Labels) bool {
@@ -490,7 +494,7 @@ func counted(t *testing.T, r *prometheus.Registry, name string) map[string]float
 	return values
 }
 
-// answer is that of a range query.
+// answer is that of a query.
 type answer struct {
 	status        int
 	err, warnings string
@@ -499,6 +503,9 @@ type answer struct {
 
 func answerOf(h http.Handler, q query) answer {
 	target := fmt.Sprintf("/api/v1/query_range?start=%d&end=%d&step=%d&query=%s", q.start, q.end, q.step, url.QueryEscape(q.expr))
+	if q.step == 0 {
+		target = fmt.Sprintf("/api/v1/query?time=%d&query=%s", q.start, url.QueryEscape(q.expr))
+	}
 	res := httptest.NewRecorder()
 	h.ServeHTTP(res, httptest.NewRequest(http.MethodGet, target, nil))
 	var body struct {
@@ -506,9 +513,10 @@ func answerOf(h http.Handler, q query) answer {
 		Warnings []string
 		Data     struct {
 			Result []struct {
-				Metric     map[string]string
-				Values     [][2]any
-				Histograms [][2]any
+				Metric           map[string]string
+				Value, Histogram *[2]any
+				Values           [][2]any
+				Histograms       [][2]any
 			}
 		}
 	}
@@ -519,6 +527,12 @@ func answerOf(h http.Handler, q query) answer {
 	}
 	a.err, a.warnings = body.Error, strings.Join(body.Warnings, "; ")
 	for _, s := range body.Data.Result {
+		if s.Value != nil {
+			s.Values = append(s.Values, *s.Value)
+		}
+		if s.Histogram != nil {
+			s.Histograms = append(s.Histograms, *s.Histogram)
+		}
 		for _, v := range s.Values {
 			f, err := strconv.ParseFloat(v[1].(string), 64)
 			if err != nil {

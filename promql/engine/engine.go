@@ -167,6 +167,7 @@ func (q *query) evaluate(ctx context.Context, running int) *prom.Result {
 	by := byColumns
 	res, left := q.columnar(ctx, running, p)
 	if left != nil {
+		p.undoRawEnds()
 		restore := p.widenRanges()
 		by, res = byPrometheus, execInterruptibly(ctx, q.Query)
 		restore()

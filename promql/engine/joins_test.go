@@ -17,6 +17,7 @@ import (
 	"herringbone/internal/tier"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
+	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
@@ -29,6 +30,7 @@ type podWorld struct {
 	*testCluster
 	rng        *rand.Rand
 	memory     *seriestest.Memory
+	aggregates *querytest.Downsampled // It has none until Known is set.
 	changes    *script
 	prometheus *prom.Engine
 }
@@ -37,7 +39,9 @@ const worldPods = 12
 
 func newPodWorld(t *testing.T, rng *rand.Rand, lateNames bool, peers ...string) *podWorld {
 	w := &podWorld{rng: rng, memory: &seriestest.Memory{}, changes: &script{}}
-	w.testCluster = newTestCluster(t, queryable.New(&restrict.Source{Filter: limits.FilterOf, Series: w.memory}, "", 0), lateNames, peers...)
+	w.aggregates = &querytest.Downsampled{Memory: w.memory, Share: 7}
+	source := &restrict.Source{Filter: limits.FilterOf, Series: w.memory, Aggregates: w.aggregates}
+	w.testCluster = newTestCluster(t, queryable.New(source, "", 0).WithAggregates(source), lateNames, peers...)
 	w.coordinator.Results = NewResults(w.changes, 16<<20, nil)
 	opts := querytest.Options()
 	opts.MaxSamples, opts.EnableDelayedNameRemoval = 5_000_000, lateNames
@@ -172,6 +176,7 @@ func TestRandomJoinsAgreeWithPrometheus(t *testing.T) {
 	for round := range tier.Size(2, 30, 500) {
 		w := newPodWorld(t, rng, round%5 == 4, []string{"peer"}[:round%2]...)
 		w.coordinator.Columnar = round%7 != 6
+		w.aggregates.Known = []aggregate.Resolution{{Millis: 5 * querytest.Minute}}[:round/2%2]
 		for range 25 {
 			a := w.query()
 			for range 4 {

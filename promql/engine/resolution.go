@@ -59,6 +59,9 @@ func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.
 		c.Why = s.inexact
 	default:
 		take(c, s, known, dropped, limit)
+		if c.Resolution == 0 && len(dropped) == 0 && limit.kind == limitExact {
+			takeInside(c, s, known)
+		}
 	}
 	if c.Resolution < c.DroppedBelow {
 		if s.samples != "" || limit.kind == limitRaw {
@@ -79,7 +82,7 @@ func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.
 // is evaluated once has a grid that is much longer than what it looks at.
 func combine(c *queryable.Choice, s *selector) {
 	c.Combined = c.Resolution
-	if c.Resolution > 0 && !c.Approximate && s.grid > 0 && s.grid <= s.maxT-s.minT+1 {
+	if c.Resolution > 0 && !c.Approximate && !c.RawEnds && s.grid > 0 && s.grid <= s.maxT-s.minT+1 {
 		c.Combined = s.grid
 	}
 }
@@ -108,6 +111,22 @@ func take(c *queryable.Choice, s *selector, known []aggregate.Resolution, droppe
 			c.Resolution, c.Approximate, c.Why = r.Millis, s.grid%r.Millis != 0, ""
 		} else if c.Why == "" {
 			c.Why = why
+		}
+	}
+}
+
+// minInsideIntervals is how many intervals a window must be long for aggregates to be worth reading in addition to its raw ends.
+const minInsideIntervals = 4
+
+// takeInside chooses aggregates for the inside of a single, unaligned window. With several windows, the inside of one would be
+// the end of another.
+func takeInside(c *queryable.Choice, s *selector, known []aggregate.Resolution) {
+	if singleWindow := s.matrix != nil && s.detail == 0; !singleWindow {
+		return
+	}
+	for _, r := range known {
+		if c.Range.Milliseconds() >= minInsideIntervals*r.Millis {
+			c.Resolution, c.RawEnds, c.Why = r.Millis, true, ""
 		}
 	}
 }
@@ -214,6 +233,7 @@ type selector struct {
 	// buckets answer it exactly if their resolution divides grid; 0: any does.
 	grid int64
 	// detail is the shorter of the selector's range and the step at which it is evaluated, in milliseconds.
+	// It is 0 in an instant query, outside subqueries.
 	detail int64
 	reads  aggregate.Columns // Of the aggregates that answer it.
 	// samples says why it needs samples whatever the grid; "": it does not.
@@ -479,6 +499,20 @@ func (p *plan) Finish(ctx context.Context, res *prom.Result) *prom.Result {
 		}
 	}
 	return res
+}
+
+// undoRawEnds makes unaligned windows read only raw samples, for the Prometheus engine. It mostly gets native histograms,
+// which have no aggregates, and which it would read twice.
+func (p *plan) undoRawEnds() {
+	if p == nil {
+		return
+	}
+	for i, c := range p.choices {
+		if c.RawEnds {
+			c.Resolution, c.Combined, c.RawEnds, c.Why = 0, 0, false, "the Prometheus engine needs aligned windows"
+			delete(p.substitutions.Chosen, p.selectors[i].node.LabelMatchers[0])
+		}
+	}
 }
 
 // widenRanges prepares the statement for the Prometheus engine, and returns a function that undoes it. See

@@ -22,6 +22,8 @@ type Choice struct {
 	Reads    aggregate.Columns
 	// Approximate is set if the windows of the selector cut intervals, or if its function needs more than aggregates hold.
 	Approximate bool
+	// RawEnds is set if the selector has one window, and reads raw samples for the two intervals that it cuts. The result is exact.
+	RawEnds bool
 	// AtIntervalStart gives an approximate instant vector selector the value that it had at the start of each interval.
 	AtIntervalStart bool
 	// OnlyDropped restricts aggregates to the series and times whose raw samples were dropped.
@@ -43,9 +45,9 @@ type Choice struct {
 	Used atomic.Bool
 }
 
-// CanRead reports whether the selector can use aggregates of a resolution in place of their raw samples.
+// CanRead reports whether the selector can use aggregates of a resolution in place of all their raw samples.
 func (c *Choice) CanRead(resolution int64) bool {
-	return resolution <= c.Resolution && c.Combined%resolution == 0
+	return !c.RawEnds && resolution <= c.Resolution && c.Combined%resolution == 0
 }
 
 // Reach returns how far a range function may look back from the end of its window. See Window.WidenedStart.
@@ -58,6 +60,9 @@ func (c *Choice) Reach() time.Duration {
 
 // wholeIntervals extends a query to the intervals that its range begins in and, for an approximate result, ends in.
 func (c *Choice) wholeIntervals(q series.Query) series.Query {
+	if c.RawEnds {
+		return q
+	}
 	q.MinT = FloorTo(q.MinT-1, c.Combined) + 1
 	if c.AtIntervalStart { // The lookback begins up to an interval earlier.
 		q.MinT -= c.Combined
@@ -79,6 +84,8 @@ func (c *Choice) From() string {
 	switch {
 	case c.Resolution == 0:
 		return "samples"
+	case c.RawEnds:
+		return "aggregates of " + MillisText(c.Resolution) + ", with raw samples at both ends"
 	case c.AtIntervalStart:
 		return "aggregates of " + MillisText(c.Resolution) + ", at the start of each interval"
 	case c.Approximate:

@@ -196,7 +196,11 @@ func (s *downsampledSeries) unit(unit int64, all *series.Samples, from, to int, 
 		made = stored
 	}
 	for i := range made.Len() {
-		if first, last := made.Times(i); q.MinT <= first && last <= q.MaxT {
+		if first, last := made.Times(i); first < q.MinT || last > q.MaxT { // The range cuts the bucket, or misses it.
+			if from, to := part.Range(max(first, q.MinT), min(last, q.MaxT)); from < to {
+				samples.AppendRange(part, from, to)
+			}
+		} else {
 			one := made.Slice(i, i+1)
 			one.Keep(q.Columns) // Who looks at others fails.
 			buckets.AppendRange(&one, 0, 1)

@@ -63,8 +63,8 @@ type Source interface {
 	Resolutions(ctx context.Context, t series.Tenant, q series.Query) ([]Resolution, error)
 	// SelectAggregates is Source.Select, but returns aggregates instead of samples
 	// where they cover all samples of a series' day and can be combined to the wanted
-	// resolution. Only buckets that lie whole in the query's range are returned, so it
-	// should begin after and end at a multiple of the resolution.
+	// resolution. Only buckets that lie whole in the query's range are returned. For the rest of
+	// the range, it returns the raw samples that still exist.
 	SelectAggregates(ctx context.Context, t series.Tenant, q Query) (Set, error)
 }
 

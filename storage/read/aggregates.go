@@ -143,6 +143,8 @@ func (s *aggregateSet) choose() error {
 		for _, h := range hits {
 			if h.memory == nil && !s.skips(h, used) {
 				needed[h.order] = append(needed[h.order], h.entry)
+				ref := h.ref()
+				s.scans[h.order].need(used.trim(s.within(ref.MinT, ref.MaxT)))
 			}
 		}
 	}
@@ -151,6 +153,14 @@ func (s *aggregateSet) choose() error {
 		s.scans[i].found = entries
 	}
 	return nil
+}
+
+// need extends the range that is read from a file. The file may hold a month, of which a window needs only a few minutes.
+func (f *fileScan) need(minT, maxT int64) {
+	if f.needed == nil {
+		f.needed = &series.TimeRange{MinT: minT, MaxT: maxT}
+	}
+	f.needed.MinT, f.needed.MaxT = min(f.needed.MinT, minT), max(f.needed.MaxT, maxT)
 }
 
 // chooseRanges chooses which of the aggregates among a series' hits are used: of those whose
@@ -321,6 +331,21 @@ func (c aggregateRanges) cover(minT, maxT int64) bool {
 		}
 	}
 	return false
+}
+
+// trim removes from both ends of minT … maxT the times whose samples are not needed.
+func (c aggregateRanges) trim(minT, maxT int64) (int64, int64) {
+	for _, one := range c {
+		if !one.dropped && one.minT <= minT && minT <= one.maxT {
+			minT = one.maxT + 1
+		}
+	}
+	for _, one := range slices.Backward(c) {
+		if !one.dropped && one.minT <= maxT && maxT <= one.maxT {
+			maxT = one.minT - 1
+		}
+	}
+	return minT, maxT
 }
 
 func (c aggregateRanges) meet(minT, maxT int64) bool {

@@ -98,7 +98,8 @@ func (s *seriesSet) planSamples(p *block.PagePlan, _ int, hits []hit) {
 
 func (s *seriesSet) planHit(p *block.PagePlan, h hit) {
 	if h.memory == nil && s.scans[h.order].open.Reader != nil {
-		p.AddSamples(s.scans[h.order].open.Reader, h.ref(), s.query.MinT, s.query.MaxT)
+		minT, maxT := s.rangeIn(s.scans[h.order])
+		p.AddSamples(s.scans[h.order].open.Reader, h.ref(), minT, maxT)
 	}
 }
 

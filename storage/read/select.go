@@ -126,8 +126,9 @@ const slabSeries = 256
 // fileScan reads one file for one query.
 type fileScan struct {
 	open       *OpenFile
-	tombstones block.Tombstones // Empty unless one selects a series that was found.
-	found      []block.Entry    // The series whose samples may be read, in the file's order.
+	tombstones block.Tombstones  // Empty unless one selects a series that was found.
+	found      []block.Entry     // The series whose samples may be read, in the file's order.
+	needed     *series.TimeRange // If set, aggregates replace all samples outside this range.
 	span       instrument.Span
 	mu         sync.Mutex // Guards what follows.
 	scan       *block.Scan
@@ -453,6 +454,14 @@ func (s *seriesSet) read(h hit, dst *series.Samples) error {
 	return nil
 }
 
+// rangeIn returns the range of the samples that are read from a file.
+func (s *seriesSet) rangeIn(f *fileScan) (minT, maxT int64) {
+	if f.needed != nil {
+		return f.needed.MinT, f.needed.MaxT
+	}
+	return s.query.MinT, s.query.MaxT
+}
+
 // appendFile appends the samples of a hit in a file, including those that tombstones hide.
 func (s *seriesSet) appendFile(h hit, dst *series.Samples) error {
 	f := s.scans[h.order]
@@ -462,7 +471,7 @@ func (s *seriesSet) appendFile(h hit, dst *series.Samples) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.scan == nil {
-		f.scan = f.open.Reader.Scan(s.query.MinT, s.query.MaxT)
+		f.scan = f.open.Reader.Scan(s.rangeIn(f))
 		f.scan.Count(s.trace.Reads())
 		f.scan.Limit(s.pages)
 		if ahead := s.unproven(f); len(ahead) >= prefetchFrom {
