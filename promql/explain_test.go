@@ -33,11 +33,11 @@ func TestExplainInstant(t *testing.T) {
 		return &engine.PlanReads{Selects: 1, SeriesInMemory: series, SamplesReturned: samples}
 	}
 	name := `__name__="up"`
-	want := &engine.PlanNode{Type: "binary", Expr: `sum by (job) (rate(up[1m])) + on (job) up{job="a"}`, Children: []*engine.PlanNode{
-		{Type: "aggregate", Expr: `sum by (job) (rate(up[1m]))`, Children: []*engine.PlanNode{
-			{Type: "call", Expr: `rate(up[1m])`, Children: []*engine.PlanNode{
+	want := &engine.PlanNode{Type: "binary", Expr: `sum by (job) (rate(up{job="a"}[1m])) + on (job) up{job="a"}`, Children: []*engine.PlanNode{
+		{Type: "aggregate", Expr: `sum by (job) (rate(up{job="a"}[1m]))`, Children: []*engine.PlanNode{
+			{Type: "call", Expr: `rate(up{job="a"}[1m])`, Children: []*engine.PlanNode{
 				{
-					Type: "range_selector", Expr: `up[1m]`, Matchers: []string{name}, Storage: reads(2, 8),
+					Type: "range_selector", Expr: `up{job="a"}[1m]`, Matchers: []string{name, `job="a"`}, Storage: reads(1, 4),
 					MinTime: "1970-01-01T00:00:40.001Z", MaxTime: "1970-01-01T00:01:40.000Z",
 				},
 			}},
@@ -61,7 +61,8 @@ func TestExplainInstant(t *testing.T) {
 	}
 	got.Seconds, got.QueuedSeconds, got.Samples, got.PeakSamples = 0, 0, 0, 0
 	wantTotals := engine.ExplainTotals{
-		PlanReads: engine.PlanReads{Selects: 2, SeriesInMemory: 3, SamplesReturned: 15},
+		PlanReads: engine.PlanReads{Selects: 2, SeriesInMemory: 2, SamplesReturned: 11},
+		Rewritten: want.Expr,
 		Series:    1, Points: 1, Evaluator: "columnar", Parts: 1, Whole: "instant queries are not split",
 	}
 	if diff := cmp.Diff(wantTotals, got, cmp.AllowUnexported(engine.ExplainTotals{})); diff != "" {
