@@ -143,20 +143,28 @@ func (q *query) copySamples(ctx context.Context, out io.Writer, o block.Options,
 	if err != nil {
 		return block.Meta{}, err
 	}
-	c := sampleCopier{reader: reader, writer: w, reads: &q.fetched, minT: r.minT(), maxT: r.maxT()}
-	c.scan = c.newScan(c.minT, c.maxT)
-	defer c.scan.Close()
+	var copiers []*sampleCopier
+	for _, t := range r.rangesIn(s.File) {
+		c := &sampleCopier{reader: reader, writer: w, reads: &q.fetched, minT: t.MinT, maxT: t.MaxT}
+		c.scan = c.newScan(c.minT, c.maxT)
+		defer c.scan.Close()
+		copiers = append(copiers, c)
+	}
 	err = r.eachBatch(ctx, s, func(batch []block.Entry) error {
 		pages := block.PagePlan{MaxBytes: q.engine.fetchAhead()}
 		for _, e := range batch {
-			pages.AddSamples(reader, e.Ref(), c.minT, c.maxT)
+			for _, c := range copiers {
+				pages.AddSamples(reader, e.Ref(), c.minT, c.maxT)
+			}
 		}
-		if err := pages.Fetch(ctx, c.reads); err != nil {
+		if err := pages.Fetch(ctx, &q.fetched); err != nil {
 			return err
 		}
 		for _, e := range batch {
-			if err := c.copySeries(ctx, e.Ref()); err != nil {
-				return err
+			for _, c := range copiers {
+				if err := c.copySeries(ctx, e.Ref()); err != nil {
+					return err
+				}
 			}
 		}
 		return nil
@@ -220,23 +228,30 @@ func (q *query) copyAggregates(ctx context.Context, out io.Writer, o block.Optio
 	if err != nil {
 		return block.Meta{}, err
 	}
-	minEnd, maxEnd := r.times()
-	scan := reader.Scan(aggregate.AllColumns, minEnd, maxEnd)
-	scan.Count(&q.fetched)
-	defer scan.Close()
+	ranges := r.rangesIn(s.File)
+	scans := make([]*block.AggregateScan, len(ranges))
+	for i, t := range ranges {
+		scans[i] = reader.Scan(aggregate.AllColumns, t.MinT, t.MaxT)
+		scans[i].Count(&q.fetched)
+		defer scans[i].Close()
+	}
 	err = r.eachBatch(ctx, s, func(batch []block.Entry) error {
 		pages := block.PagePlan{MaxBytes: q.engine.fetchAhead()}
 		for _, e := range batch {
-			pages.AddAggregates(reader, e.Ref(), aggregate.AllColumns, minEnd, maxEnd)
+			for _, t := range ranges {
+				pages.AddAggregates(reader, e.Ref(), aggregate.AllColumns, t.MinT, t.MaxT)
+			}
 		}
 		if err := pages.Fetch(ctx, &q.fetched); err != nil {
 			return err
 		}
 		for _, e := range batch {
-			var writeErr error // The writer keeps returning its first error.
-			readErr := scan.Read(e.Ref(), func(part *aggregate.Buckets) { writeErr = w.Append(e.Labels(), part) })
-			if err := errors.Join(ctx.Err(), readErr, writeErr); err != nil {
-				return err
+			for _, scan := range scans {
+				var writeErr error // The writer keeps returning its first error.
+				readErr := scan.Read(e.Ref(), func(part *aggregate.Buckets) { writeErr = w.Append(e.Labels(), part) })
+				if err := errors.Join(ctx.Err(), readErr, writeErr); err != nil {
+					return err
+				}
 			}
 		}
 		return nil

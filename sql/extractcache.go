@@ -8,6 +8,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"herringbone/sql/plan"
+	"herringbone/sql/syntax"
 	"herringbone/storage/block"
 )
 
@@ -34,9 +35,8 @@ func (x *extractInfo) replace(s *plan.Source, path string) {
 
 // extractKey limits the time range to that of the file, so that a range that moves with now() changes only the extracts at its ends.
 func (r *relation) extractKey(s *plan.Source, selected selection) string {
-	minT, maxT := r.times()
 	first, last := widened(s.File.MinT, s.File.MaxT, r.table.Resolution)
-	return fmt.Sprintf("%d %d %x", max(minT, first), min(maxT, last), selected.digest)
+	return fmt.Sprintf("%v %x", syntax.Clip(r.rangesIn(s.File), first, last), selected.digest)
 }
 
 // reuseExtract gives s a cached extract, and reports whether there was one that fits within sql.max_temp.

@@ -190,13 +190,12 @@ func (r *relation) measure(ctx context.Context, s *plan.Source, local bool) (sel
 		}
 		limit = rows / scanShare
 	}
-	minT, maxT := r.times()
 	digest, number := sha256.New(), make([]byte, 4)
 	err = r.eachSelected(ctx, s, func(e block.Entry) bool {
 		binary.LittleEndian.PutUint32(number, uint32(e.Number()))
 		digest.Write(number)
 		selected.series++
-		selected.rows += share(e.Ref(), minT, maxT)
+		selected.rows += rowsIn(e.Ref(), r.ranges)
 		return selected.fits(limit)
 	})
 	selected.digest = digest.Sum(nil)
