@@ -19,6 +19,7 @@ import (
 	"herringbone/bench/workload"
 	"herringbone/bench/workloadtest"
 	"herringbone/internal/packagetest"
+	"herringbone/internal/tier"
 )
 
 // peerEnv makes this test binary play a store: it serves both APIs on the
@@ -157,6 +158,7 @@ func TestCompareWithBaselineAndWithoutPrometheus(t *testing.T) {
 }
 
 func TestCompareChecks(t *testing.T) {
+	tier.In(t, tier.CI)
 	for _, tt := range []struct {
 		role       string
 		prometheus bool

@@ -292,7 +292,7 @@ func TestSizeLimitHoldsWithFutileDownsamplingModel(t *testing.T) {
 // A backfill sends one series after another, over weeks or a month, and exceeds the disk. It must finish or be refused, with any rule.
 // Live writes must then continue without filling the disk, which requires files small enough to rewrite.
 func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
-	tier.In(t, tier.Race)
+	tier.In(t, tier.CI)
 	for world := range worlds(4) {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Parallel()

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/internal/tier"
 )
 
 const (
@@ -37,7 +39,7 @@ func (c *crashTest) wideCycle() {
 	for range 4 {
 		wg.Go(func() { l.send(c.node.server, at) })
 	}
-	most := int64(1 + c.rng.IntN(wideBatches)) // Killed about when so many are on their way.
+	most := int64(1 + c.rng.IntN(tier.Size(10, wideBatches, wideBatches))) // Killed about when so many are on their way.
 	await(c.t, fmt.Sprint(most, " batches of new series"), time.Minute, func() error {
 		if n := l.next.Load(); n < most && !c.node.process.ended() {
 			return fmt.Errorf("%d are", n)

@@ -45,7 +45,7 @@ func (n *runningNode) awaitChange(want string) (id string) {
 
 // Every kind of query follows a waiting change, but compaction and backups do not, so undoing it restores everything.
 func TestAWaitingRetentionChangeCanBeUndone(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Short)
 	t.Parallel()
 	const day = 24 * time.Hour
 	n := newNode(t, "compaction: {settle: 0s, late_age: 0s}\n")

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/sql/duck"
 	"herringbone/storage/limits"
@@ -73,6 +74,7 @@ func limitRig(t *testing.T) *rig {
 
 // Clients page with OFFSET, so each page must have the same rows in the same order as in a scan of everything.
 func TestUnorderedLimitReturnsTheFirstRowsOfTheWholeScan(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	r := limitRig(t)
 	stopsEarly := map[string]bool{

@@ -117,6 +117,7 @@ func cpuMillis(b *testing.B) float64 {
 
 // Series that differ only in a label that the statement does not name must stay apart, and all columns must fit in memory.
 func TestSparseLabelsWithOverwritesAndDeletes(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	r := newRig(t, nil)
 	var rows, sum int

@@ -16,6 +16,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -31,7 +32,7 @@ func newDownsampledCounter(t *testing.T) *downsampledCounter {
 	now := time.Date(2026, 3, 20, 0, 0, 0, 0, time.UTC)
 	c := &downsampledCounter{asked: &asked{t: t, rng: seed.Rand(t), api: newPromQL(t, prometheus.NewRegistry()), truth: newPromQL(t, nil)}, today: now.Unix()}
 	var err error
-	c.node, err = openNode(t.Context(), inMemory(t), newClock(now), nil)
+	c.node, err = openNode(t.Context(), catalogtest.Dir(t), newClock(now), nil)
 	c.must(err)
 	t.Cleanup(func() { c.must(c.close()) })
 	c.api.source, c.truth.source = source{c.store, c.store}, source{Source: &c.raw}

@@ -235,6 +235,7 @@ func checkDisjoint(t *testing.T, r *rig, files []manifest.File) {
 
 // Long series come in parts, and parts that overlap do so across parts.
 func TestLongSeriesMergeInParts(t *testing.T) {
+	tier.In(t, tier.CI)
 	t.Parallel()
 	r := newRig(t, Options{})
 	unit := plan.Unit{Day: compacttest.Day, Days: 31}
@@ -423,7 +424,7 @@ func TestADamagedInputIsNamed(t *testing.T) {
 		}
 		checkNothingHappened(t, r, want, 3)
 	}
-	if found < 20 {
+	if found < tier.Size(2, 20, 20) {
 		t.Errorf("only %d bytes mattered", found)
 	}
 	r.x.opts.Bucket = &flipped{r.Bucket, files[2].Name, -1}

@@ -4,13 +4,17 @@ package packagetest
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"herringbone/internal/tier"
 )
 
 var state struct {
@@ -24,6 +28,10 @@ var state struct {
 func Main(m *testing.M, ignore ...goleak.Option) {
 	ignore = append(ignore, goleak.IgnoreCurrent()) // Started by the init functions of libraries.
 	state.running = true
+	flag.Parse()
+	if isShort := tier.Size(true, false, false); isShort {
+		debug.SetGCPercent(400) // Short tests have small heaps, which the default setting collects constantly.
+	}
 	code := m.Run()
 	var err error
 	for _, cleanup := range slices.Backward(state.cleanups) {

@@ -40,8 +40,8 @@ var (
 	parts  = []Tier{Model, Cluster, Load, Year, Release, Arm64, SSO, Interop}
 )
 
-// Current returns the tier that is running. Call it only from a test: the flags must be parsed, and Go's test
-// cache notices only the environment variables that tests read.
+// Current returns the tier that is running. Do not keep it in a package variable: the flags must be parsed,
+// and Go's test cache notices only the environment variables that are read during a test.
 func Current() Tier {
 	chosen := Tier(os.Getenv("TIER"))
 	switch {

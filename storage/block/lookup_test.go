@@ -276,6 +276,7 @@ var onePod = query([]*labels.Matcher{
 }, minTime, maxTime)
 
 func TestLookupCostFollowsTheResult(t *testing.T) {
+	tier.In(t, tier.CI)
 	cost := func(pods int) (read, held int64) {
 		f := write(t, Options{BlockSeries: DefaultBlockSeries, RowGroupRows: 1000}, podSeries(pods))
 		counted := &byteCounter{ReaderAt: bytes.NewReader(f.bytes)}

@@ -29,6 +29,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/iceberg/icebergtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -55,7 +56,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T) *fixture {
-	dir := filepath.Join(compacttest.Scratch(t), "objects")
+	dir := filepath.Join(catalogtest.Dir(t), "objects")
 	f := &fixture{t: t, dir: dir, Rig: compacttest.New(t, fsys.OS, dir)}
 	f.start()
 	return f

@@ -20,7 +20,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor"
-	"herringbone/compactor/compacttest"
 	"herringbone/internal/fsys"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
@@ -28,6 +27,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -340,7 +340,7 @@ type node struct {
 }
 
 func newNode(t *testing.T, name string) *node {
-	n := &node{t: t, name: name, dir: compacttest.Scratch(t)}
+	n := &node{t: t, name: name, dir: catalogtest.Dir(t)}
 	b, err := bucket.Dir(fsys.OS, filepath.Join(n.dir, "objects"))
 	n.must(err)
 	n.bucket = b
