@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/internal/packagetest"
 	"herringbone/internal/tier"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
@@ -21,6 +22,9 @@ import (
 // A store keeps its size by replacing its only file every hour. However short keep is, its backup grows for a day, because a running
 // backup or restore may need any object that is younger. Then it stops growing.
 func TestContinuousBackupLevelsOff(t *testing.T) {
+	if !packagetest.InChild(t, nil) { // Pooled zstd encoders have channels, which must not leave a synctest bubble.
+		return
+	}
 	const levelAfter, window = 25, 3 // Hours. The window includes a whole cycle of expiry.
 	every, hours := tier.Size(time.Hour, 30*time.Minute, time.Minute), tier.Size(31, 52, 52)
 	synctest.Test(t, func(t *testing.T) {

@@ -179,7 +179,7 @@ func TestOldUnknownFlushIsAdded(t *testing.T) {
 	old, later := r.samples("k=2", 0, -120, 0, 5, "b"), r.samples("k=3", 0, 20, 0, 5, "c")
 	d, err := Compare(t.Context(), m.catalog, r.bucket)
 	m.must(err)
-	if diff := cmp.Diff(Differences{Unknown: []string{old, later}, Later: []string{later}}, d); diff != "" {
+	if diff := cmp.Diff(Differences{Unknown: []string{old, later}}, d); diff != "" {
 		t.Errorf("differences (-want +got):\n%s", diff)
 	}
 	if _, _, files := r.run(); !slices.Equal(slices.Sorted(slices.Values(names(files))), []string{known, old, later}) {
