@@ -45,7 +45,7 @@ func textWith(v, more string) string {
 				THEN regexp_replace(replace($v::VARCHAR, 'month', 'mon'), '(-1 (year|mon|day))\b', '\1s', 'g')`
 	)
 	branches := strings.ReplaceAll(sameFormat+double+decimal+timestamp+interval+more, "$v", v)
-	rejectRest := reject("true", "conversion to text is not supported for arrays, real, bytea, dates BC and intervals with mixed signs")
+	rejectRest := reject("true", "conversion to text is not supported for arrays, bytea, dates BC and intervals with mixed signs; for a real, use concat")
 	return "CASE" + branches + rejectRest + "END"
 }
 

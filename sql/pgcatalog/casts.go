@@ -86,10 +86,11 @@ func (r *rewriter) checkRealText() {
 	}
 }
 
-// namesReal reports whether l has the type real, float4 or float(n) at any depth. parent is the word before its brackets.
+// namesReal reports whether l has the type real, float4 or float(1) to float(24) at any depth. parent is the word before its brackets.
 func (l items) namesReal(parent string) bool {
 	for i, it := range l {
-		isReal := it.name == "real" || it.name == "float4" || it.is("float") && l.at(i+1).is("(")
+		bits, _ := strconv.Atoi(l.at(i + 1).inner.at(0).text)
+		isReal := it.name == "real" || it.name == "float4" || it.is("float") && bits > 0 && bits <= 24
 		isType := l.isType(i, parent) || l.at(i+1).isString() || l.at(i+1).is("(")
 		if isReal && isType || it.inner.namesReal(l.at(i-1).name) {
 			return true

@@ -137,3 +137,11 @@ func TestIncompleteStatements(t *testing.T) {
 		}
 	}
 }
+
+func TestFloatPrecisionSelectsReal(t *testing.T) {
+	for text, want := range map[string]bool{"SELECT 1::float(24)": true, "SELECT 1::float(25)": false, "SELECT 1::float": false} {
+		if l, _ := parse(text); l.namesReal("") != want {
+			t.Errorf("%s: want %v", text, want)
+		}
+	}
+}
