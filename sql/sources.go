@@ -815,12 +815,17 @@ const (
 	indexedShare  = 16      // of one in so many.
 )
 
+// maxRepeatedSeries bounds the extra memory for reading by index, which selects each series again for every further time range.
+const maxRepeatedSeries = 256
+
 // fewRows estimates what sources hold of r in minT … maxT, and whether
 // that is little enough to be read by index.
 func (q *query) fewRows(r *relation, sources []*plan.Source, minT, maxT int64) (bool, error) {
 	most := min(mostIndexed, maxCells/int64(len(q.needed(r).Columns)))
 	ranges := syntax.Clip(r.ranges, minT, maxT)
 	var wanted, all int64
+	repeated := 0
+	fits := func() bool { return wanted <= most && repeated <= maxRepeatedSeries }
 	for _, s := range sources {
 		if s.Memory() {
 			wanted += s.Rows
@@ -830,10 +835,11 @@ func (q *query) fewRows(r *relation, sources []*plan.Source, minT, maxT int64) (
 		err := s.Index.Match(q.ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
 			if ref := e.Ref(); r.allows(e) && s.Masked.Shows(ref, minT, maxT) {
 				wanted += rowsIn(ref, ranges)
+				repeated += len(ranges) - 1
 			}
-			return wanted <= most
+			return fits()
 		})
-		if err != nil || wanted > most {
+		if err != nil || !fits() {
 			return false, err
 		}
 	}

@@ -140,6 +140,7 @@ func TestBoundsInSessions(t *testing.T) {
 	r.flush()
 	age := (time.Now().UnixMilli() - start) / day
 	for where, param := range map[string]any{
+		"time::date = '2026-01-01' AND (time >= $1::timestamptz OR $1 = '')": "",
 		"time::date = $1":       "2026-01-01",
 		"time::date = $1::date": time.UnixMilli(start),
 		"date_trunc('week', time) = date_trunc('week', TIMESTAMPTZ '2026-01-01') AND time > $1":          time.UnixMilli(start),

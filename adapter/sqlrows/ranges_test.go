@@ -53,3 +53,16 @@ func TestRangesOfDownsampledData(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+// Reading by index needs memory for each series in each range.
+func TestManySeriesInManyRangesAreScanned(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	r.fill(seed.Rand(t), 1, 200, 6)
+	const text = "FROM m WHERE time IN ('2026-01-01 00:00:00', '2026-01-01 00:00:01', '2026-01-01 00:00:02')"
+	for statement, indexed := range map[string]bool{text: false, text + " AND pod = 'pod-1'": true} {
+		if plan := r.plan(statement); strings.Contains(plan, "SeriesIndexExec") != indexed {
+			t.Errorf("%s:\n%s", statement, plan)
+		}
+	}
+}

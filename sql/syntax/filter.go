@@ -495,6 +495,9 @@ func (p Params) interval(e Node) (microseconds int64, ok bool) {
 		n, ok = Int(e, p)
 		unit = "day"
 	}
+	if unit == "ms" {
+		unit = "millisecond"
+	}
 	u, known := units[strings.TrimSuffix(unit, "s")]
 	if !ok || !known || n < -maxInterval || n > maxInterval {
 		return 0, false

@@ -25,8 +25,17 @@ func callNode(name string, args ...object) object {
 	return object{"class": "FUNCTION", "type": "FUNCTION", "function_name": name, "order_bys": object{"type": "ORDER_MODIFIER"}, "children": children}
 }
 
-// ifTypeNode is CASE WHEN typeof(n) = kind THEN then ELSE otherwise END.
-func ifTypeNode(n object, kind string, then, otherwise object) object {
-	when := object{"class": "COMPARISON", "type": "COMPARE_EQUAL", "left": callNode("typeof", n), "right": textNode(kind)}
+// tryNode is NULL where the evaluation of n fails.
+func tryNode(n object) object {
+	return object{"class": "OPERATOR", "type": "OPERATOR_TRY", "children": []any{n}}
+}
+
+// ifTypeNode is CASE WHEN typeof(n) IN (kinds) THEN then ELSE otherwise END.
+func ifTypeNode(n object, kinds []string, then, otherwise object) object {
+	children := []any{callNode("typeof", n)}
+	for _, kind := range kinds {
+		children = append(children, textNode(kind))
+	}
+	when := object{"class": "OPERATOR", "type": "COMPARE_IN", "children": children}
 	return object{"class": "CASE", "type": "CASE_EXPR", "case_checks": []any{object{"when_expr": when, "then_expr": then}}, "else_expr": otherwise}
 }

@@ -168,7 +168,7 @@ func (s *selection) passesRows() bool {
 func (a *analysis) where(s *selection) needs {
 	required := needs{}
 	for _, n := range conjuncts(s.node.Node("where_clause")) {
-		found := a.condition(s, n)
+		found := a.condition(s, n, true)
 		if len(found) == 0 && a.resolved {
 			found = a.otherConditions(s, n)
 		}
@@ -181,19 +181,27 @@ func (a *analysis) where(s *selection) needs {
 	return required
 }
 
-// condition returns the times and label values that n requires.
-func (a *analysis) condition(s *selection, n Node) needs {
+// condition returns the label values that n requires, and the times if withTimes is set.
+func (a *analysis) condition(s *selection, n Node, withTimes bool) needs {
 	if n.Str("class") != "CONJUNCTION" {
-		if found := a.labelValues(s, n); found != nil {
+		if found := a.labelValues(s, n); found != nil || !withTimes {
 			return found
 		}
 		return a.timeCondition(s, n)
 	}
-	var parts []needs
-	for _, child := range n.Nodes("children") {
-		parts = append(parts, a.condition(s, child))
+	children, isOr := n.Nodes("children"), n.Str("type") == "CONJUNCTION_OR"
+	if isOr && len(children) > maxRanges {
+		withTimes = false // Computing so many bounds can take longer than the statement.
 	}
-	if n.Str("type") == "CONJUNCTION_OR" {
+	var parts []needs
+	for _, child := range children {
+		part := a.condition(s, child, withTimes)
+		if isOr && len(part) == 0 {
+			return nil
+		}
+		parts = append(parts, part)
+	}
+	if isOr {
 		return anyOf(parts)
 	}
 	required := needs{}

@@ -83,6 +83,14 @@ func TestPrunedForms(t *testing.T) {
 		"FROM (SELECT unnest({'time': now()}) AS x, * FROM t)" + march:       "t",
 		"FROM (SELECT job, 'a' AS job, k AS job_1 FROM t) WHERE job_1 = 'a'": "t",
 
+		"FROM (SELECT value * 2, 1, time::date, time FROM t)" + march:                                                "t Mar1..",
+		"FROM (SELECT #3, k AS job FROM t) WHERE job = 'a'":                                                          "t",
+		"FROM (VALUES ('a', 1)) v(job, n) JOIN t USING (job)" + march + " AND job = 'a'":                             "t Mar1.. job=a",
+		"FROM (VALUES ('1'), (2)) v(job) JOIN t USING (job) WHERE job = '1'":                                         "t",
+		`FROM t WHERE time::date = '"2026-03-01 13:00:00"'::json`:                                                    "t",
+		"FROM t WHERE time >= now() - INTERVAL '2 day' - INTERVAL '500 ms'":                                          "t Mar28T23:59:28..",
+		"FROM t WHERE time >= DATE '2026-03-01' AND (time > ''::timestamptz OR time > now() - ''::interval OR true)": "t Mar1..",
+
 		"FROM t JOIN u USING (time, job) JOIN v USING (time)" + march + " AND u.job = 'a'":                 "t Mar1.. job=a, u Mar1.. job=a, v Mar1..",
 		"FROM t JOIN u USING (time), v" + march:                                                            "t, u, v",
 		"FROM t FULL JOIN u USING (time)" + march:                                                          "t, u",
@@ -93,6 +101,17 @@ func TestPrunedForms(t *testing.T) {
 	} {
 		if got := showFilters(filtersAt(t, lastMinuteOfMarch30, text, withLabels("job", "k"))); got != want {
 			t.Errorf("%s\n got %s\nwant %s", text, got, want)
+		}
+	}
+}
+
+func TestLongListsOfTimesAreNotComputed(t *testing.T) {
+	for _, where := range []string{
+		"time::date IN ('2026-03-01'" + strings.Repeat(", '2026-03-02'", maxRanges) + ")",
+		"time::date = '2026-03-01'" + strings.Repeat(" OR time::date = '2026-03-02'", maxRanges),
+	} {
+		if _, n := mustParse(t, "FROM t WHERE "+where, nil).BoundsQuery(); n != 0 {
+			t.Errorf("%s computes %d bounds", where, n)
 		}
 	}
 }

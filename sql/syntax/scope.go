@@ -2,6 +2,7 @@ package syntax
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -185,6 +186,9 @@ func (a *analysis) output(u *use, name string) *column {
 	if !a.spend(len(items)) {
 		return untraced
 	}
+	if s.node.Node("from_table").Str("type") == "EXPRESSION_LIST" {
+		return a.valuesColumn(s, aliases, name)
+	}
 	for i, item := range items {
 		if item.Str("class") == "STAR" && i >= len(aliases) {
 			if c := a.fromStar(s.from, item, name); c != nil {
@@ -199,7 +203,7 @@ func (a *analysis) output(u *use, name string) *column {
 		if i < len(aliases) {
 			itemName = aliases[i]
 		}
-		if itemName == "" || !a.isOneColumn(item) {
+		if itemName == "" && mayBeNamed(item, name) || !a.isOneColumn(item) {
 			return untraced // DuckDB chooses the names.
 		}
 		if Fold(itemName) == name {
@@ -207,6 +211,34 @@ func (a *analysis) output(u *use, name string) *column {
 		}
 	}
 	return nil
+}
+
+var plainName = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
+
+// mayBeNamed reports whether DuckDB may give a name to an expression without an alias. It normally uses the expression's text.
+func mayBeNamed(item Node, name string) bool {
+	refersToColumn := item.Str("class") == "POSITIONAL_REFERENCE" || item.Str("type") == "STRUCT_EXTRACT"
+	return refersToColumn || !plainName.MatchString(name) || slices.Contains([]string{"null", "true", "false", "inf"}, name)
+}
+
+// valuesColumn looks up a name in (VALUES …) t(aliases), which DuckDB parses as SELECT * from a list. A column of strings
+// counts as a label, so that a join can pass its constraint on to a table.
+func (a *analysis) valuesColumn(s *selection, aliases []string, name string) *column {
+	rows, _ := s.node.Node("from_table")["values"].([]any)
+	if !a.spend(len(rows) * len(aliases)) {
+		return untraced
+	}
+	position := slices.IndexFunc(aliases, is(name))
+	for _, row := range rows {
+		cells := Node{"row": row}.Nodes("row")
+		if len(cells) != len(aliases) || position >= 0 && !isString(cells[position], a.params) {
+			return untraced
+		}
+	}
+	if position < 0 {
+		return nil
+	}
+	return &column{use: s.from.use, name: "values", kind: "VARCHAR"}
 }
 
 // isOneColumn reports whether an item of a select list cannot expand into several, as COLUMNS and the unnest of a struct do.

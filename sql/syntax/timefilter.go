@@ -18,7 +18,7 @@ func (a *analysis) timeCondition(s *selection, n Node) needs {
 	switch {
 	case op == "COMPARE_BETWEEN":
 		return a.between(a.timeOperand(s, n.Node("input")), n.Node("lower"), n.Node("upper"), false)
-	case op == "COMPARE_IN" && len(children) > 1:
+	case op == "COMPARE_IN" && len(children) > 1 && len(children)-1 <= maxRanges:
 		t := a.timeOperand(s, children[0])
 		if t == nil {
 			return nil
@@ -216,6 +216,8 @@ func (a *analysis) limit(t *timeOperand, e Node, lower bool) (microseconds int64
 }
 
 // newLimit computes a limit, or adds it to BoundsQuery. It returns nil if neither is possible.
+//
+// The statement may never evaluate e, for example in a branch of OR, so an error in it must not fail the other bounds.
 func (p *pruner) newLimit(t *timeOperand, e Node, lower bool) *timeLimit {
 	keywords, ok := closed(e)
 	if !ok || !onlyClocks(e) {
@@ -232,7 +234,7 @@ func (p *pruner) newLimit(t *timeOperand, e Node, lower bool) *timeLimit {
 		return l
 	}
 	if !moves(e) {
-		l.value = p.compute(&boundValue{expr: t.comparand(e, lower)})
+		l.value = p.compute(&boundValue{expr: tryNode(t.comparand(e, lower))})
 		return l
 	}
 	m, ok := p.params.movement(e)
@@ -240,7 +242,7 @@ func (p *pruner) newLimit(t *timeOperand, e Node, lower bool) *timeLimit {
 		return nil
 	}
 	overTicks := func(n Node) *boundValue {
-		return p.compute(&boundValue{expr: callNode(extreme, tryCastNode(n, timestampTZ)), overTicks: true})
+		return p.compute(&boundValue{expr: callNode(extreme, tryCastNode(tryNode(n), timestampTZ)), overTicks: true})
 	}
 	l.value = overTicks(t.comparand(m.atTick, lower))
 	for _, n := range m.aligned {
@@ -268,7 +270,7 @@ func (p *pruner) compute(v *boundValue) *boundValue {
 // comparand returns an expression for the least (lower) or greatest time that e can stand for when it is compared with t.
 //
 // DuckDB converts text to the type of the other operands. A TIMESTAMP ignores its offset, and a DATE also its time of day.
-// Nanoseconds would be lost, so they give no limit.
+// Types with other conversions, such as JSON and TIMESTAMP_NS, give no limit.
 func (t *timeOperand) comparand(e Node, lower bool) Node {
 	if t.types == nil {
 		return e
@@ -281,5 +283,6 @@ func (t *timeOperand) comparand(e Node, lower bool) Node {
 	if lower {
 		extreme = "least"
 	}
-	return ifTypeNode(e, "VARCHAR", callNode(extreme, readings...), ifTypeNode(e, "TIMESTAMP_NS", constantNode("NULL", nil), readings[0]))
+	exact := ifTypeNode(e, []string{"DATE", "TIMESTAMP", "TIMESTAMP_S", "TIMESTAMP_MS", timestampTZ}, readings[0], constantNode("NULL", nil))
+	return ifTypeNode(e, []string{"VARCHAR"}, callNode(extreme, readings...), exact)
 }
