@@ -54,6 +54,7 @@ type rig struct {
 
 func newRig(t *testing.T, change func(*Options)) *rig {
 	r := &rig{t: t, fs: fsys.OS, dir: catalogtest.Dir(t)}
+	catalogtest.In(t, r.dir)
 	r.opts = DefaultOptions()
 	r.opts.Dir, r.opts.BlockSeries = r.dir, 1
 	if change != nil {
@@ -75,7 +76,7 @@ func (r *rig) open() {
 	if r.wrap != nil {
 		opened = r.wrap(opened)
 	}
-	if r.catalog, err = catalog.OpenSQLite(ctx, catalogtest.In(r.t, r.dir), catalog.DefaultOptions(), nil); err != nil {
+	if r.catalog, err = catalog.OpenSQLite(ctx, filepath.Join(r.dir, "catalog.db"), catalog.DefaultOptions(), nil); err != nil {
 		r.t.Fatal(err)
 	}
 	log := r.log
