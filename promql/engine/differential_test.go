@@ -100,7 +100,11 @@ func (d *differ) compare(ctx context.Context, qs string, start, end time.Time, s
 		return
 	}
 	d.joined++
-	if diff := querytest.Difference(whole.Exec(ctx), got, d.near); diff != "" {
+	want := whole.Exec(ctx)
+	if hasJoin(d.t, qs) { // Series that cannot match may not have been read.
+		dropMissingAnnotations(want, got)
+	}
+	if diff := querytest.Difference(want, got, d.near); diff != "" {
 		d.t.Errorf("%s from %d to %d step %v (-whole +kept):\n%s", qs, start.Unix(), end.Unix(), step, diff)
 	}
 }

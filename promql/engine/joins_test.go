@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"strings"
@@ -131,10 +132,15 @@ func (w *podWorld) evaluate(e prom.QueryEngine, a asked) *prom.Result {
 	return a.query(w.t, ctx, e, w.source)
 }
 
-func (w *podWorld) hasJoin(text string) (found bool) {
-	expr, err := w.coordinator.parser.ParseExpr(text)
+// dropMissingAnnotations removes from want the annotations that got does not have.
+func dropMissingAnnotations(want, got *prom.Result) {
+	maps.DeleteFunc(want.Warnings, func(key string, _ error) bool { return got.Warnings[key] == nil })
+}
+
+func hasJoin(t *testing.T, text string) (found bool) {
+	expr, err := querytest.Options().Parser.ParseExpr(text)
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
 		n, ok := node.(*parser.BinaryExpr)
@@ -148,15 +154,11 @@ func (w *podWorld) hasJoin(text string) (found bool) {
 func (w *podWorld) difference(a asked) (diff string, hasValues bool) {
 	w.t.Helper()
 	want, got := w.evaluate(w.prometheus, a), w.evaluate(w.coordinator, a)
-	if w.hasJoin(a.expr) {
+	if hasJoin(w.t, a.expr) {
 		if want.Err != nil {
 			return "", false
 		}
-		for key := range want.Warnings {
-			if got.Warnings[key] == nil {
-				delete(want.Warnings, key)
-			}
-		}
+		dropMissingAnnotations(want, got)
 	} else if want.Err == nil {
 		want.Warnings.AsStrings(a.expr, 0, 0) // Adds the positions.
 		got.Warnings.AsStrings(a.expr, 0, 0)
