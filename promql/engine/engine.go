@@ -161,7 +161,9 @@ func (q *query) evaluate(ctx context.Context, running int) *prom.Result {
 	}
 	q.plan = p
 	if q.atIntervalStarts {
-		p.moveToIntervalStarts()
+		if err := p.moveToIntervalStarts(ctx); err != nil {
+			return &prom.Result{Err: err}
+		}
 	}
 	q.explain.choose(p)
 	by := byColumns

@@ -3,11 +3,13 @@ package engine
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	prom "github.com/prometheus/prometheus/promql"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/aggregate"
 )
 
 // This file evaluates a query a second time if downsampling may have caused its duplicate match.
@@ -25,10 +27,43 @@ func (p *plan) mayHideGaps() bool {
 	return p != nil && slices.ContainsFunc(p.choices, func(c *queryable.Choice) bool { return isApproximatePlainSelector(c) && c.Used.Load() })
 }
 
-func (p *plan) moveToIntervalStarts() {
-	for _, c := range p.choices {
-		c.AtIntervalStart = isApproximatePlainSelector(c)
+// moveToIntervalStarts moves all approximate plain selectors up to the last aggregate of any of them. Later steps stay exact.
+func (p *plan) moveToIntervalStarts(ctx context.Context) error {
+	until := int64(math.MinInt64)
+	for i, c := range p.choices {
+		if isApproximatePlainSelector(c) {
+			end, err := p.endOfAggregates(ctx, *p.selectors[i], c)
+			if err != nil {
+				return err
+			}
+			until = max(until, end)
+		}
 	}
+	for _, c := range p.choices {
+		if isApproximatePlainSelector(c) {
+			c.AtIntervalStart, c.HoldUntil = true, queryable.CeilTo(until, c.Combined)
+		}
+	}
+	return nil
+}
+
+// endOfAggregates finds by bisection the first boundary of an interval from which a selector reads only raw samples.
+func (p *plan) endOfAggregates(ctx context.Context, s selector, c *queryable.Choice) (int64, error) {
+	low, high := queryable.FloorTo(s.minT, c.Combined), queryable.CeilTo(s.maxT, c.Combined)
+	for low < high {
+		middle := queryable.FloorTo(low+(high-low)/2, c.Combined)
+		s.minT = middle + 1
+		known, err := p.known(ctx, &s)
+		if err != nil {
+			return 0, err
+		}
+		if slices.ContainsFunc(known, func(r aggregate.Resolution) bool { return r.SamplesDropped || !c.OnlyDropped }) {
+			low = middle + c.Combined
+		} else {
+			high = middle
+		}
+	}
+	return low, nil
 }
 
 // evaluateAtIntervalStarts bypasses the cache, because another range of the same query may not need the second evaluation.

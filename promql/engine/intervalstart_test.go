@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -82,6 +83,37 @@ func TestJoinAfterRollback(t *testing.T) {
 		}
 		if got, _ := run(hourly, source, "vector(1) * on () (build_info or vector(2))"); !isDuplicateSeriesError(got.Err) {
 			t.Errorf("a real duplicate: %v", got.Err)
+		}
+	}
+}
+
+// recentRaw has dropped the raw samples of the first unit only.
+type recentRaw struct{ *querytest.Downsampled }
+
+func (r recentRaw) Resolutions(_ context.Context, _ series.Tenant, q series.Query) ([]aggregate.Resolution, error) {
+	return []aggregate.Resolution{{Millis: querytest.Hour, SamplesDropped: q.MinT < querytest.Unit}}, nil
+}
+
+func TestStepsAfterDownsampledRollbackStayExact(t *testing.T) {
+	rng := seed.Rand(t)
+	for round := range tier.Size(4, 16, 200) {
+		d := recentRaw{&querytest.Downsampled{Memory: rollbacks(t, rng), Share: 5}}
+		onlyFirstUnit := func(version string) bool {
+			ls := labels.FromStrings("__name__", "build_info", "version", version)
+			return d.Covered(ls, 0) && !d.Covered(ls, 1)
+		}
+		for d.Salt < 10_000 && (!onlyFirstUnit("0") || !onlyFirstUnit("1")) {
+			d.Salt++
+		}
+		e := aggregateEngine(false)
+		e.Columnar = round%2 == 0
+		a := asked{expr: "vector(1) * on () group_left (version) build_info", start: time.Unix(3600, 0), end: time.Unix(11*3600, 0), step: time.Minute}
+		got := a.query(t, t.Context(), e, queryable.New(d, series.DefaultTenant, 0).WithAggregates(d))
+		a.expr = "(1 * last_over_time(build_info[1h:1h]) and on () vector(time()) < 6h) or on () 1 * build_info"
+		want := a.query(t, t.Context(), e, queryable.New(d.Memory, series.DefaultTenant, 0))
+		got.Warnings = nil
+		if diff := querytest.Difference(want, got, querytest.Near); diff != "" || got.Err != nil {
+			t.Fatalf("round %d: %v (-want +got):\n%s", round, got.Err, diff)
 		}
 	}
 }

@@ -51,13 +51,14 @@ func (d *Downsampled) Points(dst *series.Samples, c *Choice) {
 	}
 	var points series.Samples
 	d.points(&points, c)
-	holdIntervalStarts(dst, &points, c.Combined, c.Lookback)
+	holdIntervalStarts(dst, &points, c.Combined, c.Lookback, c.HoldUntil)
+	resumeSamples(dst, &points, c.Combined, c.Lookback, c.HoldUntil)
 }
 
-// holdIntervalStarts replaces the contents of dst with a series in which an instant selector sees, throughout each interval,
+// holdIntervalStarts replaces the contents of dst with a series in which an instant selector sees, throughout each interval before until,
 // what it sees in src at the start of that interval. Raw samples are treated alike, because another series may have only
 // aggregates at the same time.
-func holdIntervalStarts(dst, src *series.Samples, interval, lookback int64) {
+func holdIntervalStarts(dst, src *series.Samples, interval, lookback, until int64) {
 	const minRepeat = 10_000 // Milliseconds. It bounds the points that a request with a tiny lookback can create.
 	dst.Reset()
 	for i, t := range src.Times {
@@ -68,8 +69,8 @@ func holdIntervalStarts(dst, src *series.Samples, interval, lookback int64) {
 		if i+1 < src.Len() {
 			currentUntil = min(currentUntil, src.Times[i+1])
 		}
-		from, to := CeilTo(t, interval), CeilTo(currentUntil, interval)
-		if from == to {
+		from, to := CeilTo(t, interval), min(CeilTo(currentUntil, interval), until)
+		if from >= to {
 			continue
 		}
 		endHeldValue(dst, interval, from)
@@ -80,7 +81,22 @@ func holdIntervalStarts(dst, src *series.Samples, interval, lookback int64) {
 			}
 		}
 	}
-	endHeldValue(dst, interval, math.MaxInt64)
+}
+
+// resumeSamples ends the held values in dst, so that an instant selector sees the values of src from the boundary at on.
+func resumeSamples(dst, src *series.Samples, interval, lookback, at int64) {
+	_, next := src.Range(math.MinInt64, at)
+	if isCurrent := next > 0 && src.Times[next-1]+lookback > at; !isCurrent {
+		endHeldValue(dst, interval, math.MaxInt64)
+	} else {
+		endHeldValue(dst, interval, at)
+		dst.AppendRange(src, next-1, next)
+		dst.Times[dst.Len()-1] = at
+		if expiry := src.Times[next-1] + lookback; next == src.Len() || src.Times[next] > expiry { // Moving it must not prolong it.
+			dst.AppendFloat(expiry, staleValue, 0)
+		}
+	}
+	dst.AppendRange(src, next, src.Len())
 }
 
 // endHeldValue adds a staleness marker after the interval of the last point, unless the next value begins there.

@@ -26,6 +26,8 @@ type Choice struct {
 	RawEnds bool
 	// AtIntervalStart gives an approximate instant vector selector the value that it had at the start of each interval.
 	AtIntervalStart bool
+	// HoldUntil is the boundary of an interval at which AtIntervalStart ends, because only raw samples follow.
+	HoldUntil int64
 	// OnlyDropped restricts aggregates to the series and times whose raw samples were dropped.
 	OnlyDropped bool
 	// DroppedBelow is the coarsest resolution, in milliseconds, that is all that is
