@@ -117,7 +117,8 @@ visit('mistakes and empty answers are said', 'query', async (page) => {
   await page.getByText(/metric might not be a counter/).waitFor();
 }, { allowed: ['400 (Bad Request)'] });
 
-const slow = 'quantile_over_time(0.5, (sensor_celsius * 2)[10m:1s])';
+// Windows with such large values share no work, so each one is sorted.
+const slow = 'quantile_over_time(0.5, (sensor_celsius * 1e200)[10m:1s])';
 
 visit('a running query is stopped, on the page and in the node', `query?g0.expr=${encode(slow)}&g0.res_type=fixed&g0.res_step=1`, async (page) => {
   const runs = async () => {
