@@ -182,7 +182,8 @@ adapter/page/node_modules/.package-lock.json: adapter/page/package-lock.json
 
 # The short tier: every package, and the main end-to-end tests with a real Prometheus. It needs no root and installs
 # nothing system-wide. Go reuses the results of unchanged packages, except the end-to-end tests, which read E2E_RUN.
-test unit: COUNT :=
+# With SEED, nothing is reused, because a replay may need several runs.
+test unit: COUNT := $(if $(SEED),-count=1)
 test unit: prometheus promtool
 	E2E_RUN=$$(date +%s%N) $(TESTENV) $(GOTEST) -short $(PKG)
 	@echo "make test-integration runs more cases, and the tests that need PostgreSQL, an object store, a browser or root."
@@ -253,7 +254,7 @@ UNINSTRUMENTED := modernc.org github.com/pb33f go.yaml.in/yaml/v4
 RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
 	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false $(foreach m,$(UNINSTRUMENTED),'-gcflags=$(m)/...=-dwarf=false -race=false -d=checkptr=0')"
 
-race long-race: integration-tools
+race: integration-tools
 	$(RACEENV) $(GOTEST) -short $(PKG)
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
@@ -285,10 +286,16 @@ $(LONG_TIERS): long-%:
 
 long-model long-cluster long-release: integration-tools
 long-release: release-tools
+long-year: postgres versitygw
 long-arm64: integration-packages emulator
 
+WITHOUT_E2E = $$($(GO) list -tags '$(tags)' $(PKG) | grep -v /e2e$$)
+
 long-unit: integration-tools
-	TIER=unit $(INTEGRATIONENV) $(GOTEST) $$($(GO) list -tags '$(tags)' $(PKG) | grep -v /e2e$$)
+	TIER=unit $(INTEGRATIONENV) $(GOTEST) $(WITHOUT_E2E)
+
+long-race: integration-tools
+	TIER=ci $(RACEENV) $(GOTEST) $(WITHOUT_E2E)
 
 long-fuzz:
 	$(MAKE) fuzz FUZZTIME=50000x

@@ -27,7 +27,8 @@ func TestTwoNodesDoNoHarm(t *testing.T) {
 	t.Parallel()
 	rng := seed.Rand(t)
 	lost := 0.0
-	for range tier.Size(1, 3, 9) {
+	// Scheduling decides whether the nodes collide, so continue until they have.
+	for i := 0; i < tier.Size(1, 3, 9) || lost == 0 && i < 20; i++ {
 		lost += twoNodes(t, rng)
 	}
 	if lost == 0 {

@@ -541,6 +541,7 @@ func peaks(tb testing.TB, b *queries.Budget, f func()) (heap, reserved int64) {
 // not be far below it.
 func TestEstimates(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "it measures memory")
 	const least, most = 0.75, 1.4
 	b := newBudget(t, 8<<30, 0)
 	source := wide(t, 1000)
@@ -625,6 +626,7 @@ func TestStreamedText(t *testing.T) {
 // TestStreamedMemory: an answer of 140 MB does not stand in memory.
 func TestStreamedMemory(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "it measures memory")
 	h := testAPI(t, wide(t, 1500), nil).Handler()
 	w := &discard{header: http.Header{}}
 	b := newBudget(t, queries.MinMemory, 0)

@@ -77,6 +77,7 @@ func TestBestCompressionIsAccepted(t *testing.T) {
 // symbols, are refused before they take memory out of proportion.
 func TestProtobufBombs(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "its input is very large")
 	const size = 4 << 20
 	fill := func(unit []byte) []byte { return bytes.Repeat(unit, size/len(unit)) }
 	refs := func(n int) []byte { return bytes.Repeat([]byte{1, 1}, n) }

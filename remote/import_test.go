@@ -96,6 +96,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 // its lines.
 func TestImportOfAnySize(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "its input is very large")
 	for path, line := range map[string]func(i int) string{
 		"": func(i int) string {
 			return fmt.Sprintf(`{"metric":{"__name__":"m","i":"%d"},"values":[1],"timestamps":[%d]}`, i%10, 1_600_000_000_000+i)

@@ -273,6 +273,7 @@ func TestBadOTLP(t *testing.T) {
 // and again, is refused.
 func TestBombsOfOtherProtocols(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "its input is very large")
 	h, sink := testProtocols(t)
 	zeros := bytes.Repeat([]byte{0}, 200<<20)
 	tags := "m,a=" + strings.Repeat("x", 1<<20) + " " + strings.Repeat("f=1,", 1000) + "f=1"

@@ -54,6 +54,7 @@ func wideCSV(labels, values, rows int) string {
 // Formats that are denser than remote write are accepted, and stored in batches whose memory is reserved and bounded.
 func TestDenseImports(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "its input is very large")
 	for name, tt := range map[string]struct {
 		path, body string
 		samples    int
@@ -208,6 +209,7 @@ h_created 7 10
 // times as much, so the margin is wide enough for any machine and load.
 func TestImportsScaleLinearly(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "its input is very large")
 	const parts = 50
 	for name, tt := range map[string]struct {
 		path string

@@ -16,7 +16,6 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"herringbone/internal/tier"
 	"herringbone/storage/series"
 )
 
@@ -28,7 +27,7 @@ func (f senderFunc) Send(alerts ...*promnotifier.Alert) { f(alerts...) }
 // marker or alert state of the previous owner, and no alert combines the two.
 func TestMissedTenantDeletion(t *testing.T) {
 	for _, next := range []string{mixedGroup, ""} {
-		for at := 5 * time.Minute; at < 6*time.Minute; at += tier.Size[time.Duration](18_500, 3700, 3700) * time.Millisecond {
+		for at := 5 * time.Minute; at < 6*time.Minute; at += 3700 * time.Millisecond {
 			synctest.Test(t, func(t *testing.T) { missTenantDeletion(t, next, at) })
 		}
 	}

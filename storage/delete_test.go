@@ -15,7 +15,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -428,7 +427,7 @@ func TestDeletesOfNothing(t *testing.T) {
 		}
 	})
 	m := equal("__name__", "none")
-	for range tier.Size(60, 300, 900) {
+	for range 300 {
 		receipt, err := r.store.Delete(ctx, series.DefaultTenant, 0, 1, []*promlabels.Matcher{m})
 		if err != nil || receipt.ID == "" {
 			t.Fatalf("%+v %v", receipt, err)

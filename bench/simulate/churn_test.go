@@ -12,6 +12,7 @@ import (
 // churn memory is as it was after the first.
 func TestChurnKeepsMemoryFlat(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "it measures memory")
 	o := ChurnOptions{Fresh: 2000}
 	o.Load = workload.Load{Series: 300, Start: time.Date(2026, 9, 28, 0, 0, 0, 0, time.UTC), Duration: 6 * time.Hour, Step: time.Minute}
 	var hours []churnHour

@@ -25,6 +25,7 @@ import (
 // At the long size, the inputs have about 1 GiB, and the budget is the default one.
 func TestMemoryOfAMerge(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "it measures memory")
 	budget, scale := tier.Size[int64](24<<20, 24<<20, defaultMemoryBytes), tier.Size(1, 1, 20)
 	shapes := map[string]struct{ files, series, samples int }{
 		"many series":      {6, 1000 * scale, 850},

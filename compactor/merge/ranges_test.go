@@ -55,6 +55,7 @@ func TestRangesKeepOverwritesAndDeletes(t *testing.T) {
 
 func TestMemoryDoesNotGrowWithSeries(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "it measures memory")
 	peak := func(count int) int64 {
 		r := newRig(t, Options{MemoryBytes: 32 << 20})
 		r.stream(day(compacttest.Day), plan.LevelFlushed, count, 2, 0)

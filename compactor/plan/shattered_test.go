@@ -14,6 +14,7 @@ import (
 // times.
 func TestShatteredStoreBecomesFewFiles(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "its input is very large")
 	rng := rand.New(rand.NewPCG(1, 2))
 	l := DefaultLevels()
 	l.MemoryBytes = 192 << 20

@@ -87,7 +87,7 @@ func (t Tier) includes(other Tier) bool {
 }
 
 // WithoutRace skips t under the race detector, and says why. Use it only for a test that measures
-// something that the detector distorts, such as allocations.
+// something that the detector distorts, such as allocations, or whose only purpose is a very large input.
 func WithoutRace(t testing.TB, why string) {
 	t.Helper()
 	if raceEnabled {

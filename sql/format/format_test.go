@@ -233,6 +233,7 @@ func (c *counter) Close() error { panic("BUG: the writer is the caller's") }
 // that fails is an error in the end.
 func TestStreams(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "it measures memory")
 	d := openDuck(t, true)
 	query := func(rows int) string {
 		return fmt.Sprintf("SELECT make_timestamptz(1700000000000000 + i * 1000) AS time, random() AS value, 'node-' || i %% 100 AS instance, md5(i::VARCHAR) AS noise FROM range(%d) r(i)", rows)

@@ -170,6 +170,7 @@ func readForeign(t *testing.T, b []byte, want []row) {
 
 func TestForeignReadersReadTheSame(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "its input is very large")
 	for name, tt := range foreignCases(t) {
 		t.Run(name, func(t *testing.T) {
 			f := write(t, tt.o, tt.all)

@@ -277,6 +277,7 @@ var onePod = query([]*labels.Matcher{
 
 func TestLookupCostFollowsTheResult(t *testing.T) {
 	tier.In(t, tier.CI)
+	tier.WithoutRace(t, "its input is very large")
 	cost := func(pods int) (read, held int64) {
 		f := write(t, Options{BlockSeries: DefaultBlockSeries, RowGroupRows: 1000}, podSeries(pods))
 		counted := &byteCounter{ReaderAt: bytes.NewReader(f.bytes)}
