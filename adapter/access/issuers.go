@@ -281,6 +281,9 @@ func (s *Issuers) verify(ctx context.Context, text string, need Requirement) (*u
 	if err != nil {
 		return nil, s.rejection(err, need)
 	}
+	if !s.isOnlySigner(from, token) { // Another entry has the key under a different ID.
+		return nil, s.rejection(oidc.ErrAmbiguousKey, need)
+	}
 	u := newUser(s, from, token)
 	s.log.Info("verified an OpenID Connect token", "user", u.name, "issuer", from.Connection.Issuer, "expires", token.Expires.UTC(), "grants", len(u.grants))
 	return u, nil

@@ -166,6 +166,9 @@ func decodeKeys(r io.Reader) ([]key, error) {
 			keys = append(keys, k)
 		}
 	}
+	if len(keys) == 0 && len(set.Keys) > 0 {
+		return nil, errNoKeys
+	}
 	return keys, nil
 }
 

@@ -104,3 +104,19 @@ func TestWaitForAStalledWriteEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestDroppedExemplarsOfRejectedSeriesAreRefunded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := New(Options{Of: func(series.Tenant) *Limits { return &Limits{BytesPerSecond: 1 << 20, ExemplarsPerSecond: 1} }})
+		b := batch(100)
+		// The first write fills the bucket for exemplars, so those of the second are dropped.
+		for _, rejectedKey := range [][]byte{nil, b.Entries[0].Key} {
+			if _, err := g.Sink(rejecting{rejectedKey, func() {}}).Append(t.Context(), "a", b); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := g.accounts()["a"].rates[bytesPerSecond].level; got != float64(b.Bytes()) {
+			t.Errorf("%v bytes were charged, want the %d of the first write", got, b.Bytes())
+		}
+	})
+}

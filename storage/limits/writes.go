@@ -95,7 +95,7 @@ func (s *sink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (se
 		allowed = withoutExemplars(b)
 	}
 	var w series.Written
-	defer func() { s.settle(l, a, c, costOfSeries(allowed, w.RejectedKeys)) }()
+	defer func() { s.settle(l, a, c, costOfSeries(b, w.RejectedKeys)) }()
 	w, err = s.next.Append(ctx, t, allowed)
 	if c.dropsExemplars && (err == nil || w.StoredAny()) {
 		a.uses[exemplarsPerSecond].rejected.Add(int64(len(b.Exemplars)))
