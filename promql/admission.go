@@ -47,6 +47,10 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 			return
 		}
 		defer admitted.End(nil)
+		if kind == queries.RemoteRead {
+			a.remoteReads.Add(1)
+			defer a.remoteReads.Add(-1)
+		}
 		if waited := time.Since(queued); kind == queries.PromQL && valid && waited >= time.Millisecond {
 			// The evaluation gets the rest of the timeout. A deadline on ctx would also cut off the response.
 			r.Form.Set("timeout", strconv.FormatFloat(max(timeout-waited, 0).Seconds(), 'f', -1, 64))

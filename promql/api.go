@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/grafana/regexp"
@@ -32,6 +33,8 @@ type API struct {
 	v1        *apiv1.API
 	streams   *streams
 	handler   http.Handler
+
+	remoteReads atomic.Int64 // Running, or waiting in the queue of web/api/v1.
 }
 
 // New makes an API; it does no I/O and starts nothing. Errors wrap

@@ -50,8 +50,8 @@ func (s *unreliableStore) List(ctx context.Context, prefix, page string) ([]buck
 	return s.memoryStore.List(ctx, prefix, page)
 }
 
-// withColdNode runs a node that has an empty cache and one query slot, until use returns.
-func withColdNode(t *testing.T, dir string, use func(*node)) {
+// withColdNode runs a node that has an empty cache and some settings, until use returns.
+func withColdNode(t *testing.T, dir, settings string, use func(*node)) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -59,7 +59,7 @@ func withColdNode(t *testing.T, dir string, use func(*node)) {
 		}
 	}
 	file := filepath.Join(t.TempDir(), "herringbone.yml")
-	must(os.WriteFile(file, []byte("{bucket: {url: s3://metrics/store}, query: {max_concurrency: 1}, sql: {enabled: false}, self_monitoring: {enabled: false}}"), 0o600))
+	must(os.WriteFile(file, []byte("{bucket: {url: s3://metrics/store}, "+settings+", sql: {enabled: false}, self_monitoring: {enabled: false}}"), 0o600))
 	must(os.RemoveAll(filepath.Join(dir, "cache")))
 	cfg, err := config.Load(file)
 	must(err)
@@ -84,14 +84,21 @@ func TestQueriesDuringABucketOutage(t *testing.T) {
 	if !packagetest.InChild(t, nil) { // It replaces openClient.
 		return
 	}
+	for _, oneSlot := range []string{"query: {max_concurrency: 1}", "limits: {concurrent_queries: 1}"} {
+		t.Log(oneSlot)
+		testBucketOutage(t, oneSlot)
+	}
+}
+
+func testBucketOutage(t *testing.T, oneSlot string) {
 	synctest.Test(t, func(t *testing.T) {
 		const fromFile, fromMemory = "/api/v1/query?query=flushed_x[1d]", "/api/v1/query?query=recent_x"
 		dir, store := t.TempDir(), &unreliableStore{memoryStore: memoryStore{objects: map[string]memoryObject{}}}
 		openClient = func(config.StoreOptions, int) (objectstore.Client, error) { return store, nil }
-		withColdNode(t, dir, func(n *node) { requester(t, n)(http.StatusNoContent, "", http.MethodPost, "/write", "flushed x=1") })
+		withColdNode(t, dir, oneSlot, func(n *node) { requester(t, n)(http.StatusNoContent, "", http.MethodPost, "/write", "flushed x=1") })
 		time.Sleep(time.Hour)
 
-		withColdNode(t, dir, func(n *node) {
+		withColdNode(t, dir, oneSlot, func(n *node) {
 			store.down.Store(true)
 			time.AfterFunc(25*time.Second, func() { store.down.Store(false) })
 			requester(t, n)(http.StatusOK, "", http.MethodGet, fromFile, "")
@@ -99,7 +106,7 @@ func TestQueriesDuringABucketOutage(t *testing.T) {
 
 		store.down.Store(true)
 		began := time.Now()
-		withColdNode(t, dir, func(n *node) {
+		withColdNode(t, dir, oneSlot, func(n *node) {
 			if waited := time.Since(began); waited >= ownerCheckTimeout {
 				t.Errorf("the start took %v of simulated time", waited)
 			}

@@ -61,7 +61,7 @@ func (n *node) openServices() error {
 	}
 	n.children = children
 	if store := n.dir.Objects.store; store != nil {
-		store.YieldTo(func() bool { return n.promql.Load().Busy() || n.sql != nil && n.sql.Busy() })
+		store.YieldTo(func() bool { return n.queriesAreQueued() || n.life.now() == phaseStopping })
 	}
 	a := &api{
 		write: write, query: query, sql: sql, flush: n.store.FlushLocal, nodes: http.HandlerFunc(n.serveNodes), usage: http.HandlerFunc(n.serveUsage),
@@ -115,6 +115,12 @@ func (n *node) configurePipeline(c config.Config) error {
 		return err
 	}
 	return n.pipeline.Configure(settings)
+}
+
+// queriesAreQueued reports whether a query is waiting for anything that other queries hold.
+func (n *node) queriesAreQueued() bool {
+	waitsForWorker := n.sql != nil && n.sql.Busy()
+	return waitsForWorker || n.limits.Busy() || n.queryMemory.Busy() || n.promql.Load().Busy()
 }
 
 // openForwarder opens the queues of what is sent on to other receivers.

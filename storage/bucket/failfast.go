@@ -5,7 +5,7 @@ import "context"
 type failFastKey struct{}
 
 // WithFailFast returns a context whose requests to an object store give up after a second or two of errors, and at once if the
-// store is already known to be failing. Other requests are retried for the whole timeout.
+// store is already known to be failing. Other reads are retried for the whole timeout.
 func WithFailFast(ctx context.Context) context.Context {
 	return context.WithValue(ctx, failFastKey{}, true)
 }

@@ -131,6 +131,12 @@ func (q *Query) takeSlots(ctx context.Context, maxWait time.Duration) error {
 	return nil
 }
 
+// Busy reports whether a query is waiting for a slot of its tenant.
+func (g *Limiter) Busy() bool {
+	_, waiting := g.queries.Waiting("")
+	return waiting > 0
+}
+
 // tryTakeSlots takes the missing slots without waiting. It returns the first tenant that has no free slot, or nil.
 func (q *Query) tryTakeSlots() *member {
 	for i := range q.members {

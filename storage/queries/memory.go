@@ -182,6 +182,16 @@ func before(x, y *waiter) int {
 	return 0
 }
 
+// Busy reports whether a query is waiting for memory.
+func (b *Budget) Busy() bool {
+	if b == nil {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.queue) > 0
+}
+
 // enqueue puts w into the queue.
 func (b *Budget) enqueue(w *waiter) {
 	at := len(b.queue)

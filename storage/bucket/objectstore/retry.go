@@ -95,7 +95,12 @@ func (c *call) awaitRetry(ctx context.Context, pause time.Duration) bool {
 	return pause > 0
 }
 
+// failsFast reports whether the call gives up once the store is failing. Writes always do: flushes and compactions are repeated
+// anyway, and a shutdown waits for them.
 func (c *call) failsFast(ctx context.Context) bool {
+	if !isRead(c.kind) {
+		return true
+	}
 	queued := c.store.queued.Load()
 	return bucket.FailsFast(ctx) || c.kind == "get" && queued != nil && (*queued)()
 }

@@ -288,7 +288,7 @@ func (s *Store) putParts(ctx context.Context, m multipart, name string, content 
 	if err != nil && !errors.Is(err, bucket.ErrExists) {
 		// Whether it worked does not matter to the caller: the store's own rules remove
 		// what is left of uploads.
-		_ = s.try(bucket.WithFailFast(context.WithoutCancel(ctx)), "delete", name, 0, func(ctx context.Context) error { return m.Cancel(ctx, name, upload) })
+		_ = s.try(context.WithoutCancel(ctx), "delete", name, 0, func(ctx context.Context) error { return m.Cancel(ctx, name, upload) })
 	}
 	return err
 }

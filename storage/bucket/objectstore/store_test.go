@@ -246,8 +246,8 @@ func TestReadsContinueWhileWritesFail(t *testing.T) {
 		c.objects["x"] = "content"
 		s := newStore(t, c)
 		c.script = func(string) fault { return before }
-		if err := s.Put(t.Context(), "y", strings.NewReader("y"), 1); !errors.Is(err, ErrUnavailable) || !s.breaker.isOpen() {
-			t.Fatalf("the failed upload did not open the breaker: %v", err)
+		if err := s.Put(t.Context(), "y", strings.NewReader("y"), 1); !errors.Is(err, ErrUnavailable) || !s.breaker.rejects(true) || s.breaker.isOpen() {
+			t.Fatalf("the failed upload did not fail fast: %v", err)
 		}
 		c.script = func(string) fault { return none }
 		if _, err := s.Get(t.Context(), "x", make([]byte, 7), 0); err != nil {
