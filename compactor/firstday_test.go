@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
+	"herringbone/internal/seed"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -113,5 +115,22 @@ func TestTheGraceAfterAnUpgradeLastsADay(t *testing.T) {
 		}
 		y.must(y.Expire(t.Context(), y.now.Add(time.Second)))
 		y.wantFiles("default", 80, 80)
+	}
+}
+
+func TestEveryImportedMonthOfAPastYearIsDownsampled(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	r, rule := seed.Rand(t), dropRule(time.Hour, nil)
+	setLimit(1<<30, func(o *Options) { o.Rules = []plan.Rule{rule} })
+	for _, month := range r.Perm(12) {
+		start := time.Date(2024, time.Month(month+1), 1, 0, 0, 0, 0, time.UTC).UnixMilli()
+		y.importAs(series.UnitMonth, 1, scrape(r, []string{"m i=0"}, start+1, worldStep, 10), series.Day(start), series.Day(start)+1)
+		y.maintain(3)
+		if len(y.rig.Live(manifest.Samples)) > 0 {
+			t.Fatalf("month %d stays raw", month+1)
+		}
+	}
+	if files := y.rig.Live(rule.Kind()); len(files) != 1 {
+		t.Errorf("the complete year has %d files", len(files))
 	}
 }

@@ -44,12 +44,16 @@ func TestMigrationIntoAnEmptyStore(t *testing.T) {
 	}
 	for month := range migratedMonths {
 		wantNoChange()
-		start, end := first.AddDate(0, month, 0).Format(time.RFC3339), first.AddDate(0, month+1, 0).Format(time.RFC3339)
+		start, end := first.AddDate(0, month, 0).Format(time.RFC3339), first.AddDate(0, month+1, 0).Add(-time.Millisecond).Format(time.RFC3339Nano)
 		runCommand(t, true, "import", "tsdb", blocks, "--start="+start, "--end="+end, "--url="+n.url(""))
 		n.flush()
 		reload("compaction: {settle: 0s, level0_age: 0s, late_age: 0s}\n") // Instead of waiting for an hour.
 		n.mustDo(http.MethodPost, "/-/compact", "", "")
 		reload("")
+		dropped, err := n.metricValue(`herringbone_compactor_rows_total{what="dropped"}`)
+		if want := (month + 1) * migratedDays * migratedPerDay * seriesCount; err != nil || int(dropped) != want {
+			t.Errorf("%.0f of %d samples were downsampled: %v", dropped, want, err)
+		}
 	}
 	if raw, err := n.metricValue("herringbone_storage_flushed_bytes_total"); err != nil || raw <= float64(limit) {
 		t.Errorf("the raw samples have %.0f bytes, and should exceed the limit: %v", raw, err)

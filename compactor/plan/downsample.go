@@ -434,7 +434,7 @@ func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*manifest.Fil
 			days[f.Day+d] = true
 		}
 	}
-	if !p.beside(sh, u, days) {
+	if !hasEveryMonth(u, days) || !p.beside(sh, u, days) {
 		return false
 	}
 	samples := p.byKey[partitionKey{sh.tenant, manifest.Samples, sh.partition}]
@@ -447,6 +447,24 @@ func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*manifest.Fil
 				return false
 			}
 		}
+	}
+	return true
+}
+
+// hasEveryMonth reports whether each month of a unit has one of some days. Samples that arrive within the unit of an aggregate
+// file are late, and stay raw. If the first imported months of a past year were merged into a file of that year, the other months
+// would therefore never be downsampled.
+func hasEveryMonth(u Unit, days map[int64]bool) bool {
+	months := map[Unit]bool{}
+	for day := range days {
+		months[unitOf(LevelMonth, day)] = true
+	}
+	for day := u.Day; day < u.Day+int64(u.Days); {
+		month := unitOf(LevelMonth, day)
+		if !months[month] {
+			return false
+		}
+		day = month.Day + int64(month.Days)
 	}
 	return true
 }

@@ -159,11 +159,14 @@ func TestPlanAggregates(t *testing.T) {
 			now: "d62 00:00", files: []string{"a L0 d3 00:00-01:00 seq 9", "x L4 d0 seq 3 rows aggregates-5m dropped"}, rules: []Rule{drop},
 		},
 		"aggregates that are all that is left merge": {
-			now: "d365 04:00", files: []string{"x L4 d0 seq 3 rows aggregates-5m dropped", "y L4 d31 seq 4 rows aggregates-5m dropped"}, rules: []Rule{drop},
-			want: []string{"aggregates-5m L5 d0+365: x y (closed year)"},
+			now: "d32 00:00", files: []string{"x L3 d0 seq 3 rows aggregates-5m dropped", "y L3 d7 seq 4 rows aggregates-5m dropped"}, rules: []Rule{drop},
+			want: []string{"aggregates-5m L4 d0+31: x y (closed month)"},
 		},
 		"not over days that still have samples": {
-			now: "d365 04:00", files: []string{"x L4 d0 seq 3 rows aggregates-5m dropped", "y L4 d31 seq 4 rows aggregates-5m dropped", "a L4 d334 seq 9"}, rules: []Rule{drop},
+			now: "d32 00:00", files: []string{"x L3 d0 seq 3 rows aggregates-5m dropped", "y L3 d7 seq 4 rows aggregates-5m dropped", "a L3 d21 seq 9"}, rules: []Rule{drop},
+		},
+		"not over months that may yet be imported": {
+			now: "d365 04:00", files: []string{"x L4 d0 seq 3 rows aggregates-5m dropped", "y L4 d31 seq 4 rows aggregates-5m dropped"}, rules: []Rule{drop},
 		},
 		"samples are not merged with those of days that have none": {
 			now: "d32 00:00", files: []string{"a L2 d0 seq 1", "b L2 d1 seq 1", "c L2 d8 seq 2", "x L3 d0 seq 3 rows aggregates-5m dropped"}, rules: []Rule{drop},

@@ -35,7 +35,7 @@ import (
 // What may leave more: fully compacted smaller units that are more runs
 // than MaxInputs or than MemoryBytes allows, or larger than maxUnitBytes or State.MaxUnitBytes; damaged files; files whose merge would
 // put rows in a wrong order of writing (a template of partition keys that was
-// changed to and fro); days of which some have only aggregates left.
+// changed to and fro); days of which some have only aggregates left; years whose aggregates lack a month.
 func Make(in State) []Job {
 	p := newPlanner(in)
 	for _, sh := range p.partitions { // First, because a merge of the same files may have to wait for space.
