@@ -105,7 +105,7 @@ func printIntact(stdout io.Writer, r *offline.Rebuilt, cfg config.Config) {
 	case r.Advanced:
 		fmt.Fprintln(stdout, "The catalog is intact. Updated this node's WAL position: segments that are no longer in its data directory now count as flushed.")
 	case len(r.Unknown) > 0:
-		fmt.Fprintln(stdout, "The catalog is usable, and was not rebuilt.")
+		fmt.Fprintln(stdout, "The catalog is usable, so nothing was done to its list of files.")
 	default:
 		fmt.Fprintln(stdout, "The catalog is intact and up to date: nothing was done.")
 	}

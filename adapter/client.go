@@ -49,13 +49,19 @@ func isLabelRestriction(parameter string) bool {
 	return parameter == "extra_label" || parameter == "extra_filters[]" || parameter == "extra_filters"
 }
 
-// isRestriction reports whether a parameter selects series or times in the HTTP API. The prefix also covers misspellings.
-func isRestriction(parameter string) bool {
-	return strings.HasPrefix(parameter, "extra_") || slices.Contains([]string{"match[]", "match", "start", "end"}, parameter)
+// dataParameters decide which samples the HTTP API selects, or how it reads, labels and returns them.
+var dataParameters = []string{
+	"match[]", "match", "start", "end", "max_source_resolution", "partial_response", "accept_partial", "db", "bucket", "precision",
+	"format", "metric", "timestamp", "time_format", "time_zone", "delimiter", "decimal", "encoding", "short_rows", "spreadsheet",
+}
+
+// affectsData reports whether a command would read or write other data without a parameter. The prefix also covers misspellings.
+func affectsData(parameter string) bool {
+	return strings.HasPrefix(parameter, "extra_") || strings.HasSuffix(parameter, "_column") || slices.Contains(dataParameters, parameter)
 }
 
 // dropParameters removes the parameters that the command does not support from c.url, with a warning. It fails if that could drop
-// a restriction, because the command would then read or write other data than the user meant.
+// one that affects the data.
 func (c *connection) dropParameters(base url.URL) error {
 	if base.Fragment != "" {
 		return errors.New("invalid --url: the text after # would not be sent; write # as %23")
@@ -68,7 +74,7 @@ func (c *connection) dropParameters(base url.URL) error {
 		if c.keepsParameter != nil && c.keepsParameter(name) {
 			continue
 		}
-		if isRestriction(name) {
+		if affectsData(name) {
 			return fmt.Errorf("this command does not support the parameter %q in --url: remove it, and see --help for an equivalent flag", name)
 		}
 		fmt.Fprintf(os.Stderr, "Warning: ignoring the parameter %q in --url, which this command does not support.\n", name)

@@ -212,6 +212,7 @@ func TestURLParametersAreKeptOrRejected(t *testing.T) {
 	wantOutput(t, 1, `does not restrict a DELETE`, "sql", "DELETE FROM up WHERE true", "--url="+n.url+`?match[]={team="shop"}`)
 	for suffix, want := range map[string]string{
 		"?match[]=up":                       `does not support the parameter "match[]"`,
+		"?db=prod":                          `does not support the parameter "db"`,
 		"?orgId=1&start=5":                  `does not support the parameter "start"`,
 		"?extra_label=team=a;b":             "invalid parameters",
 		"?extra_label=a=#1&extra_label=b=c": "would not be sent",

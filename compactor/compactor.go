@@ -57,6 +57,8 @@ type Compactor struct {
 	oldIndexes fileFacts[bool]
 	rewritten  rewrittenBytes
 	expired    fileFacts[expiredCount]
+	// countedExpired is set when a plan has read files that a size cutoff may have waited for.
+	countedExpired atomic.Bool
 
 	retainNow chan struct{}                  // Asks Run for a retention run; holds one.
 	runWanted atomic.Bool                    // No run has started since the last requestRetention.
@@ -517,7 +519,7 @@ type OnceOptions struct {
 	Scrub    bool   // Every file, once.
 }
 
-// RunOnce takes each of the chosen steps once and returns when they are done. A
+// RunOnce takes each of the chosen steps and returns when they are done. A
 // step's error does not keep the others from being done.
 func (c *Compactor) RunOnce(ctx context.Context, o OnceOptions) error {
 	at := func() time.Time {
@@ -534,6 +536,12 @@ func (c *Compactor) RunOnce(ctx context.Context, o OnceOptions) error {
 	}
 	step(o.Expire, "retention", func() error { return c.retain(ctx, at(), false, approval{id: o.Confirm, endWaits: o.EndWaits}) })
 	step(o.Compact, "compaction", func() error { return c.settle(ctx, at, o.CleanAll, o.Jobs) })
+	// An offline command has no later retention run for a cutoff that has waited for the planner.
+	finishesBoth := o.Expire && o.Compact && o.Jobs == 0
+	for finishesBoth && errors.Join(errs...) == nil && c.countedExpired.Swap(false) {
+		step(true, "retention", func() error { return c.retain(ctx, at(), false, approval{}) })
+		step(true, "compaction", func() error { return c.settle(ctx, at, o.CleanAll, 0) })
+	}
 	step(o.Collect, "collection", func() error { return c.Collect(ctx, at()) })
 	step(o.Orphans, "collection of orphans", func() error { return c.CollectOrphans(ctx, at()) })
 	step(o.Scrub, "scrub", func() error { return c.Scrub(ctx) })

@@ -49,6 +49,9 @@ func TestAFullStoreFreesExpiredRowsFirst(t *testing.T) {
 			for range days {
 				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
 				y.now = y.now.Add(2 * y.opts.Collect.Grace)
+				if !c.rewrites { // One run must do, as in an offline command.
+					break
+				}
 			}
 			left := extentsOf(y.catalog.Snapshot(), c.scope)
 			if jobs := y.metric("herringbone_compactor_jobs_total"); (jobs > 0) != c.rewrites || jobs > days {

@@ -24,6 +24,8 @@ const (
 	displacingShare = 10
 	// expiryChecksPerPlan bounds how much the search delays a plan.
 	expiryChecksPerPlan = 8
+	// urgentChecksPerPlan applies instead while a size cutoff may be waiting for the results.
+	urgentChecksPerPlan = 64
 )
 
 // expiredCount is the number of expired rows in a file.
@@ -71,15 +73,21 @@ func (c *Compactor) describeExpired(ctx context.Context, s *manifest.Snapshot, l
 	checks, urgent := expiryChecks(s, limits)
 	isUnread := func(f fileCheck) bool { return c.expired.cached(f).unread() }
 	cutoffMayWait := slices.ContainsFunc(urgent, isUnread) // See mayDisplace.
-	counts, err := c.expired.update(ctx, checks, expiryChecksPerPlan, func(f *manifest.File) (expiredCount, error) {
+	limit := expiryChecksPerPlan
+	if cutoffMayWait {
+		limit = urgentChecksPerPlan
+	}
+	counts, err := c.expired.update(ctx, checks, limit, func(f *manifest.File) (expiredCount, error) {
 		return c.expiredRows(ctx, f, overdueRules(s, f))
 	})
 	switch {
 	case err != nil:
 		c.opts.log().Warn("could not count the expired rows of a file, will retry", "err", err)
 	case slices.ContainsFunc(urgent, isUnread):
+		c.countedExpired.Store(true)
 		c.Poke()
 	case cutoffMayWait:
+		c.countedExpired.Store(true)
 		c.requestRetention()
 	}
 	var liveBytes int64

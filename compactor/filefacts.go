@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
@@ -17,6 +18,8 @@ import (
 type fileFacts[T any] struct {
 	mu    sync.Mutex
 	facts map[string]fileFact[T] // By fileCheck.key.
+	// published is facts after the last update. Its readers do not wait for mu, which is held while files are read.
+	published atomic.Pointer[map[string]fileFact[T]]
 }
 
 type fileFact[T any] struct {
@@ -36,9 +39,10 @@ type fileCheck struct {
 
 // cached returns what update has found out about a file.
 func (c *fileFacts[T]) cached(f fileCheck) fileFact[T] {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.facts[f.key]
+	if facts := c.published.Load(); facts != nil {
+		return (*facts)[f.key]
+	}
+	return fileFact[T]{}
 }
 
 // update reads up to limit unknown files, and returns the known results by file ID. It forgets files that are not in checks.
@@ -75,6 +79,7 @@ func (c *fileFacts[T]) update(ctx context.Context, checks []fileCheck, limit int
 			facts[f.key] = fileFact[T]{known: true, value: value}
 		}
 	}
+	c.published.Store(&facts)
 	results := map[string]T{}
 	for _, f := range checks {
 		if fact := facts[f.key]; fact.known {

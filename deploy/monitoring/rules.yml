@@ -179,7 +179,7 @@ groups:
         for: 1h
         labels: { severity: page }
         annotations:
-          summary: "A retention change has hidden data from queries for an hour. Undo it before it deletes that data, or confirm it."
+          summary: "A retention change may have hidden data from queries for an hour. Undo it before it deletes that data, or confirm it."
           runbook: docs/runbook.md#herringboneretentionchangehidesdata
       - alert: HerringboneHistoryCutBySizeLimit
         expr: |

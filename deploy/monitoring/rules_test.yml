@@ -372,7 +372,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone }
             exp_annotations:
-              summary: "A retention change has hidden data from queries for an hour. Undo it before it deletes that data, or confirm it."
+              summary: "A retention change may have hidden data from queries for an hour. Undo it before it deletes that data, or confirm it."
               runbook: docs/runbook.md#herringboneretentionchangehidesdata
       - { alertname: HerringboneRetentionChangeHidesData, eval_time: 90m }
 
