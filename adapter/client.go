@@ -51,7 +51,7 @@ func isLabelRestriction(parameter string) bool {
 
 // dataParameters decide which samples the HTTP API selects, or how it reads, labels and returns them.
 var dataParameters = []string{
-	"match[]", "match", "start", "end", "max_source_resolution", "partial_response", "accept_partial", "db", "bucket", "precision",
+	"match[]", "match", "start", "end", "max_source_resolution", "partial_response", "accept_partial", "tenant", "db", "bucket", "precision",
 	"format", "metric", "timestamp", "time_format", "time_zone", "delimiter", "decimal", "encoding", "short_rows", "spreadsheet",
 }
 

@@ -134,3 +134,18 @@ func TestEveryImportedMonthOfAPastYearIsDownsampled(t *testing.T) {
 		t.Errorf("the complete year has %d files", len(files))
 	}
 }
+
+func TestALimitLetsTheDownsamplingThatWaitedWithItGoFirst(t *testing.T) {
+	for _, scope := range []series.Tenant{WholeStore, "default"} {
+		y := nodeWithHistory(t, "default")
+		y.withPeriods(nil, func(o *Options) {
+			o.SizeLimits, o.Rules = map[series.Tenant]int64{scope: 10_000}, []plan.Rule{{Tenant: "default", Resolution: 60_000}}
+		})
+		for _, hours := range []time.Duration{0, 24, 47} {
+			y.must(y.Expire(t.Context(), y.now.Add(hours*time.Hour)))
+			y.wantFiles("default", 100, 100)
+		}
+		y.must(y.Expire(t.Context(), y.now.Add(48*time.Hour))) // No job has freed anything.
+		y.wantFiles("default", 80, 81)
+	}
+}

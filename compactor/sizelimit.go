@@ -66,7 +66,7 @@ func (r *retentionRun) acceptedSizes() map[series.Tenant]int64 {
 }
 
 // upgradeGrace is the length of the wait of limitState.WaitUntil. Neither RetentionDelay nor approval.endWaits shortens it. Scripts
-// use those to apply their own changes, and here nobody has changed anything.
+// use those to apply their own changes, and do not expect this loss.
 const upgradeGrace = 24 * time.Hour
 
 // updateLimits gives r.state an entry for each accepted limit.
@@ -78,13 +78,16 @@ func (r *retentionRun) updateLimits() {
 			l.Cutoff = noCutoff
 		}
 		acceptedEarlier := !known && r.previous.Sizes[scope] > 0 && bytes >= r.previous.Sizes[scope]
-		if acceptedEarlier {
+		awaitsDownsampling := lowered(l.Bytes, bytes) && r.dropsHaveWaited(scope)
+		startsGrace := acceptedEarlier || awaitsDownsampling
+		if startsGrace {
+			l.Bytes = bytes
 			l.WaitUntil = r.now.Add(upgradeGrace).UnixMilli()
 		}
 		if l.WaitUntil != 0 && r.firstCutoffIsDue(scope, l, bytes) {
 			l.WaitUntil = 0
 		}
-		if acceptedEarlier && l.WaitUntil != 0 {
+		if startsGrace && l.WaitUntil != 0 {
 			r.log.Warn("the files of "+scopeName(scope)+" exceed 80% of its size limit; raise the limit before it applies to keep the oldest data",
 				"limit", human.Bytes(bytes), "applies_at", time.UnixMilli(l.WaitUntil).UTC())
 		}
@@ -92,6 +95,17 @@ func (r *retentionRun) updateLimits() {
 		limits[scope] = l
 	}
 	r.state.Limits = limits
+}
+
+// dropsHaveWaited reports whether a rule that drops raw samples of a scope was pending until this run, or still is. A limit that
+// applies now would expire history before that rule could shrink it.
+func (r *retentionRun) dropsHaveWaited(scope series.Tenant) bool {
+	for t, c := range r.state.Changes {
+		if (scope == WholeStore || scope == t) && c.pausesDrops() && r.configured.of(t).Rules.dropsSamples() {
+			return true
+		}
+	}
+	return false
 }
 
 // firstCutoffIsDue reports whether the wait of limitState.WaitUntil ends. bytes is the limit that is accepted now.
