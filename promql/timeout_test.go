@@ -13,7 +13,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
+	"go.uber.org/goleak"
 
+	"herringbone/internal/tier"
 	"herringbone/promql/querytest"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
@@ -44,15 +46,23 @@ func TestTimeoutWithinOneSeries(t *testing.T) {
 }
 
 func TestSlowRegularExpressions(t *testing.T) {
-	for ranges, want := range map[int]string{30: "503 timed out", 1000: "400 query.max_length"} {
+	slow := tier.Size(5, 30, 30)
+	for ranges, want := range map[int]string{slow: "503 timed out", 1000: "400 query.max_length"} {
 		h := testAPI(t, filled(t), func(o *Options) {
-			if ranges == 30 { // The length check must not race with the timeout.
+			if ranges == slow { // The length check must not race with the timeout.
 				o.Timeout = time.Millisecond
 			}
 		}).Handler()
+		earlier := goleak.IgnoreCurrent()
 		w := post(h, "/api/v1/query", url.Values{"query": {`up{job=~"(?i)` + strings.Repeat("[B-\U0001e900]", ranges) + `"}`}})
 		if code, text, _ := strings.Cut(want, " "); fmt.Sprint(w.Code) != code || !strings.Contains(w.Body.String(), text) {
 			t.Errorf("%d ranges: %d %s", ranges, w.Code, w.Body)
+		}
+		// The parser cannot be interrupted, so it outlives the request. Each call of Find waits briefly for it.
+		for range 1000 {
+			if goleak.Find(earlier) == nil {
+				break
+			}
 		}
 	}
 }
