@@ -67,7 +67,7 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 		fmt.Fprintf(w, "\nSize limit of %s: %s, of which %s is used, including %s of files that await deletion.\n",
 			tenantOrStore(l.Tenant), human.Bytes(l.LimitBytes), human.Bytes(l.UsedBytes), human.Bytes(l.GarbageBytes))
 		if l.WaitsUntil != nil {
-			fmt.Fprintf(w, "  The files exceed 80%% of it after an upgrade, a restore or a new downsampling rule. Unless they shrink or you raise it, the oldest data expires at %s.\n", optionalTime(l.WaitsUntil))
+			fmt.Fprintf(w, "  The files exceed 80%% of it after an upgrade or restore, or before downsampling. Unless they shrink or you raise it, the oldest data expires at %s.\n", optionalTime(l.WaitsUntil))
 		}
 	}
 	limitWaits := slices.ContainsFunc(s.SizeLimits, func(l compactor.SizeRecord) bool { return l.WaitsUntil != nil })

@@ -149,3 +149,19 @@ func TestALimitLetsTheDownsamplingThatWaitedWithItGoFirst(t *testing.T) {
 		y.wantFiles("default", 80, 81)
 	}
 }
+
+func TestALimitLetsAnEarlierRuleGoFirst(t *testing.T) {
+	y, rules := nodeWithHistory(t, "default"), []plan.Rule{{Tenant: "default", Resolution: 60_000}}
+	expireAfter := func(hours ...time.Duration) {
+		for _, h := range hours {
+			y.must(y.Expire(t.Context(), y.now.Add(h*time.Hour)))
+		}
+	}
+	y.withPeriods(nil, func(o *Options) { o.Rules = rules })
+	expireAfter(0)
+	y.withPeriods(nil, func(o *Options) { o.SizeLimits, o.Rules = map[series.Tenant]int64{WholeStore: 10_000}, rules })
+	expireAfter(1, 24, 25, 48) // The rule applies an hour before the limit.
+	y.wantFiles("default", 100, 100)
+	expireAfter(49)
+	y.wantFiles("default", 80, 81)
+}

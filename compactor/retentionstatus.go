@@ -90,7 +90,7 @@ func (c *Compactor) Skipped() (all []string) {
 	}
 	for scope, l := range c.lastState.Limits {
 		if l.WaitUntil != 0 {
-			all = append(all, fmt.Sprintf("the size limit of %s, which waits for a day after an upgrade, a restore or a new downsampling rule", scopeName(scope)))
+			all = append(all, fmt.Sprintf("the size limit of %s, which waits for a day after an upgrade or restore, or for downsampling", scopeName(scope)))
 		}
 	}
 	slices.Sort(all)

@@ -78,7 +78,8 @@ func (r *retentionRun) updateLimits() {
 			l.Cutoff = noCutoff
 		}
 		acceptedEarlier := !known && r.previous.Sizes[scope] > 0 && bytes >= r.previous.Sizes[scope]
-		awaitsDownsampling := lowered(l.Bytes, bytes) && r.dropsHaveWaited(scope)
+		_, wasPending := r.state.Changes[scope]
+		awaitsDownsampling := wasPending && lowered(l.Bytes, bytes) && r.hasSamplesToDrop(scope)
 		startsGrace := acceptedEarlier || awaitsDownsampling
 		if startsGrace {
 			l.Bytes = bytes
@@ -97,12 +98,17 @@ func (r *retentionRun) updateLimits() {
 	r.state.Limits = limits
 }
 
-// dropsHaveWaited reports whether a rule that drops raw samples of a scope was pending until this run, or still is. A limit that
-// applies now would expire history before that rule could shrink it.
-func (r *retentionRun) dropsHaveWaited(scope series.Tenant) bool {
-	for t, c := range r.state.Changes {
-		if (scope == WholeStore || scope == t) && c.pausesDrops() && r.configured.of(t).Rules.dropsSamples() {
-			return true
+// hasSamplesToDrop reports whether a scope has raw files that are old enough for a configured rule that drops samples. Imports are
+// not held back while a limit is pending, so that limit could otherwise expire history before the rule has shrunk it.
+func (r *retentionRun) hasSamplesToDrop(scope series.Tenant) bool {
+	s := r.catalog.Snapshot()
+	for _, t := range tenantsOf(s, scope) {
+		for _, rule := range r.configured.of(t).Rules {
+			before := r.now.UnixMilli() - rule.After
+			isOldAndRaw := func(f *manifest.File) bool { return f.Kind == manifest.Samples && f.MaxT < before }
+			if !rule.KeepSamples && slices.ContainsFunc(plan.FilesOf(s, t), isOldAndRaw) {
+				return true
+			}
 		}
 	}
 	return false

@@ -197,7 +197,8 @@ func (p *planner) used(sh *partitionFiles) []int {
 		keep /= icebergUnitRatio
 	}
 	levels := p.Levels.used(keep)
-	if sh.kind == manifest.Samples && p.drops(sh.tenant) {
+	mayDrop := p.drops(sh.tenant) || p.DropsWait[sh.tenant] // A waiting rule may be missing from p.Rules.
+	if sh.kind == manifest.Samples && mayDrop {
 		// Samples that will be dropped are dropped by units, which should not be old
 		// before they are complete.
 		levels = slices.DeleteFunc(levels, func(level int) bool { return level > LevelMonth })
