@@ -248,11 +248,9 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 	$(INTEROP_PYTHON)/bin/pip install --quiet --no-compile --requirement $<
 	cp $< $@
 
-# GOFLAGS also applies to the binary that the end-to-end tests build. Libraries that share no memory with our
-# goroutines, and would take most of the time, are not instrumented: SQLite, and the renderer of Prometheus' OpenAPI document.
-UNINSTRUMENTED := modernc.org github.com/pb33f go.yaml.in/yaml/v4
+# GOFLAGS also applies to the binary that the end-to-end tests build. SQLite is C code translated to Go, and is not instrumented.
 RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
-	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false $(foreach m,$(UNINSTRUMENTED),'-gcflags=$(m)/...=-dwarf=false -race=false -d=checkptr=0')"
+	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"
 
 race: integration-tools
 	$(RACEENV) $(GOTEST) -short $(PKG)
