@@ -150,16 +150,16 @@ func (s *Store) responded() {
 // acquireSlot waits for a slot until the deadline, which moves while other calls receive data.
 func (c *call) acquireSlot(ctx context.Context) error {
 	s := c.store
+	counted := time.Now()
 	for {
-		began := time.Now()
 		select {
 		case s.slots <- struct{}{}:
-			c.discountWait(began)
+			c.discountWait(&counted)
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(max(time.Until(c.deadline), lastChance)):
-			if !c.discountWait(began) {
+			if !c.discountWait(&counted) {
 				return fmt.Errorf("timed out waiting for one of %d request slots (bucket.max_concurrency)", cap(s.slots))
 			}
 		}
@@ -167,12 +167,14 @@ func (c *call) acquireSlot(ctx context.Context) error {
 }
 
 // discountWait moves the deadline by the part of a wait in which data arrived, and reports whether any did.
-func (c *call) discountWait(began time.Time) bool {
+// It advances counted to the last arrival, so that the gap before the next one is discounted too.
+func (c *call) discountWait(counted *time.Time) bool {
 	last := c.store.lastReceived.Load()
-	if last == nil || !last.After(began) {
+	if last == nil || !last.After(*counted) {
 		return false
 	}
-	c.deadline = c.deadline.Add(last.Sub(began))
+	c.deadline = c.deadline.Add(last.Sub(*counted))
+	*counted = *last
 	return true
 }
 
