@@ -397,6 +397,10 @@ func (s *Session) Close() {
 	}
 	s.closed = true
 	p, proc := s.pool, s.proc
+	// The links must be gone before the caller unpins their files, or evicting those would free no space.
+	if proc.sweep() != nil {
+		s.unfit = true
+	}
 	p.state("busy", -1)
 	p.state("resetting", 1)
 	p.tasks.Go(func() {
@@ -418,7 +422,7 @@ func (s *Session) reset() string {
 	switch {
 	case errors.As(s.broken, &died):
 		return string(died.Cause)
-	case s.broken != nil || s.unfit || s.proc.uses >= s.pool.opts.MaxUses || s.proc.sweep() != nil:
+	case s.broken != nil || s.unfit || s.proc.uses >= s.pool.opts.MaxUses:
 		return "replaced"
 	}
 	if _, err := s.proc.ask(duck.KindReset, nil, s.pool.opts.StartAfter); err != nil {
