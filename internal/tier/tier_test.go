@@ -34,7 +34,7 @@ func TestSelection(t *testing.T) {
 }
 
 func TestUnknownTierFails(t *testing.T) {
-	t.Setenv("TIER", "modle")
+	t.Setenv("TIER", "models")
 	defer func() {
 		if recover() == nil {
 			t.Error("a misspelt tier was accepted")
