@@ -5,13 +5,15 @@ TAGS ?=
 
 VERSION  ?= $(shell ./deploy/packages/version.sh 2>/dev/null || echo dev)
 REVISION ?= $(shell git rev-parse -q --verify HEAD 2>/dev/null || echo unknown)
-LDFLAGS  := -X github.com/prometheus/common/version.Version=$(VERSION) -X github.com/prometheus/common/version.Revision=$(REVISION)
+LDFLAGS  := -w -X github.com/prometheus/common/version.Version=$(VERSION) -X github.com/prometheus/common/version.Revision=$(REVISION)
 
 # What packages hold, and the tests run, is linked statically: it needs no library of the machine, not
 # even glibc. So Go's own code looks up users, in everything that is built here: what differs in this
 # tag, or in the folder's name, is compiled anew. On arm64 glibc stays outside: its static library can
 # reach no more than 4,096 symbols, and DuckDB has more.
-export GOFLAGS += -trimpath
+#
+# Debug information takes time to compile and link, and only debuggers read it. Plain go build includes it.
+export GOFLAGS += -trimpath -gcflags=all=-dwarf=false
 comma          := ,
 tags           := $(subst $() ,$(comma),$(strip $(TAGS) osusergo))
 NATIVE         := $(shell $(GO) env GOARCH)
@@ -90,7 +92,7 @@ run: server
 
 # The binary is also built under its old name, adapter, as a hard link, so that copying either name works.
 server:
-	@[ -e bin/herringbone ] || echo "The first build downloads 1.7 GB of modules and takes several minutes. Later builds take seconds."
+	@[ -e bin/herringbone ] || echo "The first build downloads 290 MB of modules and takes several minutes. Later builds take seconds."
 	$(GO) build -tags '$(tags)' -ldflags '$(LDFLAGS)' -o bin/herringbone ./adapter
 	ln -f bin/herringbone bin/adapter
 
@@ -250,7 +252,7 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 
 # GOFLAGS also applies to the binary that the end-to-end tests build. SQLite is C code translated to Go, and is not instrumented.
 RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
-	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"
+	GOFLAGS="$$GOFLAGS -race '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"
 
 race: integration-tools
 	$(RACEENV) $(GOTEST) -short $(PKG)
