@@ -153,7 +153,7 @@ func (e *exporter) write(ls labels.Labels, s *series.Samples) error {
 		})
 		line.WriteRaw(`},"values":[`)
 		for i := from; i < to; i++ {
-			if s.Histograms != nil && (s.Histograms[i].H != nil || s.Histograms[i].FH != nil) {
+			if s.IsHistogram(i) {
 				e.left++
 				continue
 			}

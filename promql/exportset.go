@@ -16,10 +16,9 @@ const (
 	// exportPartSamples is about how many samples of a series an export holds in memory at a time.
 	exportPartSamples = 100_000
 
-	// Estimated memory in bytes: the output buffers, a sample as it is read and merged, and a histogram.
-	exportBufferBytes    = 64 << 10
-	exportSampleBytes    = 48
-	exportHistogramBytes = 512
+	// Estimated memory in bytes: the output buffers, and a sample as it is read and merged.
+	exportBufferBytes = 64 << 10
+	exportSampleBytes = 48
 )
 
 // writeSet writes the series of a set within the limits of the admitted query, except those that match an earlier
@@ -69,7 +68,7 @@ func (e *exporter) read(ctx context.Context, part series.Part, dst *series.Sampl
 	if err := limits.QueryOf(ctx).AddSamples(dst.Len()); err != nil {
 		return err
 	}
-	return e.reserve(ctx, int64(dst.Len())*exportSampleBytes+int64(len(dst.Histograms))*exportHistogramBytes)
+	return e.reserve(ctx, int64(dst.Len())*exportSampleBytes+dst.HistogramBytes())
 }
 
 // reserve grows the reservation to fit a part of the given size. All parts are read into the same arrays.

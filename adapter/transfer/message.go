@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"herringbone/storage/block/encoding"
 	"herringbone/storage/series"
 )
 
@@ -62,9 +61,7 @@ func (m *message) add(kind chunkenc.ValueType, it chunkenc.Iterator) (err error)
 			b = binary.AppendUvarint(append(b, tagStart), uint64(start))
 		}
 	case chunkenc.ValHistogram, chunkenc.ValFloatHistogram:
-		if b, err = appendHistogram(b, kind, it); err != nil {
-			return err
-		}
+		b = appendHistogram(b, kind, it)
 		b = binary.AppendUvarint(append(b, tagHistogramTime), uint64(it.AtT()))
 		b = binary.AppendUvarint(binary.AppendUvarint(b, tagHistogramStart), uint64(it.AtST()))
 	default:
@@ -76,14 +73,14 @@ func (m *message) add(kind chunkenc.ValueType, it chunkenc.Iterator) (err error)
 }
 
 // appendHistogram encodes the histogram that an iterator is at, without its times.
-func appendHistogram(b []byte, kind chunkenc.ValueType, it chunkenc.Iterator) ([]byte, error) {
+func appendHistogram(b []byte, kind chunkenc.ValueType, it chunkenc.Iterator) []byte {
 	var h series.Histogram
 	if kind == chunkenc.ValHistogram {
 		_, h.H = it.AtHistogram(nil)
 	} else {
 		_, h.FH = it.AtFloatHistogram(nil)
 	}
-	return encoding.AppendHistogram(b, &h)
+	return h.AppendEncoded(b)
 }
 
 func appendField(b []byte, tag byte, content []byte) []byte {

@@ -96,12 +96,12 @@ func (it *storedIterator) kind() chunkenc.ValueType {
 	switch {
 	case it.err != nil || it.i >= it.samples.Len():
 		return chunkenc.ValNone
-	case it.samples.Histograms != nil && it.samples.Histograms[it.i].H != nil:
-		return chunkenc.ValHistogram
-	case it.samples.Histograms != nil && it.samples.Histograms[it.i].FH != nil:
+	case !it.samples.IsHistogram(it.i):
+		return chunkenc.ValFloat
+	case it.samples.Histograms[it.i].HasFloatCounts():
 		return chunkenc.ValFloatHistogram
 	}
-	return chunkenc.ValFloat
+	return chunkenc.ValHistogram
 }
 
 func (it *storedIterator) Next() chunkenc.ValueType {
@@ -122,15 +122,12 @@ func (it *storedIterator) Seek(t millis) chunkenc.ValueType {
 
 func (it *storedIterator) At() (int64, float64) { return it.AtT(), it.samples.Values[it.i] }
 
-func (it *storedIterator) AtHistogram(*histogram.Histogram) (int64, *histogram.Histogram) {
-	return it.AtT(), it.samples.Histograms[it.i].H
+func (it *storedIterator) AtHistogram(into *histogram.Histogram) (int64, *histogram.Histogram) {
+	return it.AtT(), it.samples.Histograms[it.i].DecodeInteger(into)
 }
 
 func (it *storedIterator) AtFloatHistogram(into *histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
-	if h := it.samples.Histograms[it.i].H; h != nil {
-		return it.AtT(), h.ToFloat(into)
-	}
-	return it.AtT(), it.samples.Histograms[it.i].FH
+	return it.AtT(), it.samples.Histograms[it.i].DecodeFloat(into)
 }
 
 func (it *storedIterator) AtT() int64 { return it.samples.Times[it.i] }

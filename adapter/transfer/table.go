@@ -102,11 +102,8 @@ func (it *storedIterator) over(samples []series.Sample, histograms []series.Hist
 	for _, one := range samples {
 		s.Times, s.Values, s.Starts = append(s.Times, one.T), append(s.Values, one.V), append(s.Starts, one.Start)
 	}
-	if len(histograms) > 0 {
-		s.Histograms = append(make([]series.Histogram, len(samples)), histograms...)
-	}
 	for _, h := range histograms {
-		s.Times, s.Values, s.Starts = append(s.Times, h.T), append(s.Values, 0), append(s.Starts, h.Start)
+		s.AppendHistogram(h)
 	}
 	return it
 }

@@ -267,7 +267,7 @@ func (w *task) drops(sources []*source) (bool, error) {
 
 func hasHistogram(s *series.Samples) (found bool) {
 	for i := range s.Histograms {
-		found = found || s.HistogramAt(i) != nil
+		found = found || s.IsHistogram(i)
 	}
 	return found
 }

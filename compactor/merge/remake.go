@@ -162,7 +162,7 @@ func (m *merger) fold(dst, old *aggregate.Buckets, samples []part, minT, maxT, r
 func floatsOf(s *series.Samples) *series.Samples {
 	var floats series.Samples
 	for i, t := range s.Times {
-		if s.HistogramAt(i) == nil {
+		if !s.IsHistogram(i) {
 			floats.AppendFloat(t, s.Values[i], 0)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"math"
 	"math/bits"
 
-	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/aggregate"
@@ -221,54 +221,10 @@ func (d *Digest) addRest(s *series.Samples) {
 		if start := s.StartAt(i); start != 0 {
 			d.Rest = mix(mix(d.Rest, uint64(start)), uint64(d.Rows)+uint64(i))
 		}
-		if h := s.HistogramAt(i); h != nil {
-			d.Rest = mix(d.Rest, uint64(d.Rows)+uint64(i))
-			d.addHistogram(h)
+		if s.IsHistogram(i) {
+			d.addWords(uint64(d.Rows)+uint64(i), xxhash.Sum64String(string(s.Histograms[i])))
 		}
 	}
-}
-
-// addHistogram adds what a histogram counts and where its buckets are, and
-// whether it is of integers or of floats.
-func (d *Digest) addHistogram(h *series.Histogram) {
-	if x := h.H; x != nil {
-		d.addWords(1, x.Count, math.Float64bits(x.Sum), x.ZeroCount)
-		d.addShape(x.Schema, x.ZeroThreshold, x.CounterResetHint, x.CustomValues, x.PositiveSpans, x.NegativeSpans)
-		d.addIntList(x.PositiveBuckets)
-		d.addIntList(x.NegativeBuckets)
-		return
-	}
-	x := h.FH
-	d.addWords(2)
-	d.addFloats(x.Count, x.Sum, x.ZeroCount)
-	d.addShape(x.Schema, x.ZeroThreshold, x.CounterResetHint, x.CustomValues, x.PositiveSpans, x.NegativeSpans)
-	d.addFloatList(x.PositiveBuckets)
-	d.addFloatList(x.NegativeBuckets)
-}
-
-// addShape adds where buckets are. Each list comes after its length, so that
-// none runs into the next.
-func (d *Digest) addShape(schema int32, zero float64, hint histogram.CounterResetHint, custom []float64, spans ...[]histogram.Span) {
-	d.addWords(uint64(schema), math.Float64bits(zero), uint64(hint))
-	d.addFloatList(custom)
-	for _, list := range spans {
-		d.addWords(uint64(len(list)))
-		for _, s := range list {
-			d.addWords(uint64(s.Offset), uint64(s.Length))
-		}
-	}
-}
-
-func (d *Digest) addIntList(list []int64) {
-	d.addWords(uint64(len(list)))
-	for _, v := range list {
-		d.addWords(uint64(v))
-	}
-}
-
-func (d *Digest) addFloatList(list []float64) {
-	d.addWords(uint64(len(list)))
-	d.addFloats(list...)
 }
 
 func (d *Digest) addWords(words ...uint64) {

@@ -10,8 +10,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser/posrange"
 	"github.com/prometheus/prometheus/util/annotations"
-
-	"herringbone/storage/series"
 )
 
 // This file has what Prometheus' engine says where rate and increase read a metric
@@ -21,28 +19,19 @@ import (
 // query's range is read.
 const lead = 5 * time.Minute
 
-// AtHistogram copies, because the engine changes what it gets and the Source
-// may hand out the same histogram again.
+// AtHistogram decodes the current sample.
 func (it *iterator) AtHistogram(dst *histogram.Histogram) (int64, *histogram.Histogram) {
-	if dst == nil {
-		dst = &histogram.Histogram{}
-	}
-	it.samples.HistogramAt(it.at).H.CopyTo(dst)
+	dst = it.samples.Histograms[it.at].DecodeInteger(dst)
 	dst.CounterResetHint = it.resetHint()
 	return it.AtT(), dst
 }
 
-// AtFloatHistogram copies, like AtHistogram, and turns integers to floats.
+// AtFloatHistogram returns a copy, because the engine changes what it gets.
 func (it *iterator) AtFloatHistogram(dst *histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
-	src := it.samples.HistogramAt(it.at)
-	if src.H != nil {
-		dst = src.H.ToFloat(dst)
-	} else {
-		if dst == nil {
-			dst = &histogram.FloatHistogram{}
-		}
-		src.FH.CopyTo(dst)
+	if dst == nil {
+		dst = &histogram.FloatHistogram{}
 	}
+	it.float(it.at).CopyTo(dst)
 	dst.CounterResetHint = it.resetHint()
 	return it.AtT(), dst
 }
@@ -55,7 +44,7 @@ func (it *iterator) AtFloatHistogram(dst *histogram.FloatHistogram) (int64, *his
 // written or replaced since; and senders say of each histogram that there was a reset if
 // they do not know the one before.
 func (it *iterator) resetHint() histogram.CounterResetHint {
-	if storedHint(it.samples.HistogramAt(it.at)) == histogram.GaugeType {
+	if it.float(it.at).CounterResetHint == histogram.GaugeType {
 		return histogram.GaugeType
 	}
 	if it.at == 0 || it.samples.IsStale(it.at) || it.samples.IsStale(it.at-1) {
@@ -64,19 +53,25 @@ func (it *iterator) resetHint() histogram.CounterResetHint {
 	if it.samples.Times[it.at]-it.samples.Times[it.at-1] > lead.Milliseconds() {
 		return histogram.UnknownCounterReset // The same, whether or not the range reaches so far.
 	}
-	before, now := it.samples.HistogramAt(it.at-1), it.samples.HistogramAt(it.at)
-	if before == nil || (before.H == nil) != (now.H == nil) || storedHint(before) == histogram.GaugeType {
+	before, now := it.samples.Histograms[it.at-1], it.samples.Histograms[it.at]
+	if before == "" || before.HasFloatCounts() != now.HasFloatCounts() {
 		return histogram.UnknownCounterReset
 	}
-	previous, current := it.float(it.at-1), *it.float(it.at)
-	if grown(previous, &current) {
-		return histogram.NotCounterReset
-	}
-	current.CounterResetHint = histogram.UnknownCounterReset // So that buckets are compared.
-	if current.DetectReset(previous) {
+	previous := it.float(it.at - 1)
+	if previous.CounterResetHint == histogram.GaugeType || IsReset(previous, it.float(it.at)) {
 		return histogram.UnknownCounterReset
 	}
 	return histogram.NotCounterReset
+}
+
+// IsReset reports whether a counter was reset between two histograms. It compares their buckets, and ignores their hints.
+func IsReset(previous, current *histogram.FloatHistogram) bool {
+	if grown(previous, current) {
+		return false
+	}
+	withoutHint := *current
+	withoutHint.CounterResetHint = histogram.UnknownCounterReset
+	return withoutHint.DetectReset(previous)
 }
 
 // grown reports whether two histograms have the same buckets and none has fewer observations
@@ -102,23 +97,12 @@ func noneLess(previous, current []float64) bool {
 	return true
 }
 
-func storedHint(h *series.Histogram) histogram.CounterResetHint {
-	if h.H != nil {
-		return h.H.CounterResetHint
-	}
-	return h.FH.CounterResetHint
-}
-
 // float returns sample i as floats, to be read only. The versions of two
 // neighbours are kept, so that walking on converts each once.
 func (it *iterator) float(i int) *histogram.FloatHistogram {
-	src := it.samples.HistogramAt(i)
-	if src.H == nil {
-		return src.FH
-	}
 	v := &it.floats[i%2]
 	if !v.valid || v.of != i {
-		src.H.ToFloat(&v.h)
+		it.samples.Histograms[i].DecodeFloat(&v.h)
 		v.valid, v.of = true, i
 	}
 	return &v.h

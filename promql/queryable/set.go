@@ -298,7 +298,7 @@ type iterator struct {
 	plain bool
 }
 
-// floatVersion is an integer histogram as floats.
+// floatVersion is a decoded histogram.
 type floatVersion struct {
 	valid bool
 	of    int
@@ -318,17 +318,13 @@ func (it *iterator) fail(err error) {
 
 // kind is the type of the current sample.
 func (it *iterator) kind() chunkenc.ValueType {
-	if it.samples.Histograms == nil {
-		return chunkenc.ValFloat
-	}
-	h := it.samples.HistogramAt(it.at)
 	switch {
-	case h == nil:
+	case !it.samples.IsHistogram(it.at):
 		return chunkenc.ValFloat
-	case h.H != nil:
-		return chunkenc.ValHistogram
-	default:
+	case it.samples.Histograms[it.at].HasFloatCounts():
 		return chunkenc.ValFloatHistogram
+	default:
+		return chunkenc.ValHistogram
 	}
 }
 
@@ -664,17 +660,10 @@ func (a *account) kept(s *series.Samples) int64 {
 // plain. Histograms of one series are about equal: the last one speaks for all.
 func pointSize(s *series.Samples, plain int64) int64 {
 	n := len(s.Histograms)
-	if n == 0 {
+	if n == 0 || !s.IsHistogram(n-1) {
 		return plain
 	}
-	size := plain
-	switch h := s.Histograms[n-1]; {
-	case h.H != nil:
-		size += histogramBytes + 8*int64(len(h.H.PositiveBuckets)+len(h.H.NegativeBuckets)+len(h.H.PositiveSpans)+len(h.H.NegativeSpans))
-	case h.FH != nil:
-		size += histogramBytes + 8*int64(len(h.FH.PositiveBuckets)+len(h.FH.NegativeBuckets)+len(h.FH.PositiveSpans)+len(h.FH.NegativeSpans))
-	}
-	return size
+	return plain + histogramBytes + int64(s.Histograms[n-1].BucketBytes())
 }
 
 // grow reserves n bytes, and also what the other series will need if they are like those

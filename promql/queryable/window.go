@@ -78,7 +78,7 @@ func keepFloats(s *series.Samples) {
 	}
 	kept := 0
 	for i := range s.Len() {
-		if s.HistogramAt(i) == nil && !s.IsStale(i) {
+		if !s.IsHistogram(i) && !s.IsStale(i) {
 			s.Times[kept], s.Values[kept] = s.Times[i], s.Values[i]
 			kept++
 		}

@@ -184,7 +184,7 @@ func (s *downsampledSeries) unit(unit int64, all *series.Samples, from, to int, 
 	q := s.set.query
 	part := &series.Samples{}
 	part.AppendRange(all, from, to)
-	if !s.set.of.Covered(s.Labels(), unit) || slices.ContainsFunc(part.Histograms, func(h series.Histogram) bool { return h.H != nil }) {
+	if !s.set.of.Covered(s.Labels(), unit) || slices.ContainsFunc(part.Histograms, func(h series.EncodedHistogram) bool { return h != "" }) {
 		first, end := part.Range(q.MinT, q.MaxT)
 		samples.AppendRange(part, first, end)
 		return

@@ -254,7 +254,7 @@ func (m *memoryWriter) fill(at int, s *series.Samples, from, to int) {
 	values := m.builders[1].(*array.Float64Builder)
 	for i := from; i < to; i++ {
 		times.Append(arrow.Timestamp(s.Times[i]))
-		if isHistogram(s, i) {
+		if s.IsHistogram(i) {
 			values.AppendNull()
 		} else {
 			values.Append(s.Values[i])
@@ -289,24 +289,13 @@ func (m *memoryWriter) fillStale(s *series.Samples, from, to int) {
 	}
 }
 
-func isHistogram(s *series.Samples, i int) bool {
-	return s.Histograms != nil && (s.Histograms[i].H != nil || s.Histograms[i].FH != nil)
-}
-
-func countSum(h *series.Histogram) (count, sum float64) {
-	if h.FH != nil {
-		return h.FH.Count, h.FH.Sum
-	}
-	return float64(h.H.Count), h.H.Sum
-}
-
 func fillHistogram(b *array.Float64Builder, s *series.Samples, from, to int, kind Kind) {
 	for i := from; i < to; i++ {
-		if !isHistogram(s, i) {
+		if !s.IsHistogram(i) {
 			b.AppendNull()
 			continue
 		}
-		count, sum := countSum(&s.Histograms[i])
+		count, sum := s.Histograms[i].CountAndSum()
 		if kind == Sum {
 			count = sum
 		}
@@ -512,7 +501,7 @@ func MemoryValues(t Table, list []series.Series) (text string, m Memory, err err
 		}
 		for i := range n {
 			v := samples.Values[i]
-			if math.IsNaN(v) || math.IsInf(v, 0) || isHistogram(&samples, i) {
+			if math.IsNaN(v) || math.IsInf(v, 0) || samples.IsHistogram(i) {
 				return "", Memory{}, nil
 			}
 			out = append(out, valuesRow(t, s, samples.Times[i], v))

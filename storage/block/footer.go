@@ -231,7 +231,7 @@ func (m *Metric) findKinds(s *Scan, ref Ref, samples *series.Samples) error {
 		return err
 	}
 	for k := range samples.Len() {
-		m.Histograms = m.Histograms || samples.HistogramAt(k) != nil
+		m.Histograms = m.Histograms || samples.IsHistogram(k)
 		m.Starts = m.Starts || samples.StartAt(k) != 0
 	}
 	return nil

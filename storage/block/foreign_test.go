@@ -14,7 +14,6 @@ import (
 
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
-	"herringbone/storage/block/encoding"
 	"herringbone/storage/series"
 )
 
@@ -55,11 +54,8 @@ func addWantSample(r row, s *series.Samples, i int) {
 		r["value"] = hex(s.Values[i])
 		return
 	}
-	b, err := encoding.AppendHistogram(nil, h)
-	if err != nil {
-		panic(err)
-	}
-	count, sum := encoding.CountAndSum(h)
+	b := h.AppendEncoded(nil)
+	count, sum := s.Histograms[i].CountAndSum()
 	r["__histogram__"], r["__hist_count__"], r["__hist_sum__"] = fmt.Sprintf("%x", b), hex(count), hex(sum)
 }
 

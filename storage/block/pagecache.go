@@ -288,9 +288,9 @@ type decoded struct {
 	raw    []byte
 	split  bool // raw is in BYTE_STREAM_SPLIT. Only if the group is still encoded.
 	values []float64
-	// nil if no row has one.
+	// Empty if no row has one.
 	starts     []int64
-	histograms []series.Histogram
+	histograms histogramPage
 
 	body []byte // The memory of raw.
 }
@@ -298,10 +298,7 @@ type decoded struct {
 // sizeBytes is the memory that d holds.
 func (d *decoded) sizeBytes() int64 {
 	n := int64(8*cap(d.times) + sequenceBytes*cap(d.packed) + cap(d.deltas) + cap(d.body) + 8*cap(d.values) + 8*cap(d.starts))
-	for i := range d.histograms {
-		n += encoding.HistogramBytes(&d.histograms[i])
-	}
-	return n
+	return n + d.histograms.bytes()
 }
 
 // between returns which of the rows from … to of one series are within minT … maxT.
@@ -323,13 +320,13 @@ func (d *decoded) appendTimes(dst []int64, from, to int) []int64 {
 
 // appendRows appends those of rows [from, to) that are in minT … maxT. They are of one
 // series.
-func (d *decoded) appendRows(dst *series.Samples, from, to int, minT, maxT int64) {
+func (d *decoded) appendRows(dst *series.Samples, from, to int, minT, maxT int64) (err error) {
 	from, to = d.between(from, to, minT, maxT)
-	plain := d.raw != nil && d.starts == nil && d.histograms == nil
+	plain := d.raw != nil && d.starts == nil && d.histograms.isEmpty()
 	if plain && dst.Starts == nil && dst.Histograms == nil {
 		dst.Times = d.appendTimes(dst.Times, from, to)
 		dst.Values = encoding.AppendFromBytes(dst.Values, d.raw[8*from:8*to])
-		return
+		return nil
 	}
 	part := series.Samples{Times: d.appendTimes(nil, from, to)}
 	if d.raw != nil {
@@ -340,10 +337,14 @@ func (d *decoded) appendRows(dst *series.Samples, from, to int, minT, maxT int64
 	if d.starts != nil {
 		part.Starts = d.starts[from:to]
 	}
-	if d.histograms != nil {
-		part.Histograms = d.histograms[from:to]
+	if !d.histograms.isEmpty() {
+		part.Histograms, err = d.histograms.rows(from, to)
+		if err != nil {
+			return err
+		}
 	}
 	dst.AppendRange(&part, 0, part.Len())
+	return nil
 }
 
 // appendEncoded is appendRows for a group of the given number of rows that is still encoded. first is the time of row from,

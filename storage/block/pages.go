@@ -235,8 +235,12 @@ func (p *samplePages) read(group *Group, d *decoded, fill func(*Group, *decoded)
 		return err
 	}
 	defer p.close()
+	spare := d.histograms
 	// The group is -1 until all is well.
 	*d = decoded{group: -1, times: d.times[:0], packed: d.packed[:0], deltas: d.deltas[:0], body: d.body}
+	if hasHistograms, _ := group.Kinds(); hasHistograms {
+		d.histograms = spare
+	}
 	if err := fill(group, d); err != nil {
 		return err
 	}
@@ -303,8 +307,11 @@ func (p *samplePages) readPage(group *Group, kind int, d *decoded) error {
 		return nil
 	}
 	into := &p.body
-	if kind == pageValue {
+	switch kind {
+	case pageValue:
 		into = &d.body
+	case pageHistogram:
+		into = &d.histograms.buffer
 	}
 	body, err := p.load(at, kind, into)
 	if err != nil {
@@ -318,7 +325,7 @@ func (p *samplePages) readPage(group *Group, kind int, d *decoded) error {
 	case pageStart:
 		err = p.decodeStarts(group, d, body)
 	case pageHistogram:
-		err = p.decodeHistograms(d, body)
+		err = p.indexHistograms(d, body)
 	}
 	if err != nil {
 		return p.corrupt(at, kind, err)
@@ -368,41 +375,16 @@ func (p *samplePages) decodeStarts(group *Group, d *decoded, body []byte) error 
 	return nil
 }
 
-// decodeHistograms comes after times and starts.
-func (p *samplePages) decodeHistograms(d *decoded, body []byte) error {
+func (p *samplePages) indexHistograms(d *decoded, body []byte) error {
 	rest, ok := p.levels(body, len(d.times))
 	if !ok {
 		return errPage
 	}
-	d.histograms = make([]series.Histogram, len(d.times))
-	c := encoding.Cursor{Rest: rest}
-	at := 0
-	for _, r := range p.runs {
-		for i := at; i < at+int(r.N) && r.Value == 1; i++ {
-			start := int64(0)
-			if d.starts != nil {
-				start = d.starts[i]
-			}
-			b := c.Bytes(int(c.Fixed32()))
-			if c.Bad {
-				return errPage
-			}
-			h, err := encoding.ParseHistogram(b, d.times[i], start)
-			if err != nil {
-				return err
-			}
-			d.histograms[i] = h
-		}
-		at += int(r.N)
-	}
-	if len(c.Rest) != 0 {
-		return errPage
-	}
-	return nil
+	return d.histograms.index(rest, len(d.times), p.runs)
 }
 
-// pageHistogramBytes ends a page of samples early, because histograms are long.
-const pageHistogramBytes = 1 << 20
+// pageHistogramBytes ends a page of samples early, because histograms are long, and a read of a few minutes decompresses a whole page.
+const pageHistogramBytes = 128 << 10
 
 // sampleColumns writes the columns that differ from row to row. Their pages
 // break at the same rows, except that stretches without any value (of the four
@@ -444,7 +426,7 @@ func (c *sampleColumns) PageLen() int { return len(c.times) }
 func (c *sampleColumns) Add(s *series.Samples, from, to int) (int, error) {
 	to = min(to, from+c.pageRows-len(c.times))
 	if s.Histograms != nil {
-		return c.addMixed(s, from, to)
+		return c.addMixed(s, from, to), nil
 	}
 	c.addFloats(s, from, to)
 	return to - from, nil
@@ -469,17 +451,16 @@ func (c *sampleColumns) addFloats(s *series.Samples, from, to int) {
 	}
 }
 
-func (c *sampleColumns) addMixed(s *series.Samples, from, to int) (int, error) {
+func (c *sampleColumns) addMixed(s *series.Samples, from, to int) int {
 	for i := from; i < to; i++ {
 		if len(c.histograms) >= pageHistogramBytes {
-			return i - from, nil
+			return i - from
 		}
-		h := s.HistogramAt(i)
-		if h == nil {
+		if s.IsHistogram(i) {
+			c.addHistogram(s.Histograms[i])
+		} else {
 			c.floats = encoding.AddRun(c.floats, 1, 1)
 			c.values = append(c.values, s.Values[i])
-		} else if err := c.addHistogram(h); err != nil {
-			return 0, err
 		}
 		if s.IsStale(i) {
 			c.staleRows = append(c.staleRows, int32(len(c.times)))
@@ -487,21 +468,14 @@ func (c *sampleColumns) addMixed(s *series.Samples, from, to int) (int, error) {
 		c.times = append(c.times, s.Times[i])
 		c.addStart(s.StartAt(i))
 	}
-	return to - from, nil
+	return to - from
 }
 
-func (c *sampleColumns) addHistogram(h *series.Histogram) error {
-	at := len(c.histograms)
-	b, err := encoding.AppendHistogram(append(c.histograms, 0, 0, 0, 0), h)
-	if err != nil {
-		return err
-	}
-	c.histograms = b
-	binary.LittleEndian.PutUint32(b[at:], uint32(len(b)-at-4))
-	count, sum := encoding.CountAndSum(h)
+func (c *sampleColumns) addHistogram(h series.EncodedHistogram) {
+	c.histograms = append(binary.LittleEndian.AppendUint32(c.histograms, uint32(len(h))), h...)
+	count, sum := h.CountAndSum()
 	c.counts, c.sums = append(c.counts, count), append(c.sums, sum)
 	c.floats = encoding.AddRun(c.floats, 0, 1)
-	return nil
 }
 
 func (c *sampleColumns) addStart(start int64) {
@@ -691,7 +665,9 @@ func (r *sampleReader) Append(dst *series.Samples, group *Group, from, to int, f
 		return err
 	}
 	if len(d.deltas) == 0 {
-		d.appendRows(dst, from, to, minT, maxT)
+		if err := d.appendRows(dst, from, to, minT, maxT); err != nil {
+			return r.pages.corrupt(&group.Pages[pageHistogram], pageHistogram, err)
+		}
 	} else if err := d.appendEncoded(dst, group.Rows, from, to, first, minT, maxT); err != nil {
 		return r.pages.corrupt(&group.Pages[pageTime], pageTime, err)
 	}
@@ -755,7 +731,7 @@ func (r *sampleReader) startAhead() {
 	r.plan = nil
 	var largest int64
 	for _, g := range plan {
-		largest = max(largest, int64(g.Rows)*decodedRowBytes+int64(g.Pages[pageHistogram].Raw)*expansion)
+		largest = max(largest, int64(g.Rows)*decodedRowBytes+int64(g.Pages[pageHistogram].Raw))
 	}
 	// Besides those that wait, one group is being decoded, and one read.
 	if !r.account.decodeAhead(largest * int64(min(len(plan), aheadPages+2))) {

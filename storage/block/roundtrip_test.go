@@ -28,11 +28,7 @@ var bitEqual = cmp.Options{
 func sampleBytes(b []byte, s *series.Samples, i int) []byte {
 	b = encoding.AppendInt64(encoding.AppendInt64(b[:0], s.Times[i]), s.StartAt(i))
 	if h := s.HistogramAt(i); h != nil {
-		b, err := encoding.AppendHistogram(append(b, 'h'), h)
-		if err != nil {
-			panic(err)
-		}
-		return b
+		return h.AppendEncoded(append(b, 'h'))
 	}
 	return encoding.AppendFloats(b, s.Values[i:i+1])
 }
@@ -193,11 +189,7 @@ func TestRoundTrip(t *testing.T) {
 func TestHistogramKeepsEveryBit(t *testing.T) {
 	for i, h := range oddHistograms() {
 		h.T, h.Start = 5, 3
-		b, err := encoding.AppendHistogram(nil, &h)
-		if err != nil {
-			t.Fatal(err)
-		}
-		got, err := encoding.ParseHistogram(b, 5, 3)
+		got, err := encoding.ParseHistogram(h.AppendEncoded(nil), 5, 3)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -96,13 +96,13 @@ func (d *sizeDraw) finishGroup() error {
 
 // encodedBits roughly estimates the compressed size of a sample. For a float, that is the bits in which it differs from the previous one.
 func encodedBits(s *series.Samples, i int) float64 {
-	switch h := s.HistogramAt(i); {
-	case h == nil:
+	switch {
+	case !s.IsHistogram(i):
 		changed := math.Float64bits(s.Values[i]) ^ math.Float64bits(s.Values[max(i-1, 0)])
 		return 0.25 + float64(max(bits.Len64(changed)-bits.TrailingZeros64(changed), 0))
-	case h.H != nil:
-		return 64 + 8*float64(len(h.H.PositiveBuckets)+len(h.H.NegativeBuckets))
+	case s.Histograms[i].HasFloatCounts():
+		return 64 + 4*float64(s.Histograms[i].BucketBytes())
 	default:
-		return 64 + 32*float64(len(h.FH.PositiveBuckets)+len(h.FH.NegativeBuckets))
+		return 64 + float64(s.Histograms[i].BucketBytes())
 	}
 }

@@ -117,7 +117,7 @@ func (m *Chunks) appendTo(dst *series.Samples, c *chunk, minT, maxT int64) {
 	if c.isList() {
 		for _, h := range m.rare.histograms[c.base].list {
 			if h.T >= minT && h.T <= maxT {
-				dst.AppendHistogram(h)
+				dst.AppendEncoded(h.T, h.encoded, h.Start)
 			}
 		}
 		return

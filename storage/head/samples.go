@@ -60,8 +60,16 @@ const rareBytes = 96
 type histogramList struct {
 	minT, maxT int64
 	sorted     bool // Times strictly increase.
-	list       []series.Histogram
+	list       []histogramSample
 }
+
+type histogramSample struct {
+	T, Start int64
+	encoded  series.EncodedHistogram
+}
+
+// histogramSampleBytes is the size of a histogramSample, with the average unused capacity of its list and its string.
+const histogramSampleBytes = 56
 
 // MetricGroup is that of the series' metric.
 func (m *Chunks) MetricGroup() uint64 { return 1 << m.group }
@@ -168,13 +176,14 @@ func (m *Chunks) appendHistogram(h series.Histogram) (grown int64) {
 		l.sorted = l.sorted && h.T > l.maxT
 		l.minT, l.maxT = min(l.minT, h.T), max(l.maxT, h.T)
 	}
-	l.list = append(l.list, h)
+	encoded := series.EncodeHistogram(&h)
+	l.list = append(l.list, histogramSample{h.T, h.Start, encoded})
 	m.note(kindHistogram)
 	if h.Start != 0 {
 		m.note(kindStart)
 	}
 	m.recordTime(h.T)
-	return grown + histogramBytes(h)
+	return grown + histogramSampleBytes + int64(len(encoded))
 }
 
 // histogramList returns the list that the next histogram, of a time, belongs to.

@@ -4,8 +4,6 @@ import (
 	"math"
 	"slices"
 	"sort"
-
-	"herringbone/storage/series"
 )
 
 // search returns the chunk that holds the sample at t and the sample's position in it, or nil if there is no such sample.
@@ -133,7 +131,7 @@ func (m *Chunks) find(c *chunk, t int64) (at int) {
 		return -1
 	}
 	if c.isList() {
-		return slices.IndexFunc(m.rare.histograms[c.base].list, func(h series.Histogram) bool { return h.T == t })
+		return slices.IndexFunc(m.rare.histograms[c.base].list, func(h histogramSample) bool { return h.T == t })
 	}
 	if !c.sorted() {
 		var buf [maxUnsorted]int64

@@ -71,7 +71,7 @@ func TestCutLetsGo(t *testing.T) {
 	}
 	Cut(&s, 1, 2)
 	for i, h := range s.Histograms[2:4] {
-		if h.H != nil {
+		if h != "" {
 			t.Errorf("histogram %d is still there", i+2)
 		}
 	}

@@ -8,13 +8,13 @@ import (
 )
 
 // Samples are samples of one series as columns of equal length. Starts and
-// Histograms are nil when no sample has one. Where Histograms[i] is a histogram
-// (its H or FH is set), Values[i] means nothing and is 0.
+// Histograms are nil when no sample has one. Where Histograms[i] is not empty,
+// Values[i] means nothing and is 0.
 type Samples struct {
 	Times      []int64
 	Values     []float64
 	Starts     []int64 // 0 is unknown.
-	Histograms []Histogram
+	Histograms []EncodedHistogram
 }
 
 // Len is the number of samples.
@@ -32,20 +32,23 @@ func (s *Samples) AppendFloat(t int64, v float64, start int64) {
 	s.Times = append(s.Times, t)
 	s.Values = append(s.Values, v)
 	if s.Histograms != nil {
-		s.Histograms = append(s.Histograms, Histogram{})
+		s.Histograms = append(s.Histograms, "")
 	}
 	s.appendStart(start)
 }
 
 // AppendHistogram adds a native-histogram sample.
-func (s *Samples) AppendHistogram(h Histogram) {
+func (s *Samples) AppendHistogram(h Histogram) { s.AppendEncoded(h.T, EncodeHistogram(&h), h.Start) }
+
+// AppendEncoded adds a native histogram that is already encoded. start is 0 if unknown.
+func (s *Samples) AppendEncoded(t int64, h EncodedHistogram, start int64) {
 	if s.Histograms == nil {
-		s.Histograms = make([]Histogram, len(s.Times), len(s.Times)+16)
+		s.Histograms = make([]EncodedHistogram, len(s.Times), len(s.Times)+16)
 	}
-	s.Times = append(s.Times, h.T)
+	s.Times = append(s.Times, t)
 	s.Values = append(s.Values, 0)
 	s.Histograms = append(s.Histograms, h)
-	s.appendStart(h.Start)
+	s.appendStart(start)
 }
 
 func (s *Samples) appendStart(start int64) {
@@ -59,30 +62,47 @@ func (s *Samples) appendStart(start int64) {
 
 // AppendRange adds the samples from up to, not including, to of o.
 func (s *Samples) AppendRange(o *Samples, from, to int) {
-	if o.Histograms == nil && o.Starts == nil && s.Histograms == nil && s.Starts == nil {
-		s.Times = append(s.Times, o.Times[from:to]...)
-		s.Values = append(s.Values, o.Values[from:to]...)
-		return
-	}
-	for i := from; i < to; i++ {
-		s.appendOne(o, i)
-	}
+	s.Starts = appendOptional(s.Starts, s.Len(), o.Starts, from, to)
+	s.Histograms = appendOptional(s.Histograms, s.Len(), o.Histograms, from, to)
+	s.Times = append(s.Times, o.Times[from:to]...)
+	s.Values = append(s.Values, o.Values[from:to]...)
 }
 
-func (s *Samples) appendOne(o *Samples, i int) {
-	if h := o.HistogramAt(i); h != nil {
-		s.AppendHistogram(*h)
-		return
+// appendOptional appends src[from:to] to a column with the given number of rows. A nil column stands for zero values,
+// and dst stays nil as long as it has no others.
+func appendOptional[T comparable](dst []T, rows int, src []T, from, to int) []T {
+	var zero T
+	switch {
+	case dst != nil && src != nil:
+		return append(dst, src[from:to]...)
+	case dst != nil:
+		return append(dst, make([]T, to-from)...)
+	case src != nil && slices.ContainsFunc(src[from:to], func(v T) bool { return v != zero }):
+		return append(make([]T, rows, rows+to-from), src[from:to]...)
 	}
-	s.AppendFloat(o.Times[i], o.Values[i], o.StartAt(i))
+	return nil
 }
 
-// HistogramAt returns the histogram of sample i, or nil if it is a float.
+// IsHistogram reports whether sample i is a native histogram.
+func (s *Samples) IsHistogram(i int) bool { return s.Histograms != nil && s.Histograms[i] != "" }
+
+// HistogramAt decodes sample i into new memory. It returns nil if the sample is a float.
 func (s *Samples) HistogramAt(i int) *Histogram {
-	if s.Histograms == nil || (s.Histograms[i].H == nil && s.Histograms[i].FH == nil) {
+	if !s.IsHistogram(i) {
 		return nil
 	}
-	return &s.Histograms[i]
+	h := s.Histograms[i].Decode()
+	h.T, h.Start = s.Times[i], s.StartAt(i)
+	return &h
+}
+
+// HistogramBytes returns the memory of s.Histograms.
+func (s *Samples) HistogramBytes() (n int64) {
+	const headerBytes = 16
+	for _, h := range s.Histograms {
+		n += headerBytes + int64(len(h))
+	}
+	return n
 }
 
 // StartAt returns the start timestamp of sample i, 0 if unknown.
@@ -95,15 +115,11 @@ func (s *Samples) StartAt(i int) int64 {
 
 // IsStale reports whether sample i is a staleness marker.
 func (s *Samples) IsStale(i int) bool {
-	h := s.HistogramAt(i)
-	switch {
-	case h == nil:
-		return value.IsStaleNaN(s.Values[i])
-	case h.H != nil:
-		return value.IsStaleNaN(h.H.Sum)
-	default:
-		return value.IsStaleNaN(h.FH.Sum)
+	v := s.Values[i]
+	if s.IsHistogram(i) {
+		_, v = s.Histograms[i].CountAndSum()
 	}
+	return value.IsStaleNaN(v)
 }
 
 // Same reports whether sample i is identical to sample k of o, bit for bit.
@@ -155,7 +171,7 @@ func Cut(s *Samples, minT, maxT int64) int {
 	}
 	if s.Histograms != nil {
 		s.Histograms = slices.Delete(s.Histograms, from, to)
-		if !slices.ContainsFunc(s.Histograms, func(h Histogram) bool { return h.H != nil || h.FH != nil }) {
+		if !slices.ContainsFunc(s.Histograms, func(h EncodedHistogram) bool { return h != "" }) {
 			s.Histograms = nil
 		}
 	}

@@ -1,0 +1,125 @@
+package encoding
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"herringbone/internal/seed"
+	"herringbone/internal/tier"
+	"herringbone/storage/series"
+)
+
+func randomList[T any](r *rand.Rand, one func() T) (list []T) {
+	for range []int{0, 0, 1, 5, 40}[r.IntN(5)] {
+		list = append(list, one())
+	}
+	return list
+}
+
+// arbitraryHistogram need not be valid, because the codec keeps every bit.
+func arbitraryHistogram(r *rand.Rand) series.Histogram {
+	integer := func() int64 { return int64(r.Uint64()) >> r.IntN(70) }
+	float := func() float64 {
+		return []float64{0, math.Copysign(0, -1), math.NaN(), math.Inf(1), r.NormFloat64(), r.Float64()}[r.IntN(6)]
+	}
+	span := func() histogram.Span { return histogram.Span{Offset: int32(integer()), Length: uint32(integer())} }
+	h := &histogram.Histogram{
+		CounterResetHint: histogram.CounterResetHint(r.IntN(4)), Schema: int32(integer()), ZeroThreshold: float(),
+		Count: uint64(integer()), ZeroCount: uint64(integer()), Sum: float(), CustomValues: randomList(r, float),
+		NegativeSpans: randomList(r, span), NegativeBuckets: randomList(r, integer),
+		PositiveSpans: randomList(r, span), PositiveBuckets: randomList(r, integer),
+	}
+	if r.IntN(2) == 0 {
+		return series.Histogram{H: h}
+	}
+	f := h.ToFloat(nil)
+	f.Count, f.ZeroCount, f.PositiveBuckets, f.CustomValues = float(), float(), randomList(r, float), h.CustomValues
+	return series.Histogram{FH: f}
+}
+
+func allFields(h series.Histogram) string {
+	if h.H != nil {
+		return fmt.Sprintf("integer %v", *h.H)
+	}
+	return fmt.Sprintf("float %v", *h.FH)
+}
+
+// compareWithGenerated checks that the generated code agrees about any message that our codec accepts.
+func compareWithGenerated(t *testing.T, data []byte, reused *histogram.FloatHistogram) {
+	t.Helper()
+	encoded := series.EncodedHistogram(data)
+	if encoded.Check() != nil {
+		return
+	}
+	want, err := ParseHistogram(data, 0, 0)
+	if err != nil {
+		t.Fatalf("accepted %x: %v", data, err)
+	}
+	if got := encoded.Decode(); allFields(got) != allFields(want) {
+		t.Fatalf("%x:\n got %s\nwant %s", data, allFields(got), allFields(want))
+	}
+	var message writev2.Histogram
+	if want.H != nil {
+		message = writev2.FromIntHistogram(0, 0, want.H)
+	} else {
+		message = writev2.FromFloatHistogram(0, 0, want.FH)
+	}
+	float := message.ToFloatHistogram()
+	if got := encoded.DecodeFloat(reused); fmt.Sprint(*got) != fmt.Sprint(*float) {
+		t.Fatalf("%x as floats:\n got %v\nwant %v", data, *got, *float)
+	}
+	if got := fmt.Sprint(encoded.CountAndSum()); got != fmt.Sprint(float.Count, float.Sum) {
+		t.Fatalf("%x has count and sum %s, want %v", data, got, *float)
+	}
+	generated, err := message.Marshal()
+	if got := want.AppendEncoded(nil); err != nil || !bytes.HasPrefix(got, generated) { // Negative zeros may follow.
+		t.Fatalf("encoded as %x, want %x (%v)", got, generated, err)
+	}
+}
+
+func TestHistogramCodecAgreesWithGeneratedCode(t *testing.T) {
+	r := seed.Rand(t)
+	var reused histogram.FloatHistogram
+	for range tier.Size(200, 2000, 50_000) {
+		h := arbitraryHistogram(r)
+		encoded := series.EncodeHistogram(&h)
+		if err := encoded.Check(); err != nil || allFields(encoded.Decode()) != allFields(h) {
+			t.Fatalf("%s does not survive encoding: %v", allFields(h), err)
+		}
+		data := []byte(encoded)
+		compareWithGenerated(t, data, &reused)
+		compareWithGenerated(t, data[:r.IntN(len(data))], &reused)
+		for range 3 {
+			data[r.IntN(len(data))] ^= 1 << r.IntN(8)
+			compareWithGenerated(t, data, &reused)
+		}
+	}
+}
+
+func FuzzHistogramCodec(f *testing.F) {
+	r := rand.New(rand.NewPCG(1, 1))
+	for range 20 {
+		h := arbitraryHistogram(r)
+		f.Add(h.AppendEncoded(nil))
+	}
+	f.Fuzz(func(t *testing.T, data []byte) { compareWithGenerated(t, data, nil) })
+}
+
+func TestHistogramCodecDoesNotAllocate(t *testing.T) {
+	tier.WithoutRace(t, "it counts allocations")
+	r := seed.Rand(t)
+	for range 20 {
+		h := arbitraryHistogram(r)
+		encoded := series.EncodeHistogram(&h)
+		buffer, decoded := []byte(encoded), encoded.DecodeFloat(nil)
+		if n := testing.AllocsPerRun(10, func() { h.AppendEncoded(buffer[:0]); encoded.DecodeFloat(decoded) }); n > 0 {
+			t.Fatalf("%v allocations for %s", n, allFields(h))
+		}
+	}
+}
