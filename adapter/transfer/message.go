@@ -49,7 +49,7 @@ func (m *message) full() bool { return len(m.symbols)+len(m.series)+len(m.conten
 
 func (m *message) begin(ls labels.Labels) { m.open, m.labels, m.content = true, ls, m.content[:0] }
 
-func (m *message) add(kind chunkenc.ValueType, it chunkenc.Iterator) (err error) {
+func (m *message) add(kind chunkenc.ValueType, it chunkenc.Iterator) error {
 	b, tag := m.scratch[:0], byte(tagHistogram)
 	switch kind {
 	case chunkenc.ValFloat:

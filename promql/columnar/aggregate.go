@@ -26,6 +26,23 @@ type group struct {
 	span     span
 	bytes    int64 // Reserved.
 	Accumulator
+	native *nativeSum // Used instead of the Accumulator if the rows have histograms.
+}
+
+// finish passes on the result, and releases the group's memory.
+func (g *group) finish(e *Evaluator, out Sink) error {
+	r := Row{Metric: g.metric, DropName: g.dropName, First: g.span.first, Values: g.Values()}
+	if g.native != nil {
+		if err := g.native.finish(&r); err != nil {
+			return err
+		}
+		g.bytes = g.native.reserved
+	}
+	if err := out(r); err != nil {
+		return err
+	}
+	e.Shrink(g.bytes * 2 / 3) // The collector lags behind.
+	return nil
 }
 
 // evalAggregation evaluates an aggregation: each row goes into its group when it comes.
@@ -47,6 +64,15 @@ func evalAggregation(e *Evaluator, n *parser.AggregateExpr, out Sink) error {
 		if g == nil {
 			g = &group{metric: by.labels(r.Metric), dropName: r.DropName, Accumulator: newAccumulator(n.Op)}
 			found[key], groups = g, append(groups, g)
+			if r.Histograms != nil {
+				g.native = &nativeSum{used: accumulatorBytes(n.Op, 0)}
+			}
+		}
+		if (r.Histograms == nil) != (g.native == nil) {
+			return errMixedTypes
+		}
+		if g.native != nil {
+			return g.native.add(e, &r)
 		}
 		if grown := g.span.grownTo(r.span(), e.Grid.Steps); grown != g.span {
 			bytes := accumulatorBytes(n.Op, grown.len())
@@ -64,10 +90,9 @@ func evalAggregation(e *Evaluator, n *parser.AggregateExpr, out Sink) error {
 	}
 	for i, g := range groups {
 		groups[i] = nil
-		if err := out(Row{Metric: g.metric, DropName: g.dropName, First: g.span.first, Values: g.Values()}); err != nil {
+		if err := g.finish(e, out); err != nil {
 			return err
 		}
-		e.Shrink(g.bytes * 2 / 3) // The collector lags behind.
 	}
 	return nil
 }

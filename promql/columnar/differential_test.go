@@ -52,14 +52,18 @@ func newJudge(tb testing.TB, m series.Source, maxSamples int, late bool) *judge 
 }
 
 func newEngine(maxSamples int, late bool) *prom.Engine {
-	return prom.NewEngine(prom.EngineOpts{
+	return prom.NewEngine(engineOptions(maxSamples, late))
+}
+
+func engineOptions(maxSamples int, late bool) prom.EngineOpts {
+	return prom.EngineOpts{
 		MaxSamples: maxSamples, Timeout: time.Minute, LookbackDelta: 5 * time.Minute, EnableDelayedNameRemoval: late,
 		NoStepSubqueryIntervalFn: func(int64) int64 { return time.Minute.Milliseconds() },
 		EnableAtModifier:         true, EnableNegativeOffset: true,
 		Parser: parser.NewParser(parser.Options{
 			EnableExperimentalFunctions: true, ExperimentalDurationExpr: true, EnableExtendedRangeSelectors: true, EnableBinopFillModifiers: true,
 		}),
-	})
+	}
 }
 
 // question is one query; without a step it is an instant one.

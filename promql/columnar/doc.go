@@ -11,7 +11,7 @@
 //
 // What makes answers equal: the same numbers are added in the same order, series come
 // in the order in which the engine would get them, and where an answer would be an error
-// or depends on native histograms, Run returns a FallbackError, and Prometheus' engine
+// or uses native histograms in an unusual way (native.go), Run returns a FallbackError, and Prometheus' engine
 // evaluates the query instead. So no text of an error has to be copied.
 //
 // It is all or nothing: a query that Check refuses or that turns out to need the engine is

@@ -135,6 +135,10 @@ func (e *Evaluator) record(r *repeated, one Row) error {
 	if r.bytes > maxRepeatedBytes {
 		return nil
 	}
+	if one.Histograms != nil { // Another place may not support them, or may need more than their totals.
+		e.forget(r)
+		return nil
+	}
 	n := int64(len(one.Values))*8 + rowBytes
 	if err := e.Grow(n); err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -102,85 +103,6 @@ func evaluateNode(e *Evaluator, node parser.Expr, out Sink) error {
 	return fallback("unsupported expression %s", node)
 }
 
-// result makes the answer of the rows of the whole expression.
-type result struct {
-	evaluator *Evaluator
-	instant   bool
-	distinct  distinct // Filled if names are dropped now.
-
-	matrix prom.Matrix
-	vector prom.Vector
-	arena  []prom.FPoint // What is left of the points that were allocated last.
-}
-
-const (
-	seriesBytes = 96
-	arenaPoints = 4096
-)
-
-func (r *result) add(one Row) error {
-	if r.evaluator.Options.LateNames {
-		if one.DropName {
-			one.Metric = one.Metric.DropReserved(schema.IsMetadataLabel)
-		}
-		if err := r.distinct.Add(one.Metric); err != nil {
-			return err
-		}
-	}
-	n := present(one.Values)
-	if err := r.evaluator.Hold(n); err != nil {
-		return err
-	}
-	if r.instant {
-		if len(r.vector) == cap(r.vector) {
-			if err := r.evaluator.Grow(int64(max(len(r.vector), 16)) * seriesBytes); err != nil {
-				return err
-			}
-		}
-		r.vector = append(r.vector, prom.Sample{Metric: one.Metric, F: one.Values[0], T: r.evaluator.Grid.Start, DropName: one.DropName})
-		return nil
-	}
-	points, err := r.points(n)
-	if err != nil {
-		return err
-	}
-	for i, v := range one.Values {
-		if !isAbsent(v) {
-			points = append(points, prom.FPoint{T: r.evaluator.Grid.At(one.First + i), F: v})
-		}
-	}
-	r.matrix = append(r.matrix, prom.Series{Metric: one.Metric, Floats: points, DropName: one.DropName})
-	return nil
-}
-
-// points returns an empty slice for n points.
-func (r *result) points(n int) ([]prom.FPoint, error) {
-	if n > len(r.arena) {
-		// The arena doubles up to arenaPoints. With series of equal length, nothing is left over.
-		size := n * max(min(arenaPoints/n, len(r.matrix)), 1)
-		if err := r.evaluator.Grow(int64(size)*pointBytes + seriesBytes*int64(size/n)); err != nil {
-			return nil, err
-		}
-		r.arena = make([]prom.FPoint, size)
-	}
-	points := r.arena[:0:n]
-	r.arena = r.arena[n:]
-	return points, nil
-}
-
-func (r *result) value() parser.Value {
-	if r.instant {
-		if r.vector == nil {
-			return prom.Vector{}
-		}
-		return r.vector
-	}
-	if r.matrix == nil {
-		return prom.Matrix{}
-	}
-	return r.matrix
-}
-
 // Evaluator evaluates nodes at the steps of a grid. It is used by one goroutine, and
 // starts others itself.
 type Evaluator struct {
@@ -192,6 +114,7 @@ type Evaluator struct {
 	numbers    map[*parser.VectorSelector]int  // See Source.
 	valueless  map[*parser.VectorSelector]bool // See OnlyPresence.
 	unlabelled map[*parser.VectorSelector]bool // See Unlabelled.
+	nativeUses map[*parser.VectorSelector]nativeUse
 	Running    *queries.Running
 	Limits     *limits.Query             // Of its tenant.
 	Totals     *Totals                   // Of the whole query.
@@ -313,7 +236,8 @@ type Query struct {
 	Options   Options
 	Cores     int // That may work on it; at least 1.
 	// Progress, if not nil, is called concurrently after each series that is read. It gets the samples of that series, and
-	// an estimate of those in the selector's remaining series. An error ends the evaluation.
+	// an estimate of those in the selector's remaining series, which is 0 if the result cannot be sent to another node.
+	// An error ends the evaluation.
 	Progress func(samples int, remaining int64) error
 
 	// separateWindows disables overlap.go, so that tests can compare everything else with Prometheus bit by bit.
@@ -376,6 +300,8 @@ type Row struct {
 	DropName bool
 	First    int // The step of Values[0].
 	Values   []float64
+	// Histograms is nil in a row of floats. Otherwise it has the values, and Values only shows which are absent. See native.go.
+	Histograms []*histogram.FloatHistogram
 }
 
 // Sink takes the rows of a value in the order in which Prometheus' engine has its
@@ -498,7 +424,7 @@ func newEvaluator(ctx context.Context, q *Query, evaluate Visitor) (*Evaluator, 
 		ctx: ctx, Query: q, Options: &q.Options, Grid: q.grid(),
 		Warnings: annotations.New(), Running: queries.Of(ctx), Limits: limits.QueryOf(ctx), Totals: &Totals{},
 		numbers: numberSelectors(expr), valueless: findValueless(expr), unlabelled: findUnlabelled(expr),
-		calls: numberCalls(q), nonCounters: map[NonCounter]*stepSet{},
+		calls: numberCalls(q), nonCounters: map[NonCounter]*stepSet{}, nativeUses: findNativeUses(expr),
 		visit: visitNode, evaluate: evaluate,
 	}, nil
 }

@@ -46,6 +46,8 @@ const (
 	// rows of one take little memory and each core has its share of portions. A core may have to wait for its turn
 	// after each.
 	minPortion, maxPortion, maxPortionBytes, sharesOfCore = 16, 1024, 128 << 10, 4
+	// maxNativeBytes ends a portion of native histograms early.
+	maxNativeBytes = 1 << 20
 	// worthCores is how many series are worth several cores: fewer are read by one.
 	worthCores = 3 * minPortion
 	// Bytes of a series that was found, with its labels.
@@ -62,16 +64,18 @@ type reading struct {
 	// Rows have no labels, as nobody looks at them: to make those of a million series
 	// takes longer than to count them.
 	unlabelled bool
-	portion    int
+	use        nativeUse
+	maxPortion int
 
-	next   atomic.Int64 // Portion that nobody has taken.
-	failed atomic.Bool
+	portion atomic.Int64 // It shrinks if the series turn out to have histograms.
+	next    atomic.Int64 // The first series that nobody has taken.
+	failed  atomic.Bool
 
 	seriesRead, samplesRead atomic.Int64 // Counted only for Query.Progress.
 
 	mu       sync.Mutex // Guards what follows, and all calls of out.
 	turn     *sync.Cond
-	finished int64 // Portions that were put out.
+	finished int   // Series that were put out.
 	err      error // The first one.
 }
 
@@ -82,6 +86,10 @@ type worker struct {
 	computer computer
 	reserved int64 // Bytes, for samples and downsampled.
 	computed []Row // Of the current portion.
+
+	nativeComputer nativeComputer // Set together with computer, if the selector supports histograms.
+	decoder        histogramDecoder
+	pool           histogramPool
 }
 
 // buffers are the arrays of a worker. They are pooled, because a dashboard sends many queries that each read a few long series.
@@ -98,6 +106,9 @@ const maxPooledBytes = 16 << 20
 
 // release returns the worker's buffers to the pool.
 func (w *worker) release() {
+	if w.pool.reserved > 0 {
+		w.Shrink(w.pool.reserved)
+	}
 	points := int64(cap(w.samples.Times) + cap(w.downsampled.Samples.Times))
 	size := points*pointBytes + int64(cap(w.downsampled.Aggregates.Ends))*aggregateBytes + int64(cap(w.rows))*8
 	if size <= maxPooledBytes {
@@ -120,7 +131,7 @@ func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer fu
 		return err
 	}
 	defer set.Close()
-	r := &reading{Evaluator: e, choice: e.Query.Substitutions.Of(n.LabelMatchers), out: out, unlabelled: e.Unlabelled(n)}
+	r := &reading{Evaluator: e, choice: e.Query.Substitutions.Of(n.LabelMatchers), out: out, unlabelled: e.Unlabelled(n), use: e.nativeUses[n]}
 	r.turn = sync.NewCond(&r.mu)
 	for set.Next() {
 		if err := e.Limits.AddSeries(1); err != nil {
@@ -141,7 +152,8 @@ func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer fu
 	if len(r.found) < worthCores {
 		cores = 1
 	}
-	r.portion = portionOf(len(r.found), cores, e.Grid.Steps)
+	r.maxPortion = portionOf(len(r.found), cores, e.Grid.Steps)
+	r.portion.Store(int64(r.maxPortion))
 	return r.share(cores, newComputer)
 }
 
@@ -158,7 +170,7 @@ func portionOf(found, cores, steps int) int {
 func (r *reading) share(cores int, newComputer func(*worker) computer) error {
 	workers := make([]*worker, cores)
 	for i := range workers {
-		workers[i] = &worker{reading: r, buffers: bufferPool.Get().(*buffers)}
+		workers[i] = &worker{reading: r, buffers: bufferPool.Get().(*buffers), pool: histogramPool{evaluator: r.Evaluator}}
 		defer workers[i].release()
 		workers[i].computer = newComputer(workers[i])
 	}
@@ -179,7 +191,7 @@ func (r *reading) fail(err error) {
 
 // work takes portions until there is none.
 func (r *reading) work(w *worker) {
-	most := min(r.portion, len(r.found))
+	most := min(r.maxPortion, len(r.found))
 	size := most * r.Grid.Steps
 	if err := r.Grow(int64(size) * 8); err != nil {
 		r.fail(err)
@@ -187,16 +199,12 @@ func (r *reading) work(w *worker) {
 	}
 	w.rows, w.computed = slices.Grow(w.rows[:0], size)[:size], make([]Row, most)
 	for !r.failed.Load() {
-		p := r.next.Add(1) - 1
-		if int(p)*r.portion >= len(r.found) {
+		portion := r.portion.Load()
+		first := int(r.next.Add(portion) - portion)
+		if first >= len(r.found) {
 			return
 		}
-		part := r.found[int(p)*r.portion : min(int(p+1)*r.portion, len(r.found))]
-		err := w.compute(part)
-		if err == nil {
-			err = w.put(p, len(part))
-		}
-		if err != nil {
+		if err := w.compute(first, min(first+int(portion), len(r.found))); err != nil {
 			r.fail(err)
 		}
 	}
@@ -205,22 +213,44 @@ func (r *reading) work(w *worker) {
 // row is the buffer for the i-th row of the portion in hand.
 func (w *worker) row(i int) []float64 { return w.rows[i*w.Grid.Steps : (i+1)*w.Grid.Steps] }
 
-func (w *worker) compute(part []series.Series) error {
-	for i, s := range part {
-		if err := w.Done(); err != nil {
+// compute puts out the rows of the series from first up to, but not including, end.
+func (w *worker) compute(first, end int) error {
+	for next := first; next < end && !w.failed.Load(); {
+		if err := w.computeOne(w.found[next], next-first); err != nil {
 			return err
 		}
-		if err := w.load(s); err != nil {
+		next++
+		if next < end && w.pool.bytesInUse() < maxNativeBytes {
+			continue
+		}
+		if next < end { // A worker that waits for its turn within a portion does not run beside the others.
+			w.portion.Store(int64(next - first))
+		}
+		if err := w.put(first, next-first); err != nil {
 			return err
 		}
-		if !w.unlabelled {
-			w.computed[i].Metric = s.Labels()
-		}
-		if err := computeRow(w.computer, &w.computed[i], &w.samples, w.row(i)); err != nil {
-			return err
-		}
+		first = next
 	}
 	return nil
+}
+
+// computeOne fills w.computed[i].
+func (w *worker) computeOne(s series.Series, i int) error {
+	if err := w.Done(); err != nil {
+		return err
+	}
+	if err := w.load(s); err != nil {
+		return err
+	}
+	r := &w.computed[i]
+	r.Histograms = nil
+	if !w.unlabelled {
+		r.Metric = s.Labels()
+	}
+	if w.samples.Histograms != nil {
+		return w.computeNativeRow(r, w.row(i))
+	}
+	return computeRow(w.computer, r, &w.samples, w.row(i))
 }
 
 // load reads the samples of a series.
@@ -241,19 +271,23 @@ func (w *worker) load(s series.Series) error {
 		return err
 	}
 	switch {
-	case w.samples.Histograms != nil:
-		return fallback("the data contains native histograms")
+	case w.samples.Histograms != nil && !w.use.supported:
+		return errNativeShape
 	case max(n, w.samples.Len()) > w.Options.MaxSamples:
 		return fallback("a series exceeds the query's sample limit")
 	}
 	if progress := w.Query.Progress; progress != nil {
 		done, samples := w.seriesRead.Add(1), w.samplesRead.Add(int64(w.samples.Len()))
-		if err := progress(w.samples.Len(), samples*(int64(len(w.found))-done)/done); err != nil {
+		remaining := samples * (int64(len(w.found)) - done) / done
+		if w.samples.Histograms != nil && w.use.returned {
+			remaining = 0
+		}
+		if err := progress(w.samples.Len(), remaining); err != nil {
 			return err
 		}
 	}
 	// The capacity of a pooled array depends on earlier queries. So this counts the length, and the quarter that append adds to it.
-	used := int64(w.samples.Len())*pointBytes + w.downsampledBytes()
+	used := int64(w.samples.Len())*pointBytes + w.samples.HistogramBytes() + w.downsampledBytes()
 	if more := used + used/4 - w.reserved; more > 0 {
 		w.reserved += more
 		return w.Grow(more)
@@ -261,11 +295,11 @@ func (w *worker) load(s series.Series) error {
 	return nil
 }
 
-// put waits for the turn of portion p, and puts out its n rows.
-func (w *worker) put(p int64, n int) error {
+// put waits for the turn of series first, and puts out n rows.
+func (w *worker) put(first, n int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for w.finished != p && !w.failed.Load() {
+	for w.finished != first && !w.failed.Load() {
 		w.turn.Wait()
 	}
 	if w.failed.Load() {
@@ -278,8 +312,11 @@ func (w *worker) put(p int64, n int) error {
 		if err := w.out(r); err != nil {
 			return err
 		}
+		for _, h := range r.Histograms {
+			w.pool.recycle(h)
+		}
 	}
-	w.finished++
+	w.finished += n
 	w.turn.Broadcast()
 	return nil
 }
@@ -299,11 +336,15 @@ func readCurrent(e *Evaluator, n *parser.VectorSelector, times bool, out Sink) e
 	if n.Timestamp == nil {
 		last = e.Grid.End - millis(n.OriginalOffset)
 	}
-	q := series.Query{MinT: first - l.Back + 1, MaxT: last, Newest: first == last}
+	q := series.Query{MinT: first - l.Back + 1, MaxT: last, Newest: first == last && !e.nativeUses[n].comparesResets()}
 	if !times && e.OnlyPresence(n) {
 		q.Presence = l.Back
 	}
-	return read(e, n, q, func(*worker) computer { return newCurrentReader(l) }, out)
+	return read(e, n, q, func(w *worker) computer {
+		r := newCurrentReader(l)
+		w.nativeComputer = r.nativeComputer(w)
+		return r
+	}, out)
 }
 
 func lookups(e *Evaluator, n *parser.VectorSelector) Lookups {
@@ -314,9 +355,6 @@ func lookups(e *Evaluator, n *parser.VectorSelector) Lookups {
 	l.First -= millis(n.OriginalOffset)
 	return l
 }
-
-// usesStarts are the functions to which start timestamps matter.
-var usesStarts = map[string]bool{"rate": true, "irate": true, "increase": true, "resets": true}
 
 // evalRangeCall evaluates a function of a range vector, which is argument at.
 func evalRangeCall(e *Evaluator, n *parser.Call, at int, out Sink) error {
@@ -333,14 +371,10 @@ func evalRangeCall(e *Evaluator, n *parser.Call, at int, out Sink) error {
 	newReader := func(w *worker) computer { // w is nil for a subquery.
 		r := newWindowReader(places(e, m), function(), e.Done)
 		readers = append(readers, r)
-		var c computer = r
-		if w != nil && w.choice != nil {
-			c = &downsampledReader{raw: r, choice: w.choice, series: &w.downsampled}
+		if w == nil {
+			return r
 		}
-		if e.Options.UseStarts && usesStarts[n.Func.Name] {
-			return withoutStarts{c}
-		}
-		return c
+		return w.rangeComputer(r, n.Func.Name, m)
 	}
 	c := &calledRows{
 		Evaluator: e, call: n, number: number, out: out, distinct: distinct{},
@@ -363,6 +397,25 @@ func evalRangeCall(e *Evaluator, n *parser.Call, at int, out Sink) error {
 	return nil
 }
 
+// rangeComputer extends r to what stored series can have besides plain floats.
+func (w *worker) rangeComputer(r *windowReader, function string, m *parser.MatrixSelector) computer {
+	if w.use.supported {
+		w.nativeComputer = newNativeRate(w, r, function, m)
+	}
+	needsStarts := w.Options.UseStarts && usesStarts[function]
+	if w.choice != nil {
+		downsampled := &downsampledReader{raw: r, choice: w.choice, series: &w.downsampled}
+		if needsStarts {
+			return withoutStarts{downsampled}
+		}
+		return downsampled
+	}
+	if needsStarts {
+		return &startsReader{windowReader: r, general: newWindowCall(function, m)}
+	}
+	return r
+}
+
 // places are the windows of a selector.
 func places(e *Evaluator, n *parser.MatrixSelector) Places {
 	selector := n.VectorSelector.(*parser.VectorSelector)
@@ -374,16 +427,6 @@ func places(e *Evaluator, n *parser.MatrixSelector) Places {
 		Steps: e.Grid.Steps, Start: first - millis(selector.OriginalOffset) - millis(n.Range), Step: step, Length: millis(n.Range),
 		First: e.Grid.Start, Every: e.Grid.Step,
 	}
-}
-
-// withoutStarts leaves series with start timestamps to Prometheus' engine.
-type withoutStarts struct{ computer }
-
-func (r withoutStarts) Compute(metric labels.Labels, s *series.Samples, values []float64) error {
-	if s.Starts != nil {
-		return fallback("the data contains start timestamps")
-	}
-	return r.computer.Compute(metric, s, values)
 }
 
 // readWindows reads the samples of all windows of a selector.
@@ -439,7 +482,8 @@ func (c *calledRows) pass(of Row) error {
 	if isEmptyRow(of.Values) {
 		return nil
 	}
-	if c.call.Func.Name == "rate" || c.call.Func.Name == "increase" {
+	expectsCounter := c.call.Func.Name == "rate" || c.call.Func.Name == "increase"
+	if expectsCounter && of.Histograms == nil {
 		if err := c.noteNonCounter(&of); err != nil {
 			return err
 		}

@@ -108,27 +108,46 @@ func (r *windowReader) focusOn(s span) span {
 // Compute fills values, which are absent, with what the function makes of a series. It
 // changes the samples, which have no histograms.
 func (r *windowReader) Compute(metric labels.Labels, s *series.Samples, values []float64) error {
+	r.load(s)
+	return r.function(&r.Windows, metric, values)
+}
+
+// load removes the staleness markers of a series, and finds its windows.
+func (r *windowReader) load(s *series.Samples) {
 	dropStale(s)
 	r.times, r.values = s.Times, s.Values
 	if !r.placed.fits(r.times) {
 		r.place()
 	}
-	return r.function(&r.Windows, metric, values)
 }
 
 // dropStale removes staleness markers, which range vectors do not have.
 func dropStale(s *series.Samples) {
-	kept := 0
-	for kept < len(s.Values) && !isAbsent(s.Values[kept]) {
-		kept++
+	first := 0
+	for first < len(s.Values) && !isAbsent(s.Values[first]) {
+		first++
 	}
-	for i := kept; i < len(s.Values); i++ {
-		if !isAbsent(s.Values[i]) {
-			s.Times[kept], s.Values[kept] = s.Times[i], s.Values[i]
-			kept++
+	if first == len(s.Values) {
+		return
+	}
+	s.Times = withoutAbsent(s.Times, s.Values, first)
+	s.Starts = withoutAbsent(s.Starts, s.Values, first)
+	s.Histograms = withoutAbsent(s.Histograms, s.Values, first)
+	s.Values = withoutAbsent(s.Values, s.Values, first)
+}
+
+// withoutAbsent removes the rows of a column whose value is absent, from row first on.
+func withoutAbsent[T any](column []T, values []float64, first int) []T {
+	if column == nil {
+		return nil
+	}
+	kept := column[:first]
+	for i := first; i < len(values); i++ {
+		if !isAbsent(values[i]) {
+			kept = append(kept, column[i])
 		}
 	}
-	s.Times, s.Values = s.Times[:kept], s.Values[:kept]
+	return kept
 }
 
 // placement remembers the timestamps for which steps were last matched with samples. All series of a target mostly have the same.

@@ -44,7 +44,7 @@ func TestOneEvaluatorAnswersAll(t *testing.T) {
 	for text, why := range map[string]string{
 		"sum by (a) (rate(x_total[5m]))":                                   "",
 		"topk(scalar(count(x_total)), max by (b) (x_total))":               "",
-		"histogram_count(sum(h))":                                          "unsupported function histogram_count",
+		"histogram_stddev(sum(h))":                                         "unsupported function histogram_stddev",
 		"sum(rate(x_total[5m])) + on () sum(rate(h[5m]))":                  "the data contains native histograms",
 		"sum by (a) (x_total) * on (a) group_right () rate(h[5m])":         "the data contains native histograms",
 		"label_replace(x_total, \"b\", \"\", \"\", \"\")":                  "series have identical labels",
@@ -135,13 +135,13 @@ func TestLabelsThatGrow(t *testing.T) {
 	}
 	constant := `label_replace(vector(1), "i", "` + strings.Repeat("x", 400) + `", "", "")`
 	for text, fits := range map[string]bool{
-		replaced(replaced(constant, 400), 400):                             false,
-		"count(" + replaced(replaced("x_total", 400), 400) + ")":           false,
-		"count(" + joined(joined("x_total", 400), 400) + ")":               false,
-		"histogram_count(" + replaced(replaced("x_total", 400), 400) + ")": false,
-		"x_total * on () group_left (i) " + replaced(constant, 400):        false,
-		"count(" + replaced(replaced("x_total", 10), 10) + ")":             true,
-		"sum(" + joined("x_total", 100) + ")":                              true,
+		replaced(replaced(constant, 400), 400):                              false,
+		"count(" + replaced(replaced("x_total", 400), 400) + ")":            false,
+		"count(" + joined(joined("x_total", 400), 400) + ")":                false,
+		"histogram_stddev(" + replaced(replaced("x_total", 400), 400) + ")": false,
+		"x_total * on () group_left (i) " + replaced(constant, 400):         false,
+		"count(" + replaced(replaced("x_total", 10), 10) + ")":              true,
+		"sum(" + joined("x_total", 100) + ")":                               true,
 	} {
 		for _, columnar := range []bool{true, false} {
 			e := suiteEngine(t, 1_000_000)

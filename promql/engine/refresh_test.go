@@ -1,11 +1,15 @@
 package engine
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"herringbone/internal/seed"
+	"herringbone/storage/series"
 )
 
 func TestRefreshesAreCachedAndSplit(t *testing.T) {
@@ -68,9 +72,9 @@ func TestExplainShowsRewriteAndAllReasons(t *testing.T) {
 	for expr, lines := range map[string][]string{
 		`g{ns="1"} * c_total`: {`rewritten: g{ns="1"} * c_total{ns="1"}`},
 		"scalar(sum(g))":      {"evaluator: columnar", "results: 0 steps from cache, 56 evaluated"},
-		`histogram_sum(g @ 5) + histogram_count(max_over_time((limitk(1, g{ns="1"} * g))[5m:1m]))`: {
-			`rewritten: histogram_sum(g @ 5.000) + histogram_count(max_over_time((limitk(1, g{ns="1"} * g{ns="1"}))[5m:1m]))`,
-			"evaluator: prometheus (unsupported function histogram_sum; unsupported function histogram_count)",
+		`histogram_stdvar(g @ 5) + histogram_stddev(max_over_time((limitk(1, g{ns="1"} * g))[5m:1m]))`: {
+			`rewritten: histogram_stdvar(g @ 5.000) + histogram_stddev(max_over_time((limitk(1, g{ns="1"} * g{ns="1"}))[5m:1m]))`,
+			"evaluator: prometheus (unsupported function histogram_stdvar; unsupported function histogram_stddev)",
 			`results: not cached: steps may depend on the range because of g @ 5.000, limitk(1, g{ns="1"} * g); evaluated by the Prometheus engine`,
 		},
 		"max_over_time(vector(1)[5m:1m])": {"evaluator: prometheus (the query has no selector)"},
@@ -86,5 +90,47 @@ func TestExplainShowsRewriteAndAllReasons(t *testing.T) {
 	w.evaluate(w.coordinator.With(QueryOptions{Explanation: x}), asked{expr: "sum(g)[1h:5m]", start: time.Unix(3600, 0)})
 	if e := x.Answer(false); e.Totals.Evaluator != byColumns || e.Totals.Points != 12 || e.Totals.Rewritten != "" {
 		t.Error(e.Text)
+	}
+}
+
+func TestNativeHistogramsAreCached(t *testing.T) {
+	t.Parallel()
+	w := newPodWorld(t, seed.Rand(t), false, "peer")
+	write := func(pod int, from, to int64, perSecond float64) {
+		b := &series.Batch{}
+		for at := from; at < to; at += 30_000 {
+			b.Histograms = append(b.Histograms, series.Histogram{T: at, H: histogramOf(float64(at/1000) * perSecond)})
+		}
+		key := series.AppendKey(nil, labels.FromStrings("__name__", "latency", "pod", fmt.Sprint(pod)))
+		b.Entries = []series.Entry{{Key: key, Histograms: int32(len(b.Histograms))}}
+		if _, err := w.memory.Append(t.Context(), series.DefaultTenant, b); err != nil {
+			t.Fatal(err)
+		}
+		w.changes.write(from, to)
+	}
+	for pod := range 40 {
+		write(pod, 0, 4000_000, float64(pod))
+	}
+	for i, c := range []struct {
+		expr  string
+		split bool
+	}{
+		{"histogram_quantile(0.9, sum(rate(latency[2m])))", true},
+		{"sum(increase(latency[2m]))", false},
+		{"latency", false},
+		{`sum by (pod) (rate(latency[2m]))`, false},
+	} {
+		r := hourOf(c.expr)
+		if e := w.explain(r); (e.Totals.Parts == 2) != c.split || w.counts().Undone > 0 {
+			t.Errorf("want split %v:\n%s", c.split, e.Text)
+		}
+		r.start, r.end = r.start.Add(r.step), r.end.Add(r.step)
+		if e := w.explain(r); e.Totals.Results != "55 steps from cache, 1 evaluated" {
+			t.Errorf("not cached:\n%s", e.Text)
+		}
+		write(i, 1200_000, 1260_000, 99)
+		if diff, hasValues := w.difference(asked{expr: c.expr, start: r.start.Add(r.step), end: r.end, step: r.step}); diff != "" || !hasValues {
+			t.Errorf("%s after a late write:\n%s", c.expr, diff)
+		}
 	}
 }

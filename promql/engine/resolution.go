@@ -501,7 +501,7 @@ func (p *plan) Finish(ctx context.Context, res *prom.Result) *prom.Result {
 	return res
 }
 
-// undoRawEnds makes unaligned windows read only raw samples, for the Prometheus engine. It mostly gets native histograms,
+// undoRawEnds makes unaligned windows read only raw samples, for the Prometheus engine. It often gets native histograms,
 // which have no aggregates, and which it would read twice.
 func (p *plan) undoRawEnds() {
 	if p == nil {

@@ -8,7 +8,6 @@ import (
 	"sort"
 	"sync"
 	"time"
-	"unsafe"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
@@ -76,7 +75,7 @@ func (q *query) fromResults(ctx context.Context, stmt *parser.EvalStmt, p *plan,
 
 // cacheResult is what an evaluation returns, or several that were put together.
 type cacheResult struct {
-	Matrix      prom.Matrix // Of floats, sorted by labels. Nobody changes it any more.
+	Matrix      prom.Matrix // Sorted by labels. Nobody changes it any more.
 	Warnings    annotations.Annotations
 	NonCounters columnar.NonCounters
 	NestedInfo  bool // See columnar.Totals.
@@ -314,22 +313,26 @@ func (m *metrics) count(r cacheReport) {
 func within(m prom.Matrix, s stepRange) prom.Matrix {
 	out := make(prom.Matrix, 0, len(m))
 	for _, one := range m {
-		points := one.Floats
-		from := sort.Search(len(points), func(i int) bool { return points[i].T >= s.first })
-		to := from + sort.Search(len(points)-from, func(i int) bool { return points[from+i].T > s.last })
-		if from < to {
-			one.Floats = points[from:to:to]
+		one.Floats = pointsWithin(one.Floats, s, func(p prom.FPoint) int64 { return p.T })
+		one.Histograms = pointsWithin(one.Histograms, s, func(p prom.HPoint) int64 { return p.T })
+		if len(one.Floats)+len(one.Histograms) > 0 {
 			out = append(out, one)
 		}
 	}
 	return out
 }
 
+func pointsWithin[P any](points []P, s stepRange, timeOf func(P) int64) []P {
+	from := sort.Search(len(points), func(i int) bool { return timeOf(points[i]) >= s.first })
+	to := from + sort.Search(len(points)-from, func(i int) bool { return timeOf(points[from+i]) > s.last })
+	return points[from:to:to]
+}
+
 // sizeOf is about the bytes that a matrix holds, with the labels of its series.
 func sizeOf(m prom.Matrix) int64 {
-	n := int64(len(m)) * int64(unsafe.Sizeof(prom.Series{}))
+	n := resultBytes(m)
 	for _, s := range m {
-		n += int64(len(s.Floats))*int64(unsafe.Sizeof(prom.FPoint{})) + int64(s.Metric.ByteSize())
+		n += int64(s.Metric.ByteSize())
 	}
 	return n
 }
@@ -369,6 +372,7 @@ func popSeries(parts []prom.Matrix, first int, arena []prom.FPoint) (prom.Series
 	s := parts[first][0]
 	from := len(arena)
 	arena = append(arena, s.Floats...)
+	s.Histograms = slices.Concat(s.Histograms) // The old array would retain the histograms of other steps.
 	parts[first] = parts[first][1:]
 	for i := first + 1; i < len(parts); i++ {
 		if len(parts[i]) == 0 || !labels.Equal(parts[i][0].Metric, s.Metric) {

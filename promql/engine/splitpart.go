@@ -10,6 +10,7 @@ import (
 	"io"
 	"math"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -94,6 +95,8 @@ func evaluatePart(ctx context.Context, c columnar.Query) (prom.Matrix, *partSumm
 		return nil, summary, err
 	case !result.steady():
 		summary.Undo, result.Matrix = oneLine(result.checkSteady()), nil
+	case slices.ContainsFunc(result.Matrix, func(s prom.Series) bool { return len(s.Histograms) > 0 }):
+		summary.Undo, result.Matrix = "the result has native histograms", nil // A partSeries has only floats.
 	default:
 		summary.NonCounters = result.NonCounters
 		summary.ResultSeries, summary.ResultBytes = len(result.Matrix), sizeOf(result.Matrix)
