@@ -3,6 +3,7 @@ package compactor
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -40,11 +41,15 @@ type admissionView struct {
 	snapshot *manifest.Snapshot
 	hasFiles map[series.Tenant]bool
 	limits   map[series.Tenant]limitUsage
+	// importLimits has a pending limit instead of the accepted one if it is lower. An import would otherwise fill the store while
+	// that limit waits, and the limit would then expire the history before downsampling could shrink it.
+	importLimits map[series.Tenant]limitUsage
 }
 
 type limitUsage struct {
 	limit, retained int64
 	oldestAllowed   int64
+	pending         bool
 }
 
 // current returns the view of the latest snapshot.
@@ -81,6 +86,12 @@ func (a *Admission) newView(s *manifest.Snapshot) *admissionView {
 		}
 		v.limits[scope] = u
 	}
+	v.importLimits = maps.Clone(v.limits)
+	for scope, c := range state.Changes {
+		if lowered(v.limits[scope].limit, c.To.Size) {
+			v.importLimits[scope] = limitUsage{limit: c.To.Size, retained: extentsOf(s, scope).retained(), pending: true}
+		}
+	}
 	return v
 }
 
@@ -114,7 +125,7 @@ type importPause struct {
 // compaction and garbage collection are making room, and series.ErrInvalid once they have freed nothing for two grace periods.
 func (a *Admission) MayImport(ctx context.Context, t series.Tenant) error {
 	v := a.current()
-	if v.limits[t].limit+v.limits[WholeStore].limit == 0 {
+	if v.importLimits[t].limit+v.importLimits[WholeStore].limit == 0 {
 		return nil
 	}
 	garbage, err := garbageBytes(ctx, a.opts.Catalog, a.opts.now())
@@ -122,7 +133,7 @@ func (a *Admission) MayImport(ctx context.Context, t series.Tenant) error {
 		return nil // Writes continue while the catalog is unavailable.
 	}
 	for _, scope := range [...]series.Tenant{t, WholeStore} {
-		if u, limited := v.limits[scope]; limited {
+		if u, limited := v.importLimits[scope]; limited {
 			if err := a.checkRoom(v.snapshot, scope, u, garbage[scope]); err != nil {
 				return err
 			}
@@ -148,6 +159,9 @@ func (a *Admission) checkRoom(s *manifest.Snapshot, scope series.Tenant, u limit
 	full := fmt.Sprintf("%s uses more than %d%% of its size limit", scopeName(scope), importPercent)
 	if scope != WholeStore { // The store's size is not for tenants to know.
 		full += " of " + human.Bytes(u.limit)
+	}
+	if u.pending {
+		full += " (a pending change, which an administrator can confirm or undo: see herringbone retention status)"
 	}
 	if now.Sub(p.progressed) > patience {
 		return series.Errorf(series.ErrInvalid, "cannot import: %s, and no space has been freed since %s; raise the limit or delete data", full, p.progressed.UTC().Format(time.RFC3339))

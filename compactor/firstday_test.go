@@ -3,6 +3,7 @@ package compactor
 import (
 	"context"
 	"errors"
+	"math"
 	"net/http"
 	"testing"
 	"time"
@@ -135,33 +136,31 @@ func TestEveryImportedMonthOfAPastYearIsDownsampled(t *testing.T) {
 	}
 }
 
-func TestALimitLetsTheDownsamplingThatWaitedWithItGoFirst(t *testing.T) {
+func TestImportsFollowAPendingLimit(t *testing.T) {
 	for _, scope := range []series.Tenant{WholeStore, "default"} {
-		y := nodeWithHistory(t, "default")
-		y.withPeriods(nil, func(o *Options) {
-			o.SizeLimits, o.Rules = map[series.Tenant]int64{scope: 10_000}, []plan.Rule{{Tenant: "default", Resolution: 60_000}}
-		})
-		for _, hours := range []time.Duration{0, 24, 47} {
-			y.must(y.Expire(t.Context(), y.now.Add(hours*time.Hour)))
+		y := nodeWithHistory(t, "default") // It has 10,000 bytes.
+		for _, c := range []struct {
+			name  string
+			limit int64
+			want  error
+		}{
+			{"a waiting limit with room", 20_000, nil},
+			{"a waiting limit without room", 11_000, series.ErrBackfillPaused},
+			{"a held limit", 2_000, series.ErrBackfillPaused},
+			{"an undone limit", 0, nil},
+		} {
+			y.withPeriods(nil, func(o *Options) { o.SizeLimits = map[series.Tenant]int64{scope: c.limit} })
+			if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+				y.must(err)
+			}
+			admission := NewAdmission(y.opts)
+			if err := admission.MayImport(t.Context(), "default"); !errors.Is(err, c.want) {
+				t.Errorf("%s: got %v, want %v", c.name, err, c.want)
+			}
+			if _, oldest := admission.Bounds("default", 0); oldest != math.MinInt64 {
+				t.Errorf("%s rejects live writes before %d", c.name, oldest)
+			}
 			y.wantFiles("default", 100, 100)
 		}
-		y.must(y.Expire(t.Context(), y.now.Add(48*time.Hour))) // No job has freed anything.
-		y.wantFiles("default", 80, 81)
 	}
-}
-
-func TestALimitLetsAnEarlierRuleGoFirst(t *testing.T) {
-	y, rules := nodeWithHistory(t, "default"), []plan.Rule{{Tenant: "default", Resolution: 60_000}}
-	expireAfter := func(hours ...time.Duration) {
-		for _, h := range hours {
-			y.must(y.Expire(t.Context(), y.now.Add(h*time.Hour)))
-		}
-	}
-	y.withPeriods(nil, func(o *Options) { o.Rules = rules })
-	expireAfter(0)
-	y.withPeriods(nil, func(o *Options) { o.SizeLimits, o.Rules = map[series.Tenant]int64{WholeStore: 10_000}, rules })
-	expireAfter(1, 24, 25, 48) // The rule applies an hour before the limit.
-	y.wantFiles("default", 100, 100)
-	expireAfter(49)
-	y.wantFiles("default", 80, 81)
 }

@@ -78,17 +78,13 @@ func (r *retentionRun) updateLimits() {
 			l.Cutoff = noCutoff
 		}
 		acceptedEarlier := !known && r.previous.Sizes[scope] > 0 && bytes >= r.previous.Sizes[scope]
-		_, wasPending := r.state.Changes[scope]
-		awaitsDownsampling := wasPending && lowered(l.Bytes, bytes) && r.hasSamplesToDrop(scope)
-		startsGrace := acceptedEarlier || awaitsDownsampling
-		if startsGrace {
-			l.Bytes = bytes
+		if acceptedEarlier {
 			l.WaitUntil = r.now.Add(upgradeGrace).UnixMilli()
 		}
 		if l.WaitUntil != 0 && r.firstCutoffIsDue(scope, l, bytes) {
 			l.WaitUntil = 0
 		}
-		if startsGrace && l.WaitUntil != 0 {
+		if acceptedEarlier && l.WaitUntil != 0 {
 			r.log.Warn("the files of "+scopeName(scope)+" exceed 80% of its size limit; raise the limit before it applies to keep the oldest data",
 				"limit", human.Bytes(bytes), "applies_at", time.UnixMilli(l.WaitUntil).UTC())
 		}
@@ -96,22 +92,6 @@ func (r *retentionRun) updateLimits() {
 		limits[scope] = l
 	}
 	r.state.Limits = limits
-}
-
-// hasSamplesToDrop reports whether a scope has raw files that are old enough for a configured rule that drops samples. Imports are
-// not held back while a limit is pending, so that limit could otherwise expire history before the rule has shrunk it.
-func (r *retentionRun) hasSamplesToDrop(scope series.Tenant) bool {
-	s := r.catalog.Snapshot()
-	for _, t := range tenantsOf(s, scope) {
-		for _, rule := range r.configured.of(t).Rules {
-			before := r.now.UnixMilli() - rule.After
-			isOldAndRaw := func(f *manifest.File) bool { return f.Kind == manifest.Samples && f.MaxT < before }
-			if !rule.KeepSamples && slices.ContainsFunc(plan.FilesOf(s, t), isOldAndRaw) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // firstCutoffIsDue reports whether the wait of limitState.WaitUntil ends. bytes is the limit that is accepted now.
