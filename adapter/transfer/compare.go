@@ -111,7 +111,7 @@ func (c *comparison) batch(want map[string][]storage.Series, got storage.SeriesS
 }
 
 // contains reports whether got has every sample of want.
-func (c *comparison) contains(got, want chunkenc.Iterator) (_ bool, err error) {
+func (c *comparison) contains(got, want chunkenc.Iterator) (bool, error) {
 	var a, b []byte
 	gotKind := got.Next()
 	for kind := want.Next(); kind != chunkenc.ValNone; kind = want.Next() {
@@ -122,25 +122,23 @@ func (c *comparison) contains(got, want chunkenc.Iterator) (_ bool, err error) {
 		if gotKind == chunkenc.ValNone {
 			return false, got.Err()
 		}
-		if a, err = appendSample(a[:0], kind, want); err != nil {
-			return false, err
-		}
-		if b, err = appendSample(b[:0], gotKind, got); err != nil || !bytes.Equal(a, b) {
-			return false, err
+		a, b = appendSample(a[:0], kind, want), appendSample(b[:0], gotKind, got)
+		if !bytes.Equal(a, b) {
+			return false, nil
 		}
 	}
 	return true, want.Err()
 }
 
 // appendSample encodes the current sample in a form that does not depend on its chunk.
-func appendSample(b []byte, kind chunkenc.ValueType, it chunkenc.Iterator) ([]byte, error) {
+func appendSample(b []byte, kind chunkenc.ValueType, it chunkenc.Iterator) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(it.AtT()))
 	b = binary.LittleEndian.AppendUint64(b, uint64(it.AtST()))
 	if kind != chunkenc.ValFloat {
 		return appendHistogram(b, kind, plainHistograms{it})
 	}
 	_, v := it.At()
-	return binary.LittleEndian.AppendUint64(b, math.Float64bits(v)), nil
+	return binary.LittleEndian.AppendUint64(b, math.Float64bits(v))
 }
 
 // plainHistograms takes away what depends on the chunk that a histogram is in: empty buckets, which others there

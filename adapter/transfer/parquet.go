@@ -144,12 +144,8 @@ func (r parquetRows) add(texts []string, more []labels.Label, kind chunkenc.Valu
 		r.Field(n + 1).(*array.Float64Builder).Append(v)
 		r.Field(n + 4).AppendNull()
 	} else {
-		h, err := appendHistogram(nil, kind, it)
-		if err != nil {
-			return err
-		}
 		r.Field(n + 1).AppendNull()
-		r.Field(n + 4).(*array.BinaryBuilder).Append(h)
+		r.Field(n + 4).(*array.BinaryBuilder).Append(appendHistogram(nil, kind, it))
 	}
 	r.Field(n + 2).(*array.BooleanBuilder).Append(stale)
 	if start := it.AtST(); start != 0 {

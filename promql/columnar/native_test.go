@@ -15,6 +15,7 @@ import (
 
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
+	"herringbone/storage/queries"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -250,5 +251,31 @@ func TestOtherShapesOfHistogramsFallBack(t *testing.T) {
 		if j.fallbacks[errNativeShape.Error()] != 1 {
 			t.Errorf("%s: %v", text, j.fallbacks)
 		}
+	}
+}
+
+func TestHistogramsAreWithinTheMemoryBudget(t *testing.T) {
+	t.Parallel()
+	g, m := &generator{Rand: seed.Rand(t)}, &seriestest.Memory{}
+	b := &series.Batch{}
+	for at := int64(0); at < 3600_000; at += 60_000 {
+		h := &histogram.FloatHistogram{Count: 1000, PositiveSpans: []histogram.Span{{Length: 1000}}, PositiveBuckets: slices.Repeat([]float64{1}, 1000)}
+		b.Histograms = append(b.Histograms, series.Histogram{T: at, FH: h})
+	}
+	g.append(m, b, series.Entry{Key: series.AppendKey(nil, labels.FromStrings("__name__", "x")), Histograms: int32(len(b.Histograms))})
+	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 1 << 30})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const bucketsOfRow = 221 * 1000 * 8
+	for text, rows := range map[string]int64{"histogram_quantile(1, x)": 1, "histogram_quantile(1, sum(rate(x[5m])))": 2, "x": 2} {
+		r := budget.Open()
+		if _, err := run(queries.WithReservation(t.Context(), r), t, m, text, 1); err != nil {
+			t.Errorf("%s: %v", text, err)
+		}
+		if got := r.Peak() / bucketsOfRow; got != rows {
+			t.Errorf("%s reserved %d bytes, want those of %d rows", text, r.Peak(), rows)
+		}
+		r.Close()
 	}
 }

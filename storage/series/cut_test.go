@@ -46,7 +46,7 @@ func TestCut(t *testing.T) {
 		var want Samples
 		for i, at := range s.Times {
 			if at < minT || at > maxT {
-				want.appendOne(s, i)
+				want.AppendRange(s, i, i+1)
 			}
 		}
 		before := fmt.Sprintf("%+v from %d to %d", *s, minT, maxT)
