@@ -64,9 +64,7 @@ func (e *Export) Parquet(ctx context.Context, to io.Writer) (c Count, err error)
 		c.Series++
 		it = s.Iterator(it)
 		for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
-			if err := rows.add(texts, more, kind, it); err != nil {
-				return c, err
-			}
+			rows.add(texts, more, kind, it)
 			if c.Samples++; c.Samples%rowsPerBatch == 0 {
 				if err := flush(); err != nil {
 					return c, err
@@ -121,7 +119,7 @@ func parquetSchema(names []string) *arrow.Schema {
 type parquetRows struct{ *array.RecordBuilder }
 
 // add adds a row for the sample at which it stands, with the value of each label.
-func (r parquetRows) add(texts []string, more []labels.Label, kind chunkenc.ValueType, it chunkenc.Iterator) error {
+func (r parquetRows) add(texts []string, more []labels.Label, kind chunkenc.ValueType, it chunkenc.Iterator) {
 	n := len(texts)
 	for i, text := range texts {
 		if b := r.Field(i).(*array.StringBuilder); text != "" {
@@ -153,5 +151,4 @@ func (r parquetRows) add(texts []string, more []labels.Label, kind chunkenc.Valu
 	} else {
 		r.Field(n + 3).AppendNull()
 	}
-	return nil
 }
