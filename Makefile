@@ -52,8 +52,11 @@ AZURITE          := $(CACHE)/azurite-$(AZURITE_VERSION)
 HELM_VERSION := v3.22.2
 HELM         := $(CACHE)/helm-$(HELM_VERSION)
 
+# mold, if it is installed, halves the time to link a test that includes DuckDB.
+FAST_LINK := $(if $(shell command -v mold),-extldflags=-fuse-ld=mold)
+
 # Where the tests find their tools. The integration tests link the binary statically, as the packages do.
-TESTENV        := HERRINGBONE_TAGS='$(tags)' HERRINGBONE_PROMETHEUS=$(PROMETHEUS) HERRINGBONE_PROMTOOL=$(PROMTOOL)
+TESTENV        := HERRINGBONE_TAGS='$(tags)' HERRINGBONE_LDFLAGS='-s $(FAST_LINK)' HERRINGBONE_PROMETHEUS=$(PROMETHEUS) HERRINGBONE_PROMTOOL=$(PROMTOOL)
 INTEGRATIONENV := $(TESTENV) HERRINGBONE_INTEGRATION=1 HERRINGBONE_LDFLAGS='$(STATIC_LDFLAGS)' HERRINGBONE_VERSITYGW=$(VERSITYGW) \
 	HERRINGBONE_FAKE_GCS=$(FAKE_GCS) HERRINGBONE_AZURITE=$(AZURITE) HERRINGBONE_HELM=$(HELM)
 
@@ -75,7 +78,7 @@ CORES    := $(shell nproc)
 PARALLEL ?= $(shell echo $$(($(CORES) + 4)))
 COUNT    := -count=1
 RUNNER    = $(if $(REPORT),$(GOTESTSUM) --format=pkgname --format-hide-empty-pkg --hide-summary=skipped --jsonfile='$(REPORT)' --,$(GO) test)
-GOTEST    = nice -n 9 $(RUNNER) -tags '$(tags)' -vet=off $(COUNT) -timeout 60m -p $(shell echo $$(($(CORES) + 1))) -parallel $(PARALLEL) $(TESTFLAGS)
+GOTEST    = nice -n 9 $(RUNNER) -tags '$(tags)' -ldflags='$(FAST_LINK)' -vet=off $(COUNT) -timeout 60m -p $(shell echo $$(($(CORES) + 1))) -parallel $(PARALLEL) $(TESTFLAGS)
 
 # The packages whose tests mention a word.
 packages_with = $(sort $(dir $(shell grep -rliwF --include='*_test.go' --exclude-dir=node_modules '$(1)' .)))
@@ -250,9 +253,11 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 	$(INTEROP_PYTHON)/bin/pip install --quiet --no-compile --requirement $<
 	cp $< $@
 
-# GOFLAGS also applies to the binary that the end-to-end tests build. SQLite is C code translated to Go, and is not instrumented.
-RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
-	GOFLAGS="$$GOFLAGS -race '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"
+# GOFLAGS also applies to the binary that the end-to-end tests build. Two dependencies are not instrumented: SQLite, which is C code
+# translated to Go, and the YAML library with which Prometheus renders its OpenAPI document at every start. Pointer checks are for our own code.
+RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS='-s $(FAST_LINK)' GORACE=atexit_sleep_ms=0 \
+	GOFLAGS="$$GOFLAGS -race '-gcflags=all=-dwarf=false -d=checkptr=0' -gcflags=herringbone/...=-dwarf=false \
+	$(foreach module,modernc.org go.yaml.in/yaml/v4,'-gcflags=$(module)/...=-dwarf=false -d=checkptr=0 -race=false')"
 
 race: integration-tools
 	$(RACEENV) $(GOTEST) -short $(PKG)
