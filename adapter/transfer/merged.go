@@ -68,10 +68,7 @@ func conflictIn(group []storage.Series) (string, error) {
 					continue
 				}
 			}
-			sample, err := appendSample(nil, kind, it)
-			if err != nil {
-				return "", err
-			}
+			sample := appendSample(nil, kind, it)
 			if other, found := seen[it.AtT()]; found && other.sample != string(sample) {
 				return fmt.Sprintf("%v and %v at %s", group[other.series].Labels(), s.Labels(), formatTime(it.AtT())), nil
 			}
