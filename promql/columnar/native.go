@@ -164,23 +164,33 @@ type histogramPool struct {
 
 // copyOf returns a copy of h, which the caller passes to recycle.
 func (p *histogramPool) copyOf(h *histogram.FloatHistogram) (*histogram.FloatHistogram, error) {
+	to := p.take()
+	return to, p.overwrite(to, h)
+}
+
+func (p *histogramPool) take() *histogram.FloatHistogram {
 	if len(p.free) == 0 {
 		p.allocated++
-		p.free = append(p.free, &histogram.FloatHistogram{})
+		return &histogram.FloatHistogram{}
 	}
-	p.largest = max(p.largest, int64(h.Size()))
+	last := len(p.free) - 1
+	h := p.free[last]
+	p.free = p.free[:last]
+	return h
+}
+
+// overwrite copies from into a histogram of the pool.
+func (p *histogramPool) overwrite(to, from *histogram.FloatHistogram) error {
+	p.largest = max(p.largest, int64(from.Size()))
 	if needed := p.allocated * p.largest; needed > p.reserved {
 		more := needed + needed/8 - p.reserved
 		if err := p.evaluator.Grow(more); err != nil {
-			return nil, err
+			return err
 		}
 		p.reserved += more
 	}
-	last := len(p.free) - 1
-	to := p.free[last]
-	p.free = p.free[:last]
-	h.CopyTo(to)
-	return to, nil
+	from.CopyTo(to)
+	return nil
 }
 
 func (p *histogramPool) recycle(h *histogram.FloatHistogram) {

@@ -83,7 +83,7 @@ func (o *observer) halveResolution() {
 func spansOf(counts map[int32]float64) (spans []histogram.Span, buckets []float64, deltas []int64) {
 	next, previous := int32(0), 0.0
 	for _, index := range slices.Sorted(maps.Keys(counts)) {
-		if spans == nil || index > next {
+		if spans == nil || index > next || index == 3 { // Spans may also be adjacent.
 			spans = append(spans, histogram.Span{Offset: index - next})
 		}
 		spans[len(spans)-1].Length++
@@ -277,5 +277,45 @@ func TestHistogramsAreWithinTheMemoryBudget(t *testing.T) {
 			t.Errorf("%s reserved %d bytes, want those of %d rows", text, r.Peak(), rows)
 		}
 		r.Close()
+	}
+}
+
+// oneBucket adds an hour of a series whose only bucket grows, and is reset once.
+func (g *generator) oneBucket(m *seriestest.Memory, instance string, interval int64, spans ...histogram.Span) {
+	b := &series.Batch{}
+	for at := int64(0); at < 3600_000; at += interval {
+		n := float64(at % 3000_000)
+		b.Histograms = append(b.Histograms, series.Histogram{T: at, FH: &histogram.FloatHistogram{Count: n, PositiveSpans: spans, PositiveBuckets: []float64{n}}})
+	}
+	key := series.AppendKey(nil, labels.FromStrings("__name__", "x", "instance", instance))
+	g.append(m, b, series.Entry{Key: key, Histograms: int32(len(b.Histograms))})
+}
+
+// OTLP buckets that begin with several zeros have this layout.
+func TestSumOfRatesWithAnEmptySpan(t *testing.T) {
+	g, m := &generator{}, &seriestest.Memory{}
+	g.oneBucket(m, "a", 60_000, histogram.Span{}, histogram.Span{Offset: 6, Length: 1})
+	g.oneBucket(m, "b", 60_000, histogram.Span{Length: 1})
+	j := newJudge(t, m, 1000, false)
+	j.compare(question{text: "sum(rate(x[5m]))", start: time.Unix(600, 0), end: time.Unix(600, 0)})
+	if len(j.fallbacks) > 0 {
+		t.Error(j.fallbacks)
+	}
+}
+
+func TestALongWindowOfHistogramsStaysEncoded(t *testing.T) {
+	g, m := &generator{}, &seriestest.Memory{}
+	g.oneBucket(m, "a", 4000, histogram.Span{Length: 1})
+	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 1 << 30})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := budget.Open()
+	defer r.Close()
+	if _, err := runSteps(queries.WithReservation(t.Context(), r), t, m, "increase(x[1h])", 1, 55*time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	if perSample := r.Peak() / 900; perSample >= int64(new(histogram.FloatHistogram).Size()) {
+		t.Errorf("%d bytes per sample", perSample)
 	}
 }

@@ -65,7 +65,11 @@ func sameBoundaries(a, b *histogram.FloatHistogram) bool {
 	return a.Schema == b.Schema && a.ZeroThreshold == b.ZeroThreshold && slices.Equal(a.CustomValues, b.CustomValues)
 }
 
-// nativeRate holds the decoded samples of one window at a time.
+// nativeRate holds the samples of one window at a time.
+//
+// The counts of a sample matter only at the ends of a window, and on both sides of a change. Of any other sample, Prometheus reads
+// just the schema and the hint, which are those of its successor. It therefore shares the histogram of that successor, and a window
+// of 30 days holds about as many decoded histograms as it has restarts.
 type nativeRate struct {
 	*worker
 	windows       *windowReader
@@ -75,6 +79,7 @@ type nativeRate struct {
 	points     []prom.HPoint // The samples before end.
 	end        int
 	lastChange int // The last decoded sample that does not continue the one before it.
+	nextWindow int // See beginsWindow.
 }
 
 func newNativeRate(w *worker, windows *windowReader, name string, m *parser.MatrixSelector) nativeComputer {
@@ -98,14 +103,14 @@ func (r *nativeRate) computeSeries(s *series.Samples, out []*histogram.FloatHist
 	if r.Options.UseStarts {
 		starts.starts = s.Starts
 	}
-	r.end = 0
+	r.end, r.nextWindow = 0, 0
 	for step := range out {
 		from, to := int(w.from[step]), int(w.to[step])
 		startsMatter := starts.matterTo(&w.Windows, step)
 		if to-from < 2 && !startsMatter {
 			continue
 		}
-		if err := r.moveTo(s, from, to); err != nil {
+		if err := r.moveTo(s, starts.starts, from, to); err != nil {
 			return err
 		}
 		if r.lastChange > from || startsMatter {
@@ -122,18 +127,24 @@ func (r *nativeRate) computeSeries(s *series.Samples, out []*histogram.FloatHist
 }
 
 // moveTo makes r.points the samples from up to, but not including, to. Samples between two windows are never decoded.
-func (r *nativeRate) moveTo(s *series.Samples, from, to int) error {
+func (r *nativeRate) moveTo(s *series.Samples, starts []int64, from, to int) error {
 	r.dropPoints(len(r.points) - max(r.end-from, 0))
 	if len(r.points) == 0 {
 		r.end = from
 		r.decoder.restart()
 	}
 	for ; r.end < to; r.end++ {
-		if !r.decoder.next(s.Histograms[r.end]) {
+		hasNewStart := starts != nil && r.end > 0 && starts[r.end] != starts[r.end-1]
+		if !r.decoder.next(s.Histograms[r.end]) || hasNewStart {
 			r.lastChange = r.end
 		}
-		h, err := r.pool.copyOf(r.decoder.current(r.use.totalsOnly))
-		if err != nil {
+		var h *histogram.FloatHistogram
+		if previous := r.end - 1; r.lastChange >= previous || r.beginsWindow(previous) {
+			h = r.pool.take()
+		} else {
+			h = r.points[len(r.points)-1].H
+		}
+		if err := r.pool.overwrite(h, r.decoder.current(r.use.totalsOnly)); err != nil {
 			return err
 		}
 		r.points = append(r.points, prom.HPoint{T: s.Times[r.end], H: h})
@@ -141,9 +152,20 @@ func (r *nativeRate) moveTo(s *series.Samples, from, to int) error {
 	return r.windows.visit(int32(to - from + len(s.Histograms[from])))
 }
 
+// beginsWindow reports whether a sample is the first of any window. Samples must be passed in order.
+func (r *nativeRate) beginsWindow(sample int) bool {
+	from := r.windows.from
+	for r.nextWindow < len(from)-1 && int(from[r.nextWindow]) < sample {
+		r.nextWindow++
+	}
+	return int(from[r.nextWindow]) == sample
+}
+
 func (r *nativeRate) dropPoints(n int) {
-	for _, p := range r.points[:n] {
-		r.pool.recycle(p.H)
+	for i, p := range r.points[:n] {
+		if isShared := i+1 < len(r.points) && r.points[i+1].H == p.H; !isShared {
+			r.pool.recycle(p.H)
+		}
 	}
 	r.points = r.points[n:]
 }
@@ -159,7 +181,7 @@ func (r *nativeRate) difference(reach *reach) (*histogram.FloatHistogram, error)
 		return nil, errNativeAnnotation
 	}
 	h.CounterResetHint = histogram.GaugeType
-	if !r.use.summed {
+	if !r.use.summed || hasEmptySpan(h) {
 		h.Compact(0)
 	}
 	factor := reach.factor
@@ -167,6 +189,12 @@ func (r *nativeRate) difference(reach *reach) (*histogram.FloatHistogram, error)
 		factor = r.extrapolation.notBelowZero(reach, first.Count, h.Count)
 	}
 	return h.Mul(factor), nil
+}
+
+// hasEmptySpan finds the one layout that must be compacted even for a sum: KahanAdd takes the offset of an empty span for that of a bucket.
+func hasEmptySpan(h *histogram.FloatHistogram) bool {
+	isEmpty := func(s histogram.Span) bool { return s.Length == 0 }
+	return slices.ContainsFunc(h.PositiveSpans, isEmpty) || slices.ContainsFunc(h.NegativeSpans, isEmpty)
 }
 
 func (r *nativeRate) callPrometheus(step int, starts []int64) (h *histogram.FloatHistogram, err error) {
