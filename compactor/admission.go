@@ -41,8 +41,9 @@ type admissionView struct {
 	snapshot *manifest.Snapshot
 	hasFiles map[series.Tenant]bool
 	limits   map[series.Tenant]limitUsage
-	// importLimits has a pending limit instead of the accepted one if it is lower. An import would otherwise fill the store while
-	// that limit waits, and the limit would then expire the history before downsampling could shrink it.
+	// importLimits has a waiting limit instead of the accepted one if it is lower. An import would otherwise fill the store while
+	// that limit waits, and the limit would then expire the history before downsampling could shrink it. A held limit may be a
+	// typo, and never applies by itself.
 	importLimits map[series.Tenant]limitUsage
 }
 
@@ -88,7 +89,7 @@ func (a *Admission) newView(s *manifest.Snapshot) *admissionView {
 	}
 	v.importLimits = maps.Clone(v.limits)
 	for scope, c := range state.Changes {
-		if lowered(v.limits[scope].limit, c.To.Size) {
+		if c.State == stateWaiting && lowered(v.limits[scope].limit, c.To.Size) {
 			v.importLimits[scope] = limitUsage{limit: c.To.Size, retained: extentsOf(s, scope).retained(), pending: true}
 		}
 	}
@@ -160,13 +161,14 @@ func (a *Admission) checkRoom(s *manifest.Snapshot, scope series.Tenant, u limit
 	if scope != WholeStore { // The store's size is not for tenants to know.
 		full += " of " + human.Bytes(u.limit)
 	}
+	outlook := "compaction and garbage collection are freeing space"
 	if u.pending {
-		full += " (a pending change, which an administrator can confirm or undo: see herringbone retention status)"
+		outlook = "that limit is a waiting change, which an administrator can confirm or undo (see herringbone retention status)"
 	}
 	if now.Sub(p.progressed) > patience {
 		return series.Errorf(series.ErrInvalid, "cannot import: %s, and no space has been freed since %s; raise the limit or delete data", full, p.progressed.UTC().Format(time.RFC3339))
 	}
-	return fmt.Errorf("%w while %s; compaction and garbage collection are freeing space", series.ErrBackfillPaused, full)
+	return fmt.Errorf("%w while %s; %s", series.ErrBackfillPaused, full, outlook)
 }
 
 // garbageLifetime returns how long the removed files of a scope may stay.

@@ -146,7 +146,7 @@ func TestImportsFollowAPendingLimit(t *testing.T) {
 		}{
 			{"a waiting limit with room", 20_000, nil},
 			{"a waiting limit without room", 11_000, series.ErrBackfillPaused},
-			{"a held limit", 2_000, series.ErrBackfillPaused},
+			{"a held limit", 2_000, nil},
 			{"an undone limit", 0, nil},
 		} {
 			y.withPeriods(nil, func(o *Options) { o.SizeLimits = map[series.Tenant]int64{scope: c.limit} })

@@ -29,7 +29,7 @@ type limitState struct {
 	Cutoff  int64 `json:"cutoff"`
 	MovedAt int64 `json:"moved_at,omitempty"`
 	// WaitUntil is set for a limit that was restored from a backup, or that version 0.5.0 accepted. That version did not count
-	// all bytes, so the first cutoff may expire a lot. It is also set for a new limit that finds samples yet to be downsampled.
+	// all bytes, so the first cutoff may expire a lot.
 	WaitUntil int64 `json:"wait_until,omitempty"`
 }
 
