@@ -223,13 +223,15 @@ func (l Load) Print(out io.Writer) {
 		l.Series, l.Steps(), l.Duration, l.Step, l.Samples(), l.Series, l.Duration, l.Step, l.Seed, l.Start.Format(time.RFC3339))
 }
 
-// Protocol is a version of remote-write.
+// Protocol is a version of remote-write, or OTLP.
 type Protocol string
 
 // The protocols.
 const (
 	Protocol1 Protocol = "1.0"
 	Protocol2 Protocol = "2.0"
+
+	ProtocolOTLP Protocol = "otlp" // Uncompressed protobuf over HTTP. A Load cannot be encoded in it.
 )
 
 // Headers are what a sender of the protocol puts on every request.
@@ -239,6 +241,10 @@ func (p Protocol) Headers() map[string]string {
 		"Content-Type":                      "application/x-protobuf",
 		"X-Prometheus-Remote-Write-Version": "0.1.0",
 		"User-Agent":                        "herringbone-bench",
+	}
+	if p == ProtocolOTLP {
+		delete(h, "Content-Encoding")
+		delete(h, "X-Prometheus-Remote-Write-Version")
 	}
 	if p == Protocol2 {
 		h["Content-Type"] = "application/x-protobuf;proto=io.prometheus.write.v2.Request"

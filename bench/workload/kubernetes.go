@@ -145,25 +145,34 @@ func (p *Pod) describe(app, n int) {
 	replicaSet := name + "-" + randomText(release, nameAlphabet, 10)
 	p.Namespace, p.Name = namespaceOf(app), replicaSet+"-"+podSuffix(a, n)
 
-	node := r.IntN((c.Pods + podsPerNode - 1) / podsPerNode)
-	hostIP := fmt.Sprintf("10.%d.%d.%d", 32+node/250, node%250, 2+c.random("node", node).IntN(250))
+	node := r.IntN(c.nodes())
 	podIP := fmt.Sprintf("100.%d.%d.%d", 64+r.IntN(64), r.IntN(256), 2+r.IntN(250))
 	id := randomText(r, hexDigits, 32)
 	uid := strings.Join([]string{id[:8], id[8:12], "4" + id[13:16], id[16:20], id[20:]}, "-")
-	p.targets = [targetKinds]uint64{kubelet: hash(c.Seed, node, "kubelet"), stateMetrics: hash(c.Seed, 0, "state"), service: p.seed}
 	p.values = map[string]string{
 		"$namespace": p.Namespace, "$pod": p.Name, "$uid": uid, "$app": name, "$replicaset": replicaSet,
 		"$gauge": subject + "_requests_in_flight", "$pod_ip": podIP, "$address": podIP + ":8080",
-		"$node": "ip-" + strings.ReplaceAll(hostIP, ".", "-") + ".eu-west-1.compute.internal", "$host_ip": hostIP, "$kubelet": hostIP + ":10250",
 		"$container0": name, "$container1": "envoy",
 		"$image0": fmt.Sprintf("registry.example.com/%s/%s:1.%d.0-%s", teams[app%len(teams)], name, version, randomText(release, hexDigits, 12)),
 		"$image1": "registry.example.com/infrastructure/envoy-distroless:v1.31.2",
 	}
+	p.placeOn(node)
 	for _, container := range []string{"0", "1"} {
 		id := randomText(r, hexDigits, 64)
 		p.values["$name"+container] = id
 		p.values["$id"+container] = "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-pod" + strings.ReplaceAll(uid, "-", "_") + ".slice/cri-containerd-" + id + ".scope"
 	}
+}
+
+func (c Cluster) nodes() int { return (c.Pods + podsPerNode - 1) / podsPerNode }
+
+// placeOn sets the variables and the scrape targets that depend on the pod's node.
+func (p *Pod) placeOn(node int) {
+	c := p.cluster
+	ip := fmt.Sprintf("10.%d.%d.%d", 32+node/250, node%250, 2+c.random("node", node).IntN(250))
+	p.values["$node"] = "ip-" + strings.ReplaceAll(ip, ".", "-") + ".eu-west-1.compute.internal"
+	p.values["$host_ip"], p.values["$kubelet"] = ip, ip+":10250"
+	p.targets = [targetKinds]uint64{kubelet: hash(c.Seed, node, "kubelet"), stateMetrics: hash(c.Seed, 0, "state"), service: p.seed}
 }
 
 const hexDigits, nameAlphabet = "0123456789abcdef", "bcdfghjklmnpqrstvwxz2456789"

@@ -37,10 +37,17 @@ type seriesTemplate struct {
 
 var podSeries = slices.Concat(containerSeries("0"), containerSeries("1"), stateSeries(), serviceSeries())
 
-// newTemplate parses labels of the form name=value, separated by spaces.
+// newTemplate is clusterTemplate with the labels of a pod.
 func newTemplate(target targetKind, metric, labels string, m model) seriesTemplate {
+	s := clusterTemplate(target, metric, "namespace=$namespace pod=$pod "+labels, m)
+	s.seed = hash(0, 0, metric+labels)
+	return s
+}
+
+// clusterTemplate parses labels of the form name=value, separated by spaces.
+func clusterTemplate(target targetKind, metric, labels string, m model) seriesTemplate {
 	s := seriesTemplate{target: target, seed: hash(0, 0, metric+labels), model: m}
-	for _, pair := range strings.Fields("__name__=" + metric + " cluster=prod-eu-west-1 namespace=$namespace pod=$pod " + labels) {
+	for _, pair := range strings.Fields("__name__=" + metric + " cluster=prod-eu-west-1 " + labels) {
 		name, value, _ := strings.Cut(pair, "=")
 		s.labels = append(s.labels, [2]string{name, value})
 	}
