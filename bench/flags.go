@@ -5,7 +5,8 @@
 //
 // A workload.Load describes the samples. The write and query commands use servers that are already running. The compare,
 // cardinality, fleet, weeks and kubernetes commands start the servers that serverOptions selects. The beside, sql and unflushed
-// commands start one node, and package simulate runs weeks in minutes.
+// commands start one node, and package simulate runs weeks in minutes. The histograms and otlp commands, and the
+// dashboards, month and churn modes of kubernetes, are suites: see suite.go.
 //
 // Package workload generates the samples, starts the servers, sends requests and measures their cost.
 //
@@ -35,6 +36,7 @@ func register(app *kingpin.Application) map[string]func(ctx context.Context) err
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, func(context.Context) error){
 		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand, recordCommand, fleetCommand, weeksCommand,
 		kubernetesHistoryCommand, kubernetesSteadyCommand, kubernetesRealtimeCommand, kubernetesBucketCommand,
+		kubernetesDashboardsCommand, kubernetesMonthCommand, kubernetesChurnCommand, histogramsCommand, otlpCommand,
 	} {
 		clause, run := add(app)
 		commands[clause.FullCommand()] = run

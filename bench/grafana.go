@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -18,39 +19,53 @@ import (
 
 // panelQuery is one query of a dashboard, with its variables.
 type panelQuery struct {
-	Expr    string
-	Instant bool
+	Expr     string
+	Instant  bool
+	Interval string // The minimum step, if it is a duration.
 }
 
 // grafanaPanel is a panel, a row of panels or a whole dashboard.
 type grafanaPanel struct {
-	Panels  []grafanaPanel
-	Targets []panelQuery
+	Panels   []grafanaPanel
+	Targets  []panelQuery
+	Interval string // For the targets that have none.
+}
+
+// dashboard is a set of queries that are sent together.
+type dashboard struct {
+	queries   []panelQuery
+	variables []grafanaVariable
 }
 
 func (p grafanaPanel) queries() []panelQuery {
 	all := slices.DeleteFunc(slices.Clone(p.Targets), func(q panelQuery) bool { return q.Expr == "" })
+	for i := range all {
+		all[i].Interval = cmp.Or(all[i].Interval, p.Interval)
+	}
 	for _, child := range p.Panels {
 		all = append(all, child.queries()...)
 	}
 	return all
 }
 
-// readDashboard returns the queries of a dashboard in Grafana's JSON format.
-func readDashboard(path string) ([]panelQuery, error) {
+// readDashboard reads a dashboard in Grafana's JSON format.
+func readDashboard(path string) (dashboard, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil, err
+		return dashboard{}, err
 	}
-	var dashboard grafanaPanel
-	if err := json.Unmarshal(text, &dashboard); err != nil {
-		return nil, series.Errorf(series.ErrInvalid, "%s: %w", path, err)
+	var file struct {
+		grafanaPanel
+		Templating struct{ List []grafanaVariable }
 	}
-	queries := dashboard.queries()
+	if err := json.Unmarshal(text, &file); err != nil {
+		return dashboard{}, series.Errorf(series.ErrInvalid, "%s: %w", path, err)
+	}
+	queries := file.queries()
 	if len(queries) == 0 {
-		return nil, series.Errorf(series.ErrInvalid, "%s: the dashboard has no PromQL queries", path)
+		return dashboard{}, series.Errorf(series.ErrInvalid, "%s: the dashboard has no PromQL queries", path)
 	}
-	return queries, nil
+	return dashboard{queries: queries, variables: file.Templating.List}, nil
 }
 
 // hostPanels is the host dashboard of the fleet benchmark, with ranges that follow the step.
@@ -59,6 +74,11 @@ func hostPanels(metrics []string) (queries []panelQuery) {
 		queries = append(queries, panelQuery{Expr: strings.ReplaceAll(expr, "[5m]", "[$__rate_interval]")})
 	}
 	return queries
+}
+
+// hostVariables selects one host in a dashboard for the node exporter.
+func hostVariables(host string) map[string]string {
+	return map[string]string{"node": host, "instance": host, "job": "node"}
 }
 
 // roundSteps are the steps that Grafana chooses from.
@@ -70,7 +90,7 @@ var roundSteps = []time.Duration{
 
 // dashboardView is one load of a dashboard.
 type dashboardView struct {
-	host           string
+	variables      map[string]string
 	end            time.Time
 	span           time.Duration
 	scrapeInterval time.Duration
@@ -85,21 +105,27 @@ func (v dashboardView) step() time.Duration {
 
 var dashboardVariable = regexp.MustCompile(`\$\w+|\$\{\w+\}`)
 
-// requests returns one request per query. Unknown variables are left as they are.
+// expandVariables replaces the variables in text. Unknown variables are left as they are.
+func expandVariables(text string, variables map[string]string) string {
+	return dashboardVariable.ReplaceAllStringFunc(text, func(name string) string {
+		if value, ok := variables[strings.Trim(name, "${}")]; ok {
+			return value
+		}
+		return name
+	})
+}
+
+// requests returns one request per query.
 func (v dashboardView) requests(queries []panelQuery) []question {
-	step := v.step()
-	variables := map[string]string{
-		"node": v.host, "instance": v.host, "job": "node",
-		"__interval": model.Duration(step).String(), "__range": model.Duration(v.span).String(),
-		"__rate_interval": model.Duration(max(step+v.scrapeInterval, 4*v.scrapeInterval)).String(),
-	}
 	requests := make([]question, len(queries))
 	for i, q := range queries {
-		expr := dashboardVariable.ReplaceAllStringFunc(q.Expr, func(name string) string {
-			if value, ok := variables[strings.Trim(name, "${}")]; ok {
-				return value
-			}
-			return name
+		step := v.step()
+		if minimum, err := model.ParseDuration(expandVariables(q.Interval, v.variables)); err == nil {
+			step = max(step, time.Duration(minimum))
+		}
+		expr := expandVariables(expandVariables(q.Expr, v.variables), map[string]string{
+			"__interval": model.Duration(step).String(), "__range": model.Duration(v.span).String(),
+			"__rate_interval": model.Duration(max(step+v.scrapeInterval, 4*v.scrapeInterval)).String(),
 		})
 		if q.Instant {
 			requests[i] = instantQuery(expr, v.end)
@@ -112,4 +138,24 @@ func (v dashboardView) requests(queries []panelQuery) []question {
 
 func (v dashboardView) String() string {
 	return fmt.Sprintf("%v at a step of %v", model.Duration(v.span), model.Duration(v.step()))
+}
+
+// usesRange reports whether the query depends on the time range of its dashboard.
+func (q panelQuery) usesRange() bool {
+	return !q.Instant || strings.Contains(q.Expr, "$__") || strings.Contains(q.Expr, "${__")
+}
+
+// rangePanels returns range queries with a step of at least a minute.
+func rangePanels(expressions ...string) (queries []panelQuery) {
+	for _, expr := range expressions {
+		queries = append(queries, panelQuery{Expr: expr, Interval: "1m"})
+	}
+	return queries
+}
+
+func instantPanels(expressions ...string) (queries []panelQuery) {
+	for _, expr := range expressions {
+		queries = append(queries, panelQuery{Expr: expr, Instant: true})
+	}
+	return queries
 }

@@ -336,25 +336,13 @@ func (r *kubernetesRun) addHistory(ctx context.Context, queries *clusterQueries)
 // awaitIdle waits for r.Settle, and then until the servers use less than a tenth of a core, so that their background work does not
 // count as the cost of queries.
 func (r *kubernetesRun) awaitIdle(ctx context.Context) error {
-	var before time.Duration
-	for wait := r.Settle; r.Settle > 0; wait = time.Second {
-		if err := work.Sleep(ctx, wait); err != nil {
-			return err
-		}
-		var total time.Duration
-		for _, s := range r.servers {
-			cpu, err := workload.CPUTime(s.PID())
-			if err != nil {
-				return err
-			}
-			total += cpu
-		}
-		if before > 0 && total-before < wait/10 {
-			break
-		}
-		before = total
+	if r.Settle <= 0 {
+		return nil
 	}
-	return nil
+	if err := work.Sleep(ctx, r.Settle); err != nil {
+		return err
+	}
+	return awaitQuiet(ctx, time.Second, r.servers...)
 }
 
 // load sends the queries to each server in turn, checks the results, and returns the cost for each server.

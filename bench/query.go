@@ -20,6 +20,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/common/model"
+
 	"herringbone/bench/workload"
 	"herringbone/storage/series"
 )
@@ -461,12 +463,22 @@ func parseList(text []byte) (answer, error) {
 }
 
 func parseValues(text []byte) (answer, error) {
+	if bytes.HasPrefix(text, []byte(`{"resultType":"scalar"`)) {
+		var scalar struct{ Result point }
+		if err := json.Unmarshal(text, &scalar); err != nil {
+			return nil, fmt.Errorf("parse scalar: %w", err)
+		}
+		return answer{"scalar": {scalar.Result}}, nil
+	}
 	var values struct {
 		Type   string `json:"resultType"`
 		Result []struct {
 			Metric map[string]string `json:"metric"`
 			Value  *point            `json:"value"`
 			Values []point           `json:"values"`
+
+			Histogram  *model.SampleHistogramPair  `json:"histogram"`
+			Histograms []model.SampleHistogramPair `json:"histograms"`
 		} `json:"result"`
 	}
 	if err := json.Unmarshal(text, &values); err != nil {
@@ -485,20 +497,36 @@ func parseValues(text []byte) (answer, error) {
 			return nil, fmt.Errorf("parse values: series %s occurs twice", key)
 		}
 		a[key] = s.Values
+		if s.Histogram != nil {
+			s.Histograms = append(s.Histograms, *s.Histogram)
+		}
+		for _, h := range s.Histograms {
+			a.addHistogram(key, h)
+		}
 	}
 	return a, nil
 }
 
+// addHistogram adds the count, the sum and each bucket of a native histogram to a series of its own.
+func (a answer) addHistogram(key string, h model.SampleHistogramPair) {
+	add := func(part string, v model.FloatString) {
+		a[key+part] = append(a[key+part], point{float64(h.Timestamp) / 1000, float64(v)})
+	}
+	add(" count", h.Histogram.Count)
+	add(" sum", h.Histogram.Sum)
+	for _, b := range h.Histogram.Buckets {
+		add(fmt.Sprintf(" bucket from %v to %v, boundary rule %d", b.Lower, b.Upper, b.Boundaries), b.Count)
+	}
+}
+
 // UnmarshalJSON reads [seconds, "value"].
 func (p *point) UnmarshalJSON(text []byte) error {
-	var value string
-	pair := [2]any{&p.t, &value}
-	if err := json.Unmarshal(text, &pair); err != nil {
-		return err
-	}
-	v, err := strconv.ParseFloat(value, 64)
-	p.v = v
-	return err
+	const punctuation = "[]\" \t\r\n"
+	seconds, value, _ := bytes.Cut(text, []byte(","))
+	t, timeErr := strconv.ParseFloat(string(bytes.Trim(seconds, punctuation)), 64)
+	v, valueErr := strconv.ParseFloat(string(bytes.Trim(value, punctuation)), 64)
+	*p = point{t, v}
+	return errors.Join(timeErr, valueErr)
 }
 
 func canonical(labels map[string]string) string {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/bench/workload"
+	"herringbone/internal/work"
 )
 
 // serverOptions select the servers of a comparison. Each field is a path, or a name to look up in PATH.
@@ -30,14 +31,26 @@ type serverOptions struct {
 
 const baselineServer, icebergServer, victoriaServer = "baseline", "iceberg", "victoria-metrics"
 
+const herringboneServer, prometheusServer = "herringbone", "prometheus"
+
+func isHerringbone(server string) bool { return server != prometheusServer && server != victoriaServer }
+
 // victoriaLimits keep VictoriaMetrics from rejecting queries over many series, and from evaluating queries at an earlier time.
 var victoriaLimits = []string{"-search.maxUniqueTimeseries=20000000", "-search.maxSeries=20000000", "-search.maxTagValues=20000000", "-search.latencyOffset=0s"}
 
 func (o *serverOptions) flags(c *kingpin.CmdClause, prometheus bool) {
 	if prometheus {
-		c.Flag("prometheus", "Path to the Prometheus binary. Skipped if empty or not found.").Default("prometheus").StringVar(&o.Prometheus)
+		o.prometheusFlag(c)
 	}
 	c.Flag("victoria-metrics", "Path to the VictoriaMetrics binary. Skipped if empty or not found.").Default("victoria-metrics").StringVar(&o.VictoriaMetrics)
+	o.herringboneFlags(c)
+}
+
+func (o *serverOptions) prometheusFlag(c *kingpin.CmdClause) {
+	c.Flag("prometheus", "Path to the Prometheus binary. Skipped if empty or not found.").Default("prometheus").StringVar(&o.Prometheus)
+}
+
+func (o *serverOptions) herringboneFlags(c *kingpin.CmdClause) {
 	c.Flag("baseline", "Path to another herringbone binary to include, such as the previous release.").StringVar(&o.Baseline)
 	adapterFlag(c, &o.Adapter)
 }
@@ -95,6 +108,28 @@ func (o serverOptions) withServers(ctx context.Context, parent string, keep bool
 		}
 		return f(servers)
 	})
+}
+
+// awaitQuiet waits for a period in which the servers use less than a tenth of a core.
+func awaitQuiet(ctx context.Context, period time.Duration, servers ...*workload.Server) error {
+	var before time.Duration
+	for {
+		var total time.Duration
+		for _, s := range servers {
+			cpu, err := workload.CPUTime(s.PID())
+			if err != nil {
+				return err
+			}
+			total += cpu
+		}
+		if before > 0 && total-before < period/10 {
+			return nil
+		}
+		before = total
+		if err := work.Sleep(ctx, period); err != nil {
+			return fmt.Errorf("wait for background work to finish: %w", err)
+		}
+	}
 }
 
 // dashboardConnections is the number of connections that a browser opens to one server.

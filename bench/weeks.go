@@ -90,9 +90,11 @@ func runWeeks(ctx context.Context, o weeksOptions, out io.Writer) (err error) {
 	}
 	defer r.client.CloseIdleConnections()
 	if o.Dashboard != "" {
-		if r.queries, err = readDashboard(o.Dashboard); err != nil {
+		d, err := readDashboard(o.Dashboard)
+		if err != nil {
 			return err
 		}
+		r.queries = d.queries
 	}
 	if err := r.openStore(recording); err != nil {
 		return err
@@ -172,7 +174,7 @@ func (r *weeksRun) measure(ctx context.Context, phase weeksPhase, span time.Dura
 	view := dashboardView{end: r.load.End().Add(-17 * time.Minute), span: span, scrapeInterval: r.load.Step}
 	cpu, results := make([][]float64, len(r.servers)), make([][]panelResult, len(r.servers))
 	for round := range r.Rounds + 1 {
-		view.host = workload.HostName(round % r.Hosts)
+		view.variables = hostVariables(workload.HostName(round % r.Hosts))
 		for i, s := range r.servers {
 			requests := view.requests(r.queries)
 			for _, q := range requests {

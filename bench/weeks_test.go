@@ -23,7 +23,7 @@ func TestDashboardRequests(t *testing.T) {
 	if err := os.WriteFile(path, []byte(dashboard), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	queries, err := readDashboard(path)
+	d, err := readDashboard(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestDashboardRequests(t *testing.T) {
 		14 * 24 * time.Hour: {selector + "[20m15s])", "1200", "max_over_time(y[2w])", ""},
 	} {
 		var got []string
-		for _, q := range (dashboardView{host: "h", end: time.Now(), span: span, scrapeInterval: 15 * time.Second}).requests(queries) {
+		for _, q := range (dashboardView{variables: hostVariables("h"), end: time.Now(), span: span, scrapeInterval: 15 * time.Second}).requests(d.queries) {
 			got = append(got, q.params.Get("query"), q.params.Get("step"))
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
