@@ -126,8 +126,8 @@ func (it *storedIterator) AtHistogram(into *histogram.Histogram) (int64, *histog
 	return it.AtT(), it.samples.Histograms[it.i].DecodeInteger(into)
 }
 
-func (it *storedIterator) AtFloatHistogram(into *histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
-	return it.AtT(), it.samples.Histograms[it.i].DecodeFloat(into)
+func (it *storedIterator) AtFloatHistogram(*histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
+	return it.AtT(), it.samples.Histograms[it.i].DecodeFloat()
 }
 
 func (it *storedIterator) AtT() int64 { return it.samples.Times[it.i] }

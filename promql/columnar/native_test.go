@@ -38,6 +38,8 @@ func (o *observer) restart() {
 		o.header = histogram.FloatHistogram{Schema: histogram.CustomBucketsSchema, CustomValues: []float64{-1, 1, 2, 3, 5, 8, 13, 21}}
 	case o.metric == "odd" && o.IntN(3) == 0:
 		o.header = histogram.FloatHistogram{Schema: histogram.CustomBucketsSchema, CustomValues: []float64{-1, 1, 2, 3, 5, 8, 13, 20 + o.Float64()}}
+	case o.metric == "overlapping": // Some buckets lie within the zero bucket.
+		o.header.ZeroThreshold = 0.5
 	case o.metric != "plain":
 		o.header.Schema, o.header.ZeroThreshold = o.Int32N(5)-1, []float64{0, 0.001, 0.001, 0.9}[o.IntN(4)]
 	}
@@ -51,7 +53,7 @@ func (o *observer) observe() {
 		o.positive[o.Int32N(9)]++
 	case kind == 0:
 		o.header.ZeroCount++
-	case kind == 1:
+	case kind == 1 && o.metric != "plain" && o.metric != "overlapping":
 		o.negative[o.Int32N(6)-2]++
 	default:
 		o.positive[int32(o.NormFloat64()*4)]++
@@ -156,7 +158,7 @@ func (g *generator) observedSeries(m *seriestest.Memory, metric string, instance
 	g.append(m, b, series.Entry{Key: series.AppendKey(nil, ls), Samples: int32(len(b.Samples)), Histograms: int32(len(b.Histograms))})
 }
 
-var nativeMetrics = []string{"plain", "scaled", "custom", "gauge", "odd", "mixed", "f_total"}
+var nativeMetrics = []string{"plain", "overlapping", "scaled", "custom", "gauge", "odd", "mixed", "f_total"}
 
 func (g *generator) usualNativeQuestion() question {
 	metric := g.pick(nativeMetrics...)

@@ -17,20 +17,25 @@ import (
 
 // histogramDecoder decodes consecutive samples of a series, and compares each with the previous one.
 type histogramDecoder struct {
-	decoded [2]histogram.FloatHistogram // Used in turn.
-	count   int                         // Since the last restart.
+	decoded [2]series.HistogramDecoder // Used in turn.
+	count   int                        // Since the last restart.
 	isReset bool
 	totals  histogram.FloatHistogram
 }
 
 func (d *histogramDecoder) restart() { d.count = 0 }
 
+func (d *histogramDecoder) latest() *histogram.FloatHistogram {
+	return &d.decoded[d.count%2].FloatHistogram
+}
+
 // next decodes a sample, and reports whether it continues a counter with the same bucket boundaries. Like the iterator that
 // Prometheus' engine reads, it trusts no stored hint except that of a gauge.
 func (d *histogramDecoder) next(encoded series.EncodedHistogram) (continues bool) {
-	previous := &d.decoded[d.count%2]
+	previous := d.latest()
 	d.count++
-	h := encoded.DecodeFloat(&d.decoded[d.count%2])
+	d.decoded[d.count%2].Decode(encoded)
+	h := d.latest()
 	d.isReset = false
 	if h.CounterResetHint == histogram.GaugeType {
 		return false
@@ -49,7 +54,7 @@ func (d *histogramDecoder) next(encoded series.EncodedHistogram) (continues bool
 
 // current returns the latest sample, which is valid until the next call. Without buckets, only its hint can show a reset.
 func (d *histogramDecoder) current(totalsOnly bool) *histogram.FloatHistogram {
-	h := &d.decoded[d.count%2]
+	h := d.latest()
 	if !totalsOnly {
 		return h
 	}
@@ -59,10 +64,6 @@ func (d *histogramDecoder) current(totalsOnly bool) *histogram.FloatHistogram {
 		t.CounterResetHint = histogram.CounterReset
 	}
 	return t
-}
-
-func sameBoundaries(a, b *histogram.FloatHistogram) bool {
-	return a.Schema == b.Schema && a.ZeroThreshold == b.ZeroThreshold && slices.Equal(a.CustomValues, b.CustomValues)
 }
 
 // nativeRate holds the samples of one window at a time.
@@ -177,7 +178,7 @@ func (r *nativeRate) difference(reach *reach) (*histogram.FloatHistogram, error)
 	if err != nil {
 		return nil, err
 	}
-	if _, _, _, err := h.Sub(first); err != nil {
+	if err := subtract(h, first); err != nil {
 		return nil, errNativeAnnotation
 	}
 	h.CounterResetHint = histogram.GaugeType

@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 )
 
-// nativeSum is the sum of a group of native histograms. It adds them in the same order as Prometheus' engine, with the same methods.
+// nativeSum is the sum of a group of native histograms. It adds them in the same order as Prometheus' engine.
 type nativeSum struct {
 	span  span
 	steps []nativeTotal
@@ -59,6 +59,9 @@ func (t *nativeTotal) add(h *histogram.FloatHistogram) error {
 	t.hasReset = t.hasReset || h.CounterResetHint == histogram.CounterReset
 	if t.sum == nil {
 		t.sum = h.Copy()
+		return nil
+	}
+	if !t.hasReset && t.compensation != nil && addInPlace(t.sum, t.compensation, h) {
 		return nil
 	}
 	compensation, _, boundsDiffer, err := t.sum.KahanAdd(h, t.compensation)

@@ -102,10 +102,10 @@ func noneLess(previous, current []float64) bool {
 func (it *iterator) float(i int) *histogram.FloatHistogram {
 	v := &it.floats[i%2]
 	if !v.valid || v.of != i {
-		it.samples.Histograms[i].DecodeFloat(&v.h)
+		v.h.Decode(it.samples.Histograms[i])
 		v.valid, v.of = true, i
 	}
-	return &v.h
+	return &v.h.FloatHistogram
 }
 
 // Doubt returns the info about a metric that is read by the expression at a position; nil if

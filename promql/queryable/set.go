@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"unsafe"
 
-	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
@@ -302,7 +301,7 @@ type iterator struct {
 type floatVersion struct {
 	valid bool
 	of    int
-	h     histogram.FloatHistogram
+	h     series.HistogramDecoder
 }
 
 var _ chunkenc.Iterator = (*iterator)(nil)

@@ -45,13 +45,14 @@ func (p *histogramPage) rows(from, to int) ([]series.EncodedHistogram, error) {
 	offsets := p.offsets[from : to+1]
 	selected := series.EncodedHistogram(p.data[offsets[0]:p.offsets[to]])
 	rows := make([]series.EncodedHistogram, to-from)
+	var checker series.HistogramChecker
 	for i := range rows {
 		start, end := offsets[i]-offsets[0], offsets[i+1]-offsets[0]
 		if start == end {
 			continue
 		}
 		rows[i] = selected[start+lengthBytes : end]
-		if err := rows[i].Check(); err != nil {
+		if err := checker.Check(rows[i]); err != nil {
 			return nil, err
 		}
 	}

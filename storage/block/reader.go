@@ -270,8 +270,7 @@ func (s *Scan) Limit(b *PageBudget) { s.pages.account.budget = b }
 func (s *Scan) Close() { s.pages.Close() }
 
 // Read appends the series' samples in the range to dst, in the order of time.
-// Histograms that samples point to are shared: do not modify them. A damaged
-// file is a corruptError; dst may then hold a part.
+// A damaged file is a corruptError; dst may then hold a part.
 func (s *Scan) Read(ref Ref, dst *series.Samples) error {
 	end := ref.FirstRow + ref.Rows
 	for group := range ref.groups(s.minT, s.maxT) {

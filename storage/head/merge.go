@@ -239,10 +239,7 @@ func (m *Chunks) visible(c *chunk, at int, t int64) layered {
 // sample returns one of a chunk. Chunks.mu is held.
 func (m *Chunks) sample(c *chunk, at int, t int64) layered {
 	if c.isList() {
-		stored := m.rare.histograms[c.base].list[at]
-		h := stored.encoded.Decode()
-		h.T, h.Start = stored.T, stored.Start
-		return layered{Histogram: h}
+		return layered{Histogram: m.rare.histograms[c.base].at(at)}
 	}
 	return layered{Histogram: series.Histogram{T: t, Start: c.start(at)}, value: c.value(at)}
 }

@@ -115,11 +115,7 @@ func (m *Chunks) span(c *chunk) (minT, maxT int64, sorted bool) {
 // Chunks.mu is held.
 func (m *Chunks) appendTo(dst *series.Samples, c *chunk, minT, maxT int64) {
 	if c.isList() {
-		for _, h := range m.rare.histograms[c.base].list {
-			if h.T >= minT && h.T <= maxT {
-				dst.AppendEncoded(h.T, h.encoded, h.Start)
-			}
-		}
+		m.rare.histograms[c.base].appendTo(dst, minT, maxT)
 		return
 	}
 	from, to := 0, int(c.n)

@@ -61,15 +61,41 @@ type histogramList struct {
 	minT, maxT int64
 	sorted     bool // Times strictly increase.
 	list       []histogramSample
+	data       []byte // The encoded histograms. One array spares the garbage collector a pointer per sample.
 }
 
 type histogramSample struct {
 	T, Start int64
-	encoded  series.EncodedHistogram
+	from, to uint32 // In histogramList.data.
 }
 
-// histogramSampleBytes is the size of a histogramSample, with the average unused capacity of its list and its string.
-const histogramSampleBytes = 56
+func (l *histogramList) bytes() int64 {
+	const sampleBytes = 24
+	return int64(cap(l.data) + sampleBytes*cap(l.list))
+}
+
+// at decodes a sample.
+func (l *histogramList) at(i int) series.Histogram {
+	s := l.list[i]
+	h := series.EncodedHistogram(l.data[s.from:s.to]).Decode()
+	h.T, h.Start = s.T, s.Start
+	return h
+}
+
+// appendTo adds the samples in minT … maxT to dst. They share one copy of their bytes.
+func (l *histogramList) appendTo(dst *series.Samples, minT, maxT int64) {
+	var copied series.EncodedHistogram
+	var base uint32
+	for _, s := range l.list {
+		if s.T < minT || s.T > maxT {
+			continue
+		}
+		if copied == "" {
+			copied, base = series.EncodedHistogram(l.data[s.from:]), s.from
+		}
+		dst.AppendEncoded(s.T, copied[s.from-base:s.to-base], s.Start)
+	}
+}
 
 // MetricGroup is that of the series' metric.
 func (m *Chunks) MetricGroup() uint64 { return 1 << m.group }
@@ -176,14 +202,15 @@ func (m *Chunks) appendHistogram(h series.Histogram) (grown int64) {
 		l.sorted = l.sorted && h.T > l.maxT
 		l.minT, l.maxT = min(l.minT, h.T), max(l.maxT, h.T)
 	}
-	encoded := series.EncodeHistogram(&h)
-	l.list = append(l.list, histogramSample{h.T, h.Start, encoded})
+	before, from := l.bytes(), len(l.data)
+	l.data = h.AppendEncoded(l.data)
+	l.list = append(l.list, histogramSample{h.T, h.Start, uint32(from), uint32(len(l.data))})
 	m.note(kindHistogram)
 	if h.Start != 0 {
 		m.note(kindStart)
 	}
 	m.recordTime(h.T)
-	return grown + histogramSampleBytes + int64(len(encoded))
+	return grown + l.bytes() - before
 }
 
 // histogramList returns the list that the next histogram, of a time, belongs to.
@@ -192,7 +219,7 @@ func (m *Chunks) histogramList(t int64, grown *int64) *histogramList {
 	if m.last == 0 || !a.chunk(m.last).isList() || len(r.histograms[len(r.histograms)-1].list) == maxHistograms {
 		m.grow(a, t, listUnits).base = int64(len(r.histograms))
 		r.histograms = append(r.histograms, histogramList{})
-		*grown += listUnits*unitBytes + 64
+		*grown += listUnits*unitBytes + 96
 	}
 	return &r.histograms[len(r.histograms)-1]
 }

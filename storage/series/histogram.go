@@ -11,7 +11,7 @@ import (
 // EncodedHistogram is a native histogram in the form of the __histogram__ column: the Histogram message of remote write 2.0,
 // without its timestamps. It takes a sixth of the memory of a decoded one, and flushes and merges only copy it.
 //
-// Every value comes from EncodeHistogram or has passed Check, so decoding cannot fail. The empty string stands for no histogram.
+// Every value comes from EncodeHistogram or has passed a HistogramChecker, so decoding cannot fail. The empty string stands for no histogram.
 type EncodedHistogram string
 
 // EncodeHistogram encodes h.
@@ -22,10 +22,12 @@ func EncodeHistogram(h *Histogram) EncodedHistogram {
 
 var errMalformedHistogram = errors.New("malformed native histogram")
 
+// HistogramChecker checks the histograms of a file. It must not be used after an error.
+type HistogramChecker struct{ fields histogramFields }
+
 // Check returns an error unless e has the layout that EncodeHistogram writes.
-func (e EncodedHistogram) Check() error {
-	var f histogramFields
-	if !f.parse(e) || !f.listsAreComplete() {
+func (c *HistogramChecker) Check(e EncodedHistogram) error {
+	if !c.fields.parse(e) || !c.fields.listsAreComplete() {
 		return errMalformedHistogram
 	}
 	return nil
@@ -47,7 +49,7 @@ func (e EncodedHistogram) CountAndSum() (count, sum float64) {
 // Decode returns a new histogram, without timestamps.
 func (e EncodedHistogram) Decode() Histogram {
 	if e.HasFloatCounts() {
-		return Histogram{FH: e.DecodeFloat(nil)}
+		return Histogram{FH: e.DecodeFloat()}
 	}
 	return Histogram{H: e.DecodeInteger(nil)}
 }
@@ -69,25 +71,36 @@ func (e EncodedHistogram) DecodeInteger(h *histogram.Histogram) *histogram.Histo
 	return h
 }
 
-// DecodeFloat decodes any histogram, and converts integer counts. It reuses the memory of h, which may be nil.
-func (e EncodedHistogram) DecodeFloat(h *histogram.FloatHistogram) *histogram.FloatHistogram {
-	if h == nil {
-		h = &histogram.FloatHistogram{}
-	}
-	var f histogramFields
+// DecodeFloat decodes any histogram into new memory, and converts integer counts.
+func (e EncodedHistogram) DecodeFloat() *histogram.FloatHistogram {
+	var d HistogramDecoder
+	d.Decode(e)
+	return new(d.FloatHistogram)
+}
+
+// HistogramDecoder decodes one histogram after the other into the same memory. Callers must not change its spans.
+type HistogramDecoder struct {
+	histogram.FloatHistogram
+	fields histogramFields
+}
+
+// Decode replaces the decoder's histogram with e, and converts integer counts.
+func (d *HistogramDecoder) Decode(e EncodedHistogram) {
+	f := &d.fields
 	f.parse(e)
-	h.CounterResetHint, h.Schema, h.ZeroThreshold = f.hint, f.schema, f.zeroThreshold
-	h.Count, h.ZeroCount, h.Sum = f.asFloat(f.count), f.asFloat(f.zeroCount), f.sum
-	h.NegativeSpans = decodeSpans(h.NegativeSpans, f.negativeSpans)
-	h.PositiveSpans = decodeSpans(h.PositiveSpans, f.positiveSpans)
+	d.CounterResetHint, d.Schema, d.ZeroThreshold = f.hint, f.schema, f.zeroThreshold
+	d.Count, d.ZeroCount, d.Sum = f.asFloat(f.count), f.asFloat(f.zeroCount), f.sum
+	if !f.sameSpans {
+		d.NegativeSpans = decodeSpans(d.NegativeSpans, f.negativeSpans)
+		d.PositiveSpans = decodeSpans(d.PositiveSpans, f.positiveSpans)
+	}
 	decodeCounts := sumDeltas
 	if f.floatCounts {
 		decodeCounts = decodeDoubles
 	}
-	h.NegativeBuckets = decodeCounts(h.NegativeBuckets, f.negativeBuckets)
-	h.PositiveBuckets = decodeCounts(h.PositiveBuckets, f.positiveBuckets)
-	h.CustomValues = decodeBounds(h.CustomValues, f.customValues)
-	return h
+	d.NegativeBuckets = decodeCounts(d.NegativeBuckets, f.negativeBuckets)
+	d.PositiveBuckets = decodeCounts(d.PositiveBuckets, f.positiveBuckets)
+	d.CustomValues = decodeBounds(d.CustomValues, f.customValues)
 }
 
 // BucketBytes returns the memory of the buckets and spans once they are decoded.

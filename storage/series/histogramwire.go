@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 	"math/bits"
+	"strings"
 
 	"github.com/prometheus/prometheus/model/histogram"
 )
@@ -151,6 +152,7 @@ type histogramFields struct {
 	negativeSpans, negativeBuckets string
 	positiveSpans, positiveBuckets string
 	customValues                   string
+	sameSpans                      bool // As in the histogram that was parsed before.
 }
 
 func (f *histogramFields) asFloat(count uint64) float64 {
@@ -174,7 +176,10 @@ func (f *histogramFields) parseTotals(r *wireReader) {
 }
 
 // parse reports whether e has the expected layout. It does not look inside the packed lists.
+// f is either zero or another histogram. Consecutive samples mostly have the same spans, which are then skipped at once.
 func (f *histogramFields) parse(e EncodedHistogram) bool {
+	negativeSpans, positiveSpans := f.negativeSpans, f.positiveSpans
+	*f = histogramFields{}
 	r := &wireReader{data: string(e)}
 	f.parseTotals(r)
 	if r.next(tagSchema) {
@@ -192,11 +197,12 @@ func (f *histogramFields) parse(e EncodedHistogram) bool {
 		r.expect(tagZeroCountInt)
 		f.zeroCount = r.varint()
 	}
-	f.negativeSpans = r.skipSpans(tagNegativeSpan)
+	f.negativeSpans = r.skipSpans(tagNegativeSpan, negativeSpans)
 	if r.next(negative) {
 		f.negativeBuckets = r.list()
 	}
-	f.positiveSpans = r.skipSpans(tagPositiveSpan)
+	f.positiveSpans = r.skipSpans(tagPositiveSpan, positiveSpans)
+	f.sameSpans = f.negativeSpans == negativeSpans && f.positiveSpans == positiveSpans
 	if r.next(positive) {
 		f.positiveBuckets = r.list()
 	}
@@ -222,7 +228,7 @@ func (f *histogramFields) listsAreComplete() bool {
 	if f.floatCounts {
 		areBuckets = areDoubles
 	}
-	spans := areSpans(f.negativeSpans) && areSpans(f.positiveSpans)
+	spans := f.sameSpans || areSpans(f.negativeSpans) && areSpans(f.positiveSpans)
 	buckets := areBuckets(f.negativeBuckets) && areBuckets(f.positiveBuckets)
 	return spans && buckets && areDoubles(f.customValues)
 }
@@ -325,9 +331,12 @@ func (r *wireReader) list() string {
 	return r.data[start:r.at]
 }
 
-// skipSpans returns the consecutive fields with a tag, including their tags.
-func (r *wireReader) skipSpans(tag byte) string {
+// skipSpans returns the consecutive fields with a tag, including their tags. likely is an earlier result.
+func (r *wireReader) skipSpans(tag byte, likely string) string {
 	start := r.at
+	if likely != "" && strings.HasPrefix(r.data[start:], likely) {
+		r.at += len(likely)
+	}
 	for r.next(tag) {
 		r.list()
 	}

@@ -50,13 +50,17 @@ func allFields(h series.Histogram) string {
 	return fmt.Sprintf("float %v", *h.FH)
 }
 
-// compareWithGenerated checks that the generated code agrees about any message that our codec accepts.
-func compareWithGenerated(t *testing.T, data []byte, reused *histogram.FloatHistogram) {
+// compareWithGenerated checks that the generated code agrees about any message that our codec accepts after another one.
+func compareWithGenerated(t *testing.T, previous, data []byte) {
 	t.Helper()
 	encoded := series.EncodedHistogram(data)
-	if encoded.Check() != nil {
+	var checker series.HistogramChecker
+	if checker.Check(series.EncodedHistogram(previous)) != nil || checker.Check(encoded) != nil {
 		return
 	}
+	var decoder series.HistogramDecoder
+	decoder.Decode(series.EncodedHistogram(previous))
+	decoder.Decode(encoded)
 	want, err := ParseHistogram(data, 0, 0)
 	if err != nil {
 		t.Fatalf("accepted %x: %v", data, err)
@@ -71,7 +75,7 @@ func compareWithGenerated(t *testing.T, data []byte, reused *histogram.FloatHist
 		message = writev2.FromFloatHistogram(0, 0, want.FH)
 	}
 	float := message.ToFloatHistogram()
-	if got := encoded.DecodeFloat(reused); fmt.Sprint(*got) != fmt.Sprint(*float) {
+	if got := &decoder.FloatHistogram; fmt.Sprint(*got) != fmt.Sprint(*float) {
 		t.Fatalf("%x as floats:\n got %v\nwant %v", data, *got, *float)
 	}
 	if got := fmt.Sprint(encoded.CountAndSum()); got != fmt.Sprint(float.Count, float.Sum) {
@@ -85,19 +89,20 @@ func compareWithGenerated(t *testing.T, data []byte, reused *histogram.FloatHist
 
 func TestHistogramCodecAgreesWithGeneratedCode(t *testing.T) {
 	r := seed.Rand(t)
-	var reused histogram.FloatHistogram
+	previous := (&series.Histogram{H: &histogram.Histogram{}}).AppendEncoded(nil)
 	for range tier.Size(200, 2000, 50_000) {
 		h := arbitraryHistogram(r)
 		encoded := series.EncodeHistogram(&h)
-		if err := encoded.Check(); err != nil || allFields(encoded.Decode()) != allFields(h) {
+		if err := new(series.HistogramChecker).Check(encoded); err != nil || allFields(encoded.Decode()) != allFields(h) {
 			t.Fatalf("%s does not survive encoding: %v", allFields(h), err)
 		}
 		data := []byte(encoded)
-		compareWithGenerated(t, data, &reused)
-		compareWithGenerated(t, data[:r.IntN(len(data))], &reused)
+		compareWithGenerated(t, previous, data)
+		previous = []byte(encoded)
+		compareWithGenerated(t, previous, data[:r.IntN(len(data))])
 		for range 3 {
 			data[r.IntN(len(data))] ^= 1 << r.IntN(8)
-			compareWithGenerated(t, data, &reused)
+			compareWithGenerated(t, previous, data)
 		}
 	}
 }
@@ -106,9 +111,9 @@ func FuzzHistogramCodec(f *testing.F) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for range 20 {
 		h := arbitraryHistogram(r)
-		f.Add(h.AppendEncoded(nil))
+		f.Add(h.AppendEncoded(nil), h.AppendEncoded(nil))
 	}
-	f.Fuzz(func(t *testing.T, data []byte) { compareWithGenerated(t, data, nil) })
+	f.Fuzz(compareWithGenerated)
 }
 
 func TestHistogramCodecDoesNotAllocate(t *testing.T) {
@@ -117,8 +122,8 @@ func TestHistogramCodecDoesNotAllocate(t *testing.T) {
 	for range 20 {
 		h := arbitraryHistogram(r)
 		encoded := series.EncodeHistogram(&h)
-		buffer, decoded := []byte(encoded), encoded.DecodeFloat(nil)
-		if n := testing.AllocsPerRun(10, func() { h.AppendEncoded(buffer[:0]); encoded.DecodeFloat(decoded) }); n > 0 {
+		buffer, decoder := []byte(encoded), &series.HistogramDecoder{}
+		if n := testing.AllocsPerRun(10, func() { h.AppendEncoded(buffer[:0]); decoder.Decode(encoded) }); n > 0 {
 			t.Fatalf("%v allocations for %s", n, allFields(h))
 		}
 	}
