@@ -242,7 +242,7 @@ type EngineOptions struct {
 	// Memory is what all queries of the node share. What the child processes have is no
 	// part of it. nil: no bound.
 	Memory *queries.Budget
-	// PromQL evaluates the table function promql. If it is nil, the function is not available.
+	// PromQL evaluates the table functions promql and promql_buckets. If it is nil, they are not available.
 	PromQL PromQL
 	// Gate is what a tenant may ask. nil: anything.
 	Gate *limits.Limiter

@@ -7,8 +7,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -25,100 +23,83 @@ type PromQL func(ctx context.Context, tenant series.Tenant, expr string, start, 
 // maxSteps is the limit of Prometheus' query_range endpoint.
 const maxSteps = 11_000
 
-// promPoint is one row of promql(), with the index of its series.
-type promPoint struct {
-	series, time int64
-	value, sum   float64 // value is the count of a histogram.
-	histogram    bool
-}
-
-// Points are reserved in chunks. A point's bytes allow for the growth of the slice.
+// Rows are reserved in chunks. A row's bytes allow for the growth of the slice.
 const (
-	promChunk      = 4096
-	promPointBytes = 100
+	promChunk    = 4096
+	promRowBytes = 100
 )
 
-// loadPromQL creates the table of each promql call. It runs before anything else reserves memory, because the PromQL
-// engine releases all of the query's reservation except for its result.
+// loadPromQL creates the table of each promql and promql_buckets call. It runs before anything else reserves memory, because
+// the PromQL engine releases all of the query's reservation except for its result.
 func (q *query) loadPromQL() error {
 	for _, call := range q.statement.PromQL {
+		var table promTable = &pointTable{query: q}
+		if call.Function == syntax.PromQLBuckets {
+			table = &bucketTable{query: q}
+		}
 		var sets []labels.Labels
-		var points []promPoint
 		if !q.statement.Describe {
 			var err error
-			if sets, points, err = q.evaluate(call); err != nil {
+			if sets, err = q.evaluate(call, table); err != nil {
 				return err
 			}
 		}
-		if err := q.loadPoints(call.Table, sets, points); err != nil {
-			return fmt.Errorf("load the result of promql: %w", err)
+		if err := q.loadPromTable(call.Table, sets, table); err != nil {
+			return fmt.Errorf("load the result of %s: %w", call.Function, err)
 		}
 		q.memory.Settle(0)
 	}
 	return nil
 }
 
-func (q *query) evaluate(call *syntax.PromQL) (sets []labels.Labels, points []promPoint, err error) {
+// evaluate adds the result of a call to table, and returns the labels of its series.
+func (q *query) evaluate(call *syntax.PromQL, table promTable) (sets []labels.Labels, err error) {
 	start, end, step, ok := call.Range()
 	invalid := func(format string, args ...any) error {
-		return q.placed(syntax.ErrorAt(call.Position, "promql: "+format, args...))
+		return q.placed(syntax.ErrorAt(call.Position, call.Function+": "+format, args...))
 	}
 	const limit = math.MaxInt64 / 1000 // In microseconds. The PromQL engine converts times to int64 nanoseconds.
 	switch {
 	case q.engine.opts.PromQL == nil:
-		return nil, nil, invalid("not available")
+		return nil, invalid("not available")
 	case !ok || start < -limit || end > limit:
-		return nil, nil, invalid("start and end must be finite timestamps in the years 1678 to 2261, and step an interval such as '1m'")
+		return nil, invalid("start and end must be finite timestamps in the years 1678 to 2261, and step an interval such as '1m'")
 	case end < start:
-		return nil, nil, invalid("end must not be before start")
+		return nil, invalid("end must not be before start")
 	case step < 1000 || step > limit:
-		return nil, nil, invalid("step must be between 1 millisecond and 290 years")
+		return nil, invalid("step must be between 1 millisecond and 290 years")
 	case (end-start)/step > maxSteps:
-		return nil, nil, invalid("the range has more than %d steps; use a larger step", maxSteps)
+		return nil, invalid("the range has more than %d steps; use a larger step", maxSteps)
 	}
+	hasHistograms := false
 	each := func(ls labels.Labels, t int64, v float64, h *histogram.FloatHistogram) error {
 		if len(sets) == 0 || !labels.Equal(ls, sets[len(sets)-1]) {
 			sets = append(sets, ls)
 		}
-		if len(points)%promChunk == 0 {
-			if err := q.memory.Grow(q.ctx, promChunk*promPointBytes); err != nil {
-				return err
-			}
-		}
-		p := promPoint{series: int64(len(sets) - 1), time: t, value: v}
-		if h != nil {
-			p.value, p.sum, p.histogram = h.Count, h.Sum, true
-		}
-		points = append(points, p)
-		return nil
+		hasHistograms = hasHistograms || h != nil
+		return table.add(int64(len(sets)-1), t, v, h)
 	}
 	err = q.engine.opts.PromQL(q.ctx, q.tenant, call.Expr, time.UnixMicro(start), time.UnixMicro(end), time.Duration(step)*time.Microsecond, each)
 	if err != nil {
-		return nil, nil, fmt.Errorf("promql: %w", err)
+		return nil, fmt.Errorf("%s: %w", call.Function, err)
 	}
-	return sets, points, nil
+	if onlyFloats := len(sets) > 0 && !hasHistograms; onlyFloats && call.Function == syntax.PromQLBuckets {
+		return nil, invalid("the expression returns no native histograms; use promql() for floats and classic histograms")
+	}
+	return sets, nil
 }
 
-// loadPoints creates a view that joins the points with their labels, so that each label set is sent only once.
-func (q *query) loadPoints(view string, sets []labels.Labels, points []promPoint) error {
-	float := func(name string, histogram bool, of func(promPoint) float64) plan.ArrowColumn[promPoint] {
-		return plan.ArrowColumn[promPoint]{Name: name, Type: arrow.PrimitiveTypes.Float64, Append: func(b array.Builder, p promPoint) {
-			if p.histogram == histogram {
-				b.(*array.Float64Builder).Append(of(p))
-			} else {
-				b.AppendNull()
-			}
-		}}
+// reservePromRow reserves the memory for one more row in a table that has so many.
+func (q *query) reservePromRow(rows int) error {
+	if rows%promChunk != 0 {
+		return nil
 	}
-	err := q.session.Load(q.ctx, view+"_points", func(w io.Writer) error {
-		return plan.WriteRows(w, []plan.ArrowColumn[promPoint]{
-			plan.IntColumn("series", func(p promPoint) int64 { return p.series }),
-			plan.MillisColumn("time", func(p promPoint) int64 { return p.time }),
-			float("value", false, func(p promPoint) float64 { return p.value }),
-			float("count", true, func(p promPoint) float64 { return p.value }),
-			float("sum", true, func(p promPoint) float64 { return p.sum }),
-		}, points)
-	})
+	return q.memory.Grow(q.ctx, promChunk*promRowBytes)
+}
+
+// loadPromTable creates a view that joins the rows with their labels, so that each label set is sent only once.
+func (q *query) loadPromTable(view string, sets []labels.Labels, table promTable) error {
+	err := q.session.Load(q.ctx, view+"_points", table.write)
 	if err != nil {
 		return err
 	}
@@ -136,5 +117,5 @@ func (q *query) loadPoints(view string, sets []labels.Labels, points []promPoint
 		return err
 	}
 	return q.session.Exec(q.ctx, fmt.Sprintf(
-		`CREATE VIEW %[1]s AS SELECT time::TIMESTAMPTZ AS time, value, labels, count, sum FROM %[1]s_points JOIN %[1]s_series USING (series)`, view))
+		`CREATE VIEW %[1]s AS SELECT time::TIMESTAMPTZ AS time, %[2]s FROM %[1]s_points JOIN %[1]s_series USING (series)`, view, table.columns()))
 }

@@ -9,6 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+
 	"herringbone/internal/tier"
 )
 
@@ -50,6 +54,9 @@ func TestPromQLInSQL(t *testing.T) {
 		t.Error(err)
 	}
 
+	checkPromQLBuckets(t, n, c)
+	checkHistogramRecipes(t, n, c)
+
 	for call, message := range map[string]string{
 		"promql('rate(', " + times + ", '1m')":        "parse error",
 		"promql('rate(', now(), now(), '1m') LIMIT 0": "parse error",
@@ -62,10 +69,70 @@ func TestPromQLInSQL(t *testing.T) {
 		"promql('1', '1600-01-01', now(), '1 year')":  "1678 to 2261",
 		"promql('cpu')": "expected promql(",
 		"cpu, promql('cpu', cpu.time, cpu.time, '1m')": "do not refer to columns",
+
+		"promql_buckets('cpu')":                      "expected promql_buckets(",
+		"promql_buckets('cpu', " + times + ", '0s')": "promql_buckets: step must be",
+		"promql_buckets('cpu', " + times + ", '1m')": "no native histograms",
 	} {
 		_, err := n.sql("FROM " + call)
 		if err == nil || !strings.Contains(err.Error(), "status 400") || !strings.Contains(err.Error(), message) {
 			t.Errorf("%s: got %v, want status 400 with %q", call, err, message)
 		}
 	}
+}
+
+func checkPromQLBuckets(t *testing.T, n *clientNode, c *pgx.Conn) {
+	at := firstSample.UnixMilli()
+	exponential := &histogram.FloatHistogram{
+		Count: 10.5, Sum: 7, ZeroThreshold: 0.25, ZeroCount: 2,
+		NegativeSpans: []histogram.Span{{Offset: 1, Length: 1}}, NegativeBuckets: []float64{1},
+		PositiveSpans: []histogram.Span{{Length: 3}}, PositiveBuckets: []float64{3, 0, 4.5},
+	}
+	custom := &histogram.Histogram{
+		Schema: histogram.CustomBucketsSchema, Count: 6, CustomValues: []float64{-1, 5},
+		PositiveSpans: []histogram.Span{{Length: 3}}, PositiveBuckets: []int64{1, 1, 1},
+	}
+	n.mustSend(protocolTwo, []sent{
+		{labels: labels.FromStrings("__name__", "h", "kind", "exponential"), points: []point{{t: at, fh: exponential}}},
+		{labels: labels.FromStrings("__name__", "h", "kind", "custom"), points: []point{{t: at, h: custom}}},
+		{labels: labels.FromStrings("__name__", "h", "kind", "empty"), points: []point{{t: at, h: &histogram.Histogram{}}}},
+		{labels: labels.FromStrings("__name__", "h", "kind", "float"), points: []point{floatPoint(at, 1)}},
+	})
+	const buckets = "SELECT lower, upper, promql_buckets.count FROM PromQL_Buckets($1, $2, $2, '1m') ORDER BY lower"
+	wantRows(t, c, "-2|-1|1;-0.25|0.25|2;0.5|1|3;2|4|4.5", buckets, `h{kind="exponential"}`, firstSample)
+	wantRows(t, c, "-Inf|-1|1;-1|5|2;5|+Inf|3", buckets, `h{kind="custom"}`, firstSample)
+	wantRows(t, c, "", buckets, `h{kind="empty"}`, firstSample)
+	wantRows(t, c, "", buckets, `nothing`, firstSample)
+	wantRows(t, c, "custom|0|6|6;custom|1|6|6;exponential|0|10.5|10.5;exponential|1|10.5|10.5", `SELECT labels['kind'], minute(time), p.count, sum(b.count)
+		FROM promql_buckets('h', $1, $2, '1m') b JOIN promql('h', $1, $2, '1m') p USING (time, labels) GROUP BY ALL ORDER BY ALL`,
+		firstSample, firstSample.Add(time.Minute))
+
+	all := n.mustSQL("FROM promql_buckets('h', '2026-01-02 03:00:00', '2026-01-02 03:00:00', '1m')")
+	if len(all.Rows) != 7 || len(all.Rows[0]) != 5 {
+		t.Errorf("over HTTP: got %v, want 7 rows with 5 columns", all.Rows)
+	}
+}
+
+// checkHistogramRecipes runs the recipes that TestDocuments cannot, because a node's own metrics have no native histograms.
+func checkHistogramRecipes(t *testing.T, n *clientNode, c *pgx.Conn) {
+	s := sent{labels: labels.FromStrings("__name__", "rpc_duration_seconds", "job", "api")}
+	from := time.Now().Add(-2 * time.Hour)
+	for i := range 125 { // Each minute, 3 requests take up to 1 second, and 1 takes up to 2.
+		minutes := float64(i)
+		s.points = append(s.points, point{t: from.Add(time.Duration(i) * time.Minute).UnixMilli(), fh: &histogram.FloatHistogram{
+			Count: 4 * minutes, PositiveSpans: []histogram.Span{{Length: 2}}, PositiveBuckets: []float64{3 * minutes, minutes},
+		}})
+	}
+	n.mustSend(protocolTwo, []sent{s})
+	var recipes []string
+	for _, b := range docBlocks(t) {
+		if strings.HasSuffix(b.file, "sql-recipes.md") && strings.Contains(b.text, "rpc_duration_seconds") {
+			recipes = append(recipes, strings.TrimSuffix(b.text, ";\n"))
+		}
+	}
+	if len(recipes) != 2 {
+		t.Fatalf("found %d recipes, want 2", len(recipes))
+	}
+	wantRows(t, c, "api|1.945|13", "SELECT job, round(p99, 3), count(*) FROM ("+recipes[0]+") GROUP BY ALL") // 2 to the power of 0.96.
+	wantRows(t, c, "0.5|1|180|75|75;1|2|60|25|100", recipes[1])
 }

@@ -116,6 +116,8 @@ func TestCalls(t *testing.T) {
 		"SELECT reverse(a), (SELECT 1 FROM pg_up) FROM pg_class":     "reverse",
 		"SELECT reverse(a) FROM pg_class, public.pg_settings":        "reverse",
 		"SELECT reverse(a) FROM pg_class, promql('up', 0, 1, '1m') ": "reverse",
+
+		"SELECT reverse(a) FROM pg_class, promql_buckets('h', 0, 1, '1m')": "reverse",
 	} {
 		got := strings.Join(Calls(text), " ")
 		if got != want {

@@ -1,11 +1,15 @@
 package pgcatalog
 
-import "strings"
+import (
+	"strings"
+
+	"herringbone/sql/syntax"
+)
 
 // sources is what the FROM clauses of a statement read.
 type sources struct {
 	catalog bool            // A table of pg_catalog or information_schema.
-	data    bool            // Any other table, or promql().
+	data    bool            // Any other table, or the result of a PromQL query.
 	names   map[string]bool // The names and aliases of the tables.
 }
 
@@ -85,7 +89,7 @@ func (s *sources) add(l items, withNames map[string]bool, query, joined bool) {
 
 func (s *sources) addTable(name string, next item) {
 	switch {
-	case next.is("(") && name != "promql": // A table function.
+	case next.is("(") && !syntax.IsPromQL(name): // A table function.
 	case isTable(name), strings.HasPrefix(name, "information_schema."):
 		s.catalog = true
 	default:

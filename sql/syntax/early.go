@@ -424,7 +424,7 @@ func (c *checker) tableFunction(n Node, s shape, p place) error {
 		return ErrorAt(n.Position(), "unsupported table function syntax")
 	}
 	var err error
-	if Fold(f.Str("function_name")) == "promql" {
+	if IsPromQL(Fold(f.Str("function_name"))) {
 		err = c.promql(n, f)
 	} else {
 		err = c.function(f, true)

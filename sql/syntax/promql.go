@@ -8,8 +8,18 @@ import (
 // maxPromQLCalls is the maximum number of promql calls in a statement.
 const maxPromQLCalls = 16
 
-// PromQL is a call of the table function promql. The statement's Text reads it from a table that the caller must create.
+// The table functions that evaluate PromQL.
+const (
+	PromQLPoints  = "promql"
+	PromQLBuckets = "promql_buckets"
+)
+
+// IsPromQL reports whether a table function, named in lower case, evaluates PromQL.
+func IsPromQL(function string) bool { return function == PromQLPoints || function == PromQLBuckets }
+
+// PromQL is a call of such a function. The statement's Text reads it from a table that the caller must create.
 type PromQL struct {
+	Function string
 	Expr     string
 	Table    string
 	Position int
@@ -27,19 +37,20 @@ func (p *PromQL) Range() (start, end, step int64, ok bool) {
 
 // promql checks the call f in the table reference n, and replaces it with a subquery.
 func (c *checker) promql(n, f Node) error {
-	const usage = "expected promql('expression', start, end, step) with arguments that do not refer to columns"
+	name := Fold(f.Str("function_name"))
+	const usage = "expected %s('expression', start, end, step) with arguments that do not refer to columns"
 	args := f.Nodes("children")
 	first := c.words.At(f.Position())
 	if first < 0 {
 		first = c.words.At(n.Position())
 	}
 	last := c.words.closing(first + 1)
-	if len(args) != 4 || !isString(args[0], c.params) && args[0].Str("class") != "PARAMETER" || c.words.Name(first) != "promql" || last < 0 || n["with_ordinality"] == "WITH_ORDINALITY" {
-		return ErrorAt(n.Position(), usage)
+	if len(args) != 4 || !isString(args[0], c.params) && args[0].Str("class") != "PARAMETER" || c.words.Name(first) != name || last < 0 || n["with_ordinality"] == "WITH_ORDINALITY" {
+		return ErrorAt(n.Position(), usage, name)
 	}
 	for _, a := range args {
 		if _, ok := closed(a); !ok || a.Str("alias") != "" {
-			return ErrorAt(a.Position(), usage)
+			return ErrorAt(a.Position(), usage, name)
 		}
 	}
 	at := c.words.Tokens[first].Start
@@ -50,20 +61,20 @@ func (c *checker) promql(n, f Node) error {
 		return ErrorAt(at, "a statement can have at most %d promql calls", maxPromQLCalls)
 	}
 	call := &PromQL{
-		Expr: stringOf(args[0], c.params), Table: fmt.Sprintf("__promql_%d", len(c.st.PromQL)), Position: at,
+		Function: name, Expr: stringOf(args[0], c.params), Table: fmt.Sprintf("__promql_%d", len(c.st.PromQL)), Position: at,
 		start: &boundValue{expr: args[1]}, end: &boundValue{expr: args[2]}, step: &boundValue{expr: afterEpoch(args[3])},
 	}
 	c.st.PromQL, c.st.values = append(c.st.PromQL, call), append(c.st.values, call.start, call.end, call.step)
 
 	texts := c.words.arguments(first+1, last)
 	if len(texts) != len(args) {
-		return ErrorAt(at, usage)
+		return ErrorAt(at, usage, name)
 	}
 	// The arguments stay in the statement, so that their parameters can be bound and have types.
 	insert := fmt.Sprintf("(FROM memory.main.%s WHERE true OR row((%s)::VARCHAR, (%s)::TIMESTAMPTZ, (%s)::TIMESTAMPTZ, (%s)::INTERVAL) IS NULL) ",
 		call.Table, texts[0], texts[1], texts[2], texts[3])
 	if n.Str("alias") == "" {
-		insert += "AS promql "
+		insert += "AS " + name + " "
 	}
 	c.edits = append(c.edits, edit{at: at, remove: c.words.Tokens[last].End - at, insert: insert})
 	return nil

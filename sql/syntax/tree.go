@@ -387,7 +387,7 @@ type Statement struct {
 	// Tables are the tables it reads, except those of information_schema, in no
 	// particular order. Whether they exist is for the caller to check.
 	Tables []Table
-	// PromQL are its calls of promql.
+	// PromQL are its calls of promql and promql_buckets.
 	PromQL []*PromQL
 	// Params are the parameters it uses, sorted, as DuckDB names them.
 	Params []string
