@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -18,8 +19,9 @@ import (
 	"herringbone/storage/series"
 )
 
-// otlpConversion turns one request into a batch with Prometheus' converter, whose storage.AppenderV2 it is. It tracks
-// which data point each sample comes from, because OTLP reports rejections in data points.
+// otlpConversion turns one request into a batch. It adds the common types directly, and the others with Prometheus'
+// converter, whose storage.AppenderV2 it is. It tracks which data point each sample comes from, because OTLP reports
+// rejections in data points.
 type otlpConversion struct {
 	decoder  *decoder
 	tenant   series.Tenant
@@ -30,14 +32,22 @@ type otlpConversion struct {
 	// infoInterval is the time between target_info samples.
 	infoInterval time.Duration
 
+	keys  *otlpKeys // If it is nil, the converter gets all metrics.
+	names encodedNames
+
+	converter *prometheusremotewrite.PrometheusConverter
+	// queue has the current resource, with the metrics that wait for the converter. They are converted before the next
+	// metric is added directly, because the order of samples decides which of two duplicates wins, and how deltas add up.
+	queue pmetric.Metrics
+
 	filtered int         // Data points rejected before the conversion.
-	points   []otlpPoint // The others, in the converter's order.
-	next     int         // The point that the converter's next sample belongs to.
+	points   []otlpPoint // The others, in the order of the request.
+	next     int         // The point that the next sample belongs to.
 	// One for each of the batch's samples and histograms.
 	sampleSources, histogramSources []otlpSource
 
 	metadata   series.Metadata // The last that was added.
-	targetInfo labels.Labels   // Of the current resource; empty if it has none.
+	targetInfo []byte          // The key for the current resource; empty if it has none.
 	infoSent   map[targetInfoSample]bool
 	undo       []deltaUndo
 	err        error // Fails the whole request.
@@ -60,16 +70,20 @@ type otlpSource struct {
 // targetInfoBytes is the memory of one target_info sample, in the batch and in infoSent.
 const targetInfoBytes = 112
 
+var targetInfoMetadata = series.Metadata{Metric: "target_info", Type: "gauge", Help: "Target metadata"}
+
 type targetInfoSample struct {
 	labels uint64
 	time   int64
 }
 
 func (h *handler) newOTLPConversion(d *decoder, tenant series.Tenant) *otlpConversion {
-	o := h.opts.OTLP
+	o := &h.opts.OTLP
 	c := &otlpConversion{
 		decoder: d, tenant: tenant, deltas: h.deltas, now: h.opts.Now(), infoInterval: o.LookbackDelta / 2,
 		infoSent: map[targetInfoSample]bool{},
+		keys:     newOTLPKeys(&o.Config, h.opts.TypeAndUnitLabels),
+		queue:    pmetric.NewMetrics(),
 		settings: prometheusremotewrite.Settings{
 			AddMetricSuffixes:                    o.Config.TranslationStrategy.ShouldAddSuffixes(),
 			AllowUTF8:                            !o.Config.TranslationStrategy.ShouldEscape(),
@@ -84,6 +98,8 @@ func (h *handler) newOTLPConversion(d *decoder, tenant series.Tenant) *otlpConve
 			LookbackDelta:                        math.MaxInt64, // Only the labels of target_info are used: see addTargetInfo.
 		},
 	}
+	c.converter = prometheusremotewrite.NewPrometheusConverter(c)
+	c.queue.ResourceMetrics().AppendEmpty()
 	if c.infoInterval <= 0 {
 		c.infoInterval = defaultLookback / 2
 	}
@@ -92,30 +108,111 @@ func (h *handler) newOTLPConversion(d *decoder, tenant series.Tenant) *otlpConve
 
 // convert adds md to the decoder's batch, and empties md.
 func (c *otlpConversion) convert(ctx context.Context, md pmetric.Metrics) error {
-	converter := prometheusremotewrite.NewPrometheusConverter(c)
-	one := pmetric.NewMetrics()
-	resource := one.ResourceMetrics().AppendEmpty()
+	resource := pmetric.NewResourceMetrics()
 	for _, rm := range md.ResourceMetrics().All() {
-		rm.MoveTo(resource)
+		rm.MoveTo(resource) // The previous one can now be garbage collected.
 		first := len(c.points)
 		if c.filterResource(resource); len(c.points) == first {
 			continue
 		}
-		c.targetInfo = labels.EmptyLabels()
-		_, err := converter.FromMetrics(ctx, one, c.settings)
-		if c.err != nil {
-			return c.err
+		err := c.addResource(ctx, resource)
+		if err == nil {
+			err = c.addTargetInfo(c.points[first:])
+		}
+		if err != nil && !errors.Is(err, errResourceRejected) {
+			return err
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if err != nil {
-			c.rejectResource(err)
-		} else if err := c.addTargetInfo(c.points[first:]); err != nil {
-			return err
-		}
 	}
 	c.converted = true
+	return nil
+}
+
+// addResource adds the data points of a filtered resource, and sets c.targetInfo.
+//
+// After the first collision of label names, the converter gets the rest of the resource. Collisions tend to recur, and each
+// call of the converter translates the resource's attributes again.
+func (c *otlpConversion) addResource(ctx context.Context, rm pmetric.ResourceMetrics) error {
+	queued := c.queue.ResourceMetrics().At(0)
+	attributes := rm.Resource().Attributes()
+	c.targetInfo = c.targetInfo[:0]
+	direct := c.keys != nil && c.keys.setResource(attributes)
+	if direct {
+		c.targetInfo, direct = c.keys.appendTargetInfo(c.targetInfo, attributes)
+	}
+	c.settings.DisableTargetInfo = direct
+	rm.Resource().MoveTo(queued.Resource())
+	for _, sm := range rm.ScopeMetrics().All() {
+		if direct {
+			var err error
+			if direct, err = c.addScope(ctx, sm); err != nil {
+				return err
+			}
+		}
+		if !direct {
+			sm.MoveTo(queued.ScopeMetrics().AppendEmpty())
+		}
+	}
+	return c.convertQueue(ctx)
+}
+
+// addScope adds or queues the metrics of a scope. If label names collide, it returns false and leaves only the remaining
+// data points in sm.
+func (c *otlpConversion) addScope(ctx context.Context, sm pmetric.ScopeMetrics) (complete bool, err error) {
+	if !c.keys.setScope(sm) {
+		return false, nil
+	}
+	for i, m := range sm.Metrics().All() {
+		if !c.hasDirectType(m) {
+			c.queueMetric(sm, i)
+			continue
+		}
+		if err := c.convertQueue(ctx); err != nil {
+			return false, err
+		}
+		if complete, err := c.addDirectly(m); !complete {
+			sm.Metrics().RemoveIf(firstElements[pmetric.Metric](i))
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// queueMetric moves metric i of a scope to the queue.
+func (c *otlpConversion) queueMetric(sm pmetric.ScopeMetrics, i int) {
+	scopes := c.queue.ResourceMetrics().At(0).ScopeMetrics()
+	if scopeIsQueued := i > 0 && scopes.Len() > 0; !scopeIsQueued {
+		queued := scopes.AppendEmpty()
+		if c.keys.promotesScope(sm.Scope()) {
+			sm.Scope().CopyTo(queued.Scope())
+			queued.SetSchemaUrl(sm.SchemaUrl())
+		}
+	}
+	sm.Metrics().At(i).MoveTo(scopes.At(scopes.Len() - 1).Metrics().AppendEmpty())
+}
+
+// errResourceRejected ends the conversion of a resource, but not of the request.
+var errResourceRejected = errors.New("the rest of the resource was rejected")
+
+// convertQueue passes the queued metrics to Prometheus' converter.
+func (c *otlpConversion) convertQueue(ctx context.Context) error {
+	scopes := c.queue.ResourceMetrics().At(0).ScopeMetrics()
+	if scopes.Len() == 0 {
+		return nil
+	}
+	_, err := c.converter.FromMetrics(ctx, c.queue, c.settings)
+	scopes.RemoveIf(func(pmetric.ScopeMetrics) bool { return true })
+	switch {
+	case c.err != nil:
+		return c.err
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		c.rejectResource(err)
+		return errResourceRejected
+	}
 	return nil
 }
 
@@ -131,14 +228,14 @@ func (c *otlpConversion) rejectResource(err error) {
 // Append implements storage.AppenderV2.
 func (c *otlpConversion) Append(_ storage.SeriesRef, ls labels.Labels, start, t int64, v float64, h *histogram.Histogram, _ *histogram.FloatHistogram, o storage.AppendV2Options) (storage.SeriesRef, error) {
 	if c.next == len(c.points) { // It follows the resource's last data point.
-		c.targetInfo = ls
+		c.targetInfo = series.AppendKey(c.targetInfo[:0], ls)
 		return 0, nil
 	}
 	point := c.next
 	if c.points[point].samples--; c.points[point].samples == 0 {
 		c.next++
 	}
-	if c.err = c.add(point, ls, otlpValue{start: start, float: v, histogram: h}, t, &o); c.err != nil {
+	if c.err = c.addConverted(point, ls, otlpValue{start: start, float: v, histogram: h}, t, &o); c.err != nil {
 		return 0, context.Canceled // The converter carries on after any other error.
 	}
 	return 0, nil
@@ -158,47 +255,20 @@ type otlpValue struct {
 	histogram *histogram.Histogram
 }
 
-func (c *otlpConversion) add(point int, ls labels.Labels, v otlpValue, t int64, o *storage.AppendV2Options) error {
+// addConverted adds a series with one sample from the converter.
+func (c *otlpConversion) addConverted(point int, ls labels.Labels, v otlpValue, t int64, o *storage.AppendV2Options) error {
 	d := c.decoder
-	key, err := c.openSeries(ls, series.Metadata{Metric: o.MetricFamilyName, Type: string(o.Metadata.Type), Help: o.Metadata.Help, Unit: o.Metadata.Unit})
+	if err := c.describe(series.Metadata{Metric: o.MetricFamilyName, Type: string(o.Metadata.Type), Help: o.Metadata.Help, Unit: o.Metadata.Unit}); err != nil {
+		return err
+	}
+	d.scratch = series.AppendKey(d.scratch[:0], ls)
+	key, err := c.openSeries(len(d.scratch))
 	if err != nil {
 		return err
 	}
-	if err := d.count(); err != nil {
+	key = append(key, d.scratch...)
+	if ok, err := c.addSample(point, key, v, t); !ok {
 		return err
-	}
-	source := otlpSource{point: int32(point), undo: -1}
-	if c.points[point].delta {
-		undo := len(c.undo)
-		var bad fault
-		if v, bad = c.sumDelta(point, key, v); bad.reason != "" {
-			c.points[point].rejected = true
-			d.setAside.Reject(bad.reason, 1, func() string { return pipeline.Describe(key) + ": " + bad.message })
-			return nil
-		}
-		size := int64(deltaUndoBytes)
-		if len(c.undo) > undo { // A stale marker is not added to the sum.
-			source.undo = int32(undo)
-			size += c.undo[undo].after.size() - deltaSumBytes // Its histogram.
-		}
-		if err := d.charge(size); err != nil {
-			return err
-		}
-	}
-	if v.zeroAt != 0 && o.Metadata.Type != model.MetricTypeGauge {
-		if err := c.addZero(v); err != nil {
-			return err
-		}
-	}
-	if v.histogram == nil {
-		d.sample(series.Sample{T: t, V: v.float, Start: v.start})
-		c.sampleSources = append(c.sampleSources, source)
-	} else if err := d.histogram(series.Histogram{T: t, Start: v.start, H: v.histogram}); err != nil {
-		return err
-	} else if len(d.batch.Histograms) > len(c.histogramSources) {
-		c.histogramSources = append(c.histogramSources, source)
-	} else {
-		c.markRejected(source)
 	}
 	for _, x := range o.Exemplars {
 		if err := d.count(); err != nil {
@@ -211,6 +281,49 @@ func (c *otlpConversion) add(point int, ls labels.Labels, v otlpValue, t int64, 
 	}
 	d.close(key)
 	return nil
+}
+
+// addSample adds a sample of a data point to the open series. If it returns false, the series must not be closed: either
+// there is an error, or a delta was rejected.
+func (c *otlpConversion) addSample(point int, key []byte, v otlpValue, t int64) (ok bool, err error) {
+	d := c.decoder
+	if err := d.count(); err != nil {
+		return false, err
+	}
+	source := otlpSource{point: int32(point), undo: -1}
+	if c.points[point].delta {
+		undo := len(c.undo)
+		var bad fault
+		if v, bad = c.sumDelta(point, key, v); bad.reason != "" {
+			c.points[point].rejected = true
+			d.setAside.Reject(bad.reason, 1, func() string { return pipeline.Describe(key) + ": " + bad.message })
+			return false, nil
+		}
+		size := int64(deltaUndoBytes)
+		if len(c.undo) > undo { // A stale marker is not added to the sum.
+			source.undo = int32(undo)
+			size += c.undo[undo].after.size() - deltaSumBytes // Its histogram.
+		}
+		if err := d.charge(size); err != nil {
+			return false, err
+		}
+	}
+	if v.zeroAt != 0 && c.metadata.Type != string(model.MetricTypeGauge) {
+		if err := c.addZero(v); err != nil {
+			return false, err
+		}
+	}
+	if v.histogram == nil {
+		d.sample(series.Sample{T: t, V: v.float, Start: v.start})
+		c.sampleSources = append(c.sampleSources, source)
+	} else if err := d.histogram(series.Histogram{T: t, Start: v.start, H: v.histogram}); err != nil {
+		return false, err
+	} else if len(d.batch.Histograms) > len(c.histogramSources) {
+		c.histogramSources = append(c.histogramSources, source)
+	} else {
+		c.markRejected(source)
+	}
+	return true, nil
 }
 
 // addZero starts a sum of deltas. Without the zero, increase() would miss the first delta, and also the counter reset if
@@ -232,26 +345,23 @@ func (c *otlpConversion) addZero(v otlpValue) error {
 	return err
 }
 
-// openSeries starts a series in the decoder and returns its key.
-func (c *otlpConversion) openSeries(ls labels.Labels, m series.Metadata) ([]byte, error) {
-	d := c.decoder
+// describe sets the metadata of the series that follow.
+func (c *otlpConversion) describe(m series.Metadata) error {
 	changed := m != c.metadata
 	c.metadata = m // Comparing equal strings is only fast if they share their memory.
-	if changed {
-		m.Help, m.Unit = strings.ToValidUTF8(m.Help, "\uFFFD"), strings.ToValidUTF8(m.Unit, "\uFFFD")
-		if err := d.describe(m); err != nil {
-			return nil, err
-		}
+	if !changed {
+		return nil
 	}
-	if err := d.open(); err != nil {
+	m.Help, m.Unit = strings.ToValidUTF8(m.Help, "\uFFFD"), strings.ToValidUTF8(m.Unit, "\uFFFD")
+	return c.decoder.describe(m)
+}
+
+// openSeries starts a series in the decoder, and returns an empty slice with room for its key.
+func (c *otlpConversion) openSeries(keySize int) ([]byte, error) {
+	if err := c.decoder.open(); err != nil {
 		return nil, err
 	}
-	d.scratch = series.AppendKey(d.scratch[:0], ls)
-	key, err := d.keys.Take(len(d.scratch))
-	if err != nil {
-		return nil, err
-	}
-	return append(key, d.scratch...), nil
+	return c.decoder.keys.Take(keySize)
 }
 
 // onReject marks the data point of a sample that the pipeline has rejected.
@@ -287,14 +397,14 @@ func (c *otlpConversion) rejectedPoints() int {
 // the first point to the last. Here only those next to a point are written, so that two points that are a year apart do
 // not become 200,000 samples.
 func (c *otlpConversion) addTargetInfo(points []otlpPoint) error {
-	if c.targetInfo.IsEmpty() {
+	if len(c.targetInfo) == 0 {
 		return nil
 	}
 	first, last := points[0].time, points[0].time
 	for _, p := range points {
 		first, last = min(first, p.time), max(last, p.time)
 	}
-	interval, hash := int64(c.infoInterval), c.targetInfo.Hash()
+	interval, hash := int64(c.infoInterval), series.HashKey(c.targetInfo)
 	var times []int64
 	for i, p := range points {
 		if i > 0 && p.time == points[i-1].time {
@@ -313,7 +423,10 @@ func (c *otlpConversion) addTargetInfo(points []otlpPoint) error {
 	if len(times) == 0 { // An earlier resource of the request was the same.
 		return nil
 	}
-	key, err := c.openSeries(c.targetInfo, series.Metadata{Metric: "target_info", Type: "gauge", Help: "Target metadata"})
+	if err := c.describe(targetInfoMetadata); err != nil {
+		return err
+	}
+	key, err := c.openSeries(len(c.targetInfo))
 	if err != nil {
 		return err
 	}
@@ -322,6 +435,6 @@ func (c *otlpConversion) addTargetInfo(points []otlpPoint) error {
 		c.decoder.sample(series.Sample{T: t, V: 1})
 		c.sampleSources = append(c.sampleSources, otlpSource{-1, -1})
 	}
-	c.decoder.close(key)
+	c.decoder.close(append(key, c.targetInfo...))
 	return nil
 }

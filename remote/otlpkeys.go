@@ -1,0 +1,365 @@
+package remote
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/otlptranslator"
+	promconfig "github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
+	"go.opentelemetry.io/collector/pdata/pcommon"
+	"go.opentelemetry.io/collector/pdata/pmetric"
+
+	"herringbone/storage/series"
+)
+
+// This file builds the series keys of OTLP data points, with the same labels as Prometheus' converter.
+//
+// A series has the labels of its resource, scope, metric and data point. If two of them have the same name, the converter
+// joins their values or prefers one, depending on where they come from. None of those rules is repeated here: a method
+// returns false if names collide or one is invalid, and the caller then uses the converter.
+//
+// A label with an empty value is left out of keys, but still collides, because it can make the converter delete another.
+
+// The resource attributes that become job and instance.
+const (
+	serviceName      = "service.name"
+	serviceNamespace = "service.namespace"
+	serviceInstance  = "service.instance.id"
+)
+
+var identifyingAttributes = []string{serviceName, serviceNamespace, serviceInstance}
+
+// maxCachedNames bounds the memory of each cache of translated names.
+const maxCachedNames = 1024
+
+// otlpKeys builds the keys of one request. Call setResource, setScope, setMetric and setPoint in this order, and appendKey
+// for each series of the data point.
+type otlpKeys struct {
+	config      *promconfig.OTLPConfig
+	typeAndUnit bool
+	labelNamer  otlptranslator.LabelNamer
+	metricNamer otlptranslator.MetricNamer
+
+	labelNames  map[string]string
+	metricNames map[otlptranslator.Metric]translatedMetric
+	bounds      [64]boundLabel // By bucket index, modulo. Consecutive data points usually have the same bounds.
+
+	// Each list is sorted by name, and includes the one before it.
+	resource, scope, metric, point []labels.Label
+	added                          []labels.Label // Scratch: what one list adds to the one before it.
+
+	// Consecutive data points usually have the same attribute names. If hasLayout is set, point consists of layoutBase, which
+	// equals metric, and of the attributes in layout. Only their values then need to be replaced.
+	hasLayout  bool
+	layout     []attributeLabel
+	layoutBase []labels.Label
+
+	// encoded is the data point's key without the metric name and a bucket's le label, which belong at the two offsets.
+	encoded         []byte
+	nameAt, boundAt int
+}
+
+type translatedMetric struct{ name, unit string }
+
+// attributeLabel is the label that an attribute of a data point becomes.
+type attributeLabel struct {
+	attribute, name string
+	index           int // In otlpKeys.point.
+}
+
+// boundLabel is an encoded le label.
+type boundLabel struct {
+	bits    uint64 // Unlike the float, they tell 0 from -0.
+	encoded []byte
+}
+
+func newOTLPKeys(config *promconfig.OTLPConfig, typeAndUnit bool) *otlpKeys {
+	allowUTF8 := !config.TranslationStrategy.ShouldEscape()
+	return &otlpKeys{
+		config:      config,
+		typeAndUnit: typeAndUnit,
+		labelNamer: otlptranslator.LabelNamer{
+			UTF8Allowed:                 allowUTF8,
+			UnderscoreLabelSanitization: config.LabelNameUnderscoreSanitization,
+			PreserveMultipleUnderscores: config.LabelNamePreserveMultipleUnderscores,
+		},
+		metricNamer: otlptranslator.MetricNamer{UTF8Allowed: allowUTF8, WithMetricSuffixes: config.TranslationStrategy.ShouldAddSuffixes()},
+		labelNames:  map[string]string{},
+		metricNames: map[otlptranslator.Metric]translatedMetric{},
+	}
+}
+
+func (k *otlpKeys) setResource(attributes pcommon.Map) bool {
+	k.added = k.added[:0]
+	k.addJobAndInstance(attributes)
+	for name, v := range attributes.All() {
+		if k.promotes(name) && !k.addAttribute(name, v) {
+			return false
+		}
+	}
+	return mergeLabels(&k.resource, nil, k.added)
+}
+
+func (k *otlpKeys) promotes(attribute string) bool {
+	if k.config.PromoteAllResourceAttributes {
+		return !slices.Contains(k.config.IgnoreResourceAttributes, attribute)
+	}
+	return slices.Contains(k.config.PromoteResourceAttributes, attribute)
+}
+
+func (k *otlpKeys) addJobAndInstance(resource pcommon.Map) {
+	if name, ok := resource.Get(serviceName); ok {
+		job := name.AsString()
+		if namespace, ok := resource.Get(serviceNamespace); ok {
+			job = namespace.AsString() + "/" + job
+		}
+		k.add(model.JobLabel, job)
+	}
+	if instance, ok := resource.Get(serviceInstance); ok {
+		k.add(model.InstanceLabel, instance.AsString())
+	}
+}
+
+// appendTargetInfo appends the key of a resource's target_info series, if it has one.
+func (k *otlpKeys) appendTargetInfo(key []byte, resource pcommon.Map) (_ []byte, ok bool) {
+	descriptive := resource.Len()
+	for _, name := range identifyingAttributes {
+		if _, ok := resource.Get(name); ok {
+			descriptive--
+		}
+	}
+	if descriptive == 0 {
+		return key, true
+	}
+	k.added = k.added[:0]
+	k.add(metricName, targetInfoMetadata.Metric)
+	k.addJobAndInstance(resource)
+	if k.typeAndUnit {
+		k.add(typeLabel, "")
+	}
+	for name, v := range resource.All() {
+		isLabel := k.config.KeepIdentifyingResourceAttributes || !slices.Contains(identifyingAttributes, name)
+		if isLabel && !k.addAttribute(name, v) {
+			return key, false
+		}
+	}
+	k.hasLayout = false
+	if !mergeLabels(&k.point, nil, k.added) {
+		return key, false
+	}
+	if !slices.ContainsFunc(k.point, identifiesTarget) {
+		return key, true
+	}
+	k.encodePoint()
+	return append(key, k.encoded...), true
+}
+
+func identifiesTarget(l labels.Label) bool {
+	return l.Value != "" && (l.Name == model.JobLabel || l.Name == model.InstanceLabel)
+}
+
+func (k *otlpKeys) setScope(sm pmetric.ScopeMetrics) bool {
+	k.added = k.added[:0]
+	if scope := sm.Scope(); k.promotesScope(scope) {
+		k.add("otel_scope_name", scope.Name())
+		k.add("otel_scope_version", scope.Version())
+		k.add("otel_scope_schema_url", sm.SchemaUrl())
+		for name, v := range scope.Attributes().All() {
+			if !k.addAttribute("otel_scope_"+name, v) {
+				return false
+			}
+		}
+	}
+	return mergeLabels(&k.scope, k.resource, k.added)
+}
+
+func (k *otlpKeys) promotesScope(scope pcommon.InstrumentationScope) bool {
+	return k.config.PromoteScopeMetadata && scope.Name() != ""
+}
+
+// setMetric starts a gauge, a sum or an explicit histogram, and returns its metadata.
+func (k *otlpKeys) setMetric(m pmetric.Metric) (_ series.Metadata, ok bool) {
+	translated, ok := k.translateMetric(prometheusremotewrite.TranslatorMetricFromOtelMetric(m))
+	if !ok {
+		return series.Metadata{}, false
+	}
+	kind := prometheusType(m)
+	k.added = k.added[:0]
+	k.add(metricName, "")
+	if k.typeAndUnit && kind != model.MetricTypeUnknown {
+		k.add(typeLabel, string(kind))
+	}
+	if k.typeAndUnit && translated.unit != "" {
+		namer := otlptranslator.UnitNamer{UTF8Allowed: k.metricNamer.UTF8Allowed}
+		k.add(unitLabel, namer.Build(translated.unit)) // The converter also translates it twice.
+	}
+	if m.Type() == pmetric.MetricTypeHistogram {
+		k.add(model.BucketLabel, "")
+	}
+	if !mergeLabels(&k.metric, k.scope, k.added) {
+		return series.Metadata{}, false
+	}
+	k.hasLayout = k.hasLayout && slices.Equal(k.metric, k.layoutBase)
+	return series.Metadata{Metric: translated.name, Type: string(kind), Help: m.Description(), Unit: translated.unit}, true
+}
+
+func (k *otlpKeys) translateMetric(m otlptranslator.Metric) (_ translatedMetric, ok bool) {
+	if translated, ok := k.metricNames[m]; ok {
+		return translated, true
+	}
+	name, err := k.metricNamer.Build(m)
+	if err != nil || name == "" {
+		return translatedMetric{}, false
+	}
+	translated := translatedMetric{name: name, unit: new(otlptranslator.UnitNamer).Build(m.Unit)}
+	if len(k.metricNames) < maxCachedNames {
+		k.metricNames[m] = translated
+	}
+	return translated, true
+}
+
+// prometheusType returns the type of a gauge, a sum or an explicit histogram. Prometheus has no type for deltas.
+func prometheusType(m pmetric.Metric) model.MetricType {
+	switch m.Type() {
+	case pmetric.MetricTypeHistogram:
+		if m.Histogram().AggregationTemporality() == pmetric.AggregationTemporalityDelta {
+			return model.MetricTypeUnknown
+		}
+		return model.MetricTypeHistogram
+	case pmetric.MetricTypeSum:
+		if m.Sum().AggregationTemporality() == pmetric.AggregationTemporalityDelta {
+			return model.MetricTypeUnknown
+		}
+		if m.Sum().IsMonotonic() {
+			return model.MetricTypeCounter
+		}
+	}
+	return model.MetricTypeGauge
+}
+
+func (k *otlpKeys) setPoint(attributes pcommon.Map) bool {
+	if !k.replaceValues(attributes) {
+		k.hasLayout = k.buildPoint(attributes)
+		if !k.hasLayout {
+			return false
+		}
+	}
+	k.encodePoint()
+	return true
+}
+
+// replaceValues updates k.point, unless the attributes need another layout.
+func (k *otlpKeys) replaceValues(attributes pcommon.Map) bool {
+	if !k.hasLayout || attributes.Len() != len(k.layout) {
+		return false
+	}
+	rest := k.layout
+	for name, v := range attributes.All() {
+		if name != rest[0].attribute {
+			return false
+		}
+		k.point[rest[0].index].Value = v.AsString()
+		rest = rest[1:]
+	}
+	return true
+}
+
+// buildPoint sets k.point and its layout.
+func (k *otlpKeys) buildPoint(attributes pcommon.Map) bool {
+	k.added, k.layout = k.added[:0], k.layout[:0]
+	for name, v := range attributes.All() {
+		if !k.addAttribute(name, v) {
+			return false
+		}
+		k.layout = append(k.layout, attributeLabel{attribute: name, name: k.added[len(k.added)-1].Name})
+	}
+	if !mergeLabels(&k.point, k.metric, k.added) {
+		return false
+	}
+	for i, l := range k.layout {
+		k.layout[i].index, _ = slices.BinarySearchFunc(k.point, labels.Label{Name: l.name}, compareLabelNames)
+	}
+	k.layoutBase = append(k.layoutBase[:0], k.metric...)
+	return true
+}
+
+func (k *otlpKeys) encodePoint() {
+	encoded := k.encoded[:0]
+	for _, l := range k.point {
+		switch {
+		case l.Value != "":
+			encoded = series.AppendKeyLabel(encoded, l.Name, l.Value)
+		case l.Name == metricName: // It sorts before le, which only histograms have.
+			k.nameAt, k.boundAt = len(encoded), len(encoded)
+		case l.Name == model.BucketLabel:
+			k.boundAt = len(encoded)
+		}
+	}
+	k.encoded = encoded
+}
+
+// appendKey appends the key of one series of the data point. name and bound are encoded labels, and only buckets have a bound.
+func (k *otlpKeys) appendKey(key, name, bound []byte) []byte {
+	key = append(key, k.encoded[:k.nameAt]...)
+	key = append(key, name...)
+	key = append(key, k.encoded[k.nameAt:k.boundAt]...)
+	key = append(key, bound...)
+	return append(key, k.encoded[k.boundAt:]...)
+}
+
+// keySize returns the number of bytes that appendKey appends.
+func (k *otlpKeys) keySize(name, bound []byte) int { return len(k.encoded) + len(name) + len(bound) }
+
+// encodeBound returns the le label of a bucket, which is valid until the next call.
+func (k *otlpKeys) encodeBound(bucket int, bound float64) []byte {
+	cached := &k.bounds[bucket%len(k.bounds)]
+	if bits := math.Float64bits(bound); cached.encoded == nil || cached.bits != bits {
+		cached.bits = bits
+		cached.encoded = series.AppendKeyLabel(cached.encoded[:0], model.BucketLabel, strconv.FormatFloat(bound, 'f', -1, 64))
+	}
+	return cached.encoded
+}
+
+func (k *otlpKeys) add(name, value string) {
+	k.added = append(k.added, labels.Label{Name: name, Value: value})
+}
+
+func (k *otlpKeys) addAttribute(attribute string, v pcommon.Value) bool {
+	name, ok := k.labelNames[attribute]
+	if !ok {
+		var err error
+		if name, err = k.labelNamer.Build(attribute); err != nil {
+			return false
+		}
+		if len(k.labelNames) < maxCachedNames {
+			k.labelNames[attribute] = name
+		}
+	}
+	k.add(name, v.AsString())
+	return true
+}
+
+// mergeLabels sorts added, and sets dst to the sorted union of both lists. It returns false if a name occurs twice.
+func mergeLabels(dst *[]labels.Label, sorted, added []labels.Label) bool {
+	slices.SortFunc(added, compareLabelNames)
+	merged := (*dst)[:0]
+	for _, l := range added {
+		for len(sorted) > 0 && sorted[0].Name <= l.Name {
+			merged = append(merged, sorted[0])
+			sorted = sorted[1:]
+		}
+		if len(merged) > 0 && merged[len(merged)-1].Name == l.Name {
+			return false
+		}
+		merged = append(merged, l)
+	}
+	*dst = append(merged, sorted...)
+	return true
+}
+
+func compareLabelNames(a, b labels.Label) int { return strings.Compare(a.Name, b.Name) }
