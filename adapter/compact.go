@@ -45,7 +45,7 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		}
 		cfg := cfg.WithTenants(settings)
 		if mismatch != nil && !f.override && !cfg.RetainsEverything() {
-			mismatch = fmt.Errorf("%w\nPass the node's --config.file and --storage.retention, or confirm these settings with --override-retention", mismatch)
+			mismatch = fmt.Errorf("%w\nPass the node's --config.file, --storage.retention and --enable-feature, or confirm these settings with --override-retention", mismatch)
 			if !f.plan {
 				return fmt.Errorf("nothing was done, because samples could be deleted that the node would retain: %w", mismatch)
 			}

@@ -14,7 +14,7 @@ var nodeFlags = map[string][]string{
 	"check-health":              {"web.listen-address", "web.config.file", "web.external-url", "web.route-prefix"},
 	"config":                    {"config.file", "config.expand-env", "storage.retention", "storage.tsdb.retention.size", "roles", "self-monitoring", "enable-feature", "web.max-connections", "log.level"},
 	"fsck":                      {"config.file", "data.dir"},
-	"compact":                   {"config.file", "data.dir", "storage.retention", "storage.tsdb.retention.size"},
+	"compact":                   {"config.file", "data.dir", "storage.retention", "storage.tsdb.retention.size", "enable-feature"},
 	"migrate-storage":           {"config.file", "data.dir"},
 	"catalog":                   {"config.file", "data.dir"},
 	"catalog rebuild":           {"config.file", "data.dir"},

@@ -201,6 +201,9 @@ type Options struct {
 	Levels      plan.Levels
 	Rules       []plan.Rule
 
+	// UseStartTimestamps is set if PromQL detects counter resets by start timestamps. See plan.Job.
+	UseStartTimestamps bool
+
 	// Iceberg has the tenants whose files are written in, and converted to, the Iceberg-compatible format.
 	Iceberg map[series.Tenant]bool
 
@@ -586,7 +589,7 @@ func (c *Compactor) Planned(ctx context.Context) ([]plan.Job, error) {
 func (c *Compactor) tuned() *tunable { return c.current.Load() }
 
 // Tune changes options of a running compactor, from the next round on: Interval,
-// Concurrency, Levels except MaxFileBytes, Rules, Iceberg, the limits of bytes a second, Duty,
+// Concurrency, Levels except MaxFileBytes, Rules, UseStartTimestamps, Iceberg, the limits of bytes a second, Duty,
 // DutyUnderLoad, and how long data is kept. Other differences are ignored. Errors
 // are those of o.Validate; nothing has changed then.
 func (c *Compactor) Tune(o Options) error {

@@ -276,6 +276,7 @@ func (c *Compactor) takeTurns(jobs, now []plan.Job) {
 
 // work runs one job. A panic is an error of the job.
 func (c *Compactor) work(ctx context.Context, s *manifest.Snapshot, j plan.Job) error {
+	j.UseStartTimestamps = c.current.Load().UseStartTimestamps
 	id := c.journal.Begin(j, c.now())
 	began := time.Now()
 	ctx, span := instrument.Trace(ctx, "compaction job")

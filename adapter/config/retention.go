@@ -20,11 +20,21 @@ type retentionSettings struct {
 	Tenants      map[string]Duration `yaml:"tenants.retention,omitempty"`
 	TenantSizes  map[string]Size     `yaml:"tenants.retention_size,omitempty"`
 	Downsampling []DownsamplingRule  `yaml:"downsampling,omitempty"`
+	Features     []string            `yaml:"query.features,omitempty"` // Only those that retain samples.
 }
+
+// useStartTimestamps is the feature flag with which downsampling keeps the raw samples of deltas.
+const useStartTimestamps = "use-start-timestamps"
+
+func (r DownsamplingRule) dropsSamples() bool { return r.KeepSamples != nil && !*r.KeepSamples }
 
 // RetentionSettings returns, as YAML, all settings that determine which samples are retained.
 func (c Config) RetentionSettings() (string, error) {
-	text, err := yaml.Marshal(retentionSettings{c.Storage.Retention, c.Storage.RetentionSize, c.Storage.RetentionRules, c.Tenants.Retention, c.Tenants.RetentionSize, c.Downsampling})
+	var features []string
+	if slices.Contains(c.Query.Features, useStartTimestamps) && slices.ContainsFunc(c.Downsampling, DownsamplingRule.dropsSamples) {
+		features = []string{useStartTimestamps}
+	}
+	text, err := yaml.Marshal(retentionSettings{c.Storage.Retention, c.Storage.RetentionSize, c.Storage.RetentionRules, c.Tenants.Retention, c.Tenants.RetentionSize, c.Downsampling, features})
 	return string(text), err
 }
 
@@ -62,7 +72,7 @@ func (c Config) retentionWarnings() (warnings []string) {
 	}
 	longest := c.writeRetention()
 	for i, r := range c.Downsampling {
-		if r.KeepSamples != nil && !*r.KeepSamples && time.Duration(r.After) < 24*time.Hour {
+		if r.dropsSamples() && time.Duration(r.After) < 24*time.Hour {
 			warnings = append(warnings, fmt.Sprintf("downsampling[%d] drops raw samples after only %v: check the unit", i, r.After))
 		}
 		if keep := longest(cmp.Or(series.Tenant(r.Tenant), series.DefaultTenant)); keep > 0 && time.Duration(r.After) >= keep {

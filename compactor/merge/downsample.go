@@ -195,11 +195,6 @@ func (d downsamplers) finish() error {
 	return nil
 }
 
-// histograms reports whether the series that passed by has a histogram.
-func (d downsamplers) histograms() bool {
-	return slices.ContainsFunc(d, func(one *downsampler) bool { return one.histogram })
-}
-
 // dropper runs DropSamples: of series whose rules drop samples, aggregates stay as all there
 // is. Others keep their samples, and aggregates beside them.
 //
@@ -246,7 +241,7 @@ func (w *task) dropSamples() error {
 	return slices.Concat(d.beside, d.alone).finish()
 }
 
-// drops reports whether the rules drop the samples of any series of the sources. Those with histograms keep theirs, and have no aggregates.
+// drops reports whether the rules drop the samples of any series of the sources. See rawCheck for those that keep theirs.
 func (w *task) drops(sources []*source) (bool, error) {
 	defer func(uncounted ledger) { w.rows = uncounted }(w.rows.clone())
 	for walk, m := newWalk(w, sources), newMerger(w); ; {
@@ -257,13 +252,30 @@ func (w *task) drops(sources []*source) (bool, error) {
 		if plan.KeptInstead(w.job.Rules, parts[0].ref.Labels()) == 0 {
 			continue
 		}
-		histograms := false
-		err = m.stream(parts, func(s *series.Samples) error { histograms = histograms || hasHistogram(s); return nil })
-		if err != nil || !histograms {
+		check := rawCheck{useStarts: w.job.UseStartTimestamps}
+		err = m.stream(parts, func(s *series.Samples) error { check.add(s); return nil })
+		if err != nil || !check.staysRaw() {
 			return err == nil, err
 		}
 	}
 }
+
+// rawCheck decides whether a series keeps its raw samples although a rule drops them, because aggregates cannot represent it.
+type rawCheck struct {
+	useStarts  bool
+	histograms bool
+	resets     aggregate.StartResets
+}
+
+// add examines the next samples of the series.
+func (c *rawCheck) add(s *series.Samples) {
+	c.histograms = c.histograms || hasHistogram(s)
+	if c.useStarts && !c.histograms {
+		c.resets.Add(s)
+	}
+}
+
+func (c *rawCheck) staysRaw() bool { return c.histograms || c.resets.NeedsSamples() }
 
 func hasHistogram(s *series.Samples) (found bool) {
 	for i := range s.Histograms {
@@ -272,22 +284,29 @@ func hasHistogram(s *series.Samples) (found bool) {
 	return found
 }
 
-// series takes the samples of one series. If it turns out to have histograms, they are read
+// series takes the samples of one series. If it turns out to stay raw, they are read
 // a second time, to be kept.
 func (d *dropper) series(parts []part) error {
 	ls := parts[0].ref.Labels()
-	if instead := plan.KeptInstead(d.w.job.Rules, ls); instead > 0 {
-		if down, err := d.aggregate(parts, instead); err != nil {
-			return err
-		} else if down != nil {
-			return down.end(ls)
-		}
+	instead := plan.KeptInstead(d.w.job.Rules, ls)
+	if instead == 0 {
+		return d.w.mergeSeries(d.m, parts, d.keep, d.beside)
 	}
-	return d.w.mergeSeries(d.m, parts, d.keep, d.beside)
+	down, err := d.aggregate(parts, instead)
+	if err != nil {
+		return err
+	}
+	if down != nil {
+		return down.end(ls)
+	}
+	// The resolution that was meant to save space would only add to it. The others are safe next to raw samples, because
+	// functions that use start timestamps read aggregates only where the samples were dropped.
+	others := slices.DeleteFunc(slices.Clone(d.beside), func(one *downsampler) bool { return one.resolution == instead })
+	return d.w.mergeSeries(d.m, parts, d.keep, others)
 }
 
 // aggregate reads the samples of a series that one resolution replaces, and returns its aggregates unwritten. It returns nil
-// if the series has histograms.
+// if the series stays raw.
 func (d *dropper) aggregate(parts []part, instead int64) (downsamplers, error) {
 	ls := parts[0].ref.Labels()
 	for _, one := range d.alone {
@@ -298,12 +317,14 @@ func (d *dropper) aggregate(parts []part, instead int64) (downsamplers, error) {
 	}
 	down := slices.Concat(d.alone, d.beside)
 	before := d.w.rows.clone()
+	check := rawCheck{useStarts: d.w.job.UseStartTimestamps}
 	err := d.m.stream(slices.Clone(parts), func(s *series.Samples) error {
+		check.add(s)
 		down.add(s)
 		d.w.rows.dropped += int64(s.Len())
 		return nil
 	})
-	if err != nil || down.histograms() {
+	if err != nil || check.staysRaw() {
 		d.w.rows = before
 		return nil, err
 	}

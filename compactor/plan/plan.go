@@ -369,6 +369,8 @@ type Job struct {
 	Why   string // For people: what made the planner want it.
 	// Iceberg selects the Iceberg-compatible format for outputs other than exemplars.
 	Iceberg bool
+	// UseStartTimestamps makes DropSamples keep the series whose counter resets show only in their start timestamps.
+	UseStartTimestamps bool
 	// Shrinks is set under a size limit if the job often writes much less than it reads.
 	Shrinks bool
 	// FreesSpace is set, while the tenant needs space, if the job removes deleted or displacing rows, possible duplicates or raw samples.
