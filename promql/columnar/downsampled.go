@@ -65,8 +65,11 @@ func (r *downsampledReader) Compute(metric labels.Labels, s *series.Samples, val
 	if evaluate == nil {
 		return r.computeWidened(metric, s, values)
 	}
-	if err := r.raw.Compute(metric, s, values); err != nil {
-		return err
+	onlyWindowHasAggregates := len(values) == 1 && r.window.MoveTo(r.raw.Start, r.raw.Start+r.raw.Length)
+	if !onlyWindowHasAggregates {
+		if err := r.raw.Compute(metric, s, values); err != nil {
+			return err
+		}
 	}
 	for i := range values {
 		start := r.raw.Start + int64(i)*r.raw.Step

@@ -115,6 +115,9 @@ func (w *Window) MoveTo(start, end int64) bool {
 
 // skipUntil returns the first index from i on whose time is after t.
 func skipUntil(times []int64, i int, t int64) int {
+	if len(times) > 0 && times[len(times)-1] <= t {
+		return len(times)
+	}
 	for i < len(times) && times[i] <= t {
 		i++
 	}
@@ -267,17 +270,32 @@ func (w *Window) aggregateRun(i int, counter bool) run {
 
 // wholeRun joins the aggregates and raw samples of the window in time order.
 func (w *Window) wholeRun(counter bool) (all run) {
-	next := w.samplesFrom
+	next, times := w.samplesFrom, w.samples.Times[:w.samplesTo]
 	for i := w.from; i < w.to; i++ {
-		for ; next < w.samplesTo && w.samples.Times[next] < w.firstTimes[i]; next++ {
-			all.extend(w.sampleRun(next), counter)
+		if end := skipUntil(times, next, w.firstTimes[i]-1); end > next {
+			w.extendBySamples(&all, next, end, counter)
+			next = end
 		}
 		all.extend(w.aggregateRun(i, counter), counter)
 	}
-	for ; next < w.samplesTo; next++ {
-		all.extend(w.sampleRun(next), counter)
+	if next < w.samplesTo {
+		w.extendBySamples(&all, next, w.samplesTo, counter)
 	}
 	return all
+}
+
+// extendBySamples appends the raw samples from up to, but not including, to. A long window has thousands from its last day or two.
+func (w *Window) extendBySamples(r *run, from, to int, counter bool) {
+	r.extend(w.sampleRun(from), counter)
+	last := r.last
+	for _, v := range w.samples.Values[from+1 : to] {
+		if v < last && counter {
+			r.extra += last
+		}
+		last = v
+	}
+	r.count += float64(to - from - 1)
+	r.last, r.lastTime = last, w.samples.Times[to-1]
 }
 
 // latestRate computes irate as the rate of the window's last aggregate or raw sample, measured from the sample before it.

@@ -102,6 +102,9 @@ func (r *Reader) SelectAggregates(ctx context.Context, t series.Tenant, q aggreg
 		return nil, errors.Join(fmt.Errorf("select downsampled data: %w", err), set.Close())
 	}
 	set.buckets = make([]bucketScan, len(set.scans))
+	for i, scan := range set.scans {
+		set.buckets[i].resolution = scan.open.Entry.Kind.Resolution()
+	}
 	if !q.NoSamples {
 		if err := set.choose(); err != nil {
 			return nil, errors.Join(fmt.Errorf("select downsampled data: %w", err), set.Close())
@@ -192,8 +195,8 @@ func (s *aggregateSet) chooseRanges(hits []hit) (aggregateRanges, error) {
 		return nil, nil
 	}
 	prefer := func(a, b aggregateRange) int { // The coarser file, then the later one.
-		x, y := s.aggregatesOf(hits[a.hit]), s.aggregatesOf(hits[b.hit])
-		return cmp.Or(cmp.Compare(y.Kind.Resolution(), x.Kind.Resolution()), cmp.Compare(y.Seq, x.Seq))
+		x, y := hits[a.hit], hits[b.hit]
+		return cmp.Or(cmp.Compare(s.buckets[y.order].resolution, s.buckets[x.order].resolution), cmp.Compare(s.aggregatesOf(y).Seq, s.aggregatesOf(x).Seq))
 	}
 	slices.SortStableFunc(kept, prefer)
 	slices.SortStableFunc(dropped, prefer)
@@ -301,10 +304,11 @@ type aggregateSet struct {
 
 // bucketScan reads one file of aggregates for one query.
 type bucketScan struct {
-	between bool       // There may be samples between rows that are all that is left.
-	mu      sync.Mutex // Guards what follows.
-	scan    *block.AggregateScan
-	unread  int // The number of ranges that have not been read.
+	resolution int64      // Parsed once, instead of for each series.
+	between    bool       // There may be samples between rows that are all that is left.
+	mu         sync.Mutex // Guards what follows.
+	scan       *block.AggregateScan
+	unread     int // The number of ranges that have not been read.
 }
 
 // aggregateRange is a range of time in which a series' aggregates in one file are used.
@@ -464,7 +468,7 @@ func (f *foundAggregates) readSamples(dst *series.Samples) error {
 func (f *foundAggregates) readBuckets(c aggregateRange, j *joiner) error {
 	h := f.hits[c.hit]
 	mask := f.set.maskOf(h)
-	own := f.set.aggregatesOf(h).Kind.Resolution()
+	own := f.set.buckets[h.order].resolution
 	return f.set.readBuckets(h, func(a *aggregate.Buckets) {
 		if from, to := a.Range(c.minT, c.maxT+mod(-c.maxT, own)); from > 0 || to < a.Len() {
 			part := a.Slice(from, to)
