@@ -384,7 +384,7 @@ func (p *samplePages) indexHistograms(d *decoded, body []byte) error {
 }
 
 // pageHistogramBytes ends a page of samples early, because histograms are long, and a read of a few minutes decompresses a whole page.
-const pageHistogramBytes = 32 << 10
+const pageHistogramBytes = 64 << 10
 
 // sampleColumns writes the columns that differ from row to row. Their pages
 // break at the same rows, except that stretches without any value (of the four
