@@ -201,7 +201,7 @@ type Options struct {
 	Levels      plan.Levels
 	Rules       []plan.Rule
 
-	// UseStartTimestamps is set if PromQL detects counter resets by start timestamps. See plan.Job.
+	// UseStartTimestamps is set if series may depend on start timestamps to show their counter resets. See plan.Job.
 	UseStartTimestamps bool
 
 	// Iceberg has the tenants whose files are written in, and converted to, the Iceberg-compatible format.

@@ -331,7 +331,7 @@ func (c Config) CompactorOptions(limit int64) (compactor.Options, error) {
 	o.ReadBytesPerSecond, o.WriteBytesPerSecond = int64(s.ReadRate), int64(s.WriteRate)
 	o.Duty, o.DutyUnderLoad = s.Duty, s.DutyUnderLoad
 	o.Levels = s.levels()
-	o.UseStartTimestamps = slices.Contains(c.Query.Features, useStartTimestamps)
+	o.UseStartTimestamps = len(c.deltaFeatures()) > 0
 	o.DefaultKeep, o.TenantKeep = time.Duration(c.Storage.Retention), c.Tenants.keep()
 	o.SizeLimits = c.sizeLimits()
 	o.RetentionInterval, o.MaxExpireShare = time.Duration(c.Retention.Interval), c.Retention.MaxShare

@@ -23,16 +23,20 @@ type retentionSettings struct {
 	Features     []string            `yaml:"query.features,omitempty"` // Only those that retain samples.
 }
 
-// useStartTimestamps is the feature flag with which downsampling keeps the raw samples of deltas.
-const useStartTimestamps = "use-start-timestamps"
+// deltaFeatures returns the enabled feature flags with which downsampling keeps the raw samples of deltas. Either is enough, so
+// that turning off use-start-timestamps to speed up queries deletes nothing.
+func (c Config) deltaFeatures() []string {
+	isDisabled := func(name string) bool { return !slices.Contains(c.Query.Features, name) }
+	return slices.DeleteFunc([]string{"otlp-native-delta-ingestion", "use-start-timestamps"}, isDisabled)
+}
 
 func (r DownsamplingRule) dropsSamples() bool { return r.KeepSamples != nil && !*r.KeepSamples }
 
 // RetentionSettings returns, as YAML, all settings that determine which samples are retained.
 func (c Config) RetentionSettings() (string, error) {
 	var features []string
-	if slices.Contains(c.Query.Features, useStartTimestamps) && slices.ContainsFunc(c.Downsampling, DownsamplingRule.dropsSamples) {
-		features = []string{useStartTimestamps}
+	if slices.ContainsFunc(c.Downsampling, DownsamplingRule.dropsSamples) {
+		features = c.deltaFeatures()
 	}
 	text, err := yaml.Marshal(retentionSettings{c.Storage.Retention, c.Storage.RetentionSize, c.Storage.RetentionRules, c.Tenants.Retention, c.Tenants.RetentionSize, c.Downsampling, features})
 	return string(text), err

@@ -424,6 +424,7 @@ func newPlan(ctx context.Context, resolution Limit, s parser.Statement, m *query
 		if err != nil {
 			return nil, err
 		}
+		c.UseStarts = starts
 		p.choices = append(p.choices, c)
 		if c.Resolution > 0 && len(s.node.LabelMatchers) > 0 {
 			m.Chosen[s.node.LabelMatchers[0]] = c

@@ -125,7 +125,7 @@ func (s *bucketSeries) read(it *iterator) {
 // lead puts the sample before a histogram that comes first before it, so that
 // resetHint finds it there.
 func (s *bucketSeries) lead(it *iterator) error {
-	if it.samples.Len() == 0 || it.samples.HistogramAt(0) == nil {
+	if it.samples.Len() == 0 || !it.samples.IsHistogram(0) {
 		return nil
 	}
 	if err := s.set.samples.widen(); err != nil {

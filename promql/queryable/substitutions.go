@@ -30,6 +30,8 @@ type Choice struct {
 	HoldUntil int64
 	// OnlyDropped restricts aggregates to the series and times whose raw samples were dropped.
 	OnlyDropped bool
+	// UseStarts makes the start timestamps of raw samples show counter resets.
+	UseStarts bool
 	// DroppedBelow is the coarsest resolution, in milliseconds, that is all that is
 	// kept for part of the time; 0: all samples are kept.
 	DroppedBelow int64

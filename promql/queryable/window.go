@@ -64,6 +64,9 @@ type Window struct {
 // Reset places w before the start of d. It removes from d what range functions on floats ignore: staleness markers and
 // histograms.
 func (w *Window) Reset(d *Downsampled, c *Choice) {
+	if !c.UseStarts {
+		d.Samples.Starts = nil
+	}
 	keepFloats(&d.Samples)
 	dropEmpty(&d.Aggregates)
 	*w = Window{samples: &d.Samples, aggregates: &d.Aggregates, firstTimes: d.Aggregates.FirstTimes, reach: c.Reach().Milliseconds()}
@@ -80,10 +83,13 @@ func keepFloats(s *series.Samples) {
 	for i := range s.Len() {
 		if !s.IsHistogram(i) && !s.IsStale(i) {
 			s.Times[kept], s.Values[kept] = s.Times[i], s.Values[i]
+			if s.Starts != nil {
+				s.Starts[kept] = s.Starts[i]
+			}
 			kept++
 		}
 	}
-	*s = series.Samples{Times: s.Times[:kept], Values: s.Values[:kept]}
+	*s = series.Samples{Times: s.Times[:kept], Values: s.Values[:kept], Starts: s.Starts[:min(kept, len(s.Starts))]}
 }
 
 // dropEmpty removes the aggregates that hold only a staleness marker.
@@ -286,7 +292,12 @@ func (w *Window) wholeRun(counter bool) (all run) {
 
 // extendBySamples appends the raw samples from up to, but not including, to. A long window has thousands from its last day or two.
 func (w *Window) extendBySamples(r *run, from, to int, counter bool) {
+	hidden := 0.0
+	if counter && w.samples.Starts != nil {
+		hidden = w.lostInStartResets(series.Sample{T: r.lastTime, V: r.last}, from, to)
+	}
 	r.extend(w.sampleRun(from), counter)
+	r.extra += hidden
 	last := r.last
 	for _, v := range w.samples.Values[from+1 : to] {
 		if v < last && counter {
@@ -296,6 +307,18 @@ func (w *Window) extendBySamples(r *run, from, to int, counter bool) {
 	}
 	r.count += float64(to - from - 1)
 	r.last, r.lastTime = last, w.samples.Times[to-1]
+}
+
+// lostInStartResets returns the sum of the values before the resets that only start timestamps show. previous precedes sample from.
+func (w *Window) lostInStartResets(previous series.Sample, from, to int) (lost float64) {
+	for i := from; i < to; i++ {
+		current := series.Sample{T: w.samples.Times[i], V: w.samples.Values[i], Start: w.samples.Starts[i]}
+		if current.V >= previous.V && aggregate.IsStartReset(previous, current) {
+			lost += previous.V
+		}
+		previous = current
+	}
+	return lost
 }
 
 // latestRate computes irate as the rate of the window's last aggregate or raw sample, measured from the sample before it.

@@ -25,9 +25,9 @@ func (r *StartResets) Add(s *series.Samples) {
 		switch fell := current.V < r.previous.V; {
 		case !r.seen:
 			r.cumulative = !hasStart(current)
-		case !isStartReset(r.previous, current):
+		case !IsStartReset(r.previous, current):
 			r.cumulative = true
-		case !fell:
+		case !fell && r.previous.V != 0: // Idle counters are common, and a reset from 0 adds nothing.
 			r.hidden = true
 		}
 		r.seen = true
@@ -47,8 +47,8 @@ func (r *StartResets) NeedsSamples() bool {
 // hasStart reports whether the start of s is known. OpenTelemetry marks an unknown start with the sample's own timestamp.
 func hasStart(s series.Sample) bool { return s.Start != 0 && s.Start < s.T }
 
-// isStartReset reports whether PromQL, with use-start-timestamps, infers a reset from the start timestamps of consecutive samples.
-func isStartReset(previous, current series.Sample) bool {
+// IsStartReset reports whether PromQL, with use-start-timestamps, infers a reset from the start timestamps of consecutive samples.
+func IsStartReset(previous, current series.Sample) bool {
 	if !hasStart(current) || current.Start == previous.Start {
 		return false
 	}

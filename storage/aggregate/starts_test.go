@@ -31,6 +31,7 @@ func TestStartResets(t *testing.T) {
 		"restart with a higher value":   {[]int64{5, 5, 25, 25}, []float64{1, 2, 3, 4}, true},
 		"restart before a stale marker": {[]int64{5, 5, 0, 25}, []float64{1, 2, stale, 3}, true},
 		"restart with the first start":  {[]int64{0, 0, 25}, []float64{1, 2, 3}, true},
+		"restart of an idle counter":    {[]int64{5, 5, 25}, []float64{0, 0, 0}, false},
 		"steady deltas":                 {[]int64{5, 10, 20}, []float64{3, 3, 3}, true},
 		"falling deltas":                {[]int64{5, 10, 20}, []float64{3, 2, 1}, true},
 		"one delta":                     {[]int64{5}, []float64{3}, true},
