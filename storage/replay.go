@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/internal/human"
+	"herringbone/internal/work"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
@@ -70,7 +72,7 @@ func (s *Store) replay(ctx context.Context) error {
 		next = max(next, segments[len(segments)-1]+1, uint64(max(0, s.now().UnixMilli())))
 	}
 	for i, seq := range segments {
-		bytes, following := s.lengthOf(seq), next
+		doneAfter, following := s.replayed.done.Load()+s.lengthOf(seq), next
 		if i+1 < len(segments) {
 			following = segments[i+1]
 		}
@@ -91,7 +93,7 @@ func (s *Store) replay(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("replay segment %d: %w", seq, err)
 		}
-		s.replayed.done.Add(bytes)
+		s.replayed.done.Store(doneAfter)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -201,6 +203,21 @@ func (s *Store) Progress() (done, total int64) {
 	return s.replayed.done.Load(), s.replayed.total.Load()
 }
 
+// progressLogInterval is the time between two log lines about a replay's progress.
+const progressLogInterval = 10 * time.Second
+
+// progressReporter returns the function that readSegment calls for each frame. Each of its two passes counts for half.
+func (s *Store) progressReporter() func(frameBytes int) {
+	logged := time.Now()
+	return func(frameBytes int) {
+		done := s.replayed.done.Add(int64(frameBytes / 2))
+		if time.Since(logged) >= progressLogInterval {
+			logged = time.Now()
+			s.log.Info("replaying the WAL", "done", human.Bytes(done), "total", human.Bytes(s.replayed.total.Load()))
+		}
+	}
+}
+
 func (s *Store) measureReplay(segments []uint64) {
 	for _, seq := range segments {
 		s.replayed.total.Add(s.lengthOf(seq))
@@ -226,7 +243,7 @@ func (s *Store) replaySegment(ctx context.Context, seq uint64, later, newest boo
 	s.waitLocked(g)
 	s.mu.Unlock()
 	if !g.logOnly.Load() {
-		return s.readSegment(ctx, g.Generation, newest, g.reader.Load())
+		return s.readSegment(ctx, g.Generation, newest, g.reader.Load(), work.Cores(), s.progressReporter())
 	}
 	if newest { // Later it is not, and a torn end would count as damage.
 		_, err := wal.Replay(s.fs, s.walDir(), seq, true, func([]byte) error { return nil })
@@ -265,7 +282,8 @@ func checkPosition(done, oldest uint64) error {
 func (s *Store) readBack(ctx context.Context, g *generation) error {
 	m, r := s.newMemory(g.seq)
 	g.readAt = s.catalog.Snapshot().Version()
-	if err := s.readSegment(ctx, m, g.broken() != nil, r); err != nil {
+	const cores = 1 // The node is serving writes.
+	if err := s.readSegment(ctx, m, g.broken() != nil, r, cores, func(int) {}); err != nil {
 		m.Retire(s.now())
 		return fmt.Errorf("reload WAL segment %d: %w", g.seq, err)
 	}
@@ -277,12 +295,22 @@ func (s *Store) readBack(ctx context.Context, g *generation) error {
 }
 
 // readSegment adds what is in a segment to m, the generation of r, without the samples of missed deletes.
-func (s *Store) readSegment(ctx context.Context, m *head.Generation, newest bool, r *head.RecordReader) error {
-	seq := m.Number
+func (s *Store) readSegment(ctx context.Context, m *head.Generation, newest bool, r *head.RecordReader, cores int, advance func(frameBytes int)) error {
+	seq, replay := m.Number, head.NewReplay(r, cores)
+	scan := func(apply func([]byte) error) (wal.Report, error) {
+		return wal.Replay(s.fs, s.walDir(), seq, newest, func(frame []byte) error {
+			advance(len(frame))
+			return apply(frame)
+		})
+	}
 	var stamps head.EarliestStamp
-	report, err := wal.Replay(s.fs, s.walDir(), seq, newest, func(frame []byte) error {
-		stamps.Add(frame)
-		return r.Definitions(frame)
+	var report wal.Report
+	err := replay.Definitions(func(apply func([]byte) error) (err error) {
+		report, err = scan(func(frame []byte) error {
+			stamps.Add(frame)
+			return apply(frame)
+		})
+		return err
 	})
 	if err != nil {
 		return err
@@ -291,7 +319,11 @@ func (s *Store) readSegment(ctx context.Context, m *head.Generation, newest bool
 	if err != nil {
 		return err
 	}
-	if _, err := wal.Replay(s.fs, s.walDir(), seq, newest, r.Samples); err != nil {
+	err = replay.Samples(func(apply func([]byte) error) error {
+		_, err := scan(apply)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	s.reportDamage(seq, report, r)

@@ -45,6 +45,8 @@ type Origin struct {
 	// by a read and then over its stream, and its writer only hears the second result.
 	conflicts map[uint64]uint16
 
+	share share // Of a copy that a Replay has made for one worker.
+
 	// Of the frame that is being read.
 	layer  uint16
 	next   uint16 // See Chunks.MergeFloats.
@@ -162,12 +164,13 @@ func (o *Origin) record(t series.Tenant, rec []byte) error {
 		at, list, err := readMetadata(rec)
 		if len(list) == 0 {
 			o.fields.add(at)
-		} else {
+		} else if o.share.worker == 0 {
 			o.Metadata(t, list, at)
 		}
 		return err
 	}
 	m, refs := o.gen.EnsureTenant(t), o.refs[t]
+	o.share.current = o.share.owners[refs]
 	switch typ := o.dec.Type(rec); typ {
 	case record.Samples, record.SamplesV2:
 		return o.appendFloats(m, refs, rec)
@@ -196,6 +199,8 @@ func (o *Origin) define(t series.Tenant, rec []byte) (err error) {
 		refs = new(refTable)
 		o.refs[t] = refs
 	}
+	// Definitions come twice.
+	o.series = slices.DeleteFunc(o.series, func(d record.RefSeries) bool { return refs.Get(uint64(d.Ref)) != nil })
 	for {
 		o.defined = o.defined[:0]
 		for _, d := range o.series {
@@ -210,9 +215,7 @@ func (o *Origin) define(t series.Tenant, rec []byte) (err error) {
 		}
 	}
 	for i, d := range o.series {
-		if refs.Get(uint64(d.Ref)) == nil { // Definitions come twice.
-			refs.Set(uint64(d.Ref), m.Series(o.defined[i]))
-		}
+		refs.Set(uint64(d.Ref), m.Series(o.defined[i]))
 	}
 	return nil
 }
@@ -271,8 +274,11 @@ func (o *Origin) activate(m *Tenant, ms *Chunks, timestamp int64) {
 	}
 }
 
-// known returns the series that some samples refer to, nil if it is not known.
+// known returns the series that some samples refer to, nil if it is not known or belongs to another worker.
 func (o *Origin) known(refs *refTable, ref chunks.HeadSeriesRef, samples int) *Chunks {
+	if !o.share.owns(ref) {
+		return nil
+	}
 	if refs != nil {
 		if ms := refs.Get(uint64(ref)); ms != nil {
 			return ms

@@ -36,7 +36,7 @@ func (t *idTable[T]) page(id uint64) []atomic.Pointer[T] {
 	return (*pages)[id/pageSize]
 }
 
-// Set puts the entry of an ID that has none, and returns the bytes of memory that
+// Set puts the entry of an ID, unless it has one, and returns the bytes of memory that
 // it took.
 func (t *idTable[T]) Set(id uint64, entry *T) (bytes int64) {
 	t.mu.Lock()
@@ -54,8 +54,8 @@ func (t *idTable[T]) Set(id uint64, entry *T) (bytes int64) {
 		bytes = int64(size-len(p)) * 8
 		grown[i].Store(entry)
 		t.putPage(n, grown)
-	} else {
-		p[i].Store(entry)
+	} else if !p[i].CompareAndSwap(nil, entry) {
+		return 0
 	}
 	t.live[n]++
 	return bytes
