@@ -488,3 +488,11 @@ func TestInfluxDBExtracts(t *testing.T) {
 		}
 	}
 }
+
+func TestIgnoredMetricOptionWarns(t *testing.T) {
+	for column, warnings := range map[string]int{"__name__": 1, "host": 0} {
+		if r, err := importCSV("metric=new", "time,"+column+",value\nNOON,old,1\n"); err != nil || len(r.samples) != 1 || len(r.warnings) != warnings {
+			t.Errorf("%s: %+v, %v", column, r, err)
+		}
+	}
+}

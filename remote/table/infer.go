@@ -149,6 +149,13 @@ func (c *column) labelName() string { return cmp.Or(c.Label, c.name) }
 // applyMetric makes sure that the metric option has an effect if no column has metric names.
 func (m *Mapping) applyMetric([]Row) error {
 	name := m.options.metric
+	switch {
+	case name == "":
+	case m.options.replaces(labels.MetricName):
+		m.options.warn("%s has no effect, because an added __name__ label replaces the metric name", option("metric"))
+	case m.names != nil || m.options.format != nil:
+		m.options.warn("%s has no effect, because the input already has metric names; to replace them, use --label __name__=NAME (extra_label over HTTP)", option("metric"))
+	}
 	if name == "" || m.long || m.names != nil || m.options.format != nil || slices.ContainsFunc(m.columns, func(c column) bool { return c.role == roleValue && c.metric == name }) {
 		return nil
 	}
