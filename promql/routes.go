@@ -49,6 +49,8 @@ func (a *API) routes() http.Handler {
 	own("GET "+prefix+"/openapi.yaml", a.serveOpenAPI())
 	mux.Handle("GET "+prefix+"/explain", a.plain(a.readyFunc(a.serveExplain(router))))
 	mux.Handle("POST "+prefix+"/explain", a.plain(a.readyFunc(a.serveExplain(router))))
+	own("GET "+prefix+"/subexpressions", a.serveSubexpressions)
+	own("POST "+prefix+"/subexpressions", a.serveSubexpressions)
 	if a.opts.Delete != nil {
 		for _, method := range []string{"POST ", "PUT "} {
 			own(method+prefix+"/admin/tsdb/delete_series", a.serveDelete)

@@ -113,9 +113,19 @@ func (q *query) Exec(ctx context.Context) *prom.Result {
 		res = q.admit(ctx, first)
 		res.Err = limits.WrapTimeout(ctx, res.Err)
 	}
-	running.End(res.Err)
+	running.End(classifyLimit(res.Err))
 	queryable.AddPartialWarnings(ctx, &res.Warnings)
 	return res
+}
+
+// classifyLimit lets the query log recognise the limits of Prometheus' engine.
+func classifyLimit(err error) error {
+	_, tooMany := errors.AsType[prom.ErrTooManySamples](err)
+	_, timedOut := errors.AsType[prom.ErrQueryTimeout](err)
+	if tooMany || timedOut {
+		return series.Errorf(series.ErrLimit, "%w", err)
+	}
+	return err
 }
 
 // admit evaluates the query when it has a slot.
@@ -373,6 +383,7 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 		return &prom.Result{Err: engineError(err)}, nil
 	}
 	q.explain.held(answer.Peak)
+	q.explainRefresh(answer, p)
 	return &prom.Result{Value: answer.Value, Warnings: answer.Annotations(&c)}, nil
 }
 

@@ -40,6 +40,7 @@ type ExplainTotals struct {
 	Because       string        `json:"evaluator_because,omitempty"` // Why not columnar.
 	Results       string        `json:"results,omitempty"`           // Of a range query: what was kept of earlier answers.
 	KeptSteps     int64         `json:"kept_steps"`                  // Likewise.
+	Refresh       *Refresh      `json:"refresh,omitempty"`           // Of a range query.
 	Parts         int           `json:"parts"`                       // 1 unless the query was split across nodes.
 	Whole         string        `json:"whole"`                       // Why it was not split.
 	Split         []ExplainPart `json:"split,omitempty"`
@@ -64,6 +65,7 @@ func (x *Explanation) Answer(verbose bool) *Explained {
 	x.explainParts(&e.Totals)
 	if x.step > 0 {
 		e.Totals.Results = x.keptText()
+		e.Totals.Refresh = x.refresh()
 	}
 	p := planner{rest: x.selectors, choices: x.choices, remote: x.remote, verbose: verbose, restricted: x.Filter.Restricts()}
 	e.Plan = p.node(x.expr)
@@ -140,6 +142,8 @@ type Explanation struct {
 
 	unkept  []string    // Why the cache is not used.
 	results cacheReport // Where its steps came from.
+
+	uncacheable error // See explainRefresh.
 
 	parts  []ExplainPart
 	whole  error                            // Why the last range was not split.
