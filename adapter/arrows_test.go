@@ -26,7 +26,7 @@ var order = []string{
 	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog/db", "storage/catalog/bucketlog", "storage/catalog", "storage/wal",
 	"storage/head", "storage/oldwal", "storage/read", "storage/fsck", "storage", "storage/backup", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
 	// Services.
-	"remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",
+	"remote/rejected", "remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
 	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql", "sql/pgcatalog", "sql/pgwire", "sql/flightsql",
 	"compactor/plan", "compactor/merge", "compactor",

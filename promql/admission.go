@@ -25,7 +25,8 @@ import (
 func (a *API) withAdmission(next http.Handler) http.Handler {
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w = &retryWriter{ResponseWriter: w}
+		response := &retryWriter{ResponseWriter: w}
+		w = response
 		kind, isRead := readKind(r.URL.Path)
 		if !isRead || r.Method == http.MethodOptions { // A CORS preflight has no tenant.
 			memory := a.opts.Memory.Open()
@@ -38,15 +39,14 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 			a.respondTenantError(w, r, err)
 			return
 		}
-		text := strings.Join(slices.Concat([]string{r.URL.Path}, r.Form["match[]"], r.Form["selector"]), " ")
 		timeout, valid := a.timeoutOf(r, kind)
 		queued := time.Now()
-		ctx, admitted, err := admitter.Admit(r.Context(), limits.Request{Tenants: tenants, Filter: filter, Kind: kind, Text: text, MaxWait: timeout})
+		ctx, admitted, err := admitter.Admit(r.Context(), limits.Request{Tenants: tenants, Filter: filter, Kind: kind, Text: readText(r, kind), MaxWait: timeout})
 		if err != nil {
 			a.respondLimit(w, r, err)
 			return
 		}
-		defer admitted.End(nil)
+		defer func() { admitted.End(exceededLimit(admitted, response.status)) }()
 		if kind == queries.RemoteRead {
 			a.remoteReads.Add(1)
 			defer a.remoteReads.Add(-1)
@@ -58,6 +58,26 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 		defer stall.AbortWrites(ctx, w)()
 		admitted.Work(func() { next.ServeHTTP(w, r.WithContext(ctx)) })
 	})
+}
+
+// readText returns the expression of a PromQL query, or the path and the selectors of another read.
+func readText(r *http.Request, kind queries.Kind) string {
+	if kind == queries.PromQL {
+		return r.Form.Get("query")
+	}
+	return strings.Join(slices.Concat([]string{r.URL.Path}, r.Form["match[]"], r.Form["selector"], r.Form["query"]), " ")
+}
+
+var errUnprocessable = series.Errorf(series.ErrLimit, "the request failed with HTTP 422")
+
+// exceededLimit returns the limit that ended a read, or nil. Prometheus' handlers do not return their errors, so a limit that
+// admission does not enforce shows only in the status.
+func exceededLimit(admitted *limits.Query, status int) error {
+	err := admitted.Err()
+	if err == nil && status == http.StatusUnprocessableEntity {
+		return errUnprocessable
+	}
+	return err
 }
 
 // scopeOf returns what a request may access. Its form must have been parsed. The body is applied separately from the URL,

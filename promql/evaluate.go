@@ -28,7 +28,7 @@ func (o Options) Parser() parser.Parser {
 func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
 	ctx = series.WithLack(ctx)
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
-	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Kind: queries.PromQL, MaxWait: a.opts.Timeout})
+	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Kind: queries.PromQL, Text: expr, MaxWait: a.opts.Timeout})
 	if err != nil {
 		return err
 	}

@@ -83,9 +83,13 @@ func (a *API) write(w http.ResponseWriter, r *http.Request, code int, body apiv1
 const retryAfter = 5
 
 // retryWriter adds Retry-After to answers of status 503.
-type retryWriter struct{ http.ResponseWriter }
+type retryWriter struct {
+	http.ResponseWriter
+	status int // 0 until WriteHeader is called.
+}
 
 func (w *retryWriter) WriteHeader(code int) {
+	w.status = code
 	if h := w.Header(); code == http.StatusServiceUnavailable && h.Get("Retry-After") == "" {
 		h.Set("Retry-After", strconv.Itoa(retryAfter))
 	}

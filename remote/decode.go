@@ -187,7 +187,7 @@ func (d *decoder) close(key []byte) {
 		return
 	}
 	if d.spoiled() == 0 && !c.described {
-		d.setAside.Reject(series.ReasonEmpty, 1, func() string {
+		d.setAside.RejectSeries(series.ReasonEmpty, key, 1, func() string {
 			return pipeline.Describe(key) + ": the series has no samples, histograms or exemplars"
 		})
 	}
@@ -206,15 +206,15 @@ func (d *decoder) spoiled() int {
 func (d *decoder) report(key []byte) {
 	c := &d.current
 	if c.future > 0 {
-		d.setAside.Reject(series.ReasonFuture, c.future, func() string { return d.describeFuture(key, c.futureTime) })
+		d.setAside.RejectSeries(series.ReasonFuture, key, c.future, func() string { return d.describeFuture(key, c.futureTime) })
 	}
 	for _, p := range d.problems {
-		d.setAside.Reject(p.reason, p.n, func() string { return pipeline.Describe(key) + ": " + p.first.Error() })
+		d.setAside.RejectSeries(p.reason, key, p.n, func() string { return pipeline.Describe(key) + ": " + p.first.Error() })
 	}
 }
 
-// drop ends the open series by setting all of it aside because of err.
-func (d *decoder) drop(err error) {
+// drop ends the open series by setting all of it aside because of err. key is nil if the labels are unreadable.
+func (d *decoder) drop(key []byte, err error) {
 	c := &d.current
 	n := len(d.batch.Samples) - c.samples + len(d.batch.Histograms) - c.histograms + len(d.batch.Exemplars) - c.exemplars
 	n += d.spoiled()
@@ -223,7 +223,7 @@ func (d *decoder) drop(err error) {
 	d.batch.Samples = d.batch.Samples[:c.samples]
 	d.batch.Histograms = d.batch.Histograms[:c.histograms]
 	d.batch.Exemplars = d.batch.Exemplars[:c.exemplars]
-	d.setAside.Reject(series.ReasonLabels, max(n, 1), err.Error)
+	d.setAside.RejectSeries(series.ReasonLabels, key, max(n, 1), err.Error)
 }
 
 func (d *decoder) describeFuture(key []byte, t int64) string {

@@ -166,11 +166,11 @@ func (d *decoder) closeTwo(refs []byte) error {
 		return err
 	}
 	if d.last.err != nil {
-		d.drop(d.last.err)
+		d.drop(nil, d.last.err)
 		return nil
 	}
 	if err := d.checkMetadata(); err != nil {
-		d.drop(fmt.Errorf("%s: %w", pipeline.Describe(d.last.key), err))
+		d.drop(d.last.key, fmt.Errorf("%s: %w", pipeline.Describe(d.last.key), err))
 		return nil
 	}
 	d.fillStart()

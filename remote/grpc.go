@@ -32,7 +32,7 @@ const (
 // request, so the same tenants, tokens and limits apply. The server must support HTTP/2.
 func GRPC(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ProtoMajor < 2 || !strings.HasPrefix(r.Header.Get("Content-Type"), grpcType) {
+		if !IsGRPC(r) {
 			http.Error(w, "this port accepts only OTLP metrics over gRPC; everything else is served on --web.listen-address", http.StatusUnsupportedMediaType)
 			return
 		}
@@ -47,6 +47,14 @@ func GRPC(next http.Handler) http.Handler {
 		response.sendGRPC(w)
 	})
 }
+
+// IsGRPC reports whether a request is a gRPC call.
+func IsGRPC(r *http.Request) bool {
+	return r.ProtoMajor >= 2 && strings.HasPrefix(r.Header.Get("Content-Type"), grpcType)
+}
+
+// IsOTLPOverGRPC reports whether a request is meant for the handler that GRPC returns.
+func IsOTLPOverGRPC(r *http.Request) bool { return r.URL.Path == grpcMethod }
 
 // reply buffers the response to the OTLP/HTTP request. It is an http.ResponseWriter.
 type reply struct {

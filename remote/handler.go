@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,7 +53,8 @@ type request struct {
 	onReject     func(histogram bool, index int) // See Write.OnReject.
 	onDone       func(series.Written, error)     // Called with the outcome, even after a decoding error or a panic.
 
-	rejectedPoints int // Set by OTLP's onDone.
+	rejectedPoints int    // Set by OTLP's onDone.
+	failedMetric   string // The first metric of the latest batch, if the pipeline has failed it.
 }
 
 // maxPooled bounds the buffers of one request that the pool may keep, in bytes.
@@ -152,13 +154,23 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "1")
 		return
 	}
+	if p.paths == nil && isVectorHealthCheck(r) {
+		return
+	}
 	req := h.pool.Get().(*request) // Not returned after a panic: the store may still hold the buffers.
 	if req.response = w; err == nil {
 		err = h.write(w, r, p, req)
 	}
 	status := p.respond(h, w, r, req, err)
+	h.recordRejections(r, req, status, err)
 	h.put(req)
 	h.metrics.observe(p.name, status, time.Since(began))
+}
+
+// isVectorHealthCheck recognises the GET request that Vector sends at startup, and for which it requires 200. Other clients
+// get 405, because a redirect can turn their write into a GET, and a success would hide that loss.
+func isVectorHealthCheck(r *http.Request) bool {
+	return r.Method == http.MethodGet && strings.HasPrefix(r.UserAgent(), "Vector/")
 }
 
 // errPanicked is the outcome of a write that did not return.
@@ -223,6 +235,10 @@ func (h *handler) submit(ctx context.Context, req *request, l *lease) error {
 		SkipRelabel: req.verbatim, Filter: req.filter, ExtraLabels: req.extra,
 	})
 	req.written.Add(&written)
+	req.failedMetric = ""
+	if err != nil && len(d.batch.Entries) > 0 {
+		req.failedMetric = series.MetricOfKey(d.batch.Entries[0].Key)
+	}
 	return err
 }
 
@@ -230,6 +246,7 @@ func (h *handler) put(req *request) {
 	req.decoder.batch.Reset() // Histograms, exemplars and metadata belong to the store now.
 	req.response, req.decoder.spill = nil, nil
 	req.written, req.allOrNothing, req.onReject, req.onDone = series.Written{}, false, nil, nil
+	req.failedMetric = ""
 	h.scrub(req)
 	if req.size() <= maxPooled {
 		h.pool.Put(req)

@@ -323,7 +323,7 @@ func numberOf(v lineprotocol.Value) (float64, bool) {
 // addLine adds the samples of the line that was just read. An error fails the request.
 func (d *influxDecoder) addLine(t int64) error {
 	if d.strings > 0 {
-		d.setAside.Reject(d.stringReason, d.strings, func() string {
+		d.setAside.RejectMetric(d.stringReason, string(d.name), d.strings, func() string {
 			return fmt.Sprintf("field %.100q of %.100q is a string; only numbers and booleans are stored", d.example, d.name)
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	promconfig "github.com/prometheus/prometheus/config"
 
 	"herringbone/remote/pipeline"
+	"herringbone/remote/rejected"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -27,6 +28,10 @@ type Options struct {
 	Unconfirmed func(context.Context) bool
 	// MaySkipRelabel returns an error unless a request may use RelabelHeader. If it is nil, no request may.
 	MaySkipRelabel func(*http.Request) error
+	// Rejected, if not nil, receives an example of everything that is rejected.
+	Rejected *rejected.List
+	// Caller, if not nil, returns the name of a request's token or user, for those examples.
+	Caller func(*http.Request) string
 	// Registerer takes the handler's metrics; nil: they are not registered.
 	Registerer prometheus.Registerer
 	// Logger gets faults of the store, and refusals at debug level; nil: nothing

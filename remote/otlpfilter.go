@@ -210,7 +210,7 @@ func (f *metricFilter) filterExemplars(list pmetric.ExemplarSlice) {
 		}
 		empty := e.ValueType() == pmetric.ExemplarValueTypeEmpty
 		if empty {
-			f.decoder.setAside.Reject(series.ReasonExemplar, 1, func() string { return fmt.Sprintf("metric %.100q: an exemplar has no value", f.metric.Name()) })
+			f.decoder.setAside.RejectMetric(series.ReasonExemplar, f.metric.Name(), 1, func() string { return fmt.Sprintf("metric %.100q: an exemplar has no value", f.metric.Name()) })
 		}
 		return empty
 	})
@@ -262,5 +262,5 @@ func (f *metricFilter) checkAttributes(attributes pcommon.Map) (bad fault) {
 
 func (f *metricFilter) reject(reason series.Reason, message func() string) {
 	f.filtered++
-	f.decoder.setAside.Reject(reason, 1, func() string { return fmt.Sprintf("metric %.100q: %s", f.metric.Name(), message()) })
+	f.decoder.setAside.RejectMetric(reason, f.metric.Name(), 1, func() string { return fmt.Sprintf("metric %.100q: %s", f.metric.Name(), message()) })
 }

@@ -12,6 +12,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/remote/pipeline"
+	"herringbone/remote/rejected"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -62,7 +63,27 @@ func (h *handler) respondWithCounts(w http.ResponseWriter, r *http.Request, req 
 	return h.respondOne(w, r, req, err)
 }
 
-// log logs internal errors. The client's mistakes and temporary failures are counted, and only logged at debug level.
+// recordRejections adds what a request has lost to the node's examples.
+func (h *handler) recordRejections(r *http.Request, req *request, status int, err error) {
+	_, partial := errors.AsType[*partialWriteError](err)
+	failed := err != nil && !partial && !errors.Is(err, context.Canceled)
+	if !failed && len(req.written.Rejected) == 0 {
+		return
+	}
+	from := rejected.SenderOf(r)
+	from.Tenant, _ = h.tenant(r) // Without a tenant, only administrators see the example.
+	if h.opts.Caller != nil {
+		from.Caller = h.opts.Caller(r)
+	}
+	h.opts.Rejected.Add(from, status, req.written.Rejected...)
+	if failed {
+		whole := rejected.Request(status, err.Error())
+		whole.Metric = req.failedMetric
+		h.opts.Rejected.Add(from, status, whole)
+	}
+}
+
+// log logs internal errors. The client's mistakes and temporary failures are counted, and logged here only at debug level.
 func (h *handler) log(ctx context.Context, status int, err error) {
 	level := slog.LevelDebug
 	if status == http.StatusInternalServerError {

@@ -177,7 +177,7 @@ func (b *backfill) needsInstantQueries() bool {
 // queryRange calls record for each step of a range query, while the query's memory is still reserved.
 func (b *backfill) queryRange(ctx context.Context, start time.Time, steps int, step time.Duration, record func(int, promql.Vector) error) error {
 	var failed error
-	err := b.opts.Engine()(ctx, b.group.Tenant, b.rule.text, start, start.Add(time.Duration(steps)*step), step, func(v parser.Value, warnings annotations.Annotations) error {
+	err := b.opts.Engine()(b.group.asSource(ctx), b.group.Tenant, b.rule.text, start, start.Add(time.Duration(steps)*step), step, func(v parser.Value, warnings annotations.Annotations) error {
 		b.rule.noteWarnings(warnings)
 		matrix, ok := v.(promql.Matrix)
 		if !ok {

@@ -3,6 +3,7 @@ package rules
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -22,6 +23,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"herringbone/internal/human"
+	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -46,6 +48,11 @@ type Group struct {
 	definition string // RuleGroup as YAML.
 	size       int64  // expandedSize, plus selectors and metered templates. Zero for a group from a file.
 	rules      []ruleDefinition
+}
+
+// asSource attributes the queries under the returned context to the group.
+func (g *Group) asSource(ctx context.Context) context.Context {
+	return queries.WithRuleGroup(ctx, g.Namespace, g.Name)
 }
 
 // ruleDefinition is a parsed rule.
@@ -103,6 +110,10 @@ func LoadFile(path string, tenant series.Tenant, p parser.Parser) ([]*Group, err
 	var file ruleFile
 	var nodes struct{ Groups []yaml.Node }
 	if err := decode(text, &file, &nodes); err != nil {
+		var manifest struct{ Kind string }
+		if yaml.Unmarshal(text, &manifest) == nil && manifest.Kind == "PrometheusRule" {
+			err = errors.New("this is a Kubernetes PrometheusRule, not a rule file: use the contents of its spec, for example the output of `yq .spec`")
+		}
 		return nil, series.Errorf(series.ErrInvalid, "%s: %w", path, err)
 	}
 	var groups []*Group

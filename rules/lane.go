@@ -67,6 +67,7 @@ type task struct {
 
 	// A repair covers the slots from slot to until. Those up to keptUntil have kept their results.
 	until, keptUntil time.Time
+	keptBecause      string
 	outdated         bool // The repair has to be repeated.
 }
 

@@ -92,6 +92,7 @@ type Settings struct {
 	QueryOffset    time.Duration // For groups that have none.
 	LookbackDelta  time.Duration
 	MaxCatchUp     time.Duration
+	NoRepairs      bool          // Recording rules are not evaluated again after late samples.
 	MaxWait        time.Duration // For senders, and for the rules that a rule reads.
 	SenderLabels   []string
 	ResendDelay    time.Duration
@@ -276,7 +277,7 @@ func (m *Manager) Tenants() (list []series.Tenant) {
 
 func (m *Manager) instantQuery(g *Group, r *rule) promrules.QueryFunc {
 	return func(ctx context.Context, expr string, at time.Time) (result promql.Vector, err error) {
-		err = m.opts.Engine()(ctx, g.Tenant, expr, at, at, 0, func(v parser.Value, warnings annotations.Annotations) error {
+		err = m.opts.Engine()(g.asSource(ctx), g.Tenant, expr, at, at, 0, func(v parser.Value, warnings annotations.Annotations) error {
 			switch v := v.(type) {
 			case promql.Vector:
 				result = slices.Clone(v)

@@ -13,6 +13,7 @@ import (
 type metrics struct {
 	evaluations, failures, missed prometheus.Counter
 	duration                      prometheus.Histogram
+	repairs                       *prometheus.CounterVec
 	*groupMetrics
 }
 
@@ -27,7 +28,12 @@ func newMetrics(m *Manager) *metrics {
 	f.GaugeFunc("overdue_seconds", "How long the most delayed rule group's next evaluation is overdue, whichever node evaluates it.", func() float64 {
 		return m.overdue(time.Now()).Seconds()
 	})
+	repairs := f.CounterVec("repairs_total", "Total number of repairs of a recording rule after late samples, by outcome: corrected, partial, skipped or failed.", "outcome")
+	for _, outcome := range []string{repairCorrected, repairPartial, repairSkipped, repairFailed} {
+		repairs.WithLabelValues(outcome)
+	}
 	return &metrics{
+		repairs:      repairs,
 		groupMetrics: newGroupMetrics(f),
 		evaluations:  f.Counter("evaluations_total", "Total number of rule evaluations."),
 		failures:     f.Counter("evaluation_failures_total", "Total number of rule evaluations that failed, or whose samples were not all stored."),

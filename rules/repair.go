@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -150,13 +151,18 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 		st.repair.Round = round
 	}
 	if !next.IsZero() {
+		if !next.After(st.Last) {
+			st.repairReport.include(next)
+		}
 		if tooOld := earlier(sc.atOrBefore(h.now.Add(-h.MaxCatchUp)), st.Last); !next.After(tooOld) {
 			st.repair.Since = later(st.repair.Since, tooOld)
+			st.repairReport.reason = keptTooOld
 		}
 		next = later(next, sc.after(st.repair.Since))
 	}
 	if next.After(st.Last) {
 		next = time.Time{}
+		r.reportRepair(st, st.Last, nil)
 	}
 	st.repair.Next = next
 }
@@ -167,9 +173,14 @@ func (r *runner) dueRepair(st *ruleState, h horizon) bool {
 	return canStart && otherLanesAreDone && !r.liveIsQueued()
 }
 
-func (r *runner) planRepair(st *ruleState, _ horizon, inputs sources) *task {
-	if !r.repairable(st) {
+func (r *runner) planRepair(st *ruleState, h horizon, inputs sources) *task {
+	if h.NoRepairs || !r.repairable(st) {
 		st.repair.Since, st.repair.Next = st.Last, time.Time{}
+		st.repairReport.reason = keptUnrepairable
+		if h.NoRepairs {
+			st.repairReport.reason = keptDisabled
+		}
+		r.reportRepair(st, st.Last, nil)
 		return nil
 	}
 	slot := st.repair.Next
@@ -178,6 +189,7 @@ func (r *runner) planRepair(st *ruleState, _ horizon, inputs sources) *task {
 	}
 	if first := inputs.firstConsistent(st.reach); slot.Before(first) {
 		st.repair.Since = earlier(r.schedule.atOrBefore(first.Add(-1)), st.Last) // updateRepair continues after that.
+		st.repairReport.reason = keptInput
 		return nil
 	}
 	return &task{worker: &st.repairer, state: st, slot: slot}
@@ -196,13 +208,15 @@ func (r *runner) settleRepair(t *task) {
 		return
 	}
 	if t.outdated {
-		r.warn("results are not corrected for late samples, because that takes longer than the time between two evaluations", "rule", st.name())
+		err = errRepairTooSlow
 	}
 	kept := t.keptUntil
-	if err != nil || t.outdated {
+	if err != nil {
 		kept = t.until
 	}
 	st.repair.Since, st.repair.Next, st.outdatedRepairs = later(st.repair.Since, kept), time.Time{}, 0
+	st.repairReport.reason = cmp.Or(t.keptBecause, st.repairReport.reason)
+	r.reportRepair(st, t.until, err)
 }
 
 // firstConsistent returns the earliest time at which a rule that reaches so far back reads no result that an input has kept. Before

@@ -47,6 +47,7 @@ func (r *runner) evalRepair(ctx context.Context, t *task, e *evaluation) (promql
 	p := &rangeRepair{runner: r, task: t, evaluation: e, first: t.slot}
 	if !p.first.After(lostUntil) {
 		t.keptUntil = earlier(r.schedule.atOrBefore(lostUntil), t.until)
+		t.keptBecause = keptInputsLost
 		p.first = r.schedule.after(t.keptUntil)
 	}
 	if p.first.After(t.until) {
@@ -106,7 +107,7 @@ func (p *rangeRepair) slot(i int) time.Time {
 func (p *rangeRepair) queryTime(i int) time.Time { return p.slot(i).Add(-p.schedule.offset) }
 
 func (p *rangeRepair) query(ctx context.Context, expr string, use func(promql.Matrix) error) error {
-	return p.opts.Engine()(ctx, p.group.Tenant, expr, p.queryTime(0), p.queryTime(p.slots-1), p.schedule.interval, func(v parser.Value, _ annotations.Annotations) error {
+	return p.opts.Engine()(p.group.asSource(ctx), p.group.Tenant, expr, p.queryTime(0), p.queryTime(p.slots-1), p.schedule.interval, func(v parser.Value, _ annotations.Annotations) error {
 		matrix, ok := v.(promql.Matrix)
 		if !ok {
 			return fmt.Errorf("range query returned a %s", v.Type())
@@ -141,6 +142,7 @@ func (p *rangeRepair) replace(ctx context.Context, result promql.Matrix, visible
 	from := p.lastKept(present, visible) + 1
 	if from > 0 {
 		p.task.keptUntil = p.slot(from - 1)
+		p.task.keptBecause = keptExtraSeries
 	}
 	batch := series.Batch{Origin: series.OriginRule}
 	for i := range result {

@@ -34,6 +34,7 @@ type ruleState struct {
 	progress
 	repair          repairState
 	outdatedRepairs int // See settleRepair.
+	repairReport    repairReport
 
 	live, catchUp, repairer worker
 

@@ -40,7 +40,7 @@ func (q *query) relate() error {
 	}
 	for _, r := range q.relations {
 		if !q.statement.Describe {
-			q.engine.opts.Names.Asked(q.tenant, r.matchers)
+			q.engine.opts.Names.Asked(q.tenant, r.narrow)
 			if err := q.admitted.CheckRange(covers(r.ref.Filter, time.Now())); err != nil {
 				return err
 			}

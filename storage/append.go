@@ -425,7 +425,7 @@ func (w *appender) keepAll(b *series.Batch) {
 }
 
 func (w *appender) rejectKey(why series.Reason, key []byte, n int, err error) {
-	w.written.Reject(why, n, err.Error)
+	w.written.RejectSeries(why, key, n, err.Error)
 	w.written.RejectedKeys = append(w.written.RejectedKeys, series.HashKey(key))
 	name, _, _ := series.FindLabel(key, promlabels.MetricName)
 	w.written.RejectOf(string(name), n)

@@ -91,6 +91,9 @@ func decodeBody(r *http.Request, to any) error {
 		}
 		return httpErrorf(http.StatusBadRequest, "the request body must be a valid JSON object: %v", err)
 	}
+	if accepted, err := json.Marshal(to); err == nil { // No request has a secret: a new token is only in the response.
+		DescribeChange(r.Context(), string(accepted))
+	}
 	return nil
 }
 

@@ -100,6 +100,8 @@ type Authenticator struct {
 	// Forget, if not nil, is called when a tenant's deletion has started and again when it has finished, before the name's
 	// next owner is served. It must not read the catalog.
 	Forget func(series.Tenant)
+	// DeniedWrite, if not nil, is called for each write that gets a 4xx status from Guard.
+	DeniedWrite func(r *http.Request, status int, err error)
 
 	store          atomic.Pointer[Store] // nil until Connect.
 	snapshot       atomic.Pointer[snapshot]
@@ -517,6 +519,9 @@ func (g *Authenticator) Guard(need Requirement, next http.Handler) http.Handler 
 	if need.Right == Open {
 		return next
 	}
+	if administers := need.Right != Read && need.Right != Write; administers {
+		next = g.logChanges(next)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodOptions && !need.Operator {
 			next.ServeHTTP(w, r) // A browser asks what it may ask, without a token.
@@ -528,10 +533,6 @@ func (g *Authenticator) Guard(need Requirement, next http.Handler) http.Handler 
 			return
 		}
 		defer end()
-		administers := need.Right != Read && need.Right != Write
-		if administers && r.Method != http.MethodGet {
-			LogChange(admitted.Context(), fmt.Sprintf("%s %.200s", r.Method, r.URL.Path))
-		}
 		defer stall.AbortWrites(admitted.Context(), w)()
 		next.ServeHTTP(w, admitted)
 	})
@@ -579,6 +580,9 @@ func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requ
 		switch {
 		case need.Right == Write && own.status < http.StatusInternalServerError:
 			g.droppedWrites.log(g.log(), r, "rejected a write because the client is not authorized; most clients drop the samples", own.status, err)
+			if g.DeniedWrite != nil {
+				g.DeniedWrite(r, own.status, err)
+			}
 		case errors.Is(err, errRenewToken), errors.Is(err, errSeparateKeys):
 			g.retriedWrites.log(g.log(), r, "rejected a write because its token is not valid at present; most clients retry", own.status, err)
 		}

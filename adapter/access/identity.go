@@ -204,14 +204,19 @@ func CallerOf(ctx context.Context) (Caller, error) {
 	return c, nil
 }
 
-// LogChange records in the server log that an OpenID Connect user has requested a change. It ignores other callers.
-func LogChange(ctx context.Context, request string) {
-	i, err := identityFrom(ctx)
-	if err != nil || i.user == nil {
-		return
+// callerNames returns the name of the request's user or token. Without either, the user is that of basic authentication, which
+// the web configuration or a proxy checks. A user without a password may be a secret, and is left out.
+func (i *identity) callerNames(r *http.Request) (user, token string) {
+	switch {
+	case i.user != nil:
+		return i.name, ""
+	case i.token != nil:
+		return "", i.name
 	}
-	i.user.issuers.log.Info("a user requested a change", "user", i.name, "issuer", i.user.issuer.Connection.Issuer, "request", request,
-		"request_tenant", i.requested.String())
+	if name, password, _ := r.BasicAuth(); password != "" {
+		return name, ""
+	}
+	return "", ""
 }
 
 // TenantFilter returns the tenants to which a request is restricted. It returns nil, meaning all tenants, for an

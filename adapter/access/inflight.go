@@ -33,8 +33,9 @@ type request struct {
 func (f *inFlight) begin(r *http.Request, i *identity, need Requirement, deletions series.Deletions) (*http.Request, *request) {
 	q := &request{identity: i, need: need, deletions: deletions, done: make(chan struct{})}
 	ctx := withIdentity(r.Context(), i)
-	if i.user != nil {
-		ctx = queries.WithUser(ctx, i.name)
+	if need.Right != Write {
+		user, token := i.callerNames(r)
+		ctx = queries.WithCaller(ctx, user, token)
 	}
 	q.ctx, q.cancel = context.WithCancelCause(ctx)
 	f.mu.Lock()

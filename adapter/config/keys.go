@@ -388,6 +388,8 @@ type RulesConfig struct {
 	// How far back to catch up on evaluations that were missed during an outage, and to evaluate recording
 	// rules again after late samples. 0s disables both.
 	MaxCatchUp Duration `yaml:"max_catch_up"`
+	// Evaluate recording rules again after late samples. If false, the affected ranges are only logged.
+	Repair bool `yaml:"repair" rare:"yes"`
 	// Maximum time that rules wait for senders after an outage or when their whole tenant is silent, or for
 	// the rules whose results they read. 0s disables waiting for senders.
 	MaxWait Duration `yaml:"max_wait"`
@@ -662,6 +664,9 @@ type QueryConfig struct {
 	// How long a query waits for memory held by other queries before it fails with 503. 0s means no
 	// waiting.
 	MemoryWait Duration `yaml:"memory_wait" rare:"yes"`
+	// Reads of any kind that take at least this long are written to the server log, with their source.
+	// 0s means that only those that hit a limit or are blocked are logged.
+	LogSlowerThan Duration `yaml:"log_slower_than"`
 	// Maximum number of samples that a query can hold in memory.
 	MaxSamples int `yaml:"max_samples"`
 	// Maximum length of an expression, or of all `match[]` selectors in a request. With repetitions in

@@ -3,9 +3,12 @@ package config
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"maps"
 	"net/url"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/oidc"
@@ -66,4 +69,23 @@ func (c *Config) resolveOIDCFiles(dir string) {
 			}
 		}
 	}
+}
+
+// oidcWarnings describes settings that are unlikely to match any token.
+func (c Config) oidcWarnings() (warnings []string) {
+	const discoveryPath = "/.well-known/openid-configuration"
+	for n, o := range c.OIDC {
+		if strings.HasSuffix(strings.TrimSuffix(o.Issuer, "/"), discoveryPath) {
+			warnings = append(warnings, fmt.Sprintf("oidc[%d].issuer must equal the iss claim of the tokens: remove %s", n, discoveryPath))
+		}
+		for i, rule := range o.Rules {
+			for _, claim := range slices.Sorted(maps.Keys(rule.Claims)) {
+				pattern := rule.Claims[claim]
+				if lower := strings.ToLower(pattern); pattern != lower && (lower == "true" || lower == "false") {
+					warnings = append(warnings, fmt.Sprintf("oidc[%d].rules[%d].claims.%s is %s, which does not match a boolean claim: write %s", n, i, claim, pattern, lower))
+				}
+			}
+		}
+	}
+	return warnings
 }

@@ -241,6 +241,7 @@ func defaultQueryConfig() QueryConfig {
 	o := promql.DefaultOptions()
 	return QueryConfig{
 		MemoryWait:          Duration(queries.DefaultMemoryWait),
+		LogSlowerThan:       Duration(queries.DefaultSlow),
 		MaxSamples:          o.MaxSamples,
 		MaxLength:           Size(o.MaxLength),
 		MaxNodes:            o.MaxNodes,

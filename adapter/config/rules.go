@@ -23,7 +23,7 @@ func defaultGlobalConfig() GlobalConfig {
 func defaultRulesConfig() RulesConfig {
 	return RulesConfig{
 		Tenant: string(series.DefaultTenant), TenantLabel: "tenant", MaxCatchUp: Duration(time.Hour), ResendDelay: Duration(time.Minute), MaxConcurrency: 16,
-		MaxWait: Duration(5 * time.Minute), SenderLabels: []string{"cluster", "prometheus", "job"},
+		MaxWait: Duration(5 * time.Minute), SenderLabels: []string{"cluster", "prometheus", "job"}, Repair: true,
 	}
 }
 
@@ -89,8 +89,8 @@ func (c Config) RuleSettings() (s rules.Settings, err error) {
 		Parser: c.Query.Options().Parser(), Interval: time.Duration(c.Global.EvaluationInterval), QueryOffset: time.Duration(c.Global.RuleQueryOffset),
 		MaxCatchUp: time.Duration(c.Rules.MaxCatchUp), ResendDelay: time.Duration(c.Rules.ResendDelay),
 		ExternalLabels: labels.FromMap(c.Global.ExternalLabels), TenantLabel: c.Rules.TenantLabel, Alerting: *c.Alerting.prometheus(c.Alerting.Alertmanagers),
-		LookbackDelta: time.Duration(c.Query.LookbackDelta),
-		MaxWait:       time.Duration(c.Rules.MaxWait), SenderLabels: c.Rules.SenderLabels, NamedAlerting: map[string]promconfig.AlertingConfig{},
+		LookbackDelta: time.Duration(c.Query.LookbackDelta), NoRepairs: !c.Rules.Repair,
+		MaxWait: time.Duration(c.Rules.MaxWait), SenderLabels: c.Rules.SenderLabels, NamedAlerting: map[string]promconfig.AlertingConfig{},
 	}
 	for name, list := range c.Alerting.NamedAlertmanagers {
 		s.NamedAlerting[name] = *c.Alerting.prometheus(list)

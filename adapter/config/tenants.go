@@ -32,6 +32,8 @@ type TenantSettings struct {
 	Iceberg bool `yaml:"iceberg,omitempty"`
 	// Name of the entry in alerting.named_alertmanagers that receives the tenant's alerts.
 	Alertmanager string `yaml:"alertmanager,omitempty"`
+	// Reads to reject. This is not a key of Limits, because an earlier release would then ignore all of the tenant's limits.
+	BlockedQueries []BlockedQuery `yaml:"blocked_queries,omitempty"`
 }
 
 // IcebergTenants returns the tenants that have the iceberg setting.
@@ -85,6 +87,9 @@ func StoredTenantSettings(text []byte) (s TenantSettings, err error) {
 func CheckTenantSettings(text []byte) error {
 	s, err := ParseTenantSettings(text)
 	if err != nil {
+		return err
+	}
+	if _, err := s.Blocked(); err != nil {
 		return err
 	}
 	const name = "placeholder"

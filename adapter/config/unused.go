@@ -7,12 +7,13 @@ import (
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/relabel"
 
 	"herringbone/compactor/plan"
 	"herringbone/rules"
 )
 
-// Warnings describes settings that are valid but have no effect.
+// Warnings describes settings that are valid but have no effect, or probably not the intended one.
 func (c Config) Warnings() (warnings []string) {
 	for _, key := range c.Unused() {
 		warnings = append(warnings, key+" is deprecated and has no effect: remove it")
@@ -37,6 +38,13 @@ func (c Config) Warnings() (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf("the pattern %q in rule_files matches no file", pattern))
 		}
 	}
+	for i, rule := range c.ReceiveRelabelConfigs {
+		if rule != nil && (rule.Action == relabel.LabelDrop || rule.Action == relabel.LabelKeep) {
+			warnings = append(warnings, fmt.Sprintf("receive_relabel_configs[%d] removes labels: series that differ only in those are merged, "+
+				"which makes their rates and sums wrong. To aggregate a label away, use a recording rule", i))
+		}
+	}
+	warnings = append(warnings, c.oidcWarnings()...)
 	warnings = append(warnings, c.retentionWarnings()...)
 	return append(warnings, keepSamplesWarnings(c.Downsampling)...)
 }

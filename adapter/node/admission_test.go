@@ -58,8 +58,13 @@ func tenantNode(t testing.TB) *node {
 // runNodeWith runs a node until the test ends.
 func runNodeWith(t testing.TB, cfg config.Config) *node {
 	t.Helper()
+	return runNodeWithLog(t, cfg, slog.New(slog.DiscardHandler))
+}
+
+func runNodeWithLog(t testing.TB, cfg config.Config, log *slog.Logger) *node {
+	t.Helper()
 	o := Options{DataDir: t.TempDir(), ListenAddress: "127.0.0.1:0", AdminAPI: true, SQLWithoutLandlock: true, ShutdownTimeout: time.Minute}
-	n := newNode(o, cfg, slog.New(slog.DiscardHandler), &slog.LevelVar{})
+	n := newNode(o, cfg, log, &slog.LevelVar{})
 	r := newReloader(n)
 	var err error
 	if n.descriptors, err = DivideDescriptors(0); err != nil {
@@ -168,6 +173,7 @@ func readRequests(t *testing.T) map[string][]read {
 var routesWithoutData = []string{
 	"format_query", "parse_query", "features", "openapi.yaml", "search/{what}", "status/buildinfo", "status/tsdb/blocks",
 	"status/active_queries", "status/top_queries", "status/metric_names_stats", "tenants/usage", "status/identity", "status/ha_tracker",
+	"subexpressions", "status/rejected_samples",
 	"rules", "alerts", "alertmanagers", "targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config",
 	"notifications", "notifications/live",
 	"/config/v1/rules", "/config/v1/rules/{namespace}", "/config/v1/rules/{namespace}/{group}",

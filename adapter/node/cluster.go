@@ -36,7 +36,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 		About: member.About{
 			Version: version.Version, URL: n.options.ExternalURL, QueryPool: c.QueryPool,
 			FileFormat: block.LatestFormat, StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),
-			TeamLimits: true,
+			TeamLimits: true, BlockedQueries: true,
 		},
 		Self: ring.Node{ID: n.dir.Node, Address: c.Address(), Size: c.Replicas, Zone: c.Zone, Assigned: c.AssignedShard()}, Cluster: hex.EncodeToString(bucket[:]),
 		ConfirmDeletions: n.auth.ConfirmDeletions,

@@ -45,6 +45,7 @@ func (n *node) forgetTenant(t series.Tenant) {
 	n.limits.Forget(t)
 	n.meter.Retire(t)
 	n.tracker.Forget(t)
+	n.routes.rejected.Forget(t)
 	n.askedFor.Forget(t)
 	if n.sql != nil {
 		n.sql.ForgetTenant(t)

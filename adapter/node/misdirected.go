@@ -12,6 +12,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"herringbone/adapter/access"
+	"herringbone/remote"
+	"herringbone/remote/rejected"
 )
 
 // isRemoteWrite reports whether a request has all headers of remote write. Some clients send those of version 1.0 for remote read too.
@@ -46,6 +48,10 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 	log := cmp.Or(r.auth.Log, slog.Default())
 	wrongPath, ignoredTenant := &rate.Sometimes{Interval: time.Minute}, &rate.Sometimes{Interval: time.Hour}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if remote.IsOTLPOverGRPC(req) {
+			r.rejectGRPC(w, req)
+			return
+		}
 		right := writePathOf(req)
 		if right == "" || req.Method != http.MethodPost {
 			mux.ServeHTTP(w, req)
@@ -56,7 +62,9 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 			wrongPath.Do(func() {
 				log.Warn("rejected a write to a wrong path; the client probably drops these samples", "path", fmt.Sprintf("%.200s", req.URL.Path), "use", right, "client", req.RemoteAddr)
 			})
-			http.Error(w, fmt.Sprintf("%.200q does not accept this write: use %s", req.URL.Path, right), http.StatusNotFound)
+			message := fmt.Sprintf("%.200q does not accept this write: use %s", req.URL.Path, right)
+			r.rejected.AddLogged(rejected.SenderOf(req), http.StatusNotFound, rejected.Request(http.StatusNotFound, message))
+			http.Error(w, message, http.StatusNotFound)
 			return
 		}
 		if t := req.Header.Get(access.TenantHeader); t != "" && t != "default" && !r.auth.ExplicitOff && r.auth.Loaded() && r.auth.Mode() == access.Off {

@@ -39,6 +39,7 @@ import (
 	"herringbone/remote"
 	"herringbone/remote/forward"
 	"herringbone/remote/pipeline"
+	"herringbone/remote/rejected"
 	"herringbone/ring"
 	"herringbone/rules"
 	"herringbone/sql"
@@ -195,6 +196,8 @@ func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVa
 	n.tracer = telemetry.NewTracer(o.ListenAddress, n.registry, log)
 	n.metrics, n.selfMetrics = newMetrics(n.registry, n.life), telemetry.NewMetrics(n.registry)
 	n.routes = &routes{life: n.life, metrics: n.metrics, gatherer: n.gatherer, admin: o.AdminAPI, queries: n.queriesHTTP(), auth: gate, access: n.accessAPI()}
+	n.routes.rejected, gate.DeniedWrite = rejected.NewList(log), n.routes.recordDeniedWrite
+	n.tracker.Log = queries.NewLog(log)
 	gate.Issuers = access.NewIssuers(n.registry, log)
 	n.askedFor.Meter, gate.Forget = &n.meter, n.forgetTenant
 	return n
@@ -275,7 +278,7 @@ func (n *node) listenGRPC(ctx context.Context, e server.Exposure, handler http.H
 	if open {
 		n.log.Warn("listening for OTLP on a non-loopback address without TLS and authentication: anyone who can reach it can write data", "address", address)
 	}
-	if n.grpc, err = server.New(ctx, address, n.options.WebConfigFile, n.descriptors.Connections, remote.GRPC(handler), n.log); err != nil {
+	if n.grpc, err = server.New(ctx, address, n.options.WebConfigFile, n.descriptors.Connections, n.routes.reportHTTPWrites(remote.GRPC(handler)), n.log); err != nil {
 		return err
 	}
 	n.log.Info("listening for OTLP over gRPC", "address", n.grpc.Address())

@@ -26,6 +26,7 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/limits"
+	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -252,7 +253,11 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 		if err := access.CheckPermission(ctx, access.Delete); err != nil {
 			return err
 		}
-		access.LogChange(ctx, "SQL DELETE")
+		var statement string
+		if running := queries.Of(ctx); running != nil {
+			statement = running.Text
+		}
+		n.auth.LogChange(ctx, "SQL DELETE", statement)
 		return nil
 	}
 	o.WALDir, _ = n.store.Log()

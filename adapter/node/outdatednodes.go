@@ -10,11 +10,12 @@ import (
 
 // outdatedNodes returns the running nodes that do not support a tenant's settings. Without support for iceberg, a node could
 // not read the tenant's files; a stopped one does not matter, because it cannot open the catalog again. Without support for
-// limits per team, it would ignore all of the tenant's limits.
+// limits per team, it would ignore all of the tenant's limits, and without support for blocked queries, it would run them.
 func (n *node) outdatedNodes(ctx context.Context, settings json.RawMessage) ([]string, error) {
 	s, _ := config.StoredTenantSettings(settings) // The caller rejects invalid settings.
 	teamLimits := s.HasTeamLimits()
-	if !s.Iceberg && !teamLimits {
+	blocks := len(s.BlockedQueries) > 0
+	if !s.Iceberg && !teamLimits && !blocks {
 		return nil, nil
 	}
 	nodes, err := n.ring.Statuses(ctx)
@@ -22,7 +23,8 @@ func (n *node) outdatedNodes(ctx context.Context, settings json.RawMessage) ([]s
 	for _, other := range nodes {
 		lacksIceberg := s.Iceberg && other.FileFormat < block.IcebergFormat
 		lacksTeamLimits := teamLimits && !other.TeamLimits
-		if other.Up && (lacksIceberg || lacksTeamLimits) {
+		lacksBlocking := blocks && !other.BlockedQueries
+		if other.Up && (lacksIceberg || lacksTeamLimits || lacksBlocking) {
 			outdated = append(outdated, other.Name)
 		}
 	}

@@ -37,7 +37,7 @@ func TestSettingsNeedUpgradedNodes(t *testing.T) {
 		}
 		return r
 	}
-	current := member.About{FileFormat: block.IcebergFormat, TeamLimits: true}
+	current := member.About{FileFormat: block.IcebergFormat, TeamLimits: true, BlockedQueries: true}
 	n := &node{ring: join("node-a", current)}
 	r, token := guarded(t, access.ByToken)
 	r.access.Outdated, r.access.Check = n.accessAPI().Outdated, func(json.RawMessage) error { return nil }
@@ -65,6 +65,9 @@ func TestSettingsNeedUpgradedNodes(t *testing.T) {
 	request(http.MethodPost, "", `{"name": "other", `+teamLimits("null"), http.StatusConflict, "settings: node-b.")
 	request(http.MethodPatch, "/crimson", "{"+teamLimits(`{"default": 1}`), http.StatusConflict, "settings: node-b.")
 	request(http.MethodPatch, "/crimson", "{"+teamLimits("null"), http.StatusOK, `"limits":{}`)
+	const blocked = `{"settings": {"blocked_queries": [{"query": "up", "reason": "r"}]}}`
+	request(http.MethodPatch, "/crimson", blocked, http.StatusConflict, "settings: node-b.")
 	join("node-b", current)
+	request(http.MethodPatch, "/crimson", blocked, http.StatusOK, "blocked_queries")
 	request(http.MethodPatch, "/crimson", "{"+teamLimits(`{"default": 1}`), http.StatusOK, `{"default":1}`)
 }

@@ -237,6 +237,7 @@ func (n *node) applyProcess(c config.Config) error {
 		return err
 	}
 	n.routes.profiles.Store(c.Runtime.Profiles)
+	n.tracker.Log.SetThreshold(time.Duration(c.Query.LogSlowerThan))
 	n.level.Set(c.Log.Severity())
 	return nil
 }

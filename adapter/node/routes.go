@@ -21,6 +21,7 @@ import (
 	"herringbone/adapter/page"
 	"herringbone/internal/envelope"
 	"herringbone/remote"
+	"herringbone/remote/rejected"
 	"herringbone/ring"
 	"herringbone/storage/iceberg/rest"
 	"herringbone/storage/queries"
@@ -64,6 +65,7 @@ type routes struct {
 	profiles atomic.Bool  // Served also when admin is false.
 	reload   http.Handler // POST /-/reload.
 	queries  *queries.HTTP
+	rejected *rejected.List
 	auth     *access.Authenticator
 	access   *access.API
 	origins  http.CrossOriginProtection
@@ -149,6 +151,7 @@ func (r *routes) table() []route {
 		{"/api/v1/sql", forSeriesReaders, sql}, // Whether it may delete is asked when it does.
 		{"GET /api/v1/status/nodes", forWatchers, r.whenReady(func(a *api) http.Handler { return a.nodes })},
 		{"GET /api/v1/status/ha_tracker", forReaders, r.whenReady(func(a *api) http.Handler { return a.elections })},
+		{"GET /api/v1/status/rejected_samples", forReadersOf, r.whenOpen(func(*api) http.Handler { return http.HandlerFunc(r.serveRejected) })},
 		{"GET /api/v1/status/compactor", forWatchers, r.whenReady(func(a *api) http.Handler { return a.compactor })},
 	}
 	for _, path := range remote.Paths() {
@@ -202,7 +205,7 @@ func (r *routes) promql() []route {
 		list = append(list, route{"/api/v1/" + path, forReaders, query})
 	}
 	for _, path := range []string{
-		"query", "query_range", "query_exemplars", "format_query", "parse_query", "explain", "read",
+		"query", "query_range", "query_exemplars", "format_query", "parse_query", "subexpressions", "explain", "read",
 		"labels", "label/{name}/values", "cardinality/{what}", "series", "metadata", "export", "status/tsdb", "status/tsdb/blocks", "status/buildinfo",
 		"features", "openapi.yaml", "search/{what}",
 		// Nothing is scraped here: Grafana gets empty lists.

@@ -16,7 +16,6 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/rules"
 	"herringbone/storage/limits"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -65,7 +64,8 @@ func (n *node) openRules() error {
 		MultiTenant: func() bool { return n.auth.Mode() != access.Off },
 	}
 	if n.pipeline != nil {
-		o.Sink, o.RepairSink = n.pipeline, n.pipeline.WithoutForwarding()
+		o.Sink = ruleSink{n.pipeline, n.routes.rejected}
+		o.RepairSink = ruleSink{n.pipeline.WithoutForwarding(), n.routes.rejected}
 	}
 	n.rules, err = rules.New(o, s)
 	n.rulePeers.manager.Store(n.rules)
@@ -123,6 +123,6 @@ func (r *routes) rules() []route {
 		{"POST /config/v1/rules/{namespace}", forEditors, edit},
 		{"DELETE /config/v1/rules/{namespace}", forEditors, edit},
 		{"DELETE /config/v1/rules/{namespace}/{group}", forEditors, edit},
-		{"POST " + rules.BackfillPath, forEditors, queries.WithClient(edit)},
+		{"POST " + rules.BackfillPath, forEditors, edit},
 	}
 }

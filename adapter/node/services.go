@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"path/filepath"
 	"runtime/debug"
@@ -183,6 +184,7 @@ func (n *node) guardAdmin(next http.Handler) http.Handler {
 func (n *node) deleteSeries(s *storage.Store) func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error) {
 	return func(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (string, error) {
 		receipt, err := s.Delete(ctx, t, minT, maxT, matchers)
+		access.DescribeChange(ctx, fmt.Sprintf("delete request %s for %v", receipt.ID, matchers))
 		return receipt.ID, err
 	}
 }
@@ -213,7 +215,7 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 	s := n.store
 	o := c.Query.Options()
 	o.Scope = access.Scope
-	o.Source, o.Exemplars, o.Metadata, o.Aggregates = n.askedFor.Source(s), s, s, n.askedFor.Aggregates(s)
+	o.Source, o.Exemplars, o.Metadata, o.Aggregates = n.askedFor.Source(s), n.askedFor.Exemplars(s), s, n.askedFor.Aggregates(s)
 	o.RecordUnread = n.askedFor.Asked
 	if n.options.AdminAPI || n.auth.Mode() == access.ByToken {
 		o.Delete = n.deleteSeries(s)
@@ -229,7 +231,7 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 	}
 	o.Gatherer, o.Logger = n.gatherer, n.log
 	o.Config = func() string { return *n.shownConfig.Load() }
-	o.Flags, o.ExternalURL = n.options.Flags, n.options.ExternalURL
+	o.Flags, o.ExternalURL = withRetentionFlag(n.options.Flags, c.Storage.Retention), n.options.ExternalURL
 	o.Retention = func() string { return n.describeRetention(c.Storage) }
 	o.CORSOrigin = n.options.CORSOrigin
 	if o.CORSOrigin == "" {
@@ -246,6 +248,18 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 		return nil
 	}
 	return o
+}
+
+// withRetentionFlag adds the flag from which tools such as pint learn the retention period. They take 0s for Prometheus' default
+// of 15 days, so unlimited retention is shown as 100 years.
+func withRetentionFlag(flags map[string]string, retention config.Duration) map[string]string {
+	period := "100y"
+	if retention > 0 {
+		period = retention.String()
+	}
+	all := map[string]string{"storage.tsdb.retention.time": period}
+	maps.Copy(all, flags)
+	return all
 }
 
 // queryMemorySize is the memory that all queries share: what the configuration says,

@@ -124,6 +124,12 @@ func (n *node) limitsOf(c config.Config) *tenantLimits {
 		} else if !reflect.DeepEqual(own, c.Limits) {
 			all.overrides[t] = own.Limits()
 		}
+		if blocked, err := s.Blocked(); err != nil {
+			n.log.Error("could not apply blocked_queries, so none of the tenant's queries are blocked", "tenant", t, "err", err)
+		} else if len(blocked) > 0 {
+			own := *all.of(t)
+			own.BlockedQueries, all.overrides[t] = blocked, &own
+		}
 		if s.Alertmanager != "" {
 			own := *all.of(t)
 			own.Alertmanager, all.overrides[t] = s.Alertmanager, &own

@@ -14,7 +14,7 @@ import (
 // openWrite creates the handler of all write protocols. It lasts as long as the node; reloads only change its settings.
 func (n *node) openWrite() (http.Handler, error) {
 	if !n.cfg.Roles.Has(config.Ingest) {
-		return http.HandlerFunc(refuseWrites), nil
+		return http.HandlerFunc(n.routes.rejectWithoutIngestRole), nil
 	}
 	o, err := writeOptions(n.cfg)
 	if err != nil {
@@ -22,6 +22,7 @@ func (n *node) openWrite() (http.Handler, error) {
 	}
 	o.Pipeline, o.Tenant, o.Filter, o.Registerer, o.Logger = n.pipeline, access.TenantID, access.Filter, n.registry, n.log
 	o.Unconfirmed = access.Unconfirmed
+	o.Rejected, o.Caller = n.routes.rejected, callerName
 	if n.write, err = remote.NewWriteHandler(o); err != nil {
 		return nil, fmt.Errorf("open remote write: %w", err)
 	}

@@ -33,7 +33,7 @@ func RejectConflicts(b *series.Batch, result *series.Written, reserve func(int64
 				continue
 			}
 			e.Samples--
-			result.Reject(series.ReasonUntranslated, 1, func() string { return describeConflict(e.Key, s.T, s.V, w.value) })
+			result.RejectSeries(series.ReasonUntranslated, e.Key, 1, func() string { return describeConflict(e.Key, s.T, s.V, w.value) })
 		}
 	}
 	b.Samples, b.Entries = kept, slices.DeleteFunc(b.Entries, func(e series.Entry) bool { return e.Len() == 0 })

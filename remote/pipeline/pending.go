@@ -97,7 +97,7 @@ const maxRejectedName = 1025
 
 // reject counts n samples of a series as rejected.
 func (w *pendingWrite) reject(e *series.Entry, why series.Reason, n int, example func() string) fate {
-	w.result.Reject(why, n, example)
+	w.result.RejectSeries(why, e.Key, n, example)
 	// The samples of one series can be rejected one by one, and its labels can be long.
 	if len(e.Key) != len(w.rejectedKey) || len(e.Key) > 0 && &e.Key[0] != &w.rejectedKey[0] {
 		name, _, _ := series.FindLabel(e.Key, metricName)

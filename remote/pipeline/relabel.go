@@ -179,7 +179,7 @@ func (r *relabeler) reportMerged(example *uncachedEdit, n int) {
 		return
 	}
 	r.warned = time.Now()
-	r.log.Warn("receive_relabel_configs give several series the same labels; they are stored as one series, and samples with the same timestamp overwrite each other",
+	r.log.Warn("receive_relabel_configs give several series the same labels; they are stored as one series, and samples with the same timestamp overwrite each other, so their rates and sums are wrong",
 		"series", Describe(example.before), "becomes", Describe(example.after), "affected_series", n)
 }
 

@@ -376,6 +376,8 @@ type About struct {
 	AddressChecks bool `json:"address_checks,omitempty"`
 	// TeamLimits is set if it supports limits.active_series_per_team. Releases up to 0.5.0 omit it.
 	TeamLimits bool `json:"team_limits,omitempty"`
+	// BlockedQueries is set if it supports the tenant setting blocked_queries. Releases up to 0.6.0 omit it.
+	BlockedQueries bool `json:"blocked_queries,omitempty"`
 	catalog.WALState
 	// Answered are the questions of other nodes that it has done, as far as they still ask: see Ask.
 	Answered []string `json:"answered,omitempty"`

@@ -26,7 +26,7 @@ type Request struct {
 	// Filter restricts the read to some series of each tenant. The data sources get it from FilterOf.
 	Filter restrict.Filter
 	// Kind and Text are shown in the list of active queries. A read without a Kind is not listed, and a PromQL query is
-	// listed by Query.Track once it has been parsed.
+	// listed by Query.Track once it has been parsed. Limits.BlockedQueries are matched against Text.
 	Kind queries.Kind
 	Text string
 	// MaxWait bounds the time in the queue. If it is 0, only the context does.
@@ -49,7 +49,7 @@ var noLimits = func() *Limiter {
 // each limit applies. The read runs under the returned context, and the caller calls Query.End after it has sent the
 // result.
 //
-// It fails with the error of ctx, or with an *Error if too many queries are waiting already.
+// It fails with the error of ctx, with queries.ErrBlocked, or with an *Error if too many queries are waiting already.
 func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query, error) {
 	if len(r.Tenants) == 0 {
 		return ctx, nil, errors.New("query has no tenant")
@@ -63,8 +63,16 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 	for _, t := range r.Tenants {
 		q.join(t)
 	}
-	if err := q.takeSlots(ctx, r.MaxWait); err != nil {
+	arrived := time.Now()
+	err := g.checkBlocked(ctx, &r)
+	if err == nil {
+		err = q.takeSlots(ctx, r.MaxWait)
+	}
+	if err != nil {
 		q.release()
+		if !r.Part { // The coordinator evaluates a rejected part itself.
+			a.Tracker.Rejected(ctx, queries.Query{Tenants: r.Tenants, Kind: r.Kind, Text: r.Text}, time.Since(arrived), err)
+		}
 		return ctx, nil, err
 	}
 	q.began, q.memory = time.Now(), a.Memory.Open()

@@ -50,6 +50,8 @@ type Limits struct {
 
 	// Of one query.
 
+	BlockedQueries []BlockedQuery
+
 	SamplesPerQuery int64 // That it reads. Does not apply to SQL.
 	SeriesPerQuery  int64 // That its selectors find, likewise.
 	MemoryPerQuery  int64 // Bytes, without those of SQL's processes.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/envelope"
 	"herringbone/storage/series"
@@ -36,15 +35,13 @@ type HTTP struct {
 type shown struct {
 	Tenant string `json:"tenant,omitempty"` // Set if it differs from the tenant of the request.
 
-	ID      int64   `json:"id"`
-	Kind    Kind    `json:"kind"`
-	Query   string  `json:"query"`
-	Start   float64 `json:"start,omitempty"` // Of range queries, as are End and Step, in seconds.
-	End     float64 `json:"end,omitempty"`
-	Step    float64 `json:"step,omitempty"`
-	Client  string  `json:"client,omitempty"`
-	Agent   string  `json:"user_agent,omitempty"`
-	User    string  `json:"user,omitempty"`
+	ID    int64   `json:"id"`
+	Kind  Kind    `json:"kind"`
+	Query string  `json:"query"`
+	Start float64 `json:"start,omitempty"` // Of range queries, as are End and Step, in seconds.
+	End   float64 `json:"end,omitempty"`
+	Step  float64 `json:"step,omitempty"`
+	Source
 	Began   float64 `json:"started"` // In seconds since 1970.
 	Seconds float64 `json:"seconds"`
 	Samples int64   `json:"samples"` // Read so far, by PromQL.
@@ -65,8 +62,8 @@ func (r *Running) shown(v Viewer, now time.Time) shown {
 	return shown{
 		Tenant: v.label(r.Tenants), ID: r.ID, Kind: r.Kind, Query: r.Text,
 		Start: seconds(r.From), End: seconds(r.To), Step: seconds(r.Step),
-		Client: r.Client, Agent: r.Agent, User: r.User,
-		Began: seconds(r.Began.UnixMilli()), Seconds: now.Sub(r.Began).Seconds(),
+		Source: r.Source,
+		Began:  seconds(r.Began.UnixMilli()), Seconds: now.Sub(r.Began).Seconds(),
 		Samples: r.Samples(), Rows: r.Rows(), Memory: r.memory.InUse(), Percent: r.Percent(),
 	}
 }
@@ -109,7 +106,13 @@ func (h *HTTP) Top() http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		return h.Tracker.Top(v, by, window, n), nil
+		switch group := r.FormValue("group"); group {
+		case "", "query":
+			return h.Tracker.Top(v, by, window, n), nil
+		case "source", "panel":
+			return h.Tracker.TopSources(v, by, window, n, group == "panel"), nil
+		}
+		return nil, series.Errorf(series.ErrInvalid, `parameter "group" must be query, source or panel`)
 	})
 }
 
@@ -124,6 +127,11 @@ func (h *HTTP) Usage() http.Handler {
 		if err != nil {
 			return nil, err
 		}
+		order := r.FormValue("sort")
+		byCost := order == "cost" && r.FormValue("days") != ""
+		if !byCost && order != "" && order != "reads" {
+			return nil, series.Errorf(series.ErrInvalid, `parameter "sort" must be reads, or cost together with "days"`)
+		}
 		metrics, err := h.Metrics(r.Context(), tenant)
 		if err != nil {
 			return nil, err
@@ -135,54 +143,18 @@ func (h *HTTP) Usage() http.Handler {
 			if err != nil {
 				return nil, err
 			}
-			if list, since, pruned, err = h.past(r.Context(), tenant, metrics, days); err != nil {
+			if list, since, pruned, err = h.past(r.Context(), tenant, list, days); err != nil {
 				return nil, err
 			}
 		}
 		if r.FormValue("le") != "" {
 			list = slices.DeleteFunc(list, func(u Usage) bool { return u.Reads > int64(most) })
 		}
-		return map[string]any{"since": since, "pruned": pruned, "total": len(list), "metrics": list[:min(n, len(list))]}, nil
+		if byCost {
+			sortByCost(list)
+		}
+		return map[string]any{"since": since, "pruned": pruned, "not_counted": notCounted, "total": len(list), "metrics": list[:min(n, len(list))]}, nil
 	})
-}
-
-// past tells how often metrics were read on the last days, on any node, and since when that is known. pruned is true if
-// some reads are missing.
-func (h *HTTP) past(ctx context.Context, t series.Tenant, metrics []string, days int) (list []Usage, since int64, pruned bool, err error) {
-	today := series.Day(time.Now().UnixMilli())
-	since = today * series.DayMillis / 1000
-	list, place := make([]Usage, len(metrics)), make(map[string]int, len(metrics))
-	for i, name := range metrics {
-		list[i].Metric, place[name] = name, i
-	}
-	err = h.Past(ctx, t, today-int64(days)+1, func(d *usage.Day) error {
-		at := d.Day * series.DayMillis / 1000
-		since, pruned = min(since, at), pruned || d.MissesReads()
-		read := func(i int, n int64) {
-			if n > 0 {
-				list[i].Reads, list[i].Last = list[i].Reads+n, max(list[i].Last, at)
-			}
-		}
-		for name, f := range d.Metric {
-			if i, known := place[name]; known {
-				read(i, f[usage.MetricReads])
-			}
-		}
-		for text, n := range d.Patterns {
-			m, err := labels.NewMatcher(labels.MatchRegexp, labels.MetricName, text)
-			if err != nil {
-				return err
-			}
-			for i := range list {
-				if m.Matches(list[i].Metric) {
-					read(i, n)
-				}
-			}
-		}
-		return nil
-	})
-	sortUsage(list)
-	return list, since, pruned, err
 }
 
 // errNotRunning answers 404.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,10 +19,13 @@ var ErrCancelled = errors.New("the query was cancelled by an administrator")
 //
 // Concurrency: all methods may be called from any goroutine.
 type Tracker struct {
+	Log *Log // May be set before the first query.
+
 	mu     sync.Mutex // Guards what follows.
 	last   int64
 	active map[int64]*Running
-	sums   sums
+	sums   sums // By text.
+	owners sums // By Source.owner.
 }
 
 // NewTracker makes a Tracker without queries.
@@ -34,12 +36,11 @@ func NewTracker() *Tracker { return &Tracker{active: map[int64]*Running{}} }
 // Concurrency: all methods may be called from any goroutine, End once.
 type Running struct {
 	Query
-	ID     int64
-	Client string // Address; empty if it is not known.
-	Agent  string // The User-Agent of its request.
-	User   string // Empty unless the caller is an OpenID Connect user.
-	Began  time.Time
+	Source
+	ID    int64
+	Began time.Time
 
+	nested  bool // It is part of another query, whose cost includes it.
 	tracker *Tracker
 	cancel  context.CancelCauseFunc
 	memory  *Reservation
@@ -59,11 +60,7 @@ func (t *Tracker) Begin(ctx context.Context, q Query) (context.Context, *Running
 		return ctx, nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	r := &Running{Query: q, Began: time.Now(), tracker: t, cancel: cancel, memory: ReservationOf(ctx)}
-	if c, ok := ctx.Value(clientKey{}).(client); ok {
-		r.Client, r.Agent = c.address, c.agent
-	}
-	r.User, _ = ctx.Value(userKey{}).(string)
+	r := &Running{Query: q, Source: SourceOf(ctx), Began: time.Now(), nested: Of(ctx) != nil, tracker: t, cancel: cancel, memory: ReservationOf(ctx)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.last++
@@ -126,19 +123,33 @@ func (r *Running) End(err error) {
 	}
 	t, now := r.tracker, time.Now()
 	r.cancel(nil)
+	took := now.Sub(r.Began).Seconds()
+	one := Sum{Source: r.Source, Count: 1, Seconds: took, Longest: took, Samples: r.Samples(), Rows: r.Rows(), Memory: r.memory.Peak()}
+	if err != nil {
+		one.Failed = 1
+	}
+	if !r.nested {
+		t.Log.record(&r.Query, &one, err)
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.active, r.ID)
 	switch r.Kind {
-	case RemoteRead, Export, Federation, Cardinality, Lookup:
-		return // Only PromQL and SQL queries are summed up.
+	case RemoteRead, Export, Federation, Cardinality, Lookup: // Only PromQL and SQL queries are summed up by text.
+	default:
+		t.sums.add(now, &r.Query, &one)
 	}
-	took := now.Sub(r.Began).Seconds()
-	one := Sum{Count: 1, Seconds: took, Longest: took, Samples: r.Samples(), Rows: r.Rows(), Memory: r.memory.Peak()}
-	if err != nil {
-		one.Failed = 1
+	if !r.nested {
+		one.Source = r.owner()
+		t.owners.at(now).add(sumKey{tenants: r.Tenants.String(), owner: one.Source}, r.Tenants, &one)
 	}
-	t.sums.add(now, &r.Query, &one)
+}
+
+// Rejected logs a query that failed before Begin, after it had waited for some time.
+func (t *Tracker) Rejected(ctx context.Context, q Query, waited time.Duration, err error) {
+	if t != nil {
+		t.Log.record(&q, &Sum{Source: SourceOf(ctx), Seconds: waited.Seconds()}, err)
+	}
 }
 
 // Viewer is a caller who lists or cancels queries. The zero value sees none.
@@ -171,14 +182,21 @@ func (v Viewer) label(query series.TenantSet) string {
 func (t *Tracker) Top(v Viewer, by Order, window time.Duration, n int) Top {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.sums.top(v, by, window, n)
+	return t.sums.top(v, by, window, n, false)
+}
+
+// TopSources is Top for dashboards, rule groups and other callers. With byPanel, each panel of a dashboard has its own sum.
+func (t *Tracker) TopSources(v Viewer, by Order, window time.Duration, n int, byPanel bool) Top {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.owners.top(v, by, window, n, !byPanel)
 }
 
 // Forget drops the finished queries of a deleted tenant, including cross-tenant queries.
 func (t *Tracker) Forget(tenant series.Tenant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, slot := range t.sums.slots {
+	for _, slot := range slices.Concat(t.sums.slots, t.owners.slots) {
 		delete(slot.pruned.tenants, tenant)
 		for k := range slot.sums {
 			if slot.sums[k].tenants.Contains(tenant) {
@@ -213,30 +231,6 @@ func (t *Tracker) Cancel(v Viewer, id int64) bool {
 	}
 	r.cancel(ErrCancelled)
 	return true
-}
-
-type clientKey struct{}
-
-// client is who asks.
-type client struct{ address, agent string }
-
-// maxAgent bounds the length of the user agent that is kept.
-const maxAgent = 100
-
-// WithClient lets Begin know who sent the request.
-func WithClient(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		agent := r.UserAgent()
-		c := client{address: r.RemoteAddr, agent: agent[:min(len(agent), maxAgent)]}
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), clientKey{}, c)))
-	})
-}
-
-type userKey struct{}
-
-// WithUser tells Begin the name of the user who sent the request.
-func WithUser(ctx context.Context, name string) context.Context {
-	return context.WithValue(ctx, userKey{}, name)
 }
 
 // Kind is the language or API of a query.

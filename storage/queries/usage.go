@@ -43,13 +43,15 @@ const (
 )
 
 // Sum is what the queries of one text took. Those of a range query with another length
-// or step are queries of their own.
+// or step are queries of their own. The sum of a source has no kind or text.
 type Sum struct {
 	tenants series.TenantSet
 	Tenant  string `json:"tenant,omitempty"` // Set if it differs from the tenant of the request.
 
-	Kind  Kind   `json:"kind"`
-	Query string `json:"query"`
+	Source Source `json:"source"` // Of the latest query.
+
+	Kind  Kind   `json:"kind,omitempty"`
+	Query string `json:"query,omitempty"`
 	// Range and Step are those of range queries, in seconds.
 	Range float64 `json:"range_seconds,omitempty"`
 	Step  float64 `json:"step_seconds,omitempty"`
@@ -64,6 +66,7 @@ type Sum struct {
 }
 
 func (s *Sum) add(o *Sum) {
+	s.Source = o.Source
 	s.Count += o.Count
 	s.Failed += o.Failed
 	s.Seconds += o.Seconds
@@ -104,6 +107,7 @@ type sumKey struct {
 	kind        Kind
 	text        string
 	width, step int64
+	owner       Source // Replaces kind, text, width and step in sums by source.
 }
 
 // add counts what a query took that has ended.
@@ -179,7 +183,7 @@ type Top struct {
 }
 
 // top is Tracker.Top.
-func (s *sums) top(v Viewer, by Order, window time.Duration, n int) Top {
+func (s *sums) top(v Viewer, by Order, window time.Duration, n int, mergePanels bool) Top {
 	now := time.Now()
 	top, all := Top{Since: now.Unix(), Queries: []*Sum{}}, map[sumKey]*Sum{}
 	for _, slot := range s.slots {
@@ -192,11 +196,17 @@ func (s *sums) top(v Viewer, by Order, window time.Duration, n int) Top {
 			if !v.sees(one.tenants) {
 				continue
 			}
+			if mergePanels {
+				k.owner.Panel = ""
+			}
 			if all[k] == nil {
 				all[k] = &Sum{Tenant: v.label(one.tenants), Kind: one.Kind, Query: one.Query, Range: one.Range, Step: one.Step}
 				top.Queries = append(top.Queries, all[k])
 			}
 			all[k].add(one)
+			if mergePanels {
+				all[k].Source = k.owner
+			}
 		}
 	}
 	slices.SortFunc(top.Queries, func(a, b *Sum) int {
@@ -214,9 +224,8 @@ const (
 	longestKey   = 200
 )
 
-// Names records which metrics were asked for since it was made: by name, by a pattern
-// that lists names (a|b), or by one with a fixed beginning (node_.*). Questions for
-// anything else, such as all metrics of a job, do not count.
+// Names records which metrics were asked for since it was made, by name or by a regular expression.
+// notCounted lists what it cannot see.
 //
 // Concurrency: all methods may be called from any goroutine.
 type Names struct {
@@ -258,6 +267,9 @@ func NewNames() *Names {
 
 // Asked records a question for the series that match.
 func (n *Names) Asked(tenant series.Tenant, matchers []*labels.Matcher) {
+	if slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return m.Name == ignoreUsageLabel }) {
+		return
+	}
 	for _, m := range matchers {
 		switch {
 		case m.Name != labels.MetricName:
@@ -265,9 +277,26 @@ func (n *Names) Asked(tenant series.Tenant, matchers []*labels.Matcher) {
 			n.AskedFor(tenant, m.Value)
 		case m.Type == labels.MatchRegexp && len(m.SetMatches()) > 0:
 			n.AskedFor(tenant, m.SetMatches()...)
-		case m.Type == labels.MatchRegexp && m.Prefix() != "":
+		case m.Type == labels.MatchRegexp && !selectsEveryName(m.Value):
 			n.add(n.patterns, mostPatterns, nameKey{tenant, m.Value}, m)
 		}
+	}
+}
+
+// ignoreUsageLabel marks the selectors of tools that browse metrics, such as Grafana's Metrics Drilldown and our Explore view.
+const ignoreUsageLabel = "__ignore_usage__"
+
+// selectsEveryName recognises .* and .+, and the forms that Grafana's variables and SQL's LIKE give them.
+func selectsEveryName(pattern string) bool {
+	pattern = strings.Trim(pattern, "^$()")
+	rest := strings.ReplaceAll(pattern, ".*", "")
+	return rest == "" || rest == ".+"
+}
+
+// read is Asked, except for the cardinality API: looking at what an unused metric costs must not make it a used one.
+func (n *Names) read(ctx context.Context, tenant series.Tenant, matchers []*labels.Matcher) {
+	if r := Of(ctx); r == nil || r.Kind != Cardinality {
+		n.Asked(tenant, matchers)
 	}
 }
 
@@ -324,6 +353,11 @@ type Usage struct {
 	Reads  int64  `json:"reads"`
 	// Last is when it was last read, in seconds; 0 is never.
 	Last int64 `json:"last_read"`
+
+	// The cost is known only in a report over days.
+	Series  int64 `json:"series,omitempty"`  // Of today or yesterday, whichever has more.
+	Samples int64 `json:"samples,omitempty"` // Of all days of the report.
+	Bytes   int64 `json:"bytes,omitempty"`   // The estimated size of those samples in files.
 }
 
 // Usage returns how often each of these metrics was read, the least read first. If
@@ -383,13 +417,33 @@ type source struct {
 }
 
 func (s *source) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
-	s.names.Asked(t, q.Matchers)
+	s.names.read(ctx, t, q.Matchers)
 	return s.Source.Select(ctx, t, q)
 }
 
 func (s *source) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
-	s.names.Asked(t, q.Matchers)
+	s.names.read(ctx, t, q.Matchers)
 	return s.Source.LabelValues(ctx, t, name, q)
+}
+
+func (s *source) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
+	s.names.read(ctx, t, q.Matchers)
+	return s.Source.LabelNames(ctx, t, q)
+}
+
+// Exemplars is Source for exemplars.
+func (n *Names) Exemplars(s series.ExemplarSource) series.ExemplarSource { return &exemplars{s, n} }
+
+type exemplars struct {
+	series.ExemplarSource
+	names *Names
+}
+
+func (e *exemplars) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*labels.Matcher) ([]series.ExemplarSeries, error) {
+	for _, matchers := range sets {
+		e.names.Asked(t, matchers)
+	}
+	return e.ExemplarSource.SelectExemplars(ctx, t, minT, maxT, sets...)
 }
 
 type aggregates struct {
@@ -398,6 +452,6 @@ type aggregates struct {
 }
 
 func (a *aggregates) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
-	a.names.Asked(t, q.Matchers)
+	a.names.read(ctx, t, q.Matchers)
 	return a.Source.SelectAggregates(ctx, t, q)
 }

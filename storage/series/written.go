@@ -2,8 +2,10 @@ package series
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/prometheus/model/labels"
 )
 
 // Rejection counts the samples, histograms and exemplars that were set aside
@@ -12,6 +14,7 @@ type Rejection struct {
 	Reason  Reason
 	Count   int
 	Example string // For people: names the series and the cause.
+	Metric  string `json:",omitempty"` // Of the example, if it is known.
 }
 
 // Reason says why a sample was set aside; it is a metric's label value.
@@ -130,14 +133,38 @@ func (w *Written) RejectOf(metric string, n int) {
 
 // Reject adds n set-aside samples. Only the first example of a reason is kept,
 // so example is called at most once a reason.
-func (w *Written) Reject(r Reason, n int, example func() string) {
+func (w *Written) Reject(r Reason, n int, example func() string) { w.RejectMetric(r, "", n, example) }
+
+// RejectMetric is Reject for samples whose metric is known.
+func (w *Written) RejectMetric(r Reason, metric string, n int, example func() string) {
+	if !w.addToRejection(r, n) {
+		metric = strings.Clone(metric[:min(len(metric), maxRejectedNameLength)])
+		w.Rejected = append(w.Rejected, Rejection{Reason: r, Count: n, Example: example(), Metric: metric})
+	}
+}
+
+// RejectSeries is Reject for samples of the series with the given key, which may be malformed.
+func (w *Written) RejectSeries(r Reason, key []byte, n int, example func() string) {
+	if !w.addToRejection(r, n) {
+		w.RejectMetric(r, MetricOfKey(key), n, example)
+	}
+}
+
+// MetricOfKey returns the metric name in a key for a diagnostic, or "". A very long name is truncated.
+func MetricOfKey(key []byte) string {
+	name, _, _ := FindLabel(key, labels.MetricName)
+	return string(name[:min(len(name), maxRejectedNameLength)])
+}
+
+// addToRejection counts n more samples for a reason. It returns false if the reason is new.
+func (w *Written) addToRejection(r Reason, n int) bool {
 	for i := range w.Rejected {
 		if w.Rejected[i].Reason == r {
 			w.Rejected[i].Count += n
-			return
+			return true
 		}
 	}
-	w.Rejected = append(w.Rejected, Rejection{Reason: r, Count: n, Example: example()})
+	return false
 }
 
 // Add adds what became of another part of a write.
@@ -150,7 +177,7 @@ func (w *Written) Add(part *Written) {
 	w.FailedKeys = append(w.FailedKeys, part.FailedKeys...)
 	w.MetadataDeclined = w.MetadataDeclined || part.MetadataDeclined
 	for _, r := range part.Rejected {
-		w.Reject(r.Reason, r.Count, func() string { return r.Example })
+		w.RejectMetric(r.Reason, r.Metric, r.Count, func() string { return r.Example })
 	}
 	for metric, n := range part.RejectedOf {
 		w.RejectOf(metric, n)

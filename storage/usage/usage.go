@@ -83,6 +83,9 @@ type Day struct {
 	Metric map[string]Figures `json:"metrics,omitempty"` // Of All, what is known by metric.
 	// Patterns are regular expressions by which metrics were asked for, and how often.
 	Patterns map[string]int64 `json:"patterns,omitempty"`
+	// ObservedFrom is when a node first served the tenant on that day, in Unix seconds. It is 0 if the day has only samples
+	// that were imported later, and for releases up to 0.6.0, which did not record all patterns.
+	ObservedFrom int64 `json:"observed_from,omitempty"`
 	// Counted is how many samples there were when the series were counted.
 	Counted int64 `json:"counted,omitempty"`
 	// Incomplete: something was damaged, and the figures are too low.
@@ -93,9 +96,10 @@ type Day struct {
 
 // Bounds of one Day. What is beyond them counts for the tenant only.
 const (
-	maxMetrics    = 10_000
-	maxPatterns   = 100
-	maxNameLength = 200
+	maxMetrics       = 10_000
+	maxPatterns      = 500
+	maxPatternLength = 4 << 10
+	maxNameLength    = 200
 )
 
 // AddMetric adds the usage of one metric. The caller must also include it in d.All.
@@ -118,7 +122,7 @@ func (d *Day) AddMetric(metric string, f *Figures) {
 }
 
 func (d *Day) pattern(text string, n int64) {
-	if _, known := d.Patterns[text]; len(text) > maxNameLength || !known && len(d.Patterns) >= maxPatterns {
+	if _, known := d.Patterns[text]; len(text) > maxPatternLength || !known && len(d.Patterns) >= maxPatterns {
 		d.All[MetricReads] += n // See MissesReads.
 		return
 	}
@@ -145,6 +149,9 @@ func (d *Day) Add(o *Day) {
 	}
 	for text, n := range o.Patterns {
 		d.pattern(text, n)
+	}
+	if o.ObservedFrom != 0 && (d.ObservedFrom == 0 || o.ObservedFrom < d.ObservedFrom) {
+		d.ObservedFrom = o.ObservedFrom
 	}
 	d.Counted += o.Counted
 	d.Incomplete = d.Incomplete || o.Incomplete
@@ -199,7 +206,7 @@ func (m *Meter) today(t series.Tenant) *Day {
 			m.days = map[dayKey]*Day{}
 		}
 		key.tenant = series.Tenant(strings.Clone(string(t)))
-		d = &Day{Tenant: key.tenant, Day: key.day}
+		d = &Day{Tenant: key.tenant, Day: key.day, ObservedFrom: time.Now().Unix()}
 		if len(m.days) < maxDays {
 			m.days[key] = d
 		}
@@ -266,7 +273,7 @@ func (m *Meter) RecordMetricRead(t series.Tenant, name string, pattern bool) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(name) <= maxNameLength {
+	if len(name) <= maxPatternLength {
 		name = strings.Clone(name) // It is part of a query's text, and each map assignment stores the key again.
 	}
 	d := m.today(t)

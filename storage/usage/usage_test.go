@@ -19,7 +19,7 @@ func TestDroppedReadsAreReported(t *testing.T) {
 		"patterns":          {reads: 10, pattern: true},
 		"too many names":    {reads: 3 * maxMetrics, want: true},
 		"too many patterns": {reads: 3 * maxPatterns, pattern: true, want: true},
-		"long pattern":      {reads: 1, prefix: strings.Repeat("x", maxNameLength), pattern: true, want: true},
+		"long pattern":      {reads: 1, prefix: strings.Repeat("x", maxPatternLength), pattern: true, want: true},
 	} {
 		var m Meter
 		for i := range c.reads {

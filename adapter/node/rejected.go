@@ -1,0 +1,94 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+
+	"herringbone/adapter/access"
+	"herringbone/internal/envelope"
+	"herringbone/remote"
+	"herringbone/remote/rejected"
+	"herringbone/storage/series"
+	"herringbone/storage/status"
+)
+
+// This file serves the examples of rejected writes, and records those that never reach the write handler.
+
+// maxListedRejections bounds the response for an administrator of many tenants.
+const maxListedRejections = 1000
+
+// serveRejected is GET /api/v1/status/rejected_samples. A request that was not authenticated can claim any tenant, so only
+// administrators see its example.
+func (r *routes) serveRejected(w http.ResponseWriter, req *http.Request) {
+	tenants, err := access.TenantFilter(req.Context())
+	if err != nil {
+		refuse(err).ServeHTTP(w, req)
+		return
+	}
+	operator := access.IsOperator(req.Context())
+	list := r.rejected.Recent(func(t series.Tenant) bool {
+		return slices.Contains(tenants, t) || operator && (tenants == nil || t == "")
+	})
+	envelope.Write(w, http.StatusOK, envelope.Success(map[string]any{"examples": list[:min(len(list), maxListedRejections)]}))
+}
+
+func callerName(r *http.Request) string {
+	c, _ := access.CallerOf(r.Context()) // An unknown caller has no name.
+	return cmp.Or(c.User, c.TokenName)
+}
+
+func (r *routes) recordDeniedWrite(req *http.Request, code int, err error) {
+	if canonicalPath(req.URL.Path) != "/api/v1/status/identity" { // That route only tests for the permission.
+		r.rejected.AddLogged(rejected.SenderOf(req), code, rejected.Request(code, err.Error()))
+	}
+}
+
+// rejectWithoutIngestRole replaces the write handler on a node that accepts no writes.
+func (r *routes) rejectWithoutIngestRole(w http.ResponseWriter, req *http.Request) {
+	from := rejected.SenderOf(req)
+	from.Tenant, _ = access.TenantID(req)
+	from.Caller = callerName(req)
+	r.rejected.Add(from, http.StatusServiceUnavailable, series.Rejection{Reason: rejected.WrongEndpoint, Example: errNoWrites.Error()})
+	refuseWrites(w, req)
+}
+
+// rejectGRPC responds to OTLP over gRPC on the HTTP port.
+func (r *routes) rejectGRPC(w http.ResponseWriter, req *http.Request) {
+	const message = "this port does not accept OTLP over gRPC: use the protocol http/protobuf, or the port of --web.grpc-listen-address"
+	r.rejected.Add(rejected.SenderOf(req), http.StatusNotFound, rejected.Request(http.StatusNotFound, message))
+	w.Header().Set("Grpc-Status", "12") // Unimplemented, which is also what clients make of a 404.
+	w.Header().Set("Grpc-Message", message)
+	http.Error(w, message, http.StatusNotFound)
+}
+
+// reportHTTPWrites records the plain HTTP writes that the handler of the gRPC port is about to reject.
+func (r *routes) reportHTTPWrites(grpc http.Handler) http.Handler {
+	const message = "this port accepts only OTLP over gRPC: use the protocol grpc, or the port of --web.listen-address"
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.Method == http.MethodPost && !remote.IsGRPC(req) {
+			r.rejected.Add(rejected.SenderOf(req), http.StatusUnsupportedMediaType, rejected.Request(http.StatusUnsupportedMediaType, message))
+		}
+		grpc.ServeHTTP(w, req)
+	})
+}
+
+// ruleSink records the results of rules that are rejected. Rules retry after temporary errors, and report those themselves.
+type ruleSink struct {
+	next     series.Sink
+	rejected *rejected.List
+}
+
+// Append implements series.Sink.
+func (s ruleSink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+	written, err := s.next.Append(ctx, t, b)
+	from := rejected.Sender{Tenant: t, Client: "rules"}
+	s.rejected.Add(from, 0, written.Rejected...)
+	if errors.Is(err, series.ErrLimit) || errors.Is(err, series.ErrInvalid) {
+		code, _ := status.Of(err)
+		s.rejected.Add(from, 0, rejected.Request(code, err.Error()))
+	}
+	return written, err
+}
