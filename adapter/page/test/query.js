@@ -105,7 +105,19 @@ visit('the calendar sets the end time, and the time controls fit in two rows on 
 
 visit('the plan says what was read', `query?g0.expr=${encode('sum(rate(http_requests_total[5m]))')}&g0.tab=explain`, async (page) => {
   await page.getByText(/Reads samples: 24 series in memory/).waitFor();
+  await page.getByText(/without the results cache. A refresh would use the cache/).waitFor();
+  await page.getByRole('button', { name: 'Count series per subexpression' }).click();
+  await page.getByRole('list', { name: 'Series per subexpression' }).getByText(/^24 series$/).nth(1).waitFor();
   await accessible(page);
+});
+
+visit('a point without neighbours is drawn', `query?g0.expr=${encode('vector(time()) % 600 == 0')}&g0.range_input=1d&g0.end_input=2026-01-02 00:00:00&g0.step_input=60`, async (page) => {
+  await page.getByRole('img', { name: 'Graph of 1 series' }).locator('canvas').waitFor();
+  await page.waitForFunction(() => {
+    const canvas = document.querySelector('canvas');
+    const { data } = canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height);
+    return data.some((red, i) => i % 4 === 0 && data[i + 3] === 255 && Math.abs(red - data[i + 2]) > 80);
+  });
 });
 
 visit('mistakes and empty answers are said', 'query', async (page) => {

@@ -17,11 +17,16 @@ visit('rejected samples are listed by reason, and a missing backup is reported',
   await page.getByText('Continuous backup is not configured').waitFor();
   await page.getByRole('heading', { name: '4xx errors' }).waitFor();
   await accessible(page);
+  await page.getByRole('link', { name: 'Recent examples' }).click();
+  await page.getByRole('listitem').filter({ hasText: /too_far_in_future.*early.*2 samples.*Remedy: Check/ }).waitFor();
 });
 
 visit('queries that ended are listed and can be run again', 'status?show=queries', async (page) => {
   const query = 'memory_used_bytes / 1024';
-  for (let i = 0; i < 40; i++) await (await fetch(`${base}api/v1/query?query=${encodeURIComponent(query)}`)).arrayBuffer();
+  const headers = { 'X-Dashboard-Uid': '<b>shop</b>', 'X-Panel-Id': '4' };
+  for (let i = 0; i < 40; i++) await (await fetch(`${base}api/v1/query?query=${encodeURIComponent(query)}`, { headers })).arrayBuffer();
+  await page.getByRole('button', { name: 'Panels' }).click();
+  await page.getByRole('region', { name: 'Top sources' }).getByText('Dashboard <b>shop</b>, panel 4').waitFor();
   await page.getByRole('group', { name: 'Sort by' }).getByRole('button', { name: 'Count', exact: true }).click();
   await page.getByRole('region', { name: 'Top queries' }).getByText(query).click();
   await page.getByRole('region', { name: 'Result' }).getByText('shop-3').waitFor();
@@ -30,10 +35,12 @@ visit('queries that ended are listed and can be run again', 'status?show=queries
 visit('cardinality shows large and unread metrics', 'status?show=cardinality', async (page) => {
   await page.getByRole('region', { name: 'Metrics with the most series' }).getByText('sensor_celsius').waitFor();
   await page.getByRole('row', { name: /^sensor_celsius 200 [\d.]+% 0 –$/ }).waitFor(); // As many as an hour ago; a day ago there was nothing.
-  await page.getByRole('region', { name: 'Unused metrics' }).getByText('bulk_00005_total').waitFor();
+  await page.getByRole('region', { name: 'Unused metrics' }).getByRole('link').first().waitFor();
+  await page.getByText('too short to tell').waitFor();
   await accessible(page);
   await page.getByLabel('Selector').fill('sensor_celsius');
   await page.getByRole('button', { name: 'Apply' }).click();
+  await page.reload(); // The selector is in the URL.
   await page.getByRole('heading', { name: '200 matching series' }).waitFor();
   await page.getByRole('region', { name: 'Labels with the most values' }).getByText('__name__').click();
   await page.getByRole('region', { name: 'Values of __name__ with the most series' }).getByText('sensor_celsius').waitFor();

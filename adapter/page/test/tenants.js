@@ -62,7 +62,7 @@ async function visitSections(page, headings) {
   }
 }
 
-const ofTenant = { Usage: 'Rejected samples', Queries: 'Top queries', Cardinality: '6 active series', 'HA pairs': 'No elections' };
+const ofTenant = { Usage: 'Rejected samples', Queries: 'Top queries', 'Rejected writes': 'Recent rejections', Cardinality: '6 active series', 'HA pairs': 'No elections' };
 
 visit('signing in checks the token and opens the link', 'query?g0.expr=amber_large', async (page) => {
   const { token, id } = await newTenant('amber');
@@ -204,7 +204,7 @@ visit('an operator sees the backup, and switches tenants', 'status', async (page
 
 visit('header mode asks for a tenant, and shows the node without one', 'status', async (page) => {
   await seed(byHeader, 'indigo');
-  await visitSections(page, { Node: 'CPU cores', Compaction: 'Files by level', Deletes: 'No delete requests', Tenants: 'Query CPU time', Clients: 'X-Scope-OrgID', Configuration: 'Active configuration' });
+  await visitSections(page, { Node: 'CPU cores', 'Rejected writes': 'Recent rejections', Compaction: 'Files by level', Deletes: 'No delete requests', Tenants: 'Query CPU time', Clients: 'X-Scope-OrgID', Configuration: 'Active configuration' });
   await page.goto(`${byHeader}query?g0.expr=indigo_small`);
   await submit(page, 'Tenant', 'indigo');
   await page.getByRole('img', { name: 'Graph of 1 series' }).waitFor();

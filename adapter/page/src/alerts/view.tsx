@@ -58,6 +58,8 @@ export default function Alerts({ params }: { params: URLSearchParams }) {
   const asked = useAnswer((signal) => data<{ groups: Group[] }>('api/v1/rules', {}, { signal }), [], 10_000);
   const all = asked.data?.groups.flatMap((group) => group.rules.map((rule, index) => ({ group, rule, key: JSON.stringify([group.file, group.name, index]) })));
   const shown = all?.filter(({ group, rule }) => matches(rule, filter) && searchText(group, rule).includes(search.toLowerCase())).sort((a, b) => urgency(b.rule) - urgency(a.rule));
+  const rendered = shown?.slice(0, maxRules) ?? [];
+  const quiet = rendered.filter(({ rule }) => !needsAttention(rule));
   const total = (name: Filter) => all?.filter(({ rule }) => matches(rule, name)).length ?? 0;
   const options = filters.map(([name, text]) => [name, all ? `${text} (${total(name)})` : text] as const);
   return (
@@ -75,7 +77,20 @@ export default function Alerts({ params }: { params: URLSearchParams }) {
       )}
       {!shown && !asked.error && <Loading />}
       {shown?.length === 0 && <Empty>{all?.length ? 'No rules match.' : 'There are no rules. Add them with rule_files or the rules API.'}</Empty>}
-      {shown?.slice(0, maxRules).map(({ key, group, rule }) => <RuleCard key={key} group={group} rule={rule} search={search} />)}
+      {rendered.filter(({ rule }) => needsAttention(rule)).map(({ key, group, rule }) => <RuleCard key={key} group={group} rule={rule} search={search} />)}
+      {quiet.length > 0 && (
+        <section className="panel">
+          <h2>{count(quiet.length, filter === 'recording' ? 'recording rule' : 'inactive rule')}</h2>
+          <div className="quiet-rules">
+            {quiet.map(({ key, group, rule }) => (
+              <details key={key}>
+                <summary>{rule.name} <span className="statistics">{group.name}</span></summary>
+                <RuleCard group={group} rule={rule} search={search} />
+              </details>
+            ))}
+          </div>
+        </section>
+      )}
       {shown && shown.length > maxRules && <Empty>Search to see the other {count(shown.length - maxRules, 'rule')}.</Empty>}
     </main>
   );
@@ -84,6 +99,8 @@ export default function Alerts({ params }: { params: URLSearchParams }) {
 const matches = (rule: Rule, filter: Filter) => rule.type === filter || rule.state === filter || (filter === 'failing' && rule.health === 'err');
 
 const urgency = (rule: Rule) => (rule.health === 'err' ? 3 : ['pending', 'firing'].indexOf(rule.state ?? '') + 1);
+
+const needsAttention = (rule: Rule) => urgency(rule) > 0 || !!rule.warnings?.length;
 
 const searchText = (group: Group, rule: Rule) =>
   [group.file, group.name, rule.name, ...[rule.labels ?? {}, ...(rule.alerts ?? []).map((a) => a.labels)].map(seriesName)].join('\n').toLowerCase();

@@ -25,7 +25,8 @@ export async function unreadiness(): Promise<string | undefined> {
   try {
     const answer = await fetch('-/ready?for=queries', { cache: 'no-store' });
     if (answer.ok) return undefined;
-    const { status, waits_for } = (await answer.json()) as { status: string; waits_for?: string };
+    const { status, waits_for, done_bytes, total_bytes } = (await answer.json()) as { status: string; waits_for?: string; done_bytes: number; total_bytes: number };
+    if (status === 'replaying' && total_bytes > 0 && !waits_for) return `The server is replaying the WAL (${Math.floor((100 * done_bytes) / total_bytes)}%).`;
     return waits_for ? 'The server is waiting for the catalog.' : `The server is ${phases[status] ?? 'not ready'}.`;
   } catch {
     return noConnection; // Nobody answered, or a proxy in its place.

@@ -11,6 +11,7 @@ import { TimePicker } from '../parts/timepicker';
 import { encode, newPanel } from '../query/state';
 import { type TimeWindow, autoStep, parseRefresh, refreshMillis } from '../timewindow';
 import { LabelTable, valuesOf } from './labels';
+import { LatestData } from './latest';
 import { TypeBadge } from './list';
 import type { Metric } from './metrics';
 import { SuggestedPlot } from './plot';
@@ -34,13 +35,18 @@ export function MetricView({ metric: listed, params }: { metric: Metric; params:
     if (by !== undefined) next.set('by', by);
     go('explore', next);
   };
-  const from = selector(listed.name, filters);
-  const series = useAnswer((signal) => inspect(listed, filters, time, signal), [from, time.range, time.end, runs]);
+  // Looking at a metric must not remove it from the list of unused metrics.
+  const browsed = useMemo(() => ({ ...filters, __ignore_usage__: '' }), [filters]);
+  const from = selector(listed.name, browsed);
+  const series = useAnswer((signal) => inspect(listed, browsed, time, signal), [from, time.range, time.end, runs]);
   const found = series.data;
   const metric = found?.metric ?? listed;
   const choices = found && metric.type !== 'histogram' ? splits(found.values, found.count) : [];
   const split = wanted !== undefined && choices.includes(wanted) ? wanted : found?.split;
-  const suggestion = useMemo(() => (split === undefined ? undefined : suggest(metric, { labels: filters, split, step: autoStep(time.range) })), [metric, filters, split, time.range]);
+  const [suggestion, plotted] = useMemo(
+    () => (split === undefined ? [] : [filters, browsed].map((labels) => suggest(metric, { labels, split, step: autoStep(time.range) }))),
+    [metric, filters, browsed, split, time.range],
+  );
 
   return (
     <article className="metric">
@@ -68,9 +74,10 @@ export function MetricView({ metric: listed, params }: { metric: Metric; params:
       </div>
       {series.error && <Failure error={series.error} />}
       {!series.error && !suggestion && <Loading />}
-      {suggestion && found && (
+      {found?.count === 0 && <LatestData from={from} onShow={(end) => show({ ...time, end }, filters)} />}
+      {suggestion && plotted && found && (
         <>
-          <SuggestedPlot suggestion={suggestion} time={time} runs={runs} onZoom={(a, b) => show({ ...time, range: Math.max(1, Math.round(b - a)), end: Math.round(b) }, filters)} />
+          <SuggestedPlot suggestion={plotted} time={time} runs={runs} onZoom={(a, b) => show({ ...time, range: Math.max(1, Math.round(b - a)), end: Math.round(b) }, filters)} />
           <p className="expression">
             {suggestion.queries.map((q) => <code key={q.expr}>{q.expr}</code>)}
             <a href={address('query', encode({ time, combined: suggestion.queries.length > 1, panels: suggestion.queries.map((q) => newPanel(q.expr)) }))}>Open in PromQL</a>

@@ -38,8 +38,8 @@ export async function describeAll(signal: AbortSignal): Promise<Described> {
 
 export function metricsOf(names: string[], { about, counted }: Described = { about: {}, counted: [] }): Metric[] {
   const series = new Map(counted.map((s) => [s.name, s.value]));
-  // Whoever is not among the largest has no more than the last of them.
-  const rest = counted.at(-1)?.value === 1 ? 1 : undefined;
+  // If the list of counts is complete, the other metrics have no recent samples.
+  const rest = counted.length > 0 && counted.length < mostCounted ? 0 : undefined;
   return names.map((name) => {
     const is = describe(name, about);
     return { name, ...is, series: series.get(name) ?? rest, text: `${name}\n${is.help}`.toLowerCase() };

@@ -5,6 +5,8 @@ export interface Column<R> {
   name: string;
   title?: string;
   number?: boolean;
+  /** The column stays in view at the right edge while the others scroll. */
+  pinned?: boolean;
   /** What rows are sorted by; without it the column does not sort. */
   key?: (row: R) => string | number | null;
   cell: (row: R) => ReactNode;
@@ -35,7 +37,7 @@ export function DataGrid<R>({ label, columns, rows, onRow, height = 480 }: GridP
         <thead>
           <tr>
             {columns.map((c) => (
-              <th key={c.name} className={c.number ? 'number' : undefined} aria-sort={sort?.name === c.name ? (sort.down ? 'descending' : 'ascending') : undefined} title={c.title}>
+              <th key={c.name} className={classOf(c)} aria-sort={sort?.name === c.name ? (sort.down ? 'descending' : 'ascending') : undefined} title={c.title}>
                 {c.key ? (
                   <button type="button" onClick={() => setSort({ name: c.name, down: sort?.name === c.name ? !sort.down : !!c.number })}>
                     {c.name}
@@ -50,9 +52,9 @@ export function DataGrid<R>({ label, columns, rows, onRow, height = 480 }: GridP
         <tbody>
           {above > 0 && <tr aria-hidden="true"><td colSpan={columns.length} style={{ height: above, padding: 0 }} /></tr>}
           {items.map(({ index }) => (
-            <tr key={index} aria-rowindex={index + 1} style={{ height: rowHeight }} onClick={onRow && (() => onRow(sorted[index]!))} className={onRow && 'pick'}>
+            <tr key={index} ref={virtual.measureElement} data-index={index} aria-rowindex={index + 1} style={{ height: rowHeight }} onClick={onRow && (() => onRow(sorted[index]!))} className={onRow && 'pick'}>
               {columns.map((c) => (
-                <td key={c.name} className={c.number ? 'number' : undefined}>{c.cell(sorted[index]!)}</td>
+                <td key={c.name} className={classOf(c)}>{c.cell(sorted[index]!)}</td>
               ))}
             </tr>
           ))}
@@ -62,6 +64,8 @@ export function DataGrid<R>({ label, columns, rows, onRow, height = 480 }: GridP
     </div>
   );
 }
+
+const classOf = <R,>(c: Column<R>) => [c.number && 'number', c.pinned && 'pinned'].filter(Boolean).join(' ') || undefined;
 
 function sortRows<R>(rows: R[], key: Column<R>['key'], down: boolean): R[] {
   if (!key) return rows;

@@ -3,14 +3,13 @@ import { ApiError, data, send } from '../api/client';
 import { mayAdminister, useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { count, short } from '../format/number';
+import { type Source, describeSource } from '../format/source';
 import { Failure } from './state';
 
-interface Running {
+interface Running extends Source {
   id: number;
   kind: 'promql' | 'sql';
   query: string;
-  client?: string;
-  user?: string;
   seconds: number;
   samples: number;
   rows: number;
@@ -48,8 +47,7 @@ export function RunningQueries({ kind }: { kind?: Running['kind'] }) {
             <span className="progress">
               {q.percent !== undefined && `${q.percent}% · `}
               {short(q.seconds, 'seconds', 2)} · {q.kind === 'sql' ? count(q.rows, 'row') : count(q.samples, 'sample')} · {short(q.memory_bytes, 'bytes', 3)}
-              {q.user && ` · ${q.user}`}
-              {q.client && ` · ${q.client}`}
+              {` · ${describeSource(q)}`}
             </span>
             {admin && <button type="button" onClick={() => void cancel(q.id)}>Cancel</button>}
           </li>

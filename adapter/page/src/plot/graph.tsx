@@ -6,7 +6,7 @@ import { colour } from './colours';
 import { type Dot, drawDots, nearestDot } from './dots';
 import { Frame, axes, cursor, inZone } from './frame';
 import { Legend } from './legend';
-import { type Grid, stacked } from './lines';
+import { type Grid, isolated, stacked } from './lines';
 import { Tip, type TipText } from './tip';
 
 export interface GraphProps {
@@ -20,6 +20,8 @@ export interface GraphProps {
   height?: number;
   onZoom?: (from: number, to: number) => void;
 }
+
+const pointSize = 4;
 
 /** Graph shows lines over time with their legend. */
 export function Graph({ grid, unit = '', stack = false, log = false, join = false, exemplars, height, onZoom }: GraphProps) {
@@ -37,9 +39,11 @@ export function Graph({ grid, unit = '', stack = false, log = false, join = fals
   );
   const options = useMemo(() => {
     const dots: Dot[] = [];
+    // On a dense grid, uPlot draws only lines unless the filter returns points.
+    const filter = (u: uPlot, series: number, showsAll: boolean) => (showsAll ? null : isolated(u.data[series]!, (pointSize * grid.times.length) / u.width, join));
     const look = (line: number): uPlot.Series => {
       const stroke = colour(line, dark);
-      return { show: shown(line), stroke, width: 1.5, fill: stack ? `${stroke}59` : undefined, points: { size: 4 }, spanGaps: join };
+      return { show: shown(line), stroke, width: 1.5, fill: stack ? `${stroke}59` : undefined, points: { size: pointSize, fill: stroke, filter }, spanGaps: join };
     };
     const hover = (u: uPlot) => setTip(tipOf(u, grid, unit, dots, dark));
     return {

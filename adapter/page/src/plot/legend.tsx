@@ -37,16 +37,18 @@ export function Legend({ title, lines, unit, only, onOnly }: LegendProps) {
         <span className="wide">Mean</span>
         <span className="wide">Max</span>
       </div>
-      <div className="legend-rows" ref={box} style={{ height: Math.min(lines.length, 8) * rowHeight }}>
+      <div className="legend-rows" ref={box} style={{ height: Math.min(rows.getTotalSize(), 8 * rowHeight) }}>
         <div style={{ height: rows.getTotalSize() }}>
           {rows.getVirtualItems().map(({ index: i, start }) => {
             const f = figures[i]!;
             return (
               <button
                 key={i}
+                ref={rows.measureElement}
+                data-index={i}
                 type="button"
                 className={`legend-row${only.size > 0 && !only.has(i) ? ' off' : ''}`}
-                style={{ transform: `translateY(${start}px)`, height: rowHeight }}
+                style={{ transform: `translateY(${start}px)`, minHeight: rowHeight }}
                 aria-pressed={only.has(i)}
                 title={lines[i]!.name}
                 onClick={(e) => pick(i, e)}

@@ -69,3 +69,19 @@ export function stacked(lines: Line[], shown: (i: number) => boolean): (number |
   const sums = new Array<number>(lines[0]?.values.length ?? 0).fill(0);
   return lines.map((line, i) => (shown(i) ? line.values.map((v, at) => (sums[at]! += v ?? 0)) : line.values));
 }
+
+/** isolated returns the indexes of the values in runs that span fewer than minSteps steps. A line through those is too short to see. */
+export function isolated(values: ArrayLike<number | null | undefined>, minSteps: number, joinGaps: boolean): number[] {
+  const found: number[] = [];
+  let run: number[] = [];
+  const endRun = () => {
+    if (run.length > 0 && run.at(-1)! - run[0]! < minSteps) found.push(...run);
+    run = [];
+  };
+  for (let i = 0; i < values.length; i++) {
+    if (values[i] != null) run.push(i);
+    else if (!joinGaps && run.length > 0) endRun();
+  }
+  endRun();
+  return found;
+}

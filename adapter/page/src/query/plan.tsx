@@ -3,6 +3,7 @@ import { useAnswer } from '../api/use';
 import { count, short, whole } from '../format/number';
 import { Answered } from '../parts/state';
 import { type TimeWindow, evaluation } from '../timewindow';
+import { Subexpressions } from './subexpressions';
 
 /** What a selector read; see "Explain a query" in docs/querying/promql.md. */
 interface Storage {
@@ -27,16 +28,30 @@ interface Step {
 
 interface Plan {
   plan: Step;
-  totals: Storage & { filter?: string; seconds: number; evaluator: string; parts: number; result_series: number; result_points: number };
+  totals: Storage & {
+    filter?: string;
+    seconds: number;
+    evaluator: string;
+    evaluator_because?: string;
+    parts: number;
+    whole: string;
+    result_series: number;
+    refresh?: { cached: boolean; because?: string };
+  };
 }
 
 /** PlanTab evaluates the query and shows what each part of it read. */
 export function PlanTab({ expr, time, runs }: { expr: string; time: TimeWindow; runs: number }) {
   const asked = useAnswer((signal) => {
     const { start, end, step } = evaluation(time);
-    return data<Plan>('api/v1/explain', { query: expr, start: String(start), end: String(end), step: String(step) }, { method: 'POST', signal });
+    return data<Plan>('api/v1/explain', { query: expr, start: String(start), end: String(end), step: String(step), nocache: '1' }, { method: 'POST', signal });
   }, [expr, time.range, time.end, time.step, runs]);
-  return <Answered asked={asked}>{(answer) => <PlanView {...answer} />}</Answered>;
+  return (
+    <>
+      <Answered asked={asked}>{(answer) => <PlanView {...answer} />}</Answered>
+      <Subexpressions key={`${runs} ${time.end} ${expr}`} expr={expr} end={time.end} />
+    </>
+  );
 }
 
 function PlanView({ plan, totals }: Plan) {
@@ -47,6 +62,7 @@ function PlanView({ plan, totals }: Plan) {
         <Figure name="Files opened" value={`${whole(totals.files_opened)} of ${whole(totals.files_known)}`} />
         <Figure name="Pages read" value={whole(totals.pages_read)} />
         <Figure name="Data read" value={short(totals.bytes_read, 'bytes', 3)} />
+        <Figure name="Pages in memory" value={whole(totals.pages_cached)} />
         <Figure name="Samples returned" value={whole(totals.samples_returned)} />
         <Figure name="Result" value={`${whole(totals.result_series)} series`} />
       </dl>
@@ -55,7 +71,10 @@ function PlanView({ plan, totals }: Plan) {
       </ul>
       <p className="statistics">
         Evaluated {evaluators[totals.evaluator] ?? totals.evaluator}
-        {totals.parts > 1 ? ` in ${totals.parts} parallel parts` : ''}.
+        {totals.evaluator_because && ` (${totals.evaluator_because})`}
+        {totals.parts > 1 ? ` in ${totals.parts} parallel parts` : ''}, without the results cache.
+        {totals.refresh && (totals.refresh.cached ? ' A refresh would use the cache, and evaluate only new or changed steps.' : ` A refresh would not be cached: ${totals.refresh.because}.`)}
+        {totals.whole && ` Not split across nodes: ${totals.whole}.`}
         {totals.filter && ' File and page statistics are shown as 0, because your access is restricted by label.'}
       </p>
     </>

@@ -66,6 +66,6 @@ function columnsOf(rows: Row[]): { same: [string, string][]; columns: Column<Row
   const columns: Column<Row>[] = names
     .filter((n) => !isSame(n))
     .map((n) => ({ name: n === '__name__' ? 'metric' : n, key: (r) => r.labels[n] ?? null, cell: (r) => r.labels[n] ?? '' }));
-  columns.push({ name: 'value', number: true, key: (r) => (Number.isNaN(r.order) ? null : r.order), cell: (r) => r.value });
+  columns.push({ name: 'value', number: true, pinned: true, key: (r) => (Number.isNaN(r.order) ? null : r.order), cell: (r) => r.value });
   return { same: names.filter(isSame).map((n) => [n, first[n]!]), columns };
 }

@@ -1,17 +1,18 @@
 import { useState } from 'react';
 import { ApiError, data } from '../api/client';
 import { type Instant, queryRange } from '../api/prometheus';
-import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
-import { count, whole } from '../format/number';
+import { whole } from '../format/number';
 import { selector } from '../format/promql';
+import { go, useLocation } from '../location';
 import { type Column, DataGrid } from '../parts/grid';
-import { Empty, Failure, Loading } from '../parts/state';
+import { Failure, Loading } from '../parts/state';
 import { Graph } from '../plot/graph';
 import { gridOf } from '../plot/lines';
 import { evaluation } from '../timewindow';
 import { metricLink } from './queries';
 import { TeamLimits } from './teams';
+import { UnusedMetrics } from './unused';
 import { type Used, figure, useUsage } from './usage';
 
 interface Counted {
@@ -36,13 +37,19 @@ interface Selection {
 
 /** Cardinality shows where the series are, whether they grow, and which nobody needs. */
 export function Cardinality() {
-  const [of, choose] = useState<Selection>({ match: '', date: '', label: '' });
+  const url = useLocation().params;
+  const of: Selection = { match: url.get('match') ?? '', date: url.get('date') ?? '', label: url.get('label') ?? '' };
+  const [runs, setRuns] = useState(0); // Apply also refreshes an unchanged selection.
+  const choose = (next: Selection) => {
+    go('status', new URLSearchParams([['show', 'cardinality'], ...Object.entries(next).filter(([, value]) => value)]));
+    setRuns(runs + 1);
+  };
   const params = { limit: '500', 'match[]': of.match || undefined, date: of.date || undefined, focusLabel: of.label || undefined };
-  const asked = useAnswer((signal) => data<Statistics>('api/v1/status/tsdb', params, { signal }), [of]);
+  const asked = useAnswer((signal) => data<Statistics>('api/v1/status/tsdb', params, { signal }), [url, runs]);
   return (
     <>
       <TeamLimits />
-      <SelectionForm key={of.match} of={of} choose={choose} />
+      <SelectionForm key={`${of.date} ${of.match}`} of={of} choose={choose} />
       {asked.loading && (asked.error || !asked.data) ? <Loading />
         : overLimit(asked.error) ? <OverLimit error={asked.error!} onMetric={(name) => choose({ ...of, match: selector(name) })} />
         : asked.error ? <Failure error={asked.error} />
@@ -79,7 +86,7 @@ function OverLimit({ error, onMetric }: { error: Error; onMetric: (name: string)
             <p className="quiet">This list ignores the selector and the date. Series are counted every few minutes.</p>
           </section>
         )}
-        <Unread />
+        <UnusedMetrics />
       </div>
     </>
   );
@@ -111,7 +118,7 @@ function Counts({ of, all, choose }: { of: Selection; all: Statistics; choose: (
         <Table title="Labels with the most values" rows={all.labelValueCountByLabelName} name={(n) => n} onRow={(r) => choose({ ...of, label: r.name })} />
         {of.label && <Table title={`Values of ${of.label} with the most series`} rows={all.seriesCountByFocusLabelValue ?? []} total={total} name={(n) => n} />}
         <Table title="Label pairs with the most series" rows={all.seriesCountByLabelValuePair} total={total} name={(n) => n} />
-        {!of.match && <Unread />}
+        {!of.match && <UnusedMetrics />}
       </div>
     </>
   );
@@ -140,9 +147,9 @@ type ByMetric = Map<string, number>;
 /** endOf returns when the selected day ends, or the current time if that is earlier, in Unix seconds. */
 const endOf = ({ date }: Selection) => Math.min(Date.now(), date ? Date.parse(date) + 86_400_000 - 1 : Infinity) / 1000;
 
-/** seriesByMetric counts the selected series that have a sample. The query names no metric: that would count as reading it. */
+/** seriesByMetric counts the selected series that have a sample. */
 async function seriesByMetric(of: Selection, offset: string, signal: AbortSignal): Promise<ByMetric> {
-  const params = { query: `count by (__name__) ({__name__!=""}${offset})`, time: String(endOf(of)), 'extra_filters[]': of.match || undefined };
+  const params = { query: `count by (__name__) ({__name__!="", __ignore_usage__=""}${offset})`, time: String(endOf(of)), 'extra_filters[]': of.match || undefined };
   const found = await data<Instant>('api/v1/query', params, { method: 'POST', signal });
   return new Map(found.resultType === 'vector' ? found.result.map((s) => [s.metric.__name__ ?? '', Number(s.value?.[1])]) : []);
 }
@@ -185,30 +192,6 @@ function Table({ title, rows, total, name, more = [], onRow }: TableProps) {
     <section className="panel">
       <h2>{title}</h2>
       <DataGrid label={title} columns={[...columns, ...more]} rows={rows} height={320} onRow={onRow} />
-    </section>
-  );
-}
-
-interface Usage {
-  total: number;
-  since: number;
-  metrics: { metric: string }[];
-}
-
-/** Unread lists metrics that no query has named for a month, on any node. */
-function Unread() {
-  return useSession().selectors ? null : <UnreadOfTenant />;
-}
-
-function UnreadOfTenant() {
-  const asked = useAnswer((signal) => data<Usage>('api/v1/status/metric_names_stats', { days: '30', le: '0', limit: '1000' }, { signal }), []);
-  if (asked.error) return asked.error instanceof ApiError && asked.error.status === 404 ? null : <Failure error={asked.error} />;
-  if (!asked.data) return null;
-  const { metrics, total } = asked.data;
-  return (
-    <section className="panel">
-      <h2>{count(total, 'metric')} not queried in the last 30 days</h2>
-      {metrics.length === 0 ? <Empty>No unused metrics.</Empty> : <DataGrid label="Unused metrics" columns={[{ name: 'Name', key: (m) => m.metric, cell: (m) => metricLink(m.metric) }]} rows={metrics} height={320} />}
     </section>
   );
 }

@@ -2,6 +2,7 @@ import { useState } from 'react';
 import { ApiError, data } from '../api/client';
 import { useAnswer } from '../api/use';
 import { short, whole } from '../format/number';
+import { type Source, describeSource } from '../format/source';
 import { duration } from '../format/time';
 import { address, go } from '../location';
 import { Choice } from '../parts/choice';
@@ -14,6 +15,7 @@ import { encode, newPanel } from '../query/state';
 interface Sum {
   kind: 'promql' | 'sql';
   query: string;
+  source: Source;
   range_seconds?: number;
   count: number;
   failed: number;
@@ -39,6 +41,7 @@ export function Queries() {
         <h2>Running queries</h2>
         <RunningQueries />
       </section>
+      {!missing && <TopSources />}
       {!missing && (
         <section className="panel">
           <div className="toolbar">
@@ -54,15 +57,53 @@ export function Queries() {
   );
 }
 
-const columns: Column<Sum>[] = [
-  { name: 'Query', cell: (q) => <code title={q.query}>{q.query}</code> },
-  { name: 'Type', key: (q) => q.kind, cell: (q) => (q.kind === 'sql' ? 'SQL' : q.range_seconds ? `PromQL (${duration(q.range_seconds)} range)` : 'PromQL') },
-  { name: 'Count', number: true, key: (q) => q.count, cell: (q) => whole(q.count) },
-  { name: 'Failed', number: true, key: (q) => q.failed, cell: (q) => whole(q.failed) },
+const groupings = [['source', 'Whole dashboards'], ['panel', 'Panels']] as const;
+
+/** TopSources ranks dashboards, rule groups and other callers by the total time of their queries. */
+function TopSources() {
+  const [group, setGroup] = useState<(typeof groupings)[number][0]>('source');
+  const asked = useAnswer((signal) => data<{ queries: Cost[]; pruned: boolean }>('api/v1/status/top_queries', { group, limit: '100' }, { signal }), [group], 10_000);
+  const rows = asked.data?.queries;
+  return (
+    <section className="panel">
+      <div className="toolbar">
+        <h2>Top dashboards, rule groups and clients (last hour)</h2>
+        <Choice label="Group by" options={groupings} value={group} onChange={setGroup} />
+      </div>
+      {asked.error && <Failure error={asked.error} />}
+      {rows && rows.length > 0 && <DataGrid label="Top sources" columns={sourceColumns} rows={rows} height={320} />}
+      <p className="statistics">
+        This covers the queries that this node has finished{asked.data?.pruned && ', except some of the cheapest'}. Earlier slow queries are in the server log.
+        Grafana shows a dashboard at <code>/d/UID</code>. To stop one, add it to the tenant setting <code>blocked_queries</code>.
+      </p>
+    </section>
+  );
+}
+
+type Cost = Omit<Sum, 'kind' | 'query'>;
+
+const sourceColumn = (name: string): Column<Cost> => ({
+  name,
+  key: (q) => describeSource(q.source),
+  cell: (q) => <span className="source" title={describeSource(q.source)}>{describeSource(q.source)}</span>,
+});
+
+const costColumns: Column<Cost>[] = [
   { name: 'Total time', number: true, key: (q) => q.seconds, cell: (q) => short(q.seconds, 'seconds', 3) },
   { name: 'Max time', number: true, key: (q) => q.longest_seconds, cell: (q) => short(q.longest_seconds, 'seconds', 3) },
+  { name: 'Count', number: true, key: (q) => q.count, cell: (q) => whole(q.count) },
+  { name: 'Failed', number: true, key: (q) => q.failed, cell: (q) => whole(q.failed) },
   { name: 'Samples or rows', number: true, key: (q) => q.samples || q.rows, cell: (q) => whole(q.samples || q.rows) },
   { name: 'Memory', number: true, key: (q) => q.memory_bytes, cell: (q) => short(q.memory_bytes, 'bytes', 3) },
+];
+
+const sourceColumns = [sourceColumn('Source'), ...costColumns];
+
+const columns: Column<Sum>[] = [
+  { name: 'Query', cell: (q) => <code title={q.query}>{q.query}</code> },
+  sourceColumn('Latest source'),
+  ...costColumns,
+  { name: 'Type', key: (q) => q.kind, cell: (q) => (q.kind === 'sql' ? 'SQL' : q.range_seconds ? `PromQL (${duration(q.range_seconds)} range)` : 'PromQL') },
 ];
 
 /** open shows a query where it can be run again. */

@@ -3,6 +3,7 @@ import type { Sample } from '../api/prometheus';
 import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { whole } from '../format/number';
+import { address } from '../location';
 import { Failure } from '../parts/state';
 import { inDefaultTenant, selfMetrics } from './self';
 
@@ -59,6 +60,7 @@ export function Rejected() {
           </tbody>
         </table>
       )}
+      <p><a href={address('status', new URLSearchParams({ show: 'rejected' }))}>Recent examples, with their clients</a></p>
     </section>
   );
 }

@@ -10,6 +10,7 @@ import { Deletes } from './deletes';
 import { Elections } from './elections';
 import { Overview } from './overview';
 import { Queries } from './queries';
+import { Rejections } from './rejections';
 import { Tenants } from './tenants';
 import { Usage } from './usage';
 
@@ -22,6 +23,7 @@ const sections: [string, string, ComponentType, (s: Session) => boolean][] = [
   ['node', 'Node', Overview, isOperator],
   ['usage', 'Usage', Usage, (s) => s.multiTenancy && hasWholeTenant(s)],
   ['queries', 'Queries', Queries, hasWholeTenant],
+  ['rejected', 'Rejected writes', Rejections, (s) => !s.selectors],
   ['cardinality', 'Cardinality', Cardinality, hasTenant],
   ['ha', 'HA pairs', Elections, hasWholeTenant],
   ['compaction', 'Compaction', Compaction, isOperator],

@@ -1,0 +1,57 @@
+import { data } from '../api/client';
+import { useSession } from '../api/session';
+import { useAnswer } from '../api/use';
+import { count } from '../format/number';
+import { ago } from '../format/time';
+import { Empty, Failure } from '../parts/state';
+import { Time } from '../parts/time';
+
+interface Example {
+  tenant?: string;
+  client: string;
+  user_agent?: string;
+  caller?: string;
+  path?: string;
+  reason: string;
+  metric?: string;
+  message: string;
+  status?: number;
+  remedy: string;
+  requests: number;
+  samples: number;
+  first: string;
+  last: string;
+}
+
+/** Rejections shows who has sent what this node rejected, and how to fix it. */
+export function Rejections() {
+  const asked = useAnswer((signal) => data<{ examples: Example[] }>('api/v1/status/rejected_samples', {}, { signal }), [], 10_000);
+  const examples = asked.data?.examples;
+  return (
+    <section className="panel">
+      <h2>Recent rejections on this node</h2>
+      {asked.error && <Failure error={asked.error} />}
+      {examples?.length === 0 && <Empty>There are no examples. A node retains them for 24 hours, or until it restarts.</Empty>}
+      {!!examples?.length && <ul className="alert-list" aria-label="Rejected writes">{examples.map((e, i) => <Rejection key={i} example={e} />)}</ul>}
+    </section>
+  );
+}
+
+function Rejection({ example: e }: { example: Example }) {
+  const { multiTenancy } = useSession();
+  const sender = [e.client, e.user_agent, e.caller, multiTenancy && e.tenant && `tenant ${e.tenant}`, e.path, e.status && `HTTP ${e.status}`];
+  return (
+    <li>
+      <div className="alert-head">
+        <span className="alert-state pending">{e.reason}</span>
+        {e.metric && <b>{e.metric}</b>}
+        <span className="statistics">
+          {e.samples > 0 && `${count(e.samples, 'sample')} in `}{count(e.requests, 'request')} since <Time at={e.first} /> · latest {ago(Date.parse(e.last) / 1000)}
+        </span>
+      </div>
+      <p><span className="statistics">Client:</span> {sender.filter(Boolean).join(' · ')}</p>
+      <p><span className="statistics">Example:</span> <code>{e.message}</code></p>
+      <p><span className="statistics">Remedy:</span> {e.remedy}</p>
+    </li>
+  );
+}
