@@ -165,6 +165,7 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 	switch b.kind {
 	case "", "text", "json", "ini", "toml", "nginx", "python", "mermaid": // Not checked.
 	case "sh victoriametrics", "sh influxdb": // The tests in guides_test.go run these.
+	case "sh guide": // TestOperatorGuides runs these.
 	case "sql iceberg", "sql iceberg-duckdb": // TestInteropIceberg runs these.
 	case "sh":
 		for i, e := range exceptions {
@@ -289,17 +290,17 @@ func (h *handbook) writeOldDays(t *testing.T) {
 
 var (
 	// clientCommand matches a command that connects to a node, and the rest of its line.
-	clientCommand = regexp.MustCompile(`(herringbone (?:sql|check-health|retention status|tenant [a-z]+|token (?:create|list|set|revoke)|(?:import|export) [a-z]+))(.*)`)
+	clientCommand = regexp.MustCompile(`(herringbone (?:sql|check-health|retention status|rules backfill|tenant [a-z]+|token (?:create|list|set|revoke)|(?:import|export) [a-z]+))(.*)`)
 	urlHost       = regexp.MustCompile(`\b[a-z0-9]+://([^/\s'"]+)`)
 )
 
-// runShell runs a block against the test node, and fails on an error or an empty result.
-func (h *handbook) runShell(t *testing.T, b codeBlock) {
+// runShell runs a block against the test node, and fails on an error or an empty result. It returns the output.
+func (h *handbook) runShell(t *testing.T, b codeBlock) string {
 	t.Helper()
 	for _, m := range urlHost.FindAllStringSubmatch(b.text, -1) {
 		if m[1] != documented {
 			t.Errorf("%v: an sh block may only connect to %s; use a text block for %s", b, documented, m[0])
-			return
+			return ""
 		}
 	}
 	text := strings.NewReplacer(documented, h.address, "\\\n", "").Replace(b.text)
@@ -321,6 +322,7 @@ func (h *handbook) runShell(t *testing.T, b codeBlock) {
 	if testing.Verbose() { // Otherwise the output of all blocks would bury the one that failed.
 		t.Logf("%v: %.300s", b, out)
 	}
+	return out
 }
 
 // command runs a program in the handbook's directory, with an empty input that is

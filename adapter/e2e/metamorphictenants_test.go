@@ -191,7 +191,7 @@ func (m *tenantModel) tenantReads() []string {
 	for _, path := range []string{
 		"query?query=" + all, fmt.Sprintf("query_range?query=common&step=60&start=%d&end=%d", from-3600, from+3600), "query_exemplars?query=" + all,
 		"series?match[]=" + all, "labels", "label/__name__/values", "metadata", "cardinality/label_names",
-		"status/tsdb", "status/tsdb/blocks", "status/top_queries", "status/active_queries", "status/metric_names_stats?days=2",
+		"status/tsdb", "status/tsdb/blocks", "status/top_queries", "status/top_queries?group=panel", "status/rejected_samples", "status/active_queries", "status/metric_names_stats?days=2",
 		"tenants/usage?by=metric", "admin/deletes", "admin/tenants", "admin/tokens",
 	} {
 		paths = append(paths, "/api/v1/"+path)

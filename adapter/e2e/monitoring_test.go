@@ -224,12 +224,15 @@ func (h *handbook) checkRules(t *testing.T) {
 	names = append(names, ruleGroupMetrics...)
 	// This exists only for an OpenID Connect issuer. The tests of sign-in in adapter/node check it.
 	names = append(names, "herringbone_oidc_provider_up")
-	// These exist only with a retention period and a full size limit, so the generated reference has to vouch for them.
+	// These exist only with a retention period and a full size limit, or with forwarding, so the generated reference has to vouch for them.
 	reference, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"herringbone_compactor_retention_period_seconds", "herringbone_compactor_size_cutoff_timestamp_seconds"} {
+	for _, name := range []string{
+		"herringbone_compactor_retention_period_seconds", "herringbone_compactor_size_cutoff_timestamp_seconds",
+		"herringbone_forward_dropped_bytes_total", "herringbone_forward_expired_samples_total", "herringbone_forward_refused_samples_total",
+	} {
 		if strings.Contains(string(reference), "`"+name+"`") {
 			names = append(names, name)
 		}

@@ -90,12 +90,28 @@ groups:
           runbook: docs/runbook.md#herringbonecertificateends
       # Clients do not retry rejected samples. no_samples is excluded because it loses no data.
       - alert: HerringboneSamplesRejected
-        expr: sum by (job, instance, reason) (rate(herringbone_remote_write_rejected_samples_total{reason!="no_samples"}[10m])) > 0
+        expr: sum by (job, instance, reason) (rate(herringbone_remote_write_rejected_samples_total{reason!~"no_samples|text"}[10m])) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is rejecting samples (reason: {{ $labels.reason }})."
           runbook: docs/runbook.md#herringbonesamplesrejected
+      - alert: HerringboneForwardingDropsSamples
+        expr: >-
+          increase(herringbone_forward_dropped_bytes_total[30m]) > 0
+          or increase(herringbone_forward_expired_samples_total[30m]) > 0
+          or increase(herringbone_forward_refused_samples_total[30m]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} has dropped samples that it should have forwarded to {{ $labels.receiver }}."
+          runbook: docs/runbook.md#herringboneforwardingdropssamples
+      # A series is counted once, often before the first scrape, but stays merged. An increase would miss that.
+      - alert: HerringboneRelabellingMergesSeries
+        expr: herringbone_relabel_merged_series_total > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "Relabelling on {{ $labels.instance }} has merged different series, so their rates and sums are wrong."
+          runbook: docs/runbook.md#herringbonerelabellingmergesseries
       # Samples are lost unless the client retries on 429.
       - alert: HerringboneTenantAtLimit
         expr: sum by (job, instance, tenant, limit) (rate(herringbone_tenant_limit_refused_total[10m])) > 0

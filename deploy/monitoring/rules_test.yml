@@ -58,6 +58,8 @@ tests:
       - { alertname: HerringboneIdentityProviderUnavailable, eval_time: 9h }
       - { alertname: HerringboneSamplesRejected, eval_time: 1h50m }
       - { alertname: HerringboneSamplesRejected, eval_time: 9h }
+      - { alertname: HerringboneForwardingDropsSamples, eval_time: 9h }
+      - { alertname: HerringboneRelabellingMergesSeries, eval_time: 9h }
       - { alertname: HerringboneTenantAtLimit, eval_time: 1h50m }
       - { alertname: HerringboneTenantAtLimit, eval_time: 9h }
       - { alertname: HerringboneLogFails, eval_time: 1h50m }
@@ -198,6 +200,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'herringbone_remote_write_rejected_samples_total{job="herringbone",instance="a:9201",reason="older_than_retention"}', values: '0+1x120' }
+      - { series: 'herringbone_remote_write_rejected_samples_total{job="herringbone",instance="a:9201",reason="text"}', values: '0+1x120' }
     alert_rule_test:
       - { alertname: HerringboneSamplesRejected, eval_time: 20m }
       - alertname: HerringboneSamplesRejected
@@ -207,6 +210,45 @@ tests:
             exp_annotations:
               summary: "a:9201 is rejecting samples (reason: older_than_retention)."
               runbook: docs/runbook.md#herringbonesamplesrejected
+
+  - name: HerringboneForwardingDropsSamples
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_forward_dropped_bytes_total{job="herringbone",instance="a:9201",receiver="dropped"}', values: '0x10 5x60' }
+      - { series: 'herringbone_forward_expired_samples_total{job="herringbone",instance="a:9201",receiver="expired"}', values: '0x10 5x60' }
+      - { series: 'herringbone_forward_refused_samples_total{job="herringbone",instance="a:9201",receiver="refused"}', values: '0x10 5x60' }
+    alert_rule_test:
+      - { alertname: HerringboneForwardingDropsSamples, eval_time: 5m }
+      - { alertname: HerringboneForwardingDropsSamples, eval_time: 1h }
+      - alertname: HerringboneForwardingDropsSamples
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201", receiver: dropped }
+            exp_annotations:
+              summary: "a:9201 has dropped samples that it should have forwarded to dropped."
+              runbook: docs/runbook.md#herringboneforwardingdropssamples
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201", receiver: expired }
+            exp_annotations:
+              summary: "a:9201 has dropped samples that it should have forwarded to expired."
+              runbook: docs/runbook.md#herringboneforwardingdropssamples
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201", receiver: refused }
+            exp_annotations:
+              summary: "a:9201 has dropped samples that it should have forwarded to refused."
+              runbook: docs/runbook.md#herringboneforwardingdropssamples
+
+  - name: HerringboneRelabellingMergesSeries
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_relabel_merged_series_total{job="herringbone",instance="a:9201"}', values: '99x60 0x10' }
+    alert_rule_test:
+      - { alertname: HerringboneRelabellingMergesSeries, eval_time: 70m }
+      - alertname: HerringboneRelabellingMergesSeries
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "Relabelling on a:9201 has merged different series, so their rates and sums are wrong."
+              runbook: docs/runbook.md#herringbonerelabellingmergesseries
 
   - name: HerringboneTenantAtLimit
     interval: 1m
