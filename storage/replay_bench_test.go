@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"runtime"
+	"syscall"
 	"testing"
 	"time"
 
@@ -50,17 +51,26 @@ func BenchmarkReplay(b *testing.B) {
 	writer := start()
 	must(writeScrapes(b, writer))
 	must(writer.Close())
+	processCPU := func() time.Duration {
+		var u syscall.Rusage
+		must(syscall.Getrusage(syscall.RUSAGE_SELF, &u))
+		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	}
+	var cpu time.Duration
 	b.ResetTimer()
 	for range b.N {
 		b.StopTimer()
 		runtime.GC()
 		b.StartTimer()
+		before := processCPU()
 		s := start()
+		cpu += processCPU() - before
 		if got := s.KnownSeriesIn(series.DefaultTenant); int(got) != *replaySeries {
 			b.Fatalf("replayed %d series, want %d", got, *replaySeries)
 		}
 		must(s.Close())
 	}
+	b.ReportMetric(cpu.Seconds()/float64(b.N), "cpu-s/op")
 }
 
 // writeScrapes writes counters and constants, in requests of Prometheus' default size.

@@ -43,7 +43,7 @@ func TestParallelReplayEqualsSequential(t *testing.T) {
 			samples[j] = record.RefSample{Ref: chunks.HeadSeriesRef(rng.IntN(seriesCount + 10)), T: rng.Int64N(10), V: rng.Float64()}
 		}
 		w.Begin("a")
-		w.Floats(samples, false)
+		w.Floats(samples, i%4 == 0)
 		if i%40 == 0 { // This ends a batch.
 			w.Metadata(1, []series.Metadata{{Metric: "m", Help: string(make([]byte, replayBatchBytes))}})
 		}
