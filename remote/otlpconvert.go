@@ -296,7 +296,7 @@ func (c *otlpConversion) addSample(point int, key []byte, v otlpValue, t int64) 
 		var bad fault
 		if v, bad = c.sumDelta(point, key, v); bad.reason != "" {
 			c.points[point].rejected = true
-			d.setAside.Reject(bad.reason, 1, func() string { return pipeline.Describe(key) + ": " + bad.message })
+			d.setAside.RejectSeries(bad.reason, key, 1, func() string { return pipeline.Describe(key) + ": " + bad.message })
 			return false, nil
 		}
 		size := int64(deltaUndoBytes)

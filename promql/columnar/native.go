@@ -18,7 +18,7 @@ import (
 // falls back too, as does anything to which Prometheus would add an annotation.
 
 var (
-	errNativeShape      = fallback("the data contains native histograms")
+	errNativeShape      = fallback("the data contains native histograms, and the query applies more than rate, increase and sum to them")
 	errMixedTypes       = fallback("the data mixes floats and native histograms")
 	errNativeAnnotation = fallback("native histograms cause a warning or info")
 )

@@ -45,8 +45,8 @@ func TestOneEvaluatorAnswersAll(t *testing.T) {
 		"sum by (a) (rate(x_total[5m]))":                                   "",
 		"topk(scalar(count(x_total)), max by (b) (x_total))":               "",
 		"histogram_stddev(sum(h))":                                         "unsupported function histogram_stddev",
-		"sum(rate(x_total[5m])) + on () sum(rate(h[5m]))":                  "the data contains native histograms",
-		"sum by (a) (x_total) * on (a) group_right () rate(h[5m])":         "the data contains native histograms",
+		"sum(rate(x_total[5m])) + on () sum(rate(h[5m]))":                  "the data contains native histograms, and the query applies more than rate, increase and sum to them",
+		"sum by (a) (x_total) * on (a) group_right () rate(h[5m])":         "the data contains native histograms, and the query applies more than rate, increase and sum to them",
 		"label_replace(x_total, \"b\", \"\", \"\", \"\")":                  "series have identical labels",
 		"max by (b) (x_total) + on (a) group_left () sum by (b) (x_total)": "a series may match more than one other series",
 	} {

@@ -22,7 +22,7 @@ func (q *query) explainRefresh(answer columnar.Answer, p *plan) {
 	if p.needsDropped() {
 		reasons = append(reasons, errSamplesDropped)
 	}
-	if cache := q.engine.Results; cache != nil && sizeOf(result.Matrix) > cache.size/4 {
+	if cache := q.engine.Results; cache != nil && !cache.fits(sizeOf(result.Matrix)) {
 		reasons = append(reasons, errTooLarge)
 	}
 	q.explain.mu.Lock()

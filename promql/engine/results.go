@@ -267,7 +267,7 @@ func (c *Results) put(e *entry, a cacheResult) error {
 	bytes := sizeOf(a.Matrix) + a.NonCounters.Bytes() + int64(len(e.key)) + entryBytes
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if bytes > c.size/4 { // One panel is not worth all others.
+	if !c.fits(bytes) {
 		c.entries.Remove(e.key)
 		return errTooLarge
 	}
@@ -275,6 +275,9 @@ func (c *Results) put(e *entry, a cacheResult) error {
 	c.entries.Evict(c.size)
 	return nil
 }
+
+// fits reports whether a result is small enough to be cached. One panel is not worth all others.
+func (c *Results) fits(bytes int64) bool { return bytes <= c.size/4 }
 
 // drop forgets an answer that would only be tried in vain.
 func (c *Results) drop(key string) {
