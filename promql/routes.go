@@ -158,6 +158,7 @@ func boundRead(w http.ResponseWriter, r *http.Request) error {
 		return fmt.Errorf("decompressed request body exceeds the limit of %s", human.Bytes(maxReadDecoded))
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	r.Form = r.URL.Query() // Whatever type the body has been given, it is no form.
+	r.Form = r.URL.Query()                           // Whatever type the body has been given, it is no form.
+	r.Form.Set("match[]", remoteReadSelectors(body)) // For readText.
 	return nil
 }

@@ -61,7 +61,7 @@ func (r *runner) reportRepair(st *ruleState, until time.Time, err error) {
 	if outcome == repairCorrected {
 		return
 	}
-	// The range has the timestamps of the results, as a backfill needs them.
-	r.log.Warn("results were not corrected for late samples; to correct them, run herringbone rules backfill", "rule", st.name(), "outcome", outcome,
+	// The range has the timestamps of the results. The message advises no backfill, which would overwrite those that were kept to protect them.
+	r.log.Warn("results were not corrected for late samples", "rule", st.name(), "outcome", outcome,
 		"start", report.from.Add(-r.schedule.offset).UTC(), "end", keptUntil.Add(-r.schedule.offset).UTC(), "reason", cmp.Or(report.reason, keptEarlier))
 }

@@ -10,6 +10,8 @@ import (
 
 const maxLoggedPath, maxLoggedDetails = 600, 4 << 10
 
+var loggedParameters = []string{"change", "count", "disk", "node"}
+
 // loggedChange is an administrative request in progress, and its response writer.
 type loggedChange struct {
 	http.ResponseWriter
@@ -27,7 +29,7 @@ func (c *loggedChange) WriteHeader(status int) {
 func (c *loggedChange) Unwrap() http.ResponseWriter { return c.ResponseWriter }
 
 // logChanges writes one line to the server log for each request that may change something. That includes failed ones, which can
-// have been applied in part. It omits the query string, which can contain a token.
+// have been applied in part. It omits other parameters than loggedParameters, because they can contain a token.
 func (g *Authenticator) logChanges(next http.Handler) http.Handler {
 	return queries.WithClient(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions {
@@ -40,7 +42,13 @@ func (g *Authenticator) logChanges(next http.Handler) http.Handler {
 				g.LogChange(r.Context(), r.Method+" "+r.URL.Path, c.details, "status", c.status)
 			}
 		}()
-		next.ServeHTTP(c, r.WithContext(context.WithValue(r.Context(), loggedChangeKey{}, c)))
+		ctx, query := context.WithValue(r.Context(), loggedChangeKey{}, c), r.URL.Query()
+		for _, name := range loggedParameters {
+			if query.Has(name) {
+				DescribeChange(ctx, name+"="+query.Get(name))
+			}
+		}
+		next.ServeHTTP(c, r.WithContext(ctx))
 	}))
 }
 

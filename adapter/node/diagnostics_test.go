@@ -81,6 +81,7 @@ func (x diagnosed) unusedMetrics() {
 		x.ok(x.whole, sqlRequest("SELECT count(*) FROM samples WHERE "+condition), "")
 	}
 	x.ok(x.whole, "GET /api/v1/status/tsdb?match[]=browsed", "")
+	x.ok(x.whole, "GET /api/v1/label/__name__/values?match[]="+url.QueryEscape(`{__name__=~".*row.*"}`), "")
 	x.matches(x.ok(x.whole, "GET /api/v1/status/metric_names_stats?days=2&le=0&sort=cost", ""), `"metric":"browsed"[^}]*"samples":1`, `"total":1\b`)
 }
 
@@ -102,12 +103,13 @@ func (x diagnosed) rejections() {
 	x.status("not snappy", x.call(x.whole, "POST /api/v1/write", "text"), "400")
 	x.status("wrong token", x.call("wrong", "POST /write?p=secret", ""), "401")
 	x.status("wrong path", x.call(x.whole, "POST /receive", ""), "404")
+	x.status("base URL", x.call(x.whole, "POST /", "", "application/x-protobuf"), "405")
 	x.status("gRPC to HTTP", x.call(x.whole, "POST /opentelemetry.proto.collector.metrics.v1.MetricsService/Export", ""), "404")
 	send(x.routes.reportHTTPWrites(remote.GRPC(x.root)), http.MethodPost, "/v1/metrics", "", nil)
 
 	x.matches(x.ok(x.whole, list, ""), `"user_agent":"Vector/1","caller":"test","path":"/v1/metrics","reason":"untranslated","metric":"orders"`,
 		`"too_far_in_future","metric":"early"`, `"series_not_allowed","metric":"cpu_idle"`, "malformed_request")
-	x.matches(x.ok(x.operator, list, ""), "orders", `"/write","reason":"unauthorized"`, "/receive", "does not accept OTLP", "accepts only OTLP")
+	x.matches(x.ok(x.operator, list, ""), "orders", `"/write","reason":"unauthorized"`, "/receive", "accepts no writes", "does not accept OTLP", "accepts only OTLP")
 	x.matches(x.ok(x.other, list, ""), `"examples":\[\]`)
 	x.status("restricted", x.call(x.restricted, list, ""), "403")
 	x.matches(x.serverLog(), `WARN msg="rejected samples".*metric=orders.*delta`)
@@ -136,17 +138,21 @@ func (x diagnosed) blocking() {
 	block(`{"dashboard": "shop", "panel": 8, "reason": "another panel"}`, `{"query": "kafka", "reason": "by text"}`)
 	x.ok(x.whole, instantRequest("m"), "")
 	x.matches(x.call(x.whole, instantRequest("sum(kafka_lag)"), ""), "^422 .*by text")
+	block(`{"query": "kafka", "reason": "by text"}`, `{"query": "never", "reason": "unused"}`, `{"query": "__name__=.m.", "reason": "by selector"}`)
+	for _, r := range readRequests(x.t)["/api/v1/read"] {
+		x.matches(r.send(authenticated, "/api/v1/read", "default").Body.String(), "by selector")
+	}
 	x.ok(x.whole, "POST /config/v1/rules/team", "{name: g, interval: 1s, query_offset: 0s, rules: [{alert: Lag, expr: kafka_lag}]}")
 	waitUntil(x.t, func() bool { return strings.Contains(x.ok(x.whole, "GET /api/v1/alerts", ""), "firing") })
 	x.matches(x.ok(x.whole, "GET /api/v1/status/top_queries?group=source", ""), `{"rule_group":"team;g"}`, `{"dashboard":"shop"}`)
 }
 
 func (x diagnosed) changes() {
-	x.ok(x.whole, "POST /api/v1/admin/tsdb/delete_series?match[]=browsed", "")
+	x.ok(x.whole, "POST /api/v1/admin/tsdb/delete_series?match[]=browsed&start=1&end=2", "")
 	x.ok(x.whole, sqlRequest("DELETE FROM sql_in WHERE team = 'a'"), "")
 	x.ok(x.operator, "POST /api/v1/admin/tokens", `{"name": "new", "tenants": ["default"], "rights": ["read"]}`)
 	log := x.serverLog()
-	x.matches(log, `token=operator .*tenants/default" .*status=200 .*ask Ada`, `token=test .*delete_series" .*client=192.*browsed`,
+	x.matches(log, `token=operator .*tenants/default" .*status=200 .*ask Ada`, `token=test .*delete_series" .*client=192.*browsed.* from 1000 to 2000`,
 		`token=test .*"SQL DELETE" .*sql_in`, `token=test .*rules/team" .*status=202`, `admin/tokens" .*status=20.*new`)
 	if strings.Contains(log, "herringbone_") || strings.Contains(log, "secret") {
 		x.t.Errorf("the log has a token:\n%s", log)

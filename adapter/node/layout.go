@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"herringbone/adapter/access"
 	"herringbone/internal/envelope"
 	"herringbone/ring"
 	"herringbone/storage/manifest"
@@ -106,6 +107,9 @@ func decodeBody(req *http.Request, v any) error {
 	d.DisallowUnknownFields()
 	if err := d.Decode(v); err != nil {
 		return series.Errorf(series.ErrInvalid, "invalid JSON in the request body: %w", err)
+	}
+	if accepted, err := json.Marshal(v); err == nil {
+		access.DescribeChange(req.Context(), string(accepted))
 	}
 	return nil
 }

@@ -27,13 +27,12 @@ func isRemoteWrite(req *http.Request) bool {
 // writePathOf returns the path that a POST to an unknown one was meant for, or "" if it does not look like a write.
 func writePathOf(req *http.Request) string {
 	clean := path.Clean(req.URL.Path)
-	protobuf := req.Header.Get("Content-Encoding") == "snappy" || strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-protobuf")
 	switch last := path.Base(clean); {
 	case isRemoteWrite(req):
 		return "/api/v1/write"
 	case strings.HasSuffix(req.URL.Path, "/v1/metrics"), last == "otlp": // With a trailing slash, a redirect leads to the right route.
 		return "/api/v1/otlp/v1/metrics"
-	case strings.HasSuffix(req.URL.Path, "/") && canonicalPath(clean) == "/api/v1/write" && last == "write" && !protobuf:
+	case strings.HasSuffix(req.URL.Path, "/") && canonicalPath(clean) == "/api/v1/write" && last == "write" && !isProtobuf(req):
 		return "" // Line protocol, which a redirect leads to /write.
 	case req.Header.Get("X-Prometheus-Remote-Write-Version") != "", last == "receive", last == "push", strings.HasSuffix(clean, "/v1/write"):
 		return "/api/v1/write"
@@ -53,6 +52,9 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 			return
 		}
 		right := writePathOf(req)
+		if right == "" && req.Method == http.MethodPost && isProtobuf(req) {
+			r.noteUnrouted(mux, req)
+		}
 		if right == "" || req.Method != http.MethodPost {
 			mux.ServeHTTP(w, req)
 			return
@@ -75,4 +77,16 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 		}
 		mux.ServeHTTP(w, req)
 	})
+}
+
+func isProtobuf(req *http.Request) bool {
+	return req.Header.Get("Content-Encoding") == "snappy" || strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-protobuf")
+}
+
+// noteUnrouted records an example if a request has no route, such as OTLP that is sent to the base URL. mux still responds to it.
+func (r *routes) noteUnrouted(mux *http.ServeMux, req *http.Request) {
+	if _, pattern := mux.Handler(req); pattern == "" {
+		message := fmt.Sprintf("%.200q accepts no writes: use /api/v1/otlp/v1/metrics for OTLP, and /api/v1/write for remote write", req.URL.Path)
+		r.rejected.Add(rejected.SenderOf(req), 0, rejected.Request(http.StatusNotFound, message))
+	}
 }

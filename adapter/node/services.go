@@ -184,7 +184,7 @@ func (n *node) guardAdmin(next http.Handler) http.Handler {
 func (n *node) deleteSeries(s *storage.Store) func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error) {
 	return func(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (string, error) {
 		receipt, err := s.Delete(ctx, t, minT, maxT, matchers)
-		access.DescribeChange(ctx, fmt.Sprintf("delete request %s for %v", receipt.ID, matchers))
+		access.DescribeChange(ctx, fmt.Sprintf("delete request %s for %v from %d to %d ms", receipt.ID, matchers, minT, maxT))
 		return receipt.ID, err
 	}
 }

@@ -110,7 +110,7 @@ groups:
         expr: herringbone_relabel_merged_series_total > 0
         labels: { severity: ticket }
         annotations:
-          summary: "Relabelling on {{ $labels.instance }} has merged different series, so their rates and sums are wrong."
+          summary: "Relabelling on {{ $labels.instance }} has merged different series. If they overlap in time, their rates and sums are wrong."
           runbook: docs/runbook.md#herringbonerelabellingmergesseries
       # Samples are lost unless the client retries on 429.
       - alert: HerringboneTenantAtLimit

@@ -247,7 +247,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "Relabelling on a:9201 has merged different series, so their rates and sums are wrong."
+              summary: "Relabelling on a:9201 has merged different series. If they overlap in time, their rates and sums are wrong."
               runbook: docs/runbook.md#herringbonerelabellingmergesseries
 
   - name: HerringboneTenantAtLimit

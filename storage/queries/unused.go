@@ -16,7 +16,8 @@ import (
 var notCounted = []string{
 	`Selectors without = or =~ on the metric name, such as {job="api"}, and the patterns .* and .+`,
 	"SQL on the samples table without a simple condition on the metric name, such as =, IN or one LIKE",
-	"The Explore view, the cardinality API, and selectors with " + ignoreUsageLabel,
+	"Queries that were blocked, or rejected before they ran",
+	"The Explore view, searches for metric names, the cardinality API, and selectors with " + ignoreUsageLabel,
 	"Queries and rules that run elsewhere: in Prometheus, on forwarded samples, or on Iceberg tables and Parquet files",
 }
 

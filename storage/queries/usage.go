@@ -422,7 +422,9 @@ func (s *source) Select(ctx context.Context, t series.Tenant, q series.Query) (s
 }
 
 func (s *source) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
-	s.names.read(ctx, t, q.Matchers)
+	if name != labels.MetricName { // A metric picker searches for names as the user types.
+		s.names.read(ctx, t, q.Matchers)
+	}
 	return s.Source.LabelValues(ctx, t, name, q)
 }
 

@@ -118,8 +118,8 @@ function Counts({ of, all, choose }: { of: Selection; all: Statistics; choose: (
         <Table title="Labels with the most values" rows={all.labelValueCountByLabelName} name={(n) => n} onRow={(r) => choose({ ...of, label: r.name })} />
         {of.label && <Table title={`Values of ${of.label} with the most series`} rows={all.seriesCountByFocusLabelValue ?? []} total={total} name={(n) => n} />}
         <Table title="Label pairs with the most series" rows={all.seriesCountByLabelValuePair} total={total} name={(n) => n} />
-        {!of.match && <UnusedMetrics />}
       </div>
+      {!of.match && <UnusedMetrics />}
     </>
   );
 }

@@ -16,7 +16,10 @@ interface Sum {
   kind: 'promql' | 'sql';
   query: string;
   source: Source;
+  /** Set if it is not the selected tenant. */
+  tenant?: string;
   range_seconds?: number;
+  step_seconds?: number;
   count: number;
   failed: number;
   seconds: number;
@@ -82,10 +85,12 @@ function TopSources() {
 
 type Cost = Omit<Sum, 'kind' | 'query'>;
 
+const describeCaller = (q: Cost) => describeSource(q.source) + (q.tenant ? ` (tenant ${q.tenant})` : '');
+
 const sourceColumn = (name: string): Column<Cost> => ({
   name,
-  key: (q) => describeSource(q.source),
-  cell: (q) => <span className="source" title={describeSource(q.source)}>{describeSource(q.source)}</span>,
+  key: (q) => describeCaller(q),
+  cell: (q) => <span className="source" title={describeCaller(q)}>{describeCaller(q)}</span>,
 });
 
 const costColumns: Column<Cost>[] = [
@@ -101,15 +106,16 @@ const sourceColumns = [sourceColumn('Source'), ...costColumns];
 
 const columns: Column<Sum>[] = [
   { name: 'Query', cell: (q) => <code title={q.query}>{q.query}</code> },
+  ...costColumns.slice(0, 1),
   sourceColumn('Latest source'),
-  ...costColumns,
+  ...costColumns.slice(1),
   { name: 'Type', key: (q) => q.kind, cell: (q) => (q.kind === 'sql' ? 'SQL' : q.range_seconds ? `PromQL (${duration(q.range_seconds)} range)` : 'PromQL') },
 ];
 
 /** open shows a query where it can be run again. */
 function open(q: Sum) {
   if (q.kind === 'sql') go('sql', new URLSearchParams({ q: q.query }));
-  else go('query', encode({ time: { range: q.range_seconds || 3600 }, panels: [{ ...newPanel(q.query), tab: q.range_seconds ? 'graph' : 'table' }] }));
+  else go('query', encode({ time: { range: q.range_seconds || 3600, step: q.step_seconds || undefined }, panels: [{ ...newPanel(q.query), tab: q.range_seconds ? 'graph' : 'table' }] }));
 }
 
 export const metricLink = (name: string) => <a href={address('explore', new URLSearchParams({ metric: name }))}>{name}</a>;

@@ -1,0 +1,55 @@
+package promql
+
+import (
+	"fmt"
+	"iter"
+	"strings"
+
+	"github.com/golang/snappy"
+	"github.com/prometheus/prometheus/prompb"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+var matchOperators = map[prompb.LabelMatcher_Type]string{
+	prompb.LabelMatcher_EQ: "=", prompb.LabelMatcher_NEQ: "!=", prompb.LabelMatcher_RE: "=~", prompb.LabelMatcher_NRE: "!~",
+}
+
+// remoteReadSelectors returns the selectors of a remote read request, for the query log and blocked_queries. It runs before
+// admission, so it decodes one matcher at a time. It ignores malformed parts, which the handler rejects.
+func remoteReadSelectors(compressed []byte) string {
+	const queriesField, matchersField = 1, 3
+	request, _ := snappy.Decode(nil, compressed)
+	var text strings.Builder
+	for query := range messagesIn(request, queriesField) {
+		text.WriteString(" {")
+		separator := ""
+		for encoded := range messagesIn(query, matchersField) {
+			var m prompb.LabelMatcher
+			if m.Unmarshal(encoded) == nil {
+				fmt.Fprintf(&text, "%s%s%s%q", separator, m.Name, matchOperators[m.Type], m.Value)
+				separator = ","
+			}
+		}
+		text.WriteString("}")
+	}
+	return strings.TrimSpace(text.String())
+}
+
+// messagesIn yields the values of a repeated field of a protobuf message.
+func messagesIn(message []byte, field protowire.Number) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for rest := message; ; {
+			number, kind, size := protowire.ConsumeField(rest)
+			if size < 0 {
+				return
+			}
+			if number == field && kind == protowire.BytesType {
+				_, _, tagSize := protowire.ConsumeTag(rest)
+				if value, _ := protowire.ConsumeBytes(rest[tagSize:]); !yield(value) {
+					return
+				}
+			}
+			rest = rest[size:]
+		}
+	}
+}
