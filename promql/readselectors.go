@@ -8,6 +8,8 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"herringbone/internal/human"
 )
 
 var matchOperators = map[prompb.LabelMatcher_Type]string{
@@ -32,7 +34,8 @@ func remoteReadSelectors(compressed []byte) string {
 		}
 		text.WriteString("}")
 	}
-	return strings.TrimSpace(text.String())
+	// The text is held while the request is queued, so it may be no larger than the body.
+	return strings.Clone(human.Truncate(strings.TrimSpace(text.String()), maxRead))
 }
 
 // messagesIn yields the values of a repeated field of a protobuf message.
