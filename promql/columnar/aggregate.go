@@ -320,7 +320,13 @@ func selectSeries(e *Evaluator, n *parser.AggregateExpr, out Sink) error {
 	}
 	ranking := &ranking{Down: n.Op == parser.BOTTOMK}
 	var order []int // Of the rows that are kept, if there is one step.
+	smallestK := slices.Min(params)
 	for _, rows := range g.groups {
+		// Dashboards guard their joins with topk by (pod) (1, ...), whose groups nearly always have a single series.
+		if keepsAll := len(rows) == 1 && smallestK >= 1; keepsAll && n.Op != parser.LIMIT_RATIO {
+			order = append(order, rows[0])
+			continue
+		}
 		for i, active := range g.byStep(rows) {
 			g.keep(active, i, keep(params[i]), ranking)
 			e.Totals.Tied = e.Totals.Tied || ranking.Tied()
@@ -523,8 +529,11 @@ func (r *ranking) before(a, b float64) bool {
 	return math.IsNaN(a) || a < b
 }
 
-// Insert keeps an item.
-func (r *ranking) Insert(item ranked) { heap.Push(r, item) }
+// Insert keeps an item. It is heap.Push without an allocation.
+func (r *ranking) Insert(item ranked) {
+	r.Items = append(r.Items, item)
+	heap.Fix(r, len(r.Items)-1)
+}
 
 // Offer keeps an item if it is among the k that are farthest from the top.
 func (r *ranking) Offer(item ranked, k int) {
