@@ -254,7 +254,7 @@ func (x teams) everyRoute() {
 
 // constantRoutes return the same to every tenant.
 var constantRoutes = []string{
-	"format_query", "parse_query", "features", "openapi.yaml", "search/{what}", "status/buildinfo", "status/tsdb/blocks",
+	"format_query", "parse_query", "subexpressions", "features", "openapi.yaml", "search/{what}", "status/buildinfo", "status/tsdb/blocks",
 	"targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config", "notifications", "notifications/live",
 }
 
