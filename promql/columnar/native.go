@@ -19,6 +19,7 @@ import (
 
 var (
 	errNativeShape      = fallback("the data contains native histograms, and the query applies more than rate, increase and sum to them")
+	errCumulativeResult = fallback("the query returns cumulative native histograms")
 	errMixedTypes       = fallback("the data mixes floats and native histograms")
 	errNativeAnnotation = fallback("native histograms cause a warning or info")
 )
@@ -136,6 +137,10 @@ func (l *currentReader) nativeComputer(w *worker) nativeComputer {
 				}
 			}
 			w.decoder.next(s.Histograms[i])
+			// Prometheus says of a returned counter whether it was reset, which depends on samples before the range.
+			if w.use.returned && w.decoder.latest().CounterResetHint != histogram.GaugeType {
+				return errCumulativeResult
+			}
 			out[step], err = w.pool.copyOf(w.decoder.current(w.use.totalsOnly))
 			if err != nil {
 				return err

@@ -204,7 +204,9 @@ func TestRandomHistogramsAndStartTimestamps(t *testing.T) {
 				isMixed := why == errMixedTypes.Error() && strings.Contains(q.text, "mixed")
 				// Whether Prometheus warns about adding totals across a reset depends on the samples that it happens to skip.
 				mayWarn := why == errNativeAnnotation.Error() && addsTotalsOfSelector.MatchString(q.text)
-				if !isMixed && !mayWarn && len(j.wanted(q).annotations()) == 0 {
+				isRawCounter := why == errCumulativeResult.Error() && !strings.ContainsAny(q.text, "[_") && !strings.Contains(q.text, "gauge")
+				expected := isMixed || mayWarn || isRawCounter
+				if !expected && len(j.wanted(q).annotations()) == 0 {
 					t.Errorf("%v falls back: %s", q, why)
 				}
 			}
@@ -261,7 +263,7 @@ func TestHistogramsAreWithinTheMemoryBudget(t *testing.T) {
 	g, m := &generator{Rand: seed.Rand(t)}, &seriestest.Memory{}
 	b := &series.Batch{}
 	for at := int64(0); at < 3600_000; at += 60_000 {
-		h := &histogram.FloatHistogram{Count: 1000, PositiveSpans: []histogram.Span{{Length: 1000}}, PositiveBuckets: slices.Repeat([]float64{1}, 1000)}
+		h := &histogram.FloatHistogram{Count: float64(1000 * at), PositiveSpans: []histogram.Span{{Length: 1000}}, PositiveBuckets: slices.Repeat([]float64{float64(at)}, 1000)}
 		b.Histograms = append(b.Histograms, series.Histogram{T: at, FH: h})
 	}
 	g.append(m, b, series.Entry{Key: series.AppendKey(nil, labels.FromStrings("__name__", "x")), Histograms: int32(len(b.Histograms))})
@@ -270,7 +272,7 @@ func TestHistogramsAreWithinTheMemoryBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	const bucketsOfRow = 221 * 1000 * 8
-	for text, rows := range map[string]int64{"histogram_quantile(1, x)": 1, "histogram_quantile(1, sum(rate(x[5m])))": 2, "x": 2} {
+	for text, rows := range map[string]int64{"histogram_quantile(1, x)": 1, "histogram_quantile(1, sum(rate(x[5m])))": 2, "rate(x[5m])": 2} {
 		r := budget.Open()
 		if _, err := run(queries.WithReservation(t.Context(), r), t, m, text, 1); err != nil {
 			t.Errorf("%s: %v", text, err)

@@ -117,7 +117,7 @@ func TestNativeHistogramsAreCached(t *testing.T) {
 	}{
 		{"histogram_quantile(0.9, sum(rate(latency[2m])))", true},
 		{"sum(increase(latency[2m]))", false},
-		{"latency", false},
+		{"rate(latency[2m])", false},
 		{`sum by (pod) (rate(latency[2m]))`, false},
 	} {
 		r := hourOf(c.expr)

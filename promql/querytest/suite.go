@@ -259,7 +259,6 @@ func histogramsEqual(x, y *histogram.FloatHistogram) bool {
 		return x == y
 	}
 	x, y = x.Copy().Compact(0), y.Copy().Compact(0)
-	forgetHints(prom.Vector{{H: x}, {H: y}})
 	if x.CounterResetHint != y.CounterResetHint {
 		return false
 	}
