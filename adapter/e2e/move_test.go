@@ -21,6 +21,9 @@ func TestMoveInAndOut(t *testing.T) {
 	sender.startReady()
 	sender.scrape(3)
 	sender.pause()
+	// If the last scrape races with its staleness markers, Prometheus' WAL has markers that its memory lacks until it restarts.
+	sender.process.stop()
+	sender.startReady()
 	until := time.Now().Add(time.Second).UnixMilli()
 	want, err := sender.readSamples(began, until, everything)
 	if err != nil {
