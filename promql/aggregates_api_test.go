@@ -66,7 +66,7 @@ func TestChosenResolution(t *testing.T) {
 		"a long instant window":                          {"increase(c_total[4h])", "", near, "", bothResolutions, "aggregates of 1h, with raw samples at both ends"},
 		"a shorter instant window":                       {"increase(c_total[1h])", "", near, "step", bothResolutions, "aggregates of 5m, with raw samples at both ends"},
 		"an instant window without raw ends":             {"increase(c_total[4h])", "", near, "", dropped, "aggregates of 5m, approximately (times and ranges are not aligned to 5m, only to 1m)"},
-		"an instant window after a fallback":             {"histogram_sum(increase(c_total[4h]))", "", near, "", bothResolutions, "samples (the Prometheus engine needs aligned windows)"},
+		"an instant window after a fallback":             {"histogram_stddev(increase(c_total[4h]))", "", near, "", bothResolutions, "samples (the Prometheus engine needs aligned windows)"},
 		"an offset":                                      {"g offset 10m", "", far, "", bothResolutions, "aggregates of 5m (times and ranges are not aligned to 1h, only to 10m)"},
 		"a time of its own":                              {"g @ 7230", "3600", far, "", bothResolutions, "samples (times and ranges are not aligned to 5m, only to 2h30s)"},
 		"a subquery's step":                              {"max_over_time(g[50m:5m])", "60", near, "", bothResolutions, "aggregates of 5m (times and ranges are not aligned to 1h, only to 5m)"},
