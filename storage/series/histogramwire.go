@@ -16,9 +16,9 @@ import (
 // Only this layout is read. Histograms from other programs go through a general protobuf decoder.
 
 const (
-	wireVarint = iota
-	wireFixed64
-	wireBytes
+	wireVarint  = 0
+	wireFixed64 = 1
+	wireBytes   = 2
 )
 
 const (
