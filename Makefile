@@ -72,13 +72,16 @@ PKG       ?= ./...
 TESTFLAGS ?=
 REPORT    ?=
 
+# A test that is selected by name may not be in the current tier, and only -v says so.
+SHOW_SKIPS := $(if $(findstring -run,$(value TESTFLAGS)),-v)
+
 # Many tests wait for servers, so more of them run at once than there are cores. SQL workers have a nice
 # value of 10, so tests at normal priority would starve each other's workers.
 CORES    := $(shell nproc)
 PARALLEL ?= $(shell echo $$(($(CORES) + 4)))
 COUNT    := -count=1
 RUNNER    = $(if $(REPORT),$(GOTESTSUM) --format=pkgname --format-hide-empty-pkg --hide-summary=skipped --jsonfile='$(REPORT)' --,$(GO) test)
-GOTEST    = nice -n 9 $(RUNNER) -tags '$(tags)' -ldflags='$(FAST_LINK)' -vet=off $(COUNT) -timeout 60m -p $(shell echo $$(($(CORES) + 1))) -parallel $(PARALLEL) $(TESTFLAGS)
+GOTEST    = nice -n 9 $(RUNNER) -tags '$(tags)' -ldflags='$(FAST_LINK)' -vet=off $(COUNT) -timeout 60m -p $(shell echo $$(($(CORES) + 1))) -parallel $(PARALLEL) $(SHOW_SKIPS) $(value TESTFLAGS)
 
 # The packages whose tests mention a word.
 packages_with = $(sort $(dir $(shell grep -rliwF --include='*_test.go' --exclude-dir=node_modules '$(1)' .)))

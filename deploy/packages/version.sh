@@ -11,6 +11,6 @@ cd "$(dirname "$0")/../.."
 version=$(sed 's/-/~/' VERSION)
 if commit=$(TZ=UTC0 git log -1 --date=format-local:%Y%m%d%H%M%S --format='%cd.g%h' 2>/dev/null); then
 	case $version in *~dev) version=$version.$commit ;; esac
-	[ -z "$(git status --porcelain --untracked-files=no)" ] || version=$version.dirty
+	[ -z "$(git --no-optional-locks status --porcelain --untracked-files=no)" ] || version=$version.dirty
 fi
 printf '%s\n' "$version"
