@@ -235,7 +235,8 @@ func (c *otlpConversion) Append(_ storage.SeriesRef, ls labels.Labels, start, t 
 	if c.points[point].samples--; c.points[point].samples == 0 {
 		c.next++
 	}
-	if c.err = c.addConverted(point, ls, otlpValue{start: start, float: v, histogram: h}, t, &o); c.err != nil {
+	c.err = c.addConverted(point, ls, otlpValue{start: start, float: v, histogram: h}, t, &o)
+	if c.err != nil {
 		return 0, context.Canceled // The converter carries on after any other error.
 	}
 	return 0, nil

@@ -30,7 +30,9 @@ func (r *routes) serveRejected(w http.ResponseWriter, req *http.Request) {
 	}
 	operator := access.IsOperator(req.Context())
 	list := r.rejected.Recent(func(t series.Tenant) bool {
-		return slices.Contains(tenants, t) || operator && (tenants == nil || t == "")
+		wantsAllTenants, hasNoTenant := tenants == nil, t == ""
+		shownToOperator := operator && (wantsAllTenants || hasNoTenant)
+		return shownToOperator || slices.Contains(tenants, t)
 	})
 	envelope.Write(w, http.StatusOK, envelope.Success(map[string]any{"examples": list[:min(len(list), maxListedRejections)]}))
 }

@@ -42,10 +42,12 @@ func TestFloodEvictsOnlyItsOwnExamples(t *testing.T) {
 		if lines := strings.Count(out.String(), "\n"); lines != logBurst || all() > maxTenants+2*maxPerTenant {
 			t.Errorf("%d log lines and %d examples", lines, all())
 		}
-		if l.Forget("quiet"); len(of("quiet")) > 0 {
+		l.Forget("quiet")
+		if len(of("quiet")) > 0 {
 			t.Error("a deleted tenant's example remains")
 		}
-		if time.Sleep(maxAge + time.Second); all() > 0 || len(l.byTenant) > 0 {
+		time.Sleep(maxAge + time.Second)
+		if all() > 0 || len(l.byTenant) > 0 {
 			t.Error("old examples remain")
 		}
 	})
