@@ -225,7 +225,15 @@ type run struct {
 	count               float64
 	first, last         float64
 	firstTime, lastTime int64
-	extra               float64 // The growth beyond last - first, such as that from counter resets.
+	// The start timestamps of the first and the last sample. They are 0 if unknown, as they are for aggregates.
+	firstStart, lastStart int64
+	extra                 float64 // The growth beyond last - first, such as that from counter resets.
+}
+
+// isResetBefore reports whether a counter was reset between r and next.
+func (r *run) isResetBefore(next run) bool {
+	previous, current := series.Sample{T: r.lastTime, Start: r.lastStart}, series.Sample{T: next.firstTime, Start: next.firstStart}
+	return next.first < r.last || aggregate.IsStartReset(previous, current)
 }
 
 // extend appends the samples of next.
@@ -234,17 +242,17 @@ func (r *run) extend(next run, counter bool) {
 		*r = next
 		return
 	}
-	if counter && next.first < r.last {
+	if counter && r.isResetBefore(next) {
 		r.extra += r.last
 	}
 	r.count += next.count
 	r.extra += next.extra
-	r.last, r.lastTime = next.last, next.lastTime
+	r.last, r.lastTime, r.lastStart = next.last, next.lastTime, next.lastStart
 }
 
 func (w *Window) sampleRun(i int) run {
-	t, v := w.samples.Times[i], w.samples.Values[i]
-	return run{count: 1, first: v, last: v, firstTime: t, lastTime: t}
+	t, v, start := w.samples.Times[i], w.samples.Values[i], w.samples.StartAt(i)
+	return run{count: 1, first: v, last: v, firstTime: t, lastTime: t, firstStart: start, lastStart: start}
 }
 
 // intervalRun returns all of aggregate i.
@@ -292,12 +300,13 @@ func (w *Window) wholeRun(counter bool) (all run) {
 
 // extendBySamples appends the raw samples from up to, but not including, to. A long window has thousands from its last day or two.
 func (w *Window) extendBySamples(r *run, from, to int, counter bool) {
-	hidden := 0.0
-	if counter && w.samples.Starts != nil {
-		hidden = w.lostInStartResets(series.Sample{T: r.lastTime, V: r.last}, from, to)
+	if w.samples.Starts != nil {
+		for i := from; i < to; i++ {
+			r.extend(w.sampleRun(i), counter)
+		}
+		return
 	}
 	r.extend(w.sampleRun(from), counter)
-	r.extra += hidden
 	last := r.last
 	for _, v := range w.samples.Values[from+1 : to] {
 		if v < last && counter {
@@ -307,18 +316,6 @@ func (w *Window) extendBySamples(r *run, from, to int, counter bool) {
 	}
 	r.count += float64(to - from - 1)
 	r.last, r.lastTime = last, w.samples.Times[to-1]
-}
-
-// lostInStartResets returns the sum of the values before the resets that only start timestamps show. previous precedes sample from.
-func (w *Window) lostInStartResets(previous series.Sample, from, to int) (lost float64) {
-	for i := from; i < to; i++ {
-		current := series.Sample{T: w.samples.Times[i], V: w.samples.Values[i], Start: w.samples.Starts[i]}
-		if current.V >= previous.V && aggregate.IsStartReset(previous, current) {
-			lost += previous.V
-		}
-		previous = current
-	}
-	return lost
 }
 
 // latestRate computes irate as the rate of the window's last aggregate or raw sample, measured from the sample before it.
