@@ -94,6 +94,8 @@ func open(t *testing.T, m *memory, dir string, limit int64) *Bucket {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// A fetch can outlive the call that started it, and would create the directory again while the test removes it.
+	t.Cleanup(func() { _ = b.Close() })
 	return b
 }
 
