@@ -75,11 +75,15 @@ func TestBenchBucket(t *testing.T) {
 	// Concurrent panels share requests, so their number depends on scheduling. The files and bytes that they read do not.
 	atMost("files for the last day", traffic(long, lastDay).Files, traffic(short, lastDay).Files)
 	atMost("bytes for the last day", int(traffic(long, lastDay).Bytes), int(traffic(short, lastDay).Bytes)*5/4)
+	// So does the number of round trips. TestReadingALongHistory in package storage checks with a barrier that all files are
+	// requested at once. This only shows that the binary is wired to do so.
+	for _, name := range []string{"One pod's histogram, 60 days, cold", "Metric names, 60 days, cold"} {
+		if load := traffic(long, name); load.RoundTrips >= load.Requests {
+			t.Errorf("%s: none of %d requests overlapped", name, load.Requests)
+		}
+	}
 	for _, r := range []bucketBenchResult{short, long} {
-		atMost("round trips for a histogram", traffic(r, "One pod's histogram, 60 days, cold").RoundTrips, 10)
-		names := traffic(r, "Metric names, 60 days, cold")
-		atMost("round trips for metric names", names.RoundTrips, 10)
-		atMost("requests for metric names", names.Requests, 3*r.Files)
+		atMost("requests for metric names", traffic(r, "Metric names, 60 days, cold").Requests, 3*r.Files)
 		atMost("bytes for one series in SQL", int(traffic(r, "One series in SQL, 60 days, cold").Bytes), 2*int(traffic(r, "One series in PromQL, 60 days, cold").Bytes))
 		atMost("files rewritten to delete a pod", r.FilesRewritten, r.FilesWithPod)
 		// Whichever file of a partition is searched first supplies its names, so a second lookup may need another file's postings.

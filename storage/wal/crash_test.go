@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"herringbone/internal/fsys"
 	"herringbone/internal/fsys/fsystest"
@@ -48,6 +50,10 @@ func (l *ledger) note(in map[string]bool, rec string) {
 	in[rec] = true
 }
 
+// pause waits for a random time on the fake clock. Each goroutine pauses before it draws from l.rng or changes the segment,
+// so the seed decides in which order they do that.
+func pause(rng *rand.Rand) { time.Sleep(time.Duration(1 + rng.Int64N(int64(time.Second)))) }
+
 // random returns a record of a length that makes frames share and span pages.
 func (l *ledger) random(writer, i int) string {
 	l.mu.Lock()
@@ -66,7 +72,7 @@ func TestPowerLoss(t *testing.T) {
 	runs, points := tier.Size(3, 15, 40), 0
 	for range runs {
 		l := &ledger{disk: fsystest.NewCrash(), rng: rng, sent: map[string]bool{}, acked: map[string]bool{}}
-		l.run(t)
+		synctest.Test(t, l.run)
 		for _, im := range l.images {
 			l.check(t, im.disk, im.acked)
 			if rng.IntN(10) == 0 {
@@ -90,15 +96,23 @@ func (l *ledger) run(t *testing.T) {
 	if err := fsys.MkdirAll(l.disk, "/wal"); err != nil {
 		t.Fatal(err)
 	}
-	l.disk.SetHook(func(fsystest.Op) error { l.lose(3); return nil })
+	newClock := func() *rand.Rand { return rand.New(rand.NewPCG(l.rng.Uint64(), 0)) }
+	diskClock := newClock() // A segment has one operation in progress at a time.
+	l.disk.SetHook(func(fsystest.Op) error {
+		pause(diskClock)
+		l.lose(3)
+		return nil
+	})
+	defer l.disk.SetHook(nil)
 	for seq := range uint64(3) {
-		s, err := Create(l.disk, "/wal", seq+1)
+		s, err := create(l.disk, "/wal", seq+1, l.rng.Uint64())
 		if err != nil {
 			t.Fatal(err)
 		}
 		var writers sync.WaitGroup
 		for w := range 4 {
-			writers.Go(func() { l.write(t, s, int(seq)*4+w) })
+			clock := newClock()
+			writers.Go(func() { l.write(t, s, int(seq)*4+w, clock) })
 		}
 		writers.Wait()
 		if err := s.Close(); err != nil {
@@ -108,8 +122,9 @@ func (l *ledger) run(t *testing.T) {
 	l.lose(3)
 }
 
-func (l *ledger) write(t *testing.T, s *Segment, writer int) {
+func (l *ledger) write(t *testing.T, s *Segment, writer int, clock *rand.Rand) {
 	for i := range 6 {
+		pause(clock)
 		rec := l.random(writer, i)
 		l.note(l.sent, rec)
 		pos, err := s.Enqueue([]byte(rec))
@@ -121,6 +136,7 @@ func (l *ledger) write(t *testing.T, s *Segment, writer int) {
 			t.Error(err)
 			return
 		}
+		pause(clock)
 		l.lose(1)
 	}
 }
