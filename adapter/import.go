@@ -32,6 +32,8 @@ type importCommands struct {
 	query  url.Values // The flags that are URL parameters.
 	dryRun bool
 
+	skipRelabel bool
+
 	from     string
 	endpoint string
 	requests int
@@ -77,7 +79,9 @@ func (c *importCommands) register(app *kingpin.Application) {
 	c.parameterFlag(csv, "missing-value", "TEXT", "Placeholder to read as an empty cell, e.g. --missing-value=ERR. Repeatable.")
 	c.parameterFlag(csv, "ignore-annotation", "NAME", "InfluxDB annotation to skip, e.g. constant. Repeatable.")
 	c.parameterFlag(csv, "format", "COLUMNS", "Column mapping for a file without a header, e.g. 1:time:unix_s,2:label:host,3:metric:cpu.")
-	c.registerTable(file("parquet", "Import Parquet files written by Herringbone, or any Parquet file with a time column.", c.runParquet))
+	parquet := file("parquet", "Import Parquet files written by Herringbone, or any Parquet file with a time column.", c.runParquet)
+	c.registerTable(parquet)
+	parquet.Flag("skip-relabel", "Do not apply the node's relabelling rules, for example to series that were exported from it. Requires the admin permission if the node has rules.").BoolVar(&c.skipRelabel)
 }
 
 // inputs returns the names of the files to import, where "-" is standard input.

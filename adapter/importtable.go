@@ -134,7 +134,7 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 		return err
 	}
 	c.node.warnIfTenantIgnored(ctx, to, stdout)
-	w := &transfer.Writer{Node: to}
+	w := &transfer.Writer{Node: to, SkipRelabel: c.skipRelabel}
 	var failed error
 	for _, name := range c.files {
 		before := w.Read.Load()

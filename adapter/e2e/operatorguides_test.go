@@ -23,7 +23,12 @@ func TestOperatorGuides(t *testing.T) {
 	n := newNode(t, "{}")
 	h := &handbook{runningNode: n, cwd: filepath.Dir(n.dir)}
 	h.prepareDirectory(t)
-	if err := os.WriteFile(n.config, fmt.Appendf(nil, "rule_files: ['%s/*.rules.yml']", h.cwd), 0o600); err != nil {
+	// The relabelling rule stands for the usual way to rename a label, which removes it from series that have the new name already.
+	const config = `
+rule_files: ['%s/*.rules.yml']
+receive_relabel_configs: [{action: labeldrop, regex: environment}]
+`
+	if err := os.WriteFile(n.config, fmt.Appendf(nil, config, h.cwd), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	n.startReady()
@@ -35,10 +40,10 @@ func TestOperatorGuides(t *testing.T) {
 		}
 		return s
 	}
-	old := now.Add(-20*24*time.Hour + 30*time.Minute)
+	old := now.Add(-35*24*time.Hour + 30*time.Minute)
 	n.mustSend(protocolTwo, []sent{
 		counter(old, 0, 60, "http_requests_total", "pod", "a"), counter(old, 0, 120, "http_requests_total", "pod", "b"),
-		counter(now, 0, 1, "orders_total", "env", "prod"), counter(now, 1, 0, "new_total"),
+		counter(now.Add(-time.Second), 0, 1, "orders_total", "env", "prod"), counter(now, 1, 0, "new_total"),
 		counter(now.Add(5*time.Minute), 1, 0, "up", "job", "shop"), counter(now, 0, 1, "latency_bucket", "vmrange", "1.000e+00...1.136e+00"),
 	})
 
@@ -53,6 +58,7 @@ func TestOperatorGuides(t *testing.T) {
 		for _, want := range outputs {
 			b := remaining[page][0]
 			remaining[page] = remaining[page][1:]
+			b.text = "OLDEST=" + old.Add(-time.Hour).UTC().Format(time.RFC3339) + "\n" + b.text
 			if out := h.runShell(t, b); !strings.Contains(out, want) {
 				t.Fatalf("%v: the output lacks %s:\n%s", b, want, out)
 			}
@@ -83,8 +89,8 @@ func TestOperatorGuides(t *testing.T) {
 	if _, err := n.do("POST", "/-/expire", "", nil); err != nil {
 		t.Fatal(err)
 	}
-	panelShows("http_requests_total offset 20d", empty)
-	panelShows("round(service:http_requests:rate5m offset 20d)", `"3"]`)
+	panelShows("http_requests_total offset 35d", empty)
+	panelShows("round(service:http_requests:rate5m offset 35d)", `"3"]`)
 
 	next("renaming.md", "60 samples", "60 samples", "")
 	panelShows(`count_over_time(shop_orders_total{environment="prod",env=""}[1d])`, `"60"]`)
