@@ -10,7 +10,7 @@ import (
 
 const maxLoggedPath, maxLoggedDetails = 600, 4 << 10
 
-var loggedParameters = []string{"change", "count", "disk", "node"}
+var loggedParameters = []string{"change", "count", "disk", "node", "file", "rule", "start", "end"}
 
 // loggedChange is an administrative request in progress, and its response writer.
 type loggedChange struct {

@@ -104,12 +104,23 @@ func (x diagnosed) rejections() {
 	x.status("wrong token", x.call("wrong", "POST /write?p=secret", ""), "401")
 	x.status("wrong path", x.call(x.whole, "POST /receive", ""), "404")
 	x.status("base URL", x.call(x.whole, "POST /", "", "application/x-protobuf"), "405")
+	x.call(x.whole, "POST /api/v1/otlp/metrics", "", "application/x-protobuf")
+	x.call(x.whole, "POST /v1/traces", "", "application/x-protobuf")
+	send(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Set("Authorization", "Bearer "+x.whole)
+		r.Header.Set("Sec-Fetch-Site", "cross-site")
+		x.root.ServeHTTP(w, r)
+	}), http.MethodPost, "/write", "", nil)
 	x.status("gRPC to HTTP", x.call(x.whole, "POST /opentelemetry.proto.collector.metrics.v1.MetricsService/Export", ""), "404")
 	send(x.routes.reportHTTPWrites(remote.GRPC(x.root)), http.MethodPost, "/v1/metrics", "", nil)
 
 	x.matches(x.ok(x.whole, list, ""), `"user_agent":"Vector/1","caller":"test","path":"/v1/metrics","reason":"untranslated","metric":"orders"`,
 		`"too_far_in_future","metric":"early"`, `"series_not_allowed","metric":"cpu_idle"`, "malformed_request")
-	x.matches(x.ok(x.operator, list, ""), "orders", `"/write","reason":"unauthorized"`, "/receive", "accepts no writes", "does not accept OTLP", "accepts only OTLP")
+	x.matches(x.ok(x.operator, list, ""), "orders", `"/write","reason":"unauthorized"`, "/receive", "accepts no writes", "does not accept OTLP", "accepts only OTLP",
+		"/api/v1/otlp/metrics", "cross-origin")
+	if strings.Contains(x.ok(x.operator, list, ""), "traces") {
+		x.t.Error("traces are listed as rejected samples")
+	}
 	x.matches(x.ok(x.other, list, ""), `"examples":\[\]`)
 	x.status("restricted", x.call(x.restricted, list, ""), "403")
 	x.matches(x.serverLog(), `WARN msg="rejected samples".*metric=orders.*delta`)

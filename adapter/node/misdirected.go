@@ -52,7 +52,7 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 			return
 		}
 		right := writePathOf(req)
-		if right == "" && req.Method == http.MethodPost && isProtobuf(req) {
+		if right == "" && mayHaveSamples(req) {
 			r.noteUnrouted(mux, req)
 		}
 		if right == "" || req.Method != http.MethodPost {
@@ -60,7 +60,7 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 			return
 		}
 		_, pattern := mux.Handler(req)
-		if pattern = canonicalPath(pattern); pattern == "" || pattern == "/api/v1/" || isRemoteWrite(req) && pattern != right {
+		if pattern = canonicalPath(pattern); isUnrouted(pattern) || isRemoteWrite(req) && pattern != right {
 			wrongPath.Do(func() {
 				log.Warn("rejected a write to a wrong path; the client probably drops these samples", "path", fmt.Sprintf("%.200s", req.URL.Path), "use", right, "client", req.RemoteAddr)
 			})
@@ -83,9 +83,20 @@ func isProtobuf(req *http.Request) bool {
 	return req.Header.Get("Content-Encoding") == "snappy" || strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-protobuf")
 }
 
+// isUnrouted reports whether a request matched no pattern, or only the one for the rest of the API.
+func isUnrouted(pattern string) bool { return pattern == "" || pattern == "/api/v1/" }
+
+// mayHaveSamples reports whether a request would be a write if it had the right path. SDKs with one endpoint for all
+// signals also send traces and logs, which are not.
+func mayHaveSamples(req *http.Request) bool {
+	isOtherSignal := strings.HasSuffix(req.URL.Path, "/v1/traces") || strings.HasSuffix(req.URL.Path, "/v1/logs")
+	looksLikeWrite := isProtobuf(req) || req.URL.Path == "/"
+	return req.Method == http.MethodPost && looksLikeWrite && !isOtherSignal
+}
+
 // noteUnrouted records an example if a request has no route, such as OTLP that is sent to the base URL. mux still responds to it.
 func (r *routes) noteUnrouted(mux *http.ServeMux, req *http.Request) {
-	if _, pattern := mux.Handler(req); pattern == "" {
+	if _, pattern := mux.Handler(req); isUnrouted(canonicalPath(pattern)) {
 		message := fmt.Sprintf("%.200q accepts no writes: use /api/v1/otlp/v1/metrics for OTLP, and /api/v1/write for remote write", req.URL.Path)
 		r.rejected.Add(rejected.SenderOf(req), 0, rejected.Request(http.StatusNotFound, message))
 	}

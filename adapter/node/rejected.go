@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -48,12 +49,30 @@ func (r *routes) recordDeniedWrite(req *http.Request, code int, err error) {
 	}
 }
 
-// rejectWithoutIngestRole replaces the write handler on a node that accepts no writes.
-func (r *routes) rejectWithoutIngestRole(w http.ResponseWriter, req *http.Request) {
+// authenticatedSender describes the sender of a request that has passed the access check.
+func authenticatedSender(req *http.Request) rejected.Sender {
 	from := rejected.SenderOf(req)
 	from.Tenant, _ = access.TenantID(req)
 	from.Caller = callerName(req)
-	r.rejected.Add(from, http.StatusServiceUnavailable, series.Rejection{Reason: rejected.WrongEndpoint, Example: errNoWrites.Error()})
+	return from
+}
+
+// recordUnserved records the writes that next is about to reject because of their origin, or because the node is starting or stopping.
+func (r *routes) recordUnserved(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if err := r.origins.Check(req); err != nil {
+			r.rejected.Add(authenticatedSender(req), http.StatusForbidden, series.Rejection{Reason: rejected.WrongEndpoint, Example: err.Error()})
+		} else if now := r.life.now(); now != phaseReady && req.Method == http.MethodPost {
+			const code = http.StatusServiceUnavailable
+			r.rejected.Add(authenticatedSender(req), code, rejected.Request(code, fmt.Sprint("the node is ", now)))
+		}
+		next.ServeHTTP(w, req)
+	})
+}
+
+// rejectWithoutIngestRole replaces the write handler on a node that accepts no writes.
+func (r *routes) rejectWithoutIngestRole(w http.ResponseWriter, req *http.Request) {
+	r.rejected.Add(authenticatedSender(req), http.StatusServiceUnavailable, series.Rejection{Reason: rejected.WrongEndpoint, Example: errNoWrites.Error()})
 	refuseWrites(w, req)
 }
 

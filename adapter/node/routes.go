@@ -139,7 +139,7 @@ func (r *routes) handler() http.Handler {
 // table lists all that the node answers.
 func (r *routes) table() []route {
 	healthy := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "Herringbone is Healthy.") }
-	write := r.sameOrigin(r.whenOpen(func(a *api) http.Handler { return a.write }))
+	write := r.recordUnserved(r.sameOrigin(r.whenOpen(func(a *api) http.Handler { return a.write })))
 	sql := r.sameOrigin(queries.WithClient(r.whenReady(func(a *api) http.Handler { return a.sql })))
 	list := []route{
 		{"GET /-/healthy", forAll, http.HandlerFunc(healthy)},
