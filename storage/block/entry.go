@@ -66,8 +66,49 @@ func (x *Index) groupsOf(i int) []Group {
 	return x.Groups[x.GroupAt(x.firstRow[i]) : x.GroupAt(x.endRow[i]-1)+1]
 }
 
-// groupBytes estimates the memory of the page groups of some series, from the average number per row.
-func (x *Index) groupBytes(some []int32) int64 {
+// readableRange returns the times at which a caller of Find may read samples. Readers of aggregates look beyond the query's range.
+func (f *form) readableRange(q *series.Query) series.TimeRange {
+	switch {
+	case f != &samples:
+		return series.TimeRange{MinT: minTime, MaxT: maxTime}
+	case q.NoSamples:
+		return series.TimeRange{MinT: maxTime, MaxT: minTime}
+	}
+	return series.TimeRange{MinT: q.MinT, MaxT: q.MaxT}
+}
+
+func (g *Group) overlaps(r series.TimeRange) bool { return g.MinT <= r.MaxT && g.MaxT >= r.MinT }
+
+// hasLongSeries reports whether page groups are most of the memory of x. A month of one native histogram has about 300.
+func (x *Index) hasLongSeries() bool { return len(x.Groups) > 4*x.series() }
+
+// isMostlyNeeded reports whether a query needs at least half of a block: of its series and, if those are long, of its page groups.
+func (x *Index) isMostlyNeeded(matches []int32, readable series.TimeRange) bool {
+	if 2*len(matches) < x.series() {
+		return false
+	}
+	return !x.hasLongSeries() || 2*x.countGroups(matches, readable) >= len(x.Groups)
+}
+
+// countGroups returns how many page groups some series have in a time range. A group that they share counts for each.
+func (x *Index) countGroups(some []int32, r series.TimeRange) (n int) {
+	for _, i := range some {
+		groups := x.groupsOf(int(i))
+		for k := range groups {
+			if groups[k].overlaps(r) {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// groupBytes returns the memory of the page groups that copies of some series have. For short series, it is an estimate from the
+// average number per row.
+func (x *Index) groupBytes(some []int32, readable series.TimeRange) int64 {
+	if x.hasLongSeries() {
+		return int64(x.countGroups(some, readable)) * x.form.groupBytes()
+	}
 	var rows int64
 	for _, i := range some {
 		rows += x.endRow[i] - x.firstRow[i]
@@ -91,7 +132,8 @@ func (x *Index) copySeries(e Entry, shared copiedSeries) Entry {
 	x.minT, x.maxT = append(x.minT, ref.MinT), append(x.maxT, ref.MaxT)
 	x.copied = append(x.copied, shared)
 	for _, g := range e.index.groupsOf(int(e.at)) {
-		if n := len(x.Groups); n == 0 || x.Groups[n-1].Key < g.Key {
+		n := len(x.Groups)
+		if isNew := n == 0 || x.Groups[n-1].Key < g.Key; isNew && g.overlaps(*x.readable) {
 			g.Pages = slices.Clone(g.Pages)
 			x.Groups = append(x.Groups, g)
 		}

@@ -95,6 +95,8 @@ type Index struct {
 	// Copies have these instead of symbols and shapes.
 	numbers []int32
 	copied  []copiedSeries
+	// readable is the time range for which copies have page groups. It is nil for a block, which has all.
+	readable *series.TimeRange
 }
 
 // identity is a series.Identity that is made when it is first asked for.

@@ -221,12 +221,18 @@ func (f *File) Match(ctx context.Context, q *series.Query, fn func(Entry) bool) 
 
 // Find returns the matching series in file order. The memory that they hold is added to the reservation of the context's query.
 //
-// If most of a block matches, the entries refer to the cached block, so that wide queries share its label sets. Those are built
+// Samples can be read from the entries only within the query's range, because copies lack the other page groups.
+//
+// If most of a block is needed, the entries refer to the cached block, so that wide queries share its label sets. Those are built
 // on demand, and a caller that needs many reserves Entry.LabelBytes for each. Other series are copied, so that a narrow query holds no
 // block. Their label sets come from pool, which all files of a query should share.
 //
 // If the query needs only labels and has a limit, Find may stop when it has found that many series.
-func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) (found []Entry, err error) {
+func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) ([]Entry, error) {
+	return f.find(ctx, q, pool, f.file.Form.readableRange(q))
+}
+
+func (f *File) find(ctx context.Context, q *series.Query, pool *LabelPool, readable series.TimeRange) (found []Entry, err error) {
 	var copies *Index
 	err = f.lookUp(ctx, q, func(l *lookup) error {
 		limited := q.NoSamples && q.Limit > 0
@@ -235,10 +241,10 @@ func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) (foun
 		}
 		return l.each(l.candidates, func(n int, matches []int32) error {
 			x, count := l.current, int64(len(matches))
-			dense := 2*len(matches) >= x.series()
+			dense := x.isMostlyNeeded(matches, readable)
 			bytes := count*entryBytes + x.tableBytes + int64(x.series())*labelCacheBytes
 			if !dense {
-				bytes = count*(entryBytes+copiedSeriesBytes) + x.groupBytes(matches)
+				bytes = count*(entryBytes+copiedSeriesBytes) + x.groupBytes(matches, readable)
 			}
 			if err := queries.Reserve(ctx, bytes); err != nil {
 				return err
@@ -250,7 +256,7 @@ func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) (foun
 				}
 			} else if !dense {
 				if copies == nil {
-					copies = &Index{table: table{form: x.form}}
+					copies = &Index{table: table{form: x.form}, readable: &readable}
 				}
 				copies.grow(len(matches))
 			}
@@ -275,9 +281,9 @@ func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) (foun
 	return found, err
 }
 
-// Select is Find for callers that need every series' Ref.
+// Select is Find for callers that need every series' Ref. They may read all of its samples.
 func (f *File) Select(ctx context.Context, q *series.Query) ([]Ref, error) {
-	found, err := f.Find(ctx, q, new(LabelPool))
+	found, err := f.find(ctx, q, new(LabelPool), series.TimeRange{MinT: minTime, MaxT: maxTime})
 	if err == nil && len(found) > 0 {
 		err = queries.Reserve(ctx, int64(len(found))*(refBytes+found[0].LabelBytes()))
 	}

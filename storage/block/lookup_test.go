@@ -111,13 +111,16 @@ func scanFor(all []one, q *series.Query, label string) (want lookupResult) {
 		if x.s == nil || !series.Matches(x.ls, q.Matchers) || x.s.Times[0] > q.MaxT || x.s.Times[x.s.Len()-1] < q.MinT {
 			continue
 		}
-		want.found = append(want.found, describe(i, x.ls, series.IdentityOf(series.AppendKey(nil, x.ls)), x.s))
+		id, inRange := series.IdentityOf(series.AppendKey(nil, x.ls)), &series.Samples{}
+		from, to := x.s.Range(q.MinT, q.MaxT)
+		inRange.AppendRange(x.s, from, to)
+		want.found, want.matched = append(want.found, describe(i, x.ls, id, inRange)), append(want.matched, describe(i, x.ls, id, x.s))
 		x.ls.Range(func(l labels.Label) { names[l.Name] = true })
 		if x.ls.Has(label) {
 			values[x.ls.Get(label)] = true
 		}
 	}
-	want.matched, want.names, want.values = want.found, slices.Sorted(maps.Keys(names)), slices.Sorted(maps.Keys(values))
+	want.names, want.values = slices.Sorted(maps.Keys(names)), slices.Sorted(maps.Keys(values))
 	return want
 }
 
@@ -134,20 +137,21 @@ func labelNames(ctx context.Context, r *Reader, q *series.Query) ([]string, erro
 }
 
 func lookUpAll(ctx context.Context, r *Reader, q *series.Query, label string) (got lookupResult, err error) {
-	scan := r.Scan(minTime, maxTime)
-	defer scan.Close()
+	whole, inRange := r.Scan(minTime, maxTime), r.Scan(q.MinT, q.MaxT)
+	defer whole.Close()
+	defer inRange.Close()
 	var errs []error
-	read := func(e Entry) string {
+	read := func(scan *Scan, e Entry) string {
 		var s series.Samples
 		errs = append(errs, scan.Read(e.Ref(), &s))
 		return describe(int(e.Number()), e.Labels(), e.Identity(), &s)
 	}
 	found, findErr := r.Find(ctx, q, new(LabelPool))
 	for _, e := range found {
-		got.found = append(got.found, read(e))
+		got.found = append(got.found, read(inRange, e))
 	}
 	matchErr := r.Match(ctx, q, func(e Entry) bool {
-		got.matched = append(got.matched, read(e))
+		got.matched = append(got.matched, read(whole, e))
 		return true
 	})
 	names, namesErr := labelNames(ctx, r, q)
@@ -311,6 +315,41 @@ func TestIndexMemoryIsReserved(t *testing.T) {
 		orPanic(r.Find(ctx, onePod, new(LabelPool)))
 		if memory.Held() > 10<<10 || r.indexes.Bytes() > 100<<10 {
 			t.Errorf("blocks of %d: after finding one pod, the query holds %d bytes and the cache %d", blockSeries, memory.Held(), r.indexes.Bytes())
+		}
+	}
+}
+
+// A query must not hold the page groups of a whole month to read a few minutes.
+func TestMemoryOfLongSeriesFollowsTheRange(t *testing.T) {
+	const rows, step, from, to = 4000, 15_000, 1995, 2015
+	long := &series.Samples{}
+	for i := range int64(rows) {
+		long.AppendFloat(start+i*step, float64(i), 0)
+	}
+	f := write(t, Options{BlockSeries: DefaultBlockSeries, PageRows: 10}, []one{{labels.FromStrings("__name__", "a"), long}, {labels.FromStrings("__name__", "b"), long}})
+	r := f.cached(bytes.NewReader(f.bytes), 1<<30)
+	read := func(e Entry, minT, maxT int64) ([]float64, error) {
+		scan := r.Scan(minT, maxT)
+		defer scan.Close()
+		var s series.Samples
+		err := scan.Read(e.Ref(), &s)
+		return s.Values, err
+	}
+	narrow, onlyLabels := query(nil, start+from*step, start+to*step), query(nil, minTime, maxTime)
+	onlyLabels.NoSamples = true
+	for _, q := range []*series.Query{narrow, onlyLabels} {
+		ctx, memory := budgeted(t, 1<<30)
+		found := orPanic(r.Find(ctx, q, new(LabelPool)))
+		if len(found) != 2 || memory.Held() > 4<<10 {
+			t.Fatalf("%+v: %d series hold %d bytes", q, len(found), memory.Held())
+		}
+		for _, e := range found {
+			if _, err := read(e, minTime, maxTime); !errors.Is(err, errBeyondLookup) {
+				t.Errorf("%+v: reading all samples returned %v", q, err)
+			}
+			if got, err := read(e, q.MinT, q.MaxT); q == narrow && !slices.Equal(got, long.Values[from:to+1]) {
+				t.Errorf("read %v, %v", got, err)
+			}
 		}
 	}
 }

@@ -269,9 +269,15 @@ func (s *Scan) Limit(b *PageBudget) { s.pages.account.budget = b }
 // Close lets go of memory and waits for what runs ahead. The file stays open.
 func (s *Scan) Close() { s.pages.Close() }
 
+// errBeyondLookup prevents a result that would silently lack samples. See File.Find.
+var errBeyondLookup = errors.New("BUG: samples are read outside the time range for which their series was found")
+
 // Read appends the series' samples in the range to dst, in the order of time.
 // A damaged file is a corruptError; dst may then hold a part.
 func (s *Scan) Read(ref Ref, dst *series.Samples) error {
+	if r := ref.index().readable; r != nil && (s.minT < r.MinT || s.maxT > r.MaxT) {
+		return errBeyondLookup
+	}
 	end := ref.FirstRow + ref.Rows
 	for group := range ref.groups(s.minT, s.maxT) {
 		from := max(ref.FirstRow-group.FirstRow, 0)
