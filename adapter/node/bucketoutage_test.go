@@ -81,12 +81,13 @@ func withColdNode(t *testing.T, dir, settings string, use func(*node)) {
 }
 
 func TestQueriesDuringABucketOutage(t *testing.T) {
-	if !packagetest.InChild(t, nil) { // It replaces openClient.
-		return
-	}
-	for _, oneSlot := range []string{"query: {max_concurrency: 1}", "limits: {concurrent_queries: 1}"} {
-		t.Log(oneSlot)
-		testBucketOutage(t, oneSlot)
+	for name, oneSlot := range map[string]string{"node": "query: {max_concurrency: 1}", "tenant": "limits: {concurrent_queries: 1}"} {
+		t.Run(name, func(t *testing.T) {
+			// Each case replaces openClient, and pools zstd decoders, whose channels must not leave its synctest bubble.
+			if packagetest.InChild(t, nil) {
+				testBucketOutage(t, oneSlot)
+			}
+		})
 	}
 }
 
