@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"herringbone/compactor/scrub"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
@@ -15,7 +16,7 @@ type Catalog interface {
 	FileCatalog
 	PropertyCatalog
 	GarbageCatalog
-	ScrubCatalog
+	scrub.Catalog
 }
 
 // FileReader lists the live files and tombstones.
@@ -83,12 +84,4 @@ type IcebergObjectCatalog interface {
 	RetiredIcebergObjects(ctx context.Context, before time.Time, limit int) (names []string, err error)
 	AdoptIcebergObjects(ctx context.Context, names []string) error
 	ForgetIcebergObjects(ctx context.Context, names []string) error
-}
-
-// ScrubCatalog moves live files into and out of quarantine.
-type ScrubCatalog interface {
-	FileReader
-	Quarantined(ctx context.Context) ([]catalog.Quarantined, error)
-	Quarantine(ctx context.Context, fileID, what string) error
-	Acquit(ctx context.Context, fileID string) error
 }

@@ -14,15 +14,6 @@ import (
 	"herringbone/storage/manifest"
 )
 
-func (y *testNode) remove(files ...manifest.File) {
-	y.t.Helper()
-	var e manifest.Edit
-	for _, f := range files {
-		e.Remove = append(e.Remove, f.ID)
-	}
-	y.rig.Edit(e)
-}
-
 func TestCollectLeavesQueriesTheirFiles(t *testing.T) {
 	y := newTestNode(t, nil)
 	f := y.add(nil)[0]

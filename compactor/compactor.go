@@ -19,6 +19,7 @@ import (
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/scrub"
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
@@ -43,7 +44,7 @@ type Compactor struct {
 	plan      func(plan.State) []plan.Job
 	metrics   *metrics
 	collector *Collector
-	scrubber  *Scrubber
+	scrubber  *scrub.Scrubber
 	journal   *journal
 
 	pauseWarning  rate.Sometimes // See MayBackfill.
@@ -86,7 +87,10 @@ func New(o Options) (*Compactor, error) {
 		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, Format: o.Catalog.Format, MayWrite: c.mayWrite,
 	})
 	c.executor = c.merger
-	c.metrics = newMetrics(o.Registerer, o.Catalog, c.journal)
+	c.scrubber = scrub.New(scrub.Options{
+		Schedule: o.Scrub, Catalog: o.Catalog, Bucket: o.stored(), Registerer: o.Registerer, Log: o.log(), Now: c.now, Leads: c.leads, Leased: c.leased,
+	})
+	c.metrics = newMetrics(o.Registerer, o.Catalog, c.journal, c.scrubber)
 	c.registerConversionMetrics()
 	c.registerRetentionMetrics()
 	refused := func(step string) { c.metrics.refused.WithLabelValues(step).Inc() }
@@ -95,7 +99,6 @@ func New(o Options) (*Compactor, error) {
 	if o.MayDelete != nil {
 		c.collector.MayDelete = o.MayDelete
 	}
-	c.scrubber = newScrubber(o.Catalog, o.stored(), c.scrubOverdueSeconds, o.Registerer)
 	return c, nil
 }
 
@@ -242,13 +245,7 @@ type Options struct {
 	LongestQuery time.Duration // No query holds files for longer.
 	Collect      CollectorOptions
 	Orphans      OrphanOptions
-	Scrub        ScrubOptions
-}
-
-// ScrubOptions steer how files are read again.
-type ScrubOptions struct {
-	BytesPerSecond int64         // 0: no scrub.
-	Interval       time.Duration // How often each file is read.
+	Scrub        scrub.Schedule
 }
 
 // DefaultOptions are right for a node that ingests up to some hundred thousand
@@ -267,7 +264,7 @@ func DefaultOptions() Options {
 		LongestQuery:      30 * time.Minute,
 		Collect:           CollectorOptions{Interval: 10 * time.Minute, Grace: time.Hour, IcebergHold: 6 * time.Hour, MaxShare: 0.5, MinFiles: 10},
 		Orphans:           OrphanOptions{Interval: 24 * time.Hour, Age: 48 * time.Hour},
-		Scrub:             ScrubOptions{BytesPerSecond: 8 << 20, Interval: 30 * 24 * time.Hour},
+		Scrub:             scrub.DefaultSchedule(),
 	}
 }
 
@@ -489,6 +486,29 @@ func (c *Compactor) compactLoop(ctx context.Context) {
 	}
 }
 
+// scrubLoop runs a pass whenever one is due and this node leads, until ctx ends.
+func (c *Compactor) scrubLoop(ctx context.Context) {
+	walk, tries := scrub.NewWalk(c.opts.Scrub.BytesPerSecond), c.retry("scrub")
+	for ctx.Err() == nil {
+		pause := c.tuned().Interval
+		err := guarded("scrub", func() error {
+			idle, err := c.scrubber.RunIfDue(ctx, walk)
+			pause = max(pause, idle)
+			return err
+		})
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil:
+			c.scrubber.CountError()
+			pause = tries.Failed(err)
+		default:
+			tries.Succeeded()
+		}
+		wait(ctx, pause, nil)
+	}
+}
+
 // retain applies retention and ends the deletes that are done.
 func (c *Compactor) retain(ctx context.Context, now time.Time, early bool, by approval) error {
 	return errors.Join(c.expire(ctx, now, early, by), c.LiftDone(ctx))
@@ -505,6 +525,9 @@ func (c *Compactor) Collect(ctx context.Context, now time.Time) error {
 func (c *Compactor) CollectOrphans(ctx context.Context, now time.Time) error {
 	return c.noted(stepOrphans, c.collector.CollectOrphans(ctx, now))
 }
+
+// Scrub reads every live file once; see scrub.Scrubber.Scrub.
+func (c *Compactor) Scrub(ctx context.Context) error { return c.scrubber.Scrub(ctx) }
 
 // OnceOptions choose what RunOnce does. What is chosen is done in the order of
 // the fields.

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"herringbone/compactor/scrub"
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
 	"herringbone/storage/read"
@@ -185,7 +186,7 @@ func (m *deleteMatches) check(ctx context.Context, b bucket.Bucket, snapshot fun
 		g.Go(func() error {
 			defer tails.Release(tail)
 			err := guarded("check "+f.Name, func() error { return m.checkFile(ctx, indexes, f) })
-			if transient(ctx, ofObjectAlone(ctx, b, err)) {
+			if scrub.IsOutage(ctx, b, err) {
 				outage.Store(true)
 			}
 			return err

@@ -88,7 +88,7 @@ func (h *podHistory) receipt(pod string) manifest.Tombstone {
 // gone returns the positions of those of some files that are no longer live.
 func (h *podHistory) gone(files []*manifest.File) (positions []int) {
 	for i, f := range files {
-		if !isLive(h.catalog.Snapshot(), f) {
+		if !slices.Contains(h.live(), f.ID) {
 			positions = append(positions, i)
 		}
 	}

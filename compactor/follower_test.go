@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
+	"herringbone/compactor/scrub"
 	"herringbone/storage/series"
 )
 
@@ -102,7 +103,7 @@ func TestANewLeaderRunsRetentionAtOnce(t *testing.T) {
 		y := nodeWithHistory(t, "default")
 		y.must(y.configure(true, keepDays(60)).Expire(t.Context(), y.now))
 		var leads atomic.Bool
-		y.withPeriods(nil, func(o *Options) { o.Leads, o.Scrub, o.Orphans = leads.Load, ScrubOptions{}, OrphanOptions{} })
+		y.withPeriods(nil, func(o *Options) { o.Leads, o.Scrub, o.Orphans = leads.Load, scrub.Schedule{}, OrphanOptions{} })
 		defer y.runWithoutJobs(t)()
 		time.Sleep(time.Minute)
 		if y.catalog.Snapshot().RetentionState() == "" {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
+	"herringbone/compactor/scrub"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -25,7 +26,7 @@ func TestSizeLimitCollectsGarbageSoonAfterTheGracePeriod(t *testing.T) {
 	for limited, want := range map[bool]float64{true: 1, false: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			y := newTestNode(t, func(o *Options) {
-				o.Scrub, o.Orphans, o.Collect.Interval = ScrubOptions{}, OrphanOptions{}, 24*time.Hour
+				o.Scrub, o.Orphans, o.Collect.Interval = scrub.Schedule{}, OrphanOptions{}, 24*time.Hour
 				if limited {
 					o.SizeLimits = map[series.Tenant]int64{WholeStore: 1 << 30}
 				}
@@ -50,7 +51,7 @@ func TestFailedFlushDoesNotRestartItself(t *testing.T) {
 		var y *testNode
 		flushes := 0
 		y = newTestNode(t, func(o *Options) {
-			o.SizeLimits, o.Scrub, o.Orphans = map[series.Tenant]int64{WholeStore: 5000}, ScrubOptions{}, OrphanOptions{}
+			o.SizeLimits, o.Scrub, o.Orphans = map[series.Tenant]int64{WholeStore: 5000}, scrub.Schedule{}, OrphanOptions{}
 			o.Flush = func(context.Context) error {
 				if flushes++; flushes < 10 {
 					y.add(nil)
@@ -74,7 +75,7 @@ func TestFailedFlushDoesNotRestartItself(t *testing.T) {
 func TestJobWithoutSpaceIsRetriedWithinTheGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		y := newTestNode(t, func(o *Options) {
-			o.Scrub, o.Orphans, o.Collect.Grace, o.LongestQuery = ScrubOptions{}, OrphanOptions{}, time.Minute, time.Second
+			o.Scrub, o.Orphans, o.Collect.Grace, o.LongestQuery = scrub.Schedule{}, OrphanOptions{}, time.Minute, time.Second
 			start, now := time.Now(), o.Now()
 			o.Now = func() time.Time { return now.Add(time.Since(start)) }
 		})
@@ -116,7 +117,7 @@ func TestGrowthStartsRetention(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				runs := -2 // One accepts the limit, and Run starts with one.
 				y := newTestNode(t, func(o *Options) {
-					o.SizeLimits, o.Scrub, o.Orphans = c.limits, ScrubOptions{}, OrphanOptions{}
+					o.SizeLimits, o.Scrub, o.Orphans = c.limits, scrub.Schedule{}, OrphanOptions{}
 					o.Interval = time.Hour
 					o.BeforeExpire = func(context.Context) error { runs++; return nil }
 				})

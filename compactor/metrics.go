@@ -9,6 +9,7 @@ import (
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/scrub"
 	"herringbone/internal/instrument"
 	"herringbone/storage/manifest"
 )
@@ -30,14 +31,20 @@ type metrics struct {
 	expiredBytes *prometheus.CounterVec
 }
 
-func newMetrics(reg prometheus.Registerer, c FileReader, journal *journal) *metrics {
+func newMetrics(reg prometheus.Registerer, c FileReader, journal *journal, scrubber *scrub.Scrubber) *metrics {
 	f := instrument.New(reg, "herringbone_compactor_")
 	f.GaugeFunc("backlog_jobs", "Number of jobs in the latest compaction plan, including those that a quarantined file blocks.", func() float64 { return float64(journal.Backlog().Jobs) })
 	f.GaugeFunc("backlog_bytes", "Total input size of the jobs in the latest compaction plan, plus the files that are due but must wait for those jobs.", func() float64 { return float64(journal.Backlog().Bytes) })
+	lastSuccess := func(step string) time.Time {
+		if step == stepScrub {
+			return scrubber.LastSuccess()
+		}
+		return journal.LastSuccess(step)
+	}
 	for _, step := range []string{stepCompact, stepExpire, stepCollect, stepOrphans, stepScrub} {
 		f.LabeledGaugeFunc("last_success_timestamp_seconds",
 			"Unix time at which each step (compaction, retention, garbage collection, orphan scan, scrub) last succeeded, or 0 if it has not succeeded since startup. The time of the last scrub pass survives restarts.",
-			prometheus.Labels{"step": step}, func() float64 { return seconds(journal.LastSuccess(step)) })
+			prometheus.Labels{"step": step}, func() float64 { return seconds(lastSuccess(step)) })
 	}
 	if reg != nil {
 		reg.MustRegister(&levelsCollector{Catalog: c})

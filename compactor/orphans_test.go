@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -19,9 +20,6 @@ func (y *testNode) stray(name string, age time.Duration) {
 	at := y.now.Add(-age)
 	y.must(os.Chtimes(y.path(name), at, at))
 }
-
-// orphan is a name as objects have it.
-func orphan(id string) string { return series.ObjectName("default", "samples", 20779, 1, "", 0, id) }
 
 // An orphan can be the output of a job whose commit a restored bucket lacks, or an input whose record is gone.
 func TestOrphansAreKeptWhileAFileOfTheirDayIsMissing(t *testing.T) {
@@ -107,3 +105,6 @@ func TestOrphansRefuseAForeignCatalog(t *testing.T) {
 		t.Error("deleted all the same")
 	}
 }
+
+// orphan is a name as objects have it.
+func orphan(id string) string { return compacttest.ObjectName(id) }

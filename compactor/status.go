@@ -469,6 +469,9 @@ func (c *Compactor) Status() Status {
 		Tombstones: []ReceiptRecord{}, Quarantined: []QuarantineRecord{}, Iceberg: c.conversions(snapshot),
 	}
 	c.journal.Show(&s)
+	if at := c.scrubber.LastSuccess(); !at.IsZero() {
+		s.LastSuccess[stepScrub] = at
+	}
 	c.showRetention(&s, snapshot)
 	for _, t := range snapshot.Tenants() {
 		for _, ts := range snapshot.Tombstones(t) {

@@ -2,12 +2,9 @@ package compactor
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -70,61 +67,6 @@ func (y *testNode) rebuild(change func(*Options)) {
 	y.executor, y.plan = y.jobs, y.jobs.plan
 }
 
-// add commits files, each made of what change says.
-func (y *testNode) add(changes ...func(*manifest.File)) []manifest.File {
-	y.t.Helper()
-	e := manifest.Edit{Token: ulid.Make().String()}
-	for _, change := range changes {
-		e.Add = append(e.Add, y.file(change))
-	}
-	y.rig.Edit(e)
-	return e.Add
-}
-
-// file writes an object and describes it; it is not in the catalog.
-func (y *testNode) file(change func(*manifest.File)) manifest.File {
-	y.t.Helper()
-	id := ulid.Make().String()
-	f := manifest.File{
-		ID: id, Tenant: "default", Kind: manifest.Samples, Day: series.Day(y.now.UnixMilli()), Days: 1,
-		Name: orphan(id), Size: 100, Tail: 10, Rows: 10, Series: 1, MinName: "a", MaxName: "z", Writer: "n", Created: y.now.UnixMilli(),
-	}
-	f.MinT, f.MaxT = f.Day*series.DayMillis, f.Day*series.DayMillis+1000
-	if change != nil {
-		change(&f)
-	}
-	body := make([]byte, f.Size)
-	random := rand.NewChaCha8(sha256.Sum256([]byte(f.ID)))
-	_, _ = random.Read(body)
-	f.SHA256 = sha256.Sum256(body)
-	y.rig.Put(f.Name, body)
-	return f
-}
-
-func (y *testNode) path(name string) string {
-	y.t.Helper()
-	p, err := y.bucket.Path(name)
-	if err != nil {
-		y.t.Fatal(err)
-	}
-	return p
-}
-
-func (y *testNode) has(name string) bool {
-	_, err := os.Stat(y.path(name))
-	return err == nil
-}
-
-// live is the IDs of the live files, sorted.
-func (y *testNode) live() []string {
-	var ids []string
-	for f := range y.catalog.Snapshot().All() {
-		ids = append(ids, f.ID)
-	}
-	slices.Sort(ids)
-	return ids
-}
-
 func (y *testNode) must(err error) {
 	y.t.Helper()
 	if err != nil {
@@ -132,33 +74,36 @@ func (y *testNode) must(err error) {
 	}
 }
 
-// metric is the sum of all values of a metric, whatever its labels.
-func (y *testNode) metric(name string) float64 {
+// add commits files, each made of what change says.
+func (y *testNode) add(changes ...func(*manifest.File)) []manifest.File {
 	y.t.Helper()
-	families, err := y.metrics.Gather()
-	y.must(err)
-	sum, found := 0.0, false
-	for _, f := range families {
-		if f.GetName() != name {
-			continue
-		}
-		for _, m := range f.GetMetric() {
-			found = true
-			sum += m.GetCounter().GetValue() + m.GetGauge().GetValue()
-		}
-	}
-	_ = found // A metric with labels that never counted is not there: 0.
-	return sum
+	return y.rig.AddOpaque(y.now, changes...)
 }
+
+// file writes an object and describes it; it is not in the catalog.
+func (y *testNode) file(change func(*manifest.File)) manifest.File {
+	y.t.Helper()
+	return y.rig.WriteOpaque(y.now, change)
+}
+
+func (y *testNode) remove(files ...manifest.File) { y.rig.Remove(files...) }
+
+func (y *testNode) has(name string) bool { return y.rig.Has(name) }
+
+func (y *testNode) live() []string { return y.rig.LiveIDs() }
+
+func (y *testNode) flip(name string, at int) { y.rig.Flip(name, at) }
+
+func (y *testNode) quarantined() []string { return y.rig.QuarantinedIDs() }
+
+func (y *testNode) metric(name string) float64 { return compacttest.Metric(y.t, y.metrics, name) }
 
 // on puts a file's rows between two ages, in days.
 func (y *testNode) on(older, newer int) func(*manifest.File) {
-	return func(f *manifest.File) {
-		today := series.Day(y.now.UnixMilli())
-		f.Day, f.Days = today-int64(older), older-newer+1
-		f.MinT, f.MaxT = f.Day*series.DayMillis, (f.Day+int64(f.Days))*series.DayMillis-1
-	}
+	return func(f *manifest.File) { compacttest.SetAge(f, y.now, older, newer) }
 }
+
+func (y *testNode) path(name string) string { return y.rig.ObjectPath(name) }
 
 // fakeJobs plans to put all files of a partition into one, and does so in the
 // catalog alone. fail decides how a job ends before it begins.

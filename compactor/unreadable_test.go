@@ -3,7 +3,6 @@ package compactor
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -19,6 +18,9 @@ import (
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
+
+// readsTried is how many consecutive reads of a file fail before it is quarantined.
+const readsTried = 3
 
 // badSector is a bucket with one object that opens and cannot be read.
 type badSector struct {
@@ -107,47 +109,5 @@ func TestScrubSetsUnreadableFilesAside(t *testing.T) {
 	for i := range readsTried + 1 {
 		_ = c.Scrub(t.Context())
 		checkQuarantined(t, c, max(0, min(1, i-readsTried+2)))
-	}
-}
-
-// Damage that differs from read to read is not in the file.
-func TestCorruptDownloadsDoNotQuarantineAnIntactFile(t *testing.T) {
-	c, _, files := withBadSector(t)
-	for i := range 2 * readsTried {
-		_ = c.scrubber.Damaged(t.Context(), files[1], fmt.Errorf("checksum is %d", i))
-	}
-	checkQuarantined(t, c, 0)
-	for range readsTried {
-		_ = c.scrubber.Damaged(t.Context(), files[1], errors.New("too few rows"))
-	}
-	checkQuarantined(t, c, 1)
-}
-
-// badDownload corrupts the first object that is opened. Like an object store's reader, that keeps what it has downloaded.
-type badDownload struct {
-	bucket.Bucket
-	opened int
-}
-
-func (b *badDownload) Open(ctx context.Context, name string) (bucket.Object, error) {
-	o, err := b.Bucket.Open(ctx, name)
-	if b.opened++; b.opened == 1 {
-		o = corruptObject{o}
-	}
-	return o, err
-}
-
-type corruptObject struct{ bucket.Object }
-
-func (o corruptObject) ReadAt(p []byte, off int64) (int, error) {
-	n, err := o.Object.ReadAt(p, off)
-	p[0] ^= 1
-	return n, err
-}
-
-func TestScrubDownloadsASuspectFileAgain(t *testing.T) {
-	_, b, files := withBadSector(t)
-	if v, err := newWalk(0).Read(t.Context(), &badDownload{Bucket: b}, files[1]); err != nil || v.What != "" {
-		t.Errorf("an intact file: %+v, %v", v, err)
 	}
 }

@@ -21,6 +21,7 @@ import (
 
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/scrub"
 	"herringbone/internal/work"
 	"herringbone/promql"
 	"herringbone/remote"
@@ -343,7 +344,7 @@ func (c Config) CompactorOptions(limit int64) (compactor.Options, error) {
 		MaxShare: c.Collection.MaxShare, MinFiles: c.Collection.MinFiles, IcebergHold: time.Duration(c.Iceberg.Hold),
 	}
 	o.Orphans = compactor.OrphanOptions{Interval: time.Duration(c.Collection.OrphanInterval), Age: time.Duration(c.Collection.OrphanAge)}
-	o.Scrub = compactor.ScrubOptions{BytesPerSecond: int64(c.Scrub.Rate), Interval: time.Duration(c.Scrub.Interval)}
+	o.Scrub = scrub.Schedule{BytesPerSecond: int64(c.Scrub.Rate), Interval: time.Duration(c.Scrub.Interval)}
 	o.Node = c.Storage.Options("data", 0).Node
 	var err error
 	if o.Retention, err = c.Storage.retain(); err != nil {

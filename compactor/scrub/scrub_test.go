@@ -1,4 +1,4 @@
-package compactor
+package scrub
 
 import (
 	"context"
@@ -20,28 +20,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// flip changes one byte of an object.
-func (y *testNode) flip(name string, at int) {
-	y.t.Helper()
-	b, err := os.ReadFile(y.path(name))
-	y.must(err)
-	b[at] ^= 1
-	y.must(os.WriteFile(y.path(name), b, 0o600))
-}
-
-func (y *testNode) quarantined() []string {
-	y.t.Helper()
-	list, err := y.catalog.Quarantined(y.t.Context())
-	y.must(err)
-	var ids []string
-	for _, q := range list {
-		ids = append(ids, q.ID)
-	}
-	return ids
-}
-
 func TestScrubFindsDamage(t *testing.T) {
-	unlimited := func(o *Options) { o.Scrub.BytesPerSecond = 0 }
+	unlimited := func(o *Options) { o.BytesPerSecond = 0 }
 	tests := map[string]struct {
 		harm func(y *testNode, name string)
 		want string // In the finding; "" is none.
@@ -88,7 +68,7 @@ func TestScrubFindsDamage(t *testing.T) {
 }
 
 func TestScrubAcquitsWhatIsSoundAgain(t *testing.T) {
-	y := newTestNode(t, func(o *Options) { o.Scrub.BytesPerSecond = 0 })
+	y := newTestNode(t, func(o *Options) { o.BytesPerSecond = 0 })
 	f := y.add(nil)[0]
 	y.flip(f.Name, 7)
 	if y.Scrub(t.Context()) == nil {
@@ -102,11 +82,11 @@ func TestScrubAcquitsWhatIsSoundAgain(t *testing.T) {
 }
 
 func TestScrubDoesNotBlameWhatWasRemovedMeanwhile(t *testing.T) {
-	y := newTestNode(t, func(o *Options) { o.Scrub.BytesPerSecond = 0 })
+	y := newTestNode(t, func(o *Options) { o.BytesPerSecond = 0 })
 	f := y.add(nil)[0]
 	y.remove(f)
 	y.must(y.bucket.Delete(t.Context(), f.Name))
-	y.must(y.scrubber.Pass(t.Context(), &f, Verdict{What: "the object is missing"}))
+	y.must(y.Pass(t.Context(), &f, Verdict{What: "the object is missing"}))
 	if got := y.quarantined(); got != nil {
 		t.Errorf("in quarantine: %v", got)
 	}
@@ -118,7 +98,7 @@ func TestScrubNamesABoundedNumberOfFiles(t *testing.T) {
 		f := y.add(nil)[0]
 		y.must(y.catalog.Quarantine(t.Context(), f.ID, "test"))
 	}
-	if _, err := y.scrubber.Quarantined(t.Context()); err != nil {
+	if _, err := y.Quarantined(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if n := y.metric("herringbone_compactor_quarantined_file"); n != maxNames {
@@ -140,7 +120,7 @@ func TestScrubReadsAtABoundedRate(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now() // Of a clock that only waiting moves.
-		if _, err := newWalk(1<<20).Read(t.Context(), b, &manifest.File{Name: "x", Size: 4 << 20, SHA256: sha256.Sum256(make([]byte, 4<<20))}); err != nil {
+		if _, err := NewWalk(1<<20).Read(t.Context(), b, &manifest.File{Name: "x", Size: 4 << 20, SHA256: sha256.Sum256(make([]byte, 4<<20))}); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took < 3*time.Second || took > 4*time.Second {
@@ -159,7 +139,7 @@ func (y *testNode) scrubAtMost(files float64, change func(*Options)) (read float
 			change(o)
 		}
 	})
-	_, err = y.scrubIfDue(y.t.Context(), newWalk(0))
+	_, err = y.RunIfDue(y.t.Context(), NewWalk(0))
 	return scrubbed(), err
 }
 
@@ -175,7 +155,7 @@ func (y *testNode) wantScrubbed(when string, files, want float64) {
 func TestScrubContinuesAfterARestart(t *testing.T) {
 	t.Parallel()
 	y := newTestNode(t, nil)
-	interval := y.opts.Scrub.Interval
+	interval := y.opts.Interval
 	files := y.add(nil, nil, nil, nil, nil)
 	y.flip(files[4].Name, 7)
 	overdue := func() time.Duration {
@@ -198,7 +178,7 @@ func TestScrubContinuesAfterARestart(t *testing.T) {
 	y.now = y.now.Add(interval - time.Second)
 	y.flip(files[4].Name, 7)
 	y.wantScrubbed("before the pass after that is due", 9, 0)
-	if last := y.Status().LastSuccess[stepScrub]; !last.Equal(completed) {
+	if last := y.LastSuccess(); !last.Equal(completed) {
 		t.Errorf("the last pass ended at %v, want %v", last, completed)
 	}
 	if got := y.quarantined(); got != nil {
@@ -234,14 +214,14 @@ func TestScrubContinuesAfterARefusedObject(t *testing.T) {
 	t.Parallel()
 	y := newTestNode(t, nil)
 	files := y.add(nil, nil, nil)
-	read, err := y.scrubAtMost(9, func(o *Options) { o.Stored = &refusing{Bucket: y.bucket, name: files[1].Name} })
+	read, err := y.scrubAtMost(9, func(o *Options) { o.Bucket = &refusing{Bucket: y.bucket, name: files[1].Name} })
 	if read != 3 || err != nil {
 		t.Errorf("the pass covered %v of 3 files: %v", read, err)
 	}
 
 	check := func(wantSkipped float64) {
 		t.Helper()
-		skipped, last := y.metric("herringbone_compactor_scrub_skipped_files"), y.Status().LastSuccess[stepScrub]
+		skipped, last := y.metric("herringbone_compactor_scrub_skipped_files"), y.LastSuccess()
 		if skipped != wantSkipped || last.IsZero() != (wantSkipped > 0) {
 			t.Errorf("%v files were skipped, want %v; the last success was at %v", skipped, wantSkipped, last)
 		}
@@ -250,7 +230,7 @@ func TestScrubContinuesAfterARefusedObject(t *testing.T) {
 	y.wantScrubbed("after a restart", 9, 0)
 	check(1)
 	y.now = y.now.Add(scrubRetryDelay)
-	read, err = y.scrubAtMost(9, func(o *Options) { o.Stored = &refusing{Bucket: y.bucket, name: files[1].Name} })
+	read, err = y.scrubAtMost(9, func(o *Options) { o.Bucket = &refusing{Bucket: y.bucket, name: files[1].Name} })
 	if read != 1 || err != nil {
 		t.Errorf("a retry while the fault lasts covered %v files, want 1: %v", read, err)
 	}
@@ -261,7 +241,7 @@ func TestScrubContinuesAfterARefusedObject(t *testing.T) {
 	check(0)
 	y.now = y.now.Add(scrubRetryDelay)
 	y.wantScrubbed("after a successful retry", 9, 0)
-	y.now = y.now.Add(y.opts.Scrub.Interval)
+	y.now = y.now.Add(y.opts.Interval)
 	y.wantScrubbed("the next pass", 9, 3)
 	check(0)
 }
@@ -270,9 +250,9 @@ func TestScrubSkipsNoFileDuringAnOutage(t *testing.T) {
 	t.Parallel()
 	y := newTestNode(t, nil)
 	files := y.add(nil, nil, nil)
-	read, err := y.scrubAtMost(9, func(o *Options) { o.Stored = &refusing{Bucket: y.bucket, name: files[1].Name, outage: true} })
-	if read != 1 || !errors.Is(err, series.ErrOverload) || !y.Status().LastSuccess[stepScrub].IsZero() {
-		t.Fatalf("read %v files, last pass at %v: %v", read, y.Status().LastSuccess[stepScrub], err)
+	read, err := y.scrubAtMost(9, func(o *Options) { o.Bucket = &refusing{Bucket: y.bucket, name: files[1].Name, outage: true} })
+	if read != 1 || !errors.Is(err, series.ErrOverload) || !y.LastSuccess().IsZero() {
+		t.Fatalf("read %v files, last pass at %v: %v", read, y.LastSuccess(), err)
 	}
 	y.wantScrubbed("after the outage", 9, 2)
 }

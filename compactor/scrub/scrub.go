@@ -1,4 +1,4 @@
-package compactor
+package scrub
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
@@ -32,18 +33,37 @@ import (
 // Scrubber reads files again, compares them with their checksums, and keeps the
 // list of those that are damaged. Its methods may be called from any goroutine.
 type Scrubber struct {
-	catalog    ScrubCatalog
+	opts       Options
+	catalog    Catalog
 	bucket     bucket.Bucket
 	metrics    *scrubMetrics
 	quarantine *quarantine
 	unread     *unread
 	progress   atomic.Pointer[scrubProgress] // As it was last loaded or saved. nil if scheduled passes have not started.
+
+	mu          sync.Mutex // Guards lastSuccess.
+	lastSuccess time.Time
 }
 
-// newScrubber makes a Scrubber. overdue is the value of a metric.
-func newScrubber(c ScrubCatalog, b bucket.Bucket, overdue func() float64, reg prometheus.Registerer) *Scrubber {
-	m := newScrubMetrics(reg, overdue)
-	return &Scrubber{catalog: c, bucket: b, metrics: m, quarantine: &quarantine{catalog: c, metrics: m}, unread: newUnread()}
+// New returns a Scrubber. It starts nothing.
+func New(o Options) *Scrubber {
+	x := &Scrubber{opts: o, catalog: o.Catalog, bucket: o.Bucket, unread: newUnread()}
+	x.metrics = newScrubMetrics(o.Registerer, x.scrubOverdueSeconds)
+	x.quarantine = &quarantine{catalog: o.Catalog, metrics: x.metrics}
+	return x
+}
+
+// LastSuccess returns when a pass last ended without skipping a file, or the zero time.
+func (x *Scrubber) LastSuccess() time.Time {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.lastSuccess
+}
+
+func (x *Scrubber) setLastSuccess(at time.Time) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.lastSuccess = at.UTC()
 }
 
 // Quarantined reads the IDs of the files that are set aside.
@@ -113,6 +133,11 @@ func ofObjectAlone(ctx context.Context, b bucket.Bucket, err error) error {
 	return errors.New(err.Error())
 }
 
+// IsOutage reports whether the error of a read from b says nothing about the object, so that other reads would fail too.
+func IsOutage(ctx context.Context, b bucket.Bucket, err error) bool {
+	return transient(ctx, ofObjectAlone(ctx, b, err))
+}
+
 // Pass acts on what reading a file told.
 func (x *Scrubber) Pass(ctx context.Context, f *manifest.File, v Verdict) error {
 	known, err := x.quarantine.has(ctx, f.ID)
@@ -135,7 +160,7 @@ func (x *Scrubber) Pass(ctx context.Context, f *manifest.File, v Verdict) error 
 // object store's answer may be damaged on its way. If it is sound, the file is set aside
 // only when jobs find the same damage several times in a row.
 func (x *Scrubber) Damaged(ctx context.Context, f *manifest.File, damage error) error {
-	v, err := newWalk(0).Read(ctx, x.bucket, f)
+	v, err := NewWalk(0).Read(ctx, x.bucket, f)
 	if err != nil || v.What == "" && !x.unread.failed(f.ID, damage.Error()) {
 		return errors.Join(damage, err)
 	}
@@ -194,9 +219,9 @@ type Walk struct {
 	rechecked bool   // The quarantined files have been read since the node started.
 }
 
-// newWalk makes a walk that reads at most so many bytes a second; 0: as fast as
+// NewWalk makes a walk that reads at most so many bytes a second; 0: as fast as
 // it goes.
-func newWalk(bytesPerSecond int64) *Walk {
+func NewWalk(bytesPerSecond int64) *Walk {
 	s := &Walk{chunk: make([]byte, scrubChunk)}
 	if bytesPerSecond > 0 {
 		s.limit = rate.NewLimiter(rate.Limit(bytesPerSecond), scrubChunk)
@@ -285,7 +310,7 @@ func (s *Walk) wait(ctx context.Context, n int) error {
 
 // quarantine is the catalog's list of damaged files, as metrics show it.
 type quarantine struct {
-	catalog ScrubCatalog
+	catalog Catalog
 	metrics *scrubMetrics
 
 	mu   sync.Mutex // Guards list.

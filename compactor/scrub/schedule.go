@@ -1,4 +1,4 @@
-package compactor
+package scrub
 
 import (
 	"context"
@@ -67,16 +67,16 @@ func (p scrubProgress) ended(now time.Time) scrubProgress {
 }
 
 // scrubOverdueSeconds is the value of a metric.
-func (c *Compactor) scrubOverdueSeconds() float64 {
-	p := c.scrubber.progress.Load()
+func (x *Scrubber) scrubOverdueSeconds() float64 {
+	p := x.progress.Load()
 	if p == nil {
 		return 0
 	}
-	return p.overdue(c.opts.Scrub.Interval, c.now()).Seconds()
+	return p.overdue(x.opts.Interval, x.opts.Now()).Seconds()
 }
 
-func (c *Compactor) loadScrubProgress(ctx context.Context) (scrubProgress, error) {
-	text, err := c.opts.Catalog.BucketProperty(ctx, scrubProperty)
+func (x *Scrubber) loadScrubProgress(ctx context.Context) (scrubProgress, error) {
+	text, err := x.catalog.BucketProperty(ctx, scrubProperty)
 	if err != nil {
 		return scrubProgress{}, err
 	}
@@ -84,118 +84,96 @@ func (c *Compactor) loadScrubProgress(ctx context.Context) (scrubProgress, error
 	if json.Unmarshal([]byte(text), &p) != nil {
 		p = scrubProgress{} // Starting over is always safe.
 	}
-	c.showScrubProgress(p)
+	x.showScrubProgress(p)
 	return p, nil
 }
 
-func (c *Compactor) saveScrubProgress(ctx context.Context, p scrubProgress) error {
+func (x *Scrubber) saveScrubProgress(ctx context.Context, p scrubProgress) error {
 	text, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
-	if _, err := c.opts.Catalog.UpdateBucketProperty(ctx, scrubProperty, func(string) string { return string(text) }); err != nil {
+	if _, err := x.catalog.UpdateBucketProperty(ctx, scrubProperty, func(string) string { return string(text) }); err != nil {
 		return err
 	}
-	c.showScrubProgress(p)
+	x.showScrubProgress(p)
 	return nil
 }
 
-func (c *Compactor) showScrubProgress(p scrubProgress) {
-	c.scrubber.progress.Store(&p)
-	c.scrubber.metrics.skipped.Set(float64(p.Skipped))
-	if p.Completed.After(c.journal.LastSuccess(stepScrub)) {
-		c.journal.Done(stepScrub, p.Completed)
+func (x *Scrubber) showScrubProgress(p scrubProgress) {
+	x.progress.Store(&p)
+	x.metrics.skipped.Set(float64(p.Skipped))
+	if p.Completed.After(x.LastSuccess()) {
+		x.setLastSuccess(p.Completed)
 	}
 }
 
-// scrubLoop runs a pass whenever one is due and this node leads, until ctx ends.
-func (c *Compactor) scrubLoop(ctx context.Context) {
-	walk, tries := newWalk(c.opts.Scrub.BytesPerSecond), c.retry("scrub")
-	for ctx.Err() == nil {
-		var pause time.Duration
-		err := guarded("scrub", func() (err error) {
-			pause, err = c.scrubIfDue(ctx, walk)
-			return err
-		})
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err != nil:
-			c.scrubber.CountError()
-			pause = tries.Failed(err)
-		default:
-			tries.Succeeded()
-		}
-		wait(ctx, pause, nil)
+// RunIfDue begins or continues a pass if that is this node's task now. If this node leads and nothing is due, idle is how long
+// the next call can wait. Otherwise it is 0.
+func (x *Scrubber) RunIfDue(ctx context.Context, walk *Walk) (idle time.Duration, err error) {
+	p, err := x.loadScrubProgress(ctx)
+	if err != nil || !x.opts.Leads() {
+		return 0, err
 	}
-}
-
-// scrubIfDue begins or continues a pass if that is this node's task now, and returns how long to wait before the next call.
-func (c *Compactor) scrubIfDue(ctx context.Context, walk *Walk) (pause time.Duration, err error) {
-	pause = c.tuned().Interval
-	p, err := c.loadScrubProgress(ctx)
-	if err != nil || !c.leads() {
-		return pause, err
-	}
-	if err := c.opts.Catalog.Refresh(ctx); err != nil {
-		return pause, err
+	if err := x.catalog.Refresh(ctx); err != nil {
+		return 0, err
 	}
 	if !walk.rechecked {
-		if err := c.recheckQuarantined(c.leased(ctx), walk); err != nil {
-			return pause, err
+		if err := x.recheckQuarantined(x.opts.Leased(ctx), walk); err != nil {
+			return 0, err
 		}
 		walk.rechecked = true
 	}
-	now := c.now()
-	until := p.due(c.opts.Scrub.Interval, now).Sub(now)
+	now := x.opts.Now()
+	until := p.due(x.opts.Interval, now).Sub(now)
 	switch {
 	case p.Running:
-		return pause, c.scrubPass(ctx, walk, p)
+		return 0, x.scrubPass(ctx, walk, p)
 	case until <= 0:
-		return pause, c.scrubPass(ctx, walk, scrubProgress{Began: now, Running: true, Completed: p.Completed})
+		return 0, x.scrubPass(ctx, walk, scrubProgress{Began: now, Running: true, Completed: p.Completed})
 	case p.Skipped > 0 && !now.Before(p.RetryAt):
-		return pause, c.retrySkipped(ctx, walk, p)
+		return 0, x.retrySkipped(ctx, walk, p)
 	}
-	return max(pause, min(until, scrubPollInterval)), nil
+	return min(until, scrubPollInterval), nil
 }
 
 // retrySkipped continues a pass that has ended from its first skipped file, if that file is readable again. A lasting fault
 // therefore costs one attempt per scrubRetryDelay.
-func (c *Compactor) retrySkipped(ctx context.Context, walk *Walk, p scrubProgress) error {
+func (x *Scrubber) retrySkipped(ctx context.Context, walk *Walk, p scrubProgress) error {
 	walk.after, walk.skipped = p.RetryAfter, 0
-	leased := c.leased(ctx)
-	_, err := c.scrubber.One(leased, walk)
+	leased := x.opts.Leased(ctx)
+	_, err := x.One(leased, walk)
 	if transient(leased, err) {
 		return err
 	}
 	if err != nil {
-		c.scrubFailed(err)
+		x.scrubFailed(err)
 	}
 	if walk.skipped > 0 {
-		return c.saveScrubProgress(ctx, p.ended(c.now()))
+		return x.saveScrubProgress(ctx, p.ended(x.opts.Now()))
 	}
-	return c.scrubPass(ctx, walk, scrubProgress{Began: p.Began, Running: true, After: walk.after, Completed: p.Completed})
+	return x.scrubPass(ctx, walk, scrubProgress{Began: p.Began, Running: true, After: walk.after, Completed: p.Completed})
 }
 
-func (c *Compactor) scrubFailed(err error) {
-	c.scrubber.CountError()
-	c.opts.log().Error("failed to scrub a file", "err", err)
+func (x *Scrubber) scrubFailed(err error) {
+	x.CountError()
+	x.opts.Log.Error("failed to scrub a file", "err", err)
 }
 
 // recheckQuarantined releases the files that were restored while the node was stopped. A pass may not reach them for weeks.
-func (c *Compactor) recheckQuarantined(ctx context.Context, walk *Walk) error {
-	quarantined, err := c.scrubber.Quarantined(ctx)
+func (x *Scrubber) recheckQuarantined(ctx context.Context, walk *Walk) error {
+	quarantined, err := x.Quarantined(ctx)
 	if err != nil || len(quarantined) == 0 {
 		return err
 	}
-	for f := range c.opts.Catalog.Snapshot().All() {
+	for f := range x.catalog.Snapshot().All() {
 		if !quarantined[f.ID] {
 			continue
 		}
-		verdict, err := walk.Read(ctx, c.scrubber.bucket, f)
-		err = ofObjectAlone(ctx, c.scrubber.bucket, err)
+		verdict, err := walk.Read(ctx, x.bucket, f)
+		err = ofObjectAlone(ctx, x.bucket, err)
 		if err == nil {
-			err = c.scrubber.Pass(ctx, f, verdict)
+			err = x.Pass(ctx, f, verdict)
 		}
 		if transient(ctx, err) { // After any other error the file stays in quarantine.
 			return err
@@ -205,51 +183,51 @@ func (c *Compactor) recheckQuarantined(ctx context.Context, walk *Walk) error {
 }
 
 // scrubPass reads the files after the position of p, until the pass is complete or this node no longer leads.
-func (c *Compactor) scrubPass(ctx context.Context, walk *Walk, p scrubProgress) error {
+func (x *Scrubber) scrubPass(ctx context.Context, walk *Walk, p scrubProgress) error {
 	walk.after, walk.skipped = p.After, p.Skipped
-	c.scrubber.metrics.scrubBegan(c.opts.Catalog.Snapshot(), p.After)
+	x.metrics.scrubBegan(x.catalog.Snapshot(), p.After)
 	var saved time.Time
-	for c.leads() {
+	for x.opts.Leads() {
 		if time.Since(saved) >= scrubSaveInterval {
-			if err := c.saveScrubProgress(ctx, p); err != nil {
+			if err := x.saveScrubProgress(ctx, p); err != nil {
 				return err
 			}
 			saved = time.Now()
 		}
-		leased := c.leased(ctx)
-		more, err := c.scrubber.One(leased, walk)
+		leased := x.opts.Leased(ctx)
+		more, err := x.One(leased, walk)
 		switch {
 		case transient(leased, err):
-			return errors.Join(err, c.saveScrubProgress(ctx, p))
+			return errors.Join(err, x.saveScrubProgress(ctx, p))
 		case err != nil:
-			c.scrubFailed(err)
+			x.scrubFailed(err)
 		case !more:
-			return c.saveScrubProgress(ctx, p.ended(c.now()))
+			return x.saveScrubProgress(ctx, p.ended(x.opts.Now()))
 		}
 		if p.Skipped == 0 && walk.skipped > 0 {
 			p.RetryAfter = p.After
 		}
 		p.After, p.Skipped = walk.after, walk.skipped
 	}
-	return c.saveScrubProgress(ctx, p)
+	return x.saveScrubProgress(ctx, p)
 }
 
 // Scrub reads every live file once, at the rate of the options, apart from the scheduled passes. Damage is put in
 // quarantine; what was not known is returned as an error that names the files.
-func (c *Compactor) Scrub(ctx context.Context) error {
-	if err := c.opts.Catalog.Refresh(ctx); err != nil {
+func (x *Scrubber) Scrub(ctx context.Context) error {
+	if err := x.catalog.Refresh(ctx); err != nil {
 		return fmt.Errorf("scrub: %w", err)
 	}
-	walk := newWalk(c.opts.Scrub.BytesPerSecond)
-	c.scrubber.metrics.scrubBegan(c.opts.Catalog.Snapshot(), "")
+	walk := NewWalk(x.opts.BytesPerSecond)
+	x.metrics.scrubBegan(x.catalog.Snapshot(), "")
 	var errs []error
 	for {
-		more, err := c.scrubber.One(ctx, walk)
+		more, err := x.One(ctx, walk)
 		if err != nil {
 			errs = append(errs, err)
 		}
 		if !more && walk.skipped == 0 {
-			c.journal.Done(stepScrub, c.now())
+			x.setLastSuccess(x.opts.Now())
 		}
 		if !more || transient(ctx, err) {
 			return errors.Join(errs...)
