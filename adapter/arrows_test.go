@@ -29,7 +29,7 @@ var order = []string{
 	"remote/rejected", "remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
 	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql", "sql/pgcatalog", "sql/pgwire", "sql/flightsql",
-	"compactor/plan", "compactor/merge", "compactor/scrub", "compactor",
+	"compactor/plan", "compactor/merge", "compactor/scrub", "compactor/gc", "compactor",
 	"ring/member", "ring",
 	"rules",
 	// The program that users run, then the one for load.

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"herringbone/compactor/gc"
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
 	"herringbone/compactor/scrub"
@@ -43,7 +44,7 @@ type Compactor struct {
 	merger    *merge.Executor // The same, except in tests.
 	plan      func(plan.State) []plan.Job
 	metrics   *metrics
-	collector *Collector
+	collector *gc.Collector
 	scrubber  *scrub.Scrubber
 	journal   *journal
 
@@ -94,11 +95,10 @@ func New(o Options) (*Compactor, error) {
 	c.registerConversionMetrics()
 	c.registerRetentionMetrics()
 	refused := func(step string) { c.metrics.refused.WithLabelValues(step).Inc() }
-	c.collector = newCollector(o.Catalog, o.Bucket, o.stored(), o.Collect, o.Orphans, refused, o.Registerer)
-	c.collector.lastErasure = o.LastErasure
-	if o.MayDelete != nil {
-		c.collector.MayDelete = o.MayDelete
-	}
+	c.collector = gc.New(gc.Options{
+		Catalog: o.Catalog, Bucket: o.Bucket, Stored: o.stored(), Registerer: o.Registerer, Collect: o.Collect, Orphans: o.Orphans,
+		Refused: refused, LastErasure: o.LastErasure, MayDelete: o.MayDelete,
+	})
 	return c, nil
 }
 
@@ -192,7 +192,7 @@ type Options struct {
 
 	// LastErasure returns the ID of the delete request with which a tenant of that name was last erased, or "". It may be nil.
 	LastErasure func(series.Tenant) string
-	// MayDelete is that of Collector; nil: no other process has the bucket open.
+	// MayDelete is that of gc.Collector; nil: no other process has the bucket open.
 	MayDelete func(ctx context.Context, removed time.Time) (bool, error)
 
 	// Leased returns a context of which commits are refused once this node has lost its
@@ -243,8 +243,8 @@ type Options struct {
 	DiskSpace func() (free, total int64, err error)
 
 	LongestQuery time.Duration // No query holds files for longer.
-	Collect      CollectorOptions
-	Orphans      OrphanOptions
+	Collect      gc.CollectorOptions
+	Orphans      gc.OrphanOptions
 	Scrub        scrub.Schedule
 }
 
@@ -262,8 +262,8 @@ func DefaultOptions() Options {
 		RetentionDelay:    24 * time.Hour,
 		MaxExpireShare:    0.5,
 		LongestQuery:      30 * time.Minute,
-		Collect:           CollectorOptions{Interval: 10 * time.Minute, Grace: time.Hour, IcebergHold: 6 * time.Hour, MaxShare: 0.5, MinFiles: 10},
-		Orphans:           OrphanOptions{Interval: 24 * time.Hour, Age: 48 * time.Hour},
+		Collect:           gc.DefaultOptions().Collect,
+		Orphans:           gc.DefaultOptions().Orphans,
 		Scrub:             scrub.DefaultSchedule(),
 	}
 }
@@ -515,13 +515,13 @@ func (c *Compactor) retain(ctx context.Context, now time.Time, early bool, by ap
 }
 
 // Collect deletes the objects of files that were removed long enough before now;
-// see Collector.
+// see gc.Collector.
 func (c *Compactor) Collect(ctx context.Context, now time.Time) error {
 	return c.noted(stepCollect, c.collector.Collect(ctx, now))
 }
 
 // CollectOrphans deletes objects that the catalog never knew; see
-// Collector.
+// gc.Collector.
 func (c *Compactor) CollectOrphans(ctx context.Context, now time.Time) error {
 	return c.noted(stepOrphans, c.collector.CollectOrphans(ctx, now))
 }

@@ -169,7 +169,7 @@ func TestDeleteFindsFilesThatAreAddedLater(t *testing.T) {
 	h.deletePod("day-1")
 	h.must(h.Settle(t.Context()))
 	output := *h.files[1]
-	output.ID, output.Name = "output", orphan("output")
+	output.ID, output.Name = "output", compacttest.ObjectName("output")
 	body, err := os.ReadFile(h.path(h.files[1].Name))
 	h.must(err)
 	h.rig.Put(output.Name, body)

@@ -1,8 +1,6 @@
 package compactor
 
 import (
-	"errors"
-	"slices"
 	"testing"
 	"time"
 
@@ -11,34 +9,6 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/manifest"
 )
-
-// The guard would otherwise not count lost files beside any that is live.
-func TestCollectKnowsWhatTookAFilesPlace(t *testing.T) {
-	six := func(y *testNode) []manifest.File {
-		return y.add(slices.Repeat([]func(*manifest.File){y.on(2, 0)}, 6)...)
-	}
-	tests := map[string]func(y *testNode) (removed []manifest.File){
-		"what is live was written before": func(y *testNode) []manifest.File {
-			y.add(y.on(2, 0))
-			return six(y)
-		},
-		"what is live has fewer days": func(y *testNode) []manifest.File {
-			removed := six(y)
-			y.add(y.on(2, 1))
-			return removed
-		},
-	}
-	for name, fill := range tests {
-		t.Run(name, func(t *testing.T) {
-			y := newTestNode(t, func(o *Options) { o.Collect.MinFiles = 3 })
-			removed := fill(y)
-			y.remove(removed...)
-			if err := y.Collect(t.Context(), y.now.Add(2*hours)); !errors.Is(err, plan.ErrRefused) || !y.has(removed[0].Name) {
-				t.Errorf("collected: %v", err)
-			}
-		})
-	}
-}
 
 // Amplification would otherwise seem lower with each time that aggregates are made
 // of a file before it is merged.

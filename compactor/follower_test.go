@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"herringbone/compactor/gc"
 	"herringbone/compactor/plan"
 	"herringbone/compactor/scrub"
 	"herringbone/storage/series"
@@ -103,7 +104,7 @@ func TestANewLeaderRunsRetentionAtOnce(t *testing.T) {
 		y := nodeWithHistory(t, "default")
 		y.must(y.configure(true, keepDays(60)).Expire(t.Context(), y.now))
 		var leads atomic.Bool
-		y.withPeriods(nil, func(o *Options) { o.Leads, o.Scrub, o.Orphans = leads.Load, scrub.Schedule{}, OrphanOptions{} })
+		y.withPeriods(nil, func(o *Options) { o.Leads, o.Scrub, o.Orphans = leads.Load, scrub.Schedule{}, gc.OrphanOptions{} })
 		defer y.runWithoutJobs(t)()
 		time.Sleep(time.Minute)
 		if y.catalog.Snapshot().RetentionState() == "" {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"herringbone/compactor/gc"
 	"herringbone/compactor/plan"
 	"herringbone/compactor/scrub"
 	"herringbone/storage/manifest"
@@ -26,7 +27,7 @@ func TestSizeLimitCollectsGarbageSoonAfterTheGracePeriod(t *testing.T) {
 	for limited, want := range map[bool]float64{true: 1, false: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			y := newTestNode(t, func(o *Options) {
-				o.Scrub, o.Orphans, o.Collect.Interval = scrub.Schedule{}, OrphanOptions{}, 24*time.Hour
+				o.Scrub, o.Orphans, o.Collect.Interval = scrub.Schedule{}, gc.OrphanOptions{}, 24*time.Hour
 				if limited {
 					o.SizeLimits = map[series.Tenant]int64{WholeStore: 1 << 30}
 				}
@@ -51,7 +52,7 @@ func TestFailedFlushDoesNotRestartItself(t *testing.T) {
 		var y *testNode
 		flushes := 0
 		y = newTestNode(t, func(o *Options) {
-			o.SizeLimits, o.Scrub, o.Orphans = map[series.Tenant]int64{WholeStore: 5000}, scrub.Schedule{}, OrphanOptions{}
+			o.SizeLimits, o.Scrub, o.Orphans = map[series.Tenant]int64{WholeStore: 5000}, scrub.Schedule{}, gc.OrphanOptions{}
 			o.Flush = func(context.Context) error {
 				if flushes++; flushes < 10 {
 					y.add(nil)
@@ -75,7 +76,7 @@ func TestFailedFlushDoesNotRestartItself(t *testing.T) {
 func TestJobWithoutSpaceIsRetriedWithinTheGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		y := newTestNode(t, func(o *Options) {
-			o.Scrub, o.Orphans, o.Collect.Grace, o.LongestQuery = scrub.Schedule{}, OrphanOptions{}, time.Minute, time.Second
+			o.Scrub, o.Orphans, o.Collect.Grace, o.LongestQuery = scrub.Schedule{}, gc.OrphanOptions{}, time.Minute, time.Second
 			start, now := time.Now(), o.Now()
 			o.Now = func() time.Time { return now.Add(time.Since(start)) }
 		})
@@ -117,7 +118,7 @@ func TestGrowthStartsRetention(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				runs := -2 // One accepts the limit, and Run starts with one.
 				y := newTestNode(t, func(o *Options) {
-					o.SizeLimits, o.Scrub, o.Orphans = c.limits, scrub.Schedule{}, OrphanOptions{}
+					o.SizeLimits, o.Scrub, o.Orphans = c.limits, scrub.Schedule{}, gc.OrphanOptions{}
 					o.Interval = time.Hour
 					o.BeforeExpire = func(context.Context) error { runs++; return nil }
 				})

@@ -39,7 +39,7 @@ func (c *Compactor) walBytes() int64 {
 }
 
 // garbageBytes returns the size of the files that await deletion, by scope.
-func garbageBytes(ctx context.Context, c RemovedFileCatalog, now time.Time) (map[series.Tenant]int64, error) {
+func garbageBytes(ctx context.Context, c RemovedFileReader, now time.Time) (map[series.Tenant]int64, error) {
 	files, err := c.Deleted(ctx, now.Add(plan.WholeDay), math.MaxInt32)
 	garbage := map[series.Tenant]int64{}
 	for i := range files {

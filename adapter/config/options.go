@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 
 	"herringbone/compactor"
+	"herringbone/compactor/gc"
 	"herringbone/compactor/plan"
 	"herringbone/compactor/scrub"
 	"herringbone/internal/work"
@@ -339,11 +340,11 @@ func (c Config) CompactorOptions(limit int64) (compactor.Options, error) {
 	o.RetentionInterval, o.MaxExpireShare = time.Duration(c.Retention.Interval), c.Retention.MaxShare
 	o.RetentionDelay = time.Duration(c.Retention.Delay)
 	o.LongestQuery = time.Duration(max(c.Query.Timeout, c.SQL.MaxTimeout))
-	o.Collect = compactor.CollectorOptions{
+	o.Collect = gc.CollectorOptions{
 		Interval: time.Duration(c.Collection.Interval), Grace: time.Duration(c.Collection.Grace),
 		MaxShare: c.Collection.MaxShare, MinFiles: c.Collection.MinFiles, IcebergHold: time.Duration(c.Iceberg.Hold),
 	}
-	o.Orphans = compactor.OrphanOptions{Interval: time.Duration(c.Collection.OrphanInterval), Age: time.Duration(c.Collection.OrphanAge)}
+	o.Orphans = gc.OrphanOptions{Interval: time.Duration(c.Collection.OrphanInterval), Age: time.Duration(c.Collection.OrphanAge)}
 	o.Scrub = scrub.Schedule{BytesPerSecond: int64(c.Scrub.Rate), Interval: time.Duration(c.Scrub.Interval)}
 	o.Node = c.Storage.Options("data", 0).Node
 	var err error

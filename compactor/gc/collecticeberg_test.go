@@ -1,4 +1,4 @@
-package compactor
+package gc
 
 import (
 	"context"
@@ -47,10 +47,10 @@ func TestCollectHoldsIcebergSnapshots(t *testing.T) {
 	}
 	hold := y.opts.Collect.IcebergHold
 	expect(hold, map[string]bool{plain: false, held: true, old: true, orphaned: true})
-	owns := y.collector.MayDelete
-	y.collector.MayDelete = func(context.Context, time.Time) (bool, error) { return false, nil }
+	owns := y.MayDelete
+	y.MayDelete = func(context.Context, time.Time) (bool, error) { return false, nil }
 	expect(hold+time.Second, map[string]bool{held: true, old: true, orphaned: true})
-	y.collector.MayDelete = owns
+	y.MayDelete = owns
 	expect(hold+time.Second, map[string]bool{held: false, old: false, orphaned: false, live: true, current: true, foreign: true})
 	if left, err := y.catalog.RetiredIcebergObjects(t.Context(), y.now.Add(1000*hours), 10); err != nil || len(left) > 0 {
 		t.Errorf("rows left: %v, %v", left, err)

@@ -1,4 +1,4 @@
-package compactor
+package gc
 
 import (
 	"context"

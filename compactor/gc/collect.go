@@ -1,4 +1,4 @@
-package compactor
+package gc
 
 import (
 	"context"
@@ -34,7 +34,7 @@ import (
 // CollectorOptions steer how objects of removed files are deleted.
 type CollectorOptions struct {
 	Interval time.Duration
-	Grace    time.Duration // Between a removal and the deletion; longer than LongestQuery.
+	Grace    time.Duration // Between a removal and the deletion; longer than any query.
 	// IcebergHold is how long an Iceberg snapshot stays readable after the table has changed. If it is longer than
 	// Grace, it applies to all Iceberg-compatible files, so that disabling Iceberg does not break running jobs.
 	IcebergHold time.Duration
@@ -58,11 +58,11 @@ type OrphanOptions struct {
 // from any goroutine.
 type Collector struct {
 	// MayDelete is asked before objects are deleted of files that were removed before some
-	// time: nothing is deleted now if it returns false. New sets that of an owner.Owner who has
+	// time: nothing is deleted now if it returns false. By default, New sets that of an owner.Owner who has
 	// the bucket alone. It can be changed before the first use.
 	MayDelete func(ctx context.Context, removed time.Time) (bool, error)
 
-	catalog GarbageCatalog
+	catalog Catalog
 	bucket  bucket.Bucket
 	stored  bucket.Bucket // See Options.Stored.
 	objects CollectorOptions
@@ -73,11 +73,41 @@ type Collector struct {
 	lastErasure func(series.Tenant) string // See Options.LastErasure.
 }
 
-// newCollector makes a Collector. refused is told of each step that refuses to
-// take away too much at once: collect, orphans.
-func newCollector(c GarbageCatalog, b, stored bucket.Bucket, objects CollectorOptions, orphans OrphanOptions, refused func(step string), reg prometheus.Registerer) *Collector {
-	o := owner.New(owner.Options{Catalog: c, Bucket: b, Place: "the bucket", Alone: true})
-	return &Collector{MayDelete: o.MayDelete, catalog: c, bucket: b, stored: stored, objects: objects, orphans: orphans, refused: refused, metrics: newCollectMetrics(reg)}
+// Options configure a Collector.
+type Options struct {
+	Catalog    Catalog
+	Bucket     bucket.Bucket
+	Stored     bucket.Bucket         // Bucket without its cache, to check that live files exist.
+	Registerer prometheus.Registerer // It may be nil.
+
+	Collect CollectorOptions
+	Orphans OrphanOptions
+
+	// Refused is called when a step, "collect" or "orphans", refuses to delete too much at once.
+	Refused func(step string)
+	// LastErasure returns the ID of the delete request with which a tenant of that name was last erased, or "". It may be nil.
+	LastErasure func(series.Tenant) string
+	// MayDelete sets Collector.MayDelete. nil means that no other process has the bucket open.
+	MayDelete func(ctx context.Context, removed time.Time) (bool, error)
+}
+
+// DefaultOptions returns the default values of Collect and Orphans.
+func DefaultOptions() Options {
+	return Options{
+		Collect: CollectorOptions{Interval: 10 * time.Minute, Grace: time.Hour, IcebergHold: 6 * time.Hour, MaxShare: 0.5, MinFiles: 10},
+		Orphans: OrphanOptions{Interval: 24 * time.Hour, Age: 48 * time.Hour},
+	}
+}
+
+// New returns a Collector. It starts nothing.
+func New(o Options) *Collector {
+	if o.MayDelete == nil {
+		o.MayDelete = owner.New(owner.Options{Catalog: o.Catalog, Bucket: o.Bucket, Place: "the bucket", Alone: true}).MayDelete
+	}
+	return &Collector{
+		MayDelete: o.MayDelete, catalog: o.Catalog, bucket: o.Bucket, stored: o.Stored, objects: o.Collect, orphans: o.Orphans,
+		refused: o.Refused, metrics: newCollectMetrics(o.Registerer), lastErasure: o.LastErasure,
+	}
 }
 
 type collectMetrics struct {
