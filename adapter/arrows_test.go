@@ -29,7 +29,7 @@ var order = []string{
 	"remote/rejected", "remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
 	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql", "sql/pgcatalog", "sql/pgwire", "sql/flightsql",
-	"compactor/plan", "compactor/merge", "compactor/scrub", "compactor/gc", "compactor",
+	"compactor/plan", "compactor/merge", "compactor/scrub", "compactor/gc", "compactor/retention", "compactor",
 	"ring/member", "ring",
 	"rules",
 	// The program that users run, then the one for load.
@@ -221,6 +221,7 @@ func TestArrowTable(t *testing.T) {
 		"a node to the load programs":    {"adapter", "bench", false},
 		"planning to merging":            {"compactor/plan", "compactor/merge", false},
 		"merging to planning":            {"compactor/merge", "compactor/plan", true},
+		"retention to the compactor":     {"compactor/retention", "compactor", false},
 		"the engine to the HTTP API":     {"promql/engine", "promql", false},
 		"anybody to a package for tests": {"storage", "storage/storagetest", false},
 	}

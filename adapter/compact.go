@@ -19,6 +19,7 @@ import (
 	"herringbone/adapter/terminal"
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/internal/human"
 	"herringbone/promql"
 	"herringbone/storage/catalog"
@@ -73,7 +74,7 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		stop := terminal.Show(os.Stderr, "compact", merged(k, counted))
 		err = k.RunOnce(ctx, compactor.OnceOptions{Expire: true, Compact: true, Collect: true})
 		stop()
-		return errors.Join(err, writeSummary(ctx, stdout, d.Catalog, k, counted, before), writeSkipped(stdout, k.Skipped()))
+		return errors.Join(err, writeSummary(ctx, stdout, d.Catalog, k, counted, before), writeSkipped(stdout, k.Retention().Skipped()))
 	})
 }
 
@@ -141,7 +142,7 @@ const mostDue = 20000
 
 // writeRule says up to when a rule of retention hides samples, and which files
 // may hold such.
-func writeRule(b *strings.Builder, s *manifest.Snapshot, r compactor.RetentionRecord) error {
+func writeRule(b *strings.Builder, s *manifest.Snapshot, r retention.RetentionRecord) error {
 	fmt.Fprintf(b, "tenant %s, %s, retention %s: ", r.Tenant, r.Rule, r.Keep)
 	if r.Cutoff == nil {
 		b.WriteString("nothing expires.\n")

@@ -14,7 +14,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"herringbone/compactor"
+	"herringbone/compactor/retention"
 	"herringbone/internal/human"
 )
 
@@ -40,10 +40,10 @@ func (c *retentionCommands) register(app *kingpin.Application) {
 
 // retentionStatus is the part of compactor.Status that is about retention.
 type retentionStatus struct {
-	Retention  []compactor.RetentionRecord `json:"retention"`
-	SizeLimits []compactor.SizeRecord      `json:"size_limits"`
-	History    []compactor.HistoryRecord   `json:"history"`
-	Pending    []compactor.ChangeRecord    `json:"pending_changes"`
+	Retention  []retention.RetentionRecord `json:"retention"`
+	SizeLimits []retention.SizeRecord      `json:"size_limits"`
+	History    []retention.HistoryRecord   `json:"history"`
+	Pending    []retention.ChangeRecord    `json:"pending_changes"`
 }
 
 func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
@@ -70,7 +70,7 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 			fmt.Fprintf(w, "  The files exceed 80%% of it after an upgrade or restore, or before downsampling. Unless they shrink or you raise it, the oldest data expires at %s.\n", optionalTime(l.WaitsUntil))
 		}
 	}
-	limitWaits := slices.ContainsFunc(s.SizeLimits, func(l compactor.SizeRecord) bool { return l.WaitsUntil != nil })
+	limitWaits := slices.ContainsFunc(s.SizeLimits, func(l retention.SizeRecord) bool { return l.WaitsUntil != nil })
 	if len(s.Pending) == 0 && !limitWaits {
 		fmt.Fprintln(w, "\nNo changes are pending.")
 	}

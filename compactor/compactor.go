@@ -7,19 +7,17 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/time/rate"
 
 	"herringbone/compactor/gc"
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/compactor/scrub"
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
@@ -39,17 +37,16 @@ type executor interface {
 // compaction wait for each other; the other steps run beside them.
 type Compactor struct {
 	opts      Options                 // As at the start.
-	current   atomic.Pointer[tunable] // See Tune.
+	current   atomic.Pointer[Options] // See Tune.
+	tuning    sync.Mutex              // Held by Tune, so that current and retention get the same options.
 	executor  executor
 	merger    *merge.Executor // The same, except in tests.
 	plan      func(plan.State) []plan.Job
 	metrics   *metrics
 	collector *gc.Collector
 	scrubber  *scrub.Scrubber
+	retention *retention.Manager
 	journal   *journal
-
-	pauseWarning  rate.Sometimes // See MayBackfill.
-	comparedLimit atomic.Int64   // See warnIfDiskIsSmaller.
 
 	poke       chan struct{}         // Asks Run for a round; holds one.
 	working    chan struct{}         // Holds one while a round is under way.
@@ -61,14 +58,6 @@ type Compactor struct {
 	expired    fileFacts[expiredCount]
 	// countedExpired is set when a plan has read files that a size cutoff may have waited for.
 	countedExpired atomic.Bool
-
-	retainNow chan struct{}                  // Asks Run for a retention run; holds one.
-	runWanted atomic.Bool                    // No run has started since the last requestRetention.
-	expiring  sync.Mutex                     // Held throughout a retention run. Guards flushErr and lastState.
-	flushErr  error                          // Of retentionRun.flush in this interval.
-	lastState retentionState                 // After the last run, even if RetentionTemporary kept it out of the catalog.
-	accepted  atomic.Pointer[acceptedRecord] // As last read or written; nil before that.
-	sizes     sizeStatus
 }
 
 // New returns a compactor. It starts nothing.
@@ -78,22 +67,22 @@ func New(o Options) (*Compactor, error) {
 	}
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c := &Compactor{
-		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(), deletes: newDeleteMatches(), retainNow: make(chan struct{}, 1),
-		poke: make(chan struct{}, 1), working: make(chan struct{}, 1), pauseWarning: rate.Sometimes{Interval: time.Minute},
+		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(), deletes: newDeleteMatches(),
+		poke: make(chan struct{}, 1), working: make(chan struct{}, 1),
 	}
-	c.current.Store(newTunable(o))
-	c.merger = merge.New(merge.Options{
-		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
-		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,
-		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, Format: o.Catalog.Format, MayWrite: c.mayWrite,
-	})
-	c.executor = c.merger
+	c.current.Store(&o)
 	c.scrubber = scrub.New(scrub.Options{
 		Schedule: o.Scrub, Catalog: o.Catalog, Bucket: o.stored(), Registerer: o.Registerer, Log: o.log(), Now: c.now, Leads: c.leads, Leased: c.leased,
 	})
 	c.metrics = newMetrics(o.Registerer, o.Catalog, c.journal, c.scrubber)
 	c.registerConversionMetrics()
-	c.registerRetentionMetrics()
+	c.retention = c.newRetention()
+	c.merger = merge.New(merge.Options{
+		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
+		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,
+		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, Format: o.Catalog.Format, MayWrite: c.retention.MayWrite,
+	})
+	c.executor = c.merger
 	refused := func(step string) { c.metrics.refused.WithLabelValues(step).Inc() }
 	c.collector = gc.New(gc.Options{
 		Catalog: o.Catalog, Bucket: o.Bucket, Stored: o.stored(), Registerer: o.Registerer, Collect: o.Collect, Orphans: o.Orphans,
@@ -123,12 +112,6 @@ func (c *Compactor) leased(ctx context.Context) context.Context {
 
 // Poke says that something has changed, so that Run looks now.
 func (c *Compactor) Poke() { signal(c.poke) }
-
-// requestRetention makes Run start a retention run ahead of its interval, unless another one starts first.
-func (c *Compactor) requestRetention() {
-	c.runWanted.Store(true)
-	signal(c.retainNow)
-}
 
 // noted notes the success of a step if err is nil. It returns err.
 func (c *Compactor) noted(step string, err error) error {
@@ -235,7 +218,7 @@ type Options struct {
 	Flush func(context.Context) error
 	// Previous has the retention periods that applied before the catalog recorded any. It may be nil.
 	Previous *Options
-	// SizeLimits are in bytes, by tenant or WholeStore.
+	// SizeLimits are in bytes, by tenant or retention.WholeStore.
 	SizeLimits map[series.Tenant]int64
 	// WALBytes returns the size of this node's WAL. It may be nil.
 	WALBytes func() int64
@@ -259,8 +242,8 @@ func DefaultOptions() Options {
 		Duty:              1,
 		DutyUnderLoad:     0.25,
 		RetentionInterval: 10 * time.Minute,
-		RetentionDelay:    24 * time.Hour,
-		MaxExpireShare:    0.5,
+		RetentionDelay:    retention.DefaultOptions().RetentionDelay,
+		MaxExpireShare:    retention.DefaultOptions().MaxExpireShare,
 		LongestQuery:      30 * time.Minute,
 		Collect:           gc.DefaultOptions().Collect,
 		Orphans:           gc.DefaultOptions().Orphans,
@@ -369,30 +352,6 @@ func (o Options) log() *slog.Logger {
 	return o.Log
 }
 
-// tunable is what Tune can change. It never changes itself.
-type tunable struct {
-	Options
-	policy       *plan.Policy
-	configured   *allSettings
-	retentionKey string // See retentionKeyOf.
-}
-
-func newTunable(o Options) *tunable {
-	t := &tunable{Options: o, policy: plan.NewPolicy(o.Retention, o.DefaultKeep, o.TenantKeep, o.Rules)}
-	t.configured = configuredSettings(t)
-	t.retentionKey = retentionKeyOf(t)
-	return t
-}
-
-// retentionKeyOf returns a hash of everything in the configuration that decides what a retention run does.
-func retentionKeyOf(t *tunable) string {
-	lines := []string{fmt.Sprint(t.RetentionDelay, t.MaxExpireShare, t.Levels.Lateness, t.Collect.MinFiles, t.configured.Default)}
-	for _, scope := range slices.Sorted(slices.Values(t.configured.scopes())) {
-		lines = append(lines, fmt.Sprintf("%q %s", scope, t.configured.of(scope).key()))
-	}
-	return shortHash(strings.Join(lines, "\n"))
-}
-
 // levelsMemory is what the inputs of a merge may take: the rest is for outputs.
 func (o Options) levelsMemory() int64 {
 	if o.Levels.MemoryBytes > 0 {
@@ -410,8 +369,8 @@ func (c *Compactor) Run(ctx context.Context) error {
 	g.Go(func() error { c.partitioningLoop(ctx); return nil })
 	collect := make(chan struct{}, 1)
 	g.Go(func() error { c.paceBySize(ctx, collect); return nil })
-	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, c.retainNow, func(ctx context.Context, early bool) error {
-		return c.retain(ctx, c.now(), early, approval{})
+	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, c.retention.Requests(), func(ctx context.Context, early bool) error {
+		return c.retain(ctx, c.now(), early, retention.Approval{})
 	})
 	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, collect, func(ctx context.Context, _ bool) error { return c.Collect(ctx, c.now()) })
 	if c.opts.Orphans.Interval > 0 {
@@ -422,6 +381,9 @@ func (c *Compactor) Run(ctx context.Context) error {
 	}
 	return g.Wait()
 }
+
+// leaderPoll is how often a follower checks whether it has become the leader.
+const leaderPoll = 500 * time.Millisecond
 
 // loop takes a step at once and then in intervals. When woken, it takes an extra, early one. If it failed because something
 // was used up, the next try comes sooner. A step that falls due on a follower is taken as soon as that node becomes the leader.
@@ -510,7 +472,7 @@ func (c *Compactor) scrubLoop(ctx context.Context) {
 }
 
 // retain applies retention and ends the deletes that are done.
-func (c *Compactor) retain(ctx context.Context, now time.Time, early bool, by approval) error {
+func (c *Compactor) retain(ctx context.Context, now time.Time, early bool, by retention.Approval) error {
 	return errors.Join(c.expire(ctx, now, early, by), c.LiftDone(ctx))
 }
 
@@ -560,12 +522,14 @@ func (c *Compactor) RunOnce(ctx context.Context, o OnceOptions) error {
 			errs = append(errs, guarded(name, do))
 		}
 	}
-	step(o.Expire, "retention", func() error { return c.retain(ctx, at(), false, approval{id: o.Confirm, endWaits: o.EndWaits}) })
+	step(o.Expire, "retention", func() error {
+		return c.retain(ctx, at(), false, retention.Approval{ID: o.Confirm, EndWaits: o.EndWaits})
+	})
 	step(o.Compact, "compaction", func() error { return c.settle(ctx, at, o.CleanAll, o.Jobs) })
 	// An offline command has no later retention run for a cutoff that has waited for the planner.
 	finishesBoth := o.Expire && o.Compact && o.Jobs == 0
 	for finishesBoth && errors.Join(errs...) == nil && c.countedExpired.Swap(false) {
-		step(true, "retention", func() error { return c.retain(ctx, at(), false, approval{}) })
+		step(true, "retention", func() error { return c.retain(ctx, at(), false, retention.Approval{}) })
 		step(true, "compaction", func() error { return c.settle(ctx, at, o.CleanAll, 0) })
 	}
 	step(o.Collect, "collection", func() error { return c.Collect(ctx, at()) })
@@ -609,7 +573,7 @@ func (c *Compactor) Planned(ctx context.Context) ([]plan.Job, error) {
 	return jobs, err
 }
 
-func (c *Compactor) tuned() *tunable { return c.current.Load() }
+func (c *Compactor) tuned() *Options { return c.current.Load() }
 
 // Tune changes options of a running compactor, from the next round on: Interval,
 // Concurrency, Levels except MaxFileBytes, Rules, UseStartTimestamps, Iceberg, the limits of bytes a second, Duty,
@@ -623,10 +587,10 @@ func (c *Compactor) Tune(o Options) error {
 	o.MemoryBytes, o.Levels.MaxFileBytes = c.opts.MemoryBytes, c.opts.Levels.MaxFileBytes
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c.merger.Pace(o.ReadBytesPerSecond, o.WriteBytesPerSecond, o.Duty, o.DutyUnderLoad)
-	next := newTunable(o)
-	if old := c.current.Swap(next); old.retentionKey != next.retentionKey { // Queries follow a change from the next run on.
-		c.requestRetention()
-	}
+	c.tuning.Lock()
+	defer c.tuning.Unlock()
+	c.current.Store(&o)
+	c.retention.Tune(o.RetentionOptions())
 	c.Poke()
 	return nil
 }

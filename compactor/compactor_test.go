@@ -395,7 +395,7 @@ func TestTune(t *testing.T) {
 	o.MemoryBytes *= 2 // Cannot be changed.
 	y.must(y.Tune(o))
 	if got := y.tuned(); got.Concurrency != 3 || got.MemoryBytes != y.opts.MemoryBytes {
-		t.Errorf("options %+v", got.Options)
+		t.Errorf("options %+v", got)
 	}
 	y.must(y.Expire(t.Context(), y.now))
 	if live := y.live(); len(live) != 0 {

@@ -53,15 +53,15 @@ func TestAFullStoreFreesExpiredRowsFirst(t *testing.T) {
 					break
 				}
 			}
-			left := extentsOf(y.catalog.Snapshot(), c.scope)
+			retained, oldest := unexpired(y.catalog.Snapshot())
 			if jobs := y.metric("herringbone_compactor_jobs_total"); (jobs > 0) != c.rewrites || jobs > days {
 				t.Errorf("%v files were rewritten", jobs)
 			}
-			if cut := left.oldest()%series.DayMillis != 0 || len(left) < days; cut != c.cuts {
+			if cut := oldest%series.DayMillis != 0 || len(y.live()) < days; cut != c.cuts {
 				t.Errorf("wanted samples have expired: %v", cut)
 			}
-			if limit := y.opts.SizeLimits[c.scope]; left.retained() > percentOf(limit, retainedPercent) {
-				t.Errorf("%d bytes are retained under a limit of %d", left.retained(), limit)
+			if limit := y.opts.SizeLimits[c.scope]; retained > limit*80/100 {
+				t.Errorf("%d bytes are retained under a limit of %d", retained, limit)
 			}
 		})
 	}

@@ -11,8 +11,8 @@
 // objects that the catalog never named are recorded first and deleted much
 // later; the scrub reads every file again and compares it with its checksum.
 //
-// New retention settings wait before they touch files, so that a mistake can be undone:
-// change.go has the states, and sizelimit.go the thresholds of a size limit.
+// Those services are in packages retention, gc and scrub. This package creates them,
+// runs their loops and combines their status. They do not import it or each other.
 //
 // Nothing here talks to writers or queries. All meet in the catalog: whoever
 // loses a race for a file gets catalog.ErrConflict and plans anew. A crash at any

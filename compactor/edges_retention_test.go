@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math"
 	"testing"
-	"time"
 
 	"github.com/oklog/ulid/v2"
 
@@ -45,19 +44,8 @@ func TestExpireHidesOldRowsOfEveryKind(t *testing.T) {
 		y.add(func(f *manifest.File) { y.on(20, 5)(f); f.Kind = kind })
 		y.must(y.Expire(t.Context(), y.now))
 		stones := y.catalog.Snapshot().Tombstones("default")
-		if len(stones) != 1 || stones[0].MaxT != y.tuned().policy.Cutoff("default", 10*hours, y.now) {
+		if len(stones) != 1 || stones[0].MaxT != policyOf(y.tuned()).Cutoff("default", 10*hours, y.now) {
 			t.Errorf("tombstones of %s: %v", kind, stones)
-		}
-	}
-}
-
-// A sample would otherwise be lost at the age up to which its rule keeps it.
-func TestWhatIsExactlyAsOldAsTheRuleIsKept(t *testing.T) {
-	p := policyOf(Options{})
-	now := time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC) // A whole minute, hour and half a day.
-	for _, keep := range []time.Duration{time.Hour, 100 * time.Minute, 100 * time.Hour} {
-		if got := p.Cutoff("default", keep, now); got >= now.Add(-keep).UnixMilli() {
-			t.Errorf("of %v to be kept, all up to %d ms after that are hidden", keep, got-now.Add(-keep).UnixMilli())
 		}
 	}
 }

@@ -51,7 +51,7 @@ func TestFirstRetentionRunAfterAnUpgrade(t *testing.T) {
 			if err := y.Expire(t.Context(), y.now); (err != nil) != refused {
 				t.Errorf("want refused=%v, got %v", refused, err)
 			}
-			y.opts.Previous = nil
+			y.rebuild(func(o *Options) { o.DefaultKeep, o.Collect.MinFiles = 30*hours, 0 })
 		}
 	}
 }
@@ -65,12 +65,13 @@ func TestAChangeIsCheckedAgainstUnflushedSamples(t *testing.T) {
 		y.must(y.Expire(t.Context(), y.now))
 		y.rebuild(func(o *Options) { typo(o); o.RetentionTemporary = true })
 		y.must(y.Expire(t.Context(), y.now))
-		y.rebuild(typo)
-		y.opts.Flush = func(context.Context) error { return errTest }
+		var flush func(context.Context) error
+		y.rebuild(func(o *Options) { typo(o); o.Flush = func(ctx context.Context) error { return flush(ctx) } })
+		flush = func(context.Context) error { return errTest }
 		if err := y.Expire(t.Context(), y.now); !errors.Is(err, errTest) {
 			t.Errorf("after a failed flush: %v", err)
 		}
-		y.opts.Flush = func(context.Context) error { y.addDays("default", 5); return nil }
+		flush = func(context.Context) error { y.addDays("default", 5); return nil }
 		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
 			t.Errorf("after a flush: %v", err)
 		}

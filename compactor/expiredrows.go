@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/storage/block"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -19,7 +20,7 @@ const (
 	expiredShare = 3
 	// minExpiredRows is the number of rows from which a rewrite is worthwhile.
 	minExpiredRows = 50_000
-	// Above fullPercent of a size limit, a file of any size is rewritten when one in displacingShare of its rows has expired and
+	// Under a size limit that is full (see retention.Quotas.IsFull), a file of any size is rewritten when one in displacingShare of its rows has expired and
 	// still counts towards the limit.
 	displacingShare = 10
 	// expiryChecksPerPlan bounds how much the search delays a plan.
@@ -47,9 +48,9 @@ func (n expiredCount) displaces(f *manifest.File) bool {
 // expiryChecks returns the files whose expired rows are counted, and those among them whose expired rows may displace history.
 // Retention rules select series, so only a file's index can tell. It is read again only when a cutoff advances within or just past
 // the file's time range.
-func expiryChecks(s *manifest.Snapshot, limits quotas) (all, urgent []fileCheck) {
+func expiryChecks(s *manifest.Snapshot, limits retention.Quotas) (all, urgent []fileCheck) {
 	for f := range s.All() {
-		isFull, isLarge := limits.isFull(f.Tenant), f.Rows >= minExpiredRows
+		isFull, isLarge := limits.IsFull(f.Tenant), f.Rows >= minExpiredRows
 		if !hasIndex(f) || !isFull && !isLarge {
 			continue
 		}
@@ -59,7 +60,7 @@ func expiryChecks(s *manifest.Snapshot, limits quotas) (all, urgent []fileCheck)
 			check.key += fmt.Sprintf(" %q %v %d", t.Rule, t.Except, min(overdue(t), f.MaxT))
 		}
 		switch {
-		case isFull && slices.ContainsFunc(rules, isSelective):
+		case isFull && slices.ContainsFunc(rules, retention.IsSelective):
 			all, urgent = append(all, check), append(urgent, check)
 		case isLarge && len(rules) > 0:
 			all = append(all, check)
@@ -69,7 +70,7 @@ func expiryChecks(s *manifest.Snapshot, limits quotas) (all, urgent []fileCheck)
 }
 
 // describeExpired tells the planner which files to rewrite without their expired rows.
-func (c *Compactor) describeExpired(ctx context.Context, s *manifest.Snapshot, limits quotas, state *plan.State) {
+func (c *Compactor) describeExpired(ctx context.Context, s *manifest.Snapshot, limits retention.Quotas, state *plan.State) {
 	checks, urgent := expiryChecks(s, limits)
 	isUnread := func(f fileCheck) bool { return c.expired.cached(f).unread() }
 	cutoffMayWait := slices.ContainsFunc(urgent, isUnread) // See mayDisplace.
@@ -88,13 +89,13 @@ func (c *Compactor) describeExpired(ctx context.Context, s *manifest.Snapshot, l
 		c.Poke()
 	case cutoffMayWait:
 		c.countedExpired.Store(true)
-		c.requestRetention()
+		c.retention.RequestRun()
 	}
 	var liveBytes int64
 	for f := range s.All() {
 		liveBytes += f.Size
 	}
-	if c.addRewritten(WholeStore, 0) > max(liveBytes/garbageShare, minGarbageBytes) { // A new rule must not fill the disk.
+	if c.addRewritten(retention.WholeStore, 0) > max(liveBytes/garbageShare, minGarbageBytes) { // A new rule must not fill the disk.
 		return
 	}
 	for _, f := range checks {
@@ -110,7 +111,7 @@ func (c *Compactor) describeExpired(ctx context.Context, s *manifest.Snapshot, l
 
 // mayDisplace returns plan.State.Displacing without reading an object. It includes the files that the planner has yet to read,
 // because a size cutoff that does not wait for them cannot be undone.
-func (c *Compactor) mayDisplace(s *manifest.Snapshot, limits quotas) map[string]bool {
+func (c *Compactor) mayDisplace(s *manifest.Snapshot, limits retention.Quotas) map[string]bool {
 	_, urgent := expiryChecks(s, limits)
 	files := map[string]bool{}
 	for _, f := range urgent {
@@ -152,7 +153,7 @@ func (c *Compactor) expiredRows(ctx context.Context, f *manifest.File, mask mani
 			return count, err
 		}
 		count.all += rows
-		if isSelective(t) {
+		if retention.IsSelective(t) {
 			count.selective += rows
 		}
 	}

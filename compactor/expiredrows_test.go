@@ -52,7 +52,7 @@ func TestRetentionRewritesFilesAFewTimes(t *testing.T) {
 				y.now = time.UnixMilli(week.First()).Add(keep + time.Duration(step)*keep/100)
 				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
 				if step == 15 { // The rows after the cutoff are all there.
-					cutoff := y.tuned().policy.Cutoff(compacttest.Tenant, keep, y.now)
+					cutoff := policyOf(y.tuned()).Cutoff(compacttest.Tenant, keep, y.now)
 					got := y.rig.Samples(y.rig.Live(manifest.Samples)[0])[9].Samples
 					_, gotFrom := got.Range(0, cutoff)
 					_, wantFrom := samples.Range(0, cutoff)

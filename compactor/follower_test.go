@@ -10,7 +10,9 @@ import (
 
 	"herringbone/compactor/gc"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/compactor/scrub"
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
@@ -28,7 +30,7 @@ func TestAFollowerAppliesOnlyListedChanges(t *testing.T) {
 	for name, change := range map[string]func(*Options){
 		"the default period": keepDays(60),
 		"a tenant's period":  func(o *Options) { o.TenantKeep["default"] = 60 * plan.WholeDay },
-		"the store's limit":  func(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: 7500} },
+		"the store's limit":  func(o *Options) { o.SizeLimits = map[series.Tenant]int64{retention.WholeStore: 7500} },
 		"a tenant's limit":   func(o *Options) { o.SizeLimits = map[series.Tenant]int64{"default": 7500} },
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -69,7 +71,7 @@ func TestAFollowerWithAnotherConfigurationChangesNothing(t *testing.T) {
 			y := nodeWithHistory(t, "default")
 			_ = y.configure(true, keepDays(c.days)).RunOnce(t.Context(), OnceOptions{Expire: true, EndWaits: c.applied}) // A held change is an error.
 			stored := func() string {
-				accepted, err := y.catalog.BucketProperty(t.Context(), appliedProperty)
+				accepted, err := y.catalog.BucketProperty(t.Context(), catalog.RetentionAppliedProperty)
 				y.must(err)
 				return fmt.Sprint(accepted, y.catalog.Snapshot().Version())
 			}
@@ -90,7 +92,7 @@ func TestARequestToAFollowerIsRefusedIfItBecomesTheLeader(t *testing.T) {
 		y := nodeWithHistory(t, "default")
 		var leads atomic.Bool
 		y.withPeriods(nil, keepDays(60), func(o *Options) { o.Leads = leads.Load })
-		time.AfterFunc(leaderWait/2, func() { leads.Store(true) })
+		time.AfterFunc(15*time.Second, func() { leads.Store(true) }) // Half of the time that the request waits.
 		if code := y.postExpire(""); code != http.StatusConflict {
 			t.Errorf("status %d", code)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"herringbone/compactor/retention"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -34,7 +35,7 @@ func (c *Compactor) paceBySize(ctx context.Context, collect chan<- struct{}) {
 		next, began := c.opts.Catalog.NextSnapshot(), time.Now()
 		var grown bool
 		if lowest, grown = lowest.follow(c.opts.Catalog.Snapshot(), c.tuned().SizeLimits); grown {
-			c.requestRetention()
+			c.retention.RequestRun()
 			c.Poke()
 		}
 		wait(ctx, restFactor*time.Since(began), nil)
@@ -49,7 +50,7 @@ func (c *Compactor) paceBySize(ctx context.Context, collect chan<- struct{}) {
 	}
 }
 
-// storedBytes are sizes of live files, by tenant or WholeStore.
+// storedBytes are sizes of live files, by tenant or retention.WholeStore.
 type storedBytes map[series.Tenant]int64
 
 // follow reports whether any scope is a step above its lowest size. It returns the new lowest sizes, which start again if so.
@@ -60,7 +61,7 @@ func (lowest storedBytes) follow(s *manifest.Snapshot, limits map[series.Tenant]
 	now := storedBytes{}
 	for f := range s.All() {
 		now[f.Tenant] += f.Size
-		now[WholeStore] += f.Size
+		now[retention.WholeStore] += f.Size
 	}
 	for scope, limit := range limits {
 		if limit > 0 && now[scope]-lowest[scope] > limit/growthSteps {

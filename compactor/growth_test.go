@@ -9,6 +9,7 @@ import (
 
 	"herringbone/compactor/gc"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/compactor/scrub"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -29,7 +30,7 @@ func TestSizeLimitCollectsGarbageSoonAfterTheGracePeriod(t *testing.T) {
 			y := newTestNode(t, func(o *Options) {
 				o.Scrub, o.Orphans, o.Collect.Interval = scrub.Schedule{}, gc.OrphanOptions{}, 24*time.Hour
 				if limited {
-					o.SizeLimits = map[series.Tenant]int64{WholeStore: 1 << 30}
+					o.SizeLimits = map[series.Tenant]int64{retention.WholeStore: 1 << 30}
 				}
 				start, now := time.Now(), o.Now()
 				o.Now = func() time.Time { return now.Add(time.Since(start)) }
@@ -52,7 +53,7 @@ func TestFailedFlushDoesNotRestartItself(t *testing.T) {
 		var y *testNode
 		flushes := 0
 		y = newTestNode(t, func(o *Options) {
-			o.SizeLimits, o.Scrub, o.Orphans = map[series.Tenant]int64{WholeStore: 5000}, scrub.Schedule{}, gc.OrphanOptions{}
+			o.SizeLimits, o.Scrub, o.Orphans = map[series.Tenant]int64{retention.WholeStore: 5000}, scrub.Schedule{}, gc.OrphanOptions{}
 			o.Flush = func(context.Context) error {
 				if flushes++; flushes < 10 {
 					y.add(nil)
@@ -92,8 +93,8 @@ func TestJobWithoutSpaceIsRetriedWithinTheGracePeriod(t *testing.T) {
 
 func TestGrowthCountsFromTheLowestSize(t *testing.T) {
 	y := newTestNode(t, nil)
-	limits := map[series.Tenant]int64{WholeStore: 15_000}
-	lowest := storedBytes{WholeStore: 1000} // Before expiry.
+	limits := map[series.Tenant]int64{retention.WholeStore: 15_000}
+	lowest := storedBytes{retention.WholeStore: 1000} // Before expiry.
 	for _, want := range []bool{false, false, true, false, true} {
 		y.add(nil)
 		var grown bool
@@ -109,7 +110,7 @@ func TestGrowthStartsRetention(t *testing.T) {
 		limits map[series.Tenant]int64
 		runs   int
 	}{
-		"store":          {map[series.Tenant]int64{WholeStore: 25_000}, 3},
+		"store":          {map[series.Tenant]int64{retention.WholeStore: 25_000}, 3},
 		"tenant":         {map[series.Tenant]int64{"a": 45_000}, 2},
 		"another tenant": {map[series.Tenant]int64{"b": 1000}, 0},
 		"no limit":       {map[series.Tenant]int64{"a": 0}, 0},

@@ -103,7 +103,7 @@ func TestLateSamplesModel(t *testing.T) {
 			limit, overlaps := oneOf[int64](r, 1<<20, 1<<30), world%2 == 1
 			start := func() { setLimit(limit, func(o *Options) { o.Rules = rules }) }
 			start()
-			t.Logf("limit %d, rules %v", limit, ruleList(rules))
+			t.Logf("limit %d, rules %v", limit, rules)
 			store := y.openStore()
 
 			first := (series.Day(y.now.UnixMilli()) - oneOf[int64](r, 60, 400) - r.Int64N(30)) * series.DayMillis

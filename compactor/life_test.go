@@ -131,7 +131,7 @@ func (l *lifetime) remove(t *testing.T) {
 
 func (l *lifetime) expire() error {
 	l.drop(func(ls labels.Labels, at int64) bool {
-		return at <= l.tuned().policy.Cutoff("default", definition(l.keeps, l.keep, ls), l.now)
+		return at <= policyOf(l.tuned()).Cutoff("default", definition(l.keeps, l.keep, ls), l.now)
 	})
 	return l.Expire(l.rig.T.Context(), l.now)
 }

@@ -16,6 +16,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/internal/seed"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
@@ -35,7 +36,7 @@ const (
 
 var (
 	modelTenants = []series.Tenant{"a", "b"}
-	modelScopes  = []series.Tenant{"a", "b", WholeStore}
+	modelScopes  = []series.Tenant{"a", "b", retention.WholeStore}
 	modelNames   = []string{"debug", "m"}
 )
 
@@ -75,7 +76,7 @@ type modelChange struct {
 type lifecycleModel struct {
 	*testNode
 	r     *rand.Rand
-	admit *Admission
+	admit *retention.Admission
 	log   bytes.Buffer
 	crash func() // Called whenever the compactor reads the clock or logs, which it does after each commit.
 
@@ -101,7 +102,7 @@ func TestLifecycleModel(t *testing.T) {
 			}
 			for range 60 {
 				oneOf(m.r, steps...)()
-				m.run(approval{})
+				m.run(retention.Approval{})
 				if m.r.IntN(2) == 0 {
 					m.must(m.RunOnce(t.Context(), OnceOptions{Compact: true, Collect: true}))
 				}
@@ -120,11 +121,11 @@ func newLifecycleModel(t *testing.T) *lifecycleModel {
 	m := &lifecycleModel{
 		testNode: newTestNode(t, nil), r: seed.Rand(t),
 		configured: map[series.Tenant]modelSettings{}, accepted: map[series.Tenant]modelSettings{}, pending: map[series.Tenant]*modelChange{},
-		cutoff: map[series.Tenant]int64{"a": noCutoff, "b": noCutoff, WholeStore: noCutoff}, mayDrop: map[series.Tenant]bool{}, mayAggregate: map[series.Tenant]bool{},
+		cutoff: map[series.Tenant]int64{"a": noCutoff, "b": noCutoff, retention.WholeStore: noCutoff}, mayDrop: map[series.Tenant]bool{}, mayAggregate: map[series.Tenant]bool{},
 		samples: map[modelSample]bool{}, rows: map[string][]compacttest.Series{}, buckets: map[string]map[string]*aggregate.Buckets{},
 	}
 	m.restart()
-	m.run(approval{})
+	m.run(retention.Approval{})
 	for _, tenant := range modelTenants {
 		m.write(tenant, m.now.Add(-20*plan.WholeDay).UnixMilli(), m.now.UnixMilli())
 	}
@@ -146,7 +147,7 @@ func (m *lifecycleModel) restart() {
 		for _, scope := range modelScopes {
 			s := m.configured[scope]
 			o.SizeLimits[scope] = s.limit
-			if scope != WholeStore {
+			if scope != retention.WholeStore {
 				o.TenantKeep[scope] = s.keep
 			}
 			if s.debugRule {
@@ -160,7 +161,7 @@ func (m *lifecycleModel) restart() {
 			}
 		}
 	})
-	m.executor, m.plan, m.admit = m.merger, plan.Make, NewAdmission(m.opts)
+	m.executor, m.plan, m.admit = m.merger, plan.Make, retention.NewAdmission(m.opts.RetentionOptions())
 }
 
 // Write receives the compactor's log.
@@ -215,7 +216,7 @@ func (m *lifecycleModel) edit() {
 	scope := oneOf(m.r, modelScopes...)
 	s := m.configured[scope]
 	switch kind := m.r.IntN(6); {
-	case scope == WholeStore || kind == 0:
+	case scope == retention.WholeStore || kind == 0:
 		s.limit = m.bytesAfter(scope, noCutoff) * oneOf[int64](m.r, 0, 20, 100, 110, 300) / 100
 	case kind == 1:
 		s.debugRule = !s.debugRule
@@ -233,11 +234,11 @@ func (m *lifecycleModel) edit() {
 
 // fillStore sets a limit that expires a little, and applies it.
 func (m *lifecycleModel) fillStore() {
-	m.configured[WholeStore] = modelSettings{limit: m.bytesAfter(WholeStore, noCutoff) * 105 / 100}
-	m.t.Logf("the store gets %+v", m.configured[WholeStore])
+	m.configured[retention.WholeStore] = modelSettings{limit: m.bytesAfter(retention.WholeStore, noCutoff) * 105 / 100}
+	m.t.Logf("the store gets %+v", m.configured[retention.WholeStore])
 	m.restart()
-	m.run(approval{})
-	m.confirmScope(WholeStore)
+	m.run(retention.Approval{})
+	m.confirmScope(retention.WholeStore)
 }
 
 func (m *lifecycleModel) undo() {
@@ -252,7 +253,7 @@ func (m *lifecycleModel) confirmScope(scope series.Tenant) {
 	for _, c := range m.Status().Pending {
 		if c.Tenant == string(scope) {
 			m.t.Logf("confirm the change of %s", scopeName(scope))
-			m.run(approval{id: c.ID}, scope)
+			m.run(retention.Approval{ID: c.ID}, scope)
 		}
 	}
 }
@@ -267,7 +268,7 @@ func (m *lifecycleModel) endWaits() {
 		waiting = append(waiting, scope)
 	}
 	m.t.Logf("end the waits of %q", waiting)
-	m.run(approval{endWaits: true}, waiting...)
+	m.run(retention.Approval{EndWaits: true}, waiting...)
 }
 
 func (m *lifecycleModel) importOlder() {
@@ -355,7 +356,7 @@ func (m *lifecycleModel) bytesAfter(scope series.Tenant, cutoff int64) int64 {
 				from = max(from, t.MaxT)
 			}
 		}
-		if from < f.MaxT && (scope == WholeStore || scope == f.Tenant) {
+		if from < f.MaxT && (scope == retention.WholeStore || scope == f.Tenant) {
 			sum += float64(f.Size) * float64(f.MaxT-from) / float64(f.MaxT-f.MinT+1)
 		}
 	}
@@ -368,7 +369,7 @@ func (m *lifecycleModel) review(scope series.Tenant) (mustHold *bool) {
 	if next.keepsAsLongAs(old) {
 		old.keep, old.debugRule = next.keep, next.debugRule
 	}
-	mayDisplace := next.keepRule && !old.keepRule && next.limit+m.configured[WholeStore].limit > 0
+	mayDisplace := next.keepRule && !old.keepRule && next.limit+m.configured[retention.WholeStore].limit > 0
 	if !next.dropRule && !mayDisplace {
 		old.dropRule, old.keepRule = false, next.keepRule
 	}
@@ -418,13 +419,13 @@ func (m *lifecycleModel) share(scope series.Tenant, old, next modelSettings) flo
 }
 
 // run runs retention in the node and in the model. The changes of some scopes must apply because of the approval.
-func (m *lifecycleModel) run(by approval, approved ...series.Tenant) {
+func (m *lifecycleModel) run(by retention.Approval, approved ...series.Tenant) {
 	m.t.Helper()
 	mustHold := map[series.Tenant]*bool{}
 	for _, scope := range modelScopes {
 		mustHold[scope] = m.review(scope)
-		c, confirmed := m.pending[scope], by.id != "" && slices.Contains(approved, scope)
-		if c != nil && !c.held && !confirmed && (by.endWaits || !m.now.Before(c.since.Add(modelDelay))) {
+		c, confirmed := m.pending[scope], by.ID != "" && slices.Contains(approved, scope)
+		if c != nil && !c.held && !confirmed && (by.EndWaits || !m.now.Before(c.since.Add(modelDelay))) {
 			mustHold[scope] = m.reviewDue(scope)
 		}
 	}
@@ -438,10 +439,10 @@ func (m *lifecycleModel) run(by approval, approved ...series.Tenant) {
 	if err != nil && !errors.Is(err, plan.ErrRefused) {
 		m.t.Fatal(err)
 	}
-	shown := map[series.Tenant]ChangeRecord{}
+	shown := map[series.Tenant]retention.ChangeRecord{}
 	for _, c := range m.Status().Pending {
 		shown[series.Tenant(c.Tenant)] = c
-		if by.endWaits && c.State == "held" {
+		if by.EndWaits && c.State == "held" {
 			approved = nil
 		}
 	}
@@ -513,7 +514,7 @@ func (m *lifecycleModel) expireBySize() {
 			continue
 		}
 		const smallestFile = 2048 // One that has a single timestamp cannot be prorated.
-		cutFurther := scope != WholeStore && state.Limits[WholeStore].MovedAt == m.now.UnixMilli()
+		cutFurther := scope != retention.WholeStore && state.Limits[retention.WholeStore].MovedAt == m.now.UnixMilli()
 		if kept := m.bytesAfter(scope, l.Cutoff); kept+smallestFile < limit*80/100 && !cutFurther {
 			m.t.Fatalf("%s keeps only %d bytes under a limit of %d", scopeName(scope), kept, limit)
 		}
@@ -522,7 +523,7 @@ func (m *lifecycleModel) expireBySize() {
 			m.t.Fatalf("the cutoff of %s is not logged: %s", scopeName(scope), &m.log)
 		}
 		m.excuse(func(s modelSample) bool {
-			return (scope == WholeStore || scope == s.tenant) && before < s.t && s.t <= l.Cutoff
+			return (scope == retention.WholeStore || scope == s.tenant) && before < s.t && s.t <= l.Cutoff
 		})
 	}
 }
@@ -583,9 +584,9 @@ func (m *lifecycleModel) check() {
 			m.t.Fatalf("%+v (%v) is lost; accepted: %+v, cutoffs: %v", s, at, m.accepted, m.cutoff)
 		case aggregated && !m.mayDrop[s.tenant]:
 			m.t.Fatalf("%+v (%v) was dropped by a rule that was never accepted", s, at)
-		case isStored && !isQueried && !waiting(s.tenant) && !waiting(WholeStore):
+		case isStored && !isQueried && !waiting(s.tenant) && !waiting(retention.WholeStore):
 			m.t.Fatalf("%+v (%v) is hidden although no change is waiting", s, at)
-		case isStored && s.t+modelHour < max(m.cutoff[s.tenant], m.cutoff[WholeStore]):
+		case isStored && s.t+modelHour < max(m.cutoff[s.tenant], m.cutoff[retention.WholeStore]):
 			m.t.Fatalf("%+v (%v) is behind a size cutoff, so the history has a gap", s, at)
 		case isQueried && waiting(s.tenant) && !m.pending[s.tenant].to.keepsAsLongAs(m.accepted[s.tenant]):
 			keep := m.pending[s.tenant].to.keepOf(s.name)

@@ -1,7 +1,6 @@
 package compactor
 
 import (
-	"slices"
 	"strconv"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/compactor/scrub"
 	"herringbone/internal/instrument"
-	"herringbone/storage/manifest"
 )
 
 type metrics struct {
@@ -26,9 +24,6 @@ type metrics struct {
 	refused    *prometheus.CounterVec
 
 	badPartitioning *prometheus.GaugeVec
-
-	expiredFiles *prometheus.CounterVec
-	expiredBytes *prometheus.CounterVec
 }
 
 func newMetrics(reg prometheus.Registerer, c FileReader, journal *journal, scrubber *scrub.Scrubber) *metrics {
@@ -50,17 +45,15 @@ func newMetrics(reg prometheus.Registerer, c FileReader, journal *journal, scrub
 		reg.MustRegister(&levelsCollector{Catalog: c})
 	}
 	m := &metrics{
-		jobs:         f.CounterVec("jobs_total", "Total number of finished compaction jobs, by kind and result: done, lost_race, damaged_input, stopped or failed.", "kind", "result"),
-		jobSeconds:   f.HistogramVec("job_duration_seconds", "Duration of successful compaction jobs, including throttling pauses, by kind.", prometheus.ExponentialBuckets(0.01, 4, 10), "kind"),
-		read:         f.CounterVec("read_bytes_total", "Total input bytes of successful compaction jobs, by level and row kind.", "level", "rows"),
-		written:      f.CounterVec("written_bytes_total", "Total bytes written by compaction jobs, by level and row kind. Divide by herringbone_storage_flushed_bytes_total to get write amplification.", "level", "rows"),
-		rows:         f.CounterVec("rows_total", "Total number of rows processed by successful compaction jobs: in, out, duplicate (overwritten by a later write), hidden (removed by a delete request or retention), dropped (replaced by downsampled data) or aggregated (read for downsampling and retained).", "what"),
-		paused:       f.Counter("paused_seconds_total", "Total time that successful compaction jobs were paused to yield CPU to requests or to respect compaction.duty and throughput limits."),
-		lostRaces:    f.Counter("lost_races_total", "Total number of compaction commits that conflicted with another commit. This is harmless: the work is planned again."),
-		failures:     f.CounterVec("failures_total", "Total number of failures in maintenance steps other than compaction jobs.", "step"),
-		refused:      f.CounterVec("refused_total", "Total number of times a safety limit stopped a step (expire, collect or orphans) from deleting too much data. Each retention run counts the changes that are held. The server log reports what to do.", "step"),
-		expiredFiles: f.CounterVec("expired_files_total", "Total number of whole files removed by retention, by row kind.", "rows"),
-		expiredBytes: f.CounterVec("expired_bytes_total", "Total size of whole files removed by retention, by row kind.", "rows"),
+		jobs:       f.CounterVec("jobs_total", "Total number of finished compaction jobs, by kind and result: done, lost_race, damaged_input, stopped or failed.", "kind", "result"),
+		jobSeconds: f.HistogramVec("job_duration_seconds", "Duration of successful compaction jobs, including throttling pauses, by kind.", prometheus.ExponentialBuckets(0.01, 4, 10), "kind"),
+		read:       f.CounterVec("read_bytes_total", "Total input bytes of successful compaction jobs, by level and row kind.", "level", "rows"),
+		written:    f.CounterVec("written_bytes_total", "Total bytes written by compaction jobs, by level and row kind. Divide by herringbone_storage_flushed_bytes_total to get write amplification.", "level", "rows"),
+		rows:       f.CounterVec("rows_total", "Total number of rows processed by successful compaction jobs: in, out, duplicate (overwritten by a later write), hidden (removed by a delete request or retention), dropped (replaced by downsampled data) or aggregated (read for downsampling and retained).", "what"),
+		paused:     f.Counter("paused_seconds_total", "Total time that successful compaction jobs were paused to yield CPU to requests or to respect compaction.duty and throughput limits."),
+		lostRaces:  f.Counter("lost_races_total", "Total number of compaction commits that conflicted with another commit. This is harmless: the work is planned again."),
+		failures:   f.CounterVec("failures_total", "Total number of failures in maintenance steps other than compaction jobs.", "step"),
+		refused:    f.CounterVec("refused_total", "Total number of times a safety limit stopped a step (expire, collect or orphans) from deleting too much data. Each retention run counts the changes that are held. The server log reports what to do.", "step"),
 	}
 	m.badPartitioning = f.GaugeVec("bad_partitioning", "1 for each tenant whose partition labels are inefficient, by reason: missing_label or tiny_partitions. The server log has the details.", "tenant", "reason")
 	for _, step := range []string{stepExpire, stepCollect, stepOrphans} {
@@ -70,18 +63,6 @@ func newMetrics(reg prometheus.Registerer, c FileReader, journal *journal, scrub
 		m.failures.WithLabelValues(step)
 	}
 	return m
-}
-
-func (c *Compactor) registerRetentionMetrics() {
-	if c.opts.Registerer != nil {
-		c.opts.Registerer.MustRegister(retentionCollector{c})
-	}
-	f := instrument.New(c.opts.Registerer, "herringbone_compactor_")
-	f.GaugeFunc("size_limit_bytes", "Size limit of the store that is in force (storage.retention_size), or 0 if there is none.", func() float64 { return float64(c.StoreSize().LimitBytes) })
-	f.GaugeFunc("size_used_bytes", "Size of the live files, the files that await deletion and this node's WAL, or 0 if the store has no size limit.", func() float64 { return float64(c.StoreSize().UsedBytes) })
-	f.GaugeFunc("size_limits_exceeded", "Number of size limits, of the store and of tenants, whose usage is above the limit.", func() float64 {
-		return float64(len(slices.DeleteFunc(c.sizes.load(), func(r SizeRecord) bool { return r.UsedBytes <= r.LimitBytes })))
-	})
 }
 
 // ran counts a job that ended.
@@ -104,13 +85,6 @@ func (m *metrics) ran(j plan.Job, r merge.Result, result string, took time.Durat
 	m.rows.WithLabelValues("hidden").Add(float64(r.Hidden))
 	m.rows.WithLabelValues("dropped").Add(float64(r.Dropped))
 	m.rows.WithLabelValues("aggregated").Add(float64(r.Aggregated))
-}
-
-func (m *metrics) expired(files []*manifest.File) {
-	for _, f := range files {
-		m.expiredFiles.WithLabelValues(string(f.Kind)).Inc()
-		m.expiredBytes.WithLabelValues(string(f.Kind)).Add(float64(f.Size))
-	}
 }
 
 func seconds(t time.Time) float64 {

@@ -14,6 +14,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/storage/block"
@@ -30,7 +31,7 @@ func newLimitedNode(t *testing.T) (y *testNode, setLimit func(int64, func(*Optio
 	y.rig.Options = block.Options{Labels: []string{"i"}}
 	return y, func(limit int64, change func(*Options)) {
 		y.rebuild(func(o *Options) {
-			o.SizeLimits, o.DutyUnderLoad, o.MaxExpireShare, o.Collect.MinFiles = map[series.Tenant]int64{WholeStore: limit}, 1, 1, 1
+			o.SizeLimits, o.DutyUnderLoad, o.MaxExpireShare, o.Collect.MinFiles = map[series.Tenant]int64{retention.WholeStore: limit}, 1, 1, 1
 			if change != nil {
 				change(o)
 			}
@@ -134,7 +135,7 @@ func TestRepeatedImportExpiresNothing(t *testing.T) {
 			size := y.usedBytes()
 			setLimit(2*size, nil)
 			y.maintain(1 + r.IntN(4))
-			admission := NewAdmission(y.opts)
+			admission := retention.NewAdmission(y.opts.RetentionOptions())
 			for range 2 {
 				all = negated(all)
 				unit := oneOf(r, series.UnitDay, series.UnitWeek, series.UnitMonth)
@@ -227,11 +228,11 @@ func TestSizeLimitWithoutSpaceToDeduplicate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := y.MayBackfill(); !errors.Is(err, series.ErrBackfillPaused) {
+	if err := y.retention.MayBackfill(); !errors.Is(err, series.ErrBackfillPaused) {
 		t.Errorf("backfills on a full disk: %v", err)
 	}
 	for _, free = range []int64{0, limit / 50} { // Compaction stops before live writes do.
-		if err := y.MayIngest(); errors.Is(err, series.ErrNotReady) != (free == 0) {
+		if err := y.retention.MayIngest(); errors.Is(err, series.ErrNotReady) != (free == 0) {
 			t.Errorf("live writes with %d bytes free: %v", free, err)
 		}
 	}

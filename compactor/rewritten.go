@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/compactor/retention"
 	"herringbone/storage/series"
 )
 
@@ -18,10 +19,10 @@ type rewrittenPeriod struct {
 	bytes int64
 }
 
-// addRewritten adds to the count of a tenant or of WholeStore, and returns it. The count starts again when that garbage may have gone.
+// addRewritten adds to the count of a tenant or of retention.WholeStore, and returns it. The count starts again when that garbage may have gone.
 func (c *Compactor) addRewritten(scope series.Tenant, bytes int64) int64 {
 	r, lifetime := &c.rewritten, c.opts.Collect.Grace
-	if iceberg := c.tuned().Iceberg; iceberg[scope] || scope == WholeStore && len(iceberg) > 0 {
+	if iceberg := c.tuned().Iceberg; iceberg[scope] || scope == retention.WholeStore && len(iceberg) > 0 {
 		lifetime = max(lifetime, c.opts.Collect.IcebergHold)
 	}
 	r.mu.Lock()

@@ -15,6 +15,7 @@ import (
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/internal/human"
 	"herringbone/internal/instrument"
 	"herringbone/storage/manifest"
@@ -137,13 +138,22 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		now = r.now
 	}
 	s := c.opts.Catalog.Snapshot()
-	state, limits, err := c.planState(ctx, s, now())
+	at := now()
+	quarantined, err := c.scrubber.Quarantined(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
+	constraints, err := c.retention.Constraints(ctx, s)
+	if err != nil {
+		return nil, nil, fmt.Errorf("plan: %w", err)
+	}
+	state, limits := c.planState(s, quarantined, constraints, at), constraints.Limits
 	if len(limits) > 0 && !r.cleanAll {
 		urgent := s.MostFlushed() >= plan.UrgentFlushes
-		r.admit = func(j plan.Job) bool { return limits.admit(j, urgent) }
+		for scope := range limits {
+			limits.SetRewritten(scope, c.addRewritten(scope, 0))
+		}
+		r.admit = func(j plan.Job) bool { return limits.Admit(j, urgent) }
 	}
 	var jobs, blocked []plan.Job
 	err = guarded("plan", func() error {
@@ -161,47 +171,30 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 	return jobs, s, nil
 }
 
-// planState returns what the planner needs to know from the catalog, and the size limits in force.
-func (c *Compactor) planState(ctx context.Context, s *manifest.Snapshot, now time.Time) (plan.State, quotas, error) {
-	quarantined, err := c.scrubber.Quarantined(ctx)
-	if err != nil {
-		return plan.State{}, nil, err
-	}
-	accepted, err := c.readAccepted(ctx)
-	if errors.Is(err, errUnreadableRecord) { // Retention runs report it. Merges must go on.
-		accepted, err = &acceptedRecord{allSettings: newAllSettings(nil)}, nil
-	}
-	if err != nil {
-		return plan.State{}, nil, err
-	}
+// planState returns what the planner needs to know. It does no I/O.
+func (c *Compactor) planState(s *manifest.Snapshot, quarantined map[string]bool, constraints retention.Constraints, now time.Time) plan.State {
 	tuned := c.tuned()
-	limits, err := c.measureQuotas(ctx, s, accepted.Sizes)
-	if err != nil {
-		return plan.State{}, nil, err
-	}
 	state := plan.State{
 		Files: s.All(), Mask: maskWith(s, c.deletes.mayHide), Quarantined: quarantined, NoOps: c.noOps.set(s), Now: now.UnixMilli(),
-		Levels: tuned.Levels, Rules: tuned.rulesInForce(accepted.allSettings), Keep: tuned.policy.Longest, CleanNow: c.opts.CleanNow,
-		Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, Expired: map[string]bool{}, DropsWait: map[series.Tenant]bool{},
+		Levels: tuned.Levels, CleanNow: c.opts.CleanNow, Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady,
 	}
-	// Both sides must agree: the configured rules may be a mistake, and the accepted ones may be about to be withdrawn.
-	for t, configured := range tuned.configured.Downsampling {
-		state.DropsWait[t] = tuned.RetentionDelay > 0 && configured.Rules.String() != accepted.of(t).Rules.String()
-	}
-	limits.constrain(&state)
-	return state, limits, nil
+	constraints.Apply(&state)
+	return state
 }
 
-// rulesInForce returns the configured downsampling rules that may make aggregates. Under a size limit, those are the accepted ones,
-// because undoing a rule does not restore the history that its aggregates have displaced.
-func (t *tunable) rulesInForce(accepted *allSettings) []plan.Rule {
-	if t.RetentionDelay == 0 {
-		return t.Rules
+// freesSpace implements retention.Options.FreesSpace. It is called during a retention run, and must not use c.retention.
+func (c *Compactor) freesSpace(ctx context.Context, s *manifest.Snapshot, tenants []series.Tenant, constraints retention.Constraints, now time.Time) (bool, error) {
+	quarantined, err := c.scrubber.Quarantined(ctx)
+	if err != nil {
+		return false, err
 	}
-	return slices.DeleteFunc(slices.Clone(t.Rules), func(r plan.Rule) bool {
-		limited := t.configured.limits(r.Tenant) || accepted.limits(r.Tenant)
-		return limited && !accepted.of(r.Tenant).Rules.contains(r)
-	})
+	state := c.planState(s, quarantined, constraints, now)
+	state.Displacing = c.mayDisplace(s, constraints.Limits)
+	state.Files = slices.Values(plan.FilesOf(s, tenants...))
+	if c.opts.Catalog.Format() >= series.SplitIndexFormat {
+		state.SplitIndex = func(*manifest.File) bool { return true }
+	}
+	return slices.ContainsFunc(c.plan(state), func(j plan.Job) bool { return j.FreesSpace }), nil
 }
 
 // blockedJobs returns the jobs that are due, but need a quarantined file.
@@ -297,13 +290,13 @@ func (c *Compactor) work(ctx context.Context, s *manifest.Snapshot, j plan.Job) 
 	}
 	if j.Why == plan.WhyRetention || j.Shrinks {
 		c.addRewritten(j.Tenant, res.OutputBytes)
-		c.addRewritten(WholeStore, res.OutputBytes)
+		c.addRewritten(retention.WholeStore, res.OutputBytes)
 	}
 	if res.Dropped > 0 {
 		c.opts.log().Info("replaced raw samples with aggregates", "tenant", j.Tenant, "partition", j.Partition, "days", j.Unit.String(), "samples", res.Dropped)
 	}
 	if j.FreesSpace { // A size cutoff may be waiting for it.
-		c.requestRetention()
+		c.retention.RequestRun()
 	}
 	if isNoOp(j, res) {
 		c.noOps.add(j)

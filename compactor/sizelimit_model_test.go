@@ -17,6 +17,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
@@ -57,7 +58,7 @@ type downsamplingWorld struct {
 	others  int64      // What other programs use of the disk.
 	worker  *Compactor // In a cluster, it runs the jobs, and the test node only applies retention.
 	refused bool       // An import has failed for lack of room.
-	admit   *Admission
+	admit   *retention.Admission
 	cluster bool
 	failing bool                 // All jobs fail.
 	steady  bool                 // No node restarts.
@@ -81,7 +82,7 @@ func newDownsamplingWorld(t *testing.T, r *rand.Rand, metrics ...string) *downsa
 	for i := range 8 {
 		w.names = append(w.names, fmt.Sprintf("%s i=%d", metrics[min(i, len(metrics)-1)], i))
 	}
-	if w.scope, w.cluster = oneOf(r, WholeStore, "default"), r.IntN(3) == 0; !w.cluster {
+	if w.scope, w.cluster = oneOf(r, retention.WholeStore, "default"), r.IntN(3) == 0; !w.cluster {
 		w.disk = w.limit * 100 / 85
 	}
 	t.Logf("series %v, disk %d, cluster %v, limit for %s", w.names, w.disk, w.cluster, scopeName(w.scope))
@@ -109,7 +110,7 @@ func (w *downsamplingWorld) start() {
 	if w.worker = node(true); w.cluster {
 		node(false)
 	}
-	w.admit = NewAdmission(w.opts)
+	w.admit = retention.NewAdmission(w.opts.RetentionOptions())
 }
 
 // diskBytes includes the outputs of running jobs.
@@ -134,7 +135,7 @@ func (w *downsamplingWorld) step(d time.Duration) {
 	w.must(w.RunOnce(w.t.Context(), OnceOptions{Expire: true, Collect: true}))
 	state, err := retentionStateOf(w.catalog.Snapshot())
 	w.must(err)
-	w.cutoff = max(w.cutoff, state.cutoffOf("default").Cutoff)
+	w.cutoff = max(w.cutoff, state.cutoffOf("default"))
 	if err := w.worker.Settle(w.t.Context()); !errors.Is(err, syscall.ENOSPC) { // Such jobs are retried.
 		w.must(err)
 	}
@@ -144,7 +145,7 @@ func (w *downsamplingWorld) step(d time.Duration) {
 }
 
 func (w *downsamplingWorld) importsWait() bool {
-	err := cmp.Or(w.MayBackfill(), w.admit.MayImport(w.t.Context(), "default"))
+	err := cmp.Or(w.retention.MayBackfill(), w.admit.MayImport(w.t.Context(), "default"))
 	w.refused = w.refused || errors.Is(err, series.ErrInvalid)
 	return err != nil
 }
@@ -274,7 +275,7 @@ func TestSizeLimitHoldsWithFutileDownsamplingModel(t *testing.T) {
 			r := seed.Rand(t)
 			w := newDownsamplingWorld(t, r, [][]string{{"h"}, {"kept"}, {"m", "kept"}, {"m"}, {"m", "h"}, {"m"}}[world%6]...)
 			w.rules = []plan.Rule{dropRule([]time.Duration{time.Hour, time.Hour, time.Hour, 10 * time.Minute, time.Hour, 4 * time.Minute}[world%6], compacttest.Selector(t, "__name__", "m|h"))}
-			if w.scope != WholeStore { // Only the store's limit keeps garbage from filling the disk.
+			if w.scope != retention.WholeStore { // Only the store's limit keeps garbage from filling the disk.
 				w.disk = 0
 			}
 			w.start()
@@ -299,7 +300,7 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 			r := seed.Rand(t)
 			w := newDownsamplingWorld(t, r, "m")
 			w.limit *= 4
-			w.disk, w.cluster, w.scope = w.limit*100/85, false, WholeStore
+			w.disk, w.cluster, w.scope = w.limit*100/85, false, retention.WholeStore
 			if world%2 == 1 {
 				w.rules = []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m"))}
 			}
@@ -340,7 +341,7 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 			}
 			w.wantStoredAfterCutoff(accepted, 6*time.Hour)
 			// The bound in the manual: the limit, one job, and the files that were replaced during the last grace period.
-			if used := w.usedBytes(); used > percentOf(w.limit, 100+unitPercent+4) {
+			if used := w.usedBytes(); used > w.limit*(100+10+4)/100 { // A unit of time is at most 10% of the limit.
 				t.Errorf("%d of %d bytes are used", used, w.limit)
 			}
 		})
@@ -351,7 +352,7 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 func TestFailingDownsamplingDoesNotFillTheDisk(t *testing.T) {
 	tier.In(t, tier.Race)
 	t.Parallel()
-	for _, scope := range tier.First(1, []series.Tenant{WholeStore, "default"}) {
+	for _, scope := range tier.First(1, []series.Tenant{retention.WholeStore, "default"}) {
 		r := rand.New(rand.NewPCG(1, 1))
 		w := newDownsamplingWorld(t, r, "m")
 		w.disk, w.cluster, w.scope, w.failing, w.rules = w.limit*100/85, false, scope, true, []plan.Rule{dropRule(6*time.Hour, nil)}

@@ -14,6 +14,7 @@ import (
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -44,7 +45,7 @@ func (y *testNode) wantDays(t series.Tenant, days int) {
 
 func TestSizeLimitsExpireTheOldestData(t *testing.T) {
 	y := newTestNode(t, func(o *Options) {
-		o.SizeLimits, o.WALBytes = map[series.Tenant]int64{WholeStore: 4000, "small": 500}, func() int64 { return 600 }
+		o.SizeLimits, o.WALBytes = map[series.Tenant]int64{retention.WholeStore: 4000, "small": 500}, func() int64 { return 600 }
 	})
 	y.must(y.Expire(t.Context(), y.now))
 	y.addDays("small", 30)
@@ -56,7 +57,7 @@ func TestSizeLimitsExpireTheOldestData(t *testing.T) {
 		y.wantDays("new", 5)
 		y.wantDays("old", 23) // The WAL does not count.
 	}
-	if got := y.StoreSize().UsedBytes; got != 9500+600 {
+	if got := y.retention.StoreSize().UsedBytes; got != 9500+600 {
 		t.Errorf("%d bytes are used before garbage collection", got)
 	}
 	y.must(y.Collect(t.Context(), y.now.Add(2*time.Hour))) // More than collection.max_share.
@@ -71,28 +72,6 @@ func TestSizeLimitsExpireTheOldestData(t *testing.T) {
 	s := y.catalog.Snapshot()
 	if files := s.Files("old", manifest.Samples, 0, y.now.Add(-80*hours).UnixMilli()); len(files) != 1 || s.Mask(files[0]) != nil {
 		t.Error("the import has expired")
-	}
-}
-
-func TestLoweringASizeLimitIsGuarded(t *testing.T) {
-	for _, scope := range []series.Tenant{WholeStore, "default"} {
-		y := newTestNode(t, nil)
-		y.addDays("default", 10)
-		for _, c := range []struct {
-			limit   int64
-			share   float64
-			refused bool
-			days    int
-		}{{250, 0.5, true, 10}, {1000, 0.5, false, 8}, {250, 0.5, true, 8}, {250, 0.5, true, 8}, {250, 1, false, 2}, {250, 0, false, 2}, {10, 0, true, 2}} {
-			y.rebuild(func(o *Options) { o.SizeLimits, o.MaxExpireShare = map[series.Tenant]int64{scope: c.limit}, c.share })
-			if err := y.Expire(t.Context(), y.now); errors.Is(err, plan.ErrRefused) != c.refused {
-				t.Fatalf("%s, %+v: %v", scopeName(scope), c, err)
-			}
-			y.wantDays("default", c.days)
-		}
-		y.add(y.on(30, 30)) // The previous limit stays in force.
-		_ = y.Expire(t.Context(), y.now)
-		y.wantDays("default", 2)
 	}
 }
 
@@ -111,7 +90,9 @@ func randomSeries(r *rand.Rand, from, step int64, count int) (all []compacttest.
 func TestSizeLimitHoldsForWeeks(t *testing.T) {
 	tier.In(t, tier.CI)
 	const limit, flushEvery = 1 << 20, 8 * time.Hour
-	y := newTestNode(t, func(o *Options) { o.SizeLimits, o.DutyUnderLoad = map[series.Tenant]int64{WholeStore: limit}, 1 })
+	y := newTestNode(t, func(o *Options) {
+		o.SizeLimits, o.DutyUnderLoad = map[series.Tenant]int64{retention.WholeStore: limit}, 1
+	})
 	y.executor, y.plan = y.merger, plan.Make
 	y.now = y.now.Truncate(hours)
 	r := rand.New(rand.NewPCG(1, 1))
@@ -159,7 +140,7 @@ func TestSizeLimitTrimsLargeFiles(t *testing.T) {
 		y.rig.Add(month, plan.LevelMonth, []compacttest.Series{s})
 	}
 	limit := totalSize(y.rig.Live(manifest.Samples))
-	y.rebuild(func(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: limit} })
+	y.rebuild(func(o *Options) { o.SizeLimits = map[series.Tenant]int64{retention.WholeStore: limit} })
 	y.executor, y.plan = y.merger, plan.Make
 	for round := range 3 {
 		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
@@ -184,38 +165,13 @@ func (y *testNode) wantChangeRefused() {
 	}
 }
 
-func TestSizeLimitIsGuardedWhileExpiryIsBlocked(t *testing.T) {
-	for _, period := range []time.Duration{time.Hour, 90 * 24 * time.Hour} {
-		y := newTestNode(t, func(o *Options) { o.DefaultKeep, o.Collect.MinFiles = time.Hour, 1 })
-		y.must(y.Expire(t.Context(), y.now))
-		y.addDays("default", 30)
-		y.rebuild(func(o *Options) {
-			o.DefaultKeep, o.Collect.MinFiles, o.SizeLimits = period, 1, map[series.Tenant]int64{WholeStore: 1000}
-		})
-		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
-			t.Errorf("retention of %v: %v", period, err)
-		}
-		y.wantDays("default", 30)
-	}
-}
-
-func TestTenantSizeLimitAppliesWhileExpiryIsBlocked(t *testing.T) {
-	y := newTestNode(t, func(o *Options) {
-		o.DefaultKeep, o.Collect.MinFiles, o.SizeLimits = time.Hour, 1, map[series.Tenant]int64{"default": 1000}
-	})
-	y.must(y.Expire(t.Context(), y.now))
-	y.addDays("default", 10)
-	y.wantChangeRefused()
-	y.wantDays("default", 8)
-}
-
 func TestRewritesOfOneTenantDoNotHoldBackAnother(t *testing.T) {
 	const limit = 10_000
 	y := nodeWithHistory(t, "default")
 	y.rebuild(func(o *Options) { o.SizeLimits = map[series.Tenant]int64{"default": limit} })
 	y.must(y.Expire(t.Context(), y.now)) // The tenant is full, and has garbage.
 	job := plan.Job{Tenant: "default", Shrinks: true, Inputs: []plan.Input{{File: y.rig.Live(manifest.Samples)[0], Remove: true}}}
-	for _, scope := range []series.Tenant{"large", WholeStore, "default"} {
+	for _, scope := range []series.Tenant{"large", retention.WholeStore, "default"} {
 		y.addRewritten(scope, limit)
 		var r round
 		_, _, err := y.planned(t.Context(), &r)
@@ -229,7 +185,7 @@ func TestRewritesOfOneTenantDoNotHoldBackAnother(t *testing.T) {
 func TestSlowMeasurementDoesNotReplaceANewerOne(t *testing.T) {
 	var overtake func()
 	y := newTestNode(t, func(o *Options) {
-		o.SizeLimits = map[series.Tenant]int64{WholeStore: 4000}
+		o.SizeLimits = map[series.Tenant]int64{retention.WholeStore: 4000}
 		o.WALBytes = func() int64 {
 			if f := overtake; f != nil {
 				overtake = nil
@@ -245,7 +201,7 @@ func TestSlowMeasurementDoesNotReplaceANewerOne(t *testing.T) {
 	}
 	_, _, err := y.planned(t.Context(), &round{})
 	y.must(err)
-	if got := y.StoreSize().UsedBytes; got != 300 {
+	if got := y.retention.StoreSize().UsedBytes; got != 300 {
 		t.Errorf("the status shows %d bytes, want 300", got)
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	prommodel "github.com/prometheus/common/model"
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/internal/envelope"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
@@ -33,38 +33,24 @@ import (
 
 // Status is what the compactor knows of itself and its catalog at one time.
 type Status struct {
-	Node        string               `json:"node"`
-	Time        time.Time            `json:"time"`
-	Version     int64                `json:"catalog_version"`
-	Levels      []LevelRecord        `json:"levels"`
-	Backlog     Backlog              `json:"backlog"`
-	Running     []JobRecord          `json:"running"`
-	Recent      []JobRecord          `json:"recent"` // That ended, newest first.
-	Retention   []RetentionRecord    `json:"retention"`
-	Pending     []ChangeRecord       `json:"pending_changes"`
-	History     []HistoryRecord      `json:"history"`
-	SizeLimits  []SizeRecord         `json:"size_limits"`
-	Tombstones  []ReceiptRecord      `json:"tombstones"` // Deletes that still hide rows.
-	Quarantined []QuarantineRecord   `json:"quarantined"`
-	Iceberg     []ConversionRecord   `json:"iceberg"`
-	LastSuccess map[string]time.Time `json:"last_success"` // By step, since the start.
+	Node        string                      `json:"node"`
+	Time        time.Time                   `json:"time"`
+	Version     int64                       `json:"catalog_version"`
+	Levels      []LevelRecord               `json:"levels"`
+	Backlog     Backlog                     `json:"backlog"`
+	Running     []JobRecord                 `json:"running"`
+	Recent      []JobRecord                 `json:"recent"` // That ended, newest first.
+	Retention   []retention.RetentionRecord `json:"retention"`
+	Pending     []retention.ChangeRecord    `json:"pending_changes"`
+	History     []retention.HistoryRecord   `json:"history"`
+	SizeLimits  []retention.SizeRecord      `json:"size_limits"`
+	Tombstones  []ReceiptRecord             `json:"tombstones"` // Deletes that still hide rows.
+	Quarantined []QuarantineRecord          `json:"quarantined"`
+	Iceberg     []ConversionRecord          `json:"iceberg"`
+	LastSuccess map[string]time.Time        `json:"last_success"` // By step, since the start.
 	// Amplification is how many bytes of Parquet were written for a flushed one since
 	// the start, the flush included; 0: nothing was compacted yet.
 	Amplification float64 `json:"write_amplification"`
-}
-
-// RetentionRecord is one rule for one tenant.
-type RetentionRecord struct {
-	Tenant string `json:"tenant"`
-	Rule   string `json:"rule"` // The selector, "default" or "size".
-	Keep   string `json:"keep"` // A duration, "forever" or "limited by size".
-	// Cutoff is the time up to which samples expire now; nil: none does.
-	Cutoff *time.Time `json:"cutoff"`
-	// HiddenUntil is the last time that a tombstone hides by now; nil: there is nothing
-	// to hide but what went as whole files.
-	HiddenUntil *time.Time `json:"hidden_until"`
-	// ExpiredAt is when a size limit last advanced this cutoff.
-	ExpiredAt *time.Time `json:"expired_at,omitempty"`
 }
 
 // QuarantineRecord is a damaged file.
@@ -73,20 +59,6 @@ type QuarantineRecord struct {
 	Name  string    `json:"name"`
 	What  string    `json:"what"`
 	Found time.Time `json:"found"`
-}
-
-// retentionRecordOf is what people are shown of a rule; hiddenUntil is, by rule, up to
-// which time its tombstone hides rows.
-func retentionRecordOf(tenant string, h plan.Horizon, hiddenUntil map[string]int64) RetentionRecord {
-	r := RetentionRecord{Tenant: tenant, Rule: h.Rule, Keep: prommodel.Duration(h.Keep).String()}
-	if h.Keep == 0 {
-		r.Keep = "forever"
-	}
-	r.Cutoff = calendar(h.MaxT)
-	if maxT, ok := hiddenUntil[h.Rule]; ok {
-		r.HiddenUntil = calendar(maxT)
-	}
-	return r
 }
 
 // calendar is a time for people; nil for one that means "without end".
@@ -465,14 +437,15 @@ func respondFailure(w http.ResponseWriter, err error) {
 func (c *Compactor) Status() Status {
 	snapshot := c.opts.Catalog.Snapshot()
 	s := Status{
-		Node: c.opts.Node, Time: c.now().UTC(), Version: snapshot.Version(), Levels: levelsOf(snapshot), SizeLimits: c.sizes.load(),
+		Node: c.opts.Node, Time: c.now().UTC(), Version: snapshot.Version(), Levels: levelsOf(snapshot),
 		Tombstones: []ReceiptRecord{}, Quarantined: []QuarantineRecord{}, Iceberg: c.conversions(snapshot),
 	}
 	c.journal.Show(&s)
 	if at := c.scrubber.LastSuccess(); !at.IsZero() {
 		s.LastSuccess[stepScrub] = at
 	}
-	c.showRetention(&s, snapshot)
+	r := c.retention.Status(snapshot)
+	s.Retention, s.Pending, s.History, s.SizeLimits = r.Retention, r.Pending, r.History, r.SizeLimits
 	for _, t := range snapshot.Tenants() {
 		for _, ts := range snapshot.Tombstones(t) {
 			if ts.Cause == manifest.Deleted {
@@ -493,7 +466,7 @@ func (c *Compactor) Maintenance() map[string]http.Handler {
 	call := func(f func(ctx context.Context, r *http.Request) error) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch err := f(r.Context(), r); {
-			case errors.Is(err, errJobs), errors.Is(err, errUnknownChange):
+			case errors.Is(err, errJobs), errors.Is(err, retention.ErrUnknownChange):
 				http.Error(w, err.Error(), http.StatusBadRequest)
 				return
 			case errors.Is(err, plan.ErrRefused): // Trying again does not help: a setting forbids it.
@@ -517,7 +490,7 @@ func (c *Compactor) Maintenance() map[string]http.Handler {
 		"/-/expire": call(func(ctx context.Context, r *http.Request) error {
 			id := r.FormValue("change")
 			if id == "" && r.Form.Has("change") { // A script with an unset variable must not end all waits.
-				return errUnknownChange
+				return retention.ErrUnknownChange
 			}
 			return c.RunOnce(ctx, OnceOptions{Expire: true, Confirm: id, EndWaits: id == ""})
 		}),

@@ -10,7 +10,7 @@ import (
 // However much a tenant has to be merged, the others have their turn after one job of it.
 func TestTenantsTakeTurns(t *testing.T) {
 	c := &Compactor{}
-	c.current.Store(&tunable{Options: Options{Concurrency: 1}})
+	c.current.Store(&Options{Concurrency: 1})
 	job := func(t series.Tenant) plan.Job { return plan.Job{Tenant: t} }
 	jobs := []plan.Job{job("a"), job("a"), job("a"), job("b"), job("c"), job("c")}
 	order := func(n int) (names string) {

@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"herringbone/compactor"
+	"herringbone/compactor/retention"
 	"herringbone/storage/series"
 )
 
@@ -51,7 +51,7 @@ func (c Config) WithRetentionPeriods(text []byte) (Config, error) {
 }
 
 func (c Config) sizeLimits() map[series.Tenant]int64 {
-	limits := map[series.Tenant]int64{compactor.WholeStore: int64(c.Storage.RetentionSize)}
+	limits := map[series.Tenant]int64{retention.WholeStore: int64(c.Storage.RetentionSize)}
 	for name, size := range c.Tenants.RetentionSize {
 		limits[series.Tenant(name)] = int64(size)
 	}

@@ -42,9 +42,9 @@ func (n *node) checkSpace(backfill bool) error {
 	if n.compactor == nil {
 		return nil
 	} else if backfill {
-		return n.compactor.MayBackfill()
+		return n.compactor.Retention().MayBackfill()
 	}
-	return n.compactor.MayIngest()
+	return n.compactor.Retention().MayIngest()
 }
 
 // localFileBytes returns the size of the data files in the data directory, including those that await deletion.
@@ -65,7 +65,7 @@ func (n *node) forecastDisk() func(context.Context) error {
 			if n.compactor == nil || n.dir.Objects.Remote {
 				return forecast.SecondsLeft(0)
 			}
-			return forecast.SecondsLeft(n.compactor.StoreSize().LimitBytes)
+			return forecast.SecondsLeft(n.compactor.Retention().StoreSize().LimitBytes)
 		})
 	return func(ctx context.Context) error {
 		return forecast.Run(ctx, telemetry.Disk{Space: n.diskSpace, WALBytes: n.walBytes, FileBytes: n.localFileBytes}, n.log)

@@ -33,6 +33,7 @@ import (
 	"herringbone/adapter/server"
 	"herringbone/adapter/telemetry"
 	"herringbone/compactor"
+	"herringbone/compactor/retention"
 	"herringbone/internal/envelope"
 	"herringbone/internal/human"
 	"herringbone/promql"
@@ -109,7 +110,7 @@ type node struct {
 	store     *storage.Store       // nil until it is open.
 	forward   *forward.Forwarder   // nil until it is open.
 	pipeline  *pipeline.Pipeline   // nil until the store is open, and without the ingest role.
-	admission *compactor.Admission // Likewise.
+	admission *retention.Admission // Likewise.
 	write     *remote.Handler      // nil until the services are open, and without the ingest role.
 	self      *telemetry.Monitor   // nil when switched off or not open.
 	limits    *limits.Limiter      // What tenants may do; nil until the store is open.

@@ -82,7 +82,7 @@ func (n *node) acceptFirstRetention(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, acceptFirstWithin)
 	defer cancel()
-	if err := n.compactor.AcceptFirstSettings(ctx); err != nil {
+	if err := n.compactor.Retention().AcceptFirstSettings(ctx); err != nil {
 		n.log.Warn(`could not record the first retention settings, so they may wait as a change does; check "herringbone retention status" before an import`, "err", err)
 	}
 }

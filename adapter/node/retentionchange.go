@@ -11,6 +11,7 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/compactor"
+	"herringbone/compactor/retention"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -100,12 +101,12 @@ func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, n
 			return err
 		}
 	}
-	return compactor.CheckChange(ctx, n.dir.Catalog, t, options[0], options[1], confirmed, time.Now())
+	return retention.CheckChange(ctx, n.dir.Catalog, t, options[0].RetentionOptions(), options[1].RetentionOptions(), confirmed, time.Now())
 }
 
 // describeRetention returns the default period and the store's size limit that are in force, as Prometheus shows them.
 func (n *node) describeRetention(c config.StorageConfig) string {
-	period, size := compactor.InForce(n.dir.Catalog.Snapshot(), time.Duration(c.Retention), int64(c.RetentionSize))
+	period, size := retention.InForce(n.dir.Catalog.Snapshot(), time.Duration(c.Retention), int64(c.RetentionSize))
 	var parts []string
 	if period > 0 {
 		parts = append(parts, config.Duration(period).String())

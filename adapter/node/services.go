@@ -18,6 +18,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/compactor"
+	"herringbone/compactor/retention"
 	"herringbone/internal/envelope"
 	"herringbone/internal/human"
 	"herringbone/promql"
@@ -88,12 +89,12 @@ func (n *node) openPipeline(ctx context.Context, store series.Sink) (err error) 
 	if n.forward, err = n.openForwarder(); err != nil || !n.cfg.Roles.Has(config.Ingest) {
 		return err
 	}
-	retention, err := n.cfg.CompactorOptions(0)
+	compaction, err := n.cfg.CompactorOptions(0)
 	if err != nil {
 		return err
 	}
-	retention.Catalog = n.dir.Catalog
-	n.admission = compactor.NewAdmission(retention)
+	compaction.Catalog = n.dir.Catalog
+	n.admission = retention.NewAdmission(compaction.RetentionOptions())
 	n.admission.Refresh(ctx)
 	n.pipeline = pipeline.New(pipeline.Options{
 		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, CheckSpace: n.checkSpace, Forward: n.stored,

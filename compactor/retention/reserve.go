@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"cmp"
@@ -17,43 +17,43 @@ func reserve(diskBytes, storeLimit int64) int64 {
 }
 
 // warnIfDiskIsSmaller logs once for each limit of the store that the local disk cannot hold.
-func (c *Compactor) warnIfDiskIsSmaller(limit int64) {
-	if c.opts.DiskSpace == nil || c.comparedLimit.Swap(limit) == limit {
+func (m *Manager) warnIfDiskIsSmaller(limit int64) {
+	if m.opts.DiskSpace == nil || m.comparedLimit.Swap(limit) == limit {
 		return
 	}
-	if _, total, err := c.opts.DiskSpace(); err == nil && limit > total { // If the disk has failed, writes report it.
-		c.opts.log().Warn("storage.retention_size is larger than the disk, so it may not keep the disk from filling up", "limit", human.Bytes(limit), "disk", human.Bytes(total))
+	if _, total, err := m.opts.DiskSpace(); err == nil && limit > total { // If the disk has failed, writes report it.
+		m.opts.Log.Warn("storage.retention_size is larger than the disk, so it may not keep the disk from filling up", "limit", human.Bytes(limit), "disk", human.Bytes(total))
 	}
 }
 
 // diskIsNearlyFull reports whether less is free on a local disk than the reserve under a limit.
-func (c *Compactor) diskIsNearlyFull(limit int64) bool {
-	if c.opts.DiskSpace == nil {
+func (m *Manager) diskIsNearlyFull(limit int64) bool {
+	if m.opts.DiskSpace == nil {
 		return false
 	}
-	free, total, err := c.opts.DiskSpace()
+	free, total, err := m.opts.DiskSpace()
 	return err == nil && free < reserve(total, limit)
 }
 
 // endangeredReserve returns a part of the reserved space if the reserve applies, and a write of some bytes would leave less.
 // Otherwise it returns 0.
-func (c *Compactor) endangeredReserve(bytes int64, part func(all int64) int64) int64 {
-	size := c.StoreSize()
-	if c.opts.DiskSpace == nil || size.LimitBytes == 0 {
+func (m *Manager) endangeredReserve(bytes int64, part func(all int64) int64) int64 {
+	size := m.StoreSize()
+	if m.opts.DiskSpace == nil || size.LimitBytes == 0 {
 		return 0
 	}
-	free, total, err := c.opts.DiskSpace()
+	free, total, err := m.opts.DiskSpace()
 	reserved := part(reserve(total, size.LimitBytes))
-	if err != nil || free-bytes >= reserved || !c.reserveApplies(size.LimitBytes) { // If the disk has failed, the write reports it.
+	if err != nil || free-bytes >= reserved || !m.reserveApplies(size.LimitBytes) { // If the disk has failed, the write reports it.
 		return 0
 	}
 	return reserved
 }
 
 // reserveApplies reports whether the store has a limit, and its files use more than half of it.
-func (c *Compactor) reserveApplies(storeLimit int64) bool {
-	used := c.StoreSize().GarbageBytes
-	for f := range c.opts.Catalog.Snapshot().All() { // The last measurement may predate an import.
+func (m *Manager) reserveApplies(storeLimit int64) bool {
+	used := m.StoreSize().GarbageBytes
+	for f := range m.opts.Catalog.Snapshot().All() { // The last measurement may predate an import.
 		if used += f.Size; used > storeLimit/2 {
 			return storeLimit > 0
 		}
@@ -63,13 +63,13 @@ func (c *Compactor) reserveApplies(storeLimit int64) bool {
 
 // MayBackfill keeps backfills, which can outrun garbage collection, out of the reserved space. The error wraps
 // series.ErrBackfillPaused.
-func (c *Compactor) MayBackfill() error {
-	reserved := c.endangeredReserve(0, func(all int64) int64 { return all })
+func (m *Manager) MayBackfill() error {
+	reserved := m.endangeredReserve(0, func(all int64) int64 { return all })
 	if reserved == 0 {
 		return nil
 	}
 	err := fmt.Errorf("%w while less than %s of disk space is free; add space if garbage collection does not free any within collection.grace", series.ErrBackfillPaused, human.Bytes(reserved))
-	c.pauseWarning.Do(func() { c.opts.log().Warn("the disk is almost full", "err", err) })
+	m.pauseWarning.Do(func() { m.opts.Log.Warn("the disk is almost full", "err", err) })
 	return err
 }
 
@@ -78,16 +78,16 @@ const maxCatalogReserve = 64 << 20
 
 // MayIngest keeps clients' writes out of the last eighth of the reserved space, because expiry must commit before anything is freed.
 // The error wraps series.ErrNotReady.
-func (c *Compactor) MayIngest() error {
-	if reserved := c.endangeredReserve(0, func(all int64) int64 { return min(all/8, maxCatalogReserve) }); reserved > 0 {
+func (m *Manager) MayIngest() error {
+	if reserved := m.endangeredReserve(0, func(all int64) int64 { return min(all/8, maxCatalogReserve) }); reserved > 0 {
 		return series.Errorf(series.ErrNotReady, "writes are paused while less than %s of disk space is free; add space or lower the size limit if this outlasts collection.grace", human.Bytes(reserved))
 	}
 	return nil
 }
 
-// mayWrite leaves a quarter of the reserved space to live writes.
-func (c *Compactor) mayWrite(bytes int) error {
-	if reserved := c.endangeredReserve(int64(bytes), func(all int64) int64 { return all / 4 }); reserved > 0 {
+// MayWrite leaves a quarter of the reserved space to live writes.
+func (m *Manager) MayWrite(bytes int) error {
+	if reserved := m.endangeredReserve(int64(bytes), func(all int64) int64 { return all / 4 }); reserved > 0 {
 		return fmt.Errorf("the last %s are reserved for live writes; add space if this persists: %w", human.Bytes(reserved), syscall.ENOSPC)
 	}
 	return nil

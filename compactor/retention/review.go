@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"context"
@@ -89,7 +89,7 @@ func (r *retentionRun) holdGrownChanges(ctx context.Context) {
 
 // limitIsUrgent reports whether the size limit of a waiting change applies early, because the disk is nearly full.
 func (r *retentionRun) limitIsUrgent(c change) bool {
-	return c.State == stateWaiting && c.From.Size != c.To.Size && r.compactor.diskIsNearlyFull(c.To.Size)
+	return c.State == stateWaiting && c.From.Size != c.To.Size && r.manager.diskIsNearlyFull(c.To.Size)
 }
 
 // addPending makes new changes pending. Those that were confirmed in advance are not held.
@@ -146,44 +146,44 @@ const flushTimeout = 2 * time.Minute
 // flush moves all samples to files, because a change is classified by the catalog. Early runs do not retry a flush that has
 // failed: the files that it writes on other nodes would start the next run.
 func (r *retentionRun) flush(ctx context.Context) error {
-	c := r.compactor
+	m := r.manager
 	unguarded := r.approval.all || r.MaxExpireShare >= 1 && r.RetentionDelay == 0
-	if c.opts.Flush == nil || unguarded {
+	if m.opts.Flush == nil || unguarded {
 		return nil
 	}
-	if c.flushErr != nil {
-		return c.flushErr
+	if m.flushErr != nil {
+		return m.flushErr
 	}
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
-	if err := errors.Join(c.opts.Flush(ctx), r.catalog.Refresh(ctx)); err != nil {
-		c.flushErr = fmt.Errorf("flush before checking the new retention settings: %w", err)
+	if err := errors.Join(m.opts.Flush(ctx), r.catalog.Refresh(ctx)); err != nil {
+		m.flushErr = fmt.Errorf("flush before checking the new retention settings: %w", err)
 	}
-	return c.flushErr
+	return m.flushErr
 }
 
 func (r *retentionRun) dataOf(scope series.Tenant) storedData {
 	return storedData{
 		extents: extentsOf(r.catalog.Snapshot(), scope), incomplete: r.flushErr != nil,
-		now: r.now, lateness: r.Levels.Lateness, storeLimit: r.configured.Sizes[WholeStore],
+		now: r.now, lateness: r.Lateness, storeLimit: r.configured.Sizes[WholeStore],
 	}
 }
 
-// errUnknownChange means that a confirmation names no pending change.
-var errUnknownChange = errors.New("no pending retention change has this ID")
+// ErrUnknownChange means that a confirmation names no pending change.
+var ErrUnknownChange = errors.New("no pending retention change has this ID")
 
 // checkApproval rejects a confirmation that names no pending change. It also keeps all changes waiting while one is held, because
 // they may be parts of the same mistake.
 func (r *retentionRun) checkApproval() error {
 	named := false
 	for _, c := range r.pending {
-		named = named || c.ID == r.approval.id
+		named = named || c.ID == r.approval.ID
 		if c.State == stateHeld {
-			r.approval.endWaits = false
+			r.approval.EndWaits = false
 		}
 	}
-	if r.approval.id != "" && !named {
-		return fmt.Errorf("%w: %.40q", errUnknownChange, r.approval.id)
+	if r.approval.ID != "" && !named {
+		return fmt.Errorf("%w: %.40q", ErrUnknownChange, r.approval.ID)
 	}
 	return nil
 }
@@ -195,8 +195,8 @@ func (r *retentionRun) reportPending() error {
 	for _, scope := range slices.Sorted(maps.Keys(r.pending)) {
 		c, before := r.pending[scope], r.state.Changes[scope]
 		switch {
-		case c.State == stateHeld && r.approval.id == "":
-			r.compactor.metrics.refused.WithLabelValues(stepExpire).Inc()
+		case c.State == stateHeld && r.approval.ID == "":
+			r.manager.opts.Refused.Inc()
 			errs = append(errs, series.Errorf(plan.ErrRefused,
 				`change %s of %s (from %s to %s) would expire about %.0f%% of its data, exceeding retention.max_share (%.0f%%); the change was not applied. Undo it, or run "herringbone retention confirm %[1]s"`,
 				c.ID, scopeName(scope), c.From, c.To, math.Ceil(100*c.Share), 100*r.MaxExpireShare))

@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"math"
@@ -19,15 +19,15 @@ type extent struct {
 func extentOf(s *manifest.Snapshot, f *manifest.File) extent {
 	e := extent{file: f, from: f.MinT}
 	for _, t := range s.Mask(f) {
-		if t.Cause == manifest.Expired && !isSelective(t) {
+		if t.Cause == manifest.Expired && !IsSelective(t) {
 			e.from = max(e.from, t.MaxT+1)
 		}
 	}
 	return e
 }
 
-// isSelective reports whether a tombstone may leave out some series.
-func isSelective(t *manifest.Tombstone) bool {
+// IsSelective reports whether a tombstone may leave out some series.
+func IsSelective(t *manifest.Tombstone) bool {
 	return len(t.Except) > 0 || !plan.Selector(t.Matchers).MatchesAll()
 }
 

@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"crypto/sha256"

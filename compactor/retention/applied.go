@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"cmp"
@@ -129,22 +129,22 @@ func parseAccepted(text string) (*acceptedRecord, error) {
 
 // readAccepted returns the accepted settings, and remembers them for the status. Until there is a record, they are the periods of
 // Options.Previous, or else the configured ones.
-func (c *Compactor) readAccepted(ctx context.Context) (*acceptedRecord, error) {
-	text, err := c.opts.Catalog.BucketProperty(ctx, appliedProperty)
+func (m *Manager) readAccepted(ctx context.Context) (*acceptedRecord, error) {
+	text, err := m.opts.Catalog.BucketProperty(ctx, appliedProperty)
 	if err != nil {
 		return nil, err
 	}
 	if text == "" {
-		first := newTunable(*cmp.Or(c.opts.Previous, &c.tuned().Options)).configured
+		first := newTunable(*cmp.Or(m.opts.Previous, &m.tuned().Options)).configured
 		first.Sizes, first.Downsampling = nil, nil
 		return &acceptedRecord{allSettings: first}, nil
 	}
-	if last := c.accepted.Load(); last != nil && last.text == text {
+	if last := m.accepted.Load(); last != nil && last.text == text {
 		return last, nil
 	}
 	record, err := parseAccepted(text)
 	if err == nil {
-		c.accepted.Store(record)
+		m.accepted.Store(record)
 	}
 	return record, err
 }
@@ -154,27 +154,27 @@ func (c *Compactor) readAccepted(ctx context.Context) (*acceptedRecord, error) {
 //
 // The first retention run cannot do this. By then, self-monitoring or a client has written samples, so a new store looks like an
 // old one whose settings were edited.
-func (c *Compactor) AcceptFirstSettings(ctx context.Context) error {
-	configured, none := c.tuned().configured, newAllSettings(nil)
+func (m *Manager) AcceptFirstSettings(ctx context.Context) error {
+	configured, none := m.tuned().configured, newAllSettings(nil)
 	first := newAllSettings(configured.Default)
 	for _, scope := range configured.scopes() {
-		first.add(scope, configured.of(scope), none, c.now())
+		first.add(scope, configured.of(scope), none, m.now())
 	}
 	text, err := json.Marshal(first)
 	if err != nil {
 		return err
 	}
-	_, err = c.opts.Catalog.UpdateBucketProperty(ctx, appliedProperty, func(stored string) string { return cmp.Or(stored, string(text)) })
+	_, err = m.opts.Catalog.UpdateBucketProperty(ctx, appliedProperty, func(stored string) string { return cmp.Or(stored, string(text)) })
 	return err
 }
 
 // saveAccepted replaces the record that a retention run has read. It fails if another node has changed it since.
-func (c *Compactor) saveAccepted(ctx context.Context, old *acceptedRecord, next *allSettings) error {
+func (m *Manager) saveAccepted(ctx context.Context, old *acceptedRecord, next *allSettings) error {
 	text, err := json.Marshal(next)
 	if err != nil || string(text) == old.text {
 		return err
 	}
-	stored, err := c.opts.Catalog.UpdateBucketProperty(ctx, appliedProperty, func(stored string) string {
+	stored, err := m.opts.Catalog.UpdateBucketProperty(ctx, appliedProperty, func(stored string) string {
 		if stored != old.text {
 			return stored
 		}
@@ -186,9 +186,9 @@ func (c *Compactor) saveAccepted(ctx context.Context, old *acceptedRecord, next 
 	if stored != string(text) {
 		return series.Errorf(series.ErrOverload, "another node has recorded other retention settings; try again")
 	}
-	c.accepted.Store(&acceptedRecord{next, stored})
-	if c.opts.AfterAccepting != nil {
-		c.opts.AfterAccepting(ctx)
+	m.accepted.Store(&acceptedRecord{next, stored})
+	if m.opts.AfterAccepting != nil {
+		m.opts.AfterAccepting(ctx)
 	}
 	return nil
 }

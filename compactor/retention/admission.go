@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 // Admission applies retention to writes. It needs only the catalog, so it works on nodes that do not compact. It is safe for
 // concurrent use.
 type Admission struct {
-	opts Options // Only Catalog, Now, Levels.Lateness and Collect are used.
+	opts Options // Only Catalog, Now, Lateness, Grace and IcebergHold are used.
 
 	view     atomic.Pointer[admissionView]
 	building sync.Mutex // Held while a view is built.
@@ -83,7 +83,7 @@ func (a *Admission) newView(s *manifest.Snapshot) *admissionView {
 		case l.Cutoff != noCutoff:
 			u.oldestAllowed = l.Cutoff + 1
 		case u.retained > percentOf(l.Bytes, fullPercent):
-			u.oldestAllowed = min(extents.oldest(), a.opts.now().Add(-a.opts.Levels.Lateness).UnixMilli())
+			u.oldestAllowed = min(extents.oldest(), a.opts.now().Add(-a.opts.Lateness).UnixMilli())
 		}
 		v.limits[scope] = u
 	}
@@ -175,8 +175,8 @@ func (a *Admission) checkRoom(s *manifest.Snapshot, scope series.Tenant, u limit
 func (a *Admission) garbageLifetime(s *manifest.Snapshot, scope series.Tenant) time.Duration {
 	for _, t := range tenantsOf(s, scope) {
 		if slices.ContainsFunc(plan.FilesOf(s, t), s.IcebergReady) {
-			return max(a.opts.Collect.Grace, a.opts.Collect.IcebergHold)
+			return max(a.opts.Grace, a.opts.IcebergHold)
 		}
 	}
-	return a.opts.Collect.Grace
+	return a.opts.Grace
 }

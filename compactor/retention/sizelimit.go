@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"context"
@@ -38,7 +38,7 @@ func percentOf(bytes, percent int64) int64 { return bytes/100*percent + bytes%10
 // expireBySize applies the tenants' limits, and then the store's limit to what is left. After any failure to expire samples, no
 // further cutoff advances, because other samples would go in their place.
 func (r *retentionRun) expireBySize(ctx context.Context, failed bool) error {
-	r.compactor.warnIfDiskIsSmaller(r.accepted[WholeStore].Size)
+	r.manager.warnIfDiskIsSmaller(r.accepted[WholeStore].Size)
 	r.updateLimits()
 	var errs []error
 	for _, scope := range slices.Backward(slices.Sorted(maps.Keys(r.state.Limits))) { // WholeStore is last.
@@ -51,7 +51,7 @@ func (r *retentionRun) expireBySize(ctx context.Context, failed bool) error {
 	for _, t := range r.catalog.Snapshot().Tenants() { // This ends the tombstones of removed limits.
 		errs = append(errs, r.expireUpTo(ctx, t, noCutoff, "an earlier size limit"))
 	}
-	_, err := r.compactor.measureQuotas(ctx, r.catalog.Snapshot(), r.acceptedSizes()) // For the status.
+	_, err := r.manager.measureQuotas(ctx, r.catalog.Snapshot(), r.acceptedSizes()) // For the status.
 	return errors.Join(append(errs, err)...)
 }
 
@@ -65,7 +65,7 @@ func (r *retentionRun) acceptedSizes() map[series.Tenant]int64 {
 	return sizes
 }
 
-// upgradeGrace is the length of the wait of limitState.WaitUntil. Neither RetentionDelay nor approval.endWaits shortens it. Scripts
+// upgradeGrace is the length of the wait of limitState.WaitUntil. Neither RetentionDelay nor Approval.EndWaits shortens it. Scripts
 // use those to apply their own changes, and do not expect this loss.
 const upgradeGrace = 24 * time.Hour
 
@@ -99,7 +99,7 @@ func (r *retentionRun) firstCutoffIsDue(scope series.Tenant, l limitState, bytes
 	waitIsOver := r.now.UnixMilli() >= l.WaitUntil
 	approved := r.approval.all || bytes < l.Bytes // A lower limit has had its own wait.
 	fits := r.dataOf(scope).extents.retained() <= percentOf(bytes, retainedPercent)
-	return waitIsOver || approved || fits || r.compactor.diskIsNearlyFull(bytes)
+	return waitIsOver || approved || fits || r.manager.diskIsNearlyFull(bytes)
 }
 
 // applyLimit advances the cutoff of a limit, and expires the samples up to it.
@@ -122,14 +122,14 @@ func (r *retentionRun) applyLimit(ctx context.Context, scope series.Tenant) erro
 			return err
 		}
 		if due {
-			r.compactor.Poke()
+			r.manager.opts.WakeCompaction()
 			cutoff = data.sizeCutoff(l.Bytes, forcedPercent)
 		}
 	}
 	if cutoff > l.Cutoff && cutoff >= data.extents.oldest() {
 		l.Cutoff, l.MovedAt = cutoff, r.now.UnixMilli()
 		r.state.Limits[scope] = l
-		if err := r.compactor.saveState(ctx, r.state); err != nil {
+		if err := r.manager.saveState(ctx, r.state); err != nil {
 			return err
 		}
 	}
@@ -141,7 +141,7 @@ func (r *retentionRun) applyLimit(ctx context.Context, scope series.Tenant) erro
 }
 
 func (r *retentionRun) expireUpTo(ctx context.Context, t series.Tenant, cutoff int64, setting string) error {
-	return r.compactor.applyExpiry(ctx, t, setting, func(s *manifest.Snapshot) plan.Expiry { return r.policy.SizeExpiry(s, t, cutoff, r.now) })
+	return r.manager.applyExpiry(ctx, t, setting, func(s *manifest.Snapshot) plan.Expiry { return r.policy.SizeExpiry(s, t, cutoff, r.now) })
 }
 
 // spaceIsDue reports whether a job is due that frees space in a scope, on any node, or a pending change holds one up. It reads no object.
@@ -152,14 +152,9 @@ func (r *retentionRun) spaceIsDue(ctx context.Context, scope series.Tenant) (boo
 		}
 	}
 	s := r.catalog.Snapshot()
-	state, limits, err := r.compactor.planState(ctx, s, r.now)
+	constraints, err := r.manager.Constraints(ctx, s)
 	if err != nil {
 		return false, err
 	}
-	state.Displacing = r.compactor.mayDisplace(s, limits)
-	state.Files = slices.Values(plan.FilesOf(s, tenantsOf(s, scope)...))
-	if r.catalog.Format() >= series.SplitIndexFormat {
-		state.SplitIndex = func(*manifest.File) bool { return true }
-	}
-	return slices.ContainsFunc(r.compactor.plan(state), func(j plan.Job) bool { return j.FreesSpace }), nil
+	return r.manager.opts.FreesSpace(ctx, s, tenantsOf(s, scope), constraints, r.now)
 }

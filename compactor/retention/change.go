@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"fmt"
@@ -163,22 +163,22 @@ func (c change) mayOutgrow(maxShare float64) bool {
 	return c.State == stateWaiting && c.Share <= maxShare && maxShare < 1
 }
 
-// approval is what an administrator has asked a retention run to apply.
-type approval struct {
-	id       string // This change, whether it is waiting or held.
-	endWaits bool   // All waiting changes.
+// Approval is what an administrator has asked a retention run to apply.
+type Approval struct {
+	ID       string // This change, whether it is waiting or held.
+	EndWaits bool   // All waiting changes.
 	all      bool   // All changes.
 }
 
 // confirms reports whether the administrator has accepted a change, however much it expires.
-func (by approval) confirms(c change) bool { return by.all || by.id == c.ID }
+func (by Approval) confirms(c change) bool { return by.all || by.ID == c.ID }
 
 // applies reports whether a pending change is to be applied now.
-func (c change) applies(now time.Time, by approval) bool {
+func (c change) applies(now time.Time, by Approval) bool {
 	if by.confirms(c) {
 		return true
 	}
-	return c.State == stateWaiting && !c.Provisional && (by.endWaits || now.UnixMilli() >= c.Deadline)
+	return c.State == stateWaiting && !c.Provisional && (by.EndWaits || now.UnixMilli() >= c.Deadline)
 }
 
 // pausesExpiry reports whether the accepted periods must not be applied, because the new ones may keep what they expire.

@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"context"
@@ -64,7 +64,7 @@ type changeFacts struct {
 }
 
 // readChangeFacts takes the current settings as accepted if retention has not run yet.
-func readChangeFacts(ctx context.Context, c RetentionReader, t series.Tenant, current settings, o Options, now time.Time) (changeFacts, error) {
+func readChangeFacts(ctx context.Context, c Reader, t series.Tenant, current settings, o Options, now time.Time) (changeFacts, error) {
 	if err := c.Refresh(ctx); err != nil {
 		return changeFacts{}, err
 	}
@@ -77,7 +77,7 @@ func readChangeFacts(ctx context.Context, c RetentionReader, t series.Tenant, cu
 	}
 	return changeFacts{
 		tenant: t, accepted: accepted, pending: state.Changes, confirmed: confirmed, maxShare: o.MaxExpireShare,
-		data: storedData{extents: extentsOf(snapshot, t), now: now, lateness: o.Levels.Lateness},
+		data: storedData{extents: extentsOf(snapshot, t), now: now, lateness: o.Lateness},
 	}, errors.Join(stateErr, confirmedErr, acceptedErr)
 }
 

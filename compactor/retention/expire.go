@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"context"
@@ -16,20 +16,14 @@ import (
 	"herringbone/storage/series"
 )
 
-// Expire runs retention once. It reviews the configured settings, applies the changes that are due, and expires the samples that
-// are older than the accepted periods and size limits allow. The error wraps plan.ErrRefused while a change is held.
-func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
-	return c.expire(ctx, now, false, approval{})
-}
-
-// retentionRun is the state of one call of expire.
+// retentionRun is the state of one call of Manager.Run.
 type retentionRun struct {
 	*tunable
-	compactor *Compactor
-	catalog   RetentionReader
-	log       *slog.Logger
-	now       time.Time
-	approval  approval
+	manager  *Manager
+	catalog  Reader
+	log      *slog.Logger
+	now      time.Time
+	approval Approval
 
 	previous *acceptedRecord
 	state    retentionState // As in the catalog.
@@ -39,53 +33,56 @@ type retentionRun struct {
 	pending  map[series.Tenant]change
 }
 
-// expire is Expire with an approval. Early runs are those that start between the intervals.
-func (c *Compactor) expire(ctx context.Context, now time.Time, early bool, by approval) error {
-	c.expiring.Lock()
-	defer c.expiring.Unlock()
-	if early && !c.runWanted.Load() {
-		return nil
+// Run runs retention once. It reviews the configured settings, applies the changes that are due, and expires the samples that
+// are older than the accepted periods and size limits allow. The error wraps plan.ErrRefused while a change is held.
+//
+// Early runs are those that start between the intervals. One is skipped if another run has started since the last RequestRun.
+func (m *Manager) Run(ctx context.Context, now time.Time, early bool, by Approval) (skipped bool, err error) {
+	m.expiring.Lock()
+	defer m.expiring.Unlock()
+	if early && !m.runWanted.Load() {
+		return true, nil
 	}
 	if !early {
-		c.flushErr = nil
+		m.flushErr = nil
 	}
-	r, err := c.startAgreedRun(ctx, now, by)
+	r, err := m.startAgreedRun(ctx, now, by)
 	if err != nil {
-		return err
+		return false, err
 	}
 	if err := r.review(ctx); err != nil {
-		return fmt.Errorf("apply retention: %w", err)
+		return false, fmt.Errorf("apply retention: %w", err)
 	}
-	return c.noted(stepExpire, r.apply(ctx))
+	return false, r.apply(ctx)
 }
 
-func (c *Compactor) startRun(ctx context.Context, now time.Time, by approval, leads bool) (*retentionRun, error) {
-	if err := c.opts.Catalog.Refresh(ctx); err != nil {
+func (m *Manager) startRun(ctx context.Context, now time.Time, by Approval, leads bool) (*retentionRun, error) {
+	if err := m.opts.Catalog.Refresh(ctx); err != nil {
 		return nil, fmt.Errorf("apply retention: %w", err)
 	}
-	paused, err := c.opts.Catalog.BucketProperty(ctx, owner.RetentionPausedProperty)
+	paused, err := m.opts.Catalog.BucketProperty(ctx, owner.RetentionPausedProperty)
 	if err != nil {
 		return nil, fmt.Errorf("apply retention: %w", err)
 	}
 	if paused != "" {
-		c.metrics.refused.WithLabelValues(stepExpire).Inc()
+		m.opts.Refused.Inc()
 		return nil, series.Errorf(plan.ErrRefused, `retention has been paused since the catalog was rebuilt at %s. Check the retention settings of all tenants, then run "herringbone catalog resume-retention"`, paused)
 	}
-	if c.opts.BeforeExpire != nil {
-		if err := c.opts.BeforeExpire(ctx); err != nil {
+	if m.opts.BeforeExpire != nil {
+		if err := m.opts.BeforeExpire(ctx); err != nil {
 			return nil, fmt.Errorf("apply retention: %w", err)
 		}
 	}
 	if leads {
-		c.runWanted.Store(false) // Before the settings and the files are read.
+		m.runWanted.Store(false) // Before the settings and the files are read.
 	}
 	r := &retentionRun{
-		tunable: c.tuned(), compactor: c, catalog: c.opts.Catalog, log: c.opts.log(), now: now, approval: by,
+		tunable: m.tuned(), manager: m, catalog: m.opts.Catalog, log: m.opts.Log, now: now, approval: by,
 		accepted: map[series.Tenant]settings{}, pending: map[series.Tenant]change{},
 	}
 	r.approval.all = r.RetentionConfirmed
-	if r.previous, err = c.readAccepted(ctx); err == nil {
-		r.state, err = c.currentState(ctx, r.previous)
+	if r.previous, err = m.readAccepted(ctx); err == nil {
+		r.state, err = m.currentState(ctx, r.previous)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("apply retention: %w", err)
@@ -102,7 +99,7 @@ func (c *Compactor) startRun(ctx context.Context, now time.Time, by approval, le
 //  4. The pending changes are recorded. Tombstones hide by now what the applied ones hid from queries.
 func (r *retentionRun) apply(ctx context.Context) error {
 	errs := []error{r.checkApproval()}
-	if r.approval.id == "" { // A confirmation does not depend on the flush.
+	if r.approval.ID == "" { // A confirmation does not depend on the flush.
 		errs = append(errs, r.flushErr)
 	}
 	failed := false
@@ -116,8 +113,8 @@ func (r *retentionRun) apply(ctx context.Context) error {
 	}
 	errs = append(errs, r.expireBySize(ctx, failed), r.reportPending())
 	r.state.Changes, r.state.Hidden = r.pending, r.hidden()
-	r.compactor.lastState = r.state
-	return errors.Join(append(errs, r.compactor.saveState(ctx, r.state))...)
+	r.manager.lastState = r.state
+	return errors.Join(append(errs, r.manager.saveState(ctx, r.state))...)
 }
 
 // applyScope applies the pending change of a scope if it is due, and expires a tenant's samples by age.
@@ -147,7 +144,7 @@ func (r *retentionRun) applyScope(ctx context.Context, scope series.Tenant) erro
 
 // clockGuard blocks a run in which much expires at once although the periods are unchanged.
 func (r *retentionRun) clockGuard() plan.Guard {
-	return plan.Guard{Share: r.MaxExpireShare, Files: r.Collect.MinFiles}
+	return plan.Guard{Share: r.MaxExpireShare, Files: r.MinFiles}
 }
 
 // guardFor returns the guard for the run that applies a change. New periods have waited or been confirmed, so they may expire any
@@ -169,13 +166,13 @@ func (r *retentionRun) expireByAge(ctx context.Context, t series.Tenant, list pe
 	}
 	policy := list.policy(r.configured.of(t).Rules)
 	var blocked error
-	err := r.compactor.applyExpiry(ctx, t, list.String(), func(s *manifest.Snapshot) plan.Expiry {
+	err := r.manager.applyExpiry(ctx, t, list.String(), func(s *manifest.Snapshot) plan.Expiry {
 		e := policy.Expiry(s, t, r.now, guard)
 		blocked = e.Refused
 		return e
 	})
 	if err == nil && blocked != nil {
-		r.compactor.metrics.refused.WithLabelValues(stepExpire).Inc()
+		r.manager.opts.Refused.Inc()
 		return blocked
 	}
 	return err
@@ -195,13 +192,13 @@ func (r *retentionRun) saveAccepted(ctx context.Context) error {
 	for scope, s := range r.accepted {
 		next.add(scope, s, r.previous.allSettings, r.now)
 	}
-	if err := r.compactor.saveAccepted(ctx, r.previous, next); err != nil {
+	if err := r.manager.saveAccepted(ctx, r.previous, next); err != nil {
 		return err
 	}
 	for _, scope := range slices.Sorted(maps.Keys(r.accepted)) {
 		if from, to := r.previous.of(scope), r.accepted[scope]; !from.equal(to) {
 			r.log.Info("retention changed", "tenant", scope, "from", from.String(), "to", to.String())
-			r.compactor.Poke()
+			r.manager.opts.WakeCompaction()
 		}
 	}
 	return nil
@@ -210,13 +207,13 @@ func (r *retentionRun) saveAccepted(ctx context.Context) error {
 const expiryAttempts = 5
 
 // applyExpiry plans again if it loses a race with compaction, because a size limit would otherwise expire other data instead.
-func (c *Compactor) applyExpiry(ctx context.Context, t series.Tenant, setting string, expiry func(*manifest.Snapshot) plan.Expiry) (err error) {
+func (m *Manager) applyExpiry(ctx context.Context, t series.Tenant, setting string, expiry func(*manifest.Snapshot) plan.Expiry) (err error) {
 	for range expiryAttempts {
-		err = c.commitExpiry(ctx, t, expiry(c.opts.Catalog.Snapshot()), setting)
-		if !c.lost(err) {
+		err = m.commitExpiry(ctx, t, expiry(m.opts.Catalog.Snapshot()), setting)
+		if !m.lost(err) {
 			return err
 		}
-		if err := c.opts.Catalog.Refresh(ctx); err != nil {
+		if err := m.opts.Catalog.Refresh(ctx); err != nil {
 			return fmt.Errorf("apply retention for tenant %s: %w", t, err)
 		}
 	}
@@ -224,10 +221,10 @@ func (c *Compactor) applyExpiry(ctx context.Context, t series.Tenant, setting st
 }
 
 // commitExpiry commits and logs what a setting expires.
-func (c *Compactor) commitExpiry(ctx context.Context, t series.Tenant, e plan.Expiry, setting string) error {
-	log := c.opts.log().With("tenant", t, "retention", setting)
+func (m *Manager) commitExpiry(ctx context.Context, t series.Tenant, e plan.Expiry, setting string) error {
+	log := m.opts.Log.With("tenant", t, "retention", setting)
 	for _, edit := range e.Edits() {
-		if _, err := c.opts.Catalog.Commit(ctx, edit); err != nil {
+		if _, err := m.opts.Catalog.Commit(ctx, edit); err != nil {
 			return fmt.Errorf("apply retention for tenant %s: %w", t, err)
 		}
 		for _, ts := range edit.Tombstones {
@@ -239,7 +236,7 @@ func (c *Compactor) commitExpiry(ctx context.Context, t series.Tenant, e plan.Ex
 				minT, maxT = min(minT, f.MinT), max(maxT, f.MaxT)
 			}
 			log.Info("files expired", "files", len(files), "size", human.Bytes(totalSize(files)), "from", time.UnixMilli(minT).UTC(), "up_to", time.UnixMilli(maxT).UTC())
-			c.metrics.expired(files)
+			m.metrics.expired(files)
 			e.Remove = e.Remove[len(files):]
 		}
 	}

@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"context"
@@ -51,16 +51,16 @@ func retentionStateOf(s *manifest.Snapshot) (retentionState, error) {
 // currentState returns the state that a retention run starts from. After version 0.5.0 has run retention, the old deadlines and
 // cutoffs are discarded, so all waits restart as on the first upgrade. That is committed at once: the run records StateIsCurrent
 // before its own state, and may stop in between.
-func (c *Compactor) currentState(ctx context.Context, accepted *acceptedRecord) (retentionState, error) {
-	state, err := retentionStateOf(c.opts.Catalog.Snapshot())
+func (m *Manager) currentState(ctx context.Context, accepted *acceptedRecord) (retentionState, error) {
+	state, err := retentionStateOf(m.opts.Catalog.Snapshot())
 	if err != nil || accepted.StateIsCurrent {
 		return state, err
 	}
-	return emptyState(), c.saveState(ctx, emptyState())
+	return emptyState(), m.saveState(ctx, emptyState())
 }
 
 // saveState commits the state unless the catalog already has it.
-func (c *Compactor) saveState(ctx context.Context, state retentionState) error {
+func (m *Manager) saveState(ctx context.Context, state retentionState) error {
 	var text string
 	if len(state.Changes)+len(state.Limits) > 0 {
 		encoded, err := json.Marshal(state)
@@ -69,11 +69,11 @@ func (c *Compactor) saveState(ctx context.Context, state retentionState) error {
 		}
 		text = string(encoded)
 	}
-	s := c.opts.Catalog.Snapshot()
-	if text == s.RetentionState() || c.tuned().RetentionTemporary {
+	s := m.opts.Catalog.Snapshot()
+	if text == s.RetentionState() || m.tuned().RetentionTemporary {
 		return nil
 	}
-	_, err := c.opts.Catalog.Commit(ctx, manifest.Edit{Token: "retention/" + ulid.Make().String(), Base: s.Version(), RetentionState: &text})
+	_, err := m.opts.Catalog.Commit(ctx, manifest.Edit{Token: "retention/" + ulid.Make().String(), Base: s.Version(), RetentionState: &text})
 	if err != nil {
 		return fmt.Errorf("record the retention state: %w", err)
 	}

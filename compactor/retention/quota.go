@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"cmp"
@@ -31,11 +31,11 @@ func (q *quota) margin() int64 { return percentOf(q.limit, marginPercent) }
 
 func (q *quota) used() int64 { return q.live + q.garbage + q.wal }
 
-func (c *Compactor) walBytes() int64 {
-	if c.opts.WALBytes == nil {
+func (m *Manager) walBytes() int64 {
+	if m.opts.WALBytes == nil {
 		return 0
 	}
-	return c.opts.WALBytes()
+	return m.opts.WALBytes()
 }
 
 // garbageBytes returns the size of the files that await deletion, by scope.
@@ -49,10 +49,10 @@ func garbageBytes(ctx context.Context, c RemovedFileReader, now time.Time) (map[
 	return garbage, err
 }
 
-func (c *Compactor) measure(s *manifest.Snapshot, scope series.Tenant, limit, garbage int64) *quota {
-	q := &quota{extents: extentsOf(s, scope), limit: limit, garbage: garbage, rewritten: c.addRewritten(scope, 0)}
+func (m *Manager) measure(s *manifest.Snapshot, scope series.Tenant, limit, garbage int64) *quota {
+	q := &quota{extents: extentsOf(s, scope), limit: limit, garbage: garbage}
 	if scope == WholeStore {
-		q.wal = c.walBytes()
+		q.wal = m.walBytes()
 	}
 	partitions := map[[3]string]bool{}
 	for _, e := range q.extents {
@@ -66,8 +66,8 @@ func (c *Compactor) measure(s *manifest.Snapshot, scope series.Tenant, limit, ga
 	return q
 }
 
-// quotas are all size limits in force, by scope.
-type quotas map[series.Tenant]*quota
+// Quotas are all size limits in force, by scope.
+type Quotas map[series.Tenant]*quota
 
 // SizeRecord is a size limit and its usage.
 type SizeRecord struct {
@@ -103,42 +103,43 @@ func (s *sizeStatus) load() []SizeRecord {
 }
 
 // measureQuotas measures some limits, and updates the status.
-func (c *Compactor) measureQuotas(ctx context.Context, s *manifest.Snapshot, limits map[series.Tenant]int64) (quotas, error) {
-	number := c.sizes.started.Add(1)
-	all, records := quotas{}, []SizeRecord{}
+func (m *Manager) measureQuotas(ctx context.Context, s *manifest.Snapshot, limits map[series.Tenant]int64) (Quotas, error) {
+	number := m.sizes.started.Add(1)
+	all, records := Quotas{}, []SizeRecord{}
 	if len(limits) > 0 {
-		garbage, err := garbageBytes(ctx, c.opts.Catalog, c.now())
+		garbage, err := garbageBytes(ctx, m.opts.Catalog, m.now())
 		if err != nil {
 			return nil, err
 		}
 		for _, scope := range slices.Sorted(maps.Keys(limits)) {
-			q := c.measure(s, scope, limits[scope], garbage[scope])
+			q := m.measure(s, scope, limits[scope], garbage[scope])
 			all[scope] = q
 			records = append(records, SizeRecord{Tenant: string(scope), LimitBytes: q.limit, UsedBytes: q.used(), GarbageBytes: q.garbage, WALBytes: q.wal})
 		}
 	}
-	c.sizes.store(number, records)
+	m.sizes.store(number, records)
 	return all, nil
 }
 
 // StoreSize returns the store's size limit and its last measured usage, or zeros if it has no limit.
-func (c *Compactor) StoreSize() SizeRecord {
-	if records := c.sizes.load(); len(records) > 0 && records[0].Tenant == string(WholeStore) {
+func (m *Manager) StoreSize() SizeRecord {
+	if records := m.sizes.load(); len(records) > 0 && records[0].Tenant == string(WholeStore) {
 		return records[0]
 	}
 	return SizeRecord{}
 }
 
-func (all quotas) of(t series.Tenant) []*quota {
+func (all Quotas) of(t series.Tenant) []*quota {
 	return slices.DeleteFunc([]*quota{all[t], all[WholeStore]}, func(q *quota) bool { return q == nil })
 }
 
-func (all quotas) isFull(t series.Tenant) bool {
+// IsFull reports whether a tenant or the store retains more than fullPercent of its limit.
+func (all Quotas) IsFull(t series.Tenant) bool {
 	return len(all) > 0 && slices.ContainsFunc(all.of(t), func(q *quota) bool { return q.full })
 }
 
 // constrain tells the planner how large units may be, who needs space, and which files to rewrite without their expired rows.
-func (all quotas) constrain(state *plan.State) {
+func (all Quotas) constrain(state *plan.State) {
 	if len(all) == 0 {
 		return
 	}
@@ -177,9 +178,12 @@ func (q *quota) chooseRewrites(state *plan.State) {
 	}
 }
 
-// admit reports whether a job may start, and if so counts its inputs as garbage. A job waits only for space that garbage
+// SetRewritten tells Admit how many bytes the recent jobs that shrink their inputs have written in a scope that has a limit.
+func (all Quotas) SetRewritten(scope series.Tenant, bytes int64) { all[scope].rewritten = bytes }
+
+// Admit reports whether a job may start, and if so counts its inputs as garbage. A job waits only for space that garbage
 // collection is going to free, so it cannot wait forever. Jobs that shrink their inputs are held back only by their recent outputs.
-func (all quotas) admit(j plan.Job, flushesUrgent bool) bool {
+func (all Quotas) Admit(j plan.Job, flushesUrgent bool) bool {
 	bytes := totalSize(j.FilesRead())
 	full := func(q *quota) bool {
 		return q.garbage > q.margin() && q.used()+bytes > q.limit-2*q.margin() && (!j.Shrinks || q.rewritten > q.margin())

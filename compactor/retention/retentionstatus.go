@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	prommodel "github.com/prometheus/common/model"
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/manifest"
@@ -15,6 +16,42 @@ import (
 )
 
 // This file shows the retention settings in force and the pending changes, in the status and as metrics. It does no I/O.
+
+// Status describes the settings in force and the pending changes.
+type Status struct {
+	Retention  []RetentionRecord
+	Pending    []ChangeRecord
+	History    []HistoryRecord
+	SizeLimits []SizeRecord
+}
+
+// RetentionRecord is one rule for one tenant.
+type RetentionRecord struct {
+	Tenant string `json:"tenant"`
+	Rule   string `json:"rule"` // The selector, "default" or "size".
+	Keep   string `json:"keep"` // A duration, "forever" or "limited by size".
+	// Cutoff is the time up to which samples expire now; nil: none does.
+	Cutoff *time.Time `json:"cutoff"`
+	// HiddenUntil is the last time that a tombstone hides by now; nil: there is nothing
+	// to hide but what went as whole files.
+	HiddenUntil *time.Time `json:"hidden_until"`
+	// ExpiredAt is when a size limit last advanced this cutoff.
+	ExpiredAt *time.Time `json:"expired_at,omitempty"`
+}
+
+// retentionRecordOf is what people are shown of a rule; hiddenUntil is, by rule, up to
+// which time its tombstone hides rows.
+func retentionRecordOf(tenant string, h plan.Horizon, hiddenUntil map[string]int64) RetentionRecord {
+	r := RetentionRecord{Tenant: tenant, Rule: h.Rule, Keep: prommodel.Duration(h.Keep).String()}
+	if h.Keep == 0 {
+		r.Keep = "forever"
+	}
+	r.Cutoff = calendar(h.MaxT)
+	if maxT, ok := hiddenUntil[h.Rule]; ok {
+		r.HiddenUntil = calendar(maxT)
+	}
+	return r
+}
 
 // ChangeRecord is the pending change of one tenant or of the store's limit. Those that set the same values in one edit have the same ID.
 type ChangeRecord struct {
@@ -37,16 +74,17 @@ type HistoryRecord struct {
 }
 
 // inForce returns the settings that govern the files. An offline command shows its own.
-func (c *Compactor) inForce() *allSettings {
-	tuned, accepted := c.tuned(), c.accepted.Load()
+func (m *Manager) inForce() *allSettings {
+	tuned, accepted := m.tuned(), m.accepted.Load()
 	if accepted == nil || tuned.RetentionTemporary || tuned.RetentionConfirmed {
 		return tuned.configured
 	}
 	return accepted.allSettings
 }
 
-// showRetention adds retention to a status that has its size limits.
-func (c *Compactor) showRetention(s *Status, snapshot *manifest.Snapshot) {
+// Status returns the state of retention as of a snapshot, with the last measured usage of the size limits.
+func (m *Manager) Status(snapshot *manifest.Snapshot) Status {
+	s := Status{SizeLimits: m.sizes.load()}
 	state, _ := retentionStateOf(snapshot) // Retention runs report the error.
 	s.Retention, s.History, s.Pending = []RetentionRecord{}, []HistoryRecord{}, []ChangeRecord{}
 	for _, scope := range slices.Sorted(maps.Keys(state.Changes)) {
@@ -59,7 +97,7 @@ func (c *Compactor) showRetention(s *Status, snapshot *manifest.Snapshot) {
 	}
 	tenants := slices.AppendSeq(snapshot.Tenants(), maps.Keys(state.Limits)) // A limit may have expired all files of its tenant.
 	slices.Sort(tenants)
-	inForce := c.inForce()
+	inForce := m.inForce()
 	for _, t := range slices.Compact(tenants) {
 		if t == WholeStore {
 			continue
@@ -71,7 +109,7 @@ func (c *Compactor) showRetention(s *Status, snapshot *manifest.Snapshot) {
 			}
 		}
 		own := inForce.of(t)
-		for _, h := range own.Periods.policy(own.Rules).Horizons(t, c.now()) {
+		for _, h := range own.Periods.policy(own.Rules).Horizons(t, m.now()) {
 			s.Retention = append(s.Retention, retentionRecordOf(string(t), h, hiddenUntil))
 		}
 		if l := latestCutoff(snapshot, state, t); l.Cutoff != noCutoff {
@@ -79,16 +117,17 @@ func (c *Compactor) showRetention(s *Status, snapshot *manifest.Snapshot) {
 		}
 		s.History = append(s.History, HistoryRecord{Tenant: string(t), Oldest: calendar(extentsOf(snapshot, t).oldest())})
 	}
+	return s
 }
 
 // Skipped describes the settings that the last retention run did not apply to the files.
-func (c *Compactor) Skipped() (all []string) {
-	c.expiring.Lock()
-	defer c.expiring.Unlock()
-	for scope, pending := range c.lastState.Changes {
+func (m *Manager) Skipped() (all []string) {
+	m.expiring.Lock()
+	defer m.expiring.Unlock()
+	for scope, pending := range m.lastState.Changes {
 		all = append(all, fmt.Sprintf("change %s of %s (from %s to %s), which is %s", pending.ID, scopeName(scope), pending.From, pending.To, pending.State))
 	}
-	for scope, l := range c.lastState.Limits {
+	for scope, l := range m.lastState.Limits {
 		if l.WaitUntil != 0 {
 			all = append(all, fmt.Sprintf("the size limit of %s, which waits for a day after an upgrade or restore, or for downsampling", scopeName(scope)))
 		}
@@ -161,7 +200,7 @@ var (
 )
 
 // retentionCollector exports the state of retention as of each scrape.
-type retentionCollector struct{ compactor *Compactor }
+type retentionCollector struct{ manager *Manager }
 
 // Describe implements prometheus.Collector.
 func (retentionCollector) Describe(ch chan<- *prometheus.Desc) {
@@ -175,7 +214,7 @@ func (r retentionCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(desc *prometheus.Desc, value float64, label string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, label)
 	}
-	s, inForce := r.compactor.opts.Catalog.Snapshot(), r.compactor.inForce()
+	s, inForce := r.manager.opts.Catalog.Snapshot(), r.manager.inForce()
 	state, _ := retentionStateOf(s) // Retention runs report the error.
 	for _, t := range s.Tenants() {
 		if oldest := extentsOf(s, t).oldest(); oldest != math.MaxInt64 {
@@ -214,7 +253,7 @@ func (r retentionCollector) Collect(ch chan<- prometheus.Metric) {
 // hidesData reports whether the catalog lists a file in which a waiting change may hide rows. Unlike retentionState.Hidden, it
 // ignores the periods that the change does not shorten, which reach the oldest files of any mature store.
 func (r retentionCollector) hidesData(s *manifest.Snapshot, scope series.Tenant, c change) bool {
-	now := r.compactor.now()
+	now := r.manager.now()
 	for _, h := range c.To.Periods.policy(c.To.Rules).Horizons(scope, now) {
 		if c.To.Periods.mayShorten(period{Match: h.Matchers, Keep: h.Keep}, c.From.Periods) && h.MayHide(s, scope) {
 			return true
@@ -223,6 +262,18 @@ func (r retentionCollector) hidesData(s *manifest.Snapshot, scope series.Tenant,
 	if c.From.Size == c.To.Size {
 		return false
 	}
-	data := storedData{extents: extentsOf(s, scope), now: now, lateness: r.compactor.tuned().Levels.Lateness}
+	data := storedData{extents: extentsOf(s, scope), now: now, lateness: r.manager.tuned().Lateness}
 	return data.sizeCutoff(c.To.Size, retainedPercent) >= data.extents.oldest()
+}
+
+// calendar is a time for people; nil for one that means "without end".
+func calendar(ms int64) *time.Time {
+	if ms < math.MinInt64/1000000 || ms > math.MaxInt64/1000000 {
+		return nil
+	}
+	t := time.UnixMilli(ms).UTC()
+	if t.Year() < 0 || t.Year() > 9999 { // JSON has no others.
+		return nil
+	}
+	return &t
 }

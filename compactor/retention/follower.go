@@ -1,4 +1,4 @@
-package compactor
+package retention
 
 import (
 	"context"
@@ -19,7 +19,7 @@ const (
 	// leaderWait is how long a follower waits for the leader to record its configuration. A script may request a run right after it
 	// has changed a tenant, before the leader has noticed that.
 	leaderWait = 30 * time.Second
-	// leaderPoll is how often a follower checks that record, or whether it has become the leader.
+	// leaderPoll is how often a follower checks that record.
 	leaderPoll = 500 * time.Millisecond
 )
 
@@ -28,10 +28,10 @@ var errOtherConfiguration = series.Errorf(plan.ErrRefused, "nothing was applied,
 
 // startAgreedRun is startRun, except that a follower first waits until the leader has run with the same configuration. Becoming
 // the leader meanwhile does not count, because the request was made before anybody could see this node's changes.
-func (c *Compactor) startAgreedRun(ctx context.Context, now time.Time, by approval) (*retentionRun, error) {
-	leads, deadline := c.leads(), time.Now().Add(leaderWait)
+func (m *Manager) startAgreedRun(ctx context.Context, now time.Time, by Approval) (*retentionRun, error) {
+	leads, deadline := m.opts.Leads(), time.Now().Add(leaderWait)
 	for {
-		r, err := c.startRun(ctx, now, by, leads)
+		r, err := m.startRun(ctx, now, by, leads)
 		if err != nil {
 			return nil, err
 		}

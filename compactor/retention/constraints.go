@@ -1,0 +1,60 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// Constraints are what retention requires of compaction at one time.
+type Constraints struct {
+	// Limits are the accepted size limits and their usage.
+	Limits Quotas
+
+	tuned    *tunable
+	accepted *allSettings
+}
+
+// Constraints reads the accepted settings, and measures their size limits in a snapshot.
+func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot) (Constraints, error) {
+	accepted, err := m.readAccepted(ctx)
+	if errors.Is(err, errUnreadableRecord) { // Retention runs report it. Merges must go on.
+		accepted, err = &acceptedRecord{allSettings: newAllSettings(nil)}, nil
+	}
+	if err != nil {
+		return Constraints{}, err
+	}
+	tuned := m.tuned()
+	limits, err := m.measureQuotas(ctx, s, accepted.Sizes)
+	if err != nil {
+		return Constraints{}, err
+	}
+	return Constraints{Limits: limits, tuned: tuned, accepted: accepted.allSettings}, nil
+}
+
+// Apply adds the constraints to the planner's input, in which Quarantined must already be set.
+func (c Constraints) Apply(state *plan.State) {
+	state.Rules, state.Keep = c.tuned.rulesInForce(c.accepted), c.tuned.policy.Longest
+	state.Expired, state.DropsWait = map[string]bool{}, map[series.Tenant]bool{}
+	// Both sides must agree: the configured rules may be a mistake, and the accepted ones may be about to be withdrawn.
+	for t, configured := range c.tuned.configured.Downsampling {
+		state.DropsWait[t] = c.tuned.RetentionDelay > 0 && configured.Rules.String() != c.accepted.of(t).Rules.String()
+	}
+	c.Limits.constrain(state)
+}
+
+// rulesInForce returns the configured downsampling rules that may make aggregates. Under a size limit, those are the accepted ones,
+// because undoing a rule does not restore the history that its aggregates have displaced.
+func (t *tunable) rulesInForce(accepted *allSettings) []plan.Rule {
+	if t.RetentionDelay == 0 {
+		return t.Rules
+	}
+	return slices.DeleteFunc(slices.Clone(t.Rules), func(r plan.Rule) bool {
+		limited := t.configured.limits(r.Tenant) || accepted.limits(r.Tenant)
+		return limited && !accepted.of(r.Tenant).Rules.contains(r)
+	})
+}
