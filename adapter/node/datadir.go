@@ -25,8 +25,8 @@ import (
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/guard"
 	"herringbone/storage/manifest"
-	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
 )
 
@@ -41,7 +41,7 @@ type Dir struct {
 	Catalog *catalog.Catalog
 	Node    string // What the catalog calls this node.
 	Owner   *owner.Owner
-	guard   *rebuild.Guard // nil for commands.
+	guard   *guard.Guard // nil for commands.
 }
 
 // Access says how a data directory is opened.
@@ -64,11 +64,11 @@ func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Desc
 	if err := backup.CheckFinished(dir); err != nil {
 		return nil, err
 	}
-	guard, err := rebuild.OpenGuard(dir)
+	g, err := guard.Open(dir)
 	if err != nil && how == serve && !cfg.Catalog.Embedded() {
 		return nil, err
 	} else if err != nil { // Only a shared catalog depends on the record, and commands must be able to replace it.
-		guard = rebuild.NewGuard(dir)
+		g = guard.New(dir)
 	}
 	b, err := OpenObjects(cfg, dir, d, reg)
 	if err != nil {
@@ -77,11 +77,11 @@ func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Desc
 	opened, own, o := &Dir{FS: fsys.OS, Objects: b}, OwnerOptions(cfg, dir, b), catalog.DefaultOptions()
 	if how != Inspect {
 		l := LogOptions(cfg, dir, b)
-		l.Seen, l.Confirmed, l.MayMove, l.Logger = guard.Seen(), how == Recover, how == serve, log
+		l.Seen, l.Confirmed, l.MayMove, l.Logger = g.Seen(), how == Recover, how == serve, log
 		o.Log = &l
 	}
 	if how == serve {
-		opened.guard, o.Verify, o.Commits = guard, guard.Verify, guard.Commits()
+		opened.guard, o.Verify, o.Commits = g, g.Verify, g.Commits()
 		o.Later, o.NeedsDatabase = true, CheckExists(cfg, dir) != nil // A first start with a wrong address must fail.
 		o.Log.ReadOnly = !cfg.Catalog.Embedded() && !cfg.Roles.Has(config.Ingest) && !compacts(&cfg)
 		// After a start or a database failover, even queries from memory wait for these requests, which the node repeats anyway.

@@ -11,7 +11,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
-	"herringbone/storage/rebuild"
+	"herringbone/storage/guard"
 	"herringbone/storage/series"
 )
 
@@ -69,11 +69,11 @@ func RejectLeftover(ctx context.Context, c *catalog.Catalog, dir string) error {
 	if _, missing := os.Stat(filepath.Join(dir, node.ModeFile)); c.Shared() || missing != nil {
 		return nil
 	}
-	guard, err := rebuild.OpenGuard(dir)
+	g, err := guard.Open(dir)
 	if err != nil {
 		return err
 	}
-	if p, err := c.Position(ctx); err != nil || !p.Before(guard.Seen()) {
+	if p, err := c.Position(ctx); err != nil || !p.Before(g.Seen()) {
 		return err
 	}
 	return errors.New("the store was not moved: catalog.db is left over from a migration to PostgreSQL. Pass the node's current configuration with --from")
@@ -89,9 +89,9 @@ func prepareMove(ctx context.Context, c *catalog.Catalog, dir string) error {
 		return err
 	}
 	if c.Shared() {
-		return rebuild.ForgetCommits(dir)
+		return guard.ForgetCommits(dir)
 	}
-	return rebuild.Accept(ctx, c, dir) // The WAL belongs with this catalog, even if that was restored.
+	return guard.Accept(ctx, c, dir) // The WAL belongs with this catalog, even if that was restored.
 }
 
 func openTransfer(ctx context.Context, cfg config.Config, dir string) (*catalog.CopyEnd, error) {

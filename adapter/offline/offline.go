@@ -19,6 +19,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/guard"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
 )
@@ -106,11 +107,11 @@ func RejectStale(ctx context.Context, c *catalog.Catalog, dir string) error {
 	if !c.Shared() {
 		return nil
 	}
-	guard, err := rebuild.OpenGuard(dir)
+	g, err := guard.Open(dir)
 	if err != nil { // The node reports an unreadable record. It must not prevent a rebuild.
-		guard = rebuild.NewGuard(dir)
+		g = guard.New(dir)
 	}
-	if stale, err := guard.Stale(ctx, c); !stale || err != nil {
+	if stale, err := g.Stale(ctx, c); !stale || err != nil {
 		return err
 	}
 	return series.Errorf(catalog.ErrWrongHistory, "the catalog is stale: its database has lost commits. %s", owner.Remedies)

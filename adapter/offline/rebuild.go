@@ -16,6 +16,7 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/guard"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
 )
@@ -272,12 +273,12 @@ func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) er
 // keeps its record, because its WAL may predate a restore.
 func accept(ctx context.Context, cfg config.Config, dir string, c *catalog.Catalog) error {
 	if cfg.Catalog.Embedded() {
-		return errors.Join(rebuild.Accept(ctx, c, dir), node.ResetModeFile(dir, false))
+		return errors.Join(guard.Accept(ctx, c, dir), node.ResetModeFile(dir, false))
 	}
 	if _, err := os.Stat(filepath.Join(dir, node.ModeFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return rebuild.Accept(ctx, c, dir)
+	return guard.Accept(ctx, c, dir)
 }
 
 // ClaimOptions are the flags of "catalog claim".

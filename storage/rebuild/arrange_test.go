@@ -16,13 +16,15 @@ import (
 
 // history is a catalog whose commits and snapshots a test dates itself.
 type history struct {
-	guarded
-	now time.Time
+	*rig
+	catalog *catalog.Catalog
+	owner   *owner.Owner
+	now     time.Time
 }
 
 // newHistory starts with one committed flush, which it returns.
 func newHistory(t *testing.T, shared bool) (*history, manifest.File) {
-	h := &history{guarded: guarded{rig: newRig(t)}, now: start}
+	h := &history{rig: newRig(t), now: start}
 	h.shared = shared
 	h.samples("k=1", 0, 0, 0, 5, "a")
 	_, _, files := h.run()
@@ -35,6 +37,13 @@ func newHistory(t *testing.T, shared bool) (*history, manifest.File) {
 	h.edit(manifest.Edit{Token: "flush/first", Add: files})
 	h.must(h.owner.Adopt(t.Context()))
 	return h, files[0]
+}
+
+func (h *history) must(err error) {
+	h.t.Helper()
+	if err != nil {
+		h.t.Fatal(err)
+	}
 }
 
 func (h *history) edit(e manifest.Edit) {

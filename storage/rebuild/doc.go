@@ -12,6 +12,4 @@
 // had just replaced may be there beside their replacement.
 //
 // A bucket that was restored from a mirror can lack files of the copy, and later flushes. See Options.AllowMissing.
-//
-// A Guard stops a node whose shared catalog needs a rebuild, or was restored from a backup.
 package rebuild

@@ -16,6 +16,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/guard"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
@@ -101,7 +102,7 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 	if w.templates, err = o.Templates(ctx, w.catalog); err != nil {
 		return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 	}
-	if record, unreadable := OpenGuard(w.Dir); unreadable == nil && w.Shared { // An unreadable record must not prevent a rebuild.
+	if record, unreadable := guard.Open(w.Dir); unreadable == nil && w.Shared { // An unreadable record must not prevent a rebuild.
 		if w.behind, err = w.catalog.Lacks(ctx, record.Commits()); err != nil {
 			return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 		}
@@ -166,7 +167,7 @@ func Claim(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node str
 	if err := errors.Join(RecordWALPositions(ctx, c, files, dir, node), backup.EndTimeline(ctx, c), c.StartEpoch(ctx)); err != nil {
 		return err
 	}
-	return Accept(ctx, c, dir)
+	return guard.Accept(ctx, c, dir)
 }
 
 // RecordWALPositions records in a catalog, which may be older than a data directory, that the WAL segments which

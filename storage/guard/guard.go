@@ -1,4 +1,4 @@
-package rebuild
+package guard
 
 import (
 	"context"
@@ -51,11 +51,11 @@ type Guard struct {
 	commits catalog.OwnCommits // Also in the file.
 }
 
-// NewGuard returns a guard that ignores, and replaces, what the data directory has recorded.
-func NewGuard(dir string) *Guard { return &Guard{dir: dir} }
+// New returns a guard that ignores, and replaces, what the data directory has recorded.
+func New(dir string) *Guard { return &Guard{dir: dir} }
 
-// OpenGuard reads the position that a data directory has recorded. The caller holds the directory's lock.
-func OpenGuard(dir string) (*Guard, error) {
+// Open reads the position that a data directory has recorded. The caller holds the directory's lock.
+func Open(dir string) (*Guard, error) {
 	name := filepath.Join(dir, positionName)
 	var f positionFile
 	text, err := os.ReadFile(name)
@@ -83,7 +83,7 @@ func (g *Guard) Seen() catalog.Position { return g.floor }
 // ForgetCommits removes the node's commits from the record in a data directory. A migration that renames
 // the node's WAL drops their tokens.
 func ForgetCommits(dir string) error {
-	g, err := OpenGuard(dir)
+	g, err := Open(dir)
 	if err != nil || g.commits == (catalog.OwnCommits{}) {
 		return err
 	}

@@ -1,4 +1,4 @@
-package rebuild
+package guard_test
 
 import (
 	"crypto/rand"
@@ -9,16 +9,21 @@ import (
 	"testing"
 
 	"herringbone/internal/fsys"
+	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/guard"
 	"herringbone/storage/manifest"
+	"herringbone/storage/rebuild"
 	"herringbone/storage/wal"
 )
 
 // guarded is a data directory with a WAL, whose catalog can be replaced.
 type guarded struct {
-	*rig
-	guard   *Guard
+	t       *testing.T
+	dir     string
+	bucket  bucket.Bucket
+	guard   *guard.Guard
 	catalog *catalog.Catalog
 	owner   *owner.Owner
 }
@@ -31,7 +36,10 @@ func (g *guarded) must(err error) {
 }
 
 func newGuarded(t *testing.T) *guarded {
-	g := &guarded{rig: newRig(t)}
+	g := &guarded{t: t, dir: t.TempDir()}
+	objects, err := bucket.Dir(fsys.OS, filepath.Join(g.dir, "objects"))
+	g.must(err)
+	g.bucket = objects
 	log := filepath.Join(g.dir, manifest.ShardDir(1))
 	g.must(errors.Join(os.Mkdir(log, 0o700), os.WriteFile(filepath.Join(log, wal.Name(1)), nil, 0o600)))
 	g.must(g.start(filepath.Join(t.TempDir(), "catalog.db"))) // Like a directory of an earlier release, it has no record.
@@ -41,7 +49,7 @@ func newGuarded(t *testing.T) *guarded {
 
 // start opens a catalog as a node does.
 func (g *guarded) start(path string) (err error) {
-	g.guard, err = OpenGuard(g.dir)
+	g.guard, err = guard.Open(g.dir)
 	g.must(err)
 	o := catalog.DefaultOptions()
 	o.Shared, o.Verify, o.Commits = true, g.guard.Verify, g.guard.Commits()
@@ -95,7 +103,9 @@ func TestGuardRefusesRevertedCatalog(t *testing.T) {
 	g.must(g.start(filepath.Join(t.TempDir(), "empty.db"))) // The owner check rejects it, and the record stays.
 	g.wantRefused(old)
 
-	g.offline(old, func(c *catalog.Catalog) error { return Claim(t.Context(), c, fsys.OS, t.TempDir(), "another node") })
+	g.offline(old, func(c *catalog.Catalog) error {
+		return rebuild.Claim(t.Context(), c, fsys.OS, t.TempDir(), "another node")
+	})
 	g.must(g.start(old))
 	g.wantRefused(current) // Its version is higher, but its epoch has ended.
 }
@@ -104,12 +114,12 @@ func TestGuardRefusesRevertedCatalog(t *testing.T) {
 func TestGuardDoesNotRecordAnEmptiedCatalog(t *testing.T) {
 	g := newGuarded(t)
 	g.commit()
-	want := g.guard.saved
+	want := g.guard.Saved()
 	empty, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), "empty.db"), catalog.DefaultOptions(), nil)
 	g.must(err)
 	g.must(errors.Join(g.guard.Record(t.Context(), empty, g.owner), empty.Close()))
-	if !reflect.DeepEqual(g.guard.saved, want) {
-		t.Errorf("the record is %+v, want %+v", g.guard.saved, want)
+	if !reflect.DeepEqual(g.guard.Saved(), want) {
+		t.Errorf("the record is %+v, want %+v", g.guard.Saved(), want)
 	}
 }
 
@@ -130,7 +140,7 @@ func TestGuardRefusesLostCommitAtHigherVersion(t *testing.T) {
 		return err
 	})
 	g.wantRefused(old)
-	g.must(os.Remove(filepath.Join(g.dir, positionName)))
+	g.must(os.Remove(filepath.Join(g.dir, guard.PositionName)))
 	g.wantRefused(old) // The mark also stops a node that has no record.
 }
 
@@ -140,7 +150,7 @@ func TestGuardRefusesWALFromBeforeRestore(t *testing.T) {
 	restored, log := g.dump(), filepath.Join(g.dir, manifest.ShardDir(1))
 	g.offline(restored, func(c *catalog.Catalog) error { return c.MarkRestored(t.Context()) })
 	g.wantRefused(restored)
-	g.must(os.Remove(filepath.Join(g.dir, positionName)))
+	g.must(os.Remove(filepath.Join(g.dir, guard.PositionName)))
 	g.wantRefused(restored)
 
 	aside := filepath.Join(t.TempDir(), "wal")
