@@ -11,7 +11,7 @@
 // enough.
 //
 // From format version 2, every commit is first written to a log in the bucket, from which a database that is empty or
-// behind catches up. LOG.md specifies that protocol.
+// behind catches up. LOG.md specifies that protocol, and package logstore reads and writes the log's objects.
 //
 // Start with catalog.go, commit.go, refresh.go, what else is kept there (leases, metadata,
 // orphans), and at the bottom rows.go, database.go and package db. FORMAT.md describes the tables.

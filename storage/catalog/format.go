@@ -12,7 +12,7 @@ import (
 // The format version of a store is recorded as the schema version of its catalog, because every release rejects a schema that is
 // too new for it. Opening a catalog migrates it only to the schema of the base format. Later migrations are applied by RaiseFormat.
 
-func schemaOf(f series.StoreFormat) int64 { return db.BaseSchema + int64(f-series.BaseFormat) }
+func schemaOf(f series.StoreFormat) int64 { return db.SchemaOf(f) }
 
 func (d *database) format() series.StoreFormat {
 	return series.BaseFormat + series.StoreFormat(max(d.Schema()-db.BaseSchema, 0))

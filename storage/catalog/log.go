@@ -3,12 +3,14 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -18,6 +20,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog/bucketlog"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/series"
 )
 
@@ -66,6 +69,8 @@ type LogOptions struct {
 // LogPosition identifies the last entry that a database has applied.
 type LogPosition = bucketlog.Position
 
+func newLogID() string { return strings.ToLower(rand.Text()[:16]) }
+
 func writeLogPosition(ctx context.Context, t *transaction, p LogPosition) error {
 	text, err := json.Marshal(p)
 	if err != nil {
@@ -87,17 +92,17 @@ func (p Position) lacks(floor *Position) bool {
 type bucketLog struct {
 	LogOptions
 	c       *Catalog
-	objects logObjects
+	objects logstore.Store
 
 	joined      atomic.Pointer[LogPosition] // The instance and the database that were last found to be current.
 	conditional atomic.Bool                 // The bucket is known to reject overwrites.
 	probed      atomic.Bool
 	failing     atomic.Bool // The last attempt to use the log failed.
 
-	sighted      atomic.Pointer[sighting]    // The entry that this process has last found in its bucket.
-	provisional  atomic.Pointer[provisional] // Set while queries use a database that this process has not joined.
-	outdated     atomic.Int64                // Not 0 if the database was found to be behind since the last refresh.
-	checkpointed atomic.Pointer[checkpoint]  // A checkpoint that maintainLog has found to be recent.
+	sighted      atomic.Pointer[sighting]            // The entry that this process has last found in its bucket.
+	provisional  atomic.Pointer[provisional]         // Set while queries use a database that this process has not joined.
+	outdated     atomic.Int64                        // Not 0 if the database was found to be behind since the last refresh.
+	checkpointed atomic.Pointer[logstore.Checkpoint] // A checkpoint that maintainLog has found to be recent.
 
 	reconciling chan struct{} // Full during reconcile. It guards the next two fields.
 	waitingAt   int64         // See bucketlog.Evidence.WaitingSince.
@@ -112,12 +117,12 @@ type bucketLog struct {
 	waiting  []*logRequest
 	draining bool
 	// undecided is an entry whose upload may still succeed. Only drain uses it.
-	undecided *logEntry
+	undecided *logstore.Entry
 }
 
 func newBucketLog(c *Catalog, o LogOptions) *bucketLog {
 	o.Interval, o.Logger = cmp.Or(o.Interval, 2*time.Second), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	l := &bucketLog{LogOptions: o, c: c, objects: logObjects{o.Bucket}, reconciling: make(chan struct{}, 1)}
+	l := &bucketLog{LogOptions: o, c: c, objects: logstore.New(o.Bucket), reconciling: make(chan struct{}, 1)}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.conditional.Store(o.Alone)
 	if o.Alone && !c.Shared() { // A copy has its own files. A takeover after each reboot would fail on a full disk.
@@ -257,7 +262,7 @@ func lockPosition(ctx context.Context, t *transaction) (Position, error) {
 // logState is what a database says about the log.
 type logState struct {
 	Position
-	staged      *logEntry
+	staged      *logstore.Entry
 	marks       bool
 	refused     bool // Another database has answered its challenge.
 	asked       bool // An address check is waiting for an answer.
@@ -298,7 +303,7 @@ func readLogState(ctx context.Context, t *transaction, position func(context.Con
 	}
 	encoded, err := base64.StdEncoding.DecodeString(staged)
 	if err == nil {
-		s.staged, err = decodeEntry(encoded)
+		s.staged, err = logstore.DecodeEntry(encoded)
 	}
 	if err != nil {
 		return s, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", stagedProperty, err)

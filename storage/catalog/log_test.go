@@ -19,6 +19,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -48,7 +49,7 @@ func TestCloneNeverBecomesSecondWriter(t *testing.T) {
 		if behind {
 			commitAll(t, original, deleteEdit("later"))
 		}
-		answer := &putHook{prefix: entryPrefix}
+		answer := &putHook{prefix: logstore.EntryPrefix}
 		answer.run = func(put func() error) error {
 			defer r.bucket.onPut.Store(answer)
 			return errors.Join(put(), original.log.poll(t.Context()))
@@ -78,8 +79,8 @@ func TestCloneNeverBecomesSecondWriter(t *testing.T) {
 
 func TestLateUploadIsNotAnotherWriter(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
-	r.bucket.onPut.Store(&putHook{entryPrefix, func(late func() error) error {
-		r.bucket.onPut.Store(&putHook{entryPrefix, func(challenge func() error) error { return errors.Join(challenge(), late()) }})
+	r.bucket.onPut.Store(&putHook{logstore.EntryPrefix, func(late func() error) error {
+		r.bucket.onPut.Store(&putHook{logstore.EntryPrefix, func(challenge func() error) error { return errors.Join(challenge(), late()) }})
 		return errInjected
 	}})
 	_, err := c.Commit(t.Context(), addition("a"))
@@ -274,7 +275,7 @@ func TestHangingUploadBlocksNobodyElse(t *testing.T) {
 	ctx := t.Context()
 	r, c := newLogRig(t, sqlitePath(t))
 	other := r.node()
-	r.bucket.onPut.Store(&putHook{entryPrefix, func(put func() error) error {
+	r.bucket.onPut.Store(&putHook{logstore.EntryPrefix, func(put func() error) error {
 		l, err := c.Acquire(ctx, "node/a", "a", time.Minute)
 		if err == nil {
 			_, err = c.Renew(ctx, l, time.Minute)
@@ -296,7 +297,7 @@ func TestConflictIsFinalDespiteLateUpload(t *testing.T) {
 	image := r.image(c)
 	l, err := c.Acquire(t.Context(), "compactor/a", "a", time.Hour)
 	r.must(err)
-	r.bucket.onPut.Store(&putHook{entryPrefix, func(func() error) error { return errInjected }})
+	r.bucket.onPut.Store(&putHook{logstore.EntryPrefix, func(func() error) error { return errInjected }})
 	if _, err = c.Commit(UnderLease(t.Context(), l), addition("a")); err == nil || errors.Is(err, manifest.ErrUnchanged) {
 		t.Fatalf("got %v, want an unknown outcome", err)
 	}
@@ -355,7 +356,7 @@ func TestInterruptedStartOfLog(t *testing.T) {
 		image := r.image(c)
 		r.database = sqlitePath(t) // It has another fingerprint, as after a reboot.
 		if r.revert(r.plain(r.database), image); interrupted {
-			r.bucket.onPut.Store(&putHook{entryPrefix, func(func() error) error { return errInjected }})
+			r.bucket.onPut.Store(&putHook{logstore.EntryPrefix, func(func() error) error { return errInjected }})
 		}
 		if c = r.node(); c.Logged() == interrupted {
 			t.Fatalf("interrupted: %v, logged: %v", interrupted, c.Logged())
@@ -372,7 +373,7 @@ type listHook struct {
 
 func (b listHook) List(ctx context.Context, prefix string, fn func(bucket.Info) error) error {
 	err := b.Bucket.List(ctx, prefix, fn)
-	if prefix == entryPrefix {
+	if prefix == logstore.EntryPrefix {
 		err = errors.Join(err, b.afterEntries())
 	}
 	return err
@@ -383,7 +384,7 @@ func TestSecondNodeDuringStartOfLog(t *testing.T) {
 	r := &logRig{t: t, bucket: &memoryBucket{objects: map[string][]byte{}}, database: sqlitePath(t)}
 	first := r.node()
 	var second *Catalog
-	r.bucket.onPut.Store(&putHook{copyPrefix, func(put func() error) (err error) {
+	r.bucket.onPut.Store(&putHook{logstore.CopyPrefix, func(put func() error) (err error) {
 		o := r.options()
 		o.Log.Bucket, o.Log.Address = listHook{r.bucket, sync.OnceValue(put)}, "another endpoint"
 		second, err = r.open(r.database, o)
@@ -413,7 +414,7 @@ func TestCorruptEntry(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
 	commitAll(t, c, addition("a"), addition("b"))
 	corrupt := func(back int64) string {
-		name := entryName(r.position(c).Log.Seq - back)
+		name := logstore.EntryName(r.position(c).Log.Seq - back)
 		r.bucket.objects[name][30] ^= 1
 		return name
 	}

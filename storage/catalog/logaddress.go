@@ -9,6 +9,7 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 )
 
 // This file finds out whether a starting node with another address has the same bucket as the running nodes.
@@ -63,7 +64,7 @@ func (r *reconciler) otherWriters(ctx context.Context) (bool, error) {
 // challengeNodes asks the running nodes whether they see a new object in this bucket. The object is trimmed with the log.
 func (r *reconciler) challengeNodes(ctx context.Context) error {
 	id := newLogID()
-	object, property := entryName(r.view.last+1)+"."+id+challengeSuffix, addressCheckPrefix+id
+	object, property := logstore.EntryName(r.view.Last+1)+"."+id+logstore.ChallengeSuffix, addressCheckPrefix+id
 	if written, err := r.writeChallenge(ctx, object); !written {
 		return err
 	}
@@ -115,7 +116,7 @@ func (l *bucketLog) answerAddressChecks(ctx context.Context) error {
 		return err
 	}
 	for _, object := range objects {
-		found, err := l.objects.exists(ctx, object)
+		found, err := l.objects.Exists(ctx, object)
 		if err != nil {
 			return err
 		}

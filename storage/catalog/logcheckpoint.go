@@ -15,6 +15,7 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/series"
 )
 
@@ -23,14 +24,13 @@ import (
 const (
 	checkpointInterval = 10 * time.Minute
 	checkpointEntries  = 1000
-	logRetention       = 3 * 24 * time.Hour
 )
 
 // writeCheckpoint uploads the state of the database. epoch, if not nil, is the staged entry that starts an epoch with that state.
-func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logEntry) (err error) {
+func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logstore.Entry) (err error) {
 	if epoch != nil {
-		x, err := l.objects.index(ctx)
-		if err != nil || slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.id == epoch.ID }) {
+		x, err := l.objects.Index(ctx)
+		if err != nil || slices.ContainsFunc(x.Checkpoints, func(c logstore.Checkpoint) bool { return c.ID == epoch.ID }) {
 			return err
 		}
 	}
@@ -58,7 +58,7 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logEntry) (err e
 			return err
 		}
 		at := l.c.opts.now().UnixMilli()
-		w, err = l.Bucket.Create(ctx, fmt.Sprintf(checkpointName, s.Log.Seq, s.Log.Epoch, at, s.Log.ID)+copySuffix)
+		w, err = l.Bucket.Create(ctx, logstore.CheckpointName(s.Log, at))
 		if err != nil {
 			return err
 		}
@@ -99,10 +99,10 @@ func checkTotals(ctx context.Context, t *transaction) error {
 // loadCheckpoint replaces the contents of the database with the newest usable checkpoint after a position. why says what it is needed for.
 func (r *reconciler) loadCheckpoint(ctx context.Context, after LogPosition, why error) error {
 	reasons := why.Error()
-	for _, c := range slices.Backward(r.view.checkpoints) {
+	for _, c := range slices.Backward(r.view.Checkpoints) {
 		// The checkpoint of another epoch is obsolete, or its first entry was never committed.
-		otherEpoch := r.view.intact() && c.epoch != r.view.head.Epoch
-		if otherEpoch || !after.Before(LogPosition{Epoch: c.epoch, Seq: c.seq}) {
+		otherEpoch := r.view.Intact() && c.Epoch != r.view.Head.Epoch
+		if otherEpoch || !after.Before(LogPosition{Epoch: c.Epoch, Seq: c.Seq}) {
 			continue
 		}
 		err := r.load(ctx, c)
@@ -112,15 +112,15 @@ func (r *reconciler) loadCheckpoint(ctx context.Context, after LogPosition, why 
 		if err := r.unchanged(ctx); err != nil { // Another node's recovery removes the rows that this one was waiting for.
 			return err
 		}
-		r.Logger.Warn("skipping a corrupt catalog checkpoint", "name", c.name, "err", err)
-		reasons += fmt.Sprintf("; %s: %v", c.name, err)
+		r.Logger.Warn("skipping a corrupt catalog checkpoint", "name", c.Name, "err", err)
+		reasons += fmt.Sprintf("; %s: %v", c.Name, err)
 	}
 	return series.Errorf(series.ErrCorrupt, "%s, and no later checkpoint is usable. %s", reasons, salvageAdvice)
 }
 
 // load downloads and checks a checkpoint first, so that the transaction does not wait for the bucket.
-func (r *reconciler) load(ctx context.Context, c checkpoint) error {
-	content, err := r.objects.get(ctx, c.name)
+func (r *reconciler) load(ctx context.Context, c logstore.Checkpoint) error {
+	content, err := r.objects.Get(ctx, c.Name)
 	if err != nil {
 		return err
 	}
@@ -134,15 +134,15 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 	if err == nil {
 		_, err = io.Copy(io.Discard, z)
 	}
-	if err == nil && (h.Log.ID != c.id || h.Format != dumpFormat) {
+	if err == nil && (h.Log.ID != c.ID || h.Format != dumpFormat) {
 		err = errors.New("its header does not match its name")
 	}
 	if err != nil {
 		return series.Errorf(series.ErrCorrupt, "the checkpoint is corrupt: %w", err)
 	}
-	e, err := r.objects.entry(ctx, c.seq)
-	if err == nil && e.ID != c.id {
-		return series.Errorf(series.ErrCorrupt, "it does not belong to %s", entryName(c.seq))
+	e, err := r.objects.Entry(ctx, c.Seq)
+	if err == nil && e.ID != c.ID {
+		return series.Errorf(series.ErrCorrupt, "it does not belong to %s", logstore.EntryName(c.Seq))
 	}
 	if err != nil && !errors.Is(err, series.ErrCorrupt) {
 		return err
@@ -229,21 +229,21 @@ func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
 	if err != nil {
 		return err
 	}
-	recent := func(k checkpoint) bool {
-		sameHistory := k.epoch == p.Log.Epoch && k.seq > p.Log.Erased
-		return sameHistory && p.Log.Seq-k.seq < checkpointEntries && c.opts.now().Sub(time.UnixMilli(k.at)).Abs() < maxAge
+	recent := func(k logstore.Checkpoint) bool {
+		sameHistory := k.Epoch == p.Log.Epoch && k.Seq > p.Log.Erased
+		return sameHistory && p.Log.Seq-k.Seq < checkpointEntries && c.opts.now().Sub(time.UnixMilli(k.At)).Abs() < maxAge
 	}
 	if k := l.checkpointed.Load(); k != nil && recent(*k) { // An idle node need not list the bucket every minute.
 		return nil
 	}
-	x, err := l.objects.index(ctx)
+	x, err := l.objects.Index(ctx)
 	if err != nil {
 		return err
 	}
-	erase := p.Log.Erased > 0 && x.reachesBackTo(p.Log.Erased)
-	i := slices.IndexFunc(x.checkpoints, recent)
+	erase := p.Log.Erased > 0 && x.ReachesBackTo(p.Log.Erased)
+	i := slices.IndexFunc(x.Checkpoints, recent)
 	if i >= 0 && !erase {
-		l.checkpointed.Store(&x.checkpoints[i])
+		l.checkpointed.Store(&x.Checkpoints[i])
 		return nil
 	}
 	s, err := l.state(ctx)
@@ -263,72 +263,21 @@ func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
 	if err := l.writeCheckpoint(ctx, nil); err != nil {
 		return err
 	}
-	if err := l.trim(ctx, p.Log); err != nil {
+	abandoned := func(x logstore.Index) ([]logstore.Checkpoint, error) { return l.abandonedCheckpoints(ctx, x, p.Log) }
+	if err := l.objects.Trim(ctx, p.Log, c.opts.now, abandoned); err != nil {
 		return fmt.Errorf("trim the catalog log: %w", err)
 	}
 	return nil
 }
 
-// trim keeps the last two checkpoints of an epoch, the entries after them and all recent entries, but nothing up to an erasure.
-// It also keeps the checkpoints of abandonedCheckpoints.
-func (l *bucketLog) trim(ctx context.Context, p LogPosition) error {
-	x, err := l.objects.index(ctx)
-	kept := slices.DeleteFunc(slices.Clone(x.checkpoints), func(c checkpoint) bool { return c.epoch != p.Epoch || c.seq <= p.Erased })
-	kept = kept[max(0, len(kept)-2):]
-	if err != nil || len(kept) == 0 {
-		return err
-	}
-	var entries []string
-	enough := errors.New("the remaining entries are kept")
-	mark, cutoff := x.trimmed, l.c.opts.now().Add(-logRetention)
-	if p.Erased > 0 {
-		mark = max(mark, p.Erased+1)
-	}
-	err = l.Bucket.List(ctx, entryPrefix, func(i bucket.Info) error {
-		var seq int64
-		if n, _ := fmt.Sscanf(i.Name, entryPrefix+"%d", &seq); n == 0 {
-			return nil
-		}
-		if seq >= mark && (seq >= kept[0].seq || i.Modified.After(cutoff)) {
-			return enough
-		}
-		entries, mark = append(entries, i.Name), max(mark, seq+1)
-		return nil
-	})
-	if err != nil && !errors.Is(err, enough) {
-		return err
-	}
-	if mark > x.trimmed {
-		if err := l.objects.touch(ctx, fmt.Sprintf("%s%016d", trimPrefix, mark)); err != nil {
-			return err
-		}
-	}
-	if _, err := bucket.DeleteAll(ctx, l.Bucket, entries); err != nil {
-		return err
-	}
-	abandoned, err := l.abandonedCheckpoints(ctx, x, p)
-	if err != nil {
-		return err
-	}
-	for _, c := range x.checkpoints {
-		needed := slices.Contains(kept, c) || slices.Contains(abandoned, c)
-		mayStartLaterEpoch := c.epoch > p.Epoch && c.seq > kept[0].seq
-		if !needed && !mayStartLaterEpoch {
-			x.obsolete = append(x.obsolete, c.name)
-		}
-	}
-	_, err = bucket.DeleteAll(ctx, l.Bucket, x.obsolete)
-	return err
-}
-
 // abandonedCheckpoints returns the last checkpoint of each earlier epoch, for as long as entries continue from it, or it
 // lists a file that is in the bucket and is no longer live. After a mistaken claim, nothing else says how those
 // files fit together.
-func (l *bucketLog) abandonedCheckpoints(ctx context.Context, x logIndex, p LogPosition) (abandoned []checkpoint, err error) {
-	last := map[int64]checkpoint{}
-	for _, c := range x.checkpoints {
-		if c.epoch < p.Epoch && c.seq > p.Erased {
-			last[c.epoch] = c
+func (l *bucketLog) abandonedCheckpoints(ctx context.Context, x logstore.Index, p LogPosition) (abandoned []logstore.Checkpoint, err error) {
+	last := map[int64]logstore.Checkpoint{}
+	for _, c := range x.Checkpoints {
+		if c.Epoch < p.Epoch && c.Seq > p.Erased {
+			last[c.Epoch] = c
 		}
 	}
 	if len(last) == 0 {
@@ -339,11 +288,11 @@ func (l *bucketLog) abandonedCheckpoints(ctx context.Context, x logIndex, p LogP
 		live[f.Name] = true
 	}
 	for _, c := range last {
-		next, err := l.objects.entry(ctx, c.seq+1)
+		next, err := l.objects.Entry(ctx, c.Seq+1)
 		if err != nil && !errors.Is(err, series.ErrCorrupt) {
 			return nil, err
 		}
-		if err == nil && next.Previous == c.id {
+		if err == nil && next.Previous == c.ID {
 			abandoned = append(abandoned, c)
 			continue
 		}
@@ -359,9 +308,9 @@ func (l *bucketLog) abandonedCheckpoints(ctx context.Context, x logIndex, p LogP
 }
 
 // listsOtherFile reports whether a checkpoint lists a file that exists and is not in live.
-func (l *bucketLog) listsOtherFile(ctx context.Context, c checkpoint, live map[string]bool) (bool, error) {
+func (l *bucketLog) listsOtherFile(ctx context.Context, c logstore.Checkpoint, live map[string]bool) (bool, error) {
 	// ReadCopy would report a failed download as corruption, and the checkpoint would be deleted.
-	content, err := l.objects.get(ctx, c.name)
+	content, err := l.objects.Get(ctx, c.Name)
 	if err != nil {
 		return false, err
 	}
@@ -372,13 +321,13 @@ func (l *bucketLog) listsOtherFile(ctx context.Context, c checkpoint, live map[s
 	defer z.Close()
 	listed, err := ReadExported(z)
 	if err != nil {
-		return false, series.Errorf(series.ErrCorrupt, "%s is corrupt: %w", c.name, err)
+		return false, series.Errorf(series.ErrCorrupt, "%s is corrupt: %w", c.Name, err)
 	}
 	for _, f := range listed.Files {
 		if live[f.Name] {
 			continue
 		}
-		if found, err := l.objects.exists(ctx, f.Name); found || err != nil {
+		if found, err := l.objects.Exists(ctx, f.Name); found || err != nil {
 			return found, err
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"herringbone/storage/catalog/logstore"
 )
 
 // compactedStore returns a store whose file a has been replaced by b and collected, and its database and bucket from before that.
@@ -44,9 +46,9 @@ func TestAbandonedCommits(t *testing.T) {
 			delete(r.bucket.objects, "objects/b")
 		}
 		r.must(r.checkpoint(c))
-		x, err := c.log.objects.index(ctx)
+		x, err := c.log.objects.Index(ctx)
 		r.must(err)
-		if kept := x.checkpoints[0].epoch == position.Log.Epoch; kept != want {
+		if kept := x.Checkpoints[0].Epoch == position.Log.Epoch; kept != want {
 			t.Fatalf("the abandoned checkpoint is kept: %v, but its file exists: %v", kept, want)
 		}
 	}
@@ -62,7 +64,7 @@ func TestQuarantinedFileMayBeMissing(t *testing.T) {
 // The upload of an entry is retried while the bucket is being restored, so it follows entries that are gone.
 func TestBucketRestoredDuringUpload(t *testing.T) {
 	r, c, _, objects := compactedStore(t)
-	r.bucket.onPut.Store(&putHook{entryPrefix, func(put func() error) error {
+	r.bucket.onPut.Store(&putHook{logstore.EntryPrefix, func(put func() error) error {
 		r.restoreBucket(objects)
 		return put()
 	}})
@@ -91,7 +93,7 @@ func TestBucketRestoredToSameNumber(t *testing.T) {
 // A checkpoint after the gap would hide it.
 func TestNoCheckpointInRestoredBucket(t *testing.T) {
 	r, c, _, objects := compactedStore(t)
-	r.bucket.onPut.Store(&putHook{entryPrefix, func(put func() error) error {
+	r.bucket.onPut.Store(&putHook{logstore.EntryPrefix, func(put func() error) error {
 		r.restoreBucket(objects)
 		return put()
 	}})
@@ -116,12 +118,12 @@ func TestAbandonedEntriesKeepTheirCheckpoint(t *testing.T) {
 	c = r.node()
 	for _, want := range []bool{true, false} {
 		r.must(r.checkpoint(c))
-		x, err := c.log.objects.index(ctx)
+		x, err := c.log.objects.Index(ctx)
 		r.must(err)
-		if kept := x.covers(LogPosition{Epoch: abandoned, Seq: x.trimmed}); kept != want {
+		if kept := x.Covers(LogPosition{Epoch: abandoned, Seq: x.Trimmed}); kept != want {
 			t.Fatalf("the abandoned checkpoint is kept: %v, want %v", kept, want)
 		}
-		r.clock.Add(logRetention.Milliseconds())
+		r.clock.Add(logstore.Retention.Milliseconds())
 	}
 }
 
@@ -338,7 +340,7 @@ func TestSupersededEntryIsDiscarded(t *testing.T) {
 	commitAll(t, c, addition("a"))
 	stuck := &reconciler{bucketLog: c.log}
 	r.must(stuck.look(ctx))
-	stuck.view.last--
+	stuck.view.Last--
 	if err := stuck.takeOver(ctx, true); !errors.Is(err, errSuperseded) {
 		t.Fatal(err)
 	}

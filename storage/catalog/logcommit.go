@@ -12,6 +12,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -161,7 +162,7 @@ func (l *bucketLog) attempt(ctx context.Context, batch []*logRequest) (done, unk
 		}
 	}
 	var s logState
-	var own *logEntry
+	var own *logstore.Entry
 	err = l.c.db.Write(ctx, db.LogFirst, func(t *transaction) (err error) {
 		unknown = unknown || own != nil // The transaction is being retried.
 		s, own, err = l.stage(ctx, t, batch)
@@ -225,7 +226,7 @@ func (l *bucketLog) unsighted(p LogPosition) bool {
 // confirm returns errBehind unless the bucket has the entry at p. It compares the ID, because a bucket that was restored to
 // an earlier epoch can have another entry with the same number.
 func (l *bucketLog) confirm(ctx context.Context, p LogPosition) error {
-	found, err := l.objects.entry(ctx, p.Seq)
+	found, err := l.objects.Entry(ctx, p.Seq)
 	otherEntry := err == nil && found.ID != p.ID
 	if otherEntry || errors.Is(err, series.ErrCorrupt) {
 		return errBehind
@@ -239,19 +240,19 @@ func (l *bucketLog) confirm(ctx context.Context, p LogPosition) error {
 
 // checkEnd returns errBehind unless the log ends at p. A conflict or a change without effect is final only then.
 func (l *bucketLog) checkEnd(ctx context.Context, p LogPosition) error {
-	next, err := l.objects.exists(ctx, entryName(p.Seq+1))
+	next, err := l.objects.Exists(ctx, logstore.EntryName(p.Seq+1))
 	if err != nil {
 		return err
 	}
-	x, err := l.objects.index(ctx)
-	if err != nil || !next && p.Seq >= x.trimmed {
+	x, err := l.objects.Index(ctx)
+	if err != nil || !next && p.Seq >= x.Trimmed {
 		return err
 	}
 	return errBehind
 }
 
 // stage runs a batch and stages its changes. It returns no entry if there are none, or if s.staged must be finished first.
-func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logRequest) (s logState, _ *logEntry, err error) {
+func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logRequest) (s logState, _ *logstore.Entry, err error) {
 	s, err = readLogState(ctx, t, lockPosition)
 	if err != nil {
 		return s, nil, err
@@ -270,7 +271,7 @@ func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logReque
 	}
 	if u := l.undecided; u != nil && u.Previous == s.Log.ID { // The database has lost it.
 		s.staged = u
-		return s, nil, u.stage(ctx, t)
+		return s, nil, stageEntry(ctx, t, u)
 	}
 	changes, err := rehearse(ctx, t, batch)
 	forced := slices.ContainsFunc(batch, func(r *logRequest) bool { return r.force })
@@ -284,14 +285,14 @@ func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logReque
 		e.Erased = e.Seq
 	}
 	if s.marks {
-		if err := e.addMarked(ctx, t); err != nil {
+		if err := addMarked(ctx, t, e); err != nil {
 			return s, nil, err
 		}
 	}
 	for _, c := range slices.Concat(e.Changes, e.Marked) {
 		e.Tentative = e.Tentative && db.TableNamed(c.Table).Durability == db.ByRow
 	}
-	return s, e, e.stage(ctx, t)
+	return s, e, stageEntry(ctx, t, e)
 }
 
 // rehearse runs a batch, rolls it back, and returns the changes of the requests that succeeded.
@@ -317,8 +318,8 @@ func rehearse(ctx context.Context, t *transaction, batch []*logRequest) (all []d
 	return all, err
 }
 
-func (l *bucketLog) nextEntry(s logState) *logEntry {
-	e := &logEntry{Format: entryFormat, LogPosition: s.Log, Previous: s.Log.ID, Store: s.Store, StoreEpoch: s.Epoch, Restored: s.Restored, Schema: s.schema, Shared: l.c.Shared(), Writer: l.Self}
+func (l *bucketLog) nextEntry(s logState) *logstore.Entry {
+	e := &logstore.Entry{Format: logstore.EntryFormat, LogPosition: s.Log, Previous: s.Log.ID, Store: s.Store, StoreEpoch: s.Epoch, Restored: s.Restored, Schema: s.schema, Shared: l.c.Shared(), Writer: l.Self}
 	e.Seq, e.ID = e.Seq+1, newLogID()
 	if e.Bucket != l.Address {
 		e.Bucket = l.Address
@@ -327,26 +328,26 @@ func (l *bucketLog) nextEntry(s logState) *logEntry {
 	return e
 }
 
-func (e *logEntry) stage(ctx context.Context, t *transaction) error {
-	if e.encoded == nil {
-		if err := e.encode(); err != nil {
+func stageEntry(ctx context.Context, t *transaction, e *logstore.Entry) error {
+	if e.Encoded() == nil {
+		if err := e.Encode(); err != nil {
 			return fmt.Errorf("encode a log entry: %w", err)
 		}
 	}
-	return writeBucketProperty(ctx, t, stagedProperty, base64.StdEncoding.EncodeToString(e.encoded))
+	return writeBucketProperty(ctx, t, stagedProperty, base64.StdEncoding.EncodeToString(e.Encoded()))
 }
 
 // finish uploads and applies a staged entry. Several nodes may do so at once.
-func (l *bucketLog) finish(ctx context.Context, e *logEntry) error {
-	if e.startsEpoch() && !l.ReadOnly {
+func (l *bucketLog) finish(ctx context.Context, e *logstore.Entry) error {
+	if e.StartsEpoch() && !l.ReadOnly {
 		if err := l.writeCheckpoint(ctx, e); err != nil {
 			return err
 		}
 	}
 	err := l.upload(ctx, e)
 	if errors.Is(err, bucket.ErrExists) {
-		var found *logEntry
-		found, err = l.objects.entry(ctx, e.Seq)
+		var found *logstore.Entry
+		found, err = l.objects.Entry(ctx, e.Seq)
 		otherEntry := err == nil && found.ID != e.ID
 		if otherEntry || errors.Is(err, series.ErrCorrupt) {
 			return errSuperseded
@@ -355,11 +356,11 @@ func (l *bucketLog) finish(ctx context.Context, e *logEntry) error {
 	if err != nil {
 		return fmt.Errorf("write the catalog log: %w", err)
 	}
-	x, err := l.objects.index(ctx)
+	x, err := l.objects.Index(ctx)
 	if err != nil {
 		return fmt.Errorf("confirm the catalog log entry: %w", err)
 	}
-	if !x.covers(e.LogPosition) {
+	if !x.Covers(e.LogPosition) {
 		return errSuperseded
 	}
 	l.sight(e.LogPosition)
@@ -368,10 +369,10 @@ func (l *bucketLog) finish(ctx context.Context, e *logEntry) error {
 
 var errNeedsWriter = errors.New("waiting for a node with the ingest or compact role to update the catalog log")
 
-func (l *bucketLog) upload(ctx context.Context, e *logEntry) error {
-	name := entryName(e.Seq)
+func (l *bucketLog) upload(ctx context.Context, e *logstore.Entry) error {
+	name := logstore.EntryName(e.Seq)
 	for waited := 0; l.ReadOnly || !l.conditional.Load(); waited++ {
-		if found, err := l.objects.exists(ctx, name); err != nil {
+		if found, err := l.objects.Exists(ctx, name); err != nil {
 			return err
 		} else if found {
 			return bucket.ErrExists
@@ -383,9 +384,9 @@ func (l *bucketLog) upload(ctx context.Context, e *logEntry) error {
 			return errNeedsWriter
 		}
 	}
-	err := l.objects.put(ctx, name, e.encoded)
+	err := l.objects.Put(ctx, name, e.Encoded())
 	if err == nil && !l.conditional.Load() && !l.probed.Swap(true) {
-		again := l.objects.put(ctx, name, e.encoded)
+		again := l.objects.Put(ctx, name, e.Encoded())
 		l.conditional.Store(errors.Is(again, bucket.ErrExists))
 		if again == nil || errors.Is(again, bucket.ErrFoundByLookup) {
 			l.Logger.Warn("the object store ignores or rejects conditional writes, so it cannot stop two copies of the catalog database from writing at the same moment")
@@ -395,21 +396,21 @@ func (l *bucketLog) upload(ctx context.Context, e *logEntry) error {
 }
 
 // applyStaged applies an entry that is in the log, unless another node has done so.
-func (l *bucketLog) applyStaged(ctx context.Context, e *logEntry) error {
+func (l *bucketLog) applyStaged(ctx context.Context, e *logstore.Entry) error {
 	var p Position
 	err := l.c.db.Write(ctx, db.Direct, func(t *transaction) (err error) {
 		p, err = lockPosition(ctx, t)
 		if err != nil || !p.Log.Before(e.LogPosition) {
 			return err
 		}
-		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name = ? AND value = ?`, stagedProperty, base64.StdEncoding.EncodeToString(e.encoded)))
+		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name = ? AND value = ?`, stagedProperty, base64.StdEncoding.EncodeToString(e.Encoded())))
 		if err != nil {
 			return err
 		}
 		if n == 0 {
 			return errBehind
 		}
-		if err := e.apply(ctx, t); err != nil {
+		if err := applyEntry(ctx, t, e); err != nil {
 			return err
 		}
 		if err := writeLogPosition(ctx, t, e.LogPosition); err != nil {
@@ -424,13 +425,13 @@ func (l *bucketLog) applyStaged(ctx context.Context, e *logEntry) error {
 	return err
 }
 
-func (e *logEntry) apply(ctx context.Context, t *transaction) error {
-	if err := e.applyMarked(ctx, t); err != nil {
+func applyEntry(ctx context.Context, t *transaction, e *logstore.Entry) error {
+	if err := applyMarked(ctx, t, e); err != nil {
 		return err
 	}
 	for _, c := range e.Changes {
 		if err := writeRows(ctx, t, c); err != nil {
-			return fmt.Errorf("apply %s: %w", entryName(e.Seq), err)
+			return fmt.Errorf("apply %s: %w", logstore.EntryName(e.Seq), err)
 		}
 	}
 	return nil

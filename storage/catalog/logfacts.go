@@ -11,6 +11,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog/bucketlog"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 )
 
 // This file reads the bucketlog.Facts, and gathers their Evidence.
@@ -36,7 +37,7 @@ func (r *reconciler) readFacts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.view.last == 0 && r.db.Store == "" && r.instance() == "" { // A new store, unless the bucket's owner objects.
+	if r.view.Last == 0 && r.db.Store == "" && r.instance() == "" { // A new store, unless the bucket's owner objects.
 		floor = nil
 		r.c.db.floor.Store(nil)
 	}
@@ -46,7 +47,7 @@ func (r *reconciler) readFacts(ctx context.Context) error {
 // readLog sets r.view. If that fails, queries may continue without it.
 func (r *reconciler) readLog(ctx context.Context, floor *Position) error {
 	read := func(ctx context.Context) (err error) {
-		r.view, err = r.objects.viewFor(ctx, r.c.db, r.db.Position)
+		r.view, err = viewFor(ctx, r.objects, r.c.db, r.db.Position)
 		return err
 	}
 	queriesWait := !r.c.Known() || r.db.Log.Seq > 0 && !r.readable(r.db.fingerprint)
@@ -80,13 +81,13 @@ func (r *reconciler) promptly(ctx context.Context, do func(context.Context) erro
 func (r *reconciler) describe(ctx context.Context, before logState, floor *Position) (err error) {
 	s, v, seen, f := r.db, r.view, cmp.Or(floor, &Position{}), &r.facts
 	f.DB = bucketlog.Database{
-		At: s.Log, Earlier: before.Log, Changed: !s.same(before), Staged: s.staged.describe(), Fingerprint: s.fingerprint,
+		At: s.Log, Earlier: before.Log, Changed: !s.same(before), Staged: s.staged.Describe(), Fingerprint: s.fingerprint,
 		Store: s.Store, Restored: s.Restored, Empty: s.Store == "" && s.Version == 0, Shared: r.c.Shared(),
 		FormatOne: s.schema < schemaOf(logFormat), Refused: s.refused, LacksSeen: s.lacks(floor),
 	}
 	f.Log = bucketlog.Log{
-		Last: v.last, Head: v.head.describe(), Trimmed: v.trimmed, Highest: v.highest, Gap: v.gap,
-		Covers: v.covers(s.Log), CheckpointAhead: v.checkpointAfter(s.Log),
+		Last: v.Last, Head: v.Head.Describe(), Trimmed: v.Trimmed, Highest: v.Highest, Gap: v.Gap,
+		Covers: v.Covers(s.Log), CheckpointAhead: v.CheckpointAfter(s.Log),
 	}
 	f.Process = bucketlog.Process{
 		Address: r.Address, Writer: r.Self, Instance: r.instance(),
@@ -95,9 +96,9 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 	}
 	// A count and a rejected checkpoint describe one state of the database, and silence one end of the log.
 	f.Evidence.Files, f.Evidence.CheckpointLacksCommit = nil, false
-	f.Evidence.Silent = v.last > 0 && r.silentAt == v.last
+	f.Evidence.Silent = v.Last > 0 && r.silentAt == v.Last
 	f.Evidence.WaitingSince = r.waitingAt
-	if v.last > 0 {
+	if v.Last > 0 {
 		err = r.c.db.CheckRestore(ctx)
 		f.DB.Restoring = errors.Is(err, db.ErrPartlyRestored)
 		if err != nil && !f.DB.Restoring {
@@ -105,7 +106,7 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 		}
 	}
 	if f.NeedsMove() {
-		f.Log.Invited, err = r.objects.exists(ctx, invitationName(s.Log))
+		f.Log.Invited, err = r.objects.Exists(ctx, logstore.InvitationName(s.Log))
 		if err != nil {
 			return err
 		}
@@ -115,14 +116,6 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 		return err
 	}
 	return nil
-}
-
-// describe returns nil for a nil entry.
-func (e *logEntry) describe() *bucketlog.Entry {
-	if e == nil {
-		return nil
-	}
-	return &bucketlog.Entry{Position: e.LogPosition, StartsEpoch: e.startsEpoch(), Store: e.Store, Restored: e.Restored, Shared: e.Shared, Writer: e.Writer}
 }
 
 // countFiles compares the live files with the bucket. Quarantined files are known to be lost or corrupt in every history.
@@ -148,7 +141,7 @@ func (r *reconciler) countFiles(ctx context.Context) error {
 	}
 	// The listing may lack new files. One file that is really missing decides, so the rest are not confirmed.
 	for i, name := range slices.Sorted(maps.Keys(unlisted)) {
-		found, err := r.objects.exists(ctx, name)
+		found, err := r.objects.Exists(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -163,7 +156,7 @@ func (r *reconciler) countFiles(ctx context.Context) error {
 
 // writeChallenge creates the object of a challenge. A failure of the bucket is evidence, and not an error.
 func (r *reconciler) writeChallenge(ctx context.Context, name string) (written bool, err error) {
-	r.writeErr = r.promptly(ctx, func(ctx context.Context) error { return r.objects.touch(ctx, name) })
+	r.writeErr = r.promptly(ctx, func(ctx context.Context) error { return r.objects.Touch(ctx, name) })
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
@@ -177,7 +170,7 @@ func (r *reconciler) awaitEntry(ctx context.Context) (bool, error) {
 		if err := work.Sleep(ctx, r.Interval/pollsPerInterval); err != nil {
 			return false, err
 		}
-		grown, err := r.objects.exists(ctx, entryName(r.view.last+1))
+		grown, err := r.objects.Exists(ctx, logstore.EntryName(r.view.Last+1))
 		if err == nil {
 			err = r.unchanged(ctx)
 		}
@@ -191,7 +184,7 @@ func (r *reconciler) awaitEntry(ctx context.Context) (bool, error) {
 // challenge finds out whether another database uses the log. An entry from a node of this database is no answer: that
 // node stages it here first, which unchanged notices.
 func (r *reconciler) challenge(ctx context.Context) error {
-	if written, err := r.writeChallenge(ctx, challengeName(r.view.last+1)); !written {
+	if written, err := r.writeChallenge(ctx, logstore.ChallengeName(r.view.Last+1)); !written {
 		return err
 	}
 	r.Logger.Info("the catalog database was restarted, copied or restored; checking that no other database is using the bucket")
@@ -203,7 +196,7 @@ func (r *reconciler) challenge(ctx context.Context) error {
 		r.facts.Evidence.Answers++
 		return errAgain
 	}
-	r.silentAt, r.facts.Evidence.Silent = r.view.last, true
+	r.silentAt, r.facts.Evidence.Silent = r.view.Last, true
 	return nil
 }
 

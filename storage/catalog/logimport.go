@@ -7,6 +7,7 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/series"
 )
 
@@ -32,19 +33,19 @@ func ImportWithLog(ctx context.Context, r io.Reader, path string, b bucket.Bucke
 		if h.Log.Seq == 0 {
 			return nil
 		}
-		return result.replay(ctx, d, logObjects{b}, h)
+		return result.replay(ctx, d, logstore.New(b), h)
 	})
 	return result, err
 }
 
-func (i *Imported) replay(ctx context.Context, d *database, log logObjects, checkpoint dumpHeader) error {
-	v, err := log.view(ctx)
+func (i *Imported) replay(ctx context.Context, d *database, log logstore.Store, checkpoint dumpHeader) error {
+	v, err := log.View(ctx)
 	if err != nil {
 		return err
 	}
 	at, schema := checkpoint.Log, checkpoint.Schema
-	for at.Seq < v.last {
-		entries, err := log.download(ctx, at, v.last)
+	for at.Seq < v.Last {
+		entries, err := log.Download(ctx, at, v.Last)
 		if err != nil && !errors.Is(err, series.ErrCorrupt) {
 			return err // The bucket failed, which must not be taken for the end of the log.
 		}
@@ -63,7 +64,7 @@ func (i *Imported) replay(ctx context.Context, d *database, log logObjects, chec
 		}
 		at = last.LogPosition
 	}
-	i.Applied, i.Skipped = at.Seq-checkpoint.Log.Seq, max(0, v.last-at.Seq)
+	i.Applied, i.Skipped = at.Seq-checkpoint.Log.Seq, max(0, v.Last-at.Seq)
 	return d.Read(ctx, func(t *transaction) error {
 		var lastCommit int64
 		err := t.QueryRow(ctx, `SELECT coalesce(max(committed_at), 0) FROM commits WHERE version > ?`, checkpoint.Version).Scan(&lastCommit)

@@ -13,6 +13,7 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/series"
 )
 
@@ -39,7 +40,7 @@ func TestImportWithLog(t *testing.T) {
 	// More than one batch of entries follows the checkpoint.
 	states, times := map[int64][]string{first: r.durable(c)}, map[int64]int64{first: checkpointAt}
 	r.must(setAccess(ctx, c, "token/revoked", ""))
-	for i := range replayBatch + 2 {
+	for i := range logstore.ReplayBatch + 2 {
 		r.clock.Add(1000)
 		_, err := c.Commit(ctx, Edit{Token: fmt.Sprint("flush/", i), WAL: &WALPosition{Node: "a", Segment: uint64(i + 1)}})
 		r.must(err)
@@ -74,13 +75,13 @@ func TestImportWithLog(t *testing.T) {
 	}
 
 	wantState("intact log", last)
-	if _, _, err := load(unreadableObject{r.bucket, entryName(last - 3)}); !errors.Is(err, errInjected) || errors.Is(err, series.ErrCorrupt) {
+	if _, _, err := load(unreadableObject{r.bucket, logstore.EntryName(last - 3)}); !errors.Is(err, errInjected) || errors.Is(err, series.ErrCorrupt) {
 		t.Errorf("failed download: got %v, want the bucket's error", err)
 	}
-	r.bucket.objects[entryName(last)] = bytes.Repeat([]byte{1}, 20)
+	r.bucket.objects[logstore.EntryName(last)] = bytes.Repeat([]byte{1}, 20)
 	wantState("corrupt last entry", last-1)
-	delete(r.bucket.objects, entryName(last-5))
+	delete(r.bucket.objects, logstore.EntryName(last-5))
 	wantState("missing entry", last-6)
-	delete(r.bucket.objects, entryName(first+1))
+	delete(r.bucket.objects, logstore.EntryName(first+1))
 	wantState("missing first entry", first)
 }

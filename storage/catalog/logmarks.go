@@ -10,6 +10,7 @@ import (
 
 	"herringbone/internal/rowsum"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/series"
 )
 
@@ -153,7 +154,7 @@ func markedRows(ctx context.Context, t *transaction, marks map[string][]db.RowCh
 }
 
 // addMarked adds all marked rows to an entry.
-func (e *logEntry) addMarked(ctx context.Context, t *transaction) error {
+func addMarked(ctx context.Context, t *transaction, e *logstore.Entry) error {
 	marks, err := readMarks(ctx, t)
 	if err != nil {
 		return err
@@ -164,7 +165,7 @@ func (e *logEntry) addMarked(ctx context.Context, t *transaction) error {
 }
 
 // applyMarked removes an entry's marks. A database that has all of them already has those rows, or later ones.
-func (e *logEntry) applyMarked(ctx context.Context, t *transaction) error {
+func applyMarked(ctx context.Context, t *transaction, e *logstore.Entry) error {
 	var found int64
 	for page := range slices.Chunk(e.Marks, db.RowsAtOnce) {
 		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name IN (`+db.Placeholders(len(page))+`)`, anyList(page)...))

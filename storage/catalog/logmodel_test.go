@@ -13,6 +13,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -149,7 +150,7 @@ func (m *logModel) useWrongBucket() {
 // failNextUpload lets the next entry arrive at once or later, while its writer sees an error.
 func (m *logModel) failNextUpload() {
 	arrives := m.rand.IntN(2) == 0
-	m.bucket.onPut.Store(&putHook{entryPrefix, func(put func() error) error {
+	m.bucket.onPut.Store(&putHook{logstore.EntryPrefix, func(put func() error) error {
 		if m.late = append(m.late, put); arrives {
 			_ = put()
 		}

@@ -8,13 +8,14 @@ import (
 
 	"herringbone/storage/catalog/bucketlog"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 )
 
 // This file holds what "migrate-storage" and "catalog claim" do to the log. See "Reconciling" in LOG.md.
 
 // look reads the database and the bucket for a command. The catalog was opened without LogOptions.
 func (r *reconciler) look(ctx context.Context) (err error) {
-	r.view, err = r.objects.view(ctx)
+	r.view, err = r.objects.View(ctx)
 	if err != nil {
 		return err
 	}
@@ -31,8 +32,8 @@ func (c *Catalog) OtherBucket(ctx context.Context, o LogOptions) (string, error)
 	if err != nil || p.Log.Bucket == o.Address {
 		return "", err
 	}
-	v, err := logObjects{o.Bucket}.view(ctx)
-	if err != nil || v.head != nil && v.head.SameBranch(p.Log) {
+	v, err := logstore.New(o.Bucket).View(ctx)
+	if err != nil || v.Head != nil && v.Head.SameBranch(p.Log) {
 		return "", err
 	}
 	return p.Log.Bucket, nil
@@ -69,7 +70,7 @@ func (c *Catalog) InviteLog(ctx context.Context, o LogOptions) error {
 	if err := r.owner().Adopt(ctx); err != nil || r.db.Log.Seq == 0 {
 		return err
 	}
-	return r.objects.touch(ctx, invitationName(r.db.Log))
+	return r.objects.Touch(ctx, logstore.InvitationName(r.db.Log))
 }
 
 // ClaimLog makes a bucket and its log continue from the database as it is, and fences all other databases. Entries that the
@@ -94,7 +95,7 @@ func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions, prepare func() err
 			return err
 		}
 	}
-	if r.facts.DB.FormatOne && r.view.last == 0 {
+	if r.facts.DB.FormatOne && r.view.Last == 0 {
 		return nil
 	}
 	if err := c.db.MigrateTo(ctx, schemaOf(logFormat)); err != nil {
@@ -104,7 +105,7 @@ func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions, prepare func() err
 		if err := r.look(ctx); err != nil {
 			return fmt.Errorf("claim the catalog log: %w", err)
 		}
-		if head := r.view.head; head != nil {
+		if head := r.view.Head; head != nil {
 			r.claimed = slices.Insert(r.claimed, 0, head.LogPosition)
 		}
 		err := r.takeOver(ctx, true)

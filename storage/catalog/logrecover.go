@@ -9,6 +9,7 @@ import (
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/bucketlog"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/series"
 )
 
@@ -41,7 +42,7 @@ type reconciler struct {
 	*bucketLog
 	db       logState
 	read     bool // The database has responded.
-	view     logView
+	view     logstore.View
 	facts    bucketlog.Facts
 	silentAt int64 // The end of the log when a challenge went unanswered.
 	writeErr error // Why a challenge could not be written.
@@ -129,7 +130,7 @@ func (r *reconciler) publish(d bucketlog.Decision) {
 		if r.facts.ChoosesOtherLog() {
 			r.c.db.floor.Store(nil)
 		}
-		if head := r.view.head; head != nil {
+		if head := r.view.Head; head != nil {
 			r.observe(Position{Store: head.Store, Epoch: r.db.Epoch, Log: head.LogPosition})
 		}
 		r.outdated.Add(1)
@@ -186,7 +187,7 @@ func (r *reconciler) reportLoss(d bucketlog.Decision) {
 	lostHere := d.State == bucketlog.OtherBucket && !r.facts.Log.Invited && r.db.Log.Bucket == r.Address
 	if d.State == bucketlog.Ahead || lostHere {
 		r.Logger.Warn("the catalog log in the bucket has lost entries, but no data file is missing; restarting the log from the database. Check what removes objects from the bucket",
-			"bucket", r.Place, "database_entry", r.db.Log.Seq, "last_entry", r.view.last)
+			"bucket", r.Place, "database_entry", r.db.Log.Seq, "last_entry", r.view.Last)
 	}
 }
 
@@ -216,7 +217,7 @@ func (r *reconciler) change(ctx context.Context, fn func(*transaction, logState)
 func (r *reconciler) join(ctx context.Context) error {
 	s := r.db
 	r.observe(s.Position)
-	r.sight(r.view.head.LogPosition)
+	r.sight(r.view.Head.LogPosition)
 	r.c.db.SetSchema(s.schema)
 	if r.c.LogUnread() != nil { // Another node may have recovered the database.
 		r.outdated.Add(1)
@@ -224,7 +225,7 @@ func (r *reconciler) join(ctx context.Context) error {
 	r.joined.Store(&LogPosition{Instance: s.Log.Instance, Fingerprint: s.fingerprint})
 	r.provisional.Store(nil)
 	r.slow = false
-	if !r.view.covers(s.Log) && !r.ReadOnly {
+	if !r.view.Covers(s.Log) && !r.ReadOnly {
 		return r.writeCheckpoint(ctx, nil)
 	}
 	return nil
@@ -239,12 +240,12 @@ func (r *reconciler) owner() *owner.Owner {
 func (r *reconciler) checkOwner(ctx context.Context) error {
 	own := r.owner()
 	err := own.Check(ctx)
-	if err == nil && !r.view.covers(r.db.Log) && !r.wroteLastCheckpoint() {
+	if err == nil && !r.view.Covers(r.db.Log) && !r.wroteLastCheckpoint() {
 		err = own.CheckNewest(ctx)
 	}
 	if errors.Is(err, owner.ErrNewerCopy) { // It may be the checkpoint of a node that is starting the log.
-		now, err := r.objects.index(ctx)
-		if err != nil || now.highest > r.view.highest {
+		now, err := r.objects.Index(ctx)
+		if err != nil || now.Highest > r.view.Highest {
 			return thenAgain(err)
 		}
 	}
@@ -259,17 +260,17 @@ func (r *reconciler) checkOwner(ctx context.Context) error {
 
 // wroteLastCheckpoint reports whether the last checkpoint is from this database's attempt to start an epoch.
 func (r *reconciler) wroteLastCheckpoint() bool {
-	e, all := r.db.staged, r.view.checkpoints
-	if e == nil || !e.startsEpoch() || len(all) == 0 {
+	e, all := r.db.staged, r.view.Checkpoints
+	if e == nil || !e.StartsEpoch() || len(all) == 0 {
 		return false
 	}
 	last := all[len(all)-1]
-	return last.epoch <= e.Epoch && last.seq <= e.Seq
+	return last.Epoch <= e.Epoch && last.Seq <= e.Seq
 }
 
 // takeOver appends an entry with a new instance.
 func (r *reconciler) takeOver(ctx context.Context, startEpoch bool) error {
-	var e *logEntry
+	var e *logstore.Entry
 	err := r.change(ctx, func(t *transaction, s logState) error {
 		if err := deleteProperties(ctx, t, refusedProperty); err != nil {
 			return err
@@ -284,7 +285,7 @@ func (r *reconciler) takeOver(ctx context.Context, startEpoch bool) error {
 				return err
 			}
 		}
-		return e.stage(ctx, t)
+		return stageEntry(ctx, t, e)
 	})
 	if err != nil {
 		return err
@@ -293,15 +294,15 @@ func (r *reconciler) takeOver(ctx context.Context, startEpoch bool) error {
 }
 
 // makeEpoch turns the entry that follows a database's position into the first one of an epoch.
-func (r *reconciler) makeEpoch(e *logEntry, at LogPosition) {
+func (r *reconciler) makeEpoch(e *logstore.Entry, at LogPosition) {
 	v := r.view
-	e.Previous, e.Seq, e.Epoch = "", v.last+1, max(at.Epoch+1, time.Now().UnixMilli())
-	lostEnd := v.last == 0 || at.Seq > v.last || v.highest > e.Seq
+	e.Previous, e.Seq, e.Epoch = "", v.Last+1, max(at.Epoch+1, time.Now().UnixMilli())
+	lostEnd := v.Last == 0 || at.Seq > v.Last || v.Highest > e.Seq
 	if lostEnd {
-		e.Seq = max(v.last, v.highest) + 1
+		e.Seq = max(v.Last, v.Highest) + 1
 	}
-	if v.head != nil {
-		e.Epoch = max(e.Epoch, v.head.Epoch+1)
+	if v.Head != nil {
+		e.Epoch = max(e.Epoch, v.Head.Epoch+1)
 	}
 	if len(r.claimed) > 0 && r.claimed[0].Seq > 0 {
 		e.StartBranch(newLogID(), false, r.claimed...)

@@ -9,6 +9,7 @@ import (
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/bucketlog"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/series"
 )
 
@@ -32,16 +33,16 @@ const (
 func (r *reconciler) refuse(ctx context.Context, d bucketlog.Decision) error {
 	switch {
 	case d.State == bucketlog.NewDisk:
-		r.waitingAt = cmp.Or(r.waitingAt, r.view.last)
+		r.waitingAt = cmp.Or(r.waitingAt, r.view.Last)
 		if !r.ReadOnly { // If the store uses another database, its answers end the wait.
-			if err := r.objects.touch(ctx, challengeName(r.view.last+1)); err != nil {
+			if err := r.objects.Touch(ctx, logstore.ChallengeName(r.view.Last+1)); err != nil {
 				return err
 			}
 		}
 	case d.Permission == bucketlog.InUse && !r.db.refused:
 		// Otherwise a copy that is restarted again and again would take over at the original's next restart.
 		err := r.change(ctx, func(t *transaction, _ logState) error {
-			return writeBucketProperty(ctx, t, refusedProperty, r.view.writer())
+			return writeBucketProperty(ctx, t, refusedProperty, r.view.Writer())
 		})
 		if err != nil {
 			return err
@@ -63,13 +64,13 @@ func (r *reconciler) explainState(state bucketlog.Row) error {
 	case bucketlog.Restoring:
 		return db.ErrPartlyRestored
 	case bucketlog.Corrupt:
-		return fmt.Errorf("%s is corrupt. %s", entryName(r.view.last), salvageAdvice)
+		return fmt.Errorf("%s is corrupt. %s", logstore.EntryName(r.view.Last), salvageAdvice)
 	case bucketlog.NewDisk:
 		return fmt.Errorf("the database is empty and this node's data directory is new, so it is waiting for another node of the store (last written by %s) to recover the database. "+
-			"If all data directories were lost, stop this node and run \"herringbone catalog rebuild\". A new store needs its own bucket or prefix", r.view.writer())
+			"If all data directories were lost, stop this node and run \"herringbone catalog rebuild\". A new store needs its own bucket or prefix", r.view.Writer())
 	case bucketlog.Foreign:
 		return series.Errorf(ErrWrongHistory, "%s belongs to another catalog (last written by %s). Two catalogs would delete each other's files, so use a separate bucket or prefix for this node. "+
-			"If the other catalog was lost and this node replaces it, run \"herringbone catalog rebuild\"", r.Place, r.view.writer())
+			"If the other catalog was lost and this node replaces it, run \"herringbone catalog rebuild\"", r.Place, r.view.Writer())
 	case bucketlog.OtherRestore:
 		return series.Errorf(ErrWrongHistory, "the store was restored from a backup, and this node's database or data directory does not belong to the same restore as %s: "+
 			"check bucket.url and catalog.url, or start this node with an empty data directory", r.Place)
@@ -86,7 +87,7 @@ func (r *reconciler) explainState(state bucketlog.Row) error {
 	case bucketlog.Incomplete:
 		return r.errIncomplete()
 	case bucketlog.Stale:
-		if r.view.last == 0 || r.facts.NeedsMove() {
+		if r.view.Last == 0 || r.facts.NeedsMove() {
 			return series.Errorf(ErrWrongHistory, "the catalog is stale, and %s has no log entries to catch up from. %s", r.Place, owner.Remedies)
 		}
 		return series.Errorf(ErrLogBehind, "the catalog is stale: its database and the log in %s both lack commits that this node has seen, so the bucket was restored to an earlier state. "+
@@ -97,7 +98,7 @@ func (r *reconciler) explainState(state bucketlog.Row) error {
 }
 
 func (r *reconciler) explainPermission(row bucketlog.Row) error {
-	writer := r.view.writer()
+	writer := r.view.Writer()
 	switch row {
 	case bucketlog.QueryOnly:
 		return errNeedsWriter
@@ -148,7 +149,7 @@ func (r *reconciler) errForked() error {
 
 func (r *reconciler) errDestinationAhead() error {
 	return series.Errorf(ErrWrongBucket, "the store was not moved: %s has commits of this store that this catalog lacks (last written by %s). "+
-		"If they are from a trial with a copy of the store, use an empty bucket or prefix. If the store already ran there, it needs no migration", r.Place, r.view.writer())
+		"If they are from a trial with a copy of the store, use an empty bucket or prefix. If the store already ran there, it needs no migration", r.Place, r.view.Writer())
 }
 
 // missingFiles describes the result of countFiles.
@@ -170,7 +171,7 @@ func (r *reconciler) errIncomplete() error {
 	switch {
 	case r.facts.Rebuilt():
 		return r.errIncompleteLog()
-	case r.view.last > 0:
+	case r.view.Last > 0:
 		return series.Errorf(ErrLogBehind, "%s, and its log has lost commits, so it was restored to an earlier state. Nothing was changed. "+
 			"To continue from the bucket, stop all nodes and run \"herringbone catalog rebuild\" %s. %s", r.missingFiles(), emptyFirst, lostAdvice)
 	case files.Missing == files.Live:

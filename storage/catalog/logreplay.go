@@ -3,37 +3,34 @@ package catalog
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/series"
 )
 
 // This file applies the entries that a database lacks.
 
-// replayBatch is how many entries are downloaded at once, and applied in one transaction.
-const replayBatch = 16
-
 // replay brings the database closer to the end of the log.
 func (r *reconciler) replay(ctx context.Context) error {
 	if r.db.Log.Seq == 0 || r.db.Log.Fingerprint != "" {
-		r.Logger.Warn("the catalog database is empty or has lost commits; recovering from the log in the bucket", "database_entry", r.db.Log.Seq, "last_entry", r.view.last,
-			"last_writer", r.view.writer())
+		r.Logger.Warn("the catalog database is empty or has lost commits; recovering from the log in the bucket", "database_entry", r.db.Log.Seq, "last_entry", r.view.Last,
+			"last_writer", r.view.Writer())
 		r.c.metrics.wentBack.Inc()
 	}
-	if r.db.Log.Seq == 0 || r.db.Log.Seq >= r.view.last {
+	if r.db.Log.Seq == 0 || r.db.Log.Seq >= r.view.Last {
 		return r.loadCheckpoint(ctx, r.db.Log, errors.New("the database cannot continue from a log entry"))
 	}
-	farBehind := r.view.last-r.db.Log.Seq > 2*checkpointEntries
-	if farBehind && !r.db.marks && r.view.checkpointAfter(r.db.Log) {
+	farBehind := r.view.Last-r.db.Log.Seq > 2*checkpointEntries
+	if farBehind && !r.db.marks && r.view.CheckpointAfter(r.db.Log) {
 		if err := r.loadCheckpoint(ctx, r.db.Log, errBehind); !errors.Is(err, series.ErrCorrupt) {
 			return err
 		}
 	}
-	for r.db.Log.Seq < r.view.last {
-		entries, err := r.objects.download(ctx, r.db.Log, r.view.last)
+	for r.db.Log.Seq < r.view.Last {
+		entries, err := r.objects.Download(ctx, r.db.Log, r.view.Last)
 		if len(entries) == 0 && errors.Is(err, series.ErrCorrupt) {
 			return r.loadCheckpoint(ctx, r.db.Log, err)
 		} else if len(entries) == 0 {
@@ -49,9 +46,9 @@ func (r *reconciler) replay(ctx context.Context) error {
 	return nil
 }
 
-func applyEntries(ctx context.Context, t *transaction, entries []*logEntry) error {
+func applyEntries(ctx context.Context, t *transaction, entries []*logstore.Entry) error {
 	for _, e := range entries {
-		if err := e.apply(ctx, t); err != nil {
+		if err := applyEntry(ctx, t, e); err != nil {
 			return err
 		}
 	}
@@ -60,14 +57,14 @@ func applyEntries(ctx context.Context, t *transaction, entries []*logEntry) erro
 
 // downloadToOrigin returns the entries after a checkpoint that a tentative database has already applied. They are older than
 // its marks, so they must be applied before the marked rows are put back. In a replay, they would overwrite those rows.
-func (r *reconciler) downloadToOrigin(ctx context.Context, at LogPosition) (all []*logEntry, err error) {
+func (r *reconciler) downloadToOrigin(ctx context.Context, at LogPosition) (all []*logstore.Entry, err error) {
 	origin := r.db.Log.Origin
 	if !r.db.Log.Tentative || origin.Epoch != at.Epoch {
 		return nil, nil
 	}
-	last := min(origin.Seq, r.view.last)
+	last := min(origin.Seq, r.view.Last)
 	for at.Seq < last {
-		entries, err := r.objects.download(ctx, at, last)
+		entries, err := r.objects.Download(ctx, at, last)
 		if err != nil {
 			return nil, err
 		}
@@ -75,31 +72,6 @@ func (r *reconciler) downloadToOrigin(ctx context.Context, at LogPosition) (all 
 		at = all[len(all)-1].LogPosition
 	}
 	return all, nil
-}
-
-// download returns a batch of the entries that continue from at, up to number last, and why it is incomplete.
-func (b logObjects) download(ctx context.Context, at LogPosition, last int64) ([]*logEntry, error) {
-	entries := make([]*logEntry, min(last-at.Seq, replayBatch))
-	errs := make([]error, len(entries))
-	var downloads sync.WaitGroup
-	for i := range entries {
-		downloads.Go(func() { entries[i], errs[i] = b.entry(ctx, at.Seq+1+int64(i)) })
-	}
-	downloads.Wait()
-	x, err := b.index(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for i, e := range entries {
-		if errs[i] != nil {
-			return entries[:i], errs[i]
-		}
-		if e.Seq < x.trimmed || e.Previous != at.ID {
-			return entries[:i], series.Errorf(series.ErrCorrupt, "%s does not continue the database's history", entryName(e.Seq))
-		}
-		at = e.LogPosition
-	}
-	return entries, nil
 }
 
 // advance runs a transaction that moves the database to a position that it did not stage.
@@ -132,16 +104,16 @@ func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
 	if err != nil {
 		return err
 	}
-	v, err := logObjects{b}.viewFor(ctx, c.db, p)
-	otherStore := v.head != nil && p.Store != "" && p.Store != v.head.Store
-	if err != nil || v.last == 0 || otherStore {
+	v, err := viewFor(ctx, logstore.New(b), c.db, p)
+	otherStore := v.Head != nil && p.Store != "" && p.Store != v.Head.Store
+	if err != nil || v.Last == 0 || otherStore {
 		return err
 	}
 	end := p.Log
-	if v.head != nil {
-		end = v.head.LogPosition
+	if v.Head != nil {
+		end = v.Head.LogPosition
 	}
-	end.Seq = v.last
+	end.Seq = v.Last
 	for try := 0; err == nil && p.Log.Behind(end) && try < 10; try++ { // A running node may be about to apply the entry.
 		err = work.Sleep(ctx, 100*time.Millisecond)
 		if err == nil {

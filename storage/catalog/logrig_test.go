@@ -16,6 +16,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/logstore"
 )
 
 var errInjected = errors.New("injected failure")
@@ -117,7 +118,9 @@ func (b *memoryBucket) Delete(_ context.Context, name string) error {
 func (b *memoryBucket) List(_ context.Context, prefix string, fn func(bucket.Info) error) error {
 	var names []string
 	err := b.request(func() error { names = slices.Sorted(maps.Keys(b.objects)); return nil })
-	entries := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasPrefix(name, entryPrefix) || strings.Contains(name, ".") })
+	entries := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return !strings.HasPrefix(name, logstore.EntryPrefix) || strings.Contains(name, ".")
+	})
 	hidden := entries[max(0, len(entries)-int(b.lag.Load())):]
 	for _, name := range names {
 		if err == nil && strings.HasPrefix(name, prefix) && !slices.Contains(hidden, name) {
@@ -261,7 +264,7 @@ func (r *logRig) durable(c *Catalog) (rows []string) {
 // upload stores the files that an edit adds.
 func (r *logRig) upload(e Edit) Edit {
 	for _, f := range e.Add {
-		r.must(logObjects{r.bucket}.touch(r.t.Context(), f.Name))
+		r.must(logstore.New(r.bucket).Touch(r.t.Context(), f.Name))
 	}
 	return e
 }

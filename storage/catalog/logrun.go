@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/internal/work"
+	"herringbone/storage/catalog/logstore"
 )
 
 // This file keeps a running node in step with the log. See LOG.md.
@@ -140,13 +141,13 @@ func (l *bucketLog) probe(ctx context.Context, p LogPosition, lookAhead bool) (c
 		}
 	}
 	if !l.ReadOnly {
-		challenged, err = l.objects.exists(ctx, challengeName(p.Seq+1))
+		challenged, err = l.objects.Exists(ctx, logstore.ChallengeName(p.Seq+1))
 		if err != nil {
 			return false, false, err
 		}
 	}
 	if lookAhead || challenged || l.ReadOnly {
-		doubtful, err = l.objects.exists(ctx, entryName(p.Seq+1))
+		doubtful, err = l.objects.Exists(ctx, logstore.EntryName(p.Seq+1))
 	}
 	return challenged && !doubtful, doubtful, err
 }

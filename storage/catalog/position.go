@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -24,7 +25,7 @@ const (
 )
 
 // ErrWrongHistory means that a catalog is not the continuation of the one that a node has been using.
-var ErrWrongHistory = series.Errorf(series.ErrInvalid, "the catalog does not match the data directory")
+var ErrWrongHistory = db.ErrWrongHistory
 
 // Position is a point in the history of a store.
 type Position struct {

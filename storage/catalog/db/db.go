@@ -22,6 +22,9 @@ import (
 // ErrUnavailable means that the database cannot be reached now. Errors that wrap it also wrap series.ErrOverload.
 var ErrUnavailable = errors.New("the catalog database is unavailable")
 
+// ErrWrongHistory means that a catalog is not the continuation of the one that a node has been using.
+var ErrWrongHistory = series.Errorf(series.ErrInvalid, "the catalog does not match the data directory")
+
 // DB is a database. Its fields hold what differs between SQLite and PostgreSQL, which both understand all SQL outside their files.
 // It is safe for concurrent use.
 type DB struct {

@@ -20,6 +20,9 @@ var migrations embed.FS
 // BaseSchema is the schema version that Migrate creates. Each later migration is a format version of the store.
 const BaseSchema = 12
 
+// SchemaOf returns the schema version of a format version.
+func SchemaOf(f series.StoreFormat) int64 { return BaseSchema + int64(f-series.BaseFormat) }
+
 // Schema returns the schema version as of the last migration or SetSchema.
 func (d *DB) Schema() int64 { return d.schema.Load() }
 
