@@ -63,6 +63,7 @@ var doors = map[string]string{
 	"github.com/prometheus/prometheus/promql": "promql",
 	"github.com/prometheus/prometheus/web":    "promql",
 	"github.com/parquet-go/parquet-go":        "storage/block",
+	"github.com/DataDog/zstd":                 "storage/block",
 	"github.com/apache/iceberg-go":            "storage/iceberg",
 	"github.com/duckdb":                       "sql/duck",
 	"github.com/landlock-lsm":                 "sql/duck",

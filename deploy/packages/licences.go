@@ -15,7 +15,7 @@ import (
 	"golang.org/x/mod/module"
 )
 
-var isLicence = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)`)
+var isLicence = regexp.MustCompile(`(?i)^((zstd_)?licen[cs]e|copying|notice|patents)`)
 
 // licences writes the licences of what is built into the programs beside their own, as most of them
 // demand of whoever passes a program on.

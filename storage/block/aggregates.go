@@ -229,9 +229,7 @@ type aggregatePages struct{ pageReader }
 
 // readColumn decodes one column of a page group into d, whose memory it may reuse.
 func (p *aggregatePages) readColumn(group *Group, kind int, d *decoded) error {
-	if err := p.open(); err != nil {
-		return err
-	}
+	p.open()
 	defer p.close()
 	times, values := d.times, d.values
 	*d = decoded{group: -1}

@@ -146,9 +146,7 @@ func readPart[T indexPart](ctx context.Context, f *File, at location, parse func
 	defer release()
 	return loadPart(ctx, f.indexes, key, func() (part T, err error) {
 		p := pageReader{file: &f.file}
-		if err := p.open(); err != nil {
-			return part, err
-		}
+		p.open()
 		defer p.close()
 		p.stored = resize(p.stored, int(at.size))
 		crc, err := encoding.Read(f.file.File, f.file.Name, p.stored, at.offset, at.crc, nil)

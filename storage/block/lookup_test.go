@@ -383,7 +383,7 @@ func TestTemporaryLabelsAreNotCached(t *testing.T) {
 func FuzzSplitIndex(f *testing.F) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	file := write(f, Options{BlockSeries: 2, PageRows: 20}, churningSeries(rnd, 12))
-	z, original := orPanic(encoding.TakeInflater()), file.open(f).own
+	z, original := encoding.TakeInflater(), file.open(f).own
 	_, rootBody, _, err := parseBlob(file.bytes[file.meta.Tail:], z)
 	if err != nil {
 		f.Fatal(err)

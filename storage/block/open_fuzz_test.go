@@ -58,10 +58,7 @@ func FuzzOpenAggregates(f *testing.F) {
 // way through.
 func FuzzIndex(f *testing.F) {
 	whole := small(f)
-	z, err := encoding.TakeInflater()
-	if err != nil {
-		f.Fatal(err)
-	}
+	z := encoding.TakeInflater()
 	blob := whole.bytes[whole.meta.Tail:] // Magic, version, codec, two lengths, the body; see FORMAT.md.
 	raw, size := binary.LittleEndian.Uint64(blob[6:]), binary.LittleEndian.Uint64(blob[14:])
 	body, err := z.Inflate(nil, blob[22:22+size], int(raw))

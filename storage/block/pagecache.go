@@ -503,15 +503,10 @@ type pageScratch struct {
 
 var scratchPool = sync.Pool{New: func() any { return new(pageScratch) }}
 
-// open takes a decompressor and working memory. Unless it fails, the caller must call close.
-func (p *pageReader) open() error {
-	z, err := encoding.TakeInflater()
-	if err != nil {
-		return err
-	}
+// open takes a decompressor and working memory. The caller must call close.
+func (p *pageReader) open() {
 	p.pageScratch = scratchPool.Get().(*pageScratch)
-	p.inflater = z
-	return nil
+	p.inflater = encoding.TakeInflater()
 }
 
 // close returns what open took.

@@ -231,9 +231,7 @@ func (p *samplePages) fetch(g *Group, partial bool, spare *decoded) (held, error
 
 // read loads a group into d with fill, and reuses the memory of d.
 func (p *samplePages) read(group *Group, d *decoded, fill func(*Group, *decoded) error) error {
-	if err := p.open(); err != nil {
-		return err
-	}
+	p.open()
 	defer p.close()
 	spare := d.histograms
 	// The group is -1 until all is well.

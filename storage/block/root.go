@@ -242,10 +242,7 @@ func (f *File) fetchTail(ctx context.Context, n int64) error {
 
 // parseIndex parses the result of verifiedIndex.
 func (f *File) parseIndex(b []byte) (*root, error) {
-	z, err := encoding.TakeInflater()
-	if err != nil {
-		return nil, err
-	}
+	z := encoding.TakeInflater()
 	defer z.Release()
 	t, err := parse(f.file.Form, b, f.tail.offset, z)
 	if err != nil {
