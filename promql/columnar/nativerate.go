@@ -18,7 +18,8 @@ import (
 // histogramDecoder decodes consecutive samples of a series, and compares each with the previous one.
 type histogramDecoder struct {
 	decoded [2]series.HistogramDecoder // Used in turn.
-	count   int                        // Since the last restart.
+	count   int                        // Of decoded samples, since the last restart.
+	encoded series.EncodedHistogram    // The latest sample.
 	isReset bool
 	totals  histogram.FloatHistogram
 }
@@ -33,6 +34,11 @@ func (d *histogramDecoder) latest() *histogram.FloatHistogram {
 // Prometheus' engine reads, it trusts no stored hint except that of a gauge.
 func (d *histogramDecoder) next(encoded series.EncodedHistogram) (continues bool) {
 	previous := d.latest()
+	if d.isIdleCounter(encoded) {
+		previous.CounterResetHint, d.isReset = histogram.NotCounterReset, false
+		return true
+	}
+	d.encoded = encoded
 	d.count++
 	d.decoded[d.count%2].Decode(encoded)
 	h := d.latest()
@@ -50,6 +56,16 @@ func (d *histogramDecoder) next(encoded series.EncodedHistogram) (continues bool
 	}
 	h.CounterResetHint = histogram.NotCounterReset
 	return previous.CounterResetHint != histogram.GaugeType && sameBoundaries(previous, h)
+}
+
+// isIdleCounter reports whether a sample repeats the latest one, so that it need not be decoded. Boundaries that are NaN never
+// equal themselves.
+func (d *histogramDecoder) isIdleCounter(encoded series.EncodedHistogram) bool {
+	if d.count == 0 || encoded != d.encoded {
+		return false
+	}
+	h := d.latest()
+	return h.CounterResetHint != histogram.GaugeType && sameBoundaries(h, h)
 }
 
 // current returns the latest sample, which is valid until the next call. Without buckets, only its hint can show a reset.
