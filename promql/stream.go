@@ -11,7 +11,6 @@ import (
 	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/util/jsonutil"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 )
 
@@ -231,22 +230,39 @@ func (s jsonStream) series(one *prom.Series) {
 // floats writes the points of a series. A value that repeats is formatted once.
 func (s jsonStream) floats(points []prom.FPoint) {
 	value := make([]byte, 0, 32)
-	s.WriteArrayStart()
+	b := append(s.Buffer(), '[')
 	for i, p := range points {
 		if i == 0 || math.Float64bits(p.F) != math.Float64bits(points[i-1].F) {
 			value = appendValue(value[:0], p.F)
 		}
 		if i > 0 {
-			s.WriteMore()
+			b = append(b, ',')
 		}
-		s.SetBuffer(append(s.Buffer(), '['))
-		jsonutil.MarshalTimestamp(p.T, s.Stream)
-		s.SetBuffer(append(append(append(s.Buffer(), ',', '"'), value...), '"', ']'))
-		if s.piece(); s.Error != nil {
+		b = appendTimestamp(append(b, '['), p.T)
+		b = append(append(append(b, ',', '"'), value...), '"', ']')
+		if len(b) < pieceBytes {
+			continue
+		}
+		s.SetBuffer(b)
+		s.piece()
+		if s.Error != nil {
 			return
 		}
+		b = s.Buffer()
 	}
-	s.WriteArrayEnd()
+	s.SetBuffer(append(b, ']'))
+}
+
+// appendTimestamp appends the text of jsonutil.MarshalTimestamp: seconds, with three decimals unless they are all zero.
+func appendTimestamp(b []byte, t int64) []byte {
+	if t < 0 {
+		b, t = append(b, '-'), -t
+	}
+	b = strconv.AppendInt(b, t/1000, 10)
+	if ms := t % 1000; ms != 0 {
+		b = append(b, '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10))
+	}
+	return b
 }
 
 // appendValue appends the text of jsonutil.MarshalFloat, without the quotes.

@@ -154,14 +154,17 @@ func withoutAbsent[T any](column []T, values []float64, first int) []T {
 type placement struct {
 	times []int64
 	known bool
+	used  bool // set has been called.
 }
 
 func (p *placement) fits(times []int64) bool { return p.known && slices.Equal(times, p.times) }
 
-// set remembers times, unless comparing them would cost more than matching the steps again.
+// set remembers times, unless comparing them would cost more than matching the steps again. It skips the first series, which is
+// often the only one.
 func (p *placement) set(times []int64, steps int) {
 	const maxSamplesPerStep = 8
-	p.known = len(times) <= maxSamplesPerStep*steps
+	p.known = p.used && len(times) <= maxSamplesPerStep*steps
+	p.used = true
 	if p.known {
 		p.times = append(p.times[:0], times...)
 	}
