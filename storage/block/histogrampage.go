@@ -52,7 +52,7 @@ func (p *histogramPage) rows(from, to int) ([]series.EncodedHistogram, error) {
 			continue
 		}
 		rows[i] = selected[start+lengthBytes : end]
-		if isRepeat := i > 0 && rows[i] == rows[i-1]; isRepeat {
+		if isRepeat := i > 0 && rows[i] != "" && rows[i] == rows[i-1]; isRepeat {
 			continue
 		}
 		if err := checker.Check(rows[i]); err != nil {

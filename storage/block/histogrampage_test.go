@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/block/encoding"
 	"herringbone/storage/series"
 )
 
@@ -26,5 +27,16 @@ func TestOnlySelectedHistogramsAreChecked(t *testing.T) {
 	}
 	if err := pages.Append(&got, group, 0, 2, start, start+1, start+1); !errors.Is(err, series.ErrCorrupt) {
 		t.Errorf("the malformed row: %v", err)
+	}
+}
+
+// A float's row is empty too, and the check skips a row that repeats the one before it.
+func TestAnEmptyHistogramAfterAFloatIsMalformed(t *testing.T) {
+	var p histogramPage
+	if err := p.index(make([]byte, lengthBytes), 2, []encoding.Run{{Value: 0, N: 1}, {Value: 1, N: 1}}); err != nil {
+		t.Fatal(err)
+	}
+	if rows, err := p.rows(0, 2); err == nil {
+		t.Errorf("got %q", rows)
 	}
 }
