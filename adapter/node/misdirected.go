@@ -90,7 +90,7 @@ func isUnrouted(pattern string) bool { return pattern == "" || pattern == "/api/
 // signals also send traces and logs, which are not.
 func mayHaveSamples(req *http.Request) bool {
 	isOtherSignal := strings.HasSuffix(req.URL.Path, "/v1/traces") || strings.HasSuffix(req.URL.Path, "/v1/logs")
-	looksLikeWrite := isProtobuf(req) || req.URL.Path == "/"
+	looksLikeWrite := isProtobuf(req) || req.URL.Path == "/" && req.ContentLength != 0
 	return req.Method == http.MethodPost && looksLikeWrite && !isOtherSignal
 }
 
