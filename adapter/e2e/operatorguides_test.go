@@ -15,7 +15,7 @@ import (
 	"herringbone/internal/tier"
 )
 
-// TestOperatorGuides runs the "sh guide" blocks of each page in order, and checks what the page promises.
+// TestOperatorGuides runs the "sh guide" blocks of each page in order, applies the retention rules between them, and checks what the page promises.
 func TestOperatorGuides(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
@@ -28,9 +28,12 @@ func TestOperatorGuides(t *testing.T) {
 rule_files: ['%s/*.rules.yml']
 receive_relabel_configs: [{action: labeldrop, regex: environment}]
 `
-	if err := os.WriteFile(n.config, fmt.Appendf(nil, config, h.cwd), 0o600); err != nil {
-		t.Fatal(err)
+	configure := func(more string) {
+		if err := os.WriteFile(n.config, []byte(fmt.Sprintf(config, h.cwd)+more), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
+	configure("")
 	n.startReady()
 	now := time.Now()
 	counter := func(end time.Time, first, perMinute float64, pairs ...string) sent {
@@ -43,13 +46,13 @@ receive_relabel_configs: [{action: labeldrop, regex: environment}]
 	old := now.Add(-35*24*time.Hour + 30*time.Minute)
 	n.mustSend(protocolTwo, []sent{
 		counter(old, 0, 60, "http_requests_total", "pod", "a"), counter(old, 0, 120, "http_requests_total", "pod", "b"),
-		counter(now.Add(-time.Second), 0, 1, "orders_total", "env", "prod"), counter(now, 1, 0, "new_total"),
+		counter(now, 0, 1, "orders_total", "env", "prod"), counter(now, 1, 0, "new_total"),
 		counter(now.Add(5*time.Minute), 1, 0, "up", "job", "shop"), counter(now, 0, 1, "latency_bucket", "vmrange", "1.000e+00...1.136e+00"),
 	})
 
 	remaining := map[string][]codeBlock{}
 	for _, b := range docBlocks(t) {
-		if page := filepath.Base(b.file); b.kind == "sh guide" {
+		if page := filepath.Base(b.file); b.kind == "sh guide" || b.kind == "yaml" && page == "cardinality.md" {
 			remaining[page] = append(remaining[page], b)
 		}
 	}
@@ -58,6 +61,10 @@ receive_relabel_configs: [{action: labeldrop, regex: environment}]
 		for _, want := range outputs {
 			b := remaining[page][0]
 			remaining[page] = remaining[page][1:]
+			if b.kind == "yaml" {
+				configure(b.text)
+				b.text = "curl --fail-with-body -X POST http://" + documented + "/-/reload"
+			}
 			b.text = "OLDEST=" + old.Add(-time.Hour).UTC().Format(time.RFC3339) + "\n" + b.text
 			if out := h.runShell(t, b); !strings.Contains(out, want) {
 				t.Fatalf("%v: the output lacks %s:\n%s", b, want, out)
@@ -82,7 +89,7 @@ receive_relabel_configs: [{action: labeldrop, regex: environment}]
 	next("expensive-queries.md", "")
 	panelShows("up", `"1"]`)
 
-	next("cardinality.md", "", "", `"1"]`, "")
+	next("cardinality.md", "", "", "", `"1"]`, "")
 	if _, err := n.do("POST", "/-/flush", "", nil); err != nil {
 		t.Fatal(err)
 	}
@@ -92,9 +99,9 @@ receive_relabel_configs: [{action: labeldrop, regex: environment}]
 	panelShows("http_requests_total offset 35d", empty)
 	panelShows("round(service:http_requests:rate5m offset 35d)", `"3"]`)
 
-	next("renaming.md", "60 samples", "60 samples", "")
+	next("renaming.md", "60 samples", "60 samples")
 	panelShows(`count_over_time(shop_orders_total{environment="prod",env=""}[1d])`, `"60"]`)
-	panelShows("orders_total[1d]", empty)
+	panelShows(`count_over_time(orders_total{env="prod"}[1d])`, `"60"]`)
 
 	next("victoriametrics-differences.md", "totals.rules.yml", `"60"]`, `["latency_bucket"]`)
 	panelShows("rate(shop_orders_total[1m])", empty)
