@@ -54,6 +54,13 @@ func (l *ledger) note(in map[string]bool, rec string) {
 // so the seed decides in which order they do that.
 func pause(rng *rand.Rand) { time.Sleep(time.Duration(1 + rng.Int64N(int64(time.Second)))) }
 
+// newClock returns the generator for one goroutine's pauses.
+func (l *ledger) newClock() *rand.Rand {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return rand.New(rand.NewPCG(l.rng.Uint64(), 0))
+}
+
 // random returns a record of a length that makes frames share and span pages.
 func (l *ledger) random(writer, i int) string {
 	l.mu.Lock()
@@ -96,8 +103,7 @@ func (l *ledger) run(t *testing.T) {
 	if err := fsys.MkdirAll(l.disk, "/wal"); err != nil {
 		t.Fatal(err)
 	}
-	newClock := func() *rand.Rand { return rand.New(rand.NewPCG(l.rng.Uint64(), 0)) }
-	diskClock := newClock() // A segment has one operation in progress at a time.
+	diskClock := l.newClock() // A segment has one operation in progress at a time.
 	l.disk.SetHook(func(fsystest.Op) error {
 		pause(diskClock)
 		l.lose(3)
@@ -111,7 +117,7 @@ func (l *ledger) run(t *testing.T) {
 		}
 		var writers sync.WaitGroup
 		for w := range 4 {
-			clock := newClock()
+			clock := l.newClock()
 			writers.Go(func() { l.write(t, s, int(seq)*4+w, clock) })
 		}
 		writers.Wait()
