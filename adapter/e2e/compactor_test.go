@@ -26,7 +26,8 @@ scrub: {rate: 0B}
 `
 
 // daysAgo is the midnight (UTC) so many days before the last one. Files end at midnight, so samples that begin there
-// make the same files at whatever time a test runs.
+// make the same files at whatever time a test runs. Their week, month or year may have only just ended, so a test that needs aggregates
+// of them downsamples after a second.
 func daysAgo(days int) time.Time { return time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, -days) }
 
 // fillDays writes one metric a day and flushes, for days before now.
