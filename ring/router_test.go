@@ -211,6 +211,10 @@ func TestResultOfPartlyFailedWrite(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // Shard 1 has no node to wait for.
 	w, err := newRouter(node, countingSink{}).Append(ctx, "t", b)
+	// The write has left a read of the members running, which saves them in the test's directory. This waits for it.
+	if err := node.look(t.Context()); err != nil {
+		t.Error(err)
+	}
 	if err == nil || w.Samples != 20-len(failed) || !slices.Equal(w.FailedKeys, failed) {
 		t.Errorf("result %+v, error %v; want %d failed series", w, err, len(failed))
 	}
