@@ -203,7 +203,9 @@ func TestRandomHistogramsAndStartTimestamps(t *testing.T) {
 				fellBack++
 				isMixed := why == errMixedTypes.Error() && strings.Contains(q.text, "mixed")
 				// Whether Prometheus warns about adding totals across a reset depends on the samples that it happens to skip.
-				mayWarn := why == errNativeAnnotation.Error() && addsTotalsOfSelector.MatchString(q.text)
+				// With start timestamps, a window with one sample has a rate too, which keeps the hint of that sample.
+				keepsHints := j.options.UseStarts || !strings.Contains(q.text, "[")
+				mayWarn := why == errNativeAnnotation.Error() && addsTotals.MatchString(q.text) && keepsHints
 				isRawCounter := why == errCumulativeResult.Error() && !strings.ContainsAny(q.text, "[_") && !strings.Contains(q.text, "gauge")
 				expected := isMixed || mayWarn || isRawCounter
 				if !expected && len(j.wanted(q).annotations()) == 0 {
@@ -218,7 +220,7 @@ func TestRandomHistogramsAndStartTimestamps(t *testing.T) {
 	t.Logf("%d of %d queries fell back", fellBack, asked)
 }
 
-var addsTotalsOfSelector = regexp.MustCompile(`^histogram_(count|sum|avg)\(+sum[^\[]*$`)
+var addsTotals = regexp.MustCompile(`^histogram_(count|sum|avg)\(+sum`)
 
 func manyObservers(t *testing.T) *judge {
 	g, m := &generator{Rand: seed.Rand(t)}, &seriestest.Memory{}
