@@ -2,8 +2,13 @@ package compactor
 
 import (
 	"io"
+	"strings"
 	"testing"
 	"time"
+
+	"herringbone/compactor/compacttest"
+	"herringbone/internal/fsys"
+	"herringbone/storage/manifest"
 )
 
 func TestCollectLeavesQueriesTheirFiles(t *testing.T) {
@@ -49,5 +54,21 @@ func TestCollectDeletesWhatCompactionReplacedWhateverItsShare(t *testing.T) {
 	y.must(y.Collect(t.Context(), y.now.Add(2*hours)))
 	if got := y.metric("herringbone_compactor_collected_files_total"); got != 8 {
 		t.Errorf("%v files collected", got)
+	}
+}
+
+// A cache can have a copy of a file that the bucket has lost. The input of that file then holds the only durable copy of its samples.
+func TestCollectionLooksForLiveFilesBehindTheCache(t *testing.T) {
+	y := newTestNode(t, func(o *Options) { o.Stored = compacttest.New(t, fsys.OS, t.TempDir()).Bucket })
+	input := y.add(nil)[0]
+	output := y.file(func(f *manifest.File) { f.Level = 1 })
+	y.rig.Edit(manifest.Edit{Add: []manifest.File{output}, Remove: []string{input.ID}})
+
+	err := y.Collect(t.Context(), y.now.Add(1000*hours))
+	if err == nil || !strings.Contains(err.Error(), output.Name) {
+		t.Errorf("got %v, want an error about %s", err, output.Name)
+	}
+	if !y.has(input.Name) {
+		t.Error("the input was deleted")
 	}
 }

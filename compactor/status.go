@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -61,18 +60,6 @@ type QuarantineRecord struct {
 	Found time.Time `json:"found"`
 }
 
-// calendar is a time for people; nil for one that means "without end".
-func calendar(ms int64) *time.Time {
-	if ms < math.MinInt64/1000000 || ms > math.MaxInt64/1000000 {
-		return nil
-	}
-	t := time.UnixMilli(ms).UTC()
-	if t.Year() < 0 || t.Year() > 9999 { // JSON has no others.
-		return nil
-	}
-	return &t
-}
-
 // ReceiptRecord is the receipt of a delete.
 type ReceiptRecord struct {
 	ID       string     `json:"id"`
@@ -93,11 +80,11 @@ type ReceiptRecord struct {
 func receiptOf(t *manifest.Tombstone) ReceiptRecord {
 	r := ReceiptRecord{
 		ID: t.ID, Tenant: string(t.Tenant), State: "hidden", Matchers: plan.Selector(t.Matchers).String(),
-		Start: calendar(t.MinT), End: calendar(t.MaxT), Created: time.UnixMilli(t.Created).UTC(),
+		Start: retention.StatusTime(t.MinT), End: retention.StatusTime(t.MaxT), Created: time.UnixMilli(t.Created).UTC(),
 		RowsHidden: t.Hidden, RowsPurged: t.Purged, FilesRewritten: t.Rewritten,
 	}
 	if t.Done != 0 {
-		r.State, r.Done = "purged", calendar(t.Done)
+		r.State, r.Done = "purged", retention.StatusTime(t.Done)
 	}
 	return r
 }

@@ -186,7 +186,10 @@ func (all Quotas) SetRewritten(scope series.Tenant, bytes int64) { all[scope].re
 func (all Quotas) Admit(j plan.Job, flushesUrgent bool) bool {
 	bytes := totalSize(j.FilesRead())
 	full := func(q *quota) bool {
-		return q.garbage > q.margin() && q.used()+bytes > q.limit-2*q.margin() && (!j.Shrinks || q.rewritten > q.margin())
+		collectionHelps := q.garbage > q.margin()
+		lacksSpace := q.used()+bytes > q.limit-2*q.margin()
+		mayWait := !j.Shrinks || q.rewritten > q.margin()
+		return collectionHelps && lacksSpace && mayWait
 	}
 	urgent := flushesUrgent && slices.ContainsFunc(j.FilesRead(), (*manifest.File).Flushed)
 	if !urgent && slices.ContainsFunc(all.of(j.Tenant), full) {

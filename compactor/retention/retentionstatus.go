@@ -46,9 +46,9 @@ func retentionRecordOf(tenant string, h plan.Horizon, hiddenUntil map[string]int
 	if h.Keep == 0 {
 		r.Keep = "forever"
 	}
-	r.Cutoff = calendar(h.MaxT)
+	r.Cutoff = StatusTime(h.MaxT)
 	if maxT, ok := hiddenUntil[h.Rule]; ok {
-		r.HiddenUntil = calendar(maxT)
+		r.HiddenUntil = StatusTime(maxT)
 	}
 	return r
 }
@@ -92,7 +92,7 @@ func (m *Manager) Status(snapshot *manifest.Snapshot) Status {
 	}
 	for i, r := range s.SizeLimits {
 		if until := state.Limits[series.Tenant(r.Tenant)].WaitUntil; until != 0 {
-			s.SizeLimits[i].WaitsUntil = calendar(until)
+			s.SizeLimits[i].WaitsUntil = StatusTime(until)
 		}
 	}
 	tenants := slices.AppendSeq(snapshot.Tenants(), maps.Keys(state.Limits)) // A limit may have expired all files of its tenant.
@@ -113,9 +113,9 @@ func (m *Manager) Status(snapshot *manifest.Snapshot) Status {
 			s.Retention = append(s.Retention, retentionRecordOf(string(t), h, hiddenUntil))
 		}
 		if l := latestCutoff(snapshot, state, t); l.Cutoff != noCutoff {
-			s.Retention = append(s.Retention, RetentionRecord{string(t), plan.SizeRule, "limited by size", calendar(l.Cutoff), calendar(l.Cutoff), calendar(l.MovedAt)})
+			s.Retention = append(s.Retention, RetentionRecord{string(t), plan.SizeRule, "limited by size", StatusTime(l.Cutoff), StatusTime(l.Cutoff), StatusTime(l.MovedAt)})
 		}
-		s.History = append(s.History, HistoryRecord{Tenant: string(t), Oldest: calendar(extentsOf(snapshot, t).oldest())})
+		s.History = append(s.History, HistoryRecord{Tenant: string(t), Oldest: StatusTime(extentsOf(snapshot, t).oldest())})
 	}
 	return s
 }
@@ -142,7 +142,7 @@ func changeRecordOf(scope series.Tenant, c change) ChangeRecord {
 		Bytes: c.Bytes, Share: c.Share, Confirm: "herringbone retention confirm " + c.ID,
 	}
 	if c.State == stateWaiting {
-		r.AppliesAt = calendar(c.Deadline)
+		r.AppliesAt = StatusTime(c.Deadline)
 	}
 	return r
 }
@@ -180,7 +180,9 @@ func InForce(s *manifest.Snapshot, period time.Duration, size int64) (time.Durat
 		size = c.From.Size
 	}
 	byDefault := func(list periods) time.Duration { return list[len(list)-1].Keep }
-	if c, pending := state.Changes[series.DefaultTenant]; pending && len(c.From.Periods) > 0 && len(c.To.Periods) > 0 && byDefault(c.To.Periods) == period {
+	c, pending := state.Changes[series.DefaultTenant]
+	replacesPeriods := pending && len(c.From.Periods) > 0 && len(c.To.Periods) > 0
+	if replacesPeriods && byDefault(c.To.Periods) == period {
 		period = byDefault(c.From.Periods)
 	}
 	return period, size
@@ -266,8 +268,8 @@ func (r retentionCollector) hidesData(s *manifest.Snapshot, scope series.Tenant,
 	return data.sizeCutoff(c.To.Size, retainedPercent) >= data.extents.oldest()
 }
 
-// calendar is a time for people; nil for one that means "without end".
-func calendar(ms int64) *time.Time {
+// StatusTime converts a timestamp for a status response. It returns nil for one that means "without end".
+func StatusTime(ms int64) *time.Time {
 	if ms < math.MinInt64/1000000 || ms > math.MaxInt64/1000000 {
 		return nil
 	}
