@@ -227,6 +227,8 @@ func testPackage(t *testing.T, dir, kind string) {
 	n.takesSamples()
 	if kind == "deb" {
 		there, back := blocks(t, "upgrading.md", "/var/lib/herringbone.before")
+		previous := strings.Split(filepath.Base(made("1.0.0")), "_")[1]
+		back = strings.Replace(back, "VERSION", previous, 1)
 		for _, step := range []struct{ version, commands string }{{"1.1.0~rc1", there}, {"1.0.0", back}} {
 			n.process.stop()
 			run(t, "sh", "-euc", `rm -f "$2"/herringbone_*; cp "$1" "$2"`, "sh", made(step.version), s.root)

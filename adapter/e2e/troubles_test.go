@@ -56,7 +56,7 @@ func TestBalancerTroubles(t *testing.T) {
 				way.block(true)
 				return func() { way.block(false) }
 			}},
-			{"with a full disk", 2, 2, func() func() { return fsystest.Fill(t, disk) }},
+			{"with a full disk", 2, 2, func() func() { return fsystest.KeepFull(t, disk) }},
 			{"standing still", 2, 2, func() func() {
 				nodes[2].process.signal(syscall.SIGSTOP)
 				return func() { nodes[2].process.signal(syscall.SIGCONT) }

@@ -1,12 +1,15 @@
 package fsystest
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"herringbone/internal/integrationtest"
 	"herringbone/internal/packagetest"
@@ -53,11 +56,7 @@ func Fill(t testing.TB, dir string) (free func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for size := 1 << 20; size > 0; {
-		if _, err := f.Write(make([]byte, size)); err != nil {
-			size /= 2
-		}
-	}
+	writeUntilFull(f)
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -67,3 +66,45 @@ func Fill(t testing.TB, dir string) (free func()) {
 		}
 	}
 }
+
+// KeepFull is like Fill, but also takes the space that becomes free later, such as that of a flushed WAL segment.
+func KeepFull(t testing.TB, dir string) (free func()) {
+	t.Helper()
+	freeFirst := Fill(t, dir)
+	f, err := os.CreateTemp(dir, "filling")
+	if err != nil {
+		t.Fatal(err)
+	}
+	stop := make(chan struct{})
+	var filler sync.WaitGroup
+	filler.Go(func() {
+		for {
+			select {
+			case <-stop:
+				return
+			case <-time.After(10 * time.Millisecond):
+				writeUntilFull(f)
+			}
+		}
+	})
+	free = sync.OnceFunc(func() {
+		close(stop)
+		filler.Wait()
+		if err := errors.Join(f.Close(), os.Remove(f.Name())); err != nil {
+			t.Error(err)
+		}
+		freeFirst()
+	})
+	t.Cleanup(free)
+	return free
+}
+
+func writeUntilFull(f *os.File) {
+	for size := len(zeros); size > 0; {
+		if _, err := f.Write(zeros[:size]); err != nil {
+			size /= 2
+		}
+	}
+}
+
+var zeros [1 << 20]byte
