@@ -85,6 +85,8 @@ type history struct {
 	sizeCutoff int64          // The latest one that limitSize has seen.
 	outcomes   map[string]int // Of the samples sent since the node started: see predict.
 	tenants    *tenantModel   // nil without multi-tenancy.
+
+	otherShards []*runningNode // One node of each.
 }
 
 // newHistory begins one; more is added to the configuration.

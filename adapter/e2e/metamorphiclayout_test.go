@@ -44,7 +44,7 @@ func newLayoutHistory(t *testing.T, seed uint64, database, bucket string) *layou
 		l.nodes[i] = l.startIngester(t, fmt.Sprint("node-", i), fmt.Sprint("ordinal: ", i))
 	}
 	l.history = newHistory(t, seed, l.settings("node-0", "ordinal: 0"))
-	l.nodes[0] = l.runningNode
+	l.nodes[0], l.otherShards = l.runningNode, []*runningNode{l.nodes[2]}
 	return l
 }
 
