@@ -225,6 +225,9 @@ func testPackage(t *testing.T, dir, kind string) {
 	restart()
 	t.Logf("%v from the package to a ready node", time.Since(began).Round(time.Millisecond))
 	n.takesSamples()
+	if licences := s.run("cat", "/usr/share/doc/herringbone/LICENSES-of-others"); !strings.Contains(licences, "libdivsufsort") {
+		t.Error("the package lacks a licence that is only in a source file")
+	}
 	if kind == "deb" {
 		there, back := blocks(t, "upgrading.md", "/var/lib/herringbone.before")
 		previous := strings.Split(filepath.Base(made("1.0.0")), "_")[1]

@@ -17,6 +17,9 @@ import (
 
 var isLicence = regexp.MustCompile(`(?i)^((zstd_)?licen[cs]e|copying|notice|patents)`)
 
+// sourceWithNotice is a part of libzstd whose licence is only in its first comment.
+const sourceWithNotice = "divsufsort.c"
+
 // licences writes the licences of what is built into the programs beside their own, as most of them
 // demand of whoever passes a program on.
 func (b build) licences() error {
@@ -65,13 +68,20 @@ func licencesIn(dir string) (texts []string, err error) {
 		return nil, fmt.Errorf("%w: build the programs on this machine", err)
 	}
 	for _, e := range entries {
-		if !e.IsDir() && isLicence.MatchString(e.Name()) {
-			text, err := os.ReadFile(filepath.Join(dir, e.Name()))
-			if err != nil {
-				return nil, err
-			}
-			texts = append(texts, string(text))
+		isSource := e.Name() == sourceWithNotice
+		if e.IsDir() || !isSource && !isLicence.MatchString(e.Name()) {
+			continue
 		}
+		content, err := os.ReadFile(filepath.Join(dir, e.Name()))
+		if err != nil {
+			return nil, err
+		}
+		text := string(content)
+		if isSource {
+			_, text, _ = strings.Cut(text, "/*")
+			text, _, _ = strings.Cut(text, "*/")
+		}
+		texts = append(texts, text)
 	}
 	return texts, err
 }
