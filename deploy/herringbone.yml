@@ -71,9 +71,6 @@ query:
     # means 40% of the Go memory limit (see runtime.memory_limit), or 60% without the ingest
     # role.
     memory: 0B
-    # Reads of any kind that take at least this long are written to the server log, with their
-    # source. 0s means that only those that hit a limit or are blocked are logged.
-    log_slower_than: 10s
     # Maximum number of samples that a query can hold in memory.
     max_samples: 50000000
     # Maximum duration of a query, including time spent in the queue. Must be greater than 0.

@@ -666,7 +666,7 @@ type QueryConfig struct {
 	MemoryWait Duration `yaml:"memory_wait" rare:"yes"`
 	// Reads of any kind that take at least this long are written to the server log, with their source.
 	// 0s means that only those that hit a limit or are blocked are logged.
-	LogSlowerThan Duration `yaml:"log_slower_than"`
+	LogSlowerThan Duration `yaml:"log_slower_than" rare:"yes"`
 	// Maximum number of samples that a query can hold in memory.
 	MaxSamples int `yaml:"max_samples"`
 	// Maximum length of an expression, or of all `match[]` selectors in a request. With repetitions in
