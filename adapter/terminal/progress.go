@@ -72,7 +72,8 @@ type bar struct{ *progressbar.ProgressBar }
 
 func newBar(w io.Writer, name string) bar {
 	return bar{progressbar.NewOptions64(-1, progressbar.OptionSetWriter(w), progressbar.OptionSetDescription(name),
-		progressbar.OptionSetWidth(40), progressbar.OptionSetPredictTime(true))}
+		progressbar.OptionSetWidth(40), progressbar.OptionSetPredictTime(true),
+		progressbar.OptionSetSpinnerChangeInterval(0))} // Otherwise, a goroutine of the library redraws the bar even after it is cleared.
 }
 
 // show draws it, and clears it at the end, when done is negative. A terminal that cannot be

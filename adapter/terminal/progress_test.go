@@ -51,3 +51,18 @@ func TestBar(t *testing.T) {
 		t.Errorf("what is left of it: %q", left)
 	}
 }
+
+func TestBarIsNotRedrawnAfterItsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		b := newBar(&out, "merge")
+		b.show(50, 100)
+		b.show(-1, 0)
+		out.Reset()
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if out.Len() > 0 {
+			t.Errorf("the bar wrote %q over the results", out.String())
+		}
+	})
+}
