@@ -246,15 +246,16 @@ func TestSizeLimitKeepsWhatFitsAfterDownsamplingModel(t *testing.T) {
 			r := seed.Rand(t)
 			w := newDownsamplingWorld(t, r, oneOf(r, "m", "h", "kept"), "m")
 			rules := []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m"))}
+			// If an import pauses within a week, the other days of that week stay raw. In about one import of 30, they do not fit.
+			// The manual therefore says to import whole months.
+			outgrown := false
 			check := func() {
 				t.Helper()
-				if !w.expiredBySize() {
-					return
+				if w.expiredBySize() && !outgrown {
+					if outgrown = w.hasLateDays(); !outgrown {
+						t.Fatal("samples expired")
+					}
 				}
-				if w.hasLateDays() { // About one import of 30. The manual therefore says to import whole months.
-					t.Skip("the import was paused within a week, whose other days stay raw and do not fit")
-				}
-				t.Fatal("samples expired")
 			}
 			days := 16 + r.Int64N(5)
 			if world%2 == 0 {
@@ -273,7 +274,10 @@ func TestSizeLimitKeepsWhatFitsAfterDownsamplingModel(t *testing.T) {
 				w.step(61 * time.Minute)
 				check()
 			}
-			if used := w.usedBytes(); used > w.limit*4/5 || w.stored() != w.written || w.refused {
+			used := w.usedBytes()
+			keptAll := used <= w.limit*4/5 && w.stored() == w.written && !w.refused
+			staysFull := used <= w.limit && used >= w.limit*3/4
+			if !outgrown && !keptAll || outgrown && !staysFull {
 				t.Errorf("%d of %d bytes hold %d of %d samples", used, w.limit, w.stored(), w.written)
 			}
 		})
