@@ -126,13 +126,14 @@ func TestDocumentsIndex(t *testing.T) {
 	}
 }
 
-// Every row of the README's performance table is a copy of a row on the benchmarks page.
+// Every row of the README's performance table is a copy of a row on the benchmarks page, without its ranges.
 func TestReadmeFigures(t *testing.T) {
 	pages := documents(t)
 	number := regexp.MustCompile(`\d[\d.,]*\d|\d`)
+	ranges := regexp.MustCompile(`\([^)]*–[^)]*\)`)
 	values := func(row string) string { // The numbers after the first cell.
 		_, cells, _ := strings.Cut(strings.TrimPrefix(row, "|"), "|")
-		return strings.Join(number.FindAllString(cells, -1), " ")
+		return strings.Join(number.FindAllString(ranges.ReplaceAllString(cells, ""), -1), " ")
 	}
 	measured := map[string]bool{}
 	for row := range strings.Lines(pages["../docs/benchmarks.md"]) {
