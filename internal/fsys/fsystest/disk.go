@@ -67,7 +67,7 @@ func Fill(t testing.TB, dir string) (free func()) {
 	}
 }
 
-// KeepFull is like Fill, but also takes the space that becomes free later, such as that of a flushed WAL segment.
+// KeepFull is like Fill, but also fills any space that is freed later, for example when a WAL segment is deleted.
 func KeepFull(t testing.TB, dir string) (free func()) {
 	t.Helper()
 	freeFirst := Fill(t, dir)
