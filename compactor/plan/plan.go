@@ -37,8 +37,8 @@ import (
 // put rows in a wrong order of writing (a template of partition keys that was
 // changed to and fro); days of which some have only aggregates left; years whose aggregates lack a month.
 //
-// A unit that does not fit in one job can also keep duplicates, if the order of writes allows no merge of a part of it. One case is
-// when two runs with the same Seq touch an older file, and do not fit in a job with it. Queries still return the newest write.
+// A unit that does not fit in one job can also keep duplicates, if the order of writes allows no merge of a part of it. For example,
+// two runs with the same Seq may touch an older file and not fit in a job with it. Queries still return the newest write.
 func Make(in State) []Job {
 	p := newPlanner(in)
 	for _, sh := range p.partitions { // First, because a merge of the same files may have to wait for space.
