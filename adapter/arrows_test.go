@@ -24,7 +24,7 @@ var order = []string{
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
 	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog/db", "storage/catalog/bucketlog", "storage/catalog/logstore", "storage/catalog", "storage/wal",
-	"storage/head", "storage/oldwal", "storage/read", "storage/fsck", "storage", "storage/backup", "storage/guard", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
+	"storage/head", "storage/oldwal", "storage/read", "storage/shardrpc", "storage/fsck", "storage", "storage/backup", "storage/guard", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
 	// Services.
 	"remote/rejected", "remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -142,8 +143,8 @@ func (c *reportedChanges) VersionOf(context.Context, series.Tenant) (series.Vers
 	return series.Version{}, nil
 }
 
-func (c *reportedChanges) ChangedSince(context.Context, series.Tenant, series.Version, series.Query) []series.TimeRange {
-	return c.ranges
+func (c *reportedChanges) ChangedSince(_ context.Context, _ series.Tenant, v series.Version, reads ...series.Query) (series.Version, [][]series.TimeRange, error) {
+	return v, slices.Repeat([][]series.TimeRange{c.ranges}, len(reads)), nil
 }
 
 func TestApproximateResultsAreCached(t *testing.T) {

@@ -38,7 +38,11 @@ func (r *Ring) Current(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.catchUps.Ask(ctx, r.catchUp)
+	err := r.catchUps.Ask(ctx, r.catchUp)
+	if err != nil && ctx.Err() != nil {
+		return waitError(ctx, fmt.Sprintf("the other replicas (%s)", nodeNames(r.members.Load().others)))
+	}
+	return err
 }
 
 // catchUp returns when this node has what others have now.
@@ -49,7 +53,7 @@ func (r *Ring) catchUp() error {
 	if err != nil {
 		return err
 	}
-	answers, err := r.ask(ctx, r.askPositions)
+	answers, err := r.ask(ctx, r.pollPositions)
 	if err != nil {
 		return fmt.Errorf("read the WAL positions of other replicas: %w", err)
 	}
@@ -60,7 +64,7 @@ func (r *Ring) catchUp() error {
 		}
 		r.metrics.repairs.Inc()
 		// The replica that reported the frames may be lost by now. What the others have now is as good.
-		if again, err := r.ask(ctx, r.askPositions); err == nil {
+		if again, err := r.ask(ctx, r.pollPositions); err == nil {
 			answers = again
 		}
 		before := missing(own, answers)

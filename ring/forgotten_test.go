@@ -458,10 +458,10 @@ func TestMissedDeleteHidesUsageAndTables(t *testing.T) {
 		if !errors.Is(err, series.ErrNotReady) {
 			t.Errorf("the report returned %v", err)
 		}
-		if list, err := a.store.Tables(series.DefaultTenant); !errors.Is(err, series.ErrNotReady) {
+		if list, err := a.store.Tables(t.Context(), series.DefaultTenant); !errors.Is(err, series.ErrNotReady) {
 			t.Errorf("tables: %v, %v", list, err)
 		}
-		if table, _, err := a.store.Table(series.DefaultTenant, "m"); !errors.Is(err, series.ErrNotReady) {
+		if table, _, err := a.store.Table(t.Context(), series.DefaultTenant, "m"); !errors.Is(err, series.ErrNotReady) {
 			t.Errorf("table: %v, %v", table, err)
 		}
 	})
@@ -516,7 +516,7 @@ func TestDeleteWithoutAnID(t *testing.T) {
 		a, b := newNeighbours(t)
 		a.halt()
 		a.ring.calls.Store(&calls{ask: func(ctx context.Context, question []byte, emit func([]byte) error) error {
-			return a.store.AnswerQuestion(ctx, bytes.Replace(question, []byte(`"delete"`), []byte(`"unknown"`), 1), emit)
+			return a.store.ServeShardRequest(ctx, bytes.Replace(question, []byte(`"delete"`), []byte(`"unknown"`), 1), emit)
 		}})
 		a.run()
 		a.append("kept", 1)

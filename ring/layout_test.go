@@ -275,7 +275,7 @@ func TestStaleLayout(t *testing.T) {
 		n.until("able to reach the restarted node", func() error { return n.ring.SetShardCount(t.Context(), 2) })
 		for i, use := range []func() (found bool, err error){
 			func() (bool, error) {
-				_, ok, err := stale.store.Table(series.DefaultTenant, "m")
+				_, ok, err := stale.store.Table(t.Context(), series.DefaultTenant, "m")
 				return ok, err
 			},
 			func() (bool, error) {

@@ -11,9 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/internal/instrument"
-	"herringbone/storage"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
 // LayoutStatus is the response of /api/v1/status/cluster. Outside a cluster, it has no shards.
@@ -166,15 +166,13 @@ func (r *Ring) CanQuery(ctx context.Context) error {
 		return nil
 	}
 	return servesAny(ctx, r.shardMap(), func(shard int) error {
-		// The slower calls outlast CanQuery. Cancelling them would count as a failure of their nodes.
+		// The slower calls outlast CanQuery. Cancelling them would close their connections.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
 		defer cancel()
 		if shard == r.self.Shard {
 			return r.Current(ctx)
 		}
-		only := storage.Asker(func(series.Tenant) []storage.AskedNodes { return []storage.AskedNodes{r.shard(shard)} })
-		_, err := only.VersionOf(ctx, series.DefaultTenant)
-		return err
+		return shardrpc.Probe(ctx, r.shard(shard))
 	})
 }
 

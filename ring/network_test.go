@@ -6,11 +6,14 @@ import (
 	"net"
 	"regexp"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // network connects nodes in memory. Tests can cut it, and say what becomes of each message.
 type network struct {
+	dials atomic.Int64
+
 	mu        sync.Mutex // Guards what follows.
 	nodes     map[string]int
 	listeners map[string]*listener
@@ -44,6 +47,7 @@ func (n *network) dial(from int) func(ctx context.Context, address string) (net.
 		if cut {
 			return nil, errCut
 		}
+		n.dials.Add(1)
 		there, back := newPipe(), newPipe()
 		here, remote := &conn{net: n, from: from, to: to, in: back, out: there}, &conn{net: n, from: to, to: from, in: there, out: back}
 		select {

@@ -287,13 +287,18 @@ func (h *history) answer(n *node) {
 		return
 	}
 	h.judge(n, got)
-	if k := n.kept; k.store == n.store && len(k.store.ChangedSince(h.t.Context(), series.DefaultTenant, k.version, series.Query{MaxT: times})) == 0 {
+	if k := n.kept; k.store == n.store && k.unchanged(h.t.Context()) {
 		h.proved++
 		if !reflect.DeepEqual(got, k.answer) {
 			h.t.Errorf("node %d answers %v, and before %v, but nothing is said to have changed", n.number, got, k.answer)
 		}
 	}
 	n.kept = kept{n.store, version, got}
+}
+
+func (k kept) unchanged(ctx context.Context) bool {
+	_, changed, err := k.store.ChangedSince(ctx, series.DefaultTenant, k.version, series.Query{MaxT: times})
+	return err == nil && len(changed[0]) == 0
 }
 
 // kept is what a node answered, as of a version.

@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"herringbone/storage"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
 // A node does not respond while the catalog's layout is earlier than its own.
@@ -23,7 +23,7 @@ func TestSavedLayoutIsKept(t *testing.T) {
 	if got := readMemo(second.dir).Layout; got.Epoch != later.Epoch {
 		t.Fatalf("the node has saved the earlier layout %+v", got)
 	}
-	if err := storage.FlushNodes(t.Context(), first.ring.shard(1)); !errors.Is(err, series.ErrNotReady) {
+	if err := shardrpc.FlushAll().Send(t.Context(), first.ring.shard(1)); !errors.Is(err, series.ErrNotReady) {
 		t.Errorf("a node with a later layout than the catalog's answered: %v", err)
 	}
 	if err := second.ring.Pin(t.Context(), "other", manifest.Placement{Count: 2}); !errors.Is(err, series.ErrNotReady) {

@@ -184,7 +184,7 @@ func TestRecoveryDuringDelete(t *testing.T) {
 		a.halt()
 		recoverOnce := sync.OnceValue(func() error { return e.RecoverWAL(t.Context(), dir) })
 		a.ring.calls.Store(&calls{ask: func(ctx context.Context, question []byte, emit func([]byte) error) error {
-			return errors.Join(a.store.AnswerQuestion(ctx, question, emit), recoverOnce())
+			return errors.Join(a.store.ServeShardRequest(ctx, question, emit), recoverOnce())
 		}})
 		a.run()
 		b.deleteOrForget("a", a)

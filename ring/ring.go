@@ -110,6 +110,7 @@ type Ring struct {
 	lost     *lost
 	forwards forwards
 	catchUps work.SharedCall
+	polls    positionPolls
 
 	adoptedAt atomic.Pointer[time.Time] // See reconnecting.
 
@@ -231,7 +232,7 @@ func (r *Ring) Connect(o *storage.Options) {
 // gives each series to the shard that keeps it. It is called once, before Run.
 func (r *Ring) Serve(s *storage.Store) series.Sink {
 	if !r.keeps() {
-		r.calls.Store(&calls{ask: s.AnswerQuestion})
+		r.calls.Store(&calls{ask: s.ServeShardRequest})
 		r.appliedDeletes = s.AppliedDeletes
 		r.recovery = r.newRecovery(s, s)
 		r.recovery.FlushFrozen = s.FlushFrozen
@@ -244,7 +245,7 @@ func (r *Ring) Serve(s *storage.Store) series.Sink {
 	r.router = newRouter(r, s)
 	r.recovery = r.newRecovery(s, r.router)
 	r.router.moveSeries = func(ctx context.Context, before, now *manifest.Layout) { r.moveActiveSeries(ctx, s, before, now) }
-	r.calls.Store(&calls{ask: s.AnswerQuestion, append: r.router.take})
+	r.calls.Store(&calls{ask: s.ServeShardRequest, append: r.router.take})
 	return r.router
 }
 

@@ -16,12 +16,13 @@ import (
 
 	"herringbone/storage"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
 // hedge is after which time without an answer another node is asked as well.
 const hedge = 500 * time.Millisecond
 
-// shardNodes is the nodes of a shard as others see them. It is storage.AskedNodes. All methods may be
+// shardNodes is the nodes of a shard as others see them. It is shardrpc.Shard. All methods may be
 // called from any goroutine.
 type shardNodes struct {
 	ring   *Ring
@@ -47,7 +48,7 @@ func (r *Ring) shard(number int) *shardNodes {
 }
 
 // otherShards returns the shards of a tenant, or of storage.AllTenants, apart from this node's.
-func (r *Ring) otherShards(t series.Tenant) (list []storage.AskedNodes) {
+func (r *Ring) otherShards(t series.Tenant) (list []shardrpc.Shard) {
 	layout := r.shardMap()
 	shards := layout.Shards
 	if t != storage.AllTenants {
@@ -71,7 +72,7 @@ func (s *shardNodes) nodes(ctx context.Context) ([]Node, error) {
 }
 
 // flush brings everything that they have in memory to files.
-func (s *shardNodes) flush(ctx context.Context) error { return storage.FlushNodes(ctx, s) }
+func (s *shardNodes) flush(ctx context.Context) error { return shardrpc.FlushAll().Send(ctx, s) }
 
 // Ask puts a question to one of the nodes and calls fn with the parts of the answer. A part is
 // fn's. It is always the same node, as long as it answers in time; each asker has another one.
@@ -177,6 +178,9 @@ func (s *shardNodes) call(ctx context.Context, what string, question []byte, fn 
 		s.answered(from) // Before anything of the answer is used.
 	}
 	return eachFrame(body, func(err error) error {
+		if ctx.Err() != nil {
+			return waitError(ctx, fmt.Sprintf("shard %d (%s)", s.number, from.Name))
+		}
 		s.note(from, false)
 		return series.Errorf(series.ErrNotReady, "truncated response from replica %s: %w", from.Name, err)
 	}, fn)
@@ -252,6 +256,10 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 		case <-tick.C:
 			askNext()
 		case r := <-replies:
+			if r.err != nil && ctx.Err() != nil { // The caller has given up, which says nothing about the replicas.
+				go closeLate(replies, asked-len(errs)-1)
+				return Node{}, nil, waitError(ctx, fmt.Sprintf("shard %d (%s)", s.number, nodeNames(members[:asked])))
+			}
 			if s.note(r.from, r.err == nil); r.err == nil {
 				go closeLate(replies, asked-len(errs)-1)
 				return r.from, r.body, nil

@@ -26,12 +26,19 @@ type client struct {
 	epoch func() uint64 // Of the shard layout that this node knows.
 }
 
+// A new connection costs a TLS handshake. So the pool for a peer holds as many as concurrent queries and writes use, and
+// keeps them for longer than the interval of a dashboard or a rule.
+const (
+	maxIdleConnections = 256
+	idleTimeout        = 10 * time.Minute
+)
+
 // NewClient asks other nodes, which may take so long before an answer begins. It follows no redirect.
 // What keeps strangers out, such as TLS, is dial's.
 func NewClient(dial func(ctx context.Context, address string) (net.Conn, error), patience time.Duration) *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{
-			MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute, DisableCompression: true, ResponseHeaderTimeout: patience,
+			MaxIdleConnsPerHost: maxIdleConnections, IdleConnTimeout: idleTimeout, DisableCompression: true, ResponseHeaderTimeout: patience,
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -83,6 +90,22 @@ func (e *refusedError) Error() string {
 	return fmt.Sprintf("%d %s: %s", e.status, http.StatusText(e.status), e.text)
 }
 
+// waitError returns the error for a context that ended during a wait for other nodes. A timeout names them.
+func waitError(ctx context.Context, peers string) error {
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return ctx.Err()
+	}
+	return series.Errorf(series.ErrOverload, "timed out waiting for %s: %w", peers, ctx.Err())
+}
+
+func nodeNames(nodes []Node) string {
+	names := make([]string, len(nodes))
+	for i, n := range nodes {
+		names[i] = n.Name
+	}
+	return strings.Join(names, ", ")
+}
+
 // statusOf returns the HTTP status with which a node rejected a call, or 0 for any other error.
 func statusOf(err error) int {
 	if refused := (*refusedError)(nil); errors.As(err, &refused) {
@@ -124,7 +147,11 @@ func (c *client) positions(ctx context.Context, method string, to Node, call str
 		return nil, err
 	}
 	defer body.Close()
-	if err := json.NewDecoder(body).Decode(&list); err != nil {
+	text, err := io.ReadAll(body) // A connection is reused only if the body is read to its end.
+	if err == nil {
+		err = json.Unmarshal(text, &list)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("decode WAL positions: %w", err)
 	}
 	return list, nil

@@ -194,8 +194,8 @@ type Files interface {
 
 // Tables are the store's metrics with their labels, unflushed ones included.
 type Tables interface {
-	Tables(tenant series.Tenant) ([]manifest.Table, error)
-	Table(tenant series.Tenant, metric string) (t manifest.Table, ok bool, err error)
+	Tables(ctx context.Context, tenant series.Tenant) ([]manifest.Table, error)
+	Table(ctx context.Context, tenant series.Tenant, metric string) (t manifest.Table, ok bool, err error)
 }
 
 // Cache is the local cache of an object store. See cache.Bucket.

@@ -49,7 +49,7 @@ func (q *query) scanInParallel(sources []*plan.Source) error {
 func (e *Engine) storeFor(ctx context.Context) tableStore {
 	store, f := e.opts.Store, limits.FilterOf(ctx)
 	if !f.Restricts() {
-		return wholeStore{store}
+		return wholeStore{store, ctx}
 	}
 	return &restrictedStore{
 		Source: restrict.Source{Filter: func(context.Context) restrict.Filter { return f }, Series: store, Exemplars: store, Metadatas: store},
@@ -58,7 +58,18 @@ func (e *Engine) storeFor(ctx context.Context) tableStore {
 }
 
 // wholeStore is the tableStore of a statement without a filter.
-type wholeStore struct{ Store }
+type wholeStore struct {
+	Store
+	ctx context.Context
+}
+
+func (s wholeStore) Tables(t series.Tenant) ([]manifest.Table, error) {
+	return s.Store.Tables(s.ctx, t)
+}
+
+func (s wholeStore) Table(t series.Tenant, metric string) (manifest.Table, bool, error) {
+	return s.Store.Table(s.ctx, t, metric)
+}
 
 func (s wholeStore) SamplesColumns(t series.Tenant) ([]manifest.Table, error) { return s.Tables(t) }
 
@@ -74,7 +85,7 @@ type restrictedStore struct {
 func (s *restrictedStore) Snapshot() *manifest.Snapshot { return s.store.Snapshot() }
 
 func (s *restrictedStore) Table(t series.Tenant, metric string) (manifest.Table, bool, error) {
-	table, ok, err := s.store.Table(t, metric)
+	table, ok, err := s.store.Table(s.ctx, t, metric)
 	if ok && err == nil {
 		ok, err = s.lookup(t).narrow(&table)
 	}
@@ -129,7 +140,7 @@ func (s *restrictedStore) lookup(t series.Tenant) schemaLookup {
 
 // metrics returns the tables that have a visible series, still with all of their labels.
 func (l schemaLookup) metrics() ([]manifest.Table, error) {
-	tables, err := l.store.Tables(l.tenant)
+	tables, err := l.store.Tables(l.ctx, l.tenant)
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +177,11 @@ func (l schemaLookup) visible(key visibleKey, candidates []string) (visibleNames
 	}
 	ranges := restrict.RecentFirst()
 	if known.complete {
-		ranges = l.store.ChangedSince(l.ctx, l.tenant, known.version, q)
+		_, changed, err := l.store.ChangedSince(l.ctx, l.tenant, known.version, q)
+		if err != nil {
+			return visibleNames{}, err
+		}
+		ranges = changed[0]
 	}
 	if n := len(ranges); n > 2 { // Every scrape can be a range of its own.
 		ranges = []series.TimeRange{ranges[0], {MinT: ranges[1].MinT, MaxT: ranges[n-1].MaxT}}

@@ -3,42 +3,46 @@ package storage
 import (
 	"context"
 	"math"
+	"slices"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/head"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
-// VersionOf implements series.Changes. It asks the catalog what every read asks it.
+// VersionOf implements series.Changes.
 func (s *Store) VersionOf(ctx context.Context, t series.Tenant) (series.Version, error) {
-	if err := s.current(ctx, t); err != nil {
-		return series.Version{}, err
-	}
-	v := series.Version{Writes: s.written.Of(t).Now(), Catalog: s.catalog.Snapshot().Version()}
-	if !s.AsksOthers(t) {
-		return v, nil
-	}
-	var err error
-	v.Others, err = s.opts.Others.VersionOf(ctx, t)
-	return v, err
+	now, _, err := s.ChangedSince(ctx, t, series.Version{})
+	return now, err
 }
 
 // ChangedSince implements series.Changes, from what memory and the catalog note when they
 // change.
-func (s *Store) ChangedSince(ctx context.Context, t series.Tenant, v series.Version, q series.Query) []series.TimeRange {
-	groups := metricGroups(q.Matchers)
-	changed := s.written.Of(t).Since(v.Writes, groups, q.MinT, q.MaxT)
-	var committed []series.TimeRange
-	if s.AsksOthers(t) {
-		committed = s.opts.Others.ChangedSince(ctx, t, v.Others, groups, q.MinT, q.MaxT)
+func (s *Store) ChangedSince(ctx context.Context, t series.Tenant, since series.Version, reads ...series.Query) (now series.Version, changed [][]series.TimeRange, err error) {
+	if err := s.current(ctx, t); err != nil {
+		return series.Version{}, nil, err
+	}
+	// The version is taken first, so that a concurrent change is reported now or the next time.
+	written := s.written.Of(t)
+	now = series.Version{Writes: written.Now(), Catalog: s.catalog.Snapshot().Version()}
+	windows := make([]shardrpc.Window, len(reads))
+	for i, q := range reads {
+		windows[i] = shardrpc.Window{Groups: metricGroups(q.Matchers), MinT: q.MinT, MaxT: q.MaxT}
+	}
+	now.Others, changed, err = s.shards.Changes(ctx, t, since.Others, windows)
+	if err != nil {
+		return series.Version{}, nil, err
 	}
 	// Last, so that the snapshot has the files of any shard that the tenant has just left.
-	committed = append(committed, s.catalog.Snapshot().ChangedSince(v.Catalog, t, q.MinT, q.MaxT)...)
-	if len(committed) == 0 {
-		return changed
+	snapshot := s.catalog.Snapshot()
+	for i, w := range windows {
+		inMemory := written.Since(since.Writes, w.Groups, w.MinT, w.MaxT)
+		committed := snapshot.ChangedSince(since.Catalog, t, w.MinT, w.MaxT)
+		changed[i] = series.Union(slices.Concat(changed[i], inMemory, committed))
 	}
-	return series.Union(append(changed, committed...))
+	return now, changed, nil
 }
 
 // metricGroups are the groups of metrics that the matchers may select.

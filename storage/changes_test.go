@@ -54,7 +54,7 @@ func TestAnswersOfSharedCatalogs(t *testing.T) {
 	if _, err := s.VersionOf(t.Context(), tenant); err != nil {
 		t.Fatal(err)
 	}
-	if changed := s.ChangedSince(t.Context(), tenant, kept, series.Query{MaxT: series.DayMillis}); len(changed) == 0 {
+	if _, changed, err := s.ChangedSince(t.Context(), tenant, kept, series.Query{MaxT: series.DayMillis}); err != nil || len(changed[0]) == 0 {
 		t.Error("another node's file changes nothing")
 	}
 	server.Stop()

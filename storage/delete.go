@@ -15,6 +15,7 @@ import (
 	"herringbone/storage/manifest"
 	"herringbone/storage/read"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
 // Delete hides the samples and exemplars of matching series in minT … maxT
@@ -111,8 +112,7 @@ func (d *deletion) run(ctx context.Context) (_ manifest.Tombstone, err error) {
 	if d.recoveries, err = d.catalog.Recoveries(ctx); err != nil {
 		return manifest.Tombstone{}, err
 	}
-	flush := ask(askFlush, t.Tenant, q)
-	flush.Delete = t.ID
+	flush := shardrpc.FlushForDelete(t.ID, t.Tenant, q)
 	if err := errors.Join(d.flushOthers(ctx, t.Tenant, flush), d.catalog.Current(ctx)); err != nil {
 		return manifest.Tombstone{}, err
 	}

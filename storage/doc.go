@@ -17,7 +17,8 @@
 //
 // # Reads
 //
-// A query takes memory first and the catalog's snapshot second (view.go), so that a sample in motion
+// A query checks once that the node is current (current.go).
+// Each read then takes memory first and the catalog's snapshot second (view.go), so that a sample in motion
 // between them is seen once or twice, never zero times. Package read does the rest. SQL reads files by itself:
 // Tables (tables.go), Unflushed (unflushed.go) and, after that, Snapshot tell it what there is.
 //
@@ -35,8 +36,8 @@
 //
 //   - Peers (peers.go) are the other replicas of this node's shard. They hold the same WAL records and
 //     call the methods in replica.go.
-//   - AskedNodes (asker.go) are the nodes of another shard. They are queried for unflushed samples:
-//     question.go defines the requests and answer.go serves them.
+//   - A shardrpc.Shard is the nodes of another shard. They are queried for unflushed samples, and
+//     serve them through shardserver.go.
 //   - Neighbours (neighbours.go) share only the catalog and the bucket. They can be asked to flush, but
 //     cannot be queried.
 package storage

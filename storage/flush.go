@@ -12,6 +12,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 	"herringbone/storage/wal"
 )
 
@@ -182,25 +183,23 @@ func (s *Store) flushShardsOf(ctx context.Context, t series.Tenant) error {
 	if s.holds(t) {
 		local = s.FlushLocal(ctx)
 	}
-	return errors.Join(local, s.flushOthers(ctx, t, flushAllQuestion))
+	return errors.Join(local, s.flushOthers(ctx, t, shardrpc.FlushAll()))
 }
 
 // flushOthers sends a flush request to the tenant's other shards and then to the Neighbours.
-func (s *Store) flushOthers(ctx context.Context, t series.Tenant, q question) error {
-	if err := each(ctx, s.opts.Others(t), q, ignoreAnswers); err != nil {
+func (s *Store) flushOthers(ctx context.Context, t series.Tenant, flush shardrpc.Flush) error {
+	if err := flush.Send(ctx, s.shards.Shards(t)...); err != nil {
 		return err
 	}
-	return s.flushNeighbours(ctx, q)
+	return s.flushNeighbours(ctx, flush)
 }
 
-func (s *Store) flushNeighbours(ctx context.Context, q question) error {
+func (s *Store) flushNeighbours(ctx context.Context, flush shardrpc.Flush) error {
 	if s.opts.Neighbours == nil {
 		return nil
 	}
-	return each(ctx, []AskedNodes{s.opts.Neighbours}, q, ignoreAnswers)
+	return flush.Send(ctx, s.opts.Neighbours)
 }
-
-func ignoreAnswers(int) func([]byte) error { return noAnswer() }
 
 const (
 	// maxHold is how long a flush waits for compaction at most: less than a write

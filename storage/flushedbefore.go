@@ -6,16 +6,16 @@ import (
 	"slices"
 	"time"
 
-	"herringbone/storage/head"
 	"herringbone/storage/series"
 )
 
 // FlushedBefore returns a time, at most the present, before which all samples that the tenant has written are in files.
 func (s *Store) FlushedBefore(ctx context.Context, t series.Tenant) (time.Time, error) {
 	before := time.Now().UnixMilli()
-	view, err := s.unflushedView(ctx, t, func() (_ []*head.Generation, err error) {
-		before, err = s.opts.Others.flushedBefore(ctx, t, before)
-		return nil, err
+	ctx = series.NewReadScope(ctx)
+	view, err := s.unflushedView(ctx, t, func() (err error) {
+		before, err = s.othersFlushedBefore(ctx, t, before)
+		return err
 	})
 	if err != nil {
 		return time.Time{}, err
@@ -30,16 +30,16 @@ func (s *Store) FlushedBefore(ctx context.Context, t series.Tenant) (time.Time, 
 	return time.UnixMilli(before), nil
 }
 
-// flushedBefore searches, to the minute, for the time before which other shards have no samples in memory. It asks only
+// othersFlushedBefore searches, to the minute, for the time before which other shards have no samples in memory. It asks only
 // for label names, so that no series are transferred.
-func (o Asker) flushedBefore(ctx context.Context, t series.Tenant, now int64) (int64, error) {
+func (s *Store) othersFlushedBefore(ctx context.Context, t series.Tenant, now int64) (int64, error) {
 	const minute = 60_000
 	tooLate, early := int64(-1), int64(math.MaxInt64) // In minutes before now.
 	for back := int64(0); early-1 > tooLate; {
 		if now-back*minute < -2*series.MaxStoredTime {
 			return 0, series.Errorf(series.ErrNotReady, "another shard reports samples at every time")
 		}
-		names, err := o.Labels(ctx, t, "", series.Query{MinT: math.MinInt64, MaxT: now - back*minute})
+		names, err := s.shards.Labels(ctx, t, "", series.Query{MinT: math.MinInt64, MaxT: now - back*minute})
 		if err != nil {
 			return 0, err
 		}

@@ -231,6 +231,7 @@ func (s *Store) unload(g *generation) {
 	held := g.Generation
 	g.hold(s.newMemory(g.seq))
 	g.logOnly.Store(true)
+	s.unloads.Add(1)
 	s.mu.Unlock()
 	held.Retire(s.now())
 }

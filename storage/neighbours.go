@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"herringbone/storage/head"
+	"herringbone/storage/shardrpc"
 )
 
 // Neighbours are nodes that share only the catalog and the bucket with this one: none of them can ask
@@ -17,8 +18,8 @@ type Neighbours interface {
 	// ReportUnflushed tells them whether this node may have samples that are in no file. An error says that
 	// they may not know. It takes a second at most.
 	ReportUnflushed(ctx context.Context, unflushed bool) error
-	// AskedNodes lets them flush what a delete covers. They answer nothing else.
-	AskedNodes
+	// Shard lets them flush what a delete covers. They answer nothing else.
+	shardrpc.Shard
 }
 
 // note is what Neighbours know of this node: they are told before the first write after a flush is

@@ -9,6 +9,7 @@ import (
 
 	"herringbone/storage/head"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
 // Options steer a Store.
@@ -67,8 +68,8 @@ type Options struct {
 	// MaxOpenFiles bounds the descriptors that reads have open; 0 is no bound. Reads of
 	// more files open them in turn.
 	MaxOpenFiles int
-	// Others are nodes with samples in their memory that this one has not; nil: there are none.
-	Others Asker
+	// Others returns the shards of a tenant or of AllTenants, except this node's. It is nil outside a cluster.
+	Others func(series.Tenant) []shardrpc.Shard
 	// Holds reports whether this node's memory is among those that hold a tenant's unflushed samples. It is nil outside a
 	// cluster. Holds and Others follow the shard layout in the catalog's snapshot.
 	Holds func(series.Tenant) bool
@@ -159,3 +160,6 @@ func (o Options) Clock() func() time.Time {
 
 // NoShard is Options.Shard of a node that belongs to none.
 const NoShard = -1
+
+// AllTenants stands for every tenant in calls of Options.Others.
+const AllTenants series.Tenant = ""

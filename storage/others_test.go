@@ -18,13 +18,14 @@ import (
 
 	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
 // group answers for a store of another node.
 type group struct{ store **Store }
 
 func (g group) Ask(ctx context.Context, question []byte, fn func(part []byte) error) error {
-	return (*g.store).AnswerQuestion(ctx, question, fn)
+	return (*g.store).ServeShardRequest(ctx, question, fn)
 }
 
 // answeredBy is counted up when another node is to have answered.
@@ -39,7 +40,7 @@ func apart(t *testing.T, r *rig, n int) []*Store {
 	for i := range stores {
 		o := r.opts
 		o.Dir, o.Node, o.ReadOnly = catalogtest.Dir(t), fmt.Sprint("node-", i), i == n
-		o.Others = func(series.Tenant) (list []AskedNodes) {
+		o.Others = func(series.Tenant) (list []shardrpc.Shard) {
 			for k := range n {
 				if k != i {
 					list = append(list, group{&stores[k]})
@@ -89,10 +90,13 @@ func share(b *series.Batch, node, n int) *series.Batch {
 func TestNodesSeeWhatOthersHaveNotFlushed(t *testing.T) {
 	rng := seeded(t)
 	now := time.Now().UnixMilli()
-	for range 4 {
+	for round := range 6 {
 		r := newRig(t, nil)
 		n := 1 + rng.IntN(2)
 		stores, m := apart(t, r, n), newModel()
+		if round >= 4 {
+			wrapShards(stores, func(s shardrpc.Shard) shardrpc.Shard { return version1{s} })
+		}
 		any := func() *Store { return stores[rng.IntN(len(stores))] }
 		for range 60 {
 			switch rng.IntN(12) {
@@ -126,7 +130,15 @@ func TestNodesSeeWhatOthersHaveNotFlushed(t *testing.T) {
 
 // A node knows which times others were written to since a version.
 func TestChangesOfOthers(t *testing.T) {
-	stores := apart(t, newRig(t, nil), 2)
+	t.Run("current protocol", func(t *testing.T) { checkChangesOfOthers(t, apart(t, newRig(t, nil), 2)) })
+	t.Run("protocol version 1", func(t *testing.T) {
+		stores := apart(t, newRig(t, nil), 2)
+		wrapShards(stores, func(s shardrpc.Shard) shardrpc.Shard { return version1{s} })
+		checkChangesOfOthers(t, stores)
+	})
+}
+
+func checkChangesOfOthers(t *testing.T, stores []*Store) {
 	reader, now := stores[2], time.Now().UnixMilli()
 	write := func(node int, at int64) {
 		if _, err := stores[node].Append(t.Context(), tenant, floats("m", at)); err != nil {
@@ -134,7 +146,11 @@ func TestChangesOfOthers(t *testing.T) {
 		}
 	}
 	changed := func(v series.Version, minT, maxT int64) []series.TimeRange {
-		return reader.ChangedSince(t.Context(), tenant, v, series.Query{MinT: minT, MaxT: maxT})
+		_, changed, err := reader.ChangedSince(t.Context(), tenant, v, series.Query{MinT: minT, MaxT: maxT})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return changed[0]
 	}
 	version := func() series.Version {
 		v, err := reader.VersionOf(t.Context(), tenant)
@@ -181,11 +197,11 @@ func deleteFrom(t *testing.T, rng *rand.Rand, s *Store, m *model, now int64) {
 
 func checkTables(t *testing.T, a, b *Store) {
 	t.Helper()
-	ofA, err := a.Tables(tenant)
+	ofA, err := a.Tables(t.Context(), tenant)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ofB, err := b.Tables(tenant)
+	ofB, err := b.Tables(t.Context(), tenant)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,7 +245,7 @@ func (lost) Ask(context.Context, []byte, func([]byte) error) error {
 // Whoever wants it gets an answer without what a lost node has, and is told so.
 func TestPartialAnswers(t *testing.T) {
 	r := newRig(t, func(o *Options) {
-		o.Others = func(series.Tenant) []AskedNodes { return []AskedNodes{lost{}} }
+		o.Others = func(series.Tenant) []shardrpc.Shard { return []shardrpc.Shard{lost{}} }
 	})
 	r.append(floats("here", 1000))
 	names := func(ctx context.Context) ([]string, error) {

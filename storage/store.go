@@ -21,6 +21,7 @@ import (
 	"herringbone/storage/manifest"
 	"herringbone/storage/read"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
 // Store is one node's store, over one catalog and one bucket. It is a series.Sink, Source,
@@ -46,6 +47,8 @@ type Store struct {
 	written head.WrittenByTenant
 	process uint64 // Random: the times of written mean something to this process only.
 	note    note
+	shards  *shardrpc.Client
+	unloads atomic.Uint64 // See shardrpc.Stamp.
 
 	importedInto atomic.Uint64 // The last generation that an import of history has written to or waited for.
 
@@ -91,7 +94,7 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c Catalog, o Options, 
 		return nil, err
 	}
 	if o.Others == nil {
-		o.Others = func(series.Tenant) []AskedNodes { return nil }
+		o.Others = func(series.Tenant) []shardrpc.Shard { return nil }
 	}
 	if o.Peers == (Nobody{}) {
 		o.Peers = Nobody{process: rand.Uint64N(1 << 63)}
@@ -103,7 +106,8 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c Catalog, o Options, 
 		appenders: newAppenderPool(), woken: make(chan struct{}, 1), changed: make(chan struct{}), flushing: make(flushLock, 1),
 		setAside: make(chan struct{}, 1),
 	}
-	s.Reader = read.NewReader(s.files, read.Sources{View: s.readView, Snapshot: s.Snapshot, Shards: o.Others})
+	s.shards = &shardrpc.Client{Shards: o.Others, Catalog: c}
+	s.Reader = read.NewReader(s.files, read.Sources{View: s.readView, Snapshot: s.Snapshot, Shards: s.shards})
 	s.freed.version = c.Snapshot().Version()
 	s.known.MayAdd = o.MayAdd
 	s.known.SetMost(o.maxSeriesBytes())

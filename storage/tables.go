@@ -27,14 +27,24 @@ func (u tables) add(t *manifest.Table) {
 	u[t.Metric] = *t
 }
 
-func (u tables) addView(view *head.View, t series.Tenant) {
+// addView adds the tables in memory, or only the table of a metric that is not "".
+func (u tables) addView(view *head.View, t series.Tenant, metric string) {
 	for _, g := range view.Generations {
-		if m := g.Tenant(t); m != nil {
-			list := m.Tables()
-			for i := range list {
-				u.add(&list[i])
+		switch m := g.Tenant(t); {
+		case m == nil:
+		case metric == "":
+			u.addAll(m.Tables())
+		default:
+			if table, found := m.Table(metric); found {
+				u.add(&table)
 			}
 		}
+	}
+}
+
+func (u tables) addAll(list []manifest.Table) {
+	for i := range list {
+		u.add(&list[i])
 	}
 }
 
@@ -51,87 +61,60 @@ const tablesMost = 10 * time.Second
 // label names in it are shared: do not modify them.
 //
 // Errors: those of View and of catalog.Catalog.Current.
-func (s *Store) Tables(t series.Tenant) ([]manifest.Table, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), tablesMost)
-	defer cancel()
-	if err := s.currentTables(ctx); err != nil {
-		return nil, err
-	}
-	return s.allTables(ctx, t)
-}
-
-// allTables is Tables after currentTables.
-func (s *Store) allTables(ctx context.Context, t series.Tenant) ([]manifest.Table, error) {
-	union := tables{}
-	view, err := s.viewWithOthers(ctx, t, func() ([]*head.Generation, error) {
-		theirs, err := s.opts.Others.Tables(ctx, t)
-		for _, list := range theirs {
-			for i := range list {
-				union.add(&list[i])
-			}
-		}
-		return nil, err
-	})
+func (s *Store) Tables(ctx context.Context, t series.Tenant) ([]manifest.Table, error) {
+	union, snapshot, err := s.unflushedTables(ctx, t, "")
 	if err != nil {
 		return nil, err
 	}
-	defer view.Close()
-	snapshot := s.catalog.Snapshot()
-	view.DropFlushed(snapshot.ShardFlushed(s.opts.Shard))
-	union.addView(view, t)
 	for _, table := range snapshot.Tables(t) {
 		union.add(table)
 	}
 	return union.sorted(), nil
 }
 
-// currentTables is Store.current without the need for a quorum. It keeps an erased tenant's tables from the name's next owner.
-func (s *Store) currentTables(ctx context.Context) error {
-	if err := s.catalog.Current(ctx); err != nil {
-		return err
-	}
-	return s.rejectMissedDeletes(ctx)
-}
-
 // Table returns the table of one metric, likewise; ok is false if there is none.
-func (s *Store) Table(t series.Tenant, metric string) (_ manifest.Table, ok bool, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), tablesMost)
-	defer cancel()
-	if err := s.currentTables(ctx); err != nil {
-		return manifest.Table{}, false, err
-	}
-	if !s.AsksOthers(t) {
-		return s.localTable(t, metric)
-	}
-	all, err := s.allTables(ctx, t)
-	i, ok := slices.BinarySearchFunc(all, metric, func(t manifest.Table, m string) int { return cmp.Compare(t.Metric, m) })
-	if err != nil || !ok {
-		return manifest.Table{}, false, err
-	}
-	return all[i], true, nil
-}
-
-// localTable is Table for this node's memory and snapshot.
-func (s *Store) localTable(t series.Tenant, metric string) (_ manifest.Table, ok bool, err error) {
-	view, err := s.View()
+func (s *Store) Table(ctx context.Context, t series.Tenant, metric string) (_ manifest.Table, ok bool, err error) {
+	union, snapshot, err := s.unflushedTables(ctx, t, metric)
 	if err != nil {
 		return manifest.Table{}, false, err
+	}
+	if table, found := snapshot.Table(t, metric); found {
+		union.add(table)
+	}
+	table, ok := union[metric]
+	return table, ok, nil
+}
+
+// unflushedTables returns the tables in the memory of the tenant's shards, and a snapshot with the rest. If metric is set,
+// other tables may be omitted.
+func (s *Store) unflushedTables(ctx context.Context, t series.Tenant, metric string) (tables, *manifest.Snapshot, error) {
+	ctx, cancel := context.WithTimeout(ctx, tablesMost)
+	defer cancel()
+	if err := s.currentTables(ctx); err != nil {
+		return nil, nil, err
+	}
+	union := tables{}
+	view, err := s.viewWithOthers(t, func() error {
+		remote, err := s.shards.Tables(ctx, t, metric)
+		union.addAll(remote)
+		return err
+	})
+	if err != nil {
+		return nil, nil, err
 	}
 	defer view.Close()
 	snapshot := s.catalog.Snapshot()
 	view.DropFlushed(snapshot.ShardFlushed(s.opts.Shard))
-	union := manifest.Table{Tenant: t, Metric: metric}
-	for _, g := range view.Generations {
-		if m := g.Tenant(t); m != nil {
-			if table, found := m.Table(metric); found {
-				union, ok = union.Union(&table), true
-			}
-		}
+	union.addView(view, t, metric)
+	return union, snapshot, nil
+}
+
+// currentTables is Store.current without the need for a quorum. It keeps an erased tenant's tables from the name's next owner.
+func (s *Store) currentTables(ctx context.Context) error {
+	if err := s.checkOnce(ctx, catalogOnly); err != nil {
+		return err
 	}
-	if table, found := snapshot.Table(t, metric); found {
-		union, ok = union.Union(table), true
-	}
-	return union, ok, nil
+	return s.rejectMissedDeletes(ctx)
 }
 
 // tablesToken names the edit that backfillTables commits.

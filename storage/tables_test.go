@@ -34,7 +34,7 @@ func tellTables(want tableUnion, b *series.Batch) {
 
 func wantTables(t *testing.T, s *Store, want tableUnion) {
 	t.Helper()
-	got, err := s.Tables(tenant)
+	got, err := s.Tables(t.Context(), tenant)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func wantTables(t *testing.T, s *Store, want tableUnion) {
 		t.Fatalf("tables (-want +got):\n%s", diff)
 	}
 	for _, table := range got {
-		one, ok, err := s.Table(tenant, table.Metric)
+		one, ok, err := s.Table(t.Context(), tenant, table.Metric)
 		if err != nil || !ok || !cmp.Equal(table, one) {
 			t.Fatalf("table %s is %+v, %v, %v", table.Metric, one, ok, err)
 		}
@@ -74,7 +74,7 @@ func TestTablesInEveryLayout(t *testing.T) {
 		r.store.backfillTablesAgain(t, want)
 	}
 	r := newRig(t, nil)
-	if _, ok, err := r.store.Table(tenant, "absent"); ok || err != nil {
+	if _, ok, err := r.store.Table(t.Context(), tenant, "absent"); ok || err != nil {
 		t.Errorf("%v, %v", ok, err)
 	}
 	// A series that was only defined, or has exemplars only, is no table.
@@ -308,7 +308,7 @@ func TestTablesWhileWriting(t *testing.T) {
 					return
 				}
 				want := manifest.Table{Tenant: tenant, Metric: name, Labels: []string{"l"}, Histograms: true, Starts: true}
-				if got, ok, err := r.store.Table(tenant, name); err != nil || !ok || !cmp.Equal(want, got) {
+				if got, ok, err := r.store.Table(t.Context(), tenant, name); err != nil || !ok || !cmp.Equal(want, got) {
 					t.Errorf("%+v, %v, %v", got, ok, err)
 				}
 			}
@@ -330,7 +330,7 @@ func TestTablesWhileWriting(t *testing.T) {
 	writers.Wait()
 	close(done)
 	flusher.Wait()
-	if got, err := r.store.Tables(tenant); err != nil || len(got) != 180 {
+	if got, err := r.store.Tables(t.Context(), tenant); err != nil || len(got) != 180 {
 		t.Errorf("%d tables, %v", len(got), err)
 	}
 }

@@ -10,13 +10,14 @@ import (
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
-// withoutTeams is a node of a release that does not know askTeams.
+// withoutTeams is a node of a release that does not know requests for teams.
 type withoutTeams struct{ group }
 
 func (w withoutTeams) Ask(ctx context.Context, question []byte, fn func([]byte) error) error {
-	return w.group.Ask(ctx, bytes.ReplaceAll(question, []byte(askTeams), []byte("unknown")), fn)
+	return w.group.Ask(ctx, bytes.ReplaceAll(question, []byte("teams"), []byte("unknown")), fn)
 }
 
 func TestCountTeamsAcrossShards(t *testing.T) {
@@ -43,8 +44,8 @@ func TestCountTeamsAcrossShards(t *testing.T) {
 		}
 	}
 	reader := stores[2]
-	for name, others := range map[string][]AskedNodes{"no cluster": nil, "an earlier release": {withoutTeams{group{&stores[0]}}}} {
-		reader.opts.Others = func(series.Tenant) []AskedNodes { return others }
+	for name, others := range map[string][]shardrpc.Shard{"no cluster": nil, "an earlier release": {withoutTeams{group{&stores[0]}}}} {
+		reader.shards.Shards = func(series.Tenant) []shardrpc.Shard { return others }
 		if _, err := reader.CountTeams(t.Context(), tenant, "team", all); !errors.Is(err, errors.ErrUnsupported) {
 			t.Errorf("%s: got %v", name, err)
 		}

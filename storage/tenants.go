@@ -14,6 +14,7 @@ import (
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
 // Tenants returns the tenants that have files, or unflushed samples on this node, sorted.
@@ -43,12 +44,12 @@ func (s *Store) FlushNeighbours(ctx context.Context) (absent bool, err error) {
 	if absent, err = s.catalog.AnyAbsent(ctx); err != nil { // First, because it may return in between.
 		return false, err
 	}
-	return absent, s.flushNeighbours(ctx, flushAllQuestion)
+	return absent, s.flushNeighbours(ctx, shardrpc.FlushAll())
 }
 
 // HasTenant reports whether a tenant has samples, names or metadata, other than unflushed ones on Neighbours.
 func (s *Store) HasTenant(ctx context.Context, t series.Tenant) (bool, error) {
-	if tables, err := s.Tables(t); err != nil || len(tables) > 0 {
+	if tables, err := s.Tables(ctx, t); err != nil || len(tables) > 0 {
 		return err == nil, err
 	}
 	metadata, err := s.catalog.Metadata(ctx, t, "")

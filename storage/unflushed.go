@@ -26,16 +26,16 @@ import (
 // The set is as that of Select. It holds on to the memory of what it found until
 // it is dropped.
 func (s *Store) Unflushed(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
-	return s.selectUnflushed(ctx, t, q, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
-}
-
-func (s *Store) selectUnflushed(ctx context.Context, t series.Tenant, q series.Query, ask read.AskShards) (series.Set, error) {
-	view, err := s.unflushedView(ctx, t, ask)
+	var remote [][]read.MemorySeries
+	view, err := s.unflushedView(ctx, t, func() (err error) {
+		remote, err = s.shards.Select(ctx, t, q)
+		return err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("select unflushed series: %w", err)
 	}
 	defer view.Close()
-	set, err := read.SelectInMemory(ctx, view, t, q)
+	set, err := read.SelectInMemory(ctx, view, remote, t, q)
 	if err != nil {
 		return nil, fmt.Errorf("select unflushed series: %w", err)
 	}
@@ -45,13 +45,10 @@ func (s *Store) selectUnflushed(ctx context.Context, t series.Tenant, q series.Q
 // unflushedView returns what is in memory and not in files, for a caller who takes the snapshot
 // next. That is current then.
 func (s *Store) unflushedView(ctx context.Context, t series.Tenant, ask read.AskShards) (*head.View, error) {
-	if ask == nil { // Another node is asking, and its layout decides which shards to read.
-		t = AllTenants
-	}
 	if err := s.current(ctx, t); err != nil {
 		return nil, err
 	}
-	view, err := s.viewWithOthers(ctx, t, ask)
+	view, err := s.viewWithOthers(t, ask)
 	if err != nil {
 		return nil, err
 	}
@@ -85,13 +82,17 @@ type UnflushedChange struct {
 func (s *Store) UnflushedSince(ctx context.Context, t series.Tenant, since MemoryVersion, matchers []*promlabels.Matcher) (c UnflushedChange, err error) {
 	q := series.Query{Matchers: matchers, MinT: math.MinInt64, MaxT: math.MaxInt64}
 	clock := s.written.Of(t).Now() // First: what is written while the samples are read is told of again.
-	view, err := s.unflushedView(ctx, t, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
+	var remote [][]read.MemorySeries
+	view, err := s.unflushedView(ctx, t, func() (err error) {
+		remote, err = s.shards.Select(ctx, t, q)
+		return err
+	})
 	if err != nil {
 		return c, fmt.Errorf("select unflushed series: %w", err)
 	}
 	defer view.Close()
-	// What other nodes sent has no number. It cannot be kept: they do not tell when it is flushed.
-	if len(view.Generations) > 0 && !slices.ContainsFunc(view.Generations, func(g *head.Generation) bool { return g.Number == 0 }) {
+	// What other nodes sent cannot be kept: they do not tell when it is flushed.
+	if len(view.Generations) > 0 && !slices.ContainsFunc(remote, func(list []read.MemorySeries) bool { return len(list) > 0 }) {
 		c.Version = MemoryVersion{view.Generations[0].Number, clock}
 	}
 	c.All = c.Version.oldest == 0 || c.Version.oldest != since.oldest
@@ -103,7 +104,7 @@ func (s *Store) UnflushedSince(ctx context.Context, t series.Tenant, since Memor
 		return c, nil
 	}
 	q.MinT, q.MaxT = c.Times[0].MinT, c.Times[len(c.Times)-1].MaxT
-	c.Set, err = read.SelectInMemory(ctx, view, t, q)
+	c.Set, err = read.SelectInMemory(ctx, view, remote, t, q)
 	if err != nil {
 		return c, fmt.Errorf("select unflushed series: %w", err)
 	}

@@ -359,7 +359,7 @@ func (u *Usage) seriesOf(ctx context.Context, of *usage.Day) (usage.Day, error) 
 	}
 	matchers := []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchNotEqual, promlabels.MetricName, "")}
 	if max(int64(u.store.KnownSeriesIn(d.Tenant)), of.All[usage.ActiveSeries]) > maxCountedSeries {
-		tables, err := u.store.Tables(d.Tenant)
+		tables, err := u.store.Tables(ctx, d.Tenant)
 		if err != nil {
 			return d, err
 		}

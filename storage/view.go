@@ -3,7 +3,6 @@ package storage
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"herringbone/storage/head"
@@ -25,8 +24,7 @@ const maxLooks = 100
 // commits, so memory of before it together with files of after it would show some
 // of that and not the rest.
 //
-// What other nodes have committed is in it if it was committed before the read. ask puts the
-// read's question to Others, if there are any; what it returns is in the view.
+// The snapshot has what other nodes committed before the read's scope began (current.go).
 //
 // The caller closes the view of memory when it has found its series.
 func (s *Store) readView(ctx context.Context, t series.Tenant, ask read.AskShards) (*head.View, *manifest.Snapshot, error) {
@@ -35,7 +33,7 @@ func (s *Store) readView(ctx context.Context, t series.Tenant, ask read.AskShard
 	}
 	before := s.catalog.Snapshot().TombstonesVersion()
 	for range maxLooks {
-		view, err := s.viewWithOthers(ctx, t, ask)
+		view, err := s.viewWithOthers(t, ask)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -51,65 +49,17 @@ func (s *Store) readView(ctx context.Context, t series.Tenant, ask read.AskShard
 	return nil, nil, series.Errorf(series.ErrOverload, "tombstones changed during all %d attempts to read them; try again", maxLooks)
 }
 
-// current returns when this node knows of everything that was acknowledged or committed
-// before the call: of what is in memory first, because it may be flushed meanwhile.
-//
-// The shard layout is then at least as new as the call. It may change again during the read, which is harmless:
-// a snapshot that gives the tenant other shards also has the files with all that its previous shards held.
-func (s *Store) current(ctx context.Context, t series.Tenant) error {
-	local := s.holds(t)
-	if !local {
-		if err := s.catalog.Current(ctx); err != nil {
-			return err
-		}
-		local = s.holds(t) // The snapshot may have been stale.
-	}
-	if local {
-		if err := s.opts.Peers.Current(ctx); err != nil && !series.PartialOf(ctx).Accepts(err) {
-			return err
-		}
-		if err := s.catalog.Current(ctx); err != nil {
-			return err
-		}
-		if err := s.rejectMissedDeletes(ctx); err != nil {
-			return err
-		}
-	}
-	if s.catalog.LogUnread() != nil {
-		series.PartialOf(ctx).Doubt("the object store is unavailable, so this node cannot check that its catalog has the latest flushes and deletes")
-	}
-	if lack := series.PartialOf(ctx); lack != nil && s.opts.Neighbours != nil {
-		if names := s.opts.Neighbours.Unflushed(); len(names) > 0 {
-			lack.Lacks(fmt.Sprintf("recent samples on node %s are not flushed yet, and this node cannot query other nodes; add a cluster block to its configuration to include them",
-				strings.Join(names, ", ")))
-		}
-	}
-	return nil
-}
-
-// viewWithOthers returns what is in memory, here and elsewhere. What was flushed elsewhere before
-// that was asked is in the catalog's snapshot when it returns.
-func (s *Store) viewWithOthers(ctx context.Context, t series.Tenant, ask read.AskShards) (*head.View, error) {
-	var theirs []*head.Generation
-	if ask != nil && s.AsksOthers(t) {
-		var err error
-		if theirs, err = ask(); err != nil {
-			return nil, err
-		}
-		if err := s.catalog.Current(ctx); err != nil {
-			return nil, err
-		}
-	}
-	view, err := s.viewOf(t)
-	if err != nil {
+// viewWithOthers calls ask, and returns this node's memory. What other shards
+// had flushed is then in the catalog's snapshot.
+func (s *Store) viewWithOthers(t series.Tenant, ask read.AskShards) (*head.View, error) {
+	if err := ask(); err != nil {
 		return nil, err
 	}
-	view.Add(theirs)
-	return view, nil
+	return s.viewOf(t)
 }
 
 // AsksOthers reports whether other nodes are asked for what they have in memory: nothing can be kept then.
-func (s *Store) AsksOthers(t series.Tenant) bool { return len(s.opts.Others(t)) > 0 }
+func (s *Store) AsksOthers(t series.Tenant) bool { return len(s.shards.Shards(t)) > 0 }
 
 // holds is Options.Holds. If it is false, the tenant must not depend on this node's shard, which may have no quorum.
 func (s *Store) holds(t series.Tenant) bool {

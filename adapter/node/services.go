@@ -198,8 +198,8 @@ func (n *node) queriesHTTP() *queries.HTTP {
 		Past: func(ctx context.Context, t series.Tenant, from int64, fn func(*usage.Day) error) error {
 			return n.usage.Each(ctx, []series.Tenant{t}, from, series.Day(time.Now().UnixMilli()), fn)
 		},
-		Metrics: func(_ context.Context, t series.Tenant) ([]string, error) {
-			tables, err := n.store.Tables(t)
+		Metrics: func(ctx context.Context, t series.Tenant) ([]string, error) {
+			tables, err := n.store.Tables(ctx, t)
 			names := make([]string, len(tables))
 			for i := range tables {
 				names[i] = tables[i].Metric

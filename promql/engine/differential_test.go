@@ -54,8 +54,8 @@ func (unchanged) VersionOf(context.Context, series.Tenant) (series.Version, erro
 	return series.Version{}, nil
 }
 
-func (unchanged) ChangedSince(context.Context, series.Tenant, series.Version, series.Query) []series.TimeRange {
-	return nil
+func (unchanged) ChangedSince(_ context.Context, _ series.Tenant, v series.Version, reads ...series.Query) (series.Version, [][]series.TimeRange, error) {
+	return v, make([][]series.TimeRange, len(reads)), nil
 }
 
 // NewInstantQuery compares range queries of the same expression, then answers

@@ -98,7 +98,7 @@ func idleCores(running int) int {
 
 // Exec waits for a slot and evaluates, both within the engine's timeout.
 func (q *query) Exec(ctx context.Context) *prom.Result {
-	ctx, cancel := context.WithTimeout(ctx, q.engine.timeout-q.parseTime)
+	ctx, cancel := context.WithTimeout(series.WithReadScope(ctx), q.engine.timeout-q.parseTime)
 	defer cancel()
 	q.onCancel(cancel)
 
@@ -131,15 +131,16 @@ func classifyLimit(err error) error {
 // admit evaluates the query when it has a slot.
 func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
 	begin := time.Now()
-	running, endTurn, err := q.enter(ctx, t)
+	running, turn, err := q.enter(ctx, t)
 	if err != nil {
 		return &prom.Result{Err: err}
 	}
-	defer endTurn()
+	defer turn.end()
+	ctx = series.WithTurn(ctx, turn)
 	slot := &slot{gate: q.engine.gate, tenant: t, held: true}
 	defer slot.end()
 	memory := queries.ReservationOf(ctx)
-	memory.OnWait(func() { endTurn(); slot.leave() }, slot.enter)
+	memory.OnWait(func() { turn.end(); slot.leave() }, slot.enter)
 	defer memory.OnWait(nil, nil)
 	waited := time.Since(begin)
 	held, again := memory.Held(), limits.QueryOf(ctx).Checkpoint()
@@ -189,13 +190,13 @@ func (q *query) evaluate(ctx context.Context, running int) *prom.Result {
 	return p.Finish(ctx, res)
 }
 
-func (q *query) enter(ctx context.Context, t series.Tenant) (running int, endTurn func(), err error) {
+func (q *query) enter(ctx context.Context, t series.Tenant) (running int, turn *turn, err error) {
 	timer, ctx := q.Query.Stats().Timers.GetSpanTimer(ctx, stats.ExecQueueTime)
 	defer timer.Finish()
 	q.engine.Metrics.waiting.Inc()
 	defer q.engine.Metrics.waiting.Dec()
 	if running, err = q.engine.gate.enter(ctx, t); err == nil {
-		if endTurn, err = q.engine.turns.take(ctx, t); err != nil {
+		if turn, err = q.engine.turns.begin(ctx, t); err != nil {
 			q.engine.gate.leave(t)
 		}
 	}
@@ -205,7 +206,7 @@ func (q *query) enter(ctx context.Context, t series.Tenant) (running int, endTur
 	case errors.Is(err, context.Canceled):
 		err = prom.ErrQueryCanceled("query queue")
 	}
-	return running, endTurn, err
+	return running, turn, err
 }
 
 // query is one query behind the gate.

@@ -142,3 +142,54 @@ func (f turns) take(ctx context.Context, t series.Tenant) (end func(), err error
 	timer := time.AfterFunc(turnTime, free)
 	return func() { timer.Stop(); free() }, nil
 }
+
+// turn is the series.Turn of one query.
+//
+// With a shared catalog, every query starts by waiting for the check that the node is current. It then queues for a second
+// turn, so that queries still start their work in order. It never gets a third: on a busy node, each
+// selector would have to wait behind all other queries.
+type turn struct {
+	turns  turns
+	tenant series.Tenant
+
+	mu        sync.Mutex // Guards what follows.
+	release   func()     // From turns.take.
+	mayResume bool
+}
+
+// begin waits for a query's first turn.
+func (f turns) begin(ctx context.Context, t series.Tenant) (*turn, error) {
+	release, err := f.take(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	return &turn{turns: f, tenant: t, release: release, mayResume: true}, nil
+}
+
+// Yield implements series.Turn.
+func (t *turn) Yield() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.release()
+}
+
+// Resume implements series.Turn.
+func (t *turn) Resume(ctx context.Context) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.mayResume {
+		return
+	}
+	t.mayResume = false
+	if release, err := t.turns.take(ctx, t.tenant); err == nil { // Otherwise the query is about to fail.
+		t.release = release
+	}
+}
+
+// end yields the turn and prevents another.
+func (t *turn) end() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mayResume = false
+	t.release()
+}

@@ -71,3 +71,21 @@ func TestQueueEndsWithTheTimeout(t *testing.T) {
 		}
 	})
 }
+
+func TestYieldedTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cores := turns{work.NewFairSemaphore[series.Tenant](1, nil)}
+		turn, _ := cores.begin(t.Context(), "a")
+		defer turn.end()
+		ctx := series.WithTurn(t.Context(), turn)
+		for i, step := range []struct {
+			do   func(context.Context)
+			held int64
+		}{{series.YieldTurn, 0}, {series.ResumeTurn, 1}, {series.YieldTurn, 0}, {series.ResumeTurn, 0}} {
+			step.do(ctx)
+			if held, _ := cores.Used("a"); held != step.held {
+				t.Errorf("step %d: holds %d turns, want %d", i, held, step.held)
+			}
+		}
+	})
+}

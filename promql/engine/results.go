@@ -136,14 +136,15 @@ func NewResults(changes series.Changes, size int64, reg prometheus.Registerer) *
 // be in some steps only. What would hold more samples than a query may is evaluated as a
 // whole, which then decides. Errors are those of evaluate and of series.Changes.
 func (c *Results) Answer(ctx context.Context, q *cacheQuery, evaluate func(first, last int64) (cacheResult, error)) (cacheResult, cacheReport, error) {
-	version, err := c.changes.VersionOf(ctx, q.Tenants) // Before anything is read.
+	key, whole := q.key(), stepRange{q.Start, q.stepTo(q.End)}
+	known := c.get(key)
+	version, spans, err := c.validate(ctx, q, known) // Before anything is read.
 	if err != nil {
 		return cacheResult{}, cacheReport{}, fmt.Errorf("validate cached results: %w", err)
 	}
-	whole := stepRange{q.Start, q.stepTo(q.End)}
-	next := &entry{key: q.key(), steps: whole, version: version}
-	if known := c.get(next.key); known != nil {
-		a, r, err := c.complete(ctx, q, known, evaluate)
+	next := &entry{key: key, steps: whole, version: version}
+	if known != nil {
+		a, r, err := c.complete(ctx, q, known, spans, evaluate)
 		if err != nil {
 			return cacheResult{}, r, err
 		}
@@ -167,20 +168,33 @@ func (c *Results) Answer(ctx context.Context, q *cacheQuery, evaluate func(first
 	return a, r, nil
 }
 
-// complete puts the answer together from known and evaluations of what is missing. The
-// report has no kept steps if it must be evaluated as a whole.
-func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, evaluate func(first, last int64) (cacheResult, error)) (cacheResult, cacheReport, error) {
+// validate returns the current version of storage, and the steps that known lacks or may have wrong. known may be nil.
+func (c *Results) validate(ctx context.Context, q *cacheQuery, known *entry) (series.Version, []stepRange, error) {
 	whole := stepRange{q.Start, q.stepTo(q.End)}
-	if known.steps.first > whole.last || known.steps.last < whole.first {
-		return cacheResult{}, cacheReport{}, nil
+	if known == nil || known.steps.first > whole.last || known.steps.last < whole.first {
+		version, err := c.changes.VersionOf(ctx, q.Tenants)
+		return version, []stepRange{whole}, err
 	}
 	both := stepRange{max(known.steps.first, whole.first), min(known.steps.last, whole.last)}
 	windows := windowsOf(q.Expr, q.Lookback)
+	reads := make([]series.Query, len(windows))
 	for i := range windows {
-		windows[i].back += q.Margin
-		windows[i].front -= q.Margin
+		w := &windows[i]
+		w.back += q.Margin
+		w.front -= q.Margin
+		reads[i] = series.Query{Matchers: w.matchers, MinT: both.first - w.back, MaxT: both.last - w.front}
 	}
-	spans := missing(q, windows, both, expired(ctx, c.changes, q, windows, both, known.version))
+	version, changed, err := c.changes.ChangedSince(ctx, q.Tenants, known.version, reads...)
+	if err != nil {
+		return series.Version{}, nil, err
+	}
+	return version, missing(q, windows, both, expired(windows, changed)), nil
+}
+
+// complete puts the answer together from known and evaluations of the missing spans. The
+// report has no kept steps if it must be evaluated as a whole.
+func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, spans []stepRange, evaluate func(first, last int64) (cacheResult, error)) (cacheResult, cacheReport, error) {
+	whole := stepRange{q.Start, q.stepTo(q.End)}
 	r := cacheReport{Kept: whole.steps(q.Step)}
 	for _, s := range spans {
 		r.Evaluated += s.steps(q.Step)
@@ -399,13 +413,11 @@ func sizeOfAll(parts []prom.Matrix) (n int64) {
 	return n
 }
 
-// expired returns the steps of known, which were evaluated as of version v, that may be
-// different by now.
-func expired(ctx context.Context, changes queryable.Tenants, q *cacheQuery, windows []window, known stepRange, v series.Version) []series.TimeRange {
+// expired returns the times of the steps that read changed samples. changed has a list for each window.
+func expired(windows []window, changed [][]series.TimeRange) []series.TimeRange {
 	var old []series.TimeRange
-	for _, w := range windows {
-		read := series.Query{Matchers: w.matchers, MinT: known.first - w.back, MaxT: known.last - w.front}
-		for _, c := range changes.ChangedSince(ctx, q.Tenants, v, read) {
+	for i, w := range windows {
+		for _, c := range changed[i] {
 			old = append(old, series.TimeRange{MinT: c.MinT + w.front, MaxT: c.MaxT + w.back})
 		}
 	}

@@ -183,7 +183,14 @@ func (s *script) VersionOf(context.Context, series.Tenant) (series.Version, erro
 	return series.Version{Writes: s.version}, s.err
 }
 
-func (s *script) ChangedSince(_ context.Context, _ series.Tenant, v series.Version, q series.Query) (found []series.TimeRange) {
+func (s *script) ChangedSince(_ context.Context, _ series.Tenant, v series.Version, reads ...series.Query) (_ series.Version, changed [][]series.TimeRange, _ error) {
+	for _, q := range reads {
+		changed = append(changed, s.changedIn(v, q))
+	}
+	return series.Version{Writes: s.version}, changed, s.err
+}
+
+func (s *script) changedIn(v series.Version, q series.Query) (found []series.TimeRange) {
 	for _, c := range s.changes {
 		if c.version > v.Writes && c.at.MinT <= q.MaxT && c.at.MaxT >= q.MinT {
 			found = append(found, c.at)

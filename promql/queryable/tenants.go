@@ -231,31 +231,51 @@ func (x Tenants) VersionOf(ctx context.Context, t series.TenantSet) (series.Vers
 		}
 		each = append(each, v)
 	}
+	return joinVersions(each)
+}
+
+func joinVersions(each []series.Version) (series.Version, error) {
 	text, err := json.Marshal(each)
 	if err != nil {
-		return series.Version{}, fmt.Errorf("decode tenant versions: %w", err)
+		return series.Version{}, fmt.Errorf("encode tenant versions: %w", err)
 	}
 	return series.Version{Others: string(text)}, nil
 }
 
-// ChangedSince extends series.Changes to a set of tenants.
-func (x Tenants) ChangedSince(ctx context.Context, t series.TenantSet, v series.Version, q series.Query) []series.TimeRange {
+// ChangedSince extends series.Changes to a set of tenants. since must be a version of the same set.
+func (x Tenants) ChangedSince(ctx context.Context, t series.TenantSet, since series.Version, reads ...series.Query) (series.Version, [][]series.TimeRange, error) {
 	if len(t) == 1 {
-		return x.Changes.ChangedSince(ctx, t[0], v, q)
+		return x.Changes.ChangedSince(ctx, t[0], since, reads...)
 	}
 	var each []series.Version
-	if err := json.Unmarshal([]byte(v.Others), &each); err != nil || len(each) != len(t) {
-		return []series.TimeRange{{MinT: q.MinT, MaxT: q.MaxT}} // Nothing is certain.
+	if err := json.Unmarshal([]byte(since.Others), &each); err != nil || len(each) != len(t) {
+		return series.Version{}, nil, errors.New("the version belongs to other tenants")
 	}
-	var changed []series.TimeRange
+	changed := make([][]series.TimeRange, len(reads))
 	for i, one := range t {
-		for _, s := range shares(series.TenantSet{one}, q.Matchers) {
-			own := q
-			own.Matchers = s.matchers
-			changed = append(changed, x.Changes.ChangedSince(ctx, one, each[i], own)...)
+		own, positions := readsOf(one, reads)
+		now, ranges, err := x.Changes.ChangedSince(ctx, one, each[i], own...)
+		if err != nil {
+			return series.Version{}, nil, err
+		}
+		each[i] = now
+		for k, at := range positions {
+			changed[at] = series.Union(append(changed[at], ranges[k]...))
 		}
 	}
-	return series.Union(changed)
+	now, err := joinVersions(each)
+	return now, changed, err
+}
+
+// readsOf returns the reads that select one tenant of a set, and their positions in the list.
+func readsOf(t series.Tenant, reads []series.Query) (own []series.Query, positions []int) {
+	for i, q := range reads {
+		for _, s := range shares(series.TenantSet{t}, q.Matchers) {
+			q.Matchers = s.matchers
+			own, positions = append(own, q), append(positions, i)
+		}
+	}
+	return own, positions
 }
 
 // withTenant returns the labels with one for the tenant.

@@ -137,13 +137,6 @@ func NewView(generations []*Generation) *View {
 	return &View{Generations: generations}
 }
 
-// Add puts generations into the view that are older than those in it, or of other series.
-func (v *View) Add(generations []*Generation) {
-	if len(generations) > 0 {
-		v.Generations = append(NewView(generations).Generations, v.Generations...)
-	}
-}
-
 // Close ends the view. It is called once.
 func (v *View) Close() {
 	for _, g := range v.Generations {

@@ -103,6 +103,9 @@ func (m *Chunks) MetricGroup() uint64 { return 1 << m.group }
 // Labels are those of the series.
 func (m *Chunks) Labels() promlabels.Labels { return m.Known.Labels }
 
+// Identity returns the identity of the series.
+func (m *Chunks) Identity() series.Identity { return m.Known.Identity() }
+
 // note tells the tables, once, of a kind of sample. Chunks.mu is held.
 func (m *Chunks) note(kind sampleKind) {
 	if m.flags.Or(uint32(kind))&uint32(kind) == 0 {

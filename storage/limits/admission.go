@@ -47,7 +47,7 @@ var noLimits = func() *Limiter {
 
 // Admit waits for a query slot of each tenant, opens a memory reservation and lists the query. The strictest value of
 // each limit applies. The read runs under the returned context, and the caller calls Query.End after it has sent the
-// result.
+// result. The context starts a series.ReadScope.
 //
 // It fails with the error of ctx, with queries.ErrBlocked, or with an *Error if too many queries are waiting already.
 func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query, error) {
@@ -82,6 +82,7 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 		})
 	}
 	ctx = context.WithValue(queries.WithReservation(ctx, q.memory), queryKey{}, q)
+	ctx = series.NewReadScope(ctx)
 	if q.limits.TimePerQuery > 0 {
 		ctx, q.cancel = context.WithTimeoutCause(ctx, q.limits.TimePerQuery, &timeLimitError{q})
 	} else {

@@ -15,12 +15,19 @@ import (
 
 // SelectExemplars implements series.ExemplarSource: memory first, then files.
 func (r *Reader) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
-	view, snapshot, err := r.from.View(ctx, t, func() ([]*head.Generation, error) { return r.from.Shards.Exemplars(ctx, t, minT, maxT, sets...) })
+	var remote []series.ExemplarSeries
+	view, snapshot, err := r.from.View(ctx, t, func() (err error) {
+		remote, err = r.from.Shards.Exemplars(ctx, t, minT, maxT, sets...)
+		return err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("select exemplars: %w", err)
 	}
 	defer view.Close()
 	found := exemplarUnion{}
+	for _, e := range remote {
+		found.add(e.Labels, e.Exemplars)
+	}
 	for _, g := range view.Generations {
 		if m := g.Tenant(t); m != nil {
 			found.addMemory(m, minT, maxT, sets)

@@ -45,21 +45,31 @@ func (l *hitList) add(ctx context.Context, h hit) error {
 	return nil
 }
 
-// memoryHits returns the matching series in memory: a list for each registry that knows
-// some, in which those of one series are side by side and the older generation first.
-func memoryHits(ctx context.Context, view *head.View, t series.Tenant, q series.Query) (lists [][]hit, err error) {
+// memoryHits returns the matching series in memory: a list for each other shard, and then one for each registry, in which the hits
+// of a series are side by side and the older generation comes first.
+func memoryHits(ctx context.Context, view *head.View, remote [][]MemorySeries, t series.Tenant, q series.Query) (lists [][]hit, err error) {
+	for shard, found := range remote {
+		if err := queries.Reserve(ctx, int64(len(found))*hitBytes); err != nil {
+			return nil, fmt.Errorf("read series of another shard: %w", err)
+		}
+		hits := make([]hit, len(found))
+		for i, s := range found {
+			hits[i] = hit{memory: s, order: int32(shard)}
+		}
+		lists = append(lists, hits)
+	}
 	var registries []*head.Index
-	generations := map[*head.Index][]*head.Tenant{} // nil: none of its samples can be asked for.
+	generations := map[*head.Index][]*head.Tenant{} // By hit.order. nil: none of its samples can be asked for.
 	for i, g := range view.Generations {
 		m := g.Tenant(t)
 		if m == nil || !m.Meets(q.MinT, q.MaxT) {
 			continue
 		}
 		if generations[m.Known()] == nil {
-			generations[m.Known()] = make([]*head.Tenant, len(view.Generations))
+			generations[m.Known()] = make([]*head.Tenant, len(remote)+len(view.Generations))
 			registries = append(registries, m.Known())
 		}
-		generations[m.Known()][i] = m
+		generations[m.Known()][len(remote)+i] = m
 	}
 	for _, known := range registries {
 		hits, err := registryHits(ctx, known, generations[known], q)
@@ -228,7 +238,7 @@ func mergeTwo(a, b []hit) []hit {
 
 // hit is one series in one place. A query over all series has millions of them.
 type hit struct {
-	memory *head.Chunks // nil: it is in a file.
+	memory MemorySeries // nil: it is in a file.
 	entry  block.Entry  // If it is in a file.
 	order  int32        // Of writing: what has the higher one was written later. Files first: it is their number.
 	group  uint32       // Of its series, where groupHits made it: hits of one have the same. 0: none.
@@ -261,7 +271,7 @@ func (h *hit) meets(minT, maxT int64) bool {
 
 func (h *hit) identity() series.Identity {
 	if h.memory != nil {
-		return h.memory.Known.Identity()
+		return h.memory.Identity()
 	}
 	return h.entry.Identity()
 }
@@ -271,11 +281,8 @@ func (h *hit) same(o *hit) bool {
 	if h.group != 0 && o.group != 0 {
 		return h.group == o.group
 	}
-	switch {
-	case h.memory != nil && o.memory != nil: // Those of other nodes are in a registry of their own.
-		return h.memory.Known == o.memory.Known || h.order != o.order && h.memory.Known.Identity() == o.memory.Known.Identity() && promlabels.Equal(h.labels(), o.labels())
-	case h.memory == nil && o.memory == nil && h.order == o.order:
-		return false // A file has each series once.
+	if h.order == o.order {
+		return false // A file, a generation or a response has each series once.
 	}
 	return h.identity() == o.identity()
 }

@@ -11,9 +11,9 @@ import (
 
 // This file reads memory alone: for other shards, and for SQL, which reads the files by itself.
 
-// SelectInMemory is Reader.Select without files. The set stays valid after the view is closed.
-func SelectInMemory(ctx context.Context, view *head.View, t series.Tenant, q series.Query) (series.Set, error) {
-	hits, err := memoryHits(ctx, view, t, q)
+// SelectInMemory is Reader.Select without files. remote is the result of Shards.Select, or nil. The set stays valid after the view is closed.
+func SelectInMemory(ctx context.Context, view *head.View, remote [][]MemorySeries, t series.Tenant, q series.Query) (series.Set, error) {
+	hits, err := memoryHits(ctx, view, remote, t, q)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func ExemplarsInMemory(view *head.View, t series.Tenant, minT, maxT int64, sets 
 	return found.sorted()
 }
 
-// LabelsInMemory is Reader.LabelValues without files, or Reader.LabelNames if name is "". It ignores the query's limit.
+// LabelsInMemory is Reader.LabelValues without files, or Reader.LabelNames if name is "".
 func LabelsInMemory(ctx context.Context, view *head.View, t series.Tenant, name string, q series.Query) ([]string, error) {
 	ask := labelValuesLookup(ctx, name)
 	if name == "" {
@@ -42,5 +42,5 @@ func LabelsInMemory(ctx context.Context, view *head.View, t series.Tenant, name 
 	if err != nil {
 		return nil, err
 	}
-	return mergeStrings(lists), nil
+	return upTo(mergeStrings(lists), q.Limit), nil
 }

@@ -35,14 +35,26 @@ type Sources struct {
 	Shards   Shards
 }
 
-// AskShards sends a read's request to the other shards and returns their samples. Sources.View calls it at the point
-// where a concurrent flush on those shards cannot hide a sample. With nil, only this node's memory is read.
-type AskShards func() ([]*head.Generation, error)
+// AskShards sends a read's request to the other shards. Sources.View calls it at the point where a concurrent flush on
+// those shards cannot hide a sample. If it is called again, only the last response counts.
+type AskShards func() error
+
+// MemorySeries is the unflushed samples of one series, in this node's head or in the response of another shard.
+// See head.Chunks for its methods.
+type MemorySeries interface {
+	Labels() promlabels.Labels
+	Identity() series.Identity
+	Read(dst *series.Samples, minT, maxT int64)
+	Holds(minT, maxT int64) bool
+	TimeRange() (minT, maxT int64, ok bool)
+	Continuous(millis int64) (minT, maxT int64, ok bool)
+}
 
 // Shards reads the unflushed samples of the tenant's other shards.
 type Shards interface {
-	Select(ctx context.Context, t series.Tenant, q series.Query) ([]*head.Generation, error)
-	Exemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]*head.Generation, error)
+	// Select returns each shard's series, in the order of SelectInMemory.
+	Select(ctx context.Context, t series.Tenant, q series.Query) ([][]MemorySeries, error)
+	Exemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error)
 	// Labels returns each shard's sorted values of a label, or its label names if name is "".
 	Labels(ctx context.Context, t series.Tenant, name string, q series.Query) ([][]string, error)
 }

@@ -35,12 +35,16 @@ func (r *Reader) Select(ctx context.Context, t series.Tenant, q series.Query) (s
 // findSeries fills set with samples and with aggregates of the resolutions that uses,
 // which may be nil, says yes to.
 func (r *Reader) findSeries(ctx context.Context, t series.Tenant, q series.Query, set *seriesSet, uses func(resolution int64) bool) error {
-	view, snapshot, err := r.from.View(ctx, t, func() ([]*head.Generation, error) { return r.from.Shards.Select(ctx, t, q) })
+	var remote [][]MemorySeries
+	view, snapshot, err := r.from.View(ctx, t, func() (err error) {
+		remote, err = r.from.Shards.Select(ctx, t, q)
+		return err
+	})
 	if err != nil {
 		return err
 	}
 	defer view.Close()
-	inMemory, err := memoryHits(ctx, view, t, q)
+	inMemory, err := memoryHits(ctx, view, remote, t, q)
 	if err != nil {
 		return err
 	}
@@ -413,7 +417,7 @@ func (f *foundSeries) prefetch() {
 	var list [head.PrefetchSeries]*head.Chunks
 	n := 0
 	for _, h := range f.hits[:f.ahead] {
-		if m := h.memory; m != nil && n < len(list) {
+		if m, local := h.memory.(*head.Chunks); local && n < len(list) {
 			list[n] = m
 			n++
 		}

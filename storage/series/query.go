@@ -38,7 +38,7 @@ type Query struct {
 
 // Source answers reads. All methods may be called from any goroutine; each
 // answers from one consistent state and includes every sample whose Append had
-// returned before the call.
+// returned before the call or, if the context has a ReadScope, before that began.
 //
 // Errors: a missing or damaged file is an error wrapping ErrCorrupt that names
 // it, never a shorter answer.
@@ -121,20 +121,17 @@ func Union(list []TimeRange) []TimeRange {
 
 // Changes proves that answers still hold. Both methods may be called from any goroutine.
 type Changes interface {
-	// VersionOf is called before the reads that ChangedSince is asked about, and again
-	// before ChangedSince itself: it takes note of what other nodes have committed. It
-	// may wait for the catalog's database.
+	// VersionOf is called before the reads that ChangedSince is asked about. It
+	// may wait for the catalog's database and for other nodes.
 	//
 	// Errors: ErrOverload if it cannot be known now what others have committed; then no
 	// answer is certain to hold.
 	VersionOf(ctx context.Context, t Tenant) (Version, error)
-	// ChangedSince returns the times in q's range at which a Select may find something else
-	// than one that began after VersionOf returned v: sorted and disjoint. What every
-	// Append, delete or rule of retention did that had returned before the call is in them,
-	// and every commit of others that had returned before the last call of VersionOf. What
-	// only moved, from memory to files or from file to file, is not. It does no I/O where no
-	// memory of other nodes is read.
-	ChangedSince(ctx context.Context, t Tenant, v Version, q Query) []TimeRange
+	// ChangedSince is VersionOf, and also returns for each read the times in its range at which a Select may find something
+	// else than one that began after the version since was returned: sorted and disjoint. They cover every write, delete and
+	// retention step that a read in the same ReadScope must see. Samples that this node only moved, from memory to
+	// files or between files, are no change.
+	ChangedSince(ctx context.Context, t Tenant, since Version, reads ...Query) (now Version, changed [][]TimeRange, err error)
 }
 
 // Partial collects why an answer may lack samples. All methods may be called from any goroutine;

@@ -420,6 +420,7 @@ func (c *copies) read(ctx context.Context, name string, e *entry, p []byte, off 
 		c.fetch(ctx, name, e, f)
 		fetched = int64(len(f.data))
 	}
+	series.YieldTurn(ctx)
 	<-f.done
 	if f.err != nil {
 		return 0, fetched, f.err
@@ -476,6 +477,7 @@ func (c *copies) readOn(name string, e *entry, first, last int) {
 // fetch asks the store for f and keeps what comes.
 func (c *copies) fetch(ctx context.Context, name string, e *entry, f *flight) {
 	defer close(f.done)
+	series.YieldTurn(ctx)
 	size, err := c.store.Get(ctx, name, f.data, int64(f.first)*chunkBytes)
 	if err == nil && size != e.size {
 		err = series.Errorf(series.ErrCorrupt, "cached copy is corrupt: size is %d bytes, expected %d", size, e.size)

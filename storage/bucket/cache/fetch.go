@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/series"
 )
 
 var _ bucket.Fetcher = (*object)(nil)
@@ -78,6 +79,7 @@ func (o *object) Fetch(ctx context.Context, r bucket.Range) (requested int64, er
 				c.fetch(context.Background(), o.name, e, f) // Other readers may wait for it too.
 			})
 		}
+		series.YieldTurn(ctx)
 		select {
 		case <-f.done:
 		case <-ctx.Done():

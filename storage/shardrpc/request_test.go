@@ -1,4 +1,4 @@
-package storage
+package shardrpc
 
 import (
 	"testing"
@@ -10,7 +10,7 @@ import (
 
 // Nodes of neighbouring versions ask each other: what a question has today it keeps.
 func TestWireFormat(t *testing.T) {
-	q := ask(askSeries, "tenant", series.Query{
+	q := newRequest(kindSeries, "tenant", series.Query{
 		Matchers: []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchRegexp, "a", "b.*")}, MinT: 1, MaxT: 2, Newest: true,
 	})
 	q.Since, q.Groups, q.Label, q.NoSamples = []clock{{3, 4}}, 5, "l", true
@@ -19,7 +19,7 @@ func TestWireFormat(t *testing.T) {
 	if got := string(q.encode()); got != want {
 		t.Errorf("%s, not %s", got, want)
 	}
-	if _, sets, err := parse([]byte(want)); err != nil || len(sets) != 1 || sets[0][0].String() != `a=~"b.*"` {
+	if _, sets, err := parseRequest([]byte(want)); err != nil || len(sets) != 1 || sets[0][0].String() != `a=~"b.*"` {
 		t.Errorf("%v, %v", sets, err)
 	}
 }

@@ -1,0 +1,116 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
+)
+
+// A read first checks that this node is current. It catches up with a quorum of its replicas, and then with the catalog. The order
+// matters, because a replica does not report the samples that it knows to be flushed.
+//
+// Afterwards, every write that was acknowledged before the check is in memory or in the snapshot, and stays in one of them: snapshots
+// only advance, and a flushed generation is dropped only when the snapshot has its files. So one check serves all the reads of a
+// series.ReadScope. It is repeated if the node's stamp changes:
+//
+//   - A new layout can change which shards matter to the tenant.
+//   - An unloaded generation loses the records that were fetched from other replicas, which are not in this node's WAL.
+
+// readCheck is what the reads of one scope have checked.
+type readCheck struct {
+	// mu is held during a check, so that concurrent reads of the scope wait for it instead of making their own.
+	mu sync.Mutex
+
+	stamp       shardrpc.Stamp // Zero until the catalog has been checked.
+	replicas    bool           // Whether the check included the replicas.
+	replicasErr error          // Why they were unavailable, if the query accepted that.
+}
+
+func (s *Store) checkStamp() shardrpc.Stamp {
+	return shardrpc.Stamp{Process: s.process, Layout: s.catalog.Snapshot().Position(manifest.ShardsLog), Unloads: s.unloads.Load()}
+}
+
+// current returns when this node has everything of a tenant that was acknowledged or committed before the context's read scope began,
+// or before the call if there is no scope.
+//
+// The shard layout is then at least as new. It may change again during the read, which is harmless:
+// a snapshot that gives the tenant other shards also has the files with all that its previous shards held.
+func (s *Store) current(ctx context.Context, t series.Tenant) error {
+	local := s.holds(t)
+	if !local {
+		if err := s.checkOnce(ctx, catalogOnly); err != nil {
+			return err
+		}
+		local = s.holds(t) // The snapshot may have been stale.
+	}
+	if local {
+		if err := s.checkOnce(ctx, replicasAndCatalog); err != nil {
+			return err
+		}
+		if err := s.rejectMissedDeletes(ctx); err != nil {
+			return err
+		}
+	}
+	s.warnIfIncomplete(series.PartialOf(ctx))
+	return nil
+}
+
+type checkExtent int
+
+const (
+	catalogOnly checkExtent = iota
+	replicasAndCatalog
+)
+
+// checkOnce makes a check, unless the context's scope has one that still holds.
+func (s *Store) checkOnce(ctx context.Context, extent checkExtent) error {
+	done := series.InReadScope[readCheck](ctx, s)
+	done.mu.Lock()
+	defer done.mu.Unlock()
+	_, unreplicated := s.opts.Peers.(Nobody)
+	needsReplicas := extent == replicasAndCatalog && !unreplicated
+	hasReplicas := done.replicas && (done.replicasErr == nil || series.PartialOf(ctx).Accepts(done.replicasErr))
+	if done.stamp == s.checkStamp() && (hasReplicas || !needsReplicas) {
+		return nil
+	}
+	if s.sharesCatalog() {
+		series.YieldTurn(ctx)
+		defer series.ResumeTurn(ctx)
+	}
+	unloads := s.unloads.Load() // An unload during the check can undo it.
+	var replicasErr error
+	if needsReplicas {
+		replicasErr = s.opts.Peers.Current(ctx)
+	}
+	if replicasErr != nil && !series.PartialOf(ctx).Accepts(replicasErr) {
+		return replicasErr
+	}
+	if err := s.catalog.Current(ctx); err != nil {
+		return err
+	}
+	done.stamp, done.replicas, done.replicasErr = s.checkStamp(), needsReplicas, replicasErr
+	done.stamp.Unloads = unloads
+	return nil
+}
+
+// sharesCatalog reports whether other nodes can commit, so that a check needs the network.
+func (s *Store) sharesCatalog() bool { return s.opts.Neighbours != nil || s.opts.Holds != nil }
+
+// warnIfIncomplete records what a check cannot cover.
+func (s *Store) warnIfIncomplete(partial *series.Partial) {
+	if s.catalog.LogUnread() != nil {
+		partial.Doubt("the object store is unavailable, so this node cannot check that its catalog has the latest flushes and deletes")
+	}
+	if partial == nil || s.opts.Neighbours == nil {
+		return
+	}
+	if names := s.opts.Neighbours.Unflushed(); len(names) > 0 {
+		partial.Lacks(fmt.Sprintf("recent samples on node %s are not flushed yet, and this node cannot query other nodes; add a cluster block to its configuration to include them",
+			strings.Join(names, ", ")))
+	}
+}

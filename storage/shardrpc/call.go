@@ -1,0 +1,138 @@
+package shardrpc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"herringbone/storage/queries"
+	"herringbone/storage/series"
+)
+
+// Shard is a set of replicas, of which one responds for all. Values must be comparable and safe for concurrent use.
+type Shard interface {
+	// Ask sends a request to Serve, and calls fn with each part of the response. A part is valid until fn returns.
+	// Ask can fail after some parts.
+	Ask(ctx context.Context, request []byte, fn func(part []byte) error) error
+	// Turns counts how often the responding replica has changed.
+	Turns() uint64
+}
+
+// maxAttempts is how often a request is sent to a shard before it fails.
+const maxAttempts = 3
+
+// response is what one shard has sent so far.
+type response[T any] struct {
+	header   *header // nil in version 1.
+	value    T
+	parts    int
+	reserved int64
+}
+
+// decodeFunc adds one part to the value of a response.
+type decodeFunc[T any] func(r *response[T], part []byte) error
+
+func (r *response[T]) receive(part []byte, decode decodeFunc[T]) (err error) {
+	r.parts++
+	if r.parts == 1 && isHeader(part) {
+		r.header, err = parseHeader(part)
+		return err
+	}
+	return decode(r, part)
+}
+
+// reserve adds to the query's memory. The memory is returned if the response turns out to be incomplete.
+func (r *response[T]) reserve(ctx context.Context, bytes int64) error {
+	if err := queries.Reserve(ctx, bytes); err != nil {
+		return err
+	}
+	r.reserved += bytes
+	return nil
+}
+
+// send returns one complete response. It does not retry if this node could not accept a part.
+func send[T any](ctx context.Context, shard Shard, req *request, decode decodeFunc[T]) (response[T], error) {
+	body := req.encode()
+	for attempt := 1; ; attempt++ {
+		var r response[T]
+		var rejected error
+		err := shard.Ask(ctx, body, func(part []byte) error {
+			rejected = r.receive(part, decode)
+			return rejected
+		})
+		if err == nil {
+			return r, nil
+		}
+		queries.ReservationOf(ctx).Shrink(r.reserved)
+		permanent := rejected != nil || ctx.Err() != nil || errors.Is(err, series.ErrInvalid)
+		if permanent || attempt == maxAttempts {
+			return response[T]{}, err
+		}
+	}
+}
+
+// readShard sends a read request, with the stamp that the shard has last returned to the context's query.
+func readShard[T any](ctx context.Context, c *Client, shard Shard, req request, decode decodeFunc[T]) (response[T], error) {
+	req.Protocol, req.Catalog = protocolVersion, c.Catalog.Snapshot().Version()
+	checked := series.InReadScope[atomic.Pointer[Stamp]](ctx, shard)
+	if stamp := checked.Load(); stamp != nil {
+		req.Checked = *stamp
+	}
+	r, err := send(ctx, shard, &req, decode)
+	if r.header != nil {
+		checked.Store(&r.header.checked)
+	}
+	return r, err
+}
+
+// readAll sends the same read request to the tenant's shards. See gather.
+func readAll[T any](ctx context.Context, c *Client, req request, decode decodeFunc[T]) ([]T, error) {
+	shards := c.Shards(req.Tenant)
+	return gather(ctx, c, len(shards), func(i int) (response[T], error) { return readShard(ctx, c, shards[i], req, decode) })
+}
+
+// gather reads from n shards at once. When it returns, the catalog's snapshot has everything that they had flushed.
+// If the query accepts a partial result, the value of an unavailable shard is zero.
+func gather[T any](ctx context.Context, c *Client, n int, read func(i int) (response[T], error)) ([]T, error) {
+	values, headers := make([]T, n), make([]*header, n)
+	err := eachShard(ctx, n, func(i int) error {
+		r, err := read(i)
+		if err == nil {
+			values[i], headers[i] = r.value, r.header
+		}
+		if series.PartialOf(ctx).Accepts(err) {
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read unflushed samples from peers: %w", err)
+	}
+	known := c.Catalog.Snapshot().Version()
+	mayHaveFlushed := func(h *header) bool { return h == nil || h.catalog > known }
+	if slices.ContainsFunc(headers, mayHaveFlushed) {
+		if err := c.Catalog.Current(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return values, nil
+}
+
+// eachShard runs n calls concurrently.
+func eachShard(ctx context.Context, n int, call func(i int) error) error {
+	if n == 0 {
+		return nil
+	}
+	series.YieldTurn(ctx)
+	errs := make([]error, n)
+	var others sync.WaitGroup
+	for i := 1; i < n; i++ {
+		others.Go(func() { errs[i] = call(i) })
+	}
+	errs[0] = call(0)
+	others.Wait()
+	return errors.Join(errs...)
+}

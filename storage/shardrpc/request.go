@@ -1,0 +1,112 @@
+package shardrpc
+
+import (
+	"encoding/json"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/series"
+)
+
+// protocolVersion is the latest version that this package supports.
+const protocolVersion = 2
+
+type kind string
+
+const (
+	kindSeries    kind = "series"
+	kindExemplars kind = "exemplars"
+	kindLabels    kind = "labels" // The values of Label, or the label names if it is empty.
+	kindTables    kind = "tables"
+	kindTeams     kind = "teams"     // Active series by their value of Label. Releases up to 0.6.0 reject it.
+	kindWritten   kind = "written"   // See writtenResponse.
+	kindFlush     kind = "flush"     // Flushes the matching samples. The response is empty.
+	kindFlushAll  kind = "flush all" // Flushes the samples of all tenants.
+)
+
+type request struct {
+	Kind      kind          `json:"kind"`
+	Tenant    series.Tenant `json:"tenant"`
+	Matchers  [][]matcher   `json:"matchers,omitempty"` // Only exemplars and teams have several selectors.
+	MinT      int64         `json:"min_time"`
+	MaxT      int64         `json:"max_time"`
+	Newest    bool          `json:"newest,omitempty"`
+	NoSamples bool          `json:"no_samples,omitempty"`
+	Label     string        `json:"label,omitempty"`
+	Since     []clock       `json:"since,omitempty"`  // At most one of them belongs to the receiver.
+	Groups    uint64        `json:"groups,omitempty"` // See Window.
+	Delete    string        `json:"delete,omitempty"` // The ID of the delete that needs the flush.
+
+	// A peer with version 1 ignores the remaining fields, so its response must be usable without them.
+
+	Protocol int   `json:"protocol,omitempty"` // The latest version that the client supports.
+	Checked  Stamp `json:"checked,omitzero"`   // From an earlier response to the same query.
+	Catalog  int64 `json:"catalog,omitempty"`  // The version of the client's snapshot.
+
+	Limit        int      `json:"limit,omitempty"`
+	NoValues     bool     `json:"no_values,omitempty"` // Only timestamps and staleness markers are needed.
+	Metric       string   `json:"metric,omitempty"`    // The only table that is needed.
+	Windows      []Window `json:"windows,omitempty"`
+	WindowsSince clock    `json:"windows_since,omitzero"`
+}
+
+// matcher uses bytes, because a JSON string cannot hold invalid UTF-8.
+type matcher struct {
+	Type  labels.MatchType `json:"type"`
+	Name  []byte           `json:"name"`
+	Value []byte           `json:"value"`
+}
+
+func newRequest(k kind, t series.Tenant, q series.Query) request {
+	return request{Kind: k, Tenant: t, MinT: q.MinT, MaxT: q.MaxT, Newest: q.Newest, NoSamples: q.NoSamples, Matchers: encodeSelectors(q.Matchers)}
+}
+
+func encodeSelectors(selectors ...[]*labels.Matcher) [][]matcher {
+	encoded := make([][]matcher, len(selectors))
+	for i, selector := range selectors {
+		encoded[i] = make([]matcher, len(selector))
+		for k, m := range selector {
+			encoded[i][k] = matcher{m.Type, []byte(m.Name), []byte(m.Value)}
+		}
+	}
+	return encoded
+}
+
+func (r *request) encode() []byte {
+	body, err := json.Marshal(r)
+	if err != nil {
+		panic(err) // No field has a type that can fail.
+	}
+	return body
+}
+
+// parseRequest returns a request and its selectors, of which there is at least one.
+func parseRequest(body []byte) (r request, selectors [][]*labels.Matcher, err error) {
+	if err := json.Unmarshal(body, &r); err != nil {
+		return r, nil, series.Errorf(series.ErrInvalid, "decode peer request: %w", err)
+	}
+	if _, err := series.ParseTenant(string(r.Tenant)); err != nil {
+		return r, nil, err
+	}
+	selectors = make([][]*labels.Matcher, max(len(r.Matchers), 1))
+	for i, list := range r.Matchers {
+		for _, m := range list {
+			if m.Type < labels.MatchEqual || m.Type > labels.MatchNotRegexp {
+				return r, nil, series.Errorf(series.ErrInvalid, "unknown matcher type %d in peer request", int(m.Type))
+			}
+			parsed, err := labels.NewMatcher(m.Type, string(m.Name), string(m.Value))
+			if err != nil {
+				return r, nil, series.Errorf(series.ErrInvalid, "decode matcher in peer request: %w", err)
+			}
+			selectors[i] = append(selectors[i], parsed)
+		}
+	}
+	return r, selectors, nil
+}
+
+func (r *request) query(matchers []*labels.Matcher) series.Query {
+	return series.Query{
+		Matchers: matchers, MinT: r.MinT, MaxT: r.MaxT, Newest: r.Newest, NoSamples: r.NoSamples,
+		Limit: r.Limit, Unsorted: r.Limit == 0, // A limit keeps the series that sort first, as it does on one node.
+	}
+}

@@ -1,0 +1,242 @@
+package shardrpc
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage/head"
+	"herringbone/storage/manifest"
+	"herringbone/storage/read"
+	"herringbone/storage/series"
+)
+
+// Replica is the store from which requests are served. Its read methods make no check of their own.
+type Replica interface {
+	// Check returns when memory and the catalog's snapshot together have all acknowledged writes of the shard.
+	// It contacts nobody if previous is still the node's stamp.
+	Check(ctx context.Context, previous Stamp) (Stamp, error)
+	// View returns the memory that is not in the catalog's snapshot. The caller closes it.
+	View() (*head.View, error)
+	// Tables returns the tables in View, or only the table of a metric that is not "".
+	Tables(t series.Tenant, metric string) ([]manifest.Table, error)
+	Teams(ctx context.Context, t series.Tenant, label string, selectors [][]*labels.Matcher) ([]TeamCount, error)
+	Written(t series.Tenant) *head.Written
+
+	FlushAll(ctx context.Context) error
+	FlushForDelete(ctx context.Context, id string, t series.Tenant, q series.Query) error
+}
+
+// Serve calls emit with each part of the response to a request. A part is valid until emit returns.
+// The error wraps series.ErrInvalid if the request is malformed or of an unknown kind.
+func Serve(ctx context.Context, replica Replica, catalog Catalog, body []byte, emit func(part []byte) error) error {
+	req, selectors, err := parseRequest(body)
+	if err != nil {
+		return err
+	}
+	h := &handler{replica: replica, catalog: catalog, req: &req, selectors: selectors, emit: emit}
+	var serve func(context.Context) error
+	switch req.Kind {
+	case kindFlush:
+		return replica.FlushForDelete(ctx, req.Delete, req.Tenant, req.query(selectors[0]))
+	case kindFlushAll:
+		return replica.FlushAll(ctx)
+	case kindSeries:
+		serve = h.series
+	case kindExemplars:
+		serve = h.exemplars
+	case kindLabels:
+		serve = h.labels
+	case kindTables:
+		serve = h.tables
+	case kindTeams:
+		serve = h.teams
+	case kindWritten:
+		serve = h.written
+	default:
+		return series.Errorf(series.ErrInvalid, "unknown peer request type %.20q", req.Kind)
+	}
+	if err := h.check(ctx); err != nil {
+		return err
+	}
+	return serve(ctx)
+}
+
+// handler serves one read request.
+type handler struct {
+	replica   Replica
+	catalog   Catalog
+	req       *request
+	selectors [][]*labels.Matcher
+	emit      func([]byte) error
+	checked   Stamp
+}
+
+func (h *handler) check(ctx context.Context) (err error) {
+	h.checked, err = h.replica.Check(ctx, h.req.Checked)
+	if err == nil && h.catalog.Snapshot().Version() < h.req.Catalog {
+		return h.catalog.Current(ctx)
+	}
+	return err
+}
+
+func (h *handler) usesVersion1() bool { return h.req.Protocol < 2 }
+
+// begin starts the response. It must be called after memory has been searched, so that the catalog version covers
+// everything that was no longer there.
+func (h *handler) begin() error {
+	if h.usesVersion1() {
+		return nil
+	}
+	return h.emit(header{h.checked, h.catalog.Snapshot().Version()}.encode())
+}
+
+// searchMemory calls fn with a view, which it closes before anything is sent to a client that may be slow.
+func searchMemory[T any](h *handler, fn func(*head.View) (T, error)) (found T, err error) {
+	view, err := h.replica.View()
+	if err == nil {
+		defer view.Close()
+		found, err = fn(view)
+	}
+	if err != nil {
+		return found, fmt.Errorf("select unflushed %s: %w", h.req.Kind, err)
+	}
+	return found, nil
+}
+
+// seriesWriter encodes series in one version of the protocol.
+type seriesWriter interface {
+	add(labels.Labels, *series.Samples) error
+	flush() error
+}
+
+func (h *handler) series(ctx context.Context) (err error) {
+	set, err := searchMemory(h, func(view *head.View) (series.Set, error) {
+		return read.SelectInMemory(ctx, view, nil, h.req.Tenant, h.req.query(h.selectors[0]))
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, set.Close()) }()
+	if err := h.begin(); err != nil {
+		return err
+	}
+	var out seriesWriter = &seriesEncoder{emit: h.emit}
+	if h.usesVersion1() {
+		out = newRecordEncoder(h.req.Tenant, h.emit)
+	}
+	var samples series.Samples
+	for set.Next() {
+		found := set.At()
+		if err := h.readSamples(found, &samples); err != nil {
+			return err
+		}
+		if err := out.add(found.Labels(), &samples); err != nil {
+			return err
+		}
+	}
+	return errors.Join(set.Err(), out.flush())
+}
+
+// readSamples replaces dst with the samples that the client needs.
+func (h *handler) readSamples(s series.Series, dst *series.Samples) error {
+	if h.req.NoSamples { // A series without samples is not sent, so it gets a placeholder.
+		dst.Reset()
+		dst.AppendFloat(min(max(0, h.req.MinT), h.req.MaxT), 0, 0)
+		return nil
+	}
+	if err := s.Read(dst); err != nil {
+		return err
+	}
+	if h.req.Newest && dst.Len() > 1 {
+		series.Cut(dst, dst.Times[0], dst.Times[dst.Len()-1]-1)
+	}
+	// The stand-in samples of series.Query.Presence would be wrong here: the client may have a file with a staleness
+	// marker between two of our samples. So every timestamp is sent, and only the values are made free to encode.
+	if h.req.NoValues {
+		for i, v := range dst.Values {
+			if !value.IsStaleNaN(v) {
+				dst.Values[i] = 0
+			}
+		}
+	}
+	return nil
+}
+
+func (h *handler) exemplars(context.Context) error {
+	found, err := searchMemory(h, func(view *head.View) ([]series.ExemplarSeries, error) {
+		return read.ExemplarsInMemory(view, h.req.Tenant, h.req.MinT, h.req.MaxT, h.selectors...), nil
+	})
+	if err != nil {
+		return err
+	}
+	if err := h.begin(); err != nil {
+		return err
+	}
+	out := newRecordEncoder(h.req.Tenant, h.emit)
+	for i := range found {
+		if err := out.addExemplars(&found[i]); err != nil {
+			return err
+		}
+	}
+	return out.flush()
+}
+
+// itemsPerPart is the maximum number of labels or teams in a part.
+const itemsPerPart = 10_000
+
+func (h *handler) labels(ctx context.Context) error {
+	found, err := searchMemory(h, func(view *head.View) ([]string, error) {
+		return read.LabelsInMemory(ctx, view, h.req.Tenant, h.req.Label, h.req.query(h.selectors[0]))
+	})
+	if err != nil {
+		return err
+	}
+	list := make([][]byte, len(found)) // A JSON string cannot hold invalid UTF-8.
+	for i, s := range found {
+		list[i] = []byte(s)
+	}
+	return respondJSON(h, slices.Collect(slices.Chunk(list, itemsPerPart))...)
+}
+
+func (h *handler) tables(context.Context) error {
+	tables, err := h.replica.Tables(h.req.Tenant, h.req.Metric)
+	if err != nil {
+		return err
+	}
+	return respondJSON(h, tables)
+}
+
+func (h *handler) teams(ctx context.Context) error {
+	teams, err := h.replica.Teams(ctx, h.req.Tenant, h.req.Label, h.selectors)
+	if err != nil {
+		return err
+	}
+	return respondJSON(h, slices.Collect(slices.Chunk(teams, itemsPerPart))...)
+}
+
+func (h *handler) written(context.Context) error {
+	return respondJSON(h, reportWrites(h.req, h.checked.Process, h.replica.Written(h.req.Tenant)))
+}
+
+// respondJSON sends a whole response.
+func respondJSON[T any](h *handler, parts ...T) error {
+	if err := h.begin(); err != nil {
+		return err
+	}
+	for _, part := range parts {
+		encoded, err := json.Marshal(part)
+		if err != nil {
+			return fmt.Errorf("write response to peer: %w", err)
+		}
+		if err := h.emit(encoded); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,64 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+
+	promlabels "github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/head"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
+)
+
+// ServeShardRequest responds to another node's request for unflushed data or for a flush. See shardrpc.Serve.
+func (s *Store) ServeShardRequest(ctx context.Context, request []byte, emit func(part []byte) error) error {
+	return shardrpc.Serve(ctx, shardReplica{s}, s.catalog, request, emit)
+}
+
+// shardReplica is the store as a shardrpc.Replica. It serves the samples of any tenant, because the client's layout decides
+// which shards to read.
+type shardReplica struct{ store *Store }
+
+// Check continues the client's read scope on this node.
+func (r shardReplica) Check(ctx context.Context, previous shardrpc.Stamp) (shardrpc.Stamp, error) {
+	ctx = series.NewReadScope(ctx)
+	done := series.InReadScope[readCheck](ctx, r.store)
+	done.stamp, done.replicas = previous, true
+	err := r.store.current(ctx, AllTenants)
+	return done.stamp, err
+}
+
+func (r shardReplica) View() (*head.View, error) {
+	view, err := r.store.View()
+	if err != nil {
+		return nil, err
+	}
+	view.DropFlushed(r.store.Flushed())
+	return view, nil
+}
+
+func (r shardReplica) Tables(t series.Tenant, metric string) ([]manifest.Table, error) {
+	view, err := r.View()
+	if err != nil {
+		return nil, fmt.Errorf("read unflushed tables: %w", err)
+	}
+	defer view.Close()
+	union := tables{}
+	union.addView(view, t, metric)
+	return union.sorted(), nil
+}
+
+func (r shardReplica) Teams(ctx context.Context, t series.Tenant, label string, selectors [][]*promlabels.Matcher) ([]shardrpc.TeamCount, error) {
+	return r.store.ownTeams(ctx, t, label, selectors)
+}
+
+func (r shardReplica) Written(t series.Tenant) *head.Written { return r.store.written.Of(t) }
+
+func (r shardReplica) FlushAll(ctx context.Context) error { return r.store.FlushLocal(ctx) }
+
+func (r shardReplica) FlushForDelete(ctx context.Context, id string, t series.Tenant, q series.Query) error {
+	defer r.store.note.settle(ctx, r.store.allFlushed)
+	return r.store.flushForDelete(ctx, id, t, q)
+}
