@@ -55,16 +55,16 @@ func TestRelease060(t *testing.T) {
 				return wantStatus(operator, http.MethodPost, "/-/expire", http.StatusConflict)
 			})
 			s.awaitPending(t, s.Pending, name != "backup") // A restore restarts the wait.
-			s.checkResponses(t, s.Responses)
+			s.node.checkResponses(t, s.Responses)
 			operator.mustDo(http.MethodPost, "/-/flush", "", "")
 			operator.mustDo(http.MethodPost, "/-/compact", "", "")
-			s.checkResponses(t, s.Responses)
+			s.node.checkResponses(t, s.Responses)
 
 			t.Log("undoing both changes")
 			s.node.configure(func(string) string { return s.AcceptedConfig })
 			operator.mustDo(http.MethodPost, "/-/reload", "", "")
 			s.awaitPending(t, nil, false)
-			s.checkResponses(t, s.AcceptedResponses)
+			s.node.checkResponses(t, s.AcceptedResponses)
 
 			s.checkTeamLimit(t)
 			s.node.process.stop()
@@ -73,10 +73,10 @@ func TestRelease060(t *testing.T) {
 	}
 }
 
-func (s store060) checkResponses(t *testing.T, responses []releasedResponse) {
+func (n *runningNode) checkResponses(t *testing.T, responses []releasedResponse) {
 	t.Helper()
 	for _, want := range responses {
-		if diff := want.diff(t, s.node.withToken(want.Token).mustDo(http.MethodGet, want.Path, "", "")); diff != "" {
+		if diff := want.diff(t, n.withToken(want.Token).mustDo(http.MethodGet, want.Path, "", "")); diff != "" {
 			t.Errorf("%s (-released +now):\n%.3000s", want.Path, diff)
 		}
 	}
