@@ -90,7 +90,7 @@ packages_with = $(sort $(dir $(shell grep -rliwF --include='*_test.go' --exclude
 FUZZTIME  ?= 10000x
 FUZZ_DIRS ?= .
 
-.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz long bench bench-weeks bench-kubernetes bench-bucket bench-synthetic check lint types \
+.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz long bench bench-weeks bench-kubernetes bench-cluster bench-bucket bench-synthetic check lint types \
 	integration-packages postgres emulator gotestsum prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
 
 run: server
@@ -346,6 +346,12 @@ bench-weeks: build victoriametrics $(RECORDING)
 # Ten days of a Kubernetes cluster with churn. BENCHFLAGS=steady measures the ingestion of a million series instead.
 bench-kubernetes: build victoriametrics
 	./bin/herringbone bench kubernetes $(BENCHFLAGS) --victoria-metrics $(VICTORIAMETRICS)
+
+# One node against three replicas, their query node and two shards. BENCHFLAGS=--delay=1ms adds network latency.
+CLUSTER_SIZE ?= --pods=500 --duration=3h15m
+
+bench-cluster: build versitygw postgres
+	./bin/herringbone bench kubernetes dashboards --topology=all $(CLUSTER_SIZE) --versitygw $(VERSITYGW) --prometheus= --victoria-metrics= $(BENCHFLAGS)
 
 # A year of history in S3. The first run builds the store, and later runs reuse it.
 BUCKET_STORE ?= $(CACHE)/bucket-year

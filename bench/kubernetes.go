@@ -333,7 +333,7 @@ func (r *kubernetesRun) addHistory(ctx context.Context, queries *clusterQueries)
 	return r.addRow("Peak memory during the queries (MB)", 0, peakMegabytes)
 }
 
-// awaitIdle waits for r.Settle, and then until the servers use less than a tenth of a core, so that their background work does not
+// awaitIdle waits for r.Settle, and then until each server uses less than a tenth of a core, so that their background work does not
 // count as the cost of queries.
 func (r *kubernetesRun) awaitIdle(ctx context.Context) error {
 	if r.Settle <= 0 {

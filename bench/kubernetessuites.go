@@ -23,7 +23,7 @@ const week = 7 * workload.Day
 
 func kubernetesDashboardsCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
 	c := kubernetesClause(app).Command("dashboards", "Compare the CPU time of dashboards and rules on a cluster with the series of kube-prometheus.")
-	s := suite{name: "dashboards", generate: workload.MonitoredCluster, views: slices.Concat(networkViews(), resourceViews())}
+	s := suite{name: "dashboards", generate: workload.MonitoredCluster, views: slices.Concat(networkViews(), resourceViews()), forClusters: clusterSuite}
 	return c, kubernetesSuite(c, s, workload.Extent{Count: 1000, Duration: 6 * time.Hour, Interval: 30 * time.Second}, 3*time.Hour)
 }
 
@@ -47,6 +47,9 @@ func kubernetesSuite(c *kingpin.CmdClause, s suite, e workload.Extent, span time
 	c.Flag("pods", "Number of pods that run at the same time.").Default(fmt.Sprint(e.Count)).IntVar(&o.Extent.Count)
 	c.Flag("range", "Time range of the dashboards.").Default(span.String()).DurationVar(&span)
 	c.Flag("variable", "Value of a dashboard variable, as name=value. By default, each first load selects another namespace, pod or node. Repeatable.").StringMapVar(&o.Variables)
+	if s.forClusters != nil {
+		o.topologyFlags(c)
+	}
 	return func(ctx context.Context) (err error) {
 		if span <= 0 {
 			return series.Errorf(series.ErrInvalid, "--range must be positive")
@@ -56,6 +59,9 @@ func kubernetesSuite(c *kingpin.CmdClause, s suite, e workload.Extent, span time
 				return err
 			}
 		}
+		if o.hasClusters() {
+			s = s.forClusters(s.views)
+		}
 		for i, v := range s.views {
 			// Rules have no time range, so they are evaluated every minute.
 			if slices.ContainsFunc(v.queries, panelQuery.usesRange) {
@@ -64,6 +70,18 @@ func kubernetesSuite(c *kingpin.CmdClause, s suite, e workload.Extent, span time
 		}
 		return runSuites(ctx, *o, os.Stdout, s)
 	}
+}
+
+// clusterSuite has the given dashboards, and one query that reads many samples.
+func clusterSuite(dashboards []suiteView) suite {
+	s := suite{name: "dashboards", generate: workload.InstrumentedCluster, hasViewers: true, ingestChecks: []string{
+		`count by (__name__) ({cluster!=""})`,
+		`sum by (namespace) (count_over_time(container_cpu_usage_seconds_total[$__range]))`,
+	}}
+	p99 := newView("p99-all-services", rangePanels(`histogram_quantile(0.99, sum by (job, le) (rate(http_request_duration_seconds_bucket[5m])))`))
+	p99.withoutViewers = true
+	s.views = append(dashboards, p99)
+	return s
 }
 
 // readViews returns a view for each file, which is named after it.

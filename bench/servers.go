@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
-	"golang.org/x/sync/errgroup"
 
 	"herringbone/bench/workload"
 	"herringbone/internal/work"
@@ -110,22 +109,26 @@ func (o serverOptions) withServers(ctx context.Context, parent string, keep bool
 	})
 }
 
-// awaitQuiet waits for a period in which the servers use less than a tenth of a core.
+// awaitQuiet waits until each server has had a period in which it used less than a tenth of a core. It need not be the same
+// period, because one of many nodes is usually busy with a heartbeat.
 func awaitQuiet(ctx context.Context, period time.Duration, servers ...*workload.Server) error {
-	var before time.Duration
+	before := map[*workload.Server]time.Duration{}
 	for {
-		var total time.Duration
+		var busy []*workload.Server
 		for _, s := range servers {
 			cpu, err := workload.CPUTime(s.PID())
 			if err != nil {
 				return err
 			}
-			total += cpu
+			if before[s] == 0 || cpu-before[s] >= period/10 {
+				busy = append(busy, s)
+			}
+			before[s] = cpu
 		}
-		if before > 0 && total-before < period/10 {
+		if len(busy) == 0 {
 			return nil
 		}
-		before = total
+		servers = busy
 		if err := work.Sleep(ctx, period); err != nil {
 			return fmt.Errorf("wait for background work to finish: %w", err)
 		}
@@ -137,20 +140,7 @@ const dashboardConnections = 6
 
 // sendQueries sends queries concurrently, as a dashboard does. It adds their cost to c and returns the responses.
 func sendQueries(ctx context.Context, client *http.Client, s *workload.Server, queries []question, c *workload.Cost) ([][]byte, error) {
-	bodies := make([][]byte, len(queries))
-	return bodies, c.Measure(workload.CPUTime, s.PID(), func() error {
-		g, ctx := errgroup.WithContext(ctx)
-		g.SetLimit(dashboardConnections)
-		for i, q := range queries {
-			g.Go(func() (err error) {
-				if bodies[i], err = workload.Get(ctx, client, q.address(s.Base)); err != nil {
-					return fmt.Errorf("%v: %w", q, err)
-				}
-				return nil
-			})
-		}
-		return g.Wait()
-	})
+	return standalone(s).query(ctx, client, pageLoad{[][]question{queries}, dashboardConnections}, c)
 }
 
 // checkStored returns an error unless every server has as many samples as the load. It reads all samples, so call it

@@ -23,8 +23,10 @@ import (
 //	VIEW/first     the CPU time of a load without a results cache (suiteviews.go)
 //	VIEW/refresh   the CPU time of a repeated load after new samples have arrived
 //	VIEW/plan      the queries that Herringbone does not cache, or leaves to Prometheus' engine (suiteplans.go)
+//	SUITE/viewers  the CPU time of many first loads at once
 //
-// The servers take turns in each round, and Herringbone's results must equal those of Prometheus.
+// The servers take turns in each round, and Herringbone's results must equal those of Prometheus. Those of a cluster must equal
+// those of one node (suitetopologies.go).
 type suite struct {
 	name     string
 	generate workload.Generator
@@ -34,6 +36,9 @@ type suite struct {
 
 	// ingestChecks are instant queries that verify what was ingested. Only a suite with some has an ingest row.
 	ingestChecks []string
+
+	hasViewers  bool                    // It has a viewers row.
+	forClusters func([]suiteView) suite // If set, it returns the suite to run with --topology.
 }
 
 // suiteView is a dashboard with its time range, or a set of rules.
@@ -41,10 +46,13 @@ type suiteView struct {
 	dashboard
 	name string
 	span time.Duration
+
+	withoutViewers bool // It is not part of the viewers row.
 }
 
 type suiteOptions struct {
 	serverOptions
+	topologyOptions
 	Extent               workload.Extent
 	Only                 *regexp.Regexp
 	Rounds               int
@@ -57,7 +65,7 @@ type suiteOptions struct {
 func newSuiteOptions(c *kingpin.CmdClause, duration, interval time.Duration) *suiteOptions {
 	o := &suiteOptions{Extent: workload.Extent{Interval: interval}, Variables: map[string]string{}, Timeout: 2 * time.Hour}
 	c.Flag("duration", "Time range of the samples.").Default(duration.String()).DurationVar(&o.Extent.Duration)
-	c.Flag("only", "Measure only the rows whose name contains a match of this regular expression. Names end in /ingest, /first, /refresh or /plan.").Default(".").RegexpVar(&o.Only)
+	c.Flag("only", "Measure only the rows whose name contains a match of this regular expression. Names end in /ingest, /first, /refresh, /plan or /viewers.").Default(".").RegexpVar(&o.Only)
 	c.Flag("rounds", "Number of timed loads per row and server. Their median and range are reported.").Default("5").IntVar(&o.Rounds)
 	c.Flag("store", "Directory in which to keep each server's data for later runs. Queries use a copy. By default, it is temporary.").StringVar(&o.Store)
 	c.Flag("profile", "Directory for a CPU profile of Herringbone for each row. Profiles come from additional loads, which are not timed.").StringVar(&o.Profile)
@@ -73,9 +81,22 @@ type suiteRun struct {
 	client *http.Client
 
 	// While views are measured:
-	servers []*workload.Server
-	feed    workload.Feed // Of the scrapes after the stored ones. It is created on first use.
-	scrapes int           // That the servers have.
+	deployments []*deployment
+	feed        workload.Feed // Of the scrapes after the stored ones. It is created on first use.
+	scrapes     int           // That the servers have.
+}
+
+// writable returns the deployments that need their own copy of each write.
+func (r *suiteRun) writable() []*deployment {
+	return slices.DeleteFunc(slices.Clone(r.deployments), func(d *deployment) bool { return d.readOnly })
+}
+
+// nodes returns each server once.
+func (r *suiteRun) nodes() (all []*workload.Server) {
+	for _, d := range r.deployments {
+		all = append(all, d.backends...)
+	}
+	return all
 }
 
 func (s suite) rowNames() (names []string) {
@@ -84,6 +105,9 @@ func (s suite) rowNames() (names []string) {
 	}
 	for _, v := range s.views {
 		names = append(names, v.rowNames()...)
+	}
+	if s.hasViewers {
+		names = append(names, s.name+"/viewers")
 	}
 	return names
 }
@@ -95,7 +119,7 @@ func (o suiteOptions) validate(rows []string) error {
 	case !slices.ContainsFunc(rows, o.Only.MatchString):
 		return series.Errorf(series.ErrInvalid, "--only=%v matches none of the rows %v", o.Only, rows)
 	}
-	return o.Extent.Validate()
+	return errors.Join(o.Extent.Validate(), o.validateTopologies(o.Extent))
 }
 
 func runSuites(ctx context.Context, o suiteOptions, out io.Writer, suites ...suite) (err error) {
@@ -118,14 +142,14 @@ func runSuites(ctx context.Context, o suiteOptions, out io.Writer, suites ...sui
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	client := workload.NewClient(dashboardConnections, 10*time.Minute)
+	client := workload.NewClient(max(1, o.Viewers)*dashboardConnections, 10*time.Minute)
 	defer client.CloseIdleConnections()
 
 	fmt.Fprintf(out, "%s; median (range) of %d rounds\n", machine(), o.Rounds)
-	if peers[0].Name != prometheusServer {
+	if peers[0].Name != prometheusServer && !o.hasClusters() {
 		fmt.Fprintln(out, "warning: results are not checked without --prometheus")
 	}
-	report := &suiteReport{out: out, Plans: map[string]planCounts{}}
+	report := &suiteReport{out: out, Plans: map[string]planCounts{}, clusters: o.measuredTopologies()}
 	for _, s := range suites {
 		r := &suiteRun{suiteOptions: o, suite: s, suiteReport: report, client: client}
 		if err = r.run(ctx, peers); err != nil {
@@ -136,6 +160,9 @@ func runSuites(ctx context.Context, o suiteOptions, out io.Writer, suites ...sui
 }
 
 func (r *suiteRun) run(ctx context.Context, peers []workload.Peer) error {
+	if r.hasClusters() {
+		return r.runTopologies(ctx, peers)
+	}
 	if err := r.openStore(); err != nil {
 		return fmt.Errorf("open the store: %w", err)
 	}
@@ -149,7 +176,10 @@ func (r *suiteRun) run(ctx context.Context, peers []workload.Peer) error {
 		return nil
 	}
 	return r.withStoredServers(ctx, peers, func(servers []*workload.Server) error {
-		r.servers, r.scrapes = servers, r.Extent.Scrapes()
+		for _, s := range servers {
+			r.deployments = append(r.deployments, standalone(s))
+		}
+		r.scrapes = r.Extent.Scrapes()
 		return r.measureViews(ctx)
 	})
 }

@@ -69,6 +69,22 @@ func TestSuiteComparesResults(t *testing.T) {
 	}
 }
 
+func TestSuiteComparesClustersWithOneNode(t *testing.T) {
+	t.Parallel()
+	scalar := func(v string) [][]byte {
+		return [][]byte{[]byte(`{"status":"success","data":{"resultType":"scalar","result":[1,"` + v + `"]}}`)}
+	}
+	r := suiteReport{out: io.Discard, clusters: []string{replicasTopology, shardsTopology}}
+	r.check("row", []question{{}}, map[string][][]byte{herringboneServer: scalar("7"), replicasTopology: scalar("7"), shardsTopology: scalar("6")})
+	if len(r.Failures) != 1 || !strings.Contains(r.Failures[0], shardsTopology) {
+		t.Errorf("got %q, want one failure for the shards", r.Failures)
+	}
+	r.addRow("row", "CPU ms", measurements{herringboneServer: {9, 1, 2}, shardsTopology: {5}})
+	if diff := cmp.Diff(map[string]float64{shardsTopology: 2.5}, r.Rows[0].ToOneNode); diff != "" {
+		t.Error(diff)
+	}
+}
+
 func TestRatioToCheaperPeer(t *testing.T) {
 	t.Parallel()
 	m := measurements{herringboneServer: {9, 1, 2}, baselineServer: {1}, victoriaServer: {5, 3}, prometheusServer: {8}}

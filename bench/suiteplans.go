@@ -67,8 +67,8 @@ func (r *suiteRun) countPlans(ctx context.Context, row string, v suiteView) erro
 	if err != nil {
 		return err
 	}
-	for _, s := range r.servers {
-		name := s.Peer.Name
+	for _, d := range r.deployments {
+		name, s := d.name, d.backends[0]
 		if !isHerringbone(name) {
 			continue
 		}

@@ -18,8 +18,11 @@ type suiteReport struct {
 	Checked  int                   `json:"checked_results"`
 	Failures []string              `json:"failures,omitempty"`
 
-	out   io.Writer
-	notes []string // For the current row.
+	CheckedInClusters int `json:"checked_cluster_results,omitempty"` // Against one node.
+
+	out      io.Writer
+	clusters []string // The topologies that have a column.
+	notes    []string // For the current row.
 }
 
 type suiteRow struct {
@@ -27,6 +30,8 @@ type suiteRow struct {
 	Unit   string       `json:"unit"`
 	Values measurements `json:"values"`
 	Ratio  float64      `json:"ratio,omitempty"` // Of Herringbone's median to that of the cheaper peer.
+
+	ToOneNode map[string]float64 `json:"ratios_to_one_node,omitempty"` // By topology.
 }
 
 // measurements has the value of each round, by server.
@@ -53,21 +58,44 @@ const rowNameWidth = 44
 var reportedServers = []string{herringboneServer, baselineServer, victoriaServer, prometheusServer}
 
 func (r *suiteReport) addRow(name, unit string, m measurements) {
-	row := suiteRow{Name: name, Unit: unit, Values: m, Ratio: m.ratioToCheaperPeer()}
-	header, line := fmt.Sprintf("%-*s %-8s", rowNameWidth, "Row", "Unit"), fmt.Sprintf("%-*s %-8s", rowNameWidth, name, unit)
+	row := suiteRow{Name: name, Unit: unit, Values: m, Ratio: m.ratioToCheaperPeer(), ToOneNode: map[string]float64{}}
+	var header, line string
+	column := func(width int, title, cell string) {
+		header += fmt.Sprintf("%-*s ", width, title)
+		line += fmt.Sprintf("%-*s ", width, cell)
+	}
+	column(rowNameWidth, "Row", name)
+	column(8, "Unit", unit)
 	for _, server := range reportedServers {
-		if values := m[server]; len(values) > 0 {
-			header += fmt.Sprintf(" %-21s", server)
-			line += fmt.Sprintf(" %-21s", fmt.Sprintf("%s (%s-%s)", rounded(m.median(server)), rounded(slices.Min(values)), rounded(slices.Max(values))))
+		if len(m[server]) > 0 {
+			column(21, server, m.summary(server))
 		}
 	}
-	if len(r.Rows) == 0 {
-		fmt.Fprintf(r.out, "%s %-15s %s\n", header, "/ cheaper peer", "/ baseline")
+	for _, topology := range r.clusters {
+		ratio := workload.Ratio(m.median(topology), m.median(herringboneServer))
+		if ratio > 0 {
+			row.ToOneNode[topology] = ratio
+		}
+		column(21, topology, m.summary(topology))
+		column(11, "/ one node", known("%.2f", ratio))
 	}
-	toBaseline := workload.Ratio(m.median(herringboneServer), m.median(baselineServer))
-	fmt.Fprintf(r.out, "%s %-15s %s\n", line, known("%.3f", row.Ratio), known("%.3f", toBaseline))
+	column(15, "/ cheaper peer", known("%.3f", row.Ratio))
+	column(0, "/ baseline", known("%.3f", workload.Ratio(m.median(herringboneServer), m.median(baselineServer))))
+	if len(r.Rows) == 0 {
+		fmt.Fprintln(r.out, strings.TrimSpace(header))
+	}
+	fmt.Fprintln(r.out, strings.TrimSpace(line))
 	r.printNotes()
 	r.Rows = append(r.Rows, row)
+}
+
+// summary returns the median and the range.
+func (m measurements) summary(server string) string {
+	values := m[server]
+	if len(values) == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%s (%s-%s)", rounded(m.median(server)), rounded(slices.Min(values)), rounded(slices.Max(values)))
 }
 
 func rounded(v float64) string {
@@ -103,7 +131,7 @@ func (r *suiteReport) fail(row string, err error) {
 }
 
 // check compares the responses of each Herringbone server with those of Prometheus, and notes empty results, which make a row
-// look cheap. VictoriaMetrics has other semantics, so its values are not compared.
+// look cheap. VictoriaMetrics has other semantics, so its values are not compared. Clusters are compared with one node.
 func (r *suiteReport) check(row string, requests []question, responses map[string][][]byte) {
 	reference, victoria := responses[prometheusServer], responses[victoriaServer]
 	for i, q := range requests {
@@ -112,6 +140,12 @@ func (r *suiteReport) check(row string, requests []question, responses map[strin
 			r.note(i, q, "has an empty result")
 		case victoria != nil && isEmpty(victoria[i]):
 			r.note(i, q, "has an empty result in "+victoriaServer)
+		}
+		for _, topology := range r.clusters {
+			r.CheckedInClusters++
+			if err := compareResponses(responses[herringboneServer][i], responses[topology][i]); err != nil {
+				r.fail(row, fmt.Errorf("the result from %s differs from that of one node: %s: %w", topology, oneLine(q), err))
+			}
 		}
 		for _, server := range []string{baselineServer, herringboneServer} {
 			if reference == nil || responses[server] == nil {
@@ -144,10 +178,13 @@ func compareResponses(want, got []byte) error {
 
 // finish prints the totals, and returns an error if anything failed.
 func (r *suiteReport) finish() error {
-	for _, server := range reportedServers {
+	for _, server := range slices.Concat(reportedServers, r.clusters) {
 		if counts, ok := r.Plans[server]; ok {
 			fmt.Fprintf(r.out, "%-*s %s: %v\n", rowNameWidth, "All plans", server, counts)
 		}
+	}
+	if len(r.clusters) > 0 {
+		fmt.Fprintf(r.out, "%d results of clusters were compared with one node\n", r.CheckedInClusters)
 	}
 	fmt.Fprintf(r.out, "%d results were compared with Prometheus; failures: %d\n", r.Checked, len(r.Failures))
 	if len(r.Failures) > 0 {

@@ -154,8 +154,8 @@ func finishMerges(ctx context.Context, s *workload.Server) error {
 	return s.WaitIdle(ctx)
 }
 
-// send writes the scrapes of a feed before until to all servers.
-func (r *suiteRun) send(ctx context.Context, feed workload.Feed, until int, servers ...*workload.Server) error {
+// send writes the scrapes of a feed before until to all deployments.
+func (r *suiteRun) send(ctx context.Context, feed workload.Feed, until int, to ...*deployment) error {
 	shape, path := workload.DefaultShape(), "/api/v1/write"
 	if r.otlp {
 		shape.Protocol, path = workload.ProtocolOTLP, "/api/v1/otlp/v1/metrics"
@@ -165,9 +165,9 @@ func (r *suiteRun) send(ctx context.Context, feed workload.Feed, until int, serv
 		if !ok {
 			return nil
 		}
-		for _, s := range servers {
-			if err := workload.NewSender(r.client, s.Base+path, shape).Send(ctx, request); err != nil {
-				return fmt.Errorf("write to %s: %w", s.Peer.Name, err)
+		for _, d := range to {
+			if err := workload.NewSender(r.client, d.pick().Base+path, shape).Send(ctx, request); err != nil {
+				return fmt.Errorf("write to %s: %w", d.name, err)
 			}
 		}
 	}
@@ -179,7 +179,7 @@ func (r *suiteRun) ingest(ctx context.Context, s *workload.Server, paced bool) e
 	feed, scrapes := r.generate(r.Extent, 0), r.Extent.Scrapes()
 	turn := int(r.blockDuration() / 3 / r.Extent.Interval) // Prometheus rejects samples that are half a block behind.
 	for from := 0; from < scrapes; from += turn {
-		err := r.send(ctx, feed, min(from+turn, scrapes), s)
+		err := r.send(ctx, feed, min(from+turn, scrapes), standalone(s))
 		if err == nil && paced {
 			err = errors.Join(s.Compact(ctx), awaitQuiet(ctx, quietPeriod, s))
 		}
@@ -227,6 +227,6 @@ func (r *suiteRun) measureIngestion(ctx context.Context, row string, peers []wor
 		return nil
 	}
 	return r.withEmptyServer(ctx, peers[len(peers)-1], func(s *workload.Server) error {
-		return r.profile(ctx, row, s, func() error { return r.ingest(ctx, s, true) })
+		return r.profile(ctx, row, standalone(s), func() error { return r.ingest(ctx, s, true) })
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"herringbone/internal/tier"
+	"herringbone/storage/storagetest"
 )
 
 // runBenchSuite runs one round of a suite next to Prometheus. Its output must match want, and not unwanted.
@@ -47,6 +48,19 @@ func TestBenchSuites(t *testing.T) {
 			runBenchSuite(t, 0, tt.want+`\n[1-9]\d* results were compared`, "empty result", tt.args...)
 		})
 	}
+}
+
+func TestBenchTopologies(t *testing.T) {
+	tier.In(t, tier.Release)
+	t.Parallel()
+	const value, ratio = ` +[\d.]+ \(\S+\)`, ` +[\d.]+`
+	const servers, cluster = value + value, value + ratio
+	want := `dashboards/ingest +CPU s` + servers + cluster + ` +- +-` + cluster
+	for _, row := range []string{"traffic-by-workload/first", "p99-all-services/first", "cluster-resources/refresh", "dashboards/viewers"} {
+		want += `.*` + row + ` +CPU ms` + servers + cluster + cluster + cluster + `.*` + row + ` +wall ms`
+	}
+	runBenchSuite(t, 0, want+`.*\n[1-9]\d* results of clusters were compared`, "empty result", "kubernetes", "dashboards", "--topology=all",
+		"--pods=10", "--duration=15m", "--unflushed=5m", "--viewers=3", "--delay=1ms", "--only=first|cluster-resources/refresh|viewers", "--versitygw="+storagetest.Binary(t))
 }
 
 func TestBenchSuiteWithFiles(t *testing.T) {

@@ -25,7 +25,7 @@ func TestGeneratorsResume(t *testing.T) {
 	t.Parallel()
 	e := testExtent(4, time.Hour, time.Minute)
 	for name, generate := range map[string]Generator{
-		"cluster": MonitoredCluster, "services": MonitoredServices, "short-lived": ShortLivedPods,
+		"cluster": MonitoredCluster, "services": MonitoredServices, "short-lived": ShortLivedPods, "instrumented": InstrumentedCluster,
 		"steady": SteadyHistograms, "restarting": RestartingHistograms, "sums": OTLPSums, "explicit": OTLPHistograms,
 	} {
 		whole := generate(e, 0)

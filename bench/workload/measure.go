@@ -32,14 +32,19 @@ func (c *Cost) Measure(clock func(pid int) (time.Duration, error), pid int, f fu
 	if pid == 0 {
 		clock = func(int) (time.Duration, error) { return 0, nil }
 	}
-	before, err := clock(pid)
+	return c.MeasureWith(func() (time.Duration, error) { return clock(pid) }, f)
+}
+
+// MeasureWith is Measure for any CPU clock.
+func (c *Cost) MeasureWith(clock func() (time.Duration, error), f func() error) error {
+	before, err := clock()
 	if err != nil {
 		return err
 	}
 	begin := time.Now()
 	err = f()
 	c.Wall += time.Since(begin)
-	after, cpuErr := clock(pid)
+	after, cpuErr := clock()
 	if cpuErr == nil {
 		c.CPU += after - before
 	}

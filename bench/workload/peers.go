@@ -19,6 +19,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"herringbone/internal/work"
@@ -41,7 +42,7 @@ import (
 type Peer struct {
 	Name   string
 	Binary string // Path, or name to look for on PATH.
-	// In Args and Config, $DIR stands for the data directory and $ADDRESS for the listen address.
+	// In Args and Config, $DIR stands for the data directory, $ADDRESS for the listen address and $PORT for its port.
 	Args    []string
 	Config  string // If set, it is written to a file and passed with --config.file.
 	Version string // The argument that prints the version.
@@ -55,6 +56,9 @@ type Peer struct {
 	Sync    string   // What an acknowledgement means for the disk.
 
 	InitialData string // If set, the server starts with a copy of this data directory.
+
+	user    *syscall.Credential // If set, the server runs as this user.
+	isReady func() bool         // Replaces Ready for a server without HTTP.
 }
 
 // Prometheus returns a Prometheus server that accepts remote write.
@@ -178,7 +182,8 @@ func (s *Server) launch() error {
 	if err := errors.Join(err, os.MkdirAll(data, 0o755)); err != nil {
 		return err
 	}
-	expand := strings.NewReplacer("$DIR", data, "$ADDRESS", address).Replace
+	_, port, _ := strings.Cut(address, ":")
+	expand := strings.NewReplacer("$DIR", data, "$ADDRESS", address, "$PORT", port).Replace
 	var args []string
 	if s.Peer.Config != "" {
 		file := s.configFile()
@@ -199,6 +204,7 @@ func (s *Server) launch() error {
 	// Not bound to ctx: stop ends it, gently first.
 	cmd := exec.Command(s.Peer.Binary, args...)
 	cmd.Stdout, cmd.Stderr = log, log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.Peer.user}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -212,11 +218,29 @@ func (s *Server) launch() error {
 
 // freeAddress returns a loopback address that nobody listens on.
 func freeAddress() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := listenOnNewPort()
 	if err != nil {
 		return "", fmt.Errorf("find a free port: %w", err)
 	}
 	return l.Addr().String(), l.Close()
+}
+
+// usedAddresses has those that listenOnNewPort has returned. One may be free only because its server is still starting.
+var usedAddresses sync.Map
+
+func listenOnNewPort() (net.Listener, error) {
+	for {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		if _, used := usedAddresses.LoadOrStore(l.Addr().String(), true); !used {
+			return l, nil
+		}
+		if err := l.Close(); err != nil {
+			return nil, err
+		}
+	}
 }
 
 const (
@@ -233,7 +257,7 @@ func (s *Server) waitReady(ctx context.Context) error {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		if _, err := Get(ctx, client, s.Base+s.Peer.Ready); err == nil {
+		if s.isReady(ctx, client) {
 			return nil
 		}
 		select {
@@ -244,6 +268,14 @@ func (s *Server) waitReady(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+func (s *Server) isReady(ctx context.Context, client *http.Client) bool {
+	if s.Peer.isReady != nil {
+		return s.Peer.isReady()
+	}
+	_, err := Get(ctx, client, s.Base+s.Peer.Ready)
+	return err == nil
 }
 
 // Stop ends the process that Start began, and no other: an interrupt, and after

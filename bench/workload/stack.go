@@ -15,7 +15,18 @@ import (
 // as cheap as possible: a request has all samples of a series up to the step that Next is given.
 
 // MonitoredCluster generates the series that Kubernetes dashboards read.
-func MonitoredCluster(e Extent, from int) Feed {
+func MonitoredCluster(e Extent, from int) Feed { return monitoredCluster(e, from) }
+
+// InstrumentedCluster is MonitoredCluster with the latency histograms of each pod. If it is read one scrape at a time, its
+// requests are like those of Prometheus.
+func InstrumentedCluster(e Extent, from int) Feed {
+	f := monitoredCluster(e, from)
+	f.addPods(1, serviceSeries())
+	f.maxSamples = samplesPerRequest
+	return f
+}
+
+func monitoredCluster(e Extent, from int) *stackFeed {
 	f := newStackFeed(e, from, Cluster.PodAt)
 	f.addPods(1, slices.Concat(stackContainers(), stackNetwork(), stackOwners(), stackPodState()))
 	f.addPods(podsPerApp, stackCrashes())
@@ -69,6 +80,8 @@ type stackFeed struct {
 	from    int
 	objects []*stackObject
 
+	maxSamples int // A request ends with the object that reaches this number.
+
 	times                        [targetKinds][]int64
 	body, series, sample, packed []byte
 }
@@ -76,7 +89,7 @@ type stackFeed struct {
 func newStackFeed(e Extent, from int, podAt func(Cluster, int, int) *Pod) *stackFeed {
 	const future = 366 * Day // A Cluster ends all pods after its last scrape.
 	c := Cluster{Pods: e.Count, End: e.End.Add(future), Duration: e.Duration + future, Interval: e.Interval, Seed: 1}
-	return &stackFeed{cluster: c, podAt: podAt, from: from}
+	return &stackFeed{cluster: c, podAt: podAt, from: from, maxSamples: math.MaxInt}
 }
 
 // add adds an object, with the state that it has before the feed's first scrape.
@@ -129,7 +142,7 @@ func (f *stackFeed) Next(until int) (Request, bool) {
 	request := Request{Step: until}
 	f.body = f.body[:0]
 	for _, o := range f.objects {
-		for o.next < until && len(f.body) < fullRequest {
+		for o.next < until && len(f.body) < fullRequest && request.Samples < f.maxSamples {
 			request.Step = min(request.Step, o.next)
 			request.Samples += f.encode(o, min(until, o.End+1))
 			o.next = min(until, o.End)
