@@ -351,8 +351,8 @@ func (o Options) Validate() error {
 	switch {
 	case o.TokenAge <= 0:
 		return errors.New("catalog: TokenAge is not positive")
-	case o.ReceiptAge <= 0:
-		return errors.New("catalog: ReceiptAge is not positive")
+	case o.ReceiptAge <= recentCommits:
+		return fmt.Errorf("catalog: ReceiptAge is not longer than %v", recentCommits)
 	case o.MaxReceiptBytes <= 0:
 		return errors.New("catalog: MaxReceiptBytes is not positive")
 	case o.MaxUnappliedBytes <= 0:

@@ -118,7 +118,7 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) 
 	if ch.Layout, err = readLayout(ctx, t, s, ch.Logs); err != nil {
 		return nil, err
 	}
-	next, err := readTombstones(ctx, t, s.Apply(ch), s.Version() <= 0)
+	next, err := readTombstones(ctx, t, s.Apply(ch), s.Version())
 	if err != nil {
 		return nil, err
 	}
@@ -155,8 +155,9 @@ func proof(s *Snapshot, st catalogState) error {
 // readTombstones returns s with the tombstones of the database. They are few, so
 // they are read whole if they are not those of s. If they are not what their state
 // says, the error wraps series.ErrCorrupt: one that is missing would be rows that
-// come back.
-func readTombstones(ctx context.Context, t *transaction, s *Snapshot, anew bool) (*Snapshot, error) {
+// come back. The tombstones of s are those of the version before.
+func readTombstones(ctx context.Context, t *transaction, s *Snapshot, before int64) (*Snapshot, error) {
+	anew := before <= 0
 	st, err := readTombstonesState(ctx, t)
 	if err != nil || st == s.TombstonesState() && !anew {
 		return s, err
@@ -176,7 +177,17 @@ func readTombstones(ctx context.Context, t *transaction, s *Snapshot, anew bool)
 		return nil, series.Errorf(series.ErrCorrupt, "catalog is corrupt: live tombstone count is %d with digest %08x, expected %d with digest %08x",
 			read.Live, read.Digest, st.Live, st.Digest)
 	}
-	return s.WithTombstones(list, st), nil
+	if anew {
+		return s.WithTombstones(list, st), nil
+	}
+	missed, complete, err := missedTombstones(ctx, t, before, st)
+	if err != nil {
+		return nil, err
+	}
+	if !complete {
+		return s.WithTombstones(list, st), nil
+	}
+	return s.UpdateTombstones(list, st, missed), nil
 }
 
 // Current returns when the snapshot has every commit, of any node, that had ended

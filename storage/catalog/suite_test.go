@@ -55,6 +55,10 @@ func runSuite(t *testing.T, place func(t *testing.T) Open) {
 		{"two catalogs see each other", together},
 		{"a catalog that missed a purge", missedPurge},
 		{"what commits change for reads", changed},
+		{"invalidation by tombstones is exact", invalidationCase{}.run},
+		{"invalidation covers trimmed receipts", invalidationCase{trimReceipts: true}.run},
+		{"invalidation covers tombstones that aged out", invalidationCase{ageOut: true}.run},
+		{"invalidation covers a corrupt receipt", corruptMissedTombstone},
 		{"commits, refreshes and reads at once", concurrent},
 		{"metadata stays", metadata},
 		{"metadata that changes back", metadataFlips},
@@ -337,7 +341,7 @@ func changed(t *testing.T, open Open) {
 	if err := b.Refresh(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	same(t, "deletes of another node", everything, since(b, known))
+	same(t, "deletes of another node", day(7, 7), since(b, known))
 
 	for i := range 11 { // More changes than are remembered.
 		files := make([]File, 100)

@@ -268,12 +268,41 @@ func (s *Snapshot) layTombstone(now *Tombstone, version int64) {
 }
 
 // WithTombstones returns s with other live tombstones, each tenant's by Seq, which
-// add up to the state.
+// add up to the state. Its ChangedSince reports that everything may have changed.
 func (s *Snapshot) WithTombstones(list map[series.Tenant][]*Tombstone, st TombstonesState) *Snapshot {
 	next := *s
 	next.tombstones, next.tombstonesState = list, st
 	next.history = history{since: s.version} // What others deleted can be of any time.
 	return &next
+}
+
+// UpdateTombstones is WithTombstones for a caller that also knows all tombstones that were both added and lifted in between.
+// Its ChangedSince reports only the tenants and times of the tombstones that came or went.
+func (s *Snapshot) UpdateTombstones(list map[series.Tenant][]*Tombstone, st TombstonesState, missed []*Tombstone) *Snapshot {
+	added, lifted := tombstonesExcept(list, s.tombstones), tombstonesExcept(s.tombstones, list)
+	var changes []alteration
+	for _, t := range slices.Concat(added, lifted, missed) {
+		changes = append(changes, alteration{s.version, t.Tenant, t.MinT, t.MaxT})
+	}
+	next := s.WithTombstones(list, st)
+	next.history = s.history.with(changes)
+	return next
+}
+
+// tombstonesExcept returns those of a that are not in b. It goes by ID, because the database's collation sorts the lists.
+func tombstonesExcept(a, b map[series.Tenant][]*Tombstone) (rest []*Tombstone) {
+	for tenant, list := range a {
+		inB := make(map[string]bool, len(b[tenant]))
+		for _, t := range b[tenant] {
+			inB[t.ID] = true
+		}
+		for _, t := range list {
+			if !inB[t.ID] {
+				rest = append(rest, t)
+			}
+		}
+	}
+	return rest
 }
 
 // history is what commits changed of the samples that reads find, since this process
@@ -293,8 +322,8 @@ type alteration struct {
 	minT, maxT int64
 }
 
-// mostAlterations bounds the history: of older commits, nothing is known any more.
-const mostAlterations = 1000
+// MaxHistory bounds the history: of older commits, nothing is known any more.
+const MaxHistory = 1000
 
 // after returns the history with ch in it, which came after the version before, and with what it changed of waiting cutoffs.
 func (h history) after(before int64, ch *Change, news []alteration) history {
@@ -313,11 +342,16 @@ func (h history) after(before int64, ch *Change, news []alteration) history {
 			news = append(news, alteration{ch.Version, t.Tenant, t.MinT, t.MaxT})
 		}
 	}
+	return h.with(news)
+}
+
+// with returns the history with later changes appended.
+func (h history) with(news []alteration) history {
 	if len(news) == 0 {
 		return h
 	}
 	all := slices.Concat(h.changes, news)
-	if over := len(all) - mostAlterations; over > 0 {
+	if over := len(all) - MaxHistory; over > 0 {
 		h.since, all = all[over-1].version, all[over:]
 	}
 	return history{since: h.since, changes: all}
