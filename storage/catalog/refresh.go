@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -227,12 +228,14 @@ type state struct {
 	fingerprint string // See db.DB.Fingerprint.
 }
 
-// readVersion is one statement, and one round trip: what it says of nodes is as old as the version.
+// readVersion is one statement, and one round trip: what it says of nodes is as old as the version. Queries need the
+// leases too, to warn of nodes whose unflushed samples they cannot read. The text is constant, so that the PostgreSQL driver
+// prepares it once per connection.
 func (d *database) readVersion(ctx context.Context) (s state, err error) {
 	query := `SELECT ` + d.Fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + d.Now() + `, false)
 			FROM catalog_state LEFT JOIN leases ON ` + awaitedNodes + `
 				OR (` + replicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + d.Now() + `
-			WHERE id = 1 ORDER BY name`
+			WHERE id = 1`
 	err = d.Select(ctx, query, func(found *sql.Rows) error {
 		s = state{}
 		for found.Next() {
@@ -246,6 +249,7 @@ func (d *database) readVersion(ctx context.Context) (s state, err error) {
 		}
 		return nil
 	})
+	slices.SortFunc(s.holders, func(a, b Holder) int { return cmp.Compare(a.Lease, b.Lease) })
 	return s, err
 }
 
