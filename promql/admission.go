@@ -46,7 +46,7 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 			a.respondLimit(w, r, err)
 			return
 		}
-		defer func() { admitted.End(exceededLimit(admitted, response.status)) }()
+		defer func() { admitted.End(readFailure(admitted, response.status)) }()
 		if kind == queries.RemoteRead {
 			a.remoteReads.Add(1)
 			defer a.remoteReads.Add(-1)
@@ -70,9 +70,9 @@ func readText(r *http.Request, kind queries.Kind) string {
 
 var errUnprocessable = series.Errorf(series.ErrLimit, "the request failed with HTTP 422")
 
-// exceededLimit returns the limit that ended a read, or nil. Prometheus' handlers do not return their errors, so a limit that
+// readFailure returns the limit or outage that ended a read, or nil. Prometheus' handlers do not return their errors, so a limit that
 // admission does not enforce shows only in the status.
-func exceededLimit(admitted *limits.Query, status int) error {
+func readFailure(admitted *limits.Query, status int) error {
 	err := admitted.Err()
 	if err == nil && status == http.StatusUnprocessableEntity {
 		return errUnprocessable

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -33,6 +34,7 @@ func (a *API) respondError(w http.ResponseWriter, r *http.Request, code int, kin
 
 // respondSourceError responds with an error of a Source.
 func (a *API) respondSourceError(w http.ResponseWriter, r *http.Request, err error) {
+	err = limits.WrapTimeout(r.Context(), err)
 	code := sourceStatus(err)
 	a.respondError(w, r, code, status.Type(code), err)
 }

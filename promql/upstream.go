@@ -187,7 +187,11 @@ func (w *begunWriter) WriteHeader(code int) {
 		panic(http.ErrAbortHandler)
 	}
 	if code == http.StatusInternalServerError {
-		if err := cmp.Or(limits.QueryOf(w.ctx).Err(), limits.WrapTimeout(w.ctx, w.ctx.Err())); err != nil {
+		err := limits.QueryOf(w.ctx).Err()
+		if err == nil {
+			err = limits.WrapTimeout(w.ctx, w.ctx.Err())
+		}
+		if err != nil {
 			w.begun, w.replaced = true, true
 			http.Error(w.ResponseWriter, err.Error(), sourceStatus(err))
 			return

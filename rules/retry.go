@@ -33,6 +33,9 @@ func temporary(err error) bool {
 }
 
 func timedOut(err error) bool {
+	if status.Outage(err) {
+		return false
+	}
 	return errors.As(err, new(promql.ErrQueryTimeout)) || errors.As(err, new(promql.ErrQueryCanceled)) || status.Interrupted(err)
 }
 

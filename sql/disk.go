@@ -12,6 +12,7 @@ import (
 	"herringbone/internal/human"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // maxHeadroom caps the space that SQL leaves free, which is otherwise a tenth of the disk: the default size limit of the WAL.
@@ -26,7 +27,7 @@ const (
 )
 
 // errNoDiskSpace means that a statement would use the disk space that is reserved for the WAL.
-var errNoDiskSpace = series.Errorf(series.ErrOverload, "not enough free disk space for the query")
+var errNoDiskSpace = series.Errorf(status.ErrSaturated, "not enough free disk space for the query")
 
 // diskFullError is errNoDiskSpace with sizes in bytes.
 type diskFullError struct{ lacking, headroom int64 }

@@ -28,6 +28,7 @@ import (
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 	"herringbone/storage/usage"
 )
 
@@ -328,19 +329,24 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 
 func (m *metrics) limit(name string) { m.limits.WithLabelValues(name).Inc() }
 
+// timedOut reports whether a statement ran out of time, other than by waiting for an unavailable catalog or peer.
+func timedOut(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) && !status.Outage(err)
+}
+
 // result is the label value for the end of a query.
 func result(err error) string {
 	var syntaxError *syntax.Error
 	switch {
 	case err == nil:
 		return "done"
-	case errors.Is(err, context.DeadlineExceeded):
+	case timedOut(err):
 		return "timeout"
 	case errors.Is(err, context.Canceled):
 		return "cancelled"
 	case errors.Is(err, worker.ErrDied):
 		return "died"
-	case errors.Is(err, series.ErrOverload):
+	case errors.Is(err, series.ErrOverload), status.Outage(err):
 		return "overload"
 	case errors.Is(err, series.ErrLimit), duck.ClassOf(err) == duck.OutOfMemory:
 		return "limit"

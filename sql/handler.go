@@ -429,7 +429,7 @@ func classify(err error) (code int, f failure) {
 	case code == http.StatusUnprocessableEntity, code == http.StatusRequestEntityTooLarge:
 	case errors.Is(err, queries.ErrCancelled):
 		code = status.Cancelled
-	case errors.Is(err, context.DeadlineExceeded):
+	case timedOut(err):
 		code = http.StatusGatewayTimeout
 	case errors.Is(err, context.Canceled):
 		f.ErrorType = "canceled"

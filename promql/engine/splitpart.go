@@ -26,6 +26,7 @@ import (
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // This file has both ends of the call that evaluates a part of a split query on a peer. The request is a partRequest. The
@@ -176,7 +177,7 @@ func (e *Engine) EvaluatePart(ctx context.Context, admitter limits.Admitter, sou
 	return nil
 }
 
-var errBusy = series.Errorf(series.ErrOverload, "the node is busy with other queries")
+var errBusy = series.Errorf(status.ErrSaturated, "the node is busy with other queries")
 
 func writePart(w io.Writer, summary *partSummary, matrix prom.Matrix) error {
 	buffered := bufio.NewWriterSize(w, 64<<10)

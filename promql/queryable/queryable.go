@@ -17,6 +17,7 @@ import (
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // Queryable presents a Source as Prometheus' storage. The tenant of a query is
@@ -223,11 +224,13 @@ func SourceError(err error) error {
 	switch {
 	case err == nil:
 		return nil
+	case status.Outage(err):
+		return unavailableError{err}
 	case errors.Is(err, context.DeadlineExceeded):
 		return prom.ErrQueryTimeout("reading series")
 	case errors.Is(err, context.Canceled):
 		return prom.ErrQueryCanceled("reading series")
-	case errors.Is(err, series.ErrNotReady), errors.Is(err, series.ErrOverload):
+	case errors.Is(err, status.ErrSaturated):
 		return unavailableError{err}
 	case errors.Is(err, series.ErrInvalid), errors.Is(err, series.ErrLimit), isEngineError(err):
 		return err

@@ -23,6 +23,7 @@ import (
 	"herringbone/sql/duck"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // answer is a running request of a session.
@@ -600,11 +601,11 @@ func (p *Pool) slot(ctx context.Context, tenant series.Tenant) error {
 	own, _ := p.slots.Waiting(tenant)
 	if n := p.queue(1); n > p.opts.Queue && (own > 0 || p.opts.Queue == 0) {
 		p.queue(-1)
-		return series.Errorf(series.ErrOverload, "the SQL queue is full (%d running, %d waiting); try again later", p.opts.Children, n-1)
+		return series.Errorf(status.ErrSaturated, "the SQL queue is full (%d running, %d waiting); try again later", p.opts.Children, n-1)
 	}
 	defer p.queue(-1)
 	if err := p.slots.Acquire(ctx, tenant, 1); err != nil {
-		return series.Errorf(series.ErrOverload, "%w", err)
+		return series.Errorf(status.ErrSaturated, "%w", err)
 	}
 	return nil
 }
@@ -652,7 +653,7 @@ func (p *Pool) pick(ctx context.Context, tenant series.Tenant) (*process, error)
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return nil, series.Errorf(series.ErrOverload, "%w", ctx.Err())
+			return nil, series.Errorf(status.ErrSaturated, "%w", ctx.Err())
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"herringbone/internal/instrument"
 	"herringbone/sql/duck"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // spare is how many processes are kept beyond those that can be in use: one of no
@@ -314,7 +315,7 @@ func (e *DiedError) Unwrap() []error {
 	case causeMemory, CauseCPU:
 		return []error{ErrDied, series.ErrLimit}
 	case CauseKilled:
-		return []error{ErrDied, series.ErrOverload}
+		return []error{ErrDied, status.ErrSaturated}
 	}
 	return []error{ErrDied, series.ErrInvalid}
 }

@@ -13,6 +13,7 @@ import (
 
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 	"herringbone/storage/storagetest"
 )
 
@@ -258,5 +259,30 @@ func TestRemovalsByOneClock(t *testing.T) {
 		if due, err := c.Deleted(t.Context(), time.Now().Add(-age), 10); err != nil || len(due) != want {
 			t.Errorf("%d files were removed more than %v ago, %v; want %d", len(due), age, err, want)
 		}
+	}
+}
+
+func TestStalledCatalogIsNamed(t *testing.T) {
+	t.Parallel()
+	c := connect(t, storagetest.Database(t))
+	tx, err := writePool(c).BeginTx(t.Context(), nil) // It is rolled back when the test ends.
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := tx.Exec(`SET LOCAL idle_in_transaction_session_timeout = 0; LOCK TABLE catalog_state`); err != nil {
+		t.Fatal(err)
+	}
+	for _, timeout := range []time.Duration{time.Hour, askTime / 2} {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		err := c.Current(ctx)
+		cancel()
+		if !status.Outage(err) || !strings.Contains(err.Error(), "catalog database") {
+			t.Errorf("with a timeout of %v: %v", timeout, err)
+		}
+	}
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if err := c.Current(expired); !errors.Is(err, context.DeadlineExceeded) || status.Outage(err) {
+		t.Errorf("a caller that had no time left: %v", err)
 	}
 }

@@ -206,11 +206,24 @@ func (c *Catalog) Current(ctx context.Context) error {
 	}
 	switch {
 	case c.db.Shared():
-		return c.rounds.Ask(ctx, c.askVersion)
+		return c.awaitCheck(ctx, c.askVersion)
 	case c.log.snapshotOutdated():
-		return c.rounds.Ask(ctx, c.refreshBriefly)
+		return c.awaitCheck(ctx, c.refreshBriefly)
 	}
 	return nil
+}
+
+// awaitCheck waits for a check that starts after the call. If the check's deadline or the caller's ends the wait, the error
+// names the catalog.
+func (c *Catalog) awaitCheck(ctx context.Context, check func() error) error {
+	if err := ctx.Err(); err != nil { // The caller has spent its time on something else.
+		return err
+	}
+	err := c.rounds.Ask(ctx, check)
+	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, series.ErrOverload) {
+		return series.Errorf(series.ErrOverload, "timed out waiting for the catalog database: %w", err)
+	}
+	return err
 }
 
 func (c *Catalog) refreshBriefly() error {

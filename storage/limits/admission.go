@@ -11,6 +11,7 @@ import (
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // Admitter is the step that every read passes before it touches stored data, whatever its protocol.
@@ -121,7 +122,7 @@ func (q *Query) takeSlots(ctx context.Context, maxWait time.Duration) error {
 	for m := q.tryTakeSlots(); m != nil; m = q.tryTakeSlots() {
 		q.releaseSlots()
 		if q.part {
-			return series.Errorf(series.ErrOverload, "the tenant has no free query slot (limits.%s)", concurrentQueries)
+			return series.Errorf(status.ErrSaturated, "the tenant has no free query slot (limits.%s)", concurrentQueries)
 		}
 		if own, _ := slots.Waiting(m.tenant); own >= maxQueuedQueries {
 			return m.reject(concurrentQueries, time.Second, "has reached its limit on concurrent queries: %d running, %d queued", m.limits.ConcurrentQueries, own)
@@ -212,7 +213,9 @@ func (q *Query) End(err error) {
 		}
 		q.recordUsage(samplesPerQuery, q.samples.Load())
 		q.recordUsage(seriesPerQuery, q.series.Load())
-		q.recordUsage(timePerQuery, int64(time.Since(q.began)))
+		if q.outage.Load() == nil {
+			q.recordUsage(timePerQuery, int64(time.Since(q.began)))
+		}
 		q.release()
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // hasQueryLimits reports whether any limit applies to queries.
@@ -41,6 +42,7 @@ type Query struct {
 	ended   sync.Once
 
 	exceeded atomic.Pointer[queries.TooLargeError] // The first limit that the query exceeded.
+	outage   atomic.Pointer[error]                 // The first status.Outage that WrapTimeout saw.
 
 	samples atomic.Int64
 	series  atomic.Int64
@@ -86,10 +88,13 @@ func (q *Query) Memory() *queries.Reservation { return q.memory }
 // Running returns the query's entry in the list of active queries, or nil if Admit did not list it.
 func (q *Query) Running() *queries.Running { return q.running }
 
-// Err returns the limit that the query exceeded or the reason that it was denied memory, or nil.
+// Err returns the limit that the query exceeded, the outage that ended it or the reason that it was denied memory, or nil.
 func (q *Query) Err() error {
 	if err := q.exceeded.Load(); err != nil {
 		return err
+	}
+	if err := q.outage.Load(); err != nil {
+		return *err
 	}
 	return q.memory.Err()
 }
@@ -100,8 +105,16 @@ type timeLimitError struct{ query *Query }
 func (*timeLimitError) Error() string { return "limits.time_per_query" }
 
 // WrapTimeout returns the error for limits.time_per_query if the query failed because it exceeded that limit,
-// and err otherwise.
+// and err otherwise. A query that spent the time waiting in an outage has exceeded no limit. Either cause is recorded
+// for Err, because Prometheus' handlers do not return their errors.
 func WrapTimeout(ctx context.Context, err error) error {
+	if status.Outage(err) {
+		if q := QueryOf(ctx); q != nil {
+			outage := err // Only this path allocates.
+			q.outage.CompareAndSwap(nil, &outage)
+		}
+		return err
+	}
 	var o *timeLimitError
 	if err == nil || !errors.As(context.Cause(ctx), &o) {
 		return err

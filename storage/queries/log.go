@@ -10,6 +10,7 @@ import (
 	"herringbone/internal/human"
 	"herringbone/internal/work"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // DefaultSlow is the default duration from which a query is logged.
@@ -20,12 +21,12 @@ const (
 	maxLoggedError = 1 << 10
 )
 
-// Log writes one line to the server log for a query that is slow, hits a limit or is blocked. Each of the three has its own
+// Log writes one line to the server log for a query that is slow, hits a limit, is blocked or fails in an outage. Each has its own
 // rate limit, so that queries which fail quickly cannot hide the slow ones. A nil Log logs nothing.
 type Log struct {
-	logger                 *slog.Logger
-	slowerThan             atomic.Int64
-	slow, limited, blocked *work.Throttle
+	logger                         *slog.Logger
+	slowerThan                     atomic.Int64
+	slow, limited, blocked, outage *work.Throttle
 }
 
 // NewLog returns a Log that ignores slow queries until SetThreshold is called.
@@ -35,6 +36,7 @@ func NewLog(logger *slog.Logger) *Log {
 		slow:    work.NewThrottle(logBurst, time.Second),
 		limited: work.NewThrottle(logBurst, time.Second),
 		blocked: work.NewThrottle(1, time.Minute),
+		outage:  work.NewThrottle(1, 10*time.Second),
 	}
 }
 
@@ -50,7 +52,7 @@ var ErrBlocked = series.Errorf(series.ErrInvalid, "the query is blocked")
 
 func isLimit(err error) bool {
 	return errors.As(err, new(*TooLargeError)) || errors.Is(err, series.ErrLimit) ||
-		errors.Is(err, series.ErrOverload) || errors.Is(err, context.DeadlineExceeded)
+		errors.Is(err, status.ErrSaturated) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // record logs a query that has ended with err, if there is a reason to.
@@ -61,6 +63,8 @@ func (l *Log) record(q *Query, cost *Sum, err error) {
 	switch threshold := time.Duration(l.slowerThan.Load()); {
 	case errors.Is(err, ErrBlocked):
 		l.write(l.blocked, "query blocked", q, cost, err)
+	case status.Outage(err):
+		l.write(l.outage, "query failed because a dependency is unavailable", q, cost, err)
 	case err != nil && isLimit(err):
 		l.write(l.limited, "query hit a limit", q, cost, err)
 	case threshold > 0 && cost.Seconds >= threshold.Seconds():

@@ -14,6 +14,7 @@ import (
 	"herringbone/internal/human"
 	"herringbone/internal/instrument"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // This file bounds the memory of all queries of a process together.
@@ -605,7 +606,7 @@ func (o *BudgetOptions) Validate() error {
 }
 
 // ErrBusy: other queries hold the budget. The same query may succeed later.
-var ErrBusy = series.Errorf(series.ErrOverload, "query memory (query.memory) is in use by other queries; try again later")
+var ErrBusy = series.Errorf(status.ErrSaturated, "query memory (query.memory) is in use by other queries; try again later")
 
 // errYoungest is ErrBusy for the query that made way, because all waited.
 var errYoungest = fmt.Errorf("all running queries are waiting for more memory, so the newest was cancelled: %w", ErrBusy)
@@ -615,7 +616,7 @@ var errYoungest = fmt.Errorf("all running queries are waiting for more memory, s
 var errQueue = fmt.Errorf("too many queries are already waiting for memory: %w", ErrBusy)
 
 // errFull is ErrBusy for a large query while all parts of the process together leave none.
-var errFull = series.Errorf(series.ErrOverload, "the node is close to its memory limit (runtime.memory_limit) and is temporarily rejecting large queries")
+var errFull = series.Errorf(status.ErrSaturated, "the node is close to its memory limit (runtime.memory_limit) and is temporarily rejecting large queries")
 
 // TooLargeError: a query needs more than any one query can have. A retry fails
 // alike, so it is a series.ErrInvalid.

@@ -81,3 +81,20 @@ func TestQueryLog(t *testing.T) {
 		}
 	})
 }
+
+func TestOutageIsNotExpensive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		tracker := NewTracker()
+		tracker.Log = NewLog(slog.New(slog.NewTextHandler(&out, nil)))
+		ctx := fromPanel("shop", "1")
+		runFrom(ctx, tracker, "a", time.Minute, series.Errorf(series.ErrOverload, "catalog: %w", context.DeadlineExceeded))
+		runFrom(ctx, tracker, "a", time.Second, ErrBusy)
+		if log := out.String(); strings.Count(log, "hit a limit") != 1 || strings.Count(log, "dependency is unavailable") != 1 {
+			t.Errorf("server log: %s", log)
+		}
+		if sum := tracker.TopSources(ViewerOf("a"), bySeconds, Window, 1, false).Queries[0]; sum.Seconds != 1 || sum.Failed != 2 {
+			t.Errorf("got %+v, want two failures and one second", sum)
+		}
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // ErrCancelled is the cause of the end of a query's context after Cancel.
@@ -130,6 +131,9 @@ func (r *Running) End(err error) {
 	}
 	if !r.nested {
 		t.Log.record(&r.Query, &one, err)
+	}
+	if status.Outage(err) { // The wait must not rank it among the expensive queries.
+		one.Seconds, one.Longest = 0, 0
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

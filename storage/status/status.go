@@ -69,6 +69,22 @@ func Interrupted(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
+// ErrSaturated is the series.ErrOverload of a read for which this node has no slot, memory or disk space left. Expensive
+// queries cause it, unlike an outage.
+var ErrSaturated = series.Errorf(series.ErrOverload, "the node has no capacity for more queries")
+
+// Outage reports whether a read failed because something that it needs is unavailable, such as the catalog or a peer. The
+// error names it, and says nothing about the cost of the query.
+//
+// Test for it before context.DeadlineExceeded. An outage may wrap that too, whether an internal deadline or the caller's
+// ended the wait. A read that its caller has cancelled is not an outage.
+func Outage(err error) bool {
+	if errors.Is(err, ErrSaturated) || errors.Is(err, context.Canceled) {
+		return false
+	}
+	return errors.Is(err, series.ErrOverload) || errors.Is(err, series.ErrNotReady)
+}
+
 // Prepare returns the status for an error and sets the headers that tell a client how to retry.
 func Prepare(w http.ResponseWriter, err error) int {
 	code, retryAfter := Of(err)

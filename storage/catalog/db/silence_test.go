@@ -37,7 +37,7 @@ func TestSilence(t *testing.T) {
 		t.Errorf("statements that are answered: %v", err)
 	}
 	d.patience = 1
-	if err := sleep(1, 60); !errors.Is(err, ErrUnavailable) || ctx.Err() != nil {
+	if err := sleep(1, 60); !errors.Is(err, ErrUnavailable) || errors.Is(err, context.Canceled) || ctx.Err() != nil {
 		t.Errorf("one that is not: %v, and the caller's context is %v", err, ctx.Err())
 	}
 }

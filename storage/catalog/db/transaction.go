@@ -97,13 +97,24 @@ func (d *DB) again(ctx context.Context, try func(context.Context, *silence) erro
 		attempt, cancel := context.WithCancel(ctx)
 		silence := &silence{timer: time.AfterFunc(d.silence, cancel), after: d.silence}
 		err := try(attempt, silence)
-		if late := attempt.Err() != nil && ctx.Err() == nil; late && err != nil && !errors.Is(err, series.ErrOverload) {
-			err = series.Errorf(series.ErrOverload, "%w: %w", ErrUnavailable, err)
+		if late := attempt.Err() != nil && ctx.Err() == nil; late && err != nil {
+			err = d.silenceError(err)
 		}
 		silence.timer.Stop()
 		cancel()
 		return err
 	})
+}
+
+// silenceError reports an attempt that was cancelled because the database did not respond.
+func (d *DB) silenceError(err error) error {
+	switch {
+	case errors.Is(err, context.Canceled): // The caller must not take it for its own cancellation.
+		return series.Errorf(series.ErrOverload, "%w: no response for %v: %s", ErrUnavailable, d.silence, err.Error())
+	case errors.Is(err, series.ErrOverload):
+		return err
+	}
+	return series.Errorf(series.ErrOverload, "%w: %w", ErrUnavailable, err)
 }
 
 // retry repeats try after temporary errors, for up to d.patience. It does not wait for a restore.
