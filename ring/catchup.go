@@ -38,6 +38,9 @@ func (r *Ring) Current(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := ctx.Err(); err != nil { // No peer is to blame for this timeout.
+		return err
+	}
 	err := r.catchUps.Ask(ctx, r.catchUp)
 	if err != nil && ctx.Err() != nil {
 		return waitError(ctx, fmt.Sprintf("the other replicas (%s)", nodeNames(r.members.Load().others)))

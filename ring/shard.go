@@ -163,6 +163,9 @@ func (r *Ring) nodesOf(shard int) []Node {
 }
 
 func (s *shardNodes) call(ctx context.Context, what string, question []byte, fn func(part []byte) error) error {
+	if err := ctx.Err(); err != nil { // No peer is to blame for this timeout.
+		return err
+	}
 	members, err := s.nodes(ctx)
 	if err != nil {
 		return err

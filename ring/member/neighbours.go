@@ -205,7 +205,7 @@ func (m *Member) end(ctx context.Context, l catalog.Lease) {
 	_ = m.catalog.Release(ctx, l)
 }
 
-// answerer responds to the request of another node. It is storage.Store.AnswerQuestion.
+// answerer responds to the request of another node. It is storage.Store.ServeShardRequest.
 type answerer = func(ctx context.Context, question []byte, emit func(part []byte) error) error
 
 // AnswerNeighbours does what other nodes ask for until ctx ends, by calling do. What fails is tried again as long
