@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"herringbone/storage/status"
 )
 
 // delayPositions delays node 0's requests for the positions of node 2, and counts them.
@@ -82,12 +84,31 @@ func TestTimeoutNamesThePeers(t *testing.T) {
 		c.connected()
 		c.network.silence(0, true)
 		r := c.nodes[0].ring
-		for want, wait := range map[string]func(context.Context) error{"the other replicas (1, 2)": r.Current, "shard 1 (": r.shard(1).flush} {
+		for want, wait := range map[string]func(context.Context) error{"the other replicas (1, 2)": r.Current, "shard 1 (no response from 3, 4, 5)": r.shard(1).flush} {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-			if err := wait(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), want) {
+			if err := wait(ctx); !status.Outage(err) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want a timeout that names %s", err, want)
 			}
 			cancel()
+		}
+	})
+}
+
+func TestSlowRequestToAHealthyShardIsNoOutage(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newShards(t, 3, 2)
+		c.connected()
+		c.network.delay(func(_, _ int, call string) time.Duration {
+			if call == "ask" {
+				return 10 * time.Second
+			}
+			return 0
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		r := c.nodes[0].ring
+		if err := r.shard(1).flush(ctx); !errors.Is(err, context.DeadlineExceeded) || status.Outage(err) {
+			t.Errorf("got %v, want the caller's own timeout", err)
 		}
 		if failed := r.shard(1).failed; len(failed) > 0 {
 			t.Errorf("the caller's timeout counts against %v", failed)

@@ -182,11 +182,35 @@ func (s *shardNodes) call(ctx context.Context, what string, question []byte, fn 
 	}
 	return eachFrame(body, func(err error) error {
 		if ctx.Err() != nil {
-			return waitError(ctx, fmt.Sprintf("shard %d (%s)", s.number, from.Name))
+			return s.interrupted(ctx, from)
 		}
 		s.note(from, false)
 		return series.Errorf(series.ErrNotReady, "truncated response from replica %s: %w", from.Name, err)
 	}, fn)
+}
+
+// interrupted returns the error for a context that ended while a replica was working on its request.
+//
+// A timeout alone cannot tell a stalled shard from an expensive request, so the replicas get a trivial one. If that replica and
+// a quorum respond to it, the timeout is the caller's own. Otherwise it is an outage, and the error names the silent replicas.
+func (s *shardNodes) interrupted(ctx context.Context, awaited Node) error {
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return ctx.Err()
+	}
+	probe, cancel := context.WithTimeout(context.WithoutCancel(ctx), hedge)
+	defer cancel()
+	alive, err := s.responding(probe, 0, s.ring.self.Size)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(alive, awaited.ID) && len(alive) > s.ring.quorum.need {
+		return ctx.Err()
+	}
+	silent := slices.DeleteFunc(s.ring.nodesOf(s.number), func(n Node) bool { return slices.Contains(alive, n.ID) })
+	for _, n := range silent {
+		s.note(n, false)
+	}
+	return waitError(ctx, fmt.Sprintf("shard %d (no response from %s)", s.number, nodeNames(silent)))
 }
 
 // avoid is how long a node that failed is asked last.
@@ -259,9 +283,9 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 		case <-tick.C:
 			askNext()
 		case r := <-replies:
-			if r.err != nil && ctx.Err() != nil { // The caller has given up, which says nothing about the replicas.
+			if r.err != nil && ctx.Err() != nil {
 				go closeLate(replies, asked-len(errs)-1)
-				return Node{}, nil, waitError(ctx, fmt.Sprintf("shard %d (%s)", s.number, nodeNames(members[:asked])))
+				return Node{}, nil, s.interrupted(ctx, members[asked-1])
 			}
 			if s.note(r.from, r.err == nil); r.err == nil {
 				go closeLate(replies, asked-len(errs)-1)

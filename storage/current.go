@@ -31,6 +31,10 @@ type readCheck struct {
 	replicasErr error          // Why they were unavailable, if the query accepted that.
 }
 
+func (s *Store) scopeCheck(ctx context.Context) *readCheck {
+	return series.InReadScope[readCheck](ctx, s)
+}
+
 func (s *Store) checkStamp() shardrpc.Stamp {
 	return shardrpc.Stamp{Process: s.process, Layout: s.catalog.Snapshot().Position(manifest.ShardsLog), Unloads: s.unloads.Load()}
 }
@@ -41,15 +45,16 @@ func (s *Store) checkStamp() shardrpc.Stamp {
 // The shard layout is then at least as new. It may change again during the read, which is harmless:
 // a snapshot that gives the tenant other shards also has the files with all that its previous shards held.
 func (s *Store) current(ctx context.Context, t series.Tenant) error {
+	done := s.scopeCheck(ctx)
 	local := s.holds(t)
 	if !local {
-		if err := s.checkOnce(ctx, catalogOnly); err != nil {
+		if err := s.checkOnce(ctx, done, catalogOnly); err != nil {
 			return err
 		}
 		local = s.holds(t) // The snapshot may have been stale.
 	}
 	if local {
-		if err := s.checkOnce(ctx, replicasAndCatalog); err != nil {
+		if err := s.checkOnce(ctx, done, replicasAndCatalog); err != nil {
 			return err
 		}
 		if err := s.rejectMissedDeletes(ctx); err != nil {
@@ -67,9 +72,8 @@ const (
 	replicasAndCatalog
 )
 
-// checkOnce makes a check, unless the context's scope has one that still holds.
-func (s *Store) checkOnce(ctx context.Context, extent checkExtent) error {
-	done := series.InReadScope[readCheck](ctx, s)
+// checkOnce makes a check and records it in done, unless done has one that still holds.
+func (s *Store) checkOnce(ctx context.Context, done *readCheck, extent checkExtent) error {
 	done.mu.Lock()
 	defer done.mu.Unlock()
 	_, unreplicated := s.opts.Peers.(Nobody)
@@ -80,7 +84,6 @@ func (s *Store) checkOnce(ctx context.Context, extent checkExtent) error {
 	}
 	if s.sharesCatalog() {
 		series.YieldTurn(ctx)
-		defer series.ResumeTurn(ctx)
 	}
 	unloads := s.unloads.Load() // An unload during the check can undo it.
 	var replicasErr error

@@ -175,12 +175,13 @@ func TestOnlyNetworkWaitsYieldTheTurn(t *testing.T) {
 	p := newCountedPair(t)
 	var turn recordedTurn
 	ctx := series.WithTurn(t.Context(), &turn)
-	if _, err := p.replica.LabelNames(ctx, tenant, all()); err != nil || len(turn) > 0 {
+	if _, err := p.replica.LabelNames(ctx, tenant, all()); err != nil || slices.Contains(turn, "yield") {
 		t.Fatalf("on a standalone node: %v, %v", turn, err)
 	}
+	turn = nil
 	p.reader.opts.Holds = func(series.Tenant) bool { return true }
 	p.selectSeries(ctx, t, all())
-	if want := []string{"yield", "resume", "yield"}; !slices.Equal(turn, want) {
+	if want := []string{"yield", "yield", "resume"}; !slices.Equal(turn, want) {
 		t.Errorf("a check and a request: got %v, want %v", turn, want)
 	}
 }

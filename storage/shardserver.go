@@ -21,13 +21,12 @@ func (s *Store) ServeShardRequest(ctx context.Context, request []byte, emit func
 // which shards to read.
 type shardReplica struct{ store *Store }
 
-// Check continues the client's read scope on this node.
 func (r shardReplica) Check(ctx context.Context, previous shardrpc.Stamp) (shardrpc.Stamp, error) {
-	ctx = series.NewReadScope(ctx)
-	done := series.InReadScope[readCheck](ctx, r.store)
-	done.stamp, done.replicas = previous, true
-	err := r.store.current(ctx, AllTenants)
-	return done.stamp, err
+	done := &readCheck{stamp: previous, replicas: true} // Clients get only the stamps of complete checks.
+	if err := r.store.checkOnce(ctx, done, replicasAndCatalog); err != nil {
+		return shardrpc.Stamp{}, err
+	}
+	return done.stamp, r.store.rejectMissedDeletes(ctx)
 }
 
 func (r shardReplica) View() (*head.View, error) {

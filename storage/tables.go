@@ -94,7 +94,7 @@ func (s *Store) unflushedTables(ctx context.Context, t series.Tenant, metric str
 		return nil, nil, err
 	}
 	union := tables{}
-	view, err := s.viewWithOthers(t, func() error {
+	view, err := s.viewAfterShards(ctx, t, func() error {
 		remote, err := s.shards.Tables(ctx, t, metric)
 		union.addAll(remote)
 		return err
@@ -111,7 +111,7 @@ func (s *Store) unflushedTables(ctx context.Context, t series.Tenant, metric str
 
 // currentTables is Store.current without the need for a quorum. It keeps an erased tenant's tables from the name's next owner.
 func (s *Store) currentTables(ctx context.Context) error {
-	if err := s.checkOnce(ctx, catalogOnly); err != nil {
+	if err := s.checkOnce(ctx, s.scopeCheck(ctx), catalogOnly); err != nil {
 		return err
 	}
 	return s.rejectMissedDeletes(ctx)

@@ -48,7 +48,7 @@ func (s *Store) unflushedView(ctx context.Context, t series.Tenant, ask read.Ask
 	if err := s.current(ctx, t); err != nil {
 		return nil, err
 	}
-	view, err := s.viewWithOthers(t, ask)
+	view, err := s.viewAfterShards(ctx, t, ask)
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ func (s *Store) readView(ctx context.Context, t series.Tenant, ask read.AskShard
 	}
 	before := s.catalog.Snapshot().TombstonesVersion()
 	for range maxLooks {
-		view, err := s.viewWithOthers(t, ask)
+		view, err := s.viewAfterShards(ctx, t, ask)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -49,12 +49,13 @@ func (s *Store) readView(ctx context.Context, t series.Tenant, ask read.AskShard
 	return nil, nil, series.Errorf(series.ErrOverload, "tombstones changed during all %d attempts to read them; try again", maxLooks)
 }
 
-// viewWithOthers calls ask, and returns this node's memory. What other shards
+// viewAfterShards calls ask, and returns this node's memory. What other shards
 // had flushed is then in the catalog's snapshot.
-func (s *Store) viewWithOthers(t series.Tenant, ask read.AskShards) (*head.View, error) {
+func (s *Store) viewAfterShards(ctx context.Context, t series.Tenant, ask read.AskShards) (*head.View, error) {
 	if err := ask(); err != nil {
 		return nil, err
 	}
+	series.ResumeTurn(ctx)
 	return s.viewOf(t)
 }
 

@@ -145,8 +145,8 @@ func (f turns) take(ctx context.Context, t series.Tenant) (end func(), err error
 
 // turn is the series.Turn of one query.
 //
-// With a shared catalog, every query starts by waiting for the check that the node is current. It then queues for a second
-// turn, so that queries still start their work in order. It never gets a third: on a busy node, each
+// With a shared catalog, every query starts by waiting for the network. When its first selector can be read, it queues for a
+// second turn, so that queries still start their work in order. It never gets a third: on a busy node, each
 // selector would have to wait behind all other queries.
 type turn struct {
 	turns  turns
@@ -154,6 +154,7 @@ type turn struct {
 
 	mu        sync.Mutex // Guards what follows.
 	release   func()     // From turns.take.
+	yielded   bool
 	mayResume bool
 }
 
@@ -170,6 +171,7 @@ func (f turns) begin(ctx context.Context, t series.Tenant) (*turn, error) {
 func (t *turn) Yield() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.yielded = true
 	t.release()
 }
 
@@ -177,10 +179,11 @@ func (t *turn) Yield() {
 func (t *turn) Resume(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.mayResume {
+	needed := t.yielded && t.mayResume
+	t.mayResume = false
+	if !needed {
 		return
 	}
-	t.mayResume = false
 	if release, err := t.turns.take(ctx, t.tenant); err == nil { // Otherwise the query is about to fail.
 		t.release = release
 	}

@@ -6,7 +6,7 @@ import "context"
 type Turn interface {
 	// Yield lets the next query start.
 	Yield()
-	// Resume may wait for another turn, but not beyond the end of ctx.
+	// Resume may wait for another turn if one was yielded, but not beyond the end of ctx.
 	Resume(ctx context.Context)
 }
 
@@ -25,7 +25,7 @@ func YieldTurn(ctx context.Context) {
 	}
 }
 
-// ResumeTurn is called after a wait that precedes the query's work. The caller must hold nothing that other queries wait for.
+// ResumeTurn is called when a read has what it needs from other nodes. The caller must hold nothing that other queries wait for.
 func ResumeTurn(ctx context.Context) {
 	if turn, ok := ctx.Value(turnKey{}).(Turn); ok {
 		turn.Resume(ctx)
