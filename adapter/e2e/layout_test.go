@@ -312,7 +312,7 @@ func (n *networkTest) changeLayout() {
 }
 
 // upgradeTwoShards upgrades a cluster that the previous release has split into two shards. During the
-// upgrade, nodes of both versions change the layout.
+// upgrade, nodes of both versions change the layout. Then it rolls back one node at a time, also under load.
 func upgradeTwoShards(t *testing.T) {
 	r, old := prepareReplicas(t, 2, 4), findReleased(t)
 	all := append(r.nodes[:4:4], r.reader)
@@ -347,9 +347,7 @@ func upgradeTwoShards(t *testing.T) {
 			if n == r.reader { // The last old node removes the pin that a new node has made.
 				n.mustCluster("unpin", "default")
 			}
-			n.process.stop()
-			n.binary = adapterBinary
-			n.startReady()
+			n.restartWith(adapterBinary)
 			if status := n.mustCluster("status"); len(status.Shards) != 2 || status.Shards[1].State != "active" {
 				t.Fatalf("the layout after upgrading node %d: %+v", i, status)
 			}
@@ -363,5 +361,11 @@ func upgradeTwoShards(t *testing.T) {
 		})
 	}
 	cycle("pinned", func() { all[0].mustCluster("pin", "default", "--shards=1") })
+	r.verifyAll()
+
+	all[0].mustCluster("unpin", "default")
+	for i, n := range slices.Backward(all) {
+		cycle(fmt.Sprint("rollback-", i), func() { n.restartWith(old) })
+	}
 	r.verifyAll()
 }

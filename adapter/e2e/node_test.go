@@ -60,6 +60,14 @@ func (s *server) startReady() {
 	s.ready()
 }
 
+// restartWith stops the server gracefully, and starts another binary in its place.
+func (s *server) restartWith(binary string) {
+	s.t.Helper()
+	s.process.stop()
+	s.binary = binary
+	s.startReady()
+}
+
 // answerError is an answer that is not 2xx.
 type answerError struct {
 	status int

@@ -31,13 +31,15 @@ type sent struct {
 	labels labels.Labels
 	start  int64 // Start timestamp, 2.0 only; 0 is none.
 	points []point
+
+	exemplars []prompb.Exemplar // 1.0 only.
 }
 
 // encodeOne makes the body of a 1.0 request.
 func encodeOne(list []sent) ([]byte, error) {
 	var req prompb.WriteRequest
 	for _, s := range list {
-		ts := prompb.TimeSeries{Labels: prompb.FromLabels(s.labels, nil)}
+		ts := prompb.TimeSeries{Labels: prompb.FromLabels(s.labels, nil), Exemplars: s.exemplars}
 		for _, p := range s.points {
 			switch {
 			case p.h != nil:

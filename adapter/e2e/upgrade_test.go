@@ -19,7 +19,7 @@ import (
 
 const (
 	// released is the last release, whose nodes are upgraded here.
-	released = release060
+	released = release070
 	// lastWithFormat1 is 0.4.0, the last release that cannot open the current format version.
 	lastWithFormat1 = "a7d01331"
 )
@@ -65,6 +65,7 @@ func TestUpgrade(t *testing.T) {
 	t.Run("format", upgradeWithHeldFormat)
 	t.Run("tokens", upgradeWithTokens)
 	t.Run("shards", upgradeTwoShards)
+	t.Run("unflushed", upgradeWithUnflushedSamples)
 }
 
 // upgradeWithHeldFormat returns to 0.4.0 without a backup while the format version is held, and not after it has risen.
