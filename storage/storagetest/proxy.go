@@ -2,6 +2,7 @@ package storagetest
 
 import (
 	"bytes"
+	"encoding/binary"
 	"io"
 	"net"
 	"sync"
@@ -19,6 +20,8 @@ type Proxy struct {
 	losses atomic.Int64 // Commits whose replies are still to be lost.
 	lost   atomic.Int64
 	bytes  atomic.Int64 // That passed.
+
+	accepted, statements atomic.Int64
 
 	mu    sync.Mutex
 	conns map[net.Conn]bool
@@ -39,6 +42,7 @@ func NewProxy(t testing.TB, server string) *Proxy {
 			if err != nil {
 				return
 			}
+			p.accepted.Add(1)
 			serving.Go(func() { p.serve(client) })
 		}
 	})
@@ -62,6 +66,13 @@ func (p *Proxy) Lost() int { return int(p.lost.Load()) }
 
 // Bytes is how many have passed, both ways.
 func (p *Proxy) Bytes() int64 { return p.bytes.Load() }
+
+// Accepted returns the number of connections that clients have opened.
+func (p *Proxy) Accepted() int64 { return p.accepted.Load() }
+
+// Statements returns the number of statements that the server has completed, if it is PostgreSQL without TLS.
+// A statement is counted before its client sees that it is complete.
+func (p *Proxy) Statements() int64 { return p.statements.Load() }
 
 // Cut resets all connections.
 func (p *Proxy) Cut() {
@@ -108,7 +119,9 @@ func (p *Proxy) serve(client net.Conn) {
 			return err
 		})
 	})
+	var messages postgresMessages
 	pass(server, func(b []byte) error {
+		p.statements.Add(messages.countCompleted(b))
 		p.bytes.Add(int64(len(b)))
 		if losing.Load() {
 			p.lost.Add(1)
@@ -120,6 +133,31 @@ func (p *Proxy) serve(client net.Conn) {
 	})
 	client.Close()
 	there.Wait()
+}
+
+// postgresMessages follows the messages that PostgreSQL sends on one connection.
+type postgresMessages struct {
+	header []byte // The part of the next header that has arrived.
+	body   int    // Bytes until that header.
+}
+
+// countCompleted returns the number of CommandComplete messages in the next part of the stream.
+func (m *postgresMessages) countCompleted(b []byte) (count int64) {
+	const lengthSize = 4 // A header is a type byte and a length, which includes itself.
+	for len(b) > m.body {
+		m.header = append(m.header, b[m.body])
+		b, m.body = b[m.body+1:], 0
+		if len(m.header) < 1+lengthSize {
+			continue
+		}
+		if m.header[0] == 'C' {
+			count++
+		}
+		m.body = max(0, int(binary.BigEndian.Uint32(m.header[1:]))-lengthSize)
+		m.header = m.header[:0]
+	}
+	m.body -= len(b)
+	return count
 }
 
 // pass gives what can be read to a function, until either fails.
