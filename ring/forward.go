@@ -115,6 +115,7 @@ func (s *shardNodes) forward(ctx context.Context, batch []byte, origin series.Or
 			return appended{}, fmt.Errorf("%s: %w", n.Name, err)
 		}
 		if s.note(n, err == nil); err == nil {
+			result.firstAttempt = i == 0
 			return result, nil
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", n.Name, err))
@@ -220,6 +221,20 @@ func (s *shardNodes) fence(ctx context.Context, generation uint64) error {
 			return fmt.Errorf("seal WAL segment %d: %w", generation, err)
 		}
 	}
+}
+
+// serveBatch stores a forwarded batch.
+func (r *Ring) serveBatch(_ localStore, w http.ResponseWriter, req *http.Request) error {
+	calls := r.calls.Load()
+	if calls == nil {
+		return series.Errorf(series.ErrNotReady, "the node is starting")
+	}
+	body := bodyPool.Get().(*bytes.Buffer)
+	defer releaseBody(body)
+	if _, err := body.ReadFrom(http.MaxBytesReader(w, req.Body, mostQuestion)); err != nil {
+		return series.Errorf(series.ErrInvalid, "read request body: %w", err)
+	}
+	return r.answerWith(w, req, body.Bytes(), calls.append)
 }
 
 func (r *Ring) serveFence(own localStore, _ http.ResponseWriter, req *http.Request) error {

@@ -29,6 +29,34 @@ func newForwarder(t *testing.T) (shard []*node, forwarder *node) {
 	return c.nodes[:3], forwarder
 }
 
+// Clients write in bursts, and each forwarded batch needs a connection in both directions. The next burst reuses them.
+func TestSteadyWritesOpenNoConnections(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newShards(t, 3, 2)
+		c.connected()
+		c.network.delay(func(_, _ int, call string) time.Duration {
+			if call == "forward" || call == "claim" {
+				return time.Millisecond // The writes of a burst overlap.
+			}
+			return 0
+		})
+		for burst := range int64(5) {
+			var writes sync.WaitGroup
+			for i := range 60 {
+				writes.Go(func() {
+					if err := c.nodes[3].write(fmt.Sprint(i), series.Sample{T: burst}); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			writes.Wait()
+			if n := c.network.dials.Swap(0); burst > 0 && n > 0 {
+				t.Errorf("burst %d opened %d connections", burst, n)
+			}
+		}
+	})
+}
+
 // Limits depend on the origin of a batch, so the other shard must know it.
 func TestForwardedBatchKeepsItsOrigin(t *testing.T) {
 	simulate(t, func(t *testing.T) {

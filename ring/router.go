@@ -152,6 +152,7 @@ func (r *router) appendTo(ctx context.Context, places *manifest.Layout, t series
 		one := <-results
 		all.AddOutcome(one.part, &one.Written, one.error)
 		errs = append(errs, one.error)
+		releasePart(one.part)
 	}
 	return all, errors.Join(errs...)
 }
@@ -161,6 +162,8 @@ type appended struct {
 	Written series.Written `json:"written"`
 	Error   string         `json:"error,omitempty"`
 	Kind    int            `json:"kind,omitempty"` // Of the error: its place in kinds, from 1.
+
+	firstAttempt bool // The batch was sent only once.
 }
 
 // errorKinds are the errors that mean something to who sent a write.
@@ -168,11 +171,12 @@ var errorKinds = []error{errPlaces, series.ErrOverload, series.ErrNotReady, seri
 
 // forward gives a part to a node of another shard.
 func (r *router) forward(ctx context.Context, shard int, epoch uint64, t series.Tenant, part *series.Batch) (series.Written, error) {
-	w := head.NewRecordWriter()
-	w.Begin(t)
-	w.Batch(part)
-	message := append(binary.BigEndian.AppendUint64(nil, epoch), head.Sealed(w.Payload())...)
-	a, err := r.ring.shard(shard).forward(ctx, message, part.Origin)
+	encoder := encoderPool.Get().(*batchEncoder)
+	a, err := r.ring.shard(shard).forward(ctx, encoder.encode(epoch, t, part), part.Origin)
+	// A result proves that its request was sent in full. After a failed attempt, the HTTP client may still be reading the message.
+	if err == nil && a.firstAttempt {
+		encoder.release()
+	}
 	if err != nil { // The cause is not wrapped: whatever its class, the client did nothing wrong and must retry.
 		class := series.ErrNotReady
 		if errors.Is(err, errUnfenced) {
@@ -195,10 +199,12 @@ func (r *router) take(ctx context.Context, message []byte, emit func(part []byte
 	if len(message) < 8 {
 		return series.Errorf(series.ErrInvalid, "forwarded batch is truncated: %d bytes", len(message))
 	}
-	t, b, err := head.ReadBatch(message[8:])
+	reader := readerPool.Get().(*head.BatchReader)
+	t, b, err := reader.Read(message[8:])
 	if err != nil {
 		return err
 	}
+	defer releaseReader(reader, b)
 	if f, ok := ctx.Value(forwardedKey{}).(forwarded); ok {
 		b.Origin = f.origin
 	}
@@ -305,7 +311,7 @@ func (c cache) split(t series.Tenant, b *series.Batch, shards []int, home int) [
 	}
 	of := func(shard int) *series.Batch {
 		if parts[shard] == nil {
-			parts[shard] = &series.Batch{Origin: b.Origin}
+			parts[shard] = newPart(b.Origin)
 		}
 		return parts[shard]
 	}
@@ -319,7 +325,8 @@ func (c cache) split(t series.Tenant, b *series.Batch, shards []int, home int) [
 		samples, histograms, exemplars = samples[e.Samples:], histograms[e.Histograms:], exemplars[e.Exemplars:]
 	}
 	if len(b.Metadata) > 0 {
-		of(home).Metadata = b.Metadata
+		p := of(home)
+		p.Metadata = append(p.Metadata, b.Metadata...) // A copy, because releasePart clears it.
 	}
 	return parts
 }

@@ -29,10 +29,9 @@ func (r *Ring) handler() http.Handler {
 	mux.HandleFunc("POST "+pathPrefix+"look", r.serveAnyone(r.serveLook))
 	mux.HandleFunc("POST "+pathPrefix+"drop", r.serveAnyone(r.serveLook)) // Of earlier versions, before a node has lost its place.
 	mux.HandleFunc("POST "+pathPrefix+"frames", r.serveReplica(r.serveFrames))
-	mux.HandleFunc("POST "+pathPrefix+"ask", r.serveAnyone(r.settled(r.agreesWithCatalog(r.serveCall(func(calls *calls) answerer { return calls.ask })))))
-	appendBatch := r.serveCall(func(calls *calls) answerer { return calls.append })
-	mux.HandleFunc("POST "+pathPrefix+"forward", r.serveAnyone(r.able(r.claiming(appendBatch))))
-	mux.HandleFunc("POST "+pathPrefix+"append", r.serveAnyone(r.able(appendBatch))) // How version 0.3.0 forwards.
+	mux.HandleFunc("POST "+pathPrefix+"ask", r.serveAnyone(r.settled(r.agreesWithCatalog(r.serveAsk))))
+	mux.HandleFunc("POST "+pathPrefix+"forward", r.serveAnyone(r.able(r.claiming(r.serveBatch))))
+	mux.HandleFunc("POST "+pathPrefix+"append", r.serveAnyone(r.able(r.serveBatch))) // How version 0.3.0 forwards.
 	mux.HandleFunc("POST "+pathPrefix+"claim", r.serveAnyone(r.serveClaim))
 	mux.HandleFunc("POST "+pathPrefix+"fence", r.serveAnyone(r.serveFence))
 	mux.HandleFunc("GET "+pathPrefix+"epoch", r.serveAnyone(r.serveEpoch))
@@ -358,18 +357,16 @@ type calls struct {
 // mostQuestion bounds the length of a question.
 const mostQuestion = 256 << 20
 
-func (r *Ring) serveCall(which func(*calls) answerer) call {
-	return func(_ localStore, w http.ResponseWriter, req *http.Request) error {
-		calls := r.calls.Load()
-		if calls == nil {
-			return series.Errorf(series.ErrNotReady, "the node is starting")
-		}
-		question, err := io.ReadAll(http.MaxBytesReader(w, req.Body, mostQuestion))
-		if err != nil {
-			return series.Errorf(series.ErrInvalid, "read request body: %w", err)
-		}
-		return r.answerWith(w, req, question, which(calls))
+func (r *Ring) serveAsk(_ localStore, w http.ResponseWriter, req *http.Request) error {
+	calls := r.calls.Load()
+	if calls == nil {
+		return series.Errorf(series.ErrNotReady, "the node is starting")
 	}
+	question, err := io.ReadAll(http.MaxBytesReader(w, req.Body, mostQuestion))
+	if err != nil {
+		return series.Errorf(series.ErrInvalid, "read request body: %w", err)
+	}
+	return r.answerWith(w, req, question, calls.ask)
 }
 
 func (r *Ring) answerWith(w http.ResponseWriter, req *http.Request, question []byte, answer answerer) error {

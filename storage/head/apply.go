@@ -222,7 +222,7 @@ func (o *Origin) define(t series.Tenant, rec []byte) (err error) {
 
 func (o *Origin) appendFloats(m *Tenant, refs *refTable, rec []byte) error {
 	var err error
-	if o.floats, err = o.decodeFloats(rec, o.floats[:0]); err != nil {
+	if o.floats, err = decodeFloats(&o.dec, rec, o.floats[:0], &o.share); err != nil {
 		return fmt.Errorf("decode samples: %w", err)
 	}
 	minT, maxT := int64(math.MaxInt64), int64(math.MinInt64)

@@ -35,7 +35,8 @@ import (
 type RecordWriter struct {
 	plain  record.Encoder
 	starts record.Encoder
-	buf    []byte // Space for a FrameHeader, then the payload.
+	buf    []byte             // Space for a FrameHeader, then the payload.
+	floats []record.RefSample // Reused by Batch.
 }
 
 // NewRecordWriter returns a RecordWriter, on which Begin is to be called first.
@@ -304,7 +305,7 @@ func (r *Repeats) takeLocked() [][]byte {
 // References in the records behind it are positions of keys in it.
 const typeKeys = 0xC7
 
-// Batch adds a batch, for ReadBatch.
+// Batch adds a batch, for a BatchReader.
 func (w *RecordWriter) Batch(b *series.Batch) {
 	w.add(func(out []byte) []byte {
 		out = append(out, typeKeys)
@@ -313,7 +314,7 @@ func (w *RecordWriter) Batch(b *series.Batch) {
 		}
 		return out
 	})
-	floats, withStarts := make([]record.RefSample, 0, len(b.Samples)), false
+	floats, withStarts := w.floats[:0], false
 	var ints []record.RefHistogramSample
 	var hists []record.RefFloatHistogramSample
 	var examples []record.RefExemplar
@@ -336,6 +337,7 @@ func (w *RecordWriter) Batch(b *series.Batch) {
 		}
 		samples, histograms, exemplars = samples[e.Samples:], histograms[e.Histograms:], exemplars[e.Exemplars:]
 	}
+	w.floats = floats
 	w.Floats(floats, withStarts)
 	w.Histograms(ints, hists)
 	w.Exemplars(examples)
@@ -344,8 +346,8 @@ func (w *RecordWriter) Batch(b *series.Batch) {
 	}
 }
 
-// batchReader collects the records of a batch.
-type batchReader struct {
+// BatchReader decodes one batch after another into the same memory. The zero value is ready for use.
+type BatchReader struct {
 	batch    series.Batch
 	dec      record.Decoder
 	floats   []record.RefSample
@@ -362,15 +364,17 @@ func Sealed(payload []byte) []byte {
 	return binary.BigEndian.AppendUint32(payload, crc32.Checksum(payload, castagnoli))
 }
 
-// ReadBatch returns the batch of a payload that was Sealed, whose memory it refers to. Of the
-// histograms of an entry, those of floats come last.
-func ReadBatch(sealed []byte) (t series.Tenant, b *series.Batch, err error) {
+// Read returns the batch of a payload that was Sealed, whose memory it refers to. The batch is valid until the next call.
+// Of the histograms of an entry, those of floats come last.
+func (r *BatchReader) Read(sealed []byte) (t series.Tenant, b *series.Batch, err error) {
 	end := len(sealed) - crc32.Size
 	if end < 0 || binary.BigEndian.Uint32(sealed[end:]) != crc32.Checksum(sealed[:end], castagnoli) {
 		return "", nil, series.Errorf(series.ErrInvalid, "checksum mismatch in batch from peer")
 	}
 	payload := sealed[:end]
-	r := batchReader{dec: record.NewDecoder(promlabels.NewSymbolTable(), silent)}
+	r.batch.Reset()
+	r.batch.Origin = series.OriginLive
+	*r = BatchReader{batch: r.batch, floats: r.floats[:0], dec: record.NewDecoder(promlabels.NewSymbolTable(), silent)}
 	err = splitPayload(payload, func(of series.Tenant, rec []byte) error {
 		t = of
 		return r.read(rec)
@@ -384,7 +388,7 @@ func ReadBatch(sealed []byte) (t series.Tenant, b *series.Batch, err error) {
 	return t, &r.batch, nil
 }
 
-func (r *batchReader) read(rec []byte) (err error) {
+func (r *BatchReader) read(rec []byte) (err error) {
 	if len(rec) == 0 {
 		return errors.New("empty record")
 	}
@@ -397,7 +401,7 @@ func (r *batchReader) read(rec []byte) (err error) {
 	}
 	switch typ := r.dec.Type(rec); typ {
 	case record.Samples, record.SamplesV2:
-		r.floats, err = r.dec.Samples(rec, nil)
+		r.floats, err = decodeFloats(&r.dec, rec, r.floats[:0], &share{})
 	case record.HistogramSamples, record.CustomBucketsHistogramSamples, record.HistogramSamplesV2:
 		r.ints, err = r.dec.HistogramSamples(rec, nil)
 	case record.FloatHistogramSamples, record.CustomBucketsFloatHistogramSamples, record.FloatHistogramSamplesV2:
@@ -410,7 +414,7 @@ func (r *batchReader) read(rec []byte) (err error) {
 	return err
 }
 
-func (r *batchReader) keys(rec []byte) error {
+func (r *BatchReader) keys(rec []byte) error {
 	for len(rec) > 0 {
 		n, size := binary.Uvarint(rec)
 		if size <= 0 || n > uint64(len(rec)-size) {
@@ -423,12 +427,12 @@ func (r *batchReader) keys(rec []byte) error {
 }
 
 // arrange gives each entry what refers to it. References come in the order of entries.
-func (r *batchReader) arrange() error {
-	b := &r.batch
+func (r *BatchReader) arrange() error {
+	b, floats := &r.batch, r.floats
 	for i := range b.Entries {
 		e, ref := &b.Entries[i], chunks.HeadSeriesRef(i)
-		for ; len(r.floats) > 0 && r.floats[0].Ref == ref; r.floats = r.floats[1:] {
-			s := r.floats[0]
+		for ; len(floats) > 0 && floats[0].Ref == ref; floats = floats[1:] {
+			s := floats[0]
 			b.Samples = append(b.Samples, series.Sample{T: s.T, V: s.V, Start: s.ST})
 			e.Samples++
 		}
@@ -448,7 +452,7 @@ func (r *batchReader) arrange() error {
 			e.Exemplars++
 		}
 	}
-	if len(r.floats)+len(r.ints)+len(r.hists)+len(r.examples) > 0 {
+	if len(floats)+len(r.ints)+len(r.hists)+len(r.examples) > 0 {
 		return errors.New("samples reference an unknown series")
 	}
 	return nil

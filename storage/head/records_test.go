@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/prometheus/prometheus/model/histogram"
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
@@ -23,15 +24,20 @@ func TestBatchTravels(t *testing.T) {
 		Exemplars: []series.Exemplar{{T: 8, V: 9, Labels: promlabels.FromStrings("trace", "x")}},
 		Metadata:  []series.Metadata{{Metric: "a", Type: "counter", Help: "Help.", Unit: "s"}},
 	}
-	w := NewRecordWriter()
-	w.Begin("tenant")
-	w.Batch(want)
-	tenant, got, err := ReadBatch(Sealed(w.Payload()))
-	if err != nil || tenant != "tenant" {
-		t.Fatal(tenant, err)
-	}
-	if diff := cmp.Diff(want, got, cmp.Comparer(promlabels.Equal)); diff != "" {
-		t.Error(diff)
+	// Nothing of one batch may remain in the next.
+	plain := &series.Batch{Entries: []series.Entry{{Key: []byte("c"), Samples: 2}}, Samples: []series.Sample{{T: 9, V: 1}, {T: -9, V: 2}}}
+	w, r := NewRecordWriter(), new(BatchReader)
+	for _, b := range []*series.Batch{want, plain, {}, want} {
+		w.Begin("tenant")
+		w.Batch(b)
+		tenant, got, err := r.Read(Sealed(w.Payload()))
+		if err != nil || tenant != "tenant" {
+			t.Fatal(tenant, err)
+		}
+		if diff := cmp.Diff(b, got, cmp.Comparer(promlabels.Equal), cmpopts.EquateEmpty()); diff != "" {
+			t.Error(diff)
+		}
+		got.Origin = series.OriginImport
 	}
 }
 
@@ -42,7 +48,7 @@ func FuzzReadBatch(f *testing.F) {
 	w.Batch(&series.Batch{Entries: []series.Entry{{Key: []byte("a"), Samples: 1}}, Samples: []series.Sample{{T: 1}}})
 	f.Add(Sealed(w.Payload()))
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		_, b, err := ReadBatch(payload)
+		_, b, err := new(BatchReader).Read(payload)
 		if err != nil {
 			if !errors.Is(err, series.ErrInvalid) {
 				t.Error(err)

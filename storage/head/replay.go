@@ -166,15 +166,15 @@ func (s *share) owns(ref chunks.HeadSeriesRef) bool {
 	return s.current[ref] == s.worker
 }
 
-// decodeFloats appends the samples of a record to dst. All workers repeat this, so for the common record type they use a
-// faster loop than Prometheus' decoder, which also skips the samples of other workers.
+// decodeFloats appends the samples of a record to dst. All workers and replicas repeat this, so for the common record type it
+// uses a faster loop than Prometheus' decoder, which also skips the samples of other workers.
 //
 // After its type, that record has a base reference and a base timestamp. Each sample then has its differences from the two as
 // varints, and its value.
-func (o *Origin) decodeFloats(rec []byte, dst []record.RefSample) ([]record.RefSample, error) {
+func decodeFloats(dec *record.Decoder, rec []byte, dst []record.RefSample, share *share) ([]record.RefSample, error) {
 	const headerSize, valueSize = 1 + 8 + 8, 8
-	if o.share.current == nil || o.dec.Type(rec) != record.Samples || len(rec) < headerSize {
-		return o.dec.Samples(rec, dst)
+	if dec.Type(rec) != record.Samples || len(rec) < headerSize {
+		return dec.Samples(rec, dst)
 	}
 	baseRef, baseTime := int64(binary.BigEndian.Uint64(rec[1:])), int64(binary.BigEndian.Uint64(rec[9:]))
 	for rest := rec[headerSize:]; len(rest) > 0; rest = rest[valueSize:] {
@@ -184,7 +184,7 @@ func (o *Origin) decodeFloats(rec []byte, dst []record.RefSample) ([]record.RefS
 			return nil, errors.New("the record has a malformed sample")
 		}
 		rest = rest[refSize+timeSize:]
-		if ref := chunks.HeadSeriesRef(baseRef + refDelta); o.share.owns(ref) {
+		if ref := chunks.HeadSeriesRef(baseRef + refDelta); share.owns(ref) {
 			dst = append(dst, record.RefSample{Ref: ref, T: baseTime + timeDelta, V: math.Float64frombits(binary.BigEndian.Uint64(rest))})
 		}
 	}
