@@ -7,8 +7,10 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -24,6 +26,7 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // Every PromQL query sees all writes and deletes that were acknowledged before it began, whichever node runs it, whatever its
@@ -155,10 +158,10 @@ func (m *readModel) round() {
 		m.write()
 	}
 	expr := []string{joinQuery, unionQuery}[m.rnd.IntN(2)]
-	if m.rnd.IntN(3) > 0 {
-		m.query(expr, 1+m.rnd.IntN(2))
+	if m.rnd.IntN(4) > 0 {
+		m.query(expr, true)
 	}
-	m.query(expr, 0) // What an interrupted query has cached must not hide the changes that it raced with.
+	m.query(expr, false) // What an interrupted query has cached must not hide the changes that it raced with.
 }
 
 func (m *readModel) otherReplica() *node {
@@ -243,6 +246,16 @@ func (m *readModel) restart() {
 	}
 }
 
+// switchReplicas makes the reader ask a random replica of each shard, as it would after a failed request. Unlike a real failure,
+// this takes no time in which a lagging replica could catch up.
+func (m *readModel) switchReplicas() {
+	chosen := m.rnd.IntN(m.size)
+	m.note("the reader prefers replica %d of each shard", chosen)
+	for _, n := range m.replicas {
+		m.reader.ring.shard(n.ring.self.Shard).note(n.ring.self, n.number%m.size == chosen)
+	}
+}
+
 func (m *readModel) moveTenant() {
 	n, shards := m.otherReplica(), [][]int{{0}, {1}, {0, 1}}[m.rnd.IntN(3)]
 	m.note("node %d moves the tenant to shards %v", n.number, shards)
@@ -299,20 +312,25 @@ func (s *pausingStore) Select(ctx context.Context, t series.Tenant, q series.Que
 	return s.Store.Select(ctx, t, q)
 }
 
-// query runs expr on the reader, disturbs the cluster so many times while it runs, and checks the result.
-func (m *readModel) query(expr string, disturbances int) {
+func (m *readModel) newQuery(source series.Source, expr string, options engine.QueryOptions) prom.Query {
+	q, err := m.engine().With(options).NewRangeQuery(m.t.Context(), queryable.New(source, series.DefaultTenant, 0), nil, expr,
+		time.UnixMilli(0), time.UnixMilli((modelSteps-1)*modelStep), modelStep*time.Millisecond)
+	m.must(err)
+	return q
+}
+
+// query runs expr on the reader, optionally disturbs the cluster while it runs, and checks the result.
+func (m *readModel) query(expr string, interrupt bool) {
 	for c, values := range m.allowed {
 		m.allowed[c] = values[len(values)-1:]
 	}
 	source := &pausingStore{Store: m.reader.store, paused: make(chan struct{}), resume: make(chan struct{})}
-	if disturbances > 0 { // Before the first selector, the query has already validated its cache.
+	if interrupt { // Before the first selector, the query has already validated its cache.
 		source.countdown.Store([]int32{1, 2, 2, 2}[m.rnd.IntN(4)])
 	}
 	options := engine.QueryOptions{NoCache: m.rnd.IntN(5) == 0, Statistics: m.rnd.IntN(10) == 0}
 	m.note("node %d queries %s (no cache: %v, Prometheus engine: %v)", m.reader.number, expr, options.NoCache, options.Statistics)
-	q, err := m.engine().With(options).NewRangeQuery(m.t.Context(), queryable.New(source, series.DefaultTenant, 0), nil, expr,
-		time.UnixMilli(0), time.UnixMilli((modelSteps-1)*modelStep), modelStep*time.Millisecond)
-	m.must(err)
+	q := m.newQuery(source, expr, options)
 	done := make(chan *prom.Result, 1)
 	go func() { done <- q.Exec(m.t.Context()) }()
 	var result *prom.Result
@@ -320,8 +338,11 @@ func (m *readModel) query(expr string, disturbances int) {
 	case result = <-done:
 	case <-source.paused:
 		m.interruptions++
-		for range disturbances {
+		for range m.rnd.IntN(3) {
 			m.disturb()
+		}
+		if m.rnd.IntN(2) == 0 {
+			m.switchReplicas()
 		}
 		close(source.resume)
 		result = <-done
@@ -360,4 +381,69 @@ func (m *readModel) check(expr string, matrix prom.Matrix) {
 			}
 		}
 	}
+}
+
+// countedPeers counts how often stores catch up with their replicas.
+type countedPeers struct {
+	storage.Peers
+	checks *atomic.Int32
+}
+
+func (p countedPeers) Current(ctx context.Context) error {
+	p.checks.Add(1)
+	return p.Peers.Current(ctx)
+}
+
+// The model cannot see this in a result: a layout change flushes all that the query must see before it moves a tenant.
+func TestLayoutChangeRepeatsTheCheck(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var checks atomic.Int32
+		c := &cluster{t: t, size: 3, url: sqlitePath(t), silent: true}
+		c.tune = func(o *storage.Options) { o.Peers = countedPeers{o.Peers, &checks} }
+		c.begin(6)
+		c.connected()
+		reader, query := c.nodes[0], series.NewReadScope(t.Context())
+		c.must(reader.ring.SetShardCount(t.Context(), 2))
+		expectChecks := func(when string, want int32) {
+			for _, n := range c.nodes {
+				c.must(n.store.Refresh(t.Context()))
+			}
+			synctest.Wait()
+			checks.Store(0)
+			set, err := reader.store.Select(query, series.DefaultTenant, series.Query{})
+			c.must(err)
+			c.must(set.Close())
+			if got := checks.Load(); got != want {
+				t.Errorf("%s: %d shards were checked, want %d", when, got, want)
+			}
+		}
+		expectChecks("the first selector", 2)
+		expectChecks("the second selector", 0)
+		c.must(reader.ring.Pin(t.Context(), series.DefaultTenant, manifest.Placement{Shards: []int{0, 1}}))
+		expectChecks("after a layout change", 2)
+	})
+}
+
+// The error names the peers, whether the query's timeout or an internal one ends the wait.
+func TestQueryNamesStalledPeers(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := newReadModel(t, seed.Rand(t))
+		for _, tt := range []struct {
+			reader *node
+			want   string
+		}{{m.queryOnly, "shard 1"}, {m.replicas[0], "other replicas"}} {
+			m.reader = tt.reader
+			m.query(joinQuery, false)
+			m.network.silence(m.reader.number, true)
+			for _, timeout := range []time.Duration{time.Second, time.Hour} {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				q := m.newQuery(m.reader.store, joinQuery, engine.QueryOptions{})
+				if err := q.Exec(ctx).Err; !status.Outage(err) || !strings.Contains(err.Error(), tt.want) {
+					t.Errorf("node %d, timeout %v: got %v, want an outage of %s", m.reader.number, timeout, err, tt.want)
+				}
+				q.Close()
+				cancel()
+			}
+		}
+	})
 }
