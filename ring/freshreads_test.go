@@ -34,7 +34,6 @@ import (
 //
 // Simulated time stands still between an acknowledgement and the query, so no poll or delayed message comes to its aid.
 func TestQueriesSeeAcknowledgedChanges(t *testing.T) {
-	tier.In(t, tier.Short, tier.Cluster)
 	simulate(t, func(t *testing.T) {
 		rnd := seed.Rand(t)
 		var cachedSteps float64
