@@ -370,7 +370,10 @@ func (r *Ring) serveAsk(_ localStore, w http.ResponseWriter, req *http.Request) 
 }
 
 func (r *Ring) answerWith(w http.ResponseWriter, req *http.Request, question []byte, answer answerer) error {
-	out, begun := bufio.NewWriterSize(w, answerBuffer), false
+	out, begun := frameWriters.Get().(*bufio.Writer), false
+	defer frameWriters.Put(out)
+	out.Reset(w)
+	defer out.Reset(nil)
 	err := answer(req.Context(), question, func(part []byte) error {
 		begun = true
 		return writeFrame(out, 0, part)

@@ -75,7 +75,7 @@ func (s *shardNodes) nodes(ctx context.Context) ([]Node, error) {
 func (s *shardNodes) flush(ctx context.Context) error { return shardrpc.FlushAll().Send(ctx, s) }
 
 // Ask puts a question to one of the nodes and calls fn with the parts of the answer. A part is
-// fn's. It is always the same node, as long as it answers in time; each asker has another one.
+// valid until fn returns. It is always the same node, as long as it answers in time; each asker has another one.
 //
 // Errors wrap series.ErrInvalid if the question was refused, series.ErrNotReady if nobody
 // could answer, and are fn's else.

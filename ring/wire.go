@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"herringbone/storage/series"
@@ -169,7 +170,7 @@ func (c *client) askSeal(call string, generation uint64) func(context.Context, N
 	}
 }
 
-// askFrames calls fn with the frames that a node has of a generation, behind positions.
+// askFrames calls fn with the frames that a node has of a generation, behind positions. fn may keep them.
 func (c *client) askFrames(ctx context.Context, to Node, generation uint64, behind []series.Position, fn func([]byte) error) error {
 	question, err := json.Marshal(behind)
 	if err != nil {
@@ -180,7 +181,8 @@ func (c *client) askFrames(ctx context.Context, to Node, generation uint64, behi
 		return err
 	}
 	defer body.Close()
-	return eachFrame(body, func(err error) error { return fmt.Errorf("read WAL records from replica %s: %w", to.Name, err) }, fn)
+	broken := func(err error) error { return fmt.Errorf("read WAL records from replica %s: %w", to.Name, err) }
+	return eachFrame(body, broken, func(data []byte) error { return fn(bytes.Clone(data)) })
 }
 
 // The stream of a link has messages of frames in one direction: the length of a frame, its
@@ -223,12 +225,26 @@ func readFrame(r *bufio.Reader, free []byte) (generation uint64, data []byte, er
 // larger than the buffer passes it by.
 const answerBuffer = 16 << 10
 
-// eachFrame calls fn with the frames of an answer until its end. broken makes the error of an
+// frameReader is the memory of eachFrame. A query makes a request for each selector, so it is reused.
+type frameReader struct {
+	in    *bufio.Reader
+	frame [128 << 10]byte // Larger frames are allocated.
+}
+
+var (
+	frameReaders = sync.Pool{New: func() any { return &frameReader{in: bufio.NewReaderSize(nil, answerBuffer)} }}
+	frameWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, answerBuffer) }}
+)
+
+// eachFrame calls fn with the frames of an answer until its end. A frame is valid until fn returns. broken makes the error of an
 // answer that ends early.
 func eachFrame(body io.Reader, broken func(error) error, fn func(data []byte) error) error {
-	r := bufio.NewReaderSize(body, answerBuffer)
+	r := frameReaders.Get().(*frameReader)
+	defer frameReaders.Put(r)
+	r.in.Reset(body)
+	defer r.in.Reset(nil)
 	for {
-		_, data, err := readFrame(r, nil)
+		_, data, err := readFrame(r.in, r.frame[:])
 		if errors.Is(err, io.EOF) {
 			return nil
 		}

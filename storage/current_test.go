@@ -1,12 +1,14 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"testing"
 
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/shardrpc"
 )
@@ -55,10 +57,14 @@ func (c *countedShard) Ask(ctx context.Context, request []byte, fn func([]byte) 
 type countedCatalog struct {
 	Catalog
 	checks int
+	stale  *manifest.Snapshot // If set, it is the snapshot until the next check.
 }
+
+func (c *countedCatalog) Snapshot() *manifest.Snapshot { return cmp.Or(c.stale, c.Catalog.Snapshot()) }
 
 func (c *countedCatalog) Current(ctx context.Context) error {
 	c.checks++
+	c.stale = nil
 	return c.Catalog.Current(ctx)
 }
 
@@ -100,6 +106,8 @@ func TestWhenACheckIsRepeated(t *testing.T) {
 		"the next query":         {newQuery: true, reader: 1, replica: 1},
 		"another process":        {between: func(_ *testing.T, p *countedPair) { p.replica.process++ }, replica: 1},
 		"a peer on 0.7.0":        {between: func(_ *testing.T, p *countedPair) { p.shard.Shard = version1{p.shard.Shard} }, reader: 1, replica: 1},
+		"the reader is behind":   {between: func(t *testing.T, p *countedPair) { p.readerCatalog.stale = p.flush(t) }, reader: 1},
+		"the replica is behind":  {between: func(t *testing.T, p *countedPair) { p.replicaCatalog.stale = p.flush(t) }, replica: 1},
 		"a generation, reloaded": {between: reloadGeneration, replica: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -118,6 +126,18 @@ func TestWhenACheckIsRepeated(t *testing.T) {
 			}
 		})
 	}
+}
+
+// flush commits a file, and returns the previous snapshot.
+func (p *countedPair) flush(t *testing.T) *manifest.Snapshot {
+	before := p.replicaCatalog.Snapshot()
+	if _, err := p.replica.Append(t.Context(), tenant, floats("m", 1)); err != nil {
+		t.Fatal(err)
+	}
+	if err := p.replica.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return before
 }
 
 func reloadGeneration(t *testing.T, p *countedPair) {
