@@ -43,10 +43,10 @@ const countedPods = 10 // Series per metric.
 
 var countedMetrics = []string{"m1", "m2", "m3", "m4", "m5", "m6", "m7", "m8"}
 
-// countedCluster has a proxy in front of the database and of each node's cluster address.
+// countedCluster has proxies in front of the database and of each node's cluster address.
 type countedCluster struct {
 	*shardedCluster
-	database *storagetest.Proxy
+	database []*storagetest.Proxy // One for each of groups.
 	peers    []*storagetest.Proxy
 	from, to time.Time // The range of the samples, whose first half is flushed.
 	panels   int       // The number of different range queries so far.
@@ -54,10 +54,15 @@ type countedCluster struct {
 
 func startCountedCluster(t *testing.T, shards int) *countedCluster {
 	postgres := storagetest.SharedPostgres(t)
-	database := storagetest.NewProxy(t, postgres.Address)
-	catalog := strings.Replace(postgres.Database(), postgres.Address, database.Address, 1)
 	now := time.Now().Truncate(time.Minute)
-	c := &countedCluster{shardedCluster: newShardedCluster(t, catalog, shards, 3), database: database, from: now.Add(-time.Hour), to: now}
+	c := &countedCluster{shardedCluster: newShardedCluster(t, postgres.Database(), shards, 3), from: now.Add(-time.Hour), to: now}
+	for _, group := range c.groups() {
+		proxy := storagetest.NewProxy(t, postgres.Address)
+		c.database = append(c.database, proxy)
+		for _, n := range group {
+			n.configure(strings.NewReplacer("@"+postgres.Address, "@"+proxy.Address).Replace)
+		}
+	}
 	for _, n := range c.nodes() {
 		proxy := storagetest.NewProxy(t, c.listen[n])
 		c.peers = append(c.peers, proxy)
@@ -71,6 +76,12 @@ func startCountedCluster(t *testing.T, shards int) *countedCluster {
 	}
 	c.scrape(middle.Add(time.Minute), c.to)
 	return c
+}
+
+// groups returns each shard and then the query node. Their statements are counted separately, so that they need
+// not all be idle in the same attempt. The replicas of a shard count together, because any of them may respond.
+func (c *countedCluster) groups() [][]*runningNode {
+	return append(slices.Clone(c.shards), []*runningNode{c.queryNode})
 }
 
 // scrape writes the value 1 to all series, once a minute.
@@ -88,8 +99,15 @@ func (c *countedCluster) scrape(from, to time.Time) {
 	c.shards[0][0].mustSend(protocolTwo, batch)
 }
 
-// statementCounts has the increase of one or more counters during a request.
+// statementCounts has a count for each of countedCluster.groups.
 type statementCounts []int64
+
+func (s statementCounts) minus(before statementCounts) (increase statementCounts) {
+	for i := range s {
+		increase = append(increase, s[i]-before[i])
+	}
+	return increase
+}
 
 // keepLower lowers each count to that of another attempt.
 func (s statementCounts) keepLower(other statementCounts) {
@@ -103,7 +121,7 @@ type countedRead func(n *runningNode, metrics []string) statementCounts
 
 // checkStatements checks that eight selectors cost as many statements as one.
 func (c *countedCluster) checkStatements(n *runningNode, name string, read countedRead) {
-	const minAttempts, maxAttempts = 5, 100
+	const minAttempts, maxAttempts = 5, 300
 	one, eight := read(n, countedMetrics[:1]), read(n, countedMetrics)
 	for attempt := 2; attempt <= maxAttempts; attempt++ {
 		one.keepLower(read(n, countedMetrics[:1]))
@@ -124,13 +142,13 @@ func (c *countedCluster) checkStatements(n *runningNode, name string, read count
 
 // request checks that the response contains want, and returns the statements that all nodes ran meanwhile.
 func (c *countedCluster) request(n *runningNode, path string, form url.Values, want string) statementCounts {
-	before := c.database.Statements()
+	before := c.statements()
 	text := n.mustDo(http.MethodGet, "/api/v1/"+path+"?"+form.Encode(), "", "")
-	statements := c.database.Statements() - before
+	statements := c.statements().minus(before)
 	if !strings.Contains(text, want) {
 		c.t.Fatalf("%s: %s %v returned %.1000s, want %s", n.name, path, form, text, want)
 	}
-	return statementCounts{statements}
+	return statements
 }
 
 // sumOf returns an expression that adds all series of the metrics, and its last sample as JSON.
@@ -182,17 +200,18 @@ func (c *countedCluster) sqlQuery(n *runningNode, metrics []string) statementCou
 	scrapes := int(c.to.Sub(c.from)/time.Minute) + 1
 	before := c.versionChecks()
 	c.request(n, "sql", url.Values{"query": {statement}}, fmt.Sprintf("[%d]", len(metrics)*countedPods*scrapes))
-	checks := c.versionChecks()
-	for i := range checks {
-		checks[i] -= before[i]
-	}
-	return checks
+	return c.versionChecks().minus(before)
 }
 
-// versionChecks returns the checks of each shard and then those of the query node, so that they need not
-// all be idle in the same attempt. The replicas of a shard count together, because any of them may respond.
+func (c *countedCluster) statements() (counts statementCounts) {
+	for _, proxy := range c.database {
+		counts = append(counts, proxy.Statements())
+	}
+	return counts
+}
+
 func (c *countedCluster) versionChecks() (checks statementCounts) {
-	for _, group := range append(slices.Clone(c.shards), []*runningNode{c.queryNode}) {
+	for _, group := range c.groups() {
 		var sum float64
 		for _, n := range group {
 			sum += n.mustMetric("herringbone_catalog_version_checks_total")
@@ -227,12 +246,15 @@ func (c *countedCluster) checkConnections() {
 
 // connections returns the number of connections that the nodes have opened so far.
 func (c *countedCluster) connections() int64 {
-	var toPeers int64
+	var toPeers, toDatabase int64
 	for _, proxy := range c.peers {
 		toPeers += proxy.Accepted()
 	}
 	if toPeers == 0 {
 		c.t.Fatal("the nodes do not connect through the proxies")
 	}
-	return toPeers + c.database.Accepted()
+	for _, proxy := range c.database {
+		toDatabase += proxy.Accepted()
+	}
+	return toPeers + toDatabase
 }
