@@ -98,15 +98,16 @@ func (q *query) look() error {
 	return nil
 }
 
-// current makes the snapshot current if the statement reads aggregates. They are only in
-// files, so nothing else asks what other nodes have committed.
+// current makes the statement's one check that the node is current. It comes before tables are looked up, so that a lagging
+// replica finds a new metric, and because aggregates are only in files, whose reads make no check.
 func (q *query) current() error {
-	if !slices.ContainsFunc(q.samplesRefs(), func(ref syntax.Table) bool { return strings.Contains(ref.Name, "@") }) {
+	needsCheck := func(ref syntax.Table) bool { return !q.statement.Describe || strings.Contains(ref.Name, "@") }
+	if !slices.ContainsFunc(q.samplesRefs(), needsCheck) {
 		return nil
 	}
 	set, err := q.engine.opts.Store.Unflushed(q.ctx, q.tenant, series.Query{MinT: math.MaxInt64, MaxT: math.MinInt64})
 	if err != nil {
-		return fmt.Errorf("check for new files: %w", err)
+		return fmt.Errorf("check for new samples: %w", err)
 	}
 	return set.Close()
 }

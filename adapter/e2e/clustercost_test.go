@@ -126,13 +126,15 @@ func (c *countedCluster) checkStatements(n *runningNode, name string, read count
 	for attempt := 2; attempt <= maxAttempts; attempt++ {
 		one.keepLower(read(n, countedMetrics[:1]))
 		eight.keepLower(read(n, countedMetrics))
-		if attempt >= minAttempts && slices.Equal(one, eight) {
+		if attempt >= minAttempts && slices.Equal(one, eight) && slices.Max(one) <= 1 {
 			break
 		}
 	}
 	switch {
 	case slices.Max(one) == 0:
 		c.t.Errorf("%s, %s: the request did not check the catalog", n.name, name)
+	case slices.Max(one) > 1:
+		c.t.Errorf("%s, %s: %d statements, want at most one for each shard and the query node", n.name, name, one)
 	case !slices.Equal(one, eight):
 		c.t.Errorf("%s, %s: %d statements with one selector, but %d with eight", n.name, name, one, eight)
 	default:

@@ -136,6 +136,9 @@ type flushing struct {
 }
 
 func (f *flushing) Unflushed(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
+	if q.MinT > q.MaxT { // The statement's initial check reads nothing, so a flush here would test nothing.
+		return f.Store.Unflushed(ctx, t, q)
+	}
 	if f.before {
 		if err := f.Flush(ctx); err != nil {
 			return nil, err
