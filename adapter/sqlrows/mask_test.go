@@ -159,7 +159,7 @@ func (h history) tombstone() manifest.Tombstone {
 func (h history) check() {
 	h.t.Helper()
 	for _, metric := range []string{"m0", "m1"} {
-		if _, ok, err := h.store.Table(t.Context(), tenant, metric); !ok || err != nil {
+		if _, ok, err := h.store.Table(h.t.Context(), tenant, metric); !ok || err != nil {
 			continue
 		}
 		want := h.model.rows(metric)
