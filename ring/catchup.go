@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 const (
@@ -43,7 +44,7 @@ func (r *Ring) Current(ctx context.Context) error {
 	}
 	err := r.catchUps.Ask(ctx, r.catchUp)
 	if err != nil && ctx.Err() != nil {
-		return waitError(ctx, fmt.Sprintf("the other replicas (%s)", nodeNames(r.members.Load().others)))
+		return status.WaitEnded(ctx, fmt.Sprintf("the other replicas (%s)", nodeNames(r.members.Load().others)))
 	}
 	return err
 }

@@ -437,8 +437,9 @@ func TestQueryNamesStalledPeers(t *testing.T) {
 			for _, timeout := range []time.Duration{time.Second, time.Hour} {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				q := m.newQuery(m.reader.store, joinQuery, engine.QueryOptions{})
-				if err := q.Exec(ctx).Err; !status.Outage(err) || !strings.Contains(err.Error(), tt.want) {
-					t.Errorf("node %d, timeout %v: got %v, want an outage of %s", m.reader.number, timeout, err, tt.want)
+				outage := timeout > callMost || m.reader == m.queryOnly // A shard is probed when the query times out.
+				if err := q.Exec(ctx).Err; err == nil || status.Outage(err) != outage || !strings.Contains(err.Error(), tt.want) {
+					t.Errorf("node %d, timeout %v: got %v, want %q and outage=%v", m.reader.number, timeout, err, tt.want, outage)
 				}
 				q.Close()
 				cancel()

@@ -75,5 +75,9 @@ func (r *Ring) pollPositions(ctx context.Context, to Node) ([]series.Position, e
 		}
 	})
 	defer stop()
-	return r.askPositions(request, to)
+	positions, err := r.askPositions(request, to)
+	if err != nil && request.Err() != nil { // A timeout must not look like a cancelled query.
+		return nil, ctx.Err()
+	}
+	return positions, err
 }

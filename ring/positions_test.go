@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -84,10 +85,19 @@ func TestTimeoutNamesThePeers(t *testing.T) {
 		c.connected()
 		c.network.silence(0, true)
 		r := c.nodes[0].ring
-		for want, wait := range map[string]func(context.Context) error{"the other replicas (1, 2)": r.Current, "shard 1 (no response from 3, 4, 5)": r.shard(1).flush} {
-			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-			if err := wait(ctx); !status.Outage(err) || !strings.Contains(err.Error(), want) {
-				t.Errorf("got %v, want a timeout that names %s", err, want)
+		for name, c := range map[string]struct {
+			wait    func(context.Context) error
+			timeout time.Duration
+			want    string
+			outage  bool
+		}{
+			"the caller gives up first": {r.Current, time.Millisecond, "the other replicas (1, 2)", false},
+			"the replicas time out":     {r.Current, time.Minute, "0 of 2 other replicas responded", true},
+			"a shard fails a probe":     {r.shard(1).flush, time.Second, "shard 1 has no quorum", true},
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+			if err := c.wait(ctx); err == nil || status.Outage(err) != c.outage || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%s: got %v, want %q and outage=%v", name, err, c.want, c.outage)
 			}
 			cancel()
 		}
@@ -98,6 +108,7 @@ func TestSlowRequestToAHealthyShardIsNoOutage(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newShards(t, 3, 2)
 		c.connected()
+		c.nodes[5].kill()
 		c.network.delay(func(_, _ int, call string) time.Duration {
 			if call == "ask" {
 				return 10 * time.Second
@@ -110,8 +121,39 @@ func TestSlowRequestToAHealthyShardIsNoOutage(t *testing.T) {
 		if err := r.shard(1).flush(ctx); !errors.Is(err, context.DeadlineExceeded) || status.Outage(err) {
 			t.Errorf("got %v, want the caller's own timeout", err)
 		}
-		if failed := r.shard(1).failed; len(failed) > 0 {
+		if failed := r.shard(1).failed; len(failed) > 1 {
 			t.Errorf("the caller's timeout counts against %v", failed)
+		}
+	})
+}
+
+func TestHungShard(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newShards(t, 3, 2)
+		c.connected()
+		shard := c.nodes[0].ring.shard(1)
+		c.network.decide(func(int, int) fate { return fate{late: time.Millisecond} })
+		var warmUp sync.WaitGroup
+		for range 20 { // Fills the pools.
+			warmUp.Go(func() { shard.checkComplete(t.Context()) })
+		}
+		warmUp.Wait()
+		c.network.delay(func(from, to int, _ string) time.Duration {
+			if from == 0 && to >= 3 {
+				return time.Minute
+			}
+			return 0
+		})
+
+		ctx, disconnect := context.WithCancel(t.Context())
+		time.AfterFunc(10*time.Second, disconnect)
+		if err := shard.flush(ctx); !status.Outage(err) {
+			t.Errorf("after the client has disconnected: got %v, want an outage", err)
+		}
+
+		before := c.network.dials.Load()
+		if err := shard.flush(t.Context()); !status.Outage(err) || c.network.dials.Load() == before {
+			t.Errorf("got %v, want an outage after retries on new connections", err)
 		}
 	})
 }

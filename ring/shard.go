@@ -17,6 +17,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/series"
 	"herringbone/storage/shardrpc"
+	"herringbone/storage/status"
 )
 
 // hedge is after which time without an answer another node is asked as well.
@@ -189,28 +190,22 @@ func (s *shardNodes) call(ctx context.Context, what string, question []byte, fn 
 	}, fn)
 }
 
-// interrupted returns the error for a context that ended while a replica was working on its request.
+// interrupted returns the error for a context that ended while some replicas were working on its request.
 //
-// A timeout alone cannot tell a stalled shard from an expensive request, so the replicas get a trivial one. If that replica and
-// a quorum respond to it, the timeout is the caller's own. Otherwise it is an outage, and the error names the silent replicas.
-func (s *shardNodes) interrupted(ctx context.Context, awaited Node) error {
-	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+// A request can be slow because it is expensive, so its own timeout is longer than many clients wait. A probe is always cheap: the
+// shard is unavailable if no quorum responds to one.
+func (s *shardNodes) interrupted(ctx context.Context, asked ...Node) error {
+	peers := fmt.Sprintf("shard %d (%s)", s.number, nodeNames(asked))
+	cancelledEarly := errors.Is(ctx.Err(), context.Canceled) && len(asked) < s.ring.self.Size
+	if cancelledEarly { // Dashboards do that all the time.
 		return ctx.Err()
 	}
-	probe, cancel := context.WithTimeout(context.WithoutCancel(ctx), hedge)
+	probe, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
 	defer cancel()
-	alive, err := s.responding(probe, 0, s.ring.self.Size)
-	if err != nil {
-		return err
+	if outage := s.checkQuorum(probe, 0); outage != nil {
+		return fmt.Errorf("gave up waiting for %s: %w", peers, outage)
 	}
-	if slices.Contains(alive, awaited.ID) && len(alive) > s.ring.quorum.need {
-		return ctx.Err()
-	}
-	silent := slices.DeleteFunc(s.ring.nodesOf(s.number), func(n Node) bool { return slices.Contains(alive, n.ID) })
-	for _, n := range silent {
-		s.note(n, false)
-	}
-	return waitError(ctx, fmt.Sprintf("shard %d (no response from %s)", s.number, nodeNames(silent)))
+	return status.WaitEnded(ctx, peers)
 }
 
 // avoid is how long a node that failed is asked last.
@@ -264,7 +259,7 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 	}
 	replies := make(chan reply, len(members))
 	var errs []error
-	asked := 0
+	asked, began := 0, time.Now()
 	askNext := func() {
 		if asked < len(members) {
 			m := members[asked]
@@ -285,7 +280,7 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 		case r := <-replies:
 			if r.err != nil && ctx.Err() != nil {
 				go closeLate(replies, asked-len(errs)-1)
-				return Node{}, nil, s.interrupted(ctx, members[asked-1])
+				return Node{}, nil, s.interrupted(ctx, members[:asked]...)
 			}
 			if s.note(r.from, r.err == nil); r.err == nil {
 				go closeLate(replies, asked-len(errs)-1)
@@ -297,6 +292,9 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 			errs = append(errs, fmt.Errorf("%s: %w", r.from.Name, r.err))
 			askNext()
 		}
+	}
+	if time.Since(began) >= answerMost { // Each pooled connection would hang as long, whereas a new one fails within seconds.
+		s.ring.asker.http.CloseIdleConnections()
 	}
 	return Node{}, nil, series.Errorf(series.ErrNotReady, "no replica of shard %d responded: %w", s.number, errors.Join(errs...))
 }

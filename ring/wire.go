@@ -91,14 +91,6 @@ func (e *refusedError) Error() string {
 	return fmt.Sprintf("%d %s: %s", e.status, http.StatusText(e.status), e.text)
 }
 
-// waitError returns the error for a context that ended during a wait for other nodes. A timeout names them.
-func waitError(ctx context.Context, peers string) error {
-	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return ctx.Err()
-	}
-	return series.Errorf(series.ErrOverload, "timed out waiting for %s: %w", peers, ctx.Err())
-}
-
 func nodeNames(nodes []Node) string {
 	names := make([]string, len(nodes))
 	for i, n := range nodes {

@@ -22,6 +22,7 @@ import (
 	"herringbone/storage/manifest"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // relate finds the statement's tables, hands the child what is in memory of them,
@@ -89,7 +90,7 @@ func (q *query) look() error {
 			slices.EqualFunc(known, again, func(a, b plan.Table) bool { return reflect.DeepEqual(a, b) })
 	}
 	if !found {
-		return series.Errorf(series.ErrOverload, "labels were added or rows were deleted during all %d attempts to plan the query; try again", looks)
+		return series.Errorf(status.ErrDataChanged, "labels were added or rows were deleted during all %d attempts to plan the query; try again", looks)
 	}
 	q.engine.verified.Forget(q.snapshot)
 	for _, r := range q.relations {

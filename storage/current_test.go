@@ -186,6 +186,18 @@ func TestLookupsSendTheirLimit(t *testing.T) {
 	}
 }
 
+func TestPartialQueryWaitsForALostShardOnce(t *testing.T) {
+	p := newCountedPair(t)
+	p.shard.Shard = lost{}
+	ctx := series.NewReadScope(series.WithPartial(t.Context()))
+	p.selectSeries(ctx, t, all())
+	first := p.shard.requests
+	p.selectSeries(ctx, t, all())
+	if lack := series.PartialOf(ctx).Lack(); p.shard.requests != first || len(lack) != 1 {
+		t.Errorf("%d requests after one selector and %d after two, with the warnings %q", first, p.shard.requests, lack)
+	}
+}
+
 type recordedTurn []string
 
 func (r *recordedTurn) Yield()                 { *r = append(*r, "yield") }

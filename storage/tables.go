@@ -88,14 +88,17 @@ func (s *Store) Table(ctx context.Context, t series.Tenant, metric string) (_ ma
 // unflushedTables returns the tables in the memory of the tenant's shards, and a snapshot with the rest. If metric is set,
 // other tables may be omitted.
 func (s *Store) unflushedTables(ctx context.Context, t series.Tenant, metric string) (tables, *manifest.Snapshot, error) {
-	ctx, cancel := context.WithTimeout(ctx, tablesMost)
-	defer cancel()
 	if err := s.currentTables(ctx); err != nil {
 		return nil, nil, err
 	}
 	union := tables{}
 	view, err := s.viewAfterShards(ctx, t, func() error {
-		remote, err := s.shards.Tables(ctx, t, metric)
+		limited, cancel := context.WithTimeout(ctx, tablesMost)
+		defer cancel()
+		remote, err := s.shards.Tables(limited, t, metric)
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil { // It is not the caller's timeout.
+			return series.Errorf(series.ErrNotReady, "%w", err)
+		}
 		union.addAll(remote)
 		return err
 	})

@@ -9,6 +9,7 @@ import (
 	"herringbone/storage/manifest"
 	"herringbone/storage/read"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // maxLooks bounds how often a reader looks again because tombstones came or went
@@ -46,7 +47,7 @@ func (s *Store) readView(ctx context.Context, t series.Tenant, ask read.AskShard
 		view.Close()
 		before = after
 	}
-	return nil, nil, series.Errorf(series.ErrOverload, "tombstones changed during all %d attempts to read them; try again", maxLooks)
+	return nil, nil, series.Errorf(status.ErrDataChanged, "tombstones changed during all %d attempts to read them; try again", maxLooks)
 }
 
 // viewAfterShards calls ask, and returns this node's memory. What other shards

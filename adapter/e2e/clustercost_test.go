@@ -226,7 +226,7 @@ func (c *countedCluster) versionChecks() (checks statementCounts) {
 // checkConnections checks that sequential queries, spread over all nodes, reuse the connections to peers and to the database.
 func (c *countedCluster) checkConnections() {
 	const queries, attempts = 1000, 3
-	const allowed = 25 // Gossip opens a connection per node about twice a minute.
+	const gossipInterval = 30 * time.Second // Each replica opens a connection that often, whatever the traffic.
 	nodes, reads := c.nodes(), []countedRead{c.instantQuery, c.firstLoad, c.loadPanel}
 	run := func(count int) (opened int64) {
 		before := c.connections()
@@ -237,13 +237,15 @@ func (c *countedCluster) checkConnections() {
 	}
 	run(100) // Fills the connection pools.
 	for range attempts {
+		began := time.Now()
 		opened := run(queries)
+		allowed := 10 + int64(len(nodes))*int64(1+time.Since(began)/gossipInterval)
 		c.t.Logf("%d queries opened %d connections", queries, opened)
 		if opened <= allowed {
 			return
 		}
 	}
-	c.t.Errorf("%d queries opened more than %d connections in each of %d attempts", queries, allowed, attempts)
+	c.t.Errorf("%d queries opened too many connections in each of %d attempts", queries, attempts)
 }
 
 // connections returns the number of connections that the nodes have opened so far.

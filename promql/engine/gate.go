@@ -175,18 +175,22 @@ func (t *turn) Yield() {
 	t.release()
 }
 
-// Resume implements series.Turn.
+// Resume implements series.Turn. It waits without the lock, because other queries can depend on a goroutine that calls Yield.
 func (t *turn) Resume(ctx context.Context) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	needed := t.yielded && t.mayResume
 	t.mayResume = false
+	t.mu.Unlock()
 	if !needed {
 		return
 	}
-	if release, err := t.turns.take(ctx, t.tenant); err == nil { // Otherwise the query is about to fail.
-		t.release = release
+	release, err := t.turns.take(ctx, t.tenant)
+	if err != nil { // The query is about to fail.
+		return
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.release = release
 }
 
 // end yields the turn and prevents another.

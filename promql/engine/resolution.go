@@ -17,6 +17,7 @@ import (
 	"herringbone/promql/queryable"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // This file decides what the selectors of a query are answered from: samples,
@@ -145,7 +146,7 @@ func refusal(s *selector, resolution int64, limit Limit) string {
 }
 
 // errReplaced says that samples were dropped after it was chosen what to read.
-var errReplaced = series.Errorf(series.ErrNotReady, "raw samples were replaced by downsampled data while the query ran; try again")
+var errReplaced = series.Errorf(status.ErrDataChanged, "raw samples were replaced by downsampled data while the query ran; try again")
 
 // warning is the annotation of an approximate answer.
 func warning(c *queryable.Choice, s *selector) error {

@@ -221,16 +221,19 @@ func (e unavailableError) Is(target error) bool { return target == tsdb.ErrNotRe
 // SourceError gives an error of a Source the type from which web/api/v1 tells
 // whose fault it is. The text stays as it was.
 func SourceError(err error) error {
+	wait, endedWait := errors.AsType[*status.WaitTimeoutError](err)
 	switch {
 	case err == nil:
 		return nil
 	case status.Outage(err):
 		return unavailableError{err}
+	case endedWait:
+		return prom.ErrQueryTimeout("reading series, while waiting for " + wait.For)
 	case errors.Is(err, context.DeadlineExceeded):
 		return prom.ErrQueryTimeout("reading series")
 	case errors.Is(err, context.Canceled):
 		return prom.ErrQueryCanceled("reading series")
-	case errors.Is(err, status.ErrSaturated):
+	case errors.Is(err, series.ErrOverload):
 		return unavailableError{err}
 	case errors.Is(err, series.ErrInvalid), errors.Is(err, series.ErrLimit), isEngineError(err):
 		return err

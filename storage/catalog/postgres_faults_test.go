@@ -272,11 +272,11 @@ func TestStalledCatalogIsNamed(t *testing.T) {
 	if _, err := tx.Exec(`SET LOCAL idle_in_transaction_session_timeout = 0; LOCK TABLE catalog_state`); err != nil {
 		t.Fatal(err)
 	}
-	for _, timeout := range []time.Duration{time.Hour, askTime / 2} {
+	for _, timeout := range []time.Duration{time.Hour, askTime / 10} {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		err := c.Current(ctx)
 		cancel()
-		if !status.Outage(err) || !strings.Contains(err.Error(), "catalog database") {
+		if err == nil || status.Outage(err) != (timeout > askTime) || !strings.Contains(err.Error(), "catalog database") {
 			t.Errorf("with a timeout of %v: %v", timeout, err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // Refresh brings the snapshot up to date with what others have committed. It waits for no
@@ -214,12 +215,15 @@ func (c *Catalog) Current(ctx context.Context) error {
 }
 
 // awaitCheck waits for a check that starts after the call. If the check's deadline or the caller's ends the wait, the error
-// names the catalog.
+// names the catalog, but only the former is an outage.
 func (c *Catalog) awaitCheck(ctx context.Context, check func() error) error {
 	if err := ctx.Err(); err != nil { // The caller has spent its time on something else.
 		return err
 	}
 	err := c.rounds.Ask(ctx, check)
+	if err != nil && ctx.Err() != nil {
+		return status.WaitEnded(ctx, "the catalog database")
+	}
 	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, series.ErrOverload) {
 		return series.Errorf(series.ErrOverload, "timed out waiting for the catalog database: %w", err)
 	}

@@ -74,16 +74,28 @@ func send[T any](ctx context.Context, shard Shard, req *request, decode decodeFu
 	}
 }
 
+// shardState is what one query knows about a shard.
+type shardState struct {
+	checked atomic.Pointer[Stamp]
+	omitted atomic.Pointer[error] // Why a partial result lacks the shard. Later selectors do not wait for it again.
+}
+
 // readShard sends a read request, with the stamp that the shard has last returned to the context's query.
 func readShard[T any](ctx context.Context, c *Client, shard Shard, req request, decode decodeFunc[T]) (response[T], error) {
 	req.Protocol, req.Catalog = protocolVersion, c.Catalog.Snapshot().Version()
-	checked := series.InReadScope[atomic.Pointer[Stamp]](ctx, shard)
-	if stamp := checked.Load(); stamp != nil {
+	state := series.InReadScope[shardState](ctx, shard)
+	if err := state.omitted.Load(); err != nil {
+		return response[T]{}, *err
+	}
+	if stamp := state.checked.Load(); stamp != nil {
 		req.Checked = *stamp
 	}
 	r, err := send(ctx, shard, &req, decode)
 	if r.header != nil {
-		checked.Store(&r.header.checked)
+		state.checked.Store(&r.header.checked)
+	}
+	if series.PartialOf(ctx).Accepts(err) {
+		state.omitted.Store(&err)
 	}
 	return r, err
 }

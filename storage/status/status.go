@@ -73,13 +73,30 @@ func Interrupted(err error) bool {
 // queries cause it, unlike an outage.
 var ErrSaturated = series.Errorf(series.ErrOverload, "the node has no capacity for more queries")
 
-// Outage reports whether a read failed because something that it needs is unavailable, such as the catalog or a peer. The
-// error names it, and says nothing about the cost of the query.
+// ErrDataChanged is the series.ErrOverload of a read that must be retried because its data changed while it ran.
+var ErrDataChanged = series.Errorf(series.ErrOverload, "the data changed during the query")
+
+// WaitTimeoutError means that the caller's own deadline ended a wait. That is no Outage: on a busy node, a query can
+// reach a healthy dependency with almost no time left.
+type WaitTimeoutError struct{ For string }
+
+func (e *WaitTimeoutError) Error() string { return "timed out waiting for " + e.For }
+func (e *WaitTimeoutError) Unwrap() error { return context.DeadlineExceeded }
+
+// WaitEnded returns the error for a context that has ended during a wait for a dependency.
+func WaitEnded(ctx context.Context, dependency string) error {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return &WaitTimeoutError{For: dependency}
+	}
+	return ctx.Err()
+}
+
+// Outage reports whether a read failed because something that it needs, such as the catalog or a peer, has failed or exceeded its
+// own timeout. The error names it, and says nothing about the cost of the query.
 //
-// Test for it before context.DeadlineExceeded. An outage may wrap that too, whether an internal deadline or the caller's
-// ended the wait. A read that its caller has cancelled is not an outage.
+// Test for it before context.DeadlineExceeded, which an outage may wrap too. A read that its caller has cancelled is not an outage.
 func Outage(err error) bool {
-	if errors.Is(err, ErrSaturated) || errors.Is(err, context.Canceled) {
+	if errors.Is(err, ErrSaturated) || errors.Is(err, ErrDataChanged) || errors.Is(err, context.Canceled) {
 		return false
 	}
 	return errors.Is(err, series.ErrOverload) || errors.Is(err, series.ErrNotReady)
