@@ -17,6 +17,7 @@ import (
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // stalledSource fails every read after a minute, or when the caller's deadline ends.
@@ -95,6 +96,28 @@ func TestOutageIsNamedOnEveryReadPath(t *testing.T) {
 				if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "dependency is unavailable") {
 					t.Errorf("%s, %s: the server log has %q", deadline, name, text)
 				}
+			}
+		}
+	})
+}
+
+// waitingSource waits for a healthy dependency until the caller's deadline ends.
+type waitingSource struct{ stalledSource }
+
+func (waitingSource) Select(ctx context.Context, _ series.Tenant, _ series.Query) (series.Set, error) {
+	<-ctx.Done()
+	return nil, status.WaitEnded(ctx, "replica n2")
+}
+
+func TestOwnTimeoutNamesTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := testAPI(t, waitingSource{}, func(o *Options) {
+			o.Limits = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{TimePerQuery: 2 * time.Second} }})
+		}).Handler()
+		for timeout, want := range map[string]string{"1s": `"errorType":"timeout"`, "3s": "time_per_query"} {
+			body := get(h, "/api/v1/query?query=up&timeout="+timeout).Body.String()
+			if !strings.Contains(body, want) || !strings.Contains(body, "waiting for replica n2") {
+				t.Errorf("timeout=%s: got %s, want %s and the replica's name", timeout, body, want)
 			}
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
 
@@ -93,7 +94,7 @@ func TestTimeoutNamesThePeers(t *testing.T) {
 		}{
 			"the caller gives up first": {r.Current, time.Millisecond, "the other replicas (1, 2)", false},
 			"the replicas time out":     {r.Current, time.Minute, "0 of 2 other replicas responded", true},
-			"a shard fails a probe":     {r.shard(1).flush, time.Second, "shard 1 has no quorum", true},
+			"a shard fails a probe":     {r.shard(1).flush, time.Second, "0 replicas responded, 2 required", true},
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 			if err := c.wait(ctx); err == nil || status.Outage(err) != c.outage || !strings.Contains(err.Error(), c.want) {
@@ -134,8 +135,8 @@ func TestHungShard(t *testing.T) {
 		shard := c.nodes[0].ring.shard(1)
 		c.network.decide(func(int, int) fate { return fate{late: time.Millisecond} })
 		var warmUp sync.WaitGroup
-		for range 20 { // Fills the pools.
-			warmUp.Go(func() { shard.checkComplete(t.Context()) })
+		for range 60 { // Fills the pools.
+			warmUp.Go(func() { shard.call(t.Context(), "look", nil, nil) })
 		}
 		warmUp.Wait()
 		c.network.delay(func(from, to int, _ string) time.Duration {
@@ -145,9 +146,9 @@ func TestHungShard(t *testing.T) {
 			return 0
 		})
 
-		ctx, disconnect := context.WithCancel(t.Context())
+		ctx, disconnect := context.WithCancel(series.WithPartial(t.Context()))
 		time.AfterFunc(10*time.Second, disconnect)
-		if err := shard.flush(ctx); !status.Outage(err) {
+		if err := shard.flush(ctx); !status.Outage(err) || series.PartialOf(ctx).Accepts(err) {
 			t.Errorf("after the client has disconnected: got %v, want an outage", err)
 		}
 

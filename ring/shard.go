@@ -28,6 +28,7 @@ const hedge = 500 * time.Millisecond
 type shardNodes struct {
 	ring   *Ring
 	number int
+	reads  *client       // For call. It is separate, so that its connections can be closed without affecting other shards or writes.
 	next   atomic.Uint64 // Whom to give the next batch, so that all get some.
 
 	mu      sync.Mutex // Guards what follows.
@@ -42,6 +43,7 @@ func (r *Ring) shard(number int) *shardNodes {
 	defer r.shards.Unlock()
 	for n := len(r.shards.list); n <= number; n++ {
 		s := &shardNodes{ring: r, number: n, failed: map[string]time.Time{}}
+		s.reads = &client{r.asker.id, NewClient(r.opts.Dial, answerMost), r.asker.epoch}
 		s.next.Store(rand.Uint64N(1 << 32))
 		r.shards.list = append(r.shards.list, s)
 	}
@@ -108,6 +110,10 @@ func (s *shardNodes) responding(ctx context.Context, epoch uint64, enough int) (
 	if err != nil {
 		return nil, err
 	}
+	return s.respondingAmong(ctx, all, epoch, enough), nil
+}
+
+func (s *shardNodes) respondingAmong(ctx context.Context, all []Node, epoch uint64, enough int) (ids []string) {
 	found := make(chan string, len(all))
 	for _, n := range all {
 		go func() {
@@ -123,7 +129,7 @@ func (s *shardNodes) responding(ctx context.Context, epoch uint64, enough int) (
 			ids = append(ids, id)
 		}
 	}
-	return ids, nil
+	return ids
 }
 
 func (s *shardNodes) epochOf(ctx context.Context, n Node) (epoch uint64, err error) {
@@ -183,27 +189,24 @@ func (s *shardNodes) call(ctx context.Context, what string, question []byte, fn 
 	}
 	return eachFrame(body, func(err error) error {
 		if ctx.Err() != nil {
-			return s.interrupted(ctx, from)
+			return s.interrupted(ctx, []Node{from}, 1)
 		}
 		s.note(from, false)
 		return series.Errorf(series.ErrNotReady, "truncated response from replica %s: %w", from.Name, err)
 	}, fn)
 }
 
-// interrupted returns the error for a context that ended while some replicas were working on its request.
+// interrupted returns the error for a context that ended during a request, which needed a number of the given replicas.
 //
-// A request can be slow because it is expensive, so its own timeout is longer than many clients wait. A probe is always cheap: the
-// shard is unavailable if no quorum responds to one.
-func (s *shardNodes) interrupted(ctx context.Context, asked ...Node) error {
-	peers := fmt.Sprintf("shard %d (%s)", s.number, nodeNames(asked))
-	cancelledEarly := errors.Is(ctx.Err(), context.Canceled) && len(asked) < s.ring.self.Size
-	if cancelledEarly { // Dashboards do that all the time.
-		return ctx.Err()
-	}
+// A request can be slow because it is expensive, so its own timeout is longer than many clients wait. A probe is always cheap: it
+// is an outage if too few replicas respond to one. Finding that out can take up to probeTimeout.
+func (s *shardNodes) interrupted(ctx context.Context, replicas []Node, needed int) error {
+	peers := fmt.Sprintf("shard %d (%s)", s.number, nodeNames(replicas))
 	probe, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
 	defer cancel()
-	if outage := s.checkQuorum(probe, 0); outage != nil {
-		return fmt.Errorf("gave up waiting for %s: %w", peers, outage)
+	if alive := len(s.respondingAmong(probe, replicas, 0, needed)); alive < needed {
+		// Not ErrNotReady, which a partial query would accept although it cannot continue.
+		return series.Errorf(series.ErrOverload, "gave up waiting for %s: %d replicas responded, %d required", peers, alive, needed)
 	}
 	return status.WaitEnded(ctx, peers)
 }
@@ -265,7 +268,7 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 			m := members[asked]
 			asked++
 			go func() {
-				body, err := s.ring.asker.call(ctx, http.MethodPost, m, what, bytes.NewReader(question))
+				body, err := s.reads.call(ctx, http.MethodPost, m, what, bytes.NewReader(question))
 				replies <- reply{m, body, err}
 			}()
 		}
@@ -280,7 +283,10 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 		case r := <-replies:
 			if r.err != nil && ctx.Err() != nil {
 				go closeLate(replies, asked-len(errs)-1)
-				return Node{}, nil, s.interrupted(ctx, members[:asked]...)
+				if errors.Is(ctx.Err(), context.Canceled) && asked < len(members) { // Dashboards often cancel this early.
+					return Node{}, nil, ctx.Err()
+				}
+				return Node{}, nil, s.interrupted(ctx, members, 1+s.ring.quorum.need)
 			}
 			if s.note(r.from, r.err == nil); r.err == nil {
 				go closeLate(replies, asked-len(errs)-1)
@@ -293,8 +299,8 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 			askNext()
 		}
 	}
-	if time.Since(began) >= answerMost { // Each pooled connection would hang as long, whereas a new one fails within seconds.
-		s.ring.asker.http.CloseIdleConnections()
+	if time.Since(began) >= answerMost { // Each pooled connection to a lost host would hang as long, whereas dialling it fails within seconds.
+		s.reads.http.CloseIdleConnections()
 	}
 	return Node{}, nil, series.Errorf(series.ErrNotReady, "no replica of shard %d responded: %w", s.number, errors.Join(errs...))
 }

@@ -119,6 +119,12 @@ func WrapTimeout(ctx context.Context, err error) error {
 	if err == nil || !errors.As(context.Cause(ctx), &o) {
 		return err
 	}
+	if exceeded := o.query.exceeded.Load(); exceeded != nil && errors.Is(err, exceeded) { // An inner call has reported it.
+		return exceeded
+	}
+	if wait, ok := errors.AsType[*status.WaitTimeoutError](err); ok {
+		return o.query.tooLarge(timePerQuery, "ran longer than %v, and was waiting for %s", o.query.limits.TimePerQuery, wait.For)
+	}
 	return o.query.tooLarge(timePerQuery, "ran longer than %v", o.query.limits.TimePerQuery)
 }
 
