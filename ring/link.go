@@ -109,10 +109,14 @@ func (l *link) run(ctx context.Context) {
 	tries := newReconnects(l.to.Name, l.log)
 	for ctx.Err() == nil {
 		err := l.connect(ctx, tries.succeeded)
-		l.quorum.update(l.to.ID, func(n *progress) { n.connected = false })
+		l.quorum.update(l.to.ID, func(n *progress) {
+			n.connected = false
+			n.tlsMismatch = errors.Is(err, errTLSMismatch)
+		})
 		if ctx.Err() != nil {
 			return
 		}
+		l.logTLSMismatch(err)
 		if errors.Is(err, errNewEpoch) {
 			continue
 		}

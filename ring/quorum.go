@@ -34,6 +34,8 @@ type progress struct {
 	generation uint64            // That it takes frames of.
 	stored     map[uint64]uint64 // The last frame of each generation that it has.
 	unanswered []span            // Those of them that it may have said more of.
+
+	tlsMismatch bool // The last connection failed with errTLSMismatch.
 }
 
 // span is the frames of a generation after a number, up to another.
@@ -249,7 +251,7 @@ func (r *Ring) Ready() error {
 		return nil
 	}
 	if r.fresh.Load() {
-		return errNew
+		return errors.Join(errNew, r.tlsMismatch())
 	}
 	reached, counting := r.quorum.reached(), 0
 	for _, n := range r.members.Load().others {
@@ -260,8 +262,9 @@ func (r *Ring) Ready() error {
 	if counting >= r.quorum.need {
 		return nil
 	}
-	return series.Errorf(series.ErrNotReady, "no quorum: %d of %d replicas reachable, %d required%s",
+	noQuorum := series.Errorf(series.ErrNotReady, "no quorum: %d of %d replicas reachable, %d required%s",
 		1+counting, r.self.Size, 1+r.quorum.need, r.unreached(reached))
+	return errors.Join(noQuorum, r.tlsMismatch())
 }
 
 // idle reports whether no series have their place in this node's shard, as far as it knows.

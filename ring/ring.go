@@ -77,7 +77,8 @@ type Ring struct {
 
 	inCluster bool // It shares its catalog, and queries the replicas of a cluster.
 
-	rollbacks prometheus.Counter
+	rollbacks     prometheus.Counter
+	tlsMismatches work.Repeated
 
 	read    func(context.Context) ([]Node, error) // Who has a place; see readNodes.
 	looks   work.SharedCall

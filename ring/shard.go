@@ -292,6 +292,7 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 				go closeLate(replies, asked-len(errs)-1)
 				return r.from, r.body, nil
 			}
+			s.ring.logTLSMismatch(r.err)
 			if statusOf(r.err) == http.StatusBadRequest {
 				return Node{}, nil, series.Errorf(series.ErrInvalid, "%s: %w", r.from.Name, r.err)
 			}

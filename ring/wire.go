@@ -40,7 +40,10 @@ func NewClient(dial func(ctx context.Context, address string) (net.Conn, error),
 	return &http.Client{
 		Transport: &http.Transport{
 			MaxIdleConnsPerHost: maxIdleConnections, IdleConnTimeout: idleTimeout, DisableCompression: true, ResponseHeaderTimeout: patience,
-			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
+			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+				conn, err := dial(ctx, address)
+				return conn, explainHandshake(err)
+			},
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
@@ -78,6 +81,9 @@ func (c *client) request(ctx context.Context, method string, to Node, call strin
 func refusal(resp *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, mostError))
 	resp.Body.Close()
+	if err := explainPlainRequest(resp.StatusCode, string(text)); err != nil {
+		return err // The status says nothing about the request, so a write must not fail with 400.
+	}
 	return &refusedError{resp.StatusCode, strings.TrimSpace(string(text))}
 }
 
