@@ -25,6 +25,7 @@ type flags struct {
 	node.Options
 
 	migrateFrom string // migrate-storage: the configuration before.
+	ifNeeded    bool   // migrate-storage: the source is whatever the data directory holds.
 	orphans     bool   // fsck: also look for objects that no catalog row names.
 	plan        bool   // compact: only say what it would do.
 	abandon     bool   // catalog claim: do not catch up with the log.
@@ -97,6 +98,7 @@ func newCommandLine() *commandLine {
 	c.compact.Flag("override-retention", "Apply this command's retention and downsampling settings even if the node last ran with different ones, without waiting for retention.delay or a confirmation. This can permanently delete samples that the node would retain.").BoolVar(&c.override)
 	c.migrate = c.app.Command("migrate-storage", "Copy a stopped node's data to another bucket or catalog. Copies the files and the catalog to the locations in --config.file and verifies them. The source is left in place. If the command is interrupted, run it again.")
 	c.migrate.Flag("from", "Configuration file that specifies the source bucket and catalog. By default, both are in the data directory.").PlaceHolder("FILE").StringVar(&c.migrateFrom)
+	c.migrate.Flag("if-needed", "Migrate the catalog and the files that the data directory still holds, and succeed if there are none. It can run before every start of the node.").BoolVar(&c.ifNeeded)
 	catalog := c.app.Command("catalog", "Recover from a lost or restored catalog.")
 	c.rebuild = catalog.Command("rebuild", "Recover the catalog of a stopped node from the log in its bucket or, without a log, from snapshots and data files. Nodes that still have their data directory recover from the log by themselves. An intact catalog is left unchanged, unless the bucket was restored to an earlier state and lacks its files.")
 	c.rebuild.Flag("salvage", "Apply the log as far as it is intact, and infer the rest from the data files. Use it if the log is corrupt or lists missing files. Deletes and changes to tenants, tokens and rules after a corrupt entry are lost.").BoolVar(&c.salvage)
@@ -148,6 +150,7 @@ func (f *flags) register(app *kingpin.Application) {
 	app.Flag("cluster.query-pool", "Query pool of this node, which requires --roles=query. It splits queries only with nodes of the same pool. Overrides cluster.query_pool.").
 		PlaceHolder("NAME").StringVar(&f.queryPool)
 	app.Flag("catalog.node", "Name of this node in a shared catalog. Defaults to the hostname. Overrides catalog.node.").PlaceHolder("NAME").StringVar(&f.name)
+	app.Flag("catalog.wait-for-store", "Do not create a store in an empty shared catalog unless this node's ordinal is 0. Stay unready until that node has created or migrated one.").BoolVar(&f.WaitForStore)
 	app.Flag("cluster.join", "Cluster address (cluster.listen) of an existing node to join. That node supplies catalog.url, bucket and cluster.replicas unless they are set in the configuration file. Repeatable.").
 		PlaceHolder("HOST:PORT").StringsVar(&f.Join)
 	app.Flag("self-monitoring", "Store the node's own metrics: true (default) or false. Overrides self_monitoring.enabled.").
@@ -284,6 +287,7 @@ func (f flags) shown() map[string]string {
 		"cluster.ordinal":                    f.ordinal,
 		"cluster.query-pool":                 f.queryPool,
 		"catalog.node":                       f.name,
+		"catalog.wait-for-store":             fmt.Sprint(f.WaitForStore),
 		"cluster.join":                       strings.Join(f.Join, ","),
 		"self-monitoring":                    f.selfMonitoring,
 		"enable-feature":                     strings.Join(f.features, ","),

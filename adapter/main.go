@@ -120,6 +120,9 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 	case cli.compact.FullCommand():
 		return compact(ctx, cli.flags, cfg, stdout)
 	case cli.migrate.FullCommand():
+		if cli.ifNeeded {
+			return migrateIfNeeded(ctx, cli.flags, cfg, stdout)
+		}
 		return migrateStorage(ctx, cli.flags, source, cfg, stdout)
 	case cli.rebuild.FullCommand():
 		return rebuildCatalog(ctx, cli.flags, cfg, stdout)

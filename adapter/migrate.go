@@ -34,11 +34,43 @@ import (
 // migrators is how many files are copied at once.
 const migrators = 4
 
+// migrateIfNeeded migrates what the data directory holds, and the configuration has elsewhere. If there is nothing, it reads only
+// the directory, so that it does not keep a node from starting during an outage.
+func migrateIfNeeded(ctx context.Context, f flags, to config.Config, stdout io.Writer) error {
+	if f.migrateFrom != "" {
+		return errors.New("--if-needed migrates from the data directory, so it cannot be combined with --from")
+	}
+	localFiles, err := node.HasLocalFiles(f.DataDir)
+	if err != nil {
+		return err
+	}
+	movesCatalog := !to.Catalog.Embedded() && node.HasLocalCatalog(f.DataDir)
+	movesFiles := !to.Bucket.Directory() && localFiles
+	if !movesCatalog && (!movesFiles || node.FilesCopied(to, f.DataDir)) {
+		fmt.Fprintln(stdout, "The data directory has nothing to migrate.")
+		return nil
+	}
+	from := to
+	if movesCatalog {
+		from.Catalog = config.Default().Catalog
+	}
+	if movesFiles {
+		from.Bucket = config.Default().Bucket
+	}
+	return migrateStorage(ctx, f, from, to, stdout)
+}
+
 // migrateStorage copies the files and the catalog of a node that does not run from where
 // one configuration has them to where another does. What is there already is left alone,
 // so a run that was cut off goes on where it stopped. The catalog comes last: a node does
 // not start on a part of one.
 func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout io.Writer) error {
+	if finished, err := offline.FinishSwitch(ctx, to, f.DataDir); err != nil {
+		return resumable("finish the interrupted migration", err)
+	} else if finished {
+		fmt.Fprintln(stdout, "The catalog has already been copied. The interrupted migration is now complete.")
+		return nil
+	}
 	m := &migration{stdout: stdout, seen: map[string]bool{}}
 	if from.Bucket != to.Bucket || from.Catalog.URL != to.Catalog.URL {
 		err := offline.Run(ctx, from, f.DataDir, node.Inspect, func(d *node.Dir) (err error) {
@@ -52,6 +84,9 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 			return err
 		}
 	}
+	if f.ifNeeded && from.Bucket == to.Bucket && m.elsewhere != "" {
+		return m.errOtherSource(from, f.DataDir)
+	}
 	var old []string // Places that nothing is needed of any more.
 	if from.Bucket != to.Bucket {
 		switch err := m.copyFiles(ctx, f, from, to); {
@@ -62,6 +97,11 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 		}
 	}
 	files := len(old) > 0
+	if files && from.Bucket.Directory() {
+		if err := node.RecordFilesCopied(to, f.DataDir); err != nil {
+			return err
+		}
+	}
 	if from.Catalog.URL != to.Catalog.URL {
 		switch err := migrateCatalog(ctx, f, from, to, stdout); {
 		case err == nil:
@@ -187,10 +227,14 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 				return err
 			}
 			if len(m.failed) > 0 && m.elsewhere != "" {
-				return fmt.Errorf("the store was not moved: its files are in %s, not in %s. Pass the old configuration with --from", m.elsewhere, bucketPlace(from, f.DataDir))
+				return m.errOtherSource(from, f.DataDir)
 			}
 		}
 	})
+}
+
+func (m *migration) errOtherSource(from config.Config, dir string) error {
+	return fmt.Errorf("the store was not moved: its files are in %s, not in %s. Pass the old configuration with --from", m.elsewhere, bucketPlace(from, dir))
 }
 
 // add notes the files of a snapshot that were not looked at.

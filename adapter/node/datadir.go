@@ -64,6 +64,9 @@ func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Desc
 	if err := backup.CheckFinished(dir); err != nil {
 		return nil, err
 	}
+	if err := checkMigrationState(ctx, cfg, dir, how); err != nil {
+		return nil, err
+	}
 	g, err := guard.Open(dir)
 	if err != nil && how == serve && !cfg.Catalog.Embedded() {
 		return nil, err
@@ -116,16 +119,24 @@ func OwnerOptions(cfg config.Config, dir string, b *Objects) owner.Options {
 
 // LogOptions describe the configured bucket to the catalog log.
 func LogOptions(cfg config.Config, dir string, b *Objects) catalog.LogOptions {
-	own, address := OwnerOptions(cfg, dir, b), strings.TrimRight(cfg.Bucket.URL, "/")
-	if own.Alone {
-		address = "the data directory"
-	} else if endpoint, err := url.Parse(cfg.Bucket.Endpoint); err == nil && endpoint.Host != "" {
-		address += " at " + endpoint.Host
-	} else if location, err := cfg.Bucket.Location(); err == nil { // It includes the Azure storage account.
-		address = location
-	}
+	own := OwnerOptions(cfg, dir, b)
 	name, _ := cfg.Catalog.Name() // Without a name, this node's own lease counts as another node's.
-	return catalog.LogOptions{Bucket: own.Bucket, Place: own.Place, Self: own.Self, Node: name, Alone: own.Alone, Address: address}
+	return catalog.LogOptions{Bucket: own.Bucket, Place: own.Place, Self: own.Self, Node: name, Alone: own.Alone, Address: bucketAddress(cfg)}
+}
+
+// bucketAddress returns the value for catalog.LogOptions.Address.
+func bucketAddress(cfg config.Config) string {
+	if cfg.Bucket.Directory() {
+		return localAddress
+	}
+	address := strings.TrimRight(cfg.Bucket.URL, "/")
+	if endpoint, err := url.Parse(cfg.Bucket.Endpoint); err == nil && endpoint.Host != "" {
+		return address + " at " + endpoint.Host
+	}
+	if location, err := cfg.Bucket.Location(); err == nil { // It includes the Azure storage account.
+		return location
+	}
+	return address
 }
 
 // absolute is the whole path of dir for people, or dir if the working directory is gone.
@@ -238,11 +249,7 @@ func CheckExists(cfg config.Config, dir string) error {
 
 // IsDataDir reports whether dir is the data directory of a node.
 func IsDataDir(dir string) bool {
-	exists := func(name string) bool {
-		_, err := os.Stat(filepath.Join(dir, name))
-		return err == nil
-	}
-	return exists("LOCK") && (exists(CatalogName) || exists(identityName))
+	return hasFile(dir, "LOCK") && (hasFile(dir, CatalogName) || hasFile(dir, identityName))
 }
 
 // Objects is where the files of a node are: in its data directory, or in an object

@@ -69,6 +69,7 @@ type Options struct {
 	CORSOrigin      string // A regular expression, anchored by promql.
 	ShutdownTimeout time.Duration
 	Join            []string // Nodes whose cluster this one joins, as host:port.
+	WaitForStore    bool     // See awaitStore.
 	// SQLWithoutLandlock runs SQL where the kernel cannot confine it.
 	SQLWithoutLandlock bool
 
@@ -498,6 +499,7 @@ type life struct {
 	phase    atomic.Int32
 	progress atomic.Pointer[func() (done, total int64)] // Bytes; nil before replay.
 	catalog  atomic.Pointer[readiness]                  // nil until it is open.
+	awaited  atomic.Pointer[error]                      // Why the catalog is not being opened yet, or nil.
 	replicas atomic.Pointer[func() error]               // Why too few can be reached, or nil; nil until it is known.
 }
 
@@ -507,8 +509,11 @@ type readiness interface {
 	Away() error // Why it does not answer now, or nil.
 }
 
-// waits is why queries are not answered although the node is ready, or nil.
+// waits returns why the catalog cannot be used, or nil.
 func (l *life) waits() error {
+	if err := l.awaited.Load(); err != nil {
+		return *err
+	}
 	if c := l.catalog.Load(); c != nil {
 		return (*c).Away()
 	}

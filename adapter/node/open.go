@@ -53,6 +53,9 @@ func (n *node) storageOptions(c config.Config) (storage.Options, error) {
 
 // open opens and replays the store, and then opens the services.
 func (n *node) open(ctx context.Context) error {
+	if err := n.awaitStore(ctx); err != nil {
+		return err
+	}
 	dir, err := Open(ctx, n.cfg, n.options.DataDir, serve, n.descriptors, n.registry, n.log)
 	if err != nil {
 		return err

@@ -21,14 +21,13 @@ const ModeFile = "tenant-mode"
 
 // ResetModeFile discards the cached mode, and records whether the data directory uses a shared catalog.
 func ResetModeFile(dir string, shared bool) error {
-	name := filepath.Join(dir, ModeFile)
-	if shared {
-		return fsys.Replace(name, nil)
+	if !shared {
+		return errors.Join(removeMarker(dir, switchMarker), removeMarker(dir, ModeFile))
 	}
-	if err := os.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := fsys.Replace(filepath.Join(dir, ModeFile), nil); err != nil {
 		return err
 	}
-	return nil
+	return removeMarker(dir, switchMarker)
 }
 
 // ErrNoCachedMode means that ModeFile is missing or empty. After any other error of CachedMode, the mode may be token.
@@ -105,7 +104,7 @@ func (n *node) cacheMode(m access.Mode) {
 		return
 	}
 	if err := fsys.Replace(name, []byte(text)); err != nil {
-		_ = os.Remove(name) // No file is safer than an outdated one.
+		_ = os.Truncate(name, 0) // No mode is safer than an outdated one.
 		n.log.Warn("could not cache the tenant mode in the data directory", "err", err)
 	}
 }

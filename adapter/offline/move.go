@@ -3,7 +3,6 @@ package offline
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 
 	"herringbone/adapter/config"
@@ -44,10 +43,42 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 		return 0, false, err
 	}
 	defer func() { err = errors.Join(err, target.Close()) }()
+	if from.Catalog.Embedded() {
+		target.BeforeFinish = func() error { return node.BeginSwitch(dir) }
+	}
 	if rows, done, err = catalog.Copy(ctx, source, target, p); err != nil {
 		return rows, done, err
 	}
 	return rows, done, node.ResetModeFile(dir, !to.Catalog.Embedded())
+}
+
+// FinishSwitch completes a migration that was interrupted after the last transaction of its copy, and reports whether there was one.
+// Other nodes may have used the copy since, so it cannot be compared with the source again.
+func FinishSwitch(ctx context.Context, to config.Config, dir string) (finished bool, err error) {
+	if to.Catalog.Embedded() || !node.Switching(dir) {
+		return false, nil
+	}
+	unlock, err := storage.Lock(dir)
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, unlock()) }()
+	url, err := to.Catalog.Connection()
+	if err != nil {
+		return false, err
+	}
+	if found, err := catalog.PostgresHasStore(ctx, url); err != nil || !found {
+		return false, err
+	}
+	source, err := node.CatalogPosition(ctx, config.Default(), dir)
+	if err != nil {
+		return false, err
+	}
+	copied, err := node.CatalogPosition(ctx, to, dir)
+	if err != nil || copied.Store != source.Store || copied.Before(source) {
+		return false, err
+	}
+	return true, node.ResetModeFile(dir, true)
 }
 
 // RenameUnusedCatalog renames the SQLite catalog that a migration to PostgreSQL has left behind, and returns its new name.
@@ -57,7 +88,7 @@ func RenameUnusedCatalog(dir string) (name string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if _, missing := os.Stat(filepath.Join(dir, node.ModeFile)); missing == nil {
+	if node.UsesSharedCatalog(dir) {
 		name = replacedCatalog(dir)
 		err = catalog.MoveSQLite(filepath.Join(dir, node.CatalogName), name)
 	}
@@ -66,7 +97,7 @@ func RenameUnusedCatalog(dir string) (name string, err error) {
 
 // RejectLeftover returns an error for the SQLite catalog of a data directory that has since seen later commits in PostgreSQL.
 func RejectLeftover(ctx context.Context, c *catalog.Catalog, dir string) error {
-	if _, missing := os.Stat(filepath.Join(dir, node.ModeFile)); c.Shared() || missing != nil {
+	if c.Shared() || !node.UsesSharedCatalog(dir) {
 		return nil
 	}
 	g, err := guard.Open(dir)

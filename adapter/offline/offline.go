@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -64,6 +63,9 @@ func withCatalog(ctx context.Context, cfg config.Config, dir string, f func(*cat
 	if err := checkUsed(cfg, dir); err != nil && cfg.Catalog.Embedded() {
 		return fmt.Errorf("check --data.dir, or start the node first to create its catalog: %w", err)
 	}
+	if err := errors.Join(node.RejectUnmigrated(ctx, cfg, dir), node.RejectMigrated(ctx, cfg, dir)); err != nil {
+		return err
+	}
 	c, err := node.OpenCatalog(ctx, cfg, dir, catalog.DefaultOptions(), nil)
 	if err != nil {
 		return err
@@ -96,7 +98,7 @@ func rejectBehind(ctx context.Context, cfg config.Config, dir string, c *catalog
 // checkUsed is node.CheckExists for commands that change the catalog of a running node. It also rejects the SQLite catalog
 // that a migration to PostgreSQL has left behind.
 func checkUsed(cfg config.Config, dir string) error {
-	if _, err := os.Stat(filepath.Join(dir, node.ModeFile)); err == nil && cfg.Catalog.Embedded() {
+	if node.UsesSharedCatalog(dir) && cfg.Catalog.Embedded() {
 		return errors.New("the data directory was last used with a PostgreSQL catalog: pass the node's configuration with --config.file")
 	}
 	return node.CheckExists(cfg, dir)

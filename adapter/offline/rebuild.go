@@ -61,15 +61,17 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 		return r, err
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
-	b, err := openBucket(cfg, dir)
+	if err := node.RejectUnmigrated(ctx, cfg, dir); err != nil {
+		return r, err
+	}
+	logged, err := hasLog(ctx, cfg, dir)
 	if err != nil {
 		return r, err
 	}
-	logged, err := catalog.HasLog(ctx, b.Stored)
-	if err = errors.Join(err, b.Close()); err != nil {
-		return r, err
-	}
 	old, err := inspect(ctx, cfg, dir, logged)
+	if old == catalogIntact && err == nil { // The files that a migration has left behind still match their catalog.
+		err = node.RejectMigrated(ctx, cfg, dir)
+	}
 	var found rebuild.Differences
 	if old == catalogIntact && err == nil {
 		found, err = compareWithBucket(ctx, cfg, dir)
@@ -115,6 +117,15 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 		err = r.replaceFromLog(ctx, cfg, dir)
 	}
 	return r, err
+}
+
+func hasLog(ctx context.Context, cfg config.Config, dir string) (bool, error) {
+	b, err := openBucket(cfg, dir)
+	if err != nil {
+		return false, err
+	}
+	logged, err := catalog.HasLog(ctx, b.Stored)
+	return logged, errors.Join(err, b.Close())
 }
 
 // checkpointBeforeSalvage saves what only the database has, such as metric metadata, because salvage starts from the bucket.
@@ -278,7 +289,15 @@ func accept(ctx context.Context, cfg config.Config, dir string, c *catalog.Catal
 	if _, err := os.Stat(filepath.Join(dir, node.ModeFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return guard.Accept(ctx, c, dir)
+	return errors.Join(guard.Accept(ctx, c, dir), recordCatalogKind(cfg, dir))
+}
+
+// recordCatalogKind lets the node start with the catalog that an administrator has chosen, if the directory has known both kinds.
+func recordCatalogKind(cfg config.Config, dir string) error {
+	if cfg.Catalog.Embedded() || node.HasLocalCatalog(dir) {
+		return node.ResetModeFile(dir, !cfg.Catalog.Embedded())
+	}
+	return nil
 }
 
 // ClaimOptions are the flags of "catalog claim".
@@ -290,6 +309,9 @@ type ClaimOptions struct {
 // Claim makes the store continue from the catalog of a stopped node. A catalog that is behind the log first catches up, unless
 // o.Abandon is set. It returns the number of files, and whether the catalog was behind.
 func Claim(ctx context.Context, cfg config.Config, dir string, o ClaimOptions) (files int, behind bool, err error) {
+	if err := node.RejectUnmigrated(ctx, cfg, dir); err != nil {
+		return 0, false, err
+	}
 	var p catalog.Position
 	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) (err error) {
 		if p, err = d.Catalog.Position(ctx); err != nil {
@@ -312,7 +334,10 @@ func Claim(ctx context.Context, cfg config.Config, dir string, o ClaimOptions) (
 		files = d.Catalog.Snapshot().Len()
 		log := node.LogOptions(cfg, dir, d.Objects)
 		log.AllowMissing = o.AllowMissing || !o.Abandon // A catalog that has caught up replaces no other state.
-		return claim(ctx, dir, d, log)
+		if err := claim(ctx, dir, d, log); err != nil {
+			return err
+		}
+		return recordCatalogKind(cfg, dir)
 	})
 	return files, behind, err
 }

@@ -83,6 +83,11 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 	if after, err := from.leases(ctx); err != nil || after != before {
 		return 0, false, errors.Join(err, fmt.Errorf("catalog %s changed during the copy: %w", from.db.Place, ErrRunning))
 	}
+	if to.BeforeFinish != nil {
+		if err := to.BeforeFinish(); err != nil {
+			return 0, false, err
+		}
+	}
 	return n, false, finish(ctx, from, to, source)
 }
 
@@ -324,6 +329,9 @@ var ErrRunning = series.Errorf(series.ErrNotReady, "the catalog is in use by a r
 
 // CopyEnd holds a catalog, or will.
 type CopyEnd struct {
+	// BeforeFinish, if the destination has it, is called before the transaction that lets nodes use the copy.
+	BeforeFinish func() error
+
 	db   *database
 	node string // What the catalog calls the node whose data directory moves.
 }

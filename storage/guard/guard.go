@@ -70,6 +70,12 @@ func Open(dir string) (*Guard, error) {
 	return &Guard{dir: dir, saved: f.Position, commits: f.Commits, floor: f.Position}, nil
 }
 
+// HasRecord reports whether a data directory has recorded a position.
+func HasRecord(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, positionName))
+	return err == nil
+}
+
 // Commits returns the value for catalog.Options.Commits.
 func (g *Guard) Commits() catalog.OwnCommits {
 	g.mu.Lock()

@@ -286,6 +286,20 @@ func Length(files fsys.FS, dir string, seq uint64) (int64, error) {
 	return st.Size, nil
 }
 
+// IsEmpty reports whether no segment in dir has a record.
+func IsEmpty(files fsys.FS, dir string) (bool, error) {
+	segments, err := List(files, dir)
+	if err != nil {
+		return false, err
+	}
+	for _, seq := range segments {
+		if length, err := Length(files, dir, seq); err != nil || length > headerSize {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
 // Remove drops segment seq for good; the evidence beside it stays. A segment
 // that is not there is no error, so Remove may be repeated.
 func Remove(files fsys.FS, dir string, seq uint64) error {
