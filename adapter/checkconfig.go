@@ -41,9 +41,18 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 		return err
 	}
 	warnings := cfg.Warnings()
+	// A configuration is often validated on a machine, or by a user, without access to the secrets.
+	onlyWarns := func(err error) bool {
+		return !cli.connect && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission))
+	}
+	for _, err := range access.CheckTokenFiles(cfg.Declarations()) {
+		if !onlyWarns(err) {
+			return err
+		}
+		warnings = append(warnings, fmt.Sprintf("%v (the token does not work without this file)", err))
+	}
 	for _, err := range checkOutside(ctx, cfg) {
-		// A configuration is often validated on a machine, or by a user, without access to the secrets.
-		if !cli.connect && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)) {
+		if onlyWarns(err) {
 			warnings = append(warnings, fmt.Sprintf("%v (the node needs this file to start)", err))
 		} else if err != nil {
 			return err

@@ -198,6 +198,17 @@ func (m *Manager) Configure(s Settings) error {
 	return nil
 }
 
+// SetFiles replaces only Settings.Files, and reports whether any group has changed. It must not run concurrently with Configure.
+func (m *Manager) SetFiles(groups []*Group) (changed bool) {
+	s := *m.settings.Load()
+	if slices.EqualFunc(s.Files, groups, func(a, b *Group) bool { return a.id == b.id && a.definition == b.definition }) {
+		return false
+	}
+	s.Files = groups
+	m.settings.Store(&s)
+	return true
+}
+
 // storedParser accepts everything that any node may have stored. A feature that is disabled here fails at evaluation.
 var storedParser = uncompiledParser{parser.NewParser(parser.Options{
 	EnableExperimentalFunctions: true, ExperimentalDurationExpr: true, EnableExtendedRangeSelectors: true, EnableBinopFillModifiers: true,

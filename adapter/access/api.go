@@ -108,6 +108,15 @@ func (a *API) state(ctx context.Context) (*snapshot, error) {
 	return a.Gate.snapshot.Load(), nil
 }
 
+// allTokens returns the stored and the declared tokens.
+func (a *API) allTokens(k *snapshot) []*Token {
+	tokens := slices.Collect(maps.Values(k.tokens))
+	for _, d := range a.Gate.Declared.current().declarations {
+		tokens = append(tokens, d.Token)
+	}
+	return tokens
+}
+
 // views returns what i may see.
 func (a *API) views(k *snapshot, i *identity) []TenantView {
 	names := append([]series.Tenant{series.DefaultTenant}, a.Stored()...)
@@ -115,6 +124,7 @@ func (a *API) views(k *snapshot, i *identity) []TenantView {
 		names = append(names, name)
 	}
 	slices.Sort(names)
+	tokens := a.allTokens(k)
 	list := []TenantView{}
 	for _, name := range slices.Compact(names) {
 		if !i.operator && !slices.Contains(i.tenants, name) {
@@ -127,7 +137,7 @@ func (a *API) views(k *snapshot, i *identity) []TenantView {
 				v.Settings = t.Settings
 			}
 		}
-		for _, t := range k.tokens {
+		for _, t := range tokens {
 			if slices.Contains(t.Tenants, name) {
 				v.Tokens++
 			}
@@ -388,6 +398,9 @@ func updateTenant(ctx context.Context, store Store, name series.Tenant, f func(o
 func (a *API) DeleteTenant() http.Handler {
 	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		name := series.Tenant(r.PathValue("name"))
+		if err := a.checkTenantNotDeclared(name); err != nil {
+			return nil, err
+		}
 		v, missing := a.find(r, i)
 		_, invalid := series.ParseTenant(string(name))
 		if notFound(missing) && invalid == nil && a.FlushNeighbours != nil {
@@ -531,7 +544,7 @@ func removeTenantFromToken(text string, tenant series.Tenant) (string, error) {
 	return string(written), err
 }
 
-// Tokens lists those that who asks may revoke.
+// Tokens lists the stored and declared tokens that the caller manages.
 func (a *API) Tokens() http.Handler {
 	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		k, err := a.state(r.Context())
@@ -539,7 +552,7 @@ func (a *API) Tokens() http.Handler {
 			return nil, err
 		}
 		list := []TokenView{}
-		for _, t := range k.tokens {
+		for _, t := range a.allTokens(k) {
 			if i.manages(t) {
 				shown := *t
 				shown.Secret = ""
@@ -670,10 +683,14 @@ func (a *API) confirmToken(ctx context.Context, creator *identity, t *Token, bef
 	if err := k.stillAllows(creator, Requirement{OfAll: true}); err != nil {
 		return err
 	}
+	own, err := k.currentToken(creator.token)
+	if err != nil {
+		return err
+	}
 	for _, name := range t.Tenants {
 		old, now := before.tenants[name], k.tenants[name]
 		if now != nil && now.Deleting || old != nil && (now == nil || now.ID != old.ID) ||
-			creator.token != nil && !k.tokens[creator.token.ID].covers(name) {
+			own != nil && !own.covers(name) {
 			return errDeleting(name)
 		}
 	}
@@ -722,6 +739,9 @@ func (a *API) RevokeToken() http.Handler {
 			return nil, err
 		}
 		id := r.PathValue("id")
+		if err := a.checkTokenNotDeclared(i, id); err != nil {
+			return nil, err
+		}
 		t := k.tokens[id]
 		if t == nil || !i.manages(t) {
 			return nil, httpErrorf(http.StatusNotFound, "token with ID %.40q does not exist", id)

@@ -90,6 +90,8 @@ type Authenticator struct {
 	Adopted func(Mode)
 	// Issuers, if not nil, verifies OpenID Connect tokens in token mode.
 	Issuers *Issuers
+	// Declared, if not nil, has the tokens from the configuration.
+	Declared *DeclaredTokens
 	// Log may be nil.
 	Log *slog.Logger
 	// Shared is set if other nodes can change the catalog while this node cannot read it.
@@ -429,7 +431,7 @@ func (g *Authenticator) identify(r *http.Request, need Requirement) (*identity, 
 	case s.mode == ByHeader:
 		return g.identifyByHeader(r, name)
 	}
-	idToken, err := g.Issuers.idToken(r)
+	idToken, err := g.idToken(r)
 	if err != nil {
 		return nil, err
 	}
@@ -482,6 +484,11 @@ func tokenOf(r *http.Request) (string, error) {
 	return text, err
 }
 
+// isOwnToken reports whether text has the form of a stored token, or is the value of a declared one.
+func (g *Authenticator) isOwnToken(text string) bool {
+	return strings.HasPrefix(text, tokenPrefix) || g.Declared.find(text) != nil
+}
+
 // authenticate returns the valid token that a request carries.
 func (g *Authenticator) authenticate(r *http.Request) (*Token, error) {
 	text, err := tokenOf(r)
@@ -494,6 +501,13 @@ func (g *Authenticator) authenticate(r *http.Request) (*Token, error) {
 	now, known := time.Now(), g.snapshot.Load()
 	if !g.fresh(known) {
 		return nil, errCatalogUnavailable
+	}
+	if t := g.Declared.find(text); t != nil {
+		// Its tenant may have just been created again on another node, and Prometheus does not retry after a 403.
+		if slices.ContainsFunc(t.Tenants, known.isDeleted) && g.refresh(r.Context(), now) != nil {
+			return nil, errCatalogUnavailable
+		}
+		return t, nil
 	}
 	t := find(known.tokens, text)
 	if t == nil && strings.HasPrefix(text, tokenPrefix) { // It may be new, and Prometheus does not retry after a 401.
@@ -541,7 +555,7 @@ func (g *Authenticator) Guard(need Requirement, next http.Handler) http.Handler 
 // admit returns r with its identity if it has what a route needs. The caller must call end.
 func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Request, end func(), err error) {
 	version := g.Version()
-	i, err := g.identify(r, need)
+	i, err := g.identifyWithCurrentFiles(r, need)
 	if err == nil {
 		err = i.authorize(need)
 	}
@@ -583,7 +597,7 @@ func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requ
 			if g.DeniedWrite != nil {
 				g.DeniedWrite(r, own.status, err)
 			}
-		case errors.Is(err, errRenewToken), errors.Is(err, errSeparateKeys):
+		case errors.Is(err, errRenewToken), errors.Is(err, errSeparateKeys), errors.Is(err, errTokenFileUnusable):
 			g.retriedWrites.log(g.log(), r, "rejected a write because its token is not valid at present; most clients retry", own.status, err)
 		}
 	}

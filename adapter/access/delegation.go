@@ -24,6 +24,8 @@ func (g *Authenticator) Delegate(ctx context.Context) (string, error) {
 		return Off.String(), nil
 	case i.user != nil:
 		return fmt.Sprintf("%s/%s%d:%s", ByToken, userDelegation, i.user.token.Expires.Unix(), i.user.issuer.fingerprint), nil
+	case i.tokenMode && i.token.declaredIn != nil:
+		return ByToken.String() + "/" + declaredPrefix + i.token.Secret, nil // A salted digest.
 	case i.tokenMode:
 		return ByToken.String() + "/" + i.token.ID, nil
 	}
@@ -47,6 +49,9 @@ func (g *Authenticator) CheckDelegation(delegation string, t series.Tenant) erro
 		}
 		if description, isUser := strings.CutPrefix(id, userDelegation); isUser {
 			return g.checkUserDelegation(description, t, k)
+		}
+		if digest, isDeclared := strings.CutPrefix(id, declaredPrefix); isDeclared {
+			return g.checkDeclaredDelegation(digest, t, k)
 		}
 		i.token = &Token{ID: id} // Without selectors, because a token that has any cannot delegate.
 	}

@@ -1,11 +1,9 @@
 package access
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 
 	"herringbone/adapter/oidc"
 )
@@ -16,13 +14,14 @@ const IDTokenHeader = "X-ID-Token"
 
 // idToken returns the value of IDTokenHeader if that authenticates the request, and otherwise "". It only chooses the token,
 // which is then verified like any other. There is no second attempt with Authorization, so a request has one possible identity.
-func (s *Issuers) idToken(r *http.Request) (string, error) {
+func (g *Authenticator) idToken(r *http.Request) (string, error) {
+	s := g.Issuers
 	accepts := func(i *issuer) bool { return i.AcceptIDTokenHeader }
 	if !slices.ContainsFunc(s.all(), accepts) {
 		return "", nil
 	}
 	values := r.Header.Values(IDTokenHeader)
-	if len(values) == 0 || mayHaveOwnToken(r) {
+	if len(values) == 0 || g.mayHaveOwnToken(r) {
 		return "", nil
 	}
 	if len(values) > 1 {
@@ -36,9 +35,9 @@ func (s *Issuers) idToken(r *http.Request) (string, error) {
 }
 
 // mayHaveOwnToken reports whether a request has a Herringbone token, or several Authorization headers, which is an error.
-func mayHaveOwnToken(r *http.Request) bool {
+func (g *Authenticator) mayHaveOwnToken(r *http.Request) bool {
 	text, _ := tokenOf(r) // A malformed header has no token.
-	return strings.HasPrefix(text, tokenPrefix) || len(r.Header.Values("Authorization")) > 1
+	return g.isOwnToken(text) || len(r.Header.Values("Authorization")) > 1
 }
 
 // claimedIssuer returns the issuer that a token names, or "" if it is malformed.
@@ -55,8 +54,7 @@ func (s *Issuers) claimedIssuer(text string) string {
 
 // mentionIgnoredIDToken adds advice to the 401 for an access token, if the request also has an ID token. err may be nil.
 func mentionIgnoredIDToken(r *http.Request, err error) error {
-	var rejected *httpError
-	if !errors.As(err, &rejected) || rejected.status != http.StatusUnauthorized || r.Header.Get(IDTokenHeader) == "" {
+	if !unauthorized(err) || r.Header.Get(IDTokenHeader) == "" {
 		return err
 	}
 	return fmt.Errorf("%w; to use the request's %s header instead, set accept_id_token_header for its issuer", err, IDTokenHeader)

@@ -157,6 +157,26 @@ func (k *snapshot) deleting(requested series.TenantSet) bool {
 	})
 }
 
+// currentToken returns a request's token as it is now, or an error if the request must end. admitted may be nil.
+func (k *snapshot) currentToken(admitted *Token) (*Token, error) {
+	if admitted == nil {
+		return nil, nil
+	}
+	if admitted.declaredIn != nil {
+		return admitted, k.checkDeclared(admitted)
+	}
+	token := k.tokens[admitted.ID]
+	switch {
+	case token == nil:
+		return nil, errRevoked
+	case token.expired(time.Now()):
+		return nil, httpErrorf(http.StatusUnauthorized, "token %q has expired", token.Name)
+	case !slices.Equal(token.Selectors, admitted.Selectors):
+		return nil, errAccessChanged
+	}
+	return token, nil
+}
+
 // stillAllows returns an error if the identity needs a token or its token is no longer valid, or its tenant is being deleted.
 func (k *snapshot) stillAllows(i *identity, need Requirement) error {
 	if k == nil {
@@ -170,17 +190,9 @@ func (k *snapshot) stillAllows(i *identity, need Requirement) error {
 			return err
 		}
 	}
-	var token *Token
-	if i.token != nil {
-		if token = k.tokens[i.token.ID]; token == nil {
-			return errRevoked
-		}
-		if token.expired(time.Now()) {
-			return httpErrorf(http.StatusUnauthorized, "token %q has expired", token.Name)
-		}
-		if !slices.Equal(token.Selectors, i.token.Selectors) {
-			return errAccessChanged
-		}
+	token, err := k.currentToken(i.token)
+	if err != nil {
+		return err
 	}
 	for _, name := range i.accessed(need) {
 		if t := k.tenants[name]; t != nil && t.Deleting {

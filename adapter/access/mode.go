@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"herringbone/storage/series"
@@ -93,7 +92,7 @@ func (g *Authenticator) modeInDoubt(m Mode, r *http.Request, need Requirement) b
 	}
 	hasHeader := r.Header.Get(TenantHeader) != ""
 	token, _ := tokenOf(r) // Other credentials may be meant for a proxy.
-	hasToken := strings.HasPrefix(token, tokenPrefix)
+	hasToken := g.isOwnToken(token)
 	if m == ByHeader {
 		return hasToken && !hasHeader && !g.RequireHeader
 	}

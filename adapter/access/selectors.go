@@ -18,6 +18,9 @@ func (a *API) SetTokenSelectors() http.Handler {
 			return nil, err
 		}
 		id := r.PathValue("id")
+		if err := a.checkTokenNotDeclared(i, id); err != nil {
+			return nil, err
+		}
 		var shown Token
 		err = (*a.Gate.store.Load()).UpdateAccess(r.Context(), tokenKeyPrefix+id, func(record string) (string, error) {
 			t, err := i.withSelectors(id, record, selectors)

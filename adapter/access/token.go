@@ -39,6 +39,8 @@ type Token struct {
 	Secret      string          `json:"secret,omitempty"`     // See hash; never shown.
 
 	parsed func() (restrict.Filter, error) // Caches filter. It may be nil.
+	// declaredIn is set for a value of a declared token, which has no catalog record. Secret is then its digest.
+	declaredIn *DeclaredTokens
 }
 
 // newToken returns the text of a new token, which is not kept, and its id.

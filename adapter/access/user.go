@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"herringbone/adapter/oidc"
@@ -243,5 +242,5 @@ func (g *Authenticator) identifyUser(r *http.Request, text string, need Requirem
 
 // isForIssuers reports whether a request's token should be verified with Issuers.
 func (g *Authenticator) isForIssuers(text string) bool {
-	return text != "" && !strings.HasPrefix(text, tokenPrefix) && len(g.Issuers.all()) > 0
+	return text != "" && len(g.Issuers.all()) > 0 && !g.isOwnToken(text)
 }

@@ -17,6 +17,7 @@ var notEmpty = []string{
 	"downsampling[].keep_samples",
 	"tenants.mode",
 	"tenants.require_header",
+	"tokens[].selectors",
 	"oidc[].jwks_url",
 	"oidc[].jwks_file",
 	"oidc[].rules[].selectors",

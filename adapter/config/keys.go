@@ -56,6 +56,9 @@ type Config struct {
 	Limits LimitsConfig `yaml:"limits"`
 	// Multi-tenancy. By default, all requests belong to the `default` tenant.
 	Tenants TenantsConfig `yaml:"tenants,omitempty"`
+	// Tokens whose values are in files, such as Kubernetes Secrets, instead of the catalog. They are meant for
+	// `tenants.mode: token`. Use the same list on all nodes. There are none by default.
+	Tokens []DeclaredToken `yaml:"tokens,omitempty"`
 	// OpenID Connect issuers whose tokens are accepted in addition to Herringbone's own. This requires
 	// `tenants.mode: token`. Use the same list on all nodes. There are none by default.
 	OIDC []OIDCIssuer `yaml:"oidc,omitempty"`
@@ -382,6 +385,9 @@ type GlobalConfig struct {
 type RulesConfig struct {
 	// Tenant that the rules in rule_files query and write to.
 	Tenant string `yaml:"tenant"`
+	// Reload the rule files automatically when one changes, appears or is removed. This does not reload the
+	// configuration file. If a rule file is invalid, all previous rules stay in effect.
+	WatchFiles bool `yaml:"watch_files,omitempty" rare:"yes"`
 	// Label that identifies the tenant in alerts sent to Alertmanagers when multi-tenancy is enabled. An
 	// existing label of the same name gets the prefix exported_.
 	TenantLabel string `yaml:"tenant_label" rare:"yes"`
@@ -417,7 +423,7 @@ type WebConfig struct {
 // TenantsConfig is the section tenants.
 type TenantsConfig struct {
 	// How the tenant of a request is determined. `header` trusts the X-Scope-OrgID header, which an
-	// authenticating proxy must set. `token` requires a token issued by Herringbone. `off` ignores both,
+	// authenticating proxy must set. `token` requires a token. `off` ignores both,
 	// and also accepts writes that have them during a catalog outage. The first node that sets `header`
 	// or `token` records it in the catalog. If unset, the node uses the recorded mode, and
 	// multi-tenancy is disabled if there is none. A node with a different mode refuses to start.
@@ -431,6 +437,23 @@ type TenantsConfig struct {
 	// Maximum size of a tenant's data files, by tenant name. Its oldest samples expire first, starting at 80%
 	// of this size. storage.retention_size also applies. 0B means no limit.
 	RetentionSize map[string]Size `yaml:"retention_size,omitempty"`
+}
+
+// DeclaredToken is an element of the tokens block.
+type DeclaredToken struct {
+	// Unique name of the token, which identifies its clients in logs and in the list of queries.
+	Name string `yaml:"name"`
+	// Tenant that the token gives access to. It does not have to be created first, unless it has been deleted.
+	Tenant string `yaml:"tenant,omitempty"`
+	// Give the permissions for all tenants and the nodes, instead of for one tenant.
+	Operator bool `yaml:"operator,omitempty"`
+	// Any of `read`, `write`, `delete`, `rules` and `admin`.
+	Permissions []string `yaml:"permissions"`
+	// Restrict the token to series that match one of these selectors.
+	Selectors []string `yaml:"selectors,omitempty"`
+	// File with one value per line, each with at least 32 characters. Changes to the file need no reload. A relative
+	// path is resolved against the directory of the configuration file.
+	File string `yaml:"file"`
 }
 
 // OIDCIssuer is an element of the oidc block.

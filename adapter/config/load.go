@@ -54,6 +54,7 @@ func parseFile(name string, text []byte) (Config, error) {
 		return Config{}, fmt.Errorf("parse configuration %s: %w", name, err)
 	}
 	cfg.resolveOIDCFiles(filepath.Dir(name))
+	cfg.resolveTokenFiles(filepath.Dir(name))
 	for _, r := range cfg.Forward.RemoteWrite {
 		if r != nil {
 			r.SetDirectory(filepath.Dir(name)) // As Prometheus finds the files that the section names.

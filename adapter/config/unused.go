@@ -44,6 +44,7 @@ func (c Config) Warnings() (warnings []string) {
 				"which makes their rates and sums wrong. To aggregate a label away, use a recording rule", i))
 		}
 	}
+	warnings = append(warnings, c.tokenWarnings()...)
 	warnings = append(warnings, c.oidcWarnings()...)
 	warnings = append(warnings, c.retentionWarnings()...)
 	return append(warnings, keepSamplesWarnings(c.Downsampling)...)

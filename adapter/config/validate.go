@@ -69,7 +69,7 @@ func (c Config) validateServices() error {
 	if err := q.Validate(); err != nil {
 		return fmt.Errorf("query: %w", err)
 	}
-	if err := errors.Join(c.Tenants.validate(), c.validateOIDC(), c.Forward.validate()); err != nil {
+	if err := errors.Join(c.Tenants.validate(), c.validateTokens(), c.validateOIDC(), c.Forward.validate()); err != nil {
 		return err
 	}
 	if err := c.Tracing.validate(); err != nil {

@@ -524,8 +524,8 @@ const (
 func (h *handbook) checkMetrics(t *testing.T) {
 	t.Helper()
 	h.checkDocumented(func(name string) bool {
-		// These have series only for rule groups, a tenant with the problem, limits per team or an issuer. Other tests check them.
-		optional := []string{"herringbone_compactor_bad_partitioning", "herringbone_team_limit_used_ratio", "herringbone_oidc_provider_up"}
+		// These have series only for rule groups, a tenant with the problem, limits per team, an issuer or a declared token. Other tests check them.
+		optional := []string{"herringbone_compactor_bad_partitioning", "herringbone_team_limit_used_ratio", "herringbone_oidc_provider_up", "herringbone_token_file_usable"}
 		if slices.Contains(ruleGroupMetrics, name) || slices.Contains(optional, name) {
 			return false
 		}

@@ -224,6 +224,8 @@ func (h *handbook) checkRules(t *testing.T) {
 	names = append(names, ruleGroupMetrics...)
 	// This exists only for an OpenID Connect issuer. The tests of sign-in in adapter/node check it.
 	names = append(names, "herringbone_oidc_provider_up")
+	// This exists only for a declared token. TestTokensAndRulesFromVolume in adapter checks it.
+	names = append(names, "herringbone_token_file_usable")
 	// These exist only with a retention period and a full size limit, or with forwarding, so the generated reference has to vouch for them.
 	reference, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {

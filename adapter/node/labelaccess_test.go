@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -43,9 +45,10 @@ type teams struct {
 	*node
 	t           *testing.T
 	root        http.Handler
-	whole, only string      // Unrestricted tokens of the two tenants.
-	restricted  string      // A token of "shared" for the series that "only" has.
-	issuer      *teamIssuer // If it is not nil, tokens come from it.
+	whole, only string            // Unrestricted tokens of the two tenants.
+	restricted  string            // A token of "shared" for the series that "only" has.
+	issuer      *teamIssuer       // If it is not nil, tokens come from it.
+	declared    *teamDeclarations // If it is not nil, tokens are declared.
 }
 
 // teamIssuer is an OpenID Connect issuer with one rule for each of its tokens.
@@ -116,9 +119,29 @@ func (x teams) token(tenant series.Tenant, selectors ...string) string {
 	if x.issuer != nil {
 		return x.userToken(tenant, selectors)
 	}
+	if x.declared != nil {
+		return x.declared.add(x, tenant, selectors)
+	}
 	v, err := access.IssueToken(x.t.Context(), x.dir.Catalog, &access.Token{Name: "test", Tenants: []series.Tenant{tenant}, Permissions: access.AllPermissions, Selectors: selectors})
 	x.check(cmp.Or(err, x.auth.Read(x.t.Context())))
 	return v.Text
+}
+
+// teamDeclarations are declared tokens, whose files are in dir.
+type teamDeclarations struct {
+	dir  string
+	list []access.Declaration
+}
+
+// add declares a token with every permission that a token with selectors can have.
+func (d *teamDeclarations) add(x teams, tenant series.Tenant, selectors []string) string {
+	grant := access.Grant{Tenant: tenant, Permissions: []access.Permission{access.Write, access.Read, access.Delete, access.Admin}, Selectors: selectors}
+	name, value := fmt.Sprint("token-", len(d.list)), fmt.Sprintf("%032d", len(d.list))
+	file := filepath.Join(d.dir, name)
+	x.check(os.WriteFile(file, []byte(value), 0o600))
+	d.list = append(d.list, access.Declaration{Name: name, File: file, Grant: grant})
+	x.check(x.auth.Declared.Configure(d.list))
+	return value
 }
 
 // userToken has every permission that a rule with selectors can have.
@@ -185,6 +208,14 @@ func TestLabelAccess(t *testing.T) {
 	t.Run("OpenID Connect", func(t *testing.T) {
 		tier.In(t, tier.CI)
 		newTeams(t, &teamIssuer{Provider: oidctest.New(t)}).runParts()
+	})
+	t.Run("declared", func(t *testing.T) {
+		tier.In(t, tier.CI)
+		x := newTeams(t, nil)
+		x.declared = &teamDeclarations{dir: t.TempDir()}
+		x.restricted = x.token("shared", ownSeries[0]...) // It is compared with the stored tokens.
+		x.everyRoute()
+		x.everyListener()
 	})
 	t.Run("ID token", func(t *testing.T) {
 		tier.In(t, tier.CI)

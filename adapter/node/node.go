@@ -201,6 +201,7 @@ func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVa
 	n.routes.rejected, gate.DeniedWrite = rejected.NewList(log), n.routes.recordDeniedWrite
 	n.tracker.Log = queries.NewLog(log)
 	gate.Issuers = access.NewIssuers(n.registry, log)
+	gate.Declared = access.NewDeclaredTokens(n.registry, log)
 	n.askedFor.Meter, gate.Forget = &n.meter, n.forgetTenant
 	return n
 }
@@ -291,6 +292,7 @@ func (n *node) listenGRPC(ctx context.Context, e server.Exposure, handler http.H
 func (n *node) run(ctx context.Context, r *reloader, hangups <-chan os.Signal) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return r.onSignal(ctx, hangups) })
+	g.Go(func() error { return n.auth.Declared.Follow(ctx) })
 	g.Go(n.server.Serve)
 	n.sqlClients.serve(g)
 	if n.grpc != nil {
@@ -337,6 +339,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		r.ready()
 		n.auth.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request or retention run.
 		g.Go(func() error { return n.followAccess(lasting) })
+		n.loop(loops, g, r.watchRuleFiles)
 		n.loop(loops, g, n.publishIceberg)
 		n.loop(loops, g, n.forecastDisk())
 		if n.admission != nil {

@@ -33,6 +33,9 @@ type reloader struct {
 	mu     sync.Mutex // Held throughout a reload. Guards node.cfg, to which only join and reloads write, and what follows.
 	opened bool       // The services are open.
 	missed bool       // A reload was asked for before that.
+	failed bool       // The last reload of the configuration failed.
+
+	ruleWatch ruleWatch
 
 	warned map[warning]bool // The warnings that still apply and have been logged.
 }
@@ -64,7 +67,7 @@ func newReloader(n *node) *reloader {
 	f := instrument.New(n.registry, "herringbone_config_")
 	r := &reloader{
 		node:       n,
-		successful: f.Gauge("last_reload_successful", "Whether the last configuration reload attempt was successful."),
+		successful: f.Gauge("last_reload_successful", "Whether the last configuration reload attempt was successful. With rules.watch_files, it is also 0 while a rule file is invalid."),
 		succeeded:  f.Gauge("last_reload_success_timestamp_seconds", "Timestamp of the last successful configuration reload."),
 	}
 	r.count(nil)
@@ -72,12 +75,21 @@ func newReloader(n *node) *reloader {
 }
 
 func (r *reloader) count(err error) {
-	if err != nil {
-		r.successful.Set(0)
-		return
+	r.failed = err != nil
+	if err == nil {
+		r.ruleWatch = ruleWatch{} // The reload has read the rule files too, possibly in a state that was never checked.
+		r.succeeded.SetToCurrentTime()
 	}
-	r.successful.Set(1)
-	r.succeeded.SetToCurrentTime()
+	r.showResult()
+}
+
+// showResult combines both kinds of reload, so that valid rule files do not hide an invalid configuration file.
+func (r *reloader) showResult() {
+	if r.failed || r.ruleWatch.invalid {
+		r.successful.Set(0)
+	} else {
+		r.successful.Set(1)
+	}
 }
 
 // onSignal reloads for each hangup until ctx ends.
@@ -202,7 +214,7 @@ func (r *reloader) reload() (string, error) {
 		text += " Restart required: " + strings.Join(restart, ", ") + "."
 	}
 	if !r.opened {
-		text += " The node is " + r.node.life.now().String() + ": the log, runtime, tracing and oidc settings apply now, and the rest will apply once it is ready."
+		text += " The node is " + r.node.life.now().String() + ": the log, runtime, tracing, tokens and oidc settings apply now, and the rest will apply once it is ready."
 	}
 	return text, nil
 }
@@ -224,7 +236,7 @@ func (r *reloader) apply() (changed, restart []string, err error) {
 	return changed, restart, n.apply(now)
 }
 
-// applyProcess applies the blocks that do not need the store: log, runtime, tracing and oidc.
+// applyProcess applies the blocks that do not need the store: log, runtime, tracing, tokens and oidc.
 func (n *node) applyProcess(c config.Config) error {
 	if err := n.tracer.Apply(c.Tracing.Options()); err != nil {
 		return err
@@ -234,6 +246,9 @@ func (n *node) applyProcess(c config.Config) error {
 		n.log.Warn("could not set the soft memory limit", "err", err)
 	}
 	if err := n.auth.Issuers.Configure(c.Issuers()); err != nil {
+		return err
+	}
+	if err := n.auth.Declared.Configure(c.Declarations()); err != nil {
 		return err
 	}
 	n.routes.profiles.Store(c.Runtime.Profiles)

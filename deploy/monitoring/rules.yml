@@ -63,6 +63,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot fetch the keys of {{ $labels.issuer }}{{ with $labels.jwks }} from {{ . }}{{ end }}. Its tokens get 503 unless the node already has their key."
           runbook: docs/runbook.md#herringboneidentityproviderunavailable
+      - alert: HerringboneTokenFileUnusable
+        expr: herringbone_token_file_usable == 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "The file of the token {{ $labels.token }} on {{ $labels.instance }} is missing, empty or invalid. Writes with an unknown token get 503."
+          runbook: docs/runbook.md#herringbonetokenfileunusable
       # One more failure may break the quorum and stop writes and queries.
       - alert: HerringboneReplicasMissing
         expr: herringbone_replicas_reached < herringbone_replicas_wanted
@@ -347,7 +354,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} failed to reload its configuration file and will fail to restart."
+          summary: "{{ $labels.instance }} failed to reload its configuration or rule files and will fail to restart."
           runbook: docs/runbook.md#herringboneconfigurationwrong
       - alert: HerringboneOpenToAll
         expr: herringbone_web_unauthenticated == 1

@@ -10,6 +10,7 @@ tests:
     input_series:
       - { series: 'up{job="herringbone",instance="a:9201"}', values: '1x600' }
       - { series: 'herringbone_ready{job="herringbone",instance="a:9201"}', values: '0x10 1x590' }
+      - { series: 'herringbone_token_file_usable{job="herringbone",instance="a:9201",token="prometheus"}', values: '1x100 0x2 1x498' }
       - { series: 'herringbone_oidc_provider_up{job="herringbone",instance="a:9201",issuer="https://login.example.com"}', values: '1x100 0x5 1x495' }
       - { series: 'herringbone_remote_write_requests_total{job="herringbone",instance="a:9201",code="204"}', values: '0+100x600' }
       - { series: 'herringbone_tenant_limit_refused_total{job="herringbone",instance="a:9201",tenant="b",limit="samples_per_second"}', values: '0x100 1x10 3x490' }
@@ -56,6 +57,8 @@ tests:
       - { alertname: HerringboneWritesUnauthorized, eval_time: 9h }
       - { alertname: HerringboneIdentityProviderUnavailable, eval_time: 1h45m }
       - { alertname: HerringboneIdentityProviderUnavailable, eval_time: 9h }
+      - { alertname: HerringboneTokenFileUnusable, eval_time: 1h43m }
+      - { alertname: HerringboneTokenFileUnusable, eval_time: 9h }
       - { alertname: HerringboneSamplesRejected, eval_time: 1h50m }
       - { alertname: HerringboneSamplesRejected, eval_time: 9h }
       - { alertname: HerringboneForwardingDropsSamples, eval_time: 9h }
@@ -195,6 +198,21 @@ tests:
             exp_annotations:
               summary: "a:9201 cannot fetch the keys of https://login.example.com from eu.json. Its tokens get 503 unless the node already has their key."
               runbook: docs/runbook.md#herringboneidentityproviderunavailable
+
+  - name: HerringboneTokenFileUnusable
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_token_file_usable{job="herringbone",instance="a:9201",token="prometheus"}', values: '0x60' }
+      - { series: 'herringbone_token_file_usable{job="herringbone",instance="a:9201",token="grafana"}', values: '1x60' }
+    alert_rule_test:
+      - { alertname: HerringboneTokenFileUnusable, eval_time: 4m }
+      - alertname: HerringboneTokenFileUnusable
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone, instance: "a:9201", token: prometheus }
+            exp_annotations:
+              summary: "The file of the token prometheus on a:9201 is missing, empty or invalid. Writes with an unknown token get 503."
+              runbook: docs/runbook.md#herringbonetokenfileunusable
 
   - name: HerringboneSamplesRejected
     interval: 1m
@@ -732,7 +750,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 failed to reload its configuration file and will fail to restart."
+              summary: "a:9201 failed to reload its configuration or rule files and will fail to restart."
               runbook: docs/runbook.md#herringboneconfigurationwrong
 
   - name: HerringboneOpenToAll

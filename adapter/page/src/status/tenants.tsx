@@ -200,7 +200,7 @@ function Tokens({ changes, changed }: Changes) {
     { name: 'Permissions', cell: (t) => t.rights.join(', ') },
     { name: 'Series', cell: (t) => (t.selectors ? <code>{t.selectors.join(' or ')}</code> : 'All') },
     { name: 'Expires', key: (t) => t.expires ?? Infinity, cell: (t) => (t.expires ? <Time at={new Date(t.expires * 1000).toISOString()} /> : 'Never') },
-    { name: '', cell: (t) => <><button type="button" onClick={() => setEditing(t)}>Edit selectors</button> <button type="button" onClick={() => revoke(t)}>Revoke</button></> },
+    { name: '', cell: (t) => t.id.startsWith('declared:') ? 'Declared in the configuration' : <><button type="button" onClick={() => setEditing(t)}>Edit selectors</button> <button type="button" onClick={() => revoke(t)}>Revoke</button></> },
   ];
   return (
     <section className="panel">
