@@ -4,6 +4,7 @@ import './query.js';
 import './sql.js';
 import './status.js';
 import './tenants.js';
+import './signout.js';
 import './alerts.js';
 import './budget.js';
 import './connection.js'; // The last one: it ends the node.

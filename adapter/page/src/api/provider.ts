@@ -134,7 +134,12 @@ export async function refresh(p: Provider, refreshToken: string): Promise<Tokens
   }
 }
 
+const isCognito = (p: Provider) => /\bcognito-idp\.[\w-]+\.amazonaws\./.test(new URL(p.issuer).hostname);
+
 /** endSessionURL returns the page that ends the user's session at the provider, if it has one. */
 export function endSessionURL(p: Provider, idToken: string): string | undefined {
-  return p.endSessionEndpoint && withParams(p.endSessionEndpoint, { client_id: p.clientId, id_token_hint: idToken, post_logout_redirect_uri: redirectURI() });
+  if (!p.endSessionEndpoint) return undefined;
+  // Cognito's endpoint has its own parameters instead of the standard ones.
+  if (isCognito(p)) return withParams(p.endSessionEndpoint, { client_id: p.clientId, logout_uri: redirectURI() });
+  return withParams(p.endSessionEndpoint, { client_id: p.clientId, id_token_hint: idToken, post_logout_redirect_uri: redirectURI() });
 }
