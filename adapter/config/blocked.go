@@ -1,6 +1,7 @@
 package config
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -15,6 +16,8 @@ import (
 type BlockedQuery struct {
 	// Regular expression that matches any part of the query's text.
 	Query string `yaml:"query,omitempty"`
+	// The whole text of a query, instead of a regular expression. It is stored as an equivalent query.
+	Literal string `yaml:"literal,omitempty"`
 	// UID of a Grafana dashboard.
 	Dashboard string `yaml:"dashboard,omitempty"`
 	// ID of a panel of that dashboard.
@@ -38,7 +41,7 @@ func (s TenantSettings) Blocked() ([]limits.BlockedQuery, error) {
 	}
 	var list []limits.BlockedQuery
 	for i, b := range s.BlockedQueries {
-		text, textErr := optionalPattern("query", b.Query)
+		text, textErr := optionalPattern("query", b.pattern())
 		agent, agentErr := optionalPattern("user_agent", b.UserAgent)
 		if err := errors.Join(b.validate(), textErr, agentErr); err != nil {
 			return nil, series.Errorf(series.ErrInvalid, "blocked_queries[%d]: %w", i, err)
@@ -52,8 +55,14 @@ func (b BlockedQuery) validate() error {
 	switch {
 	case b.Panel != "" && b.Dashboard == "":
 		return errors.New("panel requires dashboard, because other dashboards have panels with the same ID")
-	case b.Query == "" && b.Dashboard == "" && b.UserAgent == "":
-		return errors.New("set at least one of query, dashboard and user_agent")
+	case b.Literal != "" && b.Query != "":
+		return errors.New("set either literal to the text of a query, or query to a regular expression, but not both")
+	case b.Literal != "" && strings.TrimSpace(b.Literal) == "":
+		return errors.New("literal contains only whitespace")
+	case b.Literal != "" && len(b.pattern()) > maxBlockedText:
+		return fmt.Errorf("literal has %d bytes once it is quoted, but the limit is %d; match a part of it with query instead", len(b.pattern()), maxBlockedText)
+	case b.pattern() == "" && b.Dashboard == "" && b.UserAgent == "":
+		return errors.New("set at least one of literal, query, dashboard and user_agent")
 	case strings.TrimSpace(b.Reason) == "":
 		return errors.New("set a reason, which is shown to the caller")
 	case max(len(b.Dashboard), len(b.Panel)) > queries.MaxHeaderLength:
@@ -73,4 +82,45 @@ func optionalPattern(key, pattern string) (*regexp.Regexp, error) {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
 	return re, nil
+}
+
+var whitespace = regexp.MustCompile(`\s+`)
+
+// pattern returns the regular expression for a query's text. In a literal, any whitespace matches any other, because copying a
+// query from a web page changes its line breaks and indentation.
+func (b BlockedQuery) pattern() string {
+	if b.Literal == "" {
+		return b.Query
+	}
+	quoted := regexp.QuoteMeta(strings.TrimSpace(b.Literal))
+	return `^\s*` + whitespace.ReplaceAllLiteralString(quoted, `\s+`) + `\s*$`
+}
+
+// QuoteBlockedLiterals replaces each literal in a tenant's valid settings with a query. The key must not be stored: 0.7.0 would
+// ignore it, and then block either nothing or a whole dashboard.
+func QuoteBlockedLiterals(text json.RawMessage) (json.RawMessage, error) {
+	const key = "blocked_queries"
+	parsed, err := ParseTenantSettings(text)
+	if err != nil || len(parsed.BlockedQueries) == 0 {
+		return text, err
+	}
+	// The JSON is edited, because encoding parsed would change how the user has written the other settings.
+	var settings map[string]json.RawMessage
+	if err := json.Unmarshal(text, &settings); err != nil {
+		return nil, err
+	}
+	var entries []map[string]json.RawMessage
+	if err := json.Unmarshal(settings[key], &entries); err != nil {
+		return nil, err
+	}
+	for i, b := range parsed.BlockedQueries {
+		delete(entries[i], "literal")
+		if b.Literal != "" {
+			entries[i]["query"], _ = json.Marshal(b.pattern()) // Encoding a string cannot fail.
+		}
+	}
+	if settings[key], err = json.Marshal(entries); err != nil {
+		return nil, err
+	}
+	return json.Marshal(settings)
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -15,9 +16,38 @@ func TestInvalidBlockedQueries(t *testing.T) {
 		`{"panel": 7, "reason": "r"}`:     "panel requires dashboard",
 		`{"pattern": "a", "reason": "r"}`: "pattern",
 		`null`:                            "empty entry",
+
+		`{"literal": true, "query": "up", "reason": "r"}`:                 "not both",
+		`{"literal": " ", "reason": "r"}`:                                 "only whitespace",
+		`{"literal": "` + strings.Repeat(".", 3000) + `", "reason": "r"}`: "once it is quoted",
 	} {
 		if err := CheckTenantSettings([]byte(`{"blocked_queries": [` + entry + `]}`)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %s", entry, err, want)
+		}
+	}
+}
+
+func TestLiteralIsStoredAsAPattern(t *testing.T) {
+	for literal, blocks := range map[string]map[string]bool{
+		`sum(rate(shared[5m]))`:            {" sum(rate(shared[5m]))\n": true, `sum(rate(shared[5m])) > 1`: false, `-sum(rate(shared[5m]))`: false},
+		`shared{namespace=~"dev|up|prod"}`: {`sum by (group) (owner)`: false},
+		"a\r\n  / b ":                      {"a / b": true, "a\n/\tb": true},
+		`m{path=~"\\E\\ ü$1.*"}`:           {`m{path=~"\\E\\ ü$1x"}`: false},
+	} {
+		stored, err := QuoteBlockedLiterals(fmt.Appendf(nil, `{"retention": "90d", "blocked_queries": [{"query": "x.", "literal": null, "reason": "r"}, {"literal": %q, "reason": "r"}]}`, literal))
+		if err != nil || strings.Contains(string(stored), "literal") || !strings.Contains(string(stored), `"retention":"90d"`) {
+			t.Fatalf("stored %s, %v", stored, err)
+		}
+		settings, _ := StoredTenantSettings(stored)
+		list, err := settings.Blocked()
+		if err != nil || len(list) != 2 || list[0].Text.String() != "x." {
+			t.Fatalf("%s: %v, %v", stored, list, err)
+		}
+		blocks[literal] = true
+		for query, want := range blocks {
+			if list[1].Text.MatchString(query) != want {
+				t.Errorf("%s blocks %q: %v", list[1].Text, query, !want)
+			}
 		}
 	}
 }
