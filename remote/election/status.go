@@ -20,6 +20,7 @@ type Status struct {
 	LastWrite string    `json:"last_write"`
 	Failovers int       `json:"failovers"`
 	Selectors string    `json:"selectors,omitempty"` // See Scope.
+	Standbys  []Standby `json:"standbys"`
 }
 
 // Lister is the part of the catalog that List reads.
@@ -27,8 +28,8 @@ type Lister interface {
 	Elections(ctx context.Context, prefix string) (found map[string]catalog.Election, err error)
 }
 
-// List returns a tenant's elections, sorted by cluster. It reads the catalog, so all nodes return the same.
-func List(ctx context.Context, c Lister, t series.Tenant) ([]Status, error) {
+// List returns a tenant's elections from the catalog, sorted by cluster, with the standbys that some nodes have seen.
+func List(ctx context.Context, c Lister, t series.Tenant, nodes ...Standbys) ([]Status, error) {
 	list := []Status{}
 	for _, prefix := range Prefixes(t) {
 		entries, err := c.Elections(ctx, prefix)
@@ -39,6 +40,7 @@ func List(ctx context.Context, c Lister, t series.Tenant) ([]Status, error) {
 			s := Status{
 				Cluster: name, Elected: e.Elected, Previous: e.Previous, Renewed: time.Now().Add(-e.Silent).UTC(),
 				LastWrite: cmp.Or(e.Report.Outcome, "stored"), Failovers: e.Failovers,
+				Standbys: mergeStandbys(nodes, prefix+name, e.Elected),
 			}
 			if prefix == scopedPrefix(t) {
 				s.Selectors, s.Cluster, _ = strings.Cut(name, scopeEnd)

@@ -50,6 +50,8 @@ type cluster struct {
 	state
 	name    string
 	calling chan struct{} // Closed when the call in progress ends; nil without one.
+
+	standbys []Standby // The least recently seen first.
 }
 
 // NewTracker returns a tracker that knows no clusters.

@@ -34,7 +34,8 @@ func (t *pairDetector) hint(o *HATracker, tenant series.Tenant, key []byte) {
 			continue
 		}
 		if other := t.otherReplica(string(tenant)+"/"+label[0]+"="+string(cluster), string(replica)); other != "" && t.hinted.CompareAndSwap(false, true) {
-			t.log.Warn("storing samples from two replicas of the same Prometheus cluster; enable remote_write.ha_tracker to deduplicate them",
+			t.log.Warn("storing samples from two replicas of the same Prometheus cluster; enable remote_write.ha_tracker to deduplicate them, "+
+				"with a cluster_label whose value differs for each shard and Kubernetes cluster (see docs/sending/ha-deduplication.md)",
 				"cluster_label", label[0], "cluster", string(cluster), "replica_label", label[1], "replicas", []string{other, string(replica)})
 		}
 	}

@@ -79,6 +79,8 @@ type haSource struct {
 
 	// Whether at least one of its samples was stored or rejected. reportOutcomes sets them.
 	stored, rejected bool
+
+	dropped int64 // The samples and histograms that haFilter has removed.
 }
 
 // storesNothing reports whether the verdict excludes all samples of the source. That is so for every standby, except for a
@@ -252,6 +254,7 @@ func (f *haFilter) ofSeries(e *series.Entry) fate {
 		return w.reject(e, s.source.reason, e.Len(), func() string { return s.source.why })
 	case s.source.storesNothing():
 		w.result.Deduplicated.AddEntry(e)
+		s.source.dropped += int64(e.Samples + e.Histograms)
 		return dropped
 	}
 	// The key belongs to the caller, so the replica label is removed in a copy.
@@ -277,8 +280,10 @@ func (f *haFilter) ofItem(_ *series.Entry, it item) fate {
 	switch it.kind {
 	case kindSample:
 		deduplicated.Samples++
+		f.source.dropped++
 	case kindHistogram:
 		deduplicated.Histograms++
+		f.source.dropped++
 	default:
 		deduplicated.Exemplars++
 	}
@@ -354,6 +359,19 @@ func (p *Pipeline) reportOutcomes(ctx context.Context, w *pendingWrite, err erro
 		p.tracker.Report(context.WithoutCancel(ctx), s.vote, s.outcome(err))
 	}
 }
+
+// recordStandbys lists the standbys of a write that returns err to its client.
+func (p *Pipeline) recordStandbys(w *pendingWrite, err error) {
+	for _, s := range w.haSources {
+		if err != nil {
+			s.dropped = 0 // The client still has the samples.
+		}
+		p.tracker.RecordStandby(s.vote, s.dropped)
+	}
+}
+
+// Standbys returns a tenant's standbys that have recently written to this node.
+func (p *Pipeline) Standbys(t series.Tenant) election.Standbys { return p.tracker.Standbys(t) }
 
 // outcome returns the report for a write that ended with err. One stored sample shows that the replica works, so it
 // outweighs any number of rejected ones.

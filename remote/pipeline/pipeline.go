@@ -186,6 +186,7 @@ func (p *Pipeline) Write(ctx context.Context, write Write) (series.Written, erro
 		err = w.deferred
 	}
 	p.account(w, err)
+	p.recordStandbys(w, err)
 	result := w.result
 	if w.reset(); w.size() <= maxPooled {
 		p.pool.Put(w)
