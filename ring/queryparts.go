@@ -46,11 +46,7 @@ func (r *Ring) AddressOfReplica(ctx context.Context) (bool, error) {
 // QueryPartHandler serves QueryPartPath on the node with the given ID and query pool. It rejects calls from other pools, and
 // calls that are meant for an earlier owner of the address, which may have belonged to another cluster.
 func QueryPartHandler(id, pool string, serve http.HandlerFunc) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if req.Header.Get(headerTo) != id {
-			http.Error(w, "this address now belongs to a different node", http.StatusMisdirectedRequest)
-			return
-		}
+	return AddressedTo(id, func(w http.ResponseWriter, req *http.Request) {
 		if req.Header.Get(headerQueryPool) != pool {
 			http.Error(w, "the node belongs to a different query pool", http.StatusMisdirectedRequest)
 			return

@@ -27,7 +27,7 @@ func newShardedCluster(t *testing.T, catalog string, shards, replicas int) *shar
 	c := &shardedCluster{t: t, shards: make([][]*runningNode, shards), listen: map[*runningNode]string{}}
 	bucket := overS3(storagetest.StartS3(t).URL, "sharded")
 	cert, key := filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
-	servertest.MakeCertificate(t, cert, key)
+	servertest.MakeCertificate(t, cert, key, "*.nodes.test")
 	member := func(name, settings string) *runningNode {
 		listen := freeAddress(t)
 		n := newNode(t, onPostgres(catalog, name)+bucket+fmt.Sprintf(

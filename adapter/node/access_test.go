@@ -27,7 +27,7 @@ func guarded(t *testing.T, mode access.Mode) (r *routes, token func(who string, 
 	r.auth.Connect(notes)
 	r.access = &access.API{Gate: r.auth, Stored: func() []series.Tenant { return []series.Tenant{"azure", "crimson"} }}
 	r.queries = &queries.HTTP{
-		Tracker: queries.NewTracker(), Names: queries.NewNames(), Tenant: access.TenantID,
+		Names: queries.NewNames(), Tenant: access.TenantID,
 		Metrics: func(_ context.Context, t series.Tenant) ([]string, error) { return []string{"of_" + string(t)}, nil },
 	}
 	g := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "samples"}, []string{"tenant"})

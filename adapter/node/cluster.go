@@ -71,11 +71,12 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 		o.Handler = n.rulePeers.connect(ring.NewClient(o.Dial, 0), serveShared(n.cfg, trust != nil))
 	}
 	if c.Replicas > 1 {
-		o.Handler = n.prepareQueryParts(ctx, trust, o.Handler)
+		o.Handler = n.preparePeerRoutes(ctx, trust, o.Handler)
 	}
 	if n.ring, err = ring.Open(ctx, o); err != nil {
 		return err
 	}
+	n.connectDiagnostics(o.Self.Name, trust)
 	if c.Replicas > 1 { // Nodes that only share a catalog do not see the same samples.
 		n.parts.peers = n.ring.QueryPeers(trust.dial)
 	}

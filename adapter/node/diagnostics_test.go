@@ -123,6 +123,11 @@ func (x diagnosed) rejections() {
 	}
 	x.matches(x.ok(x.other, list, ""), `"examples":\[\]`)
 	x.status("restricted", x.call(x.restricted, list, ""), "403")
+	for _, route := range []string{"rejected_samples", "active_queries", "top_queries", "ha_tracker"} {
+		request := "GET /api/v1/status/" + route + "?scope=cluster"
+		x.ok(x.whole, request, "")
+		x.status(route, x.call(x.restricted, request, ""), "403") // Peers are not told about selectors.
+	}
 	x.matches(x.serverLog(), `WARN msg="rejected samples".*metric=orders.*delta`)
 }
 
@@ -136,6 +141,7 @@ func (x diagnosed) blocking() {
 	block(`{"dashboard": "shop", "panel": 7, "user_agent": "^Vec", "reason": "ask Ada"}`)
 	authenticated := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Header.Set("Authorization", "Bearer "+x.whole)
+		r.Header.Set("X-Rule-Uid", "not-exempt")
 		x.root.ServeHTTP(w, r)
 	})
 	for pattern, reads := range readRequests(x.t) {
@@ -145,6 +151,9 @@ func (x diagnosed) blocking() {
 		}
 	}
 	x.ok(x.other, instantRequest("m"), "")
+	x.matches(x.serverLog(), `"query blocked".*grafana_rule=not-exempt`)
+	x.matches(x.ok(x.operator, "POST /api/v1/admin/tenants", `{"name": "pasted", "settings": {"blocked_queries": [{"literal": "up", "reason": "r"}]}}`),
+		regexp.QuoteMeta(`[{"query":"^\\s*up\\s*$","reason":"r"}]`))
 
 	block(`{"dashboard": "shop", "panel": 8, "reason": "another panel"}`, `{"query": "kafka", "reason": "by text"}`)
 	x.ok(x.whole, instantRequest("m"), "")

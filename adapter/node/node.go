@@ -99,6 +99,7 @@ type node struct {
 	credentials server.Credentials
 	sqlClients  sqlClients
 	parts       queryParts
+	forPeers    queryListener
 
 	queryMemory *queries.Budget // What all queries share; nil until it is open.
 	tracker     *queries.Tracker
@@ -199,6 +200,7 @@ func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVa
 	n.metrics, n.selfMetrics = newMetrics(n.registry, n.life), telemetry.NewMetrics(n.registry)
 	n.routes = &routes{life: n.life, metrics: n.metrics, gatherer: n.gatherer, admin: o.AdminAPI, queries: n.queriesHTTP(), auth: gate, access: n.accessAPI()}
 	n.routes.rejected, gate.DeniedWrite = rejected.NewList(log), n.routes.recordDeniedWrite
+	n.routes.diagnostics = n.newDiagnostics()
 	n.tracker.Log = queries.NewLog(log)
 	gate.Issuers = access.NewIssuers(n.registry, log)
 	gate.Declared = access.NewDeclaredTokens(n.registry, log)
@@ -349,7 +351,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })
 		}
 		n.life.enter(phaseReady)
-		n.loop(loops, g, n.acceptQueryParts)
+		n.loop(loops, g, n.servePeers)
 		n.log.Info("ready", "address", n.server.Address(), "after", time.Since(n.started).Round(time.Millisecond))
 		if n.ring.AwaitRemoval(ctx) {
 			stopServing()

@@ -18,54 +18,57 @@ import (
 type queryParts struct {
 	peers   *ring.QueryPeers // nil outside a cluster.
 	handler http.Handler     // nil if the node accepts no parts.
-	// A replica serves handler on its existing listener. Any other node listens on this address.
-	listen     string
+}
+
+// queryListener is the cluster address of a query node. A replica serves the same routes on the listener of its ring.
+type queryListener struct {
+	address    string // Empty if the node has no such listener.
+	handler    http.Handler
 	trust      *certReloader
 	serverName string // See member.QueryEndpoint.
 }
 
-// prepareQueryParts decides whether a node of a cluster accepts parts. It returns the handler for its cluster address, which
-// passes all other requests to next.
-func (n *node) prepareQueryParts(ctx context.Context, trust *certReloader, next http.Handler) http.Handler {
-	c, replica := n.cfg.Cluster, n.cfg.Roles.Has(config.Ingest)
+// preparePeerRoutes returns the handler for a node's cluster address. It serves diagnostics and, if the node accepts them,
+// parts of queries. A replica passes all other requests to next.
+func (n *node) preparePeerRoutes(ctx context.Context, trust *certReloader, next http.Handler) http.Handler {
+	c, replica, servesQueries := n.cfg.Cluster, n.cfg.Roles.Has(config.Ingest), n.cfg.Roles.Has(config.Query)
 	// The default address is for a replica: nodes without the ingest role may share a host with one, or with each other.
-	if !n.cfg.Roles.Has(config.Query) || !replica && c.Listen == config.Default().Cluster.Listen {
-		return next
-	}
-	if n.cfg.Query.SplitMinSamples == 0 || !n.cfg.Query.Columnar {
+	hasOwnAddress := c.Listen != config.Default().Cluster.Listen
+	if listens := replica || servesQueries && hasOwnAddress; !listens {
 		return next
 	}
 	if err := server.CheckInternal(ctx, c.Listen, trust != nil, c.Insecure); err != nil {
-		n.log.Info("this node does not evaluate parts of other nodes' queries, which requires cluster certificates, cluster.insecure or a loopback address", "address", c.Listen)
+		n.log.Info("this node does not evaluate parts of other nodes' queries or share its diagnostics, which requires cluster certificates, cluster.insecure or a loopback address", "address", c.Listen)
 		return next
 	}
 	mux := http.NewServeMux()
-	mux.Handle("POST "+ring.QueryPartPath, ring.QueryPartHandler(n.dir.Node, c.QueryPool, func(w http.ResponseWriter, r *http.Request) { n.promql.Load().ServePart(w, r) }))
-	if n.parts.handler = mux; replica {
+	mux.Handle("POST "+ring.DiagnosticsPath, ring.AddressedTo(n.dir.Node, n.servePeerDiagnostics))
+	if splits := n.cfg.Query.SplitMinSamples != 0 && n.cfg.Query.Columnar; servesQueries && splits {
+		n.parts.handler = ring.QueryPartHandler(n.dir.Node, c.QueryPool, func(w http.ResponseWriter, r *http.Request) { n.promql.Load().ServePart(w, r) })
+		mux.Handle("POST "+ring.QueryPartPath, n.parts.handler)
+	}
+	if replica {
 		mux.Handle("/", next)
 	} else {
-		n.parts.listen, n.parts.trust, n.parts.serverName = c.Listen, trust, trust.serverName(c.Address())
+		n.forPeers = queryListener{address: c.Listen, handler: mux, trust: trust, serverName: trust.serverName(c.Address())}
 	}
 	return mux
 }
 
-// acceptQueryParts offers this node to its peers until ctx ends. A node that cannot listen keeps running, because its
+// servePeers offers this node to its peers until ctx ends. A node that cannot listen keeps running, because its
 // configuration may be a copy of a replica's.
-func (n *node) acceptQueryParts(ctx context.Context) error {
-	switch {
-	case n.parts.handler == nil:
-		return nil
-	case n.parts.listen == "":
+func (n *node) servePeers(ctx context.Context) error {
+	if n.forPeers.address == "" {
 		n.announceQueryParts(ctx)
 		return nil
 	}
-	if err := n.listenForQueryParts(ctx); err != nil && ctx.Err() == nil {
-		n.log.Warn("this node does not evaluate parts of other nodes' queries; give it its own cluster.listen address", "err", err)
+	if err := n.listenForPeers(ctx); err != nil && ctx.Err() == nil {
+		n.log.Warn("this node does not evaluate parts of other nodes' queries or share its diagnostics; give it its own cluster.listen address", "err", err)
 	}
 	return nil
 }
 
-func (n *node) listenForQueryParts(ctx context.Context) error {
+func (n *node) listenForPeers(ctx context.Context) error {
 	var taken bool
 	n.retry(ctx, "reading cluster membership", func(ctx context.Context) (err error) {
 		taken, err = n.ring.AddressOfReplica(ctx)
@@ -74,19 +77,23 @@ func (n *node) listenForQueryParts(ctx context.Context) error {
 	if taken {
 		return errors.New("a replica has the same cluster address")
 	}
-	l, err := listenFor(ctx, n.parts.listen, n.parts.trust)
+	l, err := listenFor(ctx, n.forPeers.address, n.forPeers.trust)
 	if err != nil {
 		return err
 	}
-	s := &http.Server{Handler: n.parts.handler, ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(n.log.Handler(), slog.LevelDebug)}
+	s := &http.Server{Handler: n.forPeers.handler, ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(n.log.Handler(), slog.LevelDebug)}
 	defer s.Close()
 	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
+	n.retry(ctx, "announcing the cluster address of this node", func(ctx context.Context) error { return n.ring.AnnounceAddress(ctx, n.forPeers.serverName) })
 	n.announceQueryParts(ctx)
 	return fmt.Errorf("serve cluster.listen: %w", s.Serve(l))
 }
 
 func (n *node) announceQueryParts(ctx context.Context) {
-	n.retry(ctx, "announcing this node for split queries", func(ctx context.Context) error { return n.ring.AnnounceQueryParts(ctx, n.parts.serverName) })
+	if n.parts.handler == nil {
+		return
+	}
+	n.retry(ctx, "announcing this node for split queries", func(ctx context.Context) error { return n.ring.AnnounceQueryParts(ctx, n.forPeers.serverName) })
 }
 
 // retry calls try until it succeeds or ctx ends.

@@ -6,37 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 
 	"herringbone/adapter/access"
-	"herringbone/internal/envelope"
 	"herringbone/remote"
 	"herringbone/remote/rejected"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
 
-// This file serves the examples of rejected writes, and records those that never reach the write handler.
-
-// maxListedRejections bounds the response for an administrator of many tenants.
-const maxListedRejections = 1000
-
-// serveRejected is GET /api/v1/status/rejected_samples. A request that was not authenticated can claim any tenant, so only
-// administrators see its example.
-func (r *routes) serveRejected(w http.ResponseWriter, req *http.Request) {
-	tenants, err := access.TenantFilter(req.Context())
-	if err != nil {
-		refuse(err).ServeHTTP(w, req)
-		return
-	}
-	operator := access.IsOperator(req.Context())
-	list := r.rejected.Recent(func(t series.Tenant) bool {
-		wantsAllTenants, hasNoTenant := tenants == nil, t == ""
-		shownToOperator := operator && (wantsAllTenants || hasNoTenant)
-		return shownToOperator || slices.Contains(tenants, t)
-	})
-	envelope.Write(w, http.StatusOK, envelope.Success(map[string]any{"examples": list[:min(len(list), maxListedRejections)]}))
-}
+// This file records the rejected writes that never reach the write handler.
 
 func callerName(r *http.Request) string {
 	c, _ := access.CallerOf(r.Context()) // An unknown caller has no name.

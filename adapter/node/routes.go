@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/common/version"
 
 	"herringbone/adapter/access"
+	"herringbone/adapter/diagnostics"
 	"herringbone/adapter/page"
 	"herringbone/internal/envelope"
 	"herringbone/remote"
@@ -71,6 +72,8 @@ type routes struct {
 	origins  http.CrossOriginProtection
 	api      atomic.Pointer[api]
 	calls    sync.RWMutex // Read-locked by each call of the store's handlers; see drain.
+
+	diagnostics *diagnostics.Service
 
 	lifecycle, backupAPI bool // Enable reloads and backups even if admin is false.
 }
@@ -151,7 +154,7 @@ func (r *routes) table() []route {
 		{"/api/v1/sql", forSeriesReaders, sql}, // Whether it may delete is asked when it does.
 		{"GET /api/v1/status/nodes", forWatchers, r.whenReady(func(a *api) http.Handler { return a.nodes })},
 		{"GET /api/v1/status/ha_tracker", forReaders, r.whenReady(func(a *api) http.Handler { return a.elections })},
-		{"GET /api/v1/status/rejected_samples", forReadersOf, r.whenOpen(func(*api) http.Handler { return http.HandlerFunc(r.serveRejected) })},
+		{"GET /api/v1/status/rejected_samples", forReadersOf, r.whenOpen(func(*api) http.Handler { return r.diagnostics.RejectedWrites() })},
 		{"GET /api/v1/status/compactor", forWatchers, r.whenReady(func(a *api) http.Handler { return a.compactor })},
 	}
 	for _, path := range remote.Paths() {
@@ -240,10 +243,10 @@ func (r *routes) acting() []route {
 
 // running is what is known of running and past queries.
 func (r *routes) running() []route {
-	cancel := r.queries.Cancel()
+	cancel := r.diagnostics.CancelQuery()
 	list := []route{{"POST /api/v1/admin/queries/{id}/cancel", forAdmins, r.sameOrigin(r.whenAdmin(func(*api) http.Handler { return cancel }))}}
 	for path, h := range map[string]http.Handler{
-		"active_queries": r.queries.Active(), "top_queries": r.queries.Top(), "metric_names_stats": r.queries.Usage(),
+		"active_queries": r.diagnostics.ActiveQueries(), "top_queries": r.diagnostics.TopQueries(), "metric_names_stats": r.queries.Usage(),
 	} {
 		list = append(list, route{"GET /api/v1/status/" + path, forReaders, http.MaxBytesHandler(r.whenReady(func(*api) http.Handler { return h }), maxForm)})
 	}

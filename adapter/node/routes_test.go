@@ -16,6 +16,7 @@ import (
 	"github.com/google/pprof/profile"
 
 	"herringbone/adapter/access"
+	"herringbone/adapter/diagnostics"
 	"herringbone/storage/queries"
 )
 
@@ -71,7 +72,7 @@ func TestProfileOutlastsTimeouts(t *testing.T) {
 // own name.
 func newRoutes(admin bool) *routes {
 	l, reg := new(life), newRegistry()
-	return &routes{life: l, metrics: newMetrics(reg, l), gatherer: reg, admin: admin, auth: &access.Authenticator{}, access: &access.API{}, queries: &queries.HTTP{}}
+	return &routes{life: l, metrics: newMetrics(reg, l), gatherer: reg, admin: admin, auth: &access.Authenticator{}, access: &access.API{}, queries: &queries.HTTP{}, diagnostics: &diagnostics.Service{Tracker: queries.NewTracker()}}
 }
 
 func says(text string) http.Handler {

@@ -72,7 +72,7 @@ func (n *node) openServices() error {
 		identity: http.HandlerFunc(n.serveIdentity),
 		backup:   http.HandlerFunc(n.serveBackup), forget: http.HandlerFunc(n.ring.ServeForget), shards: http.HandlerFunc(n.ring.ServeShards),
 	}
-	a.elections = http.HandlerFunc(n.serveElections)
+	a.elections = http.HandlerFunc(n.routes.diagnostics.ServeElections)
 	if n.compactor != nil {
 		a.compactor, a.maintenance = compactor.JSON(n.compactor.Status), n.compactor.Maintenance()
 	}
@@ -190,11 +190,10 @@ func (n *node) deleteSeries(s *storage.Store) func(context.Context, series.Tenan
 	}
 }
 
-// queriesHTTP serves running and past queries. It is not called before the store is open.
+// queriesHTTP serves the usage of metrics. It is not called before the store is open.
 func (n *node) queriesHTTP() *queries.HTTP {
 	return &queries.HTTP{
-		Tracker: n.tracker, Names: n.askedFor,
-		Tenant: access.TenantID, Viewer: queryViewer,
+		Names: n.askedFor, Tenant: access.TenantID,
 		Past: func(ctx context.Context, t series.Tenant, from int64, fn func(*usage.Day) error) error {
 			return n.usage.Each(ctx, []series.Tenant{t}, from, series.Day(time.Now().UnixMilli()), fn)
 		},

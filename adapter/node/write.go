@@ -6,9 +6,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/internal/envelope"
 	"herringbone/remote"
-	"herringbone/remote/election"
 )
 
 // openWrite creates the handler of all write protocols. It lasts as long as the node; reloads only change its settings.
@@ -46,18 +44,4 @@ func writeOptions(c config.Config) (remote.Options, error) {
 		return remote.Options{}, err
 	}
 	return c.WriteOptions(limit)
-}
-
-// serveElections is GET /api/v1/status/ha_tracker.
-func (n *node) serveElections(w http.ResponseWriter, r *http.Request) {
-	var list []election.Status
-	t, err := access.TenantID(r)
-	if err == nil {
-		list, err = election.List(r.Context(), n.dir.Catalog, t)
-	}
-	if err != nil {
-		refuse(err).ServeHTTP(w, r)
-		return
-	}
-	envelope.Write(w, http.StatusOK, envelope.Success(list).Sorted())
 }

@@ -15,6 +15,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/internal/work"
+	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -37,12 +38,14 @@ type Sender struct {
 	Agent  string        `json:"user_agent,omitempty"`
 	Caller string        `json:"caller,omitempty"` // The name of a token or a user.
 	Path   string        `json:"path,omitempty"`
+	// ForwardedFor is unverified. An example has the value of its latest request.
+	ForwardedFor string `json:"forwarded_for,omitempty"`
 }
 
 // SenderOf returns the sender of a request, without a tenant. It omits the query string, which can contain a token.
 func SenderOf(r *http.Request) Sender {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
-	return Sender{Client: host, Agent: r.UserAgent(), Path: r.URL.Path}
+	return Sender{Client: host, Agent: r.UserAgent(), Path: r.URL.Path, ForwardedFor: queries.ForwardedFor(r.Header)}
 }
 
 // Example stands for the rejections that have the same sender, reason and metric.
@@ -58,6 +61,7 @@ type Example struct {
 	Samples  int64     `json:"samples"` // 0 if whole requests were rejected.
 	First    time.Time `json:"first"`
 	Last     time.Time `json:"last"`
+	Nodes    []string  `json:"nodes,omitempty"` // Only in the list of a whole cluster.
 
 	logged time.Time
 }
@@ -123,7 +127,7 @@ func (l *List) record(from Sender, status int, r series.Rejection) *Example {
 	}
 	list := l.byTenant[owner]
 	e := &Example{Sender: from, Reason: r.Reason, Metric: metric, Remedy: remedies[r.Reason], First: now}
-	same := func(old *Example) bool { return old.Reason == r.Reason && old.Metric == metric && old.Sender == from }
+	same := func(old *Example) bool { return old.key() == e.key() }
 	if i := slices.IndexFunc(list, same); i >= 0 {
 		e = list[i]
 		list = slices.Delete(list, i, i+1)
@@ -131,6 +135,7 @@ func (l *List) record(from Sender, status int, r series.Rejection) *Example {
 		list = evict(list)
 	}
 	e.Message, e.Status, e.Last = shorten(r.Example), status, now
+	e.ForwardedFor = from.ForwardedFor
 	e.Requests++
 	e.Samples += int64(r.Count)
 	l.byTenant[owner] = append(list, e)
@@ -191,7 +196,7 @@ func (l *List) write(e *Example) {
 	}
 	l.log.Log(context.Background(), level, "rejected samples", "tenant", string(e.Tenant), "reason", string(e.Reason), "metric", e.Metric,
 		"client", e.Client, "user_agent", e.Agent, "caller", e.Caller, "path", e.Path, "status", e.Status,
-		"requests", e.Requests, "samples", e.Samples, "example", e.Message, "remedy", e.Remedy)
+		"requests", e.Requests, "samples", e.Samples, "example", e.Message, "remedy", e.Remedy, "forwarded_for", e.ForwardedFor)
 }
 
 // Recent returns the examples whose tenant is visible, newest first.
@@ -210,7 +215,7 @@ func (l *List) Recent(visible func(series.Tenant) bool) []Example {
 		}
 	}
 	l.mu.Unlock()
-	slices.SortFunc(found, func(a, b Example) int { return b.Last.Compare(a.Last) })
+	slices.SortFunc(found, newestFirst)
 	return found
 }
 

@@ -70,6 +70,8 @@ type Member struct {
 	queryPool  string                     // See About.QueryPool.
 	queryNodes atomic.Pointer[queryNodes] // nil before it has joined.
 
+	running atomic.Pointer[[]catalog.Description] // All nodes at the last heartbeat; nil before it has joined.
+
 	duties sync.Map // *Duty by name.
 
 	inCluster bool // It asks other nodes of its cluster for what they have in memory.
@@ -208,6 +210,7 @@ func (m *Member) findOthers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	m.running.Store(&nodes)
 	m.repairAbout(ctx, nodes)
 	var peers queryNodes
 	for _, d := range nodes {
@@ -364,6 +367,8 @@ type About struct {
 	StoreFormat series.StoreFormat `json:"store_format,omitempty"`
 	// AllowedFormat is the highest that its configuration allows, which is at most StoreFormat.
 	AllowedFormat series.StoreFormat `json:"allowed_format,omitempty"`
+	// Endpoint is set if the node listens on its cluster address without being a replica. Releases up to 0.7.0 omit it.
+	Endpoint *QueryEndpoint `json:"endpoint,omitempty"`
 	// QueryParts is set if the node accepts parts of split queries.
 	QueryParts *QueryEndpoint `json:"query_parts,omitempty"`
 	// QueryPool names the nodes with which it splits queries. It is empty for the default pool, and releases up to 0.5.0 omit it.

@@ -2,7 +2,7 @@ package member
 
 import "context"
 
-// QueryEndpoint is where a node accepts parts of queries.
+// QueryEndpoint is where a node accepts parts of queries, or requests for diagnostics.
 type QueryEndpoint struct {
 	ID      string `json:"id"` // See Options.ID.
 	Address string `json:"address"`

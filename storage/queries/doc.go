@@ -10,7 +10,9 @@
 //	usage.go    what ended queries took, by text, over the last hour, and which
 //	            metrics were asked for since the start
 //	unused.go   the reads and the cost of each metric over days
-//	http.go     all of it as JSON
+//	http.go     the usage of metrics as JSON
+//	progress.go running queries as JSON
+//	ranking.go  the most expensive queries of one or more nodes
 //
 // Ended queries are summed up by text: a list of the last ones would hold a minute of a busy
 // dashboard.

@@ -2,6 +2,7 @@ package queries
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -129,9 +130,9 @@ func TestNames(t *testing.T) {
 }
 
 // server serves an HTTP whose tenant is a header.
-func server(t *testing.T, tracker *Tracker) func(method, tenant, path string) (int, string) {
+func server(t *testing.T) func(method, tenant, path string) (int, string) {
 	h := &HTTP{
-		Tracker: tracker, Names: NewNames(),
+		Names:   NewNames(),
 		Tenant:  func(r *http.Request) (series.Tenant, error) { return series.ParseTenant(r.Header.Get("X-Tenant")) },
 		Metrics: func(context.Context, series.Tenant) ([]string, error) { return []string{"up", "down"}, nil },
 	}
@@ -148,10 +149,7 @@ func server(t *testing.T, tracker *Tracker) func(method, tenant, path string) (i
 	h.Names.AskedFor("a", "up")
 	meter.RecordMetricRead("a", "u.*", true)
 	mux := http.NewServeMux()
-	mux.Handle("GET /active", h.Active())
-	mux.Handle("GET /top", h.Top())
 	mux.Handle("GET /names", h.Usage())
-	mux.Handle("POST /{id}/cancel", h.Cancel())
 	return func(method, tenant, path string) (int, string) {
 		r, w := httptest.NewRequestWithContext(t.Context(), method, path, nil), httptest.NewRecorder()
 		r.Header.Set("X-Tenant", tenant)
@@ -163,7 +161,7 @@ func server(t *testing.T, tracker *Tracker) func(method, tenant, path string) (i
 // Nobody sees or ends the queries of another tenant.
 func TestTenantsAreApart(t *testing.T) {
 	tracker := NewTracker()
-	ask := server(t, tracker)
+	ask := server(t)
 	run(tracker, Query{Tenants: series.TenantSet{"a"}, Kind: SQL, Text: "ended secret"}, 0, 0, nil)
 	b, err := NewBudget(BudgetOptions{Size: MinMemory, Wait: time.Second})
 	if err != nil {
@@ -177,35 +175,32 @@ func TestTenantsAreApart(t *testing.T) {
 		t.Fatal(err)
 	}
 	Of(ctx).Read(7)
-	for path, part := range map[string]string{"/active": `"running secret"`, "/top": `"ended secret"`, "/names": `{"metric":"up","reads":1`} {
-		if code, text := ask("GET", "a", path); code != http.StatusOK || !strings.Contains(text, part) {
-			t.Errorf("%s of a: %d %s, want %s", path, code, text, part)
+	for tenant, isOwner := range map[series.Tenant]bool{"a": true, "b": false} {
+		code, names := ask("GET", string(tenant), "/names")
+		lists, err := json.Marshal([]any{tracker.Progress(ViewerOf(tenant)), tracker.Top(ViewerOf(tenant), bySeconds, Window, 10)})
+		if err != nil || code != http.StatusOK {
+			t.Fatal(code, err)
 		}
-		if code, text := ask("GET", "b", path); code != http.StatusOK || strings.Contains(text, part) {
-			t.Errorf("%s of b: %d %s", path, code, text)
+		for _, part := range []string{`"running secret"`, `"ended secret"`, `{"metric":"up","reads":1`, `"samples":7,"rows":0,"memory_bytes":100`} {
+			if text := names + string(lists); strings.Contains(text, part) != isOwner {
+				t.Errorf("%s sees %s: %v, in %s", tenant, part, !isOwner, text)
+			}
 		}
 	}
-	if _, text := ask("GET", "a", "/active"); !strings.Contains(text, `"samples":7,"rows":0,"memory_bytes":100`) {
-		t.Errorf("progress: %s", text)
+	if tracker.Cancel(ViewerOf("b"), r.ID) || ctx.Err() != nil {
+		t.Errorf("b cancels the query of a: %v", ctx.Err())
 	}
-	cancel := fmt.Sprintf("/%d/cancel", r.ID)
-	if code, text := ask("POST", "b", cancel); code != http.StatusNotFound || ctx.Err() != nil {
-		t.Errorf("b cancels the query of a: %d %s, %v", code, text, ctx.Err())
-	}
-	if code, text := ask("POST", "a", cancel); code != http.StatusOK || !errors.Is(context.Cause(ctx), ErrCancelled) {
-		t.Errorf("a cancels its query: %d %s, %v", code, text, context.Cause(ctx))
+	if !tracker.Cancel(ViewerOf("a"), r.ID) || !errors.Is(context.Cause(ctx), ErrCancelled) {
+		t.Errorf("a cancels its query: %v", context.Cause(ctx))
 	}
 }
 
 func TestBadParameters(t *testing.T) {
-	ask := server(t, NewTracker())
-	for _, path := range []string{"/top?by=x", "/top?window=2h", "/top?window=-1m", "/top?limit=-1", "/names?limit=x", "/names?days=x", "/names?le=1000000"} {
+	ask := server(t)
+	for _, path := range []string{"/names?limit=x", "/names?days=x", "/names?le=1000000"} {
 		if code, text := ask("GET", "a", path); code != http.StatusBadRequest || !strings.Contains(text, "bad_data") {
 			t.Errorf("%s: %d %s", path, code, text)
 		}
-	}
-	if code, _ := ask("POST", "a", "/x/cancel"); code != http.StatusBadRequest {
-		t.Errorf("cancel x: %d", code)
 	}
 	if code, text := ask("GET", "a", "/names?le=0"); code != http.StatusOK || !strings.Contains(text, "down") || strings.Contains(text, "up") {
 		t.Errorf("what nobody reads: %d %s", code, text)

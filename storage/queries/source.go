@@ -5,11 +5,13 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 
 	"herringbone/internal/human"
 )
 
-// Source says where a query came from. Agent, Dashboard and Panel are request headers, which a client can forge.
+// Source says where a query came from. Agent, Dashboard, Panel, GrafanaRule and ForwardedFor are request headers, which
+// a client can forge.
 type Source struct {
 	Client    string `json:"client,omitempty"` // The network address.
 	Agent     string `json:"user_agent,omitempty"`
@@ -18,6 +20,9 @@ type Source struct {
 	Dashboard string `json:"dashboard,omitempty"`
 	Panel     string `json:"panel,omitempty"`
 	RuleGroup string `json:"rule_group,omitempty"` // Only the node's own rules have one.
+
+	GrafanaRule  string `json:"grafana_rule,omitempty"` // The UID of a rule that Grafana evaluates.
+	ForwardedFor string `json:"forwarded_for,omitempty"`
 }
 
 // MaxHeaderLength is how many bytes of a header a Source retains.
@@ -41,8 +46,19 @@ func WithClient(next http.Handler) http.Handler {
 		s := SourceOf(r.Context())
 		s.Client, s.Agent = r.RemoteAddr, header("User-Agent")
 		s.Dashboard, s.Panel = header("X-Dashboard-Uid"), header("X-Panel-Id")
+		s.GrafanaRule, s.ForwardedFor = header("X-Rule-Uid"), ForwardedFor(r.Header)
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), sourceKey{}, s)))
 	})
+}
+
+// ForwardedFor returns the addresses that a request claims to have come from, for display only. Each proxy appends to the list,
+// so a long one loses its start, which the client controls.
+func ForwardedFor(h http.Header) string {
+	list := strings.Join(h.Values("X-Forwarded-For"), ", ")
+	if len(list) > MaxHeaderLength {
+		list = "…" + list[len(list)-MaxHeaderLength:]
+	}
+	return strings.ToValidUTF8(list, "")
 }
 
 // WithCaller adds the name of a user or a token to the source.
@@ -67,20 +83,28 @@ func (s *Source) owner() Source {
 	switch {
 	case s.RuleGroup != "":
 		return Source{RuleGroup: s.RuleGroup}
+	case s.GrafanaRule != "":
+		return Source{GrafanaRule: s.GrafanaRule}
 	case s.Dashboard != "":
 		return Source{Dashboard: s.Dashboard, Panel: s.Panel}
 	case s.User != "" || s.Token != "":
 		return Source{User: s.User, Token: s.Token}
 	}
 	host, _, _ := net.SplitHostPort(s.Client) // The port differs for each connection.
-	return Source{Client: host, Agent: s.Agent}
+	return Source{Client: host, Agent: s.Agent, ForwardedFor: s.ForwardedFor}
+}
+
+// withoutForwardedFor turns an owner into the key of its sum. A sum shows the latest claimed address, but is not divided by it.
+func (s Source) withoutForwardedFor() Source {
+	s.ForwardedFor = ""
+	return s
 }
 
 // LogAttributes returns the fields that are set, as arguments for a logger.
 func (s Source) LogAttributes() (attributes []any) {
 	for _, field := range [][2]string{
 		{"user", s.User}, {"token", s.Token}, {"dashboard", s.Dashboard}, {"panel", s.Panel}, {"rule_group", s.RuleGroup},
-		{"client", s.Client}, {"user_agent", s.Agent},
+		{"grafana_rule", s.GrafanaRule}, {"client", s.Client}, {"user_agent", s.Agent}, {"forwarded_for", s.ForwardedFor},
 	} {
 		if field[1] != "" {
 			attributes = append(attributes, slog.String(field[0], field[1]))

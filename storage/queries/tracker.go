@@ -126,6 +126,7 @@ func (r *Running) End(err error) {
 	r.cancel(nil)
 	took := now.Sub(r.Began).Seconds()
 	one := Sum{Source: r.Source, Count: 1, Seconds: took, Longest: took, Samples: r.Samples(), Rows: r.Rows(), Memory: r.memory.Peak()}
+	one.Last = seconds(now.UnixMilli())
 	if err != nil {
 		one.Failed = 1
 	}
@@ -145,7 +146,7 @@ func (r *Running) End(err error) {
 	}
 	if !r.nested {
 		one.Source = r.owner()
-		t.owners.at(now).add(sumKey{tenants: r.Tenants.String(), owner: one.Source}, r.Tenants, &one)
+		t.owners.at(now).add(sumKey{tenants: r.Tenants.String(), owner: one.Source.withoutForwardedFor()}, r.Tenants, &one)
 	}
 }
 
@@ -158,8 +159,8 @@ func (t *Tracker) Rejected(ctx context.Context, q Query, waited time.Duration, e
 
 // Viewer is a caller who lists or cancels queries. The zero value sees none.
 type Viewer struct {
-	Tenants series.TenantSet
-	All     bool // The caller has access to every tenant.
+	Tenants series.TenantSet `json:"tenants"`
+	All     bool             `json:"all"` // The caller has access to every tenant.
 }
 
 // ViewerOf returns a Viewer with access to the given tenants.

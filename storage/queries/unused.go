@@ -17,6 +17,7 @@ var notCounted = []string{
 	`Selectors without = or =~ on the metric name, such as {job="api"}, and the patterns .* and .+`,
 	"SQL on the exemplars table, and on the samples table without a simple condition on the metric name, such as =, IN or one LIKE",
 	"Reads on other nodes, unless the request has the days parameter, as the web UI does",
+	"The info metrics of an info() call whose first argument is empty",
 	"Queries that were blocked, or rejected before they ran",
 	"The Explore view, searches for metric names, the cardinality API, and selectors with " + ignoreUsageLabel,
 	"Queries and rules that run elsewhere: in Prometheus, on forwarded samples, or on Iceberg tables and Parquet files",

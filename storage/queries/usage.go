@@ -60,13 +60,16 @@ type Sum struct {
 	Failed  int64   `json:"failed"`
 	Seconds float64 `json:"seconds"`
 	Longest float64 `json:"longest_seconds"`
-	Samples int64   `json:"samples"`      // Read by PromQL.
-	Rows    int64   `json:"rows"`         // Returned by SQL.
-	Memory  int64   `json:"memory_bytes"` // The most that one had reserved.
+	Samples int64   `json:"samples"`       // Read by PromQL.
+	Rows    int64   `json:"rows"`          // Returned by SQL.
+	Memory  int64   `json:"memory_bytes"`  // The most that one had reserved.
+	Last    float64 `json:"last_finished"` // In seconds since 1970.
 }
 
 func (s *Sum) add(o *Sum) {
-	s.Source = o.Source
+	if o.Last >= s.Last {
+		s.Source, s.Last = o.Source, o.Last
+	}
 	s.Count += o.Count
 	s.Failed += o.Failed
 	s.Seconds += o.Seconds
@@ -205,14 +208,11 @@ func (s *sums) top(v Viewer, by Order, window time.Duration, n int, mergePanels 
 			}
 			all[k].add(one)
 			if mergePanels {
-				all[k].Source = k.owner
+				all[k].Source.Panel = ""
 			}
 		}
 	}
-	slices.SortFunc(top.Queries, func(a, b *Sum) int {
-		return cmp.Or(cmp.Compare(b.by(by), a.by(by)), cmp.Compare(a.Query, b.Query))
-	})
-	top.Queries = top.Queries[:min(n, len(top.Queries))]
+	top.keepGreatest(by, n)
 	return top
 }
 

@@ -1,0 +1,112 @@
+package ring
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"herringbone/ring/member"
+)
+
+// This file carries the requests of package adapter/diagnostics, which reach all shards and query pools.
+
+// DiagnosticsPath is where a node accepts them.
+const DiagnosticsPath = "/cluster/v1/diagnostics"
+
+// listPeersTimeout is short, because diagnostics are needed most during an outage.
+const listPeersTimeout = 2 * time.Second
+
+var (
+	errNoCluster     = errors.New("nodes that only share a catalog cannot reach each other")
+	errNoEndpoint    = errors.New("it has no cluster address; a query node needs its own cluster.listen")
+	errNoDiagnostics = errors.New("it runs an older version")
+)
+
+// AnnounceAddress tells the other nodes that this node, which is not a replica, listens on its cluster address.
+func (r *Ring) AnnounceAddress(ctx context.Context, serverName string) error {
+	return r.AnnounceEndpoint(ctx, member.QueryEndpoint{ID: r.opts.Self.ID, Address: r.opts.Self.Address, ServerName: serverName})
+}
+
+// AddressedTo rejects calls unless they are meant for the node with the given ID. An earlier owner of its address may have
+// belonged to another cluster.
+func AddressedTo(id string, serve http.HandlerFunc) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.Header.Get(headerTo) != id {
+			http.Error(w, "this address now belongs to a different node", http.StatusMisdirectedRequest)
+			return
+		}
+		serve(w, req)
+	})
+}
+
+// DiagnosticsPeers implements diagnostics.Peers.
+type DiagnosticsPeers struct {
+	ring *Ring
+	http *http.Client
+}
+
+// serverNameKey passes QueryEndpoint.ServerName from a request to its dialler.
+type serverNameKey struct{}
+
+// DiagnosticsPeers returns the peers of any node. Each result has its own connections.
+func (r *Ring) DiagnosticsPeers(dial func(ctx context.Context, address, serverName string) (net.Conn, error)) *DiagnosticsPeers {
+	return &DiagnosticsPeers{r, NewClient(func(ctx context.Context, address string) (net.Conn, error) {
+		serverName, _ := ctx.Value(serverNameKey{}).(string)
+		return dial(ctx, address, serverName)
+	}, 0)}
+}
+
+// List returns the other running nodes, and all replicas even if they are down, sorted by name. After an error, it still
+// returns the nodes that it last knew.
+func (p *DiagnosticsPeers) List(ctx context.Context) ([]member.Peer, error) {
+	ctx, cancel := context.WithTimeout(ctx, listPeersTimeout)
+	defer cancel()
+	peers, err := p.ring.RunningPeers(ctx)
+	if !p.ring.inCluster {
+		return peers, err
+	}
+	replicas, replicasErr := p.ring.known(ctx, func(Node) bool { return true })
+	for _, n := range replicas {
+		if n.Name != p.ring.opts.Self.Name {
+			peers = slices.DeleteFunc(peers, func(other member.Peer) bool { return other.Name == n.Name })
+			peers = append(peers, member.Peer{Name: n.Name, Writes: true, Endpoint: &member.QueryEndpoint{ID: n.ID, Address: n.Address}})
+		}
+	}
+	slices.SortFunc(peers, func(a, b member.Peer) int { return cmp.Compare(a.Name, b.Name) })
+	return peers, cmp.Or(err, replicasErr)
+}
+
+// Send returns the body of a node's response.
+func (p *DiagnosticsPeers) Send(ctx context.Context, to member.Peer, request []byte) (io.ReadCloser, error) {
+	if !p.ring.inCluster {
+		return nil, errNoCluster
+	}
+	if to.Endpoint == nil {
+		return nil, errNoEndpoint
+	}
+	ctx = context.WithValue(ctx, serverNameKey{}, to.Endpoint.ServerName)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+to.Endpoint.Address+DiagnosticsPath, bytes.NewReader(request))
+	if err != nil {
+		return nil, fmt.Errorf("invalid address: %w", err)
+	}
+	req.Header.Set(headerTo, to.Endpoint.ID)
+	resp, err := p.http.Do(req)
+	if err != nil {
+		return nil, errors.Unwrap(err) // Without the URL, which says http even with TLS.
+	}
+	switch resp.StatusCode {
+	case http.StatusOK:
+		return resp.Body, nil
+	case http.StatusNotFound: // Releases up to 0.7.0.
+		resp.Body.Close()
+		return nil, errNoDiagnostics
+	}
+	return nil, refusal(resp)
+}
