@@ -32,6 +32,35 @@ visit('queries that ended are listed and can be run again', 'status?show=queries
   await page.getByRole('region', { name: 'Result' }).getByText('shop-3').waitFor();
 });
 
+visit('diagnostics cover the cluster, and name the nodes that are missing', 'status', async (page) => {
+  const warning = 'node reader-1 is missing from the result';
+  const now = new Date().toISOString();
+  const standbys = [{ replica: '<b>shard-1</b>', dropped_samples: 50, last_seen: now }];
+  const ofCluster = {
+    active_queries: { queries: [{ id: '7@zone/reader', node: 'zone/reader', kind: 'promql', query: 'up', seconds: 1, samples: 0, memory_bytes: 0, forwarded_for: '192.0.2.7' }] },
+    ha_tracker: [{ cluster: 'eu', elected: 'a', renewed: now, last_write: 'stored', failovers: 0, standbys }],
+  };
+  await page.route(/scope=cluster/, async (route) => {
+    const data = ofCluster[new URL(route.request().url()).pathname.split('/').pop()] ?? { queries: [], examples: [] };
+    await route.fulfill({ json: { status: 'success', data, warnings: [warning] } });
+  });
+  await page.getByRole('button', { name: 'Queries', exact: true }).click();
+  await page.getByText(warning).nth(2).waitFor();
+  await page.getByText('on zone/reader · forwarded for (unverified): 192.0.2.7').waitFor();
+  await Promise.all([page.waitForRequest(/queries\/7%40zone%2Freader\/cancel/), page.getByRole('button', { name: 'Cancel' }).click()]);
+  for (const [section, heading] of [['Rejected writes', 'Recent rejections'], ['HA pairs', 'Standbys']]) {
+    await page.getByRole('button', { name: section }).click();
+    await page.getByRole('heading', { name: heading }).waitFor();
+    await page.getByText(warning).waitFor();
+  }
+  await page.getByRole('row', { name: /^eu <b>shard-1<\/b> a .* 50$/ }).waitFor();
+}, { allowed: ['404'] });
+
+visit('the plan says that a join was rewritten', `query?g0.expr=${encodeURIComponent('a{job="x"} / on (job) b')}`, async (page) => {
+  await page.getByRole('button', { name: 'Plan', exact: true }).click();
+  await page.getByText('label matchers were copied across its joins').waitFor();
+});
+
 visit('cardinality shows large and unread metrics', 'status?show=cardinality', async (page) => {
   await page.getByRole('region', { name: 'Metrics with the most series' }).getByText('sensor_celsius').waitFor();
   await page.getByRole('row', { name: /^sensor_celsius 200 [\d.]+% 0 –$/ }).waitFor(); // As many as an hour ago; a day ago there was nothing.

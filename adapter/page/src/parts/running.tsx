@@ -1,13 +1,16 @@
 import { useState } from 'react';
-import { ApiError, data, send } from '../api/client';
+import { ApiError, send } from '../api/client';
+import { fromAllNodes } from '../api/cluster';
 import { mayAdminister, useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { count, short } from '../format/number';
 import { type Source, describeSource } from '../format/source';
-import { Failure } from './state';
+import { Failure, Notes } from './state';
 
 interface Running extends Source {
-  id: number;
+  /** In a cluster, it includes the node. */
+  id: number | string;
+  node?: string;
   kind: 'promql' | 'sql';
   query: string;
   seconds: number;
@@ -24,21 +27,24 @@ const refresh = 2000;
 export function RunningQueries({ kind }: { kind?: Running['kind'] }) {
   const admin = mayAdminister(useSession());
   const [error, setError] = useState<Error>();
-  const asked = useAnswer((signal) => data<{ queries: Running[] }>('api/v1/status/active_queries', {}, { signal }), [], refresh);
-  const queries = asked.data?.queries.filter((q) => !kind || q.kind === kind) ?? [];
-  const cancel = async (id: number) => {
+  const asked = useAnswer((signal) => fromAllNodes<{ queries: Running[] }>('active_queries', signal), [], refresh);
+  const queries = asked.data?.data.queries.filter((q) => !kind || q.kind === kind) ?? [];
+  const cancel = async (id: Running['id']) => {
+    setError(undefined);
     try {
-      await send(`api/v1/admin/queries/${id}/cancel`, {}, { method: 'POST' });
+      await send(`api/v1/admin/queries/${encodeURIComponent(id)}/cancel`, {}, { method: 'POST' });
     } catch (e) {
       if (!(e instanceof ApiError && e.status === 404)) setError(e as Error); // 404: it has ended by itself.
     }
   };
   if (asked.error && !asked.data) return kind ? null : <Failure error={asked.error} />;
-  if (queries.length === 0) return kind ? null : <p className="quiet">No running queries.</p>;
+  const missingNodes = <Notes texts={asked.data?.warnings ?? []} />;
+  if (queries.length === 0) return kind ? null : <>{missingNodes}<p className="quiet">No running queries.</p></>;
   return (
     <section className="running" aria-label="Running queries">
       {kind && <h2>Running queries</h2>}
       {error && <Failure error={error} />}
+      {missingNodes}
       <ul>
         {queries.map((q) => (
           <li key={q.id}>
@@ -47,6 +53,7 @@ export function RunningQueries({ kind }: { kind?: Running['kind'] }) {
             <span className="progress">
               {q.percent !== undefined && `${q.percent}% · `}
               {short(q.seconds, 'seconds', 2)} · {q.kind === 'sql' ? count(q.rows, 'row') : count(q.samples, 'sample')} · {short(q.memory_bytes, 'bytes', 3)}
+              {q.node && ` · on ${q.node}`}
               {` · ${describeSource(q)}`}
             </span>
             {admin && <button type="button" onClick={() => void cancel(q.id)}>Cancel</button>}

@@ -30,6 +30,7 @@ interface Plan {
   plan: Step;
   totals: Storage & {
     filter?: string;
+    rewritten?: string;
     seconds: number;
     evaluator: string;
     evaluator_because?: string;
@@ -66,6 +67,7 @@ function PlanView({ plan, totals }: Plan) {
         <Figure name="Samples returned" value={whole(totals.samples_returned)} />
         <Figure name="Result" value={`${whole(totals.result_series)} series`} />
       </dl>
+      {totals.rewritten && <p className="statistics">The query was rewritten to read fewer series: label matchers were copied across its joins.</p>}
       <ul className="tree">
         <StepView step={plan} />
       </ul>

@@ -1,5 +1,6 @@
 import { useState } from 'react';
-import { ApiError, data } from '../api/client';
+import { ApiError } from '../api/client';
+import { fromAllNodes } from '../api/cluster';
 import { useAnswer } from '../api/use';
 import { short, whole } from '../format/number';
 import { type Source, describeSource } from '../format/source';
@@ -8,7 +9,7 @@ import { address, go } from '../location';
 import { Choice } from '../parts/choice';
 import { type Column, DataGrid } from '../parts/grid';
 import { RunningQueries } from '../parts/running';
-import { Empty, Failure } from '../parts/state';
+import { Empty, Failure, Notes } from '../parts/state';
 import { encode, newPanel } from '../query/state';
 
 /** Sum is all queries of one text that have ended. */
@@ -34,9 +35,9 @@ type Order = (typeof orders)[number][0];
 
 export function Queries() {
   const [by, setBy] = useState<Order>('seconds');
-  const asked = useAnswer(async (signal) => ({ by, ...(await data<{ queries: Sum[] }>('api/v1/status/top_queries', { by, limit: '100' }, { signal })) }), [by], 10_000);
+  const asked = useAnswer(async (signal) => ({ by, ...(await fromAllNodes<{ queries: Sum[] }>('top_queries', signal, { by, limit: '100' })) }), [by], 10_000);
   // Rows of the order before would change under the pointer, and a click would open another query.
-  const queries = asked.data?.by === by ? asked.data.queries : undefined;
+  const queries = asked.data?.by === by ? asked.data.data.queries : undefined;
   const missing = asked.error instanceof ApiError && asked.error.status === 404;
   return (
     <>
@@ -52,6 +53,7 @@ export function Queries() {
             <Choice label="Sort by" options={orders} value={by} onChange={setBy} />
           </div>
           {asked.error && <Failure error={asked.error} />}
+          <Notes texts={asked.data?.warnings ?? []} />
           {queries?.length === 0 && <Empty>No queries finished in the last hour.</Empty>}
           {queries && queries.length > 0 && <DataGrid label="Top queries" columns={columns} rows={queries} onRow={open} />}
         </section>
@@ -65,8 +67,8 @@ const groupings = [['source', 'Whole dashboards'], ['panel', 'Panels']] as const
 /** TopSources ranks dashboards, rule groups and other callers by the total time of their queries. */
 function TopSources() {
   const [group, setGroup] = useState<(typeof groupings)[number][0]>('source');
-  const asked = useAnswer((signal) => data<{ queries: Cost[]; pruned: boolean }>('api/v1/status/top_queries', { group, limit: '100' }, { signal }), [group], 10_000);
-  const rows = asked.data?.queries;
+  const asked = useAnswer((signal) => fromAllNodes<{ queries: Cost[]; pruned: boolean }>('top_queries', signal, { group, limit: '100' }), [group], 10_000);
+  const rows = asked.data?.data.queries;
   return (
     <section className="panel">
       <div className="toolbar">
@@ -74,10 +76,12 @@ function TopSources() {
         <Choice label="Group by" options={groupings} value={group} onChange={setGroup} />
       </div>
       {asked.error && <Failure error={asked.error} />}
+      <Notes texts={asked.data?.warnings ?? []} />
       {rows && rows.length > 0 && <DataGrid label="Top sources" columns={sourceColumns} rows={rows} height={320} />}
       <p className="statistics">
-        This covers the queries that this node has finished{asked.data?.pruned && ', except some of the cheapest'}. Earlier slow queries are in the server log.
+        This covers the finished queries of all running nodes{asked.data?.data.pruned && ', except some of the cheapest'}. Earlier slow queries are in the server log.
         Grafana shows a dashboard at <code>/d/UID</code>. To stop one, add it to the tenant setting <code>blocked_queries</code>.
+        {rows?.some((q) => q.source.forwarded_for) && ' A forwarded address is from the latest query, so the row can include other clients of that proxy.'}
       </p>
     </section>
   );

@@ -1,15 +1,17 @@
-import { data } from '../api/client';
+import { fromAllNodes } from '../api/cluster';
 import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { count } from '../format/number';
+import { describeForwarded } from '../format/source';
 import { ago } from '../format/time';
-import { Empty, Failure } from '../parts/state';
+import { Empty, Failure, Notes } from '../parts/state';
 import { Time } from '../parts/time';
 
 interface Example {
   tenant?: string;
   client: string;
   user_agent?: string;
+  forwarded_for?: string;
   caller?: string;
   path?: string;
   reason: string;
@@ -21,16 +23,18 @@ interface Example {
   samples: number;
   first: string;
   last: string;
+  nodes?: string[];
 }
 
-/** Rejections shows who has sent what this node rejected, and how to fix it. */
+/** Rejections shows who has sent what the nodes rejected, and how to fix it. */
 export function Rejections() {
-  const asked = useAnswer((signal) => data<{ examples: Example[] }>('api/v1/status/rejected_samples', {}, { signal }), [], 10_000);
-  const examples = asked.data?.examples;
+  const asked = useAnswer((signal) => fromAllNodes<{ examples: Example[] }>('rejected_samples', signal), [], 10_000);
+  const examples = asked.data?.data.examples;
   return (
     <section className="panel">
-      <h2>Recent rejections on this node</h2>
+      <h2>Recent rejections</h2>
       {asked.error && <Failure error={asked.error} />}
+      <Notes texts={asked.data?.warnings ?? []} />
       {examples?.length === 0 && <Empty>There are no examples. A node retains them for 24 hours, or until it restarts.</Empty>}
       {!!examples?.length && <ul className="alert-list" aria-label="Rejected writes">{examples.map((e, i) => <Rejection key={i} example={e} />)}</ul>}
     </section>
@@ -39,7 +43,7 @@ export function Rejections() {
 
 function Rejection({ example: e }: { example: Example }) {
   const { multiTenancy } = useSession();
-  const sender = [e.client, e.user_agent, e.caller, multiTenancy && e.tenant && `tenant ${e.tenant}`, e.path, e.status && `HTTP ${e.status}`];
+  const sender = [e.client, describeForwarded(e.forwarded_for), e.user_agent, e.caller, multiTenancy && e.tenant && `tenant ${e.tenant}`, e.path, e.status && `HTTP ${e.status}`];
   return (
     <li>
       <div className="alert-head">
@@ -47,6 +51,7 @@ function Rejection({ example: e }: { example: Example }) {
         {e.metric && <b>{e.metric}</b>}
         <span className="statistics">
           {e.samples > 0 && `${count(e.samples, 'sample')} in `}{count(e.requests, 'request')} since <Time at={e.first} /> · latest {ago(Date.parse(e.last) / 1000)}
+          {e.nodes && ` · on ${e.nodes.join(', ')}`}
         </span>
       </div>
       <p><span className="statistics">Client:</span> {sender.filter(Boolean).join(' · ')}</p>
