@@ -1,4 +1,4 @@
-{{- define "image" -}}
+{{- define "herringbone.image" -}}
 {{- $tag := .Values.image.tag }}
 {{- /* Helm reads a number in a values file as a float, which it would print with an exponent. */}}
 {{- if and (kindIs "float64" $tag) (eq $tag (floor $tag)) }}{{ $tag = printf "%.0f" $tag }}{{ end -}}
@@ -6,7 +6,7 @@
 {{- end }}
 
 {{- /* The value of a flag in args, or else of its variable in extraEnv. Takes a list of the root context and the flag's name. */}}
-{{- define "flag" -}}
+{{- define "herringbone.flag" -}}
 {{- $values := (index . 0).Values }}
 {{- $prefix := printf "--%s=" (index . 1) }}
 {{- $variable := print "HERRINGBONE_" (index . 1 | replace "." "_" | replace "-" "_" | upper) }}
@@ -28,7 +28,7 @@
 {{- end }}
 
 {{- /* A flag that the chart sets. A node rejects a repeated flag. Takes a list of the root context, the name and the value. */}}
-{{- define "ownFlag" -}}
+{{- define "herringbone.ownFlag" -}}
 {{- $flag := print "--" (index . 1) }}
 {{- range (index . 0).Values.args }}
 {{- if hasPrefix (print $flag "=") (print . "=") }}{{ fail (printf "the chart sets %s, so remove it from args" $flag) }}{{ end }}
@@ -37,36 +37,36 @@
 {{- end }}
 
 {{- /* The shutdown timeout in seconds. Takes a list of the root context and the default duration. */}}
-{{- define "shutdownSeconds" -}}
-{{- $timeout := include "flag" (list (index . 0) "shutdown.timeout") | default (index . 1) }}
+{{- define "herringbone.shutdownSeconds" -}}
+{{- $timeout := include "herringbone.flag" (list (index . 0) "shutdown.timeout") | default (index . 1) }}
 {{- toDate "2006-01-02T15Z07" "1970-01-01T00Z" | mustDateModify $timeout | unixEpoch }}
 {{- end }}
 
 {{- /* Not empty if an address is reachable only from within the pod. */}}
-{{- define "loopback" -}}
+{{- define "herringbone.loopback" -}}
 {{- if regexMatch `^(127\.|localhost:|\[::1\])` . }}true{{ end }}
 {{- end }}
 
 {{- /* The ports for SQL clients that the configuration enables, by name. A port in a variable is unknown to the chart. */}}
-{{- define "sqlPorts" -}}
+{{- define "herringbone.sqlPorts" -}}
 {{- range $name, $block := pick (.Values.config | default dict) "postgres" "flight" }}
 {{- $address := ($block).listen | default "" | toString }}
-{{- if and $address (not (hasSuffix "}" $address)) (not (include "loopback" $address)) }}
+{{- if and $address (not (hasSuffix "}" $address)) (not (include "herringbone.loopback" $address)) }}
 {{ $name }}: {{ regexFind ":[0-9]+$" $address | trimPrefix ":" | required (printf "config.%s.listen must end with a port number, such as 0.0.0.0:5433" $name) }}
 {{- end }}
 {{- end }}
 {{- end }}
 
 {{- /* The prefix of all HTTP paths, such as /metrics-store. Usually empty. */}}
-{{- define "prefix" -}}
-{{- $external := urlParse (include "flag" (list . "web.external-url")) }}
-{{- with include "flag" (list . "web.route-prefix") | default $external.path | trimAll "/" }}/{{ . }}{{ end }}
+{{- define "herringbone.prefix" -}}
+{{- $external := urlParse (include "herringbone.flag" (list . "web.external-url")) }}
+{{- with include "herringbone.flag" (list . "web.route-prefix") | default $external.path | trimAll "/" }}/{{ . }}{{ end }}
 {{- end }}
 
 {{- /* The web configuration file that the chart generates. Empty if there is none. */}}
-{{- define "webConfig" -}}
+{{- define "herringbone.webConfig" -}}
 {{- $web := deepCopy (.Values.webConfig | default dict) }}
-{{- if include "flag" (list . "web.config.file") }}
+{{- if include "herringbone.flag" (list . "web.config.file") }}
 {{- if $web }}{{ fail "set either webConfig or --web.config.file in args, not both" }}{{ end }}
 {{- else }}
 {{- if (.Values.tls).secret }}
@@ -78,11 +78,11 @@
 {{- end }}
 
 {{- /* A node with insecure: false starts only with TLS, wherever that is configured. */}}
-{{- define "scheme" -}}
+{{- define "herringbone.scheme" -}}
 {{- if or (.Values.tls).secret (.Values.webConfig).tls_server_config (eq (toString .Values.insecure) "false") }}https{{ else }}http{{ end }}
 {{- end }}
 
-{{- define "config" -}}
+{{- define "herringbone.config" -}}
 {{- $config := deepCopy (.Values.config | default dict) }}
 {{- if (.Values.clusterTLS).secret }}
 {{- $dir := "/etc/herringbone/cluster-tls/" }}
@@ -96,9 +96,9 @@
 {{- /* Helm reads an unquoted off as false. */}}
 {{- $_ := set $config.tenants "mode" "off" }}
 {{- end }}
-{{- with and (include "replicated" .) ($config.cluster).listen }}
+{{- with and (include "herringbone.replicated" .) ($config.cluster).listen }}
 {{- /* A closing brace ends a variable that the node expands. */}}
-{{- if or (not (regexMatch `(:9295|\})$` (toString .))) (include "loopback" (toString .)) }}
+{{- if or (not (regexMatch `(:9295|\})$` (toString .))) (include "herringbone.loopback" (toString .)) }}
 {{- fail (printf "config.cluster.listen is %v, but other nodes connect to port 9295 of the pod's address" .) }}
 {{- end }}
 {{- end }}
@@ -109,13 +109,13 @@
 {{- end }}
 
 {{- /* Not empty if the configuration makes the nodes form a cluster. A string is a variable that the node expands. */}}
-{{- define "replicated" -}}
+{{- define "herringbone.replicated" -}}
 {{- $factor := ((.Values.config).cluster).replicas }}
 {{- if or (gt (int $factor) 1) (contains "$" (toString $factor)) }}true{{ end }}
 {{- end }}
 
 {{- /* "pod" or "dns". A renamed node cannot open its volume, so an upgrade keeps the names of the installed release. */}}
-{{- define "nodeNames" -}}
+{{- define "herringbone.nodeNames" -}}
 {{- if .Values.nodeNames }}{{ .Values.nodeNames }}
 {{- else }}
 {{- $dns := gt (int .Values.replicas) 1 }}
@@ -126,13 +126,13 @@
 {{- end }}
 {{- end }}
 
-{{- define "args" -}}
-{{- $address := include "flag" (list . "web.listen-address") | default ":9201" }}
-{{- if or (not (hasSuffix ":9201" $address)) (include "loopback" $address) }}
+{{- define "herringbone.args" -}}
+{{- $address := include "herringbone.flag" (list . "web.listen-address") | default ":9201" }}
+{{- if or (not (hasSuffix ":9201" $address)) (include "herringbone.loopback" $address) }}
 {{- fail (printf "--web.listen-address is %s, but the probes and Services connect to port 9201 of the pod's address" $address) }}
 {{- end -}}
-{{ include "ownFlag" (list . "config.file" "/etc/herringbone/config/adapter.yml") }}
-{{- if include "webConfig" . }}
+{{ include "herringbone.ownFlag" (list . "config.file" "/etc/herringbone/config/adapter.yml") }}
+{{- if include "herringbone.webConfig" . }}
 - --web.config.file=/etc/herringbone/web/web.yml
 {{- end }}
 {{- range .Values.args }}
@@ -142,9 +142,9 @@
 {{- end }}
 {{- end }}
 
-{{- define "env" -}}
+{{- define "herringbone.env" -}}
 {{- /* Always set, because the image sets it to true. */ -}}
-- { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "{{ or (eq (toString .Values.insecure) "true") (eq (include "scheme" .) "http") }}" }
+- { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "{{ or (eq (toString .Values.insecure) "true") (eq (include "herringbone.scheme" .) "http") }}" }
 {{- with .Values.secret }}
 - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: {{ . }}, key: s3-access-key, optional: true } } }
 - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: {{ . }}, key: s3-secret-key, optional: true } } }
@@ -155,12 +155,12 @@
 {{- end }}
 
 {{- /* A probe's action. Takes a list of the root context and "writes", "queries", or "" for liveness. */}}
-{{- define "probe" -}}
+{{- define "herringbone.probe" -}}
 {{- $root := index . 0 }}
 {{- $ready := index . 1 }}
-{{- $prefix := include "prefix" $root }}
-{{- $tls := (include "webConfig" $root | fromYaml).tls_server_config | default dict }}
-{{- $ownFile := include "flag" (list $root "web.config.file") }}
+{{- $prefix := include "herringbone.prefix" $root }}
+{{- $tls := (include "herringbone.webConfig" $root | fromYaml).tls_server_config | default dict }}
+{{- $ownFile := include "herringbone.flag" (list $root "web.config.file") }}
 {{- $probes := $root.Values.probes | default dict }}
 {{- if and $tls.client_allowed_sans (not $probes.certFile) }}
 {{- fail "client_allowed_sans also applies to the probes; set probes.certFile and probes.keyFile to a certificate with one of those names" }}
@@ -179,12 +179,12 @@ exec: # The kubelet can neither read the web configuration nor present a client 
     - --ready={{ . }}
     {{- end }}
 {{- else -}}
-httpGet: { path: "{{ $prefix }}/-/{{ with $ready }}ready?for={{ . }}{{ else }}healthy{{ end }}", port: http, scheme: {{ include "scheme" $root | upper }} }
+httpGet: { path: "{{ $prefix }}/-/{{ with $ready }}ready?for={{ . }}{{ else }}healthy{{ end }}", port: http, scheme: {{ include "herringbone.scheme" $root | upper }} }
 {{- end }}
 {{- end }}
 
 {{- /* Pod metadata. Takes a list of the root context and the component. */}}
-{{- define "podMetadata" -}}
+{{- define "herringbone.podMetadata" -}}
 {{- $root := index . 0 -}}
 labels:
   app.kubernetes.io/name: {{ $root.Release.Name }}
@@ -196,19 +196,19 @@ labels:
   {{- toYaml . | nindent 2 }}
   {{- end }}
 annotations:
-  {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "9201" "prometheus.io/scheme" (include "scheme" $root) "prometheus.io/path" (print (include "prefix" $root) "/metrics") }}
+  {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "9201" "prometheus.io/scheme" (include "herringbone.scheme" $root) "prometheus.io/path" (print (include "herringbone.prefix" $root) "/metrics") }}
   {{- merge (dict) ($root.Values.podAnnotations | default dict) $scrape | toYaml | nindent 2 }}
-  checksum/config: {{ include "config" $root | sha256sum }} # A configuration change triggers a rolling restart.
+  checksum/config: {{ include "herringbone.config" $root | sha256sum }} # A configuration change triggers a rolling restart.
 {{- end }}
 
-{{- define "serviceAccount" -}}
+{{- define "herringbone.serviceAccount" -}}
 {{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ $.Release.Name }}{{ end }}{{ end }}
 {{- end }}
 
 {{- /* Pod settings shared by nodes and readers. */}}
-{{- define "pod" -}}
+{{- define "herringbone.pod" -}}
 securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
-{{- with include "serviceAccount" . }}
+{{- with include "herringbone.serviceAccount" . }}
 serviceAccountName: {{ . }}
 {{- end }}
 {{- with .Values.image.pullSecrets }}
@@ -222,7 +222,7 @@ imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
 
 {{- /* The Secrets to mount, by the name of their directory in /etc/herringbone. */}}
-{{- define "secrets" -}}
+{{- define "herringbone.secrets" -}}
 {{- with .Values.secret }}
 secret: {{ quote . }}
 {{- end }}
@@ -232,14 +232,14 @@ tls: {{ quote . }}
 {{- with (.Values.clusterTLS).secret }}
 cluster-tls: {{ quote . }}
 {{- end }}
-{{- if include "webConfig" . }}
+{{- if include "herringbone.webConfig" . }}
 web: {{ .Release.Name }}-web
 {{- end }}
 {{- end }}
 
 {{- /* Container settings shared by nodes and readers. */}}
-{{- define "container" -}}
-image: {{ include "image" . }}
+{{- define "herringbone.container" -}}
+image: {{ include "herringbone.image" . }}
 {{- with .Values.image.pullPolicy }}
 imagePullPolicy: {{ . }}
 {{- end }}
@@ -247,13 +247,13 @@ securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true
 lifecycle: # Wait for the pod to be removed from the Service endpoints.
   preStop: { sleep: { seconds: 5 } }
 livenessProbe:
-  {{- include "probe" (list . "") | nindent 2 }}
+  {{- include "herringbone.probe" (list . "") | nindent 2 }}
   timeoutSeconds: 5
 volumeMounts:
   - { name: data, mountPath: /data }
   - { name: tmp, mountPath: /tmp }
   - { name: config, mountPath: /etc/herringbone/config, readOnly: true }
-  {{- range $name, $_ := include "secrets" . | fromYaml }}
+  {{- range $name, $_ := include "herringbone.secrets" . | fromYaml }}
   - { name: {{ $name }}, mountPath: /etc/herringbone/{{ $name }}, readOnly: true }
   {{- end }}
   {{- with .Values.extraVolumeMounts }}
@@ -261,10 +261,10 @@ volumeMounts:
   {{- end }}
 {{- end }}
 
-{{- define "volumes" -}}
+{{- define "herringbone.volumes" -}}
 - { name: tmp, emptyDir: {} }
 - { name: config, configMap: { name: {{ .Release.Name }} } }
-{{- range $name, $secret := include "secrets" . | fromYaml }}
+{{- range $name, $secret := include "herringbone.secrets" . | fromYaml }}
 - { name: {{ $name }}, secret: { secretName: {{ $secret }} } }
 {{- end }}
 {{- with .Values.extraVolumes }}

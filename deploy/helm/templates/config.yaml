@@ -4,8 +4,8 @@ metadata:
   name: {{ .Release.Name }}
 data:
   adapter.yml: |
-    {{- include "config" . | nindent 4 }}
-{{- with include "webConfig" . }}
+    {{- include "herringbone.config" . | nindent 4 }}
+{{- with include "herringbone.webConfig" . }}
 ---
 apiVersion: v1
 kind: Secret

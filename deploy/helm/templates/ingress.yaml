@@ -19,7 +19,7 @@ spec:
     - host: {{ quote $host }}
       http:
         paths:
-          - path: {{ include "prefix" . | default "/" }}
+          - path: {{ include "herringbone.prefix" . | default "/" }}
             pathType: Prefix
             backend:
               service: { name: {{ .Release.Name }}, port: { name: http } }

@@ -2,7 +2,7 @@
 {{- $node := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: node }" $name }}
 {{- $host := printf "$(POD).%s-nodes.$(NAMESPACE).svc.%s" $name .Values.clusterDomain }}
 {{- $cluster := gt (int .Values.replicas) 1 }}
-{{- if and $cluster (not (and .Values.config.catalog .Values.config.bucket (include "replicated" .))) }}
+{{- if and $cluster (not (and .Values.config.catalog .Values.config.bucket (include "herringbone.replicated" .))) }}
 {{- fail "more than one replica requires config.catalog, config.bucket and config.cluster.replicas of at least 2; see cluster.yaml in the chart for an example" }}
 {{- end }}
 # Nodes that accept writes and serve queries. With six nodes, series can be split across two shards.
@@ -20,10 +20,10 @@ spec:
     matchLabels: {{ $node }}
   template:
     metadata:
-      {{- include "podMetadata" (list . "node") | nindent 6 }}
+      {{- include "herringbone.podMetadata" (list . "node") | nindent 6 }}
     spec:
-      terminationGracePeriodSeconds: {{ include "shutdownSeconds" (list . "60s") | add 30 }}
-      {{- include "pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ include "herringbone.shutdownSeconds" (list . "60s") | add 30 }}
+      {{- include "herringbone.pod" . | nindent 6 }}
       {{- if or $cluster .Values.affinity }}
       affinity:
         {{- with .Values.affinity }}
@@ -40,19 +40,19 @@ spec:
       containers:
         - name: adapter
           args:
-            {{- include "args" . | nindent 12 }}
-            {{- if not (include "flag" (list . "shutdown.timeout")) }}
+            {{- include "herringbone.args" . | nindent 12 }}
+            {{- if not (include "herringbone.flag" (list . "shutdown.timeout")) }}
             - --shutdown.timeout=60s
             {{- end }}
             {{- if (.Values.grpc).enabled }}
-            {{ include "ownFlag" (list . "web.grpc-listen-address" "0.0.0.0:4317") }}
+            {{ include "herringbone.ownFlag" (list . "web.grpc-listen-address" "0.0.0.0:4317") }}
             {{- end }}
-            {{- if eq (include "nodeNames" .) "dns" }}
+            {{- if eq (include "herringbone.nodeNames" .) "dns" }}
             # Set the name explicitly because hostnames are limited to 64 characters.
-            {{ include "ownFlag" (list . "catalog.node" $host) }}
+            {{ include "herringbone.ownFlag" (list . "catalog.node" $host) }}
             {{- end }}
             {{- if $cluster }}
-            {{ include "ownFlag" (list . "cluster.advertise" (print $host ":9295")) }}
+            {{ include "herringbone.ownFlag" (list . "cluster.advertise" (print $host ":9295")) }}
             {{- end }}
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
@@ -61,10 +61,10 @@ spec:
             # The ordinal selects the shard, so scaling down stops the nodes of the last shard.
             - { name: HERRINGBONE_CLUSTER_ORDINAL, valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } } }
             {{- end }}
-            {{- include "env" . | nindent 12 }}
+            {{- include "herringbone.env" . | nindent 12 }}
           ports:
             - { name: http, containerPort: 9201 }
-            {{- range $port, $number := include "sqlPorts" . | fromYaml }}
+            {{- range $port, $number := include "herringbone.sqlPorts" . | fromYaml }}
             - { name: {{ $port }}, containerPort: {{ $number }} }
             {{- end }}
             - { name: cluster, containerPort: 9295 }
@@ -72,18 +72,18 @@ spec:
             - { name: grpc, containerPort: 4317 }
             {{- end }}
           startupProbe: # Allow time for WAL replay.
-            {{- include "probe" (list . "") | nindent 12 }}
+            {{- include "herringbone.probe" (list . "") | nindent 12 }}
             timeoutSeconds: 5
             failureThreshold: 60
           readinessProbe: # A single slow response does not mark the pod as unready.
-            {{- include "probe" (list . "writes") | nindent 12 }}
+            {{- include "herringbone.probe" (list . "writes") | nindent 12 }}
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          {{- include "container" . | nindent 10 }}
+          {{- include "herringbone.container" . | nindent 10 }}
       volumes:
-        {{- include "volumes" . | nindent 8 }}
+        {{- include "herringbone.volumes" . | nindent 8 }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
@@ -116,7 +116,7 @@ spec:
   selector: {{ $node }}
   ports:
     - { name: http, port: 9201, targetPort: http }
-    {{- range $port, $number := include "sqlPorts" . | fromYaml }}
+    {{- range $port, $number := include "herringbone.sqlPorts" . | fromYaml }}
     - { name: {{ $port }}, port: {{ $number }}, targetPort: {{ $port }} }
     {{- end }}
     {{- if (.Values.grpc).enabled }}
@@ -144,7 +144,7 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{ port: http }]
-    {{- range $port, $_ := include "sqlPorts" . | fromYaml }}
+    {{- range $port, $_ := include "herringbone.sqlPorts" . | fromYaml }}
     - ports: [{ port: {{ $port }} }]
     {{- end }}
     {{- if (.Values.grpc).enabled }}

@@ -1,5 +1,5 @@
 {{- if (.Values.serviceMonitor).enabled }}
-{{- $endpoint := dict "port" "http" "scheme" (include "scheme" .) "path" (print (include "prefix" .) "/metrics") }}
+{{- $endpoint := dict "port" "http" "scheme" (include "herringbone.scheme" .) "path" (print (include "herringbone.prefix" .) "/metrics") }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
