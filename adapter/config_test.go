@@ -45,6 +45,8 @@ func TestConfigCommand(t *testing.T) {
 		"reference":          {[]string{"--docs"}, 0, "| `storage.series_idle` | duration | `30m` | *Advanced.* "},
 		"rare keys":          {[]string{"--all"}, 0, "series_idle: 30m\n"},
 		"a flag wins":        {[]string{"--self-monitoring=false"}, 0, "self_monitoring:\n    enabled: false\n"},
+		"zone":               {[]string{"--cluster.zone=west"}, 0, "zone: west\n"},
+		"empty zone":         {[]string{"--cluster.zone="}, 1, "--cluster.zone is empty"},
 		"features":           {[]string{"--enable-feature=use-start-timestamps,type-and-unit-labels", "--enable-feature=promql-duration-expr"}, 0, "features:\n        - use-start-timestamps\n        - type-and-unit-labels\n        - promql-duration-expr\n"},
 		"unknown feature":    {[]string{"--enable-feature=time-travel"}, 1, `unknown feature "time-travel"; supported features: promql-`},
 		"unknown key":        {[]string{"--config.file=" + bad}, 1, `bad.yml: line 1: unknown key "timeoutt"`},

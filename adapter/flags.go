@@ -45,6 +45,8 @@ type flags struct {
 	advertise       string
 	ordinal         string
 	queryPool       string
+	zone            string
+	zoneGiven       bool
 	name            string // In a shared catalog.
 	roles           string // With commas between.
 	rolesGiven      bool
@@ -60,7 +62,7 @@ type commandLine struct {
 	flags
 	app *kingpin.Application
 
-	run, checkConfig, checkHealth, printConfig, fsck, compact, migrate, rebuild, claim, resumeRetention, resumeCollection, version, sql, bench, completion *kingpin.CmdClause
+	run, checkConfig, checkHealth, printConfig, fsck, compact, migrate, rebuild, claim, resumeRetention, resumeCollection, version, sql, bench, completion, pause *kingpin.CmdClause
 
 	shell             sqlShell
 	backup            backupCommands
@@ -116,6 +118,7 @@ func newCommandLine() *commandLine {
 	c.tenants.register(c.app)
 	c.cluster.register(c.app)
 	c.retentionCommands.register(c.app)
+	c.pause = c.app.Command("pause", "Do nothing until interrupted. This keeps a container running, so that you can run offline commands in it.")
 	c.version = c.app.Command("version", "Print the version and exit.")
 	c.completion = c.app.Command("completion", "Print a shell completion script. To enable it in bash, run: source <(herringbone completion bash)")
 	c.completion.Arg("shell", "Shell: bash, zsh or fish.").Required().EnumVar(&c.shellName, slices.Sorted(maps.Keys(completions))...)
@@ -147,6 +150,7 @@ func (f *flags) register(app *kingpin.Application) {
 	app.Flag("cluster.advertise", "Address that other nodes use to reach this node. Overrides cluster.advertise, so that all nodes can share one configuration file.").
 		PlaceHolder("HOST:PORT").StringVar(&f.advertise)
 	app.Flag("cluster.ordinal", "Number of this node, from 0. It joins the shard with this number divided by cluster.replicas. Overrides cluster.ordinal.").PlaceHolder("N").StringVar(&f.ordinal)
+	app.Flag("cluster.zone", "Failure domain of this node. Overrides cluster.zone.").PlaceHolder("NAME").IsSetByUser(&f.zoneGiven).StringVar(&f.zone)
 	app.Flag("cluster.query-pool", "Query pool of this node, which requires --roles=query. It splits queries only with nodes of the same pool. Overrides cluster.query_pool.").
 		PlaceHolder("NAME").StringVar(&f.queryPool)
 	app.Flag("catalog.node", "Name of this node in a shared catalog. Defaults to the hostname. Overrides catalog.node.").PlaceHolder("NAME").StringVar(&f.name)
@@ -193,6 +197,10 @@ func (f *flags) apply(cfg *config.Config) error {
 	}
 	cfg.Cluster.Advertise = cmp.Or(f.advertise, cfg.Cluster.Advertise)
 	cfg.Cluster.QueryPool = cmp.Or(f.queryPool, cfg.Cluster.QueryPool)
+	if f.zoneGiven && f.zone == "" {
+		return errors.New("--cluster.zone is empty: with the Helm chart, the pod must have the label that zoneLabel names")
+	}
+	cfg.Cluster.Zone = cmp.Or(f.zone, cfg.Cluster.Zone)
 	if f.ordinal != "" {
 		ordinal, err := strconv.Atoi(f.ordinal)
 		if err != nil {
@@ -285,6 +293,7 @@ func (f flags) shown() map[string]string {
 		"roles":                              f.roles,
 		"cluster.advertise":                  f.advertise,
 		"cluster.ordinal":                    f.ordinal,
+		"cluster.zone":                       f.zone,
 		"cluster.query-pool":                 f.queryPool,
 		"catalog.node":                       f.name,
 		"catalog.wait-for-store":             fmt.Sprint(f.WaitForStore),

@@ -86,6 +86,9 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 	case cli.completion.FullCommand():
 		_, err := io.WriteString(stdout, completions[cli.shellName])
 		return err
+	case cli.pause.FullCommand():
+		<-ctx.Done()
+		return nil
 	case cli.checkHealth.FullCommand():
 		return cli.health.run(ctx, cli.flags, stdout)
 	case cli.checkConfig.FullCommand():

@@ -30,7 +30,7 @@ func groupCommands(commands []*kingpin.CmdModel) []commandGroup {
 		{Title: "Server commands", names: []string{"run", "check-config", "check-health", "config"}},
 		{Title: "Query and migration commands", names: []string{"sql", "import", "export"}},
 		{Title: "Administration commands", names: []string{"backup", "restore", "tenant", "token", "retention", "cluster"}},
-		{Title: "Offline maintenance commands", names: []string{"fsck", "compact", "migrate-storage", "catalog"}},
+		{Title: "Offline maintenance commands", names: []string{"fsck", "compact", "migrate-storage", "catalog", "pause"}},
 		{Title: "Other commands"},
 	}
 	for _, c := range commands {
