@@ -1,6 +1,7 @@
-# A replicated three-node cluster with two additional query-only nodes:
+# A replicated three-node cluster with two additional query-only nodes, for a trial without TLS or authentication:
 #   helm install herringbone deploy/helm --values deploy/helm/cluster.yaml
 # Before you install, set your database and bucket below and create the Secret (see values.yaml).
+# For production, start with production.yaml instead: adding TLS between nodes later needs a restart of all nodes.
 replicas: 3
 readers: 2
 secret: herringbone

@@ -1,8 +1,8 @@
-# TLS and token authentication, for a single node or together with cluster.yaml:
+# TLS and token authentication, for a single node:
 #   helm install herringbone deploy/helm --values deploy/helm/secure.yaml
 # Before you install, create the Secret with your certificate:
 #   kubectl create secret tls herringbone-tls --cert=server.crt --key=server.key
-# In a cluster, also set clusterTLS.secret (see values.yaml).
+# For a cluster, see production.yaml.
 tls:
   secret: herringbone-tls
 config:

@@ -1,7 +1,11 @@
 # The defaults run a single node that stores all data on a persistent volume.
-# For a replicated cluster, see cluster.yaml. To add TLS and authentication, see secure.yaml.
+# To add TLS and authentication, see secure.yaml. For a secured, replicated cluster, see production.yaml.
 # The chart ignores "enabled", which a parent chart can use as its condition, and keys for YAML anchors that
 # start with "x-", "_" or ".". It rejects other unknown keys.
+
+# Replaces the release name (RELEASE below) in the names and labels of all objects. Set it when you install:
+# the volumes are named after it too, so a later change starts new nodes with empty volumes.
+fullnameOverride: ""
 
 image:
   repository: herringbone
@@ -14,10 +18,14 @@ image:
 # They cannot expose a port that comes from an environment variable.
 # The port of cluster.listen is always 9295.
 config: {}
+# Rule groups that Herringbone evaluates, in the format of spec.groups in a PrometheusRule. Running nodes load
+# changes without a restart. The chart adds the file to config.rule_files, and enables config.rules.watch_files.
+ruleGroups: []
 
 # Number of nodes that accept writes and serve queries. More than one requires config.catalog,
 # config.bucket and a replication factor (config.cluster.replicas) of at least 2. Each pod's ordinal selects its
-# shard. Before you lower this value, remove the last pods' shard: see docs/operating/scaling.md.
+# shard. Before you lower this value, remove the last pods' shard, or queries fail: see docs/operating/scaling.md.
+# Before you raise it from 1, migrate the node's data (see migration).
 replicas: 1
 # Number of query-only nodes. They store no samples, and require config.catalog and config.bucket.
 # Without a cluster, they see only the samples that have been flushed.
@@ -25,21 +33,48 @@ readers: 0
 # Additional query-only nodes by query pool, such as {team-a: 2}. Each pool splits queries only among its own
 # nodes, and gets the Service RELEASE-queries-POOL. Requires config.cluster.replicas of at least 2.
 readerPools: {}
+# If maxReplicas is set, the readers and each pool scale with their CPU usage, from the numbers above to this one.
+readerAutoscaling:
+  maxReplicas: 0
+  targetCPUUtilization: 80 # Percent of the CPU request.
+readerDisruptionBudget: {} # For the readers and for each pool, such as {maxUnavailable: 1}.
 # How nodes are named in a shared catalog: "pod" (RELEASE-0) or "dns" (the pod's full DNS name). A node whose
 # name has changed does not start. By default, helm upgrade keeps the names of the installed release, and a new
 # release uses "pod" for one replica and "dns" for more. helm template and tools that use it, such as Argo CD,
 # cannot see the installed release: set this to the current naming before you change replicas from or to 1.
 nodeNames: ""
+# The label with the zone of each machine and pod, such as topology.kubernetes.io/zone. It sets cluster.zone, and
+# spreads the nodes over the zones unless you set topologySpreadConstraints. See docs/operating/kubernetes.md.
+zoneLabel: ""
 
-# Size of each node's persistent volume. Kubernetes does not allow changing these two values in an
+# Before a node starts, copy the data on its volume to config.catalog and config.bucket. Requires nodeNames.
+# To grow a single node, upgrade with this and one replica first, and add replicas in a second upgrade.
+# It does nothing on a migrated or empty volume, so it can stay enabled.
+migration:
+  enabled: false
+
+# An idle pod with the volume and configuration of a stopped node, in which you can run restore or fsck.
+# Requires nodeNames, and a value of replicas that stops the node. See docs/operating/kubernetes.md.
+maintenance:
+  enabled: false
+  ordinal: 0
+
+# Size of each node's persistent volume. Kubernetes does not allow changing these four values in an
 # existing StatefulSet. To grow a volume, edit its PersistentVolumeClaim instead.
 storage: 50Gi
 storageClass: "" # Defaults to the cluster's default StorageClass.
+storageAnnotations: {}
+# Use this PersistentVolumeClaim instead, for a single node that will not grow into a cluster. The nodes of a
+# cluster use existing claims if those are named data-RELEASE-0, data-RELEASE-1 and so on.
+existingClaim: ""
 
 # Name of an existing Secret with the database and bucket credentials. Every key is mounted as a file in
 # /etc/herringbone/secret, such as postgres-password. The optional keys s3-access-key and s3-secret-key
 # are also passed as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 secret: ""
+# Name of an existing Secret with the values of config.tokens, mounted at /etc/herringbone/tokens. A token without
+# a file uses the key that has its name. Running nodes load changed values without a restart.
+tokenSecret: ""
 
 tls:
   # Name of an existing Secret with tls.crt and tls.key. Enables TLS for the API, the web UI and OTLP.
@@ -59,6 +94,7 @@ clusterTLS:
   # Name of an existing Secret with tls.crt, tls.key and ca.crt. Enables mutual TLS between nodes, and
   # overrides config.cluster.insecure. The certificate must be valid for server and client
   # authentication, and for the name *.RELEASE-nodes.NAMESPACE.svc.CLUSTER_DOMAIN.
+  # After you set or remove this in a running cluster, restart all nodes together: see docs/operating/kubernetes.md.
   secret: ""
 
 # If true, nodes can run without TLS and authentication, so that anyone who can reach the Services can
@@ -82,6 +118,19 @@ serviceAccount:
   name: "" # Defaults to the release name if create is true.
   annotations: {}
 
+# The Service of the nodes, and the Services of the readers and pools. The type defaults to ClusterIP.
+service:
+  type: ""
+  annotations: {}
+readerService:
+  type: ""
+  annotations: {}
+
+# Opens the client ports to everyone, and the cluster port only to the nodes and readers of this release.
+networkPolicy:
+  enabled: true
+  extraIngress: [] # Additional rules, for example for the port of a sidecar.
+
 # Routes one host name to the Service that accepts writes and serves queries. With TLS on the nodes, add
 # the annotation that makes your ingress controller connect to them over HTTPS.
 ingress:
@@ -91,14 +140,30 @@ ingress:
   host: ""
   tlsSecret: "" # Name of the Secret with the certificate for host.
 
-# Requires the Prometheus Operator.
+# The next two require the Prometheus Operator. kube-prometheus-stack selects only objects that have the name of
+# its own release in the label "release".
 serviceMonitor:
   enabled: false
   labels: {}
-  endpoint: {} # Additional endpoint fields, such as interval, tlsConfig, basicAuth or authorization.
+  token: {} # {name: SECRET, key: KEY} of an operator token with the read permission.
+  ca: {} # {name: SECRET, key: KEY} of the CA that signed the certificate for RELEASE.NAMESPACE.svc.
+  endpoint: {} # Additional endpoint fields, such as interval, basicAuth or tlsConfig.serverName.
+# Alerts about Herringbone, which Prometheus evaluates.
+prometheusRule:
+  enabled: false
+  labels: {}
+  job: "" # The job that scrapes this release. Defaults to RELEASE, as in the ServiceMonitor.
+# A ConfigMap with dashboards about Herringbone, for Grafana's sidecar. They cover all releases, so enable it in one.
+dashboards:
+  enabled: false
+  labels: {} # In addition to grafana_dashboard: "1".
+  annotations: {}
 
 # These values apply to both nodes and readers, and have the same format as in a pod specification.
 extraEnv: []
+extraEnvFrom: [] # The chart cannot see these variables, so set HERRINGBONE_WEB_* in extraEnv instead.
+initContainers: [] # Put a database proxy here, with restartPolicy: Always, so that migration and maintenance can use it.
+sidecars: []
 extraVolumes: []
 extraVolumeMounts: []
 podLabels: {}
@@ -108,6 +173,9 @@ tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
 affinity: {} # Unless you set podAntiAffinity, the nodes of a cluster run on different machines.
+# If the platform assigns user IDs, as OpenShift does, set runAsUser and fsGroup to null.
+podSecurityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
+securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
 
 resources:
   requests: { cpu: "1", memory: 2Gi }

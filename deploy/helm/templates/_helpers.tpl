@@ -1,3 +1,20 @@
+{{- /* The name of the objects, and the label app.kubernetes.io/name of the pods. */}}
+{{- define "herringbone.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
+{{- /* Selects all nodes and readers. The name alone could also match the pods of another application. */}}
+{{- define "herringbone.selector" -}}
+matchLabels: { app.kubernetes.io/name: {{ include "herringbone.name" . }} }
+matchExpressions:
+  - { key: app.kubernetes.io/component, operator: In, values: [node, reader{{ range $pool, $_ := .Values.readerPools }}, reader-{{ $pool }}{{ end }}] }
+{{- end }}
+
+{{- /* The DNS name of a node. Takes a list of the root context, the pod and the namespace. */}}
+{{- define "herringbone.host" -}}
+{{ index . 1 }}.{{ include "herringbone.name" (index . 0) }}-nodes.{{ index . 2 }}.svc.{{ (index . 0).Values.clusterDomain }}
+{{- end }}
+
 {{- define "herringbone.image" -}}
 {{- $tag := .Values.image.tag }}
 {{- /* Helm reads a number in a values file as a float, which it would print with an exponent. */}}
@@ -105,6 +122,19 @@
 {{- if gt (int .Values.replicas) 1 }}
 {{- $_ := set $config "cluster" (merge (dict) ($config.cluster | default dict) (dict "listen" "0.0.0.0:9295")) }}
 {{- end }}
+{{- range $token := $config.tokens }}
+{{- if not $token.file }}
+{{- if not $.Values.tokenSecret }}{{ fail (printf "the token %v has no file; set tokenSecret to a Secret with that key" $token.name) }}{{ end }}
+{{- if not (regexMatch `^[-._a-zA-Z0-9]+$` (toString $token.name)) }}
+{{- fail (printf "the token name %q cannot be a key of a Secret; set its file to /etc/herringbone/tokens/KEY" (toString $token.name)) }}
+{{- end }}
+{{- $_ := set $token "file" (print "/etc/herringbone/tokens/" $token.name) }}
+{{- end }}
+{{- end }}
+{{- if .Values.ruleGroups }}
+{{- $_ := set $config "rule_files" (append ($config.rule_files | default list) "/etc/herringbone/rule-groups/*.yml") }}
+{{- $_ := set $config "rules" (mergeOverwrite (dict "watch_files" true) ($config.rules | default dict)) }}
+{{- end }}
 {{- toYaml $config }}
 {{- end }}
 
@@ -119,8 +149,8 @@
 {{- if .Values.nodeNames }}{{ .Values.nodeNames }}
 {{- else }}
 {{- $dns := gt (int .Values.replicas) 1 }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- $dns = contains (printf "--catalog.node=$(POD).%s-nodes." $.Release.Name) (toJson .spec.template.spec.containers) }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "herringbone.name" .) }}
+{{- $dns = contains (printf "--catalog.node=$(POD).%s-nodes." (include "herringbone.name" $)) (toJson .spec.template.spec.containers) }}
 {{- end }}
 {{- ternary "dns" "pod" $dns }}
 {{- end }}
@@ -187,7 +217,7 @@ httpGet: { path: "{{ $prefix }}/-/{{ with $ready }}ready?for={{ . }}{{ else }}he
 {{- define "herringbone.podMetadata" -}}
 {{- $root := index . 0 -}}
 labels:
-  app.kubernetes.io/name: {{ $root.Release.Name }}
+  app.kubernetes.io/name: {{ include "herringbone.name" $root }}
   app.kubernetes.io/component: {{ index . 1 }}
   {{- with $root.Values.podLabels }}
   {{- range $label, $_ := pick . "app.kubernetes.io/name" "app.kubernetes.io/component" }}
@@ -202,12 +232,13 @@ annotations:
 {{- end }}
 
 {{- define "herringbone.serviceAccount" -}}
-{{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ $.Release.Name }}{{ end }}{{ end }}
+{{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ include "herringbone.name" $ }}{{ end }}{{ end }}
 {{- end }}
 
-{{- /* Pod settings shared by nodes and readers. */}}
+{{- /* Settings shared by all pods. The security contexts repeat their defaults for helm upgrade --reuse-values, which ignores values.yaml. */}}
 {{- define "herringbone.pod" -}}
-securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
+{{- $default := fromYaml "{ runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }" -}}
+securityContext: {{- .Values.podSecurityContext | default $default | toYaml | nindent 2 }}
 {{- with include "herringbone.serviceAccount" . }}
 serviceAccountName: {{ . }}
 {{- end }}
@@ -232,29 +263,44 @@ tls: {{ quote . }}
 {{- with (.Values.clusterTLS).secret }}
 cluster-tls: {{ quote . }}
 {{- end }}
+{{- with .Values.tokenSecret }}
+tokens: {{ quote . }}
+{{- end }}
 {{- if include "herringbone.webConfig" . }}
-web: {{ .Release.Name }}-web
+web: {{ include "herringbone.name" . }}-web
 {{- end }}
 {{- end }}
 
 {{- /* Container settings shared by nodes and readers. */}}
-{{- define "herringbone.container" -}}
-image: {{ include "herringbone.image" . }}
-{{- with .Values.image.pullPolicy }}
-imagePullPolicy: {{ . }}
-{{- end }}
-securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
+{{- define "herringbone.server" -}}
 lifecycle: # Wait for the pod to be removed from the Service endpoints.
   preStop: { sleep: { seconds: 5 } }
 livenessProbe:
   {{- include "herringbone.probe" (list . "") | nindent 2 }}
   timeoutSeconds: 5
+{{ include "herringbone.container" . }}
+{{- end }}
+
+{{- /* Settings shared by all containers that run our image. */}}
+{{- define "herringbone.container" -}}
+image: {{ include "herringbone.image" . }}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+{{- $default := fromYaml "{ allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }" }}
+securityContext: {{- .Values.securityContext | default $default | toYaml | nindent 2 }}
+{{- with .Values.extraEnvFrom }}
+envFrom: {{- toYaml . | nindent 2 }}
+{{- end }}
 volumeMounts:
   - { name: data, mountPath: /data }
   - { name: tmp, mountPath: /tmp }
   - { name: config, mountPath: /etc/herringbone/config, readOnly: true }
   {{- range $name, $_ := include "herringbone.secrets" . | fromYaml }}
   - { name: {{ $name }}, mountPath: /etc/herringbone/{{ $name }}, readOnly: true }
+  {{- end }}
+  {{- if .Values.ruleGroups }}
+  - { name: rule-groups, mountPath: /etc/herringbone/rule-groups, readOnly: true }
   {{- end }}
   {{- with .Values.extraVolumeMounts }}
   {{- toYaml . | nindent 2 }}
@@ -263,9 +309,12 @@ volumeMounts:
 
 {{- define "herringbone.volumes" -}}
 - { name: tmp, emptyDir: {} }
-- { name: config, configMap: { name: {{ .Release.Name }} } }
+- { name: config, configMap: { name: {{ include "herringbone.name" . }} } }
 {{- range $name, $secret := include "herringbone.secrets" . | fromYaml }}
 - { name: {{ $name }}, secret: { secretName: {{ $secret }} } }
+{{- end }}
+{{- if .Values.ruleGroups }}
+- { name: rule-groups, configMap: { name: {{ include "herringbone.name" . }}-rule-groups } }
 {{- end }}
 {{- with .Values.extraVolumes }}
 {{ toYaml . }}

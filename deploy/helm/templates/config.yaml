@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "herringbone.name" . }}
 data:
   adapter.yml: |
     {{- include "herringbone.config" . | nindent 4 }}
@@ -10,8 +10,17 @@ data:
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ $.Release.Name }}-web
+  name: {{ include "herringbone.name" $ }}-web
 stringData:
   web.yml: |
     {{- . | nindent 4 }}
+{{- end }}
+{{- with .Values.ruleGroups }}
+---
+# Not part of the pods' checksum, because running nodes load changes.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "herringbone.name" $ }}-rule-groups
+data: {{- dict "groups.yml" (dict "groups" . | toYaml | printf "%s\n") | toYaml | nindent 2 }}
 {{- end }}

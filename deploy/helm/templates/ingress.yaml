@@ -3,7 +3,7 @@
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "herringbone.name" . }}
   {{- with .Values.ingress.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -22,5 +22,5 @@ spec:
           - path: {{ include "herringbone.prefix" . | default "/" }}
             pathType: Prefix
             backend:
-              service: { name: {{ .Release.Name }}, port: { name: http } }
+              service: { name: {{ include "herringbone.name" . }}, port: { name: http } }
 {{- end }}

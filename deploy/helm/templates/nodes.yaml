@@ -1,10 +1,7 @@
-{{- $name := .Release.Name }}
+{{- $name := include "herringbone.name" . }}
 {{- $node := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: node }" $name }}
-{{- $host := printf "$(POD).%s-nodes.$(NAMESPACE).svc.%s" $name .Values.clusterDomain }}
 {{- $cluster := gt (int .Values.replicas) 1 }}
-{{- if and $cluster (not (and .Values.config.catalog .Values.config.bucket (include "herringbone.replicated" .))) }}
-{{- fail "more than one replica requires config.catalog, config.bucket and config.cluster.replicas of at least 2; see cluster.yaml in the chart for an example" }}
-{{- end }}
+{{- include "herringbone.checkNodes" . }}
 # Nodes that accept writes and serve queries. With six nodes, series can be split across two shards.
 # See docs/operating/high-availability.md.
 apiVersion: apps/v1
@@ -37,31 +34,38 @@ spec:
                 matchLabels: {{ $node }}
         {{- end }}
       {{- end }}
+      {{- if and .Values.zoneLabel (not .Values.topologySpreadConstraints) }}
+      topologySpreadConstraints: # The replicas of a shard must be in different zones.
+        - topologyKey: {{ .Values.zoneLabel }}
+          maxSkew: 1
+          minDomains: {{ max 1 (int ((.Values.config).cluster).replicas) }}
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{ $node }}
+      {{- end }}
+      {{- if or .Values.initContainers (.Values.migration).enabled }}
+      initContainers:
+        {{- with .Values.initContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if (.Values.migration).enabled }}
+        - name: migrate # Runs last, because an earlier container may provide credentials or a database proxy.
+          args:
+            - migrate-storage
+            - --if-needed
+            {{- include "herringbone.nodeArgs" . | nindent 12 }}
+          env:
+            {{- include "herringbone.nodeEnv" . | nindent 12 }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          {{- include "herringbone.container" . | nindent 10 }}
+        {{- end }}
+      {{- end }}
       containers:
         - name: adapter
           args:
-            {{- include "herringbone.args" . | nindent 12 }}
-            {{- if not (include "herringbone.flag" (list . "shutdown.timeout")) }}
-            - --shutdown.timeout=60s
-            {{- end }}
-            {{- if (.Values.grpc).enabled }}
-            {{ include "herringbone.ownFlag" (list . "web.grpc-listen-address" "0.0.0.0:4317") }}
-            {{- end }}
-            {{- if eq (include "herringbone.nodeNames" .) "dns" }}
-            # Set the name explicitly because hostnames are limited to 64 characters.
-            {{ include "herringbone.ownFlag" (list . "catalog.node" $host) }}
-            {{- end }}
-            {{- if $cluster }}
-            {{ include "herringbone.ownFlag" (list . "cluster.advertise" (print $host ":9295")) }}
-            {{- end }}
+            {{- include "herringbone.nodeArgs" . | nindent 12 }}
           env:
-            - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
-            - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            {{- if $cluster }}
-            # The ordinal selects the shard, so scaling down stops the nodes of the last shard.
-            - { name: HERRINGBONE_CLUSTER_ORDINAL, valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } } }
-            {{- end }}
-            {{- include "herringbone.env" . | nindent 12 }}
+            {{- include "herringbone.nodeEnv" . | nindent 12 }}
           ports:
             - { name: http, containerPort: 9201 }
             {{- range $port, $number := include "herringbone.sqlPorts" . | fromYaml }}
@@ -81,17 +85,30 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          {{- include "herringbone.container" . | nindent 10 }}
+          {{- include "herringbone.server" . | nindent 10 }}
+        {{- with .Values.sidecars }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         {{- include "herringbone.volumes" . | nindent 8 }}
+  {{- if .Values.existingClaim }}
+        - { name: data, persistentVolumeClaim: { claimName: {{ quote .Values.existingClaim }} } }
+  {{- else }}
   volumeClaimTemplates:
-    - metadata: { name: data }
+    - apiVersion: v1 # The API server adds the version and kind, which would otherwise show up as drift.
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+        {{- with .Values.storageAnnotations }}
+        annotations: {{- toYaml . | nindent 10 }}
+        {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storageClass }}
         storageClassName: {{ . }}
         {{- end }}
         resources: { requests: { storage: {{ .Values.storage }} } }
+  {{- end }}
 ---
 # Headless Service that gives each node a stable DNS name, even before the node is ready.
 apiVersion: v1
@@ -112,7 +129,13 @@ kind: Service
 metadata:
   name: {{ $name }}
   labels: {{ $node }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  {{- with (.Values.service).type }}
+  type: {{ . }}
+  {{- end }}
   selector: {{ $node }}
   ports:
     - { name: http, port: 9201, targetPort: http }
@@ -133,6 +156,7 @@ spec:
   selector:
     matchLabels: {{ $node }}
 {{- end }}
+{{- if ne (toString (.Values.networkPolicy).enabled) "false" }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -140,7 +164,7 @@ metadata:
   name: {{ $name }}
 spec:
   podSelector:
-    matchLabels: { app.kubernetes.io/name: {{ $name }} }
+    {{- include "herringbone.selector" . | nindent 4 }}
   policyTypes: [Ingress]
   ingress:
     - ports: [{ port: http }]
@@ -153,4 +177,8 @@ spec:
     - ports: [{ port: cluster }]
       from:
         - podSelector:
-            matchLabels: { app.kubernetes.io/name: {{ $name }} }
+            {{- include "herringbone.selector" . | nindent 12 }}
+    {{- with (.Values.networkPolicy).extraIngress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+{{- end }}
