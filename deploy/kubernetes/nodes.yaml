@@ -5,6 +5,8 @@ metadata:
 spec:
   podSelector:
     matchLabels: { app.kubernetes.io/name: herringbone }
+    matchExpressions:
+      - { key: app.kubernetes.io/component, operator: In, values: [node, reader] }
   policyTypes: [Ingress]
   ingress:
     - ports: [{ port: http }]
@@ -12,6 +14,8 @@ spec:
       from:
         - podSelector:
             matchLabels: { app.kubernetes.io/name: herringbone }
+            matchExpressions:
+              - { key: app.kubernetes.io/component, operator: In, values: [node, reader] }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -71,7 +75,12 @@ spec:
         prometheus.io/scrape: "true"
     spec:
       terminationGracePeriodSeconds: 90
-      securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
+      securityContext:
+        fsGroup: 9201
+        runAsNonRoot: true
+        runAsUser: 9201
+        seccompProfile:
+          type: RuntimeDefault
       affinity:
         podAntiAffinity: # Schedule replicas on different machines.
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -91,6 +100,8 @@ spec:
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             # The ordinal selects the shard, so scaling down stops the nodes of the last shard.
             - { name: HERRINGBONE_CLUSTER_ORDINAL, valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } } }
+            # Only pod 0 creates a store. It may hold the history of a single node, which an empty store would hide.
+            - { name: HERRINGBONE_CATALOG_WAIT_FOR_STORE, value: "true" }
             - { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "true" }
             - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: herringbone, key: s3-access-key, optional: true } } }
             - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: herringbone, key: s3-secret-key, optional: true } } }
@@ -112,13 +123,18 @@ spec:
             requests:
               cpu: "1"
               memory: 2Gi
-          image: herringbone
-          securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
           lifecycle: # Wait for the pod to be removed from the Service endpoints.
             preStop: { sleep: { seconds: 5 } }
           livenessProbe:
             httpGet: { path: "/-/healthy", port: http, scheme: HTTP }
             timeoutSeconds: 5
+          image: herringbone
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
@@ -129,7 +145,10 @@ spec:
         - { name: config, configMap: { name: herringbone } }
         - { name: secret, secret: { secretName: herringbone } }
   volumeClaimTemplates:
-    - metadata: { name: data }
+    - apiVersion: v1 # The API server adds the version and kind, which would otherwise show up as drift.
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
       spec:
         accessModes: [ReadWriteOnce]
         resources: { requests: { storage: 50Gi } }

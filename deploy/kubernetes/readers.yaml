@@ -31,13 +31,19 @@ spec:
         prometheus.io/scrape: "true"
     spec:
       terminationGracePeriodSeconds: 45
-      securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
+      securityContext:
+        fsGroup: 9201
+        runAsNonRoot: true
+        runAsUser: 9201
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: adapter
           args:
             - --config.file=/etc/herringbone/config/adapter.yml
             - --roles=query
           env:
+            - { name: HERRINGBONE_CATALOG_WAIT_FOR_STORE, value: "true" } # Only the first node creates a store.
             # Other nodes send parts of split queries to this address.
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
             - { name: HERRINGBONE_CLUSTER_ADVERTISE, value: "[$(POD_IP)]:9295" }
@@ -58,13 +64,18 @@ spec:
             requests:
               cpu: "1"
               memory: 1Gi
-          image: herringbone
-          securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
           lifecycle: # Wait for the pod to be removed from the Service endpoints.
             preStop: { sleep: { seconds: 5 } }
           livenessProbe:
             httpGet: { path: "/-/healthy", port: http, scheme: HTTP }
             timeoutSeconds: 5
+          image: herringbone
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
