@@ -281,7 +281,7 @@ fuzz:
 
 # For a nightly run or before a release. Each part can run alone, and must stay under an hour on 2 cores.
 # A part in LONG_TIERS runs the tests that declare its tier (see internal/tier).
-LONG_TIERS   := long-model long-cluster long-load long-year long-release long-arm64 long-sso long-interop
+LONG_TIERS   := long-model long-cluster long-load long-year long-release long-arm64 long-sso long-interop long-kubernetes
 LONG_TARGETS := long-unit long-race long-fuzz $(LONG_TIERS)
 
 .PHONY: $(LONG_TARGETS) release-tools sso-tools
@@ -310,6 +310,25 @@ long-fuzz:
 
 release-tools:
 	@.ci/require mmdebstrap rpm
+
+# The Helm chart on a real Kubernetes control plane, from conda-forge.
+KUBERNETES_VERSION := 1.34.3
+ETCD_VERSION       := 3.4.16
+KUBERNETES         := $(CACHE)/kubernetes-$(KUBERNETES_VERSION)-etcd-$(ETCD_VERSION)
+
+long-kubernetes: export HERRINGBONE_KUBERNETES := $(KUBERNETES)/bin
+long-kubernetes: kubernetes-tools
+
+.PHONY: kubernetes-tools
+kubernetes-tools: $(KUBERNETES)/installed helm postgres prometheus versitygw
+	@.ci/require git ip=iproute2 openssl
+
+$(KUBERNETES)/installed:
+	@command -v micromamba >/dev/null || { echo "make long-kubernetes needs micromamba on the PATH, to install Kubernetes and etcd from conda-forge." >&2; exit 1; }
+	rm -rf $(@D)
+	micromamba create --quiet --yes --prefix $(@D) --override-channels --channel conda-forge \
+		kubernetes-server=$(KUBERNETES_VERSION) kubernetes-client=$(KUBERNETES_VERSION) etcd=$(ETCD_VERSION)
+	touch $@
 
 # Single sign-on with a real Keycloak, from Maven Central.
 KEYCLOAK_VERSION := 26.7.3

@@ -304,6 +304,18 @@ func TestHelmRejectsValues(t *testing.T) {
 		"{insecure: false, config: {cluster: {insecure: true}}}":     "set clusterTLS.secret",
 		"webConfig: {tls_server_config: {client_allowed_sans: [a]}}": "set probes.certFile",
 		"extraEnv: [{name: HERRINGBONE_WEB_ROUTE_PREFIX, valueFrom: {fieldRef: {fieldPath: a}}}]": "not valueFrom",
+
+		"migration: {enabled: true}":                        "requires nodeNames",
+		"{migration: {enabled: true}, nodeNames: pod}":      "requires a destination",
+		"{maintenance: {enabled: true}, nodeNames: pod}":    "replicas: 0",
+		"{maintenance: {enabled: true}, replicas: 0}":       "requires nodeNames",
+		"config: {tokens: [{name: a}]}":                     "set tokenSecret",
+		"{tokenSecret: s, config: {tokens: [{name: a/b}]}}": "cannot be a key",
+		"serviceMonitor: {token: {name: s}}":                "key",
+
+		"{migration: {enabled: true}, nodeNames: pod, config: {catalog: {url: a}, cluster: {replicas: 3}}}":      "no quorum",
+		"{existingClaim: a, replicas: 3, config: {catalog: {url: a}, bucket: {url: b}, cluster: {replicas: 3}}}": "only with one replica",
+		"{readers: 3, readerAutoscaling: {maxReplicas: 2}, config: {catalog: {url: a}, bucket: {url: b}}}":       "at least 3",
 	} {
 		if _, err := helmTemplate(t, values); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", values, err, want)
@@ -335,6 +347,10 @@ func TestHelmAcceptsValues(t *testing.T) {
 		"image: {tag: 0.3}":                           {"image: herringbone:0.3\n", "Quote the tag"},
 		"config: {cluster: {listen: '0.0.0.0:7946'}}": {"0.0.0.0:7946"},
 		"config: {tenants: {mode: off}}":              {`mode: "off"`},
+
+		"existingClaim: my": {`claimName: "my"`},
+		"networkPolicy: {enabled: false}, config: {cluster: {insecure: true}}":                {"disabled too", "delete pods --selector app.kubernetes.io/name=hb,"},
+		"serviceMonitor: {enabled: true}, tls: {secret: s}, config: {tenants: {mode: token}}": {"serverName: hb.default.svc", "has no credentials"},
 	} {
 		text, err := helmTemplateOf(t, parent, "herringbone: {enabled: true, "+values+"}")
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	appsv1 "k8s.io/api/apps/v1"
+	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -44,7 +45,9 @@ func object(kind string) any {
 		return &networkingv1.Ingress{}
 	case "ServiceAccount":
 		return &corev1.ServiceAccount{}
-	case "ServiceMonitor": // A custom resource, whose type is not a dependency.
+	case "HorizontalPodAutoscaler":
+		return &autoscalingv2.HorizontalPodAutoscaler{}
+	case "ServiceMonitor", "PrometheusRule": // Custom resources, whose types are not a dependency.
 		return &map[string]any{}
 	}
 	return nil

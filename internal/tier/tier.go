@@ -33,11 +33,13 @@ const (
 	Arm64   Tier = "arm64"
 	SSO     Tier = "sso"
 	Interop Tier = "interop"
+
+	Kubernetes Tier = "kubernetes"
 )
 
 var (
 	nested = []Tier{Short, Race, CI, Unit}
-	parts  = []Tier{Model, Cluster, Load, Year, Release, Arm64, SSO, Interop}
+	parts  = []Tier{Model, Cluster, Load, Year, Release, Arm64, SSO, Interop, Kubernetes}
 )
 
 // Current returns the tier that is running. Do not keep it in a package variable: the flags must be parsed,
