@@ -61,7 +61,7 @@ func TestChartGrowsWithTemplateAfterSkippedMigration(t *testing.T) {
 	g.migrateAndScale(stack, token)
 }
 
-func TestChartEnablesClusterTLS(t *testing.T) {
+func TestChartSecuresRunningCluster(t *testing.T) {
 	tier.In(t, tier.Kubernetes)
 	g := newKubeGuide(t)
 	if g == nil {
@@ -82,6 +82,11 @@ func TestChartEnablesClusterTLS(t *testing.T) {
 		t.Errorf("the notes lack the command %s:\n%s", command, notes)
 	}
 	g.follow("delete pods")
+	g.settle()
+	stack.checkSamples()
+
+	stack.addSecureWrite()
+	g.upgrade("deploy/helm -f production.yaml" + currentImage)
 	g.settle()
 	stack.checkSamples()
 }
