@@ -228,7 +228,12 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	if run.Head {
 		what += " and the head"
 	}
-	if err := written(w, stdout, what); err != nil || run.Lost > 0 || run.Differences > 0 {
+	err = written(w, stdout, what)
+	if periods := run.Unverified(); periods != "" {
+		fmt.Fprintf(stdout, "Not verified: some samples could not be read back %s.\n", periods)
+		return errFindings
+	}
+	if err != nil || run.Lost > 0 || run.Differences > 0 {
 		return errFindings
 	}
 	if w.Read.Load() == 0 {

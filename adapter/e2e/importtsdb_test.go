@@ -63,6 +63,50 @@ func TestImportOutOfOrderPrometheus(t *testing.T) {
 	}
 }
 
+// --compare is not affected by another source that has been downsampled, and lists its own downsampled periods.
+func TestCompareNextToDownsampledData(t *testing.T) {
+	tier.In(t, tier.CI)
+	t.Parallel()
+	source := newNode(t, "")
+	n := newNode(t, "compaction: {settle: 0s, interval: 24h}\ndownsampling: [{resolution: 1h, after: 30d, keep_samples: false}]\n")
+	source.startReady()
+	n.startReady()
+	start := time.Date(2024, 3, 4, 0, 0, 1, 0, time.UTC)
+	blocksOf := func(instance string) string {
+		var list []sent
+		for i := range 100 { // The selector in the node's error is then longer than most error messages.
+			s := sent{labels: labels.FromStrings("__name__", fmt.Sprintf("m%060d", i), "instance", instance)}
+			for at := start; at.Before(start.Add(48 * time.Hour)); at = at.Add(10 * time.Minute) {
+				s.points = append(s.points, floatPoint(at.UnixMilli(), 1))
+			}
+			list = append(list, s)
+		}
+		source.mustSend(protocolOne, list)
+		dir := t.TempDir()
+		runCommand(t, true, "export", "tsdb", dir, "--block=24h", fmt.Sprintf("--match={instance=%q}", instance), "--url="+source.url(""))
+		return dir
+	}
+	compare := func(verified bool, args ...string) string {
+		t.Helper()
+		return runCommand(t, verified, append([]string{"import", "tsdb", "--compare", "--yes", "--url=" + n.url("")}, args...)...)
+	}
+	first, second := blocksOf("a-1"), blocksOf("a.1")
+	compare(true, first, "--label=cluster=eu")
+	n.flush()
+	n.mustDo(http.MethodPost, "/-/compact", "", "")
+	n.mustDo(http.MethodPost, "/-/compact", "", "")
+
+	compare(true, first, "--label=cluster=us")
+	compare(true, first)
+	compare(true, second, "--label=cluster=eu")
+	out := compare(false, first, "--label=cluster=eu")
+	for _, want := range []string{"2 blocks", "downsampled to 1h", "Not verified: some samples could not be read back from 2024-03-04T00:00:01Z"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the output lacks %q:\n%s", want, out)
+		}
+	}
+}
+
 func TestImportAndExportNameTheirTenant(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()

@@ -5,10 +5,8 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"maps"
 	"math"
-	"regexp"
-	"slices"
+	"net/http"
 	"strings"
 
 	"github.com/prometheus/prometheus/model/histogram"
@@ -28,6 +26,9 @@ type comparison struct {
 	missing, different int // Series.
 	example            string
 	samples            uint64 // In the source.
+
+	unverified periods // In which the node rejected a read.
+	rejection  string  // Its last reason.
 }
 
 // verify checks that the node has every selected sample of a part, if Compare is set.
@@ -40,6 +41,11 @@ func (i *Import) verify(ctx context.Context, p part) error {
 		return c.compare(ctx, i.Writer.Node, i.series(ctx, q, p.external), i.rename(p.external), minT, maxT)
 	})
 	whole := i.Selectors == nil && i.MinT <= p.minT && i.MaxT >= p.maxT
+	if len(c.unverified) > 0 {
+		whole = false
+		i.unverified = append(i.unverified, c.unverified...)
+		i.Logf("Could not verify all of %s %v: %s", p.name, c.unverified, c.rejection)
+	}
 	switch {
 	case err != nil:
 	case c.missing+c.different > 0:
@@ -52,27 +58,35 @@ func (i *Import) verify(ctx context.Context, p part) error {
 	return err
 }
 
+// Unverified lists the periods that Compare could not read back. It returns "" if there are none.
+func (i *Import) Unverified() string { return i.unverified.String() }
+
 // compare looks for the samples of source in the node. The node may have more, from other blocks or from live writes.
 func (c *comparison) compare(ctx context.Context, n *Node, source storage.SeriesSet, rename func(labels.Labels) labels.Labels, minT, maxT int64) error {
 	for more := true; more; {
-		want, metrics := map[string][]storage.Series{}, map[string]bool{}
-		for len(want) < comparedSeries && len(metrics) < comparedMetrics {
+		want, selected := map[string][]storage.Series{}, newBatchSelector()
+		for !selected.full() {
 			if more = source.Next(); !more {
 				break
 			}
 			s := source.At()
 			ls := rename(s.Labels())
 			name := ls.String()
-			want[name], metrics[regexp.QuoteMeta(ls.Get(labels.MetricName))] = append(want[name], s), true
+			want[name] = append(want[name], s)
+			selected.add(ls)
 		}
 		if len(want) == 0 {
 			break
 		}
-		matcher, err := labels.NewMatcher(labels.MatchRegexp, labels.MetricName, strings.Join(slices.Sorted(maps.Keys(metrics)), "|"))
+		matchers, err := selected.matchers()
 		if err != nil {
 			return err
 		}
-		got, err := n.Read(ctx, minT, maxT, []*labels.Matcher{matcher})
+		got, err := n.Read(ctx, minT, maxT, selected.excludeOthers(ctx, n, matchers, minT, maxT))
+		if reason, rejected := rejectedRead(err); rejected {
+			c.unverified, c.rejection = append(c.unverified, period{minT, maxT}), reason
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -81,6 +95,25 @@ func (c *comparison) compare(ctx context.Context, n *Node, source storage.Series
 		}
 	}
 	return source.Err()
+}
+
+// rejectedRead reports whether the node rejected a read because of what it selects, such as downsampled data or more than a
+// query limit allows. A retry would fail too, but other reads can succeed.
+func rejectedRead(err error) (reason string, rejected bool) {
+	var response *responseError
+	if !errors.As(err, &response) {
+		return "", false
+	}
+	if response.status != http.StatusUnprocessableEntity && response.status != http.StatusBadRequest {
+		return "", false
+	}
+	reason = response.text
+	if strings.HasPrefix(reason, "{") { // Leave out our own selector, which can be very long.
+		if i := strings.LastIndex(reason, "}: "); i >= 0 {
+			reason = reason[i+len("}: "):]
+		}
+	}
+	return reason, true
 }
 
 func (c *comparison) batch(want map[string][]storage.Series, got storage.SeriesSet) error {

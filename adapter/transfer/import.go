@@ -50,6 +50,7 @@ type Import struct {
 	Differences int  // Found by Compare.
 
 	checkpoint    checkpoint
+	unverified    periods
 	labelsChecked bool
 	declined      error // The result of Confirm.
 }
@@ -105,18 +106,29 @@ func (i *Import) Run(ctx context.Context) error {
 
 // importable returns the blocks that overlap the selected range, and reports those among them that must be skipped.
 func (i *Import) importable(blocks []*Block) (todo []*Block) {
+	onlyDownsampled := map[string]periods{} // By external labels.
 	for _, b := range blocks {
 		switch {
 		case b.Meta.Version != 0 && (b.Meta.MaxTime <= i.MinT || b.Meta.MinTime > i.MaxT):
 		case b.SkipReason == "":
 			todo = append(todo, b)
 			i.Total.Add(int64(b.Meta.Stats.NumSamples))
+		case b.downsampled:
+			i.Logf("Skipped block %s: %s", b.Name, b.SkipReason)
+			if lost := b.withoutRaw.within(i.MinT, i.MaxT); len(lost) > 0 && i.selects(b.Labels) {
+				i.Lost++
+				external := b.Labels.String()
+				onlyDownsampled[external] = append(onlyDownsampled[external], lost...)
+			}
 		default:
 			i.Logf("Skipped block %s: %s", b.Name, b.SkipReason)
 			if !b.Redundant {
 				i.Lost++
 			}
 		}
+	}
+	for _, external := range slices.Sorted(maps.Keys(onlyDownsampled)) {
+		i.Logf("Not imported: the source has only downsampled blocks for %s %v", external, onlyDownsampled[external])
 	}
 	return todo
 }

@@ -65,6 +65,7 @@ type request struct {
 	query        url.Values
 	header       map[string]string
 	body         []byte
+	quoted       int // How many bytes of the request an error may quote before it gives the reason.
 }
 
 // responseError is an unexpected HTTP response.
@@ -128,7 +129,7 @@ func (n *Node) sendOnce(ctx context.Context, r request) (*http.Response, error) 
 		return answer, err
 	}
 	defer answer.Body.Close() // Only read.
-	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096))
+	text, _ := io.ReadAll(io.LimitReader(answer.Body, int64(4096+r.quoted)))
 	return answer, &responseError{node: n.String(), status: answer.StatusCode, header: answer.Header, text: strings.TrimSpace(string(text))}
 }
 

@@ -57,6 +57,16 @@ func (s *Selection) eachDay(p part, f func(q storage.Querier, minT, maxT int64) 
 	return nil
 }
 
+// excludes reports whether a selector rules out all series with the given external labels.
+func excludes(matchers []*labels.Matcher, external labels.Labels) bool {
+	return slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return external.Has(m.Name) && !m.Matches(external.Get(m.Name)) })
+}
+
+// selects reports whether a part with the given external labels can have selected series.
+func (s *Selection) selects(external labels.Labels) bool {
+	return s.Selectors == nil || slices.ContainsFunc(s.Selectors, func(matchers []*labels.Matcher) bool { return !excludes(matchers, external) })
+}
+
 // series selects from a part with the given external labels.
 func (s *Selection) series(ctx context.Context, q storage.Querier, external labels.Labels) storage.SeriesSet {
 	selectors := s.Selectors
@@ -65,7 +75,7 @@ func (s *Selection) series(ctx context.Context, q storage.Querier, external labe
 	}
 	var sets []storage.SeriesSet
 	for _, matchers := range selectors {
-		if slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return external.Has(m.Name) && !m.Matches(external.Get(m.Name)) }) {
+		if excludes(matchers, external) {
 			continue
 		}
 		matchers = slices.DeleteFunc(slices.Clone(matchers), func(m *labels.Matcher) bool { return external.Has(m.Name) })

@@ -49,7 +49,7 @@ func (n *Node) Read(ctx context.Context, minT, maxT int64, matchers []*labels.Ma
 	if err != nil {
 		return nil, err
 	}
-	got, err := n.send(ctx, request{method: http.MethodPost, path: "api/v1/read", body: snappy.Encode(nil, body), header: map[string]string{
+	got, err := n.send(ctx, request{method: http.MethodPost, path: "api/v1/read", body: snappy.Encode(nil, body), quoted: len(selector(matchers)), header: map[string]string{
 		"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy", "X-Prometheus-Remote-Read-Version": "0.1.0",
 	}})
 	if err != nil {

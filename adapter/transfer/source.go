@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"math"
 	"os"
 	"path"
 	"path/filepath"
@@ -55,6 +56,7 @@ type Block struct {
 
 	files       []bucket.Info
 	downsampled bool
+	withoutRaw  periods // The parts of a downsampled block that no raw block covers.
 }
 
 // meta is meta.json, with what Thanos and Mimir add.
@@ -172,22 +174,29 @@ func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 		if !b.downsampled || b.Redundant {
 			continue
 		}
-		if b.Redundant = covered(b, all); b.Redundant {
+		b.withoutRaw = uncovered(b, all)
+		if len(b.withoutRaw) == 0 {
+			b.Redundant = true
 			b.SkipReason += "; raw blocks cover the same period"
 		}
 	}
 	return all, err
 }
 
-// covered reports whether importable blocks with the same labels span the time range of b. all is sorted by MinTime.
-func covered(b *Block, all []*Block) bool {
+// uncovered returns the parts of b's time range that no importable block with the same labels spans. all is sorted by MinTime.
+func uncovered(b *Block, all []*Block) periods {
+	var gaps periods
 	until := b.Meta.MinTime
 	for _, raw := range all {
-		if raw.SkipReason == "" && raw.Meta.MinTime <= until && labels.Equal(raw.Labels, b.Labels) {
-			until = max(until, raw.Meta.MaxTime)
+		if raw.SkipReason != "" || !labels.Equal(raw.Labels, b.Labels) {
+			continue
 		}
+		if raw.Meta.MinTime > until {
+			gaps = append(gaps, period{until, raw.Meta.MinTime - 1})
+		}
+		until = max(until, raw.Meta.MaxTime)
 	}
-	return until >= b.Meta.MaxTime
+	return append(gaps, period{until, math.MaxInt64}).within(b.Meta.MinTime, b.Meta.MaxTime-1)
 }
 
 // describe reads what a block says of itself.

@@ -295,6 +295,32 @@ func TestInterrupted(t *testing.T) {
 	}
 }
 
+// A resumed import verifies the days that it does not write again, and continues past one that the node cannot return.
+func TestCompareContinuesPastRejectedReads(t *testing.T) {
+	dir := t.TempDir()
+	name := prometheusBlock(t, dir)
+	reads := 0
+	run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path != "/api/v1/read" {
+			return false
+		}
+		if reads++; reads == 1 {
+			http.Error(w, "too many series", http.StatusUnprocessableEntity)
+		}
+		return reads == 1
+	}))
+	// The checkpoint claims both days, but the node is empty.
+	if err := os.WriteFile(run.CheckpointFile, fmt.Appendf(nil, `{"Until": {"block %s": %d}}`, name, from+2*day), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := run.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasSuffix(run.Unverified(), "until 2026-01-01T00:00:00Z") || run.Differences != 7 {
+		t.Errorf("unverified %q and %d differences, want the first day and the 7 series of the second", run.Unverified(), run.Differences)
+	}
+}
+
 // TestBlocksOfOthers: what Thanos, Mimir and Cortex keep beside the samples counts.
 func TestBlocksOfOthers(t *testing.T) {
 	dir := t.TempDir()
