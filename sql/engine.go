@@ -314,7 +314,7 @@ type metrics struct {
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	f := instrument.New(reg, "herringbone_sql_")
-	return &metrics{
+	m := &metrics{
 		queries:     f.CounterVec("statements_total", "Total number of SQL statements, by result.", "result"),
 		seconds:     f.Histogram("query_duration_seconds", "Duration of SQL statements, including sending the response.", prometheus.ExponentialBuckets(0.005, 3, 11)),
 		rows:        f.Counter("returned_rows_total", "Total number of rows returned by SQL statements."),
@@ -325,6 +325,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		progressive: f.Counter("progressive_total", "Total number of SQL statements evaluated progressively."),
 		limits:      f.CounterVec("statements_limited_total", "Total number of SQL statements that hit a limit.", "limit"),
 	}
+	m.queries.WithLabelValues(result(series.ErrCorrupt)) // It starts at 0, so that an alert sees the first increase.
+	return m
 }
 
 func (m *metrics) limit(name string) { m.limits.WithLabelValues(name).Inc() }

@@ -32,6 +32,8 @@ type metrics struct {
 
 	newSeriesRejected prometheus.Counter
 
+	corruptReads prometheus.Counter
+
 	spread *spreadMetrics
 
 	wal                             *wal.Metrics
@@ -59,6 +61,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		held:              f.Counter("flush_held_seconds_total", "Total time that flushes waited for compaction to catch up. Writes can be delayed during this time."),
 		logRefused:        f.Counter("log_full_refusals_total", "Total number of writes rejected because the WAL reached storage.max_log while flushes were failing."),
 		newSeriesRejected: f.Counter("new_series_refused_samples_total", "Total number of samples rejected because storage.memory had no room for new series. Clients retry these samples."),
+		corruptReads:      f.Counter("corrupt_reads_total", "Total number of reads by queries that failed because a data file is corrupt or missing."),
 		spread:            newSpreadMetrics(f),
 		wal:               wal.NewMetrics(reg),
 		walTorn:           f.Counter("wal_torn_total", "Total number of torn writes truncated from the end of the WAL at startup."),

@@ -106,6 +106,7 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c Catalog, o Options, 
 		appenders: newAppenderPool(), woken: make(chan struct{}, 1), changed: make(chan struct{}), flushing: make(flushLock, 1),
 		setAside: make(chan struct{}, 1),
 	}
+	s.files.OnCorrupt = s.corruptionReporter()
 	s.shards = &shardrpc.Client{Shards: o.Others, Catalog: c}
 	s.Reader = read.NewReader(s.files, read.Sources{View: s.readView, Snapshot: s.Snapshot, Shards: s.shards})
 	s.freed.version = c.Snapshot().Version()

@@ -252,7 +252,7 @@ func (s *aggregateSet) withoutGaps(h hit, d aggregateRange, others aggregateRang
 	if cut(d.maxT); d.minT <= d.maxT {
 		runs = append(runs, d)
 	}
-	return runs, err
+	return runs, s.files.reportCorrupt(err)
 }
 
 func (s *aggregateSet) partOf(h hit, f *manifest.File) manifest.Part {
@@ -504,7 +504,7 @@ func (s *aggregateSet) readBuckets(h hit, add func(*aggregate.Buckets)) error {
 		b.scan.Count(s.trace.Reads())
 		b.scan.Limit(s.pages)
 	}
-	err := b.scan.Read(h.ref(), add)
+	err := s.files.reportCorrupt(b.scan.Read(h.ref(), add))
 	b.unread--
 	if b.unread == 0 { // Its pages are of no more use, unless a series is read again.
 		b.scan.Close()

@@ -31,7 +31,7 @@ func (f *FileCache) EachFile(ctx context.Context, files []*manifest.File, fn fun
 			}
 			defer parsing.Release(n)
 		}
-		return fn(ctx, i)
+		return f.reportCorrupt(fn(ctx, i))
 	})
 }
 

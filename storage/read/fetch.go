@@ -52,7 +52,7 @@ func (s *seriesSet) fetchPages(position int) error {
 	f.planned.Do(func() { f.plan(s.hits, s.query.Limit) })
 	b := f.batches[sort.Search(len(f.batches), func(i int) bool { return f.batches[i].first > position })-1]
 	b.fetched.Do(func() {
-		b.err = b.plan.Fetch(f.ctx, s.trace.Reads())
+		b.err = s.files.reportCorrupt(b.plan.Fetch(f.ctx, s.trace.Reads()))
 		b.plan = block.PagePlan{}
 	})
 	return b.err

@@ -17,6 +17,9 @@ import (
 // FileCache keeps recently used files open, and caches parts of their indexes and their pages. Descriptors are not its concern:
 // a bucket.Limited below it closes those of files that are open here, and opens them again when they are read.
 type FileCache struct {
+	// OnCorrupt, if it is set before the first read, receives each error that a corrupt or missing file causes.
+	OnCorrupt func(error)
+
 	bucket  bucket.Bucket
 	remote  bucket.Remote // nil for a directory.
 	indexes *block.IndexCache
@@ -127,6 +130,14 @@ func (f *FileCache) settle(o *OpenFile) {
 		f.bytes += o.size
 	}
 	f.evictLocked()
+}
+
+// reportCorrupt returns err, after passing it to OnCorrupt if it is about a corrupt or missing file.
+func (f *FileCache) reportCorrupt(err error) error {
+	if f.OnCorrupt != nil && errors.Is(err, series.ErrCorrupt) {
+		f.OnCorrupt(err)
+	}
+	return err
 }
 
 // Stats returns the number of open files and the bytes of their indexes.

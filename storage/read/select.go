@@ -483,7 +483,7 @@ func (s *seriesSet) appendFile(h hit, dst *series.Samples) error {
 		}
 	}
 	if err := f.scan.Read(h.ref(), dst); err != nil {
-		return err
+		return s.files.reportCorrupt(err)
 	}
 	if f.span.On() {
 		f.last = time.Now()

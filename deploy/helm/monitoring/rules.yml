@@ -309,10 +309,13 @@ groups:
           summary: "{{ $labels.instance }} cannot send alerts to an Alertmanager."
           runbook: docs/runbook.md#herringbonenotificationsfail
       - alert: HerringboneFilesDamaged
-        expr: herringbone_catalog_quarantined_files > 0
+        expr: |
+          herringbone_catalog_quarantined_files > 0
+          or increase(herringbone_storage_corrupt_reads_total[1h]) > 0
+          or sum without (result) (increase(herringbone_sql_statements_total{result="corrupt"}[1h])) > 0
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} has corrupt or missing data files (count: {{ $value }}). Queries that need them are failing."
+          summary: "{{ $labels.instance }} has corrupt or missing data files. Queries that need them are failing."
           runbook: docs/runbook.md#herringbonefilesdamaged
       - alert: HerringboneScrubOverdue
         expr: herringbone_compactor_scrub_overdue_seconds > 0 or herringbone_compactor_scrub_skipped_files > 0

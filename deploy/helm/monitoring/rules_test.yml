@@ -664,8 +664,28 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 has corrupt or missing data files (count: 3). Queries that need them are failing."
+              summary: "a:9201 has corrupt or missing data files. Queries that need them are failing."
               runbook: docs/runbook.md#herringbonefilesdamaged
+
+  - name: HerringboneFilesDamaged after one failed query
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_storage_corrupt_reads_total{job="herringbone",instance="a:9201"}', values: '0x10 1x90' }
+      - { series: 'herringbone_sql_statements_total{job="herringbone",instance="b:9201",result="corrupt"}', values: '0x10 1x90' }
+    alert_rule_test:
+      - { alertname: HerringboneFilesDamaged, eval_time: 9m }
+      - alertname: HerringboneFilesDamaged
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "a:9201 has corrupt or missing data files. Queries that need them are failing."
+              runbook: docs/runbook.md#herringbonefilesdamaged
+          - exp_labels: { severity: page, job: herringbone, instance: "b:9201" }
+            exp_annotations:
+              summary: "b:9201 has corrupt or missing data files. Queries that need them are failing."
+              runbook: docs/runbook.md#herringbonefilesdamaged
+      - { alertname: HerringboneFilesDamaged, eval_time: 80m }
 
   - name: HerringboneScrubOverdue
     interval: 1m
