@@ -29,7 +29,7 @@ func TestNodesShareCatalogAndBucket(t *testing.T) {
 		nodes = append(nodes, n)
 	}
 	written := newModel()
-	from := daysAgo(2).UnixMilli()
+	from := daysAgo(t, 2).UnixMilli()
 	for i := range tier.Size[uint64](10, 30, 100) {
 		n := nodes[rng.IntN(len(nodes))]
 		list := []sent{{

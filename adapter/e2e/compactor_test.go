@@ -16,6 +16,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 )
 
@@ -28,12 +29,21 @@ scrub: {rate: 0B}
 // daysAgo is the midnight (UTC) so many days before the last one. Files end at midnight, so samples that begin there
 // make the same files at whatever time a test runs. Their week, month or year may have only just ended, so a test that needs aggregates
 // of them downsamples after a second.
-func daysAgo(days int) time.Time { return time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, -days) }
+func daysAgo(t testing.TB, days int) time.Time {
+	t.Helper()
+	return seed.Start(t).Truncate(24*time.Hour).AddDate(0, 0, -days)
+}
+
+// hoursAgo is like daysAgo, for whole hours.
+func hoursAgo(t testing.TB, hours int) time.Time {
+	t.Helper()
+	return seed.Start(t).Truncate(time.Hour).Add(-time.Duration(hours) * time.Hour)
+}
 
 // fillDays writes one metric a day and flushes, for days before now.
 func fillDays(t *testing.T, n *runningNode, metric string, days int) (from time.Time) {
 	t.Helper()
-	from = daysAgo(days)
+	from = daysAgo(t, days)
 	for d := range days {
 		s := sent{labels: labels.FromStrings("__name__", metric, "job", "a", "day", fmt.Sprint(d%2))}
 		for i := range int64(100) {

@@ -23,7 +23,7 @@ import (
 func newFlushed(t *testing.T, rng *rand.Rand) (*localStore, []string, map[string]string) {
 	t.Helper()
 	c := newLocalStore(t)
-	from := daysAgo(2).UnixMilli()
+	from := daysAgo(t, 2).UnixMilli()
 	c.append(t, mixture(rng, 24, 12, from))
 	c.flush(t)
 	c.append(t, mixture(rng, 16, 12, from+60_000))

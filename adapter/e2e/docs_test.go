@@ -271,7 +271,7 @@ func (h *handbook) prepareDirectory(t *testing.T) {
 // the one before yesterday, and for the job that is deleted also one of 2025.
 func (h *handbook) writeOldDays(t *testing.T) {
 	t.Helper()
-	recent := daysAgo(2)
+	recent := daysAgo(t, 2)
 	var list []sent
 	for job, days := range map[string][]time.Time{
 		"herringbone": {recent}, "old": {time.Date(2025, 12, 30, 0, 0, 0, 0, time.UTC), recent},

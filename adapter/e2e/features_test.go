@@ -90,7 +90,7 @@ func TestStartTimestamps(t *testing.T) {
 	n := newNode(t, calmConfig+"downsampling: [{resolution: 5m, after: 1s}]\n")
 	n.args = append(n.args, "--enable-feature=promql-delayed-name-removal,use-start-timestamps")
 	n.startReady()
-	from := daysAgo(3)
+	from := daysAgo(t, 3)
 	list := restarts(from.UnixMilli())
 	j := newJudged(t, list)
 	check := func(state string) {

@@ -63,7 +63,7 @@ func writeScanFiles(b *testing.B, dir string, rows int) (days [scanDays]dayTotal
 	for key, list := range partitions {
 		slices.SortFunc(list, series.Compare)
 		for half := range 2 * scanDays {
-			start, day := daysAgo(scanDays+1).UnixMilli()+int64(half)*series.DayMillis/2, &days[half/2]
+			start, day := daysAgo(b, scanDays+1).UnixMilli()+int64(half)*series.DayMillis/2, &days[half/2]
 			f := manifest.File{ID: ulid.Make().String(), Tenant: tenant, Kind: manifest.Samples, Day: series.Day(start), Days: 1, Partition: key, FieldSet: fields.Set(), Writer: "benchmark", Created: start}
 			f.Name = series.ObjectName(tenant, f.Kind, f.Day, 1, key, 0, f.ID)
 			out, err := store.bucket.Create(b.Context(), f.Name)
@@ -159,7 +159,7 @@ func BenchmarkIcebergSpark(b *testing.B) {
 	b.ReportMetric(float64(all.rows), "rows")
 	scan := func(engine, phase string, from, to int, want dayTotals) {
 		statement := fmt.Sprintf("SELECT count(*), sum(value) FROM samples WHERE time >= '%s' AND time < '%s'",
-			daysAgo(scanDays+1-from).Format(time.RFC3339), daysAgo(scanDays+1-to).Format(time.RFC3339))
+			daysAgo(b, scanDays+1-from).Format(time.RFC3339), daysAgo(b, scanDays+1-to).Format(time.RFC3339))
 		var got [][]any
 		start := time.Now()
 		if engine == "spark" {
@@ -214,7 +214,7 @@ func BenchmarkIcebergSpark(b *testing.B) {
 	files := 0
 	for name := range read.Range {
 		parts, _ := series.ParseObjectName(name.(string))
-		if files++; parts.Days != 1 || parts.Day != series.Day(daysAgo(scanDays+1-day).UnixMilli()) {
+		if files++; parts.Days != 1 || parts.Day != series.Day(daysAgo(b, scanDays+1-day).UnixMilli()) {
 			b.Errorf("the scan of one day read %s", name)
 		}
 	}

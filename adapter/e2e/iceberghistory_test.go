@@ -32,7 +32,7 @@ type icebergHistory struct {
 
 // newIcebergHistory starts a node, writes some files and has them converted.
 func newIcebergHistory(t *testing.T, config string) *icebergHistory {
-	h := &icebergHistory{runningNode: newNode(t, icebergConfig+config), rng: seed.Rand(t), from: daysAgo(4)}
+	h := &icebergHistory{runningNode: newNode(t, icebergConfig+config), rng: seed.Rand(t), from: daysAgo(t, 4)}
 	add := func(metric string, more ...string) {
 		h.series = append(h.series, labels.FromStrings(append(more, "__name__", metric, "instance", fmt.Sprint("i", len(h.series)))...))
 	}

@@ -46,7 +46,7 @@ func TestMetamorphic(t *testing.T) {
 
 // historyConfig lets nothing happen by itself, everything happen when it is asked
 // for, and files be cut where only large ones would be.
-const historyConfig = `
+var historyConfig = extendAges(`
 storage:
   memory_per_generation: 1MiB
   retention: 3650d
@@ -70,7 +70,16 @@ scrub: {rate: 0B}
 downsampling:
   - {match: '{__name__=~"gauge|requests_total|hist"}', resolution: 5m, after: 5d}
   - {match: '{__name__=~"gauge|requests_total"}', resolution: 1h, after: 12d}
-`
+`)
+
+// extendAges adds the time since START to the ages of retention and downsampling rules, so that a replay has the original cutoffs.
+func extendAges(config string) string {
+	minutes := int(seed.SinceStart().Minutes())
+	if minutes <= 0 {
+		return config
+	}
+	return regexp.MustCompile(`\b(keep|after): \d+d`).ReplaceAllString(config, fmt.Sprintf("${0}%dm", minutes))
+}
 
 const historyDays = 40
 
@@ -92,7 +101,7 @@ type history struct {
 // newHistory begins one; more is added to the configuration.
 func newHistory(t *testing.T, seed uint64, more string) *history {
 	n := newNode(t, historyConfig+historyWriteConfig+more)
-	from := time.Now().Add(-historyDays * 24 * time.Hour).Truncate(time.Hour)
+	from := hoursAgo(t, historyDays*24)
 	h := &history{runningNode: n, model: newModel(), rng: rand.New(rand.NewPCG(seed, 1)), from: from.UnixMilli()}
 	t.Cleanup(func() {
 		if t.Failed() {

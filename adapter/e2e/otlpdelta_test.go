@@ -108,7 +108,7 @@ func checkDeltas(t *testing.T, state string, n *runningNode, from time.Time) {
 func TestDeltasBehindLoadBalancer(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
-	c, from := newSplitCluster(t), daysAgo(1)
+	c, from := newSplitCluster(t), daysAgo(t, 1)
 	nodes := []*runningNode{c.node("a", "ingest, query", freeAddress(t)), c.node("b", "ingest, query", freeAddress(t))}
 	for _, n := range nodes {
 		n.args = append(n.args, statelessDeltas)
@@ -134,7 +134,7 @@ func TestDeltasSurviveDownsampling(t *testing.T) {
 	n := newNode(t, calmConfig+"downsampling: [{resolution: 5m, after: 1d, keep_samples: false}]\nretention: {delay: 0s}\n")
 	n.args = append(n.args, statelessDeltas)
 	n.startReady()
-	from := daysAgo(70)
+	from := daysAgo(t, 70)
 	sendDeltas(t, from, n)
 	n.flush()
 	checkDeltas(t, "in files", n, from)

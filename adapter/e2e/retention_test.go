@@ -50,7 +50,7 @@ func TestAWaitingRetentionChangeCanBeUndone(t *testing.T) {
 	const day = 24 * time.Hour
 	n := newNode(t, "compaction: {settle: 0s, late_age: 0s}\n")
 	n.startReady()
-	now := time.Now().Truncate(time.Hour)
+	now := hoursAgo(t, 0)
 	old := now.Add(-100 * day)
 	for range 2 { // So that there is something to merge.
 		n.importText(fmt.Sprintf("m{age=\"old\"} 1 %d\nm{age=\"new\"} 1 %d\n", old.UnixMilli(), now.Add(-day).UnixMilli()))

@@ -30,7 +30,7 @@ func TestRoles(t *testing.T) {
 		with[role] = n
 	}
 	in, out, compact := with["ingest"], with["query"], with["compact"]
-	written, from := newModel(), daysAgo(2).UnixMilli()
+	written, from := newModel(), daysAgo(t, 2).UnixMilli()
 	for i := range 4 {
 		list := []sent{{labels: labels.FromStrings("__name__", "roles"), points: []point{floatPoint(from+int64(i)*60_000, float64(i))}}}
 		in.mustSend(protocolTwo, list)

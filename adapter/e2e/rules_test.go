@@ -309,7 +309,7 @@ func TestRulesBackfill(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "limits: {range_per_query: 10h}\n")
 	n.startReady()
-	start := daysAgo(3)
+	start := daysAgo(t, 3)
 	s := sent{labels: labels.FromStrings("__name__", "input")}
 	for i := range 1500 {
 		s.points = append(s.points, floatPoint(start.UnixMilli()+int64(i)*60_000, float64(i)))

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"herringbone/internal/fsys/fsystest"
+	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 )
 
@@ -47,7 +48,7 @@ func TestSizeLimitOnASmallDisk(t *testing.T) {
 			}
 			return v
 		}
-		r, at := rand.New(rand.NewPCG(1, 1)), time.Now().AddDate(-1, 0, 0).UnixMilli()
+		r, at := rand.New(rand.NewPCG(1, 1)), seed.Start(t).AddDate(-1, 0, 0).UnixMilli()
 		var first []point // All samples of the first series.
 		var peak int64
 		for metric("storage_flushed_bytes_total") < 3*disk {
@@ -97,10 +98,11 @@ func TestDiskSpaceIsReservedForLiveWrites(t *testing.T) {
 		n.startReady()
 		n.mustDo(http.MethodPost, "/-/expire", "", "")
 		r := rand.New(rand.NewPCG(1, 1))
+		today := daysAgo(t, 0)
 		for day := 2; day < 22; day++ { // More than half of the limit.
 			history := sent{labels: labels.FromStrings("__name__", "history")}
 			for k := range int64(65_000) {
-				history.points = append(history.points, floatPoint(time.Now().AddDate(0, 0, -day).Truncate(24*time.Hour).UnixMilli()+k, r.NormFloat64()))
+				history.points = append(history.points, floatPoint(today.AddDate(0, 0, -day).UnixMilli()+k, r.NormFloat64()))
 			}
 			n.mustSend(protocolOne, []sent{history})
 			n.flush()

@@ -32,7 +32,7 @@ type splitCluster struct {
 }
 
 func newSplitCluster(t testing.TB) *splitCluster {
-	c := &splitCluster{t: t, database: storagetest.Database(t), objects: storagetest.StartS3(t).URL, start: daysAgo(30)}
+	c := &splitCluster{t: t, database: storagetest.Database(t), objects: storagetest.StartS3(t).URL, start: daysAgo(t, 30)}
 	c.cert, c.key = filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
 	servertest.MakeCertificate(t, c.cert, c.key, "*.nodes.test")
 	return c

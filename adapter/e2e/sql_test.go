@@ -226,7 +226,7 @@ func newSQLDataOn(t *testing.T, config string) *sqlData {
 	seed := seed.For(t)
 	n := newNode(t, config)
 	n.startReady()
-	from := time.Now().Add(-sqlDays * 24 * time.Hour).Truncate(time.Hour)
+	from := hoursAgo(t, sqlDays*24)
 	return &sqlData{runningNode: n, rng: rand.New(rand.NewPCG(seed, 1)), from: from.UnixMilli()}
 }
 

@@ -48,7 +48,7 @@ func TestSQLPlans(t *testing.T) {
 	t.Parallel()
 	d := newSQLData(t)
 	const days = 12
-	from := daysAgo(days).UnixMilli()
+	from := daysAgo(t, days).UnixMilli()
 	write := func(metric string, day, every int64) {
 		var points []point
 		for at := from + day*86_400_000; at < from+(day+1)*86_400_000; at += every {

@@ -32,7 +32,7 @@ func TestQueriesWhileFilesVanish(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, vanishConfig)
 	n.startReady()
-	from := daysAgo(12)
+	from := daysAgo(t, 12)
 	body, err := encodeTwo(vanishing(from))
 	if err != nil {
 		t.Fatal(err)

@@ -63,7 +63,7 @@ func TestUsualFiltersFetchLittle(t *testing.T) {
 	age := time.Now().UnixMilli() - start
 	for _, c := range [][]string{
 		{fmt.Sprintf("FROM m WHERE time BETWEEN now() - to_minutes(%d) AND now() - to_minutes(%[1]d - 1200)", age/60_000), days("m", 1, 1)},
-		{fmt.Sprintf("FROM m WHERE time >= current_date - %d AND time < current_date - %[1]d + 2", age/day), days("m", 1, 2)},
+		{fmt.Sprintf("FROM m WHERE time >= current_date - %s AND time < current_date - %[1]s + 2", "(current_date - DATE '2026-01-01')::INT"), days("m", 1, 2)},
 		{"FROM m WHERE time::date = '2026-01-03'", days("m", 3, 3)},
 		{"FROM m WHERE date_trunc('day', time) = DATE '2026-01-03'", days("m", 3, 3)},
 		{"FROM (" + days("m", 1, 1) + " UNION ALL " + days("m", 8, 8) + ")", days("m", 1, 1), days("m", 8, 8)},

@@ -1,4 +1,4 @@
-// Package seed gives randomized tests their seed. Only tests import it.
+// Package seed gives randomized tests their seed, and tests that build history their start time. Only tests import it.
 //
 // The seed is fixed by default, so that a commit either passes or fails. Set
 // SEED=random to draw a fresh seed for each test, or SEED=n to replay one.
