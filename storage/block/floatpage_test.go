@@ -75,3 +75,33 @@ func TestPagesChooseTheirEncoding(t *testing.T) {
 		}
 	}
 }
+
+// A large flush estimates, which overlooks the runs in a slow counter, and aligns only timestamps that series share.
+func TestCompactionTriesTheEncodings(t *testing.T) {
+	rnd, s := seed.Rand(t), &series.Samples{}
+	at, v := int64(start), 1e6
+	for range 5760 {
+		at += 15_000 + 50*rnd.Int64N(3)
+		v++
+		s.AppendFloat(at, v, 0)
+	}
+	all := []one{{labels.FromStrings("__name__", "scrapes_total"), s}}
+	for _, iceberg := range []bool{false, true} {
+		firstGroup := func(level int) Group {
+			o := LevelOptions(level)
+			o.Iceberg = iceberg
+			f := write(t, o, all)
+			checkAll(t, f, all)
+			return f.open(t).own.whole.Groups[0]
+		}
+		flushed := firstGroup(0)
+		for level := 1; level <= 3; level++ {
+			compacted := firstGroup(level)
+			for _, column := range []int{pageTime, pageValue} {
+				if got, before := compacted.Pages[column].Size, flushed.Pages[column].Size; got > before*9/10 {
+					t.Errorf("level %d, Iceberg %v: %s takes %d bytes, and %d in a flush", level, iceberg, samples.name(column), got, before)
+				}
+			}
+		}
+	}
+}

@@ -171,7 +171,7 @@ func TestRoundTrip(t *testing.T) {
 		"small pages and row groups":      {Options{PageRows: 64, RowGroupRows: 100, Labels: []string{"id", "foo"}}, odd},
 		"pages longer than row groups":    {Options{PageRows: 1000, RowGroupRows: 7, Labels: []string{"foo"}}, odd[:9]},
 		"more labels than columns":        {Options{Labels: many}, wide},
-		"densest":                         {Options{Effort: densest}, odd},
+		"day file":                        {LevelOptions(2), odd},
 		"node exporters, default options": {Options{Labels: nodeColumns}, nodeSeries(300, 200, rnd.Uint64())},
 	}
 	for name, tt := range tests {

@@ -16,7 +16,6 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/klauspost/compress/zstd"
 	"github.com/parquet-go/parquet-go/format"
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -557,13 +556,10 @@ const maxLabelColumns = 200
 // Effort is how much CPU time is spent to make a file smaller.
 type Effort int
 
-// The efforts. Compared to balanced, quick takes four fifths of the time for
-// up to 5% more bytes, densest about six times the time for a few per cent
-// less.
+// The efforts. Compared to balanced, quick takes less time for a few percent more bytes.
 const (
 	balanced Effort = iota
 	quick
-	densest
 	// Uncompressed takes half of the time of quick for four times the bytes. Other programs read such
 	// a file; a Reader has its index, and no Scan.
 	Uncompressed
@@ -584,7 +580,7 @@ type Options struct {
 	Iceberg bool
 	Fields  []series.Field
 
-	Level    int    // Level of compaction, for people.
+	Level    int    // Level of compaction. Above 0, encodings are chosen by trying them.
 	Writer   string // Who writes: program and node, for people.
 	Sequence int64  // Commit sequence if already known, for people and for rebuilding the catalog.
 	// CatalogVersion is set by flushes, which do not know their sequence number yet. That number will be greater.
@@ -643,22 +639,7 @@ func (o Options) press() (*encoding.Press, error) {
 	if o.Effort == Uncompressed {
 		return encoding.NewPlainPress(), nil
 	}
-	p, err := encoding.TakePress(o.zstdLevel())
-	if err == nil {
-		p.TryBothFloatEncodings(o.small)
-	}
-	return p, err
-}
-
-func (o Options) zstdLevel() zstd.EncoderLevel {
-	switch o.Effort {
-	case quick:
-		return zstd.SpeedFastest
-	case densest:
-		return zstd.SpeedBestCompression
-	default:
-		return zstd.SpeedDefault
-	}
+	return encoding.TakePress(encoding.PressOptions{Dense: o.Effort == balanced, Thorough: o.Level > 0 || o.small})
 }
 
 // labelsColumn has the labels without a column of their own.
@@ -729,6 +710,9 @@ func columnNames(f *form, o Options) (chosen, names []string) {
 //
 // Levels 0 and 1 are written during ingestion, read by most dashboards and soon replaced. They are compressed quickly and have
 // small pages: with 4,000 rows instead of 8,000, a read of one series takes about half the time, for a few percent more bytes.
+//
+// Larger pages would make day files and aggregates 10 to 25% smaller, because series would share their timestamps. But a
+// dashboard of one host or pod would then fetch and decompress the samples of its neighbours too.
 //
 // Row groups of 256,000 rows instead
 // of 1,000,000 cost 1 % of size and a scan of everything 3 %, but one series is

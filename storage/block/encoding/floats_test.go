@@ -4,17 +4,11 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"testing"
-
-	"github.com/klauspost/compress/zstd"
 )
 
 // TestSplitSizeIsClose: the estimate decides which pages are compressed twice.
 func TestSplitSizeIsClose(t *testing.T) {
-	z, err := zstd.NewWriter(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f, err := newFloatPages(z)
+	f, err := newFloatPages()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -122,39 +122,64 @@ func packDeltas(b []byte, mini []int64, base int64, width int) []byte {
 	return b
 }
 
-// Blocks of DELTA_BINARY_PACKED as appendAlignedDelta writes them, in values. DuckDB writes the same sizes.
-const (
-	alignedBlock = 2048
-	alignedMini  = 256
-)
+// alignedBlock is the size of the blocks that appendAlignedDelta writes, in values. Blocks are long, because their headers
+// interrupt zstd's matches. Miniblocks are short, so that a missed scrape widens few values.
+const alignedBlock = 2048
 
-// appendAlignedDelta is AppendDelta with one base and one width in whole bytes for all values. The result is longer, but equal
-// stretches of values become equal bytes wherever they start, so that zstd stores them once.
+// appendAlignedDelta is AppendDelta with one base for all values, and widths in whole bytes. The result is longer, but zstd
+// works on bytes: equal differences become equal bytes, and it stores equal stretches of them once, wherever they start.
 func appendAlignedDelta(b []byte, values []int64) []byte {
 	b = binary.AppendUvarint(b, alignedBlock)
-	b = binary.AppendUvarint(b, alignedBlock/alignedMini)
+	b = binary.AppendUvarint(b, alignedBlock/deltaMini)
 	b = binary.AppendUvarint(b, uint64(len(values)))
 	b = binary.AppendVarint(b, values[0])
-	least, greatest := int64(math.MaxInt64), int64(math.MinInt64)
-	for i := 1; i < len(values); i++ {
-		d := values[i] - values[i-1]
-		least, greatest = min(least, d), max(greatest, d)
-	}
-	size := (bits.Len64(uint64(greatest-least)) + 7) / 8
-	last := values[0]
+	base, last := alignedBase(values), values[0]
 	for block := range slices.Chunk(values[1:], alignedBlock) {
-		b = binary.AppendVarint(b, least)
-		minis := (len(block) + alignedMini - 1) / alignedMini
-		for range minis {
-			b = append(b, byte(8*size))
+		b = binary.AppendVarint(b, base)
+		widthAt := len(b)
+		b = append(b, make([]byte, alignedBlock/deltaMini)...)
+		for mini := range slices.Chunk(block, deltaMini) {
+			size := alignedSize(last, mini, base)
+			b[widthAt] = byte(8 * size)
+			widthAt++
+			for _, v := range mini {
+				b, last = binary.LittleEndian.AppendUint64(b, uint64(v-last-base))[:len(b)+size], v
+			}
+			b = append(b, make([]byte, size*(deltaMini-len(mini)))...)
 		}
-		b = append(b, make([]byte, alignedBlock/alignedMini-minis)...)
-		for _, v := range block {
-			b, last = binary.LittleEndian.AppendUint64(b, uint64(v-last-least))[:len(b)+size], v
-		}
-		b = append(b, make([]byte, size*(minis*alignedMini-len(block)))...)
 	}
 	return b
+}
+
+// alignedSize returns the bytes per value of a miniblock that follows the value last.
+func alignedSize(last int64, mini []int64, base int64) int {
+	var all uint64
+	for _, v := range mini {
+		all |= uint64(v - last - base)
+		last = v
+	}
+	return (bits.Len64(all) + 7) / 8
+}
+
+// longSeries is the number of rows per series from which at most one miniblock in 16 has the start of a series.
+const longSeries = 16 * deltaMini
+
+// alignedBase is deltaBase for a whole page. Long series get the least step forward, so that only the miniblocks in which they
+// meet are wide. Short series get the longest step back. That makes all miniblocks equally wide, so that whole series repeat.
+func alignedBase(values []int64) int64 {
+	forward, back, stepsBack := int64(math.MaxInt64), int64(0), 0
+	for i := 1; i < len(values); i++ {
+		if d := values[i] - values[i-1]; d >= 0 {
+			forward = min(forward, d)
+		} else {
+			back = min(back, d)
+			stepsBack++
+		}
+	}
+	if stepsBack*longSeries > len(values) {
+		return back
+	}
+	return forward
 }
 
 // repeatsJitter reports whether the timestamps of a page are unevenly spaced, and at least half of them are in series that
@@ -242,6 +267,19 @@ func unpackDeltas(dst []int64, src []byte, size int, bit, width uint, value, lea
 	case width == 0:
 		for i := range dst {
 			value += least
+			dst[i] = value
+		}
+		return value
+	case width == 8: // This and the next are the usual widths of appendAlignedDelta.
+		for i, d := range src[bit>>3:][:len(dst)] {
+			value += least + int64(d)
+			dst[i] = value
+		}
+		return value
+	case width == 16:
+		src = src[bit>>3:]
+		for i := range dst {
+			value += least + int64(binary.LittleEndian.Uint16(src[2*i:2*i+2]))
 			dst[i] = value
 		}
 		return value

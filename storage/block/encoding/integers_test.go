@@ -76,7 +76,7 @@ func TestDecodeDeltaRange(t *testing.T) {
 			for i := range values {
 				values[i] = v
 				v += 1000 + int64(rnd.Uint64()&(math.MaxUint64>>(64-width)))
-				if width%2 == 1 && rnd.IntN(100) == 0 {
+				if width%2 == 1 && rnd.IntN(50*width) == 0 { // Both short and long series.
 					v -= 1_000_000
 				}
 			}
