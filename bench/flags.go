@@ -4,7 +4,7 @@
 // starts it.
 //
 // A workload.Load describes the samples. The write and query commands use servers that are already running. The compare,
-// cardinality, fleet, weeks and kubernetes commands start the servers that serverOptions selects. The beside, sql and unflushed
+// cardinality, fleet, weeks, size and kubernetes commands start the servers that serverOptions selects. The beside, sql and unflushed
 // commands start one node, and package simulate runs weeks in minutes. The histograms and otlp commands, and the
 // dashboards, month and churn modes of kubernetes, are suites: see suite.go.
 //
@@ -34,7 +34,7 @@ import (
 func register(app *kingpin.Application) map[string]func(ctx context.Context) error {
 	commands := simulate.Commands(app)
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, func(context.Context) error){
-		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand, recordCommand, fleetCommand, weeksCommand,
+		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand, recordCommand, fleetCommand, weeksCommand, sizeCommand,
 		kubernetesHistoryCommand, kubernetesSteadyCommand, kubernetesRealtimeCommand, kubernetesBucketCommand,
 		kubernetesDashboardsCommand, kubernetesMonthCommand, kubernetesChurnCommand, histogramsCommand, otlpCommand,
 	} {

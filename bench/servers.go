@@ -97,9 +97,8 @@ func (o serverOptions) withServers(ctx context.Context, parent string, keep bool
 			if s.Peer.Name != icebergServer {
 				continue
 			}
-			setting := strings.NewReader(`{"settings": {"iceberg": true}}`)
-			if err := workload.Fetch(ctx, workload.NewClient(1, time.Minute), http.MethodPatch, s.Base+"/api/v1/admin/tenants/default", setting, io.Discard); err != nil {
-				return fmt.Errorf("enable Iceberg: %w", err)
+			if err := enableIceberg(ctx, s); err != nil {
+				return err
 			}
 		}
 		if keep {
@@ -107,6 +106,14 @@ func (o serverOptions) withServers(ctx context.Context, parent string, keep bool
 		}
 		return f(servers)
 	})
+}
+
+func enableIceberg(ctx context.Context, s *workload.Server) error {
+	setting := strings.NewReader(`{"settings": {"iceberg": true}}`)
+	if err := workload.Fetch(ctx, workload.NewClient(1, time.Minute), http.MethodPatch, s.Base+"/api/v1/admin/tenants/default", setting, io.Discard); err != nil {
+		return fmt.Errorf("enable Iceberg: %w", err)
+	}
+	return nil
 }
 
 // awaitQuiet waits until each server has had a period in which it used less than a tenth of a core. It need not be the same
