@@ -138,7 +138,9 @@ func (c *otlpConversion) sumDelta(point int, seriesKey []byte, v otlpValue) (otl
 		if err := v.histogram.Validate(); err != nil {
 			return v, fault{series.ReasonHistogram, err.Error()}
 		}
-		sum.histogram = v.histogram.ToFloat(nil)
+		h := v.histogram.ToFloat(nil)
+		h.NegativeSpans, h.PositiveSpans = series.RemoveEmptySpans(h.NegativeSpans), series.RemoveEmptySpans(h.PositiveSpans)
+		sum.histogram = h
 	}
 	key, s := deltaKey{tenant: c.tenant, series: series.IdentityOf(seriesKey), sender: c.sender}, c.deltas
 	s.mu.Lock()

@@ -45,7 +45,7 @@ type judge struct {
 // the end.
 func newJudge(tb testing.TB, m series.Source, maxSamples int, late bool) *judge {
 	return &judge{
-		TB: tb, source: queryable.New(m, series.DefaultTenant, 0), cores: 2, fallbacks: map[string]int{},
+		TB: tb, source: queryable.New(m, series.DefaultTenant, 0).For(queryable.Use{Kind: queryable.Evaluated}), cores: 2, fallbacks: map[string]int{},
 		options: Options{MaxSamples: maxSamples, SubqueryStep: time.Minute, LookbackDelta: 5 * time.Minute, LateNames: late},
 		engine:  newEngine(10_000_000, late),
 	}

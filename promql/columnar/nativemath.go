@@ -22,8 +22,6 @@ func hasPlainBuckets(h *histogram.FloatHistogram) bool {
 		return false
 	case len(h.PositiveSpans) == 0:
 		return true
-	case h.PositiveSpans[0].Length == 0: // See hasEmptySpan.
-		return false
 	case h.UsesCustomBuckets():
 		return true
 	}

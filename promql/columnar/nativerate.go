@@ -1,8 +1,6 @@
 package columnar
 
 import (
-	"slices"
-
 	"github.com/prometheus/prometheus/model/histogram"
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -198,7 +196,7 @@ func (r *nativeRate) difference(reach *reach) (*histogram.FloatHistogram, error)
 		return nil, errNativeAnnotation
 	}
 	h.CounterResetHint = histogram.GaugeType
-	if !r.use.summed || hasEmptySpan(h) {
+	if !r.use.summed {
 		h.Compact(0)
 	}
 	factor := reach.factor
@@ -206,12 +204,6 @@ func (r *nativeRate) difference(reach *reach) (*histogram.FloatHistogram, error)
 		factor = r.extrapolation.notBelowZero(reach, first.Count, h.Count)
 	}
 	return h.Mul(factor), nil
-}
-
-// hasEmptySpan finds the one layout that must be compacted even for a sum: KahanAdd takes the offset of an empty span for that of a bucket.
-func hasEmptySpan(h *histogram.FloatHistogram) bool {
-	isEmpty := func(s histogram.Span) bool { return s.Length == 0 }
-	return slices.ContainsFunc(h.PositiveSpans, isEmpty) || slices.ContainsFunc(h.NegativeSpans, isEmpty)
 }
 
 func (r *nativeRate) callPrometheus(step int, starts []int64) (h *histogram.FloatHistogram, err error) {

@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser/posrange"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"herringbone/storage/series"
 )
 
 // This file has what Prometheus' engine says where rate and increase read a metric
@@ -19,9 +21,15 @@ import (
 // query's range is read.
 const lead = 5 * time.Minute
 
+// keepsEmptySpans is true for remote read and federation, which return histograms as they were sent.
+func (it *iterator) keepsEmptySpans() bool { return it.owner.use.Kind != Evaluated }
+
 // AtHistogram decodes the current sample.
 func (it *iterator) AtHistogram(dst *histogram.Histogram) (int64, *histogram.Histogram) {
 	dst = it.samples.Histograms[it.at].DecodeInteger(dst)
+	if !it.keepsEmptySpans() {
+		dst.NegativeSpans, dst.PositiveSpans = series.RemoveEmptySpans(dst.NegativeSpans), series.RemoveEmptySpans(dst.PositiveSpans)
+	}
 	dst.CounterResetHint = it.resetHint()
 	return it.AtT(), dst
 }
@@ -102,6 +110,7 @@ func noneLess(previous, current []float64) bool {
 func (it *iterator) float(i int) *histogram.FloatHistogram {
 	v := &it.floats[i%2]
 	if !v.valid || v.of != i {
+		v.h.KeepEmptySpans = it.keepsEmptySpans()
 		v.h.Decode(it.samples.Histograms[i])
 		v.valid, v.of = true, i
 	}

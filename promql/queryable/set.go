@@ -482,7 +482,7 @@ type UseKind int
 // The kinds of use.
 const (
 	kept      UseKind = iota // All samples, in an answer that is encoded whole: remote-read's SAMPLES.
-	Evaluated                // Points of steps: the engine.
+	Evaluated                // Points of steps: the engine. Its histograms have no empty spans.
 	Newest                   // One sample a series: federation.
 	streamed                 // Frames: remote-read's chunks.
 )

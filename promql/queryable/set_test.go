@@ -309,3 +309,32 @@ func TestResetHintAfterStaleness(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyEvaluationRemovesEmptySpans(t *testing.T) {
+	sent := []histogram.Span{{Offset: -7}, {Offset: 2}, {Offset: 3, Length: 1}, {Offset: 1}, {Offset: 4, Length: 1}, {Offset: 9}}
+	evaluated := []histogram.Span{{Offset: -2, Length: 1}, {Offset: 5, Length: 1}}
+	h := &histogram.Histogram{Count: 4, PositiveSpans: sent, PositiveBuckets: []int64{1, 0}, NegativeSpans: sent, NegativeBuckets: []int64{1, 0}}
+	q := oneSeries(t, func(b *series.Batch) {
+		b.Histograms = []series.Histogram{{T: 1, H: h}, {T: 2, H: h}, {T: 3, H: h}, {T: 4, FH: h.ToFloat(nil)}}
+	})
+	for use, want := range map[UseKind][]histogram.Span{Evaluated: evaluated, kept: sent, streamed: sent, Newest: sent} {
+		it := iterate(t, q.For(Use{Kind: use}), 0, 10)
+		for range 4 {
+			kind := it.Next()
+			_, fh := it.AtFloatHistogram(nil)
+			layouts := [][]histogram.Span{fh.PositiveSpans, fh.NegativeSpans}
+			if kind == chunkenc.ValHistogram {
+				_, h := it.AtHistogram(nil)
+				layouts = append(layouts, h.PositiveSpans, h.NegativeSpans)
+			}
+			for _, got := range layouts {
+				if !cmp.Equal(got, want) {
+					t.Errorf("use %d, sample %d: got %v, want %v", use, it.AtT(), got, want)
+				}
+			}
+		}
+	}
+	if exported := series.EncodeHistogram(&series.Histogram{H: h}).DecodeFloat(); !cmp.Equal(exported.PositiveSpans, sent) {
+		t.Errorf("exported %v", exported.PositiveSpans)
+	}
+}

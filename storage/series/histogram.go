@@ -73,7 +73,7 @@ func (e EncodedHistogram) DecodeInteger(h *histogram.Histogram) *histogram.Histo
 
 // DecodeFloat decodes any histogram into new memory, and converts integer counts.
 func (e EncodedHistogram) DecodeFloat() *histogram.FloatHistogram {
-	var d HistogramDecoder
+	d := HistogramDecoder{KeepEmptySpans: true}
 	d.Decode(e)
 	return new(d.FloatHistogram)
 }
@@ -81,6 +81,10 @@ func (e EncodedHistogram) DecodeFloat() *histogram.FloatHistogram {
 // HistogramDecoder decodes one histogram after the other into the same memory. Callers must not change its spans.
 type HistogramDecoder struct {
 	histogram.FloatHistogram
+	// KeepEmptySpans returns the layout as it was sent, which is unsafe for arithmetic: see RemoveEmptySpans.
+	// It must not change after the first Decode.
+	KeepEmptySpans bool
+
 	fields histogramFields
 }
 
@@ -93,6 +97,9 @@ func (d *HistogramDecoder) Decode(e EncodedHistogram) {
 	if !f.sameSpans {
 		d.NegativeSpans = decodeSpans(d.NegativeSpans, f.negativeSpans)
 		d.PositiveSpans = decodeSpans(d.PositiveSpans, f.positiveSpans)
+		if !d.KeepEmptySpans {
+			d.NegativeSpans, d.PositiveSpans = RemoveEmptySpans(d.NegativeSpans), RemoveEmptySpans(d.PositiveSpans)
+		}
 	}
 	decodeCounts := sumDeltas
 	if f.floatCounts {
@@ -101,6 +108,22 @@ func (d *HistogramDecoder) Decode(e EncodedHistogram) {
 	d.NegativeBuckets = decodeCounts(d.NegativeBuckets, f.negativeBuckets)
 	d.PositiveBuckets = decodeCounts(d.PositiveBuckets, f.positiveBuckets)
 	d.CustomValues = decodeBounds(d.CustomValues, f.customValues)
+}
+
+// RemoveEmptySpans removes spans of length 0 in place, and keeps every bucket at its index. Such spans are valid, and OTLP
+// buckets that begin with zeros have one. But Prometheus' addition and subtraction mistake the offset of a leading empty span
+// for the index of the first bucket, and then count observations in the wrong bucket.
+func RemoveEmptySpans(spans []histogram.Span) []histogram.Span {
+	kept := spans[:0]
+	var offset int32
+	for _, s := range spans {
+		offset += s.Offset
+		if s.Length > 0 {
+			kept = append(kept, histogram.Span{Offset: offset, Length: s.Length})
+			offset = 0
+		}
+	}
+	return kept
 }
 
 // BucketBytes returns the memory of the buckets and spans once they are decoded.

@@ -58,7 +58,7 @@ func compareWithGenerated(t *testing.T, previous, data []byte) {
 	if checker.Check(series.EncodedHistogram(previous)) != nil || checker.Check(encoded) != nil {
 		return
 	}
-	var decoder series.HistogramDecoder
+	decoder := series.HistogramDecoder{KeepEmptySpans: true}
 	decoder.Decode(series.EncodedHistogram(previous))
 	decoder.Decode(encoded)
 	want, err := ParseHistogram(data, 0, 0)
