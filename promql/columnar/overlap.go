@@ -28,11 +28,37 @@ func withSharing(name string, scalars [][]float64, separate windowFunction) wind
 		return separate
 	}
 	return func(w *Windows, metric labels.Labels, values []float64) error {
-		if w.overlapEnough() && !slices.ContainsFunc(w.values, isSpecial) {
-			return shared(w, metric, values)
+		if !w.overlapEnough() {
+			return separate(w, metric, values)
 		}
+		if err := shared(w, metric, values); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(w.values, isSpecial) {
+			return nil
+		}
+		// Only the windows with a special value are computed again. A windowFunction leaves the values of empty windows unchanged.
+		ends := w.to
+		defer func() { w.to = ends }()
+		w.to = w.endsOfSpecialWindows()
 		return separate(w, metric, values)
 	}
+}
+
+// endsOfSpecialWindows returns a copy of w.to in which the windows without a special value are empty.
+func (w *Windows) endsOfSpecialWindows() []int32 {
+	ends := slices.Clone(w.from)
+	var next int32 // The window has no special value before this sample.
+	for i, to := range w.to {
+		next = max(next, w.from[i])
+		for next < to && !isSpecial(w.values[next]) {
+			next++
+		}
+		if next < to {
+			ends[i] = to
+		}
+	}
+	return ends
 }
 
 func sharedFunction(name string, scalars [][]float64) windowFunction {
@@ -42,9 +68,9 @@ func sharedFunction(name string, scalars [][]float64) windowFunction {
 	case "avg_over_time":
 		return combining(newPartialSum, partialSum.plus, partialSum.mean)
 	case "min_over_time":
-		return combining(minOf, math.Min, func(v float64) float64 { return v })
+		return sharedExtreme(minOf)
 	case "max_over_time":
-		return combining(maxOf, math.Max, func(v float64) float64 { return v })
+		return sharedExtreme(maxOf)
 	case "stdvar_over_time":
 		return combining(newPartialVariance, partialVariance.plus, partialVariance.variance)
 	case "stddev_over_time":
@@ -69,10 +95,24 @@ func (w *Windows) overlapEnough() bool {
 	return total >= minSharedWindow*w.Steps && total >= minOverlap*len(w.values)
 }
 
-// isSpecial reports whether v could make a result depend on the order of operations by more than rounding. That includes NaN and -0.
+// isSpecial reports whether v could make a result depend on the order of operations by more than rounding. That includes -0.
+// NaN and infinities, which recorded ratios often have, give the same result in any order.
 func isSpecial(v float64) bool {
-	ordinary := math.Abs(v) >= minOrdinary && math.Abs(v) <= maxOrdinary
-	return !ordinary && math.Float64bits(v) != 0
+	magnitude := math.Abs(v)
+	if magnitude < minOrdinary {
+		return math.Float64bits(v) != 0
+	}
+	return magnitude > maxOrdinary && !math.IsInf(v, 0)
+}
+
+// sharedExtreme shares minOf or maxOf. They also combine the parts, because they ignore NaN, unlike math.Min and math.Max.
+func sharedExtreme(of func([]float64) float64) windowFunction {
+	pair := make([]float64, 2)
+	plus := func(a, b float64) float64 {
+		pair[0], pair[1] = a, b
+		return of(pair)
+	}
+	return combining(of, plus, func(v float64) float64 { return v })
 }
 
 // combining returns a function that builds its windows from partial results. of is called with at least one value.
@@ -143,6 +183,9 @@ func (p partialSum) plus(o partialSum) partialSum {
 // mean corrects the quotient by its remainder, so that the mean of a constant is that constant, however the window was cut.
 func (p partialSum) mean() float64 {
 	quotient := p.sum / p.count
+	if math.IsInf(quotient, 0) {
+		return quotient
+	}
 	return quotient + (math.FMA(-quotient, p.count, p.sum)+p.compensation)/p.count
 }
 
@@ -203,9 +246,14 @@ func (s *sortedWindow) compute(w *Windows, _ labels.Labels, values []float64) er
 	return nil
 }
 
-// sort returns a sorted copy, which is valid until the next call.
+// sort returns a sorted copy, which is valid until the next call. NaN comes first, as in Prometheus.
 func (s *sortedWindow) sort(values []float64) []float64 {
 	s.changed = append(s.changed[:0], values...)
+	for i, v := range s.changed {
+		if v == 0 {
+			s.changed[i] = 0 // removeSorted cannot tell -0 from 0, so a -0 could outlast its windows.
+		}
+	}
 	slices.Sort(s.changed)
 	return s.changed
 }

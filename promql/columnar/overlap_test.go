@@ -54,6 +54,10 @@ func TestOverlappingWindowsAgreeWithPrometheus(t *testing.T) {
 		{"noise on a large value", func() float64 { return 1e12 + g.Float64() }, both},
 		{"spikes", rarely(func() float64 { return 1e40 * g.NormFloat64() }), both},
 		{"special values", rarely(g.odd), both},
+		{"a rare NaN", rarely(math.NaN), both},
+		{"mostly NaN", func() float64 { return math.Sqrt(g.NormFloat64() - 2.5) }, both},
+		{"infinities", rarely(func() float64 { return math.Inf(g.IntN(2) - 1) }), both},
+		{"zeros of both signs", func() float64 { return math.Copysign(0, g.NormFloat64()+2.8) }, nil},
 	}
 	for _, kind := range slices.Repeat(kinds, tier.Size(1, 10, 200)) {
 		m, samples := g.irregular(kind.value)
@@ -72,7 +76,8 @@ func TestOverlappingWindowsAgreeWithPrometheus(t *testing.T) {
 				if function == "stdvar_over_time(" {
 					magnitude *= math.Sqrt(b.F)
 				}
-				return a.T == b.T && (same(a.F, b.F) || slices.Contains(kind.rounded, function) && math.Abs(a.F-b.F) <= 1e-12*magnitude)
+				mayRound := slices.Contains(kind.rounded, function) && !math.IsInf(b.F, 0)
+				return a.T == b.T && (same(a.F, b.F) || mayRound && math.Abs(a.F-b.F) <= 1e-12*magnitude)
 			}
 			if !slices.EqualFunc(got, want, agree) {
 				t.Fatalf("%s, %v:\ngot  %v\nwant %v", kind.name, q, got, want)
@@ -106,5 +111,30 @@ func TestOverlappingWindowsShareTheirWork(t *testing.T) {
 	compute(combining(func(values []float64) float64 { visited += len(values); return 0 }, math.Max, math.Abs))
 	if visited > 2*samples.Len() {
 		t.Errorf("%d samples were visited %d times", samples.Len(), visited)
+	}
+}
+
+func TestOneOddValueKeepsWindowsShared(t *testing.T) {
+	places := Places{Steps: 900, Step: 10, Length: 1000} // Each sample is in 100 windows.
+	for _, c := range []struct {
+		odd      float64
+		separate int
+	}{{math.NaN(), 0}, {math.Inf(1), 0}, {math.Inf(-1), 0}, {1e300, 100}, {math.Copysign(0, -1), 100}} {
+		var samples series.Samples
+		for at := range int64(10_000) {
+			samples.AppendFloat(at, 0.1, 0)
+		}
+		samples.Values[5000] = c.odd
+		for _, name := range []string{"sum", "avg", "min", "max", "stddev", "stdvar", "quantile"} {
+			separate := 0
+			count := overTime(func([]float64) float64 { separate++; return 0 })(nil)
+			f := withSharing(name+"_over_time", [][]float64{make([]float64, places.Steps)}, count)
+			if err := computeRow(newWindowReader(places, f, t.Context().Err), &Row{}, &samples, make([]float64, places.Steps)); err != nil {
+				t.Fatal(err)
+			}
+			if separate != c.separate {
+				t.Errorf("%s with one %v: %d windows were computed separately, want %d", name, c.odd, separate, c.separate)
+			}
+		}
 	}
 }
