@@ -52,7 +52,7 @@ var otherCalls = map[string]func(*Evaluator, *parser.Call, Sink) error{
 // hasCall reports whether Call evaluates a function that has no range vector.
 func hasCall(n *parser.Call) bool {
 	name := n.Func.Name
-	return otherCalls[name] != nil || len(n.Args) > 0 && (mathFunctions[name] != nil || valueCalls[name])
+	return otherCalls[name] != nil || mathFunctions[name] != nil || valueCalls[name]
 }
 
 // evalCall evaluates a call whose value is a vector.
@@ -64,6 +64,9 @@ func evalCall(e *Evaluator, n *parser.Call, out Sink) error {
 	if at, ok := rangeArgument(n); ok {
 		return evalRangeCall(e, n, at, out)
 	}
+	if len(n.Args) == 0 {
+		return dateOfStep(e, n, out)
+	}
 	if s, ok := n.Args[0].(*parser.VectorSelector); ok && name == "timestamp" {
 		return timestamp(e, s, out)
 	}
@@ -71,6 +74,19 @@ func evalCall(e *Evaluator, n *parser.Call, out Sink) error {
 		return each(e, n.Args, func(_ int, values []float64, _ [][]float64) error { return apply(values, f) }, out)
 	}
 	return each(e, n.Args, calledOnValues(n, e.Grid), out)
+}
+
+// dateOfStep evaluates hour() and the other date functions without an argument, which use the time of each step.
+func dateOfStep(e *Evaluator, n *parser.Call, out Sink) error {
+	f := prom.FunctionCalls[n.Func.Name]
+	helper := &prom.EvalNodeHelper{Out: make(prom.Vector, 0, 1)}
+	values := make([]float64, e.Grid.Steps)
+	for i := range values {
+		helper.Ts = e.Grid.At(i)
+		result, _ := f(nil, nil, nil, helper)
+		values[i] = result[0].F
+	}
+	return out(Row{Values: values})
 }
 
 // valueFunction changes the values of a row, which begin at step first, in place. scalars are the other arguments.

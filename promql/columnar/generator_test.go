@@ -237,7 +237,7 @@ func (g *generator) vector(depth int) string {
 	case 14:
 		return fmt.Sprintf("clamp(%s, %s, %s)", inner(), g.scalar(0), g.scalar(0))
 	case 15:
-		return g.pick("absent("+inner()+")", "-("+inner()+")", "vector("+g.scalar(1)+")", "quantile_over_time("+g.scalar(0)+", "+g.matrix(depth)+")", "predict_linear("+g.matrix(depth)+", 60)")
+		return g.pick("absent("+inner()+")", "-("+inner()+")", "vector("+g.scalar(1)+")", "minute()", "quantile_over_time("+g.scalar(0)+", "+g.matrix(depth)+")", "predict_linear("+g.matrix(depth)+", 60)")
 	case 16:
 		return "count_values" + g.grouping() + ` ("` + g.pick("v", "v", "a", "le", "__name__", "") + `", ` + g.pick(inner(), "round("+inner()+", 10)") + ")"
 	default:
