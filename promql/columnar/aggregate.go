@@ -103,6 +103,7 @@ type grouping struct {
 	without bool
 	buffer  []byte
 	builder *labels.Builder
+	kept    labels.ScratchBuilder
 }
 
 func newGrouping(n *parser.AggregateExpr) *grouping {
@@ -128,13 +129,18 @@ func (g *grouping) labels(metric labels.Labels) labels.Labels {
 		g.builder.Reset(metric)
 		g.builder.Del(g.names...)
 		g.builder.Del(labels.MetricName)
+		return g.builder.Labels()
 	case len(g.names) > 0:
-		g.builder.Reset(metric)
-		g.builder.Keep(g.names...)
-	default:
-		return labels.EmptyLabels()
+		// Builder.Keep would list and sort all other labels, of which a service mesh has dozens.
+		g.kept.Reset()
+		metric.Range(func(l labels.Label) {
+			if l.Value != "" && slices.Contains(g.names, l.Name) {
+				g.kept.Add(l.Name, l.Value)
+			}
+		})
+		return g.kept.Labels()
 	}
-	return g.builder.Labels()
+	return labels.EmptyLabels()
 }
 
 // valueCount says how often a group has one value at each step. Most values of a gauge are
