@@ -58,7 +58,7 @@ type Options struct {
 	LookbackDelta    time.Duration    // How long a sample is current.
 	SubqueryInterval time.Duration    // Step of a subquery that names none.
 	// Columnar evaluates queries over whole columns of samples where that is possible,
-	// and only the others by Prometheus' engine. The answers are the same.
+	// and only the others by Prometheus' engine. It also enables the rewrite of joins.
 	Columnar bool
 
 	// Changes prove that answers of range queries still hold. nil: none are kept.

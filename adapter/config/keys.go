@@ -708,16 +708,17 @@ type QueryConfig struct {
 	// step is recommended: long range queries then read downsampled data, and short ones stay exact. Rules ignore it.
 	MaxSourceResolution string `yaml:"max_source_resolution"`
 	// In a cluster, split a range query by time across nodes if it is expected to read at least this many
-	// samples. The results are identical. With 0, this node neither splits queries nor evaluates parts for
+	// samples. Values differ only by rounding. With 0, this node neither splits queries nor evaluates parts for
 	// other nodes.
 	SplitMinSamples int64 `yaml:"split_min_samples"`
 	// Deprecated: has no effect. See split_min_samples.
 	SplitRange *bool `yaml:"split_range,omitempty" unused:"yes"`
 	// Use the columnar engine, which needs less CPU, for the queries that it supports. Other queries use
-	// the Prometheus engine. The results are identical.
+	// the Prometheus engine. Values differ only by rounding. With false, the Prometheus engine evaluates
+	// every query as written, without copying matchers across joins.
 	Columnar bool `yaml:"columnar" rare:"yes"`
 	// Enable the results cache for range queries. When a dashboard repeats a query, only the steps that
-	// may have changed are evaluated. The results are identical.
+	// may have changed are evaluated. Values differ only by rounding.
 	KeepResults bool `yaml:"keep_results" rare:"yes"`
 	// Size of the results cache. 0B means 2% of the Go memory limit.
 	ResultsMemory Size `yaml:"results_memory" rare:"yes"`

@@ -13,39 +13,62 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file has the two annotations that ordinary panels get on every refresh, and that must therefore not prevent caching.
-// The warning about sorting follows from the request. The "might not be a counter" info is recorded with its steps, so it can be
-// cut and joined like a result. Both get their positions last, because requests that share a cache entry may differ in white space.
+// This file has the annotations that ordinary panels get on every refresh, and that must therefore not prevent caching.
+// The warning about sorting follows from the request. Two infos are recorded with their steps, so they can be cut and joined
+// like a result. All get their positions last, because requests that share a cache entry may differ in white space.
 
-// NonCounter is a metric that is used as a counter, but does not look like one.
-type NonCounter struct {
-	Call       int // The call of rate or increase, in the order of eachCall.
+// infoKey identifies the call and the metric that an info is about.
+type infoKey struct {
+	Call       int // In the order of eachCall.
 	Name, Type string
 }
 
-// NonCounters has the steps at which each such call had a result. A range ends at the step after its last, so that adjacent
-// ranges merge.
-type NonCounters map[NonCounter][]series.TimeRange
+func (k infoKey) bytes() int { return rowBytes + len(k.Name) + len(k.Type) }
 
-// Add adds what other has for the steps from first up to, but not including, end.
-func (c NonCounters) Add(other NonCounters, first, end int64) {
-	for key, ranges := range other {
-		list := c[key]
+// Infos are the annotations that are recorded by step. The zero value has none.
+type Infos struct {
+	// NonCounters has the steps at which rate or increase had a result for a metric that does not look like a counter.
+	// A range ends at the step after its last, so that adjacent ranges merge.
+	NonCounters map[infoKey][]series.TimeRange
+	// Corrections has the steps at which histogram_quantile found non-monotonic buckets, in order.
+	Corrections map[infoKey][]correction
+}
+
+// Append adds what other has for the steps from first up to, but not including, end. They must follow the steps in i.
+func (i *Infos) Append(other Infos, first, end int64) {
+	if i.NonCounters == nil {
+		i.NonCounters = map[infoKey][]series.TimeRange{}
+	}
+	if i.Corrections == nil {
+		i.Corrections = map[infoKey][]correction{}
+	}
+	for key, ranges := range other.NonCounters {
+		list := i.NonCounters[key]
 		for _, r := range ranges {
 			if r.MinT < end && r.MaxT > first {
 				list = append(list, series.TimeRange{MinT: max(r.MinT, first), MaxT: min(r.MaxT, end)})
 			}
 		}
 		if len(list) > 0 {
-			c[key] = series.Union(list)
+			i.NonCounters[key] = series.Union(list)
+		}
+	}
+	for key, corrections := range other.Corrections {
+		for _, c := range corrections {
+			if first <= c.Time && c.Time < end {
+				i.Corrections[key] = append(i.Corrections[key], c)
+			}
 		}
 	}
 }
 
-// Bytes estimates the memory of c.
-func (c NonCounters) Bytes() (n int64) {
-	for key, ranges := range c {
-		n += int64(rowBytes + len(key.Name) + len(key.Type) + 16*cap(ranges))
+// Bytes estimates the memory of i.
+func (i *Infos) Bytes() (n int64) {
+	for key, ranges := range i.NonCounters {
+		n += int64(key.bytes() + 16*cap(ranges))
+	}
+	for key, corrections := range i.Corrections {
+		n += int64(key.bytes() + correctionBytes*cap(corrections))
 	}
 	return n
 }
@@ -57,10 +80,15 @@ func (a *Answer) Annotations(q *Query) annotations.Annotations {
 		if strings.HasPrefix(call.Func.Name, "sort") && g.Start < g.End {
 			all.Add(annotations.NewSortInRangeQueryWarning(call.PositionRange()))
 		}
-		for key := range a.NonCounters {
+		for key := range a.Infos.NonCounters {
 			if key.Call == number {
 				metric := labels.FromStrings(model.MetricNameLabel, key.Name, model.MetricTypeLabel, key.Type)
 				all.Add(queryable.Doubt(metric, q.Options.TypedMetrics, asSelector(call, 0).Args[0].PositionRange()))
+			}
+		}
+		for key, corrections := range a.Infos.Corrections {
+			if key.Call == number {
+				all.Merge(correctionInfo(call, key.Name, corrections, g))
 			}
 		}
 		number++
@@ -68,8 +96,8 @@ func (a *Answer) Annotations(q *Query) annotations.Annotations {
 	return all
 }
 
-// eachCall visits all calls with their steps, in the order in which the Prometheus engine finishes them. Of equal annotations,
-// the last one determines the position.
+// eachCall visits all calls with their steps, in the order in which the Prometheus engine finishes them. That order
+// determines which position equal annotations get.
 func eachCall(node parser.Node, g Grid, o *Options, visit func(*parser.Call, Grid)) {
 	var first parser.Node
 	switch n := node.(type) {
@@ -103,7 +131,7 @@ func numberCalls(q *Query) map[*parser.Call]int {
 
 // noteNonCounter records the steps of a row of rate or increase, if its metric does not look like a counter.
 func (c *calledRows) noteNonCounter(r *Row) error {
-	key := NonCounter{Call: c.number, Name: r.Metric.Get(model.MetricNameLabel)}
+	key := infoKey{Call: c.number, Name: r.Metric.Get(model.MetricNameLabel)}
 	if c.Options.TypedMetrics {
 		key.Type = r.Metric.Get(model.MetricTypeLabel)
 	}
@@ -128,8 +156,8 @@ func (c *calledRows) noteNonCounter(r *Row) error {
 }
 
 // foundNonCounters converts the recorded steps to times.
-func (e *Evaluator) foundNonCounters() NonCounters {
-	found := NonCounters{}
+func (e *Evaluator) foundNonCounters() map[infoKey][]series.TimeRange {
+	found := map[infoKey][]series.TimeRange{}
 	for key, steps := range e.nonCounters {
 		var ranges []series.TimeRange
 		for i := steps.span.first; i < steps.span.end; i++ {

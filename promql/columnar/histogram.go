@@ -19,7 +19,7 @@ import (
 type nativeFunction func(step int, h *histogram.FloatHistogram) (float64, annotations.Annotations)
 
 // classicFunction is the same for the buckets of a classic histogram.
-type classicFunction func(step int, metric labels.Labels, buckets prom.Buckets) float64
+type classicFunction func(step int, metric labels.Labels, buckets prom.Buckets) (float64, error)
 
 // applyTo turns a row of histograms into one of floats.
 func (f nativeFunction) applyTo(r *Row) error {
@@ -78,8 +78,8 @@ func histogramFraction(e *Evaluator, n *parser.Call, out Sink) error {
 	ofNative := func(step int, h *histogram.FloatHistogram) (float64, annotations.Annotations) {
 		return prom.HistogramFraction(lower[step], upper[step], h, "", n.PosRange)
 	}
-	ofClassic := func(step int, _ labels.Labels, buckets prom.Buckets) float64 {
-		return prom.BucketFraction(lower[step], upper[step], buckets)
+	ofClassic := func(step int, _ labels.Labels, buckets prom.Buckets) (float64, error) {
+		return prom.BucketFraction(lower[step], upper[step], buckets), nil
 	}
 	return evalBuckets(e, n.Args[2], ofNative, ofClassic, out)
 }
@@ -92,17 +92,13 @@ func histogramQuantile(e *Evaluator, n *parser.Call, out Sink) error {
 	ofNative := func(step int, h *histogram.FloatHistogram) (float64, annotations.Annotations) {
 		return prom.HistogramQuantile(quantiles[step], h, "", n.PosRange)
 	}
-	forced := make([]annotations.Annotations, e.Grid.Steps)
-	ofClassic := func(step int, metric labels.Labels, buckets prom.Buckets) float64 {
-		quantile, corrected, _, least, most, difference := prom.BucketQuantile(quantiles[step], buckets)
-		if corrected {
-			name := ""
-			if e.Options.LateNames {
-				name = metric.Get(model.MetricNameLabel)
-			}
-			forced[step].Add(annotations.NewHistogramQuantileForcedMonotonicityInfo(name, n.Args[1].PositionRange(), e.Grid.At(step), least, most, difference))
+	ofClassic := func(step int, metric labels.Labels, buckets prom.Buckets) (float64, error) {
+		quantile, corrected, _, minBucket, maxBucket, maxDiff := prom.BucketQuantile(quantiles[step], buckets)
+		if !corrected {
+			return quantile, nil
 		}
-		return quantile
+		c := correction{Time: e.Grid.At(step), Histograms: 1, MinBucket: minBucket, MaxBucket: maxBucket, MaxDiff: maxDiff}
+		return quantile, e.noteCorrection(n, metric, step, c)
 	}
 	if err := evalBuckets(e, n.Args[1], ofNative, ofClassic, out); err != nil {
 		return err
@@ -112,18 +108,7 @@ func histogramQuantile(e *Evaluator, n *parser.Call, out Sink) error {
 			e.Warnings.Add(annotations.NewInvalidQuantileWarning(q, n.Args[0].PositionRange()))
 		}
 	}
-	warnForced(e, forced)
 	return nil
-}
-
-// warnForced adds the infos about buckets that were corrected at each step. The engine
-// merges all infos so far again at each step, and their text counts that.
-func warnForced(e *Evaluator, forced []annotations.Annotations) {
-	var all, merged annotations.Annotations
-	for _, step := range forced {
-		merged.Merge(all.Merge(step))
-	}
-	e.Warnings.Merge(merged)
 }
 
 // evalBuckets applies a function to both kinds of histogram in arg. If one exists in both forms, the query falls back
@@ -152,7 +137,10 @@ func evalBuckets(e *Evaluator, arg parser.Expr, ofNative nativeFunction, ofClass
 	buffer := make([]float64, e.Grid.Steps)
 	for _, h := range found {
 		h.sort()
-		r := h.row(ofClassic, buffer)
+		r, err := h.row(ofClassic, buffer)
+		if err != nil {
+			return err
+		}
 		if isEmptyRow(r.Values) {
 			continue
 		}
@@ -234,7 +222,7 @@ func (h *classic) sort() {
 }
 
 // row applies f at each step of the histogram's span. values has room for all steps.
-func (h *classic) row(f classicFunction, values []float64) Row {
+func (h *classic) row(f classicFunction, values []float64) (_ Row, err error) {
 	var buckets prom.Buckets
 	for i := h.span.first; i < h.span.end; i++ {
 		buckets = buckets[:0]
@@ -245,8 +233,10 @@ func (h *classic) row(f classicFunction, values []float64) Row {
 		}
 		values[i] = absentValue
 		if len(buckets) > 0 {
-			values[i] = f(i, h.metric, buckets)
+			if values[i], err = f(i, h.metric, buckets); err != nil {
+				return Row{}, err
+			}
 		}
 	}
-	return Row{Metric: h.metric, First: h.span.first, Values: values[h.span.first:h.span.end]}
+	return Row{Metric: h.metric, First: h.span.first, Values: values[h.span.first:h.span.end]}, nil
 }

@@ -108,7 +108,7 @@ func (e *Evaluator) runRepeated(node parser.Expr, r *repeated, out Sink) error {
 	case r.places == 0 || r.bytes > maxRepeatedBytes:
 		return e.evaluate(e, node, out)
 	}
-	infos := len(e.nonCounters)
+	infos := len(e.nonCounters) + len(e.corrections)
 	warnings, err := e.Aside(func() error {
 		return e.evaluate(e, node, func(one Row) error {
 			if err := e.record(r, one); err != nil {
@@ -120,7 +120,7 @@ func (e *Evaluator) runRepeated(node parser.Expr, r *repeated, out Sink) error {
 	if err != nil {
 		return err
 	}
-	annotated := len(warnings) > 0 || len(e.nonCounters) > infos // Annotations name the place in the text.
+	annotated := len(warnings) > 0 || len(e.nonCounters)+len(e.corrections) > infos // Annotations name the place in the text.
 	r.kept = !annotated && r.bytes <= maxRepeatedBytes
 	if !r.kept {
 		e.forget(r)

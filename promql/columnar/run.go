@@ -30,9 +30,9 @@ import (
 // Answer is the value of a query: a prom.Matrix, whose series are not sorted, or for an instant query
 // the type of its expression.
 type Answer struct {
-	Value       parser.Value
-	Warnings    annotations.Annotations // Without those that Annotations adds.
-	NonCounters NonCounters
+	Value    parser.Value
+	Warnings annotations.Annotations // Without those that Annotations adds.
+	Infos    Infos
 	Totals
 }
 
@@ -59,7 +59,7 @@ func Run(ctx context.Context, q Query) (_ Answer, err error) {
 	if err := e.Done(); err != nil {
 		return Answer{}, err
 	}
-	return Answer{value, *e.Warnings, e.foundNonCounters(), *e.Totals}, nil
+	return Answer{value, *e.Warnings, Infos{e.foundNonCounters(), e.foundCorrections()}, *e.Totals}, nil
 }
 
 // evaluateRoot returns the value of the whole expression.
@@ -120,9 +120,10 @@ type Evaluator struct {
 	Totals     *Totals                   // Of the whole query.
 	repeated   map[parser.Node]*repeated // nil: nobody has looked for them yet.
 
-	calls       map[*parser.Call]int // See NonCounter.
-	nonCounters map[NonCounter]*stepSet
-	nested      bool // Grid is not that of the query.
+	calls       map[*parser.Call]int // See infoKey.
+	nonCounters map[infoKey]*stepSet
+	corrections map[infoKey][]correction // By step of the call.
+	nested      bool                     // Grid is not that of the query.
 
 	// Both stand above this file: New sets them.
 	visit, evaluate Visitor
@@ -136,7 +137,7 @@ type Totals struct {
 	// Tied: topk or bottomk chose between equal values. They prefer those of series that come
 	// first.
 	Tied bool
-	// NestedInfo is set if a NonCounter has no steps, because it was found in a subquery or at a fixed time.
+	// NestedInfo is set if the Infos cannot be cut by the query's steps, because one was found in a subquery or at a fixed time.
 	NestedInfo bool
 
 	held int
@@ -424,8 +425,8 @@ func newEvaluator(ctx context.Context, q *Query, evaluate Visitor) (*Evaluator, 
 		ctx: ctx, Query: q, Options: &q.Options, Grid: q.grid(),
 		Warnings: annotations.New(), Running: queries.Of(ctx), Limits: limits.QueryOf(ctx), Totals: &Totals{},
 		numbers: numberSelectors(expr), valueless: findValueless(expr), unlabelled: findUnlabelled(expr),
-		calls: numberCalls(q), nonCounters: map[NonCounter]*stepSet{}, nativeUses: findNativeUses(expr),
-		visit: visitNode, evaluate: evaluate,
+		calls: numberCalls(q), nonCounters: map[infoKey]*stepSet{}, corrections: map[infoKey][]correction{},
+		nativeUses: findNativeUses(expr), visit: visitNode, evaluate: evaluate,
 	}, nil
 }
 

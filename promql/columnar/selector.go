@@ -474,7 +474,7 @@ type calledRows struct {
 	out       Sink
 	distinct  distinct
 	keepsName bool
-	number    int // See NonCounter.
+	number    int // See infoKey.
 }
 
 // pass puts out the row of one series, if it has any value.

@@ -38,7 +38,7 @@ type Engine struct {
 	// Splitter spreads expensive range queries over several nodes. If it is nil, the engine neither sends nor accepts parts.
 	Splitter *Splitter
 
-	Columnar bool             // Queries are evaluated by columns where that is possible.
+	Columnar bool             // Joins are narrowed, and queries are evaluated by columns where that is possible.
 	options  columnar.Options // Of both evaluators. A query may have a lookback of its own.
 }
 
@@ -268,7 +268,7 @@ func (e configured) newQuery(q storage.Queryable, opts prom.QueryOpts, asWritten
 	prepare := func(q storage.Queryable) (prom.Query, error) {
 		prepared, err := asWritten(q)
 		if err == nil {
-			narrowJoins(prepared.Statement())
+			e.rewrite(prepared.Statement())
 		}
 		return prepared, err
 	}
@@ -298,12 +298,18 @@ func (e configured) newQuery(q storage.Queryable, opts prom.QueryOpts, asWritten
 			return nil, err
 		}
 		defer explained.Close()
-		narrowed := narrowJoins(explained.Statement())
+		narrowed := e.rewrite(explained.Statement())
 		x.describe(explained.Statement(), narrowed)
 	}
 	return &query{
 		Query: whole, engine: e.Engine, options: e.request, explain: x, substitutions: substitutions, source: source, queryable: q, prepare: prepare, made: made,
 	}, nil
+}
+
+// rewrite narrows the joins of s, unless query.columnar is disabled: an administrator who doubts a result must be able
+// to get the expression evaluated as written.
+func (e *Engine) rewrite(s parser.Statement) (changed bool) {
+	return e.Columnar && narrowJoins(s)
 }
 
 // description is what others are told of the query while it runs.

@@ -114,7 +114,8 @@ func TestJoinReadsOnlyWhatCanMatch(t *testing.T) {
 		samples  int64
 	}{
 		{join, true, 2 * perDC},
-		{join, false, 2 * perDC},
+		{"histogram_stddev(" + join + ")", true, 2 * perDC}, // It falls back.
+		{join, false, 11 * perDC},
 		{`(x_total{dc="1"} < 0) * on (i) x_total`, true, perDC},
 		{`x_total{dc="1"} < 0 unless on (i) x_total`, true, perDC},
 		{`x_total{dc="1"} < 0 or x_total`, true, 11 * perDC},

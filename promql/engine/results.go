@@ -69,16 +69,17 @@ func (q *query) fromResults(ctx context.Context, stmt *parser.EvalStmt, p *plan,
 	if answer.Downsampled && report.Kept > 0 {
 		p.assumeAggregates()
 	}
-	whole.Value, whole.Warnings, whole.NonCounters = answer.Matrix, answer.Warnings, answer.NonCounters
+	whole.Value, whole.Warnings, whole.Infos = answer.Matrix, answer.Warnings, answer.Infos
+	whole.NestedInfo, whole.Tied = answer.NestedInfo, answer.Tied
 	return whole, nil
 }
 
 // cacheResult is what an evaluation returns, or several that were put together.
 type cacheResult struct {
-	Matrix      prom.Matrix // Sorted by labels. Nobody changes it any more.
-	Warnings    annotations.Annotations
-	NonCounters columnar.NonCounters
-	NestedInfo  bool // See columnar.Totals.
+	Matrix     prom.Matrix // Sorted by labels. Nobody changes it any more.
+	Warnings   annotations.Annotations
+	Infos      columnar.Infos
+	NestedInfo bool // See columnar.Totals.
 	// Tied: the choice between equal values fell by the order of series, which may depend on
 	// the range.
 	Tied bool
@@ -88,7 +89,7 @@ type cacheResult struct {
 
 func newCacheResult(a columnar.Answer) cacheResult {
 	matrix, _ := a.Value.(prom.Matrix)
-	return cacheResult{Matrix: matrix, Warnings: a.Warnings, NonCounters: a.NonCounters, NestedInfo: a.NestedInfo, Tied: a.Tied}
+	return cacheResult{Matrix: matrix, Warnings: a.Warnings, Infos: a.Infos, NestedInfo: a.NestedInfo, Tied: a.Tied}
 }
 
 // cacheReport says what became of a query.
@@ -115,7 +116,7 @@ type entry struct {
 	version series.Version // As of which it was true at last.
 	matrix  prom.Matrix
 
-	nonCounters columnar.NonCounters
+	infos       columnar.Infos
 	downsampled bool // See cacheResult.
 }
 
@@ -160,7 +161,7 @@ func (c *Results) Answer(ctx context.Context, q *cacheQuery, evaluate func(first
 	}
 	r := cacheReport{Evaluated: whole.steps(q.Step), NotStored: a.checkSteady()}
 	if r.NotStored == nil {
-		r.NotStored = c.put(next, cacheResult{Matrix: join([]prom.Matrix{a.Matrix}), NonCounters: a.NonCounters, Downsampled: a.Downsampled}) // Of the size that is counted.
+		r.NotStored = c.put(next, cacheResult{Matrix: join([]prom.Matrix{a.Matrix}), Infos: a.Infos, Downsampled: a.Downsampled}) // Of the size that is counted.
 	} else {
 		c.drop(next.key)
 	}
@@ -203,13 +204,13 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, spa
 		return cacheResult{}, cacheReport{}, nil
 	}
 	if len(spans) == 0 && known.steps == whole {
-		return cacheResult{Matrix: known.matrix, NonCounters: known.nonCounters, Downsampled: known.downsampled}, r, nil
+		return cacheResult{Matrix: known.matrix, Infos: known.infos, Downsampled: known.downsampled}, r, nil
 	}
 	var parts []prom.Matrix
-	nonCounters := columnar.NonCounters{}
+	var infos columnar.Infos
 	reuse := func(s stepRange) {
 		parts = append(parts, within(known.matrix, s))
-		nonCounters.Add(known.nonCounters, s.first, s.last+q.Step)
+		infos.Append(known.infos, s.first, s.last+q.Step)
 	}
 	at, downsampled := whole.first, known.downsampled
 	for _, s := range spans {
@@ -224,7 +225,7 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, spa
 			return cacheResult{}, cacheReport{}, nil
 		}
 		parts = append(parts, part.Matrix)
-		nonCounters.Add(part.NonCounters, s.first, s.last+q.Step)
+		infos.Append(part.Infos, s.first, s.last+q.Step)
 		at, downsampled = s.last+q.Step, downsampled || part.Downsampled
 	}
 	if at <= whole.last {
@@ -240,7 +241,7 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, spa
 	if err := queries.Reserve(ctx, sizeOfAll(parts)); err != nil {
 		return cacheResult{}, cacheReport{}, fmt.Errorf("assemble result: %w", err)
 	}
-	return cacheResult{Matrix: join(parts), NonCounters: nonCounters, Downsampled: downsampled}, r, nil
+	return cacheResult{Matrix: join(parts), Infos: infos, Downsampled: downsampled}, r, nil
 }
 
 // steady reports whether the steps of an answer are the same with any range.
@@ -249,7 +250,7 @@ func (a *cacheResult) steady() bool { return a.checkSteady() == nil }
 // Reasons for not caching a result, as explain shows them.
 var (
 	errAnnotated  = errors.New("the result has warnings or infos")
-	errNestedInfo = errors.New("a subquery uses a metric that might not be a counter")
+	errNestedInfo = errors.New("a subquery uses a metric that might not be a counter, or has non-monotonic buckets")
 	errTied       = errors.New("topk or bottomk chose between equal values")
 	errTooLarge   = errors.New("the result exceeds a quarter of query.results_memory")
 )
@@ -277,8 +278,8 @@ func (c *Results) get(key string) *entry {
 
 // put keeps an answer in the place of the one that was there. What is used least leaves.
 func (c *Results) put(e *entry, a cacheResult) error {
-	e.matrix, e.nonCounters, e.downsampled = a.Matrix, a.NonCounters, a.Downsampled
-	bytes := sizeOf(a.Matrix) + a.NonCounters.Bytes() + int64(len(e.key)) + entryBytes
+	e.matrix, e.infos, e.downsampled = a.Matrix, a.Infos, a.Downsampled
+	bytes := sizeOf(a.Matrix) + a.Infos.Bytes() + int64(len(e.key)) + entryBytes
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.fits(bytes) {

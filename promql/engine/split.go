@@ -283,13 +283,13 @@ func (q *query) split(ctx context.Context, c columnar.Query, peers []string) (co
 	q.explain.split(explained, statements, summaries)
 	joined := join(matrices)
 	total.memory.Settle(total.held + sizeOf(joined))
-	return columnar.Answer{Value: joined, NonCounters: joinNonCounters(summaries), Totals: columnar.Totals{Peak: total.peak}}, nil
+	return columnar.Answer{Value: joined, Infos: joinInfos(summaries), Totals: columnar.Totals{Peak: total.peak}}, nil
 }
 
-func joinNonCounters(parts []*partSummary) columnar.NonCounters {
-	all := columnar.NonCounters{}
+func joinInfos(parts []*partSummary) columnar.Infos {
+	var all columnar.Infos
 	for _, p := range parts {
-		all.Add(p.NonCounters, math.MinInt64, math.MaxInt64)
+		all.Append(p.Infos, math.MinInt64, math.MaxInt64)
 	}
 	return all
 }

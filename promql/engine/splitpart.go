@@ -53,7 +53,7 @@ type partSummary struct {
 	ResultSeries    int
 	ResultBytes     int64
 	Took            time.Duration
-	NonCounters     columnar.NonCounters
+	Infos           columnar.Infos
 
 	// Only peers set the rest: a local part is measured as part of its query.
 	PeerBytes int64 // Peak memory.
@@ -99,7 +99,7 @@ func evaluatePart(ctx context.Context, c columnar.Query) (prom.Matrix, *partSumm
 	case slices.ContainsFunc(result.Matrix, func(s prom.Series) bool { return len(s.Histograms) > 0 }):
 		summary.Undo, result.Matrix = "the result has native histograms", nil // A partSeries has only floats.
 	default:
-		summary.NonCounters = result.NonCounters
+		summary.Infos = result.Infos
 		summary.ResultSeries, summary.ResultBytes = len(result.Matrix), sizeOf(result.Matrix)
 	}
 	forget()
@@ -137,7 +137,7 @@ func (e *Engine) EvaluatePart(ctx context.Context, admitter limits.Admitter, sou
 	}
 	defer prepared.Close()
 	stmt := prepared.Statement().(*parser.EvalStmt)
-	narrowed := narrowJoins(stmt)
+	narrowed := e.rewrite(stmt)
 	x.describe(stmt, narrowed)
 	// The coordinator has decided on raw samples for the whole range, so there is no plan to make.
 	c := columnar.Query{Source: x.watch(source).(*queryable.Queryable).ColumnSource(), Statement: stmt, Options: e.options}
