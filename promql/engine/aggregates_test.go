@@ -90,7 +90,7 @@ type asked struct {
 	aligned    bool          // Aggregates of 5 minutes must answer all of it.
 }
 
-func (a asked) query(t *testing.T, ctx context.Context, e prom.QueryEngine, q *queryable.Queryable) *prom.Result {
+func (a asked) query(t testing.TB, ctx context.Context, e prom.QueryEngine, q *queryable.Queryable) *prom.Result {
 	t.Helper()
 	var query prom.Query
 	var err error
@@ -200,7 +200,11 @@ func TestAggregatesAnswerAsSamplesDo(t *testing.T) {
 				d.Buckets.Store(0)
 				want := a.query(t, t.Context(), plain, raw)
 				got := a.query(t, t.Context(), e, q)
-				if diff := compareAggregated(want, got); diff != "" {
+				diff := compareAggregated(want, got)
+				if diff != "" && e.Columnar {
+					diff = reference{t, plain.prometheus, evaluateOn(t, raw), nearAggregated}.difference(a, got)
+				}
+				if diff != "" {
 					t.Fatalf("%+v, resolutions %v (-samples +aggregates):\n%s", a, known, diff)
 				}
 				asked++
@@ -225,14 +229,11 @@ func TestAggregatesAnswerAsSamplesDo(t *testing.T) {
 }
 
 func compareAggregated(a, b *prom.Result) string {
-	if m, ok := a.Value.(prom.Matrix); ok && len(m) == 0 { // The right side of the join in randomQuestion may have been skipped.
-		for _, res := range []*prom.Result{a, b} {
-			delete(res.Warnings, "PromQL info: ignored histogram in max aggregation")
-		}
-	}
-	return querytest.Difference(a, b, func(x, y float64) bool {
-		return querytest.Near(x, y) || math.Abs(x-y) <= 1e-9*max(math.Abs(x), math.Abs(y), 1e-3)
-	})
+	return querytest.Difference(a, b, nearAggregated)
+}
+
+func nearAggregated(x, y float64) bool {
+	return querytest.Near(x, y) || math.Abs(x-y) <= 1e-9*max(math.Abs(x), math.Abs(y), 1e-3)
 }
 
 // TestHistogramsBeforeBuckets: a range that begins among histograms of a series

@@ -314,11 +314,15 @@ func TestEnginesAgreeOnApproximateResults(t *testing.T) {
 			q := queryable.New(d, series.DefaultTenant, 0).WithAggregates(d)
 			for range tier.Size(20, 100, 300) {
 				a := randomQuestion(rng)
-				want, got := a.query(t, t.Context(), prometheus, q), a.query(t, t.Context(), columnar, q)
+				want, got := a.query(t, t.Context(), narrowing{prometheus}, q), a.query(t, t.Context(), columnar, q)
 				if dropped := new(queryable.SamplesDroppedError); errors.As(want.Err, &dropped) {
 					t.Fatalf("%+v: %v", a, want.Err)
 				}
-				if diff := compareAggregated(want, got); diff != "" {
+				diff := compareAggregated(want, got)
+				if diff != "" {
+					diff = reference{t, prometheus, evaluateOn(t, q), nearAggregated}.difference(a, got)
+				}
+				if diff != "" {
 					t.Fatalf("%+v, resolution %d (-prometheus +columnar):\n%s", a, resolution, diff)
 				}
 			}

@@ -100,11 +100,8 @@ func (d *differ) compare(ctx context.Context, qs string, start, end time.Time, s
 		return
 	}
 	d.joined++
-	want := whole.Exec(ctx)
-	if hasJoin(d.t, qs) { // Series that cannot match may not have been read.
-		dropMissingAnnotations(want, got)
-	}
-	if diff := querytest.Difference(want, got, d.near); diff != "" {
+	r := reference{d.t, d.whole, evaluateOn(d.t, d.source), d.near}
+	if diff := r.difference(asked{expr: qs, start: start, end: end, step: step}, got); diff != "" {
 		d.t.Errorf("%s from %d to %d step %v (-whole +kept):\n%s", qs, start.Unix(), end.Unix(), step, diff)
 	}
 }

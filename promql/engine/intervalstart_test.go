@@ -24,7 +24,7 @@ import (
 
 var staleMarker = math.Float64frombits(value.StaleNaN)
 
-func writeSeries(t *testing.T, m *seriestest.Memory, samples []series.Sample, name string, pairs ...string) {
+func writeSeries(t testing.TB, m *seriestest.Memory, samples []series.Sample, name string, pairs ...string) {
 	t.Helper()
 	key := series.AppendKey(nil, labels.FromStrings(append([]string{"__name__", name}, pairs...)...))
 	b := &series.Batch{Samples: samples, Entries: []series.Entry{{Key: key, Samples: int32(len(samples))}}}

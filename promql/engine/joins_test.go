@@ -2,7 +2,6 @@ package engine
 
 import (
 	"fmt"
-	"maps"
 	"math"
 	"math/rand/v2"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
@@ -132,42 +130,48 @@ func (w *podWorld) evaluate(e prom.QueryEngine, a asked) *prom.Result {
 	return a.query(w.t, ctx, e, w.source)
 }
 
-// dropMissingAnnotations removes from want the annotations that got does not have.
-func dropMissingAnnotations(want, got *prom.Result) {
-	maps.DeleteFunc(want.Warnings, func(key string, _ error) bool { return got.Warnings[key] == nil })
+func (w *podWorld) reference() reference {
+	return reference{w.t, w.prometheus, w.evaluate, func(x, y float64) bool { return querytest.Near(x, y) || math.Abs(x-y) < 1e-11 }}
 }
 
-func hasJoin(t *testing.T, text string) (found bool) {
-	expr, err := querytest.Options().Parser.ParseExpr(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
-		n, ok := node.(*parser.BinaryExpr)
-		found = found || ok && n.VectorMatching != nil && n.Op != parser.LOR
-		return nil
-	})
-	return found
-}
-
-// difference compares a query with the Prometheus engine on the expression as written. A join may lose errors and annotations.
+// difference compares a query with the Prometheus engine.
 func (w *podWorld) difference(a asked) (diff string, hasValues bool) {
 	w.t.Helper()
-	want, got := w.evaluate(w.prometheus, a), w.evaluate(w.coordinator, a)
-	if hasJoin(w.t, a.expr) {
-		if want.Err != nil {
-			return "", false
+	got := w.evaluate(w.coordinator, a)
+	matrix, _ := got.Value.(prom.Matrix)
+	if !w.coordinator.Columnar {
+		return w.reference().strictDifference(a, w.evaluate(w.prometheus, a), got), len(matrix) > 0
+	}
+	return w.reference().difference(a, got), len(matrix) > 0
+}
+
+func TestReferenceRejectsWrongJoins(t *testing.T) {
+	w := newPodWorld(t, seed.Rand(t), false)
+	writeSeries(t, w.memory, []series.Sample{{T: 600_000}}, "g", "pod", "2", "duplicate", "yes")
+	const narrowed, skipped = `c_total{pod="1"} + on (pod) g`, `sum(g) or missing * on () g`
+	for _, c := range []struct{ name, expr, wrong string }{
+		{"a value, if the rewrite avoids an error", narrowed, narrowed + " + 1"},
+		{"a value, if skipping avoids an error", skipped, "sum(g) + 1"},
+		{"a lost error", `c_total * on () g`, "missing"},
+		{"a lost info", `c_total{pod="1"} and rate(g[2m])`, `c_total{pod="1"}`},
+		{"a lost info next to a skipped operand", `c_total{pod="1"} and rate(g[2m]) or missing * g`, `c_total{pod="1"}`},
+	} {
+		a := asked{expr: c.expr, start: time.Unix(600, 0), end: time.Unix(900, 0), step: time.Minute}
+		if diff, _ := w.difference(a); diff != "" {
+			t.Errorf("%s:\n%s", c.expr, diff)
 		}
-		dropMissingAnnotations(want, got)
-	} else if want.Err == nil {
-		want.Warnings.AsStrings(a.expr, 0, 0) // Adds the positions.
-		got.Warnings.AsStrings(a.expr, 0, 0)
-		if fmt.Sprint(got.Warnings) != fmt.Sprint(want.Warnings) {
-			return fmt.Sprintf("-%v\n+%v", want.Warnings, got.Warnings), false
+		wrong := a
+		wrong.expr = c.wrong
+		if w.reference().difference(a, w.evaluate(w.coordinator, wrong)) == "" {
+			t.Errorf("the reference accepts %s", c.name)
 		}
 	}
-	matrix, _ := want.Value.(prom.Matrix)
-	return querytest.Difference(want, got, func(x, y float64) bool { return querytest.Near(x, y) || math.Abs(x-y) < 1e-11 }), len(matrix) > 0
+	w.coordinator.Columnar = false
+	x := &Explanation{}
+	res := w.evaluate(w.coordinator.With(QueryOptions{Explanation: x}), asked{expr: narrowed, start: time.Unix(600, 0)})
+	if rewritten := x.Answer(false).Totals.Rewritten; !isDuplicateSeriesError(res.Err) || rewritten != "" {
+		t.Errorf("with query.columnar disabled: %v, rewritten to %q", res.Err, rewritten)
+	}
 }
 
 func TestRandomJoinsAgreeWithPrometheus(t *testing.T) {
