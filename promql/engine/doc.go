@@ -7,5 +7,5 @@
 // the whole query or leave it whole; steps whose answers are kept are not evaluated again, if
 // no step depends on the others (results.go, cacheable.go). Under the same condition, an expensive
 // range is split across nodes (split.go, splitpart.go). What was done is answered by /api/v1/explain
-// (explain.go).
+// (explain.go). ../ENGINE.md has the full order, and what to check when Prometheus is upgraded.
 package engine
