@@ -220,6 +220,8 @@ func (o Options) settings() []string {
 		// Without it, wide integers, bit strings, zones of times and UUIDs lose their
 		// type or their digits on the way to Arrow.
 		"SET arrow_lossless_conversion = true",
+		// This rule evaluates the input of a window function twice, which is wrong if the two can differ, as with random().
+		"SET disabled_optimizers = 'window_self_join'",
 		"SET explain_output = 'all'",
 		"SET streaming_buffer_size = '2MiB'",
 		"SET enable_progress_bar = true", // Else there is no Progress.

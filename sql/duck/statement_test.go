@@ -38,3 +38,19 @@ func TestErrorsRecommendNoSettings(t *testing.T) {
 		}
 	}
 }
+
+// Each statement returns a row only if an optimiser rule has changed its result.
+func TestKnownOptimiserDefects(t *testing.T) {
+	i := open(t, Options{})
+	rows(t, i, "CREATE TABLE up AS SELECT (i % 50)::VARCHAR AS job, to_timestamp(i) AS time, i % 2 * 2 - 1 AS value FROM range(5000) t(i)")
+	for rule, sql := range map[string]string{
+		"top_n_window_elimination": `SELECT job, time FROM (
+			SELECT *, row_number() OVER (ORDER BY time DESC) AS n FROM (FROM up UNION ALL FROM up) WHERE value = 0) WHERE n = 1`,
+		"window_self_join": `SELECT job FROM (
+			SELECT job, count(*) OVER (PARTITION BY job) AS n FROM up WHERE random() < 0.5) GROUP BY job HAVING count(*) <> max(n)`,
+	} {
+		if got := rows(t, i, sql); len(got) > 0 {
+			t.Errorf("%s: got %v, want no rows", rule, got)
+		}
+	}
+}

@@ -506,7 +506,7 @@ func unbound(details Node, at int) error {
 	return ErrorAt(at, "type %s is not available", details.Str("name"))
 }
 
-// The functions of DuckDB 1.5.5, each one reviewed: allowed, or denied for a
+// The functions of DuckDB 1.5.6, each one reviewed: allowed, or denied for a
 // reason. A name in neither list is refused. TestFunctionListsAreComplete lists
 // what the linked DuckDB has and fails on a name that nobody has judged yet.
 
