@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
@@ -20,26 +21,64 @@ import (
 	"herringbone/storage/status"
 )
 
+// PointFunc receives one point of a result. h is nil unless the point is a native histogram.
+type PointFunc func(ls labels.Labels, t int64, v float64, h *histogram.FloatHistogram) error
+
 // EachPoint evaluates a range query as part of another query, and calls each for every point. ctx must be admitted:
 // a second admission would wait for the tenant's slot that the caller holds. Warnings are added to the series.Partial of ctx.
-func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration,
-	each func(ls labels.Labels, t int64, v float64, h *histogram.FloatHistogram) error,
-) error {
-	if _, err := limits.Admitted(ctx, t); err != nil {
+//
+// periods has the length of the period that ends at each step, the first of which is at start. It must not be empty.
+func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start, end time.Time, periods []time.Duration, each PointFunc) error {
+	admitted, err := limits.Admitted(ctx, t)
+	if err != nil {
 		return err
 	}
-	q, err := a.engine.NewRangeQuery(ctx, a.queryable, nil, expr, start, end, step)
-	if err != nil {
-		return classified(err)
+	// The tenant's limits apply as if all runs were one query.
+	if err := admitted.CheckRange(end.Sub(start)); err != nil {
+		return err
 	}
+	forgetSeries := admitted.SeriesCheckpoint()
+
+	var warnings annotations.Annotations
+	var previousWindows []time.Duration
+	for _, r := range splitIntoRuns(start, periods) {
+		forgetSeries()
+		q, err := a.engine.NewRangeQuery(ctx, a.queryable, nil, bindRange(expr, start, end, r.period), r.start, r.end, r.period)
+		if err != nil {
+			return classified(err)
+		}
+		windows := movingWindows(q.Statement())
+		if fixed := longFixedWindow(previousWindows, windows); fixed > 0 {
+			series.PartialOf(ctx).Lacks(fmt.Sprintf("the calendar periods differ in length, but the window [%s] is fixed; "+
+				"use [step()] to cover each period exactly", model.Duration(fixed)))
+		}
+		previousWindows = windows
+		if err := execRun(ctx, q, &warnings, each); err != nil {
+			return err
+		}
+	}
+	reportWarnings(ctx, warnings)
+	return nil
+}
+
+// execRun evaluates and closes q.
+func execRun(ctx context.Context, q prom.Query, warnings *annotations.Annotations, each PointFunc) error {
 	defer q.Close()
+	admitted := limits.QueryOf(ctx)
+	memory := admitted.Memory()
+	earlierRows := memory.Held()
 	var res *prom.Result
-	limits.QueryOf(ctx).Work(func() { res = q.Exec(ctx) })
+	admitted.Work(func() { res = q.Exec(ctx) })
 	matrix, err := res.Matrix()
 	if err != nil {
 		return classified(err)
 	}
-	reportWarnings(ctx, res.Warnings)
+	warnings.Merge(res.Warnings)
+	// Exec has released everything but its result, although the caller still has the rows of earlier runs.
+	defer memory.Shrink(memory.Held())
+	if err := memory.Grow(ctx, earlierRows); err != nil {
+		return err
+	}
 	for _, s := range matrix {
 		for _, p := range s.Floats {
 			if err := each(s.Metric, p.T, p.F, nil); err != nil {

@@ -21,6 +21,7 @@ import (
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
 	"herringbone/storage"
+	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/limits"
@@ -86,7 +87,7 @@ type Request struct {
 	SQL     string
 	Params  duck.Params
 	Timeout time.Duration // 0 is Options.Timeout.
-	// Settings are those of a PostgreSQL session. They require ReadOnly.
+	// Settings are the time zone and dialect. A DELETE is rejected outside UTC, and the other settings require ReadOnly.
 	Settings duck.Settings
 	// Filter narrows EngineOptions.Filter.
 	Filter restrict.Filter
@@ -187,6 +188,8 @@ type Files interface {
 	AsksOthers(tenant series.Tenant) bool
 	// Snapshot returns the files. Taken after Unflushed, the two hold every sample.
 	Snapshot() *manifest.Snapshot
+	// Resolutions returns the downsampled data that a read may find. See aggregate.Source.
+	Resolutions(ctx context.Context, tenant series.Tenant, q series.Query) ([]aggregate.Resolution, error)
 	// OpenFile returns the index of a file; release ends its use.
 	OpenFile(ctx context.Context, f *manifest.File) (r *block.Reader, release func(), err error)
 	// OpenAggregates is OpenFile for a file of aggregates.

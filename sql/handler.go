@@ -2,6 +2,7 @@ package sql
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -218,6 +219,7 @@ type fields struct {
 	Params        json.RawMessage `json:"params"`
 	Format        string          `json:"format"`
 	Timeout       string          `json:"timeout"`
+	TimeZone      string          `json:"time_zone"`
 	Progressive   *bool           `json:"progressive"`
 	Indexed       *bool           `json:"indexed"`
 	Int64AsString bool            `json:"int64_as_string"`
@@ -248,6 +250,13 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 		if out.Timeout, err = parseTimeout(f.Timeout); err != nil {
 			return nil, o, err
 		}
+	}
+	zone, err := ParseZone(cmp.Or(f.TimeZone, r.URL.Query().Get("time_zone"), "UTC"))
+	if err != nil {
+		return nil, o, invalid(`parameter "time_zone"`, err)
+	}
+	if zone != "UTC" {
+		out.Settings.Zone = zone
 	}
 	out.Whole = f.Progressive != nil && !*f.Progressive
 	out.Scan = f.Indexed != nil && !*f.Indexed
@@ -295,6 +304,7 @@ func readFields(w http.ResponseWriter, r *http.Request) (f fields, err error) {
 		}
 	}
 	f.Query, f.Format, f.Timeout = r.Form.Get("query"), r.Form.Get("format"), r.Form.Get("timeout")
+	f.TimeZone = r.Form.Get("time_zone")
 	if p := r.Form.Get("params"); p != "" {
 		f.Params = json.RawMessage(p)
 	}

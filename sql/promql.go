@@ -2,6 +2,7 @@ package sql
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -10,14 +11,15 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/sql/duck"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/storage/series"
 )
 
-// PromQL evaluates a range query within the admission that ctx already has. It calls each for every point, series by
-// series. h is nil unless the point is a native histogram.
-type PromQL func(ctx context.Context, tenant series.Tenant, expr string, start, end time.Time, step time.Duration,
+// PromQL evaluates a range query within the admission that ctx already has. It calls each for every point. h is nil unless
+// the point is a native histogram. periods has the length of the period that ends at each step, the first of which is at start.
+type PromQL func(ctx context.Context, tenant series.Tenant, expr string, start, end time.Time, periods []time.Duration,
 	each func(ls labels.Labels, t int64, v float64, h *histogram.FloatHistogram) error) error
 
 // maxSteps is the limit of Prometheus' query_range endpoint.
@@ -71,15 +73,28 @@ func (q *query) evaluate(call *syntax.PromQL, table promTable) (sets []labels.La
 	case (end-start)/step > maxSteps:
 		return nil, invalid("the range has more than %d steps; use a larger step", maxSteps)
 	}
+	periods, err := q.periods(call)
+	if d, ok := errors.AsType[*duck.Error](err); ok && d.User() {
+		return nil, invalid("invalid step: %s", d.Message)
+	} else if err != nil {
+		return nil, fmt.Errorf("%s: compute the steps: %w", call.Function, err)
+	}
 	hasHistograms := false
+	current, byHash := 0, map[uint64]int{} // Indexes of sets. A series returns in each run of equal periods.
 	each := func(ls labels.Labels, t int64, v float64, h *histogram.FloatHistogram) error {
-		if len(sets) == 0 || !labels.Equal(ls, sets[len(sets)-1]) {
-			sets = append(sets, ls)
+		if len(sets) == 0 || !labels.Equal(ls, sets[current]) {
+			hash := ls.Hash()
+			current = byHash[hash]
+			if len(sets) == 0 || !labels.Equal(ls, sets[current]) { // After a collision, a set is only stored twice.
+				current = len(sets)
+				byHash[hash] = current
+				sets = append(sets, ls)
+			}
 		}
 		hasHistograms = hasHistograms || h != nil
-		return table.add(int64(len(sets)-1), t, v, h)
+		return table.add(int64(current), t, v, h)
 	}
-	err = q.engine.opts.PromQL(q.ctx, q.tenant, call.Expr, time.UnixMicro(start), time.UnixMicro(end), time.Duration(step)*time.Microsecond, each)
+	err = q.engine.opts.PromQL(q.ctx, q.tenant, call.Expr, time.UnixMicro(start), time.UnixMicro(end), periods, each)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", call.Function, err)
 	}

@@ -249,6 +249,9 @@ func (q *query) run() (*Answer, error) {
 	if q.command.Delete && q.request.ReadOnly {
 		return nil, series.Errorf(errReadOnly, "this connection is read-only: use the HTTP API for DELETE")
 	}
+	if q.command.Delete && q.request.Settings.Zone != "" {
+		return nil, series.Errorf(series.ErrInvalid, "DELETE does not support time_zone: omit it, and write timestamps with an offset")
+	}
 	if q.command.Delete {
 		if err := q.mayDelete(); err != nil {
 			return nil, err
@@ -288,7 +291,11 @@ func (q *query) run() (*Answer, error) {
 	if q.command.Explain {
 		return q.explain()
 	}
-	return q.answer()
+	a, err := q.answer()
+	if err == nil {
+		q.warnAboutDownsampling()
+	}
+	return a, err
 }
 
 // parseSelect checks the parse tree of the statement or of one of its subqueries.

@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +35,7 @@ type result struct {
 	batch  *batch
 	spool  spool
 	err    error
-	lack   []string
+	warned []string // The warnings that were sent.
 	unpark func()
 }
 
@@ -93,7 +94,6 @@ func (r *result) finish(err error) {
 		if err != nil && r.grant.Context.Err() != nil {
 			err = context.Cause(r.grant.Context)
 		}
-		r.lack = series.PartialOf(r.grant.Context).Warnings()
 		_ = r.answer.Close() // The error was already returned by Err.
 		r.grant.End()
 		r.cancel(nil)
@@ -174,15 +174,17 @@ func (c *conn) sendRows(r *result, limit int64, format rowFormat) (sent int64, m
 	if r.err != nil {
 		return sent, false, r.err
 	}
+	// A client with a row limit never fetches the last row, so warnings cannot wait for it.
+	for _, text := range series.PartialOf(r.grant.Context).Warnings() {
+		if !slices.Contains(r.warned, text) {
+			r.warned = append(r.warned, text)
+			c.warn("the result may be incomplete: " + text)
+		}
+	}
 	if more {
 		r.park()
-		return sent, true, nil
 	}
-	for _, lack := range r.lack {
-		c.warn("the result may be incomplete: " + lack)
-	}
-	r.lack = nil
-	return sent, false, nil
+	return sent, more, nil
 }
 
 func (c *conn) writeRows(r *result, limit int64, format rowFormat) (sent int64, more bool) {

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"maps"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
-	_ "time/tzdata" // The container image has no time zone database.
 
+	"herringbone/sql"
 	"herringbone/sql/duck"
 	"herringbone/sql/syntax"
 )
@@ -51,7 +50,7 @@ var settingList = []setting{
 	{"server_version_num", "150000", false, nil},
 	{"standard_conforming_strings", "on", true, fixed("on", "on")},
 	{"statement_timeout", "0", false, func(v string) (string, error) { _, err := parseTimeout(v); return v, err }},
-	{"TimeZone", "UTC", true, checkZone},
+	{"TimeZone", "UTC", true, sql.ParseZone},
 	{"transaction_isolation", "read committed", false, fixed("read committed", "read committed")},
 	{"transaction_read_only", "on", false, fixed("on", "")},
 }
@@ -82,24 +81,6 @@ func fixed(only string, spellings ...string) func(string) (string, error) {
 func checkDialect(name string) (string, error) {
 	if name = syntax.Fold(name); name != "duckdb" && name != "postgresql" {
 		return "", errors.New("expected duckdb or postgresql")
-	}
-	return name, nil
-}
-
-// posixOffset matches whole hours west of Greenwich, as JDBC sends them for a zone without a name.
-var posixOffset = regexp.MustCompile(`^(?:GMT|UTC)([+-])0?(\d+)(?::00)?$`)
-
-// zoneName excludes the other files of the system's zone directory, such as localtime and posix/UTC. The engine lacks them.
-var zoneName = regexp.MustCompile(`^[A-Z]`)
-
-func checkZone(name string) (string, error) {
-	switch syntax.Fold(name) {
-	case "utc", "gmt", "etc/utc", "0":
-		return "UTC", nil
-	}
-	name = posixOffset.ReplaceAllString(name, "Etc/GMT$1$2")
-	if _, err := time.LoadLocation(name); err != nil || !zoneName.MatchString(name) || name == "Local" {
-		return "", errors.New("expected a name such as UTC or Europe/Berlin")
 	}
 	return name, nil
 }

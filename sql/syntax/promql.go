@@ -25,14 +25,26 @@ type PromQL struct {
 	Position int
 
 	start, end, step *boundValue
+	stepArgument     Node
 }
 
 // Range returns the call's times and step in microseconds. They are known after SetBounds, unless an argument is invalid.
+// The step is measured from the epoch in UTC, so a month has 31 days.
 func (p *PromQL) Range() (start, end, step int64, ok bool) {
 	if p.start.known == nil || p.end.known == nil || p.step.known == nil {
 		return 0, 0, 0, false
 	}
 	return *p.start.known, *p.end.known, *p.step.known, true
+}
+
+// StepQuery returns a query like BoundsQuery, which must have been called. Its first column is the step of a call as text.
+func (s *Statement) StepQuery(p *PromQL) []byte {
+	step := p.stepArgument
+	// The PostgreSQL protocol casts the parameter to its inferred type, which would turn the text '1d' into a calendar day.
+	if step.Str("class") == "CAST" && step.Node("child").Str("class") == "PARAMETER" {
+		step = step.Node("child")
+	}
+	return s.selectTree([]Node{tryCastNode(step, "VARCHAR")}, Node{"type": "EMPTY"})
 }
 
 // promql checks the call f in the table reference n, and replaces it with a subquery.
@@ -63,6 +75,7 @@ func (c *checker) promql(n, f Node) error {
 	call := &PromQL{
 		Function: name, Expr: stringOf(args[0], c.params), Table: fmt.Sprintf("__promql_%d", len(c.st.PromQL)), Position: at,
 		start: &boundValue{expr: args[1]}, end: &boundValue{expr: args[2]}, step: &boundValue{expr: afterEpoch(args[3])},
+		stepArgument: args[3],
 	}
 	c.st.PromQL, c.st.values = append(c.st.PromQL, call), append(c.st.values, call.start, call.end, call.step)
 

@@ -318,6 +318,11 @@ func (s *Statement) BoundsQuery() (ast []byte, n int) {
 			"cast_type": Node{"id": "TIMESTAMP WITH TIME ZONE"},
 		})
 	}
+	return s.selectTree(list, from), len(s.values)
+}
+
+// selectTree returns a query for json_deserialize_sql. After list, it has a column for each of the statement's parameters.
+func (s *Statement) selectTree(list []Node, from Node) []byte {
 	for _, p := range s.Params {
 		list = append(list, Node{"class": "OPERATOR", "type": "OPERATOR_IS_NULL", "children": []Node{
 			{"class": "PARAMETER", "type": "VALUE_PARAMETER", "identifier": p},
@@ -330,8 +335,11 @@ func (s *Statement) BoundsQuery() (ast []byte, n int) {
 	if err != nil {
 		panic("BUG: a tree that was decoded cannot be encoded: " + err.Error())
 	}
-	return ast, len(s.values)
+	return ast
 }
+
+// Mentions reports whether the statement refers to a column by this name, in lower case. A star does not count.
+func (s *Statement) Mentions(column string) bool { return s.pruner.names[column] }
 
 // SetBounds takes the answer of BoundsQuery, in its order, in microseconds since
 // the epoch; nil is unknown (NULL, too). It sets the times of the filters.

@@ -176,6 +176,12 @@ func (q *Query) Checkpoint() (forget func()) {
 	return func() { q.samples.Store(samples); q.series.Store(found) }
 }
 
+// SeriesCheckpoint is Checkpoint for a query that selects the same series again at other times. Its samples keep counting.
+func (q *Query) SeriesCheckpoint() (forget func()) {
+	found := q.series.Load()
+	return func() { q.series.Store(found) }
+}
+
 // CheckRange returns an error if a time range of length d exceeds the query's range limit.
 func (q *Query) CheckRange(d time.Duration) error {
 	if q == nil || q.limits.RangePerQuery == 0 || d == 0 {

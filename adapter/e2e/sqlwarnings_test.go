@@ -1,0 +1,162 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"herringbone/internal/tier"
+	"herringbone/storage/storagetest"
+)
+
+// sqlWarnings returns the Warning headers for a statement that may read only the series of some selectors.
+func (s *server) sqlWarnings(statement string, selectors ...string) string {
+	s.t.Helper()
+	res, err := s.client.Get(s.url("/api/v1/sql?" + url.Values{"query": {statement}, "extra_filters[]": selectors}.Encode()))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer res.Body.Close()
+	if body, err := io.ReadAll(res.Body); err != nil || res.StatusCode != http.StatusOK {
+		s.t.Fatalf("%s: %s, %v", statement, body, err)
+	}
+	return strings.Join(res.Header.Values("Warning"), "\n")
+}
+
+func (n *runningNode) appendConfig(text string) {
+	old, err := os.ReadFile(n.config)
+	if err == nil {
+		err = os.WriteFile(n.config, append(old, text...), 0o600)
+	}
+	if err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// The query node of two shards has neither written nor dropped any of the samples.
+func TestSQLWarnings(t *testing.T) {
+	tier.In(t, tier.CI)
+	t.Parallel()
+	cluster := newShardedCluster(t, storagetest.Database(t), 2, 2)
+	for _, n := range cluster.nodes() {
+		n.appendConfig(calmConfig + `retention: {delay: 0s}
+downsampling:
+  - {match: '{team="dropped"}', resolution: 1h, after: 1d, keep_samples: false}
+  - {match: '{team="kept"}', resolution: 5m, after: 1d}
+`)
+	}
+	n := &clientNode{cluster.queryNode, freeAddress(t), freeAddress(t)}
+	n.appendConfig(fmt.Sprintf("postgres: {listen: %q}\nflight: {listen: %q}\n", n.postgres, n.flight))
+	cluster.start(adapterBinary)
+	writer, old := cluster.shards[0][0], time.Date(2024, 3, 10, 12, 0, 0, 0, time.UTC)
+	write := func(at time.Time) {
+		for _, team := range []string{"dropped", "kept", "raw"} {
+			writer.importText(fmt.Sprintf("m{team=%q} 1 %d\n", team, at.UnixMilli()))
+		}
+	}
+	write(old)
+	await(t, "samples to be dropped", time.Minute, func() error {
+		for _, replica := range cluster.replicas() {
+			replica.flush()
+			_, _ = replica.do(http.MethodPost, "/-/compact", "", nil) // Only the result matters, not which node compacts.
+		}
+		a, err := n.sqlRows(`SELECT count(*), (SELECT count(*) FROM "m@5m") FROM m`)
+		if err == nil && fmt.Sprint(a.Rows) != "[[2 1]]" {
+			err = fmt.Errorf("got %v", a.Rows)
+		}
+		return err
+	})
+	write(old.Add(time.Minute)) // The period now has raw and dropped samples of one series.
+	for _, replica := range cluster.replicas() {
+		replica.flush()
+	}
+	write(time.Now())
+	checkWarningConditions(t, n)
+	checkWarningProtocols(t, n)
+}
+
+const droppedWarning = "use promql(), which reads all resolutions"
+
+func checkWarningConditions(t *testing.T, n *clientNode) {
+	const increase, fixed = "use promql() with increase()", "use [step()]"
+	check := func(want, statement string, selectors ...string) {
+		t.Helper()
+		if got := n.sqlWarnings(statement, selectors...); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s %v: got the warnings %q, want %q", statement, selectors, got, want)
+		}
+	}
+	check(droppedWarning, "FROM m")
+	check(droppedWarning, "SELECT count(*) FROM samples")
+	check(droppedWarning, "FROM m WHERE team = 'dropped' AND time::date = '2024-03-10'")
+	check(droppedWarning, "FROM m ORDER BY time LIMIT 1")
+	check(droppedWarning, "FROM m ORDER BY time DESC LIMIT 100")
+	check(droppedWarning, `FROM "m@5m"`)
+	check("", "FROM m ORDER BY time DESC LIMIT 1")
+	check("", "FROM m WHERE team <> 'dropped'")
+	check("", "FROM m WHERE time::date IN ('2024-03-09', '2024-03-11')")
+	check("", "DESCRIBE m")
+
+	check(droppedWarning, "FROM m", `{team="dropped"}`)
+	check(droppedWarning, "FROM m", `{team="kept"}`, `{team=~"d.*",a=""}`)
+	check("", "FROM m", `{team="kept"}`)
+	check("", "FROM m WHERE team = 'dropped'", `{team="kept"}`)
+	check("", "FROM samples", `{team="kept"}`, `{team=~"r.*",a=""}`)
+
+	check(increase, `SELECT sum(Increase) FROM (FROM "m@1h")`)
+	check(increase, `SELECT sum(increase), first(min, time), last(max, time) FROM "m@1h"`)
+	check("", `SELECT increase, first, last FROM "m@1h"`)
+	check("", `FROM "m@1h"`)
+
+	const months = "', '2024-03-01', '2024-05-01', INTERVAL 1 MONTH)"
+	check(fixed, "FROM promql('increase(m[30d])"+months)
+	check(fixed, "FROM promql_buckets('last_over_time(h[1d:1h])"+months)
+	check("", "FROM promql('increase(m[step()]) + increase(m[23h]) + increase(m[range()] @ end())"+months)
+	check("", "FROM promql('increase(m[30d])', '2024-03-01', '2024-05-01', INTERVAL 1 DAY)")
+}
+
+func checkWarningProtocols(t *testing.T, n *clientNode) {
+	config, err := pgconn.ParseConfig(n.dsn("", ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var notices string
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { notices += n.Message }
+	c, err := pgconn.ConnectConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Close(t.Context()) }()
+	for _, script := range []string{
+		"SELECT * FROM m", "COPY (SELECT * FROM m) TO STDOUT", "BEGIN; DECLARE c CURSOR FOR SELECT * FROM m; FETCH 1 FROM c; FETCH 1 FROM c; COMMIT",
+	} {
+		notices = ""
+		if err := c.Exec(t.Context(), script).Close(); err != nil || strings.Count(notices, droppedWarning) != 1 {
+			t.Errorf("%s: got the notices %q, %v", script, notices, err)
+		}
+	}
+
+	f := connectFlight(t, n, insecure.NewCredentials())
+	info, err := f.Execute(t.Context(), "FROM m")
+	if err != nil {
+		t.Fatal(err)
+	}
+	stream, err := f.Client.Client.DoGet(t.Context(), info.Endpoint[0].Ticket)
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if !errors.Is(err, io.EOF) {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(stream.Trailer().Get("warning")); !strings.Contains(got, droppedWarning) {
+		t.Errorf("Flight SQL: got the warnings %s", got)
+	}
+}
