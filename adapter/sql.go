@@ -34,6 +34,7 @@ func (s *sqlShell) register(app *kingpin.Application) *kingpin.CmdClause {
 	c.Flag("file", "Read statements from this file.").Short('f').StringVar(&s.file)
 	c.Flag("param", "Query parameter: a value for $1, $2 and so on, in order, or name=value for $name. Repeatable.").Short('p').StringsVar(&o.Params)
 	c.Flag("timeout", "Query timeout. 0s uses the server's default.").Default("0s").DurationVar(&o.Timeout)
+	c.Flag("time-zone", "Time zone for dates, calendar steps and timestamps without an offset, such as Europe/Berlin. The default is UTC.").StringVar(&o.TimeZone)
 	return c
 }
 

@@ -132,10 +132,14 @@ func (s *session) show(ctx context.Context, sql string, params []byte) error {
 		return because(ctx, err)
 	}
 	defer body.Close()
-	if err := s.render(&firstWrite{s.out, stop}, body); err != nil {
+	err = s.render(&firstWrite{s.out, stop}, body)
+	stop()
+	for _, text := range body.warnings { // After the rows, which would scroll them out of view.
+		s.tell("Warning: %s", visible(text))
+	}
+	if err != nil {
 		return because(ctx, err)
 	}
-	stop()
 	if s.timing {
 		fmt.Fprintf(s.opts.Err, "Time: %v\n", time.Since(start).Round(100*time.Microsecond))
 	}

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -81,6 +82,8 @@ type Options struct {
 	Params []string
 	// Timeout is how long a query may run; 0 leaves it to the node.
 	Timeout time.Duration
+	// TimeZone is the time zone of the statements, or empty for UTC.
+	TimeZone string
 
 	Client *http.Client // nil: http.DefaultTransport, no timeout of its own.
 
@@ -388,17 +391,18 @@ func newClient(o Options) (*client, error) {
 
 // question is the body of a request.
 type question struct {
-	Query   string          `json:"query"`
-	Params  json.RawMessage `json:"params,omitempty"`
-	Format  string          `json:"format"`
-	Timeout string          `json:"timeout,omitempty"`
+	Query    string          `json:"query"`
+	Params   json.RawMessage `json:"params,omitempty"`
+	Format   string          `json:"format"`
+	Timeout  string          `json:"timeout,omitempty"`
+	TimeZone string          `json:"time_zone,omitempty"`
 }
 
 // ask sends a statement and returns the answer's body, which the caller closes.
 // Reading it to its end without an error means that it is whole. The transport
 // asks for gzip and decodes it.
-func (c *client) ask(ctx context.Context, sql, format string, params json.RawMessage) (io.ReadCloser, error) {
-	q := question{Query: sql, Params: params, Format: format}
+func (c *client) ask(ctx context.Context, sql, format string, params json.RawMessage) (*response, error) {
+	q := question{Query: sql, Params: params, Format: format, TimeZone: c.opts.TimeZone}
 	if c.timeout > 0 {
 		q.Timeout = c.timeout.String()
 	}
@@ -423,7 +427,26 @@ func (c *client) ask(ctx context.Context, sql, format string, params json.RawMes
 		resp.Body.Close()
 		return nil, fmt.Errorf("the response from %s may be incomplete: it has neither a content length nor an end-of-stream marker", c.opts.URL)
 	}
-	return resp.Body, nil
+	return &response{resp.Body, warningsIn(resp.Header)}, nil
+}
+
+// response is the body of a successful response, and its warnings.
+type response struct {
+	io.ReadCloser
+	warnings []string
+}
+
+var quotedText = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+
+// warningsIn returns the texts of the Warning headers. A proxy may have joined them with commas.
+func warningsIn(h http.Header) []string {
+	texts := quotedText.FindAllString(strings.Join(h.Values("Warning"), ","), -1)
+	for i, quoted := range texts {
+		if text, err := strconv.Unquote(quoted); err == nil {
+			texts[i] = text
+		}
+	}
+	return texts
 }
 
 // endless says whether the end of the body looks like a broken connection.

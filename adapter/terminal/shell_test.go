@@ -63,6 +63,10 @@ func (n *node) serve(w http.ResponseWriter, r *http.Request) {
 	case strings.Contains(q.Query, "FRM"):
 		w.WriteHeader(http.StatusBadRequest)
 		fmt.Fprintf(w, `{"status":"error","errorType":"bad_data","error":"syntax error at or near \"FRM\"","position":%d}`, strings.Index(q.Query, "FRM"))
+	case q.Query == "WARN":
+		w.Header().Add("Warning", `199 herringbone "a \"b\", \u00e9", 199 herringbone "joined"`)
+		w.Header().Add("Warning", `199 herringbone "\x1b[31m"`)
+		n.answer(w, r, q, func() {})
 	case q.Query == "OVERLOAD":
 		http.Error(w, "try \x1b[31m later", http.StatusServiceUnavailable)
 	case q.Query == "SLEEP":
@@ -165,6 +169,17 @@ func TestRequest(t *testing.T) {
 		o.Query = "SELECT 1"
 		if _, _, err := run(o); !errors.Is(err, series.ErrInvalid) {
 			t.Errorf("%+v: %v", o, err)
+		}
+	}
+}
+
+func TestWarningsGoToStandardError(t *testing.T) {
+	n := newNode(t)
+	const want = "Warning: a \"b\", é\nWarning: joined\nWarning: \\x1b[31m\n"
+	for _, format := range []string{"csv", "pretty"} {
+		out, errs, err := run(Options{URL: n.URL, Query: "WARN; SELECT 1", Format: format})
+		if err != nil || errs != want || strings.Contains(out, "Warning") {
+			t.Errorf("%s: output %q, standard error %q, %v", format, out, errs, err)
 		}
 	}
 }

@@ -64,3 +64,12 @@ visit('a running statement is listed and cancelled', `sql?q=${encode('SELECT sum
   await page.getByRole('alert').waitFor();
   await running.waitFor({ state: 'detached' });
 }, { allowed: ['499'] });
+
+const monthly = (window) => `FROM promql('sum_over_time(memory_used_bytes[${window}])', '2020-02-01', '2020-03-01', INTERVAL 1 MONTH)`;
+
+visit('all warnings are shown, also for a download', `sql?q=${encode(`${monthly('30d')} UNION ALL ${monthly('31d')}`)}`, async (page) => {
+  for (const window of ['30d', '31d']) await page.getByRole('listitem').getByText(`length, but the window [${window}] is fixed`).waitFor();
+  await page.route('**/api/v1/sql', (route) => route.fulfill({ headers: { Warning: String.raw`199 herringbone "\"<b>\u00e9\", \\"` }, body: '' }));
+  await page.getByRole('button', { name: '↓ CSV' }).click();
+  await page.getByText('"<b>é", \\', { exact: true }).waitFor();
+});

@@ -12,6 +12,7 @@ export interface SQLAnswer {
   rows: Value[][];
   /** There were more rows than were wanted. */
   more: boolean;
+  warnings: string[];
   milliseconds: number;
 }
 
@@ -25,6 +26,7 @@ export const mostRows = 10_000;
 export async function ask(query: string, signal?: AbortSignal): Promise<SQLAnswer> {
   const began = performance.now();
   const answer = await send('api/v1/sql', { query, format: 'json', int64_as_string: 'true' }, { method: 'POST', signal });
+  const warnings = warningsOf(answer);
   const reader = answer.body!.pipeThrough(new TextDecoderStream()).getReader();
   const rows: Value[][] = [];
   let columns: SQLColumn[] | undefined;
@@ -38,11 +40,18 @@ export async function ask(query: string, signal?: AbortSignal): Promise<SQLAnswe
       else if (line.startsWith('[')) rows.push(JSON.parse(line.replace(/,$/, '')) as Value[]);
       if (rows.length > mostRows) {
         void reader.cancel();
-        return { columns, rows: rows.slice(0, mostRows), more: true, milliseconds: performance.now() - began };
+        return { columns, rows: rows.slice(0, mostRows), more: true, warnings, milliseconds: performance.now() - began };
       }
     }
-    if (done) return { columns: columns ?? [], rows, more: false, milliseconds: performance.now() - began };
+    if (done) return { columns: columns ?? [], rows, more: false, warnings, milliseconds: performance.now() - began };
   }
+}
+
+/** warningsOf returns the texts of the Warning headers, which the browser has joined with commas. Each is quoted as in Go. */
+export function warningsOf(response: Response): string[] {
+  const quoted = response.headers.get('Warning')?.match(/"(?:[^"\\]|\\.)*"/g) ?? [];
+  const unescape = (_: string, code: string) => (code.length > 1 ? String.fromCodePoint(parseInt(code.slice(1), 16)) : code);
+  return quoted.map((text) => text.slice(1, -1).replace(/\\(u[\da-f]{4}|U[\da-f]{8}|["\\])/g, unescape));
 }
 
 /** head reads the first line, which has the columns and opens the list of rows. */

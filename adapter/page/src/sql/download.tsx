@@ -1,19 +1,22 @@
 import { useState } from 'react';
 import { send } from '../api/client';
-import { Failure } from '../parts/state';
+import { Failure, Notes } from '../parts/state';
+import { warningsOf } from './answer';
 
 /** People open CSV in a spreadsheet, which must not compute what a label says. */
 const formats = [['csv', 'CSV', 'csv'], ['parquet', 'Parquet', 'parquet'], ['arrow', 'Arrow', 'arrows']] as const;
 
 /** Downloads run the statement again and keep all of its rows as a file. */
-export function Downloads({ statement }: { statement: string }) {
+export function Downloads({ statement, shownWarnings }: { statement: string; shownWarnings: string[] }) {
   const [running, setRunning] = useState<string>();
   const [error, setError] = useState<Error>();
+  const [warnings, setWarnings] = useState<string[]>([]);
   const download = async (format: string, ending: string) => {
     setRunning(format);
     setError(undefined);
     try {
       const answer = await send('api/v1/sql', { query: statement, format, spreadsheet: String(format === 'csv') }, { method: 'POST' });
+      setWarnings(warningsOf(answer));
       const address = URL.createObjectURL(await answer.blob());
       const link = Object.assign(document.createElement('a'), { href: address, download: `result.${ending}` });
       link.click();
@@ -33,6 +36,7 @@ export function Downloads({ statement }: { statement: string }) {
         ))}
       </div>
       {error && <Failure error={error} />}
+      <Notes texts={warnings.filter((text) => !shownWarnings.includes(text))} />
     </>
   );
 }

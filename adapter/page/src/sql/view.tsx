@@ -7,7 +7,7 @@ import { useDraft } from '../editor/draft';
 import { go } from '../location';
 import { Choice } from '../parts/choice';
 import { RunningQueries } from '../parts/running';
-import { Answered } from '../parts/state';
+import { Answered, Notes } from '../parts/state';
 import { type SQLAnswer, ask } from './answer';
 import { Downloads } from './download';
 import { filterableTables, ownTables } from './names';
@@ -90,11 +90,12 @@ function Answer({ statement, tab, runs, onTab }: AnswerProps) {
     <div className="answer">
       <div className="options">
         <Choice label="Show as" options={available} value={tab} onChange={onTab} />
-        <Downloads statement={statement} />
+        <Downloads key={statement} statement={statement} shownWarnings={asked.data?.warnings ?? []} />
       </div>
       <Answered asked={asked}>
         {(answer) => (
           <>
+            <Notes texts={answer.warnings} />
             <Shown answer={answer} tab={tab} />
             {!isPlan(answer) && <RowCount answer={answer} />}
           </>
