@@ -166,6 +166,7 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 	case "", "text", "json", "ini", "toml", "nginx", "python", "mermaid": // Not checked.
 	case "sh victoriametrics", "sh influxdb": // The tests in guides_test.go run these.
 	case "sh kubernetes", "yaml kubernetes": // The tests in kuberollout_test.go run these.
+	case "sql report": // TestSQLRecipes compares these with a model.
 	case "sh guide": // TestOperatorGuides runs these.
 	case "sql iceberg", "sql iceberg-duckdb": // TestInteropIceberg runs these.
 	case "sh":
