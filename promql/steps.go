@@ -39,6 +39,19 @@ func bindRange(expr string, start, end time.Time, step time.Duration) string {
 		parser.START: start.UnixMilli(), parser.END: end.UnixMilli(),
 		parser.RANGE: end.UnixMilli() - start.UnixMilli(), parser.STEP: step.Milliseconds(),
 	}
+	// The lexer rejects the colon in x[step():1h] unless it has seen a number in brackets. One pass supplies that number, and
+	// the next one gets past it.
+	for {
+		bound := replaceCalls(expr, millis)
+		if bound == expr {
+			return expr
+		}
+		expr = bound
+	}
+}
+
+// replaceCalls replaces calls without arguments with their values in seconds, up to the lexer's first error.
+func replaceCalls(expr string, millis map[parser.ItemType]int64) string {
 	var bound strings.Builder
 	var before, name, open, item parser.Item // The last four tokens.
 	copied, lexer := 0, parser.Lex(expr)
