@@ -204,7 +204,6 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 		checkPrometheusConfig(t, b)
 	case "yaml grafana":
 		checkGrafana(t, b)
-	case "yaml collector", "yaml kubernetes":
 		if err := yaml.Unmarshal([]byte(b.text), new(map[string]any)); err != nil {
 			t.Errorf("%v: %v", b, err)
 		}
