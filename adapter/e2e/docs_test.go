@@ -165,7 +165,7 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 	switch b.kind {
 	case "", "text", "json", "ini", "toml", "nginx", "python", "mermaid": // Not checked.
 	case "sh victoriametrics", "sh influxdb": // The tests in guides_test.go run these.
-	case "sh kubernetes", "yaml kubernetes": // The tests in kuberollout_test.go run these.
+	case "sh kubernetes": // The tests in kuberollout_test.go run these.
 	case "sql report": // TestSQLRecipes compares these with a model.
 	case "sh guide": // TestOperatorGuides runs these.
 	case "sql iceberg", "sql iceberg-duckdb": // TestInteropIceberg runs these.
@@ -204,6 +204,7 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 		checkPrometheusConfig(t, b)
 	case "yaml grafana":
 		checkGrafana(t, b)
+	case "yaml collector", "yaml kubernetes":
 		if err := yaml.Unmarshal([]byte(b.text), new(map[string]any)); err != nil {
 			t.Errorf("%v: %v", b, err)
 		}
