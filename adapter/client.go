@@ -235,6 +235,7 @@ func (c *connection) authorize(r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	token, _, _ = strings.Cut(strings.TrimSpace(token), "\n") // The file of a declared token has several values during a rotation.
 	token = strings.TrimSpace(token)
 	for name, values := range headers {
 		if r.Header[name] == nil {

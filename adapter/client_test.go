@@ -220,3 +220,12 @@ func TestURLParametersAreKeptOrRejected(t *testing.T) {
 		wantOutput(t, 1, want, "export", "csv", "--url="+n.url+suffix)
 	}
 }
+
+func TestTokenFileDuringRotation(t *testing.T) {
+	c := connection{tokenFile: filepath.Join(t.TempDir(), "token")}
+	writeFile(t, c.tokenFile, "\r\nold\r\nnew\r\n")
+	r := httptest.NewRequest(http.MethodGet, "/", nil)
+	if err := c.authorize(r); err != nil || r.Header.Get("Authorization") != "Bearer old" {
+		t.Errorf("%q, %v", r.Header.Get("Authorization"), err)
+	}
+}

@@ -170,6 +170,9 @@ func (c *commandLine) configs(command string) (cfg, source config.Config, err er
 	if source, err = config.LoadFile(c.migrateFrom, c.expandEnv, func(c *config.Config) error { return c.Validate() }); err != nil {
 		err = fmt.Errorf("load the source configuration (--from): %w", err)
 	}
+	if cfg.Catalog.Embedded() && c.name != "" { // SQLite has no node names, so the flag can only mean the source.
+		source.Catalog.Node = c.name
+	}
 	return cfg, source, err
 }
 

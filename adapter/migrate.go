@@ -26,6 +26,7 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
+	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -95,6 +96,9 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 		case !errors.Is(err, errSameBucket):
 			return err
 		}
+	}
+	if f.ifNeeded && len(m.failed) > 0 { // Its next run would find nothing to migrate, and let the node start.
+		return fmt.Errorf("the store was not moved:\n%s\nRestore these files. To migrate without them, run the command once without --if-needed", strings.Join(m.failed, "\n"))
 	}
 	files := len(old) > 0
 	if files && from.Bucket.Directory() {
@@ -192,7 +196,9 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 		if err := offline.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
 			return err
 		}
-		if err := d.Owner.Check(ctx); err != nil {
+		if err := d.Owner.Check(ctx); owner.IsOwnershipError(err) && !to.Bucket.Directory() { // Its advice is for a lost catalog.
+			return fmt.Errorf("the store was not moved: %s belongs to another catalog or a backup. Migrate to an empty bucket or prefix, and an empty database", bucketPlace(to, f.DataDir))
+		} else if err != nil {
 			return err
 		}
 		source, err := openSource(from, f.DataDir)

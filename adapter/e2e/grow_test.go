@@ -85,6 +85,17 @@ func TestGrowIntoCluster(t *testing.T) {
 	}
 	first.offline(true, "(empty)", "check-config", "--connect")
 
+	missing := objectFiles(t, first.dir)[0]
+	if err := os.Rename(missing, missing+".away"); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		first.offline(false, "the store was not moved", "migrate-storage", "--if-needed")
+	}
+	if err := os.Rename(missing+".away", missing); err != nil {
+		t.Fatal(err)
+	}
+
 	obstacle := filepath.Join(first.dir, "tenant-mode.new", "obstacle") // Recording the completion fails.
 	if err := os.MkdirAll(obstacle, 0o700); err != nil {
 		t.Fatal(err)
@@ -102,9 +113,9 @@ func TestGrowIntoCluster(t *testing.T) {
 	first.offline(true, "nothing to migrate", "migrate-storage", "--if-needed")
 
 	first.setConfig("")
-	first.refused("left over from a migration")
-	first.offline(false, "left over from a migration", "compact")
-	first.offline(false, "left over from a migration", "catalog", "rebuild")
+	first.refused("another kind of catalog database")
+	first.offline(false, "another kind of catalog database", "compact")
+	first.offline(false, "another kind of catalog database", "catalog", "rebuild")
 
 	first.setConfig(clustered)
 	first.startReady()
@@ -116,6 +127,19 @@ func TestGrowIntoCluster(t *testing.T) {
 		return err
 	})
 	first.process.stop()
+
+	first.setConfig(onPostgres(storagetest.Database(t), "first") + strings.Replace(bucket, "grown", "other", 1))
+	first.refused("both empty")
+	first.offline(false, "both empty", "catalog", "rebuild")
+
+	first.setConfig("")
+	for _, name := range []string{"catalog.db", "objects"} {
+		if err := os.RemoveAll(filepath.Join(first.dir, name)); err != nil {
+			t.Fatal(err)
+		}
+		first.refused("another kind of catalog database")
+	}
+	first.offline(false, "another kind of catalog database", "catalog", "rebuild")
 	first.setConfig(strings.Replace(clustered, database, "postgres://nobody@"+freeAddress(t)+"/unavailable", 1))
 	first.offline(true, "nothing to migrate", "migrate-storage", "--if-needed")
 }
@@ -125,8 +149,8 @@ func TestMigrateIfNeededInSteps(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
 	d := newSQLData(t)
-	objects, database := storagetest.StartS3(t).URL, onPostgres(storagetest.Database(t), "a")
-	bucket := overS3(objects, "steps")
+	objects, url := storagetest.StartS3(t).URL, storagetest.Database(t)
+	bucket, database := overS3(objects, "steps"), onPostgres(url, "a")
 	for _, step := range []struct{ migrateTo, says, runWith string }{
 		{bucket, "copied", ""},
 		{bucket, "copied", bucket},
@@ -148,6 +172,12 @@ func TestMigrateIfNeededInSteps(t *testing.T) {
 			t.Fatalf("with %q: %s", step.runWith, text)
 		}
 	}
+
+	d.process.stop()
+	from := newNode(t, bucket+onPostgres(url, "overridden")).config
+	d.setConfig(bucket)
+	d.offline(true, "verified the catalog", "migrate-storage", "--from="+from, "--catalog.node=a")
+	d.startReady()
 }
 
 // TestWaitingNodesRecoverDatabase: only a new data directory waits for the node with ordinal 0.

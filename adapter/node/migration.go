@@ -120,9 +120,10 @@ func localStoreIsEmpty(ctx context.Context, dir string) bool {
 	return errors.Join(err, c.Close()) == nil && !used
 }
 
-// RejectMigrated returns an error if cfg selects a SQLite catalog whose store has moved to PostgreSQL.
+// RejectMigrated returns an error if cfg selects SQLite although the directory's store is in PostgreSQL. That also holds
+// without catalog.db, because a node would create an empty one.
 func RejectMigrated(ctx context.Context, cfg config.Config, dir string) error {
-	if !cfg.Catalog.Embedded() || !hasFile(dir, CatalogName) {
+	if !cfg.Catalog.Embedded() {
 		return nil
 	}
 	if Switching(dir) {
@@ -131,7 +132,7 @@ func RejectMigrated(ctx context.Context, cfg config.Config, dir string) error {
 	if !UsesSharedCatalog(dir) || sharedCatalogIsOtherStore(ctx, dir) {
 		return nil
 	}
-	return errors.New("the catalog is stale: catalog.db is left over from a migration to another kind of catalog database, so set catalog.url. " +
+	return errors.New("this data directory was last used with another kind of catalog database (PostgreSQL), and any catalog.db in it is stale: check --config.file and catalog.url. " +
 		"To return to SQLite, run \"herringbone migrate-storage\" with the PostgreSQL configuration as --from. " +
 		"Only if that database is lost, move catalog.db away and run \"herringbone catalog rebuild\"")
 }
@@ -140,11 +141,11 @@ func RejectMigrated(ctx context.Context, cfg config.Config, dir string) error {
 // Its SQLite catalog is then not stale, and is the only way to its history.
 func sharedCatalogIsOtherStore(ctx context.Context, dir string) bool {
 	g, err := guard.Open(dir)
-	if err != nil {
+	if err != nil || !hasFile(dir, CatalogName) {
 		return false
 	}
 	p, err := CatalogPosition(ctx, config.Default(), dir)
-	return err == nil && p.Store != "" && p.Store != g.Seen().Store
+	return err == nil && p.Version > 0 && p.Store != g.Seen().Store
 }
 
 // CatalogPosition reads the position of the configured catalog, without its log.

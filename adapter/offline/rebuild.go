@@ -64,13 +64,16 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 	if err := node.RejectUnmigrated(ctx, cfg, dir); err != nil {
 		return r, err
 	}
+	if err := node.RejectSecondStore(ctx, cfg, dir); err != nil && !o.Salvage {
+		return r, err
+	}
 	logged, err := hasLog(ctx, cfg, dir)
 	if err != nil {
 		return r, err
 	}
 	old, err := inspect(ctx, cfg, dir, logged)
-	if old == catalogIntact && err == nil { // The files that a migration has left behind still match their catalog.
-		err = node.RejectMigrated(ctx, cfg, dir)
+	if err == nil {
+		err = rejectLeftoverRebuild(ctx, cfg, dir, old, logged || o.Salvage)
 	}
 	var found rebuild.Differences
 	if old == catalogIntact && err == nil {
@@ -117,6 +120,16 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 		err = r.replaceFromLog(ctx, cfg, dir)
 	}
 	return r, err
+}
+
+// rejectLeftoverRebuild lets a directory leave PostgreSQL only for a catalog that is recovered from the store's files. What a
+// migration has left in the directory looks intact, or like an empty store once it has been deleted.
+func rejectLeftoverRebuild(ctx context.Context, cfg config.Config, dir string, old catalogCondition, hasSource bool) error {
+	mayBeEmpty := cfg.Bucket.Directory() && !hasSource
+	if old == catalogIntact || mayBeEmpty {
+		return node.RejectMigrated(ctx, cfg, dir)
+	}
+	return nil
 }
 
 func hasLog(ctx context.Context, cfg config.Config, dir string) (bool, error) {

@@ -5,10 +5,16 @@ import (
 	"errors"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"herringbone/adapter/config"
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/guard"
 )
+
+// This file keeps a node from creating a new, empty store in place of one that exists elsewhere.
 
 // storeCheckTimeout limits one call of checkStoreExists.
 const storeCheckTimeout = 15 * time.Second
@@ -22,9 +28,12 @@ var errNoStore = errors.New("waiting for the node with ordinal 0 to create the s
 // It runs before anything is opened, because opening a catalog creates its tables and claims the bucket. A node that has
 // used a shared catalog does not wait: it must start during an outage, and may be the one that recovers a lost database.
 func (n *node) awaitStore(ctx context.Context) error {
+	if UsesSharedCatalog(n.options.DataDir) {
+		return RejectSecondStore(ctx, n.cfg, n.options.DataDir)
+	}
 	ordinal := n.cfg.Cluster.Ordinal
 	mayCreate := !n.options.WaitForStore || ordinal != nil && *ordinal == 0
-	if mayCreate || n.cfg.Catalog.Embedded() || UsesSharedCatalog(n.options.DataDir) {
+	if mayCreate || n.cfg.Catalog.Embedded() {
 		return nil
 	}
 	if err := RejectUnmigrated(ctx, n.cfg, n.options.DataDir); err != nil {
@@ -69,4 +78,37 @@ func (n *node) checkStoreExists(ctx context.Context) error {
 		return err
 	}
 	return errNoStore
+}
+
+// emptyCheckTimeout limits how long RejectSecondStore can delay a start during an outage.
+const emptyCheckTimeout = 2 * time.Second
+
+// RejectSecondStore returns an error if the directory has a WAL of a shared store, but the database and the bucket are both empty.
+// The catalog log notices if only one of them is. An unavailable one proves nothing, because a node must start during an outage.
+func RejectSecondStore(ctx context.Context, cfg config.Config, dir string) error {
+	isRemote := !cfg.Catalog.Embedded() && !cfg.Bucket.Directory()
+	if !isRemote || !cfg.Roles.Has(config.Ingest) || !UsesSharedCatalog(dir) {
+		return nil
+	}
+	g, err := guard.Open(dir)
+	hasCommits := err == nil && g.Seen().Version > 0
+	if !hasCommits || !storageIsEmpty(ctx, cfg) {
+		return nil
+	}
+	return errors.New("this data directory belongs to an existing store, but the configured database and bucket are both empty: check catalog.url and bucket.url. " +
+		"To move the store, run \"herringbone migrate-storage\" with the old configuration as --from. To start a new store, use an empty data directory")
+}
+
+func storageIsEmpty(ctx context.Context, cfg config.Config) bool {
+	ctx, cancel := context.WithTimeout(ctx, emptyCheckTimeout)
+	defer cancel()
+	url, err := cfg.Catalog.Connection()
+	if err != nil {
+		return false
+	}
+	if found, err := catalog.PostgresHasStore(ctx, url); found || err != nil {
+		return false
+	}
+	store, err := OpenObjectStore(cfg, prometheus.NewRegistry())
+	return err == nil && store.List(ctx, "", func(bucket.Info) error { return errFound }) == nil
 }
