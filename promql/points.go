@@ -28,7 +28,10 @@ type PointFunc func(ls labels.Labels, t int64, v float64, h *histogram.FloatHist
 // a second admission would wait for the tenant's slot that the caller holds. Warnings are added to the series.Partial of ctx.
 //
 // periods has the length of the period that ends at each step, the first of which is at start. It must not be empty.
-func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start, end time.Time, periods []time.Duration, each PointFunc) error {
+// monthly says that they follow calendar months, so a fixed window is suspect even if these periods happen to be equal.
+func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start, end time.Time, periods []time.Duration, monthly bool,
+	each PointFunc,
+) error {
 	admitted, err := limits.Admitted(ctx, t)
 	if err != nil {
 		return err
@@ -39,26 +42,39 @@ func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start
 	}
 	forgetSeries := admitted.SeriesCheckpoint()
 
+	runs := splitIntoRuns(start, periods)
+	if monthly || len(runs) > 1 {
+		a.warnAboutFixedWindow(ctx, expr, start, end, periods[0])
+	}
 	var warnings annotations.Annotations
-	var previousWindows []time.Duration
-	for _, r := range splitIntoRuns(start, periods) {
+	for _, r := range runs {
 		forgetSeries()
 		q, err := a.engine.NewRangeQuery(ctx, a.queryable, nil, bindRange(expr, start, end, r.period), r.start, r.end, r.period)
 		if err != nil {
 			return classified(err)
 		}
-		windows := movingWindows(q.Statement())
-		if fixed := longFixedWindow(previousWindows, windows); fixed > 0 {
-			series.PartialOf(ctx).Lacks(fmt.Sprintf("the calendar periods differ in length, but the window [%s] is fixed; "+
-				"use [step()] to cover each period exactly", model.Duration(fixed)))
-		}
-		previousWindows = windows
 		if err := execRun(ctx, q, &warnings, each); err != nil {
 			return err
 		}
 	}
 	reportWarnings(ctx, warnings)
 	return nil
+}
+
+// warnAboutFixedWindow warns about a long window that stays the same when the period changes. It evaluates nothing.
+func (a *API) warnAboutFixedWindow(ctx context.Context, expr string, start, end time.Time, period time.Duration) {
+	windows := func(step time.Duration) []time.Duration {
+		q, err := a.engine.NewRangeQuery(ctx, a.queryable, nil, bindRange(expr, start, end, step), start, start, step)
+		if err != nil {
+			return nil // The evaluation reports an invalid expression.
+		}
+		defer q.Close()
+		return movingWindows(q.Statement())
+	}
+	if fixed := longFixedWindow(windows(period), windows(period+24*time.Hour)); fixed > 0 {
+		series.PartialOf(ctx).Lacks(fmt.Sprintf("calendar periods differ in length, but the window [%s] is fixed; "+
+			"use [step()] to cover each period exactly", model.Duration(fixed)))
+	}
 }
 
 // execRun evaluates and closes q.

@@ -91,7 +91,7 @@ func movingWindows(s parser.Statement) (windows []time.Duration) {
 	return windows
 }
 
-// longFixedWindow compares the movingWindows of two runs with different periods. It returns a window of at least a day that did
+// longFixedWindow compares the movingWindows of an expression for two periods. It returns a window of at least a day that did
 // not follow the period, or 0.
 func longFixedWindow(a, b []time.Duration) time.Duration {
 	for i := range min(len(a), len(b)) {

@@ -64,7 +64,7 @@ func TestRunsShareLimits(t *testing.T) {
 		addRow := func(labels.Labels, int64, float64, *histogram.FloatHistogram) error {
 			return admitted.Memory().Grow(ctx, rowBytes)
 		}
-		err = a.EachPoint(ctx, series.DefaultTenant, "g", start, start.Add(9*time.Minute), periods, addRow)
+		err = a.EachPoint(ctx, series.DefaultTenant, "g", start, start.Add(9*time.Minute), periods, false, addRow)
 		admitted.End(err)
 		if (err == nil) != (c.exceeded == "") || err != nil && !strings.Contains(err.Error(), c.exceeded) {
 			t.Errorf("%s: got %v, want %q", name, err, c.exceeded)

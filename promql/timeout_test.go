@@ -84,7 +84,7 @@ func TestApproximationReachesCallers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = a.EachPoint(ctx, series.DefaultTenant, expr, at, at, []time.Duration{time.Hour}, func(labels.Labels, int64, float64, *histogram.FloatHistogram) error { return nil })
+		err = a.EachPoint(ctx, series.DefaultTenant, expr, at, at, []time.Duration{time.Hour}, false, func(labels.Labels, int64, float64, *histogram.FloatHistogram) error { return nil })
 		if warnings := fmt.Sprint(series.PartialOf(ctx).Lack()); err != nil || strings.Contains(warnings, "approximate") != want {
 			t.Errorf("EachPoint(%s): %s, %v", expr, warnings, err)
 		}

@@ -107,6 +107,8 @@ type Request struct {
 	// Examples tells Describe that Params are not the real values. Each is an example of its type, or nil to have the
 	// type inferred.
 	Examples bool
+	// ImplicitCasts names the parameters that the protocol has cast in SQL to a type that the client did not declare.
+	ImplicitCasts []string
 
 	description *Description // Set by Describe.
 }

@@ -19,7 +19,8 @@ import (
 
 // PromQL evaluates a range query within the admission that ctx already has. It calls each for every point. h is nil unless
 // the point is a native histogram. periods has the length of the period that ends at each step, the first of which is at start.
-type PromQL func(ctx context.Context, tenant series.Tenant, expr string, start, end time.Time, periods []time.Duration,
+// monthly says that they follow calendar months.
+type PromQL func(ctx context.Context, tenant series.Tenant, expr string, start, end time.Time, periods []time.Duration, monthly bool,
 	each func(ls labels.Labels, t int64, v float64, h *histogram.FloatHistogram) error) error
 
 // maxSteps is the limit of Prometheus' query_range endpoint.
@@ -73,7 +74,7 @@ func (q *query) evaluate(call *syntax.PromQL, table promTable) (sets []labels.La
 	case (end-start)/step > maxSteps:
 		return nil, invalid("the range has more than %d steps; use a larger step", maxSteps)
 	}
-	periods, err := q.periods(call)
+	periods, monthly, err := q.periods(call)
 	if d, ok := errors.AsType[*duck.Error](err); ok && d.User() {
 		return nil, invalid("invalid step: %s", d.Message)
 	} else if err != nil {
@@ -94,7 +95,7 @@ func (q *query) evaluate(call *syntax.PromQL, table promTable) (sets []labels.La
 		hasHistograms = hasHistograms || h != nil
 		return table.add(int64(current), t, v, h)
 	}
-	err = q.engine.opts.PromQL(q.ctx, q.tenant, call.Expr, time.UnixMicro(start), time.UnixMicro(end), periods, each)
+	err = q.engine.opts.PromQL(q.ctx, q.tenant, call.Expr, time.UnixMicro(start), time.UnixMicro(end), periods, monthly, each)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", call.Function, err)
 	}

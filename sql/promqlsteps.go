@@ -1,12 +1,14 @@
 package sql
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/prometheus/common/model"
 
 	"herringbone/sql/duck"
@@ -15,29 +17,50 @@ import (
 	"herringbone/storage/series"
 )
 
-// periods returns the length of the period that ends at each step of a call, whose range must be valid.
-func (q *query) periods(call *syntax.PromQL) ([]time.Duration, error) {
-	start, end, micros, _ := call.Range()
+// periods returns the length of the period that ends at each step of a call, whose range must be valid. It also reports
+// whether the steps follow calendar months.
+func (q *query) periods(call *syntax.PromQL) (periods []time.Duration, monthly bool, err error) {
+	start, _, micros, _ := call.Range()
 	step := time.Duration(micros) * time.Microsecond
-	if step >= 24*time.Hour {
-		text, err := q.stepText(call)
-		if err != nil {
-			return nil, err
-		}
-		fixed, err := model.ParseDuration(text)
-		if err != nil { // DuckDB never prints an INTERVAL as a PromQL duration.
-			return q.calendarPeriods(time.UnixMicro(start), time.UnixMicro(end), text)
-		}
-		step = time.Duration(fixed)
+	if step < 24*time.Hour {
+		return fixedPeriods(call, step), false, nil
 	}
+	text, err := q.stepText(call)
+	if err != nil {
+		return nil, false, err
+	}
+	if fixed, err := model.ParseDuration(text); err == nil { // DuckDB never prints an INTERVAL as a PromQL duration.
+		return fixedPeriods(call, time.Duration(fixed)), false, nil
+	}
+	interval, err := q.parseInterval(text)
+	if err != nil {
+		return nil, false, err
+	}
+	// With mixed signs, calendar steps need not advance: '1 month -30 days' goes backward in February.
+	if interval.Months < 0 || interval.Days < 0 || interval.Nanoseconds < 0 {
+		return fixedPeriods(call, step), false, nil
+	}
+	monthly = interval.Months > 0
+	if monthly {
+		if err := q.warnAboutMonthEnd(time.UnixMicro(start)); err != nil {
+			return nil, false, err
+		}
+	}
+	periods, err = q.calendarPeriods(call, text)
+	return periods, monthly, err
+}
+
+// fixedPeriods is periods for evenly spaced steps.
+func fixedPeriods(call *syntax.PromQL, step time.Duration) []time.Duration {
+	start, end, _, _ := call.Range()
 	step = step.Truncate(time.Millisecond) // As the PromQL engine does.
 	steps := 1 + (series.FloorDiv(end, 1000)-series.FloorDiv(start, 1000))/max(step.Milliseconds(), 1)
-	return slices.Repeat([]time.Duration{step}, int(steps)), nil
+	return slices.Repeat([]time.Duration{step}, int(steps))
 }
 
 // stepText returns the value of a call's step argument as text.
 func (q *query) stepText(call *syntax.PromQL) (step string, err error) {
-	statement, err := q.session.SQL(q.ctx, q.statement.StepQuery(call))
+	statement, err := q.session.SQL(q.ctx, q.statement.StepQuery(call, q.request.ImplicitCasts))
 	if err != nil {
 		return "", err
 	}
@@ -45,15 +68,38 @@ func (q *query) stepText(call *syntax.PromQL) (step string, err error) {
 	return strings.TrimSpace(step), err
 }
 
-// boundariesQuery returns the start of the first period, and all steps. Go's time package would resolve short months and
-// clock changes differently, so the steps could not be joined with the user's own generate_series.
-const boundariesQuery = `SELECT $1::TIMESTAMPTZ - $3::INTERVAL
-	UNION ALL FROM system.main.generate_series($1::TIMESTAMPTZ, $2::TIMESTAMPTZ, $3::INTERVAL) ORDER BY 1`
+func (q *query) parseInterval(text string) (interval arrow.MonthDayNanoInterval, err error) {
+	err = q.eachValue("SELECT $1::INTERVAL", duck.Params{Positional: []any{text}}, func(column arrow.Array, row int) {
+		interval = column.(*array.MonthDayNanoInterval).Value(row)
+	})
+	return interval, err
+}
+
+// warnAboutMonthEnd warns if monthly steps start on a day that can be a month's last. Such a start is usually midnight on the
+// first in another time zone.
+func (q *query) warnAboutMonthEnd(start time.Time) error {
+	const shortestMonth = 28
+	return q.eachValue("SELECT system.main.day($1::TIMESTAMPTZ)", duck.Params{Positional: []any{start}}, func(column arrow.Array, row int) {
+		if column.(*array.Int64).Value(row) >= shortestMonth {
+			series.PartialOf(q.ctx).Lacks(fmt.Sprintf("the steps start on day %d or later in the session's time zone, %s, so their periods are "+
+				"not calendar months; start on the first of a month in that zone", shortestMonth, cmp.Or(q.request.Settings.Zone, "UTC")))
+		}
+	})
+}
+
+// boundariesQuery returns start + n * interval up to the end. Adding to the previous step instead would carry the shift from a
+// short month or a skipped hour into all later steps. DuckDB computes it, because Go's time zone rules can differ from the
+// statement's. A time zone can skip a whole day, so two boundaries can be equal, and n = -1 may not be before the start.
+const boundariesQuery = `SELECT DISTINCT $1::TIMESTAMPTZ + n * $3::INTERVAL AS boundary
+	FROM system.main.generate_series(-2, $4::BIGINT) AS steps(n) WHERE boundary <= $2::TIMESTAMPTZ ORDER BY 1`
 
 // calendarPeriods is periods for an interval in the session's time zone.
-func (q *query) calendarPeriods(start, end time.Time, interval string) (periods []time.Duration, err error) {
+func (q *query) calendarPeriods(call *syntax.PromQL, interval string) (periods []time.Duration, err error) {
+	from, to, step, _ := call.Range()
+	start, end := time.UnixMicro(from), time.UnixMicro(to)
+	enoughSteps := 2*(to-from)/step + 1 // Months and days are longer than half their nominal length.
 	var boundaries []time.Time
-	err = q.eachValue(boundariesQuery, duck.Params{Positional: []any{start, end, interval}}, func(column arrow.Array, row int) {
+	err = q.eachValue(boundariesQuery, duck.Params{Positional: []any{start, end, interval, enoughSteps}}, func(column arrow.Array, row int) {
 		if t, ok := timestampAt(column, row); ok {
 			boundaries = append(boundaries, time.UnixMicro(t).Truncate(time.Millisecond))
 		}
@@ -61,11 +107,12 @@ func (q *query) calendarPeriods(start, end time.Time, interval string) (periods 
 	if err != nil {
 		return nil, err
 	}
-	if len(boundaries) < 2 {
+	first := slices.IndexFunc(boundaries, start.Truncate(time.Millisecond).Equal)
+	if first < 1 {
 		return nil, fmt.Errorf("the interval %.50q has no steps", interval)
 	}
-	for i, t := range boundaries[1:] {
-		periods = append(periods, t.Sub(boundaries[i]))
+	for i := first; i < len(boundaries); i++ {
+		periods = append(periods, boundaries[i].Sub(boundaries[i-1]))
 	}
 	return periods, nil
 }

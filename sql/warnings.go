@@ -1,11 +1,13 @@
 package sql
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"herringbone/sql/syntax"
 	"herringbone/storage/aggregate"
@@ -17,10 +19,13 @@ import (
 const (
 	increaseWarning = "the increase column omits the growth between intervals, so its sum is too low; " +
 		"use promql() with increase(), or add that growth from the first and last columns"
-	droppedWarning = "downsampling has replaced data of %.300s in this time range with coarser aggregates; " +
+	droppedWarning = "downsampling has replaced raw samples of %.300s in this time range with aggregates; " +
 		"use promql(), which reads all resolutions, or narrow the time filter"
-	uncheckedWarning = "downsampled data could not be read, so it is unknown whether it has replaced samples in this time range"
+	uncheckedWarning = "downsampled data was slow or unavailable, so it is unknown whether it has replaced samples in this time range"
 )
+
+// maxDroppedCheck is the longest that a result waits for the check for dropped samples.
+const maxDroppedCheck = 2 * time.Second
 
 // warnAboutDownsampling adds at most one warning of each kind, because they may become HTTP headers. It runs after the statement
 // has selected its files, so that it also notices samples that were dropped during planning.
@@ -29,13 +34,17 @@ func (q *query) warnAboutDownsampling() {
 	if st.Describe {
 		return
 	}
-	bridgesIntervals := st.Mentions("first") && st.Mentions("last")
-	if aggregated(q.relations) && st.Mentions("increase") && !bridgesIntervals {
-		warnings.Lacks(increaseWarning)
+	if aggregated(q.relations) && st.Mentions("increase") {
+		if bridgesIntervals := st.Mentions("first") && st.Mentions("last"); !bridgesIntervals {
+			warnings.Lacks(increaseWarning)
+		}
 	}
+	deadline, _ := q.ctx.Deadline() // Run always sets one. The statement needs the time that is left to send its rows.
+	ctx, cancel := context.WithTimeout(q.ctx, min(maxDroppedCheck, time.Until(deadline)/10))
+	defer cancel()
 	var tables []string
 	for _, r := range q.relations {
-		if replaced, err := q.replacedByAggregates(r); err != nil {
+		if replaced, err := q.replacedByAggregates(ctx, r); err != nil {
 			warnings.Lacks(uncheckedWarning) // The statement does not need those files, so it must not fail.
 		} else if replaced {
 			tables = append(tables, strconv.Quote(r.ref.Name))
@@ -46,13 +55,16 @@ func (q *query) warnAboutDownsampling() {
 	}
 }
 
-// replacedByAggregates reports whether a coarser resolution has replaced samples that r selects. It considers only series that the
+// replacedByAggregates reports whether aggregates have replaced raw samples that r selects. It considers only series that the
 // caller may read. Rows in r prove nothing, because a series can have both raw and dropped samples in one period.
-func (q *query) replacedByAggregates(r *relation) (bool, error) {
-	replaces := func(a aggregate.Resolution) bool { return a.SamplesDropped && a.Millis > r.table.Resolution }
+func (q *query) replacedByAggregates(ctx context.Context, r *relation) (bool, error) {
+	if r.table.Resolution > 0 {
+		return false, nil // The catalog does not record whether a file has also replaced finer aggregates.
+	}
+	replaces := func(a aggregate.Resolution) bool { return a.SamplesDropped }
 	for _, t := range syntax.Clip(r.ref.Filter.Ranges, q.oldestNeeded(), math.MaxInt64) {
 		for _, matchers := range r.residual.Apply(r.narrow) {
-			found, err := q.engine.opts.Store.Resolutions(q.ctx, q.tenant, series.Query{Matchers: matchers, MinT: t.MinT, MaxT: t.MaxT})
+			found, err := q.engine.opts.Store.Resolutions(ctx, q.tenant, series.Query{Matchers: matchers, MinT: t.MinT, MaxT: t.MaxT})
 			if err != nil {
 				return false, err
 			}

@@ -25,6 +25,7 @@ func TestPromQLCalendarSteps(t *testing.T) {
 		}
 		wantRows(t, c, "24;24;24", fmt.Sprintf(hours, "$1"), "1d")
 		wantRows(t, c, "24;25;24", fmt.Sprintf(hours, "$1"), "1 day")
+		wantRows(t, c, "24;25;24", fmt.Sprintf(hours, "$1::interval"), "1d")
 
 		const months = "'2026-03-01', '2026-05-15', INTERVAL 1 MONTH"
 		wantRows(t, c, "672;743;720", "SELECT value FROM promql('count_over_time(vector(1)[step():1h])', "+months+") ORDER BY time")
@@ -34,24 +35,18 @@ func TestPromQLCalendarSteps(t *testing.T) {
 			wantRows(t, c, want+"|3", "SELECT to_timestamp(value), count(*) FROM promql($1, "+months+") GROUP BY 1", expr)
 		}
 	}
-	for _, c := range []struct{ name, zone, start, step string }{
-		{"short months", "UTC", "2024-01-31", "1 month"},
-		{"skipped midnight", "America/Santiago", "2025-01-01", "1 day"},
-		{"repeated hour", "Europe/Berlin", "2025-10-01 02:30:00", "1 day"},
-		{"change of 30 minutes", "Australia/Lord_Howe", "2025-01-01", "1 month 2 days 3 hours"},
-		{"leap years", "America/New_York", "1968-02-29", "1 year"},
-	} {
-		args := fmt.Sprintf("TIMESTAMPTZ '%s', TIMESTAMPTZ '2026-01-01', INTERVAL '%s'", c.start, c.step)
-		got := n.mustSQL("SELECT time FROM promql('1', "+args+") ORDER BY 1", "time_zone", c.zone)
-		want := n.mustSQL("FROM generate_series("+args+")", "time_zone", c.zone)
-		if fmt.Sprint(got.Rows) != fmt.Sprint(want.Rows) {
-			t.Errorf("%s: got %v, want %v", c.name, got.Rows, want.Rows)
-		}
+	checkCalendarEdges(t, n)
+	cast := n.mustSQL("SELECT value FROM promql('step() / 3600', '2026-10-26', '2026-10-26', $s::interval)", "time_zone", "Europe/Berlin", "params", `{"s": "1d"}`)
+	if fmt.Sprint(cast.Rows) != "[[25]]" {
+		t.Errorf("a parameter that is cast to an interval: got %v hours, want 25", cast.Rows)
 	}
+	wantRows(t, connectPgx(t, n.dsn("", "")+"&timezone=GMT-02:00"), "2025-12-31T22:00:00Z", "SELECT TIMESTAMPTZ '2026-01-01'")
 	for _, c := range []struct{ statement, zone, message string }{
 		{"SELECT 1", "Berlin", "time_zone"},
 		{"DELETE FROM samples WHERE time < '2026-01-01'", "Europe/Berlin", "DELETE does not support time_zone"},
-		{"FROM promql('1', '2026-01-01', '2026-06-01', '1 month -1 day')", "UTC", "invalid step"},
+		{"SELECT 1", "UTC+2", "time_zone"},
+		{"SELECT 1", "GMT+02:00", "time_zone"},
+		{"SET TIME ZONE 'Europe/Berlin'", "UTC", "--time-zone"},
 	} {
 		_, err := n.sql(c.statement, "time_zone", c.zone)
 		if err == nil || !strings.Contains(err.Error(), "status 400") || !strings.Contains(err.Error(), c.message) {
@@ -61,5 +56,27 @@ func TestPromQLCalendarSteps(t *testing.T) {
 	out, err := exec.Command(adapterBinary, "sql", "--url="+n.url(""), "--time-zone=Asia/Tokyo", "--format=csv", "SELECT TIMESTAMPTZ '2026-01-02'").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "2026-01-01T15:00:00") {
 		t.Errorf("the shell printed %s, %v", out, err)
+	}
+}
+
+func checkCalendarEdges(t *testing.T, n *clientNode) {
+	for _, c := range []struct{ name, zone, start, end, step, hours string }{
+		{"short months", "UTC", "2024-01-31", "2024-04-30", "1 month", "744 696 744 720"},
+		{"only February", "UTC", "2026-02-01", "2026-03-01", "1 month", "744 672"},
+		{"skipped midnight", "America/Santiago", "2025-09-06", "2025-09-09", "1 day", "24 24 23 24"},
+		{"after a skipped midnight", "America/Santiago", "2025-09-08", "2025-09-09", "1 day", "23 24"},
+		{"skipped day", "Pacific/Apia", "2011-12-29", "2012-01-01", "1 day", "24 24 24"},
+		{"after a skipped day", "Pacific/Apia", "2011-12-31", "2012-01-01", "1 day", "24 24"},
+		{"repeated hour", "Europe/Berlin", "2025-10-26 02:30:00+02", "2025-10-27 02:30:00", "1 day", "24 25"},
+		{"change of 30 minutes", "Australia/Lord_Howe", "2025-04-01", "2025-05-03 03:00:00", "1 month 2 days 3 hours", "795 771.5"},
+		{"leap years", "America/New_York", "1968-02-29", "1972-02-29", "1 year", "8784 8760 8760 8760 8784"},
+		{"negative days", "UTC", "2026-01-01", "2026-03-02", "1 month -1 day", "720 720 720"},
+		{"negative hours", "UTC", "2026-02-01", "2026-03-03 23:00:00", "1 month -1 hour", "743 743"},
+	} {
+		got, err := n.sqlRows(fmt.Sprintf("SELECT list(value ORDER BY time), min(time) = '%[1]s' AND max(time) = '%[2]s' "+
+			"FROM promql('step() / 3600', '%[1]s', '%[2]s', INTERVAL '%[3]s')", c.start, c.end, c.step), "time_zone", c.zone)
+		if want := "[[[" + c.hours + "] true]]"; err != nil || fmt.Sprint(got.Rows) != want {
+			t.Errorf("%s: got %v, %v, want %s", c.name, got.Rows, err, want)
+		}
 	}
 }

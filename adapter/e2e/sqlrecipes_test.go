@@ -142,9 +142,10 @@ func TestSQLRecipes(t *testing.T) {
 	r.checkRecent()
 
 	const firstToLast = marchHours - recipeScrape
-	r.check(r.find("lag(last) OVER series"), [][]any{{"shop", 3 * firstToLast}, {"unpriced", 3 * firstToLast}})
-	const asInIceberg = `(SELECT *, 'http_requests_total' AS __name__ FROM "http_requests_total@1h" WHERE time > '2026-03-01' AND time <= '2026-04-01')`
-	r.check(strings.Replace(r.find("FROM samples_5m"), "samples_5m", asInIceberg, 1), [][]any{{"api", 1000*firstToLast + 500}})
+	const endOfMarch = "2026-03-31T22:00:00Z"
+	r.check(r.find("lag(last) OVER series"), [][]any{{"shop", 3 * firstToLast, endOfMarch}, {"unpriced", 3 * firstToLast, endOfMarch}})
+	const asInIceberg = `(SELECT *, 'http_requests_total' AS __name__ FROM "http_requests_total@1h")`
+	r.check(strings.Replace(r.find("FROM samples_5m"), "samples_5m", asInIceberg, 1), [][]any{{"api", 1000*firstToLast + 500, endOfMarch}})
 }
 
 func (r recipeChecker) checkMonthly() {

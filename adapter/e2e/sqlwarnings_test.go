@@ -99,7 +99,7 @@ func checkWarningConditions(t *testing.T, n *clientNode) {
 	check(droppedWarning, "FROM m WHERE team = 'dropped' AND time::date = '2024-03-10'")
 	check(droppedWarning, "FROM m ORDER BY time LIMIT 1")
 	check(droppedWarning, "FROM m ORDER BY time DESC LIMIT 100")
-	check(droppedWarning, `FROM "m@5m"`)
+	check("", `FROM "m@5m"`)
 	check("", "FROM m ORDER BY time DESC LIMIT 1")
 	check("", "FROM m WHERE team <> 'dropped'")
 	check("", "FROM m WHERE time::date IN ('2024-03-09', '2024-03-11')")
@@ -115,12 +115,21 @@ func checkWarningConditions(t *testing.T, n *clientNode) {
 	check(increase, `SELECT sum(increase), first(min, time), last(max, time) FROM "m@1h"`)
 	check("", `SELECT increase, first, last FROM "m@1h"`)
 	check("", `FROM "m@1h"`)
+	check("", `SELECT max - min AS increase FROM "m@1h" ORDER BY increase`)
+	check(increase, `SELECT sum(increase) AS increase FROM "m@1h" ORDER BY increase`)
 
 	const months = "', '2024-03-01', '2024-05-01', INTERVAL 1 MONTH)"
 	check(fixed, "FROM promql('increase(m[30d])"+months)
 	check(fixed, "FROM promql_buckets('last_over_time(h[1d:1h])"+months)
 	check("", "FROM promql('increase(m[step()]) + increase(m[23h]) + increase(m[range()] @ end())"+months)
 	check("", "FROM promql('increase(m[30d])', '2024-03-01', '2024-05-01', INTERVAL 1 DAY)")
+	check(fixed, "FROM promql('increase(m[30d])', '2024-04-01', '2024-04-01', INTERVAL 1 MONTH)")
+	check(fixed, "FROM promql('increase(m[30d])', '2024-08-01', '2024-09-01', '1 month')")
+	check("", "FROM promql('increase(m[step()])', '2024-04-01', '2024-04-01', INTERVAL 1 MONTH)")
+
+	check("day 28 or later in the session's time zone, UTC", "FROM promql('1', '2026-03-01T00:00:00+01:00', '2026-06-01', INTERVAL 1 MONTH)")
+	check("", "FROM promql('1', '2026-02-27', '2026-06-01', INTERVAL 1 MONTH)")
+	check("", "FROM promql('1', '2026-02-28', '2026-06-01', INTERVAL 1 DAY)")
 }
 
 func checkWarningProtocols(t *testing.T, n *clientNode) {
@@ -141,6 +150,21 @@ func checkWarningProtocols(t *testing.T, n *clientNode) {
 		notices = ""
 		if err := c.Exec(t.Context(), script).Close(); err != nil || strings.Count(notices, droppedWarning) != 1 {
 			t.Errorf("%s: got the notices %q, %v", script, notices, err)
+		}
+	}
+
+	for _, tt := range []struct{ zone, expr, start, step, want string }{
+		{"America/New_York", "1", "2026-03-01T00:00:00Z", "1 month", "time zone, America/New_York"},
+		{"Europe/Berlin", "1", "2026-03-01", "1 month", ""},
+		{"Europe/Berlin", "increase(m[1d])", "2026-03-01", "1 day", "use [step()]"},
+	} {
+		notices = ""
+		script := fmt.Sprintf("SET TIME ZONE '%s'; SELECT * FROM promql('%s', '%s', '2026-04-01', '%s')", tt.zone, tt.expr, tt.start, tt.step)
+		if err := c.Exec(t.Context(), script).Close(); err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(notices, tt.want) || tt.want == "" && notices != "" {
+			t.Errorf("%s: got the notices %q, want %q", script, notices, tt.want)
 		}
 	}
 

@@ -141,8 +141,8 @@ func (c *sqlClients) shutdown(ctx context.Context) error {
 }
 
 // eachPoint implements sql.PromQL with the PromQL engine that is in service.
-func (n *node) eachPoint(ctx context.Context, t series.Tenant, expr string, start, end time.Time, periods []time.Duration,
+func (n *node) eachPoint(ctx context.Context, t series.Tenant, expr string, start, end time.Time, periods []time.Duration, monthly bool,
 	each func(labels.Labels, int64, float64, *histogram.FloatHistogram) error,
 ) error {
-	return n.promql.Load().EachPoint(ctx, t, expr, start, end, periods, each)
+	return n.promql.Load().EachPoint(ctx, t, expr, start, end, periods, monthly, each)
 }

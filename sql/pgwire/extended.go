@@ -238,7 +238,10 @@ func (c *conn) request(s *statement, values []any, examples bool) (sql.Request, 
 		}
 		return session
 	})
-	return sql.Request{SQL: text, Params: sql.UsedParams(text, values), Timeout: c.settings.timeout(), Settings: settings, ReadOnly: true, Examples: examples}, err
+	return sql.Request{
+		SQL: text, Params: sql.UsedParams(text, values), Timeout: c.settings.timeout(), Settings: settings, ReadOnly: true, Examples: examples,
+		ImplicitCasts: s.implicitCasts(),
+	}, err
 }
 
 func (c *conn) session() pgcatalog.Session {

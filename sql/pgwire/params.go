@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -61,14 +62,13 @@ func (s *statement) castParams() string {
 // because the names of the result's columns would change with it.
 func (s *statement) paramCast(number int) string {
 	oid := s.params[number-1]
-	declared := number <= len(s.declared) && s.declared[number-1] == oid
 	name := paramType(oid)
 	switch name {
 	case "", "INTEGER", "BIGINT", "VARCHAR": // The engine recognizes limits and label values only without a cast.
 		return ""
 	case "BOOLEAN", "DOUBLE", "BLOB", "TIMESTAMPTZ":
 		// NULL has no type, and a timestamp can be a string. That is harmless if the type comes from the statement.
-		if !declared {
+		if !s.isDeclared(number) {
 			return ""
 		}
 	}
@@ -76,6 +76,21 @@ func (s *statement) paramCast(number int) string {
 		return fmt.Sprintf("$%d::numeric ", number)
 	}
 	return fmt.Sprintf("($%d::%s)", number, name)
+}
+
+// isDeclared reports whether the client chose a parameter's type.
+func (s *statement) isDeclared(number int) bool {
+	return number <= len(s.declared) && s.declared[number-1] == s.params[number-1]
+}
+
+// implicitCasts returns the names of the parameters that paramCast casts to an inferred type.
+func (s *statement) implicitCasts() (names []string) {
+	for number := 1; number <= len(s.params); number++ {
+		if s.paramCast(number) != "" && !s.isDeclared(number) {
+			names = append(names, strconv.Itoa(number))
+		}
+	}
+	return names
 }
 
 // numericParams returns the numbers of the parameters that paramCast casts to numeric.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"maps"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -50,7 +51,7 @@ var settingList = []setting{
 	{"server_version_num", "150000", false, nil},
 	{"standard_conforming_strings", "on", true, fixed("on", "on")},
 	{"statement_timeout", "0", false, func(v string) (string, error) { _, err := parseTimeout(v); return v, err }},
-	{"TimeZone", "UTC", true, sql.ParseZone},
+	{"TimeZone", "UTC", true, checkZone},
 	{"transaction_isolation", "read committed", false, fixed("read committed", "read committed")},
 	{"transaction_read_only", "on", false, fixed("on", "")},
 }
@@ -76,6 +77,14 @@ func fixed(only string, spellings ...string) func(string) (string, error) {
 		}
 		return "", errors.New("only " + only + " is supported")
 	}
+}
+
+// posixOffset matches whole hours west of Greenwich, as JDBC sends them for a zone without a name.
+var posixOffset = regexp.MustCompile(`^(?:GMT|UTC)([+-])0?(\d+)(?::00)?$`)
+
+// checkZone also accepts offsets with PostgreSQL's sign. Users of other protocols would expect UTC+2 to be east of Greenwich.
+func checkZone(name string) (string, error) {
+	return sql.ParseZone(posixOffset.ReplaceAllString(name, "Etc/GMT$1$2"))
 }
 
 func checkDialect(name string) (string, error) {

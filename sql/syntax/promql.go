@@ -38,10 +38,11 @@ func (p *PromQL) Range() (start, end, step int64, ok bool) {
 }
 
 // StepQuery returns a query like BoundsQuery, which must have been called. Its first column is the step of a call as text.
-func (s *Statement) StepQuery(p *PromQL) []byte {
+// It omits the cast of the parameters in implicitCasts, which would turn the text '1d' into a calendar day.
+func (s *Statement) StepQuery(p *PromQL, implicitCasts []string) []byte {
 	step := p.stepArgument
-	// The PostgreSQL protocol casts the parameter to its inferred type, which would turn the text '1d' into a calendar day.
-	if step.Str("class") == "CAST" && step.Node("child").Str("class") == "PARAMETER" {
+	castsParameter := step.Str("class") == "CAST" && step.Node("child").Str("class") == "PARAMETER"
+	if castsParameter && slices.Contains(implicitCasts, step.Node("child").Str("identifier")) {
 		step = step.Node("child")
 	}
 	return s.selectTree([]Node{tryCastNode(step, "VARCHAR")}, Node{"type": "EMPTY"})

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"sort"
 	"strconv"
@@ -132,6 +133,8 @@ func decode(ast []byte, text string) (statement Node, err error) {
 	}
 }
 
+var setTimeZone = regexp.MustCompile(`(?i)^\s*SET\s+(SESSION\s+)?TIME\s*ZONE\b`)
+
 // parseError is what DuckDB's parser said about a text. It counts characters,
 // while the positions in a tree count bytes.
 func parseError(tree Node, text string) error {
@@ -149,6 +152,8 @@ func parseError(tree Node, text string) error {
 	switch {
 	case strings.HasPrefix(message, "Max expression depth limit"):
 		message = "the statement is nested too deeply" // DuckDB's text names a setting that is locked.
+	case setTimeZone.MatchString(text):
+		message = "SET TIME ZONE requires the PostgreSQL protocol; use --time-zone in the shell, or the time_zone parameter over HTTP"
 	case message == "Only SELECT statements can be serialized to json!":
 		message = "only SELECT, FROM, VALUES, WITH, DESCRIBE, SUMMARIZE, SHOW TABLES and DELETE FROM are supported; PIVOT requires explicit values: PIVOT t ON column IN (…)"
 	}
@@ -220,6 +225,7 @@ func examine(ast []byte, text string, params Params) (*checker, Node, error) {
 
 // finish makes the statement's text, parameters and tables.
 func (c *checker) finish(root Node) {
+	c.st.root = root
 	c.st.edits = sortEdits(c.edits)
 	c.st.Text = apply(c.words.Text, c.st.edits)
 	for _, p := range root.Nodes("named_param_map") {
@@ -338,8 +344,34 @@ func (s *Statement) selectTree(list []Node, from Node) []byte {
 	return ast
 }
 
-// Mentions reports whether the statement refers to a column by this name, in lower case. A star does not count.
-func (s *Statement) Mentions(column string) bool { return s.pruner.names[column] }
+// Mentions reports whether the statement refers to a column by this name, in lower case. A star does not count, nor does
+// sorting by an alias.
+func (s *Statement) Mentions(column string) bool {
+	references := 0
+	every(s.root, func(n Node) bool {
+		if names := n.Strs("column_names"); len(names) > 0 && Fold(names[len(names)-1]) == column {
+			references++
+		}
+		references -= sortsByAlias(n, column)
+		return true
+	})
+	return references > 0
+}
+
+// sortsByAlias counts the ORDER BY keys of n that are this alias from its select list.
+func sortsByAlias(n Node, alias string) (keys int) {
+	if !slices.ContainsFunc(n.Nodes("select_list"), func(item Node) bool { return Fold(item.Str("alias")) == alias }) {
+		return 0
+	}
+	for _, modifier := range n.Nodes("modifiers") {
+		for _, order := range modifier.Nodes("orders") {
+			if names := order.Node("expression").Strs("column_names"); len(names) == 1 && Fold(names[0]) == alias {
+				keys++
+			}
+		}
+	}
+	return keys
+}
 
 // SetBounds takes the answer of BoundsQuery, in its order, in microseconds since
 // the epoch; nil is unknown (NULL, too). It sets the times of the filters.
@@ -426,6 +458,7 @@ type Statement struct {
 	values  []*boundValue
 	edits   []edit
 	pruner  *pruner
+	root    Node
 }
 
 // Table is one table that a statement reads, under one name of one schema, in
