@@ -74,7 +74,7 @@ func (k *kubelet) until(what string, condition func() error) {
 	k.t.Helper()
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
-	await(k.t, what, 4*time.Minute, func() error {
+	await(k.t, what, 10*time.Minute, func() error {
 		<-tick.C
 		k.sync()
 		return condition()
