@@ -109,6 +109,10 @@ func (g *kubeGuide) file(name string) string {
 	return string(text)
 }
 
+func (g *kubeGuide) token(name string) string {
+	return strings.TrimSpace(g.file("herringbone-tokens/" + name))
+}
+
 // shell runs a script without the user's environment, which could point Helm to another cluster.
 func (g *kubeGuide) shell(script string) string {
 	g.t.Helper()

@@ -99,7 +99,7 @@ func TestChartRestoresBackup(t *testing.T) {
 		return
 	}
 	const backup = "s3://metrics/backups"
-	token := g.file("herringbone-tokens/admin")
+	token := g.token("admin")
 	g.upgrade("deploy/helm -f production.yaml --set readerAutoscaling.maxReplicas=4" + currentImage)
 	g.settle()
 	if _, err := g.client(g.pods["herringbone-1"], token).do(http.MethodPost, "/write", "", []byte("saved value=1")); err != nil {

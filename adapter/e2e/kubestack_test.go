@@ -141,7 +141,7 @@ func (s *kubeStack) checkSamples() {
 			if !p.ready {
 				continue
 			}
-			got, err := s.guide.client(p, s.guide.file("herringbone-tokens/grafana")).query(query, now)
+			got, err := s.guide.client(p, s.guide.token("grafana")).query(query, now)
 			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}

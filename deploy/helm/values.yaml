@@ -50,6 +50,7 @@ zoneLabel: ""
 # Before a node starts, copy the data on its volume to config.catalog and config.bucket. Requires nodeNames.
 # To grow a single node, upgrade with this and one replica first, and add replicas in a second upgrade.
 # It does nothing on a migrated or empty volume, so it can stay enabled.
+# Upgrade the image first: before 0.8.0, it cannot run this migration, and new replicas do not wait for it.
 migration:
   enabled: false
 
@@ -148,7 +149,8 @@ serviceMonitor:
   token: {} # {name: SECRET, key: KEY} of an operator token with the read permission.
   ca: {} # {name: SECRET, key: KEY} of the CA that signed the certificate for RELEASE.NAMESPACE.svc.
   endpoint: {} # Additional endpoint fields, such as interval, basicAuth or tlsConfig.serverName.
-# Alerts about Herringbone, which Prometheus evaluates.
+# Alerts about Herringbone, which Prometheus evaluates. They select a job in all namespaces, so if one Prometheus
+# scrapes several releases with the same name, enable this in only one of them.
 prometheusRule:
   enabled: false
   labels: {}
