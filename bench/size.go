@@ -41,10 +41,11 @@ func sizeCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Con
 }
 
 // sizeConfig takes further settings for the compaction block. Compaction stops at day files, as it does in a large store.
+// Windows are short, because a day whose samples are in a single window would stay at level 1.
 const sizeConfig = `
 scrub: {rate: 0B}
 storage: {page_cache: 1B}
-compaction: {units: [], duty_under_load: 1, %s}
+compaction: {units: [], window: 1h, duty_under_load: 1, %s}
 `
 
 const sizeAggregates = "downsampling: [{resolution: 5m, after: 1h}]\n"
