@@ -86,17 +86,25 @@ func TestCompactionTriesTheEncodings(t *testing.T) {
 		s.AppendFloat(at, v, 0)
 	}
 	all := []one{{labels.FromStrings("__name__", "scrapes_total"), s}}
+	if n := encodings(t, write(t, LevelOptions(2), all)); n[true] > 0 {
+		t.Errorf("%d pages in BYTE_STREAM_SPLIT, in a file that Spark's default reader could read otherwise", n[true])
+	}
+	noisy := &series.Samples{} // The estimate favours BYTE_STREAM_SPLIT for it.
+	for _, at := range s.Times {
+		noisy.AppendFloat(at, 1+rnd.Float64(), 0)
+	}
+	all = sorted(append(all, one{labels.FromStrings("__name__", "load"), noisy}))
 	for _, iceberg := range []bool{false, true} {
-		firstGroup := func(level int) Group {
+		slowCounter := func(level int) Group {
 			o := LevelOptions(level)
-			o.Iceberg = iceberg
+			o.Iceberg, o.RowGroupRows = iceberg, s.Len()
 			f := write(t, o, all)
 			checkAll(t, f, all)
-			return f.open(t).own.whole.Groups[0]
+			return f.open(t).own.whole.Groups[1]
 		}
-		flushed := firstGroup(0)
+		flushed := slowCounter(0)
 		for level := 1; level <= 3; level++ {
-			compacted := firstGroup(level)
+			compacted := slowCounter(level)
 			for _, column := range []int{pageTime, pageValue} {
 				if got, before := compacted.Pages[column].Size, flushed.Pages[column].Size; got > before*9/10 {
 					t.Errorf("level %d, Iceberg %v: %s takes %d bytes, and %d in a flush", level, iceberg, samples.name(column), got, before)

@@ -639,7 +639,7 @@ func (o Options) press() (*encoding.Press, error) {
 	if o.Effort == Uncompressed {
 		return encoding.NewPlainPress(), nil
 	}
-	return encoding.TakePress(encoding.PressOptions{Dense: o.Effort == balanced, Thorough: o.Level > 0 || o.small})
+	return encoding.TakePress(encoding.PressOptions{Dense: o.Effort == balanced, Thorough: o.Level > 0 || o.small, BothFloats: o.small})
 }
 
 // labelsColumn has the labels without a column of their own.
