@@ -362,6 +362,11 @@ bench: build victoriametrics $(RECORDING)
 bench-weeks: build victoriametrics $(RECORDING)
 	./bin/herringbone bench weeks $(RECORDING) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
 
+# The size of the samples in BLOCKS, a directory of Prometheus TSDB blocks.
+.PHONY: bench-size
+bench-size: build victoriametrics
+	./bin/herringbone bench size $(BLOCKS) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
+
 # Ten days of a Kubernetes cluster with churn. BENCHFLAGS=steady measures the ingestion of a million series instead.
 bench-kubernetes: build victoriametrics
 	./bin/herringbone bench kubernetes $(BENCHFLAGS) --victoria-metrics $(VICTORIAMETRICS)
