@@ -187,8 +187,7 @@ func TestLateSamplesModel(t *testing.T) {
 				}
 			}))
 			y.wantDistinctIntervals(repartitions)
-			// A unit is replaced only once, and at that time it may have the series of just one rule.
-			dropped := slices.ContainsFunc(slices.Collect(y.catalog.Snapshot().All()), func(f *manifest.File) bool { return f.SamplesDropped })
+			dropped := slices.ContainsFunc(y.rig.Live(rules[0].Kind()), func(f *manifest.File) bool { return f.SamplesDropped })
 			if !dropped && !repartitions { // Periods with two partitionings stay raw.
 				t.Error("no raw samples were dropped")
 			}

@@ -224,16 +224,6 @@ func (w *downsamplingWorld) wantStoredAfterCutoff(accepted []compacttest.Series,
 	}
 }
 
-// hasLateDays reports whether a day has arrived after the raw samples of its week were replaced.
-func (w *downsamplingWorld) hasLateDays() bool {
-	files := slices.Collect(w.catalog.Snapshot().All())
-	return slices.ContainsFunc(files, func(week *manifest.File) bool {
-		return week.SamplesDropped && week.Days > 1 && slices.ContainsFunc(files, func(day *manifest.File) bool {
-			return day.Flushed() && day.Partition == week.Partition && plan.UnitOfFile(week).Contains(plan.UnitOfFile(day))
-		})
-	})
-}
-
 func dropRule(resolution time.Duration, match plan.Selector) plan.Rule {
 	return plan.Rule{Tenant: "default", Matchers: match, Resolution: resolution.Milliseconds(), After: series.DayMillis}
 }
@@ -246,15 +236,10 @@ func TestSizeLimitKeepsWhatFitsAfterDownsamplingModel(t *testing.T) {
 			r := seed.Rand(t)
 			w := newDownsamplingWorld(t, r, oneOf(r, "m", "h", "kept"), "m")
 			rules := []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m"))}
-			// If an import pauses within a week, the other days of that week stay raw. In about one import of 30, they do not fit.
-			// The manual therefore says to import whole months.
-			outgrown := false
 			check := func() {
 				t.Helper()
-				if w.expiredBySize() && !outgrown {
-					if outgrown = w.hasLateDays(); !outgrown {
-						t.Fatal("samples expired")
-					}
+				if w.expiredBySize() {
+					t.Fatal("samples expired")
 				}
 			}
 			days := 16 + r.Int64N(5)
@@ -274,10 +259,7 @@ func TestSizeLimitKeepsWhatFitsAfterDownsamplingModel(t *testing.T) {
 				w.step(61 * time.Minute)
 				check()
 			}
-			used := w.usedBytes()
-			keptAll := used <= w.limit*4/5 && w.stored() == w.written && !w.refused
-			staysFull := used <= w.limit && used >= w.limit*3/4
-			if !outgrown && !keptAll || outgrown && !staysFull {
+			if used := w.usedBytes(); used > w.limit*4/5 || w.stored() != w.written || w.refused {
 				t.Errorf("%d of %d bytes hold %d of %d samples", used, w.limit, w.stored(), w.written)
 			}
 		})
