@@ -29,7 +29,7 @@ type retentionCommands struct {
 
 func (c *retentionCommands) register(app *kingpin.Application) {
 	retention := app.Command("retention", "Show the retention settings in force, and confirm changes. Connects to a node with the compact role.")
-	status := retention.Command("status", "Show the periods and size limits in force, each tenant's oldest data, and the pending changes.")
+	status := retention.Command("status", "Show the periods and size limits in force, each tenant's oldest data, the pending changes, and the samples that stay raw despite a downsampling rule.")
 	status.Flag("format", "Output format: table or json.").Default("table").EnumVar(&c.format, "table", "json")
 	confirm := retention.Command("confirm", "Apply one pending change now. The samples that it expires are deleted permanently. Requires the admin API.")
 	confirm.Arg("id", "ID of the change, as shown by herringbone retention status.").Required().StringVar(&c.id)
@@ -44,6 +44,7 @@ type retentionStatus struct {
 	SizeLimits []retention.SizeRecord      `json:"size_limits"`
 	History    []retention.HistoryRecord   `json:"history"`
 	Pending    []retention.ChangeRecord    `json:"pending_changes"`
+	Overdue    []retention.OverdueRecord   `json:"overdue"`
 }
 
 func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
@@ -87,6 +88,13 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 		fmt.Fprintf(w, "  Expires:\t%s\n  Queries:\t%s\n", expires, queries)
 		fmt.Fprintf(w, "  Applies:\t%s\n  To apply now:\t%s\n", applies, p.Confirm)
 	}
+	for _, o := range s.Overdue {
+		fmt.Fprintf(w, "\nAbout %s of tenant %s is overdue for downsampling, and stays raw.\n", human.Bytes(o.Bytes), o.Tenant)
+		fmt.Fprintf(w, "  Days:\t%s\n  Reason:\t%s\n", strings.Join(o.Days, ", "), o.Explanation)
+		if o.Remedy != "" {
+			fmt.Fprintf(w, "  Remedy:\t%s\n", o.Remedy)
+		}
+	}
 	return w.Flush()
 }
 
@@ -101,13 +109,20 @@ func (c *retentionCommands) confirm(ctx context.Context, out io.Writer) error {
 			scopes = append(scopes, tenantOrStore(p.Tenant))
 		}
 	}
+	next := "Garbage collection frees the space after collection.grace."
+	for _, o := range s.Overdue {
+		if o.ID != "" && o.ID == c.id {
+			scopes = append(scopes, tenantOrStore(o.Tenant))
+			next = "Compaction now replaces the raw samples with aggregates."
+		}
+	}
 	if len(scopes) == 0 { // Older nodes would ignore the parameter and report success.
 		return fmt.Errorf("no pending change has the ID %q; see herringbone retention status", c.id)
 	}
 	if err := c.connection.call(ctx, http.MethodPost, "/-/expire?change="+url.QueryEscape(c.id), nil, nil); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "Applied change %s to %s. Garbage collection frees the space after collection.grace.\n", c.id, strings.Join(scopes, ", "))
+	_, err := fmt.Fprintf(out, "Applied change %s to %s. %s\n", c.id, strings.Join(scopes, ", "), next)
 	return err
 }
 

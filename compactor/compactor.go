@@ -51,12 +51,12 @@ type Compactor struct {
 	poke       chan struct{}         // Asks Run for a round; holds one.
 	working    chan struct{}         // Holds one while a round is under way.
 	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
-	noOps      *noOpJobs
+	findings   *findings
 	deletes    *deleteMatches
 	oldIndexes fileFacts[bool]
 	rewritten  rewrittenBytes
 	expired    fileFacts[expiredCount]
-	// countedExpired is set when a plan has read files that a size cutoff may have waited for.
+	// countedExpired is set when a plan has read, or a job has rewritten, files that a size cutoff may have waited for.
 	countedExpired atomic.Bool
 }
 
@@ -67,7 +67,7 @@ func New(o Options) (*Compactor, error) {
 	}
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c := &Compactor{
-		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(), deletes: newDeleteMatches(),
+		opts: o, plan: plan.Make, journal: newJournal(), findings: newFindings(), deletes: newDeleteMatches(),
 		poke: make(chan struct{}, 1), working: make(chan struct{}, 1),
 	}
 	c.current.Store(&o)

@@ -49,7 +49,7 @@ func TestEveryImportedMonthOfAPastYearIsDownsampled(t *testing.T) {
 			t.Fatalf("month %d stays raw", month+1)
 		}
 	}
-	if files := y.rig.Live(rule.Kind()); len(files) != 1 {
+	if files := y.rig.Live(rule.Kind()); len(files) != 12 {
 		t.Errorf("the complete year has %d files", len(files))
 	}
 }

@@ -320,8 +320,9 @@ func TestCoarserAggregatesDoNotHideTheDaysBetween(t *testing.T) {
 	}
 }
 
-func TestLateSamplesStayRaw(t *testing.T) {
-	for _, resolution := range []time.Duration{time.Hour, 6 * time.Hour} {
+// Late samples join the 3h aggregates of their series, unless the new rule promises more detail.
+func TestLateSamplesAfterAChangeOfResolution(t *testing.T) {
+	for resolution, wantRaw := range map[time.Duration]int64{time.Hour: 1000, 6 * time.Hour: 0} {
 		y, setLimit := newLimitedNode(t)
 		r, month := rand.New(rand.NewPCG(1, 1)), series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-70)
 		for i, rule := range []plan.Rule{dropRule(3*time.Hour, nil), dropRule(resolution, nil)} {
@@ -329,7 +330,7 @@ func TestLateSamplesStayRaw(t *testing.T) {
 			y.importAs(series.UnitMonth, 1, scrape(r, []string{"m i=0"}, month.First()+int64(i)*1000*worldStep, worldStep, 1000), month.Day, month.Day+9)
 			y.maintain(4)
 		}
-		if stored := (&downsamplingWorld{testNode: y}).stored(); stored != 2000 || totalRows(y.rig.Live(manifest.Samples)) != 1000 {
+		if stored := (&downsamplingWorld{testNode: y}).stored(); stored != 2000 || totalRows(y.rig.Live(manifest.Samples)) != wantRaw {
 			t.Errorf("%v: %d samples are stored, and %d files are raw", resolution, stored, len(y.rig.Live(manifest.Samples)))
 		}
 	}

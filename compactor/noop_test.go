@@ -3,6 +3,7 @@ package compactor
 import (
 	"testing"
 
+	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
 	"herringbone/storage/manifest"
 )
@@ -15,14 +16,14 @@ func TestNoOpJobsAreRememberedWhileTheirFilesAreLive(t *testing.T) {
 	files := y.add(nil, nil)
 	for f := range y.catalog.Snapshot().All() {
 		for day := range int64(jobsPerFile) {
-			y.noOps.add(plan.Job{Kind: plan.Downsample, Unit: plan.Unit{Day: day, Days: 1}, Inputs: []plan.Input{{File: f}}})
+			y.findings.add(plan.Job{Kind: plan.Downsample, Unit: plan.Unit{Day: day, Days: 1}, Inputs: []plan.Input{{File: f}}}, merge.Result{})
 		}
 	}
-	if got := len(y.noOps.set(y.catalog.Snapshot())); got != 2*jobsPerFile {
-		t.Errorf("%d of %d jobs are remembered", got, 2*jobsPerFile)
+	if got, _ := y.findings.sets(y.catalog.Snapshot()); len(got) != 2*jobsPerFile {
+		t.Errorf("%d of %d jobs are remembered", len(got), 2*jobsPerFile)
 	}
 	y.rig.Edit(manifest.Edit{Token: "remove", Base: y.catalog.Snapshot().Version(), Remove: []string{files[0].ID}})
-	if got := len(y.noOps.set(y.catalog.Snapshot())); got != jobsPerFile || len(y.noOps.byFile) != 1 {
-		t.Errorf("%d jobs of %d files are remembered after one file was removed", got, len(y.noOps.byFile))
+	if got, _ := y.findings.sets(y.catalog.Snapshot()); len(got) != jobsPerFile || len(y.findings.byJob) != jobsPerFile {
+		t.Errorf("%d of %d remembered jobs are returned after one file was removed", len(got), len(y.findings.byJob))
 	}
 }

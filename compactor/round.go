@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -153,7 +152,7 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		for scope := range limits {
 			limits.SetRewritten(scope, c.addRewritten(scope, 0))
 		}
-		r.admit = func(j plan.Job) bool { return limits.Admit(j, urgent) }
+		r.admit = func(j plan.Job) bool { return j.DryRun || limits.Admit(j, urgent) }
 	}
 	var jobs, blocked []plan.Job
 	err = guarded("plan", func() error {
@@ -162,6 +161,7 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		c.describeIndexes(ctx, s, &state)
 		jobs = c.plan(state)
 		blocked = c.blockedJobs(state)
+		c.journal.SetOverdue(retention.OverdueRecords(plan.FindOverdue(state, func(id string) plan.RawBytes { return c.findings.of(id).staysRaw })))
 		return nil
 	})
 	if err != nil {
@@ -175,9 +175,10 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 func (c *Compactor) planState(s *manifest.Snapshot, quarantined map[string]bool, constraints retention.Constraints, now time.Time) plan.State {
 	tuned := c.tuned()
 	state := plan.State{
-		Files: s.All(), Mask: maskWith(s, c.deletes.mayHide), Quarantined: quarantined, NoOps: c.noOps.set(s), Now: now.UnixMilli(),
+		Files: s.All(), Mask: maskWith(s, c.deletes.mayHide), Quarantined: quarantined, Now: now.UnixMilli(),
 		Levels: tuned.Levels, CleanNow: c.opts.CleanNow, Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady,
 	}
+	state.NoOps, state.Effective = c.findings.sets(s)
 	constraints.Apply(&state)
 	return state
 }
@@ -214,8 +215,13 @@ func (c *Compactor) blockedJobs(state plan.State) []plan.Job {
 func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	var first, preferred []plan.Job
 	for _, j := range jobs {
+		if c.opts.Owns != nil && !r.cleanAll && !c.opts.Owns(j.Tenant, j.Partition) {
+			if !c.needsFinding(j) {
+				continue
+			}
+			j.DryRun = true
+		}
 		switch {
-		case c.opts.Owns != nil && !r.cleanAll && !c.opts.Owns(j.Tenant, j.Partition):
 		case !r.tries.ready(j, c.now()):
 		case r.prefer != nil && r.prefer(j):
 			preferred = append(preferred, j)
@@ -238,6 +244,12 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 		}
 	}
 	return picked
+}
+
+// needsFinding reports whether this node makes a dry run of another node's job. A replacement that changes nothing leaves no trace
+// in the catalog. Without a dry run, it would stay in this node's backlog, hold up its size cutoffs, and be missing from its status.
+func (c *Compactor) needsFinding(j plan.Job) bool {
+	return j.DryRun || j.Kind == plan.DropSamples && !c.findings.of(j.ID()).effective
 }
 
 // inTurn puts the first job of each tenant before the second one of any.
@@ -270,6 +282,9 @@ func (c *Compactor) takeTurns(jobs, now []plan.Job) {
 // work runs one job. A panic is an error of the job.
 func (c *Compactor) work(ctx context.Context, s *manifest.Snapshot, j plan.Job) error {
 	j.UseStartTimestamps = c.current.Load().UseStartTimestamps
+	if j.DryRun {
+		j.Why = "dry run: " + j.Why
+	}
 	id := c.journal.Begin(j, c.now())
 	began := time.Now()
 	ctx, span := instrument.Trace(ctx, "compaction job")
@@ -295,11 +310,12 @@ func (c *Compactor) work(ctx context.Context, s *manifest.Snapshot, j plan.Job) 
 	if res.Dropped > 0 {
 		c.opts.log().Info("replaced raw samples with aggregates", "tenant", j.Tenant, "partition", j.Partition, "days", j.Unit.String(), "samples", res.Dropped)
 	}
+	c.findings.add(j, res)
+	if j.FreesSpace && j.Why == plan.WhyRetention {
+		c.countedExpired.Store(true)
+	}
 	if j.FreesSpace { // A size cutoff may be waiting for it.
 		c.retention.RequestRun()
-	}
-	if isNoOp(j, res) {
-		c.noOps.add(j)
 	}
 	return nil
 }
@@ -498,45 +514,4 @@ func (u *uncleaned) touches(j plan.Job) bool {
 		}
 	}
 	return false
-}
-
-// noOpJobs remembers jobs that had nothing to commit, so that they are not planned for ever. A downsampling rule for a few metrics
-// leaves one for most old files, so their number cannot be capped: the forgotten ones would run again and displace the others.
-type noOpJobs struct {
-	mu     sync.Mutex          // Guards byFile.
-	byFile map[string][]string // Job IDs, by the ID of the job's first input.
-}
-
-func newNoOpJobs() *noOpJobs { return &noOpJobs{byFile: map[string][]string{}} }
-
-// isNoOp reports whether a job that succeeded changed nothing: it makes something new of
-// inputs that stay, or drops samples, and there was nothing to make or to drop.
-func isNoOp(j plan.Job, r merge.Result) bool {
-	for _, in := range j.Inputs {
-		if in.Remove && j.Kind != plan.DropSamples {
-			return false
-		}
-	}
-	return r.Outputs == 0
-}
-
-func (b *noOpJobs) add(j plan.Job) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	file := j.Inputs[0].ID
-	b.byFile[file] = append(b.byFile[file], j.ID())
-}
-
-// set returns the IDs of the jobs, and forgets those whose file is no longer live.
-func (b *noOpJobs) set(s *manifest.Snapshot) map[string]bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	ids, live := map[string]bool{}, make(map[string][]string, len(b.byFile))
-	for f := range s.All() {
-		for _, id := range b.byFile[f.ID] {
-			ids[id], live[f.ID] = true, b.byFile[f.ID]
-		}
-	}
-	b.byFile = live
-	return ids
 }

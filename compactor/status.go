@@ -41,6 +41,7 @@ type Status struct {
 	Recent      []JobRecord                 `json:"recent"` // That ended, newest first.
 	Retention   []retention.RetentionRecord `json:"retention"`
 	Pending     []retention.ChangeRecord    `json:"pending_changes"`
+	Overdue     []retention.OverdueRecord   `json:"overdue"` // As of the last plan.
 	History     []retention.HistoryRecord   `json:"history"`
 	SizeLimits  []retention.SizeRecord      `json:"size_limits"`
 	Tombstones  []ReceiptRecord             `json:"tombstones"` // Deletes that still hide rows.
@@ -94,6 +95,7 @@ func (l *journal) Show(s *Status) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s.Backlog = l.backlog
+	s.Overdue = append([]retention.OverdueRecord{}, l.overdue...)
 	s.Running = slices.AppendSeq([]JobRecord{}, maps.Values(l.running))
 	slices.SortFunc(s.Running, func(a, b JobRecord) int {
 		return cmp.Or(a.Began.Compare(b.Began), cmp.Compare(a.Partition, b.Partition))
@@ -162,6 +164,7 @@ type journal struct {
 	running map[int]JobRecord
 	ended   []JobRecord // Oldest first.
 	backlog Backlog
+	overdue []retention.OverdueRecord
 	last    map[string]time.Time // Success of a step.
 	taken   int64                // Bytes of flushed files that jobs replaced.
 	written int64                // Bytes that jobs wrote.
@@ -192,6 +195,13 @@ func (l *journal) Planned(jobs []plan.Job) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.backlog = b
+}
+
+// SetOverdue records what the newest plan leaves raw.
+func (l *journal) SetOverdue(records []retention.OverdueRecord) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.overdue = records
 }
 
 // Begin notes a job that starts, and returns the ID that End takes.

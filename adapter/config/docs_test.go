@@ -84,7 +84,7 @@ func fullConfig() Config {
 	c.Limits.Selectors = []SelectorLimit{{Match: "a", ActiveSeries: 1}}
 	c.Storage.PartitionTags = map[string][]PartitionTag{"<tenant>": {{Label: "a"}}}
 	c.Query.Features = []string{"x"}
-	c.Downsampling = []DownsamplingRule{{Tenant: "x", Match: "a", KeepSamples: &keep}}
+	c.Downsampling = []DownsamplingRule{{Tenant: "x", Match: "a", KeepSamples: &keep, KeepFiner: &keep}}
 	return c
 }
 

@@ -798,7 +798,7 @@ type CompactionConfig struct {
 	// old. Must be at least compaction.settle. 0s means no delay.
 	MaxWait Duration `yaml:"max_wait" rare:"yes"`
 	// Time ranges that days are compacted into. A unit is skipped for tenants whose retention is shorter
-	// than four times its length. Sparse data is also compacted into units that have not ended yet.
+	// than four times its length. Only sparse data is compacted into units above a month, or into units that have not ended yet.
 	Units []string `yaml:"units" rare:"yes"`
 	// Size at which compaction output is split into several files. Must be at least 64KiB.
 	MaxFileSize Size `yaml:"max_file_size" reload:"no" rare:"yes"`
@@ -872,6 +872,9 @@ type DownsamplingRule struct {
 	// Keep the raw samples after downsampling. Defaults to true. If false, only the downsampled data
 	// remains. An explicit true overrides false in every other rule that matches a series.
 	KeepSamples *bool `yaml:"keep_samples,omitempty"`
+	// Keep downsampled data of finer resolutions. Defaults to true. If false, this rule's data replaces it.
+	// That requires keep_samples: false, no match, and a resolution that is a multiple of the tenant's finer ones.
+	KeepFiner *bool `yaml:"keep_finer,omitempty" rare:"yes"`
 }
 
 // SelfMonitoringConfig is the section self_monitoring.

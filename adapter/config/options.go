@@ -437,6 +437,9 @@ func (c Config) downsampling() ([]plan.Rule, error) {
 		had[same] = i
 		rules = append(rules, rule)
 	}
+	if err := checkKeepFiner(rules); err != nil {
+		return nil, err
+	}
 	for i, r := range c.Downsampling {
 		if r.KeepSamples != nil && *r.KeepSamples {
 			keepSamplesOf(rules, rules[i])
@@ -467,7 +470,7 @@ func overridable(r, keep plan.Rule) bool {
 func (r DownsamplingRule) rule(key string) (plan.Rule, error) {
 	rule := plan.Rule{
 		Tenant: series.Tenant(r.Tenant), Resolution: time.Duration(r.Resolution).Milliseconds(), After: time.Duration(r.After).Milliseconds(),
-		KeepSamples: r.KeepSamples == nil || *r.KeepSamples,
+		KeepSamples: r.KeepSamples == nil || *r.KeepSamples, DropFiner: r.KeepFiner != nil && !*r.KeepFiner,
 	}
 	if rule.Tenant == "" {
 		rule.Tenant = series.DefaultTenant

@@ -68,6 +68,7 @@ func keepSamplesWarnings(list []DownsamplingRule) (warnings []string) {
 			return nil // Validation reports it.
 		}
 	}
+	warnings = keepFinerWarnings(list, rules)
 	for i, drop := range rules {
 		for j, keep := range rules {
 			if !keep.KeepSamples || !overridable(drop, keep) || excludes(drop.Matchers, keep.Matchers) || excludes(keep.Matchers, drop.Matchers) {
@@ -77,9 +78,9 @@ func keepSamplesWarnings(list []DownsamplingRule) (warnings []string) {
 			case list[j].KeepSamples != nil:
 				warnings = append(warnings, fmt.Sprintf("keep_samples: true in downsampling[%d] overrides keep_samples: false in downsampling[%d], so the raw samples "+
 					"of series that match both rules are not dropped: to drop them, remove keep_samples from downsampling[%[1]d]", j, i))
-			case keep.Resolution < drop.Resolution:
+			case keep.Resolution < drop.Resolution && !drop.DropFiner:
 				warnings = append(warnings, fmt.Sprintf("PromQL does not read the aggregates of downsampling[%d] where downsampling[%d] has dropped the raw samples, "+
-					"although they still use space", j, i))
+					"although they still use space: keep_finer: false in downsampling[%[2]d] removes them", j, i))
 			}
 		}
 	}

@@ -19,20 +19,26 @@ import (
 // downsample runs a job that only adds aggregates. If its rules match no series, nothing records that, and the job comes again after
 // every restart. It must therefore find that out from the postings, without walking through the series.
 func (w *task) downsample() error {
-	for _, in := range w.job.Inputs {
-		if in.Remove { // Outdated aggregates are replaced in any case.
-			return w.mergeSamples()
+	replacesOutdated := slices.ContainsFunc(w.job.Inputs, func(in plan.Input) bool { return in.Remove })
+	if !replacesOutdated {
+		matches, err := w.rulesMatchAnyInput()
+		if err != nil || !matches {
+			w.idle = true
+			return err
 		}
 	}
-	matches, err := w.rulesMatchAnyInput()
-	if err != nil || !matches {
-		return err
+	if w.job.DryRun {
+		return nil
 	}
 	return w.mergeSamples()
 }
 
+// rulesMatchAnyInput looks only at raw samples.
 func (w *task) rulesMatchAnyInput() (bool, error) {
 	for _, in := range w.job.Inputs {
+		if in.Kind != manifest.Samples {
+			continue
+		}
 		matches, err := w.rulesMatch(in)
 		if err != nil || matches {
 			return matches, err
@@ -195,140 +201,11 @@ func (d downsamplers) finish() error {
 	return nil
 }
 
-// dropper runs DropSamples: of series whose rules drop samples, aggregates stay as all there
-// is. Others keep their samples, and aggregates beside them.
-//
-// The aggregates are made anew of the samples, which are all there for the last
-// time: so they are exact whatever was written or deleted since the old ones
-// were made.
-type dropper struct {
-	w             *task
-	m             *merger
-	keep          *outputs // Samples that stay.
-	beside, alone downsamplers
-}
-
-func (w *task) newDropper(sources []*source) *dropper {
-	d := &dropper{w: w, m: newMerger(w), beside: w.newDownsamplers(sources), alone: w.newDownsamplers(sources)}
-	for _, one := range d.alone {
-		one.to.samplesDropped = true
-	}
-	return d
-}
-
-func (w *task) dropSamples() error {
-	matches, err := w.rulesMatchAnyInput() // Much cheaper than drops, which walks through the series.
-	if err != nil || !matches {
-		w.idle = true
-		return err
-	}
-	sources, err := w.openAll(anyFile)
-	if err != nil {
-		return err
-	}
-	if drops, err := w.drops(sources); err != nil || !drops {
-		w.idle = true
-		return err
-	}
-	d := w.newDropper(sources)
-	d.keep = w.newOutputs(w.target(manifest.Samples, filesOf(sources)), sources)
-	if err := w.eachSeries(sources, d.series); err != nil {
-		return err
-	}
-	if err := d.keep.finish(); err != nil {
-		return err
-	}
-	return slices.Concat(d.beside, d.alone).finish()
-}
-
-// drops reports whether the rules drop the samples of any series of the sources. See rawCheck for those that keep theirs.
-func (w *task) drops(sources []*source) (bool, error) {
-	defer func(uncounted ledger) { w.rows = uncounted }(w.rows.clone())
-	for walk, m := newWalk(w, sources), newMerger(w); ; {
-		parts, err := walk.next()
-		if len(parts) == 0 {
-			return false, err
-		}
-		if plan.KeptInstead(w.job.Rules, parts[0].ref.Labels()) == 0 {
-			continue
-		}
-		check := rawCheck{useStarts: w.job.UseStartTimestamps}
-		err = m.stream(parts, func(s *series.Samples) error { check.add(s); return nil })
-		if err != nil || !check.staysRaw() {
-			return err == nil, err
-		}
-	}
-}
-
-// rawCheck decides whether a series keeps its raw samples although a rule drops them, because aggregates cannot represent it.
-type rawCheck struct {
-	useStarts  bool
-	histograms bool
-	resets     aggregate.StartResets
-}
-
-// add examines the next samples of the series.
-func (c *rawCheck) add(s *series.Samples) {
-	c.histograms = c.histograms || hasHistogram(s)
-	if c.useStarts && !c.histograms {
-		c.resets.Add(s)
-	}
-}
-
-func (c *rawCheck) staysRaw() bool { return c.histograms || c.resets.NeedsSamples() }
-
 func hasHistogram(s *series.Samples) (found bool) {
 	for i := range s.Histograms {
 		found = found || s.IsHistogram(i)
 	}
 	return found
-}
-
-// series takes the samples of one series. If it turns out to stay raw, they are read
-// a second time, to be kept.
-func (d *dropper) series(parts []part) error {
-	ls := parts[0].ref.Labels()
-	instead := plan.KeptInstead(d.w.job.Rules, ls)
-	if instead == 0 {
-		return d.w.mergeSeries(d.m, parts, d.keep, d.beside)
-	}
-	down, err := d.aggregate(parts, instead)
-	if err != nil {
-		return err
-	}
-	if down != nil {
-		return down.end(ls)
-	}
-	// The resolution that was meant to save space would only add to it. The others are safe next to raw samples, because
-	// functions that use start timestamps read aggregates only where the samples were dropped.
-	others := slices.DeleteFunc(slices.Clone(d.beside), func(one *downsampler) bool { return one.resolution == instead })
-	return d.w.mergeSeries(d.m, parts, d.keep, others)
-}
-
-// aggregate reads the samples of a series that one resolution replaces, and returns its aggregates unwritten. It returns nil
-// if the series stays raw.
-func (d *dropper) aggregate(parts []part, instead int64) (downsamplers, error) {
-	ls := parts[0].ref.Labels()
-	for _, one := range d.alone {
-		one.begin(one.resolution == instead)
-	}
-	for _, one := range d.beside {
-		one.begin(one.resolution != instead && matchesAny(one.rules, ls))
-	}
-	down := slices.Concat(d.alone, d.beside)
-	before := d.w.rows.clone()
-	check := rawCheck{useStarts: d.w.job.UseStartTimestamps}
-	err := d.m.stream(slices.Clone(parts), func(s *series.Samples) error {
-		check.add(s)
-		down.add(s)
-		d.w.rows.dropped += int64(s.Len())
-		return nil
-	})
-	if err != nil || check.staysRaw() {
-		d.w.rows = before
-		return nil, err
-	}
-	return down, nil
 }
 
 // mergeBuckets runs Merge of aggregates and Coarsen. Both are for aggregates
@@ -395,31 +272,39 @@ func (w *task) writeBuckets(sources []*source, t target) error {
 // where two files meet, become one.
 func (w *task) combine(dst, scratch *aggregate.Buckets, parts []part, resolution int64) error {
 	dst.Reset()
-	scratch.Reset()
-	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.ref.MinT, b.ref.MinT) })
-	interleaved := false
-	for i := range parts {
-		p, from := &parts[i], scratch.Len()
-		interleaved = interleaved || i > 0 && p.ref.MinT <= parts[i-1].ref.MaxT
-		if err := p.buckets.Read(p.ref, math.MinInt64, math.MaxInt64, scratch); err != nil {
-			return damaged(p.File, err)
-		}
-		if n := scratch.Len() - from; int64(n) != p.ref.Rows {
-			return differ("input %s has %d intervals in %d rows for %v", p.ID, n, p.ref.Rows, p.ref.Labels())
-		}
-		w.buckets.in += p.ref.Rows
-		w.buckets.cutBuckets(&p.Input, p.mask, scratch, from)
-	}
-	if interleaved {
-		if err := sortRows(scratch); err != nil {
-			return fmt.Errorf("combine the downsampled data for %v: %w", parts[0].ref.Labels(), err)
-		}
+	if err := w.readRows(scratch, parts); err != nil {
+		return err
 	}
 	aggregate.Coarsen(dst, scratch, resolution)
 	if n, samples := totalOf(dst.Counts), totalOf(scratch.Counts); n != samples {
 		return differ("downsampled data for %v covers %d samples, expected %d", parts[0].ref.Labels(), n, samples)
 	}
 	w.buckets.duplicates += int64(scratch.Len() - dst.Len())
+	return nil
+}
+
+// readRows sets dst to the rows of one series, sorted by time, without those that the tombstones of their own file hide.
+func (w *task) readRows(dst *aggregate.Buckets, parts []part) error {
+	dst.Reset()
+	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.ref.MinT, b.ref.MinT) })
+	interleaved := false
+	for i := range parts {
+		p, from := &parts[i], dst.Len()
+		interleaved = interleaved || i > 0 && p.ref.MinT <= parts[i-1].ref.MaxT
+		if err := p.buckets.Read(p.ref, math.MinInt64, math.MaxInt64, dst); err != nil {
+			return damaged(p.File, err)
+		}
+		if n := dst.Len() - from; int64(n) != p.ref.Rows {
+			return differ("input %s has %d intervals in %d rows for %v", p.ID, n, p.ref.Rows, p.ref.Labels())
+		}
+		w.buckets.in += p.ref.Rows
+		w.buckets.cutBuckets(&p.Input, p.mask, dst, from)
+	}
+	if interleaved {
+		if err := sortRows(dst); err != nil {
+			return fmt.Errorf("combine the downsampled data for %v: %w", parts[0].ref.Labels(), err)
+		}
+	}
 	return nil
 }
 

@@ -140,7 +140,7 @@ func writers(j *plan.Job) int {
 		return n
 	}
 	if j.Kind == plan.DropSamples {
-		n *= 2 // Of series that keep their samples, and of others.
+		return n + len(replacingResolutions(j)) + len(j.RawUnits())
 	}
 	n++
 	if j.Window > 0 && j.Rows == manifest.Samples {

@@ -105,7 +105,8 @@ func (w *task) clean() error {
 	for _, in := range w.job.Inputs {
 		t := w.inPlace(in.File)
 		if w.job.Split {
-			t.level = w.job.Level
+			t.level, t.unitAt = w.job.Level, w.job.SplitUnit
+			t.created = in.Created // The parts have no new samples, so they need not settle again.
 		}
 		var err error
 		switch {
@@ -169,6 +170,9 @@ type Result struct {
 	Ranges int              // Of series, which were merged separately.
 	Files  []manifest.File  // The outputs.
 	Purged []manifest.Purge // What went to the receipts of tombstones.
+
+	Idle     bool          // Downsample or DropSamples has found nothing to do.
+	StaysRaw plan.RawBytes // Why, for DropSamples.
 
 	Took time.Duration // In all.
 	Busy time.Duration // Without pauses and waits for limits.
@@ -242,7 +246,10 @@ func (w *task) run() error {
 
 // result says what was done, after the commit.
 func (w *task) result() Result {
-	r := Result{Files: w.made, Outputs: len(w.made), Purged: w.purges(), Ranges: w.splits + 1}
+	r := Result{Files: w.made, Outputs: len(w.made), Purged: w.purges(), Ranges: w.splits + 1, Idle: w.idle, StaysRaw: w.staysRaw}
+	if w.idle || w.job.DryRun {
+		return r
+	}
 	for _, f := range w.inputs() {
 		r.Inputs++
 		r.InputBytes += f.Size
@@ -276,7 +283,8 @@ func (w *task) commit() error {
 	if w.job.Kind == plan.DropSamples || w.job.Split {
 		e.Token = SupersedeToken + ulid.Make().String()
 	}
-	if w.idle || len(e.Add) == 0 && len(e.Remove) == 0 {
+	isEmpty := len(e.Add) == 0 && len(e.Remove) == 0
+	if w.idle || w.job.DryRun || isEmpty {
 		return nil
 	}
 	if err := errors.Join(w.ctx.Err(), w.present()); err != nil {
@@ -395,6 +403,8 @@ type task struct {
 	made    []manifest.File // Outputs whose objects are there.
 	keep    bool            // Objects stay: they are committed, or may be.
 	idle    bool            // There is nothing to do: the inputs stay as well.
+
+	staysRaw plan.RawBytes // See Result.
 
 	rows ledger // Of samples or exemplars.
 	// buckets is the ledger of aggregates that were read.
@@ -570,6 +580,9 @@ func (t *ledger) clone() ledger {
 	c.purged = maps.Clone(t.purged)
 	return c
 }
+
+// restore returns to an earlier clone, after rows were read only to examine them.
+func (t *ledger) restore(earlier ledger) { *t = earlier }
 
 // hide counts n rows of an input that a tombstone hid.
 func (t *ledger) hide(in *plan.Input, by *manifest.Tombstone, n int64) {

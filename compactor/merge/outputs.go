@@ -34,6 +34,8 @@ type target struct {
 	seq, clean     int64
 	samplesDropped bool
 	created        int64 // Milliseconds; 0 is the time of writing.
+	// unitAt, if not nil, cuts raw samples into shorter units. Unless level is 0, each file gets the level of its unit.
+	unitAt func(t int64) plan.Unit
 }
 
 // target is that of a job which makes files of a kind out of inputs that are
@@ -67,6 +69,7 @@ type outputs struct {
 type output struct {
 	id, name string
 	unit     plan.Unit
+	level    int
 	object   bucket.Writer
 	paced    *work.PacedWriter
 	samples  *block.Writer // Either this or buckets.
@@ -158,7 +161,7 @@ func (o *outputs) size(f *output) int64 {
 // samples adds samples of the series that was begun; they follow those that were
 // added before.
 func (o *outputs) samples(ls labels.Labels, s *series.Samples) error {
-	if o.window == 0 && !o.w.job.Split {
+	if o.window == 0 && o.unitAt == nil {
 		return o.addSamples(0, ls, s)
 	}
 	for from := 0; from < s.Len(); {
@@ -175,8 +178,8 @@ func (o *outputs) samples(ls labels.Labels, s *series.Samples) error {
 
 // windowOf returns the time range of the output that a timestamp belongs to.
 func (o *outputs) windowOf(t int64) (start, width int64) {
-	if o.w.job.Split {
-		u := o.w.job.SplitUnit(t)
+	if o.unitAt != nil {
+		u := o.unitAt(t)
 		return u.First(), int64(u.Days) * series.DayMillis
 	}
 	return floor(t, o.window), o.window
@@ -241,9 +244,10 @@ func (o *outputs) file(window int64) (*output, error) {
 
 func (o *outputs) create(window int64) (*output, error) {
 	j := o.w.job
-	f := &output{id: ulid.Make().String(), unit: o.unit}
-	if j.Split {
-		f.unit = j.SplitUnit(window)
+	f := &output{id: ulid.Make().String(), unit: o.unit, level: o.level}
+	if o.unitAt != nil {
+		f.unit = o.unitAt(window)
+		f.level = min(o.level, plan.LevelOf(f.unit))
 	}
 	if j.Iceberg {
 		if err := o.w.register(o.labels); err != nil {
@@ -251,7 +255,7 @@ func (o *outputs) create(window int64) (*output, error) {
 		}
 		f.fieldSet = o.w.fields.Set()
 	}
-	f.name = series.ObjectName(j.Tenant, o.kind, f.unit.Day, f.unit.Days, o.partition, o.level, f.id)
+	f.name = series.ObjectName(j.Tenant, o.kind, f.unit.Day, f.unit.Days, o.partition, f.level, f.id)
 	object, err := o.w.x.opts.Bucket.Create(o.w.ctx, f.name)
 	if err != nil {
 		return nil, err
@@ -265,6 +269,14 @@ func (o *outputs) create(window int64) (*output, error) {
 		f.buckets, err = block.NewAggregateWriter(f.paced, o.aggregateOptions())
 	}
 	return f, err
+}
+
+// encodingLevel returns the level whose compression the files get. The parts of a split are of level 0, but most are never merged again.
+func (o *outputs) encodingLevel() int {
+	if o.w.job.Split {
+		return plan.LevelMonth
+	}
+	return o.level
 }
 
 // checkedWriter applies Options.MayWrite.
@@ -287,7 +299,7 @@ func (o *outputs) options() block.Options {
 	for _, in := range o.w.job.Inputs {
 		seriesCount = max(seriesCount, in.File.Series)
 	}
-	b := block.LevelOptions(o.level).ForStore(o.w.x.opts.Format()).ForSeries(int(seriesCount))
+	b := block.LevelOptions(o.encodingLevel()).ForStore(o.w.x.opts.Format()).ForSeries(int(seriesCount))
 	b.BlockSeries = cmp.Or(o.w.x.opts.BlockSeries, b.BlockSeries)
 	b.Labels, b.Spellings, b.Writer, b.Sequence = o.labels, o.spellings, o.w.x.opts.Node, o.seq
 	b.Iceberg, b.Fields = o.w.job.Iceberg, o.w.fields.List()
@@ -324,7 +336,7 @@ func (o *outputs) end(f *output) error {
 		return fmt.Errorf("write output %s: %w", f.name, err)
 	}
 	t := o.target
-	t.unit = f.unit
+	t.unit, t.level = f.unit, f.level
 	return o.w.settle(f, t, meta)
 }
 

@@ -21,64 +21,53 @@ func (p *planner) downsample(sh *partitionFiles) {
 	if sh.kind != manifest.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
 		return
 	}
-	for _, u := range topUnits(sh.files) {
-		rules := p.due(sh, u.Unit)
-		if len(rules) == 0 || !p.calm(u) || p.removeWideAggregates(sh, u.Unit) {
+	for _, d := range p.periods(sh) {
+		rules := p.due(sh, d.Unit)
+		mayChange := len(d.raw) > 0 && len(rules) > 0 || slices.ContainsFunc(rules, func(r *Rule) bool { return r.DropFiner })
+		if !mayChange || !p.calm(d.rawFiles()) || p.removeWideAggregates(sh, d.Unit) {
 			continue
 		}
-		if len(p.samplesDropped(sh, u.Unit)) > 0 {
+		if j, ok := p.replacement(sh, d); ok {
+			p.replace(sh, d, j)
 			continue
 		}
-		if j, ok := p.replacement(sh, u); ok {
-			p.replace(sh, u, j)
-		} else if j := p.aggregate(sh, u, rules); len(j.Rules) > 0 {
-			p.addIfFree(j)
+		if len(d.dropped) > 0 { // See coarsen.
+			continue
+		}
+		if j := p.aggregate(sh, d.rawFiles(), rules); len(j.Rules) > 0 {
+			p.addDownsample(sh, j)
 		}
 	}
 }
 
+// addDownsample plans a Downsample job, or first splits its unit if that is long and dense.
+func (p *planner) addDownsample(sh *partitionFiles, j Job) {
+	if raw := j.FilesRead(); p.canSplit(sh, raw) && isDense(raw, p.Levels.SparseRows) {
+		p.splitFor(j, raw)
+		return
+	}
+	p.addIfFree(j)
+}
+
 // removeWideAggregates plans to remove aggregates that enclose a unit, and reports whether there are any. They remain after the
-// raw file of their unit has expired, and the aggregates of the smaller units would duplicate them.
+// raw file of their unit has expired or was split, and the aggregates of the smaller units would duplicate them.
 func (p *planner) removeWideAggregates(sh *partitionFiles, u Unit) (found bool) {
 	for _, a := range p.aggregatesIn(sh, u) {
-		if wide := UnitOfFile(a); !u.Contains(wide) && len(p.samplesDropped(sh, wide)) == 0 && len(alike(p.due(sh, u), a.Kind)) > 0 {
+		wide := UnitOfFile(a)
+		if u.Contains(wide) || len(p.samplesDropped(sh, wide)) > 0 {
+			continue
+		}
+		if len(alike(p.due(sh, u), a.Kind)) > 0 || p.superseded(sh, u, a.Kind) {
 			found = true
 			p.addIfFree(Job{
 				Kind: Merge, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: a.Level, Unit: wide,
 				Inputs: inputs(p.aggregates(sh, a.Kind, wide), true), Why: "outdated aggregates",
+				FreesSpace: p.needsSpace(sh.tenant) && p.drops(sh.tenant), // A replacement may be waiting for it.
 			})
 		}
 	}
 	return found
 }
-
-// splitOpenUnits takes apart the files of a year, decade or century that has not ended, since no rule would be due until then.
-// Sparse data is merged into such units while the tenant has no rule. The parts are of level 0, because they may overlap
-// other files of their units. They keep the file's place in the order of writes.
-func (p *planner) splitOpenUnits(sh *partitionFiles) {
-	if sh.kind != manifest.Samples {
-		return
-	}
-	for _, f := range sh.files {
-		u := UnitOfFile(f)
-		if u.Days <= 31 || p.closed(u) || !p.free(f) {
-			continue
-		}
-		if len(p.due(sh, unitOf(LevelMonth, series.Day(f.MinT)))) > 0 {
-			p.split(f)
-		}
-	}
-}
-
-func (p *planner) split(f *manifest.File) {
-	p.add(Job{
-		Kind: Clean, Tenant: f.Tenant, Rows: f.Kind, Partition: f.Partition, Level: LevelFlushed, Unit: UnitOfFile(f), Split: true,
-		Inputs: inputs([]*manifest.File{f}, true), Why: "split for downsampling",
-	})
-}
-
-// SplitUnit returns the unit of the output that a Split job writes a timestamp to.
-func (j *Job) SplitUnit(t int64) Unit { return unitOf(levelOf(j.Unit)-1, series.Day(t)) }
 
 // topUnits sorts files into units none of which lies in another, the oldest
 // first. All files are in lower.
@@ -93,7 +82,7 @@ func topUnits(files []*manifest.File) []*unitFiles {
 			units[n-1].lower = append(units[n-1].lower, f)
 			continue
 		}
-		units = append(units, &unitFiles{Unit: UnitOfFile(f), level: levelOf(UnitOfFile(f)), lower: []*manifest.File{f}})
+		units = append(units, &unitFiles{Unit: UnitOfFile(f), level: LevelOf(UnitOfFile(f)), lower: []*manifest.File{f}})
 	}
 	return units
 }
@@ -102,11 +91,34 @@ func topUnits(files []*manifest.File) []*unitFiles {
 func (p *planner) due(sh *partitionFiles, u Unit) (rules []*Rule) {
 	for i := range p.Rules {
 		r := &p.Rules[i]
-		if p.concerns(r, sh) && r.due(u, p.Now) {
+		if p.concerns(r, sh) && p.isDue(r, sh, u) && !p.superseded(sh, u, r.Kind()) {
 			rules = append(rules, r)
 		}
 	}
 	return rules
+}
+
+// isDue reports whether all data of a partition in a unit is old enough for a rule. Empty days at the end of a closed unit do not count,
+// or a merge would postpone a rule that is due for all its inputs.
+func (p *planner) isDue(r *Rule, sh *partitionFiles, u Unit) bool {
+	switch latest := p.Now - r.After; {
+	case u.End() <= latest:
+		return true
+	case u.First() >= latest || !p.closed(u):
+		return false
+	default:
+		return p.endOfData(sh, u) <= latest
+	}
+}
+
+// endOfData returns the end of the last day in a unit for which a partition has data.
+func (p *planner) endOfData(sh *partitionFiles, u Unit) int64 {
+	files := p.originals(sh, u)
+	if len(files) == 0 {
+		return u.End()
+	}
+	_, maxT := times(files)
+	return min(u.End(), unitOf(LevelDay, series.Day(maxT)).End())
 }
 
 func (p *planner) concerns(r *Rule, sh *partitionFiles) bool {
@@ -162,8 +174,11 @@ func alike(rules []*Rule, kind manifest.Kind) (same []*Rule) {
 // aggregatesIn returns all aggregates of a partition that overlap a unit.
 func (p *planner) aggregatesIn(sh *partitionFiles, u Unit) (found []*manifest.File) {
 	for _, of := range p.aggregated[sh.tenant] {
+		if of.partition != sh.partition {
+			continue
+		}
 		for _, a := range of.files {
-			if a.Partition == sh.partition && Overlap(UnitOfFile(a), u) {
+			if Overlap(UnitOfFile(a), u) {
 				found = append(found, a)
 			}
 		}
@@ -193,7 +208,7 @@ func (p *planner) within(sh *partitionFiles, kind manifest.Kind, u Unit, samples
 // fresh reports whether aggregates are of the whole unit, may answer instead of its files,
 // were made when all rules were due, are sound, and without what was deleted.
 func (p *planner) fresh(aggregates []*manifest.File, u *unitFiles, rules []*Rule) bool {
-	due := lastDue(u.Unit, rules)
+	due := lastDue(u.lower, rules)
 	for _, a := range aggregates {
 		if UnitOfFile(a) != u.Unit || a.Created < due || p.damaged(a) || p.deleted(a) {
 			return false
@@ -208,7 +223,7 @@ func (p *planner) fresh(aggregates []*manifest.File, u *unitFiles, rules []*Rule
 // lastDue is when the last of several rules of one resolution came due: what was
 // made before lacks its series. Of rules that are due together nothing is made
 // before.
-func lastDue(u Unit, rules []*Rule) int64 {
+func lastDue(files []*manifest.File, rules []*Rule) int64 {
 	if len(rules) == 0 {
 		return 0
 	}
@@ -219,7 +234,8 @@ func lastDue(u Unit, rules []*Rule) int64 {
 	if first == last {
 		return 0
 	}
-	return u.End() + last
+	_, maxT := times(files)
+	return unitOf(LevelDay, series.Day(maxT)).End() + last
 }
 
 // carried returns the rules that a merge of samples into a unit applies on the
@@ -236,7 +252,12 @@ func (p *planner) carried(sh *partitionFiles, u Unit) (old []*manifest.File, rul
 			continue
 		}
 		files := p.aggregates(sh, r.Kind(), u)
-		if (!r.due(u, p.Now) || p.replacedDirectly(sh, u, r)) && len(files) == 0 || slices.ContainsFunc(files, func(f *manifest.File) bool { return p.taken[f.ID] }) {
+		wanted := p.isDue(r, sh, u) && !p.replacedDirectly(sh, u, r) && !p.superseded(sh, u, r.Kind())
+		if !wanted && len(files) == 0 {
+			continue
+		}
+		isWide := func(a *manifest.File) bool { return a.Kind == r.Kind() && !u.Contains(UnitOfFile(a)) } // See removeWideAggregates.
+		if slices.ContainsFunc(files, p.isTaken) || slices.ContainsFunc(p.aggregatesIn(sh, u), isWide) {
 			continue
 		}
 		rules = append(rules, r)
@@ -276,7 +297,7 @@ func (p *planner) dropping(sh *partitionFiles, u Unit) (found [][]*Rule) {
 		}
 		done[r.Kind()] = true
 		same := alike(all, r.Kind())
-		if !slices.ContainsFunc(same, func(o *Rule) bool { return !o.due(u, p.Now) || o.KeepSamples && len(o.Matchers) == 0 }) {
+		if !slices.ContainsFunc(same, func(o *Rule) bool { return !p.isDue(o, sh, u) || o.KeepSamples && len(o.Matchers) == 0 }) {
 			found = append(found, same)
 		}
 	}
@@ -401,7 +422,7 @@ func (p *planner) samplesDropped(sh *partitionFiles, u Unit) (found []*manifest.
 // staysApart reports whether a unit's aggregates must not be merged. A merge joins the parts of an interval that two files have,
 // and queries ignore whatever lies between them: late samples, or the data of another partitioning.
 func (p *planner) staysApart(sh *partitionFiles, u *unitFiles) bool {
-	if slices.ContainsFunc(p.foreign(sh, u.Unit), isOriginal) {
+	if p.repartitioned(sh, u.Unit) {
 		return true
 	}
 	return slices.ContainsFunc(p.originals(sh, u.Unit), func(raw *manifest.File) bool {
@@ -410,23 +431,16 @@ func (p *planner) staysApart(sh *partitionFiles, u *unitFiles) bool {
 	})
 }
 
-// maxCovered bounds the days that covered looks at one by one. The unit of all
-// that was before 1900 has a hundred thousand million.
-const maxCovered = 40_000
-
 // covered reports whether files may be merged into a unit although samples of some of
 // its days were dropped.
 //
 // Queries answer from such aggregates for all days of their unit, so aggregates are
 // merged only if they have all days of the unit that there are samples of; see also
-// beside. Samples are not merged with those of days whose samples were dropped: they
-// could never be dropped themselves.
+// beside. Samples are not merged with those of days whose samples were dropped: replacing
+// them would have to wait for the whole unit, and rewrite its aggregates.
 func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*manifest.File) bool {
 	if sh.kind.Resolution() == 0 {
 		return !enclosesDropped(u, p.samplesDropped(sh, u))
-	}
-	if u.Days > maxCovered {
-		return false
 	}
 	days := map[int64]bool{}
 	for _, f := range slices.Concat(lower, own) {
@@ -434,7 +448,7 @@ func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*manifest.Fil
 			days[f.Day+d] = true
 		}
 	}
-	if !hasEveryMonth(u, days) || !p.beside(sh, u, days) {
+	if !p.beside(sh, u, days) {
 		return false
 	}
 	samples := p.byKey[partitionKey{sh.tenant, manifest.Samples, sh.partition}]
@@ -447,24 +461,6 @@ func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*manifest.Fil
 				return false
 			}
 		}
-	}
-	return true
-}
-
-// hasEveryMonth reports whether each month of a unit has one of some days. Samples that arrive within the unit of an aggregate
-// file are late, and stay raw. If the first imported months of a past year were merged into a file of that year, the other months
-// would therefore never be downsampled.
-func hasEveryMonth(u Unit, days map[int64]bool) bool {
-	months := map[Unit]bool{}
-	for day := range days {
-		months[unitOf(LevelMonth, day)] = true
-	}
-	for day := u.Day; day < u.Day+int64(u.Days); {
-		month := unitOf(LevelMonth, day)
-		if !months[month] {
-			return false
-		}
-		day = month.Day + int64(month.Days)
 	}
 	return true
 }

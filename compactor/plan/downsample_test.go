@@ -116,8 +116,8 @@ func TestPlanAggregates(t *testing.T) {
 			want: []string{"L4 d0+31: l m a x +5m (late data for month)"},
 		},
 		"a merge keeps up aggregates that it would make look old": {
-			now: "d365 04:00", files: []string{"a L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 1h", "b L4 d31 seq 4"}, rules: []Rule{five, hour},
-			want: []string{"L5 d0+365: a b x +5m (closed year)"},
+			now: "d40 04:00", files: []string{"a L3 d0 seq 3", "x L3 d0 seq 3 rows aggregates-5m age 1h", "b L3 d21 seq 4"}, rules: []Rule{five, hour},
+			want: []string{"L4 d0+31: a b x +5m (closed month)"},
 		},
 		"a merge of less than a unit makes none": {
 			now: "d62 00:00", files: []string{"a L0 d0 00:00-01:00 seq 3", "b L0 d0 00:00-01:00 seq 4", "c L0 d0 00:00-01:00 seq 5 age 1h"}, rules: []Rule{five}, bad: []string{"c"},
@@ -140,7 +140,7 @@ func TestPlanAggregates(t *testing.T) {
 		"those of rules of several resolutions at once": {
 			now:   "d100 00:00",
 			files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 24h", "y L4 d0 seq 3 rows aggregates-1h age 24h"}, rules: []Rule{drop, dropHour},
-			want: []string{"drop_samples L4 d0+31: m x y +5m +1h (aggregates-5m and aggregates-1h replace the raw samples)"},
+			want: []string{"drop_samples L4 d0+31: m y x +5m +1h (aggregates-5m and aggregates-1h replace the raw samples)"},
 		},
 		"not before all aggregates are made": {
 			now: "d100 00:00", files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 24h"}, rules: []Rule{drop, hour},
@@ -155,8 +155,9 @@ func TestPlanAggregates(t *testing.T) {
 		"samples that will go are not merged into years": {
 			now: "d365 04:00", files: []string{"a L4 d300 seq 3", "b L4 d334 seq 4"}, rules: []Rule{{Tenant: "default", Resolution: 300_000, After: 900 * series.DayMillis}},
 		},
-		"nothing is made of what came too late": {
+		"late samples are added to the aggregates that replaced the others": {
 			now: "d62 00:00", files: []string{"a L0 d3 00:00-01:00 seq 9", "x L4 d0 seq 3 rows aggregates-5m dropped"}, rules: []Rule{drop},
+			want: []string{"drop_samples L4 d0+31: a x +5m (aggregates-5m replace the raw samples)"},
 		},
 		"aggregates that are all that is left merge": {
 			now: "d32 00:00", files: []string{"x L3 d0 seq 3 rows aggregates-5m dropped", "y L3 d7 seq 4 rows aggregates-5m dropped"}, rules: []Rule{drop},

@@ -52,6 +52,7 @@ type Levels struct {
 	// SparseFiles files: then it costs little that this is done again and again, and
 	// very old and recent samples together do not need a file for each year, month
 	// and day that is not in a larger unit yet. SparseRows 0 merges none.
+	// SparseRows, or its default if it is 0, also limits the rows of a unit above a month: see long.go.
 	SparseRows  int64
 	SparseFiles int
 
@@ -416,12 +417,12 @@ func (p *planner) touchedWindows(lower, own []*manifest.File) []*manifest.File {
 // whyDelete is the Job.Why of a rewrite for a delete request.
 const whyDelete = "delete"
 
-// WhyRetention is the Job.Why of a rewrite for State.Expired or State.Displacing.
+// WhyRetention is the Job.Why of a rewrite that a retention period or size limit needs.
 const WhyRetention = "retention"
 
 // clean plans that files are written again without what a delete hides, where
 // the delete is old enough and no merge does it on the way. It also rewrites
-// the files in State.Expired and State.Displacing.
+// the files in State.Expired, State.Displacing and State.Measure.
 //
 // Aggregates without some buckets would seem to be whole, so they are removed and made again. Where samples
 // were dropped, that may be impossible for some series. There only the deleted ones are made again, which
@@ -439,6 +440,8 @@ func (p *planner) clean(sh *partitionFiles) {
 			j.Why = WhyRetention
 		}
 		switch {
+		case sh.denseLong[f.ID]:
+			j = splitJob(f, j.Why)
 		case f.Level == LevelWindow:
 			j.Window = p.Levels.Window.Milliseconds()
 		case sh.kind.Resolution() == 0 || f.SamplesDropped:
@@ -459,7 +462,8 @@ func (p *planner) clean(sh *partitionFiles) {
 
 // dirty reports whether f is due to be rewritten without its hidden rows.
 func (p *planner) dirty(f *manifest.File) bool {
-	return p.Expired[f.ID] || p.Displacing[f.ID] || p.deleted(f)
+	forRetention := p.Expired[f.ID] || p.Displacing[f.ID] || p.Measure[f.ID]
+	return forRetention || p.deleted(f)
 }
 
 // deleted reports whether f has rows that a delete hides, and it is time to

@@ -36,18 +36,19 @@ func compareRows(a, b row) int {
 
 // model is a catalog whose files have rows, and the truth about these.
 type model struct {
-	t       *testing.T
-	rng     *rand.Rand
-	version int64
-	ids     int
-	now     int64
-	live    map[string]*modelFile
-	truth   map[series.Tenant]map[[2]int64]int64 // Series and time: the last write.
-	stones  []*manifest.Tombstone
-	in      State // All but what moves.
-	bad     map[string]bool
-	noOps   map[string]bool
-	rowSize int64
+	t         *testing.T
+	rng       *rand.Rand
+	version   int64
+	ids       int
+	now       int64
+	live      map[string]*modelFile
+	truth     map[series.Tenant]map[[2]int64]int64 // Series and time: the last write.
+	stones    []*manifest.Tombstone
+	in        State // All but what moves.
+	bad       map[string]bool
+	noOps     map[string]bool
+	effective map[string]bool
+	rowSize   int64
 }
 
 type modelFile struct {
@@ -61,7 +62,7 @@ func newModel(t *testing.T, rng *rand.Rand, levels Levels) *model {
 	return &model{
 		t: t, rng: rng, now: firstDay * series.DayMillis, rowSize: 100, live: map[string]*modelFile{},
 		truth: map[series.Tenant]map[[2]int64]int64{}, in: State{Levels: levels},
-		bad: map[string]bool{}, noOps: map[string]bool{},
+		bad: map[string]bool{}, noOps: map[string]bool{}, effective: map[string]bool{},
 	}
 }
 
@@ -165,7 +166,7 @@ func (m *model) files() []*manifest.File {
 func (m *model) input() State {
 	in := m.in
 	in.Files, in.Mask, in.Now = slices.Values(m.files()), m.mask, m.now
-	in.Quarantined, in.NoOps = m.bad, m.noOps
+	in.Quarantined, in.NoOps, in.Effective = m.bad, m.noOps, m.effective
 	return in
 }
 
@@ -191,7 +192,7 @@ func (m *model) plan() ([]Job, snapshot) {
 			if f.Tenant != j.Tenant || f.Partition != j.Partition || !j.Unit.Contains(UnitOfFile(f.File)) {
 				m.t.Fatalf("%v: input %s does not belong", j, f.ID)
 			}
-			if f.SamplesDropped && j.Rows != f.Kind && j.Kind != Coarsen {
+			if f.SamplesDropped && !j.Reads(f.File) {
 				m.t.Fatalf("%v: would lose %s, which is all that is left", j, f.ID)
 			}
 			seen[f.ID] = true
@@ -220,6 +221,10 @@ func (m *model) run(j Job, s snapshot) {
 	m.version++
 	before := m.ids
 	samples, rest := m.merged(j, s)
+	if j.DryRun && j.Kind == Downsample {
+		m.effective[j.ID()] = true
+		return
+	}
 	if j.Kind == DropSamples {
 		instead := func(r row) int64 { return KeptInstead(j.Rules, r.labels()) }
 		kept := slices.DeleteFunc(slices.Clone(samples), func(r row) bool { return instead(r) > 0 })
@@ -227,13 +232,22 @@ func (m *model) run(j Job, s snapshot) {
 			m.noOps[j.ID()] = true
 			return
 		}
+		if j.DryRun {
+			m.effective[j.ID()] = true
+			return
+		}
+		read := j
+		read.Inputs = inputs(j.FilesRead(), true)
+		_, earlier := m.merged(read, s)
 		done := map[manifest.Kind]bool{}
 		for _, r := range j.Rules {
 			if done[r.Kind()] {
 				continue
 			}
 			done[r.Kind()] = true
-			m.output(j, s, r.Kind(), slices.DeleteFunc(slices.Clone(samples), func(o row) bool { return instead(o) != r.Resolution }), true)
+			replaced := append(slices.DeleteFunc(slices.Clone(samples), func(o row) bool { return instead(o) != r.Resolution }), earlier[r.Kind()]...)
+			slices.SortStableFunc(replaced, compareRows)
+			m.output(j, s, r.Kind(), slices.CompactFunc(replaced, func(a, b row) bool { return compareRows(a, b) == 0 }), true)
 			m.output(j, s, r.Kind(), slices.DeleteFunc(slices.Clone(samples), func(o row) bool {
 				return instead(o) == r.Resolution || !slices.ContainsFunc(j.Rules, func(by *Rule) bool { return by.Kind() == r.Kind() && by.Matchers.Matches(o.labels()) })
 			}), false)

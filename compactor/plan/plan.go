@@ -35,7 +35,8 @@ import (
 // What may leave more: fully compacted smaller units that are more runs
 // than MaxInputs or than MemoryBytes allows, or larger than maxUnitBytes or State.MaxUnitBytes; damaged files; files whose merge would
 // put rows in a wrong order of writing (a template of partition keys that was
-// changed to and fro); days of which some have only aggregates left; years whose aggregates lack a month.
+// changed to and fro); days of which some have only aggregates left; years that are dense or
+// have only aggregates left (see long.go); merges that wait for State.SpareDiskBytes.
 //
 // A unit that does not fit in one job can also keep duplicates, if the order of writes allows no merge of a part of it. For example,
 // two runs with the same Seq may touch an older file and not fit in a job with it. Queries still return the newest write.
@@ -54,8 +55,10 @@ func Make(in State) []Job {
 		p.clean(sh)
 	}
 	for _, sh := range p.partitions {
-		p.splitOpenUnits(sh)
+		p.splitLongFiles(sh)
 		p.downsample(sh)
+	}
+	for _, sh := range p.partitions {
 		p.coarsen(sh)
 	}
 	for _, sh := range p.partitions {
@@ -130,10 +133,12 @@ type State struct {
 	Quarantined map[string]bool
 	// NoOps are Job.IDs of jobs that were run and left nothing to commit, because
 	// no row of their inputs was for them. They are not planned again.
-	NoOps  map[string]bool
-	Now    int64 // Milliseconds.
-	Levels Levels
-	Rules  []Rule // Of all tenants.
+	NoOps map[string]bool
+	// Effective has the IDs of the jobs whose dry run has found something to do.
+	Effective map[string]bool
+	Now       int64 // Milliseconds.
+	Levels    Levels
+	Rules     []Rule // Of all tenants.
 	// Keep is the longest time that any of a tenant's samples live, 0 for ever; nil:
 	// all live for ever.
 	Keep func(series.Tenant) time.Duration
@@ -160,6 +165,12 @@ type State struct {
 	NeedsSpace func(series.Tenant) bool
 	// DropsWait has the tenants whose Rules must not drop raw samples yet.
 	DropsWait map[series.Tenant]bool
+	// Protected reports whether a raw file needs a confirmation to be replaced in a period that was replaced before. It may be nil.
+	Protected func(*manifest.File) bool
+	// Measure has the IDs of the dense long files that a size cutoff waits for. They are split or rewritten.
+	Measure map[string]bool
+	// SpareDiskBytes is the free space of a local disk beyond its reserve. nil means no limit.
+	SpareDiskBytes *int64
 }
 
 // planner is a plan that is being made.
@@ -174,6 +185,7 @@ type planner struct {
 	waiting    map[string]bool                     // IDs of files that a merge will have, but not yet.
 	queued     map[*manifest.File]int              // Files that are due, with the index of the job that they wait for.
 	jobs       []Job
+	claimed    int64 // Of SpareDiskBytes.
 }
 
 // partitionFiles is the files of one kind in one partition key.
@@ -182,6 +194,10 @@ type partitionFiles struct {
 	template string           // What all keys made by one template have in common.
 	files    []*manifest.File // In the order of writing.
 	bytes    int64
+
+	// Only for raw samples:
+	dropped   []*manifest.File // The aggregates that have replaced some of them.
+	denseLong map[string]bool  // See DenseLongFiles.
 }
 
 type partitionKey struct {
@@ -205,13 +221,11 @@ func newPlanner(in State) *planner {
 		return p
 	}
 	for f := range in.Files {
-		key := partitionKey{f.Tenant, f.Kind, f.Partition}
-		sh := p.byKey[key]
-		if sh == nil {
-			sh = &partitionFiles{partitionKey: key, template: TemplateOf(f.Partition)}
-			p.byKey[key] = sh
-			p.partitions = append(p.partitions, sh)
+		if f.SamplesDropped {
+			raw := p.partition(partitionKey{f.Tenant, manifest.Samples, f.Partition})
+			raw.dropped = append(raw.dropped, f)
 		}
+		sh := p.partition(partitionKey{f.Tenant, f.Kind, f.Partition})
 		sh.files, sh.bytes = append(sh.files, f), sh.bytes+f.Size
 	}
 	slices.SortFunc(p.partitions, func(a, b *partitionFiles) int {
@@ -219,6 +233,9 @@ func newPlanner(in State) *planner {
 	})
 	for i, sh := range p.partitions {
 		slices.SortFunc(sh.files, compareWritten)
+		if sh.kind == manifest.Samples {
+			sh.denseLong = DenseLongFiles(sh.files, in.Levels.SparseRows)
+		}
 		if before := p.partitions[max(i-1, 0)]; before.tenant == sh.tenant && before.template != sh.template {
 			p.mixed[sh.tenant] = true
 		}
@@ -229,6 +246,17 @@ func newPlanner(in State) *planner {
 		}
 	}
 	return p
+}
+
+// partition returns the files of a key, and adds the key if it is new.
+func (p *planner) partition(key partitionKey) *partitionFiles {
+	sh := p.byKey[key]
+	if sh == nil {
+		sh = &partitionFiles{partitionKey: key, template: TemplateOf(key.partition)}
+		p.byKey[key] = sh
+		p.partitions = append(p.partitions, sh)
+	}
+	return sh
 }
 
 // compareWritten is the order of writing.
@@ -334,7 +362,7 @@ const (
 	// Coarsen makes aggregates of finer aggregates, which stay.
 	Coarsen Kind = "coarsen"
 	// DropSamples replaces samples with aggregates, which it recomputes and marks
-	// as the only copy.
+	// as the only copy. It rewrites those that the period already has, at a coarser resolution if a rule has DropFiner.
 	DropSamples Kind = "drop_samples"
 	// Convert copies each input to a file in the tenant's current format. It keeps all rows, even hidden ones.
 	Convert Kind = "convert"
@@ -356,14 +384,18 @@ type Job struct {
 	Window int64
 	// Split makes a Clean job of samples write level 0 files of the next smaller units: see SplitUnit.
 	Split bool
+	// DryRun makes Downsample or DropSamples only find out whether it would change anything. It does not affect the ID.
+	DryRun bool
+	// KeepRaw makes DropSamples replace only finer aggregates.
+	KeepRaw bool
 	// Inputs are in the order of writing, aggregates that outputs replace after
 	// them. Those with Remove go when the outputs come, the others are only read.
-	// Aggregates among the inputs of Merge of samples, Downsample and DropSamples are not read,
+	// Derived aggregates among the inputs of Merge of samples, Downsample and DropSamples are not read,
 	// nor are those of Coarsen's own resolution: the outputs replace them. A Merge
 	// of samples without samples takes aggregates away, to be made again.
 	Inputs []Input
 	// Compared has, for Coarsen and for Clean of aggregates, the originals from which single series are made again. Several
-	// jobs of a plan may read them.
+	// jobs of a plan may read them. For DropSamples, it has the derived inputs that may have rows which cannot be recomputed.
 	Compared []*manifest.File
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
 	// is made, a Merge of old samples makes them on the way, so that they never
@@ -412,12 +444,14 @@ func (j *Job) Check() error {
 		return invalid("outputs are not downsampled data")
 	case (j.Kind == Downsample || j.Kind == Coarsen) && len(j.Rules) == 0:
 		return invalid("job has no downsampling rule")
+	case j.DryRun && j.Kind != Downsample && j.Kind != DropSamples:
+		return invalid("only downsampling has a dry run")
 	}
 	for _, in := range j.Inputs {
 		if in.Tenant != j.Tenant || in.Partition != j.Partition {
 			return invalid("input " + in.ID + " belongs to another tenant or partition")
 		}
-		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == DropSamples || j.Kind == Merge && j.Rows == manifest.Samples) {
+		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == Merge && j.Rows == manifest.Samples) {
 			return invalid("input " + in.ID + " is the only remaining copy of its data")
 		}
 	}
@@ -429,7 +463,9 @@ func (j *Job) Reads(f *manifest.File) bool {
 	switch j.Kind {
 	case Clean, Convert:
 		return true
-	case Downsample, DropSamples:
+	case DropSamples:
+		return isOriginal(f)
+	case Downsample:
 		return f.Kind == manifest.Samples
 	case Coarsen:
 		return f.Kind != j.Rows
@@ -463,6 +499,9 @@ type Rule struct {
 	KeepSamples bool
 	// KeepSamplesOf selects series whose samples stay even if KeepSamples is false.
 	KeepSamplesOf []Selector
+	// DropFiner makes a rule that drops samples also replace the aggregates whose resolution divides its own. It is omitted when
+	// false, so that the stored rules of earlier releases stay the same.
+	DropFiner bool `json:",omitempty"`
 }
 
 // Validate names the first field that cannot be. The error wraps
@@ -488,15 +527,15 @@ func (r *Rule) String() string {
 		for _, s := range r.KeepSamplesOf {
 			text += " except " + s.String()
 		}
+		if r.DropFiner {
+			text += ", finer aggregates dropped"
+		}
 	}
 	return text
 }
 
 // Kind is that of the files of its aggregates.
 func (r *Rule) Kind() manifest.Kind { return manifest.Aggregates(r.Resolution) }
-
-// due reports whether the rule wants aggregates of a unit by now.
-func (r *Rule) due(u Unit, now int64) bool { return u.End()+r.After <= now }
 
 // KeptInstead returns the resolution of the aggregates that replace the raw samples of a series'
 // samples by rules that are due: the finest of which every rule for the series drops them. 0:
@@ -584,6 +623,9 @@ func (j Job) ID() string {
 	}
 	for _, r := range j.Rules {
 		fmt.Fprintf(h, " %q", r.String())
+	}
+	if j.KeepRaw {
+		fmt.Fprint(h, " keep raw")
 	}
 	return fmt.Sprintf("%x", h.Sum(nil))
 }

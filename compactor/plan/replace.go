@@ -5,49 +5,140 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"herringbone/storage/manifest"
 )
 
-// This file plans the only job that drops raw samples. It replaces the samples of a unit with their aggregates in one commit, so
-// the aggregates are exact, and the store never needs space for both. That happens once per unit: samples that arrive later stay raw.
+// This file plans DropSamples, the only job that gives up detail. It replaces raw samples with aggregates, and finer aggregates
+// with coarser ones. merge/replace.go explains why that is safe.
+//
+// The job works on a period. Once a rule that drops samples is due, the period is in the first of these states that applies:
+//
+//	State                                          What happens
+//	Another partitioning has data in its days      It stays raw, because neither partition has all of a series.
+//	The job is known to change nothing             Nothing, until its files or the rules change.
+//	The rules are pending, or files keep arriving  It waits.
+//	An earlier release left it partly raw          Only finer aggregates are replaced, until an administrator confirms.
+//	A raw file is longer than a month              That file is split, if there is room and something to replace.
+//	Otherwise                                      The job runs.
+//
+// Nothing marks a period as finished, so a second source, a resumed import and a widened rule need no special handling.
 
-// replacement returns the job that replaces the samples of a closed unit, if there is one. There is none while another
-// partitioning has samples in the same days, because the aggregates of either would not cover a whole series.
-func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
-	dropping := p.dropping(sh, u.Unit)
-	if len(dropping) == 0 || !p.replaceable(sh, u.Unit) {
+// period is a unit with all originals that a partition has in its days.
+type period struct {
+	Unit
+	raw     []*manifest.File
+	dropped []*manifest.File // Aggregates whose samples were dropped, of all resolutions.
+}
+
+func (d period) rawFiles() *unitFiles {
+	return &unitFiles{Unit: d.Unit, level: LevelOf(d.Unit), lower: d.raw}
+}
+
+// periods returns the periods of a partition of raw samples, the oldest first.
+func (p *planner) periods(sh *partitionFiles) (all []period) {
+	for _, u := range topUnits(slices.Concat(sh.files, sh.dropped)) {
+		d := period{Unit: u.Unit}
+		for _, f := range union(u.lower, nil) {
+			if f.SamplesDropped {
+				d.dropped = append(d.dropped, f)
+			} else {
+				d.raw = append(d.raw, f)
+			}
+		}
+		all = append(all, d)
+	}
+	return all
+}
+
+// dropJob returns the DropSamples job of a period, if a rule is due and there are files that it could replace.
+func (p *planner) dropJob(sh *partitionFiles, d period) (Job, bool) {
+	dropping := p.dropping(sh, d.Unit)
+	if len(dropping) == 0 || !p.closed(d.Unit) {
 		return Job{}, false
 	}
 	j := Job{
-		Kind: DropSamples, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: u.level, Unit: u.Unit,
-		Inputs: inputs(union(u.lower, nil), true),
+		Kind: DropSamples, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: LevelOf(d.Unit), Unit: d.Unit,
+		Inputs: inputs(slices.Concat(d.raw, d.dropped), true), Rules: slices.Concat(dropping...),
+	}
+	for _, f := range p.aggregatesIn(sh, d.Unit) {
+		cannotRecompute := func(from *manifest.File) bool { return f.Kind.Resolution()%from.Kind.Resolution() != 0 }
+		switch {
+		case f.SamplesDropped || !d.Contains(UnitOfFile(f)):
+		case Supersede(j.Rules, f.Kind):
+			j.Inputs = append(j.Inputs, Input{File: f, Remove: true})
+		case len(alike(j.Rules, f.Kind)) > 0:
+			j.Inputs = append(j.Inputs, Input{File: f, Remove: true})
+			if slices.ContainsFunc(d.dropped, cannotRecompute) {
+				j.Compared = append(j.Compared, f)
+			}
+		}
 	}
 	var kinds []string
 	for _, rules := range dropping {
-		kind := rules[0].Kind()
-		j.Inputs = append(j.Inputs, inputs(p.aggregates(sh, kind, u.Unit), true)...)
-		j.Rules = append(j.Rules, rules...)
-		kinds = append(kinds, string(kind))
+		if kind := rules[0].Kind(); !Supersede(j.Rules, kind) {
+			kinds = append(kinds, string(kind))
+		}
 	}
-	j.Why = fmt.Sprintf("%s replace the raw samples", strings.Join(kinds, " and "))
-	return j, !p.NoOps[j.ID()]
+	replaced := "raw samples"
+	if j.HasFinerInputs() {
+		replaced = "finer data"
+	}
+	j.Why = fmt.Sprintf("%s replace the %s", strings.Join(kinds, " and "), replaced)
+	return j, len(d.raw) > 0 || j.HasFinerInputs()
 }
 
-func (p *planner) replaceable(sh *partitionFiles, u Unit) bool {
-	return p.closed(u) && len(p.samplesDropped(sh, u)) == 0 && !slices.ContainsFunc(p.foreign(sh, u), isOriginal)
+// replacement returns the DropSamples job of a period, unless it is ruled out or known to change nothing.
+func (p *planner) replacement(sh *partitionFiles, d period) (Job, bool) {
+	j, ok := p.dropJob(sh, d)
+	if !ok || p.repartitioned(sh, d.Unit) || p.NoOps[j.ID()] {
+		return Job{}, false
+	}
+	if !p.awaitsConfirmation(sh, d) {
+		return j, true
+	}
+	if !p.Effective[j.ID()] { // Nobody should be asked to confirm a job that changes nothing.
+		j.DryRun = true
+		return j, true
+	}
+	j.KeepRaw = true
+	return j, j.HasFinerInputs() && !p.NoOps[j.ID()]
 }
 
-// replace plans a replacement, or first the aggregates of other resolutions, which need the samples. Unless space is short, it
-// waits until the files have been unchanged for Levels.Settle, so that an import can finish.
-func (p *planner) replace(sh *partitionFiles, u *unitFiles, j Job) {
-	others := slices.DeleteFunc(p.due(sh, u.Unit), func(r *Rule) bool { return slices.Contains(j.Rules, r) })
-	if first := p.aggregate(sh, u, others); len(first.Rules) > 0 {
-		first.FreesSpace = p.needsSpace(sh.tenant) && !p.DropsWait[sh.tenant] // The replacement follows.
-		p.addIfFree(first)
+func (p *planner) repartitioned(sh *partitionFiles, u Unit) bool {
+	return slices.ContainsFunc(p.foreign(sh, u), isOriginal)
+}
+
+func (p *planner) awaitsConfirmation(sh *partitionFiles, d period) bool {
+	return p.Protected != nil && len(d.dropped) > 0 && slices.ContainsFunc(d.raw, p.Protected)
+}
+
+// replace plans a replacement, or what has to come first. Unless space is short, it waits until the raw files have been unchanged
+// for Levels.Settle, so that an import does not rewrite the aggregates with every flush.
+func (p *planner) replace(sh *partitionFiles, d period, j Job) {
+	if slices.ContainsFunc(slices.Concat(j.FilesRead(), j.Compared), p.unavailable) {
 		return
 	}
-	_, newest := created(u.lower)
-	if !p.DropsWait[sh.tenant] && (p.needsSpace(sh.tenant) || p.aged(newest, p.Levels.Settle)) {
+	mayDrop, urgent := !p.DropsWait[sh.tenant], p.needsSpace(sh.tenant)
+	switch {
+	case j.DryRun:
+		p.addIfFree(j)
+		return
+	case mayDrop && p.canSplit(sh, d.raw):
+		j.FreesSpace = urgent
+		p.splitFor(j, d.raw)
+		return
+	case len(d.dropped) == 0: // Other resolutions are made of the raw samples while those are complete.
+		others := slices.DeleteFunc(p.due(sh, d.Unit), func(r *Rule) bool { return slices.Contains(j.Rules, r) })
+		if first := p.aggregate(sh, d.rawFiles(), others); len(first.Rules) > 0 {
+			first.FreesSpace = urgent && mayDrop // The replacement follows.
+			p.addDownsample(sh, first)
+			return
+		}
+	}
+	isRecent := func(f *manifest.File) bool { return !p.aged(f.Created, p.Levels.Settle) }
+	if mayDrop && (urgent || !slices.ContainsFunc(d.raw, isRecent)) {
 		p.addIfFree(j)
 	}
 }
@@ -57,15 +148,65 @@ func (p *planner) replaceFirst(sh *partitionFiles) {
 	if sh.kind != manifest.Samples || !p.needsSpace(sh.tenant) || !p.drops(sh.tenant) || p.DropsWait[sh.tenant] {
 		return
 	}
-	for _, u := range topUnits(sh.files) {
-		j, ok := p.replacement(sh, u)
-		if ok && !slices.ContainsFunc(u.lower, p.unavailable) && p.fits(u.lower, nil) && !p.removeWideAggregates(sh, u.Unit) {
-			p.replace(sh, u, j)
+	for _, d := range p.periods(sh) {
+		// Most raw samples beside aggregates may have to be copied, and there may never be space for that. The job must not keep
+		// them from the rewrites of single files, which free some.
+		if len(d.dropped) > 0 && p.oversized(sh, d.raw) && slices.ContainsFunc(d.raw, p.dirty) {
+			continue
+		}
+		j, ok := p.replacement(sh, d)
+		if !ok || slices.ContainsFunc(d.raw, p.unavailable) {
+			continue
+		}
+		if p.fits(d.raw, nil) && !p.removeWideAggregates(sh, d.Unit) {
+			p.replace(sh, d, j)
 		}
 	}
 }
 
 // replacedDirectly reports whether the aggregates of a rule are left to a replacement.
 func (p *planner) replacedDirectly(sh *partitionFiles, u Unit, r *Rule) bool {
-	return slices.Contains(slices.Concat(p.dropping(sh, u)...), r) && p.replaceable(sh, u)
+	return slices.Contains(slices.Concat(p.dropping(sh, u)...), r) && p.closed(u) && !p.repartitioned(sh, u)
+}
+
+// superseded reports whether a replacement would remove a unit's aggregates of some kind, so that none should be made.
+func (p *planner) superseded(sh *partitionFiles, u Unit, kind manifest.Kind) bool {
+	return !p.DropsWait[sh.tenant] && Supersede(slices.Concat(p.dropping(sh, u)...), kind) && !p.repartitioned(sh, u)
+}
+
+// Supersede reports whether one of some rules replaces aggregates of a kind with its own.
+func Supersede(rules []*Rule, kind manifest.Kind) bool {
+	return kind.Resolution() > 0 && slices.ContainsFunc(rules, func(r *Rule) bool { return r.supersedes(kind) })
+}
+
+func (r *Rule) supersedes(kind manifest.Kind) bool {
+	return r.DropFiner && !r.KeepSamples && r.coarser(kind)
+}
+
+// FinalResolution returns the resolution to which rules with DropFiner raise a series' aggregates. A series that is exempt from
+// such a rule keeps the resolution that it has.
+func FinalResolution(rules []*Rule, ls labels.Labels, resolution int64) int64 {
+	final := resolution
+	for _, r := range rules {
+		if !r.DropFiner || !r.supersedes(manifest.Aggregates(resolution)) {
+			continue
+		}
+		final = max(final, KeptInstead(alike(rules, r.Kind()), ls))
+	}
+	return final
+}
+
+// HasFinerInputs reports whether the job's rules supersede any of its inputs.
+func (j *Job) HasFinerInputs() bool {
+	return slices.ContainsFunc(j.Inputs, func(in Input) bool { return Supersede(j.Rules, in.Kind) })
+}
+
+// RawUnits returns the disjoint units that contain the job's raw inputs. Samples that stay raw stay in these units, so a replacement
+// makes no raw file longer than merges would.
+func (j *Job) RawUnits() (units []Unit) {
+	raw := slices.DeleteFunc(j.FilesRead(), func(f *manifest.File) bool { return f.Kind != manifest.Samples })
+	for _, u := range topUnits(raw) {
+		units = append(units, u.Unit)
+	}
+	return units
 }

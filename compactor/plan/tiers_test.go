@@ -15,11 +15,9 @@ import (
 // TestPlanNeverStalls uses limits so small that hardly anything fits, and every output is cut. An empty plan must mean that
 // few flushes are waiting. In the end, no sample may be left in two files.
 //
-// The order of writes can rule out every merge that fits such limits (see Make), as it does in about one history of 30. The first
-// histories are free of that, and check that partial merges make progress. The others may need the default limits to finish.
+// The exception is two files whose smallest possible merge exceeds the limits (see Make). The default limits must then finish the work.
 func TestPlanNeverStalls(t *testing.T) {
 	t.Parallel()
-	const finishWithSmallLimits = 100
 	for seed := range uint64(tier.Size(10, 100, 300)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 5))
@@ -51,12 +49,11 @@ func TestPlanNeverStalls(t *testing.T) {
 			}
 			h.check()
 			h.checkClean()
-			if seed >= finishWithSmallLimits {
-				h.in.Levels.MaxInputs, h.in.Levels.MemoryBytes = DefaultLevels().MaxInputs, DefaultLevels().MemoryBytes
-				h.settle()
-				h.check()
-			}
-			h.checkNoDuplicates()
+			h.checkNoDuplicates(h.mergeExceedsLimits)
+			h.in.Levels.MaxInputs, h.in.Levels.MemoryBytes = DefaultLevels().MaxInputs, DefaultLevels().MemoryBytes
+			h.settle()
+			h.check()
+			h.checkNoDuplicates(func(_, _ *manifest.File) bool { return false })
 		})
 	}
 }
@@ -72,12 +69,43 @@ func (h *history) checkFewFlushes() {
 	}
 }
 
-func (h *history) checkNoDuplicates() {
+// mergeExceedsLimits reports whether two files do not fit in one job with all that a merge has to include: the rest of their runs,
+// the files of the output's level that they touch, and the files that were written between them, because partial merges take
+// consecutive runs.
+func (h *history) mergeExceedsLimits(a, b *manifest.File) bool {
+	p := newPlanner(h.input())
+	sh := p.byKey[partitionKey{a.Tenant, a.Kind, a.Partition}]
+	needed := union([]*manifest.File{a, b}, nil)
+	var lower, own []*manifest.File
+	for before := 0; len(needed) > before; {
+		before = len(needed)
+		unit := topUnits(needed)[0]
+		isOwn := func(f *manifest.File) bool { return f.Level == unit.level && UnitOfFile(f) == unit.Unit }
+		lower = nil
+		for _, run := range p.Levels.runs(slices.DeleteFunc(slices.Clone(sh.files), isOwn)) {
+			if slices.ContainsFunc(run, func(f *manifest.File) bool { return slices.Contains(needed, f) }) {
+				lower = append(lower, run...)
+			}
+		}
+		own = overlapping(slices.DeleteFunc(slices.Clone(sh.files), func(f *manifest.File) bool { return !isOwn(f) }), hull(lower))
+		needed = slices.Compact(union(needed, slices.Concat(lower, own)))
+		for _, f := range sh.files[written(sh.files, union(lower, nil)[0]):written(sh.files, needed[len(needed)-1])] {
+			if unit.Contains(UnitOfFile(f)) && !isOwn(f) {
+				needed = append(needed, f)
+			}
+		}
+		needed = slices.Compact(union(needed, nil))
+		needed = union(needed, p.between(sh, needed))
+	}
+	return !p.fits(lower, own)
+}
+
+func (h *history) checkNoDuplicates(excused func(a, b *manifest.File) bool) {
 	in := map[[2]int64]*manifest.File{}
 	for _, f := range h.model.live {
 		for _, r := range f.rows {
 			key := [2]int64{int64(r.series), r.t}
-			if other := in[key]; other != nil {
+			if other := in[key]; other != nil && !excused(other, f.File) {
 				h.t.Fatalf("the plan is empty, but L%d %v and L%d %v share a sample", f.Level, UnitOfFile(f.File), other.Level, UnitOfFile(other))
 			}
 			in[key] = f.File

@@ -21,8 +21,8 @@ func unitOf(level int, d int64) Unit {
 // UnitOfFile is the days of a file's partition.
 func UnitOfFile(f *manifest.File) Unit { return Unit{Day: f.Day, Days: f.Days} }
 
-// levelOf is the lowest level that has units this long.
-func levelOf(u Unit) int {
+// LevelOf is the lowest level that has units this long.
+func LevelOf(u Unit) int {
 	for level := LevelDay; level < levelCentury; level++ {
 		if unitOf(level, u.Day) == u {
 			return level
@@ -122,7 +122,7 @@ func Overlap(a, b Unit) bool { return a.Overlaps(b) }
 //
 // Flushed files of several days, which old samples are written to, are merged at
 // least in the unit that they are of, whether the tenant's files are merged to
-// such units otherwise or not.
+// such units otherwise or not. Above a month, long.go restricts that.
 //
 // With partial, it plans only for units that have no job yet and more files than fit, where smaller units cannot finish the work.
 func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
@@ -131,13 +131,22 @@ func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
 		return aggregates && !f.SamplesDropped
 	})
 	used := p.used(sh)
-	for level := levelCentury; level >= LevelDay && len(files) > 1; level-- {
+	highest := levelCentury
+	if aggregates {
+		highest = LevelMonth // See long.go.
+	}
+	for level := highest; level >= LevelDay; level-- {
 		isUsed := slices.Contains(used, level)
 		for _, u := range unitsOf(level, files) {
 			if slices.ContainsFunc(u.lower, p.isTaken) || slices.ContainsFunc(u.own, p.isTaken) {
 				continue
 			}
-			all, ok := p.mergeable(sh, u, isUsed)
+			separate := level > LevelMonth && sh.kind == manifest.Samples && !p.mayMergeLong(sh, u, isUsed)
+			if separate && !p.separateLong(sh, u) || len(files) < 2 {
+				continue
+			}
+			all, ok := p.mergeable(sh, u, isUsed && !separate)
+			all = all && !separate
 			if u.partial = partial; !ok || partial && !p.stuck(u) || aggregates && len(u.lower)+len(u.own) > 1 && p.staysApart(sh, u) {
 				continue
 			}
@@ -255,6 +264,10 @@ func (p *planner) mergeUnit(sh *partitionFiles, u *unitFiles) bool {
 		p.wait(u.lower)
 		return true
 	}
+	optional := u.level > LevelDay && !many // Flushes that pile up would stall writes.
+	if optional && !p.claimRoom(sh, slices.Concat(lower, own)) {
+		return false
+	}
 	why := fmt.Sprintf("closed %s", levelName(u.level))
 	if len(own) > 0 {
 		why = fmt.Sprintf("late data for %s", levelName(u.level))
@@ -272,7 +285,23 @@ func (p *planner) mergeOwn(sh *partitionFiles, u *unitFiles) bool {
 		slices.ContainsFunc(u.own, p.damaged) || len(p.between(sh, u.own)) > 0 {
 		return false
 	}
+	if u.level > LevelDay && !p.claimRoom(sh, u.own) {
+		return false
+	}
 	p.addMerge(sh, u.level, u.Unit, u.own, "small files")
+	return true
+}
+
+// claimRoom reports whether an optional rewrite of some files fits beside the disk's reserve and the plan's other optional
+// rewrites. If it does not, the files stay available to all other jobs. A size limit has its own admission instead.
+func (p *planner) claimRoom(sh *partitionFiles, files []*manifest.File) bool {
+	if p.SpareDiskBytes == nil || p.limited(sh) {
+		return true
+	}
+	if p.claimed+size(files) > *p.SpareDiskBytes {
+		return false
+	}
+	p.claimed += size(files)
 	return true
 }
 

@@ -16,8 +16,8 @@ func TestUnitsNest(t *testing.T) {
 			if !u.Contains(inner) || unitOf(level, u.Day) != u || unitOf(level, u.End()/series.DayMillis-1) != u {
 				t.Fatalf("day %d: level %d is %v, below it is %v", d, level, u, inner)
 			}
-			if levelOf(u) != level {
-				t.Fatalf("%v is of level %d, not %d", u, levelOf(u), level)
+			if LevelOf(u) != level {
+				t.Fatalf("%v is of level %d, not %d", u, LevelOf(u), level)
 			}
 			inner = u
 		}

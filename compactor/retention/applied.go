@@ -31,6 +31,8 @@ type allSettings struct {
 	StateIsCurrent bool `json:"state_is_current,omitempty"`
 	// Configuration is the retentionKey of the node that wrote this record. Followers compare it with their own.
 	Configuration string `json:"configuration,omitempty"`
+	// Protected has the days whose remaining raw samples are replaced only after a confirmation.
+	Protected protectedDays `json:"protected,omitzero"`
 
 	// Refused has the changes that version 0.5.0 refused. It is only read.
 	Refused map[series.Tenant]struct {
@@ -157,6 +159,7 @@ func (m *Manager) readAccepted(ctx context.Context) (*acceptedRecord, error) {
 func (m *Manager) AcceptFirstSettings(ctx context.Context) error {
 	configured, none := m.tuned().configured, newAllSettings(nil)
 	first := newAllSettings(configured.Default)
+	first.Protected = protectedDays{}
 	for _, scope := range configured.scopes() {
 		first.add(scope, configured.of(scope), none, m.now())
 	}

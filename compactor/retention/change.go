@@ -56,6 +56,7 @@ type storedData struct {
 	incomplete bool
 	now        time.Time
 	lateness   time.Duration
+	sparseRows int64
 	storeLimit int64 // The configured size limit of the store; 0 is none.
 }
 
@@ -98,7 +99,7 @@ func classify(accepted, next settings, data storedData, maxShare float64) change
 		return c
 	}
 	kept := data.extents.bytesAfter(data.cutoff(c.From))
-	c.Bytes = max(kept-data.extents.bytesAfter(data.cutoff(next)), 0)
+	c.Bytes = data.bytesAtRisk(data.cutoff(c.From), data.cutoff(next))
 	c.Share = float64(c.Bytes) / float64(max(kept, 1))
 	c.State = stateWaiting
 	if c.Share > maxShare {

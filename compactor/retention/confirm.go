@@ -77,7 +77,7 @@ func readChangeFacts(ctx context.Context, c Reader, t series.Tenant, current set
 	}
 	return changeFacts{
 		tenant: t, accepted: accepted, pending: state.Changes, confirmed: confirmed, maxShare: o.MaxExpireShare,
-		data: storedData{extents: extentsOf(snapshot, t), now: now, lateness: o.Lateness},
+		data: storedData{extents: extentsOf(snapshot, t), now: now, lateness: o.Lateness, sparseRows: o.SparseRows},
 	}, errors.Join(stateErr, confirmedErr, acceptedErr)
 }
 

@@ -17,6 +17,7 @@ type Constraints struct {
 
 	tuned    *tunable
 	accepted *allSettings
+	disk     diskRoom
 }
 
 // Constraints reads the accepted settings, and measures their size limits in a snapshot.
@@ -33,7 +34,7 @@ func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot) (Constr
 	if err != nil {
 		return Constraints{}, err
 	}
-	return Constraints{Limits: limits, tuned: tuned, accepted: accepted.allSettings}, nil
+	return Constraints{Limits: limits, tuned: tuned, accepted: accepted.allSettings, disk: m.diskRoom(accepted.Sizes[WholeStore])}, nil
 }
 
 // Apply adds the constraints to the planner's input, in which Quarantined must already be set.
@@ -44,7 +45,23 @@ func (c Constraints) Apply(state *plan.State) {
 	for t, configured := range c.tuned.configured.Downsampling {
 		state.DropsWait[t] = c.tuned.RetentionDelay > 0 && configured.Rules.String() != c.accepted.of(t).Rules.String()
 	}
+	state.Protected, state.SpareDiskBytes, state.Measure = c.accepted.Protected.covers, &c.disk.spare, c.filesToMeasure()
 	c.Limits.constrain(state)
+}
+
+// filesToMeasure returns the IDs of the files that size cutoffs wait for: see longfiles.go.
+func (c Constraints) filesToMeasure() map[string]bool {
+	ids := map[string]bool{}
+	for _, q := range c.Limits {
+		if !q.needsSpace {
+			continue
+		}
+		estimate := q.extents.cutoff(percentOf(q.limit, retainedPercent))
+		for _, e := range q.extents.denseAt(estimate, c.tuned.SparseRows) {
+			ids[e.file.ID] = e.needsMeasuring(c.disk)
+		}
+	}
+	return ids
 }
 
 // rulesInForce returns the configured downsampling rules that may make aggregates. Under a size limit, those are the accepted ones,

@@ -29,8 +29,9 @@ type retentionRun struct {
 	state    retentionState // As in the catalog.
 	flushErr error
 
-	accepted map[series.Tenant]settings // Of all scopes.
-	pending  map[series.Tenant]change
+	accepted  map[series.Tenant]settings // Of all scopes.
+	pending   map[series.Tenant]change
+	protected protectedDays
 }
 
 // Run runs retention once. It reviews the configured settings, applies the changes that are due, and expires the samples that
@@ -186,6 +187,7 @@ func (r *retentionRun) saveAccepted(ctx context.Context) error {
 	// The default periods apply to the tenants that are not in r.accepted. After a failed flush, those may have samples.
 	next := newAllSettings(r.configured.Default)
 	next.StateIsCurrent, next.Configuration = true, r.retentionKey
+	next.Protected = r.protected
 	if r.flushErr != nil {
 		next.Default = r.previous.Default
 	}
@@ -194,6 +196,9 @@ func (r *retentionRun) saveAccepted(ctx context.Context) error {
 	}
 	if err := r.manager.saveAccepted(ctx, r.previous, next); err != nil {
 		return err
+	}
+	if r.approval.ID != "" { // It may have ended a protection.
+		r.manager.opts.WakeCompaction()
 	}
 	for _, scope := range slices.Sorted(maps.Keys(r.accepted)) {
 		if from, to := r.previous.of(scope), r.accepted[scope]; !from.equal(to) {

@@ -33,6 +33,8 @@ type Options struct {
 	MinFiles       int
 	// Lateness is how far a size cutoff stays behind the present.
 	Lateness time.Duration
+	// SparseRows is plan.Levels.SparseRows.
+	SparseRows int64
 	// RetentionConfirmed applies all changes at once.
 	RetentionConfirmed bool
 	// RetentionTemporary keeps these settings from being recorded as accepted or pending.

@@ -3,17 +3,32 @@ package retention
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"syscall"
 
 	"herringbone/internal/human"
 	"herringbone/storage/series"
 )
 
-// This file reserves the last part of a local disk for live writes and compaction while a size limit applies.
+// This file reserves the last part of a local disk for live writes and compaction while a size limit applies. Without a limit,
+// only optional merges respect the reserve.
 
 // reserve returns the reserved space of a disk. Only the store's limit lowers it.
 func reserve(diskBytes, storeLimit int64) int64 {
 	return min(diskBytes/10, cmp.Or(storeLimit/5, diskBytes))
+}
+
+// diskRoom has the free bytes of the disk, and those beyond its reserve.
+type diskRoom struct{ free, spare int64 }
+
+// diskRoom is unlimited for an object store. If the disk has failed, writes report it.
+func (m *Manager) diskRoom(storeLimit int64) diskRoom {
+	if m.opts.DiskSpace != nil {
+		if free, total, err := m.opts.DiskSpace(); err == nil {
+			return diskRoom{free: free, spare: free - reserve(total, storeLimit)}
+		}
+	}
+	return diskRoom{free: math.MaxInt64, spare: math.MaxInt64}
 }
 
 // warnIfDiskIsSmaller logs once for each limit of the store that the local disk cannot hold.

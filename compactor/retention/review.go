@@ -18,11 +18,12 @@ import (
 // This file is the first half of a retention run. It compares the configured settings with the accepted ones, and finds the
 // pending changes.
 
-// review sets r.accepted and r.pending. It classifies the changes that no earlier run has seen, and those that are due.
+// review sets r.accepted, r.pending and r.protected. It classifies the changes that no earlier run has seen, and those that are due.
 func (r *retentionRun) review(ctx context.Context) error {
 	if r.hasNewChange() {
 		r.flushErr = r.flush(ctx)
 	}
+	r.protected = r.previous.Protected.updated(r.catalog.Snapshot())
 	fresh := map[series.Tenant]change{}
 	for _, scope := range r.scopes() {
 		next := r.configured.of(scope)
@@ -165,17 +166,18 @@ func (r *retentionRun) flush(ctx context.Context) error {
 func (r *retentionRun) dataOf(scope series.Tenant) storedData {
 	return storedData{
 		extents: extentsOf(r.catalog.Snapshot(), scope), incomplete: r.flushErr != nil,
-		now: r.now, lateness: r.Lateness, storeLimit: r.configured.Sizes[WholeStore],
+		now: r.now, lateness: r.Lateness, sparseRows: r.SparseRows, storeLimit: r.configured.Sizes[WholeStore],
 	}
 }
 
 // ErrUnknownChange means that a confirmation names no pending change.
 var ErrUnknownChange = errors.New("no pending retention change has this ID")
 
-// checkApproval rejects a confirmation that names no pending change. It also keeps all changes waiting while one is held, because
+// checkApproval ends the protection that a confirmation names, and rejects one that names nothing.
+// It also keeps all changes waiting while one is held, because
 // they may be parts of the same mistake.
 func (r *retentionRun) checkApproval() error {
-	named := false
+	named := r.protected.confirm(r.approval.ID)
 	for _, c := range r.pending {
 		named = named || c.ID == r.approval.ID
 		if c.State == stateHeld {

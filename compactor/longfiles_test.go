@@ -1,0 +1,162 @@
+package compactor
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"herringbone/compactor/compacttest"
+	"herringbone/compactor/plan"
+	"herringbone/internal/seed"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+const testSparseRows = 1000
+
+var year2025 = series.UnitOf(series.UnitYear, series.Day(time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli()))
+
+// newDenseYear returns a store with one file for 2025, as earlier releases wrote it. 90% of its rows are in the first five months.
+func newDenseYear(t *testing.T) (*testNode, *manifest.File) {
+	t.Parallel()
+	y, _ := newLimitedNode(t)
+	r := seed.Rand(t)
+	all := slices.Concat(scrape(r, []string{"noisy"}, year2025.First()+1, 240_000, 150*360), scrape(r, []string{"steady"}, year2025.First()+1, hourMillis, 365*24))
+	y.rig.Add(year2025, plan.LevelOf(year2025), all)
+	return y, y.rig.Live(manifest.Samples)[0]
+}
+
+func TestDenseYearIsSplitOnlyWhenNeeded(t *testing.T) {
+	for name, c := range map[string]struct {
+		change    func(*testNode, *Options)
+		wantFiles int // Of raw samples.
+	}{
+		"an upgrade": {func(*testNode, *Options) {}, 1},
+		"a rule that matches nothing": {func(y *testNode, o *Options) {
+			o.Rules = []plan.Rule{dropRule(time.Hour, compacttest.Selector(y.t, "__name__", "other"))}
+		}, 1},
+		"a rule that keeps the samples": {func(_ *testNode, o *Options) {
+			o.Rules = []plan.Rule{{Tenant: "default", Resolution: series.DayMillis, KeepSamples: true}}
+		}, 12},
+		"a rule that is due until November": {func(_ *testNode, o *Options) {
+			o.Rules = []plan.Rule{{Tenant: "default", Resolution: series.DayMillis, After: 180 * series.DayMillis}}
+		}, 1},
+		"a cutoff in February": {func(_ *testNode, o *Options) { o.DefaultKeep = 470 * plan.WholeDay }, 11},
+		"a delete": {func(y *testNode, _ *Options) {
+			y.rig.AddTombstone(year2025.First(), year2025.First()+1, compacttest.Selector(y.t, "__name__", "noisy")...)
+		}, 12},
+		"a late sample": {func(y *testNode, _ *Options) {
+			y.rig.Add(series.UnitOf(series.UnitDay, year2025.Day), plan.LevelFlushed, scrape(seed.Rand(y.t), []string{"noisy"}, year2025.First()+1, 1, 1))
+		}, 12},
+	} {
+		t.Run(name, func(t *testing.T) {
+			y, year := newDenseYear(t)
+			y.restartWithRealJobs(func(o *Options) {
+				o.Levels.SparseRows, o.Levels.LateAge, o.Levels.CleanAge, o.MaxExpireShare = testSparseRows, 0, 0, 1
+				c.change(y, o)
+			})
+			y.maintain(4)
+			wantWhole := name == "an upgrade" || name == "a rule that matches nothing"
+			if files, whole := len(y.rig.Live(manifest.Samples)), y.catalog.Snapshot().Has(year); files != c.wantFiles || whole != wantWhole {
+				t.Errorf("%d raw files, want %d; the year is whole: %v", files, c.wantFiles, whole)
+			}
+		})
+	}
+}
+
+// The limit should expire about 20%. An even spread over the year would put the cutoff in March, and expire 45%.
+func TestSizeLimitMeasuresADenseYear(t *testing.T) {
+	for name, freePercent := range map[string]int64{"with room to split": 300, "with room only for a rewrite": 110} {
+		t.Run(name, func(t *testing.T) {
+			y, year := newDenseYear(t)
+			y.restartWithRealJobs(func(o *Options) {
+				o.Levels.SparseRows, o.SizeLimits = testSparseRows, map[series.Tenant]int64{"default": year.Size}
+				o.DiskSpace = func() (int64, int64, error) { return year.Size * freePercent / 100, 4 * year.Size, nil }
+			})
+			if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) || y.Status().Pending[0].Bytes != year.Size {
+				t.Fatalf("the change is %+v, error %v", y.Status().Pending, err)
+			}
+			y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Confirm: y.Status().Pending[0].ID}))
+			y.must(y.Expire(t.Context(), y.now))
+			wantOldest := time.January
+			if freePercent < 300 {
+				wantOldest = time.February
+			}
+			if oldest := y.Status().History[0].Oldest; oldest.Month() != wantOldest || oldest.Day() != 1 {
+				t.Errorf("before any rewrite, the history starts at %v", oldest)
+			}
+			y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
+			if oldest := y.Status().History[0].Oldest; oldest.Month() != time.February || y.catalog.Snapshot().Has(year) {
+				t.Errorf("the history starts at %v, in %d files", oldest, len(y.live()))
+			}
+		})
+	}
+}
+
+func TestSparseImportLeavesDenseMonthsApart(t *testing.T) {
+	for name, c := range map[string]struct {
+		step      int64
+		wantFiles int
+	}{"dense": {hourMillis, 12}, "sparse": {series.DayMillis, 1}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			y, _ := newLimitedNode(t)
+			y.restartWithRealJobs(func(o *Options) {
+				o.Levels.SparseRows, o.Levels.LateAge, o.Levels.Decade, o.Levels.Century = testSparseRows, 0, false, false
+			})
+			r := seed.Rand(t)
+			y.importAs(series.UnitMonth, 1, scrape(r, []string{"m"}, year2025.First(), c.step, 365*series.DayMillis/c.step), year2025.Day, year2025.Day+365)
+			y.importAs(series.UnitYear, 1, scrape(r, []string{"m"}, year2025.First(), 31*series.DayMillis, 12), year2025.Day, year2025.Day+365)
+			y.maintain(4)
+			if files := y.rig.Live(manifest.Samples); len(files) != c.wantFiles || totalRows(files) != 365*series.DayMillis/c.step {
+				t.Errorf("%d files have %d rows", len(files), totalRows(files))
+			}
+		})
+	}
+}
+
+func TestOptionalMergesLeaveTheDiskReserve(t *testing.T) {
+	t.Parallel()
+	const disk = 1 << 30
+	y, _ := newLimitedNode(t)
+	free := int64(disk/10 + 100)
+	y.restartWithRealJobs(func(o *Options) { o.DiskSpace = func() (int64, int64, error) { return free, disk, nil } })
+	days := scrape(seed.Rand(t), []string{"m"}, year2025.First(), hourMillis, 3*24)
+	for range 2 {
+		y.importAs(series.UnitDay, 1, days, year2025.Day, year2025.Day+3)
+	}
+	for _, want := range []int{3, 1} {
+		y.maintain(3)
+		if got := len(y.live()); got != want {
+			t.Errorf("with %d free bytes: %d files, want %d", free, got, want)
+		}
+		free += 1 << 20
+	}
+}
+
+// The merged week ends with the year, but its samples are three days old.
+func TestMergeDoesNotPostponeARuleAtNewYear(t *testing.T) {
+	t.Parallel()
+	y, _ := newLimitedNode(t)
+	y.now = time.UnixMilli(year2025.End()).Add(3 * time.Hour)
+	y.restartWithRealJobs(func(o *Options) { o.Rules = []plan.Rule{dropRule(time.Hour, nil)} })
+	first := year2025.Day + 360
+	y.importAs(series.UnitDay, 1, scrape(seed.Rand(t), []string{"m"}, first*series.DayMillis, hourMillis, 48), first, first+2)
+	y.maintain(4)
+	if raw := totalRows(y.rig.Live(manifest.Samples)); raw > 0 {
+		t.Errorf("%d samples are still raw", raw)
+	}
+}
+
+func TestRuleShrinksADenseYearWithoutRoomToSplit(t *testing.T) {
+	y, year := newDenseYear(t)
+	y.restartWithRealJobs(func(o *Options) {
+		o.Levels.SparseRows, o.Rules = testSparseRows, []plan.Rule{dropRule(plan.WholeDay, nil)}
+		o.DiskSpace = func() (int64, int64, error) { return year.Size / 2, 2 * year.Size, nil }
+	})
+	y.maintain(3)
+	if jobs := y.Status().Recent; len(jobs) != 1 || jobs[0].Dropped != year.Rows {
+		t.Errorf("the jobs were %+v", jobs)
+	}
+}

@@ -1,0 +1,73 @@
+package plan
+
+import (
+	"slices"
+
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// RawReason says why samples stay raw although a rule that drops them is due. The values appear in the status API.
+type RawReason string
+
+// The planner knows the first three reasons. Only a job that reads the files finds the others.
+const (
+	RawUnconfirmed   RawReason = "unconfirmed"
+	RawRepartitioned RawReason = "partitioning_changed"
+	RawQuarantined   RawReason = "quarantined"
+	RawHistograms    RawReason = "native_histograms"
+	RawDeltas        RawReason = "start_timestamps"
+	RawLate          RawReason = "late_samples"
+	RawResolution    RawReason = "resolution_changed"
+	RawInterleaved   RawReason = "interleaved"
+)
+
+// RawBytes has the approximate size of the samples that stay raw, by reason.
+type RawBytes map[RawReason]int64
+
+// Overdue describes samples of one partition and period that stay raw.
+type Overdue struct {
+	Tenant series.Tenant
+	Unit   Unit
+	Reason RawReason
+	Bytes  int64
+}
+
+// FindOverdue returns the raw samples that no job is going to replace. found returns what a job in State.NoOps has found, by its ID.
+func FindOverdue(in State, found func(jobID string) RawBytes) (all []Overdue) {
+	if !slices.ContainsFunc(in.Rules, func(r Rule) bool { return !r.KeepSamples }) {
+		return nil
+	}
+	p := newPlanner(in)
+	for _, sh := range p.partitions {
+		if sh.kind != manifest.Samples || !p.drops(sh.tenant) {
+			continue
+		}
+		for _, d := range p.periods(sh) {
+			for reason, bytes := range p.staysRaw(sh, d, found) {
+				all = append(all, Overdue{Tenant: sh.tenant, Unit: d.Unit, Reason: reason, Bytes: bytes})
+			}
+		}
+	}
+	return all
+}
+
+func (p *planner) staysRaw(sh *partitionFiles, d period, found func(jobID string) RawBytes) RawBytes {
+	if len(d.raw) == 0 {
+		return nil
+	}
+	j, due := p.dropJob(sh, d)
+	switch {
+	case !due:
+		return nil
+	case p.repartitioned(sh, d.Unit):
+		return RawBytes{RawRepartitioned: size(d.raw)}
+	case p.NoOps[j.ID()]:
+		return found(j.ID())
+	case slices.ContainsFunc(slices.Concat(j.FilesRead(), j.Compared), p.damaged):
+		return RawBytes{RawQuarantined: size(d.raw)}
+	case p.awaitsConfirmation(sh, d):
+		return RawBytes{RawUnconfirmed: size(d.raw)}
+	}
+	return nil
+}

@@ -1,0 +1,62 @@
+package retention
+
+import (
+	"slices"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// This file keeps estimates from deciding about a dense file of a year or more. Most of its bytes can be in a few months, so a
+// cutoff that assumes an even spread could expire several times too much. If the estimated cutoff of a size limit falls in one:
+//
+//	The file                                                  The cutoff
+//	has raw samples, and a copy fits beside the reserve       waits until the file is split into months
+//	has lost its first month, and the rest fits on the disk   waits until the file is rewritten, which measures the rest
+//	is in neither state, or no job can run                    advances to the end of the file's oldest retained month at most
+//
+// A cutoff beyond the file's end needs no estimate of it, so a rewrite that keeps failing cannot suspend a limit forever.
+
+// denseAt returns the extents of the dense long files that a cutoff would divide.
+func (all extents) denseAt(cutoff, sparseRows int64) extents {
+	files := make([]*manifest.File, len(all))
+	for i, e := range all {
+		files[i] = e.file
+	}
+	dense := plan.DenseLongFiles(files, sparseRows)
+	return slices.DeleteFunc(slices.Clone(all), func(e extent) bool {
+		return !dense[e.file.ID] || cutoff < e.from || cutoff >= e.file.MaxT
+	})
+}
+
+// needsMeasuring reports whether a dense long file is rewritten before a cutoff advances in it.
+func (e extent) needsMeasuring(disk diskRoom) bool {
+	canSplit := e.file.Kind == manifest.Samples && e.file.Size <= disk.spare
+	lostFirstMonth := e.from > endOfMonth(e.file.MinT)
+	return canSplit || lostFirstMonth && e.bytesAfter(noCutoff) <= disk.free
+}
+
+// endOfMonth returns the midnight that ends the month of a timestamp. Downsampling intervals end there too.
+func endOfMonth(t int64) int64 { return series.UnitOf(series.UnitMonth, series.Day(t)).End() }
+
+// cautiousCutoff returns how far a size limit may advance towards an estimated cutoff.
+func (d storedData) cautiousCutoff(estimate int64, disk diskRoom, jobsAreDue bool) int64 {
+	cutoff := estimate
+	for _, e := range d.extents.denseAt(estimate, d.sparseRows) {
+		if jobsAreDue && e.needsMeasuring(disk) {
+			cutoff = min(cutoff, e.from-1)
+		} else {
+			cutoff = min(cutoff, endOfMonth(e.from))
+		}
+	}
+	return cutoff
+}
+
+// bytesAtRisk returns what expires if a cutoff advances from one time to another. A dense long file counts as a whole.
+func (d storedData) bytesAtRisk(from, to int64) int64 {
+	if to <= from {
+		return 0
+	}
+	return d.extents.bytesAfter(from) - d.extents.bytesAfter(to) + d.extents.denseAt(to, d.sparseRows).bytesAfter(to)
+}

@@ -1,0 +1,64 @@
+package retention
+
+import (
+	"cmp"
+	"slices"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/series"
+)
+
+// OverdueRecord describes samples of a tenant that stay raw for one reason, although a rule that drops them is due.
+type OverdueRecord struct {
+	Tenant      string         `json:"tenant"`
+	Reason      plan.RawReason `json:"reason"`
+	Days        []string       `json:"days"`  // Ranges such as 2026-03-01..2026-04-30.
+	Bytes       int64          `json:"bytes"` // An estimate.
+	Explanation string         `json:"explanation"`
+	Remedy      string         `json:"remedy,omitempty"`
+	ID          string         `json:"id,omitempty"` // Set if a confirmation replaces them.
+}
+
+const importAgain = "if you still have the source, delete the affected series for these days and import them again"
+
+var rawReasons = map[plan.RawReason]struct{ explanation, remedy string }{
+	plan.RawUnconfirmed:   {"an earlier release left these periods partly raw, so replacing the samples needs a confirmation", ""},
+	plan.RawRepartitioned: {"the partitioning changed in these periods", ""},
+	plan.RawQuarantined:   {"a file of these periods is quarantined", "see HerringboneFilesDamaged in the runbook"},
+	plan.RawHistograms:    {"series with native histograms are not downsampled", "a retention rule can expire them sooner"},
+	plan.RawDeltas:        {"these series need their start timestamps, which aggregates do not have", "a retention rule can expire them sooner"},
+	plan.RawLate:          {"they arrived late or twice, inside existing aggregates, and PromQL ignores them", importAgain},
+	plan.RawResolution:    {"their series already have coarser aggregates than the rule makes, or several resolutions", "a rule for the coarser resolution with keep_finer: false replaces them"},
+	plan.RawInterleaved:   {"joining the existing aggregates would hide raw samples or another resolution between them", importAgain},
+}
+
+// OverdueRecords returns one record for each tenant and reason, sorted by both.
+func OverdueRecords(all []plan.Overdue) []OverdueRecord {
+	type key struct {
+		tenant series.Tenant
+		reason plan.RawReason
+	}
+	units, bytes := map[key][]plan.Unit{}, map[key]int64{}
+	for _, o := range all {
+		k := key{o.Tenant, o.Reason}
+		units[k] = append(units[k], o.Unit)
+		bytes[k] += o.Bytes
+	}
+	records := []OverdueRecord{}
+	for k := range units {
+		text := rawReasons[k.reason]
+		r := OverdueRecord{Tenant: string(k.tenant), Reason: k.reason, Bytes: bytes[k], Explanation: text.explanation, Remedy: text.remedy}
+		for _, u := range joinAdjacent(units[k]) {
+			r.Days = append(r.Days, u.String())
+		}
+		if k.reason == plan.RawUnconfirmed {
+			r.ID = ProtectionID(k.tenant)
+			r.Remedy = "herringbone retention confirm " + r.ID
+		}
+		records = append(records, r)
+	}
+	slices.SortFunc(records, func(a, b OverdueRecord) int {
+		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Reason, b.Reason))
+	})
+	return records
+}
