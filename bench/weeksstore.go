@@ -32,7 +32,7 @@ const shapeFile = "weeks.json"
 
 // openStore sets r.load to the samples in r.Store, or to those that it will get if it is new.
 func (r *weeksRun) openStore(recording *workload.Recording) error {
-	// The load ends two days ago, so that all of its days are closed.
+	// The load ends two days ago, so that all of it is old enough to be downsampled.
 	want := weeksShape{Recording: recording.String(), Hosts: r.Hosts, Days: r.Days, End: time.Now().UTC().Truncate(workload.Day).Add(-2 * workload.Day)}
 	path, stored := filepath.Join(r.Store, shapeFile), want
 	text, err := os.ReadFile(path)
@@ -68,8 +68,7 @@ func (r *weeksRun) inPhase(p workload.Peer, phase weeksPhase) workload.Peer {
 	if phase.downsampled {
 		resolution := model.Duration(r.Resolution)
 		name += "-" + resolution.String()
-		// The delay counts from the end of a file's period, which is this morning on the first day of a week, month or year.
-		p.Config += fmt.Sprintf("downsampling: [{resolution: %v, after: 1s, keep_samples: %v}]\n", resolution, phase.keepSamples)
+		p.Config += fmt.Sprintf("downsampling: [{resolution: %v, after: 1d, keep_samples: %v}]\n", resolution, phase.keepSamples)
 	}
 	p.InitialData = filepath.Join(r.Store, p.Name+"-"+name)
 	return p

@@ -220,7 +220,7 @@ compaction: {interval: 24h, level0_files: 2, level0_age: 0s, lateness: 0s, settl
 scrub: {rate: 0B}
 limits: {requests_in_flight: 1000}
 receive_relabel_configs: [{source_labels: [__name__], regex: nothing, action: drop}]
-downsampling: [{resolution: 5m, after: 1s}]
+downsampling: [{resolution: 5m, after: 1h}]
 `
 
 func newHandbook(t *testing.T) *handbook {

@@ -87,7 +87,7 @@ func (j *judged) query(expr string, from, to time.Time, step time.Duration) matr
 func TestStartTimestamps(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
-	n := newNode(t, calmConfig+"downsampling: [{resolution: 5m, after: 1s}]\n")
+	n := newNode(t, calmConfig+"downsampling: [{resolution: 5m, after: 1h}]\n")
 	n.args = append(n.args, "--enable-feature=promql-delayed-name-removal,use-start-timestamps")
 	n.startReady()
 	from := daysAgo(t, 3)

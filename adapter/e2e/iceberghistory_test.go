@@ -18,7 +18,7 @@ import (
 
 const icebergConfig = calmConfig + `
 retention: {max_share: 1}
-downsampling: [{resolution: 5m, after: 1s, match: '{__name__="temperature"}'}]
+downsampling: [{resolution: 5m, after: 1h, match: '{__name__="temperature"}'}]
 `
 
 // icebergHistory applies random operations to the default tenant. Values are integers, so that all sums are exact.
