@@ -43,14 +43,14 @@ type keyed struct {
 // has enough rows or where there are few, more of the calendar elsewhere. A series
 // with samples of several units is in several partitions.
 func (s *Store) partitions(m *head.Tenant) []partition {
-	keys, seen := s.byKey(m)
+	keys, unpartitioned, seen := s.byKey(m)
 	s.metrics.spread.scattered(s.log, s.now(), m.ID, seen)
 	today := series.Day(s.now().UnixMilli())
 	dropped := droppedUnits(s.catalog.Snapshot(), m.ID)
 	for enough := int64(enoughRows); ; enough *= 4 {
 		files := 0
 		for _, k := range keys {
-			k.cover(today, enough, dropped[k.key])
+			k.cover(today, enough, slices.Concat(dropped[k.key], unpartitioned))
 			files += len(k.units)
 		}
 		if files <= maxOldFiles || files <= fewDays*len(keys) || enough > math.MaxInt64/8 {
@@ -68,26 +68,45 @@ func (s *Store) partitions(m *head.Tenant) []partition {
 }
 
 // byKey sorts a memory's series by partition key, and says over how many days their
-// samples are spread.
-func (s *Store) byKey(m *head.Tenant) (keys []*keyed, seen spread) {
+// samples are spread. The days of the returned months have the empty key: see staysUnpartitioned.
+func (s *Store) byKey(m *head.Tenant) (keys []*keyed, unpartitioned []series.Unit, seen spread) {
 	template := s.template(m)
 	byKey := map[string]*keyed{}
-	all := map[int64]bool{}
-	for _, ms := range m.Ordered() {
-		key := template.Key(ms.Labels())
+	add := func(key string, ms *head.Chunks, days []int64) {
 		k := byKey[key]
 		if k == nil {
 			k = &keyed{key: key, rows: map[int64]int64{}}
 			byKey[key] = k
 			keys = append(keys, k)
 		}
-		days := ms.Days()
 		for _, d := range days {
 			k.rows[d] = 0
-			all[d] = true
 		}
 		k.series, k.days = append(k.series, ms), append(k.days, days)
+	}
+	all, months := map[int64]bool{}, map[series.Unit]bool{} // Whether each day and month stays unpartitioned.
+	isUnpartitioned := func(day int64) bool { return all[day] }
+	for _, ms := range m.Ordered() {
+		days := ms.Days()
+		for _, d := range days {
+			if _, known := all[d]; known {
+				continue
+			}
+			month := series.UnitOf(series.UnitMonth, d)
+			if _, known := months[month]; !known {
+				months[month] = len(template) > 0 && s.staysUnpartitioned(m.ID, month)
+				if months[month] {
+					unpartitioned = append(unpartitioned, month)
+				}
+			}
+			all[d] = months[month]
+		}
 		seen.see(ms, len(days))
+		if len(unpartitioned) > 0 && slices.ContainsFunc(days, isUnpartitioned) {
+			add("", ms, slices.DeleteFunc(slices.Clone(days), func(d int64) bool { return !isUnpartitioned(d) }))
+			days = slices.DeleteFunc(slices.Clone(days), isUnpartitioned)
+		}
+		add(template.Key(ms.Labels()), ms, days)
 	}
 	today := series.Day(s.now().UnixMilli())
 	for _, k := range keys {
@@ -96,7 +115,30 @@ func (s *Store) byKey(m *head.Tenant) (keys []*keyed, seen spread) {
 		}
 	}
 	seen.days = len(all)
-	return keys, seen
+	return keys, unpartitioned, seen
+}
+
+// staysUnpartitioned reports whether a past month has only files from the time when the tenant was too small for partitions. Imports
+// into it get none either, because the raw samples of a month with two partitionings are never dropped. Either answer is safe, since
+// queries read files of any partitioning.
+func (s *Store) staysUnpartitioned(t series.Tenant, month series.Unit) bool {
+	_, chosen := s.tuned().Templates[t]
+	if chosen || month.End() > s.now().UnixMilli()-series.DayMillis {
+		return false
+	}
+	snapshot, found := s.catalog.Snapshot(), false
+	for _, kind := range snapshot.Kinds(t) {
+		if kind == manifest.Exemplars {
+			continue
+		}
+		for _, f := range snapshot.Files(t, kind, month.First(), month.End()-1) {
+			if f.Partition != "" {
+				return false
+			}
+			found = true
+		}
+	}
+	return found
 }
 
 // template is how a memory's series are shared out. Unless a tenant has chosen tags, few series have one partition:
@@ -126,20 +168,22 @@ func (k *keyed) count(today int64) {
 		}
 		ms.Read(&samples, math.MinInt64, math.MaxInt64)
 		for _, t := range samples.Times {
-			k.rows[series.Day(t)]++
+			if rows, own := k.rows[series.Day(t)]; own { // Other days have another key.
+				k.rows[series.Day(t)] = rows + 1
+			}
 		}
 	}
 }
 
-// cover chooses the units. dropped are those of which only aggregates are left: a
+// cover chooses the units. apart are those of which only aggregates are left, or that stay unpartitioned: a
 // file has days of one of them, or of none, so that what is known of these days
 // stays known of whole files.
-func (k *keyed) cover(today, enough int64, dropped []series.Unit) {
+func (k *keyed) cover(today, enough int64, apart []series.Unit) {
 	if len(k.rows) <= fewDays {
 		enough = 0
 	}
 	k.units = series.Cover(k.rows, today, enough, func(u series.Unit) bool {
-		return !slices.ContainsFunc(dropped, func(o series.Unit) bool { return u.Overlaps(o) && !o.Contains(u) })
+		return !slices.ContainsFunc(apart, func(o series.Unit) bool { return u.Overlaps(o) && !o.Contains(u) })
 	})
 }
 
