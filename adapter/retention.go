@@ -89,7 +89,7 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 		fmt.Fprintf(w, "  Applies:\t%s\n  To apply now:\t%s\n", applies, p.Confirm)
 	}
 	for _, o := range s.Overdue {
-		fmt.Fprintf(w, "\nAbout %s of tenant %s is overdue for downsampling, and stays raw.\n", human.Bytes(o.Bytes), o.Tenant)
+		fmt.Fprintf(w, "\nAbout %s of tenant %s is overdue for downsampling, and stays as it is.\n", human.Bytes(o.Bytes), o.Tenant)
 		fmt.Fprintf(w, "  Days:\t%s\n  Reason:\t%s\n", strings.Join(o.Days, ", "), o.Explanation)
 		if o.Remedy != "" {
 			fmt.Fprintf(w, "  Remedy:\t%s\n", o.Remedy)

@@ -160,3 +160,30 @@ func TestRuleShrinksADenseYearWithoutRoomToSplit(t *testing.T) {
 		t.Errorf("the jobs were %+v", jobs)
 	}
 }
+
+func TestSplitWaitsForGarbageCollection(t *testing.T) {
+	y, year := newDenseYear(t)
+	y.remove(*y.rig.Add(year2025, plan.LevelFlushed, y.rig.Samples(year)))
+	y.restartWithRealJobs(func(o *Options) {
+		o.Levels.SparseRows, o.Rules = testSparseRows, []plan.Rule{dropRule(plan.WholeDay, nil)}
+		o.DiskSpace = func() (int64, int64, error) { return 3*year.Size - y.usedBytes(), 3 * year.Size, nil }
+	})
+	y.maintain(5)
+	if months := len(y.rig.Live(manifest.Aggregates(series.DayMillis))); months != 12 {
+		t.Errorf("the aggregates are in %d files", months)
+	}
+}
+
+func TestSizeCutoffStopsAfterOneUnmeasuredMonth(t *testing.T) {
+	y, year := newDenseYear(t)
+	y.must(y.catalog.Quarantine(t.Context(), year.ID, "test"))
+	y.restartWithRealJobs(func(o *Options) {
+		o.Levels.SparseRows, o.MaxExpireShare, o.SizeLimits = testSparseRows, 1, map[series.Tenant]int64{"default": year.Size / 2}
+	})
+	for range 3 {
+		y.must(y.Expire(t.Context(), y.now))
+	}
+	if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 32 {
+		t.Errorf("the history starts at %v", oldest)
+	}
+}

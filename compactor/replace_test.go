@@ -1,12 +1,16 @@
 package compactor
 
 import (
+	"fmt"
+	"math"
 	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
@@ -168,7 +172,7 @@ func TestFinerAggregatesAreReplacedOnlyWhenAccepted(t *testing.T) {
 		t.Fatalf("%d fine rows while the change waits", fine)
 	}
 	m.now = m.now.Add(24 * time.Hour)
-	m.compact(1, plan.RawHistograms)
+	m.compact(1, plan.RawInterleaved, plan.RawHistograms)
 	if fine, coarse := m.rows(5*time.Minute), m.rows(time.Hour); fine != 2 || coarse != 2 {
 		t.Errorf("%d fine and %d coarse rows, want fine ones only around the histogram", fine, coarse)
 	}
@@ -238,4 +242,72 @@ func TestYearOfAggregatesIsRewrittenWhole(t *testing.T) {
 	if len(raw) != 2 || len(hourly) != 1 || m.rows(5*time.Minute) > 0 {
 		t.Errorf("%d raw and %d hourly files, and %d fine rows", len(raw), len(hourly), m.rows(5*time.Minute))
 	}
+}
+
+func TestStartWithoutTheFlagKeepsEarlierDeltas(t *testing.T) {
+	m := newOldMonth(t)
+	m.restartWithRealJobs(func(o *Options) { o.Rules, o.UseStartTimestamps = []plan.Rule{dropRule(time.Hour, nil)}, true })
+	var deltas series.Samples
+	for i := range int64(10) {
+		deltas.AppendFloat(m.first+(i+1)*60_000, 5, m.first+i*60_000+1)
+	}
+	day := series.Day(m.first)
+	m.importAs(series.UnitDay, 1, []compacttest.Series{{Labels: compacttest.ParseLabels("delta"), Samples: &deltas}}, day, day+1)
+	m.write("m", 0, time.Hour)
+	m.compact(10, plan.RawDeltas)
+	m.setRules(dropRule(time.Hour, nil))
+	m.compact(10, plan.RawDeltas)
+}
+
+func TestSmallBackfillWaitsBeforeItRewritesAggregates(t *testing.T) {
+	m := newOldMonth(t, dropRule(5*time.Minute, nil))
+	m.writeAs("m", "m", series.UnitMonth, 0, 700*time.Hour)
+	m.compact(0)
+	m.write("n", 0, time.Minute)
+	m.compact(1)
+	m.now = m.now.Add(m.opts.Levels.LateAge)
+	m.compact(0)
+}
+
+// A tenant gets partitions once it has over 1,000 series. The months that it already has must not get a second partitioning.
+func TestLargerSecondSourceIsDownsampled(t *testing.T) {
+	m := newOldMonth(t, dropRule(time.Hour, nil))
+	var written int64
+	for _, source := range []struct {
+		series int
+		days   []int64
+	}{{1, []int64{31, 32}}, {1001, []int64{0, 1, 2, 3, 31, 32, 33, 34, 35, 60}}} {
+		var batch series.Batch
+		for i := range source.series {
+			for _, day := range source.days {
+				key := series.AppendKeyLabel(series.AppendKeyLabel(nil, "__name__", "m"), "i", fmt.Sprint(source.series+i))
+				batch.Entries = append(batch.Entries, series.Entry{Key: key, Samples: 1})
+				batch.Samples = append(batch.Samples, series.Sample{T: m.first + day*series.DayMillis + 1, V: 1})
+				written++
+			}
+		}
+		_, err := m.store.Append(t.Context(), "default", &batch)
+		m.must(err)
+		m.must(m.store.Flush(t.Context()))
+		for _, f := range m.rig.Live(manifest.Samples) { // The store has the real clock.
+			m.now = time.UnixMilli(max(m.now.UnixMilli(), f.Created))
+		}
+		m.compact(0)
+	}
+	if stored := m.storedFloats("m"); stored != written {
+		t.Errorf("%d of %d samples are stored", stored, written)
+	}
+}
+
+func TestSampleBehindAStalenessMarkerStaysIgnored(t *testing.T) {
+	m := newOldMonth(t, dropRule(time.Hour, nil))
+	write := func(values ...float64) {
+		s := scrape(m.r, []string{"m"}, m.first+1, 60_000, int64(len(values)))
+		s[0].Samples.Values = values
+		m.importAs(series.UnitDay, 1, s, series.Day(m.first), series.Day(m.first)+1)
+	}
+	write(math.Float64frombits(value.StaleNaN))
+	m.compact(0)
+	write(1, 2)
+	m.compact(2, plan.RawInterleaved)
 }

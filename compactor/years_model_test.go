@@ -50,7 +50,7 @@ func TestThreeYearsModel(t *testing.T) {
 			t.Parallel()
 			w := newYearsWorld(t)
 			rulesFrom := 0
-			if world%3 == 2 { // Long files form before there is a rule.
+			if w.r.IntN(3) == 0 { // Long files form before there is a rule.
 				w.limit, rulesFrom = 1<<30, 12+w.r.IntN(24)
 			}
 			for month := range 36 {

@@ -118,7 +118,8 @@ func unitContaining(units []plan.Unit, t int64) plan.Unit {
 }
 
 // spareUnaffectedUnits leaves the raw files of a unit in place if none of its series has or may get aggregates in their stead.
-// A late sample would otherwise rewrite a month of histograms, or of series that no rule matches.
+// Replacing a finer resolution then copies no histograms. In a large partition, whose raw days are not merged, a late sample
+// copies only its own day.
 func (w *task) spareUnaffectedUnits(sources []*source) error {
 	units := w.job.RawUnits()
 	if !rewritesAggregates(w.job) || len(units) == 0 {
@@ -216,7 +217,7 @@ func (d *dropper) aggregate(s seriesParts, instead int64) (downsamplers, error) 
 	}
 	down := slices.Concat(d.alone, d.beside)
 	before := d.w.rows.clone()
-	check := rawCheck{useStarts: d.w.job.UseStartTimestamps}
+	check := newRawCheck(d.w.job)
 	err := d.m.stream(slices.Clone(s.raw), func(samples *series.Samples) error {
 		check.add(samples)
 		down.add(samples)

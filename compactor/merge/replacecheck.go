@@ -31,6 +31,9 @@ type seriesFacts struct {
 	splitsTarget bool
 	// splitsStored means that even at their own resolutions, rows from several files would hide something if they were in one.
 	splitsStored bool
+	// behindMarker means that a raw sample is inside a row that has only a staleness marker. A joined row may not cover that time,
+	// and queries would stop ignoring the sample.
+	behindMarker bool
 }
 
 // verdict is what becomes of a series.
@@ -53,11 +56,13 @@ func decide(f seriesFacts) verdict {
 		v.staysRaw = plan.RawResolution
 	case f.outside == 0 && !f.onlyRaw:
 		v.staysRaw = plan.RawLate
+	case f.behindMarker:
+		v.staysRaw = plan.RawInterleaved
 	default:
 		v.replace = true
 		return v
 	}
-	if f.target == 0 || f.splitsTarget { // A joined row would hide the raw sample from queries.
+	if f.target == 0 || f.splitsTarget || f.behindMarker { // Joining rows would change which raw samples queries see.
 		v.resolution, v.unsafe = 0, f.splitsStored
 	}
 	return v
@@ -123,26 +128,32 @@ func (w *task) checkSeries(sources []*source) error {
 		}
 		switch v := decide(facts); {
 		case v.unsafe:
-			w.idle, w.staysRaw = true, plan.RawBytes{plan.RawInterleaved: rawSize(sources)}
+			w.idle, w.staysRaw = true, plan.RawBytes{plan.RawInterleaved: w.job.ReplaceableBytes()}
 			return nil
 		case v.replace, facts.finer && v.resolution != 0:
 			w.idle = false
-		case v.staysRaw != "":
-			for _, p := range s.raw {
-				w.staysRaw[v.staysRaw] += int64(math.Ceil(float64(p.Size) * float64(p.ref.Rows) / float64(p.Rows)))
-			}
+		default:
+			w.countOverdue(s, v)
 		}
 	}
 	return nil
 }
 
-func rawSize(sources []*source) (bytes int64) {
-	for _, s := range sources {
-		if s.Kind == manifest.Samples {
-			bytes += s.Size
+// countOverdue adds a series that does not change to w.staysRaw.
+func (w *task) countOverdue(s seriesParts, v verdict) {
+	count := func(reason plan.RawReason, parts []part) {
+		for _, p := range parts {
+			w.staysRaw[reason] += int64(math.Ceil(float64(p.Size) * float64(p.ref.Rows) / float64(p.Rows)))
 		}
 	}
-	return bytes
+	if v.staysRaw != "" {
+		count(v.staysRaw, s.raw)
+	}
+	for resolution, parts := range s.dropped {
+		if v.resolution == 0 && plan.FinalResolution(w.job.Rules, s.labels, resolution) > resolution {
+			count(plan.RawInterleaved, parts)
+		}
+	}
 }
 
 // seriesParts are the parts of one series. Aggregates are grouped by resolution.
@@ -237,11 +248,16 @@ func (m *merger) factsOf(s seriesParts, stored *storedRows) (seriesFacts, error)
 // compareWithRows adds the facts that depend on all raw samples.
 func (m *merger) compareWithRows(f *seriesFacts, raw []part, rows *aggregate.Buckets) error {
 	defer m.w.rows.restore(m.w.rows.clone())
-	check, cursor := rawCheck{useStarts: m.w.job.UseStartTimestamps}, rowCursor{rows: rows}
+	check, cursor := newRawCheck(m.w.job), rowCursor{rows: rows}
 	err := m.stream(slices.Clone(raw), func(samples *series.Samples) error {
 		check.add(samples)
 		for run, inside := range cursor.runs(samples) {
 			if inside {
+				if rows.Counts[cursor.next] == 0 && countReal(run.Values) > 0 {
+					from, to := rows.Range(rows.Ends[cursor.next], rows.Ends[cursor.next])
+					f.behindMarker = true
+					f.splitsStored = f.splitsStored || to-from > 1
+				}
 				continue
 			}
 			f.outside += run.Len()
@@ -307,6 +323,12 @@ type rawCheck struct {
 	useStarts  bool
 	histograms bool
 	resets     aggregate.StartResets
+}
+
+// newRawCheck always considers start timestamps in a period that was replaced before. Its deltas may have been kept on purpose, and one
+// start without their feature flag must not replace them throughout the history.
+func newRawCheck(j *plan.Job) rawCheck {
+	return rawCheck{useStarts: j.UseStartTimestamps || rewritesAggregates(j)}
 }
 
 // add examines the next samples of the series.

@@ -43,7 +43,7 @@ func (p *planner) downsample(sh *partitionFiles) {
 // addDownsample plans a Downsample job, or first splits its unit if that is long and dense.
 func (p *planner) addDownsample(sh *partitionFiles, j Job) {
 	if raw := j.FilesRead(); p.canSplit(sh, raw) && isDense(raw, p.Levels.SparseRows) {
-		p.splitFor(j, raw)
+		p.splitFor(sh, j, raw)
 		return
 	}
 	p.addIfFree(j)

@@ -111,7 +111,7 @@ func (p *planner) splitLongFiles(sh *partitionFiles) {
 		return
 	}
 	for _, f := range sh.files {
-		if !isLong(f) || !p.free(f) || !p.canSplit(sh, []*manifest.File{f}) {
+		if !isLong(f) || !p.free(f) || !p.splitFits(sh, f, 0) {
 			continue
 		}
 		u := UnitOfFile(f)
@@ -135,24 +135,28 @@ func (p *planner) partlyExpired(f *manifest.File) bool {
 	})
 }
 
-// canSplit reports whether some files include long ones, and copies of the dense ones fit beside the disk's reserve. Without that
-// room, a rule works on the whole unit instead, so that it can still shrink a store whose disk is nearly full.
+// canSplit reports whether some files include long ones, and there is room to split them once garbage has been collected.
+// Otherwise a rule works on the whole unit, so that it can still shrink a store whose disk is nearly full.
 func (p *planner) canSplit(sh *partitionFiles, files []*manifest.File) bool {
-	dense := slices.DeleteFunc(slices.Clone(files), func(f *manifest.File) bool { return !sh.denseLong[f.ID] })
-	fits := len(dense) == 0 || p.SpareDiskBytes == nil || size(dense) <= *p.SpareDiskBytes
-	return fits && slices.ContainsFunc(files, isLong)
+	lacksRoom := func(f *manifest.File) bool { return !p.splitFits(sh, f, p.GarbageBytes) }
+	return slices.ContainsFunc(files, isLong) && !slices.ContainsFunc(files, lacksRoom)
+}
+
+// splitFits reports whether a file is sparse, or a copy fits beside the disk's reserve after some bytes have been freed.
+func (p *planner) splitFits(sh *partitionFiles, f *manifest.File, freed int64) bool {
+	return !sh.denseLong[f.ID] || p.SpareDiskBytes == nil || f.Size-freed <= *p.SpareDiskBytes
 }
 
 // splitFor splits the long ones of some files instead of running a job on them. A dry run comes first, so that a rule does not
 // rewrite years in which it matches nothing.
-func (p *planner) splitFor(j Job, files []*manifest.File) {
+func (p *planner) splitFor(sh *partitionFiles, j Job, files []*manifest.File) {
 	if !p.Effective[j.ID()] {
 		j.DryRun = true
 		p.addIfFree(j)
 		return
 	}
 	for _, f := range files {
-		if isLong(f) {
+		if isLong(f) && p.splitFits(sh, f, 0) {
 			split := splitJob(f, whySplitForRule)
 			split.FreesSpace = j.FreesSpace
 			p.addIfFree(split)

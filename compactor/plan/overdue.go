@@ -33,7 +33,7 @@ type Overdue struct {
 	Bytes  int64
 }
 
-// FindOverdue returns the raw samples that no job is going to replace. found returns what a job in State.NoOps has found, by its ID.
+// FindOverdue returns the raw samples and finer aggregates that no job is going to replace. found returns what a job in State.NoOps has found, by its ID.
 func FindOverdue(in State, found func(jobID string) RawBytes) (all []Overdue) {
 	if !slices.ContainsFunc(in.Rules, func(r Rule) bool { return !r.KeepSamples }) {
 		return nil
@@ -53,19 +53,16 @@ func FindOverdue(in State, found func(jobID string) RawBytes) (all []Overdue) {
 }
 
 func (p *planner) staysRaw(sh *partitionFiles, d period, found func(jobID string) RawBytes) RawBytes {
-	if len(d.raw) == 0 {
-		return nil
-	}
 	j, due := p.dropJob(sh, d)
 	switch {
 	case !due:
 		return nil
 	case p.repartitioned(sh, d.Unit):
-		return RawBytes{RawRepartitioned: size(d.raw)}
+		return RawBytes{RawRepartitioned: j.ReplaceableBytes()}
 	case p.NoOps[j.ID()]:
 		return found(j.ID())
 	case slices.ContainsFunc(slices.Concat(j.FilesRead(), j.Compared), p.damaged):
-		return RawBytes{RawQuarantined: size(d.raw)}
+		return RawBytes{RawQuarantined: j.ReplaceableBytes()}
 	case p.awaitsConfirmation(sh, d):
 		return RawBytes{RawUnconfirmed: size(d.raw)}
 	}

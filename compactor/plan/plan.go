@@ -171,6 +171,8 @@ type State struct {
 	Measure map[string]bool
 	// SpareDiskBytes is the free space of a local disk beyond its reserve. nil means no limit.
 	SpareDiskBytes *int64
+	// GarbageBytes is the size of the files that await deletion. It is needed only if a long file exceeds SpareDiskBytes.
+	GarbageBytes int64
 }
 
 // planner is a plan that is being made.

@@ -114,8 +114,7 @@ func (p *planner) awaitsConfirmation(sh *partitionFiles, d period) bool {
 	return p.Protected != nil && len(d.dropped) > 0 && slices.ContainsFunc(d.raw, p.Protected)
 }
 
-// replace plans a replacement, or what has to come first. Unless space is short, it waits until the raw files have been unchanged
-// for Levels.Settle, so that an import does not rewrite the aggregates with every flush.
+// replace plans a replacement, or what has to come first. It does not wait if space is short.
 func (p *planner) replace(sh *partitionFiles, d period, j Job) {
 	if slices.ContainsFunc(slices.Concat(j.FilesRead(), j.Compared), p.unavailable) {
 		return
@@ -127,7 +126,7 @@ func (p *planner) replace(sh *partitionFiles, d period, j Job) {
 		return
 	case mayDrop && p.canSplit(sh, d.raw):
 		j.FreesSpace = urgent
-		p.splitFor(j, d.raw)
+		p.splitFor(sh, j, d.raw)
 		return
 	case len(d.dropped) == 0: // Other resolutions are made of the raw samples while those are complete.
 		others := slices.DeleteFunc(p.due(sh, d.Unit), func(r *Rule) bool { return slices.Contains(j.Rules, r) })
@@ -137,10 +136,26 @@ func (p *planner) replace(sh *partitionFiles, d period, j Job) {
 			return
 		}
 	}
-	isRecent := func(f *manifest.File) bool { return !p.aged(f.Created, p.Levels.Settle) }
-	if mayDrop && (urgent || !slices.ContainsFunc(d.raw, isRecent)) {
+	if mayDrop && (urgent || p.worthReplacing(d, j)) {
 		p.addIfFree(j)
 	}
+}
+
+// worthReplacing reports whether the raw files have been unchanged for Levels.Settle. Like a merge, it also lets a small amount
+// of late data wait, so that recurring backfills do not rewrite the period each time.
+func (p *planner) worthReplacing(d period, j Job) bool {
+	if slices.ContainsFunc(d.raw, func(f *manifest.File) bool { return !p.aged(f.Created, p.Levels.Settle) }) {
+		return false
+	}
+	if len(d.dropped) == 0 || j.HasFinerInputs() {
+		return true
+	}
+	var rewrittenAt int64 // A catalog version.
+	for _, f := range d.dropped {
+		rewrittenAt = max(rewrittenAt, f.Clean)
+	}
+	late := slices.DeleteFunc(slices.Clone(d.raw), func(f *manifest.File) bool { return f.Seq <= rewrittenAt })
+	return len(late) == 0 || p.late(late, j.FilesRead())
 }
 
 // replaceFirst plans the replacements of a tenant that needs space ahead of the merges of the same files.
@@ -199,6 +214,16 @@ func FinalResolution(rules []*Rule, ls labels.Labels, resolution int64) int64 {
 // HasFinerInputs reports whether the job's rules supersede any of its inputs.
 func (j *Job) HasFinerInputs() bool {
 	return slices.ContainsFunc(j.Inputs, func(in Input) bool { return Supersede(j.Rules, in.Kind) })
+}
+
+// ReplaceableBytes returns the size of the job's raw and superseded inputs.
+func (j *Job) ReplaceableBytes() (bytes int64) {
+	for _, in := range j.Inputs {
+		if in.Kind == manifest.Samples || Supersede(j.Rules, in.Kind) {
+			bytes += in.Size
+		}
+	}
+	return bytes
 }
 
 // RawUnits returns the disjoint units that contain the job's raw inputs. Samples that stay raw stay in these units, so a replacement

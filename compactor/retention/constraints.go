@@ -17,7 +17,8 @@ type Constraints struct {
 
 	tuned    *tunable
 	accepted *allSettings
-	disk     diskRoom
+
+	spareBytes, garbageBytes int64 // See plan.State.
 }
 
 // Constraints reads the accepted settings, and measures their size limits in a snapshot.
@@ -34,7 +35,15 @@ func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot) (Constr
 	if err != nil {
 		return Constraints{}, err
 	}
-	return Constraints{Limits: limits, tuned: tuned, accepted: accepted.allSettings, disk: m.diskRoom(accepted.Sizes[WholeStore])}, nil
+	c := Constraints{Limits: limits, tuned: tuned, accepted: accepted.allSettings, spareBytes: m.spareBytes(accepted.Sizes[WholeStore])}
+	for f := range s.All() {
+		if f.Size > c.spareBytes { // Otherwise no split depends on the garbage, which costs a query.
+			garbage, err := garbageBytes(ctx, m.opts.Catalog, m.now())
+			c.garbageBytes = garbage[WholeStore]
+			return c, err
+		}
+	}
+	return c, nil
 }
 
 // Apply adds the constraints to the planner's input, in which Quarantined must already be set.
@@ -45,7 +54,8 @@ func (c Constraints) Apply(state *plan.State) {
 	for t, configured := range c.tuned.configured.Downsampling {
 		state.DropsWait[t] = c.tuned.RetentionDelay > 0 && configured.Rules.String() != c.accepted.of(t).Rules.String()
 	}
-	state.Protected, state.SpareDiskBytes, state.Measure = c.accepted.Protected.covers, &c.disk.spare, c.filesToMeasure()
+	state.Protected, state.SpareDiskBytes, state.Measure = c.accepted.Protected.covers, &c.spareBytes, c.filesToMeasure()
+	state.GarbageBytes = c.garbageBytes
 	c.Limits.constrain(state)
 }
 
@@ -58,7 +68,7 @@ func (c Constraints) filesToMeasure() map[string]bool {
 		}
 		estimate := q.extents.cutoff(percentOf(q.limit, retainedPercent))
 		for _, e := range q.extents.denseAt(estimate, c.tuned.SparseRows) {
-			ids[e.file.ID] = e.needsMeasuring(c.disk)
+			ids[e.file.ID] = e.needsMeasuring(c.spareBytes)
 		}
 	}
 	return ids

@@ -13,8 +13,8 @@ import (
 //
 //	The file                                                  The cutoff
 //	has raw samples, and a copy fits beside the reserve       waits until the file is split into months
-//	has lost its first month, and the rest fits on the disk   waits until the file is rewritten, which measures the rest
-//	is in neither state, or no job can run                    advances to the end of the file's oldest retained month at most
+//	has lost its first month                                  waits until the file is rewritten, which measures the rest
+//	is in neither state, or no job can run                    advances to the end of the file's first month at most
 //
 // A cutoff beyond the file's end needs no estimate of it, so a rewrite that keeps failing cannot suspend a limit forever.
 
@@ -31,23 +31,23 @@ func (all extents) denseAt(cutoff, sparseRows int64) extents {
 }
 
 // needsMeasuring reports whether a dense long file is rewritten before a cutoff advances in it.
-func (e extent) needsMeasuring(disk diskRoom) bool {
-	canSplit := e.file.Kind == manifest.Samples && e.file.Size <= disk.spare
+func (e extent) needsMeasuring(spareBytes int64) bool {
+	canSplit := e.file.Kind == manifest.Samples && e.file.Size <= spareBytes
 	lostFirstMonth := e.from > endOfMonth(e.file.MinT)
-	return canSplit || lostFirstMonth && e.bytesAfter(noCutoff) <= disk.free
+	return canSplit || lostFirstMonth
 }
 
 // endOfMonth returns the midnight that ends the month of a timestamp. Downsampling intervals end there too.
 func endOfMonth(t int64) int64 { return series.UnitOf(series.UnitMonth, series.Day(t)).End() }
 
 // cautiousCutoff returns how far a size limit may advance towards an estimated cutoff.
-func (d storedData) cautiousCutoff(estimate int64, disk diskRoom, jobsAreDue bool) int64 {
+func (d storedData) cautiousCutoff(estimate int64, spareBytes int64, jobsAreDue bool) int64 {
 	cutoff := estimate
 	for _, e := range d.extents.denseAt(estimate, d.sparseRows) {
-		if jobsAreDue && e.needsMeasuring(disk) {
+		if jobsAreDue && e.needsMeasuring(spareBytes) {
 			cutoff = min(cutoff, e.from-1)
 		} else {
-			cutoff = min(cutoff, endOfMonth(e.from))
+			cutoff = min(cutoff, endOfMonth(e.file.MinT))
 		}
 	}
 	return cutoff

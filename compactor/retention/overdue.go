@@ -19,17 +19,15 @@ type OverdueRecord struct {
 	ID          string         `json:"id,omitempty"` // Set if a confirmation replaces them.
 }
 
-const importAgain = "if you still have the source, delete the affected series for these days and import them again"
-
 var rawReasons = map[plan.RawReason]struct{ explanation, remedy string }{
 	plan.RawUnconfirmed:   {"an earlier release left these periods partly raw, so replacing the samples needs a confirmation", ""},
 	plan.RawRepartitioned: {"the partitioning changed in these periods", ""},
 	plan.RawQuarantined:   {"a file of these periods is quarantined", "see HerringboneFilesDamaged in the runbook"},
 	plan.RawHistograms:    {"series with native histograms are not downsampled", "a retention rule can expire them sooner"},
 	plan.RawDeltas:        {"these series need their start timestamps, which aggregates do not have", "a retention rule can expire them sooner"},
-	plan.RawLate:          {"they arrived late or twice, inside existing aggregates, and PromQL ignores them", importAgain},
+	plan.RawLate:          {"they arrived late or twice, inside existing aggregates, and PromQL ignores them", "none for duplicates; for samples that are often this late, raise the rule's after setting"},
 	plan.RawResolution:    {"their series already have coarser aggregates than the rule makes, or several resolutions", "a rule for the coarser resolution with keep_finer: false replaces them"},
-	plan.RawInterleaved:   {"joining the existing aggregates would hide raw samples or another resolution between them", importAgain},
+	plan.RawInterleaved:   {"joining the existing aggregates would change which samples queries see", ""},
 }
 
 // OverdueRecords returns one record for each tenant and reason, sorted by both.

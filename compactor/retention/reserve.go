@@ -18,17 +18,14 @@ func reserve(diskBytes, storeLimit int64) int64 {
 	return min(diskBytes/10, cmp.Or(storeLimit/5, diskBytes))
 }
 
-// diskRoom has the free bytes of the disk, and those beyond its reserve.
-type diskRoom struct{ free, spare int64 }
-
-// diskRoom is unlimited for an object store. If the disk has failed, writes report it.
-func (m *Manager) diskRoom(storeLimit int64) diskRoom {
+// spareBytes returns the free space beyond the reserve. It is unlimited for an object store. If the disk has failed, writes report it.
+func (m *Manager) spareBytes(storeLimit int64) int64 {
 	if m.opts.DiskSpace != nil {
 		if free, total, err := m.opts.DiskSpace(); err == nil {
-			return diskRoom{free: free, spare: free - reserve(total, storeLimit)}
+			return free - reserve(total, storeLimit)
 		}
 	}
-	return diskRoom{free: math.MaxInt64, spare: math.MaxInt64}
+	return math.MaxInt64
 }
 
 // warnIfDiskIsSmaller logs once for each limit of the store that the local disk cannot hold.

@@ -125,7 +125,7 @@ func (r *retentionRun) applyLimit(ctx context.Context, scope series.Tenant) erro
 			r.manager.opts.WakeCompaction()
 			cutoff = data.sizeCutoff(l.Bytes, forcedPercent)
 		}
-		cutoff = data.cautiousCutoff(cutoff, r.manager.diskRoom(r.accepted[WholeStore].Size), due)
+		cutoff = data.cautiousCutoff(cutoff, r.manager.spareBytes(r.accepted[WholeStore].Size), due)
 	}
 	if cutoff > l.Cutoff && cutoff >= data.extents.oldest() {
 		l.Cutoff, l.MovedAt = cutoff, r.now.UnixMilli()
