@@ -229,7 +229,11 @@ func (r *sizeRun) addAggregates(ctx context.Context) error {
 		if err := errors.Join(s.Reload(ctx, s.Peer.Config+sizeAggregates), s.Compact(ctx)); err != nil {
 			return 0, err
 		}
-		return r.bytesPerSample(ctx, s, "aggregates-5m", 0)
+		size, err := r.bytesPerSample(ctx, s, "aggregates-5m", 0)
+		if err == nil && size == 0 {
+			err = errors.New("compaction wrote no aggregates")
+		}
+		return size, err
 	})
 }
 

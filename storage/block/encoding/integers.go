@@ -182,17 +182,20 @@ func alignedBase(values []int64) int64 {
 	return forward
 }
 
-// repeatsJitter reports whether the timestamps of a page are unevenly spaced, and at least half of them are in series that
-// start at the same time as an earlier one. That is the case for series of one scrape target. seen is working memory.
-func repeatsJitter(times []int64, seen map[int64]struct{}) bool {
-	jitter := false
-	for i := 2; i < len(times) && !jitter; i++ {
+// hasJitter reports whether any series in a page has unevenly spaced timestamps.
+func hasJitter(times []int64) bool {
+	for i := 2; i < len(times); i++ {
 		a, b := times[i-1]-times[i-2], times[i]-times[i-1]
-		jitter = a != b && a > 0 && b > 0
+		if a != b && a > 0 && b > 0 {
+			return true
+		}
 	}
-	if !jitter {
-		return false
-	}
+	return false
+}
+
+// repeatsStarts reports whether at least half of the timestamps of a page are in series that start at the same time as an
+// earlier one. That is the case for series of one scrape target. seen is working memory.
+func repeatsStarts(times []int64, seen map[int64]struct{}) bool {
 	clear(seen)
 	repeated, again := 0, false
 	for i, t := range times {

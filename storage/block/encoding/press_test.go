@@ -57,3 +57,19 @@ func TestGapsAndStartsOfLongSeriesWidenFewValues(t *testing.T) {
 		t.Errorf("%d timestamps take %d bytes, want about one each", len(times), n)
 	}
 }
+
+func TestEvenTimestampsStayPacked(t *testing.T) {
+	p, err := TakePress(PressOptions{Dense: true, Thorough: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Release()
+	p.levels = nil
+	times := make([]int64, 8000)
+	for i := range times {
+		times[i] = int64(i%288) * 300_000
+	}
+	if got, want := p.packInts(times, true).RawSize, len(AppendDelta(nil, times)); got != want {
+		t.Errorf("the page decompresses to %d bytes, want %d", got, want)
+	}
+}
