@@ -130,7 +130,7 @@ func (s *kubeStack) checkMonitoring() {
 func (s *kubeStack) checkSamples() {
 	s.t.Helper()
 	now := time.Now()
-	query := fmt.Sprintf(`{job="source"}[%dms]`, now.Sub(s.since).Milliseconds())
+	query := fmt.Sprintf(`{job="source",instance=%q}[%dms]`, s.address, now.Sub(s.since).Milliseconds()) // Not the results of our rules.
 	s.guide.until("all samples", func() error {
 		want, err := s.query(query, now)
 		if err != nil {
