@@ -2,7 +2,9 @@ package compactor
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -180,10 +182,59 @@ func TestSizeCutoffStopsAfterOneUnmeasuredMonth(t *testing.T) {
 	y.restartWithRealJobs(func(o *Options) {
 		o.Levels.SparseRows, o.MaxExpireShare, o.SizeLimits = testSparseRows, 1, map[series.Tenant]int64{"default": year.Size / 2}
 	})
-	for range 3 {
-		y.must(y.Expire(t.Context(), y.now))
+	y.must(y.Expire(t.Context(), y.now))
+	for range 2 {
+		if err := y.Expire(t.Context(), y.now); err == nil || !strings.Contains(err.Error(), year.Name) {
+			t.Errorf("the error does not name the file: %v", err)
+		}
 	}
 	if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 32 {
 		t.Errorf("the history starts at %v", oldest)
+	}
+}
+
+func TestNothingExpiresWhileASplitLacksRoom(t *testing.T) {
+	y, year := newDenseYear(t)
+	y.remove(*y.rig.Add(year2025, plan.LevelFlushed, y.rig.Samples(year)))
+	y.restartWithRealJobs(func(o *Options) {
+		o.Levels.SparseRows, o.Rules = testSparseRows, []plan.Rule{dropRule(plan.WholeDay, nil)}
+		o.MaxExpireShare, o.SizeLimits = 1, map[series.Tenant]int64{"default": year.Size * 100 / 87}
+		o.DiskSpace = func() (int64, int64, error) { return 3*year.Size - y.usedBytes(), 3 * year.Size, nil }
+	})
+	for range 3 {
+		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
+	}
+	if stored := (&downsamplingWorld{testNode: y}).stored(); stored != year.Rows || len(y.rig.Live(manifest.Samples)) > 0 {
+		t.Errorf("%d of %d samples are stored, with %d raw files", stored, year.Rows, len(y.rig.Live(manifest.Samples)))
+	}
+}
+
+func TestImportBesideLongFilesStaysUnpartitioned(t *testing.T) {
+	const march = 60 * series.DayMillis
+	inYear := func(kind manifest.Kind, partition string, from, to int64) func(*manifest.File) {
+		return func(f *manifest.File) {
+			f.Kind, f.SamplesDropped, f.Partition = kind, kind != manifest.Samples, partition
+			f.Day, f.Days, f.MinT, f.MaxT = year2025.Day, year2025.Days, year2025.First()+from, year2025.First()+to
+		}
+	}
+	for name, files := range map[string][]func(*manifest.File){
+		"a year of aggregates that starts later": {inYear(manifest.Aggregates(hourMillis), "", 4*march, 5*march)},
+		"a sparse partitioned year around it":    {inYear(manifest.Samples, "", march, march), inYear(manifest.Samples, "__name__~8=0", 0, 4*march)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newOldMonth(t)
+			m.add(files...)
+			var batch series.Batch
+			for i := range 1001 {
+				batch.Entries = append(batch.Entries, series.Entry{Key: series.AppendKeyLabel(nil, "__name__", fmt.Sprint("m", i)), Samples: 1})
+				batch.Samples = append(batch.Samples, series.Sample{T: m.first + march})
+			}
+			_, err := m.store.Append(t.Context(), "default", &batch)
+			m.must(err)
+			m.must(m.store.Flush(t.Context()))
+			if !slices.ContainsFunc(m.rig.Live(manifest.Samples), func(f *manifest.File) bool { return f.Series == 1001 && f.Partition == "" }) {
+				t.Error("the import has partitions")
+			}
+		})
 	}
 }

@@ -131,11 +131,20 @@ func (s *Store) staysUnpartitioned(t series.Tenant, month series.Unit) bool {
 		if kind == manifest.Exemplars {
 			continue
 		}
-		for _, f := range snapshot.Files(t, kind, month.First(), month.End()-1) {
-			if f.Partition != "" {
+		minT, maxT := month.First(), month.End()-1
+		if kind != manifest.Samples { // A long file of aggregates is never split, so it claims even the months in which it has no rows.
+			minT, maxT = math.MinInt64, math.MaxInt64
+		}
+		for _, f := range snapshot.Files(t, kind, minT, maxT) {
+			unit := series.Unit{Day: f.Day, Days: f.Days}
+			isDerived := kind != manifest.Samples && !f.SamplesDropped
+			switch {
+			case isDerived || !unit.Overlaps(month):
+			case f.Partition == "":
+				found = true
+			case month.Contains(unit): // A longer file may have no samples in this month, and is split before any are dropped.
 				return false
 			}
-			found = true
 		}
 	}
 	return found

@@ -138,7 +138,11 @@ func (p *planner) partlyExpired(f *manifest.File) bool {
 // canSplit reports whether some files include long ones, and there is room to split them once garbage has been collected.
 // Otherwise a rule works on the whole unit, so that it can still shrink a store whose disk is nearly full.
 func (p *planner) canSplit(sh *partitionFiles, files []*manifest.File) bool {
-	lacksRoom := func(f *manifest.File) bool { return !p.splitFits(sh, f, p.GarbageBytes) }
+	freed := p.GarbageBytes
+	if p.needsSpace(sh.tenant) { // Without a job, the size limit would expire samples during the wait.
+		freed = 0
+	}
+	lacksRoom := func(f *manifest.File) bool { return !p.splitFits(sh, f, freed) }
 	return slices.ContainsFunc(files, isLong) && !slices.ContainsFunc(files, lacksRoom)
 }
 

@@ -45,11 +45,21 @@ func FindOverdue(in State, found func(jobID string) RawBytes) (all []Overdue) {
 		}
 		for _, d := range p.periods(sh) {
 			for reason, bytes := range p.staysRaw(sh, d, found) {
-				all = append(all, Overdue{Tenant: sh.tenant, Unit: d.Unit, Reason: reason, Bytes: bytes})
+				all = append(all, Overdue{Tenant: sh.tenant, Unit: d.overdueDays(), Reason: reason, Bytes: bytes})
 			}
 		}
 	}
 	return all
+}
+
+// overdueDays returns the days from the period's first raw file to its last, or all if only aggregates are overdue.
+func (d period) overdueDays() Unit {
+	units := topUnits(d.raw)
+	if len(units) == 0 {
+		return d.Unit
+	}
+	first, last := units[0], units[len(units)-1]
+	return Unit{Day: first.Day, Days: int(last.Day-first.Day) + last.Days}
 }
 
 func (p *planner) staysRaw(sh *partitionFiles, d period, found func(jobID string) RawBytes) RawBytes {

@@ -1,9 +1,11 @@
 package retention
 
 import (
+	"fmt"
 	"slices"
 
 	"herringbone/compactor/plan"
+	"herringbone/internal/human"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -16,7 +18,7 @@ import (
 //	has lost its first month                                  waits until the file is rewritten, which measures the rest
 //	is in neither state, or no job can run                    advances to the end of the file's first month at most
 //
-// A cutoff beyond the file's end needs no estimate of it, so a rewrite that keeps failing cannot suspend a limit forever.
+// If the rewrite is impossible, every retention run fails and names the file, until the cutoff is beyond its end and needs no estimate.
 
 // denseAt returns the extents of the dense long files that a cutoff would divide.
 func (all extents) denseAt(cutoff, sparseRows int64) extents {
@@ -33,8 +35,24 @@ func (all extents) denseAt(cutoff, sparseRows int64) extents {
 // needsMeasuring reports whether a dense long file is rewritten before a cutoff advances in it.
 func (e extent) needsMeasuring(spareBytes int64) bool {
 	canSplit := e.file.Kind == manifest.Samples && e.file.Size <= spareBytes
-	lostFirstMonth := e.from > endOfMonth(e.file.MinT)
-	return canSplit || lostFirstMonth
+	return canSplit || e.lostFirstMonth()
+}
+
+func (e extent) lostFirstMonth() bool { return e.from > endOfMonth(e.file.MinT) }
+
+// checkMeasurable returns an error if an estimated cutoff waits for a rewrite that cannot happen.
+func (d storedData) checkMeasurable(estimate, freeBytes int64, jobsAreDue bool) error {
+	for _, e := range d.extents.denseAt(estimate, d.sparseRows) {
+		const waits = "no more samples expire until %s has been rewritten, "
+		switch rest := e.bytesAfter(noCutoff); {
+		case !e.lostFirstMonth():
+		case !jobsAreDue:
+			return fmt.Errorf(waits+"but no job can do that; check whether it is quarantined", e.file.Name)
+		case rest > freeBytes:
+			return fmt.Errorf(waits+"which needs about %s of free disk space", e.file.Name, human.Bytes(rest))
+		}
+	}
+	return nil
 }
 
 // endOfMonth returns the midnight that ends the month of a timestamp. Downsampling intervals end there too.

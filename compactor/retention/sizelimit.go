@@ -115,12 +115,14 @@ func (r *retentionRun) applyLimit(ctx context.Context, scope series.Tenant) erro
 	if l.WaitUntil != 0 {
 		return nil
 	}
+	var errs []error
 	cutoff := data.sizeCutoff(l.Bytes, retainedPercent)
 	if cutoff > l.Cutoff {
 		due, err := r.spaceIsDue(ctx, scope)
 		if err != nil {
 			return err
 		}
+		errs = append(errs, data.checkMeasurable(cutoff, r.manager.freeBytes(), due))
 		if due {
 			r.manager.opts.WakeCompaction()
 			cutoff = data.sizeCutoff(l.Bytes, forcedPercent)
@@ -134,7 +136,6 @@ func (r *retentionRun) applyLimit(ctx context.Context, scope series.Tenant) erro
 			return err
 		}
 	}
-	var errs []error
 	for _, t := range tenantsOf(r.catalog.Snapshot(), scope) {
 		errs = append(errs, r.expireUpTo(ctx, t, l.Cutoff, human.Bytes(l.Bytes)+" for "+scopeName(scope)))
 	}
