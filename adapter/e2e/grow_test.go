@@ -115,6 +115,7 @@ func TestGrowIntoCluster(t *testing.T) {
 	first.setConfig("")
 	first.refused("another kind of catalog database")
 	first.offline(false, "another kind of catalog database", "compact")
+	first.offline(false, "another kind of catalog database", "catalog", "claim")
 	first.offline(false, "another kind of catalog database", "catalog", "rebuild")
 
 	first.setConfig(clustered)
@@ -130,6 +131,7 @@ func TestGrowIntoCluster(t *testing.T) {
 
 	first.setConfig(onPostgres(storagetest.Database(t), "first") + strings.Replace(bucket, "grown", "other", 1))
 	first.refused("both empty")
+	first.offline(false, "both empty", "--roles=query", "--web.listen-address=127.0.0.1:0")
 	first.offline(false, "both empty", "catalog", "rebuild")
 
 	first.setConfig("")

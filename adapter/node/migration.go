@@ -104,6 +104,7 @@ func RejectUnmigrated(ctx context.Context, cfg config.Config, dir string) error 
 	}
 	return fmt.Errorf("%s holds a store that has not been migrated to the catalog in catalog.url, so its samples and tokens would be missing. "+
 		"Run \"herringbone migrate-storage --if-needed\" with this node's flags (with Helm, upgrade with replicas: 1 and migration.enabled: true). "+
+		"If the store is already in the bucket, and catalog.db is outdated or corrupt, move that file away and run \"herringbone catalog rebuild\". "+
 		"To continue without that store, use an empty data directory", absolute(dir))
 }
 
@@ -134,7 +135,7 @@ func RejectMigrated(ctx context.Context, cfg config.Config, dir string) error {
 	}
 	return errors.New("this data directory was last used with another kind of catalog database (PostgreSQL), and any catalog.db in it is stale: check --config.file and catalog.url. " +
 		"To return to SQLite, run \"herringbone migrate-storage\" with the PostgreSQL configuration as --from. " +
-		"Only if that database is lost, move catalog.db away and run \"herringbone catalog rebuild\"")
+		"Only if that database or the bucket is lost, move catalog.db away and run \"herringbone catalog rebuild\"")
 }
 
 // sharedCatalogIsOtherStore reports whether the node joined a shared catalog without a migration, which earlier releases allowed.

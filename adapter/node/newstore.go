@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,8 +11,10 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
+	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/guard"
+	"herringbone/storage/series"
 )
 
 // This file keeps a node from creating a new, empty store in place of one that exists elsewhere.
@@ -83,17 +86,21 @@ func (n *node) checkStoreExists(ctx context.Context) error {
 // emptyCheckTimeout limits how long RejectSecondStore can delay a start during an outage.
 const emptyCheckTimeout = 2 * time.Second
 
-// RejectSecondStore returns an error if the directory has a WAL of a shared store, but the database and the bucket are both empty.
+// RejectSecondStore returns an error if the directory belongs to a shared store, but the database and the bucket are both empty.
 // The catalog log notices if only one of them is. An unavailable one proves nothing, because a node must start during an outage.
 func RejectSecondStore(ctx context.Context, cfg config.Config, dir string) error {
 	isRemote := !cfg.Catalog.Embedded() && !cfg.Bucket.Directory()
-	if !isRemote || !cfg.Roles.Has(config.Ingest) || !UsesSharedCatalog(dir) {
+	if !isRemote || !UsesSharedCatalog(dir) {
 		return nil
 	}
 	g, err := guard.Open(dir)
 	hasCommits := err == nil && g.Seen().Version > 0
 	if !hasCommits || !storageIsEmpty(ctx, cfg) {
 		return nil
+	}
+	if sharedCatalogIsOtherStore(ctx, dir) {
+		return errors.New("this node once joined a shared catalog without a migration, and its earlier history is still in catalog.db: " +
+			"start it once with its original configuration, and then run \"herringbone migrate-storage\"")
 	}
 	return errors.New("this data directory belongs to an existing store, but the configured database and bucket are both empty: check catalog.url and bucket.url. " +
 		"To move the store, run \"herringbone migrate-storage\" with the old configuration as --from. To start a new store, use an empty data directory")
@@ -110,5 +117,13 @@ func storageIsEmpty(ctx context.Context, cfg config.Config) bool {
 		return false
 	}
 	store, err := OpenObjectStore(cfg, prometheus.NewRegistry())
-	return err == nil && store.List(ctx, "", func(bucket.Info) error { return errFound }) == nil
+	return err == nil && store.List(ctx, "", stopAtStoreObject) == nil
+}
+
+// stopAtStoreObject ignores the objects of other applications, which may share the bucket.
+func stopAtStoreObject(object bucket.Info) error {
+	if strings.HasPrefix(object.Name, owner.Directory) || series.IsObjectName(object.Name) {
+		return errFound
+	}
+	return nil
 }

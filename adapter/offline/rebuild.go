@@ -325,6 +325,9 @@ func Claim(ctx context.Context, cfg config.Config, dir string, o ClaimOptions) (
 	if err := node.RejectUnmigrated(ctx, cfg, dir); err != nil {
 		return 0, false, err
 	}
+	if err := node.RejectMigrated(ctx, cfg, dir); err != nil && !o.Abandon {
+		return 0, false, err
+	}
 	var p catalog.Position
 	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) (err error) {
 		if p, err = d.Catalog.Position(ctx); err != nil {
