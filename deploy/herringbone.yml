@@ -84,8 +84,8 @@ query:
     # short ones stay exact. Rules ignore it.
     max_source_resolution: exact
     # In a cluster, split a range query by time across nodes if it is expected to read at least
-    # this many samples. Values differ only by rounding. With 0, this node neither splits
-    # queries nor evaluates parts for other nodes.
+    # this many samples. The results are identical. With 0, this node neither splits queries nor
+    # evaluates parts for other nodes.
     split_min_samples: 10000000
 
 # SQL settings and limits. Each query runs in a separate worker process.

@@ -708,7 +708,7 @@ type QueryConfig struct {
 	// step is recommended: long range queries then read downsampled data, and short ones stay exact. Rules ignore it.
 	MaxSourceResolution string `yaml:"max_source_resolution"`
 	// In a cluster, split a range query by time across nodes if it is expected to read at least this many
-	// samples. Values differ only by rounding. With 0, this node neither splits queries nor evaluates parts for
+	// samples. The results are identical. With 0, this node neither splits queries nor evaluates parts for
 	// other nodes.
 	SplitMinSamples int64 `yaml:"split_min_samples"`
 	// Deprecated: has no effect. See split_min_samples.
