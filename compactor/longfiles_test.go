@@ -238,3 +238,21 @@ func TestImportBesideLongFilesStaysUnpartitioned(t *testing.T) {
 		})
 	}
 }
+
+func TestNothingExpiresWhileAPartlyDueYearWaitsForRoom(t *testing.T) {
+	y, year := newDenseYear(t)
+	y.remove(*y.rig.Add(year2025, plan.LevelFlushed, y.rig.Samples(year)))
+	rule := dropRule(plan.WholeDay, nil)
+	rule.After = y.now.Sub(time.Date(2025, time.July, 15, 0, 0, 0, 0, time.UTC)).Milliseconds()
+	y.restartWithRealJobs(func(o *Options) {
+		o.Levels.SparseRows, o.Rules = testSparseRows, []plan.Rule{rule}
+		o.MaxExpireShare, o.SizeLimits = 1, map[series.Tenant]int64{"default": year.Size * 100 / 87}
+		o.DiskSpace = func() (int64, int64, error) { return 3*year.Size - y.usedBytes(), 3 * year.Size, nil }
+	})
+	for range 3 {
+		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
+	}
+	if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 1 {
+		t.Errorf("the history starts at %v", oldest)
+	}
+}

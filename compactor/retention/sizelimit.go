@@ -158,5 +158,7 @@ func (r *retentionRun) spaceIsDue(ctx context.Context, scope series.Tenant) (boo
 	if err != nil {
 		return false, err
 	}
+	// A split that waits only for garbage collection counts as due, or samples would expire during that wait.
+	constraints.spareBytes += constraints.garbageBytes
 	return r.manager.opts.FreesSpace(ctx, s, tenantsOf(s, scope), constraints, r.now)
 }
