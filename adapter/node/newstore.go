@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -98,12 +99,13 @@ func RejectSecondStore(ctx context.Context, cfg config.Config, dir string) error
 	if !hasCommits || !storageIsEmpty(ctx, cfg) {
 		return nil
 	}
-	if sharedCatalogIsOtherStore(ctx, dir) {
-		return errors.New("this node once joined a shared catalog without a migration, and its earlier history is still in catalog.db: " +
-			"start it once with its original configuration, and then run \"herringbone migrate-storage\"")
-	}
-	return errors.New("this data directory belongs to an existing store, but the configured database and bucket are both empty: check catalog.url and bucket.url. " +
+	err = errors.New("this data directory belongs to an existing store, but the configured database and bucket are both empty: check catalog.url and bucket.url. " +
 		"To move the store, run \"herringbone migrate-storage\" with the old configuration as --from. To start a new store, use an empty data directory")
+	if sharedCatalogIsOtherStore(ctx, dir) {
+		return fmt.Errorf("%w. Its catalog.db holds an earlier store that was never migrated. Only if that is the history that you need, "+
+			"start the node once with its SQLite configuration, and then migrate", err)
+	}
+	return err
 }
 
 func storageIsEmpty(ctx context.Context, cfg config.Config) bool {
