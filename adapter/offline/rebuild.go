@@ -16,6 +16,7 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/guard"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
@@ -61,7 +62,7 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 		return r, err
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
-	if err := node.RejectUnmigrated(ctx, cfg, dir); err != nil {
+	if err := node.RejectUnmigrated(ctx, cfg, dir); err != nil && !hasOwnLog(ctx, cfg, dir) {
 		return r, err
 	}
 	if err := node.RejectSecondStore(ctx, cfg, dir); err != nil && !o.Salvage {
@@ -130,6 +131,21 @@ func rejectLeftoverRebuild(ctx context.Context, cfg config.Config, dir string, o
 		return node.RejectMigrated(ctx, cfg, dir)
 	}
 	return nil
+}
+
+// hasOwnLog reports whether the configured bucket has the log of the directory's store. A catalog that is rebuilt from it has
+// the history and the tokens, so it needs no migration.
+func hasOwnLog(ctx context.Context, cfg config.Config, dir string) bool {
+	g, err := guard.Open(dir)
+	if err != nil {
+		return false
+	}
+	b, err := openBucket(cfg, dir)
+	if err != nil {
+		return false
+	}
+	v, err := logstore.New(b.Stored).View(ctx)
+	return errors.Join(err, b.Close()) == nil && v.Head != nil && v.Head.Store == g.Seen().Store
 }
 
 func hasLog(ctx context.Context, cfg config.Config, dir string) (bool, error) {
@@ -277,7 +293,7 @@ func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) er
 			return err
 		}
 		if r.Sound {
-			return r.keepUnknownFiles(ctx, d)
+			return errors.Join(r.keepUnknownFiles(ctx, d), recordCatalogKind(cfg, dir))
 		}
 		if err = accept(ctx, cfg, dir, d.Catalog); err == nil {
 			err = RejectStale(ctx, d.Catalog, dir)
