@@ -190,7 +190,7 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 				t.Errorf("%v: %v", b, err)
 			}
 		}
-	case "sql":
+	case "sql", "sql promql": // Package sqlrows also runs the first kind, without a PromQL engine.
 		h.runSQL(t, b)
 	case "promql":
 		h.runPromQL(t, b)
