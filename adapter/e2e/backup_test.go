@@ -52,7 +52,8 @@ func TestDisastersOfACluster(t *testing.T) {
 	r.nodes[1].fsck() // This node has never had a WAL of its own.
 }
 
-// TestRestoreIntoUsedDatabase: the refusal comes before the bucket or the directory is touched.
+// TestRestoreIntoUsedDatabase: the refusal comes before the bucket or the directory is touched. A restore into an empty
+// database succeeds, and its directory then refuses to start a new store in SQLite.
 func TestRestoreIntoUsedDatabase(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
@@ -72,6 +73,11 @@ func TestRestoreIntoUsedDatabase(t *testing.T) {
 			t.Errorf("%s was created", path)
 		}
 	}
+
+	restored := newNode(t, onPostgres(storagetest.Database(t), "a")+overS3(objects.URL, "empty"))
+	runCommand(t, true, "restore", "--from="+location, "--config.file="+restored.config, "--to="+restored.dir)
+	restored.setConfig("")
+	restored.refused("another kind of catalog database")
 }
 
 // TestUnfinishedRestore: nothing uses a directory whose restore failed halfway, until the restore is repeated.

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"herringbone/internal/tier"
@@ -59,7 +60,8 @@ func TestGrowIntoCluster(t *testing.T) {
 	want := first.readAll()
 	first.process.kill()
 
-	database, bucket := storagetest.Database(t), overS3(storagetest.StartS3(t).URL, "grown")
+	objects := storagetest.StartS3(t)
+	database, bucket := storagetest.Database(t), overS3(objects.URL, "grown")
 	member := func(name string) string {
 		return onPostgres(database, name) + bucket + fmt.Sprintf("cluster: {replicas: 3, listen: %q}\n", freeAddress(t))
 	}
@@ -133,6 +135,15 @@ func TestGrowIntoCluster(t *testing.T) {
 	first.refused("both empty")
 	first.offline(false, "both empty", "--roles=query", "--web.listen-address=127.0.0.1:0")
 	first.offline(false, "both empty", "catalog", "rebuild")
+
+	// Neither another application's objects nor a slow listing pass for a store.
+	if err := os.CopyFS(filepath.Join(objects.Root, storagetest.S3Bucket, "other"), fstest.MapFS{"README": {}}); err != nil {
+		t.Fatal(err)
+	}
+	slow := storagetest.NewProxy(t, strings.TrimPrefix(objects.URL, "http://"))
+	slow.Delay(2500 * time.Millisecond)
+	first.configure(strings.NewReplacer(objects.URL, "http://"+slow.Address, "timeout: 5s", "timeout: 1m").Replace)
+	first.refused("both empty")
 
 	first.setConfig("")
 	for _, name := range []string{"catalog.db", "objects"} {

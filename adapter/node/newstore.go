@@ -84,7 +84,7 @@ func (n *node) checkStoreExists(ctx context.Context) error {
 	return errNoStore
 }
 
-// emptyCheckTimeout limits how long RejectSecondStore can delay a start during an outage.
+// emptyCheckTimeout limits how long RejectSecondStore can delay a start during an outage of the database.
 const emptyCheckTimeout = 2 * time.Second
 
 // RejectSecondStore returns an error if the directory belongs to a shared store, but the database and the bucket are both empty.
@@ -108,16 +108,18 @@ func RejectSecondStore(ctx context.Context, cfg config.Config, dir string) error
 	return err
 }
 
+// storageIsEmpty reports whether the database and the bucket are available, and neither has a store.
 func storageIsEmpty(ctx context.Context, cfg config.Config) bool {
-	ctx, cancel := context.WithTimeout(ctx, emptyCheckTimeout)
+	brief, cancel := context.WithTimeout(ctx, emptyCheckTimeout)
 	defer cancel()
 	url, err := cfg.Catalog.Connection()
 	if err != nil {
 		return false
 	}
-	if found, err := catalog.PostgresHasStore(ctx, url); found || err != nil {
+	if found, err := catalog.PostgresHasStore(brief, url); found || err != nil {
 		return false
 	}
+	// Only a start with an empty database gets here, so the listing may take as long as a shared bucket needs.
 	store, err := OpenObjectStore(cfg, prometheus.NewRegistry())
 	return err == nil && store.List(ctx, "", stopAtStoreObject) == nil
 }

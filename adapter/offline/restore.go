@@ -51,6 +51,9 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 
 // installCatalog makes the SQLite database at path the configured catalog, and removes the file.
 func installCatalog(ctx context.Context, cfg config.Config, dir, path string) error {
+	if err := node.ResetModeFile(dir, !cfg.Catalog.Embedded()); err != nil { // A start with the other kind of catalog is then refused.
+		return err
+	}
 	if cfg.Catalog.Embedded() {
 		return errors.Join(catalog.MoveSQLite(path, filepath.Join(dir, node.CatalogName)), fsys.OS.SyncDir(dir))
 	}
