@@ -3,14 +3,17 @@ package compactor
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -69,7 +72,7 @@ func TestDenseYearIsSplitOnlyWhenNeeded(t *testing.T) {
 
 // The limit should expire about 20%. An even spread over the year would put the cutoff in March, and expire 45%.
 func TestSizeLimitMeasuresADenseYear(t *testing.T) {
-	for name, freePercent := range map[string]int64{"with room to split": 300, "with room only for a rewrite": 110} {
+	for name, freePercent := range map[string]int64{"with room to split": 300, "with room only in the reserve": 110} {
 		t.Run(name, func(t *testing.T) {
 			y, year := newDenseYear(t)
 			y.restartWithRealJobs(func(o *Options) {
@@ -81,11 +84,7 @@ func TestSizeLimitMeasuresADenseYear(t *testing.T) {
 			}
 			y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Confirm: y.Status().Pending[0].ID}))
 			y.must(y.Expire(t.Context(), y.now))
-			wantOldest := time.January
-			if freePercent < 300 {
-				wantOldest = time.February
-			}
-			if oldest := y.Status().History[0].Oldest; oldest.Month() != wantOldest || oldest.Day() != 1 {
+			if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 1 {
 				t.Errorf("before any rewrite, the history starts at %v", oldest)
 			}
 			y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
@@ -176,19 +175,18 @@ func TestSplitWaitsForGarbageCollection(t *testing.T) {
 	}
 }
 
-func TestSizeCutoffStopsAfterOneUnmeasuredMonth(t *testing.T) {
+func TestSizeCutoffWaitsForAQuarantinedYear(t *testing.T) {
 	y, year := newDenseYear(t)
 	y.must(y.catalog.Quarantine(t.Context(), year.ID, "test"))
 	y.restartWithRealJobs(func(o *Options) {
 		o.Levels.SparseRows, o.MaxExpireShare, o.SizeLimits = testSparseRows, 1, map[series.Tenant]int64{"default": year.Size / 2}
 	})
-	y.must(y.Expire(t.Context(), y.now))
-	for range 2 {
+	for range 3 {
 		if err := y.Expire(t.Context(), y.now); err == nil || !strings.Contains(err.Error(), year.Name) {
 			t.Errorf("the error does not name the file: %v", err)
 		}
 	}
-	if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 32 {
+	if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 1 {
 		t.Errorf("the history starts at %v", oldest)
 	}
 }
@@ -253,6 +251,78 @@ func TestNothingExpiresWhileAPartlyDueYearWaitsForRoom(t *testing.T) {
 		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
 	}
 	if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 1 {
+		t.Errorf("the history starts at %v", oldest)
+	}
+}
+
+// While every job fails, and whatever the disk reports, no estimate cuts into a raw year.
+func TestFreeSpaceNeverMovesACutoffModel(t *testing.T) {
+	t.Parallel()
+	r := seed.Rand(t)
+	for i := range tier.Size(3, 9, 60) {
+		r := rand.New(rand.NewPCG(r.Uint64(), 0))
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			y, year := newDenseYear(t)
+			var rules []plan.Rule
+			usedPercent := 85 + r.Int64N(200)
+			if dueDays := []int64{0, 100 + r.Int64N(200), 400}[i%3]; dueDays > 0 {
+				rule := dropRule(plan.WholeDay, nil)
+				rule.After = y.now.UnixMilli() - year2025.First() - dueDays*series.DayMillis
+				rules, usedPercent = []plan.Rule{rule}, 82+r.Int64N(7)
+			}
+			if r.IntN(2) == 0 {
+				y.remove(*y.rig.Add(year2025, plan.LevelFlushed, y.rig.Samples(year)))
+			}
+			var free int64
+			limit := year.Size * 100 / usedPercent
+			y.restartWithRealJobs(func(o *Options) {
+				o.Levels.SparseRows, o.Rules = testSparseRows, rules
+				o.MaxExpireShare, o.SizeLimits = 1, map[series.Tenant]int64{"default": limit}
+				o.DiskSpace = func() (int64, int64, error) { return free, 4 * year.Size, nil }
+			})
+			y.executor = &fakeJobs{fail: func(plan.Job) error { return syscall.ENOSPC }}
+			for range 6 {
+				free = r.Int64N(2 * year.Size)
+				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Collect: true}))
+				if err := y.Settle(t.Context()); err != nil && !errors.Is(err, syscall.ENOSPC) {
+					t.Fatal(err)
+				}
+				if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 1 {
+					t.Fatalf("with %d free bytes beside a file of %d, the history starts at %v", free, year.Size, oldest)
+				}
+				y.now = y.now.Add(time.Duration(r.Int64N(int64(time.Hour))))
+			}
+
+			free, y.executor = 3*year.Size, y.merger
+			for range 6 {
+				y.now = y.now.Add(61 * time.Minute)
+				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
+			}
+			if used := y.usedBytes(); used > limit || y.catalog.Snapshot().Has(year) {
+				t.Errorf("with enough room, %d files use %d of %d bytes", len(y.live()), used, limit)
+			}
+			if stored := (&downsamplingWorld{testNode: y}).stored(); len(rules) > 0 && stored != year.Rows {
+				t.Errorf("%d of %d samples are stored", stored, year.Rows)
+			}
+		})
+	}
+}
+
+func TestSizeCutoffStopsAfterOneUnmeasuredMonthOfAggregates(t *testing.T) {
+	y, year := newDenseYear(t)
+	withLimit := func(limits map[series.Tenant]int64) {
+		y.restartWithRealJobs(func(o *Options) {
+			o.Levels.SparseRows, o.Rules, o.MaxExpireShare, o.SizeLimits = testSparseRows, []plan.Rule{dropRule(time.Hour, nil)}, 1, limits
+			o.DiskSpace = func() (int64, int64, error) { return year.Size / 2, 2 * year.Size, nil } // So the year is not split.
+		})
+	}
+	withLimit(nil)
+	y.maintain(3)
+	withLimit(map[series.Tenant]int64{"default": y.rig.Live(manifest.Aggregates(hourMillis))[0].Size / 2})
+	for range 3 {
+		y.must(y.Expire(t.Context(), y.now))
+	}
+	if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 32 {
 		t.Errorf("the history starts at %v", oldest)
 	}
 }

@@ -81,7 +81,7 @@ func (w *task) newDropper(sources []*source) *dropper {
 	return d
 }
 
-// orderOutputs sets the sequence numbers of a job that rewrites aggregates. All are below those of concurrent flushes.
+// orderOutputs sets the sequence numbers of a job that rewrites aggregates. Concurrent flushes get higher numbers.
 //
 // The rewritten aggregates become newer than the derived files that the job leaves, which may lack the added samples. Queries then
 // ignore those files until they are made again. The raw samples that stay become newer still. That marks them as late, which keeps

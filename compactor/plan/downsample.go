@@ -436,7 +436,7 @@ func (p *planner) staysApart(sh *partitionFiles, u *unitFiles) bool {
 //
 // Queries answer from such aggregates for all days of their unit, so aggregates are
 // merged only if they have all days of the unit that there are samples of; see also
-// beside. Samples are not merged with those of days whose samples were dropped: replacing
+// beside. A merge leaves out the days whose samples were dropped: replacing
 // them would have to wait for the whole unit, and rewrite its aggregates.
 func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*manifest.File) bool {
 	if sh.kind.Resolution() == 0 {

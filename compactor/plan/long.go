@@ -8,7 +8,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file decides about long files: those of a year, decade or century. They keep sparse data from needing thousands of tiny
+// This file decides about long files, which span a year, decade or century. They keep sparse data from needing thousands of tiny
 // files. For dense data they save nothing, and make every rewrite, rule and size estimate twelve times as coarse.
 //
 // So merges make a long file only of sparse raw samples. A flush or an earlier release may have written others. Those are split when a
@@ -16,6 +16,9 @@ import (
 //
 // A split changes no query result. Its parts keep the file's place in the order of writes, and are of level 0, so they may overlap
 // other files of their units.
+//
+// A size limit expires samples as soon as no job is due that frees space. So while a tenant needs space, a lack of room on the disk
+// may choose between two jobs, but never removes one from the plan.
 //
 // Aggregates whose samples were dropped cannot be split: an interval includes its end, so one row can have samples of two months.
 // So even sparse samples are split before they are dropped, because a dense source may follow. An existing long file stays whole.
@@ -111,7 +114,8 @@ func (p *planner) splitLongFiles(sh *partitionFiles) {
 		return
 	}
 	for _, f := range sh.files {
-		if !isLong(f) || !p.free(f) || !p.splitFits(sh, f, 0) {
+		waitsForRoom := !p.needsSpace(sh.tenant) && !p.splitFits(sh, f, 0)
+		if !isLong(f) || !p.free(f) || waitsForRoom {
 			continue
 		}
 		u := UnitOfFile(f)

@@ -449,11 +449,12 @@ func (j *Job) Check() error {
 	case j.DryRun && j.Kind != Downsample && j.Kind != DropSamples:
 		return invalid("only downsampling has a dry run")
 	}
+	readsOnlyRaw := j.Kind == Downsample || j.Kind == Merge && j.Rows == manifest.Samples
 	for _, in := range j.Inputs {
 		if in.Tenant != j.Tenant || in.Partition != j.Partition {
 			return invalid("input " + in.ID + " belongs to another tenant or partition")
 		}
-		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == Merge && j.Rows == manifest.Samples) {
+		if in.SamplesDropped && in.Remove && readsOnlyRaw {
 			return invalid("input " + in.ID + " is the only remaining copy of its data")
 		}
 	}

@@ -68,7 +68,7 @@ func (c Constraints) filesToMeasure() map[string]bool {
 		}
 		estimate := q.extents.cutoff(percentOf(q.limit, retainedPercent))
 		for _, e := range q.extents.denseAt(estimate, c.tuned.SparseRows) {
-			ids[e.file.ID] = e.needsMeasuring(c.spareBytes)
+			ids[e.file.ID] = e.needsMeasuring()
 		}
 	}
 	return ids

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"herringbone/compactor/plan"
-	"herringbone/internal/human"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -13,12 +12,13 @@ import (
 // This file keeps estimates from deciding about a dense file of a year or more. Most of its bytes can be in a few months, so a
 // cutoff that assumes an even spread could expire several times too much. If the estimated cutoff of a size limit falls in one:
 //
-//	The file                                                  The cutoff
-//	has raw samples, and a copy fits beside the reserve       waits until the file is split into months
-//	has lost its first month                                  waits until the file is rewritten, which measures the rest
-//	is in neither state, or no job can run                    advances to the end of the file's first month at most
+//	The file                                         The cutoff
+//	has raw samples                                  waits until the file is split into months
+//	has aggregates, which cannot be split            advances to the end of the file's first month at most
+//	has aggregates, and has lost its first month     waits until the file is rewritten, which measures the rest
 //
-// If the rewrite is impossible, every retention run fails and names the file, until the cutoff is beyond its end and needs no estimate.
+// Free disk space has no say in this: it changes with every job and garbage collection, whereas expiry cannot be undone. A job
+// that lacks room fails and is retried like any other. The wait also ends once the cutoff is beyond the file, and needs no estimate.
 
 // denseAt returns the extents of the dense long files that a cutoff would divide.
 func (all extents) denseAt(cutoff, sparseRows int64) extents {
@@ -33,23 +33,16 @@ func (all extents) denseAt(cutoff, sparseRows int64) extents {
 }
 
 // needsMeasuring reports whether a dense long file is rewritten before a cutoff advances in it.
-func (e extent) needsMeasuring(spareBytes int64) bool {
-	canSplit := e.file.Kind == manifest.Samples && e.file.Size <= spareBytes
-	return canSplit || e.lostFirstMonth()
+func (e extent) needsMeasuring() bool {
+	lostFirstMonth := e.from > endOfMonth(e.file.MinT)
+	return e.file.Kind == manifest.Samples || lostFirstMonth
 }
 
-func (e extent) lostFirstMonth() bool { return e.from > endOfMonth(e.file.MinT) }
-
-// checkMeasurable returns an error if an estimated cutoff waits for a rewrite that cannot happen.
-func (d storedData) checkMeasurable(estimate, freeBytes int64, jobsAreDue bool) error {
+// checkMeasurable returns an error if an estimated cutoff waits for a rewrite, but no job is due.
+func (d storedData) checkMeasurable(estimate int64, jobsAreDue bool) error {
 	for _, e := range d.extents.denseAt(estimate, d.sparseRows) {
-		const waits = "no more samples expire until %s has been rewritten, "
-		switch rest := e.bytesAfter(noCutoff); {
-		case !e.lostFirstMonth():
-		case !jobsAreDue:
-			return fmt.Errorf(waits+"but no job can do that; check whether it is quarantined", e.file.Name)
-		case rest > freeBytes:
-			return fmt.Errorf(waits+"which needs about %s of free disk space", e.file.Name, human.Bytes(rest))
+		if e.needsMeasuring() && !jobsAreDue {
+			return fmt.Errorf("no more samples expire until %s has been rewritten, but no job can do that; check whether it is quarantined", e.file.Name)
 		}
 	}
 	return nil
@@ -59,10 +52,10 @@ func (d storedData) checkMeasurable(estimate, freeBytes int64, jobsAreDue bool) 
 func endOfMonth(t int64) int64 { return series.UnitOf(series.UnitMonth, series.Day(t)).End() }
 
 // cautiousCutoff returns how far a size limit may advance towards an estimated cutoff.
-func (d storedData) cautiousCutoff(estimate int64, spareBytes int64, jobsAreDue bool) int64 {
+func (d storedData) cautiousCutoff(estimate int64) int64 {
 	cutoff := estimate
 	for _, e := range d.extents.denseAt(estimate, d.sparseRows) {
-		if jobsAreDue && e.needsMeasuring(spareBytes) {
+		if e.needsMeasuring() {
 			cutoff = min(cutoff, e.from-1)
 		} else {
 			cutoff = min(cutoff, endOfMonth(e.file.MinT))

@@ -28,16 +28,6 @@ func (m *Manager) spareBytes(storeLimit int64) int64 {
 	return math.MaxInt64
 }
 
-// freeBytes is spareBytes including the reserve.
-func (m *Manager) freeBytes() int64 {
-	if m.opts.DiskSpace != nil {
-		if free, _, err := m.opts.DiskSpace(); err == nil {
-			return free
-		}
-	}
-	return math.MaxInt64
-}
-
 // warnIfDiskIsSmaller logs once for each limit of the store that the local disk cannot hold.
 func (m *Manager) warnIfDiskIsSmaller(limit int64) {
 	if m.opts.DiskSpace == nil || m.comparedLimit.Swap(limit) == limit {

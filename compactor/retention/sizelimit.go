@@ -122,12 +122,12 @@ func (r *retentionRun) applyLimit(ctx context.Context, scope series.Tenant) erro
 		if err != nil {
 			return err
 		}
-		errs = append(errs, data.checkMeasurable(cutoff, r.manager.freeBytes(), due))
+		errs = append(errs, data.checkMeasurable(cutoff, due))
 		if due {
 			r.manager.opts.WakeCompaction()
 			cutoff = data.sizeCutoff(l.Bytes, forcedPercent)
 		}
-		cutoff = data.cautiousCutoff(cutoff, r.manager.spareBytes(r.accepted[WholeStore].Size), due)
+		cutoff = data.cautiousCutoff(cutoff)
 	}
 	if cutoff > l.Cutoff && cutoff >= data.extents.oldest() {
 		l.Cutoff, l.MovedAt = cutoff, r.now.UnixMilli()
@@ -158,7 +158,5 @@ func (r *retentionRun) spaceIsDue(ctx context.Context, scope series.Tenant) (boo
 	if err != nil {
 		return false, err
 	}
-	// A split that waits only for garbage collection counts as due, or samples would expire during that wait.
-	constraints.spareBytes += constraints.garbageBytes
 	return r.manager.opts.FreesSpace(ctx, s, tenantsOf(s, scope), constraints, r.now)
 }
