@@ -25,8 +25,8 @@ import (
 //	VIEW/plan      the queries that Herringbone does not cache, or leaves to Prometheus' engine (suiteplans.go)
 //	SUITE/viewers  the CPU time of many first loads at once
 //
-// The servers take turns in each round, and Herringbone's results must equal those of Prometheus. Those of a cluster must equal
-// those of one node (suitetopologies.go).
+// The servers take turns in each round, and Herringbone must return the same results as Prometheus. A cluster must return
+// the same results as one node (suitetopologies.go).
 type suite struct {
 	name     string
 	generate workload.Generator

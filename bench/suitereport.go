@@ -144,7 +144,7 @@ func (r *suiteReport) check(row string, requests []question, responses map[strin
 		for _, topology := range r.clusters {
 			r.CheckedInClusters++
 			if err := compareResponses(responses[herringboneServer][i], responses[topology][i]); err != nil {
-				r.fail(row, fmt.Errorf("the result from %s differs from that of one node: %s: %w", topology, oneLine(q), err))
+				r.fail(row, fmt.Errorf("the result from %s differs from the single-node result: %s: %w", topology, oneLine(q), err))
 			}
 		}
 		for _, server := range []string{baselineServer, herringboneServer} {

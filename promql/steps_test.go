@@ -50,7 +50,7 @@ func TestRunsShareLimits(t *testing.T) {
 		exceeded string
 	}{
 		"a series counts once":          {limits.Limits{SeriesPerQuery: 1}, ""},
-		"the range is that of all runs": {limits.Limits{RangePerQuery: 8 * time.Minute}, "range_per_query"},
+		"the range covers all the runs": {limits.Limits{RangePerQuery: 8 * time.Minute}, "range_per_query"},
 		"earlier rows stay reserved":    {limits.Limits{MemoryPerQuery: 3 * rowBytes}, "memory_per_query"},
 		"each row is reserved once":     {limits.Limits{MemoryPerQuery: 5 * rowBytes}, ""},
 	} {

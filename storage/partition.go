@@ -184,7 +184,7 @@ func (k *keyed) count(today int64) {
 	}
 }
 
-// cover chooses the units. apart are those of which only aggregates are left, or that stay unpartitioned: a
+// cover chooses the units. apart lists the units that have only aggregates left, or that stay unpartitioned: a
 // file has days of one of them, or of none, so that what is known of these days
 // stays known of whole files.
 func (k *keyed) cover(today, enough int64, apart []series.Unit) {

@@ -24,8 +24,8 @@ import (
 
 // This file keeps the tokens that the configuration declares up to date with their files.
 //
-// Each value becomes a Token, so it passes the same checks as a token from the catalog. The valid values are exactly those
-// that the last read found. Nothing is kept from a file that has become unusable, so emptying or deleting it revokes its
+// Each value becomes a Token, so it passes the same checks as a token from the catalog. A value is valid if and only if
+// the last read found it. Nothing is kept from a file that has become unusable, so emptying or deleting it revokes its
 // values, and a running node agrees with one that has just started.
 
 const (

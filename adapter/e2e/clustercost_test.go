@@ -109,7 +109,7 @@ func (s statementCounts) minus(before statementCounts) (increase statementCounts
 	return increase
 }
 
-// keepLower lowers each count to that of another attempt.
+// keepLower replaces each count with the other attempt's count if that is lower.
 func (s statementCounts) keepLower(other statementCounts) {
 	for i := range s {
 		s[i] = min(s[i], other[i])

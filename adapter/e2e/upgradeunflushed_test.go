@@ -111,7 +111,7 @@ func (m *mixedCluster) timeOf(step int) int64 {
 	return m.from.Add(time.Duration(step) * time.Minute).UnixMilli()
 }
 
-// write sends the samples to a random replica, which forwards those of the other shard.
+// write sends the samples to a random replica, which forwards the other shard's samples.
 func (m *mixedCluster) write(batch []sent) {
 	replicas := m.replicas()
 	replicas[m.rng.IntN(len(replicas))].mustSend(protocolOne, batch)

@@ -98,7 +98,7 @@ func unprivilegedOwner(path string) (*syscall.Credential, error) {
 
 func (p *postgres) address() string { return strings.TrimPrefix(p.Base, "http://") }
 
-// url returns the connection string for the server's address, or that of a proxy.
+// url returns the connection string for the address of the server or a proxy.
 func (p *postgres) url(address string) string {
 	return fmt.Sprintf("postgres://postgres:%s@%s/postgres?sslmode=disable", p.password, address)
 }

@@ -18,7 +18,7 @@ import (
 func MonitoredCluster(e Extent, from int) Feed { return monitoredCluster(e, from) }
 
 // InstrumentedCluster is MonitoredCluster with the latency histograms of each pod. If it is read one scrape at a time, its
-// requests are like those of Prometheus.
+// requests resemble the ones Prometheus sends.
 func InstrumentedCluster(e Extent, from int) Feed {
 	f := monitoredCluster(e, from)
 	f.addPods(1, serviceSeries())

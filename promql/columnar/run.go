@@ -123,7 +123,7 @@ type Evaluator struct {
 	calls       map[*parser.Call]int // See infoKey.
 	nonCounters map[infoKey]*stepSet
 	corrections map[infoKey][]correction // By step of the call.
-	nested      bool                     // Grid is not that of the query.
+	nested      bool                     // Grid differs from the query's grid.
 
 	// Both stand above this file: New sets them.
 	visit, evaluate Visitor

@@ -157,7 +157,7 @@ func proof(s *Snapshot, st catalogState) error {
 // readTombstones returns s with the tombstones of the database. They are few, so
 // they are read whole if they are not those of s. If they are not what their state
 // says, the error wraps series.ErrCorrupt: one that is missing would be rows that
-// come back. The tombstones of s are those of the version before.
+// come back. before is the version at which the tombstones in s were read.
 func readTombstones(ctx context.Context, t *transaction, s *Snapshot, before int64) (*Snapshot, error) {
 	anew := before <= 0
 	st, err := readTombstonesState(ctx, t)

@@ -365,7 +365,7 @@ func Sealed(payload []byte) []byte {
 }
 
 // Read returns the batch of a payload that was Sealed, whose memory it refers to. The batch is valid until the next call.
-// Of the histograms of an entry, those of floats come last.
+// Within an entry, float histograms come after integer histograms.
 func (r *BatchReader) Read(sealed []byte) (t series.Tenant, b *series.Batch, err error) {
 	end := len(sealed) - crc32.Size
 	if end < 0 || binary.BigEndian.Uint32(sealed[end:]) != crc32.Checksum(sealed[:end], castagnoli) {

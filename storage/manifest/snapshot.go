@@ -289,7 +289,7 @@ func (s *Snapshot) UpdateTombstones(list map[series.Tenant][]*Tombstone, st Tomb
 	return next
 }
 
-// tombstonesExcept returns those of a that are not in b. It goes by ID, because the database's collation sorts the lists.
+// tombstonesExcept returns the tombstones in a that are not in b. It compares IDs, because the database's collation sorts the lists.
 func tombstonesExcept(a, b map[series.Tenant][]*Tombstone) (rest []*Tombstone) {
 	for tenant, list := range a {
 		inB := make(map[string]bool, len(b[tenant]))
