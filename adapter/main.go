@@ -104,6 +104,11 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 			return run(ctx, stdout)
 		}
 	}
+	return dispatchWithConfig(ctx, cli, command, stdout)
+}
+
+// dispatchWithConfig loads the configuration and runs a command that needs it.
+func dispatchWithConfig(ctx context.Context, cli *commandLine, command string, stdout io.Writer) error {
 	cfg, source, err := cli.configs(command)
 	if err != nil {
 		return err

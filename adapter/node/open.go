@@ -72,38 +72,9 @@ func (n *node) open(ctx context.Context) error {
 	if err := n.openAccess(ctx); err != nil {
 		return err
 	}
-	o, err := n.storageOptions(n.cfg)
+	s, err := n.openStorage(ctx)
 	if err != nil {
 		return err
-	}
-	o.Node = dir.Node
-	n.log.Info("memory budgets", "storage", human.Bytes(o.MemoryBytes), "index_cache", human.Bytes(o.IndexCacheBytes), "page_cache", human.Bytes(o.PageCacheBytes),
-		"series_capacity", o.SeriesCapacity(), "max_wal_size", human.Bytes(o.MaxLogBytes))
-	if o.MaxOpenFiles = n.descriptors.Reads; dir.Objects.Remote {
-		o.MaxOpenFiles = 0
-	}
-	if n.cfg.Compaction.Enabled {
-		o.MaxLevel0Files = max(mostLevel0Files, 4*n.cfg.Compaction.Level0Files)
-		o.Behind = func() {
-			if n.compactor != nil { // Not while the log is replayed.
-				n.compactor.Poke()
-			}
-		}
-	}
-	if err := n.openRing(ctx, o.Limits); err != nil {
-		return err
-	}
-	if !dir.Catalog.Shared() {
-		if _, err := n.raiseFormat(ctx, n.cfg.Storage.Format(), 0); err != nil { // A full disk must not keep the node from starting.
-			n.log.Warn("could not raise the format version of the store", "err", err)
-		}
-	}
-	_ = dir.guard.Record(ctx, dir.Catalog, dir.Owner) // Before the first write. guardCatalog retries, and reports errors.
-	n.ring.Connect(&o)
-	n.openLimits(&o)
-	s, err := storage.Open(ctx, dir.FS, dir.Objects.Bucket, dir.Catalog, o, n.registry, n.log)
-	if err != nil {
-		return fmt.Errorf("open store: %w", err)
 	}
 	countsUsage := func() bool { return false } // Counting all tenants' series would compete with a pool's queries.
 	if n.cfg.Cluster.QueryPool == "" {
@@ -133,6 +104,44 @@ func (n *node) open(ctx context.Context) error {
 		n.acceptFirstRetention(ctx)
 	}
 	return nil
+}
+
+// openStorage opens the store, after the ring and the limits that its options refer to. It does not replay the WAL.
+func (n *node) openStorage(ctx context.Context) (*storage.Store, error) {
+	o, err := n.storageOptions(n.cfg)
+	if err != nil {
+		return nil, err
+	}
+	o.Node = n.dir.Node
+	n.log.Info("memory budgets", "storage", human.Bytes(o.MemoryBytes), "index_cache", human.Bytes(o.IndexCacheBytes), "page_cache", human.Bytes(o.PageCacheBytes),
+		"series_capacity", o.SeriesCapacity(), "max_wal_size", human.Bytes(o.MaxLogBytes))
+	if o.MaxOpenFiles = n.descriptors.Reads; n.dir.Objects.Remote {
+		o.MaxOpenFiles = 0
+	}
+	if n.cfg.Compaction.Enabled {
+		o.MaxLevel0Files = max(mostLevel0Files, 4*n.cfg.Compaction.Level0Files)
+		o.Behind = func() {
+			if n.compactor != nil { // Not while the log is replayed.
+				n.compactor.Poke()
+			}
+		}
+	}
+	if err := n.openRing(ctx, o.Limits); err != nil {
+		return nil, err
+	}
+	if !n.dir.Catalog.Shared() {
+		if _, err := n.raiseFormat(ctx, n.cfg.Storage.Format(), 0); err != nil { // A full disk must not keep the node from starting.
+			n.log.Warn("could not raise the format version of the store", "err", err)
+		}
+	}
+	_ = n.dir.guard.Record(ctx, n.dir.Catalog, n.dir.Owner) // Before the first write. guardCatalog retries, and reports errors.
+	n.ring.Connect(&o)
+	n.openLimits(&o)
+	s, err := storage.Open(ctx, n.dir.FS, n.dir.Objects.Bucket, n.dir.Catalog, o, n.registry, n.log)
+	if err != nil {
+		return nil, fmt.Errorf("open store: %w", err)
+	}
+	return s, nil
 }
 
 // openLimits makes what keeps tenants within their limits. The node's own metrics do not pass it.
