@@ -17,7 +17,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/wlog"
@@ -390,15 +389,3 @@ func (i *Import) saveCheckpoint(name string, until int64) error {
 }
 
 const day = 24 * int64(time.Hour/time.Millisecond)
-
-// AddLabels returns a function that adds labels to a series, replacing any that have the same name.
-func AddLabels(more labels.Labels) func(labels.Labels) labels.Labels {
-	return func(ls labels.Labels) labels.Labels {
-		if more.IsEmpty() {
-			return ls
-		}
-		builder := labels.NewBuilder(ls)
-		more.Range(func(l labels.Label) { builder.Set(l.Name, l.Value) })
-		return builder.Labels()
-	}
-}

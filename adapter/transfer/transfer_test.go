@@ -418,7 +418,7 @@ func TestParquet(t *testing.T) {
 		t.Fatal(err)
 	}
 	var c comparison
-	err = c.compare(t.Context(), b, storage.NewSeriesSetFromChunkSeriesSet(sent), AddLabels(labels.EmptyLabels()), 0, 2*from)
+	err = c.compare(t.Context(), b, storage.NewSeriesSetFromChunkSeriesSet(sent), func(ls labels.Labels) labels.Labels { return ls }, 0, 2*from)
 	if c.missing+c.different > 0 || c.samples != 7*600 || errors.Join(err, sent.Close()) != nil {
 		t.Errorf("%+v: %v", c, err)
 	}

@@ -36,7 +36,7 @@ func suiteErasure(t *testing.T, open Open) {
 		f.Tenant = tenant
 		commit(t, c, Edit{Token: name, Add: []File{f}, Tables: []Table{{Tenant: tenant, Metric: "m"}}, Usage: used(tenant, 10)})
 		commit(t, c, Edit{Token: "delete/" + name, Tombstones: []Tombstone{request(name+"/earlier", tenant), request(name+"/last", tenant)}})
-		must(c.PutMetadata(ctx, tenant, []series.Metadata{{Metric: "m", Help: "help"}}, time.Now()))
+		must(c.putMetadata(ctx, tenant, []series.Metadata{{Metric: "m", Help: "help"}}, time.Now()))
 	}
 	outdated := open(t, DefaultOptions())
 	commit(t, c, Edit{Token: "erase", Erase: &Erasure{Tenant: "gone", Request: "gone/last"}})
@@ -79,7 +79,7 @@ func suiteMetadataLimit(t *testing.T, open Open) {
 	for tenant, want := range map[series.Tenant]string{"limited": "89", "other": "0123456789"} {
 		for i := range 10 {
 			list := []series.Metadata{{Metric: fmt.Sprint(i), Help: strings.Repeat("x", 1000)}}
-			if err := c.PutMetadata(t.Context(), tenant, list, now.Add(time.Duration(i)*time.Second)); err != nil {
+			if err := c.putMetadata(t.Context(), tenant, list, now.Add(time.Duration(i)*time.Second)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -12,26 +12,10 @@ import (
 	"sync"
 	"time"
 
-	"herringbone/internal/human"
 	"herringbone/internal/rowsum"
 	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
-
-// PutMetadata remembers what was said of metrics at a time. A nil error means
-// that it is durable. What is known already costs a look-up in memory and no
-// I/O; only the time at which it was last said is written, now and then.
-func (c *Catalog) PutMetadata(ctx context.Context, tenant series.Tenant, list []series.Metadata, now time.Time) error {
-	news := c.metadata.News(tenant, list, now.UnixMilli())
-	if len(news) == 0 {
-		return nil
-	}
-	if err := c.writeMetadata(ctx, observedAt(tenant, news, now.UnixMilli())); err != nil {
-		return fmt.Errorf("store metadata for %s: %w", human.Count(len(news), "metric"), err)
-	}
-	c.metrics.metadataBytes.Set(float64(c.metadata.Stored(tenant, news, now.UnixMilli())))
-	return nil
-}
 
 // writeMetadata leaves out what the database refuses.
 func (c *Catalog) writeMetadata(ctx context.Context, list []observedMetadata) error {

@@ -128,7 +128,7 @@ func TestMetrics(t *testing.T) {
 	m := []series.Metadata{{Metric: "up", Type: "gauge"}, {Metric: "up", Type: "counter"}, {Metric: "up", Type: "gauge"}}
 	for range 3 {
 		at = at.Add(15 * time.Minute)
-		if err := c.PutMetadata(t.Context(), "t", m, at); err != nil {
+		if err := c.putMetadata(t.Context(), "t", m, at); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -185,7 +185,7 @@ func sample(t *testing.T) (path string, want []File) {
 			t.Fatal(err)
 		}
 	}
-	if err := c.PutMetadata(t.Context(), "t", []series.Metadata{{Metric: "up", Help: "help"}}, time.Now()); err != nil {
+	if err := c.putMetadata(t.Context(), "t", []series.Metadata{{Metric: "up", Help: "help"}}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	_, err := c.AddOrphanCandidates(t.Context(), []string{"orphan"})

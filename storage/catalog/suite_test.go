@@ -238,7 +238,7 @@ func exported(t *testing.T, open Open) {
 	if _, err := c.Acquire(t.Context(), "node/a", "a", time.Hour); err != nil { // Unlike the slot, it is not exported.
 		t.Fatal(err)
 	}
-	err := c.PutMetadata(t.Context(), "t", []series.Metadata{{Metric: "m", Help: "<help>\n"}}, now)
+	err := c.putMetadata(t.Context(), "t", []series.Metadata{{Metric: "m", Help: "<help>\n"}}, now)
 	_, noteErr := c.UpdateBucketProperty(t.Context(), "copies", func(string) string { return "noted" })
 	if err := errors.Join(err, noteErr); err != nil {
 		t.Fatal(err)
@@ -899,9 +899,15 @@ func overlapNames(t *testing.T, open Open) {
 	}
 }
 
+// putMetadata stores the entries of list that are new or due for a refresh, without applying the limits of NewMetadata.
+func (c *Catalog) putMetadata(ctx context.Context, tenant series.Tenant, list []series.Metadata, now time.Time) error {
+	c.RememberMetadata(tenant, c.metadata.News(tenant, list, now.UnixMilli()), now.UnixMilli())
+	return c.StoreMetadata(ctx)
+}
+
 func put(t *testing.T, c *Catalog, tenant series.Tenant, at time.Time, metadata ...series.Metadata) {
 	t.Helper()
-	if err := c.PutMetadata(t.Context(), tenant, metadata, at); err != nil {
+	if err := c.putMetadata(t.Context(), tenant, metadata, at); err != nil {
 		t.Fatal(err)
 	}
 }

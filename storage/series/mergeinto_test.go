@@ -29,9 +29,10 @@ func TestMergeIntoEqualsMerge(t *testing.T) {
 		Merge(&want, parts...)
 		got := parts[0]
 		MergeInto(got, parts[1:]...)
-		same := got.Len() == want.Len()
+		same := got.Len() == want.Len() && len(got.Histograms) == len(want.Histograms)
 		for i := 0; same && i < want.Len(); i++ {
-			same = got.Same(i, &want, i)
+			sameBits := math.Float64bits(got.Values[i]) == math.Float64bits(want.Values[i])
+			same = sameBits && got.Times[i] == want.Times[i] && got.StartAt(i) == want.StartAt(i)
 		}
 		if !same {
 			t.Fatalf("round %d: got %v, want %v", round, *got, want)

@@ -122,23 +122,6 @@ func (s *Samples) IsStale(i int) bool {
 	return value.IsStaleNaN(v)
 }
 
-// Same reports whether sample i is identical to sample k of o, bit for bit.
-func (s *Samples) Same(i int, o *Samples, k int) bool {
-	a, b := s.HistogramAt(i), o.HistogramAt(k)
-	switch {
-	case s.Times[i] != o.Times[k] || (a == nil) != (b == nil):
-		return false
-	case a == nil:
-		return math.Float64bits(s.Values[i]) == math.Float64bits(o.Values[k]) && s.StartAt(i) == o.StartAt(k)
-	case a.Start != b.Start:
-		return false
-	case a.H != nil:
-		return a.H.Equals(b.H) && a.H.CounterResetHint == b.H.CounterResetHint
-	default:
-		return a.FH.Equals(b.FH) && a.FH.CounterResetHint == b.FH.CounterResetHint
-	}
-}
-
 // Range returns the indexes [from, to) of the samples in minT … maxT.
 func (s *Samples) Range(minT, maxT int64) (from, to int) { return Between(s.Times, minT, maxT) }
 
