@@ -48,8 +48,8 @@ FAKE_GCS         := $(CACHE)/fake-gcs-server-$(FAKE_GCS_VERSION)
 AZURITE_VERSION  := 3.35.0
 AZURITE          := $(CACHE)/azurite-$(AZURITE_VERSION)
 
-# What checks the chart in deploy/helm, likewise.
-HELM_VERSION := v3.22.2
+# What checks the chart in deploy/helm. For Helm and the linter, choose versions that conda-forge has, or they must be compiled.
+HELM_VERSION := v3.19.0
 HELM         := $(CACHE)/helm-$(HELM_VERSION)
 
 # mold, if it is installed, halves the time to link a test that includes DuckDB.
@@ -60,7 +60,7 @@ TESTENV        := HERRINGBONE_TAGS='$(tags)' HERRINGBONE_LDFLAGS='-s $(FAST_LINK
 INTEGRATIONENV := $(TESTENV) HERRINGBONE_INTEGRATION=1 HERRINGBONE_LDFLAGS='$(STATIC_LDFLAGS)' HERRINGBONE_VERSITYGW=$(VERSITYGW) \
 	HERRINGBONE_FAKE_GCS=$(FAKE_GCS) HERRINGBONE_AZURITE=$(AZURITE) HERRINGBONE_HELM=$(HELM)
 
-GOLANGCI_VERSION := v2.15.0
+GOLANGCI_VERSION := v2.12.2
 GOLANGCI         := $(CACHE)/golangci-lint-$(GOLANGCI_VERSION)
 
 # Prints the results of tests, and records them in REPORT.
@@ -203,6 +203,14 @@ test-integration: integration-tools
 
 integration-tools: integration-packages prometheus promtool versitygw gcs helm azurite
 
+# What CI needs, in two parts that it prepares at the same time: one waits for the network, and the other for the CPU.
+.PHONY: downloads compiled-tools race-binaries
+downloads: integration-packages helm azurite $(GOLANGCI) adapter/page/node_modules/.package-lock.json
+	$(GO) list -tags '$(tags)' -deps -test ./... >/dev/null
+	$(GO) -C deploy/packages mod download
+
+compiled-tools: gotestsum prometheus promtool versitygw gcs
+
 integration-packages:
 	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "The integration tests need root, to create network namespaces and install packages." >&2; exit 1; }
 	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 prometheus-alertmanager systemd-analyze=systemd
@@ -264,6 +272,11 @@ RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS='-s $(FAST_LINK)' GORACE=atexit_
 
 race: integration-tools
 	$(RACEENV) $(GOTEST) -short $(PKG)
+
+# Builds the tests of make race without running them.
+race-binaries: RUNNER = $(GO) test
+race-binaries:
+	$(RACEENV) $(GOTEST) -exec=true $(PKG) >/dev/null
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
 # limit as a failure. Minimization is capped, or it would use up most of a short run. Only our own packages
@@ -404,9 +417,7 @@ lint: $(GOLANGCI)
 	.ci/lint $(GOLANGCI) '$(tags)' . deploy/packages
 
 $(GOLANGCI):
-	@mkdir -p $(CACHE)
-	GOBIN=$@.new $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
-	mv $@.new/golangci-lint $@ && rmdir $@.new
+	.ci/install-tool $@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint $(GOLANGCI_VERSION) golangci-lint
 
 gotestsum: $(GOTESTSUM)
 	@echo $(GOTESTSUM)
@@ -424,7 +435,7 @@ prometheus: $(PROMETHEUS)
 
 $(PROMETHEUS):
 	@mkdir -p $(CACHE)
-	$(GO) build -tags 'remove_all_sd,$(tags)' -o $@.new github.com/prometheus/prometheus/cmd/prometheus
+	$(GO) build -ldflags=-s -tags 'remove_all_sd,$(tags)' -o $@.new github.com/prometheus/prometheus/cmd/prometheus
 	mv $@.new $@
 
 promtool: $(PROMTOOL)
@@ -433,7 +444,7 @@ promtool: $(PROMTOOL)
 $(PROMTOOL):
 	@mkdir -p $(CACHE)
 	cp go.mod $@.mod && cp go.sum $@.sum
-	$(GO) build -mod=mod -modfile=$@.mod -tags 'remove_all_sd,$(tags)' -o $@.new github.com/prometheus/prometheus/cmd/promtool
+	$(GO) build -mod=mod -modfile=$@.mod -ldflags=-s -tags 'remove_all_sd,$(tags)' -o $@.new github.com/prometheus/prometheus/cmd/promtool
 	rm $@.mod $@.sum
 	mv $@.new $@
 
@@ -444,25 +455,28 @@ $(VICTORIAMETRICS):
 	GOBIN=$@.new $(GO) install -tags '$(tags)' github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics@$(VICTORIAMETRICS_VERSION)
 	mv $@.new/victoria-metrics $@ && rmdir $@.new
 
+# Most of the emulators' code is clients and protocols that the tests do not use. It compiles faster without optimization.
+unoptimized       = $(foreach prefix,$(1),'-gcflags=$(prefix)/...=-dwarf=false -N -l')
+VERSITYGW_UNUSED := github.com/aws github.com/Azure github.com/AzureAD github.com/hashicorp github.com/nats-io github.com/segmentio
+FAKE_GCS_UNUSED  := cloud.google.com google.golang.org go.opentelemetry.io
+
 versitygw: $(VERSITYGW)
 
 $(VERSITYGW):
 	@mkdir -p $(CACHE)
-	GOBIN=$@.new $(GO) install github.com/versity/versitygw/cmd/versitygw@$(VERSITYGW_VERSION)
+	GOBIN=$@.new $(GO) install -tags osusergo -ldflags=-s $(call unoptimized,$(VERSITYGW_UNUSED)) github.com/versity/versitygw/cmd/versitygw@$(VERSITYGW_VERSION)
 	mv $@.new/versitygw $@ && rmdir $@.new
 
 helm: $(HELM)
 
 $(HELM):
-	@mkdir -p $(CACHE)
-	GOBIN=$@.new $(GO) install helm.sh/helm/v3/cmd/helm@$(HELM_VERSION)
-	mv $@.new/helm $@ && rmdir $@.new
+	.ci/install-tool $@ helm.sh/helm/v3/cmd/helm $(HELM_VERSION) kubernetes-helm
 
 gcs: $(FAKE_GCS)
 
 $(FAKE_GCS):
 	@mkdir -p $(CACHE)
-	GOBIN=$@.new $(GO) install github.com/fsouza/fake-gcs-server@$(FAKE_GCS_VERSION)
+	GOBIN=$@.new $(GO) install -tags osusergo,disable_grpc_modules -ldflags=-s $(call unoptimized,$(FAKE_GCS_UNUSED)) github.com/fsouza/fake-gcs-server@$(FAKE_GCS_VERSION)
 	mv $@.new/fake-gcs-server $@ && rmdir $@.new
 
 # The Azure Blob Storage emulator. The manifest replaces the dependencies that the tests do not need with an empty package.

@@ -48,7 +48,7 @@ func findBinary(t *testing.T, commit string) string {
 	run(t, "sh", "-euc", `git -C ../.. archive "$1" | tar -x -C "$2"`, "sh", commit, source)
 	beside := fmt.Sprintf("%s.%d", name, os.Getpid())
 	// These are the Makefile's flags, so the packages that have not changed since the release come from the build cache.
-	run(t, "go", "-C", source, "build", "-trimpath", "-tags", cmp.Or(os.Getenv("HERRINGBONE_TAGS"), "osusergo"), "-o", beside, "./adapter")
+	run(t, "go", "-C", source, "build", "-trimpath", "-ldflags=-s", "-tags", cmp.Or(os.Getenv("HERRINGBONE_TAGS"), "osusergo"), "-o", beside, "./adapter")
 	if err := os.Rename(beside, name); err != nil {
 		t.Fatal(err)
 	}
