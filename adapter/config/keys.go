@@ -159,8 +159,8 @@ type StorageConfig struct {
 	// size, writes fail with 503. A flush starts no later than at 25% of this size. 0B means 10% of the
 	// disk, but at least 1GiB. The default is at most the disk's size and 10% of storage.retention_size.
 	MaxLog Size `yaml:"max_log"`
-	// How long a series stays active, and in memory, after its last sample. It also stays active until
-	// that sample is flushed. A series that returns later costs as much as a new series. Must be at least
+	// How long a series stays active, and in memory, after its last sample. It is removed at the first
+	// flush after that time. A series that returns later costs as much as a new series. Must be at least
 	// 1m.
 	SeriesIdle Duration `yaml:"series_idle" rare:"yes"`
 	// Maximum age of the in-memory write buffer before it is flushed, regardless of its size. Must be at
@@ -169,7 +169,7 @@ type StorageConfig struct {
 	// How long a write waits for free memory before it fails with 503. 0s means no waiting.
 	AppendWait Duration `yaml:"append_wait" rare:"yes"`
 	// Highest format version that the store may rise to. 0 means the latest. Set it to the current version when
-	// you first start a new release, to keep a rollback possible. Version 1 can be opened by release 0.4.0.
+	// you first start a new release, to keep a rollback possible.
 	MaxFormatVersion int `yaml:"max_format_version" reload:"no" rare:"yes"`
 	// Memory for caching parts of the series indexes of files. 0B means 3% of
 	// the Go memory limit (8% without the ingest role), but at least 64MiB.
@@ -244,7 +244,7 @@ type ClusterConfig struct {
 	// ingest role.
 	Replicas int `yaml:"replicas"`
 	// Address to listen on for connections from other nodes. A node without the ingest role listens only
-	// if this differs from the default, and only to evaluate parts of split queries.
+	// if this differs from the default, to evaluate parts of split queries and to share its diagnostics.
 	Listen string `yaml:"listen"`
 	// Address that other nodes use to reach this node, as host:port. Defaults to cluster.listen, with the
 	// hostname substituted if it listens on all interfaces.
@@ -580,7 +580,7 @@ type HATrackerConfig struct {
 	// Enable HA deduplication. If disabled, samples from all replicas are stored.
 	Enabled bool `yaml:"enabled"`
 	// External label that identifies an HA pair. Both replicas must have the same value, which no other
-	// server uses. The Prometheus Operator uses the label `prometheus`.
+	// server uses. Do not use the Prometheus Operator's `prometheus` label, which shards and clusters share.
 	ClusterLabel string `yaml:"cluster_label"`
 	// External label that distinguishes the replicas of a pair. The Prometheus Operator uses the label
 	// `prometheus_replica`.
@@ -708,7 +708,7 @@ type QueryConfig struct {
 	// step is recommended: long range queries then read downsampled data, and short ones stay exact. Rules ignore it.
 	MaxSourceResolution string `yaml:"max_source_resolution"`
 	// In a cluster, split a range query by time across nodes if it is expected to read at least this many
-	// samples. The results are identical. With 0, this node neither splits queries nor evaluates parts for
+	// samples. Values differ only by rounding. With 0, this node neither splits queries nor evaluates parts for
 	// other nodes.
 	SplitMinSamples int64 `yaml:"split_min_samples"`
 	// Deprecated: has no effect. See split_min_samples.
@@ -867,13 +867,14 @@ type DownsamplingRule struct {
 	Match string `yaml:"match,omitempty"`
 	// Required. Length of each downsampling interval. Must be greater than 0 and divide 24h evenly.
 	Resolution Duration `yaml:"resolution"`
-	// Required. Age at which samples are downsampled. Must be greater than 0.
+	// Required. Minimum age at which samples are downsampled. It counts from the end of the last day with
+	// data in their compacted day, week or month. Must be greater than 0.
 	After Duration `yaml:"after"`
 	// Keep the raw samples after downsampling. Defaults to true. If false, only the downsampled data
 	// remains. An explicit true overrides false in every other rule that matches a series.
 	KeepSamples *bool `yaml:"keep_samples,omitempty"`
 	// Keep downsampled data of finer resolutions. Defaults to true. If false, this rule's data replaces it.
-	// That requires keep_samples: false, no match, and a resolution that is a multiple of the tenant's finer ones.
+	// That requires `keep_samples: false`, no `match`, and a resolution that is a multiple of the tenant's finer ones.
 	KeepFiner *bool `yaml:"keep_finer,omitempty" rare:"yes"`
 }
 
