@@ -159,8 +159,8 @@ type StorageConfig struct {
 	// size, writes fail with 503. A flush starts no later than at 25% of this size. 0B means 10% of the
 	// disk, but at least 1GiB. The default is at most the disk's size and 10% of storage.retention_size.
 	MaxLog Size `yaml:"max_log"`
-	// How long a series stays active, and in memory, after its last sample. It is removed at the first
-	// flush after that time. A series that returns later costs as much as a new series. Must be at least
+	// How long a series stays active, and in memory, after its last sample. It also stays active until
+	// that sample is flushed. A series that returns later costs as much as a new series. Must be at least
 	// 1m.
 	SeriesIdle Duration `yaml:"series_idle" rare:"yes"`
 	// Maximum age of the in-memory write buffer before it is flushed, regardless of its size. Must be at
