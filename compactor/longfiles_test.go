@@ -3,6 +3,7 @@ package compactor
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -10,8 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
@@ -19,6 +23,9 @@ import (
 )
 
 const testSparseRows = 1000
+
+// Above 90% of a limit, samples expire without waiting for downsampling. Twelve footers make the small year of these tests 5% larger.
+const maxPercentBeforeSplit = 85
 
 var year2025 = series.UnitOf(series.UnitYear, series.Day(time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli()))
 
@@ -178,15 +185,53 @@ func TestSplitWaitsForGarbageCollection(t *testing.T) {
 func TestSizeCutoffWaitsForAQuarantinedYear(t *testing.T) {
 	y, year := newDenseYear(t)
 	y.must(y.catalog.Quarantine(t.Context(), year.ID, "test"))
+	var log strings.Builder
 	y.restartWithRealJobs(func(o *Options) {
 		o.Levels.SparseRows, o.MaxExpireShare, o.SizeLimits = testSparseRows, 1, map[series.Tenant]int64{"default": year.Size / 2}
+		o.Log = slog.New(slog.NewTextHandler(&log, nil))
 	})
 	for range 3 {
-		if err := y.Expire(t.Context(), y.now); err == nil || !strings.Contains(err.Error(), year.Name) {
-			t.Errorf("the error does not name the file: %v", err)
-		}
+		y.must(y.Expire(t.Context(), y.now))
 	}
-	if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 1 {
+	if oldest := y.Status().History[0].Oldest; oldest.YearDay() != 1 || !strings.Contains(log.String(), year.Name) {
+		t.Errorf("the history starts at %v, and the log has:\n%s", oldest, &log)
+	}
+}
+
+// addBefore lists a copy of a file in an earlier unit. No job can read it.
+func (y *testNode) addBefore(f manifest.File, tenant series.Tenant, unit plan.Unit, size int64) *manifest.File {
+	f.ID, f.Seq, f.Tenant, f.Size, f.Tail = ulid.Make().String(), 0, tenant, size, 1
+	f.Day, f.Days, f.Level, f.MinT, f.MaxT = unit.Day, unit.Days, plan.LevelOf(unit), unit.First(), unit.End()-1
+	f.Name = series.ObjectName(tenant, f.Kind, f.Day, f.Days, f.Partition, f.Level, f.ID)
+	return y.rig.Commit(f)
+}
+
+func TestStoreLimitDiscountsATenantThatWaitsForASplit(t *testing.T) {
+	for storePercent, wantKept := range map[int64]bool{100: true, 45: false} {
+		t.Run(fmt.Sprint(storePercent), func(t *testing.T) {
+			y, year := newDenseYear(t)
+			other := y.addBefore(*year, "other", series.UnitOf(series.UnitMonth, year2025.Day-200), year.Size/20)
+			y.restartWithRealJobs(func(o *Options) {
+				o.Levels.SparseRows, o.MaxExpireShare = testSparseRows, 1
+				o.SizeLimits = map[series.Tenant]int64{"default": year.Size / 2, retention.WholeStore: year.Size * storePercent / 100}
+			})
+			y.must(y.Expire(t.Context(), y.now))
+			if kept := y.catalog.Snapshot().Has(other); kept != wantKept {
+				t.Errorf("the other tenant's month was kept: %v", kept)
+			}
+		})
+	}
+}
+
+// The estimate for 90% of the limit is in the earlier year, and the one for 80% in the later year.
+func TestSplitDoesNotKeepAnEarlierYear(t *testing.T) {
+	y, year := newDenseYear(t)
+	earlier := y.addBefore(*year, "default", series.UnitOf(series.UnitYear, year2025.Day-1), year.Size)
+	y.restartWithRealJobs(func(o *Options) {
+		o.Levels.SparseRows, o.MaxExpireShare, o.SizeLimits = testSparseRows, 1, map[series.Tenant]int64{"default": year.Size * 100 / 85}
+	})
+	y.must(y.Expire(t.Context(), y.now))
+	if oldest := y.Status().History[0].Oldest; y.catalog.Snapshot().Has(earlier) || oldest.UnixMilli() != year.MinT {
 		t.Errorf("the history starts at %v", oldest)
 	}
 }
@@ -244,7 +289,7 @@ func TestNothingExpiresWhileAPartlyDueYearWaitsForRoom(t *testing.T) {
 	rule.After = y.now.Sub(time.Date(2025, time.July, 15, 0, 0, 0, 0, time.UTC)).Milliseconds()
 	y.restartWithRealJobs(func(o *Options) {
 		o.Levels.SparseRows, o.Rules = testSparseRows, []plan.Rule{rule}
-		o.MaxExpireShare, o.SizeLimits = 1, map[series.Tenant]int64{"default": year.Size * 100 / 87}
+		o.MaxExpireShare, o.SizeLimits = 1, map[series.Tenant]int64{"default": year.Size * 100 / maxPercentBeforeSplit}
 		o.DiskSpace = func() (int64, int64, error) { return 3*year.Size - y.usedBytes(), 3 * year.Size, nil }
 	})
 	for range 3 {
@@ -268,7 +313,7 @@ func TestFreeSpaceNeverMovesACutoffModel(t *testing.T) {
 			if dueDays := []int64{0, 100 + r.Int64N(200), 400}[i%3]; dueDays > 0 {
 				rule := dropRule(plan.WholeDay, nil)
 				rule.After = y.now.UnixMilli() - year2025.First() - dueDays*series.DayMillis
-				rules, usedPercent = []plan.Rule{rule}, 82+r.Int64N(7)
+				rules, usedPercent = []plan.Rule{rule}, maxPercentBeforeSplit-r.Int64N(4)
 			}
 			if r.IntN(2) == 0 {
 				y.remove(*y.rig.Add(year2025, plan.LevelFlushed, y.rig.Samples(year)))

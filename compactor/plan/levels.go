@@ -429,7 +429,8 @@ const WhyRetention = "retention"
 // waits while an original is quarantined.
 func (p *planner) clean(sh *partitionFiles) {
 	for _, f := range sh.files {
-		if !p.free(f) || !p.dirty(f) {
+		needsRewrite := p.dirty(f) || p.Measure[f.ID]
+		if !p.free(f) || !needsRewrite {
 			continue
 		}
 		j := Job{
@@ -462,7 +463,7 @@ func (p *planner) clean(sh *partitionFiles) {
 
 // dirty reports whether f is due to be rewritten without its hidden rows.
 func (p *planner) dirty(f *manifest.File) bool {
-	forRetention := p.Expired[f.ID] || p.Displacing[f.ID] || p.Measure[f.ID]
+	forRetention := p.Expired[f.ID] || p.Displacing[f.ID]
 	return forRetention || p.deleted(f)
 }
 

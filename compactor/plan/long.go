@@ -122,12 +122,12 @@ func (p *planner) splitLongFiles(sh *partitionFiles) {
 		enclosed := slices.DeleteFunc(slices.Clone(sh.files), func(o *manifest.File) bool { return !u.Contains(UnitOfFile(o)) })
 		blocksDrops := len(p.dropping(sh, u)) > 0 && p.repartitioned(sh, u) // Only the months with both partitionings need to stay raw.
 		switch {
-		case sh.denseLong[f.ID] && p.partlyExpired(f):
-			p.add(splitJob(f, WhyRetention))
 		case blocksDrops || p.delaysRule(sh, u, enclosed):
 			j := splitJob(f, whySplitForRule)
 			j.FreesSpace = p.needsSpace(sh.tenant) && p.drops(sh.tenant)
 			p.add(j)
+		case sh.denseLong[f.ID] && p.partlyExpired(f):
+			p.add(splitJob(f, WhyRetention))
 		}
 	}
 }

@@ -19,6 +19,7 @@ type Constraints struct {
 	accepted *allSettings
 
 	spareBytes, garbageBytes int64 // See plan.State.
+	measure                  map[string]bool
 }
 
 // Constraints reads the accepted settings, and measures their size limits in a snapshot.
@@ -36,6 +37,7 @@ func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot) (Constr
 		return Constraints{}, err
 	}
 	c := Constraints{Limits: limits, tuned: tuned, accepted: accepted.allSettings, spareBytes: m.spareBytes(accepted.Sizes[WholeStore])}
+	c.measure = c.filesToMeasure()
 	for f := range s.All() {
 		if f.Size > c.spareBytes { // Otherwise no split depends on the garbage, which costs a query.
 			garbage, err := garbageBytes(ctx, m.opts.Catalog, m.now())
@@ -54,12 +56,13 @@ func (c Constraints) Apply(state *plan.State) {
 	for t, configured := range c.tuned.configured.Downsampling {
 		state.DropsWait[t] = c.tuned.RetentionDelay > 0 && configured.Rules.String() != c.accepted.of(t).Rules.String()
 	}
-	state.Protected, state.SpareDiskBytes, state.Measure = c.accepted.Protected.covers, &c.spareBytes, c.filesToMeasure()
+	state.Protected, state.SpareDiskBytes, state.Measure = c.accepted.Protected.covers, &c.spareBytes, c.measure
 	state.GarbageBytes = c.garbageBytes
 	c.Limits.constrain(state)
 }
 
-// filesToMeasure returns the IDs of the files that size cutoffs wait for: see longfiles.go.
+// filesToMeasure returns the IDs of the files that size cutoffs may wait for: see longfiles.go. The estimate for retainedPercent is
+// the latest that a retention run can choose, so they are all files that start before it.
 func (c Constraints) filesToMeasure() map[string]bool {
 	ids := map[string]bool{}
 	for _, q := range c.Limits {
@@ -67,8 +70,10 @@ func (c Constraints) filesToMeasure() map[string]bool {
 			continue
 		}
 		estimate := q.extents.cutoff(percentOf(q.limit, retainedPercent))
-		for _, e := range q.extents.denseAt(estimate, c.tuned.SparseRows) {
-			ids[e.file.ID] = e.needsMeasuring()
+		for _, e := range q.extents.dense(c.tuned.SparseRows) {
+			if e.from <= estimate && e.needsMeasuring() {
+				ids[e.file.ID] = true
+			}
 		}
 	}
 	return ids

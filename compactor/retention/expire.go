@@ -32,6 +32,7 @@ type retentionRun struct {
 	accepted  map[series.Tenant]settings // Of all scopes.
 	pending   map[series.Tenant]change
 	protected protectedDays
+	heldBack  map[series.Tenant]int64 // The estimated size cutoffs that wait for a long file.
 }
 
 // Run runs retention once. It reviews the configured settings, applies the changes that are due, and expires the samples that

@@ -1,7 +1,6 @@
 package retention
 
 import (
-	"fmt"
 	"slices"
 
 	"herringbone/compactor/plan"
@@ -20,16 +19,19 @@ import (
 // Free disk space has no say in this: it changes with every job and garbage collection, whereas expiry cannot be undone. A job
 // that lacks room fails and is retried like any other. The wait also ends once the cutoff is beyond the file, and needs no estimate.
 
-// denseAt returns the extents of the dense long files that a cutoff would divide.
-func (all extents) denseAt(cutoff, sparseRows int64) extents {
+// dense returns the extents of the dense long files.
+func (all extents) dense(sparseRows int64) extents {
 	files := make([]*manifest.File, len(all))
 	for i, e := range all {
 		files[i] = e.file
 	}
 	dense := plan.DenseLongFiles(files, sparseRows)
-	return slices.DeleteFunc(slices.Clone(all), func(e extent) bool {
-		return !dense[e.file.ID] || cutoff < e.from || cutoff >= e.file.MaxT
-	})
+	return slices.DeleteFunc(slices.Clone(all), func(e extent) bool { return !dense[e.file.ID] })
+}
+
+// denseAt returns the extents of the dense long files that a cutoff would divide.
+func (all extents) denseAt(cutoff, sparseRows int64) extents {
+	return slices.DeleteFunc(all.dense(sparseRows), func(e extent) bool { return cutoff < e.from || cutoff >= e.file.MaxT })
 }
 
 // needsMeasuring reports whether a dense long file is rewritten before a cutoff advances in it.
@@ -38,30 +40,34 @@ func (e extent) needsMeasuring() bool {
 	return e.file.Kind == manifest.Samples || lostFirstMonth
 }
 
-// checkMeasurable returns an error if an estimated cutoff waits for a rewrite, but no job is due.
-func (d storedData) checkMeasurable(estimate int64, jobsAreDue bool) error {
-	for _, e := range d.extents.denseAt(estimate, d.sparseRows) {
-		if e.needsMeasuring() && !jobsAreDue {
-			return fmt.Errorf("no more samples expire until %s has been rewritten, but no job can do that; check whether it is quarantined", e.file.Name)
-		}
-	}
-	return nil
-}
-
 // endOfMonth returns the midnight that ends the month of a timestamp. Downsampling intervals end there too.
 func endOfMonth(t int64) int64 { return series.UnitOf(series.UnitMonth, series.Day(t)).End() }
 
-// cautiousCutoff returns how far a size limit may advance towards an estimated cutoff.
-func (d storedData) cautiousCutoff(estimate int64) int64 {
-	cutoff := estimate
+// cautiousCutoff returns how far a size limit may advance towards an estimated cutoff, and a file that holds it back, if any.
+func (d storedData) cautiousCutoff(estimate int64) (cutoff int64, waitsFor *manifest.File) {
+	cutoff = estimate
 	for _, e := range d.extents.denseAt(estimate, d.sparseRows) {
+		furthest := endOfMonth(e.file.MinT)
 		if e.needsMeasuring() {
-			cutoff = min(cutoff, e.from-1)
-		} else {
-			cutoff = min(cutoff, endOfMonth(e.file.MinT))
+			furthest = e.from - 1
+		}
+		if furthest < cutoff {
+			cutoff, waitsFor = furthest, e.file
 		}
 	}
-	return cutoff
+	return cutoff, waitsFor
+}
+
+// withoutExcess returns the data as if some tenants' cutoffs had not been held back. The store's limit uses it, so that other
+// tenants do not lose samples in their place. A wrong estimate cannot expire more than the real sizes would.
+func (d storedData) withoutExcess(heldBack map[series.Tenant]int64) storedData {
+	d.extents = slices.Clone(d.extents)
+	for i, e := range d.extents {
+		if cutoff, ok := heldBack[e.file.Tenant]; ok {
+			d.extents[i].from = max(e.from, cutoff+1)
+		}
+	}
+	return d
 }
 
 // bytesAtRisk returns what expires if a cutoff advances from one time to another. A dense long file counts as a whole.

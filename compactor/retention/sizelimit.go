@@ -40,6 +40,7 @@ func percentOf(bytes, percent int64) int64 { return bytes/100*percent + bytes%10
 func (r *retentionRun) expireBySize(ctx context.Context, failed bool) error {
 	r.manager.warnIfDiskIsSmaller(r.accepted[WholeStore].Size)
 	r.updateLimits()
+	r.heldBack = map[series.Tenant]int64{}
 	var errs []error
 	for _, scope := range slices.Backward(slices.Sorted(maps.Keys(r.state.Limits))) { // WholeStore is last.
 		if failed || scope == WholeStore && len(errs) > 0 {
@@ -115,19 +116,9 @@ func (r *retentionRun) applyLimit(ctx context.Context, scope series.Tenant) erro
 	if l.WaitUntil != 0 {
 		return nil
 	}
-	var errs []error
-	cutoff := data.sizeCutoff(l.Bytes, retainedPercent)
-	if cutoff > l.Cutoff {
-		due, err := r.spaceIsDue(ctx, scope)
-		if err != nil {
-			return err
-		}
-		errs = append(errs, data.checkMeasurable(cutoff, due))
-		if due {
-			r.manager.opts.WakeCompaction()
-			cutoff = data.sizeCutoff(l.Bytes, forcedPercent)
-		}
-		cutoff = data.cautiousCutoff(cutoff)
+	cutoff, err := r.nextCutoff(ctx, scope, l, data)
+	if err != nil {
+		return err
 	}
 	if cutoff > l.Cutoff && cutoff >= data.extents.oldest() {
 		l.Cutoff, l.MovedAt = cutoff, r.now.UnixMilli()
@@ -136,10 +127,37 @@ func (r *retentionRun) applyLimit(ctx context.Context, scope series.Tenant) erro
 			return err
 		}
 	}
+	var errs []error
 	for _, t := range tenantsOf(r.catalog.Snapshot(), scope) {
 		errs = append(errs, r.expireUpTo(ctx, t, l.Cutoff, human.Bytes(l.Bytes)+" for "+scopeName(scope)))
 	}
 	return errors.Join(errs...)
+}
+
+// nextCutoff returns the time up to which a limit may expire samples now.
+func (r *retentionRun) nextCutoff(ctx context.Context, scope series.Tenant, l limitState, data storedData) (int64, error) {
+	counted := data.withoutExcess(r.heldBack)
+	estimate := counted.sizeCutoff(l.Bytes, retainedPercent)
+	if estimate <= l.Cutoff {
+		return l.Cutoff, nil
+	}
+	due, err := r.spaceIsDue(ctx, scope)
+	if err != nil {
+		return 0, err
+	}
+	if due {
+		estimate = counted.sizeCutoff(l.Bytes, forcedPercent)
+	}
+	cutoff, waitsFor := data.cautiousCutoff(estimate)
+	if waitsFor != nil {
+		r.heldBack[scope] = estimate
+		r.log.Warn("the size limit of "+scopeName(scope)+" waits for compaction to rewrite a file; if this persists, check that the file is not quarantined and the disk has room for a copy",
+			"file", waitsFor.Name, "size", human.Bytes(waitsFor.Size))
+	}
+	if due || waitsFor != nil {
+		r.manager.opts.WakeCompaction()
+	}
+	return cutoff, nil
 }
 
 func (r *retentionRun) expireUpTo(ctx context.Context, t series.Tenant, cutoff int64, setting string) error {
@@ -158,5 +176,6 @@ func (r *retentionRun) spaceIsDue(ctx context.Context, scope series.Tenant) (boo
 	if err != nil {
 		return false, err
 	}
+	constraints.measure = nil // Measuring frees nothing, and cautiousCutoff waits for it.
 	return r.manager.opts.FreesSpace(ctx, s, tenantsOf(s, scope), constraints, r.now)
 }
