@@ -220,8 +220,11 @@ func (o Options) settings() []string {
 		// Without it, wide integers, bit strings, zones of times and UUIDs lose their
 		// type or their digits on the way to Arrow.
 		"SET arrow_lossless_conversion = true",
-		// This rule evaluates the input of a window function twice, which is wrong if the two can differ, as with random().
-		"SET disabled_optimizers = 'window_self_join'",
+		// These rules return wrong results:
+		//   - window_self_join evaluates the input of a window function twice, which can differ, as with random().
+		//   - deliminator loses rows of a correlated EXISTS with several inequalities.
+		//   - join_filter_pushdown moves a join's filter below ORDER BY with LIMIT.
+		"SET disabled_optimizers = 'window_self_join,deliminator,join_filter_pushdown'",
 		"SET explain_output = 'all'",
 		"SET streaming_buffer_size = '2MiB'",
 		"SET enable_progress_bar = true", // Else there is no Progress.

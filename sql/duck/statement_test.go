@@ -41,16 +41,23 @@ func TestErrorsRecommendNoSettings(t *testing.T) {
 
 // Each statement returns a row only if an optimiser rule has changed its result.
 func TestKnownOptimiserDefects(t *testing.T) {
-	i := open(t, Options{})
+	i := open(t, Options{Threads: 2})
 	rows(t, i, "CREATE TABLE up AS SELECT (i % 50)::VARCHAR AS job, to_timestamp(i) AS time, i % 2 * 2 - 1 AS value FROM range(5000) t(i)")
 	for rule, sql := range map[string]string{
 		"top_n_window_elimination": `SELECT job, time FROM (
 			SELECT *, row_number() OVER (ORDER BY time DESC) AS n FROM (FROM up UNION ALL FROM up) WHERE value = 0) WHERE n = 1`,
 		"window_self_join": `SELECT job FROM (
 			SELECT job, count(*) OVER (PARTITION BY job) AS n FROM up WHERE random() < 0.5) GROUP BY job HAVING count(*) <> max(n)`,
+		"deliminator": `WITH s(job, value) AS (VALUES ('a', 1), ('b', 2))
+			SELECT 1 FROM s a WHERE EXISTS (FROM s b WHERE b.value < a.value AND b.job <> a.job) HAVING count(*) <> 1`,
+		"join_filter_pushdown": `SELECT job FROM (FROM up ORDER BY time DESC LIMIT 2000)
+			JOIN (SELECT to_timestamp(i) AS time FROM range(2) t(i)) USING (time)`,
 	} {
-		if got := rows(t, i, sql); len(got) > 0 {
-			t.Errorf("%s: got %v, want no rows", rule, got)
+		for range 30 { // The last defect depends on the order in which threads run.
+			if got := rows(t, i, sql); len(got) > 0 {
+				t.Errorf("%s: got %v, want no rows", rule, got)
+				break
+			}
 		}
 	}
 }
