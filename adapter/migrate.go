@@ -81,6 +81,9 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 			m.elsewhere, err = d.Catalog.OtherBucket(ctx, node.LogOptions(from, f.DataDir, d.Objects))
 			return errors.Join(err, d.Catalog.CheckLog(ctx, d.Objects.Stored))
 		})
+		if errors.Is(err, catalog.ErrWrongHistory) || errors.Is(err, series.ErrCorrupt) {
+			return fmt.Errorf("%w. Repair the store with its previous configuration, and then migrate", err)
+		}
 		if err != nil {
 			return err
 		}

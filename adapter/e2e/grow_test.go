@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"net/http"
+	neturl "net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -136,14 +137,26 @@ func TestGrowIntoCluster(t *testing.T) {
 	first.offline(false, "both empty", "--roles=query", "--web.listen-address=127.0.0.1:0")
 	first.offline(false, "both empty", "catalog", "rebuild")
 
-	// Neither another application's objects nor a slow listing pass for a store.
+	// Another application's objects do not pass for a store.
 	if err := os.CopyFS(filepath.Join(objects.Root, storagetest.S3Bucket, "other"), fstest.MapFS{"README": {}}); err != nil {
 		t.Fatal(err)
 	}
-	slow := storagetest.NewProxy(t, strings.TrimPrefix(objects.URL, "http://"))
-	slow.Delay(2500 * time.Millisecond)
-	first.configure(strings.NewReplacer(objects.URL, "http://"+slow.Address, "timeout: 5s", "timeout: 1m").Replace)
 	first.refused("both empty")
+
+	// The check also applies if the database answers only after the node has started.
+	late, err := neturl.Parse(storagetest.Database(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	slow := storagetest.NewProxy(t, late.Host)
+	slow.Delay(10 * time.Second)
+	late.Host = slow.Address
+	first.setConfig(onPostgres(late.String(), "first") + strings.Replace(bucket, "grown", "other", 1))
+	first.start()
+	first.awaitStatus("/-/ready?for=writes", http.StatusOK)
+	slow.Delay(0)
+	first.awaitLogged("both empty")
+	first.process.kill()
 
 	first.setConfig("")
 	for _, name := range []string{"catalog.db", "objects"} {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -107,6 +108,10 @@ func TestRebuildRestoredStoreIntoPostgres(t *testing.T) {
 	n.process.stop()
 
 	n.configure(func(string) string { return onPostgres(url, "a") + overS3(objects, "restored") })
+	n.offline(false, "has not been migrated", "catalog", "rebuild")
+	if err := os.Remove(filepath.Join(n.dir, "catalog.db")); err != nil {
+		t.Fatal(err)
+	}
 	runCommand(t, true, "catalog", "rebuild", "--config.file="+n.config, "--data.dir="+n.dir)
 	n.startReady()
 	if got := n.exportedLines(); !slices.Equal(got, want) {

@@ -81,6 +81,9 @@ func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Desc
 	if how != Inspect {
 		l := LogOptions(cfg, dir, b)
 		l.Seen, l.Confirmed, l.MayMove, l.Logger = g.Seen(), how == Recover, how == serve, log
+		if how != Recover && hasRemoteHistory(cfg, dir) {
+			l.MayCreate = func(ctx context.Context) error { return rejectSecondStore(ctx, l.Bucket, dir) }
+		}
 		o.Log = &l
 	}
 	if how == serve {

@@ -104,8 +104,7 @@ func RejectUnmigrated(ctx context.Context, cfg config.Config, dir string) error 
 	}
 	return fmt.Errorf("%s holds a store that has not been migrated to the catalog in catalog.url, so its samples and tokens would be missing. "+
 		"Run \"herringbone migrate-storage --if-needed\" with this node's flags (with Helm, upgrade with replicas: 1 and migration.enabled: true). "+
-		"If the store is already in the bucket, and catalog.db is outdated or corrupt, run \"herringbone catalog rebuild\". "+
-		"To continue without that store, use an empty data directory", absolute(dir))
+		"If this disk was reverted to before a finished migration, or to continue without that store, use an empty data directory", absolute(dir))
 }
 
 // localStoreIsEmpty reports whether a node has only been started here, as installing a package does. An error counts as data.
@@ -159,14 +158,16 @@ func CatalogPosition(ctx context.Context, cfg config.Config, dir string) (catalo
 	return p, errors.Join(err, c.Close())
 }
 
-// checkMigrationState precedes every change of the store from this directory. The recovery commands make their own checks,
-// because they may change the kind of catalog.
+// checkMigrationState precedes every change of the store from this directory. Only a recovery may replace a stale catalog.
 func checkMigrationState(ctx context.Context, cfg config.Config, dir string, how Access) error {
 	if how == Inspect {
 		return nil
 	}
+	if err := RejectUnmigrated(ctx, cfg, dir); err != nil {
+		return err
+	}
 	if how != Recover {
-		if err := errors.Join(RejectUnmigrated(ctx, cfg, dir), RejectMigrated(ctx, cfg, dir)); err != nil {
+		if err := RejectMigrated(ctx, cfg, dir); err != nil {
 			return err
 		}
 	}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"herringbone/adapter/config"
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
@@ -32,8 +30,8 @@ var errNoStore = errors.New("waiting for the node with ordinal 0 to create the s
 // It runs before anything is opened, because opening a catalog creates its tables and claims the bucket. A node that has
 // used a shared catalog does not wait: it must start during an outage, and may be the one that recovers a lost database.
 func (n *node) awaitStore(ctx context.Context) error {
-	if UsesSharedCatalog(n.options.DataDir) {
-		return RejectSecondStore(ctx, n.cfg, n.options.DataDir)
+	if UsesSharedCatalog(n.options.DataDir) && guard.HasRecord(n.options.DataDir) {
+		return nil
 	}
 	ordinal := n.cfg.Cluster.Ordinal
 	mayCreate := !n.options.WaitForStore || ordinal != nil && *ordinal == 0
@@ -84,22 +82,25 @@ func (n *node) checkStoreExists(ctx context.Context) error {
 	return errNoStore
 }
 
-// emptyCheckTimeout limits how long RejectSecondStore can delay a start during an outage of the database.
-const emptyCheckTimeout = 2 * time.Second
-
-// RejectSecondStore returns an error if the directory belongs to a shared store, but the database and the bucket are both empty.
-// The catalog log notices if only one of them is. An unavailable one proves nothing, because a node must start during an outage.
-func RejectSecondStore(ctx context.Context, cfg config.Config, dir string) error {
+// hasRemoteHistory reports whether cfg names PostgreSQL and an object store, and the directory has seen commits of a shared store.
+func hasRemoteHistory(cfg config.Config, dir string) bool {
 	isRemote := !cfg.Catalog.Embedded() && !cfg.Bucket.Directory()
 	if !isRemote || !UsesSharedCatalog(dir) {
-		return nil
+		return false
 	}
 	g, err := guard.Open(dir)
-	hasCommits := err == nil && g.Seen().Version > 0
-	if !hasCommits || !storageIsEmpty(ctx, cfg) {
+	return err == nil && g.Seen().Version > 0
+}
+
+// rejectSecondStore implements catalog.LogOptions.MayCreate for a directory that has a remote history. If the bucket has any
+// object of a store, its owner decides instead.
+func rejectSecondStore(ctx context.Context, b bucket.Bucket, dir string) error {
+	if err := b.List(ctx, "", stopAtStoreObject); errors.Is(err, errFound) {
 		return nil
+	} else if err != nil {
+		return err
 	}
-	err = errors.New("this data directory belongs to an existing store, but the configured database and bucket are both empty: check catalog.url and bucket.url. " +
+	err := series.Errorf(catalog.ErrWrongHistory, "this data directory belongs to an existing store, but the configured database and bucket are both empty: check catalog.url and bucket.url. "+
 		"To move the store, run \"herringbone migrate-storage\" with the old configuration as --from. To start a new store, use an empty data directory")
 	if sharedCatalogIsOtherStore(ctx, dir) {
 		return fmt.Errorf("%w. Its catalog.db holds an earlier store that was never migrated. Only if that is the history that you need, "+
@@ -108,20 +109,23 @@ func RejectSecondStore(ctx context.Context, cfg config.Config, dir string) error
 	return err
 }
 
-// storageIsEmpty reports whether the database and the bucket are available, and neither has a store.
-func storageIsEmpty(ctx context.Context, cfg config.Config) bool {
-	brief, cancel := context.WithTimeout(ctx, emptyCheckTimeout)
-	defer cancel()
+// RejectEmptyStorage is rejectSecondStore for a command that could create a catalog without opening its log.
+func RejectEmptyStorage(ctx context.Context, cfg config.Config, dir string) error {
+	if !hasRemoteHistory(cfg, dir) {
+		return nil
+	}
 	url, err := cfg.Catalog.Connection()
 	if err != nil {
-		return false
+		return err
 	}
-	if found, err := catalog.PostgresHasStore(brief, url); found || err != nil {
-		return false
+	if found, err := catalog.PostgresHasStore(ctx, url); found || err != nil {
+		return err
 	}
-	// Only a start with an empty database gets here, so the listing may take as long as a shared bucket needs.
-	store, err := OpenObjectStore(cfg, prometheus.NewRegistry())
-	return err == nil && store.List(ctx, "", stopAtStoreObject) == nil
+	b, closeBucket, err := OpenExternalBucket(cfg.Bucket, "")
+	if err != nil {
+		return err
+	}
+	return errors.Join(rejectSecondStore(ctx, b, dir), closeBucket())
 }
 
 // stopAtStoreObject ignores the objects of other applications, which may share the bucket.

@@ -16,7 +16,6 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/guard"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
@@ -62,11 +61,13 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 		return r, err
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
-	if err := node.RejectUnmigrated(ctx, cfg, dir); err != nil && !hasOwnLog(ctx, cfg, dir) {
+	if err := node.RejectUnmigrated(ctx, cfg, dir); err != nil {
 		return r, err
 	}
-	if err := node.RejectSecondStore(ctx, cfg, dir); err != nil && !o.Salvage {
-		return r, err
+	if !o.Salvage {
+		if err := node.RejectEmptyStorage(ctx, cfg, dir); err != nil {
+			return r, err
+		}
 	}
 	logged, err := hasLog(ctx, cfg, dir)
 	if err != nil {
@@ -131,21 +132,6 @@ func rejectLeftoverRebuild(ctx context.Context, cfg config.Config, dir string, o
 		return node.RejectMigrated(ctx, cfg, dir)
 	}
 	return nil
-}
-
-// hasOwnLog reports whether the configured bucket has the log of the directory's store. A catalog that is rebuilt from it has
-// the history and the tokens, so it needs no migration.
-func hasOwnLog(ctx context.Context, cfg config.Config, dir string) bool {
-	g, err := guard.Open(dir)
-	if err != nil {
-		return false
-	}
-	b, err := openBucket(cfg, dir)
-	if err != nil {
-		return false
-	}
-	v, err := logstore.New(b.Stored).View(ctx)
-	return errors.Join(err, b.Close()) == nil && v.Head != nil && v.Head.Store == g.Seen().Store
 }
 
 func hasLog(ctx context.Context, cfg config.Config, dir string) (bool, error) {
@@ -321,9 +307,9 @@ func accept(ctx context.Context, cfg config.Config, dir string, c *catalog.Catal
 	return errors.Join(guard.Accept(ctx, c, dir), recordCatalogKind(cfg, dir))
 }
 
-// recordCatalogKind lets the node start with the catalog that an administrator has chosen, if the directory has known both kinds.
+// recordCatalogKind lets the node start with the catalog that an administrator has chosen, and with no other kind.
 func recordCatalogKind(cfg config.Config, dir string) error {
-	if cfg.Catalog.Embedded() || node.HasLocalCatalog(dir) {
+	if cfg.Catalog.Embedded() || !node.UsesSharedCatalog(dir) {
 		return node.ResetModeFile(dir, !cfg.Catalog.Embedded())
 	}
 	return nil

@@ -57,6 +57,9 @@ type LogOptions struct {
 	ReadOnly bool
 	// Seen is the position that the data directory has recorded, if any.
 	Seen Position
+	// MayCreate, if set, is asked before an empty database and a bucket without a log become a new store. An error that wraps
+	// ErrWrongHistory stops the process, and any other makes it wait.
+	MayCreate func(context.Context) error
 	// Confirmed means that an administrator has asked for a recovery, so the data directory need not belong to the store.
 	Confirmed bool
 	// AllowMissing lets ClaimLog keep a catalog whose files are not all in the bucket.

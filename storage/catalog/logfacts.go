@@ -38,6 +38,11 @@ func (r *reconciler) readFacts(ctx context.Context) error {
 		return err
 	}
 	if r.view.Last == 0 && r.db.Store == "" && r.instance() == "" { // A new store, unless the bucket's owner objects.
+		if r.MayCreate != nil && r.db.Version == 0 {
+			if err := r.MayCreate(ctx); err != nil {
+				return err
+			}
+		}
 		floor = nil
 		r.c.db.floor.Store(nil)
 	}
