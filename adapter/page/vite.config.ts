@@ -31,8 +31,24 @@ const licenses = (): Plugin => ({
   },
 });
 
+/** noImportCycles fails the build if our own modules import each other in a cycle. Rollup's warning ignores dynamic imports. */
+const noImportCycles = (): Plugin => ({
+  name: 'no-import-cycles',
+  generateBundle() {
+    const checked = new Set<string>();
+    const visit = (id: string, path: string[]) => {
+      if (checked.has(id) || id.includes('node_modules')) return;
+      if (path.includes(id)) this.error(`Import cycle: ${[...path.slice(path.indexOf(id)), id].join(' -> ')}`);
+      const { importedIds, dynamicallyImportedIds } = this.getModuleInfo(id)!;
+      for (const next of [...importedIds, ...dynamicallyImportedIds]) visit(next, [...path, id]);
+      checked.add(id);
+    };
+    for (const id of this.getModuleIds()) visit(id, []);
+  },
+});
+
 export default defineConfig({
-  plugins: [licenses()],
+  plugins: [noImportCycles(), licenses()],
   base: './',
   esbuild: { jsx: 'automatic', legalComments: 'none' },
   build: {

@@ -2,11 +2,11 @@ import { type MouseEvent, Suspense, lazy, useEffect } from 'react';
 import { ApiError } from './api/client';
 import { connectionLost, noConnection, reconnected, useConnection } from './api/connection';
 import { type Session, SessionContext, useSessionCheck } from './api/session';
-import { address, go, useLocation } from './location';
+import { type View, address, go, useLocation, viewNames } from './location';
 import { Account, Rejected, SignIn } from './parts/identity';
 import { Loading } from './parts/state';
 import { changeSettings, useSettings } from './settings';
-import { type Page, type View, viewNames, views } from './views';
+import { type Page, views } from './views';
 
 /**
  * page loads a view when it is first opened. A browser may remember that a script could not

@@ -1,5 +1,9 @@
 import { useMemo, useSyncExternalStore } from 'react';
-import { type View, viewNames } from './views';
+
+/** The URL paths of the views, in the order of the main navigation. A new view also needs its path in Register in page.go. */
+export const viewNames = ['explore', 'query', 'sql', 'alerts', 'status'] as const;
+
+export type View = (typeof viewNames)[number];
 
 /** Every view is one path segment, so relative addresses work under any prefix. */
 export function address(view: View, params?: URLSearchParams): string {

@@ -1,4 +1,5 @@
 import type { ComponentType } from 'react';
+import type { View } from './location';
 
 export type Page = ComponentType<{ params: URLSearchParams }>;
 
@@ -9,9 +10,7 @@ interface Entry {
   withoutTenant?: boolean;
 }
 
-export type View = 'explore' | 'query' | 'sql' | 'alerts' | 'status';
-
-/** The main navigation, by URL path. A new view also needs its path in Register in page.go. */
+/** The main navigation, by URL path. */
 export const views: Record<View, Entry> = {
   explore: { title: 'Explore', load: () => import('./explore/view') },
   query: { title: 'PromQL', load: () => import('./query/view') },
@@ -19,5 +18,3 @@ export const views: Record<View, Entry> = {
   alerts: { title: 'Alerts', load: () => import('./alerts/view') },
   status: { title: 'Status', load: () => import('./status/view'), withoutTenant: true },
 };
-
-export const viewNames = Object.keys(views) as View[];
