@@ -8,6 +8,8 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"herringbone/remote/remotetest"
 )
 
 // addSeeds adds small random requests: the fuzzer spends its time on shortening
@@ -27,7 +29,7 @@ func addSeeds(f *testing.F, make func(*rand.Rand) []byte) {
 // code finds. Labels are not decoded here but by whoever parses the key, so where
 // keys are wrong in themselves the generated code may refuse the request. Then
 // the sink refuses that series, or all of it was set aside before.
-func compareFuzzed(t *testing.T, d *decoder, body []byte, err error, want content) {
+func compareFuzzed(t *testing.T, d *decoder, body []byte, err error, want remotetest.Content) {
 	t.Helper()
 	got := decodedContent(d)
 	if strings.Contains(strings.Join(got.Series, ""), "bad labels") {

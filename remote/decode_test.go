@@ -13,10 +13,11 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"herringbone/internal/seed"
+	"herringbone/remote/remotetest"
 	"herringbone/storage/series"
 )
 
-func compareContent(t *testing.T, what string, got, want content) {
+func compareContent(t *testing.T, what string, got, want remotetest.Content) {
 	t.Helper()
 	got.Metadata, want.Metadata = slices.Compact(got.Metadata), slices.Compact(want.Metadata)
 	if diff := cmp.Diff(want, got); diff != "" {

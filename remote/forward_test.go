@@ -22,6 +22,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/remote/forward"
 	"herringbone/remote/pipeline"
+	"herringbone/remote/remotetest"
 	"herringbone/storage/series"
 )
 
@@ -69,7 +70,7 @@ func runUntil(t *testing.T, f *forward.Forwarder, done func() bool) {
 var itemStart = regexp.MustCompile(` (sample|histogram|exemplar)\(t=`)
 
 // acceptedItems returns a line for each sample, histogram and exemplar of the series that the recorder has accepted.
-func acceptedItems(c content) (lines []string) {
+func acceptedItems(c remotetest.Content) (lines []string) {
 	for _, line := range c.Series {
 		if parts := itemStart.Split(line, -1); parts[0] != "bad labels" {
 			for _, item := range parts[1:] {
@@ -99,12 +100,12 @@ func TestForward(t *testing.T) {
 	}))
 	defer server.Close()
 	o := forwardTo(t, server.URL, ", send_exemplars: true, send_native_histograms: true")
-	var want, got content
+	var want, got remotetest.Content
 	for range 3 { // The first two end as by kill -9: without a word.
 		options := testOptions(nil)
 		f := mustForward(t, o)
 		options.Pipeline = pipeline.New(pipeline.Options{Store: here, Forward: func(tenant series.Tenant, b *series.Batch) {
-			want.Series = append(want.Series, acceptedItems(contentOf(b))...)
+			want.Series = append(want.Series, acceptedItems(remotetest.ContentOf(b))...)
 			f.Forward(tenant, b)
 		}})
 		sender := testHandler(t, options)
@@ -122,7 +123,7 @@ func TestForward(t *testing.T) {
 	runUntil(t, mustForward(t, o), func() bool {
 		there.mu.Lock()
 		defer there.mu.Unlock()
-		got = content{}
+		got = remotetest.Content{}
 		for _, b := range there.batches {
 			got.Series, got.Metadata = append(got.Series, acceptedItems(b)...), append(got.Metadata, b.Metadata...)
 		}

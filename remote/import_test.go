@@ -10,6 +10,7 @@ import (
 	"unicode/utf16"
 
 	"herringbone/internal/tier"
+	"herringbone/remote/remotetest"
 	"herringbone/storage/series"
 )
 
@@ -22,7 +23,7 @@ func storedSeries(sink *recorder) (all []string) {
 }
 
 func lineOf(labels string, t int64, v float64) string {
-	return "{" + labels + "}" + sampleText(series.Sample{T: t, V: v})
+	return "{" + labels + "}" + remotetest.SampleText(series.Sample{T: t, V: v})
 }
 
 // TestFilesAsPeopleHaveThem: tables and texts of spreadsheets, scripts and other stores.
@@ -40,11 +41,11 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		"VictoriaMetrics' example": {path: "csv?format=2:metric:ask,3:metric:bid,1:label:ticker,4:label:market&timestamp=5", body: "GOOG,1.23,4.56,NYSE\n",
 			want: []string{lineOf(`__name__="ask", market="NYSE", ticker="GOOG"`, 5, 1.23), lineOf(`__name__="bid", market="NYSE", ticker="GOOG"`, 5, 4.56)}},
 		"a German spreadsheet": {path: "csv", body: "\xef\xbb\xbfMesswerte 2026\r\n\r\nZeit;Ort;Temperatur (°C)\r\n31.01.2023 12:00;Ulm;1,5\r\n;;\r\n31.01.2023 12:01;Ulm;-1.002,25\r\n",
-			want: []string{`{Ort="Ulm", __name__="Temperatur_C"}` + sampleText(series.Sample{T: noon, V: 1.5}) + sampleText(series.Sample{T: noon + 60_000, V: -1002.25})}},
+			want: []string{`{Ort="Ulm", __name__="Temperatur_C"}` + remotetest.SampleText(series.Sample{T: noon, V: 1.5}) + remotetest.SampleText(series.Sample{T: noon + 60_000, V: -1002.25})}},
 		"Excel's Unicode text": {path: "csv", body: wide.String(), want: []string{lineOf(`__name__="CPU_load"`, noon, 0.5)}},
 		"our own table": {path: "csv?extra_label=dc=eu&extra_label=job=b", body: "time,__name__,job,path,value\n2023-01-31T12:00:00.5Z,up,a,\"x\n,y\",NaN\n2023-01-31T12:00:01Z,down,a,,+Inf",
 			want: []string{lineOf("__name__=\"up\", dc=\"eu\", job=\"b\", path=\"x\\n,y\"", noon+500, math.NaN()), lineOf(`__name__="down", dc="eu", job="b"`, noon+1000, math.Inf(1))}},
-		"a word among numbers":     {path: "csv", body: "ts,v\n1675166400,1\n1675166401,broken\n1675166402,3\n", says: `line 3: column 2 ("v"): "broken" is not a number`, want: []string{`{__name__="v"}` + sampleText(series.Sample{T: noon, V: 1}) + sampleText(series.Sample{T: noon + 2000, V: 3})}},
+		"a word among numbers":     {path: "csv", body: "ts,v\n1675166400,1\n1675166401,broken\n1675166402,3\n", says: `line 3: column 2 ("v"): "broken" is not a number`, want: []string{`{__name__="v"}` + remotetest.SampleText(series.Sample{T: noon, V: 1}) + remotetest.SampleText(series.Sample{T: noon + 2000, V: 3})}},
 		"a date of two readings":   {path: "csv", body: "date,v\n01/02/2026,1\n", says: "day or the month first"},
 		"no names":                 {path: "csv", body: "1675166400,1\n", says: "no header row found"},
 		"a format without a value": {path: "csv?format=1:time:unix_s", body: "1\n", says: "at least one metric column"},
@@ -59,9 +60,9 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		"only DDL":         {path: "influx", body: "# DDL\nCREATE DATABASE a\n", says: "nothing was stored"},
 
 		"seconds of promtool": {path: "prometheus", body: "up{job=\"a\"} 1 1675166400.5\n\nup{job=\"a\"} 0 1675166401\r\n# EOF\nup 1 1675166400\n# EOF\n",
-			want: []string{`{__name__="up", job="a"}` + sampleText(series.Sample{T: noon + 500, V: 1}) + sampleText(series.Sample{T: noon + 1000, V: 0}), lineOf(`__name__="up"`, noon, 1)}},
+			want: []string{`{__name__="up", job="a"}` + remotetest.SampleText(series.Sample{T: noon + 500, V: 1}) + remotetest.SampleText(series.Sample{T: noon + 1000, V: 0}), lineOf(`__name__="up"`, noon, 1)}},
 		"two broken lines": {path: "prometheus?extra_label=job=b", body: "up 1 1675166400000\nup{ 2\nup 3 1675166401\n\nup x\nup 5 1675166402\n", says: "2 untranslated (for example line 2: ",
-			want: []string{`{__name__="up", job="b"}` + sampleText(series.Sample{T: noon, V: 1}) + sampleText(series.Sample{T: noon + 1000, V: 3}) + sampleText(series.Sample{T: noon + 2000, V: 5})}},
+			want: []string{`{__name__="up", job="b"}` + remotetest.SampleText(series.Sample{T: noon, V: 1}) + remotetest.SampleText(series.Sample{T: noon + 1000, V: 3}) + remotetest.SampleText(series.Sample{T: noon + 2000, V: 5})}},
 		"carriage returns":      {path: "prometheus", body: "# HELP a A.\ra 1 1675166400000\r", want: []string{lineOf(`__name__="a"`, noon, 1)}},
 		"truncated OpenMetrics": {path: "prometheus", body: "a 1 1675166400.000\na 2 16751664", says: "line 2: the file is truncated", want: []string{lineOf(`__name__="a"`, noon, 1)}},
 		"cut timestamp":         {path: "prometheus", body: "a 1 1675166400\na 2 16751664", says: "line 2: the file is truncated", want: []string{lineOf(`__name__="a"`, noon, 1)}},
@@ -74,7 +75,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		"influx_inspect": {path: "influx", body: "# DDL\nCREATE DATABASE a WITH NAME autogen\n# DML\n# CONTEXT-DATABASE:a\nm v=1 1675166400000000000\n# CONTEXT-DATABASE:b\nm v=2,s=\"x\" 1675166400000000000\n",
 			says: `1 untranslated (for example field "s"`, want: []string{lineOf(`__name__="m_v", db="a"`, noon, 1), lineOf(`__name__="m_v", db="b"`, noon, 2)}},
 		"bare special floats": {body: `{"metric":{"__name__":"\",NaN,"},"values":[+Inf, -Infinity,1e+2,NaN],"timestamps":[1,2,3,4]}`,
-			want: []string{lineOf(`__name__="\",NaN,"`, 1, math.Inf(1)) + sampleText(series.Sample{T: 2, V: math.Inf(-1)}) + sampleText(series.Sample{T: 3, V: 100}) + sampleText(series.Sample{T: 4, V: math.NaN()})}},
+			want: []string{lineOf(`__name__="\",NaN,"`, 1, math.Inf(1)) + remotetest.SampleText(series.Sample{T: 2, V: math.Inf(-1)}) + remotetest.SampleText(series.Sample{T: 3, V: 100}) + remotetest.SampleText(series.Sample{T: 4, V: math.NaN()})}},
 		"JSON of 1970":         {path: "?precision=ms", body: `{"metric":{"__name__":"a"},"values":[1],"timestamps":[1675166400]}`, want: []string{lineOf(`__name__="a"`, 1675166400, 1)}},
 		"JSON in another unit": {path: "?precision=s", body: "{}", says: "only ms"},
 		"JSON in seconds":      {body: `{"metric":{"__name__":"a"},"values":[1,2],"timestamps":[1675166400,1675166401]}`, says: "2 untranslated (for example line 1: timestamp 1675166400 looks like seconds"},

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"herringbone/remote/remotetest"
 	"herringbone/storage/series"
 )
 
@@ -17,7 +18,7 @@ import (
 // in a batch: the rules of the package, written for clarity.
 
 type oracle struct {
-	content
+	remotetest.Content
 	maxTime int64
 	line    string
 	items   int
@@ -38,7 +39,7 @@ func (o *oracle) open() { o.line, o.items, o.bad = "", 0, 0 }
 
 func (o *oracle) close(key []byte, described bool) {
 	if o.items > 0 {
-		o.Series = append(o.Series, keyText(key)+o.line)
+		o.Series = append(o.Series, remotetest.KeyText(key)+o.line)
 	} else if o.bad == 0 && !described {
 		o.reject(series.ReasonEmpty, 1)
 	}
@@ -49,7 +50,7 @@ func (o *oracle) sample(s series.Sample) {
 		o.reject(series.ReasonFuture, 1)
 		return
 	}
-	o.line += sampleText(s)
+	o.line += remotetest.SampleText(s)
 	o.items++
 }
 
@@ -60,7 +61,7 @@ func (o *oracle) histogram(h series.Histogram) {
 	case checkHistogram(h) != nil:
 		o.reject(series.ReasonHistogram, 1)
 	default:
-		o.line += histogramText(h)
+		o.line += remotetest.HistogramText(h)
 		o.items++
 	}
 }
@@ -77,7 +78,7 @@ func (o *oracle) exemplar(t int64, v float64, ls labels.Labels) {
 		o.reject(series.ReasonExemplar, 1)
 		return
 	}
-	o.line += exemplarText(e)
+	o.line += remotetest.ExemplarText(e)
 	o.items++
 }
 
@@ -89,7 +90,7 @@ func (o *oracle) metadata(name string, kind int32, help, unit string) {
 }
 
 // one returns what a 1.0 request should become.
-func (o *oracle) one(req *prompb.WriteRequest) content {
+func (o *oracle) one(req *prompb.WriteRequest) remotetest.Content {
 	for _, ts := range req.Timeseries {
 		o.open()
 		var key []byte
@@ -113,11 +114,11 @@ func (o *oracle) one(req *prompb.WriteRequest) content {
 			o.metadata(m.MetricFamilyName, int32(m.Type), m.Help, m.Unit)
 		}
 	}
-	return o.content
+	return o.Content
 }
 
 // two returns what a 2.0 request should become.
-func (o *oracle) two(req *writev2.Request) content {
+func (o *oracle) two(req *writev2.Request) remotetest.Content {
 	for _, ts := range req.Timeseries {
 		o.open()
 		d, err := oracleSymbols(ts.LabelsRefs, req.Symbols)
@@ -137,7 +138,7 @@ func (o *oracle) two(req *writev2.Request) content {
 		}
 		o.close(d.key, described)
 	}
-	return o.content
+	return o.Content
 }
 
 func (o *oracle) values(ts writev2.TimeSeries, table []string) {

@@ -11,6 +11,7 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"herringbone/internal/seed"
+	"herringbone/remote/remotetest"
 	"herringbone/storage/series"
 )
 
@@ -44,10 +45,10 @@ type keeper struct {
 
 func handedOver(h []series.Histogram, e []series.Exemplar, m []series.Metadata) (texts []string) {
 	for _, v := range h {
-		texts = append(texts, histogramText(v))
+		texts = append(texts, remotetest.HistogramText(v))
 	}
 	for _, v := range e {
-		texts = append(texts, exemplarText(v))
+		texts = append(texts, remotetest.ExemplarText(v))
 	}
 	for _, v := range m {
 		texts = append(texts, fmt.Sprintf("%q", v))
@@ -86,12 +87,12 @@ func TestConcurrentRequestsDoNotShareBuffers(t *testing.T) {
 	gather := make(chan struct{})
 	sink := &recorder{}
 	sink.before = func(b *series.Batch) (*series.Written, error) {
-		first := contentOf(b)
+		first := remotetest.ContentOf(b)
 		select {
 		case gather <- struct{}{}: // Wait for another request to be in the same place.
 		case <-gather:
 		}
-		if !cmp.Equal(first, contentOf(b)) {
+		if !cmp.Equal(first, remotetest.ContentOf(b)) {
 			mu.Lock()
 			changed++
 			mu.Unlock()

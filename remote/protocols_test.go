@@ -23,6 +23,7 @@ import (
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
 
 	"herringbone/internal/tier"
+	"herringbone/remote/remotetest"
 	"herringbone/storage/series"
 )
 
@@ -121,7 +122,7 @@ func TestInfluxLines(t *testing.T) {
 				all := append(strings.Split(strings.TrimSuffix(labels, "}"), ", "), fmt.Sprintf("__name__=%q", name))
 				all = slices.DeleteFunc(all, func(l string) bool { return l == "" })
 				slices.Sort(all)
-				want = append(want, "{"+strings.Join(all, ", ")+"}"+sampleText(series.Sample{T: now.UnixMilli(), V: v}))
+				want = append(want, "{"+strings.Join(all, ", ")+"}"+remotetest.SampleText(series.Sample{T: now.UnixMilli(), V: v}))
 			}
 			slices.Sort(want)
 			if !slices.Equal(is, want) {
@@ -324,7 +325,7 @@ func TestImport(t *testing.T) {
 	want := func(name string, samples ...series.Sample) string {
 		line := "{__name__=\"" + name + "\", job=\"a\"}"
 		for _, s := range samples {
-			line += sampleText(s)
+			line += remotetest.SampleText(s)
 		}
 		return line
 	}

@@ -3,11 +3,8 @@ package remote
 import (
 	"bytes"
 	"context"
-	"fmt"
-	"math"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/remote/pipeline"
+	"herringbone/remote/remotetest"
 	"herringbone/storage/series"
 )
 
@@ -29,7 +27,7 @@ type recorder struct {
 	before func(*series.Batch) (*series.Written, error) // Answers instead, if it returns something.
 
 	mu      sync.Mutex
-	batches []content
+	batches []remotetest.Content
 }
 
 func (r *recorder) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
@@ -51,66 +49,12 @@ func (r *recorder) Append(_ context.Context, _ series.Tenant, b *series.Batch) (
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.batches = append(r.batches, contentOf(b))
+	r.batches = append(r.batches, remotetest.ContentOf(b))
 	return w, nil
 }
 
-// content is a batch as text: one line a series, one a metric's metadata.
-type content struct {
-	Series   []string
-	Metadata []string
-	Rejected map[series.Reason]int
-}
-
-func contentOf(b *series.Batch) content {
-	var c content
-	var s, h, x int
-	for _, e := range b.Entries {
-		var line strings.Builder
-		line.WriteString(keyText(e.Key))
-		for _, v := range b.Samples[s : s+int(e.Samples)] {
-			line.WriteString(sampleText(v))
-		}
-		for _, v := range b.Histograms[h : h+int(e.Histograms)] {
-			line.WriteString(histogramText(v))
-		}
-		for _, v := range b.Exemplars[x : x+int(e.Exemplars)] {
-			line.WriteString(exemplarText(v))
-		}
-		s, h, x = s+int(e.Samples), h+int(e.Histograms), x+int(e.Exemplars)
-		c.Series = append(c.Series, line.String())
-	}
-	for _, m := range b.Metadata {
-		c.Metadata = append(c.Metadata, fmt.Sprintf("%q", m))
-	}
-	return c
-}
-
-func keyText(key []byte) string {
-	ls, err := series.ParseKey(key, new(labels.ScratchBuilder), series.Limits{})
-	if err != nil {
-		return "bad labels"
-	}
-	return ls.String()
-}
-
-func sampleText(s series.Sample) string {
-	return fmt.Sprintf(" sample(t=%d v=%x start=%d)", s.T, math.Float64bits(s.V), s.Start)
-}
-
-func histogramText(h series.Histogram) string {
-	if h.H != nil {
-		return fmt.Sprintf(" histogram(t=%d start=%d sum=%x %v)", h.T, h.Start, math.Float64bits(h.H.Sum), *h.H)
-	}
-	return fmt.Sprintf(" histogram(t=%d start=%d sum=%x %v)", h.T, h.Start, math.Float64bits(h.FH.Sum), *h.FH)
-}
-
-func exemplarText(e series.Exemplar) string {
-	return fmt.Sprintf(" exemplar(t=%d v=%x %s)", e.T, math.Float64bits(e.V), e.Labels)
-}
-
-func decodedContent(d *decoder) content {
-	c := contentOf(&d.batch)
+func decodedContent(d *decoder) remotetest.Content {
+	c := remotetest.ContentOf(&d.batch)
 	for _, r := range d.setAside.Rejected {
 		if c.Rejected == nil {
 			c.Rejected = map[series.Reason]int{}

@@ -10,6 +10,7 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"herringbone/internal/seed"
+	"herringbone/remote/remotetest"
 )
 
 // The official client library sends, and reads our answers.
@@ -47,7 +48,7 @@ func TestOfficialClient(t *testing.T) {
 func reread[M any, P interface {
 	*M
 	Unmarshal([]byte) error
-}](t *testing.T, m marshaler, fresh P, ask func(*M) content) content {
+}](t *testing.T, m marshaler, fresh P, ask func(*M) remotetest.Content) remotetest.Content {
 	t.Helper()
 	if err := fresh.Unmarshal(encode(t, m)); err != nil {
 		t.Fatal(err)
@@ -57,7 +58,7 @@ func reread[M any, P interface {
 
 // expectAnswer compares what the sink got, and whether the client was told that
 // something was wrong.
-func expectAnswer(t *testing.T, err error, want content, v version, sink *recorder) {
+func expectAnswer(t *testing.T, err error, want remotetest.Content, v version, sink *recorder) {
 	t.Helper()
 	bad := strings.Contains(strings.Join(want.Series, ""), "bad labels")
 	for reason := range want.Rejected {
@@ -67,7 +68,7 @@ func expectAnswer(t *testing.T, err error, want content, v version, sink *record
 		t.Errorf("client error %v, want one: %v", err, bad)
 	}
 	want.Rejected = nil
-	var got content
+	var got remotetest.Content
 	if n := len(sink.batches); n > 0 {
 		got, sink.batches = sink.batches[n-1], nil
 	}
@@ -75,7 +76,7 @@ func expectAnswer(t *testing.T, err error, want content, v version, sink *record
 }
 
 // goodLines counts a kind of value in the series that the sink accepts.
-func goodLines(c content, kind string) (n int) {
+func goodLines(c remotetest.Content, kind string) (n int) {
 	for _, line := range c.Series {
 		if !strings.HasPrefix(line, "bad labels") {
 			n += strings.Count(line, kind)

@@ -19,6 +19,7 @@ import (
 
 	"herringbone/internal/tier"
 	"herringbone/remote/pipeline"
+	"herringbone/remote/remotetest"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
@@ -194,7 +195,7 @@ h_created 7 10
 	h, sink := testProtocols(t)
 	w := sendTo(h, "/api/v1/import/prometheus", "", "", []byte(body))
 	at := func(t int64, v float64, start int64) string {
-		return sampleText(series.Sample{T: t, V: v, Start: start})
+		return remotetest.SampleText(series.Sample{T: t, V: v, Start: start})
 	}
 	want := []string{
 		`{__name__="c_total", i="1"}` + at(10_000, 1, 0), `{__name__="c_total", i="2"}` + at(10_000, 2, 5500) + at(20_000, 3, 15_000), `{__name__="c_total", i="3"}` + at(10_000, 4, 0),
@@ -379,7 +380,7 @@ func TestImportNormalizesBoundsAfterAnInvalidLine(t *testing.T) {
 		sink := &recorder{}
 		sendTo(testHandler(t, testOptions(sink)), "/api/v1/import/prometheus", "", "", []byte(body))
 		got := strings.Join(storedSeries(sink), "\n")
-		if strings.Contains(got, `="1"`) || !strings.Contains(got, `="1.0"`) || !strings.Contains(got, sampleText(series.Sample{T: 200_000, V: 2})) {
+		if strings.Contains(got, `="1"`) || !strings.Contains(got, `="1.0"`) || !strings.Contains(got, remotetest.SampleText(series.Sample{T: 200_000, V: 2})) {
 			t.Errorf("%s: stored %s", kind, got)
 		}
 	}
@@ -438,7 +439,7 @@ func TestCreatedLinesInLargeFamily(t *testing.T) {
 
 func TestTextTimestampsAndCreatedLines(t *testing.T) {
 	at := func(name string, t int64, v float64) string {
-		return `{__name__="` + name + `"}` + sampleText(series.Sample{T: t, V: v})
+		return `{__name__="` + name + `"}` + remotetest.SampleText(series.Sample{T: t, V: v})
 	}
 	for body, want := range map[string][]string{
 		// Only the OpenMetrics parser reads negative timestamps. The file format still determines the unit.

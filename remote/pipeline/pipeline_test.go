@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/internal/seed"
+	"herringbone/remote/remotetest"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
@@ -122,7 +123,7 @@ func TestAccounting(t *testing.T) {
 		samples := b.Samples
 		for _, e := range b.Entries {
 			for _, s := range samples[:e.Samples] {
-				forwarded[fmt.Sprint(keyText(e.Key), " ", s.T)] += s.V
+				forwarded[fmt.Sprint(remotetest.KeyText(e.Key), " ", s.T)] += s.V
 			}
 			samples = samples[e.Samples:]
 		}
@@ -145,7 +146,7 @@ func TestAccounting(t *testing.T) {
 		}
 		var rejected []int
 		forwarded = map[string]float64{}
-		before := contentOf(&m.batch)
+		before := remotetest.ContentOf(&m.batch)
 		w, err := p.Write(t.Context(), Write{Tenant: "a", Batch: &m.batch, OnReject: func(_ bool, i int) { rejected = append(rejected, i) }})
 		if err != nil {
 			t.Fatal(err)
@@ -155,7 +156,7 @@ func TestAccounting(t *testing.T) {
 			got[string(reason)] = n
 		}
 		slices.Sort(rejected)
-		if d := cmp.Diff(m.counts, got) + cmp.Diff(m.stored, forwarded) + cmp.Diff(m.rejected, rejected) + cmp.Diff(before, contentOf(&m.batch)); d != "" {
+		if d := cmp.Diff(m.counts, got) + cmp.Diff(m.stored, forwarded) + cmp.Diff(m.rejected, rejected) + cmp.Diff(before, remotetest.ContentOf(&m.batch)); d != "" {
 			t.Fatal(d)
 		}
 		overwritten += m.counts["overwritten"]
@@ -173,9 +174,9 @@ func TestOverwrittenFollowsTheStore(t *testing.T) {
 		Samples:    []series.Sample{{T: 1, V: 7}, {T: 1, V: stale}, {T: 2, V: 8}},
 		Histograms: []series.Histogram{{T: 2, H: h}},
 	}
-	var got content
-	w, err := New(Options{Store: rejecting{}, Forward: func(_ series.Tenant, b *series.Batch) { got = contentOf(b) }}).Append(t.Context(), "a", b)
-	want := []string{`{__name__="m"}` + sampleText(b.Samples[0]) + histogramText(b.Histograms[0])}
+	var got remotetest.Content
+	w, err := New(Options{Store: rejecting{}, Forward: func(_ series.Tenant, b *series.Batch) { got = remotetest.ContentOf(b) }}).Append(t.Context(), "a", b)
+	want := []string{`{__name__="m"}` + remotetest.SampleText(b.Samples[0]) + remotetest.HistogramText(b.Histograms[0])}
 	if err != nil || w.Samples != 1 || w.Histograms != 1 || w.Overwritten != (series.Counts{Samples: 2}) || !slices.Equal(got.Series, want) {
 		t.Errorf("%+v, %v; forwarded %q", w, err, got.Series)
 	}
@@ -364,57 +365,4 @@ type sinkFunc func(*series.Batch) (series.Written, error)
 
 func (f sinkFunc) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
 	return f(b)
-}
-
-// content is a batch as text: one line a series, one a metric's metadata.
-type content struct {
-	Series   []string
-	Metadata []string
-}
-
-func contentOf(b *series.Batch) content {
-	var c content
-	var s, h, x int
-	for _, e := range b.Entries {
-		var line strings.Builder
-		line.WriteString(keyText(e.Key))
-		for _, v := range b.Samples[s : s+int(e.Samples)] {
-			line.WriteString(sampleText(v))
-		}
-		for _, v := range b.Histograms[h : h+int(e.Histograms)] {
-			line.WriteString(histogramText(v))
-		}
-		for _, v := range b.Exemplars[x : x+int(e.Exemplars)] {
-			line.WriteString(exemplarText(v))
-		}
-		s, h, x = s+int(e.Samples), h+int(e.Histograms), x+int(e.Exemplars)
-		c.Series = append(c.Series, line.String())
-	}
-	for _, m := range b.Metadata {
-		c.Metadata = append(c.Metadata, fmt.Sprintf("%q", m))
-	}
-	return c
-}
-
-func keyText(key []byte) string {
-	ls, err := series.ParseKey(key, new(labels.ScratchBuilder), series.Limits{})
-	if err != nil {
-		return "bad labels"
-	}
-	return ls.String()
-}
-
-func sampleText(s series.Sample) string {
-	return fmt.Sprintf(" sample(t=%d v=%x start=%d)", s.T, math.Float64bits(s.V), s.Start)
-}
-
-func histogramText(h series.Histogram) string {
-	if h.H != nil {
-		return fmt.Sprintf(" histogram(t=%d start=%d sum=%x %v)", h.T, h.Start, math.Float64bits(h.H.Sum), *h.H)
-	}
-	return fmt.Sprintf(" histogram(t=%d start=%d sum=%x %v)", h.T, h.Start, math.Float64bits(h.FH.Sum), *h.FH)
-}
-
-func exemplarText(e series.Exemplar) string {
-	return fmt.Sprintf(" exemplar(t=%d v=%x %s)", e.T, math.Float64bits(e.V), e.Labels)
 }
