@@ -4,7 +4,6 @@ package packagetest
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"runtime/debug"
@@ -13,8 +12,6 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
-
-	"herringbone/internal/tier"
 )
 
 var state struct {
@@ -28,10 +25,7 @@ var state struct {
 func Main(m *testing.M, ignore ...goleak.Option) {
 	ignore = append(ignore, goleak.IgnoreCurrent()) // Started by the init functions of libraries.
 	state.running = true
-	flag.Parse()
-	if isShort := tier.Size(true, false, false); isShort {
-		debug.SetGCPercent(400) // Short tests have small heaps, which the default setting collects constantly.
-	}
+	debug.SetGCPercent(400) // Tests have small heaps, which the default setting collects constantly.
 	code := m.Run()
 	var err error
 	for _, cleanup := range slices.Backward(state.cleanups) {
