@@ -419,6 +419,13 @@ lint: $(GOLANGCI)
 $(GOLANGCI):
 	.ci/install-tool $@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint $(GOLANGCI_VERSION) golangci-lint
 
+GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
+VULNDB      ?=
+
+.PHONY: vulncheck
+vulncheck:
+	for module in . deploy/packages; do $(GO) run $(GOVULNCHECK) -C $$module -tags '$(tags)' $(if $(VULNDB),-db '$(VULNDB)') ./... || exit 1; done
+
 gotestsum: $(GOTESTSUM)
 	@echo $(GOTESTSUM)
 
