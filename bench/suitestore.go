@@ -24,7 +24,7 @@ func (r *suiteRun) storePath(name string) string {
 	return filepath.Join(r.Store, fmt.Sprintf("%s-%d-%v", r.name, r.Extent.Count, model.Duration(r.Extent.Duration)), name)
 }
 
-// openStore sets the end of the stored samples. A new store always ends at the same time of day, which determines how samples
+// openStore sets the end of the stored samples. A new store always ends at the same date and time, which determine how samples
 // are divided into files and blocks, and early enough for the samples that refreshes add.
 func (r *suiteRun) openStore() error {
 	path := r.storePath("end.json")
@@ -35,7 +35,7 @@ func (r *suiteRun) openStore() error {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	r.Extent.End = time.Now().UTC().Truncate(workload.Day).Add(-7*workload.Day + 18*time.Hour)
+	r.Extent.End = time.Date(2026, time.December, 25, 18, 0, 0, 0, time.UTC)
 	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), workload.WriteJSON(path, r.Extent.End))
 }
 

@@ -30,10 +30,12 @@ type weeksShape struct {
 
 const shapeFile = "weeks.json"
 
+// weeksEnd is fixed, because the calendar determines which files compaction merges.
+var weeksEnd = time.Date(2026, time.December, 30, 0, 0, 0, 0, time.UTC)
+
 // openStore sets r.load to the samples in r.Store, or to those that it will get if it is new.
 func (r *weeksRun) openStore(recording *workload.Recording) error {
-	// The load ends two days ago, so that all of it is old enough to be downsampled.
-	want := weeksShape{Recording: recording.String(), Hosts: r.Hosts, Days: r.Days, End: time.Now().UTC().Truncate(workload.Day).Add(-2 * workload.Day)}
+	want := weeksShape{Recording: recording.String(), Hosts: r.Hosts, Days: r.Days, End: weeksEnd}
 	path, stored := filepath.Join(r.Store, shapeFile), want
 	text, err := os.ReadFile(path)
 	switch {
