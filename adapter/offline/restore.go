@@ -45,15 +45,17 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 		}
 		return catalog.CheckEmptyPostgres(ctx, url)
 	}
-	t.Install = func(ctx context.Context, path string) error { return installCatalog(ctx, cfg, dir, path) }
+	t.Install = func(ctx context.Context, path string) error {
+		if err := node.ResetModeFile(dir, !cfg.Catalog.Embedded()); err != nil { // A start with the other kind of catalog is then refused.
+			return err
+		}
+		return installCatalog(ctx, cfg, dir, path)
+	}
 	return s.Restore(ctx, t)
 }
 
 // installCatalog makes the SQLite database at path the configured catalog, and removes the file.
 func installCatalog(ctx context.Context, cfg config.Config, dir, path string) error {
-	if err := node.ResetModeFile(dir, !cfg.Catalog.Embedded()); err != nil { // A start with the other kind of catalog is then refused.
-		return err
-	}
 	if cfg.Catalog.Embedded() {
 		return errors.Join(catalog.MoveSQLite(path, filepath.Join(dir, node.CatalogName)), fsys.OS.SyncDir(dir))
 	}
