@@ -371,3 +371,33 @@ func TestSizeCutoffStopsAfterOneUnmeasuredMonthOfAggregates(t *testing.T) {
 		t.Errorf("the history starts at %v", oldest)
 	}
 }
+
+func TestSplitWithoutRoomWritesNothing(t *testing.T) {
+	y, year := newDenseYear(t)
+	y.restartWithRealJobs(func(o *Options) {
+		o.Levels.SparseRows, o.MaxExpireShare, o.SizeLimits = testSparseRows, 1, map[series.Tenant]int64{"default": year.Size}
+		o.DiskSpace = func() (int64, int64, error) { return year.Size / 2, 2 * year.Size, nil }
+	})
+	err := y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true})
+	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), year.Name) || !y.catalog.Snapshot().Has(year) {
+		t.Errorf("there are %d files, and the error is %v", len(y.live()), err)
+	}
+}
+
+// A dense flush of a year is split anyway. That job must hold the cutoff like a split for the rule.
+func TestNothingExpiresBeforeTheSplitOfAPartlyDueFlush(t *testing.T) {
+	y, year := newDenseYear(t)
+	flush := y.rig.Add(year2025, plan.LevelFlushed, y.rig.Samples(year))
+	y.remove(*year)
+	other := y.addBefore(*flush, "other", series.UnitOf(series.UnitMonth, year2025.Day-200), flush.Size/100)
+	rule := dropRule(plan.WholeDay, nil)
+	rule.After = y.now.UnixMilli() - year2025.First() - 200*series.DayMillis
+	y.restartWithRealJobs(func(o *Options) {
+		o.Levels.SparseRows, o.Rules = testSparseRows, []plan.Rule{rule}
+		o.MaxExpireShare, o.SizeLimits = 1, map[series.Tenant]int64{retention.WholeStore: flush.Size * 100 / 85}
+	})
+	y.must(y.Expire(t.Context(), y.now))
+	if !y.catalog.Snapshot().Has(other) {
+		t.Error("the other tenant's month has expired")
+	}
+}

@@ -291,6 +291,9 @@ func (c *Compactor) work(ctx context.Context, s *manifest.Snapshot, j plan.Job) 
 	span.Text("job", j.String())
 	var res merge.Result
 	err := guarded(j.String(), func() (err error) {
+		if err := c.retention.CheckRoom(s, j); err != nil {
+			return err
+		}
 		res, err = c.executor.Run(ctx, s, j)
 		return err
 	})

@@ -102,6 +102,7 @@ func (p *planner) applyLimit(j *Job) {
 		deletes := slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.Remove && p.deleted(in.File) })
 		expires := slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.Remove && (p.Displacing[in.ID] || p.Measure[in.ID]) })
 		deduplicates := j.Kind == Merge && p.closed(j.Unit) && mayRepeat(read, read)
-		j.FreesSpace = j.FreesSpace || j.Kind == DropSamples || deletes || expires || deduplicates
+		replaces := j.Kind == DropSamples || p.precedesReplacement(j)
+		j.FreesSpace = j.FreesSpace || replaces || deletes || expires || deduplicates
 	}
 }

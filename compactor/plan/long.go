@@ -123,13 +123,21 @@ func (p *planner) splitLongFiles(sh *partitionFiles) {
 		blocksDrops := len(p.dropping(sh, u)) > 0 && p.repartitioned(sh, u) // Only the months with both partitionings need to stay raw.
 		switch {
 		case blocksDrops || p.delaysRule(sh, u, enclosed):
-			j := splitJob(f, whySplitForRule)
-			j.FreesSpace = p.needsSpace(sh.tenant) && p.drops(sh.tenant)
-			p.add(j)
+			p.add(splitJob(f, whySplitForRule))
 		case sh.denseLong[f.ID] && p.partlyExpired(f):
 			p.add(splitJob(f, WhyRetention))
 		}
 	}
+}
+
+// precedesReplacement reports whether a job splits a long file, for whatever reason, and a rule can then replace its first month.
+func (p *planner) precedesReplacement(j *Job) bool {
+	f := j.Inputs[0].File
+	if !j.Split || !isLong(f) || f.Kind != manifest.Samples {
+		return false
+	}
+	sh := p.byKey[partitionKey{f.Tenant, f.Kind, f.Partition}]
+	return len(p.dropping(sh, unitOf(LevelMonth, series.Day(f.MinT)))) > 0
 }
 
 // partlyExpired reports whether the cutoff of a size limit or of the default period has reached a file.

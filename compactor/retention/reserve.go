@@ -6,7 +6,9 @@ import (
 	"math"
 	"syscall"
 
+	"herringbone/compactor/plan"
 	"herringbone/internal/human"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -101,6 +103,19 @@ func (m *Manager) MayIngest() error {
 func (m *Manager) MayWrite(bytes int) error {
 	if reserved := m.endangeredReserve(int64(bytes), func(all int64) int64 { return all / 4 }); reserved > 0 {
 		return fmt.Errorf("the last %s are reserved for live writes; add space if this persists: %w", human.Bytes(reserved), syscall.ENOSPC)
+	}
+	return nil
+}
+
+// CheckRoom fails a split that would only fill the disk, before it writes. A size limit plans splits whether or not they fit, and
+// MayWrite protects live writes only under the store's limit. A file with hidden rows may shrink enough, so it is tried.
+func (m *Manager) CheckRoom(s *manifest.Snapshot, j plan.Job) error {
+	if !j.Split || m.opts.DiskSpace == nil {
+		return nil
+	}
+	f := j.Inputs[0].File
+	if free, _, err := m.opts.DiskSpace(); err == nil && f.Size > free && len(s.Mask(f)) == 0 {
+		return fmt.Errorf("splitting %s needs %s of free disk space: %w", f.Name, human.Bytes(f.Size), syscall.ENOSPC)
 	}
 	return nil
 }
