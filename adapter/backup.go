@@ -96,7 +96,7 @@ func (b *backupCommands) config(cfg config.Config, location string) (config.Conf
 		store.Endpoint, store.PathStyle = b.endpoint, strings.HasPrefix(cfg.Backup.To, "s3://")
 		cfg.Backup.Bucket = &store
 	}
-	return cfg, cfg.Validate()
+	return cfg, cfg.ValidateBackupLocation()
 }
 
 func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdout io.Writer) (err error) {

@@ -51,14 +51,23 @@ func (b BucketConfig) at(url string) BucketConfig {
 var mistypedURL = regexp.MustCompile(`(?i)^\s*([a-z][a-z0-9]*[:;]+[/\\]|(s3|gs|gcs|azure|https?)(:|//))`)
 
 func (c Config) validateBackup() error {
+	if err := c.ValidateBackupLocation(); err != nil || c.Backup.To == "" {
+		return err
+	}
+	if c.Backup.Directory() && c.Cluster.Replicas > 1 {
+		return errors.New("backup.to is a directory, but a cluster needs a destination that all nodes share: use an object storage URL")
+	}
+	return nil
+}
+
+// ValidateBackupLocation checks the location for a command, which unlike continuous backup can use a directory for a cluster.
+func (c Config) ValidateBackupLocation() error {
 	b := c.Backup
 	switch {
 	case b.To == "":
 		return nil
 	case b.Directory() && mistypedURL.MatchString(b.To):
 		return fmt.Errorf("backup.to: %q is not a valid URL: use s3://bucket/prefix, gs://bucket/prefix or azure://container/prefix, or put ./ before the name of a directory", b.To)
-	case b.Directory() && c.Cluster.Replicas > 1:
-		return errors.New("backup.to is a directory, but a cluster needs a destination that all nodes share: use an object storage URL")
 	case b.Directory():
 		return nil
 	}

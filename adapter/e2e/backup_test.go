@@ -74,7 +74,7 @@ func TestRestoreIntoUsedDatabase(t *testing.T) {
 		}
 	}
 
-	restored := newNode(t, onPostgres(storagetest.Database(t), "a")+overS3(objects.URL, "empty"))
+	restored := newNode(t, onPostgres(storagetest.Database(t), "a")+overS3(objects.URL, "empty")+"cluster: {replicas: 3}\n")
 	runCommand(t, true, "restore", "--from="+location, "--config.file="+restored.config, "--to="+restored.dir)
 	restored.setConfig("")
 	restored.refused("another kind of catalog database")
