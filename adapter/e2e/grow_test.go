@@ -108,6 +108,14 @@ func TestGrowIntoCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	added[0].ready()
+	added[1].ready()
+	const query = "query?query=up"
+	if warnings := added[0].warnings(query); !strings.Contains(warnings, "first") {
+		t.Errorf("no warning about the migrated node's WAL: %q", warnings)
+	}
+	if err := added[0].deleteHost("none"); err == nil || !strings.Contains(err.Error(), "first") {
+		t.Errorf("a delete does not wait for the migrated node's WAL: %v", err)
+	}
 	first.refused("migrate-storage")
 	first.setConfig("")
 	first.refused("interrupted in its last step")
@@ -130,6 +138,10 @@ func TestGrowIntoCluster(t *testing.T) {
 		}
 		return err
 	})
+	await(t, "a delete", time.Minute, func() error { return added[0].deleteHost("none") })
+	if warnings := added[0].warnings(query); strings.Contains(warnings, "first") {
+		t.Errorf("the warning remains: %q", warnings)
+	}
 	first.process.stop()
 
 	first.setConfig(onPostgres(storagetest.Database(t), "first") + strings.Replace(bucket, "grown", "other", 1))

@@ -3,15 +3,18 @@ package offline
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"path/filepath"
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/internal/fsys"
 	"herringbone/storage"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/guard"
 	"herringbone/storage/series"
+	"herringbone/storage/wal"
 )
 
 // MoveCatalog copies the catalog of a node that does not run from where one configuration
@@ -46,10 +49,25 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 	if from.Catalog.Embedded() {
 		target.BeforeFinish = func() error { return node.BeginSwitch(dir) }
 	}
+	if target.UnflushedNode, err = unflushedNode(to, dir); err != nil {
+		return 0, false, err
+	}
 	if rows, done, err = catalog.Copy(ctx, source, target, p); err != nil {
 		return rows, done, err
 	}
 	return rows, done, node.ResetModeFile(dir, !to.Catalog.Embedded())
+}
+
+// unflushedNode returns the value for catalog.CopyEnd.UnflushedNode.
+func unflushedNode(to config.Config, dir string) (string, error) {
+	if to.Catalog.Embedded() {
+		return "", nil
+	}
+	empty, err := wal.IsEmpty(fsys.OS, filepath.Join(dir, "wal"))
+	if empty || errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return to.Catalog.Name() // An unreadable WAL may have samples too.
 }
 
 // FinishSwitch completes a migration that was interrupted after the last transaction of its copy, and reports whether there was one.

@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"encoding/binary"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -207,12 +208,32 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 				return err
 			}
 		}
+		if err := to.recordUnflushed(ctx, t); err != nil {
+			return err
+		}
 		return rename(ctx, t, from.node, to.node)
 	})
 	if err != nil {
 		return fmt.Errorf("finish copying into catalog %s: %w", to.db.Place, err)
 	}
 	return nil
+}
+
+// recordUnflushed leaves the expired lease that UnflushedNode would have if it had crashed with this catalog. Other nodes may start
+// before it does. Their queries then warn about its samples, and their deletes wait for it.
+func (d *CopyEnd) recordUnflushed(ctx context.Context, t *transaction) error {
+	if d.UnflushedNode == "" {
+		return nil
+	}
+	about, err := json.Marshal(WALState{Unflushed: true})
+	if err != nil {
+		return err
+	}
+	l := Lease{Name: NodeLeasePrefix + d.UnflushedNode, Holder: d.node}
+	if err := l.acquire(ctx, t, 0); err != nil {
+		return err
+	}
+	return l.describe(ctx, t, string(about))
 }
 
 // flushPrefix starts the token of a flush, as the store names it.
@@ -331,6 +352,8 @@ var ErrRunning = series.Errorf(series.ErrNotReady, "the catalog is in use by a r
 type CopyEnd struct {
 	// BeforeFinish, if the destination has it, is called before the transaction that lets nodes use the copy.
 	BeforeFinish func() error
+	// UnflushedNode, in the destination, is the name of the moving node if its WAL has samples.
+	UnflushedNode string
 
 	db   *database
 	node string // What the catalog calls the node whose data directory moves.
