@@ -102,7 +102,7 @@ func (p *planner) applyLimit(j *Job) {
 		deletes := slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.Remove && p.deleted(in.File) })
 		expires := slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.Remove && (p.Displacing[in.ID] || p.Measure[in.ID]) })
 		deduplicates := j.Kind == Merge && p.closed(j.Unit) && mayRepeat(read, read)
-		replaces := j.Kind == DropSamples || p.precedesReplacement(j)
+		replaces := j.Kind == DropSamples || j.Split && p.drops(j.Tenant) // Any split may be what a replacement waits for.
 		j.FreesSpace = j.FreesSpace || replaces || deletes || expires || deduplicates
 	}
 }

@@ -130,16 +130,6 @@ func (p *planner) splitLongFiles(sh *partitionFiles) {
 	}
 }
 
-// precedesReplacement reports whether a job splits a long file, for whatever reason, and a rule can then replace its first month.
-func (p *planner) precedesReplacement(j *Job) bool {
-	f := j.Inputs[0].File
-	if !j.Split || !isLong(f) || f.Kind != manifest.Samples {
-		return false
-	}
-	sh := p.byKey[partitionKey{f.Tenant, f.Kind, f.Partition}]
-	return len(p.dropping(sh, unitOf(LevelMonth, series.Day(f.MinT)))) > 0
-}
-
 // partlyExpired reports whether the cutoff of a size limit or of the default period has reached a file.
 func (p *planner) partlyExpired(f *manifest.File) bool {
 	return p.Mask != nil && slices.ContainsFunc(p.Mask(f), func(t *manifest.Tombstone) bool {
