@@ -416,8 +416,9 @@ check:
 lint: $(GOLANGCI)
 	.ci/lint $(GOLANGCI) '$(tags)' . deploy/packages
 
+# The linter cannot read the standard library of a newer Go than its own.
 $(GOLANGCI):
-	.ci/install-tool $@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint $(GOLANGCI_VERSION) golangci-lint
+	.ci/install-tool $@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint $(GOLANGCI_VERSION) golangci-lint $(basename $(shell $(GO) env GOVERSION))
 
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 VULNDB      ?=
