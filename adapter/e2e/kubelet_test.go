@@ -175,7 +175,7 @@ func (k *kubelet) httpProbe(p *kubePod, probe *corev1.Probe) error {
 		return nil
 	}
 	reason, err := io.ReadAll(res.Body)
-	return errors.Join(&answerError{res.StatusCode, reason}, err)
+	return errors.Join(fmt.Errorf("status %d: %s", res.StatusCode, reason), err)
 }
 
 // terminate advances the shutdown of a pod: its preStop delay, SIGTERM, and then its deletion.
