@@ -384,6 +384,26 @@ func TestSplitWithoutRoomWritesNothing(t *testing.T) {
 	}
 }
 
+// The rule is not due for any sample of the sparse year, but that file keeps it from the dense January.
+func TestNothingExpiresBeforeTheSplitOfALaterSparseYear(t *testing.T) {
+	t.Parallel()
+	y, _ := newLimitedNode(t)
+	r, january := seed.Rand(t), series.UnitOf(series.UnitMonth, year2025.Day)
+	y.rig.Add(year2025, plan.LevelOf(year2025), scrape(r, []string{"sparse"}, year2025.First()+280*series.DayMillis, series.DayMillis, 80))
+	y.rig.Add(january, plan.LevelOf(january), scrape(r, []string{"dense"}, january.First()+1, 240_000, 30*360))
+	rule := dropRule(plan.WholeDay, nil)
+	rule.After = y.now.UnixMilli() - year2025.First() - 200*series.DayMillis
+	limit := y.usedBytes() * 100 / 85
+	y.restartWithRealJobs(func(o *Options) {
+		o.Levels.SparseRows, o.Rules = testSparseRows, []plan.Rule{rule}
+		o.MaxExpireShare, o.SizeLimits = 1, map[series.Tenant]int64{"default": limit}
+	})
+	y.must(y.Expire(t.Context(), y.now))
+	if oldest := y.Status().History[0].Oldest; oldest.UnixMilli() != january.First()+1 {
+		t.Errorf("the history starts at %v", oldest)
+	}
+}
+
 // A dense flush of a year is split anyway. That job must hold the cutoff like a split for the rule.
 func TestNothingExpiresBeforeTheSplitOfAPartlyDueFlush(t *testing.T) {
 	y, year := newDenseYear(t)

@@ -410,7 +410,8 @@ type Job struct {
 	UseStartTimestamps bool
 	// Shrinks is set under a size limit if the job often writes much less than it reads.
 	Shrinks bool
-	// FreesSpace is set, while the tenant needs space, if the job removes deleted or displacing rows, possible duplicates or raw samples.
+	// FreesSpace is set, while the tenant needs space, if the job removes deleted or displacing rows, possible duplicates or raw samples,
+	// or may have to run before such a job.
 	FreesSpace bool
 	// MaxFileBytes, if not 0, lowers the size at which outputs are cut.
 	MaxFileBytes int64
