@@ -65,6 +65,9 @@ var packagedWording = strings.NewReplacer(
 	"to evaluate parts of split queries and to share its diagnostics.",
 	"and only to evaluate parts of split queries.",
 
+	"storage.series_idle or not yet flushed.",
+	"storage.series_idle.",
+
 	"samples. Values differ only by rounding.",
 	"samples. The results are identical.",
 

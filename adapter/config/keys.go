@@ -605,7 +605,7 @@ type LimitsConfig struct {
 	// Maximum number of concurrent write requests per node. Additional requests fail with 429. 0 means no
 	// limit.
 	RequestsInFlight int64 `yaml:"requests_in_flight"`
-	// Maximum number of active series, meaning series written to within storage.series_idle. At the limit,
+	// Maximum number of active series, meaning series written to within storage.series_idle or not yet flushed. At the limit,
 	// new series are rejected with 400 and the rest of the request is stored. 0 means no limit.
 	ActiveSeries int64 `yaml:"active_series"`
 	// Maximum number of active series per metric name. 0 means no limit.
