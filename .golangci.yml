@@ -1,5 +1,8 @@
 version: "2"
 
+run:
+  timeout: 30m
+
 # Report every finding: .ci/lint compares them with the list of exempt ones.
 issues:
   max-issues-per-linter: 0

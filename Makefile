@@ -204,7 +204,7 @@ test-integration: integration-tools
 integration-tools: integration-packages prometheus promtool versitygw gcs helm azurite
 
 # What CI needs, in two parts that it prepares at the same time: one waits for the network, and the other for the CPU.
-.PHONY: downloads compiled-tools race-binaries
+.PHONY: downloads compiled-tools
 downloads: integration-packages helm azurite $(GOLANGCI) adapter/page/node_modules/.package-lock.json
 	$(GO) list -tags '$(tags)' -deps -test ./... >/dev/null
 	$(GO) -C deploy/packages mod download
@@ -272,11 +272,6 @@ RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS='-s $(FAST_LINK)' GORACE=atexit_
 
 race: integration-tools
 	$(RACEENV) $(GOTEST) -short $(PKG)
-
-# Builds the tests of make race without running them.
-race-binaries: RUNNER = $(GO) test
-race-binaries:
-	$(RACEENV) $(GOTEST) -exec=true $(PKG) >/dev/null
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
 # limit as a failure. Minimization is capped, or it would use up most of a short run. Only our own packages
