@@ -85,6 +85,13 @@ func newShardsAt(t *testing.T, url string, size, shards int) *cluster {
 	t.Helper()
 	c := &cluster{t: t, size: size, url: url, silent: isSQLite(url)}
 	c.begin(size * shards)
+	// These nodes have no gossip. One that read the membership while a later shard was starting would
+	// know only some of that shard's replicas for several seconds.
+	for _, n := range c.nodes[:size*(shards-1)] {
+		if err := n.ring.look(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
 	return c
 }
 
