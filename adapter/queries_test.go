@@ -40,7 +40,7 @@ func TestCancelQueries(t *testing.T) {
 		more url.Values
 	}{
 		"/api/v1/sql":         {"SELECT sum(a.range * b.range) FROM pushed, range(1000000) a, range(1000000) b", nil},
-		"/api/v1/query_range": {"quantile_over_time(0.5, vector(1)[10h:1s])", url.Values{"start": {"0"}, "end": {"10000"}, "step": {"1"}}},
+		"/api/v1/query_range": {"quantile_over_time(0.5, vector(1)[100h:1s])", url.Values{"start": {"0"}, "end": {"10000"}, "step": {"1"}}},
 	} {
 		form := url.Values{"query": {q.text}}
 		for k, v := range q.more {

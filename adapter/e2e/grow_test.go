@@ -109,6 +109,7 @@ func TestGrowIntoCluster(t *testing.T) {
 	}
 	added[0].ready()
 	added[1].ready()
+	added[0].awaitStatus("/-/ready?for=queries", http.StatusOK)
 	const query = "query?query=up"
 	if warnings := added[0].warnings(query); !strings.Contains(warnings, "first") {
 		t.Errorf("no warning about the migrated node's WAL: %q", warnings)

@@ -54,8 +54,8 @@ func TestRollbackAfterShrinkingHistory(t *testing.T) {
 		s.node.checkResponses(t, promQL)
 	}
 	s.awaitFiles(t, "sources", "aggregates-1h 1")
-	restart(findReleased(t), strings.Replace(s.Config, "compaction: {", "compaction: {enabled: false, ", 1))
-	restart(findReleased(t), s.Config)
+	restart(findBinary(t, release070), strings.Replace(s.Config, "compaction: {", "compaction: {enabled: false, ", 1))
+	restart(findBinary(t, release070), s.Config)
 	s.awaitFiles(t, "year", "aggregates-1h 1") // 0.7.0 merges the months again.
 	restart(adapterBinary, s.Config)
 	s.awaitFiles(t, "year", "aggregates-1h 1")

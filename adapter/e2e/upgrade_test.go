@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -30,9 +31,14 @@ func findReleased(t *testing.T) string {
 	return findBinary(t, released)
 }
 
+// buildingRelease lets parallel tests share one build.
+var buildingRelease sync.Mutex
+
 // findBinary returns the binary of a commit, which is built once and kept outside the repository.
 func findBinary(t *testing.T, commit string) string {
 	t.Helper()
+	buildingRelease.Lock()
+	defer buildingRelease.Unlock()
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)
