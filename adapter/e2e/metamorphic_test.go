@@ -338,6 +338,9 @@ func (h *history) deleteRows() {
 // only does not expire before it is flushed.
 func (h *history) expire() {
 	h.flush()
+	for _, n := range h.otherShards { // A node flushes only its own shard.
+		n.flush()
+	}
 	h.post("/-/expire")
 	text, err := h.get("/api/v1/status/compactor")
 	if err != nil {

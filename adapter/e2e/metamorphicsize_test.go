@@ -20,9 +20,6 @@ func (h *history) limitSize() {
 		h.mustDo(http.MethodPatch, "/api/v1/admin/tenants/default", "application/json", `{"settings": {"retention_size": `+size+`}}`)
 		h.expire()
 	}
-	for _, n := range h.otherShards { // A node flushes only its own shard.
-		n.flush()
-	}
 	h.expire()
 	h.post("/-/compact") // The files then stay as they are until the limit applies.
 	files := h.listFiles()
