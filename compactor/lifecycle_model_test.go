@@ -84,7 +84,7 @@ type lifecycleModel struct {
 	pending              map[series.Tenant]*modelChange
 	cutoff               map[series.Tenant]int64 // By scope: the size cutoff in force.
 	mayDrop              map[series.Tenant]bool  // A rule that drops raw samples has been accepted.
-	mayAggregate         map[series.Tenant]bool  // A rule that keeps them has been accepted.
+	mayAggregate         map[series.Tenant]bool  // A rule that keeps them has been accepted, or configured without a size limit.
 
 	samples map[modelSample]bool // The value is true while nothing explains its absence.
 	rows    map[string][]compacttest.Series
@@ -461,10 +461,17 @@ func (m *lifecycleModel) run(by retention.Approval, approved ...series.Tenant) {
 			m.t.Fatalf("%s has the change %+v, want %+v; accepted: %+v", scopeName(scope), got, c, m.accepted[scope])
 		}
 		m.mayDrop[scope] = m.mayDrop[scope] || m.accepted[scope].dropRule
-		m.mayAggregate[scope] = m.mayAggregate[scope] || m.accepted[scope].keepRule
+	}
+	for _, tenant := range modelTenants {
+		displacesNothing := m.configured[tenant].keepRule && !m.limited(tenant) && !m.limited(retention.WholeStore)
+		m.mayAggregate[tenant] = m.mayAggregate[tenant] || m.accepted[tenant].keepRule || displacesNothing
 	}
 	m.expireByAge()
 	m.expireBySize()
+}
+
+func (m *lifecycleModel) limited(scope series.Tenant) bool {
+	return m.configured[scope].limit > 0 || m.accepted[scope].limit > 0
 }
 
 // excuse records that some samples may be missing from now on. Aggregates expire in whole intervals.
