@@ -259,6 +259,12 @@ func checkFixed(t *testing.T, l Levels, used []int, files []*manifest.File, coun
 			if n := len(u.own); n > 1 && p.fits(u.own, nil) && int64(n) >= 4*need {
 				t.Fatalf("%v has %d files of %s, %d would do", u.Unit, n, levelName(level), need)
 			}
+			if level > LevelMonth && !slices.Contains(used, level) { // Shorter files stay beside a long one, unless they overlap it.
+				u.lower = slices.DeleteFunc(u.lower, func(f *manifest.File) bool {
+					overlaps := func(long *manifest.File) bool { return f.MinT <= long.MaxT && long.MinT <= f.MaxT }
+					return UnitOfFile(f) != u.Unit && !slices.ContainsFunc(overlapping(u.own, namesOf(f)), overlaps)
+				})
+			}
 			if len(u.lower) == 0 || !counts(u.Unit) || !slices.Contains(used, level) && len(u.own) == 0 {
 				continue
 			}
