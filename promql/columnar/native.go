@@ -33,7 +33,7 @@ type nativeUse struct {
 	totalsOnly bool
 }
 
-// comparesResets reports whether an instant selector also needs the previous sample. Prometheus warns if it adds the totals
+// comparesResets reports whether a single sample also needs the previous one. Prometheus warns if it adds the totals
 // of a counter that was just reset to those of another.
 func (u nativeUse) comparesResets() bool { return u.totalsOnly && u.summed }
 

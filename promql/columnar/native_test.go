@@ -220,6 +220,30 @@ func TestRandomHistogramsAndStartTimestamps(t *testing.T) {
 	t.Logf("%d of %d queries fell back", fellBack, asked)
 }
 
+// Each window has one sample. Only the sample before the window shows that one of the two series was reset.
+func TestSumOfSingleSampleRatesWarnsAboutResets(t *testing.T) {
+	t.Parallel()
+	g, m := &generator{Rand: seed.Rand(t)}, &seriestest.Memory{}
+	for instance, counts := range [][]float64{{1, 2, 3}, {3, 2, 1}} {
+		b := &series.Batch{}
+		for i, n := range counts {
+			at := int64(i+1) * 15_000
+			b.Histograms = append(b.Histograms, series.Histogram{T: at, Start: at - 5000, FH: &histogram.FloatHistogram{Count: n, ZeroCount: n}})
+		}
+		key := series.AppendKey(nil, labels.FromStrings("__name__", "h", "instance", fmt.Sprint(instance)))
+		g.append(m, b, series.Entry{Key: key, Histograms: int32(len(counts))})
+	}
+	j := newJudge(t, m, 10_000_000, false)
+	opts := engineOptions(10_000_000, false)
+	j.options.UseStarts, opts.UseStartTimestamps = true, true
+	j.engine = prom.NewEngine(opts)
+	q := question{text: "histogram_count(sum(increase(h[15s])))", start: time.Unix(16, 0), end: time.Unix(46, 0), step: 15 * time.Second}
+	if len(j.wanted(q).Warnings) == 0 {
+		t.Fatal("Prometheus does not warn")
+	}
+	j.compare(q)
+}
+
 var addsTotals = regexp.MustCompile(`^histogram_(count|sum|avg)\(+sum`)
 
 func manyObservers(t *testing.T) *judge {

@@ -141,12 +141,16 @@ func (r *nativeRate) computeSeries(s *series.Samples, out []*histogram.FloatHist
 	return nil
 }
 
-// moveTo makes r.points the samples from up to, but not including, to. Samples between two windows are never decoded.
+// moveTo makes r.points the samples from up to, but not including, to. It skips the samples between two windows.
 func (r *nativeRate) moveTo(s *series.Samples, starts []int64, from, to int) error {
 	r.dropPoints(len(r.points) - max(r.end-from, 0))
 	if len(r.points) == 0 {
-		r.end = from
+		r.end, r.lastChange = from, from
 		r.decoder.restart()
+		keepsHint := to-from == 1 // The rate of a single sample, which needs a start timestamp, is a copy of that sample.
+		if keepsHint && from > 0 && r.use.comparesResets() {
+			r.decoder.next(s.Histograms[from-1])
+		}
 	}
 	for ; r.end < to; r.end++ {
 		hasNewStart := starts != nil && r.end > 0 && starts[r.end] != starts[r.end-1]
