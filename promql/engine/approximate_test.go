@@ -32,6 +32,7 @@ var counterLabels = labels.FromStrings("__name__", "x_total")
 // droppedCounter is one counter, of which some periods have only aggregates.
 type droppedCounter struct {
 	samples    series.Samples // All that were written, without staleness markers.
+	markers    []int64        // The times of the staleness markers.
 	resolution int64
 	source     *querytest.Downsampled
 	engine     *Engine
@@ -48,7 +49,9 @@ func newDroppedCounter(t *testing.T, rng *rand.Rand, written []series.Sample, re
 	c.engine.Columnar = columnar
 	c.source = &querytest.Downsampled{Memory: m, Salt: rng.Uint64(), Share: 7, Known: []aggregate.Resolution{{Millis: resolution, SamplesDropped: true}}}
 	for _, s := range written {
-		if !value.IsStaleNaN(s.V) {
+		if value.IsStaleNaN(s.V) {
+			c.markers = append(c.markers, s.T)
+		} else {
 			c.samples.AppendFloat(s.T, s.V, 0)
 		}
 	}
@@ -290,7 +293,13 @@ func TestInstantSelectorFromAggregates(t *testing.T) {
 		a.step = 47 * time.Second
 		got, raw := c.evaluate(t, a)
 		for _, at := range steps(a) {
-			before, after := c.values(queryable.FloorTo(at, c.resolution), at), c.values(at, queryable.CeilTo(at, c.resolution))
+			start := queryable.FloorTo(at, c.resolution)
+			before, after := c.values(start, at), c.values(at, queryable.CeilTo(at, c.resolution))
+			if len(before) == 0 && slices.ContainsFunc(c.markers, func(t int64) bool { return start < t && t <= at }) {
+				// The gap began before the interval's first sample, so the previous value lasts until the lookback ends.
+				previous := c.values(at-5*querytest.Minute, at)
+				before = previous[max(0, len(previous)-1):]
+			}
 			v, present := got[at]
 			want, wanted := raw[at]
 			within := len(before) > 0 && len(after) > 0
