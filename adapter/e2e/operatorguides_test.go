@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -56,7 +57,8 @@ receive_relabel_configs: [{action: labeldrop, regex: environment}]
 			remaining[page] = append(remaining[page], b)
 		}
 	}
-	next := func(page string, outputs ...string) {
+	// next runs one block for each expected output, and returns what the last one printed.
+	next := func(page string, outputs ...string) (out string) {
 		t.Helper()
 		for _, want := range outputs {
 			b := remaining[page][0]
@@ -66,10 +68,11 @@ receive_relabel_configs: [{action: labeldrop, regex: environment}]
 				b.text = "curl --fail-with-body -X POST http://" + documented + "/-/reload"
 			}
 			b.text = "OLDEST=" + old.Add(-time.Hour).UTC().Format(time.RFC3339) + "\n" + b.text
-			if out := h.runShell(t, b); !strings.Contains(out, want) {
+			if out = h.runShell(t, b); !strings.Contains(out, want) {
 				t.Fatalf("%v: the output lacks %s:\n%s", b, want, out)
 			}
 		}
+		return out
 	}
 	panelShows := func(query, want string) {
 		t.Helper()
@@ -89,7 +92,13 @@ receive_relabel_configs: [{action: labeldrop, regex: environment}]
 	next("expensive-queries.md", "")
 	panelShows("up", `"1"]`)
 
-	next("cardinality.md", "", "", "", `"1"]`, "")
+	// The rule and the query evaluate rate() at different times, and its extrapolation can round differently at each, as in Prometheus.
+	comparison := next("cardinality.md", "", "", "", `"name":"service:http_requests:rate5m"`)
+	ratio := regexp.MustCompile(`"value":\[[\d.]+,"([^"]+)"\]`).FindStringSubmatch(comparison)
+	if ratio == nil || !near(ratio[1], "1", 1e-14) {
+		t.Fatalf("the ratio of the total to the original is not 1:\n%s", comparison)
+	}
+	next("cardinality.md", "")
 	if _, err := n.do("POST", "/-/flush", "", nil); err != nil {
 		t.Fatal(err)
 	}
