@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -14,6 +13,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/internal/floattest"
 )
 
 // call asks the query API and returns the data of its answer.
@@ -133,7 +134,7 @@ func near(a, b string, tolerance float64) bool {
 	if errX != nil || errY != nil {
 		return false
 	}
-	return math.Abs(x-y) <= tolerance*max(math.Abs(x), math.Abs(y))
+	return floattest.Near(x, y, tolerance, 0)
 }
 
 // exemplars returns all exemplars between two times, one line each, sorted.

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/internal/floattest"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 )
@@ -388,7 +389,7 @@ func (d *sqlData) checkAggregates(when string) {
 			d.t.Fatalf("%s: %s: %v\n%s: %v", when, p.promql, want, p.sql, got)
 		}
 		for key, v := range want {
-			if g, ok := got[key]; !ok || math.Abs(g-v) > 1e-9*max(1, math.Abs(v)) {
+			if g, ok := got[key]; !ok || !floattest.Near(g, v, 1e-9, 1e-9) {
 				d.t.Fatalf("%s: group %s: %s is %v, %s is %v", when, key, p.promql, v, p.sql, got)
 			}
 		}

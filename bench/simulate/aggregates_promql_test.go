@@ -22,6 +22,7 @@ import (
 
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
+	"herringbone/internal/floattest"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/promql"
@@ -554,7 +555,7 @@ func (a answer) differs(want answer) string {
 		got, ok := a.values[key]
 		if !ok {
 			all = append(all, fmt.Sprintf("%s: none, want %v", key, v))
-		} else if got != v && !(math.IsNaN(got) && math.IsNaN(v)) && !(math.Abs(got-v) <= 1e-9*max(math.Abs(v), 1)) {
+		} else if !floattest.Near(got, v, 1e-9, 1e-9) {
 			all = append(all, fmt.Sprintf("%s: %v, want %v", key, got, v))
 		}
 	}

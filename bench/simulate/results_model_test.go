@@ -22,6 +22,7 @@ import (
 
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
+	"herringbone/internal/floattest"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/promql"
@@ -311,7 +312,7 @@ func equivalent(query, a, b string) bool {
 	near := func(a, b []string) bool {
 		x, errX := strconv.ParseFloat(a[1], 64)
 		y, errY := strconv.ParseFloat(b[1], 64)
-		return errX == nil && errY == nil && math.Abs(x-y) <= 1e-12*max(math.Abs(x), 1)
+		return errX == nil && errY == nil && floattest.Near(x, y, 1e-12, 1e-12)
 	}
 	return sampleValue.ReplaceAllString(a, "") == sampleValue.ReplaceAllString(b, "") &&
 		slices.EqualFunc(sampleValue.FindAllStringSubmatch(a, -1), sampleValue.FindAllStringSubmatch(b, -1), near)

@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"herringbone/internal/floattest"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/promql/queryable"
@@ -328,7 +329,7 @@ func (a answer) withoutFigures() answer {
 
 func same(a, b float64) bool { return a == b || math.IsNaN(a) && math.IsNaN(b) }
 func near(a, b float64) bool {
-	return same(a, b) || math.Abs(a-b) <= 1e-9*max(math.Abs(a), math.Abs(b))
+	return floattest.Near(a, b, 1e-9, 0)
 }
 
 // addsUnordered reports whether an aggregation gets series in the order of a map.

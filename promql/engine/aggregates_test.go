@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/promql/promqltest"
 
+	"herringbone/internal/floattest"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/promql/queryable"
@@ -233,7 +234,7 @@ func compareAggregated(a, b *prom.Result) string {
 }
 
 func nearAggregated(x, y float64) bool {
-	return querytest.Near(x, y) || math.Abs(x-y) <= 1e-9*max(math.Abs(x), math.Abs(y), 1e-3)
+	return floattest.Near(x, y, 1e-9, 1e-12)
 }
 
 // TestHistogramsBeforeBuckets: a range that begins among histograms of a series

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	prom "github.com/prometheus/prometheus/promql"
 
+	"herringbone/internal/floattest"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/promql/queryable"
@@ -165,7 +166,7 @@ func TestRateOfLinearCounterFromAggregates(t *testing.T) {
 				a := unaligned(rng, fmt.Sprintf("%s(x_total[%dms])", function, window))
 				got, _ := c.evaluate(t, a)
 				for _, at := range steps(a) {
-					if math.Abs(got[at]-want) > want/1000 {
+					if !floattest.Near(got[at], want, 0, want/1000) {
 						t.Fatalf("%s at %d is %v, want %v", a.expr, at, got[at], want)
 					}
 				}

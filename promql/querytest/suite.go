@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"reflect"
 	"slices"
 	"testing"
@@ -22,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/teststorage"
 
+	"herringbone/internal/floattest"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -248,10 +248,7 @@ func keys(m map[string]error) []string {
 
 // Near allows what comes from adding the same numbers in another order.
 func Near(x, y float64) bool {
-	if math.IsNaN(x) || math.IsNaN(y) {
-		return math.IsNaN(x) && math.IsNaN(y)
-	}
-	return x == y || math.Abs(x-y) <= 1e-11*max(math.Abs(x), math.Abs(y))
+	return floattest.Near(x, y, 1e-11, 0)
 }
 
 func histogramsEqual(x, y *histogram.FloatHistogram) bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/internal/floattest"
 	"herringbone/internal/seed"
 	"herringbone/storage/series"
 )
@@ -259,7 +260,7 @@ func TestFractionsCoarsenClosely(t *testing.T) {
 	Coarsen(got, aggregatesOf(s, 5*minute), hour)
 	for i := range want.Len() {
 		w, g := want.at(i), got.at(i)
-		if math.Abs(w.sum-g.sum) > 1e-12*math.Abs(w.sum) {
+		if !floattest.Near(w.sum, g.sum, 1e-12, 0) {
 			t.Errorf("sum %v, want %v", g.sum, w.sum)
 		}
 		g.sum = w.sum
