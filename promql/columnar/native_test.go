@@ -129,6 +129,9 @@ func (g *generator) observedSeries(m *seriestest.Memory, metric string, instance
 		case event == 0 || isDelta:
 			o.restart()
 			start = t - interval
+			if !isDelta { // A process can restart at any time between two scrapes.
+				start += g.Int64N(interval)
+			}
 		case event == 1:
 			o.moveObservation()
 		case event == 2:
