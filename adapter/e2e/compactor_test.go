@@ -27,8 +27,7 @@ scrub: {rate: 0B}
 `
 
 // daysAgo is the midnight (UTC) so many days before the last one. Files end at midnight, so samples that begin there
-// make the same files at whatever time a test runs. Their week, month or year may have only just ended, so a test that needs aggregates
-// of them downsamples after a second.
+// make the same files at whatever time a test runs.
 func daysAgo(t testing.TB, days int) time.Time {
 	t.Helper()
 	return seed.Start(t).Truncate(24*time.Hour).AddDate(0, 0, -days)
