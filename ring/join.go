@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/internal/work"
+	"herringbone/ring/member"
 	"herringbone/storage/catalog"
 	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
@@ -251,11 +252,14 @@ func (r *Ring) forget(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if lost.ID == r.self.ID {
+	if lost.ID == r.self.ID && r.keeps() {
 		return r.Leave(ctx)
 	}
 	if err := forgetNode(ctx, r.opts.Catalog, lost.ID); err != nil {
 		return err
+	}
+	if !r.clustered() { // It cannot call the replicas, which notice the change at their next look.
+		return nil
 	}
 	r.client.announce(ctx, []Node{lost}) // If it lives, it has its place again before others miss it.
 	all, err := r.read(ctx)
@@ -291,13 +295,27 @@ func (r *Ring) ServeForget(w http.ResponseWriter, req *http.Request) {
 		http.Error(w, "specify either node or disk, not both", http.StatusBadRequest)
 	case r.Shared() && req.FormValue("disk") != "":
 		respond(w, r.ForgetDisk(req.Context(), req.FormValue("disk")))
-	case r.keeps():
-		respond(w, r.forget(req.Context(), name))
-	case r.Shared():
-		respond(w, r.ForgetUnflushed(req.Context(), name))
+	case r.keeps() || r.Shared():
+		respond(w, r.forgetAny(req.Context(), name))
 	default:
 		http.Error(w, noCluster, http.StatusBadRequest)
 	}
+}
+
+// forgetAny forgets a replica or an unreplicated node. A name that stands for both means the one of this node's own kind.
+func (r *Ring) forgetAny(ctx context.Context, name string) error {
+	ownKind, otherKind := r.forget, r.ForgetUnflushed
+	if !r.keeps() {
+		ownKind, otherKind = otherKind, ownKind
+	}
+	err := ownKind(ctx, name)
+	if !errors.Is(err, member.ErrUnknownNode) || !r.Shared() {
+		return err
+	}
+	if otherErr := otherKind(ctx, name); !errors.Is(otherErr, member.ErrUnknownNode) {
+		return otherErr
+	}
+	return err
 }
 
 const noCluster = "this node is not a cluster replica: cluster.replicas is 1, or the node does not have the ingest role"

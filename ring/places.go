@@ -301,7 +301,7 @@ func findNode(ctx context.Context, c SlotCatalog, name string) (Node, error) {
 	if err != nil {
 		return Node{}, err
 	}
-	found, err := Node{}, series.Errorf(series.ErrInvalid, "there is no replica named %.100q", name)
+	found, err := Node{}, series.Errorf(member.ErrUnknownNode, "there is no replica named %.100q", name)
 	for _, p := range all {
 		if p.free() || p.Name != name {
 			continue

@@ -21,6 +21,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/ring/member"
 	"herringbone/storage"
+	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/oldwal"
@@ -76,6 +77,8 @@ type Ring struct {
 	metrics        *metrics
 
 	inCluster bool // It shares its catalog, and queries the replicas of a cluster.
+
+	ran atomic.Bool // Run has been called, and releases the names.
 
 	rollbacks     prometheus.Counter
 	tlsMismatches work.Repeated
@@ -176,14 +179,24 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 		self := member.Options{
 			Name: o.Self.Name, ID: o.Self.ID, Compacts: o.Compacts, InCluster: o.Self.Size > 1, Replica: o.Listen != nil, QueryPool: o.About.QueryPool,
 		}
+		if !self.Replica {
+			hasWAL, err := backup.HasPrivateWAL(o.Dir, 0)
+			if err != nil {
+				return nil, fmt.Errorf("list the WAL segments: %w", err)
+			}
+			o.About.DescribeWAL(hasWAL)
+		}
 		if r.Member, err = member.Join(ctx, o.Catalog, self); err != nil {
 			return nil, err
 		}
 		r.inCluster = self.InCluster
 		o.About.LayoutFormat = catalog.LayoutFormat
 		o.About.AssignedShard = o.Self.Assigned
-		o.About.Unflushed = !self.Replica
-		o.About.Writable = !self.Replica && slices.Contains(o.About.Roles, "ingest")
+		defer func() {
+			if err != nil {
+				r.abandonStart()
+			}
+		}()
 		if err := r.TellAbout(ctx, o.About); err != nil {
 			return nil, err
 		}
@@ -283,6 +296,7 @@ func (r *Ring) localStore() (localStore, error) {
 // Run keeps this node's name, answers others and keeps connections to them until ctx ends. An error of
 // one of these ends all.
 func (r *Ring) Run(ctx context.Context) error {
+	r.ran.Store(true)
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(loop func(context.Context) error) { g.Go(func() error { return loop(ctx) }) }
 	if r.recovery != nil {
@@ -355,9 +369,17 @@ func (r *Ring) finishCalls() {
 	_ = r.server.Shutdown(ctx) // What takes longer is cut off.
 }
 
-// Close releases the node's duties and its address, even if Run was never called.
+// abandonStart releases the names of a node that stops before Run. It has accepted no writes, so deletes wait for it only if it has a WAL.
+func (r *Ring) abandonStart() {
+	if r.Shared() && !r.ran.Load() {
+		_ = r.ReleaseNames(context.Background()) // Otherwise they expire.
+	}
+}
+
+// Close releases the node's names, duties and address, even if Run was never called.
 func (r *Ring) Close() error {
 	r.ReleaseDuties()
+	r.abandonStart()
 	if r.listener == nil {
 		return nil
 	}

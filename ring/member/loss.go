@@ -2,7 +2,6 @@ package member
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -33,8 +32,7 @@ func (m *Member) takeOver(ctx context.Context, lease string) (catalog.Lease, err
 // recordNodeLoss records a loss if the holder of a name may have had unflushed samples in a private WAL. Unflushed alone
 // does not say so: the node may have been unable to set it, and the catalog log omits it while Writable is set.
 func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event string) error {
-	var told About
-	if _ = json.Unmarshal([]byte(h.About), &told); !told.Unflushed && !told.Writable { // Another version may have other fields.
+	if about := describedBy(h); !about.Unflushed && !about.Writable {
 		return nil
 	}
 	err := backup.RecordLoss(ctx, m.catalog, backup.Loss{WAL: h.ID, Cause: "node " + strings.TrimPrefix(h.Lease, NamePrefix) + " " + event})

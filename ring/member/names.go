@@ -383,6 +383,8 @@ type About struct {
 	TeamLimits bool `json:"team_limits,omitempty"`
 	// BlockedQueries is set if it supports the tenant setting blocked_queries. Releases up to 0.6.0 omit it.
 	BlockedQueries bool `json:"blocked_queries,omitempty"`
+	// HasWAL is set if the node found segments of an unreplicated WAL when it started. Releases up to 0.8.0 omit it.
+	HasWAL bool `json:"has_wal,omitempty"`
 	catalog.WALState
 	// Answered are the questions of other nodes that it has done, as far as they still ask: see Ask.
 	Answered []string `json:"answered,omitempty"`
@@ -429,6 +431,7 @@ func (m *Member) UsedWithin(ctx context.Context, within time.Duration) ([]Status
 		all[i] = Status{Name: strings.TrimPrefix(d.Name, NamePrefix), Heartbeat: now.Add(d.Left - nameTerm).UTC(), Up: d.Left > 0}
 		_ = json.Unmarshal([]byte(d.About), &all[i].About) // Another version may tell other things.
 		all[i].Answered, all[i].Writable = nil, false      // Only deletes need these.
+		all[i].HasWAL = false
 	}
 	return all, nil
 }

@@ -36,6 +36,9 @@ func (m *Member) ReportUnflushed(ctx context.Context, unflushed bool) error {
 	defer cancel()
 	m.telling.Lock()
 	defer m.telling.Unlock()
+	if !m.about.mayHoldSamples() { // The store also reports samples as a precaution, after an error.
+		return nil
+	}
 	m.about.Unflushed = unflushed
 	return m.tellLocked(ctx)
 }
@@ -108,9 +111,10 @@ func (m *Member) unflushed() (list []neighbour) {
 			_ = json.Unmarshal([]byte(h.About), &n)
 			list = append(list, neighbour{Holder: h, name: n.Name, place: true})
 		default:
-			n := neighbour{Holder: h, name: strings.TrimPrefix(h.Lease, NamePrefix)}
-			_ = json.Unmarshal([]byte(h.About), &n.told) // Another version may tell other things.
-			list = append(list, n)
+			n := neighbour{Holder: h, name: strings.TrimPrefix(h.Lease, NamePrefix), told: describedBy(h)}
+			if n.told.Unflushed || n.told.Writable {
+				list = append(list, n)
+			}
 		}
 	}
 	return list
@@ -280,6 +284,9 @@ func (m *Member) ReportAppliedDeletes(ctx context.Context, log *slog.Logger, app
 	}
 }
 
+// ErrUnknownNode means that there is nothing to forget under a name.
+var ErrUnknownNode = series.Errorf(series.ErrInvalid, "unknown node")
+
 // ForgetUnflushed ends the wait for what a node has in no file: it is lost for good. The error wraps
 // series.ErrInvalid if it is running, or has no such samples.
 func (m *Member) ForgetUnflushed(ctx context.Context, name string) error {
@@ -302,7 +309,7 @@ func (m *Member) ForgetUnflushed(ctx context.Context, name string) error {
 			return m.catalog.DescribeNode(ctx, catalog.Lease{Name: h.Lease, Holder: h.ID}, catalog.WALState{})
 		}
 	}
-	return series.Errorf(series.ErrInvalid, "there is no node named %.100q with unflushed samples", name)
+	return series.Errorf(ErrUnknownNode, "there is no node named %.100q with unflushed samples", name)
 }
 
 // ForgetDisk stops keeping delete requests for the return of the data directory with an ID.

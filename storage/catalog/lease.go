@@ -185,6 +185,8 @@ type Holder struct {
 	ID    string // See Lease.Holder.
 	About string // As Describe was given it.
 	Up    bool   // The lease has not expired.
+
+	WALInUse bool // The holder is a node whose unreplicated WAL is recorded under WALInUseProperties.
 }
 
 // Describe notes beside a lease what its holder tells others of itself, also when it has expired. Nodes

@@ -249,7 +249,9 @@ type state struct {
 // leases too, to warn of nodes whose unflushed samples they cannot read. The text is constant, so that the PostgreSQL driver
 // prepares it once per connection.
 func (d *database) readVersion(ctx context.Context) (s state, err error) {
-	query := `SELECT ` + d.Fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + d.Now() + `, false)
+	query := `SELECT ` + d.Fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + d.Now() + `, false),
+				CASE WHEN name LIKE '` + NodeLeasePrefix + `%' THEN
+					coalesce((SELECT value FROM bucket WHERE bucket.name = '` + WALInUseProperties + `' || holder), '') <> '' ELSE false END
 			FROM catalog_state LEFT JOIN leases ON ` + awaitedNodes + `
 				OR (` + replicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + d.Now() + `
 			WHERE id = 1`
@@ -257,7 +259,7 @@ func (d *database) readVersion(ctx context.Context) (s state, err error) {
 		s = state{}
 		for found.Next() {
 			var h Holder
-			if err := found.Scan(&s.fingerprint, &s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up); err != nil {
+			if err := found.Scan(&s.fingerprint, &s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up, &h.WALInUse); err != nil {
 				return err
 			}
 			if h.Lease != "" {
