@@ -348,8 +348,15 @@ func (c *tenantCommands) revokeToken(ctx context.Context, out io.Writer) error {
 	if err := c.connection.call(ctx, http.MethodDelete, tokensPath+"/"+url.PathEscape(id), nil, &t); err != nil {
 		return err
 	}
+	warnAboutToken(t)
 	_, err = fmt.Fprintf(out, "Revoked token %q.\n", t.Name)
 	return err
+}
+
+func warnAboutToken(t access.TokenView) {
+	if t.Warning != "" {
+		fmt.Fprintf(os.Stderr, "Warning: %s.\n", t.Warning)
+	}
 }
 
 func (c *tenantCommands) setTokenSelectors(ctx context.Context, out io.Writer) error {
@@ -364,6 +371,7 @@ func (c *tenantCommands) setTokenSelectors(ctx context.Context, out io.Writer) e
 	if err := c.connection.call(ctx, http.MethodPatch, tokensPath+"/"+url.PathEscape(id), map[string]any{"selectors": c.token.Selectors}, &t); err != nil {
 		return err
 	}
+	warnAboutToken(t)
 	_, err = fmt.Fprintf(out, "Token %q can now access %s.\n", t.Name, cmp.Or(strings.Join(t.Selectors, " or "), "all series"))
 	return err
 }

@@ -24,6 +24,7 @@ type CatalogState interface {
 	Known() bool
 	Provisional() bool
 	Away() error
+	LastKnownSlots() []catalog.Slot
 	LogUnread() error
 	Position(ctx context.Context) (catalog.Position, error)
 	Await(ctx context.Context) error

@@ -103,7 +103,13 @@ type recoveries struct {
 
 func newRecoveries(t *testing.T, rnd *rand.Rand, size, shards int) *recoveries {
 	c := &cluster{t: t, size: size, url: sqlitePath(t), silent: true, catalogLog: &faultyLog{}, tune: func(o *storage.Options) { o.FlushInterval = 2 * time.Second }}
-	c.begin(size * shards)
+	return startRecoveries(c, rnd, shards)
+}
+
+// startRecoveries starts the nodes of a cluster, and its catalog log.
+func startRecoveries(c *cluster, rnd *rand.Rand, shards int) *recoveries {
+	t := c.t
+	c.begin(c.size * shards)
 	c.connected()
 	db, err := sql.Open("sqlite", c.url+"?_pragma=busy_timeout(10000)")
 	c.must(err)

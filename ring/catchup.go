@@ -33,7 +33,7 @@ func (r *Ring) Current(ctx context.Context) error {
 	if r.idle() {
 		own, err := r.localStore()
 		if err == nil {
-			err = own.Refresh(ctx) // It may not know yet that it is not any more.
+			err = own.RefreshForRead(ctx) // It may not know yet that it is not any more.
 		}
 		if err != nil || r.idle() {
 			return err
@@ -126,7 +126,7 @@ func missing(own localStore, answers []report) (late []report) {
 
 // repair fetches what does not come by itself: its writer may be lost, or this node was away.
 func (r *Ring) repair(ctx context.Context, own localStore, answers []report) error {
-	if err := own.Refresh(ctx); err != nil {
+	if err := own.RefreshForRead(ctx); err != nil {
 		return err
 	}
 	now, err := own.Generation()

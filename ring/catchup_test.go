@@ -21,7 +21,7 @@ type lacking struct{ localStore }
 
 func (lacking) Missing(list []series.Position) []series.Position { return list }
 func (lacking) Arrived() <-chan struct{}                         { return nil }
-func (lacking) Refresh(context.Context) error                    { return nil }
+func (lacking) RefreshForRead(context.Context) error             { return nil }
 func (lacking) Generation() (uint64, error)                      { return 1, nil }
 
 // full is a node whose log takes no frames.

@@ -41,7 +41,8 @@ type cluster struct {
 	tune    func(*storage.Options)
 	away    func() error // See catalog.Options.
 
-	catalogLog *faultyLog // nil: the catalog has no log.
+	catalogLog  *faultyLog                                    // nil: the catalog has no log.
+	openCatalog func(*node, catalog.Options) *catalog.Catalog // nil: openShared.
 
 	addAfter time.Duration // See Options.AddShardsAfter.
 }
@@ -153,15 +154,22 @@ func (c *cluster) add(id string) *node {
 // announce lets the others of a node's shard look who has which place.
 func (n *node) announce() { n.ring.client.announce(n.t.Context(), n.ring.members.Load().others) }
 
+func (n *node) connectCatalog() *catalog.Catalog {
+	o := catalog.DefaultOptions()
+	o.Later, o.Away = true, n.away
+	if n.catalogLog != nil {
+		n.catalogLog.connect(n, &o)
+	}
+	if n.openCatalog != nil {
+		return n.openCatalog(n, o)
+	}
+	return openShared(n.t, n.url, o)
+}
+
 func (n *node) start() {
 	n.t.Helper()
 	log := slog.New(slog.NewTextHandler(n, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	with := catalog.DefaultOptions()
-	with.Later, with.Away = true, n.away
-	if n.catalogLog != nil {
-		n.catalogLog.connect(n, &with)
-	}
-	c := openShared(n.t, n.url, with)
+	c := n.connectCatalog()
 	n.catalog = c
 	n.moved.Store(false)
 	o := storage.DefaultOptions()

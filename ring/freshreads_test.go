@@ -23,7 +23,6 @@ import (
 	"herringbone/promql/engine"
 	"herringbone/promql/queryable"
 	"herringbone/storage"
-	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
@@ -94,7 +93,13 @@ type readModel struct {
 }
 
 func newReadModel(t *testing.T, rnd *rand.Rand) *readModel {
-	m := &readModel{cluster: newShards(t, 3, 2), rnd: rnd, engines: map[*storage.Store]*engine.Engine{}, allowed: map[modelCell][]int{}}
+	return readModelOn(newShards(t, 3, 2), rnd)
+}
+
+// readModelOn needs two shards of three replicas.
+func readModelOn(c *cluster, rnd *rand.Rand) *readModel {
+	t := c.t
+	m := &readModel{cluster: c, rnd: rnd, engines: map[*storage.Store]*engine.Engine{}, allowed: map[modelCell][]int{}}
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("last operations: %q", m.trace[max(0, len(m.trace)-40):])
@@ -117,7 +122,7 @@ func newReadModel(t *testing.T, rnd *rand.Rand) *readModel {
 func (m *readModel) startQueryOnly() {
 	n := m.add("query")
 	log := slog.New(slog.NewTextHandler(n, nil))
-	n.catalog = openShared(m.t, m.url, catalog.DefaultOptions())
+	n.catalog = n.connectCatalog()
 	n.ring = newRing(Options{
 		Catalog: n.catalog, Self: Node{ID: n.id, Name: n.id, Size: m.size}, Dial: m.network.dial(n.number), Files: quick, Dir: n.dir, Logger: log,
 	})
@@ -164,7 +169,7 @@ func (m *readModel) round() {
 }
 
 func (m *readModel) otherReplica() *node {
-	others := slices.DeleteFunc(slices.Clone(m.replicas), func(n *node) bool { return n == m.reader })
+	others := slices.DeleteFunc(slices.Clone(m.replicas), func(n *node) bool { return n == m.reader || n.store == nil })
 	return others[m.rnd.IntN(len(others))]
 }
 
@@ -319,7 +324,10 @@ func (m *readModel) newQuery(source series.Source, expr string, options engine.Q
 }
 
 // query runs expr on the reader, optionally disturbs the cluster while it runs, and checks the result.
-func (m *readModel) query(expr string, interrupt bool) {
+func (m *readModel) query(expr string, interrupt bool) { m.must(m.attempt(expr, interrupt)) }
+
+// attempt is query for one that may fail.
+func (m *readModel) attempt(expr string, interrupt bool) error {
 	for c, values := range m.allowed {
 		m.allowed[c] = values[len(values)-1:]
 	}
@@ -349,8 +357,10 @@ func (m *readModel) query(expr string, interrupt bool) {
 	defer q.Close()
 	m.note("the query ends")
 	matrix, err := result.Matrix()
-	m.must(err)
-	m.check(expr, matrix)
+	if err == nil {
+		m.check(expr, matrix)
+	}
+	return err
 }
 
 func (m *readModel) check(expr string, matrix prom.Matrix) {

@@ -89,7 +89,10 @@ func (r *Ring) LayoutStatus(ctx context.Context) (LayoutStatus, error) {
 	if !r.clustered() {
 		return status, nil
 	}
-	if err := errors.Join(r.opts.Catalog.Current(ctx), r.look(ctx)); err != nil {
+	if err := r.opts.Catalog.Current(ctx); err != nil {
+		return status, err
+	}
+	if err := r.look(ctx); err != nil {
 		return status, err
 	}
 	assigned, err := r.assignedShards(ctx)

@@ -55,6 +55,8 @@ const (
 	settleEvery = 500 * time.Millisecond
 	// lookMost is how long the catalog may take to say it.
 	lookMost = 5 * time.Second
+	// lookPatience is how long a request waits for that if it can use the last known membership.
+	lookPatience = 300 * time.Millisecond
 	// knownFor is how long the answer is good enough for a query. A node that joined meanwhile has nothing
 	// that the others of its shard have not.
 	knownFor = lookEvery + time.Second
@@ -86,6 +88,7 @@ func (r *Ring) lookNow() error {
 		}
 	}
 	if err != nil {
+		before.all = r.lastKnown()
 		before.at = time.Now() // Who was there is good enough until it works again.
 		r.members.Store(&before)
 		return err
@@ -108,27 +111,44 @@ func (r *Ring) adopt(all []Node, at time.Time) {
 	r.members.Store(&members{all, others, at})
 }
 
-// known returns some of the nodes, as they were a short time ago: every query asks for them. If there is
-// none of these, it looks again.
+// known returns the selected replicas, as they were a short time ago: every query asks for them. It waits for a slow or
+// unavailable database only if it knows none.
 func (r *Ring) known(ctx context.Context, which func(Node) bool) ([]Node, error) {
-	find := func() (found []Node, at time.Time) {
-		now := r.members.Load()
-		for _, n := range now.all {
-			if which(n) {
-				found = append(found, n)
-			}
-		}
-		return found, now.at
+	selected := func(all []Node) []Node {
+		return slices.DeleteFunc(slices.Clone(all), func(n Node) bool { return !which(n) })
 	}
-	found, at := find()
-	if len(found) > 0 && time.Since(at) < knownFor {
+	now := r.members.Load()
+	if found := selected(now.all); len(found) > 0 && time.Since(now.at) < knownFor {
 		return found, nil
 	}
-	if err := r.look(ctx); err != nil && len(found) == 0 {
+	fallback := selected(r.lastKnown())
+	if len(fallback) > 0 {
+		if r.opts.Catalog.Away() != nil {
+			return fallback, nil
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, lookPatience)
+		defer cancel()
+	}
+	err := r.look(ctx)
+	if err == nil {
+		return selected(r.members.Load().all), nil
+	}
+	if len(fallback) == 0 {
 		return nil, fmt.Errorf("read cluster membership: %w", err)
 	}
-	found, _ = find()
-	return found, nil
+	return fallback, nil
+}
+
+// lastKnown returns the membership without the database. A replica reads it regularly. Other nodes read it only for queries,
+// so their list can be old or empty, but they learn the slots with every check of the catalog.
+func (r *Ring) lastKnown() []Node {
+	if !r.keeps() {
+		if all, err := decodePlaces(r.opts.Catalog.LastKnownSlots()); err == nil && len(all) > 0 {
+			return nodesIn(all)
+		}
+	}
+	return r.members.Load().all
 }
 
 // listedFor is how long a node is listed that is not up.

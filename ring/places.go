@@ -47,6 +47,10 @@ func places(ctx context.Context, c SlotCatalog) ([]place, error) {
 	if err != nil {
 		return nil, err
 	}
+	return decodePlaces(told)
+}
+
+func decodePlaces(told []catalog.Slot) (_ []place, err error) {
 	list, size := make([]place, len(told)), 0
 	for i, d := range told {
 		p := &list[i]
@@ -74,13 +78,16 @@ func readNodes(ctx context.Context, c SlotCatalog) ([]Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	var list []Node
+	return nodesIn(all), nil
+}
+
+func nodesIn(all []place) (list []Node) {
 	for _, p := range all {
 		if !p.free() && !p.gone() && p.Address != "" {
 			list = append(list, p.Node)
 		}
 	}
-	return list, nil
+	return list
 }
 
 // shardOfPlace is the number of the shard that a place belongs to.

@@ -274,6 +274,7 @@ type localStore interface {
 	Missing(list []series.Position) []series.Position
 	Arrived() <-chan struct{}
 	Refresh(ctx context.Context) error
+	RefreshForRead(ctx context.Context) error
 	Place(ctx context.Context, generation uint64, frames [][]byte) (series.Placed, error)
 	Restore(generation uint64, frame []byte) error
 	Frames(generation uint64, behind []series.Position, fn func(frame []byte) error) error

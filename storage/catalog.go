@@ -26,6 +26,7 @@ type CatalogState interface {
 	LogUnread() error
 	CatchUp(ctx context.Context) error
 	Current(ctx context.Context) error
+	CurrentForRead(ctx context.Context) error
 	Refresh(ctx context.Context) error
 }
 

@@ -93,13 +93,16 @@ func (s *Store) checkOnce(ctx context.Context, done *readCheck, extent checkExte
 	if replicasErr != nil && !series.PartialOf(ctx).Accepts(replicasErr) {
 		return replicasErr
 	}
-	if err := s.catalog.Current(ctx); err != nil {
+	if err := s.catalog.CurrentForRead(ctx); err != nil {
 		return err
 	}
 	done.stamp, done.replicas, done.replicasErr = s.checkStamp(), needsReplicas, replicasErr
 	done.stamp.Unloads = unloads
 	return nil
 }
+
+// RefreshForRead is Refresh for a caller that changes nothing in the catalog. In a cluster, it also works without the database.
+func (s *Store) RefreshForRead(ctx context.Context) error { return s.catalog.CurrentForRead(ctx) }
 
 // sharesCatalog reports whether other nodes can commit, so that a check needs the network.
 func (s *Store) sharesCatalog() bool { return s.opts.Neighbours != nil || s.opts.Holds != nil }

@@ -62,7 +62,7 @@ type countedCatalog struct {
 
 func (c *countedCatalog) Snapshot() *manifest.Snapshot { return cmp.Or(c.stale, c.Catalog.Snapshot()) }
 
-func (c *countedCatalog) Current(ctx context.Context) error {
+func (c *countedCatalog) CurrentForRead(ctx context.Context) error {
 	c.checks++
 	c.stale = nil
 	return c.Catalog.Current(ctx)

@@ -47,8 +47,10 @@ type API struct {
 	Settle time.Duration
 	// Behind, if not nil, returns the nodes that may still accept tokens from before a version. See Authenticator.Report.
 	Behind func(ctx context.Context, version int64) ([]string, error)
-	// Disconnected, if not nil, returns the nodes that are running but fail Authenticator.ConfirmDeletions.
+	// Disconnected, if not nil, returns the nodes that are running but fail Authenticator.ConfirmDeletionsInDatabase.
 	Disconnected func(context.Context) ([]string, error)
+	// AwaitLogged, if not nil, returns an error unless nodes without the database can notice the changes made so far.
+	AwaitLogged func(context.Context) error
 }
 
 // TenantView is a tenant as the API shows it.
@@ -65,6 +67,8 @@ type TenantView struct {
 type TokenView struct {
 	Token
 	Text string `json:"token,omitempty"`
+	// Warning says why a change may not have reached all nodes.
+	Warning string `json:"warning,omitempty"`
 }
 
 // jsonHandler returns a handler that sends the result of f as the data of a JSON response.
@@ -483,6 +487,9 @@ func (a *API) revokeAccess(ctx context.Context, name series.Tenant) error {
 			return err
 		}
 	}
+	if err := a.awaitLogged(ctx); err != nil { // Settle must also outlast the proofs from before the mark.
+		return fmt.Errorf("tenant %s is locked until you run the delete again: %w", name, err)
+	}
 	if a.Gate.Mode() != Off && a.Settle > 0 {
 		if err := work.Sleep(ctx, a.Settle); err != nil {
 			return err
@@ -723,7 +730,7 @@ func IssueToken(ctx context.Context, store Store, t *Token) (TokenView, error) {
 	})
 	shown := *t
 	shown.ID, shown.Secret = id, ""
-	return TokenView{shown, text}, err
+	return TokenView{Token: shown, Text: text}, err
 }
 
 // IssueOperatorToken creates an operator token with all permissions. It does not need a running node.
@@ -754,8 +761,6 @@ func (a *API) RevokeToken() http.Handler {
 		if err := a.revoke(r.Context(), id); err != nil {
 			return nil, err
 		}
-		shown := *t
-		shown.Secret = ""
-		return TokenView{Token: shown}, a.Gate.Read(context.WithoutCancel(r.Context())) // Revoking its own token cancels the request.
+		return a.changedToken(r.Context(), *t)
 	})
 }

@@ -114,6 +114,8 @@ type Authenticator struct {
 	reported       atomic.Pointer[report]    // The last successful Report, or nil.
 	started        time.Time                 // When Connect was called.
 	failedRead     atomic.Pointer[time.Time] // When the last read that failed began, or nil.
+	prover         atomic.Pointer[Prover]    // nil until UseProofs.
+	provenAt       atomic.Pointer[time.Time] // When the last successful proof began, or nil.
 
 	applied struct { // See OnChange.
 		sync.Mutex
@@ -396,10 +398,15 @@ func (g *Authenticator) Follow(ctx context.Context) error {
 			g.log().Warn("could not read tokens and tenants from the catalog, cached tokens remain valid for one hour", "err", err)
 		}
 		failed = err != nil
+		changed := g.accessChanged()
+		if failed { // Every query would cause another attempt.
+			changed = nil
+		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+		case <-changed:
 		}
 	}
 }
@@ -429,7 +436,7 @@ func (g *Authenticator) identify(r *http.Request, need Requirement) (*identity, 
 	case len(names) == 1 && name == "":
 		return nil, httpErrorf(http.StatusUnauthorized, "the %s header is empty", TenantHeader)
 	case s.mode == ByHeader:
-		return g.identifyByHeader(r, name)
+		return g.identifyByHeader(r, need, name)
 	}
 	idToken, err := g.idToken(r)
 	if err != nil {
@@ -446,7 +453,7 @@ func (g *Authenticator) identify(r *http.Request, need Requirement) (*identity, 
 		i, err := g.identifyUser(r, text, need, name)
 		return i, mentionIgnoredIDToken(r, err)
 	}
-	t, err := g.authenticate(r)
+	t, err := g.authenticate(r, need)
 	if err != nil {
 		return nil, err
 	}
@@ -454,7 +461,7 @@ func (g *Authenticator) identify(r *http.Request, need Requirement) (*identity, 
 	return i, i.selectTenants(name)
 }
 
-func (g *Authenticator) identifyByHeader(r *http.Request, name string) (*identity, error) {
+func (g *Authenticator) identifyByHeader(r *http.Request, need Requirement, name string) (*identity, error) {
 	if name != "" {
 		asked, err := series.ParseTenants(name)
 		if err != nil {
@@ -465,7 +472,7 @@ func (g *Authenticator) identifyByHeader(r *http.Request, name string) (*identit
 	if !g.RequireHeader {
 		return &identity{operator: true, all: true, permissions: AllPermissions}, nil
 	}
-	t, err := g.authenticate(r)
+	t, err := g.authenticate(r, need)
 	if errors.Is(err, errCatalogUnavailable) {
 		return nil, err
 	}
@@ -490,7 +497,7 @@ func (g *Authenticator) isOwnToken(text string) bool {
 }
 
 // authenticate returns the valid token that a request carries.
-func (g *Authenticator) authenticate(r *http.Request) (*Token, error) {
+func (g *Authenticator) authenticate(r *http.Request, need Requirement) (*Token, error) {
 	text, err := tokenOf(r)
 	if err != nil {
 		return nil, err
@@ -500,6 +507,11 @@ func (g *Authenticator) authenticate(r *http.Request) (*Token, error) {
 	}
 	now, known := time.Now(), g.snapshot.Load()
 	if !g.fresh(known) {
+		// Nothing in the catalog can revoke a declared operator token, and the node's own status belongs to no tenant.
+		readsNodeStatus := need.Operator && need.Right == Read
+		if t := g.Declared.find(text); t != nil && t.Operator && readsNodeStatus {
+			return t, nil
+		}
 		return nil, errCatalogUnavailable
 	}
 	if t := g.Declared.find(text); t != nil {

@@ -31,7 +31,26 @@ const confirmTimeout = 2 * time.Second
 var errDeletionsUnknown = series.Errorf(series.ErrNotReady, "cannot check whether the tenant has been deleted because the catalog is unavailable")
 
 // ConfirmDeletions returns nil if Deletions has every deletion that has begun to erase data, and Forget has been called for it.
+// Either the database or the catalog log can show that.
 func (g *Authenticator) ConfirmDeletions(ctx context.Context) error {
+	if g.knowsDeletions() || g.provenWithin(RevocationDelay) {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	confirmed := make(chan bool, 2)
+	go func() { confirmed <- g.ConfirmDeletionsInDatabase(ctx) == nil }()
+	go func() { confirmed <- g.prove(ctx) }()
+	for range cap(confirmed) {
+		if <-confirmed {
+			return nil
+		}
+	}
+	return errDeletionsUnknown
+}
+
+// ConfirmDeletionsInDatabase is ConfirmDeletions without the log. Only a node with the database notices that a deletion starts, and stops the tenant's writes.
+func (g *Authenticator) ConfirmDeletionsInDatabase(ctx context.Context) error {
 	if g.knowsDeletions() {
 		return nil
 	}
@@ -48,7 +67,7 @@ func (g *Authenticator) ConfirmDeletions(ctx context.Context) error {
 	return errDeletionsUnknown
 }
 
-// knowsDeletions is ConfirmDeletions without a read. A deletion waits for RevocationDelay before it erases anything.
+// knowsDeletions is ConfirmDeletionsInDatabase without a read. A deletion waits for RevocationDelay before it erases anything.
 func (g *Authenticator) knowsDeletions() bool {
 	k := g.snapshot.Load()
 	return !g.Shared || k != nil && age(k.readAt) < RevocationDelay
@@ -67,7 +86,7 @@ func (g *Authenticator) confirmOwner(ctx context.Context, i *identity, need Requ
 		return g.ConfirmDeletions(ctx)
 	}
 	failed := g.failedRead.Load()
-	i.unconfirmed = failed != nil && age(*failed) < modeValidity || g.ConfirmDeletions(ctx) != nil
+	i.unconfirmed = failed != nil && age(*failed) < modeValidity || g.ConfirmDeletionsInDatabase(ctx) != nil
 	return nil
 }
 

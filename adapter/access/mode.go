@@ -93,10 +93,11 @@ func (g *Authenticator) modeInDoubt(m Mode, r *http.Request, need Requirement) b
 	hasHeader := r.Header.Get(TenantHeader) != ""
 	token, _ := tokenOf(r) // Other credentials may be meant for a proxy.
 	hasToken := g.isOwnToken(token)
+	ignored := hasToken || hasHeader
 	if m == ByHeader {
-		return hasToken && !hasHeader && !g.RequireHeader
+		ignored = hasToken && !hasHeader && !g.RequireHeader
 	}
-	return hasToken || hasHeader
+	return ignored && !g.provenWithin(modeValidity) && !g.prove(r.Context())
 }
 
 // Mode returns the mode in effect.

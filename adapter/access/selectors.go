@@ -1,7 +1,6 @@
 package access
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 	"strings"
@@ -34,8 +33,8 @@ func (a *API) SetTokenSelectors() http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		shown.ID, shown.Secret = id, ""
-		return TokenView{Token: shown}, a.Gate.Read(context.WithoutCancel(r.Context())) // Changing its own token cancels the request.
+		shown.ID = id
+		return a.changedToken(r.Context(), shown)
 	})
 }
 

@@ -22,6 +22,7 @@ func (n *node) connectReports() error {
 		return nodesBehind(ctx, n.dir.Catalog, version)
 	}
 	n.routes.access.Disconnected = func(ctx context.Context) ([]string, error) { return n.ring.Disconnected(ctx) }
+	n.routes.access.AwaitLogged = n.dir.Catalog.AwaitLogged
 	if !n.cfg.Roles.Has(config.Ingest) { // All other requests need access.Authenticator.ConfirmDeletions.
 		return nil
 	}

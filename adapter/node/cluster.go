@@ -39,7 +39,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 			TeamLimits: true, BlockedQueries: true,
 		},
 		Self: ring.Node{ID: n.dir.Node, Address: c.Address(), Size: c.Replicas, Zone: c.Zone, Assigned: c.AssignedShard()}, Cluster: hex.EncodeToString(bucket[:]),
-		ConfirmDeletions: n.auth.ConfirmDeletions,
+		ConfirmDeletions: n.auth.ConfirmDeletionsInDatabase,
 		AddShardsAfter:   time.Duration(c.AddShardsAfter),
 		LimitsSeries:     func(t series.Tenant) bool { return n.tenantLimits.Load().of(t).BoundsActiveSeries() },
 		Files:            n.dir.FS, Dir: n.options.DataDir, Limits: limits, Registerer: n.registry, Logger: n.log,
@@ -79,6 +79,8 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	n.connectDiagnostics(o.Self.Name, trust)
 	if c.Replicas > 1 { // Nodes that only share a catalog do not see the same samples.
 		n.parts.peers = n.ring.QueryPeers(trust.dial)
+		n.dir.Catalog.AllowProofs(n.auth.Version)
+		n.auth.UseProofs(n.dir.Catalog)
 	}
 	ready := n.ring.Serving
 	n.life.replicas.Store(&ready)

@@ -3,11 +3,13 @@ package node
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"net/http"
 
 	"herringbone/adapter/access"
 	"herringbone/internal/envelope"
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
@@ -21,6 +23,8 @@ type identityStatus struct {
 	AdminAPI     bool   `json:"adminAPI"`
 	// DeleteMarker changes when data of the tenant is deleted or the store is restored, so that an import does not resume after that.
 	DeleteMarker string `json:"deleteMarker,omitempty"`
+	// Unavailable lists the dependencies that the node lacks.
+	Unavailable []dependency `json:"unavailable,omitempty"`
 }
 
 // serveIdentity tells a client which store and tenant its requests use, and what it may do. Imports, exports and the
@@ -37,6 +41,10 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 	if tenants, _ := access.TenantIDs(r); err == nil && len(tenants) > 0 {
 		marker, err = n.deleteMarker(r.Context(), tenants, position.Epoch)
 	}
+	// The web UI must open during an outage. The store is omitted with the marker, so that no client resumes its work without one.
+	if r.Method == http.MethodGet && errors.Is(err, catalog.ErrUnavailable) {
+		position.Store, marker, err = "", "", nil
+	}
 	if err != nil {
 		refuse(err).ServeHTTP(w, r)
 		return
@@ -44,6 +52,7 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 	envelope.Write(w, http.StatusOK, envelope.Success(identityStatus{
 		Caller: caller, Store: position.Store, MultiTenancy: n.routes.auth.Mode() != access.Off, AnyTenant: only == nil,
 		TokenMode: access.InTokenMode(r.Context()), AdminAPI: n.routes.adminEnabled(r.Context()), DeleteMarker: marker,
+		Unavailable: n.dir.unavailable(),
 	}).Sorted())
 }
 

@@ -504,6 +504,7 @@ type life struct {
 	phase    atomic.Int32
 	progress atomic.Pointer[func() (done, total int64)] // Bytes; nil before replay.
 	catalog  atomic.Pointer[readiness]                  // nil until it is open.
+	dir      atomic.Pointer[Dir]                        // Likewise.
 	awaited  atomic.Pointer[error]                      // Why the catalog is not being opened yet, or nil.
 	replicas atomic.Pointer[func() error]               // Why too few can be reached, or nil; nil until it is known.
 }
@@ -512,6 +513,7 @@ type life struct {
 type readiness interface {
 	Known() bool // It was read since the start.
 	Away() error // Why it does not answer now, or nil.
+	UsesProofs() bool
 }
 
 // waits returns why the catalog cannot be used, or nil.
@@ -548,6 +550,12 @@ func (l *life) incomplete() bool {
 	return c != nil && !(*c).Known()
 }
 
+// usesProofs reports whether queries may work while the database is away.
+func (l *life) usesProofs() bool {
+	c := l.catalog.Load()
+	return c != nil && (*c).UsesProofs()
+}
+
 // enter moves on to p. It never goes back, so that a replay which ends during a stop does
 // not announce a ready node.
 func (l *life) enter(p phase) {
@@ -567,6 +575,8 @@ type report struct {
 	Done   int64  `json:"done_bytes"`
 	Total  int64  `json:"total_bytes"`
 	Waits  string `json:"waits_for,omitempty"`
+
+	Unavailable []dependency `json:"unavailable,omitempty"`
 }
 
 func (l *life) report() report {
@@ -576,6 +586,9 @@ func (l *life) report() report {
 	}
 	if err := l.waits(); err != nil {
 		r.Waits = err.Error()
+	}
+	if d := l.dir.Load(); d != nil {
+		r.Unavailable = d.unavailable()
 	}
 	return r
 }

@@ -66,6 +66,7 @@ func (n *node) open(ctx context.Context) error {
 	}
 	known := readiness(dir.Catalog)
 	n.life.catalog.Store(&known)
+	n.life.dir.Store(dir)
 	if err := n.checkOwner(ctx); err != nil {
 		return err
 	}
@@ -81,7 +82,7 @@ func (n *node) open(ctx context.Context) error {
 		countsUsage = n.ring.Duty("usage").Held
 	}
 	n.store, n.usage = s, s.Usage(&n.meter, countsUsage)
-	n.usage.Registered, n.usage.ConfirmDeletions, n.meter.Exists = n.auth.Registered, n.auth.ConfirmDeletions, n.usage.Exists
+	n.usage.Registered, n.usage.ConfirmDeletions, n.meter.Exists = n.auth.Registered, n.auth.ConfirmDeletionsInDatabase, n.usage.Exists
 	progress := s.Progress
 	n.life.progress.Store(&progress)
 	n.life.enter(phaseReplaying)

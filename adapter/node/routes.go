@@ -134,7 +134,7 @@ var (
 func (r *routes) handler() http.Handler {
 	mux := http.NewServeMux()
 	for _, route := range r.table() {
-		mux.Handle(route.pattern, resolveAlias(remote.WithOTLPErrors(r.auth.Guard(route.need, route.handler))))
+		mux.Handle(route.pattern, resolveAlias(remote.WithOTLPErrors(r.auth.Guard(route.need, failFast(route.handler)))))
 	}
 	return r.instrument(secure(rest.WithErrors(r.reportMisdirected(mux))))
 }

@@ -338,7 +338,7 @@ func (n *node) canQuery(ctx context.Context) error {
 		return err
 	}
 	view.Close()
-	if err := n.store.Refresh(ctx); err != nil {
+	if err := n.store.RefreshForRead(ctx); err != nil {
 		return err
 	}
 	return n.ring.CanQuery(ctx)
@@ -376,6 +376,10 @@ func (l *life) serveReady(w http.ResponseWriter, req *http.Request) {
 		fmt.Fprintf(w, "Herringbone has started. Writes and queries are waiting for the catalog: %v\n", away)
 	case l.now() == phaseReady && away == nil:
 		fmt.Fprintln(w, "Herringbone is Ready.")
+	case l.now() == phaseReady && l.writes && l.usesProofs():
+		fmt.Fprintf(w, "Herringbone is Ready for writes. Queries depend on the catalog log: %v\n", away)
+	case l.now() == phaseReady && l.usesProofs():
+		l.serveProbe(w, req, l.probes["queries"])
 	case l.now() == phaseReady && l.writes:
 		fmt.Fprintf(w, "Herringbone is Ready for writes. Queries are waiting for the catalog: %v\n", away)
 	default:

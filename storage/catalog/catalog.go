@@ -48,13 +48,13 @@ type Catalog struct {
 	metadataLimit atomic.Pointer[func(series.Tenant) int64] // See LimitMetadata.
 
 	current atomic.Pointer[Snapshot] // nil until the first refresh.
-	away    atomic.Pointer[error]    // See Away.
+	proofs  proofs
 
 	holdersMu sync.Mutex    // Guards holders and changed.
 	holders   []Holder      // See Holders.
 	changed   chan struct{} // See Changed; nil: nobody waits.
 
-	starting sync.Mutex // Held throughout Await.
+	starting chan struct{} // Full throughout Await.
 
 	rounds     work.SharedCall
 	readBacks  work.SharedCall
@@ -204,9 +204,16 @@ func newCatalog(d *database, o Options, reg prometheus.Registerer) *Catalog {
 	if o.Away != nil {
 		d.SimulateOutages(o.Away)
 	}
-	c := &Catalog{db: d, opts: o, metrics: newMetrics(reg), refusals: make(chan []error, 1)}
+	c := &Catalog{db: d, opts: o, metrics: newMetrics(reg), refusals: make(chan []error, 1), starting: make(chan struct{}, 1)}
 	instrument.New(reg, "herringbone_catalog_").GaugeFunc("format_version", "Format version of the store, which determines what this node writes.",
 		func() float64 { return float64(c.Format()) })
+	instrument.New(reg, "herringbone_catalog_").GaugeFunc("unavailable", "Whether the catalog database is not responding or is rejecting writes (1) or not (0).", func() float64 {
+		if c.Unavailable() {
+			return 1
+		}
+		return 0
+	})
+	c.proofs.accessChanged = make(chan struct{}, 1)
 	c.own.commits = o.Commits
 	if o.Log != nil {
 		c.log = newBucketLog(c, *o.Log)
@@ -248,25 +255,6 @@ func (c *Catalog) ready() error {
 	return logUnavailable(cmp.Or(c.Away(), errBehind))
 }
 
-// Away is the last error if the database did not answer when it was last asked, else nil.
-func (c *Catalog) Away() error {
-	if err := c.away.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
-// answered notes whether the database does.
-func (c *Catalog) answered(err error) {
-	if errors.Is(err, ErrUnavailable) {
-		c.away.Store(&err)
-		c.metrics.unavailable.Set(1)
-		return
-	}
-	c.away.Store(nil)
-	c.metrics.unavailable.Set(0)
-}
-
 // Known reports whether the catalog was ever read.
 func (c *Catalog) Known() bool { return c.current.Load() != nil }
 
@@ -276,8 +264,12 @@ func (c *Catalog) Await(ctx context.Context) error {
 	if c.Known() {
 		return nil
 	}
-	c.starting.Lock()
-	defer c.starting.Unlock()
+	select {
+	case c.starting <- struct{}{}:
+		defer func() { <-c.starting }()
+	case <-ctx.Done():
+		return nil
+	}
 	for !c.Known() {
 		err := c.start(ctx)
 		if err != nil && !errors.Is(err, ErrUnavailable) && ctx.Err() == nil {
@@ -382,7 +374,7 @@ type metrics struct {
 	quarantined      prometheus.Gauge
 	versionChecks    prometheus.Counter
 	followErrors     prometheus.Counter
-	unavailable      prometheus.Gauge
+	proofs           *prometheus.CounterVec
 	wentBack         prometheus.Counter
 	restored         prometheus.Counter
 	logRetries       prometheus.Counter
@@ -403,7 +395,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		quarantined:      f.Gauge("quarantined_files", "Number of live files quarantined as corrupt."),
 		versionChecks:    f.Counter("version_checks_total", "Total number of catalog version queries sent to a shared database. Concurrent reads share one query."),
 		followErrors:     f.Counter("follow_errors_total", "Total number of failures to fetch other nodes' commits from a shared database, or to follow or checkpoint the catalog log."),
-		unavailable:      f.Gauge("unavailable", "Whether the most recent request to the catalog database got no response (1) or not (0)."),
+		proofs:           f.CounterVec("log_proofs_total", "Total number of times that reads checked the catalog log because the database was slow or unavailable, by result: current or failed. Concurrent reads share one check.", "result"),
 		wentBack:         f.Counter("went_back_total", "Total number of times this process found the database empty or behind the catalog log, for example after a failover to a lagging standby."),
 		restored:         f.Counter("commits_restored_total", "Total number of catalog log entries that this process reapplied after the database lost them."),
 		logRetries:       f.Counter("log_retries_total", "Total number of times a commit or a recovery paused and started again, because the catalog log and the database kept changing or disagreeing."),

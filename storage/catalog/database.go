@@ -14,6 +14,9 @@ import (
 type database struct {
 	*db.DB
 	floor atomic.Pointer[Position] // The latest position that the log is known to have reached, or nil.
+
+	away          atomic.Pointer[error] // See Catalog.Away.
+	rejectsWrites atomic.Bool           // See recordWrite.
 }
 
 // wrap takes the result of db.OpenSQLite or db.OpenPostgres.
@@ -34,6 +37,9 @@ type transaction struct {
 
 // Read is db.DB.Read.
 func (d *database) Read(ctx context.Context, fn func(*transaction) error) error {
+	if err := d.knownOutage(ctx); err != nil {
+		return err
+	}
 	return d.DB.Read(ctx, func(t *db.Tx) error { return fn(&transaction{Tx: t, floor: d.floor.Load()}) })
 }
 

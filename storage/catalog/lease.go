@@ -81,6 +81,7 @@ func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease
 		}
 		return err
 	})
+	c.db.recordWrite(err)
 	if err != nil {
 		return l, fmt.Errorf("renew lease %s: %w", l.Name, err)
 	}

@@ -186,7 +186,7 @@ func (l *bucketLog) attempt(ctx context.Context, batch []*logRequest) (done, unk
 	case s.staged != nil:
 		return false, unknown, l.finish(ctx, s.staged)
 	}
-	err = l.checkEnd(ctx, s.Log)
+	_, err = l.checkEnd(ctx, s.Log)
 	return err == nil, unknown, err
 }
 
@@ -239,16 +239,16 @@ func (l *bucketLog) confirm(ctx context.Context, p LogPosition) error {
 }
 
 // checkEnd returns errBehind unless the log ends at p. A conflict or a change without effect is final only then.
-func (l *bucketLog) checkEnd(ctx context.Context, p LogPosition) error {
+func (l *bucketLog) checkEnd(ctx context.Context, p LogPosition) (logstore.Index, error) {
 	next, err := l.objects.Exists(ctx, logstore.EntryName(p.Seq+1))
 	if err != nil {
-		return err
+		return logstore.Index{}, err
 	}
 	x, err := l.objects.Index(ctx)
 	if err != nil || !next && p.Seq >= x.Trimmed {
-		return err
+		return x, err
 	}
-	return errBehind
+	return x, errBehind
 }
 
 // stage runs a batch and stages its changes. It returns no entry if there are none, or if s.staged must be finished first.

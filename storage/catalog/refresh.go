@@ -220,6 +220,9 @@ func (c *Catalog) awaitCheck(ctx context.Context, check func() error) error {
 	if err := ctx.Err(); err != nil { // The caller has spent its time on something else.
 		return err
 	}
+	if err := c.db.knownOutage(ctx); err != nil {
+		return err
+	}
 	err := c.rounds.Ask(ctx, check)
 	if err != nil && ctx.Err() != nil {
 		return status.WaitEnded(ctx, "the catalog database")
@@ -243,6 +246,9 @@ type state struct {
 	holders []Holder // See Catalog.Holders.
 
 	fingerprint string // See db.DB.Fingerprint.
+
+	logPosition   string // A LogPosition as JSON, or "". Only a proof decodes it.
+	accessVersion int64  // See Access.Version.
 }
 
 // readVersion is one statement, and one round trip: what it says of nodes is as old as the version. Queries need the
@@ -251,7 +257,9 @@ type state struct {
 func (d *database) readVersion(ctx context.Context) (s state, err error) {
 	query := `SELECT ` + d.Fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + d.Now() + `, false),
 				CASE WHEN name LIKE '` + NodeLeasePrefix + `%' THEN
-					coalesce((SELECT value FROM bucket WHERE bucket.name = '` + WALInUseProperties + `' || holder), '') <> '' ELSE false END
+					coalesce((SELECT value FROM bucket WHERE bucket.name = '` + WALInUseProperties + `' || holder), '') <> '' ELSE false END,
+				coalesce((SELECT value FROM bucket WHERE bucket.name = '` + positionProperty + `'), ''),
+				coalesce((SELECT access_state.version FROM access_state WHERE access_state.id = 1), 0)
 			FROM catalog_state LEFT JOIN leases ON ` + awaitedNodes + `
 				OR (` + replicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + d.Now() + `
 			WHERE id = 1`
@@ -259,7 +267,7 @@ func (d *database) readVersion(ctx context.Context) (s state, err error) {
 		s = state{}
 		for found.Next() {
 			var h Holder
-			if err := found.Scan(&s.fingerprint, &s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up, &h.WALInUse); err != nil {
+			if err := found.Scan(&s.fingerprint, &s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up, &h.WALInUse, &s.logPosition, &s.accessVersion); err != nil {
 				return err
 			}
 			if h.Lease != "" {
@@ -300,6 +308,7 @@ func (c *Catalog) askVersion() error {
 	}
 	if err == nil { // Last: who reads Holders before Snapshot misses no sample in both.
 		c.setHolders(now.holders)
+		c.proofs.confirm(now)
 	}
 	return err
 }

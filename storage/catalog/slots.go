@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"herringbone/storage/catalog/db"
@@ -93,4 +94,14 @@ func (c *Catalog) Report(ctx context.Context, name, node, text string, term time
 		return fmt.Errorf("save report %s: %w", name, err)
 	}
 	return nil
+}
+
+// LastKnownSlots returns the slots that were held at the last successful Current, without their fences. It does no I/O.
+func (c *Catalog) LastKnownSlots() (list []Slot) {
+	for _, h := range c.Holders() {
+		if strings.HasPrefix(h.Lease, SlotPrefix) {
+			list = append(list, Slot{Name: h.Lease, Holder: h.ID, About: h.About})
+		}
+	}
+	return list
 }

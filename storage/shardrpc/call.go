@@ -126,7 +126,7 @@ func gather[T any](ctx context.Context, c *Client, n int, read func(i int) (resp
 	known := c.Catalog.Snapshot().Version()
 	mayHaveFlushed := func(h *header) bool { return h == nil || h.catalog > known }
 	if slices.ContainsFunc(headers, mayHaveFlushed) {
-		if err := c.Catalog.Current(ctx); err != nil {
+		if err := c.Catalog.CurrentForRead(ctx); err != nil {
 			return nil, err
 		}
 	}

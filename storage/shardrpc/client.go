@@ -18,7 +18,7 @@ import (
 // Catalog is the part of the catalog that the protocol uses.
 type Catalog interface {
 	Snapshot() *manifest.Snapshot
-	Current(ctx context.Context) error
+	CurrentForRead(ctx context.Context) error
 }
 
 // Client reads from other shards. It implements read.Shards, and is safe for concurrent use.

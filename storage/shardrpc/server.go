@@ -80,7 +80,7 @@ type handler struct {
 func (h *handler) check(ctx context.Context) (err error) {
 	h.checked, err = h.replica.Check(ctx, h.req.Checked)
 	if err == nil && h.catalog.Snapshot().Version() < h.req.Catalog {
-		return h.catalog.Current(ctx)
+		return h.catalog.CurrentForRead(ctx)
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 import { type MouseEvent, Suspense, lazy, useEffect } from 'react';
 import { ApiError } from './api/client';
 import { connectionLost, noConnection, reconnected, useConnection } from './api/connection';
+import { describeOutage } from './api/outage';
 import { type Session, SessionContext, useSessionCheck } from './api/session';
 import { type View, address, go, useLocation, viewNames } from './location';
 import { Account, Rejected, SignIn } from './parts/identity';
@@ -43,7 +44,7 @@ export function App({ signInError }: { signInError?: Error }) {
         )}
         <Preferences session={session} />
       </header>
-      <Lost />
+      <Banner session={session} />
       {checked instanceof ApiError ? <Rejected reason={checked} signInError={signInError} /> : session ? <Content session={session} /> : loading}
     </>
   );
@@ -69,10 +70,12 @@ const follow = (view: View) => (e: MouseEvent) => {
   go(view);
 };
 
-function Lost() {
+function Banner({ session }: { session?: Session }) {
   const { lost } = useConnection();
-  if (!lost) return null;
-  return <p className="lost" role="alert">{lost} The data shown may be out of date. Retrying every 2 seconds.</p>;
+  if (lost) return <p className="lost" role="alert">{lost} The data shown may be out of date. Retrying every 2 seconds.</p>;
+  const outage = describeOutage(session?.unavailable);
+  if (!outage) return null;
+  return <p className="outage" role="alert">{outage} New samples are kept in the WAL, and some requests may fail.</p>;
 }
 
 const nextTheme = { system: 'dark', dark: 'light', light: 'system' } as const;

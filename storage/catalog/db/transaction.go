@@ -54,6 +54,9 @@ func (d *DB) Select(ctx context.Context, query string, read func(*sql.Rows) erro
 		return err
 	}
 	return d.again(ctx, func(ctx context.Context, _ *silence) error {
+		if err := d.SimulatedOutage(); err != nil {
+			return err
+		}
 		rows, err := d.read.QueryContext(ctx, query)
 		if err != nil {
 			return d.classify(err)

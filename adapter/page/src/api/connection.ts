@@ -1,4 +1,5 @@
 import { useSyncExternalStore } from 'react';
+import { type Dependency, describeOutage } from './outage';
 
 /** Connection says why the node cannot be used, if so; restored grows each time it can be again. */
 export interface Connection {
@@ -20,14 +21,24 @@ export const noConnection = 'Cannot connect to the server.';
 
 const phases: Record<string, string> = { opening: 'starting', replaying: 'replaying the WAL', stopping: 'shutting down' };
 
+/** Report is the body of a failed readiness check. */
+interface Report {
+  status: string;
+  waits_for?: string;
+  done_bytes: number;
+  total_bytes: number;
+  unavailable?: Dependency[];
+}
+
 /** unreadiness asks the node whether it answers queries; undefined if it does. */
 export async function unreadiness(): Promise<string | undefined> {
   try {
     const answer = await fetch('-/ready?for=queries', { cache: 'no-store' });
     if (answer.ok) return undefined;
-    const { status, waits_for, done_bytes, total_bytes } = (await answer.json()) as { status: string; waits_for?: string; done_bytes: number; total_bytes: number };
+    const { status, waits_for, done_bytes, total_bytes, unavailable } = (await answer.json()) as Report;
     if (status === 'replaying' && total_bytes > 0 && !waits_for) return `The server is replaying the WAL (${Math.floor((100 * done_bytes) / total_bytes)}%).`;
-    return waits_for ? 'The server is waiting for the catalog.' : `The server is ${phases[status] ?? 'not ready'}.`;
+    if (waits_for) return describeOutage(unavailable) ?? `The server cannot run queries: ${waits_for}.`;
+    return `The server is ${phases[status] ?? 'not ready'}.`;
   } catch {
     return noConnection; // Nobody answered, or a proxy in its place.
   }

@@ -3,6 +3,7 @@ import { claimLocation } from '../location';
 import { claimHistory } from '../query/history';
 import { ApiError, data, unauthorized } from './client';
 import { type Identity, identity } from './identity';
+import type { Dependency } from './outage';
 import { ProviderError } from './provider';
 import { useAnswer } from './use';
 
@@ -32,9 +33,10 @@ export interface Session {
   multiTenancy: boolean;
   tokenMode: boolean;
   adminAPI: boolean;
+  unavailable?: Dependency[];
 }
 
-/** Used while the server cannot report the session, e.g. during a catalog outage. The server still checks every request. */
+/** Used while the server cannot report the session, e.g. while it starts. The server still checks every request. */
 const unknown: Session = { tenant: 'default', operator: true, permissions: ['read'], multiTenancy: false, tokenMode: false, adminAPI: false };
 
 export const SessionContext = createContext(unknown);

@@ -7,7 +7,7 @@ import { short, whole } from '../format/number';
 import { go } from '../location';
 import { Choice } from '../parts/choice';
 import { type Column, DataGrid } from '../parts/grid';
-import { Empty, Failure } from '../parts/state';
+import { Empty, Failure, Notes } from '../parts/state';
 import { Time } from '../parts/time';
 import type { Used } from './usage';
 
@@ -165,6 +165,8 @@ const columns: Column<Row>[] = [
 ];
 
 interface Token {
+  /** Set in the response to a change that may not have reached all nodes. */
+  warning?: string;
   id: string;
   name: string;
   tenants?: string[];
@@ -180,19 +182,20 @@ const rights = [['read', 'Read'], ['write', 'Write'], ['delete', 'Delete'], ['ru
 /** Tokens lists those that may be revoked here, makes new ones, and edits their selectors. */
 function Tokens({ changes, changed }: Changes) {
   const [error, setError] = useState<Error>();
+  const [warning, setWarning] = useState<string>();
   const [editing, setEditing] = useState<Token>();
   const asked = useAnswer((signal) => data<Token[]>('api/v1/admin/tokens', {}, { signal }), [changes]);
-  const attempt = async (act: () => Promise<unknown>) => {
+  const attempt = async (act: () => Promise<Token | void>) => {
     setError(undefined);
     try {
-      await act();
+      setWarning((await act())?.warning);
       changed();
     } catch (e) {
       setError(e as Error);
     }
   };
   const revoke = (t: Token) => {
-    if (confirm(`Revoke token ${t.name}? Clients that use it will lose access.`)) void attempt(() => send(`api/v1/admin/tokens/${encodeURIComponent(t.id)}`, {}, { method: 'DELETE' }));
+    if (confirm(`Revoke token ${t.name}? Clients that use it will lose access.`)) void attempt(() => data<Token>(`api/v1/admin/tokens/${encodeURIComponent(t.id)}`, {}, { method: 'DELETE' }));
   };
   const all: Column<Token>[] = [
     { name: 'Name', key: (t) => t.name, cell: (t) => t.name },
@@ -207,6 +210,7 @@ function Tokens({ changes, changed }: Changes) {
       <h2>Tokens</h2>
       {editing ? <SelectorsForm key={editing.id} token={editing} attempt={attempt} close={() => setEditing(undefined)} /> : <TokenForm attempt={attempt} />}
       {(error ?? asked.error) && <Failure error={(error ?? asked.error)!} />}
+      <Notes texts={warning ? [`Warning: ${warning}.`] : []} />
       {asked.data?.length === 0 && <Empty>No tokens.</Empty>}
       {asked.data && asked.data.length > 0 && <DataGrid label="Tokens" columns={all} rows={asked.data} height={320} />}
     </section>
@@ -214,7 +218,7 @@ function Tokens({ changes, changed }: Changes) {
 }
 
 /** Attempt runs a change, and shows its error or reloads the list. */
-type Attempt = (act: () => Promise<unknown>) => Promise<void>;
+type Attempt = (act: () => Promise<Token | void>) => Promise<void>;
 
 const nonEmpty = (typed: string[]) => typed.filter((s) => s.trim() !== '');
 
@@ -241,8 +245,9 @@ function SelectorsForm({ token, attempt, close }: { token: Token; attempt: Attem
     const liftsRestriction = token.selectors && selectors.length === 0;
     if (liftsRestriction && !confirm(`Give token ${token.name} access to all series?`)) return;
     void attempt(async () => {
-      await send(`api/v1/admin/tokens/${encodeURIComponent(token.id)}`, {}, { method: 'PATCH', json: { selectors: selectors.length > 0 ? selectors : null } });
+      const saved = await data<Token>(`api/v1/admin/tokens/${encodeURIComponent(token.id)}`, {}, { method: 'PATCH', json: { selectors: selectors.length > 0 ? selectors : null } });
       close();
+      return saved;
     });
   };
   return (
