@@ -2,7 +2,6 @@ package promql
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -24,7 +23,7 @@ func (o Options) Parser() parser.Parser {
 }
 
 // Evaluate runs a query without HTTP, under the same admission control and limits as a request. It is an instant query at
-// start if step is 0. The result is only valid until use returns. A result that may be incomplete is an error.
+// start if step is 0. The result is only valid until use returns. A result that may be incomplete is a series.ErrNotReady.
 func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
 	ctx = series.WithLack(ctx)
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
@@ -50,7 +49,7 @@ func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start,
 		return res.Err
 	}
 	if lack := series.PartialOf(ctx).Lack(); len(lack) > 0 {
-		return fmt.Errorf("the result may be incomplete: %s", strings.Join(lack, "; "))
+		return series.Errorf(series.ErrNotReady, "the result may be incomplete: %s", strings.Join(lack, "; "))
 	}
 	return use(res.Value, res.Warnings)
 }

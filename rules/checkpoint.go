@@ -47,6 +47,8 @@ type savedRule struct {
 	Warnings []string      `json:"warnings,omitempty"`
 	Progress progress      `json:"progress,omitzero"`
 	Repair   repairState   `json:"repair,omitzero"`
+	// StalledAt is the slot since which every evaluation has failed for lack of data. See lacksData.
+	StalledAt time.Time `json:"stalledAt,omitzero"`
 }
 
 type savedAlert struct {

@@ -2,11 +2,16 @@ package rules
 
 import (
 	"encoding/json"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/prometheus/promql"
+
+	"herringbone/storage/limits"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 func TestExpiredAlertStaysExpired(t *testing.T) {
@@ -66,4 +71,37 @@ func TestFailureOutlastsCatchUp(t *testing.T) {
 			t.Error("the alert took the failure of its input for absence")
 		}
 	})
+}
+
+func TestOnlyMissingDataMakesFailingRulesOverdue(t *testing.T) {
+	for name, c := range map[string]struct {
+		err   error
+		pages bool
+	}{
+		"incomplete result": {series.ErrNotReady, true},
+		"storage error":     {promql.ErrStorage{Err: os.ErrClosed}, true},
+		"timeout":           {promql.ErrQueryTimeout("evaluation"), false},
+		"no query slot":     {status.ErrSaturated, false},
+		"rate limit":        {&limits.Error{After: time.Second}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := simulate(t, 1, "{name: g, rules: [{record: 'r:cold', expr: cold}, {alert: Reader, expr: 'r:cold'}]}")
+			defer s.stop()
+			time.Sleep(3 * time.Minute)
+			s.change(func() { s.coldErr = c.err })
+			time.Sleep(6 * time.Minute)
+			if late := s.nodes[0].overdue(time.Now()); (late > 3*time.Minute) != c.pages {
+				t.Errorf("%s: the group is %v overdue", name, late)
+			}
+			s.change(func() { s.coldErr = nil })
+			time.Sleep(3 * time.Minute)
+			if late := s.nodes[0].overdue(time.Now()); late > time.Second {
+				t.Errorf("%s: the group is still %v overdue", name, late)
+			}
+			if n := len(s.alertmanager().started); n != len(jobs) {
+				t.Errorf("%s: %d alerts started, want one per job", name, n)
+			}
+			s.checkHistory()
+		})
+	}
 }

@@ -81,7 +81,8 @@ func (m *Manager) measure() {
 				unrouted++
 			}
 			duration += st.saved.Duration
-			late, history = max(late, now.Sub(r.schedule.after(st.attempted))), max(history, now.Sub(r.schedule.after(st.Filled)))
+			late = max(late, now.Sub(r.schedule.after(st.attempted)), st.saved.stalledFor(now))
+			history = max(history, now.Sub(r.schedule.after(st.Filled)))
 		}
 		r.state.Unlock()
 		g, ls := m.metrics, r.group.metricLabels()

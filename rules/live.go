@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -194,6 +195,10 @@ func (r *runner) settleLive(t *task) {
 		r.warn("rule evaluation has warnings", "rule", st.name(), "warning", saved.Warnings[0])
 	}
 	saved.Broken = !t.evaluated && (!failed || st.saved.Broken) // Only a successful evaluation revives its alerts.
+	// A failing input may merely time out. If it lacks data, it counts as stalled itself.
+	if queryFailed := !t.evaluated && t.inputErr == nil; queryFailed && lacksData(t.rule.err) {
+		saved.StalledAt = cmp.Or(st.saved.StalledAt, t.slot)
+	}
 	copyNotices(saved.Alerts, st.saved.Alerts)
 	if st.saved, st.Failing = saved, failed; t.slot.After(st.attempted) {
 		st.attempted = t.slot

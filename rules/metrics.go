@@ -69,9 +69,18 @@ func (m *Manager) overdue(now time.Time) (most time.Duration) {
 	for _, g := range v.groups {
 		last := cmp.Or(m.savedSlots[g.id], now)
 		if r := m.runners[g.id]; r != nil && r.latest.Load() != nil {
-			last = r.latest.Load().Slot
+			c := r.latest.Load()
+			last = c.Slot
+			for i := range c.Rules {
+				most = max(most, c.Rules[i].stalledFor(now))
+			}
 		}
 		most = max(most, now.Sub(last)-g.schedule(v.settings).interval)
 	}
 	return most
+}
+
+// stalledFor returns how long a rule has lacked data. Such attempts do not count as evaluations, so the rule is overdue.
+func (s *savedRule) stalledFor(now time.Time) time.Duration {
+	return now.Sub(cmp.Or(s.StalledAt, now))
 }

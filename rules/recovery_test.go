@@ -17,6 +17,7 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 const oneRule = "{name: g, rules: [{record: r, expr: input}]}"
@@ -36,7 +37,7 @@ func (w *world) state(m *Manager) *checkpoint {
 }
 
 func TestLastingFailureIsReported(t *testing.T) {
-	for failure, after := range map[error]time.Duration{series.ErrOverload: 5 * time.Minute, promql.ErrQueryTimeout("test"): 0} {
+	for failure, after := range map[error]time.Duration{status.ErrSaturated: 5 * time.Minute, promql.ErrQueryTimeout("test"): 0} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "a")
 			w.queryErr = failure

@@ -32,6 +32,13 @@ func temporary(err error) bool {
 	return timedOut(err) || errors.As(err, new(promql.ErrStorage)) && !errors.Is(err, series.ErrCorrupt)
 }
 
+// lacksData reports whether a query failed because data is unavailable or incomplete. Unlike a timeout or a limit, that is
+// nothing that the author of a rule can cause.
+func lacksData(err error) bool {
+	storageFailed := errors.As(err, new(promql.ErrStorage)) && temporary(err) && !timedOut(err)
+	return status.Outage(err) || storageFailed
+}
+
 func timedOut(err error) bool {
 	if status.Outage(err) {
 		return false
