@@ -64,7 +64,7 @@ func respond(w http.ResponseWriter, code int, data any) error {
 	return nil
 }
 
-// states returns the latest checkpoints of groups: from memory if this node evaluates them, or else from the catalog.
+// states returns the latest checkpoints of groups, whichever node evaluates them.
 func (m *Manager) states(ctx context.Context, groups []*Group) (map[string]*checkpoint, error) {
 	own := map[string]*checkpoint{}
 	var others []*Group
@@ -81,7 +81,7 @@ func (m *Manager) states(ctx context.Context, groups []*Group) (map[string]*chec
 		}
 	}
 	m.mu.Unlock()
-	saved, _, err := m.checkpoints.load(ctx, others)
+	saved, err := m.findStates(ctx, others)
 	for id, c := range saved {
 		own[id] = c
 	}
@@ -152,7 +152,7 @@ func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Te
 	if err != nil {
 		return err
 	}
-	groups, err := m.groupsOf(r.Context(), t...)
+	groups, err := m.evaluatedGroupsOf(r.Context(), t)
 	if err != nil {
 		return err
 	}
@@ -243,7 +243,7 @@ func activeAlerts(saved []savedAlert) []*apiv1.Alert {
 }
 
 func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.TenantSet) error {
-	groups, err := m.groupsOf(r.Context(), t...)
+	groups, err := m.evaluatedGroupsOf(r.Context(), t)
 	if err != nil {
 		return err
 	}

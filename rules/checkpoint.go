@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	promrules "github.com/prometheus/prometheus/rules"
+	"golang.org/x/sync/semaphore"
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -126,7 +127,7 @@ func (c *checkpoint) byKey() map[string]savedRule {
 type checkpoints struct {
 	catalog     Catalog
 	checkTenant func(context.Context, *Group) error
-	saving      sync.Mutex // Held while the catalog is written.
+	saving      *semaphore.Weighted // Held while the catalog is written.
 
 	mu      sync.Mutex
 	unsaved map[string]*unsavedCheckpoint // By group ID.
@@ -143,13 +144,23 @@ func (s *checkpoints) put(g *Group, c *checkpoint) {
 	s.unsaved[g.id] = &unsavedCheckpoint{g, c}
 }
 
-// discard ensures that no checkpoint of a tenant that was put earlier is written later. The empty tenant stands for all.
-func (s *checkpoints) discard(t series.Tenant) {
-	s.saving.Lock()
-	defer s.saving.Unlock()
+// discard ensures that no checkpoint of a tenant that was put earlier is written later.
+func (s *checkpoints) discard(ctx context.Context, t series.Tenant) error {
+	if err := s.saving.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.saving.Release(1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.unsaved, func(_ string, u *unsavedCheckpoint) bool { return t == "" || u.group.Tenant == t })
+	maps.DeleteFunc(s.unsaved, func(_ string, u *unsavedCheckpoint) bool { return u.group.Tenant == t })
+	return nil
+}
+
+// dropUnsaved does not wait for a write that is in progress.
+func (s *checkpoints) dropUnsaved() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.unsaved)
 }
 
 func (s *checkpoints) pending() map[string]*unsavedCheckpoint {
@@ -159,8 +170,10 @@ func (s *checkpoints) pending() map[string]*unsavedCheckpoint {
 }
 
 func (s *checkpoints) save(ctx context.Context) error {
-	s.saving.Lock()
-	defer s.saving.Unlock()
+	if err := s.saving.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.saving.Release(1)
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	batch := s.pending()

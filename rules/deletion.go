@@ -56,7 +56,9 @@ func (m *Manager) DeleteTenant(ctx context.Context, t series.Tenant) error {
 			return ctx.Err()
 		}
 	}
-	m.checkpoints.discard(t)
+	if err := m.checkpoints.discard(ctx, t); err != nil {
+		return err
+	}
 	if err := m.opts.Catalog.DeleteRules(ctx, t); err != nil {
 		return err
 	}

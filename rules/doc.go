@@ -1,7 +1,8 @@
 // Package rules evaluates Prometheus recording and alerting rules, and sends alerts to Alertmanagers.
 //
 // Groups come from rule files or from the catalog (group.go). The Manager (manager.go) starts a runner for each group
-// that is assigned to this node (ownership.go, peers.go).
+// that is assigned to this node (ownership.go, peers.go). In a cluster, that continues without the catalog database: nodes then
+// request reports and state from each other (direct.go, states.go, copies.go).
 //
 // A runner (runner.go) evaluates its group at fixed times, called slots, which are the same on every node. Each rule has
 // its own progress, and waits for the rules that it reads (inputs.go). Only after an outage does it also wait for the

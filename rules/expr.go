@@ -19,6 +19,7 @@ type expression struct {
 	text      string
 	selectors []selector
 	readsMore bool // It may read series that its selectors do not match.
+	usesTime  bool // It calls a function whose result can depend on the time of the query.
 	usesRange bool // It refers to the start, end or step of the query.
 	// reach bounds how far before the time of the query it reads, without the lookback. It is not valid if unbounded is set.
 	reach     time.Duration
@@ -73,6 +74,7 @@ func summarize(expr parser.Expr) expression {
 		case *parser.SubqueryExpr:
 			e.usesRange = e.usesRange || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil || n.RangeExpr != nil || n.StepExpr != nil
 		case *parser.Call:
+			e.usesTime = e.usesTime || dependsOnTime(n)
 			e.readsMore = e.readsMore || n.Func.Name == "info"
 			e.usesRange = e.usesRange || slices.Contains([]string{"start", "end", "range", "step"}, n.Func.Name)
 		}
@@ -80,6 +82,15 @@ func summarize(expr parser.Expr) expression {
 	})
 	return e
 }
+
+func dependsOnTime(call *parser.Call) bool {
+	name := call.Func.Name
+	readsClock := len(call.Args) == 0 && name != "pi" // Such as time() and hour().
+	return readsClock || name == "timestamp" || slices.Contains(call.Func.ArgTypes, parser.ValueTypeMatrix)
+}
+
+// isConstant reports whether the expression always has the same result, like vector(1).
+func (e *expression) isConstant() bool { return len(e.selectors) == 0 && !e.usesTime }
 
 // reachOf adds up the ranges and offsets on the path to a selector. Fixed times and computed durations make that unknown.
 func reachOf(path []parser.Node) (reach time.Duration, known bool) {

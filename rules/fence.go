@@ -2,18 +2,23 @@ package rules
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// StatusPath is where a node tells the others of its cluster whether it can evaluate rules.
-const StatusPath = "/cluster/v1/rule-status"
+// maxFenced is how long a fenced node keeps evaluating. It allows for nodes that lose or regain the database at slightly
+// different times, and ends before the node's report expires in the catalog.
+const maxFenced = reportTerm / 2
 
-// ServeStatus returns 204 if this node can take groups over, and 503 otherwise. m is nil while the node starts.
+var errFenced = errors.New("this node has lost the catalog database, and other nodes may still have it")
+
+// ServeStatus returns 204 if this node evaluates rules and has the catalog, and 503 otherwise. m is nil while the node starts.
+// A node of version 0.8.0 stops renewing its alerts after a 204, so evaluating without the catalog does not count.
 func (m *Manager) ServeStatus(w http.ResponseWriter, _ *http.Request) {
-	if m != nil && m.evaluating.Load() && m.peers.Load().current() {
+	if m != nil && m.evaluating.Load() && m.exchanged.Load().current() {
 		w.WriteHeader(http.StatusNoContent)
 	} else {
 		w.WriteHeader(http.StatusServiceUnavailable)
@@ -22,46 +27,39 @@ func (m *Manager) ServeStatus(w http.ResponseWriter, _ *http.Request) {
 
 func (p *peers) current() bool { return p != nil && time.Since(p.read) < unavailableAfter }
 
-// checkFence decides whether a node that has lost the catalog may renew its alerts. It may if a majority of the nodes
-// cannot evaluate rules and none is known that can. Otherwise it would fire the alerts again that a new owner resolves.
+// checkFence decides whether a node that has lost the catalog may keep its groups and renew their alerts. It may if a majority
+// of the nodes has lost it too, and none is known that evaluates with it. Otherwise it would fire the alerts again that a new
+// owner resolves.
 func (m *Manager) checkFence(ctx context.Context) {
-	p := m.peers.Load()
-	if !m.opts.Cluster || p == nil || p.current() || len(m.view.Load().groups) == 0 {
-		m.fenced.Store(false)
-		return
+	if m.offline() && len(m.view.Load().groups) > 0 && !m.outageIsShared(ctx) {
+		now := time.Now()
+		m.fencedAt.CompareAndSwap(nil, &now)
+	} else {
+		m.fencedAt.Store(nil)
 	}
+}
+
+func (m *Manager) outageIsShared(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	var able, unable atomic.Int64
+	var with, without atomic.Int64
 	var calls sync.WaitGroup
-	for node, r := range p.reports {
+	// The nodes are counted as they were before the outage. Later, reports expire, and an isolated node would be a majority.
+	p := m.exchanged.Load()
+	for node := range p.reports {
 		if node == p.self {
-			unable.Add(1)
+			without.Add(1)
 			continue
 		}
 		calls.Go(func() {
-			switch m.statusOf(ctx, r.Address) {
-			case http.StatusNoContent:
-				able.Add(1)
-			case http.StatusServiceUnavailable:
-				unable.Add(1)
+			switch connected, err := m.opts.Peers.Connected(ctx, node); {
+			case connected:
+				with.Add(1)
+			case err == nil:
+				without.Add(1)
 			}
 		})
 	}
 	calls.Wait()
-	m.fenced.Store(able.Load() > 0 || 2*unable.Load() <= int64(len(p.reports)))
-}
-
-// statusOf returns 0 if a node does not respond.
-func (m *Manager) statusOf(ctx context.Context, address string) int {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+StatusPath, nil)
-	if err != nil {
-		return 0
-	}
-	res, err := m.opts.Peers.Do(req)
-	if err != nil {
-		return 0
-	}
-	_ = res.Body.Close()
-	return res.StatusCode
+	return with.Load() == 0 && 2*without.Load() > int64(len(p.reports))
 }

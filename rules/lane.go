@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime/debug"
@@ -24,7 +25,10 @@ type lane struct {
 	eval   func(context.Context, *task, *evaluation) (promql.Vector, error)
 }
 
-const maxQuickRun = 10 * time.Second
+const (
+	maxQuickRun     = 10 * time.Second
+	defaultLookback = 5 * time.Minute // As in Prometheus.
+)
 
 // capacity bounds the evaluations of one lane over all groups. Rules that last took over maxQuickRun or their interval
 // get only half of it.
@@ -174,7 +178,9 @@ func (t *task) record(ctx context.Context, e *evaluation) (promql.Vector, error)
 		before := *e
 		before.slot = t.previous
 		samples, err := t.rule.eval(ctx, &before)
-		if temporary(err) {
+		// Beyond the lookback, those series have ended anyway. Their samples may stay unavailable for a whole outage.
+		ended := t.slot.Sub(t.previous) > cmp.Or(e.LookbackDelta, defaultLookback)
+		if temporary(err) && !ended {
 			return nil, err
 		}
 		t.rule.written = seriesOf(samples)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/annotations"
+	"golang.org/x/sync/semaphore"
 
 	"herringbone/internal/work"
 	"herringbone/storage/aggregate"
@@ -65,10 +65,13 @@ type Options struct {
 	// Retained returns the age up to which all samples of a tenant are certain to remain as raw samples, or 0 for any age.
 	Retained func(series.Tenant) time.Duration
 	Duty     func(name string) Duty
-	Node     string       // The holder of this node's duties.
-	Cluster  bool         // Every node can read all samples, so groups are spread over the nodes.
-	Address  string       // Where other nodes of the cluster reach StatusPath.
-	Peers    *http.Client // Calls them.
+	Node     string // The holder of this node's duties.
+	Cluster  bool   // Every node can read all samples, so groups are spread over the nodes.
+	Address  string // Where nodes of version 0.8.0 reach ServeStatus.
+	Zone     string // Nodes of one zone may fail together.
+	Peers    Peers  // Required in a cluster.
+	// CatalogOutage returns an error while the catalog database is known to be unavailable. It does no I/O.
+	CatalogOutage func() error
 	// Available returns an error if the node cannot query or cannot write.
 	Available func(context.Context) error
 	Limits    func(series.Tenant) *limits.Limits
@@ -141,22 +144,26 @@ type Manager struct {
 	memory      *stateMemory
 	senders     senders
 	deleteTimes deleteTimes
-	peers       atomic.Pointer[peers] // nil until the first exchange.
-	reported    time.Time             // Belongs to exchange.
-	evaluating  atomic.Bool           // The node is available.
-	fenced      atomic.Bool           // See checkFence.
+	reports     reportTable
+	exchanged   atomic.Pointer[peers]     // At the last successful exchange through the catalog, or nil.
+	reported    time.Time                 // Belongs to exchange.
+	evaluating  atomic.Bool               // The node is available.
+	fencedAt    atomic.Pointer[time.Time] // nil unless the node is fenced. See checkFence.
+	slotsStale  atomic.Bool               // The catalog lacks the latest slot of a group.
 
 	liveCapacity, backgroundCapacity capacity
 
-	refreshing sync.Mutex // Held while view is replaced.
-	assigning  sync.Mutex // Held while runners are started and stopped.
-	reporting  sync.Mutex // Held while a report is published, so that an older one cannot overwrite a claim.
+	refreshing *semaphore.Weighted // Held while view is replaced.
+	assigning  sync.Mutex          // Held while runners are started and stopped.
+	reporting  *semaphore.Weighted // Held while a report is published, so that an older one cannot overwrite a claim.
 
 	mu         sync.Mutex
-	runners    map[string]*runner   // By group ID. Changed only with assigning held too.
-	suspended  map[string]*runner   // Stopped, but not known to be taken over. Their alerts are still renewed.
-	claimed    []string             // The groups that are starting or running, or whose last checkpoint is still being saved.
-	savedSlots map[string]time.Time // By group ID: the checkpoint in the catalog, or when the group was first seen.
+	runners    map[string]*runner    // By group ID. Changed only with assigning held too.
+	suspended  map[string]*runner    // Stopped, but not known to be taken over. Their alerts are still renewed.
+	claimed    []string              // The groups that are starting or running, or whose last checkpoint is still being saved.
+	savedSlots map[string]time.Time  // By group ID: the checkpoint in the catalog, or when the group was first seen.
+	peerSlots  map[string]time.Time  // By group ID: the last slot that is known without the catalog.
+	copies     map[string]*stateCopy // By group ID.
 }
 
 // view is the set of groups at one time. It is immutable.
@@ -164,6 +171,7 @@ type view struct {
 	settings  *Settings
 	version   catalog.RuleGroupsVersion
 	stored    map[catalog.RuleGroup]*Group // nil for a group that this version cannot parse.
+	complete  bool                         // The stored groups have been read at least once.
 	deletions series.Deletions
 	storedAt  series.Deletions // When stored was last confirmed.
 	groups    []*Group         // Sorted by namespace. Groups in files keep their order.
@@ -179,10 +187,12 @@ func New(o Options, s Settings) (*Manager, error) {
 		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: newNotifier(o.Registerer, o.Logger),
 		liveCapacity: newCapacity(o.MaxConcurrency), backgroundCapacity: newCapacity(o.MaxConcurrency / 4),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders{log: o.Logger},
+		refreshing: semaphore.NewWeighted(1), reporting: semaphore.NewWeighted(1),
+		reports: reportTable{direct: map[string]directReport{}}, copies: map[string]*stateCopy{}, peerSlots: map[string]time.Time{},
 		memory:      &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}},
 		deleteTimes: deleteTimes{catalog: o.Catalog, latest: map[series.Tenant]observedDelete{}},
 	}
-	m.checkpoints = &checkpoints{catalog: o.Catalog, checkTenant: m.checkTenant, unsaved: map[string]*unsavedCheckpoint{}}
+	m.checkpoints = &checkpoints{catalog: o.Catalog, checkTenant: m.checkTenant, saving: semaphore.NewWeighted(1), unsaved: map[string]*unsavedCheckpoint{}}
 	m.view.Store(&view{})
 	m.metrics = newMetrics(m)
 	m.senderFor = m.notifier.sender
@@ -216,21 +226,24 @@ var storedParser = uncompiledParser{parser.NewParser(parser.Options{
 
 // refresh updates the view. If the catalog cannot be read, the view has the stored groups that were known before.
 func (m *Manager) refresh(ctx context.Context) (*view, error) {
-	m.refreshing.Lock()
-	defer m.refreshing.Unlock()
+	if err := m.refreshing.Acquire(ctx, 1); err != nil {
+		return m.view.Load(), err
+	}
+	defer m.refreshing.Release(1)
 	old := m.view.Load()
 	// A tenant's groups are deleted before its deletion finishes, so the deletions have to be read first.
 	v := &view{settings: m.settings.Load(), deletions: m.opts.Deletions(), version: old.version, stored: old.stored, storedAt: old.storedAt}
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
 	rows, version, err := m.opts.Catalog.RuleGroups(ctx, old.version)
+	v.complete = old.complete || err == nil
 	if err == nil {
 		v.storedAt = v.deletions
 	}
 	switch {
 	case err == nil && version != old.version:
 		v.version, v.stored = version, m.parseStored(rows, old.stored)
-	case v.settings == old.settings && maps.Equal(v.deletions, old.deletions) && maps.Equal(v.storedAt, old.storedAt):
+	case v.settings == old.settings && v.complete == old.complete && maps.Equal(v.deletions, old.deletions) && maps.Equal(v.storedAt, old.storedAt):
 		return old, err
 	}
 	stored := slices.DeleteFunc(slices.Collect(maps.Values(v.stored)), func(g *Group) bool { return g == nil || v.storedAt[g.Tenant] != v.deletions[g.Tenant] })
@@ -248,6 +261,7 @@ func (m *Manager) refresh(ctx context.Context) (*view, error) {
 	}
 	m.senders.track(v.groups)
 	m.view.Store(v)
+	m.dropUnusedCopies(m.peers()) // A group that is created again starts from scratch.
 	return v, err
 }
 
@@ -267,14 +281,32 @@ func (m *Manager) parseStored(rows []catalog.RuleGroup, known map[catalog.RuleGr
 }
 
 // groupsOf returns the current groups of one or more tenants.
-func (m *Manager) groupsOf(ctx context.Context, tenants ...series.Tenant) (groups []*Group, err error) {
+func (m *Manager) groupsOf(ctx context.Context, tenants ...series.Tenant) ([]*Group, error) {
 	v, err := m.refresh(ctx)
+	return v.groupsOf(tenants), err
+}
+
+// evaluatedGroupsOf is like groupsOf, but during a database outage it returns the groups that remain in effect.
+func (m *Manager) evaluatedGroupsOf(ctx context.Context, tenants []series.Tenant) ([]*Group, error) {
+	v, err := m.view.Load(), m.opts.CatalogOutage()
+	if err == nil {
+		ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+		defer cancel()
+		v, err = m.refresh(ctx)
+	}
+	if v.complete && temporary(err) {
+		err = nil
+	}
+	return slices.DeleteFunc(v.groupsOf(tenants), m.deleted), err
+}
+
+func (v *view) groupsOf(tenants []series.Tenant) (groups []*Group) {
 	for _, g := range v.groups {
 		if slices.Contains(tenants, g.Tenant) {
 			groups = append(groups, g)
 		}
 	}
-	return groups, err
+	return groups
 }
 
 // Tenants returns the tenants that have stored rule groups.

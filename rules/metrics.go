@@ -3,6 +3,7 @@ package rules
 import (
 	"cmp"
 	"context"
+	"maps"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -45,7 +46,8 @@ func newMetrics(m *Manager) *metrics {
 // readSlots notes how far each group has been evaluated, so that overdue also covers groups that no node evaluates.
 func (m *Manager) readSlots(ctx context.Context) (err error) {
 	var slots map[string]int64
-	groups := m.view.Load().groups
+	v := m.view.Load()
+	groups, stale := v.groups, false
 	if len(groups) > 0 {
 		slots, err = m.opts.Catalog.RuleSlots(ctx)
 	}
@@ -57,9 +59,32 @@ func (m *Manager) readSlots(ctx context.Context) (err error) {
 		if slot, found := slots[g.id]; found {
 			next[g.id] = time.UnixMilli(slot)
 		}
+		stale = stale || time.Since(next[g.id]) > g.schedule(v.settings).interval+staleAfter
 	}
 	m.savedSlots = next
+	m.slotsStale.Store(stale)
+	maps.DeleteFunc(m.peerSlots, func(id string, _ time.Time) bool { return v.byID[id] == nil })
 	return err
+}
+
+// runningSlots returns the last slot of each group that this node evaluates.
+func (m *Manager) runningSlots() map[string]time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	slots := make(map[string]time.Time, len(m.runners))
+	for id, r := range m.runners {
+		if c := r.latest.Load(); c != nil {
+			slots[id] = c.Slot
+		}
+	}
+	return slots
+}
+
+// noteSlots keeps the groups of a peer from looking overdue while it cannot save their checkpoints.
+func (m *Manager) noteSlots(slots map[string]time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.Copy(m.peerSlots, slots)
 }
 
 func (m *Manager) overdue(now time.Time) (most time.Duration) {
@@ -67,7 +92,7 @@ func (m *Manager) overdue(now time.Time) (most time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, g := range v.groups {
-		last := cmp.Or(m.savedSlots[g.id], now)
+		last := later(cmp.Or(m.savedSlots[g.id], now), m.peerSlots[g.id])
 		if r := m.runners[g.id]; r != nil && r.latest.Load() != nil {
 			c := r.latest.Load()
 			last = c.Slot

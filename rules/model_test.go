@@ -104,6 +104,13 @@ func (s *simulation) faults(wait func(time.Duration), pick func(int) int) []func
 		},
 		func() { s.partition(func() { wait(3 * time.Minute) }) },
 		func() { s.loseCatalog(func() { wait(10 * time.Minute) }) },
+		func() { // A cluster continues without the database, so this is no downtime.
+			if len(s.nodes) > 1 {
+				s.setDatabase(databaseFaults[pick(len(databaseFaults))])
+				wait(6 * time.Minute)
+				s.setDatabase(healthy)
+			}
+		},
 		during(10*time.Minute, func() { s.coldErr = promql.ErrStorage{Err: os.ErrClosed} }, func() { s.coldErr = nil }),
 		func() {
 			from := time.Now()
@@ -361,7 +368,7 @@ func TestCutOffNodeStopsRenewing(t *testing.T) {
 			s := simulate(t, 3, "{name: g, interval: 15s, rules: [{alert: A, expr: blink}]}")
 			defer s.stop()
 			time.Sleep(450 * time.Second)
-			owner := s.nodes[0].peers.Load().owner(s.nodes[0].view.Load().groups[0])
+			owner := s.nodes[0].peers().owner(s.nodes[0].view.Load().groups[0])
 			s.change(func() { s.cutOff, s.peersFail = owner, peersFail })
 			time.Sleep(7 * time.Minute)
 			sent := s.notifications("A")

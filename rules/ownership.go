@@ -37,8 +37,15 @@ func (m *Manager) Run(ctx context.Context) error {
 	})
 	loops.Go(func() { m.every(ctx, readSlotsEvery, "reading rule checkpoints", m.readSlots) })
 	if m.opts.Sink == nil {
+		if m.opts.Cluster {
+			m.observePeers(ctx)
+		}
 		return nil
 	}
+	if m.opts.Cluster {
+		loops.Go(func() { m.followPeers(ctx) })
+	}
+	loops.Go(func() { m.every(ctx, copyEvery, "copying rule checkpoints", m.updateCopies) })
 	loops.Go(func() {
 		for work.Sleep(ctx, pollEvery/2) == nil {
 			m.renewAll(ctx)
@@ -54,7 +61,10 @@ func (m *Manager) Run(ctx context.Context) error {
 	loops.Go(func() { m.every(ctx, observeDeletesEvery, "reading delete requests", m.observeDeletes) })
 	for work.Sleep(ctx, pollEvery/4) == nil {
 		// Without current reports, the node would take its own absence for an outage, and make all nodes wait.
-		if len(m.view.Load().groups) > 0 && m.peers.Load().current() && m.available(ctx) == nil {
+		getsReports := m.exchanged.Load().current() || m.offline()
+		if len(m.view.Load().groups) > 0 && getsReports && m.available(ctx) == nil {
+			m.requestReports(ctx)
+			m.applyReports()
 			m.evaluateWhileAvailable(ctx)
 		}
 	}
@@ -63,7 +73,7 @@ func (m *Manager) Run(ctx context.Context) error {
 
 // withdraw ends this node's report, so that other nodes take its groups over at once.
 func (m *Manager) withdraw(ctx context.Context) {
-	if m.peers.Load() != nil {
+	if m.exchanged.Load() != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
 		_ = m.publishReport(ctx, 0) // If this fails, the report expires.
@@ -82,6 +92,9 @@ func (m *Manager) every(ctx context.Context, interval time.Duration, what string
 }
 
 func (m *Manager) available(ctx context.Context) error {
+	if since := m.fencedAt.Load(); since != nil && time.Since(*since) > maxFenced {
+		return errFenced
+	}
 	ctx, cancel := context.WithTimeout(ctx, unavailableAfter)
 	defer cancel()
 	return m.opts.Available(ctx)
@@ -119,7 +132,7 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 	m.suspend(ctx, m.stop(func(*runner) bool { return true }))
 	m.claim()
 	a.release(nil)
-	m.checkpoints.discard("") // By the time the catalog is reachable again, their tenants may have been deleted.
+	m.checkpoints.dropUnsaved() // By the time the catalog is reachable again, their tenants may have been deleted.
 }
 
 // assignment tracks the leases that the node holds during one period of availability.
@@ -138,7 +151,7 @@ func (a *assignment) update(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	v := a.view.Load()
-	held, p := a.acquire(ctx, v), a.peers.Load()
+	held, p := a.acquire(ctx, v), a.peers()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -172,7 +185,7 @@ func (a *assignment) owns(g *Group, held map[string]bool, p *peers) bool {
 	if !a.opts.Cluster {
 		return held[g.lease()]
 	}
-	return time.Since(p.read) < reportTerm && !p.legacy[g.lease()] && p.owner(g) == p.self
+	return !p.legacy[g.lease()] && p.owner(g) == p.self
 }
 
 // suspend saves the state of stopped runners for their next owner.
@@ -183,13 +196,16 @@ func (m *Manager) suspend(ctx context.Context, stopped []*runner) {
 	for _, r := range stopped {
 		r.publish(context.WithoutCancel(ctx))
 		m.metrics.forget(r.group)
+		last := r.latest.Load()
+		m.keepCopy(r.group, last)
 		m.mu.Lock()
+		m.peerSlots[r.group.id] = last.Slot
 		r.stopped, m.suspended[r.group.id] = time.Now(), r
 		m.mu.Unlock()
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), catalogTimeout)
+	ctx, cancel := m.whileOnline(context.WithoutCancel(ctx), catalogTimeout)
 	defer cancel()
-	_ = m.checkpoints.save(ctx) // If this fails, the next owner repeats a few evaluations.
+	_ = m.checkpoints.save(ctx) // If this fails, the next owner requests the copy, or repeats a few evaluations.
 }
 
 // claim sets the groups that this node reports as its own: those that are running, and those that it is about to start.
@@ -208,23 +224,24 @@ func (m *Manager) reserve(ctx context.Context, groups []*Group) ([]*Group, error
 	if !m.opts.Cluster || len(groups) == 0 {
 		return groups, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+	m.claim(groups...) // ServeState publishes it from here on.
+	limited, cancel := m.whileOnline(ctx, catalogTimeout)
 	defer cancel()
-	m.claim(groups...)
-	if err := m.publishReport(ctx, reportTerm); err != nil {
+	err := m.publishReport(limited, reportTerm)
+	if err == nil {
+		err = m.readReports(limited)
+	}
+	if err != nil && !m.offline() {
 		return nil, err
 	}
-	p, _, err := m.readReports(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(groups, p.runsElsewhere), nil
+	m.requestReports(ctx)
+	return slices.DeleteFunc(groups, m.peers().runsElsewhere), nil
 }
 
-// acquire returns the leases that this node holds.
+// acquire returns the leases that this node holds. A cluster does without them while it is offline, because each call would block.
 func (a *assignment) acquire(ctx context.Context, v *view) map[string]bool {
 	held := map[string]bool{}
-	if len(v.groups) == 0 {
+	if len(v.groups) == 0 || a.offline() {
 		return held
 	}
 	if d := a.opts.Duty(notifierLease); len(v.settings.Alerting.AlertmanagerConfigs)+len(v.settings.NamedAlerting) > 0 {
@@ -235,7 +252,7 @@ func (a *assignment) acquire(ctx context.Context, v *view) map[string]bool {
 	for _, g := range v.groups {
 		name := g.lease()
 		if _, asked := held[name]; !asked {
-			held[name] = ctx.Err() == nil && a.opts.Duty(name).Held()
+			held[name] = ctx.Err() == nil && !a.offline() && a.opts.Duty(name).Held()
 		}
 	}
 	for name, ok := range held {
@@ -250,7 +267,7 @@ func (a *assignment) acquire(ctx context.Context, v *view) map[string]bool {
 // release gives up the leases that are not to be kept.
 func (a *assignment) release(keep map[string]bool) {
 	for name := range a.held {
-		if !keep[name] {
+		if !keep[name] && !a.offline() {
 			delete(a.held, name)
 			a.opts.Duty(name).Release()
 		}
@@ -262,9 +279,7 @@ func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
 	if len(groups) == 0 {
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
-	saved, unreadable, err := a.checkpoints.load(limited, groups)
+	saved, unreadable, err := a.statesForTakeover(ctx, groups)
 	if err != nil {
 		return err
 	}
@@ -272,19 +287,15 @@ func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
 		a.opts.Logger.Error("the checkpoint of a rule group is unreadable, so its alerts start from scratch", "tenant", g.Tenant, "file", g.Namespace, "group", g.Name)
 	}
 	for _, g := range groups {
-		from := saved[g.id]
-		a.mu.Lock()
-		if r := a.suspended[g.id]; r != nil && r.group.deletion == g.deletion && (from == nil || r.latest.Load().newer(from)) {
-			from = r.latest.Load() // It could not be saved.
-		}
-		a.mu.Unlock()
-		a.start(ctx, g, from, nil)
+		a.start(ctx, g, saved[g.id], nil)
 	}
 	a.opts.Logger.Info("evaluating rule groups", "started", len(groups), "restored", len(saved))
-	if a.expired {
+	if a.expired || a.offline() {
 		return nil
 	}
 	a.expired = true
+	limited, cancel := a.whileOnline(ctx, writeTimeout)
+	defer cancel()
 	return a.opts.Catalog.ExpireRuleCheckpoints(limited)
 }
 
@@ -295,6 +306,7 @@ func (a *assignment) start(ctx context.Context, g *Group, from *checkpoint, prev
 	defer a.mu.Unlock()
 	a.runners[g.id] = r
 	delete(a.suspended, g.id)
+	delete(a.copies, g.id)
 	go r.run(ctx)
 }
 

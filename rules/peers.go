@@ -12,14 +12,14 @@ import (
 	"herringbone/storage/series"
 )
 
-// The nodes that evaluate rules never call each other to divide the work. Each publishes a report in the catalog and reads
-// those of the others. From the same reports, all nodes compute the same owner for a group. They read at different times,
-// so they can briefly disagree, which is why a node also claims a group before it starts it: see reserve.
+// Each node that evaluates rules publishes a report in the catalog and reads those of the others, or else requests them
+// (direct.go). From the same reports, all nodes compute the same owner for a group. They read at different times, so they can
+// briefly disagree, which is why a node also claims a group before it starts it: see reserve.
 
 const (
 	reportPrefix = catalog.RulesReportPrefix
 	dutyPrefix   = catalog.DutyLeasePrefix // Of the lease behind a Duty.
-	// reportTerm is how long groups stay with a node that has crashed or lost the catalog.
+	// reportTerm is how long groups stay with a node that has crashed or is unreachable.
 	reportTerm = 30 * time.Second
 )
 
@@ -33,58 +33,87 @@ type report struct {
 	Notifies  map[series.Tenant]bool                    `json:"notifies"` // Whether it has Alertmanagers for a tenant.
 	Senders   map[series.Tenant]map[uint64]senderReport `json:"senders"`
 	Late      map[series.Tenant]lateSamples             `json:"late,omitempty"`
+	Zone      string                                    `json:"zone,omitempty"`
+	Direct    bool                                      `json:"direct,omitempty"` // It serves ServeState and keeps copies.
+
+	paused bool // It only renews the alerts of its groups. See reportTable.failed.
 }
 
 // peers is the state of all nodes at one time. It is immutable.
 type peers struct {
-	read    time.Time
+	read    time.Time // When the catalog was last read.
 	self    string
 	reports map[string]*report // By node, including this one.
 	// legacy has the leases of nodes that publish no report. Such a node evaluates all groups that its lease covers.
 	legacy map[string]bool
+	silent map[string]bool // The nodes that did not return their report when it was last requested.
 }
 
-// canEvaluate reports whether the node can own a group. All nodes know the groups of the API, but their rule files can differ.
-func (r *report) canEvaluate(g *Group) bool {
-	hasGroup := !g.fromFile || r.Files[g.id]
-	return r.Available && hasGroup
-}
+// hasGroup reports whether the node knows a group. All nodes know the groups of the API, but their rule files can differ.
+func (r *report) hasGroup(g *Group) bool { return !g.fromFile || r.Files[g.id] }
 
-// owner selects the node for a group by rendezvous hashing, so that few groups move when a node comes or goes. It returns
-// "" if no node can evaluate the group.
-func (p *peers) owner(g *Group) (owner string) {
-	// The top bit of a score is not part of the hash, so any node that can deliver the group's alerts beats all that cannot.
-	const deliversAlerts = 1 << 63
+// rank selects a node for a group by rendezvous hashing, so that few groups move when a node comes or
+// goes. It returns "" if none is eligible.
+func (p *peers) rank(g *Group, eligible, preferred func(*report) bool) (first string) {
+	const preference = 1 << 63 // It is not part of the hash, so any preferred node beats all others.
 	var best uint64
 	for node, r := range p.reports {
-		if !r.canEvaluate(g) {
+		if !eligible(r) {
 			continue
 		}
 		score := xxhash.Sum64String(node+g.id) >> 1
-		if r.Notifies[g.Tenant] {
-			score |= deliversAlerts
+		if preferred(r) {
+			score |= preference
 		}
 		if score >= best {
-			owner, best = node, score
+			first, best = node, score
 		}
 	}
-	return owner
+	return first
+}
+
+// owner returns the node that should evaluate a group, or "". It prefers those that can deliver the group's alerts.
+func (p *peers) owner(g *Group) string {
+	eligible := func(r *report) bool { return r.Available && r.hasGroup(g) }
+	return p.rank(g, eligible, func(r *report) bool { return r.Notifies[g.Tenant] })
+}
+
+// standby returns the node that should copy the checkpoints of a group that a peer claims, or "". It prefers another zone.
+// The standby need not be available, because a fenced node takes over if the last node with the database is lost.
+func (p *peers) standby(g *Group) string {
+	running := p.reports[p.claimant(g)]
+	if running == nil {
+		return ""
+	}
+	eligible := func(r *report) bool { return r != running && r.Direct && r.hasGroup(g) }
+	return p.rank(g, eligible, func(r *report) bool { return r.Zone != running.Zone })
+}
+
+// claimant returns another node that claims a group, or "".
+func (p *peers) claimant(g *Group) string {
+	for node, r := range p.reports {
+		if node != p.self && r.Running[g.id] {
+			return node
+		}
+	}
+	return ""
 }
 
 // runsElsewhere reports whether another node claims a group, or evaluates it under a lease.
-func (p *peers) runsElsewhere(g *Group) bool {
-	for node, r := range p.reports {
-		if node != p.self && r.Running[g.id] {
-			return true
-		}
-	}
-	return p.legacy[g.lease()]
+func (p *peers) runsElsewhere(g *Group) bool { return p.claimant(g) != "" || p.legacy[g.lease()] }
+
+// paused reports whether a group stays with a node that cannot evaluate it.
+func (p *peers) paused(g *Group) bool {
+	r := p.reports[p.claimant(g)]
+	return r != nil && r.paused
 }
 
 // report returns the current report of this node.
 func (m *Manager) report() *report {
 	r := &report{
 		Address:   m.opts.Address,
+		Zone:      m.opts.Zone,
+		Direct:    m.opts.Cluster && m.view.Load().complete,
 		Available: m.evaluating.Load(),
 		Ticked:    m.senders.ticked.Load(),
 		Files:     map[string]bool{},
@@ -111,8 +140,10 @@ func (m *Manager) report() *report {
 // publishReport writes this node's report, which is valid for term. The lock covers both building and writing it, because
 // an older report that was written last would withdraw a claim.
 func (m *Manager) publishReport(ctx context.Context, term time.Duration) error {
-	m.reporting.Lock()
-	defer m.reporting.Unlock()
+	if err := m.reporting.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer m.reporting.Release(1)
 	text, err := json.Marshal(m.report())
 	if err != nil {
 		return err
@@ -127,27 +158,37 @@ func (m *Manager) exchange(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	p, others, err := m.readReports(ctx)
-	if err != nil {
+	if err := m.readReports(ctx); err != nil {
 		return err
 	}
-	m.discountOutage(others)
-	firstExchange := m.peers.Load() == nil
+	firstExchange := m.exchanged.Load() == nil
 	if firstExchange { // This must precede publishReport, which overwrites the report of the node's previous process.
 		if err := m.restoreSenders(ctx); err != nil {
 			return err
 		}
 	}
-	m.senders.merge(others, m.settings.Load())
-	p.reports[p.self] = m.report()
+	others := m.applyReports()
 	if time.Since(m.reported) >= m.reportInterval(others) {
 		if err := m.publishReport(ctx, reportTerm); err != nil {
 			return err
 		}
 		m.reported = time.Now()
 	}
-	m.peers.Store(p)
+	m.exchanged.Store(m.peers())
 	return nil
+}
+
+// applyReports merges what the other nodes know about senders, and updates this node's own report. It returns theirs.
+func (m *Manager) applyReports() (others []*report) {
+	for node, r := range m.peers().reports {
+		if node != m.opts.Node {
+			others = append(others, r)
+		}
+	}
+	m.discountOutage(others)
+	m.senders.merge(others, m.settings.Load())
+	m.reports.setOwn(m.report())
+	return others
 }
 
 // discountOutage shortens the outage that this node will assume when it starts to evaluate. While another node was available,
@@ -175,37 +216,39 @@ func (m *Manager) reportInterval(others []*report) time.Duration {
 	return saveEvery
 }
 
-// readReports returns the valid reports of the other nodes, both in p and as a list.
-func (m *Manager) readReports(ctx context.Context) (p *peers, others []*report, err error) {
-	p = &peers{read: time.Now(), self: m.opts.Node, reports: map[string]*report{}, legacy: map[string]bool{}}
+// readReports reads the reports of the other nodes from the catalog.
+func (m *Manager) readReports(ctx context.Context) error {
+	s := storedReports{read: time.Now(), byNode: map[string]datedReport{}, legacy: map[string]string{}}
 	leases, err := m.opts.Catalog.Leases(ctx, dutyPrefix+"rules/")
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	// This includes recently expired reports. A crashed node's leases can outlast its report, and it must not be mistaken
 	// for a node that publishes none.
 	list, err := m.opts.Catalog.Descriptions(ctx, reportPrefix, reportTerm)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	publishes := map[string]bool{p.self: true}
+	publishes := map[string]bool{m.opts.Node: true}
 	for _, d := range list {
 		node := strings.TrimPrefix(d.Name, reportPrefix)
 		publishes[node] = true
 		expired := d.Left <= 0
-		if node == p.self || expired {
+		if node == m.opts.Node || expired {
 			continue
 		}
 		r, ok := parseReport(d.About)
 		if ok {
-			p.reports[node] = r
-			others = append(others, r)
+			s.byNode[node] = datedReport{r, s.read.Add(min(d.Left-reportTerm, 0))}
 		}
 	}
 	for _, l := range leases {
-		p.legacy[strings.TrimPrefix(l.Name, dutyPrefix)] = !publishes[l.Holder]
+		if !publishes[l.Holder] {
+			s.legacy[strings.TrimPrefix(l.Name, dutyPrefix)] = l.Holder
+		}
 	}
-	return p, others, nil
+	m.reports.setStored(s)
+	return nil
 }
 
 // parseReport returns false for an unreadable report. Callers skip it, so that one node cannot stop the rules of all.

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
+	"golang.org/x/sync/semaphore"
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
@@ -190,7 +191,7 @@ func (c smallCatalog) SaveRuleCheckpoints(ctx context.Context, list []catalog.Ru
 
 func TestLargeCheckpointDoesNotBlockOthers(t *testing.T) {
 	w := newWorld(t, "")
-	s := &checkpoints{catalog: smallCatalog{worldCatalog{world: w}}, checkTenant: func(context.Context, *Group) error { return nil }, unsaved: map[string]*unsavedCheckpoint{}}
+	s := &checkpoints{saving: semaphore.NewWeighted(1), catalog: smallCatalog{worldCatalog{world: w}}, checkTenant: func(context.Context, *Group) error { return nil }, unsaved: map[string]*unsavedCheckpoint{}}
 	s.put(&Group{id: "large"}, &checkpoint{Rules: []savedRule{{Key: strings.Repeat("x", maxSharedBytes)}}})
 	s.put(&Group{id: "small"}, &checkpoint{})
 	if err := s.save(t.Context()); err == nil || len(w.checkpoints) != 1 || len(s.unsaved) != 1 {

@@ -49,6 +49,8 @@ func TestAPIHidesStorageDetails(t *testing.T) {
 			check("GET", "/api/v1/rules", http.StatusOK) // In lastError.
 			kill()
 			m.opts.Catalog = failingCatalog{err: outage}
+			check("GET", "/api/v1/rules", http.StatusOK)
+			m.view.Store(&view{}) // As after a start during the outage.
 			for _, path := range []string{"/api/v1/rules", "/api/v1/alerts", "/config/v1/rules"} {
 				check("GET", path, http.StatusServiceUnavailable)
 			}

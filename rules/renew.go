@@ -10,17 +10,20 @@ import (
 // maxRenewal is the age at which saved state says nothing about the present, as after the restore of an old backup.
 const maxRenewal = 24 * time.Hour
 
+// suspendedRenewal is the minimum time for which a node renews the alerts of a group that no node can run.
+const suspendedRenewal = time.Hour
+
 // renewAll keeps firing alerts from expiring in the Alertmanager while their rules cannot be evaluated. It also works
 // without the store and the catalog. While no node can run a group, that lasts for an hour, or MaxCatchUp if that is longer.
 func (m *Manager) renewAll(ctx context.Context) {
 	_ = m.opts.ConfirmDeletions(ctx) // During a catalog outage, tenants are assumed to exist.
-	v, p := m.view.Load(), m.peers.Load()
+	v, p := m.view.Load(), m.peers()
 	m.mu.Lock()
 	maps.DeleteFunc(m.suspended, func(id string, r *runner) bool {
-		return v.byID[id] == nil || p.runsElsewhere(r.group) || time.Since(r.stopped) > max(v.settings.MaxCatchUp, time.Hour)
+		return v.byID[id] == nil || p.runsElsewhere(r.group) || time.Since(r.stopped) > max(v.settings.MaxCatchUp, suspendedRenewal)
 	})
 	runners := slices.Collect(maps.Values(m.runners))
-	if !m.fenced.Load() {
+	if m.fencedAt.Load() == nil {
 		runners = slices.AppendSeq(runners, maps.Values(m.suspended))
 	}
 	m.mu.Unlock()
@@ -38,7 +41,9 @@ func (r *runner) renewAlerts() {
 	defer r.state.Unlock()
 	for _, st := range r.rules {
 		outdated := now.Sub(st.Last) >= maxRenewal+r.schedule.interval
-		if st.saved.Broken || outdated || now.Before(st.renewAt) {
+		// A constant rule is a dead man's switch: its alert says that rules are being evaluated.
+		untrue := st.isConstant() && !r.evaluating.Load()
+		if st.saved.Broken || outdated || untrue || now.Before(st.renewAt) {
 			continue
 		}
 		due, updated := renewedAlerts(st.saved.Alerts, now, s.validFor(r.schedule))

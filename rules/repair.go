@@ -170,7 +170,8 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 func (r *runner) dueRepair(st *ruleState, h horizon) bool {
 	otherLanesAreDone := !st.live.busy && !st.Filled.Before(st.Last)
 	canStart := st.repair.active() && st.repairer.idle(h.now)
-	return canStart && otherLanesAreDone && !r.liveIsQueued()
+	knowsDeletes := !r.offline() // See inputsLostUntil.
+	return canStart && otherLanesAreDone && knowsDeletes && !r.liveIsQueued()
 }
 
 func (r *runner) planRepair(st *ruleState, h horizon, inputs sources) *task {

@@ -123,8 +123,16 @@ type worldCatalog struct {
 func (worldCatalog) RuleGroups(_ context.Context, v catalog.RuleGroupsVersion) ([]catalog.RuleGroup, catalog.RuleGroupsVersion, error) {
 	return nil, v, nil
 }
-func (worldCatalog) ExpireRuleCheckpoints(context.Context) error         { return nil }
-func (worldCatalog) RuleSlots(context.Context) (map[string]int64, error) { return nil, nil }
+func (worldCatalog) ExpireRuleCheckpoints(context.Context) error { return nil }
+
+func (c worldCatalog) RuleSlots(context.Context) (map[string]int64, error) {
+	slots := map[string]int64{}
+	return slots, c.locked(func() {
+		for id, p := range c.checkpoints {
+			slots[id] = p.Slot
+		}
+	})
+}
 
 func (c worldCatalog) Receipts(context.Context, series.Tenant, int) (list []catalog.Tombstone, err error) {
 	err = c.locked(func() { list = c.deleteRequests })
@@ -155,7 +163,9 @@ func (c worldCatalog) RuleCheckpoints(_ context.Context, ids []string) (map[stri
 func (c worldCatalog) SaveRuleCheckpoints(_ context.Context, list []catalog.RuleCheckpoint) error {
 	return c.locked(func() {
 		for _, p := range list {
-			c.checkpoints[p.ID] = p
+			if old, exists := c.checkpoints[p.ID]; !exists || p.State == "" || p.Slot >= old.Slot || old.Slot > time.Now().UnixMilli() {
+				c.checkpoints[p.ID] = p
+			}
 		}
 	})
 }
@@ -223,7 +233,8 @@ func (w *world) run(group string, duty fixedDuty) (m *Manager, kill func()) {
 	m, err := New(Options{
 		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, RepairSink: w, Duty: dutyOf,
 		Available: func(context.Context) error { return w.locked(func() {}) }, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} },
-		Deletions: w.knownDeletions, ConfirmDeletions: w.confirmDeletions, Retained: w.retainedFor,
+		CatalogOutage: func() error { return nil },
+		Deletions:     w.knownDeletions, ConfirmDeletions: w.confirmDeletions, Retained: w.retainedFor,
 		MultiTenant: func() bool { return false }, MaxConcurrency: 2, Logger: slog.New(slog.DiscardHandler),
 	}, s)
 	if err != nil {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
@@ -22,7 +20,6 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/internal/work"
-	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
@@ -47,8 +44,12 @@ type simulation struct {
 	rawQueries map[int64]int // By time: how often the metric raw was queried.
 	coldErr    error         // Of queries for the metric cold.
 	writesFail bool
-	cutOff     string // The node that cannot reach the catalog.
+	cutOff     string // The node that can neither query nor reach the catalog.
 	peersFail  bool
+	conditions [maxSimulatedNodes]nodeCondition
+	peerCalls  int
+
+	unloadedUntil time.Time // Earlier queries for the metric raw fail.
 }
 
 // incident has times since the start of a simulation.
@@ -67,7 +68,7 @@ type notification struct {
 
 var jobs = []string{"a", "b", "c"}
 
-func simulate(t *testing.T, nodes int, groups string) *simulation {
+func simulate(t *testing.T, nodes int, groups string, options ...func(*simulation)) *simulation {
 	s := &simulation{
 		world: newWorld(t, ""), groups: groups, nodes: make([]*Manager, nodes), kills: make([]func(), nodes),
 		sent: map[string]time.Time{}, speed: map[string]int{}, recorded: map[[2]string]map[int64]float64{}, rawQueries: map[int64]int{},
@@ -77,6 +78,9 @@ func simulate(t *testing.T, nodes int, groups string) *simulation {
 		s.sent[job], s.speed[job] = s.start, 5
 	}
 	s.engine = s.query
+	for _, apply := range options {
+		apply(s)
+	}
 	for i := range nodes {
 		s.startNode(i)
 	}
@@ -103,49 +107,13 @@ func (s *simulation) change(f func()) {
 
 func (s *simulation) startNode(i int) {
 	s.prepare = func(m *Manager) {
-		m.opts.Node, m.opts.Cluster, m.opts.Sink = fmt.Sprint("node-", i), len(s.nodes) > 1, s
+		m.opts.Node, m.opts.Cluster, m.opts.Sink = nodeName(i), len(s.nodes) > 1, s
 		m.opts.RepairSink = repairSink{s}
-		m.opts.Address, m.opts.Peers = m.opts.Node, &http.Client{Transport: s}
-		m.opts.Available = func(context.Context) error {
-			err := s.locked(func() {})
-			s.change(func() {
-				if s.cutOff == m.opts.Node {
-					err = series.ErrNotReady
-				}
-			})
-			return err
-		}
-		m.opts.Catalog = nodeCatalog{m.opts.Catalog, m.opts.Available}
+		s.connect(m, i)
 		m.senderFor = func(string) promrules.Sender { return s }
 	}
 	m, kill := s.run(s.groups, fixedDuty{})
 	s.change(func() { s.nodes[i], s.kills[i] = m, kill })
-}
-
-// nodeCatalog fails the exchange of reports while a node is cut off.
-type nodeCatalog struct {
-	Catalog
-	reachable func(context.Context) error
-}
-
-func (c nodeCatalog) Leases(ctx context.Context, prefix string) ([]catalog.Lease, error) {
-	if err := c.reachable(ctx); err != nil {
-		return nil, err
-	}
-	return c.Catalog.Leases(ctx, prefix)
-}
-
-func (s *simulation) RoundTrip(req *http.Request) (*http.Response, error) {
-	s.lock.Lock()
-	defer s.lock.Unlock()
-	for _, m := range s.nodes {
-		if m != nil && m.opts.Address == req.URL.Host && !s.peersFail {
-			w := httptest.NewRecorder()
-			m.ServeStatus(w, req)
-			return w.Result(), nil
-		}
-	}
-	return nil, os.ErrDeadlineExceeded
 }
 
 func (s *simulation) kill(i int) {
@@ -246,6 +214,9 @@ func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at
 	defer s.lock.Unlock()
 	if expr == "cold" && s.coldErr != nil {
 		return s.coldErr
+	}
+	if expr == "raw" && at.Before(s.unloadedUntil) {
+		return series.ErrNotReady
 	}
 	if expr == "incident" {
 		return use(s.incidentsAt(at), nil)

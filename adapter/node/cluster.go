@@ -68,7 +68,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 			return fmt.Errorf("cluster.listen %s: %w: set cluster.cert_file, key_file and ca_file, or set cluster.insecure on a trusted network", c.Listen, err)
 		}
 		o.Listen = func(ctx context.Context) (net.Listener, error) { return listenFor(ctx, c.Listen, trust) }
-		o.Handler = n.rulePeers.connect(ring.NewClient(o.Dial, 0), serveShared(n.cfg, trust != nil))
+		o.Handler = n.rulePeers.connect(n.dir.Node, serveShared(n.cfg, trust != nil))
 	}
 	if c.Replicas > 1 {
 		o.Handler = n.preparePeerRoutes(ctx, trust, o.Handler)

@@ -14,6 +14,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/ring"
 	"herringbone/rules"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -33,15 +34,14 @@ func (n *node) ruleSettings(c config.Config) (rules.Settings, error) {
 
 // rulePeers connects the rule managers of a cluster. The cluster listener is opened before the manager exists.
 type rulePeers struct {
-	client  *http.Client
 	manager atomic.Pointer[rules.Manager]
 }
 
 // connect returns the handler for the cluster address, which passes all other requests to next.
-func (p *rulePeers) connect(client *http.Client, next http.Handler) http.Handler {
-	p.client = client
+func (p *rulePeers) connect(id string, next http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+rules.StatusPath, func(w http.ResponseWriter, r *http.Request) { p.manager.Load().ServeStatus(w, r) })
+	mux.HandleFunc("GET "+ring.RuleStatusPath, func(w http.ResponseWriter, r *http.Request) { p.manager.Load().ServeStatus(w, r) })
+	mux.Handle("POST "+ring.RuleStatePath, ring.AddressedTo(id, func(w http.ResponseWriter, r *http.Request) { p.manager.Load().ServeState(w, r) }))
 	mux.Handle("/", next)
 	return mux
 }
@@ -54,14 +54,17 @@ func (n *node) openRules() error {
 	}
 	o := rules.Options{
 		Catalog: n.dir.Catalog, Aggregates: n.store, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
-		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Address: n.cfg.Cluster.Address(), Peers: n.rulePeers.client,
+		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Address: n.cfg.Cluster.Address(), Zone: n.cfg.Cluster.Zone,
 		Engine:    func() rules.QueryFunc { return n.promql.Load().Evaluate },
 		Duty:      func(name string) rules.Duty { return n.ring.Duty(name) },
-		Available: n.canEvaluateRules,
+		Available: n.canEvaluateRules, CatalogOutage: n.dir.Catalog.Away,
 		Limits:    func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
 		Retained:  func(t series.Tenant) time.Duration { return n.tenantLimits.Load().config.Retained(t) },
 		Deletions: n.auth.Deletions, ConfirmDeletions: n.auth.ConfirmDeletions,
 		MultiTenant: func() bool { return n.auth.Mode() != access.Off },
+	}
+	if o.Cluster {
+		o.Peers = n.ring.RulePeers()
 	}
 	if n.pipeline != nil {
 		o.Sink = ruleSink{n.pipeline, n.routes.rejected}
@@ -106,6 +109,9 @@ func (n *node) canEvaluateRules(ctx context.Context) error {
 		return err
 	}
 	if err := n.canQuery(ctx); err != nil {
+		return err
+	}
+	if err := n.auth.ConfirmDeletions(ctx); err != nil { // Every evaluation needs it.
 		return err
 	}
 	return n.canWrite(ctx)

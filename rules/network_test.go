@@ -1,0 +1,195 @@
+package rules
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+const maxSimulatedNodes = 4
+
+type databaseState string
+
+const (
+	healthy  databaseState = ""
+	refusing databaseState = "refusing"
+	hanging  databaseState = "hanging"
+	readOnly databaseState = "read-only"
+)
+
+var databaseFaults = []databaseState{refusing, hanging, readOnly}
+
+// nodeCondition is what distinguishes one node of a simulation.
+type nodeCondition struct {
+	database databaseState
+	hangs    bool // While it is down, calls to it hang instead of being refused.
+	old      bool // Like version 0.8.0, it does not evaluate without the database, and has no ServeState.
+}
+
+func nodeName(i int) string { return fmt.Sprint("node-", i) }
+
+func (s *simulation) setDatabase(state databaseState) {
+	s.change(func() {
+		for i := range s.conditions {
+			s.conditions[i].database = state
+		}
+	})
+}
+
+// link is the Catalog and the Peers of one process.
+type link struct {
+	Catalog
+	s           *simulation
+	node        int
+	hasSnapshot atomic.Bool // It has had the database, so it can query without it.
+}
+
+func (s *simulation) connect(m *Manager, node int) {
+	l := &link{Catalog: m.opts.Catalog, s: s, node: node}
+	m.opts.Catalog, m.checkpoints.catalog, m.opts.Peers = l, l, l
+	m.opts.Available, m.opts.CatalogOutage = l.available, l.outage
+}
+
+func (l *link) condition() (c nodeCondition) {
+	l.s.change(func() {
+		if c = l.s.conditions[l.node]; l.s.cutOff == nodeName(l.node) {
+			c.database = refusing
+			l.hasSnapshot.Store(false)
+		}
+	})
+	return c
+}
+
+func (l *link) available(context.Context) error {
+	if c := l.condition(); c.database == healthy {
+		l.hasSnapshot.Store(true)
+	} else if c.old || !l.hasSnapshot.Load() {
+		return series.ErrNotReady
+	}
+	return l.s.locked(func() {})
+}
+
+func (l *link) outage() error {
+	if state := l.condition().database; state == refusing || state == hanging {
+		return series.ErrOverload
+	}
+	return nil
+}
+
+// reach returns the error of a catalog call. Like the real catalog, it retries a write to a read-only database.
+func (l *link) reach(ctx context.Context, write bool) error {
+	switch state := l.condition().database; {
+	case state == healthy, state == readOnly && !write:
+		return nil
+	case state != refusing:
+		select {
+		case <-ctx.Done():
+		case <-time.After(30 * time.Second):
+		}
+	}
+	return series.ErrOverload
+}
+
+func (l *link) RuleGroups(ctx context.Context, v catalog.RuleGroupsVersion) ([]catalog.RuleGroup, catalog.RuleGroupsVersion, error) {
+	return nil, v, l.reach(ctx, false)
+}
+
+func (l *link) ExpireRuleCheckpoints(ctx context.Context) error { return l.reach(ctx, true) }
+
+func (l *link) Leases(ctx context.Context, prefix string) ([]catalog.Lease, error) {
+	if err := l.reach(ctx, false); err != nil {
+		return nil, err
+	}
+	return l.Catalog.Leases(ctx, prefix)
+}
+
+func (l *link) RuleSlots(ctx context.Context) (map[string]int64, error) {
+	if err := l.reach(ctx, false); err != nil {
+		return nil, err
+	}
+	return l.Catalog.RuleSlots(ctx)
+}
+
+func (l *link) RuleCheckpoints(ctx context.Context, ids []string) (map[string]catalog.RuleCheckpoint, error) {
+	if err := l.reach(ctx, false); err != nil {
+		return nil, err
+	}
+	return l.Catalog.RuleCheckpoints(ctx, ids)
+}
+
+func (l *link) SaveRuleCheckpoints(ctx context.Context, list []catalog.RuleCheckpoint) error {
+	if err := l.reach(ctx, true); err != nil {
+		return err
+	}
+	return l.Catalog.SaveRuleCheckpoints(ctx, list)
+}
+
+func (l *link) Report(ctx context.Context, name, node, text string, term time.Duration) error {
+	if err := l.reach(ctx, true); err != nil {
+		return err
+	}
+	if l.condition().old {
+		text = strings.Replace(text, `,"direct":true`, "", 1)
+	}
+	return l.Catalog.Report(ctx, name, node, text, term)
+}
+
+func (l *link) List(context.Context) (nodes []string) {
+	for i := range len(l.s.nodes) {
+		if i != l.node {
+			nodes = append(nodes, nodeName(i))
+		}
+	}
+	return nodes
+}
+
+func (l *link) dial(ctx context.Context, node string) (m *Manager, c nodeCondition, err error) {
+	l.s.change(func() {
+		l.s.peerCalls++
+		for i := range l.s.nodes {
+			if nodeName(i) == node && !l.s.peersFail {
+				m, c = l.s.nodes[i], l.s.conditions[i]
+			}
+		}
+	})
+	if m != nil {
+		return m, c, nil
+	}
+	if c.hangs {
+		<-ctx.Done()
+	}
+	return nil, c, os.ErrDeadlineExceeded
+}
+
+func (l *link) Connected(ctx context.Context, node string) (bool, error) {
+	m, _, err := l.dial(ctx, node)
+	w := httptest.NewRecorder()
+	m.ServeStatus(w, nil)
+	return w.Code == http.StatusNoContent, err
+}
+
+func (l *link) Send(ctx context.Context, node string, request []byte) (io.ReadCloser, error) {
+	m, c, err := l.dial(ctx, node)
+	switch {
+	case err != nil:
+		return nil, err
+	case l.condition().old:
+		return nil, os.ErrClosed
+	case c.old:
+		return nil, errors.ErrUnsupported
+	}
+	w := httptest.NewRecorder()
+	m.ServeState(w, &http.Request{Body: io.NopCloser(bytes.NewReader(request))})
+	return io.NopCloser(w.Body), nil
+}

@@ -1,0 +1,147 @@
+package rules
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// This file finds the latest checkpoint of a group that this node does not run. It is normally in the catalog. During and just
+// after a database outage, it is in the memory of the group's node, or in a copy (copies.go).
+
+const (
+	groupsPerRequest  = 32
+	checkpointTimeout = 5 * time.Second // Of one request to a peer.
+)
+
+var errOffline = series.Errorf(series.ErrNotReady, "the state of some rule groups is unknown because the catalog database is unavailable")
+
+// stateSet has checkpoints by group ID.
+type stateSet map[string]*checkpoint
+
+// offer adds a checkpoint, which may be nil, unless the set has one that is as far on.
+func (s stateSet) offer(id string, c *checkpoint) {
+	if c != nil && c.Format == checkpointFormat && (s[id] == nil || c.newer(s[id])) {
+		s[id] = c
+	}
+}
+
+// lateBy reports whether a group has no checkpoint, or its next one has been due for longer than d.
+func (m *Manager) lateBy(g *Group, c *checkpoint, d time.Duration) bool {
+	return c == nil || time.Since(g.schedule(m.settings.Load()).after(c.Slot)) > d
+}
+
+// knownStates returns the checkpoints in the catalog and in this node's memory. With an error, it still returns the latter.
+func (m *Manager) knownStates(ctx context.Context, groups []*Group, timeout time.Duration) (found stateSet, unreadable []*Group, err error) {
+	found, err = stateSet{}, errOffline
+	if !m.offline() && m.opts.CatalogOutage() == nil {
+		ctx, cancel := m.whileOnline(ctx, timeout)
+		defer cancel()
+		var saved map[string]*checkpoint
+		saved, unreadable, err = m.checkpoints.load(ctx, groups)
+		maps.Copy(found, saved)
+	}
+	for _, g := range groups {
+		found.offer(g.id, m.localState(g.id, g.deletion))
+	}
+	return found, unreadable, err
+}
+
+// findStates returns the latest checkpoints without waiting for a database or a peer that is known to be down. An error
+// means that some are missing.
+func (m *Manager) findStates(ctx context.Context, groups []*Group) (stateSet, error) {
+	found, _, err := m.knownStates(ctx, groups, writeTimeout)
+	wanted := slices.DeleteFunc(slices.Clone(groups), func(g *Group) bool {
+		upToDate := found[g.id] == nil || !m.lateBy(g, found[g.id], staleAfter)
+		return err == nil && upToDate
+	})
+	if len(wanted) == 0 {
+		return found, nil
+	}
+	p, responded := m.peers(), map[string]bool{}
+	if m.opts.Cluster {
+		responded = m.requestStates(ctx, p.holders(wanted, m.opts.Peers.List(ctx)), found)
+	}
+	// A group has no checkpoint before its first slot, but only its own node can confirm that.
+	if slices.ContainsFunc(wanted, func(g *Group) bool { return found[g.id] == nil && !responded[p.claimant(g)] }) {
+		return found, err
+	}
+	return found, nil
+}
+
+// holders returns the groups to request from each node: those that it runs, and those whose node is unknown or silent.
+func (p *peers) holders(groups []*Group, nodes []string) map[string][]*Group {
+	byNode := map[string][]*Group{}
+	for _, g := range groups {
+		candidates := nodes
+		if node := p.claimant(g); node != "" && !p.silent[node] {
+			candidates = []string{node}
+		}
+		for _, node := range candidates {
+			if !p.silent[node] {
+				byNode[node] = append(byNode[node], g)
+			}
+		}
+	}
+	return byNode
+}
+
+// statesForTakeover calls all running peers even if the catalog responds, because it may lack the progress of an outage.
+// If the node is offline, a group of which nobody has a copy starts from scratch, which is better than not at all.
+func (m *Manager) statesForTakeover(ctx context.Context, groups []*Group) (found stateSet, unreadable []*Group, err error) {
+	found, unreadable, err = m.knownStates(ctx, groups, writeTimeout)
+	if err != nil && !m.offline() {
+		return nil, nil, err
+	}
+	byNode := map[string][]*Group{}
+	for node, r := range m.peers().reports {
+		if node != m.opts.Node && r.Direct {
+			byNode[node] = groups
+		}
+	}
+	if m.opts.Cluster {
+		m.requestStates(ctx, byNode, found)
+	}
+	return found, slices.DeleteFunc(unreadable, func(g *Group) bool { return found[g.id] != nil }), ctx.Err()
+}
+
+// requestStates adds the checkpoints that peers have in memory to found. It returns the nodes that have responded in full.
+func (m *Manager) requestStates(ctx context.Context, byNode map[string][]*Group, found stateSet) (responded map[string]bool) {
+	var calls sync.WaitGroup
+	var mu sync.Mutex // Guards found and responded.
+	responded = map[string]bool{}
+	for node, groups := range byNode {
+		calls.Go(func() {
+			theirs, err := m.statesOf(ctx, node, groups)
+			mu.Lock()
+			defer mu.Unlock()
+			responded[node] = err == nil
+			for _, g := range groups {
+				found.offer(g.id, theirs[g.id])
+			}
+		})
+	}
+	calls.Wait()
+	return responded
+}
+
+// statesOf returns the checkpoints that a peer has sent before any error.
+func (m *Manager) statesOf(ctx context.Context, node string, groups []*Group) (stateSet, error) {
+	found := stateSet{}
+	for page := range slices.Chunk(groups, groupsPerRequest) {
+		req := peerRequest{Groups: map[string]string{}}
+		for _, g := range page {
+			req.Groups[g.id] = g.deletion
+		}
+		res, err := m.callPeer(ctx, node, req, checkpointTimeout)
+		if err != nil {
+			return found, err
+		}
+		maps.Copy(found, res.Checkpoints)
+	}
+	return found, nil
+}
