@@ -112,3 +112,13 @@ func (b *breaker) rejectsLocked(failFast bool) bool {
 
 // isOpen reports whether all calls fail at once.
 func (b *breaker) isOpen() bool { return b.rejects(false) }
+
+// openCause returns the last failure if the breaker is open.
+func (b *breaker) openCause() error {
+	if !b.isOpen() {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.cause
+}

@@ -129,6 +129,7 @@ func (c *call) attempt(ctx context.Context, pause time.Duration) (err error) {
 	began := time.Now()
 	err = c.send(ctx)
 	s.metrics.request(c.kind, c.bytes, time.Since(began), err)
+	s.recordOutcome(ctx, c.kind, err)
 	switch {
 	case err == nil || final(err) || errors.Is(err, ErrThrottled):
 		s.responded()

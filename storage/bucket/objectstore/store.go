@@ -86,6 +86,8 @@ type Store struct {
 	slots                chan struct{}
 	metrics              *metrics
 
+	failedReads, failedUploads failureRun // See Outage.
+
 	lastReceived atomic.Pointer[time.Time]   // When any download last made progress.
 	queued       atomic.Pointer[func() bool] // See YieldTo.
 }
@@ -97,7 +99,7 @@ func New(c Client, o Options, reg prometheus.Registerer) (*Store, error) {
 	}
 	s := &Store{options: o, breaker: breaker{timeout: o.Patience}, readBreaker: breaker{timeout: o.Patience}, slots: make(chan struct{}, o.Requests)}
 	s.current.Store(&c)
-	s.metrics = newMetrics(reg, s.breaker.isOpen)
+	s.metrics = newMetrics(reg, func() bool { return s.Outage() != nil })
 	return s, nil
 }
 
@@ -472,10 +474,10 @@ type metrics struct {
 	retries  prometheus.Counter
 }
 
-// newMetrics registers the metrics. unavailable reports whether requests fail at once.
+// newMetrics registers the metrics. unavailable reports whether the store has an outage.
 func newMetrics(reg prometheus.Registerer, unavailable func() bool) *metrics {
 	f := instrument.New(reg, "herringbone_object_store_")
-	f.GaugeFunc("unavailable", "Whether object store requests are failing fast after repeated errors (1) or not (0).", func() float64 {
+	f.GaugeFunc("unavailable", "Whether all reads or all uploads have failed or been denied for bucket.timeout (1) or not (0).", func() float64 {
 		if unavailable() {
 			return 1
 		}
