@@ -169,6 +169,7 @@ func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, lay
 func (s *Store) begin(ctx context.Context) (*generation, error) {
 	var deadline <-chan time.Time
 	for {
+		s.unloadSurplus()
 		g, flushed, err := s.tryBegin()
 		if g != nil || err != nil {
 			return g, err

@@ -12,7 +12,7 @@
 // and a new one begins. A flush (flush.go) writes a frozen generation as Parquet files, one per
 // partition (partition.go, flushfiles.go), commits them and the log's position to the catalog in one
 // transaction, and only then forgets the memory and removes the segment. What does not fit into memory
-// at a start, or while the catalog is away, is only in the log (limits.go) until its flush reads it back
+// at a start, or during an outage of the catalog or the bucket, is only in the log (unload.go) until its flush reads it back
 // (replay.go).
 //
 // # Reads

@@ -309,6 +309,9 @@ func (s *Store) flushOldest(ctx context.Context) error {
 	if err := s.applyMissedDeletes(ctx); err != nil {
 		return err
 	}
+	if err := s.probeBucket(ctx); err != nil {
+		return err
+	}
 	g := s.pin()
 	if g == nil {
 		return nil
@@ -495,31 +498,6 @@ func (s *Store) wake() {
 	case s.woken <- struct{}{}:
 	default:
 	}
-}
-
-// failure is why flushes fail, and since when. The zero value: the last one went well.
-type failure struct {
-	err   error
-	since time.Time
-}
-
-// failedLocked notes how a flush ended. Store.mu is held.
-func (s *Store) failedLocked(err error) {
-	since := s.failure.since
-	if err == nil {
-		since = time.Time{}
-	} else if s.failure.err == nil {
-		since = s.now()
-		defer s.announceLocked() // Writers that wait may not have to: see beginAnother.
-	}
-	s.failure = failure{err, since}
-}
-
-// outageLocked reports whether flushes fail for a reason that more log and memory help
-// to sit out: the catalog or the object store is away. Where the disk is full, they would
-// only take more of it.
-func (s *Store) outageLocked() bool {
-	return s.failure.err != nil && !series.Exhausted(s.failure.err)
 }
 
 // flushLock is a lock that nobody waits for longer than a context lasts.

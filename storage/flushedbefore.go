@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"herringbone/storage/head"
 	"herringbone/storage/series"
 )
 
@@ -13,7 +14,7 @@ import (
 func (s *Store) FlushedBefore(ctx context.Context, t series.Tenant) (time.Time, error) {
 	before := time.Now().UnixMilli()
 	ctx = series.NewReadScope(ctx)
-	view, err := s.unflushedView(ctx, t, func() (err error) {
+	view, err := s.unflushedView(ctx, t, head.NeedEverything(), func() (err error) {
 		before, err = s.othersFlushedBefore(ctx, t, before)
 		return err
 	})

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -35,6 +36,10 @@ type generation struct {
 	// reader do.
 	logOnly atomic.Bool
 	reader  atomic.Pointer[head.RecordReader] // Of what others sent, and of this log when it is replayed.
+
+	// summary takes the place of Generation for reads, if it is not nil. See unload.go. Guarded by Store.mu.
+	summary *head.Summary
+	adopted bool // All its frames were fetched from other replicas, so it has no WAL segment.
 
 	peers Peers
 
@@ -164,10 +169,15 @@ func (s *Store) Follow(generation uint64) error {
 	return nil
 }
 
-// waitLocked puts a generation behind the others that wait for their flush.
+// waitLocked puts a generation among those that wait for their flush, which are sorted by number.
 func (s *Store) waitLocked(g *generation) {
-	s.frozen = append(s.frozen, g)
+	at, _ := s.searchFrozenLocked(g.seq)
+	s.frozen = slices.Insert(slices.Clone(s.frozen), at, g)
 	s.behind += g.logged
+}
+
+func (s *Store) searchFrozenLocked(number uint64) (at int, found bool) {
+	return slices.BinarySearchFunc(s.frozen, number, func(g *generation, n uint64) int { return cmp.Compare(g.seq, n) })
 }
 
 // dropLocked takes a generation out of those that wait, if it is one, and wakes the

@@ -1,14 +1,12 @@
 package storage
 
 import (
-	"errors"
 	"maps"
 	"math"
 	"slices"
 	"time"
 
 	"herringbone/internal/human"
-	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/series"
 )
@@ -150,88 +148,4 @@ func (s *Store) warnOfPressure() {
 		s.log.Info("memory pressure resolved", "series", s.known.Len(), "pressure", p)
 	}
 	s.pressed = p > 1 || s.pressed && p >= 0.9
-}
-
-// beginAnother begins a new generation while none can be flushed, so that writes go on. Those
-// that wait stay in memory as long as they fit. When they do not and the catalog is away,
-// which no query can do without, the oldest are unloaded: they are only in the log then.
-// It returns false if writes have to wait.
-func (s *Store) beginAnother() bool {
-	for {
-		oldest, made := s.tryAnother()
-		if oldest == nil {
-			return made
-		}
-		s.unload(oldest)
-	}
-}
-
-// tryAnother returns the generation to unload first, if one has to be.
-func (s *Store) tryAnother() (oldest *generation, made bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case s.active == nil || s.writableLocked() && !s.logFullLocked():
-		return nil, true // Another writer was first, or the next look tells why not.
-	case s.logFullLocked() || !s.outageLocked():
-		return nil, false
-	case s.fitsLocked(s.active.Bytes(), s.opts.MaxFrozen):
-		return nil, s.rotateLocked() == nil
-	case errors.Is(s.failure.err, catalog.ErrUnavailable):
-		return s.loadedLocked(), false
-	}
-	return nil, false
-}
-
-// fitsLocked reports whether a generation of so many bytes can wait in memory with those that do,
-// beside the active one and one that is read back from the log. So many can always.
-func (s *Store) fitsLocked(bytes int64, always int) bool {
-	loaded := 0
-	for _, g := range s.frozen {
-		if !g.logOnly.Load() {
-			bytes += g.Bytes()
-			loaded++
-		}
-	}
-	space, limit := int64(s.opts.MaxFrozen)*s.generationLimit(), s.tuned().MemoryBytes
-	if limit > 0 {
-		space = limit - s.known.Bytes() - 2*s.generationLimit()
-	}
-	return loaded < always || bytes <= space
-}
-
-// loadedLocked returns the oldest frozen generation that is in memory and not being flushed.
-func (s *Store) loadedLocked() *generation {
-	for _, g := range s.frozen {
-		if !g.logOnly.Load() && g != s.flushed {
-			return g
-		}
-	}
-	return nil
-}
-
-// unload lets go of the memory of a frozen generation. Its flush reads it back, unless another
-// node is first.
-func (s *Store) unload(g *generation) {
-	g.writers.Wait()
-	if g.segment != nil {
-		_ = g.repeat(g.repeats.Take())
-		_ = g.segment.Close() // What it could not write, its writers were told.
-	}
-	if g.broken() == nil {
-		g.reading.Lock()
-		g.found = g.positions() // Else the log would be read for them.
-		g.reading.Unlock()
-	}
-	s.mu.Lock()
-	if g.logOnly.Load() || g == s.flushed || !s.waitsLocked(g) {
-		s.mu.Unlock()
-		return
-	}
-	held := g.Generation
-	g.hold(s.newMemory(g.seq))
-	g.logOnly.Store(true)
-	s.unloads.Add(1)
-	s.mu.Unlock()
-	held.Retire(s.now())
 }

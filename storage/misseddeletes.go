@@ -127,6 +127,7 @@ func (s *Store) applyMissedDeletes(ctx context.Context) error {
 		for _, g := range loaded {
 			s.unload(g)
 		}
+		s.dropSummaries() // They may have the tables of an erased tenant.
 		return err
 	})
 	if series.DiskFull(err) && len(frozen) > 0 { // The active generation follows when those have freed space.

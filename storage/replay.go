@@ -71,7 +71,8 @@ func (s *Store) replay(ctx context.Context) error {
 		// The disk may have been reverted, so any of the following numbers may have been used.
 		next = max(next, segments[len(segments)-1]+1, uint64(max(0, s.now().UnixMilli())))
 	}
-	for i, seq := range segments {
+	for _, i := range replayOrder(len(segments), s.opts.MaxFrozen+1) {
+		seq := segments[i]
 		doneAfter, following := s.replayed.done.Load()+s.lengthOf(seq), next
 		if i+1 < len(segments) {
 			following = segments[i+1]
@@ -107,6 +108,19 @@ func (s *Store) replay(ctx context.Context) error {
 	}
 	s.wake()
 	return nil
+}
+
+// replayOrder returns the indexes of the segments in the order in which they get memory. Alerts and dashboards need the newest
+// samples, so the last few, which always fit, come first. The backlog of an outage follows from new to old.
+func replayOrder(segments, alwaysFit int) (order []int) {
+	backlog := max(0, segments-alwaysFit)
+	for i := backlog; i < segments; i++ {
+		order = append(order, i)
+	}
+	for i := backlog - 1; i >= 0; i-- {
+		order = append(order, i)
+	}
+	return order
 }
 
 // replayPosition returns the last flushed segment. A catalog that has not been compared with its log may have an earlier
@@ -239,17 +253,43 @@ func (s *Store) replaySegment(ctx context.Context, seq uint64, later, newest boo
 	g := s.newGeneration(seq, nil)
 	g.logged = s.lengthOf(seq)
 	s.mu.Lock()
-	g.logOnly.Store(later || !s.fitsLocked(g.logged, s.opts.MaxFrozen+1))
+	// The active generation is still empty, so one more fits unless the budget is used up. See surplus.
+	g.logOnly.Store(later || !s.fitsLocked(0, s.opts.MaxFrozen+1))
 	s.waitLocked(g)
 	s.mu.Unlock()
 	if !g.logOnly.Load() {
 		return s.readSegment(ctx, g.Generation, newest, g.reader.Load(), work.Cores(), s.progressReporter())
+	}
+	if !later {
+		return s.summarizeSegment(ctx, g)
 	}
 	if newest { // Later it is not, and a torn end would count as damage.
 		_, err := wal.Replay(s.fs, s.walDir(), seq, true, func([]byte) error { return nil })
 		return err
 	}
 	return ctx.Err()
+}
+
+// summarizeSegment gives a summary to a generation that does not fit in memory, unless missed deletes may apply to it.
+// Its flush reports corrupt records.
+func (s *Store) summarizeSegment(ctx context.Context, g *generation) error {
+	summary := head.NewSummary(g.seq)
+	var stamps head.EarliestStamp
+	err := s.eachFrame(g.seq, func(_ head.FrameHeader, frame []byte) error {
+		stamps.Add(frame)
+		s.replayed.done.Add(int64(len(frame)))
+		return errors.Join(summary.Add(frame, s.written.Add), ctx.Err())
+	})
+	if err != nil {
+		return err
+	}
+	if missed, err := s.missedDeletes(ctx, stamps); err != nil || missed != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g.summary = summary
+	return nil
 }
 
 // superseded reports whether the position of a private WAL has passed its oldest generation. That happens if the store was
@@ -283,14 +323,19 @@ func (s *Store) readBack(ctx context.Context, g *generation) error {
 	m, r := s.newMemory(g.seq)
 	g.readAt = s.catalog.Snapshot().Version()
 	const cores = 1 // The node is serving writes.
-	if err := s.readSegment(ctx, m, g.broken() != nil, r, cores, func(int) {}); err != nil {
-		m.Retire(s.now())
-		return fmt.Errorf("reload WAL segment %d: %w", g.seq, err)
+	if !g.adopted {
+		if err := s.readSegment(ctx, m, g.broken() != nil, r, cores, func(int) {}); err != nil {
+			m.Retire(s.now())
+			return fmt.Errorf("reload WAL segment %d: %w", g.seq, err)
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g.hold(m, r)
 	g.logOnly.Store(false)
+	if s.ownLog() { // A replica may have had more frames than its WAL.
+		g.summary = nil
+	}
 	return nil
 }
 

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,8 +68,8 @@ func (s *Store) Positions() ([]series.Position, error) {
 	}
 	list := []series.Position{}
 	for _, g := range s.unflushed() {
-		if g.broken() == nil && !g.logOnly.Load() {
-			list = append(list, g.positions()...)
+		if positions, ok := s.loadedPositions(g); ok {
+			list = append(list, positions...)
 			continue
 		}
 		written, err := s.loggedPositions(g)
@@ -80,6 +79,16 @@ func (s *Store) Positions() ([]series.Position, error) {
 		list = append(list, written...)
 	}
 	return list, nil
+}
+
+// loadedPositions returns the positions of a generation, unless only its WAL can tell them.
+func (s *Store) loadedPositions(g *generation) (_ []series.Position, ok bool) {
+	s.mu.RLock() // An unload in between would lose the positions of other replicas.
+	defer s.mu.RUnlock()
+	if g.broken() != nil || g.logOnly.Load() {
+		return nil, false
+	}
+	return g.positions(), true
 }
 
 // positions says what was put into the generation's log.
@@ -123,9 +132,16 @@ func (s *Store) loggedPositions(g *generation) ([]series.Position, error) {
 	return g.found, nil
 }
 
-// reached is the number of the last frame of a process that this node has, with all before it.
+// reached is the number of the last frame of a process that this node has, with all before it. The frames in a summary
+// count, which is enough for reads. A flush reads the generation back first, and then only those in memory count.
 func (s *Store) reached(g *generation, origin uint64) (number uint64) {
-	if g.logOnly.Load() {
+	s.mu.RLock()
+	unloaded, summary := g.logOnly.Load(), g.summary
+	s.mu.RUnlock()
+	if unloaded && summary != nil {
+		return summary.Covered(origin)
+	}
+	if unloaded {
 		written, _ := s.loggedPositions(g) // If it cannot be read, nothing of it is here.
 		for _, p := range written {
 			if p.Origin == origin {
@@ -260,6 +276,7 @@ func (s *Store) Restore(generation uint64, frame []byte) error {
 	if generation <= s.Flushed() {
 		return nil
 	}
+	s.unloadSurplus()
 	g := s.find(generation)
 	if g == nil {
 		var err error
@@ -270,32 +287,41 @@ func (s *Store) Restore(generation uint64, frame []byte) error {
 	s.mu.RLock() // It is not unloaded meanwhile.
 	defer s.mu.RUnlock()
 	switch {
-	case g.logOnly.Load():
+	case g.logOnly.Load() && g.summary == nil:
 		return s.notReadBackLocked()
 	case g == s.active: // What is added to its log after a frame that is not there would help nobody.
 		return series.Errorf(series.ErrNotReady, "WAL segment %d is still accepting writes on this node", generation)
 	}
+	defer s.announceArrival()
+	if g.summary != nil {
+		if err := g.summary.Add(frame, s.written.Add); err != nil || g.logOnly.Load() {
+			return err
+		}
+	}
 	_, _, err := s.placeFrame(g, frame, nil)
-	s.announceArrival()
 	return err
 }
 
 // adopt makes a generation that began and ended while this node was away. The one that is to be flushed
-// next always fits.
+// next always fits. So does any during an outage, when Restore unloads the oldest.
 func (s *Store) adopt(number uint64) (*generation, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.active == nil || s.active.seq <= number {
 		return nil, series.Errorf(series.ErrNotReady, "WAL segment %d is still open on this node", number)
 	}
-	at, found := slices.BinarySearchFunc(s.frozen, number, func(g *generation, n uint64) int { return cmp.Compare(g.seq, n) })
-	if !found && !s.fitsLocked(0, s.opts.MaxFrozen+1) && (s.flushed == nil || s.flushed.seq < number) {
+	at, found := s.searchFrozenLocked(number)
+	if found {
+		return s.frozen[at], nil
+	}
+	flushedNext := s.flushed != nil && number < s.flushed.seq
+	if !flushedNext && !s.failure.outage && !s.fitsLocked(0, s.opts.MaxFrozen+1) {
 		return nil, series.Errorf(series.ErrNotReady, "not enough memory for WAL segment %d until earlier segments are flushed", number)
 	}
-	if !found {
-		s.frozen = slices.Insert(slices.Clone(s.frozen), at, s.newGeneration(number, nil))
-	}
-	return s.frozen[at], nil
+	g := s.newGeneration(number, nil)
+	g.adopted = true
+	s.waitLocked(g)
+	return g, nil
 }
 
 // Frames calls fn with what the log of this node has of a generation behind the positions,

@@ -29,8 +29,8 @@ func (r shardReplica) Check(ctx context.Context, previous shardrpc.Stamp) (shard
 	return done.stamp, r.store.rejectMissedDeletes(ctx)
 }
 
-func (r shardReplica) View() (*head.View, error) {
-	view, err := r.store.View()
+func (r shardReplica) View(t series.Tenant, need head.Need) (*head.View, error) {
+	view, err := r.store.viewFor(t, need)
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +39,7 @@ func (r shardReplica) View() (*head.View, error) {
 }
 
 func (r shardReplica) Tables(t series.Tenant, metric string) ([]manifest.Table, error) {
-	view, err := r.View()
+	view, err := r.View(t, head.NeedNames())
 	if err != nil {
 		return nil, fmt.Errorf("read unflushed tables: %w", err)
 	}

@@ -71,6 +71,8 @@ type Store struct {
 	done      []uint64  // Segments that the catalog holds and that are to be removed. Guarded by flushing.
 	unchecked bool      // Replay could not call checkPosition. Guarded by flushing.
 
+	unloading sync.Mutex // Held throughout unload.
+
 	deletes deleteTracker
 	freed   freedDeletes
 

@@ -27,8 +27,15 @@ func (u tables) add(t *manifest.Table) {
 	u[t.Metric] = *t
 }
 
-// addView adds the tables in memory, or only the table of a metric that is not "".
+// addView adds the unflushed tables, or only the table of a metric that is not "".
 func (u tables) addView(view *head.View, t series.Tenant, metric string) {
+	for _, summary := range view.Unloaded {
+		for _, table := range summary.Tables(t) {
+			if metric == "" || table.Metric == metric {
+				u.add(&table)
+			}
+		}
+	}
 	for _, g := range view.Generations {
 		switch m := g.Tenant(t); {
 		case m == nil:
@@ -60,7 +67,7 @@ const tablesMost = 10 * time.Second
 // returned, and stay when the sample is flushed. The slice is the caller's, the
 // label names in it are shared: do not modify them.
 //
-// Errors: those of View and of catalog.Catalog.Current.
+// Errors: those of Readable and of catalog.Catalog.Current.
 func (s *Store) Tables(ctx context.Context, t series.Tenant) ([]manifest.Table, error) {
 	union, snapshot, err := s.unflushedTables(ctx, t, "")
 	if err != nil {
@@ -92,7 +99,7 @@ func (s *Store) unflushedTables(ctx context.Context, t series.Tenant, metric str
 		return nil, nil, err
 	}
 	union := tables{}
-	view, err := s.viewAfterShards(ctx, t, func() error {
+	view, err := s.viewAfterShards(ctx, t, head.NeedNames(), func() error {
 		limited, cancel := context.WithTimeout(ctx, tablesMost)
 		defer cancel()
 		remote, err := s.shards.Tables(limited, t, metric)

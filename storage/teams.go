@@ -23,7 +23,7 @@ func (s *Store) CountTeams(ctx context.Context, t series.Tenant, label string, s
 	if err != nil {
 		return nil, err
 	}
-	if s.opts.ReadOnly && !s.AsksOthers(t) {
+	if s.opts.ReadOnly && len(s.shards.Shards(t)) == 0 {
 		return nil, series.Errorf(errors.ErrUnsupported, "this node neither accepts writes nor belongs to a cluster")
 	}
 	if err := queries.Reserve(ctx, shardrpc.TeamBytes(own)); err != nil {

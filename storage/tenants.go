@@ -20,11 +20,14 @@ import (
 // Tenants returns the tenants that have files, or unflushed samples on this node, sorted.
 func (s *Store) Tenants() []series.Tenant {
 	var list []series.Tenant
-	if view, err := s.View(); err == nil { // Before the snapshot, so that a flush hides nothing.
+	if view, err := s.viewFor(AllTenants, head.NeedNames()); err == nil { // Before the snapshot, so that a flush hides nothing.
 		for _, g := range view.Generations {
 			for _, m := range g.Tenants() {
 				list = append(list, m.ID)
 			}
+		}
+		for _, summary := range view.Unloaded {
+			list = append(list, summary.Tenants()...)
 		}
 		view.Close()
 	}

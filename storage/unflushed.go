@@ -27,7 +27,7 @@ import (
 // it is dropped.
 func (s *Store) Unflushed(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
 	var remote [][]read.MemorySeries
-	view, err := s.unflushedView(ctx, t, func() (err error) {
+	view, err := s.unflushedView(ctx, t, head.NeedSamples(q.MinT, q.MaxT), func() (err error) {
 		remote, err = s.shards.Select(ctx, t, q)
 		return err
 	})
@@ -44,11 +44,11 @@ func (s *Store) Unflushed(ctx context.Context, t series.Tenant, q series.Query) 
 
 // unflushedView returns what is in memory and not in files, for a caller who takes the snapshot
 // next. That is current then.
-func (s *Store) unflushedView(ctx context.Context, t series.Tenant, ask read.AskShards) (*head.View, error) {
+func (s *Store) unflushedView(ctx context.Context, t series.Tenant, need head.Need, ask read.AskShards) (*head.View, error) {
 	if err := s.current(ctx, t); err != nil {
 		return nil, err
 	}
-	view, err := s.viewAfterShards(ctx, t, ask)
+	view, err := s.viewAfterShards(ctx, t, need, ask)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func (s *Store) UnflushedSince(ctx context.Context, t series.Tenant, since Memor
 	q := series.Query{Matchers: matchers, MinT: math.MinInt64, MaxT: math.MaxInt64}
 	clock := s.written.Of(t).Now() // First: what is written while the samples are read is told of again.
 	var remote [][]read.MemorySeries
-	view, err := s.unflushedView(ctx, t, func() (err error) {
+	view, err := s.unflushedView(ctx, t, head.NeedEverything(), func() (err error) {
 		remote, err = s.shards.Select(ctx, t, q)
 		return err
 	})

@@ -3,6 +3,7 @@ package storage
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"herringbone/storage/head"
@@ -28,13 +29,13 @@ const maxLooks = 100
 // The snapshot has what other nodes committed before the read's scope began (current.go).
 //
 // The caller closes the view of memory when it has found its series.
-func (s *Store) readView(ctx context.Context, t series.Tenant, ask read.AskShards) (*head.View, *manifest.Snapshot, error) {
+func (s *Store) readView(ctx context.Context, t series.Tenant, need head.Need, ask read.AskShards) (*head.View, *manifest.Snapshot, error) {
 	if err := s.current(ctx, t); err != nil {
 		return nil, nil, err
 	}
 	before := s.catalog.Snapshot().TombstonesVersion()
 	for range maxLooks {
-		view, err := s.viewAfterShards(ctx, t, ask)
+		view, err := s.viewAfterShards(ctx, t, need, ask)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -52,16 +53,22 @@ func (s *Store) readView(ctx context.Context, t series.Tenant, ask read.AskShard
 
 // viewAfterShards calls ask, and returns this node's memory. What other shards
 // had flushed is then in the catalog's snapshot.
-func (s *Store) viewAfterShards(ctx context.Context, t series.Tenant, ask read.AskShards) (*head.View, error) {
+func (s *Store) viewAfterShards(ctx context.Context, t series.Tenant, need head.Need, ask read.AskShards) (*head.View, error) {
 	if err := ask(); err != nil {
 		return nil, err
 	}
 	series.ResumeTurn(ctx)
-	return s.viewOf(t)
+	if !s.holds(t) {
+		return head.NewView(nil), nil
+	}
+	return s.viewFor(t, need)
 }
 
-// AsksOthers reports whether other nodes are asked for what they have in memory: nothing can be kept then.
-func (s *Store) AsksOthers(t series.Tenant) bool { return len(s.shards.Shards(t)) > 0 }
+// AsksOthers reports whether some of a tenant's unflushed samples are outside this node's memory: on other shards, or only in
+// the WAL. A reader then selects what it needs with Unflushed, instead of keeping a copy of everything with UnflushedSince.
+func (s *Store) AsksOthers(t series.Tenant) bool {
+	return len(s.shards.Shards(t)) > 0 || s.canView(t, head.NeedEverything()) != nil
+}
 
 // holds is Options.Holds. If it is false, the tenant must not depend on this node's shard, which may have no quorum.
 func (s *Store) holds(t series.Tenant) bool {
@@ -76,16 +83,50 @@ func (s *Store) refreshLayout(ctx context.Context) error {
 	return s.catalog.Current(ctx)
 }
 
-// viewOf is View, or an empty view if the tenant does not use this node's shard.
-func (s *Store) viewOf(t series.Tenant) (*head.View, error) {
-	if !s.holds(t) {
-		return head.NewView(nil), nil
+// viewFor returns the memory for one read, without the unloaded generations that it does not need. The caller takes the
+// catalog's snapshot afterwards, and closes the view. Errors wrap series.ErrNotReady.
+func (s *Store) viewFor(t series.Tenant, need head.Need) (*head.View, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.active == nil {
+		return nil, errNotOpen
 	}
-	return s.View()
+	loaded := make([]*head.Generation, 0, len(s.frozen)+1)
+	var unloaded []*head.Summary
+	for _, g := range slices.Backward(s.frozen) { // An error names the newest samples that are in the way.
+		switch {
+		case g.seq <= s.Flushed(): // Another replica has flushed it, and the snapshot has its files.
+		case g.summary != nil:
+			if times, blocks := g.summary.Blocks(t, need); blocks {
+				return nil, s.unloadedErrorLocked(times)
+			}
+			unloaded = append(unloaded, g.summary)
+		case g.logOnly.Load() || g.hasDeletedSeries():
+			return nil, s.notReadBackLocked()
+		default:
+			loaded = append(loaded, g.Generation)
+		}
+	}
+	slices.Reverse(loaded)
+	view := head.NewView(append(loaded, s.active.Generation))
+	view.Unloaded = unloaded
+	return view, nil
 }
 
-// View returns what queries must look at; the last generation is active. The
-// caller closes it when it has found what it looked for.
+func (s *Store) canView(t series.Tenant, need head.Need) error {
+	view, err := s.viewFor(t, need)
+	if err == nil {
+		view.Close()
+	}
+	return err
+}
+
+// Readable returns an error if the state of this node's memory fails all reads. Unloaded samples with a known time range do not,
+// even if that includes the present: one tenant's timestamps must not take the node away from the others.
+func (s *Store) Readable() error { return s.canView(AllTenants, head.NeedNames()) }
+
+// View returns all unflushed samples; the last generation is active. The caller closes it.
+// Unlike viewFor, it never omits a generation, so callers can conclude from it that the WAL has nothing else.
 //
 // Errors: series.ErrNotReady before Replay and after Close, and while there are samples
 // that are only in the log.
@@ -107,6 +148,15 @@ func (s *Store) View() (*head.View, error) {
 
 func (s *Store) notReadBackLocked() error {
 	return s.awaitsFlushLocked("some samples are only in the WAL and cannot be queried until they are flushed")
+}
+
+func (s *Store) unloadedErrorLocked(times series.TimeRange) error {
+	if times.MinT > times.MaxT { // The tenant has only exemplars there.
+		return s.notReadBackLocked()
+	}
+	format := func(t int64) string { return time.UnixMilli(t).UTC().Format(time.RFC3339) }
+	return s.awaitsFlushLocked(fmt.Sprintf("some samples from %s to %s are only in the WAL and cannot be queried until they are flushed",
+		format(times.MinT), format(times.MaxT)))
 }
 
 // awaitsFlushLocked returns the error for a read that needs a flush first. It says why flushes fail, if they do.

@@ -333,11 +333,9 @@ func (n *node) probes() map[string]probe {
 
 // canQuery asks memory, the catalog and the other nodes what there is.
 func (n *node) canQuery(ctx context.Context) error {
-	view, err := n.store.View() // Some samples may be only in the log.
-	if err != nil {
+	if err := n.store.Readable(); err != nil {
 		return err
 	}
-	view.Close()
 	if err := n.store.RefreshForRead(ctx); err != nil {
 		return err
 	}

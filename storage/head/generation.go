@@ -124,6 +124,8 @@ func (g *Generation) release(now time.Time) {
 // was found stays readable after that.
 type View struct {
 	Generations []*Generation
+	// Unloaded describes the generations that are not in memory. The reader does not need their samples.
+	Unloaded []*Summary
 }
 
 // NewView returns a view of generations that are not retired yet, or of which
@@ -159,6 +161,7 @@ func (v *View) DropFlushed(number uint64) {
 		g.unview()
 	}
 	v.Generations = left
+	v.Unloaded = slices.DeleteFunc(v.Unloaded, func(s *Summary) bool { return s.number <= number })
 }
 
 func (g *Generation) unview() {

@@ -16,7 +16,7 @@ import (
 // SelectExemplars implements series.ExemplarSource: memory first, then files.
 func (r *Reader) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
 	var remote []series.ExemplarSeries
-	view, snapshot, err := r.from.View(ctx, t, func() (err error) {
+	view, snapshot, err := r.from.View(ctx, t, head.NeedEverything(), func() (err error) {
 		remote, err = r.from.Shards.Exemplars(ctx, t, minT, maxT, sets...)
 		return err
 	})

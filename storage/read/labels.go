@@ -73,7 +73,7 @@ func (a *labelQuestions) of(each func(yield func(promlabels.Labels))) []string {
 // that may have matching series, and returns their answers, each sorted.
 func (r *Reader) eachIndex(ctx context.Context, t series.Tenant, q series.Query, ask labelQuestions) ([][]string, error) {
 	var theirs [][]string
-	view, snapshot, err := r.from.View(ctx, t, func() (err error) {
+	view, snapshot, err := r.from.View(ctx, t, head.NeedSamples(q.MinT, q.MaxT), func() (err error) {
 		theirs, err = r.from.Shards.Labels(ctx, t, ask.name, q)
 		return err
 	})

@@ -28,8 +28,8 @@ func NewReader(files *FileCache, from Sources) *Reader { return &Reader{files: f
 
 // Sources is what a Reader needs from its store.
 type Sources struct {
-	// View returns memory and files in a state in which no sample is missing from both. The caller closes the view.
-	View func(context.Context, series.Tenant, AskShards) (*head.View, *manifest.Snapshot, error)
+	// View returns memory and files in a state in which no needed sample is missing from both. The caller closes the view.
+	View func(context.Context, series.Tenant, head.Need, AskShards) (*head.View, *manifest.Snapshot, error)
 	// Snapshot returns the live files without waiting for anything.
 	Snapshot func() *manifest.Snapshot
 	Shards   Shards

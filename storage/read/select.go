@@ -36,7 +36,7 @@ func (r *Reader) Select(ctx context.Context, t series.Tenant, q series.Query) (s
 // which may be nil, says yes to.
 func (r *Reader) findSeries(ctx context.Context, t series.Tenant, q series.Query, set *seriesSet, uses func(resolution int64) bool) error {
 	var remote [][]MemorySeries
-	view, snapshot, err := r.from.View(ctx, t, func() (err error) {
+	view, snapshot, err := r.from.View(ctx, t, head.NeedSamples(q.MinT, q.MaxT), func() (err error) {
 		remote, err = r.from.Shards.Select(ctx, t, q)
 		return err
 	})

@@ -21,8 +21,9 @@ type Replica interface {
 	// Check returns when memory and the catalog's snapshot together have all acknowledged writes of the shard.
 	// It contacts nobody if previous is still the node's stamp.
 	Check(ctx context.Context, previous Stamp) (Stamp, error)
-	// View returns the memory that is not in the catalog's snapshot. The caller closes it.
-	View() (*head.View, error)
+	// View returns the memory that is not in the catalog's snapshot, or an error if needed data is only in the WAL.
+	// The caller closes it.
+	View(t series.Tenant, need head.Need) (*head.View, error)
 	// Tables returns the tables in View, or only the table of a metric that is not "".
 	Tables(t series.Tenant, metric string) ([]manifest.Table, error)
 	Teams(ctx context.Context, t series.Tenant, label string, selectors [][]*labels.Matcher) ([]TeamCount, error)
@@ -98,7 +99,11 @@ func (h *handler) begin() error {
 
 // searchMemory calls fn with a view, which it closes before anything is sent to a client that may be slow.
 func searchMemory[T any](h *handler, fn func(*head.View) (T, error)) (found T, err error) {
-	view, err := h.replica.View()
+	need := head.NeedSamples(h.req.MinT, h.req.MaxT)
+	if h.req.Kind == kindExemplars {
+		need = head.NeedEverything()
+	}
+	view, err := h.replica.View(h.req.Tenant, need)
 	if err == nil {
 		defer view.Close()
 		found, err = fn(view)
