@@ -146,6 +146,7 @@ func (n *bucketNode) config(compaction string) string {
 	return workload.BucketConfig(n.proxy.URL, "store") + fmt.Sprintf(`
 runtime: {memory_limit: 8GiB}
 scrub: {rate: 0B}
+cache: {prefetch: 0s}
 storage:
   partition_tags: {default: [{label: __name__, buckets: %d}]}
   retention: %s

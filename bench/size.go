@@ -95,7 +95,7 @@ func runSize(ctx context.Context, o sizeOptions, out io.Writer) (err error) {
 func (r *sizeRun) config(server, compaction string) string {
 	config := fmt.Sprintf(sizeConfig, compaction)
 	if r.proxy != nil {
-		config += workload.BucketConfig(r.proxy.URL, server)
+		config += workload.BucketConfig(r.proxy.URL, server) + "cache: {prefetch: 0s}\n"
 	}
 	return config
 }

@@ -327,6 +327,9 @@ type CacheConfig struct {
 	// Maximum cache size, at least 64MiB. The least recently used entries are evicted first. 0B means 10%
 	// of the disk that holds the cache directory.
 	Size Size `yaml:"size"`
+	// Nodes with the query or ingest role download the files with samples up to this age, so that they can
+	// be queried during an object store outage. They use at most 25% of the cache. 0s disables prefetching.
+	Prefetch Duration `yaml:"prefetch" rare:"yes"`
 }
 
 // BackupConfig is the section backup.

@@ -774,6 +774,7 @@ func (c Config) bucketChecks() []check {
 		{b.MaxConcurrency >= 1, "bucket.max_concurrency", "at least 1", b.MaxConcurrency},
 		{b.SecretKey == "" || b.SecretKeyFile == "", "bucket.secret_key_file", "unset when bucket.secret_key is set", b.SecretKeyFile},
 		{c.Cache.Size == 0 || c.Cache.Size >= 64<<20, "cache.size", "0 or at least 64MiB", c.Cache.Size},
+		{c.Cache.Prefetch >= 0, "cache.prefetch", "0s or more", c.Cache.Prefetch},
 	}
 }
 

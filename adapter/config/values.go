@@ -210,6 +210,7 @@ func Default() Config {
 		Roles:       slices.Clone(allRoles),
 		Storage:     defaultStorageConfig(),
 		Bucket:      defaultBucketConfig(),
+		Cache:       CacheConfig{Prefetch: Duration(2 * time.Hour)},
 		Cluster:     ClusterConfig{Replicas: 1, Listen: "127.0.0.1:9295"},
 		RemoteWrite: defaultRemoteWriteConfig(),
 		OTLP:        defaultOTLPConfig(),

@@ -85,7 +85,7 @@ func TestQueriesDuringABucketOutage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			// Each case replaces openClient, and pools zstd decoders, whose channels must not leave its synctest bubble.
 			if packagetest.InChild(t, nil) {
-				testBucketOutage(t, oneSlot)
+				testBucketOutage(t, oneSlot+", cache: {prefetch: 0s}")
 			}
 		})
 	}
@@ -98,6 +98,13 @@ func testBucketOutage(t *testing.T, oneSlot string) {
 		openClient = func(config.StoreOptions, int) (objectstore.Client, error) { return store, nil }
 		withColdNode(t, dir, oneSlot, func(n *node) { requester(t, n)(http.StatusNoContent, "", http.MethodPost, "/write", "flushed x=1") })
 		time.Sleep(time.Hour)
+
+		withColdNode(t, dir, "cache: {}", func(n *node) { // By default, the file is prefetched.
+			synctest.Wait()
+			store.down.Store(true)
+			defer store.down.Store(false)
+			requester(t, n)(http.StatusOK, "", http.MethodGet, fromFile, "")
+		})
 
 		withColdNode(t, dir, oneSlot, func(n *node) {
 			store.down.Store(true)

@@ -325,6 +325,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.loop(loops, g, n.guardCatalog)
 		n.loop(loops, g, n.followFormat(n.cfg.Storage.Format()))
 		n.loop(loops, g, n.ownBucket)
+		n.loop(loops, g, n.prefetch())
 		n.loop(loops, g, n.ring.Run)
 		n.loop(loops, g, func(ctx context.Context) error { return n.ring.ShareRateLimits(ctx, n.log, n.limits) })
 		g.Go(func() error { return r.forward(lasting) })
@@ -448,7 +449,7 @@ func (n *node) settle(ctx context.Context) error {
 		n.log.Warn("flush did not finish within the shutdown timeout, the remaining data will be replayed from the WAL at the next start; keep the data directory, which holds the only copy", "timeout", n.options.ShutdownTimeout)
 		return nil
 	}
-	if errors.Is(err, catalog.ErrUnavailable) || errors.Is(err, objectstore.ErrUnavailable) {
+	if errors.Is(err, catalog.ErrUnavailable) || errors.Is(err, objectstore.ErrUnavailable) || errors.Is(err, objectstore.ErrDenied) {
 		n.log.Warn("flush failed at shutdown, the remaining data will be replayed from the WAL at the next start; keep the data directory, which holds the only copy", "err", err)
 		return nil
 	}

@@ -169,7 +169,7 @@ func counter(reg *prometheus.Registry, name string) (float64, error) {
 
 // startOver starts our binary in an empty directory and asks it for one series.
 func startOver(ctx context.Context, o SharedOptions, server, dir string, out io.Writer) error {
-	p := workload.Herringbone(o.Adapter, fmt.Sprintf("catalog: {url: %q, node: added}\n", o.Postgres)+workload.BucketConfig(server, comparedPrefix))
+	p := workload.Herringbone(o.Adapter, fmt.Sprintf("catalog: {url: %q, node: added}\ncache: {prefetch: 0s}\n", o.Postgres)+workload.BucketConfig(server, comparedPrefix))
 	p.Args = append(p.Args, "--roles=ingest,query")
 	begin := time.Now()
 	s, err := p.Start(ctx, dir)
