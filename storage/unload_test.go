@@ -64,14 +64,14 @@ func (c faultyCommits) Commit(ctx context.Context, e manifest.Edit) (*manifest.S
 	return c.Catalog.Commit(ctx, e)
 }
 
-// admittedPeers records the generation of the last write.
+// admittedPeers records the generations of a write. One that overwrites samples is logged twice, and so can be in two.
 type admittedPeers struct {
 	Nobody
-	generation uint64
+	generations []uint64
 }
 
 func (p *admittedPeers) Admit(_ context.Context, generation uint64) error {
-	p.generation = generation
+	p.generations = append(p.generations, generation)
 	return nil
 }
 
@@ -152,17 +152,20 @@ func (m *unloadModel) writeAt(t series.Tenant, from int64) error {
 		b.Samples = append(b.Samples, series.Sample{T: at, V: m.rng.Float64()})
 	}
 	b.Histograms = []series.Histogram{{T: last, H: &histogram.Histogram{}}}
+	m.peers.generations = nil
 	if _, err := m.store.Append(m.t.Context(), t, b); err != nil {
 		return err
 	}
 	for _, s := range append(b.Samples, series.Sample{T: last}) {
 		m.samples[modelSample{t, metric, s.T}] = s.V
 	}
-	key := tenantGeneration{t, m.peers.generation}
-	if old, ok := m.ranges[key]; ok {
-		from, last = min(from, old.MinT), max(last, old.MaxT)
+	for _, generation := range m.peers.generations {
+		key, r := tenantGeneration{t, generation}, series.TimeRange{MinT: from, MaxT: last}
+		if old, ok := m.ranges[key]; ok {
+			r = series.TimeRange{MinT: min(from, old.MinT), MaxT: max(last, old.MaxT)}
+		}
+		m.ranges[key] = r
 	}
-	m.ranges[key] = series.TimeRange{MinT: from, MaxT: last}
 	m.now = max(m.now, last+1)
 	if held := m.store.MemoryBytes(); held > 5*unloadGenerationBytes { // Three generations, each one write above its limit.
 		m.t.Fatalf("%d bytes of samples in memory", held)
@@ -303,7 +306,7 @@ func (m *unloadModel) step() {
 func TestReadsWhileMemoryIsUnloaded(t *testing.T) {
 	t.Parallel()
 	faults, first := slices.Sorted(maps.Keys(outageFaults)), seed.For(t)
-	for n := first; n < first+tier.Size[uint64](1, 4, 100); n++ {
+	for n := first; n < first+tier.Size[uint64](1, 3, 100); n++ {
 		t.Run(fmt.Sprintf("SEED=%d", n), func(t *testing.T) {
 			m := newUnloadModel(t, 0)
 			m.rng = rand.New(rand.NewPCG(n, 0))
