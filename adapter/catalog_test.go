@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 )
 
@@ -31,7 +32,8 @@ const allPushed = `sum by (i) (sum_over_time(pushed[1d]) + 1000 * count_over_tim
 // removes the catalog. args are those of heldFormat, if any.
 func loseCatalog(t *testing.T, deletes bool, args ...string) *lostCatalog {
 	t.Helper()
-	l := &lostCatalog{t: t, dir: t.TempDir(), at: time.Now().Truncate(time.Minute)}
+	noonYesterday := seed.Start(t).Truncate(24 * time.Hour).Add(-12 * time.Hour) // All samples are in one day.
+	l := &lostCatalog{t: t, dir: t.TempDir(), at: noonYesterday}
 	p := startNode(t, l.dir, append(args, "--self-monitoring=false", "--web.enable-admin-api")...)
 	post := func(path string) {
 		t.Helper()

@@ -31,7 +31,7 @@ func activeQueries(t *testing.T, p *process) (list []struct {
 }
 
 // An administrator sees what runs and ends it, in both languages; what has ended is
-// among the top queries.
+// among the top queries. Each query needs hours of CPU time, so it cannot finish before it is cancelled.
 func TestCancelQueries(t *testing.T) {
 	p := startNode(t, t.TempDir(), "--web.enable-admin-api", "--self-monitoring=false")
 	push(t, p.url, 10, time.Now())
@@ -40,7 +40,7 @@ func TestCancelQueries(t *testing.T) {
 		more url.Values
 	}{
 		"/api/v1/sql":         {"SELECT sum(a.range * b.range) FROM pushed, range(1000000) a, range(1000000) b", nil},
-		"/api/v1/query_range": {"quantile_over_time(0.5, vector(1)[100h:1s])", url.Values{"start": {"0"}, "end": {"10000"}, "step": {"1"}}},
+		"/api/v1/query_range": {"max_over_time(quantile_over_time(0.5, sin(vector(time()))[50h:1s])[500h:1s])", url.Values{"start": {"0"}, "end": {"10000"}, "step": {"1"}}},
 	} {
 		form := url.Values{"query": {q.text}}
 		for k, v := range q.more {

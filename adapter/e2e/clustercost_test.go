@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -18,7 +19,8 @@ import (
 // TestClusterQueryCost counts the connections and database statements that queries cause in a warm cluster.
 //
 // The counters also see leases, polling, gossip and hedged requests. These can only add to a count,
-// however slow the machine is, so the test uses the minimum of several attempts.
+// however slow the machine is, so the test uses the minimum of several attempts. It takes the minimum for each
+// statement separately, so no attempt has to be free of background statements.
 func TestClusterQueryCost(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
@@ -54,8 +56,8 @@ type countedCluster struct {
 
 func startCountedCluster(t *testing.T, shards int) *countedCluster {
 	postgres := storagetest.SharedPostgres(t)
-	now := time.Now().Truncate(time.Minute)
-	c := &countedCluster{shardedCluster: newShardedCluster(t, postgres.Database(), shards, 3), from: now.Add(-time.Hour), to: now}
+	noon := daysAgo(t, 1).Add(12 * time.Hour)
+	c := &countedCluster{shardedCluster: newShardedCluster(t, postgres.Database(), shards, 3), from: noon.Add(-time.Hour), to: noon}
 	for _, group := range c.groups() {
 		proxy := storagetest.NewProxy(t, postgres.Address)
 		c.database = append(c.database, proxy)
@@ -99,21 +101,37 @@ func (c *countedCluster) scrape(from, to time.Time) {
 	c.shards[0][0].mustSend(protocolTwo, batch)
 }
 
-// statementCounts has a count for each of countedCluster.groups.
-type statementCounts []int64
+// statementCounts has the count of each statement, for each of countedCluster.groups.
+type statementCounts []map[string]int64
 
-func (s statementCounts) minus(before statementCounts) (increase statementCounts) {
-	for i := range s {
-		increase = append(increase, s[i]-before[i])
+// minus subtracts earlier counts in place.
+func (s statementCounts) minus(before statementCounts) statementCounts {
+	for i, counts := range s {
+		for statement := range counts {
+			counts[statement] -= before[i][statement]
+		}
 	}
-	return increase
+	return s
 }
 
 // keepLower replaces each count with the other attempt's count if that is lower.
 func (s statementCounts) keepLower(other statementCounts) {
-	for i := range s {
-		s[i] = min(s[i], other[i])
+	for i, counts := range s {
+		for statement, count := range counts {
+			counts[statement] = min(count, other[i][statement])
+		}
+		maps.DeleteFunc(counts, func(_ string, count int64) bool { return count == 0 })
 	}
+}
+
+func (s statementCounts) totals() []int64 {
+	totals := make([]int64, len(s))
+	for i, counts := range s {
+		for _, count := range counts {
+			totals[i] += count
+		}
+	}
+	return totals
 }
 
 // countedRead sends a request with one selector per metric, and returns the statements that all nodes ran meanwhile.
@@ -121,25 +139,26 @@ type countedRead func(n *runningNode, metrics []string) statementCounts
 
 // checkStatements checks that eight selectors cost as many statements as one.
 func (c *countedCluster) checkStatements(n *runningNode, name string, read countedRead) {
-	const minAttempts, maxAttempts = 5, 300
+	const minAttempts = 5
 	one, eight := read(n, countedMetrics[:1]), read(n, countedMetrics)
-	for attempt := 2; attempt <= maxAttempts; attempt++ {
+	attempt := func() {
 		one.keepLower(read(n, countedMetrics[:1]))
 		eight.keepLower(read(n, countedMetrics))
-		if attempt >= minAttempts && slices.Equal(one, eight) && slices.Max(one) <= 1 {
-			break
+	}
+	for range minAttempts - 1 {
+		attempt()
+	}
+	await(c.t, n.name+", "+name+": at most one statement for each shard and the query node", 5*time.Minute, func() error {
+		if slices.Equal(one.totals(), eight.totals()) && slices.Max(one.totals()) <= 1 {
+			return nil
 		}
-	}
-	switch {
-	case slices.Max(one) == 0:
+		attempt()
+		return fmt.Errorf("%v with one selector, and %v with eight", one, eight)
+	})
+	if slices.Max(one.totals()) == 0 {
 		c.t.Errorf("%s, %s: the request did not check the catalog", n.name, name)
-	case slices.Max(one) > 1:
-		c.t.Errorf("%s, %s: %d statements, want at most one for each shard and the query node", n.name, name, one)
-	case !slices.Equal(one, eight):
-		c.t.Errorf("%s, %s: %d statements with one selector, but %d with eight", n.name, name, one, eight)
-	default:
-		c.t.Logf("%s, %s: %d statements", n.name, name, one)
 	}
+	c.t.Logf("%s, %s: %d statements", n.name, name, one.totals())
 }
 
 // request checks that the response contains want, and returns the statements that all nodes ran meanwhile.
@@ -218,7 +237,7 @@ func (c *countedCluster) versionChecks() (checks statementCounts) {
 		for _, n := range group {
 			sum += n.mustMetric("herringbone_catalog_version_checks_total")
 		}
-		checks = append(checks, int64(sum))
+		checks = append(checks, map[string]int64{"version check": int64(sum)})
 	}
 	return checks
 }

@@ -24,8 +24,12 @@ func TestLoggedStartReplays(t *testing.T) {
 			t.Errorf("without START, the start is %v, %v ago", first, SinceStart())
 		}
 		time.Sleep(50 * time.Hour)
+		if again := Start(t); !again.Equal(first) {
+			t.Errorf("the start moved from %v to %v during the test", first, again)
+		}
 		name, value, _ := strings.Cut(log.line, "=")
 		t.Setenv(name, value)
+		firstCalls.Clear() // A replay is a new process.
 		if again := Start(t); !again.Equal(first) || SinceStart() != 50*time.Hour {
 			t.Errorf("with %s, the start is %v, %v ago", log.line, again, SinceStart())
 		}

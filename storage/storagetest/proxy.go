@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"io"
+	"maps"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -21,10 +23,11 @@ type Proxy struct {
 	lost   atomic.Int64
 	bytes  atomic.Int64 // That passed.
 
-	accepted, statements atomic.Int64
+	accepted atomic.Int64
 
-	mu    sync.Mutex
-	conns map[net.Conn]bool
+	mu         sync.Mutex
+	conns      map[net.Conn]bool
+	statements map[string]int64
 }
 
 // NewProxy starts one in front of an address. It ends with the test.
@@ -34,7 +37,7 @@ func NewProxy(t testing.TB, server string) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Proxy{Address: l.Addr().String(), server: server, conns: map[net.Conn]bool{}}
+	p := &Proxy{Address: l.Addr().String(), server: server, conns: map[net.Conn]bool{}, statements: map[string]int64{}}
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		for {
@@ -70,9 +73,18 @@ func (p *Proxy) Bytes() int64 { return p.bytes.Load() }
 // Accepted returns the number of connections that clients have opened.
 func (p *Proxy) Accepted() int64 { return p.accepted.Load() }
 
-// Statements returns the number of statements that the server has completed, if it is PostgreSQL without TLS.
-// A statement is counted before its client sees that it is complete.
-func (p *Proxy) Statements() int64 { return p.statements.Load() }
+// Statements returns how often clients have sent each statement, if the server is PostgreSQL without TLS.
+func (p *Proxy) Statements() map[string]int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return maps.Clone(p.statements)
+}
+
+func (p *Proxy) count(statement string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.statements[statement]++
+}
 
 // Cut resets all connections.
 func (p *Proxy) Cut() {
@@ -109,7 +121,9 @@ func (p *Proxy) serve(client net.Conn) {
 	var there sync.WaitGroup
 	there.Go(func() {
 		defer server.Close()
+		messages := postgresMessages{prepared: map[string]string{}}
 		pass(client, func(b []byte) error {
+			messages.read(b, p.count)
 			p.bytes.Add(int64(len(b)))
 			// database/sql commits by a simple query.
 			if bytes.Contains(b, []byte("commit\x00")) && p.losses.Add(-1) >= 0 {
@@ -119,9 +133,7 @@ func (p *Proxy) serve(client net.Conn) {
 			return err
 		})
 	})
-	var messages postgresMessages
 	pass(server, func(b []byte) error {
-		p.statements.Add(messages.countCompleted(b))
 		p.bytes.Add(int64(len(b)))
 		if losing.Load() {
 			p.lost.Add(1)
@@ -135,29 +147,43 @@ func (p *Proxy) serve(client net.Conn) {
 	there.Wait()
 }
 
-// postgresMessages follows the messages that PostgreSQL sends on one connection.
+// postgresMessages follows the messages that a client sends to PostgreSQL on one connection.
 type postgresMessages struct {
-	header []byte // The part of the next header that has arrived.
-	body   int    // Bytes until that header.
+	started, otherProtocol bool
+	pending                []byte            // The part of the next message that has arrived.
+	prepared               map[string]string // The text of each prepared statement, by name.
 }
 
-// countCompleted returns the number of CommandComplete messages in the next part of the stream.
-func (m *postgresMessages) countCompleted(b []byte) (count int64) {
-	const lengthSize = 4 // A header is a type byte and a length, which includes itself.
-	for len(b) > m.body {
-		m.header = append(m.header, b[m.body])
-		b, m.body = b[m.body+1:], 0
-		if len(m.header) < 1+lengthSize {
-			continue
-		}
-		if m.header[0] == 'C' {
-			count++
-		}
-		m.body = max(0, int(binary.BigEndian.Uint32(m.header[1:]))-lengthSize)
-		m.header = m.header[:0]
+// read calls found for each statement that the next part of the stream executes.
+func (m *postgresMessages) read(b []byte, found func(statement string)) {
+	const headerSize = 5 // A type byte and a length, which includes itself.
+	if !m.started {
+		m.started = true
+		m.otherProtocol = len(b) < 8 || binary.BigEndian.Uint16(b[4:]) != 3 // The startup message has the major version.
+		m.pending = []byte{0}                                               // It has no type byte.
 	}
-	m.body -= len(b)
-	return count
+	if m.otherProtocol {
+		return
+	}
+	m.pending = append(m.pending, b...)
+	for len(m.pending) >= headerSize {
+		end := 1 + int(binary.BigEndian.Uint32(m.pending[1:]))
+		if end > len(m.pending) {
+			return
+		}
+		fields := strings.SplitN(string(m.pending[headerSize:end]), "\x00", 3)
+		switch m.pending[0] {
+		case 'P': // Parse
+			m.prepared[fields[0]] = fields[1]
+		case 'B': // Bind
+			found(m.prepared[fields[1]])
+		case 'Q': // Query
+			if fields[0] != "-- ping" { // The driver checks idle connections with this comment.
+				found(fields[0])
+			}
+		}
+		m.pending = m.pending[end:]
+	}
 }
 
 // pass gives what can be read to a function, until either fails.
