@@ -214,7 +214,6 @@ compiled-tools: gotestsum prometheus promtool versitygw gcs
 integration-packages:
 	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "The integration tests need root, to create network namespaces and install packages." >&2; exit 1; }
 	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 prometheus-alertmanager systemd-analyze=systemd
-	@.ci/require influxd=influxdb vmctl=victoria-metrics
 
 POSTGRES = 'initdb /usr/lib/postgresql/*/bin/initdb=postgresql'
 
@@ -270,8 +269,11 @@ RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS='-s $(FAST_LINK)' GORACE=atexit_
 	GOFLAGS="$$GOFLAGS -race '-gcflags=all=-dwarf=false -d=checkptr=0' -gcflags=herringbone/...=-dwarf=false \
 	$(foreach module,modernc.org go.yaml.in/yaml/v4,'-gcflags=$(module)/...=-dwarf=false -d=checkptr=0 -race=false')"
 
+# Without PKG, make race tests the packages with the most concurrency. make long-race covers the others.
+RACE_PACKAGES := ./adapter/e2e ./ring ./rules ./storage ./storage/catalog ./storage/head ./storage/wal ./promql/engine ./internal/work
+
 race: integration-tools
-	$(RACEENV) $(GOTEST) -short $(PKG)
+	$(RACEENV) $(GOTEST) -short $(if $(filter file,$(origin PKG)),$(RACE_PACKAGES),$(PKG))
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
 # limit as a failure. Minimization is capped, or it would use up most of a short run. Only our own packages
@@ -300,7 +302,7 @@ $(LONG_TARGETS): export PATH := $(PATH):/usr/sbin:/sbin
 $(LONG_TIERS): long-%:
 	TIER=$* $(INTEGRATIONENV) $(GOTEST) $(call packages_with,tier.$*)
 
-long-model long-cluster long-release: integration-tools
+long-model long-cluster long-load long-release: integration-tools
 long-release: release-tools
 long-year: postgres versitygw
 long-arm64: integration-packages emulator
@@ -317,7 +319,7 @@ long-fuzz:
 	$(MAKE) fuzz FUZZTIME=50000x
 
 release-tools:
-	@.ci/require mmdebstrap rpm
+	@.ci/require mmdebstrap rpm influxd=influxdb vmctl=victoria-metrics
 
 # The Helm chart on a real Kubernetes control plane, from conda-forge.
 KUBERNETES_VERSION := 1.34.3

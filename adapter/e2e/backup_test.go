@@ -33,7 +33,7 @@ func TestDisastersOfACluster(t *testing.T) {
 		for _, w := range r.writers {
 			w.begin(cohort)
 		}
-		r.load(func() { time.Sleep(time.Second) }) // The load's pace.
+		r.load(func() { r.awaitWrites(100) })
 	}
 	write("in files")
 	r.nodes[0].flush()

@@ -20,7 +20,7 @@ import (
 // TestBalancer: with the balancer of deploy before three nodes, each of them is restarted, killed
 // and stands still for a while under load, and no write and no query fails.
 func TestBalancer(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	r := newReplicasTest(t, 3, 3)
 	b := newBalanced(t, r.nodes)
@@ -48,7 +48,7 @@ func TestBalancer(t *testing.T) {
 // TestBalancerLosesMachine: a machine that says nothing any more, not even that it refuses
 // connections, costs no request either.
 func TestBalancerLosesMachine(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	if !withNetwork(t) {
 		return

@@ -48,7 +48,7 @@ func runBucketBench(t *testing.T, versitygw string, args ...string) (result buck
 // TestBenchBucket counts the object store requests of the real binary at two lengths of history. The benchmark itself
 // checks the results of all queries.
 func TestBenchBucket(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Release)
 	t.Parallel()
 	const partitions, lastDay = 6, "One pod's dashboard, last day, cold"
 	versitygw, files := storagetest.Binary(t), fmt.Sprint("--partitions=", partitions)

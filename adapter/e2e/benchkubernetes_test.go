@@ -11,7 +11,7 @@ import (
 )
 
 func TestBenchKubernetes(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Release)
 	t.Parallel()
 	// The month has ended, so compaction must merge its days.
 	history := []string{"--pods=20", "--duration=48h", "--rounds=1", "--settle=0s", "--end=2025-01-08T12:00:00Z"}

@@ -14,7 +14,7 @@ import (
 )
 
 func TestBenchSize(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Release)
 	t.Parallel()
 	blocks := t.TempDir()
 	if out, err := benchCommand(t, "size", blocks).CombinedOutput(); err == nil || !strings.Contains(string(out), "no TSDB blocks found") {

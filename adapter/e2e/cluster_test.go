@@ -30,7 +30,7 @@ func TestNodesShareCatalogAndBucket(t *testing.T) {
 	}
 	written := newModel()
 	from := daysAgo(t, 2).UnixMilli()
-	for i := range tier.Size[uint64](10, 30, 100) {
+	for i := range tier.Size[uint64](10, 10, 100) {
 		n := nodes[rng.IntN(len(nodes))]
 		list := []sent{{
 			labels: labels.FromStrings("__name__", "shared", "host", fmt.Sprint(rng.IntN(5))),

@@ -52,7 +52,7 @@ type crashTest struct {
 func TestCrash(t *testing.T) {
 	tier.In(t, tier.Short, tier.Model)
 	t.Parallel()
-	cycles := tier.Size(2, 10, 40)
+	cycles := tier.Size(2, 2, 40)
 	seed := seed.For(t)
 	c := &crashTest{t: t, node: newNode(t, crashConfig+splitJobs), rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}
 	base := c.began.Add(-40 * time.Hour).UnixMilli()
@@ -92,6 +92,24 @@ func (c *crashTest) acked() int {
 	return n
 }
 
+// awaitWrites waits until the running load has had count more requests acknowledged.
+func (c *crashTest) awaitWrites(count int) {
+	c.t.Helper()
+	total := func() (n int) {
+		for _, w := range c.writers {
+			n += int(w.requests.Load())
+		}
+		return n
+	}
+	before := total()
+	await(c.t, "acknowledged writes", 3*time.Minute, func() error {
+		if got := total() - before; got < count {
+			return fmt.Errorf("%d of %d", got, count)
+		}
+		return nil
+	})
+}
+
 // cycle loads, kills, restarts and verifies.
 func (c *crashTest) cycle(n int) {
 	c.t.Helper()
@@ -126,16 +144,10 @@ func (c *crashTest) loadAndKill() {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop.Store(true)
-	before := c.acked()
 	for _, w := range c.writers {
 		wg.Go(func() { w.load(c.node.server, &stop) })
 	}
-	await(c.t, "an acknowledged write", time.Minute, func() error {
-		if c.acked() == before {
-			return errors.New("none yet")
-		}
-		return nil
-	})
+	c.awaitWrites(30)
 	if c.rng.IntN(2) == 0 {
 		pause := time.Duration(c.rng.IntN(300)) * time.Millisecond
 		wg.Go(func() { c.flushUntil(&stop, pause) })

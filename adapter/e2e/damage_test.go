@@ -74,7 +74,7 @@ func TestFlippedParquet(t *testing.T) {
 	rng := newRand(t)
 	c, files, before := newFlushed(t, rng)
 	detected := 0
-	flips := tier.Size(120, 600, 2000)
+	flips := tier.Size(120, 120, 2000)
 	for n := range flips {
 		name := files[rng.IntN(len(files))]
 		size := fileSize(t, name)

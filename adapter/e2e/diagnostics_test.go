@@ -15,10 +15,10 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-// TestClusterDiagnostics runs two shards with mutual TLS, and a query node that does not split queries. It then replaces a
+// TestClusterDiagnostics runs two shards with mutual TLS, and a query node that does not split queries. In make long-release, it then replaces a
 // replica with 0.7.0.
 func TestClusterDiagnostics(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.CI, tier.Release)
 	t.Parallel()
 	c := newShardedCluster(t, storagetest.Database(t), 2, 2)
 	first, second, old, reader := c.shards[0][0], c.shards[1][0], c.shards[1][1], c.queryNode
@@ -74,6 +74,9 @@ func TestClusterDiagnostics(t *testing.T) {
 
 	old.process.stop()
 	shows(reader, top, `"count":3,.*"warnings":\["node shard-1-replica-1 is missing from the result: [^"]*"\]`)
+	if tier.Current() != tier.Release { // CI builds only the last release.
+		return
+	}
 	old.binary = findBinary(t, release070)
 	old.startReady()
 	shows(reader, top, `"count":3,.*node shard-1-replica-1 is missing from the result: it runs an older version`)

@@ -23,7 +23,7 @@ const migratedMonths, migratedDays, migratedPerDay = 3, 2, 5760
 
 // This follows docs/migrating/prometheus.md on the first day of a store, with a history that fits only after downsampling.
 func TestMigrationIntoAnEmptyStore(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Load)
 	t.Parallel()
 	limit := tier.Size(2<<20, 16<<20, 16<<20)
 	const ofTenant, ofStore = "tenants: {retention_size: {default: %dB}}\n", "storage: {retention_size: %dB}\n" // The latter is at least 16 MiB.

@@ -63,7 +63,7 @@ func (g guide) run(t *testing.T, address string, want ...string) {
 }
 
 func TestVictoriaMetricsGuide(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Release)
 	t.Parallel()
 	address := freeAddress(t)
 	g := newGuide(t, newServer(t, "victoriametrics", "victoria-metrics", address,
@@ -83,7 +83,7 @@ func TestVictoriaMetricsGuide(t *testing.T) {
 }
 
 func TestInfluxDBGuide(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Release)
 	t.Parallel()
 	dir, address := t.TempDir(), freeAddress(t)
 	config := fmt.Sprintf("reporting-enabled = false\nbind-address = %q\n[meta]\ndir = %q\n[data]\ndir = %q\nwal-dir = %q\n[http]\nbind-address = %q\n",

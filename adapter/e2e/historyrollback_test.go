@@ -19,7 +19,7 @@ import (
 // This release splits the year that 0.7.0 wrote, downsamples it in two steps, and replaces the second source once that is
 // confirmed. 0.7.0 must return the same from the resulting files, with keep_finer in the tenant's settings.
 func TestRollbackAfterShrinkingHistory(t *testing.T) {
-	tier.In(t, tier.CI, tier.Release)
+	tier.In(t, tier.Release)
 	t.Parallel()
 	var s store070
 	if err := json.Unmarshal(unzip(t, release070+"/expected.json.gz"), &s); err != nil {

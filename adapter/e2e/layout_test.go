@@ -65,7 +65,7 @@ func (s *server) wantClusterError(text string, args ...string) {
 // TestShardOutage grows a cluster to six nodes and kills one shard. A tenant that is pinned to the other shard sees
 // no failed request at any node that is up.
 func TestShardOutage(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	r := prepareReplicas(t, 3, 6)
 	byName := map[string]*runningNode{}
@@ -185,7 +185,7 @@ func TestShardOutage(t *testing.T) {
 
 // TestLayoutSurvivesLostCatalog loses the catalog twice after a tenant has moved, and starts the shards in both orders.
 func TestLayoutSurvivesLostCatalog(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	r := prepareReplicas(t, 2, 4)
 	first, second := r.nodes[:2], r.nodes[2:]
@@ -314,6 +314,7 @@ func (n *networkTest) changeLayout() {
 // upgradeTwoShards upgrades a cluster that the previous release has split into two shards. During the
 // upgrade, nodes of both versions change the layout. Then it rolls back one node at a time, also under load.
 func upgradeTwoShards(t *testing.T) {
+	tier.In(t, tier.Release)
 	r, old := prepareReplicas(t, 2, 4), findReleased(t)
 	all := append(r.nodes[:4:4], r.reader)
 	for _, n := range all {
@@ -333,7 +334,7 @@ func upgradeTwoShards(t *testing.T) {
 		}
 		r.load(func() {
 			during()
-			time.Sleep(500 * time.Millisecond) // The load's pace.
+			r.awaitWrites(50)
 		})
 		for _, r.node = range all {
 			await(t, "an answer", time.Minute, func() error { _, err := r.node.get("/-/ready?for=queries"); return err })

@@ -66,6 +66,7 @@ type writer struct {
 	unknown  []*request // Sent, outcome unknown: to be repeated.
 	done     []*request // Some that were acknowledged: to be repeated.
 	acked    atomic.Int64
+	requests atomic.Int64 // The number of acknowledged requests.
 	faults   []error
 	pause    time.Duration // Between two requests.
 }
@@ -190,6 +191,7 @@ func (w *writer) send(s *server, r *request) {
 }
 
 func (w *writer) acknowledge(r *request) {
+	w.requests.Add(1)
 	for _, e := range r.entries {
 		if !e.account.sent[e.t] {
 			e.account.sent[e.t] = true

@@ -32,7 +32,7 @@ func TestMetamorphic(t *testing.T) {
 	tier.In(t, tier.Short, tier.Model)
 	t.Parallel()
 	first := seed.For(t)
-	for seed := first; seed < first+tier.Size[uint64](1, 5, 20); seed++ {
+	for seed := first; seed < first+tier.Size[uint64](1, 2, 20); seed++ {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed, "")

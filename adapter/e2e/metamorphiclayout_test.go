@@ -18,7 +18,7 @@ import (
 // TestMetamorphicLayout is TestMetamorphic on two shards of two replicas. While samples are unflushed, shards are added
 // and removed, the tenant is pinned, and an idle node replaces a lost one.
 func TestMetamorphicLayout(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Model)
 	t.Parallel()
 	objects, databases := storagetest.StartS3(t), storagetest.SharedPostgres(t)
 	first := seed.For(t)

@@ -29,7 +29,7 @@ type networkTest struct {
 // directions, paused, or lose their disks, and the catalog is stopped. What was acknowledged is
 // there, on every node.
 func TestNetwork(t *testing.T) {
-	tier.In(t, tier.CI, tier.Cluster)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	if !withNetwork(t) {
 		return
@@ -89,7 +89,7 @@ func (n *networkTest) cycle(number int, trouble func()) {
 	}
 	before := n.acked()
 	n.load(func() {
-		n.wait(200, 700)
+		n.awaitWrites(20 + n.rng.IntN(50))
 		trouble()
 		n.wait(200, 700)
 	})
@@ -116,7 +116,7 @@ func (n *networkTest) cycle(number int, trouble func()) {
 	n.check()
 }
 
-// wait is the load's pace: milliseconds in which it goes on.
+// wait lets a fault last for a random number of milliseconds. It cannot count writes, because the fault may stop them.
 func (n *networkTest) wait(least, most int) {
 	time.Sleep(time.Duration(least+n.rng.IntN(most-least)) * time.Millisecond)
 }

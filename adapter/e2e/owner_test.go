@@ -84,7 +84,7 @@ func TestLostCatalogOfACluster(t *testing.T) {
 		for _, w := range r.writers {
 			w.begin(cohort)
 		}
-		r.load(func() { time.Sleep(time.Second) }) // The load's pace.
+		r.load(func() { r.awaitWrites(100) })
 		if i < 2 {
 			r.nodes[i].flush()
 		}

@@ -30,7 +30,7 @@ func TestPrometheusPair(t *testing.T) {
 
 // TestPrometheusPairOnCluster: the same where each server writes to another node of three, and the third one is asked.
 func TestPrometheusPairOnCluster(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	r := prepareReplicas(t, 3, 3)
 	for _, n := range r.nodes {

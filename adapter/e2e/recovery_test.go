@@ -29,12 +29,12 @@ import (
 func TestMetamorphicRecovery(t *testing.T) {
 	tier.In(t, tier.CI, tier.Model)
 	t.Parallel()
-	runRecoveries(t, tier.Size[uint64](1, 2, 20), nil, nil)
+	runRecoveries(t, tier.Size[uint64](1, 1, 20), nil, nil)
 }
 
 // TestMetamorphicRecoveryShared also migrates and restores between SQLite with local files and PostgreSQL with S3.
 func TestMetamorphicRecoveryShared(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Model)
 	t.Parallel()
 	runRecoveries(t, tier.Size[uint64](1, 2, 10), storagetest.StartS3(t), storagetest.SharedPostgres(t))
 }

@@ -118,9 +118,9 @@ func (r *replicasTest) load(fn func()) {
 		to := r.nodes[i%len(r.nodes)].server
 		wg.Go(func() { w.load(to, &stop) })
 	}
+	defer wg.Wait()
+	defer stop.Store(true)
 	fn()
-	stop.Store(true)
-	wg.Wait()
 }
 
 // TestReplicasCrash: three nodes keep what any of them acknowledges. With one killed the
@@ -130,7 +130,7 @@ func TestReplicasCrash(t *testing.T) {
 	tier.In(t, tier.CI, tier.Cluster)
 	t.Parallel()
 	r := newReplicasTest(t, 3, 3)
-	for cycle := range tier.Size(1, 4, 12) {
+	for cycle := range tier.Size(1, 1, 12) {
 		cohort := fmt.Sprintf("cycle-%d", cycle)
 		for _, w := range r.writers {
 			w.begin(cohort)
@@ -141,12 +141,14 @@ func TestReplicasCrash(t *testing.T) {
 			killed = order
 		}
 		r.load(func() {
-			time.Sleep(time.Duration(300+r.rng.IntN(700)) * time.Millisecond) // The load's pace.
+			r.awaitWrites(30 + r.rng.IntN(70))
 			for _, i := range killed {
 				r.nodes[i].process.kill()
 				r.kills++
 			}
-			time.Sleep(time.Duration(r.rng.IntN(1500)) * time.Millisecond)
+			if len(killed) == 1 {
+				r.awaitWrites(r.rng.IntN(150))
+			}
 		})
 		began := time.Now()
 		if len(killed) == 1 {
@@ -225,14 +227,14 @@ func TestShards(t *testing.T) {
 		})
 		t.Logf("%d shards after %v", count, time.Since(began).Round(time.Millisecond))
 	}
-	for cycle := range tier.Size(1, 5, 10) {
+	for cycle := range tier.Size(1, 1, 10) {
 		count := 2 - cycle/2%2 // 2, 2, 1, 1, 2, …
 		cohort := fmt.Sprintf("cycle-%d", cycle)
 		for _, w := range r.writers {
 			w.begin(cohort)
 		}
 		r.load(func() {
-			time.Sleep(time.Duration(300+r.rng.IntN(700)) * time.Millisecond) // The load's pace.
+			r.awaitWrites(30 + r.rng.IntN(70))
 			paused, after := make(chan struct{}), time.Duration(r.rng.IntN(200))*time.Millisecond
 			go func() { // A node that misses the change.
 				defer close(paused)
@@ -252,7 +254,7 @@ func TestShards(t *testing.T) {
 					return err
 				})
 			}
-			time.Sleep(time.Duration(300+r.rng.IntN(700)) * time.Millisecond)
+			r.awaitWrites(30 + r.rng.IntN(70))
 			if cycle%4 == 1 {
 				for _, n := range all {
 					n.process.kill()
@@ -291,7 +293,7 @@ func TestShards(t *testing.T) {
 // TestOneNodeBecomesFive: a node with data becomes the first of three under load, two more join and
 // leave again. Nothing is lost.
 func TestOneNodeBecomesFive(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	r := prepareReplicas(t, 3, 5)
 	all := r.nodes
@@ -314,9 +316,9 @@ func TestOneNodeBecomesFive(t *testing.T) {
 		}
 		r.nodes = all[:nodes]
 		r.load(func() {
-			time.Sleep(500 * time.Millisecond) // The load's pace.
+			r.awaitWrites(50)
 			during()
-			time.Sleep(500 * time.Millisecond)
+			r.awaitWrites(50)
 		})
 		for _, n := range r.nodes {
 			if !n.process.ended() {

@@ -18,7 +18,7 @@ import (
 // forgotten while it lives, and one loses its disk. Each has its place again by itself, or another one
 // if that was given away, and no write and no query fails.
 func TestReturn(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	r := newReplicasTest(t, 3, 4)
 	all := r.nodes

@@ -95,7 +95,7 @@ func TestMetamorphicShared(t *testing.T) {
 	t.Parallel()
 	objects, databases := storagetest.StartS3(t), storagetest.SharedPostgres(t)
 	first := seed.For(t)
-	for seed := first; seed < first+tier.Size[uint64](1, 4, 10); seed++ {
+	for seed := first; seed < first+tier.Size[uint64](1, 1, 10); seed++ {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			newHistory(t, seed, onPostgres(databases.Database(), "a")+overS3(objects.URL, fmt.Sprint(seed))).run()

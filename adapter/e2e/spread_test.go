@@ -138,7 +138,7 @@ func (n *runningNode) liveFiles() (files, bytes int) {
 // TestSamplesOfTwentyYears: samples in random order over twenty years make few
 // files, fewer after compaction, and neither takes the node's descriptors.
 func TestSamplesOfTwentyYears(t *testing.T) {
-	tier.In(t, tier.CI, tier.Load)
+	tier.In(t, tier.Load)
 	t.Parallel()
 	samples := tier.Size(10_000, 100_000, 1_000_000)
 	n := limited(newNode(t, calmConfig), 1024)
@@ -251,7 +251,7 @@ func shard(ctx context.Context, b bucket.Bucket, day int64, key string) (manifes
 // TestShatteredStore: a store of very many files of a day opens with few
 // descriptors, answers, and is compacted to few files without a restart.
 func TestShatteredStore(t *testing.T) {
-	tier.In(t, tier.CI, tier.Load)
+	tier.In(t, tier.Load)
 	t.Parallel()
 	files := tier.Size(300, 3000, 10_000)
 	n := limited(newNode(t, calmConfig+"query: {timeout: 10m}\nsql: {timeout: 10m}\n"), 256)

@@ -12,7 +12,7 @@ import (
 
 // Deduplication fits in the default memory limit with hundreds of label names and overlaps in every partition.
 func TestSQLDeduplicatesWideTables(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Load)
 	t.Parallel()
 	n := newNode(t, "compaction: {enabled: false}\nself_monitoring: {enabled: false}\n")
 	n.startReady()

@@ -22,7 +22,7 @@ import (
 // of its own under load. It gets no requests that it cannot answer, none fails, nothing is lost, and
 // it takes part again by itself.
 func TestBalancerTroubles(t *testing.T) {
-	tier.In(t, tier.CI, tier.Cluster)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	fsystest.SmallDisk(t, 256<<20, func(disk string) {
 		database, objects := storagetest.SharedPostgres(t), storagetest.StartS3(t).URL

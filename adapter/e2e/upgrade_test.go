@@ -20,7 +20,7 @@ import (
 
 const (
 	// released is the last release, whose nodes are upgraded here.
-	released = release070
+	released = release080
 	// lastWithFormat1 is 0.4.0, the last release that cannot open the current format version.
 	lastWithFormat1 = "a7d01331"
 )
@@ -77,6 +77,7 @@ func TestUpgrade(t *testing.T) {
 // upgradeWithHeldFormat returns to 0.4.0 without a backup while the format version is held, and not after it has risen.
 // The last release has the current format version, so it can still take over.
 func upgradeWithHeldFormat(t *testing.T) {
+	tier.In(t, tier.Release)
 	const count = 5000 // Enough for a split index.
 	n, old := newNode(t, ""), findBinary(t, lastWithFormat1)
 	run := func(binary, config string, generation int) {
@@ -125,7 +126,7 @@ func upgradeAndRollBack(t *testing.T) {
 		for _, w := range r.writers {
 			w.begin(cohort)
 		}
-		r.load(func() { time.Sleep(time.Second) }) // The load's pace.
+		r.load(func() { r.awaitWrites(100) })
 	}
 	write("before")
 	save, restore := blocks(t, "upgrading.md", "before.dump")

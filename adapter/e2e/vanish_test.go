@@ -28,7 +28,7 @@ collection: {grace: 1200ms, interval: 50ms, max_share: 1}
 // compacted away and collected, again and again, until that happened often enough: the same samples are written over
 // and over, so that every answer must stay what it was.
 func TestQueriesWhileFilesVanish(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Load)
 	t.Parallel()
 	n := newNode(t, vanishConfig)
 	n.startReady()
