@@ -137,3 +137,18 @@ func TestChangesThatMissTheLog(t *testing.T) {
 		t.Errorf("erased %v, although a node without the database cannot know", s.gone)
 	}
 }
+
+func TestDeclaredOperatorReadsMetricsWithoutTheCatalog(t *testing.T) {
+	s := newDeclaring(t, "a", Read)
+	restarted := &Authenticator{Shared: true, Declared: s.gate.Declared}
+	restarted.Assume(ByToken)
+	status := func(need Requirement) int { return statusOf(restarted, need, "Authorization", "Bearer "+oldValue) }
+	metrics := Requirement{Right: Read, Operator: true}
+	if got := status(metrics); got != 503 {
+		t.Errorf("a tenant's token gets %d", got)
+	}
+	s.declare(Grant{Operator: true, Permissions: AllPermissions})
+	if own, data, write := status(metrics), status(Requirement{Right: Read}), status(writing); own != 200 || data != 503 || write != 503 {
+		t.Errorf("an operator gets %d for metrics, %d for data and %d for a write", own, data, write)
+	}
+}

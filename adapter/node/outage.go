@@ -26,7 +26,7 @@ func (d *Dir) unavailable() (list []dependency) {
 }
 
 // failFast keeps the routes that describe the store from waiting for a database that is known to be away. People use
-// them to diagnose the outage, and dashboards load metadata beside their queries.
+// them to diagnose the outage.
 func failFast(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && describesStore(canonicalPath(r.URL.Path)) {
@@ -38,7 +38,7 @@ func failFast(next http.Handler) http.Handler {
 
 func describesStore(path string) bool {
 	switch path {
-	case "/api/v1/metadata", "/api/v1/targets/metadata", "/api/v1/tenants/usage", "/api/v1/admin/deletes":
+	case "/api/v1/tenants/usage", "/api/v1/admin/deletes":
 		return true
 	}
 	return strings.HasPrefix(path, "/api/v1/status/")

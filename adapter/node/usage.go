@@ -13,6 +13,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/internal/envelope"
 	"herringbone/sql/format"
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -24,6 +25,7 @@ func (n *node) usageOf(ctx context.Context, from, to int64, fn func(*usage.Day) 
 	if err != nil {
 		return err
 	}
+	ctx = catalog.FailFast(ctx) // The caller may hold an SQL worker.
 	if access.IsOperator(ctx) {
 		return n.usage.EachWithDeleted(ctx, tenants, from, to, fn)
 	}

@@ -77,7 +77,7 @@ func (c *Catalog) StoreMetadata(ctx context.Context) error {
 // Metadata returns what each metric was said to mean last, by metric name; only
 // of one metric unless metric is "". The slice is the caller's.
 func (c *Catalog) Metadata(ctx context.Context, tenant series.Tenant, metric string) ([]series.Metadata, error) {
-	sightings, err := c.MetadataHistory(ctx, tenant, metric)
+	sightings, err := c.MetadataHistory(FailFast(ctx), tenant, metric) // The caller may hold a query slot.
 	if err != nil {
 		return nil, err
 	}

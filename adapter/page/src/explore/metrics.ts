@@ -32,7 +32,11 @@ export async function describeAll(signal: AbortSignal): Promise<Described> {
     if (e instanceof ApiError && e.status === 422) return undefined; // Over a query limit: list the metrics without counts.
     throw e;
   });
-  const [about, statistics] = await Promise.all([metadata(signal), counts]);
+  const descriptions = metadata(signal).catch((e: unknown) => {
+    if (e instanceof ApiError && e.status === 503) return {}; // Only metadata needs the catalog database.
+    throw e;
+  });
+  const [about, statistics] = await Promise.all([descriptions, counts]);
   return { about, counted: statistics?.seriesCountByMetricName ?? [] };
 }
 
