@@ -72,9 +72,7 @@ func (r *Ring) catchUp() error {
 			answers = again
 		}
 		before := missing(own, answers)
-		repairing, stop := context.WithTimeout(ctx, standstill)
-		err = r.repair(repairing, own, answers)
-		stop()
+		err = r.repair(ctx, own, answers)
 		if len(before) == 0 || !samePositions(before, missing(own, answers)) {
 			progressed = time.Now()
 		} else if time.Since(progressed) > standstill {
@@ -129,6 +127,8 @@ func (r *Ring) repair(ctx context.Context, own localStore, answers []report) err
 	if err := own.RefreshForRead(ctx); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, standstill) // The refresh has its own limit, and is slower without the database.
+	defer cancel()
 	now, err := own.Generation()
 	if err != nil {
 		return err

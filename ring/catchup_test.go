@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"herringbone/storage/series"
 )
@@ -89,5 +90,30 @@ func TestReadWhileANodeIsLost(t *testing.T) {
 	}
 	if err := r.Current(t.Context()); err != nil {
 		t.Error(err)
+	}
+}
+
+// slowProof is a node whose check of the catalog takes longer than a fetch may.
+type slowProof struct{ lacking }
+
+func (slowProof) RefreshForRead(ctx context.Context) error {
+	if deadline, limited := ctx.Deadline(); limited && time.Until(deadline) <= standstill {
+		return context.DeadlineExceeded
+	}
+	return errProofFinished
+}
+
+var errProofFinished = errors.New("the proof had enough time")
+
+func TestProofDoesNotUseTheTimeForARepair(t *testing.T) {
+	t.Parallel()
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode([]series.Position{{Generation: 1, Origin: 2, Number: 1}})
+	}))
+	t.Cleanup(s.Close)
+	r := ringOf(t, Node{ID: "a", Size: 3}, at("b", s))
+	r.open(slowProof{})
+	if err := errors.Join(r.look(t.Context()), r.Current(t.Context())); !errors.Is(err, errProofFinished) {
+		t.Errorf("got %v", err)
 	}
 }

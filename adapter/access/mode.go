@@ -97,7 +97,12 @@ func (g *Authenticator) modeInDoubt(m Mode, r *http.Request, need Requirement) b
 	if m == ByHeader {
 		ignored = hasToken && !hasHeader && !g.RequireHeader
 	}
-	return ignored && !g.provenWithin(modeValidity) && !g.prove(r.Context())
+	return ignored && !g.modeIsProven(r.Context())
+}
+
+// modeIsProven reports whether the log confirms the mode. A change may have missed the log, so this ends when cached tokens do.
+func (g *Authenticator) modeIsProven(ctx context.Context) bool {
+	return g.fresh(g.snapshot.Load()) && (g.provenWithin(modeValidity) || g.prove(ctx))
 }
 
 // Mode returns the mode in effect.

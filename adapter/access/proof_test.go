@@ -116,7 +116,12 @@ func TestRevocationsDuringOutages(t *testing.T) {
 func TestProofConfirmsTheTenantMode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		writer, reader := loggedCatalogs(t)
-		g, _ := disconnected(t, reader)
+		g, reload := disconnected(t, reader)
+		time.Sleep(MaxStaleness + time.Second)
+		if got := statusOf(g, writing, TenantHeader, "a"); got != 503 {
+			t.Errorf("after MaxStaleness: got %d", got)
+		}
+		reload()
 		for _, want := range []int{200, 503} {
 			time.Sleep(modeValidity + time.Second)
 			if got := statusOf(g, writing, TenantHeader, "a"); got != want {

@@ -22,6 +22,9 @@ func (d *Dir) unavailable() (list []dependency) {
 	if d.Catalog.Shared() && d.Catalog.Unavailable() {
 		list = append(list, databaseDependency)
 	}
+	if store := d.Objects.store; store != nil && store.Outage() != nil {
+		list = append(list, bucketDependency)
+	}
 	return list
 }
 

@@ -317,6 +317,9 @@ type probe func(context.Context) error
 // balancer is concerned that has other nodes.
 const probeTime = time.Second
 
+// probeTimeWithProofs applies while the database is away, and all nodes are slower. It is below the timeout of the Helm chart's probes.
+const probeTimeWithProofs = 2500 * time.Millisecond
+
 // probes are what balancers can ask for beside the plain question whether the node is ready, by
 // name. They do what every query and every write does first, so that they know of each reason to
 // refuse one. They are used from phaseReady on.
@@ -336,10 +339,12 @@ func (n *node) canQuery(ctx context.Context) error {
 	if err := n.store.Readable(); err != nil {
 		return err
 	}
+	peers := make(chan error, 1)
+	go func() { peers <- n.ring.CanQuery(ctx) }() // Without the database, each of the two checks waits for the bucket.
 	if err := n.store.RefreshForRead(ctx); err != nil {
 		return err
 	}
-	return n.ring.CanQuery(ctx)
+	return <-peers
 }
 
 // canWrite waits for the log as a write does, and adds nothing to it.
@@ -387,7 +392,11 @@ func (l *life) serveReady(w http.ResponseWriter, req *http.Request) {
 }
 
 func (l *life) serveProbe(w http.ResponseWriter, req *http.Request, p probe) {
-	ctx, cancel := context.WithTimeout(req.Context(), probeTime)
+	timeout := probeTime
+	if l.waits() != nil && l.usesProofs() {
+		timeout = probeTimeWithProofs
+	}
+	ctx, cancel := context.WithTimeout(req.Context(), timeout)
 	defer cancel()
 	err := l.rejects()
 	if err == nil {

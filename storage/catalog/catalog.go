@@ -214,6 +214,8 @@ func newCatalog(d *database, o Options, reg prometheus.Registerer) *Catalog {
 		return 0
 	})
 	c.proofs.accessChanged = make(chan struct{}, 1)
+	c.metrics.proofs.WithLabelValues(proofCurrent)
+	c.metrics.proofs.WithLabelValues(proofFailed)
 	c.own.commits = o.Commits
 	if o.Log != nil {
 		c.log = newBucketLog(c, *o.Log)

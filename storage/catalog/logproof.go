@@ -32,6 +32,9 @@ const (
 	proofTimeout = 5 * time.Second
 )
 
+// Label values of the metric that counts proofs.
+const proofCurrent, proofFailed = "current", "failed"
+
 // proofs is what a catalog needs to prove that its snapshot is current.
 type proofs struct {
 	accessVersion atomic.Pointer[func() int64] // nil until AllowProofs.
@@ -140,9 +143,9 @@ func (c *Catalog) prove() error {
 	if errors.Is(err, errBehind) {
 		err = errLogHasChanged
 	}
-	result := "current"
+	result := proofCurrent
 	if err != nil {
-		result = "failed"
+		result = proofFailed
 	}
 	c.metrics.proofs.WithLabelValues(result).Inc()
 	return err
