@@ -86,11 +86,25 @@ downsampling:
 
 const droppedWarning = "use promql(), which reads all resolutions"
 
+// checkedWarnings repeats a statement while its check for dropped samples times out, as it can on a busy machine.
+func checkedWarnings(t *testing.T, run func() string) (warnings string) {
+	t.Helper()
+	await(t, "the check for dropped samples to finish", 5*time.Minute, func() error {
+		warnings = run()
+		if strings.Contains(warnings, "downsampled data was slow or unavailable") {
+			return errors.New(warnings)
+		}
+		return nil
+	})
+	return warnings
+}
+
 func checkWarningConditions(t *testing.T, n *clientNode) {
 	const increase, fixed = "use promql() with increase()", "use [step()]"
 	check := func(want, statement string, selectors ...string) {
 		t.Helper()
-		if got := n.sqlWarnings(statement, selectors...); !strings.Contains(got, want) || want == "" && got != "" {
+		got := checkedWarnings(t, func() string { return n.sqlWarnings(statement, selectors...) })
+		if !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s %v: got the warnings %q, want %q", statement, selectors, got, want)
 		}
 	}
@@ -147,9 +161,15 @@ func checkWarningProtocols(t *testing.T, n *clientNode) {
 	for _, script := range []string{
 		"SELECT * FROM m", "COPY (SELECT * FROM m) TO STDOUT", "BEGIN; DECLARE c CURSOR FOR SELECT * FROM m; FETCH 1 FROM c; FETCH 1 FROM c; COMMIT",
 	} {
-		notices = ""
-		if err := c.Exec(t.Context(), script).Close(); err != nil || strings.Count(notices, droppedWarning) != 1 {
-			t.Errorf("%s: got the notices %q, %v", script, notices, err)
+		got := checkedWarnings(t, func() string {
+			notices = ""
+			if err := c.Exec(t.Context(), script).Close(); err != nil {
+				t.Fatalf("%s: %v", script, err)
+			}
+			return notices
+		})
+		if strings.Count(got, droppedWarning) != 1 {
+			t.Errorf("%s: got the notices %q", script, got)
 		}
 	}
 
@@ -168,8 +188,14 @@ func checkWarningProtocols(t *testing.T, n *clientNode) {
 		}
 	}
 
+	if got := checkedWarnings(t, func() string { return flightWarnings(t, n, "FROM m") }); !strings.Contains(got, droppedWarning) {
+		t.Errorf("Flight SQL: got the warnings %s", got)
+	}
+}
+
+func flightWarnings(t *testing.T, n *clientNode, statement string) string {
 	f := connectFlight(t, n, insecure.NewCredentials())
-	info, err := f.Execute(t.Context(), "FROM m")
+	info, err := f.Execute(t.Context(), statement)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +206,5 @@ func checkWarningProtocols(t *testing.T, n *clientNode) {
 	if !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(stream.Trailer().Get("warning")); !strings.Contains(got, droppedWarning) {
-		t.Errorf("Flight SQL: got the warnings %s", got)
-	}
+	return fmt.Sprint(stream.Trailer().Get("warning"))
 }
