@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -18,9 +19,10 @@ import (
 // The exception is two files whose smallest possible merge exceeds the limits (see Make). The default limits must then finish the work.
 func TestPlanNeverStalls(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(tier.Size(10, 100, 300)) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(seed, 5))
+	first := seed.For(t)
+	for i := range uint64(tier.Size(10, 100, 300)) {
+		t.Run(fmt.Sprint("seed ", first+i), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(first+i, 5))
 			l := DefaultLevels()
 			l.Level0Files, l.MaxInputs = 2+rng.IntN(3), 4+rng.IntN(3)
 			l.MemoryBytes = []int64{1, 4 * smallInputMemory, 1 << 30}[rng.IntN(3)]
