@@ -42,7 +42,7 @@ func (q *query) periods(call *syntax.PromQL) (periods []time.Duration, monthly b
 	}
 	monthly = interval.Months > 0
 	if monthly {
-		if err := q.warnAboutMonthEnd(time.UnixMicro(start)); err != nil {
+		if err := q.warnAboutMonthlyStart(time.UnixMicro(start)); err != nil {
 			return nil, false, err
 		}
 	}
@@ -75,14 +75,20 @@ func (q *query) parseInterval(text string) (interval arrow.MonthDayNanoInterval,
 	return interval, err
 }
 
-// warnAboutMonthEnd warns if monthly steps start on a day that can be a month's last. Such a start is usually midnight on the
-// first in another time zone.
-func (q *query) warnAboutMonthEnd(start time.Time) error {
+// warnAboutMonthlyStart warns if monthly steps do not start at local midnight, or start on a day that can be a month's last. Such a
+// start is usually midnight on the first in another time zone.
+func (q *query) warnAboutMonthlyStart(start time.Time) error {
 	const shortestMonth = 28
-	return q.eachValue("SELECT system.main.day($1::TIMESTAMPTZ)", duck.Params{Positional: []any{start}}, func(column arrow.Array, row int) {
-		if column.(*array.Int64).Value(row) >= shortestMonth {
-			series.PartialOf(q.ctx).Lacks(fmt.Sprintf("the steps start on day %d or later in the session's time zone, %s, so their periods are "+
-				"not calendar months; start on the first of a month in that zone", shortestMonth, cmp.Or(q.request.Settings.Zone, "UTC")))
+	const wallClock = "SELECT system.main.epoch_ms($1::TIMESTAMPTZ::TIMESTAMP)"
+	warnings, zone := series.PartialOf(q.ctx), cmp.Or(q.request.Settings.Zone, "UTC")
+	return q.eachValue(wallClock, duck.Params{Positional: []any{start}}, func(column arrow.Array, row int) {
+		switch local := column.(*array.Int64).Value(row); {
+		case time.UnixMilli(local).UTC().Day() >= shortestMonth:
+			warnings.Lacks(fmt.Sprintf("the steps start on day %d or later in the session's time zone, %s, so their periods are "+
+				"not calendar months; start on the first of a month in that zone", shortestMonth, zone))
+		case local%series.DayMillis != 0:
+			warnings.Lacks(fmt.Sprintf("the steps do not start at midnight in the session's time zone, %s, so their periods are "+
+				"not calendar months, and the last one can be missing; write the start and end as dates without an offset", zone))
 		}
 	})
 }

@@ -21,6 +21,8 @@ const (
 		"use promql() with increase(), or add that growth from the first and last columns"
 	droppedWarning = "downsampling has replaced raw samples of %.300s in this time range with aggregates; " +
 		"use promql(), which reads all resolutions, or narrow the time filter"
+	coarserWarning = "%.300s may lack rows in this time range, because a coarser resolution has replaced samples there; " +
+		"use promql(), which reads all resolutions, or narrow the time filter"
 	uncheckedWarning = "downsampled data was slow or unavailable, so it is unknown whether it has replaced samples in this time range"
 )
 
@@ -42,29 +44,36 @@ func (q *query) warnAboutDownsampling() {
 	deadline, _ := q.ctx.Deadline() // Run always sets one. The statement needs the time that is left to send its rows.
 	ctx, cancel := context.WithTimeout(q.ctx, min(maxDroppedCheck, time.Until(deadline)/10))
 	defer cancel()
-	var tables []string
+	var raw, downsampled []string
 	for _, r := range q.relations {
-		if replaced, err := q.replacedByAggregates(ctx, r); err != nil {
+		switch replaced, err := q.replacedByAggregates(ctx, r); {
+		case err != nil:
 			warnings.Lacks(uncheckedWarning) // The statement does not need those files, so it must not fail.
-		} else if replaced {
-			tables = append(tables, strconv.Quote(r.ref.Name))
+		case replaced && r.table.Resolution > 0:
+			downsampled = append(downsampled, strconv.Quote(r.ref.Name))
+		case replaced:
+			raw = append(raw, strconv.Quote(r.ref.Name))
 		}
 	}
-	if len(tables) > 0 {
-		warnings.Lacks(fmt.Sprintf(droppedWarning, strings.Join(tables, ", ")))
+	if len(raw) > 0 {
+		warnings.Lacks(fmt.Sprintf(droppedWarning, strings.Join(raw, ", ")))
+	}
+	if len(downsampled) > 0 {
+		warnings.Lacks(fmt.Sprintf(coarserWarning, strings.Join(downsampled, ", ")))
 	}
 }
 
-// replacedByAggregates reports whether aggregates have replaced raw samples that r selects. It considers only series that the
+// replacedByAggregates reports whether a coarser resolution has replaced samples that r selects. It considers only series that the
 // caller may read. Rows in r prove nothing, because a series can have both raw and dropped samples in one period.
+//
+// A downsampled table may still be complete. Neither the catalog nor the current rules can tell, so it gets the warning too.
 func (q *query) replacedByAggregates(ctx context.Context, r *relation) (bool, error) {
-	if r.table.Resolution > 0 {
-		return false, nil // The catalog does not record whether a file has also replaced finer aggregates.
-	}
-	replaces := func(a aggregate.Resolution) bool { return a.SamplesDropped }
+	replaces := func(a aggregate.Resolution) bool { return a.SamplesDropped && a.Millis > r.table.Resolution }
 	for _, t := range syntax.Clip(r.ref.Filter.Ranges, q.oldestNeeded(), math.MaxInt64) {
+		before := max(r.table.Resolution-1, 0) // The time of an aggregate is the end of its interval.
+		minT := max(t.MinT, math.MinInt64+before) - before
 		for _, matchers := range r.residual.Apply(r.narrow) {
-			found, err := q.engine.opts.Store.Resolutions(ctx, q.tenant, series.Query{Matchers: matchers, MinT: t.MinT, MaxT: t.MaxT})
+			found, err := q.engine.opts.Store.Resolutions(ctx, q.tenant, series.Query{Matchers: matchers, MinT: minT, MaxT: t.MaxT})
 			if err != nil {
 				return false, err
 			}

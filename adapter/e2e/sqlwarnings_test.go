@@ -113,7 +113,12 @@ func checkWarningConditions(t *testing.T, n *clientNode) {
 	check(droppedWarning, "FROM m WHERE team = 'dropped' AND time::date = '2024-03-10'")
 	check(droppedWarning, "FROM m ORDER BY time LIMIT 1")
 	check(droppedWarning, "FROM m ORDER BY time DESC LIMIT 100")
-	check("", `FROM "m@5m"`)
+	check(`may lack rows`, `FROM "m@5m"`)
+	check(`may lack rows`, `FROM "m@5m"`, `{team=~"dropped|kept"}`)
+	check(`may lack rows`, `FROM "m@5m" WHERE time = '2024-03-10 12:00:00'`)
+	check("", `FROM "m@5m"`, `{team="kept"}`)
+	check("", `FROM "m@5m" WHERE team = 'kept'`)
+	check("", `FROM "m@5m" WHERE time > '2024-03-11'`)
 	check("", "FROM m ORDER BY time DESC LIMIT 1")
 	check("", "FROM m WHERE team <> 'dropped'")
 	check("", "FROM m WHERE time::date IN ('2024-03-09', '2024-03-11')")
@@ -176,6 +181,8 @@ func checkWarningProtocols(t *testing.T, n *clientNode) {
 	for _, tt := range []struct{ zone, expr, start, step, want string }{
 		{"America/New_York", "1", "2026-03-01T00:00:00Z", "1 month", "time zone, America/New_York"},
 		{"Europe/Berlin", "1", "2026-03-01", "1 month", ""},
+		{"Europe/Berlin", "1", "2026-03-01T00:00:00Z", "1 month", "do not start at midnight"},
+		{"Europe/Berlin", "1", "2026-02-28T23:00:00Z", "1 month", ""},
 		{"Europe/Berlin", "increase(m[1d])", "2026-03-01", "1 day", "use [step()]"},
 	} {
 		notices = ""
