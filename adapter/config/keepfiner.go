@@ -27,13 +27,20 @@ func checkKeepFiner(rules []plan.Rule) error {
 	return nil
 }
 
+// mayDropFiner reports whether keep_finer: false would be accepted in one of some rules.
+func mayDropFiner(rules []plan.Rule, i int) bool {
+	changed := slices.Clone(rules)
+	changed[i].DropFiner = true
+	return checkKeepFiner(changed) == nil
+}
+
 func isFiner(a, b plan.Rule) bool { return a.Tenant == b.Tenant && a.Resolution < b.Resolution }
 
 // keepFinerWarnings describes the rules that look like a second step of saving space, but only add data. An explicit keep_finer
 // shows that this is intended.
 func keepFinerWarnings(list []DownsamplingRule, rules []plan.Rule) (warnings []string) {
 	for i, r := range rules {
-		if r.KeepSamples || list[i].KeepFiner != nil || len(r.Matchers) > 0 {
+		if r.KeepSamples || list[i].KeepFiner != nil || !mayDropFiner(rules, i) {
 			continue
 		}
 		j := slices.IndexFunc(rules, func(finer plan.Rule) bool {

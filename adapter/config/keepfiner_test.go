@@ -30,3 +30,23 @@ func TestKeepFiner(t *testing.T) {
 		}
 	}
 }
+
+func TestWarningsAdviseKeepFinerOnlyIfItIsAccepted(t *testing.T) {
+	for _, finer := range []string{
+		"{resolution: 5m, after: 1d}",
+		"{resolution: 5m, after: 1d, keep_samples: false}",
+		"{resolution: 5m, after: 1d, keep_samples: false}, {resolution: 8m, after: 1d}",
+	} {
+		for _, last := range []string{"resolution: 1h", "resolution: 12m", "resolution: 1h, match: up"} {
+			rules := "downsampling: [" + finer + ", {after: 30d, keep_samples: false, " + last
+			s, err := ParseTenantSettings([]byte(rules + "}]"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			advised := strings.Contains(strings.Join(s.Warnings(), "\n"), "keep_finer: false")
+			if err := CheckTenantSettings([]byte(rules + ", keep_finer: false}]")); advised != (err == nil) {
+				t.Errorf("%s}]: advised: %v, error with the key: %v", rules, advised, err)
+			}
+		}
+	}
+}

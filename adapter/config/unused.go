@@ -79,8 +79,12 @@ func keepSamplesWarnings(list []DownsamplingRule) (warnings []string) {
 				warnings = append(warnings, fmt.Sprintf("keep_samples: true in downsampling[%d] overrides keep_samples: false in downsampling[%d], so the raw samples "+
 					"of series that match both rules are not dropped: to drop them, remove keep_samples from downsampling[%[1]d]", j, i))
 			case keep.Resolution < drop.Resolution && !drop.DropFiner:
-				warnings = append(warnings, fmt.Sprintf("PromQL does not read the aggregates of downsampling[%d] where downsampling[%d] has dropped the raw samples, "+
-					"although they still use space: keep_finer: false in downsampling[%[2]d] removes them", j, i))
+				warning := fmt.Sprintf("PromQL does not read the aggregates of downsampling[%d] where downsampling[%d] has dropped the raw samples, "+
+					"although they still use space", j, i)
+				if mayDropFiner(rules, i) {
+					warning += fmt.Sprintf(": keep_finer: false in downsampling[%d] removes them", i)
+				}
+				warnings = append(warnings, warning)
 			}
 		}
 	}

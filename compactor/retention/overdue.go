@@ -26,7 +26,7 @@ var rawReasons = map[plan.RawReason]struct{ explanation, remedy string }{
 	plan.RawHistograms:    {"series with native histograms are not downsampled", "a retention rule can expire them sooner"},
 	plan.RawDeltas:        {"these series need their start timestamps, which aggregates do not have", "a retention rule can expire them sooner"},
 	plan.RawLate:          {"they arrived late or twice, inside existing aggregates, and PromQL ignores them", "none for duplicates; for samples that are often this late, raise the rule's after setting"},
-	plan.RawResolution:    {"their series already have coarser aggregates than the rule makes, or several resolutions", "a rule for the coarser resolution with keep_finer: false replaces them"},
+	plan.RawResolution:    {"their series already have coarser aggregates than the rule makes, or several resolutions", "a rule with keep_samples: false, keep_finer: false and no match replaces them, if its resolution is a multiple of all finer ones"},
 	plan.RawInterleaved:   {"joining the existing aggregates would change which samples queries see", ""},
 }
 
