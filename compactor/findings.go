@@ -28,12 +28,8 @@ func newFindings() *findings { return &findings{byJob: map[string]finding{}} }
 // isNoOp reports whether a job that succeeded changed nothing: it makes something new of
 // inputs that stay, or drops samples, and there was nothing to make or to drop.
 func isNoOp(j plan.Job, r merge.Result) bool {
-	for _, in := range j.Inputs {
-		if in.Remove && j.Kind != plan.DropSamples {
-			return false
-		}
-	}
-	return r.Outputs == 0
+	keepsInputs := !j.RemovesInputs() || j.Kind == plan.DropSamples
+	return r.Idle || keepsInputs && r.Outputs == 0
 }
 
 // add records the result of a job that succeeded, unless it has changed the files.

@@ -246,10 +246,11 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	return picked
 }
 
-// needsFinding reports whether this node makes a dry run of another node's job. A replacement that changes nothing leaves no trace
+// needsFinding reports whether this node makes a dry run of another node's job. A job that changes nothing leaves no trace
 // in the catalog. Without a dry run, it would stay in this node's backlog, hold up its size cutoffs, and be missing from its status.
 func (c *Compactor) needsFinding(j plan.Job) bool {
-	return j.DryRun || j.Kind == plan.DropSamples && !c.findings.of(j.ID()).effective
+	mayBeNoOp := j.Kind == plan.DropSamples || j.Kind == plan.Coarsen && !j.RemovesInputs()
+	return j.DryRun || mayBeNoOp && !c.findings.of(j.ID()).effective
 }
 
 // inTurn puts the first job of each tenant before the second one of any.

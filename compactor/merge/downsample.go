@@ -19,8 +19,7 @@ import (
 // downsample runs a job that only adds aggregates. If its rules match no series, nothing records that, and the job comes again after
 // every restart. It must therefore find that out from the postings, without walking through the series.
 func (w *task) downsample() error {
-	replacesOutdated := slices.ContainsFunc(w.job.Inputs, func(in plan.Input) bool { return in.Remove })
-	if !replacesOutdated {
+	if !w.job.RemovesInputs() {
 		matches, err := w.rulesMatchAnyInput()
 		if err != nil || !matches {
 			w.idle = true
@@ -33,10 +32,11 @@ func (w *task) downsample() error {
 	return w.mergeSamples()
 }
 
-// rulesMatchAnyInput looks only at raw samples.
+// rulesMatchAnyInput looks only at raw samples, and at the finer aggregates that Coarsen reads.
 func (w *task) rulesMatchAnyInput() (bool, error) {
 	for _, in := range w.job.Inputs {
-		if in.Kind != manifest.Samples {
+		isFiner := w.job.Kind == plan.Coarsen && !w.job.CannotUse(in.File)
+		if in.Kind != manifest.Samples && !isFiner {
 			continue
 		}
 		matches, err := w.rulesMatch(in)
@@ -208,7 +208,7 @@ func hasHistogram(s *series.Samples) (found bool) {
 	return found
 }
 
-// mergeBuckets runs Merge of aggregates and Coarsen. Both are for aggregates
+// mergeBuckets runs Merge of aggregates. It is for aggregates
 // that are all that is left: as long as there are samples, aggregates are made
 // of these.
 func (w *task) mergeBuckets() error {
@@ -224,7 +224,7 @@ func (w *task) mergeBuckets() error {
 		}
 	}
 	t := w.target(w.job.Rows, w.inputs())
-	t.samplesDropped = w.job.Kind == plan.Merge // What is made coarser can be made again: the finer stay.
+	t.samplesDropped = true
 	return w.writeBuckets(sources, t)
 }
 
@@ -236,8 +236,8 @@ func (w *task) cleanBuckets(in plan.Input, t target) error {
 	return w.writeBuckets([]*source{s}, t)
 }
 
-// writeBuckets merges aggregates into those of the target's resolution. The job's originals replace the series that Coarsen
-// does not find in the sources, and those in which Clean would leave a gap.
+// writeBuckets merges aggregates into those of the target's resolution. The job's originals replace the series in which
+// Clean would leave a gap.
 func (w *task) writeBuckets(sources []*source, t target) error {
 	originals, err := w.openOriginals()
 	if err != nil {
@@ -249,8 +249,7 @@ func (w *task) writeBuckets(sources []*source, t target) error {
 	err = w.eachSeries(all, func(parts []part) error {
 		ls := parts[0].ref.Labels()
 		own, others := splitParts(parts, sources)
-		if w.job.Kind == plan.Coarsen && !matchesAny(w.job.Rules, ls) || w.job.Kind != plan.Coarsen && len(own) == 0 {
-			w.buckets.skip(own)
+		if len(own) == 0 {
 			return nil
 		}
 		combined, err := r.series(own, others)

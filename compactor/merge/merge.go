@@ -171,7 +171,7 @@ type Result struct {
 	Files  []manifest.File  // The outputs.
 	Purged []manifest.Purge // What went to the receipts of tombstones.
 
-	Idle     bool          // Downsample or DropSamples has found nothing to do.
+	Idle     bool          // The job has committed nothing, and would not if it ran again.
 	StaysRaw plan.RawBytes // Why, for DropSamples.
 
 	Took time.Duration // In all.
@@ -231,7 +231,9 @@ func (w *task) run() error {
 		err = w.mergeExemplars(w.inputs(), w.target(w.job.Rows, w.inputs()))
 	case w.job.Kind == plan.DropSamples:
 		err = w.dropSamples()
-	case w.job.Kind == plan.Coarsen, w.job.Kind == plan.Merge && w.job.Rows.Resolution() > 0:
+	case w.job.Kind == plan.Coarsen:
+		err = w.coarsen()
+	case w.job.Kind == plan.Merge && w.job.Rows.Resolution() > 0:
 		err = w.mergeBuckets()
 	case w.job.Kind == plan.Downsample:
 		err = w.downsample()
@@ -248,6 +250,7 @@ func (w *task) run() error {
 func (w *task) result() Result {
 	r := Result{Files: w.made, Outputs: len(w.made), Purged: w.purges(), Ranges: w.splits + 1, Idle: w.idle, StaysRaw: w.staysRaw}
 	if w.idle || w.job.DryRun {
+		r.Files, r.Outputs = nil, 0 // close deletes any that were written.
 		return r
 	}
 	for _, f := range w.inputs() {

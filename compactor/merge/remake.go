@@ -12,7 +12,7 @@ import (
 )
 
 // This file makes aggregates of single series again in a unit where some samples were dropped. Each series has its own originals
-// there: raw samples, or the aggregates that replaced them. They are in Job.Compared.
+// there: raw samples, or the aggregates that replaced them.
 
 // openOriginals opens Job.Compared, in the order of writing.
 func (w *task) openOriginals() ([]*source, error) {
@@ -49,13 +49,14 @@ type remaker struct {
 	inUnit  series.Samples
 }
 
-// series returns the aggregates of a series, which are valid until the next call. They are made of its own parts, unless those are
-// missing or would get a gap, and the originals have something to replace them with.
+// series returns the aggregates of a series, which are valid until the next call. They are made of its own parts, unless those
+// would get a gap, and the originals have something to replace them with.
 func (r *remaker) series(own, originals []part) (*aggregate.Buckets, error) {
 	result := &r.down.buckets
-	if len(originals) > 0 && (len(own) == 0 || slices.ContainsFunc(own, getsGap)) {
-		if err := r.remake(originals); err != nil || result.Len() > 0 {
+	if slices.ContainsFunc(own, getsGap) && slices.ContainsFunc(originals, func(p part) bool { return !r.cannotUse(p) }) {
+		if _, err := r.update(own, originals); err != nil || result.Len() > 0 {
 			r.w.buckets.skip(own)
+			r.w.buckets.in += int64(result.Len())
 			return result, err
 		}
 	}
@@ -98,16 +99,16 @@ func (r *remaker) combine(aggregates, originals []part) error {
 	return err
 }
 
-// remake uses the coarsest kind of the originals, if it can. Any others are late samples, or from the time of another rule.
+// remake uses the coarsest kind of the originals, which must all be usable. Any others are late samples, or from the time of another rule.
 func (r *remaker) remake(all []part) error {
 	kind := slices.MaxFunc(all, func(a, b part) int { return cmp.Compare(a.Kind.Resolution(), b.Kind.Resolution()) }).Kind
 	originals := slices.DeleteFunc(slices.Clone(all), func(p part) bool { return p.Kind != kind })
 	r.down.begin(true)
-	switch {
-	case slices.ContainsFunc(originals, func(p part) bool { return r.w.job.CannotUse(p.File) }):
-		return nil
-	case kind != manifest.Samples:
+	if kind != manifest.Samples {
 		return r.combine(originals, all)
+	}
+	if histogram, err := r.merger.startsWithHistogram(originals); err != nil || histogram {
+		return err
 	}
 	err := r.merger.stream(originals, func(s *series.Samples) error {
 		r.w.rows.aggregated += int64(s.Len())

@@ -23,18 +23,20 @@ func (p *planner) downsample(sh *partitionFiles) {
 	}
 	for _, d := range p.periods(sh) {
 		rules := p.due(sh, d.Unit)
-		mayChange := len(d.raw) > 0 && len(rules) > 0 || slices.ContainsFunc(rules, func(r *Rule) bool { return r.DropFiner })
-		if !mayChange || !p.calm(d.rawFiles()) || p.removeWideAggregates(sh, d.Unit) {
+		mayReplace := len(d.raw) > 0 || slices.ContainsFunc(rules, func(r *Rule) bool { return r.DropFiner })
+		if len(rules) == 0 || !p.calm(d.rawFiles()) || p.removeWideAggregates(sh, d.Unit) {
 			continue
 		}
-		if j, ok := p.replacement(sh, d); ok {
-			p.replace(sh, d, j)
-			continue
+		var replaces bool
+		if mayReplace {
+			var j Job
+			if j, replaces = p.replacement(sh, d); replaces {
+				p.replace(sh, d, j)
+			}
 		}
-		if len(d.dropped) > 0 { // See coarsen.
-			continue
-		}
-		if j := p.aggregate(sh, d.rawFiles(), rules); len(j.Rules) > 0 {
+		if len(d.dropped) > 0 {
+			p.coarsen(sh, d, rules)
+		} else if j := p.aggregate(sh, d.rawFiles(), rules); !replaces && len(j.Rules) > 0 {
 			p.addDownsample(sh, j)
 		}
 	}
@@ -330,62 +332,9 @@ func (p *planner) drops(t series.Tenant) bool {
 	return slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == t && !r.KeepSamples })
 }
 
-// coarsen plans coarser aggregates where the samples for them were dropped. They have the series of all resolutions, and so the
-// longest unit of any.
-func (p *planner) coarsen(sh *partitionFiles) {
-	if sh.kind.Resolution() == 0 {
-		return
-	}
-	var dropped []*manifest.File
-	for _, of := range p.aggregated[sh.tenant] {
-		if of.partition == sh.partition {
-			dropped = append(dropped, of.files...)
-		}
-	}
-	for _, u := range topUnits(slices.DeleteFunc(dropped, func(f *manifest.File) bool { return !f.SamplesDropped })) {
-		u.lower = slices.DeleteFunc(u.lower, func(f *manifest.File) bool { return f.Kind != sh.kind })
-		for _, r := range p.due(sh, u.Unit) {
-			if len(u.lower) > 0 && p.coarsest(sh, r, u.Unit) && p.calm(u) {
-				p.addCoarsen(sh, u, r)
-			}
-		}
-	}
-}
-
 // coarser reports whether the rule's aggregates can be computed from aggregates of the given kind.
 func (r *Rule) coarser(kind manifest.Kind) bool {
 	return r.Resolution > kind.Resolution() && r.Resolution%kind.Resolution() == 0
-}
-
-// coarsest reports whether a rule's aggregates are to be made of these: no coarser ones
-// whose samples were dropped would do.
-func (p *planner) coarsest(sh *partitionFiles, r *Rule, u Unit) bool {
-	if !r.coarser(sh.kind) {
-		return false
-	}
-	return !slices.ContainsFunc(p.samplesDropped(sh, u), func(f *manifest.File) bool {
-		return r.coarser(f.Kind) && f.Kind.Resolution() > sh.kind.Resolution() || f.Kind == r.Kind()
-	})
-}
-
-func (p *planner) addCoarsen(sh *partitionFiles, u *unitFiles, r *Rule) {
-	old := p.aggregates(sh, r.Kind(), u.Unit)
-	if p.fresh(old, u, nil) {
-		return
-	}
-	j := Job{
-		Kind: Coarsen, Tenant: sh.tenant, Rows: r.Kind(), Partition: sh.partition, Level: u.level, Unit: u.Unit,
-		Inputs: append(inputs(union(u.lower, nil), false), inputs(old, true)...), Rules: alike(p.due(sh, u.Unit), r.Kind()),
-		Compared: slices.DeleteFunc(p.originals(sh, u.Unit), func(f *manifest.File) bool { return f.Kind == sh.kind }),
-		Why:      fmt.Sprintf("%s due, samples dropped", r.Kind()),
-	}
-	if len(old) > 0 && slices.ContainsFunc(j.Compared, j.CannotUse) { // Some of their series cannot be made again.
-		return
-	}
-	if p.NoOps[j.ID()] || slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) || slices.ContainsFunc(j.Compared, p.unavailable) {
-		return
-	}
-	p.add(j)
 }
 
 // CannotUse reports whether the job's aggregates cannot be made of an original.

@@ -221,7 +221,7 @@ func (m *model) run(j Job, s snapshot) {
 	m.version++
 	before := m.ids
 	samples, rest := m.merged(j, s)
-	if j.DryRun && j.Kind == Downsample {
+	if j.DryRun && j.Kind != DropSamples {
 		m.effective[j.ID()] = true
 		return
 	}
@@ -258,7 +258,11 @@ func (m *model) run(j Job, s snapshot) {
 		for _, r := range j.Rules {
 			from := samples
 			if j.Kind == Coarsen {
-				from = rest[j.Inputs[0].Kind]
+				for _, kind := range slices.Sorted(maps.Keys(rest)) {
+					if r.coarser(kind) {
+						from = slices.Concat(from, rest[kind])
+					}
+				}
 			}
 			made[r.Kind()] = append(made[r.Kind()], matching(from, r)...)
 		}

@@ -59,9 +59,6 @@ func Make(in State) []Job {
 		p.downsample(sh)
 	}
 	for _, sh := range p.partitions {
-		p.coarsen(sh)
-	}
-	for _, sh := range p.partitions {
 		p.convert(sh)
 	}
 	for f, job := range p.queued {
@@ -361,7 +358,7 @@ const (
 	Clean Kind = "clean"
 	// Downsample makes aggregates of its inputs, which stay.
 	Downsample Kind = "downsample"
-	// Coarsen makes aggregates of finer aggregates, which stay.
+	// Coarsen makes aggregates of raw samples and finer aggregates, which stay, in a period where some samples were dropped.
 	Coarsen Kind = "coarsen"
 	// DropSamples replaces samples with aggregates, which it recomputes and marks
 	// as the only copy. It rewrites those that the period already has, at a coarser resolution if a rule has DropFiner.
@@ -386,18 +383,18 @@ type Job struct {
 	Window int64
 	// Split makes a Clean job of samples write level 0 files of the next smaller units: see SplitUnit.
 	Split bool
-	// DryRun makes Downsample or DropSamples only find out whether it would change anything. It does not affect the ID.
+	// DryRun makes Downsample, Coarsen or DropSamples only find out whether it would change anything. It does not affect the ID.
 	DryRun bool
 	// KeepRaw makes DropSamples replace only finer aggregates.
 	KeepRaw bool
 	// Inputs are in the order of writing, aggregates that outputs replace after
 	// them. Those with Remove go when the outputs come, the others are only read.
-	// Derived aggregates among the inputs of Merge of samples, Downsample and DropSamples are not read,
-	// nor are those of Coarsen's own resolution: the outputs replace them. A Merge
+	// Derived aggregates among the inputs of Merge of samples, Downsample, Coarsen and DropSamples are not read:
+	// the outputs replace them. A Merge
 	// of samples without samples takes aggregates away, to be made again.
 	Inputs []Input
-	// Compared has, for Coarsen and for Clean of aggregates, the originals from which single series are made again. Several
-	// jobs of a plan may read them. For DropSamples, it has the derived inputs that may have rows which cannot be recomputed.
+	// Compared has, for Clean of aggregates, the originals from which single series are made again. Several
+	// jobs of a plan may read them. For DropSamples and Coarsen, it has the derived inputs that may have rows which cannot be recomputed.
 	Compared []*manifest.File
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
 	// is made, a Merge of old samples makes them on the way, so that they never
@@ -447,7 +444,7 @@ func (j *Job) Check() error {
 		return invalid("outputs are not downsampled data")
 	case (j.Kind == Downsample || j.Kind == Coarsen) && len(j.Rules) == 0:
 		return invalid("job has no downsampling rule")
-	case j.DryRun && j.Kind != Downsample && j.Kind != DropSamples:
+	case j.DryRun && !slices.Contains([]Kind{Downsample, Coarsen, DropSamples}, j.Kind):
 		return invalid("only downsampling has a dry run")
 	}
 	readsOnlyRaw := j.Kind == Downsample || j.Kind == Merge && j.Rows == manifest.Samples
@@ -467,15 +464,18 @@ func (j *Job) Reads(f *manifest.File) bool {
 	switch j.Kind {
 	case Clean, Convert:
 		return true
-	case DropSamples:
+	case DropSamples, Coarsen:
 		return isOriginal(f)
 	case Downsample:
 		return f.Kind == manifest.Samples
-	case Coarsen:
-		return f.Kind != j.Rows
 	default:
 		return f.Kind == j.Rows
 	}
+}
+
+// RemovesInputs reports whether the outputs take the place of any file.
+func (j *Job) RemovesInputs() bool {
+	return slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.Remove })
 }
 
 // FilesRead are the inputs that the job reads.

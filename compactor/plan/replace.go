@@ -36,18 +36,39 @@ func (d period) rawFiles() *unitFiles {
 	return &unitFiles{Unit: d.Unit, level: LevelOf(d.Unit), lower: d.raw}
 }
 
+// canRecompute reports whether the period's originals have enough detail for all derived aggregates of a kind.
+func (d period) canRecompute(kind manifest.Kind) bool {
+	return !slices.ContainsFunc(d.dropped, func(from *manifest.File) bool { return kind.Resolution()%from.Kind.Resolution() != 0 })
+}
+
 // periods returns the periods of a partition of raw samples, the oldest first.
+//
+// Where samples were dropped, derived aggregates cannot just be removed when their unit falls apart (see removeWideAggregates).
+// They hold the period together instead, so that no job repeats their rows in a smaller unit.
 func (p *planner) periods(sh *partitionFiles) (all []period) {
-	for _, u := range topUnits(slices.Concat(sh.files, sh.dropped)) {
+	files := slices.Concat(sh.files, sh.dropped)
+	for _, of := range p.aggregated[sh.tenant] {
+		makes := func(r Rule) bool { return r.Tenant == sh.tenant && r.Kind() == of.kind }
+		if of.partition == sh.partition && slices.ContainsFunc(p.Rules, makes) {
+			files = append(files, slices.DeleteFunc(slices.Clone(of.files), isOriginal)...)
+		}
+	}
+	for _, u := range topUnits(files) {
 		d := period{Unit: u.Unit}
 		for _, f := range union(u.lower, nil) {
 			if f.SamplesDropped {
 				d.dropped = append(d.dropped, f)
-			} else {
+			} else if f.Kind == manifest.Samples {
 				d.raw = append(d.raw, f)
 			}
 		}
-		all = append(all, d)
+		if len(d.dropped) > 0 {
+			all = append(all, d)
+			continue
+		}
+		for _, raw := range topUnits(d.raw) {
+			all = append(all, period{Unit: raw.Unit, raw: union(raw.lower, nil)})
+		}
 	}
 	return all
 }
@@ -63,14 +84,13 @@ func (p *planner) dropJob(sh *partitionFiles, d period) (Job, bool) {
 		Inputs: inputs(slices.Concat(d.raw, d.dropped), true), Rules: slices.Concat(dropping...),
 	}
 	for _, f := range p.aggregatesIn(sh, d.Unit) {
-		cannotRecompute := func(from *manifest.File) bool { return f.Kind.Resolution()%from.Kind.Resolution() != 0 }
 		switch {
 		case f.SamplesDropped || !d.Contains(UnitOfFile(f)):
 		case Supersede(j.Rules, f.Kind):
 			j.Inputs = append(j.Inputs, Input{File: f, Remove: true})
 		case len(alike(j.Rules, f.Kind)) > 0:
 			j.Inputs = append(j.Inputs, Input{File: f, Remove: true})
-			if slices.ContainsFunc(d.dropped, cannotRecompute) {
+			if !d.canRecompute(f.Kind) {
 				j.Compared = append(j.Compared, f)
 			}
 		}
@@ -129,16 +149,27 @@ func (p *planner) replace(sh *partitionFiles, d period, j Job) {
 		p.splitFor(sh, j, d.raw)
 		return
 	case len(d.dropped) == 0: // Other resolutions are made of the raw samples while those are complete.
-		others := slices.DeleteFunc(p.due(sh, d.Unit), func(r *Rule) bool { return slices.Contains(j.Rules, r) })
-		if first := p.aggregate(sh, d.rawFiles(), others); len(first.Rules) > 0 {
+		if first := p.aggregate(sh, d.rawFiles(), p.dueBeside(sh, j)); len(first.Rules) > 0 {
 			first.FreesSpace = urgent && mayDrop // The replacement follows.
 			p.addDownsample(sh, first)
 			return
 		}
 	}
-	if mayDrop && (urgent || p.worthReplacing(d, j)) {
-		p.addIfFree(j)
+	if !mayDrop || !urgent && !p.worthReplacing(d, j) {
+		return
 	}
+	if len(d.dropped) > 0 {
+		if first, ok := p.coarsenBefore(sh, d, j); ok {
+			first.FreesSpace = urgent // The replacement follows.
+			j = first
+		}
+	}
+	p.addIfFree(j)
+}
+
+// dueBeside returns the due rules of the resolutions that a replacement does not write.
+func (p *planner) dueBeside(sh *partitionFiles, j Job) []*Rule {
+	return slices.DeleteFunc(p.due(sh, j.Unit), func(r *Rule) bool { return len(alike(j.Rules, r.Kind())) > 0 })
 }
 
 // worthReplacing reports whether the raw files have been unchanged for Levels.Settle. Like a merge, it also lets a small amount

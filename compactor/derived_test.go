@@ -1,0 +1,94 @@
+package compactor
+
+import (
+	"testing"
+	"time"
+
+	"herringbone/compactor/compacttest"
+	"herringbone/compactor/plan"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+func keepRule(resolution time.Duration, match plan.Selector) plan.Rule {
+	r := dropRule(resolution, match)
+	r.KeepSamples = true
+	return r
+}
+
+func named(t *testing.T, pattern string) plan.Selector {
+	return compacttest.Selector(t, "__name__", pattern)
+}
+
+// writeHour flushes 59 samples inside one hour.
+func (m *oldMonth) writeHour(name string, unit series.UnitSize, hour int64) {
+	from := m.first + hour*hourMillis + 60_000
+	s := scrape(m.r, []string{name}, from, 60_000, 59)
+	clear(s[0].Samples.Values) // Sums are then exact.
+	m.importAs(unit, 1, s, series.Day(from), series.Day(from)+1)
+}
+
+// wantHours checks how many calls of writeHour a downsampled table accounts for.
+func (m *oldMonth) wantHours(name string, resolution time.Duration, hours int64) {
+	m.t.Helper()
+	var count int64
+	for _, f := range m.rig.Live(manifest.Aggregates(resolution.Milliseconds())) {
+		if rows := m.rig.ReadBuckets(f)[compacttest.ParseLabels(name).String()]; rows != nil {
+			for _, n := range rows.Counts {
+				count += n
+			}
+		}
+	}
+	if count != 59*hours {
+		m.t.Errorf("%s@%v counts %d samples, want %d", name, resolution, count, 59*hours)
+	}
+}
+
+func TestExemptSeriesGetsNewAggregatesBesideDroppedOnes(t *testing.T) {
+	for name, unit := range map[string]series.UnitSize{"days": series.UnitDay, "a month": series.UnitMonth, "a year": series.UnitYear} {
+		t.Run(name, func(t *testing.T) {
+			m := newOldMonth(t, dropRule(time.Hour, nil), keepRule(time.Hour, named(t, "billing")), keepRule(5*time.Minute, nil), keepRule(6*time.Hour, nil))
+			m.writeHour("web", series.UnitDay, 0)
+			m.compact(0)
+			for i, hour := range []int64{1, 2, 300} {
+				m.writeHour("billing", unit, hour)
+				m.now = m.now.Add(m.opts.Levels.LateAge)
+				m.compact(59 * int64(i+1))
+				for _, resolution := range []time.Duration{5 * time.Minute, time.Hour, 6 * time.Hour} {
+					m.wantHours("billing", resolution, int64(i+1))
+					m.wantHours("web", resolution, 1)
+				}
+			}
+			m.wantDistinctIntervals(false)
+		})
+	}
+}
+
+// Copies of the previous rows would hide the raw samples between them from PromQL.
+func TestDerivedAggregatesCoverRawSamplesBetweenDroppedOnes(t *testing.T) {
+	m := newOldMonth(t, dropRule(time.Hour, nil), keepRule(5*time.Minute, nil))
+	m.writeHour("m", series.UnitDay, 0)
+	m.writeHour("m", series.UnitDay, 4)
+	m.compact(0)
+	m.setRules(keepRule(time.Hour, nil), keepRule(5*time.Minute, nil))
+	m.writeHour("m", series.UnitDay, 2)
+	m.writeHour("m", series.UnitDay, 4) // A repeated import.
+	m.compact(2 * 59)
+	m.wantHours("m", 5*time.Minute, 3)
+	m.wantHours("m", time.Hour, 3)
+
+	m.setRules(keepRule(time.Hour, nil), dropRule(6*time.Hour, nil)) // The samples join the hourly originals.
+	m.compact(59, plan.RawLate)
+	m.wantHours("m", time.Hour, 3)
+}
+
+func TestLateHistogramDoesNotCostFinerAggregates(t *testing.T) {
+	m := newOldMonth(t, dropRule(time.Hour, nil), keepRule(5*time.Minute, nil))
+	m.writeHour("a", series.UnitDay, 0)
+	m.writeHour("m", series.UnitDay, 0)
+	m.writeHour("m", series.UnitDay, 4)
+	m.compact(0)
+	m.writeAs("m", "h", series.UnitDay, 2*time.Hour, 3*time.Hour)
+	m.compact(60, plan.RawHistograms)
+	m.wantHours("m", 5*time.Minute, 2)
+}
