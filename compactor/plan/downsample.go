@@ -283,8 +283,7 @@ func (p *planner) whole(sh *partitionFiles, u Unit, files []*manifest.File) bool
 	return n == len(files)
 }
 
-// dropping returns the rules of each resolution of which some drop samples, all are due, and
-// none keeps the samples of all series.
+// dropping returns the due rules of each resolution that may drop samples of a unit.
 func (p *planner) dropping(sh *partitionFiles, u Unit) (found [][]*Rule) {
 	var all []*Rule
 	for i := range p.Rules {
@@ -294,16 +293,36 @@ func (p *planner) dropping(sh *partitionFiles, u Unit) (found [][]*Rule) {
 	}
 	done := map[manifest.Kind]bool{}
 	for _, r := range all {
-		if r.KeepSamples || done[r.Kind()] {
+		if r.KeepSamples || done[r.Kind()] || !p.isDue(r, sh, u) {
 			continue
 		}
 		done[r.Kind()] = true
-		same := alike(all, r.Kind())
-		if !slices.ContainsFunc(same, func(o *Rule) bool { return !p.isDue(o, sh, u) || o.KeepSamples && len(o.Matchers) == 0 }) {
-			found = append(found, same)
+		if due := p.dueWithExemptions(sh, u, alike(all, r.Kind())); len(due) > 0 {
+			found = append(found, due)
 		}
 	}
 	return found
+}
+
+// dueWithExemptions returns copies of the due ones among the rules of one resolution, or none if no series can be dropped.
+// A series waits for every rule that matches it, so the copies exempt the series of the rules that are not due.
+func (p *planner) dueWithExemptions(sh *partitionFiles, u Unit, rules []*Rule) (due []*Rule) {
+	var exempt []Selector
+	for _, r := range rules {
+		switch isDue := p.isDue(r, sh, u); {
+		case r.Matchers.MatchesAll() && (r.KeepSamples || !isDue):
+			return nil
+		case isDue:
+			own := *r
+			due = append(due, &own)
+		default:
+			exempt = append(exempt, r.Matchers)
+		}
+	}
+	for _, r := range due {
+		r.KeepSamplesOf = slices.Concat(r.KeepSamplesOf, exempt)
+	}
+	return due
 }
 
 // foreign returns the samples and aggregates that other templates of partition keys have in a unit's days. A series may be in

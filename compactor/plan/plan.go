@@ -506,6 +506,8 @@ type Rule struct {
 	// DropFiner makes a rule that drops samples also replace the aggregates whose resolution divides its own. It is omitted when
 	// false, so that the stored rules of earlier releases stay the same.
 	DropFiner bool `json:",omitempty"`
+	// Overtakes is set only in the settings that retention stores: see retention/overtaking.go. The planner ignores it.
+	Overtakes bool `json:",omitempty"`
 }
 
 // Validate names the first field that cannot be. The error wraps

@@ -210,9 +210,9 @@ func (p *planner) replaceFirst(sh *partitionFiles) {
 	}
 }
 
-// replacedDirectly reports whether the aggregates of a rule are left to a replacement.
+// replacedDirectly reports whether the aggregates of a due rule are left to a replacement.
 func (p *planner) replacedDirectly(sh *partitionFiles, u Unit, r *Rule) bool {
-	return slices.Contains(slices.Concat(p.dropping(sh, u)...), r) && p.closed(u) && !p.repartitioned(sh, u)
+	return len(alike(slices.Concat(p.dropping(sh, u)...), r.Kind())) > 0 && p.closed(u) && !p.repartitioned(sh, u)
 }
 
 // superseded reports whether a replacement would remove a unit's aggregates of some kind, so that none should be made.

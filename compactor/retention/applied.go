@@ -71,6 +71,9 @@ func configuredSettings(o *tunable) *allSettings {
 	for _, r := range o.Rules {
 		a.Downsampling[r.Tenant] = downsamplingRules{Rules: append(a.Downsampling[r.Tenant].Rules, r)}
 	}
+	for _, own := range a.Downsampling {
+		own.Rules.markOvertaking()
+	}
 	return a
 }
 

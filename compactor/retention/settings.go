@@ -158,6 +158,9 @@ func (list ruleList) String() string {
 	texts := make([]string, len(list))
 	for i := range list {
 		texts[i] = list[i].String()
+		if list[i].Overtakes {
+			texts[i] += ", without waiting for the rules of other series"
+		}
 	}
 	return "[" + strings.Join(texts, "; ") + "]"
 }
