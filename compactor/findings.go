@@ -18,9 +18,10 @@ type findings struct {
 }
 
 type finding struct {
-	inputs    []plan.Input
-	effective bool // A dry run has found something to do.
-	staysRaw  plan.RawBytes
+	inputs       []plan.Input
+	effective    bool // A dry run has found something to do.
+	staysRaw     plan.RawBytes
+	refusedBytes int64 // See merge.Result.
 }
 
 func newFindings() *findings { return &findings{byJob: map[string]finding{}} }
@@ -39,7 +40,7 @@ func (f *findings) add(j plan.Job, r merge.Result) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.byJob[j.ID()] = finding{inputs: j.Inputs, effective: j.DryRun && !r.Idle, staysRaw: r.StaysRaw}
+	f.byJob[j.ID()] = finding{inputs: j.Inputs, effective: j.DryRun && !r.Idle, staysRaw: r.StaysRaw, refusedBytes: r.RefusedBytes}
 }
 
 func (f *findings) of(jobID string) finding {
@@ -64,4 +65,17 @@ func (f *findings) sets(s *manifest.Snapshot) (noOps, effective map[string]bool)
 		}
 	}
 	return noOps, effective
+}
+
+// unsplittable returns plan.State.Unsplittable. A refused split is tried again once its measured size would be allowed.
+func (f *findings) unsplittable(allowed func(f *manifest.File, outputBytes int64) bool) map[string]bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	ids := map[string]bool{}
+	for _, found := range f.byJob {
+		if found.refusedBytes > 0 && !allowed(found.inputs[0].File, found.refusedBytes) {
+			ids[found.inputs[0].ID] = true
+		}
+	}
+	return ids
 }

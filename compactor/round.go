@@ -179,6 +179,7 @@ func (c *Compactor) planState(s *manifest.Snapshot, quarantined map[string]bool,
 		Levels: tuned.Levels, CleanNow: c.opts.CleanNow, Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady,
 	}
 	state.NoOps, state.Effective = c.findings.sets(s)
+	state.Unsplittable = c.findings.unsplittable(constraints.AllowsSplit)
 	constraints.Apply(&state)
 	return state
 }

@@ -173,6 +173,8 @@ type Result struct {
 
 	Idle     bool          // The job has committed nothing, and would not if it ran again.
 	StaysRaw plan.RawBytes // Why, for DropSamples.
+	// RefusedBytes is the size of the outputs that Options.MaySplit has refused.
+	RefusedBytes int64
 
 	Took time.Duration // In all.
 	Busy time.Duration // Without pauses and waits for limits.
@@ -210,7 +212,11 @@ func (x *Executor) Run(ctx context.Context, s *manifest.Snapshot, j plan.Job) (_
 	if err := w.run(); err != nil {
 		return Result{}, err
 	}
-	if err := w.commit(); err != nil {
+	commit := w.commit
+	if j.Split && x.opts.MaySplit != nil {
+		commit = w.commitSplit
+	}
+	if err := commit(); err != nil {
 		return Result{}, err
 	}
 	r := w.result()
@@ -250,6 +256,7 @@ func (w *task) run() error {
 func (w *task) result() Result {
 	r := Result{Files: w.made, Outputs: len(w.made), Purged: w.purges(), Ranges: w.splits + 1, Idle: w.idle, StaysRaw: w.staysRaw}
 	if w.idle || w.job.DryRun {
+		r.RefusedBytes = w.refusedBytes
 		r.Files, r.Outputs = nil, 0 // close deletes any that were written.
 		return r
 	}
@@ -315,6 +322,25 @@ func (w *task) commit() error {
 	}
 	w.keep = true // Nobody knows whether they are live.
 	return fmt.Errorf("commit: %w", err)
+}
+
+// commitSplit is commit, unless Options.MaySplit refuses the outputs.
+func (w *task) commitSplit() error {
+	var bytes int64
+	for i := range w.made {
+		bytes += w.made[i].Size
+	}
+	w.x.splitting.Lock()
+	defer w.x.splitting.Unlock()
+	allowed, err := w.x.opts.MaySplit(w.ctx, w.job.Inputs[0].File, bytes)
+	if err != nil {
+		return fmt.Errorf("check the size limits: %w", err)
+	}
+	if !allowed {
+		w.idle, w.refusedBytes = true, bytes
+		return nil
+	}
+	return w.commit()
 }
 
 // present is an error unless the outputs are still there. The first may be so
@@ -407,7 +433,8 @@ type task struct {
 	keep    bool            // Objects stay: they are committed, or may be.
 	idle    bool            // There is nothing to do: the inputs stay as well.
 
-	staysRaw plan.RawBytes // See Result.
+	staysRaw     plan.RawBytes // See Result.
+	refusedBytes int64         // See Result.
 
 	rows ledger // Of samples or exemplars.
 	// buckets is the ledger of aggregates that were read.

@@ -441,7 +441,7 @@ func (p *planner) clean(sh *partitionFiles) {
 			j.Why = WhyRetention
 		}
 		switch {
-		case sh.denseLong[f.ID]:
+		case sh.denseLong[f.ID] && !p.Unsplittable[f.ID]:
 			j = splitJob(f, j.Why)
 		case f.Level == LevelWindow:
 			j.Window = p.Levels.Window.Milliseconds()

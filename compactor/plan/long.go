@@ -20,6 +20,9 @@ import (
 // A size limit expires samples as soon as no job is due that frees space. So while a tenant needs space, a lack of room on the disk
 // may choose between two jobs, but never removes one from the plan.
 //
+// Every part repeats the labels of its series, so a split can take a store over its size limit. It is then not committed (see
+// State.Unsplittable), and rules and rewrites work on the whole file.
+//
 // Aggregates whose samples were dropped cannot be split: an interval includes its end, so one row can have samples of two months.
 // So even sparse samples are split before they are dropped, because a dense source may follow. An existing long file stays whole.
 
@@ -76,7 +79,7 @@ func (p *planner) separateLong(sh *partitionFiles, u *unitFiles) (mayMerge bool)
 		sharing := slices.DeleteFunc(slices.Clone(shorter), func(o *manifest.File) bool { return !MayShare(f, o) })
 		isFlush := f.Level == LevelFlushed
 		mustSplit := len(sharing) > 0 || dense && isFlush
-		if !mustSplit || !p.free(f) {
+		if !mustSplit || !p.free(f) || p.Unsplittable[f.ID] {
 			continue
 		}
 		mayMerge = false
@@ -115,7 +118,8 @@ func (p *planner) splitLongFiles(sh *partitionFiles) {
 	}
 	for _, f := range sh.files {
 		waitsForRoom := !p.needsSpace(sh.tenant) && !p.splitFits(sh, f, 0)
-		if !isLong(f) || !p.free(f) || waitsForRoom {
+		maySplit := isLong(f) && p.free(f) && !p.Unsplittable[f.ID]
+		if !maySplit || waitsForRoom {
 			continue
 		}
 		u := UnitOfFile(f)
@@ -138,13 +142,13 @@ func (p *planner) partlyExpired(f *manifest.File) bool {
 }
 
 // canSplit reports whether some files include long ones, and there is room to split them once garbage has been collected.
-// Otherwise a rule works on the whole unit, so that it can still shrink a store whose disk is nearly full.
+// Otherwise a rule works on the whole unit, so that it can still shrink a store whose disk or size limit is nearly full.
 func (p *planner) canSplit(sh *partitionFiles, files []*manifest.File) bool {
 	freed := p.GarbageBytes
 	if p.needsSpace(sh.tenant) { // Without a job, the size limit would expire samples during the wait.
 		freed = 0
 	}
-	lacksRoom := func(f *manifest.File) bool { return !p.splitFits(sh, f, freed) }
+	lacksRoom := func(f *manifest.File) bool { return p.Unsplittable[f.ID] || !p.splitFits(sh, f, freed) }
 	return slices.ContainsFunc(files, isLong) && !slices.ContainsFunc(files, lacksRoom)
 }
 

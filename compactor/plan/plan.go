@@ -166,6 +166,9 @@ type State struct {
 	Protected func(*manifest.File) bool
 	// Measure has the IDs of the dense long files that a size cutoff waits for. They are split or rewritten.
 	Measure map[string]bool
+	// Unsplittable has the IDs of the long files whose split was tried, and would make a size limit expire samples. It has none of a
+	// tenant that needs space.
+	Unsplittable map[string]bool
 	// SpareDiskBytes is the free space of a local disk beyond its reserve. nil means no limit.
 	SpareDiskBytes *int64
 	// GarbageBytes is the size of the files that await deletion. It is needed only if a long file exceeds SpareDiskBytes.

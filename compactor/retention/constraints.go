@@ -15,6 +15,7 @@ type Constraints struct {
 	// Limits are the accepted size limits and their usage.
 	Limits Quotas
 
+	snapshot *manifest.Snapshot
 	tuned    *tunable
 	accepted *allSettings
 
@@ -36,7 +37,7 @@ func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot) (Constr
 	if err != nil {
 		return Constraints{}, err
 	}
-	c := Constraints{Limits: limits, tuned: tuned, accepted: accepted.allSettings, spareBytes: m.spareBytes(accepted.Sizes[WholeStore])}
+	c := Constraints{Limits: limits, snapshot: s, tuned: tuned, accepted: accepted.allSettings, spareBytes: m.spareBytes(accepted.Sizes[WholeStore])}
 	c.measure = c.filesToMeasure()
 	for f := range s.All() {
 		if f.Size > c.spareBytes { // Otherwise no split depends on the garbage, which costs a query.
