@@ -76,6 +76,10 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 		fmt.Fprintln(w, "\nNo changes are pending.")
 	}
 	for _, p := range s.Pending {
+		if p.Clock {
+			writeClockWait(w, p)
+			continue
+		}
 		applies, queries := "when you confirm it", "unchanged"
 		if p.AppliesAt != nil {
 			applies, queries = optionalTime(p.AppliesAt)+", unless you undo it", "already follow the new periods and limit"
@@ -96,6 +100,15 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 		}
 	}
 	return w.Flush()
+}
+
+func writeClockWait(w io.Writer, p retention.ChangeRecord) {
+	ends := "when this node's clock agrees with the node that runs retention"
+	if p.AppliesAt != nil {
+		ends = optionalTime(p.AppliesAt) + ", or when you correct the clock"
+	}
+	fmt.Fprintf(w, "\nChange %s of the clock is %s: it is over a week ahead. Nothing expires by age, no samples are dropped, and no other change applies.\n", p.ID, p.State)
+	fmt.Fprintf(w, "  From:\t%s\n  To:\t%s\n  Wait ends:\t%s\n  If the clock is right:\t%s\n", p.From, p.To, ends, p.Confirm)
 }
 
 func (c *retentionCommands) confirm(ctx context.Context, out io.Writer) error {

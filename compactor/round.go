@@ -142,7 +142,7 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 	if err != nil {
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
-	constraints, err := c.retention.Constraints(ctx, s)
+	constraints, err := c.retention.Constraints(ctx, s, at)
 	if err != nil {
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}

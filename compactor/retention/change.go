@@ -154,6 +154,7 @@ func (c change) scheduled(now time.Time, delay time.Duration, maxShare float64) 
 	if c.Since == 0 {
 		c.Since = now.UnixMilli()
 	}
+	c.Since = rewound(c.Since, now)
 	c.Deadline = c.Since + delay.Milliseconds()
 	return c
 }

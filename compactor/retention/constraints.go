@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/manifest"
@@ -18,17 +19,22 @@ type Constraints struct {
 	snapshot *manifest.Snapshot
 	tuned    *tunable
 	accepted *allSettings
+	held     map[series.Tenant]bool // The tenants with downsampling rules for which the clock may be wrong: see clockhold.go.
 
 	spareBytes, garbageBytes int64 // See plan.State.
 	measure                  map[string]bool
 }
 
-// Constraints reads the accepted settings, and measures their size limits in a snapshot.
-func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot) (Constraints, error) {
+// Constraints reads the accepted settings, measures their size limits in a snapshot, and checks the time of the plan.
+func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot, now time.Time) (Constraints, error) {
 	accepted, err := m.readAccepted(ctx)
 	if errors.Is(err, errUnreadableRecord) { // Retention runs report it. Merges must go on.
 		accepted, err = &acceptedRecord{allSettings: newAllSettings(nil)}, nil
 	}
+	if err != nil {
+		return Constraints{}, err
+	}
+	clock, err := m.readClock(ctx, now)
 	if err != nil {
 		return Constraints{}, err
 	}
@@ -38,7 +44,10 @@ func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot) (Constr
 		return Constraints{}, err
 	}
 	c := Constraints{Limits: limits, snapshot: s, tuned: tuned, accepted: accepted.allSettings, spareBytes: m.spareBytes(accepted.Sizes[WholeStore])}
-	c.measure = c.filesToMeasure()
+	c.measure, c.held = c.filesToMeasure(), map[series.Tenant]bool{}
+	for t := range tuned.configured.Downsampling {
+		c.held[t] = clock.isAhead(now) || accepted.of(t).expiry(s, t, now, tuned.clockGuard()).Refused != nil
+	}
 	for f := range s.All() {
 		if f.Size > c.spareBytes { // Otherwise no split depends on the garbage, which costs a query.
 			garbage, err := garbageBytes(ctx, m.opts.Catalog, m.now())
@@ -51,11 +60,12 @@ func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot) (Constr
 
 // Apply adds the constraints to the planner's input, in which Quarantined must already be set.
 func (c Constraints) Apply(state *plan.State) {
-	state.Rules, state.Keep = c.tuned.rulesInForce(c.accepted), c.tuned.policy.Longest
+	state.Rules, state.Keep = c.rulesInForce(), c.tuned.policy.Longest
 	state.Expired, state.DropsWait = map[string]bool{}, map[series.Tenant]bool{}
 	// Both sides must agree: the configured rules may be a mistake, and the accepted ones may be about to be withdrawn.
 	for t, configured := range c.tuned.configured.Downsampling {
-		state.DropsWait[t] = c.tuned.RetentionDelay > 0 && configured.Rules.String() != c.accepted.of(t).Rules.String()
+		isPending := c.tuned.RetentionDelay > 0 && configured.Rules.String() != c.accepted.of(t).Rules.String()
+		state.DropsWait[t] = isPending || c.held[t]
 	}
 	state.Protected, state.SpareDiskBytes, state.Measure = c.accepted.Protected.covers, &c.spareBytes, c.measure
 	state.GarbageBytes = c.garbageBytes
@@ -81,13 +91,13 @@ func (c Constraints) filesToMeasure() map[string]bool {
 }
 
 // rulesInForce returns the configured downsampling rules that may make aggregates. Under a size limit, those are the accepted ones,
-// because undoing a rule does not restore the history that its aggregates have displaced.
-func (t *tunable) rulesInForce(accepted *allSettings) []plan.Rule {
-	if t.RetentionDelay == 0 {
-		return t.Rules
-	}
-	return slices.DeleteFunc(slices.Clone(t.Rules), func(r plan.Rule) bool {
-		limited := t.configured.limits(r.Tenant) || accepted.limits(r.Tenant)
-		return limited && !accepted.of(r.Tenant).Rules.contains(r)
+// and none while the clock may be wrong, because nothing restores the history that their aggregates have displaced.
+func (c Constraints) rulesInForce() []plan.Rule {
+	return slices.DeleteFunc(slices.Clone(c.tuned.Rules), func(r plan.Rule) bool {
+		if !c.tuned.configured.limits(r.Tenant) && !c.accepted.limits(r.Tenant) {
+			return false
+		}
+		isPending := c.tuned.RetentionDelay > 0 && !c.accepted.of(r.Tenant).Rules.contains(r)
+		return isPending || c.held[r.Tenant]
 	})
 }

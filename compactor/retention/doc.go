@@ -3,6 +3,7 @@
 // A Manager does one run at a time. A run compares the configured settings with the accepted ones (review.go), and then
 // commits tombstones and removes whole files (expire.go and sizelimit.go). It reads no object. New settings wait before they
 // touch files, so that a mistake can be undone: change.go has the states, and sizelimit.go the thresholds of a size limit.
+// A clock that has jumped ahead waits too: see clock.go.
 //
 // Package compactor starts the runs, and reads Manager.Constraints before each plan. A run needs two things from compaction,
 // Options.FreesSpace and Options.WakeCompaction, and neither calls the Manager.

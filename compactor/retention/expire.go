@@ -24,6 +24,10 @@ type retentionRun struct {
 	log      *slog.Logger
 	now      time.Time
 	approval Approval
+	leads    bool
+
+	clock          clockRecord
+	clockConfirmed bool // By this run's approval.
 
 	previous *acceptedRecord
 	state    retentionState // As in the catalog.
@@ -52,6 +56,9 @@ func (m *Manager) Run(ctx context.Context, now time.Time, early bool, by Approva
 	if err != nil {
 		return false, err
 	}
+	if err := r.checkClock(ctx); err != nil {
+		return false, fmt.Errorf("apply retention: %w", err)
+	}
 	if err := r.review(ctx); err != nil {
 		return false, fmt.Errorf("apply retention: %w", err)
 	}
@@ -79,7 +86,7 @@ func (m *Manager) startRun(ctx context.Context, now time.Time, by Approval, lead
 		m.runWanted.Store(false) // Before the settings and the files are read.
 	}
 	r := &retentionRun{
-		tunable: m.tuned(), manager: m, catalog: m.opts.Catalog, log: m.opts.Log, now: now, approval: by,
+		tunable: m.tuned(), manager: m, catalog: m.opts.Catalog, log: m.opts.Log, now: now, approval: by, leads: leads,
 		accepted: map[series.Tenant]settings{}, pending: map[series.Tenant]change{},
 	}
 	r.approval.all = r.RetentionConfirmed
@@ -122,7 +129,7 @@ func (r *retentionRun) apply(ctx context.Context) error {
 // applyScope applies the pending change of a scope if it is due, and expires a tenant's samples by age.
 func (r *retentionRun) applyScope(ctx context.Context, scope series.Tenant) error {
 	c, isPending := r.pending[scope]
-	if isPending && c.applies(r.now, r.approval) {
+	if isPending && r.isDue(scope, c) {
 		if err := r.expireByAge(ctx, scope, c.To.Periods, r.guardFor(scope, c)); err != nil {
 			return err
 		}
@@ -144,11 +151,6 @@ func (r *retentionRun) applyScope(ctx context.Context, scope series.Tenant) erro
 	return r.expireByAge(ctx, scope, r.accepted[scope].Periods, r.clockGuard())
 }
 
-// clockGuard blocks a run in which much expires at once although the periods are unchanged.
-func (r *retentionRun) clockGuard() plan.Guard {
-	return plan.Guard{Share: r.MaxExpireShare, Files: r.MinFiles}
-}
-
 // guardFor returns the guard for the run that applies a change. New periods have waited or been confirmed, so they may expire any
 // share, unless the old ones show that the clock has jumped. After a pause, those have a backlog and show nothing.
 func (r *retentionRun) guardFor(t series.Tenant, c change) plan.Guard {
@@ -168,8 +170,14 @@ func (r *retentionRun) expireByAge(ctx context.Context, t series.Tenant, list pe
 	}
 	policy := list.policy(r.configured.of(t).Rules)
 	var blocked error
+	// Longer periods move their cutoffs back even while the clock waits, or compaction would remove what they now retain.
+	waits := r.clockWaits() && list.String() == r.previous.of(t).Periods.String()
 	err := r.manager.applyExpiry(ctx, t, list.String(), func(s *manifest.Snapshot) plan.Expiry {
-		e := policy.Expiry(s, t, r.now, guard)
+		if waits {
+			blocked = policy.Expiry(s, t, r.now, guard).Refused
+			return plan.Expiry{}
+		}
+		e := policy.Expiry(s, t, r.trustedTime(), guard)
 		blocked = e.Refused
 		return e
 	})

@@ -20,6 +20,9 @@ type Manager struct {
 	pauseWarning  rate.Sometimes // See MayBackfill.
 	comparedLimit atomic.Int64   // See warnIfDiskIsSmaller.
 
+	clock        clockView
+	clockWarning rate.Sometimes
+
 	requests  chan struct{}                  // See Requests. It has a buffer of one.
 	runWanted atomic.Bool                    // No run has started since the last RequestRun.
 	expiring  sync.Mutex                     // Held throughout a retention run. Guards flushErr and lastState.
@@ -32,6 +35,7 @@ type Manager struct {
 // New returns a Manager. It starts nothing.
 func New(o Options) *Manager {
 	m := &Manager{opts: o, metrics: newMetrics(o.Registerer), requests: make(chan struct{}, 1), pauseWarning: rate.Sometimes{Interval: time.Minute}}
+	m.clockWarning.Interval = 10 * time.Minute
 	m.current.Store(newTunable(o))
 	m.registerRetentionMetrics()
 	return m

@@ -65,6 +65,8 @@ type ChangeRecord struct {
 	Share     float64    `json:"share"`
 	AppliesAt *time.Time `json:"applies_at"` // nil while it is held.
 	Confirm   string     `json:"confirm"`    // The command that applies it now.
+	// Clock means that no setting has changed, but the node's clock has jumped ahead.
+	Clock bool `json:"clock,omitempty"`
 }
 
 // HistoryRecord says how far back a tenant's files reach.
@@ -87,6 +89,9 @@ func (m *Manager) Status(snapshot *manifest.Snapshot) Status {
 	s := Status{SizeLimits: m.sizes.load()}
 	state, _ := retentionStateOf(snapshot) // Retention runs report the error.
 	s.Retention, s.History, s.Pending = []RetentionRecord{}, []HistoryRecord{}, []ChangeRecord{}
+	if clock, now := m.clock.load(), m.now(); clock.isAhead(now) {
+		s.Pending = append(s.Pending, clock.changeRecord(now))
+	}
 	for _, scope := range slices.Sorted(maps.Keys(state.Changes)) {
 		s.Pending = append(s.Pending, changeRecordOf(scope, state.Changes[scope]))
 	}
@@ -131,6 +136,9 @@ func (m *Manager) Skipped() (all []string) {
 		if l.WaitUntil != 0 {
 			all = append(all, fmt.Sprintf("the size limit of %s, which waits for a day after an upgrade or restore, or for downsampling", scopeName(scope)))
 		}
+	}
+	if m.clockHoldsWork(m.opts.Catalog.Snapshot(), m.lastState, m.now()) {
+		all = append(all, "expiry by age and the dropping of samples, which wait for a day because the clock is over a week ahead of the last run")
 	}
 	slices.Sort(all)
 	return all
@@ -199,6 +207,8 @@ var (
 		"Number of retention changes that have not been applied to the files, by state: waiting or held.", []string{"state"}, nil)
 	descHiding = prometheus.NewDesc("herringbone_compactor_retention_changes_hiding_data",
 		"Number of waiting retention changes whose shorter periods or lower size limits reach stored data. Queries omit that data, and it is deleted when the change applies.", nil, nil)
+	descClock = prometheus.NewDesc("herringbone_compactor_waiting_for_clock",
+		"Whether this node's clock is over a week ahead of the time recorded in the catalog, and expiry by age, the dropping of samples or a pending change waits because of that (1), or not (0).", nil, nil)
 )
 
 // retentionCollector exports the state of retention as of each scrape.
@@ -206,7 +216,7 @@ type retentionCollector struct{ manager *Manager }
 
 // Describe implements prometheus.Collector.
 func (retentionCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{descOldest, descPeriod, descSizeCutoff, descPending, descHiding} {
+	for _, desc := range []*prometheus.Desc{descOldest, descPeriod, descSizeCutoff, descPending, descHiding, descClock} {
 		ch <- desc
 	}
 }
@@ -250,6 +260,11 @@ func (r retentionCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	ch <- prometheus.MustNewConstMetric(descHiding, prometheus.GaugeValue, float64(len(hiding)))
+	var waiting float64
+	if r.manager.clockHoldsWork(s, state, r.manager.now()) {
+		waiting = 1
+	}
+	ch <- prometheus.MustNewConstMetric(descClock, prometheus.GaugeValue, waiting)
 }
 
 // hidesData reports whether the catalog lists a file in which a waiting change may hide rows. Unlike retentionState.Hidden, it

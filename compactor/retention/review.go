@@ -66,7 +66,7 @@ func (r *retentionRun) holdGrownChanges(ctx context.Context) {
 	var due []series.Tenant
 	for scope, c := range r.pending {
 		_, classifiedEarlier := r.knownChange(scope)
-		isDue := c.applies(r.now, r.approval) || r.limitIsUrgent(c)
+		isDue := r.isDue(scope, c) || r.limitIsUrgent(c)
 		if classifiedEarlier && isDue && c.mayOutgrow(r.MaxExpireShare) && !r.approval.confirms(c) {
 			due = append(due, scope)
 		}
@@ -175,9 +175,13 @@ var ErrUnknownChange = errors.New("no pending retention change has this ID")
 
 // checkApproval ends the protection that a confirmation names, and rejects one that names nothing.
 // It also keeps all changes waiting while one is held, because
-// they may be parts of the same mistake.
+// they may be parts of the same mistake. While the clock waits, only its own ID has an effect.
 func (r *retentionRun) checkApproval() error {
-	named := r.protected.confirm(r.approval.ID)
+	expectsWork := r.approval.ID != "" || r.approval.EndWaits && (len(r.pending) > 0 || r.holdsData(WholeStore))
+	if r.clockWaits() && expectsWork {
+		return series.Errorf(plan.ErrRefused, "nothing was applied: %s", r.clock.describe(r.now))
+	}
+	named := r.clockConfirmed || r.protected.confirm(r.approval.ID)
 	for _, c := range r.pending {
 		named = named || c.ID == r.approval.ID
 		if c.State == stateHeld {
@@ -223,7 +227,7 @@ func (r *retentionRun) hidden() (all []manifest.WaitingCutoff) {
 			continue
 		}
 		if c.From.Periods.String() != c.To.Periods.String() {
-			for _, h := range c.To.Periods.policy(c.To.Rules).Horizons(scope, r.now) {
+			for _, h := range c.To.Periods.policy(c.To.Rules).Horizons(scope, r.trustedTime()) {
 				if h.MayHide(s, scope) {
 					all = append(all, h.Waiting(scope))
 				}

@@ -79,7 +79,8 @@ func (r *retentionRun) updateLimits() {
 			l.Cutoff = noCutoff
 		}
 		acceptedEarlier := !known && r.previous.Sizes[scope] > 0 && bytes >= r.previous.Sizes[scope]
-		if acceptedEarlier {
+		began := l.WaitUntil - upgradeGrace.Milliseconds()
+		if acceptedEarlier || rewound(began, r.now) != began {
 			l.WaitUntil = r.now.Add(upgradeGrace).UnixMilli()
 		}
 		if l.WaitUntil != 0 && r.firstCutoffIsDue(scope, l, bytes) {
@@ -97,7 +98,7 @@ func (r *retentionRun) updateLimits() {
 
 // firstCutoffIsDue reports whether the wait of limitState.WaitUntil ends. bytes is the limit that is accepted now.
 func (r *retentionRun) firstCutoffIsDue(scope series.Tenant, l limitState, bytes int64) bool {
-	waitIsOver := r.now.UnixMilli() >= l.WaitUntil
+	waitIsOver := r.now.UnixMilli() >= l.WaitUntil && r.mayEndWait(scope)
 	approved := r.approval.all || bytes < l.Bytes // A lower limit has had its own wait.
 	fits := r.dataOf(scope).extents.retained() <= percentOf(bytes, retainedPercent)
 	return waitIsOver || approved || fits || r.manager.diskIsNearlyFull(bytes)
@@ -164,15 +165,19 @@ func (r *retentionRun) expireUpTo(ctx context.Context, t series.Tenant, cutoff i
 	return r.manager.applyExpiry(ctx, t, setting, func(s *manifest.Snapshot) plan.Expiry { return r.policy.SizeExpiry(s, t, cutoff, r.now) })
 }
 
-// spaceIsDue reports whether a job is due that frees space in a scope, on any node, or a pending change holds one up. It reads no object.
+// spaceIsDue reports whether a job is due that frees space in a scope, on any node, or a pending change or the clock holds one up.
+// It reads no object.
 func (r *retentionRun) spaceIsDue(ctx context.Context, scope series.Tenant) (bool, error) {
 	for t, c := range r.pending {
 		if (scope == WholeStore || scope == t) && (c.pausesExpiry() || c.pausesDrops()) {
 			return true, nil
 		}
 	}
+	if r.holdsData(scope) {
+		return true, nil
+	}
 	s := r.catalog.Snapshot()
-	constraints, err := r.manager.Constraints(ctx, s)
+	constraints, err := r.manager.Constraints(ctx, s, r.now)
 	if err != nil {
 		return false, err
 	}

@@ -18,7 +18,7 @@ func (m *Manager) MaySplit(ctx context.Context, f *manifest.File, outputBytes in
 	if err := m.opts.Catalog.Refresh(ctx); err != nil {
 		return false, err
 	}
-	c, err := m.Constraints(ctx, m.opts.Catalog.Snapshot())
+	c, err := m.Constraints(ctx, m.opts.Catalog.Snapshot(), m.now())
 	if err != nil {
 		return false, err
 	}

@@ -20,6 +20,7 @@ const (
 	RetentionDefaultsProperty  = "retention-defaults"
 	RetentionAppliedProperty   = "retention-applied"
 	RetentionConfirmedProperty = "retention-confirmed"
+	RetentionClockProperty     = "retention-clock"
 	LossesProperty             = "losses"
 	WALInUseProperties         = "losses/in-use/" // Followed by the name of a WAL.
 	BackupProperties           = "backup/"
@@ -66,6 +67,8 @@ var propertyKinds = []rowKind{
 	{BackupProperties, mixedValues, db.NotLogged},
 	// The scrubber's progress changes often, and only saves work.
 	{ScrubProperties, jsonValue, db.NotLogged},
+	// The recorded time changes every hour, even in an idle store. An outdated one only delays expiry by a day.
+	{RetentionClockProperty, jsonValue, db.NotLogged},
 	runningDeleteProperty.kind(db.NotLogged),
 	{logPrefix, mixedValues, db.NotLogged},
 }

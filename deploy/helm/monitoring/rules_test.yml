@@ -436,6 +436,21 @@ tests:
               runbook: docs/runbook.md#herringboneretentionchangehidesdata
       - { alertname: HerringboneRetentionChangeHidesData, eval_time: 90m }
 
+  - name: HerringboneClockJumped
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_compactor_waiting_for_clock{job="herringbone",instance="a:9201"}', values: '0x9 1x19 0x20' }
+    alert_rule_test:
+      - { alertname: HerringboneClockJumped, eval_time: 14m }
+      - alertname: HerringboneClockJumped
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "The clock of a:9201 is over a week ahead of the last recorded time. Correct it before it deletes data, or confirm it."
+              runbook: docs/runbook.md#herringboneclockjumped
+      - { alertname: HerringboneClockJumped, eval_time: 40m }
+
   # The tenants have 10 days of history. Only "cut" has both a size cutoff and a period of more than 20 days.
   - name: HerringboneHistoryCutBySizeLimit
     interval: 1m

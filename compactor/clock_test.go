@@ -1,0 +1,209 @@
+package compactor
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
+	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+const clockMetric = "herringbone_compactor_waiting_for_clock"
+
+func keepAMonth(o *Options) { o.DefaultKeep = 30 * plan.WholeDay }
+
+// newJumpedNode returns a store of five files, which is too small for the guard, after its clock has jumped by a year.
+func newJumpedNode(t *testing.T, change func(*Options)) *testNode {
+	t.Parallel()
+	y := newTestNode(t, change)
+	y.expireAfter(0, 0)
+	y.addDays("default", 5)
+	y.expireAfter(365*plan.WholeDay, 5)
+	return y
+}
+
+func (y *testNode) expireAfter(d time.Duration, wantFiles int) {
+	y.t.Helper()
+	y.now = y.now.Add(d)
+	y.must(y.Expire(y.t.Context(), y.now))
+	if got := len(y.live()); got != wantFiles {
+		y.t.Fatalf("at %v, %d files are left, want %d", y.now, got, wantFiles)
+	}
+}
+
+func TestClockJumpWaitsForADay(t *testing.T) {
+	y := newJumpedNode(t, keepAMonth)
+	y.expireAfter(365*plan.WholeDay, 5) // A second jump starts the wait again.
+	deadline := y.now.Add(24 * time.Hour)
+	y.rebuild(keepAMonth)
+	y.expireAfter(23*time.Hour, 5)
+	if err := y.RunOnce(t.Context(), OnceOptions{Expire: true, EndWaits: true}); !errors.Is(err, plan.ErrRefused) {
+		t.Errorf("ending all waits returned %v", err)
+	}
+	if p := y.Status().Pending; len(p) != 1 || !p[0].AppliesAt.Equal(deadline) || y.metric(clockMetric) != 1 {
+		t.Errorf("the status has %+v, and the metric is %v", p, y.metric(clockMetric))
+	}
+	if hidden := y.catalog.Snapshot().Tombstones("default"); len(hidden) > 0 {
+		t.Errorf("samples are hidden: %+v", *hidden[0])
+	}
+	y.expireAfter(time.Hour, 0)
+}
+
+func TestClockWaitEndsEarly(t *testing.T) {
+	t.Run("confirmed", func(t *testing.T) {
+		y := newJumpedNode(t, keepAMonth)
+		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Confirm: y.Status().Pending[0].ID}))
+		y.expireAfter(0, 0)
+	})
+	t.Run("corrected", func(t *testing.T) {
+		y := newJumpedNode(t, keepAMonth)
+		y.expireAfter(-365*plan.WholeDay, 5)
+		if p := y.Status().Pending; len(p) > 0 || y.metric(clockMetric) != 0 {
+			t.Errorf("the status has %+v, and the metric is %v", p, y.metric(clockMetric))
+		}
+		y.expireAfter(367*plan.WholeDay, 5) // The first wait does not count.
+	})
+}
+
+func TestRecordedTimeFollowsTheClockBack(t *testing.T) {
+	y := newJumpedNode(t, nil)
+	if y.metric(clockMetric) != 0 {
+		t.Error("the alert fires without any work to hold")
+	}
+	y.expireAfter(plan.WholeDay, 5)
+	y.rebuild(keepAMonth)
+	y.expireAfter(-365*plan.WholeDay, 5)
+	y.expireAfter(100*plan.WholeDay, 5)
+}
+
+func TestPendingChangeOutlastsAClockJump(t *testing.T) {
+	y := newJumpedNode(t, nil)
+	y.rebuild(func(o *Options) { o.DefaultKeep, o.RetentionDelay, o.MaxExpireShare = time.Hour, time.Hour, 1 })
+	y.expireAfter(0, 5)
+	y.expireAfter(2*time.Hour, 5)
+	if err := y.RunOnce(t.Context(), OnceOptions{Expire: true, Confirm: y.Status().Pending[1].ID}); !errors.Is(err, plan.ErrRefused) {
+		t.Errorf("confirming the change returned %v", err)
+	}
+	y.expireAfter(-365*plan.WholeDay, 5)
+	y.expireAfter(time.Hour, 0)
+}
+
+func TestSizeLimitAllowsMoreWhileTheClockWaits(t *testing.T) {
+	y := newJumpedNode(t, func(o *Options) {
+		keepAMonth(o)
+		o.SizeLimits = map[series.Tenant]int64{retention.WholeStore: 1000}
+	})
+	y.addDays("default", 5)
+	y.expireAfter(time.Hour, 9)
+}
+
+// clockWrites counts the writes of the recorded time, and can fail them.
+type clockWrites struct {
+	Catalog
+	count int
+	err   error
+}
+
+func (c *clockWrites) UpdateBucketProperty(ctx context.Context, name string, change func(string) string) (string, error) {
+	if name == catalog.RetentionClockProperty {
+		c.count++
+		if c.err != nil {
+			return "", c.err
+		}
+	}
+	return c.Catalog.UpdateBucketProperty(ctx, name, change)
+}
+
+func TestTimeIsRecordedHourlyAndAFailureStopsNothing(t *testing.T) {
+	t.Parallel()
+	var writes clockWrites
+	y := newTestNode(t, func(o *Options) {
+		o.DefaultKeep = 10 * plan.WholeDay
+		writes.Catalog, o.Catalog = o.Catalog, &writes
+	})
+	y.add(y.on(1, 1), y.on(50, 50))
+	for range 12 {
+		y.expireAfter(10*time.Minute, 1) // A missing record starts no wait.
+	}
+	if writes.count != 2 {
+		t.Errorf("%d writes in two hours", writes.count)
+	}
+	writes.err = errTest
+	y.expireAfter(6*plan.WholeDay, 1)
+	y.expireAfter(6*plan.WholeDay, 0)
+}
+
+// plansDrops reports whether a node would drop samples now.
+func (y *testNode) plansDrops(c *Compactor) (drops bool) {
+	c.plan = func(s plan.State) []plan.Job {
+		drops = !s.DropsWait["default"]
+		return nil
+	}
+	_, err := c.Planned(y.t.Context())
+	y.must(err)
+	return drops
+}
+
+func TestFollowerChecksItsOwnClock(t *testing.T) {
+	t.Parallel()
+	y := newTestNode(t, nil)
+	rules := []plan.Rule{dropRule(time.Hour, nil)}
+	y.rebuild(func(o *Options) {
+		o.Rules, o.Leads, o.Now = rules, func() bool { return false }, func() time.Time { return y.now.AddDate(1, 0, 0) }
+	})
+	follower := y.Compactor
+	y.rebuild(func(o *Options) { o.Rules = rules })
+	for range 4 {
+		y.expireAfter(13*time.Hour, 0)
+		if y.plansDrops(follower) || !y.plansDrops(y.Compactor) {
+			t.Fatal("only the leader should drop samples")
+		}
+	}
+	y.now = y.now.Add(25 * time.Hour)
+	if !y.plansDrops(follower) {
+		t.Error("the follower still waits, although no node records its time")
+	}
+}
+
+func TestGuardHoldsDropsAndWaits(t *testing.T) {
+	t.Parallel()
+	y := newTestNode(t, func(o *Options) {
+		keepAMonth(o)
+		o.Rules, o.RetentionDelay = []plan.Rule{dropRule(time.Hour, nil)}, time.Hour
+	})
+	y.expireAfter(0, 0)
+	y.addDays("default", 20)
+	o := y.opts
+	o.SizeLimits = map[series.Tenant]int64{retention.WholeStore: 2000}
+	y.must(y.Tune(o))
+	y.expireAfter(0, 20)
+	for _, days := range []int{365, 1, 1} {
+		y.now = y.now.AddDate(0, 0, days)
+		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) || y.plansDrops(y.Compactor) || len(y.live()) != 20 {
+			t.Fatalf("at %v, samples are dropped or %d files are left; error %v", y.now, len(y.live()), err)
+		}
+	}
+}
+
+func TestClockJumpDropsNothing(t *testing.T) {
+	m := newOldMonth(t, threeResolutions()...)
+	m.now = time.UnixMilli(m.first).AddDate(0, 0, 45)
+	m.writeHour("m", series.UnitDay, 0)
+	m.writeHour("m", series.UnitDay, 40*24)
+	m.compact(59)
+	m.now = m.now.AddDate(10, 0, 0)
+	m.setRules(threeResolutions()...)
+	m.must(m.Settle(t.Context())) // Before the first retention run.
+	m.compact(59)
+	m.wantHours("m", 5*time.Minute, 1)
+	m.now = m.now.Add(plan.WholeDay)
+	m.compact(0)
+	if fine := m.rig.Live(manifest.Aggregates(300_000)); len(fine) > 0 {
+		t.Errorf("%d files of finer aggregates are left", len(fine))
+	}
+}
