@@ -207,3 +207,28 @@ func TestClockJumpDropsNothing(t *testing.T) {
 		t.Errorf("%d files of finer aggregates are left", len(fine))
 	}
 }
+
+func TestCompactionAndCollectionResumeAfterACorrection(t *testing.T) {
+	m := newOldMonth(t, dropRule(time.Hour, nil))
+	m.compact(0)
+	right := m.now
+	m.now = m.now.AddDate(10, 0, 0)
+	m.writeHour("a", series.UnitDay, 0)
+	m.writeHour("b", series.UnitDay, 0)
+	input := m.rig.Live(manifest.Samples)[0]
+	m.now = m.now.Add(2 * time.Hour)
+	m.maintain(1)
+	m.must(m.catalog.AdoptIcebergObjects(t.Context(), []string{"retired"}))
+
+	m.now = right
+	m.maintain(1)
+	if m.catalog.Snapshot().Has(input) || !m.has(input.Name) {
+		t.Fatal("the input was not merged, or had no grace period")
+	}
+	m.compact(0)
+	m.maintain(2)
+	files, objects, err := m.catalog.Postdated(t.Context(), 10)
+	if err != nil || len(files)+len(objects) > 0 || m.has(input.Name) {
+		t.Errorf("%d files and the Iceberg objects %v were not collected; error %v", len(files), objects, err)
+	}
+}

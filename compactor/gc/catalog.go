@@ -23,6 +23,7 @@ type Catalog interface {
 // RemovedFileCatalog lists the files that await deletion and why they were removed, and purges them once their objects are gone.
 type RemovedFileCatalog interface {
 	Collectable(ctx context.Context, t, held time.Time, limit int) ([]catalog.DeletedFile, error)
+	Postdated(ctx context.Context, limit int) (files []catalog.DeletedFile, icebergObjects []string, err error)
 	RemovedBy(ctx context.Context, prefix string, files []catalog.DeletedFile) (map[int64]bool, error)
 	Receipt(ctx context.Context, id string) (manifest.Tombstone, error)
 	Totals(ctx context.Context) (catalog.Totals, error)

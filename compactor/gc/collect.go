@@ -70,6 +70,8 @@ type Collector struct {
 	refused func(step string) // Counts a refusal.
 	metrics *collectMetrics
 
+	postdated sightings
+
 	lastErasure func(series.Tenant) string // See Options.LastErasure.
 }
 
@@ -143,20 +145,25 @@ func (c *Collector) Collect(ctx context.Context, now time.Time) error {
 	if err := c.catalog.Refresh(ctx); err != nil {
 		return fmt.Errorf("garbage collection: %w", err)
 	}
+	files, objects, err := c.duePostdated(ctx, now)
+	if err != nil {
+		return fmt.Errorf("garbage collection: %w", err)
+	}
 	held := now.Add(-c.objects.IcebergHold)
-	err := c.collectFiles(ctx, now.Add(-c.objects.Grace), held)
-	if failed := c.collectIceberg(ctx, held); failed != nil {
+	err = c.collectFiles(ctx, now.Add(-c.objects.Grace), held, files)
+	if failed := c.collectIceberg(ctx, held, objects); failed != nil {
 		return errors.Join(err, fmt.Errorf("garbage collection of Iceberg snapshots: %w", failed))
 	}
 	return err
 }
 
-// collectFiles deletes the files that catalog.Collectable returns.
-func (c *Collector) collectFiles(ctx context.Context, before, held time.Time) error {
+// collectFiles deletes the files that catalog.Collectable returns, and some postdated ones.
+func (c *Collector) collectFiles(ctx context.Context, before, held time.Time, postdated []catalog.DeletedFile) error {
 	due, err := c.catalog.Collectable(ctx, before, held, collectMost)
 	if err != nil {
 		return fmt.Errorf("garbage collection: %w", err)
 	}
+	due = append(due, postdated[:min(len(postdated), collectMost-len(due))]...)
 	more := len(due) == collectMost
 	due, refused := c.check(ctx, due)
 	if len(due) == 0 {
@@ -177,7 +184,7 @@ func (c *Collector) collectFiles(ctx context.Context, before, held time.Time) er
 		due = due[n:]
 	}
 	if more && refused == nil {
-		return c.collectFiles(ctx, before, held)
+		return c.collectFiles(ctx, before, held, nil)
 	}
 	return refused
 }

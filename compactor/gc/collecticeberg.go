@@ -11,8 +11,9 @@ import (
 
 // collectIceberg deletes the metadata, manifests and delete files of Iceberg snapshots that were replaced before a time.
 // They are derived data, so CollectorOptions.MaxShare does not apply.
-func (c *Collector) collectIceberg(ctx context.Context, before time.Time) error {
+func (c *Collector) collectIceberg(ctx context.Context, before time.Time, postdated []string) error {
 	names, err := c.catalog.RetiredIcebergObjects(ctx, before, collectMost)
+	names = append(names, postdated...)
 	if err != nil || len(names) == 0 {
 		return err
 	}

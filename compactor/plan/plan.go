@@ -311,13 +311,17 @@ func (p *planner) keep(t series.Tenant) time.Duration {
 	return p.Keep(t)
 }
 
-// aged reports whether something of a time is at least this old.
+// maxClockSkew is how far the clocks of two nodes may differ before one of them counts as wrong.
+const maxClockSkew = time.Hour
+
+// aged reports whether something of a time is at least this old. What a wrong clock has dated in the future has any age, or it
+// would not be compacted until that date.
 func (p *planner) aged(created int64, age time.Duration) bool {
-	return created <= p.Now-age.Milliseconds()
+	return created <= p.Now-age.Milliseconds() || created > p.Now+maxClockSkew.Milliseconds()
 }
 
 // closed reports whether a unit is over, late samples included.
-func (p *planner) closed(u Unit) bool { return p.aged(u.End(), p.Levels.Lateness) }
+func (p *planner) closed(u Unit) bool { return u.End() <= p.Now-p.Levels.Lateness.Milliseconds() }
 
 func inputs(files []*manifest.File, remove bool) []Input {
 	list := make([]Input, len(files))
