@@ -232,3 +232,13 @@ func TestCompactionAndCollectionResumeAfterACorrection(t *testing.T) {
 		t.Errorf("%d files and the Iceberg objects %v were not collected; error %v", len(files), objects, err)
 	}
 }
+
+// runUntil advances the clock with enough retention runs that it does not count as a jump.
+func (y *testNode) runUntil(end time.Time) {
+	y.t.Helper()
+	for end.Sub(y.now) > 3*plan.WholeDay {
+		y.now = y.now.AddDate(0, 0, 3)
+		y.must(y.Expire(y.t.Context(), y.now))
+	}
+	y.now = end
+}

@@ -38,10 +38,50 @@ type yearsWorld struct {
 	visible map[string]map[int64]float64 // By series.
 	ignored map[string]map[int64]bool    // Samples that arrived inside an aggregate.
 	backlog map[string][]series.TimeRange
+	policy  map[string]detail
+}
+
+// detail is what the rules promise for one series, as ages in days.
+type detail struct {
+	raw  int64 // Until then it keeps its raw samples.
+	fine int64 // Until then PromQL has at least 5-minute aggregates.
+	// fineTable is the range of ages that its 5m table has. All hourly tables start at day 180.
+	fineTable [2]int64
+}
+
+// These two series have rules of their own, and fewer samples.
+const (
+	exemptSeries  = "m i=3"
+	delayedSeries = "m i=4"
+)
+
+// configure adds an exemption and longer delays to threeResolutions, and states what that means for each series.
+func (w *yearsWorld) configure() {
+	const forever = 10_000
+	exempt, delayed := compacttest.Selector(w.t, "i", "3"), compacttest.Selector(w.t, "i", "4")
+	exemptFrom, rawDays, fineDays := 30+w.r.Int64N(60), 70+w.r.Int64N(80), 250+w.r.Int64N(200)
+	w.rules = append(threeResolutions(),
+		plan.Rule{Tenant: "default", Matchers: exempt, Resolution: 300_000, After: exemptFrom * series.DayMillis, KeepSamples: true},
+		plan.Rule{Tenant: "default", Matchers: delayed, Resolution: 300_000, After: rawDays * series.DayMillis},
+		plan.Rule{Tenant: "default", Matchers: delayed, Resolution: hourMillis, After: fineDays * series.DayMillis})
+	w.rules[1].KeepSamplesOf = []plan.Selector{exempt}
+	if w.r.IntN(2) == 0 {
+		w.rules[0].Matchers = compacttest.Selector(w.t, "i", "0|1|2")
+	} else {
+		exemptFrom = 30
+	}
+	w.policy = map[string]detail{
+		exemptSeries:  {raw: forever, fine: forever, fineTable: [2]int64{exemptFrom, 180}},
+		delayedSeries: {raw: rawDays, fine: fineDays, fineTable: [2]int64{rawDays, fineDays}},
+	}
+	for _, name := range w.names[:3] {
+		w.policy[name] = detail{raw: 30, fine: 180, fineTable: [2]int64{30, 180}}
+	}
+	w.start()
 }
 
 // One source writes for three years. The others arrive as imports, in any order and in pieces that end within intervals. Their raw
-// samples are about twice the size limit, and the downsampled data fits.
+// samples exceed the size limit, and the downsampled data fits.
 func TestThreeYearsModel(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
@@ -55,15 +95,16 @@ func TestThreeYearsModel(t *testing.T) {
 			}
 			for month := range 36 {
 				if month == rulesFrom {
-					w.rules = threeResolutions()
-					w.start()
+					w.configure()
 				}
 				w.liveForAMonth()
-				if source := w.names[1+w.r.IntN(2)]; w.r.IntN(10) == 0 {
+				if source := oneOf(w.r, w.names[1:]...); w.r.IntN(5) == 0 {
 					w.importBacklog(source, w.r.IntN(len(w.backlog[source])+1))
 				}
 				w.disturb()
 				if month%6 == 5 {
+					w.jumpAndReturn()
+					w.checkNothingDroppedEarly()
 					w.checkQueries()
 				}
 			}
@@ -75,7 +116,9 @@ func TestThreeYearsModel(t *testing.T) {
 				w.step(25 * time.Hour)
 			}
 			w.checkQueries()
+			w.checkNothingDroppedEarly()
 			w.checkFiles()
+			w.checkTables()
 		})
 	}
 }
@@ -86,7 +129,7 @@ func newYearsWorld(t *testing.T) *yearsWorld {
 	y.now = y.now.Add(time.Duration(r.IntN(4*366*24)) * time.Hour)
 	t.Logf("the history starts at %v", y.now)
 	w := &yearsWorld{
-		downsamplingWorld: &downsamplingWorld{testNode: y, r: r, names: []string{"m i=0", "m i=1", "m i=2"}, limit: 800 << 10, scope: "default"},
+		downsamplingWorld: &downsamplingWorld{testNode: y, r: r, names: []string{"m i=0", "m i=1", "m i=2", exemptSeries, delayedSeries}, limit: 1200 << 10, scope: "default"},
 		store:             y.openStore(), begin: y.now.UnixMilli(),
 		visible: map[string]map[int64]float64{}, ignored: map[string]map[int64]bool{}, backlog: map[string][]series.TimeRange{},
 	}
@@ -101,7 +144,11 @@ func newYearsWorld(t *testing.T) *yearsWorld {
 // liveForAMonth gives each source six hours of samples around a midnight, which often ends a week or the month.
 func (w *yearsWorld) liveForAMonth() {
 	month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli()))
-	w.now = time.UnixMilli(month.End()).Add(time.Duration(4+w.r.IntN(200)) * time.Hour).UTC()
+	next := time.UnixMilli(month.End()).Add(time.Duration(4+w.r.IntN(200)) * time.Hour).UTC()
+	if w.r.IntN(6) == 0 { // The node was off, and waits for a day.
+		w.step(next.Sub(w.now) - plan.WholeDay)
+	}
+	w.runUntil(next)
 	for _, name := range w.names {
 		midnight := (month.Day + oneOf(w.r, 7, int64(month.Days), 1+w.r.Int64N(27))) * series.DayMillis
 		from, to := midnight-3*hourMillis, midnight+3*hourMillis
@@ -114,6 +161,17 @@ func (w *yearsWorld) liveForAMonth() {
 	}
 	w.step(0)
 	w.step(2 * time.Hour)
+}
+
+// jumpAndReturn runs the node for less than a day with a wrong clock.
+func (w *yearsWorld) jumpAndReturn() {
+	jump := time.Duration(oneOf(w.r, 8, 100, 3650, 3650, -400)) * plan.WholeDay
+	w.now = w.now.Add(jump)
+	w.start()
+	w.must(w.Settle(w.t.Context()))
+	w.step(0)
+	w.step(23 * time.Hour)
+	w.step(-jump)
 }
 
 func (w *yearsWorld) importBacklog(name string, count int) {
@@ -144,11 +202,15 @@ func (w *yearsWorld) importBacklog(name string, count int) {
 	}
 }
 
-// write flushes a sample every 10 seconds. The values are integers, so that sums are exact.
+// write flushes a sample every 10 or 200 seconds. The values are integers, so that sums are exact.
 func (w *yearsWorld) write(name string, minT, maxT int64) {
 	ls, rows := compacttest.ParseLabels(name), w.replacedTimes(name, minT, maxT)
 	var samples series.Samples
-	for at := minT; at <= maxT; at += 10_000 {
+	step := int64(10_000)
+	if name == exemptSeries || name == delayedSeries {
+		step = 200_000
+	}
+	for at := minT; at <= maxT; at += step {
 		value := float64(w.r.Int64N(1 << 42))
 		samples.AppendFloat(at, value, 0)
 		if slices.ContainsFunc(rows, func(row series.TimeRange) bool { return row.MinT <= at && at <= row.MaxT }) {
@@ -271,25 +333,93 @@ func (w *yearsWorld) checkQueries() {
 	}
 }
 
-// checkFiles checks that each month has the resolution for its age. It allows three days for the last steps.
-func (w *yearsWorld) checkFiles() {
-	w.wantDistinctIntervals(false)
+// ageOf returns the days since a time.
+func (w *yearsWorld) ageOf(t int64) int64 { return (w.now.UnixMilli() - t) / series.DayMillis }
+
+// isPast reports whether a month has reached an age. It allows three days for the last steps.
+func (w *yearsWorld) isPast(month plan.Unit, days int64) bool { return w.ageOf(month.End()) > days+3 }
+
+func monthOf(t int64) plan.Unit { return series.UnitOf(series.UnitMonth, series.Day(t)) }
+
+// eachAggregate visits the rows of each series in each file of aggregates.
+func (w *yearsWorld) eachAggregate(visit func(f *manifest.File, name string, rows *aggregate.Buckets)) {
 	for f := range w.catalog.Snapshot().All() {
-		age := (w.now.UnixMilli() - series.UnitOf(series.UnitMonth, f.Day).End()) / series.DayMillis
-		switch {
-		case f.Kind != manifest.Samples && f.Days > 31:
-			w.t.Errorf("%s is longer than a month", f.Name)
-		case f.SamplesDropped && f.MaxT > w.now.AddDate(0, 0, -30).UnixMilli():
-			w.t.Errorf("%s has replaced recent samples", f.Name)
-		case f.Kind == w.rules[0].Kind() && age > 183:
-			w.t.Errorf("%s was not replaced", f.Name)
-		case f.Kind == manifest.Samples && age > 33:
-			for _, s := range w.rig.Samples(f) {
-				ignored := w.ignored["m i="+s.Labels.Get("i")]
-				if slices.ContainsFunc(s.Samples.Times, func(at int64) bool { return !ignored[at] }) {
-					w.t.Errorf("%s has raw samples of %v outside its aggregates", f.Name, s.Labels)
-				}
+		if f.Kind == manifest.Samples {
+			continue
+		}
+		all := w.rig.ReadBuckets(f)
+		for _, name := range w.names {
+			if rows := all[compacttest.ParseLabels(name).String()]; rows != nil {
+				visit(f, name, rows)
 			}
 		}
+	}
+}
+
+func (w *yearsWorld) checkNothingDroppedEarly() {
+	w.eachAggregate(func(f *manifest.File, name string, rows *aggregate.Buckets) {
+		allowed := w.policy[name].raw
+		if f.Kind.Resolution() == hourMillis {
+			allowed = w.policy[name].fine
+		}
+		if _, last := rows.Times(rows.Len() - 1); f.SamplesDropped && w.ageOf(last) < allowed {
+			w.t.Fatalf("%s has replaced data of %s after %d days instead of %d", f.Name, name, w.ageOf(last), allowed)
+		}
+	})
+}
+
+// checkFiles checks that each series has no more detail in a month than its age allows, and that no garbage is left.
+func (w *yearsWorld) checkFiles() {
+	w.wantDistinctIntervals(false)
+	w.eachAggregate(func(f *manifest.File, name string, _ *aggregate.Buckets) {
+		if f.Days > 31 {
+			w.t.Errorf("%s is longer than a month", f.Name)
+		}
+		if f.Kind.Resolution() < hourMillis && w.isPast(monthOf(f.MinT), w.policy[name].fineTable[1]) {
+			w.t.Errorf("%s was not replaced for %s", f.Name, name)
+		}
+	})
+	for _, f := range w.rig.Live(manifest.Samples) {
+		for _, s := range w.rig.Samples(f) {
+			name := "m i=" + s.Labels.Get("i")
+			isOverdue := func(at int64) bool { return !w.ignored[name][at] && w.isPast(monthOf(at), w.policy[name].raw) }
+			if slices.ContainsFunc(s.Samples.Times, isOverdue) {
+				w.t.Errorf("%s has raw samples of %v outside its aggregates", f.Name, s.Labels)
+			}
+		}
+	}
+	if files, _, err := w.catalog.Postdated(w.t.Context(), 1); err != nil || len(files) > 0 {
+		w.t.Errorf("files that were removed during a clock jump are left: %v, error %v", files, err)
+	}
+}
+
+// checkTables compares the downsampled tables, which have the rows of all files of their resolution, with the written samples.
+func (w *yearsWorld) checkTables() {
+	type total struct{ Count, Sum float64 }
+	got, want := map[string]total{}, map[string]total{}
+	add := func(table map[string]total, name string, resolution, at int64, more total) {
+		month, ages := monthOf(at), w.policy[name].fineTable
+		promised := w.isPast(month, 180)
+		if resolution < hourMillis {
+			promised = w.isPast(month, ages[0]) && w.ageOf(month.First()) < ages[1]
+		}
+		if promised {
+			key := fmt.Sprintf("%s %s %s, interval %d", name, manifest.Aggregates(resolution), month, (at-1)/resolution)
+			table[key] = total{table[key].Count + more.Count, table[key].Sum + more.Sum}
+		}
+	}
+	for name, values := range w.visible {
+		for at, value := range values {
+			add(want, name, 300_000, at, total{1, value})
+			add(want, name, hourMillis, at, total{1, value})
+		}
+	}
+	w.eachAggregate(func(f *manifest.File, name string, rows *aggregate.Buckets) {
+		for i := range rows.Len() {
+			add(got, name, f.Kind.Resolution(), rows.FirstTimes[i], total{float64(rows.Counts[i]), rows.Sums[i]})
+		}
+	})
+	if len(want) == 0 || !maps.Equal(want, got) {
+		w.t.Errorf("the downsampled tables differ (-written +stored):\n%.3000s", cmp.Diff(want, got))
 	}
 }
