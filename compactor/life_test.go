@@ -133,7 +133,11 @@ func (l *lifetime) expire() error {
 	l.drop(func(ls labels.Labels, at int64) bool {
 		return at <= policyOf(l.tuned()).Cutoff("default", definition(l.keeps, l.keep, ls), l.now)
 	})
-	return l.Expire(l.rig.T.Context(), l.now)
+	err := l.Expire(l.rig.T.Context(), l.now)
+	if p := l.Status().Pending; err == nil && len(p) > 0 && p[0].Clock { // The last run was over a week ago.
+		return l.RunOnce(l.rig.T.Context(), OnceOptions{Expire: true, Confirm: p[0].ID})
+	}
+	return err
 }
 
 // step does something; what is visible must be what the model says after each.

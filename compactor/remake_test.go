@@ -54,7 +54,7 @@ func TestDeletesWhereSamplesWereDroppedModel(t *testing.T) {
 				to := from + r.Int64N(series.DayMillis)
 				y.rig.AddTombstone(from, to, compacttest.Selector(t, "i", name)...)
 				y.must(y.CleanTombstones(t.Context()))
-				y.now = y.now.AddDate(0, 0, r.IntN(20))
+				y.runUntil(y.now.AddDate(0, 0, r.IntN(20)))
 				y.maintain(6)
 				if b := base[name]; b > 0 {
 					from, to = from-from%b, to-to%b+b

@@ -27,6 +27,7 @@ import (
 	"herringbone/internal/tier"
 	"herringbone/promql"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/catalog"
 	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -181,6 +182,8 @@ func (w *asked) step() {
 	if w.rng.IntN(3) == 0 {
 		w.write(w.rng.Int64N(40))
 	}
+	// Retention runs so rarely here that it would take the days between for a clock jump.
+	w.must(w.catalog.DeleteBucketProperties(w.t.Context(), catalog.RetentionClockProperty))
 	if w.rng.IntN(2) == 0 {
 		w.must(w.compactor.RunOnce(context.Background(), compactor.OnceOptions{Expire: true}))
 		w.note("expire")

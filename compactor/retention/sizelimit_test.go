@@ -84,5 +84,5 @@ func TestTenantSizeLimitAppliesWhileExpiryIsBlocked(t *testing.T) {
 	y.must(y.Expire(t.Context(), y.now))
 	y.addDays("default", 10)
 	y.wantChangeRefused()
-	y.wantDays("default", 8)
+	y.wantDays("default", 9) // As for a pending change, the limit leaves room for the work that is held.
 }
