@@ -3,9 +3,9 @@ package sql
 import (
 	"fmt"
 	"io"
-	"math"
 	"math/bits"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -30,7 +30,10 @@ const (
 var errNoDiskSpace = series.Errorf(status.ErrSaturated, "not enough free disk space for the query")
 
 // diskFullError is errNoDiskSpace with sizes in bytes.
-type diskFullError struct{ lacking, headroom int64 }
+type diskFullError struct {
+	lacking, headroom int64
+	use               diskUse
+}
 
 func (e *diskFullError) Unwrap() error { return errNoDiskSpace }
 
@@ -47,8 +50,10 @@ type disk struct {
 	measure func() (free, total int64, err error)
 	cache   Cache // nil if the files are local.
 	// dedicated means that the WAL is on another file system. Nothing is left free then, because the object cache may fill this one.
-	// Downloads beyond the size of the cache still leave the headroom, because flushes write their files there.
+	// Downloads beyond the size of the cache and unlimited writers still leave the headroom, because flushes write their files there.
 	dedicated bool
+
+	extracted atomic.Int64 // The size of the extracts of all running statements.
 
 	mu      sync.Mutex // Guards claimed, and is held while files are pinned.
 	claimed int64
@@ -76,8 +81,14 @@ type space struct {
 	evictable int64 // What the object cache could add to room.
 }
 
-// spaceLocked returns the space for a small or a large writer.
-func (d *disk) spaceLocked(small bool) (space, error) {
+// diskUse describes a writer, and determines the headroom that it leaves.
+type diskUse struct {
+	small     bool // Its files have at most smallBytes.
+	unlimited bool // Only the free space limits them.
+}
+
+// spaceLocked returns the space for a writer.
+func (d *disk) spaceLocked(use diskUse) (space, error) {
 	var usage cache.Usage
 	if d.cache != nil {
 		usage = d.cache.Usage() // Before measuring, so that bytes that arrive in between count twice instead of not at all.
@@ -87,36 +98,35 @@ func (d *disk) spaceLocked(small bool) (space, error) {
 		return space{}, fmt.Errorf("measure free disk space: %w", series.Classify(err))
 	}
 	var headroom int64
-	if !d.dedicated || usage.Overflows {
+	if !d.dedicated || usage.Overflows || use.unlimited {
 		headroom = min(total/10, maxHeadroom)
 	}
-	if small {
+	if use.small {
 		headroom /= smallHeadroomShare
 	}
 	return space{room: free - headroom - d.claimed - usage.Pending, headroom: headroom, evictable: usage.Evictable}, nil
 }
 
 // makeRoomLocked evicts unused files from the object cache until some bytes fit. It evicts nothing if that cannot be enough.
-func (d *disk) makeRoomLocked(bytes int64, small bool) error {
+func (d *disk) makeRoomLocked(bytes int64, use diskUse) error {
 	for { // Evicting an extract that a statement is reading frees nothing, so the disk is measured again.
-		s, err := d.spaceLocked(small)
+		s, err := d.spaceLocked(use)
 		lacking := bytes - s.room
 		if err != nil || lacking <= 0 {
 			return err
 		}
 		if lacking > s.evictable {
-			return &diskFullError{lacking: lacking - s.evictable, headroom: s.headroom}
+			return &diskFullError{lacking: lacking - s.evictable, headroom: s.headroom, use: use}
 		}
 		d.cache.Evict(lacking)
 	}
 }
 
-// claim sets aside space for bytes that are about to be written, and bring their writer's files to a total size. The caller
-// releases them.
-func (d *disk) claim(bytes, total int64) error {
+// claim sets aside space for bytes that are about to be written. The caller releases them.
+func (d *disk) claim(bytes int64, use diskUse) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := d.makeRoomLocked(bytes, total <= smallBytes); err != nil {
+	if err := d.makeRoomLocked(bytes, use); err != nil {
 		return err
 	}
 	d.claimed += bytes
@@ -130,7 +140,7 @@ func (d *disk) claim(bytes, total int64) error {
 func (d *disk) claimSpill(limit int64) (bytes int64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s, err := d.spaceLocked(false)
+	s, err := d.spaceLocked(diskUse{})
 	if err != nil || s.room < 4 {
 		return 0, err
 	}
@@ -145,9 +155,9 @@ func (d *disk) release(bytes int64) {
 	d.claimed -= bytes
 }
 
-// write claims space for the duration of a write. total includes its bytes.
-func (d *disk) write(file io.Writer, p []byte, total int64) (int, error) {
-	if err := d.claim(int64(len(p)), total); err != nil {
+// write claims space for the duration of a write.
+func (d *disk) write(file io.Writer, p []byte, use diskUse) (int, error) {
+	if err := d.claim(int64(len(p)), use); err != nil {
 		return 0, err
 	}
 	defer d.release(int64(len(p)))
@@ -163,12 +173,12 @@ type claimingWriter struct {
 
 func (w *claimingWriter) Write(p []byte) (int, error) {
 	w.total += int64(len(p))
-	return w.disk.write(w.file, p, w.total)
+	return w.disk.write(w.file, p, diskUse{small: w.total <= smallBytes})
 }
 
 // WriteTemp calls write, which adds bytes to a TempFile, unless that would use the space that is reserved for the WAL.
 func (e *Engine) WriteTemp(bytes int64, write func() error) error {
-	if err := e.disk.claim(bytes, math.MaxInt64); err != nil { // A result can do without the file, so it never counts as small.
+	if err := e.disk.claim(bytes, diskUse{}); err != nil { // A result can do without the file, so it never counts as small.
 		return err
 	}
 	defer e.disk.release(bytes)

@@ -8,7 +8,7 @@ import (
 	"herringbone/storage/bucket/cache"
 )
 
-const large = smallBytes + 1
+var large = diskUse{}
 
 func TestClaimsNeverReachTheHeadroom(t *testing.T) {
 	const total, room = 1 << 40, 100 << 20
@@ -42,6 +42,9 @@ func TestDiskWithoutTheWALHasNoHeadroom(t *testing.T) {
 		d := &disk{measure: func() (int64, int64, error) { return 1 << 30, 20 << 30, nil }, dedicated: onDifferentDevices(dir, wal)}
 		if err := d.claim(1<<20, large); !errors.Is(err, want) {
 			t.Errorf("with the WAL in %q, got %v, want %v", wal, err, want)
+		}
+		if err := d.claim(1<<20, diskUse{unlimited: true}); !errors.Is(err, errNoDiskSpace) {
+			t.Errorf("with the WAL in %q, an unlimited writer leaves no space for flushes: %v", wal, err)
 		}
 	}
 }

@@ -47,7 +47,8 @@
 //	     then seen twice, and deduplicated, but never missed)
 //	  ── catalog snapshot ── prune by time, tags, names ── prune by series index
 //	  ── into the child's directory: extracts of the selected rows, or hard links to
-//	     whole files with verified checksums (see provide.go)
+//	     whole files with verified checksums (see provide.go, and isolate.go for
+//	     statements that are restricted by label)
 //	  ── views ── run ── stream ── remove the links ── give the child back
 //
 // A statement of the kind "the newest n rows" takes the last four steps several

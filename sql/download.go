@@ -80,12 +80,12 @@ func (q *query) checkDownloadsLocked() error {
 	cache, d := q.engine.opts.Cache, q.engine.disk
 	all, downloads := q.pinnedBytes()
 	usage := cache.Usage()
-	err := d.makeRoomLocked(0, downloads <= smallBytes && !usage.Overflows)
+	err := d.makeRoomLocked(0, diskUse{small: downloads <= smallBytes && !usage.Overflows})
 	var full *diskFullError
 	if !errors.As(err, &full) {
 		return err
 	}
-	heldByOthers := usage.Pinned - all + d.claimed - q.spillBytes
+	heldByOthers := usage.Pinned - all + d.claimed - q.spillBytes + q.extractedByOthers()
 	if full.lacking <= heldByOthers {
 		return series.Errorf(errNoDiskSpace, "the query needs %s of files on the local disk, but other SQL queries are using the free space; try again", human.Bytes(all))
 	}

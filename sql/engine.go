@@ -93,7 +93,7 @@ type Request struct {
 	Filter restrict.Filter
 	// Whole switches progressive evaluation off.
 	Whole bool
-	// Scan switches reading by series index off: files are scanned by DuckDB.
+	// Scan switches reading by series index off: files are scanned by DuckDB. The extracts that a filter requires are still made.
 	Scan bool
 	// Relay says that the answer's Relay will be used if it can be.
 	Relay bool

@@ -24,7 +24,7 @@ const (
 	extractMemory = 32 << 20
 	// extractGroup is the number of rows in a row group of an extract, and about how many samples of a series are read at a time.
 	extractGroup = 1 << 17
-	// extractBatch is the number of series whose pages are requested together.
+	// extractBatch is the number of index blocks for whose series the pages are requested together. They stay in memory meanwhile.
 	extractBatch = 64
 	// maxFetchAhead bounds those requests, which need memory while they run.
 	maxFetchAhead = 4 << 20
@@ -36,57 +36,119 @@ const (
 // errTempLimit means that the extracts of a statement exceed sql.max_temp. It then uses whole files.
 var errTempLimit = errors.New("the copied rows exceed sql.max_temp")
 
-// extract copies the selected rows of a file into the worker's directory, and makes s describe the copy.
-func (q *query) extract(ctx context.Context, r *relation, c candidate, memory *semaphore.Weighted) (err error) {
-	s, selected := c.source, c.selected
-	bytes := extractBytes + selected.series*extractSeriesBytes + min(selected.rows, extractGroup)*extractRowBytes
-	if err := memory.Acquire(ctx, min(bytes, extractMemory)); err != nil {
-		return err
+// candidate is an extract that a statement is about to write or to take from the cache.
+type candidate struct {
+	source    *plan.Source
+	selected  selection
+	cacheable bool
+	required  bool // The whole file must not be used instead, so sql.max_temp does not apply.
+}
+
+// extractInfo describes a finished extract.
+type extractInfo struct {
+	path        string // In the worker's directory.
+	rows, bytes int64
+	id          identity
+
+	// As in plan.Source.
+	columns, names, mapped []string
+	stale                  bool
+}
+
+// addTo makes s describe the extract, and any that were added before, instead of the whole file.
+func (x *extractInfo) addTo(s *plan.Source) {
+	if s.Extract == nil {
+		s.Extract, s.Mapped, s.Stale = &plan.Extract{}, nil, false
 	}
-	defer memory.Release(min(bytes, extractMemory))
+	s.Extract.Paths = append(s.Extract.Paths, x.path)
+	s.Extract.Rows += x.rows
+	s.Extract.Bytes += x.bytes
+	s.Columns, s.Names = x.columns, x.names
+	s.Mapped = slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Mapped, x.mapped))))
+	s.Stale = s.Stale || x.stale
+}
+
+// extractBudget limits the memory of the extracts that a statement writes at the same time. A larger one is written on its own.
+type extractBudget struct {
+	*semaphore.Weighted
+	size int64
+}
+
+// newExtractBudget stays well within the statement's memory limit, so that concurrency does not make it fail.
+func (q *query) newExtractBudget() extractBudget {
+	size := int64(extractMemory)
+	if q.memory != nil {
+		size = max(min(size, q.memory.Left()/2), 1)
+	}
+	return extractBudget{semaphore.NewWeighted(size), size}
+}
+
+// extract copies the selected rows of a file into the worker's directory.
+func (q *query) extract(ctx context.Context, r *relation, c candidate, memory extractBudget) (*extractInfo, error) {
+	bytes := extractBytes + c.selected.series*extractSeriesBytes + min(c.selected.rows, extractGroup)*extractRowBytes
+	if err := memory.Acquire(ctx, min(bytes, memory.size)); err != nil {
+		return nil, err
+	}
+	defer memory.Release(min(bytes, memory.size))
 	if err := q.memory.Grow(ctx, bytes); err != nil {
-		return err
+		return nil, err
 	}
 	defer q.memory.Shrink(bytes)
 
-	f, err := os.CreateTemp(q.session.Dir(), fmt.Sprintf("L%d-%s-*.parquet", s.File.Level, s.File.ID))
+	x, err := q.writeExtract(ctx, r, c)
 	if err != nil {
-		return fmt.Errorf("copy rows of file %s: %w", s.File.Name, series.Classify(err))
+		return nil, fmt.Errorf("copy rows of file %s: %w", c.source.File.Name, series.Classify(err))
 	}
-	out := &extractFile{query: q, file: f}
+	if c.cacheable {
+		q.engine.opts.Cache.PutDerived(c.source.File.Name, r.extractKey(c), x.path, x.bytes, *x)
+	}
+	return x, nil
+}
+
+func (q *query) writeExtract(ctx context.Context, r *relation, c candidate) (_ *extractInfo, err error) {
+	f, err := os.CreateTemp(q.session.Dir(), fmt.Sprintf("L%d-%s-*.parquet", c.source.File.Level, c.source.File.ID))
+	if err != nil {
+		return nil, err
+	}
+	out := &extractFile{query: q, file: f, required: c.required}
 	defer func() {
-		err = errors.Join(err, f.Close())
-		if s.Extract == nil {
+		if err = errors.Join(err, f.Close()); err != nil {
 			_ = os.Remove(f.Name()) // Otherwise the session removes it.
-			q.extracted.Add(-out.bytes)
+			q.addExtracted(-out.bytes)
 		}
 	}()
-	meta, err := q.copyRows(ctx, out, r, s)
+	meta, err := q.copyRows(ctx, out, r, c)
 	if err != nil {
-		return fmt.Errorf("copy rows of file %s: %w", s.File.Name, series.Classify(err))
+		return nil, err
 	}
 	info, err := f.Stat()
 	if err != nil {
-		return fmt.Errorf("copy rows of file %s: %w", s.File.Name, series.Classify(err))
+		return nil, err
 	}
-	x := &extractInfo{Extract: plan.Extract{Rows: meta.Rows, Bytes: out.bytes}, id: identityOf(info)}
-	if meta.Rows > 0 {
-		x.layout, err = layoutOf(ctx, f, meta, r.table.Resolution > 0)
-		if err != nil {
-			return fmt.Errorf("copy rows of file %s: %w", s.File.Name, err)
-		}
+	l, err := layoutOf(ctx, f, meta, r.table.Resolution > 0)
+	if err != nil {
+		return nil, err
 	}
-	if !c.local { // Otherwise it could evict the cached files that the statement is about to use.
-		q.engine.opts.Cache.PutDerived(s.File.Name, r.extractKey(s, selected), f.Name(), x.Bytes, x)
-	}
-	x.replace(s, f.Name())
-	return nil
+	return &extractInfo{
+		path: f.Name(), rows: meta.Rows, bytes: out.bytes, id: identityOf(info),
+		columns: l.Labels, names: l.Columns, mapped: l.MapLabels, stale: l.Stale,
+	}, nil
 }
 
-// countExtracted counts bytes against sql.max_temp, unless they would exceed it.
-func (q *query) countExtracted(bytes int64) (fits bool) {
-	if q.extracted.Add(bytes) > q.engine.opts.Pool.TempBytes() {
-		q.extracted.Add(-bytes)
+// addExtracted changes the size of the statement's extracts, and returns the new size.
+func (q *query) addExtracted(bytes int64) int64 {
+	q.engine.disk.extracted.Add(bytes)
+	return q.extracted.Add(bytes)
+}
+
+// extractedByOthers returns the size of the extracts of all other statements. This one must not be writing any.
+func (q *query) extractedByOthers() int64 { return q.engine.disk.extracted.Load() - q.extracted.Load() }
+
+// countExtracted counts bytes against sql.max_temp, unless they would exceed it and are not required.
+func (q *query) countExtracted(bytes int64, required bool) (fits bool) {
+	total := q.addExtracted(bytes)
+	if total > q.engine.opts.Pool.TempBytes() && !required {
+		q.addExtracted(-bytes)
 		return false
 	}
 	return true
@@ -94,18 +156,19 @@ func (q *query) countExtracted(bytes int64) (fits bool) {
 
 // extractFile counts what is written against the statement's limit.
 type extractFile struct {
-	query *query
-	file  io.Writer
-	bytes int64
+	query    *query
+	file     io.Writer
+	required bool
+	bytes    int64
 }
 
 func (f *extractFile) Write(p []byte) (int, error) {
 	q := f.query
-	if !q.countExtracted(int64(len(p))) {
+	if !q.countExtracted(int64(len(p)), f.required) {
 		return 0, errTempLimit
 	}
 	f.bytes += int64(len(p))
-	return q.engine.disk.write(f.file, p, q.extracted.Load())
+	return q.engine.disk.write(f.file, p, diskUse{small: q.extracted.Load() <= smallBytes, unlimited: f.required})
 }
 
 func layoutOf(ctx context.Context, f *os.File, meta block.Meta, aggregates bool) (*block.Layout, error) {
@@ -123,17 +186,25 @@ func layoutOf(ctx context.Context, f *os.File, meta block.Meta, aggregates bool)
 	return reader.Layout(ctx)
 }
 
-// copyRows writes the rows of a file that r selects.
-func (q *query) copyRows(ctx context.Context, out io.Writer, r *relation, s *plan.Source) (block.Meta, error) {
-	o := block.LevelOptions(0)
-	o.Labels, o.MinPageRows, o.RowGroupRows = s.Columns, 0, extractGroup
-	if r.table.Resolution > 0 {
-		return q.copyAggregates(ctx, out, o, r, s)
-	}
-	return q.copySamples(ctx, out, o, r, s)
+// extractColumns returns the labels that get a column. Those of other tables, or only of hidden series, get none.
+func (r *relation) extractColumns(s *plan.Source) []string {
+	return slices.DeleteFunc(slices.Clone(s.Columns), func(label string) bool {
+		return !slices.ContainsFunc(r.table.Columns, func(c plan.Column) bool { return c.Label == label })
+	})
 }
 
-func (q *query) copySamples(ctx context.Context, out io.Writer, o block.Options, r *relation, s *plan.Source) (block.Meta, error) {
+// copyRows writes the rows of the selected series that r needs.
+func (q *query) copyRows(ctx context.Context, out io.Writer, r *relation, c candidate) (block.Meta, error) {
+	o := block.LevelOptions(0)
+	o.Labels, o.MinPageRows, o.RowGroupRows = r.extractColumns(c.source), 0, extractGroup
+	if r.table.Resolution > 0 {
+		return q.copyAggregates(ctx, out, o, r, c)
+	}
+	return q.copySamples(ctx, out, o, r, c)
+}
+
+func (q *query) copySamples(ctx context.Context, out io.Writer, o block.Options, r *relation, from candidate) (block.Meta, error) {
+	s := from.source
 	reader, release, err := q.engine.opts.Store.OpenFile(ctx, s.File)
 	if err != nil {
 		return block.Meta{}, err
@@ -150,21 +221,15 @@ func (q *query) copySamples(ctx context.Context, out io.Writer, o block.Options,
 		defer c.scan.Close()
 		copiers = append(copiers, c)
 	}
-	err = r.eachBatch(ctx, s, func(batch []block.Entry) error {
-		pages := block.PagePlan{MaxBytes: q.engine.fetchAhead()}
-		for _, e := range batch {
-			for _, c := range copiers {
-				pages.AddSamples(reader, e.Ref(), c.minT, c.maxT)
-			}
+	addPages := func(pages *block.PagePlan, ref block.Ref) {
+		for _, c := range copiers {
+			pages.AddSamples(reader, ref, c.minT, c.maxT)
 		}
-		if err := pages.Fetch(ctx, &q.fetched); err != nil {
-			return err
-		}
-		for _, e := range batch {
-			for _, c := range copiers {
-				if err := c.copySeries(ctx, e.Ref()); err != nil {
-					return err
-				}
+	}
+	err = q.eachFetched(ctx, r, from, addPages, func(ref block.Ref) error {
+		for _, c := range copiers {
+			if err := c.copySeries(ctx, ref); err != nil {
+				return err
 			}
 		}
 		return nil
@@ -217,7 +282,8 @@ func (c *sampleCopier) copyPart(ctx context.Context, scan *block.Scan, ref block
 	return c.writer.Append(ref.Labels(), &c.samples)
 }
 
-func (q *query) copyAggregates(ctx context.Context, out io.Writer, o block.Options, r *relation, s *plan.Source) (block.Meta, error) {
+func (q *query) copyAggregates(ctx context.Context, out io.Writer, o block.Options, r *relation, from candidate) (block.Meta, error) {
+	s := from.source
 	reader, release, err := q.engine.opts.Store.OpenAggregates(ctx, s.File)
 	if err != nil {
 		return block.Meta{}, err
@@ -235,23 +301,17 @@ func (q *query) copyAggregates(ctx context.Context, out io.Writer, o block.Optio
 		scans[i].Count(&q.fetched)
 		defer scans[i].Close()
 	}
-	err = r.eachBatch(ctx, s, func(batch []block.Entry) error {
-		pages := block.PagePlan{MaxBytes: q.engine.fetchAhead()}
-		for _, e := range batch {
-			for _, t := range ranges {
-				pages.AddAggregates(reader, e.Ref(), aggregate.AllColumns, t.MinT, t.MaxT)
-			}
+	addPages := func(pages *block.PagePlan, ref block.Ref) {
+		for _, t := range ranges {
+			pages.AddAggregates(reader, ref, aggregate.AllColumns, t.MinT, t.MaxT)
 		}
-		if err := pages.Fetch(ctx, &q.fetched); err != nil {
-			return err
-		}
-		for _, e := range batch {
-			for _, scan := range scans {
-				var writeErr error // The writer keeps returning its first error.
-				readErr := scan.Read(e.Ref(), func(part *aggregate.Buckets) { writeErr = w.Append(e.Labels(), part) })
-				if err := errors.Join(ctx.Err(), readErr, writeErr); err != nil {
-					return err
-				}
+	}
+	err = q.eachFetched(ctx, r, from, addPages, func(ref block.Ref) error {
+		for _, scan := range scans {
+			var writeErr error // The writer keeps returning its first error.
+			readErr := scan.Read(ref, func(part *aggregate.Buckets) { writeErr = w.Append(ref.Labels(), part) })
+			if err := errors.Join(ctx.Err(), readErr, writeErr); err != nil {
+				return err
 			}
 		}
 		return nil
@@ -271,20 +331,39 @@ func (e *Engine) fetchAhead() int64 {
 	return min(e.opts.Cache.CacheBytes()/(2*remoteOpeners), maxFetchAhead)
 }
 
-// eachBatch calls fn with the selected series of a file, several at a time.
-func (r *relation) eachBatch(ctx context.Context, s *plan.Source, fn func([]block.Entry) error) error {
+// eachFetched calls fn for the series of an extract. It first fetches the pages of many of them together, which addPages names.
+func (q *query) eachFetched(ctx context.Context, r *relation, c candidate, addPages func(*block.PagePlan, block.Ref), fn func(block.Ref) error) error {
 	var batch []block.Entry
-	var failed error
-	err := r.eachSelected(ctx, s, func(e block.Entry) bool {
-		batch = append(batch, e)
-		if len(batch) == extractBatch {
-			failed = fn(batch)
-			batch = slices.Delete(batch, 0, len(batch))
+	pages, blocks := block.PagePlan{MaxBytes: q.engine.fetchAhead()}, 0
+	flush := func() error {
+		if err := pages.Fetch(ctx, &q.fetched); err != nil {
+			return err
 		}
-		return failed == nil
+		for _, e := range batch {
+			if err := fn(e.Ref()); err != nil {
+				return err
+			}
+		}
+		batch = slices.Delete(batch, 0, len(batch))
+		pages, blocks = block.PagePlan{MaxBytes: pages.MaxBytes}, 0
+		return nil
+	}
+	var failed error
+	left := c.selected.series
+	err := r.eachSelected(ctx, c.source, c.selected.first, func(e block.Entry) bool {
+		if len(batch) == 0 || !e.SharesBlock(batch[len(batch)-1]) {
+			blocks++
+		}
+		batch = append(batch, e)
+		addPages(&pages, e.Ref())
+		if blocks == extractBatch || pages.Bytes() >= pages.MaxBytes {
+			failed = flush()
+		}
+		left--
+		return failed == nil && left > 0
 	})
 	if err != nil || failed != nil {
 		return errors.Join(err, failed)
 	}
-	return fn(batch)
+	return flush()
 }

@@ -2,8 +2,6 @@ package sql
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"os"
 	"slices"
@@ -11,7 +9,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 
 	"herringbone/sql/plan"
 	"herringbone/storage/block"
@@ -23,6 +20,7 @@ import (
 // A whole file is linked into the worker's directory. Before that it is downloaded, unless it is local, and read once for its
 // checksum. An extract is a new file with only the selected rows, which are read page by page as PromQL reads them. It costs
 // far more CPU time per row than a scan, so it is used only where it saves enough reading, and is cached for later statements.
+// The exception is a file with series that the caller may not read, which is always extracted: see isolate.go.
 
 const (
 	// A file is downloaded if a statement selects at least 1/downloadShare of its rows. This bounds the bytes that are fetched
@@ -39,6 +37,10 @@ const readLessAdvice = "narrow the time range or add label filters; they work be
 // provide gives the worker the files of sources, and returns the sources that have rows to read.
 func (q *query) provide(r *relation, sources []*plan.Source) ([]*plan.Source, error) {
 	todo := slices.DeleteFunc(slices.Clone(sources), func(s *plan.Source) bool { return s.Path != "" || s.Extract != nil })
+	todo, err := q.isolate(r, todo)
+	if err != nil {
+		return nil, err
+	}
 	if err := q.extractAll(r, todo); err != nil {
 		return nil, err
 	}
@@ -87,20 +89,18 @@ func (q *query) extractEach(r *relation, sources []*plan.Source, local bool) err
 	if err == nil && (local || !q.downloadInstead(todo)) {
 		err = q.extractWhileTheyFit(r, todo)
 	}
+	r.reportExtracts(sources)
+	return err
+}
+
+// reportExtracts counts the sources that have an extract as scanned.
+func (r *relation) reportExtracts(sources []*plan.Source) {
 	for _, s := range sources {
 		if s.Extract != nil {
 			r.pruned.opened++
 			r.pruned.bytes += s.Extract.Bytes
 		}
 	}
-	return err
-}
-
-// candidate is a file of which a statement selects so few rows that they should be copied.
-type candidate struct {
-	source   *plan.Source
-	selected selection
-	local    bool
 }
 
 // findCandidates returns the sources that should get a new extract. Those with a cached one get it now, before a new one can evict it.
@@ -119,8 +119,12 @@ func (q *query) findCandidates(r *relation, sources []*plan.Source, local bool) 
 			if err != nil || !few {
 				return err
 			}
-			if local || !q.reuseExtract(r, s, selected) {
-				found[i] = candidate{s, selected, local}
+			// The extract of a local file could evict the cached files that the statement is about to use.
+			c := candidate{source: s, selected: selected, cacheable: !local}
+			if x := q.reuseExtract(r, c); x != nil {
+				x.addTo(s)
+			} else {
+				found[i] = c
 			}
 			return nil
 		})
@@ -145,7 +149,7 @@ func (q *query) downloadInstead(candidates []candidate) bool {
 // extractWhileTheyFit makes extracts until sql.max_temp or the disk is exhausted. The remaining files are then used whole.
 func (q *query) extractWhileTheyFit(r *relation, candidates []candidate) error {
 	var full atomic.Bool
-	memory := semaphore.NewWeighted(extractMemory)
+	memory := q.newExtractBudget()
 	g, ctx := errgroup.WithContext(q.ctx)
 	g.SetLimit(q.engine.openers())
 	for _, c := range candidates {
@@ -153,7 +157,10 @@ func (q *query) extractWhileTheyFit(r *relation, candidates []candidate) error {
 			if full.Load() {
 				return nil
 			}
-			err := q.extract(ctx, r, c, memory)
+			x, err := q.extract(ctx, r, c, memory)
+			if err == nil {
+				x.addTo(c.source)
+			}
 			if errors.Is(err, errTempLimit) || errors.Is(err, errNoDiskSpace) {
 				full.Store(true)
 				return nil
@@ -167,12 +174,6 @@ func (q *query) extractWhileTheyFit(r *relation, candidates []candidate) error {
 // selectsSeries reports whether the statement needs only some series of r's metrics.
 func (r *relation) selectsSeries() bool {
 	return r.residual.Restricts() || slices.ContainsFunc(r.narrow, func(m *labels.Matcher) bool { return m.Name != labels.MetricName })
-}
-
-// selection is the size of what a statement selects from a file, according to its index.
-type selection struct {
-	series, rows int64
-	digest       []byte // Identifies the series.
 }
 
 // fits reports whether an extract would have fewer rows than a limit, and few enough series for its index to be built in memory.
@@ -190,15 +191,7 @@ func (r *relation) measure(ctx context.Context, s *plan.Source, local bool) (sel
 		}
 		limit = rows / scanShare
 	}
-	digest, number := sha256.New(), make([]byte, 4)
-	err = r.eachSelected(ctx, s, func(e block.Entry) bool {
-		binary.LittleEndian.PutUint32(number, uint32(e.Number()))
-		digest.Write(number)
-		selected.series++
-		selected.rows += rowsIn(e.Ref(), r.ranges)
-		return selected.fits(limit)
-	})
-	selected.digest = digest.Sum(nil)
+	selected, _, err = r.selectFrom(ctx, s, 0, func(so selection) bool { return !so.fits(limit) })
 	return selected, selected.fits(limit), err
 }
 
@@ -214,15 +207,6 @@ func (r *relation) metricRows(ctx context.Context, index *block.File) (rows int6
 	return rows, err
 }
 
-// eachSelected calls fn for the series of a file from which r may need rows, in file order, until it returns false.
-func (r *relation) eachSelected(ctx context.Context, s *plan.Source, fn func(block.Entry) bool) error {
-	minT, maxT := r.times()
-	return s.Index.Match(ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
-		selected := r.allows(e) && s.Masked.Shows(e.Ref(), minT, maxT)
-		return !selected || fn(e)
-	})
-}
-
 // discardExcept frees the disk space of all files of r that are not among needed. No later view may use them.
 func (q *query) discardExcept(r *relation, needed []*plan.Source) error {
 	for _, s := range r.sources {
@@ -230,11 +214,13 @@ func (q *query) discardExcept(r *relation, needed []*plan.Source) error {
 		if !isDataFile || slices.Contains(needed, s) {
 			continue
 		}
-		if err := os.Remove(s.Path); err != nil {
-			return series.Classify(err)
+		for _, path := range s.Paths() {
+			if err := os.Remove(path); err != nil {
+				return series.Classify(err)
+			}
 		}
 		if s.Extract != nil {
-			q.extracted.Add(-s.Extract.Bytes)
+			q.addExtracted(-s.Extract.Bytes)
 		}
 		q.unpin(s.File.ID)
 	}

@@ -72,6 +72,7 @@ func (q *query) end(err error) {
 	for _, p := range q.pins {
 		p.unpin()
 	}
+	q.addExtracted(-q.extracted.Load())
 	q.engine.disk.release(q.spillBytes)
 	q.cancel()
 	q.engine.metrics.ended(q, err)
@@ -258,7 +259,7 @@ func (q *query) run() (*Answer, error) {
 		}
 	}
 	if q.command.Explain && !q.command.Delete && q.filter.Restricts() {
-		return nil, errTenantWide("EXPLAIN") // Its row counts and estimates are those of whole files.
+		return nil, errTenantWide("EXPLAIN") // It counts the files and rows of all series.
 	}
 	if q.session, err = q.engine.opts.Pool.Take(q.ctx, q.tenant); err != nil {
 		return nil, fmt.Errorf("wait for an SQL process: %w", err)

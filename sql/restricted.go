@@ -9,14 +9,13 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/sql/plan"
 	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
-// This file gives a statement with a label filter the tables and columns of the series that it may read.
+// This file gives a statement with a label filter the tables and columns of the series that it may read. For its rows, see isolate.go.
 
 // filterable lists the generated tables that honour a filter. All others are denied to a statement that has one.
 var filterable = []string{Exemplars, "metrics", "labels", "columns"}
@@ -33,16 +32,6 @@ func (e *Engine) filterOf(ctx context.Context, r *Request) (f restrict.Filter, e
 		}
 	}
 	return f.And(r.Filter)
-}
-
-// scanInParallel prepares a scan of files. A view with a filter ends in a LIMIT, below which DuckDB uses only one thread
-// if it has to preserve the order of rows.
-func (q *query) scanInParallel(sources []*plan.Source) error {
-	if !q.filter.Restricts() || q.request.Settings.Unordered || !slices.ContainsFunc(sources, func(s *plan.Source) bool { return !s.Memory() }) {
-		return nil
-	}
-	q.request.Settings.Unordered = true
-	return q.session.Configure(q.ctx, q.request.Settings)
 }
 
 // storeFor returns the store as an admitted statement sees it.

@@ -127,9 +127,11 @@ func (q *query) findUnflushed(r *relation) (err error) {
 		return nil
 	}
 	key := unflushedKey{q.tenant, r.metric()}
-	others := q.engine.opts.Store.AsksOthers(q.tenant)
+	// The files that statements share have all series of a metric, so a restricted statement must not get them. They also save
+	// nothing if other shards send all of their rows each time.
+	private := q.filter.Restricts() || q.engine.opts.Store.AsksOthers(q.tenant)
 	// A statement that selects only some series may have few rows, and then must not pay for the files of the whole metric.
-	if others || !r.selectsAll(key.metric) || !q.engine.unflushed.Known(key) {
+	if private || !r.selectsAll(key.metric) || !q.engine.unflushed.Known(key) {
 		held := q.memory.Held()
 		r.set, err = r.residual.Select(series.Query{Matchers: r.matchers, MinT: r.minT(), MaxT: r.maxT()}, func(s series.Query) (series.Set, error) {
 			return q.engine.opts.Store.Unflushed(q.ctx, q.tenant, s)
@@ -141,10 +143,10 @@ func (q *query) findUnflushed(r *relation) (err error) {
 			r.list = append(r.list, r.set.At())
 		}
 		few, err := r.few()
-		if few || err != nil {
-			return errors.Join(err, r.set.Err())
+		if err := errors.Join(err, r.set.Err()); few || err != nil {
+			return err
 		}
-		if others { // They send all of it each time, so it is no more than the statement needs.
+		if private {
 			r.unflushed, err = q.engine.unflushed.LinkOnce(q.ctx, r.list, q.links.Add)
 			r.list = nil
 			return err
@@ -680,12 +682,9 @@ func (q *query) newSource(f *manifest.File, index *block.File, r *relation) (*pl
 // execView makes the view of r with the columns of t.
 func (q *query) execView(r *relation, t plan.Table, minT, maxT int64) error {
 	r.viewed = true
-	v := plan.View{Table: t, Sources: r.sources, Groups: r.groups, MinT: minT, MaxT: maxT, Ranges: r.ranges, Tests: r.tests, Filter: q.filter}
+	v := plan.View{Table: t, Sources: r.sources, Groups: r.groups, MinT: minT, MaxT: maxT, Ranges: r.ranges, Tests: r.tests}
 	if t.Resolution == 0 {
 		v.Unused = q.unusedLabels(r)
-	}
-	if q.filter.Restricts() {
-		v.Leakproof = r.ref.Leakproof(syntaxParams(q.request.Params), v.Resolve)
 	}
 	if err := q.session.Exec(q.ctx, v.SQL(r.view)); err != nil {
 		return fmt.Errorf("create view for table %q: %w", r.ref.Name, err)
@@ -780,9 +779,6 @@ func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) 
 func (q *query) makeScan(r *relation, sources []*plan.Source, minT, maxT int64) error {
 	sources, err := q.provide(r, sources)
 	if err != nil {
-		return err
-	}
-	if err := q.scanInParallel(sources); err != nil {
 		return err
 	}
 	r.sources = sources

@@ -121,6 +121,7 @@ func (u *unflushedFiles) LinkOnce(ctx context.Context, list []series.Series, add
 	if err := queries.Reserve(ctx, unflushedBytes+unflushedSeries*int64(len(list))); err != nil {
 		return nil, err
 	}
+	defer queries.ReservationOf(ctx).Shrink(unflushedBytes) // Only the index stays in memory.
 	p, err := u.write(list, storage.UnflushedChange{})
 	if err != nil || p == nil {
 		return nil, err

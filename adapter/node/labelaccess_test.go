@@ -607,7 +607,7 @@ func (x teams) statements() {
 	compare("FROM system.columns WHERE table_name NOT LIKE '%@1h'", "", "200")
 }
 
-// conditions checks that the conditions which a restricted view applies itself do not change results.
+// conditions checks that conditions on overwritten samples give the same results with a restriction.
 func (x teams) conditions() {
 	at, stale := time.Now().Add(-time.Minute), math.Float64frombits(value.StaleNaN)
 	// Two files and memory, each of which overwrites samples of the one before.

@@ -75,9 +75,13 @@ type remoteRig struct {
 const testDisk = 10 << 30
 
 func newRemoteRig(t *testing.T, cacheBytes, tempBytes int64) *remoteRig {
+	return rigSetup{tempBytes: tempBytes}.openRemote(t, cacheBytes)
+}
+
+func (s rigSetup) openRemote(t *testing.T, cacheBytes int64) *remoteRig {
 	r := &remoteRig{cacheDir: t.TempDir()}
 	r.free.Store(testDisk)
-	setup := rigSetup{tempBytes: tempBytes, bucket: func(dir *bucket.Directory) bucket.Bucket {
+	s.bucket = func(dir *bucket.Directory) bucket.Bucket {
 		r.remote = &objectStore{Directory: dir}
 		var err error
 		if r.cache, err = cache.Open(r.remote, r.cacheDir, cacheBytes, nil); err != nil {
@@ -85,8 +89,8 @@ func newRemoteRig(t *testing.T, cacheBytes, tempBytes int64) *remoteRig {
 		}
 		t.Cleanup(func() { _ = r.cache.Close() })
 		return r.cache
-	}}
-	r.rig = setup.open(t, func(_ *rig, o *sql.EngineOptions) {
+	}
+	r.rig = s.open(t, func(_ *rig, o *sql.EngineOptions) {
 		o.Cache, r.workersDir = r.cache, o.Pool.Dir()
 		o.Path = func(ctx context.Context, f *manifest.File) (string, error) { return r.cache.File(ctx, f.Name, f.Size) }
 		o.DiskSpace = func() (int64, int64, error) {

@@ -55,6 +55,7 @@ func newRig(t testing.TB, change func(r *rig, o *sql.EngineOptions)) *rig {
 type rigSetup struct {
 	bucket    func(*bucket.Directory) bucket.Bucket // Returns what the store uses instead of the directory, without a page cache.
 	tempBytes int64
+	workers   func(*worker.Options)
 }
 
 func (s rigSetup) open(t testing.TB, change func(r *rig, o *sql.EngineOptions)) *rig {
@@ -86,6 +87,9 @@ func (s rigSetup) open(t testing.TB, change func(r *rig, o *sql.EngineOptions)) 
 	children.Dir, children.Children, children.Prepare = filepath.Join(dir, "children"), 2, sql.Prepare()
 	if s.tempBytes > 0 {
 		children.TempBytes = s.tempBytes
+	}
+	if s.workers != nil {
+		s.workers(&children)
 	}
 	pool, err := worker.NewPool(children, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	must(err)

@@ -10,11 +10,10 @@ import (
 type Settings struct {
 	Zone       string // An IANA name, or "" for UTC.
 	PostgreSQL bool   // Divide integers and sort NULLs as PostgreSQL does, and use postgresMacros.
-	Unordered  bool   // Rows without an ORDER BY need not keep the order of their files.
 }
 
 // unlockedSettings are exempt from lock_configuration. Users cannot reach them, because package syntax rejects SET.
-const unlockedSettings = "['TimeZone', 'integer_division', 'default_null_order', 'preserve_insertion_order']"
+const unlockedSettings = "['TimeZone', 'integer_division', 'default_null_order']"
 
 // Configure applies settings until the next Clear.
 func (i *Instance) Configure(s Settings) error {
@@ -27,9 +26,6 @@ func (i *Instance) Configure(s Settings) error {
 	}
 	statements := []string{
 		"SET TimeZone = " + Quote(cmp.Or(s.Zone, "UTC")), fmt.Sprint("SET integer_division = ", s.PostgreSQL), "SET default_null_order = " + Quote(nulls),
-	}
-	if s.Unordered != i.settings.Unordered {
-		statements = append(statements, fmt.Sprint("SET preserve_insertion_order = ", !s.Unordered))
 	}
 	valid := s.macros()
 	if err := i.dropMacros(func(m macro) bool { return !slices.Contains(valid, m) }); err != nil {

@@ -39,7 +39,8 @@ type Source struct {
 	Stale   bool     // It may have staleness markers.
 	Masked  *Masked  // What tombstones hide of it.
 
-	// Extract is set if Path has only the selected rows of File. Columns, Names, Mapped and Stale then describe that copy.
+	// Extract is set instead of Path if the worker gets only the selected rows of File. Columns, Names, Mapped and Stale then
+	// describe that copy.
 	Extract *Extract
 
 	// Unflushed: it is a file of what is only in memory. All such files together have it once: what
@@ -52,8 +53,19 @@ type Source struct {
 	Each func(minT, maxT int64, fn func(block.Ref) bool) error
 }
 
-// Extract is the size of a copy of some rows of a file.
-type Extract struct{ Rows, Bytes int64 }
+// Extract is a copy of some rows of a file.
+type Extract struct {
+	Paths       []string // Files with the same columns and consecutive ranges of series.
+	Rows, Bytes int64
+}
+
+// Paths returns the files in which the worker finds the rows of s.
+func (s *Source) Paths() []string {
+	if s.Extract != nil {
+		return s.Extract.Paths
+	}
+	return []string{s.Path}
+}
 
 // Memory reports whether s is what is not flushed yet.
 func (s *Source) Memory() bool { return s.File == nil }
@@ -171,11 +183,21 @@ func (v *View) from(sources []*Source, first int, keyed bool) string {
 	return v.shown(scan, sources, first, colTime, colTime)
 }
 
-// rank is the column that numbers the files of a scan from first on.
-func rank(files []*Source, first int) string {
+// rank is the column that numbers the sources of a scan from first on. All files of one source have the same rank.
+func rank(sources []*Source, first int) string {
+	var sourceOfFile []string
+	for i, s := range sources {
+		for range s.Paths() {
+			sourceOfFile = append(sourceOfFile, fmt.Sprint(i))
+		}
+	}
 	number := fmt.Sprint(first)
-	if len(files) > 1 {
+	switch {
+	case len(sources) == 1:
+	case len(sources) == len(sourceOfFile):
 		number += " + " + fileIndex
+	default:
+		number += " + [" + strings.Join(sourceOfFile, ", ") + "][" + fileIndex + "::BIGINT + 1]"
 	}
 	return "(" + number + ")::BIGINT AS " + colRank
 }
@@ -204,9 +226,11 @@ const fileIndex = "file_index"
 func numbered(label int) string { return fmt.Sprintf("c%d", label) }
 
 func readParquet(sources []*Source, union bool) string {
-	paths := make([]string, len(sources))
-	for i, s := range sources {
-		paths[i] = syntax.QuoteText(s.Path)
+	var paths []string
+	for _, s := range sources {
+		for _, path := range s.Paths() {
+			paths = append(paths, syntax.QuoteText(path))
+		}
 	}
 	option := ""
 	if union {
@@ -223,10 +247,9 @@ func readParquet(sources []*Source, union bool) string {
 	return scan + " t(" + strings.Join(names, ", ") + ")"
 }
 
-// tests are those of the view's filter, labels and metric.
+// tests are those of the view's labels and metric.
 func (v *View) tests(files []*Source) (conditions []string, everywhere bool) {
-	allowed, everywhere := v.allowed(files)
-	conditions = append(conditions, allowed)
+	everywhere = true
 	if v.Table.Metric != "" {
 		conditions = append(conditions, "__name__ = "+Text(v.Table.Metric))
 	}
@@ -375,7 +398,7 @@ func (v *View) aggregated(name string) string {
 		midnight := fmt.Sprintf("epoch_ms(%s) %% %d", colTime, series.DayMillis)
 		rows = fmt.Sprintf("(SELECT %s FROM %s WHERE %s <> 0\nUNION ALL %s)", strings.Join(v.carried(), ", "), rows, midnight, v.joined(rows, midnight+" = 0"))
 	}
-	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM %s", name, strings.Join(list, ", "), rows) + v.barrier()
+	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM %s", name, strings.Join(list, ", "), rows)
 }
 
 // seams reports whether a file's days begin where another's end. A bucket that

@@ -11,7 +11,6 @@ import (
 
 	"herringbone/sql/syntax"
 	"herringbone/storage/manifest"
-	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -44,10 +43,6 @@ type View struct {
 	// Ranges are sorted and disjoint. Samples in the gaps between them are left out.
 	Ranges []series.TimeRange
 	Tests  []Test // What the query's own predicates say; wider is right too.
-	// Filter hides rows of files. Sources in memory must hold only rows that it allows.
-	Filter restrict.Filter
-	// Leakproof is the part of the statement's conditions that may run before Filter. See syntax.Table.Leakproof.
-	Leakproof string
 
 	// Unused has the labels that the statement does not refer to. The view has no columns for them. It is nil for aggregates.
 	Unused map[string]bool
@@ -147,11 +142,11 @@ func (v *View) SQL(name string) string {
 			list = append(list, v.inner(i)+" AS "+syntax.QuoteName(c.Name))
 		}
 	}
-	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM (%s)", name, strings.Join(list, ", "), strings.Join(parts, "\nUNION ALL ")) + v.barrier()
+	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM (%s)", name, strings.Join(list, ", "), strings.Join(parts, "\nUNION ALL "))
 }
 
 // Leading returns the sources that need no deduplication, in the order in which the view returns their rows. A view of the first
-// n returns the first rows of the whole view, if that has a fixed order. It has none with tombstones, deduplication or a Filter.
+// n returns the first rows of the whole view, if that has a fixed order. It has none with tombstones or deduplication.
 func (v *View) Leading() []*Source {
 	_, rest := v.splitByOverlap()
 	parts := byMask(rest)

@@ -187,6 +187,12 @@ func start(o Options, n uint64) (_ *process, err error) {
 	}
 	defer write.Close()
 	p.sock, p.Frames = ours, duck.New(ours)
+	if o.Tap != nil {
+		p.Frames = duck.New(struct {
+			io.Reader
+			io.Writer
+		}{ours, io.MultiWriter(o.Tap(p.files()), ours)})
+	}
 	if err = p.makeDirs(); err == nil {
 		err = p.spawn(theirs, write)
 	}
@@ -502,6 +508,9 @@ type Options struct {
 	// AllowNoLandlock lets children run where the kernel lacks Landlock. They can
 	// then read and write what the node can.
 	AllowNoLandlock bool
+	// Tap is for tests. If it is set, it is called for each new child with the directory of its files, and returns a writer
+	// that sees all bytes for that child before they are sent.
+	Tap func(filesDir string) io.Writer
 }
 
 // Default returns the options for a node of two cores.

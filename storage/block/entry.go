@@ -44,6 +44,9 @@ func (e Entry) Number() int32 {
 	return e.index.firstSeries + e.at
 }
 
+// SharesBlock reports whether two entries keep the same part of an index in memory.
+func (e Entry) SharesBlock(other Entry) bool { return e.index == other.index }
+
 // Labels returns the labels of the series.
 func (e Entry) Labels() labels.Labels { return e.index.Labels(int(e.at)) }
 

@@ -206,8 +206,16 @@ func (l *lookup) each(candidates spans, fn func(block int, matches []int32) erro
 // Match calls fn for each matching series in file order, until it returns false. It holds one block at a time. Callers
 // that keep the series use Find instead.
 func (f *File) Match(ctx context.Context, q *series.Query, fn func(Entry) bool) error {
+	return f.MatchFrom(ctx, q, 0, fn)
+}
+
+// MatchFrom is Match for the series whose Entry.Number is at least first. It does not read the blocks before that.
+func (f *File) MatchFrom(ctx context.Context, q *series.Query, first int32, fn func(Entry) bool) error {
 	return f.lookUp(ctx, q, func(l *lookup) error {
 		l.window = firstWindow
+		if first > 0 {
+			l.candidates = l.candidates.without(spans{{0, first}})
+		}
 		return l.each(l.candidates, func(_ int, matches []int32) error {
 			for _, i := range matches {
 				if !fn(Entry{l.current, i}) {
@@ -217,6 +225,41 @@ func (f *File) Match(ctx context.Context, q *series.Query, fn func(Entry) bool) 
 			return nil
 		})
 	})
+}
+
+// AllMatch reports whether every series of the file, whatever its metric and time range, satisfies at least one of the selectors.
+// It ignores the mask, because deleted series are still in the file. It reads series blocks only if the postings do not decide.
+func (f *File) AllMatch(ctx context.Context, selectors [][]*labels.Matcher) (bool, error) {
+	t, release, err := f.root(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer release()
+	unmatched := t.seriesOfMetrics(nil)
+	for _, matchers := range selectors {
+		l := f.newLookup(ctx, t, &series.Query{Matchers: matchers, MinT: minTime, MaxT: maxTime})
+		if err := l.narrowByMatchers(); err != nil {
+			return false, err
+		}
+		matched, err := l.confirm(appendIntersection(nil, l.candidates, unmatched))
+		if err != nil {
+			return false, err
+		}
+		unmatched = unmatched.without(matched)
+	}
+	return len(unmatched) == 0, nil
+}
+
+// confirm returns those of some candidates that also satisfy the unchecked matchers.
+func (l *lookup) confirm(candidates spans) (matched spans, err error) {
+	if len(l.unchecked) == 0 {
+		return candidates, nil
+	}
+	err = l.each(candidates, func(_ int, matches []int32) error {
+		matched = matched.addEach(l.current.firstSeries, matches)
+		return nil
+	})
+	return matched, err
 }
 
 // Find returns the matching series in file order. The memory that they hold is added to the reservation of the context's query.

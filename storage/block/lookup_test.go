@@ -185,6 +185,43 @@ func TestLookupsAgreeWithScan(t *testing.T) {
 	}
 }
 
+func TestAllMatchAndMatchFromAgreeWithScan(t *testing.T) {
+	rnd, outcomes := seed.Rand(t), map[bool]bool{}
+	for _, blockSeries := range []int{0, 1, 5, 16} {
+		all := churningSeries(rnd, 1+rnd.IntN(200))
+		r := write(t, Options{BlockSeries: blockSeries}, all).open(t)
+		for range tier.Size(100, 300, 3000) {
+			selectors := [][]*labels.Matcher{randomQuery(rnd).Matchers, randomQuery(rnd).Matchers}
+			if m := selectors[0]; len(m) > 0 && rnd.IntN(2) == 0 { // Only together can they match everything.
+				selectors[1] = []*labels.Matcher{orPanic(m[0].Inverse())}
+			}
+			want := !slices.ContainsFunc(all, func(x one) bool { return !series.Matches(x.ls, selectors[0]) && !series.Matches(x.ls, selectors[1]) })
+			outcomes[want] = true
+			if got, err := r.AllMatch(t.Context(), selectors); got != want || err != nil {
+				t.Fatalf("blocks of %d, %v: AllMatch is %t: %v", blockSeries, selectors, got, err)
+			}
+
+			first := rnd.IntN(len(all) + 1)
+			var found, expected []int
+			for i := first; i < len(all); i++ {
+				if series.Matches(all[i].ls, selectors[0]) {
+					expected = append(expected, i)
+				}
+			}
+			err := r.MatchFrom(t.Context(), query(selectors[0], minTime, maxTime), int32(first), func(e Entry) bool {
+				found = append(found, int(e.Number()))
+				return true
+			})
+			if err != nil || !slices.Equal(found, expected) {
+				t.Fatalf("blocks of %d, %v from %d: got %v, want %v: %v", blockSeries, selectors[0], first, found, expected, err)
+			}
+		}
+	}
+	if len(outcomes) < 2 {
+		t.Errorf("the only outcome was %v", outcomes)
+	}
+}
+
 func TestCorruptSplitIndex(t *testing.T) {
 	all := churningSeries(rand.New(rand.NewPCG(1, 2)), 14)
 	f := write(t, Options{BlockSeries: 3}, all)
