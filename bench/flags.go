@@ -36,7 +36,7 @@ func register(app *kingpin.Application) map[string]func(ctx context.Context) err
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, func(context.Context) error){
 		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand, recordCommand, fleetCommand, weeksCommand, sizeCommand,
 		kubernetesHistoryCommand, kubernetesSteadyCommand, kubernetesRealtimeCommand, kubernetesBucketCommand,
-		kubernetesDashboardsCommand, kubernetesMonthCommand, kubernetesChurnCommand, histogramsCommand, otlpCommand,
+		kubernetesDashboardsCommand, kubernetesMonthCommand, kubernetesChurnCommand, histogramsCommand, otlpCommand, restrictedCommand,
 	} {
 		clause, run := add(app)
 		commands[clause.FullCommand()] = run
