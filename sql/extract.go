@@ -197,6 +197,9 @@ func (r *relation) extractColumns(s *plan.Source) []string {
 func (q *query) copyRows(ctx context.Context, out io.Writer, r *relation, c candidate) (block.Meta, error) {
 	o := block.LevelOptions(0)
 	o.Labels, o.MinPageRows, o.RowGroupRows = r.extractColumns(c.source), 0, extractGroup
+	if c.required && !c.cacheable { // Every statement pays for this copy, and zstd would be more than half of that.
+		o.Effort = block.Snappy
+	}
 	if r.table.Resolution > 0 {
 		return q.copyAggregates(ctx, out, o, r, c)
 	}

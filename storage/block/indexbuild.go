@@ -104,7 +104,7 @@ func (x *builder) AppendPresence(b []byte, p *encoding.Press) []byte {
 
 func appendBlob(b []byte, magic string, version byte, body []byte, p *encoding.Press) []byte {
 	codec, stored := byte(codecZstd), p.Compress(body)
-	if p.Codec() == format.Uncompressed || len(body) > maxGrowth*len(stored) {
+	if p.Codec() != format.Zstd || len(body) > maxGrowth*len(stored) {
 		codec, stored = codecNone, body
 	}
 	start := len(b)

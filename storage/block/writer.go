@@ -230,6 +230,9 @@ func (w *fileWriter) start(out io.Writer, f *form, o Options, c rowColumns) erro
 		return err
 	}
 	w.form, w.out, w.opts, w.press, w.columns = f, newOutput(out), o, p, c
+	if o.Effort == Snappy {
+		w.out.sum = nil
+	}
 	w.firstTimes = map[int64]bool{}
 	w.columnOf = map[string]int{labels.MetricName: 0}
 	w.labels = []*encoding.LabelColumn{encoding.NewLabelColumn(encoding.StringLeaf(false, labels.MetricName))}
@@ -396,7 +399,9 @@ func (w *fileWriter) close() (Meta, error) {
 		return Meta{}, fmt.Errorf("write file footer: %w", err)
 	}
 	w.meta.Size = w.out.size
-	w.out.sum.Sum(w.meta.SHA256[:0])
+	if w.out.sum != nil {
+		w.out.sum.Sum(w.meta.SHA256[:0])
+	}
 	w.meta.TailCRC = w.out.tail
 	w.press.Release()
 	w.press = nil
@@ -563,7 +568,12 @@ const (
 	// Uncompressed takes half of the time of quick for four times the bytes. Other programs read such
 	// a file; a Reader has its index, and no Scan.
 	Uncompressed
+	// Snappy is between quick and Uncompressed in time and size. A Reader cannot scan it either, and Meta.SHA256 is not computed.
+	Snappy
 )
+
+// temporary reports whether files are only for other programs, and never part of a store.
+func (e Effort) temporary() bool { return e == Uncompressed || e == Snappy }
 
 // Options steer a Writer. Zero fields take the default.
 type Options struct {
@@ -627,17 +637,20 @@ func (o Options) validate() error {
 		return series.Errorf(series.ErrInvalid, "rows per page is %d, must be between 1 and %d", o.PageRows, maxRows)
 	case o.RowGroupRows < 1 || o.RowGroupRows > maxRowGroupRows:
 		return series.Errorf(series.ErrInvalid, "rows per row group is %d, must be between 1 and %d", o.RowGroupRows, maxRowGroupRows)
-	case o.BlockSeries < 0 || o.BlockSeries > 0 && o.Effort == Uncompressed:
+	case o.BlockSeries < 0 || o.BlockSeries > 0 && o.Effort.temporary():
 		return series.Errorf(series.ErrInvalid, "cannot split the index into blocks of %d series", o.BlockSeries)
-	case o.Effort < balanced || o.Effort > Uncompressed:
+	case o.Effort < balanced || o.Effort > Snappy:
 		return series.Errorf(series.ErrInvalid, "unknown compression effort %d", o.Effort)
 	}
 	return nil
 }
 
 func (o Options) press() (*encoding.Press, error) {
-	if o.Effort == Uncompressed {
+	switch o.Effort {
+	case Uncompressed:
 		return encoding.NewPlainPress(), nil
+	case Snappy:
+		return encoding.NewSnappyPress(), nil
 	}
 	return encoding.TakePress(encoding.PressOptions{Dense: o.Effort == balanced, Thorough: o.Level > 0 || o.small, BothFloats: o.small})
 }
@@ -752,8 +765,8 @@ func (o Options) ForSeries(n int) Options {
 type output struct {
 	buf  *bufio.Writer
 	size int64
-	sum  hash.Hash
-	tail uint32 // CRC-32C since the last beginTail.
+	sum  hash.Hash // nil if it is not needed.
+	tail uint32    // CRC-32C since the last beginTail.
 }
 
 func newOutput(w io.Writer) *output {
@@ -765,7 +778,9 @@ func (o *output) beginTail() { o.tail = 0 }
 func (o *output) Write(b []byte) (int, error) {
 	n, err := o.buf.Write(b)
 	o.size += int64(n)
-	o.sum.Write(b[:n])
+	if o.sum != nil {
+		o.sum.Write(b[:n])
+	}
 	o.tail = crc32.Update(o.tail, encoding.Castagnoli, b[:n])
 	return n, err
 }
