@@ -109,7 +109,7 @@ func (m *Manager) observePeers(ctx context.Context) {
 		if len(m.view.Load().groups) == 0 || len(m.opts.Peers.List(ctx)) == 0 {
 			continue
 		}
-		if m.slotsStale.Load() || m.opts.CatalogOutage() != nil {
+		if m.slotsStale.Load() || m.databaseDown() {
 			m.requestReports(ctx)
 		}
 	}
@@ -148,16 +148,19 @@ func (m *Manager) offline() bool {
 	return m.opts.Cluster && last != nil && !last.current()
 }
 
-// whileOnline returns a context for catalog calls that ends after a timeout, or once the node is offline.
-func (m *Manager) whileOnline(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+// databaseDown implies more than offline, which also holds if the database is read-only or slow.
+func (m *Manager) databaseDown() bool { return m.opts.CatalogOutage() != nil }
+
+// cancelWhen returns a context for catalog calls that ends after a timeout, or once they have become pointless.
+func cancelWhen(ctx context.Context, pointless func() bool, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
-	if m.offline() {
+	if pointless() {
 		cancel()
 		return ctx, cancel
 	}
 	go func() {
 		for work.Sleep(ctx, pollEvery/2) == nil {
-			if m.offline() {
+			if pointless() {
 				cancel()
 			}
 		}

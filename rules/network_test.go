@@ -32,9 +32,10 @@ var databaseFaults = []databaseState{refusing, hanging, readOnly}
 
 // nodeCondition is what distinguishes one node of a simulation.
 type nodeCondition struct {
-	database databaseState
-	hangs    bool // While it is down, calls to it hang instead of being refused.
-	old      bool // Like version 0.8.0, it does not evaluate without the database, and has no ServeState.
+	database  databaseState
+	hangs     bool // While it is down, calls to it hang instead of being refused.
+	noQueries bool
+	old       bool // Like version 0.8.0, it does not evaluate without the database, and has no ServeState.
 }
 
 func nodeName(i int) string { return fmt.Sprint("node-", i) }
@@ -72,7 +73,11 @@ func (l *link) condition() (c nodeCondition) {
 }
 
 func (l *link) available(context.Context) error {
-	if c := l.condition(); c.database == healthy {
+	c := l.condition()
+	if c.noQueries {
+		return series.ErrNotReady
+	}
+	if c.database == healthy {
 		l.hasSnapshot.Store(true)
 	} else if c.old || !l.hasSnapshot.Load() {
 		return series.ErrNotReady
@@ -168,8 +173,9 @@ func (l *link) dial(ctx context.Context, node string) (m *Manager, c nodeConditi
 	}
 	if c.hangs {
 		<-ctx.Done()
+		return nil, c, ctx.Err()
 	}
-	return nil, c, os.ErrDeadlineExceeded
+	return nil, c, os.ErrClosed
 }
 
 func (l *link) Connected(ctx context.Context, node string) (bool, error) {

@@ -310,3 +310,70 @@ func TestUnavailablePastDoesNotStopRecording(t *testing.T) {
 		s.checkHistory()
 	})
 }
+
+func TestWritesToOldNodeAreNoSilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 3, numberedGroups("{alert: A, expr: incident}"), func(s *simulation) {
+			s.conditions[0].old, s.oneReceiver, s.incidents = true, true, []incident{{4 * time.Minute, time.Hour}}
+		})
+		defer s.stop()
+		time.Sleep(3 * time.Minute)
+		paused := len(s.nodes[0].runningSlots())
+		s.setDatabase(refusing)
+		time.Sleep(150 * time.Second)
+		s.checkUnbroken("A", outageGroups-paused)
+	})
+}
+
+// A node claims the groups of another, and becomes unavailable while it waits for a third.
+func TestAbandonedClaimExpiresNoAlert(t *testing.T) {
+	for gap := 2 * time.Second; gap <= 8*time.Second; gap += 3 * time.Second {
+		synctest.Test(t, func(t *testing.T) {
+			s := simulate(t, 3, numberedGroups("{alert: A, expr: raw}"))
+			defer s.stop()
+			time.Sleep(time.Minute)
+			s.setDatabase(refusing)
+			time.Sleep(10 * time.Second)
+			lost := len(s.nodes[2].runningSlots())
+			s.change(func() { s.conditions[2].hangs, s.conditions[0].noQueries = true, true })
+			s.kill(2)
+			time.Sleep(gap)
+			s.change(func() { s.conditions[1].noQueries = true })
+			time.Sleep(5 * time.Minute)
+			if n, _ := s.firing("A"); n < (outageGroups-lost)*len(jobs) {
+				t.Errorf("with a gap of %v, only %d alerts fire", gap, n)
+			}
+		})
+	}
+}
+
+func TestTakeoverWithoutCopyReadsReadOnlyDatabase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 3, numberedGroups("{alert: A, expr: raw, for: 5m}"))
+		defer s.stop()
+		time.Sleep(6 * time.Minute)
+		s.setDatabase(readOnly)
+		s.kill(0)
+		time.Sleep(12 * time.Second)
+		for _, m := range s.nodes[1:] {
+			m.mu.Lock()
+			clear(m.copies)
+			m.mu.Unlock()
+		}
+		time.Sleep(4 * time.Minute)
+		s.checkUnbroken("A", outageGroups*len(jobs))
+	})
+}
+
+func TestNodeWithoutGroupsStaysOnline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 3, oneRawRule)
+		defer s.stop()
+		time.Sleep(10 * time.Second)
+		s.nodes[0].SetFiles(nil)
+		time.Sleep(time.Minute)
+		if s.nodes[0].offline() {
+			t.Error("the node assumes a database outage")
+		}
+	})
+}

@@ -203,7 +203,7 @@ func (m *Manager) suspend(ctx context.Context, stopped []*runner) {
 		r.stopped, m.suspended[r.group.id] = time.Now(), r
 		m.mu.Unlock()
 	}
-	ctx, cancel := m.whileOnline(context.WithoutCancel(ctx), catalogTimeout)
+	ctx, cancel := cancelWhen(context.WithoutCancel(ctx), m.databaseDown, catalogTimeout)
 	defer cancel()
 	_ = m.checkpoints.save(ctx) // If this fails, the next owner requests the copy, or repeats a few evaluations.
 }
@@ -225,7 +225,7 @@ func (m *Manager) reserve(ctx context.Context, groups []*Group) ([]*Group, error
 		return groups, nil
 	}
 	m.claim(groups...) // ServeState publishes it from here on.
-	limited, cancel := m.whileOnline(ctx, catalogTimeout)
+	limited, cancel := cancelWhen(ctx, m.offline, catalogTimeout)
 	defer cancel()
 	err := m.publishReport(limited, reportTerm)
 	if err == nil {
@@ -280,7 +280,10 @@ func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
 		return err
 	}
 	saved, unreadable, err := a.statesForTakeover(ctx, groups)
-	if err != nil {
+	if err != nil { // The others are tried again.
+		groups = slices.DeleteFunc(groups, func(g *Group) bool { return saved[g.id] == nil })
+	}
+	if len(groups) == 0 || ctx.Err() != nil {
 		return err
 	}
 	for _, g := range unreadable {
@@ -290,11 +293,11 @@ func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
 		a.start(ctx, g, saved[g.id], nil)
 	}
 	a.opts.Logger.Info("evaluating rule groups", "started", len(groups), "restored", len(saved))
-	if a.expired || a.offline() {
-		return nil
+	if a.expired || a.offline() || err != nil {
+		return err
 	}
 	a.expired = true
-	limited, cancel := a.whileOnline(ctx, writeTimeout)
+	limited, cancel := cancelWhen(ctx, a.offline, writeTimeout)
 	defer cancel()
 	return a.opts.Catalog.ExpireRuleCheckpoints(limited)
 }

@@ -45,8 +45,9 @@ type peers struct {
 	self    string
 	reports map[string]*report // By node, including this one.
 	// legacy has the leases of nodes that publish no report. Such a node evaluates all groups that its lease covers.
-	legacy map[string]bool
-	silent map[string]bool // The nodes that did not return their report when it was last requested.
+	legacy      map[string]bool
+	silent      map[string]bool // The nodes that did not return their report when it was last requested.
+	omitSenders bool            // See directReport.omitsSenders.
 }
 
 // hasGroup reports whether the node knows a group. All nodes know the groups of the API, but their rule files can differ.
@@ -102,6 +103,16 @@ func (p *peers) claimant(g *Group) string {
 // runsElsewhere reports whether another node claims a group, or evaluates it under a lease.
 func (p *peers) runsElsewhere(g *Group) bool { return p.claimant(g) != "" || p.legacy[g.lease()] }
 
+// lacksEverywhere reports whether it is known that no node has a group, such as one from a file of a query node.
+func (p *peers) lacksEverywhere(g *Group) bool {
+	for _, r := range p.reports {
+		if r.hasGroup(g) {
+			return false
+		}
+	}
+	return len(p.reports) > 0
+}
+
 // paused reports whether a group stays with a node that cannot evaluate it.
 func (p *peers) paused(g *Group) bool {
 	r := p.reports[p.claimant(g)]
@@ -153,7 +164,7 @@ func (m *Manager) publishReport(ctx context.Context, term time.Duration) error {
 
 // exchange reads the reports of the other nodes, and publishes this node's.
 func (m *Manager) exchange(ctx context.Context) error {
-	if len(m.view.Load().groups) == 0 {
+	if len(m.view.Load().groups) == 0 && m.exchanged.Load() == nil { // A later pause would look like an outage.
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
@@ -180,13 +191,15 @@ func (m *Manager) exchange(ctx context.Context) error {
 
 // applyReports merges what the other nodes know about senders, and updates this node's own report. It returns theirs.
 func (m *Manager) applyReports() (others []*report) {
-	for node, r := range m.peers().reports {
+	p := m.peers()
+	for node, r := range p.reports {
 		if node != m.opts.Node {
 			others = append(others, r)
 		}
 	}
 	m.discountOutage(others)
 	m.senders.merge(others, m.settings.Load())
+	m.senders.partial.Store(p.omitSenders)
 	m.reports.setOwn(m.report())
 	return others
 }

@@ -20,11 +20,15 @@ func (m *Manager) renewAll(ctx context.Context) {
 	v, p := m.view.Load(), m.peers()
 	m.mu.Lock()
 	maps.DeleteFunc(m.suspended, func(id string, r *runner) bool {
-		return v.byID[id] == nil || p.runsElsewhere(r.group) || time.Since(r.stopped) > max(v.settings.MaxCatchUp, suspendedRenewal)
+		// A claim alone is not enough, because its node can become unavailable before it has started the group.
+		takenOver := p.runsElsewhere(r.group) && later(m.savedSlots[id], m.peerSlots[id]).After(r.latest.Load().Slot)
+		return v.byID[id] == nil || takenOver || time.Since(r.stopped) > max(v.settings.MaxCatchUp, suspendedRenewal)
 	})
 	runners := slices.Collect(maps.Values(m.runners))
-	if m.fencedAt.Load() == nil {
-		runners = slices.AppendSeq(runners, maps.Values(m.suspended))
+	for _, r := range m.suspended {
+		if m.fencedAt.Load() == nil && !p.runsElsewhere(r.group) {
+			runners = append(runners, r)
+		}
 	}
 	m.mu.Unlock()
 	for _, r := range runners {

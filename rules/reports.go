@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"sync"
@@ -35,7 +36,10 @@ type directReport struct {
 	datedReport
 	requested   time.Time
 	failed      bool // The last request did.
-	interrupted bool // The node was unreachable at some point, so it may have restarted.
+	interrupted bool // The node has refused a connection, so it may have restarted.
+	// omitsSenders is set if the node accepts writes, but cannot report their senders. It runs version 0.8.0, or has started
+	// without the database and does not know which tenants have rules.
+	omitsSenders bool
 }
 
 func (t *reportTable) setOwn(r *report) {
@@ -70,7 +74,7 @@ func (t *reportTable) received(node string, sent time.Time, r *report) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !sent.Before(t.direct[node].requested) {
-		t.direct[node] = directReport{datedReport: datedReport{r, sent}, requested: sent}
+		t.direct[node] = directReport{datedReport: datedReport{r, sent}, requested: sent, omitsSenders: !r.Direct}
 	}
 }
 
@@ -86,8 +90,10 @@ func (t *reportTable) failed(node string, sent time.Time, err error, offline boo
 		return
 	}
 	d.requested, d.failed = sent, true
-	d.interrupted = d.interrupted || !errors.Is(err, errors.ErrUnsupported)
-	renews := !d.interrupted && last.valid() && time.Since(time.UnixMilli(last.Ticked)) < suspendedRenewal-reportTerm
+	old, slow := errors.Is(err, errors.ErrUnsupported), errors.Is(err, context.DeadlineExceeded)
+	d.interrupted = d.interrupted || !old && !slow
+	d.omitsSenders = old && offline || d.omitsSenders && (old || slow && last.valid())
+	renews := old && !d.interrupted && last.valid() && time.Since(time.UnixMilli(last.Ticked)) < suspendedRenewal-reportTerm
 	if offline && renews {
 		d.datedReport = datedReport{&report{Ticked: last.Ticked, Running: last.Running, Zone: last.Zone, paused: true}, sent}
 	}
@@ -119,6 +125,7 @@ func (m *Manager) peers() *peers {
 	}
 	for node, d := range t.direct {
 		include(node)
+		p.omitSenders = p.omitSenders || d.omitsSenders && time.Since(d.requested) < reportTerm
 		p.silent[node] = d.failed && time.Since(d.requested) < reportTerm
 	}
 	if t.own != nil {

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -36,14 +37,17 @@ func (m *Manager) lateBy(g *Group, c *checkpoint, d time.Duration) bool {
 }
 
 // knownStates returns the checkpoints in the catalog and in this node's memory. With an error, it still returns the latter.
-func (m *Manager) knownStates(ctx context.Context, groups []*Group, timeout time.Duration) (found stateSet, unreadable []*Group, err error) {
+func (m *Manager) knownStates(ctx context.Context, groups []*Group) (found stateSet, unreadable []*Group, err error) {
 	found, err = stateSet{}, errOffline
-	if !m.offline() && m.opts.CatalogOutage() == nil {
-		ctx, cancel := m.whileOnline(ctx, timeout)
+	if !m.offline() && !m.databaseDown() {
+		ctx, cancel := cancelWhen(ctx, func() bool { return m.offline() || m.databaseDown() }, writeTimeout)
 		defer cancel()
 		var saved map[string]*checkpoint
 		saved, unreadable, err = m.checkpoints.load(ctx, groups)
 		maps.Copy(found, saved)
+		if errors.Is(err, context.Canceled) {
+			err = errOffline
+		}
 	}
 	for _, g := range groups {
 		found.offer(g.id, m.localState(g.id, g.deletion))
@@ -54,7 +58,7 @@ func (m *Manager) knownStates(ctx context.Context, groups []*Group, timeout time
 // findStates returns the latest checkpoints without waiting for a database or a peer that is known to be down. An error
 // means that some are missing.
 func (m *Manager) findStates(ctx context.Context, groups []*Group) (stateSet, error) {
-	found, _, err := m.knownStates(ctx, groups, writeTimeout)
+	found, _, err := m.knownStates(ctx, groups)
 	wanted := slices.DeleteFunc(slices.Clone(groups), func(g *Group) bool {
 		upToDate := found[g.id] == nil || !m.lateBy(g, found[g.id], staleAfter)
 		return err == nil && upToDate
@@ -67,7 +71,8 @@ func (m *Manager) findStates(ctx context.Context, groups []*Group) (stateSet, er
 		responded = m.requestStates(ctx, p.holders(wanted, m.opts.Peers.List(ctx)), found)
 	}
 	// A group has no checkpoint before its first slot, but only its own node can confirm that.
-	if slices.ContainsFunc(wanted, func(g *Group) bool { return found[g.id] == nil && !responded[p.claimant(g)] }) {
+	unknown := func(g *Group) bool { return found[g.id] == nil && !responded[p.claimant(g)] && !p.lacksEverywhere(g) }
+	if slices.ContainsFunc(wanted, unknown) {
 		return found, err
 	}
 	return found, nil
@@ -91,9 +96,9 @@ func (p *peers) holders(groups []*Group, nodes []string) map[string][]*Group {
 }
 
 // statesForTakeover calls all running peers even if the catalog responds, because it may lack the progress of an outage.
-// If the node is offline, a group of which nobody has a copy starts from scratch, which is better than not at all.
+// After an error, only the groups whose checkpoint was found may start.
 func (m *Manager) statesForTakeover(ctx context.Context, groups []*Group) (found stateSet, unreadable []*Group, err error) {
-	found, unreadable, err = m.knownStates(ctx, groups, writeTimeout)
+	found, unreadable, err = m.knownStates(ctx, groups)
 	if err != nil && !m.offline() {
 		return nil, nil, err
 	}
@@ -106,7 +111,28 @@ func (m *Manager) statesForTakeover(ctx context.Context, groups []*Group) (found
 	if m.opts.Cluster {
 		m.requestStates(ctx, byNode, found)
 	}
-	return found, slices.DeleteFunc(unreadable, func(g *Group) bool { return found[g.id] != nil }), ctx.Err()
+	isFound := func(g *Group) bool { return found[g.id] != nil }
+	if err != nil {
+		unreadable, err = m.loadUncopied(ctx, slices.DeleteFunc(slices.Clone(groups), isFound), found)
+	}
+	return found, slices.DeleteFunc(unreadable, isFound), err
+}
+
+// loadUncopied adds checkpoints from the catalog to found although the node is offline. Only if the database is down do the
+// groups start from scratch, which is better than not at all.
+func (m *Manager) loadUncopied(ctx context.Context, groups []*Group, found stateSet) (unreadable []*Group, err error) {
+	if len(groups) == 0 {
+		return nil, nil
+	}
+	ctx, cancel := cancelWhen(ctx, m.databaseDown, writeTimeout)
+	defer cancel()
+	saved, unreadable, err := m.checkpoints.load(ctx, groups)
+	maps.Copy(found, saved)
+	if err != nil && m.databaseDown() {
+		m.opts.Logger.Warn("starting rule groups from scratch because the catalog database is unavailable and no node has their state", "groups", len(groups))
+		return nil, nil
+	}
+	return unreadable, err
 }
 
 // requestStates adds the checkpoints that peers have in memory to found. It returns the nodes that have responded in full.
