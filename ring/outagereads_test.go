@@ -31,11 +31,12 @@ func TestQueriesDuringOutages(t *testing.T) {
 		rnd := seed.Rand(t)
 		for range tier.Size(1, 2, 20) {
 			m := newOutageModel(t, rnd)
-			episodes := []func(){m.quietOutage, m.partialOutage, m.interruptedCommit, m.missedCommit, m.trimmedCommit, m.commitDuringProof, m.flushDuringCheck}
-			for _, i := range rnd.Perm(len(episodes)) {
+			episodes := []func(){m.quietOutage, m.partialOutage, m.interruptedCommit, m.missedCommit, m.unreadCommit, m.trimmedCommit}
+			rnd.Shuffle(len(episodes), func(i, j int) { episodes[i], episodes[j] = episodes[j], episodes[i] })
+			for _, episode := range append(episodes, m.commitDuringProof, m.flushDuringCheck) { // These leave the tenant on one shard.
 				m.round()
 				m.synchronize()
-				episodes[i]()
+				episode()
 				m.heal()
 			}
 			m.failover()
@@ -284,19 +285,30 @@ func (m *outageModel) interruptedCommit() {
 	m.writeAndQuery(2)
 }
 
-// missedCommit lets the other nodes commit while the reader lacks the database. In the second variant, the reader has seen the commit's
-// position, but has not refreshed its snapshot.
+// missedCommit lets the other nodes commit while the reader lacks the database.
 func (m *outageModel) missedCommit() {
-	if m.rnd.IntN(2) == 0 {
-		m.cutDatabase(m.reader)
-		[]func(){m.delete, m.flush, m.compactAndCollect}[m.rnd.IntN(3)]()
-	} else {
-		m.delete()
-		_, err := m.reader.catalog.Position(m.t.Context())
-		m.must(err)
-		m.cutDatabase(m.reader)
-	}
+	m.cutDatabase(m.reader)
+	[]func(){m.delete, m.flush, m.compactAndCollect}[m.rnd.IntN(3)]()
 	m.tryQuery()
+}
+
+// unreadCommit starts the outage when the reader has seen the position of a commit, but has not refreshed its snapshot.
+func (m *outageModel) unreadCommit() {
+	m.delete()
+	_, err := m.reader.catalog.Position(m.t.Context())
+	m.must(err)
+	m.cutDatabase(m.reader)
+	m.tryQuery()
+}
+
+// useOneShard makes the reader a replica of the tenant's only shard. Another shard would tell it about later commits, and so
+// hide a wrong proof. It returns another replica of that shard.
+func (m *outageModel) useOneShard() (peer *node) {
+	m.reader = m.replicas[(m.oldRelease+1+m.rnd.IntN(len(m.replicas)-1))%len(m.replicas)]
+	peer = m.replicas[m.reader.number/m.size*m.size+(m.reader.number+1)%m.size]
+	m.must(peer.ring.Pin(m.t.Context(), series.DefaultTenant, manifest.Placement{Shards: []int{peer.ring.self.Shard}}))
+	m.synchronize()
+	return peer
 }
 
 func (m *outageModel) compactAndCollect() {
@@ -328,6 +340,7 @@ func (m *outageModel) trimmedCommit() {
 
 // commitDuringProof acknowledges a delete while an earlier read is about to finish its proof.
 func (m *outageModel) commitDuringProof() {
+	m.useOneShard()
 	m.cutDatabase(m.reader)
 	resume := make(chan struct{})
 	pause := func() { <-resume }
@@ -343,12 +356,8 @@ func (m *outageModel) commitDuringProof() {
 
 // flushDuringCheck flushes a write that replication has not delivered to the reader, just after the reader's proof.
 func (m *outageModel) flushDuringCheck() {
-	m.reader = m.otherReplica()
+	peer := m.useOneShard()
 	reader := m.reader
-	peer := m.replicas[reader.number/m.size*m.size+(reader.number+1)%m.size]
-	// Another shard would tell the reader about the flush.
-	m.must(peer.ring.Pin(m.t.Context(), series.DefaultTenant, manifest.Placement{Shards: []int{peer.ring.self.Shard}}))
-	m.synchronize()
 	m.cutDatabase(reader)
 	m.network.delay(func(_, to int, call string) time.Duration {
 		if call == "stream" && to == reader.number {
