@@ -234,14 +234,14 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} cannot reach the catalog database. Queries are failing, and writes will fail once memory or the WAL is full."
+          summary: "{{ $labels.instance }} cannot use the catalog database. Queries may fail, tokens work for one hour, and writes will fail once the WAL is full."
           runbook: docs/runbook.md#herringbonedatabaseunavailable
       - alert: HerringboneBucketUnavailable
         expr: herringbone_object_store_unavailable == 1
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} cannot reach the object store. Queries for uncached data are failing, and writes will fail once memory is full."
+          summary: "{{ $labels.instance }} cannot use the object store. Queries for uncached data may fail, and writes will fail once the WAL is full."
           runbook: docs/runbook.md#herringbonebucketunavailable
       # At 48 files in a partition, flushes wait for compaction and writes slow down.
       - alert: HerringboneCompactionBehind

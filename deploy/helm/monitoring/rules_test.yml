@@ -495,7 +495,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 cannot reach the catalog database. Queries are failing, and writes will fail once memory or the WAL is full."
+              summary: "a:9201 cannot use the catalog database. Queries may fail, tokens work for one hour, and writes will fail once the WAL is full."
               runbook: docs/runbook.md#herringbonedatabaseunavailable
 
   - name: HerringboneBucketUnavailable
@@ -509,7 +509,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 cannot reach the object store. Queries for uncached data are failing, and writes will fail once memory is full."
+              summary: "a:9201 cannot use the object store. Queries for uncached data may fail, and writes will fail once the WAL is full."
               runbook: docs/runbook.md#herringbonebucketunavailable
 
   - name: HerringboneCompactionBehind
