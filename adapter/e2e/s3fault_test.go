@@ -32,7 +32,8 @@ type faulty struct {
 
 func newFaulty(t *testing.T) *faulty {
 	f := &faulty{proxy: newS3Proxy(t, storagetest.StartS3(t).URL, newRand(t)), start: time.Now().Add(-time.Hour).UnixMilli()}
-	f.runningNode = newNode(t, faultyConfig+strings.Replace(overS3(f.proxy.URL, "faulty"), "timeout: 5s", "timeout: 3s", 1))
+	changes := strings.NewReplacer("timeout: 5s", "timeout: 3s", "cache: {", "cache: {prefetch: 0s, ")
+	f.runningNode = newNode(t, faultyConfig+changes.Replace(overS3(f.proxy.URL, "faulty")))
 	f.startReady()
 	return f
 }

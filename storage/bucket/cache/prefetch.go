@@ -3,7 +3,6 @@ package cache
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -15,7 +14,6 @@ import (
 	"herringbone/internal/instrument"
 	"herringbone/internal/work"
 	"herringbone/storage/manifest"
-	"herringbone/storage/series"
 )
 
 const (
@@ -81,10 +79,9 @@ func (p *Prefetcher) Run(ctx context.Context, log *slog.Logger) error {
 // update pins and downloads the recent files of the current snapshot.
 func (p *Prefetcher) update(ctx context.Context) (failed error) {
 	snapshot := p.catalog.Snapshot()
-	now := time.Now()
-	recent := recentFiles(snapshot, now, p.window)
+	recent := recentFiles(snapshot, time.Now(), p.window)
 	chosen := fitting(recent, p.cache.CacheBytes()/prefetchShare)
-	p.pinOnly(chosen, now.Add(-p.window).UnixMilli())
+	p.pinOnly(chosen, snapshot)
 	defer p.reportMissing(recent)
 	for _, f := range chosen {
 		fetched, err := p.download(ctx, f)
@@ -92,7 +89,7 @@ func (p *Prefetcher) update(ctx context.Context) (failed error) {
 		if err != nil {
 			failed = fmt.Errorf("fetch object %s: %w", f.Name, err)
 		}
-		affectsAllFiles := err != nil && !errors.Is(err, series.ErrCorrupt)
+		affectsAllFiles := err != nil && (ctx.Err() != nil || p.cache.disk.failing.Load())
 		mayHaveNewerFiles := fetched > 0 && p.catalog.Snapshot() != snapshot
 		if affectsAllFiles || mayHaveNewerFiles {
 			break
@@ -124,9 +121,9 @@ func fitting(files []*manifest.File, budget int64) (chosen []*manifest.File) {
 	return chosen
 }
 
-// pinOnly pins some files and releases the others. A file that has aged out of the window stays as an ordinary entry. One that
-// was compacted, or has made room for newer ones, is evicted: a busy store would otherwise fill the whole cache with them.
-func (p *Prefetcher) pinOnly(files []*manifest.File, windowStart int64) {
+// pinOnly pins some files and releases the others. Live files stay as ordinary entries. Compacted ones do not wait for Sweep,
+// because they would displace what queries have read.
+func (p *Prefetcher) pinOnly(files []*manifest.File, snapshot *manifest.Snapshot) {
 	released := p.pinned
 	p.pinned = make(map[string]pinnedFile, len(files))
 	for _, f := range files {
@@ -139,17 +136,9 @@ func (p *Prefetcher) pinOnly(files []*manifest.File, windowStart int64) {
 	}
 	for name, pin := range released {
 		pin.unpin()
-		if pin.file.MaxT >= windowStart {
-			p.cache.disk.dropUnlessPinned(name)
+		if !snapshot.Has(pin.file) {
+			p.cache.disk.dropUnlessPinned(fileName(name))
 		}
-	}
-}
-
-func (d *disk) dropUnlessPinned(object string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if e := d.entries.Peek(fileName(object)); e != nil && d.pins[e.file] == 0 {
-		d.dropLocked(e)
 	}
 }
 

@@ -77,9 +77,9 @@ func TestPrefetch(t *testing.T) {
 		catalog.list(large)
 		expect("with room for the large file", 1, large)
 		catalog.list(large, newest)
-		expect("after a flush", 1, newest)
+		expect("after a flush", 1, newest, large)
 		catalog.list(compacted)
-		expect("after a compaction", 1, compacted)
+		expect("after a compaction", 1, compacted, large)
 		if _, err := b.File(ctx, scanned.Name, scanned.Size); err != nil {
 			t.Fatal(err)
 		}
@@ -92,5 +92,26 @@ func TestPrefetch(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		b.Evict(4 * quarter)
 		expect("when nothing is recent", 0)
+	})
+}
+
+func TestSweep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, dir := newMemory(newRand(t), map[string]int{"live": 1, "committed later": 1, "pinned": 1, "deleted": 1}), t.TempDir()
+		check(t, newRand(t), open(t, store, dir, 1000), store, 1) // An earlier process has made the copies.
+		file := func(name string) *manifest.File { return &manifest.File{ID: name, Name: name, Days: 1} }
+		b, catalog := open(t, store, dir, 1000), &changingCatalog{snapshot: &manifest.Snapshot{}, next: make(chan struct{})}
+		defer b.Pin("pinned", 1)()
+		go b.Sweep(t.Context(), catalog)
+		time.Sleep(2*sweepInterval + time.Minute) // The catalog is unavailable.
+		catalog.list(file("live"))
+		time.Sleep(sweepInterval)
+		catalog.list(file("live"), file("committed later"))
+		time.Sleep(sweepInterval)
+		for name := range store.objects {
+			if b.Has(name) == (name == "deleted") {
+				t.Errorf("%s is cached: %v", name, b.Has(name))
+			}
+		}
 	})
 }

@@ -18,3 +18,11 @@ func (n *node) prefetch() func(context.Context) error {
 	prefetcher := cache.NewPrefetcher(objects, n.dir.Catalog, window, n.registry)
 	return func(ctx context.Context) error { return prefetcher.Run(ctx, n.log) }
 }
+
+// sweepCache removes the local copies of deleted files.
+func (n *node) sweepCache(ctx context.Context) error {
+	if objects := n.dir.Objects.Cache; objects != nil {
+		objects.Sweep(ctx, n.dir.Catalog)
+	}
+	return nil
+}
