@@ -455,3 +455,18 @@ func TestFetchedFramesOfAnUnloadedGeneration(t *testing.T) {
 		}
 	}
 }
+
+func TestGenerationsThatOtherReplicasEndAreUnloaded(t *testing.T) {
+	t.Parallel()
+	m := newUnloadModel(t, 0)
+	m.fault.upload = objectstore.ErrUnavailable
+	for range 12 {
+		m.must(m.writeAt(tenant, m.now))
+		m.must(m.store.Follow(m.store.active.seq + 1))
+		m.flushDue()
+	}
+	m.check(tenant, m.now-6000, m.now) // Several short generations fit in memory.
+	if m.readsBesideUnloaded != 1 {
+		t.Errorf("%v is unloaded at %d", m.unloaded(tenant), m.now)
+	}
+}
