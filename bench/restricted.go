@@ -51,7 +51,7 @@ func restrictedCommand(app *kingpin.Application) (*kingpin.CmdClause, func(conte
 	var o restrictedOptions
 	o.herringboneFlags(c)
 	c.Flag("versitygw", "Path to the versitygw binary. Without it, object storage is not measured.").StringVar(&o.Versitygw)
-	c.Flag("series", "Number of series, each with one day of samples.").Default("5000").IntVar(&o.Series)
+	c.Flag("series", "Number of series, each with one day of samples.").Default("2000").IntVar(&o.Series)
 	c.Flag("runs", "Number of repetitions after the first scan.").Default("3").IntVar(&o.Runs)
 	return c, func(ctx context.Context) error { return o.run(ctx, os.Stdout) }
 }

@@ -166,14 +166,15 @@ func (d *disk) write(file io.Writer, p []byte, use diskUse) (int, error) {
 
 // claimingWriter claims the space for each write.
 type claimingWriter struct {
-	disk  *disk
-	file  io.Writer
-	total int64
+	disk      *disk
+	file      io.Writer
+	total     int64
+	unlimited bool // See diskUse.
 }
 
 func (w *claimingWriter) Write(p []byte) (int, error) {
 	w.total += int64(len(p))
-	return w.disk.write(w.file, p, diskUse{small: w.total <= smallBytes})
+	return w.disk.write(w.file, p, diskUse{small: w.total <= smallBytes, unlimited: w.unlimited})
 }
 
 // WriteTemp calls write, which adds bytes to a TempFile, unless that would use the space that is reserved for the WAL.

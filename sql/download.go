@@ -76,6 +76,17 @@ func (q *query) checkDownloads() error {
 	return q.checkDownloadsLocked()
 }
 
+// heldByOthersLocked returns the disk space of other statements' claims, extracts and pins. This one must not be writing extracts.
+func (q *query) heldByOthersLocked() int64 {
+	d := q.engine.disk
+	held := d.claimed - q.spillBytes + d.extracted.Load() - q.extracted.Load()
+	if d.cache != nil {
+		own, _ := q.pinnedBytes()
+		held += d.cache.Usage().Pinned - own
+	}
+	return held
+}
+
 func (q *query) checkDownloadsLocked() error {
 	cache, d := q.engine.opts.Cache, q.engine.disk
 	all, downloads := q.pinnedBytes()
@@ -85,8 +96,7 @@ func (q *query) checkDownloadsLocked() error {
 	if !errors.As(err, &full) {
 		return err
 	}
-	heldByOthers := usage.Pinned - all + d.claimed - q.spillBytes + q.extractedByOthers()
-	if full.lacking <= heldByOthers {
+	if full.lacking <= q.heldByOthersLocked() {
 		return series.Errorf(errNoDiskSpace, "the query needs %s of files on the local disk, but other SQL queries are using the free space; try again", human.Bytes(all))
 	}
 	class := series.ErrLimit

@@ -40,6 +40,7 @@ var errTempLimit = errors.New("the copied rows exceed sql.max_temp")
 type candidate struct {
 	source    *plan.Source
 	selected  selection
+	groupRows int64 // At most extractGroup.
 	cacheable bool
 	required  bool // The whole file must not be used instead, so sql.max_temp does not apply.
 }
@@ -83,9 +84,14 @@ func (q *query) newExtractBudget() extractBudget {
 	return extractBudget{semaphore.NewWeighted(size), size}
 }
 
+// writerBytes returns the memory for writing an extract.
+func writerBytes(series, groupRows int64) int64 {
+	return extractBytes + series*extractSeriesBytes + groupRows*extractRowBytes
+}
+
 // extract copies the selected rows of a file into the worker's directory.
 func (q *query) extract(ctx context.Context, r *relation, c candidate, memory extractBudget) (*extractInfo, error) {
-	bytes := extractBytes + c.selected.series*extractSeriesBytes + min(c.selected.rows, extractGroup)*extractRowBytes
+	bytes := writerBytes(c.selected.series, min(c.selected.rows, c.groupRows))
 	if err := memory.Acquire(ctx, min(bytes, memory.size)); err != nil {
 		return nil, err
 	}
@@ -141,9 +147,6 @@ func (q *query) addExtracted(bytes int64) int64 {
 	return q.extracted.Add(bytes)
 }
 
-// extractedByOthers returns the size of the extracts of all other statements. This one must not be writing any.
-func (q *query) extractedByOthers() int64 { return q.engine.disk.extracted.Load() - q.extracted.Load() }
-
 // countExtracted counts bytes against sql.max_temp, unless they would exceed it and are not required.
 func (q *query) countExtracted(bytes int64, required bool) (fits bool) {
 	total := q.addExtracted(bytes)
@@ -196,7 +199,7 @@ func (r *relation) extractColumns(s *plan.Source) []string {
 // copyRows writes the rows of the selected series that r needs.
 func (q *query) copyRows(ctx context.Context, out io.Writer, r *relation, c candidate) (block.Meta, error) {
 	o := block.LevelOptions(0)
-	o.Labels, o.MinPageRows, o.RowGroupRows = r.extractColumns(c.source), 0, extractGroup
+	o.Labels, o.MinPageRows, o.RowGroupRows = r.extractColumns(c.source), 0, int(c.groupRows)
 	if c.required && !c.cacheable { // Every statement pays for this copy, and zstd would be more than half of that.
 		o.Effort = block.Snappy
 	}
@@ -219,7 +222,7 @@ func (q *query) copySamples(ctx context.Context, out io.Writer, o block.Options,
 	}
 	var copiers []*sampleCopier
 	for _, t := range r.rangesIn(s.File) {
-		c := &sampleCopier{reader: reader, writer: w, reads: &q.fetched, minT: t.MinT, maxT: t.MaxT}
+		c := &sampleCopier{reader: reader, writer: w, reads: &q.fetched, minT: t.MinT, maxT: t.MaxT, partRows: from.groupRows}
 		c.scan = c.newScan(c.minT, c.maxT)
 		defer c.scan.Close()
 		copiers = append(copiers, c)
@@ -249,6 +252,7 @@ type sampleCopier struct {
 	writer     *block.Writer
 	reads      *series.Reads
 	minT, maxT int64
+	partRows   int64
 
 	scan    *block.Scan // It keeps the last page, which the next series usually shares.
 	samples series.Samples
@@ -262,10 +266,10 @@ func (c *sampleCopier) newScan(minT, maxT int64) *block.Scan {
 
 // copySeries copies a long series in parts, so that memory does not depend on its length.
 func (c *sampleCopier) copySeries(ctx context.Context, ref block.Ref) error {
-	if ref.Rows <= extractGroup {
+	if ref.Rows <= c.partRows {
 		return c.copyPart(ctx, c.scan, ref)
 	}
-	width, end := (ref.MaxT-ref.MinT)/(ref.Rows/extractGroup+1)+1, min(ref.MaxT, c.maxT)
+	width, end := (ref.MaxT-ref.MinT)/(ref.Rows/c.partRows+1)+1, min(ref.MaxT, c.maxT)
 	for from := max(ref.MinT, c.minT); from <= end; from += width {
 		scan := c.newScan(from, min(from+width-1, end))
 		err := c.copyPart(ctx, scan, ref)

@@ -2,6 +2,7 @@ package sql
 
 import (
 	"fmt"
+	"slices"
 
 	"herringbone/internal/human"
 	"herringbone/sql/plan"
@@ -12,6 +13,9 @@ import (
 // maxFirstRows is the greatest such LIMIT. It covers the previews of SQL clients. The rows of a step are held in memory, so an
 // export with a larger limit is streamed from a whole scan instead.
 const maxFirstRows = 10_000
+
+// headRows is the size of the first step of a restricted statement, which would otherwise copy all of its rows in a file.
+const headRows = 10 * maxFirstRows
 
 // planScanSteps gives p steps over ever more sources, or returns why that would not help.
 //
@@ -24,7 +28,10 @@ func (q *query) planScanSteps(p *progress) (whyNot string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if len(sources) < 2 {
+	mayCopyMuch := func(s *plan.Source) bool {
+		return q.filter.Restricts() && !s.Memory() && !s.Unflushed && s.Rows > headRows
+	}
+	if len(sources) < 2 && !slices.ContainsFunc(sources, mayCopyMuch) {
 		return fmt.Sprintf("the query reads only %s", human.Count(len(sources), "source")), nil
 	}
 	few, err := q.fewRows(r, sources, r.minT(), r.maxT())
@@ -42,6 +49,9 @@ func (q *query) planScanSteps(p *progress) (whyNot string, err error) {
 	leading := len(p.ordered)
 	if leading == 0 {
 		return "all of its sources overlap", nil
+	}
+	if mayCopyMuch(p.ordered[0]) {
+		p.steps = append(p.steps, plan.Step{Count: 1, Head: true})
 	}
 	for count := 1; count < leading; count *= 2 {
 		p.steps = append(p.steps, plan.Step{Count: count})

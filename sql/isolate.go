@@ -31,6 +31,19 @@ const (
 	maxExtractRows   = 1 << 23
 )
 
+// maxExtractShrink bounds how much smaller the extracts of a statement with little memory are, and so their number.
+const maxExtractShrink = 16
+
+// extractSize returns the series of an extract and the rows of its row groups for a budget. It halves them instead of fitting them
+// exactly, so that a repeated statement divides its files in the same way and finds the extracts in the cache.
+func (b extractBudget) extractSize() (series, groupRows int64) {
+	series, groupRows = maxExtractSeries, extractGroup
+	for writerBytes(series, groupRows) > b.size && series > maxExtractSeries/maxExtractShrink {
+		series, groupRows = series/2, groupRows/2
+	}
+	return series, groupRows
+}
+
 // requiredExtract is one of the extracts that replace a file.
 type requiredExtract struct {
 	candidate
@@ -42,6 +55,7 @@ func (q *query) isolate(r *relation, sources []*plan.Source) (permitted []*plan.
 	if !q.filter.Restricts() {
 		return sources, nil
 	}
+	memory := q.newExtractBudget()
 	allPermitted := make([]bool, len(sources))
 	extracts := make([][]*requiredExtract, len(sources))
 	g, ctx := errgroup.WithContext(q.ctx)
@@ -50,7 +64,7 @@ func (q *query) isolate(r *relation, sources []*plan.Source) (permitted []*plan.
 		g.Go(func() (err error) {
 			allPermitted[i], err = s.Index.AllMatch(ctx, q.filter.Alternatives())
 			if err == nil && !allPermitted[i] {
-				extracts[i], err = q.planRequired(ctx, r, s)
+				extracts[i], err = q.planRequired(ctx, r, s, memory)
 			}
 			return err
 		})
@@ -58,8 +72,8 @@ func (q *query) isolate(r *relation, sources []*plan.Source) (permitted []*plan.
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	if err := q.writeRequired(r, slices.Concat(extracts...)); err != nil {
-		return nil, q.explainFullDisk(err)
+	if err := q.writeRequired(r, slices.Concat(extracts...), memory); err != nil {
+		return nil, err
 	}
 	for i, s := range sources {
 		if allPermitted[i] {
@@ -73,22 +87,46 @@ func (q *query) isolate(r *relation, sources []*plan.Source) (permitted []*plan.
 	return permitted, nil
 }
 
-// planRequired divides what r selects from a file into one or more extracts. It links the cached ones, before a new one can evict them.
-func (q *query) planRequired(ctx context.Context, r *relation, s *plan.Source) (extracts []*requiredExtract, err error) {
-	full := func(so selection) bool { return so.series >= maxExtractSeries || so.rows >= maxExtractRows }
+// extractHead returns a source with only the first series that r selects from s, which have about a number of rows.
+func (q *query) extractHead(r *relation, s *plan.Source, rows int64) (*plan.Source, error) {
+	head, memory := *s, q.newExtractBudget()
+	x, _, err := q.nextRequired(q.ctx, r, s, 0, rows, memory)
+	if err != nil {
+		return nil, err
+	}
+	if err := q.writeRequired(r, []*requiredExtract{x}, memory); err != nil {
+		return nil, err
+	}
+	x.done.addTo(&head)
+	r.reportExtracts([]*plan.Source{&head})
+	return &head, nil
+}
+
+// planRequired divides what r selects from a file into one or more extracts.
+func (q *query) planRequired(ctx context.Context, r *relation, s *plan.Source, memory extractBudget) (extracts []*requiredExtract, err error) {
 	for next := int32(0); next >= 0; {
-		c := candidate{source: s, required: true, cacheable: q.engine.opts.Cache != nil}
-		if c.selected, next, err = r.selectFrom(ctx, s, next, full); err != nil {
+		var x *requiredExtract
+		if x, next, err = q.nextRequired(ctx, r, s, next, maxExtractRows, memory); err != nil {
 			return nil, err
 		}
-		extracts = append(extracts, &requiredExtract{candidate: c, done: q.reuseExtract(r, c)})
+		extracts = append(extracts, x)
 	}
 	return extracts, nil
 }
 
+// nextRequired plans one extract, as selectFrom does. If it is cached, it is linked now, before a new one can evict it.
+func (q *query) nextRequired(ctx context.Context, r *relation, s *plan.Source, first int32, maxRows int64, memory extractBudget) (*requiredExtract, int32, error) {
+	maxSeries, groupRows := memory.extractSize()
+	selected, next, err := r.selectFrom(ctx, s, first, func(so selection) bool { return so.series >= maxSeries || so.rows >= maxRows })
+	if err != nil {
+		return nil, 0, err
+	}
+	c := candidate{source: s, selected: selected, groupRows: groupRows, required: true, cacheable: q.engine.opts.Cache != nil}
+	return &requiredExtract{candidate: c, done: q.reuseExtract(r, c)}, next, nil
+}
+
 // writeRequired writes the extracts that were not cached.
-func (q *query) writeRequired(r *relation, extracts []*requiredExtract) error {
-	memory := q.newExtractBudget()
+func (q *query) writeRequired(r *relation, extracts []*requiredExtract, memory extractBudget) error {
 	g, ctx := errgroup.WithContext(q.ctx)
 	g.SetLimit(q.engine.openers())
 	for _, x := range extracts {
@@ -100,7 +138,7 @@ func (q *query) writeRequired(r *relation, extracts []*requiredExtract) error {
 			return err
 		})
 	}
-	return g.Wait()
+	return q.explainFullDisk(g.Wait())
 }
 
 // explainFullDisk says why a restricted statement needs disk space. The statement is at fault only if it is large and had the
@@ -110,11 +148,9 @@ func (q *query) explainFullDisk(err error) error {
 	if !errors.As(err, &full) {
 		return err
 	}
-	heldByOthers := q.extractedByOthers()
-	if cache := q.engine.opts.Cache; cache != nil {
-		own, _ := q.pinnedBytes()
-		heldByOthers += cache.Usage().Pinned - own
-	}
+	q.engine.disk.mu.Lock()
+	heldByOthers := q.heldByOthersLocked()
+	q.engine.disk.mu.Unlock()
 	class, advice := errNoDiskSpace, "add space"
 	switch {
 	case heldByOthers > 0:

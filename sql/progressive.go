@@ -266,6 +266,11 @@ func (q *query) prepareStep(p *progress, i int) (ready bool, err error) {
 		return false, nil
 	}
 	minT, maxT := r.minT(), r.maxT()
+	if step.Head {
+		if sources[0], err = q.extractHead(r, sources[0], headRows); err != nil {
+			return false, err
+		}
+	}
 	if p.unordered { // Reading by index would return the rows in another order.
 		return true, q.makeScan(r, sources, minT, maxT)
 	}

@@ -120,7 +120,7 @@ func (q *query) findCandidates(r *relation, sources []*plan.Source, local bool) 
 				return err
 			}
 			// The extract of a local file could evict the cached files that the statement is about to use.
-			c := candidate{source: s, selected: selected, cacheable: !local}
+			c := candidate{source: s, selected: selected, groupRows: extractGroup, cacheable: !local}
 			if x := q.reuseExtract(r, c); x != nil {
 				x.addTo(s)
 			} else {

@@ -17,6 +17,7 @@ import (
 
 	"herringbone/storage"
 	"herringbone/storage/block"
+	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -122,7 +123,7 @@ func (u *unflushedFiles) LinkOnce(ctx context.Context, list []series.Series, add
 		return nil, err
 	}
 	defer queries.ReservationOf(ctx).Shrink(unflushedBytes) // Only the index stays in memory.
-	p, err := u.write(list, storage.UnflushedChange{})
+	p, err := u.write(list, storage.UnflushedChange{}, limits.FilterOf(ctx).Restricts())
 	if err != nil || p == nil {
 		return nil, err
 	}
@@ -218,7 +219,7 @@ func (u *unflushedFiles) refresh(ctx context.Context, key unflushedKey, t *unflu
 			if err := reservation.Grow(ctx, unflushedBytes+unflushedSeries*int64(len(list))); err != nil {
 				return err
 			}
-			p, err := u.write(list, change)
+			p, err := u.write(list, change, false)
 			if err != nil {
 				return err
 			}
@@ -266,8 +267,9 @@ func only(s *series.Samples, times []series.TimeRange) {
 	}
 }
 
-// write writes the samples of list in the changed times to a file; nil if there are none.
-func (u *unflushedFiles) write(list []series.Series, change storage.UnflushedChange) (_ *unflushedPart, err error) {
+// write writes the samples of list in the changed times to a file; nil if there are none. The file of a restricted statement
+// leaves the same headroom as its extracts.
+func (u *unflushedFiles) write(list []series.Series, change storage.UnflushedChange, restricted bool) (_ *unflushedPart, err error) {
 	id := ulid.Make().String()
 	p := &unflushedPart{path: filepath.Join(u.dir, id+".parquet"), version: change.Version, times: change.Times}
 	if err := os.MkdirAll(u.dir, 0o700); err != nil {
@@ -283,7 +285,7 @@ func (u *unflushedFiles) write(list []series.Series, change storage.UnflushedCha
 			remove([]*unflushedPart{p})
 		}
 	}()
-	meta, err := writeSamples(&claimingWriter{disk: u.disk, file: f}, list, change.Times)
+	meta, err := writeSamples(&claimingWriter{disk: u.disk, file: f, unlimited: restricted}, list, change.Times)
 	if err != nil {
 		return nil, series.Classify(err)
 	}

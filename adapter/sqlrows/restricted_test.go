@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/seed"
@@ -20,6 +21,7 @@ import (
 	"herringbone/promql"
 	"herringbone/sql"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
@@ -231,6 +233,50 @@ func TestWholeFileOnlyIfAllSeriesArePermitted(t *testing.T) {
 	})
 }
 
+func TestRestrictedPreviewCopiesLittle(t *testing.T) {
+	locallyAndInABucket(t, func(t *testing.T, r tappedRig) {
+		r.writeNoise(r.rng, start, day, 10_000, append(manySeries(25), jobSeries("billing", mark))...)
+		r.flush()
+		copied := func(statement string) (bytes int) {
+			request := sql.Request{SQL: statement, Filter: r.filter(`{job="shop"}`), Whole: true}
+			want := r.mustAsk(request)
+			r.tap.take()
+			request.Whole = false
+			for _, file := range r.askRestricted(request, want) {
+				bytes += len(file)
+			}
+			return bytes
+		}
+		if first, later := copied("FROM c LIMIT 5"), copied("FROM c WHERE Zone::INT = 24 LIMIT 5"); first > later/2 {
+			t.Errorf("the first rows needed %d bytes, and the last series %d", first, later)
+		}
+	})
+}
+
+// The label file_index is always stored in the map of labels without a column.
+func TestRestrictedHistogramsStartTimesAndExemplars(t *testing.T) {
+	locallyAndInABucket(t, func(t *testing.T, r tappedRig) {
+		b := &series.Batch{}
+		for _, job := range []string{"shop", mark} {
+			key := series.AppendKey(nil, labels.FromStrings("__name__", "c", "job", job, "file_index", job))
+			b.Entries = append(b.Entries, series.Entry{Key: key, Samples: 1, Histograms: 1, Exemplars: 1})
+			b.Samples = append(b.Samples, series.Sample{T: start + 2, V: 1, Start: start})
+			b.Histograms = append(b.Histograms, series.Histogram{T: start + 3, H: &histogram.Histogram{Count: 2, ZeroCount: 2, Sum: 0.5}})
+			b.Exemplars = append(b.Exemplars, series.Exemplar{T: start + 2, V: 1, Labels: labels.FromStrings("trace", job)})
+		}
+		if w, err := r.store.Append(t.Context(), tenant, b); err != nil || len(w.Rejected) > 0 {
+			t.Fatal(err, w.Rejected)
+		}
+		r.flush()
+		for _, statement := range []string{
+			"SELECT value, count, sum, start_time, file_index FROM c WHERE length(job) = 4 ORDER BY time",
+			"FROM exemplars WHERE labels['job'] = 'shop'",
+		} {
+			r.askRestricted(sql.Request{SQL: statement, Scan: true, Filter: r.filter(`{file_index="shop"}`)}, r.askUnrestricted(statement))
+		}
+	})
+}
+
 // An extract can have no rows, because the index has only the first and last time of each series.
 func TestEmptyExtractAmongOthers(t *testing.T) {
 	t.Parallel()
@@ -271,7 +317,7 @@ func TestRestrictedStatementOnAFullDisk(t *testing.T) {
 	}
 	fails(smallHeadroom, series.ErrOverload, "add space")
 	r.free.Store(testDisk)
-	other, err := r.engine.Run(t.Context(), tenant, sql.Request{SQL: "FROM m", Filter: r.filter(`{pod="pod-0"}`)})
+	other, err := r.engine.Run(t.Context(), tenant, sql.Request{SQL: "SELECT 1"}) // It holds only space for spilling.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -287,14 +333,17 @@ func TestRestrictedStatementOnAFullDisk(t *testing.T) {
 func TestRestrictedScanNeedsBoundedMemory(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
-	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 20 << 20, Wait: time.Minute})
+	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 64 << 20, Wait: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := newRig(t, func(_ *rig, o *sql.EngineOptions) { o.Memory = budget })
-	r.writeNoise(seed.Rand(t), start, day, 1, append(manySeries(40_000), jobSeries("billing", mark))...)
+	r := newRig(t, func(_ *rig, o *sql.EngineOptions) {
+		o.Memory = budget
+		o.Gate = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{MemoryPerQuery: 10 << 20} }})
+	})
+	r.writeNoise(seed.Rand(t), start, day, 20, append(manySeries(20_000), jobSeries("billing", mark))...)
 	r.flush()
-	if got := r.mustAsk(sql.Request{SQL: "SELECT count(*) FROM c", Filter: r.filter(`{job="shop"}`)}); got[0] != "40000" || budget.Reserved() != 0 {
+	if got := r.mustAsk(sql.Request{SQL: "SELECT count(*) FROM c", Filter: r.filter(`{job="shop"}`)}); got[0] != "400000" || budget.Reserved() != 0 {
 		t.Errorf("got %v rows, and %d bytes are still reserved", got, budget.Reserved())
 	}
 }

@@ -310,6 +310,7 @@ func (v *View) fromMemory(s *Source, rank int) string {
 type Step struct {
 	Count int
 	Cut   int64 // Included; MinTime (descending) or MaxTime in the last step.
+	Head  bool  // It has only the first series of its one source.
 }
 
 // Order returns the sources in the order in which a progressive evaluation opens
