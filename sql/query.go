@@ -124,6 +124,7 @@ func (q *query) shown(err error) error {
 	if err == nil {
 		return nil
 	}
+	err = q.filter.Redact(err)
 	if ended := q.cancelled(err); errors.Is(ended, queries.ErrCancelled) || errors.As(ended, new(*queries.TooLargeError)) {
 		return ended
 	}
@@ -230,7 +231,7 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 	q.tables = systemSchema{Store: e.storeFor(ctx), Tenant: tenant, Running: e.opts.Tracker, Ended: &e.history, Usage: e.opts.Usage}
 	defer func() {
 		if err != nil {
-			err = q.cancelled(err)
+			err = q.cancelled(filter.Redact(err))
 			q.end(err)
 		}
 	}()

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -275,6 +276,24 @@ func TestRestrictedHistogramsStartTimesAndExemplars(t *testing.T) {
 			r.askRestricted(sql.Request{SQL: statement, Scan: true, Filter: r.filter(`{file_index="shop"}`)}, r.askUnrestricted(statement))
 		}
 	})
+}
+
+// The directory of a file has the values of its partition labels.
+func TestRestrictedErrorNamesNoDirectory(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	r.write(point{jobSeries("shop", "a"), start, 1}, point{jobSeries("billing", mark), start, 1})
+	r.flush()
+	r.write(point{jobSeries("shop", "a"), time.Now().UnixMilli(), 1}) // The columns are found without the file.
+	f := slices.Collect(r.store.Snapshot().All())[0]
+	path, err := r.objects.Path(f.Name)
+	if err := errors.Join(err, os.Remove(path)); err != nil {
+		t.Fatal(err)
+	}
+	_, err = r.ask(sql.Request{SQL: "FROM c", Filter: r.filter(`{job="shop"}`)})
+	if err == nil || !strings.Contains(err.Error(), f.ID) || strings.Contains(err.Error(), "/") {
+		t.Errorf("got %v", err)
+	}
 }
 
 // An extract can have no rows, because the index has only the first and last time of each series.

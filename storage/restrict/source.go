@@ -48,7 +48,7 @@ func (s *Source) Resolutions(ctx context.Context, t series.Tenant, q series.Quer
 	for _, q.Matchers = range s.Filter(ctx).Apply(q.Matchers) {
 		found, err := s.Aggregates.Resolutions(ctx, t, q)
 		if err != nil {
-			return nil, err
+			return nil, s.Filter(ctx).Redact(err)
 		}
 		all = MergeResolutions(all, found)
 	}
@@ -82,7 +82,7 @@ func lookUpAll(f Filter, q series.Query, lookUp func(series.Query) ([]string, er
 	for _, q.Matchers = range f.Apply(q.Matchers) {
 		found, err := lookUp(q)
 		if err != nil || len(f.lookups) <= 1 {
-			return found, err
+			return found, f.Redact(err)
 		}
 		all = append(all, found...)
 		slices.Sort(all)
@@ -100,7 +100,8 @@ func (s *Source) SelectExemplars(ctx context.Context, t series.Tenant, minT, max
 	if len(sets) == 0 && f.Restricts() {
 		return nil, nil
 	}
-	return s.Exemplars.SelectExemplars(ctx, t, minT, maxT, f.Apply(sets...)...)
+	found, err := s.Exemplars.SelectExemplars(ctx, t, minT, maxT, f.Apply(sets...)...)
+	return found, f.Redact(err)
 }
 
 // familySuffixes lists, by metric type, what the names of a family's series may add to the family's name.

@@ -24,6 +24,7 @@ func selectAll[S labelled](f Filter, q series.Query, read func(series.Query) (se
 	u := &union[S]{selectors: f.lookups, limit: q.Limit}
 	for _, q.Matchers = range f.Apply(q.Matchers) {
 		found, err := read(q)
+		err = f.Redact(err)
 		if len(f.lookups) <= 1 {
 			return found, err
 		}
