@@ -21,7 +21,7 @@ const (
 		"use promql() with increase(), or add that growth from the first and last columns"
 	droppedWarning = "downsampling has replaced raw samples of %.300s in this time range with aggregates; " +
 		"use promql(), which reads all resolutions, or narrow the time filter"
-	coarserWarning = "%.300s may lack rows in this time range, because a coarser resolution has replaced samples there; " +
+	gapsWarning = "%.300s may lack rows or be outdated in this time range, because downsampling has replaced samples there; " +
 		"use promql(), which reads all resolutions, or narrow the time filter"
 	uncheckedWarning = "downsampled data was slow or unavailable, so it is unknown whether it has replaced samples in this time range"
 )
@@ -46,7 +46,11 @@ func (q *query) warnAboutDownsampling() {
 	defer cancel()
 	var raw, downsampled []string
 	for _, r := range q.relations {
-		switch replaced, err := q.replacedByAggregates(ctx, r); {
+		replaced, err := q.replacedByAggregates(ctx, r)
+		if err == nil && !replaced && r.table.Resolution > 0 {
+			replaced, err = q.hasGaps(ctx, r)
+		}
+		switch {
 		case err != nil:
 			warnings.Lacks(uncheckedWarning) // The statement does not need those files, so it must not fail.
 		case replaced && r.table.Resolution > 0:
@@ -59,7 +63,7 @@ func (q *query) warnAboutDownsampling() {
 		warnings.Lacks(fmt.Sprintf(droppedWarning, strings.Join(raw, ", ")))
 	}
 	if len(downsampled) > 0 {
-		warnings.Lacks(fmt.Sprintf(coarserWarning, strings.Join(downsampled, ", ")))
+		warnings.Lacks(fmt.Sprintf(gapsWarning, strings.Join(downsampled, ", ")))
 	}
 }
 
@@ -69,20 +73,28 @@ func (q *query) warnAboutDownsampling() {
 // A downsampled table may still be complete. Neither the catalog nor the current rules can tell, so it gets the warning too.
 func (q *query) replacedByAggregates(ctx context.Context, r *relation) (bool, error) {
 	replaces := func(a aggregate.Resolution) bool { return a.SamplesDropped && a.Millis > r.table.Resolution }
+	for _, selected := range q.selectedSamples(r) {
+		found, err := q.engine.opts.Store.Resolutions(ctx, q.tenant, selected)
+		if err != nil {
+			return false, err
+		}
+		if slices.ContainsFunc(found, replaces) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// selectedSamples returns queries for the samples behind the rows that r selects and the caller may read.
+func (q *query) selectedSamples(r *relation) (all []series.Query) {
 	for _, t := range syntax.Clip(r.ref.Filter.Ranges, q.oldestNeeded(), math.MaxInt64) {
 		before := max(r.table.Resolution-1, 0) // The time of an aggregate is the end of its interval.
 		minT := max(t.MinT, math.MinInt64+before) - before
 		for _, matchers := range r.residual.Apply(r.narrow) {
-			found, err := q.engine.opts.Store.Resolutions(ctx, q.tenant, series.Query{Matchers: matchers, MinT: minT, MaxT: t.MaxT})
-			if err != nil {
-				return false, err
-			}
-			if slices.ContainsFunc(found, replaces) {
-				return true, nil
-			}
+			all = append(all, series.Query{Matchers: matchers, MinT: minT, MaxT: t.MaxT})
 		}
 	}
-	return false, nil
+	return all
 }
 
 // oldestNeeded returns the time at which ORDER BY time DESC reached its LIMIT, if it stopped early. Older samples cannot change

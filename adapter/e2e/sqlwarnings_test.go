@@ -73,7 +73,14 @@ downsampling:
 		if err == nil && fmt.Sprint(a.Rows) != "[[2 1]]" {
 			err = fmt.Errorf("got %v", a.Rows)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		// The late sample below makes these rows outdated.
+		if got := n.sqlWarnings(`FROM "m@5m"`, `{team="kept"}`) + n.sqlWarnings(`FROM "m@5m" WHERE team = 'kept'`); got != "" {
+			return fmt.Errorf("complete rows have the warnings %q", got)
+		}
+		return nil
 	})
 	write(old.Add(time.Minute)) // The period now has raw and dropped samples of one series.
 	for _, replica := range cluster.replicas() {
@@ -116,8 +123,6 @@ func checkWarningConditions(t *testing.T, n *clientNode) {
 	check(`may lack rows`, `FROM "m@5m"`)
 	check(`may lack rows`, `FROM "m@5m"`, `{team=~"dropped|kept"}`)
 	check(`may lack rows`, `FROM "m@5m" WHERE time = '2024-03-10 12:00:00'`)
-	check("", `FROM "m@5m"`, `{team="kept"}`)
-	check("", `FROM "m@5m" WHERE team = 'kept'`)
 	check("", `FROM "m@5m" WHERE time > '2024-03-11'`)
 	check("", "FROM m ORDER BY time DESC LIMIT 1")
 	check("", "FROM m WHERE team <> 'dropped'")
