@@ -74,12 +74,17 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		stop := terminal.Show(os.Stderr, "compact", merged(k, counted))
 		err = k.RunOnce(ctx, compactor.OnceOptions{Expire: true, Compact: true, Collect: true})
 		stop()
-		return errors.Join(err, writeSummary(ctx, stdout, d.Catalog, k, counted, before), writeSkipped(stdout, k.Retention().Skipped()))
+		return errors.Join(err, writeSummary(ctx, stdout, d.Catalog, k, counted, before), writeSkipped(stdout, k.Retention()))
 	})
 }
 
 // writeSkipped names the retention settings that were not applied.
-func writeSkipped(w io.Writer, skipped []string) error {
+func writeSkipped(w io.Writer, m *retention.Manager) error {
+	if advice := m.ClockAdvice(); advice != "" { // --override-retention does not end this wait.
+		_, err := fmt.Fprintln(w, advice)
+		return err
+	}
+	skipped := m.Skipped()
 	if len(skipped) == 0 {
 		return nil
 	}

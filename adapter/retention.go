@@ -75,9 +75,11 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 	if len(s.Pending) == 0 && !limitWaits {
 		fmt.Fprintln(w, "\nNo changes are pending.")
 	}
+	toApply := "To apply now"
 	for _, p := range s.Pending {
-		if p.Clock {
+		if p.Clock { // It is listed first.
 			writeClockWait(w, p)
+			toApply = "To apply after the clock's wait"
 			continue
 		}
 		applies, queries := "when you confirm it", "unchanged"
@@ -90,7 +92,7 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 		}
 		fmt.Fprintf(w, "\nChange %s of %s is %s.\n  From:\t%s\n  To:\t%s\n", p.ID, tenantOrStore(p.Tenant), p.State, p.From, p.To)
 		fmt.Fprintf(w, "  Expires:\t%s\n  Queries:\t%s\n", expires, queries)
-		fmt.Fprintf(w, "  Applies:\t%s\n  To apply now:\t%s\n", applies, p.Confirm)
+		fmt.Fprintf(w, "  Applies:\t%s\n  %s:\t%s\n", applies, toApply, p.Confirm)
 	}
 	for _, o := range s.Overdue {
 		fmt.Fprintf(w, "\nAbout %s of tenant %s is overdue for downsampling, and stays as it is.\n", human.Bytes(o.Bytes), o.Tenant)
@@ -117,12 +119,15 @@ func (c *retentionCommands) confirm(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	var scopes []string
+	next := "Garbage collection frees the space after collection.grace."
 	for _, p := range s.Pending {
 		if p.ID == c.id {
 			scopes = append(scopes, tenantOrStore(p.Tenant))
+			if p.Clock {
+				next = "The clock is confirmed, so expiry and downsampling resume."
+			}
 		}
 	}
-	next := "Garbage collection frees the space after collection.grace."
 	for _, o := range s.Overdue {
 		if o.ID != "" && o.ID == c.id {
 			scopes = append(scopes, tenantOrStore(o.Tenant))

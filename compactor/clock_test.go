@@ -3,6 +3,8 @@ package compactor
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -91,6 +93,64 @@ func TestPendingChangeOutlastsAClockJump(t *testing.T) {
 	}
 	y.expireAfter(-365*plan.WholeDay, 5)
 	y.expireAfter(time.Hour, 0)
+}
+
+func TestClockThatWasBehindDoesNotShortenTheDelay(t *testing.T) {
+	t.Parallel()
+	y := newTestNode(t, nil)
+	y.addDays("default", 5)
+	y.expireAfter(0, 5)
+	y.rebuild(func(o *Options) { o.DefaultKeep, o.RetentionDelay, o.MaxExpireShare = time.Hour, 3*plan.WholeDay, 1 })
+	y.expireAfter(0, 5)
+	y.expireAfter(-365*plan.WholeDay, 5)
+	y.expireAfter(365*plan.WholeDay, 5)
+	y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Confirm: y.Status().Pending[0].ID}))
+	y.expireAfter(71*time.Hour, 5)
+	y.expireAfter(time.Hour, 0)
+}
+
+func TestLogNamesNoClockIDThatWillChange(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	y := newTestNode(t, func(o *Options) { o.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	y.expireAfter(0, 0)
+	y.now = y.now.AddDate(0, 2, 0)
+	y.plansDrops(y.Compactor) // Before a retention run starts the wait.
+	if text := log.String(); strings.Contains(text, "retention confirm") || !strings.Contains(text, "retention status") {
+		t.Error(text)
+	}
+}
+
+func TestOfflineAdviceEndsTheClockWait(t *testing.T) {
+	y := newJumpedNode(t, keepAMonth)
+	advice := y.Retention().ClockAdvice()
+	for _, want := range []string{y.Status().Pending[0].Confirm, y.now.Add(7 * plan.WholeDay).UTC().Format(time.RFC3339)} {
+		if !strings.Contains(advice, want) {
+			t.Errorf("%q lacks %q", advice, want)
+		}
+	}
+	y.expireAfter(7*plan.WholeDay-time.Second, 0)
+	if advice := y.Retention().ClockAdvice(); advice != "" {
+		t.Errorf("after the wait: %s", advice)
+	}
+}
+
+func TestBacklogOfPausedExpiryDoesNotHoldDrops(t *testing.T) {
+	t.Parallel()
+	y := newTestNode(t, func(o *Options) {
+		keepAMonth(o)
+		o.Rules, o.RetentionDelay = []plan.Rule{dropRule(time.Hour, nil)}, 100*plan.WholeDay
+	})
+	y.expireAfter(0, 0)
+	y.addDays("default", 20)
+	o := y.opts
+	o.DefaultKeep = 365 * plan.WholeDay
+	o.Retention = []plan.RetentionRule{{Tenant: "default", Matchers: named(t, "debug"), Keep: plan.WholeDay}}
+	y.must(y.Tune(o))
+	y.runUntil(y.now.AddDate(0, 0, 40))
+	if len(y.live()) != 20 || !y.plansDrops(y.Compactor) {
+		t.Errorf("drops wait, or %d files are left", len(y.live()))
+	}
 }
 
 func TestSizeLimitAllowsMoreWhileTheClockWaits(t *testing.T) {
@@ -188,6 +248,7 @@ func TestGuardHoldsDropsAndWaits(t *testing.T) {
 			t.Fatalf("at %v, samples are dropped or %d files are left; error %v", y.now, len(y.live()), err)
 		}
 	}
+	y.wantOverdue(plan.RawExpiryBlocked, true)
 }
 
 func TestClockJumpDropsNothing(t *testing.T) {

@@ -81,7 +81,7 @@ func New(o Options) (*Compactor, error) {
 		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
 		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,
 		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, Format: o.Catalog.Format, MayWrite: c.retention.MayWrite,
-		MaySplit: c.retention.MaySplit,
+		MayGrow: c.retention.MayGrow,
 	})
 	c.executor = c.merger
 	refused := func(step string) { c.metrics.refused.WithLabelValues(step).Inc() }

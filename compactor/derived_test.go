@@ -1,6 +1,8 @@
 package compactor
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -91,4 +93,43 @@ func TestLateHistogramDoesNotCostFinerAggregates(t *testing.T) {
 	m.writeAs("m", "h", series.UnitDay, 2*time.Hour, 3*time.Hour)
 	m.compact(60, plan.RawHistograms)
 	m.wantHours("m", 5*time.Minute, 2)
+}
+
+func TestMissingAggregatesExpireNothingInAStoreThatFits(t *testing.T) {
+	for name, c := range map[string]struct {
+		dropped  string
+		finalRaw int64
+	}{"the series stays raw": {"dev", 2000}, "its drop has to wait": {"dev|prod", 0}} {
+		t.Run(name, func(t *testing.T) {
+			rules := []plan.Rule{keepRule(5*time.Minute, nil), dropRule(time.Hour, named(t, c.dropped))}
+			m := newOldMonth(t, rules...)
+			m.writeHour("dev", series.UnitMonth, 0)
+			m.writeHour("dev", series.UnitMonth, 1)
+			m.compact(0)
+			day, before := series.Day(m.first), m.rows(5*time.Minute)
+			m.importAs(series.UnitMonth, 1, scrape(m.r, []string{"prod"}, m.first+60_000, 600_000, 2000), day, day+31)
+			var log strings.Builder
+			m.restartWithRealJobs(func(o *Options) {
+				o.Rules, o.Levels.LateAge, o.Log = rules, 0, slog.New(slog.NewTextHandler(&log, nil))
+				o.SizeLimits = map[series.Tenant]int64{"default": totalSize(plan.FilesOf(m.catalog.Snapshot(), "default")) * 100 / 74}
+			})
+			m.maintain(5) // It fails if samples expire by size.
+			raw, refusals := totalRows(m.rig.Live(manifest.Samples)), strings.Count(log.String(), "aggregates were not written")
+			if raw != 2000 || refusals != 1 || m.rows(5*time.Minute) != before {
+				t.Fatalf("%d raw samples and %d aggregates after %d refusals", raw, m.rows(5*time.Minute), refusals)
+			}
+			m.wantOverdue(plan.RawSizeLimit, c.finalRaw == 0)
+			m.rig.AddTombstone(m.first, m.first+hourMillis, named(t, "dev")...)
+			m.must(m.CleanTombstones(t.Context()))
+			m.maintain(3)
+
+			o := m.opts
+			o.SizeLimits = nil
+			m.must(m.Tune(o))
+			m.maintain(5)
+			if raw := totalRows(m.rig.Live(manifest.Samples)); raw != c.finalRaw || m.rows(5*time.Minute) != before/2+2000 {
+				t.Errorf("without the limit, there are %d raw samples and %d aggregates", raw, m.rows(5*time.Minute))
+			}
+		})
+	}
 }

@@ -22,6 +22,7 @@ type finding struct {
 	effective    bool // A dry run has found something to do.
 	staysRaw     plan.RawBytes
 	refusedBytes int64 // See merge.Result.
+	split        bool
 }
 
 func newFindings() *findings { return &findings{byJob: map[string]finding{}} }
@@ -40,7 +41,7 @@ func (f *findings) add(j plan.Job, r merge.Result) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.byJob[j.ID()] = finding{inputs: j.Inputs, effective: j.DryRun && !r.Idle, staysRaw: r.StaysRaw, refusedBytes: r.RefusedBytes}
+	f.byJob[j.ID()] = finding{inputs: j.Inputs, effective: j.DryRun && !r.Idle, staysRaw: r.StaysRaw, refusedBytes: r.RefusedBytes, split: j.Split}
 }
 
 func (f *findings) of(jobID string) finding {
@@ -60,22 +61,26 @@ func (f *findings) sets(s *manifest.Snapshot) (noOps, effective map[string]bool)
 	for id, found := range f.byJob {
 		if found.effective {
 			effective[id] = true
-		} else {
+		} else if found.refusedBytes == 0 {
 			noOps[id] = true
 		}
 	}
 	return noOps, effective
 }
 
-// unsplittable returns plan.State.Unsplittable. A refused split is tried again once its measured size would be allowed.
-func (f *findings) unsplittable(allowed func(f *manifest.File, outputBytes int64) bool) map[string]bool {
+// refused returns plan.State.Unsplittable and plan.State.TooLarge. A job is tried again once its measured size would be allowed.
+func (f *findings) refused(allowed func(inputs []plan.Input, outputBytes int64) bool) (unsplittable, tooLarge map[string]bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	ids := map[string]bool{}
-	for _, found := range f.byJob {
-		if found.refusedBytes > 0 && !allowed(found.inputs[0].File, found.refusedBytes) {
-			ids[found.inputs[0].ID] = true
+	unsplittable, tooLarge = map[string]bool{}, map[string]bool{}
+	for id, found := range f.byJob {
+		switch {
+		case found.refusedBytes == 0 || allowed(found.inputs, found.refusedBytes):
+		case found.split:
+			unsplittable[found.inputs[0].ID] = true
+		default:
+			tooLarge[id] = true
 		}
 	}
-	return ids
+	return unsplittable, tooLarge
 }

@@ -323,7 +323,7 @@ func (m *lifecycleModel) failJobs() {
 	m.executor = m.merger
 }
 
-// jumpClock runs retention once in the distant future. That may end waits, and the guard counts only what it can see expire.
+// jumpClock runs retention in the distant future, until only the guard protects the data. That may end waits, and the guard counts only what it can see expire.
 func (m *lifecycleModel) jumpClock() {
 	s := m.catalog.Snapshot()
 	for _, tenant := range modelTenants {
@@ -336,8 +336,10 @@ func (m *lifecycleModel) jumpClock() {
 		return
 	}
 	m.t.Log("the clock jumps")
-	if err := m.Expire(m.t.Context(), m.now.AddDate(3, 0, 0)); err != nil && !errors.Is(err, plan.ErrRefused) {
-		m.t.Fatal(err)
+	for day := range 2 {
+		if err := m.Expire(m.t.Context(), m.now.AddDate(3, 0, day)); err != nil && !errors.Is(err, plan.ErrRefused) {
+			m.t.Fatal(err)
+		}
 	}
 }
 

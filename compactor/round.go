@@ -179,7 +179,7 @@ func (c *Compactor) planState(s *manifest.Snapshot, quarantined map[string]bool,
 		Levels: tuned.Levels, CleanNow: c.opts.CleanNow, Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady,
 	}
 	state.NoOps, state.Effective = c.findings.sets(s)
-	state.Unsplittable = c.findings.unsplittable(constraints.AllowsSplit)
+	state.Unsplittable, state.TooLarge = c.findings.refused(constraints.AllowsGrowth)
 	constraints.Apply(&state)
 	return state
 }

@@ -3,6 +3,7 @@ package compactor
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -74,6 +75,7 @@ func TestSplitExpiresNothingInAStoreThatFits(t *testing.T) {
 				if raw := totalRows(y.rig.Live(manifest.Samples)); raw != c.wantRaw || y.refusals() != 1 {
 					t.Errorf("%d raw samples after %d refusals, want %d after one", raw, y.refusals(), c.wantRaw)
 				}
+				y.wantOverdue(plan.RawSizeLimit, name == "a partly due rule")
 				if onDisk := (&downsamplingWorld{testNode: y.testNode}).diskBytes(); onDisk > 2*y.year.Size {
 					t.Errorf("the bucket has %d bytes, and the year had %d", onDisk, y.year.Size)
 				}
@@ -102,5 +104,13 @@ func TestRefusedSplitFollowsTheLimit(t *testing.T) {
 				t.Errorf("%d files after %d refusals", len(y.live()), y.refusals())
 			}
 		})
+	}
+}
+
+func (y *testNode) wantOverdue(reason plan.RawReason, want bool) {
+	y.t.Helper()
+	all := y.Status().Overdue
+	if slices.ContainsFunc(all, func(o retention.OverdueRecord) bool { return o.Reason == reason && o.Remedy != "" }) != want {
+		y.t.Errorf("the status has %+v; want %s: %t", all, reason, want)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"herringbone/adapter/config"
+	"herringbone/compactor"
 	"herringbone/storage/manifest"
 	"herringbone/storage/usage"
 )
@@ -122,17 +123,24 @@ func TestAdvanceRetentionCheckUsesTheSettingsOfTheCompactingNode(t *testing.T) {
 
 func TestRetentionRunUsesTheLatestTenantSettings(t *testing.T) {
 	n := tenantNode(t)
-	tenantWithHistory(t, n)(http.StatusOK, `"retention": "60d"`)
+	tenantWithHistory(t, n)(http.StatusOK, `"retention": "31d"`)
+	if err := n.compactor.RunOnce(t.Context(), compactor.OnceOptions{Expire: true, EndWaits: true}); err != nil {
+		t.Fatal(err)
+	}
 	// Another node extends the period.
 	if err := n.dir.Catalog.UpdateAccess(t.Context(), "tenant/acme", func(old string) (string, error) {
-		return strings.Replace(old, "60d", "1y", 1), nil
+		return strings.Replace(old, "31d", "1y", 1), nil
 	}); err != nil {
 		t.Fatal(err)
 	}
-	files := func(s *manifest.Snapshot) int { return len(s.Files("acme", manifest.Samples, 0, 1<<62)) }
-	before := files(n.dir.Catalog.Snapshot())
-	if err := n.compactor.Expire(t.Context(), time.Now().Add(100*24*time.Hour)); err != nil || before == 0 || files(n.dir.Catalog.Snapshot()) == 0 {
-		t.Errorf("%d of %d files are left: %v", files(n.dir.Catalog.Snapshot()), before, err)
+	// A step of over a week would expire nothing under either period.
+	if err := n.compactor.Expire(t.Context(), time.Now().Add(6*24*time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	s := n.dir.Catalog.Snapshot()
+	oldest := s.Files("acme", manifest.Samples, 0, time.Now().Add(-28*24*time.Hour).UnixMilli())
+	if len(oldest) == 0 || len(s.Mask(oldest[0])) > 0 {
+		t.Error("the oldest samples have expired")
 	}
 }
 

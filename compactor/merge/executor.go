@@ -50,8 +50,8 @@ type Options struct {
 	Format func() series.StoreFormat
 	// MayWrite, if not nil, is called before each write of samples or aggregates. Its error ends the job.
 	MayWrite func(bytes int) error
-	// MaySplit, if not nil, decides whether a split is committed, given the size of its outputs.
-	MaySplit func(ctx context.Context, f *manifest.File, outputBytes int64) (bool, error)
+	// MayGrow, if not nil, decides whether a split or Coarsen is committed, given the size of its outputs.
+	MayGrow func(ctx context.Context, j *plan.Job, outputBytes int64) (bool, error)
 	// BlockSeries, if not 0, replaces block.Options.BlockSeries in every format version. Tests split small indexes with it.
 	BlockSeries int
 }
@@ -87,7 +87,7 @@ type Executor struct {
 	opts   Options
 	memory *semaphore.Weighted
 
-	splitting sync.Mutex // Held from MaySplit to the commit, so that two splits do not count on the same room.
+	growing sync.Mutex // Held from MayGrow to the commit, so that two jobs do not count on the same room.
 
 	pacing        sync.Mutex    // Guards what follows, and the shares of opts.
 	reads, writes *rate.Limiter // nil: no limit.

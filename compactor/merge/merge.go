@@ -173,7 +173,7 @@ type Result struct {
 
 	Idle     bool          // The job has committed nothing, and would not if it ran again.
 	StaysRaw plan.RawBytes // Why, for DropSamples.
-	// RefusedBytes is the size of the outputs that Options.MaySplit has refused.
+	// RefusedBytes is the size of the outputs that Options.MayGrow has refused.
 	RefusedBytes int64
 
 	Took time.Duration // In all.
@@ -213,8 +213,9 @@ func (x *Executor) Run(ctx context.Context, s *manifest.Snapshot, j plan.Job) (_
 		return Result{}, err
 	}
 	commit := w.commit
-	if j.Split && x.opts.MaySplit != nil {
-		commit = w.commitSplit
+	mayGrow := j.Split || j.Kind == plan.Coarsen && !w.idle && !j.DryRun
+	if mayGrow && x.opts.MayGrow != nil {
+		commit = w.commitIfItFits
 	}
 	if err := commit(); err != nil {
 		return Result{}, err
@@ -324,15 +325,15 @@ func (w *task) commit() error {
 	return fmt.Errorf("commit: %w", err)
 }
 
-// commitSplit is commit, unless Options.MaySplit refuses the outputs.
-func (w *task) commitSplit() error {
+// commitIfItFits is commit, unless Options.MayGrow refuses the outputs.
+func (w *task) commitIfItFits() error {
 	var bytes int64
 	for i := range w.made {
 		bytes += w.made[i].Size
 	}
-	w.x.splitting.Lock()
-	defer w.x.splitting.Unlock()
-	allowed, err := w.x.opts.MaySplit(w.ctx, w.job.Inputs[0].File, bytes)
+	w.x.growing.Lock()
+	defer w.x.growing.Unlock()
+	allowed, err := w.x.opts.MayGrow(w.ctx, w.job, bytes)
 	if err != nil {
 		return fmt.Errorf("check the size limits: %w", err)
 	}

@@ -17,7 +17,7 @@ func (p *planner) coarsen(sh *partitionFiles, d period, rules []*Rule) {
 	}
 	for _, r := range rules {
 		j, ok := p.coarsenJob(sh, d, alike(rules, r.Kind()))
-		if !ok || p.awaitsLateData(d, p.aggregates(sh, j.Rows, d.Unit)) {
+		if !ok || p.TooLarge[j.ID()] || p.awaitsLateData(d, p.aggregates(sh, j.Rows, d.Unit)) {
 			continue
 		}
 		if !slices.ContainsFunc(d.dropped, isLong) && p.canSplit(sh, d.raw) { // Long aggregates would hold the months together.

@@ -10,11 +10,13 @@ import (
 // RawReason says why samples stay raw although a rule that drops them is due. The values appear in the status API.
 type RawReason string
 
-// The planner knows the first three reasons. Only a job that reads the files finds the others.
+// The planner knows the first five reasons. Only a job that reads the files finds the others.
 const (
 	RawUnconfirmed   RawReason = "unconfirmed"
 	RawRepartitioned RawReason = "partitioning_changed"
 	RawQuarantined   RawReason = "quarantined"
+	RawSizeLimit     RawReason = "size_limit"
+	RawExpiryBlocked RawReason = "expiry_blocked"
 	RawHistograms    RawReason = "native_histograms"
 	RawDeltas        RawReason = "start_timestamps"
 	RawLate          RawReason = "late_samples"
@@ -35,6 +37,8 @@ type Overdue struct {
 
 // FindOverdue returns the raw samples and finer aggregates that no job is going to replace. found returns what a job in State.NoOps has found, by its ID.
 func FindOverdue(in State, found func(jobID string) RawBytes) (all []Overdue) {
+	unblocked := slices.DeleteFunc(slices.Clone(in.Rules), func(r Rule) bool { return in.isBlocked(r.Tenant) })
+	in.Rules = slices.Concat(unblocked, in.BlockedRules)
 	if !slices.ContainsFunc(in.Rules, func(r Rule) bool { return !r.KeepSamples }) {
 		return nil
 	}
@@ -52,6 +56,10 @@ func FindOverdue(in State, found func(jobID string) RawBytes) (all []Overdue) {
 	return all
 }
 
+func (s *State) isBlocked(t series.Tenant) bool {
+	return slices.ContainsFunc(s.BlockedRules, func(r Rule) bool { return r.Tenant == t })
+}
+
 // overdueDays returns the days from the period's first raw file to its last, or all if only aggregates are overdue.
 func (d period) overdueDays() Unit {
 	units := topUnits(d.raw)
@@ -66,7 +74,7 @@ func (p *planner) staysRaw(sh *partitionFiles, d period, found func(jobID string
 	j, due := p.dropJob(sh, d)
 	switch {
 	case !due:
-		return nil
+		return p.awaitsSplit(sh, d)
 	case p.repartitioned(sh, d.Unit):
 		return RawBytes{RawRepartitioned: j.ReplaceableBytes()}
 	case p.NoOps[j.ID()]:
@@ -75,6 +83,22 @@ func (p *planner) staysRaw(sh *partitionFiles, d period, found func(jobID string
 		return RawBytes{RawQuarantined: j.ReplaceableBytes()}
 	case p.awaitsConfirmation(sh, d):
 		return RawBytes{RawUnconfirmed: size(d.raw)}
+	case p.isBlocked(sh.tenant):
+		return RawBytes{RawExpiryBlocked: j.ReplaceableBytes()}
+	}
+	if first, ok := p.coarsenBefore(sh, d, j); ok && p.TooLarge[first.ID()] {
+		return RawBytes{RawSizeLimit: j.ReplaceableBytes()}
 	}
 	return nil
+}
+
+// awaitsSplit returns the size of the files whose first month would be due if they could be split.
+func (p *planner) awaitsSplit(sh *partitionFiles, d period) RawBytes {
+	waiting := RawBytes{}
+	for _, f := range d.raw {
+		if p.Unsplittable[f.ID] && len(p.dropping(sh, unitOf(LevelMonth, series.Day(f.MinT)))) > 0 {
+			waiting[RawSizeLimit] += f.Size
+		}
+	}
+	return waiting
 }

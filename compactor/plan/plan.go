@@ -169,6 +169,10 @@ type State struct {
 	// Unsplittable has the IDs of the long files whose split was tried, and would make a size limit expire samples. It has none of a
 	// tenant that needs space.
 	Unsplittable map[string]bool
+	// TooLarge has the IDs of the Coarsen jobs that were refused for the same reason.
+	TooLarge map[string]bool
+	// BlockedRules are the rules of the tenants whose expiry the Guard refuses. Rules may lack them. Only FindOverdue needs them.
+	BlockedRules []Rule
 	// SpareDiskBytes is the free space of a local disk beyond its reserve. nil means no limit.
 	SpareDiskBytes *int64
 	// GarbageBytes is the size of the files that await deletion. It is needed only if a long file exceeds SpareDiskBytes.

@@ -160,6 +160,13 @@ func (p *planner) replace(sh *partitionFiles, d period, j Job) {
 	}
 	if len(d.dropped) > 0 {
 		if first, ok := p.coarsenBefore(sh, d, j); ok {
+			if p.TooLarge[first.ID()] { // Without the samples, those aggregates could never be made.
+				if !p.Effective[j.ID()] { // The status should not list a job that changes nothing.
+					j.DryRun = true
+					p.addIfFree(j)
+				}
+				return
+			}
 			first.FreesSpace = urgent // The replacement follows.
 			j = first
 		}

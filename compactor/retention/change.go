@@ -154,7 +154,6 @@ func (c change) scheduled(now time.Time, delay time.Duration, maxShare float64) 
 	if c.Since == 0 {
 		c.Since = now.UnixMilli()
 	}
-	c.Since = rewound(c.Since, now)
 	c.Deadline = c.Since + delay.Milliseconds()
 	return c
 }

@@ -145,7 +145,7 @@ func (m *Manager) readClock(ctx context.Context, now time.Time) (clockRecord, er
 func (r *retentionRun) checkClock(ctx context.Context) (err error) {
 	var wasAhead bool
 	r.clock, err = r.manager.updateClock(ctx, r.now, func(c clockRecord) clockRecord {
-		wasAhead = c.isAhead(r.now)
+		r.clockBefore, wasAhead = c, c.isAhead(r.now)
 		r.clockConfirmed = wasAhead && r.approval.ID == c.id(r.now)
 		switch {
 		case r.clockConfirmed:
@@ -163,8 +163,12 @@ func (r *retentionRun) checkClock(ctx context.Context) (err error) {
 }
 
 func (c clockRecord) describe(now time.Time) string {
+	advice := `see "herringbone retention status"` // The ID changes when the leader starts the wait.
+	if _, waiting := c.deadline(now); waiting {
+		advice = `run "herringbone retention confirm ` + c.id(now) + `"`
+	}
 	return fmt.Sprintf("this node's clock (%s) is over a week ahead of the last recorded time (%s), so expiry by age, the dropping of samples and pending changes wait. "+
-		`Check the clock. If it is right, wait for a day or run "herringbone retention confirm %s"`, formatMillis(now.UnixMilli()), formatMillis(c.Time), c.id(now))
+		"Check the clock. If it is right, wait for a day or %s", formatMillis(now.UnixMilli()), formatMillis(c.Time), advice)
 }
 
 func formatMillis(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

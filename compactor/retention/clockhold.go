@@ -81,6 +81,15 @@ func rewound(since int64, now time.Time) int64 {
 	return since
 }
 
+// waitStart returns the start of a wait, or now if the clock has jumped since. A jump ahead may be the correction of a clock that
+// was behind, so the time that it skips does not count.
+func (r *retentionRun) waitStart(since int64) int64 {
+	if r.clockBefore.isAhead(r.now) && !r.clockBefore.isAhead(time.UnixMilli(since)) {
+		return r.now.UnixMilli()
+	}
+	return rewound(since, r.now)
+}
+
 // clockHoldsWork reports whether this node's clock is ahead, and there is work that waits because of that.
 func (m *Manager) clockHoldsWork(s *manifest.Snapshot, state retentionState, now time.Time) bool {
 	if !m.clock.load().isAhead(now) {

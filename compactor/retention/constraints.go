@@ -20,6 +20,7 @@ type Constraints struct {
 	tuned    *tunable
 	accepted *allSettings
 	held     map[series.Tenant]bool // The tenants with downsampling rules for which the clock may be wrong: see clockhold.go.
+	blocked  map[series.Tenant]bool // Those of them whose expiry the guard blocks.
 
 	spareBytes, garbageBytes int64 // See plan.State.
 	measure                  map[string]bool
@@ -44,9 +45,12 @@ func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot, now tim
 		return Constraints{}, err
 	}
 	c := Constraints{Limits: limits, snapshot: s, tuned: tuned, accepted: accepted.allSettings, spareBytes: m.spareBytes(accepted.Sizes[WholeStore])}
-	c.measure, c.held = c.filesToMeasure(), map[series.Tenant]bool{}
+	c.measure, c.held, c.blocked = c.filesToMeasure(), map[series.Tenant]bool{}, map[series.Tenant]bool{}
+	state, _ := retentionStateOf(s) // Retention runs report the error.
 	for t := range tuned.configured.Downsampling {
-		c.held[t] = clock.isAhead(now) || accepted.of(t).expiry(s, t, now, tuned.clockGuard()).Refused != nil
+		isPaused := state.Changes[t].pausesExpiry() // As in holdsData.
+		c.blocked[t] = !isPaused && accepted.of(t).expiry(s, t, now, tuned.clockGuard()).Refused != nil
+		c.held[t] = clock.isAhead(now) || c.blocked[t]
 	}
 	for f := range s.All() {
 		if f.Size > c.spareBytes { // Otherwise no split depends on the garbage, which costs a query.
@@ -69,6 +73,7 @@ func (c Constraints) Apply(state *plan.State) {
 	}
 	state.Protected, state.SpareDiskBytes, state.Measure = c.accepted.Protected.covers, &c.spareBytes, c.measure
 	state.GarbageBytes = c.garbageBytes
+	state.BlockedRules = slices.DeleteFunc(slices.Clone(c.tuned.Rules), func(r plan.Rule) bool { return !c.blocked[r.Tenant] })
 	c.Limits.constrain(state)
 }
 

@@ -27,7 +27,8 @@ type retentionRun struct {
 	leads    bool
 
 	clock          clockRecord
-	clockConfirmed bool // By this run's approval.
+	clockBefore    clockRecord // As this run found it.
+	clockConfirmed bool        // By this run's approval.
 
 	previous *acceptedRecord
 	state    retentionState // As in the catalog.

@@ -137,11 +137,22 @@ func (m *Manager) Skipped() (all []string) {
 			all = append(all, fmt.Sprintf("the size limit of %s, which waits for a day after an upgrade or restore, or for downsampling", scopeName(scope)))
 		}
 	}
-	if m.clockHoldsWork(m.opts.Catalog.Snapshot(), m.lastState, m.now()) {
-		all = append(all, "expiry by age and the dropping of samples, which wait for a day because the clock is over a week ahead of the last run")
-	}
 	slices.Sort(all)
 	return all
+}
+
+// ClockAdvice tells the user of an offline command how to end the wait after a clock jump. It is empty if no work waits for that.
+func (m *Manager) ClockAdvice() string {
+	m.expiring.Lock()
+	defer m.expiring.Unlock()
+	now, clock := m.now(), m.clock.load()
+	deadline, waiting := clock.deadline(now)
+	if !waiting || !m.clockHoldsWork(m.opts.Catalog.Snapshot(), m.lastState, now) {
+		return ""
+	}
+	return fmt.Sprintf("Skipped expiry by age, the dropping of samples and pending changes, because the clock is over a week ahead of the last recorded time (%s).\n"+
+		"If the clock is right, run this command again between %s and %s, or start the node and run \"herringbone retention confirm %s\".",
+		formatMillis(clock.Time), formatMillis(deadline.UnixMilli()), formatMillis(clock.AheadSince+maxClockLead.Milliseconds()), clock.id(now))
 }
 
 func changeRecordOf(scope series.Tenant, c change) ChangeRecord {

@@ -54,6 +54,9 @@ func (r *retentionRun) review(ctx context.Context) error {
 		return err
 	}
 	for scope, c := range r.pending {
+		if c.Since != 0 {
+			c.Since = r.waitStart(c.Since)
+		}
 		r.pending[scope] = c.scheduled(r.now, r.RetentionDelay, r.MaxExpireShare)
 	}
 	r.holdGrownChanges(ctx)

@@ -80,7 +80,7 @@ func (r *retentionRun) updateLimits() {
 		}
 		acceptedEarlier := !known && r.previous.Sizes[scope] > 0 && bytes >= r.previous.Sizes[scope]
 		began := l.WaitUntil - upgradeGrace.Milliseconds()
-		if acceptedEarlier || rewound(began, r.now) != began {
+		if acceptedEarlier || l.WaitUntil != 0 && r.waitStart(began) != began {
 			l.WaitUntil = r.now.Add(upgradeGrace).UnixMilli()
 		}
 		if l.WaitUntil != 0 && r.firstCutoffIsDue(scope, l, bytes) {
