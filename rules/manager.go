@@ -282,6 +282,9 @@ func (m *Manager) parseStored(rows []catalog.RuleGroup, known map[catalog.RuleGr
 
 // groupsOf returns the current groups of one or more tenants.
 func (m *Manager) groupsOf(ctx context.Context, tenants ...series.Tenant) ([]*Group, error) {
+	if err := m.opts.CatalogOutage(); err != nil {
+		return nil, err
+	}
 	v, err := m.refresh(ctx)
 	return v.groupsOf(tenants), err
 }

@@ -283,6 +283,11 @@ func TestAPIDuringDatabaseOutage(t *testing.T) {
 						t.Errorf("%s: %s on %s after %v: %s", fault, path, m.opts.Node, time.Since(began), w.Body)
 					}
 				}
+				w, began := httptest.NewRecorder(), time.Now()
+				h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/config/v1/rules", nil))
+				if failed := w.Code == http.StatusServiceUnavailable; failed == (fault == readOnly) || time.Since(began) > 0 {
+					t.Errorf("%s: the ruler API returned %d after %v", fault, w.Code, time.Since(began))
+				}
 				if late := m.overdue(time.Now()); late > reportTerm {
 					t.Errorf("%s: %s reports a group as %v overdue", fault, m.opts.Node, late)
 				}
