@@ -19,13 +19,15 @@ type shardedCluster struct {
 	t         *testing.T
 	shards    [][]*runningNode
 	queryNode *runningNode
+	objects   *storagetest.S3
 	listen    map[*runningNode]string // The value of cluster.listen.
 }
 
 // newShardedCluster prepares the nodes without starting them. catalog is the URL of a PostgreSQL database.
 func newShardedCluster(t *testing.T, catalog string, shards, replicas int) *shardedCluster {
 	c := &shardedCluster{t: t, shards: make([][]*runningNode, shards), listen: map[*runningNode]string{}}
-	bucket := overS3(storagetest.StartS3(t).URL, "sharded")
+	c.objects = storagetest.StartS3(t)
+	bucket := overS3(c.objects.URL, "sharded")
 	cert, key := filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
 	servertest.MakeCertificate(t, cert, key, "*.nodes.test")
 	member := func(name, settings string) *runningNode {
