@@ -193,7 +193,15 @@ func (m *outageModel) heal() {
 		n.ready()
 	}
 	for _, n := range m.replicas {
-		n.until("recovered", func() error { _, err := n.read(); return err })
+		n.until("recovered", func() error {
+			view, err := n.store.View() // A node that has started during the outage must flush first, even if the tenant is on another shard.
+			if err != nil {
+				return err
+			}
+			view.Close()
+			_, err = n.read()
+			return err
+		})
 	}
 	m.query(unionQuery, false)
 }

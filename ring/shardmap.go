@@ -177,8 +177,11 @@ func (r *Ring) resume(ctx context.Context) {
 // coordinate calls fn with changeLease held, and with the current layout and members.
 func (r *Ring) coordinate(ctx context.Context, fn func(context.Context) error) error {
 	lease, err := r.opts.Catalog.Acquire(ctx, changeLease, r.self.ID, changeTerm)
-	if err != nil {
+	if errors.Is(err, catalog.ErrHeld) {
 		return fmt.Errorf("cannot start resharding; another node may be resharding already: %w", err)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot start resharding: %w", err)
 	}
 	defer r.keepLease(ctx, lease, changeTerm)()
 	if _, err := r.opts.Catalog.SyncLog(ctx); err != nil { // The previous coordinator's last step may still be on its way to the log.

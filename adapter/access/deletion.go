@@ -28,7 +28,7 @@ func (g *Authenticator) LastDeletion(name series.Tenant) string {
 // confirmTimeout limits how long a request waits for its 503 during a catalog outage.
 const confirmTimeout = 2 * time.Second
 
-var errDeletionsUnknown = series.Errorf(series.ErrNotReady, "cannot check whether the tenant has been deleted because the catalog is unavailable")
+var errDeletionsUnknown = series.Errorf(series.ErrNotReady, "cannot confirm access to the tenant because the catalog is unavailable")
 
 // ConfirmDeletions returns nil if Deletions has every deletion that has begun to erase data, and Forget has been called for it.
 // Either the database or the catalog log can show that.
