@@ -44,5 +44,5 @@ func describesStore(path string) bool {
 	case "/api/v1/tenants/usage", "/api/v1/admin/deletes":
 		return true
 	}
-	return strings.HasPrefix(path, "/api/v1/status/") || strings.HasPrefix(path, "/config/v1/rules")
+	return strings.HasPrefix(path, "/api/v1/status/")
 }
