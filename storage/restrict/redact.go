@@ -18,3 +18,11 @@ type redactedError struct{ cause error }
 
 func (e *redactedError) Error() string { return objectPath.ReplaceAllString(e.cause.Error(), "$1") }
 func (e *redactedError) Unwrap() error { return e.cause }
+
+// redactedSet covers the errors of a set that opens its files as it advances.
+type redactedSet[S labelled] struct {
+	set[S]
+	filter Filter
+}
+
+func (s redactedSet[S]) Err() error { return s.filter.Redact(s.set.Err()) }

@@ -3,6 +3,7 @@ package restrict
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -40,6 +41,12 @@ func (unreadable) SelectExemplars(context.Context, series.Tenant, int64, int64, 
 	return nil, errUnreadable
 }
 
+// failingSet fails when it advances.
+type failingSet struct{ series.Set }
+
+func (failingSet) Next() bool { return false }
+func (failingSet) Err() error { return errUnreadable }
+
 func TestErrorsOfRestrictedReadsNameNoPartition(t *testing.T) {
 	own := []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "job", "a")}
 	errorOf := func(_ any, err error) error { return err }
@@ -49,6 +56,10 @@ func TestErrorsOfRestrictedReadsNameNoPartition(t *testing.T) {
 			want = errUnreadable.Error()
 		}
 		s := Source{Filter: func(context.Context) Filter { return f }, Series: unreadable{}, Aggregates: unreadable{}, Exemplars: unreadable{}}
+		set, _ := f.Select(series.Query{}, func(series.Query) (series.Set, error) { return failingSet{}, nil })
+		if err := set.Err(); err == nil || strings.Contains(err.Error(), "team") == f.Restricts() {
+			t.Errorf("iteration with %q: %v", f, err)
+		}
 		for name, err := range map[string]error{
 			"series":       errorOf(s.Select(t.Context(), "t", series.Query{})),
 			"label names":  errorOf(s.LabelNames(t.Context(), "t", series.Query{})),

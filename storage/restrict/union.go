@@ -19,12 +19,15 @@ type set[S labelled] interface {
 	Close() error
 }
 
-// selectAll calls read for each alternative of a filter, and returns the union. A single set is returned as it is.
+// selectAll calls read for each alternative of a filter, and returns the union. A single set needs no merging.
 func selectAll[S labelled](f Filter, q series.Query, read func(series.Query) (set[S], error)) (set[S], error) {
 	u := &union[S]{selectors: f.lookups, limit: q.Limit}
 	for _, q.Matchers = range f.Apply(q.Matchers) {
 		found, err := read(q)
 		err = f.Redact(err)
+		if err == nil && f.Restricts() {
+			found = redactedSet[S]{found, f}
+		}
 		if len(f.lookups) <= 1 {
 			return found, err
 		}
