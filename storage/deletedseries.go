@@ -2,7 +2,6 @@ package storage
 
 import (
 	"context"
-	"sync"
 
 	"herringbone/storage/manifest"
 )
@@ -14,14 +13,16 @@ import (
 
 // freedDeletes is how far freeDeletedSeries has read the delete requests.
 type freedDeletes struct {
-	mu      sync.Mutex // Held throughout freeDeletedSeries, so that a request is applied once.
-	version int64      // Of the catalog.
+	lock    flushLock // Held throughout freeDeletedSeries, so that a request is applied once.
+	version int64     // Of the catalog.
 }
 
 // freeDeletedSeries applies new delete requests to the active series. After an error, the next call tries again.
 func (s *Store) freeDeletedSeries(ctx context.Context) {
-	s.freed.mu.Lock()
-	defer s.freed.mu.Unlock()
+	if s.freed.lock.take(ctx) != nil { // Its holder may be waiting for the database.
+		return
+	}
+	defer s.freed.lock.end()
 	snapshot := s.catalog.Snapshot()
 	if snapshot.TombstonesVersion() <= s.freed.version {
 		return

@@ -106,6 +106,7 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c Catalog, o Options, 
 		files:   read.NewFileCache(readBucket(b, o.MaxOpenFiles, reg), o.IndexCacheBytes, o.PageCacheBytes),
 		process: 1 + rand.Uint64N(1<<53), note: note{neighbours: o.Neighbours},
 		appenders: newAppenderPool(), woken: make(chan struct{}, 1), changed: make(chan struct{}), flushing: make(flushLock, 1),
+		freed:    freedDeletes{lock: make(flushLock, 1)},
 		setAside: make(chan struct{}, 1),
 	}
 	s.files.OnCorrupt = s.corruptionReporter()
