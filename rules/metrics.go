@@ -26,7 +26,7 @@ func newMetrics(m *Manager) *metrics {
 		defer m.mu.Unlock()
 		return float64(len(m.runners))
 	})
-	f.GaugeFunc("overdue_seconds", "How long the most delayed rule group's next evaluation is overdue, whichever node evaluates it.", func() float64 {
+	f.GaugeFunc("overdue_seconds", "How long the most delayed rule group's next evaluation is overdue, whichever node evaluates it. On its own node, a rule that keeps failing because data is unavailable also counts.", func() float64 {
 		return m.overdue(time.Now()).Seconds()
 	})
 	repairs := f.CounterVec("repairs_total", "Total number of repairs of a recording rule after late samples, by outcome: corrected, partial, skipped or failed.", "outcome")
