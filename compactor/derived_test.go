@@ -99,7 +99,12 @@ func TestMissingAggregatesExpireNothingInAStoreThatFits(t *testing.T) {
 	for name, c := range map[string]struct {
 		dropped  string
 		finalRaw int64
-	}{"the series stays raw": {"dev", 2000}, "its drop has to wait": {"dev|prod", 0}} {
+		percent  int64 // Of the limit.
+	}{
+		"the series stays raw":  {"dev", 2000, 74},
+		"the store needs space": {"dev", 2000, 83},
+		"its drop has to wait":  {"dev|prod", 0, 74},
+	} {
 		t.Run(name, func(t *testing.T) {
 			rules := []plan.Rule{keepRule(5*time.Minute, nil), dropRule(time.Hour, named(t, c.dropped))}
 			m := newOldMonth(t, rules...)
@@ -111,7 +116,7 @@ func TestMissingAggregatesExpireNothingInAStoreThatFits(t *testing.T) {
 			var log strings.Builder
 			m.restartWithRealJobs(func(o *Options) {
 				o.Rules, o.Levels.LateAge, o.Log = rules, 0, slog.New(slog.NewTextHandler(&log, nil))
-				o.SizeLimits = map[series.Tenant]int64{"default": totalSize(plan.FilesOf(m.catalog.Snapshot(), "default")) * 100 / 74}
+				o.SizeLimits = map[series.Tenant]int64{"default": totalSize(plan.FilesOf(m.catalog.Snapshot(), "default")) * 100 / c.percent}
 			})
 			m.maintain(5) // It fails if samples expire by size.
 			raw, refusals := totalRows(m.rig.Live(manifest.Samples)), strings.Count(log.String(), "aggregates were not written")
@@ -119,6 +124,9 @@ func TestMissingAggregatesExpireNothingInAStoreThatFits(t *testing.T) {
 				t.Fatalf("%d raw samples and %d aggregates after %d refusals", raw, m.rows(5*time.Minute), refusals)
 			}
 			m.wantOverdue(plan.RawSizeLimit, c.finalRaw == 0)
+			if c.percent > 80 { // The files that the delete replaces would alone exceed so small a limit.
+				return
+			}
 			m.rig.AddTombstone(m.first, m.first+hourMillis, named(t, "dev")...)
 			m.must(m.CleanTombstones(t.Context()))
 			m.maintain(3)

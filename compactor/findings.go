@@ -18,11 +18,10 @@ type findings struct {
 }
 
 type finding struct {
-	inputs       []plan.Input
+	job          plan.Job
 	effective    bool // A dry run has found something to do.
 	staysRaw     plan.RawBytes
 	refusedBytes int64 // See merge.Result.
-	split        bool
 }
 
 func newFindings() *findings { return &findings{byJob: map[string]finding{}} }
@@ -41,7 +40,7 @@ func (f *findings) add(j plan.Job, r merge.Result) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.byJob[j.ID()] = finding{inputs: j.Inputs, effective: j.DryRun && !r.Idle, staysRaw: r.StaysRaw, refusedBytes: r.RefusedBytes, split: j.Split}
+	f.byJob[j.ID()] = finding{job: j, effective: j.DryRun && !r.Idle, staysRaw: r.StaysRaw, refusedBytes: r.RefusedBytes}
 }
 
 func (f *findings) of(jobID string) finding {
@@ -55,7 +54,7 @@ func (f *findings) sets(s *manifest.Snapshot) (noOps, effective map[string]bool)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.byJob, func(_ string, found finding) bool {
-		return slices.ContainsFunc(found.inputs, func(in plan.Input) bool { return !s.Has(in.File) })
+		return slices.ContainsFunc(found.job.Inputs, func(in plan.Input) bool { return !s.Has(in.File) })
 	})
 	noOps, effective = map[string]bool{}, map[string]bool{}
 	for id, found := range f.byJob {
@@ -69,15 +68,15 @@ func (f *findings) sets(s *manifest.Snapshot) (noOps, effective map[string]bool)
 }
 
 // refused returns plan.State.Unsplittable and plan.State.TooLarge. A job is tried again once its measured size would be allowed.
-func (f *findings) refused(allowed func(inputs []plan.Input, outputBytes int64) bool) (unsplittable, tooLarge map[string]bool) {
+func (f *findings) refused(allowed func(j plan.Job, outputBytes int64) bool) (unsplittable, tooLarge map[string]bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	unsplittable, tooLarge = map[string]bool{}, map[string]bool{}
 	for id, found := range f.byJob {
 		switch {
-		case found.refusedBytes == 0 || allowed(found.inputs, found.refusedBytes):
-		case found.split:
-			unsplittable[found.inputs[0].ID] = true
+		case found.refusedBytes == 0 || allowed(found.job, found.refusedBytes):
+		case found.job.Split:
+			unsplittable[found.job.Inputs[0].ID] = true
 		default:
 			tooLarge[id] = true
 		}

@@ -29,6 +29,12 @@ func (p *planner) coarsen(sh *partitionFiles, d period, rules []*Rule) {
 	}
 }
 
+// OnlyAddsRows reports whether j derives aggregates from samples that stay raw beside dropped ones, and no size cutoff waits for it.
+func (j Job) OnlyAddsRows() bool {
+	readsRaw := slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.Kind == manifest.Samples })
+	return j.Kind == Coarsen && readsRaw && !j.FreesSpace
+}
+
 // coarsenBefore returns a job that must precede a replacement, because its resolution cannot be made of the result.
 func (p *planner) coarsenBefore(sh *partitionFiles, d period, replacement Job) (Job, bool) {
 	rules := p.dueBeside(sh, replacement)

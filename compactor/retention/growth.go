@@ -22,7 +22,7 @@ func (m *Manager) MayGrow(ctx context.Context, j *plan.Job, outputBytes int64) (
 	if err != nil {
 		return false, err
 	}
-	if c.AllowsGrowth(j.Inputs, outputBytes) {
+	if c.AllowsGrowth(*j, outputBytes) {
 		return true, nil
 	}
 	if !j.Split {
@@ -38,13 +38,14 @@ func (m *Manager) MayGrow(ctx context.Context, j *plan.Job, outputBytes int64) (
 
 // AllowsGrowth reports whether a job with outputs of some size takes no limit above retainedPercent. Pending limits count
 // too, because the job is not undone. Once an accepted limit is above that, its cutoff may wait for the job, so any is allowed.
-func (c Constraints) AllowsGrowth(inputs []plan.Input, outputBytes int64) bool {
-	tenant := inputs[0].Tenant
-	if slices.ContainsFunc(c.Limits.of(tenant), func(q *quota) bool { return q.needsSpace }) {
+// The exception is a job that only adds rows, which is never worth expiring samples.
+func (c Constraints) AllowsGrowth(j plan.Job, outputBytes int64) bool {
+	tenant, optional := j.Tenant, j.OnlyAddsRows()
+	if !optional && slices.ContainsFunc(c.Limits.of(tenant), func(q *quota) bool { return q.needsSpace }) {
 		return true
 	}
 	growth := outputBytes
-	for _, in := range inputs {
+	for _, in := range j.Inputs {
 		if in.Remove {
 			growth -= extentOf(c.snapshot, in.File).bytesAfter(math.MinInt64)
 		}
@@ -55,7 +56,7 @@ func (c Constraints) AllowsGrowth(inputs []plan.Input, outputBytes int64) bool {
 				continue
 			}
 			room := percentOf(limit, retainedPercent) - extentsOf(c.snapshot, scope).retained()
-			if room >= 0 && growth > room {
+			if (room >= 0 || optional) && growth > max(room, 0) {
 				return false
 			}
 		}
