@@ -10,7 +10,7 @@ import (
 	"herringbone/storage/manifest"
 )
 
-// This file finds the gaps of a downsampled table in periods with dropped samples. They can last, and affect series that stay raw:
+// This file finds the gaps of a downsampled table in periods with dropped samples or coarser aggregates. They can last, and affect series that stay raw:
 // keep_finer: false removes their rows too, and compaction writes none that would exceed a size limit or cost irreplaceable ones.
 
 // hasGaps reports whether r selects series that the caller may read at a time for which its rows are missing or outdated.
@@ -23,7 +23,7 @@ func (q *query) hasGaps(ctx context.Context, r *relation) (bool, error) {
 			c.add(snapshot.Files(q.tenant, kind, math.MinInt64, math.MaxInt64))
 		}
 	}
-	if len(c.dropped) == 0 {
+	if len(c.dropped) == 0 && len(c.coarser) == 0 {
 		return false, nil
 	}
 	for _, selected := range q.selectedSamples(r) {
@@ -54,18 +54,22 @@ type coverage struct {
 	kind    manifest.Kind
 	dropped map[string][]*manifest.File // Aggregates of any kind that have replaced samples.
 	derived map[string][]*manifest.File // The table's other files.
+	coarser map[string][]*manifest.File // The other files of coarser tables.
 }
 
 func newCoverage(kind manifest.Kind) coverage {
-	return coverage{kind: kind, dropped: map[string][]*manifest.File{}, derived: map[string][]*manifest.File{}}
+	return coverage{kind: kind, dropped: map[string][]*manifest.File{}, derived: map[string][]*manifest.File{}, coarser: map[string][]*manifest.File{}}
 }
 
 func (c coverage) add(aggregates []*manifest.File) {
 	for _, f := range aggregates {
-		if f.SamplesDropped {
+		switch {
+		case f.SamplesDropped:
 			c.dropped[f.Partition] = append(c.dropped[f.Partition], f)
-		} else if f.Kind == c.kind {
+		case f.Kind == c.kind:
 			c.derived[f.Partition] = append(c.derived[f.Partition], f)
+		case f.Kind.Resolution() > c.kind.Resolution():
+			c.coarser[f.Partition] = append(c.coarser[f.Partition], f)
 		}
 	}
 }
@@ -74,15 +78,17 @@ func (c coverage) add(aggregates []*manifest.File) {
 func (c coverage) misses(original *manifest.File) bool {
 	dropped := inDaysOf(original, c.dropped)
 	isCoarser := original.Kind.Resolution() > c.kind.Resolution() // replacedByAggregates checks those by series.
-	if len(dropped) == 0 || isCoarser {
+	if isCoarser {
 		return false
 	}
 	derived := inDaysOf(original, c.derived)
 	switch {
+	case len(dropped) == 0: // keep_finer: false also removes the rows of a period in which every series stays raw.
+		return len(derived) == 0 && len(inDaysOf(original, c.coarser)) > 0
 	case original.Kind == c.kind: // Older derived rows may count the same samples.
 		return slices.ContainsFunc(derived, func(f *manifest.File) bool { return f.Clean < original.Clean })
-	case len(derived) == 0: // A replacement by the table's own kind has written all rows that its rules select.
-		return slices.ContainsFunc(dropped, func(f *manifest.File) bool { return f.Kind != c.kind })
+	case len(derived) == 0: // A replacement by the table's own kind has written all rows that its rules selected at the time.
+		return slices.ContainsFunc(dropped, func(f *manifest.File) bool { return f.Kind != c.kind || original.Seq > f.Seq })
 	}
 	return slices.ContainsFunc(derived, func(f *manifest.File) bool { return !f.MayReplace(original) })
 }

@@ -60,6 +60,9 @@ func TestDownsampledTableWarnsAboutGaps(t *testing.T) {
 		"coarser rows are complete":  {coarse, files{dropped(fine), derived(coarse, 2)}, false},
 		"rows may repeat":            {coarse, files{dropped(coarse), derived(coarse, 1)}, true},
 		"no rule selects the series": {coarse, files{raw(1, 2), dropped(coarse)}, false},
+		"every series stays raw":     {fine, files{raw(1, 2), derived(coarse, 2)}, true},
+		"both resolutions are kept":  {fine, files{raw(1, 2), derived(coarse, 2), derived(fine, 2)}, false},
+		"a later import has no rows": {coarse, files{raw(1, 3), dropped(coarse)}, true},
 		"a day without drops":        {fine, files{raw(2, 3), dropped(coarse)}, false},
 	} {
 		for _, selected := range [][]string{{"m"}, nil} {

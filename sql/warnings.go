@@ -21,7 +21,7 @@ const (
 		"use promql() with increase(), or add that growth from the first and last columns"
 	droppedWarning = "downsampling has replaced raw samples of %.300s in this time range with aggregates; " +
 		"use promql(), which reads all resolutions, or narrow the time filter"
-	gapsWarning = "%.300s may lack rows or be outdated in this time range, because downsampling has replaced samples there; " +
+	gapsWarning = "%.300s may lack rows or be outdated in this time range, because downsampling has replaced samples or finer rows there; " +
 		"use promql(), which reads all resolutions, or narrow the time filter"
 	uncheckedWarning = "downsampled data was slow or unavailable, so it is unknown whether it has replaced samples in this time range"
 )

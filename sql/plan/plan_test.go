@@ -201,7 +201,7 @@ func TestSteps(t *testing.T) {
 		}
 	}
 	list := sources("a:0-9 a:10-19 a:20-29 a:30-39 a:40-49 a:50-59 a:60-69 a:70-79 a:80-89")
-	want := []Step{{1, 80}, {2, 70}, {4, 50}, {8, 10}, {9, MinTime}}
+	want := []Step{{Count: 1, Cut: 80}, {Count: 2, Cut: 70}, {Count: 4, Cut: 50}, {Count: 8, Cut: 10}, {Count: 9, Cut: MinTime}}
 	if diff := cmp.Diff(want, Steps(Order(list, true), true)); diff != "" {
 		t.Errorf("wrong steps (-want +got):\n%s", diff)
 	}
