@@ -382,3 +382,26 @@ func TestNodeWithoutGroupsStaysOnline(t *testing.T) {
 		}
 	})
 }
+
+func TestRestartWithoutDatabaseKeepsTheWaitForSenders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 3, numberedGroups("{alert: A, expr: raw}"))
+		defer s.stop()
+		time.Sleep(3 * time.Minute)
+		s.setDatabase(refusing)
+		s.kill(0)
+		s.startNode(0)
+		time.Sleep(time.Minute)
+		s.nodes[0].Observe("only-api-groups", scrape("a", time.Now(), 1))
+		if len(s.nodes[0].report().Senders["only-api-groups"]) == 0 {
+			t.Error("the restarted node does not report a tenant whose groups it cannot know")
+		}
+		s.change(func() { clear(s.speed) })
+		time.Sleep(3 * time.Minute)
+		if m := s.nodes[1]; !m.offline() {
+			t.Error("the outage is over")
+		} else if lag, _ := m.senders.slowest("t", m.settings.Load(), time.Now()); lag == 0 {
+			t.Error("rules do not wait for a silent tenant")
+		}
+	})
+}

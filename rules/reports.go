@@ -37,8 +37,7 @@ type directReport struct {
 	requested   time.Time
 	failed      bool // The last request did.
 	interrupted bool // The node has refused a connection, so it may have restarted.
-	// omitsSenders is set if the node accepts writes, but cannot report their senders. It runs version 0.8.0, or has started
-	// without the database and does not know which tenants have rules.
+	// omitsSenders is set if the node accepts writes, but cannot report their senders. It runs version 0.8.0.
 	omitsSenders bool
 }
 
@@ -74,7 +73,7 @@ func (t *reportTable) received(node string, sent time.Time, r *report) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !sent.Before(t.direct[node].requested) {
-		t.direct[node] = directReport{datedReport: datedReport{r, sent}, requested: sent, omitsSenders: !r.Direct}
+		t.direct[node] = directReport{datedReport: datedReport{r, sent}, requested: sent}
 	}
 }
 

@@ -218,6 +218,10 @@ func (s *senders) each(f func(series.Tenant, *tenantSenders)) {
 	}
 }
 
+func (s *senders) add(t series.Tenant) {
+	s.tenants.LoadOrStore(t, &tenantSenders{byID: map[uint64]*sender{}, late: lateSamples{}})
+}
+
 // track restricts tracking to the tenants of these groups.
 func (s *senders) track(groups []*Group) {
 	wanted := map[series.Tenant]bool{}
@@ -225,7 +229,7 @@ func (s *senders) track(groups []*Group) {
 		wanted[g.Tenant] = true
 	}
 	for t := range wanted {
-		s.tenants.LoadOrStore(t, &tenantSenders{byID: map[uint64]*sender{}, late: lateSamples{}})
+		s.add(t)
 	}
 	for t := range s.tenants.Range {
 		if !wanted[t.(series.Tenant)] {
@@ -304,6 +308,11 @@ func deliveries(b *series.Batch, senderLabels []string, repairFrom int64) map[ui
 // Observe notes the samples that a write has stored. It does not retain the batch.
 func (m *Manager) Observe(t series.Tenant, b *series.Batch) {
 	set := m.settings.Load()
+	// A replica that has started without the database does not know which tenants have rules. Unless it reports them all, those
+	// that write to it would seem silent to its peers.
+	if m.opts.Cluster && !m.view.Load().complete {
+		m.senders.add(t)
+	}
 	if _, tracked := m.senders.tenants.Load(t); !tracked || b.Origin != series.OriginLive {
 		return
 	}
