@@ -69,7 +69,7 @@ func TestRulesTakeover(t *testing.T) {
 			return nil
 		})
 	}
-	for i := range tier.Size[uint64](1, 1, 9) {
+	for i := range tier.Size[uint64](1, 2, 9) {
 		owner := awaitRuleOwner(t, c.nodes, -1)
 		cut := func(off bool) {
 			for other := range c.nodes {
