@@ -103,6 +103,7 @@ func TestMissingAggregatesExpireNothingInAStoreThatFits(t *testing.T) {
 	}{
 		"the series stays raw":  {"dev", 2000, 74},
 		"the store needs space": {"dev", 2000, 83},
+		"its drop is urgent":    {"dev|prod", 0, 83},
 		"its drop has to wait":  {"dev|prod", 0, 74},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -29,10 +29,10 @@ func (p *planner) coarsen(sh *partitionFiles, d period, rules []*Rule) {
 	}
 }
 
-// OnlyAddsRows reports whether j derives aggregates from samples that stay raw beside dropped ones, and no size cutoff waits for it.
-func (j Job) OnlyAddsRows() bool {
+// CoarsensRaw reports whether j derives aggregates from raw samples in a period where others were dropped.
+func (j Job) CoarsensRaw() bool {
 	readsRaw := slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.Kind == manifest.Samples })
-	return j.Kind == Coarsen && readsRaw && !j.FreesSpace
+	return j.Kind == Coarsen && readsRaw
 }
 
 // coarsenBefore returns a job that must precede a replacement, because its resolution cannot be made of the result.

@@ -160,25 +160,18 @@ func (p *planner) replace(sh *partitionFiles, d period, j Job) {
 	}
 	if len(d.dropped) > 0 {
 		if first, ok := p.coarsenBefore(sh, d, j); ok {
-			p.coarsenFirst(first, j)
-			return
+			if p.TooLarge[first.ID()] { // Without the samples, those aggregates could never be made.
+				if !p.Effective[j.ID()] { // The status should not list a job that changes nothing.
+					j.DryRun = true
+					p.addIfFree(j)
+				}
+				return
+			}
+			first.FreesSpace = urgent // The replacement follows.
+			j = first
 		}
 	}
 	p.addIfFree(j)
-}
-
-// coarsenFirst plans the Coarsen job that a replacement waits for: without the samples, those aggregates could never be made.
-func (p *planner) coarsenFirst(first, replacement Job) {
-	urgent, refused := p.needsSpace(first.Tenant), p.TooLarge[first.ID()]
-	lacksRoom := refused || urgent && first.OnlyAddsRows()
-	switch {
-	case lacksRoom && !p.Effective[replacement.ID()]: // One that changes nothing justifies no growth, and is not overdue.
-		replacement.DryRun = true
-		p.addIfFree(replacement)
-	case urgent || !refused:
-		first.FreesSpace = urgent // The replacement follows.
-		p.addIfFree(first)
-	}
 }
 
 // dueBeside returns the due rules of the resolutions that a replacement does not write.

@@ -38,9 +38,9 @@ func (m *Manager) MayGrow(ctx context.Context, j *plan.Job, outputBytes int64) (
 
 // AllowsGrowth reports whether a job with outputs of some size takes no limit above retainedPercent. Pending limits count
 // too, because the job is not undone. Once an accepted limit is above that, its cutoff may wait for the job, so any is allowed.
-// The exception is a job that only adds rows, which is never worth expiring samples.
+// The exception is a job that coarsens raw samples. It can add far more than the delete or replacement that waits for it would free.
 func (c Constraints) AllowsGrowth(j plan.Job, outputBytes int64) bool {
-	tenant, optional := j.Tenant, j.OnlyAddsRows()
+	tenant, optional := j.Tenant, j.CoarsensRaw()
 	if !optional && slices.ContainsFunc(c.Limits.of(tenant), func(q *quota) bool { return q.needsSpace }) {
 		return true
 	}
