@@ -77,7 +77,12 @@ downsampling:
 			return err
 		}
 		// The late sample below makes these rows outdated.
-		if got := n.sqlWarnings(`FROM "m@5m"`, `{team="kept"}`) + n.sqlWarnings(`FROM "m@5m" WHERE team = 'kept'`); got != "" {
+		got := n.sqlWarnings(`FROM "m@5m"`, `{team="kept"}`) +
+			n.sqlWarnings(`FROM "m@5m" WHERE team = 'kept'`) +
+			n.sqlWarnings(`FROM "m@1h"`) +
+			n.sqlWarnings(`SELECT increase, first, last FROM "m@1h"`) +
+			n.sqlWarnings(`SELECT max - min AS increase FROM "m@1h" ORDER BY increase`)
+		if got != "" {
 			return fmt.Errorf("complete rows have the warnings %q", got)
 		}
 		return nil
@@ -137,9 +142,7 @@ func checkWarningConditions(t *testing.T, n *clientNode) {
 
 	check(increase, `SELECT sum(Increase) FROM (FROM "m@1h")`)
 	check(increase, `SELECT sum(increase), first(min, time), last(max, time) FROM "m@1h"`)
-	check("", `SELECT increase, first, last FROM "m@1h"`)
-	check("", `FROM "m@1h"`)
-	check("", `SELECT max - min AS increase FROM "m@1h" ORDER BY increase`)
+	check(`may lack rows`, `FROM "m@1h"`)
 	check(increase, `SELECT sum(increase) AS increase FROM "m@1h" ORDER BY increase`)
 
 	const months = "', '2024-03-01', '2024-05-01', INTERVAL 1 MONTH)"
