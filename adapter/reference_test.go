@@ -62,18 +62,25 @@ func TestCLIReference(t *testing.T) {
 func cliReference(app *kingpin.ApplicationModel) string {
 	var index, body strings.Builder
 	body.WriteString(strings.ReplaceAll(cliReferenceShared, "~", "`"))
-	writeFlagTable(&body, nil, sharedClientFlags(app))
+	client, server := flagsOf(app, "token list"), flagsOf(app, "run") // "token list" has only the client flags.
+	shared := sharedFlags{client: client, server: server, common: commonFlags(app, slices.Concat(client, server))}
+	writeFlagTable(&body, nil, shared.client)
+	body.WriteString("\n## Common flags\n\nEach command lists which of these flags it accepts.\n")
+	writeFlagTable(&body, nil, shared.common)
 	for _, group := range groupCommands(app.Commands) {
 		fmt.Fprintf(&body, "\n## %s\n", group.Title)
 		for i, row := range summaries(group.Commands) {
 			fmt.Fprintf(&index, "| [`%s`](#herringbone-%[1]s) | %s |\n", row[0], markdownText(row[1]))
-			writeCommand(&body, app, group.Commands[i], "###")
+			writeCommand(&body, app, shared, group.Commands[i], "###")
 		}
 	}
 	return strings.ReplaceAll(cliReferenceIntro, "~", "`") + index.String() + body.String()
 }
 
-func writeCommand(b *strings.Builder, app *kingpin.ApplicationModel, c *kingpin.CmdModel, heading string) {
+// sharedFlags are the flags that the page describes once, instead of under each command that accepts them.
+type sharedFlags struct{ client, server, common []*kingpin.FlagModel }
+
+func writeCommand(b *strings.Builder, app *kingpin.ApplicationModel, shared sharedFlags, c *kingpin.CmdModel, heading string) {
 	fmt.Fprintf(b, "\n%s herringbone %s\n\n%s\n", heading, c.FullCommand, markdownText(c.Help))
 	for _, sub := range c.Commands {
 		if sub.Default {
@@ -81,34 +88,77 @@ func writeCommand(b *strings.Builder, app *kingpin.ApplicationModel, c *kingpin.
 		}
 	}
 	for _, sub := range c.Commands {
-		writeCommand(b, app, sub, heading+"#")
+		writeCommand(b, app, shared, sub, heading+"#")
 	}
-	flags := slices.DeleteFunc(relevantFlags(app, c), func(f *kingpin.FlagModel) bool { return f.Hidden })
 	if len(c.Commands) > 0 {
 		return
 	}
-	shared := sharedClientFlags(app)
-	hasAll := !slices.ContainsFunc(shared, func(s *kingpin.FlagModel) bool {
-		return !slices.ContainsFunc(flags, func(f *kingpin.FlagModel) bool { return f.Name == s.Name })
-	})
-	if hasAll {
+	flags := flagsOf(app, c.FullCommand)
+	isClient := !slices.ContainsFunc(shared.client, func(f *kingpin.FlagModel) bool { return !hasFlagNamed(flags, f.Name) })
+	if isClient {
 		b.WriteString("Accepts the [client flags](#client-flags).\n")
-		flags = slices.DeleteFunc(flags, func(f *kingpin.FlagModel) bool {
-			return slices.ContainsFunc(shared, func(s *kingpin.FlagModel) bool {
-				return f.Name == s.Name && f.Help == s.Help && slices.Equal(f.Default, s.Default)
-			})
-		})
+		flags = slices.DeleteFunc(flags, func(f *kingpin.FlagModel) bool { return hasSameFlag(shared.client, f) })
+	}
+	if c.FullCommand != "run" {
+		flags = writeFlagNames(b, "[Server flags](#herringbone-run)", flags, shared.server)
+		flags = writeFlagNames(b, "[Common flags](#common-flags)", flags, shared.common)
 	}
 	if len(flags)+len(c.Args) > 0 {
 		writeFlagTable(b, c.Args, flags)
 	}
 }
 
-// sharedClientFlags returns the flags of a client command that has none of its own.
-func sharedClientFlags(app *kingpin.ApplicationModel) []*kingpin.FlagModel {
+// writeFlagNames lists the flags that are described elsewhere, and returns the others.
+func writeFlagNames(b *strings.Builder, title string, flags, described []*kingpin.FlagModel) (others []*kingpin.FlagModel) {
+	var names []string
+	for _, f := range flags {
+		if hasSameFlag(described, f) {
+			names = append(names, "`--"+f.Name+"`")
+		} else {
+			others = append(others, f)
+		}
+	}
+	if len(names) > 0 {
+		fmt.Fprintf(b, "\n%s: %s.\n", title, strings.Join(names, ", "))
+	}
+	return others
+}
+
+// flagsOf returns the flags that a command's help shows.
+func flagsOf(app *kingpin.ApplicationModel, command string) []*kingpin.FlagModel {
 	all := app.FlattenedCommands()
-	c := all[slices.IndexFunc(all, func(c *kingpin.CmdModel) bool { return c.FullCommand == "token list" })]
-	return slices.DeleteFunc(relevantFlags(app, c), func(f *kingpin.FlagModel) bool { return f.Hidden })
+	c := all[slices.IndexFunc(all, func(c *kingpin.CmdModel) bool { return c.FullCommand == command })]
+	return slices.DeleteFunc(slices.Clone(relevantFlags(app, c)), func(f *kingpin.FlagModel) bool { return f.Hidden })
+}
+
+// commonFlags returns the flags that are the same in at least three commands, apart from those already described.
+// Commands refer to them by name, so each name appears once.
+func commonFlags(app *kingpin.ApplicationModel, described []*kingpin.FlagModel) (common []*kingpin.FlagModel) {
+	var once, twice []*kingpin.FlagModel
+	for _, c := range app.FlattenedCommands() {
+		for _, f := range flagsOf(app, c.FullCommand) {
+			switch {
+			case !hasSameFlag(once, f):
+				once = append(once, f)
+			case !hasSameFlag(twice, f):
+				twice = append(twice, f)
+			case !hasSameFlag(described, f) && !hasFlagNamed(common, f.Name):
+				common = append(common, f)
+			}
+		}
+	}
+	return common
+}
+
+func hasFlagNamed(flags []*kingpin.FlagModel, name string) bool {
+	return slices.ContainsFunc(flags, func(f *kingpin.FlagModel) bool { return f.Name == name })
+}
+
+func hasSameFlag(flags []*kingpin.FlagModel, want *kingpin.FlagModel) bool {
+	return slices.ContainsFunc(flags, func(f *kingpin.FlagModel) bool {
+		sameUsage := f.Short == want.Short && f.Required == want.Required && slices.Equal(f.Default, want.Default)
+		return f.Name == want.Name && f.Help == want.Help && sameUsage
+	})
 }
 
 func writeFlagTable(b *strings.Builder, args []*kingpin.ArgModel, flags []*kingpin.FlagModel) {
