@@ -11,13 +11,14 @@ import (
 	"unicode"
 )
 
-// documents returns the Markdown files in the repository root and under docs, by path.
+// documents returns the Markdown files in the repository root and under docs, and the further benchmarks, by path.
 func documents(t *testing.T) map[string]string {
 	t.Helper()
 	names, err := filepath.Glob("../*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	names = append(names, "../bench/README.md")
 	err = filepath.WalkDir("../docs", func(name string, _ fs.DirEntry, err error) error {
 		if filepath.Ext(name) == ".md" {
 			names = append(names, name)

@@ -34,7 +34,7 @@ func testChecklist(t *testing.T, dir string) {
 	s := newDebian(t, dir, "checklist")
 	s.install(packageFile(t, dir, "1.0.0", "herringbone", "deb"))
 	home := filepath.Join(s.root, "root")
-	run(t, "sh", "-euc", "cd \"$1\"\n"+documentedBlock(t, "security.md", "openssl req"), "sh", home)
+	run(t, "sh", "-euc", "cd \"$1\"\n"+documentedBlock(t, "production-checklist.md", "openssl req"), "sh", home)
 	step := func(text string) string {
 		return strings.NewReplacer("herringbone.example.org", "127.0.0.1", "every: 1m", "every: 1s").Replace(documentedBlock(t, "production-checklist.md", text))
 	}

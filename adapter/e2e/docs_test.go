@@ -43,12 +43,14 @@ func (b codeBlock) String() string {
 	return fmt.Sprintf("%s:%d", strings.TrimPrefix(b.file, "../../"), b.line)
 }
 
-// docFiles returns the README and all pages under docs, in lexical order.
+// docFiles returns the READMEs and all pages under docs. The guide to tokens creates a file that other pages
+// use, so it precedes them. The rest are in lexical order.
 func docFiles(t testing.TB) []string {
 	t.Helper()
-	files := []string{"../../README.md"}
+	const tokens = "../../docs/operating/tokens.md"
+	files := []string{"../../README.md", "../../bench/README.md", tokens}
 	err := filepath.WalkDir("../../docs", func(name string, _ fs.DirEntry, err error) error {
-		if filepath.Ext(name) == ".md" {
+		if filepath.Ext(name) == ".md" && name != tokens {
 			files = append(files, name)
 		}
 		return err

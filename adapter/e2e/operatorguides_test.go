@@ -112,7 +112,7 @@ receive_relabel_configs: [{action: labeldrop, regex: environment}]
 	panelShows(`count_over_time(shop_orders_total{environment="prod",env=""}[1d])`, `"60"]`)
 	panelShows(`count_over_time(orders_total{env="prod"}[1d])`, `"60"]`)
 
-	next("victoriametrics-differences.md", "totals.rules.yml", `"60"]`, `["latency_bucket"]`)
+	next("victoriametrics-influxdb.md", "totals.rules.yml", `"60"]`, `["latency_bucket"]`)
 	panelShows("rate(shop_orders_total[1m])", empty)
 	panelShows("increase(new_total[1d])", `"0"]`)
 	panelShows("histogram_quantile(0.99, rate(latency_bucket[1h]))", empty)
