@@ -414,6 +414,9 @@ func (n *node) loop(ctx context.Context, g *errgroup.Group, f func(context.Conte
 	})
 }
 
+// lastScrapeTimeout limits a replica's wait for a quorum for its own staleness markers. Its peers may be stopping too.
+const lastScrapeTimeout = 500 * time.Millisecond
+
 // monitor scrapes the node's own metrics until end is called, which says of them that they
 // have ended.
 func (n *node) monitor(ctx context.Context, g *errgroup.Group) (end func(context.Context)) {
@@ -429,6 +432,11 @@ func (n *node) monitor(ctx context.Context, g *errgroup.Group) (end func(context
 	return func(ctx context.Context) {
 		stop()
 		<-ended
+		if !n.ring.Alone() {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, lastScrapeTimeout)
+			defer cancel()
+		}
 		if err := n.self.Finish(ctx, time.Now()); err != nil {
 			n.log.Warn("could not write staleness markers for the node's own metrics", "err", err)
 		}
