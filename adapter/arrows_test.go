@@ -30,7 +30,7 @@ var order = []string{
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
 	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql", "sql/pgcatalog", "sql/pgwire", "sql/flightsql",
 	"compactor/plan", "compactor/merge", "compactor/scrub", "compactor/gc", "compactor/retention", "compactor",
-	"ring/member", "ring",
+	"ring/peer", "ring/member", "ring",
 	"rules",
 	// The program that users run, then the one for load.
 	"adapter/oidc", "adapter/access", "adapter/page", "adapter/server", "adapter/terminal", "adapter/telemetry", "adapter/config", "adapter/transfer",

@@ -230,9 +230,9 @@ func (r *Ring) seal(ctx context.Context, generation uint64) ([]report, error) {
 	}
 	others := r.members.Load().others
 	if !r.tooManyNew(others) {
-		return r.askFor(ctx, r.needed(), sealLinger, r.askSeal("seal", generation))
+		return r.askFor(ctx, r.needed(), sealLinger, r.direct.askSeal("seal", generation))
 	}
-	answers, err := r.askFor(ctx, len(others), 0, r.askSeal("sealall", generation))
+	answers, err := r.askFor(ctx, len(others), 0, r.direct.askSeal("sealall", generation))
 	if err != nil {
 		return nil, err
 	}

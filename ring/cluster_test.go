@@ -152,7 +152,7 @@ func (c *cluster) add(id string) *node {
 }
 
 // announce lets the others of a node's shard look who has which place.
-func (n *node) announce() { n.ring.client.announce(n.t.Context(), n.ring.members.Load().others) }
+func (n *node) announce() { n.ring.direct.announce(n.t.Context(), n.ring.members.Load().others) }
 
 func (n *node) connectCatalog() *catalog.Catalog {
 	o := catalog.DefaultOptions()
@@ -249,6 +249,7 @@ func (n *node) start() {
 		server.Close()
 		cancel()
 		loops.Wait()
+		r.peers.Close()
 		r.notes.mu.Lock()
 		r.notes.dir = n.t.TempDir() // Unlike in a killed process, a call may still be running.
 		r.notes.mu.Unlock()

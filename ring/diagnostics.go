@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"slices"
 	"time"
 
 	"herringbone/ring/member"
+	"herringbone/ring/peer"
 )
 
 // This file carries the requests of package adapter/diagnostics, which reach all shards and query pools.
@@ -49,19 +49,10 @@ func AddressedTo(id string, serve http.HandlerFunc) http.Handler {
 // DiagnosticsPeers implements diagnostics.Peers.
 type DiagnosticsPeers struct {
 	ring *Ring
-	http *http.Client
 }
 
-// serverNameKey passes QueryEndpoint.ServerName from a request to its dialler.
-type serverNameKey struct{}
-
-// DiagnosticsPeers returns the peers of any node. Each result has its own connections.
-func (r *Ring) DiagnosticsPeers(dial func(ctx context.Context, address, serverName string) (net.Conn, error)) *DiagnosticsPeers {
-	return &DiagnosticsPeers{r, NewClient(func(ctx context.Context, address string) (net.Conn, error) {
-		serverName, _ := ctx.Value(serverNameKey{}).(string)
-		return dial(ctx, address, serverName)
-	}, 0)}
-}
+// DiagnosticsPeers returns the peers of any node.
+func (r *Ring) DiagnosticsPeers() *DiagnosticsPeers { return &DiagnosticsPeers{r} }
 
 // List returns the other running nodes, and all replicas even if they are down, sorted by name. After an error, it still
 // returns the nodes that it last knew.
@@ -91,15 +82,14 @@ func (p *DiagnosticsPeers) Send(ctx context.Context, to member.Peer, request []b
 	if to.Endpoint == nil {
 		return nil, errNoEndpoint
 	}
-	ctx = context.WithValue(ctx, serverNameKey{}, to.Endpoint.ServerName)
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+to.Endpoint.Address+DiagnosticsPath, bytes.NewReader(request))
 	if err != nil {
 		return nil, fmt.Errorf("invalid address: %w", err)
 	}
 	req.Header.Set(headerTo, to.Endpoint.ID)
-	resp, err := p.http.Do(req)
+	resp, err := p.ring.peers.Get(to.Endpoint.Address, to.Endpoint.ServerName).Do(req, peer.Policy{})
 	if err != nil {
-		return nil, errors.Unwrap(err) // Without the URL, which says http even with TLS.
+		return nil, err
 	}
 	switch resp.StatusCode {
 	case http.StatusOK:

@@ -23,7 +23,7 @@ func (r *Ring) Disconnected(ctx context.Context) ([]string, error) {
 	var calls sync.WaitGroup
 	for i, n := range all {
 		calls.Go(func() { // Version 0.4.0 returns 404.
-			if n.ID != r.self.ID && statusOf(r.client.notify(limited, http.MethodGet, n, "deletions")) == http.StatusServiceUnavailable {
+			if n.ID != r.self.ID && statusOf(r.direct.notify(limited, http.MethodGet, n, "deletions")) == http.StatusServiceUnavailable {
 				names[i] = n.Name
 			}
 		})

@@ -32,9 +32,9 @@
 //
 // A router gives each series to its shard (router.go), by the layout in the catalog. The layout can change
 // (shardmap.go), on request or when a new shard is stable (layout.go); layoutstatus.go reports on it. Who
-// has not the series of a query asks one of the nodes that have them (shard.go). Batches for another shard are
+// has not the series of a query asks one of the nodes that have them (shard.go, failover.go). Batches for another shard are
 // fenced, so that a late copy cannot undo later writes (forward.go). A node that returns after the cluster has
 // continued without it recovers the missing samples from its old WAL (oldwal.go).
 //
-// wire.go has what nodes say to each other.
+// wire.go has what nodes say to each other. Package peer has the connections, and gives up on a node that hangs.
 package ring

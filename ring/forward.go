@@ -31,13 +31,11 @@ import (
 // Giving up is therefore safe, and a forwarder moves on to the next replica within seconds.
 
 const (
-	// probeEvery is how often a forwarder that waits for a result checks that the receiver is alive.
-	probeEvery = time.Second
-	// probeTimeout bounds such a check, and a claim.
-	probeTimeout = 2 * time.Second
+	// claimTimeout is how long a receiver waits for a claim to be granted.
+	claimTimeout = 2 * time.Second
 	// unclaimedTimeout is how long a live receiver may leave a batch unclaimed before the next one is tried.
 	unclaimedTimeout = 4 * time.Second
-	// fenceTimeout is how long a forwarder tries to end a claimed generation. It exceeds probeTimeout, so
+	// fenceTimeout is how long a forwarder tries to end a claimed generation. It exceeds claimTimeout, so
 	// that a granted claim has been used or has expired even if fencing fails.
 	fenceTimeout = 3 * time.Second
 )
@@ -114,10 +112,11 @@ func (s *shardNodes) forward(ctx context.Context, batch []byte, origin series.Or
 		if err != nil && claimed == 0 && ctx.Err() != nil { // The client gave up; the replica has not failed.
 			return appended{}, fmt.Errorf("%s: %w", n.Name, err)
 		}
-		if s.note(n, err == nil); err == nil {
+		if err == nil {
 			result.firstAttempt = i == 0
 			return result, nil
 		}
+		s.ring.peerOf(n).Avoid()
 		errs = append(errs, fmt.Errorf("%s: %w", n.Name, err))
 		if claimed > 0 {
 			if fenceErr := s.fence(context.WithoutCancel(ctx), claimed); fenceErr != nil {
@@ -157,16 +156,9 @@ func (s *shardNodes) attempt(client context.Context, to Node, id string, last bo
 			cancel(context.Cause(client))
 		}
 	})()
-	began := time.Now()
-	watch := time.AfterFunc(probeEvery, func() {
-		for ctx.Err() == nil {
-			if err := s.probe(ctx, to); err != nil {
-				cancel(fmt.Errorf("not responding: %w", err))
-			}
-			if !last && time.Since(began) >= unclaimedTimeout && s.ring.forwards.closeUnclaimed(id) {
-				cancel(fmt.Errorf("did not start writing within %v", unclaimedTimeout))
-			}
-			_ = work.Sleep(ctx, probeEvery) // The loop checks the context.
+	watch := time.AfterFunc(unclaimedTimeout, func() {
+		if !last && s.ring.forwards.closeUnclaimed(id) {
+			cancel(fmt.Errorf("did not start writing within %v", unclaimedTimeout))
 		}
 	})
 	defer watch.Stop()
@@ -183,12 +175,6 @@ func forwardedOrigin(query url.Values) series.Origin {
 		return series.OriginRule
 	}
 	return series.OriginLive
-}
-
-func (s *shardNodes) probe(ctx context.Context, n Node) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	return s.ring.asker.notify(ctx, http.MethodGet, n, "epoch")
 }
 
 func (s *shardNodes) send(ctx context.Context, to Node, call string, batch []byte) (result appended, err error) {
@@ -242,7 +228,7 @@ func (r *Ring) serveFence(own localStore, _ http.ResponseWriter, req *http.Reque
 	if err != nil {
 		return err
 	}
-	if _, err := r.ask(req.Context(), r.askSeal("seal", generation)); err != nil {
+	if _, err := r.ask(req.Context(), r.direct.askSeal("seal", generation)); err != nil {
 		return err
 	}
 	_, err = own.Seal(generation)
@@ -290,10 +276,10 @@ func (r *Ring) Admit(ctx context.Context, generation uint64) error {
 	if !ok {
 		return ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
 	claim := url.Values{"attempt": {f.attempt}, "generation": {strconv.FormatUint(generation, 10)}}
-	if err := r.asker.notify(ctx, http.MethodPost, f.from, "claim?"+claim.Encode()); err != nil {
+	if err := r.direct.notify(ctx, http.MethodPost, f.from, "claim?"+claim.Encode()); err != nil {
 		r.lookSoon() // Its address or shard may have changed.
 		return fmt.Errorf("%w: %w", errUnclaimed, err)
 	}

@@ -226,15 +226,12 @@ func TestClientAbandonsForwardedBatch(t *testing.T) {
 						disconnect()
 						select {
 						case <-ctx.Done():
-						case <-time.After(probeEvery): // The forwarder is still waiting.
+						case <-time.After(time.Second): // The forwarder is still waiting.
 						}
 						return actual.append(ctx, batch, emit)
 					}})
 				}
-				others := forwarder.ring.shard(0)
-				others.mu.Lock()
-				clear(others.failed)
-				others.mu.Unlock()
+				time.Sleep(5 * time.Second) // Failures during the start are forgotten.
 				batch := &series.Batch{Entries: []series.Entry{{Key: key([2]string{"__name__", "m"}), Samples: 1}}, Samples: []series.Sample{{T: 1, V: 1}}}
 				if _, err := forwarder.router.Append(client, series.DefaultTenant, batch); (err == nil) != claims {
 					t.Errorf("the write returned %v", err)
@@ -244,10 +241,8 @@ func TestClientAbandonsForwardedBatch(t *testing.T) {
 						t.Errorf("node %d went from generation %d to %d, %v", n.number, before, now, err)
 					}
 				}
-				others.mu.Lock()
-				defer others.mu.Unlock()
-				if len(others.failed) > 0 {
-					t.Errorf("marked as failed: %v", others.failed)
+				if failed := forwarder.unhealthy(shard); len(failed) > 0 {
+					t.Errorf("marked as failed: %v", failed)
 				}
 			})
 		})

@@ -134,6 +134,7 @@ func (m *readModel) startQueryOnly() {
 	m.must(err)
 	n.stop = func() {
 		m.network.isolate(n.number, true)
+		n.ring.peers.Close()
 		m.must(n.store.Close())
 		m.must(n.catalog.Close())
 		n.store = nil
@@ -256,7 +257,9 @@ func (m *readModel) switchReplicas() {
 	chosen := m.rnd.IntN(m.size)
 	m.note("the reader prefers replica %d of each shard", chosen)
 	for _, n := range m.replicas {
-		m.reader.ring.shard(n.ring.self.Shard).note(n.ring.self, n.number%m.size == chosen)
+		if n.number%m.size == chosen {
+			m.reader.ring.shard(n.ring.self.Shard).answered(n.ring.self)
+		}
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"herringbone/internal/instrument"
+	"herringbone/ring/peer"
 )
 
 // gossip says which nodes of a cluster answer, by memberlist: each asks another one for a sign of life
@@ -39,10 +40,10 @@ type gossip struct {
 }
 
 // newGossip returns one that knows of no other node yet. seeds and changed are the fields.
-func newGossip(o Options, seeds func(context.Context) []string, changed func()) *gossip {
+func newGossip(o Options, peers *peer.Pool, seeds func(context.Context) []string, changed func()) *gossip {
 	g := &gossip{self: o.Self, cluster: o.Cluster, seeds: seeds, changed: changed, log: o.Logger, byID: map[string]*Node{}}
 	g.about, _ = json.Marshal(Node{Name: o.Self.Name, Address: o.Self.Address}) // It has nothing that could fail.
-	g.transport = newTransport(o.Dial, g)
+	g.transport = newTransport(o.Dial, peers, g)
 	f := instrument.New(o.Registerer, "herringbone_gossip_")
 	f.GaugeFunc("nodes_up", "Number of cluster nodes that gossip reports as up, including this node.", func() float64 { return float64(1 + len(g.up())) })
 	f.GaugeFunc("clock_difference_seconds", "Largest clock skew between this node and any other node, in seconds.", func() float64 { return g.clockDifference().Seconds() })
@@ -176,12 +177,6 @@ func (g *gossip) of(id string) (n Node, known bool) {
 		return *found, true
 	}
 	return Node{}, false
-}
-
-// down reports whether a node is known not to answer.
-func (g *gossip) down(id string) bool {
-	n, known := g.of(id)
-	return known && !n.Up
 }
 
 // mostDifference is between two clocks that are set right. Where they are not, "now" is not the

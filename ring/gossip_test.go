@@ -26,16 +26,19 @@ type gossiper struct {
 func (n *network) startMember(t *testing.T, id, cluster string, seeds ...*gossiper) *gossiper {
 	t.Helper()
 	m := &gossiper{changed: make(chan struct{}, 100), ended: make(chan error, 1)}
-	m.gossip = newGossip(Options{
+	o := Options{
 		Self: Node{ID: id, Name: "node " + id, Address: id + ":1"}, Cluster: cluster,
-		Dial: func(ctx context.Context, address string) (net.Conn, error) {
+		Dial: func(ctx context.Context, address, _ string) (net.Conn, error) {
 			if m.cut.Load() {
 				return nil, fmt.Errorf("%s is cut off", id)
 			}
-			return n.dial(0)(ctx, address)
+			return n.dial(0)(ctx, address, "")
 		},
 		Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
-	}, func(context.Context) (list []string) {
+	}
+	peers := NewPool(o.Dial, o.Logger)
+	t.Cleanup(peers.Close)
+	m.gossip = newGossip(o, peers, func(context.Context) (list []string) {
 		for _, s := range seeds {
 			list = append(list, s.self.Address)
 		}
@@ -127,4 +130,10 @@ func TestClocks(t *testing.T) {
 			}
 		}
 	})
+}
+
+// down reports whether a node is known not to answer.
+func (g *gossip) down(id string) bool {
+	n, known := g.of(id)
+	return known && !n.Up
 }

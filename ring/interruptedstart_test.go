@@ -44,7 +44,7 @@ func (s startRig) register(name, role string, replicas int, dir string) *Ring {
 		About: member.About{Roles: []string{role}}, Files: quick, Dir: dir, Logger: slog.New(slog.DiscardHandler),
 	}
 	if replicas > 1 {
-		o.Dial = func(context.Context, string) (net.Conn, error) { return nil, errors.New("not running") }
+		o.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("not running") }
 	}
 	if replicas > 1 && role == "ingest" {
 		o.Listen = func(context.Context) (net.Listener, error) { return newNetwork().listen(o.Self.Address), nil }

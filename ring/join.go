@@ -147,7 +147,7 @@ func (r *Ring) settle(ctx context.Context) {
 	}
 	r.fresh.Store(false)
 	r.log.Info("replica is in sync")
-	go r.client.announce(context.Background(), r.members.Load().others) // They may be about to tell this one the same.
+	go r.direct.announce(context.Background(), r.members.Load().others) // They may be about to tell this one the same.
 }
 
 // Leave removes this node from its cluster. It stops accepting writes and flushes its shard. Its place is
@@ -168,7 +168,7 @@ func (r *Ring) Leave(ctx context.Context) error {
 	}
 	r.released.Store(true)
 	defer close(r.removed)
-	r.client.announce(ctx, r.members.Load().others)
+	r.direct.announce(ctx, r.members.Load().others)
 	r.log.Info("this node has left the cluster and can be stopped")
 	return nil
 }
@@ -238,7 +238,7 @@ func (r *Ring) checkRemaining(ctx context.Context) error {
 			r.self.Shard, len(others), r.self.Size, need)
 	}
 	for _, n := range others {
-		if _, err := r.askPositions(ctx, n); err != nil { // A replica that is not in sync rejects this call.
+		if _, err := r.direct.askPositions(ctx, n); err != nil { // A replica that is not in sync rejects this call.
 			return series.Errorf(series.ErrNotReady, "replica %s is not available: %w", n.Name, err)
 		}
 	}
@@ -261,12 +261,12 @@ func (r *Ring) forget(ctx context.Context, name string) error {
 	if !r.clustered() { // It cannot call the replicas, which notice the change at their next look.
 		return nil
 	}
-	r.client.announce(ctx, []Node{lost}) // If it lives, it has its place again before others miss it.
+	r.direct.announce(ctx, []Node{lost}) // If it lives, it has its place again before others miss it.
 	all, err := r.read(ctx)
 	if err != nil {
 		return nil // They notice it a little later.
 	}
-	r.client.announce(ctx, slices.DeleteFunc(all, func(n Node) bool { return n.Shard != lost.Shard }))
+	r.direct.announce(ctx, slices.DeleteFunc(all, func(n Node) bool { return n.Shard != lost.Shard }))
 	return nil
 }
 

@@ -117,9 +117,9 @@ func (r *Ring) LayoutStatus(ctx context.Context) (LayoutStatus, error) {
 }
 
 func (r *Ring) shardStatus(ctx context.Context, l *manifest.Layout, shard int, assigned map[string]*int) ShardStatus {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	up, _ := r.shard(shard).responding(ctx, 0, r.self.Size) // It fails only if the shard has no nodes.
+	up, _ := r.shard(shard).responding(ctx, r.client, 0, r.self.Size) // It fails only if the shard has no nodes.
 	status, inSync := ShardStatus{Shard: shard, State: r.stateOf(l, shard), Nodes: []ReplicaStatus{}}, 0
 	for _, n := range r.nodesOf(shard) {
 		replica := ReplicaStatus{Name: n.Name, Zone: n.Zone, Up: slices.Contains(up, n.ID), New: n.New, AssignedShard: assigned[n.Name]}
@@ -150,12 +150,12 @@ func (r *Ring) Serving() error {
 	ctx, cancel := context.WithTimeout(context.Background(), servingTimeout)
 	defer cancel()
 	own := make(chan error, 1)
-	go func() { own <- r.shard(r.self.Shard).checkQuorum(ctx, 0) }()
+	go func() { own <- r.shard(r.self.Shard).checkQuorumWith(ctx, r.client, 0) }()
 	err := servesAny(ctx, l, func(shard int) error {
 		if shard == r.self.Shard {
 			return notReady
 		}
-		return r.shard(shard).checkQuorum(ctx, 0)
+		return r.shard(shard).checkQuorumWith(ctx, r.client, 0)
 	})
 	if err != nil || <-own == nil {
 		return notReady
@@ -170,12 +170,15 @@ func (r *Ring) CanQuery(ctx context.Context) error {
 	}
 	return servesAny(ctx, r.shardMap(), func(shard int) error {
 		// The slower calls outlast CanQuery. Cancelling them would close their connections.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout)
 		defer cancel()
 		if shard == r.self.Shard {
 			return r.Current(ctx)
 		}
-		return shardrpc.Probe(ctx, r.shard(shard))
+		// Callers share a check, so that their number does not add to the load of a slow shard.
+		s := r.shard(shard)
+		_, err, _ := s.readable.Do("", func() (any, error) { return nil, shardrpc.Probe(ctx, s) })
+		return err
 	})
 }
 

@@ -182,7 +182,7 @@ func (l *link) open(ctx context.Context, epoch, generation uint64) (io.ReadWrite
 	req.Header.Set(headerOrigin, strconv.FormatUint(l.origin, 10))
 	req.Header.Set(headerGeneration, strconv.FormatUint(generation, 10))
 	req.Header.Set(headerEpoch, strconv.FormatUint(epoch, 10))
-	resp, err := l.client.http.Do(req)
+	resp, err := l.direct.do(req)
 	if err != nil {
 		return nil, logPosition{}, err
 	}

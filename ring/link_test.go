@@ -24,11 +24,12 @@ import (
 // ringOf returns the ring of a node of a shard with an empty catalog, whose other nodes are these.
 func ringOf(t *testing.T, self Node, others ...Node) *Ring {
 	t.Helper()
-	dial := func(ctx context.Context, address string) (net.Conn, error) {
+	dial := func(ctx context.Context, address, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	}
 	c := catalogAt(t, catalogtest.Path(t))
 	r := newRing(Options{Catalog: c, Self: self, Dir: t.TempDir(), Dial: dial, Logger: slog.New(slog.DiscardHandler)})
+	t.Cleanup(r.peers.Close)
 	r.self.Shard = 0
 	r.read = func(context.Context) ([]Node, error) { return append(others, self), nil }
 	r.shardMap = manifest.Shards{Count: 1}.Layout

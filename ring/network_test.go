@@ -20,6 +20,7 @@ type network struct {
 	cut       map[int]bool // Nodes that reach nobody, and that nobody reaches.
 	silent    map[int]bool // The same, but nobody is told: messages wait.
 	conns     map[*conn]struct{}
+	dialled   map[[2]int]int                                // The number of connections so far, from one node to another.
 	fate      func(from, to int) fate                       // nil: everything arrives.
 	lag       func(from, to int, call string) time.Duration // Extra delay of requests, by the name of the call; may be nil.
 }
@@ -32,14 +33,14 @@ type fate struct {
 }
 
 func newNetwork() *network {
-	return &network{nodes: map[string]int{}, listeners: map[string]*listener{}, cut: map[int]bool{}, silent: map[int]bool{}, conns: map[*conn]struct{}{}}
+	return &network{nodes: map[string]int{}, listeners: map[string]*listener{}, cut: map[int]bool{}, silent: map[int]bool{}, conns: map[*conn]struct{}{}, dialled: map[[2]int]int{}}
 }
 
 var errCut = errors.New("the network is cut")
 
 // dial connects one node to others.
-func (n *network) dial(from int) func(ctx context.Context, address string) (net.Conn, error) {
-	return func(ctx context.Context, address string) (net.Conn, error) {
+func (n *network) dial(from int) func(ctx context.Context, address, _ string) (net.Conn, error) {
+	return func(ctx context.Context, address, _ string) (net.Conn, error) {
 		n.mu.Lock()
 		to, l := n.nodes[address], n.listeners[address]
 		cut := n.cut[from] || n.cut[to] || l == nil
@@ -60,8 +61,15 @@ func (n *network) dial(from int) func(ctx context.Context, address string) (net.
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.conns[here] = struct{}{}
+		n.dialled[[2]int{from, to}]++
 		return here, nil
 	}
+}
+
+func (n *network) connections(from, to *node) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.dialled[[2]int{from.number, to.number}]
 }
 
 // isolate cuts a node off, or heals it.

@@ -122,7 +122,7 @@ func TestSlowRequestToAHealthyShardIsNoOutage(t *testing.T) {
 		if err := r.shard(1).flush(ctx); !errors.Is(err, context.DeadlineExceeded) || status.Outage(err) {
 			t.Errorf("got %v, want the caller's own timeout", err)
 		}
-		if failed := r.shard(1).failed; len(failed) > 1 {
+		if failed := c.nodes[0].unhealthy(c.nodes[3:]); len(failed) > 1 {
 			t.Errorf("the caller's timeout counts against %v", failed)
 		}
 	})
@@ -147,14 +147,20 @@ func TestHungShard(t *testing.T) {
 		})
 
 		ctx, disconnect := context.WithCancel(series.WithPartial(t.Context()))
-		time.AfterFunc(10*time.Second, disconnect)
+		time.AfterFunc(3*time.Second, disconnect) // Before a probe has failed.
 		if err := shard.flush(ctx); !status.Outage(err) || series.PartialOf(ctx).Accepts(err) {
 			t.Errorf("after the client has disconnected: got %v, want an outage", err)
 		}
 
+		if err := shard.flush(t.Context()); !status.Outage(err) {
+			t.Errorf("got %v, want an outage", err)
+		}
+
 		before := c.network.dials.Load()
-		if err := shard.flush(t.Context()); !status.Outage(err) || c.network.dials.Load() == before {
-			t.Errorf("got %v, want an outage after retries on new connections", err)
+		c.network.delay(nil)
+		time.Sleep(5 * time.Second)
+		if err := shard.flush(t.Context()); err != nil || c.network.dials.Load() == before {
+			t.Errorf("got %v, want success on new connections", err)
 		}
 	})
 }

@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"slices"
 	"time"
 
 	"herringbone/ring/member"
+	"herringbone/ring/peer"
 	"herringbone/storage/series"
 )
 
@@ -59,20 +59,12 @@ func QueryPartHandler(id, pool string, serve http.HandlerFunc) http.Handler {
 type QueryPeers struct {
 	member *member.Member
 	pool   string
-	http   *http.Client
+	peers  *peer.Pool
 }
 
-// QueryPeers returns the peers of a node that belongs to a cluster. Each result has its own connections.
-func (r *Ring) QueryPeers(dial func(ctx context.Context, address, serverName string) (net.Conn, error)) *QueryPeers {
-	return &QueryPeers{r.Member, r.opts.About.QueryPool, NewClient(func(ctx context.Context, address string) (net.Conn, error) {
-		_, endpoints := r.QueryEndpoints()
-		for _, e := range endpoints {
-			if e.Address == address {
-				return dial(ctx, address, e.ServerName)
-			}
-		}
-		return nil, errNoQueryParts
-	}, partStartTimeout)}
+// QueryPeers returns the peers of a node that belongs to a cluster.
+func (r *Ring) QueryPeers() *QueryPeers {
+	return &QueryPeers{r.Member, r.opts.About.QueryPool, r.peers}
 }
 
 var errNoQueryParts = series.Errorf(series.ErrNotReady, "the node no longer accepts parts of queries")
@@ -97,7 +89,7 @@ func (p *QueryPeers) Send(ctx context.Context, name string, request []byte) (io.
 	}
 	req.Header.Set(headerTo, to.ID)
 	req.Header.Set(headerQueryPool, p.pool)
-	resp, err := p.http.Do(req)
+	resp, err := p.peers.Get(to.Address, to.ServerName).Do(req, peer.Policy{Timeout: partStartTimeout})
 	if err != nil {
 		return nil, err
 	}

@@ -208,7 +208,7 @@ func TestReplacementThatSomeMiss(t *testing.T) {
 		b.kill()
 		a.forget(b) // Then there is a place in the same shard.
 		away.knows.Store(nil)
-		a.ring.client.announce(t.Context(), []Node{away.ring.self})
+		a.ring.direct.announce(t.Context(), []Node{away.ring.self})
 		away.until("aware that it has to be started again", func() error {
 			if !away.moved.Load() {
 				return errors.New("it goes on")
@@ -277,7 +277,7 @@ func TestNothingToFlushAfterLeaving(t *testing.T) {
 		c.connected()
 		c.settled()
 		n.mustWrite("a", 1, 1)
-		n.ring.shard(0).note(n.ring.self, false) // Another replica gets the request to flush.
+		n.ring.peerOf(n.ring.self).Avoid() // Another replica gets the request to flush.
 		n.until("out of the cluster", func() error { return n.ring.Leave(t.Context()) })
 		if err := n.store.Flush(t.Context()); err != nil {
 			t.Error(err)

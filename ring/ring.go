@@ -20,6 +20,7 @@ import (
 	"herringbone/internal/instrument"
 	"herringbone/internal/work"
 	"herringbone/ring/member"
+	"herringbone/ring/peer"
 	"herringbone/storage"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
@@ -41,7 +42,7 @@ type Options struct {
 	Self Node
 	// Dial connects to the address of another node of the cluster, Listen opens that of this one; nil: it
 	// keeps no samples of a cluster. Only nodes that may ask get through either.
-	Dial   func(ctx context.Context, address string) (net.Conn, error)
+	Dial   peer.DialFunc
 	Listen func(ctx context.Context) (net.Listener, error)
 	// Handler answers what nodes ask for beside the calls of this package.
 	Handler http.Handler
@@ -69,12 +70,17 @@ type Options struct {
 // A node alone has one as well. It has no address.
 type Ring struct {
 	*member.Member         // Among the nodes that share the catalog.
-	*client                // Calls the others of its shard.
+	*client                // For calls that a node responds to at once.
 	asker          *client // Asks other shards.
 	opts           Options
 	self           Node // With its place; written before others know it.
 	log            *slog.Logger
 	metrics        *metrics
+
+	peers *peer.Pool
+	// direct ignores the health of peers. It is for calls that must reach every node that can respond, such as those of
+	// flushes and layout changes, and for the links, which detect a loss themselves.
+	direct *client
 
 	inCluster bool // It shares its catalog, and queries the replicas of a cluster.
 
@@ -150,8 +156,10 @@ func newRing(o Options) *Ring {
 		changed: make(chan struct{}, 1), removed: make(chan struct{}), origin: 1 + rand.Uint64N(1<<63),
 		outbox: newOutbox(), quorum: newQuorum(o.Self.Size / 2), streams: newStreams(), lost: newLost(), notes: notes{dir: o.Dir},
 	}
-	epoch := func() uint64 { return r.shardMap().Epoch }
-	r.client, r.asker = &client{o.Self.ID, NewClient(o.Dial, callMost), epoch}, &client{o.Self.ID, NewClient(o.Dial, answerMost), epoch}
+	r.peers = NewPool(o.Dial, o.Logger)
+	r.client = r.newClient(peer.Policy{Timeout: callMost})
+	r.asker = r.newClient(peer.Policy{Timeout: answerMost})
+	r.direct = r.newClient(peer.Policy{Timeout: callMost, IgnoreHealth: true})
 	r.self.Shard = storage.NoShard
 	r.read = func(ctx context.Context) ([]Node, error) { return readNodes(ctx, o.Catalog) }
 	r.shardMap = func() *manifest.Layout {
@@ -167,7 +175,7 @@ func newRing(o Options) *Ring {
 	}
 	r.metrics = newMetrics(o.Registerer, wanted, r.Reached)
 	r.rollbacks = r.layoutMetrics()
-	r.gossip = newGossip(o, r.seeds, r.lookSoon)
+	r.gossip = newGossip(o, r.peers, r.seeds, r.lookSoon)
 	return r
 }
 
@@ -175,6 +183,11 @@ func newRing(o Options) *Ring {
 // For the latter it waits for the catalog, unless it had one before. Nothing is answered before Run.
 func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 	r := newRing(o)
+	defer func() {
+		if err != nil {
+			r.peers.Close()
+		}
+	}()
 	if o.Shared {
 		self := member.Options{
 			Name: o.Self.Name, ID: o.Self.ID, Compacts: o.Compacts, InCluster: o.Self.Size > 1, Replica: o.Listen != nil, QueryPool: o.About.QueryPool,
@@ -377,8 +390,9 @@ func (r *Ring) abandonStart() {
 	}
 }
 
-// Close releases the node's names, duties and address, even if Run was never called.
+// Close releases the node's names, duties, connections and address, even if Run was never called.
 func (r *Ring) Close() error {
+	defer r.peers.Close()
 	r.ReleaseDuties()
 	r.abandonStart()
 	if r.listener == nil {

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"herringbone/ring/peer"
 )
 
 // The routes with which the rule managers of a cluster call each other.
@@ -25,11 +27,10 @@ const listReplicasTimeout = 200 * time.Millisecond
 // RulePeers implements rules.Peers.
 type RulePeers struct {
 	ring *Ring
-	http *http.Client
 }
 
-// RulePeers returns the peers of any node of a cluster. Each result has its own connections.
-func (r *Ring) RulePeers() *RulePeers { return &RulePeers{r, NewClient(r.opts.Dial, 0)} }
+// RulePeers returns the peers of any node of a cluster.
+func (r *Ring) RulePeers() *RulePeers { return &RulePeers{r} }
 
 // List returns the IDs of the other replicas of all shards, as last known.
 func (p *RulePeers) List(ctx context.Context) (ids []string) {
@@ -85,5 +86,5 @@ func (p *RulePeers) call(ctx context.Context, id, method, path string, body []by
 		return nil, fmt.Errorf("invalid address: %w", err)
 	}
 	req.Header.Set(headerTo, id)
-	return p.http.Do(req)
+	return p.ring.peerOf(all[i]).Do(req, peer.Policy{})
 }

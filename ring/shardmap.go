@@ -335,7 +335,7 @@ func (r *Ring) awaitAdoption(ctx context.Context, shard int, epoch uint64) error
 	defer cancel()
 	for {
 		// A short timeout, so that a node that hangs does not delay the next poll of the others.
-		poll, stop := context.WithTimeout(ctx, probeTimeout)
+		poll, stop := context.WithTimeout(ctx, checkTimeout)
 		err := r.shard(shard).checkQuorum(poll, epoch)
 		stop()
 		if err == nil {
@@ -372,7 +372,7 @@ func eachShard(shards []int, fn func(shard int) error) error {
 func (r *Ring) releaseSlots(ctx context.Context, shard int) error {
 	for _, n := range r.nodesOf(shard) {
 		call, cancel := context.WithTimeout(ctx, callMost)
-		err := r.asker.notify(call, http.MethodPost, n, "leave")
+		err := r.direct.notify(call, http.MethodPost, n, "leave")
 		cancel()
 		if status := statusOf(err); err != nil && (status == 0 || status == http.StatusMisdirectedRequest) { // It is not running.
 			err = leavePlace(ctx, r.opts.Catalog, n.ID)

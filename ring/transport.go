@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"herringbone/ring/peer"
 )
 
 const (
@@ -36,9 +38,9 @@ const (
 // transport is a memberlist.NodeAwareTransport over the address on which nodes talk to each
 // other in any case: a packet is a request, a stream one that is taken over.
 type transport struct {
-	dial    func(ctx context.Context, address string) (net.Conn, error)
+	dial    peer.DialFunc // For streams, which take over their connection.
 	nodes   *gossip
-	http    *http.Client
+	peers   *peer.Pool
 	sending chan struct{}
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -46,13 +48,9 @@ type transport struct {
 	stop    func()
 }
 
-func newTransport(dial func(context.Context, string) (net.Conn, error), others *gossip) *transport {
+func newTransport(dial peer.DialFunc, peers *peer.Pool, others *gossip) *transport {
 	t := &transport{
-		dial: dial, nodes: others,
-		http: &http.Client{Timeout: connectMost, Transport: &http.Transport{
-			DialContext:         func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
-			MaxIdleConnsPerHost: 2, IdleConnTimeout: time.Minute, DisableCompression: true,
-		}},
+		dial: dial, nodes: others, peers: peers,
 		sending: make(chan struct{}, mostSending), packets: make(chan *memberlist.Packet, mostSending), streams: make(chan net.Conn),
 	}
 	t.running, t.stop = context.WithCancel(context.Background())
@@ -73,7 +71,6 @@ func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 // Shutdown implements memberlist.Transport.
 func (t *transport) Shutdown() error {
 	t.stop()
-	t.http.CloseIdleConnections()
 	return nil
 }
 
@@ -115,12 +112,14 @@ func (t *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, 
 
 // send is as good as a datagram: whether it has come the answer to it shows.
 func (t *transport) send(packet []byte, id, address string) {
-	req, err := http.NewRequestWithContext(t.running, http.MethodPost, "http://"+address+gossipPath+"packet", bytes.NewReader(packet))
+	ctx, cancel := context.WithTimeout(t.running, connectMost)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+gossipPath+"packet", bytes.NewReader(packet))
 	if err != nil {
 		return
 	}
 	before := time.Now()
-	resp, err := t.http.Do(req)
+	resp, err := t.peers.Get(address, "").Do(req, peer.Policy{})
 	if err != nil {
 		return
 	}
@@ -144,7 +143,7 @@ func (t *transport) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 	}
 	ctx, cancel := context.WithTimeout(t.running, timeout)
 	defer cancel()
-	conn, err := t.dial(ctx, address)
+	conn, err := t.dial(ctx, address, "")
 	if err != nil {
 		return nil, err
 	}

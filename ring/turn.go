@@ -147,7 +147,7 @@ func (r *Ring) end(ctx context.Context, generation uint64) bool {
 	}
 	asking, cancel := context.WithTimeout(ctx, silence)
 	defer cancel()
-	if _, err := r.ask(asking, r.askSeal("seal", generation)); err != nil {
+	if _, err := r.ask(asking, r.direct.askSeal("seal", generation)); err != nil {
 		return false
 	}
 	_ = own.Follow(generation + 1) // If it fails, others tell this node when it writes.

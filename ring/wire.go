@@ -9,45 +9,46 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
+	"herringbone/ring/peer"
 	"herringbone/storage/series"
 )
 
-// client puts questions to other nodes.
+// client calls other nodes with one peer.Policy.
 type client struct {
 	id    string // Of this node.
-	http  *http.Client
+	do    func(*http.Request) (*http.Response, error)
 	epoch func() uint64 // Of the shard layout that this node knows.
 }
 
-// A new connection costs a TLS handshake. So the pool for a peer holds as many as concurrent queries and writes use, and
-// keeps them for longer than the interval of a dashboard or a rule.
-const (
-	maxIdleConnections = 256
-	idleTimeout        = 10 * time.Minute
-)
-
-// NewClient asks other nodes, which may take so long before an answer begins. It follows no redirect.
-// What keeps strangers out, such as TLS, is dial's.
-func NewClient(dial func(ctx context.Context, address string) (net.Conn, error), patience time.Duration) *http.Client {
-	return &http.Client{
-		Transport: &http.Transport{
-			MaxIdleConnsPerHost: maxIdleConnections, IdleConnTimeout: idleTimeout, DisableCompression: true, ResponseHeaderTimeout: patience,
-			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-				conn, err := dial(ctx, address)
-				return conn, explainHandshake(err)
-			},
-		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+func (r *Ring) newClient(policy peer.Policy) *client {
+	return &client{
+		id:    r.opts.Self.ID,
+		do:    func(req *http.Request) (*http.Response, error) { return r.peers.Get(req.URL.Host, "").Do(req, policy) },
+		epoch: func() uint64 { return r.shardMap().Epoch },
 	}
 }
+
+func (r *Ring) peerOf(n Node) *peer.Peer { return r.peers.Get(n.Address, "") }
+
+// NewPool returns a pool of connections to the cluster addresses of other nodes. The caller closes it.
+func NewPool(dial peer.DialFunc, log *slog.Logger) *peer.Pool {
+	explained := func(ctx context.Context, address, serverName string) (net.Conn, error) {
+		conn, err := dial(ctx, address, serverName)
+		return conn, explainHandshake(err)
+	}
+	return peer.NewPool(explained, probePath, log)
+}
+
+// probePath has no handler in any release. The 404 is all that a probe needs.
+const probePath = pathPrefix + "probe"
 
 // pathPrefix is that of all calls between nodes.
 const pathPrefix = "/replicas/v1/"
@@ -130,7 +131,7 @@ func (c *client) call(ctx context.Context, method string, to Node, call string, 
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.http.Do(req)
+	resp, err := c.do(req)
 	if err != nil {
 		return nil, err
 	}

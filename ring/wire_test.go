@@ -36,7 +36,7 @@ func TestWireFormat(t *testing.T) {
 	}
 	for _, c := range [][2]string{
 		{`{"id":"a-1","name":"a","address":"a:1","size":3,"zone":"z","new":true}`, string(place)},
-		{`{"name":"a","address":"a:1"}`, string(newGossip(Options{Self: self}, nil, nil).about)},
+		{`{"name":"a","address":"a:1"}`, string(newGossip(Options{Self: self}, nil, nil, nil).about)},
 		{"0000000300000000000000076162630200000000000000080000000000000009000000000000000a", hex.EncodeToString(stream.Bytes())},
 		{`[{"generation":1,"origin":"2","number":3}]`, string(positions)},
 		{"herringbone-frames/1", protocol},

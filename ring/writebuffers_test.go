@@ -76,16 +76,12 @@ func TestForwardingReusesItsBuffers(t *testing.T) {
 	}
 }
 
-type roundTripFunc func(*http.Request) (*http.Response, error)
-
-func (f roundTripFunc) RoundTrip(req *http.Request) (*http.Response, error) { return f(req) }
-
 // An HTTP transport may read a request's body after it has returned an error.
 func TestMessageOfFailedAttemptIsNotReused(t *testing.T) {
 	t.Parallel()
 	node := ringOf(t, Node{ID: "a", Size: 2}, Node{ID: "b", Shard: 1}, Node{ID: "c", Shard: 1})
 	var abandoned io.Reader
-	node.asker.http = &http.Client{Transport: roundTripFunc(func(req *http.Request) (*http.Response, error) {
+	node.asker.do = func(req *http.Request) (*http.Response, error) {
 		if abandoned == nil {
 			abandoned = req.Body
 			return nil, errCut
@@ -94,7 +90,7 @@ func TestMessageOfFailedAttemptIsNotReused(t *testing.T) {
 		out := bufio.NewWriter(&body)
 		err := errors.Join(writeFrame(out, 0, []byte(`{}`)), out.Flush())
 		return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(&body)}, err
-	})}
+	}
 	r := newRouter(node, nil)
 	for _, metric := range []string{"first", "later"} {
 		if _, err := r.forward(t.Context(), 1, 1, "t", scrapeOf(metric, 1)); err != nil {

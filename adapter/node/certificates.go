@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -127,20 +128,29 @@ func registerCertificate(reg prometheus.Registerer, t *certReloader) {
 		})
 }
 
-// dialer connects to other nodes, with TLS if t is not nil.
-func dialer(t *certReloader) func(ctx context.Context, address string) (net.Conn, error) {
-	return func(ctx context.Context, address string) (net.Conn, error) { return t.dial(ctx, address, "") }
+// peerDialer has short timeouts, because the other node's kernel responds even if its process is busy. The keep-alive
+// closes the idle connections to a lost host after 15 seconds, rather than leaving each of them for a request to find.
+var peerDialer = &net.Dialer{
+	Timeout:         2 * time.Second,
+	KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: time.Second, Count: 5},
 }
 
-// dial verifies the other node's certificate against serverName, or the host of address if that is empty. t may be nil.
+// dial verifies the other node's certificate against serverName, or the host of address if that is empty. Only ctx limits
+// the handshake. t may be nil.
 func (t *certReloader) dial(ctx context.Context, address, serverName string) (net.Conn, error) {
-	plain := &net.Dialer{Timeout: 2 * time.Second} // The handshake included.
-	if t == nil {
-		return plain.DialContext(ctx, "tcp", address)
+	plain, err := peerDialer.DialContext(ctx, "tcp", address)
+	if err != nil || t == nil {
+		return plain, err
 	}
+	host, _, _ := net.SplitHostPort(address) // The dialler has accepted it.
 	c := t.current().Clone()
-	c.ServerName = serverName
-	return (&tls.Dialer{NetDialer: plain, Config: c}).DialContext(ctx, "tcp", address)
+	c.ServerName = cmp.Or(serverName, host)
+	conn := tls.Client(plain, c)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = plain.Close()
+		return nil, err
+	}
+	return conn, nil
 }
 
 // serverName returns a name that this node's certificate is valid for, unless it is valid for address. The pods of a

@@ -43,8 +43,7 @@ func TestCertificatesRenewed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dial := dialer(asking)
-	hc := &http.Client{Transport: &http.Transport{DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) }}}
+	hc := &http.Client{Transport: &http.Transport{DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) { return asking.dial(ctx, address, "") }}}
 	// connect returns the certificate of the other side.
 	connect := func(hc *http.Client) ([]byte, error) {
 		hc.CloseIdleConnections()

@@ -60,7 +60,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 		if trust != nil {
 			trust.log = n.log
 		}
-		o.Dial = dialer(trust)
+		o.Dial = trust.dial
 	}
 	registerCertificate(n.registry, trust)
 	if c.Replicas > 1 && n.cfg.Roles.Has(config.Ingest) {
@@ -76,9 +76,9 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	if n.ring, err = ring.Open(ctx, o); err != nil {
 		return err
 	}
-	n.connectDiagnostics(o.Self.Name, trust)
+	n.connectDiagnostics(o.Self.Name)
 	if c.Replicas > 1 { // Nodes that only share a catalog do not see the same samples.
-		n.parts.peers = n.ring.QueryPeers(trust.dial)
+		n.parts.peers = n.ring.QueryPeers()
 		n.dir.Catalog.AllowProofs(n.auth.Version)
 		n.auth.UseProofs(n.dir.Catalog)
 	}

@@ -23,9 +23,9 @@ func (n *node) newDiagnostics() *diagnostics.Service {
 }
 
 // connectDiagnostics is called once the ring is open, and before the node is ready.
-func (n *node) connectDiagnostics(name string, trust *certReloader) {
+func (n *node) connectDiagnostics(name string) {
 	d := n.routes.diagnostics
-	d.Node, d.Peers, d.Elections = name, n.ring.DiagnosticsPeers(trust.dial), n.dir.Catalog
+	d.Node, d.Peers, d.Elections = name, n.ring.DiagnosticsPeers(), n.dir.Catalog
 }
 
 func (n *node) servePeerDiagnostics(w http.ResponseWriter, r *http.Request) {

@@ -16,6 +16,7 @@ import (
 	"herringbone/internal/fsys"
 	"herringbone/internal/work"
 	"herringbone/ring"
+	"herringbone/ring/peer"
 )
 
 const (
@@ -81,13 +82,13 @@ func askCluster(ctx context.Context, c config.ClusterConfig, addresses []string,
 	if err != nil {
 		return config.Shared{}, err
 	}
-	hc := ring.NewClient(dialer(trust), 5*time.Second)
-	defer hc.CloseIdleConnections()
+	peers := ring.NewPool(trust.dial, log)
+	defer peers.Close()
 	tries := work.Retry{What: "request for the cluster's settings", First: 100 * time.Millisecond, Most: 2 * time.Second, Log: log}
 	for began := time.Now(); ; {
 		var errs []error
 		for _, address := range addresses {
-			text, err := askShared(ctx, hc, "http://"+address+sharedPath)
+			text, err := askShared(ctx, peers.Get(address, ""), "http://"+address+sharedPath)
 			if err == nil {
 				return keep(text, file)
 			}
@@ -106,14 +107,14 @@ func askCluster(ctx context.Context, c config.ClusterConfig, addresses []string,
 	}
 }
 
-func askShared(ctx context.Context, hc *http.Client, url string) ([]byte, error) {
+func askShared(ctx context.Context, from *peer.Peer, url string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, fmt.Errorf("--cluster.join: %w", err)
 	}
-	resp, err := hc.Do(req)
+	resp, err := from.Do(req, peer.Policy{Timeout: 5 * time.Second})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", req.Host, err)
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, mostShared))
