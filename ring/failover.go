@@ -52,7 +52,13 @@ func (s *shardNodes) call(ctx context.Context, what string, question []byte, fn 
 	if what == "ask" {
 		s.answered(from) // Before anything of the answer is used.
 	}
-	timed := &timedBody{body: body, stalled: func() { cancel(errStalled) }, slow: func() { s.leaveSlow(from) }}
+	canFailOver := slices.ContainsFunc(members, func(n Node) bool { return n.ID != from.ID && s.ring.peerOf(n).State() == peer.Healthy })
+	stalled := func() {
+		if canFailOver { // The last replica is given as long as it responds to probes.
+			cancel(errStalled)
+		}
+	}
+	timed := &timedBody{body: body, stalled: stalled, slow: func() { s.leaveSlow(from) }}
 	return eachFrame(timed, func(err error) error {
 		if ctx.Err() != nil {
 			return s.interrupted(ctx, []Node{from}, 1)
@@ -81,11 +87,11 @@ func (b *timedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// leaveSlow makes reads prefer the other replicas, unless they have recently left one.
+// leaveSlow makes the next reads try the other replicas first, unless reads have recently left one.
 func (s *shardNodes) leaveSlow(n Node) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n.ID != s.slow && time.Since(s.slowAt) >= switchInterval {
+	if time.Since(s.slowAt) >= switchInterval {
 		s.slow = n.ID
 		s.slowAt = time.Now()
 	}

@@ -2,6 +2,7 @@ package ring
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -47,7 +48,7 @@ func newRemoteReads(t *testing.T, rnd *rand.Rand) *remoteReads {
 		}
 		r.reader.must(r.shard[0].write(name, samples...))
 	}
-	time.Sleep(5 * time.Second) // Failures during the start are forgotten.
+	time.Sleep(10 * time.Second) // Failures during the start are forgotten.
 	return r
 }
 
@@ -85,6 +86,34 @@ func TestStalledResponseContinuesOnAnotherReplica(t *testing.T) {
 		first.pauseResponses(time.Hour)
 		if r.read() == first {
 			t.Error("the response did not stall")
+		}
+	})
+}
+
+func TestReadWaitsForTheLastReplica(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRemoteReads(t, seed.Rand(t))
+		for _, n := range r.shard {
+			n.pauseResponses(stallTimeout + time.Second)
+		}
+		r.read()
+	})
+}
+
+func TestSlowReplicaCanBeChosenAgain(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRemoteReads(t, seed.Rand(t))
+		shard, first := r.reader.ring.shard(0), r.read()
+		shard.leaveSlow(first.ring.self)
+		for _, n := range r.shard {
+			if n != first {
+				n.pauseResponses(time.Hour)
+			}
+		}
+		r.read()
+		time.Sleep(switchInterval)
+		if next := shard.order(r.reader.ring.nodesOf(0), true)[0]; next.ID != first.id {
+			t.Errorf("the next read goes to %s, although only %s has served the last one", next.ID, first.id)
 		}
 	})
 }
@@ -135,8 +164,11 @@ func TestCallersOpenNoConnectionsToAPausedShard(t *testing.T) {
 			for range 30 {
 				for range callers {
 					read()
-					_, ruleErr := reader.ring.RulePeers().Connected(t.Context(), shard[0].id)
-					if ruleErr == nil || reader.ring.CanQuery(t.Context()) == nil || reader.write("a", series.Sample{T: 2}) == nil {
+					_, ruleErr := reader.ring.RulePeers().Send(t.Context(), shard[0].id, nil)
+					if !errors.Is(ruleErr, context.DeadlineExceeded) {
+						t.Fatalf("rules would take the pause for a restart: %v", ruleErr)
+					}
+					if reader.ring.CanQuery(t.Context()) == nil || reader.write("a", series.Sample{T: 2}) == nil {
 						t.Fatal("a call to the paused shard succeeded")
 					}
 				}

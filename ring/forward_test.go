@@ -231,7 +231,7 @@ func TestClientAbandonsForwardedBatch(t *testing.T) {
 						return actual.append(ctx, batch, emit)
 					}})
 				}
-				time.Sleep(5 * time.Second) // Failures during the start are forgotten.
+				time.Sleep(10 * time.Second) // Failures during the start are forgotten.
 				batch := &series.Batch{Entries: []series.Entry{{Key: key([2]string{"__name__", "m"}), Samples: 1}}, Samples: []series.Sample{{T: 1, V: 1}}}
 				if _, err := forwarder.router.Append(client, series.DefaultTenant, batch); (err == nil) != claims {
 					t.Errorf("the write returned %v", err)

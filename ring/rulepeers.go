@@ -47,9 +47,9 @@ func (p *RulePeers) List(ctx context.Context) (ids []string) {
 	return ids
 }
 
-// Connected calls RuleStatusPath.
+// Connected calls RuleStatusPath. It ignores health, because the responses decide whether this node may keep evaluating.
 func (p *RulePeers) Connected(ctx context.Context, id string) (bool, error) {
-	resp, err := p.call(ctx, id, http.MethodGet, RuleStatusPath, nil)
+	resp, err := p.call(ctx, id, http.MethodGet, RuleStatusPath, nil, peer.Policy{IgnoreHealth: true})
 	if err != nil {
 		return false, err
 	}
@@ -62,7 +62,10 @@ func (p *RulePeers) Connected(ctx context.Context, id string) (bool, error) {
 
 // Send calls RuleStatePath, and returns the body of the response.
 func (p *RulePeers) Send(ctx context.Context, id string, request []byte) (io.ReadCloser, error) {
-	resp, err := p.call(ctx, id, http.MethodPost, RuleStatePath, request)
+	resp, err := p.call(ctx, id, http.MethodPost, RuleStatePath, request, peer.Policy{})
+	if errors.Is(err, peer.ErrDown) { // Rule managers take any error but a timeout for a restart.
+		return nil, fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +78,7 @@ func (p *RulePeers) Send(ctx context.Context, id string, request []byte) (io.Rea
 	return nil, refusal(resp)
 }
 
-func (p *RulePeers) call(ctx context.Context, id, method, path string, body []byte) (*http.Response, error) {
+func (p *RulePeers) call(ctx context.Context, id, method, path string, body []byte, policy peer.Policy) (*http.Response, error) {
 	all := p.ring.members.Load().all
 	i := slices.IndexFunc(all, func(n Node) bool { return n.ID == id })
 	if i < 0 {
@@ -86,5 +89,5 @@ func (p *RulePeers) call(ctx context.Context, id, method, path string, body []by
 		return nil, fmt.Errorf("invalid address: %w", err)
 	}
 	req.Header.Set(headerTo, id)
-	return p.ring.peerOf(all[i]).Do(req, peer.Policy{})
+	return p.ring.peerOf(all[i]).Do(req, policy)
 }

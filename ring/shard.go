@@ -32,7 +32,7 @@ type shardNodes struct {
 	mu      sync.Mutex // Guards what follows.
 	answers string     // The ID of the node that answered the last question.
 	turns   uint64     // How often that was another one than before.
-	slow    string     // The ID of the last replica that reads have left because its response was slow.
+	slow    string     // The ID of the replica that reads are leaving, if any. See leaveSlow.
 	slowAt  time.Time
 }
 
@@ -98,6 +98,9 @@ func (s *shardNodes) answered(m Node) {
 	if s.answers != m.ID {
 		s.answers = m.ID
 		s.turns++
+	}
+	if time.Since(s.slowAt) >= slowResponse { // Until then, this can be a read that chose its replica before leaveSlow.
+		s.slow = ""
 	}
 }
 

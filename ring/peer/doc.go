@@ -7,25 +7,25 @@
 // # States
 //
 //	Healthy  Nothing speaks against the peer. This is the initial state.
-//	Avoided  A probe failed promptly, or a caller has reported a failure, within avoidFor. Callers prefer other peers. Requests
+//	Avoided  The last probe was refused, or a caller has reported a failure within avoidFor. Callers prefer other peers. Requests
 //	         are still sent: a refused connection costs little, and a restarted peer must be usable at once.
-//	Down     A probe timed out. Requests fail at once, and open no connection. Any response ends this state.
+//	Down     The last probe timed out. Requests fail at once, and open no connection. Any response ends this state.
 //
 // # Probes
 //
 // A request can be slow because it is expensive, so its own timeout is long. When a peer owes a response and has sent nothing
 // for probeAfter, it gets a probe, which costs it no work. At most one is in flight, and an idle or responsive peer gets none.
 //
-// A failed probe closes the idle connections, which may all lead to a lost host. If the peer has sent nothing else meanwhile,
+// A probe that times out closes the idle connections, which may all lead to a lost host. If the peer has sent nothing else meanwhile,
 // it also ends the requests that wait. Any status counts as a response, as does any part of a body, so a busy peer is not down.
 //
-// Probes of a peer that is down back off to one per timeout, and no further, so that its return is noticed within five seconds.
+// Failing probes back off to one per probeTimeout, and no further, so that a return is noticed within five seconds.
 //
 // # Timeouts
 //
 //	probeAfter    1 s     Silence before a probe.
 //	probeTimeout  3 s     Silence during a probe. A request to a hung peer therefore fails after 4 s.
-//	avoidFor      4 s     Duration of the Avoided state.
+//	avoidFor      10 s    The effect of a reported failure, unless the peer was away and has returned.
 //	dialTimeout   10 s    A new connection with its handshake, even if the request that needed it has ended.
 //	unusedAfter   10 min  An idle connection is closed, and a peer that nobody looks up is no longer probed.
 package peer

@@ -3,11 +3,13 @@ package peer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"herringbone/internal/work"
@@ -17,8 +19,11 @@ import (
 const (
 	probeAfter   = time.Second
 	probeTimeout = 3 * time.Second
-	avoidFor     = 4 * time.Second
+	avoidFor     = 10 * time.Second
 )
+
+// ErrDown is wrapped by the error of a request that was ended, or not sent, because its peer is down.
+var ErrDown = errors.New("not responding")
 
 // State is the health of a peer. Callers prefer lower values.
 type State int
@@ -42,7 +47,9 @@ type Peer struct {
 	responses  uint64      // Counts the calls of heard.
 	checks     []chan bool // The callers of Responds.
 	nextProbe  *time.Timer
+	probeDue   time.Time // Resetting nextProbe does not stop a call that has already begun.
 	probing    bool
+	failures   int   // The number of failed probes since the last response.
 	down       error // Why the peer is down, or nil.
 	avoidUntil time.Time
 	usedAt     time.Time
@@ -55,7 +62,7 @@ func (p *Peer) State() State {
 	switch {
 	case p.down != nil:
 		return Down
-	case time.Now().Before(p.avoidUntil):
+	case p.failures > 0 || time.Now().Before(p.avoidUntil):
 		return Avoided
 	}
 	return Healthy
@@ -103,7 +110,7 @@ func (p *Peer) unusedLocked() bool { return len(p.requests) == 0 && time.Since(p
 
 // awaitedLocked reports whether the peer's silence matters. While it does, a probe is scheduled or in flight.
 func (p *Peer) awaitedLocked() bool {
-	return len(p.requests) > 0 || p.unanswered || len(p.checks) > 0 || p.down != nil
+	return len(p.requests) > 0 || p.unanswered || len(p.checks) > 0 || p.failures > 0
 }
 
 func (p *Peer) begin(r *request) error {
@@ -134,7 +141,10 @@ func (p *Peer) heard() {
 	if p.down != nil {
 		p.pool.log.Info("peer is responding again", "address", p.address)
 		p.down = nil
-		p.avoidUntil = time.Time{} // Callers have reported the requests that failed while it was down.
+	}
+	if p.failures > 0 {
+		p.failures = 0
+		p.avoidUntil = time.Time{} // Callers have reported the requests that failed while it was away.
 	}
 	p.responses++
 	p.concludeLocked(true)
@@ -150,6 +160,7 @@ func (p *Peer) concludeLocked(responds bool) {
 }
 
 func (p *Peer) scheduleProbeLocked(after time.Duration) {
+	p.probeDue = time.Now().Add(after)
 	if p.nextProbe == nil {
 		p.nextProbe = time.AfterFunc(after, p.probe)
 	} else {
@@ -167,7 +178,7 @@ func (p *Peer) probe() {
 	err := p.sendProbe()
 	if err == nil {
 		p.heard()
-	} else {
+	} else if isSilence(err) {
 		p.transport.CloseIdleConnections()
 	}
 
@@ -182,6 +193,8 @@ func (p *Peer) probe() {
 		p.scheduleProbeLocked(0)
 	case p.down != nil: // A peer that resumes should find a probe waiting.
 		p.scheduleProbeLocked(probeAfter - time.Since(began))
+	case p.failures > 1:
+		p.scheduleProbeLocked(probeTimeout)
 	default:
 		p.scheduleProbeLocked(probeAfter)
 	}
@@ -190,34 +203,41 @@ func (p *Peer) probe() {
 func (p *Peer) beginProbe() (responses uint64, needed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.probing || p.pool.open.Err() != nil {
+	if p.probing || time.Now().Before(p.probeDue) || p.pool.open.Err() != nil {
 		return 0, false
 	}
 	if p.unusedLocked() { // Without probes, the state would become stale.
 		p.down = nil
+		p.failures = 0
 	}
 	p.probing = p.awaitedLocked()
 	return p.responses, p.probing
 }
 
+// isSilence reports whether a probe got nothing back from the peer's host. Other failures, such as a refused connection or
+// an expired certificate, say nothing about the connections that are open: the kernel resets those of a dead process.
+func isSilence(err error) bool {
+	network, ok := errors.AsType[net.Error](err)
+	return ok && network.Timeout() || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)
+}
+
 // failLocked handles a failed probe of a peer that has sent nothing else.
 func (p *Peer) failLocked(cause error) {
-	err := errors.New("not responding: " + cause.Error()) // Not wrapped, because callers would mistake it for their own timeout.
-	if network, ok := errors.AsType[net.Error](cause); ok && network.Timeout() {
-		if p.down == nil {
-			p.pool.log.Warn("peer is not responding; requests to it fail until it does", "address", p.address, "err", cause)
-		}
-		p.down = err
-	} else {
+	p.failures++
+	p.concludeLocked(false)
+	if !isSilence(cause) {
 		p.down = nil
-		p.avoidUntil = time.Now().Add(avoidFor)
+		return
 	}
+	if p.down == nil {
+		p.pool.log.Warn("peer is not responding; requests to it fail until it does", "address", p.address, "err", cause)
+	}
+	p.down = fmt.Errorf("%w: %s", ErrDown, cause.Error()) // Callers would mistake a wrapped cause for their own timeout.
 	for r := range p.requests {
 		if !r.policy.IgnoreHealth {
-			r.cancel(err)
+			r.cancel(p.down)
 		}
 	}
-	p.concludeLocked(false)
 }
 
 func (p *Peer) sendProbe() error {

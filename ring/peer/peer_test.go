@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -152,7 +151,7 @@ func TestHungPeer(t *testing.T) {
 		insistent := make(chan error, 1)
 		go func() { insistent <- h.call(0, Policy{IgnoreHealth: true}) }()
 		for _, timeout := range []time.Duration{5 * time.Second, time.Nanosecond} {
-			if err := h.call(0, Policy{Timeout: timeout}); err == nil || !strings.Contains(err.Error(), "not responding") {
+			if err := h.call(0, Policy{Timeout: timeout}); !errors.Is(err, ErrDown) {
 				t.Fatalf("with a timeout of %v: %v", timeout, err)
 			}
 		}
@@ -216,6 +215,29 @@ func TestRestartedPeerIsUsableAtOnce(t *testing.T) {
 		if err := h.call(0, Policy{}); err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+func TestRefusedProbeLeavesOpenConnectionsAlone(t *testing.T) {
+	withHost(t, func(t *testing.T, h *host) {
+		for _, takes := range []time.Duration{0, 2 * probeTimeout, 0} { // The slow request occupies the only connection.
+			if err := h.call(takes, Policy{}); err != nil {
+				t.Fatal(err)
+			}
+			h.refuses.Store(true)
+		}
+	})
+}
+
+func TestRestartEndsAvoidance(t *testing.T) {
+	withHost(t, func(t *testing.T, h *host) {
+		h.refuses.Store(true)
+		h.burst(1, 0, Policy{})
+		time.Sleep(time.Minute)
+		h.peer().Avoid()
+		h.refuses.Store(false)
+		time.Sleep(5 * time.Second)
+		h.expect(Healthy)
 	})
 }
 
