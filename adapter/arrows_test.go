@@ -34,7 +34,7 @@ var order = []string{
 	"rules",
 	// The program that users run, then the one for load.
 	"adapter/oidc", "adapter/access", "adapter/page", "adapter/server", "adapter/terminal", "adapter/telemetry", "adapter/config", "adapter/transfer",
-	"adapter/diagnostics", "adapter/node", "adapter/offline", "adapter",
+	"adapter/diagnostics", "adapter/datadir", "adapter/node", "adapter/offline", "adapter",
 	"bench/workload", "bench/simulate", "bench",
 }
 

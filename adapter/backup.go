@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
 	"herringbone/internal/fsys"
@@ -151,7 +152,7 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 func checkOutsideDataDir(location string) error {
 	dir, err := filepath.Abs(location)
 	for ; err == nil && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if node.IsDataDir(dir) {
+		if datadir.IsDataDir(dir) {
 			return fmt.Errorf("the backup location %s is inside the data directory %s: use a separate directory, preferably on another disk", location, dir)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/node"
 	"herringbone/adapter/server"
 	"herringbone/internal/human"
@@ -81,16 +82,16 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 // checkOutside checks the files and process limits that a node needs to start, and returns the result of
 // each check. It does not connect to the database or the object store.
 func checkOutside(ctx context.Context, cfg config.Config) []error {
-	_, descriptors := node.DivideDescriptors(cfg.Storage.MaxOpenFiles)
+	_, descriptors := datadir.DivideDescriptors(cfg.Storage.MaxOpenFiles)
 	var password, bucket error
 	if !cfg.Catalog.Embedded() {
 		_, password = cfg.Catalog.Address()
 		cfg.Catalog.PasswordFile = "" // Check the URL even if the file is missing.
 	}
 	if !cfg.Bucket.Directory() {
-		_, bucket = node.OpenObjectStore(cfg, prometheus.NewRegistry())
+		_, bucket = datadir.OpenObjectStore(cfg, prometheus.NewRegistry())
 	}
-	return []error{descriptors, password, node.CheckCatalog(cfg.Catalog), bucket, node.CheckCluster(ctx, cfg)}
+	return []error{descriptors, password, datadir.CheckCatalog(cfg.Catalog), bucket, node.CheckCluster(ctx, cfg)}
 }
 
 // checkWeb checks what the flags say about the HTTP server, without listening.

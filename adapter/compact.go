@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/node"
 	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
@@ -31,11 +32,11 @@ import (
 // run, or with --plan says what it would do. What is in the write-ahead log only
 // stays there.
 func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	how := node.Change
+	how := datadir.Change
 	if f.plan {
-		how = node.Inspect
+		how = datadir.Inspect
 	}
-	return offline.Run(ctx, cfg, f.DataDir, how, func(d *node.Dir) error {
+	return offline.Run(ctx, cfg, f.DataDir, how, func(d *datadir.Dir) error {
 		if err := offline.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
 			return err
 		}

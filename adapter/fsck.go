@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/internal/human"
@@ -23,11 +23,11 @@ var errFindings = errors.New("findings were reported")
 // line a finding to stdout. It returns errFindings if there was one.
 func runFsck(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	findings := 0
-	how := node.Inspect
+	how := datadir.Inspect
 	if f.orphans {
-		how = node.Change
+		how = datadir.Change
 	}
-	err := offline.Run(ctx, cfg, f.DataDir, how, func(d *node.Dir) error {
+	err := offline.Run(ctx, cfg, f.DataDir, how, func(d *datadir.Dir) error {
 		var read atomic.Int64
 		o := fsck.Options{
 			Node: d.Node, Orphans: f.orphans, RecordOrphans: f.orphans,

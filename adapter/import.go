@@ -16,7 +16,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
 	"herringbone/internal/human"
@@ -309,6 +309,6 @@ func (c *importCommands) source(cfg config.Config) (s transfer.Source, closed fu
 	if c.endpoint != "" {
 		with.Endpoint, with.PathStyle = c.endpoint, strings.HasPrefix(c.from, "s3://")
 	}
-	s.Bucket, closed, err = node.OpenExternalBucket(with, "")
+	s.Bucket, closed, err = datadir.OpenExternalBucket(with, "")
 	return s, closed, err
 }

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/internal/fsys"
@@ -41,13 +41,13 @@ func migrateIfNeeded(ctx context.Context, f flags, to config.Config, stdout io.W
 	if f.migrateFrom != "" {
 		return errors.New("--if-needed migrates from the data directory, so it cannot be combined with --from")
 	}
-	localFiles, err := node.HasLocalFiles(f.DataDir)
+	localFiles, err := datadir.HasLocalFiles(f.DataDir)
 	if err != nil {
 		return err
 	}
-	movesCatalog := !to.Catalog.Embedded() && node.HasLocalCatalog(f.DataDir)
+	movesCatalog := !to.Catalog.Embedded() && datadir.HasLocalCatalog(f.DataDir)
 	movesFiles := !to.Bucket.Directory() && localFiles
-	if !movesCatalog && (!movesFiles || node.FilesCopied(to, f.DataDir)) {
+	if !movesCatalog && (!movesFiles || datadir.FilesCopied(to, f.DataDir)) {
 		fmt.Fprintln(stdout, "The data directory has nothing to migrate.")
 		return nil
 	}
@@ -74,11 +74,11 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 	}
 	m := &migration{stdout: stdout, seen: map[string]bool{}}
 	if from.Bucket != to.Bucket || from.Catalog.URL != to.Catalog.URL {
-		err := offline.Run(ctx, from, f.DataDir, node.Inspect, func(d *node.Dir) (err error) {
+		err := offline.Run(ctx, from, f.DataDir, datadir.Inspect, func(d *datadir.Dir) (err error) {
 			if err := offline.RejectLeftover(ctx, d.Catalog, f.DataDir); err != nil {
 				return err
 			}
-			m.elsewhere, err = d.Catalog.OtherBucket(ctx, node.LogOptions(from, f.DataDir, d.Objects))
+			m.elsewhere, err = d.Catalog.OtherBucket(ctx, datadir.LogOptions(from, f.DataDir, d.Objects))
 			return errors.Join(err, d.Catalog.CheckLog(ctx, d.Objects.Stored))
 		})
 		if errors.Is(err, catalog.ErrWrongHistory) || errors.Is(err, series.ErrCorrupt) {
@@ -105,7 +105,7 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 	}
 	files := len(old) > 0
 	if files && from.Bucket.Directory() {
-		if err := node.RecordFilesCopied(to, f.DataDir); err != nil {
+		if err := datadir.RecordFilesCopied(to, f.DataDir); err != nil {
 			return err
 		}
 	}
@@ -195,7 +195,7 @@ var errSameBucket = errors.New("both configurations specify the same bucket")
 // that shares the catalog may have run meanwhile.
 func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Config) error {
 	to.Catalog = from.Catalog
-	return offline.Run(ctx, to, f.DataDir, node.Inspect, func(d *node.Dir) error {
+	return offline.Run(ctx, to, f.DataDir, datadir.Inspect, func(d *datadir.Dir) error {
 		if err := offline.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
 			return err
 		}
@@ -213,7 +213,7 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 			if err := m.differ(ctx); err != nil {
 				return err
 			}
-			if err := d.Catalog.CheckDestination(ctx, node.LogOptions(to, f.DataDir, d.Objects)); err != nil {
+			if err := d.Catalog.CheckDestination(ctx, datadir.LogOptions(to, f.DataDir, d.Objects)); err != nil {
 				return err
 			}
 		}
@@ -230,7 +230,7 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 			}
 			m.add(d.Catalog.Snapshot())
 			if len(m.files) == 0 && !first {
-				return errors.Join(d.Catalog.InviteLog(ctx, node.LogOptions(to, f.DataDir, d.Objects)), backup.EndTimeline(ctx, d.Catalog))
+				return errors.Join(d.Catalog.InviteLog(ctx, datadir.LogOptions(to, f.DataDir, d.Objects)), backup.EndTimeline(ctx, d.Catalog))
 			}
 			if err := m.run(ctx); err != nil {
 				return err
@@ -285,7 +285,7 @@ func openSource(cfg config.Config, dir string) (backup.Opener, error) {
 	if cfg.Bucket.Directory() {
 		return bucket.Dir(fsys.OS, filepath.Join(dir, "objects"))
 	}
-	s, err := node.OpenObjectStore(cfg, prometheus.NewRegistry())
+	s, err := datadir.OpenObjectStore(cfg, prometheus.NewRegistry())
 	return cache.Reader{Store: s}, err
 }
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
@@ -96,7 +96,7 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 
 // restoreUnflushed hands a lost WAL to the node of a data directory.
 func (b *backupCommands) restoreUnflushed(ctx context.Context, cfg config.Config, dir string, s *backup.Snapshot, stdout io.Writer) error {
-	if !node.IsDataDir(dir) || !cfg.Roles.Has(config.Ingest) {
+	if !datadir.IsDataDir(dir) || !cfg.Roles.Has(config.Ingest) {
 		return fmt.Errorf("%s is not the data directory of a node with the ingest role: run the command on such a node, with its --data.dir", dir)
 	}
 	if err := oldwal.Restore(dir, s.Store, s.Time, func(to string) (int64, error) { return s.DownloadWAL(ctx, b.unflushed, to) }); err != nil {

@@ -236,3 +236,6 @@ func Default() Config {
 		Tracing: defaultTracingConfig(),
 	}
 }
+
+// Compacts reports whether the node merges, expires and deletes files.
+func (c Config) Compacts() bool { return c.Roles.Has(Compact) && c.Compaction.Enabled }

@@ -22,6 +22,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/internal/packagetest"
 	"herringbone/sql/worker"
 	"herringbone/storage/limits"
@@ -67,7 +68,7 @@ func runNodeWithLog(t testing.TB, cfg config.Config, log *slog.Logger) *node {
 	n := newNode(o, cfg, log, &slog.LevelVar{})
 	r := newReloader(n)
 	var err error
-	if n.descriptors, err = DivideDescriptors(0); err != nil {
+	if n.descriptors, err = datadir.DivideDescriptors(0); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.listen(t.Context()); err != nil {

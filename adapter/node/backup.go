@@ -2,20 +2,17 @@ package node
 
 import (
 	"context"
-	"errors"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/model"
 
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
-	"herringbone/storage/bucket/cache"
 )
 
 // This file connects package backup to the configuration and to a running node.
@@ -27,28 +24,10 @@ func BackupLocation(cfg config.Config) *backup.Location {
 		l.OpenURL = func(url, scratch string) (bucket.Bucket, func() error, error) {
 			with := cfg.BackupBucket()
 			with.URL = url
-			return OpenExternalBucket(with, scratch)
+			return datadir.OpenExternalBucket(with, scratch)
 		}
 	}
 	return l
-}
-
-// OpenExternalBucket opens an object store other than the node's bucket. Uploads are buffered in a new directory
-// under scratch, or under the system's temporary directory if scratch is "".
-func OpenExternalBucket(with config.BucketConfig, scratch string) (bucket.Bucket, func() error, error) {
-	store, err := OpenObjectStore(config.Config{Bucket: with}, prometheus.NewRegistry()) // The node's metrics are about its own bucket.
-	if err != nil {
-		return nil, nil, err
-	}
-	dir, err := os.MkdirTemp(scratch, "backup")
-	if err != nil {
-		return nil, nil, err
-	}
-	b, err := cache.Open(store, dir, 1, prometheus.NewRegistry())
-	if err != nil {
-		return nil, nil, errors.Join(err, os.RemoveAll(dir))
-	}
-	return b.Direct(), func() error { return errors.Join(b.Close(), os.RemoveAll(dir)) }, nil
 }
 
 // backUp reports losses and runs continuous backup, if it is configured, until ctx ends.

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/internal/packagetest"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/objectstore"
@@ -65,7 +66,7 @@ func withColdNode(t *testing.T, dir, settings string, use func(*node)) {
 	must(err)
 	n := newNode(Options{DataDir: dir, ListenAddress: "127.0.0.1:0", ShutdownTimeout: time.Minute}, cfg, slog.New(slog.DiscardHandler), &slog.LevelVar{})
 	r := newReloader(n)
-	n.descriptors, err = DivideDescriptors(0)
+	n.descriptors, err = datadir.DivideDescriptors(0)
 	must(err)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -83,7 +84,7 @@ func withColdNode(t *testing.T, dir, settings string, use func(*node)) {
 func TestQueriesDuringABucketOutage(t *testing.T) {
 	for name, oneSlot := range map[string]string{"node": "query: {max_concurrency: 1}", "tenant": "limits: {concurrent_queries: 1}"} {
 		t.Run(name, func(t *testing.T) {
-			// Each case replaces openClient, and pools zstd decoders, whose channels must not leave its synctest bubble.
+			// Each case replaces OpenClient, and pools zstd decoders, whose channels must not leave its synctest bubble.
 			if packagetest.InChild(t, nil) {
 				testBucketOutage(t, oneSlot+", cache: {prefetch: 0s}")
 			}
@@ -95,7 +96,7 @@ func testBucketOutage(t *testing.T, oneSlot string) {
 	synctest.Test(t, func(t *testing.T) {
 		const fromFile, fromMemory = "/api/v1/query?query=flushed_x[1d]", "/api/v1/query?query=recent_x"
 		dir, store := t.TempDir(), &unreliableStore{memoryStore: memoryStore{objects: map[string]memoryObject{}}}
-		openClient = func(config.StoreOptions, int) (objectstore.Client, error) { return store, nil }
+		datadir.OpenClient = func(config.StoreOptions, int) (objectstore.Client, error) { return store, nil }
 		withColdNode(t, dir, oneSlot, func(n *node) { requester(t, n)(http.StatusNoContent, "", http.MethodPost, "/write", "flushed x=1") })
 		time.Sleep(time.Hour)
 

@@ -32,7 +32,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	}
 	bucket := sha256.Sum256([]byte(n.cfg.Bucket.URL)) // Another cluster has another one.
 	o := ring.Options{
-		Catalog: n.dir.Catalog, Shared: !n.cfg.Catalog.Embedded(), Compacts: n.compacts(),
+		Catalog: n.dir.Catalog, Shared: !n.cfg.Catalog.Embedded(), Compacts: n.cfg.Compacts(),
 		About: member.About{
 			Version: version.Version, URL: n.options.ExternalURL, QueryPool: c.QueryPool,
 			FileFormat: block.LatestFormat, StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),

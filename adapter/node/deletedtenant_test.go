@@ -13,6 +13,7 @@ import (
 	promconfig "github.com/prometheus/prometheus/config"
 
 	"herringbone/adapter/access"
+	"herringbone/adapter/datadir"
 	"herringbone/remote/forward"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -26,7 +27,7 @@ func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), CatalogName), catalog.DefaultOptions(), prometheus.NewRegistry())
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), datadir.CatalogName), catalog.DefaultOptions(), prometheus.NewRegistry())
 	must(err)
 	defer func() { must(c.Close()) }()
 	n := &node{auth: &access.Authenticator{}, routes: &routes{}, log: slog.New(slog.DiscardHandler)}

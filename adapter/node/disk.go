@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/telemetry"
 	"herringbone/internal/instrument"
 	"herringbone/storage/manifest"
@@ -70,4 +71,13 @@ func (n *node) forecastDisk() func(context.Context) error {
 	return func(ctx context.Context) error {
 		return forecast.Run(ctx, telemetry.Disk{Space: n.diskSpace, WALBytes: n.walBytes, FileBytes: n.localFileBytes}, n.log)
 	}
+}
+
+// leastLog is the least that the log may take by default.
+const leastLog = 1 << 30
+
+// defaultWALLimit returns the default size limit of the WAL in the data directory dir.
+func defaultWALLimit(dir string) (int64, error) {
+	size, err := datadir.TenthOfDisk(dir)
+	return max(size, leastLog), err
 }

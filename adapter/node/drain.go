@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"time"
+
+	"herringbone/adapter/datadir"
 )
 
 // finalBackupTimeout is the part of the shutdown timeout that the last restore point may use.
@@ -16,6 +18,6 @@ func (n *node) drain(ctx context.Context) {
 		defer cancel()
 	}
 	if err := n.ring.Drain(ctx); err != nil {
-		n.log.Warn("flush failed at shutdown; keep the data directory, which may hold the only copy of unflushed samples", "dir", absolute(n.options.DataDir), "err", err)
+		n.log.Warn("flush failed at shutdown; keep the data directory, which may hold the only copy of unflushed samples", "dir", datadir.Absolute(n.options.DataDir), "err", err)
 	}
 }

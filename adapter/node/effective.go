@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/internal/human"
 )
 
@@ -39,7 +40,7 @@ func (n *node) automaticValues(c config.Config) (map[string]string, error) {
 	if n.compactor != nil {
 		values["compaction.memory"] = human.Bytes(n.compactor.MemoryBytes())
 	}
-	if size, err := tenthOfDisk(cmp.Or(c.Cache.Dir, filepath.Join(n.options.DataDir, "cache"))); err == nil { // Only object storage has one.
+	if size, err := datadir.TenthOfDisk(cmp.Or(c.Cache.Dir, filepath.Join(n.options.DataDir, "cache"))); err == nil { // Only object storage has one.
 		values["cache.size"] = human.Bytes(size)
 	}
 	return values, errors.Join(limitErr, processErr, storeErr, queryErr, resultsErr, queueErr)

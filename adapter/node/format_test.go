@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/adapter/datadir"
 	"herringbone/ring"
 	"herringbone/ring/member"
 	"herringbone/storage/catalog"
@@ -18,7 +19,7 @@ import (
 
 func TestFormatWaitsForAllNodes(t *testing.T) {
 	t.Parallel()
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), CatalogName), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), datadir.CatalogName), catalog.DefaultOptions(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +35,7 @@ func TestFormatWaitsForAllNodes(t *testing.T) {
 		}
 		return r
 	}
-	n := &node{ring: join("a", series.LatestFormat), dir: &Dir{Catalog: c}, log: log}
+	n := &node{ring: join("a", series.LatestFormat), dir: &datadir.Dir{Catalog: c}, log: log}
 	var connected time.Duration
 	raise := func(allowed, want series.StoreFormat, waitingFor ...string) {
 		t.Helper()

@@ -52,7 +52,7 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 	envelope.Write(w, http.StatusOK, envelope.Success(identityStatus{
 		Caller: caller, Store: position.Store, MultiTenancy: n.routes.auth.Mode() != access.Off, AnyTenant: only == nil,
 		TokenMode: access.InTokenMode(r.Context()), AdminAPI: n.routes.adminEnabled(r.Context()), DeleteMarker: marker,
-		Unavailable: n.dir.unavailable(),
+		Unavailable: unavailable(n.dir),
 	}).Sorted())
 }
 

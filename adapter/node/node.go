@@ -30,6 +30,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/server"
 	"herringbone/adapter/telemetry"
 	"herringbone/compactor"
@@ -105,9 +106,9 @@ type node struct {
 	tracker     *queries.Tracker
 	askedFor    *queries.Names
 	meter       usage.Meter
-	descriptors Descriptors
+	descriptors datadir.Descriptors
 
-	dir       *Dir                 // nil until it is open.
+	dir       *datadir.Dir         // nil until it is open.
 	ring      *ring.Ring           // The other nodes; nil until it is open.
 	store     *storage.Store       // nil until it is open.
 	forward   *forward.Forwarder   // nil until it is open.
@@ -165,7 +166,7 @@ func (n *node) openAndRun(ctx context.Context, hangups <-chan os.Signal) (err er
 	o, cfg, log := n.options, n.cfg, n.log
 	r := newReloader(n)
 	n.routes.reload, n.routes.lifecycle, n.routes.backupAPI = http.HandlerFunc(r.serveHTTP), o.Lifecycle, o.BackupAPI
-	log.Info("starting", "version", version.Version, "revision", version.GetRevision(), "data", absolute(o.DataDir), "config", o.ConfigFile, "roles", cfg.Roles.String())
+	log.Info("starting", "version", version.Version, "revision", version.GetRevision(), "data", datadir.Absolute(o.DataDir), "config", o.ConfigFile, "roles", cfg.Roles.String())
 	r.warn()
 	defer func() {
 		if err = errors.Join(err, n.close()); err == nil {
@@ -175,7 +176,7 @@ func (n *node) openAndRun(ctx context.Context, hangups <-chan os.Signal) (err er
 	if err := n.applyProcess(cfg); err != nil {
 		return err
 	}
-	if n.descriptors, err = DivideDescriptors(cfg.Storage.MaxOpenFiles); err != nil {
+	if n.descriptors, err = datadir.DivideDescriptors(cfg.Storage.MaxOpenFiles); err != nil {
 		return err
 	}
 	n.descriptors = n.descriptors.WithConnections(cfg.Web.MaxConnections)
@@ -322,7 +323,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.recordRetention(n.cfg)
 		n.loop(loops, g, n.store.Run)
 		n.loop(loops, g, func(ctx context.Context) error { return n.dir.Catalog.Follow(ctx, n.log) })
-		n.loop(loops, g, n.guardCatalog)
+		n.loop(loops, g, func(ctx context.Context) error { return n.dir.GuardCatalog(ctx, n.log) })
 		n.loop(loops, g, n.followFormat(n.cfg.Storage.Format()))
 		n.loop(loops, g, n.ownBucket)
 		n.loop(loops, g, n.prefetch())
@@ -514,7 +515,7 @@ type life struct {
 	phase    atomic.Int32
 	progress atomic.Pointer[func() (done, total int64)] // Bytes; nil before replay.
 	catalog  atomic.Pointer[readiness]                  // nil until it is open.
-	dir      atomic.Pointer[Dir]                        // Likewise.
+	dir      atomic.Pointer[datadir.Dir]                // Likewise.
 	awaited  atomic.Pointer[error]                      // Why the catalog is not being opened yet, or nil.
 	replicas atomic.Pointer[func() error]               // Why too few can be reached, or nil; nil until it is known.
 }
@@ -598,7 +599,7 @@ func (l *life) report() report {
 		r.Waits = err.Error()
 	}
 	if d := l.dir.Load(); d != nil {
-		r.Unavailable = d.unavailable()
+		r.Unavailable = unavailable(d)
 	}
 	return r
 }

@@ -15,6 +15,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/compactor"
 	"herringbone/internal/envelope"
 	"herringbone/internal/human"
@@ -56,7 +57,7 @@ func (n *node) open(ctx context.Context) error {
 	if err := n.awaitStore(ctx); err != nil {
 		return err
 	}
-	dir, err := Open(ctx, n.cfg, n.options.DataDir, serve, n.descriptors, n.registry, n.log)
+	dir, err := datadir.Open(ctx, n.cfg, n.options.DataDir, datadir.Serve, n.descriptors, n.registry, n.log)
 	if err != nil {
 		return err
 	}
@@ -135,7 +136,7 @@ func (n *node) openStorage(ctx context.Context) (*storage.Store, error) {
 			n.log.Warn("could not raise the format version of the store", "err", err)
 		}
 	}
-	_ = n.dir.guard.Record(ctx, n.dir.Catalog, n.dir.Owner) // Before the first write. guardCatalog retries, and reports errors.
+	_ = n.dir.RecordPosition(ctx) // Before the first write. GuardCatalog retries, and reports errors.
 	n.ring.Connect(&o)
 	n.openLimits(&o)
 	s, err := storage.Open(ctx, n.dir.FS, n.dir.Objects.Bucket, n.dir.Catalog, o, n.registry, n.log)
@@ -289,9 +290,6 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 	}
 	return h, pool.Run, nil
 }
-
-// compacts reports whether this node merges, expires and deletes files.
-func (n *node) compacts() bool { return n.cfg.Compaction.Enabled && n.cfg.Roles.Has(config.Compact) }
 
 // lacks is the error of calls that need a role that this node does not have.
 func lacks(what string, role config.Role) error {

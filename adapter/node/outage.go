@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"herringbone/adapter/datadir"
 	"herringbone/storage/catalog"
 )
 
@@ -18,11 +19,11 @@ const (
 )
 
 // unavailable returns the dependencies that are known to be failing. It does no I/O.
-func (d *Dir) unavailable() (list []dependency) {
+func unavailable(d *datadir.Dir) (list []dependency) {
 	if d.Catalog.Shared() && d.Catalog.Unavailable() {
 		list = append(list, databaseDependency)
 	}
-	if store := d.Objects.store; store != nil && store.Outage() != nil {
+	if store := d.Objects.Store; store != nil && store.Outage() != nil {
 		list = append(list, bucketDependency)
 	}
 	return list

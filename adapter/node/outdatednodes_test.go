@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/adapter/access"
+	"herringbone/adapter/datadir"
 	"herringbone/ring"
 	"herringbone/ring/member"
 	"herringbone/storage/block"
@@ -22,7 +23,7 @@ import (
 // Likewise for release 0.5.0 and limits per team.
 func TestSettingsNeedUpgradedNodes(t *testing.T) {
 	t.Parallel()
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), CatalogName), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), datadir.CatalogName), catalog.DefaultOptions(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/oidc"
 	"herringbone/internal/human"
 	"herringbone/storage/bucket"
@@ -44,7 +45,7 @@ func checkBucketConnectivity(ctx context.Context, cfg config.Config, out io.Writ
 	if cfg.Bucket.Directory() {
 		return nil
 	}
-	store, err := OpenObjectStore(cfg, prometheus.NewRegistry())
+	store, err := datadir.OpenObjectStore(cfg, prometheus.NewRegistry())
 	if err != nil {
 		return err
 	}

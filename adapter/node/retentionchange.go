@@ -32,13 +32,11 @@ type retentionDefaults struct {
 	Sizes     map[string]config.Size     `json:"tenant_sizes,omitempty"`
 }
 
-func compacts(c *config.Config) bool { return c.Roles.Has(config.Compact) && c.Compaction.Enabled }
-
 // publishRetention tells nodes that do not compact which retention settings apply. After a failure, the next retention run
 // tries again.
 func (n *node) publishRetention(ctx context.Context) {
 	c := n.applied.Load()
-	if c == nil || !compacts(c) || !n.dir.Catalog.Shared() {
+	if c == nil || !c.Compacts() || !n.dir.Catalog.Shared() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, publishWithin)
@@ -63,7 +61,7 @@ func (n *node) retentionConfig(ctx context.Context) (config.Config, error) {
 		return config.Config{}, series.Errorf(series.ErrNotReady, "the node is still starting")
 	}
 	c := *own
-	if compacts(&c) {
+	if c.Compacts() {
 		return c, nil
 	}
 	text, err := n.dir.Catalog.BucketProperty(ctx, retentionProperty)

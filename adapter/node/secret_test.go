@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/storage/bucket/objectstore"
 )
 
@@ -31,7 +32,7 @@ func TestRenewedSecret(t *testing.T) {
 	c := config.Default()
 	c.Bucket.URL, c.Bucket.Endpoint, c.Bucket.Region, c.Bucket.PathStyle = "s3://metrics", s.URL, "eu-west-1", true
 	c.Bucket.AccessKey, c.Bucket.SecretKeyFile = "key", file
-	store, err := OpenObjectStore(c, nil)
+	store, err := datadir.OpenObjectStore(c, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -62,7 +62,7 @@ func (n *node) openServices() error {
 		return err
 	}
 	n.children = children
-	if store := n.dir.Objects.store; store != nil {
+	if store := n.dir.Objects.Store; store != nil {
 		store.YieldTo(func() bool { return n.queriesAreQueued() || n.life.now() == phaseStopping })
 	}
 	a := &api{

@@ -4,45 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/server"
-	"herringbone/internal/fsys"
 	"herringbone/storage/series"
 )
-
-// ModeFile caches the tenant mode of a shared catalog in the data directory, for starts during a catalog outage.
-// It exists only while the directory uses a shared catalog, and is empty if the mode is not known yet.
-const ModeFile = "tenant-mode"
-
-// ResetModeFile discards the cached mode, and records whether the data directory uses a shared catalog.
-func ResetModeFile(dir string, shared bool) error {
-	if !shared {
-		return errors.Join(removeMarker(dir, switchMarker), removeMarker(dir, ModeFile))
-	}
-	if err := fsys.Replace(filepath.Join(dir, ModeFile), nil); err != nil {
-		return err
-	}
-	return removeMarker(dir, switchMarker)
-}
-
-// ErrNoCachedMode means that ModeFile is missing or empty. After any other error of CachedMode, the mode may be token.
-var ErrNoCachedMode = errors.New("no tenant mode is cached")
-
-func CachedMode(dir string) (access.Mode, error) {
-	text, err := os.ReadFile(filepath.Join(dir, ModeFile))
-	switch {
-	case errors.Is(err, os.ErrNotExist) || err == nil && len(text) == 0:
-		return access.Off, ErrNoCachedMode
-	case err != nil:
-		return access.Off, err
-	}
-	return access.ParseMode(strings.TrimSpace(string(text)))
-}
 
 // openAccess determines the tenant mode, and loads tenants and tokens if the catalog is available.
 func (n *node) openAccess(ctx context.Context) error {
@@ -52,7 +20,7 @@ func (n *node) openAccess(ctx context.Context) error {
 		if err := n.connectReports(); err != nil {
 			return err
 		}
-	} else if err := ResetModeFile(n.options.DataDir, false); err != nil {
+	} else if err := datadir.ResetModeFile(n.options.DataDir, false); err != nil {
 		n.log.Warn("could not remove the cached tenant mode of a previous catalog", "err", err)
 	}
 	n.auth.Connect(n.dir.Catalog)
@@ -82,11 +50,11 @@ func (n *node) openAccess(ctx context.Context) error {
 // assumeMode uses the last known mode while the catalog is unavailable. If the mode is in doubt, it waits for the catalog.
 func (n *node) assumeMode(ctx context.Context, unavailable error) error {
 	configured := n.auth.Configured
-	cached, err := CachedMode(n.options.DataDir)
+	cached, err := datadir.CachedMode(n.options.DataDir)
 	switch {
 	case err == nil && (configured == access.Off && !n.auth.ExplicitOff || configured == cached):
 		n.auth.Assume(cached)
-	case configured == access.ByToken && err != nil, configured == access.ByHeader && errors.Is(err, ErrNoCachedMode):
+	case configured == access.ByToken && err != nil, configured == access.ByHeader && errors.Is(err, datadir.ErrNoCachedMode):
 		n.auth.Assume(configured)
 	default:
 		n.log.Warn("waiting for the catalog to determine the tenant mode", "err", unavailable)
@@ -99,12 +67,7 @@ func (n *node) assumeMode(ctx context.Context, unavailable error) error {
 }
 
 func (n *node) cacheMode(m access.Mode) {
-	name, text := filepath.Join(n.options.DataDir, ModeFile), m.String()+"\n"
-	if old, err := os.ReadFile(name); err == nil && string(old) == text {
-		return
-	}
-	if err := fsys.Replace(name, []byte(text)); err != nil {
-		_ = os.Truncate(name, 0) // No mode is safer than an outdated one.
+	if err := datadir.CacheMode(n.options.DataDir, m); err != nil {
 		n.log.Warn("could not cache the tenant mode in the data directory", "err", err)
 	}
 }

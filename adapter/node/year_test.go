@@ -25,6 +25,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/internal/packagetest"
 	"herringbone/internal/tier"
 	"herringbone/storage/bucket/objectstore"
@@ -63,7 +64,7 @@ const (
 // period is full, nothing may grow any more, apart from the list of delete requests.
 func TestYear(t *testing.T) {
 	tier.In(t, tier.Year)
-	if !packagetest.InChild(t, nil) { // It measures the whole process, and replaces openClient.
+	if !packagetest.InChild(t, nil) { // It measures the whole process, and replaces OpenClient.
 		return
 	}
 	synctest.Test(t, func(t *testing.T) {
@@ -97,7 +98,7 @@ type year struct {
 func newYear(t *testing.T) *year {
 	y := &year{t: t, dir: t.TempDir(), start: time.Now(), figures: map[string]*[yearDays + 1]float64{}}
 	y.store = &memoryStore{objects: map[string]memoryObject{}}
-	openClient = func(config.StoreOptions, int) (objectstore.Client, error) { return y.store, nil }
+	datadir.OpenClient = func(config.StoreOptions, int) (objectstore.Client, error) { return y.store, nil }
 	file := filepath.Join(t.TempDir(), "herringbone.yml")
 	y.must(os.WriteFile(file, []byte(yearConfig), 0o644))
 	var err error
@@ -124,7 +125,7 @@ func (y *year) runNode() {
 	n := newNode(o, y.cfg, log, &slog.LevelVar{})
 	r := newReloader(n)
 	var err error
-	n.descriptors, err = DivideDescriptors(0)
+	n.descriptors, err = datadir.DivideDescriptors(0)
 	y.must(err)
 	ctx, stop := context.WithCancel(y.t.Context())
 	defer stop()
@@ -246,7 +247,7 @@ func (y *year) recordBucket() {
 
 // recordCatalog counts each table separately, so that large tables do not hide the growth of a small one.
 func (y *year) recordCatalog() {
-	db, err := sql.Open("sqlite", filepath.Join(y.dir, CatalogName))
+	db, err := sql.Open("sqlite", filepath.Join(y.dir, datadir.CatalogName))
 	y.must(err)
 	defer func() { y.must(db.Close()) }()
 	var tables string
@@ -260,7 +261,7 @@ func (y *year) recordCatalog() {
 		y.must(db.QueryRowContext(y.t.Context(), count).Scan(&rows))
 		y.record("catalog table "+table+" (rows)", rows)
 	}
-	info, err := os.Stat(filepath.Join(y.dir, CatalogName))
+	info, err := os.Stat(filepath.Join(y.dir, datadir.CatalogName))
 	y.must(err)
 	y.record("catalog (bytes)", int(info.Size()))
 }

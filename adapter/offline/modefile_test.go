@@ -7,13 +7,13 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/datadir"
 	"herringbone/storage/catalog"
 )
 
 func TestModeIsNotSetInAMigratedCatalog(t *testing.T) {
 	dir := t.TempDir()
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(dir, node.CatalogName), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(dir, datadir.CatalogName), catalog.DefaultOptions(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +21,7 @@ func TestModeIsNotSetInAMigratedCatalog(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, shared := range []bool{true, false} {
-		if err := node.ResetModeFile(dir, shared); err != nil {
+		if err := datadir.ResetModeFile(dir, shared); err != nil {
 			t.Fatal(err)
 		}
 		if err := SetTenantMode(t.Context(), config.Default(), dir, access.ByToken); (err != nil) != shared {
@@ -32,10 +32,10 @@ func TestModeIsNotSetInAMigratedCatalog(t *testing.T) {
 
 func TestUnreadableModeFileMeansTokens(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.Mkdir(filepath.Join(dir, node.ModeFile), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(dir, datadir.ModeFile), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	c, err := node.OpenCatalog(t.Context(), config.Default(), dir, catalog.DefaultOptions(), nil)
+	c, err := datadir.OpenCatalog(t.Context(), config.Default(), dir, catalog.DefaultOptions(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/datadir"
 	"herringbone/internal/fsys"
 	"herringbone/storage"
 	"herringbone/storage/backup"
@@ -20,7 +20,7 @@ import (
 // MoveCatalog copies the catalog of a node that does not run from where one configuration
 // has it to where another does. See catalog.Copy.
 func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *catalog.CopyProgress) (rows int64, done bool, err error) {
-	if err := node.CheckExists(from, dir); err != nil {
+	if err := datadir.CheckExists(from, dir); err != nil {
 		return 0, false, err
 	}
 	unlock, err := storage.Lock(dir)
@@ -29,7 +29,7 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
 	// A damaged catalog is not copied: opening it finds out.
-	c, err := node.OpenCatalog(ctx, from, dir, catalog.DefaultOptions(), nil)
+	c, err := datadir.OpenCatalog(ctx, from, dir, catalog.DefaultOptions(), nil)
 	if err != nil {
 		return 0, false, err
 	}
@@ -47,7 +47,7 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 	}
 	defer func() { err = errors.Join(err, target.Close()) }()
 	if from.Catalog.Embedded() {
-		target.BeforeFinish = func() error { return node.BeginSwitch(dir) }
+		target.BeforeFinish = func() error { return datadir.BeginSwitch(dir) }
 	}
 	if target.UnflushedNode, err = unflushedNode(to, dir); err != nil {
 		return 0, false, err
@@ -55,7 +55,7 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 	if rows, done, err = catalog.Copy(ctx, source, target, p); err != nil {
 		return rows, done, err
 	}
-	return rows, done, node.ResetModeFile(dir, !to.Catalog.Embedded())
+	return rows, done, datadir.ResetModeFile(dir, !to.Catalog.Embedded())
 }
 
 // unflushedNode returns the value for catalog.CopyEnd.UnflushedNode.
@@ -73,7 +73,7 @@ func unflushedNode(to config.Config, dir string) (string, error) {
 // FinishSwitch completes a migration that was interrupted after the last transaction of its copy, and reports whether there was one.
 // Other nodes may have used the copy since, so it cannot be compared with the source again.
 func FinishSwitch(ctx context.Context, to config.Config, dir string) (finished bool, err error) {
-	if to.Catalog.Embedded() || !node.Switching(dir) {
+	if to.Catalog.Embedded() || !datadir.Switching(dir) {
 		return false, nil
 	}
 	unlock, err := storage.Lock(dir)
@@ -88,15 +88,15 @@ func FinishSwitch(ctx context.Context, to config.Config, dir string) (finished b
 	if found, err := catalog.PostgresHasStore(ctx, url); err != nil || !found {
 		return false, err
 	}
-	source, err := node.CatalogPosition(ctx, config.Default(), dir)
+	source, err := datadir.CatalogPosition(ctx, config.Default(), dir)
 	if err != nil {
 		return false, err
 	}
-	copied, err := node.CatalogPosition(ctx, to, dir)
+	copied, err := datadir.CatalogPosition(ctx, to, dir)
 	if err != nil || copied.Store != source.Store || copied.Before(source) {
 		return false, err
 	}
-	return true, node.ResetModeFile(dir, true)
+	return true, datadir.ResetModeFile(dir, true)
 }
 
 // RenameUnusedCatalog renames the SQLite catalog that a migration to PostgreSQL has left behind, and returns its new name.
@@ -106,16 +106,16 @@ func RenameUnusedCatalog(dir string) (name string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if node.UsesSharedCatalog(dir) {
+	if datadir.UsesSharedCatalog(dir) {
 		name = replacedCatalog(dir)
-		err = catalog.MoveSQLite(filepath.Join(dir, node.CatalogName), name)
+		err = catalog.MoveSQLite(filepath.Join(dir, datadir.CatalogName), name)
 	}
 	return name, errors.Join(err, unlock())
 }
 
 // RejectLeftover returns an error for the SQLite catalog of a data directory that has since seen later commits in PostgreSQL.
 func RejectLeftover(ctx context.Context, c *catalog.Catalog, dir string) error {
-	if c.Shared() || !node.UsesSharedCatalog(dir) {
+	if c.Shared() || !datadir.UsesSharedCatalog(dir) {
 		return nil
 	}
 	g, err := guard.Open(dir)
@@ -145,9 +145,9 @@ func prepareMove(ctx context.Context, c *catalog.Catalog, dir string) error {
 
 func openTransfer(ctx context.Context, cfg config.Config, dir string) (*catalog.CopyEnd, error) {
 	if cfg.Catalog.Embedded() {
-		return catalog.OpenSQLiteCopy(ctx, filepath.Join(dir, node.CatalogName), storage.DefaultOptions().Node)
+		return catalog.OpenSQLiteCopy(ctx, filepath.Join(dir, datadir.CatalogName), storage.DefaultOptions().Node)
 	}
-	name, err := node.CatalogNode(cfg, dir)
+	name, err := datadir.CatalogNode(cfg, dir)
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/datadir"
 	"herringbone/internal/fsys"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
@@ -24,8 +24,8 @@ import (
 )
 
 // Run opens the data directory of a stopped node for the duration of do.
-func Run(ctx context.Context, cfg config.Config, dir string, how node.Access, do func(*node.Dir) error) (err error) {
-	if err := node.CheckExists(cfg, dir); err != nil {
+func Run(ctx context.Context, cfg config.Config, dir string, how datadir.Access, do func(*datadir.Dir) error) (err error) {
+	if err := datadir.CheckExists(cfg, dir); err != nil {
 		return err
 	}
 	unlock, err := storage.Lock(dir)
@@ -37,12 +37,12 @@ func Run(ctx context.Context, cfg config.Config, dir string, how node.Access, do
 }
 
 // withDir is Run for a caller that holds the directory's lock.
-func withDir(ctx context.Context, cfg config.Config, dir string, how node.Access, do func(*node.Dir) error) error {
-	limits, err := node.DivideDescriptors(0)
+func withDir(ctx context.Context, cfg config.Config, dir string, how datadir.Access, do func(*datadir.Dir) error) error {
+	limits, err := datadir.DivideDescriptors(0)
 	if err != nil {
 		return err
 	}
-	d, err := node.Open(ctx, cfg, dir, how, limits, prometheus.NewRegistry(), nil)
+	d, err := datadir.Open(ctx, cfg, dir, how, limits, prometheus.NewRegistry(), nil)
 	if err != nil {
 		return err
 	}
@@ -50,12 +50,12 @@ func withDir(ctx context.Context, cfg config.Config, dir string, how node.Access
 }
 
 // openBucket opens only the bucket. The caller holds the directory's lock.
-func openBucket(cfg config.Config, dir string) (*node.Objects, error) {
-	limits, err := node.DivideDescriptors(0)
+func openBucket(cfg config.Config, dir string) (*datadir.Objects, error) {
+	limits, err := datadir.DivideDescriptors(0)
 	if err != nil {
 		return nil, err
 	}
-	return node.OpenObjects(cfg, dir, limits, prometheus.NewRegistry())
+	return datadir.OpenObjects(cfg, dir, limits, prometheus.NewRegistry())
 }
 
 // withCatalog opens the catalog of a data directory, whose node may be running, for the duration of f. A node logs the changes.
@@ -63,10 +63,10 @@ func withCatalog(ctx context.Context, cfg config.Config, dir string, f func(*cat
 	if err := checkUsed(cfg, dir); err != nil && cfg.Catalog.Embedded() {
 		return fmt.Errorf("check --data.dir, or start the node first to create its catalog: %w", err)
 	}
-	if err := errors.Join(node.RejectUnmigrated(ctx, cfg, dir), node.RejectMigrated(ctx, cfg, dir)); err != nil {
+	if err := errors.Join(datadir.RejectUnmigrated(ctx, cfg, dir), datadir.RejectMigrated(ctx, cfg, dir)); err != nil {
 		return err
 	}
-	c, err := node.OpenCatalog(ctx, cfg, dir, catalog.DefaultOptions(), nil)
+	c, err := datadir.OpenCatalog(ctx, cfg, dir, catalog.DefaultOptions(), nil)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func withCatalog(ctx context.Context, cfg config.Config, dir string, f func(*cat
 func rejectBehind(ctx context.Context, cfg config.Config, dir string, c *catalog.Catalog) error {
 	var b bucket.Bucket = bucket.ReadDir(fsys.OS, filepath.Join(dir, "objects"))
 	if !cfg.Bucket.Directory() {
-		remote, closeBucket, err := node.OpenExternalBucket(cfg.Bucket, "")
+		remote, closeBucket, err := datadir.OpenExternalBucket(cfg.Bucket, "")
 		if err != nil {
 			return nil
 		}
@@ -95,13 +95,13 @@ func rejectBehind(ctx context.Context, cfg config.Config, dir string, c *catalog
 	return nil
 }
 
-// checkUsed is node.CheckExists for commands that change the catalog of a running node. It also rejects the SQLite catalog
+// checkUsed is datadir.CheckExists for commands that change the catalog of a running node. It also rejects the SQLite catalog
 // that a migration to PostgreSQL has left behind.
 func checkUsed(cfg config.Config, dir string) error {
-	if node.UsesSharedCatalog(dir) && cfg.Catalog.Embedded() {
+	if datadir.UsesSharedCatalog(dir) && cfg.Catalog.Embedded() {
 		return errors.New("the data directory was last used with a PostgreSQL catalog: pass the node's configuration with --config.file")
 	}
-	return node.CheckExists(cfg, dir)
+	return datadir.CheckExists(cfg, dir)
 }
 
 // RejectStale returns an error if a catalog is marked as stale or has lost commits that the data directory records.

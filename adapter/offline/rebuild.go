@@ -11,7 +11,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/datadir"
 	"herringbone/storage"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket/owner"
@@ -61,11 +61,11 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 		return r, err
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
-	if err := node.RejectUnmigrated(ctx, cfg, dir); err != nil {
+	if err := datadir.RejectUnmigrated(ctx, cfg, dir); err != nil {
 		return r, err
 	}
 	if !o.Salvage {
-		if err := node.RejectEmptyStorage(ctx, cfg, dir); err != nil {
+		if err := datadir.RejectEmptyStorage(ctx, cfg, dir); err != nil {
 			return r, err
 		}
 	}
@@ -129,7 +129,7 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, o RebuildOption
 func rejectLeftoverRebuild(ctx context.Context, cfg config.Config, dir string, old catalogCondition, hasSource bool) error {
 	mayBeEmpty := cfg.Bucket.Directory() && !hasSource
 	if old == catalogIntact || mayBeEmpty {
-		return node.RejectMigrated(ctx, cfg, dir)
+		return datadir.RejectMigrated(ctx, cfg, dir)
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func hasLog(ctx context.Context, cfg config.Config, dir string) (bool, error) {
 // checkpointBeforeSalvage saves what only the database has, such as metric metadata, because salvage starts from the bucket.
 // A catalog that is ahead of a restored bucket, and lacks files there, may not write to its log.
 func checkpointBeforeSalvage(ctx context.Context, cfg config.Config, dir string) error {
-	err := withDir(ctx, cfg, dir, node.Recover, func(d *node.Dir) error { return d.Catalog.Checkpoint(ctx) })
+	err := withDir(ctx, cfg, dir, datadir.Recover, func(d *datadir.Dir) error { return d.Catalog.Checkpoint(ctx) })
 	if errors.Is(err, catalog.ErrLogBehind) {
 		return nil
 	}
@@ -154,7 +154,7 @@ func checkpointBeforeSalvage(ctx context.Context, cfg config.Config, dir string)
 }
 
 func compareWithBucket(ctx context.Context, cfg config.Config, dir string) (found rebuild.Differences, err error) {
-	err = withDir(ctx, cfg, dir, node.Inspect, func(d *node.Dir) (err error) {
+	err = withDir(ctx, cfg, dir, datadir.Inspect, func(d *datadir.Dir) (err error) {
 		found, err = rebuild.Compare(ctx, d.Catalog, d.Objects.Stored)
 		return err
 	})
@@ -162,7 +162,7 @@ func compareWithBucket(ctx context.Context, cfg config.Config, dir string) (foun
 }
 
 // findUnknownFiles sets r.Unknown for a catalog that was just recovered from the log, and protects those files.
-func (r *Rebuilt) findUnknownFiles(ctx context.Context, d *node.Dir) error {
+func (r *Rebuilt) findUnknownFiles(ctx context.Context, d *datadir.Dir) error {
 	found, err := rebuild.Compare(ctx, d.Catalog, d.Objects.Stored)
 	if err != nil {
 		return err
@@ -173,7 +173,7 @@ func (r *Rebuilt) findUnknownFiles(ctx context.Context, d *node.Dir) error {
 
 // keepUnknownFiles protects r.Unknown from garbage collection. Only the administrator knows whether the bucket is from a mirror,
 // in which case they can be the only copy of their samples.
-func (r *Rebuilt) keepUnknownFiles(ctx context.Context, d *node.Dir) error {
+func (r *Rebuilt) keepUnknownFiles(ctx context.Context, d *datadir.Dir) error {
 	if len(r.Unknown) == 0 {
 		return nil
 	}
@@ -191,16 +191,16 @@ func (r *Rebuilt) replaceFromLog(ctx context.Context, cfg config.Config, dir str
 	if _, statErr := os.Stat(r.Before); err == nil || statErr != nil {
 		return err
 	}
-	path := filepath.Join(dir, node.CatalogName)
+	path := filepath.Join(dir, datadir.CatalogName)
 	return errors.Join(err, catalog.MoveSQLite(path, ""), catalog.MoveSQLite(r.Before, path))
 }
 
 // continueFromLog claims the bucket for a database that has just been recovered from the log, but lacks commits that the
 // data directory has seen. The claim starts an epoch, which makes the other nodes accept that too.
 func (r *Rebuilt) continueFromLog(ctx context.Context, cfg config.Config, dir string) error {
-	return withDir(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
+	return withDir(ctx, cfg, dir, datadir.Inspect, func(d *datadir.Dir) error {
 		r.Replayed, r.WentBack, r.Copied = true, true, d.Catalog.Snapshot().Len()
-		o := node.LogOptions(cfg, dir, d.Objects)
+		o := datadir.LogOptions(cfg, dir, d.Objects)
 		o.Confirmed = true
 		if err := claim(ctx, dir, d, o); err != nil {
 			return err
@@ -214,7 +214,7 @@ func (r *Rebuilt) continueFromLog(ctx context.Context, cfg config.Config, dir st
 
 // replacedCatalog returns a new name for a SQLite catalog that a command replaces.
 func replacedCatalog(dir string) string {
-	return filepath.Join(dir, node.CatalogName) + ".before-" + time.Now().UTC().Format("20060102T150405")
+	return filepath.Join(dir, datadir.CatalogName) + ".before-" + time.Now().UTC().Format("20060102T150405")
 }
 
 // catalogCondition describes the existing catalog before a rebuild.
@@ -228,11 +228,11 @@ const (
 )
 
 func inspect(ctx context.Context, cfg config.Config, dir string, logged bool) (is catalogCondition, err error) {
-	if cfg.Catalog.Embedded() && node.CheckExists(cfg, dir) != nil {
+	if cfg.Catalog.Embedded() && datadir.CheckExists(cfg, dir) != nil {
 		return catalogMissing, nil
 	}
 	opened := false
-	err = withDir(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
+	err = withDir(ctx, cfg, dir, datadir.Inspect, func(d *datadir.Dir) error {
 		opened = true
 		p, err := d.Catalog.Position(ctx)
 		if err != nil || logged && p.Store == "" && p.Version == 0 {
@@ -269,11 +269,11 @@ func inspect(ctx context.Context, cfg config.Config, dir string, logged bool) (i
 // not know if it was salvaged on another node, or if the WAL had another name.
 func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) error {
 	if r.Before != "" {
-		if err := catalog.MoveSQLite(filepath.Join(dir, node.CatalogName), r.Before); err != nil {
+		if err := catalog.MoveSQLite(filepath.Join(dir, datadir.CatalogName), r.Before); err != nil {
 			return err
 		}
 	}
-	return withDir(ctx, cfg, dir, node.Recover, func(d *node.Dir) (err error) {
+	return withDir(ctx, cfg, dir, datadir.Recover, func(d *datadir.Dir) (err error) {
 		r.Replayed, r.Copied = !r.Sound, d.Catalog.Snapshot().Len()
 		if r.Advanced, err = rebuild.RecordPrivateWALPosition(ctx, d.Catalog, d.FS, dir, d.Node); err != nil {
 			return err
@@ -299,9 +299,9 @@ func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) er
 // keeps its record, because its WAL may predate a restore.
 func accept(ctx context.Context, cfg config.Config, dir string, c *catalog.Catalog) error {
 	if cfg.Catalog.Embedded() {
-		return errors.Join(guard.Accept(ctx, c, dir), node.ResetModeFile(dir, false))
+		return errors.Join(guard.Accept(ctx, c, dir), datadir.ResetModeFile(dir, false))
 	}
-	if _, err := os.Stat(filepath.Join(dir, node.ModeFile)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(dir, datadir.ModeFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return errors.Join(guard.Accept(ctx, c, dir), recordCatalogKind(cfg, dir))
@@ -309,8 +309,8 @@ func accept(ctx context.Context, cfg config.Config, dir string, c *catalog.Catal
 
 // recordCatalogKind lets the node start with the catalog that an administrator has chosen, and with no other kind.
 func recordCatalogKind(cfg config.Config, dir string) error {
-	if cfg.Catalog.Embedded() || !node.UsesSharedCatalog(dir) {
-		return node.ResetModeFile(dir, !cfg.Catalog.Embedded())
+	if cfg.Catalog.Embedded() || !datadir.UsesSharedCatalog(dir) {
+		return datadir.ResetModeFile(dir, !cfg.Catalog.Embedded())
 	}
 	return nil
 }
@@ -324,14 +324,14 @@ type ClaimOptions struct {
 // Claim makes the store continue from the catalog of a stopped node. A catalog that is behind the log first catches up, unless
 // o.Abandon is set. It returns the number of files, and whether the catalog was behind.
 func Claim(ctx context.Context, cfg config.Config, dir string, o ClaimOptions) (files int, behind bool, err error) {
-	if err := node.RejectUnmigrated(ctx, cfg, dir); err != nil {
+	if err := datadir.RejectUnmigrated(ctx, cfg, dir); err != nil {
 		return 0, false, err
 	}
-	if err := node.RejectMigrated(ctx, cfg, dir); err != nil && !o.Abandon {
+	if err := datadir.RejectMigrated(ctx, cfg, dir); err != nil && !o.Abandon {
 		return 0, false, err
 	}
 	var p catalog.Position
-	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) (err error) {
+	err = Run(ctx, cfg, dir, datadir.Inspect, func(d *datadir.Dir) (err error) {
 		if p, err = d.Catalog.Position(ctx); err != nil {
 			return err
 		}
@@ -341,16 +341,16 @@ func Claim(ctx context.Context, cfg config.Config, dir string, o ClaimOptions) (
 		return 0, false, err
 	}
 	if (behind || p.Log.Seq > 0) && !o.Abandon { // This also fails for a wrong bucket.
-		if err := Run(ctx, cfg, dir, node.Recover, func(*node.Dir) error { return nil }); err != nil {
+		if err := Run(ctx, cfg, dir, datadir.Recover, func(*datadir.Dir) error { return nil }); err != nil {
 			if errors.Is(err, catalog.ErrWrongBucket) || !behind && !errors.Is(err, catalog.ErrWrongHistory) { // There is nothing to abandon.
 				return 0, false, err
 			}
 			return 0, true, fmt.Errorf("%w\nTo keep this catalog without any later commits, add --abandon-commits", err)
 		}
 	}
-	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
+	err = Run(ctx, cfg, dir, datadir.Inspect, func(d *datadir.Dir) error {
 		files = d.Catalog.Snapshot().Len()
-		log := node.LogOptions(cfg, dir, d.Objects)
+		log := datadir.LogOptions(cfg, dir, d.Objects)
 		log.AllowMissing = o.AllowMissing || !o.Abandon // A catalog that has caught up replaces no other state.
 		if err := claim(ctx, dir, d, log); err != nil {
 			return err
@@ -360,6 +360,6 @@ func Claim(ctx context.Context, cfg config.Config, dir string, o ClaimOptions) (
 	return files, behind, err
 }
 
-func claim(ctx context.Context, dir string, d *node.Dir, o catalog.LogOptions) error {
+func claim(ctx context.Context, dir string, d *datadir.Dir, o catalog.LogOptions) error {
 	return d.Catalog.ClaimLog(ctx, o, func() error { return rebuild.Claim(ctx, d.Catalog, d.FS, dir, d.Node) })
 }

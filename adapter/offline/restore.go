@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/datadir"
 	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
@@ -23,7 +23,7 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 		t.Inspect = bucket.ReadDir(fsys.OS, t.Place)
 	} else {
 		var closeBucket func() error
-		if t.Inspect, closeBucket, err = node.OpenExternalBucket(cfg.Bucket, ""); err != nil {
+		if t.Inspect, closeBucket, err = datadir.OpenExternalBucket(cfg.Bucket, ""); err != nil {
 			return r, err
 		}
 		defer func() { err = errors.Join(err, closeBucket()) }()
@@ -46,7 +46,7 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 		return catalog.CheckEmptyPostgres(ctx, url)
 	}
 	t.Install = func(ctx context.Context, path string) error {
-		if err := node.ResetModeFile(dir, !cfg.Catalog.Embedded()); err != nil { // A start with the other kind of catalog is then refused.
+		if err := datadir.ResetModeFile(dir, !cfg.Catalog.Embedded()); err != nil { // A start with the other kind of catalog is then refused.
 			return err
 		}
 		return installCatalog(ctx, cfg, dir, path)
@@ -57,9 +57,9 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 // installCatalog makes the SQLite database at path the configured catalog, and removes the file.
 func installCatalog(ctx context.Context, cfg config.Config, dir, path string) error {
 	if cfg.Catalog.Embedded() {
-		return errors.Join(catalog.MoveSQLite(path, filepath.Join(dir, node.CatalogName)), fsys.OS.SyncDir(dir))
+		return errors.Join(catalog.MoveSQLite(path, filepath.Join(dir, datadir.CatalogName)), fsys.OS.SyncDir(dir))
 	}
-	name, err := node.CatalogNode(cfg, dir)
+	name, err := datadir.CatalogNode(cfg, dir)
 	if err != nil {
 		return err
 	}

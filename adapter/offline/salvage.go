@@ -12,6 +12,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
 	"herringbone/adapter/node"
 	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
@@ -27,13 +28,13 @@ func (r *Rebuilt) salvage(ctx context.Context, cfg config.Config, dir string, op
 	if err != nil {
 		return err
 	}
-	made := filepath.Join(dir, node.CatalogName+".new")
+	made := filepath.Join(dir, datadir.CatalogName+".new")
 	defer func() { err = errors.Join(err, catalog.MoveSQLite(made, ""), b.Close()) }()
 	o := rebuild.Options{
-		FS: fsys.OS, Owner: node.OwnerOptions(cfg, dir, b), Dir: dir, Templates: tenantTemplates(cfg), Progress: options.Progress,
+		FS: fsys.OS, Owner: datadir.OwnerOptions(cfg, dir, b), Dir: dir, Templates: tenantTemplates(cfg), Progress: options.Progress,
 		Shared: !cfg.Catalog.Embedded(), AllowMissing: options.AllowMissing,
 	}
-	if o.Node, err = node.CatalogNode(cfg, dir); err != nil {
+	if o.Node, err = datadir.CatalogNode(cfg, dir); err != nil {
 		return err
 	}
 	if err := catalog.MoveSQLite(made, ""); err != nil {
@@ -59,13 +60,13 @@ func (r *Rebuilt) salvage(ctx context.Context, cfg config.Config, dir string, op
 		err = recordMissingWAL(ctx, cfg, dir, o.Node, c)
 	}
 	if err == nil {
-		err = c.ClaimLog(ctx, node.LogOptions(cfg, dir, b), nil)
+		err = c.ClaimLog(ctx, datadir.LogOptions(cfg, dir, b), nil)
 	}
 	if err == nil {
 		err = accept(ctx, cfg, dir, c)
 	}
 	if err = errors.Join(err, c.Close()); err == nil && cfg.Catalog.Embedded() {
-		err = catalog.MoveSQLite(filepath.Join(dir, node.CatalogName), r.Before)
+		err = catalog.MoveSQLite(filepath.Join(dir, datadir.CatalogName), r.Before)
 	}
 	if err != nil {
 		return err
@@ -123,8 +124,8 @@ func tenantTemplates(cfg config.Config) backup.Templates {
 // configured mode, else the cached mode, else token mode if the cached mode is unreadable or tenants other than default have
 // data. It returns the mode that it recorded, or Off.
 func recoverMode(ctx context.Context, cfg config.Config, dir string, c *catalog.Catalog) (access.Mode, error) {
-	cached, err := node.CachedMode(dir)
-	if err != nil && !errors.Is(err, node.ErrNoCachedMode) {
+	cached, err := datadir.CachedMode(dir)
+	if err != nil && !errors.Is(err, datadir.ErrNoCachedMode) {
 		cached = access.ByToken
 	}
 	m := cmp.Or(cfg.Tenants.ConfiguredMode(), cached)

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/datadir"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
@@ -13,7 +13,7 @@ import (
 func TestSalvageOfASharedCatalogRecordsLoss(t *testing.T) {
 	for replicas, want := range map[int]backup.Loss{1: {Node: "a"}, 3: {WAL: manifest.ShardLog(0)}} {
 		cfg, dir := config.Default(), t.TempDir()
-		c, err := node.OpenCatalog(t.Context(), cfg, dir, catalog.DefaultOptions(), nil)
+		c, err := datadir.OpenCatalog(t.Context(), cfg, dir, catalog.DefaultOptions(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

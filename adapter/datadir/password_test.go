@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"net/url"
@@ -31,7 +31,7 @@ func TestCatalogPasswordFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "the node's password & more")
 	cfg := config.Default()
 	cfg.Catalog.URL, cfg.Catalog.PasswordFile = config.URL(u.String()), file
-	if _, err := Open(t.Context(), cfg, t.TempDir(), serve, Descriptors{Background: 8}, prometheus.NewRegistry(), nil); err == nil {
+	if _, err := Open(t.Context(), cfg, t.TempDir(), Serve, Descriptors{Background: 8}, prometheus.NewRegistry(), nil); err == nil {
 		t.Fatal("a start without the file succeeds")
 	}
 	if err := os.WriteFile(file, []byte("first\n"), 0o600); err != nil {

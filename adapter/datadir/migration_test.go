@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"os"
@@ -57,11 +57,11 @@ func TestMigrationStates(t *testing.T) {
 			for file, text := range c.files {
 				check(os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
 			}
-			if err := checkMigrationState(t.Context(), cfg, dir, serve); (err == nil) != c.sqlite {
+			if err := checkMigrationState(t.Context(), cfg, dir, Serve); (err == nil) != c.sqlite {
 				t.Errorf("with SQLite: %v", err)
 			}
 			cfg.Catalog.URL = "postgres://localhost/unused"
-			if err := checkMigrationState(t.Context(), cfg, dir, serve); (err == nil) != c.postgres {
+			if err := checkMigrationState(t.Context(), cfg, dir, Serve); (err == nil) != c.postgres {
 				t.Errorf("with PostgreSQL: %v", err)
 			}
 		})

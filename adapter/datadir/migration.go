@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"context"
@@ -104,7 +104,7 @@ func RejectUnmigrated(ctx context.Context, cfg config.Config, dir string) error 
 	}
 	return fmt.Errorf("%s holds a store that has not been migrated to the catalog in catalog.url, so its samples and tokens would be missing. "+
 		"Run \"herringbone migrate-storage --if-needed\" with this node's flags (with Helm, upgrade with replicas: 1 and migration.enabled: true). "+
-		"If this disk was reverted to before a finished migration, or to continue without that store, use an empty data directory", absolute(dir))
+		"If this disk was reverted to before a finished migration, or to continue without that store, use an empty data directory", Absolute(dir))
 }
 
 // localStoreIsEmpty reports whether a node has only been started here, as installing a package does. An error counts as data.
