@@ -16,6 +16,7 @@ import (
 	"herringbone/adapter/node"
 	"herringbone/adapter/server"
 	"herringbone/internal/human"
+	"herringbone/rules"
 	"herringbone/storage"
 )
 
@@ -38,10 +39,11 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 	if err := checkDataDir(cli.DataDir, cfg); err != nil {
 		return err
 	}
-	if _, err := cfg.RuleSettings(); err != nil {
+	ruleSet, err := cfg.LoadRuleFiles()
+	if err != nil {
 		return err
 	}
-	warnings := cfg.Warnings()
+	warnings := append(cfg.Warnings(), rules.IgnoredSettings(ruleSet.Groups...)...)
 	// A configuration is often validated on a machine, or by a user, without access to the secrets.
 	onlyWarns := func(err error) bool {
 		return !cli.connect && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission))

@@ -60,6 +60,9 @@ func (c *ruleCommands) runCheck(cfg config.Config, out io.Writer) error {
 			result = errFindings
 			continue
 		}
+		for _, warning := range rules.IgnoredSettings(groups...) {
+			fmt.Fprintln(out, "WARNING:", warning)
+		}
 		n := 0
 		for _, g := range groups {
 			n += len(g.Rules)

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"go.yaml.in/yaml/v3"
 
+	"herringbone/internal/envelope"
 	"herringbone/internal/human"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -129,7 +130,7 @@ func (m *Manager) serveSet(w http.ResponseWriter, r *http.Request, t series.Tena
 		return err
 	}
 	row, most := catalog.RuleGroup{Tenant: t, Namespace: g.Namespace, Name: g.Name, Definition: g.definition}, m.opts.Limits(t).RuleGroups
-	return m.change(w, r, t, func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
+	return m.change(w, r, t, IgnoredSettings(g), func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
 		if err := m.checkTotalSize(g, rows); err != nil {
 			return nil, err
 		}
@@ -201,7 +202,7 @@ func errReadOnly(namespace string) error {
 func (m *Manager) serveDelete(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
 	namespace, name := r.PathValue("namespace"), r.PathValue("group")
 	found := false // The catalog may repeat a change that has already been committed.
-	return m.change(w, r, t, func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
+	return m.change(w, r, t, nil, func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
 		kept := slices.DeleteFunc(rows, func(g catalog.RuleGroup) bool { return g.Namespace == namespace && (name == "" || g.Name == name) })
 		switch found = found || len(kept) < len(rows); {
 		case found:
@@ -215,10 +216,13 @@ func (m *Manager) serveDelete(w http.ResponseWriter, r *http.Request, t series.T
 	})
 }
 
-func (m *Manager) change(w http.ResponseWriter, r *http.Request, t series.Tenant, f func([]catalog.RuleGroup) ([]catalog.RuleGroup, error)) error {
+func (m *Manager) change(w http.ResponseWriter, r *http.Request, t series.Tenant, warnings []string, f func([]catalog.RuleGroup) ([]catalog.RuleGroup, error)) error {
 	if err := m.opts.Catalog.ChangeRuleGroups(r.Context(), t, f); err != nil {
 		return err
 	}
 	_, _ = m.refresh(r.Context()) // If this fails, Run picks the change up later.
-	return respond(w, http.StatusAccepted, nil)
+	response := envelope.Success(nil)
+	response.Warnings = warnings
+	envelope.Write(w, http.StatusAccepted, response)
+	return nil
 }

@@ -27,11 +27,13 @@ import (
 	"herringbone/storage/series"
 )
 
-// RuleGroup is a Prometheus rule group with the fields that Mimir adds.
+// RuleGroup is a Prometheus rule group with the fields that Mimir and Thanos add.
 type RuleGroup struct {
 	rulefmt.RuleGroup `yaml:",inline"`
 	EvaluationDelay   *model.Duration `yaml:"evaluation_delay"` // An older name for query_offset.
 	Align             bool            `yaml:"align_evaluation_time_on_interval"`
+	// PartialResponseStrategy is ignored. It is not part of the stored definition, which earlier releases must be able to parse.
+	PartialResponseStrategy string `yaml:"partial_response_strategy"`
 }
 
 type ruleFile struct{ Groups []RuleGroup }
@@ -76,7 +78,7 @@ func MatchFiles(patterns []string) ([]string, error) {
 			return nil, series.Errorf(series.ErrInvalid, "rule file pattern %q: %w", pattern, err)
 		}
 		if len(found) == 0 && !strings.ContainsAny(pattern, "*?[") {
-			found = []string{pattern} // LoadFile reports why it cannot be read.
+			found = []string{pattern} // readFile reports why it cannot be read.
 		}
 		paths = append(paths, found...)
 	}
@@ -84,15 +86,40 @@ func MatchFiles(patterns []string) ([]string, error) {
 	return slices.Compact(paths), nil
 }
 
-// LoadFiles reads the rule files that match the patterns.
-func LoadFiles(patterns []string, tenant series.Tenant, p parser.Parser) ([]*Group, error) {
+// File is a rule file that has been read, but not validated.
+type File struct {
+	Path string `json:"path"`
+	Text []byte `json:"text"`
+}
+
+// ReadFiles reads the rule files that match the patterns.
+func ReadFiles(patterns []string) ([]File, error) {
 	paths, err := MatchFiles(patterns)
 	if err != nil {
 		return nil, err
 	}
+	files := make([]File, len(paths))
+	for i, path := range paths {
+		if files[i], err = readFile(path); err != nil {
+			return nil, err
+		}
+	}
+	return files, nil
+}
+
+func readFile(path string) (File, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return File{}, series.Errorf(series.ErrInvalid, "read rule file: %w", err)
+	}
+	return File{Path: path, Text: text}, nil
+}
+
+// ParseFiles returns the groups of all files, or none if any file is invalid.
+func ParseFiles(files []File, tenant series.Tenant, p parser.Parser) ([]*Group, error) {
 	var all []*Group
-	for _, path := range paths {
-		groups, err := LoadFile(path, tenant, p)
+	for _, f := range files {
+		groups, err := parseFile(f.Path, f.Text, tenant, p)
 		if err != nil {
 			return nil, err
 		}
@@ -103,10 +130,14 @@ func LoadFiles(patterns []string, tenant series.Tenant, p parser.Parser) ([]*Gro
 
 // LoadFile reads a Prometheus rule file. The error lists every invalid rule with its line.
 func LoadFile(path string, tenant series.Tenant, p parser.Parser) ([]*Group, error) {
-	text, err := os.ReadFile(path)
+	f, err := readFile(path)
 	if err != nil {
-		return nil, series.Errorf(series.ErrInvalid, "read rule file: %w", err)
+		return nil, err
 	}
+	return parseFile(path, f.Text, tenant, p)
+}
+
+func parseFile(path string, text []byte, tenant series.Tenant, p parser.Parser) ([]*Group, error) {
 	var file ruleFile
 	var nodes struct{ Groups []yaml.Node }
 	if err := decode(text, &file, &nodes); err != nil {

@@ -418,11 +418,11 @@ func TestLoadFileErrors(t *testing.T) {
 		if err := os.WriteFile(path, []byte("groups:\n"+text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := LoadFiles([]string{path}, "t", storedParser); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := LoadFile(path, "t", storedParser); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
 	}
-	if _, err := LoadFiles([]string{"missing.yml"}, "t", storedParser); err == nil {
+	if _, err := ReadFiles([]string{"missing.yml"}); err == nil {
 		t.Error("a missing file was accepted")
 	}
 }

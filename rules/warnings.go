@@ -48,3 +48,13 @@ func (m *Manager) groupWarnings(g *Group) (warnings []string) {
 	}
 	return warnings
 }
+
+// IgnoredSettings returns a warning for each file or namespace whose groups have a setting without effect.
+func IgnoredSettings(groups ...*Group) (warnings []string) {
+	for _, g := range groups {
+		if g.PartialResponseStrategy != "" {
+			warnings = append(warnings, g.Namespace+": partial_response_strategy is ignored, because rules never use partial results")
+		}
+	}
+	return slices.Compact(warnings)
+}

@@ -389,7 +389,7 @@ type RulesConfig struct {
 	// Tenant that the rules in rule_files query and write to.
 	Tenant string `yaml:"tenant"`
 	// Reload the rule files automatically when one changes, appears or is removed. This does not reload the
-	// configuration file. If a rule file is invalid, all previous rules stay in effect.
+	// configuration file. If a rule file is invalid, all previous rules stay in effect, even after a restart.
 	WatchFiles bool `yaml:"watch_files,omitempty" rare:"yes"`
 	// Label that identifies the tenant in alerts sent to Alertmanagers when multi-tenancy is enabled. An
 	// existing label of the same name gets the prefix exported_.

@@ -83,9 +83,33 @@ func (a AlertingConfig) prepare(list []*promconfig.AlertmanagerConfig, dir strin
 	return c.Validate(model.UTF8Validation)
 }
 
-// RuleSettings reads the rule files, and returns all settings for rules except the external URL.
-func (c Config) RuleSettings() (s rules.Settings, err error) {
-	s = rules.Settings{
+// RuleSet is a valid set of rule files.
+type RuleSet struct {
+	Files  []rules.File
+	Groups []*rules.Group
+}
+
+// LoadRuleFiles reads and validates rule_files.
+func (c Config) LoadRuleFiles() (RuleSet, error) {
+	files, err := rules.ReadFiles(c.RuleFiles)
+	if err != nil {
+		return RuleSet{}, err
+	}
+	return c.ParseRuleFiles(files)
+}
+
+// ParseRuleFiles validates files that have already been read.
+func (c Config) ParseRuleFiles(files []rules.File) (RuleSet, error) {
+	groups, err := rules.ParseFiles(files, series.Tenant(c.Rules.Tenant), c.Query.Options().Parser())
+	if err != nil {
+		return RuleSet{}, err
+	}
+	return RuleSet{Files: files, Groups: groups}, nil
+}
+
+// RuleSettings returns all settings for rules except the files and the external URL.
+func (c Config) RuleSettings() rules.Settings {
+	s := rules.Settings{
 		Parser: c.Query.Options().Parser(), Interval: time.Duration(c.Global.EvaluationInterval), QueryOffset: time.Duration(c.Global.RuleQueryOffset),
 		MaxCatchUp: time.Duration(c.Rules.MaxCatchUp), ResendDelay: time.Duration(c.Rules.ResendDelay),
 		ExternalLabels: labels.FromMap(c.Global.ExternalLabels), TenantLabel: c.Rules.TenantLabel, Alerting: *c.Alerting.prometheus(c.Alerting.Alertmanagers),
@@ -95,8 +119,7 @@ func (c Config) RuleSettings() (s rules.Settings, err error) {
 	for name, list := range c.Alerting.NamedAlertmanagers {
 		s.NamedAlerting[name] = *c.Alerting.prometheus(list)
 	}
-	s.Files, err = rules.LoadFiles(c.RuleFiles, series.Tenant(c.Rules.Tenant), s.Parser)
-	return s, err
+	return s
 }
 
 // sizeLimitSpares is the age up to which a size limit expires nothing.

@@ -25,6 +25,8 @@ type identityStatus struct {
 	DeleteMarker string `json:"deleteMarker,omitempty"`
 	// Unavailable lists the dependencies that the node lacks.
 	Unavailable []dependency `json:"unavailable,omitempty"`
+	// RuleFiles is set while this node's rule files are invalid.
+	RuleFiles *ruleFileProblem `json:"ruleFiles,omitempty"`
 }
 
 // serveIdentity tells a client which store and tenant its requests use, and what it may do. Imports, exports and the
@@ -52,7 +54,7 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 	envelope.Write(w, http.StatusOK, envelope.Success(identityStatus{
 		Caller: caller, Store: position.Store, MultiTenancy: n.routes.auth.Mode() != access.Off, AnyTenant: only == nil,
 		TokenMode: access.InTokenMode(r.Context()), AdminAPI: n.routes.adminEnabled(r.Context()), DeleteMarker: marker,
-		Unavailable: unavailable(n.dir),
+		Unavailable: unavailable(n.dir), RuleFiles: n.ruleFiles.problemFor(r),
 	}).Sorted())
 }
 

@@ -131,6 +131,7 @@ type node struct {
 	sql       *sql.Engine                // nil: SQL is off, or not open.
 	promql    atomic.Pointer[promql.API] // The one in service. Reloads replace it.
 	rulePeers rulePeers
+	ruleFiles *ruleFiles
 	rules     *rules.Manager   // nil until the store is open.
 	iceberg   *iceberg.Service // nil until the store is open.
 	location  server.Location  // Where clients find the node.
@@ -196,6 +197,7 @@ func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVa
 	n.life.probes = n.probes()
 	n.life.admits = func() error { return errors.Join(gate.Ready(), n.credentials.Ready()) }
 	n.gatherer = newGatherer(n.registry)
+	n.ruleFiles = newRuleFiles(o.DataDir, cfg.Roles.Has(config.Ingest), n.registry, log)
 	registerDisk(n.registry, o.DataDir)
 	n.tracer = telemetry.NewTracer(o.ListenAddress, n.registry, log)
 	n.metrics, n.selfMetrics = newMetrics(n.registry, n.life), telemetry.NewMetrics(n.registry)

@@ -85,7 +85,7 @@ func (r *reloader) count(err error) {
 
 // showResult combines both kinds of reload, so that valid rule files do not hide an invalid configuration file.
 func (r *reloader) showResult() {
-	if r.failed || r.ruleWatch.invalid {
+	if r.failed || r.node.ruleFiles.problem.Load() != nil {
 		r.successful.Set(0)
 	} else {
 		r.successful.Set(1)
@@ -178,6 +178,7 @@ func (r *reloader) forward(ctx context.Context) error {
 func (r *reloader) ready() {
 	r.mu.Lock()
 	r.opened = true
+	r.showResult() // The node may have started with invalid rule files.
 	r.warn()
 	r.forgetDeletedTenants()
 	missed := r.missed
@@ -260,7 +261,11 @@ func (n *node) applyProcess(c config.Config) error {
 // apply applies c, which differs from the node's configuration only in keys that can
 // change. If a part of it cannot be applied, the others are taken back.
 func (n *node) apply(c config.Config) error {
-	ruleSettings, err := n.ruleSettings(c) // Rule files are read again even if the configuration is the same.
+	ruleSet, err := c.LoadRuleFiles() // Rule files are read again even if the configuration is the same.
+	if err != nil {
+		return err
+	}
+	ruleSettings, err := n.ruleSettings(c, ruleSet.Groups)
 	if err != nil {
 		return err
 	}
@@ -276,6 +281,7 @@ func (n *node) apply(c config.Config) error {
 		return err
 	}
 	n.cfg = c
+	n.ruleFiles.accept(c, ruleSet)
 	replaced()
 	n.recordRetention(c)
 	defer n.publishRetention(context.Background()) // After showConfig has stored c.

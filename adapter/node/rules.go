@@ -20,12 +20,9 @@ import (
 	"herringbone/storage/series"
 )
 
-// ruleSettings reads the rule files of c.
-func (n *node) ruleSettings(c config.Config) (rules.Settings, error) {
-	s, err := c.RuleSettings()
-	if err != nil {
-		return s, err
-	}
+func (n *node) ruleSettings(c config.Config, groups []*rules.Group) (s rules.Settings, err error) {
+	s = c.RuleSettings()
+	s.Files = groups
 	if s.ExternalURL, err = url.Parse(strings.TrimSuffix(n.pageURL, "/")); err != nil {
 		return s, fmt.Errorf("--web.external-url: %w", err)
 	}
@@ -48,7 +45,11 @@ func (p *rulePeers) connect(id string, next http.Handler) http.Handler {
 
 // openRules creates the rule manager. Only nodes with the ingest role evaluate rules, with or without the query role.
 func (n *node) openRules() error {
-	s, err := n.ruleSettings(n.cfg)
+	groups, err := n.ruleFiles.loadAtStart(n.cfg)
+	if err != nil {
+		return err
+	}
+	s, err := n.ruleSettings(n.cfg, groups)
 	if err != nil {
 		return err
 	}

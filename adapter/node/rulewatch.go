@@ -4,9 +4,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"os"
 	"time"
 
+	"herringbone/adapter/config"
 	"herringbone/internal/work"
 	"herringbone/rules"
 )
@@ -19,7 +19,6 @@ const ruleFileInterval = 2 * time.Second
 type ruleWatch struct {
 	seen    string // At the last check.
 	handled string // At the last attempt to load the files.
-	invalid bool   // That attempt failed.
 }
 
 // watchRuleFiles runs until ctx ends, even if rules.watch_files is off, because a reload can turn it on.
@@ -32,46 +31,49 @@ func (r *reloader) watchRuleFiles(ctx context.Context) error {
 
 // checkRuleFiles loads changed rule files with the configuration that is in effect.
 //
-// The files must be the same at two consecutive checks, and after loading. A file that is being rewritten can be absent
+// The files must be the same at two consecutive checks. A file that is being rewritten can be absent
 // or empty for a moment. Both are valid, and would discard the state of its alerts.
 func (r *reloader) checkRuleFiles() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n, w := r.node, &r.ruleWatch
+	if n.ruleFiles.unsaved {
+		n.ruleFiles.save(n.cfg)
+	}
 	if !n.cfg.Rules.WatchFiles {
 		return
 	}
+	files, err := rules.ReadFiles(n.cfg.RuleFiles)
 	previous := w.seen
-	w.seen = digestRuleFiles(n.cfg.RuleFiles)
+	w.seen = digestRuleFiles(files, err)
 	if w.seen != previous || w.seen == w.handled {
 		return
 	}
-	s, err := n.cfg.RuleSettings()
-	if digestRuleFiles(n.cfg.RuleFiles) != w.seen {
-		return
+	w.handled = w.seen
+	defer r.showResult()
+	var set config.RuleSet
+	if err == nil {
+		set, err = n.cfg.ParseRuleFiles(files)
 	}
-	wasInvalid := w.invalid
-	w.handled, w.invalid = w.seen, err != nil
-	r.showResult()
 	if err != nil {
-		n.log.Error("could not reload the rule files, keeping the previous rules", "err", err)
+		n.ruleFiles.reject(n.cfg, err)
 		return
 	}
-	if changed := n.rules.SetFiles(s.Files); changed || wasInvalid {
-		n.log.Info("rule files reloaded", "groups", len(s.Files))
+	wasInvalid := n.ruleFiles.problem.Load() != nil
+	n.ruleFiles.accept(n.cfg, set)
+	if changed := n.rules.SetFiles(set.Groups); changed || wasInvalid {
+		n.log.Info("rule files reloaded", "groups", len(set.Groups))
 	}
 }
 
-// digestRuleFiles changes with the names and contents of the matching files, and with any error in reading them.
-func digestRuleFiles(patterns []string) string {
-	paths, err := rules.MatchFiles(patterns)
+// digestRuleFiles identifies a result of rules.ReadFiles.
+func digestRuleFiles(files []rules.File, err error) string {
 	if err != nil {
 		return err.Error()
 	}
 	h := sha256.New()
-	for _, path := range paths {
-		text, err := os.ReadFile(path)
-		fmt.Fprintf(h, "%q %x %v\n", path, sha256.Sum256(text), err)
+	for _, f := range files {
+		fmt.Fprintf(h, "%q %x\n", f.Path, sha256.Sum256(f.Text))
 	}
 	return string(h.Sum(nil))
 }

@@ -20,7 +20,7 @@ func TestCheckRuleFiles(t *testing.T) {
 	cfg.RuleFiles, cfg.SelfMonitoring.Enabled = []string{filepath.Join(dir, "*.yml")}, false
 	n := runNodeWith(t, cfg)
 	// The node's own watcher stays off, so that the test decides when the files are checked.
-	r := newReloader(&node{cfg: cfg, rules: n.rules, log: n.log, registry: prometheus.NewRegistry()})
+	r := newReloader(&node{cfg: cfg, rules: n.rules, ruleFiles: newRuleFiles(t.TempDir(), true, prometheus.NewRegistry(), n.log), log: n.log, registry: prometheus.NewRegistry()})
 	save := func(name, expr string) {
 		text := "groups: [{name: g, rules: [{record: r, expr: '" + expr + "'}]}]"
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -69,6 +69,7 @@ func TestCheckRuleFiles(t *testing.T) {
 	save("2.yml", "sum(")
 	after(settled, "both failures", "input_d", 0)
 	r.node.cfg.Rules.WatchFiles = false
+	r.node.ruleFiles.accept(r.node.cfg, r.node.ruleFiles.current)
 	r.count(nil)
 	after(settled, "a successful reload that turns the option off", "input_d", 1)
 }
