@@ -16,6 +16,7 @@ import (
 	"sync"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/prometheus/common/version"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
@@ -264,14 +265,17 @@ type authorizingTransport struct {
 }
 
 func (t *authorizingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
 	if strings.EqualFold(r.URL.Hostname(), t.base.Hostname()) && (r.URL.Scheme == t.base.Scheme || r.URL.Scheme == "https") {
-		r = r.Clone(r.Context())
 		if err := t.connection.authorize(r); err != nil {
 			if r.Body != nil {
 				_ = r.Body.Close()
 			}
 			return nil, err
 		}
+	}
+	if r.UserAgent() == "" { // --header can set another.
+		r.Header.Set("User-Agent", "herringbone/"+version.Version)
 	}
 	res, err := t.next.RoundTrip(r)
 	if errors.As(err, new(x509.UnknownAuthorityError)) {

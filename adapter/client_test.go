@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"herringbone/adapter/server/servertest"
@@ -227,5 +228,18 @@ func TestTokenFileDuringRotation(t *testing.T) {
 	r := httptest.NewRequest(http.MethodGet, "/", nil)
 	if err := c.authorize(r); err != nil || r.Header.Get("Authorization") != "Bearer old" {
 		t.Errorf("%q, %v", r.Header.Get("Authorization"), err)
+	}
+}
+
+func TestClientUserAgent(t *testing.T) {
+	t.Parallel()
+	var agent atomic.Value
+	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { agent.Store(r.UserAgent()) }))
+	defer s.Close()
+	for header, want := range map[string]string{"X-Other: 1": "herringbone/", "User-Agent: report": "report"} {
+		out, _ := runAdapter("sql", "--url="+s.URL, "--header="+header, "SELECT 1")
+		if got, _ := agent.Load().(string); !strings.HasPrefix(got, want) {
+			t.Errorf("with %q, the user agent is %q: %s", header, got, out)
+		}
 	}
 }

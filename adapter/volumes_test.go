@@ -73,6 +73,7 @@ func TestTokensAndRulesFromVolume(t *testing.T) {
 		wantAnswer(t, &process{url: as(token)}, "/api/v1/write", status, why)
 	}
 	rejects(first, http.StatusServiceUnavailable, "token file")
+	shows("/api/v1/status/rejected_samples", "token file")
 	shows("/metrics", `herringbone_token_file_usable{token="client"} 0`)
 
 	files["client"] = first

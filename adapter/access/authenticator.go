@@ -102,7 +102,7 @@ type Authenticator struct {
 	// Forget, if not nil, is called when a tenant's deletion has started and again when it has finished, before the name's
 	// next owner is served. It must not read the catalog.
 	Forget func(series.Tenant)
-	// DeniedWrite, if not nil, is called for each write that gets a 4xx status from Guard.
+	// DeniedWrite, if not nil, is called for each write that Guard rejects, even if the client will retry.
 	DeniedWrite func(r *http.Request, status int, err error)
 
 	store          atomic.Pointer[Store] // nil until Connect.
@@ -606,12 +606,13 @@ func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requ
 		switch {
 		case need.Right == Write && own.status < http.StatusInternalServerError:
 			g.droppedWrites.log(g.log(), r, "rejected a write because the client is not authorized; most clients drop the samples", own.status, err)
-			if g.DeniedWrite != nil {
-				g.DeniedWrite(r, own.status, err)
-			}
 		case errors.Is(err, errRenewToken), errors.Is(err, errSeparateKeys), errors.Is(err, errTokenFileUnusable):
 			g.retriedWrites.log(g.log(), r, "rejected a write because its token is not valid at present; most clients retry", own.status, err)
 		}
+	}
+	if need.Right == Write && g.DeniedWrite != nil {
+		code, _ := status.Of(err)
+		g.DeniedWrite(r, code, err)
 	}
 	respondError(w, err)
 }

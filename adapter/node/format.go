@@ -37,7 +37,7 @@ func (n *node) followFormat(allowed series.StoreFormat) func(context.Context) er
 				connected = time.Now()
 			case err != nil:
 				report(slog.LevelWarn, "could not raise the format version of the store", "err", err)
-			case len(waitingFor) > 0:
+			case len(waitingFor) > 0 && !n.storeIsNew(): // In a new cluster, they may only be starting.
 				report(slog.LevelInfo, "the format version of the store will rise when all nodes are upgraded and none holds it", "nodes", waitingFor)
 			case n.dir.Catalog.Format() > allowed:
 				report(slog.LevelWarn, "storage.max_format_version has no effect, because the format version of the store is already higher")
@@ -73,9 +73,16 @@ func (n *node) raiseFormat(ctx context.Context, allowed series.StoreFormat, conn
 	if err := c.RaiseFormat(ctx, target); err != nil {
 		return nil, err
 	}
-	n.log.Info("raised the format version of the store; older releases can no longer open it", "version", target)
+	if n.storeIsNew() {
+		n.log.Info("set the format version of the store", "version", target)
+	} else {
+		n.log.Info("raised the format version of the store; older releases can no longer open it", "version", target)
+	}
 	return waitingFor, nil
 }
+
+// storeIsNew reports whether the store has no files yet. Every store starts at the base format, so its first rise is not an upgrade.
+func (n *node) storeIsNew() bool { return n.dir.Catalog.Snapshot().Len() == 0 }
 
 // commonFormat returns the highest version up to allowed that all nodes accept, and the nodes that accept less than allowed.
 // A node's silence counts only for as long as this node has been connected, because an outage of the catalog silences all nodes.

@@ -79,7 +79,7 @@ func (r *retentionRun) holdGrownChanges(ctx context.Context) {
 	}
 	// A failed flush does not extend the wait, because it may need the space that the change frees.
 	if err := r.flush(ctx); err != nil {
-		r.log.Warn("checking the retention changes that are due without the unflushed samples", "err", err)
+		r.log.Warn("flush failed before applying retention changes, so the check of how much they expire does not count unflushed samples", "err", err)
 	}
 	for _, scope := range due {
 		waiting := r.pending[scope]

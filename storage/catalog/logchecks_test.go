@@ -222,7 +222,7 @@ func TestRestoredBucketWithTwoEndpoints(t *testing.T) {
 	r.restoreBucket(objects)
 
 	_, err = r.open(r.database, second)
-	wantRefusal(t, err, ErrWrongBucket, "two addresses of one bucket, it has lost log entries, for example in a restore: first start a node with home")
+	wantRefusal(t, err, ErrWrongBucket, "keeps its log and files in home")
 	_, err = r.open(r.database, r.options())
 	wantRefusal(t, err, ErrWrongBucket, "restored to an earlier state")
 	wantRefusal(t, err, ErrWrongBucket, "claim --abandon-commits")

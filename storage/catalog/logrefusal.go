@@ -81,9 +81,7 @@ func (r *reconciler) explainState(state bucketlog.Row) error {
 		return r.errForked()
 	case bucketlog.WrongBucket:
 		return series.Errorf(ErrWrongBucket, "this catalog keeps its log and files in %s, but the configured bucket is %s: check --config.file and bucket.url. "+
-			"If these are two addresses of one bucket, it has lost log entries, for example in a restore: first start a node with %[1]s, which repairs the log or says how to continue. "+
-			"To move the store to another bucket, stop all nodes and run \"herringbone migrate-storage\" with the old configuration as --from. "+
-			"If %[1]s is lost and this is its mirror, stop all nodes, %[3]s", r.db.Log.Bucket, r.Address, rebuildAdvice)
+			"If the change is intended, see docs/reference/recovery.md#changed-bucket-address", r.db.Log.Bucket, r.Address)
 	case bucketlog.Incomplete:
 		return r.errIncomplete()
 	case bucketlog.Stale:
