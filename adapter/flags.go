@@ -40,6 +40,9 @@ type flags struct {
 	logLevel    string
 	logFormat   string
 
+	allowUnflushedLoss bool // migrate-storage: accept nodes that did not stop cleanly.
+
+	retentionAlias  string
 	retentionSize   string
 	retention       string // As the configuration has it; "" for what the file says.
 	advertise       string
@@ -101,6 +104,7 @@ func newCommandLine() *commandLine {
 	c.migrate = c.app.Command("migrate-storage", "Copy a stopped node's data to another bucket or catalog. Copies the files and the catalog to the locations in --config.file and verifies them. The source is left in place. If the command is interrupted, run it again.")
 	c.migrate.Flag("from", "Configuration file that specifies the source bucket and catalog. By default, both are in the data directory.").PlaceHolder("FILE").StringVar(&c.migrateFrom)
 	c.migrate.Flag("if-needed", "Migrate the catalog and the files that the data directory still holds, and succeed if there are none. It can run before every start of the node.").BoolVar(&c.ifNeeded)
+	c.migrate.Flag("allow-unflushed-loss", "Migrate to SQLite even if other nodes did not stop cleanly. Samples that are only in their WALs are lost.").BoolVar(&c.allowUnflushedLoss)
 	catalog := c.app.Command("catalog", "Recover from a lost or restored catalog.")
 	c.rebuild = catalog.Command("rebuild", "Recover the catalog of a stopped node from the log in its bucket or, without a log, from snapshots and data files. Nodes that still have their data directory recover from the log by themselves. An intact catalog is left unchanged, unless the bucket was restored to an earlier state and lacks its files.")
 	c.rebuild.Flag("salvage", "Apply the log as far as it is intact, and infer the rest from the data files. Use it if the log is corrupt or lists missing files. Deletes and changes to tenants, tokens and rules after a corrupt entry are lost.").BoolVar(&c.salvage)
@@ -132,6 +136,7 @@ func (f *flags) register(app *kingpin.Application) {
 	app.Flag("config.expand-env", "Replace ${NAME} and ${NAME:-default} in the configuration file with the values of environment variables.").BoolVar(&f.expandEnv)
 	app.Flag("data.dir", "Path to the data directory.").Default("data").StringVar(&f.DataDir)
 	app.Flag("storage.retention", "How long to retain samples, e.g. 90d. Overrides storage.retention. By default, or with 0s, samples are retained forever.").PlaceHolder("DURATION").StringVar(&f.retention)
+	app.Flag("storage.tsdb.retention.time", "Alias for --storage.retention.").PlaceHolder("DURATION").Envar(variable("storage.tsdb.retention.time")).StringVar(&f.retentionAlias)
 	app.Flag("storage.tsdb.retention.size", "Maximum size of the stored data, e.g. 500GB. Units are powers of 2. The oldest samples expire first. Overrides storage.retention_size.").PlaceHolder("SIZE").StringVar(&f.retentionSize)
 	app.Flag("web.listen-address", "Address to listen on for the API and the web UI.").Default("127.0.0.1:9201").StringVar(&f.ListenAddress)
 	app.Flag("web.external-url", "URL at which the node is externally reachable, for example through a reverse proxy. If the URL has a path, it prefixes all HTTP endpoints.").PlaceHolder("URL").StringVar(&f.ExternalURL)
@@ -181,16 +186,30 @@ func (f *flags) config() (config.Config, error) {
 	return config.LoadFile(f.ConfigFile, f.expandEnv, f.apply)
 }
 
-func (f *flags) apply(cfg *config.Config) error {
-	if f.retention != "" {
-		if err := cfg.Storage.Retention.Set(f.retention); err != nil {
-			return fmt.Errorf("--storage.retention: %w", err)
+func (f *flags) applyRetention(cfg *config.Config) error {
+	name, period := "--storage.retention", f.retention
+	if f.retentionAlias != "" {
+		if period != "" && period != f.retentionAlias {
+			return errors.New("--storage.retention and its alias --storage.tsdb.retention.time differ: set only one of them")
+		}
+		name, period = "--storage.tsdb.retention.time", f.retentionAlias
+	}
+	if period != "" {
+		if err := cfg.Storage.Retention.Set(period); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
 	if f.retentionSize != "" {
 		if err := cfg.Storage.RetentionSize.Set(f.retentionSize); err != nil {
 			return fmt.Errorf("--storage.tsdb.retention.size: %w", err)
 		}
+	}
+	return nil
+}
+
+func (f *flags) apply(cfg *config.Config) error {
+	if err := f.applyRetention(cfg); err != nil {
+		return err
 	}
 	if f.rolesGiven || f.roles != "" {
 		cfg.Roles = config.ParseRoles(f.roles)
@@ -277,7 +296,7 @@ func (f flags) shown() map[string]string {
 		"config.file":                        f.ConfigFile,
 		"config.expand-env":                  fmt.Sprint(f.expandEnv),
 		"data.dir":                           f.DataDir,
-		"storage.retention":                  f.retention,
+		"storage.retention":                  cmp.Or(f.retention, f.retentionAlias),
 		"storage.tsdb.retention.size":        f.retentionSize,
 		"web.listen-address":                 f.ListenAddress,
 		"web.external-url":                   f.ExternalURL,

@@ -145,3 +145,9 @@ func TestFlagsListTheirValues(t *testing.T) {
 		t.Error("found no flag with a fixed set of values")
 	}
 }
+
+func TestPrometheusRetentionFlag(t *testing.T) {
+	t.Parallel()
+	wantOutput(t, 0, "retention: 90d", "config", "--storage.tsdb.retention.time=90d")
+	wantOutput(t, 1, "set only one", "config", "--storage.tsdb.retention.time=90d", "--storage.retention=1y")
+}

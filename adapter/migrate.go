@@ -35,6 +35,14 @@ import (
 // migrators is how many files are copied at once.
 const migrators = 4
 
+// occupiedAdvice is for a node whose destination already has a store, usually that of the cluster which it is meant to join.
+const occupiedAdvice = datadir.JoinAdvice + ", to an empty database and an empty bucket or prefix, which the other nodes then join. " +
+	"If both stores have data that you need, combine them with \"herringbone export\" and \"herringbone import\""
+
+func joinsSharedCatalog(from, to config.Config) bool {
+	return from.Catalog.Embedded() && !to.Catalog.Embedded()
+}
+
 // migrateIfNeeded migrates what the data directory holds, and the configuration has elsewhere. If there is nothing, it reads only
 // the directory, so that it does not keep a node from starting during an outage.
 func migrateIfNeeded(ctx context.Context, f flags, to config.Config, stdout io.Writer) error {
@@ -72,19 +80,13 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 		fmt.Fprintln(stdout, "The catalog has already been copied. The interrupted migration is now complete.")
 		return nil
 	}
+	others, err := checkNodesLeftBehind(ctx, f, from, to)
+	if err != nil {
+		return err
+	}
 	m := &migration{stdout: stdout, seen: map[string]bool{}}
 	if from.Bucket != to.Bucket || from.Catalog.URL != to.Catalog.URL {
-		err := offline.Run(ctx, from, f.DataDir, datadir.Inspect, func(d *datadir.Dir) (err error) {
-			if err := offline.RejectLeftover(ctx, d.Catalog, f.DataDir); err != nil {
-				return err
-			}
-			m.elsewhere, err = d.Catalog.OtherBucket(ctx, datadir.LogOptions(from, f.DataDir, d.Objects))
-			return errors.Join(err, d.Catalog.CheckLog(ctx, d.Objects.Stored))
-		})
-		if errors.Is(err, catalog.ErrWrongHistory) || errors.Is(err, series.ErrCorrupt) {
-			return fmt.Errorf("%w. Repair the store with its previous configuration, and then migrate", err)
-		}
-		if err != nil {
+		if err := m.checkSource(ctx, f, from); err != nil {
 			return err
 		}
 	}
@@ -110,6 +112,9 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 		}
 	}
 	if from.Catalog.URL != to.Catalog.URL {
+		if others, err = checkNodesLeftBehind(ctx, f, from, to); err != nil { // They may have run while the files were copied.
+			return err
+		}
 		switch err := migrateCatalog(ctx, f, from, to, stdout); {
 		case err == nil:
 			old = append(old, "the catalog in "+catalogPlace(from, f.DataDir))
@@ -122,6 +127,7 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 			}
 		}
 	}
+	reportNodesLeftBehind(stdout, others)
 	for _, what := range m.failed {
 		fmt.Fprintln(stdout, what)
 	}
@@ -130,9 +136,25 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 		return errors.New("both configurations specify the same bucket and catalog: pass the old configuration with --from and the new one with --config.file")
 	case len(m.failed) > 0:
 		return errFindings
+	case len(others) == 0:
+		fmt.Fprintf(stdout, "After a node has started with the new configuration, you can delete %s.\n", strings.Join(old, " and "))
 	}
-	fmt.Fprintf(stdout, "After a node has started with the new configuration, you can delete %s.\n", strings.Join(old, " and "))
 	return nil
+}
+
+// checkSource returns an error unless the source has the current state of the store.
+func (m *migration) checkSource(ctx context.Context, f flags, from config.Config) error {
+	err := offline.Run(ctx, from, f.DataDir, datadir.Inspect, func(d *datadir.Dir) (err error) {
+		if err := offline.RejectLeftover(ctx, d.Catalog, f.DataDir); err != nil {
+			return err
+		}
+		m.elsewhere, err = d.Catalog.OtherBucket(ctx, datadir.LogOptions(from, f.DataDir, d.Objects))
+		return errors.Join(err, d.Catalog.CheckLog(ctx, d.Objects.Stored))
+	})
+	if errors.Is(err, catalog.ErrWrongHistory) || errors.Is(err, series.ErrCorrupt) {
+		return fmt.Errorf("%w. Repair the store with its previous configuration, and then migrate", err)
+	}
+	return err
 }
 
 func bucketPlace(c config.Config, dir string) string {
@@ -168,6 +190,8 @@ func migrateCatalog(ctx context.Context, f flags, from, to config.Config, stdout
 	switch {
 	case errors.Is(err, catalog.ErrSame):
 		return err
+	case errors.Is(err, catalog.ErrOccupied) && joinsSharedCatalog(from, to):
+		return fmt.Errorf("%s already contains a different catalog. %s", catalogPlace(to, f.DataDir), occupiedAdvice)
 	case errors.Is(err, catalog.ErrOccupied):
 		return fmt.Errorf("%s already contains a different catalog: use an empty database, or move the old catalog.db file away", catalogPlace(to, f.DataDir))
 	case err != nil:
@@ -194,13 +218,17 @@ var errSameBucket = errors.New("both configurations specify the same bucket")
 // copyFiles copies the files that were not looked at yet, until there are no others: a node
 // that shares the catalog may have run meanwhile.
 func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Config) error {
+	advice := "Migrate to an empty bucket or prefix, and an empty database"
+	if joinsSharedCatalog(from, to) {
+		advice = occupiedAdvice
+	}
 	to.Catalog = from.Catalog
 	return offline.Run(ctx, to, f.DataDir, datadir.Inspect, func(d *datadir.Dir) error {
 		if err := offline.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
 			return err
 		}
 		if err := d.Owner.Check(ctx); owner.IsOwnershipError(err) && !to.Bucket.Directory() { // Its advice is for a lost catalog.
-			return fmt.Errorf("the store was not moved: %s belongs to another catalog or a backup. Migrate to an empty bucket or prefix, and an empty database", bucketPlace(to, f.DataDir))
+			return fmt.Errorf("the store was not moved: %s belongs to another catalog or a backup. %s", bucketPlace(to, f.DataDir), advice)
 		} else if err != nil {
 			return err
 		}

@@ -17,7 +17,6 @@ import (
 var flagHints = map[string]string{
 	"storage.tsdb.path":                "did you mean --data.dir?",
 	"storageDataPath":                  "did you mean --data.dir?",
-	"storage.tsdb.retention.time":      "did you mean --storage.retention?",
 	"storage.tsdb.retention":           "did you mean --storage.retention?",
 	"retentionPeriod":                  "did you mean --storage.retention?",
 	"storage.retention.size":           "did you mean --storage.tsdb.retention.size?",

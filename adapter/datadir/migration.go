@@ -34,6 +34,12 @@ const (
 	localAddress = "the data directory"
 )
 
+// JoinAdvice is for a node that has its own store, and is configured to use a shared one. Even a new node has samples, from
+// self-monitoring, and only the administrator knows whether they matter.
+const JoinAdvice = "If no client has written to this node, move its data directory aside and start the node again. Otherwise, keep the directory and migrate it first"
+
+var errSwitching = errors.New("the migration of this store to PostgreSQL was interrupted in its last step: run \"herringbone migrate-storage\" again")
+
 func hasFile(dir, name string) bool {
 	_, err := os.Stat(filepath.Join(dir, name))
 	return err == nil
@@ -99,15 +105,17 @@ func RejectUnmigrated(ctx context.Context, cfg config.Config, dir string) error 
 	if cfg.Catalog.Embedded() || !HasLocalCatalog(dir) {
 		return nil
 	}
-	if !Switching(dir) && localStoreIsEmpty(ctx, dir) {
+	if Switching(dir) {
+		return errSwitching
+	}
+	if localStoreIsEmpty(ctx, dir) {
 		return nil
 	}
-	return fmt.Errorf("%s holds a store that has not been migrated to the catalog in catalog.url, so its samples and tokens would be missing. "+
-		"Run \"herringbone migrate-storage --if-needed\" with this node's flags (with Helm, upgrade with replicas: 1 and migration.enabled: true). "+
-		"If this disk was reverted to before a finished migration, or to continue without that store, use an empty data directory", Absolute(dir))
+	return fmt.Errorf("%s holds a store that has not been migrated to the catalog in catalog.url. %s: "+
+		"run \"herringbone migrate-storage --if-needed\" with this node's flags (with Helm, upgrade with replicas: 1 and migration.enabled: true)", Absolute(dir), JoinAdvice)
 }
 
-// localStoreIsEmpty reports whether a node has only been started here, as installing a package does. An error counts as data.
+// localStoreIsEmpty reports whether the store has no contents, not even the node's own metrics. An error counts as data.
 func localStoreIsEmpty(ctx context.Context, dir string) bool {
 	if empty, err := wal.IsEmpty(fsys.OS, filepath.Join(dir, "wal")); err != nil || !empty {
 		return false
@@ -127,7 +135,7 @@ func RejectMigrated(ctx context.Context, cfg config.Config, dir string) error {
 		return nil
 	}
 	if Switching(dir) {
-		return errors.New("the migration of this store to PostgreSQL was interrupted in its last step: run \"herringbone migrate-storage\" again")
+		return errSwitching
 	}
 	if !UsesSharedCatalog(dir) || sharedCatalogIsOtherStore(ctx, dir) {
 		return nil

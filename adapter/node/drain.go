@@ -19,5 +19,9 @@ func (n *node) drain(ctx context.Context) {
 	}
 	if err := n.ring.Drain(ctx); err != nil {
 		n.log.Warn("flush failed at shutdown; keep the data directory, which may hold the only copy of unflushed samples", "dir", datadir.Absolute(n.options.DataDir), "err", err)
+		return
+	}
+	if err := n.ring.RecordCleanStop(ctx); err != nil {
+		n.log.Warn("all samples are flushed, but the clean stop could not be recorded in the catalog", "err", err)
 	}
 }

@@ -385,6 +385,8 @@ type About struct {
 	BlockedQueries bool `json:"blocked_queries,omitempty"`
 	// HasWAL is set if the node found segments of an unreplicated WAL when it started. Releases up to 0.8.0 omit it.
 	HasWAL bool `json:"has_wal,omitempty"`
+	// Stop is set by Member, and only for a replica.
+	Stop StopState `json:"stop,omitempty"`
 	catalog.WALState
 	// Answered are the questions of other nodes that it has done, as far as they still ask: see Ask.
 	Answered []string `json:"answered,omitempty"`
@@ -410,6 +412,9 @@ type Status struct {
 // TellAbout tells the others about this node, or lets HoldNames do so if it has no name yet. It is called
 // before that.
 func (m *Member) TellAbout(ctx context.Context, a About) error {
+	if m.isReplica {
+		a.Stop = StopUnclean // Until RecordCleanStop.
+	}
 	m.telling.Lock()
 	m.about = &a
 	m.telling.Unlock()
@@ -431,7 +436,7 @@ func (m *Member) UsedWithin(ctx context.Context, within time.Duration) ([]Status
 		all[i] = Status{Name: strings.TrimPrefix(d.Name, NamePrefix), Heartbeat: now.Add(d.Left - nameTerm).UTC(), Up: d.Left > 0}
 		_ = json.Unmarshal([]byte(d.About), &all[i].About) // Another version may tell other things.
 		all[i].Answered, all[i].Writable = nil, false      // Only deletes need these.
-		all[i].HasWAL = false
+		all[i].HasWAL, all[i].Stop = false, StopUnknown
 	}
 	return all, nil
 }

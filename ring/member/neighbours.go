@@ -99,11 +99,16 @@ type neighbour struct {
 	told  About
 }
 
-func (m *Member) unflushed() (list []neighbour) {
-	for _, h := range m.catalog.Holders() {
+func (m *Member) unflushed() []neighbour {
+	return unflushedAmong(m.catalog.Holders(), m.id, m.inCluster)
+}
+
+// unflushedAmong returns the neighbours of the node with an ID.
+func unflushedAmong(holders []catalog.Holder, id string, skipReplicas bool) (list []neighbour) {
+	for _, h := range holders {
 		place := strings.HasPrefix(h.Lease, SlotPrefix)
 		switch {
-		case h.ID == m.id, place && m.inCluster, strings.HasPrefix(h.Lease, questionPrefix):
+		case h.ID == id, place && skipReplicas, strings.HasPrefix(h.Lease, questionPrefix):
 		case place:
 			var n struct {
 				Name string `json:"name"`

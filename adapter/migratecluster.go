@@ -1,0 +1,68 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"herringbone/adapter/config"
+	"herringbone/adapter/datadir"
+	"herringbone/adapter/offline"
+	"herringbone/ring/member"
+	"herringbone/storage/catalog"
+)
+
+// Only one node can use an SQLite catalog, so a migration to it leaves the WALs of all other nodes behind. A migration to another
+// PostgreSQL database does not, because they can follow.
+
+// checkNodesLeftBehind returns the other nodes whose WALs the migration leaves behind. It fails if one of them is known not to have
+// stopped cleanly, unless the flags accept that.
+func checkNodesLeftBehind(ctx context.Context, f flags, from, to config.Config) (others []member.WALHolder, err error) {
+	if from.Catalog.Embedded() || !to.Catalog.Embedded() {
+		return nil, nil
+	}
+	err = offline.Run(ctx, from, f.DataDir, datadir.Inspect, func(d *datadir.Dir) (err error) {
+		others, err = member.OtherWALHolders(ctx, d.Catalog, d.Node)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	unclean := false
+	for _, n := range others {
+		if n.Running {
+			return nil, fmt.Errorf("%w: stop node %s, or wait 30 seconds if it has just crashed", catalog.ErrRunning, n.Name)
+		}
+		unclean = unclean || n.Stop == member.StopUnclean
+	}
+	if unclean && !f.allowUnflushedLoss {
+		return nil, fmt.Errorf("the store was not moved, because other nodes may have acknowledged samples that are only in their WALs:\n%s"+
+			"Start the nodes with the old configuration, wait until they are ready, stop them gracefully, and run this command again. "+
+			"To migrate without those samples, pass --allow-unflushed-loss", listStops(others))
+	}
+	return others, nil
+}
+
+// reportNodesLeftBehind also names the nodes that have recorded a clean stop, because that record can be out of date.
+func reportNodesLeftBehind(stdout io.Writer, others []member.WALHolder) {
+	if len(others) > 0 {
+		fmt.Fprintf(stdout, "The WALs of these nodes were not copied, so any samples that they had not flushed may be missing:\n%s"+
+			"Keep their data directories, the old database and the bucket, and check that the migrated node has the most recent samples.\n", listStops(others))
+	}
+}
+
+func listStops(nodes []member.WALHolder) string {
+	var list strings.Builder
+	for _, n := range nodes {
+		state := "has no record of how it stopped"
+		switch n.Stop {
+		case member.StopClean:
+			state = "recorded a clean stop"
+		case member.StopUnclean:
+			state = "did not stop cleanly"
+		}
+		fmt.Fprintf(&list, "  %s: %s\n", n.Name, state)
+	}
+	return list.String()
+}
