@@ -50,8 +50,7 @@ type ruleFiles struct {
 
 func newRuleFiles(dir string, evaluates bool, reg prometheus.Registerer, log *slog.Logger) *ruleFiles {
 	f := &ruleFiles{dir: dir, log: log}
-	const help = "Whether this node evaluates rules, but has none from files because a rule file is invalid and there are no earlier rules to fall back on."
-	instrument.New(reg, "herringbone_config_").GaugeFunc("rule_files_missing", help, func() float64 {
+	instrument.New(reg, "herringbone_config_").GaugeFunc("rule_files_missing", "Whether this node evaluates rules, but has none from files because a rule file is invalid and there are no earlier rules to fall back on.", func() float64 {
 		if p := f.problem.Load(); evaluates && p != nil && p.State == ruleFilesMissing {
 			return 1
 		}
