@@ -85,6 +85,7 @@ func (s *Store) measure(reg prometheus.Registerer) {
 	f.GaugeFunc("memory_pressure", "Memory needed to buffer a few samples per active series, as a ratio of the write buffer size limit. Above 1, flushes happen early and produce small files.", func() float64 { return s.pressure() })
 	f.GaugeFunc("log_bytes", "Size of the WAL.", func() float64 { return float64(s.logBytes()) })
 	f.GaugeFunc("log_limit_bytes", "Maximum WAL size (storage.max_log). Writes are rejected if the WAL reaches this size while flushes are failing.", func() float64 { return float64(s.tuned().MaxLogBytes) })
+	f.GaugeFunc("file_bytes", "Total size of the live files of the whole store. Every node reports the same files.", func() float64 { return float64(s.tenants.totalBytes()) })
 	f.GaugeFunc("level0_files", "Highest number of uncompacted level 0 files in any partition.", func() float64 { return float64(s.catalog.Snapshot().MostFlushed()) })
 }
 
@@ -228,6 +229,13 @@ func (m *tenantMetrics) Collect(out chan<- prometheus.Metric) {
 		tell(m.bytes, sum.bytes, t)
 		tell(m.rows, sum.rows, t)
 	}
+}
+
+func (m *tenantMetrics) totalBytes() (bytes int64) {
+	for _, sum := range m.ofFiles() {
+		bytes += sum.bytes
+	}
+	return bytes
 }
 
 // ofFiles looks at all files once a commit, and not once a scrape. The result is not changed.

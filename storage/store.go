@@ -119,7 +119,7 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c Catalog, o Options, 
 	s.note.dirty.Store(true) // Until Replay has looked.
 	s.tenants = newTenantMetrics(s.known.Lengths, c.Snapshot)
 	if reg != nil {
-		reg.MustRegister(s.tenants)
+		reg.MustRegister(s.tenants, shardMetrics{s})
 	}
 	s.measure(reg)
 	if err := fsys.MkdirAll(fs, s.walDir()); err != nil {

@@ -64,6 +64,13 @@ func (t *Index) SetOwned(owns func(key []byte) bool) {
 	}
 }
 
+// Owned is Len without the series that SetOwned has excluded.
+func (t *Index) Owned() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.withHistory.total
+}
+
 func (c *counts) each(fn func(*Series)) {
 	c.index.byID.All(func(_ uint64, s *Series) bool {
 		if c.includes(s) {
