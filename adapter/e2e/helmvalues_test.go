@@ -24,12 +24,12 @@ import (
 	"herringbone/internal/tier"
 )
 
-// releasedChart returns a directory with the chart of 0.7.0.
-func releasedChart(t *testing.T) string {
+// releasedChart returns a directory with the chart of a release.
+func releasedChart(t *testing.T, commit string) string {
 	t.Helper()
 	integrationtest.Needs(t, "the Git history")
 	dir := t.TempDir()
-	run(t, "sh", "-euc", `git -C ../.. archive "$1:deploy/helm" | tar -x -C "$2"`, "sh", release070, dir)
+	run(t, "sh", "-euc", `git -C ../.. archive "$1:deploy/helm" | tar -x -C "$2"`, "sh", commit, dir)
 	return dir
 }
 
@@ -38,7 +38,7 @@ func releasedChart(t *testing.T) string {
 func TestHelmKeepsReleasedObjects(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
-	released := releasedChart(t)
+	released := releasedChart(t, release070)
 	reused := t.TempDir() // helm upgrade --reuse-values renders the new templates with the old defaults.
 	run(t, "cp", "-r", deploy+"helm/.", reused)
 	run(t, "cp", released+"/values.yaml", reused)
@@ -121,6 +121,11 @@ func TestHelmAlertsSelectTheRelease(t *testing.T) {
 	if err := errors.Join(yaml.Unmarshal([]byte(text), &got), yaml.Unmarshal([]byte(chartFiles(t, "monitoring/rules.yml")["rules.yml"]), &want.Spec)); err != nil {
 		t.Fatal(err)
 	}
+	last := len(got.Spec.Groups) - 1 // The chart adds this group.
+	if pods := got.Spec.Groups[last].Rules; len(pods) != 1 || pods[0]["expr"] != `(count(up{job="hb"}) or vector(0)) < 1` {
+		t.Errorf("without a ServiceMonitor, %s must select only the job: %v", podsMissing, pods)
+	}
+	got.Spec.Groups = got.Spec.Groups[:last]
 	rewrite := func(file ruleFile, edit func(*parser.VectorSelector)) {
 		for _, group := range file.Groups {
 			for _, rule := range group.Rules {

@@ -16,7 +16,7 @@ import (
 
 const (
 	guideRepository = "registry.example.org/herringbone"
-	releasedImage   = " --set image.repository=" + guideRepository + ",image.tag=0.7.0"
+	releasedImage   = " --set image.repository=" + guideRepository + ",image.tag=released"
 	currentImage    = " --set image.repository=" + guideRepository + ",image.tag=VERSION"
 )
 
@@ -53,7 +53,7 @@ func kubeGuideFiles(t *testing.T) map[string]string {
 // newKubeGuide returns nil in the parent process, after the test has run in a network namespace.
 func newKubeGuide(t *testing.T) *kubeGuide {
 	t.Helper()
-	oldBinary := findBinary(t, release070) // Building it may need the network.
+	oldBinary := findBinary(t, released) // Building it may need the network.
 	if !withNetwork(t) {
 		return nil
 	}
@@ -62,7 +62,7 @@ func newKubeGuide(t *testing.T) *kubeGuide {
 		t.Fatal(err)
 	}
 	g := &kubeGuide{dir: t.TempDir(), s3: storagetest.StartS3(t)}
-	g.kubelet = newKubelet(t, map[string]string{guideRepository + ":0.7.0": oldBinary, guideRepository + ":VERSION": adapterBinary})
+	g.kubelet = newKubelet(t, map[string]string{guideRepository + ":released": oldBinary, guideRepository + ":VERSION": adapterBinary})
 	g.blocks = slices.DeleteFunc(docBlocks(t), func(b codeBlock) bool { return !strings.HasPrefix(filepath.Base(b.file), "kube") })
 	g.prelude = fmt.Sprintf(`cd %q
 export HOME=$PWD KUBECONFIG=%q PATH=%q:$PATH
@@ -74,7 +74,7 @@ helm() { "$HELM" "$@"; }
 		"postgres://herringbone@postgres.example.org/herringbone?sslmode=require", g.newDatabase(),
 		"region: eu-central-1", "region: us-east-1\n    path_style: true\n    endpoint: http://"+relay(t, strings.TrimPrefix(g.s3.URL, "http://")),
 	)
-	run(t, "mv", releasedChart(t), g.dir+"/released")
+	run(t, "mv", releasedChart(t, released), g.dir+"/released")
 	if err := os.CopyFS(g.dir+"/deploy/helm", os.DirFS(deploy+"helm")); err != nil {
 		t.Fatal(err)
 	}

@@ -120,7 +120,7 @@ func TestChartRestoresBackup(t *testing.T) {
 	g.awaitSeries(g.client(g.pods["restored-0"], token), `{__name__=~"saved.*"}[1h]`, 1)
 }
 
-// secureReleasedNode installs 0.7.0 with its defaults, and upgrades it to the guide's single node.
+// secureReleasedNode installs the last release with its defaults, and upgrades it to the guide's single node.
 // It returns a token that is stored in the catalog.
 func (g *kubeGuide) secureReleasedNode() (*kubeStack, string) {
 	g.upgrade("./released" + releasedImage)

@@ -99,6 +99,7 @@ func TestRunbook(t *testing.T) {
 			alerts = append(alerts, r.Alert)
 		}
 	}
+	alerts = append(alerts, podsMissing)
 	if !slices.Equal(headings, alerts) || len(alerts) < 10 {
 		t.Errorf("docs/runbook.md has the headings %v, the alerts are %v", headings, alerts)
 	}

@@ -151,10 +151,14 @@ serviceMonitor:
   endpoint: {} # Additional endpoint fields, such as interval, basicAuth or tlsConfig.serverName.
 # Alerts about Herringbone, which Prometheus evaluates. They select a job in all namespaces, so if one Prometheus
 # scrapes several releases with the same name, enable this in only one of them.
+# Missing pods are reported only for a release that enables it.
 prometheusRule:
   enabled: false
   labels: {}
   job: "" # The job that scrapes this release. Defaults to RELEASE, as in the ServiceMonitor.
+  # Where this repository can be browsed, such as https://git.example.org/herringbone/blob/main. If set, each alert
+  # gets the annotation runbook_url, which links to its entry in docs/runbook.md.
+  runbookBaseURL: ""
 # A ConfigMap with dashboards about Herringbone, for Grafana's sidecar. They cover all releases, so enable it in one.
 dashboards:
   enabled: false

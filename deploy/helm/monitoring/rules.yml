@@ -1,22 +1,23 @@
 # Recording and alerting rules for a Prometheus server that scrapes Herringbone as job "herringbone".
 # Each alert has an entry in docs/runbook.md. Severity "page" means that samples are being lost or
 # soon will be. Severity "ticket" means that the problem needs attention within days.
+# Aggregations keep the label namespace, by which Alertmanager usually groups and routes on Kubernetes.
 groups:
   - name: herringbone-rates
     rules:
       # Fraction of remote-write requests that failed with 5xx.
       - record: herringbone:remote_write_failures:ratio5m
         expr: |
-          sum by (job, instance) (rate(herringbone_remote_write_requests_total{code=~"5.."}[5m]))
-            / sum by (job, instance) (rate(herringbone_remote_write_requests_total[5m]))
+          sum by (namespace, job, instance) (rate(herringbone_remote_write_requests_total{code=~"5.."}[5m]))
+            / sum by (namespace, job, instance) (rate(herringbone_remote_write_requests_total[5m]))
       # Fraction of queries that failed with 5xx.
       - record: herringbone:query_failures:ratio5m
         expr: |
-          sum by (job, instance) (rate(herringbone_http_requests_total{handler=~"query|query_range|read|sql",code=~"5.."}[5m]))
-            / sum by (job, instance) (rate(herringbone_http_requests_total{handler=~"query|query_range|read|sql"}[5m]))
+          sum by (namespace, job, instance) (rate(herringbone_http_requests_total{handler=~"query|query_range|read|sql",code=~"5.."}[5m]))
+            / sum by (namespace, job, instance) (rate(herringbone_http_requests_total{handler=~"query|query_range|read|sql"}[5m]))
       # 99th percentile of WAL sync latency, in seconds.
       - record: herringbone:wal_sync_seconds:p99_5m
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(herringbone_wal_sync_duration_seconds_bucket[5m])))
+        expr: histogram_quantile(0.99, sum by (namespace, job, instance, le) (rate(herringbone_wal_sync_duration_seconds_bucket[5m])))
 
   - name: herringbone-writes
     rules:
@@ -47,9 +48,9 @@ groups:
       # retry until their buffer is full.
       - alert: HerringboneWritesUnauthorized
         expr: |
-          sum by (job, instance) (rate(herringbone_http_requests_total{handler=~"write|otlp|influx|import",code=~"401|403"}[5m])) > 0
-          or sum by (job, instance) (rate(herringbone_oidc_expired_writes_total[5m])) > 0
-          or sum by (job, instance) (rate(herringbone_oidc_retryable_writes_total[5m])) > 0
+          sum by (namespace, job, instance) (rate(herringbone_http_requests_total{handler=~"write|otlp|influx|import",code=~"401|403"}[5m])) > 0
+          or sum by (namespace, job, instance) (rate(herringbone_oidc_expired_writes_total[5m])) > 0
+          or sum by (namespace, job, instance) (rate(herringbone_oidc_retryable_writes_total[5m])) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -70,9 +71,9 @@ groups:
         annotations:
           summary: "The file of the token {{ $labels.token }} on {{ $labels.instance }} is missing, empty or invalid. Writes with an unknown token get 503."
           runbook: docs/runbook.md#herringbonetokenfileunusable
-      # One more failure may break the quorum and stop writes and queries.
+      # One more failure may break the quorum and stop writes and queries. A spare node has no replicas to reach.
       - alert: HerringboneReplicasMissing
-        expr: herringbone_replicas_reached < herringbone_replicas_wanted
+        expr: herringbone_replicas_reached < herringbone_replicas_wanted unless herringbone_shard_idle == 1
         for: 10m
         labels: { severity: page }
         annotations:
@@ -97,7 +98,7 @@ groups:
           runbook: docs/runbook.md#herringbonecertificateends
       # Clients do not retry rejected samples. no_samples is excluded because it loses no data.
       - alert: HerringboneSamplesRejected
-        expr: sum by (job, instance, reason) (rate(herringbone_remote_write_rejected_samples_total{reason!~"no_samples|text"}[10m])) > 0
+        expr: sum by (namespace, job, instance, reason) (rate(herringbone_remote_write_rejected_samples_total{reason!~"no_samples|text"}[10m])) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
@@ -121,7 +122,7 @@ groups:
           runbook: docs/runbook.md#herringbonerelabellingmergesseries
       # Samples are lost unless the client retries on 429.
       - alert: HerringboneTenantAtLimit
-        expr: sum by (job, instance, tenant, limit) (rate(herringbone_tenant_limit_refused_total[10m])) > 0
+        expr: sum by (namespace, job, instance, tenant, limit) (rate(herringbone_tenant_limit_refused_total[10m])) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
@@ -254,8 +255,8 @@ groups:
       # Failed jobs are retried, so only persistent failures need attention.
       - alert: HerringboneCompactionFails
         expr: |
-          sum by (job, instance) (increase(herringbone_compactor_jobs_total{result=~"failed|damaged_input"}[1h])) > 0
-            or sum by (job, instance) (increase(herringbone_compactor_failures_total[1h])) > 0
+          sum by (namespace, job, instance) (increase(herringbone_compactor_jobs_total{result=~"failed|damaged_input"}[1h])) > 0
+            or sum by (namespace, job, instance) (increase(herringbone_compactor_failures_total[1h])) > 0
         for: 3h
         labels: { severity: ticket }
         annotations:
@@ -275,13 +276,13 @@ groups:
           summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
           runbook: docs/runbook.md#herringbonebackupbehind
       - alert: HerringboneSamplesLost
-        expr: time() - max by (job) (herringbone_wal_last_loss_timestamp_seconds > 0) < 86400
+        expr: time() - max by (namespace, job) (herringbone_wal_last_loss_timestamp_seconds > 0) < 86400
         labels: { severity: page }
         annotations:
           summary: "Unflushed samples may have been lost with a disk. The server log says how to restore them."
           runbook: docs/runbook.md#herringbonesampleslost
       - alert: HerringboneIcebergBehind
-        expr: max by (job, tenant, table) (herringbone_iceberg_snapshot_age_seconds) > 900
+        expr: max by (namespace, job, tenant, table) (herringbone_iceberg_snapshot_age_seconds) > 900
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -343,7 +344,7 @@ groups:
           runbook: docs/runbook.md#herringbonequeriesfail
       # too_large is excluded because it indicates one oversized query, not an overloaded node.
       - alert: HerringboneQueryMemoryShort
-        expr: sum by (job, instance) (rate(herringbone_query_memory_refused_total{reason!="too_large"}[10m])) > 0
+        expr: sum by (namespace, job, instance) (rate(herringbone_query_memory_refused_total{reason!="too_large"}[10m])) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
@@ -364,8 +365,15 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} failed to reload its configuration or rule files and will fail to restart."
+          summary: "{{ $labels.instance }} failed to reload its configuration or rule files, and may fail to restart."
           runbook: docs/runbook.md#herringboneconfigurationwrong
+      - alert: HerringboneRuleFilesMissing
+        expr: herringbone_config_rule_files_missing == 1
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has no valid set of rule files, so it does not evaluate their alerts and recording rules."
+          runbook: docs/runbook.md#herringbonerulefilesmissing
       - alert: HerringboneOpenToAll
         expr: herringbone_web_unauthenticated == 1
         for: 10m

@@ -785,8 +785,23 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 failed to reload its configuration or rule files and will fail to restart."
+              summary: "a:9201 failed to reload its configuration or rule files, and may fail to restart."
               runbook: docs/runbook.md#herringboneconfigurationwrong
+
+  - name: HerringboneRuleFilesMissing
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_config_rule_files_missing{job="herringbone",instance="a:9201"}', values: '1x10' }
+      - { series: 'herringbone_config_rule_files_missing{job="herringbone",instance="b:9201"}', values: '0x10' }
+    alert_rule_test:
+      - { alertname: HerringboneRuleFilesMissing, eval_time: 4m }
+      - alertname: HerringboneRuleFilesMissing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "a:9201 has no valid set of rule files, so it does not evaluate their alerts and recording rules."
+              runbook: docs/runbook.md#herringbonerulefilesmissing
 
   - name: HerringboneOpenToAll
     interval: 1m

@@ -8,6 +8,16 @@
 {{- $_ := set $rule "expr" (replace `job="herringbone"` $job $expr) }}
 {{- end }}
 {{- end }}
+{{- with include "herringbone.podAlerts" (list . $job) | fromYamlArray }}
+{{- $groups = append $groups (dict "name" "herringbone-pods" "rules" .) }}
+{{- end }}
+{{- with $base := .Values.prometheusRule.runbookBaseURL }}
+{{- range $groups }}
+{{- range .rules }}
+{{- with .annotations }}{{ $_ := set . "runbook_url" (printf "%s/%s" (trimSuffix "/" $base) .runbook) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
