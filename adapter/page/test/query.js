@@ -169,3 +169,32 @@ visit('200 series of 2,000 points stay fluid', `query?g0.expr=${encode('sensor_c
   });
   console.log(`slowest of 60 movements over 200 series of 2,000 points: ${slowest.toFixed(1)} ms`);
 });
+
+visit('axes, legends and tooltips tell close values apart', 'query', async (page) => {
+  await page.evaluate(() => {
+    const { fillText, clearRect } = CanvasRenderingContext2D.prototype;
+    Object.assign(CanvasRenderingContext2D.prototype, {
+      clearRect(...args) {
+        window.ticks = [];
+        clearRect.apply(this, args);
+      },
+      fillText(text, ...args) {
+        if (this.textAlign === 'right') window.ticks.push(text); // The labels of the time axis are centred.
+        fillText.call(this, text, ...args);
+      },
+    });
+  });
+  const alternating = 'vector(time() % 30 / 15)';
+  for (const [expr, legend, value] of [
+    [`0.999997 + ${alternating} * 0.000002`, /0\.999997 0\.999998 0\.999999$/, /^0\.99999\d+$/],
+    [`1799000100 + ${alternating} * 20`, /1\.7990001G 1\.79900011G 1\.79900012G$/, /^1\.799000\d+G$/],
+    ['vector(500001) or label_replace(vector(500002), "a", "b", "", "")', /500\.002k$/, /^500\.00\d+k$/],
+  ]) {
+    await write(page, expr);
+    await page.getByRole('button', { name: legend }).waitFor();
+    const ticks = await (await page.waitForFunction((like) => window.ticks?.some((t) => like.test(t)) && window.ticks, value)).jsonValue();
+    assert.ok(ticks.length > 2 && new Set(ticks).size === ticks.length, `${expr} has the ticks ${ticks}`);
+    await page.locator('.u-over').hover();
+    await page.locator('.tip').getByText(value).waitFor();
+  }
+});

@@ -43,6 +43,38 @@ visit('times are those of the zone that the page shows', `sql?q=${encode("SELECT
   await page.getByRole('row', { name: '2026-07-01 12:00:00.250 infinity 2026-07-01' }).waitFor();
 });
 
+const months = `SELECT date_trunc('month', t) AS month, t = '2027-01-31 21:00:00' AS matches FROM (VALUES (TIMESTAMPTZ '2027-02-01 02:00:00Z')) v(t)`;
+
+visit('statements, downloads and graphs use the zone that the page names', `sql?q=${encode(months)}`, async (page) => {
+  await page.getByText('Dates and times are in America/New_York').waitFor();
+  await page.getByRole('row', { name: /^2027-01-01 00:00:00\S* true$/ }).waitFor();
+  const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: '↓ CSV' }).click()]);
+  assert.match(await readFile(await download.path(), 'utf8'), /2027-01-01.*,true/);
+  await page.getByRole('button', { name: 'Local time' }).click();
+  await page.getByText('Dates and times are in UTC').waitFor();
+  await page.getByRole('row', { name: /^2027-02-01 00:00:00\S* false$/ }).waitFor();
+
+  await page.getByRole('button', { name: 'UTC' }).click();
+  await write(page, "FROM (VALUES (DATE '2027-01-01', 1), (DATE '2027-02-01', 2), (DATE '2027-03-01', 3))");
+  await page.getByText(/^3 rows/).waitFor();
+  await page.getByRole('button', { name: 'Graph', exact: true }).click();
+  await page.locator('.u-over').hover();
+  await page.locator('.tip').getByText('2027-02-01 00:00:00').waitFor();
+
+  // The server deletes only in UTC, where the same text can mean other samples.
+  await write(page, "DELETE FROM memory_used_bytes WHERE time < '2001-01-01'");
+  await page.getByText('switch from Local time to UTC').waitFor();
+  let deletes = 0;
+  page.on('request', (request) => request.postData()?.includes('DELETE') && deletes++);
+  await page.getByRole('button', { name: 'Local time' }).click();
+  await page.getByText('may delete samples').waitFor();
+  await page.reload();
+  await page.getByText('may delete samples').waitFor();
+  assert.equal(deletes, 0);
+  await write(page, "EXPLAIN DELETE FROM memory_used_bytes WHERE time < '2001-01-01'");
+  await page.getByRole('group', { name: 'Show as' }).waitFor();
+}, { timezoneId: 'America/New_York', allowed: ['400 (Bad Request)'] });
+
 visit('tables are found and shown with their columns', 'sql', async (page) => {
   await page.getByLabel('Search tables').fill('http_requests');
   await page.getByRole('button', { name: 'http_requests_total', exact: true }).click();

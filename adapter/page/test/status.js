@@ -9,6 +9,32 @@ visit('the node shows its rates', 'status', async (page) => {
   await page.getByRole('img', { name: 'Graph of 1 series' }).waitFor();
 });
 
+visit('a disk forecast waits for three hours; pending retention and invalid rule files are shown', 'status?show=senders', async (page) => {
+  const edit = (endpoint, change) => page.route(`**/status/${endpoint}*`, async (route) => {
+    const { data } = await (await fetch(route.request().url())).json();
+    await route.fulfill({ json: { status: 'success', data: change(data) } });
+  });
+  const gauge = (name, value) => ({ name: `herringbone_${name}`, metric: [{ gauge: { value } }] });
+  let hours = 2.9;
+  await edit('runtimeinfo', (info) => ({ ...info, startTime: new Date(Date.parse(info.serverTime) - hours * 3_600_000) }));
+  await edit('self_metrics', () => [gauge('disk_time_until_full_seconds', 36_000), gauge('compactor_pending_retention_changes', 1)]);
+  await edit('compactor', (status) => ({ ...status, pending_changes: [{ id: '1', tenant: 'default', to: 'retention 90d', applies_at: null }] }));
+  await page.getByRole('button', { name: 'Node', exact: true }).click();
+  await page.getByText('The change to retention 90d applies to the files when you confirm it').waitFor();
+  assert.equal(await page.getByText('Full in about').count(), 0);
+
+  hours = 3.1;
+  await edit('identity', (session) => ({ ...session, ruleFiles: { state: 'missing', error: '<b>a.yml</b>: unclosed left parenthesis' } }));
+  await page.reload();
+  await page.getByText(/whole disk.*Full in about 10 hours/).waitFor();
+  const ruleError = page.getByRole('alert').filter({ hasText: /no rules from files.*<b>a.yml<\/b>: unclosed/ });
+  await ruleError.waitFor();
+  await page.getByRole('link', { name: 'Alerts', exact: true }).click();
+  await page.getByText('No rules are loaded').waitFor();
+  await ruleError.waitFor();
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
+});
+
 visit('rejected samples are listed by reason, and a missing backup is reported', 'status', async (page) => {
   const tomorrow = Date.now() + 86_400_000;
   await (await fetch(`${base}api/v1/import/prometheus`, { method: 'POST', body: `early{n="1"} 1 ${tomorrow}\nearly{n="2"} 1 ${tomorrow}\n` })).text();
@@ -27,6 +53,9 @@ visit('queries that ended are listed and can be run again', 'status?show=queries
   for (let i = 0; i < 40; i++) await (await fetch(`${base}api/v1/query?query=${encodeURIComponent(query)}`, { headers })).arrayBuffer();
   await page.getByRole('button', { name: 'Panels' }).click();
   await page.getByRole('region', { name: 'Top sources' }).getByText('Dashboard <b>shop</b>, panel 4').waitFor();
+  const top = page.getByRole('region', { name: 'Top queries' });
+  await top.getByText('Mozilla').first().waitFor();
+  assert.equal(await top.evaluate((e) => e.scrollWidth - e.clientWidth), 0, 'the table is clipped');
   await page.getByRole('group', { name: 'Sort by' }).getByRole('button', { name: 'Count', exact: true }).click();
   await page.getByRole('region', { name: 'Top queries' }).getByText(query).click();
   await page.getByRole('region', { name: 'Result' }).getByText('shop-3').waitFor();

@@ -1,11 +1,13 @@
 import { useState } from 'react';
 import { data } from '../api/client';
+import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
-import { count, short } from '../format/number';
+import { count, digitsFor, short } from '../format/number';
 import { seriesName } from '../format/promql';
 import { ago, duration } from '../format/time';
 import { address, go } from '../location';
 import { Choice } from '../parts/choice';
+import { RuleFileError } from '../parts/rulefiles';
 import { Empty, Failure, Loading } from '../parts/state';
 import { Time } from '../parts/time';
 import { encode, newPanel } from '../query/state';
@@ -54,6 +56,7 @@ const firstAlerts = 10;
 /** Alerts lists the tenant's rules with their state, the most urgent first. */
 export default function Alerts({ params }: { params: URLSearchParams }) {
   const filter = filters.find(([name]) => name === params.get('show'))?.[0] ?? 'alerting';
+  const noRules = useSession().ruleFiles ? 'No rules are loaded.' : 'There are no rules. Add them with rule_files or the rules API.';
   const [search, setSearch] = useState('');
   const asked = useAnswer((signal) => data<{ groups: Group[] }>('api/v1/rules', {}, { signal }), [], 10_000);
   const all = asked.data?.groups.flatMap((group) => group.rules.map((rule, index) => ({ group, rule, key: JSON.stringify([group.file, group.name, index]) })));
@@ -69,6 +72,7 @@ export default function Alerts({ params }: { params: URLSearchParams }) {
         <Choice label="Show" options={options} value={filter} onChange={(show) => go('alerts', new URLSearchParams({ show }))} />
         <input type="search" aria-label="Search rules" placeholder="Search names and labels" value={search} onChange={(e) => setSearch(e.target.value)} />
       </div>
+      <RuleFileError />
       {asked.error && <Failure error={asked.error} />}
       {filter !== 'failing' && total('failing') > 0 && (
         <p className="note bad">
@@ -76,7 +80,7 @@ export default function Alerts({ params }: { params: URLSearchParams }) {
         </p>
       )}
       {!shown && !asked.error && <Loading />}
-      {shown?.length === 0 && <Empty>{all?.length ? 'No rules match.' : 'There are no rules. Add them with rule_files or the rules API.'}</Empty>}
+      {shown?.length === 0 && <Empty>{all?.length ? 'No rules match.' : noRules}</Empty>}
       {rendered.filter(({ rule }) => needsAttention(rule)).map(({ key, group, rule }) => <RuleCard key={key} group={group} rule={rule} search={search} />)}
       {quiet.length > 0 && (
         <section className="panel">
@@ -162,6 +166,7 @@ function AlertList({ rule, alerts, search }: { rule: Rule; alerts: Alert[]; sear
 const isWebAddress = (text: string) => /^https?:\/\/\S+$/.test(text.trim());
 
 function AlertItem({ rule, alert }: { rule: Rule; alert: Alert }) {
+  const value = Number(alert.value.replace('Inf', 'Infinity'));
   // The card already shows the name and the rule's labels. A templated label differs from the rule's, so it stays.
   const own = Object.entries(alert.labels).filter(([name, value]) => name !== 'alertname' && rule.labels?.[name] !== value);
   return (
@@ -170,7 +175,7 @@ function AlertItem({ rule, alert }: { rule: Rule; alert: Alert }) {
         <span className={`alert-state ${alert.state}`}>{alert.state}</span>
         {own.length > 0 && <code>{seriesName(Object.fromEntries(own))}</code>}
         <span className="statistics">
-          Value {short(Number(alert.value.replace('Inf', 'Infinity')))} · active since <Time at={alert.activeAt} />
+          Value {short(value, '', digitsFor(value, []))} · active since <Time at={alert.activeAt} />
         </span>
       </div>
       {Object.entries(alert.annotations).map(([name, text]) => (

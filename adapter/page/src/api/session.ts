@@ -34,6 +34,8 @@ export interface Session {
   tokenMode: boolean;
   adminAPI: boolean;
   unavailable?: Dependency[];
+  /** Set while the node's rule files are invalid, if the user may read them. */
+  ruleFiles?: { state: 'stale' | 'missing'; error: string };
 }
 
 /** Used while the server cannot report the session, e.g. while it starts. The server still checks every request. */

@@ -22,6 +22,26 @@ export function short(v: number, unit = '', digits = 4): string {
   return scaled(v, 1000, decimal, digits) + (unit === '/s' ? unit : unit && ` ${unit}`);
 }
 
+/** Values whose relative difference is smaller than this differ only by rounding errors. */
+const roundingError = 1e-13;
+
+/** An availability just below 1 or 100 must not look perfect, even if there is no other value to compare it with. */
+const perfect = [1, 100];
+
+/** digitsFor returns how many significant digits tell a value apart from the others. */
+export function digitsFor(value: number, others: (number | null | undefined)[], minimum = 4): number {
+  let digits = minimum;
+  for (const other of [...perfect, ...others]) {
+    if (other == null) continue;
+    const difference = Math.abs((other - value) / value);
+    if (difference > roundingError) digits = Math.max(digits, 1 + Math.ceil(-Math.log10(difference)));
+  }
+  return digits;
+}
+
+/** digitsForAll returns how many significant digits tell a few values apart from each other. */
+export const digitsForAll = (values: (number | null)[], minimum = 4) => Math.max(minimum, ...values.map((v) => (v === null ? 0 : digitsFor(v, values, minimum))));
+
 function seconds(v: number, digits: number): string {
   const size = Math.abs(v);
   if (size === 0) return '0 s';

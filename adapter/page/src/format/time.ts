@@ -25,6 +25,9 @@ export function parseDuration(text: string): number | undefined {
 
 export type Zone = 'local' | 'UTC';
 
+/** zoneName returns the IANA name of a zone, such as Europe/Berlin. */
+export const zoneName = (zone: Zone) => (zone === 'UTC' ? zone : Intl.DateTimeFormat().resolvedOptions().timeZone);
+
 const two = (n: number) => String(n).padStart(2, '0');
 
 /** dateTime is 2026-12-17 18:05:09 in the zone. */
@@ -35,12 +38,16 @@ export function dateTime(seconds: number, zone: Zone): string {
 
 /** inZone is dateTime of a time that the API wrote, with as many digits of a second as it has; infinite ones stay. */
 export function inZone(text: string, zone: Zone): string {
-  const seconds = instant(text);
+  const seconds = instant(text, zone);
   return Number.isNaN(seconds) ? text : dateTime(Math.floor(seconds), zone) + (/\.\d+/.exec(text)?.[0] ?? '');
 }
 
-/** instant reads a time that the API wrote; one without a zone is in UTC. */
-export const instant = (text: string) => Date.parse(/T[\d:.]+$/.test(text) ? `${text}Z` : text) / 1000;
+/** instant parses a time that the API wrote. A date, or a timestamp without an offset, is read as a clock in the zone would show it. */
+export function instant(text: string, zone: Zone): number {
+  const timestamp = /^\d{4}-\d\d-\d\d$/.test(text) ? `${text}T00:00` : text;
+  const lacksOffset = /T[\d:.]+$/.test(timestamp);
+  return Date.parse(lacksOffset && zone === 'UTC' ? `${timestamp}Z` : timestamp) / 1000;
+}
 
 /** shifted is a date whose UTC fields are what a clock in the zone shows. */
 function shifted(seconds: number, zone: Zone): Date {

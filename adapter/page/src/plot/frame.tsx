@@ -1,7 +1,7 @@
 import { type ReactNode, useEffect, useRef } from 'react';
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
-import { short } from '../format/number';
+import { digitsForAll, short } from '../format/number';
 import { type Zone, clock } from '../format/time';
 import { variable } from './colours';
 
@@ -58,8 +58,11 @@ export function axes(zone: Zone, unit: string): uPlot.Axis[] {
     grid: { stroke: variable('grid'), width: 1 },
     ticks: { show: false },
   };
-  const size = (_: uPlot, texts: string[] | null) => Math.max(40, 14 + 6.2 * Math.max(0, ...(texts ?? []).map((t) => t?.length ?? 0)));
-  const values = (_: uPlot, splits: number[]) => splits.map((v) => (v === null ? '' : short(v, unit, 4)));
+  const size = (_: uPlot, texts: string[] | null) => Math.max(40, 14 + 7 * Math.max(0, ...(texts ?? []).map((t) => t?.length ?? 0)));
+  const values = (_: uPlot, splits: number[]) => {
+    const digits = digitsForAll(splits, 3) + 1; // One more, because the step between ticks can be 2.5.
+    return splits.map((v) => (v === null ? '' : short(v, unit, digits)));
+  };
   const times = (_: uPlot, splits: number[], __: number, ___: number, step: number) => splits.map((t, i) => clock(t, zone, step, i === 0));
   return [{ ...look, space: 70, size: 40, values: times }, { ...look, size, values }];
 }

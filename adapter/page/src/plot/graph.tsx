@@ -73,7 +73,7 @@ function tipOf(u: uPlot, grid: Grid, unit: string, dots: Dot[], dark: boolean): 
   if (left < 0 || idx == null) return undefined;
   const place = { left: left + u.over.offsetLeft, top: top + u.over.offsetTop, width: u.width };
   const dot = nearestDot(dots, left, top);
-  if (dot) return { ...place, time: dot.exemplar.timestamp, name: 'Exemplar', value: Number(dot.exemplar.value), unit, labels: dot.exemplar.labels };
+  if (dot) return { ...place, time: dot.exemplar.timestamp, name: 'Exemplar', value: Number(dot.exemplar.value), others: dots.map((d) => Number(d.exemplar.value)), unit, labels: dot.exemplar.labels };
   let best = -1;
   let distance = Infinity;
   for (let i = 1; i < u.series.length; i++) {
@@ -84,5 +84,6 @@ function tipOf(u: uPlot, grid: Grid, unit: string, dots: Dot[], dark: boolean): 
   }
   if (best < 0) return undefined;
   const line = grid.lines[best - 1]!;
-  return { ...place, time: grid.times[idx]!, name: line.name, value: line.values[idx] ?? NaN, unit, colour: colour(best - 1, dark) };
+  const others = [...line.values, ...grid.lines.map((l) => l.values[idx])];
+  return { ...place, time: grid.times[idx]!, name: line.name, value: line.values[idx] ?? NaN, others, unit, colour: colour(best - 1, dark) };
 }

@@ -1,6 +1,7 @@
 import { useMemo, useState } from 'react';
 import uPlot from 'uplot';
 import type { Exemplar, Range, Series } from '../api/prometheus';
+import { digitsForAll } from '../format/number';
 import { useSettings } from '../settings';
 import { variable } from './colours';
 import { type Dot, drawDots, nearestDot } from './dots';
@@ -95,9 +96,12 @@ function tipOf(u: uPlot, cells: Cell[], step: number, unit: string, dots: Dot[])
   if (left < 0) return undefined;
   const place = { left: left + u.over.offsetLeft, top: top + u.over.offsetTop, width: u.width };
   const dot = nearestDot(dots, left, top);
-  if (dot) return { ...place, time: dot.exemplar.timestamp, name: 'Exemplar', value: Number(dot.exemplar.value), unit, labels: dot.exemplar.labels };
+  if (dot) return { ...place, time: dot.exemplar.timestamp, name: 'Exemplar', value: Number(dot.exemplar.value), others: dots.map((d) => Number(d.exemplar.value)), unit, labels: dot.exemplar.labels };
   const time = u.posToVal(left, 'x');
   const value = u.posToVal(top, 'y');
   const cell = cells.find((c) => c.time - step < time && time <= c.time && c.low < value && value <= c.high);
-  return cell && { ...place, time: cell.time, name: `Bucket (${cell.low.toPrecision(3)}, ${cell.high.toPrecision(3)}]`, value: cell.count, unit: '' };
+  if (!cell) return undefined;
+  const digits = digitsForAll([cell.low, cell.high], 3);
+  const others = cells.filter((c) => c.low === cell.low).map((c) => c.count);
+  return { ...place, time: cell.time, name: `Bucket (${cell.low.toPrecision(digits)}, ${cell.high.toPrecision(digits)}]`, value: cell.count, others, unit: '' };
 }

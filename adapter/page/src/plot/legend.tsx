@@ -1,6 +1,6 @@
 import { useVirtualizer } from '@tanstack/react-virtual';
-import { type MouseEvent, useMemo, useRef } from 'react';
-import { short } from '../format/number';
+import { type CSSProperties, type MouseEvent, useMemo, useRef } from 'react';
+import { digitsFor, digitsForAll, short } from '../format/number';
 import { useSettings } from '../settings';
 import { colour } from './colours';
 import { type Line, summary } from './lines';
@@ -20,7 +20,8 @@ const rowHeight = 24;
 export function Legend({ title, lines, unit, only, onOnly }: LegendProps) {
   const { dark } = useSettings();
   const box = useRef<HTMLDivElement>(null);
-  const figures = useMemo(() => lines.map((l) => summary(l.values)), [lines]);
+  const figures = useMemo(() => formatFigures(lines, unit), [lines, unit]);
+  const longest = useMemo(() => figures.flat().reduce((n, text) => Math.max(n, text.length), 0), [figures]);
   const rows = useVirtualizer({ count: lines.length, getScrollElement: () => box.current, estimateSize: () => rowHeight, overscan: 8 });
   const pick = (i: number, e: MouseEvent) => {
     const next = new Set(e.ctrlKey || e.metaKey || e.shiftKey ? only : []);
@@ -29,7 +30,7 @@ export function Legend({ title, lines, unit, only, onOnly }: LegendProps) {
     onOnly(next);
   };
   return (
-    <div className="legend">
+    <div className="legend" style={{ '--figure': `max(76px, ${longest + 1}ch)` } as CSSProperties}>
       <div className="legend-row legend-head" aria-hidden="true">
         <span title={title}>{lines.length} series {title}</span>
         <span>Last</span>
@@ -40,7 +41,7 @@ export function Legend({ title, lines, unit, only, onOnly }: LegendProps) {
       <div className="legend-rows" ref={box} style={{ height: Math.min(rows.getTotalSize(), 8 * rowHeight) }}>
         <div style={{ height: rows.getTotalSize() }}>
           {rows.getVirtualItems().map(({ index: i, start }) => {
-            const f = figures[i]!;
+            const [last, min, mean, max] = figures[i]!;
             return (
               <button
                 key={i}
@@ -57,10 +58,10 @@ export function Legend({ title, lines, unit, only, onOnly }: LegendProps) {
                   <i className="swatch" style={{ background: colour(i, dark) }} />
                   <span>{lines[i]!.short ?? lines[i]!.name}</span>
                 </span>
-                <span>{f.last === null ? '–' : short(f.last, unit)}</span>
-                <span className="wide">{short(f.min, unit)}</span>
-                <span className="wide">{short(f.mean, unit)}</span>
-                <span className="wide">{short(f.max, unit)}</span>
+                <span>{last}</span>
+                <span className="wide">{min}</span>
+                <span className="wide">{mean}</span>
+                <span className="wide">{max}</span>
               </button>
             );
           })}
@@ -68,4 +69,21 @@ export function Legend({ title, lines, unit, only, onOnly }: LegendProps) {
       </div>
     </div>
   );
+}
+
+/** formatFigures returns the last, minimum, mean and maximum of each line, with enough digits to tell apart the values of a row or a column. */
+function formatFigures(lines: Line[], unit: string): string[][] {
+  const rows = lines.map((line) => summary(line.values)).map((s) => (s.last === null ? undefined : [s.last, s.min, s.mean, s.max]));
+  const columns = [0, 1, 2, 3].map((i) => digitsByValue(rows.flatMap((row) => row?.[i] ?? [])));
+  return rows.map((row) => {
+    if (!row) return ['–', '–', '–', '–'];
+    const digits = Math.max(digitsForAll(row), ...row.map((v, i) => columns[i].get(v)!));
+    return row.map((v) => short(v, unit, digits));
+  });
+}
+
+/** digitsByValue compares each value only with its nearest neighbours, because there can be thousands. */
+function digitsByValue(values: number[]): Map<number, number> {
+  const sorted = [...new Set(values)].sort((a, b) => a - b);
+  return new Map(sorted.map((v, i) => [v, digitsFor(v, [sorted[i - 1], sorted[i + 1]])]));
 }

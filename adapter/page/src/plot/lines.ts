@@ -61,7 +61,7 @@ export function summary(values: (number | null)[]): Summary {
     sum += v;
     n++;
   }
-  return { last, min, max, mean: sum / n };
+  return { last, min, max, mean: Math.min(Math.max(sum / n, min), max) }; // The sum has rounding errors.
 }
 
 /** stacked adds up the lines that are shown, from the first on. */

@@ -1,5 +1,5 @@
 import type { Labels } from '../api/prometheus';
-import { short } from '../format/number';
+import { digitsFor, short } from '../format/number';
 import { dateTime } from '../format/time';
 import { useSettings } from '../settings';
 
@@ -10,20 +10,22 @@ export interface TipText {
   time: number;
   name: string;
   value: number;
+  /** The values from which this one must be told apart. */
+  others: (number | null)[];
   unit: string;
   colour?: string;
   labels?: Labels;
 }
 
 /** Tip is the text beside the cursor of a plot. */
-export function Tip({ left, top, width, time, name, value, unit, colour, labels }: TipText) {
+export function Tip({ left, top, width, time, name, value, others, unit, colour, labels }: TipText) {
   const { zone } = useSettings();
   const right = left > width / 2;
   return (
     <div className="tip" style={right ? { right: width - left + 14, top } : { left: left + 14, top }}>
       <div className="tip-value">
         {colour && <i className="swatch" style={{ background: colour }} />}
-        <b>{short(value, unit, 5)}</b>
+        <b>{short(value, unit, digitsFor(value, others, 5))}</b>
         <time>{dateTime(time, zone)}</time>
       </div>
       <div className="tip-name">{name}</div>

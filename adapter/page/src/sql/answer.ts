@@ -1,4 +1,5 @@
 import { send } from '../api/client';
+import { type Zone, zoneName } from '../format/time';
 
 export interface SQLColumn {
   name: string;
@@ -10,6 +11,8 @@ export type Value = string | number | boolean | null | object;
 export interface SQLAnswer {
   columns: SQLColumn[];
   rows: Value[][];
+  /** The time zone in which the statement ran. */
+  zone: Zone;
   /** There were more rows than were wanted. */
   more: boolean;
   warnings: string[];
@@ -23,9 +26,9 @@ export const mostRows = 10_000;
  * ask runs a statement and reads its rows as they arrive, one a line. It stops the
  * statement when there are more than a browser can show.
  */
-export async function ask(query: string, signal?: AbortSignal): Promise<SQLAnswer> {
+export async function ask(query: string, zone: Zone, signal?: AbortSignal): Promise<SQLAnswer> {
   const began = performance.now();
-  const answer = await send('api/v1/sql', { query, format: 'json', int64_as_string: 'true' }, { method: 'POST', signal });
+  const answer = await send('api/v1/sql', { query, time_zone: zoneName(zone), format: 'json', int64_as_string: 'true' }, { method: 'POST', signal });
   const warnings = warningsOf(answer);
   const reader = answer.body!.pipeThrough(new TextDecoderStream()).getReader();
   const rows: Value[][] = [];
@@ -40,10 +43,10 @@ export async function ask(query: string, signal?: AbortSignal): Promise<SQLAnswe
       else if (line.startsWith('[')) rows.push(JSON.parse(line.replace(/,$/, '')) as Value[]);
       if (rows.length > mostRows) {
         void reader.cancel();
-        return { columns, rows: rows.slice(0, mostRows), more: true, warnings, milliseconds: performance.now() - began };
+        return { columns, rows: rows.slice(0, mostRows), zone, more: true, warnings, milliseconds: performance.now() - began };
       }
     }
-    if (done) return { columns: columns ?? [], rows, more: false, warnings, milliseconds: performance.now() - began };
+    if (done) return { columns: columns ?? [], rows, zone, more: false, warnings, milliseconds: performance.now() - began };
   }
 }
 

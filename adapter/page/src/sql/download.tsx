@@ -1,5 +1,6 @@
 import { useState } from 'react';
 import { send } from '../api/client';
+import { type Zone, zoneName } from '../format/time';
 import { Failure, Notes } from '../parts/state';
 import { warningsOf } from './answer';
 
@@ -7,7 +8,7 @@ import { warningsOf } from './answer';
 const formats = [['csv', 'CSV', 'csv'], ['parquet', 'Parquet', 'parquet'], ['arrow', 'Arrow', 'arrows']] as const;
 
 /** Downloads run the statement again and keep all of its rows as a file. */
-export function Downloads({ statement, shownWarnings }: { statement: string; shownWarnings: string[] }) {
+export function Downloads({ statement, zone, shownWarnings }: { statement: string; zone: Zone; shownWarnings: string[] }) {
   const [running, setRunning] = useState<string>();
   const [error, setError] = useState<Error>();
   const [warnings, setWarnings] = useState<string[]>([]);
@@ -15,7 +16,7 @@ export function Downloads({ statement, shownWarnings }: { statement: string; sho
     setRunning(format);
     setError(undefined);
     try {
-      const answer = await send('api/v1/sql', { query: statement, format, spreadsheet: String(format === 'csv') }, { method: 'POST' });
+      const answer = await send('api/v1/sql', { query: statement, time_zone: zoneName(zone), format, spreadsheet: String(format === 'csv') }, { method: 'POST' });
       setWarnings(warningsOf(answer));
       const address = URL.createObjectURL(await answer.blob());
       const link = Object.assign(document.createElement('a'), { href: address, download: `result.${ending}` });

@@ -14,12 +14,12 @@ export function SQLPlot({ answer }: { answer: SQLAnswer }) {
   return <Graph grid={grid} join height={320} />;
 }
 
-export function gridOf({ columns, rows }: SQLAnswer): Grid | undefined {
+export function gridOf({ columns, rows, zone }: SQLAnswer): Grid | undefined {
   const time = columns.findIndex(isTime);
   const numbers = columns.flatMap((c, i) => (isNumber(c) ? [i] : []));
   if (time < 0 || numbers.length === 0 || rows.length === 0) return undefined;
   const names = columns.flatMap((c, i) => (c.type === 'VARCHAR' ? [i] : []));
-  const at = (row: (typeof rows)[number]) => instant(text(row[time]!));
+  const at = (row: (typeof rows)[number]) => instant(text(row[time]!), zone);
   const times = [...new Set(rows.map(at))].filter((t) => !Number.isNaN(t)).sort((a, b) => a - b);
   const index = new Map(times.map((t, i) => [t, i]));
   const lines = new Map<string, (number | null)[]>();

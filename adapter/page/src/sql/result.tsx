@@ -3,22 +3,21 @@ import { count, whole } from '../format/number';
 import { inZone } from '../format/time';
 import { type Column, DataGrid } from '../parts/grid';
 import { Empty } from '../parts/state';
-import { useSettings } from '../settings';
 import { type SQLAnswer, type Value, hasZone, isNumber, mostRows, text } from './answer';
 
-/** ResultTable shows rows as they came: every digit, and NULL told from an empty text. Times are those of the chosen zone. */
+/** ResultTable shows rows as they came: every digit, and NULL told from an empty text. Times are in the zone in which the statement ran. */
 export function ResultTable({ answer }: { answer: SQLAnswer }) {
-  const { zone } = useSettings();
+  const { zone } = answer;
   const columns = useMemo<Column<Value[]>[]>(
     () =>
       answer.columns.map((c, i) => ({
         name: c.name,
-        title: hasZone(c) && zone === 'local' ? `${c.type}, shown in local time. In queries, timestamps without a time zone are in UTC.` : c.type,
+        title: c.type,
         number: isNumber(c),
         key: (row) => (row[i] === null ? null : isNumber(c) ? Number(row[i]) : text(row[i]!)),
         cell: (row) => (row[i] === null ? <i className="null">null</i> : hasZone(c) ? <time title={text(row[i]!)}>{inZone(text(row[i]!), zone)}</time> : text(row[i]!)),
       })),
-    [answer, zone],
+    [answer],
   );
   if (answer.rows.length === 0) return <Empty>The query returned no rows.</Empty>;
   return <DataGrid label="Result" columns={columns} rows={answer.rows} height={560} />;

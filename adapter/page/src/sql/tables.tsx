@@ -44,7 +44,7 @@ export function TableList({ tables, onQuery }: Props) {
 }
 
 function Columns({ table, onQuery }: { table: string; onQuery: Props['onQuery'] }) {
-  const asked = useAnswer((signal) => ask(`DESCRIBE ${tableName(table)}`, signal), []);
+  const asked = useAnswer((signal) => ask(`DESCRIBE ${tableName(table)}`, 'UTC', signal), []);
   const columns = asked.data?.rows.map((r) => [text(r[0]!), text(r[1]!)] as const);
   const order = columns?.some(([name]) => name === 'time') ? ' ORDER BY time DESC' : '';
   return (

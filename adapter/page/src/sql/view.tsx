@@ -4,10 +4,12 @@ import { labelValues } from '../api/prometheus';
 import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { useDraft } from '../editor/draft';
+import { type Zone, zoneName } from '../format/time';
 import { go } from '../location';
 import { Choice } from '../parts/choice';
 import { RunningQueries } from '../parts/running';
-import { Answered, Notes } from '../parts/state';
+import { Answered, Empty, Notes } from '../parts/state';
+import { useSettings } from '../settings';
 import { type SQLAnswer, ask } from './answer';
 import { Downloads } from './download';
 import { filterableTables, ownTables } from './names';
@@ -30,12 +32,20 @@ type Tab = (typeof tabs)[number][0];
 /** EXPLAIN is not available when access is restricted by label. */
 const useTabs = () => (useSession().selectors ? tabs.filter(([name]) => name !== 'plan') : tabs);
 
+/** mayDelete is true for every DELETE, and for a few other statements. A value such as 'DELETE' does not count. */
+const mayDelete = (statement: string) => /\bdelete\b(?!['"])/i.test(statement);
+
 /** The SQL view. The address has the statement that was run, and how its answer is shown. */
 export default function SQLView({ params }: { params: URLSearchParams }) {
   const statement = params.get('q') ?? '';
   const restricted = useSession().selectors !== undefined;
   const tab = useTabs().find(([name]) => name === params.get('tab'))?.[0] ?? 'table';
+  const { zone } = useSettings();
   const [runs, setRuns] = useState(0);
+  // A link, a reload or another zone runs the statement, unless it may delete: its times could mean other samples by then.
+  const [submitted, setSubmitted] = useState<{ statement: string; zone: Zone }>();
+  if (submitted && submitted.zone !== zone) setSubmitted(undefined);
+  const waitsForRun = mayDelete(statement) && submitted?.statement !== statement;
   const draft = useDraft(statement);
   const names = useAnswer((signal) => Promise.all([labelValues('__name__', [], { signal }), data<string[]>('api/v1/labels', {}, { signal })]), []);
   const tables = useMemo(() => [...(restricted ? filterableTables : ownTables), ...(names.data?.[0] ?? [])], [names.data, restricted]);
@@ -43,6 +53,7 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
   const show = (q: string, as: Tab) => go('sql', new URLSearchParams({ q, tab: as }));
   const run = (text?: string) => {
     const next = draft.take(text);
+    setSubmitted({ statement: next, zone });
     if (next === statement) setRuns(runs + 1);
     else show(next, tab === 'plan' ? 'table' : tab);
   };
@@ -50,7 +61,10 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
     <main className="explore sql">
       <TableList tables={tables} onQuery={run} />
       <div className="metric">
-        <h1>SQL</h1>
+        <div className="toolbar">
+          <h1>SQL</h1>
+          <span className="statistics">Dates and times are in {zoneName(zone)}</span>
+        </div>
         <section className="panel" aria-label="Statement">
           <div className="ask">
             <Suspense fallback={<pre className="editor waiting">{draft.shown.text}</pre>}>
@@ -58,7 +72,9 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
             </Suspense>
             <button type="button" className="main" title="Run query (Ctrl+Enter)" onClick={() => run()}>Run</button>
           </div>
-          {statement === '' ? <Examples onPick={run} /> : <Answer key={statement} statement={statement} tab={tab} runs={runs} onTab={(t) => show(statement, t)} />}
+          {statement === '' && <Examples onPick={run} />}
+          {waitsForRun && <Empty>This statement may delete samples. Check it, and its time zone, before you press Run.</Empty>}
+          {statement !== '' && !waitsForRun && <Answer key={statement} statement={statement} tab={tab} runs={runs} onTab={(t) => show(statement, t)} />}
         </section>
         {!restricted && <RunningQueries kind="sql" />}
       </div>
@@ -85,12 +101,13 @@ interface AnswerProps {
 function Answer({ statement, tab, runs, onTab }: AnswerProps) {
   const available = useTabs();
   const explain = tab === 'plan' && !/^\s*explain/i.test(statement);
-  const asked = useAnswer((signal) => ask(explain ? `EXPLAIN ${statement}` : statement, signal), [runs, explain]);
+  const { zone } = useSettings();
+  const asked = useAnswer((signal) => ask(explain ? `EXPLAIN ${statement}` : statement, zone, signal), [runs, explain, zone]);
   return (
     <div className="answer">
       <div className="options">
         <Choice label="Show as" options={available} value={tab} onChange={onTab} />
-        <Downloads key={statement} statement={statement} shownWarnings={asked.data?.warnings ?? []} />
+        <Downloads key={statement} statement={statement} zone={zone} shownWarnings={asked.data?.warnings ?? []} />
       </div>
       <Answered asked={asked}>
         {(answer) => (
@@ -101,6 +118,7 @@ function Answer({ statement, tab, runs, onTab }: AnswerProps) {
           </>
         )}
       </Answered>
+      {asked.error?.message.includes('time_zone') && <p className="note warn">To run this statement, switch from Local time to UTC at the top of the page.</p>}
     </div>
   );
 }

@@ -30,7 +30,7 @@ function Figures({ value }: { value: (name: string) => number }) {
       <dl className="figures">
         <Figure name="Backup lag" value={short(lag, 'seconds', 3)} />
         <Figure name="Last restore point by this node" value={last ? ago(last) : 'None yet'} />
-        <Figure name="Copied since start" value={short(value('copied_bytes_total'), 'bytes', 3)} />
+        <Figure name="Copied by this node since start" value={short(value('copied_bytes_total'), 'bytes', 3)} />
         <Figure name="Failures since start" value={whole(failures)} />
       </dl>
       {lag > behindAfter && <p className="note bad">No complete restore point includes this node's samples of the last {short(lag, 'seconds', 3)}.</p>}

@@ -1,6 +1,7 @@
 import { useState } from 'react';
 import { ApiError, data } from '../api/client';
 import { type Instant, queryRange } from '../api/prometheus';
+import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { whole } from '../format/number';
 import { selector } from '../format/promql';
@@ -11,6 +12,7 @@ import { Graph } from '../plot/graph';
 import { gridOf } from '../plot/lines';
 import { evaluation } from '../timewindow';
 import { metricLink } from './queries';
+import { sumOfShards } from './self';
 import { TeamLimits } from './teams';
 import { UnusedMetrics } from './unused';
 import { type Used, figure, useUsage } from './usage';
@@ -125,12 +127,14 @@ function Counts({ of, all, choose }: { of: Selection; all: Statistics; choose: (
 }
 
 function Growth({ total }: { total: number }) {
+  const { tenant } = useSession();
+  const expr = sumOfShards(`herringbone_shard_tenant_active_series{job="herringbone", tenant=${JSON.stringify(tenant)}}`);
   const asked = useAnswer(async (signal) => {
     const times = evaluation({ range: 86400 });
-    const { data: found } = await queryRange('sum(herringbone_storage_known_series{job="herringbone"})', times, signal);
+    const { data: found } = await queryRange(expr, times, signal);
     const grid = gridOf(found.result, times);
     return { ...grid, lines: grid.lines.map((l) => ({ ...l, name: 'Active series', short: undefined })) };
-  }, []);
+  }, [expr]);
   return (
     <section className="panel">
       <h2>{whole(total)} active series</h2>

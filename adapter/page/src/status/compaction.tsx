@@ -25,6 +25,7 @@ export function Compaction() {
   return (
     <>
       <section className="panel">
+        <h2>Compactor of this node</h2>
         <dl className="figures">
           <Figure name="Pending jobs" value={whole(s.backlog.jobs)} />
           <Figure name="Backlog size" value={short(s.backlog.bytes, 'bytes', 3)} />
@@ -52,7 +53,7 @@ export function Compaction() {
         {s.levels.length === 0 ? <Empty>No files yet. All data is still in memory and in the WAL.</Empty> : <DataGrid label="Files by level" columns={levels} rows={s.levels} />}
       </section>
       <section className="panel">
-        <h2>Jobs</h2>
+        <h2>Jobs of this node</h2>
         {jobs.length === 0 ? <Empty>No compaction jobs have run since the node started.</Empty> : <DataGrid label="Jobs" columns={jobColumns} rows={jobs} />}
       </section>
       <section className="panel">

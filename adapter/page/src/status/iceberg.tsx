@@ -31,7 +31,7 @@ function Figures({ metrics }: { metrics: Metrics }) {
       <dl className="figures">
         <Figure name="Tables" value={whole(tables.length)} />
         <Figure name="Oldest snapshot" value={short(oldest.value, 'seconds', 3)} />
-        <Figure name="Published since start" value={whole(value('iceberg_snapshots_total'))} />
+        <Figure name="Published by this node since start" value={whole(value('iceberg_snapshots_total'))} />
       </dl>
       {tables.filter((t) => t.value > behindAfter).slice(0, mostShown).map(({ labels, value: age }) => {
         const name = `${labels.tenant}.${labels.table}`;

@@ -91,10 +91,10 @@ type Cost = Omit<Sum, 'kind' | 'query'>;
 
 const describeCaller = (q: Cost) => describeSource(q.source) + (q.tenant ? ` (tenant ${q.tenant})` : '');
 
-const sourceColumn = (name: string): Column<Cost> => ({
+const sourceColumn = (name: string, className: string): Column<Cost> => ({
   name,
   key: (q) => describeCaller(q),
-  cell: (q) => <span className="source" title={describeCaller(q)}>{describeCaller(q)}</span>,
+  cell: (q) => <span className={className} title={describeCaller(q)}>{describeCaller(q)}</span>,
 });
 
 const costColumns: Column<Cost>[] = [
@@ -106,12 +106,12 @@ const costColumns: Column<Cost>[] = [
   { name: 'Memory', number: true, key: (q) => q.memory_bytes, cell: (q) => short(q.memory_bytes, 'bytes', 3) },
 ];
 
-const sourceColumns = [sourceColumn('Source'), ...costColumns];
+const sourceColumns = [sourceColumn('Source', 'source'), ...costColumns];
 
 const columns: Column<Sum>[] = [
-  { name: 'Query', cell: (q) => <code title={q.query}>{q.query}</code> },
+  { name: 'Query', cell: (q) => <code className="clamped" title={q.query}>{q.query}</code> },
   ...costColumns.slice(0, 1),
-  sourceColumn('Latest source'),
+  sourceColumn('Latest source', 'clamped'),
   ...costColumns.slice(1),
   { name: 'Type', key: (q) => q.kind, cell: (q) => (q.kind === 'sql' ? 'SQL' : q.range_seconds ? `PromQL (${duration(q.range_seconds)} range)` : 'PromQL') },
 ];

@@ -6,6 +6,9 @@ import type { Session } from '../api/session';
 /** Self-monitoring metrics are stored in the default tenant, whichever tenant an operator has selected. */
 export const inDefaultTenant = (s: Session): Request => (s.multiTenancy ? { as: { ...identity, tenant: 'default' } } : {});
 
+/** sumOfShards adds up a herringbone_shard_* metric, and counts the replicas of a shard once. */
+export const sumOfShards = (selector: string) => `sum(max by (replica_group) (${selector}))`;
+
 /** buildInfo describes this binary. The endpoint requires a tenant, and puts the version of the Prometheus API before ours. */
 export async function buildInfo(s: Session, signal: AbortSignal): Promise<Record<string, string>> {
   const build = await data<Record<string, string>>('api/v1/status/buildinfo', {}, { ...inDefaultTenant(s), signal });

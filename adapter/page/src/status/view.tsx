@@ -2,6 +2,7 @@ import type { ComponentType } from 'react';
 import { type Session, mayAdminister, useSession } from '../api/session';
 import { go } from '../location';
 import { Choice } from '../parts/choice';
+import { RuleFileError } from '../parts/rulefiles';
 import { Senders } from '../parts/senders';
 import { Cardinality } from './cardinality';
 import { Compaction } from './compaction';
@@ -46,6 +47,7 @@ export default function StatusView({ params }: { params: URLSearchParams }) {
         <Choice label="Section" options={allowed.map(([n, title]) => [n, title] as const)} value={name} onChange={(s) => go('status', new URLSearchParams({ show: s }))} />
       </div>
       {denied && <p className="note warn">The {denied[1]} section is not available with your current access.</p>}
+      <RuleFileError />
       <Section />
     </main>
   );
