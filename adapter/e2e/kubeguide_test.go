@@ -70,9 +70,12 @@ HELM=%q POSTGRES_PASSWORD=%s S3_ACCESS_KEY=%s S3_SECRET_KEY=%s
 helm() { "$HELM" "$@"; }
 `, g.dir, g.api.kubeconfig, g.api.bin, helm, storagetest.PostgresPassword, storagetest.AccessKey, storagetest.SecretKey)
 
+	run(t, "mkdir", g.s3.Root+"/backups")
+	endpoint := "http://" + relay(t, strings.TrimPrefix(g.s3.URL, "http://"))
 	local := strings.NewReplacer(
 		"postgres://herringbone@postgres.example.org/herringbone?sslmode=require", g.newDatabase(),
-		"region: eu-central-1", "region: us-east-1\n    path_style: true\n    endpoint: http://"+relay(t, strings.TrimPrefix(g.s3.URL, "http://")),
+		"region: eu-central-1", "region: us-east-1\n    path_style: true\n    endpoint: "+endpoint,
+		"{ region: eu-central-1 }", fmt.Sprintf("{ region: us-east-1, path_style: true, endpoint: %q }", endpoint),
 	)
 	run(t, "mv", releasedChart(t, released), g.dir+"/released")
 	if err := os.CopyFS(g.dir+"/deploy/helm", os.DirFS(deploy+"helm")); err != nil {
@@ -86,6 +89,7 @@ helm() { "$HELM" "$@"; }
 	}
 	g.issueCertificates()
 	g.follow("openssl rand")
+	g.follow("s3-access-key=")
 	g.follow("postgres-password=")
 	return g
 }

@@ -123,6 +123,7 @@ func (s *kubeStack) checkMonitoring() {
 	replaceFile(s.t, g.dir+"/chart.rules", string(rule.Spec))
 	s.reload()
 	g.awaitSeries(s.server, "herringbone_ready[1m]", len(targets))
+	g.awaitSeries(s.server, "(max(herringbone_backup_last_point_timestamp_seconds) > 0)[1s:1s]", 1) // The backup continues after the migration.
 	g.awaitSeries(s.server, "(count(herringbone:wal_sync_seconds:p99_5m > 0) == 3)[1s:1s]", 1)
 }
 
