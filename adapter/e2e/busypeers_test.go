@@ -87,14 +87,14 @@ func (c *shardedCluster) fromClients(clients int, run func(*runningNode)) {
 // starve lets the nodes run in turns, each for 2% of a minute.
 func (c *shardedCluster) starve() {
 	for _, n := range c.nodes() {
-		n.signal(syscall.SIGSTOP)
-		defer n.signal(syscall.SIGCONT)
+		n.process.signal(syscall.SIGSTOP)
+		defer n.process.signal(syscall.SIGCONT)
 	}
 	for range 40 {
 		for _, n := range c.nodes() {
-			n.signal(syscall.SIGCONT)
+			n.process.signal(syscall.SIGCONT)
 			time.Sleep(30 * time.Millisecond)
-			n.signal(syscall.SIGSTOP)
+			n.process.signal(syscall.SIGSTOP)
 			time.Sleep(185 * time.Millisecond)
 		}
 	}
@@ -102,7 +102,7 @@ func (c *shardedCluster) starve() {
 
 func (c *shardedCluster) peersReportedDown() (count int) {
 	for _, n := range c.nodes() {
-		count += strings.Count(n.tail(1_000_000), peerDownMessage)
+		count += strings.Count(n.process.tail(1_000_000), peerDownMessage)
 	}
 	return count
 }
