@@ -94,9 +94,7 @@ func resultBytes(v parser.Value) int64 {
 		n := int64(len(v)) * int64(unsafe.Sizeof(prom.Series{}))
 		for _, s := range v {
 			n += int64(len(s.Floats)) * int64(unsafe.Sizeof(prom.FPoint{}))
-			for _, p := range s.Histograms {
-				n += int64(unsafe.Sizeof(p)) + int64(p.H.Size())
-			}
+			n += histogramBytes(s.Histograms)
 		}
 		return n
 	case prom.Vector:
@@ -109,4 +107,11 @@ func resultBytes(v parser.Value) int64 {
 		return n
 	}
 	return 0
+}
+
+func histogramBytes(points []prom.HPoint) (n int64) {
+	for _, p := range points {
+		n += int64(unsafe.Sizeof(p)) + int64(p.H.Size())
+	}
+	return n
 }

@@ -109,15 +109,17 @@ type Results struct {
 	entries lru.Cache[string, *entry]
 }
 
-// entry is the answer for consecutive steps. It is replaced, not changed.
+// entry is the answer for consecutive steps. Apart from used, it is replaced, not changed.
 type entry struct {
 	key     string
 	steps   stepRange
 	version series.Version // As of which it was true at last.
-	matrix  prom.Matrix
+	matrix  compactMatrix
 
 	infos       columnar.Infos
 	downsampled bool // See cacheResult.
+
+	used time.Time // Guarded by Results.mu.
 }
 
 // entryBytes is what an entry takes beside its matrix and its key.
@@ -150,7 +152,12 @@ func (c *Results) Answer(ctx context.Context, q *cacheQuery, evaluate func(first
 			return cacheResult{}, r, err
 		}
 		if r.Kept > 0 {
-			r.NotStored = c.put(next, a)
+			if r.Evaluated == 0 && known.steps == whole { // Only the version is new.
+				next.matrix, next.infos, next.downsampled = known.matrix, known.infos, known.downsampled
+				c.insert(next)
+			} else {
+				r.NotStored = c.put(next, a, q.Step)
+			}
 			c.metrics.count(r)
 			return a, r, nil
 		}
@@ -161,7 +168,7 @@ func (c *Results) Answer(ctx context.Context, q *cacheQuery, evaluate func(first
 	}
 	r := cacheReport{Evaluated: whole.steps(q.Step), NotStored: a.checkSteady()}
 	if r.NotStored == nil {
-		r.NotStored = c.put(next, cacheResult{Matrix: join([]prom.Matrix{a.Matrix}), Infos: a.Infos, Downsampled: a.Downsampled}) // Of the size that is counted.
+		r.NotStored = c.put(next, a, q.Step)
 	} else {
 		c.drop(next.key)
 	}
@@ -203,13 +210,11 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, spa
 	if r.Kept -= r.Evaluated; r.Kept == 0 {
 		return cacheResult{}, cacheReport{}, nil
 	}
-	if len(spans) == 0 && known.steps == whole {
-		return cacheResult{Matrix: known.matrix, Infos: known.infos, Downsampled: known.downsampled}, r, nil
-	}
+	var reused []stepRange
 	var parts []prom.Matrix
 	var infos columnar.Infos
 	reuse := func(s stepRange) {
-		parts = append(parts, within(known.matrix, s))
+		reused = append(reused, s)
 		infos.Append(known.infos, s.first, s.last+q.Step)
 	}
 	at, downsampled := whole.first, known.downsampled
@@ -231,17 +236,31 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, spa
 	if at <= whole.last {
 		reuse(stepRange{at, whole.last})
 	}
-	samples := 0
-	for _, m := range parts {
-		samples += m.TotalSamples()
-	}
-	if samples > q.MaxSamples {
-		return cacheResult{}, cacheReport{}, nil
-	}
-	if err := queries.Reserve(ctx, sizeOfAll(parts)); err != nil {
+	fresh, err := joinReserved(ctx, parts)
+	if err != nil {
 		return cacheResult{}, cacheReport{}, fmt.Errorf("assemble result: %w", err)
 	}
-	return cacheResult{Matrix: join(parts), Infos: infos, Downsampled: downsampled}, r, nil
+	result := newExpansion(known.matrix, reused, fresh)
+	if result.samples > q.MaxSamples {
+		return cacheResult{}, cacheReport{}, nil
+	}
+	if err := queries.Reserve(ctx, result.bytes); err != nil {
+		return cacheResult{}, cacheReport{}, fmt.Errorf("assemble result: %w", err)
+	}
+	return cacheResult{Matrix: result.matrix(), Infos: infos, Downsampled: downsampled}, r, nil
+}
+
+// joinReserved replaces parts with their union. The query has reserved the parts, and needs as much again only while they are copied.
+func joinReserved(ctx context.Context, parts []prom.Matrix) (prom.Matrix, error) {
+	if len(parts) == 1 {
+		return parts[0], nil
+	}
+	memory, bytes := queries.ReservationOf(ctx), sizeOfAll(parts)
+	if err := memory.Grow(ctx, bytes); err != nil {
+		return nil, err
+	}
+	defer memory.Shrink(bytes)
+	return join(parts), nil
 }
 
 // steady reports whether the steps of an answer are the same with any range.
@@ -273,26 +292,53 @@ func (a *cacheResult) checkSteady() error {
 func (c *Results) get(key string) *entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.entries.Get(key)
+	e := c.entries.Get(key)
+	if e != nil {
+		e.used = time.Now()
+	}
+	return e
 }
 
-// put keeps an answer in the place of the one that was there. What is used least leaves.
-func (c *Results) put(e *entry, a cacheResult) error {
-	e.matrix, e.infos, e.downsampled = a.Matrix, a.Infos, a.Downsampled
-	bytes := sizeOf(a.Matrix) + a.Infos.Bytes() + int64(len(e.key)) + entryBytes
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.fits(bytes) {
-		c.entries.Remove(e.key)
+// put completes e with a result, and caches it unless it is too large. The previous entry is removed in either case.
+func (c *Results) put(e *entry, a cacheResult, step int64) error {
+	e.infos, e.downsampled = a.Infos, a.Downsampled
+	matrix, fits := compact(a.Matrix, step, c.maxEntryBytes()-e.overhead())
+	if !fits {
+		c.drop(e.key)
 		return errTooLarge
 	}
-	c.entries.Put(e.key, e, bytes)
-	c.entries.Evict(c.size)
+	e.matrix = matrix
+	c.insert(e)
 	return nil
 }
 
-// fits reports whether a result is small enough to be cached. One panel is not worth all others.
-func (c *Results) fits(bytes int64) bool { return bytes <= c.size/4 }
+// overhead is the memory of an entry without its matrix.
+func (e *entry) overhead() int64 { return e.infos.Bytes() + int64(len(e.key)) + entryBytes }
+
+// maxEntryBytes keeps one panel from evicting all others.
+func (c *Results) maxEntryBytes() int64 { return c.size / 4 }
+
+func (c *Results) insert(e *entry) {
+	bytes := e.matrix.bytes + e.overhead()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e.used = time.Now()
+	c.entries.Put(e.key, e, bytes)
+	c.entries.Evict(c.size)
+}
+
+// DropIdle removes the results that were last used before cutoff.
+func (c *Results) DropIdle(cutoff time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for e := range c.entries.OldestFirst() {
+		if !e.used.Before(cutoff) {
+			return
+		}
+		c.entries.Remove(e.key)
+	}
+	c.entries = lru.Cache[string, *entry]{} // An emptied map keeps its memory.
+}
 
 // drop forgets an answer that would only be tried in vain.
 func (c *Results) drop(key string) {
@@ -325,19 +371,6 @@ func newMetrics(reg prometheus.Registerer, c *Results) *metrics {
 func (m *metrics) count(r cacheReport) {
 	m.kept.Add(float64(r.Kept))
 	m.evaluated.Add(float64(r.Evaluated))
-}
-
-// within returns what a matrix has in a span. It shares the points.
-func within(m prom.Matrix, s stepRange) prom.Matrix {
-	out := make(prom.Matrix, 0, len(m))
-	for _, one := range m {
-		one.Floats = pointsWithin(one.Floats, s, func(p prom.FPoint) int64 { return p.T })
-		one.Histograms = pointsWithin(one.Histograms, s, func(p prom.HPoint) int64 { return p.T })
-		if len(one.Floats)+len(one.Histograms) > 0 {
-			out = append(out, one)
-		}
-	}
-	return out
 }
 
 func pointsWithin[P any](points []P, s stepRange, timeOf func(P) int64) []P {

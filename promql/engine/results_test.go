@@ -324,7 +324,12 @@ func TestCacheIsBounded(t *testing.T) {
 	ask := func(metric string, end int64) (evaluated bool) {
 		q := &cacheQuery{Tenants: series.TenantSet{"t"}, Expr: parse(t, metric), Start: 100, End: end, Step: 10, Lookback: time.Minute, MaxSamples: 1e6}
 		before := len(spans)
-		if _, _, err := c.Answer(context.Background(), q, s.answers(&spans, nil)); err != nil {
+		changing := func(a *cacheResult) { // A constant series would take almost no memory.
+			for i := range a.Matrix[0].Floats {
+				a.Matrix[0].Floats[i].F = float64(i)
+			}
+		}
+		if _, _, err := c.Answer(context.Background(), q, s.answers(&spans, changing)); err != nil {
 			t.Fatal(err)
 		}
 		return len(spans) > before
