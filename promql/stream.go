@@ -230,6 +230,7 @@ func (s jsonStream) series(one *prom.Series) {
 // floats writes the points of a series. A value that repeats is formatted once.
 func (s jsonStream) floats(points []prom.FPoint) {
 	value := make([]byte, 0, 32)
+	var times timestampWriter
 	b := append(s.Buffer(), '[')
 	for i, p := range points {
 		if i == 0 || math.Float64bits(p.F) != math.Float64bits(points[i-1].F) {
@@ -238,7 +239,7 @@ func (s jsonStream) floats(points []prom.FPoint) {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendTimestamp(append(b, '['), p.T)
+		b = times.append(append(b, '['), p.T)
 		b = append(append(append(b, ',', '"'), value...), '"', ']')
 		if len(b) < pieceBytes {
 			continue
@@ -253,13 +254,35 @@ func (s jsonStream) floats(points []prom.FPoint) {
 	s.SetBuffer(append(b, ']'))
 }
 
+// timestampWriter is appendTimestamp for the steps of a series, whose seconds mostly differ only in the last four digits.
+type timestampWriter struct {
+	leading int64   // The other digits of the previous timestamp.
+	digits  [6]byte // Their text.
+}
+
+func (w *timestampWriter) append(b []byte, t int64) []byte {
+	if hasTenDigits := t >= 1e12 && t < 1e13; !hasTenDigits {
+		return appendTimestamp(b, t)
+	}
+	if leading := t / 1e7; leading != w.leading {
+		w.leading = leading
+		w.digits = [6]byte(strconv.AppendInt(w.digits[:0], leading, 10))
+	}
+	s, d := uint32(t%1e7)/1000, &w.digits
+	b = append(b, d[0], d[1], d[2], d[3], d[4], d[5], byte('0'+s/1000), byte('0'+s/100%10), byte('0'+s/10%10), byte('0'+s%10))
+	return appendMillis(b, t%1000)
+}
+
 // appendTimestamp appends the text of jsonutil.MarshalTimestamp: seconds, with three decimals unless they are all zero.
 func appendTimestamp(b []byte, t int64) []byte {
 	if t < 0 {
 		b, t = append(b, '-'), -t
 	}
-	b = strconv.AppendInt(b, t/1000, 10)
-	if ms := t % 1000; ms != 0 {
+	return appendMillis(strconv.AppendInt(b, t/1000, 10), t%1000)
+}
+
+func appendMillis(b []byte, ms int64) []byte {
+	if ms != 0 {
 		b = append(b, '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10))
 	}
 	return b

@@ -62,7 +62,7 @@ func TestStreamedSeries(t *testing.T) {
 			case 4:
 				v = -v
 			} // Otherwise the value repeats.
-			times := []int64{rng.Int64N(4e9) * 1000, rng.Int64() >> rng.IntN(64), -rng.Int64N(5000)}
+			times := []int64{rng.Int64N(4e9) * 1000, rng.Int64() >> rng.IntN(64), -rng.Int64N(5000), 1.8e12 + rng.Int64N(2e7), 1e12 - rng.Int64N(2), 1e13 - rng.Int64N(2)}
 			one.Floats = append(one.Floats, prom.FPoint{T: times[rng.IntN(len(times))], F: v})
 		}
 		if got, want := written(func(s jsonStream) { s.series(&one) }), written(func(s jsonStream) { s.WriteVal(one) }); got != want {
