@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
 	"herringbone/storage/block/encoding"
 	"herringbone/storage/bucket"
@@ -54,8 +55,8 @@ const (
 	// initialCacheBytes is the size of Cache.whole until it misses an evicted page.
 	initialCacheBytes = 16 << 20
 	// partialCacheBytes is the size of Cache.partial, unless that is more than a quarter of the limit. It holds the pages of
-	// one host dashboard over several hours.
-	partialCacheBytes = 64 << 20
+	// one host dashboard over several hours, or those that the namespace dashboards of a thousand pods share.
+	partialCacheBytes = 32 << 20
 )
 
 // evictions remembers the sizes of recently evicted pages, in two generations.
@@ -104,6 +105,7 @@ type cacheEntry struct {
 
 	// Guarded by Cache.mu.
 	users int
+	used  time.Time
 	bytes int64
 	place *list.Element // nil when it was dropped from the cache.
 }
@@ -175,12 +177,13 @@ func (c *Cache) find(key cacheKey) (e *cacheEntry, mine bool) {
 	if e != nil {
 		c.hits++
 		e.users++
+		e.used = time.Now()
 		c.partOf(e.key).recent.MoveToFront(e.place)
 		return e, false
 	}
 	c.misses++
 	c.earned = max(c.earned, min(c.earned+c.evicted.size(key), c.limit))
-	e = &cacheEntry{key: key, ready: make(chan struct{}), users: 1}
+	e = &cacheEntry{key: key, ready: make(chan struct{}), users: 1, used: time.Now()}
 	e.place = c.partOf(key).recent.PushFront(e)
 	c.entries[key] = e
 	return e, true
@@ -208,6 +211,25 @@ func (c *Cache) Resize(limit int64) {
 	defer c.mu.Unlock()
 	c.limit = limit
 	c.shrink()
+}
+
+// DropIdle removes the pages that were last requested before cutoff. A scan that still holds one can go on using it.
+func (c *Cache) DropIdle(cutoff time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.whole.bytes
+	for _, part := range []*cachePart{&c.whole, &c.partial} {
+		for part.recent.Len() > 0 && part.oldest().used.Before(cutoff) {
+			c.drop(part.oldest())
+		}
+		part.spare = nil
+	}
+	if c.whole.bytes < before { // Otherwise, pages that are read once would fill the space again.
+		c.earned = max(c.whole.bytes, initialCacheBytes)
+	}
+	if len(c.entries) == 0 { // An emptied map keeps its memory.
+		c.entries, c.evicted = map[cacheKey]*cacheEntry{}, evictions{}
+	}
 }
 
 // shrink drops the pages that were not used for longest until the rest fits.
@@ -288,6 +310,8 @@ type decoded struct {
 	raw    []byte
 	split  bool // raw is in BYTE_STREAM_SPLIT. Only if the group is still encoded.
 	values []float64
+	// valueRuns replaces raw in a cached page whose values rarely change.
+	valueRuns valueRuns
 	// Empty if no row has one.
 	starts     []int64
 	histograms histogramPage
@@ -298,7 +322,7 @@ type decoded struct {
 // sizeBytes is the memory that d holds.
 func (d *decoded) sizeBytes() int64 {
 	n := int64(8*cap(d.times) + sequenceBytes*cap(d.packed) + cap(d.deltas) + cap(d.body) + 8*cap(d.values) + 8*cap(d.starts))
-	return n + d.histograms.bytes()
+	return n + int64(valueRunBytes*cap(d.valueRuns)) + d.histograms.bytes()
 }
 
 // between returns which of the rows from … to of one series are within minT … maxT.
@@ -318,19 +342,30 @@ func (d *decoded) appendTimes(dst []int64, from, to int) []int64 {
 	return append(dst, d.times[from:to]...)
 }
 
+// appendValues appends the values of rows [from, to) of a group that has only floats.
+func (d *decoded) appendValues(dst []float64, from, to int) []float64 {
+	switch {
+	case d.valueRuns != nil:
+		return d.valueRuns.appendTo(dst, from, to)
+	case d.split:
+		return encoding.AppendFromPlanes(dst, d.raw, from, to)
+	}
+	return encoding.AppendFromBytes(dst, d.raw[8*from:8*to])
+}
+
 // appendRows appends those of rows [from, to) that are in minT … maxT. They are of one
 // series.
 func (d *decoded) appendRows(dst *series.Samples, from, to int, minT, maxT int64) (err error) {
 	from, to = d.between(from, to, minT, maxT)
-	plain := d.raw != nil && d.starts == nil && d.histograms.isEmpty()
+	plain := d.values == nil && d.starts == nil && d.histograms.isEmpty()
 	if plain && dst.Starts == nil && dst.Histograms == nil {
 		dst.Times = d.appendTimes(dst.Times, from, to)
-		dst.Values = encoding.AppendFromBytes(dst.Values, d.raw[8*from:8*to])
+		dst.Values = d.appendValues(dst.Values, from, to)
 		return nil
 	}
 	part := series.Samples{Times: d.appendTimes(nil, from, to)}
-	if d.raw != nil {
-		part.Values = encoding.AppendFromBytes(nil, d.raw[8*from:8*to])
+	if d.values == nil {
+		part.Values = d.appendValues(nil, from, to)
 	} else {
 		part.Values = d.values[from:to]
 	}
@@ -368,11 +403,7 @@ func (d *decoded) appendEncoded(dst *series.Samples, rows, from, to int, first, 
 	}
 	i, j := series.Between(times, minT, maxT)
 	out.Times = append(out.Times, times[i:j]...)
-	if d.split {
-		out.Values = encoding.AppendFromPlanes(out.Values, d.raw, from+i, from+j)
-	} else {
-		out.Values = encoding.AppendFromBytes(out.Values, d.raw[8*(from+i):8*(from+j)])
-	}
+	out.Values = d.appendValues(out.Values, from+i, from+j)
 	if out != dst {
 		dst.AppendRange(out, 0, out.Len())
 	}
@@ -499,6 +530,7 @@ type pageScratch struct {
 	ints                 []int64
 	floats               []float64
 	packed               pageTimes
+	valueRuns            valueRuns
 }
 
 var scratchPool = sync.Pool{New: func() any { return new(pageScratch) }}
@@ -518,7 +550,7 @@ func (p *pageReader) close() {
 }
 
 // load reads, checks and decompresses the body of a page into the memory of
-// into, which it may replace by a larger one.
+// into, which it may release and replace.
 func (p *pageReader) load(at *encoding.Page, kind int, into *[]byte) ([]byte, error) {
 	p.stored = resize(p.stored, int(at.Size))
 	crc, err := encoding.Read(p.file.File, p.file.Name, p.stored, at.Offset, at.Crc, p.reads)
@@ -528,7 +560,7 @@ func (p *pageReader) load(at *encoding.Page, kind int, into *[]byte) ([]byte, er
 	if crc != at.Crc {
 		return nil, p.corrupt(at, kind, fmt.Errorf("checksum is %08x, expected %08x", crc, at.Crc))
 	}
-	*into = resize(*into, int(at.Raw)+encoding.Slack)
+	*into = fitBuffer(*into, int(at.Raw)+encoding.Slack)
 	body, err := p.inflater.Inflate(*into, p.stored[at.Header:], int(at.Raw))
 	if err != nil {
 		return nil, p.corrupt(at, kind, err)

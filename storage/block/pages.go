@@ -267,6 +267,7 @@ func (p *samplePages) decompress(group *Group, d *decoded) error {
 		return p.corrupt(at, pageValue, errPage)
 	}
 	d.raw, d.split, d.micros = rest, at.Split, group.micros
+	p.packValues(group, d)
 	return nil
 }
 
@@ -281,7 +282,7 @@ func (p *samplePages) decode(group *Group, d *decoded) error {
 	return nil
 }
 
-// decodePacked is decode for the cache: it packs the times if they are regular.
+// decodePacked is decode for the cache: it packs the times and values if they are regular.
 func (p *samplePages) decodePacked(group *Group, d *decoded) error {
 	if d.times == nil {
 		d.times, p.ints = p.ints, nil
@@ -289,6 +290,7 @@ func (p *samplePages) decodePacked(group *Group, d *decoded) error {
 	if err := p.decode(group, d); err != nil {
 		return err
 	}
+	p.packValues(group, d)
 	var regular bool
 	if p.packed, regular = packTimes(d.times, p.packed); regular {
 		d.packed, d.times, p.ints = append(d.packed, p.packed...), nil, d.times
@@ -338,7 +340,7 @@ func (p *samplePages) decodeValues(d *decoded, body []byte, split bool) error {
 		return errPage
 	}
 	if split {
-		p.joined = resize(p.joined, len(rest))
+		p.joined = fitBuffer(p.joined, len(rest))
 		encoding.JoinBytes(p.joined, rest)
 		rest, d.body, p.joined = p.joined, p.joined, d.body
 	}
