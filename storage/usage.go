@@ -348,25 +348,15 @@ func (u *Usage) CountSeries(ctx context.Context) error {
 	return nil
 }
 
-// maxCountedSeries is how many series are looked at together: it bounds the memory of that, but for metrics with more.
-const maxCountedSeries = 100_000
-
 // seriesOf counts the active and created series of a day.
 func (u *Usage) seriesOf(ctx context.Context, of *usage.Day) (usage.Day, error) {
 	d := usage.Day{Tenant: of.Tenant, Day: of.Day, Counted: of.All[usage.Samples]}
 	if d.Counted == 0 {
 		return d, nil
 	}
-	matchers := []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchNotEqual, promlabels.MetricName, "")}
-	if max(int64(u.store.KnownSeriesIn(d.Tenant)), of.All[usage.ActiveSeries]) > maxCountedSeries {
-		tables, err := u.store.Tables(ctx, d.Tenant)
-		if err != nil {
-			return d, err
-		}
-		matchers = matchers[:0]
-		for _, t := range tables {
-			matchers = append(matchers, promlabels.MustNewMatcher(promlabels.MatchEqual, promlabels.MetricName, t.Metric))
-		}
+	matchers, err := u.store.usageBatches(ctx, d.Tenant, max(int64(u.store.KnownSeriesIn(d.Tenant)), of.All[usage.ActiveSeries]))
+	if err != nil {
+		return d, err
 	}
 	for _, m := range matchers {
 		if err := u.countMatching(ctx, &d, m); err != nil {

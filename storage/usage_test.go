@@ -125,3 +125,29 @@ func TestUsageInBytes(t *testing.T) {
 		}
 	}
 }
+
+func TestUsageBatchesCountEachSeriesOnce(t *testing.T) {
+	r := newRig(t, nil)
+	metrics := []string{"a", "a.b", "a_b", "a|b", "b", "(", "ü"}
+	for i, metric := range metrics {
+		r.append(floats(metric, 1000))
+		if i == len(metrics)/2 {
+			r.flush()
+		}
+	}
+	for estimate, want := range map[int64]int{0: 1, 10_001: 2, 30_000: 3, 100_000: len(metrics), 1e6: len(metrics)} {
+		batches, err := r.store.usageBatches(t.Context(), tenant, estimate)
+		if err != nil || len(batches) != want {
+			t.Fatalf("%d series: %d batches, want %d: %v", estimate, len(batches), want, err)
+		}
+		day := usage.Day{Tenant: tenant}
+		for _, m := range batches {
+			if err := r.store.Usage(nil, nil).countMatching(t.Context(), &day, m); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := day.All[usage.ActiveSeries]; got != int64(len(metrics)) || len(day.Metric) != len(metrics) {
+			t.Errorf("%v selected %d series of %d metrics", batches, got, len(day.Metric))
+		}
+	}
+}
