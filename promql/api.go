@@ -96,6 +96,13 @@ func New(opts Options) (*API, error) {
 // query too and is served here.
 func (a *API) Handler() http.Handler { return a.handler }
 
+// DropIdleResults removes the cached results that were last used before cutoff.
+func (a *API) DropIdleResults(cutoff time.Time) {
+	if a.engine.Results != nil {
+		a.engine.Results.DropIdle(cutoff)
+	}
+}
+
 type metrics struct {
 	federation prometheus.Counter
 	refused    *prometheus.CounterVec

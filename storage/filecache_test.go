@@ -2,8 +2,10 @@ package storage
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"testing"
+	"time"
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
@@ -118,4 +120,28 @@ func readAll(t *testing.T, set series.Set) map[string][]int64 {
 		found[name] = append(found[name], samples.Times...)
 	}
 	return found
+}
+
+func TestDropIdlePagesKeepsIndexes(t *testing.T) {
+	r := newRig(t, nil)
+	r.append(floats("m", 1000, 2000))
+	r.flush()
+	for range 2 {
+		set, err := r.store.Select(t.Context(), tenant, all())
+		if err != nil || !set.Next() {
+			t.Fatalf("found no series: %v", err)
+		}
+		var samples series.Samples
+		if err := errors.Join(set.At().Read(&samples), set.Close()); err != nil || samples.Len() != 2 {
+			t.Fatalf("read %d samples: %v", samples.Len(), err)
+		}
+		if r.store.files.PageBytes() == 0 {
+			t.Fatal("no page was cached")
+		}
+		_, before := r.store.files.Stats()
+		r.store.DropIdlePages(time.Now().Add(time.Second))
+		if _, after := r.store.files.Stats(); after != before || r.store.files.PageBytes() != 0 {
+			t.Errorf("%d of %d bytes of indexes are left, and %d bytes of pages", after, before, r.store.files.PageBytes())
+		}
+	}
 }

@@ -86,6 +86,8 @@ func (s *Store) measure(reg prometheus.Registerer) {
 	f.GaugeFunc("log_bytes", "Size of the WAL.", func() float64 { return float64(s.logBytes()) })
 	f.GaugeFunc("log_limit_bytes", "Maximum WAL size (storage.max_log). Writes are rejected if the WAL reaches this size while flushes are failing.", func() float64 { return float64(s.tuned().MaxLogBytes) })
 	f.GaugeFunc("file_bytes", "Total size of the live files of the whole store. Every node reports the same files.", func() float64 { return float64(s.tenants.totalBytes()) })
+	f.GaugeFunc("page_cache_bytes", "Memory used by the cache of decoded pages (storage.page_cache).", func() float64 { return float64(s.files.PageBytes()) })
+	f.GaugeFunc("index_cache_bytes", "Estimated memory used by the cache of series indexes (storage.index_cache).", func() float64 { _, n := s.files.Stats(); return float64(n) })
 	f.GaugeFunc("level0_files", "Highest number of uncompacted level 0 files in any partition.", func() float64 { return float64(s.catalog.Snapshot().MostFlushed()) })
 }
 

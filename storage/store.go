@@ -155,6 +155,9 @@ func (s *Store) Tune(o Options) error {
 	return nil
 }
 
+// DropIdlePages removes the decoded pages that were last used before cutoff from memory.
+func (s *Store) DropIdlePages(cutoff time.Time) { s.files.DropIdlePages(cutoff) }
+
 // tuned are the options that Tune can change.
 func (s *Store) tuned() *Options { return s.latest.Load() }
 

@@ -175,7 +175,7 @@ type StorageConfig struct {
 	// the Go memory limit (8% without the ingest role), but at least 64MiB.
 	IndexCache Size `yaml:"index_cache" rare:"yes"`
 	// Maximum memory for caching decoded Parquet pages. The cache grows only if evicted pages are needed again. Pages of which
-	// a query reads only a few series use at most 25% of it, up to 64MiB. 0B means
+	// a query reads only a few series use at most 25% of it, up to 32MiB. Pages expire after 20 minutes without use. 0B means
 	// 3% of the Go memory limit (8% without the ingest role), but at least 64MiB. Use 1B to disable the cache.
 	PageCache Size `yaml:"page_cache" rare:"yes"`
 	// Maximum number of data files open for queries, compaction and checks combined, at least 16. The
@@ -723,7 +723,7 @@ type QueryConfig struct {
 	// Enable the results cache for range queries. When a dashboard repeats a query, only the steps that
 	// may have changed are evaluated. Values differ only by rounding.
 	KeepResults bool `yaml:"keep_results" rare:"yes"`
-	// Size of the results cache. 0B means 2% of the Go memory limit.
+	// Maximum size of the results cache. Results expire after 20 minutes without use. 0B means 2% of the Go memory limit.
 	ResultsMemory Size `yaml:"results_memory" rare:"yes"`
 	// Maximum number of samples in a remote-read response of type SAMPLES. Streamed chunk responses are
 	// not limited.

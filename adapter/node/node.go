@@ -330,6 +330,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.loop(loops, g, n.ownBucket)
 		n.loop(loops, g, n.prefetch())
 		n.loop(loops, g, n.sweepCache)
+		n.loop(loops, g, n.dropIdleCaches)
 		n.loop(loops, g, n.ring.Run)
 		n.loop(loops, g, func(ctx context.Context) error { return n.ring.ShareRateLimits(ctx, n.log, n.limits) })
 		g.Go(func() error { return r.forward(lasting) })

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"time"
 
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
@@ -145,6 +146,27 @@ func (f *FileCache) Stats() (open int, bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.open), f.bytes + f.indexes.Bytes()
+}
+
+// PageBytes returns the size of the cached pages.
+func (f *FileCache) PageBytes() int64 {
+	if pages := f.pageCache(); pages != nil {
+		return pages.Stats().Bytes
+	}
+	return 0
+}
+
+// DropIdlePages removes the cached pages that were last used before cutoff.
+func (f *FileCache) DropIdlePages(cutoff time.Time) {
+	if pages := f.pageCache(); pages != nil {
+		pages.DropIdle(cutoff)
+	}
+}
+
+func (f *FileCache) pageCache() *block.Cache {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.pages
 }
 
 // Samples returns the reader of a file with samples. The caller calls release
