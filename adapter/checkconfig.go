@@ -39,7 +39,7 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 	if err := checkDataDir(cli.DataDir, cfg); err != nil {
 		return err
 	}
-	ruleSet, err := cfg.LoadRuleFiles()
+	ruleSet, err := cfg.LoadRuleFiles(nil)
 	if err != nil {
 		return err
 	}

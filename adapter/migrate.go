@@ -206,7 +206,10 @@ func migrateCatalog(ctx context.Context, f flags, from, to config.Config, stdout
 
 // resumable adds advice to run the command again, unless that cannot help.
 func resumable(step string, err error) error {
-	if errors.Is(err, series.ErrInvalid) || errors.Is(err, series.ErrCorrupt) || errors.Is(err, catalog.ErrRunning) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+	if errors.Is(err, catalog.ErrRunning) {
+		return fmt.Errorf("%s: %w: stop it, or wait 30 seconds if it has just crashed", step, err)
+	}
+	if errors.Is(err, series.ErrInvalid) || errors.Is(err, series.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%s: %w", step, err)
 	}
 	return fmt.Errorf("%s: %w (run the command again to resume)", step, err)
@@ -251,7 +254,7 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 				return err
 			}
 			if len(nodes) > 0 {
-				return fmt.Errorf("%s: %w", nodes[0].Name, catalog.ErrRunning)
+				return resumable(nodes[0].Name, catalog.ErrRunning)
 			}
 			if err := d.Catalog.Refresh(ctx); err != nil {
 				return err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"herringbone/adapter/datadir"
 	"herringbone/adapter/offline"
 	"herringbone/ring/member"
+	"herringbone/storage"
 	"herringbone/storage/catalog"
 )
 
@@ -17,15 +19,21 @@ import (
 // PostgreSQL database does not, because they can follow.
 
 // checkNodesLeftBehind returns the other nodes whose WALs the migration leaves behind. It fails if one of them is known not to have
-// stopped cleanly, unless the flags accept that.
+// stopped cleanly, unless the flags accept that. It always fails if this node's own WAL would keep it from starting afterwards.
 func checkNodesLeftBehind(ctx context.Context, f flags, from, to config.Config) (others []member.WALHolder, err error) {
 	if from.Catalog.Embedded() || !to.Catalog.Embedded() {
 		return nil, nil
 	}
 	err = offline.Run(ctx, from, f.DataDir, datadir.Inspect, func(d *datadir.Dir) (err error) {
-		others, err = member.OtherWALHolders(ctx, d.Catalog, d.Node)
-		return err
+		if others, err = member.OtherWALHolders(ctx, d.Catalog, d.Node); err != nil {
+			return err
+		}
+		return storage.CheckReplicaWALs(d.FS, f.DataDir, d.Catalog.Snapshot())
 	})
+	if errors.Is(err, storage.ErrReplicaWAL) {
+		return nil, fmt.Errorf("the store was not moved: %w, which only a cluster can flush. Start the nodes with the old configuration, "+
+			"and replace each lost one with a node that has its name and an empty data directory. When they are ready, stop this node first, and then the others", err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +46,7 @@ func checkNodesLeftBehind(ctx context.Context, f flags, from, to config.Config) 
 	}
 	if unclean && !f.allowUnflushedLoss {
 		return nil, fmt.Errorf("the store was not moved, because other nodes may have acknowledged samples that are only in their WALs:\n%s"+
-			"Start the nodes with the old configuration, wait until they are ready, stop them gracefully, and run this command again. "+
+			"Start the nodes with the old configuration, wait until they are ready, stop them gracefully (this one first), and run this command again. "+
 			"To migrate without those samples, pass --allow-unflushed-loss", listStops(others))
 	}
 	return others, nil
@@ -48,7 +56,8 @@ func checkNodesLeftBehind(ctx context.Context, f flags, from, to config.Config) 
 func reportNodesLeftBehind(stdout io.Writer, others []member.WALHolder) {
 	if len(others) > 0 {
 		fmt.Fprintf(stdout, "The WALs of these nodes were not copied, so any samples that they had not flushed may be missing:\n%s"+
-			"Keep their data directories, the old database and the bucket, and check that the migrated node has the most recent samples.\n", listStops(others))
+			"Keep their data directories, the old database and the bucket, and check that the migrated node has the most recent samples. "+
+			"If it does not, migrate it back to that bucket and an empty PostgreSQL database, and start all nodes there.\n", listStops(others))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/internal/fsys"
 	"herringbone/internal/human"
 	"herringbone/internal/work"
 	"herringbone/storage/catalog"
@@ -150,9 +151,21 @@ func (s *Store) settleOtherLogs(ctx context.Context) error {
 	if !s.ownLog() {
 		return s.flushOwnLog(ctx)
 	}
+	err := CheckReplicaWALs(s.fs, s.opts.Dir, s.catalog.Snapshot())
+	if errors.Is(err, ErrReplicaWAL) {
+		return fmt.Errorf("%w: start the node with its previous cluster.replicas setting", err)
+	}
+	return err
+}
+
+// ErrReplicaWAL means that a data directory has samples which only a replica can flush.
+var ErrReplicaWAL = series.Errorf(series.ErrInvalid, "contains unflushed samples from cluster mode")
+
+// CheckReplicaWALs returns an error that wraps ErrReplicaWAL if the data directory cannot be used outside a cluster yet.
+func CheckReplicaWALs(files fsys.FS, dir string, snapshot *manifest.Snapshot) error {
 	for shard := range manifest.MostShards {
-		log := filepath.Join(s.opts.Dir, manifest.ShardDir(shard))
-		left, err := wal.List(s.fs, log)
+		log := filepath.Join(dir, manifest.ShardDir(shard))
+		left, err := wal.List(files, log)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -160,11 +173,11 @@ func (s *Store) settleOtherLogs(ctx context.Context) error {
 			return fmt.Errorf("check for a cluster WAL: %w", err)
 		}
 		for _, segment := range left {
-			if segment <= s.catalog.Snapshot().ShardFlushed(shard) {
+			if segment <= snapshot.ShardFlushed(shard) {
 				continue
 			}
-			_, err := wal.Verify(s.fs, log, segment, true, func([]byte) error {
-				return series.Errorf(series.ErrInvalid, "%s contains unflushed samples from cluster mode: start the node with its previous cluster.replicas setting", log)
+			_, err := wal.Verify(files, log, segment, true, func([]byte) error {
+				return fmt.Errorf("%s %w", log, ErrReplicaWAL)
 			})
 			if err != nil {
 				return err

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -89,9 +91,40 @@ type RuleSet struct {
 	Groups []*rules.Group
 }
 
-// LoadRuleFiles reads and validates rule_files.
-func (c Config) LoadRuleFiles() (RuleSet, error) {
+// ReadRuleFiles reads rule_files. previous is the last valid set, if there is one.
+//
+// Wildcards skip unreadable directories, such as lost+found. With rules.watch_files, that is an error for a directory
+// of the previous set, because its rules would otherwise count as removed.
+func (c Config) ReadRuleFiles(previous []rules.File) ([]rules.File, error) {
 	files, err := rules.ReadFiles(c.RuleFiles)
+	if err != nil || !c.Rules.WatchFiles {
+		return files, err
+	}
+	found := map[string]bool{}
+	for _, f := range files {
+		found[f.Path] = true
+	}
+	for _, f := range previous {
+		if found[f.Path] || !c.matchesRuleFiles(f.Path) {
+			continue
+		}
+		if _, err := os.ReadDir(filepath.Dir(f.Path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, series.Errorf(series.ErrInvalid, "look for rule file %s: %w", f.Path, err)
+		}
+	}
+	return files, nil
+}
+
+func (c Config) matchesRuleFiles(path string) bool {
+	return slices.ContainsFunc(c.RuleFiles, func(pattern string) bool {
+		matches, err := filepath.Match(filepath.Clean(pattern), path)
+		return err == nil && matches
+	})
+}
+
+// LoadRuleFiles is ReadRuleFiles followed by ParseRuleFiles.
+func (c Config) LoadRuleFiles(previous []rules.File) (RuleSet, error) {
+	files, err := c.ReadRuleFiles(previous)
 	if err != nil {
 		return RuleSet{}, err
 	}

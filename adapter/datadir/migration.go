@@ -112,7 +112,8 @@ func RejectUnmigrated(ctx context.Context, cfg config.Config, dir string) error 
 		return nil
 	}
 	return fmt.Errorf("%s holds a store that has not been migrated to the catalog in catalog.url. %s: "+
-		"run \"herringbone migrate-storage --if-needed\" with this node's flags (with Helm, upgrade with replicas: 1 and migration.enabled: true)", Absolute(dir), JoinAdvice)
+		"run \"herringbone migrate-storage --if-needed\" with this node's flags (with Helm, upgrade with replicas: 1 and migration.enabled: true). "+
+		"If this disk was reverted to before a finished migration, move the directory aside instead", Absolute(dir), JoinAdvice)
 }
 
 // localStoreIsEmpty reports whether the store has no contents, not even the node's own metrics. An error counts as data.

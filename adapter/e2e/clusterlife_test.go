@@ -107,6 +107,10 @@ func TestMigrateClusterToSQLite(t *testing.T) {
 	const expireLeases = `UPDATE leases SET expires_at = 1 WHERE name NOT LIKE 'replica/%'`
 	execute(expireLeases)
 	migrate(false, "did not stop cleanly")
+	out := runCommand(t, false, "migrate-storage", "--allow-unflushed-loss", "--from="+others[0].config, "--config.file="+single.config, "--data.dir="+others[0].dir)
+	if !strings.Contains(out, "only a cluster can flush") {
+		t.Errorf("migrating a replica with unflushed samples:\n%s", out)
+	}
 	if _, err := os.Stat(filepath.Join(first.dir, "objects")); err == nil {
 		t.Error("the refused migration has started to copy files")
 	}

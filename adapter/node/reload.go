@@ -261,7 +261,7 @@ func (n *node) applyProcess(c config.Config) error {
 // apply applies c, which differs from the node's configuration only in keys that can
 // change. If a part of it cannot be applied, the others are taken back.
 func (n *node) apply(c config.Config) error {
-	ruleSet, err := c.LoadRuleFiles() // Rule files are read again even if the configuration is the same.
+	ruleSet, err := c.LoadRuleFiles(n.ruleFiles.current.Files) // Rule files are read again even if the configuration is the same.
 	if err != nil {
 		return err
 	}

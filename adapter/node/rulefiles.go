@@ -61,7 +61,8 @@ func newRuleFiles(dir string, evaluates bool, reg prometheus.Registerer, log *sl
 
 // loadAtStart returns the groups to start with. It fails only without rules.watch_files.
 func (f *ruleFiles) loadAtStart(c config.Config) ([]*rules.Group, error) {
-	set, invalid := c.LoadRuleFiles()
+	saved, err := datadir.SavedRuleFiles(f.dir, c.Rules.Tenant)
+	set, invalid := c.LoadRuleFiles(saved)
 	if invalid == nil {
 		f.accept(c, set)
 		return set.Groups, nil
@@ -69,7 +70,6 @@ func (f *ruleFiles) loadAtStart(c config.Config) ([]*rules.Group, error) {
 	if !c.Rules.WatchFiles {
 		return nil, invalid
 	}
-	saved, err := datadir.SavedRuleFiles(f.dir, c.Rules.Tenant)
 	if err == nil {
 		f.current, err = c.ParseRuleFiles(saved) // This fails if they use a feature that has been disabled since.
 	}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -133,4 +134,26 @@ func TestWhoSeesTheRuleFileError(t *testing.T) {
 			t.Errorf("%s: %s", name, got)
 		}
 	}
+}
+
+func TestUnreadableRuleDirectory(t *testing.T) {
+	t.Parallel()
+	data, dir, cfg := t.TempDir(), t.TempDir(), config.Default()
+	cfg.RuleFiles, cfg.Rules.WatchFiles = []string{filepath.Join(dir, "*.yml")}, true
+	start := func(what string, wantGroups int, wantProblem bool) {
+		t.Helper()
+		f := newRuleFiles(data, true, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+		groups, err := f.loadAtStart(cfg)
+		if p := f.problem.Load(); err != nil || len(groups) != wantGroups || (p != nil) != wantProblem {
+			t.Errorf("%s: %d groups, problem %+v, error %v", what, len(groups), p, err)
+		}
+	}
+	writeRuleFile(t, filepath.Join(dir, "1.yml"), "a")
+	start("readable", 1, false)
+	if err := errors.Join(os.RemoveAll(dir), os.Symlink(dir, dir)); err != nil { // Unlike permissions, a loop also stops root.
+		t.Fatal(err)
+	}
+	start("unreadable", 1, true)
+	cfg.RuleFiles = nil
+	start("no longer configured", 0, false)
 }

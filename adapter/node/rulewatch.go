@@ -43,7 +43,7 @@ func (r *reloader) checkRuleFiles() {
 	if !n.cfg.Rules.WatchFiles {
 		return
 	}
-	files, err := rules.ReadFiles(n.cfg.RuleFiles)
+	files, err := n.cfg.ReadRuleFiles(n.ruleFiles.current.Files)
 	previous := w.seen
 	w.seen = digestRuleFiles(files, err)
 	if w.seen != previous || w.seen == w.handled {
@@ -66,7 +66,7 @@ func (r *reloader) checkRuleFiles() {
 	}
 }
 
-// digestRuleFiles identifies a result of rules.ReadFiles.
+// digestRuleFiles identifies a result of ReadRuleFiles.
 func digestRuleFiles(files []rules.File, err error) string {
 	if err != nil {
 		return err.Error()
