@@ -19,13 +19,13 @@ const podsMissingTest = `
 rule_files: [rules.yml]
 tests:
   - input_series:
-      - { series: 'up{job="hb",namespace="ns",pod="hb-0"}', values: 1x40 stale }
-      - { series: 'up{job="hb",namespace="ns",pod="hb-1"}', values: 1x20 stale }
-      - { series: 'up{job="hb",namespace="ns",pod="hb-2"}', values: 1x40 stale }
-      - { series: 'up{job="hb",namespace="ns",pod="hb-readers-5d8f-a"}', values: 1x40 stale }
-      - { series: 'up{job="hb",namespace="ns",pod="hb-readers-5d8f-b"}', values: 1x40 stale }
-      - { series: 'up{job="hb",namespace="ns",pod="hb-readers-team-7c9b-a"}', values: 1x40 stale }
-      - { series: 'up{job="hb",namespace="other",pod="hb-1"}', values: 1x60 }
+      - { series: 'up{job="hb",namespace="ns",service="hb",pod="hb-0"}', values: 1x40 stale }
+      - { series: 'up{job="hb",namespace="ns",service="hb",pod="hb-1"}', values: 1x20 stale }
+      - { series: 'up{job="hb",namespace="ns",service="hb",pod="hb-2"}', values: 1x40 stale }
+      - { series: 'up{job="hb",namespace="ns",service="hb-queries",pod="hb-readers-5d8f-a"}', values: 1x40 stale }
+      - { series: 'up{job="hb",namespace="ns",service="hb-queries",pod="hb-readers-5d8f-b"}', values: 1x40 stale }
+      - { series: 'up{job="hb",namespace="ns",service="hb-queries-team",pod="hb-readers-team-7c9b-a"}', values: 1x40 stale }
+      - { series: 'up{job="hb",namespace="other",service="hb",pod="hb-1"}', values: 1x60 }
     alert_rule_test:
       - { alertname: HerringbonePodsMissing, eval_time: 29m }
       - alertname: HerringbonePodsMissing
@@ -33,13 +33,16 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, namespace: ns, job: hb, component: node }
             exp_annotations:
-              summary: Prometheus finds only 2 of 3 nodes of hb.
+              summary: Prometheus finds only 2 of 3 pods of hb.
               runbook: docs/runbook.md#herringbonepodsmissing
               runbook_url: https://git.example.org/main/docs/runbook.md#herringbonepodsmissing
     promql_expr_test:
       - expr: count by (component) (ALERTS{alertstate="firing"})
         eval_time: 52m
-        exp_samples: [{ labels: '{component="node"}', value: 1 }, { labels: '{component="reader"}', value: 1 }]
+        exp_samples:
+          - { labels: '{component="node"}', value: 1 }
+          - { labels: '{component="reader"}', value: 1 }
+          - { labels: '{component="reader-team"}', value: 1 }
 `
 
 func TestHelmAlertsNoticeMissingPods(t *testing.T) {

@@ -7,20 +7,24 @@ These alerts compare the targets with the values instead. Takes a list of the ro
 {{- $job := index . 1 }}
 {{- $name := include "herringbone.name" $root }}
 {{- $namespace := $root.Release.Namespace }}
-{{- $nodes := int $root.Values.replicas }}
-{{- $readers := int $root.Values.readers }}
-{{- range $root.Values.readerPools }}{{ $readers = add $readers . }}{{ end }}
-{{- /* Only the ServiceMonitor is known to add the labels namespace and pod. With them, autoscaled readers cannot hide a missing node. */}}
-{{- $sets := list (dict "component" "all" "noun" "pods" "want" (add $nodes $readers) "matchers" $job) }}
-{{- if ($root.Values.serviceMonitor).enabled }}
-{{- $sets = list
-  (dict "component" "node" "noun" "nodes" "want" $nodes "matchers" (printf `%s,namespace=%q,pod=~"%s-[0-9]+"` $job $namespace $name))
-  (dict "component" "reader" "noun" "readers" "want" $readers "matchers" (printf `%s,namespace=%q,pod!~"%s-[0-9]+"` $job $namespace $name)) }}
+{{- $sets := list
+  (dict "component" "node" "service" $name "want" (int $root.Values.replicas))
+  (dict "component" "reader" "service" (print $name "-queries") "want" (int $root.Values.readers)) }}
+{{- range $pool, $count := $root.Values.readerPools }}
+{{- $sets = append $sets (dict "component" (print "reader-" $pool) "service" (print $name "-queries-" $pool) "want" (int $count)) }}
+{{- end }}
+{{- /* Each Service is counted separately, so that autoscaled readers hide nothing. Only the ServiceMonitor is known to add the labels for that. */}}
+{{- if not ($root.Values.serviceMonitor).enabled }}
+{{- $total := 0 }}
+{{- range $sets }}{{ $total = add $total .want }}{{ end }}
+{{- $sets = list (dict "component" "all" "want" $total) }}
 {{- end }}
 {{- range $sets }}
 {{- if .want }}
+{{- $matchers := $job }}
+{{- with .service }}{{ $matchers = printf "%s,namespace=%q,service=%q" $job $namespace . }}{{ end }}
 - alert: HerringbonePodsMissing
-  expr: {{ printf "(count(up{%s}) or vector(0)) < %d" .matchers .want | quote }}
+  expr: {{ printf "(count(up{%s}) or vector(0)) < %d" $matchers .want | quote }}
   for: 10m
   labels:
     severity: page
@@ -28,7 +32,7 @@ These alerts compare the targets with the values instead. Takes a list of the ro
     job: {{ $root.Values.prometheusRule.job | default $name | quote }}
     component: {{ .component }}
   annotations:
-    summary: {{ printf "Prometheus finds only {{ $value }} of %d %s of %s." .want .noun $name | quote }}
+    summary: {{ printf "Prometheus finds only {{ $value }} of %d pods of %s." .want (.service | default $name) | quote }}
     runbook: docs/runbook.md#herringbonepodsmissing
 {{- end }}
 {{- end }}
