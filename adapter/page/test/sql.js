@@ -71,9 +71,21 @@ visit('statements, downloads and graphs use the zone that the page names', `sql?
   await page.reload();
   await page.getByText('may delete samples').waitFor();
   assert.equal(deletes, 0);
-  await write(page, "EXPLAIN DELETE FROM memory_used_bytes WHERE time < '2001-01-01'");
-  await page.getByRole('group', { name: 'Show as' }).waitFor();
-}, { timezoneId: 'America/New_York', allowed: ['400 (Bad Request)'] });
+
+  // Run sends it once. Neither the history nor a reconnect repeats it.
+  await page.getByRole('button', { name: 'Run', exact: true }).click();
+  const receipt = page.getByRole('region', { name: 'Result' });
+  await receipt.waitFor();
+  assert.equal(await page.getByRole('button', { name: /^(↓ CSV|Plan)$/ }).count(), 0);
+  await page.goBack();
+  await page.getByText(/^3 rows/).waitFor();
+  await page.goForward();
+  await receipt.waitFor();
+  await page.route(/active_queries/, (route) => route.abort(), { times: 1 });
+  await page.waitForResponse(/api\/v1\/labels/); // The page reloads its data when the connection is back.
+  await receipt.waitFor();
+  assert.equal(deletes, 1);
+}, { timezoneId: 'America/New_York', allowed: ['400 (Bad Request)', 'ERR_FAILED'] });
 
 visit('tables are found and shown with their columns', 'sql', async (page) => {
   await page.getByLabel('Search tables').fill('http_requests');

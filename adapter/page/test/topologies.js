@@ -24,6 +24,14 @@ for (const store of JSON.parse(process.env.PAGE_TOPOLOGIES)) {
     assert.equal(await figure('Active series'), '600');
     assert.equal(await figure('Samples ingested'), '10/s');
     assert.equal(await figure(/^Storage size .* in Parquet/), `${Number((store.FileBytes / 1024).toPrecision(3))} KiB`);
-    if (store.Nodes > 1) await page.getByText(`Total of ${store.Nodes} monitored nodes`).waitFor();
+    if (store.Nodes > 1) {
+      await page.getByText(`Total of ${store.Nodes} monitored nodes`).waitFor();
+      await page.getByText('Whole store').waitFor();
+    } else {
+      const body = `herringbone_ready{job="herringbone",instance="another-store"} 1 ${Date.parse(store.Latest)}\n`;
+      assert.equal((await fetch(`${store.URL}api/v1/import/prometheus`, { method: 'POST', body })).status, 204);
+      await page.reload();
+      await page.getByText('has 2 targets, but this store has 1 node').waitFor();
+    }
   }, { node: store.URL });
 }

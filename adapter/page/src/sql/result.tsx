@@ -27,3 +27,7 @@ export function RowCount({ answer }: { answer: SQLAnswer }) {
   const rows = answer.more ? `First ${whole(mostRows)} rows (download for the full result)` : count(answer.rows.length, 'row');
   return <p className="statistics">{rows} · {count(answer.columns.length, 'column')} · {Math.round(answer.milliseconds)} ms</p>;
 }
+
+/** ZoneAdvice explains an error about the parameter time_zone, which the page sets for the user. */
+export const ZoneAdvice = ({ error }: { error?: Error }) =>
+  error?.message.includes('time_zone') && <p className="note warn">To run this statement, switch from Local time to UTC at the top of the page.</p>;

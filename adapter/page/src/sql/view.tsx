@@ -4,18 +4,19 @@ import { labelValues } from '../api/prometheus';
 import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { useDraft } from '../editor/draft';
-import { type Zone, zoneName } from '../format/time';
+import { zoneName } from '../format/time';
 import { go } from '../location';
 import { Choice } from '../parts/choice';
 import { RunningQueries } from '../parts/running';
-import { Answered, Empty, Notes } from '../parts/state';
+import { Answered, Notes } from '../parts/state';
 import { useSettings } from '../settings';
 import { type SQLAnswer, ask } from './answer';
+import { type Deletion, DeletionResult, mayDelete, sendDeletion } from './deletion';
 import { Downloads } from './download';
 import { filterableTables, ownTables } from './names';
 import { SQLPlan, isPlan } from './plan';
 import { SQLPlot, gridOf } from './plot';
-import { ResultTable, RowCount } from './result';
+import { ResultTable, RowCount, ZoneAdvice } from './result';
 import { TableList } from './tables';
 
 const SQLEditor = lazy(() => import('../editor/sql'));
@@ -32,9 +33,6 @@ type Tab = (typeof tabs)[number][0];
 /** EXPLAIN is not available when access is restricted by label. */
 const useTabs = () => (useSession().selectors ? tabs.filter(([name]) => name !== 'plan') : tabs);
 
-/** mayDelete is true for every DELETE, and for a few other statements. A value such as 'DELETE' does not count. */
-const mayDelete = (statement: string) => /\bdelete\b(?!['"])/i.test(statement);
-
 /** The SQL view. The address has the statement that was run, and how its answer is shown. */
 export default function SQLView({ params }: { params: URLSearchParams }) {
   const statement = params.get('q') ?? '';
@@ -42,10 +40,8 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
   const tab = useTabs().find(([name]) => name === params.get('tab'))?.[0] ?? 'table';
   const { zone } = useSettings();
   const [runs, setRuns] = useState(0);
-  // A link, a reload or another zone runs the statement, unless it may delete: its times could mean other samples by then.
-  const [submitted, setSubmitted] = useState<{ statement: string; zone: Zone }>();
-  if (submitted && submitted.zone !== zone) setSubmitted(undefined);
-  const waitsForRun = mayDelete(statement) && submitted?.statement !== statement;
+  const [lastDeletion, setLastDeletion] = useState<Deletion>();
+  const deletion = lastDeletion?.statement === statement && lastDeletion.zone === zone ? lastDeletion : undefined;
   const draft = useDraft(statement);
   const names = useAnswer((signal) => Promise.all([labelValues('__name__', [], { signal }), data<string[]>('api/v1/labels', {}, { signal })]), []);
   const tables = useMemo(() => [...(restricted ? filterableTables : ownTables), ...(names.data?.[0] ?? [])], [names.data, restricted]);
@@ -53,7 +49,7 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
   const show = (q: string, as: Tab) => go('sql', new URLSearchParams({ q, tab: as }));
   const run = (text?: string) => {
     const next = draft.take(text);
-    setSubmitted({ statement: next, zone });
+    if (mayDelete(next)) setLastDeletion(sendDeletion(next, zone));
     if (next === statement) setRuns(runs + 1);
     else show(next, tab === 'plan' ? 'table' : tab);
   };
@@ -73,8 +69,8 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
             <button type="button" className="main" title="Run query (Ctrl+Enter)" onClick={() => run()}>Run</button>
           </div>
           {statement === '' && <Examples onPick={run} />}
-          {waitsForRun && <Empty>This statement may delete samples. Check it, and its time zone, before you press Run.</Empty>}
-          {statement !== '' && !waitsForRun && <Answer key={statement} statement={statement} tab={tab} runs={runs} onTab={(t) => show(statement, t)} />}
+          {mayDelete(statement) && <DeletionResult deletion={deletion} />}
+          {statement !== '' && !mayDelete(statement) && <Answer key={statement} statement={statement} tab={tab} runs={runs} onTab={(t) => show(statement, t)} />}
         </section>
         {!restricted && <RunningQueries kind="sql" />}
       </div>
@@ -118,7 +114,7 @@ function Answer({ statement, tab, runs, onTab }: AnswerProps) {
           </>
         )}
       </Answered>
-      {asked.error?.message.includes('time_zone') && <p className="note warn">To run this statement, switch from Local time to UTC at the top of the page.</p>}
+      <ZoneAdvice error={asked.error} />
     </div>
   );
 }

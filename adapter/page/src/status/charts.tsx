@@ -26,21 +26,29 @@ const nodeCharts = [
   ['Queries', `sum(rate(herringbone_http_requests_total{job="herringbone", handler=~"query|query_range|sql"}[2m])) or ${zero}`, '/s'],
   ['Write latency (p99)', `histogram_quantile(0.99, sum by (le) (rate(herringbone_remote_write_request_duration_seconds_bucket${own}[5m])))`, 'seconds'],
   ['4xx errors', `sum(rate(herringbone_http_requests_total{job="herringbone", code=~"4.."}[2m])) or ${zero}`, '/s'],
-  ['5xx errors', `sum(rate(herringbone_http_requests_total{job="herringbone", code=~"5.."}[2m])) or ${zero}`, '/s'],
+  ['5xx errors', `sum(rate(herringbone_http_requests_total{job="herringbone", code=~"5..", handler!="ready"}[2m])) or ${zero}`, '/s'],
   ['CPU (% of one core)', `sum(rate(process_cpu_seconds_total${own}[2m]))`, 'ratio'],
   ['Memory', `sum(process_resident_memory_bytes${own})`, 'bytes'],
 ] as const;
 
-/** Charts shows the last hour of the metrics that all nodes have stored about themselves. */
-export function Charts({ severalNodes }: { severalNodes: boolean }) {
+/** Charts shows the last hour of the metrics that all nodes have stored about themselves. nodes is how many the store has, if that is known. */
+export function Charts({ nodes }: { nodes?: number }) {
+  const monitored = useHistory(`count(herringbone_ready${own})`).last ?? 0;
+  const severalNodes = Math.max(nodes ?? 0, monitored) > 1;
+  const includesOthers = nodes !== undefined && monitored > nodes;
   return (
     <>
-      {severalNodes && <p className="scope"><b>Whole store.</b> Replicated data counts once.</p>}
+      {includesOthers && (
+        <p className="note warn">
+          The job "herringbone" has {monitored} targets, but this store has {count(nodes, 'node')}. These figures include them all. Scrape each node once, and other stores as another job.
+        </p>
+      )}
+      {severalNodes && !includesOthers && <p className="scope"><b>Whole store.</b> Replicated data counts once.</p>}
       <div className="cards">
         {dataCharts.map(([title, expr, unit]) => <Chart key={title} title={title} expr={expr} unit={unit} />)}
         <StorageSize />
       </div>
-      {severalNodes && <MonitoredNodes />}
+      {severalNodes && <MonitoredNodes monitored={monitored} />}
       <div className="cards">
         {nodeCharts.map(([title, expr, unit]) => <Chart key={title} title={title} expr={expr} unit={unit} />)}
       </div>
@@ -66,11 +74,10 @@ function useHistory(expr: string): History {
   return { expr, values, last: values.findLast((v) => v !== null) ?? undefined, error };
 }
 
-function MonitoredNodes() {
-  const { last } = useHistory(`count(herringbone_ready${own})`);
+function MonitoredNodes({ monitored }: { monitored: number }) {
   return (
     <p className="scope">
-      <b>Total of {last ? count(last, 'monitored node') : 'the monitored nodes'}.</b> A node without the ingest role counts only if Prometheus scrapes it as the
+      <b>Total of {monitored ? count(monitored, 'monitored node') : 'the monitored nodes'}.</b> A node without the ingest role counts only if Prometheus scrapes it as the
       job <code>herringbone</code> and writes to this store.
     </p>
   );

@@ -19,12 +19,12 @@ import { buildInfo, selfMetrics } from './self';
 const refresh = 15_000;
 
 export function Overview() {
-  const { data: members = [], error } = useAnswer((signal) => data<Member[]>('api/v1/status/nodes', {}, { signal }), [], refresh);
+  const { data: members, error } = useAnswer((signal) => data<Member[]>('api/v1/status/nodes', {}, { signal }), [], refresh);
   return (
     <>
       <Node />
-      {error ? <Failure error={error} /> : <Nodes members={members} />}
-      <Charts severalNodes={members.length > 1} />
+      {error ? <Failure error={error} /> : <Nodes members={members ?? []} />}
+      <Charts nodes={members && Math.max(members.length, 1)} />
       <div className="columns-wide">
         <Rejected />
         <Backup />
