@@ -57,7 +57,7 @@ func (r *Ring) catchUp() error {
 	if err != nil {
 		return err
 	}
-	answers, err := r.ask(ctx, r.pollPositions)
+	answers, err := r.pollQuorum(ctx)
 	if err != nil {
 		return fmt.Errorf("read the WAL positions of other replicas: %w", err)
 	}
@@ -68,7 +68,8 @@ func (r *Ring) catchUp() error {
 		}
 		r.metrics.repairs.Inc()
 		// The replica that reported the frames may be lost by now. What the others have now is as good.
-		if again, err := r.ask(ctx, r.pollPositions); err == nil {
+		r.polls.responded = nil // Gives no replica a head start.
+		if again, err := r.pollQuorum(ctx); err == nil {
 			answers = again
 		}
 		before := missing(own, answers)

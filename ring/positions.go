@@ -2,15 +2,16 @@ package ring
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"herringbone/storage/series"
 )
 
-// Every read asks all other replicas for their WAL positions, and needs only the first responses. Cancelling the remaining
-// requests would close their connections, so they are left to finish. To keep them from piling up at a slow replica, each
-// replica has at most one in flight.
+// A read needs the WAL positions of a quorum. It first asks the replicas that responded to the previous read, and the others
+// after a failure or pollHedge. Cancelling the remaining requests would close their connections, so they are left to finish.
+// To keep them from piling up at a slow replica, each replica has at most one in flight.
 //
 // A read that finds a replica busy sends its own request when the earlier one has ended. It cannot use the earlier response,
 // which may predate a write that it must see. Nor can it skip the replica, because the others may be down.
@@ -18,10 +19,36 @@ import (
 // abandonedPollTimeout is how long a request may continue after its read has stopped waiting for it.
 const abandonedPollTimeout = time.Second
 
+// pollHedge is the most that a slow replica delays a read.
+const pollHedge = 5 * time.Millisecond
+
 // positionPolls tracks the requests in flight. The zero value is ready for use.
 type positionPolls struct {
 	mu       sync.Mutex
 	inFlight map[string]chan struct{} // By node ID. A channel is closed when its request ends.
+
+	responded []report // To the last poll. Only catchUp uses it, which runs once at a time.
+}
+
+// pollQuorum returns the positions of enough other replicas for a read.
+func (r *Ring) pollQuorum(ctx context.Context) (reports []report, err error) {
+	first := r.polls.responded
+	headStart, askAll := context.WithTimeout(ctx, pollHedge)
+	defer askAll()
+	if len(first) == 0 {
+		askAll()
+	}
+	r.polls.responded, err = r.ask(ctx, func(ctx context.Context, to Node) ([]series.Position, error) {
+		if !slices.ContainsFunc(first, func(last report) bool { return last.from.ID == to.ID }) {
+			<-headStart.Done()
+		}
+		positions, err := r.pollPositions(ctx, to) // It sends nothing once the quorum is complete.
+		if err != nil {
+			askAll()
+		}
+		return positions, err
+	})
+	return r.polls.responded, err
 }
 
 // acquire waits until a replica has no request in flight. The caller releases it when its own has ended.

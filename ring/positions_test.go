@@ -21,7 +21,7 @@ func delayPositions(c *cluster, delay time.Duration) *atomic.Int64 {
 			return 0
 		}
 		if to != 2 {
-			return time.Millisecond
+			return pollHedge + time.Millisecond // So every read asks both replicas.
 		}
 		requests.Add(1)
 		return delay
@@ -36,11 +36,33 @@ func (n *node) mustBeCurrent() {
 	}
 }
 
+func TestReadsAskOnlyAQuorum(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.connected()
+		var requests atomic.Int64
+		c.network.delay(func(from, _ int, call string) time.Duration {
+			if from != 0 || call != "positions" {
+				return 0
+			}
+			requests.Add(1)
+			return time.Millisecond
+		})
+		const reads = 100
+		for range reads {
+			c.nodes[0].mustBeCurrent()
+		}
+		if n := requests.Load(); n < reads || n > reads+1 { // The first read asks both replicas.
+			t.Errorf("%d reads sent %d requests", reads, n)
+		}
+	})
+}
+
 func TestSlowReplicaKeepsItsConnection(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.connected()
-		requests := delayPositions(c, 5*time.Millisecond)
+		requests := delayPositions(c, 5*pollHedge)
 		c.nodes[0].mustBeCurrent()
 		before := c.network.dials.Load()
 		for range 100 {
