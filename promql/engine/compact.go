@@ -37,8 +37,7 @@ type compactSeries struct {
 	dropName   bool
 }
 
-// compact encodes m. It gives up and returns false as soon as that needs more than limit bytes.
-func compact(m prom.Matrix, step, limit int64) (compactMatrix, bool) {
+func compact(m prom.Matrix, step int64) compactMatrix {
 	c := compactMatrix{step: step, series: make([]compactSeries, len(m))}
 	scratch := make([]byte, 0, 4<<10)
 	for i, s := range m {
@@ -46,14 +45,8 @@ func compact(m prom.Matrix, step, limit int64) (compactMatrix, bool) {
 		one := compactSeries{metric: s.Metric, floats: bytes.Clone(scratch), histograms: slices.Concat(s.Histograms), dropName: s.DropName}
 		c.series[i] = one
 		c.bytes += int64(unsafe.Sizeof(one)) + int64(s.Metric.ByteSize()) + int64(cap(one.floats)) + histogramBytes(one.histograms)
-		if c.bytes > limit {
-			break
-		}
 	}
-	if c.bytes > limit {
-		return compactMatrix{}, false
-	}
-	return c, true
+	return c
 }
 
 func appendRuns(b []byte, points []prom.FPoint, step int64) []byte {

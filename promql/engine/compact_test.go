@@ -86,7 +86,7 @@ func TestCompactResultsKeepEveryBit(t *testing.T) {
 			}
 			at = steps.last + step
 		}
-		cached, _ := compact(old, step, math.MaxInt64)
+		cached := compact(old, step)
 		e, want := newExpansion(cached, reused, join(fresh)), join(all)
 		if got := exactText(e.matrix()); !slices.Equal(got, exactText(want)) {
 			t.Fatal(cmp.Diff(exactText(want), got))
@@ -112,7 +112,7 @@ func TestCompactResultSize(t *testing.T) {
 		for i := range int64(1000) {
 			s.Floats = append(s.Floats, prom.FPoint{T: i * c.distance * step, F: float64(i / c.changeEvery)})
 		}
-		if _, fits := compact(prom.Matrix{s}, step, c.maxBytes); !fits {
+		if compact(prom.Matrix{s}, step).bytes > c.maxBytes {
 			t.Errorf("%s: 1000 points need more than %d bytes", name, c.maxBytes)
 		}
 	}
@@ -125,7 +125,7 @@ func longCacheQuery(t *testing.T, expr string) *cacheQuery {
 func TestCachedResultReservesItsExpandedSize(t *testing.T) {
 	t.Parallel()
 	s, q := &script{}, longCacheQuery(t, "up")
-	c := NewResults(s, 4000, nil)
+	c := NewResults(s, 1<<20, nil)
 	evaluate := s.answers(new([]string), nil)
 	first, _, err := c.Answer(t.Context(), q, evaluate)
 	if err != nil {
@@ -143,6 +143,15 @@ func TestCachedResultReservesItsExpandedSize(t *testing.T) {
 			t.Errorf("%d bytes with a limit of %d: got %v, want %v", size, limit, err, want)
 		}
 		memory.Close()
+	}
+}
+
+func TestLargeConstantResultIsNotCached(t *testing.T) {
+	t.Parallel()
+	s := &script{}
+	_, report, err := NewResults(s, 4000, nil).Answer(t.Context(), longCacheQuery(t, "up"), s.answers(new([]string), nil))
+	if err != nil || !errors.Is(report.NotStored, errTooLarge) {
+		t.Errorf("got %+v and %v, want a result that is too large for the cache", report, err)
 	}
 }
 

@@ -390,7 +390,7 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 		return &prom.Result{Err: engineError(err)}, nil
 	}
 	q.explain.held(answer.Peak)
-	q.explainRefresh(answer, stmt.Interval.Milliseconds(), p)
+	q.explainRefresh(answer, p)
 	return &prom.Result{Value: answer.Value, Warnings: answer.Annotations(&c)}, nil
 }
 

@@ -13,7 +13,7 @@ type Refresh struct {
 }
 
 // explainRefresh applies the cache's conditions to a result of the columnar engine.
-func (q *query) explainRefresh(answer columnar.Answer, step int64, p *plan) {
+func (q *query) explainRefresh(answer columnar.Answer, p *plan) {
 	if q.explain == nil || q.parsed == nil {
 		return
 	}
@@ -22,10 +22,8 @@ func (q *query) explainRefresh(answer columnar.Answer, step int64, p *plan) {
 	if p.needsDropped() {
 		reasons = append(reasons, errSamplesDropped)
 	}
-	if cache := q.engine.Results; cache != nil {
-		if _, fits := compact(result.Matrix, step, cache.maxEntryBytes()); !fits {
-			reasons = append(reasons, errTooLarge)
-		}
+	if cache := q.engine.Results; cache != nil && !cache.fits(sizeOf(result.Matrix)) {
+		reasons = append(reasons, errTooLarge)
 	}
 	q.explain.mu.Lock()
 	defer q.explain.mu.Unlock()

@@ -302,12 +302,11 @@ func (c *Results) get(key string) *entry {
 // put completes e with a result, and caches it unless it is too large. The previous entry is removed in either case.
 func (c *Results) put(e *entry, a cacheResult, step int64) error {
 	e.infos, e.downsampled = a.Infos, a.Downsampled
-	matrix, fits := compact(a.Matrix, step, c.maxEntryBytes()-e.overhead())
-	if !fits {
+	if !c.fits(sizeOf(a.Matrix) + e.overhead()) {
 		c.drop(e.key)
 		return errTooLarge
 	}
-	e.matrix = matrix
+	e.matrix = compact(a.Matrix, step)
 	c.insert(e)
 	return nil
 }
@@ -315,8 +314,9 @@ func (c *Results) put(e *entry, a cacheResult, step int64) error {
 // overhead is the memory of an entry without its matrix.
 func (e *entry) overhead() int64 { return e.infos.Bytes() + int64(len(e.key)) + entryBytes }
 
-// maxEntryBytes keeps one panel from evicting all others.
-func (c *Results) maxEntryBytes() int64 { return c.size / 4 }
+// fits reports whether a result of some expanded size may be cached. One panel must not evict all others. The compact size
+// would not do: a partial hit needs up to twice the expanded size, which could exceed the memory of a query that works without it.
+func (c *Results) fits(bytes int64) bool { return bytes <= c.size/4 }
 
 func (c *Results) insert(e *entry) {
 	bytes := e.matrix.bytes + e.overhead()
