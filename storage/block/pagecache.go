@@ -57,6 +57,8 @@ const (
 	// partialCacheBytes is the size of Cache.partial, unless that is more than a quarter of the limit. It holds the pages of
 	// one host dashboard over several hours, or those that the namespace dashboards of a thousand pods share.
 	partialCacheBytes = 32 << 20
+	// cacheEntryBytes approximates the structures of a cached page, which are far larger than the contents of a constant one.
+	cacheEntryBytes = 640
 )
 
 // evictions remembers the sizes of recently evicted pages, in two generations.
@@ -199,7 +201,7 @@ func (c *Cache) settle(e *cacheEntry) {
 	case e.err != nil:
 		c.drop(e)
 	default:
-		e.bytes = e.page.sizeBytes()
+		e.bytes = e.page.sizeBytes() + cacheEntryBytes
 		c.partOf(e.key).bytes += e.bytes
 	}
 	c.shrink()
@@ -289,7 +291,7 @@ type held struct {
 // bytes is the memory of the page group.
 func (h held) bytes() int64 {
 	if h.entry != nil && h.entry.bytes > 0 { // It does not change once the entry is ready.
-		return h.entry.bytes
+		return h.entry.bytes - cacheEntryBytes
 	}
 	return h.page.sizeBytes()
 }

@@ -32,7 +32,7 @@ func TestIdlePagesAreDropped(t *testing.T) {
 		c.give(take("used again", false))
 
 		c.DropIdle(time.Now())
-		if !c.has("used again", 0, 0) || c.Stats().Bytes != pageBytes {
+		if !c.has("used again", 0, 0) || c.Stats().Bytes != pageBytes+cacheEntryBytes {
 			t.Errorf("%d bytes are cached, want only the page that was used again", c.Stats().Bytes)
 		}
 		if c.earned != initialCacheBytes {
