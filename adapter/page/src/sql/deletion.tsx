@@ -1,7 +1,9 @@
+import { ApiError } from '../api/client';
 import { useAnswer } from '../api/use';
+import { whole } from '../format/number';
 import type { Zone } from '../format/time';
 import { Empty, Failure, Loading, Notes } from '../parts/state';
-import { type SQLAnswer, ask } from './answer';
+import { type SQLAnswer, ask, mostRows } from './answer';
 import { SQLPlan, isPlan } from './plan';
 import { ResultTable, ZoneAdvice } from './result';
 
@@ -24,10 +26,13 @@ export function DeletionResult({ deletion }: { deletion?: Deletion }) {
   const { data: answer, loading } = useAnswer(async () => deletion?.result, [deletion]);
   if (!deletion) return <Empty>This statement may delete samples. Check it, and its time zone, before you press Run.</Empty>;
   if (loading || !answer) return <Loading what="Running" />;
+  const lostResponse = answer instanceof ApiError && answer.status === 0;
+  if (lostResponse) return <><Failure error={answer} /><p className="note warn">The delete may have been applied. Check Status &gt; Deletes before you run it again.</p></>;
   if (answer instanceof Error) return <><Failure error={answer} /><ZoneAdvice error={answer} /></>;
   return (
     <div className="answer">
       <Notes texts={answer.warnings} />
+      {answer.more && <p className="note warn">Only the first {whole(mostRows)} rows are shown.</p>}
       {isPlan(answer) ? <SQLPlan answer={answer} /> : <ResultTable answer={answer} />}
     </div>
   );
