@@ -108,19 +108,20 @@ func TestTimeoutNamesThePeers(t *testing.T) {
 		c.connected()
 		c.network.silence(0, true)
 		r := c.nodes[0].ring
-		for name, c := range map[string]struct {
+		for _, c := range []struct { // In this order, because reads fail at once after the replicas have timed out.
+			name    string
 			wait    func(context.Context) error
 			timeout time.Duration
 			want    string
 			outage  bool
 		}{
-			"the caller gives up first": {r.Current, time.Millisecond, "the other replicas (1, 2)", false},
-			"the replicas time out":     {r.Current, time.Minute, "0 of 2 other replicas responded", true},
-			"a shard fails a probe":     {r.shard(1).flush, time.Second, "0 replicas responded, 2 required", true},
+			{"the caller gives up first", r.Current, time.Millisecond, "the other replicas (1, 2)", false},
+			{"the replicas time out", r.Current, time.Minute, "0 of 2 other replicas responded", true},
+			{"a shard fails a probe", r.shard(1).flush, time.Second, "0 replicas responded, 2 required", true},
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 			if err := c.wait(ctx); err == nil || status.Outage(err) != c.outage || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%s: got %v, want %q and outage=%v", name, err, c.want, c.outage)
+				t.Errorf("%s: got %v, want %q and outage=%v", c.name, err, c.want, c.outage)
 			}
 			cancel()
 		}
