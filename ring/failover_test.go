@@ -159,6 +159,7 @@ func TestCallersOpenNoConnectionsToAPausedShard(t *testing.T) {
 			}
 		}
 		read()
+		time.Sleep(time.Millisecond) // A probe begins as that read fails. Without this, one would fall on the edge of each count.
 		connections := func(callers int) int {
 			before := reader.network.connections(reader, shard[0])
 			for range 30 {
