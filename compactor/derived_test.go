@@ -95,37 +95,55 @@ func TestLateHistogramDoesNotCostFinerAggregates(t *testing.T) {
 	m.wantHours("m", 5*time.Minute, 2)
 }
 
-func TestMissingAggregatesExpireNothingInAStoreThatFits(t *testing.T) {
-	for name, c := range map[string]struct {
-		dropped  string
-		finalRaw int64
-		percent  int64 // Of the limit.
-	}{
-		"the series stays raw":  {"dev", 2000, 74},
-		"the store needs space": {"dev", 2000, 83},
-		"its drop is urgent":    {"dev|prod", 0, 83},
-		"its drop has to wait":  {"dev|prod", 0, 74},
+// importBesideDropped imports the series prod into a month whose samples of dev were dropped. It then restarts with a size limit of
+// which the files use some percentage, and returns the server log.
+func (m *oldMonth) importBesideDropped(interval time.Duration, samples, percent int64) *strings.Builder {
+	m.writeHour("dev", series.UnitMonth, 0)
+	m.writeHour("dev", series.UnitMonth, 1)
+	m.compact(0)
+	day, rules := series.Day(m.first), m.opts.Rules
+	m.importAs(series.UnitMonth, 1, scrape(m.r, []string{"prod"}, m.first+60_000, interval.Milliseconds(), samples), day, day+31)
+	var log strings.Builder
+	m.restartWithRealJobs(func(o *Options) {
+		o.Rules, o.Levels.LateAge, o.Log = rules, 0, slog.New(slog.NewTextHandler(&log, nil))
+		o.SizeLimits = map[series.Tenant]int64{"default": totalSize(plan.FilesOf(m.catalog.Snapshot(), "default")) * 100 / percent}
+	})
+	return &log
+}
+
+// Raw samples that waited for room would make the size limit expire older ones.
+func TestRefusedAggregatesDoNotDelayADrop(t *testing.T) {
+	for name, c := range map[string]struct{ percent, finerRows int64 }{
+		"the aggregates fit":        {percent: 30, finerRows: 2000},
+		"the aggregates do not fit": {percent: 74},
+		"the store needs space":     {percent: 83},
 	} {
 		t.Run(name, func(t *testing.T) {
-			rules := []plan.Rule{keepRule(5*time.Minute, nil), dropRule(time.Hour, named(t, c.dropped))}
-			m := newOldMonth(t, rules...)
-			m.writeHour("dev", series.UnitMonth, 0)
-			m.writeHour("dev", series.UnitMonth, 1)
-			m.compact(0)
-			day, before := series.Day(m.first), m.rows(5*time.Minute)
-			m.importAs(series.UnitMonth, 1, scrape(m.r, []string{"prod"}, m.first+60_000, 600_000, 2000), day, day+31)
-			var log strings.Builder
-			m.restartWithRealJobs(func(o *Options) {
-				o.Rules, o.Levels.LateAge, o.Log = rules, 0, slog.New(slog.NewTextHandler(&log, nil))
-				o.SizeLimits = map[series.Tenant]int64{"default": totalSize(plan.FilesOf(m.catalog.Snapshot(), "default")) * 100 / c.percent}
-			})
+			m := newOldMonth(t, keepRule(5*time.Minute, nil), dropRule(time.Hour, named(t, "dev|prod")))
+			m.importBesideDropped(15*time.Second, 39_997, c.percent)
+			before := m.rows(5 * time.Minute)
+			m.maintain(5) // It fails if samples expire by size.
+			if raw, added := totalRows(m.rig.Live(manifest.Samples)), m.rows(5*time.Minute)-before; raw != 0 || added != c.finerRows {
+				t.Errorf("%d samples are raw and %d aggregates were added, want 0 and %d", raw, added, c.finerRows)
+			}
+			m.wantOverdue(plan.RawSizeLimit, false)
+		})
+	}
+}
+
+func TestMissingAggregatesExpireNothingInAStoreThatFits(t *testing.T) {
+	for name, percent := range map[string]int64{"the store has room": 74, "the store needs space": 83} {
+		t.Run(name, func(t *testing.T) {
+			m := newOldMonth(t, keepRule(5*time.Minute, nil), dropRule(time.Hour, named(t, "dev")))
+			log := m.importBesideDropped(10*time.Minute, 2000, percent)
+			before := m.rows(5 * time.Minute)
 			m.maintain(5) // It fails if samples expire by size.
 			raw, refusals := totalRows(m.rig.Live(manifest.Samples)), strings.Count(log.String(), "aggregates were not written")
 			if raw != 2000 || refusals != 1 || m.rows(5*time.Minute) != before {
 				t.Fatalf("%d raw samples and %d aggregates after %d refusals", raw, m.rows(5*time.Minute), refusals)
 			}
-			m.wantOverdue(plan.RawSizeLimit, c.finalRaw == 0)
-			if c.percent > 80 { // The files that the delete replaces would alone exceed so small a limit.
+			m.wantOverdue(plan.RawSizeLimit, false)
+			if percent > 80 { // The files that the delete replaces would alone exceed so small a limit.
 				return
 			}
 			m.rig.AddTombstone(m.first, m.first+hourMillis, named(t, "dev")...)
@@ -136,7 +154,7 @@ func TestMissingAggregatesExpireNothingInAStoreThatFits(t *testing.T) {
 			o.SizeLimits = nil
 			m.must(m.Tune(o))
 			m.maintain(5)
-			if raw := totalRows(m.rig.Live(manifest.Samples)); raw != c.finalRaw || m.rows(5*time.Minute) != before/2+2000 {
+			if raw := totalRows(m.rig.Live(manifest.Samples)); raw != 2000 || m.rows(5*time.Minute) != before/2+2000 {
 				t.Errorf("without the limit, there are %d raw samples and %d aggregates", raw, m.rows(5*time.Minute))
 			}
 		})

@@ -35,7 +35,7 @@ func (j Job) CoarsensRaw() bool {
 	return j.Kind == Coarsen && readsRaw
 }
 
-// coarsenBefore returns a job that must precede a replacement, because its resolution cannot be made of the result.
+// coarsenBefore returns a job that should precede a replacement, because its resolution cannot be made of the result.
 func (p *planner) coarsenBefore(sh *partitionFiles, d period, replacement Job) (Job, bool) {
 	rules := p.dueBeside(sh, replacement)
 	for _, r := range rules {

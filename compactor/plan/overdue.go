@@ -86,9 +86,6 @@ func (p *planner) staysRaw(sh *partitionFiles, d period, found func(jobID string
 	case p.isBlocked(sh.tenant):
 		return RawBytes{RawExpiryBlocked: j.ReplaceableBytes()}
 	}
-	if first, ok := p.coarsenBefore(sh, d, j); ok && p.TooLarge[first.ID()] {
-		return RawBytes{RawSizeLimit: j.ReplaceableBytes()}
-	}
 	return nil
 }
 

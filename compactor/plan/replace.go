@@ -158,16 +158,10 @@ func (p *planner) replace(sh *partitionFiles, d period, j Job) {
 	if !mayDrop || !urgent && !p.worthReplacing(d, j) {
 		return
 	}
-	if len(d.dropped) > 0 {
-		if first, ok := p.coarsenBefore(sh, d, j); ok {
-			if p.TooLarge[first.ID()] { // Without the samples, those aggregates could never be made.
-				if !p.Effective[j.ID()] { // The status should not list a job that changes nothing.
-					j.DryRun = true
-					p.addIfFree(j)
-				}
-				return
-			}
-			first.FreesSpace = urgent // The replacement follows.
+	// Aggregates that need the raw samples come first, but only if there is room for them. A replacement that waited for room
+	// would leave the size limit to expire older samples instead.
+	if len(d.dropped) > 0 && !urgent {
+		if first, ok := p.coarsenBefore(sh, d, j); ok && !p.TooLarge[first.ID()] {
 			j = first
 		}
 	}

@@ -26,7 +26,7 @@ func (m *Manager) MayGrow(ctx context.Context, j *plan.Job, outputBytes int64) (
 		return true, nil
 	}
 	if !j.Split {
-		m.opts.Log.Warn("aggregates were not written, because they would exceed 80% of a size limit and expire samples; their table stays incomplete, and the samples that they need stay raw, unless you raise the limit",
+		m.opts.Log.Warn("aggregates were not written, because they would exceed 80% of a size limit and expire samples; their table stays incomplete, unless you raise the limit before the raw samples are dropped",
 			"tenant", j.Tenant, "kind", j.Rows, "days", j.Unit.String(), "size", human.Bytes(outputBytes))
 		return false, nil
 	}
@@ -38,7 +38,7 @@ func (m *Manager) MayGrow(ctx context.Context, j *plan.Job, outputBytes int64) (
 
 // AllowsGrowth reports whether a job with outputs of some size takes no limit above retainedPercent. Pending limits count
 // too, because the job is not undone. Once an accepted limit is above that, its cutoff may wait for the job, so any is allowed.
-// The exception is a job that coarsens raw samples. It can add far more than the delete or replacement that waits for it would free.
+// The exception is a job that coarsens raw samples. It frees nothing, and no cutoff waits for it.
 func (c Constraints) AllowsGrowth(j plan.Job, outputBytes int64) bool {
 	tenant, optional := j.Tenant, j.CoarsensRaw()
 	if !optional && slices.ContainsFunc(c.Limits.of(tenant), func(q *quota) bool { return q.needsSpace }) {
