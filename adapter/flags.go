@@ -104,7 +104,7 @@ func newCommandLine() *commandLine {
 	c.migrate = c.app.Command("migrate-storage", "Copy a stopped node's data to another bucket or catalog. Copies the files and the catalog to the locations in --config.file and verifies them. The source is left in place. If the command is interrupted, run it again.")
 	c.migrate.Flag("from", "Configuration file that specifies the source bucket and catalog. By default, both are in the data directory.").PlaceHolder("FILE").StringVar(&c.migrateFrom)
 	c.migrate.Flag("if-needed", "Migrate the catalog and the files that the data directory still holds, and succeed if there are none. It can run before every start of the node.").BoolVar(&c.ifNeeded)
-	c.migrate.Flag("allow-unflushed-loss", "Migrate to SQLite even if other nodes did not stop cleanly. Samples that are only in their WALs are lost.").BoolVar(&c.allowUnflushedLoss)
+	c.migrate.Flag("allow-unflushed-loss", "Migrate to SQLite even if nodes did not stop cleanly. Samples that are only in their WALs are lost.").BoolVar(&c.allowUnflushedLoss)
 	catalog := c.app.Command("catalog", "Recover from a lost or restored catalog.")
 	c.rebuild = catalog.Command("rebuild", "Recover the catalog of a stopped node from the log in its bucket or, without a log, from snapshots and data files. Nodes that still have their data directory recover from the log by themselves. An intact catalog is left unchanged, unless the bucket was restored to an earlier state and lacks its files.")
 	c.rebuild.Flag("salvage", "Apply the log as far as it is intact, and infer the rest from the data files. Use it if the log is corrupt or lists missing files. Deletes and changes to tenants, tokens and rules after a corrupt entry are lost.").BoolVar(&c.salvage)

@@ -18,14 +18,15 @@ import (
 // Only one node can use an SQLite catalog, so a migration to it leaves the WALs of all other nodes behind. A migration to another
 // PostgreSQL database does not, because they can follow.
 
-// checkNodesLeftBehind returns the other nodes whose WALs the migration leaves behind. It fails if one of them is known not to have
+// checkNodesLeftBehind returns the other nodes whose WALs the migration leaves behind. It fails if any node is known not to have
 // stopped cleanly, unless the flags accept that. It always fails if this node's own WAL would keep it from starting afterwards.
 func checkNodesLeftBehind(ctx context.Context, f flags, from, to config.Config) (others []member.WALHolder, err error) {
 	if from.Catalog.Embedded() || !to.Catalog.Embedded() {
 		return nil, nil
 	}
+	var own member.StopState
 	err = offline.Run(ctx, from, f.DataDir, datadir.Inspect, func(d *datadir.Dir) (err error) {
-		if others, err = member.OtherWALHolders(ctx, d.Catalog, d.Node); err != nil {
+		if own, others, err = member.WALHolders(ctx, d.Catalog, d.Node); err != nil {
 			return err
 		}
 		return storage.CheckReplicaWALs(d.FS, f.DataDir, d.Catalog.Snapshot())
@@ -44,10 +45,14 @@ func checkNodesLeftBehind(ctx context.Context, f flags, from, to config.Config) 
 		}
 		unclean = unclean || n.Stop == member.StopUnclean
 	}
+	stops := others
+	if own == member.StopUnclean { // Segments that the others have flushed past can still have samples that only a replica recovers.
+		unclean, stops = true, append([]member.WALHolder{{Name: "this node", Stop: own}}, others...)
+	}
 	if unclean && !f.allowUnflushedLoss {
-		return nil, fmt.Errorf("the store was not moved, because other nodes may have acknowledged samples that are only in their WALs:\n%s"+
+		return nil, fmt.Errorf("the store was not moved, because replicas may have acknowledged samples that are only in their WALs:\n%s"+
 			"Start the nodes with the old configuration, wait until they are ready, stop them gracefully (this one first), and run this command again. "+
-			"To migrate without those samples, pass --allow-unflushed-loss", listStops(others))
+			"To migrate without those samples, pass --allow-unflushed-loss", listStops(stops))
 	}
 	return others, nil
 }

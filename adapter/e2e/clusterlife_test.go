@@ -120,6 +120,12 @@ func TestMigrateClusterToSQLite(t *testing.T) {
 		n.process.stop()
 	}
 	execute(expireLeases)
+	setOwnStop := func(state string) {
+		execute(fmt.Sprintf(`UPDATE leases SET about = '{"stop": %q}' WHERE name = 'node/%s'`, state, first.name))
+	}
+	setOwnStop("unclean")
+	migrate(false, "recorded a clean stop") // The others did.
+	setOwnStop("clean")
 	migrate(true, "recorded a clean stop")
 	execute(`UPDATE leases SET about = '{"stop": "unclean"}' WHERE name LIKE 'node/shard%'`)
 	migrate(true, "did not stop cleanly", "--allow-unflushed-loss")

@@ -50,17 +50,17 @@ type WALHolder struct {
 	Stop    StopState
 }
 
-// OtherWALHolders lists those of all shards by name, except the node with the given ID. The caller need not have joined the catalog.
-func OtherWALHolders(ctx context.Context, c Catalog, id string) ([]WALHolder, error) {
+// WALHolders returns how the node with the given ID stopped, if it is a replica, and lists the other holders of all shards by name.
+// The caller need not have joined the catalog.
+func WALHolders(ctx context.Context, c Catalog, id string) (own StopState, others []WALHolder, err error) {
 	if err := c.Current(ctx); err != nil {
-		return nil, err
+		return own, nil, err
 	}
 	descriptions, err := c.Descriptions(ctx, NamePrefix, anyAge)
 	if err != nil {
-		return nil, err
+		return own, nil, err
 	}
-	var list []WALHolder
-	for _, n := range unflushedAmong(c.Holders(), id, false) {
+	for _, n := range unflushedAmong(c.Holders(), "", false) {
 		h := WALHolder{Name: cmp.Or(n.name, n.ID)}
 		for _, d := range descriptions {
 			if d.Name == NamePrefix+n.name {
@@ -69,11 +69,15 @@ func OtherWALHolders(ctx context.Context, c Catalog, id string) ([]WALHolder, er
 				h.Running, h.Stop = d.Left > 0, about.Stop
 			}
 		}
+		if n.ID == id {
+			own = cmp.Or(own, h.Stop) // Only a replica records its stop.
+			continue
+		}
 		if !n.place { // An unreplicated node is not listed after a clean stop.
 			h.Stop = StopUnclean
 		}
-		list = append(list, h)
+		others = append(others, h)
 	}
-	slices.SortFunc(list, func(a, b WALHolder) int { return cmp.Compare(a.Name, b.Name) })
-	return list, nil
+	slices.SortFunc(others, func(a, b WALHolder) int { return cmp.Compare(a.Name, b.Name) })
+	return own, others, nil
 }

@@ -16,7 +16,7 @@ type withHolders struct {
 
 func (c withHolders) Holders() []catalog.Holder { return c.holders }
 
-func TestOtherWALHolders(t *testing.T) {
+func TestWALHolders(t *testing.T) {
 	c := withHolders{catalogAt(t, catalogtest.Path(t)), []catalog.Holder{
 		{Lease: SlotPrefix + "0", ID: "own", About: `{"name": "own"}`},
 		{Lease: SlotPrefix + "3", ID: "1", About: `{"name": "replica-without-lease"}`},
@@ -24,7 +24,7 @@ func TestOtherWALHolders(t *testing.T) {
 		{Lease: NamePrefix + "interrupted-reader", ID: "3", About: `{"roles": ["query"], "unflushed": true}`},
 	}}
 	want := []WALHolder{{Name: "killed-writer", Stop: StopUnclean}, {Name: "replica-without-lease", Stop: StopUnknown}}
-	if got, err := OtherWALHolders(t.Context(), c, "own"); err != nil || !slices.Equal(got, want) {
+	if _, got, err := WALHolders(t.Context(), c, "own"); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %+v and error %v, want %+v", got, err, want)
 	}
 }
