@@ -7,8 +7,8 @@
 // # States
 //
 //	Healthy  Nothing speaks against the peer. This is the initial state.
-//	Avoided  The last probe was refused, or a caller has reported a failure within avoidFor. Callers prefer other peers. Requests
-//	         are still sent: a refused connection costs little, and a restarted peer must be usable at once.
+//	Avoided  The last probe was refused or waited for DNS, or a caller has reported a failure within avoidFor. Callers prefer
+//	         other peers. Requests are still sent: a refused connection costs little, and a restarted peer must be usable at once.
 //	Down     The last probe timed out. Requests fail at once, and open no connection. Any response ends this state.
 //
 // # Probes

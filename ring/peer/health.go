@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -40,6 +41,7 @@ type Peer struct {
 	pool      *Pool
 	transport *http.Transport
 	dials     chan struct{} // Has an element for each dial in progress.
+	lookups   atomic.Int64  // The dials that wait for DNS.
 
 	mu         sync.Mutex // Guards the fields below.
 	requests   map[*request]struct{}
@@ -214,9 +216,12 @@ func (p *Peer) beginProbe() (responses uint64, needed bool) {
 	return p.responses, p.probing
 }
 
-// isSilence reports whether a probe got nothing back from the peer's host. Other failures, such as a refused connection or
-// an expired certificate, say nothing about the connections that are open: the kernel resets those of a dead process.
+// isSilence reports whether a probe got nothing back from the peer's host. Other failures, such as a refused connection, a DNS
+// outage or an expired certificate, say nothing about the connections that are open: the kernel resets those of a dead process.
 func isSilence(err error) bool {
+	if _, isLookup := errors.AsType[*net.DNSError](err); isLookup {
+		return false
+	}
 	network, ok := errors.AsType[net.Error](err)
 	return ok && network.Timeout() || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)
 }
@@ -251,7 +256,11 @@ func (p *Peer) sendProbe() error {
 				return
 			}
 		}
-		cancel(os.ErrDeadlineExceeded)
+		if p.lookups.Load() > 0 {
+			cancel(&net.DNSError{Err: "no response", Name: p.address, IsTimeout: true})
+		} else {
+			cancel(os.ErrDeadlineExceeded)
+		}
 	}()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.address+p.pool.probePath, nil)
 	if err != nil {

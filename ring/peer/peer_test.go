@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -24,6 +25,7 @@ type host struct {
 	pool *Pool
 
 	paused, refuses, ignoresProbes atomic.Bool
+	lacksDNS                       atomic.Bool
 	handshake                      atomic.Int64 // A duration.
 	lostUpTo                       atomic.Int64 // So many connections, from the first, lead nowhere.
 	dials, probes                  atomic.Int64
@@ -42,6 +44,14 @@ func withHost(t *testing.T, test func(t *testing.T, h *host)) {
 func (h *host) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if h.refuses.Load() {
 		return nil, syscall.ECONNREFUSED
+	}
+	if h.lacksDNS.Load() {
+		if trace := httptrace.ContextClientTrace(ctx); trace != nil { // As net.Dialer does.
+			trace.DNSStart(httptrace.DNSStartInfo{})
+			defer trace.DNSDone(httptrace.DNSDoneInfo{})
+		}
+		<-ctx.Done()
+		return nil, &net.DNSError{IsTimeout: true}
 	}
 	number := h.dials.Add(1)
 	if err := work.Sleep(ctx, time.Duration(h.handshake.Load())); err != nil {
@@ -225,6 +235,17 @@ func TestRefusedProbeLeavesOpenConnectionsAlone(t *testing.T) {
 				t.Fatal(err)
 			}
 			h.refuses.Store(true)
+		}
+	})
+}
+
+func TestDNSOutageLeavesOpenConnectionsAlone(t *testing.T) {
+	withHost(t, func(t *testing.T, h *host) {
+		for _, takes := range []time.Duration{0, 10 * probeTimeout, 0} { // The slow request occupies the only connection.
+			if err := h.call(takes, Policy{}); err != nil {
+				t.Fatal(err)
+			}
+			h.lacksDNS.Store(true)
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"sync"
 	"time"
 )
@@ -95,5 +96,9 @@ func (p *Peer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(p.pool.open, dialTimeout)
 	defer cancel()
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		DNSStart: func(httptrace.DNSStartInfo) { p.lookups.Add(1) },
+		DNSDone:  func(httptrace.DNSDoneInfo) { p.lookups.Add(-1) },
+	})
 	return p.pool.dial(ctx, p.address, p.serverName)
 }
