@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -227,6 +228,33 @@ func TestFollowerChecksItsOwnClock(t *testing.T) {
 	y.now = y.now.Add(25 * time.Hour)
 	if !y.plansDrops(follower) {
 		t.Error("the follower still waits, although no node records its time")
+	}
+}
+
+func TestFollowerThatIsBehindEndsNoWait(t *testing.T) {
+	t.Parallel()
+	y := newTestNode(t, nil)
+	y.addDays("default", 5)
+	y.addDays("other", 5)
+	y.must(y.Expire(t.Context(), y.now))
+	shorten := func(o *Options) {
+		o.TenantKeep = map[series.Tenant]time.Duration{"default": time.Hour, "other": 3000 * plan.WholeDay}
+		o.RetentionDelay, o.MaxExpireShare = plan.WholeDay, 1
+	}
+	y.rebuild(func(o *Options) {
+		shorten(o)
+		o.Leads, o.Now = func() bool { return false }, func() time.Time { return y.now.AddDate(0, 0, -8) }
+	})
+	follower := y.Compactor
+	y.rebuild(shorten)
+	y.must(y.Expire(t.Context(), y.now))
+	pending := y.Status().Pending
+	other := slices.IndexFunc(pending, func(c retention.ChangeRecord) bool { return c.Tenant == "other" })
+	y.must(follower.RunOnce(t.Context(), OnceOptions{Expire: true, Confirm: pending[other].ID}))
+	y.now = y.now.Add(10 * time.Minute)
+	y.must(y.Expire(t.Context(), y.now))
+	if files := plan.FilesOf(y.catalog.Snapshot(), "default"); len(files) != 5 {
+		t.Errorf("the unconfirmed change has left %d of 5 files", len(files))
 	}
 }
 

@@ -83,9 +83,14 @@ func rewound(since int64, now time.Time) int64 {
 
 // waitStart returns the start of a wait, or now if the clock has jumped since. A jump ahead may be the correction of a clock that
 // was behind, so the time that it skips does not count.
+//
+// Only the leader moves a start back, because it also moves the record back. A follower that is behind would end the wait unnoticed.
 func (r *retentionRun) waitStart(since int64) int64 {
 	if r.clockBefore.isAhead(r.now) && !r.clockBefore.isAhead(time.UnixMilli(since)) {
 		return r.now.UnixMilli()
+	}
+	if !r.leads {
+		return since
 	}
 	return rewound(since, r.now)
 }
