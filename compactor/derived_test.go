@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -128,6 +129,28 @@ func TestRefusedAggregatesDoNotDelayADrop(t *testing.T) {
 			}
 			m.wantOverdue(plan.RawSizeLimit, false)
 		})
+	}
+}
+
+func TestFullStoreSplitsNothingForMissingAggregates(t *testing.T) {
+	rules := []plan.Rule{dropRule(time.Hour, named(t, "dev")), keepRule(plan.WholeDay, named(t, "m"))}
+	m := newOldMonth(t, rules...)
+	m.writeHour("dev", series.UnitDay, 0)
+	m.compact(0)
+	var names []string
+	for range 100 {
+		names = append(names, fmt.Sprintf("m i=%x%x", m.r.Uint64(), m.r.Uint64()))
+	}
+	day := series.Day(m.first)
+	m.importAs(series.UnitYear, 1, scrape(m.r, names, m.first+1, 15*series.DayMillis, 24), day, day+365)
+	m.restartWithRealJobs(func(o *Options) {
+		o.Rules = rules
+		o.SizeLimits = map[series.Tenant]int64{"default": totalSize(plan.FilesOf(m.catalog.Snapshot(), "default")) * 100 / 81}
+	})
+	m.now = m.now.Add(48 * time.Hour)
+	m.must(m.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
+	if raw := m.rig.Live(manifest.Samples); len(raw) != 1 {
+		t.Errorf("the year has become %d files", len(raw))
 	}
 }
 

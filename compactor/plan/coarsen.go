@@ -20,7 +20,9 @@ func (p *planner) coarsen(sh *partitionFiles, d period, rules []*Rule) {
 		if !ok || p.TooLarge[j.ID()] || p.awaitsLateData(d, p.aggregates(sh, j.Rows, d.Unit)) {
 			continue
 		}
-		if !slices.ContainsFunc(d.dropped, isLong) && p.canSplit(sh, d.raw) { // Long aggregates would hold the months together.
+		// Long aggregates would hold the months together. But once space is short, nothing limits how much a split adds.
+		prefersMonths := !slices.ContainsFunc(d.dropped, isLong) && !p.needsSpace(sh.tenant)
+		if prefersMonths && p.canSplit(sh, d.raw) {
 			p.splitFor(sh, j, d.raw)
 		} else {
 			p.addIfFree(j)
