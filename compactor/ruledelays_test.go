@@ -56,7 +56,8 @@ func TestUpgradeWaitsIfTheRulesDropMore(t *testing.T) {
 			})
 			m.must(err)
 			m.writeHour("dev", series.UnitDay, 0)
-			m.must(m.Settle(t.Context())) // Compaction can run before retention.
+			m.writeHour("dev", series.UnitDay, -24*10) // All rules are due, so its drop does not wait.
+			m.must(m.Settle(t.Context()))              // Compaction can run before retention.
 			m.compact(59 * int64(pending))
 			if got := m.Status().Pending; len(got) != pending {
 				t.Errorf("the pending changes are %+v", got)

@@ -315,6 +315,8 @@ func (p *planner) dueWithExemptions(sh *partitionFiles, u Unit, rules []*Rule) (
 		case isDue:
 			own := *r
 			due = append(due, &own)
+		case p.WaitsForAllRules[sh.tenant]:
+			return nil
 		default:
 			exempt = append(exempt, r.Matchers)
 		}

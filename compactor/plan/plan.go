@@ -162,6 +162,8 @@ type State struct {
 	NeedsSpace func(series.Tenant) bool
 	// DropsWait has the tenants whose Rules must not drop raw samples yet.
 	DropsWait map[series.Tenant]bool
+	// WaitsForAllRules has the tenants that drop nothing until all rules of a resolution are due, as up to version 0.8.0.
+	WaitsForAllRules map[series.Tenant]bool
 	// Protected reports whether a raw file needs a confirmation to be replaced in a period that was replaced before. It may be nil.
 	Protected func(*manifest.File) bool
 	// Measure has the IDs of the dense long files that a size cutoff waits for. They are split or rewritten.

@@ -66,10 +66,14 @@ func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot, now tim
 func (c Constraints) Apply(state *plan.State) {
 	state.Rules, state.Keep = c.rulesInForce(), c.tuned.policy.Longest
 	state.Expired, state.DropsWait = map[string]bool{}, map[series.Tenant]bool{}
+	state.WaitsForAllRules = map[series.Tenant]bool{}
 	// Both sides must agree: the configured rules may be a mistake, and the accepted ones may be about to be withdrawn.
 	for t, configured := range c.tuned.configured.Downsampling {
-		isPending := c.tuned.RetentionDelay > 0 && configured.Rules.String() != c.accepted.of(t).Rules.String()
-		state.DropsWait[t] = isPending || c.held[t]
+		accepted := c.accepted.of(t).Rules.String()
+		isPending := c.tuned.RetentionDelay > 0 && configured.Rules.String() != accepted
+		isUpgrade := isPending && configured.Rules.withoutOvertaking().String() == accepted
+		state.WaitsForAllRules[t] = isUpgrade
+		state.DropsWait[t] = isPending && !isUpgrade || c.held[t]
 	}
 	state.Protected, state.SpareDiskBytes, state.Measure = c.accepted.Protected.covers, &c.spareBytes, c.measure
 	state.GarbageBytes = c.garbageBytes
