@@ -251,9 +251,6 @@ func (q *query) run() (*Answer, error) {
 	if q.command.Delete && q.request.ReadOnly {
 		return nil, series.Errorf(errReadOnly, "this connection is read-only: use the HTTP API for DELETE")
 	}
-	if q.command.Delete && q.request.Settings.Zone != "" {
-		return nil, series.Errorf(series.ErrInvalid, "DELETE does not support time_zone: omit it, and write timestamps with an offset")
-	}
 	if q.command.Delete {
 		if err := q.mayDelete(); err != nil {
 			return nil, err

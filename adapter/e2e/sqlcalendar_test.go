@@ -2,9 +2,11 @@ package e2e
 
 import (
 	"fmt"
+	"net/http"
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"herringbone/internal/tier"
 )
@@ -43,7 +45,6 @@ func TestPromQLCalendarSteps(t *testing.T) {
 	wantRows(t, connectPgx(t, n.dsn("", "")+"&timezone=GMT-02:00"), "2025-12-31T22:00:00Z", "SELECT TIMESTAMPTZ '2026-01-01'")
 	for _, c := range []struct{ statement, zone, message string }{
 		{"SELECT 1", "Berlin", "time_zone"},
-		{"DELETE FROM samples WHERE time < '2026-01-01'", "Europe/Berlin", "DELETE does not support time_zone"},
 		{"SELECT 1", "UTC+2", "time_zone"},
 		{"SELECT 1", "GMT+02:00", "time_zone"},
 		{"SET TIME ZONE 'Europe/Berlin'", "UTC", "--time-zone"},
@@ -56,6 +57,38 @@ func TestPromQLCalendarSteps(t *testing.T) {
 	out, err := exec.Command(adapterBinary, "sql", "--url="+n.url(""), "--time-zone=Asia/Tokyo", "--format=csv", "SELECT TIMESTAMPTZ '2026-01-02'").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "2026-01-01T15:00:00") {
 		t.Errorf("the shell printed %s, %v", out, err)
+	}
+}
+
+// A DELETE must remove the rows that a SELECT with the same text has shown.
+func TestDeleteInATimeZone(t *testing.T) {
+	tier.In(t, tier.CI)
+	t.Parallel()
+	n := newClientNode(t, "", "")
+	n.startReady()
+	const zone = "America/New_York" // Daylight saving time began on 2026-03-08.
+	for i, c := range []struct{ condition, hours string }{
+		{"time >= '2026-03-07 10:00:00' AND time < '2026-03-07 12:00:00'", "[[15 16]]"},
+		{"time BETWEEN TIMESTAMP '2026-03-08 10:00:00' AND TIMESTAMP '2026-03-08 11:00:00'", "[[38 39]]"},
+		{"time >= DATE '2026-03-08' AND time < TIMESTAMPTZ '2026-03-08' + INTERVAL 1 DAY", "[[29 51]]"},
+		{"time = '2026-03-07 10:00:00Z'", "[[10 10]]"},
+	} {
+		var lines strings.Builder
+		for hour := range 72 {
+			fmt.Fprintf(&lines, "m%d value=%d %d\n", i, hour, time.Date(2026, 3, 7, hour, 0, 0, 0, time.UTC).Unix())
+		}
+		n.mustDo(http.MethodPost, "/write?precision=s", "text/plain", lines.String())
+		rows := func(format string) string {
+			return fmt.Sprint(n.mustSQL(fmt.Sprintf(format, i, c.condition), "time_zone", zone).Rows)
+		}
+		if got := rows("SELECT min(value), max(value) FROM m%d WHERE %s"); got != c.hours {
+			t.Fatalf("%s selects the hours %s, want %s", c.condition, got, c.hours)
+		}
+		others := rows("SELECT value FROM m%d WHERE NOT (%s) ORDER BY time")
+		rows("DELETE FROM m%d WHERE %s")
+		if left := rows("SELECT value FROM m%[1]d ORDER BY time"); left != others {
+			t.Errorf("deleting %s has left the hours %s, want %s", c.condition, left, others)
+		}
 	}
 }
 

@@ -61,20 +61,23 @@ visit('statements, downloads and graphs use the zone that the page names', `sql?
   await page.locator('.u-over').hover();
   await page.locator('.tip').getByText('2027-02-01 00:00:00').waitFor();
 
-  // The server deletes only in UTC, where the same text can mean other samples.
+  // A DELETE runs in the same zone as the SELECT that has previewed it. In another one, the same text means other samples.
+  const receipt = page.getByRole('region', { name: 'Result' });
+  const sent = page.waitForRequest((request) => request.postData()?.includes('DELETE'));
   await write(page, "DELETE FROM memory_used_bytes WHERE time < '2001-01-01'");
-  await page.getByText('switch from Local time to UTC').waitFor();
+  assert.match((await sent).postData(), /New_York/);
+  await receipt.getByText('rows_hidden').waitFor();
   let deletes = 0;
   page.on('request', (request) => request.postData()?.includes('DELETE') && deletes++);
   await page.getByRole('button', { name: 'Local time' }).click();
-  await page.getByText('may delete samples').waitFor();
+  await page.getByText('Dates and times are in UTC').waitFor();
+  await receipt.waitFor();
   await page.reload();
   await page.getByText('may delete samples').waitFor();
   assert.equal(deletes, 0);
 
   // Run sends it once. Neither the history nor a reconnect repeats it.
   await page.getByRole('button', { name: 'Run', exact: true }).click();
-  const receipt = page.getByRole('region', { name: 'Result' });
   await receipt.waitFor();
   assert.equal(await page.getByRole('button', { name: /^(↓ CSV|Plan)$/ }).count(), 0);
   await page.goBack();
@@ -85,7 +88,16 @@ visit('statements, downloads and graphs use the zone that the page names', `sql?
   await page.waitForResponse(/api\/v1\/labels/); // The page reloads its data when the connection is back.
   await receipt.waitFor();
   assert.equal(deletes, 1);
-}, { timezoneId: 'America/New_York', allowed: ['400 (Bad Request)', 'ERR_FAILED'] });
+
+  await page.route(/api\/v1\/sql/, (route) => (route.request().postData()?.includes('DELETE') ? route.fulfill({ status: 504 }) : route.fallback()));
+  await page.getByRole('button', { name: 'Run', exact: true }).click();
+  await page.getByText('The delete may have been applied').waitFor();
+}, { timezoneId: 'America/New_York', allowed: ['504 (Gateway Timeout)', 'ERR_FAILED'] });
+
+visit('a cut result says so, even if its statement mentions a delete', 'sql', async (page) => {
+  await write(page, "SELECT 'delete from' AS text FROM range(10001)");
+  await page.getByText('Only the first 10,000 rows are shown').waitFor();
+});
 
 visit('tables are found and shown with their columns', 'sql', async (page) => {
   await page.getByLabel('Search tables').fill('http_requests');

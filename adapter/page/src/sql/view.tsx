@@ -41,7 +41,7 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
   const { zone } = useSettings();
   const [runs, setRuns] = useState(0);
   const [lastDeletion, setLastDeletion] = useState<Deletion>();
-  const deletion = lastDeletion?.statement === statement && lastDeletion.zone === zone ? lastDeletion : undefined;
+  const deletion = lastDeletion?.statement === statement ? lastDeletion : undefined;
   const draft = useDraft(statement);
   const names = useAnswer((signal) => Promise.all([labelValues('__name__', [], { signal }), data<string[]>('api/v1/labels', {}, { signal })]), []);
   const tables = useMemo(() => [...(restricted ? filterableTables : ownTables), ...(names.data?.[0] ?? [])], [names.data, restricted]);
