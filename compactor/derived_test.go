@@ -132,6 +132,16 @@ func TestRefusedAggregatesDoNotDelayADrop(t *testing.T) {
 	}
 }
 
+func TestAggregatesThatFitAreWrittenAfterOthersWereRefused(t *testing.T) {
+	m := newOldMonth(t, keepRule(time.Minute, nil), keepRule(30*time.Minute, nil), dropRule(time.Hour, nil))
+	m.importBesideDropped(15*time.Second, 39_997, 55)
+	minutes, halfHours := m.rows(time.Minute), m.rows(30*time.Minute)
+	m.maintain(5)
+	if refused, added := m.rows(time.Minute) == minutes, m.rows(30*time.Minute)-halfHours; !refused || added != 334 {
+		t.Errorf("the finest aggregates were refused: %t; %d coarser ones were added, want 334", refused, added)
+	}
+}
+
 func TestFullStoreSplitsNothingForMissingAggregates(t *testing.T) {
 	rules := []plan.Rule{dropRule(time.Hour, named(t, "dev")), keepRule(plan.WholeDay, named(t, "m"))}
 	m := newOldMonth(t, rules...)

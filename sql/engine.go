@@ -87,7 +87,7 @@ type Request struct {
 	SQL     string
 	Params  duck.Params
 	Timeout time.Duration // 0 is Options.Timeout.
-	// Settings are the time zone and dialect. A DELETE is rejected outside UTC, and the other settings require ReadOnly.
+	// Settings are the time zone and dialect. All but the time zone require ReadOnly.
 	Settings duck.Settings
 	// Filter narrows EngineOptions.Filter.
 	Filter restrict.Filter

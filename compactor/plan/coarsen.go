@@ -17,7 +17,7 @@ func (p *planner) coarsen(sh *partitionFiles, d period, rules []*Rule) {
 	}
 	for _, r := range rules {
 		j, ok := p.coarsenJob(sh, d, alike(rules, r.Kind()))
-		if !ok || p.TooLarge[j.ID()] || p.awaitsLateData(d, p.aggregates(sh, j.Rows, d.Unit)) {
+		if !ok || p.awaitsLateData(d, p.aggregates(sh, j.Rows, d.Unit)) {
 			continue
 		}
 		// Long aggregates would hold the months together. But once space is short, nothing limits how much a split adds.
@@ -64,7 +64,8 @@ func (p *planner) coarsenJob(sh *partitionFiles, d period, rules []*Rule) (Job, 
 	if !d.canRecompute(kind) {
 		j.Compared = old
 	}
-	return j, !p.NoOps[j.ID()] && !slices.ContainsFunc(j.Compared, p.damaged)
+	id := j.ID()
+	return j, !p.NoOps[id] && !p.TooLarge[id] && !slices.ContainsFunc(j.Compared, p.damaged)
 }
 
 // needsCoarsen reports whether the derived aggregates of one resolution, which may be none, have to be made again.

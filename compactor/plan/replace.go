@@ -161,7 +161,7 @@ func (p *planner) replace(sh *partitionFiles, d period, j Job) {
 	// Aggregates that need the raw samples come first, but only if there is room for them. A replacement that waited for room
 	// would leave the size limit to expire older samples instead.
 	if len(d.dropped) > 0 && !urgent {
-		if first, ok := p.coarsenBefore(sh, d, j); ok && !p.TooLarge[first.ID()] {
+		if first, ok := p.coarsenBefore(sh, d, j); ok {
 			j = first
 		}
 	}

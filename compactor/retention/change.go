@@ -185,7 +185,7 @@ func (c change) applies(now time.Time, by Approval) bool {
 // pausesExpiry reports whether the accepted periods must not be applied, because the new ones may keep what they expire.
 func (c change) pausesExpiry() bool { return !c.From.Periods.covers(c.To.Periods) }
 
-// pausesDrops reports whether no raw samples are dropped, because the new downsampling rules are not accepted yet.
+// pausesDrops reports whether raw samples may wait to be dropped, because the new downsampling rules are not accepted yet.
 func (c change) pausesDrops() bool {
 	return c.From.Rules.String() != c.To.Rules.String() && (c.From.Rules.dropsSamples() || c.To.Rules.dropsSamples())
 }
