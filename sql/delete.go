@@ -33,7 +33,7 @@ func (q *query) mayDelete() error {
 	case q.engine.opts.Delete == nil:
 		return series.Errorf(ErrForbidden, "DELETE is disabled: start the node with --web.enable-admin-api")
 	case q.engine.opts.MayDelete != nil:
-		if err := q.engine.opts.MayDelete(q.ctx); err != nil {
+		if err := q.engine.opts.MayDelete(q.ctx, q.request.Settings.Zone); err != nil {
 			return series.Errorf(ErrForbidden, "%w", err)
 		}
 	}

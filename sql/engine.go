@@ -234,8 +234,8 @@ type EngineOptions struct {
 	DiskSpace func() (free, total int64, err error)
 	// Filter, if not nil, returns the series that the caller may read and delete, whatever its protocol.
 	Filter func(ctx context.Context) (restrict.Filter, error)
-	// MayDelete, if not nil, returns an error if the caller is not allowed to run DELETE.
-	MayDelete func(ctx context.Context) error
+	// MayDelete, if not nil, returns an error if the caller is not allowed to run DELETE. zone is the statement's, or "" for UTC.
+	MayDelete func(ctx context.Context, zone string) error
 	// Delete hides the tenant's samples of matching series in minT … maxT
 	// (milliseconds, both included) from every later query and returns the receipt.
 	// nil: DELETE is refused.

@@ -90,6 +90,7 @@ func TestDeleteInATimeZone(t *testing.T) {
 			t.Errorf("deleting %s has left the hours %s, want %s", c.condition, left, others)
 		}
 	}
+	n.awaitLogged("time_zone=" + zone)
 }
 
 func checkCalendarEdges(t *testing.T, n *clientNode) {

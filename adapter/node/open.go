@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -260,7 +261,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 	o.Store, o.Pool, o.Registerer, o.Memory = n.store, pool, prometheus.Registerer(n.registry), n.queryMemory
 	o.Tracker, o.Names, o.Gate, o.Usage = n.tracker, n.askedFor, n.limits, n.usageOf
 	o.Delete, o.PromQL, o.Filter = n.store.Delete, n.eachPoint, access.Filter
-	o.MayDelete = func(ctx context.Context) error {
+	o.MayDelete = func(ctx context.Context, zone string) error {
 		if !n.routes.adminEnabled(ctx) {
 			return errors.New("DELETE is disabled: start the node with --web.enable-admin-api")
 		}
@@ -271,7 +272,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 		if running := queries.Of(ctx); running != nil {
 			statement = running.Text
 		}
-		n.auth.LogChange(ctx, "SQL DELETE", statement)
+		n.auth.LogChange(ctx, "SQL DELETE", statement, "time_zone", cmp.Or(zone, "UTC"))
 		return nil
 	}
 	o.WALDir, _ = n.store.Log()

@@ -76,8 +76,8 @@ visit('statements, downloads and graphs use the zone that the page names', `sql?
   await page.getByText('may delete samples').waitFor();
   assert.equal(deletes, 0);
 
-  // Run sends it once. Neither the history nor a reconnect repeats it.
-  await page.getByRole('button', { name: 'Run', exact: true }).click();
+  // Run sends it once. Neither a double click, the history nor a reconnect repeats it.
+  await page.getByRole('button', { name: 'Run', exact: true }).dblclick();
   await receipt.waitFor();
   assert.equal(await page.getByRole('button', { name: /^(↓ CSV|Plan)$/ }).count(), 0);
   await page.goBack();

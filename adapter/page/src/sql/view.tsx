@@ -33,6 +33,9 @@ type Tab = (typeof tabs)[number][0];
 /** EXPLAIN is not available when access is restricted by label. */
 const useTabs = () => (useSession().selectors ? tabs.filter(([name]) => name !== 'plan') : tabs);
 
+/** A double click would run a DELETE twice, and show only the empty second result. */
+const isFirstClick = (click: { detail: number }) => click.detail <= 1;
+
 /** The SQL view. The address has the statement that was run, and how its answer is shown. */
 export default function SQLView({ params }: { params: URLSearchParams }) {
   const statement = params.get('q') ?? '';
@@ -66,7 +69,7 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
             <Suspense fallback={<pre className="editor waiting">{draft.shown.text}</pre>}>
               <SQLEditor shown={draft.shown} tables={tables} columns={columns} onChange={draft.change} onRun={() => run()} />
             </Suspense>
-            <button type="button" className="main" title="Run query (Ctrl+Enter)" onClick={() => run()}>Run</button>
+            <button type="button" className="main" title="Run query (Ctrl+Enter)" onClick={(click) => isFirstClick(click) && run()}>Run</button>
           </div>
           {statement === '' && <Examples onPick={run} />}
           {mayDelete(statement) && <DeletionResult deletion={deletion} />}
