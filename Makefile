@@ -196,7 +196,7 @@ test unit: prometheus promtool
 	E2E_RUN=$$(date +%s%N) $(TESTENV) $(GOTEST) -short $(PKG)
 	@echo "make test-integration runs more cases, and the tests that need PostgreSQL, an object store, a browser or root."
 
-# The tier of CI: every test at its normal size, except those of make long.
+# Every test at its normal size, except those of make long.
 test-integration race: export PATH := $(PATH):/usr/sbin:/sbin
 test-integration: integration-tools
 	$(INTEGRATIONENV) $(GOTEST) $(PKG)
@@ -274,6 +274,13 @@ RACE_PACKAGES := ./adapter/e2e ./ring ./rules ./storage ./storage/catalog ./stor
 
 race: integration-tools
 	$(RACEENV) $(GOTEST) -short $(if $(filter file,$(origin PKG)),$(RACE_PACKAGES),$(PKG))
+
+# CI's part of make test-integration: the end-to-end tests, and the packages that need a service or root, unless make race has those tests.
+SERVICE_PACKAGES = $(call packages_with,integrationtest) $(call packages_with,storagetest)
+
+.PHONY: test-services
+test-services:
+	$(MAKE) --no-print-directory test-integration PKG='./adapter/e2e/ $(sort $(filter-out $(RACE_PACKAGES:=/),$(SERVICE_PACKAGES)))'
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
 # limit as a failure. Minimization is capped, or it would use up most of a short run. Only our own packages

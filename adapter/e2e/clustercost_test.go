@@ -22,7 +22,7 @@ import (
 // however slow the machine is, so the test uses the minimum of several attempts. It takes the minimum for each
 // statement separately, so no attempt has to be free of background statements.
 func TestClusterQueryCost(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	for _, shards := range []int{1, 2} {
 		t.Run(fmt.Sprint("shards=", shards), func(t *testing.T) {

@@ -248,7 +248,7 @@ func (m *tenantModel) checkAll() {
 // TestMetamorphicTenantsOnTwoNodes runs the tenant model on nodes that share a catalog. It deletes only once, because a
 // deletion waits 10 seconds for the other node.
 func TestMetamorphicTenantsOnTwoNodes(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Model)
 	t.Parallel()
 	catalog, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	var nodes []*runningNode

@@ -102,7 +102,7 @@ func (o *outageTest) wantAway(path string) {
 // meanwhile. It starts without it, takes writes until the log is full, and goes on by itself
 // when the server is back.
 func TestOutageOfPostgres(t *testing.T) {
-	tier.In(t, tier.CI, tier.Cluster)
+	tier.In(t, tier.Cluster)
 	t.Parallel()
 	o := newOutageTest(t)
 	stopped := time.Now()
@@ -119,6 +119,9 @@ func TestOutageOfPostgres(t *testing.T) {
 	o.wantAway("/api/v1/query?query=up")
 	o.wantAway("/api/v1/sql?query=SELECT+1")
 	o.loadUntil(func() {
+		for size := 1 << 18; size < 3<<20; size += 1 << 18 { // In steps, so that a slow machine has as long as it needs.
+			o.becomes("the WAL to grow", "herringbone_storage_log_bytes", above(float64(size)))
+		}
 		o.becomes("the log to be full", "herringbone_storage_log_full_refusals_total", above(0))
 		time.Sleep(time.Until(stopped.Add(tier.Size(0, 0, time.Minute)))) // How long it lasts, nothing is awaited.
 		o.database.Restart()

@@ -261,7 +261,7 @@ func (c *pgComparison) equalCopies() {
 }
 
 func TestPgwireMatchesPostgreSQL(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Model)
 	t.Parallel()
 	c := &pgComparison{t: t, reference: connectPgx(t, storagetest.SharedPostgres(t).Database()), called: map[string]bool{}}
 	n := newClientNode(t, "dialect: postgresql", "")

@@ -33,7 +33,7 @@ collection: {grace: 20ms}
 
 // A node with a size limit ingests three times the capacity of its disk, and retains the newest samples without gaps.
 func TestSizeLimitOnASmallDisk(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Load)
 	t.Parallel()
 	const disk, limit, perBatch, step = 32 << 20, 16 << 20, 6000, 10_000
 	fsystest.SmallDisk(t, disk, func(dir string) {

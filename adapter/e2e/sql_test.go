@@ -235,13 +235,9 @@ func newSQLDataOn(t *testing.T, config string) *sqlData {
 // crash, SQL shows exactly the samples that remote read does, and aggregations
 // written in both languages give equal numbers.
 func TestSQLAgreesWithPromQL(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Model)
 	t.Parallel()
-	steps := []string{"in memory", "flushed", "overlapping in memory", "more files and memory"} // TestSQLAgreesWithPromQLShared checks others.
-	if tier.Size(false, false, true) {
-		steps = nil
-	}
-	newSQLData(t).agrees(steps...)
+	newSQLData(t).agrees()
 }
 
 // agrees compares SQL with PromQL after each step, or only after the named ones.

@@ -12,7 +12,7 @@ import (
 
 // TestSQLProgressiveSubqueriesAndStreams compares each result with the one that progressive=false gives.
 func TestSQLProgressiveSubqueriesAndStreams(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Load)
 	t.Parallel()
 	n := newNode(t, "influx: {skip_single_field: true}\ncompaction: {enabled: false}\nsql: {max_rows: 130000}")
 	n.startReady()

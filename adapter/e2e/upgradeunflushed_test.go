@@ -17,12 +17,14 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 
 	"herringbone/internal/seed"
+	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
 )
 
 // upgradeWithUnflushedSamples upgrades two shards and a query node one node at a time, and rolls them back.
 // After each restart, every node must return what the shards have in memory.
 func upgradeWithUnflushedSamples(t *testing.T) {
+	tier.In(t, tier.Release)
 	c, old := newShardedCluster(t, storagetest.Database(t), 2, 2), findReleased(t)
 	c.start(old)
 	now := time.Now().Truncate(time.Minute)

@@ -194,7 +194,7 @@ func reported(t *testing.T, g prometheus.Gatherer) bool {
 // TestFlippedWAL: with any byte of the log changed, a start gives the samples
 // that were written, or fewer and says so; never others.
 func TestFlippedWAL(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Model)
 	t.Parallel()
 	w := newWALCase(t)
 	text := w.files[w.damaged]
@@ -224,7 +224,7 @@ func TestFlippedWAL(t *testing.T) {
 // TestTornWAL: with the log cut at any byte, a start gives a prefix of what was
 // written. A cut between two records cannot be told from a log that ends there.
 func TestTornWAL(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Model)
 	t.Parallel()
 	w := newWALCase(t)
 	text := w.files[w.damaged]

@@ -1,5 +1,5 @@
 // Package tier lets the same tests run at three sizes: a short one for make test and the race detector,
-// a normal one for CI, and a long one for make long. Only tests import it.
+// a normal one for make test-integration, and a long one for make long. Only tests import it.
 //
 // Each test declares its own tier and sizes, so the Makefile needs no list of tests. A test that
 // declares nothing runs in every tier. See CONTRIBUTING.md.
