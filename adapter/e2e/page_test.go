@@ -131,7 +131,11 @@ func startPageNodes(t *testing.T) []string {
 	forward.ErrorLog = log.New(t.Output(), "proxy: ", 0)
 	proxy := httptest.NewServer(readFirst(forward))
 	t.Cleanup(proxy.Close)
-	s := newServer(t, "adapter", adapterBinary, address+prefix,
+	config := filepath.Join(t.TempDir(), "config.yml")
+	if err := os.WriteFile(config, []byte("remote_write: {max_future: 2h}\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := newServer(t, "adapter", adapterBinary, address+prefix, "--config.file="+config,
 		"--data.dir="+filepath.Join(t.TempDir(), "data"), "--web.listen-address="+address, "--web.external-url="+proxy.URL+prefix, "--web.enable-admin-api")
 	s.startReady()
 	seedShop(t, s, 2)

@@ -34,8 +34,8 @@ type shop struct {
 const (
 	shopStep = 15 * time.Second
 	// ahead is how far the data reach into the future, so that a slow run of tests
-	// still finds newest samples. Remote-write takes ten minutes.
-	ahead = 8 * time.Minute
+	// still finds newest samples. It is as long as the tests may take.
+	ahead = time.Hour
 )
 
 // seedShop writes hours of data: counters, gauges, classic and native histograms
@@ -44,7 +44,7 @@ func seedShop(t *testing.T, s *server, hours int) {
 	t.Helper()
 	b := &shop{
 		symbols: writev2.NewSymbolTable(), end: time.Now().Add(ahead).Truncate(shopStep),
-		steps: int(time.Duration(hours) * time.Hour / shopStep), random: rand.New(rand.NewPCG(1, 2)),
+		steps: int((time.Duration(hours)*time.Hour + ahead) / shopStep), random: rand.New(rand.NewPCG(1, 2)),
 	}
 	b.counters()
 	b.processors()
