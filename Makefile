@@ -279,7 +279,7 @@ race: integration-tools
 SERVICE_PACKAGES = $(call packages_with,integrationtest) $(call packages_with,storagetest)
 
 .PHONY: test-services
-test-services:
+test-services: integration-packages
 	$(MAKE) --no-print-directory test-integration PKG='./adapter/e2e/ $(sort $(filter-out $(RACE_PACKAGES:=/),$(SERVICE_PACKAGES)))'
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time

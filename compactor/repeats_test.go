@@ -22,7 +22,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// worlds returns the number of random histories of a test that runs n in CI.
+// worlds returns the number of random histories of a test that runs n at the normal size.
 func worlds(n int) int { return tier.Size(1, n, 15*n) }
 
 // newLimitedNode runs real compaction. The limit is set later, and needs no confirmation.

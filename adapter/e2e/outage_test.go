@@ -119,10 +119,11 @@ func TestOutageOfPostgres(t *testing.T) {
 	o.wantAway("/api/v1/query?query=up")
 	o.wantAway("/api/v1/sql?query=SELECT+1")
 	o.loadUntil(func() {
-		for size := 1 << 18; size < 3<<20; size += 1 << 18 { // In steps, so that a slow machine has as long as it needs.
-			o.becomes("the WAL to grow", "herringbone_storage_log_bytes", above(float64(size)))
+		const refusals, step = "herringbone_storage_log_full_refusals_total", 1 << 18
+		for size := float64(step); size <= 4<<20; size += step { // In steps, so that a slow machine has as long as it needs.
+			o.becomes("the WAL to grow", "herringbone_storage_log_bytes", func(v float64) bool { return v > size || o.metric(refusals) > 0 })
 		}
-		o.becomes("the log to be full", "herringbone_storage_log_full_refusals_total", above(0))
+		o.becomes("the log to be full", refusals, above(0))
 		time.Sleep(time.Until(stopped.Add(tier.Size(0, 0, time.Minute)))) // How long it lasts, nothing is awaited.
 		o.database.Restart()
 		o.becomes("the log to be shorter", "herringbone_storage_log_bytes", func(v float64) bool { return v < 3<<20 })

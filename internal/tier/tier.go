@@ -19,7 +19,7 @@ type Tier string
 const (
 	Short Tier = "short" // make test. It is the default with -short.
 	Race  Tier = "race"  // make race, at the short size. It is the default with -race -short.
-	CI    Tier = "ci"    // make test-integration. It is the default without -short.
+	CI    Tier = "ci"    // make test-integration, of which CI runs only a part. It is the default without -short.
 	Unit  Tier = "unit"  // make long-unit, which leaves out the end-to-end tests.
 )
 
