@@ -24,21 +24,34 @@ import (
 // default.
 type queryMemorySize struct {
 	machine  int64
+	config   string
 	series   int // Over six hours at 15 s.
 	clients  int
 	batch    int // Samples that are written every 50 ms, by two connections in turn.
 	duration time.Duration
 }
 
-var fullQueryMemory = queryMemorySize{machine: 2 << 30, series: 10_000, clients: 50, batch: 2500, duration: 5 * time.Minute}
+var (
+	smallQueryMemory = queryMemorySize{machine: 512 << 20, series: 2000, clients: 36, batch: 1000, duration: 20 * time.Second, config: `
+storage: {memory_per_generation: 24MiB, index_cache: 16MiB, page_cache: 16MiB}
+remote_write: {max_body: 8MiB, max_decoded_body: 8MiB, max_bytes_in_flight: 40MiB}
+compaction: {memory: 32MiB}
+query: {memory_wait: 5s}
+`}
+	fullQueryMemory = queryMemorySize{machine: 2 << 30, series: 10_000, clients: 50, batch: 2500, duration: 5 * time.Minute}
+)
 
-// TestQueryMemory asks the worst questions from many clients at once, beside a steady
-// ingest and small queries, for five minutes on a machine of 2 GiB.
+// TestQueryMemory runs the most expensive queries from many clients at once, beside steady
+// ingestion and small queries.
 func TestQueryMemory(t *testing.T) {
 	tier.In(t, tier.Load)
 	t.Parallel()
-	size := fullQueryMemory
-	n := newNode(t, fmt.Sprintf("runtime: {memory_limit: %dB}\n", node.LimitOf(size.machine)))
+	t.Run("512 MiB with small caches", func(t *testing.T) { checkQueryMemory(t, smallQueryMemory) })
+	t.Run("2 GiB with defaults", func(t *testing.T) { checkQueryMemory(t, fullQueryMemory) })
+}
+
+func checkQueryMemory(t *testing.T, size queryMemorySize) {
+	n := newNode(t, size.config+fmt.Sprintf("runtime: {memory_limit: %dB}\n", node.LimitOf(size.machine)))
 	n.client.Timeout = 10 * time.Minute // A large answer waits for its turn with the others.
 	n.startReady()
 	end := time.Now().Add(-time.Hour).Truncate(time.Minute)
