@@ -101,6 +101,7 @@ func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*manifes
 	if !due || p.oversized(sh, all) && !mayRepeat(files, all) || p.whyLevel0(u, files, p.Levels.Level0Files) == "" {
 		return
 	}
+	choose := p.arrange
 	if !p.fits(files, own) {
 		// Flushes go first, because in the old format only a few of them fit in a job.
 		flushes := slices.DeleteFunc(slices.Clone(files), isTier)
@@ -109,8 +110,10 @@ func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*manifes
 			p.queue(slices.Concat(files, own))
 			return
 		}
+		// The files cannot be merged with each other, for example because the window was written between them. So they join it in turn.
+		choose = p.arrangePart
 	}
-	if lower, own := p.arrange(sh, files, touch, p.worthWindow); len(lower) > 0 {
+	if lower, own := choose(sh, files, touch, p.worthWindow); len(lower) > 0 {
 		p.addWindowMerge(sh, LevelWindow, u.Unit, union(lower, own), "closed window")
 	}
 }

@@ -132,6 +132,22 @@ func TestBacklogCountsFilesThatDoNotFit(t *testing.T) {
 	}
 }
 
+// The tiers cannot be merged with each other, because the window was written between them, and one job has no room for all three.
+func TestTiersAroundTheirWindowJoinItInTurn(t *testing.T) {
+	in, files := scenario{
+		now:    "d3 12:00",
+		files:  []string{"a L0 d3 01:00-02:00 seq 1", "w L1 d3 00:00-06:00 seq 2", "b L0 d3 01:00-02:00 seq 3"},
+		levels: func(l *Levels) { l.MemoryBytes, l.MaxFileBytes = 1, 1000 },
+	}.input(t)
+	for _, f := range files {
+		f.Clean = f.Seq // Written by a merge.
+	}
+	in.Files, in.SplitIndex = slices.Values(files), func(*manifest.File) bool { return true }
+	if got := describe(Make(in)); !slices.Equal(got, []string{"L1 d3: a w (closed window)"}) {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestHugeUnitsAreMergedOnlyToMakeProgress(t *testing.T) {
 	weeks := []string{"a L3 d0 seq 1 40000MB", "b L3 d7 seq 2 40000MB", "m L4 d0 seq 3"}
 	runScenarios(t, map[string]scenario{
