@@ -32,6 +32,8 @@ const (
 	modelPerDay = 96 // Samples of each series.
 	modelStep   = series.DayMillis / modelPerDay
 	modelHour   = int64(3_600_000)
+
+	modelLateness = 2 * time.Hour // A size limit never expires younger samples.
 )
 
 var (
@@ -413,7 +415,8 @@ func (m *lifecycleModel) share(scope series.Tenant, old, next modelSettings) flo
 		}
 		bytes := float64(m.bytesAfter(scope, cutoff))
 		if s.limit > 0 {
-			bytes = min(bytes, 0.8*float64(s.limit))
+			live := float64(m.bytesAfter(scope, m.now.Add(-modelLateness).UnixMilli()))
+			bytes = min(bytes, max(live, 0.8*float64(s.limit)))
 		}
 		return bytes
 	}
@@ -515,7 +518,7 @@ func (m *lifecycleModel) expireBySize() {
 			l.Cutoff = noCutoff
 		}
 		m.cutoff[scope] = l.Cutoff
-		recent := m.now.Add(-2 * time.Hour).UnixMilli()
+		recent := m.now.Add(-modelLateness).UnixMilli()
 		if kept := m.bytesAfter(scope, l.Cutoff); limited && l.WaitUntil == 0 && l.Cutoff < recent && kept > limit*91/100 {
 			m.t.Fatalf("%s retains %d bytes under a limit of %d", scopeName(scope), kept, limit)
 		}
