@@ -105,6 +105,7 @@ func (s rigSetup) open(t testing.TB, change func(r *rig, o *sql.EngineOptions)) 
 		}
 	})
 	e := sql.DefaultOptions()
+	e.Timeout = e.Longest // Large statements can take minutes with the race detector.
 	e.Store, e.Pool = r.store, pool
 	e.Path = func(_ context.Context, f *manifest.File) (string, error) { return r.objects.Path(f.Name) }
 	if change != nil {
