@@ -147,8 +147,8 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
 	state, limits := c.planState(s, quarantined, constraints, at), constraints.Limits
+	urgent := len(limits) > 0 && s.MostFlushed() >= plan.UrgentFlushes
 	if len(limits) > 0 && !r.cleanAll {
-		urgent := s.MostFlushed() >= plan.UrgentFlushes
 		for scope := range limits {
 			limits.SetRewritten(scope, c.addRewritten(scope, 0))
 		}
@@ -160,6 +160,7 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		c.describeExpired(ctx, s, limits, &state)
 		c.describeIndexes(ctx, s, &state)
 		jobs = c.plan(state)
+		limits.Prioritize(jobs, urgent)
 		blocked = c.blockedJobs(state)
 		c.journal.SetOverdue(retention.OverdueRecords(plan.FindOverdue(state, func(id string) plan.RawBytes { return c.findings.of(id).staysRaw })))
 		return nil

@@ -297,54 +297,65 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 	for world := range worlds(4) {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Parallel()
-			r := seed.Rand(t)
-			w := newDownsamplingWorld(t, r, "m")
-			w.limit *= 4
-			w.disk, w.cluster, w.scope = w.limit*100/85, false, retention.WholeStore
-			if world%2 == 1 {
-				w.rules = []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m"))}
-			}
-			w.must(w.catalog.RaiseFormat(t.Context(), series.SplitIndexFormat))
-			w.start()
-			month, unit, dropped := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70), oneOf(r, series.UnitWeek, series.UnitMonth), 1+r.IntN(4)
-			if world%4 == 3 {
-				dropped = 4
-			}
-			var accepted []compacttest.Series
-			for i, pauses := 0, 0; i < 100 && !w.refused; {
-				if w.importsWait() {
-					if w.step(31 * time.Minute); pauses == 300 {
-						t.Fatalf("backfills stay paused at series %d", i)
-					}
-					pauses++
-					continue
-				}
-				name := fmt.Sprintf("%s i=%d", map[bool]string{true: "m", false: "kept"}[i%4 < dropped], i)
-				one := scrape(r, []string{name}, month.First(), 480_000, 28*180)
-				accepted = append(accepted, one...)
-				w.importAs(unit, 1, one, month.Day, month.Day+28)
-				if i++; i%3 == 0 {
-					w.step(20 * time.Minute)
-				}
-			}
-			if len(accepted) < 50 { // These fit without any downsampling.
-				t.Errorf("only %d series were accepted", len(accepted))
-			}
-			w.wantStoredAfterCutoff(accepted, 6*time.Hour)
-			for range 24 { // 4% of the limit per grace period.
-				from := w.now.UnixMilli()
-				w.now = w.now.Add(61 * time.Minute)
-				live := scrape(r, w.names, from, 2000, 1800)
-				accepted = append(accepted, live...)
-				w.importAs(series.UnitDay, 1, live, series.Day(from), series.Day(w.now.UnixMilli())+1)
-				w.step(0)
-			}
-			w.wantStoredAfterCutoff(accepted, 6*time.Hour)
-			// The bound in the manual: the limit, one job, and the files that were replaced during the last grace period.
-			if used := w.usedBytes(); used > w.limit*(100+10+4)/100 { // A unit of time is at most 10% of the limit.
-				t.Errorf("%d of %d bytes are used", used, w.limit)
-			}
+			backfillInSeriesOrder(t, seed.Rand(t), world)
 		})
+	}
+}
+
+// In this history, a month with expired rows is in large files, and the disk has room for one job per grace period.
+// Merges of the live writes are always due, and must not take that room.
+func TestExpiredRowsAreRemovedBeforeMergesFillTheDisk(t *testing.T) {
+	tier.In(t, tier.CI)
+	t.Parallel()
+	backfillInSeriesOrder(t, rand.New(rand.NewPCG(7875722606979364491, 2502205471)), 1)
+}
+
+func backfillInSeriesOrder(t *testing.T, r *rand.Rand, world int) {
+	w := newDownsamplingWorld(t, r, "m")
+	w.limit *= 4
+	w.disk, w.cluster, w.scope = w.limit*100/85, false, retention.WholeStore
+	if world%2 == 1 {
+		w.rules = []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m"))}
+	}
+	w.must(w.catalog.RaiseFormat(t.Context(), series.SplitIndexFormat))
+	w.start()
+	month, unit, dropped := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70), oneOf(r, series.UnitWeek, series.UnitMonth), 1+r.IntN(4)
+	if world%4 == 3 {
+		dropped = 4
+	}
+	var accepted []compacttest.Series
+	for i, pauses := 0, 0; i < 100 && !w.refused; {
+		if w.importsWait() {
+			if w.step(31 * time.Minute); pauses == 300 {
+				t.Fatalf("backfills stay paused at series %d", i)
+			}
+			pauses++
+			continue
+		}
+		name := fmt.Sprintf("%s i=%d", map[bool]string{true: "m", false: "kept"}[i%4 < dropped], i)
+		one := scrape(r, []string{name}, month.First(), 480_000, 28*180)
+		accepted = append(accepted, one...)
+		w.importAs(unit, 1, one, month.Day, month.Day+28)
+		if i++; i%3 == 0 {
+			w.step(20 * time.Minute)
+		}
+	}
+	if len(accepted) < 50 { // These fit without any downsampling.
+		t.Errorf("only %d series were accepted", len(accepted))
+	}
+	w.wantStoredAfterCutoff(accepted, 6*time.Hour)
+	for range 24 { // 4% of the limit per grace period.
+		from := w.now.UnixMilli()
+		w.now = w.now.Add(61 * time.Minute)
+		live := scrape(r, w.names, from, 2000, 1800)
+		accepted = append(accepted, live...)
+		w.importAs(series.UnitDay, 1, live, series.Day(from), series.Day(w.now.UnixMilli())+1)
+		w.step(0)
+	}
+	w.wantStoredAfterCutoff(accepted, 6*time.Hour)
+	// The bound in the manual: the limit, one job, and the files that were replaced during the last grace period.
+	if used := w.usedBytes(); used > w.limit*(100+10+4)/100 { // A unit of time is at most 10% of the limit.
+		t.Errorf("%d of %d bytes are used", used, w.limit)
 	}
 }
 
