@@ -181,13 +181,13 @@ func (q *quota) chooseRewrites(state *plan.State) {
 // SetRewritten tells Admit how many bytes the recent jobs that shrink their inputs have written in a scope that has a limit.
 func (all Quotas) SetRewritten(scope series.Tenant, bytes int64) { all[scope].rewritten = bytes }
 
-// Prioritize moves the jobs that remove expired rows to the front, where the files exceed forcedPercent of a limit. The working space
+// Prioritize moves the jobs that free space to the front, in their order, where the files exceed forcedPercent of a limit. The working space
 // then suffices for about one job per grace period. If merges of new data kept taking it, expired rows would fill the disk.
 // Urgent flushes stay first, because writes would stall.
 func (all Quotas) Prioritize(jobs []plan.Job, flushesUrgent bool) {
 	isOverfull := func(q *quota) bool { return q.live > percentOf(q.limit, forcedPercent) }
 	rank := func(j plan.Job) int {
-		if j.Why == plan.WhyRetention && slices.ContainsFunc(all.of(j.Tenant), isOverfull) {
+		if (j.Shrinks || j.FreesSpace) && slices.ContainsFunc(all.of(j.Tenant), isOverfull) {
 			return 0
 		}
 		return 1
