@@ -101,8 +101,8 @@ func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*manifes
 	if !due || p.oversized(sh, all) && !mayRepeat(files, all) || p.whyLevel0(u, files, p.Levels.Level0Files) == "" {
 		return
 	}
-	choose := p.arrange
-	if !p.fits(files, own) {
+	choose, fits := p.arrange, p.fits(files, own)
+	if !fits {
 		// Flushes go first, because in the old format only a few of them fit in a job.
 		flushes := slices.DeleteFunc(slices.Clone(files), isTier)
 		const why = "too many L0 for one job"
@@ -115,6 +115,9 @@ func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*manifes
 	}
 	if lower, own := choose(sh, files, touch, p.worthWindow); len(lower) > 0 {
 		p.addWindowMerge(sh, LevelWindow, u.Unit, union(lower, own), "closed window")
+		if !fits {
+			p.queue(all)
+		}
 	}
 }
 

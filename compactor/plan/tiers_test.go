@@ -143,8 +143,12 @@ func TestTiersAroundTheirWindowJoinItInTurn(t *testing.T) {
 		f.Clean = f.Seq // Written by a merge.
 	}
 	in.Files, in.SplitIndex = slices.Values(files), func(*manifest.File) bool { return true }
-	if got := describe(Make(in)); !slices.Equal(got, []string{"L1 d3: a w (closed window)"}) {
-		t.Errorf("got %v", got)
+	jobs := Make(in)
+	if got := describe(jobs); !slices.Equal(got, []string{"L1 d3: a w (closed window)"}) {
+		t.Fatalf("got %v", got)
+	}
+	if backlog := size(jobs[0].FilesRead()) + jobs[0].QueuedBytes; backlog != size(files) {
+		t.Errorf("the backlog has %d of %d bytes", backlog, size(files))
 	}
 }
 
