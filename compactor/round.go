@@ -29,6 +29,9 @@ type round struct {
 	prefer   func(plan.Job) bool // Jobs that run alone if there are any; nil: none.
 	most     int                 // Jobs, or a few more if several run at once; 0: as many as a plan is good for.
 	admit    func(plan.Job) bool // Reserves space for a job within the size limits. Set by planned; nil admits all.
+
+	// goesFirst reports whether the size limit of a scope needs a job to run ahead of the others. Set by planned; nil: none does.
+	goesFirst func(scope series.Tenant, j plan.Job) bool
 }
 
 // To plan takes as long as there are files, so where many jobs wait, of thousands of small tenants for instance, one
@@ -147,12 +150,13 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
 	state, limits := c.planState(s, quarantined, constraints, at), constraints.Limits
-	urgent := len(limits) > 0 && s.MostFlushed() >= plan.UrgentFlushes
 	if len(limits) > 0 && !r.cleanAll {
+		urgent := s.MostFlushed() >= plan.UrgentFlushes
 		for scope := range limits {
 			limits.SetRewritten(scope, c.addRewritten(scope, 0))
 		}
 		r.admit = func(j plan.Job) bool { return j.DryRun || limits.Admit(j, urgent) }
+		r.goesFirst = func(scope series.Tenant, j plan.Job) bool { return limits.GoesFirst(scope, j, urgent) }
 	}
 	var jobs, blocked []plan.Job
 	err = guarded("plan", func() error {
@@ -160,7 +164,6 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		c.describeExpired(ctx, s, limits, &state)
 		c.describeIndexes(ctx, s, &state)
 		jobs = c.plan(state)
-		limits.Prioritize(jobs, urgent)
 		blocked = c.blockedJobs(state)
 		c.journal.SetOverdue(retention.OverdueRecords(plan.FindOverdue(state, func(id string) plan.RawBytes { return c.findings.of(id).staysRaw })))
 		return nil
@@ -213,7 +216,7 @@ func (c *Compactor) blockedJobs(state plan.State) []plan.Job {
 }
 
 // pick chooses what is run of a plan: this node's first jobs, without those that pause
-// after a failure. Tenants take turns, so that nobody waits for all the jobs of another one.
+// after a failure.
 func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	var first, preferred []plan.Job
 	for _, j := range jobs {
@@ -234,13 +237,12 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	if len(preferred) > 0 {
 		first = preferred
 	}
-	slices.SortStableFunc(first, func(a, b plan.Job) int { return cmp.Compare(c.turns[a.Tenant], c.turns[b.Tenant]) })
 	n := max(c.tuned().Concurrency, len(first)/partOfPlan)
 	if r.most > 0 {
 		n = min(n, max(c.tuned().Concurrency, r.most))
 	}
 	var picked []plan.Job
-	for _, j := range inTurn(first) {
+	for _, j := range c.order(first, r) {
 		if len(picked) < n && (r.admit == nil || r.admit(j)) {
 			picked = append(picked, j)
 		}
@@ -253,6 +255,28 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 func (c *Compactor) needsFinding(j plan.Job) bool {
 	mayBeNoOp := j.Kind == plan.DropSamples || j.Kind == plan.Coarsen && !j.RemovesInputs()
 	return j.DryRun || mayBeNoOp && !c.findings.of(j.ID()).effective
+}
+
+// order returns jobs, which are in the planner's order, in the order in which they run. Tenants take turns, so that nobody waits for all
+// the jobs of another one. A tenant's size limit reorders only that tenant's jobs. The store's limit overrides the turns, because all
+// tenants share its working space.
+func (c *Compactor) order(jobs []plan.Job, r round) []plan.Job {
+	jobs = moveToFront(jobs, func(j plan.Job) bool { return r.goesFirst != nil && r.goesFirst(j.Tenant, j) })
+	slices.SortStableFunc(jobs, func(a, b plan.Job) int { return cmp.Compare(c.turns[a.Tenant], c.turns[b.Tenant]) })
+	return moveToFront(inTurn(jobs), func(j plan.Job) bool { return r.goesFirst != nil && r.goesFirst(retention.WholeStore, j) })
+}
+
+// moveToFront returns the selected jobs and then the others, each in their order.
+func moveToFront(jobs []plan.Job, selected func(plan.Job) bool) []plan.Job {
+	var front, back []plan.Job
+	for _, j := range jobs {
+		if selected(j) {
+			front = append(front, j)
+		} else {
+			back = append(back, j)
+		}
+	}
+	return append(front, back...)
 }
 
 // inTurn puts the first job of each tenant before the second one of any.

@@ -297,7 +297,7 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 	for world := range worlds(4) {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Parallel()
-			backfillInSeriesOrder(t, seed.Rand(t), world)
+			backfillInSeriesOrder(t, seed.Rand(t), world, []series.Tenant{compacttest.Tenant})
 		})
 	}
 }
@@ -307,10 +307,17 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 func TestExpiredRowsAreRemovedBeforeMergesFillTheDisk(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
-	backfillInSeriesOrder(t, rand.New(rand.NewPCG(7875722606979364491, 2502205471)), 1)
+	for name, liveTenants := range map[string][]series.Tenant{
+		"same tenant": {compacttest.Tenant}, "other tenants": {"a", "b", "c", "d", "e", "f", "g", "h"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			backfillInSeriesOrder(t, rand.New(rand.NewPCG(7875722606979364491, 2502205471)), 1, liveTenants)
+		})
+	}
 }
 
-func backfillInSeriesOrder(t *testing.T, r *rand.Rand, world int) {
+func backfillInSeriesOrder(t *testing.T, r *rand.Rand, world int, liveTenants []series.Tenant) {
 	w := newDownsamplingWorld(t, r, "m")
 	w.limit *= 4
 	w.disk, w.cluster, w.scope = w.limit*100/85, false, retention.WholeStore
@@ -349,7 +356,10 @@ func backfillInSeriesOrder(t *testing.T, r *rand.Rand, world int) {
 		w.now = w.now.Add(61 * time.Minute)
 		live := scrape(r, w.names, from, 2000, 1800)
 		accepted = append(accepted, live...)
-		w.importAs(series.UnitDay, 1, live, series.Day(from), series.Day(w.now.UnixMilli())+1)
+		for i, part := range slices.Collect(slices.Chunk(live, len(live)/len(liveTenants))) {
+			w.rig.Tenant = liveTenants[i]
+			w.importAs(series.UnitDay, 1, part, series.Day(from), series.Day(w.now.UnixMilli())+1)
+		}
 		w.step(0)
 	}
 	w.wantStoredAfterCutoff(accepted, 6*time.Hour)

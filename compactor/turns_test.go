@@ -1,9 +1,11 @@
 package compactor
 
 import (
+	"slices"
 	"testing"
 
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
 	"herringbone/storage/series"
 )
 
@@ -27,5 +29,28 @@ func TestTenantsTakeTurns(t *testing.T) {
 	jobs = jobs[:4]
 	if got := order(3); got != "aba" || len(c.turns) != 2 {
 		t.Errorf("order %s without c, %d tenants are remembered", got, len(c.turns))
+	}
+}
+
+// A limit of a tenant reorders its own jobs, and that of the store all jobs. Those that it selects keep the planner's order.
+func TestSizeLimitsReorderJobs(t *testing.T) {
+	c := &Compactor{turns: map[series.Tenant]int{"b": 1}} // It is the turn of a.
+	jobs := []plan.Job{
+		{Tenant: "a", Why: "merge"}, {Tenant: "b", Why: "merge"},
+		{Tenant: "b", Why: "drop", Shrinks: true}, {Tenant: "b", Why: "purge", Shrinks: true},
+	}
+	for overfull, want := range map[series.Tenant][]string{
+		"c":                  {"a merge", "b merge", "b drop", "b purge"},
+		"b":                  {"a merge", "b drop", "b purge", "b merge"},
+		retention.WholeStore: {"b drop", "b purge", "a merge", "b merge"},
+	} {
+		r := round{goesFirst: func(scope series.Tenant, j plan.Job) bool { return scope == overfull && j.Shrinks }}
+		var got []string
+		for _, j := range c.order(jobs, r) {
+			got = append(got, string(j.Tenant)+" "+j.Why)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s is overfull: got %q, want %q", scopeName(overfull), got, want)
+		}
 	}
 }

@@ -38,6 +38,7 @@ type Rig struct {
 	Catalog *catalog.Catalog
 	Path    string        // Of the catalog.
 	Options block.Options // Of files that add writes.
+	Tenant  series.Tenant // Of the files that Write writes.
 }
 
 // New returns a rig with an empty catalog and a bucket in dir.
@@ -63,7 +64,7 @@ func NewAt(t testing.TB, files fsys.FS, dir string, now func() time.Time) *Rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	return &Rig{T: t, Bucket: b, Catalog: c, Path: path, Options: block.Options{Labels: []string{"a", "b"}, PageRows: 64, BlockSeries: 1}}
+	return &Rig{T: t, Bucket: b, Catalog: c, Path: path, Tenant: Tenant, Options: block.Options{Labels: []string{"a", "b"}, PageRows: 64, BlockSeries: 1}}
 }
 
 // Series is a series as the tests hold it.
@@ -100,10 +101,10 @@ func (r *Rig) Write(unit plan.Unit, level int, kind manifest.Kind, fill func(*by
 		r.T.Fatal(err)
 	}
 	id := ulid.Make().String()
-	name := series.ObjectName(Tenant, kind, unit.Day, unit.Days, Key, level, id)
+	name := series.ObjectName(r.Tenant, kind, unit.Day, unit.Days, Key, level, id)
 	r.Put(name, buf.Bytes())
 	return manifest.File{
-		ID: id, Tenant: Tenant, Kind: kind, Day: unit.Day, Days: unit.Days, Partition: Key, Level: level, Name: name,
+		ID: id, Tenant: r.Tenant, Kind: kind, Day: unit.Day, Days: unit.Days, Partition: Key, Level: level, Name: name,
 		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC,
 		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT, MinName: meta.MinName, MaxName: meta.MaxName,
 		Writer: "test", Created: 1,

@@ -181,20 +181,17 @@ func (q *quota) chooseRewrites(state *plan.State) {
 // SetRewritten tells Admit how many bytes the recent jobs that shrink their inputs have written in a scope that has a limit.
 func (all Quotas) SetRewritten(scope series.Tenant, bytes int64) { all[scope].rewritten = bytes }
 
-// Prioritize moves the jobs that free space to the front, in their order, where the files exceed forcedPercent of a limit. The working space
-// then suffices for about one job per grace period. If merges of new data kept taking it, expired rows would fill the disk.
-// Urgent flushes stay first, because writes would stall.
-func (all Quotas) Prioritize(jobs []plan.Job, flushesUrgent bool) {
-	isOverfull := func(q *quota) bool { return q.live > percentOf(q.limit, forcedPercent) }
-	rank := func(j plan.Job) int {
-		if (j.Shrinks || j.FreesSpace) && slices.ContainsFunc(all.of(j.Tenant), isOverfull) {
-			return 0
-		}
-		return 1
-	}
-	if !flushesUrgent && slices.ContainsFunc(slices.Collect(maps.Values(all)), isOverfull) {
-		slices.SortStableFunc(jobs, func(a, b plan.Job) int { return rank(a) - rank(b) })
-	}
+// GoesFirst reports whether a job runs ahead of the others that share the limit of a scope. Where the files exceed forcedPercent of a limit,
+// the working space suffices for about one job per grace period. If merges of new data kept taking it, expired rows would fill the disk.
+// So the jobs that free space go first there, and with them the urgent merges, without which writes would stall.
+func (all Quotas) GoesFirst(scope series.Tenant, j plan.Job, flushesUrgent bool) bool {
+	q := all[scope]
+	isOverfull := q != nil && q.live > percentOf(q.limit, forcedPercent)
+	return isOverfull && (j.Shrinks || j.FreesSpace || isUrgent(j, flushesUrgent))
+}
+
+func isUrgent(j plan.Job, flushesUrgent bool) bool {
+	return flushesUrgent && slices.ContainsFunc(j.FilesRead(), (*manifest.File).Flushed)
 }
 
 // Admit reports whether a job may start, and if so counts its inputs as garbage. A job waits only for space that garbage
@@ -207,8 +204,7 @@ func (all Quotas) Admit(j plan.Job, flushesUrgent bool) bool {
 		mayWait := !j.Shrinks || q.rewritten > q.margin()
 		return collectionHelps && lacksSpace && mayWait
 	}
-	urgent := flushesUrgent && slices.ContainsFunc(j.FilesRead(), (*manifest.File).Flushed)
-	if !urgent && slices.ContainsFunc(all.of(j.Tenant), full) {
+	if !isUrgent(j, flushesUrgent) && slices.ContainsFunc(all.of(j.Tenant), full) {
 		return false
 	}
 	for _, q := range all.of(j.Tenant) {

@@ -86,3 +86,27 @@ func TestTenantSizeLimitAppliesWhileExpiryIsBlocked(t *testing.T) {
 	y.wantChangeRefused()
 	y.wantDays("default", 9) // As for a pending change, the limit leaves room for the work that is held.
 }
+
+func TestJobsThatGoFirstInAnOverfullScope(t *testing.T) {
+	all := Quotas{"overfull": {limit: 1000, live: 901}, "full": {limit: 1000, live: 900, garbage: 100}}
+	flushes := plan.Job{Kind: plan.Merge, Rows: manifest.Samples, Inputs: []plan.Input{{File: &manifest.File{Kind: manifest.Samples, Level: plan.LevelFlushed}}}}
+	for name, c := range map[string]struct {
+		job           plan.Job
+		urgent, first bool
+	}{
+		"purge":                       {job: plan.Job{Why: plan.WhyRetention, Shrinks: true}, first: true},
+		"drop":                        {job: plan.Job{Kind: plan.DropSamples, Shrinks: true}, first: true},
+		"deduplication":               {job: plan.Job{FreesSpace: true}, first: true},
+		"flushes":                     {job: flushes},
+		"urgent flushes":              {job: flushes, urgent: true, first: true},
+		"purge beside urgent flushes": {job: plan.Job{Shrinks: true}, urgent: true, first: true},
+		"merge beside urgent flushes": {urgent: true},
+	} {
+		if got := all.GoesFirst("overfull", c.job, c.urgent); got != c.first {
+			t.Errorf("%s: got %v", name, got)
+		}
+		if all.GoesFirst("full", c.job, c.urgent) || all.GoesFirst("unlimited", c.job, c.urgent) {
+			t.Errorf("%s goes first without need", name)
+		}
+	}
+}
