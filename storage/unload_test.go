@@ -105,6 +105,7 @@ type unloadModel struct {
 	samples map[modelSample]float64
 	ranges  map[tenantGeneration]series.TimeRange
 
+	largestWrite                     int64 // The most bytes that one write has added to a generation.
 	failedReads, readsBesideUnloaded int
 }
 
@@ -143,7 +144,7 @@ func newUnloadModel(t *testing.T, maxLog int64) *unloadModel {
 	return m
 }
 
-// writeAt writes about a third of a generation. Its last sample is a native histogram.
+// writeAt writes a quarter of a generation, or as much as three if it overwrites samples. Its last sample is a native histogram.
 func (m *unloadModel) writeAt(t series.Tenant, from int64) error {
 	const count = 2000
 	metric, last := fmt.Sprint("m", from/(4*count)), from+count
@@ -153,8 +154,12 @@ func (m *unloadModel) writeAt(t series.Tenant, from int64) error {
 	}
 	b.Histograms = []series.Histogram{{T: last, H: &histogram.Histogram{}}}
 	m.peers.generations = nil
+	before := map[*generation]int64{m.store.active: m.store.active.Bytes()}
 	if _, err := m.store.Append(m.t.Context(), t, b); err != nil {
 		return err
+	}
+	for _, g := range append(slices.Collect(maps.Keys(before)), m.store.active) {
+		m.largestWrite = max(m.largestWrite, g.Bytes()-before[g])
 	}
 	for _, s := range append(b.Samples, series.Sample{T: last}) {
 		m.samples[modelSample{t, metric, s.T}] = s.V
@@ -167,8 +172,8 @@ func (m *unloadModel) writeAt(t series.Tenant, from int64) error {
 		m.ranges[key] = r
 	}
 	m.now = max(m.now, last+1)
-	if held := m.store.MemoryBytes(); held > 5*unloadGenerationBytes { // Three generations, each one write above its limit.
-		m.t.Fatalf("%d bytes of samples in memory", held)
+	if held := m.store.MemoryBytes(); held > 3*(unloadGenerationBytes+m.largestWrite) { // Three generations, each one write above its limit.
+		m.t.Fatalf("%d bytes of samples in memory, and the largest write took %d", held, m.largestWrite)
 	}
 	return nil
 }
