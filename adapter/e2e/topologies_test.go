@@ -95,6 +95,14 @@ func (s *topology) fill() {
 	for _, shard := range s.shards {
 		shard[0].flush()
 	}
+	for _, n := range s.nodes { // A node learns of the files of other nodes when it next reads the catalog.
+		await(n.t, n.name+" to list the files of all shards", time.Minute, func() error {
+			if rows := fmt.Sprint(n.mustSQL("SELECT coalesce(sum(rows), 0)::BIGINT FROM system.files").Rows[0][0]); rows != strconv.Itoa(topologySeries) {
+				return fmt.Errorf("they have %s rows", rows)
+			}
+			return nil
+		})
+	}
 	s.files, s.FileBytes = first.liveFiles()
 	// Any replica may receive the last write, and rate() is exact only for a counter that did not start at zero.
 	for i, n := range slices.Concat(s.shards...) {
