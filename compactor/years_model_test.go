@@ -371,7 +371,15 @@ func (w *yearsWorld) checkNothingDroppedEarly() {
 // checkFiles checks that each series has no more detail in a month than its age allows, and that no garbage is left.
 func (w *yearsWorld) checkFiles() {
 	w.wantDistinctIntervals(false)
+	type seriesMonth struct {
+		name  string
+		month plan.Unit
+	}
+	hourly := map[seriesMonth]bool{}
 	w.eachAggregate(func(f *manifest.File, name string, _ *aggregate.Buckets) {
+		if f.SamplesDropped && f.Kind.Resolution() == hourMillis {
+			hourly[seriesMonth{name, monthOf(f.MinT)}] = true
+		}
 		if f.Days > 31 {
 			w.t.Errorf("%s is longer than a month", f.Name)
 		}
@@ -382,7 +390,14 @@ func (w *yearsWorld) checkFiles() {
 	for _, f := range w.rig.Live(manifest.Samples) {
 		for _, s := range w.rig.Samples(f) {
 			name := "m i=" + s.Labels.Get("i")
-			isOverdue := func(at int64) bool { return !w.ignored[name][at] && w.isPast(monthOf(at), w.policy[name].raw) }
+			isOverdue := func(at int64) bool {
+				month, days := monthOf(at), w.policy[name].raw
+				// A series has one resolution per period. If a week of it became hourly first, later samples wait until the month does.
+				if hourly[seriesMonth{name, month}] {
+					days = w.policy[name].fine
+				}
+				return !w.ignored[name][at] && w.isPast(month, days)
+			}
 			if slices.ContainsFunc(s.Samples.Times, isOverdue) {
 				w.t.Errorf("%s has raw samples of %v outside its aggregates", f.Name, s.Labels)
 			}
