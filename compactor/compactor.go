@@ -633,6 +633,8 @@ func jobKey(j plan.Job) string {
 
 func (b *backoff) ready(j plan.Job, now time.Time) bool { return !now.Before(b.jobs[jobKey(j)].until) }
 
+func (b *backoff) hasFailed(j plan.Job) bool { return b.jobs[jobKey(j)].failures > 0 }
+
 func (b *backoff) failed(j plan.Job, now time.Time) {
 	t := b.jobs[jobKey(j)]
 	t.until = now.Add(pause(t.failures))

@@ -259,11 +259,14 @@ func (c *Compactor) needsFinding(j plan.Job) bool {
 
 // order returns jobs, which are in the planner's order, in the order in which they run. Tenants take turns, so that nobody waits for all
 // the jobs of another one. A tenant's size limit reorders only that tenant's jobs. The store's limit overrides the turns, because all
-// tenants share its working space.
+// tenants share its working space. A job that has failed keeps its ordinary place, or its retries could keep all others from running.
 func (c *Compactor) order(jobs []plan.Job, r round) []plan.Job {
-	jobs = moveToFront(jobs, func(j plan.Job) bool { return r.goesFirst != nil && r.goesFirst(j.Tenant, j) })
+	goesFirst := func(scope series.Tenant, j plan.Job) bool {
+		return r.goesFirst != nil && r.goesFirst(scope, j) && !r.tries.hasFailed(j)
+	}
+	jobs = moveToFront(jobs, func(j plan.Job) bool { return goesFirst(j.Tenant, j) })
 	slices.SortStableFunc(jobs, func(a, b plan.Job) int { return cmp.Compare(c.turns[a.Tenant], c.turns[b.Tenant]) })
-	return moveToFront(inTurn(jobs), func(j plan.Job) bool { return r.goesFirst != nil && r.goesFirst(retention.WholeStore, j) })
+	return moveToFront(inTurn(jobs), func(j plan.Job) bool { return goesFirst(retention.WholeStore, j) })
 }
 
 // moveToFront returns the selected jobs and then the others, each in their order.

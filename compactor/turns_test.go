@@ -3,6 +3,7 @@ package compactor
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"herringbone/compactor/plan"
 	"herringbone/compactor/retention"
@@ -44,7 +45,7 @@ func TestSizeLimitsReorderJobs(t *testing.T) {
 		"b":                  {"a merge", "b drop", "b purge", "b merge"},
 		retention.WholeStore: {"b drop", "b purge", "a merge", "b merge"},
 	} {
-		r := round{goesFirst: func(scope series.Tenant, j plan.Job) bool { return scope == overfull && j.Shrinks }}
+		r := round{tries: newBackoff(), goesFirst: func(scope series.Tenant, j plan.Job) bool { return scope == overfull && j.Shrinks }}
 		var got []string
 		for _, j := range c.order(jobs, r) {
 			got = append(got, string(j.Tenant)+" "+j.Why)
@@ -52,5 +53,15 @@ func TestSizeLimitsReorderJobs(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("%s is overfull: got %q, want %q", scopeName(overfull), got, want)
 		}
+	}
+}
+
+func TestFailedJobsLoseTheirPriority(t *testing.T) {
+	c := &Compactor{turns: map[series.Tenant]int{"b": 1}}
+	r := round{tries: newBackoff(), goesFirst: func(_ series.Tenant, j plan.Job) bool { return j.Shrinks }}
+	jobs := []plan.Job{{Tenant: "a"}, {Tenant: "b"}, {Tenant: "b", Kind: plan.Clean, Shrinks: true}}
+	r.tries.exhausted(jobs[2], time.Now())
+	if got := c.order(jobs, r); !got[2].Shrinks {
+		t.Errorf("a job that found no space delays the others: %+v", got)
 	}
 }
