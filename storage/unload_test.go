@@ -105,7 +105,8 @@ type unloadModel struct {
 	samples map[modelSample]float64
 	ranges  map[tenantGeneration]series.TimeRange
 
-	largestWrite                     int64 // The most bytes that one write has added to a generation.
+	largestWrite map[uint64]int64 // The most bytes that one write has added, by generation.
+
 	failedReads, readsBesideUnloaded int
 }
 
@@ -124,6 +125,7 @@ const unloadGenerationBytes = 64 << 10
 
 func newUnloadModel(t *testing.T, maxLog int64) *unloadModel {
 	m := &unloadModel{rng: seed.Rand(t), samples: map[modelSample]float64{}, ranges: map[tenantGeneration]series.TimeRange{}}
+	m.largestWrite = map[uint64]int64{}
 	m.rig = newRig(t, func(o *Options) {
 		o.GenerationBytes, o.GenerationBytesPerSeries, o.MaxLogBytes, o.AppendWait, o.Peers = unloadGenerationBytes, 0, maxLog, 0, &m.peers
 	})
@@ -159,7 +161,7 @@ func (m *unloadModel) writeAt(t series.Tenant, from int64) error {
 		return err
 	}
 	for _, g := range append(slices.Collect(maps.Keys(before)), m.store.active) {
-		m.largestWrite = max(m.largestWrite, g.Bytes()-before[g])
+		m.largestWrite[g.seq] = max(m.largestWrite[g.seq], g.Bytes()-before[g])
 	}
 	for _, s := range append(b.Samples, series.Sample{T: last}) {
 		m.samples[modelSample{t, metric, s.T}] = s.V
@@ -172,8 +174,14 @@ func (m *unloadModel) writeAt(t series.Tenant, from int64) error {
 		m.ranges[key] = r
 	}
 	m.now = max(m.now, last+1)
-	if held := m.store.MemoryBytes(); held > 3*(unloadGenerationBytes+m.largestWrite) { // Three generations, each one write above its limit.
-		m.t.Fatalf("%d bytes of samples in memory, and the largest write took %d", held, m.largestWrite)
+	allowed := int64(3 * unloadGenerationBytes) // Three generations, each one write above its limit.
+	for _, g := range append(slices.Clone(m.store.frozen), m.store.active) {
+		if !g.logOnly.Load() {
+			allowed += m.largestWrite[g.seq]
+		}
+	}
+	if held := m.store.MemoryBytes(); held > allowed {
+		m.t.Fatalf("%d bytes of samples in memory, want at most %d", held, allowed)
 	}
 	return nil
 }
