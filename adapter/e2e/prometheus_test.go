@@ -41,6 +41,7 @@ func TestPrometheus(t *testing.T) {
 func runTwins(t *testing.T, v protocol) {
 	w := newTwins(t, v)
 	w.sender.scrape(6)
+	w.awaitEnoughData()
 	if v == protocolOne { // By 2.0 this Prometheus sends none: metadata-wal-records does not reach its log.
 		w.noteMetadata()
 	}
@@ -80,6 +81,59 @@ func newTwins(t *testing.T, v protocol) *twins {
 	return w
 }
 
+// awaitEnoughData returns when every comparison has something to compare. On a busy machine, most scrapes can time out.
+func (w *twins) awaitEnoughData() {
+	w.t.Helper()
+	const within = 3 * time.Minute
+	await(w.t, "enough samples", within, func() error {
+		held, err := w.sender.readSamples(w.began.UnixMilli(), time.Now().UnixMilli(), everything)
+		if c := countPoints(held); err == nil && !c.isEnough() {
+			return fmt.Errorf("%+v", c)
+		}
+		return err
+	})
+	await(w.t, "enough exemplars", within, func() error {
+		held, err := w.sender.exemplars(w.began, time.Now())
+		if err == nil && len(held) < minExemplars {
+			return fmt.Errorf("%d exemplars", len(held))
+		}
+		return err
+	})
+	for _, expr := range rangeQueries {
+		await(w.t, expr, within, func() error {
+			result, err := w.sender.queryRange(expr, w.began, time.Now())
+			if err == nil && len(result) == 0 {
+				return errors.New("no result")
+			}
+			return err
+		})
+	}
+}
+
+const minExemplars = 20
+
+type pointCounts struct{ series, samples, markers, histograms int }
+
+func (c pointCounts) isEnough() bool {
+	return c.series >= 500 && c.samples >= 3000 && c.histograms >= 50
+}
+
+func countPoints(held answer) pointCounts {
+	c := pointCounts{series: len(held)}
+	for _, points := range held {
+		for _, p := range points {
+			c.samples++
+			if p.stale() {
+				c.markers++
+			}
+			if p.h != nil || p.fh != nil {
+				c.histograms++
+			}
+		}
+	}
+	return c
+}
+
 // compare compares everything that can be read. Nothing is being written.
 func (w *twins) compare(phase string) {
 	w.t.Helper()
@@ -105,21 +159,10 @@ func (w *twins) compareRead(until time.Time) error {
 	if err != nil {
 		return err
 	}
-	samples, markers, histograms := 0, 0, 0
-	for _, points := range want {
-		for _, p := range points {
-			samples++
-			if p.stale() {
-				markers++
-			}
-			if p.h != nil || p.fh != nil {
-				histograms++
-			}
-		}
-	}
+	held := countPoints(want)
 	want.canonical()
-	if len(want) < 500 || samples < 3000 || markers < len(want)/2 || histograms < 50 {
-		return errors.New("Prometheus holds too little to compare")
+	if !held.isEnough() || held.markers < held.series/2 {
+		return fmt.Errorf("too little to compare: %+v", held)
 	}
 	got, err := w.node.readSamples(minT, maxT, everything)
 	if err != nil {
@@ -134,7 +177,7 @@ func (w *twins) compareRead(until time.Time) error {
 	if err := compare(got.canonical(), want); err != nil {
 		return fmt.Errorf("STREAMED_XOR_CHUNKS: %w", err)
 	}
-	w.t.Logf("Prometheus holds %d series, %d samples, of these %d histograms, %d staleness markers", len(want), samples, histograms, markers)
+	w.t.Logf("Prometheus holds %d series, %d samples, of these %d histograms, %d staleness markers", held.series, held.samples, held.histograms, held.markers)
 	return nil
 }
 
@@ -220,7 +263,7 @@ func (w *twins) compareExemplars(until time.Time) error {
 	if err != nil {
 		return err
 	}
-	if len(want) < 20 {
+	if len(want) < minExemplars {
 		return fmt.Errorf("Prometheus holds only %d exemplars", len(want))
 	}
 	got, err := w.node.exemplars(w.began, until)

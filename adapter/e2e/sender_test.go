@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -105,9 +106,11 @@ func (s *sender) reload() {
 	}
 }
 
-// jobs configures rules and targets, or the same jobs without any target: a job
-// that is taken away altogether gets no staleness markers.
-func (s *sender) jobs(live bool) string {
+// setLive starts or stops the rules and scrapes. The jobs never change, only their files of targets. Prometheus writes no
+// staleness markers for a removed job. For a changed one, it starts a second scrape loop, whose samples race with the markers
+// of the first, so that its WAL can have samples that its queries do not return.
+func (s *sender) setLive(live bool) {
+	s.t.Helper()
 	var more strings.Builder
 	if live {
 		more.WriteString("rule_files: [rules.yml]\n")
@@ -118,19 +121,25 @@ func (s *sender) jobs(live bool) string {
 		targets = append(slices.Clip(targets), targets[2])
 	}
 	for i, target := range targets {
-		fmt.Fprintf(&more, "  - job_name: %s\n    convert_classic_histograms_to_nhcb: %v\n", [...]string{"prometheus", "herringbone", "demo", "custom"}[i], i == 3)
+		job, groups := [...]string{"prometheus", "herringbone", "demo", "custom"}[i], "[]"
 		if live {
-			fmt.Fprintf(&more, "    static_configs: [{targets: [%q]}]\n", target)
+			groups = fmt.Sprintf(`[{"targets": [%q]}]`, target)
 		}
+		file := filepath.Join(filepath.Dir(s.config), job+".json")
+		if err := errors.Join(os.WriteFile(file+".new", []byte(groups), 0o600), os.Rename(file+".new", file)); err != nil {
+			s.t.Fatal(err)
+		}
+		fmt.Fprintf(&more, "  - job_name: %s\n    convert_classic_histograms_to_nhcb: %v\n", job, i == 3)
+		fmt.Fprintf(&more, "    file_sd_configs: [{files: [%q], refresh_interval: 1s}]\n", file)
 	}
-	return more.String()
+	s.write(s.remote + more.String())
+	s.reload()
 }
 
 // scrape starts scraping and returns after n scrapes of every target.
 func (s *sender) scrape(n int) {
 	s.t.Helper()
-	s.write(s.remote + s.jobs(true))
-	s.reload()
+	s.setLive(true)
 	s.await(n)
 }
 
@@ -165,8 +174,7 @@ func (s *sender) await(n int) {
 // marker and everything was sent.
 func (s *sender) pause() {
 	s.t.Helper()
-	s.write(s.remote + s.jobs(false))
-	s.reload()
+	s.setLive(false)
 	s.quiet()
 	await(s.t, "the queue to be empty", time.Minute, func() error {
 		pending, err := s.metricValue("prometheus_remote_storage_samples_pending")
