@@ -793,7 +793,7 @@ type CompactionConfig struct {
 	Level0Age Duration `yaml:"level0_age" rare:"yes"`
 	// Time range of a level 1 file. Must be at least 1m and divide 24h evenly.
 	Window Duration `yaml:"window" rare:"yes"`
-	// How long a window or day stays open for late samples after it ends. 0s closes it immediately.
+	// How long a window or day stays open for late samples after it ends. 0s closes it immediately. A size limit never expires samples that are younger than this.
 	Lateness Duration `yaml:"lateness" rare:"yes"`
 	// Compact a closed day once it has received no samples for this long. Also delays dropping raw samples. 0s means no delay.
 	Settle Duration `yaml:"settle" rare:"yes"`
