@@ -32,6 +32,7 @@ type pairWorld struct {
 	unreachable bool
 	stored      map[int]int // For each second, a bit per replica.
 	lastStored  time.Time
+	lastSkipped time.Time // When the elected replica last sent a sample that its predecessor had covered.
 	events      []string
 }
 
@@ -136,8 +137,14 @@ func (w *pairWorld) send(i int) bool {
 	if err != nil {
 		return false
 	}
+	for _, e := range w.catalog.elected {
+		if e.Elected == fmt.Sprint(i) && w.start.UnixMilli()+int64(r.next)*1000 <= e.Floor {
+			w.lastSkipped = time.Now()
+		}
+	}
+	electedIsSilent := min(time.Since(w.lastStored), time.Since(w.lastSkipped)) > 36*time.Second
 	belowFloor := r.next <= int(w.lastStored.Sub(w.start)/time.Second)+6 // Progress is only known to one sync interval.
-	if result.Deduplicated.Samples > 0 && !belowFloor && w.stored[r.next] == 0 && time.Since(w.lastStored) > 36*time.Second {
+	if result.Deduplicated.Samples > 0 && !belowFloor && w.stored[r.next] == 0 && electedIsSilent {
 		w.fatalf("after %d s, replica %d is acknowledged although nothing was stored for %v", w.second(), i, time.Since(w.lastStored))
 	}
 	r.next++
