@@ -77,11 +77,13 @@ func TestExpireShowsWhatTheRulesSay(t *testing.T) {
 		rules := randomRules(t, r)
 		keep := time.Duration(r.IntN(40)) * hours
 		y.rebuild(func(o *Options) { o.Retention, o.DefaultKeep, o.MaxExpireShare = rules, keep, 1 })
+		lastRun := y.now
 		for range 6 {
 			older := r.IntN(100)
 			y.add(y.on(older, r.IntN(older+1)))
-			if r.IntN(2) == 0 {
+			if r.IntN(2) == 0 || y.now.Sub(lastRun) > 4*hours { // After a week without a run, expiry would wait as for a wrong clock.
 				y.must(y.Expire(t.Context(), y.now))
+				lastRun = y.now
 			}
 			if r.IntN(2) == 0 {
 				y.must(y.Settle(t.Context()))
