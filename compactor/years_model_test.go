@@ -408,6 +408,41 @@ func (w *yearsWorld) checkFiles() {
 	}
 }
 
+type seriesTime struct {
+	name string
+	at   int64
+}
+
+// rawBesideHourlyRows returns the raw samples of hours in which a row has replaced other samples of their series. The hourly table
+// has only that row until they are replaced too, for which checkFiles has a deadline.
+func (w *yearsWorld) rawBesideHourlyRows() map[seriesTime]bool {
+	type seriesHour struct {
+		name      string
+		hour, day int64 // A sample at midnight is stored with the next day.
+	}
+	hourOf := func(name string, at int64) seriesHour { return seriesHour{name, (at - 1) / hourMillis, series.Day(at)} }
+	replaced, found := map[seriesHour]bool{}, map[seriesTime]bool{}
+	w.eachAggregate(func(f *manifest.File, name string, rows *aggregate.Buckets) {
+		if f.SamplesDropped && f.Kind.Resolution() == hourMillis {
+			for i := range rows.Len() {
+				first, last := rows.Times(i)
+				replaced[hourOf(name, first)], replaced[hourOf(name, last)] = true, true
+			}
+		}
+	})
+	for _, f := range w.rig.Live(manifest.Samples) {
+		for _, s := range w.rig.Samples(f) {
+			name := "m i=" + s.Labels.Get("i")
+			for _, at := range s.Samples.Times {
+				if replaced[hourOf(name, at)] && !w.ignored[name][at] {
+					found[seriesTime{name, at}] = true
+				}
+			}
+		}
+	}
+	return found
+}
+
 // checkTables compares the downsampled tables, which have the rows of all files of their resolution, with the written samples.
 func (w *yearsWorld) checkTables() {
 	type total struct{ Count, Sum float64 }
@@ -423,10 +458,13 @@ func (w *yearsWorld) checkTables() {
 			table[key] = total{table[key].Count + more.Count, table[key].Sum + more.Sum}
 		}
 	}
+	waiting := w.rawBesideHourlyRows()
 	for name, values := range w.visible {
 		for at, value := range values {
 			add(want, name, 300_000, at, total{1, value})
-			add(want, name, hourMillis, at, total{1, value})
+			if !waiting[seriesTime{name, at}] {
+				add(want, name, hourMillis, at, total{1, value})
+			}
 		}
 	}
 	w.eachAggregate(func(f *manifest.File, name string, rows *aggregate.Buckets) {
