@@ -331,3 +331,24 @@ func (y *testNode) runUntil(end time.Time) {
 	}
 	y.now = end
 }
+
+func TestImportsOutlastAClockWait(t *testing.T) {
+	y := newJumpedNode(t, func(o *Options) {
+		keepAMonth(o)
+		o.SizeLimits = map[series.Tenant]int64{retention.WholeStore: 570} // The files use 88% of it.
+	})
+	a := retention.NewAdmission(y.opts.RetentionOptions())
+	for hour := range 24 {
+		if err := a.MayImport(t.Context(), "default"); !errors.Is(err, series.ErrBackfillPaused) || !strings.Contains(err.Error(), "clock jump") {
+			t.Fatalf("after %d hours: %v", hour, err)
+		}
+		y.now = y.now.Add(time.Hour)
+	}
+	// Retention does not run, so nothing is freed after the wait either.
+	for hour, want := range []error{series.ErrBackfillPaused, series.ErrBackfillPaused, series.ErrInvalid} {
+		if err := a.MayImport(t.Context(), "default"); !errors.Is(err, want) {
+			t.Errorf("%d hours after the wait: %v, want %v", hour, err, want)
+		}
+		y.now = y.now.Add(time.Hour)
+	}
+}

@@ -124,6 +124,7 @@ type importPause struct {
 
 // MayImport returns an error while a size limit has no room for a tenant's imports. It wraps series.ErrBackfillPaused while
 // compaction and garbage collection are making room, and series.ErrInvalid once they have freed nothing for two grace periods.
+// The wait after a clock jump does not count, because it holds that work.
 func (a *Admission) MayImport(ctx context.Context, t series.Tenant) error {
 	v := a.current()
 	if v.importLimits[t].limit+v.importLimits[WholeStore].limit == 0 {
@@ -135,7 +136,7 @@ func (a *Admission) MayImport(ctx context.Context, t series.Tenant) error {
 	}
 	for _, scope := range [...]series.Tenant{t, WholeStore} {
 		if u, limited := v.importLimits[scope]; limited {
-			if err := a.checkRoom(v.snapshot, scope, u, garbage[scope]); err != nil {
+			if err := a.checkRoom(ctx, v.snapshot, scope, u, garbage[scope]); err != nil {
 				return err
 			}
 		}
@@ -143,16 +144,18 @@ func (a *Admission) MayImport(ctx context.Context, t series.Tenant) error {
 	return nil
 }
 
-func (a *Admission) checkRoom(s *manifest.Snapshot, scope series.Tenant, u limitUsage, garbage int64) error {
+func (a *Admission) checkRoom(ctx context.Context, s *manifest.Snapshot, scope series.Tenant, u limitUsage, garbage int64) error {
+	hasRoom := u.retained+garbage <= percentOf(u.limit, importPercent)
+	clockWaits := !hasRoom && a.clockWaits(ctx)
 	a.importing.Lock()
 	defer a.importing.Unlock()
-	if u.retained+garbage <= percentOf(u.limit, importPercent) {
+	if hasRoom {
 		delete(a.pauses, scope)
 		return nil
 	}
 	now, p, patience := a.opts.now(), a.pauses[scope], max(2*a.garbageLifetime(s, scope), minImportPatience)
 	isNew := now.Sub(p.checked) > patience
-	if isNew || u.retained < p.retained || garbage < p.garbage {
+	if isNew || clockWaits || u.retained < p.retained || garbage < p.garbage {
 		p.progressed = now
 	}
 	p.retained, p.garbage, p.checked = u.retained, garbage, now
@@ -162,13 +165,25 @@ func (a *Admission) checkRoom(s *manifest.Snapshot, scope series.Tenant, u limit
 		full += " of " + human.Bytes(u.limit)
 	}
 	outlook := "compaction and garbage collection are freeing space"
-	if u.pending {
+	switch {
+	case clockWaits:
+		outlook = "expiry and downsampling wait for up to a day after a clock jump or a long stop (see herringbone retention status)"
+	case u.pending:
 		outlook = "that limit is a waiting change, which an administrator can confirm or undo (see herringbone retention status)"
 	}
 	if now.Sub(p.progressed) > patience {
 		return series.Errorf(series.ErrInvalid, "cannot import: %s, and no space has been freed since %s; raise the limit or delete data", full, p.progressed.UTC().Format(time.RFC3339))
 	}
 	return fmt.Errorf("%w while %s; %s", series.ErrBackfillPaused, full, outlook)
+}
+
+// clockWaits reports whether the wait after a clock jump has begun and is not over. A clock that is ahead is not enough, because that
+// lasts forever if no node runs retention.
+func (a *Admission) clockWaits(ctx context.Context) bool {
+	record, err := storedClock(ctx, a.opts.Catalog)
+	now := a.opts.now()
+	deadline, hasBegun := record.deadline(now)
+	return err == nil && hasBegun && now.Before(deadline)
 }
 
 // garbageLifetime returns how long the removed files of a scope may stay.

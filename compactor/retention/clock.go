@@ -34,6 +34,16 @@ type clockRecord struct {
 	AheadSince int64 `json:"ahead_since,omitempty"`
 }
 
+// storedClock reads the record. An invalid one counts as missing.
+func storedClock(ctx context.Context, c Catalog) (clockRecord, error) {
+	text, err := c.BucketProperty(ctx, catalog.RetentionClockProperty)
+	var stored clockRecord
+	if isValid := json.Unmarshal([]byte(text), &stored) == nil; !isValid {
+		stored = clockRecord{}
+	}
+	return stored, err
+}
+
 // isAhead reports whether work by age waits on a node whose clock shows now.
 func (c clockRecord) isAhead(now time.Time) bool {
 	return c.Time != 0 && now.Sub(time.UnixMilli(c.Time)) > maxClockLead
@@ -100,13 +110,9 @@ func (m *Manager) updateClock(ctx context.Context, now time.Time, next func(cloc
 	v := &m.clock
 	v.updating.Lock()
 	defer v.updating.Unlock()
-	text, err := m.opts.Catalog.BucketProperty(ctx, catalog.RetentionClockProperty)
+	stored, err := storedClock(ctx, m.opts.Catalog)
 	if err != nil {
 		return clockRecord{}, err
-	}
-	var stored clockRecord
-	if json.Unmarshal([]byte(text), &stored) != nil {
-		stored = clockRecord{}
 	}
 	if stored != v.stored {
 		v.stored = stored
