@@ -172,7 +172,7 @@ func (a *Admission) checkRoom(ctx context.Context, s *manifest.Snapshot, scope s
 		outlook = "that limit is a waiting change, which an administrator can confirm or undo (see herringbone retention status)"
 	}
 	if now.Sub(p.progressed) > patience {
-		return series.Errorf(series.ErrInvalid, "cannot import: %s, and no space has been freed since %s; raise the limit or delete data", full, p.progressed.UTC().Format(time.RFC3339))
+		return series.Errorf(series.ErrInvalid, "cannot import: %s, and no space has been freed since %s; raise the limit or delete data, unless herringbone retention status shows work that waits", full, p.progressed.UTC().Format(time.RFC3339))
 	}
 	return fmt.Errorf("%w while %s; %s", series.ErrBackfillPaused, full, outlook)
 }
