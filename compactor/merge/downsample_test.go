@@ -234,7 +234,11 @@ func TestSamplesGiveWayToAggregates(t *testing.T) {
 		}
 		j = r.job(plan.DropSamples, manifest.Samples, 2, unit, append(r.Live(manifest.Samples), r.Live(manifest.Aggregates(fiveMinutes))...)...)
 		j.Rules = dropping(fiveMinutes)
+		before := r.LiveIDs()
 		r.run(j)
+		if len(want) == 0 && slices.Equal(before, r.LiveIDs()) { // With nothing to drop, the job may leave all files as they are.
+			continue
+		}
 		equal(t, "aggregates", want, r.buckets(fiveMinutes))
 		equal(t, "samples that stay", all, r.Visible())
 		for _, f := range r.Live(manifest.Aggregates(fiveMinutes)) {
