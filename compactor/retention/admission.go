@@ -119,7 +119,7 @@ const minImportPatience = time.Minute
 type importPause struct {
 	retained, garbage int64
 	checked           time.Time
-	progressed        time.Time // When the pause began, or either size last fell.
+	progressed        time.Time // When the pause began, either size last fell, or a clock wait was last seen.
 }
 
 // MayImport returns an error while a size limit has no room for a tenant's imports. It wraps series.ErrBackfillPaused while
@@ -155,7 +155,8 @@ func (a *Admission) checkRoom(ctx context.Context, s *manifest.Snapshot, scope s
 	}
 	now, p, patience := a.opts.now(), a.pauses[scope], max(2*a.garbageLifetime(s, scope), minImportPatience)
 	isNew := now.Sub(p.checked) > patience
-	if isNew || clockWaits || u.retained < p.retained || garbage < p.garbage {
+	freedSpace := u.retained < p.retained || garbage < p.garbage
+	if isNew || freedSpace || clockWaits {
 		p.progressed = now
 	}
 	p.retained, p.garbage, p.checked = u.retained, garbage, now
@@ -181,9 +182,12 @@ func (a *Admission) checkRoom(ctx context.Context, s *manifest.Snapshot, scope s
 // lasts forever if no node runs retention.
 func (a *Admission) clockWaits(ctx context.Context) bool {
 	record, err := storedClock(ctx, a.opts.Catalog)
+	if err != nil {
+		return false // The import keeps its ordinary time limit, and its next attempt reads the record again.
+	}
 	now := a.opts.now()
 	deadline, hasBegun := record.deadline(now)
-	return err == nil && hasBegun && now.Before(deadline)
+	return hasBegun && now.Before(deadline)
 }
 
 // garbageLifetime returns how long the removed files of a scope may stay.

@@ -37,11 +37,14 @@ type clockRecord struct {
 // storedClock reads the record. An invalid one counts as missing.
 func storedClock(ctx context.Context, c Catalog) (clockRecord, error) {
 	text, err := c.BucketProperty(ctx, catalog.RetentionClockProperty)
+	if err != nil {
+		return clockRecord{}, err
+	}
 	var stored clockRecord
-	if isValid := json.Unmarshal([]byte(text), &stored) == nil; !isValid {
+	if json.Unmarshal([]byte(text), &stored) != nil {
 		stored = clockRecord{}
 	}
-	return stored, err
+	return stored, nil
 }
 
 // isAhead reports whether work by age waits on a node whose clock shows now.
