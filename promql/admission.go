@@ -14,6 +14,7 @@ import (
 
 	"herringbone/internal/stall"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
@@ -31,7 +32,7 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 		if !isRead || r.Method == http.MethodOptions { // A CORS preflight has no tenant.
 			memory := a.opts.Memory.Open()
 			defer memory.Close()
-			next.ServeHTTP(w, r.WithContext(queries.WithReservation(r.Context(), memory)))
+			next.ServeHTTP(w, r.WithContext(budget.WithReservation(r.Context(), memory)))
 			return
 		}
 		tenants, filter, err := a.scopeOf(r)
@@ -213,7 +214,7 @@ func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, m
 		if err := admitted.AddSeries(len(found)); err != nil {
 			return nil, err
 		}
-		return found, queries.Reserve(ctx, size)
+		return found, budget.Reserve(ctx, size)
 	})
 }
 

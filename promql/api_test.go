@@ -27,7 +27,7 @@ import (
 
 	"herringbone/internal/tier"
 	"herringbone/promql/querytest"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
@@ -488,9 +488,9 @@ func wide(tb testing.TB, n int) *seriestest.Memory {
 	return m
 }
 
-func newBudget(tb testing.TB, size int64, wait time.Duration) *queries.Budget {
+func newBudget(tb testing.TB, size int64, wait time.Duration) *budget.Budget {
 	tb.Helper()
-	b, err := queries.NewBudget(queries.BudgetOptions{Size: size, Wait: wait})
+	b, err := budget.NewBudget(budget.BudgetOptions{Size: size, Wait: wait})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -514,7 +514,7 @@ func (d *discard) Write(b []byte) (int, error) {
 
 // peaks calls f and returns the greatest heap, above what it was, and the greatest
 // reservation meanwhile. The collector runs so often that the heap is what is alive.
-func peaks(tb testing.TB, b *queries.Budget, f func()) (heap, reserved int64) {
+func peaks(tb testing.TB, b *budget.Budget, f func()) (heap, reserved int64) {
 	tb.Helper()
 	defer debug.SetGCPercent(debug.SetGCPercent(3))
 	for range 3 {
@@ -629,7 +629,7 @@ func TestStreamedMemory(t *testing.T) {
 	tier.WithoutRace(t, "it measures memory")
 	h := testAPI(t, wide(t, 1500), nil).Handler()
 	w := &discard{header: http.Header{}}
-	b := newBudget(t, queries.MinMemory, 0)
+	b := newBudget(t, budget.MinMemory, 0)
 	heap, _ := peaks(t, b, func() {
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, `/api/v1/query?time=21600&query={__name__=~".%2B"}[6h]`, nil))
 	})
@@ -670,7 +670,7 @@ func TestRefusals(t *testing.T) {
 		rangeVector = `/api/v1/query?time=21600&query={__name__=~".%2B"}[6h]`
 		stepRange   = `/api/v1/query_range?query=abs({__name__=~".%2B"})&start=0&end=21600&step=15`
 	)
-	b := newBudget(t, queries.MinMemory, 0)
+	b := newBudget(t, budget.MinMemory, 0)
 	h := testAPI(t, source, func(o *Options) { o.Memory = b }).Handler()
 	check := func(w *httptest.ResponseRecorder, code int, text string) {
 		t.Helper()
@@ -701,7 +701,7 @@ func TestRefusals(t *testing.T) {
 
 // TestReadRefusals is the same for remote-read.
 func TestReadRefusals(t *testing.T) {
-	b := newBudget(t, queries.MinMemory, 0)
+	b := newBudget(t, budget.MinMemory, 0)
 	server := httptest.NewServer(testAPI(t, wide(t, 1500), func(o *Options) { o.Memory = b }).Handler())
 	defer server.Close()
 	const sixHours = 21_600_000

@@ -16,8 +16,8 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -113,7 +113,7 @@ func (a *API) census(ctx context.Context, s *selection) (*census, error) {
 			return nil
 		}
 		reserved += censusPortion
-		return queries.Reserve(ctx, censusPortion*pairBytes)
+		return budget.Reserve(ctx, censusPortion*pairBytes)
 	})
 	return c, err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -77,7 +78,7 @@ func (e *exporter) reserve(ctx context.Context, size int64) error {
 	if more <= 0 {
 		return nil
 	}
-	if err := queries.Reserve(ctx, more); err != nil {
+	if err := budget.Reserve(ctx, more); err != nil {
 		return err
 	}
 	e.reserved += more

@@ -6,15 +6,15 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
 // limited serves the samples of filled to a tenant with limits.
 func limited(t *testing.T, l *limits.Limits) http.Handler {
 	t.Helper()
-	memory, err := queries.NewBudget(queries.BudgetOptions{Size: 64 << 20, Wait: time.Second})
+	memory, err := budget.NewBudget(budget.BudgetOptions{Size: 64 << 20, Wait: time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"herringbone/promql/engine"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
@@ -47,7 +48,7 @@ type Options struct {
 	Logger     *slog.Logger          // nil: no logs.
 
 	Tracker          *queries.Tracker // Lists running queries. nil: they are not listed.
-	Memory           *queries.Budget  // Shared by all queries. nil: only MaxSamples bounds them.
+	Memory           *budget.Budget   // Shared by all queries. nil: only MaxSamples bounds them.
 	Limits           *limits.Limiter  // What a tenant may ask. nil: anything.
 	SeriesIdle       time.Duration    // How long a series counts towards its team after its last sample. 0: an hour.
 	MaxSamples       int              // That one query may hold. At least 1.

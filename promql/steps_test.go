@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -40,7 +41,7 @@ func TestBindRange(t *testing.T) {
 func TestRunsShareLimits(t *testing.T) {
 	const rowBytes = 1 << 20
 	a, start := testAPI(t, steady(t), func(*Options) {}), time.Unix(3600, 0)
-	memory, err := queries.NewBudget(queries.BudgetOptions{Size: 64 << 20, Wait: time.Second})
+	memory, err := budget.NewBudget(budget.BudgetOptions{Size: 64 << 20, Wait: time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}

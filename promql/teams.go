@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
-	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 )
 
@@ -67,7 +67,7 @@ func (a *API) estimateTeams(ctx context.Context, s *selection, label string) (ma
 	err := a.eachSeries(ctx, s, func(ls labels.Labels) error {
 		value := ls.Get(label)
 		if counts[value] == 0 {
-			if err := queries.Reserve(ctx, pairBytes+int64(ls.ByteSize())); err != nil { // The key retains all labels.
+			if err := budget.Reserve(ctx, pairBytes+int64(ls.ByteSize())); err != nil { // The key retains all labels.
 				return err
 			}
 		}

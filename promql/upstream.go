@@ -21,8 +21,8 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -152,7 +152,7 @@ func statusCode[N ~int](kind N, err error) (code int, replace bool) {
 	return 0, false
 }
 
-func tooLarge(err error) bool { return errors.As(err, new(*queries.TooLargeError)) }
+func tooLarge(err error) bool { return errors.As(err, new(*budget.TooLargeError)) }
 
 // abortBroken cuts the connection when a handler reports an error after it has
 // begun its answer: a client of the streamed remote-read could otherwise take

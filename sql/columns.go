@@ -10,7 +10,7 @@ import (
 
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 )
 
 // columnRow is one row of system.columns.
@@ -46,7 +46,7 @@ func writeColumns(ctx context.Context, ts *systemSchema, w io.Writer, _ syntax.F
 		return name
 	}
 	for name, t := range ts.listed(tables, map[string]bool{Exemplars: true}, key) {
-		if err := queries.Reserve(ctx, int64(len(t.Columns))*columnRowBytes); err != nil {
+		if err := budget.Reserve(ctx, int64(len(t.Columns))*columnRowBytes); err != nil {
 			return err
 		}
 		for _, c := range t.Columns {

@@ -24,6 +24,7 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket/cache"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
@@ -247,7 +248,7 @@ type EngineOptions struct {
 	Names   *queries.Names
 	// Memory is what all queries of the node share. What the child processes have is no
 	// part of it. nil: no bound.
-	Memory *queries.Budget
+	Memory *budget.Budget
 	// PromQL evaluates the table functions promql and promql_buckets. If it is nil, they are not available.
 	PromQL PromQL
 	// Gate is what a tenant may ask. nil: anything.

@@ -17,6 +17,7 @@ import (
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
@@ -33,7 +34,7 @@ type query struct {
 	request Request
 	ctx     context.Context
 	cancel  context.CancelFunc
-	memory  *queries.Reservation
+	memory  *budget.Reservation
 	passing int64 // Bytes reserved for the current batch.
 	span    instrument.Span
 	running *queries.Running
@@ -125,7 +126,7 @@ func (q *query) shown(err error) error {
 		return nil
 	}
 	err = q.filter.Redact(err)
-	if ended := q.cancelled(err); errors.Is(ended, queries.ErrCancelled) || errors.As(ended, new(*queries.TooLargeError)) {
+	if ended := q.cancelled(err); errors.Is(ended, queries.ErrCancelled) || errors.As(ended, new(*budget.TooLargeError)) {
 		return ended
 	}
 	var d *duck.Error

@@ -20,6 +20,7 @@ import (
 
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
+	"herringbone/storage/budget"
 	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -299,7 +300,7 @@ func writeExemplars(ctx context.Context, ts *systemSchema, w io.Writer, f syntax
 	for _, s := range found {
 		size += int64(s.Labels.ByteSize()) + int64(len(s.Exemplars))*(exemplarRowBytes+int64(s.Labels.ByteSize()))
 	}
-	if err := queries.Reserve(ctx, size); err != nil {
+	if err := budget.Reserve(ctx, size); err != nil {
 		return fmt.Errorf("select exemplars: %w", err)
 	}
 	var list []exemplarRow
@@ -628,7 +629,7 @@ func writeUsage(ctx context.Context, ts *systemSchema, w io.Writer, _ syntax.Fil
 			d.Each(func(metric string, f *usage.Figures) {
 				list = append(list, usageRow{d.Day, string(d.Tenant), metric, *f})
 			})
-			return queries.Reserve(ctx, int64(len(d.Metric)+1)*usageRowBytes)
+			return budget.Reserve(ctx, int64(len(d.Metric)+1)*usageRowBytes)
 		})
 		if err != nil {
 			return err

@@ -17,9 +17,9 @@ import (
 
 	"herringbone/storage"
 	"herringbone/storage/block"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -119,10 +119,10 @@ func (u *unflushedFiles) Link(ctx context.Context, key unflushedKey, add func(f 
 
 // LinkOnce is Link for the rows of list alone, which only one statement reads.
 func (u *unflushedFiles) LinkOnce(ctx context.Context, list []series.Series, add func(f *manifest.File, path string) (string, error)) ([]*linkedPart, error) {
-	if err := queries.Reserve(ctx, unflushedBytes+unflushedSeries*int64(len(list))); err != nil {
+	if err := budget.Reserve(ctx, unflushedBytes+unflushedSeries*int64(len(list))); err != nil {
 		return nil, err
 	}
-	defer queries.ReservationOf(ctx).Shrink(unflushedBytes) // Only the index stays in memory.
+	defer budget.ReservationOf(ctx).Shrink(unflushedBytes) // Only the index stays in memory.
 	p, err := u.write(list, storage.UnflushedChange{}, limits.FilterOf(ctx).Restricts())
 	if err != nil || p == nil {
 		return nil, err
@@ -183,7 +183,7 @@ func remove(parts []*unflushedPart) {
 
 // refresh brings the files of a table up to date. The caller holds t.turn.
 func (u *unflushedFiles) refresh(ctx context.Context, key unflushedKey, t *unflushedTable) error {
-	reservation := queries.ReservationOf(ctx)
+	reservation := budget.ReservationOf(ctx)
 	held := reservation.Held()
 	defer reservation.Settle(held)
 	var matchers []*labels.Matcher

@@ -15,8 +15,8 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
+	"herringbone/storage/budget"
 	"herringbone/storage/manifest"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -292,15 +292,15 @@ func TestNarrowMask(t *testing.T) {
 // A selection holds a page of each file between two series. It must reserve them, and do without when its memory is short.
 func checkPagesCountAgainstTheQuery(t *testing.T, r *rig) {
 	t.Helper()
-	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 1 << 30})
+	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
 	const pages = historyDays * historyRows * 8
 	for _, limit := range []int64{1 << 30, pages / 2} {
-		memory := budget.Open()
+		memory := memoryBudget.Open()
 		memory.SetLimit(limit, func(int64) error { return series.ErrLimit })
-		set := r.selectSet(queries.WithReservation(t.Context(), memory), all())
+		set := r.selectSet(budget.WithReservation(t.Context(), memory), all())
 		before := memory.InUse()
 		if n := len(readAll(t, set)["m"]); n != 5*historyDays*historyRows {
 			t.Errorf("limit %d: read %d samples", limit, n)

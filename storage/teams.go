@@ -6,7 +6,7 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 	"herringbone/storage/shardrpc"
 )
@@ -26,7 +26,7 @@ func (s *Store) CountTeams(ctx context.Context, t series.Tenant, label string, s
 	if s.opts.ReadOnly && len(s.shards.Shards(t)) == 0 {
 		return nil, series.Errorf(errors.ErrUnsupported, "this node neither accepts writes nor belongs to a cluster")
 	}
-	if err := queries.Reserve(ctx, shardrpc.TeamBytes(own)); err != nil {
+	if err := budget.Reserve(ctx, shardrpc.TeamBytes(own)); err != nil {
 		return nil, err
 	}
 	others, err := s.shards.Teams(ctx, t, label, selectors)

@@ -32,6 +32,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/objectstore"
+	"herringbone/storage/budget"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
@@ -242,7 +243,7 @@ func (l LimitsConfig) checks() (list []check) {
 func defaultQueryConfig() QueryConfig {
 	o := promql.DefaultOptions()
 	return QueryConfig{
-		MemoryWait:          Duration(queries.DefaultMemoryWait),
+		MemoryWait:          Duration(budget.DefaultMemoryWait),
 		LogSlowerThan:       Duration(queries.DefaultSlow),
 		MaxSamples:          o.MaxSamples,
 		MaxLength:           Size(o.MaxLength),

@@ -12,7 +12,7 @@ import (
 	"herringbone/adapter/telemetry"
 	"herringbone/remote/pipeline"
 	"herringbone/storage"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -126,7 +126,7 @@ func (r RemoteWriteConfig) checks() []check {
 
 func (q QueryConfig) checks() []check {
 	return []check{
-		{q.Memory == 0 || q.Memory >= queries.MinMemory, "query.memory", "0 or at least 16MiB", q.Memory},
+		{q.Memory == 0 || q.Memory >= budget.MinMemory, "query.memory", "0 or at least 16MiB", q.Memory},
 		{q.ResultsMemory >= 0, "query.results_memory", "0 or more", q.ResultsMemory},
 		{q.MaxSamples > 0, "query.max_samples", "greater than 0", q.MaxSamples},
 		{q.MaxLength >= 0, "query.max_length", "0 or more", q.MaxLength},

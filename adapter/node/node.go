@@ -47,6 +47,7 @@ import (
 	"herringbone/sql"
 	"herringbone/storage"
 	"herringbone/storage/bucket/objectstore"
+	"herringbone/storage/budget"
 	"herringbone/storage/catalog"
 	"herringbone/storage/iceberg"
 	"herringbone/storage/iceberg/rest"
@@ -102,7 +103,7 @@ type node struct {
 	parts       queryParts
 	forPeers    queryListener
 
-	queryMemory *queries.Budget // What all queries share; nil until it is open.
+	queryMemory *budget.Budget // What all queries share; nil until it is open.
 	tracker     *queries.Tracker
 	askedFor    *queries.Names
 	meter       usage.Meter

@@ -25,6 +25,7 @@ import (
 	"herringbone/remote/forward"
 	"herringbone/remote/pipeline"
 	"herringbone/storage"
+	"herringbone/storage/budget"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
@@ -272,14 +273,14 @@ func queryMemorySize(c config.Config) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	share := queries.MemoryShare
+	share := budget.MemoryShare
 	if !c.Roles.Has(config.Ingest) {
 		share = shareWithoutWrites
 	}
-	return max(int64(share*float64(limit)), queries.MinMemory), nil
+	return max(int64(share*float64(limit)), budget.MinMemory), nil
 }
 
-// shareWithoutWrites is queries.MemoryShare where nothing is written.
+// shareWithoutWrites is budget.MemoryShare where nothing is written.
 const shareWithoutWrites = 0.6
 
 // resultsShare is the part of Go's memory limit that kept answers may have by default.
@@ -298,12 +299,12 @@ func resultsMemory(c config.QueryConfig) (int64, error) {
 }
 
 // queryMemory makes the budget that all queries share.
-func queryMemory(c config.Config, reg prometheus.Registerer) (*queries.Budget, error) {
+func queryMemory(c config.Config, reg prometheus.Registerer) (*budget.Budget, error) {
 	size, err := queryMemorySize(c)
 	if err != nil {
 		return nil, err
 	}
-	b, err := queries.NewBudget(queries.BudgetOptions{Size: size, Wait: time.Duration(c.Query.MemoryWait), Registerer: reg})
+	b, err := budget.NewBudget(budget.BudgetOptions{Size: size, Wait: time.Duration(c.Query.MemoryWait), Registerer: reg})
 	if err != nil {
 		return nil, fmt.Errorf("query memory: %w", err)
 	}

@@ -13,9 +13,9 @@ import (
 	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/sql/duck"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -143,7 +143,7 @@ func TestLimitHoldsTheRowsOfOnlyOneStep(t *testing.T) {
 	r := newRig(t, func(_ *rig, o *sql.EngineOptions) {
 		o.Gate = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return limit }})
 		var err error
-		if o.Memory, err = queries.NewBudget(queries.BudgetOptions{Size: 64 << 20, Wait: time.Second}); err != nil {
+		if o.Memory, err = budget.NewBudget(budget.BudgetOptions{Size: 64 << 20, Wait: time.Second}); err != nil {
 			t.Fatal(err)
 		}
 	})

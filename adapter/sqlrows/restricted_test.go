@@ -22,9 +22,9 @@ import (
 	"herringbone/promql"
 	"herringbone/sql"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
-	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -352,17 +352,17 @@ func TestRestrictedStatementOnAFullDisk(t *testing.T) {
 func TestRestrictedScanNeedsBoundedMemory(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
-	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 64 << 20, Wait: time.Minute})
+	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 64 << 20, Wait: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := newRig(t, func(_ *rig, o *sql.EngineOptions) {
-		o.Memory = budget
+		o.Memory = memoryBudget
 		o.Gate = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{MemoryPerQuery: 10 << 20} }})
 	})
 	r.writeNoise(seed.Rand(t), start, day, 20, append(manySeries(20_000), jobSeries("billing", mark))...)
 	r.flush()
-	if got := r.mustAsk(sql.Request{SQL: "SELECT count(*) FROM c", Filter: r.filter(`{job="shop"}`)}); got[0] != "400000" || budget.Reserved() != 0 {
-		t.Errorf("got %v rows, and %d bytes are still reserved", got, budget.Reserved())
+	if got := r.mustAsk(sql.Request{SQL: "SELECT count(*) FROM c", Filter: r.filter(`{job="shop"}`)}); got[0] != "400000" || memoryBudget.Reserved() != 0 {
+		t.Errorf("got %v rows, and %d bytes are still reserved", got, memoryBudget.Reserved())
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"herringbone/internal/tier"
 	"herringbone/sql"
 	"herringbone/storage"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -203,7 +203,7 @@ func TestSQLExemplarsObeyQueryLimits(t *testing.T) {
 	r := newRig(t, func(_ *rig, o *sql.EngineOptions) {
 		o.Gate = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return limit }})
 		var err error
-		if o.Memory, err = queries.NewBudget(queries.BudgetOptions{Size: 64 << 20, Wait: time.Second}); err != nil {
+		if o.Memory, err = budget.NewBudget(budget.BudgetOptions{Size: 64 << 20, Wait: time.Second}); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -219,7 +219,7 @@ func TestSQLExemplarsObeyQueryLimits(t *testing.T) {
 		return fmt.Sprintf("SELECT count(*) FROM exemplars WHERE time >= '%s' AND time < '%s'", at(start), at(start+n))
 	}
 	for statement, want := range map[string]string{"SELECT count(*) FROM exemplars": "range_per_query", first(count): "memory_per_query"} {
-		if _, err := r.ask(sql.Request{SQL: statement}); !errors.As(err, new(*queries.TooLargeError)) || !strings.Contains(err.Error(), want) {
+		if _, err := r.ask(sql.Request{SQL: statement}); !errors.As(err, new(*budget.TooLargeError)) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", statement, err, want)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/sql"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -226,18 +226,18 @@ func TestUnflushedRowsOfOthers(t *testing.T) {
 
 // The budget has room to select the series once and write them to a file, but not to select them twice.
 func TestUnflushedSeriesAreReservedOnce(t *testing.T) {
-	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 40_000_000})
+	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 40_000_000})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := newRig(t, func(_ *rig, o *sql.EngineOptions) { o.Memory = budget })
+	r := newRig(t, func(_ *rig, o *sql.EngineOptions) { o.Memory = memoryBudget })
 	points := make([]point, 25_000)
 	for i := range points {
 		points[i] = point{labels.FromStrings("__name__", "m", "host", strconv.Itoa(i)), start, 1}
 	}
 	r.write(points...)
 	r.counts("unflushed", map[string]string{"SELECT count(*) FROM samples": "25000"})
-	if n := budget.Reserved(); n != 0 {
+	if n := memoryBudget.Reserved(); n != 0 {
 		t.Errorf("%d bytes are still reserved", n)
 	}
 }
@@ -245,11 +245,11 @@ func TestUnflushedSeriesAreReservedOnce(t *testing.T) {
 // The metric outgrows the budget after a wide statement has written its file.
 func TestNarrowStatementIsNotChargedForTheMetric(t *testing.T) {
 	tier.In(t, tier.CI)
-	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 40_000_000})
+	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 40_000_000})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := newRig(t, func(_ *rig, o *sql.EngineOptions) { o.Memory = budget })
+	r := newRig(t, func(_ *rig, o *sql.EngineOptions) { o.Memory = memoryBudget })
 	points := make([]point, 100_000)
 	for i := range points {
 		points[i] = point{labels.FromStrings("__name__", "m", "host", strconv.Itoa(i)), start, 1}

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/internal/seed"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -122,13 +122,13 @@ func TestLimitOfSamples(t *testing.T) {
 // What a query holds is reserved, and a query that may not have it ends.
 func TestMemoryIsReserved(t *testing.T) {
 	m := manySeries(t)
-	b, err := queries.NewBudget(queries.BudgetOptions{Size: queries.MinMemory})
+	b, err := budget.NewBudget(budget.BudgetOptions{Size: budget.MinMemory})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for text, least := range map[string]int64{"x": 300_000, "sum by (i) (x)": 300_000, "x + x": 900_000, "topk(3, x)": 300_000, "sum(x)": 10_000} {
 		r := b.Open()
-		if _, err := run(queries.WithReservation(t.Context(), r), t, m, text, 2); err != nil {
+		if _, err := run(budget.WithReservation(t.Context(), r), t, m, text, 2); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
 		if held := r.Peak(); held < least {
@@ -143,7 +143,7 @@ func TestMemoryIsReserved(t *testing.T) {
 	}
 	r := b.Open()
 	defer r.Close()
-	if _, err := run(queries.WithReservation(t.Context(), r), t, m, "x + x", 2); !errors.Is(err, queries.ErrBusy) {
+	if _, err := run(budget.WithReservation(t.Context(), r), t, m, "x + x", 2); !errors.Is(err, budget.ErrBusy) {
 		t.Errorf("while others hold the memory: %v", err)
 	}
 }
@@ -162,13 +162,13 @@ func TestCountedValuesAreReserved(t *testing.T) {
 	if _, err := m.Append(t.Context(), series.DefaultTenant, b); err != nil {
 		t.Fatal(err)
 	}
-	memory, err := queries.NewBudget(queries.BudgetOptions{Size: 4 * queries.MinMemory})
+	memory, err := budget.NewBudget(budget.BudgetOptions{Size: 4 * budget.MinMemory})
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := memory.Open()
 	defer r.Close()
-	if _, err := runSteps(queries.WithReservation(t.Context(), r), t, m, `count(count_values("v", x))`, 1, time.Second); err != nil {
+	if _, err := runSteps(budget.WithReservation(t.Context(), r), t, m, `count(count_values("v", x))`, 1, time.Second); err != nil {
 		t.Fatal(err)
 	}
 	if steps := int64(n * 3300 * 4); r.Held() < steps {

@@ -15,7 +15,7 @@ import (
 
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -296,14 +296,14 @@ func TestHistogramsAreWithinTheMemoryBudget(t *testing.T) {
 		b.Histograms = append(b.Histograms, series.Histogram{T: at, FH: h})
 	}
 	g.append(m, b, series.Entry{Key: series.AppendKey(nil, labels.FromStrings("__name__", "x")), Histograms: int32(len(b.Histograms))})
-	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 1 << 30})
+	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
 	const bucketsOfRow = 221 * 1000 * 8
 	for text, rows := range map[string]int64{"histogram_quantile(1, x)": 1, "histogram_quantile(1, sum(rate(x[5m])))": 2, "rate(x[5m])": 2} {
-		r := budget.Open()
-		if _, err := run(queries.WithReservation(t.Context(), r), t, m, text, 1); err != nil {
+		r := memoryBudget.Open()
+		if _, err := run(budget.WithReservation(t.Context(), r), t, m, text, 1); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
 		if got := r.Peak() / bucketsOfRow; got != rows {
@@ -339,13 +339,13 @@ func TestSumOfRatesWithAnEmptySpan(t *testing.T) {
 func TestALongWindowOfHistogramsStaysEncoded(t *testing.T) {
 	g, m := &generator{}, &seriestest.Memory{}
 	g.oneBucket(m, "a", 4000, histogram.Span{Length: 1})
-	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 1 << 30})
+	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := budget.Open()
+	r := memoryBudget.Open()
 	defer r.Close()
-	if _, err := runSteps(queries.WithReservation(t.Context(), r), t, m, "increase(x[1h])", 1, 55*time.Minute); err != nil {
+	if _, err := runSteps(budget.WithReservation(t.Context(), r), t, m, "increase(x[1h])", 1, 55*time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	if perSample := r.Peak() / 900; perSample >= int64(new(histogram.FloatHistogram).Size()) {

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -183,10 +184,10 @@ func (e *Evaluator) At(g Grid) *Evaluator {
 
 // Grow reserves n bytes of the memory that queries share. What is not given back by Shrink
 // is free when the query ends.
-func (e *Evaluator) Grow(n int64) error { return queries.Reserve(e.ctx, n) }
+func (e *Evaluator) Grow(n int64) error { return budget.Reserve(e.ctx, n) }
 
 // Shrink gives n bytes back.
-func (e *Evaluator) Shrink(n int64) { queries.ReservationOf(e.ctx).Shrink(n) }
+func (e *Evaluator) Shrink(n int64) { budget.ReservationOf(e.ctx).Shrink(n) }
 
 // Hold counts n more samples that are held. The error is that of a query that holds more than
 // it may.

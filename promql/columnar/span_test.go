@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/internal/tier"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -32,7 +32,7 @@ func TestCostOfChurnFollowsTheSamples(t *testing.T) {
 	if _, err := m.Append(t.Context(), series.DefaultTenant, b); err != nil {
 		t.Fatal(err)
 	}
-	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 1 << 30})
+	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,9 +48,9 @@ func TestCostOfChurnFollowsTheSamples(t *testing.T) {
 			t.Fatal(err)
 		}
 		q := &Query{Source: j.source.ColumnSource(), Statement: query.Statement().(*parser.EvalStmt), Options: j.options, Cores: 2}
-		memory := budget.Open()
+		memory := memoryBudget.Open()
 		var steps, values int
-		e, err := newEvaluator(queries.WithReservation(t.Context(), memory), q, func(e *Evaluator, node parser.Expr, out Sink) error {
+		e, err := newEvaluator(budget.WithReservation(t.Context(), memory), q, func(e *Evaluator, node parser.Expr, out Sink) error {
 			return evaluateNode(e, node, func(r Row) error {
 				steps, values = steps+len(r.Values), values+present(r.Values)
 				return out(r)

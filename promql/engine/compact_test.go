@@ -17,7 +17,7 @@ import (
 	prom "github.com/prometheus/prometheus/promql"
 
 	"herringbone/internal/seed"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -131,15 +131,15 @@ func TestCachedResultReservesItsExpandedSize(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 1 << 30})
+	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
 	size := sizeOf(first.Matrix)
 	for limit, want := range map[int64]error{size: nil, size - 1: series.ErrLimit} {
-		memory := budget.Open()
+		memory := memoryBudget.Open()
 		memory.SetLimit(limit, func(int64) error { return series.ErrLimit })
-		if _, _, err := c.Answer(queries.WithReservation(t.Context(), memory), q, evaluate); !errors.Is(err, want) {
+		if _, _, err := c.Answer(budget.WithReservation(t.Context(), memory), q, evaluate); !errors.Is(err, want) {
 			t.Errorf("%d bytes with a limit of %d: got %v, want %v", size, limit, err, want)
 		}
 		memory.Close()

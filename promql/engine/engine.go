@@ -18,6 +18,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/promql/columnar"
 	"herringbone/promql/queryable"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -139,7 +140,7 @@ func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
 	ctx = series.WithTurn(ctx, turn)
 	slot := &slot{gate: q.engine.gate, tenant: t, held: true}
 	defer slot.end()
-	memory := queries.ReservationOf(ctx)
+	memory := budget.ReservationOf(ctx)
 	memory.OnWait(func() { turn.end(); slot.leave() }, slot.enter)
 	defer memory.OnWait(nil, nil)
 	waited := time.Since(begin)
@@ -374,7 +375,7 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 		Cores: min(idleCores(running), limits.QueryOf(ctx).Cores()),
 	}
 	c.Options.LookbackDelta = stmt.LookbackDelta
-	memory := queries.ReservationOf(ctx)
+	memory := budget.ReservationOf(ctx)
 	held, again := memory.Held(), limits.QueryOf(ctx).Checkpoint()
 	answer, err := q.runColumnar(ctx, c, p)
 	var left *columnar.FallbackError

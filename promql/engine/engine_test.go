@@ -16,7 +16,7 @@ import (
 
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -122,7 +122,7 @@ func TestMadeLabels(t *testing.T) {
 
 // Functions that multiply a text reserve its memory before they make it.
 func TestLabelsThatGrow(t *testing.T) {
-	b, err := queries.NewBudget(queries.BudgetOptions{Size: queries.MinMemory})
+	b, err := budget.NewBudget(budget.BudgetOptions{Size: budget.MinMemory})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,12 +153,12 @@ func TestLabelsThatGrow(t *testing.T) {
 			r := b.Open()
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			res := query.Exec(queries.WithReservation(t.Context(), r))
+			res := query.Exec(budget.WithReservation(t.Context(), r))
 			runtime.ReadMemStats(&after)
-			if refused := errors.As(res.Err, new(*queries.TooLargeError)); refused == fits || fits && res.Err != nil {
+			if refused := errors.As(res.Err, new(*budget.TooLargeError)); refused == fits || fits && res.Err != nil {
 				t.Errorf("%.60s…, columnar %t: %v", text, columnar, res.Err)
 			}
-			if made := after.TotalAlloc - before.TotalAlloc; made > 2*queries.MinMemory {
+			if made := after.TotalAlloc - before.TotalAlloc; made > 2*budget.MinMemory {
 				t.Errorf("%.60s…, columnar %t: %d bytes were allocated", text, columnar, made)
 			}
 			query.Close()

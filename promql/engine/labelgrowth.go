@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"herringbone/promql/queryable"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 )
 
 // This file estimates how long the labels that functions create can become, and reserves memory for them.
@@ -45,7 +45,7 @@ func (l length) unusual() bool { return l.bytes > usualBytes || l.times > usualT
 // reserve reserves memory for the labels that are made of one series, before they are made.
 func (l length) reserve(ctx context.Context, longest int) error {
 	const copies = 3 // The text, the labels that it gets into, those before.
-	return queryable.SourceError(queries.Reserve(ctx, int64(min(copies*(l.bytes+l.times*float64(longest)), maxEstimate))))
+	return queryable.SourceError(budget.Reserve(ctx, int64(min(copies*(l.bytes+l.times*float64(longest)), maxEstimate))))
 }
 
 // createdLabelLength returns the length of all labels together that functions make of one series.

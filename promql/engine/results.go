@@ -19,8 +19,8 @@ import (
 	"herringbone/internal/lru"
 	"herringbone/promql/columnar"
 	"herringbone/promql/queryable"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
-	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -244,7 +244,7 @@ func (c *Results) complete(ctx context.Context, q *cacheQuery, known *entry, spa
 	if result.samples > q.MaxSamples {
 		return cacheResult{}, cacheReport{}, nil
 	}
-	if err := queries.Reserve(ctx, result.bytes); err != nil {
+	if err := budget.Reserve(ctx, result.bytes); err != nil {
 		return cacheResult{}, cacheReport{}, fmt.Errorf("assemble result: %w", err)
 	}
 	return cacheResult{Matrix: result.matrix(), Infos: infos, Downsampled: downsampled}, r, nil
@@ -255,7 +255,7 @@ func joinReserved(ctx context.Context, parts []prom.Matrix) (prom.Matrix, error)
 	if len(parts) == 1 {
 		return parts[0], nil
 	}
-	memory, bytes := queries.ReservationOf(ctx), sizeOfAll(parts)
+	memory, bytes := budget.ReservationOf(ctx), sizeOfAll(parts)
 	if err := memory.Grow(ctx, bytes); err != nil {
 		return nil, err
 	}

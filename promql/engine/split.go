@@ -18,6 +18,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/promql/columnar"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -122,7 +123,7 @@ func (q *query) runOrSplit(ctx context.Context, c columnar.Query) (columnar.Answ
 		q.explain.notSplit(err)
 		return runColumns(ctx, c)
 	}
-	s, memory, admitted := q.engine.Splitter, queries.ReservationOf(ctx), limits.QueryOf(ctx)
+	s, memory, admitted := q.engine.Splitter, budget.ReservationOf(ctx), limits.QueryOf(ctx)
 	held, forget := memory.Held(), admitted.Checkpoint()
 	restart := func() { memory.Settle(held); forget() }
 
@@ -299,7 +300,7 @@ func joinInfos(parts []*partSummary) columnar.Infos {
 // evaluated as a whole, which decides.
 type partTotals struct {
 	admitted   *limits.Query
-	memory     *queries.Reservation
+	memory     *budget.Reservation
 	held, left int64 // Of memory, before the first part.
 	maxSamples int
 
@@ -309,7 +310,7 @@ type partTotals struct {
 }
 
 func newPartTotals(ctx context.Context, maxSamples int) partTotals {
-	memory := queries.ReservationOf(ctx)
+	memory := budget.ReservationOf(ctx)
 	return partTotals{admitted: limits.QueryOf(ctx), memory: memory, held: memory.Held(), left: memory.Left(), maxSamples: maxSamples}
 }
 

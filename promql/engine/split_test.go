@@ -23,6 +23,7 @@ import (
 	"herringbone/internal/tier"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
@@ -48,11 +49,11 @@ type testCluster struct {
 
 func newTestCluster(t *testing.T, source *queryable.Queryable, lateNames bool, peers ...string) *testCluster {
 	c := &testCluster{t: t, source: source, tenants: series.TenantSet{series.DefaultTenant}, names: peers, peers: map[string]*Engine{}}
-	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 1 << 30})
+	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.admitter = limits.Admitter{Memory: budget, Limits: limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &c.limits }})}
+	c.admitter = limits.Admitter{Memory: memoryBudget, Limits: limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &c.limits }})}
 	newEngine := func() *Engine {
 		opts := querytest.Options()
 		opts.MaxSamples, opts.EnableDelayedNameRemoval = 5_000_000, lateNames
@@ -65,7 +66,7 @@ func newTestCluster(t *testing.T, source *queryable.Queryable, lateNames bool, p
 		c.peers[name] = newEngine()
 	}
 	t.Cleanup(func() {
-		if n := budget.Reserved(); n != 0 {
+		if n := memoryBudget.Reserved(); n != 0 {
 			t.Errorf("%d bytes are still reserved", n)
 		}
 	})

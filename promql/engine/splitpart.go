@@ -22,6 +22,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/promql/columnar"
 	"herringbone/promql/queryable"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
@@ -78,7 +79,7 @@ func (e *Engine) fingerprint() string {
 // evaluatePart evaluates a part on this node. Only its result stays reserved, and its series and samples are counted in the
 // summary instead of the query's limits.
 func evaluatePart(ctx context.Context, c columnar.Query) (prom.Matrix, *partSummary, error) {
-	memory := queries.ReservationOf(ctx)
+	memory := budget.ReservationOf(ctx)
 	began, held, forget := time.Now(), memory.Held(), limits.QueryOf(ctx).Checkpoint()
 	var found, samples atomic.Int64
 	c.Progress = func(n int, _ int64) error {
@@ -265,7 +266,7 @@ func (c *partCall) wait(deadline time.Time) (*partSummary, error) {
 
 // receive reserves memory for the result and reads it. It gives up if a series takes longer than maxLag to arrive.
 func (c *partCall) receive(ctx context.Context, maxLag time.Duration) (prom.Matrix, error) {
-	if err := queries.Reserve(ctx, c.summary.ResultBytes); err != nil {
+	if err := budget.Reserve(ctx, c.summary.ResultBytes); err != nil {
 		return nil, err
 	}
 	stalled := time.AfterFunc(maxLag, c.cancel)
@@ -275,7 +276,7 @@ func (c *partCall) receive(ctx context.Context, maxLag time.Duration) (prom.Matr
 	for i := range matrix {
 		wire = partSeries{Labels: wire.Labels[:0], Deltas: wire.Deltas[:0], Bits: wire.Bits[:0]} // gob omits empty fields.
 		if err := c.in.Decode(&wire); err != nil {
-			queries.ReservationOf(ctx).Shrink(c.summary.ResultBytes)
+			budget.ReservationOf(ctx).Shrink(c.summary.ResultBytes)
 			return nil, fmt.Errorf("read the result: %w", err)
 		}
 		stalled.Reset(maxLag)

@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/storage/aggregate"
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -176,7 +176,7 @@ func (q *querier) strings(ctx context.Context, hints *storage.LabelHints, matche
 	if query.Limit > 0 && len(found) > query.Limit {
 		found = found[:query.Limit]
 	}
-	if err := queries.Reserve(ctx, stringsBytes(found)); err != nil {
+	if err := budget.Reserve(ctx, stringsBytes(found)); err != nil {
 		return nil, nil, SourceError(err)
 	}
 	return found, partialWarnings(ctx), nil

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -401,7 +402,7 @@ func (q *querier) reserve(ctx context.Context) error {
 		return nil
 	}
 	more += arrayStep
-	if err := queries.Reserve(ctx, more); err != nil {
+	if err := budget.Reserve(ctx, more); err != nil {
 		return err
 	}
 	q.reserved += more
@@ -535,7 +536,7 @@ func stringsBytes(list []string) int64 {
 type account struct {
 	ctx         context.Context
 	running     *queries.Running
-	reservation *queries.Reservation
+	reservation *budget.Reservation
 	limits      *limits.Query
 	use         Use
 	copies      int64
@@ -553,7 +554,7 @@ type account struct {
 }
 
 func newAccount(ctx context.Context, use Use, n int, hints *storage.SelectHints) *account {
-	r := queries.ReservationOf(ctx)
+	r := budget.ReservationOf(ctx)
 	if r == nil && limits.QueryOf(ctx) == nil {
 		return nil
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/aggregate"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -211,7 +211,7 @@ func (x Tenants) Metadata(ctx context.Context, t series.TenantSet, metric string
 				size += entryBytes + int64(len(m.Metric)+len(m.Help))
 			}
 		}
-		if err := queries.Reserve(ctx, size); err != nil {
+		if err := budget.Reserve(ctx, size); err != nil {
 			return nil, err
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block"
+	"herringbone/storage/budget"
 	"herringbone/storage/manifest"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -134,7 +134,7 @@ func shared(ctx context.Context, a, b *Source) (Overlap, error) {
 	}
 	times := map[series.Identity]series.TimeRange{}
 	const batch, entryBytes = 256, 80
-	memory, reserved := queries.ReservationOf(ctx), int64(0)
+	memory, reserved := budget.ReservationOf(ctx), int64(0)
 	defer func() { memory.Shrink(reserved) }()
 	var refused error
 	err := a.Each(minT, maxT, func(r block.Ref) bool {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -171,7 +171,7 @@ func (p *LabelPool) get(ctx context.Context, e Entry) (copiedSeries, error) {
 	if found {
 		return copiedSeries{ls, id}, nil
 	}
-	return copiedSeries{ls, id}, queries.Reserve(ctx, pooledBytes+e.LabelBytes())
+	return copiedSeries{ls, id}, budget.Reserve(ctx, pooledBytes+e.LabelBytes())
 }
 
 // Cursor visits all series of a file in order, and holds one block at a time. It is used by one goroutine.

@@ -12,7 +12,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/bucket"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -88,8 +88,8 @@ const busyFetchShare = 32
 // reserveBuffers takes memory for running requests of a total size, in whole chunks. It is spare memory, unless there is so little
 // of that that the fetch would hardly make progress.
 func reserveBuffers(ctx context.Context, total, maxBytes int64) (bytes int64, release func(), err error) {
-	memory := queries.ReservationOf(ctx)
-	usual := max(queries.Allowance(ctx, maxBytes)/bucket.ChunkBytes, 1)
+	memory := budget.ReservationOf(ctx)
+	usual := max(budget.Allowance(ctx, maxBytes)/bucket.ChunkBytes, 1)
 	chunks := min(usual, (total+bucket.ChunkBytes-1)/bucket.ChunkBytes)
 	least := min(chunks, max(usual/busyFetchShare, 1))
 	for ; chunks >= least; chunks /= 2 {

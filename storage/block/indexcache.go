@@ -9,7 +9,7 @@ import (
 
 	"herringbone/internal/lru"
 	"herringbone/storage/block/encoding"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -126,7 +126,7 @@ func loadPart[T indexPart](ctx context.Context, c *IndexCache, key indexKey, loa
 
 // reserve takes memory from the budget of the context's query until release is called.
 func reserve(ctx context.Context, bytes int64) (release func(), err error) {
-	r := queries.ReservationOf(ctx)
+	r := budget.ReservationOf(ctx)
 	if err := r.Grow(ctx, bytes); err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -289,7 +289,7 @@ func (f *File) find(ctx context.Context, q *series.Query, pool *LabelPool, reada
 			if !dense {
 				bytes = count*(entryBytes+copiedSeriesBytes) + x.groupBytes(matches, readable)
 			}
-			if err := queries.Reserve(ctx, bytes); err != nil {
+			if err := budget.Reserve(ctx, bytes); err != nil {
 				return err
 			}
 			if dense && x.labels == nil {
@@ -328,7 +328,7 @@ func (f *File) find(ctx context.Context, q *series.Query, pool *LabelPool, reada
 func (f *File) Select(ctx context.Context, q *series.Query) ([]Ref, error) {
 	found, err := f.find(ctx, q, new(LabelPool), series.TimeRange{MinT: minTime, MaxT: maxTime})
 	if err == nil && len(found) > 0 {
-		err = queries.Reserve(ctx, int64(len(found))*(refBytes+found[0].LabelBytes()))
+		err = budget.Reserve(ctx, int64(len(found))*(refBytes+found[0].LabelBytes()))
 	}
 	if err != nil {
 		return nil, err

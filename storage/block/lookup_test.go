@@ -21,7 +21,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/storage/block/encoding"
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -305,11 +305,11 @@ func (r *byteCounter) ReadAt(b []byte, off int64) (int, error) {
 	return r.ReaderAt.ReadAt(b, off)
 }
 
-func budgeted(t *testing.T, bytes int64) (context.Context, *queries.Reservation) {
-	r := orPanic(queries.NewBudget(queries.BudgetOptions{Size: 1 << 30, Wait: time.Minute})).Open()
+func budgeted(t *testing.T, bytes int64) (context.Context, *budget.Reservation) {
+	r := orPanic(budget.NewBudget(budget.BudgetOptions{Size: 1 << 30, Wait: time.Minute})).Open()
 	r.SetLimit(bytes, func(int64) error { return series.ErrLimit })
 	t.Cleanup(r.Close)
-	return queries.WithReservation(t.Context(), r), r
+	return budget.WithReservation(t.Context(), r), r
 }
 
 var onePod = query([]*labels.Matcher{

@@ -5,7 +5,7 @@ import (
 	"math"
 	"sync"
 
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 )
 
 // PageBudget bounds the pages that the scans of one selection hold between reads, and counts them as the query's spare memory.
@@ -14,7 +14,7 @@ import (
 // series from all its files, so it has a scan for every file at once. A scan that gets no memory lets go of its page after each
 // read, and relies on the page cache. It is safe for concurrent use. A nil PageBudget has no limit.
 type PageBudget struct {
-	memory *queries.Reservation
+	memory *budget.Reservation
 	limit  int64
 
 	mu   sync.Mutex
@@ -23,7 +23,7 @@ type PageBudget struct {
 
 // NewPageBudget returns the budget for a selection of the context's query.
 func NewPageBudget(ctx context.Context) *PageBudget {
-	return &PageBudget{memory: queries.ReservationOf(ctx), limit: queries.Allowance(ctx, math.MaxInt64)}
+	return &PageBudget{memory: budget.ReservationOf(ctx), limit: budget.Allowance(ctx, math.MaxInt64)}
 }
 
 // take reserves n bytes, unless the scans would then hold more than limit, or the node has none to spare.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -18,11 +18,11 @@ func TestPagesBetweenReadsStayWithinTheBudget(t *testing.T) {
 		r := OpenCached(bytes.NewReader(f.bytes), f.meta.Size, "test.parquet", f.meta.Tail, f.meta.TailCRC, NewIndexCache(1<<30), cache)
 		refs := allRefs(&r.File)
 		ctx, memory := budgeted(t, limit)
-		budget := NewPageBudget(ctx)
+		pages := NewPageBudget(ctx)
 		scans := make([]*Scan, 100)
 		for i := range scans {
 			scans[i] = r.Scan(minTime, maxTime)
-			scans[i].Limit(budget)
+			scans[i].Limit(pages)
 			scans[i].Prefetch(slices.Values(refs))
 		}
 		for _, n := range []int{0, 1, 500} {
@@ -51,7 +51,7 @@ func TestPagesBetweenReadsStayWithinTheBudget(t *testing.T) {
 
 func TestPagesLeaveMemoryForOtherQueries(t *testing.T) {
 	t.Parallel()
-	node := orPanic(queries.NewBudget(queries.BudgetOptions{Size: 72 << 20})) // It never waits.
+	node := orPanic(budget.NewBudget(budget.BudgetOptions{Size: 72 << 20})) // It never waits.
 	const page = 128 << 10
 	for i := range 5 { // Together, they need 40 of the 54 MiB that large queries can have.
 		memory := node.Open()
@@ -59,9 +59,9 @@ func TestPagesLeaveMemoryForOtherQueries(t *testing.T) {
 		if err := memory.Grow(t.Context(), 8<<20); err != nil {
 			t.Fatalf("query %d: %v", i, err)
 		}
-		budget, kept := NewPageBudget(queries.WithReservation(t.Context(), memory)), 0
+		pages, kept := NewPageBudget(budget.WithReservation(t.Context(), memory)), 0
 		for range 365 {
-			account := pageAccount{budget: budget}
+			account := pageAccount{budget: pages}
 			if account.keep(page) {
 				kept++
 			}

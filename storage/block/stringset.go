@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 )
 
 // StringSet collects the label names or values of all files of a lookup, so that its memory follows the result and not the number
@@ -34,7 +34,7 @@ func (s *StringSet) Add(ctx context.Context, list []string) error {
 		}
 	}
 	s.mu.Unlock()
-	return queries.Reserve(ctx, int64(bytes))
+	return budget.Reserve(ctx, int64(bytes))
 }
 
 // Len returns the number of strings.

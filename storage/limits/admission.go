@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"herringbone/internal/human"
+	"herringbone/storage/budget"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
@@ -17,7 +18,7 @@ import (
 // Admitter is the step that every read passes before it touches stored data, whatever its protocol.
 type Admitter struct {
 	Limits  *Limiter         // If nil, tenants have no limits.
-	Memory  *queries.Budget  // If nil, memory is not accounted for.
+	Memory  *budget.Budget   // If nil, memory is not accounted for.
 	Tracker *queries.Tracker // If nil, queries are not listed.
 }
 
@@ -82,7 +83,7 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 			return q.tooLarge(memoryPerQuery, "needs at least %s of memory, exceeding the limit of %s", human.Bytes(needs), human.Bytes(allowed))
 		})
 	}
-	ctx = context.WithValue(queries.WithReservation(ctx, q.memory), queryKey{}, q)
+	ctx = context.WithValue(budget.WithReservation(ctx, q.memory), queryKey{}, q)
 	ctx = series.NewReadScope(ctx)
 	if q.limits.TimePerQuery > 0 {
 		ctx, q.cancel = context.WithTimeoutCause(ctx, q.limits.TimePerQuery, &timeLimitError{q})

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
@@ -22,7 +23,7 @@ func (l *Limits) hasQueryLimits() bool {
 }
 
 // Query is an admitted read: its tenants, limits, memory reservation and entry in the list of active queries. Its
-// methods may be called from any goroutine. Exceeding a limit is a *queries.TooLargeError: a retry would fail too.
+// methods may be called from any goroutine. Exceeding a limit is a *budget.TooLargeError: a retry would fail too.
 //
 // The counting methods do nothing on a nil Query, so that an evaluator can run on its own. They are not what keeps a
 // read without admission from running: the data source does that, by calling Admitted.
@@ -36,13 +37,13 @@ type Query struct {
 	kind    queries.Kind
 	part    bool // See Request.Part.
 	began   time.Time
-	memory  *queries.Reservation
+	memory  *budget.Reservation
 	running *queries.Running
 	cancel  context.CancelFunc
 	ended   sync.Once
 
-	exceeded atomic.Pointer[queries.TooLargeError] // The first limit that the query exceeded.
-	outage   atomic.Pointer[error]                 // The first status.Outage that WrapTimeout saw.
+	exceeded atomic.Pointer[budget.TooLargeError] // The first limit that the query exceeded.
+	outage   atomic.Pointer[error]                // The first status.Outage that WrapTimeout saw.
 
 	samples atomic.Int64
 	series  atomic.Int64
@@ -83,7 +84,7 @@ func QueryOf(ctx context.Context) *Query {
 }
 
 // Memory returns the query's memory reservation.
-func (q *Query) Memory() *queries.Reservation { return q.memory }
+func (q *Query) Memory() *budget.Reservation { return q.memory }
 
 // Running returns the query's entry in the list of active queries, or nil if Admit did not list it.
 func (q *Query) Running() *queries.Running { return q.running }
@@ -140,7 +141,7 @@ func (q *Query) recordUsage(k kind, used int64) {
 // tooLarge returns the error for an exceeded limit. A query counts as one rejection, however often this is called.
 func (q *Query) tooLarge(k kind, format string, args ...any) error {
 	a := q.strictest(func(l *Limits) int64 { return l.of(k) })
-	err := &queries.TooLargeError{Text: fmt.Sprintf("the query "+format+" (limits.%s for tenant %s): narrow the time range or use more specific selectors", append(args, k, a.tenant)...)}
+	err := &budget.TooLargeError{Text: fmt.Sprintf("the query "+format+" (limits.%s for tenant %s): narrow the time range or use more specific selectors", append(args, k, a.tenant)...)}
 	if q.exceeded.CompareAndSwap(nil, err) && !q.part {
 		a.uses[k].rejected.Add(1)
 	}

@@ -5,8 +5,6 @@
 //	tracker.go  queries that run; ending one
 //	source.go   where a query came from
 //	log.go      log lines for slow, limited and blocked queries
-//	memory.go   the memory that all queries may take together
-//	heap.go     whether the process is close to its memory limit
 //	usage.go    what ended queries took, by text, over the last hour, and which
 //	            metrics were asked for since the start
 //	unused.go   the reads and the cost of each metric over days

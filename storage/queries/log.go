@@ -9,6 +9,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/internal/work"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -51,7 +52,7 @@ func (l *Log) SetThreshold(d time.Duration) {
 var ErrBlocked = series.Errorf(series.ErrInvalid, "the query is blocked")
 
 func isLimit(err error) bool {
-	return errors.As(err, new(*TooLargeError)) || errors.Is(err, series.ErrLimit) ||
+	return errors.As(err, new(*budget.TooLargeError)) || errors.Is(err, series.ErrLimit) ||
 		errors.Is(err, status.ErrSaturated) || errors.Is(err, context.DeadlineExceeded)
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -163,13 +164,13 @@ func TestTenantsAreApart(t *testing.T) {
 	tracker := NewTracker()
 	ask := server(t)
 	run(tracker, Query{Tenants: series.TenantSet{"a"}, Kind: SQL, Text: "ended secret"}, 0, 0, nil)
-	b, err := NewBudget(BudgetOptions{Size: MinMemory, Wait: time.Second})
+	b, err := budget.NewBudget(budget.BudgetOptions{Size: budget.MinMemory, Wait: time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	memory := b.Open()
 	defer memory.Close()
-	ctx, r := tracker.Begin(WithReservation(t.Context(), memory), Query{Tenants: series.TenantSet{"a"}, Kind: PromQL, Text: "running secret"})
+	ctx, r := tracker.Begin(budget.WithReservation(t.Context(), memory), Query{Tenants: series.TenantSet{"a"}, Kind: PromQL, Text: "running secret"})
 	defer r.End(nil)
 	if err := memory.Grow(ctx, 100); err != nil {
 		t.Fatal(err)

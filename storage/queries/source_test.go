@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"herringbone/internal/tier"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -68,7 +69,7 @@ func TestQueryLog(t *testing.T) {
 		runFrom(ctx, tracker, "a", 0, nil)
 		runFrom(ctx, tracker, "a", 0, errors.New("an ordinary error"))
 		for range logBurst + 3 {
-			runFrom(ctx, tracker, "a", 0, &TooLargeError{Text: "too large"})
+			runFrom(ctx, tracker, "a", 0, &budget.TooLargeError{Text: "too large"})
 		}
 		runFrom(ctx, tracker, "a", time.Millisecond, nil)
 		runFrom(ctx, tracker, "a", time.Minute, context.DeadlineExceeded)
@@ -89,7 +90,7 @@ func TestOutageIsNotExpensive(t *testing.T) {
 		tracker.Log = NewLog(slog.New(slog.NewTextHandler(&out, nil)))
 		ctx := fromPanel("shop", "1")
 		runFrom(ctx, tracker, "a", time.Minute, series.Errorf(series.ErrOverload, "catalog: %w", context.DeadlineExceeded))
-		runFrom(ctx, tracker, "a", time.Second, ErrBusy)
+		runFrom(ctx, tracker, "a", time.Second, budget.ErrBusy)
 		if log := out.String(); strings.Count(log, "hit a limit") != 1 || strings.Count(log, "dependency is unavailable") != 1 {
 			t.Errorf("server log: %s", log)
 		}

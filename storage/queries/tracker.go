@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -44,7 +45,7 @@ type Running struct {
 	nested  bool // It is part of another query, whose cost includes it.
 	tracker *Tracker
 	cancel  context.CancelCauseFunc
-	memory  *Reservation
+	memory  *budget.Reservation
 	samples atomic.Int64
 	rows    atomic.Int64
 	bytes   atomic.Int64
@@ -61,7 +62,7 @@ func (t *Tracker) Begin(ctx context.Context, q Query) (context.Context, *Running
 		return ctx, nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	r := &Running{Query: q, Source: SourceOf(ctx), Began: time.Now(), nested: Of(ctx) != nil, tracker: t, cancel: cancel, memory: ReservationOf(ctx)}
+	r := &Running{Query: q, Source: SourceOf(ctx), Began: time.Now(), nested: Of(ctx) != nil, tracker: t, cancel: cancel, memory: budget.ReservationOf(ctx)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.last++

@@ -8,8 +8,8 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/block"
+	"herringbone/storage/budget"
 	"herringbone/storage/manifest"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -50,7 +50,7 @@ func (f *FileCache) concurrency(ctx context.Context) int {
 		return work.Cores()
 	}
 	space := f.remote.CacheBytes()
-	if memory := queries.ReservationOf(ctx); memory != nil {
+	if memory := budget.ReservationOf(ctx); memory != nil {
 		space = min(space, memory.Left()/2)
 	}
 	return max(min(f.remote.Concurrency(), int(space/block.LookupFetchBytes)), work.Cores())

@@ -7,9 +7,9 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -59,7 +59,7 @@ const (
 
 // exemplarsIn returns the visible exemplars of one file, and reserves their memory.
 func (r *Reader) exemplarsIn(ctx context.Context, f *manifest.File, mask manifest.Mask, minT, maxT int64, sets [][]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
-	memory, parsed := queries.ReservationOf(ctx), f.Size+f.Rows*parsedExemplarBytes
+	memory, parsed := budget.ReservationOf(ctx), f.Size+f.Rows*parsedExemplarBytes
 	if err := memory.Grow(ctx, parsed); err != nil {
 		return nil, err
 	}

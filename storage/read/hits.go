@@ -11,9 +11,9 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/block"
+	"herringbone/storage/budget"
 	"herringbone/storage/head"
 	"herringbone/storage/limits"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -33,7 +33,7 @@ type hitList struct {
 func (l *hitList) add(ctx context.Context, h hit) error {
 	if len(l.hits) == l.reserved {
 		more := min(max(l.reserved, 1), hitsAtOnce)
-		if err := queries.Reserve(ctx, int64(more)*hitBytes); err != nil {
+		if err := budget.Reserve(ctx, int64(more)*hitBytes); err != nil {
 			return err
 		}
 		l.reserved += more
@@ -49,7 +49,7 @@ func (l *hitList) add(ctx context.Context, h hit) error {
 // of a series are side by side and the older generation comes first.
 func memoryHits(ctx context.Context, view *head.View, remote [][]MemorySeries, t series.Tenant, q series.Query) (lists [][]hit, err error) {
 	for shard, found := range remote {
-		if err := queries.Reserve(ctx, int64(len(found))*hitBytes); err != nil {
+		if err := budget.Reserve(ctx, int64(len(found))*hitBytes); err != nil {
 			return nil, fmt.Errorf("read series of another shard: %w", err)
 		}
 		hits := make([]hit, len(found))

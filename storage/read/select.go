@@ -15,9 +15,9 @@ import (
 	"herringbone/internal/instrument"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
+	"herringbone/storage/budget"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -220,7 +220,7 @@ func (s *seriesSet) findIn(ctx context.Context, f *fileScan, mask manifest.Mask,
 	if err := f.resolve(ctx, mask); err != nil {
 		return nil, err
 	}
-	if err := queries.Reserve(ctx, scanBytes+int64(len(found))*hitBytes+f.tombstones.Bytes()); err != nil {
+	if err := budget.Reserve(ctx, scanBytes+int64(len(found))*hitBytes+f.tombstones.Bytes()); err != nil {
 		return nil, err
 	}
 	hits := make([]hit, len(found))
@@ -276,7 +276,7 @@ func (s *seriesSet) merge(ctx context.Context, inFiles, inMemory [][]hit) error 
 	if s.query.Unsorted {
 		return nil
 	}
-	if err := queries.Reserve(ctx, labelBytes(s.hits)); err != nil {
+	if err := budget.Reserve(ctx, labelBytes(s.hits)); err != nil {
 		return err
 	}
 	s.hits = sortGroups(s.hits)

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"herringbone/storage/queries"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -46,7 +46,7 @@ func (r *response[T]) receive(part []byte, decode decodeFunc[T]) (err error) {
 
 // reserve adds to the query's memory. The memory is returned if the response turns out to be incomplete.
 func (r *response[T]) reserve(ctx context.Context, bytes int64) error {
-	if err := queries.Reserve(ctx, bytes); err != nil {
+	if err := budget.Reserve(ctx, bytes); err != nil {
 		return err
 	}
 	r.reserved += bytes
@@ -66,7 +66,7 @@ func send[T any](ctx context.Context, shard Shard, req *request, decode decodeFu
 		if err == nil {
 			return r, nil
 		}
-		queries.ReservationOf(ctx).Shrink(r.reserved)
+		budget.ReservationOf(ctx).Shrink(r.reserved)
 		permanent := rejected != nil || ctx.Err() != nil || errors.Is(err, series.ErrInvalid)
 		if permanent || attempt == maxAttempts {
 			return response[T]{}, err

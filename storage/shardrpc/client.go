@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/manifest"
-	"herringbone/storage/queries"
 	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
@@ -134,7 +134,7 @@ func (c *Client) Teams(ctx context.Context, t series.Tenant, label string, selec
 		r.value = append(r.value, teams...)
 		return r.reserve(ctx, TeamBytes(teams))
 	})
-	rejectedByPeer := errors.Is(err, series.ErrInvalid) && !errors.As(err, new(*queries.TooLargeError))
+	rejectedByPeer := errors.Is(err, series.ErrInvalid) && !errors.As(err, new(*budget.TooLargeError))
 	if rejectedByPeer {
 		return nil, series.Errorf(errors.ErrUnsupported, "a node of another shard has not been upgraded")
 	}

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/limits"
-	"herringbone/storage/queries"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -23,7 +23,7 @@ func TestOf(t *testing.T) {
 	}{
 		{series.ErrInvalid, 400, 500, "", "bad_data"},
 		{&http.MaxBytesError{}, 413, 500, "", "bad_data"},
-		{&queries.TooLargeError{Text: "too large"}, 422, 500, "", "execution"},
+		{&budget.TooLargeError{Text: "too large"}, 422, 500, "", "execution"},
 		{&limits.Error{After: 1500 * time.Millisecond}, 429, 500, "2", "execution"},
 		{series.ErrLimit, 429, 500, "", "execution"},
 		{series.ErrOverload, 503, 503, "1", "unavailable"},
