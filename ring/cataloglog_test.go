@@ -116,7 +116,7 @@ func startRecoveries(c *cluster, rnd *rand.Rand, shards int) *recoveries {
 	t.Cleanup(func() { c.catalogLog.sent.Wait(); _ = db.Close() })
 	h := &recoveries{history: newHistory(c, rnd), db: db, dumps: []string{sqlitePath(t)}}
 	c.must(openShared(t, h.dumps[0], catalog.DefaultOptions()).Close())
-	h.dump() // From before the log.
+	h.dump() // From before the catalog log.
 	for _, n := range c.nodes {
 		c.must(n.catalog.RaiseFormat(t.Context(), series.LatestFormat))
 	}

@@ -17,8 +17,8 @@ const (
 	currentMost = 10 * time.Second
 	// repairAfter is how long frames may be under way before another node is asked for them.
 	repairAfter = 500 * time.Millisecond
-	// standstill is how long a read waits while none come: this node may be unable to take them, as
-	// on a full disk.
+	// standstill is how long a read waits without receiving any missing frames. This node may be unable to store them,
+	// for example because its disk is full.
 	standstill = 1500 * time.Millisecond
 	// sealLinger is how long a flush waits for the replicas beyond a quorum. One of them may have the only
 	// copy of a write, if the disk of another was reverted.
@@ -85,8 +85,8 @@ func (r *Ring) catchUp() error {
 	}
 }
 
-// awaitStreams waits for the frames in answers for as long as they keep arriving, and returns what is still
-// missing. It sets progressed whenever some arrive. Other frames do not count: under steady writes there
+// awaitStreams waits for the frames that other replicas have reported, for as long as they keep arriving, and returns
+// what is still missing. It sets progressed whenever some arrive. Other frames do not count: under steady writes there
 // are always some.
 func awaitStreams(ctx context.Context, own localStore, answers []report, progressed *time.Time) ([]report, error) {
 	arrived, late := own.Arrived(), missing(own, answers)
@@ -194,7 +194,7 @@ func (r *Ring) Complete(ctx context.Context, generation uint64) error {
 	if err != nil {
 		return fmt.Errorf("seal WAL segment %d on other replicas: %w", generation, err)
 	}
-	late, first := missing(own, answers), generation // Memory has space for one, the first that is missing.
+	late, first := missing(own, answers), generation // Only one generation fits in memory, so fetch the oldest incomplete one.
 	for _, a := range late {
 		for _, p := range a.positions {
 			first = min(first, p.Generation)
@@ -224,7 +224,7 @@ func (r *Ring) Complete(ctx context.Context, generation uint64) error {
 // seal ends a generation on a quorum and returns what the other replicas in it have. If too many replicas
 // are new for a quorum, it does so on all that are left.
 func (r *Ring) seal(ctx context.Context, generation uint64) ([]report, error) {
-	if len(r.members.Load().all) == 0 { // The first flush can come before the first look.
+	if len(r.members.Load().all) == 0 { // The first flush can come before the first membership refresh.
 		if err := r.look(ctx); err != nil {
 			return nil, err
 		}
@@ -251,8 +251,8 @@ func (r *Ring) seal(ctx context.Context, generation uint64) ([]report, error) {
 	return answers, r.recordShardLoss(ctx, generation, present)
 }
 
-// tooManyNew reports whether the nodes that are not new are too few to be sure of anything, and are a
-// quorum only with those that are.
+// tooManyNew reports whether the replicas that are in sync are too few to be sure of holding every acknowledged write,
+// and reach a quorum only together with the new replicas.
 func (r *Ring) tooManyNew(others []Node) bool {
 	all, counting := 1, 0
 	if !r.fresh.Load() {

@@ -25,7 +25,7 @@ func (lacking) Arrived() <-chan struct{}                         { return nil }
 func (lacking) RefreshForRead(context.Context) error             { return nil }
 func (lacking) Generation() (uint64, error)                      { return 1, nil }
 
-// full is a node whose log takes no frames.
+// full is a node whose WAL accepts no frames.
 type full struct{ lacking }
 
 func (full) Place(ctx context.Context, _ uint64, _ [][]byte) (series.Placed, error) {
@@ -33,8 +33,8 @@ func (full) Place(ctx context.Context, _ uint64, _ [][]byte) (series.Placed, err
 	return series.Placed{}, fmt.Errorf("%w: %w", ctx.Err(), syscall.ENOSPC)
 }
 
-// A read on a node that cannot take what others have is refused, with the reason, long before it
-// would be given up: another node can answer it.
+// A read on a node that cannot store the frames it is missing fails with the cause, long before it would time out, so
+// that another node can serve it.
 func TestReadOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

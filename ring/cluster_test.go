@@ -54,8 +54,8 @@ type node struct {
 	id      string
 	dir     string
 	address string
-	knows   atomic.Pointer[[]Node] // Who has a place, if it does not hear of changes.
-	moved   atomic.Bool            // It has another place from its next start on.
+	knows   atomic.Pointer[[]Node] // If set, the slot holders that the node sees, regardless of changes.
+	moved   atomic.Bool            // It has to restart to rejoin the cluster.
 	catalog *catalog.Catalog
 	store   *storage.Store
 	router  *router // What takes writes.
@@ -65,7 +65,7 @@ type node struct {
 	asked   atomic.Pointer[func()]            // Called before another shard's question is answered.
 	alone   bool                              // From its next start on, it hears of commits only when it asks, and flushes nothing by itself.
 	logged  atomic.Pointer[func(line string)] // Called with each line of its server log.
-	missed  atomic.Pointer[manifest.Layout]   // Where series belonged when it last heard of that.
+	missed  atomic.Pointer[manifest.Layout]   // The last shard layout that it learned of.
 	log     seriestest.Log
 }
 
@@ -75,7 +75,7 @@ func newCluster(t *testing.T, size int) *cluster {
 	return newShards(t, size, 1)
 }
 
-// newShards makes so many shards of a size, on SQLite. Series are in the first one.
+// newShards starts the given number of shards with size replicas each, on SQLite. Only the first shard is active.
 func newShards(t *testing.T, size, shards int) *cluster {
 	t.Helper()
 	return newShardsAt(t, sqlitePath(t), size, shards)
@@ -151,7 +151,7 @@ func (c *cluster) add(id string) *node {
 	return n
 }
 
-// announce lets the others of a node's shard look who has which place.
+// announce makes the other replicas of a node's shard refresh their membership.
 func (n *node) announce() { n.ring.direct.announce(n.t.Context(), n.ring.members.Load().others) }
 
 func (n *node) connectCatalog() *catalog.Catalog {

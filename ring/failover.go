@@ -18,8 +18,9 @@ import (
 
 // This file chooses the replica that serves a request for a shard, and moves on when it fails or is slow.
 //
-// A response that ends early is an error here. Package shardrpc then discards its parts and repeats the request, which goes
-// to another replica because this one is now avoided. That replica makes its own check, so nothing is duplicated or missed.
+// A response that ends early is an error here. Package shardrpc then discards its parts and retries the request, which
+// goes to another replica because this one is now avoided. That replica makes its own check, so nothing is duplicated
+// or missed.
 
 const (
 	// hedge is after which time without an answer another node is asked as well.

@@ -19,7 +19,7 @@ import (
 	"herringbone/storage/status"
 )
 
-// unhealthy returns the IDs of the given nodes that n avoids or takes to be down.
+// unhealthy returns the IDs of the given nodes that n avoids or considers down.
 func (n *node) unhealthy(others []*node) (ids []string) {
 	for _, other := range others {
 		if n.ring.peerOf(other.ring.self).State() != peer.Healthy {

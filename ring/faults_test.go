@@ -87,8 +87,8 @@ func (p *player) loseQuorum() fault {
 	})
 }
 
-// continueWithout leaves the survivor and an empty replacement for wiped as the whole shard. The
-// forgotten node is killed, or keeps running, cut off and unaware that it has lost its place.
+// continueWithout leaves the survivor and an empty replacement for wiped as the whole shard. The forgotten node is
+// killed, or keeps running, cut off and unaware that it has lost its slot.
 func (c *cluster) continueWithout(survivor, forgotten, wiped *node, running bool, flushes int) {
 	c.t.Helper()
 	before := forgotten.ring.members.Load().all

@@ -281,7 +281,8 @@ func forgottenNodeWorld(t *testing.T, r *rand.Rand) {
 	check(b, true)
 }
 
-// A tenant is erased and created again while a node with its samples is away. The node reconnects, or restarts under another name.
+// A tenant is erased and created again while a node with its samples is unavailable. The node reconnects, or restarts
+// under another name.
 func TestForgottenNodeDoesNotUndoAnErasure(t *testing.T) {
 	t.Parallel()
 	for _, restart := range []bool{false, true} {
@@ -319,7 +320,7 @@ func TestForgottenNodeDoesNotUndoAnErasure(t *testing.T) {
 	}
 }
 
-// A request stays listed while a node is away, and until that node has flushed without the samples.
+// A request stays listed while a node is unavailable, and until that node has flushed without the samples.
 func TestMissedDeleteIsNotDisplaced(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)
@@ -510,7 +511,7 @@ func TestMissedDeleteAfterAStartOnAFullDisk(t *testing.T) {
 	})
 }
 
-// Version 0.4.0 asks for a flush without the ID of the delete. That must not count as a missed delete, nor cover a later one.
+// Version 0.4.0 requests a flush without the ID of the delete. That must not count as a missed delete, nor cover a later one.
 func TestDeleteWithoutAnID(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)

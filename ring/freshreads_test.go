@@ -251,8 +251,8 @@ func (m *readModel) restart() {
 	}
 }
 
-// switchReplicas makes the reader ask a random replica of each shard, as it would after a failed request. Unlike a real failure,
-// this takes no time in which a lagging replica could catch up.
+// switchReplicas makes the reader query a random replica of each shard, as it would after a failed request. Unlike a
+// real failure, this takes no time in which a lagging replica could catch up.
 func (m *readModel) switchReplicas() {
 	chosen := m.rnd.IntN(m.size)
 	m.note("the reader prefers replica %d of each shard", chosen)

@@ -26,7 +26,7 @@ import (
 // It is memberlist's Delegate and EventDelegate. All methods may be called from any goroutine.
 type gossip struct {
 	self    Node
-	about   []byte // What the others hear of this node.
+	about   []byte // The metadata that this node gossips about itself.
 	cluster string // See Options.Cluster.
 	// seeds returns addresses of the cluster's nodes. Those that are not known to be up are asked
 	// again and again, so parts of a cluster that were cut off from each other meet again.
@@ -39,7 +39,7 @@ type gossip struct {
 	byID map[string]*Node
 }
 
-// newGossip returns one that knows of no other node yet. seeds and changed are the fields.
+// newGossip returns a gossip that knows no other nodes yet. See the fields of gossip for seeds and changed.
 func newGossip(o Options, peers *peer.Pool, seeds func(context.Context) []string, changed func()) *gossip {
 	g := &gossip{self: o.Self, cluster: o.Cluster, seeds: seeds, changed: changed, log: o.Logger, byID: map[string]*Node{}}
 	g.about, _ = json.Marshal(Node{Name: o.Self.Name, Address: o.Self.Address}) // It has nothing that could fail.
@@ -50,7 +50,7 @@ func newGossip(o Options, peers *peer.Pool, seeds func(context.Context) []string
 	return g
 }
 
-// check is an error if memberlist could not tell the others of this node.
+// check returns an error if this node's metadata exceeds memberlist's size limit.
 func (g *gossip) check() error {
 	if len(g.about) > memberlist.MetaMaxSize {
 		return fmt.Errorf("the node name and advertised address are too long: together they must fit in %d bytes", memberlist.MetaMaxSize)
@@ -110,7 +110,7 @@ func (g *gossip) join(ctx context.Context, list *memberlist.Memberlist) {
 // handler answers the other nodes. Who may ask is the caller's to see to.
 func (g *gossip) handler() http.Handler { return g.transport.handler() }
 
-// What memberlist asks of a Delegate. The others hear of this node, and nothing else.
+// These methods implement memberlist.Delegate. Only this node's metadata is gossiped.
 
 func (g *gossip) NodeMeta(int) []byte           { return g.about }
 func (*gossip) NotifyMsg([]byte)                {}
@@ -118,7 +118,7 @@ func (*gossip) GetBroadcasts(int, int) [][]byte { return nil }
 func (*gossip) LocalState(bool) []byte          { return nil }
 func (*gossip) MergeRemoteState([]byte, bool)   {}
 
-// What it tells an EventDelegate.
+// These methods implement memberlist.EventDelegate.
 
 func (g *gossip) NotifyJoin(n *memberlist.Node)   { g.note(n, true) }
 func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.note(n, true) }

@@ -16,14 +16,16 @@ import (
 	"herringbone/storage/series"
 )
 
-// How this node comes to its shard and leaves it. places.go has what the catalog says of that.
+// This file handles how a node joins and leaves its shard. places.go has the replica slots that record this in the catalog.
 
-// ErrMoved ends Run: the node takes part in another place from its next start on.
+// ErrMoved ends Run when the node cannot continue in its replica slot. It rejoins the cluster at its next start,
+// possibly in a different slot.
 var ErrMoved = errors.New("this node was forgotten while it was running, or the catalog was rebuilt, claimed or failed over, and the cluster has continued without it: restart this node")
 
-// enter gives this node its place, from the catalog or, while that is away, from memory.
+// enter acquires this node's replica slot. While the catalog is unavailable, it uses the membership saved in the data
+// directory instead, or waits for the catalog if none is usable.
 func (r *Ring) enter(ctx context.Context) error {
-	if r.opts.Catalog.Provisional() && r.recall() { // Taking its place may need a write to the bucket.
+	if r.opts.Catalog.Provisional() && r.recall() { // Acquiring the slot may require a write to the bucket.
 		r.log.Warn("the catalog log is unavailable; starting with the last known cluster membership")
 		return nil
 	}
@@ -40,7 +42,7 @@ func (r *Ring) enter(ctx context.Context) error {
 	tries := work.Retry{What: "joining the cluster", First: time.Second, Most: 5 * time.Second, Log: r.log}
 	for {
 		err := r.join(ctx)
-		if !errors.Is(err, series.ErrOverload) { // Else the database is away again, or too busy to answer in time.
+		if !errors.Is(err, series.ErrOverload) { // Retry only if the database is down again, or too busy to respond in time.
 			tries.Succeeded()
 			return err
 		}
@@ -50,13 +52,13 @@ func (r *Ring) enter(ctx context.Context) error {
 	}
 }
 
-// join takes this node's place. Logs of places that others have now are set aside.
+// join acquires this node's replica slot, and sets aside any WAL from a slot that other nodes have since taken over.
 func (r *Ring) join(ctx context.Context) (err error) {
 	if r.self, err = r.register(ctx); err != nil {
 		return fmt.Errorf("join the cluster: %w", err)
 	}
 	r.fresh.Store(r.self.New)
-	saved := readMemo(r.opts.Dir) // Kept until the first look, in case this node stops before that and the catalog is lost.
+	saved := readMemo(r.opts.Dir) // Keep the saved membership until the first refresh, in case this node stops before then and the catalog is lost.
 	if r.self.New || !slices.ContainsFunc(saved.Nodes, func(n Node) bool { return n.ID == r.self.ID && n.Shard == r.self.Shard }) {
 		saved = memo{}
 	}
@@ -66,8 +68,8 @@ func (r *Ring) join(ctx context.Context) (err error) {
 	return oldwal.SetAside(r.opts.Files, r.opts.Dir, r.self.Shard, r.self.New)
 }
 
-// keepPlace takes this node's place again if all, the nodes that have one, lack it: it was forgotten, but
-// lives. It is called by lookNow alone, and returns all as they are then.
+// keepPlace reacquires this node's slot if the node is missing from all, the current slot holders. That happens when a
+// node is forgotten while it is still running. keepPlace returns the updated slot holders. Only lookNow calls it.
 func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 	if r.moved {
 		return nil, ErrMoved
@@ -76,7 +78,7 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 	if !r.left.Load() && !slices.ContainsFunc(all, own) {
 		r.joining.Store(true)
 	}
-	if !r.left.Load() && (r.joining.Load() || r.recalled.Load()) { // Since the latter, it may have another address.
+	if !r.left.Load() && (r.joining.Load() || r.recalled.Load()) { // A node that started from the saved membership may have a new address.
 		if err := r.opts.Catalog.LogUnread(); err != nil { // An outdated catalog would look as if this node had moved.
 			return nil, err
 		}
@@ -98,14 +100,14 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 			return nil, err
 		}
 	}
-	if at := slices.IndexFunc(all, own); at >= 0 && all[at].New && !r.fresh.Load() { // The database went back.
+	if at := slices.IndexFunc(all, own); at >= 0 && all[at].New && !r.fresh.Load() { // The database was reverted to an earlier state.
 		return all, settlePlace(ctx, r.opts.Catalog, r.self.ID)
 	}
 	return all, nil
 }
 
-// Confirm implements storage.Peers. A flush without a quorum first marks the vacant places of its shard
-// (markVacantPlaces), so a node that holds its place and has not found that mark has missed no such flush.
+// Confirm implements storage.Peers. A flush without a quorum first marks the vacant slots of its shard
+// (markVacantPlaces), so a node that holds its slot and has not found that mark has missed no such flush.
 func (r *Ring) Confirm(ctx context.Context) (context.Context, error) {
 	for range 2 {
 		held, err := r.opts.Catalog.Slots(ctx)
@@ -113,7 +115,7 @@ func (r *Ring) Confirm(ctx context.Context) (context.Context, error) {
 			return nil, err
 		}
 		at := slices.IndexFunc(held, func(s catalog.Slot) bool { return s.Holder == r.self.ID })
-		// Both flags stay set from before keepPlace acquires a place until it has found no mark there.
+		// Both flags stay set from before keepPlace acquires a slot until it has found no mark there.
 		if at >= 0 && !r.joining.Load() && !r.recalled.Load() {
 			return catalog.UnderSlot(ctx, held[at]), nil
 		}
@@ -124,8 +126,8 @@ func (r *Ring) Confirm(ctx context.Context) (context.Context, error) {
 	return nil, errNotReplica
 }
 
-// settle ends being new when everything is in files that is from before this node took part. Until then
-// the others do not count on it, as some of them may still count on the node before.
+// settle clears this node's New flag once all samples from before it joined have been flushed. Until then the other
+// replicas do not count it towards a quorum, because some of them may still be counting the slot's previous holder.
 func (r *Ring) settle(ctx context.Context) {
 	own, err := r.localStore()
 	if err != nil {
@@ -147,14 +149,14 @@ func (r *Ring) settle(ctx context.Context) {
 	}
 	r.fresh.Store(false)
 	r.log.Info("replica is in sync")
-	go r.direct.announce(context.Background(), r.members.Load().others) // They may be about to tell this one the same.
+	go r.direct.announce(context.Background(), r.members.Load().others) // The other replicas may be about to announce the same to this one.
 }
 
-// Leave removes this node from its cluster. It stops accepting writes and flushes its shard. Its place is
-// free when Leave returns, and its name when the node has stopped. After an error it remains a replica.
+// Leave removes this node from its cluster. It stops accepting writes and flushes its shard. Its slot is free when
+// Leave returns, and its name when the node has stopped. After an error it remains a replica.
 //
-// Errors: series.ErrInvalid if the remaining replicas would not be a quorum; series.ErrNotReady if one of
-// them does not respond or is leaving too.
+// Errors: series.ErrInvalid if the remaining replicas would not be a quorum; series.ErrNotReady if one of them does not
+// respond or is leaving too.
 func (r *Ring) Leave(ctx context.Context) error {
 	r.leaving.Lock()
 	defer r.leaving.Unlock()
@@ -163,7 +165,7 @@ func (r *Ring) Leave(ctx context.Context) error {
 	}
 	if err := r.leave(ctx); err != nil {
 		r.left.Store(false)
-		r.lookSoon() // If the place was released after all, keepPlace takes it again.
+		r.lookSoon() // If the slot was released after all, keepPlace reacquires it.
 		return fmt.Errorf("leave the cluster: %w", err)
 	}
 	r.released.Store(true)
@@ -211,8 +213,8 @@ func (r *Ring) leave(ctx context.Context) error {
 	return leavePlace(ctx, r.opts.Catalog, r.self.ID)
 }
 
-// dropFlushed drops this node's copy of the generations that another replica has flushed. Only a node
-// that still holds its place can do that (see Confirm).
+// dropFlushed drops this node's copy of the generations that another replica has flushed. Only a node that still holds
+// its slot can do that (see Confirm).
 func (r *Ring) dropFlushed(ctx context.Context) error {
 	own, err := r.localStore()
 	if err != nil {
@@ -245,8 +247,8 @@ func (r *Ring) checkRemaining(ctx context.Context) error {
 	return nil
 }
 
-// forget gives the place of a node away that is lost for good. If it lives nevertheless, it takes that
-// again. This node leaves itself if it is its own name.
+// forget releases the slot of a permanently lost node. If that node is in fact still running, it reacquires the slot. A
+// replica that is given its own name leaves the cluster instead.
 func (r *Ring) forget(ctx context.Context, name string) error {
 	lost, err := findNode(ctx, r.opts.Catalog, name)
 	if err != nil {
@@ -258,23 +260,23 @@ func (r *Ring) forget(ctx context.Context, name string) error {
 	if err := forgetNode(ctx, r.opts.Catalog, lost.ID); err != nil {
 		return err
 	}
-	if !r.clustered() { // It cannot call the replicas, which notice the change at their next look.
+	if !r.clustered() { // It cannot call the replicas, which notice the change at their next membership refresh.
 		return nil
 	}
-	r.direct.announce(ctx, []Node{lost}) // If it lives, it has its place again before others miss it.
+	r.direct.announce(ctx, []Node{lost}) // If it is still running, it reacquires its slot before the others notice.
 	all, err := r.read(ctx)
 	if err != nil {
-		return nil // They notice it a little later.
+		return nil // The replicas notice at their next membership refresh.
 	}
 	r.direct.announce(ctx, slices.DeleteFunc(all, func(n Node) bool { return n.Shard != lost.Shard }))
 	return nil
 }
 
-// announceMost is how long a node may take to look who has which place.
+// announceMost bounds how long announce waits for nodes to refresh their membership.
 const announceMost = time.Second
 
-// announce lets nodes know that one of their shard has got or lost its place. Those that it does not reach
-// notice a little later.
+// announce notifies nodes that a replica of their shard has acquired or lost its slot. Nodes that it cannot reach
+// notice at their next membership refresh.
 func (c *client) announce(ctx context.Context, to []Node) {
 	ctx, cancel := context.WithTimeout(ctx, announceMost)
 	defer cancel()
@@ -285,9 +287,9 @@ func (c *client) announce(ctx context.Context, to []Node) {
 	all.Wait()
 }
 
-// ServeForget answers POST with the name of a node, as node: it is lost for good. In a cluster another one
-// may have its place then; where nodes only share a catalog, nobody waits any more for what it has in no
-// file.
+// ServeForget handles a POST that declares the node in the "node" parameter permanently lost. In a cluster, this frees
+// its slot for another node. Among nodes that only share a catalog, it stops the others from waiting for its unflushed
+// samples. With the "disk" parameter instead, it calls ForgetDisk.
 func (r *Ring) ServeForget(w http.ResponseWriter, req *http.Request) {
 	name := req.FormValue("node")
 	switch {

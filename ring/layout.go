@@ -194,7 +194,7 @@ func (r *Ring) addStandby(ctx context.Context, shard int) error {
 	})
 }
 
-// registeredShards returns the shards that had nodes at the last look.
+// registeredShards returns the shards that had nodes at the last membership refresh.
 func (r *Ring) registeredShards() (shards []int) {
 	for _, n := range r.members.Load().all {
 		shards = append(shards, n.Shard)

@@ -21,7 +21,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// ringOf returns the ring of a node of a shard with an empty catalog, whose other nodes are these.
+// ringOf returns the ring of the replica self, with an empty catalog and the given other replicas in its shard.
 func ringOf(t *testing.T, self Node, others ...Node) *Ring {
 	t.Helper()
 	dial := func(ctx context.Context, address, _ string) (net.Conn, error) {
@@ -40,7 +40,7 @@ func at(id string, s *httptest.Server) Node {
 	return Node{ID: id, Name: id, Address: strings.TrimPrefix(s.URL, "http://")}
 }
 
-// linked starts the node "a", which gives its frames to the node "b" at an address.
+// linked starts the node "a", which streams its frames to the node "b" on the given server.
 func linked(t *testing.T, own localStore, b *httptest.Server) *Ring {
 	t.Helper()
 	r := ringOf(t, Node{ID: "a", Name: "a", Size: 2}, at("b", b))
@@ -56,11 +56,11 @@ func linked(t *testing.T, own localStore, b *httptest.Server) *Ring {
 	return r
 }
 
-// choosy is a store that cannot read some frames. It tells of the others.
+// choosy is a store that rejects some frames as unreadable, and sends the others to its placed channel.
 type choosy struct {
 	localStore
 	generation atomic.Uint64
-	origin     atomic.Uint64 // Of the frames that it takes.
+	origin     atomic.Uint64 // The origin of the frames that it accepts.
 	number     atomic.Uint64
 	began      chan uint64
 	placed     chan string
@@ -112,7 +112,7 @@ func await[T comparable](t *testing.T, from chan T, want T) {
 	}
 }
 
-// A node that cannot read a frame takes those of the next generation.
+// A node that cannot read a frame accepts those of the next generation.
 func TestFrameThatCannotBeRead(t *testing.T) {
 	here, there := newChoosy(), newChoosy()
 	var handler http.Handler
@@ -131,8 +131,8 @@ func TestFrameThatCannotBeRead(t *testing.T) {
 	await(t, there.placed, "next")
 }
 
-// If a connection breaks before a node has answered for a frame that it has, the write is told so at
-// the next one, whether or not another one follows: perhaps it is not seen there.
+// If a connection breaks before a replica has acknowledged a frame that it stored, the frame may not be visible there.
+// The next connection therefore makes the write request a rewrite, whether or not another frame follows.
 func TestAnswerLostWithItsConnection(t *testing.T) {
 	var connections atomic.Int32
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -164,7 +164,7 @@ func TestAnswerLostWithItsConnection(t *testing.T) {
 	}
 }
 
-// held is a store that takes frames only when it is told to.
+// held is a store whose Place blocks until the test releases it.
 type held struct {
 	*choosy
 	takes, goOn chan struct{}
@@ -176,8 +176,8 @@ func (s *held) Place(ctx context.Context, generation uint64, frames [][]byte) (s
 	return s.choosy.Place(ctx, generation, frames)
 }
 
-// A node that connects again is told of all that it sent before: what is taken later comes a second time, and
-// nobody would say that it has to be written again.
+// The position reported to a reconnecting node includes every frame that it sent before. A frame applied after that
+// report would be sent a second time, and nothing would report that it needs a rewrite.
 func TestConnectionCountsWhatCameBefore(t *testing.T) {
 	there := &held{newChoosy(), make(chan struct{}), make(chan struct{})}
 	there.origin.Store(7)

@@ -18,7 +18,7 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-// Nodes that are no cluster tell and ask each other through the catalog.
+// Nodes outside a cluster exchange reports and requests through the catalog.
 func TestNeighbours(t *testing.T) {
 	t.Parallel()
 	t.Run("unflushed", func(t *testing.T) {
@@ -83,8 +83,8 @@ func nodesOf(t *testing.T, url string) starts {
 	}
 }
 
-// Each node knows which others have samples that it cannot ask for, at once and under the names that
-// they have: also of one that was killed, and of a cluster if it is in none.
+// Each node learns immediately which other nodes have samples that it cannot query, under their current names. That
+// includes killed nodes and, unless it belongs to the cluster itself, replicas.
 func testUnflushed(t *testing.T, start starts) {
 	a, b := start("a", "1", true), start("b", "2", false)
 	check := func(m joined, want ...string) {
@@ -105,7 +105,7 @@ func testUnflushed(t *testing.T, start starts) {
 	if err := a.ReportUnflushed(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
-	join(t, a.catalog, "a", "1") // Killed and started again: until it has replayed its log, nothing has changed.
+	join(t, a.catalog, "a", "1") // Killed and restarted: nothing changes until it has replayed its WAL.
 	check(b, "a")
 	start("renamed", "1", true)
 	check(b, "renamed")
@@ -157,8 +157,8 @@ func testWritable(t *testing.T, url string) {
 	}
 }
 
-// A question is answered by every node that may have samples in no file, each once, and by no other. Who
-// is away is named, until it is forgotten.
+// A request is served once by every node that may have unflushed samples, and by no other. If such a node is down, the
+// error names it until it is forgotten.
 func testQuestions(t *testing.T, start starts) {
 	a, b, c := start("a", "1", true), start("b", "2", true), start("c", "3", false)
 	var done atomic.Int64

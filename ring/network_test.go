@@ -18,7 +18,7 @@ type network struct {
 	nodes     map[string]int
 	listeners map[string]*listener
 	cut       map[int]bool // Nodes that reach nobody, and that nobody reaches.
-	silent    map[int]bool // The same, but nobody is told: messages wait.
+	silent    map[int]bool // Like cut, but without connection errors: messages are held back.
 	conns     map[*conn]struct{}
 	dialled   map[[2]int]int                                // The number of connections so far, from one node to another.
 	fate      func(from, to int) fate                       // nil: everything arrives.
@@ -88,8 +88,8 @@ func (n *network) isolate(node int, cut bool) {
 	}
 }
 
-// silence cuts a node off without an end of its connections, or heals it. What is sent meanwhile
-// arrives when nobody waits for it any more.
+// silence partitions a node without closing its connections, or heals the partition. Messages sent in the meantime
+// arrive after their receivers have stopped waiting.
 func (n *network) silence(node int, silent bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

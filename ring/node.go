@@ -10,8 +10,8 @@ import (
 	"herringbone/ring/member"
 )
 
-// Node is a node of a cluster, as others know it. What has a name in JSON is written into the catalog by
-// the node itself (places.go), and name and address are gossiped.
+// Node describes a node of a cluster to the other nodes. Each node writes its own JSON fields to the catalog
+// (places.go), except for Slot and Shard, which are derived from its lease. The name and address are also gossiped.
 type Node struct {
 	ID      string `json:"id,omitempty"` // Of its data directory.
 	Name    string `json:"name"`         // For people.
@@ -20,11 +20,11 @@ type Node struct {
 	// Zone is what fails together, such as a data centre. Nodes of a shard are of different
 	// zones; "" is none.
 	Zone string `json:"zone,omitempty"`
-	// New: another node had the place before, and samples from then are not in files yet. This one has
-	// none of them, and does not count for a quorum. On a vacant place it means that the next node to take
-	// the place is new, even if it is the one that had it last: see markVacantPlaces.
+	// New is set while the slot had a different holder before, and samples from that time have not been flushed yet.
+	// This node has none of those samples, so it does not count towards a quorum. On a vacant slot, it means that the
+	// next holder starts as new, even if it is the node that held the slot last: see markVacantPlaces.
 	New   bool `json:"new,omitempty"`
-	Shard int  `json:"shard,omitempty"` // From 0; storage.NoShard if it keeps no samples. As many nodes as Size are one.
+	Shard int  `json:"shard,omitempty"` // Zero-based; storage.NoShard if the node is not a replica. A shard has Size nodes.
 
 	// Slot is the name of the node's lease. CatalogEpoch is the catalog.Position.Epoch in which the node last started, and
 	// Tenure counts how often the slot has changed hands. Together, these two order the holders of a slot.
@@ -35,34 +35,33 @@ type Node struct {
 	// Assigned is the shard that this node is configured for, if any. It is set only in Options.Self.
 	Assigned *int `json:"-"`
 
-	// What gossip says, which may be wrong for a time.
+	// The fields below come from gossip, and can be temporarily wrong.
 	Up    bool          `json:"-"` // It answers, or has left a question open for some seconds only.
 	Ahead time.Duration `json:"-"` // How far its clock is before that of this node.
 }
 
-// members are the nodes that have a place in the cluster, as they stood in the catalog. All that is asked
-// of other nodes goes to them.
+// members is a snapshot of the slot holders in the catalog. It determines which nodes receive requests.
 type members struct {
 	all    []Node
-	others []Node // Of this node's shard, without itself.
+	others []Node // The other replicas of this node's shard.
 	at     time.Time
 }
 
 const (
-	// lookEvery is how often a node that keeps samples looks which nodes there are.
+	// lookEvery is how often a replica refreshes the membership.
 	lookEvery = 2 * time.Second
-	// settleEvery is the same while it is new and does not count.
+	// settleEvery replaces lookEvery while the replica is new and does not count towards a quorum.
 	settleEvery = 500 * time.Millisecond
-	// lookMost is how long the catalog may take to say it.
+	// lookMost is the timeout of a membership refresh.
 	lookMost = 5 * time.Second
-	// lookPatience is how long a request waits for that if it can use the last known membership.
+	// lookPatience is how long a request waits for a refresh if it can use the last known membership.
 	lookPatience = 300 * time.Millisecond
-	// knownFor is how long the answer is good enough for a query. A node that joined meanwhile has nothing
-	// that the others of its shard have not.
+	// knownFor is how long queries may use the membership without refreshing it. A node that has joined in the meantime
+	// has no samples that the other replicas of its shard lack.
 	knownFor = lookEvery + time.Second
 )
 
-// lookSoon says that there may be other nodes than before. Without it, that is noticed a little later.
+// lookSoon triggers a membership refresh in the background. Without it, a change is noticed at the next periodic refresh.
 func (r *Ring) lookSoon() {
 	select {
 	case r.changed <- struct{}{}:
@@ -70,10 +69,10 @@ func (r *Ring) lookSoon() {
 	}
 }
 
-// look reads again which nodes there are. Who asks at the same time shares the answer.
+// look refreshes the membership from the catalog. Concurrent callers share one refresh.
 func (r *Ring) look(ctx context.Context) error { return r.looks.Ask(ctx, r.lookNow) }
 
-// lookNow is called once at a time.
+// lookNow performs a membership refresh. It never runs concurrently with itself.
 func (r *Ring) lookNow() error {
 	ctx, cancel := context.WithTimeout(context.Background(), lookMost)
 	defer cancel()
@@ -103,16 +102,16 @@ func (r *Ring) lookNow() error {
 	return nil
 }
 
-// adopt makes the nodes that have a place those that this one works with.
+// adopt makes the given slot holders the current membership.
 func (r *Ring) adopt(all []Node, at time.Time) {
 	others := slices.DeleteFunc(slices.Clone(all), func(n Node) bool { return n.Shard != r.self.Shard || n.ID == r.self.ID })
 	r.quorum.keep(others)
-	r.streams.keep(others) // Only then another node is known that has the place of one.
+	r.streams.keep(others) // Close the streams of a replaced node before its replacement becomes visible.
 	r.members.Store(&members{all, others, at})
 }
 
-// known returns the selected replicas, as they were a short time ago: every query asks for them. It waits for a slow or
-// unavailable database only if it knows none.
+// known returns the selected replicas from a recently cached membership, because every query needs them. It waits for a
+// slow or unavailable database only if it knows none.
 func (r *Ring) known(ctx context.Context, which func(Node) bool) ([]Node, error) {
 	selected := func(all []Node) []Node {
 		return slices.DeleteFunc(slices.Clone(all), func(n Node) bool { return !which(n) })
@@ -154,8 +153,8 @@ func (r *Ring) lastKnown() []Node {
 // listedFor is how long a node is listed that is not up.
 const listedFor = 24 * time.Hour
 
-// Statuses returns the nodes that share this one's catalog, by name, this one among them; none if nobody
-// can. Who is lost is told by gossip within seconds, by the catalog half a minute later.
+// Statuses returns the nodes that share this node's catalog, including itself, sorted by name. The list is empty if the
+// catalog cannot be shared. Gossip detects a lost node within seconds, and the catalog after 30 seconds.
 func (r *Ring) Statuses(ctx context.Context) ([]member.Status, error) {
 	if !r.Shared() {
 		return []member.Status{}, nil
@@ -199,7 +198,7 @@ func (r *Ring) Statuses(ctx context.Context) ([]member.Status, error) {
 	return list, nil
 }
 
-// seeds is for gossip: the addresses of all nodes, as far as they are known.
+// seeds returns the addresses of all known replicas, which gossip uses to join the cluster.
 func (r *Ring) seeds(ctx context.Context) []string {
 	all, err := r.known(ctx, func(Node) bool { return true })
 	if err != nil { // It is asked again.

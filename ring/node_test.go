@@ -15,8 +15,8 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-// TestMembersOfHangingCatalog: who asks for the members waits no longer than it wants to,
-// also behind others that wait.
+// TestMembersOfHangingCatalog checks that a membership lookup returns when its context ends, even if it is queued
+// behind other lookups.
 func TestMembersOfHangingCatalog(t *testing.T) {
 	t.Parallel()
 	url := storagetest.Database(t)

@@ -14,9 +14,9 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-// While the catalog is away, a cluster goes on taking writes until the logs of its nodes have their
-// greatest size, far more than memory holds. When it is back, all of that is in files, also if one
-// node has missed the whole outage and another one was killed in it, and nothing has changed its value.
+// While the catalog is unavailable, a cluster keeps accepting writes until the WALs of its nodes reach their maximum
+// size, which is far more than fits in memory. Once the catalog is back, all of those samples are flushed with their
+// values intact, even if one node missed the whole outage and another was killed during it.
 func TestOutageOfTheCatalog(t *testing.T) {
 	t.Parallel()
 	server := storagetest.StartPostgres(t)
@@ -52,7 +52,7 @@ func TestOutageOfTheCatalog(t *testing.T) {
 	c.network.isolate(2, true)
 	server.Stop()
 	i, full := int64(2), func(err error) bool { return err != nil && strings.Contains(err.Error(), "storage.max_log") }
-	a.until("refusing writes", func() error { // Some are repeated at first: a flush may be waiting for the catalog.
+	a.until("refusing writes", func() error { // Some writes are retried at first: a flush may be waiting for the catalog.
 		err := write(c.nodes[i%2], i)
 		for ; err == nil; err = write(c.nodes[i%2], i) {
 			if held := a.store.MemoryBytes(); held > 1<<20 {
@@ -88,8 +88,8 @@ func TestOutageOfTheCatalog(t *testing.T) {
 	}
 }
 
-// While the catalog is away, nodes of a cluster that were killed start again and take writes, also one that
-// has missed a flush and with it the end of its generation. Nothing that was acknowledged is lost.
+// While the catalog is unavailable, killed replicas restart and accept writes, including one that has missed a flush
+// and therefore the end of its generation. No acknowledged write is lost.
 func TestStartWhileTheCatalogIsAway(t *testing.T) {
 	t.Parallel()
 	server := storagetest.StartPostgres(t)
@@ -136,7 +136,7 @@ func TestStartWhileTheCatalogIsAway(t *testing.T) {
 	write(late, 8, 1)
 }
 
-// differ names the first difference.
+// differ returns an error that describes the first difference.
 func differ(got, want map[string]map[int64]float64) error {
 	for name, samples := range want {
 		for at, v := range samples {

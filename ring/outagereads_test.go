@@ -239,7 +239,7 @@ func (m *outageModel) writeAndQuery(times int) {
 	}
 }
 
-// quietOutage takes the database from all nodes. Meanwhile, a replica is lost, and may return.
+// quietOutage makes the database unavailable to all nodes. Meanwhile, a replica is lost, and may return.
 func (m *outageModel) quietOutage() {
 	m.cutDatabase(m.nodes...)
 	m.writeAndQuery(2)

@@ -14,9 +14,9 @@ import (
 	"herringbone/storage/series"
 )
 
-// TestOutages: while all nodes of a cluster are written to, the catalog is away at times, also in the middle of a
-// commit, messages are late or lost, and nodes are killed, cut off and started again. What was acknowledged is there, on
-// every node.
+// TestOutages writes to all nodes of a cluster while the catalog is intermittently unavailable, even in the middle of a
+// commit, messages are delayed or lost, and nodes are killed, partitioned and restarted. Every node must return every
+// acknowledged sample.
 func TestOutages(t *testing.T) {
 	t.Parallel()
 	total := tier.Size(2, 10, 40)
@@ -55,14 +55,14 @@ type outages struct {
 	mu    sync.Mutex // Guards what follows.
 	down  [3]bool    // By node: it is killed, or about to be.
 	until time.Time  // When the catalog is back.
-	after int        // Uses of the catalog, before it is away.
+	after int        // The number of catalog calls left before the outage starts.
 	acked map[string]map[int64]bool
 	next  int64 // Time of the next sample.
 
 	count, outages, killed, isolated int
 }
 
-// answer is catalog.Options.Away.
+// answer implements catalog.Options.Away.
 func (o *outages) answer() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -72,7 +72,8 @@ func (o *outages) answer() error {
 	return nil
 }
 
-// stopCatalog takes it away for a time, after it was used a few times, perhaps in the middle of a commit.
+// stopCatalog makes the catalog unavailable for the given time. The outage starts after a few more calls, possibly in
+// the middle of a commit.
 func (o *outages) stopCatalog(most time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -119,7 +120,7 @@ func (o *outages) play(number int) {
 	}
 }
 
-// client writes to a node, as long as that runs.
+// client writes to a node whenever that node is running.
 func (o *outages) client(n *node, name string, stop chan struct{}, rnd *rand.Rand) {
 	for {
 		select {
@@ -155,7 +156,7 @@ func (o *outages) client(n *node, name string, stop chan struct{}, rnd *rand.Ran
 	}
 }
 
-// take lets no client begin to write to a node, or again.
+// take stops clients from starting writes to a node, or lets them resume.
 func (o *outages) take(n *node, down bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -16,12 +16,12 @@ import (
 	"herringbone/storage/series"
 )
 
-// A node that keeps samples of a cluster has a place in one of its shards, also while it is stopped, until
-// it leaves or is forgotten. Its place is a lease, and what it tells of itself stands beside that.
+// Each replica holds a slot (type place) in one of the cluster's shards. It keeps the slot even while it is stopped,
+// until it leaves or is forgotten. A slot is a lease in the catalog, stored together with its holder's description.
 //
-// Who belongs to a shard stands in the catalog alone. If nodes remembered each other, one that is
-// away could not be told to forget, and would refuse for good who came in its place. What a node remembers
-// (remember.go) is for as long as the catalog is away.
+// The catalog is the only authority on the membership of a shard. If each node kept its own list, a node that was down
+// could not be told to forget a member, and would reject that member's replacement forever. The membership that a node
+// saves on disk (remember.go) is only a fallback for when the catalog is unavailable.
 
 const (
 	placePrefix = member.SlotPrefix
@@ -29,19 +29,20 @@ const (
 	forGood = 100 * 365 * 24 * time.Hour
 )
 
-// place is one in a shard. Its Node is the last that took part there.
+// place is a replica slot of a shard. Its Node describes the last node that served in the slot.
 type place struct {
 	Node
-	lease catalog.Slot // Without a Holder, nobody has the place.
+	lease catalog.Slot // Its Holder is empty if the slot is free.
 }
 
-// free reports whether nobody has the place.
+// free reports whether the slot has no holder.
 func (p place) free() bool { return p.lease.Holder == "" }
 
-// gone reports whether who has the place has not taken part there, or not yet.
+// gone reports whether the slot's holder differs from the node that Node describes. This is the case while a new holder
+// has not written its description yet.
 func (p place) gone() bool { return p.lease.Holder != p.ID }
 
-// places returns those that somebody has or had.
+// places returns all slots that are held or have ever been held.
 func places(ctx context.Context, c SlotCatalog) ([]place, error) {
 	told, err := c.Slots(ctx)
 	if err != nil {
@@ -58,7 +59,7 @@ func decodePlaces(told []catalog.Slot) (_ []place, err error) {
 		if d.About != "" {
 			err = errors.Join(err, json.Unmarshal([]byte(d.About), &p.Node))
 		}
-		if p.ID == "" && p.Name != "" { // Earlier versions did not note it.
+		if p.ID == "" && p.Name != "" { // Earlier versions did not record the ID.
 			p.ID = p.lease.Holder
 		}
 		size = max(size, p.Size)
@@ -99,11 +100,11 @@ func shardOfPlace(place string, size int) int {
 	return n / size
 }
 
-// takePlace gives a node a place, and returns it with Shard and New: the one that it has or had
-// last, that of a node with its name or address which is gone, or the first that is free.
+// takePlace acquires a slot for a node, and returns the node with Shard and New set. It prefers the slot that the node
+// holds or held last, then that of a stopped node with the same name or address, and then the first free one.
 //
-// Errors: series.ErrInvalid if others know of another size of shards, or have all places;
-// catalog.ErrHeld if another node has the name.
+// Errors: series.ErrInvalid if other nodes have a different number of replicas per shard, or no slot is free;
+// catalog.ErrHeld if another running node has the same name.
 func takePlace(ctx context.Context, c SlotCatalog, self Node) (Node, error) {
 	for {
 		all, err := places(ctx, c)
@@ -138,7 +139,7 @@ func takePlace(ctx context.Context, c SlotCatalog, self Node) (Node, error) {
 			return self, err
 		}
 		self.Shard = shardOfPlace(l.Name, self.Size)
-		self.New = l.Fence > 1 && (p.ID != self.ID || p.New || placeNamed(now, l.Name).New) // Else nobody else took part in its place.
+		self.New = l.Fence > 1 && (p.ID != self.ID || p.New || placeNamed(now, l.Name).New) // Otherwise no other node has served in the slot.
 		if self.Tenure = p.Tenure; p.free() || p.ID != self.ID {
 			self.Tenure++
 		}
@@ -146,7 +147,7 @@ func takePlace(ctx context.Context, c SlotCatalog, self Node) (Node, error) {
 			return self, err
 		}
 		return self, releasePlaces(ctx, c, func(other catalog.Slot) bool {
-			lost := func(p place) bool { return p.lease.Name == other.Name && !p.gone() && p.Name == self.Name } // Only one can have the name.
+			lost := func(p place) bool { return p.lease.Name == other.Name && !p.gone() && p.Name == self.Name } // Names are unique, so that holder has been replaced.
 			return other.Name != l.Name && (other.Holder == self.ID || slices.ContainsFunc(all, lost))
 		})
 	}
@@ -163,7 +164,7 @@ func unchanged(self Node, p place, all []place) (Node, bool) {
 	return self, err == nil && got == want && p.lease.Holder == self.ID && !slices.ContainsFunc(all, second)
 }
 
-// placeNamed returns the place with the given lease name. It is free if no node has ever had it.
+// placeNamed returns the slot with the given lease name. It is free if no node has ever held it.
 func placeNamed(all []place, name string) place {
 	if at := slices.IndexFunc(all, func(p place) bool { return p.lease.Name == name }); at >= 0 {
 		return all[at]
@@ -171,9 +172,9 @@ func placeNamed(all []place, name string) place {
 	return place{lease: catalog.Slot{Name: name}}
 }
 
-// markVacantPlaces is called before self flushes without a quorum, together with the nodes in present.
-// A forgotten node may have acknowledged samples that this flush lacks. Marking every vacant place of the
-// shard as New makes such a node set its WAL aside and recover it when it returns, instead of deleting it.
+// markVacantPlaces is called before self flushes without a quorum, together with the nodes in present. A forgotten node
+// may have acknowledged samples that this flush lacks. Marking every vacant slot of the shard as New makes such a node
+// set its WAL aside and recover it when it returns, instead of deleting it.
 //
 // It returns an error if a node that is not in present has returned in the meantime.
 func markVacantPlaces(ctx context.Context, c SlotCatalog, self Node, present []Node) error {
@@ -213,7 +214,7 @@ func describe(ctx context.Context, c SlotCatalog, s catalog.Slot, self Node) err
 
 // description returns what is stored with the lease of a node's slot.
 func (n Node) description() (string, error) {
-	n.Slot, n.Shard = "", 0 // The name of the lease says both.
+	n.Slot, n.Shard = "", 0 // Both are derived from the name of the lease.
 	about, err := json.Marshal(n)
 	if err != nil {
 		return "", fmt.Errorf("encode the node description: %w", err)
@@ -236,8 +237,8 @@ func settlePlace(ctx context.Context, c SlotCatalog, id string) error {
 	return errNotReplica
 }
 
-// placeFor returns a node's place, or one that it can have. up are the names of nodes that live;
-// inUse are the shards that have series.
+// placeFor returns the slot that a node already holds, or one that it can acquire. up has the name leases of the
+// running nodes, and inUse lists the shards that hold series.
 func placeFor(self Node, all []place, up []catalog.Lease, inUse []int) (place, error) {
 	lives := func(name string) bool {
 		return slices.ContainsFunc(up, func(l catalog.Lease) bool { return l.Name == member.NamePrefix+name && l.Holder != self.ID })
@@ -281,7 +282,7 @@ func placeFor(self Node, all []place, up []catalog.Lease, inUse []int) (place, e
 		}
 		return nil
 	}
-	var choices []place // The best comes first.
+	var choices []place // In order of preference.
 	if self.Assigned != nil {
 		// A node keeps its slot in an active shard. It returns to one that it has given up, unless its assigned shard is active too.
 		keep := all
@@ -290,15 +291,15 @@ func placeFor(self Node, all []place, up []catalog.Lease, inUse []int) (place, e
 		}
 		choices = slices.Concat(own(keep, inUse), ownOrFree([]int{*self.Assigned}))
 	}
-	// Where series are, nodes are needed first.
+	// Fill the shards that hold series first.
 	if choices = slices.Concat(choices, ownOrFree(inUse), ownOrFree(manifest.FirstShards(manifest.MostShards))); len(choices) > 0 {
 		return choices[0], nil
 	}
 	return place{}, series.Errorf(series.ErrInvalid, "no replica slot is free: the cluster already has %d replicas", len(all))
 }
 
-// findNode returns the node of a name that has a place. If there are two, it is the one that is
-// gone. The error wraps series.ErrInvalid if there is none.
+// findNode returns the slot holder with the given name. If there are two, it returns the one that is not running. The
+// error wraps series.ErrInvalid if there is none.
 func findNode(ctx context.Context, c SlotCatalog, name string) (Node, error) {
 	all, err := places(ctx, c)
 	if err != nil {
@@ -328,7 +329,7 @@ func leavePlace(ctx context.Context, c SlotCatalog, id string) error {
 	return releasePlaces(ctx, c, func(s catalog.Slot) bool { return s.Holder == id })
 }
 
-// forgetNode is leavePlace for a node that will not come back: its name is released as well.
+// forgetNode is like leavePlace, for a node that will not come back. It also releases the node's name.
 func forgetNode(ctx context.Context, c Catalog, id string) error {
 	if err := member.Forget(ctx, c, id); err != nil {
 		return err

@@ -94,8 +94,8 @@ func TestZones(t *testing.T) {
 	}
 }
 
-// A node that left or was forgotten has its place again, and is not new there if nobody else had it. One
-// that lost its disk has the place of its name or address.
+// A node that left or was forgotten gets its slot back, and is not new there unless another node has held it since. A
+// node that lost its disk gets the slot with its name or address.
 func TestPlaceOfWhoReturns(t *testing.T) {
 	c := catalogAt(t, catalogtest.Path(t))
 	joins := func(id, name, address string, shard int, isNew bool) {
@@ -138,7 +138,7 @@ func TestPlaceOfWhoReturns(t *testing.T) {
 	}
 	join(t, c, "c", "c2")
 	forget("another", "b2")
-	joins("a2", "a", "a:2", 0, true)       // It had one where no series are,
+	joins("a2", "a", "a:2", 0, true)       // It held a slot in an inactive shard,
 	joins("b2", "another", "b:1", 1, true) // which is free now.
 	if _, err := takePlace(t.Context(), c, Node{ID: "c3", Name: "c", Address: "c:1", Size: 3}); !errors.Is(err, catalog.ErrHeld) {
 		t.Errorf("a second node of a name that lives: %v", err)

@@ -9,17 +9,17 @@ import (
 	"herringbone/storage/series"
 )
 
-// A read needs the WAL positions of a quorum. It first asks the replicas that responded to the previous read, and the others
-// after a failure or pollHedge. Cancelling the remaining requests would close their connections, so they are left to finish.
-// To keep them from piling up at a slow replica, each replica has at most one in flight.
+// A read needs the WAL positions of a quorum. It first polls the replicas that responded to the previous read, and the
+// others after a failure or pollHedge. Cancelling the remaining requests would close their connections, so they are
+// left to finish. To keep them from piling up at a slow replica, each replica has at most one in flight.
 //
-// A read that finds a replica busy sends its own request when the earlier one has ended. It cannot use the earlier response,
-// which may predate a write that it must see. Nor can it skip the replica, because the others may be down.
+// A read that finds a replica busy sends its own request when the earlier one has ended. It cannot use the earlier
+// response, which may predate a write that it must see. Nor can it skip the replica, because the others may be down.
 
 // abandonedPollTimeout is how long a request may continue after its read has stopped waiting for it.
 const abandonedPollTimeout = time.Second
 
-// pollHedge is the most that a slow replica delays a read.
+// pollHedge is the maximum time by which a slow replica delays a read.
 const pollHedge = 5 * time.Millisecond
 
 // positionPolls tracks the requests in flight. The zero value is ready for use.
@@ -27,7 +27,7 @@ type positionPolls struct {
 	mu       sync.Mutex
 	inFlight map[string]chan struct{} // By node ID. A channel is closed when its request ends.
 
-	responded []report // To the last poll. Only catchUp uses it, which runs once at a time.
+	responded []report // The responses to the last poll. Used only by catchUp, which never runs concurrently.
 }
 
 // pollQuorum returns the positions of enough other replicas for a read.

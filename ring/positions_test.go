@@ -21,7 +21,7 @@ func delayPositions(c *cluster, delay time.Duration) *atomic.Int64 {
 			return 0
 		}
 		if to != 2 {
-			return pollHedge + time.Millisecond // So every read asks both replicas.
+			return pollHedge + time.Millisecond // So every read polls both replicas.
 		}
 		requests.Add(1)
 		return delay
@@ -52,7 +52,7 @@ func TestReadsAskOnlyAQuorum(t *testing.T) {
 		for range reads {
 			c.nodes[0].mustBeCurrent()
 		}
-		if n := requests.Load(); n < reads || n > reads+1 { // The first read asks both replicas.
+		if n := requests.Load(); n < reads || n > reads+1 { // The first read polls both replicas.
 			t.Errorf("%d reads sent %d requests", reads, n)
 		}
 	})

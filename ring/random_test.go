@@ -186,7 +186,7 @@ func (h *history) disturb(n *node, kill bool) {
 	}
 }
 
-// part lets a node lose its place: it is forgotten, whether or not it lives, leaves, or has lost its disk.
+// part makes a node lose its slot: it is forgotten (whether or not it is running), leaves, or loses its disk.
 func (h *history) part(n *node) {
 	switch h.rnd.IntN(4) {
 	case 0, 1:
@@ -216,7 +216,7 @@ func (h *history) part(n *node) {
 	}
 }
 
-// whole lets all nodes meet.
+// whole heals the network, starts all stopped nodes and waits until they are connected.
 func (h *history) whole() {
 	h.t.Helper()
 	h.heal()
@@ -334,7 +334,7 @@ func (h *history) settle() {
 		n.recovered()
 	}
 	read := func(n *node) (got map[string]map[int64]float64) {
-		n.until("answering", func() (err error) { // Some may just have got their places.
+		n.until("answering", func() (err error) { // Some nodes may have only just acquired their slots.
 			h.startMoved()
 			got, err = n.read()
 			return err

@@ -42,7 +42,7 @@ func (r *Ring) checkCatalogLayout() error {
 	return series.Errorf(series.ErrNotReady, "the catalog has lost a change of the shard layout; if this persists, stop all nodes and rebuild or claim the catalog")
 }
 
-// register takes this node's slot.
+// register acquires this node's slot.
 func (r *Ring) register(ctx context.Context) (Node, error) {
 	c, self := r.opts.Catalog, r.opts.Self
 	position, err := c.Position(ctx)

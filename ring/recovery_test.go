@@ -53,9 +53,9 @@ func (n *node) expect(want map[string]map[int64]float64) {
 	}
 }
 
-// A node that was forgotten by mistake has the only copy of some samples. It recovers them when it returns
-// to its own place, whether its segment numbers are ahead of the cluster's or behind them. Deletes apply
-// only if they were made after the samples were written.
+// A node that was forgotten by mistake has the only copy of some samples. It recovers them when it returns to its own
+// slot, whether its segment numbers are ahead of the cluster's or behind them. Deletes apply only if they were made
+// after the samples were written.
 func TestForgottenNodeHasTheOnlyCopy(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {

@@ -14,12 +14,12 @@ import (
 	"herringbone/storage/manifest"
 )
 
-// A node can start while the catalog is away if its data directory says who had a place, and where series
-// belonged, when the node last knew. It is then as one that has run on since, and takes writes. That holds
-// because what is new is written there before anything depends on it: others count on a node that came only
-// when all know of it.
+// A replica can start while the catalog is unavailable if its data directory has the last slot holders and shard layout
+// that it knew. It then behaves as if it had kept running since, and accepts writes. This is safe because every change
+// is saved there before anything depends on it: a node that has joined counts towards a quorum only once all other
+// replicas know of it.
 
-// memo is what a node remembers of the catalog.
+// memo is the part of the catalog that a replica saves in its data directory.
 type memo struct {
 	Nodes  []Node           `json:"nodes"`
 	Layout *manifest.Layout `json:"layout,omitempty"`
@@ -27,10 +27,10 @@ type memo struct {
 	Shards manifest.Shards `json:"shards"`
 }
 
-// memoName is its file in the data directory.
+// memoName is the name of the memo's file in the data directory.
 const memoName = "cluster-nodes.json"
 
-// notes writes a memo when it changes.
+// notes saves the memo to disk whenever it changes.
 type notes struct {
 	dir    string
 	layout atomic.Pointer[manifest.Layout] // last.Layout, for readers that must not wait for the disk.
@@ -79,7 +79,8 @@ func readMemo(dir string) (m memo) {
 	return m
 }
 
-// recall lets this node begin with what it remembers. It returns false if that has no place for it which counts.
+// recall initializes this node from its saved memo. It returns false unless the memo lists this node as a slot holder
+// that counts towards a quorum.
 func (r *Ring) recall() bool {
 	m := readMemo(r.opts.Dir)
 	at := slices.IndexFunc(m.Nodes, func(n Node) bool { return n.ID == r.self.ID && n.Size == r.self.Size && !n.New })

@@ -122,9 +122,8 @@ func TestMinority(t *testing.T) {
 	})
 }
 
-// Of a write that a node refused because it was cut off, and one that others acknowledged after
-// that, the second one is seen on all nodes, also if the first node had begun another generation
-// meanwhile.
+// A partitioned node rejects a write, and the other replicas then acknowledge a conflicting one. All nodes return the
+// second write, even if the partitioned node had begun another generation in the meantime.
 func TestRefusedWriteAndALaterOne(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -337,7 +336,7 @@ func TestAloneAgain(t *testing.T) {
 		if err := a.write("a", series.Sample{T: 1, V: 1}); err != nil {
 			t.Fatal(err)
 		}
-		c.network.decide(func(int, int) fate { return fate{lost: true} }) // Else the others flush when it is lost.
+		c.network.decide(func(int, int) fate { return fate{lost: true} }) // Otherwise the others flush when they lose the node.
 		a.kill()
 		catalog := openShared(t, c.url, catalog.DefaultOptions())
 		defer catalog.Close()
@@ -425,7 +424,7 @@ func TestLeave(t *testing.T) {
 				return err
 			})
 		}
-		if rows := a.rows(); rows < 2 { // A write that met the end of a generation is in two.
+		if rows := a.rows(); rows < 2 { // A write that raced with the end of a generation is in two generations.
 			t.Errorf("%d rows in files", rows)
 		}
 	})

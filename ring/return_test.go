@@ -13,7 +13,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// settled waits until no node is new any more, as all know.
+// settled waits until every running node sees that no replica is new any more.
 func (c *cluster) settled() {
 	c.t.Helper()
 	for _, n := range c.nodes {
@@ -43,7 +43,7 @@ func (n *node) leave() {
 	n.kill()
 }
 
-// forget gives another node's place to others.
+// forget releases another node's slot.
 func (n *node) forget(other *node) {
 	n.t.Helper()
 	if err := forgetNode(n.t.Context(), n.catalog, other.id); err != nil {
@@ -51,7 +51,7 @@ func (n *node) forget(other *node) {
 	}
 }
 
-// A node that has left and returns with its disk counts as before, at once.
+// A node that has left and returns with its disk immediately counts towards a quorum again.
 func TestReturnWithItsDisk(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -92,8 +92,8 @@ func TestReturnWithItsDisk(t *testing.T) {
 	})
 }
 
-// Two nodes of three go on alone, also when one of them has lost its disk and is back. So do three of
-// which two have, without what only those had.
+// Two of three replicas keep working without the third, even after one of them has returned with an empty disk. So do
+// three replicas of which two have lost their disks, apart from the samples that only those two held.
 func TestDisksLost(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -127,7 +127,7 @@ func TestDisksLost(t *testing.T) {
 		if err := a.write("a", series.Sample{T: 2, V: 1}); err != nil {
 			t.Fatal(err)
 		}
-		c.network.decide(func(int, int) fate { return fate{lost: true} }) // Else the last one flushes before.
+		c.network.decide(func(int, int) fate { return fate{lost: true} }) // Otherwise the remaining node flushes first.
 		empty(b)
 		empty(n)
 		c.network.decide(nil)
@@ -140,7 +140,7 @@ func TestDisksLost(t *testing.T) {
 	})
 }
 
-// A node that is forgotten while it lives joins again by itself, and refuses nothing meanwhile.
+// A node that is forgotten while it is running rejoins by itself, and accepts writes without a restart.
 func TestForgottenWhileAlive(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -164,8 +164,8 @@ func TestForgottenWhileAlive(t *testing.T) {
 	})
 }
 
-// Nodes that have not heard that one of them lost its place cannot acknowledge what the others would not
-// see, nor the other way round.
+// Nodes that have not learned that a replica lost its slot cannot acknowledge writes that the other nodes would not
+// see, and vice versa.
 func TestReplacementThatSomeMiss(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -206,7 +206,7 @@ func TestReplacementThatSomeMiss(t *testing.T) {
 			t.Error("a node acknowledges with others that know of the one in its place")
 		}
 		b.kill()
-		a.forget(b) // Then there is a place in the same shard.
+		a.forget(b) // This frees a slot in the same shard.
 		away.knows.Store(nil)
 		a.ring.direct.announce(t.Context(), []Node{away.ring.self})
 		away.until("aware that it has to be started again", func() error {
@@ -218,8 +218,8 @@ func TestReplacementThatSomeMiss(t *testing.T) {
 	})
 }
 
-// A node whose place was given away has another one when it returns with its disk. What only it is left to
-// know is written again, but nothing that was deleted meanwhile.
+// A node whose slot was reassigned gets a different one when it returns with its disk. The samples of which it has the
+// only remaining copy are written again, except those that were deleted in the meantime.
 func TestPlaceGivenAway(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -234,7 +234,7 @@ func TestPlaceGivenAway(t *testing.T) {
 		for _, name := range []string{"kept", "deleted"} {
 			b.until("a quorum with the other one", func() error { return away.write(name, series.Sample{T: 2, V: 5}, series.Sample{T: 9, V: 5}) })
 		}
-		c.network.decide(func(int, int) fate { return fate{lost: true} }) // Else the last one flushes.
+		c.network.decide(func(int, int) fate { return fate{lost: true} }) // Otherwise the remaining node flushes.
 		b.kill()
 		away.kill()
 		c.network.decide(nil)

@@ -29,22 +29,22 @@ import (
 	"herringbone/storage/series"
 )
 
-// Options steer a Ring.
+// Options configure a Ring.
 type Options struct {
 	Catalog Catalog
-	// Shared: other nodes can share the catalog. They know this one by Self.Name, and by About.
+	// Shared is set if other nodes can share the catalog. They know this node as Self.Name, with the description in About.
 	Shared bool
 	About  member.About
-	// Compacts: it takes part in the work on files.
+	// Compacts is set if this node takes part in compaction.
 	Compacts bool
 
-	// Self is this node. Its Size is how many nodes keep each sample; 1: there is no cluster.
+	// Self is this node. Its Size is the replication factor; 1 means that there is no cluster.
 	Self Node
-	// Dial connects to the address of another node of the cluster, Listen opens that of this one; nil: it
-	// keeps no samples of a cluster. Only nodes that may ask get through either.
+	// Dial connects to another node's cluster address, and Listen listens on this node's. Listen is nil unless this
+	// node is a replica. Both must admit only authorized nodes.
 	Dial   peer.DialFunc
 	Listen func(ctx context.Context) (net.Listener, error)
-	// Handler answers what nodes ask for beside the calls of this package.
+	// Handler serves the requests from other nodes that this package does not handle itself.
 	Handler http.Handler
 	// Cluster is a text that all nodes of a cluster have in common, and no others. It has at most
 	// 255 bytes.
@@ -55,7 +55,7 @@ type Options struct {
 	LimitsSeries func(series.Tenant) bool
 	// ConfirmDeletions returns an error unless this node knows which tenants have been deleted. See Disconnected.
 	ConfirmDeletions func(context.Context) error
-	// Files has the node's data directory, Dir. Limits are those of its store.
+	// Files is the file system of the node's data directory, Dir. Limits are those of its store.
 	Files  fsys.FS
 	Dir    string
 	Limits series.Limits
@@ -64,16 +64,16 @@ type Options struct {
 	Logger     *slog.Logger
 }
 
-// Ring is the other nodes, as one of them sees them. It is the storage.Peers of a node that keeps samples of
-// a cluster. All methods may be called from any goroutine.
+// Ring is one node's view of the other nodes. On a replica, it is the store's storage.Peers. All methods are safe for
+// concurrent use.
 //
-// A node alone has one as well. It has no address.
+// A standalone node also has a Ring, but no cluster address.
 type Ring struct {
 	*member.Member         // Among the nodes that share the catalog.
 	*client                // For calls that a node responds to at once.
-	asker          *client // Asks other shards.
+	asker          *client // For reads, flushes and forwarded writes on a shard, which can take longer.
 	opts           Options
-	self           Node // With its place; written before others know it.
+	self           Node // Includes the shard. Written before other nodes learn of this one.
 	log            *slog.Logger
 	metrics        *metrics
 
@@ -89,14 +89,14 @@ type Ring struct {
 	rollbacks     prometheus.Counter
 	tlsMismatches work.Repeated
 
-	read    func(context.Context) ([]Node, error) // Who has a place; see readNodes.
+	read    func(context.Context) ([]Node, error) // Returns the slot holders; see readNodes.
 	looks   work.SharedCall
 	members atomic.Pointer[members]
 	changed chan struct{} // See lookSoon.
 	gossip  *gossip
 
 	changing chan struct{}           // Full while this node coordinates a layout change: a node is one holder of one lease.
-	shardMap func() *manifest.Layout // Where series belong, as the catalog's last snapshot says. It never goes back: see laterLayout.
+	shardMap func() *manifest.Layout // The layout in the catalog's last snapshot. It never reverts to an earlier one: see laterLayout.
 	shards   struct {                // See shard.
 		sync.Mutex
 		list []*shardNodes
@@ -104,7 +104,7 @@ type Ring struct {
 
 	appliedDeletes func() int64 // storage.Store.AppliedDeletes, unless this node is a replica.
 
-	// What follows is of a node that keeps samples of a cluster.
+	// The fields below hold the state of a replica. Other nodes also set calls and recovery.
 
 	store    atomic.Pointer[localStore] // See localStore.
 	calls    atomic.Pointer[calls]
@@ -113,7 +113,7 @@ type Ring struct {
 	listener net.Listener
 	server   *http.Server
 
-	origin   uint64 // Of this process among all that wrote to a log.
+	origin   uint64 // Identifies this process among all that have written to a WAL.
 	outbox   *outbox
 	quorum   *quorum
 	streams  *streams
@@ -125,11 +125,11 @@ type Ring struct {
 	adoptedAt atomic.Pointer[time.Time] // See reconnecting.
 
 	fresh    atomic.Bool // See Node.New.
-	joining  atomic.Bool // It has been without a place, and may have missed something.
+	joining  atomic.Bool // This node has been without a slot, and may have missed writes or flushes.
 	left     atomic.Bool // See Leave.
-	released atomic.Bool // Leave has succeeded: this node no longer holds a place.
-	met      uint64      // Of lookNow alone: the first generation in which all others knew this node, while it is fresh; 0: none yet.
-	moved    bool        // Of lookNow alone: ErrMoved.
+	released atomic.Bool // Leave has succeeded: this node no longer holds a slot.
+	met      uint64      // Used only by lookNow. While fresh, the first generation in which all other replicas knew this node, or 0.
+	moved    bool        // Used only by lookNow. Set once it has to return ErrMoved.
 	storeID  string      // Used only by register: the catalog.Position.Store in which this node took its slot.
 
 	leaving sync.Mutex    // Held throughout Leave.
@@ -139,13 +139,13 @@ type Ring struct {
 	reassigned  bool
 
 	notes    notes
-	recalled atomic.Bool // This node has its place from memory, and not from the catalog yet.
+	recalled atomic.Bool // This node's slot comes from the saved membership, and the catalog has not confirmed it yet.
 }
 
 const (
-	// callMost is how long a node of the same shard may take before its answer begins.
+	// callMost is how long a replica of the same shard may take to start its response.
 	callMost = 5 * time.Second
-	// answerMost is the same for what a node has to search for.
+	// answerMost is the same timeout for requests that make a node search its data.
 	answerMost = 30 * time.Second
 )
 
@@ -179,8 +179,8 @@ func newRing(o Options) *Ring {
 	return r
 }
 
-// Open takes this node's name, if others share its catalog, and its place, if it keeps samples of a cluster.
-// For the latter it waits for the catalog, unless it had one before. Nothing is answered before Run.
+// Open acquires this node's name if the catalog is shared, and its slot if it is a replica. A replica waits for the
+// catalog, unless its data directory records the slot that it held before. No requests are served until Run is called.
 func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 	r := newRing(o)
 	defer func() {
@@ -233,13 +233,13 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 	return r, nil
 }
 
-// keeps reports whether this node keeps samples of a cluster.
+// keeps reports whether this node is a replica.
 func (r *Ring) keeps() bool { return r.self.Shard != storage.NoShard }
 
 // clustered reports whether this node belongs to a cluster, as a replica or without the ingest role.
 func (r *Ring) clustered() bool { return r.self.Size > 1 || r.keeps() }
 
-// Alone reports whether no other node has what is in this one's memory.
+// Alone reports whether this node's unflushed samples are unreplicated.
 func (r *Ring) Alone() bool { return !r.keeps() }
 
 // Connect completes the options of this node's store.
@@ -255,8 +255,8 @@ func (r *Ring) Connect(o *storage.Options) {
 	}
 }
 
-// Serve lets other nodes use this one's store, which has replayed its log. It returns what takes writes: it
-// gives each series to the shard that keeps it. It is called once, before Run.
+// Serve makes this node's store available to other nodes. The store must have replayed its WAL. Serve returns the sink
+// for writes, which routes each series to its shard. It is called once, before Run.
 func (r *Ring) Serve(s *storage.Store) series.Sink {
 	if !r.keeps() {
 		r.calls.Store(&calls{ask: s.ServeShardRequest})
@@ -295,8 +295,8 @@ type localStore interface {
 
 func (r *Ring) open(s localStore) { r.store.Store(&s) }
 
-// localStore is an error until there is one, and after this node has left: replication would go on ending
-// generations, which it can no longer flush.
+// localStore returns an error before Serve has set the store, and after this node has left: replication would otherwise
+// keep ending generations, which the node can no longer flush.
 func (r *Ring) localStore() (localStore, error) {
 	if r.released.Load() {
 		return nil, errNotReplica
@@ -307,8 +307,8 @@ func (r *Ring) localStore() (localStore, error) {
 	return nil, series.Errorf(series.ErrNotReady, "the node is starting")
 }
 
-// Run keeps this node's name, answers others and keeps connections to them until ctx ends. An error of
-// one of these ends all.
+// Run renews this node's name, serves other nodes and maintains connections to them until ctx ends. If any of these
+// tasks fails, all of them stop.
 func (r *Ring) Run(ctx context.Context) error {
 	r.ran.Store(true)
 	g, ctx := errgroup.WithContext(ctx)
@@ -326,7 +326,7 @@ func (r *Ring) Run(ctx context.Context) error {
 		run(r.router.run)
 		run(r.addStableShards)
 		run(r.updateWatermark)
-	case r.Shared(): // The nodes of a cluster ask each other.
+	case r.Shared(): // Replicas receive flush requests directly instead.
 		run(func(ctx context.Context) error { return r.AnswerNeighbours(ctx, r.log, r.calls.Load().ask) })
 		if slices.Contains(r.opts.About.Roles, "ingest") {
 			r.warnOfOtherWriters()
@@ -347,8 +347,8 @@ func (r *Ring) warnOfOtherWriters() {
 // finishMost is how long a stop waits for what other nodes have asked.
 const finishMost = 2 * time.Second
 
-// answerOthers does so until ctx ends, and keeps connections to them until it has finished that: what it
-// answers may need them.
+// answerOthers serves other nodes until ctx ends. It keeps the replication links open until the requests in flight have
+// finished, because those may need them.
 func (r *Ring) answerOthers(ctx context.Context) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
@@ -411,7 +411,7 @@ type metrics struct {
 	repairs  prometheus.Counter
 }
 
-// newMetrics registers the same for a node alone: one rule of alerts is then right for all nodes.
+// newMetrics registers the same metrics on a standalone node as on a replica, so that one alerting rule works for all nodes.
 func newMetrics(reg prometheus.Registerer, wanted int, reached func() int) *metrics {
 	f := instrument.New(reg, "herringbone_replicas_")
 	f.GaugeFunc("wanted", "Configured number of replicas that hold each sample until it is flushed.", func() float64 { return float64(wanted) })

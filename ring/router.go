@@ -19,13 +19,14 @@ import (
 	"herringbone/storage/series"
 )
 
-// A shard is as many nodes as a sample has copies; they keep the same series. Any node takes writes: its
-// router splits each batch by series, appends what belongs to its own shard, and gives the rest to a node
-// of each other one. The layout in the catalog says which shards each tenant uses, and can change (shardmap.go).
+// A shard is a set of replicas that hold the same series; its size is the replication factor. Any replica accepts
+// writes. Its router splits each batch by series, appends the part for its own shard, and forwards each other part to a
+// replica of that part's shard. The layout in the catalog lists the shards of each tenant, and can change
+// (shardmap.go).
 //
-// Series are given to whole shards, and not to the next nodes on a ring of tokens: so files need
-// no order among writers, and a node that missed a change cannot write to old places, because it
-// would need the disks of most nodes of its shard. The price is that a cluster grows by shards.
+// Series are assigned to whole shards rather than to the next nodes on a token ring. As a result, files need no
+// ordering between writers, and a node that has missed a layout change cannot write under the old layout, because it
+// would need a quorum of its shard to store the write. The cost is that a cluster grows a whole shard at a time.
 
 // router gives each series of a write to the shard that keeps it. It is a series.Sink; all
 // methods may be called from any goroutine.
@@ -42,7 +43,7 @@ type router struct {
 	takeOverAfter time.Duration
 
 	mu      sync.Mutex       // Guards what follows.
-	places  *manifest.Layout // That this node has adopted. nil while it switches to another epoch.
+	places  *manifest.Layout // The layout that this node has adopted. nil while it switches to another epoch.
 	running *sync.WaitGroup  // Writes under way.
 	changed chan struct{}    // Closed and replaced when places were adopted.
 }
@@ -59,7 +60,7 @@ func newRouter(r *Ring, local series.Sink) *router {
 }
 
 const (
-	// reshardMost is how long a write waits while series change their shards.
+	// reshardMost is how long a write waits for a layout change.
 	reshardMost = 30 * time.Second
 	// routePause is between two tries to write to nodes that know of other places.
 	routePause = 50 * time.Millisecond
@@ -246,13 +247,12 @@ func (r *Ring) KeepsSeries(t series.Tenant, key []byte) bool {
 	return !r.keeps() || shardOf(t, key, r.shardMap().ShardsOf(t)) == r.self.Shard
 }
 
-// shardOf returns the shard of a series, among the sorted shards of its tenant. The order of its labels and how
-// they are encoded do not matter. A key that cannot be read has a shard, too: there it is
-// refused.
+// shardOf returns the shard of a series, among the sorted shards of its tenant. The order and encoding of its labels do
+// not matter. A malformed key also maps to a shard, which then rejects it.
 //
-// It is the jump hash of Lamping and Veach: with one shard more, a series stays or moves to
-// the new one. If that selects a gap in the list, rendezvous hashing decides. Draining a shard
-// therefore leaves most other series where they already count as active.
+// It uses the jump hash of Lamping and Veach: when a shard is added, a series either stays or moves to the new one. If
+// that selects a gap in the list, rendezvous hashing decides. Draining a shard therefore leaves most other series where
+// they already count as active.
 func shardOf(t series.Tenant, key []byte, shards []int) int {
 	sum := xxhash.Sum64String(string(t)) + series.HashLabels(key, hashLabel)
 	at, next := int64(-1), int64(0)

@@ -63,7 +63,7 @@ func (p *RulePeers) Connected(ctx context.Context, id string) (bool, error) {
 // Send calls RuleStatePath, and returns the body of the response.
 func (p *RulePeers) Send(ctx context.Context, id string, request []byte) (io.ReadCloser, error) {
 	resp, err := p.call(ctx, id, http.MethodPost, RuleStatePath, request, peer.Policy{})
-	if errors.Is(err, peer.ErrDown) { // Rule managers take any error but a timeout for a restart.
+	if errors.Is(err, peer.ErrDown) { // Rule managers interpret any error but a timeout as a restart.
 		return nil, fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
 	}
 	if err != nil {

@@ -179,7 +179,7 @@ func (p *player) trouble() (end func()) {
 			p.network.isolate(n.number, false)
 		}()
 		return func() { <-healed }
-	case dice < 20: // It takes writes, and refuses them only after some seconds.
+	case dice < 20: // It accepts writes, and fails them only after several seconds.
 		p.silenced++
 		p.network.silence(n.number, true)
 		healed := time.AfterFunc(2*most, func() { p.network.silence(n.number, false) })
@@ -319,10 +319,10 @@ func (p *player) judge(at int64) {
 	}
 }
 
-// allowed reports whether the value that was read is that of a change which had begun, and which
-// no other had replaced before the read began. A write that was refused may be seen, but not when
-// a later one was acknowledged. Only these may happen later: a delete, a forwarded write that could not be
-// fenced, and a write that timed out on slow streams.
+// allowed reports whether the value that was read is that of a change which had begun, and which no other had replaced
+// before the read began. A rejected write may be visible, but not once a later one has been acknowledged. Only these
+// may take effect later: a delete, a forwarded write that could not be fenced, and a write that timed out on slow
+// streams.
 func (p *player) allowed(r *clientCall) bool {
 	late := func(c *clientCall) bool { return !c.ok && (c.kind == remove || c.unfenced || p.lagging) }
 	replaced := func(end int, byWrite bool) bool {

@@ -19,7 +19,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// handler answers the other nodes. Who may ask is the listener's to see to.
+// handler serves requests from other nodes. The listener is responsible for authenticating them.
 func (r *Ring) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+pathPrefix+"stream", r.serveReplica(r.serveStream))
@@ -27,7 +27,7 @@ func (r *Ring) handler() http.Handler {
 	mux.HandleFunc("POST "+pathPrefix+"seal", r.serveReplica(r.settled(r.serveSeal)))
 	mux.HandleFunc("POST "+pathPrefix+"sealall", r.serveReplica(r.serveSeal))
 	mux.HandleFunc("POST "+pathPrefix+"look", r.serveAnyone(r.serveLook))
-	mux.HandleFunc("POST "+pathPrefix+"drop", r.serveAnyone(r.serveLook)) // Of earlier versions, before a node has lost its place.
+	mux.HandleFunc("POST "+pathPrefix+"drop", r.serveAnyone(r.serveLook)) // Earlier versions call this before a node loses its slot.
 	mux.HandleFunc("POST "+pathPrefix+"frames", r.serveReplica(r.serveFrames))
 	mux.HandleFunc("POST "+pathPrefix+"ask", r.serveAnyone(r.settled(r.agreesWithCatalog(r.serveAsk))))
 	mux.HandleFunc("POST "+pathPrefix+"forward", r.serveAnyone(r.able(r.claiming(r.serveBatch))))
@@ -57,7 +57,7 @@ func (r *Ring) settled(h call) call {
 	}
 }
 
-// able refuses a call while this node takes no writes: another one can then.
+// able rejects a call while this node cannot accept writes, so that the caller can try another replica.
 func (r *Ring) able(h call) call {
 	return func(own localStore, w http.ResponseWriter, req *http.Request) error {
 		if err := r.Ready(); err != nil && !r.reconnecting() { // The router then tells the caller to retry.
@@ -67,7 +67,7 @@ func (r *Ring) able(h call) call {
 	}
 }
 
-// serveReplica answers a call of a node of the same shard if it is meant for this one.
+// serveReplica is like serveAnyone, but accepts calls only from replicas of this node's shard.
 func (r *Ring) serveReplica(h call) http.HandlerFunc {
 	next := r.serveAnyone(h)
 	return func(w http.ResponseWriter, req *http.Request) {
@@ -79,7 +79,7 @@ func (r *Ring) serveReplica(h call) http.HandlerFunc {
 	}
 }
 
-// serveAnyone is serveReplica for calls of all nodes.
+// serveAnyone serves a call from any node, provided that it is addressed to this node and its current shard.
 func (r *Ring) serveAnyone(h call) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		if req.Header.Get(headerTo) != r.self.ID {
@@ -120,7 +120,8 @@ func (r *Ring) serveLeave(_ localStore, _ http.ResponseWriter, req *http.Request
 	return r.Leave(req.Context())
 }
 
-// knows reports whether a node belongs to this one's shard. One that has just come there is looked up.
+// knows reports whether the node with the given ID is another replica of this node's shard. It refreshes the membership
+// if the ID is unknown, because the node may have just joined.
 func (r *Ring) knows(ctx context.Context, id string) bool {
 	is := func(m Node) bool { return m.ID == id }
 	if slices.ContainsFunc(r.members.Load().others, is) {
@@ -129,11 +130,11 @@ func (r *Ring) knows(ctx context.Context, id string) bool {
 	if r.look(ctx) != nil || !slices.ContainsFunc(r.members.Load().others, is) {
 		return false
 	}
-	r.lookSoon() // It wants a connection of this node, too.
+	r.lookSoon() // The new replica also needs a link from this node.
 	return true
 }
 
-// serveLook is called when a node has got or lost its place.
+// serveLook refreshes the membership. It is called when a node has acquired or lost its slot.
 func (r *Ring) serveLook(_ localStore, _ http.ResponseWriter, req *http.Request) error {
 	defer r.lookSoon()
 	return r.look(req.Context())
@@ -202,8 +203,9 @@ func (r *Ring) serveStream(own localStore, w http.ResponseWriter, req *http.Requ
 	if err != nil {
 		return err
 	}
-	// What came over an earlier connection counts in what the node is told now. It may have to be written again, and the
-	// answer that said so is lost.
+	// End the caller's earlier connections first, so that the position reported below includes every frame received
+	// over them. Such a frame may need a rewrite, and the response that said so was lost with its connection (see
+	// quorum.meet).
 	r.streams.end(0, func(one stream) bool { return one.from == req.Header.Get(headerFrom) })
 	at, err := meet(own, origin, generation)
 	if err != nil {
@@ -225,8 +227,8 @@ func (r *Ring) serveStream(own localStore, w http.ResponseWriter, req *http.Requ
 		return nil // The other node has left.
 	}
 	if lost := r.take(req.Context(), own, conn, bufio.NewReaderSize(buffered.Reader, sendBytes), buffered.Writer); lost && !r.streams.draining.Load() {
-		// The one that takes writes now, and not when the other node was last heard of: that can have heard
-		// of it by another connection.
+		// Use the current generation, not the one in which the other node was last heard from: it may have learned of
+		// the current one over another connection.
 		if now, err := own.Generation(); err == nil {
 			r.lost.add(now + begunAlone)
 		}
@@ -257,8 +259,7 @@ func meet(own localStore, origin, generation uint64) (logPosition, error) {
 	return at, nil
 }
 
-// take puts frames into this node's store until the stream ends, and reports whether the other node was
-// lost.
+// take applies frames from the stream to this node's store until the stream ends. It reports whether the other node was lost.
 func (r *Ring) take(ctx context.Context, own localStore, conn net.Conn, in *bufio.Reader, w *bufio.Writer) (lost bool) {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx)) // The request has ended with the hijack.
 	defer stop()
@@ -288,7 +289,7 @@ func (r *Ring) take(ctx context.Context, own localStore, conn net.Conn, in *bufi
 			}
 		}
 		if time.Since(began) >= silence {
-			return false // To the other node it is this one that was lost. It connects again.
+			return false // This node was so slow that the other one considers it lost, and will reconnect.
 		}
 		if err := (answer{kind: answerAlive}).write(w); err != nil {
 			return true
@@ -305,8 +306,8 @@ type batch struct {
 	frames     [][]byte
 }
 
-// readBatches waits for a frame and returns it with those that have come meanwhile: they
-// share a sync. They are in memory, as far as they fit there.
+// readBatches waits for a frame and returns it together with any others that have already arrived, so that they share
+// one fsync. The frames are stored in the memory buffer as long as they fit.
 func readBatches(r *bufio.Reader, memory []byte) (list []batch, err error) {
 	for n := 0; n == 0 || n < sendBytes && r.Buffered() > 0; {
 		generation, data, err := readFrame(r, memory)
@@ -405,7 +406,7 @@ type streams struct {
 	epoch   uint64     // Of new connections, in both directions.
 	adopted uint64     // No connection of an earlier one is left.
 	changed chan struct{}
-	members map[string]bool // By ID, the nodes that may have connections.
+	members map[string]bool // The IDs of the nodes that may connect.
 	open    map[net.Conn]stream
 }
 
@@ -413,7 +414,7 @@ type streams struct {
 type stream struct {
 	from  string // The ID of the node.
 	epoch uint64
-	ended chan struct{} // Closed when nothing comes from it any more.
+	ended chan struct{} // Closed once no more frames from it will be applied.
 }
 
 func newStreams() *streams {
@@ -445,8 +446,8 @@ func (s *streams) check(epoch uint64) error {
 	return nil
 }
 
-// begin counts a connection until end is called; ok is false if places have changed or the node is
-// no member any more.
+// begin registers a connection until end is called. ok is false if the layout epoch has changed, the caller is no
+// longer a member of the shard, or this node is draining.
 func (s *streams) begin(epoch uint64, from string, conn net.Conn) (end func(), ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -485,8 +486,8 @@ func (s *streams) adopt(epoch uint64) {
 	s.adopted = max(s.adopted, epoch)
 }
 
-// keep ends the connections of nodes that are not among these. When it returns, nothing comes from
-// them any more.
+// keep closes the connections of all nodes that are not in others, and rejects new ones from them. When it returns, no
+// more frames from those nodes will be applied.
 func (s *streams) keep(others []Node) {
 	s.mu.Lock()
 	s.members = map[string]bool{}
@@ -505,7 +506,8 @@ func (s *streams) drain() {
 	s.end(0, func(stream) bool { return true })
 }
 
-// end waits for the end of connections that nobody may begin any more, and cuts them after some time.
+// end waits for the connections selected by which to finish, and closes any that are still open after the given delay.
+// The caller must ensure that no new matching connections can begin.
 func (s *streams) end(after time.Duration, which func(stream) bool) {
 	s.mu.Lock()
 	ending := maps.Clone(s.open)

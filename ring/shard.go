@@ -17,7 +17,7 @@ import (
 	"herringbone/storage/shardrpc"
 )
 
-// checkTimeout limits a check of a shard's epoch or availability that will be repeated.
+// checkTimeout limits a check of a shard's epoch or availability that will be retried.
 const checkTimeout = 2 * time.Second
 
 // shardNodes is the nodes of a shard as others see them. It is shardrpc.Shard. All methods may be
@@ -30,13 +30,13 @@ type shardNodes struct {
 	readable singleflight.Group // See CanQuery.
 
 	mu      sync.Mutex // Guards what follows.
-	answers string     // The ID of the node that answered the last question.
+	answers string     // The ID of the replica that served the last read.
 	turns   uint64     // How often that was another one than before.
 	slow    string     // The ID of the replica that reads are leaving, if any. See leaveSlow.
 	slowAt  time.Time
 }
 
-// shard returns the one of a number.
+// shard returns the shardNodes of the shard with the given number.
 func (r *Ring) shard(number int) *shardNodes {
 	r.shards.Lock()
 	defer r.shards.Unlock()
@@ -165,7 +165,7 @@ func (s *shardNodes) checkComplete(ctx context.Context) error {
 	return err
 }
 
-// nodesOf returns the nodes of a shard as of the last look.
+// nodesOf returns the nodes of a shard as of the last membership refresh.
 func (r *Ring) nodesOf(shard int) []Node {
 	return slices.DeleteFunc(slices.Clone(r.members.Load().all), func(n Node) bool { return n.Shard != shard })
 }

@@ -184,7 +184,7 @@ func (r *Ring) coordinate(ctx context.Context, fn func(context.Context) error) e
 		return fmt.Errorf("cannot start resharding: %w", err)
 	}
 	defer r.keepLease(ctx, lease, changeTerm)()
-	if _, err := r.opts.Catalog.SyncLog(ctx); err != nil { // The previous coordinator's last step may still be on its way to the log.
+	if _, err := r.opts.Catalog.SyncLog(ctx); err != nil { // The previous coordinator's last step may still be on its way to the catalog log.
 		return err
 	}
 	if err := errors.Join(r.opts.Catalog.Current(ctx), r.look(ctx), r.checkCatalogLayout()); err != nil {

@@ -64,8 +64,8 @@ func (r *Ring) flushLease() string {
 	return fmt.Sprint(flushLease, "/", r.self.Shard)
 }
 
-// keepLease renews a lease until release is called. Errors are harmless: where two nodes take it to be theirs,
-// the catalog refuses what the later one commits.
+// keepLease renews a lease until release is called. Renewal errors are harmless: if two nodes both believe that they
+// hold the lease, the catalog rejects the later commit.
 func (r *Ring) keepLease(ctx context.Context, l catalog.Lease, term time.Duration) (release func()) {
 	renewing, stop := context.WithCancel(ctx)
 	var loop sync.WaitGroup
@@ -88,22 +88,22 @@ func (r *Ring) keepLease(ctx context.Context, l catalog.Lease, term time.Duratio
 	}
 }
 
-// A node that is cut off can have writes in its log that it refused, because no other node took
-// them. When it is back, they would be of the same generation as what the others have
-// acknowledged meanwhile, and nothing would tell which of two writes to one place was later. So
-// the others end the generation as soon as they hear nothing of a node any more, and well before
-// that refuses a write: a later generation is above an earlier one, whatever is added to that. It
-// takes most nodes to do so, and the one that is cut off stays behind.
+// A partitioned node can have writes in its WAL that it rejected because no other replica stored them. When it
+// reconnects, they would be in the same generation as the writes that the others have acknowledged in the meantime, and
+// nothing would show which of two writes to the same series and timestamp came later. So the other replicas end the
+// generation as soon as they lose contact with a node, well before that node rejects a write. A later generation always
+// takes precedence over an earlier one, whatever is added to the earlier one afterwards. Ending the generation requires
+// a quorum, so the partitioned node stays behind.
 
-// begunAlone is how many generations a node may begin before it notices that it is cut off: what it takes
-// until then is no more than the requests that wait for other nodes.
+// begunAlone is how many generations a node may begin before it notices that it is partitioned. Until then, it ingests
+// no more than the requests that are waiting for other replicas.
 const begunAlone = 3
 
-// lost is up to which generation a node may have writes that nobody else knows of.
+// lost tracks the last generation in which a lost node may have writes that no other replica knows of.
 type lost struct {
 	generation atomic.Uint64
-	news       chan struct{} // Holds one.
-	ends       *rate.Limiter // Each brings what is in memory to files. A connection that breaks all the time must not do that.
+	news       chan struct{} // Signals endLost. It has a capacity of one.
+	ends       *rate.Limiter // Each ended generation causes a flush, so a flapping connection must be rate limited.
 }
 
 func newLost() *lost {
@@ -120,7 +120,7 @@ func (l *lost) add(generation uint64) {
 	}
 }
 
-// endLost ends generations of lost nodes until ctx does.
+// endLost ends the generations that lost nodes may have written to, until ctx ends.
 func (r *Ring) endLost(ctx context.Context) {
 	for {
 		select {
@@ -136,7 +136,7 @@ func (r *Ring) endLost(ctx context.Context) {
 	}
 }
 
-// end ends a generation, unless this node does not reach most others.
+// end ends a generation on a quorum. It returns false if it has to be retried, such as when no quorum is reachable.
 func (r *Ring) end(ctx context.Context, generation uint64) bool {
 	own, err := r.localStore()
 	if err != nil {
@@ -150,7 +150,7 @@ func (r *Ring) end(ctx context.Context, generation uint64) bool {
 	if _, err := r.ask(asking, r.direct.askSeal("seal", generation)); err != nil {
 		return false
 	}
-	_ = own.Follow(generation + 1) // If it fails, others tell this node when it writes.
+	_ = own.Follow(generation + 1) // If this fails, the other replicas report the new generation at this node's next write.
 	_ = r.lost.ends.Wait(ctx)
 	return true
 }

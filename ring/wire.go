@@ -162,7 +162,8 @@ func (c *client) askPositions(ctx context.Context, to Node) ([]series.Position, 
 	return c.positions(ctx, http.MethodGet, to, "positions")
 }
 
-// askSeal ends a generation on a node, and asks what it has. A new one answers only a call to all.
+// askSeal returns a function that ends a generation on a node and returns the node's WAL positions. call is "seal" or
+// "sealall"; a replica that is still new accepts only the latter.
 func (c *client) askSeal(call string, generation uint64) func(context.Context, Node) ([]series.Position, error) {
 	return func(ctx context.Context, to Node) ([]series.Position, error) {
 		return c.positions(ctx, http.MethodPost, to, call+"?"+url.Values{"generation": {strconv.FormatUint(generation, 10)}}.Encode())
@@ -202,7 +203,7 @@ func writeFrame(w *bufio.Writer, generation uint64, data []byte) error {
 	return err
 }
 
-// readFrame reads a frame into the free part of a buffer if there is space, else into memory of its own.
+// readFrame reads a frame into free if it fits, and into a newly allocated buffer otherwise.
 func readFrame(r *bufio.Reader, free []byte) (generation uint64, data []byte, err error) {
 	var head [12]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -235,8 +236,8 @@ var (
 	frameWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, answerBuffer) }}
 )
 
-// eachFrame calls fn with the frames of an answer until its end. A frame is valid until fn returns. broken makes the error of an
-// answer that ends early.
+// eachFrame calls fn with each frame of a response. A frame is valid until fn returns. If the response is truncated,
+// eachFrame passes the read error to broken and returns the result.
 func eachFrame(body io.Reader, broken func(error) error, fn func(data []byte) error) error {
 	r := frameReaders.Get().(*frameReader)
 	defer frameReaders.Put(r)

@@ -56,16 +56,16 @@ type Catalog interface {
 	ForgetAppliedDeletes(ctx context.Context, node string) (found bool, err error)
 }
 
-// Member is this node among those that share its catalog. It is storage.Neighbours. All exported
-// methods may be called from any goroutine.
+// Member represents this node among the nodes that share its catalog. It implements storage.Neighbours. All exported
+// methods are safe for concurrent use.
 type Member struct {
 	catalog   Catalog
 	name      string
 	id        string                        // See Join.
 	compactor string                        // The name of its lease as a compactor; "" if it is none.
-	leases    []catalog.Lease               // Its own. Of Join and HoldNames alone.
+	leases    []catalog.Lease               // The leases that this node holds. Written only by TakeNames and HoldNames.
 	work      atomic.Pointer[catalog.Lease] // That as a compactor; nil if it is none.
-	others    atomic.Pointer[[]string]      // Leases of compactors; nil before it is one of them.
+	others    atomic.Pointer[[]string]      // The lease names of all compactors; nil before this node has joined.
 
 	queryPool  string                     // See About.QueryPool.
 	queryNodes atomic.Pointer[queryNodes] // nil before it has joined.
@@ -74,15 +74,15 @@ type Member struct {
 
 	duties sync.Map // *Duty by name.
 
-	inCluster bool // It asks other nodes of its cluster for what they have in memory.
-	isReplica bool // They ask it, too.
+	inCluster bool // This node queries the replicas of its cluster for their unflushed samples.
+	isReplica bool // This node is one of those replicas.
 
-	asking  sync.Mutex // Held throughout Ask: a node has one question at a time.
+	asking  sync.Mutex // Held throughout Ask, because a node has at most one pending request.
 	telling sync.Mutex // Guards about, and is held while it is written.
-	about   *About     // See TellAbout; nil before.
+	about   *About     // nil until TellAbout is called.
 }
 
-// Alone returns a node whose catalog nobody shares: it owns and leads everything.
+// Alone returns the Member of a standalone node, whose catalog is not shared. It owns all partitions and is always the leader.
 func Alone() *Member {
 	m := &Member{compactor: compactorPrefix}
 	m.others.Store(&[]string{})
@@ -103,17 +103,18 @@ type Options struct {
 	QueryPool string // See About.QueryPool.
 }
 
-// Join takes the node's name. The ID tells this node's data directory from others: a
-// process that was killed is followed at once by one on the same directory, and after half a minute
-// by one on another. The error wraps catalog.ErrHeld if a node of that name lives elsewhere. While the
-// database is away there is no error, and HoldNames takes the name when it is back; until then the node
-// owns and leads nothing.
+// Join acquires the lease on the node's name. The ID identifies the node's data directory: after a process is killed, a
+// new one on the same directory gets the name immediately, and one on a different directory after 30 seconds. The error
+// wraps catalog.ErrHeld if a node with that name is running elsewhere.
+//
+// If the database is unavailable, Join succeeds and HoldNames acquires the name once it is back. Until then the node
+// owns no partitions and is not the leader.
 func Join(ctx context.Context, c Catalog, o Options) (*Member, error) {
 	m := &Member{catalog: c, name: o.Name, id: o.ID, inCluster: o.InCluster, isReplica: o.Replica, queryPool: o.QueryPool}
 	if o.Compacts {
 		m.compactor = compactorPrefix + o.Name
 	}
-	// HoldNames does so later where the database is away, or too busy to answer in time.
+	// If the database is unavailable or too busy to respond in time, HoldNames acquires the leases later.
 	if err := m.TakeNames(ctx); err != nil && !errors.Is(err, catalog.ErrUnavailable) && !errors.Is(err, series.ErrOverload) {
 		return nil, err
 	}
@@ -266,7 +267,7 @@ func (m *Member) HoldNames(ctx context.Context) error {
 	}
 }
 
-// awaitNames takes the names if Join could not.
+// awaitNames acquires this node's leases if Join could not.
 func (m *Member) awaitNames(ctx context.Context) error {
 	for len(m.leases) == 0 {
 		if err := m.catalog.Await(ctx); err != nil {
@@ -388,11 +389,12 @@ type About struct {
 	// Stop is set by Member, and only for a replica.
 	Stop StopState `json:"stop,omitempty"`
 	catalog.WALState
-	// Answered are the questions of other nodes that it has done, as far as they still ask: see Ask.
+	// Answered has the IDs of the requests from other nodes that this node has completed and that have not been
+	// withdrawn yet. See Ask.
 	Answered []string `json:"answered,omitempty"`
 }
 
-// Status is a node in the answer of /api/v1/status/nodes.
+// Status describes a node in the response of /api/v1/status/nodes.
 type Status struct {
 	Name string `json:"name"`
 	About
@@ -409,8 +411,8 @@ type Status struct {
 	ClockAhead *float64 `json:"clock_ahead_seconds,omitempty"`
 }
 
-// TellAbout tells the others about this node, or lets HoldNames do so if it has no name yet. It is called
-// before that.
+// TellAbout publishes this node's description. If the node does not hold its name yet, HoldNames publishes it later.
+// TellAbout must be called before HoldNames.
 func (m *Member) TellAbout(ctx context.Context, a About) error {
 	if m.isReplica {
 		a.Stop = StopUnclean // Until RecordCleanStop.
@@ -424,8 +426,8 @@ func (m *Member) TellAbout(ctx context.Context, a About) error {
 	return m.tell(ctx)
 }
 
-// UsedWithin returns the nodes that have used the catalog within some time, by name, this one among them, without what only a
-// cluster knows.
+// UsedWithin returns the nodes that have used the catalog within the given duration, including this one, sorted by
+// name. It leaves the cluster-specific fields of Status unset.
 func (m *Member) UsedWithin(ctx context.Context, within time.Duration) ([]Status, error) {
 	list, err := m.catalog.Descriptions(ctx, NamePrefix, within)
 	if err != nil {

@@ -167,7 +167,7 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-// A node that starts while the database is too busy to answer gets its name when it is not.
+// A node that starts while the database is too busy to respond acquires its name once the database recovers.
 func TestJoinWhileTheDatabaseIsBusy(t *testing.T) {
 	t.Parallel() // The database waits ten seconds for a lock.
 	path := catalogtest.Path(t)

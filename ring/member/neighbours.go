@@ -18,16 +18,16 @@ import (
 	"herringbone/storage/series"
 )
 
-// Nodes that are no cluster cannot reach each other, but all read the catalog. There each notes whether
-// it may have samples that are in no file. Before a delete, a node asks the others to flush what it covers:
-// the question stands beside a lease of who asks, and who has done what it says notes the question's
-// ID in its About.
+// Nodes outside a cluster cannot reach each other, so they coordinate through the catalog. Each node records there
+// whether it may have unflushed samples. Before a delete, a node requests that the others flush the samples that the
+// delete covers. The request (type question) is stored as the description of a lease held by the requesting node. A
+// node that has completed the request acknowledges it by adding the request's ID to About.Answered.
 
 // reportTimeout bounds how long a write or a flush waits for ReportUnflushed.
 const reportTimeout = time.Second
 
-// ReportUnflushed implements storage.Neighbours. It tells nothing of samples that a cluster keeps: its nodes
-// can be asked for them.
+// ReportUnflushed implements storage.Neighbours. It does nothing on a replica, because the nodes of a cluster can query
+// its unflushed samples directly.
 func (m *Member) ReportUnflushed(ctx context.Context, unflushed bool) error {
 	if m.isReplica {
 		return nil
@@ -43,7 +43,7 @@ func (m *Member) ReportUnflushed(ctx context.Context, unflushed bool) error {
 	return m.tellLocked(ctx)
 }
 
-// tell writes what the others are to know of this node. What it told under another name is over.
+// tell publishes this node's description, and clears any that it published under a previous name.
 func (m *Member) tell(ctx context.Context) error {
 	if err := m.catalog.Current(ctx); err != nil {
 		return err
@@ -60,18 +60,18 @@ func (m *Member) tell(ctx context.Context) error {
 	return m.tellLocked(ctx)
 }
 
-// tellLocked writes about. Where this node has not got its name yet, that changes nothing: join calls
-// tell again.
+// tellLocked writes m.about to the catalog. This has no effect if the node does not hold its name yet; TakeNames
+// publishes the description once it does.
 func (m *Member) tellLocked(ctx context.Context) error {
-	if m.about == nil { // What the process before told still holds.
+	if m.about == nil { // The description from the previous process still applies.
 		return nil
 	}
 	m.about.AddressChecks = m.catalog.AnswersAddressChecks()
 	return m.catalog.DescribeNode(ctx, catalog.Lease{Name: NamePrefix + m.name, Holder: m.id}, m.about)
 }
 
-// Unflushed implements storage.Neighbours: it names the nodes whose memory this one cannot ask for. A node
-// of a cluster can ask all of that. It is what the catalog's last Current found.
+// Unflushed implements storage.Neighbours. It returns the names of the nodes that may have unflushed samples which this
+// node cannot query, as of the catalog's last Current. A node of a cluster can query all replicas, so it omits them.
 func (m *Member) Unflushed() (names []string) {
 	for _, n := range m.unflushed() {
 		if n.place || n.told.Unflushed {
@@ -95,7 +95,7 @@ func (m *Member) OtherWriters() (names []string) {
 type neighbour struct {
 	catalog.Holder
 	name  string
-	place bool // In a cluster.
+	place bool // It holds a replica slot in a cluster.
 	told  About
 }
 
@@ -127,9 +127,9 @@ func unflushedAmong(holders []catalog.Holder, id string, skipReplicas bool) (lis
 
 const (
 	questionPrefix = catalog.QuestionLeasePrefix
-	// answeredWithin bounds how long a question waits.
+	// answeredWithin bounds how long Ask waits for acknowledgements.
 	answeredWithin = 20 * time.Second
-	// askAgain is for changes that were not announced.
+	// askAgain is how often Ask polls the catalog, in case a change comes without a notification.
 	askAgain = time.Second
 )
 
@@ -138,11 +138,11 @@ type question struct {
 	Text []byte `json:"text"`
 }
 
-// Ask implements storage.Neighbours. It returns when every neighbour has done what text says, or has
-// stopped with everything in files.
+// Ask implements storage.Neighbours. It returns once every neighbour has either completed the request in text, or
+// stopped with all of its samples flushed.
 //
-// Errors: series.ErrNotReady if one of them is not running or does not answer in time;
-// series.ErrInvalid if one of them belongs to a cluster, which has to be asked itself.
+// Errors: series.ErrNotReady if a neighbour is not running or does not respond in time; series.ErrInvalid if a
+// neighbour belongs to a cluster, in which case the request must be sent to that cluster.
 func (m *Member) Ask(ctx context.Context, text []byte, _ func(part []byte) error) error {
 	m.asking.Lock()
 	defer m.asking.Unlock()
@@ -176,10 +176,11 @@ func (m *Member) Ask(ctx context.Context, text []byte, _ func(part []byte) error
 	}
 }
 
-// Turns implements storage.Neighbours: nothing that Ask returns depends on who answers.
+// Turns implements storage.Neighbours. It is constant, because the result of Ask does not depend on which node responds.
 func (m *Member) Turns() uint64 { return 0 }
 
-// unanswered names the nodes that may have samples in no file and have not answered a question.
+// unanswered returns the names of the nodes that may have unflushed samples and have not acknowledged the request with
+// the given ID.
 func (m *Member) unanswered(id string) (waiting []string, err error) {
 	for _, h := range m.unflushed() {
 		switch {
@@ -207,7 +208,7 @@ func (m *Member) put(ctx context.Context, q question) (catalog.Lease, error) {
 	return l, m.catalog.Describe(ctx, l, string(text))
 }
 
-// end withdraws a question. Without the database it expires.
+// end withdraws a request by releasing its lease. If the database is unavailable, the lease expires instead.
 func (m *Member) end(ctx context.Context, l catalog.Lease) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -217,8 +218,8 @@ func (m *Member) end(ctx context.Context, l catalog.Lease) {
 // answerer responds to the request of another node. It is storage.Store.ServeShardRequest.
 type answerer = func(ctx context.Context, question []byte, emit func(part []byte) error) error
 
-// AnswerNeighbours does what other nodes ask for until ctx ends, by calling do. What fails is tried again as long
-// as it is asked for.
+// AnswerNeighbours serves the requests of other nodes by calling do, until ctx ends. A failed request is retried for as
+// long as it is pending.
 func (m *Member) AnswerNeighbours(ctx context.Context, log *slog.Logger, do answerer) error {
 	tries := work.Retry{What: "flush requested by a delete on another node", First: 100 * time.Millisecond, Most: 2 * time.Second, Log: log}
 	for {
@@ -242,7 +243,7 @@ func (m *Member) answer(ctx context.Context, do answerer) error {
 	m.telling.Lock()
 	before := m.about.Answered
 	m.telling.Unlock()
-	var answered []string // Of questions that are still open.
+	var answered []string // The IDs of the completed requests that have not been withdrawn yet.
 	var errs []error
 	for _, h := range m.catalog.Holders() {
 		if h.ID == m.id || !strings.HasPrefix(h.Lease, questionPrefix) {
@@ -292,8 +293,8 @@ func (m *Member) ReportAppliedDeletes(ctx context.Context, log *slog.Logger, app
 // ErrUnknownNode means that there is nothing to forget under a name.
 var ErrUnknownNode = series.Errorf(series.ErrInvalid, "unknown node")
 
-// ForgetUnflushed ends the wait for what a node has in no file: it is lost for good. The error wraps
-// series.ErrInvalid if it is running, or has no such samples.
+// ForgetUnflushed declares a node permanently lost, so that other nodes stop waiting for its unflushed samples. The
+// error wraps series.ErrInvalid if the node is running or has no unflushed samples.
 func (m *Member) ForgetUnflushed(ctx context.Context, name string) error {
 	if err := m.catalog.Current(ctx); err != nil {
 		return err

@@ -1,7 +1,7 @@
 // Package peer owns the HTTP connections to other nodes, and what this node knows of their health. A Pool has one Peer for
 // each address, which all callers share.
 //
-// Health only chooses whom to ask and when to give up. It can be wrong in both directions for a few seconds, so it must never
+// Health only chooses which peer to call and when to give up. It can be wrong in both directions for a few seconds, so it must never
 // count towards a quorum or replace a check. A caller that draws a conclusion from silence sets Policy.IgnoreHealth.
 //
 // # States
@@ -25,7 +25,7 @@
 //
 //	probeAfter    1 s     Silence before a probe.
 //	probeTimeout  3 s     Silence during a probe. A request to a hung peer therefore fails after 4 s.
-//	avoidFor      10 s    The effect of a reported failure, unless the peer was away and has returned.
+//	avoidFor      10 s    The effect of a reported failure, unless the peer was unreachable and has returned.
 //	dialTimeout   10 s    A new connection with its handshake, even if the request that needed it has ended.
 //	unusedAfter   10 min  An idle connection is closed, and a peer that nobody looks up is no longer probed.
 package peer

@@ -146,7 +146,7 @@ func (p *Peer) heard() {
 	}
 	if p.failures > 0 {
 		p.failures = 0
-		p.avoidUntil = time.Time{} // Callers have reported the requests that failed while it was away.
+		p.avoidUntil = time.Time{} // Callers have reported the requests that failed while it was unreachable.
 	}
 	p.responses++
 	p.concludeLocked(true)
@@ -249,7 +249,7 @@ func (p *Peer) sendProbe() error {
 	ctx, cancel := context.WithCancelCause(p.pool.open)
 	defer cancel(nil)
 	go func() {
-		// With a single timer, a pause of this process would count against the peer. This way, it uses up only one step.
+		// With a single timer, a pause of this process would count against the peer. This way, a pause costs only one step.
 		const steps = 10
 		for range steps {
 			if work.Sleep(ctx, probeTimeout/steps) != nil {
