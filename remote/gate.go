@@ -8,7 +8,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/internal/work"
-	"herringbone/storage/budget"
+	querybudget "herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
@@ -21,7 +21,7 @@ type gate struct {
 	maxSlots int
 	maxBytes int64
 	wait     time.Duration
-	full     func() bool // See budget.MemoryFull.
+	full     func() bool // See querybudget.MemoryFull.
 	metrics  *metrics
 }
 
@@ -36,7 +36,7 @@ func newGate(o Options, m *metrics) *gate {
 		maxSlots: o.MaxInFlightRequests,
 		maxBytes: o.MaxInFlightBytes,
 		wait:     o.MaxWait,
-		full:     budget.MemoryFull,
+		full:     querybudget.MemoryFull,
 		metrics:  m,
 	}
 }
