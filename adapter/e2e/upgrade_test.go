@@ -20,7 +20,7 @@ import (
 
 const (
 	// released is the last release, whose nodes are upgraded here.
-	released = release080
+	released = release090
 	// lastWithFormat1 is 0.4.0, the last release that cannot open the current format version.
 	lastWithFormat1 = "a7d01331"
 )
