@@ -284,7 +284,7 @@ func (q *query) prepareStep(p *progress, i int) (ready bool, err error) {
 
 // collect runs the statement and holds its rows.
 func (q *query) collect() (*arrow.Schema, []arrow.RecordBatch, int64, error) {
-	o := worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes}
+	o := worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes, Rename: q.columnName}
 	rows, err := q.session.Query(q.ctx, q.statement.Text, q.request.Params, o)
 	if err != nil {
 		return nil, nil, 0, q.shown(err)
@@ -495,7 +495,7 @@ func (q *query) startWindow(w window) (*worker.Rows, error) {
 	if err := q.makeView(q.relations[0], w.sources, w.minT, w.maxT); err != nil {
 		return nil, q.shown(err)
 	}
-	rows, err := q.session.Query(q.ctx, q.statement.Text, q.request.Params, worker.QueryOptions{})
+	rows, err := q.session.Query(q.ctx, q.statement.Text, q.request.Params, worker.QueryOptions{Rename: q.columnName})
 	return rows, q.shown(err)
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -427,9 +428,24 @@ func timestampAt(column arrow.Array, row int) (int64, bool) {
 // start runs text in the child and returns its answer. The answer owns the query
 // from then on.
 func (q *query) start(text string) (*Answer, error) {
-	rows, err := q.session.Query(q.ctx, text, q.request.Params, worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes, Relay: q.request.Relay})
+	o := worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes, Relay: q.request.Relay, Rename: q.columnName}
+	rows, err := q.session.Query(q.ctx, text, q.request.Params, o)
 	if err != nil {
 		return nil, q.shown(err)
 	}
 	return &Answer{query: q, rows: rows, Schema: rows.Schema()}, nil
+}
+
+// columnName returns the name that clients see for a column of the statement's result.
+func (q *query) columnName(name string) string {
+	restored := q.statement.ColumnName(name)
+	if restored == name {
+		return name
+	}
+	for _, r := range q.relations { // A label can look like an expression.
+		if slices.ContainsFunc(r.table.Columns, func(c plan.Column) bool { return c.Name == name }) {
+			return name
+		}
+	}
+	return restored
 }

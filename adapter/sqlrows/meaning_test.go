@@ -55,6 +55,11 @@ var meanings = []struct{ expression, name, kind, value string }{
 	{"floor(value)", `floor("value")`, "DOUBLE", "2"},
 	{"abs(-value)", `abs(-("value"))`, "DOUBLE", "2.5"},
 	{"greatest(value, 3, NULL)", `greatest("value", 3, NULL)`, "DOUBLE", "3"},
+	{"TRY(ln(value - 2.5))", `TRY(ln(("value" - 2.5)))`, "DOUBLE", "null"},
+	{"TRY(log(-value))", `TRY(log(-("value")))`, "DOUBLE", "null"},
+	{"TRY(sqrt(-value))", `TRY(sqrt(-("value")))`, "DOUBLE", "null"},
+	{"log(2, 8) + log2(8) + log10(100) + ln(1) + sqrt(4)", "((((log(2, 8) + log2(8)) + log10(100)) + ln(1)) + sqrt(4))", "DOUBLE", "10"},
+	{"round_even(2.5, 0)", "round_even(2.5, 0)", "DOUBLE", "2"},
 	{"isnan(value)", `isnan("value")`, "BOOLEAN", "false"},
 
 	// Casts.
@@ -128,13 +133,13 @@ var meanings = []struct{ expression, name, kind, value string }{
 	{"list_filter([1, 2], lambda x: x > 1)", "list_filter(main.list_value(1, 2), (lambda x: (x > 1)))", "INTEGER[]", "[2]"},
 	{"{'job': job}", "main.struct_pack(job := job)", "STRUCT(job VARCHAR)", `{"job":"api-server"}`},
 	{"MAP {'a': 1}['a']", `main."map"(main.list_value('a'), main.list_value(1))['a']`, "INTEGER", "1"},
-	{"to_json(row(job, value))", `to_json(main."row"(job, "value"))`, "JSON", `"{\"\":\"api-server\",\"\":2.5}"`},
+	{"[(job, value)]", `main.list_value(main."row"(job, "value"))`, "STRUCT(VARCHAR, DOUBLE)[]", `[["api-server",2.5]]`},
+	{"to_json(row(job, value))", `to_json(main."row"(job, "value"))`, "JSON", `"[\"api-server\",2.5]"`}, // An object with empty keys before DuckDB 2.0.
 	{"to_json({'job': job})", "to_json(main.struct_pack(job := job))", "JSON", `"{\"job\":\"api-server\"}"`},
 	{`'{"a": 1}'::json ->> 'a'`, `(CAST('{"a": 1}' AS "json") ->> 'a')`, "VARCHAR", `"1"`},
 
-	// Arguments bind by position, whatever their names. The limits on generated values rely on that.
-	{"round(b := 2.567, a := 1)", "round(b := 2.567, a := 1)", "DECIMAL(4,1)", "2.6"},
-	{`lpad("character" := 'a', count := 3, string := 'b')`, `lpad("character" := 'a', count := 3, string := 'b')`, "VARCHAR", `"bba"`},
+	// Named arguments bind by name. Before DuckDB 2.0, they bound by position.
+	{"round(precision := 1, x := 2.567)", `round("precision" := 1, x := 2.567)`, "DECIMAL(4,1)", "2.6"},
 
 	// Aggregates, windows and subqueries.
 	{"count(*)", "count_star()", "BIGINT", "1"},
@@ -190,6 +195,13 @@ func TestDeletePatternsKeepTheirMeaning(t *testing.T) {
 		{"job ~ '.*'", "(null)"},
 		{"job !~ 'api'", "api (null)"},
 		{"regexp_matches(job, 'api')", "API (null)"},
+		{"NOT job ~ 'api'", "api (null)"},
+		{"NOT job = 'api'", "api (null)"},
+		{"NOT job <> 'api'", "API api-server my-api (null)"},
+		{"job NOT IN ('api', 'API')", "API api (null)"},
+		{"NOT job NOT IN ('api', 'API')", "api-server my-api (null)"},
+		{"NOT job IS DISTINCT FROM 'api'", "API api-server my-api (null)"},
+		{"NOT job IS NOT DISTINCT FROM 'api'", "api"},
 	} {
 		table := fmt.Sprint("m", i)
 		for _, job := range []string{"API", "api", "api-server", "my-api", ""} {

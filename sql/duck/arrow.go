@@ -15,6 +15,11 @@ enum { words = 10 };
 static void *new_words(void) { return calloc(words, 8); }
 static void put_pointer(void **list, uint64_t i, void *p) { list[i] = p; }
 static void put_name(char **list, uint64_t i, char *p) { list[i] = p; }
+
+// The start of struct ArrowSchema.
+typedef struct schema { const char *format, *name, *metadata; int64_t flags, n_children; struct schema **children; } schema;
+static schema *child(schema *s, uint64_t i) { return s->children[i]; }
+static void clear_name(schema *s) { s->name = ""; } // DuckDB frees its names by another reference.
 */
 import "C"
 
@@ -49,7 +54,38 @@ func arrowSchema(options duckdb.ArrowOptions, res *duckdb.Result) (*arrow.Schema
 	if err := dataError(duckdb.ErrorData{Ptr: ed}); err != nil {
 		return nil, err
 	}
+	for i := range duckdb.IdxT(n) {
+		unnameRowFields(C.child((*C.schema)(out), C.uint64_t(i)), duckdb.ColumnLogicalType(res, i))
+	}
 	return cdata.ImportCArrowSchema((*cdata.CArrowSchema)(out)) // Releases it.
+}
+
+// unnameRowFields removes the names element1, element2 and so on, which DuckDB's export invents for the fields of row(…).
+// Such a value is an array in JSON and CSV, and only its empty names tell it from a struct. It destroys typ.
+func unnameRowFields(s *C.schema, typ duckdb.LogicalType) {
+	defer duckdb.DestroyLogicalType(&typ)
+	switch duckdb.GetTypeId(typ) {
+	case duckdb.TypeList:
+		unnameRowFields(C.child(s, 0), duckdb.ListTypeChildType(typ))
+	case duckdb.TypeArray:
+		unnameRowFields(C.child(s, 0), duckdb.ArrayTypeChildType(typ))
+	case duckdb.TypeMap:
+		entry := C.child(s, 0)
+		unnameRowFields(C.child(entry, 0), duckdb.MapTypeKeyType(typ))
+		unnameRowFields(C.child(entry, 1), duckdb.MapTypeValueType(typ))
+	case duckdb.TypeUnion:
+		for i := range duckdb.UnionTypeMemberCount(typ) {
+			unnameRowFields(C.child(s, C.uint64_t(i)), duckdb.UnionTypeMemberType(typ, i))
+		}
+	case duckdb.TypeStruct:
+		for i := range duckdb.StructTypeChildCount(typ) {
+			field := C.child(s, C.uint64_t(i))
+			if duckdb.StructTypeChildName(typ, i) == "" {
+				C.clear_name(field)
+			}
+			unnameRowFields(field, duckdb.StructTypeChildType(typ, i))
+		}
+	}
 }
 
 // arrowBatch converts a chunk. The caller releases the batch.

@@ -2,11 +2,9 @@ package duck
 
 import (
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -78,39 +76,8 @@ func restrictFiles(files, tmp string) error {
 	return landlock.V11.BestEffort().Restrict(
 		landlock.PathAccess(read, files),
 		landlock.PathAccess(read|write, tmp),
-		landlock.PathAccess(ll.AccessFSReadFile, memoryLimits()...).IgnoreIfMissing(),
+		landlock.PathAccess(ll.AccessFSReadFile, controlGroupFiles()...).IgnoreIfMissing(),
 	)
-}
-
-// controlGroups names the groups that a process is in.
-const controlGroups = "/proc/self/cgroup"
-
-// pinned keeps controlGroups open: the kernel may forget an unused file of /proc,
-// make it anew when it is asked for, and not know that one from the rules.
-var pinned *os.File
-
-// memoryLimits are the files in which the kernel says how much memory a control
-// group may use. DuckDB reads them whenever an instance is opened, whatever its
-// settings, and aborts the process if they are there and cannot be read.
-func memoryLimits() []string {
-	pinned, _ = os.Open(controlGroups)
-	if pinned == nil {
-		return nil
-	}
-	paths := []string{controlGroups}
-	text, _ := io.ReadAll(pinned)
-	for line := range strings.SplitSeq(string(text), "\n") {
-		// "0::/path" of version 2, "5:memory:/path" of version 1.
-		fields := strings.SplitN(line, ":", 3)
-		switch {
-		case len(fields) != 3:
-		case fields[1] == "":
-			paths = append(paths, filepath.Join("/sys/fs/cgroup", fields[2], "memory.max"))
-		case slices.Contains(strings.Split(fields[1], ","), "memory"):
-			paths = append(paths, filepath.Join("/sys/fs/cgroup/memory", fields[2], "memory.limit_in_bytes"))
-		}
-	}
-	return paths
 }
 
 // checkFiles tries what must be forbidden now.

@@ -14,7 +14,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// Version is that of DuckDB, as in v1.5.0.
+// Version is that of DuckDB, as in v2.0.1.
 func Version() string { return duckdb.LibraryVersion() }
 
 // Open makes an instance, sets it up and locks it (see Options). It starts
@@ -54,6 +54,7 @@ func (i *Instance) open(o Options) error {
 	defer duckdb.DestroyConfig(&cfg)
 	options := [][2]string{
 		{"threads", fmt.Sprint(max(1, o.Threads))},
+		{"async_threads", "0"}, // Their stacks would use up the worker's RLIMIT_DATA.
 		{"autoinstall_known_extensions", "false"},
 		{"autoload_known_extensions", "false"},
 		{"allow_community_extensions", "false"},
@@ -222,14 +223,14 @@ func (o Options) settings() []string {
 		"SET arrow_lossless_conversion = true",
 		// These rules return wrong results:
 		//   - window_self_join evaluates the input of a window function twice, which can differ, as with random().
-		//   - deliminator loses rows of a correlated EXISTS with several inequalities.
-		//   - join_filter_pushdown moves a join's filter below ORDER BY with LIMIT.
-		"SET disabled_optimizers = 'window_self_join,deliminator,join_filter_pushdown'",
+		//   - statistics_propagation ignores LIMIT above a LEFT JOIN whose right side is filtered to nothing.
+		"SET disabled_optimizers = 'window_self_join,statistics_propagation'",
 		"SET explain_output = 'all'",
 		"SET streaming_buffer_size = '2MiB'",
 		"SET enable_progress_bar = true", // Else there is no Progress.
 		"SET enable_progress_bar_print = false",
 	}
+	out = append(out, syntax.DialectSettings...)
 	if temp != "" {
 		out = append(out, fmt.Sprintf("SET max_temp_directory_size = '%d bytes'", o.TempBytes))
 	}

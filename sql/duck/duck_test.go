@@ -78,7 +78,7 @@ func TestErrorsHaveClassAndPosition(t *testing.T) {
 	for sql, want := range map[string]Error{
 		"SELECT 'ä', nope(1)":    {Class: Catalog, Position: 13},
 		"SELECT x FROM range(3)": {Class: Binder, Position: 7},
-		"SELECT FROM":            {Class: Parser, Position: 11},
+		"SELECT FROM":            {Class: Parser, Position: 7},
 		"SELECT 'a'::INT":        {Class: Conversion, Position: 10},
 		"SELECT error('x')":      {Class: InvalidInput, Position: -1},
 		"SELECT 9223372036854775807 + range FROM range(3)": {Class: OutOfRange, Position: -1},

@@ -3,6 +3,7 @@ package duck
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -25,7 +26,7 @@ type macro struct {
 func (s Settings) macros() []macro {
 	trunc := dateTrunc(s)
 	list := []macro{{name: "date_trunc", definition: trunc}, {name: "datetrunc", definition: trunc}, {name: "time_bucket", definition: timeBucket}}
-	list = append(list, insertedMacros...)
+	list = slices.Concat(list, mathMacros, insertedMacros)
 	if s.PostgreSQL {
 		if list = append(list, postgresMacros...); s.Zone != "" {
 			list = append(list, elapsedMinus)

@@ -20,8 +20,6 @@ func TestErrorsRecommendNoSettings(t *testing.T) {
 		"SELECT " + strings.Repeat("1+", 500) + "1":                                 "Max expression depth limit of 250 exceeded.",
 		"FROM (SELECT 1 a, 2 b, 3 c) PIVOT (sum(a) FOR a IN (@) b IN (@) c IN (@))": "Pivot column limit of 100000 exceeded.",
 		"SELECT (SELECT i FROM range(2) t(i))":                                      "More than one row returned by a subquery used as an expression - scalar subqueries can only return a single row.",
-		"SELECT 1 AS a ORDER BY 'a'":                                                "ORDER BY non-integer literal has no effect.",
-		"SELECT string_agg(i::VARCHAR ORDER BY ',') FROM range(3) t(i)":             "ORDER BY non-integer literal has no effect.\n\nPerhaps you misplaced ORDER BY; ORDER BY must appear after all regular arguments of the aggregate.",
 		"SELECT st_point(1, 2)":                                                     `Scalar Function with name "st_point" is not in the catalog, but it exists in the spatial extension.`,
 		"SELECT list(i) FROM range(100000000) t(i)":                                 "failed to allocate data of size ",
 		"SELECT i FROM range(100000000) t(i) ORDER BY hash(i)":                      " MiB used)",
@@ -43,11 +41,15 @@ func TestErrorsRecommendNoSettings(t *testing.T) {
 func TestKnownOptimiserDefects(t *testing.T) {
 	i := open(t, Options{Threads: 2})
 	rows(t, i, "CREATE TABLE up AS SELECT (i % 50)::VARCHAR AS job, to_timestamp(i) AS time, i % 2 * 2 - 1 AS value FROM range(5000) t(i)")
+	rows(t, i, "CREATE TABLE a AS SELECT i FROM range(100) t(i)")
+	rows(t, i, "CREATE TABLE b AS SELECT 1::BIGINT AS i, 'one' AS j")
 	for rule, sql := range map[string]string{
 		"top_n_window_elimination": `SELECT job, time FROM (
 			SELECT *, row_number() OVER (ORDER BY time DESC) AS n FROM (FROM up UNION ALL FROM up) WHERE value = 0) WHERE n = 1`,
 		"window_self_join": `SELECT job FROM (
 			SELECT job, count(*) OVER (PARTITION BY job) AS n FROM up WHERE random() < 0.5) GROUP BY job HAVING count(*) <> max(n)`,
+		"statistics_propagation": `SELECT count(*) FROM (
+			SELECT a.i FROM a LEFT JOIN (FROM b WHERE j = 'none') b USING (i) WHERE a.i % 3 > 0 LIMIT 3) HAVING count(*) <> 3`,
 		"deliminator": `WITH s(job, value) AS (VALUES ('a', 1), ('b', 2))
 			SELECT 1 FROM s a WHERE EXISTS (FROM s b WHERE b.value < a.value AND b.job <> a.job) HAVING count(*) <> 1`,
 		"join_filter_pushdown": `SELECT job FROM (FROM up ORDER BY time DESC LIMIT 2000)

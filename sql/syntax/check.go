@@ -309,33 +309,52 @@ const (
 // are no constants are either refused (where they would set a size) or left to
 // the limits of memory and time.
 func (c *checker) capped(name string, n Node, inFrom bool) error {
+	check := c.argumentLimit(name, n, inFrom)
+	switch {
+	case check == nil:
+		return nil
+	case hasNamedArgument(n): // The limits find arguments by their position.
+		return ErrorAt(n.Position(), "%s does not support named arguments; pass them by position", name)
+	}
+	return check()
+}
+
+// argumentLimit returns the check of a call's arguments, or nil if the function has no limits.
+func (c *checker) argumentLimit(name string, n Node, inFrom bool) func() error {
 	args := n.Nodes("children")
+	size := func(i int, limit int64) func() error {
+		return func() error { return c.size(name, n, args, i, limit) }
+	}
 	switch name {
 	case "repeat":
-		if len(args) < 1 || len(stringOf(args[0], c.params)) > maxRepeated || !isString(args[0], c.params) && !c.params.unbound(args[0]) {
-			return ErrorAt(n.Position(), "repeat requires a constant string of at most %d bytes", maxRepeated)
-		}
-		return c.size(name, n, args, 1, maxWidth)
+		return func() error { return c.repeated(n, args) }
 	case "lpad", "rpad", "approx_top_k":
-		return c.size(name, n, args, 1, maxWidth)
+		return size(1, maxWidth)
 	case "array_resize", "list_resize":
-		return c.size(name, n, args, 1, maxListRange)
+		return size(1, maxListRange)
 	case "to_base", "equi_width_bins", "reservoir_quantile":
-		return c.size(name, n, args, 2, maxWidth)
+		return size(2, maxWidth)
 	case "bar":
-		return c.size(name, n, args, 3, maxWidth)
+		return size(3, maxWidth)
 	case "arg_max", "arg_min", "argmax", "argmin", "max_by", "min_by", "arg_max_null", "arg_min_null", "arg_max_nulls_last", "arg_min_nulls_last":
-		return c.size(name, n, args, 2, maxListRange)
+		return size(2, maxListRange)
 	case "max", "min":
-		return c.size(name, n, args, 1, maxListRange)
+		return size(1, maxListRange)
 	case "range", "generate_series":
-		return c.rangeSize(name, n, args, inFrom)
+		return func() error { return c.rangeSize(name, n, args, inFrom) }
 	case "printf", "format":
-		return c.layout(name, n, args)
+		return func() error { return c.layout(name, n, args) }
 	case "list_aggr", "list_aggregate", "array_aggr", "array_aggregate", "aggregate":
-		return c.aggregateByName(name, n, args)
+		return func() error { return c.aggregateByName(name, n, args) }
 	}
 	return nil
+}
+
+func (c *checker) repeated(n Node, args []Node) error {
+	if len(args) < 1 || len(stringOf(args[0], c.params)) > maxRepeated || !isString(args[0], c.params) && !c.params.unbound(args[0]) {
+		return ErrorAt(n.Position(), "repeat requires a constant string of at most %d bytes", maxRepeated)
+	}
+	return c.size("repeat", n, args, 1, maxWidth)
 }
 
 // size refuses argument i unless it is absent or a constant of at most limit.
@@ -506,7 +525,7 @@ func unbound(details Node, at int) error {
 	return ErrorAt(at, "type %s is not available", details.Str("name"))
 }
 
-// The functions of DuckDB 1.5.6, each one reviewed: allowed, or denied for a
+// The functions of DuckDB 2.0.1, each one reviewed: allowed, or denied for a
 // reason. A name in neither list is refused. TestFunctionListsAreComplete lists
 // what the linked DuckDB has and fails on a name that nobody has judged yet.
 
@@ -523,7 +542,7 @@ var scalars = []group{
 	{"strings", `array_to_string array_to_string_comma_default ascii bar base64 bin bit_length bit_position char_length character_length
 		chr concat concat_ws contains decode encode ends_with format format_bytes formatreadabledecimalsize formatreadablesize from_base64
 		from_binary from_hex get_bit hash hex ilike_escape instr lcase left left_grapheme len length length_grapheme like_escape lower lpad
-		ltrim md5 md5_number md5_number_lower md5_number_upper nfc_normalize not_ilike_escape not_like_escape octet_length ord
+		ltrim md5 md5_number md5_number_lower md5_number_upper nfc_normalize not_ilike_escape not_like_escape octet_length ord overlay
 		parse_dirname parse_dirpath parse_filename parse_formatted_bytes parse_path pg_size_pretty position prefix printf regexp_escape
 		regexp_extract regexp_extract_all regexp_full_match regexp_matches regexp_replace regexp_split_to_array regexp_split_to_table
 		repeat replace reverse right right_grapheme rpad rtrim set_bit sha1 sha256 split split_part starts_with str_split str_split_regex
@@ -562,12 +581,12 @@ var scalars = []group{
 	{"macros of the PostgreSQL dialect", `__pg_any __pg_array_to_string __pg_cast_text __pg_date_bin __pg_exact_decimal
 		__pg_interpolable __pg_json __pg_null_row __pg_numeric __pg_output_text __pg_real_to_double __pg_round_time
 		__pg_series_bound __pg_series_start __pg_to_hex __pg_width_bucket`},
-	{"flow", "error nullif"},
+	{"flow", "error if nullif"},
 }
 
 // aggregates turn many rows into one. Macros over aggregates are among them.
 var aggregates = []group{
-	{"counts and sums", "avg count count_if count_star countif entropy favg fsum kahan_sum mean product sum sum_no_overflow sumkahan"},
+	{"counts and sums", "avg count count_if count_star countif entropy favg fsum kahan_sum mean product sum sumkahan"},
 	{"one of them", `any_value approx_top_k arbitrary arg_max arg_max_null arg_max_nulls_last arg_min arg_min_null arg_min_nulls_last argmax
 		argmin first last max max_by min min_by mode`},
 	{"statistics", `approx_count_distinct approx_quantile corr covar_pop covar_samp geomean geometric_mean histogram histogram_exact
@@ -590,18 +609,19 @@ var tableFunctions = []group{
 var denied = []group{
 	{"reads or lists files", `glob parquet_bloom_probe parquet_file_metadata parquet_full_metadata parquet_kv_metadata parquet_metadata
 		parquet_scan parquet_schema read_blob read_csv read_csv_auto read_duckdb read_json read_json_auto read_json_objects
-		read_json_objects_auto read_ndjson read_ndjson_auto read_ndjson_objects read_parquet read_text sniff_csv`},
+		read_json_objects_auto read_ndjson read_ndjson_auto read_ndjson_objects read_parquet read_text sniff_csv
+		parquet_page_index read_single_csv_file read_single_json_file read_single_parquet_file`},
 	{"runs SQL or references tables from a string, which cannot be validated", `histogram_values json_deserialize_sql json_execute_serialized_sql
-		json_serialize_plan json_serialize_sql query query_table seq_scan sql_auto_complete summary`},
+		json_serialize_plan json_serialize_sql query query_table seq_scan sql_auto_complete summary duckdb_format_sql sql_tokenize`},
 	{"reads memory by address", "arrow_scan arrow_scan_dumb"},
-	{"changes logging, profiling or parser settings, or writes files", `all_profiling_output check_peg_parser disable_logging disable_peg_parser
-		disable_profile disable_profiling enable_logging enable_peg_parser enable_profile enable_profiling parse_duckdb_log_message
-		truncate_duckdb_logs write_log`},
+	{"changes logging, profiling or parser settings, or writes files", `check_peg_parser disable_logging
+		disable_profile disable_profiling enable_logging enable_profile enable_profiling parse_duckdb_log_message
+		truncate_duckdb_logs write_log add_grammar_extension remove_grammar_extension`},
 	{"changes the database or its settings", `add_parquet_key checkpoint copy_database disable_checkpoint_on_shutdown disable_object_cache
-		disable_optimizer disable_print_progress_bar disable_progress_bar disable_verification disable_verify_external
-		disable_verify_fetch_row disable_verify_parallelism disable_verify_serializer enable_checkpoint_on_shutdown enable_object_cache
-		enable_optimizer enable_print_progress_bar enable_progress_bar enable_verification force_checkpoint import_database verify_external
-		verify_fetch_row verify_parallelism verify_serializer`},
+		disable_optimizer disable_print_progress_bar disable_progress_bar disable_verification disable_verify_parallelism
+		enable_checkpoint_on_shutdown enable_object_cache enable_optimizer enable_print_progress_bar enable_progress_bar enable_verification
+		force_checkpoint import_database verify_parallelism create_external_resource deregister_external_resource destroy_external_resource
+		register_external_resource register_external_resource_type`},
 	{"exposes process details, settings, secrets or other queries", `collations current_connection_id current_query current_query_id
 		current_setting current_transaction_id database_list database_size duckdb_approx_database_count duckdb_columns
 		duckdb_connection_count duckdb_constraints duckdb_coordinate_systems duckdb_databases duckdb_dependencies duckdb_extensions
@@ -611,29 +631,31 @@ var denied = []group{
 		duckdb_variables duckdb_views extension_versions functions get_block_size getvariable in_search_path metadata_info platform
 		pragma_collations pragma_database_size pragma_metadata_info pragma_platform pragma_show pragma_storage_info pragma_table_info
 		pragma_user_agent pragma_version show show_databases show_tables show_tables_expanded storage_info table_info txid_current
-		user_agent which_secret`},
-	{"has side effects", "currval nextval pg_sleep setseed sleep_ms"},
-	{"can use excessive time or memory and cannot be interrupted", `bitstring bitstring_agg damerau_levenshtein editdist3 hamming
+		user_agent which_secret duckdb_available_metrics duckdb_dialects duckdb_eviction_queues duckdb_extension_repositories
+		duckdb_external_resource_types duckdb_external_resources duckdb_grammar_extensions duckdb_live_query_metrics
+		duckdb_secret_type_parameters duckdb_triggers`},
+	{"has side effects", "currval nextval pg_sleep setseed setval sleep_ms"},
+	{"can use excessive time or memory and cannot be interrupted", `binom bitstring bitstring_agg damerau_levenshtein editdist3 hamming
 		jaccard jaro_similarity jaro_winkler_similarity levenshtein mismatches repeat_row`},
 	{"can overflow the stack on deeply nested input", `from_json from_json_strict json_contains json_group_structure
 		json_merge_patch json_pretty json_structure json_transform json_transform_strict json_tree variant_bytes_to_variant
-		variant_extract variant_normalize variant_to_parquet_variant variant_typeof`},
-	{"is internal to DuckDB", `__internal_compress_integral_ubigint __internal_compress_integral_uinteger
-		__internal_compress_integral_usmallint __internal_compress_integral_utinyint __internal_compress_string_hugeint
-		__internal_compress_string_ubigint __internal_compress_string_uhugeint __internal_compress_string_uinteger
-		__internal_compress_string_usmallint __internal_compress_string_utinyint __internal_decompress_integral_bigint
-		__internal_decompress_integral_hugeint __internal_decompress_integral_integer __internal_decompress_integral_smallint
-		__internal_decompress_integral_ubigint __internal_decompress_integral_uhugeint __internal_decompress_integral_uinteger
-		__internal_decompress_integral_usmallint __internal_decompress_string alias can_cast_implicitly cast_to_type combine
+		variant_extract variant_normalize variant_to_parquet_variant variant_typeof json_deep_merge json_insert json_merge_patch_diff
+		json_normalize json_remove json_replace json_set json_strip_nulls variant_array_length variant_comparator variant_contains
+		variant_exists variant_extract_string variant_group_array variant_group_object variant_keys variant_type`},
+	{"is internal to DuckDB", `alias can_cast_implicitly cast_to_type combine
 		constant_or_null create_sort_key enum_code enum_first enum_last enum_range enum_range_boundary finalize get_type make_type
 		remap_struct replace_type stats switch test_all_types test_vector_types timetz_byte_comparable vector_type icu_sort_key
-		icu_calendar_names`},
+		icu_calendar_names __between __cast bitstring_byte_comparable combine_aggr hive_partition_component index_key
+		json_copy_strftime_if_date json_copy_strftime_if_timestamp sum_no_overflow to_aggregate_state`},
+	{"generates or returns benchmark data", "dbgen dsdgen tpcds tpcds_answers tpcds_queries tpch tpch_answers tpch_queries"},
+	{"is a comparison; write it as an operator", "!= < <= = > >="},
+	{"is not part of Herringbone's SQL dialect", "assert_true decimal_average decimal_division invoke lttb path_join"},
 	{"operates on geometry types, which are not supported", `st_asbinary st_astext st_aswkb st_aswkt st_crs st_geomfromwkb st_intersects_extent
-		st_setcrs`},
+		st_setcrs st_asgeojson st_geomfromgeojson vertex_extract`},
 	{"emulates the PostgreSQL system catalog, which is not supported", `col_description format_pg_type format_type has_any_column_privilege
 		has_column_privilege has_database_privilege has_foreign_data_wrapper_privilege has_function_privilege has_language_privilege
 		has_schema_privilege has_sequence_privilege has_server_privilege has_table_privilege has_tablespace_privilege inet_client_addr
-		inet_client_port inet_server_addr inet_server_port map_to_pg_oid obj_description pg_collation_is_visible pg_conf_load_time
+		inet_client_port inet_server_addr inet_server_port map_to_pg_oid map_type_id_to_pg_oid obj_description pg_collation_is_visible pg_conf_load_time
 		pg_conversion_is_visible pg_function_is_visible pg_get_constraintdef pg_get_expr pg_get_viewdef pg_has_role
 		pg_is_other_temp_schema pg_my_temp_schema pg_opclass_is_visible pg_operator_is_visible pg_opfamily_is_visible
 		pg_postmaster_start_time pg_table_is_visible pg_ts_config_is_visible pg_ts_dict_is_visible pg_ts_parser_is_visible
@@ -641,7 +663,13 @@ var denied = []group{
 }
 
 // deniedPrefix are families of names; the collations are used by COLLATE.
-var deniedPrefix = []group{{"is internal to COLLATE; use x COLLATE de instead", "icu_collate_"}}
+var deniedPrefix = []group{
+	{"is internal to COLLATE; use x COLLATE de instead", "icu_collate_"},
+	{"is internal to COLLATE; use x COLLATE de instead", "collate_"},
+	{"is internal to DuckDB", "__internal_"},
+	{"is a comparison; write it as an operator", "is distinct from"},
+	{"is a comparison; write it as an operator", "is not distinct from"},
+}
 
 // moving are the functions whose answer differs from call to call, or from
 // query to query.

@@ -48,8 +48,8 @@ func (c *checker) deleteForm(n Node, end int) error {
 		}
 	}
 	items := n.Nodes("select_list")
-	// DuckDB puts a star that nobody wrote where FROM is.
-	if len(items) != 1 || items[0].Str("class") != "STAR" || len(items[0]) != 3 || items[0].Position() != 0 || grouped(n) {
+	// DuckDB adds a star that nobody wrote, which has only a class and a type.
+	if len(items) != 1 || items[0].Str("class") != "STAR" || len(items[0]) != 2 || grouped(n) {
 		return ErrorAt(-1, form)
 	}
 	if c.subqueries > 0 || c.ctes > 0 || c.selects != 1 || c.shows > 0 || len(c.uses) != 1 || !c.uses[0].alone() ||
@@ -105,7 +105,7 @@ func (d *deleter) condition(n Node, not bool) error {
 func booleanConstant(n Node) (value, ok bool) {
 	if n.Str("class") == "CAST" && n.Node("cast_type").Str("id") == "BOOLEAN" && n.Node("child").Str("class") == "CONSTANT" {
 		text := n.Node("child").Node("value").Str("value")
-		return text == "t", text == "t" || text == "f" // As the parser writes them.
+		return text == "t", text == "t" || text == "f"
 	}
 	v := n.Node("value")
 	return v.Flag("value"), n.Str("class") == "CONSTANT" && (v.Node("type").Str("id") == "BOOLEAN" || v.Flag("is_null"))
@@ -159,7 +159,7 @@ func (d *deleter) time(n Node, op string) error {
 // their opposites. They are NULL for a label that the series does not have.
 func (d *deleter) pattern(n Node, not bool) error {
 	args := n.Nodes("children")
-	if n.Str("class") != "FUNCTION" || len(args) != 2 || n["filter"] != nil {
+	if n.Str("class") != "FUNCTION" || len(args) != 2 || n["filter"] != nil || hasNamedArgument(n) {
 		return ErrorAt(n.Position(), deletable)
 	}
 	s, ok := d.label(args[0])

@@ -29,7 +29,7 @@ var newJudge = sync.OnceValue(func() *judge {
 		panic(message)
 	}
 	duckdb.Connect(db, &j.conn)
-	for _, setting := range []string{"SET TimeZone='UTC'", "SET enable_external_access=false"} {
+	for _, setting := range append([]string{"SET TimeZone='UTC'", "SET enable_external_access=false"}, DialectSettings...) {
 		if _, err := j.rows(setting, nil); err != nil {
 			panic(err)
 		}

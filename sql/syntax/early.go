@@ -40,7 +40,7 @@ func (c *checker) onlyTable(n Node) (*use, string) {
 		switch m.Str("type") {
 		case "DISTINCT_MODIFIER":
 			return nil, "it uses DISTINCT"
-		case "LIMIT_PERCENT_MODIFIER":
+		case "LEGACY_LIMIT_PERCENT_MODIFIER":
 			return nil, "its LIMIT is a percentage"
 		}
 	}
@@ -246,7 +246,7 @@ func (c *checker) lastItems(n Node, u *use, l *Last) string {
 // greatest (desc) or least do not change.
 func (c *checker) atExtreme(n Node, u *use) (desc, ok bool) {
 	name, args := Fold(n.Str("function_name")), n.Nodes("children")
-	if n.Str("class") != "FUNCTION" || n["filter"] != nil || n["distinct"] != nil || n.Node("order_bys")["orders"] != nil {
+	if n.Str("class") != "FUNCTION" || n["filter"] != nil || n["distinct"] != nil || n.Node("order_bys")["orders"] != nil || hasNamedArgument(n) {
 		return false, false
 	}
 	switch {
@@ -447,7 +447,7 @@ func (c *checker) show(n Node) error {
 		if n.Node("query") != nil && n.Str("table_name") == "" {
 			return nil
 		}
-	case "SHOW_UNQUALIFIED":
+	case "SHOW_SPECIAL":
 		if name := n.Str("table_name"); n.Node("query") == nil && (name == `"tables"` || name == "__show_tables_expanded") {
 			c.st.NeedsAll = true
 			return nil
@@ -655,10 +655,10 @@ var tableFields = []field{{"type", leaf}, {"alias", leaf}, {"query_location", le
 
 // modifierShapes are what follows a query node.
 var modifierShapes = map[string]shape{
-	"ORDER_MODIFIER":         {fields: []field{{"orders", orders}}},
-	"LIMIT_MODIFIER":         {fields: []field{{"limit", expr}, {"offset", expr}}},
-	"LIMIT_PERCENT_MODIFIER": {fields: []field{{"limit", expr}, {"offset", expr}}},
-	"DISTINCT_MODIFIER":      {fields: []field{{"distinct_on_targets", exprs}}},
+	"ORDER_MODIFIER":                {fields: []field{{"orders", orders}}},
+	"LIMIT_MODIFIER":                {fields: []field{{"limit", expr}, {"offset", expr}}},
+	"LEGACY_LIMIT_PERCENT_MODIFIER": {fields: []field{{"limit", expr}, {"offset", expr}}},
+	"DISTINCT_MODIFIER":             {fields: []field{{"distinct_on_targets", exprs}}},
 }
 
 var modifierFields = []field{{"type", leaf}}

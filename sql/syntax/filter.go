@@ -272,7 +272,8 @@ var information = []string{"tables", "columns", "schemata", "views"}
 func (c *checker) base(u *use, p place) error {
 	n := u.ref
 	name, schema := n.Str("table_name"), Fold(n.Str("schema_name"))
-	if err := c.spelled(n); err != nil {
+	starts, err := c.locate(n)
+	if err != nil {
 		return err
 	}
 	if catalog := Fold(n.Str("catalog_name")); catalog != "" && catalog != "memory" {
@@ -289,7 +290,9 @@ func (c *checker) base(u *use, p place) error {
 	case "metric":
 	case "system":
 		if n.Str("catalog_name") == "" {
-			c.edits = append(c.edits, edit{at: n.Position(), insert: c.database(n.Position())})
+			for _, at := range starts {
+				c.edits = append(c.edits, edit{at: at, insert: c.database(at)})
+			}
 		}
 	case "information_schema":
 		if !slices.Contains(information, Fold(name)) {
@@ -316,23 +319,23 @@ func (c *checker) database(position int) string {
 	return "memory."
 }
 
-// spelled makes sure that a table's name stands in the text where the tree says.
-// A name in single quotes is a file to DuckDB.
-func (c *checker) spelled(n Node) error {
-	i := c.words.At(n.Position())
-	if i >= 0 && c.words.Tokens[i].Kind == String {
-		return ErrorAt(n.Position(), "file %q is not available: queries can read only the tables listed by SHOW TABLES (put table names in double quotes)",
-			n.Str("table_name"))
-	}
-	for _, f := range []string{"catalog_name", "schema_name", "table_name"} {
-		if first := n.Str(f); first != "" {
-			if c.words.Name(i) != Fold(first) {
-				return ErrorAt(n.Position(), "cannot locate table name %s in the statement", n.Str("table_name"))
-			}
-			break
+// locate returns the positions in the text at which the table n is named, and fails if there is none. If there is exactly
+// one, it becomes the position of n. A name in single quotes is a file to DuckDB.
+func (c *checker) locate(n Node) (positions []int, err error) {
+	for _, i := range c.words.tableTokens(n) {
+		if c.words.isText(i) {
+			return nil, ErrorAt(c.words.Tokens[i].Start,
+				"file %q is not available: queries can read only the tables listed by SHOW TABLES (put table names in double quotes)", n.Str("table_name"))
 		}
+		positions = append(positions, c.words.Tokens[i].Start)
 	}
-	return nil
+	switch len(positions) {
+	case 0:
+		return nil, ErrorAt(n.Position(), "cannot locate table name %s in the statement", n.Str("table_name"))
+	case 1:
+		n["query_location"] = json.Number(strconv.Itoa(positions[0]))
+	}
+	return positions, nil
 }
 
 // column is the name of the column of u's table that n is; "" if it is none, or
@@ -419,7 +422,7 @@ func (p Params) fromNow(e Node, now time.Time) (microseconds int64, ok bool) {
 			return t, ok
 		}
 		return 0, false
-	case e.Str("class") == "FUNCTION" && e.Str("schema") == "":
+	case e.Str("class") == "FUNCTION" && e.Str("schema") == "" && !hasNamedArgument(e):
 		name = Fold(e.Str("function_name"))
 	}
 	switch {

@@ -27,7 +27,7 @@ func TestFunctionListsAreComplete(t *testing.T) {
 		if (kind == "scalar" || kind == "macro") && r.Aggregate[name] && !slices.Contains(aggregateMacros, name) {
 			t.Errorf("%s %s is listed as an aggregate", kind, name)
 		}
-		if allowed && stability != "" && stability != "CONSISTENT" && !r.Moving[name] {
+		if allowed && stability != "" && stability != "CONSISTENT" && !r.Moving[name] && !dependsOnZone(name, stability) {
 			t.Errorf("%s is %s but not listed as moving", name, stability)
 		}
 		if r.Table[name] && kind == "table_macro" {
@@ -63,5 +63,15 @@ func TestFunctionListsAreComplete(t *testing.T) {
 	}
 	t.Logf("%d names", len(known))
 }
+
+// dependsOnZone reports whether a function is stable only within a query because it reads the session's time zone, and not the clock.
+func dependsOnZone(name, stability string) bool {
+	return stability == "CONSISTENT_WITHIN_QUERY" && slices.Contains(strings.Fields(zoneFunctions), name)
+}
+
+const zoneFunctions = `+ - century date_diff date_part date_sub date_trunc datediff
+	datepart datesub datetrunc day dayname dayofmonth dayofweek dayofyear decade era generate_series hour isodow
+	isoyear julian last_day make_timestamptz microsecond millennium millisecond minute month monthname quarter range second
+	strftime time_bucket timezone timezone_hour timezone_minute week weekday weekofyear year yearweek`
 
 var aggregateMacros = []string{"geomean", "geometric_mean", "json_group_array", "json_group_object", "wavg", "weighted_avg"}

@@ -42,11 +42,7 @@ type pruner struct {
 func newPruner(c *checker, root Node) *pruner {
 	p := &pruner{checker: c, aliases: map[string]bool{}, limits: map[limitKey]*timeLimit{}}
 	every(root, func(n Node) bool {
-		names := append(n.Strs("aliases"), n.Strs("column_name_alias")...)
-		for _, renamed := range n.Nodes("rename_list") {
-			names = append(names, renamed.Str("value"))
-		}
-		for _, name := range append(names, n.Str("alias")) {
+		for _, name := range definedNames(n) {
 			p.aliases[Fold(name)] = true
 		}
 		return true
@@ -57,6 +53,15 @@ func newPruner(c *checker, root Node) *pruner {
 	p.setFilters()
 	p.schema = everyColumn
 	return p
+}
+
+// definedNames returns the aliases that a node gives to itself or to columns.
+func definedNames(n Node) []string {
+	names := append(n.Strs("aliases"), n.Strs("column_name_alias")...)
+	for _, renamed := range n.Nodes("rename_list") {
+		names = append(names, renamed.Str("value"))
+	}
+	return append(names, n.Str("alias"))
 }
 
 func onlyTime(_ *Table, column string) (kind string, known bool) {

@@ -122,8 +122,12 @@ func isCall(n Node, arguments int, names ...string) bool {
 	if n.Str("class") != "FUNCTION" || !slices.Contains(names, Fold(n.Str("function_name"))) {
 		return false
 	}
-	args := n.Nodes("children")
-	return len(args) == arguments && !slices.ContainsFunc(args, func(arg Node) bool { return arg.Str("alias") != "" })
+	return len(n.Nodes("children")) == arguments && !hasNamedArgument(n)
+}
+
+// hasNamedArgument reports whether a call has an argument like name := value. Its position then says nothing about its role.
+func hasNamedArgument(call Node) bool {
+	return slices.ContainsFunc(call.Nodes("children"), func(arg Node) bool { return arg.Str("alias") != "" })
 }
 
 // truncation reads x::DATE and date_trunc(unit, x) with a unit of longest. x is nil if n is something else.

@@ -21,6 +21,18 @@ import (
 // This file reads the parse trees that DuckDB makes of statements
 // (json_serialize_sql).
 
+// DialectSettings must be applied to every DuckDB that parses or runs a statement. They keep the meaning that statements had
+// in DuckDB 1.5, which is also the meaning that this package assumes.
+var DialectSettings = []string{
+	"SET regex_match_operator_semantics = 'full'",   // job ~ 'api' must match the whole value, also in DELETE.
+	"SET storage_compatibility_version = 'v0.10.2'", // The form of the parse tree. Syntax that it cannot express is an error.
+	"SET lambda_syntax = 'enable_single_arrow'",     // x -> x + 1
+	"SET error_on_division_by_zero = false",         // 1 // 0 is NULL.
+	"SET legacy_disable_null_type = true",           // A column of untyped NULLs is INTEGER.
+	"SET order_by_non_integer_literal = true",       // ORDER BY true
+	"SET show_behavior = 'table'",                   // SHOW x must not read a setting.
+}
+
 // Node is one JSON object of a parse tree.
 type Node map[string]any
 
@@ -127,6 +139,7 @@ func decode(ast []byte, text string) (statement Node, err error) {
 		return nil, ErrorAt(-1, "the statement is empty")
 	case 1:
 		statement, _ := list[0].(map[string]any)
+		normalize(list[0])
 		return statement, nil
 	default:
 		return nil, ErrorAt(-1, "expected one statement, got %d", len(list))
@@ -135,18 +148,11 @@ func decode(ast []byte, text string) (statement Node, err error) {
 
 var setTimeZone = regexp.MustCompile(`(?i)^\s*SET\s+(SESSION\s+)?TIME\s*ZONE\b`)
 
-// parseError is what DuckDB's parser said about a text. It counts characters,
-// while the positions in a tree count bytes.
+// parseError is what DuckDB's parser said about a text.
 func parseError(tree Node, text string) error {
 	position := -1
 	if n, err := strconv.Atoi(tree.Str("position")); err == nil {
-		position = len(text)
-		for i := range text {
-			if n == 0 {
-				position = i
-			}
-			n--
-		}
+		position = min(n, len(text))
 	}
 	message := tree.Str("error_message")
 	switch {
@@ -154,7 +160,7 @@ func parseError(tree Node, text string) error {
 		message = "the statement is nested too deeply" // DuckDB's text names a setting that is locked.
 	case setTimeZone.MatchString(text):
 		message = "SET TIME ZONE requires the PostgreSQL protocol; use --time-zone in the shell, or the time_zone parameter over HTTP"
-	case message == "Only SELECT statements can be serialized to json!":
+	case message == "Only SELECT statements can be serialized to json!", strings.HasPrefix(message, "Side-effecting CTEs"):
 		message = "only SELECT, FROM, VALUES, WITH, DESCRIBE, SUMMARIZE, SHOW TABLES and DELETE FROM are supported; PIVOT requires explicit values: PIVOT t ON column IN (…)"
 	}
 	return ErrorAt(position, "%s", message)
@@ -233,6 +239,7 @@ func (c *checker) finish(root Node) {
 	}
 	sort.Strings(c.st.Params)
 	c.collect()
+	c.st.naming = c.newNaming(root)
 	c.st.pruner = newPruner(c, root)
 	c.st.pruner.setFilters()
 }
@@ -313,12 +320,6 @@ func (s *Statement) BoundsQuery() (ast []byte, n int) {
 		if v.overTicks {
 			from = s.pruner.clock.ticks()
 		}
-		every(v.expr, func(n Node) bool {
-			if is, ok := n["is_null"]; ok && is == false && n["value"] == nil {
-				n["value"] = "" // Left out by skip_empty, but wanted.
-			}
-			return true
-		})
 		list = append(list, Node{
 			"class": "CAST", "type": "OPERATOR_CAST", "child": v.expr, "try_cast": s.Delete == nil,
 			"cast_type": Node{"id": "TIMESTAMP WITH TIME ZONE"},
@@ -457,6 +458,7 @@ type Statement struct {
 	clauses []string // See checker.clauses.
 	values  []*boundValue
 	edits   []edit
+	naming  *naming
 	pruner  *pruner
 	root    Node
 }

@@ -56,10 +56,10 @@ var refused = []struct{ text, want string }{
 	{"INSTALL httpfs", "only SELECT"}, {"LOAD httpfs", "only SELECT"}, {"SET memory_limit='1GB'", "only SELECT"},
 	{"EXPORT DATABASE 'd'", "only SELECT"}, {"PREPARE x AS SELECT 1", "only SELECT"}, {"EXECUTE x", "only SELECT"},
 	{"CREATE TABLE x (a int)", "only SELECT"}, {"TRUNCATE t", "only SELECT"}, {"INSERT INTO t VALUES (1)", "only SELECT"},
-	{"WITH x AS (INSERT INTO t VALUES (1)) SELECT 1", "CTE needs a SELECT"}, {"EXPLAIN ANALYZE INSERT INTO t VALUES (1)", "only SELECT"},
+	{"WITH x AS (INSERT INTO t VALUES (1)) SELECT 1", "only SELECT"}, {"EXPLAIN ANALYZE INSERT INTO t VALUES (1)", "only SELECT"},
 	{"EXPLAIN EXPLAIN SELECT 1", "only SELECT"},
 	{"select * from query('insert into t values (1)')", "function query is not available"},
-	{"select * from '/etc/passwd'", `file "/etc/passwd"`}, {"select * from $$file.parquet$$", `file "file.parquet"`},
+	{"select * from '/etc/passwd'", `file "/etc/passwd"`}, {"select * from $$file.parquet$$", "syntax error"},
 	{"describe 'file.csv'", `file "file.csv"`}, {"summarize 'file.csv'", `file "file.csv"`}, {"select 1 from t, lateral (from 'x.csv')", `file "x.csv"`},
 	// What changes state or touches files.
 	{"select * from enable_logging('QueryLog', storage='file', storage_path='/x')", "enable_logging"},
@@ -97,8 +97,15 @@ var refused = []struct{ text, want string }{
 	{"select list_aggregate([1], 'bitstring_agg')", "argument 2"}, {"select json_transform('1', '1')", "json_transform"},
 	{"select 1 where " + strings.Repeat("a=0 or ", 3000) + "a=1", "use IN"}, {"select 1" + strings.Repeat(" union all select 1", 600), "more than 500"},
 	{"select " + strings.Repeat("a+b*c,", 10000) + "1 from t", "too complex"},
+	// Named arguments would get past the limits, which find arguments by position.
+	{"select lpad(count := 1000000000, \"character\" := 'a', string := 'b')", "named arguments"}, {"select repeat(count := 1000000000, string := 'a')", "named arguments"},
+	// Tables for which the tree has no position, and the syntax and functions of DuckDB 2.0.
+	{"describe 'x.csv'", `file "x.csv"`}, {"show 'x.csv'", `file "x.csv"`}, {"table 'x.csv'", `file "x.csv"`}, {"summarize 'x.csv'", `file "x.csv"`},
+	{`from (describe "x.csv"), (describe 'x.csv')`, `file "x.csv"`}, {"from t: 'x.csv'", `file "x.csv"`}, {"show pg_catalog.pg_settings", "not available"},
+	{"from a.b.c.d", "not available"}, {"from memory.x.main.t", `"qualified_name"`}, {"with d as (delete from t returning *) from d", "only SELECT"},
+	{"from a join b approx nearest 2 by distance a.x - b.x", "NEAREST"}, {"from read_single_csv_file('x')", "reads or lists files"},
 	// Parameters and mistakes.
-	{"select $1", "parameter $1"}, {"select $x", "parameter $x"}, {"selec 1", "at byte 0"}, {"select 'üü' 5 6", "at byte 14"}, {"select 'üü', sleep_ms(1)", "at byte 15"}, {"select 1 from t where", "at byte 21"}, {"select  sleep_ms(1)", "at byte 8"},
+	{"select $1", "parameter $1"}, {"select $x", "parameter $x"}, {"selec 1", "at byte 0"}, {"select 'üü' 5 6", "at byte 14"}, {"select 'üü', sleep_ms(1)", "at byte 15"}, {"select 1 from t where", "at byte 16"}, {"select  sleep_ms(1)", "at byte 8"},
 	{strings.Repeat("x", maxLength+1), "262145 bytes long, exceeding the limit of 262144"}, {"select 1" + strings.Repeat(",1", maxTokens/2), "65538 tokens, exceeding the limit of 65536"},
 	{"select 1" + strings.Repeat("+1", 2000), "nested too deeply"}, {"select \x00", "NUL byte"}, {"select '\xff'", "UTF-8"}, {"EXPLAIN (FORMAT json) SELECT 1", "does not support FORMAT"},
 	{"EXPLAIN (ANALYZE, TIMING) SELECT 1", "ANALYZE and VERBOSE"},
@@ -182,9 +189,12 @@ func TestText(t *testing.T) {
 		`select LAST /* last( */ (v, t), "last"(v, t) from t`:                                  `select arg_max /* last( */ (v, t), arg_max(v, t) from t`,
 		"select main.first(v, t), first(v), 'last(v, t)' from t, memory.system.x, metric.last": "select main.arg_min(v, t), first(v), 'last(v, t)' from t, memory.system.x, metric.last",
 		"from system.a pivot (last(v, t) for b in (1)), \"System\" . b":                        "from memory.system.a pivot (arg_max(v, t) for b in (1)), \"memory\".\"System\" . b",
-		"select 1 from\"system\".x":                                                            "select 1 from\"memory\".\"system\".x",
-		"select\u2003last(a, b),\u00a0last(a, b) from t":                                       "select   arg_max(a, b),  arg_max(a, b) from t",
-		"select array(select last(v, t) from system.x)":                                        "select array(select arg_max(v, t) from memory.system.x)",
+		"describe system.x": "describe memory.system.x",
+		"show system.x":     "show memory.system.x",
+		"from (table system.x), (summarize system.x), (table memory.system.x), t: system.x": "from (table memory.system.x), (summarize memory.system.x), (table memory.system.x), t: memory.system.x",
+		"select 1 from\"system\".x":                      "select 1 from\"memory\".\"system\".x",
+		"select\u2003last(a, b),\u00a0last(a, b) from t": "select   arg_max(a, b),  arg_max(a, b) from t",
+		"select array(select last(v, t) from system.x)":  "select array(select arg_max(v, t) from memory.system.x)",
 	}
 	for text, want := range tests {
 		st := mustParse(t, text, nil)

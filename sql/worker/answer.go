@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
@@ -233,6 +234,8 @@ type QueryOptions struct {
 	// Relay says that the rows will be relayed: the child need not join small
 	// batches, which is for those who decode them.
 	Relay bool
+	// Rename returns the name under which a column is reported. If it is nil, columns keep DuckDB's names.
+	Rename func(name string) string
 }
 
 // bufferBytes is what Query reads ahead with QueryOptions.Buffer.
@@ -244,6 +247,7 @@ const bufferBytes = 1 << 20
 type Rows struct {
 	answer *answer
 	reader *ipc.Reader
+	schema *arrow.Schema // That of reader, after QueryOptions.Rename.
 	opts   QueryOptions
 
 	ahead    []arrow.RecordBatch // Read by Query, not yet by Next.
@@ -286,6 +290,7 @@ func newRows(a *answer, o QueryOptions) (_ *Rows, err error) {
 		r.Close()
 		return nil, r.err
 	}
+	r.schema = renamed(r.reader.Schema(), o.Rename)
 	if o.Buffer {
 		r.readAhead()
 	}
@@ -294,6 +299,23 @@ func newRows(a *answer, o QueryOptions) (_ *Rows, err error) {
 		return nil, r.err
 	}
 	return r, nil
+}
+
+// renamed returns schema itself if no name changes.
+func renamed(schema *arrow.Schema, rename func(string) string) *arrow.Schema {
+	if rename == nil {
+		return schema
+	}
+	fields, changed := schema.Fields(), false
+	for i, f := range fields {
+		fields[i].Name = rename(f.Name)
+		changed = changed || fields[i].Name != f.Name
+	}
+	if !changed {
+		return schema
+	}
+	metadata := schema.Metadata()
+	return arrow.NewSchema(fields, &metadata)
 }
 
 func (r *Rows) readAhead() {
@@ -314,7 +336,7 @@ func (r *Rows) dropAhead() {
 }
 
 // Schema returns the columns.
-func (r *Rows) Schema() *arrow.Schema { return r.reader.Schema() }
+func (r *Rows) Schema() *arrow.Schema { return r.schema }
 
 // Batch returns the rows that Next has fetched.
 func (r *Rows) Batch() arrow.RecordBatch { return r.batch }
@@ -381,6 +403,9 @@ func (r *Rows) decode() (b arrow.RecordBatch, err error) {
 	b = r.reader.RecordBatch()
 	if err := checkRows(b); err != nil {
 		return nil, r.answer.fail(fmt.Errorf("%w: %w", err, duck.ErrProtocol))
+	}
+	if r.schema != r.reader.Schema() {
+		return array.NewRecordBatch(r.schema, b.Columns(), b.NumRows()), nil
 	}
 	b.Retain()
 	return b, nil
@@ -524,7 +549,7 @@ func (r *Rows) Relay(w io.Writer, seen func(rows, bytes int64) error) error {
 	if len(r.ahead) > 0 || r.rows > 0 {
 		panic("BUG: rows were read before they are relayed")
 	}
-	schema := ipc.GetSchemaPayload(r.reader.Schema(), memory.DefaultAllocator)
+	schema := ipc.GetSchemaPayload(r.schema, memory.DefaultAllocator)
 	defer schema.Release()
 	if _, err := schema.WritePayload(w); err != nil {
 		return fmt.Errorf("write Arrow schema: %w", err)

@@ -3,6 +3,7 @@ package worker_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"syscall"
@@ -15,7 +16,10 @@ import (
 	"herringbone/storage/series"
 )
 
-const deepJSON = "SELECT json_structure(repeat('[', 100000) || repeat(']', 100000))"
+const deepJSON = "SELECT json_contains(j, j) FROM (SELECT repeat('[', 300000) || repeat(']', 300000) AS j)"
+
+// uninterruptible runs for long, in a loop that does not look for an interrupt.
+const uninterruptible = "SELECT jaro_similarity(repeat('a', 5000000), repeat('b', 5000000) || 'a')"
 
 // Every statement ends with rows, an error or the death of the child, even one that
 // would never finish, and the next query succeeds.
@@ -96,7 +100,9 @@ func TestCrashTellsItsSignal(t *testing.T) {
 	defer s.Close()
 	_, err := rows(t.Context(), s, deepJSON)
 	var died *worker.DiedError
-	if !errors.As(err, &died) || died.Cause != worker.CauseCrash || !strings.Contains(err.Error(), "SIGSEGV") || !errors.Is(err, series.ErrInvalid) {
+	// Go reports the signal on its own threads, and the kernel on those of DuckDB.
+	namesSignal := strings.Contains(fmt.Sprint(err), "SIGSEGV") || strings.Contains(fmt.Sprint(err), "segmentation fault")
+	if !errors.As(err, &died) || died.Cause != worker.CauseCrash || !namesSignal || !errors.Is(err, series.ErrInvalid) {
 		t.Errorf("%v", err)
 	}
 }
@@ -109,7 +115,7 @@ func TestCancel(t *testing.T) {
 		deaths    float64
 	}{
 		{"SELECT sum(a.range * b.range) FROM range(1000000) a, range(1000000) b", 24 * time.Hour, 0},
-		{"SELECT levenshtein(repeat('a', 200000), repeat('b', 200000))", 100 * time.Millisecond, 1},
+		{uninterruptible, 100 * time.Millisecond, 1},
 	} {
 		o := options(t)
 		o.KillAfter = tt.killAfter
