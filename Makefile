@@ -63,6 +63,10 @@ INTEGRATIONENV := $(TESTENV) HERRINGBONE_INTEGRATION=1 HERRINGBONE_LDFLAGS='$(ST
 GOLANGCI_VERSION := v2.12.2
 GOLANGCI         := $(CACHE)/golangci-lint-$(GOLANGCI_VERSION)
 
+# Virtual environments: one for make bench-sql, and a small one with ruff and mypy, which check its code.
+BENCH_SQL_PYTHON := $(CACHE)/bench-sql-python
+CHECK_PYTHON     := $(CACHE)/check-python
+
 # Prints the results of tests, and records them in REPORT.
 GOTESTSUM_VERSION := v1.13.0
 GOTESTSUM         := $(CACHE)/gotestsum-$(GOTESTSUM_VERSION)
@@ -205,7 +209,7 @@ integration-tools: integration-packages prometheus promtool versitygw gcs helm a
 
 # What CI needs, in two parts that it prepares at the same time: one waits for the network, and the other for the CPU.
 .PHONY: downloads compiled-tools
-downloads: integration-packages helm azurite $(GOLANGCI) adapter/page/node_modules/.package-lock.json
+downloads: integration-packages helm azurite $(GOLANGCI) $(CHECK_PYTHON)/requirements.txt adapter/page/node_modules/.package-lock.json
 	$(GO) list -tags '$(tags)' -deps -test ./... >/dev/null
 	$(GO) -C deploy/packages mod download
 
@@ -401,6 +405,23 @@ BUCKET_STORE ?= $(CACHE)/bucket-year
 bench-bucket: build versitygw
 	./bin/herringbone bench kubernetes bucket --versitygw $(VERSITYGW) --store $(BUCKET_STORE) $(BENCHFLAGS)
 
+# SQL against ClickHouse. The first run prepares the data, and later runs reuse it. BENCHFLAGS=--help lists the options.
+SQL_STORE ?= $(CACHE)/bench-sql-store
+
+.PHONY: bench-sql
+bench-sql: server $(BENCH_SQL_PYTHON)/requirements.txt
+	$(BENCH_SQL_PYTHON)/bin/python -B -m unittest discover --quiet --start-directory bench/sql
+	$(BENCH_SQL_PYTHON)/bin/python -B bench/sql/main.py --binary bin/herringbone --store '$(SQL_STORE)' $(BENCHFLAGS)
+
+# Debian's python3 has the venv module, but it works only with the package python3-venv, which provides ensurepip.
+$(BENCH_SQL_PYTHON)/requirements.txt: bench/sql/requirements.txt
+$(CHECK_PYTHON)/requirements.txt: bench/sql/requirements-check.txt
+$(BENCH_SQL_PYTHON)/requirements.txt $(CHECK_PYTHON)/requirements.txt:
+	@python3 -c 'import ensurepip' 2>/dev/null || .ci/require '/usr/lib/python3*/ensurepip=python3-venv'
+	python3 -m venv $(@D)
+	$(@D)/bin/pip install --quiet --no-compile --disable-pip-version-check --requirement $<
+	cp $< $@
+
 $(CACHE)/recording-%.jsonl: | build $(PROMETHEUS) $(NODE_EXPORTER)
 	./bin/herringbone bench record $@ --duration $* --prometheus $(PROMETHEUS) --node-exporter $(NODE_EXPORTER)
 
@@ -418,8 +439,13 @@ check:
 	$(GO) mod tidy -diff
 	$(GO) -C deploy/packages mod tidy -diff
 
-lint: $(GOLANGCI)
+lint: lint-python $(GOLANGCI)
 	.ci/lint $(GOLANGCI) '$(tags)' . deploy/packages
+
+.PHONY: lint-python types-python
+lint-python: $(CHECK_PYTHON)/requirements.txt
+	$(CHECK_PYTHON)/bin/ruff check --no-cache bench/sql
+	$(CHECK_PYTHON)/bin/ruff format --no-cache --diff bench/sql
 
 # The linter cannot read the standard library of a newer Go than its own.
 $(GOLANGCI):
@@ -440,9 +466,12 @@ $(GOTESTSUM):
 	GOBIN=$@.new $(GO) install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
 	mv $@.new/gotestsum $@ && rmdir $@.new
 
-# Type-checks the web UI.
-types: adapter/page/node_modules/.package-lock.json
+# Type-checks the web UI and the SQL benchmark.
+types: types-python adapter/page/node_modules/.package-lock.json
 	cd adapter/page && npm run check
+
+types-python: $(CHECK_PYTHON)/requirements.txt
+	cd bench/sql && $(CHECK_PYTHON)/bin/mypy --strict --cache-dir=/dev/null .
 
 prometheus: $(PROMETHEUS)
 

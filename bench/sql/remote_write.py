@@ -1,0 +1,52 @@
+"""Encodes remote write 1.0 requests. A protobuf library would need a Python object for every sample."""
+
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from workload import Request
+
+STALE_NAN_BITS = 0x7FF0000000000002
+
+TIMESTAMP_BYTES = 6  # The length of a varint of milliseconds, from 1971 to 2109.
+
+
+def time_series(labels: Mapping[str, str], times_ms: NDArray[np.int64], values: NDArray[np.float64]) -> bytes:
+    """Returns one element of WriteRequest.timeseries."""
+    pairs = (_field(1, name.encode()) + _field(2, value.encode()) for name, value in sorted(labels.items()))
+    return _field(1, b"".join(_field(1, pair) for pair in pairs) + _samples(times_ms, values))
+
+
+def request(series: Sequence[bytes]) -> Request:
+    headers = {"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
+    return Request("/api/v1/write", headers, pa.compress(b"".join(series), "snappy", asbytes=True))
+
+
+def _samples(times_ms: NDArray[np.int64], values: NDArray[np.float64]) -> bytes:
+    """All Sample messages have the same length, so they are the rows of a matrix of bytes."""
+    rows = np.empty((len(times_ms), 12 + TIMESTAMP_BYTES), np.uint8)
+    rows[:, 0] = 0x12  # TimeSeries.samples
+    rows[:, 1] = 10 + TIMESTAMP_BYTES
+    rows[:, 2] = 0x09  # Sample.value
+    rows[:, 3:11] = values.view(np.uint8).reshape(-1, 8)
+    rows[:, 11] = 0x10  # Sample.timestamp
+    for i in range(TIMESTAMP_BYTES):
+        continues = 128 if i < TIMESTAMP_BYTES - 1 else 0
+        rows[:, 12 + i] = (times_ms >> 7 * i) & 127 | continues
+    return bytes(rows.tobytes())
+
+
+def _field(number: int, body: bytes) -> bytes:
+    """Returns a length-delimited field."""
+    return bytes([number << 3 | 2]) + _varint(len(body)) + body
+
+
+def _varint(number: int) -> bytes:
+    encoded = bytearray()
+    while number > 127:
+        encoded.append(number & 127 | 128)
+        number >>= 7
+    encoded.append(number)
+    return bytes(encoded)
