@@ -10,6 +10,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"herringbone/adapter/config"
@@ -82,6 +83,7 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 	if os.Geteuid() == 0 {
 		fmt.Fprintf(stdout, "The restored files belong to root. If the node runs as another user, run \"chown -R USER: %s\" before you start it.\n", dir)
 	}
+	warnIfBackupsWouldFail(cmp.Or(cfg.Backup.To, b.from), stdout)
 	if r.Shards > 1 {
 		fmt.Fprintf(stdout, "The source had %d shards, and the restored store has one. To add shards, start all nodes and send POST /-/shards?count=%[1]d. "+
 			"Then repeat any \"herringbone cluster pin\" and \"herringbone cluster set-default\" commands.\n", r.Shards)
@@ -92,6 +94,28 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 		}
 	}
 	return printFindings(stdout, "", r.Findings)
+}
+
+// warnIfBackupsWouldFail checks a backup directory as the node's user, who may have another ID than on the machine that wrote it.
+// The restore itself does not show that, because it can read as root.
+func warnIfBackupsWouldFail(location string, stdout io.Writer) {
+	if !(config.BackupConfig{To: location}).Directory() {
+		return
+	}
+	if os.Geteuid() == 0 { // The node's user is unknown.
+		fmt.Fprintf(stdout, "If the node backs up to %s, its user must also own that directory and everything in it.\n", location)
+		return
+	}
+	err := backup.CheckWritable(location)
+	if err == nil {
+		return
+	}
+	name, _ := lookUpUser(os.Geteuid(), os.Getegid())
+	remedy := "correct that"
+	if errors.Is(err, fs.ErrPermission) {
+		remedy = fmt.Sprintf("run \"chown -R %s %s\"", strings.TrimPrefix(name, "#"), location)
+	}
+	fmt.Fprintf(stdout, "Warning: user %s cannot write to the backup location (%v). If the node backs up there, its backups fail until you %s.\n", name, err, remedy)
 }
 
 // restoreUnflushed hands a lost WAL to the node of a data directory.

@@ -104,6 +104,9 @@ type Authenticator struct {
 	Forget func(series.Tenant)
 	// DeniedWrite, if not nil, is called for each write that Guard rejects, even if the client will retry.
 	DeniedWrite func(r *http.Request, status int, err error)
+	// StoreInDoubt, if not nil, says why the store may be an empty replacement for a lost one, or returns "". Clients without
+	// a valid token see the text.
+	StoreInDoubt func() string
 
 	store          atomic.Pointer[Store] // nil until Connect.
 	snapshot       atomic.Pointer[snapshot]
@@ -568,6 +571,9 @@ func (g *Authenticator) Guard(need Requirement, next http.Handler) http.Handler 
 func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Request, end func(), err error) {
 	version := g.Version()
 	i, err := g.identifyWithCurrentFiles(r, need)
+	if errors.Is(err, errRevoked) {
+		err = g.retryIfStoreInDoubt(need, err)
+	}
 	if err == nil {
 		err = i.authorize(need)
 	}
@@ -606,7 +612,7 @@ func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requ
 		switch {
 		case need.Right == Write && own.status < http.StatusInternalServerError:
 			g.droppedWrites.log(g.log(), r, "rejected a write because the client is not authorized; most clients drop the samples", own.status, err)
-		case errors.Is(err, errRenewToken), errors.Is(err, errSeparateKeys), errors.Is(err, errTokenFileUnusable):
+		case isRetriedWrite(err):
 			g.retriedWrites.log(g.log(), r, "rejected a write because its token is not valid at present; most clients retry", own.status, err)
 		}
 	}

@@ -237,7 +237,8 @@ func (g *Authenticator) identifyUser(r *http.Request, text string, need Requirem
 	if g.refresh(r.Context(), arrived) != nil {
 		return nil, errCatalogUnavailable
 	}
-	return u.identity(need.Right, tenantHeader, g.snapshot.Load())
+	i, err = u.identity(need.Right, tenantHeader, g.snapshot.Load())
+	return i, g.retryIfStoreInDoubt(need, err)
 }
 
 // isForIssuers reports whether a request's token should be verified with Issuers.

@@ -43,7 +43,7 @@ func (n *node) backUp(ctx context.Context) error {
 	location.Memo = filepath.Join(n.options.DataDir, "backup-directory.json")
 	o := backup.Options{
 		Catalog: n.dir.Catalog, Files: n.dir.Objects.Stored, Node: n.dir.Node, Leads: duty.Held, Resign: duty.Release,
-		Open: location.Create, Replicated: cfg.Cluster.Replicas > 1,
+		Open: location.Create, Claim: &n.backupClaim, Replicated: cfg.Cluster.Replicas > 1,
 		Every: time.Duration(cfg.Backup.Every), Keep: time.Duration(cfg.Backup.Keep), Metrics: metrics, Log: n.log,
 	}
 	if cfg.Cluster.QueryPool != "" { // Copying the store's files would compete with the pool's queries.
@@ -63,6 +63,18 @@ func (n *node) backUp(ctx context.Context) error {
 	n.log.Info("backing up continuously", "to", cfg.Backup.To, "every", model.Duration(o.Every), "keep", model.Duration(o.Keep))
 	backup.NewContinuous(o).Run(ctx)
 	return nil
+}
+
+// storeInDoubt implements access.Authenticator.StoreInDoubt. Anyone can see its result, so that does not name the location.
+func (n *node) storeInDoubt() string {
+	switch state := n.backupClaim.State(); {
+	case n.backupClaim.Location == "" || state == backup.Claimed:
+		return ""
+	case state == backup.OtherStore:
+		return "it may belong to another store, whose backup is in this node's backup location. " + backup.RestoreAdvice
+	default:
+		return "it may belong to a lost store, and this node has not been able to check its backup location for one; the server log has the cause"
+	}
 }
 
 // BackupPath is the route that "herringbone backup" reads from.

@@ -46,6 +46,7 @@ import (
 	"herringbone/rules"
 	"herringbone/sql"
 	"herringbone/storage"
+	"herringbone/storage/backup"
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/budget"
 	"herringbone/storage/catalog"
@@ -108,6 +109,7 @@ type node struct {
 	askedFor    *queries.Names
 	meter       usage.Meter
 	descriptors datadir.Descriptors
+	backupClaim backup.Claim
 
 	dir       *datadir.Dir         // nil until it is open.
 	ring      *ring.Ring           // The other nodes; nil until it is open.
@@ -208,6 +210,7 @@ func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVa
 	n.tracker.Log = queries.NewLog(log)
 	gate.Issuers = access.NewIssuers(n.registry, log)
 	gate.Declared = access.NewDeclaredTokens(n.registry, log)
+	n.backupClaim.Location, gate.StoreInDoubt = cfg.Backup.To, n.storeInDoubt
 	n.askedFor.Meter, gate.Forget = &n.meter, n.forgetTenant
 	return n
 }

@@ -28,6 +28,8 @@ type Options struct {
 	Files   Opener
 	// Open opens the backup location. It is called until it succeeds.
 	Open func(context.Context) (b bucket.Bucket, closeBucket func() error, err error)
+	// Claim, if not nil, receives what the backup learns about the owner of that location.
+	Claim *Claim
 	// Node is the node's name. A node that replaces another under the same name replaces its WAL too.
 	Node string
 	// Directory is the ID of the node's data directory; see TakeName.
@@ -64,6 +66,9 @@ type Continuous struct {
 
 // NewContinuous returns a continuous backup. It does no I/O.
 func NewContinuous(o Options) *Continuous {
+	if o.Claim == nil {
+		o.Claim = &Claim{}
+	}
 	return &Continuous{o: o, backup: Backup{From: Source{Files: o.Files, Export: o.Catalog.Export}, Now: o.Now, interval: o.Every, catalog: o.Catalog, replicated: o.Replicated}}
 }
 
@@ -163,6 +168,9 @@ func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := c.o.Claim.load(ctx, c.o.Catalog); err != nil {
+		return nil, err
+	}
 	if !c.lagKnown { // The location may take a long time to fail.
 		_ = c.updateLag(ctx, timeline) // The deferred call reports the error.
 	}
@@ -259,10 +267,15 @@ func (c *Continuous) reportWAL(ctx context.Context, timeline string) error {
 	if err != nil {
 		return err
 	}
-	if err := claim(ctx, c.backup.To, store, began); err != nil {
+	err = claim(ctx, c.backup.To, store, began)
+	c.o.Claim.observe(err)
+	if err != nil {
 		return err
 	}
 	if c.wal == nil || c.wal.timeline != timeline {
+		if err := c.o.Claim.save(ctx, c.o.Catalog); err != nil { // The end of a timeline removes the record.
+			return err
+		}
 		if _, err := c.o.Catalog.UpdateBucketProperty(ctx, directoryPrefix+c.o.Directory, func(string) string { return c.o.Node }); err != nil {
 			return err
 		}

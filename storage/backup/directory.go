@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"herringbone/internal/fsys"
 	"herringbone/storage/series"
 )
@@ -39,6 +41,39 @@ func CheckUser(dir string) error {
 	}
 	return series.Errorf(series.ErrInvalid, "%s belongs to the user with ID %d, who could not read the files of this backup: "+
 		"run the command as that user, or use another directory", owned, userOf(existing))
+}
+
+// CheckWritable returns the first reason why this process's user could not continue a backup in dir, or create one there.
+// It changes nothing.
+func CheckWritable(dir string) error {
+	_, err := os.Stat(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		for errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir) {
+			dir = filepath.Dir(dir)
+			_, err = os.Stat(dir)
+		}
+		return checkAccess(dir, unix.W_OK|unix.X_OK)
+	}
+	return filepath.WalkDir(dir+"/", func(name string, entry fs.DirEntry, err error) error { // The slash follows a link.
+		switch {
+		case err != nil:
+		case entry.IsDir():
+			err = checkAccess(name, unix.R_OK|unix.W_OK|unix.X_OK)
+		default: // Objects are replaced, never changed.
+			err = checkAccess(name, unix.R_OK)
+		}
+		if errors.Is(err, fs.ErrNotExist) { // A running backup has removed it.
+			return nil
+		}
+		return err
+	})
+}
+
+func checkAccess(name string, mode uint32) error {
+	if err := unix.Access(name, mode); err != nil {
+		return &fs.PathError{Op: "access", Path: filepath.Clean(name), Err: err}
+	}
+	return nil
 }
 
 func userOf(info fs.FileInfo) int {

@@ -6,6 +6,7 @@
 // leaves no restore point. FORMAT.md describes the layout.
 //
 //	location.go    who may write to a location
+//	claimed.go     whether the store has ever claimed its location
 //	timeline.go    the state of the backup in the catalog: timelines and WAL reports
 //	points.go      manifests: encoding, listing and selection
 //	objects.go     copying and checking single objects

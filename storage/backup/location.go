@@ -31,6 +31,8 @@ const format = 2
 var (
 	// ErrForeign means that a backup location holds something other than this store's backup.
 	ErrForeign = series.Errorf(series.ErrInvalid, "the backup location belongs to another store")
+	// errOtherStore is the ErrForeign for a location that holds the backup of another store.
+	errOtherStore = series.Errorf(ErrForeign, "the backup location contains a backup of another store")
 	// ErrFormat means that a backup was written by a later version.
 	ErrFormat = series.Errorf(series.ErrInvalid, "unsupported backup format")
 )
@@ -78,9 +80,13 @@ func claim(ctx context.Context, b bucket.Bucket, store string, now time.Time) er
 	return err
 }
 
+// RestoreAdvice says what to do if the backup location holds the backup of another store.
+const RestoreAdvice = `If this node replaces a store that was lost, stop it, move its new data directory aside, and run "herringbone restore" with an empty one. ` +
+	`Then add any samples that it has accepted with "herringbone import parquet", and fill the gap from Prometheus with "herringbone import tsdb" ` +
+	`(see "If the node has started empty" in the backup guide). Otherwise, back up to an empty bucket, prefix or directory`
+
 func foreignError(content string) error {
-	return series.Errorf(ErrForeign, "the backup location contains %s. If this node replaces a store that was lost, stop it and run "+
-		"\"herringbone restore\" with an empty data directory. Otherwise, use an empty bucket, prefix or directory", content)
+	return series.Errorf(errOtherStore, "the backup location contains %s. %s", content, RestoreAdvice)
 }
 
 // adopt writes the mark if the content of the location permits it.
