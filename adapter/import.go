@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -111,7 +113,11 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 		var failed error
 		for _, name := range c.inputs() {
 			var warnings []string
-			to.Warn = func(text string) { warnings = append(warnings, text) }
+			to.Warn = func(text string) {
+				if !slices.Contains(warnings, text) { // A file that is sent again gets the same warnings.
+					warnings = append(warnings, text)
+				}
+			}
 			written, err := uploadFile(ctx, to, path, c.query, name)
 			printWarnings(name, warnings)
 			fmt.Fprintf(stdout, "%s: %v\n", name, written)
@@ -130,14 +136,36 @@ func uploadFile(ctx context.Context, to *transfer.Node, path string, query url.V
 		return written, err
 	}
 	defer f.Close() // Only read.
-	var size int64
-	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-		size = info.Size()
+	info, err := f.Stat()
+	if err == nil && info.Mode().IsRegular() {
+		return uploadRegularFile(ctx, to, path, query, name, f, info.Size())
 	}
 	sent := &sentBytes{Reader: f}
-	shown := terminal.Show(os.Stderr, "import "+name, func() (int64, int64) { return sent.n.Load(), size })
+	shown := terminal.Show(os.Stderr, "import "+name, func() (int64, int64) { return sent.n.Load(), 0 })
 	defer shown()
 	return to.Upload(ctx, path, query, sent)
+}
+
+// uploadRegularFile waits while the node has no space for imports, and then sends the file again.
+func uploadRegularFile(ctx context.Context, to *transfer.Node, path string, query url.Values, name string, f *os.File, size int64) (transfer.Counts, error) {
+	start, err := f.Seek(0, io.SeekCurrent) // A script may have read the first lines of standard input.
+	if err != nil {
+		return transfer.Counts{}, err
+	}
+	var sent atomic.Pointer[sentBytes]
+	sent.Store(&sentBytes{})
+	fromStart := func() io.Reader {
+		sent.Store(&sentBytes{Reader: io.NewSectionReader(f, start, math.MaxInt64-start)})
+		return sent.Load()
+	}
+	progress := func() (int64, int64) { return sent.Load().n.Load(), size - start }
+	hide := terminal.Show(os.Stderr, "import "+name, progress)
+	defer func() { hide() }()
+	return to.UploadFile(ctx, path, query, fromStart, func(reason string) {
+		hide()
+		fmt.Fprintf(os.Stderr, "%s: waiting to send the file again: %s\n", name, reason)
+		hide = terminal.Show(os.Stderr, "import "+name, progress)
+	})
 }
 
 // sentBytes counts what was read.

@@ -9,6 +9,7 @@
 //	message.go   one such request
 //	read.go      series on their way from a node
 //	source.go    the blocks in a directory or an object store
+//	upload.go    text files on their way to a node
 //	import.go    blocks on their way to a node
 //	part.go      selecting and relabelling the series of a block or head
 //	prometheus.go  a private copy of a Prometheus data directory

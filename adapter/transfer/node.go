@@ -16,7 +16,6 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/internal/work"
-	"herringbone/remote"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -205,32 +204,4 @@ func (c Counts) String() string {
 		return human.Count(c.Written, "sample") + " written"
 	}
 	return fmt.Sprintf("%s stored, %d dropped by relabelling, %d overwritten", human.Count(c.Stored(), "sample"), c.Dropped, c.Overwritten)
-}
-
-// Upload sends a text of any size, which is read once, to one of the node's ways in, and returns how many samples
-// were written. With an error there can be some, too.
-func (n *Node) Upload(ctx context.Context, path string, query url.Values, body io.Reader) (Counts, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, n.address(path, query), io.NopCloser(body))
-	if err != nil {
-		return Counts{}, err
-	}
-	answer, err := n.do(req)
-	if err != nil {
-		return Counts{}, err
-	}
-	defer answer.Body.Close() // Only read.
-	if answer.StatusCode == http.StatusAccepted {
-		return Counts{}, n.errDeduplicated()
-	}
-	for _, text := range answer.Header.Values(remote.WarningHeader) {
-		if n.Warn != nil {
-			n.Warn(text)
-		}
-	}
-	written := countsOf(answer.Header)
-	if answer.StatusCode < http.StatusMultipleChoices {
-		return written, nil
-	}
-	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096))
-	return written, &responseError{node: n.String(), status: answer.StatusCode, header: answer.Header, text: strings.TrimSpace(string(text))}
 }
