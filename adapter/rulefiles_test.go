@@ -72,3 +72,53 @@ func TestRuleTypoStopsNothing(t *testing.T) {
 		t.Errorf("storing a group returned %d %s", code, body)
 	}
 }
+
+func TestRuleTypoDoesNotBlockAReload(t *testing.T) {
+	t.Parallel()
+	dir, data := t.TempDir(), t.TempDir()
+	configure := func(text string) { writeFile(t, dir+"/node.yml", "rule_files: [a.rules]\n"+text) }
+	setRule := func(expr string) {
+		writeFile(t, dir+"/a.rules", "groups: [{name: g, rules: [{record: r, expr: '"+expr+"'}]}]")
+	}
+	var p *process
+	start := func() {
+		p = startNode(t, data, "--config.file="+dir+"/node.yml", "--self-monitoring=false", "--web.enable-lifecycle")
+	}
+	shows := func(path, part string, want bool) {
+		t.Helper()
+		if _, body := get(t, p.url+path); strings.Contains(body, part) != want {
+			t.Errorf("%s has %q: %v, want %v", path, part, !want, want)
+		}
+	}
+	const typo, limit = "unclosed left parenthesis", "query: {max_samples: 4321}\n"
+	setRule("last_valid")
+	configure("")
+	start()
+
+	setRule("sum(")
+	configure(limit)
+	wantAnswer(t, p, "/-/reload", http.StatusBadRequest, typo)
+	shows("/api/v1/status/config", "4321", false) // The node could not start like this either.
+
+	configure(limit + "rules: {watch_files: true}")
+	wantAnswer(t, p, "/-/reload", http.StatusBadRequest, "query.max_samples")
+	wantAnswer(t, p, "/-/reload", http.StatusBadRequest, typo)
+	shows("/api/v1/status/config", "4321", true)
+	shows("/api/v1/rules", "last_valid", true)
+	shows("/metrics", "last_reload_successful 0", true)
+
+	configure("rules: {watch_files: true, tenant: other}")
+	wantAnswer(t, p, "/-/reload", http.StatusBadRequest, typo)
+	shows("/metrics", "rule_files_missing 1", true)
+	configure("rules: {watch_files: true}")
+	wantAnswer(t, p, "/-/reload", http.StatusBadRequest, typo)
+	shows("/api/v1/rules", "last_valid", true)
+
+	p.kill(t)
+	start()
+	shows("/api/v1/rules", "last_valid", true)
+	wantAnswer(t, p, "/-/reload", http.StatusBadRequest, typo)
+	setRule("corrected")
+	p.await(t, "rule files reloaded")
+	awaitAnswer(t, p, "/metrics", "last_reload_successful 1") // Without another reload.
+}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -93,8 +94,8 @@ type RuleSet struct {
 
 // ReadRuleFiles reads rule_files. previous is the last valid set, if there is one.
 //
-// Wildcards skip unreadable directories, such as lost+found. With rules.watch_files, that is an error for a directory
-// of the previous set, because its rules would otherwise count as removed.
+// Wildcards skip absent and unreadable directories, such as lost+found. With rules.watch_files, that is an error where the
+// previous set had files, because their rules would otherwise count as removed.
 func (c Config) ReadRuleFiles(previous []rules.File) ([]rules.File, error) {
 	files, err := rules.ReadFiles(c.RuleFiles)
 	if err != nil || !c.Rules.WatchFiles {
@@ -105,21 +106,42 @@ func (c Config) ReadRuleFiles(previous []rules.File) ([]rules.File, error) {
 		found[f.Path] = true
 	}
 	for _, f := range previous {
-		if found[f.Path] || !c.matchesRuleFiles(f.Path) {
+		if found[f.Path] {
 			continue
 		}
-		if _, err := os.ReadDir(filepath.Dir(f.Path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := c.checkRemoved(f.Path); err != nil {
 			return nil, series.Errorf(series.ErrInvalid, "look for rule file %s: %w", f.Path, err)
 		}
 	}
 	return files, nil
 }
 
-func (c Config) matchesRuleFiles(path string) bool {
-	return slices.ContainsFunc(c.RuleFiles, func(pattern string) bool {
-		matches, err := filepath.Match(filepath.Clean(pattern), path)
-		return err == nil && matches
-	})
+// checkRemoved returns an error unless a rule file that was not found has been removed, or is no longer configured.
+//
+// The directory before the first wildcard is named in the configuration, so its absence means that a checkout or a volume is
+// not there. A directory that a wildcard matched can be removed like a file.
+func (c Config) checkRemoved(path string) error {
+	for _, pattern := range c.RuleFiles {
+		pattern = filepath.Clean(pattern)
+		if matches, _ := filepath.Match(pattern, path); !matches { // ReadFiles has rejected invalid patterns.
+			continue
+		}
+		if _, err := os.Stat(dirBeforeWildcard(pattern)); err != nil {
+			return err
+		}
+		if _, err := os.ReadDir(filepath.Dir(path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// dirBeforeWildcard returns the longest directory of a pattern that has no special character.
+func dirBeforeWildcard(pattern string) string {
+	if i := strings.IndexAny(pattern, `*?[\`); i >= 0 {
+		pattern = pattern[:i+1]
+	}
+	return filepath.Dir(pattern)
 }
 
 // LoadRuleFiles is ReadRuleFiles followed by ParseRuleFiles.

@@ -78,6 +78,8 @@ func (r *reloader) count(err error) {
 	r.failed = err != nil
 	if err == nil {
 		r.ruleWatch = ruleWatch{} // The reload has read the rule files too, possibly in a state that was never checked.
+	}
+	if err == nil && r.node.ruleFiles.problem.Load() == nil {
 		r.succeeded.SetToCurrentTime()
 	}
 	r.showResult()
@@ -190,7 +192,7 @@ func (r *reloader) ready() {
 
 // reload reads the configuration and applies what a running node can change. It returns a
 // sentence for the caller. An invalid configuration changes nothing; its error wraps
-// series.ErrInvalid.
+// series.ErrInvalid. With rules.watch_files, an invalid rule file gives such an error too, but the rest is applied.
 func (r *reloader) reload() (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -207,7 +209,8 @@ func (r *reloader) reload() (string, error) {
 	if len(changed) > 0 {
 		text = "Changed: " + strings.Join(changed, ", ") + "."
 	}
-	if r.opened && len(r.node.cfg.RuleFiles) > 0 {
+	problem := r.node.ruleFiles.problem.Load()
+	if r.opened && problem == nil && len(r.node.cfg.RuleFiles) > 0 {
 		text += " The rule files were reloaded."
 	}
 	if len(restart) > 0 {
@@ -216,6 +219,11 @@ func (r *reloader) reload() (string, error) {
 	}
 	if !r.opened {
 		text += " The node is " + r.node.life.now().String() + ": the log, runtime, tracing, tokens and oidc settings apply now, and the rest will apply once it is ready."
+		return text, nil
+	}
+	if problem != nil {
+		log.Error("the reload did not apply the rule files", "state", problem.State, "err", problem.Error)
+		return "", series.Errorf(series.ErrInvalid, "the rule files were not reloaded: %s\nThe rest of the configuration was reloaded. %s", problem.Error, text)
 	}
 	return text, nil
 }
@@ -261,7 +269,7 @@ func (n *node) applyProcess(c config.Config) error {
 // apply applies c, which differs from the node's configuration only in keys that can
 // change. If a part of it cannot be applied, the others are taken back.
 func (n *node) apply(c config.Config) error {
-	ruleSet, err := c.LoadRuleFiles(n.ruleFiles.current.Files) // Rule files are read again even if the configuration is the same.
+	ruleSet, err := n.ruleFiles.chooseForReload(n.cfg, c) // Rule files are read again even if the configuration is the same.
 	if err != nil {
 		return err
 	}
@@ -281,7 +289,7 @@ func (n *node) apply(c config.Config) error {
 		return err
 	}
 	n.cfg = c
-	n.ruleFiles.accept(c, ruleSet)
+	n.ruleFiles.use(c, ruleSet)
 	replaced()
 	n.recordRetention(c)
 	defer n.publishRetention(context.Background()) // After showConfig has stored c.

@@ -17,7 +17,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// With rules.watch_files, a running node tolerates invalid rule files, so its next start must tolerate them too. It saves each
+// With rules.watch_files, a running node tolerates invalid rule files, so a reload and its next start must too. It saves each
 // valid set of files in the data directory, and falls back to that copy. A set is used completely or not at all, because
 // rules read the results of rules in other files.
 
@@ -59,25 +59,60 @@ func newRuleFiles(dir string, evaluates bool, reg prometheus.Registerer, log *sl
 	return f
 }
 
-// loadAtStart returns the groups to start with. It fails only without rules.watch_files.
-func (f *ruleFiles) loadAtStart(c config.Config) ([]*rules.Group, error) {
-	saved, err := datadir.SavedRuleFiles(f.dir, c.Rules.Tenant)
-	set, invalid := c.LoadRuleFiles(saved)
-	if invalid == nil {
-		f.accept(c, set)
-		return set.Groups, nil
+// ruleChoice is the set of rule files to run with.
+type ruleChoice struct {
+	config.RuleSet
+	invalid error // If not nil, why RuleSet is the last valid set instead of the files as they are now.
+}
+
+// choose reads the rule files for a start or a reload, and falls back to lastValid. It fails only without rules.watch_files.
+func (f *ruleFiles) choose(c config.Config, lastValid []rules.File) (ruleChoice, error) {
+	set, invalid := c.LoadRuleFiles(lastValid)
+	if invalid == nil || !c.Rules.WatchFiles {
+		return ruleChoice{RuleSet: set}, invalid
 	}
-	if !c.Rules.WatchFiles {
-		return nil, invalid
-	}
-	if err == nil {
-		f.current, err = c.ParseRuleFiles(saved) // This fails if they use a feature that has been disabled since.
-	}
+	set, err := c.ParseRuleFiles(lastValid) // This fails if they use a feature that has been disabled since.
 	if err != nil {
 		f.log.Warn("cannot use the last valid rule files", "err", err)
+		set.Files = lastValid // They still show which directories must exist.
 	}
-	f.reject(c, invalid)
-	return f.current.Groups, nil
+	return ruleChoice{RuleSet: set, invalid: invalid}, nil
+}
+
+// use records that a choice is in effect.
+func (f *ruleFiles) use(c config.Config, choice ruleChoice) {
+	if choice.invalid == nil {
+		f.accept(c, choice.RuleSet)
+		return
+	}
+	f.current = choice.RuleSet
+	if len(choice.Files) > 0 { // There is no copy yet if a reload has just enabled rules.watch_files.
+		f.save(c)
+	}
+	f.reject(c, choice.invalid)
+}
+
+// loadAtStart returns the groups to start with.
+func (f *ruleFiles) loadAtStart(c config.Config) ([]*rules.Group, error) {
+	saved, unusable := datadir.SavedRuleFiles(f.dir, c.Rules.Tenant)
+	choice, err := f.choose(c, saved)
+	if err != nil {
+		return nil, err
+	}
+	if choice.invalid != nil && unusable != nil {
+		f.log.Warn("cannot use the last valid rule files", "err", unusable)
+	}
+	f.use(c, choice)
+	return choice.Groups, nil
+}
+
+// chooseForReload is choose for a running node. As at a start, one tenant's rules never run for another.
+func (f *ruleFiles) chooseForReload(before, c config.Config) (ruleChoice, error) {
+	if c.Rules.Tenant != before.Rules.Tenant {
+		saved, _ := datadir.SavedRuleFiles(f.dir, c.Rules.Tenant) // There is a copy only if this undoes a change of the tenant.
+		return f.choose(c, saved)
+	}
+	return f.choose(c, f.current.Files)
 }
 
 // accept records that a valid set is in effect.

@@ -157,3 +157,56 @@ func TestUnreadableRuleDirectory(t *testing.T) {
 	cfg.RuleFiles = nil
 	start("no longer configured", 0, false)
 }
+
+func TestVanishedRuleDirectory(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		pattern, removed string
+		unwatched        bool
+		keepsRules       bool
+	}{
+		"the directory before the wildcard": {pattern: "checkout/team/*.yml", removed: "checkout/team", keepsRules: true},
+		"its parent":                        {pattern: "checkout/team/*.yml", removed: "checkout", keepsRules: true},
+		"before the first of two wildcards": {pattern: "checkout/t*/*.yml", removed: "checkout", keepsRules: true},
+		"the target of a link":              {pattern: "link/*/1.yml", removed: "checkout", keepsRules: true},
+		"a directory that a wildcard found": {pattern: "checkout/t*/*.yml", removed: "checkout/team"},
+		"the last file":                     {pattern: "checkout/team/*.yml", removed: "checkout/team/1.yml"},
+		"without rules.watch_files":         {pattern: "checkout/team/*.yml", removed: "checkout", unwatched: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			data, dir, cfg := t.TempDir(), t.TempDir(), config.Default()
+			cfg.RuleFiles = []string{filepath.Join(dir, c.pattern), filepath.Join(dir, "never-there/*.yml")}
+			cfg.Rules.WatchFiles = !c.unwatched
+			if err := errors.Join(os.MkdirAll(dir+"/checkout/team", 0o700), os.Symlink("checkout", dir+"/link")); err != nil {
+				t.Fatal(err)
+			}
+			writeRuleFile(t, dir+"/checkout/team/1.yml", "a")
+			start := func() *ruleFiles {
+				f := newRuleFiles(data, true, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+				if _, err := f.loadAtStart(cfg); err != nil {
+					t.Fatal(err)
+				}
+				return f
+			}
+			check := func(what string, f *ruleFiles, wantRules, wantProblem bool) {
+				t.Helper()
+				if p := f.problem.Load(); (len(f.current.Groups) > 0) != wantRules || (p != nil) != wantProblem {
+					t.Errorf("%s: %d groups, problem %+v", what, len(f.current.Groups), p)
+				}
+			}
+			running := start()
+			check("the first start", running, true, false)
+			if err := os.RemoveAll(filepath.Join(dir, c.removed)); err != nil {
+				t.Fatal(err)
+			}
+			check("a restart", start(), c.keepsRules, c.keepsRules)
+			check("another restart", start(), c.keepsRules, c.keepsRules)
+			choice, err := running.chooseForReload(cfg, cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			running.use(cfg, choice)
+			check("a reload", running, c.keepsRules, c.keepsRules)
+		})
+	}
+}
