@@ -44,6 +44,9 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 		return err
 	}
 	warnings := append(cfg.Warnings(), rules.IgnoredSettings(ruleSet.Groups...)...)
+	for _, text := range node.DiskWarnings(cfg, cli.DataDir) {
+		warnings = append(warnings, text+" (set --data.dir if the node uses another directory)")
+	}
 	// A configuration is often validated on a machine, or by a user, without access to the secrets.
 	onlyWarns := func(err error) bool {
 		return !cli.connect && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission))

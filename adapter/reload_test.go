@@ -92,3 +92,22 @@ func sameList(got any, want ...string) bool {
 	}
 	return true
 }
+
+func TestSizeLimitBeyondTheDiskWarnsBeforeItApplies(t *testing.T) {
+	t.Parallel()
+	const warning = "but the disk of the data directory"
+	file, data := filepath.Join(t.TempDir(), "node.yml"), t.TempDir()
+	writeFile(t, file, "storage: {retention_size: 16MiB}")
+	if out, code := runAdapter("check-config", file, "--data.dir="+data); code != 0 || strings.Contains(out, warning) {
+		t.Errorf("a limit that fits: exit code %d, output %s", code, out)
+	}
+	writeFile(t, file, "{}")
+	p := startNode(t, data, "--config.file="+file, "--self-monitoring=false", "--web.enable-lifecycle")
+	push(t, p.url, 10, time.Now()) // With data, a new limit waits.
+
+	writeFile(t, file, "storage: {retention_size: 1000000GiB}")
+	wantOutput(t, 0, warning, "check-config", file, "--data.dir="+data+"/not/created")
+	wantAnswer(t, p, "/-/reload", http.StatusOK, warning)
+	p.await(t, "storage.retention_size is")
+	wantOutput(t, 0, warning, "retention", "status", "--url="+p.url)
+}

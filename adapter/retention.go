@@ -45,6 +45,7 @@ type retentionStatus struct {
 	History    []retention.HistoryRecord   `json:"history"`
 	Pending    []retention.ChangeRecord    `json:"pending_changes"`
 	Overdue    []retention.OverdueRecord   `json:"overdue"`
+	Warnings   []string                    `json:"warnings,omitempty"`
 }
 
 func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
@@ -70,6 +71,9 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 		if l.WaitsUntil != nil {
 			fmt.Fprintf(w, "  The files exceed 80%% of it after an upgrade or restore, or before downsampling. Unless they shrink or you raise it, the oldest data expires at %s.\n", optionalTime(l.WaitsUntil))
 		}
+	}
+	for _, text := range s.Warnings {
+		fmt.Fprintf(w, "\nWarning: %s.\n", text)
 	}
 	limitWaits := slices.ContainsFunc(s.SizeLimits, func(l retention.SizeRecord) bool { return l.WaitsUntil != nil })
 	if len(s.Pending) == 0 && !limitWaits {

@@ -411,9 +411,8 @@ func (d deletes) one(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// JSON answers with the Status as JSON, in the envelope of Prometheus'
-// API.
-func JSON(from func() Status) http.Handler {
+// JSON responds with a Status, or a type that extends it, in the envelope of Prometheus' API.
+func JSON[S any](from func() S) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		envelope.Write(w, http.StatusOK, envelope.Success(from()))
 	})

@@ -57,6 +57,7 @@ func (r *reloader) warn() {
 		}
 	}
 	report("", n.cfg.Warnings())
+	report("", DiskWarnings(n.cfg, n.options.DataDir))
 	for t, s := range n.tenantSettings() {
 		report(t, s.Warnings(), "tenant", t)
 	}
@@ -220,6 +221,9 @@ func (r *reloader) reload() (string, error) {
 	if !r.opened {
 		text += " The node is " + r.node.life.now().String() + ": the log, runtime, tracing, tokens and oidc settings apply now, and the rest will apply once it is ready."
 		return text, nil
+	}
+	for _, warning := range DiskWarnings(r.node.cfg, r.node.options.DataDir) {
+		text += " Warning: " + warning + "."
 	}
 	if problem != nil {
 		log.Error("the reload did not apply the rule files", "state", problem.State, "err", problem.Error)

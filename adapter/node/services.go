@@ -75,7 +75,7 @@ func (n *node) openServices() error {
 	}
 	a.elections = http.HandlerFunc(n.routes.diagnostics.ServeElections)
 	if n.compactor != nil {
-		a.compactor, a.maintenance = compactor.JSON(n.compactor.Status), n.compactor.Maintenance()
+		a.compactor, a.maintenance = compactor.JSON(n.compactorStatus), n.compactor.Maintenance()
 	}
 	if a.iceberg, err = n.openIceberg(); err != nil {
 		return err
