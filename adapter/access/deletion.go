@@ -38,15 +38,19 @@ func (g *Authenticator) ConfirmDeletions(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	var proofErr error
 	confirmed := make(chan bool, 2)
 	go func() { confirmed <- g.ConfirmDeletionsInDatabase(ctx) == nil }()
-	go func() { confirmed <- g.prove(ctx) }()
+	go func() {
+		proofErr = g.prove(ctx)
+		confirmed <- proofErr == nil
+	}()
 	for range cap(confirmed) {
 		if <-confirmed {
 			return nil
 		}
 	}
-	return errDeletionsUnknown
+	return proofErr
 }
 
 // ConfirmDeletionsInDatabase is ConfirmDeletions without the log. Only a node with the database notices that a deletion starts, and stops the tenant's writes.

@@ -102,7 +102,7 @@ func (g *Authenticator) modeInDoubt(m Mode, r *http.Request, need Requirement) b
 
 // modeIsProven reports whether the log confirms the mode. A change may have missed the log, so this ends when cached tokens do.
 func (g *Authenticator) modeIsProven(ctx context.Context) bool {
-	return g.fresh(g.snapshot.Load()) && (g.provenWithin(modeValidity) || g.prove(ctx))
+	return g.fresh(g.snapshot.Load()) && (g.provenWithin(modeValidity) || g.prove(ctx) == nil)
 }
 
 // Mode returns the mode in effect.

@@ -2,7 +2,11 @@ package access
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
+
+	"herringbone/storage/catalog"
 )
 
 // This file confirms tokens and tenants from the catalog log while the database is unavailable.
@@ -34,14 +38,22 @@ func (g *Authenticator) provenWithin(maxAge time.Duration) bool {
 	return at != nil && age(*at) < maxAge
 }
 
-// prove reports whether the log shows that the snapshot is current.
-func (g *Authenticator) prove(ctx context.Context) bool {
+// prove returns nil if the log shows that the snapshot is current. Its error is for clients, so it has the reason
+// that the proof failed, but no details of the bucket.
+func (g *Authenticator) prove(ctx context.Context) error {
 	began, p := time.Now(), g.prover.Load()
-	if p == nil || (*p).ProveCurrent(ctx) != nil {
-		return false
+	if p == nil {
+		return errDeletionsUnknown
+	}
+	err := (*p).ProveCurrent(ctx)
+	if reason, ok := errors.AsType[catalog.NoProofError](err); ok {
+		return fmt.Errorf("%w; the catalog log cannot be used instead: %w", errDeletionsUnknown, reason)
+	}
+	if err != nil {
+		return errDeletionsUnknown
 	}
 	g.provenAt.Store(&began)
-	return true
+	return nil
 }
 
 // unloggedWarning is part of the response to a change that reduces a token's access, and did not reach the log.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,6 +129,35 @@ func TestProofConfirmsTheTenantMode(t *testing.T) {
 				t.Errorf("got %d, want %d", got, want)
 			}
 			must(t, SetMode(t.Context(), writer, ByHeader))
+		}
+	})
+}
+
+// failingProver is a catalog whose proofs fail.
+type failingProver struct {
+	Prover
+	err error
+}
+
+func (p failingProver) ProveCurrent(context.Context) error { return p.err }
+
+func TestFailedProofGivesItsReason(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		writer, reader := loggedCatalogs(t)
+		g, _ := disconnected(t, reader)
+		must(t, SetMode(t.Context(), writer, ByToken))
+		time.Sleep(RevocationDelay)
+		err := g.ConfirmDeletions(t.Context())
+		if !errors.Is(err, series.ErrNotReady) || !strings.Contains(err.Error(), "interrupted a commit") {
+			t.Errorf("after a missed commit: %v", err)
+		}
+
+		const address = "bucket.internal"
+		for _, cause := range []error{errors.New(address), fmt.Errorf("%w: %s", catalog.NoProofError("unreadable"), address)} {
+			g.UseProofs(failingProver{err: cause})
+			if err := g.ConfirmDeletions(t.Context()); !errors.Is(err, series.ErrNotReady) || strings.Contains(err.Error(), address) {
+				t.Errorf("without the bucket: %v", err)
+			}
 		}
 	})
 }

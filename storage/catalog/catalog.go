@@ -56,6 +56,8 @@ type Catalog struct {
 
 	starting chan struct{} // Full throughout Await.
 
+	refreshes backgroundRefresh
+
 	rounds     work.SharedCall
 	readBacks  work.SharedCall
 	writing    sync.Mutex // Queues transactions that lock the state. Never held during a request to the bucket.
@@ -71,6 +73,7 @@ type Catalog struct {
 
 // Close lets go of the database. Snapshots stay valid.
 func (c *Catalog) Close() error {
+	c.refreshes.stop()
 	if c.log != nil {
 		c.log.close()
 	}
@@ -213,6 +216,7 @@ func newCatalog(d *database, o Options, reg prometheus.Registerer) *Catalog {
 		}
 		return 0
 	})
+	c.refreshes.ctx, c.refreshes.stop = context.WithCancel(context.Background())
 	c.proofs.accessChanged = make(chan struct{}, 1)
 	c.metrics.proofs.WithLabelValues(proofCurrent)
 	c.metrics.proofs.WithLabelValues(proofFailed)

@@ -15,8 +15,8 @@ type database struct {
 	*db.DB
 	floor atomic.Pointer[Position] // The latest position that the log is known to have reached, or nil.
 
-	away          atomic.Pointer[error] // See Catalog.Away.
-	rejectsWrites atomic.Bool           // See recordWrite.
+	away         atomic.Pointer[error] // See Catalog.Away.
+	writeFailure atomic.Pointer[error] // See recordRenewal.
 }
 
 // wrap takes the result of db.OpenSQLite or db.OpenPostgres.

@@ -81,7 +81,7 @@ func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease
 		}
 		return err
 	})
-	c.db.recordWrite(err)
+	err = c.db.recordRenewal(err)
 	if err != nil {
 		return l, fmt.Errorf("renew lease %s: %w", l.Name, err)
 	}

@@ -367,24 +367,32 @@ func TestRequestsPerCommit(t *testing.T) {
 	}
 }
 
-// TestIdleRequests measures the figure in the manual.
+// TestIdleRequests measures the figures in the manual.
 func TestIdleRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := &logRig{t: t, bucket: &memoryBucket{objects: map[string][]byte{}}}
-		o := r.options()
-		o.Shared, o.Now, o.Log.Interval = false, nil, 0
-		c, err := r.open(sqlitePath(t), o)
-		r.must(err)
-		r.must(c.RaiseFormat(t.Context(), logFormat))
-		ctx, stop := context.WithCancel(t.Context())
-		done, before := make(chan error), r.bucket.requests.Load()
-		go func() { done <- c.RunLog(ctx, func() bool { return true }) }()
-		time.Sleep(time.Hour + time.Second)
-		perDay := 24 * (r.bucket.requests.Load() - before)
-		stop()
-		r.must(<-done)
-		if t.Logf("%d requests per day", perDay); perDay < 43_200 || perDay > 47_000 {
-			t.Errorf("an idle node makes %d requests per day", perDay)
-		}
-	})
+	for _, tt := range []struct {
+		shared      bool
+		least, most int64
+	}{{false, 43_200, 47_000}, {true, 86_400, 89_000}} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &logRig{t: t, bucket: &memoryBucket{objects: map[string][]byte{}}}
+			o := r.options()
+			o.Shared, o.Now, o.Log.Interval = tt.shared, nil, 0
+			if tt.shared { // The clock of SQLite is not simulated.
+				o.Now = time.Now
+			}
+			c, err := r.open(sqlitePath(t), o)
+			r.must(err)
+			r.must(c.RaiseFormat(t.Context(), logFormat))
+			ctx, stop := context.WithCancel(t.Context())
+			done, before := make(chan error), r.bucket.requests.Load()
+			go func() { done <- c.RunLog(ctx, func() bool { return true }) }()
+			time.Sleep(time.Hour + time.Second)
+			perDay := 24 * (r.bucket.requests.Load() - before)
+			stop()
+			r.must(<-done)
+			if t.Logf("shared: %t, %d requests per day", tt.shared, perDay); perDay < tt.least || perDay > tt.most {
+				t.Errorf("an idle node makes %d requests per day (shared database: %t)", perDay, tt.shared)
+			}
+		})
+	}
 }

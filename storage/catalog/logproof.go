@@ -12,7 +12,6 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/catalog/logstore"
-	"herringbone/storage/series"
 )
 
 // This file lets the nodes of a cluster read while the database does not respond.
@@ -46,11 +45,17 @@ type proofs struct {
 	accessChanged chan struct{}
 }
 
-var (
-	errNoProofs      = errors.New("only a cluster with a catalog log can serve queries without the database")
-	errUnconfirmed   = errors.New("this node has not compared the database with the log")
-	errAccessUnread  = errors.New("this node has not read the latest change to tokens or tenants")
-	errLogHasChanged = errors.New("the catalog has changed since this node last read it")
+// NoProofError is the reason that a proof failed. Any client may see it, unlike the rest of an error that wraps it.
+type NoProofError string
+
+func (e NoProofError) Error() string { return string(e) }
+
+const (
+	errNoProofs      NoProofError = "only a cluster with a catalog log can serve queries without the database"
+	errUnconfirmed   NoProofError = "this node has not compared the database with the log"
+	errAccessUnread  NoProofError = "this node has not read the latest change to tokens or tenants"
+	errLogHasChanged NoProofError = "the catalog has changed since this node last read it, or the outage has interrupted a commit"
+	errLogUnreadable NoProofError = "this node cannot read the catalog log"
 )
 
 // AllowProofs lets CurrentForRead use the log. Only the nodes of a cluster may call it: other nodes need the database to learn who has
@@ -83,8 +88,9 @@ func (c *Catalog) UsesProofs() bool {
 	return c.proofs.accessVersion.Load() != nil && c.proofs.confirmed.Load() != nil && c.Logged()
 }
 
-// CurrentForRead is Current for callers that change nothing. If the database is slow or unavailable, a proof from the log suffices.
-// After a failed proof it still waits for the database, which may just have restarted and logged its takeover.
+// CurrentForRead is Current for callers that change nothing. If the database is slow or fails, a proof from the log suffices,
+// unless the error shows a wrong or corrupt history. After a failed proof it still waits for the database, which may just have
+// restarted and logged its takeover.
 func (c *Catalog) CurrentForRead(ctx context.Context) error {
 	if !c.UsesProofs() {
 		return c.Current(ctx)
@@ -106,14 +112,11 @@ func (c *Catalog) CurrentForRead(ctx context.Context) error {
 	timer := time.AfterFunc(delay, prove)
 	err := c.Current(waiting)
 	proofStarted := !timer.Stop()
-	if err == nil || ctx.Err() != nil {
+	if err == nil || ctx.Err() != nil || showsBadHistory(err) {
 		return err
 	}
 	if proven := waiting.Err() != nil; proven {
 		return nil
-	}
-	if !errors.Is(err, series.ErrOverload) { // The database has responded, and cannot be used.
-		return err
 	}
 	if !proofStarted {
 		prove()
@@ -164,7 +167,7 @@ func (c *Catalog) provablePosition() (p LogPosition, err error) {
 		return p, errAccessUnread
 	}
 	if at := slices.IndexFunc(s.holders, writesOutsideCluster); at >= 0 {
-		return p, fmt.Errorf("node %s accepts writes outside the cluster", strings.TrimPrefix(s.holders[at].Lease, NodeLeasePrefix))
+		return p, NoProofError("node " + strings.TrimPrefix(s.holders[at].Lease, NodeLeasePrefix) + " accepts writes outside the cluster")
 	}
 	if err := json.Unmarshal([]byte(s.logPosition), &p); err != nil {
 		return p, fmt.Errorf("decode the database's log position: %w", err)
@@ -187,7 +190,7 @@ func writesOutsideCluster(h Holder) bool {
 func (l *bucketLog) proveEnd(ctx context.Context, p LogPosition) error {
 	x, err := l.checkEnd(ctx, p)
 	if err != nil {
-		return fmt.Errorf("read the catalog log: %w", err)
+		return fmt.Errorf("%w: %w", errLogUnreadable, err)
 	}
 	if slices.ContainsFunc(x.Checkpoints, func(c logstore.Checkpoint) bool { return c.Epoch > p.Epoch }) {
 		return errBehind

@@ -20,9 +20,11 @@ type proofRig struct {
 	loadedAccess   atomic.Int64
 }
 
-func newProofRig(t *testing.T) *proofRig {
+func newProofRig(t *testing.T) *proofRig { return newProofRigOn(t, sqlitePath(t)) }
+
+func newProofRigOn(t *testing.T, database string) *proofRig {
 	r := &proofRig{}
-	r.logRig, r.writer = newLogRig(t, sqlitePath(t))
+	r.logRig, r.writer = newLogRig(t, database)
 	o := r.options()
 	o.Away = func() error {
 		if r.cut.Load() {

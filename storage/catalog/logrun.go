@@ -15,9 +15,9 @@ import (
 // This file keeps a running node in step with the log. See LOG.md.
 
 const (
-	// lookAheadEvery is the number of polls after which a node looks for an entry that it does not know, and checks whether
-	// a checkpoint is due. After reconcileEvery polls, it reconciles anyway. Both bound how long queries can be outdated
-	// in rare cases. Commits and garbage collection do not depend on them.
+	// lookAheadEvery is the number of polls after which a node with SQLite looks for an entry that it does not know, and any
+	// node checks whether a checkpoint is due. After reconcileEvery polls, it reconciles anyway. Both bound how long queries
+	// can be outdated in rare cases. Commits and garbage collection do not depend on them.
 	lookAheadEvery = 30
 	reconcileEvery = 15 * lookAheadEvery
 	// startWait is how long a node waits for the bucket, if it can continue without.
@@ -93,7 +93,8 @@ func (c *Catalog) LogPosition() LogPosition { return cmp.Or(c.db.floor.Load(), &
 func (l *bucketLog) poll(ctx context.Context) error { return l.pollOnce(ctx, true) }
 
 // pollOnce is poll. Without lookAhead, an idle node makes a single request, for a challenge. That is enough to notice a
-// takeover by a starting node, which leaves its challenge behind, and a failover changes the fingerprint.
+// takeover by a starting node, which leaves its challenge behind. It is not enough with PostgreSQL: a failover leaves no
+// challenge, and the old primary may keep responding with the same fingerprint.
 func (l *bucketLog) pollOnce(ctx context.Context, lookAhead bool) error {
 	floor := l.c.db.floor.Load()
 	s, err := l.state(ctx)
@@ -176,7 +177,7 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 			if n%reconcileEvery == 0 || failed || l.failing.Load() {
 				_, err = c.SyncLog(ctx)
 			} else {
-				err = l.pollOnce(ctx, n%lookAheadEvery == 0)
+				err = l.pollOnce(ctx, c.Shared() || n%lookAheadEvery == 0)
 			}
 			l.failing.Store(err != nil)
 			return err

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"herringbone/internal/work"
@@ -284,10 +285,17 @@ func (d *database) readVersion(ctx context.Context) (s state, err error) {
 // that under way, and for its own.
 const askTime = 2 * time.Second
 
+// askVersion makes one version check, and records whether the database is available.
 func (c *Catalog) askVersion() error {
 	ctx, cancel := context.WithTimeout(context.Background(), askTime)
 	defer cancel()
 	c.metrics.versionChecks.Inc()
+	err := asOutage(c.checkVersion(ctx))
+	c.answered(err)
+	return err
+}
+
+func (c *Catalog) checkVersion(ctx context.Context) error {
 	now, err := c.db.readVersion(ctx)
 	if err == nil && c.Logged() && !c.log.readable(now.fingerprint) { // A failover may have lost commits that this node has not seen.
 		err = c.log.reconcile(ctx)
@@ -298,19 +306,56 @@ func (c *Catalog) askVersion() error {
 	if db.IsMissingTable(err) && c.Logged() {
 		err = logUnavailable(errBehind)
 	}
-	if c.answered(err); err != nil {
+	if err != nil {
 		return fmt.Errorf("read catalog version: %w", err)
 	}
-	s := c.current.Load()
-	matchesDatabase := s != nil && s.Version() == now.version && s.Digest() == now.digest
-	if !matchesDatabase || c.log.snapshotOutdated() {
-		err = c.Refresh(ctx)
+	if err := c.awaitSnapshot(ctx, &now); err != nil {
+		return err
 	}
-	if err == nil { // Last: who reads Holders before Snapshot misses no sample in both.
-		c.setHolders(now.holders)
-		c.proofs.confirm(now)
+	c.setHolders(now.holders) // Last: who reads Holders before Snapshot misses no sample in both.
+	c.proofs.confirm(now)
+	return nil
+}
+
+// refreshTime bounds a refresh that a version check has started.
+const refreshTime = 30 * time.Second
+
+// backgroundRefresh lets a refresh outlast the version check that needed it. A refresh has many statements, so on a slow
+// database it would otherwise be cancelled and started again by every check.
+type backgroundRefresh struct {
+	rounds work.SharedCall
+	// target is the result of the latest check. Checks run one at a time, so it is that of the only check that can be waiting.
+	target atomic.Pointer[state]
+	ctx    context.Context // Ends when the catalog is closed.
+	stop   context.CancelFunc
+}
+
+// awaitSnapshot returns nil when the snapshot is at least as new as a state of the database.
+func (c *Catalog) awaitSnapshot(ctx context.Context, target *state) error {
+	if c.snapshotIs(target) {
+		return nil
+	}
+	c.refreshes.target.Store(target)
+	err := c.refreshes.rounds.Ask(ctx, c.refreshToTarget)
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("wait for the latest commits from the catalog database: %w", err)
 	}
 	return err
+}
+
+func (c *Catalog) refreshToTarget() error {
+	if c.snapshotIs(c.refreshes.target.Load()) { // The previous refresh has reached it.
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.refreshes.ctx, refreshTime)
+	defer cancel()
+	return c.Refresh(ctx)
+}
+
+// snapshotIs reports whether the snapshot has exactly the files of a state of the database.
+func (c *Catalog) snapshotIs(want *state) bool {
+	s := c.current.Load()
+	return s != nil && s.Version() == want.version && s.Digest() == want.digest && !c.log.snapshotOutdated()
 }
 
 func (c *Catalog) setHolders(holders []Holder) {
@@ -369,6 +414,7 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 	} else {
 		tick.Stop()
 	}
+	outage := work.Retry{What: "using the catalog database", First: pollInterval, Most: pollInterval, Log: log}
 	for {
 		var err error
 		select {
@@ -380,6 +426,11 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 		case <-tick.C:
 			if err = c.Current(ctx); err == nil { // Neither a stale mark nor every lost commit changes the version.
 				err = c.verified(ctx, c.db.Read, func(*transaction, Position) error { return nil })
+			}
+			if cause := c.outageCause(); cause == nil {
+				outage.Succeeded()
+			} else if ctx.Err() == nil { // Clients may see only a redacted error, and none at all while proofs succeed.
+				outage.Failed(cause)
 			}
 		case <-news: // Versions are asked for, not taken from it: it may have dropped one.
 			err = c.Current(ctx)

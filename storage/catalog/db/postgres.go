@@ -124,8 +124,9 @@ func classifyPostgres(err error) error {
 	if err == nil || errors.Is(err, series.ErrCorrupt) || errors.Is(err, series.ErrOverload) || errors.Is(err, series.ErrInvalid) {
 		return err
 	}
+	// The code of a rejected connection says nothing about a statement or the catalog's rows.
 	var failure *pgconn.PgError
-	if !errors.As(err, &failure) {
+	if errors.As(err, new(*pgconn.ConnectError)) || !errors.As(err, &failure) {
 		if connectionLost(err) {
 			return series.Errorf(series.ErrOverload, "%w: %w", ErrUnavailable, err)
 		}
@@ -145,9 +146,7 @@ func classifyPostgres(err error) error {
 		return series.Errorf(series.ErrOverload, "%w: %w", err, syscall.ENOMEM)
 	case code[:2] == "40", code == "55P03": // Serialisation, deadlock; a lock that took too long.
 		return series.Errorf(series.ErrOverload, "%w", err)
-	// Connections: too many, refused, ended by the administrator, not yet possible; or
-	// a role or database that is missing now, or may only be read (a standby); or this node stood still
-	// in a transaction.
+	// The server lacks resources, has ended the session or has become a standby, or this node stood still in a transaction.
 	case code[:2] == "53", code[:2] == "57", code[:2] == "08", code[:2] == "28", code == "3D000", code == "25006", code == "25P03":
 		return series.Errorf(series.ErrOverload, "%w: %w", ErrUnavailable, err)
 	}
@@ -166,7 +165,7 @@ func IsMissingTable(err error) bool {
 	return errors.As(err, &failure) && failure.Code == "42P01"
 }
 
-// connectionLost: neither the server nor the caller has spoken.
+// connectionLost reports whether a connection has failed or could not be opened, unless the caller cancelled it.
 func connectionLost(err error) bool {
 	if errors.Is(err, context.Canceled) {
 		return false

@@ -63,7 +63,7 @@ func (d *DB) Select(ctx context.Context, query string, read func(*sql.Rows) erro
 		}
 		defer rows.Close()
 		if err := read(rows); err != nil {
-			return d.classify(err)
+			return d.classifyAll(err)
 		}
 		return d.classify(rows.Err())
 	})
