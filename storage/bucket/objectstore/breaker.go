@@ -1,6 +1,7 @@
 package objectstore
 
 import (
+	"errors"
 	"sync"
 	"time"
 )
@@ -18,7 +19,7 @@ const (
 	idleGap = longestPause + 2*longestWait
 )
 
-// health is what a breaker knows about the store. Any response makes it healthy.
+// health is what a breaker knows about the store. Any final response makes it healthy, but throttling does not.
 type health int
 
 const (
@@ -67,7 +68,7 @@ func (b *breaker) endProbe() {
 	b.probing = false
 }
 
-// responded records a response, or a part of one. That includes errors such as "not found".
+// responded records a final response, or a part of one. That includes errors such as "not found".
 func (b *breaker) responded() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -108,6 +109,13 @@ func (b *breaker) rejects(failFast bool) bool {
 
 func (b *breaker) rejectsLocked(failFast bool) bool {
 	return b.health == down || b.health == failing && failFast
+}
+
+// throttling reports whether the last failure was a request to slow down.
+func (b *breaker) throttling() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return errors.Is(b.cause, ErrThrottled)
 }
 
 // isOpen reports whether all calls fail at once.

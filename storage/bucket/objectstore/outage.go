@@ -12,14 +12,15 @@ import (
 
 // Outage returns the last error if all requests, all reads or all uploads have failed for Options.Patience. It makes no request.
 //
-// The breakers alone cannot tell, because any response closes them: a store that denies access, or serves only reads, responds.
+// Only a success ends a run of failures, so the kind of error does not matter: a store that has lost its quorum may just throttle.
+// The breakers alone cannot tell, because any final response closes them, as from a store that denies access or serves only reads.
 func (s *Store) Outage() error {
 	return cmp.Or(s.breaker.openCause(), s.failedUploads.lastedFor(s.options.Patience), s.failedReads.lastedFor(s.options.Patience))
 }
 
 // recordOutcome notes the result of one attempt for Outage.
 func (s *Store) recordOutcome(ctx context.Context, kind string, err error) {
-	if errors.Is(err, ErrThrottled) || errors.Is(ctx.Err(), context.Canceled) {
+	if errors.Is(ctx.Err(), context.Canceled) {
 		return
 	}
 	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrExists) {

@@ -95,25 +95,27 @@ func (c *call) awaitRetry(ctx context.Context, pause time.Duration) bool {
 	return pause > 0
 }
 
-// failsFast reports whether the call gives up once the store is failing. Writes always do: flushes and compactions are repeated
-// anyway, and a shutdown waits for them.
+// failsFast reports whether the call gives up once the store is failing. Writes do: flushes and compactions are repeated
+// anyway, and a shutdown waits for them. A busy store can throttle every request for a few seconds, so only a download that
+// holds up other queries gives up for that.
 func (c *call) failsFast(ctx context.Context) bool {
-	if !isRead(c.kind) {
+	if queued := c.store.queued.Load(); c.kind == "get" && queued != nil && (*queued)() {
 		return true
 	}
-	queued := c.store.queued.Load()
-	return bucket.FailsFast(ctx) || c.kind == "get" && queued != nil && (*queued)()
+	impatient := !isRead(c.kind) || bucket.FailsFast(ctx)
+	return impatient && !c.store.breakerFor(c.kind).throttling()
 }
 
 // attempt makes one request, when there is a slot for it. A throttled one keeps the slot for
 // the pause after it, so that the more requests are throttled the fewer run at once.
-func (c *call) attempt(ctx context.Context, pause time.Duration) (err error) {
+func (c *call) attempt(ctx context.Context, pause time.Duration) error {
 	s, b := c.store, c.store.breakerFor(c.kind)
 	if err := c.acquireSlot(ctx); err != nil {
 		return err
 	}
+	throttled := false
 	defer func() {
-		if errors.Is(err, ErrThrottled) {
+		if throttled {
 			time.AfterFunc(pause, func() { <-s.slots })
 			return
 		}
@@ -128,10 +130,11 @@ func (c *call) attempt(ctx context.Context, pause time.Duration) (err error) {
 	}
 	began := time.Now()
 	err = c.send(ctx)
+	throttled = errors.Is(err, ErrThrottled)
 	s.metrics.request(c.kind, c.bytes, time.Since(began), err)
 	s.recordOutcome(ctx, c.kind, err)
 	switch {
-	case err == nil || final(err) || errors.Is(err, ErrThrottled):
+	case err == nil || final(err):
 		s.responded()
 	case errors.Is(ctx.Err(), context.Canceled): // The caller gave up, which says nothing about the store.
 	default:

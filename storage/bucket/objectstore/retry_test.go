@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -105,14 +106,30 @@ func TestFailFast(t *testing.T) {
 }
 
 func TestRetriesYieldToQueuedQueries(t *testing.T) {
+	for name, f := range map[string]fault{"errors": before, "throttling": throttled} {
+		synctest.Test(t, func(t *testing.T) {
+			const queuedAt = 10 * time.Second
+			var queued atomic.Bool
+			time.AfterFunc(queuedAt, func() { queued.Store(true) })
+			s := outageFor(t, f, time.Hour)
+			s.YieldTo(queued.Load)
+			if took, err := wave(t.Context(), s, 20); !errors.Is(err, ErrUnavailable) || took < queuedAt || took > queuedAt+recheckEvery {
+				t.Errorf("%s: after %v: %.200v", name, took, err)
+			}
+		})
+	}
+}
+
+func TestOtherCallsOutlastThrottling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const queuedAt = 10 * time.Second
-		var queued atomic.Bool
-		time.AfterFunc(queuedAt, func() { queued.Store(true) })
-		s := outageFor(t, before, time.Hour)
-		s.YieldTo(queued.Load)
-		if took, err := wave(t.Context(), s, 20); !errors.Is(err, ErrUnavailable) || took < queuedAt || took > queuedAt+recheckEvery {
-			t.Errorf("after %v: %.200v", took, err)
+		const length = 20 * time.Second
+		if _, err := wave(bucket.WithFailFast(t.Context()), outageFor(t, throttled, length), 20); err != nil {
+			t.Errorf("downloads that fail fast: %.200v", err)
+		}
+		s := outageFor(t, throttled, length)
+		s.YieldTo(func() bool { return true })
+		if err := s.Put(t.Context(), "y", strings.NewReader("y"), 1); err != nil {
+			t.Errorf("an upload: %v", err)
 		}
 	})
 }

@@ -330,8 +330,8 @@ var (
 	// ErrUnavailable means that the store could not be reached, or failed, for as long
 	// as the caller could wait.
 	ErrUnavailable = series.Errorf(series.ErrOverload, "the object store is unavailable")
-	// ErrThrottled means that the store works, but wants fewer requests at a time. The
-	// same request succeeds later.
+	// ErrThrottled means that the store asks for fewer requests at a time. Some stores
+	// also respond like that during an outage.
 	ErrThrottled = errors.New("the object store is throttling requests")
 
 	// errOtherCopy means that the store made a copy that is not what was asked for.
@@ -344,8 +344,8 @@ var (
 //
 // Concurrency: every method may be called from any goroutine.
 //
-// Errors: bucket.ErrNotFound, bucket.ErrExists and ErrDenied are final. ErrThrottled is the
-// answer of a store that works. ErrUnavailable means that only another upload can succeed. Any
+// Errors: bucket.ErrNotFound, bucket.ErrExists and ErrDenied are final. ErrThrottled makes
+// the caller back off. ErrUnavailable means that only another upload can succeed. Any
 // other error means that the outcome is unknown and that the same request may succeed later.
 type Client interface {
 	// Put makes an object. If there is one of that name it is left as it is:
@@ -477,7 +477,7 @@ type metrics struct {
 // newMetrics registers the metrics. unavailable reports whether the store has an outage.
 func newMetrics(reg prometheus.Registerer, unavailable func() bool) *metrics {
 	f := instrument.New(reg, "herringbone_object_store_")
-	f.GaugeFunc("unavailable", "Whether all reads or all uploads have failed or been denied for bucket.timeout (1) or not (0).", func() float64 {
+	f.GaugeFunc("unavailable", "Whether all reads or all uploads have failed, been throttled or been denied for bucket.timeout (1) or not (0).", func() float64 {
 		if unavailable() {
 			return 1
 		}
