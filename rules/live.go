@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
+
+	"herringbone/storage/limits"
 )
 
 // onSchedule is how late an evaluation can be and still send its slot as the start of an alert, as Prometheus does.
@@ -124,6 +126,7 @@ func (h horizon) silent(st *ruleState, slot time.Time) bool {
 }
 
 func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) {
+	ctx = limits.WithLiveRule(ctx) // The task's turn bounds its queries.
 	r.endOrphans(ctx, t.slot)
 	if t.inputErr != nil {
 		return nil, t.inputErr

@@ -72,7 +72,7 @@ type Options struct {
 	Peers    Peers  // Required in a cluster.
 	// CatalogOutage returns an error while the catalog database is known to be unavailable. It does no I/O.
 	CatalogOutage func() error
-	// Available returns an error if the node cannot query or cannot write.
+	// Available returns an error if the node cannot query or cannot write. It may block beyond its deadline.
 	Available func(context.Context) error
 	Limits    func(series.Tenant) *limits.Limits
 	// Deletions does no I/O. It may be out of date until ConfirmDeletions has returned nil.
@@ -153,6 +153,7 @@ type Manager struct {
 
 	liveCapacity, backgroundCapacity capacity
 
+	checking   *semaphore.Weighted // Held while Options.Available runs.
 	refreshing *semaphore.Weighted // Held while view is replaced.
 	assigning  sync.Mutex          // Held while runners are started and stopped.
 	reporting  *semaphore.Weighted // Held while a report is published, so that an older one cannot overwrite a claim.
@@ -187,7 +188,7 @@ func New(o Options, s Settings) (*Manager, error) {
 		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: newNotifier(o.Registerer, o.Logger),
 		liveCapacity: newCapacity(o.MaxConcurrency), backgroundCapacity: newCapacity(o.MaxConcurrency / 4),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders{log: o.Logger},
-		refreshing: semaphore.NewWeighted(1), reporting: semaphore.NewWeighted(1),
+		checking: semaphore.NewWeighted(1), refreshing: semaphore.NewWeighted(1), reporting: semaphore.NewWeighted(1),
 		reports: reportTable{direct: map[string]directReport{}}, copies: map[string]*stateCopy{}, peerSlots: map[string]time.Time{},
 		memory:      &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}},
 		deleteTimes: deleteTimes{catalog: o.Catalog, latest: map[series.Tenant]observedDelete{}},

@@ -35,7 +35,8 @@ type nodeCondition struct {
 	database  databaseState
 	hangs     bool // While it is down, calls to it hang instead of being refused.
 	noQueries bool
-	old       bool // Like version 0.8.0, it does not evaluate without the database, and has no ServeState.
+	hungDisk  chan struct{} // If set, availability checks and writes of rules block until it is closed.
+	old       bool          // Like version 0.8.0, it does not evaluate without the database, and has no ServeState.
 }
 
 func nodeName(i int) string { return fmt.Sprint("node-", i) }
@@ -48,7 +49,7 @@ func (s *simulation) setDatabase(state databaseState) {
 	})
 }
 
-// link is the Catalog and the Peers of one process.
+// link is the Catalog, the Peers and the Sink of one process.
 type link struct {
 	Catalog
 	s           *simulation
@@ -60,6 +61,9 @@ func (s *simulation) connect(m *Manager, node int) {
 	l := &link{Catalog: m.opts.Catalog, s: s, node: node}
 	m.opts.Catalog, m.checkpoints.catalog, m.opts.Peers = l, l, l
 	m.opts.Available, m.opts.CatalogOutage = l.available, l.outage
+	if m.opts.Sink != nil {
+		m.opts.Sink = l
+	}
 }
 
 func (l *link) condition() (c nodeCondition) {
@@ -74,6 +78,9 @@ func (l *link) condition() (c nodeCondition) {
 
 func (l *link) available(context.Context) error {
 	c := l.condition()
+	if c.hungDisk != nil {
+		<-c.hungDisk
+	}
 	if c.noQueries {
 		return series.ErrNotReady
 	}
@@ -83,6 +90,14 @@ func (l *link) available(context.Context) error {
 		return series.ErrNotReady
 	}
 	return l.s.locked(func() {})
+}
+
+// Append is the node's Sink.
+func (l *link) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+	if hung := l.condition().hungDisk; hung != nil {
+		<-hung
+	}
+	return l.s.Append(ctx, t, b)
 }
 
 func (l *link) outage() error {

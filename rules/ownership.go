@@ -21,12 +21,11 @@ const (
 	saveEvery      = 2 * time.Second
 	readSlotsEvery = 15 * time.Second
 	catalogTimeout = 5 * time.Second
-	// unavailableAfter is how long a node has to be unable to query or write before it gives up its groups.
-	unavailableAfter = 5 * time.Second
 )
 
 // Run evaluates rules until ctx ends. It then saves their state and releases the leases.
 func (m *Manager) Run(ctx context.Context) error {
+	defer m.awaitCheck()
 	defer m.withdraw(ctx)
 	var loops sync.WaitGroup
 	defer loops.Wait()
@@ -91,33 +90,21 @@ func (m *Manager) every(ctx context.Context, interval time.Duration, what string
 	}
 }
 
-func (m *Manager) available(ctx context.Context) error {
-	if since := m.fencedAt.Load(); since != nil && time.Since(*since) > maxFenced {
-		return errFenced
-	}
-	ctx, cancel := context.WithTimeout(ctx, unavailableAfter)
-	defer cancel()
-	return m.opts.Available(ctx)
-}
-
 // evaluateWhileAvailable competes for leases and runs their groups, until ctx ends or the node becomes unavailable.
 func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
-	watcher.Go(func() {
-		defer cancel()
-		for good := time.Now(); work.Sleep(ctx, pollEvery) == nil; {
-			if err := m.available(ctx); err == nil {
-				good = time.Now()
-			} else if ctx.Err() == nil && time.Since(good) > unavailableAfter {
-				m.opts.Logger.Warn("pausing rule evaluation because the node cannot query or write", "err", err)
-				return
-			}
-		}
-	})
 	m.senders.tick(m.settings.Load())
 	m.evaluating.Store(true)
+	watcher.Go(func() {
+		err := m.awaitUnavailable(ctx)
+		m.evaluating.Store(false) // First, because a hung disk can also block the server log, or SQLite in a.update.
+		cancel()
+		if err != nil {
+			m.opts.Logger.Warn("pausing rule evaluation because the node cannot query or write", "err", err)
+		}
+	})
 	watcher.Go(func() {
 		for work.Sleep(ctx, pollEvery) == nil {
 			m.senders.tick(m.settings.Load())

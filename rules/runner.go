@@ -208,7 +208,15 @@ func (r *runner) retire(ctx context.Context) {
 		r.orphan(st)
 	}
 	r.state.Unlock()
-	r.endOrphans(ctx, time.Now())
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		r.endOrphans(ctx, time.Now())
+	}()
+	select {
+	case <-written:
+	case <-ctx.Done(): // A write to a hung disk ignores ctx, and must not keep the node from giving up its other groups.
+	}
 	r.checkpoints.put(r.group, nil)
 }
 

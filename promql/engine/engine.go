@@ -131,14 +131,14 @@ func classifyLimit(err error) error {
 
 // admit evaluates the query when it has a slot.
 func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
-	begin := time.Now()
-	running, turn, err := q.enter(ctx, t)
+	begin, gate := time.Now(), q.engine.gateFor(ctx)
+	running, turn, err := q.enter(ctx, gate, t)
 	if err != nil {
 		return &prom.Result{Err: err}
 	}
 	defer turn.end()
 	ctx = series.WithTurn(ctx, turn)
-	slot := &slot{gate: q.engine.gate, tenant: t, held: true}
+	slot := &slot{gate: gate, tenant: t, held: true}
 	defer slot.end()
 	memory := budget.ReservationOf(ctx)
 	memory.OnWait(func() { turn.end(); slot.leave() }, slot.enter)
@@ -191,14 +191,14 @@ func (q *query) evaluate(ctx context.Context, running int) *prom.Result {
 	return p.Finish(ctx, res)
 }
 
-func (q *query) enter(ctx context.Context, t series.Tenant) (running int, turn *turn, err error) {
+func (q *query) enter(ctx context.Context, g *gate, t series.Tenant) (running int, turn *turn, err error) {
 	timer, ctx := q.Query.Stats().Timers.GetSpanTimer(ctx, stats.ExecQueueTime)
 	defer timer.Finish()
 	q.engine.Metrics.waiting.Inc()
 	defer q.engine.Metrics.waiting.Dec()
-	if running, err = q.engine.gate.enter(ctx, t); err == nil {
+	if running, err = g.enter(ctx, t); err == nil {
 		if turn, err = q.engine.turns.begin(ctx, t); err != nil {
-			q.engine.gate.leave(t)
+			g.leave(t)
 		}
 	}
 	switch {

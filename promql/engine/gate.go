@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"herringbone/internal/work"
+	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
 
@@ -16,14 +17,27 @@ import (
 type gate struct {
 	slots   *work.FairSemaphore[series.Tenant]
 	large   *work.FairSemaphore[series.Tenant]
-	running atomic.Int64
+	running *atomic.Int64
+	// bypass is the gate for live rule evaluations. It has no bound, but shares running, because they use cores too.
+	bypass *gate
 }
 
 // largeShare is the part of the slots that large queries may have, in quarters.
 const largeShare = 3
 
 func newGate(n int) *gate {
-	return &gate{slots: work.NewFairSemaphore[series.Tenant](int64(n), nil), large: work.NewFairSemaphore[series.Tenant](int64(max(n*largeShare/4, 1)), nil)}
+	slots := func(n int64) *work.FairSemaphore[series.Tenant] { return work.NewFairSemaphore[series.Tenant](n, nil) }
+	g := &gate{slots: slots(int64(n)), large: slots(int64(max(n*largeShare/4, 1))), running: new(atomic.Int64)}
+	g.bypass = &gate{slots: slots(work.Unbounded), large: slots(work.Unbounded), running: g.running}
+	return g
+}
+
+// gateFor returns the gate that the query of ctx has to pass.
+func (e *Engine) gateFor(ctx context.Context) *gate {
+	if limits.IsLiveRule(ctx) {
+		return e.gate.bypass
+	}
+	return e.gate
 }
 
 // enter waits for a slot and returns how many are then in use. The error is
