@@ -13,12 +13,25 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-const peerDownMessage = "peer is not responding"
+const (
+	peerDownMessage = "peer is not responding"
+	// groupsStartedMessage is logged whenever a node starts a rule group that it was not running.
+	groupsStartedMessage = "evaluating rule groups"
+	busyGroups           = 12
+)
 
 // TestBusyPeers overloads two shards and a query node, which use TLS. It is not parallel, because it takes all cores.
 func TestBusyPeers(t *testing.T) {
 	tier.In(t, tier.Cluster)
 	c := newShardedCluster(t, storagetest.Database(t), 2, 3)
+	rules := "groups:"
+	for group := range busyGroups {
+		rules += fmt.Sprintf("\n- {name: g%[1]d, interval: 5s, rules: [{record: 'g%[1]d:m', expr: 'count(m{i=\"%[1]d\"})'}]}", group)
+	}
+	config := fmt.Sprintf("rule_files: [%q]\n", tempRuleFile(t, rules))
+	for _, n := range c.nodes() {
+		n.configure(func(text string) string { return text + config })
+	}
 	c.start(adapterBinary)
 	const series, samples = 1000, 20
 	end := time.Now()
@@ -35,7 +48,8 @@ func TestBusyPeers(t *testing.T) {
 		return err
 	}
 
-	before := c.peersReportedDown() // A node accepts connections long before it has started.
+	started := c.awaitSettledGroups()
+	before := c.countLogged(peerDownMessage) // A node accepts connections long before it has started.
 	c.fromClients(30, func(n *runningNode) {
 		for range 10 {
 			if err := query(n); err != nil {
@@ -44,8 +58,11 @@ func TestBusyPeers(t *testing.T) {
 			}
 		}
 	})
-	if reported := c.peersReportedDown() - before; reported > 0 {
+	if reported := c.countLogged(peerDownMessage) - before; reported > 0 {
 		t.Errorf("a saturated cluster reported %d peers as down", reported)
+	}
+	if moves := c.awaitSettledGroups() - started; moves > 0 {
+		t.Errorf("a saturated cluster moved rule groups %d times", moves)
 	}
 
 	// The clients keep going while the cluster recovers, as a load balancer and dashboards would.
@@ -71,6 +88,30 @@ func TestBusyPeers(t *testing.T) {
 	for _, n := range c.nodes() {
 		await(t, n.name+" to serve queries", time.Minute, func() error { return query(n) })
 	}
+	c.awaitSettledGroups()
+}
+
+// awaitSettledGroups waits until every rule group runs, and none has moved for longer than a handover takes. It returns how often
+// nodes have started groups.
+func (c *shardedCluster) awaitSettledGroups() (starts int) {
+	c.t.Helper()
+	const quietPeriod = 10 * time.Second
+	since := time.Now()
+	await(c.t, "the rule groups to settle", 2*time.Minute, func() error {
+		time.Sleep(time.Second) // Each attempt sends requests to all replicas.
+		var owned float64
+		for _, n := range c.replicas() {
+			owned += n.mustMetric("herringbone_rules_groups_owned")
+		}
+		if now := c.countLogged(groupsStartedMessage); now != starts || owned != busyGroups {
+			starts, since = now, time.Now()
+		}
+		if starts == 0 || time.Since(since) < quietPeriod {
+			return fmt.Errorf("%v of %d groups run after %d starts", owned, busyGroups, starts)
+		}
+		return nil
+	})
+	return starts
 }
 
 // fromClients runs a number of concurrent clients for each node.
@@ -100,9 +141,9 @@ func (c *shardedCluster) starve() {
 	}
 }
 
-func (c *shardedCluster) peersReportedDown() (count int) {
+func (c *shardedCluster) countLogged(message string) (count int) {
 	for _, n := range c.nodes() {
-		count += strings.Count(n.process.tail(1_000_000), peerDownMessage)
+		count += strings.Count(n.process.tail(1_000_000), message)
 	}
 	return count
 }

@@ -25,6 +25,20 @@ func databaseRefuses(c *outageCluster) outageSwitch {
 	return outageSwitch{c.database.Stop, c.database.Restart, databaseGauge}
 }
 
+// databaseRejectsConnections closes the database as an administrator would. The server keeps running.
+func databaseRejectsConnections(c *outageCluster) outageSwitch {
+	run := func(statement string) {
+		if err := c.database.Exec("postgres", statement+" WHERE datname LIKE 'catalog%'"); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	begin := func() {
+		run("UPDATE pg_database SET datallowconn = false")
+		run("SELECT pg_terminate_backend(pid) FROM pg_stat_activity")
+	}
+	return outageSwitch{begin, func() { run("UPDATE pg_database SET datallowconn = true") }, databaseGauge}
+}
+
 func databaseHangs(c *outageCluster) outageSwitch { return c.hang(c.database.Address, databaseGauge) }
 
 func databaseIsReadOnly(c *outageCluster) outageSwitch {
@@ -57,6 +71,17 @@ func bucketIsReadOnly(c *outageCluster) outageSwitch {
 		s3Status(http.StatusForbidden, "AccessDenied")(p, w, r)
 	}}
 	return outageSwitch{func() { proxy.set(denyWrites, 1) }, func() { proxy.set(denyWrites, 0) }, bucketGauge}
+}
+
+// bucketThrottles responds as MinIO does without a quorum.
+func bucketThrottles(c *outageCluster) outageSwitch {
+	proxy := newS3Proxy(c.t, c.objects.URL, seed.Rand(c.t))
+	c.redirect(c.objects.URL, proxy.URL)
+	slowDown := s3Fault{"no quorum", func(p *s3Proxy, w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Amz-Request-Id", "1") // A response to HEAD has no body with the code.
+		s3Status(http.StatusServiceUnavailable, "SlowDown")(p, w, r)
+	}}
+	return outageSwitch{func() { proxy.set(slowDown, 1) }, func() { proxy.set(slowDown, 0) }, bucketGauge}
 }
 
 // hang returns an outage in which connections to an address stay open, but carry no data.

@@ -1,10 +1,13 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"net/url"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,6 +32,7 @@ func TestDependencyOutage(t *testing.T) {
 		disturb func(*runningNode)
 	}{
 		{"database refuses", tier.Cluster, databaseRefuses, nil},
+		{"database rejects connections", tier.Cluster, databaseRejectsConnections, nil},
 		{"database hangs", tier.Cluster, databaseHangs, nil},
 		{"database is read-only", tier.Cluster, databaseIsReadOnly, nil},
 		{"database hangs and a replica is lost", tier.CI, databaseHangs, loseReplica},
@@ -45,6 +49,7 @@ func TestDependencyOutage(t *testing.T) {
 			surviveOutage(t, row.fault, row.disturb)
 		})
 	}
+	t.Run("bucket throttles while dashboards wait", throttleDashboards)
 	t.Run("both refuse", loseBothDependencies)
 }
 
@@ -93,6 +98,85 @@ func surviveOutage(t *testing.T, prepare fault, disturb func(*runningNode)) {
 // timeToExpire is the length of an outage that expires all alerts that the cluster stops renewing.
 func (c *outageCluster) timeToExpire() time.Duration {
 	return cachedStateTerm + 4*c.options.resendDelay
+}
+
+// throttleDashboards checks that alerts and queries for recent samples continue while more panels than there are query slots
+// wait for a bucket that only throttles.
+func throttleDashboards(t *testing.T) {
+	tier.In(t, tier.Cluster)
+	t.Parallel()
+	c := newOutageCluster(t, outageOptions{shards: 1, groups: 4, resendDelay: time.Minute, config: "query: {max_concurrency: 2}\n"})
+	o := bucketThrottles(c)
+	c.run(adapterBinary)
+	c.awaitCachedFiles()
+	old := c.flushOldSample()
+	c.begin(o)
+
+	dashboards, closeDashboards := context.WithCancel(t.Context())
+	var panels sync.WaitGroup
+	defer panels.Wait()
+	defer closeDashboards()
+	var rejected atomic.Int64
+	for _, n := range c.nodes() {
+		for range 20 {
+			panels.Go(func() {
+				for tick := time.Tick(2 * time.Second); dashboards.Err() == nil; <-tick {
+					_, err := c.asUser(n).get(fmt.Sprint("/api/v1/query?query=old&time=", old.Unix()+1))
+					if isUnavailable(err, "object store") {
+						rejected.Add(1)
+					} else if err != nil { // The node that wrote the file has it in its cache.
+						t.Errorf("a panel on %s got %v, want 503 with the cause", n.name, err)
+						return
+					}
+				}
+			})
+		}
+	}
+	c.switched.Store(true)
+	c.pager.await("firing", "begins")
+	c.pager.await("resolved", "ends")
+	for _, n := range c.nodes() {
+		c.awaitValue(n, "count(broken)", 4)
+		c.eventually(n.name+" to report the outage", func() error {
+			if n.mustMetric(o.gauge) != 1 {
+				return fmt.Errorf("%s is 0", o.gauge)
+			}
+			return nil
+		})
+	}
+	if rejected.Load() == 0 {
+		t.Error("no panel needed the bucket")
+	}
+	closeDashboards()
+
+	c.end(o)
+	c.awaitRecordedSeries()
+	for _, name := range []string{"watchdog", "ongoing", "begins"} {
+		c.pager.wantHistory(name, "firing")
+	}
+	c.pager.wantHistory("healthy")
+}
+
+// flushOldSample creates a file that is too old to be prefetched, and returns the time of its sample. Afterwards, every node
+// has cached the other files.
+func (c *outageCluster) flushOldSample() time.Time {
+	at := time.Now().Add(-5 * 24 * time.Hour)
+	c.write(c.replicas()[0], []sent{{labels: labels.FromStrings("__name__", "old"), points: []point{floatPoint(at.UnixMilli(), 1)}}})
+	c.flushShards()
+	c.eventually("all nodes to cache the recent files", func() error {
+		var missing float64
+		for _, n := range c.nodes() {
+			if _, err := c.asUser(n).get("/api/v1/query?query=unknown&time=0"); err != nil { // It updates the snapshot.
+				return err
+			}
+			missing += n.mustMetric("herringbone_catalog_files") - n.mustMetric("herringbone_object_cache_objects")
+		}
+		if readers := len(c.nodes()) - 1; int(missing) > readers { // Only its writer has the old file.
+			return fmt.Errorf("%v files are not cached", missing)
+		}
+		return nil
+	})
+	return at
 }
 
 // loseBothDependencies checks that only Watchdog expires when no rule can be evaluated, and that writes continue.
