@@ -50,6 +50,7 @@ func seedShop(t *testing.T, s *server, hours int) {
 	b.processors()
 	b.gauges()
 	b.latencies()
+	b.recordedRate()
 	b.sensors()
 	for i := range manyMetrics {
 		b.one(labels.FromStrings("__name__", fmt.Sprintf("bulk_%05d_total", i), "job", "bulk"), writev2.Metadata_METRIC_TYPE_COUNTER, "One of many.", "", float64(i))
@@ -197,6 +198,18 @@ func (b *shop) latencies() {
 		}
 	}
 	b.request.Timeseries = append(append(b.request.Timeseries, native), classic...)
+}
+
+// recordedRate is a gauge histogram without a type, as a recording rule with rate writes it.
+func (b *shop) recordedRate() {
+	s := b.series(labels.FromStrings("__name__", "job:latency_seconds:rate1m", "job", "shop"), writev2.Metadata_METRIC_TYPE_UNSPECIFIED, "", "")
+	h := histogramOf([]int64{1, 4, 2}, 0.02).ToFloat(nil)
+	h.CounterResetHint = histogram.GaugeType
+	for step := 0; step < b.steps; step += 4 {
+		ms, _ := b.at(step)
+		s.Histograms = append(s.Histograms, writev2.FromFloatHistogram(0, ms, h))
+	}
+	b.request.Timeseries = append(b.request.Timeseries, s)
 }
 
 func histogramOf(counts []int64, sum float64) *histogram.Histogram {

@@ -4,6 +4,7 @@ import { connectionLost, noConnection, reconnected, useConnection } from './api/
 import { describeOutage } from './api/outage';
 import { type Session, SessionContext, useSessionCheck } from './api/session';
 import { type View, address, go, useLocation, viewNames } from './location';
+import { Boundary } from './parts/boundary';
 import { Account, Rejected, SignIn } from './parts/identity';
 import { Loading } from './parts/state';
 import { changeSettings, useSettings } from './settings';
@@ -58,7 +59,7 @@ function Content({ session }: { session: Session }) {
   if (session.tenant === '' && !views[view].withoutTenant) return <SignIn needsToken={false} />;
   return (
     <SessionContext value={session}>
-      <Suspense fallback={loading}><Page params={params} /></Suspense>
+      <Boundary><Suspense fallback={loading}><Page params={params} /></Suspense></Boundary>
     </SessionContext>
   );
 }

@@ -1,6 +1,7 @@
 // One file, so that the tests run one after the other in one browser.
 import './explore.js';
 import './query.js';
+import './heatmap.js';
 import './sql.js';
 import './status.js';
 import './tenants.js';

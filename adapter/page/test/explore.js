@@ -48,7 +48,7 @@ visit('a native histogram is a heat map with exemplars', 'explore?metric=http_re
   const { width, height } = await map.boundingBox();
   // Somewhere in the middle of the map are observations.
   await map.hover({ position: { x: width / 2, y: height / 2 } });
-  await page.locator('.tip').getByText(/Bucket \(|Exemplar/).waitFor();
+  await page.locator('.tip').getByText(/Bucket \S+ to |Exemplar/).waitFor();
 });
 
 visit('a classic histogram shows quantiles', 'explore?metric=db_query_duration_seconds_bucket', async (page) => {

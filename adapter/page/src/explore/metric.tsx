@@ -43,9 +43,11 @@ export function MetricView({ metric: listed, params }: { metric: Metric; params:
   const metric = found?.metric ?? listed;
   const choices = found && metric.type !== 'histogram' ? splits(found.values, found.count) : [];
   const split = wanted !== undefined && choices.includes(wanted) ? wanted : found?.split;
+  const [gaugeSelector, setGaugeSelector] = useState<string>();
+  const isGaugeHistogram = gaugeSelector === from;
   const [suggestion, plotted] = useMemo(
-    () => (split === undefined ? [] : [filters, browsed].map((labels) => suggest(metric, { labels, split, step: autoStep(time.range) }))),
-    [metric, filters, browsed, split, time.range],
+    () => (split === undefined ? [] : [filters, browsed].map((labels) => suggest(metric, { labels, split, step: autoStep(time.range), isGaugeHistogram }))),
+    [metric, filters, browsed, split, time.range, isGaugeHistogram],
   );
 
   return (
@@ -77,7 +79,13 @@ export function MetricView({ metric: listed, params }: { metric: Metric; params:
       {found?.count === 0 && <LatestData from={from} onShow={(end) => show({ ...time, end }, filters)} />}
       {suggestion && plotted && found && (
         <>
-          <SuggestedPlot suggestion={plotted} time={time} runs={runs} onZoom={(a, b) => show({ ...time, range: Math.max(1, Math.round(b - a)), end: Math.round(b) }, filters)} />
+          <SuggestedPlot
+            suggestion={plotted}
+            time={time}
+            runs={runs}
+            onZoom={(a, b) => show({ ...time, range: Math.max(1, Math.round(b - a)), end: Math.round(b) }, filters)}
+            onGaugeHistogram={() => setGaugeSelector(from)}
+          />
           <p className="expression">
             {suggestion.queries.map((q) => <code key={q.expr}>{q.expr}</code>)}
             <a href={address('query', encode({ time, combined: suggestion.queries.length > 1, panels: suggestion.queries.map((q) => newPanel(q.expr)) }))}>Open in PromQL</a>

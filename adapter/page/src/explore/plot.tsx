@@ -12,13 +12,18 @@ interface Props {
   time: TimeWindow;
   runs: number;
   onZoom: (from: number, to: number) => void;
+  /** Called if PromQL warns that a histogram under rate is not a counter. Neither its name nor its metadata says so. */
+  onGaugeHistogram: () => void;
 }
 
-export function SuggestedPlot({ suggestion, time, runs, onZoom }: Props) {
+const notCounterWarning = 'native histogram metric is not a counter';
+
+export function SuggestedPlot({ suggestion, time, runs, onZoom, onGaugeHistogram }: Props) {
   const { queries, heatmap, unit } = suggestion;
   const asked = useAnswer(async (signal) => {
     const range = evaluation(time);
     const answers = await Promise.all(queries.map((q) => queryRange(q.expr, range, signal)));
+    if (answers.some((a) => a.warnings.some((w) => w.includes(notCounterWarning)))) onGaugeHistogram();
     const exemplars = heatmap ? await queryExemplars(queries[0]!.expr, range, signal) : [];
     const grids = answers.map((a) => gridOf(a.data.result, range));
     return { range, answers, exemplars, grid: grids.length === 1 ? grids[0]! : named(grids, queries) };

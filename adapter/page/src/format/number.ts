@@ -40,7 +40,7 @@ export function digitsFor(value: number, others: (number | null | undefined)[], 
 }
 
 /** digitsForAll returns how many significant digits tell a few values apart from each other. */
-export const digitsForAll = (values: (number | null)[], minimum = 4) => Math.max(minimum, ...values.map((v) => (v === null ? 0 : digitsFor(v, values, minimum))));
+export const digitsForAll = (values: (number | null)[], minimum = 4) => values.reduce<number>((max, v) => (v === null ? max : Math.max(max, digitsFor(v, values, minimum))), minimum);
 
 function seconds(v: number, digits: number): string {
   const size = Math.abs(v);

@@ -42,6 +42,7 @@ export function Senders() {
       <Choice label="Client" options={options} value={chosen} onChange={choose} />
       <pre className="text" tabIndex={0}>{text}</pre>
       {navigator.clipboard && <button type="button" onClick={() => void copy()}>{copied === text ? 'Copied' : 'Copy'}</button>}
+      {chosen === 'prometheus' && <p className="quiet">Native histograms with custom buckets need remote write 2.0. See "Prometheus remote write" in the manual.</p>}
       {tokenMode && <p className="quiet">The client needs a token with write permission. Send it as a bearer token or as the basic auth password.</p>}
       {multiTenancy && !tokenMode && <p className="quiet">The client or your proxy must send the tenant in the <code>X-Scope-OrgID</code> header.</p>}
     </div>

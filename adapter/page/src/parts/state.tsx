@@ -1,5 +1,6 @@
 import type { ReactNode } from 'react';
 import type { Asked } from '../api/use';
+import { Boundary } from './boundary';
 
 /** Failure tells of an error in the place where the answer would be. */
 export function Failure({ error }: { error: Error }) {
@@ -42,7 +43,16 @@ export function Answered<T>({ asked, children }: { asked: Asked<T>; children: (d
           Running… <button type="button" onClick={stop}>Stop</button>
         </p>
       )}
-      {old && <div className={loading ? 'answer stale' : 'answer'}>{children(data)}</div>}
+      {old && (
+        <div className={loading ? 'answer stale' : 'answer'}>
+          <Boundary><Rendered data={data} render={children} /></Boundary>
+        </div>
+      )}
     </div>
   );
+}
+
+/** Rendered calls render below the boundary, which catches only the errors of its descendants. */
+function Rendered<T>({ data, render }: { data: T; render: (data: T) => ReactNode }) {
+  return render(data);
 }

@@ -11,8 +11,8 @@ export interface Dot {
 
 const radius = 3.5;
 
-/** drawDots draws exemplars at their time and value and notes into dots where they are. */
-export function drawDots(u: uPlot, exemplars: Exemplar[], dots: Dot[]) {
+/** drawDots draws exemplars at their time and value and notes into dots where they are. position maps a value to the scale of the y axis. */
+export function drawDots(u: uPlot, exemplars: Exemplar[], dots: Dot[], position = (value: number) => value) {
   dots.length = 0;
   const ratio = devicePixelRatio;
   const { ctx } = u;
@@ -22,7 +22,7 @@ export function drawDots(u: uPlot, exemplars: Exemplar[], dots: Dot[]) {
   ctx.lineWidth = 1.5 * ratio;
   for (const exemplar of exemplars) {
     const left = u.valToPos(exemplar.timestamp, 'x');
-    const top = u.valToPos(Number(exemplar.value), 'y');
+    const top = u.valToPos(position(Number(exemplar.value)), 'y');
     if (!(left >= 0 && top >= 0 && left <= u.over.clientWidth && top <= u.over.clientHeight)) continue;
     dots.push({ left, top, exemplar });
     ctx.beginPath();

@@ -1,4 +1,4 @@
-import { type ReactNode, useEffect, useRef } from 'react';
+import { type ReactNode, useEffect, useRef, useState } from 'react';
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 import { digitsForAll, short } from '../format/number';
@@ -20,9 +20,12 @@ export function Frame({ label, height = 280, options, data, onZoom, children }: 
   const box = useRef<HTMLDivElement>(null);
   const zoom = useRef(onZoom);
   zoom.current = onZoom;
+  const [failure, setFailure] = useState<{ error: unknown }>();
+  if (failure) throw failure.error;
   useEffect(() => {
     const at = box.current!;
-    const plot = new uPlot({ width: at.clientWidth, height, legend: { show: false }, ...options, hooks: withZoom(options.hooks, zoom) }, data, at);
+    const hooks = guarded(withZoom(options.hooks, zoom), (error) => setFailure({ error }));
+    const plot = new uPlot({ width: at.clientWidth, height, legend: { show: false }, ...options, hooks }, data, at);
     const observer = new ResizeObserver(() => {
       if (at.clientWidth !== plot.width) plot.setSize({ width: at.clientWidth, height });
     });
@@ -46,6 +49,18 @@ function withZoom(hooks: uPlot.Hooks.Arrays | undefined, zoom: { current?: (from
     u.setSelect({ left: 0, top: 0, width: 0, height: 0 }, false);
   };
   return { ...hooks, setSelect: [select] };
+}
+
+/** guarded reports the errors of hooks. uPlot calls them outside React, where no boundary would see them. */
+function guarded(hooks: uPlot.Hooks.Arrays, report: (error: unknown) => void): uPlot.Hooks.Arrays {
+  const guard = (hook: (u: uPlot) => void) => (u: uPlot) => {
+    try {
+      hook(u);
+    } catch (e) {
+      report(e);
+    }
+  };
+  return Object.fromEntries(Object.entries(hooks).map(([name, list]) => [name, (list as ((u: uPlot) => void)[]).map(guard)]));
 }
 
 export const cursor: uPlot.Cursor = { drag: { x: true, y: false, setScale: false }, points: { show: false }, y: false };

@@ -75,7 +75,7 @@ export function isolated(values: ArrayLike<number | null | undefined>, minSteps:
   const found: number[] = [];
   let run: number[] = [];
   const endRun = () => {
-    if (run.length > 0 && run.at(-1)! - run[0]! < minSteps) found.push(...run);
+    if (run.length > 0 && run.at(-1)! - run[0]! < minSteps) run.forEach((i) => found.push(i));
     run = [];
   };
   for (let i = 0; i < values.length; i++) {

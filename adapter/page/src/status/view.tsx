@@ -1,6 +1,7 @@
 import type { ComponentType } from 'react';
 import { type Session, mayAdminister, useSession } from '../api/session';
 import { go } from '../location';
+import { Boundary } from '../parts/boundary';
 import { Choice } from '../parts/choice';
 import { RuleFileError } from '../parts/rulefiles';
 import { Senders } from '../parts/senders';
@@ -48,7 +49,7 @@ export default function StatusView({ params }: { params: URLSearchParams }) {
       </div>
       {denied && <p className="note warn">The {denied[1]} section is not available with your current access.</p>}
       <RuleFileError />
-      <Section />
+      <Boundary><Section /></Boundary>
     </main>
   );
 }
