@@ -93,7 +93,8 @@ func (x *Index) isMostlyNeeded(matches []int32, readable series.TimeRange) bool 
 	return !x.hasLongSeries() || 2*x.countGroups(matches, readable) >= len(x.Groups)
 }
 
-// countGroups returns how many page groups some series have in a time range. A group that they share counts for each.
+// countGroups returns how many page groups of some series overlap a time range. A group that they share counts for each.
+// Reads and copies may need fewer; see Ref.narrowedGroups.
 func (x *Index) countGroups(some []int32, r series.TimeRange) (n int) {
 	for _, i := range some {
 		groups := x.groupsOf(int(i))
@@ -134,7 +135,7 @@ func (x *Index) copySeries(e Entry, shared copiedSeries) Entry {
 	x.firstRow, x.endRow = append(x.firstRow, ref.FirstRow), append(x.endRow, ref.FirstRow+ref.Rows)
 	x.minT, x.maxT = append(x.minT, ref.MinT), append(x.maxT, ref.MaxT)
 	x.copied = append(x.copied, shared)
-	for _, g := range e.index.groupsOf(int(e.at)) {
+	for _, g := range ref.narrowedGroups(*x.readable) {
 		n := len(x.Groups)
 		if isNew := n == 0 || x.Groups[n-1].Key < g.Key; isNew && g.overlaps(*x.readable) {
 			g.Pages = slices.Clone(g.Pages)

@@ -225,19 +225,46 @@ func (r *Ref) Identity() series.Identity { return r.labelled.Identity(int(r.at))
 // index returns the part of the index that has a series of a file.
 func (r *Ref) index() *Index { return r.labelled.(*Index) }
 
-// groups yields the page groups that hold rows of the series in minT … maxT.
+// groups yields the page groups that may hold rows of the series in minT … maxT.
 func (r *Ref) groups(minT, maxT int64) iter.Seq[*Group] {
 	return func(yield func(*Group) bool) {
 		if r.MinT > maxT || r.MaxT < minT {
 			return
 		}
-		x := r.index()
-		for g := x.GroupAt(r.FirstRow); g < len(x.Groups) && x.Groups[g].FirstRow < r.FirstRow+r.Rows; g++ {
-			if group := &x.Groups[g]; group.FirstRow+int64(group.Rows) > r.FirstRow && group.MinT <= maxT && group.MaxT >= minT && !yield(group) {
+		wanted := series.TimeRange{MinT: minT, MaxT: maxT}
+		groups := r.narrowedGroups(wanted)
+		for i := range groups {
+			if g := &groups[i]; g.FirstRow+int64(g.Rows) > r.FirstRow && g.overlaps(wanted) && !yield(g) {
 				return
 			}
 		}
 	}
+}
+
+// narrowedGroups returns the page groups of the series, without those that its other groups prove to be outside a time range.
+//
+// The bounds of a group that two series share say little: it has the last rows of one and the first rows of the other, so it
+// usually spans the whole file. But the timestamps of a series are strictly increasing, and the bounds of a group are those of its
+// rows. So if a group has only this series, all earlier rows of the series are before its MinT, and all later ones after its MaxT.
+// This also holds for an index of copied series, which lacks some groups.
+func (r *Ref) narrowedGroups(wanted series.TimeRange) []Group {
+	x, endRow := r.index(), r.FirstRow+r.Rows
+	from := x.GroupAt(r.FirstRow)
+	to := from
+	for to < len(x.Groups) && x.Groups[to].FirstRow < endRow {
+		g := &x.Groups[to]
+		to++
+		if isShared := g.FirstRow < r.FirstRow || g.FirstRow+int64(g.Rows) > endRow; isShared {
+			continue
+		}
+		if g.MinT <= wanted.MinT {
+			from = to - 1
+		}
+		if g.MaxT >= wanted.MaxT {
+			break
+		}
+	}
+	return x.Groups[from:to]
 }
 
 // bucketGroups is groups for the buckets that end in minEnd … maxEnd.
