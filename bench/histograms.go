@@ -32,7 +32,8 @@ func histogramsCommand(app *kingpin.Application) (*kingpin.CmdClause, func(conte
 	}
 }
 
-// histogramViews cover the whole duration for all jobs, and its second half for one job. The instant is in the middle.
+// histogramViews cover the whole duration for all jobs, and its second half for one job. The instant is in the middle,
+// and the one-hour panel ends there.
 func histogramViews(duration time.Duration) []suiteView {
 	const oneJob = `sum by (job) (rate(rpc_duration_seconds{job="$job"}[5m]))`
 	forOneJob := func(name string, queries ...string) suiteView {
@@ -43,8 +44,13 @@ func histogramViews(duration time.Duration) []suiteView {
 	allJobs := newView("p99-all-jobs", rangePanels(`histogram_quantile(0.99, sum by (job) (rate(rpc_duration_seconds[5m])))`))
 	allJobs.span = duration
 	offset := model.Duration(duration / 2).String()
+	earlier := `histogram_quantile(0.99, sum by (job) (rate(rpc_duration_seconds[5m] offset ` + offset + `)))`
+	instant, hour := newView("p99-instant", instantPanels(earlier)), newView("p99-hour", rangePanels(earlier))
+	instant.hasCold = true
+	hour.hasCold, hour.span = true, time.Hour
 	return []suiteView{
-		newView("p99-instant", instantPanels(`histogram_quantile(0.99, sum by (job) (rate(rpc_duration_seconds[5m] offset `+offset+`)))`)),
+		instant,
+		hour,
 		forOneJob("p99-one-job", `histogram_quantile(0.99, `+oneJob+`)`),
 		allJobs,
 		forOneJob("heatmap", oneJob),

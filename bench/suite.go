@@ -23,6 +23,7 @@ import (
 //	VIEW/first     the CPU time of a load without a results cache (suiteviews.go)
 //	VIEW/refresh   the CPU time of a repeated load after new samples have arrived
 //	VIEW/plan      the queries that Herringbone does not cache, or leaves to Prometheus' engine (suiteplans.go)
+//	VIEW/cold      the CPU time of a first load after a restart (suitecold.go)
 //	SUITE/viewers  the CPU time of many first loads at once
 //
 // The servers take turns in each round, and Herringbone must return the same results as Prometheus. A cluster must return
@@ -48,6 +49,7 @@ type suiteView struct {
 	span time.Duration
 
 	withoutViewers bool // It is not part of the viewers row.
+	hasCold        bool // It has a cold row. It must have no variables, because choosing them would warm a server.
 }
 
 type suiteOptions struct {
@@ -65,7 +67,7 @@ type suiteOptions struct {
 func newSuiteOptions(c *kingpin.CmdClause, duration, interval time.Duration) *suiteOptions {
 	o := &suiteOptions{Extent: workload.Extent{Interval: interval}, Variables: map[string]string{}, Timeout: 2 * time.Hour}
 	c.Flag("duration", "Time range of the samples.").Default(duration.String()).DurationVar(&o.Extent.Duration)
-	c.Flag("only", "Measure only the rows whose name contains a match of this regular expression. Names end in /ingest, /first, /refresh, /plan or /viewers.").Default(".").RegexpVar(&o.Only)
+	c.Flag("only", "Measure only the rows whose name contains a match of this regular expression. Names end in /ingest, /first, /refresh, /plan, /cold or /viewers.").Default(".").RegexpVar(&o.Only)
 	c.Flag("rounds", "Number of timed loads per row and server. Their median and range are reported.").Default("5").IntVar(&o.Rounds)
 	c.Flag("store", "Directory in which to keep each server's data for later runs. Queries use a copy. By default, it is temporary.").StringVar(&o.Store)
 	c.Flag("profile", "Directory for a CPU profile of Herringbone for each row. Profiles come from additional loads, which are not timed.").StringVar(&o.Profile)
@@ -79,6 +81,8 @@ type suiteRun struct {
 	suite
 	*suiteReport
 	client *http.Client
+
+	printedVersions bool
 
 	// While views are measured:
 	deployments []*deployment
@@ -105,6 +109,9 @@ func (s suite) rowNames() (names []string) {
 	}
 	for _, v := range s.views {
 		names = append(names, v.rowNames()...)
+		if v.hasCold {
+			names = append(names, v.coldRow())
+		}
 	}
 	if s.hasViewers {
 		names = append(names, s.name+"/viewers")
@@ -171,15 +178,27 @@ func (r *suiteRun) run(ctx context.Context, peers []workload.Peer) error {
 			return fmt.Errorf("%s: %w", row, err)
 		}
 	}
+	for _, v := range r.views {
+		if v.hasCold && r.Only.MatchString(v.coldRow()) {
+			if err := r.measureColdLoads(ctx, v, peers); err != nil {
+				return fmt.Errorf("%s: %w", v.coldRow(), err)
+			}
+		}
+	}
 	isSelected := func(v suiteView) bool { return slices.ContainsFunc(v.rowNames(), r.Only.MatchString) }
 	if !slices.ContainsFunc(r.views, isSelected) {
 		return nil
 	}
 	return r.withStoredServers(ctx, peers, func(servers []*workload.Server) error {
-		for _, s := range servers {
-			r.deployments = append(r.deployments, standalone(s))
-		}
-		r.scrapes = r.Extent.Scrapes()
+		r.useStoredServers(servers)
 		return r.measureViews(ctx)
 	})
+}
+
+// useStoredServers directs loads to servers that have just been started on the stored data.
+func (r *suiteRun) useStoredServers(servers []*workload.Server) {
+	r.deployments, r.scrapes = nil, r.Extent.Scrapes()
+	for _, s := range servers {
+		r.deployments = append(r.deployments, standalone(s))
+	}
 }

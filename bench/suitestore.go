@@ -105,8 +105,11 @@ func (r *suiteRun) withStoredServers(ctx context.Context, peers []workload.Peer,
 	return workload.WithServers(ctx, r.Store, false, stored, func(servers []*workload.Server) error {
 		for _, s := range servers {
 			defer s.Kill() // The copy is discarded, so there is nothing to flush.
-			fmt.Fprintf(r.out, "%s: %s\n", s.Peer.Name, s.Version)
+			if !r.printedVersions {
+				fmt.Fprintf(r.out, "%s: %s\n", s.Peer.Name, s.Version)
+			}
 		}
+		r.printedVersions = true
 		if err := awaitQuiet(ctx, time.Second, servers...); err != nil {
 			return err
 		}

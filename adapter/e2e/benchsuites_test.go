@@ -39,7 +39,7 @@ func TestBenchSuites(t *testing.T) {
 		"dashboards": {[]string{"kubernetes", "dashboards", "--pods=20", "--duration=20m"}, loads + plans},
 		"month":      {[]string{"kubernetes", "month", "--pods=2", "--duration=72h"}, loads + plans},
 		"churn":      {[]string{"kubernetes", "churn", "--pods=100", "--duration=10m", "--range=10m"}, loads + plans},
-		"histograms": {[]string{"histograms", "--series=40", "--duration=20m"}, ingestion + loads},
+		"histograms": {[]string{"histograms", "--series=40", "--duration=20m"}, ingestion + `p99-instant/cold +CPU ms +\d.*p99-hour/cold +CPU ms +\d.*` + loads},
 		"restarts":   {[]string{"histograms", "--series=40", "--duration=1h", "--restarts"}, ingestion + loads},
 		"otlp":       {[]string{"otlp", "--series=100", "--duration=5m"}, ingestion + ingestion},
 	} {
