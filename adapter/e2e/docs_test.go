@@ -170,6 +170,7 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 	case "sh kubernetes": // The tests in kuberollout_test.go run these.
 	case "sql report": // TestSQLRecipes compares these with a model.
 	case "sh guide": // TestOperatorGuides runs these.
+	case "sh histograms", "sql histograms": // The tests in histogramguides_test.go run these.
 	case "sql iceberg", "sql iceberg-duckdb": // TestInteropIceberg runs these.
 	case "sh":
 		for i, e := range exceptions {
