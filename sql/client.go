@@ -12,7 +12,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file has what the database protocols (sql/pgwire and sql/flightsql) need in addition to Engine.Run.
+// This file has what the protocols (sql/httpapi, sql/pgwire and sql/flightsql) need in addition to Engine.Run.
 
 // Client is what the client of a database protocol says about itself.
 type Client struct {
@@ -22,25 +22,8 @@ type Client struct {
 	Chains         [][]*x509.Certificate // The chains with which the TLS handshake verified the client's certificate.
 }
 
-// Failure describes an error for a client.
-type Failure struct {
-	Status   int // What the HTTP API would return.
-	Message  string
-	Position int // Byte offset in the statement, or -1.
-}
-
-// Explain classifies an error of the engine.
-func Explain(err error) Failure {
-	code, f := classify(err)
-	out := Failure{Status: code, Message: f.Error, Position: -1}
-	if f.Position != nil {
-		out.Position = *f.Position
-	}
-	if s := new(syntax.Error); errors.As(err, &s) {
-		out.Message = s.Message
-	}
-	return out
-}
+// Context ends when the statement times out, is cancelled or is closed.
+func (a *Answer) Context() context.Context { return a.query.ctx }
 
 // Deadline returns the time at which the statement times out.
 func (a *Answer) Deadline() time.Time {
@@ -106,23 +89,3 @@ type Grant struct {
 
 // Authorize authenticates a client and checks that it may read its tenant. The errors have a status.Of.
 type Authorize func(context.Context, Client) (*Grant, error)
-
-// maxParams is more parameters than a statement within syntax.CheckSize can use.
-const maxParams = 1 << 16
-
-// CountJSONValues returns the number of scalars and empty containers in a JSON text. It allocates nothing, whereas
-// decoding needs many times the size of a short value.
-func CountJSONValues(text []byte) int {
-	n, quoted := 1, false
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '\\':
-			i++
-		case c == '"':
-			quoted = !quoted
-		case c == ',' && !quoted:
-			n++
-		}
-	}
-	return n
-}

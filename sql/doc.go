@@ -1,6 +1,7 @@
-// Package sql answers SQL over HTTP: POST and GET /api/v1/sql.
+// Package sql runs SQL statements, for all protocols.
 //
-//	sql          requests and statuses; one statement from text to rows
+//	sql          one statement from text to rows
+//	sql/httpapi  requests and responses of the HTTP API
 //	sql/syntax   what may run; which tables, times and labels it asks for
 //	sql/plan     which sources are read, deduplicated, in which order; the views
 //	sql/worker   child processes in which DuckDB runs, caged; their pool
@@ -30,14 +31,6 @@
 // any language, and answers with the delete's id, the rows it hid and its state. Its
 // conditions are those that say which labels and which range of time: see
 // syntax.ParseDelete. It needs a POST and the admin API.
-//
-// # Requests
-//
-// query is the statement; params are its parameters (a JSON array for $1, $2, or an
-// object for $name); format, timeout, and progressive=false, which switches
-// progressive evaluation off, indexed=false, which makes DuckDB scan files also where
-// few rows are wanted, and spreadsheet=true, with which a spreadsheet takes no text of a
-// CSV for a formula. They come as a form, in the URL or as a JSON object.
 //
 // # The life of a query
 //

@@ -22,6 +22,7 @@ import (
 	"herringbone/internal/human"
 	"herringbone/promql"
 	"herringbone/sql"
+	"herringbone/sql/httpapi"
 	"herringbone/sql/worker"
 	"herringbone/storage"
 	"herringbone/storage/bucket/owner"
@@ -285,7 +286,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)
 	}
 	n.sql = e
-	h, err := sql.New(sql.Options{Engine: e, Tenant: access.TenantID, NarrowFilter: promql.NarrowFilter, Logger: n.log})
+	h, err := httpapi.New(httpapi.Options{Engine: e, Tenant: access.TenantID, NarrowFilter: promql.NarrowFilter, Logger: n.log})
 	if err != nil {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)
 	}

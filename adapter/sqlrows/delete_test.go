@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/sql"
+	"herringbone/sql/httpapi"
 	"herringbone/sql/syntax"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -134,7 +135,7 @@ func TestSQLDeleteOverHTTP(t *testing.T) {
 				}
 			})
 			r.write(point{labels.FromStrings("__name__", "m", "job", "a"), start, 1})
-			h, err := sql.New(sql.Options{Engine: r.engine})
+			h, err := httpapi.New(httpapi.Options{Engine: r.engine})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/sql"
+	"herringbone/sql/httpapi"
 )
 
 // This file records what statements mean with DuckDB 1.5. Users' queries and dashboards depend on all of it, including the names
@@ -162,7 +163,7 @@ func TestExpressionsKeepTheirMeaning(t *testing.T) {
 	r := newRig(t, nil)
 	at := time.Date(2026, 1, 31, 13, 27, 42, 500e6, time.UTC)
 	r.write(point{labels.FromStrings("__name__", "m", "job", "api-server", "instance", "host:9100", "code", "200"), at.UnixMilli(), 2.5})
-	h, err := sql.New(sql.Options{Engine: r.engine})
+	h, err := httpapi.New(httpapi.Options{Engine: r.engine})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"herringbone/internal/tier"
 	"herringbone/sql"
+	"herringbone/sql/httpapi"
 	"herringbone/storage"
 	"herringbone/storage/budget"
 	"herringbone/storage/limits"
@@ -36,7 +37,7 @@ func newTenants(t *testing.T, wrap func(*storage.Store) sql.Store) *tenants {
 			o.Store = wrap(r.store)
 		}
 	})
-	h, err := sql.New(sql.Options{Engine: r.engine, Tenant: func(r *http.Request) (series.Tenant, error) {
+	h, err := httpapi.New(httpapi.Options{Engine: r.engine, Tenant: func(r *http.Request) (series.Tenant, error) {
 		return series.ParseTenant(r.Header.Get("X-Tenant"))
 	}})
 	if err != nil {

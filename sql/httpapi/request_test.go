@@ -1,7 +1,6 @@
-package sql
+package httpapi
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -9,7 +8,6 @@ import (
 	"testing"
 
 	"herringbone/storage/series"
-	"herringbone/storage/status"
 )
 
 // TestSpreadsheetParameter: CSV for spreadsheets is asked for by a form or by JSON, and
@@ -64,24 +62,6 @@ func TestIgnoredSelection(t *testing.T) {
 		got, _, err := readRequest(httptest.NewRecorder(), r)
 		if err != nil || got.IgnoredSelection != tt.want {
 			t.Errorf("%+v: got %+v, %v", tt, got, err)
-		}
-	}
-}
-
-func TestOutageIsNotATimeout(t *testing.T) {
-	for name, tt := range map[string]struct {
-		class  error
-		code   int
-		result string
-	}{
-		"a stalled catalog":    {series.ErrOverload, http.StatusServiceUnavailable, "overload"},
-		"a stalled peer":       {series.ErrNotReady, http.StatusServiceUnavailable, "overload"},
-		"waiting in the queue": {status.ErrSaturated, http.StatusGatewayTimeout, "timeout"},
-		"a slow statement":     {context.DeadlineExceeded, http.StatusGatewayTimeout, "timeout"},
-	} {
-		err := series.Errorf(tt.class, "%w", context.DeadlineExceeded)
-		if code, _ := classify(err); code != tt.code || result(err) != tt.result {
-			t.Errorf("%s: status %d, counted as %s", name, code, result(err))
 		}
 	}
 }
