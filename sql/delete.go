@@ -2,7 +2,6 @@ package sql
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
+	"herringbone/sql/tables"
 	"herringbone/sql/worker"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -86,10 +86,10 @@ func (q *query) delete() (*Answer, error) {
 
 // deletable finds the table and refuses those that are made of others.
 func (q *query) deletable(ref syntax.Table) (plan.Table, error) {
-	if isMade(ref) {
+	if tables.IsMade(ref) {
 		return plan.Table{}, syntax.ErrorAt(-1, "cannot delete from %s: DELETE supports only metric tables and the samples table", ref.Name)
 	}
-	table, err := q.tables.Find(ref)
+	table, err := q.schema.Find(ref)
 	for _, name := range q.statement.Delete.TimeNames { // The conditions were parsed without the table.
 		if err == nil && spellsLabel(table, name) {
 			err = syntax.ErrorAt(-1, "%s is ambiguous: write time for the timestamp, or the column name that DESCRIBE shows for the label %s", name, name)
@@ -98,7 +98,7 @@ func (q *query) deletable(ref syntax.Table) (plan.Table, error) {
 	if err == nil && table.Alike {
 		// deleteLabel tells labels apart that differ only in case, so one column can stand for all of them.
 		seen := map[string]bool{}
-		err = table.Spell(slices.DeleteFunc(q.written(ref), func(name string) bool {
+		err = table.Spell(slices.DeleteFunc(syntax.Written(q.tree, ref), func(name string) bool {
 			if !spellsLabel(table, name) {
 				return false
 			}
@@ -126,7 +126,7 @@ func (q *query) bind(table plan.Table) error {
 		}
 	}
 	table.Columns = columns
-	if err := q.session.Exec(q.ctx, table.Stub(view(ref))); err != nil {
+	if err := q.session.Exec(q.ctx, table.Stub(tables.View(ref))); err != nil {
 		return fmt.Errorf("create table for DELETE: %w", err)
 	}
 	rows, err := q.session.Query(q.ctx, q.statement.Text, q.request.Params, worker.QueryOptions{})
@@ -235,108 +235,9 @@ func deleteState(t *manifest.Tombstone) string {
 // describeTable finds the columns of the table that ref means, by the names by which
 // the statement calls them.
 func (q *query) describeTable(ref syntax.Table) (plan.Table, error) {
-	t, err := q.tables.Find(ref)
+	t, err := q.schema.Find(ref)
 	if err != nil || !t.Alike {
 		return t, err
 	}
-	return t, t.Spell(q.written(ref))
-}
-
-// written are the names of columns in the statement that may be of ref, as they are
-// written. A name that the statement also defines as an alias counts only if the statement does not
-// write it in another case too.
-func (q *query) written(ref syntax.Table) []string {
-	var root any
-	if err := json.Unmarshal(q.tree, &root); err != nil {
-		return nil // It was parsed before: this cannot be.
-	}
-	w := writtenNames{tables: map[string]string{}, made: map[string]bool{}, ctes: map[string]bool{}}
-	w.visit(root)
-	var own []string
-	for _, names := range w.columns {
-		name := names[len(names)-1]
-		if len(names) > 1 {
-			table, ok := w.tables[syntax.Fold(names[len(names)-2])]
-			if ok && table != syntax.Fold(ref.Name) && !w.ctes[table] {
-				continue
-			}
-		}
-		own = append(own, name)
-	}
-	slices.Sort(own)
-	own = slices.Compact(own)
-	spellings := map[string]int{}
-	for _, name := range own {
-		spellings[syntax.Fold(name)]++
-	}
-	return slices.DeleteFunc(own, func(name string) bool { return w.made[name] && spellings[syntax.Fold(name)] > 1 })
-}
-
-// writtenNames are those in a parse tree.
-type writtenNames struct {
-	tables  map[string]string // Folded, by the name that they have in the statement.
-	made    map[string]bool   // By AS and by lists of columns.
-	ctes    map[string]bool   // Folded. Like a subquery, a CTE may pass on the columns of any table.
-	columns [][]string        // With the names of their tables before them, if these are written.
-}
-
-func (w *writtenNames) visit(n any) {
-	switch n := n.(type) {
-	case []any:
-		for _, v := range n {
-			w.visit(v)
-		}
-	case map[string]any:
-		before := len(w.columns)
-		for field, v := range n {
-			w.field(n, field, v)
-		}
-		// In max(Pod) AS Pod, the alias does not define the name that the expression uses.
-		alias, _ := n["alias"].(string)
-		if !slices.ContainsFunc(w.columns[before:], func(names []string) bool { return slices.Contains(names, alias) }) {
-			w.made[alias] = true
-		}
-	}
-}
-
-func (w *writtenNames) field(n map[string]any, field string, v any) {
-	switch field {
-	case "column_names":
-		w.columns = append(w.columns, texts(v))
-	case "using_columns", "exclude_list", "column": // The last in a star's EXCLUDE and RENAME.
-		for _, name := range texts(v) {
-			w.columns = append(w.columns, []string{name})
-		}
-	case "key": // In cte_map.
-		if name, ok := v.(string); ok {
-			w.ctes[syntax.Fold(name)] = true
-		}
-		w.visit(v)
-	case "aliases", "column_name_alias":
-		for _, name := range texts(v) {
-			w.made[name] = true
-		}
-	case "table_name":
-		name, _ := v.(string)
-		alias, _ := n["alias"].(string)
-		w.tables[syntax.Fold(cmp.Or(alias, name))] = syntax.Fold(name)
-	default:
-		w.visit(v)
-	}
-}
-
-// texts are the strings that v is or lists.
-func texts(v any) []string {
-	switch v := v.(type) {
-	case string:
-		return []string{v}
-	case []any:
-		var out []string
-		for _, e := range v {
-			out = append(out, texts(e)...)
-		}
-		return out
-	default:
-		return nil
-	}
+	return t, t.Spell(syntax.Written(q.tree, ref))
 }

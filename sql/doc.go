@@ -3,27 +3,11 @@
 //	sql          one statement from text to rows
 //	sql/httpapi  requests and responses of the HTTP API
 //	sql/syntax   what may run; which tables, times and labels it asks for
+//	sql/tables   which tables and columns there are; exemplars and the schema system
 //	sql/plan     which sources are read, deduplicated, in which order; the views
 //	sql/worker   child processes in which DuckDB runs, caged; their pool
 //	sql/duck     DuckDB, and the child that runs it
 //	sql/format   answers as JSON, CSV, Arrow, Parquet, text
-//
-// # Tables
-//
-// Every metric is a table of its name: time, value, one column a label (NULL where
-// a series has no such label), and, where the metric has them, count and sum of
-// native histograms and start_time. A label named like one of these, or like
-// another label but for letter case, is the column label_<name>, unless a label
-// has exactly that name, in which case the prefix is repeated. samples holds all
-// metrics with __name__; exemplars the exemplars. The schema metric holds every
-// metric's table again, for metrics that are called samples or exemplars. The
-// schema system describes the store: metrics, labels, files, partitions, queries.
-// Staleness markers are hidden. Times are TIMESTAMPTZ, in UTC.
-//
-// "metric@5m" holds the metric's aggregates of 5 minutes, where there are files of
-// such: a row a bucket, time is its end, the other columns are count, min, max, sum,
-// first, last, first_time, last_time, increase and the labels. Samples that came after
-// they were made are not in them. A metric of that very name is shown instead.
 //
 // # DELETE
 //

@@ -19,6 +19,7 @@ import (
 	"herringbone/sql/duck"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
+	"herringbone/sql/tables"
 	"herringbone/sql/worker"
 	"herringbone/storage"
 	"herringbone/storage/aggregate"
@@ -44,8 +45,7 @@ type Engine struct {
 	// unflushed has what is only in memory.
 	unflushed *unflushedFiles
 	trees     *trees
-	history   History
-	visible   visibleCache
+	tables    *tables.Node
 	metrics   *metrics
 }
 
@@ -67,6 +67,7 @@ func NewEngine(o EngineOptions) (*Engine, error) {
 	e := &Engine{
 		opts: o, disk: space, verified: newCheckedFiles(o.Path, o.Drop), overlaps: plan.NewOverlaps(), trees: newTrees(),
 		unflushed: newUnflushedFiles(o.Store, filepath.Join(o.Pool.Dir(), "unflushed"), space),
+		tables:    tables.NewNode(tables.Options{Store: o.Store, Running: o.Tracker, Usage: o.Usage}),
 		metrics:   newMetrics(o.Registerer),
 	}
 	e.limits.Store(&o.Limits)
@@ -82,6 +83,9 @@ func (e *Engine) Tune(l Limits) error {
 	e.limits.Store(&l)
 	return nil
 }
+
+// ForgetTenant drops a deleted tenant's query history and cached columns.
+func (e *Engine) ForgetTenant(t series.Tenant) { e.tables.ForgetTenant(t) }
 
 // Request is one statement and how it is to be run.
 type Request struct {
@@ -121,8 +125,8 @@ type Request struct {
 func Prepare() []string {
 	table := plan.MetricTable(manifest.Table{Metric: "__prepare", Labels: []string{"host"}})
 	return []string{
-		"CREATE SCHEMA " + metric,
-		"CREATE SCHEMA memory." + system,
+		"CREATE SCHEMA " + tables.Metric,
+		"CREATE SCHEMA memory." + tables.System,
 		"SELECT system.main.json_serialize_sql('SELECT 1'::VARCHAR, skip_null := true, skip_empty := true, skip_default := true)::VARCHAR",
 		"SELECT system.main.json_deserialize_sql(system.main.json_serialize_sql('SELECT now() - INTERVAL 1 DAY'))",
 		"SELECT TRY_CAST(now() - INTERVAL 1 DAY AS TIMESTAMPTZ), TRY_CAST('2026-01-02 03:04:05' AS TIMESTAMPTZ)",
@@ -173,12 +177,8 @@ func (t *trees) put(k treeKey, tree []byte) {
 
 // Store is what SQL reads from. All methods may be called from any goroutine.
 type Store interface {
-	series.Source
-	series.ExemplarSource
-	series.MetadataSource
-	series.Changes
+	tables.Store
 	Files
-	Tables
 }
 
 // Files are the store's rows by where they are.
@@ -197,12 +197,6 @@ type Files interface {
 	OpenFile(ctx context.Context, f *manifest.File) (r *block.Reader, release func(), err error)
 	// OpenAggregates is OpenFile for a file of aggregates.
 	OpenAggregates(ctx context.Context, f *manifest.File) (r *block.AggregateReader, release func(), err error)
-}
-
-// Tables are the store's metrics with their labels, unflushed ones included.
-type Tables interface {
-	Tables(ctx context.Context, tenant series.Tenant) ([]manifest.Table, error)
-	Table(ctx context.Context, tenant series.Tenant, metric string) (t manifest.Table, ok bool, err error)
 }
 
 // Cache is the local cache of an object store. See cache.Bucket.

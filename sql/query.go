@@ -17,6 +17,7 @@ import (
 	"herringbone/sql/duck"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
+	"herringbone/sql/tables"
 	"herringbone/sql/worker"
 	"herringbone/storage/budget"
 	"herringbone/storage/limits"
@@ -50,7 +51,7 @@ type query struct {
 	statement *syntax.Statement
 	snapshot  *manifest.Snapshot
 	relations []*relation
-	tables    systemSchema
+	schema    *tables.Schema
 	made      []string // Names of the tables that are not read from sample files.
 	report    report
 	fetched   series.Reads // Counts the reads from an object store for whole files and extracts.
@@ -78,7 +79,7 @@ func (q *query) end(err error) {
 	q.engine.disk.release(q.spillBytes)
 	q.cancel()
 	q.engine.metrics.ended(q, err)
-	q.engine.history.Add(q.running, result(err), err)
+	q.engine.tables.Ended(q.running, result(err), err)
 	q.admitted.End(err)
 	q.span.Number("files", int64(q.report.files))
 	q.span.Number("rows", q.running.Rows())
@@ -230,7 +231,7 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 		engine: e, limits: &most, tenant: tenant, filter: filter, request: r, ctx: ctx, cancel: cancel, span: span,
 		admitted: admitted, memory: admitted.Memory(), running: admitted.Running(), pins: map[string]pin{},
 	}
-	q.tables = systemSchema{Store: e.storeFor(ctx), Tenant: tenant, Running: e.opts.Tracker, Ended: &e.history, Usage: e.opts.Usage}
+	q.schema = e.tables.Schema(ctx, tenant)
 	defer func() {
 		if err != nil {
 			err = q.cancelled(filter.Redact(err))

@@ -18,6 +18,7 @@ import (
 	"herringbone/internal/human"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
+	"herringbone/sql/tables"
 	"herringbone/storage/block"
 	"herringbone/storage/manifest"
 	"herringbone/storage/restrict"
@@ -198,7 +199,7 @@ func (q *query) resolve() ([]plan.Table, error) {
 	q.relations = nil
 	names := map[string]*relation{}
 	for i, ref := range q.samplesRefs() {
-		r := &relation{ref: ref, schema: schema(ref), view: view(ref), table: found[i], opened: map[string]*plan.Source{}}
+		r := &relation{ref: ref, schema: tables.SchemaOf(ref), view: tables.View(ref), table: found[i], opened: map[string]*plan.Source{}}
 		r.ranges = sampleRanges(ref.Filter, r.table.Resolution)
 		if err := q.addRelation(r, names); err != nil {
 			return nil, err
@@ -208,10 +209,10 @@ func (q *query) resolve() ([]plan.Table, error) {
 }
 
 // columnTypes returns the schema of the tables that refs name.
-func columnTypes(refs []syntax.Table, tables []plan.Table) syntax.Schema {
+func columnTypes(refs []syntax.Table, found []plan.Table) syntax.Schema {
 	byName := map[[2]string]*plan.Table{}
 	for i, ref := range refs {
-		byName[[2]string{ref.Schema, ref.Name}] = &tables[i]
+		byName[[2]string{ref.Schema, ref.Name}] = &found[i]
 	}
 	return func(ref *syntax.Table, column string) (kind string, known bool) {
 		t := byName[[2]string{ref.Schema, ref.Name}]
@@ -229,7 +230,7 @@ func columnTypes(refs []syntax.Table, tables []plan.Table) syntax.Schema {
 func (q *query) samplesRefs() []syntax.Table {
 	var refs []syntax.Table
 	for _, ref := range q.statement.Tables {
-		if !isMade(ref) {
+		if !tables.IsMade(ref) {
 			refs = append(refs, ref)
 		}
 	}
@@ -332,16 +333,16 @@ func (q *query) prune(r *relation) {
 // makeTable makes the table that ref means, if it is one that is not read from
 // sample files.
 func (q *query) makeTable(ref syntax.Table) error {
-	t, ok, err := findMade(ref)
+	t, ok, err := tables.FindMade(ref)
 	if !ok || slices.Contains(q.made, t.Name) {
 		return err
 	}
-	if q.filter.Restricts() && !slices.Contains(filterable, t.Name) {
-		return errTenantWide(system + "." + t.Name)
+	if q.filter.Restricts() && !t.Filterable() {
+		return errTenantWide(tables.System + "." + t.Name)
 	}
-	if t.Name == Exemplars && q.statement.Describe {
+	if t.Name == tables.Exemplars && q.statement.Describe {
 		ref.Filter.MinT, ref.Filter.MaxT = math.MaxInt64, math.MinInt64 // Only the columns are needed.
-	} else if t.Name == Exemplars {
+	} else if t.Name == tables.Exemplars {
 		if err := q.admitted.CheckRange(covers(ref.Filter, time.Now())); err != nil {
 			return err
 		}
@@ -349,7 +350,7 @@ func (q *query) makeTable(ref syntax.Table) error {
 	name := fmt.Sprintf("__made_%d", len(q.report.loaded))
 	q.made = append(q.made, t.Name)
 	q.report.loaded = append(q.report.loaded, name)
-	if err := q.session.Load(q.ctx, name, func(w io.Writer) error { return q.tables.Write(q.ctx, w, t, ref.Filter) }); err != nil {
+	if err := q.session.Load(q.ctx, name, func(w io.Writer) error { return q.schema.Write(q.ctx, w, t, ref.Filter) }); err != nil {
 		return fmt.Errorf("create table %s: %w", t.Name, err)
 	}
 	if err := q.session.Exec(q.ctx, "CREATE VIEW "+t.View()+" AS SELECT * FROM "+name); err != nil {
@@ -362,11 +363,11 @@ func (q *query) makeTable(ref syntax.Table) error {
 func (q *query) stubs() error {
 	var read []string
 	for _, r := range q.relations {
-		if r.schema == main {
+		if r.schema == tables.Main {
 			read = append(read, syntax.Fold(r.ref.Name))
 		}
 	}
-	statements, err := q.tables.Stubs(read, q.made)
+	statements, err := q.schema.Stubs(read, q.made)
 	if err != nil {
 		return err
 	}
@@ -869,7 +870,7 @@ func (q *query) makeIndexed(r *relation, minT, maxT int64) error {
 		list = plan.Nearest(list, top.Rows, top.Desc)
 	}
 	name, write := r.ref.Name, plan.WriteTable
-	direct := r.schema == main && r.table.Metric != "" && !r.viewed
+	direct := r.schema == tables.Main && r.table.Metric != "" && !r.viewed
 	if !direct {
 		name, write = fmt.Sprintf("__indexed_%d", len(q.report.loaded)), plan.WriteMemory
 	}

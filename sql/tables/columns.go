@@ -1,4 +1,4 @@
-package sql
+package tables
 
 import (
 	"context"
@@ -28,8 +28,8 @@ const columnRowBytes = 200
 const firstTableID = 1 << 14
 
 // writeColumns lists the columns of every table. Unlike SHOW TABLES, it includes metrics that differ only in case.
-func writeColumns(ctx context.Context, ts *systemSchema, w io.Writer, _ syntax.Filter) error {
-	tables, err := ts.Store.Tables(ts.Tenant)
+func writeColumns(ctx context.Context, ts *Schema, w io.Writer, _ syntax.Filter) error {
+	tables, err := ts.store.Tables(ts.tenant)
 	if err != nil {
 		return fmt.Errorf("list tables: %w", err)
 	}

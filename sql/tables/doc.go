@@ -1,0 +1,20 @@
+// Package tables tells which tables a tenant has and which of them a name means, and
+// makes those that are not read from sample files: exemplars and the schema system.
+// A statement that is restricted by label sees only the tables, columns and rows of
+// its own series: see restricted.go.
+//
+// Every metric is a table of its name: time, value, one column a label (NULL where
+// a series has no such label), and, where the metric has them, count and sum of
+// native histograms and start_time. A label named like one of these, or like
+// another label but for letter case, is the column label_<name>, unless a label
+// has exactly that name, in which case the prefix is repeated. samples holds all
+// metrics with __name__; exemplars the exemplars. The schema metric holds every
+// metric's table again, for metrics that are called samples or exemplars. The
+// schema system describes the store: metrics, labels, files, partitions, queries.
+// Staleness markers are hidden. Times are TIMESTAMPTZ, in UTC.
+//
+// "metric@5m" holds the metric's aggregates of 5 minutes, where there are files of
+// such: a row a bucket, time is its end, the other columns are count, min, max, sum,
+// first, last, first_time, last_time, increase and the labels. Samples that came after
+// they were made are not in them. A metric of that very name is shown instead.
+package tables

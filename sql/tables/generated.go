@@ -1,0 +1,75 @@
+package tables
+
+import (
+	"context"
+	"io"
+	"slices"
+	"strings"
+
+	"herringbone/sql/syntax"
+)
+
+// Made is a table that is not read from sample files: it is made for the query.
+type Made struct {
+	Name    string
+	columns string // As SQL.
+	write   func(ctx context.Context, ts *Schema, w io.Writer, f syntax.Filter) error
+}
+
+// systemTables are the tables of the schema system.
+var systemTables = []Made{
+	{"metrics", "name VARCHAR, type VARCHAR, help VARCHAR, unit VARCHAR, series BIGINT", writeMetrics},
+	{"labels", "name VARCHAR, metrics BIGINT, \"values\" BIGINT", writeLabels},
+	{"files", "id VARCHAR, kind VARCHAR, partition VARCHAR, day DATE, days BIGINT, level BIGINT, name VARCHAR, bytes BIGINT, rows BIGINT, series BIGINT, min_time TIMESTAMPTZ, max_time TIMESTAMPTZ, min_name VARCHAR, max_name VARCHAR, sequence BIGINT, writer VARCHAR, created TIMESTAMPTZ", writeFiles},
+	{"partitions", "kind VARCHAR, partition VARCHAR, day DATE, days BIGINT, files BIGINT, max_level BIGINT, files_by_level MAP(VARCHAR, VARCHAR), bytes BIGINT, rows BIGINT, min_time TIMESTAMPTZ, max_time TIMESTAMPTZ", writePartitions},
+	{"usage", "day DATE, tenant VARCHAR, metric VARCHAR, samples BIGINT, refused_samples BIGINT, active_series BIGINT, created_series BIGINT, received_bytes BIGINT, stored_bytes BIGINT, queries BIGINT, read_samples BIGINT, cpu_seconds DOUBLE, metric_reads BIGINT", writeUsage},
+	{"queries", "id BIGINT, started TIMESTAMPTZ, seconds DOUBLE, state VARCHAR, sql VARCHAR, rows BIGINT, bytes BIGINT, error VARCHAR", writeQueries},
+	{"columns", "table_name VARCHAR, table_id BIGINT, position BIGINT, name VARCHAR, type VARCHAR", writeColumns},
+}
+
+var exemplars = Made{Exemplars, "__name__ VARCHAR, time TIMESTAMPTZ, value DOUBLE, labels MAP(VARCHAR, VARCHAR), exemplar_labels MAP(VARCHAR, VARCHAR)", writeExemplars}
+
+// filterable lists the generated tables that honour a filter. All others are denied to a statement that has one.
+var filterable = []string{Exemplars, "metrics", "labels", "columns"}
+
+// Filterable reports whether a statement that is restricted by label may read t.
+func (t *Made) Filterable() bool { return slices.Contains(filterable, t.Name) }
+
+// IsMade reports whether ref means a table that is not read from files. That is so for
+// all of the schema system, whether it has the table or not.
+func IsMade(ref syntax.Table) bool {
+	_, made, err := FindMade(ref)
+	return made || err != nil
+}
+
+// FindMade finds the table that ref means, if it is one that is made. The error is
+// that the schema system has no such table.
+func FindMade(ref syntax.Table) (t Made, ok bool, err error) {
+	switch schema := strings.ToLower(ref.Schema); {
+	case schema == System:
+		names := make([]string, len(systemTables))
+		for i, t := range systemTables {
+			if strings.EqualFold(t.Name, ref.Name) {
+				return t, true, nil
+			}
+			names[i] = t.Name
+		}
+		return t, false, syntax.ErrorAt(-1, "table system.%s does not exist; available tables: %s", ref.Name, strings.Join(names, ", "))
+	case (schema == "" || schema == Main) && strings.EqualFold(ref.Name, Exemplars):
+		return exemplars, true, nil
+	}
+	return t, false, nil
+}
+
+// View returns the quoted name of t in DuckDB.
+func (t *Made) View() string {
+	if t.Name == Exemplars {
+		return Main + "." + syntax.QuoteName(t.Name)
+	}
+	return "memory." + System + "." + syntax.QuoteName(t.Name)
+}
+
+// Write writes the rows of t as an Arrow IPC stream. f may leave out some.
+func (ts *Schema) Write(ctx context.Context, w io.Writer, t Made, f syntax.Filter) error {
+	return t.write(ctx, ts, w, f)
+}

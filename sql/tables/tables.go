@@ -1,0 +1,197 @@
+package tables
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/sql/plan"
+	"herringbone/sql/syntax"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// The schemas and tables that are not metrics.
+const (
+	Main      = "main"
+	Metric    = "metric"
+	System    = "system"
+	Samples   = "samples"
+	Exemplars = "exemplars"
+)
+
+// tableStore is what the tables are made of. All methods may be called from any
+// goroutine.
+type tableStore interface {
+	series.Source
+	series.ExemplarSource
+	series.MetadataSource
+	Snapshot() *manifest.Snapshot
+	Tables(tenant series.Tenant) ([]manifest.Table, error)
+	Table(tenant series.Tenant, metric string) (t manifest.Table, ok bool, err error)
+	// SamplesColumns returns tables that together have the columns of the samples table.
+	SamplesColumns(tenant series.Tenant) ([]manifest.Table, error)
+}
+
+// SchemaOf is the schema that ref means, of those that hold metrics.
+func SchemaOf(ref syntax.Table) string {
+	if strings.EqualFold(ref.Schema, Metric) {
+		return Metric
+	}
+	return Main
+}
+
+// View is the name of ref in DuckDB, quoted.
+func View(ref syntax.Table) string { return SchemaOf(ref) + "." + syntax.QuoteName(ref.Name) }
+
+// Find describes the table that ref means, one that is read from files.
+func (ts *Schema) Find(ref syntax.Table) (plan.Table, error) {
+	if SchemaOf(ref) != Metric && strings.EqualFold(ref.Name, Samples) {
+		all, err := ts.store.SamplesColumns(ts.tenant)
+		if err != nil {
+			return plan.Table{}, fmt.Errorf("list tables: %w", err)
+		}
+		return plan.SamplesTable(all), nil
+	}
+	t, err := ts.metric(ref.Name)
+	if errors.As(err, new(*syntax.Error)) {
+		if table, ok, aggregateErr := ts.aggregates(ref.Name); ok || aggregateErr != nil {
+			return table, aggregateErr
+		}
+	}
+	return plan.MetricTable(t), err
+}
+
+// metric finds the metric of that name. If there is none it is the one of that name in
+// small letters, or the only one that has it in another letter case.
+func (ts *Schema) metric(name string) (manifest.Table, error) {
+	t, ok, err := ts.store.Table(ts.tenant, name)
+	if ok || err != nil {
+		return t, err
+	}
+	all, err := ts.store.Tables(ts.tenant)
+	if err != nil {
+		return t, fmt.Errorf("list tables: %w", err)
+	}
+	var found []manifest.Table
+	small := false
+	for _, t := range all {
+		switch visible := plan.Visible(t.Metric); {
+		case visible == name:
+			return t, nil
+		case visible == syntax.Fold(name):
+			found, small = []manifest.Table{t}, true
+		case !small && syntax.Fold(visible) == syntax.Fold(name):
+			found = append(found, t)
+		}
+	}
+	switch len(found) {
+	case 1:
+		return found[0], nil
+	case 0:
+		return manifest.Table{}, syntax.ErrorAt(-1, "table %q does not exist; use SHOW TABLES to list the metrics", name)
+	default:
+		return manifest.Table{}, syntax.ErrorAt(-1, "table name %q is ambiguous: %d metrics differ only in case; use the exact spelling", name, len(found))
+	}
+}
+
+// aggregates finds the table of aggregates of that name: metric@5m, if the tenant
+// has any of that resolution.
+func (ts *Schema) aggregates(name string) (t plan.Table, ok bool, err error) {
+	at := strings.LastIndexByte(name, '@')
+	if at < 0 {
+		return t, false, nil
+	}
+	d, err := model.ParseDuration(name[at+1:])
+	if err != nil {
+		return t, false, nil
+	}
+	resolution := time.Duration(d).Milliseconds()
+	if !slices.Contains(ts.resolutions(), resolution) {
+		return t, false, nil
+	}
+	metric, err := ts.metric(name[:at])
+	if errors.As(err, new(*syntax.Error)) {
+		return t, false, nil
+	}
+	return plan.AggregateTable(metric, resolution), err == nil, err
+}
+
+// resolutions are those of which the tenant has aggregates.
+func (ts *Schema) resolutions() []int64 {
+	var list []int64
+	for _, k := range ts.store.Snapshot().Kinds(ts.tenant) {
+		if r := k.Resolution(); r > 0 {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
+// Stubs are the statements that make every table visible that a statement does not
+// read: for SHOW TABLES and information_schema. read are the names, in small
+// letters, of the tables of the schema main that it does read, made those of the
+// tables that were made for it.
+func (ts *Schema) Stubs(read, made []string) ([]string, error) {
+	tables, err := ts.store.Tables(ts.tenant)
+	if err != nil {
+		return nil, fmt.Errorf("list tables: %w", err)
+	}
+	taken := map[string]bool{Exemplars: true}
+	for _, name := range read {
+		taken[name] = true
+	}
+	var statements []string
+	for name, t := range ts.listed(tables, taken, syntax.Fold) {
+		statements = append(statements, t.Stub(Main+"."+syntax.QuoteName(name)))
+	}
+	if !slices.Contains(made, Exemplars) {
+		statements = append(statements, "CREATE TABLE "+Exemplars+" ("+exemplars.columns+")")
+	}
+	for _, t := range systemTables {
+		if !slices.Contains(made, t.Name) {
+			statements = append(statements, "CREATE TABLE memory."+System+"."+t.Name+" ("+t.columns+")")
+		}
+	}
+	return statements, nil
+}
+
+// listed yields the tables that are read from files, by name: samples, the metrics, and the downsampled data that may
+// have rows according to the catalog. It skips the names whose key is in taken, and adds the keys of those it yields.
+func (ts *Schema) listed(tables []manifest.Table, taken map[string]bool, key func(name string) string) iter.Seq2[string, plan.Table] {
+	take := func(name string) bool {
+		free := !taken[key(name)]
+		taken[key(name)] = true
+		return free
+	}
+	return func(yield func(string, plan.Table) bool) {
+		if take(Samples) && !yield(Samples, plan.SamplesTable(tables)) {
+			return
+		}
+		for _, t := range tables {
+			if name := plan.Visible(t.Metric); take(name) && !yield(name, plan.MetricTable(t)) {
+				return
+			}
+		}
+		snapshot := ts.store.Snapshot()
+		for _, resolution := range ts.resolutions() {
+			suffix := "@" + model.Duration(time.Duration(resolution)*time.Millisecond).String()
+			for _, t := range tables {
+				m := labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, t.Metric)
+				if len(snapshot.Files(ts.tenant, manifest.Aggregates(resolution), math.MinInt64, math.MaxInt64, m)) == 0 {
+					continue
+				}
+				if name := plan.Visible(t.Metric) + suffix; take(name) && !yield(name, plan.AggregateTable(t, resolution)) {
+					return
+				}
+			}
+		}
+	}
+}
