@@ -89,3 +89,8 @@ type Grant struct {
 
 // Authorize authenticates a client and checks that it may read its tenant. The errors have a status.Of.
 type Authorize func(context.Context, Client) (*Grant, error)
+
+// WriteTemp calls write, which adds bytes to a TempFile, unless that would use the space that is reserved for the WAL.
+func (e *Engine) WriteTemp(bytes int64, write func() error) error {
+	return e.disk.WriteTemp(bytes, write)
+}

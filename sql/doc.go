@@ -5,6 +5,7 @@
 //	sql/syntax   what may run; which tables, times and labels it asks for
 //	sql/tables   which tables and columns there are; exemplars and the schema system
 //	sql/plan     which sources are read, deduplicated, in which order; the views
+//	sql/disk     the local disk space that statements hold
 //	sql/worker   child processes in which DuckDB runs, caged; their pool
 //	sql/duck     DuckDB, and the child that runs it
 //	sql/format   answers as JSON, CSV, Arrow, Parquet, text

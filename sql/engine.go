@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/instrument"
+	"herringbone/sql/disk"
 	"herringbone/sql/duck"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
@@ -24,7 +25,6 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
-	"herringbone/storage/bucket/cache"
 	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
@@ -40,7 +40,7 @@ type Engine struct {
 	opts     EngineOptions          // Without the limits, which Tune changes.
 	limits   atomic.Pointer[Limits] // See Tune.
 	verified *checkedFiles
-	disk     *disk
+	disk     *disk.Disk
 	overlaps *plan.Overlaps
 	// unflushed has what is only in memory.
 	unflushed *unflushedFiles
@@ -60,10 +60,7 @@ func NewEngine(o EngineOptions) (*Engine, error) {
 	if o.Names == nil {
 		o.Names = queries.NewNames()
 	}
-	if o.DiskSpace == nil {
-		o.DiskSpace = spaceOf(o.Pool.Dir())
-	}
-	space := &disk{measure: o.DiskSpace, cache: o.Cache, dedicated: onDifferentDevices(o.Pool.Dir(), o.WALDir)}
+	space := disk.New(disk.Options{Dir: o.Pool.Dir(), WALDir: o.WALDir, Cache: o.Cache, Measure: o.DiskSpace})
 	e := &Engine{
 		opts: o, disk: space, verified: newCheckedFiles(o.Path, o.Drop), overlaps: plan.NewOverlaps(), trees: newTrees(),
 		unflushed: newUnflushedFiles(o.Store, filepath.Join(o.Pool.Dir(), "unflushed"), space),
@@ -201,11 +198,7 @@ type Files interface {
 
 // Cache is the local cache of an object store. See cache.Bucket.
 type Cache interface {
-	CacheBytes() int64
-	Has(name string) bool
-	Pin(name string, size int64) (unpin func())
-	Usage() cache.Usage
-	Evict(bytes int64)
+	disk.Cache
 	PutDerived(object, key, path string, size int64, description any)
 	Derived(object, key string) (path string, description any)
 }

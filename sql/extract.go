@@ -120,7 +120,7 @@ func (q *query) writeExtract(ctx context.Context, r *relation, c candidate) (_ *
 	defer func() {
 		if err = errors.Join(err, f.Close()); err != nil {
 			_ = os.Remove(f.Name()) // Otherwise the session removes it.
-			q.addExtracted(-out.bytes)
+			q.disk.AddExtracted(-out.bytes)
 		}
 	}()
 	meta, err := q.copyRows(ctx, out, r, c)
@@ -141,17 +141,11 @@ func (q *query) writeExtract(ctx context.Context, r *relation, c candidate) (_ *
 	}, nil
 }
 
-// addExtracted changes the size of the statement's extracts, and returns the new size.
-func (q *query) addExtracted(bytes int64) int64 {
-	q.engine.disk.extracted.Add(bytes)
-	return q.extracted.Add(bytes)
-}
-
 // countExtracted counts bytes against sql.max_temp, unless they would exceed it and are not required.
 func (q *query) countExtracted(bytes int64, required bool) (fits bool) {
-	total := q.addExtracted(bytes)
+	total := q.disk.AddExtracted(bytes)
 	if total > q.engine.opts.Pool.TempBytes() && !required {
-		q.addExtracted(-bytes)
+		q.disk.AddExtracted(-bytes)
 		return false
 	}
 	return true
@@ -171,7 +165,7 @@ func (f *extractFile) Write(p []byte) (int, error) {
 		return 0, errTempLimit
 	}
 	f.bytes += int64(len(p))
-	return q.engine.disk.write(f.file, p, diskUse{small: q.extracted.Load() <= smallBytes, unlimited: f.required})
+	return q.disk.WriteExtract(f.file, p, f.required)
 }
 
 func layoutOf(ctx context.Context, f *os.File, meta block.Meta, aggregates bool) (*block.Layout, error) {

@@ -2,14 +2,11 @@ package sql
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
 
-	"herringbone/internal/human"
 	"herringbone/sql/plan"
-	"herringbone/storage/series"
 )
 
 // This file keeps the series that a caller may not read away from the worker.
@@ -138,28 +135,9 @@ func (q *query) writeRequired(r *relation, extracts []*requiredExtract, memory e
 			return err
 		})
 	}
-	return q.explainFullDisk(g.Wait())
-}
-
-// explainFullDisk says why a restricted statement needs disk space. The statement is at fault only if it is large and had the
-// disk to itself. Otherwise a retry may succeed.
-func (q *query) explainFullDisk(err error) error {
-	var full *diskFullError
-	if !errors.As(err, &full) {
-		return err
-	}
-	q.engine.disk.mu.Lock()
-	heldByOthers := q.heldByOthersLocked()
-	q.engine.disk.mu.Unlock()
-	class, advice := errNoDiskSpace, "add space"
-	switch {
-	case heldByOthers > 0:
-		advice = "try again when other SQL queries have finished, add space"
-	case !full.use.small:
-		class = series.ErrLimit
+	tooLarge, err := q.disk.ExplainFullDisk(g.Wait())
+	if tooLarge {
 		q.engine.metrics.limit("cache")
 	}
-	return series.Errorf(class, "not enough free disk space: a query that is restricted by label copies the rows that it reads, "+
-		`and leaves %s free for the WAL and flushes: %s, query a downsampled table such as "metric@1h", or %s`,
-		human.Bytes(full.headroom), advice, readLessAdvice)
+	return err
 }

@@ -10,8 +10,10 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
 
+	"herringbone/sql/disk"
 	"herringbone/sql/plan"
 	"herringbone/storage/block"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -30,9 +32,6 @@ const (
 	// a row about this many times faster than a row is copied.
 	scanShare = 64
 )
-
-// readLessAdvice ends the errors of statements that read too much.
-const readLessAdvice = "narrow the time range or add label filters; they work best in the SELECT that names the table"
 
 // provide gives the worker the files of sources, and returns the sources that have rows to read.
 func (q *query) provide(r *relation, sources []*plan.Source) ([]*plan.Source, error) {
@@ -137,7 +136,7 @@ func (q *query) findCandidates(r *relation, sources []*plan.Source, local bool) 
 // That saves copying up to the limit first. If the disk is too small for all of them, some extracts may still make the rest fit.
 func (q *query) downloadInstead(candidates []candidate) bool {
 	var sources []*plan.Source
-	expected := float64(q.extracted.Load())
+	expected := float64(q.disk.Extracted())
 	for _, c := range candidates {
 		f := c.source.File
 		expected += float64(f.Size) * float64(c.selected.rows) / float64(f.Rows)
@@ -161,7 +160,7 @@ func (q *query) extractWhileTheyFit(r *relation, candidates []candidate) error {
 			if err == nil {
 				x.addTo(c.source)
 			}
-			if errors.Is(err, errTempLimit) || errors.Is(err, errNoDiskSpace) {
+			if errors.Is(err, errTempLimit) || errors.Is(err, disk.ErrNoSpace) {
 				full.Store(true)
 				return nil
 			}
@@ -220,9 +219,18 @@ func (q *query) discardExcept(r *relation, needed []*plan.Source) error {
 			}
 		}
 		if s.Extract != nil {
-			q.addExtracted(-s.Extract.Bytes)
+			q.disk.AddExtracted(-s.Extract.Bytes)
 		}
-		q.unpin(s.File.ID)
+		q.disk.Unpin(s.File.ID)
 	}
 	return nil
+}
+
+// pin holds the files of sources in the object cache, and reserves the disk space for them.
+func (q *query) pin(sources []*plan.Source) error {
+	files := make([]*manifest.File, len(sources))
+	for i, s := range sources {
+		files[i] = s.File
+	}
+	return q.disk.Pin(files)
 }

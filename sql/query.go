@@ -7,13 +7,13 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"herringbone/internal/instrument"
+	"herringbone/sql/disk"
 	"herringbone/sql/duck"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
@@ -55,11 +55,7 @@ type query struct {
 	made      []string // Names of the tables that are not read from sample files.
 	report    report
 	fetched   series.Reads // Counts the reads from an object store for whole files and extracts.
-
-	// What the statement holds on the local disk.
-	pins       map[string]pin // By file ID.
-	extracted  atomic.Int64   // The size of all extracts.
-	spillBytes int64          // Claimed for the worker.
+	disk      *disk.Account
 }
 
 // end releases everything. err is the error that the query ended with.
@@ -72,11 +68,7 @@ func (q *query) end(err error) {
 	for _, release := range q.releases {
 		release()
 	}
-	for _, p := range q.pins {
-		p.unpin()
-	}
-	q.addExtracted(-q.extracted.Load())
-	q.engine.disk.release(q.spillBytes)
+	q.disk.Close()
 	q.cancel()
 	q.engine.metrics.ended(q, err)
 	q.engine.tables.Ended(q.running, result(err), err)
@@ -229,7 +221,7 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 	most.MaxRows, most.rowsBy = admitted.RowLimit(most.MaxRows, "sql.max_rows")
 	q := &query{
 		engine: e, limits: &most, tenant: tenant, filter: filter, request: r, ctx: ctx, cancel: cancel, span: span,
-		admitted: admitted, memory: admitted.Memory(), running: admitted.Running(), pins: map[string]pin{},
+		admitted: admitted, memory: admitted.Memory(), running: admitted.Running(), disk: e.disk.Open(),
 	}
 	q.schema = e.tables.Schema(ctx, tenant)
 	defer func() {
@@ -265,10 +257,11 @@ func (q *query) run() (*Answer, error) {
 	if q.session, err = q.engine.opts.Pool.Take(q.ctx, q.tenant); err != nil {
 		return nil, fmt.Errorf("wait for an SQL process: %w", err)
 	}
-	if q.spillBytes, err = q.engine.disk.claimSpill(q.engine.opts.Pool.TempBytes()); err != nil {
+	spillBytes, err := q.disk.ClaimSpill(q.engine.opts.Pool.TempBytes())
+	if err != nil {
 		return nil, err
 	}
-	if err := q.session.Bound(q.admitted.SQLMemory(), q.spillBytes); err != nil {
+	if err := q.session.Bound(q.admitted.SQLMemory(), spillBytes); err != nil {
 		return nil, err
 	}
 	if err := q.session.Configure(q.ctx, q.request.Settings); err != nil {

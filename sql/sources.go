@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/internal/human"
+	"herringbone/sql/disk"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/tables"
@@ -572,7 +573,7 @@ func (q *query) open(r *relation, files []*manifest.File) error {
 	q.report.files += len(todo)
 	if most := q.limits.MaxFiles; most > 0 && q.report.files > most {
 		q.engine.metrics.limit("files")
-		return series.Errorf(series.ErrLimit, "the query reads more than %s (sql.max_files): %s", human.Count(most, "file"), readLessAdvice)
+		return series.Errorf(series.ErrLimit, "the query reads more than %s (sql.max_files): %s", human.Count(most, "file"), disk.ReadLessAdvice)
 	}
 	var mu sync.Mutex // Guards the fields of q and r that the goroutines change.
 	g, ctx := errgroup.WithContext(q.ctx)
@@ -611,7 +612,7 @@ func (q *query) link(r *relation, sources []*plan.Source) error {
 	for _, s := range sources {
 		g.Go(func() error {
 			if !q.engine.isLocal(s.File) {
-				if err := q.checkDownloads(); err != nil {
+				if err := q.disk.CheckDownloads(); err != nil {
 					return err
 				}
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/sql/disk"
 	"herringbone/storage"
 	"herringbone/storage/block"
 	"herringbone/storage/budget"
@@ -50,7 +51,7 @@ const (
 type unflushedFiles struct {
 	store Files
 	dir   string // On the file system of the children's.
-	disk  *disk
+	disk  *disk.Disk
 
 	mu     sync.Mutex // Guards tables and the fields of each table.
 	tables map[unflushedKey]*unflushedTable
@@ -78,7 +79,7 @@ type unflushedPart struct {
 	times   []series.TimeRange // Of which it has everything that was in memory.
 }
 
-func newUnflushedFiles(store Files, dir string, disk *disk) *unflushedFiles {
+func newUnflushedFiles(store Files, dir string, disk *disk.Disk) *unflushedFiles {
 	return &unflushedFiles{store: store, dir: dir, disk: disk, tables: map[unflushedKey]*unflushedTable{}}
 }
 
@@ -285,7 +286,7 @@ func (u *unflushedFiles) write(list []series.Series, change storage.UnflushedCha
 			remove([]*unflushedPart{p})
 		}
 	}()
-	meta, err := writeSamples(&claimingWriter{disk: u.disk, file: f, unlimited: restricted}, list, change.Times)
+	meta, err := writeSamples(u.disk.Writer(f, restricted), list, change.Times)
 	if err != nil {
 		return nil, series.Classify(err)
 	}

@@ -1,4 +1,4 @@
-package sql
+package disk
 
 import (
 	"errors"
@@ -12,7 +12,7 @@ var large = diskUse{}
 
 func TestClaimsNeverReachTheHeadroom(t *testing.T) {
 	const total, room = 1 << 40, 100 << 20
-	d := &disk{measure: func() (int64, int64, error) { return maxHeadroom + room, total, nil }}
+	d := &Disk{measure: func() (int64, int64, error) { return maxHeadroom + room, total, nil }}
 	var claimed int64
 	for _, c := range []struct{ limit, want int64 }{{3 << 20, 3 << 20}, {2 << 30, 16 << 20}, {0, 0}} {
 		got, err := d.claimSpill(c.limit)
@@ -27,7 +27,7 @@ func TestClaimsNeverReachTheHeadroom(t *testing.T) {
 	if got, err := d.claimSpill(2 << 30); got != 0 || err != nil {
 		t.Errorf("a worker may spill %d bytes without any room: %v", got, err)
 	}
-	if err := d.claim(1, large); !errors.Is(err, errNoDiskSpace) {
+	if err := d.claim(1, large); !errors.Is(err, ErrNoSpace) {
 		t.Errorf("claimed the headroom: %v", err)
 	}
 	d.release(1)
@@ -38,22 +38,22 @@ func TestClaimsNeverReachTheHeadroom(t *testing.T) {
 
 func TestDiskWithoutTheWALHasNoHeadroom(t *testing.T) {
 	dir := t.TempDir()
-	for wal, want := range map[string]error{dir: errNoDiskSpace, "": errNoDiskSpace, "/proc": nil} {
-		d := &disk{measure: func() (int64, int64, error) { return 1 << 30, 20 << 30, nil }, dedicated: onDifferentDevices(dir, wal)}
+	for wal, want := range map[string]error{dir: ErrNoSpace, "": ErrNoSpace, "/proc": nil} {
+		d := &Disk{measure: func() (int64, int64, error) { return 1 << 30, 20 << 30, nil }, dedicated: onDifferentDevices(dir, wal)}
 		if err := d.claim(1<<20, large); !errors.Is(err, want) {
 			t.Errorf("with the WAL in %q, got %v, want %v", wal, err, want)
 		}
-		if err := d.claim(1<<20, diskUse{unlimited: true}); !errors.Is(err, errNoDiskSpace) {
+		if err := d.claim(1<<20, diskUse{unlimited: true}); !errors.Is(err, ErrNoSpace) {
 			t.Errorf("with the WAL in %q, an unlimited writer leaves no space for flushes: %v", wal, err)
 		}
 	}
 }
 
 func TestOnlySmallFilesUseTheHeadroom(t *testing.T) {
-	d := &disk{measure: func() (int64, int64, error) { return maxHeadroom / 2, 1 << 40, nil }}
+	d := &Disk{measure: func() (int64, int64, error) { return maxHeadroom / 2, 1 << 40, nil }}
 	w, p := &claimingWriter{disk: d, file: io.Discard}, make([]byte, smallBytes/16)
 	for i := range 17 {
-		if _, err := w.Write(p); errors.Is(err, errNoDiskSpace) != (i == 16) {
+		if _, err := w.Write(p); errors.Is(err, ErrNoSpace) != (i == 16) {
 			t.Errorf("write %d: %v", i, err)
 		}
 	}
@@ -69,11 +69,11 @@ func (c fixedUsage) Usage() cache.Usage { return c.usage }
 
 func TestPendingDownloadsAreClaimed(t *testing.T) {
 	for _, dedicated := range []bool{false, true} {
-		d := &disk{
+		d := &Disk{
 			measure: func() (int64, int64, error) { return maxHeadroom + 100, 1 << 40, nil },
 			cache:   fixedUsage{usage: cache.Usage{Pending: 60, Overflows: true}}, dedicated: dedicated,
 		}
-		if tooMuch, rest := d.claim(41, large), d.claim(40, large); !errors.Is(tooMuch, errNoDiskSpace) || rest != nil {
+		if tooMuch, rest := d.claim(41, large), d.claim(40, large); !errors.Is(tooMuch, ErrNoSpace) || rest != nil {
 			t.Errorf("dedicated disk %t: got %v and %v", dedicated, tooMuch, rest)
 		}
 	}

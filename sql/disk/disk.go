@@ -1,4 +1,8 @@
-package sql
+// Package disk accounts for the local disk space of SQL statements, so that they leave enough for the WAL and flushes.
+//
+// A node has one Disk. Each statement has an Account for what it holds until it ends: its worker's space for spilling, its
+// extracts, and the whole files that it has pinned in the object cache.
+package disk
 
 import (
 	"fmt"
@@ -26,27 +30,27 @@ const (
 	smallHeadroomShare = 4
 )
 
-// errNoDiskSpace means that a statement would use the disk space that is reserved for the WAL.
-var errNoDiskSpace = series.Errorf(status.ErrSaturated, "not enough free disk space for the query")
+// ErrNoSpace means that a statement would use the disk space that is reserved for the WAL.
+var ErrNoSpace = series.Errorf(status.ErrSaturated, "not enough free disk space for the query")
 
-// diskFullError is errNoDiskSpace with sizes in bytes.
+// diskFullError is ErrNoSpace with sizes in bytes.
 type diskFullError struct {
 	lacking, headroom int64
 	use               diskUse
 }
 
-func (e *diskFullError) Unwrap() error { return errNoDiskSpace }
+func (e *diskFullError) Unwrap() error { return ErrNoSpace }
 
 func (e *diskFullError) Error() string {
-	return fmt.Sprintf("%v: SQL leaves %s free for the WAL; add space or narrow the query", errNoDiskSpace, human.Bytes(e.headroom))
+	return fmt.Sprintf("%v: SQL leaves %s free for the WAL; add space or narrow the query", ErrNoSpace, human.Bytes(e.headroom))
 }
 
-// disk prevents SQL from using the last free space on the disk. It is safe for concurrent use.
+// Disk prevents SQL from using the last free space on the disk. It is safe for concurrent use.
 //
 // A writer claims space before it writes, and releases the claim once the file system counts the bytes as used. Concurrent
 // statements therefore cannot all be promised the same free space. The claim for a download is its pin: the object cache counts
 // the bytes that have yet to arrive, and only once if several statements need the same file.
-type disk struct {
+type Disk struct {
 	measure func() (free, total int64, err error)
 	cache   Cache // nil if the files are local.
 	// dedicated means that the WAL is on another file system. Nothing is left free then, because the object cache may fill this one.
@@ -57,6 +61,32 @@ type disk struct {
 
 	mu      sync.Mutex // Guards claimed, and is held while files are pinned.
 	claimed int64
+}
+
+// Cache is the local cache of an object store. See cache.Bucket.
+type Cache interface {
+	CacheBytes() int64
+	Has(name string) bool
+	Pin(name string, size int64) (unpin func())
+	Usage() cache.Usage
+	Evict(bytes int64)
+}
+
+// Options configure a Disk.
+type Options struct {
+	Dir    string // Where statements write.
+	WALDir string // If it is empty, the WAL is assumed to share the file system of Dir.
+	Cache  Cache  // nil if the files are local.
+	// Measure returns the free and total bytes of the file system of Dir. It defaults to statfs.
+	Measure func() (free, total int64, err error)
+}
+
+// New returns a Disk on which nothing is claimed.
+func New(o Options) *Disk {
+	if o.Measure == nil {
+		o.Measure = spaceOf(o.Dir)
+	}
+	return &Disk{measure: o.Measure, cache: o.Cache, dedicated: onDifferentDevices(o.Dir, o.WALDir)}
 }
 
 // spaceOf returns a function that measures the file system of a directory.
@@ -88,7 +118,7 @@ type diskUse struct {
 }
 
 // spaceLocked returns the space for a writer.
-func (d *disk) spaceLocked(use diskUse) (space, error) {
+func (d *Disk) spaceLocked(use diskUse) (space, error) {
 	var usage cache.Usage
 	if d.cache != nil {
 		usage = d.cache.Usage() // Before measuring, so that bytes that arrive in between count twice instead of not at all.
@@ -108,7 +138,7 @@ func (d *disk) spaceLocked(use diskUse) (space, error) {
 }
 
 // makeRoomLocked evicts unused files from the object cache until some bytes fit. It evicts nothing if that cannot be enough.
-func (d *disk) makeRoomLocked(bytes int64, use diskUse) error {
+func (d *Disk) makeRoomLocked(bytes int64, use diskUse) error {
 	for { // Evicting an extract that a statement is reading frees nothing, so the disk is measured again.
 		s, err := d.spaceLocked(use)
 		lacking := bytes - s.room
@@ -123,7 +153,7 @@ func (d *disk) makeRoomLocked(bytes int64, use diskUse) error {
 }
 
 // claim sets aside space for bytes that are about to be written. The caller releases them.
-func (d *disk) claim(bytes int64, use diskUse) error {
+func (d *Disk) claim(bytes int64, use diskUse) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.makeRoomLocked(bytes, use); err != nil {
@@ -137,7 +167,7 @@ func (d *disk) claim(bytes int64, use diskUse) error {
 //
 // A worker gets at most a quarter of the available space, so that other files and statements still fit. That is rounded down to a power of
 // two, because a worker has to reopen DuckDB whenever its limit changes.
-func (d *disk) claimSpill(limit int64) (bytes int64, err error) {
+func (d *Disk) claimSpill(limit int64) (bytes int64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s, err := d.spaceLocked(diskUse{})
@@ -149,14 +179,14 @@ func (d *disk) claimSpill(limit int64) (bytes int64, err error) {
 	return bytes, nil
 }
 
-func (d *disk) release(bytes int64) {
+func (d *Disk) release(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.claimed -= bytes
 }
 
 // write claims space for the duration of a write.
-func (d *disk) write(file io.Writer, p []byte, use diskUse) (int, error) {
+func (d *Disk) write(file io.Writer, p []byte, use diskUse) (int, error) {
 	if err := d.claim(int64(len(p)), use); err != nil {
 		return 0, err
 	}
@@ -166,7 +196,7 @@ func (d *disk) write(file io.Writer, p []byte, use diskUse) (int, error) {
 
 // claimingWriter claims the space for each write.
 type claimingWriter struct {
-	disk      *disk
+	disk      *Disk
 	file      io.Writer
 	total     int64
 	unlimited bool // See diskUse.
@@ -177,11 +207,16 @@ func (w *claimingWriter) Write(p []byte) (int, error) {
 	return w.disk.write(w.file, p, diskUse{small: w.total <= smallBytes, unlimited: w.unlimited})
 }
 
-// WriteTemp calls write, which adds bytes to a TempFile, unless that would use the space that is reserved for the WAL.
-func (e *Engine) WriteTemp(bytes int64, write func() error) error {
-	if err := e.disk.claim(bytes, diskUse{}); err != nil { // A result can do without the file, so it never counts as small.
+// Writer returns a writer that claims the space for each write to file. unlimited means that only the free space limits the file.
+func (d *Disk) Writer(file io.Writer, unlimited bool) io.Writer {
+	return &claimingWriter{disk: d, file: file, unlimited: unlimited}
+}
+
+// WriteTemp calls write, which adds bytes to the file of a paused result, unless that would use the space that is reserved for the WAL.
+func (d *Disk) WriteTemp(bytes int64, write func() error) error {
+	if err := d.claim(bytes, diskUse{}); err != nil { // A result can do without the file, so it never counts as small.
 		return err
 	}
-	defer e.disk.release(bytes)
+	defer d.release(bytes)
 	return write()
 }
