@@ -28,7 +28,7 @@ var order = []string{
 	// Services.
 	"remote/rejected", "remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
-	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql/tables", "sql/disk", "sql", "sql/httpapi", "sql/pgcatalog", "sql/pgwire", "sql/flightsql",
+	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql/tables", "sql/disk", "sql/scan", "sql", "sql/httpapi", "sql/pgcatalog", "sql/pgwire", "sql/flightsql",
 	"compactor/plan", "compactor/merge", "compactor/scrub", "compactor/gc", "compactor/retention", "compactor",
 	"ring/peer", "ring/member", "ring",
 	"rules",

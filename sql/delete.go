@@ -60,9 +60,9 @@ func (q *query) delete() (*Answer, error) {
 	if q.command.Explain {
 		var shown []string
 		for _, s := range selectors {
-			shown = append(shown, "{"+Matchers(s)+"}")
+			shown = append(shown, "{"+plan.Matchers(s)+"}")
 		}
-		text := "DeleteExec: " + strings.Join(shown, " or ") + " in " + span(d.MinT, d.MaxT)
+		text := "DeleteExec: " + strings.Join(shown, " or ") + " in " + plan.Span(d.MinT, d.MaxT)
 		if d.Nothing {
 			text = "DeleteExec: no rows can match the conditions"
 		}
@@ -230,14 +230,4 @@ func deleteState(t *manifest.Tombstone) string {
 		return "purged"
 	}
 	return "hidden"
-}
-
-// describeTable finds the columns of the table that ref means, by the names by which
-// the statement calls them.
-func (q *query) describeTable(ref syntax.Table) (plan.Table, error) {
-	t, err := q.schema.Find(ref)
-	if err != nil || !t.Alike {
-		return t, err
-	}
-	return t, t.Spell(syntax.Written(q.tree, ref))
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -19,12 +18,10 @@ import (
 	"herringbone/sql/disk"
 	"herringbone/sql/duck"
 	"herringbone/sql/plan"
+	"herringbone/sql/scan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/tables"
 	"herringbone/sql/worker"
-	"herringbone/storage"
-	"herringbone/storage/aggregate"
-	"herringbone/storage/block"
 	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
@@ -37,16 +34,13 @@ import (
 
 // Engine answers SQL. Its methods may be called from any goroutine.
 type Engine struct {
-	opts     EngineOptions          // Without the limits, which Tune changes.
-	limits   atomic.Pointer[Limits] // See Tune.
-	verified *checkedFiles
-	disk     *disk.Disk
-	overlaps *plan.Overlaps
-	// unflushed has what is only in memory.
-	unflushed *unflushedFiles
-	trees     *trees
-	tables    *tables.Node
-	metrics   *metrics
+	opts    EngineOptions          // Without the limits, which Tune changes.
+	limits  atomic.Pointer[Limits] // See Tune.
+	disk    *disk.Disk
+	scan    *scan.Node
+	trees   *trees
+	tables  *tables.Node
+	metrics *metrics
 }
 
 // NewEngine makes an Engine. The caller calls the pool's Run.
@@ -62,11 +56,14 @@ func NewEngine(o EngineOptions) (*Engine, error) {
 	}
 	space := disk.New(disk.Options{Dir: o.Pool.Dir(), WALDir: o.WALDir, Cache: o.Cache, Measure: o.DiskSpace})
 	e := &Engine{
-		opts: o, disk: space, verified: newCheckedFiles(o.Path, o.Drop), overlaps: plan.NewOverlaps(), trees: newTrees(),
-		unflushed: newUnflushedFiles(o.Store, filepath.Join(o.Pool.Dir(), "unflushed"), space),
-		tables:    tables.NewNode(tables.Options{Store: o.Store, Running: o.Tracker, Usage: o.Usage}),
-		metrics:   newMetrics(o.Registerer),
+		opts: o, disk: space, trees: newTrees(),
+		tables:  tables.NewNode(tables.Options{Store: o.Store, Running: o.Tracker, Usage: o.Usage}),
+		metrics: newMetrics(o.Registerer),
 	}
+	e.scan = scan.NewNode(scan.Options{
+		Store: o.Store, Path: o.Path, Drop: o.Drop, Cache: o.Cache, Disk: space,
+		Dir: o.Pool.Dir(), TempBytes: o.Pool.TempBytes, Limited: e.metrics.limit,
+	})
 	e.limits.Store(&o.Limits)
 	return e, nil
 }
@@ -175,32 +172,7 @@ func (t *trees) put(k treeKey, tree []byte) {
 // Store is what SQL reads from. All methods may be called from any goroutine.
 type Store interface {
 	tables.Store
-	Files
-}
-
-// Files are the store's rows by where they are.
-type Files interface {
-	// Unflushed returns what is only in memory.
-	Unflushed(ctx context.Context, tenant series.Tenant, q series.Query) (series.Set, error)
-	// UnflushedSince returns what of it came after a version.
-	UnflushedSince(ctx context.Context, tenant series.Tenant, since storage.MemoryVersion, matchers []*labels.Matcher) (storage.UnflushedChange, error)
-	// AsksOthers reports whether that is all of it each time.
-	AsksOthers(tenant series.Tenant) bool
-	// Snapshot returns the files. Taken after Unflushed, the two hold every sample.
-	Snapshot() *manifest.Snapshot
-	// Resolutions returns the downsampled data that a read may find. See aggregate.Source.
-	Resolutions(ctx context.Context, tenant series.Tenant, q series.Query) ([]aggregate.Resolution, error)
-	// OpenFile returns the index of a file; release ends its use.
-	OpenFile(ctx context.Context, f *manifest.File) (r *block.Reader, release func(), err error)
-	// OpenAggregates is OpenFile for a file of aggregates.
-	OpenAggregates(ctx context.Context, f *manifest.File) (r *block.AggregateReader, release func(), err error)
-}
-
-// Cache is the local cache of an object store. See cache.Bucket.
-type Cache interface {
-	disk.Cache
-	PutDerived(object, key, path string, size int64, description any)
-	Derived(object, key string) (path string, description any)
+	scan.Store
 }
 
 // EngineOptions steer New.
@@ -215,7 +187,7 @@ type EngineOptions struct {
 	// may bring others. nil: it never does.
 	Drop func(f *manifest.File) bool
 	// Cache holds the copies that Path makes. It is nil if the files are on the local disk.
-	Cache Cache
+	Cache scan.Cache
 	// WALDir is the directory of the WAL. If it is empty, the WAL is assumed to share the file system of the pool's directory.
 	WALDir string
 	// DiskSpace returns the free and total bytes of the file system of the pool's directory. It defaults to statfs.

@@ -10,13 +10,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
-	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/human"
-	"herringbone/sql/plan"
-	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
-	"herringbone/storage/block"
 )
 
 // This file writes the answer of EXPLAIN: sections of lines, indented as trees,
@@ -36,7 +32,8 @@ func (q *query) explain() (*Answer, error) {
 			return nil, err
 		}
 	case how != nil:
-		if _, err := q.prepareStep(how, 0); err != nil {
+		stopAtFirstView := func(bool) (enough bool, err error) { return true, nil }
+		if err := q.eachStep(how, stopAtFirstView); err != nil {
 			return nil, err
 		}
 	default:
@@ -140,31 +137,15 @@ func (q *query) analyze(ran *totals) ([]section, error) {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "rows=%d, time=%s", ran.rows, seconds(ran.seconds))
-	var files, bytes, memory int64
-	fetched := q.fetched.FetchedBytes()
-	for _, r := range q.relations {
-		files, bytes, memory = files+r.pruned.opened, bytes+r.pruned.bytes, memory+r.unflushedRows()
-		if r.indexed != nil {
-			f := r.indexed.trace.Figures()
-			files, bytes = files+f.FilesOpened-f.FilesEmpty, bytes+f.BytesRead
-			fetched += f.BytesFetched
-		}
-	}
+	read := q.scan.Report()
 	fmt.Fprintf(&b, ", files=%d of %d, size=%s, unflushed rows=%d, checksums verified=%s",
-		files, filesKnown(q.relations), human.Bytes(bytes), memory, human.Bytes(q.report.hashed))
-	if fetched > 0 {
-		fmt.Fprintf(&b, ", fetched from the object store=%d bytes", fetched)
+		read.ScannedFiles+read.IndexedFiles, read.KnownFiles, human.Bytes(read.ScannedBytes+read.IndexedBytes), read.UnflushedRows, human.Bytes(read.VerifiedBytes))
+	if read.FetchedBytes > 0 {
+		fmt.Fprintf(&b, ", fetched from the object store=%d bytes", read.FetchedBytes)
 	}
 	b.WriteByte('\n')
 	p.Write(&b, 0)
-	return []section{{Kind: "analyzed_plan", Text: q.hide(b.String())}}, nil
-}
-
-func filesKnown(relations []*relation) (n int) {
-	for _, r := range relations {
-		n += r.pruned.Known
-	}
-	return n
+	return []section{{Kind: "analyzed_plan", Text: q.scan.Hide(b.String())}}, nil
 }
 
 // texts runs a statement that answers with two columns of text.
@@ -178,7 +159,7 @@ func (q *query) texts(statement string) ([]section, error) {
 	for rows.Next() {
 		b := rows.Batch()
 		for i := range int(b.NumRows()) {
-			list = append(list, section{Kind: b.Column(0).ValueStr(i), Text: q.hide(b.Column(1).ValueStr(i))})
+			list = append(list, section{Kind: b.Column(0).ValueStr(i), Text: q.scan.Hide(b.Column(1).ValueStr(i))})
 		}
 	}
 	return list, rows.Err()
@@ -193,8 +174,12 @@ func (q *query) physical() (string, error) {
 		indent = 1
 	}
 	for _, r := range q.relations {
-		if err := q.physicalOf(&b, r, indent); err != nil {
+		operators, err := r.Explain()
+		if err != nil {
 			return "", err
+		}
+		for _, text := range operators {
+			line(&b, indent, "%s", text)
 		}
 	}
 	if q.report.windows > 0 {
@@ -205,133 +190,15 @@ func (q *query) physical() (string, error) {
 	return b.String(), nil
 }
 
-func (q *query) physicalOf(b *strings.Builder, r *relation, indent int) error {
-	line(b, indent, "UnionExec: table %q", r.ref.Name)
-	line(b, indent+1, "projection=[%s]", q.projection(r))
-	line(b, indent+1, "pruning_predicate=%s", r.predicate())
-	line(b, indent+1, "files=%d, pruned: by time %d, by partition labels %d, by metric names %d, by series index %d; opened %d",
-		r.pruned.Known, r.pruned.Time, r.pruned.Tags, r.pruned.Names, r.pruned.bySeries, r.pruned.opened)
-	if r.table.Resolution > 0 {
-		line(b, indent+1, "AggregatesExec: intervals of %v; intervals that span files are merged", time.Duration(r.table.Resolution)*time.Millisecond)
-	}
-	if r.pruned.masked > 0 {
-		line(b, indent+1, "MaskExec: filters deleted or expired rows in %s", human.Count(r.pruned.masked, "file"))
-	}
-	grouped := map[int]bool{}
-	for i, g := range r.groups {
-		line(b, indent+1, "DeduplicateExec: group %d, overlap=%s, last write wins, values take precedence over staleness markers", i+1, span(g.MinT, g.MaxT))
-		line(b, indent+2, "MergeExec: sources=%d", len(g.Sources))
-		for _, k := range g.Sources {
-			grouped[k] = true
-			if err := q.scan(b, r, []*plan.Source{r.sources[k]}, indent+3); err != nil {
-				return err
-			}
-		}
-		line(b, indent+1, "ParquetExec: the same sources outside the overlap, without deduplication")
-	}
-	var plain []*plan.Source
-	for i, s := range r.sources {
-		if !grouped[i] {
-			plain = append(plain, s)
-		}
-	}
-	return q.scan(b, r, plain, indent+1)
-}
-
-// scan describes sources that one scan reads, level by level.
-func (q *query) scan(b *strings.Builder, r *relation, sources []*plan.Source, indent int) error {
-	byLevel := map[int][]*plan.Source{}
-	var levels []int
-	var extracts, extractedRows, extractedBytes int64
-	for _, s := range sources {
-		if s.Memory() && r.indexed != nil {
-			f := r.indexed.trace.Figures()
-			line(b, indent, "SeriesIndexExec: rows=%d of %d series, files=%d, pages=%d, size=%s, from the page cache=%d, time=%s",
-				s.Rows, len(r.indexed.Refs), f.FilesOpened-f.FilesEmpty, f.PagesRead, human.Bytes(f.BytesRead), f.PagesCached, span(s.MinT, s.MaxT))
-			continue
-		}
-		if s.Memory() {
-			line(b, indent, "RecordBatchesExec: unflushed rows=%d of %d series, time=%s", s.Rows, len(r.loaded.Refs), span(s.MinT, s.MaxT))
-			continue
-		}
-		if s.Unflushed {
-			line(b, indent, "ParquetExec: unflushed rows=%d, time=%s", s.Rows, span(s.MinT, s.MaxT))
-			continue
-		}
-		if s.Extract != nil {
-			extracts, extractedRows, extractedBytes = extracts+1, extractedRows+s.Extract.Rows, extractedBytes+s.Extract.Bytes
-			continue
-		}
-		if byLevel[s.File.Level] == nil {
-			levels = append(levels, s.File.Level)
-		}
-		byLevel[s.File.Level] = append(byLevel[s.File.Level], s)
-	}
-	if extracts > 0 {
-		line(b, indent, "ExtractExec: files=%d, rows copied by series index=%d, size=%s", extracts, extractedRows, human.Bytes(extractedBytes))
-	}
-	slices.Sort(levels)
-	for _, level := range levels {
-		g, err := q.rowGroups(r, byLevel[level])
-		if err != nil {
-			return err
-		}
-		line(b, indent, "ParquetExec: level=%d, files=%d, time=%s, rows=%d, row groups with matching series=%d of %d (%s of %s)",
-			level, len(byLevel[level]), span(g.minT, g.maxT), g.rows, g.used, g.all, human.Bytes(g.usedBytes), human.Bytes(g.bytes))
-	}
-	return nil
-}
-
-// groupCount sums up the row groups of files.
-type groupCount struct {
-	minT, maxT       int64
-	rows, used, all  int64
-	usedBytes, bytes int64
-}
-
-func (q *query) rowGroups(r *relation, files []*plan.Source) (groupCount, error) {
-	c := groupCount{minT: plan.MaxTime, maxT: plan.MinTime}
-	for _, s := range files {
-		c.minT, c.maxT, c.rows = min(c.minT, s.MinT), max(c.maxT, s.MaxT), c.rows+s.Rows
-		index, release, err := q.index(q.ctx, r, s.File)
-		if err != nil {
-			return c, err
-		}
-		layout, err := index.Layout(q.ctx)
-		release()
-		if err != nil {
-			return c, err
-		}
-		used, first := make([]bool, len(layout.RowGroups)), 0
-		err = s.Each(r.minT(), r.maxT(), func(ref block.Ref) bool {
-			for i := first; i < len(used) && layout.RowGroups[i].FirstRow < ref.FirstRow+ref.Rows; i++ {
-				g := &layout.RowGroups[i]
-				used[i], first = used[i] || g.FirstRow+g.Rows > ref.FirstRow, i
-			}
-			return true
-		})
-		if err != nil {
-			return c, err
-		}
-		for i, g := range layout.RowGroups {
-			c.all, c.bytes = c.all+1, c.bytes+g.Bytes
-			if used[i] {
-				c.used, c.usedBytes = c.used+1, c.usedBytes+g.Bytes
-			}
-		}
-	}
-	return c, nil
-}
-
 func (p *progress) write(b *strings.Builder) {
 	order, by := "time ASC", "time"
 	switch {
-	case p.unordered:
+	case p.goal.Unsorted:
 		order, by = "unsorted", "scan"
-	case p.desc:
+	case p.goal.Desc:
 		order = "time DESC"
 	}
-	line(b, 0, "ProgressiveEvalExec: %s, %s, sources=%d in %s order, step %d of at most %d", p.kind, order, len(p.ordered), by, p.done, len(p.steps))
+	line(b, 0, "ProgressiveEvalExec: %s, %s, sources=%d in %s order, step %d of at most %d", p.kind, order, p.steps.Sources(), by, p.done, p.steps.Max())
 	for i, t := range p.tried {
 		line(b, 1, "step %d: %s", i+1, t)
 	}
@@ -339,58 +206,15 @@ func (p *progress) write(b *strings.Builder) {
 
 // verbose lists every file that the statement reads.
 func (q *query) verbose() (string, error) {
-	var b strings.Builder
+	var all []string
 	for _, r := range q.relations {
-		line(&b, 0, "table %q: view", r.ref.Name)
-		for _, s := range r.sources {
-			if s.Memory() && r.indexed != nil {
-				for _, selection := range r.indexed.trace.Selections() {
-					for _, f := range selection.Files() {
-						line(&b, 1, "%s: level=%d, rows=%d, series=%d by index", f.Name, f.Level, f.Rows, f.Series)
-					}
-				}
-				continue
-			}
-			if s.Memory() {
-				line(&b, 1, "memory: rows=%d, series=%d, time=%s", s.Rows, len(r.loaded.Refs), span(s.MinT, s.MaxT))
-				continue
-			}
-			f, matching := s.File, 0
-			if err := s.Each(r.minT(), r.maxT(), func(block.Ref) bool { matching++; return true }); err != nil {
-				return "", err
-			}
-			line(&b, 1, "%s: level=%d, sequence=%d, size=%s, rows=%d, series=%d of %d, time=%s, label columns=[%s], in map=[%s]",
-				f.Name, f.Level, f.Seq, human.Bytes(f.Size), f.Rows, matching, f.Series, span(f.MinT, f.MaxT), strings.Join(s.Columns, ", "), strings.Join(s.Mapped, ", "))
+		files, err := r.ExplainFiles()
+		if err != nil {
+			return "", err
 		}
+		all = append(all, files...)
 	}
-	return b.String(), nil
-}
-
-// projection are the columns that the statement uses.
-func (q *query) projection(r *relation) string {
-	var names []string
-	for _, c := range r.table.Columns {
-		if r.ref.Columns == nil || slices.Contains(r.ref.Columns, syntax.Fold(c.Name)) {
-			names = append(names, c.Name)
-		}
-	}
-	return strings.Join(names, ", ")
-}
-
-// predicate is what files and series are pruned by.
-func (r *relation) predicate() string {
-	matchers := r.matchers
-	if r.indexed != nil {
-		matchers = r.narrow
-	}
-	var spans []string
-	for _, t := range r.ref.Filter.Ranges {
-		spans = append(spans, span(t.MinT, t.MaxT))
-	}
-	if spans == nil {
-		return "no time can match the conditions"
-	}
-	return "{" + Matchers(matchers) + "} in " + strings.Join(spans, " or ")
+	return strings.Join(all, "\n"), nil
 }
 
 // section is one part of a plan.
@@ -422,29 +246,6 @@ func line(b *strings.Builder, indent int, format string, args ...any) {
 // seconds is a duration in a plan.
 func seconds(s float64) string {
 	return time.Duration(s * float64(time.Second)).Round(time.Microsecond).String()
-}
-
-// Matchers are the conditions on labels in a plan.
-func Matchers(matchers []*labels.Matcher) string {
-	list := make([]string, len(matchers))
-	for i, m := range matchers {
-		list[i] = m.String()
-	}
-	return strings.Join(list, ", ")
-}
-
-// span is a range of times in a plan; milliseconds, both included.
-func span(minT, maxT int64) string { return "[" + instant(minT) + ", " + instant(maxT) + "]" }
-
-// instant is a time in a plan, in milliseconds.
-func instant(t int64) string {
-	switch t {
-	case plan.MinTime:
-		return "-∞"
-	case plan.MaxTime:
-		return "∞"
-	}
-	return time.UnixMilli(t).UTC().Format("2006-01-02T15:04:05.999Z")
 }
 
 // profile is DuckDB's account of a run, an operator with those below it.

@@ -3,13 +3,10 @@ package sql
 import (
 	"context"
 	"fmt"
-	"math"
 	"strings"
 	"testing"
 	"time"
 
-	"herringbone/sql/plan"
-	"herringbone/sql/syntax"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -67,12 +64,7 @@ func TestDownsampledTableWarnsAboutGaps(t *testing.T) {
 	} {
 		for _, selected := range [][]string{{"m"}, nil} {
 			ctx, cancel := context.WithTimeout(series.WithLack(t.Context()), time.Hour)
-			r := &relation{
-				table: plan.Table{Resolution: c.table},
-				ref:   syntax.Table{Filter: syntax.Filter{Ranges: []series.TimeRange{{MinT: math.MinInt64, MaxT: math.MaxInt64}}}},
-			}
-			engine := &Engine{opts: EngineOptions{Store: exemptStore{files: c.files, selected: selected}}}
-			q := &query{ctx: ctx, tenant: "a", engine: engine, statement: &syntax.Statement{}, relations: []*relation{r}}
+			q := queryOf(ctx, t, exemptStore{files: c.files, selected: selected}, c.table, 1)
 			q.warnAboutDownsampling()
 			cancel()
 			got := fmt.Sprint(series.PartialOf(ctx).Lack())

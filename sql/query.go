@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -16,12 +14,12 @@ import (
 	"herringbone/sql/disk"
 	"herringbone/sql/duck"
 	"herringbone/sql/plan"
+	"herringbone/sql/scan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/tables"
 	"herringbone/sql/worker"
 	"herringbone/storage/budget"
 	"herringbone/storage/limits"
-	"herringbone/storage/manifest"
 	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
@@ -37,6 +35,7 @@ type query struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	memory  *budget.Reservation
+	disk    *disk.Account
 	passing int64 // Bytes reserved for the current batch.
 	span    instrument.Span
 	running *queries.Running
@@ -44,72 +43,56 @@ type query struct {
 	admitted *limits.Query
 
 	session   *worker.Session
-	links     *links
-	releases  []func() // Of files that were opened.
+	scan      *scan.Statement // nil until the session is ready.
 	command   syntax.Command
 	tree      []byte // Of Select, as DuckDB parsed it.
 	statement *syntax.Statement
-	snapshot  *manifest.Snapshot
-	relations []*relation
+	relations []*scan.Table // In the order of samplesRefs.
 	schema    *tables.Schema
 	made      []string // Names of the tables that are not read from sample files.
 	report    report
-	fetched   series.Reads // Counts the reads from an object store for whole files and extracts.
-	disk      *disk.Account
 }
 
 // end releases everything. err is the error that the query ended with.
 func (q *query) end(err error) {
-	q.closeSets()
 	if q.session != nil {
 		q.admitted.AddCPU(q.session.CPU())
 		q.session.Close() // Which removes the links.
 	}
-	for _, release := range q.releases {
-		release()
+	var read scan.Report
+	if q.scan != nil {
+		read = q.scan.Close()
 	}
 	q.disk.Close()
 	q.cancel()
-	q.engine.metrics.ended(q, err)
+	q.engine.metrics.ended(q, read, err)
 	q.engine.tables.Ended(q.running, result(err), err)
 	q.admitted.End(err)
-	q.span.Number("files", int64(q.report.files))
+	q.span.Number("files", int64(read.OpenedFiles))
 	q.span.Number("rows", q.running.Rows())
 	q.span.End(err)
 }
 
 // report is what a query did, for its plan and the metrics.
 type report struct {
-	loaded         []string // Tables that were handed to the child.
-	files          int      // Whose index was asked.
-	hashed         int64    // Bytes.
 	progress       *progress
 	notProgressive string
 	windows        int // Of a result that is streamed; see query.windows.
 }
 
-func (q *query) closeSets() {
-	for _, r := range q.relations {
-		if r.set != nil {
-			_ = r.set.Close() // Of memory: there is nothing that could fail to close.
-			r.set = nil
-		}
-	}
-}
-
-func (m *metrics) ended(q *query, err error) {
+func (m *metrics) ended(q *query, read scan.Report, err error) {
 	m.queries.WithLabelValues(result(err)).Inc()
 	m.seconds.Observe(time.Since(q.running.Began).Seconds())
 	m.rows.Add(float64(q.running.Rows()))
 	m.bytes.Add(float64(q.running.Bytes()))
-	m.hashed.Add(float64(q.report.hashed))
+	m.hashed.Add(float64(read.VerifiedBytes))
 	if q.report.progress != nil || q.report.windows > 0 {
 		m.progressive.Inc()
 	}
-	for _, r := range q.relations {
-		m.memoryRows.Add(float64(r.unflushedRows()))
-		m.files.WithLabelValues("scanned").Add(float64(r.pruned.opened))
-		m.files.WithLabelValues("pruned").Add(float64(r.pruned.bySeries))
+	if len(q.relations) > 0 {
+		m.memoryRows.Add(float64(read.UnflushedRows))
+		m.files.WithLabelValues("scanned").Add(float64(read.ScannedFiles))
+		m.files.WithLabelValues("pruned").Add(float64(read.PrunedFiles))
 	}
 }
 
@@ -127,7 +110,7 @@ func (q *query) shown(err error) error {
 	if !errors.As(err, &d) {
 		return err
 	}
-	d.Message = q.hide(d.Message)
+	d.Message = q.scan.Hide(d.Message)
 	if q.statement != nil && d.Position >= 0 {
 		d.Position = q.statement.Origin(d.Position) + q.command.Offset
 	}
@@ -145,51 +128,6 @@ func (q *query) cancelled(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w: %w", queries.ErrCancelled, err)
-}
-
-// hide takes our directories and the names of loaded tables out of DuckDB's text.
-func (q *query) hide(text string) string {
-	text = strings.ReplaceAll(text, q.session.Dir()+"/", "")
-	for _, r := range q.relations {
-		for _, s := range append([]*plan.Source{r.memory}, r.sources...) {
-			if s != nil && s.Memory() && !r.direct {
-				text = strings.ReplaceAll(text, s.Path, "handed_over")
-			}
-		}
-	}
-	return text
-}
-
-// What the node itself needs for a query, in bytes: estimates.
-const (
-	loadedSeries = 300 // A series of rows that are handed over.
-	// Rows of a batch of these, and how many a series may have of one.
-	loadedRows      = 16 << 10
-	loadedRowsEach  = 512
-	loadedRowBytes  = 24
-	loadedCellBytes = 8
-
-	batchCopies = 3 // A batch as it came, as it is encoded, as it is sent.
-)
-
-// loadedBytes is what handing list over as rows of t needs.
-func loadedBytes(t *plan.Table, list []series.Series) int64 {
-	n := int64(len(list))
-	rows := min(loadedRows, n*loadedRowsEach)
-	return n*loadedSeries + rows*(loadedRowBytes+loadedCellBytes*int64(len(t.Columns)))
-}
-
-// passes reserves memory for a batch of the answer, which the next one takes over.
-func (q *query) passes(bytes int64) error {
-	more := bytes*batchCopies - q.passing
-	if more <= 0 {
-		return nil
-	}
-	if err := q.memory.Grow(q.ctx, more); err != nil {
-		return err
-	}
-	q.passing += more
-	return nil
 }
 
 // Run starts a statement. The caller closes the Answer, with which the query ends;
@@ -267,7 +205,10 @@ func (q *query) run() (*Answer, error) {
 	if err := q.session.Configure(q.ctx, q.request.Settings); err != nil {
 		return nil, err
 	}
-	q.links = newLinks(q.session.Dir())
+	q.scan = q.engine.scan.Begin(q.ctx, scan.Env{
+		Tenant: q.tenant, Filter: q.filter, Session: q.session, Memory: q.memory, Disk: q.disk,
+		MaxFiles: q.limits.MaxFiles, NoIndex: q.request.Scan, Explain: q.command.Explain,
+	})
 	if err := q.parse(); err != nil {
 		return nil, err
 	}
@@ -321,86 +262,6 @@ func (q *query) answer() (*Answer, error) {
 	return q.start(q.statement.Text)
 }
 
-// Answer is the rows of a statement as they come. It is used by one goroutine.
-type Answer struct {
-	Schema *arrow.Schema
-	Plan   bool // The rows are the lines of a plan.
-
-	query   *query
-	rows    *worker.Rows        // nil: all rows are in ready.
-	ready   []arrow.RecordBatch // Owned.
-	windows []window            // Those that follow rows.
-	batch   arrow.RecordBatch
-	err     error
-	done    bool
-}
-
-// Next moves to the next batch.
-func (a *Answer) Next() bool {
-	if a.err != nil || a.done {
-		return false
-	}
-	if a.rows == nil {
-		return a.nextReady()
-	}
-	if !a.nextRows() {
-		return false
-	}
-	a.batch = a.rows.Batch()
-	a.query.running.Returned(a.batch.NumRows(), duck.BatchBytes(a.batch))
-	if a.err = a.query.checkWindowed(); a.err == nil {
-		a.err = a.query.passes(duck.BatchBytes(a.batch))
-	}
-	return a.err == nil
-}
-
-func (a *Answer) nextReady() bool {
-	if a.batch != nil {
-		a.batch.Release()
-		a.batch = nil
-	}
-	if len(a.ready) == 0 {
-		return false
-	}
-	a.batch, a.ready = a.ready[0], a.ready[1:]
-	a.query.running.Returned(a.batch.NumRows(), duck.BatchBytes(a.batch))
-	return true
-}
-
-// CanRelay reports whether Relay may be called: the rows come from the child as
-// they are read.
-func (a *Answer) CanRelay() bool { return a.rows != nil && a.batch == nil && len(a.windows) == 0 }
-
-// Relay writes the rows as an Arrow IPC stream; see worker.Rows.Relay.
-func (a *Answer) Relay(w io.Writer) error {
-	a.err = a.query.shown(a.rows.Relay(w, func(rows, bytes int64) error {
-		a.query.running.Returned(rows, bytes)
-		return a.query.passes(bytes)
-	}))
-	return a.err
-}
-
-// Batch is the current batch, valid until the next call of Next or Close.
-func (a *Answer) Batch() arrow.RecordBatch { return a.batch }
-
-// Err is the error that ended the rows, if one did.
-func (a *Answer) Err() error { return a.err }
-
-// Close ends the query.
-func (a *Answer) Close() error {
-	if a.done {
-		return nil
-	}
-	a.done = true
-	if a.rows != nil {
-		a.rows.Close()
-	}
-	for a.rows == nil && a.nextReady() {
-	}
-	a.query.end(a.err)
-	return a.err
-}
-
 // timestampAt reads a timestamp in microseconds.
 func timestampAt(column arrow.Array, row int) (int64, bool) {
 	t, ok := column.(*array.Timestamp)
@@ -437,7 +298,7 @@ func (q *query) columnName(name string) string {
 		return name
 	}
 	for _, r := range q.relations { // A label can look like an expression.
-		if slices.ContainsFunc(r.table.Columns, func(c plan.Column) bool { return c.Name == name }) {
+		if slices.ContainsFunc(r.Columns(), func(c plan.Column) bool { return c.Name == name }) {
 			return name
 		}
 	}

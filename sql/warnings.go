@@ -4,13 +4,10 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"herringbone/sql/syntax"
-	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 )
 
@@ -46,17 +43,14 @@ func (q *query) warnAboutDownsampling() {
 	defer cancel()
 	var raw, downsampled []string
 	for _, r := range q.relations {
-		replaced, err := q.replacedByAggregates(ctx, r)
-		if err == nil && !replaced && r.table.Resolution > 0 {
-			replaced, err = q.hasGaps(ctx, r)
-		}
+		replaced, err := r.Downsampled(ctx, q.oldestNeeded())
 		switch {
 		case err != nil:
 			warnings.Lacks(uncheckedWarning) // The statement does not need those files, so it must not fail.
-		case replaced && r.table.Resolution > 0:
-			downsampled = append(downsampled, strconv.Quote(r.ref.Name))
+		case replaced && r.Resolution() > 0:
+			downsampled = append(downsampled, strconv.Quote(r.Name()))
 		case replaced:
-			raw = append(raw, strconv.Quote(r.ref.Name))
+			raw = append(raw, strconv.Quote(r.Name()))
 		}
 	}
 	if len(raw) > 0 {
@@ -67,43 +61,13 @@ func (q *query) warnAboutDownsampling() {
 	}
 }
 
-// replacedByAggregates reports whether a coarser resolution has replaced samples that r selects. It considers only series that the
-// caller may read. Rows in r prove nothing, because a series can have both raw and dropped samples in one period.
-//
-// A downsampled table may still be complete. Neither the catalog nor the current rules can tell, so it gets the warning too.
-func (q *query) replacedByAggregates(ctx context.Context, r *relation) (bool, error) {
-	replaces := func(a aggregate.Resolution) bool { return a.SamplesDropped && a.Millis > r.table.Resolution }
-	for _, selected := range q.selectedSamples(r) {
-		found, err := q.engine.opts.Store.Resolutions(ctx, q.tenant, selected)
-		if err != nil {
-			return false, err
-		}
-		if slices.ContainsFunc(found, replaces) {
-			return true, nil
-		}
-	}
-	return false, nil
-}
-
-// selectedSamples returns queries for the samples behind the rows that r selects and the caller may read.
-func (q *query) selectedSamples(r *relation) (all []series.Query) {
-	for _, t := range syntax.Clip(r.ref.Filter.Ranges, q.oldestNeeded(), math.MaxInt64) {
-		before := max(r.table.Resolution-1, 0) // The time of an aggregate is the end of its interval.
-		minT := max(t.MinT, math.MinInt64+before) - before
-		for _, matchers := range r.residual.Apply(r.narrow) {
-			all = append(all, series.Query{Matchers: matchers, MinT: minT, MaxT: t.MaxT})
-		}
-	}
-	return all
-}
-
 // oldestNeeded returns the time at which ORDER BY time DESC reached its LIMIT, if it stopped early. Older samples cannot change
 // that result.
 func (q *query) oldestNeeded() int64 {
 	p := q.report.progress
-	newestRows := p != nil && p.statement.Top != nil && p.desc
+	newestRows := p != nil && p.statement.Top != nil && p.goal.Desc
 	if !newestRows || p.done == 0 {
 		return math.MinInt64
 	}
-	return p.steps[p.done-1].Cut
+	return p.cut
 }

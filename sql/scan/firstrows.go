@@ -1,4 +1,4 @@
-package sql
+package scan
 
 import (
 	"fmt"
@@ -10,38 +10,35 @@ import (
 
 // This file plans the progressive evaluation of a LIMIT without ORDER BY.
 
-// maxFirstRows is the greatest such LIMIT. It covers the previews of SQL clients. The rows of a step are held in memory, so an
-// export with a larger limit is streamed from a whole scan instead.
-const maxFirstRows = 10_000
-
 // headRows is the size of the first step of a restricted statement, which would otherwise copy all of its rows in a file.
-const headRows = 10 * maxFirstRows
+// It is ten times the greatest unsorted LIMIT that is evaluated in steps.
+const headRows = 100_000
 
 // planScanSteps gives p steps over ever more sources, or returns why that would not help.
 //
 // Any rows would be valid, but clients page with OFFSET, which works as long as the whole scan has a fixed order. Each step is
 // therefore a prefix of that scan. Finding its order takes the index of every file, but none of its rows. A step needs no cut
 // in time, because its sources share no sample with any other.
-func (q *query) planScanSteps(p *progress) (whyNot string, err error) {
-	r := q.relations[0]
-	sources, err := q.openAll(r)
+func (st *Statement) planScanSteps(p *Steps) (whyNot string, err error) {
+	r := p.table
+	sources, err := st.openAll(r)
 	if err != nil {
 		return "", err
 	}
 	mayCopyMuch := func(s *plan.Source) bool {
-		return q.filter.Restricts() && !s.Memory() && !s.Unflushed && s.Rows > headRows
+		return st.filter.Restricts() && !s.Memory() && !s.Unflushed && s.Rows > headRows
 	}
 	if len(sources) < 2 && !slices.ContainsFunc(sources, mayCopyMuch) {
 		return fmt.Sprintf("the query reads only %s", human.Count(len(sources), "source")), nil
 	}
-	few, err := q.fewRows(r, sources, r.minT(), r.maxT())
+	few, err := st.fewRows(r, sources, r.minT(), r.maxT())
 	if err != nil {
 		return "", err
 	}
-	if few && !q.request.Scan {
+	if few && !st.noIndex {
 		return "its few rows are read by the series index", nil
 	}
-	groups, err := q.overlapGroups(r, sources)
+	groups, err := st.overlapGroups(r, sources)
 	if err != nil {
 		return "", err
 	}

@@ -1,4 +1,4 @@
-package sql
+package scan
 
 import (
 	"context"
@@ -14,22 +14,22 @@ import (
 // keep_finer: false removes their rows too, and compaction writes none that would exceed a size limit or cost irreplaceable ones.
 
 // hasGaps reports whether r selects series that the caller may read at a time for which its rows are missing or outdated.
-func (q *query) hasGaps(ctx context.Context, r *relation) (bool, error) {
-	store := q.engine.opts.Store
+func (st *Statement) hasGaps(ctx context.Context, r *Table, since int64) (bool, error) {
+	store := st.node.opts.Store
 	snapshot := store.Snapshot()
 	c := newCoverage(r.kind())
-	for _, kind := range snapshot.Kinds(q.tenant) {
+	for _, kind := range snapshot.Kinds(st.tenant) {
 		if kind.Resolution() > 0 {
-			c.add(snapshot.Files(q.tenant, kind, math.MinInt64, math.MaxInt64))
+			c.add(snapshot.Files(st.tenant, kind, math.MinInt64, math.MaxInt64))
 		}
 	}
 	if len(c.dropped) == 0 && len(c.coarser) == 0 {
 		return false, nil
 	}
-	for _, selected := range q.selectedSamples(r) {
+	for _, selected := range r.selectedSamples(since) {
 		minT, maxT := int64(math.MaxInt64), int64(math.MinInt64)
-		for _, kind := range snapshot.Kinds(q.tenant) {
-			for _, f := range snapshot.Files(q.tenant, kind, selected.MinT, selected.MaxT, selected.Matchers...) {
+		for _, kind := range snapshot.Kinds(st.tenant) {
+			for _, f := range snapshot.Files(st.tenant, kind, selected.MinT, selected.MaxT, selected.Matchers...) {
 				if err := ctx.Err(); err != nil {
 					return false, err
 				}
@@ -42,7 +42,7 @@ func (q *query) hasGaps(ctx context.Context, r *relation) (bool, error) {
 			continue
 		}
 		selected.MinT, selected.MaxT, selected.Limit = max(selected.MinT, minT), min(selected.MaxT, maxT), 1
-		if names, err := store.LabelValues(ctx, q.tenant, model.MetricNameLabel, selected); err != nil || len(names) > 0 {
+		if names, err := store.LabelValues(ctx, st.tenant, model.MetricNameLabel, selected); err != nil || len(names) > 0 {
 			return err == nil, err
 		}
 	}

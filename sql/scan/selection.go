@@ -1,4 +1,4 @@
-package sql
+package scan
 
 import (
 	"context"
@@ -21,7 +21,7 @@ type selection struct {
 
 // selectFrom collects the series that r selects, from number first until the selection is full. next is the number of the first
 // selected series that was left out, or -1 if there is none.
-func (r *relation) selectFrom(ctx context.Context, s *plan.Source, first int32, full func(selection) bool) (selected selection, next int32, err error) {
+func (r *Table) selectFrom(ctx context.Context, s *plan.Source, first int32, full func(selection) bool) (selected selection, next int32, err error) {
 	selected.first, next = first, -1
 	digest, number := sha256.New(), make([]byte, 4)
 	err = r.eachSelected(ctx, s, first, func(e block.Entry) bool {
@@ -41,7 +41,7 @@ func (r *relation) selectFrom(ctx context.Context, s *plan.Source, first int32, 
 
 // eachSelected calls fn for the series of a file that the caller may read and from which r may need rows. It goes in file order
 // from number first, until fn returns false.
-func (r *relation) eachSelected(ctx context.Context, s *plan.Source, first int32, fn func(block.Entry) bool) error {
+func (r *Table) eachSelected(ctx context.Context, s *plan.Source, first int32, fn func(block.Entry) bool) error {
 	minT, maxT := r.times()
 	return s.Index.MatchFrom(ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, first, func(e block.Entry) bool {
 		selected := r.allows(e) && s.Masked.Shows(e.Ref(), minT, maxT)

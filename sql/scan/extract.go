@@ -1,4 +1,4 @@
-package sql
+package scan
 
 import (
 	"context"
@@ -76,10 +76,10 @@ type extractBudget struct {
 }
 
 // newExtractBudget stays well within the statement's memory limit, so that concurrency does not make it fail.
-func (q *query) newExtractBudget() extractBudget {
+func (st *Statement) newExtractBudget() extractBudget {
 	size := int64(extractMemory)
-	if q.memory != nil {
-		size = max(min(size, q.memory.Left()/2), 1)
+	if st.memory != nil {
+		size = max(min(size, st.memory.Left()/2), 1)
 	}
 	return extractBudget{semaphore.NewWeighted(size), size}
 }
@@ -90,40 +90,40 @@ func writerBytes(series, groupRows int64) int64 {
 }
 
 // extract copies the selected rows of a file into the worker's directory.
-func (q *query) extract(ctx context.Context, r *relation, c candidate, memory extractBudget) (*extractInfo, error) {
+func (st *Statement) extract(ctx context.Context, r *Table, c candidate, memory extractBudget) (*extractInfo, error) {
 	bytes := writerBytes(c.selected.series, min(c.selected.rows, c.groupRows))
 	if err := memory.Acquire(ctx, min(bytes, memory.size)); err != nil {
 		return nil, err
 	}
 	defer memory.Release(min(bytes, memory.size))
-	if err := q.memory.Grow(ctx, bytes); err != nil {
+	if err := st.memory.Grow(ctx, bytes); err != nil {
 		return nil, err
 	}
-	defer q.memory.Shrink(bytes)
+	defer st.memory.Shrink(bytes)
 
-	x, err := q.writeExtract(ctx, r, c)
+	x, err := st.writeExtract(ctx, r, c)
 	if err != nil {
 		return nil, fmt.Errorf("copy rows of file %s: %w", c.source.File.Name, series.Classify(err))
 	}
 	if c.cacheable {
-		q.engine.opts.Cache.PutDerived(c.source.File.Name, r.extractKey(c), x.path, x.bytes, *x)
+		st.node.opts.Cache.PutDerived(c.source.File.Name, r.extractKey(c), x.path, x.bytes, *x)
 	}
 	return x, nil
 }
 
-func (q *query) writeExtract(ctx context.Context, r *relation, c candidate) (_ *extractInfo, err error) {
-	f, err := os.CreateTemp(q.session.Dir(), fmt.Sprintf("L%d-%s-*.parquet", c.source.File.Level, c.source.File.ID))
+func (st *Statement) writeExtract(ctx context.Context, r *Table, c candidate) (_ *extractInfo, err error) {
+	f, err := os.CreateTemp(st.session.Dir(), fmt.Sprintf("L%d-%s-*.parquet", c.source.File.Level, c.source.File.ID))
 	if err != nil {
 		return nil, err
 	}
-	out := &extractFile{query: q, file: f, required: c.required}
+	out := &extractFile{st: st, file: f, required: c.required}
 	defer func() {
 		if err = errors.Join(err, f.Close()); err != nil {
 			_ = os.Remove(f.Name()) // Otherwise the session removes it.
-			q.disk.AddExtracted(-out.bytes)
+			st.disk.AddExtracted(-out.bytes)
 		}
 	}()
-	meta, err := q.copyRows(ctx, out, r, c)
+	meta, err := st.copyRows(ctx, out, r, c)
 	if err != nil {
 		return nil, err
 	}
@@ -142,10 +142,10 @@ func (q *query) writeExtract(ctx context.Context, r *relation, c candidate) (_ *
 }
 
 // countExtracted counts bytes against sql.max_temp, unless they would exceed it and are not required.
-func (q *query) countExtracted(bytes int64, required bool) (fits bool) {
-	total := q.disk.AddExtracted(bytes)
-	if total > q.engine.opts.Pool.TempBytes() && !required {
-		q.disk.AddExtracted(-bytes)
+func (st *Statement) countExtracted(bytes int64, required bool) (fits bool) {
+	total := st.disk.AddExtracted(bytes)
+	if total > st.node.opts.TempBytes() && !required {
+		st.disk.AddExtracted(-bytes)
 		return false
 	}
 	return true
@@ -153,19 +153,19 @@ func (q *query) countExtracted(bytes int64, required bool) (fits bool) {
 
 // extractFile counts what is written against the statement's limit.
 type extractFile struct {
-	query    *query
+	st       *Statement
 	file     io.Writer
 	required bool
 	bytes    int64
 }
 
 func (f *extractFile) Write(p []byte) (int, error) {
-	q := f.query
-	if !q.countExtracted(int64(len(p)), f.required) {
+	st := f.st
+	if !st.countExtracted(int64(len(p)), f.required) {
 		return 0, errTempLimit
 	}
 	f.bytes += int64(len(p))
-	return q.disk.WriteExtract(f.file, p, f.required)
+	return st.disk.WriteExtract(f.file, p, f.required)
 }
 
 func layoutOf(ctx context.Context, f *os.File, meta block.Meta, aggregates bool) (*block.Layout, error) {
@@ -184,28 +184,28 @@ func layoutOf(ctx context.Context, f *os.File, meta block.Meta, aggregates bool)
 }
 
 // extractColumns returns the labels that get a column. Those of other tables, or only of hidden series, get none.
-func (r *relation) extractColumns(s *plan.Source) []string {
+func (r *Table) extractColumns(s *plan.Source) []string {
 	return slices.DeleteFunc(slices.Clone(s.Columns), func(label string) bool {
 		return !slices.ContainsFunc(r.table.Columns, func(c plan.Column) bool { return c.Label == label })
 	})
 }
 
 // copyRows writes the rows of the selected series that r needs.
-func (q *query) copyRows(ctx context.Context, out io.Writer, r *relation, c candidate) (block.Meta, error) {
+func (st *Statement) copyRows(ctx context.Context, out io.Writer, r *Table, c candidate) (block.Meta, error) {
 	o := block.LevelOptions(0)
 	o.Labels, o.MinPageRows, o.RowGroupRows = r.extractColumns(c.source), 0, int(c.groupRows)
 	if c.required && !c.cacheable { // Every statement pays for this copy, and zstd would be more than half of that.
 		o.Effort = block.Snappy
 	}
 	if r.table.Resolution > 0 {
-		return q.copyAggregates(ctx, out, o, r, c)
+		return st.copyAggregates(ctx, out, o, r, c)
 	}
-	return q.copySamples(ctx, out, o, r, c)
+	return st.copySamples(ctx, out, o, r, c)
 }
 
-func (q *query) copySamples(ctx context.Context, out io.Writer, o block.Options, r *relation, from candidate) (block.Meta, error) {
+func (st *Statement) copySamples(ctx context.Context, out io.Writer, o block.Options, r *Table, from candidate) (block.Meta, error) {
 	s := from.source
-	reader, release, err := q.engine.opts.Store.OpenFile(ctx, s.File)
+	reader, release, err := st.node.opts.Store.OpenFile(ctx, s.File)
 	if err != nil {
 		return block.Meta{}, err
 	}
@@ -216,7 +216,7 @@ func (q *query) copySamples(ctx context.Context, out io.Writer, o block.Options,
 	}
 	var copiers []*sampleCopier
 	for _, t := range r.rangesIn(s.File) {
-		c := &sampleCopier{reader: reader, writer: w, reads: &q.fetched, minT: t.MinT, maxT: t.MaxT, partRows: from.groupRows}
+		c := &sampleCopier{reader: reader, writer: w, reads: &st.fetched, minT: t.MinT, maxT: t.MaxT, partRows: from.groupRows}
 		c.scan = c.newScan(c.minT, c.maxT)
 		defer c.scan.Close()
 		copiers = append(copiers, c)
@@ -226,7 +226,7 @@ func (q *query) copySamples(ctx context.Context, out io.Writer, o block.Options,
 			pages.AddSamples(reader, ref, c.minT, c.maxT)
 		}
 	}
-	err = q.eachFetched(ctx, r, from, addPages, func(ref block.Ref) error {
+	err = st.eachFetched(ctx, r, from, addPages, func(ref block.Ref) error {
 		for _, c := range copiers {
 			if err := c.copySeries(ctx, ref); err != nil {
 				return err
@@ -283,9 +283,9 @@ func (c *sampleCopier) copyPart(ctx context.Context, scan *block.Scan, ref block
 	return c.writer.Append(ref.Labels(), &c.samples)
 }
 
-func (q *query) copyAggregates(ctx context.Context, out io.Writer, o block.Options, r *relation, from candidate) (block.Meta, error) {
+func (st *Statement) copyAggregates(ctx context.Context, out io.Writer, o block.Options, r *Table, from candidate) (block.Meta, error) {
 	s := from.source
-	reader, release, err := q.engine.opts.Store.OpenAggregates(ctx, s.File)
+	reader, release, err := st.node.opts.Store.OpenAggregates(ctx, s.File)
 	if err != nil {
 		return block.Meta{}, err
 	}
@@ -299,7 +299,7 @@ func (q *query) copyAggregates(ctx context.Context, out io.Writer, o block.Optio
 	scans := make([]*block.AggregateScan, len(ranges))
 	for i, t := range ranges {
 		scans[i] = reader.Scan(aggregate.AllColumns, t.MinT, t.MaxT)
-		scans[i].Count(&q.fetched)
+		scans[i].Count(&st.fetched)
 		defer scans[i].Close()
 	}
 	addPages := func(pages *block.PagePlan, ref block.Ref) {
@@ -307,7 +307,7 @@ func (q *query) copyAggregates(ctx context.Context, out io.Writer, o block.Optio
 			pages.AddAggregates(reader, ref, aggregate.AllColumns, t.MinT, t.MaxT)
 		}
 	}
-	err = q.eachFetched(ctx, r, from, addPages, func(ref block.Ref) error {
+	err = st.eachFetched(ctx, r, from, addPages, func(ref block.Ref) error {
 		for _, scan := range scans {
 			var writeErr error // The writer keeps returning its first error.
 			readErr := scan.Read(ref, func(part *aggregate.Buckets) { writeErr = w.Append(ref.Labels(), part) })
@@ -325,19 +325,19 @@ func (q *query) copyAggregates(ctx context.Context, out io.Writer, o block.Optio
 
 // fetchAhead returns how many bytes an extract may fetch before it reads them. All extracts of a statement together stay within half
 // of the cache, or they would evict each other's pages.
-func (e *Engine) fetchAhead() int64 {
-	if e.opts.Cache == nil {
+func (n *Node) fetchAhead() int64 {
+	if n.opts.Cache == nil {
 		return 0
 	}
-	return min(e.opts.Cache.CacheBytes()/(2*remoteOpeners), maxFetchAhead)
+	return min(n.opts.Cache.CacheBytes()/(2*remoteOpeners), maxFetchAhead)
 }
 
 // eachFetched calls fn for the series of an extract. It first fetches the pages of many of them together, which addPages names.
-func (q *query) eachFetched(ctx context.Context, r *relation, c candidate, addPages func(*block.PagePlan, block.Ref), fn func(block.Ref) error) error {
+func (st *Statement) eachFetched(ctx context.Context, r *Table, c candidate, addPages func(*block.PagePlan, block.Ref), fn func(block.Ref) error) error {
 	var batch []block.Entry
-	pages, blocks := block.PagePlan{MaxBytes: q.engine.fetchAhead()}, 0
+	pages, blocks := block.PagePlan{MaxBytes: st.node.fetchAhead()}, 0
 	flush := func() error {
-		if err := pages.Fetch(ctx, &q.fetched); err != nil {
+		if err := pages.Fetch(ctx, &st.fetched); err != nil {
 			return err
 		}
 		for _, e := range batch {

@@ -1,4 +1,4 @@
-package sql
+package scan
 
 import (
 	"context"
@@ -40,7 +40,7 @@ type identity struct {
 	size, modified int64
 }
 
-// newCheckedFiles makes Files. path and drop are those of engine.Options.
+// newCheckedFiles makes Files. path and drop are those of Options.
 func newCheckedFiles(path func(ctx context.Context, f *manifest.File) (string, error), drop func(f *manifest.File) bool) *checkedFiles {
 	return &checkedFiles{path: path, drop: drop, known: map[string]identity{}}
 }

@@ -1,4 +1,4 @@
-package sql
+package scan
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 
 // unchangedStore reports that nothing was written, and calls during while it does so.
 type unchangedStore struct {
-	Files
+	Store
 	during func()
 }
 

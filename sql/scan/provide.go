@@ -1,10 +1,11 @@
-package sql
+package scan
 
 import (
 	"context"
 	"errors"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -34,31 +35,31 @@ const (
 )
 
 // provide gives the worker the files of sources, and returns the sources that have rows to read.
-func (q *query) provide(r *relation, sources []*plan.Source) ([]*plan.Source, error) {
+func (st *Statement) provide(r *Table, sources []*plan.Source) ([]*plan.Source, error) {
 	todo := slices.DeleteFunc(slices.Clone(sources), func(s *plan.Source) bool { return s.Path != "" || s.Extract != nil })
-	todo, err := q.isolate(r, todo)
+	todo, err := st.isolate(r, todo)
 	if err != nil {
 		return nil, err
 	}
-	if err := q.extractAll(r, todo); err != nil {
+	if err := st.extractAll(r, todo); err != nil {
 		return nil, err
 	}
 	whole := slices.DeleteFunc(todo, func(s *plan.Source) bool { return s.Extract != nil })
-	if err := q.pin(whole); err != nil {
+	if err := st.pin(whole); err != nil {
 		if errors.Is(err, series.ErrLimit) {
-			q.engine.metrics.limit("cache")
+			st.node.opts.Limited("cache")
 		}
 		return nil, err
 	}
-	if err := q.link(r, whole); err != nil {
+	if err := st.link(r, whole); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(slices.Clone(sources), func(s *plan.Source) bool { return s.Extract != nil && s.Extract.Rows == 0 }), nil
 }
 
 // extractAll makes extracts of the sources for which that is cheaper than using the whole file.
-func (q *query) extractAll(r *relation, sources []*plan.Source) error {
-	if q.request.Scan || q.engine.opts.Pool.TempBytes() == 0 {
+func (st *Statement) extractAll(r *Table, sources []*plan.Source) error {
+	if st.noIndex || st.node.opts.TempBytes() == 0 {
 		return nil
 	}
 	// Fetching the pages for an extract can evict a whole file from the cache. The cached files are therefore handled last,
@@ -66,16 +67,16 @@ func (q *query) extractAll(r *relation, sources []*plan.Source) error {
 	for {
 		var local, remote []*plan.Source
 		for _, s := range sources {
-			if q.engine.isLocal(s.File) {
+			if st.node.isLocal(s.File) {
 				local = append(local, s)
 			} else {
 				remote = append(remote, s)
 			}
 		}
 		if len(remote) == 0 {
-			return q.extractEach(r, local, true)
+			return st.extractEach(r, local, true)
 		}
-		if err := q.extractEach(r, remote, false); err != nil {
+		if err := st.extractEach(r, remote, false); err != nil {
 			return err
 		}
 		sources = local
@@ -83,17 +84,17 @@ func (q *query) extractAll(r *relation, sources []*plan.Source) error {
 }
 
 // extractEach is extractAll for files that are either all local or all remote.
-func (q *query) extractEach(r *relation, sources []*plan.Source, local bool) error {
-	todo, err := q.findCandidates(r, sources, local)
-	if err == nil && (local || !q.downloadInstead(todo)) {
-		err = q.extractWhileTheyFit(r, todo)
+func (st *Statement) extractEach(r *Table, sources []*plan.Source, local bool) error {
+	todo, err := st.findCandidates(r, sources, local)
+	if err == nil && (local || !st.downloadInstead(todo)) {
+		err = st.extractWhileTheyFit(r, todo)
 	}
 	r.reportExtracts(sources)
 	return err
 }
 
 // reportExtracts counts the sources that have an extract as scanned.
-func (r *relation) reportExtracts(sources []*plan.Source) {
+func (r *Table) reportExtracts(sources []*plan.Source) {
 	for _, s := range sources {
 		if s.Extract != nil {
 			r.pruned.opened++
@@ -103,13 +104,13 @@ func (r *relation) reportExtracts(sources []*plan.Source) {
 }
 
 // findCandidates returns the sources that should get a new extract. Those with a cached one get it now, before a new one can evict it.
-func (q *query) findCandidates(r *relation, sources []*plan.Source, local bool) ([]candidate, error) {
+func (st *Statement) findCandidates(r *Table, sources []*plan.Source, local bool) ([]candidate, error) {
 	found := make([]candidate, len(sources))
-	g, ctx := errgroup.WithContext(q.ctx)
-	g.SetLimit(q.engine.openers())
+	g, ctx := errgroup.WithContext(st.ctx)
+	g.SetLimit(st.node.openers())
 	for i, s := range sources {
 		// DuckDB skips other metrics and times by itself, and a verified file need not be read again.
-		scanIsCheap := local && (!r.selectsSeries() || q.engine.verified.Known(s.File))
+		scanIsCheap := local && (!r.selectsSeries() || st.node.verified.Known(s.File))
 		if scanIsCheap {
 			continue
 		}
@@ -120,7 +121,7 @@ func (q *query) findCandidates(r *relation, sources []*plan.Source, local bool) 
 			}
 			// The extract of a local file could evict the cached files that the statement is about to use.
 			c := candidate{source: s, selected: selected, groupRows: extractGroup, cacheable: !local}
-			if x := q.reuseExtract(r, c); x != nil {
+			if x := st.reuseExtract(r, c); x != nil {
 				x.addTo(s)
 			} else {
 				found[i] = c
@@ -134,29 +135,29 @@ func (q *query) findCandidates(r *relation, sources []*plan.Source, local bool) 
 
 // downloadInstead pins the whole files if their extracts are expected to exceed sql.max_temp, and reports whether it has done so.
 // That saves copying up to the limit first. If the disk is too small for all of them, some extracts may still make the rest fit.
-func (q *query) downloadInstead(candidates []candidate) bool {
+func (st *Statement) downloadInstead(candidates []candidate) bool {
 	var sources []*plan.Source
-	expected := float64(q.disk.Extracted())
+	expected := float64(st.disk.Extracted())
 	for _, c := range candidates {
 		f := c.source.File
 		expected += float64(f.Size) * float64(c.selected.rows) / float64(f.Rows)
 		sources = append(sources, c.source)
 	}
-	return expected > float64(q.engine.opts.Pool.TempBytes()) && q.pin(sources) == nil
+	return expected > float64(st.node.opts.TempBytes()) && st.pin(sources) == nil
 }
 
 // extractWhileTheyFit makes extracts until sql.max_temp or the disk is exhausted. The remaining files are then used whole.
-func (q *query) extractWhileTheyFit(r *relation, candidates []candidate) error {
+func (st *Statement) extractWhileTheyFit(r *Table, candidates []candidate) error {
 	var full atomic.Bool
-	memory := q.newExtractBudget()
-	g, ctx := errgroup.WithContext(q.ctx)
-	g.SetLimit(q.engine.openers())
+	memory := st.newExtractBudget()
+	g, ctx := errgroup.WithContext(st.ctx)
+	g.SetLimit(st.node.openers())
 	for _, c := range candidates {
 		g.Go(func() error {
 			if full.Load() {
 				return nil
 			}
-			x, err := q.extract(ctx, r, c, memory)
+			x, err := st.extract(ctx, r, c, memory)
 			if err == nil {
 				x.addTo(c.source)
 			}
@@ -170,18 +171,13 @@ func (q *query) extractWhileTheyFit(r *relation, candidates []candidate) error {
 	return g.Wait()
 }
 
-// selectsSeries reports whether the statement needs only some series of r's metrics.
-func (r *relation) selectsSeries() bool {
-	return r.residual.Restricts() || slices.ContainsFunc(r.narrow, func(m *labels.Matcher) bool { return m.Name != labels.MetricName })
-}
-
 // fits reports whether an extract would have fewer rows than a limit, and few enough series for its index to be built in memory.
 func (s selection) fits(rows int64) bool {
 	return s.rows < rows && s.series*extractSeriesBytes <= extractMemory
 }
 
 // measure reports whether r selects so few rows of a file that they should be extracted. If so, it also returns their size.
-func (r *relation) measure(ctx context.Context, s *plan.Source, local bool) (selected selection, few bool, err error) {
+func (r *Table) measure(ctx context.Context, s *plan.Source, local bool) (selected selection, few bool, err error) {
 	limit := s.File.Rows / downloadShare
 	if local {
 		rows, err := r.metricRows(ctx, s.Index)
@@ -195,7 +191,7 @@ func (r *relation) measure(ctx context.Context, s *plan.Source, local bool) (sel
 }
 
 // metricRows returns the number of rows in a file of the metrics that r selects.
-func (r *relation) metricRows(ctx context.Context, index *block.File) (rows int64, err error) {
+func (r *Table) metricRows(ctx context.Context, index *block.File) (rows int64, err error) {
 	summary, err := index.Summary(ctx)
 	for _, metric := range summary.Metrics {
 		excludes := func(m *labels.Matcher) bool { return m.Name == labels.MetricName && !m.Matches(metric.Name) }
@@ -207,7 +203,7 @@ func (r *relation) metricRows(ctx context.Context, index *block.File) (rows int6
 }
 
 // discardExcept frees the disk space of all files of r that are not among needed. No later view may use them.
-func (q *query) discardExcept(r *relation, needed []*plan.Source) error {
+func (st *Statement) discardExcept(r *Table, needed []*plan.Source) error {
 	for _, s := range r.sources {
 		isDataFile := !s.Memory() && !s.Unflushed
 		if !isDataFile || slices.Contains(needed, s) {
@@ -219,18 +215,50 @@ func (q *query) discardExcept(r *relation, needed []*plan.Source) error {
 			}
 		}
 		if s.Extract != nil {
-			q.disk.AddExtracted(-s.Extract.Bytes)
+			st.disk.AddExtracted(-s.Extract.Bytes)
 		}
-		q.disk.Unpin(s.File.ID)
+		st.disk.Unpin(s.File.ID)
 	}
 	return nil
 }
 
 // pin holds the files of sources in the object cache, and reserves the disk space for them.
-func (q *query) pin(sources []*plan.Source) error {
+func (st *Statement) pin(sources []*plan.Source) error {
 	files := make([]*manifest.File, len(sources))
 	for i, s := range sources {
 		files[i] = s.File
 	}
-	return q.disk.Pin(files)
+	return st.disk.Pin(files)
+}
+
+// link checks the bytes of sources and gives them names in the child's directory.
+func (st *Statement) link(r *Table, sources []*plan.Source) error {
+	var mu sync.Mutex // Guards the fields of st and r that the goroutines change.
+	g, ctx := errgroup.WithContext(series.WithReads(st.ctx, &st.fetched))
+	g.SetLimit(localOpeners) // A download makes several requests at a time.
+	for _, s := range sources {
+		g.Go(func() error {
+			if !st.node.isLocal(s.File) {
+				if err := st.disk.CheckDownloads(); err != nil {
+					return err
+				}
+			}
+			hashed, err := st.node.verified.Link(ctx, s.File, func(path string) (err error) {
+				mu.Lock()
+				defer mu.Unlock()
+				s.Path, err = st.links.Add(s.File, path)
+				return err
+			})
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			st.hashed += hashed
+			r.pruned.opened++
+			r.pruned.bytes += s.File.Size
+			return nil
+		})
+	}
+	return g.Wait()
 }

@@ -1,4 +1,4 @@
-package sql
+package scan
 
 import (
 	"context"
@@ -48,20 +48,20 @@ type requiredExtract struct {
 }
 
 // isolate gives extracts to the sources whose files have a series that the caller may not read. It returns the other sources.
-func (q *query) isolate(r *relation, sources []*plan.Source) (permitted []*plan.Source, err error) {
-	if !q.filter.Restricts() {
+func (st *Statement) isolate(r *Table, sources []*plan.Source) (permitted []*plan.Source, err error) {
+	if !st.filter.Restricts() {
 		return sources, nil
 	}
-	memory := q.newExtractBudget()
+	memory := st.newExtractBudget()
 	allPermitted := make([]bool, len(sources))
 	extracts := make([][]*requiredExtract, len(sources))
-	g, ctx := errgroup.WithContext(q.ctx)
-	g.SetLimit(q.engine.openers())
+	g, ctx := errgroup.WithContext(st.ctx)
+	g.SetLimit(st.node.openers())
 	for i, s := range sources {
 		g.Go(func() (err error) {
-			allPermitted[i], err = s.Index.AllMatch(ctx, q.filter.Alternatives())
+			allPermitted[i], err = s.Index.AllMatch(ctx, st.filter.Alternatives())
 			if err == nil && !allPermitted[i] {
-				extracts[i], err = q.planRequired(ctx, r, s, memory)
+				extracts[i], err = st.planRequired(ctx, r, s, memory)
 			}
 			return err
 		})
@@ -69,7 +69,7 @@ func (q *query) isolate(r *relation, sources []*plan.Source) (permitted []*plan.
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	if err := q.writeRequired(r, slices.Concat(extracts...), memory); err != nil {
+	if err := st.writeRequired(r, slices.Concat(extracts...), memory); err != nil {
 		return nil, err
 	}
 	for i, s := range sources {
@@ -85,13 +85,13 @@ func (q *query) isolate(r *relation, sources []*plan.Source) (permitted []*plan.
 }
 
 // extractHead returns a source with only the first series that r selects from s, which have about a number of rows.
-func (q *query) extractHead(r *relation, s *plan.Source, rows int64) (*plan.Source, error) {
-	head, memory := *s, q.newExtractBudget()
-	x, _, err := q.nextRequired(q.ctx, r, s, 0, rows, memory)
+func (st *Statement) extractHead(r *Table, s *plan.Source, rows int64) (*plan.Source, error) {
+	head, memory := *s, st.newExtractBudget()
+	x, _, err := st.nextRequired(st.ctx, r, s, 0, rows, memory)
 	if err != nil {
 		return nil, err
 	}
-	if err := q.writeRequired(r, []*requiredExtract{x}, memory); err != nil {
+	if err := st.writeRequired(r, []*requiredExtract{x}, memory); err != nil {
 		return nil, err
 	}
 	x.done.addTo(&head)
@@ -100,10 +100,10 @@ func (q *query) extractHead(r *relation, s *plan.Source, rows int64) (*plan.Sour
 }
 
 // planRequired divides what r selects from a file into one or more extracts.
-func (q *query) planRequired(ctx context.Context, r *relation, s *plan.Source, memory extractBudget) (extracts []*requiredExtract, err error) {
+func (st *Statement) planRequired(ctx context.Context, r *Table, s *plan.Source, memory extractBudget) (extracts []*requiredExtract, err error) {
 	for next := int32(0); next >= 0; {
 		var x *requiredExtract
-		if x, next, err = q.nextRequired(ctx, r, s, next, maxExtractRows, memory); err != nil {
+		if x, next, err = st.nextRequired(ctx, r, s, next, maxExtractRows, memory); err != nil {
 			return nil, err
 		}
 		extracts = append(extracts, x)
@@ -112,32 +112,32 @@ func (q *query) planRequired(ctx context.Context, r *relation, s *plan.Source, m
 }
 
 // nextRequired plans one extract, as selectFrom does. If it is cached, it is linked now, before a new one can evict it.
-func (q *query) nextRequired(ctx context.Context, r *relation, s *plan.Source, first int32, maxRows int64, memory extractBudget) (*requiredExtract, int32, error) {
+func (st *Statement) nextRequired(ctx context.Context, r *Table, s *plan.Source, first int32, maxRows int64, memory extractBudget) (*requiredExtract, int32, error) {
 	maxSeries, groupRows := memory.extractSize()
 	selected, next, err := r.selectFrom(ctx, s, first, func(so selection) bool { return so.series >= maxSeries || so.rows >= maxRows })
 	if err != nil {
 		return nil, 0, err
 	}
-	c := candidate{source: s, selected: selected, groupRows: groupRows, required: true, cacheable: q.engine.opts.Cache != nil}
-	return &requiredExtract{candidate: c, done: q.reuseExtract(r, c)}, next, nil
+	c := candidate{source: s, selected: selected, groupRows: groupRows, required: true, cacheable: st.node.opts.Cache != nil}
+	return &requiredExtract{candidate: c, done: st.reuseExtract(r, c)}, next, nil
 }
 
 // writeRequired writes the extracts that were not cached.
-func (q *query) writeRequired(r *relation, extracts []*requiredExtract, memory extractBudget) error {
-	g, ctx := errgroup.WithContext(q.ctx)
-	g.SetLimit(q.engine.openers())
+func (st *Statement) writeRequired(r *Table, extracts []*requiredExtract, memory extractBudget) error {
+	g, ctx := errgroup.WithContext(st.ctx)
+	g.SetLimit(st.node.openers())
 	for _, x := range extracts {
 		if x.done != nil {
 			continue
 		}
 		g.Go(func() (err error) {
-			x.done, err = q.extract(ctx, r, x.candidate, memory)
+			x.done, err = st.extract(ctx, r, x.candidate, memory)
 			return err
 		})
 	}
-	tooLarge, err := q.disk.ExplainFullDisk(g.Wait())
+	tooLarge, err := st.disk.ExplainFullDisk(g.Wait())
 	if tooLarge {
-		q.engine.metrics.limit("cache")
+		st.node.opts.Limited("cache")
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package sql
+package scan
 
 import (
 	"bufio"
@@ -49,7 +49,7 @@ const (
 
 // unflushedFiles has the files of all metrics. Its methods may be called from any goroutine.
 type unflushedFiles struct {
-	store Files
+	store Store
 	dir   string // On the file system of the children's.
 	disk  *disk.Disk
 
@@ -79,7 +79,7 @@ type unflushedPart struct {
 	times   []series.TimeRange // Of which it has everything that was in memory.
 }
 
-func newUnflushedFiles(store Files, dir string, disk *disk.Disk) *unflushedFiles {
+func newUnflushedFiles(store Store, dir string, disk *disk.Disk) *unflushedFiles {
 	return &unflushedFiles{store: store, dir: dir, disk: disk, tables: map[unflushedKey]*unflushedTable{}}
 }
 

@@ -1,0 +1,158 @@
+package scan
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/sql/plan"
+	"herringbone/sql/syntax"
+	"herringbone/storage/block"
+	"herringbone/storage/series"
+)
+
+// This file reads few rows by the series index, as PromQL does, and loads them into the worker.
+
+// indexed is what was read by index.
+type indexed struct {
+	plan.Memory
+	trace *series.Trace // nil: nobody asked for a plan.
+}
+
+// Few rows are read by the series index of the files, page by page and each page
+// with its checksum, and handed over like rows in memory: DuckDB would decode the
+// label columns of whole row groups to find them, after we had read whole files
+// for their checksum.
+const (
+	alwaysIndexed = 20_000  // Rows that are always read so.
+	mostIndexed   = 200_000 // Rows that are, if they are a small share:
+	indexedShare  = 16      // of one in so many.
+)
+
+// maxRepeatedSeries bounds the extra memory for reading by index, which selects each series again for every further time range.
+const maxRepeatedSeries = 256
+
+// fewRows estimates what sources hold of r in minT … maxT, and whether
+// that is little enough to be read by index.
+func (st *Statement) fewRows(r *Table, sources []*plan.Source, minT, maxT int64) (bool, error) {
+	most := min(mostIndexed, maxCells/int64(len(st.needed(r).Columns)))
+	ranges := syntax.Clip(r.ranges, minT, maxT)
+	var wanted, all int64
+	repeated := 0
+	fits := func() bool { return wanted <= most && repeated <= maxRepeatedSeries }
+	for _, s := range sources {
+		if s.Memory() {
+			wanted += s.Rows
+			continue
+		}
+		all += s.File.Rows
+		err := s.Index.Match(st.ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
+			if ref := e.Ref(); r.allows(e) && s.Masked.Shows(ref, minT, maxT) {
+				wanted += rowsIn(ref, ranges)
+				repeated += len(ranges) - 1
+			}
+			return fits()
+		})
+		if err != nil || !fits() {
+			return false, err
+		}
+	}
+	return all > 0 && wanted <= most && (wanted <= alwaysIndexed || wanted <= all/indexedShare), nil
+}
+
+// makeIndexed makes the table of r of its rows in minT … maxT, from memory and
+// files, deduplicated: if it can, as a table of that name, which saves a view.
+func (st *Statement) makeIndexed(r *Table, minT, maxT int64) error {
+	list, done, err := st.selectIndexed(r, minT, maxT)
+	if err != nil {
+		return fmt.Errorf("select rows by index: %w", err)
+	}
+	defer done()
+	table := st.needed(r)
+	if err := st.memory.Grow(st.ctx, loadedBytes(&table, list)); err != nil {
+		return fmt.Errorf("load rows selected by index: %w", err)
+	}
+	if top := st.needs.Nearest; top != nil {
+		list = plan.Nearest(list, top.Rows, top.Desc)
+	}
+	name, write := r.ref.Name, plan.WriteTable
+	direct := r.ref.Schema == "" && r.table.Metric != "" && !r.viewed
+	if !direct {
+		name, write = fmt.Sprintf("__indexed_%d", st.loaded), plan.WriteMemory
+	}
+	text := ""
+	if direct {
+		if text, r.indexed.Memory, err = plan.MemoryValues(table, list); err != nil {
+			return fmt.Errorf("write rows selected by index: %w", err)
+		}
+	}
+	if text != "" {
+		err = st.session.Exec(st.ctx, "CREATE TABLE "+r.view+" AS "+text)
+	} else {
+		err = st.session.Load(st.ctx, name, func(w io.Writer) (err error) {
+			r.indexed.Memory, err = write(w, table, list)
+			return err
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("load rows selected by index: %w", err)
+	}
+	st.loaded++
+	r.sources, r.groups = []*plan.Source{memorySource(name, &r.indexed.Memory)}, nil
+	if direct {
+		r.direct = true
+		return nil
+	}
+	return st.execView(r, table, minT, maxT)
+}
+
+// selectIndexed finds the series, once for each time range. done ends their use.
+func (st *Statement) selectIndexed(r *Table, minT, maxT int64) (list []series.Series, done func() error, err error) {
+	ctx := st.ctx
+	r.indexed = &indexed{}
+	if st.explain {
+		r.indexed.trace = &series.Trace{}
+		ctx = series.WithTrace(ctx, r.indexed.trace)
+	}
+	var sets []series.Set
+	closeAll := func() (err error) {
+		for _, set := range sets {
+			err = errors.Join(err, set.Close())
+		}
+		return err
+	}
+	for _, t := range syntax.Clip(r.ranges, minT, maxT) {
+		set, err := r.residual.Select(series.Query{Matchers: r.narrow, MinT: t.MinT, MaxT: t.MaxT}, func(s series.Query) (series.Set, error) {
+			return st.node.opts.Store.Select(ctx, st.tenant, s)
+		})
+		if err != nil {
+			return nil, nil, errors.Join(err, closeAll())
+		}
+		sets = append(sets, set)
+		for set.Next() {
+			// A series with a label that is no column came into being after the columns
+			// were looked up.
+			if s := set.At(); r.knows(s.Labels()) {
+				list = append(list, s)
+			}
+		}
+		if err := set.Err(); err != nil {
+			return nil, nil, errors.Join(err, closeAll())
+		}
+	}
+	return list, closeAll, nil
+}
+
+// knows reports whether all labels are columns of r.
+func (r *Table) knows(ls labels.Labels) bool {
+	known := true
+	ls.Range(func(l labels.Label) {
+		known = known && (l.Name == labels.MetricName || slices.ContainsFunc(r.table.Columns, func(c plan.Column) bool {
+			return c.Kind == plan.Label && c.Label == l.Name
+		}))
+	})
+	return known
+}

@@ -1,0 +1,155 @@
+package scan
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/sql/plan"
+	"herringbone/storage/block"
+	"herringbone/storage/series"
+)
+
+// This file finds the unflushed rows of a table. Few are loaded into the worker. For the files that hold many, see unflushed.go.
+
+// Few rows in memory are handed over, more are read from files that the next statements find.
+const (
+	maxInlineRows = 20_000
+	// maxCells bounds rows times columns: a column that no row has costs as much as others.
+	maxCells = 1 << 20
+)
+
+// findUnflushed finds what is in memory of r: aggregates never are. Who only asks for columns needs
+// none.
+func (st *Statement) findUnflushed(r *Table) (err error) {
+	if r.table.Resolution > 0 || st.needs.NoRows {
+		return nil
+	}
+	key := unflushedKey{st.tenant, r.metric()}
+	// The files that statements share have all series of a metric, so a restricted statement must not get them. They also save
+	// nothing if other shards send all of their rows each time.
+	private := st.filter.Restricts() || st.node.opts.Store.AsksOthers(st.tenant)
+	// A statement that selects only some series may have few rows, and then must not pay for the files of the whole metric.
+	if private || !r.selectsAll(key.metric) || !st.node.unflushed.Known(key) {
+		held := st.memory.Held()
+		r.set, err = r.residual.Select(series.Query{Matchers: r.matchers, MinT: r.minT(), MaxT: r.maxT()}, func(s series.Query) (series.Set, error) {
+			return st.node.opts.Store.Unflushed(st.ctx, st.tenant, s)
+		})
+		if err != nil {
+			return err
+		}
+		for r.set.Next() {
+			r.list = append(r.list, r.set.At())
+		}
+		few, err := r.few()
+		if err := errors.Join(err, r.set.Err()); few || err != nil {
+			return err
+		}
+		if private {
+			r.unflushed, err = st.node.unflushed.LinkOnce(st.ctx, r.list, st.links.Add)
+			r.list = nil
+			return err
+		}
+		// Link selects the series again, so release this selection and its memory first.
+		err = r.set.Close()
+		r.set, r.list = nil, nil
+		st.memory.Settle(held)
+		if err != nil {
+			return err
+		}
+	}
+	r.unflushed, err = st.node.unflushed.Link(st.ctx, key, st.links.Add)
+	return err
+}
+
+// few reports whether r.list has so few rows that they are handed over.
+func (r *Table) few() (bool, error) {
+	most := min(maxInlineRows, maxCells/len(r.table.Columns))
+	var samples series.Samples
+	for _, s := range r.list {
+		if err := s.Read(&samples); err != nil {
+			return false, err
+		}
+		if most -= samples.Len(); most < 0 {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// metric is the only one of which r needs rows, or "".
+func (r *Table) metric() string {
+	for _, t := range r.tests {
+		if t.Label == labels.MetricName && len(t.Values) == 1 {
+			return t.Values[0]
+		}
+	}
+	return r.table.Metric
+}
+
+// loadMemory hands the child the unflushed rows of r, if they are few.
+func (st *Statement) loadMemory(r *Table) error {
+	if len(r.list) == 0 {
+		return nil
+	}
+	if err := st.memory.Grow(st.ctx, loadedBytes(&r.table, r.list)); err != nil {
+		return fmt.Errorf("load in-memory rows: %w", err)
+	}
+	name := fmt.Sprintf("__memory_%d", st.loaded)
+	err := st.session.Load(st.ctx, name, func(w io.Writer) (err error) {
+		r.loaded, err = plan.WriteMemory(w, r.table, r.list)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("load in-memory rows: %w", err)
+	}
+	st.loaded++
+	if r.loaded.Rows > 0 {
+		r.memory = memorySource(name, &r.loaded)
+	}
+	return nil
+}
+
+// unflushedRows is how many rows in memory r was given.
+func (r *Table) unflushedRows() int64 {
+	n := r.loaded.Rows
+	for _, p := range r.unflushed {
+		n += p.file.Rows
+	}
+	return n
+}
+
+func memorySource(name string, m *plan.Memory) *plan.Source {
+	s := &plan.Source{Path: name, Rows: m.Rows, Stale: m.Stale, MinT: plan.MaxTime, MaxT: plan.MinTime}
+	for _, ref := range m.Refs {
+		s.MinT, s.MaxT = min(s.MinT, ref.MinT), max(s.MaxT, ref.MaxT)
+	}
+	s.Each = func(minT, maxT int64, fn func(block.Ref) bool) error {
+		for _, r := range m.Refs {
+			if r.MinT <= maxT && r.MaxT >= minT && !fn(r) {
+				break
+			}
+		}
+		return nil
+	}
+	return s
+}
+
+// What the node needs for loading rows into the worker, in bytes: estimates.
+const (
+	loadedSeries = 300 // A series of rows that are handed over.
+	// Rows of a batch of these, and how many a series may have of one.
+	loadedRows      = 16 << 10
+	loadedRowsEach  = 512
+	loadedRowBytes  = 24
+	loadedCellBytes = 8
+)
+
+// loadedBytes is what handing list over as rows of t needs.
+func loadedBytes(t *plan.Table, list []series.Series) int64 {
+	n := int64(len(list))
+	rows := min(loadedRows, n*loadedRowsEach)
+	return n*loadedSeries + rows*(loadedRowBytes+loadedCellBytes*int64(len(t.Columns)))
+}

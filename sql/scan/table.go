@@ -1,0 +1,172 @@
+package scan
+
+import (
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/sql/plan"
+	"herringbone/sql/syntax"
+	"herringbone/storage/block"
+	"herringbone/storage/manifest"
+	"herringbone/storage/restrict"
+	"herringbone/storage/series"
+)
+
+// Ref is a table that a statement reads from stored samples, raw or downsampled.
+type Ref struct {
+	syntax.Table            // Its name, and the columns, labels and times that the statement needs.
+	Definition   plan.Table // Its metric and columns.
+	View         string     // Its name in DuckDB, quoted.
+}
+
+// Table is one table of the statement and what is read for it: a relation, hence r.
+type Table struct {
+	st       *Statement
+	ref      syntax.Table
+	view     string // Its name in DuckDB, quoted.
+	table    plan.Table
+	matchers []*labels.Matcher
+	residual restrict.Filter // The statement's filter, unless matchers include it.
+	tests    []plan.Test
+	ranges   []series.TimeRange // The parts of times that are needed.
+	// narrow adds conditions such as LIKE to matchers, for reading by index and for extracts. Views apply only the tests, so
+	// they must find deleted and overwritten rows by matchers. Otherwise those would reach the statement's expressions.
+	narrow []*labels.Matcher
+
+	set       series.Set      // What is in memory; nil once it is handed over.
+	list      []series.Series // Of set, if these are few rows.
+	memory    *plan.Source    // These, handed over. nil: nothing.
+	loaded    plan.Memory
+	unflushed []*linkedPart    // The samples in memory, unless they were loaded into the worker.
+	files     []*manifest.File // The files that remain after pruning, in the order of writing, and those of unflushed.
+	pruned    pruning
+	opened    map[string]*plan.Source // By file ID; nil: no series matches.
+	sources   []*plan.Source          // Of the newest view.
+	indexed   *indexed                // What was read by index; nil: nothing.
+	direct    bool                    // Those rows are a table of the name, not a view.
+	viewed    bool                    // There is a view of the name.
+	groups    []plan.Group
+}
+
+// pruning counts files by what excluded them.
+type pruning struct {
+	manifest.Pruning // Set only for EXPLAIN, because counting examines every file.
+
+	bySeries int
+	masked   int // Opened files that tombstones hide something of.
+	opened   int64
+	bytes    int64 // Of the opened files.
+}
+
+func (st *Statement) newTable(ref Ref) *Table {
+	r := &Table{st: st, ref: ref.Table, view: ref.View, table: ref.Definition, opened: map[string]*plan.Source{}}
+	r.ranges = sampleRanges(ref.Filter, r.table.Resolution)
+	r.restrict(st.filter)
+	return r
+}
+
+// Name returns the table's name as the statement writes it.
+func (r *Table) Name() string { return r.ref.Name }
+
+// Columns returns all columns of the table. The caller must not modify them.
+func (r *Table) Columns() []plan.Column { return r.table.Columns }
+
+// Resolution returns the interval of a downsampled table in milliseconds, or 0 for raw samples.
+func (r *Table) Resolution() int64 { return r.table.Resolution }
+
+// Matchers returns matchers that all needed series satisfy. The caller must not modify them.
+func (r *Table) Matchers() []*labels.Matcher { return r.narrow }
+
+// restrict turns what the statement asks of label columns, and its filter, into matchers.
+func (r *Table) restrict(filter restrict.Filter) {
+	if r.table.Metric != "" {
+		r.matchers = append(r.matchers, labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, r.table.Metric))
+	}
+	for _, t := range r.ref.Filter.Labels {
+		if label := r.labelOf(t.Column); label != "" {
+			test := plan.Test{Label: label, Values: t.Values}
+			r.tests = append(r.tests, test)
+			r.matchers = append(r.matchers, test.Matcher())
+		}
+	}
+	if selectors := filter.Alternatives(); len(selectors) == 1 {
+		r.matchers = append(r.matchers, selectors[0]...)
+	} else {
+		r.residual = filter
+	}
+	r.narrow = slices.Clone(r.matchers)
+	for _, m := range r.ref.OtherMatchers() {
+		if m.Name = r.labelOf(m.Name); m.Name != "" {
+			r.narrow = append(r.narrow, m)
+		}
+	}
+}
+
+// labelOf returns the label that a column shows, or "".
+func (r *Table) labelOf(column string) string {
+	c, ok := r.table.Find(column)
+	if ok && c.Kind == plan.Name {
+		return labels.MetricName
+	}
+	return c.Label
+}
+
+// selectsAll reports whether r has no matcher except the one for the metric. An empty name stands for all metrics.
+func (r *Table) selectsAll(metric string) bool {
+	return !r.residual.Restricts() && (len(r.matchers) == 0 || metric != "" && len(r.matchers) == 1)
+}
+
+// selectsSeries reports whether the statement needs only some series of r's metrics.
+func (r *Table) selectsSeries() bool {
+	return r.residual.Restricts() || slices.ContainsFunc(r.narrow, func(m *labels.Matcher) bool { return m.Name != labels.MetricName })
+}
+
+// allows reports whether a series that satisfies r.matchers passes the statement's filter.
+func (r *Table) allows(e block.Entry) bool {
+	return !r.residual.Restricts() || r.residual.Allows(e.TemporaryLabels())
+}
+
+func (r *Table) minT() int64 { return r.ref.Filter.MinT }
+
+func (r *Table) maxT() int64 { return r.ref.Filter.MaxT }
+
+// kind is the kind of files that r is read from.
+func (r *Table) kind() manifest.Kind {
+	if r.table.Resolution > 0 {
+		return manifest.Aggregates(r.table.Resolution)
+	}
+	return manifest.Samples
+}
+
+// times are those of the samples that r asks for: a bucket in its range may be of
+// samples before it.
+func (r *Table) times() (minT, maxT int64) { return widened(r.minT(), r.maxT(), r.table.Resolution) }
+
+func widened(minT, maxT, by int64) (int64, int64) {
+	if minT > math.MinInt64+by {
+		minT -= by
+	}
+	if maxT < math.MaxInt64-by {
+		maxT += by
+	}
+	return minT, maxT
+}
+
+// prune asks the catalog for the files of r.
+func (st *Statement) prune(r *Table) {
+	minT, maxT := r.times()
+	spanned := st.snapshot.Files(st.tenant, r.kind(), minT, maxT, r.matchers...)
+	r.files = slices.DeleteFunc(slices.Clone(spanned), r.skips)
+	inGaps := len(spanned) - len(r.files)
+	for _, p := range r.unflushed { // Written last.
+		if !r.skips(&p.file) {
+			r.files = append(r.files, &p.file)
+		}
+	}
+	if st.explain {
+		r.pruned.Pruning = st.snapshot.Explain(st.tenant, r.kind(), minT, maxT, r.matchers...)
+		r.pruned.Time += inGaps
+	}
+}

@@ -1,0 +1,133 @@
+package scan
+
+import (
+	"fmt"
+	"slices"
+
+	"herringbone/sql/plan"
+	"herringbone/sql/syntax"
+)
+
+// This file makes the view through which the statement reads a table.
+
+// Show delivers the rows of a step to the worker, and makes them the table's view. The zero Step is all rows that the statement
+// needs. The worker must not be running a query.
+func (r *Table) Show(step Step) error {
+	st := r.st
+	if st.needs.NoRows { // Do not wait for files.
+		return st.session.Exec(st.ctx, r.table.Stub(r.view))
+	}
+	var err error
+	switch step.kind {
+	case everything:
+		if step.sources, err = st.openAll(r); err != nil {
+			return err
+		}
+		step.minT, step.maxT = r.minT(), r.maxT()
+	case window:
+		if err := st.discardExcept(r, step.sources); err != nil { // Windows move in one direction.
+			return err
+		}
+	case scanHead:
+		head, err := st.extractHead(r, step.sources[0], headRows)
+		if err != nil {
+			return err
+		}
+		step.sources = []*plan.Source{head}
+	}
+	if step.kind == scanHead || step.kind == scanPrefix { // Reading by index would return the rows in another order.
+		err = st.makeScan(r, step.sources, step.minT, step.maxT)
+	} else {
+		err = st.makeView(r, step.sources, step.minT, step.maxT)
+	}
+	if err == nil {
+		st.prefetch(r, step.next)
+	}
+	return err
+}
+
+// makeView makes, or makes anew, the view of r over sources, of which only rows
+// in minT … maxT are wanted.
+func (st *Statement) makeView(r *Table, sources []*plan.Source, minT, maxT int64) error {
+	if r.direct { // By a step before.
+		if err := st.session.Exec(st.ctx, "DROP TABLE "+r.view); err != nil {
+			return fmt.Errorf("recreate table %q: %w", r.ref.Name, err)
+		}
+		r.direct = false
+	}
+	r.indexed = nil
+	if r.table.Resolution == 0 && !st.noIndex {
+		if few, err := st.fewRows(r, sources, minT, maxT); err != nil {
+			return err
+		} else if few {
+			return st.makeIndexed(r, minT, maxT)
+		}
+	}
+	return st.makeScan(r, sources, minT, maxT)
+}
+
+// makeScan makes the view of r as a scan of sources, however few rows they have.
+func (st *Statement) makeScan(r *Table, sources []*plan.Source, minT, maxT int64) error {
+	sources, err := st.provide(r, sources)
+	if err != nil {
+		return err
+	}
+	r.sources = sources
+	if r.table.Resolution > 0 {
+		return st.execView(r, r.table, minT, maxT)
+	}
+	if r.groups, err = st.overlapGroups(r, sources); err != nil {
+		return err
+	}
+	return st.execView(r, r.table, minT, maxT)
+}
+
+// overlapGroups returns the groups of sources that have to be deduplicated.
+func (st *Statement) overlapGroups(r *Table, sources []*plan.Source) (groups []plan.Group, err error) {
+	all := r.selectsAll(r.table.Metric) && r.minT() == plan.MinTime && r.maxT() == plan.MaxTime
+	groups = plan.Groups(sources, func(i, j int) (o plan.Overlap) {
+		if err == nil {
+			o, err = st.node.overlaps.Of(st.ctx, r.table.Metric, all, sources[i], sources[j])
+		}
+		return o
+	})
+	return groups, err
+}
+
+// execView makes the view of r with the columns of t.
+func (st *Statement) execView(r *Table, t plan.Table, minT, maxT int64) error {
+	r.viewed = true
+	v := plan.View{Table: t, Sources: r.sources, Groups: r.groups, MinT: minT, MaxT: maxT, Ranges: r.ranges, Tests: r.tests}
+	if t.Resolution == 0 {
+		v.Unused = st.unusedLabels(r)
+	}
+	if err := st.session.Exec(st.ctx, v.SQL(r.view)); err != nil {
+		return fmt.Errorf("create view for table %q: %w", r.ref.Name, err)
+	}
+	return nil
+}
+
+// manyColumns is the number from which a table is made without the columns that the statement does not
+// need: each takes DuckDB some tenths of a millisecond.
+const manyColumns = 64
+
+// unusedLabels returns the labels of a wide table that the statement does not refer to.
+func (st *Statement) unusedLabels(r *Table) map[string]bool {
+	if r.ref.Columns == nil || len(r.table.Columns) < manyColumns || st.needs.AllColumns {
+		return nil
+	}
+	unused := map[string]bool{}
+	for _, c := range r.table.Columns {
+		if c.Kind == plan.Label && !slices.Contains(r.ref.Columns, syntax.Fold(c.Name)) {
+			unused[c.Label] = true
+		}
+	}
+	return unused
+}
+
+// needed is the table of r with the columns that the statement may need.
+func (st *Statement) needed(r *Table) plan.Table {
+	t, unused := r.table, st.unusedLabels(r)
+	t.Columns = slices.DeleteFunc(slices.Clone(t.Columns), func(c plan.Column) bool { return unused[c.Label] })
+	return t
+}
