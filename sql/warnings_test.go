@@ -21,17 +21,13 @@ func queryOf(ctx context.Context, t *testing.T, store Store, resolution int64, t
 	t.Helper()
 	all := syntax.Filter{MinT: math.MinInt64, MaxT: math.MaxInt64, Ranges: []series.TimeRange{{MinT: math.MinInt64, MaxT: math.MaxInt64}}}
 	ref := scan.Ref{Table: syntax.Table{Filter: all}, Definition: plan.Table{Resolution: resolution}}
-	st := scan.NewNode(scan.Options{Store: store}).Begin(ctx, scan.Env{Tenant: "a", Session: noSession{}})
+	st := scan.NewNode(scan.Options{Store: store}).Begin(ctx, scan.Env{Tenant: "a"})
 	relations, err := st.Look(slices.Repeat([]scan.Ref{ref}, tables), scan.Needs{NoRows: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return &query{ctx: ctx, statement: &syntax.Statement{}, relations: relations}
 }
-
-type noSession struct{ scan.Session }
-
-func (noSession) Dir() string { return "" }
 
 type hangingStore struct{ Store }
 

@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 
+	"github.com/oklog/ulid/v2"
 	"golang.org/x/sync/semaphore"
 
 	"herringbone/sql/plan"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -50,6 +53,8 @@ type extractInfo struct {
 	path        string // In the worker's directory.
 	rows, bytes int64
 	id          identity
+	tail        int64 // As in block.Meta.
+	tailCRC     uint32
 
 	// As in plan.Source.
 	columns, names, mapped []string
@@ -89,17 +94,29 @@ func writerBytes(series, groupRows int64) int64 {
 	return extractBytes + series*extractSeriesBytes + groupRows*extractRowBytes
 }
 
+// reserveExtract waits until the budget has room for some bytes, and adds them to the statement's memory.
+func (st *Statement) reserveExtract(ctx context.Context, memory extractBudget, bytes int64) (release func(), err error) {
+	weight := min(bytes, memory.size)
+	if err := memory.Acquire(ctx, weight); err != nil {
+		return nil, err
+	}
+	if err := st.memory.Grow(ctx, bytes); err != nil {
+		memory.Release(weight)
+		return nil, err
+	}
+	return func() {
+		st.memory.Shrink(bytes)
+		memory.Release(weight)
+	}, nil
+}
+
 // extract copies the selected rows of a file into the worker's directory.
 func (st *Statement) extract(ctx context.Context, r *Table, c candidate, memory extractBudget) (*extractInfo, error) {
-	bytes := writerBytes(c.selected.series, min(c.selected.rows, c.groupRows))
-	if err := memory.Acquire(ctx, min(bytes, memory.size)); err != nil {
+	release, err := st.reserveExtract(ctx, memory, writerBytes(c.selected.series, min(c.selected.rows, c.groupRows)))
+	if err != nil {
 		return nil, err
 	}
-	defer memory.Release(min(bytes, memory.size))
-	if err := st.memory.Grow(ctx, bytes); err != nil {
-		return nil, err
-	}
-	defer st.memory.Shrink(bytes)
+	defer release()
 
 	x, err := st.writeExtract(ctx, r, c)
 	if err != nil {
@@ -111,15 +128,34 @@ func (st *Statement) extract(ctx context.Context, r *Table, c candidate, memory 
 	return x, nil
 }
 
+// stagingPath returns a new path for an extract of f, where it stays until it has passed the gate. No worker can read it there.
+// The caller removes the file. One that cannot be removed goes when the node starts again.
+func (n *Node) stagingPath(f *manifest.File) (string, error) {
+	dir := filepath.Join(n.opts.Dir, "extracts")
+	return filepath.Join(dir, fmt.Sprintf("L%d-%s-%s.parquet", f.Level, f.ID, ulid.Make())), os.MkdirAll(dir, 0o700)
+}
+
+// deliverExtract delivers the extract at a staging path, and sets x.path.
+func (st *Statement) deliverExtract(ctx context.Context, x *extractInfo, staged string, index func() (*block.File, error)) error {
+	c := &fileCargo{path: staged, name: filepath.Base(staged), index: index}
+	err := st.gate.deliver(ctx, c)
+	x.path = c.sent
+	return err
+}
+
 func (st *Statement) writeExtract(ctx context.Context, r *Table, c candidate) (_ *extractInfo, err error) {
-	f, err := os.CreateTemp(st.session.Dir(), fmt.Sprintf("L%d-%s-*.parquet", c.source.File.Level, c.source.File.ID))
+	staged, err := st.node.stagingPath(c.source.File)
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(staged, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	out := &extractFile{st: st, file: f, required: c.required}
 	defer func() {
+		_ = os.Remove(staged)
 		if err = errors.Join(err, f.Close()); err != nil {
-			_ = os.Remove(f.Name()) // Otherwise the session removes it.
 			st.disk.AddExtracted(-out.bytes)
 		}
 	}()
@@ -131,14 +167,17 @@ func (st *Statement) writeExtract(ctx context.Context, r *Table, c candidate) (_
 	if err != nil {
 		return nil, err
 	}
-	l, err := layoutOf(ctx, f, meta, r.table.Resolution > 0)
+	x := &extractInfo{rows: meta.Rows, bytes: out.bytes, id: identityOf(info), tail: meta.Tail, tailCRC: meta.TailCRC}
+	index, err := x.openIndex(f, r.table.Resolution > 0)
 	if err != nil {
 		return nil, err
 	}
-	return &extractInfo{
-		path: f.Name(), rows: meta.Rows, bytes: out.bytes, id: identityOf(info),
-		columns: l.Labels, names: l.Columns, mapped: l.MapLabels, stale: l.Stale,
-	}, nil
+	l, err := index.Layout(ctx)
+	if err != nil {
+		return nil, err
+	}
+	x.columns, x.names, x.mapped, x.stale = l.Labels, l.Columns, l.MapLabels, l.Stale
+	return x, st.deliverExtract(ctx, x, staged, func() (*block.File, error) { return index, nil })
 }
 
 // countExtracted counts bytes against sql.max_temp, unless they would exceed it and are not required.
@@ -168,19 +207,20 @@ func (f *extractFile) Write(p []byte) (int, error) {
 	return st.disk.WriteExtract(f.file, p, f.required)
 }
 
-func layoutOf(ctx context.Context, f *os.File, meta block.Meta, aggregates bool) (*block.Layout, error) {
+// openIndex reads the series index of the extract from f.
+func (x *extractInfo) openIndex(f *os.File, aggregates bool) (*block.File, error) {
 	if aggregates {
-		reader, err := block.OpenAggregates(f, meta.Size, "extract", meta.Tail, meta.TailCRC)
+		reader, err := block.OpenAggregates(f, x.bytes, "extract", x.tail, x.tailCRC)
 		if err != nil {
 			return nil, err
 		}
-		return reader.Layout(ctx)
+		return &reader.File, nil
 	}
-	reader, err := block.Open(f, meta.Size, "extract", meta.Tail, meta.TailCRC)
+	reader, err := block.Open(f, x.bytes, "extract", x.tail, x.tailCRC)
 	if err != nil {
 		return nil, err
 	}
-	return reader.Layout(ctx)
+	return &reader.File, nil
 }
 
 // extractColumns returns the labels that get a column. Those of other tables, or only of hidden series, get none.

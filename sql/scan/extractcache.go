@@ -1,13 +1,14 @@
 package scan
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-
-	"github.com/oklog/ulid/v2"
 
 	"herringbone/sql/syntax"
+	"herringbone/storage/block"
+	"herringbone/storage/series"
 )
 
 // This file keeps extracts in the object cache, so that a repeated statement only scans.
@@ -23,26 +24,47 @@ func (r *Table) extractKey(c candidate) string {
 	return fmt.Sprintf("%v %x %q", syntax.Clip(r.rangesIn(f), first, last), c.selected.digest, r.extractColumns(c.source))
 }
 
-// reuseExtract links a cached extract into the worker's directory. It returns nil if there is none, or if it exceeds sql.max_temp.
-func (st *Statement) reuseExtract(r *Table, c candidate) *extractInfo {
+// reuseExtract delivers a cached extract. It returns nil if there is none, or if it exceeds sql.max_temp.
+func (st *Statement) reuseExtract(ctx context.Context, r *Table, c candidate, memory extractBudget) (*extractInfo, error) {
 	if !c.cacheable {
-		return nil
+		return nil, nil
 	}
-	f := c.source.File
-	cached, description := st.node.opts.Cache.Derived(f.Name, r.extractKey(c))
+	cached, description := st.node.opts.Cache.Derived(c.source.File.Name, r.extractKey(c))
 	x, ok := description.(extractInfo)
 	if !ok {
-		return nil
+		return nil, nil
 	}
-	x.path = filepath.Join(st.session.Dir(), fmt.Sprintf("L%d-%s-%s.parquet", f.Level, f.ID, ulid.Make()))
-	if os.Link(cached, x.path) != nil {
-		return nil // It has just been evicted.
+	// The cache may replace or evict its file at any time. With a link of our own, the gate checks the file that it delivers.
+	staged, err := st.node.stagingPath(c.source.File)
+	if err != nil || os.Link(cached, staged) != nil {
+		return nil, nil // It has just been evicted, or writing a new one will report the error.
 	}
-	info, err := os.Stat(x.path)
-	unchanged := err == nil && identityOf(info) == x.id
-	if !unchanged || !st.countExtracted(x.bytes, c.required) {
-		_ = os.Remove(x.path) // Otherwise the session removes it.
-		return nil
+	defer func() { _ = os.Remove(staged) }()
+	f, err := os.Open(staged)
+	if err != nil {
+		return nil, nil
 	}
-	return &x
+	defer f.Close() // Only read.
+	if info, err := f.Stat(); err != nil || identityOf(info) != x.id {
+		return nil, nil
+	}
+	if st.filter.Restricts() { // The gate reads the index.
+		release, err := st.reserveExtract(ctx, memory, c.selected.series*extractSeriesBytes)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
+	if !st.countExtracted(x.bytes, c.required) {
+		return nil, nil
+	}
+	err = st.deliverExtract(ctx, &x, staged, func() (*block.File, error) { return x.openIndex(f, r.table.Resolution > 0) })
+	if err == nil {
+		return &x, nil
+	}
+	st.disk.AddExtracted(-x.bytes)
+	if errors.Is(err, series.ErrCorrupt) {
+		return nil, nil // A new extract replaces it.
+	}
+	return nil, fmt.Errorf("use the cached rows of file %s: %w", c.source.File.Name, err)
 }

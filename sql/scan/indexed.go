@@ -3,7 +3,6 @@ package scan
 import (
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -78,31 +77,17 @@ func (st *Statement) makeIndexed(r *Table, minT, maxT int64) error {
 	if top := st.needs.Nearest; top != nil {
 		list = plan.Nearest(list, top.Rows, top.Desc)
 	}
-	name, write := r.ref.Name, plan.WriteTable
-	direct := r.ref.Schema == "" && r.table.Metric != "" && !r.viewed
-	if !direct {
-		name, write = fmt.Sprintf("__indexed_%d", st.loaded), plan.WriteMemory
+	rows := &rowsCargo{list: list, table: table, name: r.ref.Name, final: r.ref.Schema == "" && r.table.Metric != "" && !r.viewed}
+	if !rows.final {
+		rows.name = fmt.Sprintf("__indexed_%d", st.loaded)
 	}
-	text := ""
-	if direct {
-		if text, r.indexed.Memory, err = plan.MemoryValues(table, list); err != nil {
-			return fmt.Errorf("write rows selected by index: %w", err)
-		}
-	}
-	if text != "" {
-		err = st.session.Exec(st.ctx, "CREATE TABLE "+r.view+" AS "+text)
-	} else {
-		err = st.session.Load(st.ctx, name, func(w io.Writer) (err error) {
-			r.indexed.Memory, err = write(w, table, list)
-			return err
-		})
-	}
-	if err != nil {
+	if err := st.gate.deliver(st.ctx, rows); err != nil {
 		return fmt.Errorf("load rows selected by index: %w", err)
 	}
 	st.loaded++
-	r.sources, r.groups = []*plan.Source{memorySource(name, &r.indexed.Memory)}, nil
-	if direct {
+	r.indexed.Memory = rows.sent
+	r.sources, r.groups = []*plan.Source{memorySource(rows.name, &r.indexed.Memory)}, nil
+	if rows.final {
 		r.direct = true
 		return nil
 	}

@@ -18,7 +18,9 @@ import (
 //   - Data files pass isolate, which replaces each file that has a hidden series with extracts.
 //   - Unflushed rows and rows that are read by index are selected with the filter, for this statement only. See findUnflushed and
 //     selectIndexed.
-//   - Generated tables read a restrictedStore, and promql() gets the filter from the admitted context.
+//   - Generated tables read a restrict.Source (see package tables), and promql() gets the filter from the admitted context.
+//
+// The gate checks the first two again.
 //
 // These extracts are not an optimisation. No setting or limit turns them off, and if one cannot be written, the statement fails.
 
@@ -119,7 +121,8 @@ func (st *Statement) nextRequired(ctx context.Context, r *Table, s *plan.Source,
 		return nil, 0, err
 	}
 	c := candidate{source: s, selected: selected, groupRows: groupRows, required: true, cacheable: st.node.opts.Cache != nil}
-	return &requiredExtract{candidate: c, done: st.reuseExtract(r, c)}, next, nil
+	done, err := st.reuseExtract(ctx, r, c, memory)
+	return &requiredExtract{candidate: c, done: done}, next, err
 }
 
 // writeRequired writes the extracts that were not cached.

@@ -3,7 +3,6 @@ package scan
 import (
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -48,7 +47,7 @@ func (st *Statement) findUnflushed(r *Table) (err error) {
 			return err
 		}
 		if private {
-			r.unflushed, err = st.node.unflushed.LinkOnce(st.ctx, r.list, st.links.Add)
+			r.unflushed, err = st.node.unflushed.LinkOnce(st.ctx, r.list, st.deliverUnflushed)
 			r.list = nil
 			return err
 		}
@@ -60,8 +59,12 @@ func (st *Statement) findUnflushed(r *Table) (err error) {
 			return err
 		}
 	}
-	r.unflushed, err = st.node.unflushed.Link(st.ctx, key, st.links.Add)
+	r.unflushed, err = st.node.unflushed.Link(st.ctx, key, st.deliverUnflushed)
 	return err
+}
+
+func (st *Statement) deliverUnflushed(p *unflushedPart) (string, error) {
+	return st.deliverWhole(st.ctx, &p.file, &p.index.File, p.path)
 }
 
 // few reports whether r.list has so few rows that they are handed over.
@@ -97,17 +100,14 @@ func (st *Statement) loadMemory(r *Table) error {
 	if err := st.memory.Grow(st.ctx, loadedBytes(&r.table, r.list)); err != nil {
 		return fmt.Errorf("load in-memory rows: %w", err)
 	}
-	name := fmt.Sprintf("__memory_%d", st.loaded)
-	err := st.session.Load(st.ctx, name, func(w io.Writer) (err error) {
-		r.loaded, err = plan.WriteMemory(w, r.table, r.list)
-		return err
-	})
-	if err != nil {
+	rows := &rowsCargo{list: r.list, table: r.table, name: fmt.Sprintf("__memory_%d", st.loaded)}
+	if err := st.gate.deliver(st.ctx, rows); err != nil {
 		return fmt.Errorf("load in-memory rows: %w", err)
 	}
 	st.loaded++
+	r.loaded = rows.sent
 	if r.loaded.Rows > 0 {
-		r.memory = memorySource(name, &r.loaded)
+		r.memory = memorySource(rows.name, &r.loaded)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package scan
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"sync"
@@ -106,6 +107,7 @@ func (r *Table) reportExtracts(sources []*plan.Source) {
 // findCandidates returns the sources that should get a new extract. Those with a cached one get it now, before a new one can evict it.
 func (st *Statement) findCandidates(r *Table, sources []*plan.Source, local bool) ([]candidate, error) {
 	found := make([]candidate, len(sources))
+	memory := st.newExtractBudget()
 	g, ctx := errgroup.WithContext(st.ctx)
 	g.SetLimit(st.node.openers())
 	for i, s := range sources {
@@ -121,12 +123,13 @@ func (st *Statement) findCandidates(r *Table, sources []*plan.Source, local bool
 			}
 			// The extract of a local file could evict the cached files that the statement is about to use.
 			c := candidate{source: s, selected: selected, groupRows: extractGroup, cacheable: !local}
-			if x := st.reuseExtract(r, c); x != nil {
+			x, err := st.reuseExtract(ctx, r, c, memory)
+			if x != nil {
 				x.addTo(s)
 			} else {
 				found[i] = c
 			}
-			return nil
+			return err
 		})
 	}
 	err := g.Wait()
@@ -244,9 +247,7 @@ func (st *Statement) link(r *Table, sources []*plan.Source) error {
 				}
 			}
 			hashed, err := st.node.verified.Link(ctx, s.File, func(path string) (err error) {
-				mu.Lock()
-				defer mu.Unlock()
-				s.Path, err = st.links.Add(s.File, path)
+				s.Path, err = st.deliverWhole(ctx, s.File, s.Index, path)
 				return err
 			})
 			if err != nil {
@@ -261,4 +262,13 @@ func (st *Statement) link(r *Table, sources []*plan.Source) error {
 		})
 	}
 	return g.Wait()
+}
+
+// deliverWhole delivers a file of the catalog or of unflushed rows, whose index is open. It returns the worker's path of it.
+func (st *Statement) deliverWhole(ctx context.Context, f *manifest.File, index *block.File, path string) (string, error) {
+	c := &fileCargo{path: path, name: fmt.Sprintf("L%d-%s.parquet", f.Level, f.ID), index: func() (*block.File, error) { return index, nil }}
+	if err := st.gate.deliver(ctx, c); err != nil {
+		return "", fmt.Errorf("link file %s: %w", f.Name, err)
+	}
+	return c.sent, nil
 }

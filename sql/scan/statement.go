@@ -59,8 +59,7 @@ type Statement struct {
 	noIndex  bool
 	explain  bool
 
-	session Session
-	links   *links
+	gate *gate
 
 	// Set by Look.
 	needs    Needs
@@ -79,7 +78,7 @@ func (n *Node) Begin(ctx context.Context, e Env) *Statement {
 	return &Statement{
 		node: n, ctx: ctx, tenant: e.Tenant, filter: e.Filter, memory: e.Memory, disk: e.Disk,
 		maxFiles: e.MaxFiles, noIndex: e.NoIndex, explain: e.Explain,
-		session: e.Session, links: newLinks(e.Session.Dir()),
+		gate: newGate(e.Filter, e.Session),
 	}
 }
 
@@ -125,7 +124,7 @@ func (st *Statement) LoadUnflushed() error {
 
 // Hide takes our directories and the names of loaded tables out of DuckDB's text.
 func (st *Statement) Hide(text string) string {
-	text = strings.ReplaceAll(text, st.session.Dir()+"/", "")
+	text = st.gate.hide(text)
 	for _, r := range st.tables {
 		for _, s := range append([]*plan.Source{r.memory}, r.sources...) {
 			if s != nil && s.Memory() && !r.direct {

@@ -93,7 +93,7 @@ func (u *unflushedFiles) Known(key unflushedKey) bool {
 
 // Link gives the files of a metric names with add. They have what was only in memory when it was called,
 // and perhaps what came later. The memory for writing them is reserved from the reservation in ctx.
-func (u *unflushedFiles) Link(ctx context.Context, key unflushedKey, add func(f *manifest.File, path string) (string, error)) ([]*linkedPart, error) {
+func (u *unflushedFiles) Link(ctx context.Context, key unflushedKey, add func(*unflushedPart) (string, error)) ([]*linkedPart, error) {
 	t := u.acquire(key)
 	defer u.release(t)
 	select {
@@ -108,7 +108,7 @@ func (u *unflushedFiles) Link(ctx context.Context, key unflushedKey, add func(f 
 	linked := make([]*linkedPart, len(t.parts))
 	var later []series.TimeRange
 	for i, p := range slices.Backward(t.parts) {
-		path, err := add(&p.file, p.path)
+		path, err := add(p)
 		if err != nil {
 			return nil, err
 		}
@@ -119,7 +119,7 @@ func (u *unflushedFiles) Link(ctx context.Context, key unflushedKey, add func(f 
 }
 
 // LinkOnce is Link for the rows of list alone, which only one statement reads.
-func (u *unflushedFiles) LinkOnce(ctx context.Context, list []series.Series, add func(f *manifest.File, path string) (string, error)) ([]*linkedPart, error) {
+func (u *unflushedFiles) LinkOnce(ctx context.Context, list []series.Series, add func(*unflushedPart) (string, error)) ([]*linkedPart, error) {
 	if err := budget.Reserve(ctx, unflushedBytes+unflushedSeries*int64(len(list))); err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (u *unflushedFiles) LinkOnce(ctx context.Context, list []series.Series, add
 		return nil, err
 	}
 	defer remove([]*unflushedPart{p})
-	path, err := add(&p.file, p.path)
+	path, err := add(p)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage"
-	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -35,9 +34,9 @@ func TestUnflushedFilesDoNotExpireWhileInUse(t *testing.T) {
 	u.release(table)
 
 	store.during = func() { u.expire(key, table) }
-	linked, err := u.Link(t.Context(), key, func(_ *manifest.File, path string) (string, error) {
-		_, err := os.Stat(path)
-		return path, err
+	linked, err := u.Link(t.Context(), key, func(p *unflushedPart) (string, error) {
+		_, err := os.Stat(p.path)
+		return p.path, err
 	})
 	if err != nil || len(linked) != 1 {
 		t.Fatalf("linked %d files, want 1: %v", len(linked), err)

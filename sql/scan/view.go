@@ -15,7 +15,7 @@ import (
 func (r *Table) Show(step Step) error {
 	st := r.st
 	if st.needs.NoRows { // Do not wait for files.
-		return st.session.Exec(st.ctx, r.table.Stub(r.view))
+		return st.gate.define(st.ctx, r.table.Stub(r.view))
 	}
 	var err error
 	switch step.kind {
@@ -50,7 +50,7 @@ func (r *Table) Show(step Step) error {
 // in minT … maxT are wanted.
 func (st *Statement) makeView(r *Table, sources []*plan.Source, minT, maxT int64) error {
 	if r.direct { // By a step before.
-		if err := st.session.Exec(st.ctx, "DROP TABLE "+r.view); err != nil {
+		if err := st.gate.define(st.ctx, "DROP TABLE "+r.view); err != nil {
 			return fmt.Errorf("recreate table %q: %w", r.ref.Name, err)
 		}
 		r.direct = false
@@ -101,7 +101,7 @@ func (st *Statement) execView(r *Table, t plan.Table, minT, maxT int64) error {
 	if t.Resolution == 0 {
 		v.Unused = st.unusedLabels(r)
 	}
-	if err := st.session.Exec(st.ctx, v.SQL(r.view)); err != nil {
+	if err := st.gate.define(st.ctx, v.SQL(r.view)); err != nil {
 		return fmt.Errorf("create view for table %q: %w", r.ref.Name, err)
 	}
 	return nil

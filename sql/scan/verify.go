@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"sync"
 	"syscall"
 
@@ -19,8 +18,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file gives files to the child that runs a query: after their bytes were
-// checked, as hard links in its directory.
+// This file verifies the checksums of whole files before a worker gets them.
 
 // checkedFiles checks the bytes of files before their first use: DuckDB checks no
 // checksums, and a flipped bit would become a wrong number. Its methods may be
@@ -164,27 +162,4 @@ func (v *checkedFiles) Forget(live *manifest.Snapshot) {
 		}
 	}
 	v.known = keep
-}
-
-// links are the files that one query's child can see. The session removes them
-// when it is closed.
-type links struct {
-	dir  string
-	made map[string]string // Path of the link, by file ID.
-}
-
-// newLinks makes Links in a directory.
-func newLinks(dir string) *links { return &links{dir: dir, made: map[string]string{}} }
-
-// Add gives a file a name in the child's directory and returns it.
-func (l *links) Add(f *manifest.File, path string) (string, error) {
-	if p, ok := l.made[f.ID]; ok {
-		return p, nil
-	}
-	p := filepath.Join(l.dir, fmt.Sprintf("L%d-%s.parquet", f.Level, f.ID))
-	if err := os.Link(path, p); err != nil {
-		return "", fmt.Errorf("link file %s: %w", f.Name, series.Classify(err))
-	}
-	l.made[f.ID] = p
-	return p, nil
 }
