@@ -1,2 +1,45 @@
 // Package scan delivers the stored samples that an SQL statement needs to its worker.
+//
+// A worker is a sandboxed process that runs DuckDB. It cannot reach the store. It reads only tables that are loaded into it, and
+// Parquet files that are linked into its directory. This package decides which rows it gets and in which form, and defines a view
+// over them for each table. Package plan writes the SQL of that view, which removes overwritten and deleted rows.
+//
+// # When rows are delivered
+//
+//	st := node.Begin(ctx, env)
+//	tables, err := st.Look(refs, needs) // The rows in memory, then the files of one snapshot.
+//	err = st.LoadUnflushed()
+//	err = tables[0].Show(Step{})        // Opens indexes, delivers rows, and defines the view.
+//	// The caller runs the statement.
+//	report := st.Close()
+//
+// Unflushed rows are selected in Look, and written to files at once if they are many, because a flush may remove them from memory.
+// Of the data files, Look only lists those that the catalog cannot rule out. Their indexes are opened when a step needs them, and
+// their rows are delivered by Show.
+//
+// The zero Step is the whole table. A statement that may stop early gets ever larger steps from Table.Steps, and is run after each.
+// A sorted result gets consecutive time ranges from Table.Windows. A file that one step has delivered serves the later ones, so an
+// extract covers the statement's whole time range.
+//
+// # How rows are delivered
+//
+//	Rows                           Delivery                                        File
+//	unflushed, few                 an Arrow table                                  memory.go
+//	unflushed, many                files that statements share, or a private one   unflushed.go
+//	a step with few rows in all    read by series index, as an Arrow table         indexed.go
+//	a small part of a data file    an extract: a new file with only these rows     extract.go, extractcache.go
+//	a file with a hidden series    extracts, always                                isolate.go
+//	any other data file            whole, after its checksum is verified           provide.go, verify.go
+//
+// choose.go makes these choices, and has all of their thresholds. A choice affects the cost of a statement, the order of unsorted
+// rows and the rounding of sums, but not which rows it sees.
+//
+// # Label restrictions
+//
+// A worker must never get a series that the caller may not read, because no view can keep it out of an error message. Every
+// delivery selects only permitted series. All of them then pass gate.deliver, which checks that independently, and fails the
+// statement otherwise. Only gate.go has access to the worker.
+//
+// promql() and the generated tables do not come through this package. Their rows need not have the labels of a stored series, so
+// restrict.Source guards them where they are read.
 package scan

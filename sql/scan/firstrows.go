@@ -31,11 +31,11 @@ func (st *Statement) planScanSteps(p *Steps) (whyNot string, err error) {
 	if len(sources) < 2 && !slices.ContainsFunc(sources, mayCopyMuch) {
 		return fmt.Sprintf("the query reads only %s", human.Count(len(sources), "source")), nil
 	}
-	few, err := st.fewRows(r, sources, r.minT(), r.maxT())
+	byIndex, err := st.readsByIndex(r, sources, r.minT(), r.maxT())
 	if err != nil {
 		return "", err
 	}
-	if few && !st.noIndex {
+	if byIndex {
 		return "its few rows are read by the series index", nil
 	}
 	groups, err := st.overlapGroups(r, sources)

@@ -21,45 +21,33 @@ type indexed struct {
 	trace *series.Trace // nil: nobody asked for a plan.
 }
 
-// Few rows are read by the series index of the files, page by page and each page
-// with its checksum, and handed over like rows in memory: DuckDB would decode the
-// label columns of whole row groups to find them, after we had read whole files
-// for their checksum.
-const (
-	alwaysIndexed = 20_000  // Rows that are always read so.
-	mostIndexed   = 200_000 // Rows that are, if they are a small share:
-	indexedShare  = 16      // of one in so many.
-)
-
-// maxRepeatedSeries bounds the extra memory for reading by index, which selects each series again for every further time range.
-const maxRepeatedSeries = 256
-
-// fewRows estimates what sources hold of r in minT … maxT, and whether
-// that is little enough to be read by index.
-func (st *Statement) fewRows(r *Table, sources []*plan.Source, minT, maxT int64) (bool, error) {
-	most := min(mostIndexed, maxCells/int64(len(st.needed(r).Columns)))
-	ranges := syntax.Clip(r.ranges, minT, maxT)
-	var wanted, all int64
-	repeated := 0
-	fits := func() bool { return wanted <= most && repeated <= maxRepeatedSeries }
+// readsByIndex estimates what sources hold of r in minT … maxT, and reports whether that is to be read by index.
+func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT int64) (bool, error) {
+	facts := stepFacts{columns: len(st.needed(r).Columns), downsampled: r.table.Resolution > 0, noIndex: st.noIndex}
 	for _, s := range sources {
 		if s.Memory() {
-			wanted += s.Rows
+			facts.rows += s.Rows
+		} else {
+			facts.fileRows += s.File.Rows
+		}
+	}
+	ranges := syntax.Clip(r.ranges, minT, maxT)
+	for _, s := range sources {
+		if s.Memory() || chooseStep(facts) != readByIndex {
 			continue
 		}
-		all += s.File.Rows
 		err := s.Index.Match(st.ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
 			if ref := e.Ref(); r.allows(e) && s.Masked.Shows(ref, minT, maxT) {
-				wanted += rowsIn(ref, ranges)
-				repeated += len(ranges) - 1
+				facts.rows += rowsIn(ref, ranges)
+				facts.repeatedSeries += len(ranges) - 1
 			}
-			return fits()
+			return chooseStep(facts) == readByIndex
 		})
-		if err != nil || !fits() {
+		if err != nil {
 			return false, err
 		}
 	}
-	return all > 0 && wanted <= most && (wanted <= alwaysIndexed || wanted <= all/indexedShare), nil
+	return chooseStep(facts) == readByIndex, nil
 }
 
 // makeIndexed makes the table of r of its rows in minT … maxT, from memory and

@@ -55,14 +55,13 @@ func (st *Statement) isolate(r *Table, sources []*plan.Source) (permitted []*pla
 		return sources, nil
 	}
 	memory := st.newExtractBudget()
-	allPermitted := make([]bool, len(sources))
 	extracts := make([][]*requiredExtract, len(sources))
 	g, ctx := errgroup.WithContext(st.ctx)
 	g.SetLimit(st.node.openers())
 	for i, s := range sources {
-		g.Go(func() (err error) {
-			allPermitted[i], err = s.Index.AllMatch(ctx, st.filter.Alternatives())
-			if err == nil && !allPermitted[i] {
+		g.Go(func() error {
+			all, err := s.Index.AllMatch(ctx, st.filter.Alternatives())
+			if err == nil && chooseFile(fileFacts{hidden: !all}) == requiredExtracts {
 				extracts[i], err = st.planRequired(ctx, r, s, memory)
 			}
 			return err
@@ -75,7 +74,7 @@ func (st *Statement) isolate(r *Table, sources []*plan.Source) (permitted []*pla
 		return nil, err
 	}
 	for i, s := range sources {
-		if allPermitted[i] {
+		if len(extracts[i]) == 0 { // planRequired returns at least one.
 			permitted = append(permitted, s)
 		}
 		for _, x := range extracts[i] {

@@ -1,8 +1,8 @@
 package scan
 
 import (
-	"errors"
 	"fmt"
+	"math"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -13,13 +13,6 @@ import (
 
 // This file finds the unflushed rows of a table. Few are loaded into the worker. For the files that hold many, see unflushed.go.
 
-// Few rows in memory are handed over, more are read from files that the next statements find.
-const (
-	maxInlineRows = 20_000
-	// maxCells bounds rows times columns: a column that no row has costs as much as others.
-	maxCells = 1 << 20
-)
-
 // findUnflushed finds what is in memory of r: aggregates never are. Who only asks for columns needs
 // none.
 func (st *Statement) findUnflushed(r *Table) (err error) {
@@ -27,26 +20,23 @@ func (st *Statement) findUnflushed(r *Table) (err error) {
 		return nil
 	}
 	key := unflushedKey{st.tenant, r.metric()}
-	// The files that statements share have all series of a metric, so a restricted statement must not get them. They also save
-	// nothing if other shards send all of their rows each time.
-	private := st.filter.Restricts() || st.node.opts.Store.AsksOthers(st.tenant)
-	// A statement that selects only some series may have few rows, and then must not pay for the files of the whole metric.
-	if private || !r.selectsAll(key.metric) || !st.node.unflushed.Known(key) {
+	facts := unflushedFacts{
+		rows: math.MaxInt64, columns: len(r.table.Columns),
+		restricted: st.filter.Restricts(), otherShards: st.node.opts.Store.AsksOthers(st.tenant),
+	}
+	if key.metric != "" {
+		facts.metrics = 1
+	}
+	// Shared files that exist save counting. But a statement that selects only some series may have few rows, and then must not
+	// pay for the files of the whole metric.
+	hasFiles := chooseUnflushed(facts) != privateFile && r.selectsAll(key.metric) && st.node.unflushed.Known(key)
+	if !hasFiles {
 		held := st.memory.Held()
-		r.set, err = r.residual.Select(series.Query{Matchers: r.matchers, MinT: r.minT(), MaxT: r.maxT()}, func(s series.Query) (series.Set, error) {
-			return st.node.opts.Store.Unflushed(st.ctx, st.tenant, s)
-		})
-		if err != nil {
+		how, err := st.selectUnflushed(r, facts)
+		if err != nil || how == arrowTable {
 			return err
 		}
-		for r.set.Next() {
-			r.list = append(r.list, r.set.At())
-		}
-		few, err := r.few()
-		if err := errors.Join(err, r.set.Err()); few || err != nil {
-			return err
-		}
-		if private {
+		if how == privateFile {
 			r.unflushed, err = st.node.unflushed.LinkOnce(st.ctx, r.list, st.deliverUnflushed)
 			r.list = nil
 			return err
@@ -63,23 +53,32 @@ func (st *Statement) findUnflushed(r *Table) (err error) {
 	return err
 }
 
-func (st *Statement) deliverUnflushed(p *unflushedPart) (string, error) {
-	return st.deliverWhole(st.ctx, &p.file, &p.index.File, p.path)
-}
-
-// few reports whether r.list has so few rows that they are handed over.
-func (r *Table) few() (bool, error) {
-	most := min(maxInlineRows, maxCells/len(r.table.Columns))
+// selectUnflushed sets r.set and r.list, and counts their rows until the delivery is certain.
+func (st *Statement) selectUnflushed(r *Table, facts unflushedFacts) (how delivery, err error) {
+	r.set, err = r.residual.Select(series.Query{Matchers: r.matchers, MinT: r.minT(), MaxT: r.maxT()}, func(s series.Query) (series.Set, error) {
+		return st.node.opts.Store.Unflushed(st.ctx, st.tenant, s)
+	})
+	if err != nil {
+		return 0, err
+	}
+	for r.set.Next() {
+		r.list = append(r.list, r.set.At())
+	}
+	facts.rows = 0
 	var samples series.Samples
 	for _, s := range r.list {
 		if err := s.Read(&samples); err != nil {
-			return false, err
+			return 0, err
 		}
-		if most -= samples.Len(); most < 0 {
-			return false, nil
+		if facts.rows += int64(samples.Len()); chooseUnflushed(facts) != arrowTable {
+			break
 		}
 	}
-	return true, nil
+	return chooseUnflushed(facts), r.set.Err()
+}
+
+func (st *Statement) deliverUnflushed(p *unflushedPart) (string, error) {
+	return st.deliverWhole(st.ctx, &p.file, &p.index.File, p.path)
 }
 
 // metric is the only one of which r needs rows, or "".

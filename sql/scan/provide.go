@@ -19,21 +19,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file decides how each data file reaches the worker, which can read only local files.
-//
-// A whole file is linked into the worker's directory. Before that it is downloaded, unless it is local, and read once for its
-// checksum. An extract is a new file with only the selected rows, which are read page by page as PromQL reads them. It costs
-// far more CPU time per row than a scan, so it is used only where it saves enough reading, and is cached for later statements.
-// The exception is a file with series that the caller may not read, which is always extracted: see isolate.go.
-
-const (
-	// A file is downloaded if a statement selects at least 1/downloadShare of its rows. This bounds the bytes that are fetched
-	// but not needed.
-	downloadShare = 2
-	// A local file is scanned if a statement selects at least 1/scanShare of the rows of its metrics. DuckDB skips
-	// a row about this many times faster than a row is copied.
-	scanShare = 64
-)
+// This file delivers the data files of a view to the worker, which can read only local files: each one whole or as extracts, as
+// chooseFile decides. For the files with series that the caller may not read, see isolate.go.
 
 // provide gives the worker the files of sources, and returns the sources that have rows to read.
 func (st *Statement) provide(r *Table, sources []*plan.Source) ([]*plan.Source, error) {
@@ -60,9 +47,6 @@ func (st *Statement) provide(r *Table, sources []*plan.Source) ([]*plan.Source, 
 
 // extractAll makes extracts of the sources for which that is cheaper than using the whole file.
 func (st *Statement) extractAll(r *Table, sources []*plan.Source) error {
-	if st.noIndex || st.node.opts.TempBytes() == 0 {
-		return nil
-	}
 	// Fetching the pages for an extract can evict a whole file from the cache. The cached files are therefore handled last,
 	// after a round in which none was evicted.
 	for {
@@ -111,18 +95,12 @@ func (st *Statement) findCandidates(r *Table, sources []*plan.Source, local bool
 	g, ctx := errgroup.WithContext(st.ctx)
 	g.SetLimit(st.node.openers())
 	for i, s := range sources {
-		// DuckDB skips other metrics and times by itself, and a verified file need not be read again.
-		scanIsCheap := local && (!r.selectsSeries() || st.node.verified.Known(s.File))
-		if scanIsCheap {
-			continue
-		}
 		g.Go(func() error {
-			selected, few, err := r.measure(ctx, s, local)
-			if err != nil || !few {
+			selected, how, err := st.measure(ctx, r, s, local)
+			if err != nil || how == wholeFile {
 				return err
 			}
-			// The extract of a local file could evict the cached files that the statement is about to use.
-			c := candidate{source: s, selected: selected, groupRows: extractGroup, cacheable: !local}
+			c := candidate{source: s, selected: selected, groupRows: extractGroup, cacheable: how == cachedExtract}
 			x, err := st.reuseExtract(ctx, r, c, memory)
 			if x != nil {
 				x.addTo(s)
@@ -174,23 +152,27 @@ func (st *Statement) extractWhileTheyFit(r *Table, candidates []candidate) error
 	return g.Wait()
 }
 
-// fits reports whether an extract would have fewer rows than a limit, and few enough series for its index to be built in memory.
-func (s selection) fits(rows int64) bool {
-	return s.rows < rows && s.series*extractSeriesBytes <= extractMemory
-}
-
-// measure reports whether r selects so few rows of a file that they should be extracted. If so, it also returns their size.
-func (r *Table) measure(ctx context.Context, s *plan.Source, local bool) (selected selection, few bool, err error) {
-	limit := s.File.Rows / downloadShare
-	if local {
-		rows, err := r.metricRows(ctx, s.Index)
-		if err != nil {
-			return selected, false, err
-		}
-		limit = rows / scanShare
+// measure chooses the delivery of a file whose series are all permitted. For an extract, it also returns the selection.
+func (st *Statement) measure(ctx context.Context, r *Table, s *plan.Source, local bool) (selected selection, how delivery, err error) {
+	facts := fileFacts{
+		noExtracts: st.noIndex || st.node.opts.TempBytes() == 0,
+		local:      local, verified: st.node.verified.Known(s.File), byLabels: r.selectsSeries(),
+		fileRows: s.File.Rows, metricRows: s.File.Rows,
 	}
-	selected, _, err = r.selectFrom(ctx, s, 0, func(so selection) bool { return !so.fits(limit) })
-	return selected, selected.fits(limit), err
+	if chooseFile(facts) == wholeFile { // Even if it selects nothing, so the index need not be read.
+		return selected, wholeFile, nil
+	}
+	if local {
+		if facts.metricRows, err = r.metricRows(ctx, s.Index); err != nil {
+			return selected, wholeFile, err
+		}
+	}
+	choose := func(so selection) delivery {
+		facts.rows, facts.series = so.rows, so.series
+		return chooseFile(facts)
+	}
+	selected, _, err = r.selectFrom(ctx, s, 0, func(so selection) bool { return choose(so) == wholeFile })
+	return selected, choose(selected), err
 }
 
 // metricRows returns the number of rows in a file of the metrics that r selects.

@@ -56,12 +56,10 @@ func (st *Statement) makeView(r *Table, sources []*plan.Source, minT, maxT int64
 		r.direct = false
 	}
 	r.indexed = nil
-	if r.table.Resolution == 0 && !st.noIndex {
-		if few, err := st.fewRows(r, sources, minT, maxT); err != nil {
-			return err
-		} else if few {
-			return st.makeIndexed(r, minT, maxT)
-		}
+	if byIndex, err := st.readsByIndex(r, sources, minT, maxT); err != nil {
+		return err
+	} else if byIndex {
+		return st.makeIndexed(r, minT, maxT)
 	}
 	return st.makeScan(r, sources, minT, maxT)
 }
