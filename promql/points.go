@@ -1,6 +1,7 @@
 package promql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/storage/aggregate"
@@ -58,6 +60,39 @@ func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start
 		}
 	}
 	reportWarnings(ctx, warnings)
+	return nil
+}
+
+// EachSeries calls each for every series that /api/v1/series returns for a selector, as part of another query. ctx must be
+// admitted, as for EachPoint. It selects in the same way as that API, so the same restrictions, limits and warnings apply, and
+// the query's reservation covers the labels.
+func (a *API) EachSeries(ctx context.Context, t series.Tenant, selector string, start, end time.Time, each func(labels.Labels)) error {
+	admitted, err := limits.Admitted(ctx, t)
+	if err != nil {
+		return err
+	}
+	matchers, err := a.parser.ParseMetricSelector(selector)
+	if err != nil {
+		return classified(err)
+	}
+	if !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return !m.Matches("") }) {
+		return series.Errorf(series.ErrInvalid, `the selector must contain at least one non-empty matcher; use {__name__!=""} for all series`)
+	}
+	hints := &storage.SelectHints{Start: start.UnixMilli(), End: end.UnixMilli(), Func: "series"}
+	querier, err := a.queryable.Querier(hints.Start, hints.End)
+	if err != nil {
+		return classified(err)
+	}
+	admitted.Work(func() {
+		set := querier.Select(ctx, false, hints, matchers...)
+		for ctx.Err() == nil && set.Next() {
+			each(set.At().Labels())
+		}
+		err = cmp.Or(set.Err(), ctx.Err())
+	})
+	if err = cmp.Or(err, querier.Close()); err != nil {
+		return classified(err)
+	}
 	return nil
 }
 
@@ -127,10 +162,10 @@ func reportWarnings(ctx context.Context, warnings annotations.Annotations) {
 
 // classified gives an error of the engine one of the classes of package series.
 func classified(err error) error {
-	var storage prom.ErrStorage
+	var stored prom.ErrStorage
 	switch {
-	case errors.As(err, &storage):
-		return storage.Err
+	case errors.As(err, &stored):
+		return stored.Err
 	case errors.As(err, new(prom.ErrQueryTimeout)):
 		return fmt.Errorf("%w: %w", err, context.DeadlineExceeded)
 	case errors.As(err, new(prom.ErrQueryCanceled)):

@@ -210,6 +210,8 @@ type EngineOptions struct {
 	Memory *budget.Budget
 	// PromQL evaluates the table functions promql and promql_buckets. If it is nil, they are not available.
 	PromQL PromQL
+	// Series evaluates the table function series. If it is nil, that is not available.
+	Series SeriesLookup
 	// Gate is what a tenant may ask. nil: anything.
 	Gate *limits.Limiter
 	// Usage calls fn with what was used on the days from … to, see series.Day, by whom the context's request may ask for.

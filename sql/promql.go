@@ -32,25 +32,37 @@ const (
 	promRowBytes = 100
 )
 
-// loadPromQL creates the table of each promql and promql_buckets call. It runs before anything else reserves memory, because
-// the PromQL engine releases all of the query's reservation except for its result.
+// loadPromQL creates the table of each promql, promql_buckets and series call. It runs before anything else reserves memory,
+// because the PromQL engine releases all of the query's reservation except for its result.
 func (q *query) loadPromQL() error {
 	for _, call := range q.statement.PromQL {
-		var table promTable = &pointTable{query: q}
-		if call.Function == syntax.PromQLBuckets {
-			table = &bucketTable{query: q}
+		var err error
+		switch call.Function {
+		case syntax.PromQLSeries:
+			err = q.loadSeries(call)
+		case syntax.PromQLBuckets:
+			err = q.loadResult(call, &bucketTable{query: q})
+		default:
+			err = q.loadResult(call, &pointTable{query: q})
 		}
-		var sets []labels.Labels
-		if !q.statement.Describe {
-			var err error
-			if sets, err = q.evaluate(call, table); err != nil {
-				return err
-			}
-		}
-		if err := q.loadPromTable(call.Table, sets, table); err != nil {
-			return fmt.Errorf("load the result of %s: %w", call.Function, err)
+		if err != nil {
+			return err
 		}
 		q.memory.Settle(0)
+	}
+	return nil
+}
+
+// loadResult creates the table of a call that evaluates an expression.
+func (q *query) loadResult(call *syntax.PromQL, table promTable) (err error) {
+	var sets []labels.Labels
+	if !q.statement.Describe {
+		if sets, err = q.evaluate(call, table); err != nil {
+			return err
+		}
+	}
+	if err := q.loadPromTable(call.Table, sets, table); err != nil {
+		return fmt.Errorf("load the result of %s: %w", call.Function, err)
 	}
 	return nil
 }

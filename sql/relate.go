@@ -170,6 +170,7 @@ func (q *query) describe() ([]plan.Table, error) {
 		}
 		out = append(out, t)
 	}
+	q.addSeriesKeys(out)
 	return out, nil
 }
 

@@ -181,5 +181,10 @@ func (r recipeChecker) checkRecent() {
 	r.check(r.find("http_request_duration_seconds_bucket"), [][]any{{"api", 1.9}})
 	r.check(r.find("longest_gap_seconds"), [][]any{{"api", "a", 3600 * (1 + recipeScrape)}})
 	r.check(r.find("END) AS cpu_seconds"), [][]any{{"a", 3 * 12 * (24 - recipeScrape)}})
+	r.check(r.find("SELECT DISTINCT labels['namespace'] AS namespace\n"), [][]any{{"shop"}, {"unpriced"}})
+	r.check(r.find("AS team"), [][]any{{nil, 15.0, 6.0}, {"shop", 10.0, 4.0}, {"unpriced", 4.0, 4.0}})
+	perSize := recipeMemory(recipeNow - 12 + recipeScrape/2)
+	r.check(r.find("gib_per_container"), [][]any{{"shop", "web", 1.5 * perSize}, {"unpriced", "web", 3 * perSize}})
+	r.check(`SELECT count(DISTINCT __series__) FROM "http_requests_total@1h" SEMI JOIN http_requests_total USING (__series__)`, [][]any{{2.0}})
 	r.check("SELECT DISTINCT instance, bytes_per_goroutine FROM ("+r.find("bytes_per_goroutine")+")", [][]any{{"a", 5.0}})
 }

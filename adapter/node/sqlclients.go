@@ -146,3 +146,8 @@ func (n *node) eachPoint(ctx context.Context, t series.Tenant, expr string, star
 ) error {
 	return n.promql.Load().EachPoint(ctx, t, expr, start, end, periods, monthly, each)
 }
+
+// eachSeries implements sql.SeriesLookup with the PromQL API that is in service.
+func (n *node) eachSeries(ctx context.Context, t series.Tenant, selector string, start, end time.Time, each func(labels.Labels)) error {
+	return n.promql.Load().EachSeries(ctx, t, selector, start, end, each)
+}

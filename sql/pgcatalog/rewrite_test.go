@@ -118,6 +118,7 @@ func TestCalls(t *testing.T) {
 		"SELECT reverse(a) FROM pg_class, promql('up', 0, 1, '1m') ": "reverse",
 
 		"SELECT reverse(a) FROM pg_class, promql_buckets('h', 0, 1, '1m')": "reverse",
+		"SELECT reverse(a) FROM pg_class, series('up', 0, 1)":              "reverse",
 	} {
 		got := strings.Join(Calls(text), " ")
 		if got != want {

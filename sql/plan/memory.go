@@ -148,6 +148,7 @@ type memoryWriter struct {
 	t        Table
 	final    bool          // The columns are the table's, not those that views expect.
 	labels   []*dictionary // By column of t; nil for others.
+	key      int64         // Of the current series, if t has that column.
 	builders []array.Builder
 	rows     int
 	out      Memory
@@ -171,6 +172,8 @@ func newMemoryWriter(w io.Writer, t Table, list []series.Series, final bool) *me
 			f.Type = arrow.PrimitiveTypes.Float64
 		case start:
 			f.Type = timestamp
+		case Key:
+			f.Type = arrow.PrimitiveTypes.Int64
 		case Name:
 			f.Type, m.labels[i] = dictionaryType, newDictionary(list, "__name__")
 		case Label:
@@ -229,6 +232,9 @@ func newDictionary(list []series.Series, label string) *dictionary {
 // seen notes what a source of package plan says of its series.
 func (m *memoryWriter) seen(s series.Series, samples *series.Samples) {
 	n := samples.Len()
+	if m.t.HasSeriesKey() {
+		m.key = SeriesKey(s.Labels())
+	}
 	m.out.Rows += int64(n)
 	m.out.Refs = append(m.out.Refs, block.RefOf(s.Labels(), int64(n), samples.Times[0], samples.Times[n-1]))
 }
@@ -271,6 +277,8 @@ func (m *memoryWriter) fill(at int, s *series.Samples, from, to int) {
 			fillHistogram(m.builders[k].(*array.Float64Builder), s, from, to, c.Kind)
 		case start:
 			fillStarts(m.builders[k].(*array.TimestampBuilder), s, from, to)
+		case Key:
+			fillKey(m.builders[k].(*array.Int64Builder), m.key, to-from)
 		case Name, Label:
 			fillLabel(m.builders[k].(*array.Int32Builder), m.labels[i].indexes[at], to-from)
 		default:
@@ -310,6 +318,13 @@ func fillStarts(b *array.TimestampBuilder, s *series.Samples, from, to int) {
 		} else {
 			b.Append(arrow.Timestamp(s.Starts[i]))
 		}
+	}
+}
+
+func fillKey(b *array.Int64Builder, key int64, n int) {
+	b.Reserve(n)
+	for range n {
+		b.UnsafeAppend(key)
 	}
 }
 
@@ -527,6 +542,8 @@ func valuesRow(t Table, s series.Series, at int64, v float64) string {
 			cells[i] = "make_timestamptz(" + strconv.FormatInt(at, 10) + "::BIGINT * 1000)"
 		case value:
 			cells[i] = "'" + strconv.FormatFloat(v, 'g', -1, 64) + "'::DOUBLE"
+		case Key:
+			cells[i] = "'" + strconv.FormatInt(SeriesKey(s.Labels()), 10) + "'::BIGINT"
 		default:
 			cells[i] = "NULL::VARCHAR"
 			if text := s.Labels().Get(c.Label); text != "" {

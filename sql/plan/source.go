@@ -378,9 +378,9 @@ func AggregateTable(t manifest.Table, resolution int64) Table {
 	return out
 }
 
-// aggregated makes the view of a table of aggregates. Rows of staleness markers
+// aggregated is the query of a table of aggregates. Rows of staleness markers
 // alone are left out, and buckets that meet what tombstones hide.
-func (v *View) aggregated(name string) string {
+func (v *View) aggregated() string {
 	var parts []string
 	for _, some := range byMask(v.Sources) {
 		for _, files := range v.lists(some) {
@@ -388,7 +388,7 @@ func (v *View) aggregated(name string) string {
 		}
 	}
 	if len(parts) == 0 {
-		return v.Table.Stub(name)
+		return v.Table.noRows()
 	}
 	rows := "(" + strings.Join(parts, "\nUNION ALL ") + ")"
 	list := make([]string, 0, len(v.Table.Columns))
@@ -399,7 +399,7 @@ func (v *View) aggregated(name string) string {
 		midnight := fmt.Sprintf("epoch_ms(%s) %% %d", colTime, series.DayMillis)
 		rows = fmt.Sprintf("(SELECT %s FROM %s WHERE %s <> 0\nUNION ALL %s)", strings.Join(v.carried(), ", "), rows, midnight, v.joined(rows, midnight+" = 0"))
 	}
-	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM %s", name, strings.Join(list, ", "), rows)
+	return fmt.Sprintf("SELECT %s FROM %s", strings.Join(list, ", "), rows)
 }
 
 // seams reports whether a file's days begin where another's end. A bucket that

@@ -46,6 +46,8 @@ type View struct {
 
 	// Unused has the labels that the statement does not refer to. The view has no columns for them. It is nil for aggregates.
 	Unused map[string]bool
+	// Keys supplies the table's column __series__. It is nil if there is no such column, or if the only source has it.
+	Keys *Keys
 }
 
 // Columns inside a view; l0, l1 … are the labels in the order of the table.
@@ -59,6 +61,8 @@ const (
 	colName  = "n"
 	colRank  = "r"
 	colKey   = "k"
+
+	colSeries = "sk" // __series__
 
 	colResets       = "x" // Of aggregates.
 	prefixAggregate = "a_"
@@ -83,6 +87,8 @@ func inner(i int, c Column) string {
 		return colStart
 	case Name:
 		return colName
+	case Key:
+		return colSeries
 	case aggregate:
 		return prefixAggregate + c.Name
 	default:
@@ -125,8 +131,18 @@ func (v *View) carried() []string {
 
 // SQL is the statement that makes the view, called name (quoted as needed).
 func (v *View) SQL(name string) string {
+	if v.Keys != nil {
+		return createView(name, v.withKeys())
+	}
+	return createView(name, v.rows())
+}
+
+func createView(name, query string) string { return "CREATE OR REPLACE VIEW " + name + " AS " + query }
+
+// rows is the query that reads the sources.
+func (v *View) rows() string {
 	if v.Table.Resolution > 0 {
-		return v.aggregated(name)
+		return v.aggregated()
 	}
 	overlapping, rest := v.splitByOverlap()
 	parts := v.scans(rest)
@@ -134,7 +150,7 @@ func (v *View) SQL(name string) string {
 		parts = append(parts, v.deduplicated(overlapping))
 	}
 	if len(parts) == 0 {
-		return v.Table.Stub(name)
+		return v.Table.noRows()
 	}
 	var list []string
 	for i, c := range v.Table.Columns {
@@ -142,7 +158,7 @@ func (v *View) SQL(name string) string {
 			list = append(list, v.inner(i)+" AS "+syntax.QuoteName(c.Name))
 		}
 	}
-	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM (%s)", name, strings.Join(list, ", "), strings.Join(parts, "\nUNION ALL "))
+	return fmt.Sprintf("SELECT %s FROM (%s)", strings.Join(list, ", "), strings.Join(parts, "\nUNION ALL "))
 }
 
 // Leading returns the sources that need no deduplication, in the order in which the view returns their rows. A view of the first
@@ -193,6 +209,7 @@ const (
 	start
 	Name
 	aggregate // Of a bucket; Column.Name says which.
+	Key       // __series__
 )
 
 // The names of the columns that are not labels.
@@ -226,6 +243,8 @@ func (c Column) Type() string {
 		return "TIMESTAMPTZ"
 	case value, count, Sum:
 		return "DOUBLE"
+	case Key:
+		return "BIGINT"
 	default:
 		return "VARCHAR"
 	}
@@ -296,12 +315,14 @@ func (t *Table) Find(name string) (Column, bool) {
 }
 
 // Stub is a view of the table without rows, for those who only ask what there is.
-func (t *Table) Stub(name string) string {
+func (t *Table) Stub(name string) string { return createView(name, t.noRows()) }
+
+func (t *Table) noRows() string {
 	list := make([]string, len(t.Columns))
 	for i, c := range t.Columns {
 		list[i] = "NULL::" + c.Type() + " AS " + syntax.QuoteName(c.Name)
 	}
-	return "CREATE OR REPLACE VIEW " + name + " AS SELECT " + strings.Join(list, ", ") + " WHERE false"
+	return "SELECT " + strings.Join(list, ", ") + " WHERE false"
 }
 
 // The columns of a table of aggregates that are neither time, which is the end of

@@ -31,6 +31,8 @@
 //	a file with a hidden series    extracts, always                                isolate.go
 //	any other data file            whole, after its checksum is verified           provide.go, verify.go
 //
+// If the statement uses __series__, a view over files also gets a table with the labels and key of each series (serieskey.go).
+//
 // choose.go makes these choices, and has all of their thresholds. A choice affects the cost of a statement, the order of unsorted
 // rows and the rounding of sums, but not which rows it sees.
 //

@@ -100,6 +100,10 @@ func (c *rowsCargo) send(ctx context.Context, g *gate) error {
 	})
 }
 
+func (c *keysCargo) send(ctx context.Context, g *gate) error {
+	return g.session.Load(ctx, c.Name, c.write)
+}
+
 // fileCargo is a Parquet file that gets a hard link in the worker's directory. The link keeps its bytes until the session ends,
 // whatever becomes of the original.
 type fileCargo struct {

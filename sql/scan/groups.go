@@ -2,6 +2,7 @@ package scan
 
 import (
 	"errors"
+	"strconv"
 	"strings"
 
 	"herringbone/sql/plan"
@@ -16,8 +17,13 @@ func (r *Table) CountGroups(columns []string) (int, error) {
 		return 0, err
 	}
 	names := make([]string, len(columns))
+	bySeries := false
 	for i, name := range columns {
 		c, ok := r.table.Find(name)
+		if ok && c.Kind == plan.Key {
+			bySeries = true
+			continue
+		}
 		if !ok || c.Kind != plan.Label && c.Kind != plan.Name {
 			return 0, errors.New("it groups by a column that is not a label")
 		}
@@ -32,6 +38,9 @@ func (r *Table) CountGroups(columns []string) (int, error) {
 		err := s.Each(r.minT(), r.maxT(), func(ref block.Ref) bool {
 			key.Reset()
 			ls := ref.Labels()
+			if bySeries {
+				key.WriteString(strconv.FormatInt(plan.SeriesKey(ls), 10))
+			}
 			for _, n := range names {
 				key.WriteString(ls.Get(n))
 				key.WriteByte(0)

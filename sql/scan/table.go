@@ -47,6 +47,7 @@ type Table struct {
 	indexed   *indexed                // What was read by index; nil: nothing.
 	direct    bool                    // Those rows are a table of the name, not a view.
 	viewed    bool                    // There is a view of the name.
+	hasKeys   bool                    // The worker has a table of its series. See deliverKeys.
 	groups    []plan.Group
 }
 

@@ -99,6 +99,10 @@ func (st *Statement) execView(r *Table, t plan.Table, minT, maxT int64) error {
 	if t.Resolution == 0 {
 		v.Unused = st.unusedLabels(r)
 	}
+	var err error
+	if v.Keys, err = st.deliverKeys(r, minT, maxT); err != nil {
+		return fmt.Errorf("list the series of table %q: %w", r.ref.Name, err)
+	}
 	if err := st.gate.define(st.ctx, v.SQL(r.view)); err != nil {
 		return fmt.Errorf("create view for table %q: %w", r.ref.Name, err)
 	}

@@ -3,19 +3,23 @@ package syntax
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
-// maxPromQLCalls is the maximum number of promql calls in a statement.
+// maxPromQLCalls is the maximum number of calls of the following functions in a statement.
 const maxPromQLCalls = 16
 
-// The table functions that evaluate PromQL.
+// The table functions whose first argument is PromQL.
 const (
 	PromQLPoints  = "promql"
 	PromQLBuckets = "promql_buckets"
+	PromQLSeries  = "series" // It has a selector instead of an expression, and no step.
 )
 
-// IsPromQL reports whether a table function, named in lower case, evaluates PromQL.
-func IsPromQL(function string) bool { return function == PromQLPoints || function == PromQLBuckets }
+// IsPromQL reports whether a table function, named in lower case, is one of these.
+func IsPromQL(function string) bool {
+	return function == PromQLPoints || function == PromQLBuckets || function == PromQLSeries
+}
 
 // PromQL is a call of such a function. The statement's Text reads it from a table that the caller must create.
 type PromQL struct {
@@ -29,12 +33,15 @@ type PromQL struct {
 }
 
 // Range returns the call's times and step in microseconds. They are known after SetBounds, unless an argument is invalid.
-// The step is measured from the epoch in UTC, so a month has 31 days.
+// The step is measured from the epoch in UTC, so a month has 31 days. It is 0 for series().
 func (p *PromQL) Range() (start, end, step int64, ok bool) {
-	if p.start.known == nil || p.end.known == nil || p.step.known == nil {
+	if p.start.known == nil || p.end.known == nil || p.step != nil && p.step.known == nil {
 		return 0, 0, 0, false
 	}
-	return *p.start.known, *p.end.known, *p.step.known, true
+	if p.step != nil {
+		step = *p.step.known
+	}
+	return *p.start.known, *p.end.known, step, true
 }
 
 // StepQuery returns a query like BoundsQuery, which must have been called. Its first column is the step of a call as text.
@@ -51,19 +58,25 @@ func (s *Statement) StepQuery(p *PromQL, implicitCasts []string) []byte {
 // promql checks the call f in the table reference n, and replaces it with a subquery.
 func (c *checker) promql(n, f Node) error {
 	name := Fold(f.Str("function_name"))
-	const usage = "expected %s('expression', start, end, step) with arguments that do not refer to columns"
+	parameters, types := "'expression', start, end, step", []string{"VARCHAR", "TIMESTAMPTZ", "TIMESTAMPTZ", "INTERVAL"}
+	if name == PromQLSeries {
+		parameters, types = "'selector', start, end", types[:3]
+	}
+	usage := func(position int) error {
+		return ErrorAt(position, "expected %s(%s) with arguments that do not refer to columns", name, parameters)
+	}
 	args := f.Nodes("children")
 	first := c.words.At(f.Position())
 	if first < 0 {
 		first = c.words.At(n.Position())
 	}
 	last := c.words.closing(first + 1)
-	if len(args) != 4 || !isString(args[0], c.params) && args[0].Str("class") != "PARAMETER" || c.words.Name(first) != name || last < 0 || n["with_ordinality"] == "WITH_ORDINALITY" {
-		return ErrorAt(n.Position(), usage, name)
+	if len(args) != len(types) || !isString(args[0], c.params) && args[0].Str("class") != "PARAMETER" || c.words.Name(first) != name || last < 0 || n["with_ordinality"] == "WITH_ORDINALITY" {
+		return usage(n.Position())
 	}
 	for _, a := range args {
 		if _, ok := closed(a); !ok || a.Str("alias") != "" {
-			return ErrorAt(a.Position(), usage, name)
+			return usage(a.Position())
 		}
 	}
 	at := c.words.Tokens[first].Start
@@ -71,22 +84,27 @@ func (c *checker) promql(n, f Node) error {
 		return nil
 	}
 	if len(c.st.PromQL) == maxPromQLCalls {
-		return ErrorAt(at, "a statement can have at most %d promql calls", maxPromQLCalls)
+		return ErrorAt(at, "a statement can have at most %d calls of promql, promql_buckets and series", maxPromQLCalls)
 	}
 	call := &PromQL{
 		Function: name, Expr: stringOf(args[0], c.params), Table: fmt.Sprintf("__promql_%d", len(c.st.PromQL)), Position: at,
-		start: &boundValue{expr: args[1]}, end: &boundValue{expr: args[2]}, step: &boundValue{expr: afterEpoch(args[3])},
-		stepArgument: args[3],
+		start: &boundValue{expr: args[1]}, end: &boundValue{expr: args[2]},
 	}
-	c.st.PromQL, c.st.values = append(c.st.PromQL, call), append(c.st.values, call.start, call.end, call.step)
+	c.st.PromQL, c.st.values = append(c.st.PromQL, call), append(c.st.values, call.start, call.end)
+	if name != PromQLSeries {
+		call.step, call.stepArgument = &boundValue{expr: afterEpoch(args[3])}, args[3]
+		c.st.values = append(c.st.values, call.step)
+	}
 
 	texts := c.words.arguments(first+1, last)
 	if len(texts) != len(args) {
-		return ErrorAt(at, usage, name)
+		return usage(at)
 	}
 	// The arguments stay in the statement, so that their parameters can be bound and have types.
-	insert := fmt.Sprintf("(FROM memory.main.%s WHERE true OR row((%s)::VARCHAR, (%s)::TIMESTAMPTZ, (%s)::TIMESTAMPTZ, (%s)::INTERVAL) IS NULL) ",
-		call.Table, texts[0], texts[1], texts[2], texts[3])
+	for i, text := range texts {
+		texts[i] = "(" + text + ")::" + types[i]
+	}
+	insert := fmt.Sprintf("(FROM memory.main.%s WHERE true OR row(%s) IS NULL) ", call.Table, strings.Join(texts, ", "))
 	if n.Str("alias") == "" {
 		insert += "AS " + name + " "
 	}

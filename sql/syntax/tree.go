@@ -350,7 +350,7 @@ func (s *Statement) selectTree(list []Node, from Node) []byte {
 func (s *Statement) Mentions(column string) bool {
 	references := 0
 	every(s.root, func(n Node) bool {
-		if names := n.Strs("column_names"); len(names) > 0 && Fold(names[len(names)-1]) == column {
+		if refersTo(n, column) {
 			references++
 		}
 		references -= sortsByAlias(n, column)
@@ -428,7 +428,7 @@ type Statement struct {
 	// Tables are the tables it reads, except those of information_schema, in no
 	// particular order. Whether they exist is for the caller to check.
 	Tables []Table
-	// PromQL are its calls of promql and promql_buckets.
+	// PromQL are its calls of promql, promql_buckets and series.
 	PromQL []*PromQL
 	// Params are the parameters it uses, sorted, as DuckDB names them.
 	Params []string
