@@ -19,7 +19,7 @@ const module = "herringbone/"
 var order = []string{
 	// The words that all share, and what knows nothing of samples.
 	"internal/human", "internal/rowsum", "internal/stall", "internal/fsys", "internal/work", "internal/instrument", "internal/envelope", "internal/form", "internal/lru",
-	"storage/series", "storage/status", "storage/aggregate", "storage/usage", "storage/budget", "storage/queries",
+	"storage/series", "storage/reserve", "storage/status", "storage/aggregate", "storage/usage", "storage/budget", "storage/queries",
 	"storage/restrict", "storage/limits", "storage/manifest",
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",

@@ -40,6 +40,9 @@ func (s *Store) Append(ctx context.Context, t series.Tenant, b *series.Batch) (s
 }
 
 func (s *Store) append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+	if err := s.opts.Reserve.Restore(); err != nil {
+		return series.Written{}, err
+	}
 	var all series.Written
 	if len(b.Metadata) > 0 {
 		if err := s.putMetadata(ctx, t, b.Metadata); errors.Is(err, errMetadataDeclined) {

@@ -291,7 +291,7 @@ func (s *Store) flushFrozenLocked(ctx context.Context) error {
 		if !waiting {
 			return left
 		}
-		if err := s.flushOldest(ctx); err != nil {
+		if err := s.opts.Reserve.LendToFlush(func() error { return s.flushOldest(ctx) }); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/head"
+	"herringbone/storage/reserve"
 	"herringbone/storage/series"
 	"herringbone/storage/shardrpc"
 )
@@ -50,6 +51,8 @@ type Options struct {
 	Behind func()
 	// AppendWait is how long a write waits for memory before ErrOverload.
 	AppendWait time.Duration
+	// Reserve is the catalog's reserve of disk space. Writes and flushes fail while it cannot be restored. It may be nil.
+	Reserve *reserve.File
 	// Limits bound the labels of a series.
 	Limits series.Limits
 	// MayAdd returns an error if a tenant may not have a new series: see head.Registry. nil: it may.

@@ -25,6 +25,7 @@ import (
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/guard"
+	"herringbone/storage/reserve"
 	"herringbone/storage/series"
 )
 
@@ -35,7 +36,8 @@ type Dir struct {
 	Catalog *catalog.Catalog
 	Node    string // What the catalog calls this node.
 	Owner   *owner.Owner
-	guard   *guard.Guard // nil for commands.
+	Reserve *reserve.File // nil for commands, and with an object store, where expiry frees no local space.
+	guard   *guard.Guard  // nil for commands.
 }
 
 // Access says how a data directory is opened.
@@ -67,11 +69,20 @@ func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Desc
 	} else if err != nil { // Only a shared catalog depends on the record, and commands must be able to replace it.
 		g = guard.New(dir)
 	}
+	var reserved *reserve.File
+	if how == Serve && cfg.Bucket.Directory() {
+		tenth, err := TenthOfDisk(dir)
+		if err != nil {
+			return nil, err
+		}
+		reserved = reserve.Open(filepath.Join(dir, ReserveName), reserve.SizeFor(10*tenth), log)
+	}
 	b, err := OpenObjects(cfg, dir, d, reg)
 	if err != nil {
 		return nil, err
 	}
-	opened, own, o := &Dir{FS: fsys.OS, Objects: b}, OwnerOptions(cfg, dir, b), catalog.DefaultOptions()
+	opened, own, o := &Dir{FS: fsys.OS, Objects: b, Reserve: reserved}, OwnerOptions(cfg, dir, b), catalog.DefaultOptions()
+	o.Reserve = reserved
 	if how != Inspect {
 		l := LogOptions(cfg, dir, b)
 		l.Seen, l.Confirmed, l.MayMove, l.Logger = g.Seen(), how == Recover, how == Serve, log
@@ -204,6 +215,9 @@ func CheckCatalog(c config.CatalogConfig) error {
 
 // CatalogName is the file of an embedded catalog.
 const CatalogName = "catalog.db"
+
+// ReserveName is the file that reserves disk space for the catalog.
+const ReserveName = "reserved-space"
 
 // identityName is the file with the random ID of this data directory.
 const identityName = "node-id"

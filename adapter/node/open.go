@@ -107,6 +107,7 @@ func (n *node) open(ctx context.Context) error {
 	if isEmpty {
 		n.acceptFirstRetention(ctx)
 	}
+	_ = n.dir.Reserve.Restore() // Last, because it may take all free space. It logs a failure, and each write tries again.
 	return nil
 }
 
@@ -116,7 +117,7 @@ func (n *node) openStorage(ctx context.Context) (*storage.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Node = n.dir.Node
+	o.Node, o.Reserve = n.dir.Node, n.dir.Reserve
 	n.log.Info("memory budgets", "storage", human.Bytes(o.MemoryBytes), "index_cache", human.Bytes(o.IndexCacheBytes), "page_cache", human.Bytes(o.PageCacheBytes),
 		"series_capacity", o.SeriesCapacity(), "max_wal_size", human.Bytes(o.MaxLogBytes))
 	if o.MaxOpenFiles = n.descriptors.Reads; n.dir.Objects.Remote {

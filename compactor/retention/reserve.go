@@ -87,13 +87,13 @@ func (m *Manager) MayBackfill() error {
 	return err
 }
 
-// maxCatalogReserve is enough for the catalog and its log on any disk.
-const maxCatalogReserve = 64 << 20
+// maxFlushReserve bounds the space that MayIngest keeps free.
+const maxFlushReserve = 64 << 20
 
-// MayIngest keeps clients' writes out of the last eighth of the reserved space, because expiry must commit before anything is freed.
+// MayIngest keeps clients' writes out of the last eighth of the reserved space, so that flushes still have room.
 // The error wraps series.ErrNotReady.
 func (m *Manager) MayIngest() error {
-	if reserved := m.endangeredReserve(0, func(all int64) int64 { return min(all/8, maxCatalogReserve) }); reserved > 0 {
+	if reserved := m.endangeredReserve(0, func(all int64) int64 { return min(all/8, maxFlushReserve) }); reserved > 0 {
 		return series.Errorf(series.ErrNotReady, "writes are paused while less than %s of disk space is free; add space or lower the size limit if this outlasts collection.grace", human.Bytes(reserved))
 	}
 	return nil

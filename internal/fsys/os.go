@@ -114,3 +114,9 @@ func Replace(name string, text []byte) error {
 	}
 	return OS.SyncDir(filepath.Dir(name))
 }
+
+// writeZeros is Allocate for file systems that cannot allocate without writing.
+func writeZeros(f *os.File, offset, length int64) error {
+	_, err := f.WriteAt(make([]byte, length), offset)
+	return err
+}

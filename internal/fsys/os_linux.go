@@ -26,6 +26,18 @@ func datasync(f *os.File) error {
 	return errors.Join(err, syncErr)
 }
 
+// Allocate extends a file by disk space that it then owns. After an error, it may have grown by a part of that.
+func Allocate(f *os.File, offset, length int64) error {
+	for {
+		switch err := unix.Fallocate(int(f.Fd()), 0, offset, length); {
+		case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.ENOSYS):
+			return writeZeros(f, offset, length)
+		case !errors.Is(err, unix.EINTR):
+			return err
+		}
+	}
+}
+
 func renameNoReplace(from, to string) error {
 	err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) {

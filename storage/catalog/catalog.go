@@ -19,6 +19,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
+	"herringbone/storage/reserve"
 	"herringbone/storage/series"
 )
 
@@ -204,6 +205,9 @@ func newCatalog(d *database, o Options, reg prometheus.Registerer) *Catalog {
 	if o.Shared {
 		d.Share()
 	}
+	if !d.Shared() { // Local space does not help a server.
+		d.reserve = o.Reserve
+	}
 	if o.Away != nil {
 		d.SimulateOutages(o.Away)
 	}
@@ -312,6 +316,8 @@ type Options struct {
 	Verify func(Position) error
 	// Commits is the result of Catalog.OwnCommits when the node last ran. A catalog that lacks them is stale.
 	Commits OwnCommits
+	// Reserve is used when SQLite or the log lacks disk space. It may be nil.
+	Reserve *reserve.File
 	// TokenAge is how long the token of an edit is remembered.
 	TokenAge time.Duration
 	// ReceiptAge is how long a tombstone of the cause Deleted is remembered after

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/reserve"
 )
 
 // This file starts transactions. Reads of logged rows start with Catalog.look, and writes with Catalog.write.
@@ -14,6 +15,8 @@ import (
 type database struct {
 	*db.DB
 	floor atomic.Pointer[Position] // The latest position that the log is known to have reached, or nil.
+
+	reserve *reserve.File // See Options.Reserve.
 
 	away         atomic.Pointer[error] // See Catalog.Away.
 	writeFailure atomic.Pointer[error] // See recordRenewal.
@@ -45,7 +48,9 @@ func (d *database) Read(ctx context.Context, fn func(*transaction) error) error 
 
 // Write is db.DB.Write. It does not log anything: see Catalog.write.
 func (d *database) Write(ctx context.Context, durability db.Durability, fn func(*transaction) error) error {
-	return d.DB.Write(ctx, durability, func(t *db.Tx) error { return fn(&transaction{Tx: t, floor: d.floor.Load()}) })
+	return d.reserve.Lend(func() error {
+		return d.DB.Write(ctx, durability, func(t *db.Tx) error { return fn(&transaction{Tx: t, floor: d.floor.Load()}) })
+	})
 }
 
 // write runs fn in a transaction, and gives its changes the named durability. The database rejects a statement that needs more.

@@ -384,7 +384,7 @@ func (l *bucketLog) upload(ctx context.Context, e *logstore.Entry) error {
 			return errNeedsWriter
 		}
 	}
-	err := l.objects.Put(ctx, name, e.Encoded())
+	err := l.c.opts.Reserve.Lend(func() error { return l.objects.Put(ctx, name, e.Encoded()) })
 	if err == nil && !l.conditional.Load() && !l.probed.Swap(true) {
 		again := l.objects.Put(ctx, name, e.Encoded())
 		l.conditional.Store(errors.Is(again, bucket.ErrExists))
