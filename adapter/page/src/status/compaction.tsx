@@ -136,7 +136,7 @@ const pendingChanges = (all: PendingChange[]): Column<PendingChange>[] => [
   { name: 'State', cell: (c) => c.state },
   { name: 'From', cell: (c) => c.from },
   { name: 'To', cell: (c) => c.to },
-  { name: 'Expires', cell: (c) => <span title="Selective rules and downsampling are not counted.">{c.bytes ? `${short(c.bytes, 'bytes', 3)} (${Math.round(100 * c.share)}%) or more` : 'Not estimated'}</span> },
+  { name: 'Expires', cell: (c) => <span title="Selective rules and downsampling are not counted.">{c.bytes ? `${short(c.bytes, 'bytes', 3)} (${Math.round(100 * c.share)}%) or more` : c.expires_nothing ? 'Nothing expires now' : 'Not estimated'}</span> },
   { name: 'Applies', cell: (c) => (c.applies_at ? <Time at={c.applies_at} /> : 'When confirmed') },
   { name: 'Apply now', cell: (c) => <Confirm change={c} all={all} /> },
 ];

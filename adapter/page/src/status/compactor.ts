@@ -76,6 +76,7 @@ export interface PendingChange {
   to: string;
   bytes: number;
   share: number;
+  expires_nothing?: boolean;
   applies_at: string | null;
   confirm: string;
 }
