@@ -86,16 +86,16 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 			toApply = "To apply after the clock's wait"
 			continue
 		}
+		if p.ExpiryHeld {
+			writeExpiryHold(w, p)
+			continue
+		}
 		applies, queries := "when you confirm it", "unchanged"
 		if p.AppliesAt != nil {
 			applies, queries = optionalTime(p.AppliesAt)+", unless you undo it", "already follow the new periods and limit"
 		}
-		expires := "not estimated; selective rules and downsampling can remove any amount"
-		if p.Bytes > 0 {
-			expires = fmt.Sprintf("about %s (%.0f%%), plus what selective rules and downsampling remove", human.Bytes(p.Bytes), 100*p.Share)
-		}
 		fmt.Fprintf(w, "\nChange %s of %s is %s.\n  From:\t%s\n  To:\t%s\n", p.ID, tenantOrStore(p.Tenant), p.State, p.From, p.To)
-		fmt.Fprintf(w, "  Expires:\t%s\n  Queries:\t%s\n", expires, queries)
+		fmt.Fprintf(w, "  Expires:\t%s\n  Queries:\t%s\n", describeExpiry(p), queries)
 		fmt.Fprintf(w, "  Applies:\t%s\n  %s:\t%s\n", applies, toApply, p.Confirm)
 	}
 	for _, o := range s.Overdue {
@@ -108,12 +108,28 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 	return w.Flush()
 }
 
+func describeExpiry(p retention.ChangeRecord) string {
+	switch {
+	case p.ExpiresNothing:
+		return "nothing expires now"
+	case p.Bytes > 0:
+		return fmt.Sprintf("about %s (%.0f%%), plus what selective rules and downsampling remove", human.Bytes(p.Bytes), 100*p.Share)
+	}
+	return "not estimated; selective rules and downsampling can remove any amount, and unflushed or newly imported samples are not counted"
+}
+
+func writeExpiryHold(w io.Writer, p retention.ChangeRecord) {
+	fmt.Fprintf(w, "\nExpiry of %s is held: more than retention.max_share would expire at once, and the clock may have jumped.\n", tenantOrStore(p.Tenant))
+	fmt.Fprintf(w, "  From:\t%s\n  To:\t%s\n  Expires:\tabout %s (%.0f%%)\n", p.From, p.To, human.Bytes(p.Bytes), 100*p.Share)
+	fmt.Fprintf(w, "  If the clock is right:\t%s\n", p.Confirm)
+}
+
 func writeClockWait(w io.Writer, p retention.ChangeRecord) {
 	ends := "when this node's clock agrees with the node that runs retention"
 	if p.AppliesAt != nil {
 		ends = optionalTime(p.AppliesAt) + ", or when you correct the clock"
 	}
-	fmt.Fprintf(w, "\nChange %s of the clock is %s: it is over a week ahead. Nothing expires by age, no samples are dropped, and no other change applies.\n", p.ID, p.State)
+	fmt.Fprintf(w, "\nChange %s of the clock is %s: it is over a week ahead. Nothing expires by age, no other change applies, and samples are dropped only if a size limit needs space.\n", p.ID, p.State)
 	fmt.Fprintf(w, "  From:\t%s\n  To:\t%s\n  Wait ends:\t%s\n  If the clock is right:\t%s\n", p.From, p.To, ends, p.Confirm)
 }
 
@@ -127,7 +143,7 @@ func (c *retentionCommands) confirm(ctx context.Context, out io.Writer) error {
 	for _, p := range s.Pending {
 		if p.ID == c.id {
 			scopes = append(scopes, tenantOrStore(p.Tenant))
-			if p.Clock {
+			if p.Clock || p.ExpiryHeld {
 				next = "The clock is confirmed, so expiry and downsampling resume."
 			}
 		}

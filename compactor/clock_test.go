@@ -191,7 +191,7 @@ func TestTimeIsRecordedHourlyAndAFailureStopsNothing(t *testing.T) {
 	for range 12 {
 		y.expireAfter(10*time.Minute, 1) // A missing record starts no wait.
 	}
-	if writes.count != 2 {
+	if writes.count != 3 { // One of them turns the guard off.
 		t.Errorf("%d writes in two hours", writes.count)
 	}
 	writes.err = errTest
@@ -277,6 +277,43 @@ func TestGuardHoldsDropsAndWaits(t *testing.T) {
 		}
 	}
 	y.wantOverdue(plan.RawExpiryBlocked, true)
+}
+
+// A limit would otherwise expire whole days instead of dropping raw samples.
+func TestClockHoldsNoDropWhileALimitNeedsSpace(t *testing.T) {
+	for name, c := range map[string]struct {
+		limit       int64 // The files have 2,000 bytes.
+		keepSamples bool
+		held        bool
+	}{
+		"above 80%":           {limit: 2300},
+		"below 80%":           {limit: 2600, held: true},
+		"aggregates that add": {limit: 2300, keepSamples: true, held: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			y := newTestNode(t, func(o *Options) {
+				keepAMonth(o)
+				o.Rules, o.SizeLimits = []plan.Rule{dropRule(time.Hour, nil)}, map[series.Tenant]int64{retention.WholeStore: c.limit}
+				o.Rules[0].KeepSamples = c.keepSamples
+			})
+			y.expireAfter(0, 0)
+			y.addDays("default", 20)
+			for _, days := range []int{365, 1} { // The wait, and then the hold.
+				y.now = y.now.AddDate(0, 0, days)
+				if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) || len(y.live()) != 20 {
+					t.Fatalf("%d files are left below 90%% of the limit; error %v", len(y.live()), err)
+				}
+				var state plan.State
+				y.plan = func(s plan.State) []plan.Job { state = s; return nil }
+				_, err := y.Planned(t.Context())
+				y.must(err)
+				if state.DropsWait["default"] != c.held || (len(state.Rules) == 0) != c.held {
+					t.Errorf("after %d days, drops wait: %v, and the rules are %v", days, state.DropsWait, state.Rules)
+				}
+			}
+		})
+	}
 }
 
 func TestClockJumpDropsNothing(t *testing.T) {

@@ -208,8 +208,8 @@ type Options struct {
 	RetentionInterval time.Duration
 	// RetentionDelay is how long a change that may keep less waits before it touches files.
 	RetentionDelay time.Duration
-	// MaxExpireShare, 0 to 1: a change that expires a larger fraction of the bytes is held until it is confirmed. With unchanged
-	// settings, a run is blocked if it expires that much in more than Collect.MinFiles files.
+	// MaxExpireShare, 0 to 1: a change that expires a larger fraction of the bytes is held until it is confirmed. After a jump
+	// of the clock, a run is blocked if it expires that much in more than Collect.MinFiles files.
 	MaxExpireShare float64
 	// RetentionConfirmed applies all changes at once.
 	RetentionConfirmed bool

@@ -66,6 +66,9 @@ type downsamplingWorld struct {
 	cutoff  int64                // The latest size cutoff so far, or 0.
 	grace   time.Duration        // 0 for the default.
 	keep    []plan.RetentionRule // They are not guarded.
+
+	tune     func(*Options)    // Changes the options further. It may be nil.
+	afterRun func(error) error // Sees the result of each retention run, and returns what counts as a failure. It may be nil.
 }
 
 const (
@@ -101,6 +104,9 @@ func (w *downsamplingWorld) start() {
 			if w.disk > 0 {
 				o.DiskSpace = func() (int64, int64, error) { return w.disk - w.others - w.diskBytes(), w.disk, nil }
 			}
+			if w.tune != nil {
+				w.tune(o)
+			}
 		})
 		if w.executor, w.plan = w.merger, plan.Make; w.failing {
 			w.executor = &fakeJobs{fail: func(plan.Job) error { return syscall.ENOSPC }}
@@ -132,7 +138,11 @@ func (w *downsamplingWorld) step(d time.Duration) {
 	if w.now = w.now.Add(d); w.r.IntN(10) == 0 && !w.steady {
 		w.start()
 	}
-	w.must(w.RunOnce(w.t.Context(), OnceOptions{Expire: true, Collect: true}))
+	err := w.RunOnce(w.t.Context(), OnceOptions{Expire: true, Collect: true})
+	if w.afterRun != nil {
+		err = w.afterRun(err)
+	}
+	w.must(err)
 	state, err := retentionStateOf(w.catalog.Snapshot())
 	w.must(err)
 	w.cutoff = max(w.cutoff, state.cutoffOf("default"))

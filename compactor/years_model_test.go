@@ -39,6 +39,7 @@ type yearsWorld struct {
 	ignored map[string]map[int64]bool    // Samples that arrived inside an aggregate.
 	backlog map[string][]series.TimeRange
 	policy  map[string]detail
+	guests  *guests
 }
 
 // detail is what the rules promise for one series, as ages in days.
@@ -81,7 +82,7 @@ func (w *yearsWorld) configure() {
 }
 
 // One source writes for three years. The others arrive as imports, in any order and in pieces that end within intervals. Their raw
-// samples exceed the size limit, and the downsampled data fits.
+// samples exceed the size limit, and the downsampled data fits. Other tenants start and stop writing: see years_guests_test.go.
 func TestThreeYearsModel(t *testing.T) {
 	tier.In(t, tier.CI)
 	t.Parallel()
@@ -98,6 +99,7 @@ func TestThreeYearsModel(t *testing.T) {
 					w.configure()
 				}
 				w.liveForAMonth()
+				w.guests.visit()
 				if source := oneOf(w.r, w.names[1:]...); w.r.IntN(5) == 0 {
 					w.importBacklog(source, w.r.IntN(len(w.backlog[source])+1))
 				}
@@ -119,6 +121,7 @@ func TestThreeYearsModel(t *testing.T) {
 			w.checkNothingDroppedEarly()
 			w.checkFiles()
 			w.checkTables()
+			w.guests.check()
 		})
 	}
 }
@@ -136,6 +139,7 @@ func newYearsWorld(t *testing.T) *yearsWorld {
 	for _, name := range w.names {
 		w.visible[name], w.ignored[name] = map[int64]float64{}, map[int64]bool{}
 	}
+	w.guests = newGuests(w.downsamplingWorld)
 	w.start()
 	w.step(0)
 	return w
@@ -148,7 +152,7 @@ func (w *yearsWorld) liveForAMonth() {
 	if w.r.IntN(6) == 0 { // The node was off, and waits for a day.
 		w.step(next.Sub(w.now) - plan.WholeDay)
 	}
-	w.runUntil(next)
+	w.guests.runUntil(next)
 	for _, name := range w.names {
 		midnight := (month.Day + oneOf(w.r, 7, int64(month.Days), 1+w.r.Int64N(27))) * series.DayMillis
 		from, to := midnight-3*hourMillis, midnight+3*hourMillis
@@ -165,6 +169,7 @@ func (w *yearsWorld) liveForAMonth() {
 
 // jumpAndReturn runs the node for less than a day with a wrong clock.
 func (w *yearsWorld) jumpAndReturn() {
+	w.step(0) // A wrong clock may drop samples while the limit needs space, as it can right after an import.
 	jump := time.Duration(oneOf(w.r, 8, 100, 3650, 3650, -400)) * plan.WholeDay
 	w.now = w.now.Add(jump)
 	w.start()
@@ -341,6 +346,10 @@ func (w *yearsWorld) isPast(month plan.Unit, days int64) bool { return w.ageOf(m
 
 func monthOf(t int64) plan.Unit { return series.UnitOf(series.UnitMonth, series.Day(t)) }
 
+func (w *yearsWorld) rawFiles() []*manifest.File {
+	return slices.DeleteFunc(w.rig.Live(manifest.Samples), func(f *manifest.File) bool { return f.Tenant != "default" })
+}
+
 // eachAggregate visits the rows of each series in each file of aggregates.
 func (w *yearsWorld) eachAggregate(visit func(f *manifest.File, name string, rows *aggregate.Buckets)) {
 	for f := range w.catalog.Snapshot().All() {
@@ -387,7 +396,7 @@ func (w *yearsWorld) checkFiles() {
 			w.t.Errorf("%s was not replaced for %s", f.Name, name)
 		}
 	})
-	for _, f := range w.rig.Live(manifest.Samples) {
+	for _, f := range w.rawFiles() {
 		for _, s := range w.rig.Samples(f) {
 			name := "m i=" + s.Labels.Get("i")
 			isOverdue := func(at int64) bool {
@@ -430,7 +439,7 @@ func (w *yearsWorld) rawBesideHourlyRows() map[seriesTime]bool {
 			}
 		}
 	})
-	for _, f := range w.rig.Live(manifest.Samples) {
+	for _, f := range w.rawFiles() {
 		for _, s := range w.rig.Samples(f) {
 			name := "m i=" + s.Labels.Get("i")
 			for _, at := range s.Samples.Times {

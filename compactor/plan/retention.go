@@ -223,6 +223,9 @@ type Expiry struct {
 	lift       []string
 	Remove     []*manifest.File
 	Refused    error // Why no files are removed and no cutoff advances.
+	// Bytes and Share are what the guard has counted.
+	Bytes int64
+	Share float64
 }
 
 // Expiry compares what the rules say with what the catalog has. It is pure but
@@ -233,6 +236,7 @@ func (p *Policy) Expiry(s *manifest.Snapshot, t series.Tenant, now time.Time, g 
 	e := Expiry{base: s.Version(), lift: superseded}
 	loss := p.loss(s, t, hs, live)
 	e.Refused = g.check(loss)
+	e.Bytes, e.Share = loss.bytes, float64(loss.bytes)/float64(max(loss.all, 1))
 	if e.Refused == nil {
 		e.Remove = loss.files
 	}
@@ -424,7 +428,7 @@ func (g Guard) check(l loss) error {
 	if l.count <= g.Files || float64(l.bytes) <= g.Share*float64(l.all) {
 		return nil
 	}
-	return series.Errorf(ErrRefused, "retention would expire samples in %s (%.0f%% of the data) of tenant %s, exceeding retention.max_share (%.0f%%) and collection.min_files (%d); nothing was removed. Check the clock. If it is right, raise retention.max_share temporarily",
+	return series.Errorf(ErrRefused, "retention would expire samples in %s (%.0f%% of the data) of tenant %s, exceeding retention.max_share (%.0f%%) and collection.min_files (%d); nothing was removed",
 		human.Count(l.count, "file"), 100*float64(l.bytes)/float64(l.all), l.tenant, 100*g.Share, g.Files)
 }
 

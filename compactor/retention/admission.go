@@ -124,7 +124,7 @@ type importPause struct {
 
 // MayImport returns an error while a size limit has no room for a tenant's imports. It wraps series.ErrBackfillPaused while
 // compaction and garbage collection are making room, and series.ErrInvalid once they have freed nothing for two grace periods.
-// The wait after a clock jump does not count, because it holds that work.
+// The wait after a clock jump does not count, because it holds expiry by age.
 func (a *Admission) MayImport(ctx context.Context, t series.Tenant) error {
 	v := a.current()
 	if v.importLimits[t].limit+v.importLimits[WholeStore].limit == 0 {
@@ -168,7 +168,7 @@ func (a *Admission) checkRoom(ctx context.Context, s *manifest.Snapshot, scope s
 	outlook := "compaction and garbage collection are freeing space"
 	switch {
 	case clockWaits:
-		outlook = "expiry and downsampling wait for up to a day after a clock jump or a long stop (see herringbone retention status)"
+		outlook = "expiry by age waits for up to a day after a clock jump or a long stop (see herringbone retention status)"
 	case u.pending:
 		outlook = "that limit is a waiting change, which an administrator can confirm or undo (see herringbone retention status)"
 	}

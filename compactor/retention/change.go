@@ -182,6 +182,12 @@ func (c change) applies(now time.Time, by Approval) bool {
 	return c.State == stateWaiting && !c.Provisional && (by.EndWaits || now.UnixMilli() >= c.Deadline)
 }
 
+// expiredNothing reports whether a change would have removed no samples when it was classified. The estimate does not cover
+// unflushed samples, selective rules or downsampling.
+func (c change) expiredNothing() bool {
+	return c.Bytes == 0 && c.Share == 0 && !c.Provisional && !c.From.hasRules() && !c.To.hasRules()
+}
+
 // pausesExpiry reports whether the accepted periods must not be applied, because the new ones may keep what they expire.
 func (c change) pausesExpiry() bool { return !c.From.Periods.covers(c.To.Periods) }
 

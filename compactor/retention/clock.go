@@ -4,18 +4,20 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"sync"
 	"time"
 
 	"herringbone/storage/catalog"
 )
 
-// This file notices that a node's clock has jumped ahead. clockhold.go has the work that then waits.
+// This file notices that a node's clock has jumped ahead. clockhold.go has the work that then waits, and clockguard.go the
+// check that follows.
 //
 // The catalog records the time of the leader, which is the node that runs retention. Every node compares its own clock with that:
 //
 //	The clock is                          Work by age    The leader
-//	at most a week ahead, or behind       runs           records its time, at most hourly
+//	at most a week ahead, or behind       runs           records its time, normally hourly
 //	further ahead                         waits          records when the wait began, and leaves the time
 //	still ahead a day later, or confirmed runs           records its time
 //
@@ -32,7 +34,11 @@ const (
 type clockRecord struct {
 	Time       int64 `json:"time"`
 	AheadSince int64 `json:"ahead_since,omitempty"`
+	// Guard is nil if the guard is on for all tenants. It is never modified.
+	Guard *guardRecord `json:"guard,omitempty"`
 }
+
+func (c clockRecord) equal(other clockRecord) bool { return reflect.DeepEqual(c, other) }
 
 // storedClock reads the record. An invalid one counts as missing.
 func storedClock(ctx context.Context, c Catalog) (clockRecord, error) {
@@ -68,21 +74,32 @@ func (c clockRecord) id(now time.Time) string {
 }
 
 // next returns the record after a run of the leader.
-func (c clockRecord) next(now time.Time) clockRecord {
-	current := clockRecord{Time: now.UnixMilli()}
+func (c clockRecord) next(now time.Time, all jumps) clockRecord {
 	if !c.isAhead(now) {
-		if c.AheadSince == 0 && now.Sub(time.UnixMilli(c.Time)).Abs() < recordClockEvery {
+		isRecent := now.Sub(time.UnixMilli(c.Time)).Abs() < all.recordEvery()
+		if isRecent && c.AheadSince == 0 && c.Guard != nil {
 			return c
 		}
-		return current
+		return c.movedTo(now, all)
 	}
 	switch deadline, waiting := c.deadline(now); {
 	case !waiting:
-		return clockRecord{Time: c.Time, AheadSince: now.UnixMilli()}
+		return clockRecord{Time: c.Time, AheadSince: now.UnixMilli(), Guard: c.Guard}
 	case now.Before(deadline):
 		return c
 	}
-	return current
+	return c.movedTo(now, all)
+}
+
+// confirmationID returns the ID that confirms the clock, and so ends the wait and all holds. It is empty if there can be neither.
+func (c clockRecord) confirmationID(now time.Time) string {
+	switch {
+	case c.isAhead(now):
+		return c.id(now)
+	case c.mayHold():
+		return c.Guard.id()
+	}
+	return ""
 }
 
 // clockView is what a node knows of the record.
@@ -117,16 +134,18 @@ func (m *Manager) updateClock(ctx context.Context, now time.Time, next func(cloc
 	if err != nil {
 		return clockRecord{}, err
 	}
-	if stored != v.stored {
+	if !stored.equal(v.stored) {
 		v.stored = stored
 		v.set(stored, now)
 	}
 	record := next(v.load())
-	if record != v.load() {
+	if !record.equal(v.load()) {
 		v.set(record, now)
-		encoded, _ := json.Marshal(record) // Integers cannot fail.
+		encoded, _ := json.Marshal(record) // Integers and strings cannot fail.
 		if _, err := m.opts.Catalog.UpdateBucketProperty(ctx, catalog.RetentionClockProperty, func(string) string { return string(encoded) }); err != nil {
 			m.opts.Log.Warn("could not record the time in the catalog", "err", err)
+		} else {
+			v.stored = record
 		}
 	}
 	if record.isAhead(now) {
@@ -137,34 +156,35 @@ func (m *Manager) updateClock(ctx context.Context, now time.Time, next func(cloc
 
 // readClock returns the record for a plan. If it has not changed in a day without a jump, this node records its own time: the leader
 // runs version 0.8.0 or older, or retention is paused.
-func (m *Manager) readClock(ctx context.Context, now time.Time) (clockRecord, error) {
+func (m *Manager) readClock(ctx context.Context, now time.Time, all jumps) (clockRecord, error) {
 	return m.updateClock(ctx, now, func(c clockRecord) clockRecord {
 		unchanged := now.Sub(m.clock.seenAt)
 		switch {
 		case c.isAhead(now) != c.isAhead(m.clock.seenAt), unchanged < 0, unchanged > maxClockLead:
 			m.clock.set(c, now)
 		case c.Time != 0 && unchanged > clockWait:
-			return clockRecord{Time: now.UnixMilli()}
+			return c.movedTo(now, all)
 		}
 		return c
 	})
 }
 
-// checkClock sets r.clock, and applies a confirmation of its wait.
+// checkClock sets r.clock, and applies a confirmation of the clock.
 func (r *retentionRun) checkClock(ctx context.Context) (err error) {
 	var wasAhead bool
+	r.jumps = r.jumpsOf(r.catalog.Snapshot(), r.previous.allSettings)
 	r.clock, err = r.manager.updateClock(ctx, r.now, func(c clockRecord) clockRecord {
 		r.clockBefore, wasAhead = c, c.isAhead(r.now)
-		r.clockConfirmed = wasAhead && r.approval.ID == c.id(r.now)
+		r.clockConfirmed = r.approval.ID != "" && r.approval.ID == c.confirmationID(r.now)
 		switch {
 		case r.clockConfirmed:
-			return clockRecord{Time: r.now.UnixMilli()}
+			return clockRecord{Time: r.now.UnixMilli(), Guard: &guardRecord{}}
 		case r.leads:
-			return c.next(r.now)
+			return c.next(r.now, r.jumps)
 		}
 		return c
 	})
-	if wasAhead && !r.clockWaits() {
+	if r.clockConfirmed || wasAhead && !r.clockWaits() {
 		r.log.Info("the wait after a clock jump has ended", "confirmed", r.clockConfirmed)
 		r.manager.opts.WakeCompaction()
 	}

@@ -12,12 +12,10 @@ import (
 
 // This file decides whose work by age is held because the clock may be wrong. That work is expiry by age, the dropping of raw samples
 // and finer aggregates, and the end of a wait. It is held for all tenants while the clock is ahead (see clock.go), and afterwards for
-// each tenant whose expiry the guard blocks. Every node works that out for itself, so no job depends on an earlier retention run.
-
-// clockGuard blocks a run in which much expires at once although the periods are unchanged.
-func (t *tunable) clockGuard() plan.Guard {
-	return plan.Guard{Share: t.MaxExpireShare, Files: t.MinFiles}
-}
+// each tenant whose expiry the guard blocks (see clockguard.go). Every node works that out for itself, so no job depends on an earlier
+// retention run.
+//
+// Drops are not held while a size limit needs space. The limit would expire whole days instead, which loses more than a wrong clock does.
 
 // expiry returns what the periods of a tenant would expire now.
 func (s settings) expiry(snapshot *manifest.Snapshot, t series.Tenant, now time.Time, guard plan.Guard) plan.Expiry {
@@ -55,7 +53,7 @@ func (r *retentionRun) holdsData(scope series.Tenant) bool {
 			return r.accepted[t].reachesData(s, t, r.now)
 		}
 		isPaused := r.pending[t].pausesExpiry() // Its backlog says nothing about the clock.
-		return !isPaused && r.accepted[t].expiry(s, t, r.now, r.clockGuard()).Refused != nil
+		return !isPaused && r.accepted[t].expiry(s, t, r.now, r.clockGuard(t)).Refused != nil
 	})
 }
 

@@ -19,7 +19,7 @@ type Constraints struct {
 	snapshot *manifest.Snapshot
 	tuned    *tunable
 	accepted *allSettings
-	held     map[series.Tenant]bool // The tenants with downsampling rules for which the clock may be wrong: see clockhold.go.
+	held     map[series.Tenant]bool // The tenants with downsampling rules whose drops wait because the clock may be wrong: see clockhold.go.
 	blocked  map[series.Tenant]bool // Those of them whose expiry the guard blocks.
 
 	spareBytes, garbageBytes int64 // See plan.State.
@@ -35,11 +35,12 @@ func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot, now tim
 	if err != nil {
 		return Constraints{}, err
 	}
-	clock, err := m.readClock(ctx, now)
+	tuned := m.tuned()
+	jumps := tuned.jumpsOf(s, accepted.allSettings)
+	clock, err := m.readClock(ctx, now, jumps)
 	if err != nil {
 		return Constraints{}, err
 	}
-	tuned := m.tuned()
 	limits, err := m.measureQuotas(ctx, s, accepted.Sizes)
 	if err != nil {
 		return Constraints{}, err
@@ -48,8 +49,11 @@ func (m *Manager) Constraints(ctx context.Context, s *manifest.Snapshot, now tim
 	c.measure, c.held, c.blocked = c.filesToMeasure(), map[series.Tenant]bool{}, map[series.Tenant]bool{}
 	state, _ := retentionStateOf(s) // Retention runs report the error.
 	for t := range tuned.configured.Downsampling {
-		isPaused := state.Changes[t].pausesExpiry() // As in holdsData.
-		c.blocked[t] = !isPaused && accepted.of(t).expiry(s, t, now, tuned.clockGuard()).Refused != nil
+		if limits.needsSpace(t) && accepted.of(t).Rules.dropsSamples() {
+			continue
+		}
+		isGuarded := clock.guards(t, now, jumps) && !state.Changes[t].pausesExpiry() // As in holdsData.
+		c.blocked[t] = isGuarded && accepted.of(t).expiry(s, t, now, tuned.guard()).Refused != nil
 		c.held[t] = clock.isAhead(now) || c.blocked[t]
 	}
 	for f := range s.All() {
@@ -100,7 +104,7 @@ func (c Constraints) filesToMeasure() map[string]bool {
 }
 
 // rulesInForce returns the configured downsampling rules that may make aggregates. Under a size limit, those are the accepted ones,
-// and none while the clock may be wrong, because nothing restores the history that their aggregates have displaced.
+// and none while the tenant is held, because nothing restores the history that their aggregates have displaced.
 func (c Constraints) rulesInForce() []plan.Rule {
 	return slices.DeleteFunc(slices.Clone(c.tuned.Rules), func(r plan.Rule) bool {
 		if !c.tuned.configured.limits(r.Tenant) && !c.accepted.limits(r.Tenant) {

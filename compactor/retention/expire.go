@@ -29,6 +29,8 @@ type retentionRun struct {
 	clock          clockRecord
 	clockBefore    clockRecord // As this run found it.
 	clockConfirmed bool        // By this run's approval.
+	jumps          jumps
+	passed         map[series.Tenant]bool // The tenants whose samples this run has expired by age.
 
 	previous *acceptedRecord
 	state    retentionState // As in the catalog.
@@ -88,7 +90,7 @@ func (m *Manager) startRun(ctx context.Context, now time.Time, by Approval, lead
 	}
 	r := &retentionRun{
 		tunable: m.tuned(), manager: m, catalog: m.opts.Catalog, log: m.opts.Log, now: now, approval: by, leads: leads,
-		accepted: map[series.Tenant]settings{}, pending: map[series.Tenant]change{},
+		accepted: map[series.Tenant]settings{}, pending: map[series.Tenant]change{}, passed: map[series.Tenant]bool{},
 	}
 	r.approval.all = r.RetentionConfirmed
 	if r.previous, err = m.readAccepted(ctx); err == nil {
@@ -104,7 +106,7 @@ func (m *Manager) startRun(ctx context.Context, now time.Time, by Approval, lead
 //
 //  1. Samples expire by age. A change that is due stays pending in the catalog until this has succeeded, so that the next run does
 //     not mistake its large expiry for a clock jump.
-//  2. The accepted settings are recorded.
+//  2. The accepted settings are recorded, and then the tenants that have passed the guard with them.
 //  3. The size limits apply to what is left.
 //  4. The pending changes are recorded. Tombstones hide by now what the applied ones hid from queries.
 func (r *retentionRun) apply(ctx context.Context) error {
@@ -121,7 +123,7 @@ func (r *retentionRun) apply(ctx context.Context) error {
 	if err := r.saveAccepted(ctx); err != nil {
 		return errors.Join(append(errs, fmt.Errorf("record the retention settings: %w", err))...)
 	}
-	errs = append(errs, r.expireBySize(ctx, failed), r.reportPending())
+	errs = append(errs, r.recordPasses(ctx), r.expireBySize(ctx, failed), r.reportPending())
 	r.state.Changes, r.state.Hidden = r.pending, r.hidden()
 	r.manager.lastState = r.state
 	return errors.Join(append(errs, r.manager.saveState(ctx, r.state))...)
@@ -149,20 +151,20 @@ func (r *retentionRun) applyScope(ctx context.Context, scope series.Tenant) erro
 	if isPending && c.pausesExpiry() {
 		return nil
 	}
-	return r.expireByAge(ctx, scope, r.accepted[scope].Periods, r.clockGuard())
+	return r.expireByAge(ctx, scope, r.accepted[scope].Periods, r.clockGuard(scope))
 }
 
 // guardFor returns the guard for the run that applies a change. New periods have waited or been confirmed, so they may expire any
 // share, unless the old ones show that the clock has jumped. After a pause, those have a backlog and show nothing.
 func (r *retentionRun) guardFor(t series.Tenant, c change) plan.Guard {
 	if t == WholeStore || c.From.Periods.String() == c.To.Periods.String() {
-		return r.clockGuard()
+		return r.clockGuard(t)
 	}
-	old := c.From.Periods.policy(c.To.Rules).Expiry(r.catalog.Snapshot(), t, r.now, r.clockGuard())
+	old := c.From.Periods.policy(c.To.Rules).Expiry(r.catalog.Snapshot(), t, r.now, r.clockGuard(t))
 	if old.Refused != nil && !c.pausesExpiry() {
-		return r.clockGuard()
+		return r.clockGuard(t)
 	}
-	return plan.Guard{Share: 1}
+	return noGuard
 }
 
 func (r *retentionRun) expireByAge(ctx context.Context, t series.Tenant, list periods, guard plan.Guard) error {
@@ -184,8 +186,9 @@ func (r *retentionRun) expireByAge(ctx context.Context, t series.Tenant, list pe
 	})
 	if err == nil && blocked != nil {
 		r.manager.opts.Refused.Inc()
-		return blocked
+		return r.withAdvice(blocked)
 	}
+	r.passed[t] = err == nil
 	return err
 }
 

@@ -41,7 +41,7 @@ func (m *Manager) MayGrow(ctx context.Context, j *plan.Job, outputBytes int64) (
 // The exception is a job that coarsens raw samples. It frees nothing, and no cutoff waits for it.
 func (c Constraints) AllowsGrowth(j plan.Job, outputBytes int64) bool {
 	tenant, optional := j.Tenant, j.CoarsensRaw()
-	if !optional && slices.ContainsFunc(c.Limits.of(tenant), func(q *quota) bool { return q.needsSpace }) {
+	if !optional && c.Limits.needsSpace(tenant) {
 		return true
 	}
 	growth := outputBytes

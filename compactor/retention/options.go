@@ -27,7 +27,7 @@ type Options struct {
 	Rules       []plan.Rule                     // For downsampling.
 	// RetentionDelay is how long a change that may keep less waits before it touches files.
 	RetentionDelay time.Duration
-	// A change that expires more than MaxExpireShare of the bytes is held until it is confirmed. With unchanged settings, a run
+	// A change that expires more than MaxExpireShare of the bytes is held until it is confirmed. After a jump of the clock, a run
 	// is blocked if it expires that much in more than MinFiles files.
 	MaxExpireShare float64
 	MinFiles       int

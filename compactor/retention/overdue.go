@@ -24,7 +24,7 @@ var rawReasons = map[plan.RawReason]struct{ explanation, remedy string }{
 	plan.RawRepartitioned: {"the partitioning changed in these periods", ""},
 	plan.RawQuarantined:   {"a file of these periods is quarantined", "see HerringboneFilesDamaged in the runbook"},
 	plan.RawSizeLimit:     {"the files that must be written first would exceed 80% of a size limit", "raise the limit"},
-	plan.RawExpiryBlocked: {"more than retention.max_share would expire at once, so the clock may be wrong", "see HerringboneRemovalRefused in the runbook"},
+	plan.RawExpiryBlocked: {"more than retention.max_share would expire at once, so the clock may be wrong", "check the clock, and confirm it if it is right"},
 	plan.RawHistograms:    {"series with native histograms are not downsampled", "a retention rule can expire them sooner"},
 	plan.RawDeltas:        {"these series need their start timestamps, which aggregates do not have", "a retention rule can expire them sooner"},
 	plan.RawLate:          {"they arrived late or twice, inside existing aggregates, and PromQL ignores them", "none for duplicates; for samples that are often this late, raise the rule's after setting"},

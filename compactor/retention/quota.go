@@ -138,6 +138,11 @@ func (all Quotas) IsFull(t series.Tenant) bool {
 	return len(all) > 0 && slices.ContainsFunc(all.of(t), func(q *quota) bool { return q.full })
 }
 
+// needsSpace reports whether a tenant or the store retains more than retainedPercent of its limit.
+func (all Quotas) needsSpace(t series.Tenant) bool {
+	return slices.ContainsFunc(all.of(t), func(q *quota) bool { return q.needsSpace })
+}
+
 // constrain tells the planner how large units may be, who needs space, and which files to rewrite without their expired rows.
 func (all Quotas) constrain(state *plan.State) {
 	if len(all) == 0 {
@@ -151,9 +156,7 @@ func (all Quotas) constrain(state *plan.State) {
 		}
 		return bytes
 	}
-	state.NeedsSpace = func(t series.Tenant) bool {
-		return slices.ContainsFunc(all.of(t), func(q *quota) bool { return q.needsSpace })
-	}
+	state.NeedsSpace = all.needsSpace
 	for _, q := range all {
 		q.chooseRewrites(state)
 	}

@@ -67,6 +67,10 @@ type ChangeRecord struct {
 	Confirm   string     `json:"confirm"`    // The command that applies it now.
 	// Clock means that no setting has changed, but the node's clock has jumped ahead.
 	Clock bool `json:"clock,omitempty"`
+	// ExpiryHeld means that no setting has changed, but too much would expire at once by a clock that may have jumped.
+	ExpiryHeld bool `json:"expiry_held,omitempty"`
+	// ExpiresNothing means that applying the change now would remove no samples. Bytes can also be 0 because it is unknown.
+	ExpiresNothing bool `json:"expires_nothing,omitempty"`
 }
 
 // HistoryRecord says how far back a tenant's files reach.
@@ -91,9 +95,14 @@ func (m *Manager) Status(snapshot *manifest.Snapshot) Status {
 	s.Retention, s.History, s.Pending = []RetentionRecord{}, []HistoryRecord{}, []ChangeRecord{}
 	if clock, now := m.clock.load(), m.now(); clock.isAhead(now) {
 		s.Pending = append(s.Pending, clock.changeRecord(now))
+	} else {
+		s.Pending = append(s.Pending, m.holdRecords(snapshot, state, clock, now)...)
 	}
 	for _, scope := range slices.Sorted(maps.Keys(state.Changes)) {
-		s.Pending = append(s.Pending, changeRecordOf(scope, state.Changes[scope]))
+		c := state.Changes[scope]
+		r := changeRecordOf(scope, c)
+		r.ExpiresNothing = c.expiredNothing() && !m.hidesData(snapshot, scope, c) // Older data may have been imported since.
+		s.Pending = append(s.Pending, r)
 	}
 	for i, r := range s.SizeLimits {
 		if until := state.Limits[series.Tenant(r.Tenant)].WaitUntil; until != 0 {
@@ -266,7 +275,7 @@ func (r retentionCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	hiding := map[string]bool{}
 	for scope, c := range state.Changes {
-		if c.State == stateWaiting && r.hidesData(s, scope, c) {
+		if c.State == stateWaiting && r.manager.hidesData(s, scope, c) {
 			hiding[c.ID] = true
 		}
 	}
@@ -280,8 +289,8 @@ func (r retentionCollector) Collect(ch chan<- prometheus.Metric) {
 
 // hidesData reports whether the catalog lists a file in which a waiting change may hide rows. Unlike retentionState.Hidden, it
 // ignores the periods that the change does not shorten, which reach the oldest files of any mature store.
-func (r retentionCollector) hidesData(s *manifest.Snapshot, scope series.Tenant, c change) bool {
-	now := r.manager.now()
+func (m *Manager) hidesData(s *manifest.Snapshot, scope series.Tenant, c change) bool {
+	now := m.now()
 	for _, h := range c.To.Periods.policy(c.To.Rules).Horizons(scope, now) {
 		if c.To.Periods.mayShorten(period{Match: h.Matchers, Keep: h.Keep}, c.From.Periods) && h.MayHide(s, scope) {
 			return true
@@ -290,7 +299,7 @@ func (r retentionCollector) hidesData(s *manifest.Snapshot, scope series.Tenant,
 	if c.From.Size == c.To.Size {
 		return false
 	}
-	data := storedData{extents: extentsOf(s, scope), now: now, lateness: r.manager.tuned().Lateness}
+	data := storedData{extents: extentsOf(s, scope), now: now, lateness: m.tuned().Lateness}
 	return data.sizeCutoff(c.To.Size, retainedPercent) >= data.extents.oldest()
 }
 

@@ -1,6 +1,8 @@
 package retention
 
 import (
+	"context"
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -47,5 +49,50 @@ func TestAChangeThatHidesDataIsReported(t *testing.T) {
 		if strings.Contains(log.String(), `"0 B"`) {
 			t.Errorf("%s: %s", name, &log)
 		}
+	}
+}
+
+func TestOnlyAHarmlessChangeExpiresNothing(t *testing.T) {
+	period := func(o *Options) { o.DefaultKeep = 400 * plan.WholeDay }
+	for name, c := range map[string]struct {
+		edit     func(*Options)
+		imported int // Days, after the change was classified.
+		want     bool
+	}{
+		"a long period":    {edit: period, want: true},
+		"a large limit":    {edit: func(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: 1 << 30} }, want: true},
+		"a short period":   {edit: func(o *Options) { o.DefaultKeep = 90 * plan.WholeDay }},
+		"a later import":   {edit: period, imported: 500},
+		"a selective rule": {edit: func(o *Options) { o.Retention = []plan.RetentionRule{jobRule("debug", 400*plan.WholeDay)} }},
+		"downsampling":     {edit: func(o *Options) { o.Rules = []plan.Rule{{Tenant: "default", Resolution: 3_600_000, After: 1}} }},
+		"a failed flush": {edit: func(o *Options) {
+			period(o)
+			o.Flush = func(context.Context) error { return errors.New("injected failure") }
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			y := nodeWithHistory(t, "default")
+			y.withPeriods(nil, c.edit)
+			if err := y.Expire(t.Context(), y.now); (err != nil) != (y.opts.Flush != nil) {
+				t.Fatalf("the run returned %v", err)
+			}
+			if c.imported > 0 {
+				y.add(y.on(c.imported, c.imported))
+			}
+			if p := y.Status().Pending; len(p) != 1 || p[0].ExpiresNothing != c.want {
+				t.Errorf("the status has %+v", p)
+			}
+		})
+	}
+}
+
+func TestRulesAreShownAsConfigured(t *testing.T) {
+	s := settings{Size: 1 << 30, Rules: ruleList{
+		{Matchers: compacttest.Selector(t, "job", "a"), Resolution: 300_000, After: series.DayMillis, KeepSamples: true},
+		{Resolution: 3_600_000, After: 30 * series.DayMillis, DropFiner: true},
+	}}
+	want := "downsampling [{match: '" + s.Rules[0].Matchers.String() + "', resolution: 5m, after: 1d}, {resolution: 1h, after: 30d, keep_samples: false, keep_finer: false}]"
+	if !strings.HasSuffix(s.String(), want) {
+		t.Errorf("got %s, want %s", s, want)
 	}
 }

@@ -203,13 +203,17 @@ func (r *retentionRun) reportPending() error {
 	var errs []error
 	for _, scope := range slices.Sorted(maps.Keys(r.pending)) {
 		c, before := r.pending[scope], r.state.Changes[scope]
+		beganToWait := c.State == stateWaiting && (before.ID != c.ID || before.State != c.State)
 		switch {
 		case c.State == stateHeld && r.approval.ID == "":
 			r.manager.opts.Refused.Inc()
 			errs = append(errs, series.Errorf(plan.ErrRefused,
 				`change %s of %s (from %s to %s) would expire about %.0f%% of its data, exceeding retention.max_share (%.0f%%); the change was not applied. Undo it, or run "herringbone retention confirm %[1]s"`,
 				c.ID, scopeName(scope), c.From, c.To, math.Ceil(100*c.Share), 100*r.MaxExpireShare))
-		case c.State == stateWaiting && (before.ID != c.ID || before.State != c.State):
+		case beganToWait && c.expiredNothing():
+			r.log.Info("a retention change of "+scopeName(scope)+" is waiting; nothing expires now",
+				"change", c.ID, "from", c.From.String(), "to", c.To.String(), "applies_at", time.UnixMilli(c.Deadline).UTC())
+		case beganToWait:
 			expires := "unknown" // Selective rules and downsampling are not measured.
 			if c.Bytes > 0 {
 				expires = human.Bytes(c.Bytes)

@@ -49,9 +49,14 @@ func (s settings) String() string {
 		parts = append(parts, "no size limit")
 	}
 	if len(s.Rules) > 0 {
-		parts = append(parts, "downsampling "+s.Rules.String())
+		parts = append(parts, "downsampling "+s.Rules.asConfigured())
 	}
 	return strings.Join(parts, "; ")
+}
+
+// hasRules reports whether there is a selective retention rule or a downsampling rule.
+func (s settings) hasRules() bool {
+	return len(s.Rules) > 0 || slices.ContainsFunc(s.Periods, func(p period) bool { return len(p.Match) > 0 })
 }
 
 // shortHash identifies a text in a form that is easy to copy.
@@ -154,6 +159,7 @@ func (list periods) cutoff(now time.Time) int64 {
 // ruleList has the downsampling rules of one tenant.
 type ruleList []plan.Rule
 
+// String is part of the keys and IDs that other releases compute too, so it must not change. People see asConfigured.
 func (list ruleList) String() string {
 	texts := make([]string, len(list))
 	for i := range list {
@@ -163,6 +169,32 @@ func (list ruleList) String() string {
 		}
 	}
 	return "[" + strings.Join(texts, "; ") + "]"
+}
+
+// asConfigured returns the rules in the syntax of the configuration file, each followed by how other rules affect it.
+func (list ruleList) asConfigured() string {
+	duration := func(ms int64) model.Duration { return model.Duration(time.Duration(ms) * time.Millisecond) }
+	texts := make([]string, len(list))
+	for i, r := range list {
+		text := fmt.Sprintf("resolution: %s, after: %s", duration(r.Resolution), duration(r.After))
+		if len(r.Matchers) > 0 {
+			text = fmt.Sprintf("match: '%s', %s", strings.ReplaceAll(r.Matchers.String(), "'", "''"), text)
+		}
+		if !r.KeepSamples {
+			text += ", keep_samples: false"
+		}
+		if r.DropFiner {
+			text += ", keep_finer: false"
+		}
+		texts[i] = "{" + text + "}"
+		for _, kept := range r.KeepSamplesOf {
+			texts[i] += " keeping the samples of " + kept.String()
+		}
+		if r.Overtakes {
+			texts[i] += " without waiting for the rules of other series"
+		}
+	}
+	return "[" + strings.Join(texts, ", ") + "]"
 }
 
 func (list ruleList) dropsSamples() bool {

@@ -67,6 +67,7 @@ func TestSizeLimitIsGuardedWhileExpiryIsBlocked(t *testing.T) {
 		y := newTestNode(t, func(o *Options) { o.DefaultKeep, o.MinFiles = time.Hour, 1 })
 		y.must(y.Expire(t.Context(), y.now))
 		y.addDays("default", 30)
+		y.turnGuardOn()
 		y.rebuild(func(o *Options) {
 			o.DefaultKeep, o.MinFiles, o.SizeLimits = period, 1, map[series.Tenant]int64{WholeStore: 1000}
 		})
@@ -83,6 +84,7 @@ func TestTenantSizeLimitAppliesWhileExpiryIsBlocked(t *testing.T) {
 	})
 	y.must(y.Expire(t.Context(), y.now))
 	y.addDays("default", 10)
+	y.turnGuardOn()
 	y.wantChangeRefused()
 	y.wantDays("default", 9) // As for a pending change, the limit leaves room for the work that is held.
 }
