@@ -250,28 +250,38 @@ func seconds(s float64) string {
 
 // profile is DuckDB's account of a run, an operator with those below it.
 type profile struct {
-	Latency     float64        `json:"latency"` // seconds, of the whole; in the root.
-	Name        string         `json:"operator_name"`
-	Type        string         `json:"operator_type"`
-	Timing      float64        `json:"operator_timing"` // seconds.
-	Cardinality int64          `json:"operator_cardinality"`
-	Scanned     int64          `json:"operator_rows_scanned"`
+	Latency     float64        `json:"-"` // seconds, of the whole; in the root.
+	Name        string         `json:"name"`
+	Type        string         `json:"type"`
+	Timing      float64        `json:"timing"` // seconds.
+	Cardinality int64          `json:"intermediate_rows"`
+	Scanned     int64          `json:"rows_scanned"`
 	Extra       map[string]any `json:"extra_info"`
 	Children    []*profile     `json:"children"`
 }
 
 // parseProfile reads what EXPLAIN (ANALYZE, FORMAT json) answers.
 func parseProfile(text string) (*profile, error) {
-	var p profile
-	if err := json.Unmarshal([]byte(text), &p); err != nil {
+	var report struct {
+		Operators []*profile `json:"operator"`
+		Query     struct {
+			Seconds float64 `json:"total_time"`
+		} `json:"query"`
+	}
+	if err := json.Unmarshal([]byte(text), &report); err != nil {
 		return nil, fmt.Errorf("read DuckDB profile: %w", err)
 	}
-	return &p, nil
+	return &profile{Latency: report.Query.Seconds, Children: report.Operators}, nil
+}
+
+// ofStatement reports whether p is an operator of the statement, and not one that EXPLAIN ANALYZE puts above those.
+func (p *profile) ofStatement() bool {
+	return !slices.Contains([]string{"", "RESULT_COLLECTOR", "EXPLAIN_ANALYZE", "EXECUTE"}, p.Type)
 }
 
 // Rows is what the statement's topmost operator gave.
 func (p *profile) Rows() int64 {
-	for p.Type == "" || p.Type == "EXPLAIN_ANALYZE" {
+	for !p.ofStatement() {
 		if len(p.Children) == 0 {
 			return 0
 		}
@@ -282,7 +292,7 @@ func (p *profile) Rows() int64 {
 
 // Write draws the operators as a tree.
 func (p *profile) Write(b *strings.Builder, indent int) {
-	if p.Type != "" && p.Type != "EXPLAIN_ANALYZE" {
+	if p.ofStatement() {
 		scanned := ""
 		if p.Scanned > 0 {
 			scanned = fmt.Sprintf(", scanned=%d", p.Scanned)

@@ -226,6 +226,7 @@ func (o Options) settings() []string {
 		//   - statistics_propagation ignores LIMIT above a LEFT JOIN whose right side is filtered to nothing.
 		"SET disabled_optimizers = 'window_self_join,statistics_propagation'",
 		"SET explain_output = 'all'",
+		"SET profiling_renderer_settings = MAP {'operator_casing': 'upper', 'expand_all': 'true'}", // All operators, as in HASH_JOIN.
 		"SET streaming_buffer_size = '2MiB'",
 		"SET enable_progress_bar = true", // Else there is no Progress.
 		"SET enable_progress_bar_print = false",
@@ -300,25 +301,25 @@ func (i *Instance) Clear(ctx context.Context) error {
 	if err := i.Configure(Settings{}); err != nil {
 		return fmt.Errorf("clear DuckDB: %w", err)
 	}
-	// Views first: they may stand on tables, though DuckDB does not mind.
-	for _, kind := range []string{"view", "table"} {
-		drops, err := i.list(fmt.Sprintf(`SELECT format('DROP %s "{}"."{}"', replace(schema_name, '"', '""'), replace(%s_name, '"', '""')) FROM duckdb_%ss() WHERE NOT internal`, kind, kind, kind))
-		if err != nil {
-			return fmt.Errorf("clear DuckDB: %w", err)
+	drops, err := i.list(dropStatements)
+	if err == nil && len(drops) > 0 {
+		if err = i.exec(drops); err == nil {
+			drops, err = i.list(dropStatements)
 		}
-		if err := i.exec(drops); err != nil {
-			return fmt.Errorf("clear DuckDB: %w", err)
-		}
-	}
-	left, err := i.text("SELECT ((SELECT count(*) FROM duckdb_views() WHERE NOT internal) + (SELECT count(*) FROM duckdb_tables()))::VARCHAR")
-	if err == nil && left != "0" {
-		err = fmt.Errorf("%s tables or views remain", left)
 	}
 	if err != nil {
 		return fmt.Errorf("clear DuckDB: %w", err)
 	}
+	if len(drops) > 0 {
+		return fmt.Errorf("clear DuckDB: %d tables or views remain", len(drops))
+	}
 	return nil
 }
+
+// dropStatements returns a DROP for each view and table. It is one query, because every statement pays for it.
+const dropStatements = `SELECT format('DROP {} "{}"."{}"', kind, replace(schema_name, '"', '""'), replace(name, '"', '""')) FROM (
+	SELECT 'VIEW' AS kind, schema_name, view_name AS name FROM duckdb_views() WHERE NOT internal
+	UNION ALL SELECT 'TABLE', schema_name, table_name FROM duckdb_tables())`
 
 // list runs a query that gives strings.
 func (i *Instance) list(sql string) ([]string, error) {

@@ -107,7 +107,7 @@ func dateTrunc(s Settings) string {
 	origin, t := fmt.Sprint(monday1970), "t"
 	if s.Zone != "" { // The built-in function merges the two occurrences of a repeated hour.
 		width = fmt.Sprintf("CASE WHEN lower(p) IN ('hour', 'hours') THEN %d END", hour)
-		origin = fmt.Sprint("date_part('timezone', ", tryCast("t", "TIMESTAMPTZ"), ") * ", -second)
+		origin = fmt.Sprint("date_part('timezone', ", tryCast("t", "TIMESTAMPTZ"), ")::BIGINT * ", -second) // It is a DOUBLE for a constant NULL.
 	}
 	if s.PostgreSQL {
 		t = zonedDate(t)

@@ -117,3 +117,28 @@ func TestTimeBucketTakesZoneForAnyTime(t *testing.T) {
 		}
 	}
 }
+
+func TestDateTruncOfNullInATimeZone(t *testing.T) {
+	i := open(t, Options{})
+	if err := i.Configure(Settings{Zone: "Asia/Tokyo"}); err != nil {
+		t.Fatal(err)
+	}
+	if got := rows(t, i, "SELECT typeof(date_trunc('day', $1::TIMESTAMPTZ))", nil); got[0] != "TIMESTAMP WITH TIME ZONE" {
+		t.Errorf("got %v, want a timestamp with a zone", got)
+	}
+}
+
+func TestPostgreSQLJSONRejectsUnnamedRows(t *testing.T) {
+	i := open(t, Options{})
+	if _, err := query(i, "SELECT __pg_json([row(1, 2)])", Params{}); err == nil || Rejection(err.Error()) == "" {
+		t.Errorf("got %v, want a rejection", err)
+	}
+}
+
+func TestPostgreSQLNullTestsOfUnnamedRows(t *testing.T) {
+	got := rows(t, open(t, Options{}), `SELECT concat_ws(' ', __pg_null_row(row(NULL::INT, NULL::INT), false) IS NULL,
+		__pg_null_row(row(1, NULL::INT), false) IS NULL, __pg_null_row(row(1, NULL::INT), true) IS NOT NULL, __pg_null_row(row(1, 2), true) IS NOT NULL)`)
+	if want := "true false false true"; got[0] != want {
+		t.Errorf("got %q, want %q", got[0], want)
+	}
+}

@@ -27,12 +27,20 @@ func (i *Instance) ParamTypes(ctx context.Context, sql string) (map[string]strin
 	if err := i.addMacros(sql, false); err != nil {
 		return nil, err
 	}
-	st, err := i.prepareUnbound(sql)
-	if err != nil && i.settings.PostgreSQL { // Only the macro can divide an interval.
+	types, err := i.inferredTypes(sql)
+	switch {
+	case err != nil && i.settings.PostgreSQL: // Only the macro can divide an interval.
 		if err = i.addMacros(sql, true); err == nil {
-			st, err = i.prepareUnbound(sql)
+			types, err = i.inferredTypes(sql)
 		}
+	case err == nil && !i.settings.PostgreSQL:
+		i.untypeWidened(ctx, sql, types)
 	}
+	return types, err
+}
+
+func (i *Instance) inferredTypes(sql string) (map[string]string, error) {
+	st, err := i.prepareUnbound(sql)
 	if err != nil {
 		return nil, err
 	}

@@ -102,11 +102,12 @@ func toHex() string {
 // row becomes NULL if all of its columns are, or for IS NOT NULL if any is. Only JSON can list the fields of any struct.
 func nullRow() string {
 	const (
-		types   = "json_type(to_json(x), '$.*')"
+		types   = "list_concat(json_type(to_json(x), '$.*'), json_type(to_json(x), '$[*]'))" // An unnamed row is an array.
 		anyNull = "list_contains(" + types + ", 'NULL')"
 		allNull = "list_has_all(['NULL'], " + types + ")"
 	)
-	return "(x, negated) AS CASE WHEN typeof(x) NOT LIKE 'STRUCT(%)' THEN x WHEN negated AND " + anyNull + " OR " + allNull + " THEN NULL ELSE x END"
+	const isRow = "(typeof(x) LIKE 'STRUCT(%)' OR typeof(x) LIKE 'TUPLE(%)')"
+	return "(x, negated) AS CASE WHEN NOT " + isRow + " THEN x WHEN negated AND " + anyNull + " OR " + allNull + " THEN NULL ELSE x END"
 }
 
 // anyTrue defines the OR of a list of booleans, which is NULL if none is true and one is NULL. A NULL list is empty.

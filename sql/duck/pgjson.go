@@ -41,8 +41,7 @@ func toJSON() string {
 	for _, c := range jsonCorrections {
 		text = sqlCall("regexp_replace", text, Quote(c.pattern), Quote(c.replacement), "'g'")
 	}
-	// The name of a struct's field is followed by a space, so a type that directly follows STRUCT( has none.
-	const unsupportedType = `regexp_matches(typeof(__v), '\bBLOB\b|STRUCT\((TIMESTAMP WITH|STRUCT\(|[^ "]+[,)]|"NULL"[,)])')`
+	const unsupportedType = `regexp_matches(typeof(__v), '\bBLOB\b|\bTUPLE\(')` // A row without column names is a TUPLE.
 	return "(x) AS " + once("x", "CASE WHEN __v IS NULL THEN NULL"+
 		reject(unsupportedType, "conversion to JSON is not supported for bytea and rows without column names")+
 		"ELSE "+text+" END") + "::JSON"

@@ -63,3 +63,19 @@ func TestKnownOptimiserDefects(t *testing.T) {
 		}
 	}
 }
+
+// Each statement returned a row in DuckDB 1.5, whatever the optimiser did.
+func TestCuredDefects(t *testing.T) {
+	i := open(t, Options{})
+	rows(t, i, "CREATE TABLE m AS SELECT (n % 3)::VARCHAR AS job, CASE WHEN n % 2 = 0 THEN 'x' END AS pod, n FROM range(300) t(n)")
+	for defect, sql := range map[string]string{
+		"ASOF matches NULL":     "FROM m a ASOF JOIN m b ON a.job = b.job AND a.pod = b.pod AND a.n >= b.n WHERE a.pod IS NULL",
+		"contains finds ''":     "FROM m WHERE contains([job], '') OR '' IN [job]",
+		"lead leaves a frame":   "FROM m QUALIFY lead(n ORDER BY n) OVER (ORDER BY n ROWS BETWEEN 2 FOLLOWING AND 4 FOLLOWING) < n + 2",
+		"frame start overflows": "FROM m QUALIFY count(*) OVER (ORDER BY n ROWS BETWEEN 9223372036854775806 FOLLOWING AND UNBOUNDED FOLLOWING) > 0",
+	} {
+		if got := rows(t, i, sql); len(got) > 0 {
+			t.Errorf("%s: got %d rows, want none", defect, len(got))
+		}
+	}
+}

@@ -125,6 +125,9 @@ func decode(ast []byte, text string) (statement Node, err error) {
 	if len(ast) > maxTree {
 		return nil, ErrorAt(-1, "the statement is too complex: its parse tree exceeds the limit of %s", human.Bytes(maxTree))
 	}
+	if len(ast) == 0 { // DuckDB cannot write the bytes of such a constant as JSON.
+		return nil, ErrorAt(-1, "the statement has a constant that is not supported; write a bit string as '01'::BIT instead of b'01'")
+	}
 	d := json.NewDecoder(bytes.NewReader(ast))
 	d.UseNumber() // Constants must come back out as they went in.
 	var tree Node

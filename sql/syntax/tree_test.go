@@ -104,6 +104,7 @@ var refused = []struct{ text, want string }{
 	{`from (describe "x.csv"), (describe 'x.csv')`, `file "x.csv"`}, {"from t: 'x.csv'", `file "x.csv"`}, {"show pg_catalog.pg_settings", "not available"},
 	{"from a.b.c.d", "not available"}, {"from memory.x.main.t", `"qualified_name"`}, {"with d as (delete from t returning *) from d", "only SELECT"},
 	{"from a join b approx nearest 2 by distance a.x - b.x", "NEAREST"}, {"from read_single_csv_file('x')", "reads or lists files"},
+	{"select b'01'", "'01'::BIT"},
 	// Parameters and mistakes.
 	{"select $1", "parameter $1"}, {"select $x", "parameter $x"}, {"selec 1", "at byte 0"}, {"select 'üü' 5 6", "at byte 14"}, {"select 'üü', sleep_ms(1)", "at byte 15"}, {"select 1 from t where", "at byte 16"}, {"select  sleep_ms(1)", "at byte 8"},
 	{strings.Repeat("x", maxLength+1), "262145 bytes long, exceeding the limit of 262144"}, {"select 1" + strings.Repeat(",1", maxTokens/2), "65538 tokens, exceeding the limit of 65536"},

@@ -25,7 +25,7 @@ func Texts(r Result) ([]string, error) {
 		for row := range int(b.NumRows()) {
 			var cells []string
 			for c := range int(b.NumCols()) {
-				cells = append(cells, b.Column(c).ValueStr(row))
+				cells = append(cells, strings.Clone(b.Column(c).ValueStr(row))) // It points into the batch.
 			}
 			out = append(out, strings.Join(cells, "|"))
 		}

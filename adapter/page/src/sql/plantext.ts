@@ -5,34 +5,42 @@ export interface PlanStep {
   children: PlanStep[];
 }
 
-/** DuckDB draws every operator as a box of this width; boxes of one row are side by side. */
-const boxWidth = 29;
+/** Span is the part of a line that belongs to a step. */
+interface Span {
+  from: number;
+  to: number;
+  step: PlanStep;
+}
 
-/** treeOf reads DuckDB's drawing of boxes back into a tree. */
+/** The top of a box with its operator's name, a line inside it, its bottom, or a fork to several boxes below. */
+const boxPart = /╭[^╮]*╮|│[^│]*│|╰[^╯]*╯|├[─┬]*╮/g;
+
+/** treeOf reads DuckDB's drawing of boxes back into a tree. Each part of a line continues what is drawn directly above it. */
 export function treeOf(lines: string[]): PlanStep[] {
   const roots: PlanStep[] = [];
-  let above: (PlanStep | undefined)[] = [];
-  let row: (PlanStep | undefined)[] = [];
+  let above: Span[] = [];
   for (const line of lines) {
-    if (line.includes('┌')) [above, row] = [row, []];
-    for (let column = 0; column * boxWidth < line.length; column++) {
-      const part = line.slice(column * boxWidth, (column + 1) * boxWidth);
-      if (part.startsWith('┌')) {
-        row[column] = { name: '', details: [], children: [] };
-        // What is drawn under no box hangs on the line of the next one to the left.
-        const parent = above.slice(0, column + 1).findLast((b) => b);
-        (parent?.children ?? roots).push(row[column]!);
-      } else if (part.startsWith('│') && row[column]) addText(row[column]!, part);
+    const spans: Span[] = [];
+    for (const { 0: part, index: from } of line.matchAll(boxPart)) {
+      const to = from + part.length;
+      const text = part.replace(/[╭╮╰╯│├─┬┴]/g, ' ').trim();
+      let step = mostOverlapping(above, from, to);
+      if (part.startsWith('╭')) {
+        const siblings = step?.children ?? roots;
+        step = { name: text, details: [], children: [] };
+        siblings.push(step);
+      } else if (text !== '') step?.details.push(text);
+      if (step) spans.push({ from, to, step });
     }
+    above = spans;
   }
   return roots;
 }
 
-function addText(step: PlanStep, part: string) {
-  const text = part.replace(/[│├┤─┐]/g, ' ').trim();
-  if (text === '') return;
-  if (step.name === '') step.name = text;
-  else step.details.push(text);
+/** Wide characters shift the rest of a line, so parts of one box need not start at the same index. */
+function mostOverlapping(spans: Span[], from: number, to: number): PlanStep | undefined {
+  const overlap = (s: Span) => Math.min(s.to, to) - Math.max(s.from, from);
+  return spans.filter((s) => overlap(s) > 0).sort((a, b) => overlap(b) - overlap(a))[0]?.step;
 }
 
 /** outline reads lines of which each is part of the last one that is less indented. */
