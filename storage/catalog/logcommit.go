@@ -309,6 +309,7 @@ func rehearse(ctx context.Context, t *transaction, batch []*logRequest) (all []d
 		case errors.Is(r.result, series.ErrOverload):
 			return nil, r.result
 		default:
+			r.result = db.ClassifyWrite(r.result) // The other requests may not need the table that fails.
 			if _, undo := t.Exec(ctx, `ROLLBACK TO `+savepoint); undo != nil {
 				return nil, errors.Join(err, undo)
 			}

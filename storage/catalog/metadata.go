@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,8 +53,8 @@ func (c *Catalog) RememberMetadata(tenant series.Tenant, list []series.Metadata,
 	c.metrics.metadataBytes.Set(float64(c.metadata.Stored(tenant, list, at)))
 }
 
-// StoreMetadata writes what RememberMetadata was told. After an error that lasts, all of it is
-// dropped with the error.
+// StoreMetadata writes what RememberMetadata was told. It stays queued after an error, unless the error is about its content or
+// a corrupt table, which would otherwise block every flush.
 func (c *Catalog) StoreMetadata(ctx context.Context) error {
 	c.storing.Lock()
 	defer c.storing.Unlock()
@@ -64,7 +63,7 @@ func (c *Catalog) StoreMetadata(ctx context.Context) error {
 		return nil
 	}
 	err := c.writeMetadata(ctx, list)
-	if err != nil && (errors.Is(err, series.ErrOverload) || ctx.Err() != nil) {
+	if err != nil && (!db.IsAboutContent(err) || ctx.Err() != nil) {
 		return fmt.Errorf("store pending metadata: %w", err)
 	}
 	c.waiting.Done(len(list))

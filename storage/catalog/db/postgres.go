@@ -153,6 +153,20 @@ func classifyPostgres(err error) error {
 	return err
 }
 
+// ClassifyWrite makes the error of a failed write an outage if it comes from PostgreSQL and is not about the rows or the
+// catalog's contents. The statements are fixed, so the cause is in the server, whatever the code. err must be classified.
+func ClassifyWrite(err error) error {
+	if !errors.As(err, new(*pgconn.PgError)) || errors.Is(err, series.ErrOverload) || IsAboutContent(err) {
+		return err
+	}
+	return series.Errorf(series.ErrOverload, "%w: %w", ErrUnavailable, err)
+}
+
+// IsAboutContent reports whether a write has failed because of its rows or the stored ones, so that a retry would fail too.
+func IsAboutContent(err error) bool {
+	return errors.Is(err, errRefused) || errors.Is(err, series.ErrInvalid) || errors.Is(err, series.ErrCorrupt)
+}
+
 // isStandby: the session cannot write, as those of a standby.
 func isStandby(err error) bool {
 	var failure *pgconn.PgError

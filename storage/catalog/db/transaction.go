@@ -33,6 +33,7 @@ func (d *DB) Write(ctx context.Context, durability Durability, fn func(*Tx) erro
 		}
 		return err
 	})
+	err = ClassifyWrite(err)
 	if err != nil && !unknown {
 		return unchangedError{err}
 	}
