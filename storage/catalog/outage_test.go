@@ -142,3 +142,83 @@ func TestOutdatedPrimaryIsNoticedAtTheNextPoll(t *testing.T) {
 		time.Sleep(time.Minute) // Abandoned checks of the database end.
 	})
 }
+
+func TestUnlistedErrorsOfWritesAreOutages(t *testing.T) {
+	t.Parallel()
+	r := newProofRigOn(t, storagetest.Database(t))
+	c, edit := r.writer, r.upload(addition("a"))
+	run := func(statements string) {
+		_, err := writePool(c).ExecContext(t.Context(), statements)
+		r.must(err)
+	}
+	run(`CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'I/O error' USING ERRCODE = '58030'; END $$;
+		CREATE TRIGGER fail BEFORE INSERT ON files FOR EACH STATEMENT EXECUTE FUNCTION fail();
+		CREATE TRIGGER fail BEFORE INSERT ON metadata FOR EACH STATEMENT EXECUTE FUNCTION fail()`)
+	if _, err := c.Commit(t.Context(), edit); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("the commit returned %v, want an outage", err)
+	}
+	c.RememberMetadata(series.DefaultTenant, []series.Metadata{{Metric: "m", Help: "h"}}, time.Now().UnixMilli())
+	if err := c.StoreMetadata(t.Context()); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("storing metadata returned %v, want an outage", err)
+	}
+
+	run(`DROP FUNCTION fail CASCADE`)
+	r.must(c.StoreMetadata(t.Context()))
+	if list, err := c.Metadata(t.Context(), series.DefaultTenant, ""); err != nil || len(list) != 1 {
+		t.Errorf("after the outage, the metadata is %v, %v", list, err)
+	}
+}
+
+// outdatedReader returns a catalog that lacks a commit, and whose refreshes call verify in their transaction.
+func outdatedReader(t *testing.T, verify func() error) *Catalog {
+	r := newProofRigOn(t, storagetest.Database(t))
+	commitAll(t, r.writer, r.upload(addition("a")))
+	var opened atomic.Bool
+	o := r.options()
+	o.Verify = func(Position) error {
+		if opened.Load() {
+			return verify()
+		}
+		return nil
+	}
+	reader, err := r.open(r.database, o)
+	r.must(err)
+	commitAll(t, r.writer, r.upload(addition("b")))
+	opened.Store(true)
+	return reader
+}
+
+func TestStuckRefreshAffectsOnlyItsCheck(t *testing.T) {
+	t.Parallel()
+	var stuck atomic.Bool
+	reader := outdatedReader(t, func() error {
+		if !stuck.Swap(true) {
+			<-t.Context().Done()
+		}
+		return nil
+	})
+	wantRefusal(t, reader.Current(t.Context()), series.ErrOverload, "catalog database")
+	if err := reader.Away(); err != nil {
+		t.Errorf("a database that responds counts as away: %v", err)
+	}
+	if err := reader.Current(t.Context()); err != nil || reader.Snapshot().Len() != 2 {
+		t.Errorf("the next check returned %v, with %d of 2 files", err, reader.Snapshot().Len())
+	}
+}
+
+func TestSlowRefreshReportsCorruption(t *testing.T) {
+	t.Parallel()
+	var started atomic.Bool
+	resume := make(chan struct{})
+	reader := outdatedReader(t, func() error {
+		if started.Swap(true) {
+			<-t.Context().Done()
+		}
+		<-resume
+		return series.Errorf(series.ErrCorrupt, "damaged rows")
+	})
+	err := reader.Current(t.Context())
+	close(resume)
+	wantRefusal(t, err, series.ErrOverload, "catalog database")
+	wantRefusal(t, reader.Current(t.Context()), series.ErrCorrupt, "damaged rows")
+}

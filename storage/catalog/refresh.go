@@ -290,7 +290,12 @@ func (c *Catalog) askVersion() error {
 	ctx, cancel := context.WithTimeout(context.Background(), askTime)
 	defer cancel()
 	c.metrics.versionChecks.Inc()
-	err := asOutage(c.checkVersion(ctx))
+	err := c.checkVersion(ctx)
+	if errors.Is(err, errSlowRefresh) { // The database has just returned its version. If it has failed since, the next check shows that.
+		c.answered(nil)
+		return err
+	}
+	err = asOutage(err)
 	c.answered(err)
 	return err
 }
@@ -312,6 +317,7 @@ func (c *Catalog) checkVersion(ctx context.Context) error {
 	if err := c.awaitSnapshot(ctx, &now); err != nil {
 		return err
 	}
+	c.refreshes.badHistory.Store(nil)
 	c.setHolders(now.holders) // Last: who reads Holders before Snapshot misses no sample in both.
 	c.proofs.confirm(now)
 	return nil
@@ -320,14 +326,31 @@ func (c *Catalog) checkVersion(ctx context.Context) error {
 // refreshTime bounds a refresh that a version check has started.
 const refreshTime = 30 * time.Second
 
-// backgroundRefresh lets a refresh outlast the version check that needed it. A refresh has many statements, so on a slow
-// database it would otherwise be cancelled and started again by every check.
+var errSlowRefresh = series.Errorf(series.ErrOverload, "timed out waiting for the latest commits from the catalog database: %w", context.DeadlineExceeded)
+
+// backgroundRefresh lets one refresh at a time outlast the version check that started it. A refresh has many statements, so on
+// a slow database it would otherwise be cancelled by every check. Later checks start their own refresh instead of waiting
+// for that one, because its connection may be dead.
 type backgroundRefresh struct {
-	rounds work.SharedCall
-	// target is the result of the latest check. Checks run one at a time, so it is that of the only check that can be waiting.
-	target atomic.Pointer[state]
-	ctx    context.Context // Ends when the catalog is closed.
-	stop   context.CancelFunc
+	running atomic.Bool
+	// badHistory is the error of a refresh that found a wrong or corrupt catalog after its check had ended, until a check succeeds.
+	badHistory atomic.Pointer[error]
+	ctx        context.Context // Ends when the catalog is closed.
+	stop       context.CancelFunc
+}
+
+// adopt lets a refresh continue after its check has ended, or cancels it if another one already does.
+func (b *backgroundRefresh) adopt(result <-chan error, cancel context.CancelFunc) {
+	if !b.running.CompareAndSwap(false, true) {
+		cancel()
+		return
+	}
+	go func() {
+		defer b.running.Store(false)
+		if err := <-result; showsBadHistory(err) {
+			b.badHistory.Store(&err)
+		}
+	}()
 }
 
 // awaitSnapshot returns nil when the snapshot is at least as new as a state of the database.
@@ -335,21 +358,25 @@ func (c *Catalog) awaitSnapshot(ctx context.Context, target *state) error {
 	if c.snapshotIs(target) {
 		return nil
 	}
-	c.refreshes.target.Store(target)
-	err := c.refreshes.rounds.Ask(ctx, c.refreshToTarget)
-	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("wait for the latest commits from the catalog database: %w", err)
+	refreshing, cancel := context.WithTimeout(c.refreshes.ctx, refreshTime)
+	result := make(chan error, 1)
+	go func() {
+		defer cancel()
+		result <- c.Refresh(refreshing)
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		c.refreshes.adopt(result, cancel)
 	}
-	return err
-}
-
-func (c *Catalog) refreshToTarget() error {
-	if c.snapshotIs(c.refreshes.target.Load()) { // The previous refresh has reached it.
+	if c.snapshotIs(target) { // An earlier refresh has reached it.
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(c.refreshes.ctx, refreshTime)
-	defer cancel()
-	return c.Refresh(ctx)
+	if err := c.refreshes.badHistory.Load(); err != nil {
+		return *err
+	}
+	return errSlowRefresh
 }
 
 // snapshotIs reports whether the snapshot has exactly the files of a state of the database.
