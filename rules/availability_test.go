@@ -113,3 +113,69 @@ func TestOnlyLiveEvaluationsBypassQuerySlots(t *testing.T) {
 		})
 	})
 }
+
+func TestSlowChecksAndFailingChecks(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		condition nodeCondition
+		lasts     time.Duration
+		stopsBy   time.Duration // 0 if the node must keep evaluating.
+	}{
+		{name: "every check is slow", condition: nodeCondition{checkTime: 15 * time.Second}, lasts: time.Minute},
+		{name: "one slow check fails", condition: nodeCondition{checkTime: 10 * time.Second, noQueries: true}, lasts: 2 * time.Second},
+		{name: "checks fail at once", condition: nodeCondition{noQueries: true}, lasts: time.Minute, stopsBy: unavailableAfter + pollEvery},
+		{name: "checks fail slowly", condition: nodeCondition{checkTime: 15 * time.Second, noQueries: true}, lasts: time.Minute, stopsBy: hungAfter + pollEvery},
+		{name: "checks time out", condition: nodeCondition{checkTime: time.Hour}, lasts: time.Minute, stopsBy: hungAfter + pollEvery},
+		// Each check would succeed, and the second one is running when the fence expires.
+		{name: "fenced with slow checks", condition: nodeCondition{checkTime: 13 * time.Second, database: refusing}, lasts: time.Minute, stopsBy: maxFenced + unavailableAfter + 3*pollEvery},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { // The clock is simulated.
+				s := simulate(t, 2, oneRawRule)
+				defer s.stop()
+				time.Sleep(20 * time.Second)
+				s.change(func() { s.conditions[0] = c.condition })
+				recovery := time.AfterFunc(c.lasts, func() { s.change(func() { s.conditions[0] = nodeCondition{} }) })
+				defer recovery.Stop()
+				began := time.Now()
+				for s.nodes[0].evaluating.Load() && time.Since(began) < time.Minute {
+					time.Sleep(pollEvery / 10)
+					synctest.Wait()
+				}
+				stopped, after := !s.nodes[0].evaluating.Load(), time.Since(began)
+				if stopped != (c.stopsBy > 0) || stopped && after > c.stopsBy {
+					t.Errorf("stopped = %t after %v, want a stop by %v (0 means never)", stopped, after, c.stopsBy)
+				}
+			})
+		})
+	}
+}
+
+// A hung disk can block the goroutine that hands the groups over, in SQLite or in the server log.
+func TestBlockedHandoverEndsClaims(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 2, numberedGroups("{alert: A, expr: incident}"))
+		defer s.stop()
+		began := time.Now()
+		s.change(func() { s.incidents = []incident{{0, 2 * time.Minute}} })
+		time.Sleep(time.Minute)
+		owned := len(s.nodes[0].runningSlots())
+		thaw := s.hangDisk(0)
+		defer thaw()
+		s.change(func() { s.conditions[0].hungLease = s.conditions[0].hungDisk })
+		time.Sleep(time.Minute)
+		if n := len(s.nodes[1].runningSlots()); n != outageGroups || owned == 0 {
+			t.Errorf("the healthy node runs %d of %d groups, of which the other had %d", n, outageGroups, owned)
+		}
+		for time.Sleep(3 * time.Minute); time.Since(began) < 7*time.Minute; time.Sleep(5 * time.Second) {
+			if n, _ := s.firing("A"); n > 0 {
+				t.Fatalf("%d resolved alerts are firing again", n)
+			}
+		}
+		thaw()
+		time.Sleep(time.Minute)
+		if n := len(s.nodes[0].report().Running); n != owned {
+			t.Errorf("after the disk has recovered, the node claims %d of its %d groups", n, owned)
+		}
+	})
+}

@@ -149,6 +149,7 @@ type Manager struct {
 	reported    time.Time                 // Belongs to exchange.
 	evaluating  atomic.Bool               // The node is available.
 	fencedAt    atomic.Pointer[time.Time] // nil unless the node is fenced. See checkFence.
+	pausedAt    atomic.Pointer[time.Time] // When it stopped evaluating, or nil. See handoverOverdue.
 	slotsStale  atomic.Bool               // The catalog lacks the latest slot of a group.
 
 	liveCapacity, backgroundCapacity capacity

@@ -36,6 +36,8 @@ type nodeCondition struct {
 	hangs     bool // While it is down, calls to it hang instead of being refused.
 	noQueries bool
 	hungDisk  chan struct{} // If set, availability checks and writes of rules block until it is closed.
+	hungLease chan struct{} // If set, the assignment of groups blocks until it is closed.
+	checkTime time.Duration // How long an availability check takes, unless its deadline is earlier.
 	old       bool          // Like version 0.8.0, it does not evaluate without the database, and has no ServeState.
 }
 
@@ -61,6 +63,13 @@ func (s *simulation) connect(m *Manager, node int) {
 	l := &link{Catalog: m.opts.Catalog, s: s, node: node}
 	m.opts.Catalog, m.checkpoints.catalog, m.opts.Peers = l, l, l
 	m.opts.Available, m.opts.CatalogOutage = l.available, l.outage
+	duty := m.opts.Duty
+	m.opts.Duty = func(name string) Duty {
+		if hung := l.condition().hungLease; hung != nil {
+			<-hung
+		}
+		return duty(name)
+	}
 	if m.opts.Sink != nil {
 		m.opts.Sink = l
 	}
@@ -76,8 +85,15 @@ func (l *link) condition() (c nodeCondition) {
 	return c
 }
 
-func (l *link) available(context.Context) error {
+func (l *link) available(ctx context.Context) error {
 	c := l.condition()
+	if c.checkTime > 0 {
+		select {
+		case <-time.After(c.checkTime):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 	if c.hungDisk != nil {
 		<-c.hungDisk
 	}

@@ -61,7 +61,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	for work.Sleep(ctx, pollEvery/4) == nil {
 		// Without current reports, the node would take its own absence for an outage, and make all nodes wait.
 		getsReports := m.exchanged.Load().current() || m.offline()
-		if len(m.view.Load().groups) > 0 && getsReports && m.available(ctx) == nil {
+		if len(m.view.Load().groups) > 0 && getsReports && m.available(ctx, unavailableAfter) == nil {
 			m.requestReports(ctx)
 			m.applyReports()
 			m.evaluateWhileAvailable(ctx)
@@ -96,11 +96,14 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	m.senders.tick(m.settings.Load())
+	m.pausedAt.Store(nil)
 	m.evaluating.Store(true)
 	watcher.Go(func() {
 		err := m.awaitUnavailable(ctx)
 		m.evaluating.Store(false) // First, because a hung disk can also block the server log, or SQLite in a.update.
 		cancel()
+		now := time.Now()
+		m.pausedAt.Store(&now)
 		if err != nil {
 			m.opts.Logger.Warn("pausing rule evaluation because the node cannot query or write", "err", err)
 		}

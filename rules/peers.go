@@ -140,6 +140,9 @@ func (m *Manager) report() *report {
 			r.Files[g.id] = true
 		}
 	}
+	if m.handoverOverdue() {
+		return r
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, id := range m.claimed {

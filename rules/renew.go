@@ -24,8 +24,11 @@ func (m *Manager) renewAll(ctx context.Context) {
 		takenOver := p.runsElsewhere(r.group) && later(m.savedSlots[id], m.peerSlots[id]).After(r.latest.Load().Slot)
 		return v.byID[id] == nil || takenOver || time.Since(r.stopped) > max(v.settings.MaxCatchUp, suspendedRenewal)
 	})
-	runners := slices.Collect(maps.Values(m.runners))
-	for _, r := range m.suspended {
+	runners, stopped := slices.Collect(maps.Values(m.runners)), slices.Collect(maps.Values(m.suspended))
+	if m.handoverOverdue() { // Their groups are no longer claimed, so a new owner may resolve the alerts.
+		runners, stopped = nil, append(stopped, runners...)
+	}
+	for _, r := range stopped {
 		if m.fencedAt.Load() == nil && !p.runsElsewhere(r.group) {
 			runners = append(runners, r)
 		}
