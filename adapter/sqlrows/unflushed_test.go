@@ -153,14 +153,11 @@ func (m *unflushedModel) want(metric string) []string {
 
 func (m *unflushedModel) check(after string) {
 	m.t.Helper()
-	for _, table := range []string{"m", "samples"} {
-		where := ""
-		if table == "samples" {
-			where = " WHERE __name__ <> 'busy'"
-		}
+	for _, from := range [][2]string{{"m", ""}, {"samples", " WHERE __name__ <> 'busy'"}, {"samples", " WHERE __name__ IN ('m', 'other')"}} {
+		table, where := from[0], from[1]
 		got := m.mustAsk(sql.Request{SQL: "SELECT host, epoch_ms(time), value::BIGINT FROM " + table + where + " ORDER BY ALL"})
 		if diff := gocmp.Diff(m.want(table), got); diff != "" {
-			m.t.Fatalf("%s after %s (-want +got):\n%.3000s", table, after, diff)
+			m.t.Fatalf("%s%s after %s (-want +got):\n%.3000s", table, where, after, diff)
 		}
 	}
 }

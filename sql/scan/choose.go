@@ -13,7 +13,7 @@ const (
 	// For unflushed rows.
 	arrowTable  delivery = iota // The selected rows, as an Arrow table.
 	privateFile                 // A file of the selected rows, for this statement only.
-	metricFiles                 // The files with all unflushed rows of a metric, which statements share.
+	metricFiles                 // The files with all unflushed rows of each metric, which statements share.
 	tenantFiles                 // The same for all metrics of the tenant.
 
 	// For a step.
@@ -36,6 +36,8 @@ const (
 	indexedShare = 16
 	// maxCells bounds rows times columns of a loaded table: a column that no row has costs as much as others.
 	maxCells = 1 << 20
+	// maxNamedMetrics bounds the metrics whose unflushed files a table reads separately. Each file is a scan of its own in the view.
+	maxNamedMetrics = 16
 	// maxRepeatedSeries bounds the extra memory for reading by index, which selects each series again for every further time range.
 	maxRepeatedSeries = 256
 
@@ -67,7 +69,7 @@ func chooseUnflushed(f unflushedFacts) delivery {
 		return privateFile
 	case f.otherShards: // They send all of their rows each time, so sharing would save nothing.
 		return privateFile
-	case f.metrics == 1:
+	case f.metrics > 0 && f.metrics <= maxNamedMetrics:
 		return metricFiles
 	}
 	return tenantFiles

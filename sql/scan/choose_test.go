@@ -10,6 +10,8 @@ func TestChooseUnflushed(t *testing.T) {
 		"few rows":                     {unflushedFacts{rows: 20_000, columns: 10, restricted: true}, arrowTable},
 		"few rows of too many columns": {unflushedFacts{rows: 20_000, columns: 100, metrics: 1}, metricFiles},
 		"one more row":                 {unflushedFacts{rows: 20_001, columns: 10, metrics: 1}, metricFiles},
+		"16 metrics":                   {unflushedFacts{rows: 20_001, columns: 10, metrics: 16}, metricFiles},
+		"17 metrics":                   {unflushedFacts{rows: 20_001, columns: 10, metrics: 17}, tenantFiles},
 		"any metric":                   {unflushedFacts{rows: 20_001, columns: 10}, tenantFiles},
 		"restricted":                   {unflushedFacts{rows: 20_001, columns: 10, metrics: 1, restricted: true}, privateFile},
 		"other shards":                 {unflushedFacts{rows: 20_001, columns: 10, metrics: 1, otherShards: true}, privateFile},

@@ -3,6 +3,7 @@ package scan
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -19,21 +20,14 @@ func (st *Statement) findUnflushed(r *Table) (err error) {
 	if r.table.Resolution > 0 || st.needs.NoRows {
 		return nil
 	}
-	key := unflushedKey{st.tenant, r.metric()}
 	facts := unflushedFacts{
-		rows: math.MaxInt64, columns: len(r.table.Columns),
+		rows: math.MaxInt64, columns: len(r.table.Columns), metrics: len(r.metrics()),
 		restricted: st.filter.Restricts(), otherShards: st.node.opts.Store.AsksOthers(st.tenant),
 	}
-	if key.metric != "" {
-		facts.metrics = 1
-	}
-	// Shared files that exist save counting. But a statement that selects only some series may have few rows, and then must not
-	// pay for the files of the whole metric.
-	hasFiles := chooseUnflushed(facts) != privateFile && r.selectsAll(key.metric) && st.node.unflushed.Known(key)
-	if !hasFiles {
+	how := chooseUnflushed(facts) // If the rows are many.
+	if !st.hasSharedFiles(r, how) {
 		held := st.memory.Held()
-		how, err := st.selectUnflushed(r, facts)
-		if err != nil || how == arrowTable {
+		if how, err = st.selectUnflushed(r, facts); err != nil || how == arrowTable {
 			return err
 		}
 		if how == privateFile {
@@ -49,8 +43,34 @@ func (st *Statement) findUnflushed(r *Table) (err error) {
 			return err
 		}
 	}
-	r.unflushed, err = st.node.unflushed.Link(st.ctx, key, st.deliverUnflushed)
-	return err
+	for _, key := range st.sharedKeys(r, how) { // Files of different metrics share no series, so their order does not matter.
+		parts, err := st.node.unflushed.Link(st.ctx, key, st.deliverUnflushed)
+		if err != nil {
+			return err
+		}
+		r.unflushed = append(r.unflushed, parts...)
+	}
+	return nil
+}
+
+// sharedKeys returns the keys of the shared files for a delivery.
+func (st *Statement) sharedKeys(r *Table, how delivery) (keys []unflushedKey) {
+	if how == tenantFiles {
+		return []unflushedKey{{tenant: st.tenant}}
+	}
+	for _, metric := range r.metrics() {
+		keys = append(keys, unflushedKey{st.tenant, metric})
+	}
+	return keys
+}
+
+// hasSharedFiles reports whether r needs all series of shared files that exist already, which saves counting its rows. A statement
+// that selects only some series may have few rows, and then must not pay for the files of the whole metric.
+func (st *Statement) hasSharedFiles(r *Table, how delivery) bool {
+	if how == privateFile || !r.selectsAll(how == metricFiles) {
+		return false
+	}
+	return !slices.ContainsFunc(st.sharedKeys(r, how), func(key unflushedKey) bool { return !st.node.unflushed.Known(key) })
 }
 
 // selectUnflushed sets r.set and r.list, and counts their rows until the delivery is certain.
@@ -81,14 +101,17 @@ func (st *Statement) deliverUnflushed(p *unflushedPart) (string, error) {
 	return st.deliverWhole(st.ctx, &p.file, &p.index.File, p.path)
 }
 
-// metric is the only one of which r needs rows, or "".
-func (r *Table) metric() string {
+// metrics returns the only metrics of which r needs rows, or none if it may need any.
+func (r *Table) metrics() []string {
+	if r.table.Metric != "" {
+		return []string{r.table.Metric}
+	}
 	for _, t := range r.tests {
-		if t.Label == labels.MetricName && len(t.Values) == 1 {
-			return t.Values[0]
+		if t.Label == labels.MetricName { // No metric has the empty name, which an unflushedKey uses for all.
+			return slices.DeleteFunc(slices.Clone(t.Values), func(name string) bool { return name == "" })
 		}
 	}
-	return r.table.Metric
+	return nil
 }
 
 // loadMemory hands the child the unflushed rows of r, if they are few.

@@ -114,9 +114,9 @@ func (r *Table) labelOf(column string) string {
 	return c.Label
 }
 
-// selectsAll reports whether r has no matcher except the one for the metric. An empty name stands for all metrics.
-func (r *Table) selectsAll(metric string) bool {
-	return !r.residual.Restricts() && (len(r.matchers) == 0 || metric != "" && len(r.matchers) == 1)
+// selectsAll reports whether r has no matcher, except for the one that names its metrics if named is set.
+func (r *Table) selectsAll(named bool) bool {
+	return !r.residual.Restricts() && (len(r.matchers) == 0 || named && len(r.matchers) == 1)
 }
 
 // selectsSeries reports whether the statement needs only some series of r's metrics.

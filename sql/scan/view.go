@@ -82,7 +82,7 @@ func (st *Statement) makeScan(r *Table, sources []*plan.Source, minT, maxT int64
 
 // overlapGroups returns the groups of sources that have to be deduplicated.
 func (st *Statement) overlapGroups(r *Table, sources []*plan.Source) (groups []plan.Group, err error) {
-	all := r.selectsAll(r.table.Metric) && r.minT() == plan.MinTime && r.maxT() == plan.MaxTime
+	all := r.selectsAll(r.table.Metric != "") && r.minT() == plan.MinTime && r.maxT() == plan.MaxTime
 	groups = plan.Groups(sources, func(i, j int) (o plan.Overlap) {
 		if err == nil {
 			o, err = st.node.overlaps.Of(st.ctx, r.table.Metric, all, sources[i], sources[j])
