@@ -150,7 +150,7 @@ func (q *query) analyze(ran *totals) ([]section, error) {
 
 // texts runs a statement that answers with two columns of text.
 func (q *query) texts(statement string) ([]section, error) {
-	rows, err := q.session.Query(q.ctx, statement, q.request.Params, worker.QueryOptions{})
+	rows, err := q.send(statement, worker.QueryOptions{})
 	if err != nil {
 		return nil, q.shown(err)
 	}

@@ -162,7 +162,7 @@ func (p *progress) reached(step scan.Step) {
 // collect runs the statement and holds its rows.
 func (q *query) collect() (*arrow.Schema, []arrow.RecordBatch, int64, error) {
 	o := worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes, Rename: q.columnName}
-	rows, err := q.session.Query(q.ctx, q.statement.Text, q.request.Params, o)
+	rows, err := q.send(q.statement.Text, o)
 	if err != nil {
 		return nil, nil, 0, q.shown(err)
 	}

@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -284,7 +285,7 @@ func timestampAt(column arrow.Array, row int) (int64, bool) {
 // from then on.
 func (q *query) start(text string) (*Answer, error) {
 	o := worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes, Relay: q.request.Relay, Rename: q.columnName}
-	rows, err := q.session.Query(q.ctx, text, q.request.Params, o)
+	rows, err := q.send(text, o)
 	if err != nil {
 		return nil, q.shown(err)
 	}
@@ -303,4 +304,29 @@ func (q *query) columnName(name string) string {
 		}
 	}
 	return restored
+}
+
+// send runs the statement, or a text that contains it, over the current views.
+func (q *query) send(text string, o worker.QueryOptions) (*worker.Rows, error) {
+	rows, err := q.session.Query(q.ctx, text, q.request.Params, o)
+	if duck.ClassOf(err) == duck.Binder {
+		err = cmp.Or(q.bindWithAllColumns(text), err)
+	}
+	return rows, err
+}
+
+// bindWithAllColumns returns the binder's error for a text if the tables have all of their columns, or nil if that tells nothing
+// new. Views lack the labels that a statement does not name, so DuckDB could not suggest instance for instnace.
+func (q *query) bindWithAllColumns(text string) error {
+	if replaced, err := q.scan.ShowAllColumns(); err != nil || !replaced {
+		return nil // The first error is the one to report.
+	}
+	rows, err := q.session.Query(q.ctx, text, q.request.Params, worker.QueryOptions{})
+	if err == nil {
+		rows.Close()
+	}
+	if duck.ClassOf(err) != duck.Binder {
+		return nil
+	}
+	return err
 }

@@ -19,8 +19,7 @@ import (
 
 // This file finds the tables of a statement. Package scan finds and delivers their rows.
 
-// relate finds the statement's tables, hands the child what is in memory of them,
-// and takes the catalog's snapshot.
+// relate finds the statement's tables, and their rows in memory and in files.
 func (q *query) relate() error {
 	if q.filter.Restricts() && q.statement.Definitions && len(q.samplesRefs()) > 0 {
 		return errTenantWide("information_schema.views, in a statement that reads samples,")
@@ -40,9 +39,6 @@ func (q *query) relate() error {
 				return err
 			}
 		}
-	}
-	if err := q.scan.LoadUnflushed(); err != nil {
-		return err
 	}
 	if q.statement.NeedsAll {
 		return q.stubs()

@@ -32,7 +32,7 @@ func (q *query) startWindow(w scan.Step) (*worker.Rows, error) {
 	if err := q.relations[0].Show(w); err != nil {
 		return nil, q.shown(err)
 	}
-	rows, err := q.session.Query(q.ctx, q.statement.Text, q.request.Params, worker.QueryOptions{Rename: q.columnName})
+	rows, err := q.send(q.statement.Text, worker.QueryOptions{Rename: q.columnName})
 	return rows, q.shown(err)
 }
 

@@ -39,15 +39,15 @@ type Memory struct {
 }
 
 // WriteMemory writes the samples of list as rows of t, with the columns that views
-// of package plan expect of a memory source.
-func WriteMemory(w io.Writer, t Table, list []series.Series) (Memory, error) {
-	return write(w, t, list, false)
+// of package plan expect of a memory source. It leaves out the unused labels.
+func WriteMemory(w io.Writer, t Table, unused map[string]bool, list []series.Series) (Memory, error) {
+	return write(w, t, unused, list, false)
 }
 
 // WriteTable writes the samples of list, staleness markers aside, as the very rows
 // and columns of the table of one metric.
 func WriteTable(w io.Writer, t Table, list []series.Series) (Memory, error) {
-	return write(w, t, list, true)
+	return write(w, t, nil, list, true)
 }
 
 // Nearest makes of each series one of its at most n newest samples (desc; oldest
@@ -90,8 +90,8 @@ func (s nearest) Read(dst *series.Samples) error {
 	return nil
 }
 
-func write(w io.Writer, t Table, list []series.Series, final bool) (Memory, error) {
-	m := newMemoryWriter(w, t, list, final)
+func write(w io.Writer, t Table, unused map[string]bool, list []series.Series, final bool) (Memory, error) {
+	m := newMemoryWriter(w, t, unused, list, final)
 	defer m.release()
 	var samples series.Samples
 	for i, s := range list {
@@ -154,7 +154,7 @@ type memoryWriter struct {
 	out      Memory
 }
 
-func newMemoryWriter(w io.Writer, t Table, list []series.Series, final bool) *memoryWriter {
+func newMemoryWriter(w io.Writer, t Table, unused map[string]bool, list []series.Series, final bool) *memoryWriter {
 	m := &memoryWriter{t: t, final: final, labels: make([]*dictionary, len(t.Columns))}
 	fields := []arrow.Field{{Name: "t", Type: timestamp}, {Name: "v", Type: arrow.PrimitiveTypes.Float64, Nullable: true}}
 	if final {
@@ -177,6 +177,9 @@ func newMemoryWriter(w io.Writer, t Table, list []series.Series, final bool) *me
 		case Name:
 			f.Type, m.labels[i] = dictionaryType, newDictionary(list, "__name__")
 		case Label:
+			if unused[c.Label] {
+				continue
+			}
 			f.Type, m.labels[i] = dictionaryType, newDictionary(list, c.Label)
 		default:
 			continue
@@ -280,6 +283,9 @@ func (m *memoryWriter) fill(at int, s *series.Samples, from, to int) {
 		case Key:
 			fillKey(m.builders[k].(*array.Int64Builder), m.key, to-from)
 		case Name, Label:
+			if m.labels[i] == nil { // It is unused.
+				continue
+			}
 			fillLabel(m.builders[k].(*array.Int32Builder), m.labels[i].indexes[at], to-from)
 		default:
 			continue

@@ -34,6 +34,8 @@ const (
 	// Up to mostIndexed rows are read by index if they are at most 1/indexedShare of the rows in their files.
 	mostIndexed  = 200_000
 	indexedShare = 16
+	// Reading by index may use 1/indexedMemoryShare of the memory that the statement has left. The result needs some too.
+	indexedMemoryShare = 2
 	// maxCells bounds rows times columns of a loaded table: a column that no row has costs as much as others.
 	maxCells = 1 << 20
 	// maxNamedMetrics bounds the metrics whose unflushed files a table reads separately. Each file is a scan of its own in the view.
@@ -81,6 +83,8 @@ type stepFacts struct {
 	columns        int   // That the statement needs.
 	repeatedSeries int   // Selections of a series after its first.
 	fileRows       int64 // All rows in the step's files.
+	memory         int64 // An estimate of what the node needs to read the rows by index.
+	memoryLeft     int64 // What the statement can still reserve.
 	downsampled    bool
 	noIndex        bool // The request has indexed=false.
 }
@@ -91,6 +95,8 @@ func chooseStep(f stepFacts) delivery {
 	case f.noIndex, f.downsampled, f.fileRows == 0:
 		return scanned
 	case f.rows > min(mostIndexed, maxCells/int64(f.columns)), f.repeatedSeries > maxRepeatedSeries:
+		return scanned
+	case f.memory > f.memoryLeft/indexedMemoryShare:
 		return scanned
 	case f.rows <= fewRows, f.rows <= f.fileRows/indexedShare:
 		return readByIndex

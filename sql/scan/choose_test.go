@@ -34,6 +34,8 @@ func TestChooseStep(t *testing.T) {
 		"too many rows":        {stepFacts{rows: 200_001, columns: 3, fileRows: 1e9}, scanned},
 		"too many cells":       {stepFacts{rows: 200_000, columns: 6, fileRows: 1e9}, scanned},
 		"too many time ranges": {stepFacts{rows: 1, columns: 3, fileRows: 1e9, repeatedSeries: 257}, scanned},
+		"half of the memory":   {stepFacts{rows: 1, columns: 3, fileRows: 1e9, memory: 500, memoryLeft: 1000}, readByIndex},
+		"more memory":          {stepFacts{rows: 1, columns: 3, fileRows: 1e9, memory: 501, memoryLeft: 1000}, scanned},
 		"no files":             {stepFacts{rows: 1, columns: 3}, scanned},
 		"downsampled":          {stepFacts{rows: 1, columns: 3, fileRows: 1e9, downsampled: true}, scanned},
 		"indexed=false":        {stepFacts{rows: 1, columns: 3, fileRows: 1e9, noIndex: true}, scanned},

@@ -1,9 +1,17 @@
 package scan
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/budget"
+	"herringbone/storage/series"
 )
 
 // These tests count what a statement's worker gets.
@@ -33,5 +41,89 @@ func TestNamedMetricsCopyOnlyTheirUnflushedRows(t *testing.T) {
 	}
 	if written, err := os.ReadDir(filepath.Join(r.opts.Dir, "unflushed")); len(written) != 3 {
 		t.Errorf("the statements wrote %d files, want one for each metric: %v", len(written), err)
+	}
+}
+
+// twelveLabels returns a series of the metric m with the label host and eleven others.
+func twelveLabels(host string) []string {
+	pairs := []string{"__name__", "m", "host", host}
+	for i := range 11 {
+		pairs = append(pairs, fmt.Sprint("label", i), "x")
+	}
+	return pairs
+}
+
+func TestUnusedLabelsAreNotLoaded(t *testing.T) {
+	t.Parallel()
+	const timeValueHost, withStale, withAllLabels = 3, 4, 15
+	r := newRig(t)
+	loads := func(what string, env Env, want ...loadedTable) {
+		t.Helper()
+		st, session := r.begin(env)
+		ref := r.ref("m", in("host", "a", "b"))
+		ref.Columns = []string{"host", "value"}
+		_, err := show(st, ref, nil)
+		r.must(err)
+		if !slices.Equal(session.tables, want) {
+			t.Errorf("%s: loaded %+v, want %+v", what, session.tables, want)
+		}
+	}
+	r.write(100, twelveLabels("a")...)
+	loads("unflushed rows", Env{}, loadedTable{100, withStale})
+
+	r.flush()
+	r.write(50, twelveLabels("b")...)
+	loads("rows by index, which include the unflushed ones", Env{}, loadedTable{150, timeValueHost})
+	loads("unflushed rows next to a file", Env{NoIndex: true}, loadedTable{50, withStale})
+
+	r.write(1, twelveLabels("a")...)
+	loads("unflushed rows that overwrite a file", Env{NoIndex: true}, loadedTable{51, withAllLabels})
+
+	r.write(100_000, twelveLabels("a")...)
+	r.write(800_000, twelveLabels("c")...)
+	r.write(800_000, twelveLabels("d")...)
+	r.flush()
+	loads("rows that would be too many cells with all labels", Env{}, loadedTable{100_050, timeValueHost})
+}
+
+// The overlaps of unflushed rows are found from what Look saw, so the worker must not get more than that.
+func TestUnflushedRowsAreThoseOfLook(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.write(10, "__name__", "m")
+	st, session := r.begin(Env{})
+	tables, err := st.Look([]Ref{r.ref("m")}, Needs{})
+	r.must(err)
+	r.write(20, "__name__", "m")
+	r.must(tables[0].Show(Step{}))
+	if len(session.tables) != 1 || session.tables[0].rows != 10 {
+		t.Errorf("loaded %+v", session.tables)
+	}
+}
+
+func TestRowsAreScannedIfReadingByIndexNeedsTooMuchMemory(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	b := &series.Batch{}
+	for i := range 5000 {
+		b.Entries = append(b.Entries, series.Entry{Key: series.AppendKey(nil, labels.FromStrings(twelveLabels(fmt.Sprint(i))...)), Samples: 1})
+		b.Samples = append(b.Samples, series.Sample{T: start})
+	}
+	_, err := r.store.Append(t.Context(), tenant, b)
+	r.must(err)
+	r.flush()
+	for limit, operator := range map[int64]string{2 << 20: "ParquetExec", 32 << 20: "SeriesIndexExec"} {
+		all, err := budget.NewBudget(budget.BudgetOptions{Size: 1 << 30})
+		r.must(err)
+		reservation := all.Open()
+		reservation.SetLimit(limit, func(needs int64) error { return fmt.Errorf("needs %d bytes", needs) })
+		st, _ := r.begin(Env{Memory: reservation})
+		st.ctx = budget.WithReservation(st.ctx, reservation)
+		ref := r.ref("m")
+		ref.Columns = []string{"value"}
+		if operators, err := show(st, ref, nil); err != nil || !strings.Contains(operators, operator) {
+			t.Errorf("with %d bytes: got %v for:\n%s", limit, err, operators)
+		}
+		reservation.Close()
 	}
 }

@@ -8,14 +8,13 @@
 //
 //	st := node.Begin(ctx, env)
 //	tables, err := st.Look(refs, needs) // The rows in memory, then the files of one snapshot.
-//	err = st.LoadUnflushed()
 //	err = tables[0].Show(Step{})        // Opens indexes, delivers rows, and defines the view.
 //	// The caller runs the statement.
 //	report := st.Close()
 //
-// Unflushed rows are selected in Look, and written to files at once if they are many, because a flush may remove them from memory.
-// Of the data files, Look only lists those that the catalog cannot rule out. Their indexes are opened when a step needs them, and
-// their rows are delivered by Show.
+// Unflushed rows are copied in Look, because a flush may remove them from memory. Many go to files, which the worker gets at once.
+// Few stay in the node until a view scans them. Of the data files, Look only lists those that the catalog cannot rule out. Their
+// indexes are opened when a step needs them, and their rows are delivered by Show.
 //
 // The zero Step is the whole table. A statement that may stop early gets ever larger steps from Table.Steps, and is run after each.
 // A sorted result gets consecutive time ranges from Table.Windows. A file that one step has delivered serves the later ones, so an
@@ -24,7 +23,7 @@
 // # How rows are delivered
 //
 //	Rows                           Delivery                                        File
-//	unflushed, few                 an Arrow table                                  memory.go
+//	unflushed, few                 an Arrow table                                  few.go
 //	unflushed, many                files that statements share, or a private one   unflushed.go
 //	a step with few rows in all    read by series index, as an Arrow table         indexed.go
 //	a small part of a data file    an extract: a new file with only these rows     extract.go, extractcache.go
@@ -32,6 +31,8 @@
 //	any other data file            whole, after its checksum is verified           provide.go, verify.go
 //
 // If the statement uses __series__, a view over files also gets a table with the labels and key of each series (serieskey.go).
+//
+// Views and Arrow tables have only the labels that the statement refers to, unless deduplication or __series__ needs the others.
 //
 // choose.go makes these choices, and has all of their thresholds. A choice affects the cost of a statement, the order of unsorted
 // rows and the rounding of sums, but not which rows it sees.

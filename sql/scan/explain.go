@@ -74,7 +74,7 @@ func (st *Statement) explainScan(b *lines, r *Table, sources []*plan.Source, ind
 			continue
 		}
 		if s.Memory() {
-			b.add(indent, "RecordBatchesExec: unflushed rows=%d of %d series, time=%s", s.Rows, len(r.loaded.Refs), plan.Span(s.MinT, s.MaxT))
+			b.add(indent, "RecordBatchesExec: unflushed rows=%d of %d series, time=%s", s.Rows, len(r.fewInfo.Refs), plan.Span(s.MinT, s.MaxT))
 			continue
 		}
 		if s.Unflushed {
@@ -160,7 +160,7 @@ func (r *Table) ExplainFiles() ([]string, error) {
 			continue
 		}
 		if s.Memory() {
-			b.add(1, "memory: rows=%d, series=%d, time=%s", s.Rows, len(r.loaded.Refs), plan.Span(s.MinT, s.MaxT))
+			b.add(1, "memory: rows=%d, series=%d, time=%s", s.Rows, len(r.fewInfo.Refs), plan.Span(s.MinT, s.MaxT))
 			continue
 		}
 		f, matching := s.File, 0

@@ -72,7 +72,8 @@ type rowsCargo struct {
 	table plan.Table
 	name  string
 	// final means that the statement reads this very table. Otherwise it has the columns that a plan.View expects.
-	final bool
+	final  bool
+	unused map[string]bool // Labels that get no column, unless final is set.
 
 	sent plan.Memory // Set by send.
 }
@@ -82,9 +83,7 @@ func (c *rowsCargo) permitted(_ context.Context, filter restrict.Filter) (bool, 
 }
 
 func (c *rowsCargo) send(ctx context.Context, g *gate) error {
-	write := plan.WriteMemory
 	if c.final {
-		write = plan.WriteTable
 		text, sent, err := plan.MemoryValues(c.table, c.list)
 		if err != nil {
 			return err
@@ -95,7 +94,11 @@ func (c *rowsCargo) send(ctx context.Context, g *gate) error {
 		}
 	}
 	return g.session.Load(ctx, c.name, func(w io.Writer) (err error) {
-		c.sent, err = write(w, c.table, c.list)
+		if c.final {
+			c.sent, err = plan.WriteTable(w, c.table, c.list)
+		} else {
+			c.sent, err = plan.WriteMemory(w, c.table, c.unused, c.list)
+		}
 		return err
 	})
 }

@@ -3,6 +3,7 @@ package scan
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -21,12 +22,21 @@ type indexed struct {
 	trace *series.Trace // nil: nobody asked for a plan.
 }
 
+// selectedSeriesBytes is about what the store reserves for a series that it finds in one file, without its labels.
+const selectedSeriesBytes = 300
+
 // readsByIndex estimates what sources hold of r in minT … maxT, and reports whether that is to be read by index.
 func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT int64) (bool, error) {
 	facts := stepFacts{columns: len(st.needed(r).Columns), downsampled: r.table.Resolution > 0, noIndex: st.noIndex}
+	facts.memoryLeft = math.MaxInt64
+	if st.memory != nil {
+		facts.memoryLeft = st.memory.Left()
+	}
+	var count, labelBytes int64 // Of the series, once for each source and time range.
 	for _, s := range sources {
 		if s.Memory() {
 			facts.rows += s.Rows
+			count += int64(len(r.few))
 		} else {
 			facts.fileRows += s.File.Rows
 		}
@@ -40,6 +50,8 @@ func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT i
 			if ref := e.Ref(); r.allows(e) && s.Masked.Shows(ref, minT, maxT) {
 				facts.rows += rowsIn(ref, ranges)
 				facts.repeatedSeries += len(ranges) - 1
+				count, labelBytes = count+int64(len(ranges)), labelBytes+int64(len(ranges))*e.LabelBytes()
+				facts.memory = loadedBytes(facts.columns, count) + count*selectedSeriesBytes + labelBytes
 			}
 			return chooseStep(facts) == readByIndex
 		})
@@ -59,7 +71,7 @@ func (st *Statement) makeIndexed(r *Table, minT, maxT int64) error {
 	}
 	defer done()
 	table := st.needed(r)
-	if err := st.memory.Grow(st.ctx, loadedBytes(&table, list)); err != nil {
+	if err := st.memory.Grow(st.ctx, loadedBytes(len(table.Columns), int64(len(list)))); err != nil {
 		return fmt.Errorf("load rows selected by index: %w", err)
 	}
 	if top := st.needs.Nearest; top != nil {

@@ -24,7 +24,7 @@ import (
 
 // provide gives the worker the files of sources, and returns the sources that have rows to read.
 func (st *Statement) provide(r *Table, sources []*plan.Source) ([]*plan.Source, error) {
-	todo := slices.DeleteFunc(slices.Clone(sources), func(s *plan.Source) bool { return s.Path != "" || s.Extract != nil })
+	todo := slices.DeleteFunc(slices.Clone(sources), func(s *plan.Source) bool { return s.Memory() || s.Path != "" || s.Extract != nil })
 	todo, err := st.isolate(r, todo)
 	if err != nil {
 		return nil, err

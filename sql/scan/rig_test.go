@@ -210,9 +210,6 @@ func in(column string, values ...string) syntax.LabelTest {
 // show delivers a table, or only its first step towards a goal, and returns its plan.
 func show(st *Statement, ref Ref, goal *Goal) (string, error) {
 	tables, err := st.Look([]Ref{ref}, Needs{})
-	if err == nil {
-		err = st.LoadUnflushed()
-	}
 	if err != nil {
 		return "", err
 	}

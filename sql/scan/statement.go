@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"herringbone/sql/disk"
-	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/storage/budget"
 	"herringbone/storage/manifest"
@@ -90,7 +89,6 @@ var ErrDeleted = errors.New("rows were deleted while the query was planned")
 //
 // The caller may look again, and must after ErrDeleted. The tables of the earlier call are then invalid.
 func (st *Statement) Look(refs []Ref, needs Needs) ([]*Table, error) {
-	st.closeSets()
 	st.needs, st.tables = needs, nil
 	store := st.node.opts.Store
 	deletes := store.Snapshot().TombstonesVersion()
@@ -112,22 +110,12 @@ func (st *Statement) Look(refs []Ref, needs Needs) ([]*Table, error) {
 	return slices.Clone(st.tables), nil
 }
 
-// LoadUnflushed gives the worker the unflushed rows that are too few for a file. It is called once, after the last Look.
-func (st *Statement) LoadUnflushed() error {
-	for _, r := range st.tables {
-		if err := st.loadMemory(r); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // Hide takes our directories and the names of loaded tables out of DuckDB's text.
 func (st *Statement) Hide(text string) string {
 	text = st.gate.hide(text)
 	for _, r := range st.tables {
-		for _, s := range append([]*plan.Source{r.memory}, r.sources...) {
-			if s != nil && s.Memory() && !r.direct {
+		for _, s := range r.sources {
+			if s.Memory() && s.Path != "" && !r.direct {
 				text = strings.ReplaceAll(text, s.Path, "handed_over")
 			}
 		}
@@ -170,20 +158,10 @@ func (st *Statement) Report() Report {
 	return sum
 }
 
-// Close releases the statement's rows in memory and its open files. Closing the session removes the files that the worker got.
+// Close releases the statement's open files. Closing the session removes the files that the worker got.
 func (st *Statement) Close() Report {
-	st.closeSets()
 	for _, release := range st.releases {
 		release()
 	}
 	return st.Report()
-}
-
-func (st *Statement) closeSets() {
-	for _, r := range st.tables {
-		if r.set != nil {
-			_ = r.set.Close() // Of memory: there is nothing that could fail to close.
-			r.set = nil
-		}
-	}
 }

@@ -35,11 +35,11 @@ type Table struct {
 	// they must find deleted and overwritten rows by matchers. Otherwise those would reach the statement's expressions.
 	narrow []*labels.Matcher
 
-	set       series.Set      // What is in memory; nil once it is handed over.
-	list      []series.Series // Of set, if these are few rows.
-	memory    *plan.Source    // These, handed over. nil: nothing.
-	loaded    plan.Memory
-	unflushed []*linkedPart    // The samples in memory, unless they were loaded into the worker.
+	few       []series.Series  // A copy of the unflushed rows, if they are too few for a file.
+	fewInfo   plan.Memory      // What they are.
+	memory    *plan.Source     // These as a source, whose Path is set once the worker has them. nil: there are none.
+	allLabels bool             // The worker's table of them has the unused labels too.
+	unflushed []*linkedPart    // The samples in memory, unless they are few.
 	files     []*manifest.File // The files that remain after pruning, in the order of writing, and those of unflushed.
 	pruned    pruning
 	opened    map[string]*plan.Source // By file ID; nil: no series matches.

@@ -46,14 +46,29 @@ func (r *Table) Show(step Step) error {
 	return err
 }
 
+// ShowAllColumns replaces each view that lacks unused labels with one that has all columns, but no rows. It reports whether there
+// was any. A statement that names an unknown column can then be bound again, so that DuckDB suggests the right one.
+func (st *Statement) ShowAllColumns() (replaced bool, err error) {
+	for _, r := range st.tables {
+		if st.needs.NoRows || r.table.Resolution > 0 || len(st.unusedLabels(r)) == 0 {
+			continue
+		}
+		if err := st.dropDirect(r); err != nil {
+			return false, err
+		}
+		if err := st.gate.define(st.ctx, r.table.Stub(r.view)); err != nil {
+			return false, err
+		}
+		r.viewed, replaced = true, true
+	}
+	return replaced, nil
+}
+
 // makeView makes, or makes anew, the view of r over sources, of which only rows
 // in minT … maxT are wanted.
 func (st *Statement) makeView(r *Table, sources []*plan.Source, minT, maxT int64) error {
-	if r.direct { // By a step before.
-		if err := st.gate.define(st.ctx, "DROP TABLE "+r.view); err != nil {
-			return fmt.Errorf("recreate table %q: %w", r.ref.Name, err)
-		}
-		r.direct = false
+	if err := st.dropDirect(r); err != nil {
+		return err
 	}
 	r.indexed = nil
 	if byIndex, err := st.readsByIndex(r, sources, minT, maxT); err != nil {
@@ -62,6 +77,18 @@ func (st *Statement) makeView(r *Table, sources []*plan.Source, minT, maxT int64
 		return st.makeIndexed(r, minT, maxT)
 	}
 	return st.makeScan(r, sources, minT, maxT)
+}
+
+// dropDirect drops the table that an earlier step has made in place of the view, if any.
+func (st *Statement) dropDirect(r *Table) error {
+	if !r.direct {
+		return nil
+	}
+	if err := st.gate.define(st.ctx, "DROP TABLE "+r.view); err != nil {
+		return fmt.Errorf("recreate table %q: %w", r.ref.Name, err)
+	}
+	r.direct = false
+	return nil
 }
 
 // makeScan makes the view of r as a scan of sources, however few rows they have.
@@ -75,6 +102,9 @@ func (st *Statement) makeScan(r *Table, sources []*plan.Source, minT, maxT int64
 		return st.execView(r, r.table, minT, maxT)
 	}
 	if r.groups, err = st.overlapGroups(r, sources); err != nil {
+		return err
+	}
+	if err := st.loadMemory(r); err != nil {
 		return err
 	}
 	return st.execView(r, r.table, minT, maxT)
@@ -109,13 +139,9 @@ func (st *Statement) execView(r *Table, t plan.Table, minT, maxT int64) error {
 	return nil
 }
 
-// manyColumns is the number from which a table is made without the columns that the statement does not
-// need: each takes DuckDB some tenths of a millisecond.
-const manyColumns = 64
-
-// unusedLabels returns the labels of a wide table that the statement does not refer to.
+// unusedLabels returns the labels that the statement does not refer to. Views and loaded tables have no columns for them.
 func (st *Statement) unusedLabels(r *Table) map[string]bool {
-	if r.ref.Columns == nil || len(r.table.Columns) < manyColumns || st.needs.AllColumns {
+	if r.ref.Columns == nil || st.needs.AllColumns {
 		return nil
 	}
 	unused := map[string]bool{}
