@@ -210,8 +210,8 @@ func TestExtractsHaveTheRowsOfWholeFiles(t *testing.T) {
 	}
 }
 
-// A local file is read whole for its checksum, so it is scanned only if much of it is needed or that has been done.
-func TestLocalFilesAreExtractedUntilVerified(t *testing.T) {
+// A local file is scanned only if much of it is needed, even if an earlier scan has verified its checksum.
+func TestExtractDoesNotDependOnAnEarlierScan(t *testing.T) {
 	t.Parallel()
 	rng, r := seed.Rand(t), newRig(t, nil)
 	r.fill(rng, 1, 1, 30_000)
@@ -223,10 +223,11 @@ func TestLocalFilesAreExtractedUntilVerified(t *testing.T) {
 	if got := r.mustAsk(sql.Request{SQL: one}); !slices.Equal(got, []string{"30000"}) {
 		t.Errorf("got %v rows", got)
 	}
-	for _, statement := range []string{"SELECT count(*) FROM m", one} {
-		if plan := r.plan(statement); strings.Contains(plan, "ExtractExec") {
-			t.Errorf("%s does not scan in place:\n%s", statement, plan)
-		}
+	if plan := r.plan("SELECT count(*) FROM m"); strings.Contains(plan, "ExtractExec") {
+		t.Errorf("the whole metric is not scanned in place:\n%s", plan)
+	}
+	if plan := r.plan(one); !strings.Contains(plan, "ExtractExec: files=1, rows copied by series index=100,") {
+		t.Errorf("the file with 100 pods was not extracted after a scan:\n%s", plan)
 	}
 }
 

@@ -109,7 +109,6 @@ type fileFacts struct {
 	hidden     bool // It has a series that the caller may not read.
 	noExtracts bool // The request has indexed=false, or sql.max_temp is 0.
 	local      bool // All of it is on the local disk, which includes the object cache.
-	verified   bool // Its checksum has been verified before.
 	byLabels   bool // The statement selects series by more than their metric.
 
 	fileRows   int64
@@ -130,7 +129,7 @@ func chooseFile(f fileFacts) delivery {
 		return wholeFile
 	case !f.local && f.rows < f.fileRows/downloadShare:
 		return cachedExtract
-	case f.local && f.byLabels && !f.verified && f.rows < f.metricRows/scanShare: // DuckDB skips other metrics and times by itself.
+	case f.local && f.byLabels && f.rows < f.metricRows/scanShare: // DuckDB skips other metrics and times by itself.
 		return localExtract
 	}
 	return wholeFile

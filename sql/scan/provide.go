@@ -156,7 +156,7 @@ func (st *Statement) extractWhileTheyFit(r *Table, candidates []candidate) error
 func (st *Statement) measure(ctx context.Context, r *Table, s *plan.Source, local bool) (selected selection, how delivery, err error) {
 	facts := fileFacts{
 		noExtracts: st.noIndex || st.node.opts.TempBytes() == 0,
-		local:      local, verified: st.node.verified.Known(s.File), byLabels: r.selectsSeries(),
+		local:      local, byLabels: r.selectsSeries(),
 		fileRows: s.File.Rows, metricRows: s.File.Rows,
 	}
 	if chooseFile(facts) == wholeFile { // Even if it selects nothing, so the index need not be read.

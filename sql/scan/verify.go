@@ -124,14 +124,6 @@ func hash(path string, f *manifest.File) error {
 	return nil
 }
 
-// Known reports whether a file has been verified before.
-func (v *checkedFiles) Known(f *manifest.File) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	_, known := v.known[f.ID]
-	return known
-}
-
 // Prefetch asks the kernel for a file that may be needed next. An error comes
 // again when the file is used.
 func (v *checkedFiles) Prefetch(ctx context.Context, f *manifest.File) {
