@@ -31,7 +31,8 @@ const (
 	// fewRows are always loaded as a table. DuckDB would decode the label columns of whole row groups to find them, after we
 	// had written a file, or read whole files for their checksum.
 	fewRows = 20_000
-	// Up to mostIndexed rows are read by index if they are at most 1/indexedShare of the rows in their files.
+	// Up to mostIndexed rows are read by index if they are at most 1/indexedShare of the rows that a scan would read. Loading a row
+	// costs far more than scanning one.
 	mostIndexed  = 200_000
 	indexedShare = 16
 	// Reading by index may use 1/indexedMemoryShare of the memory that the statement has left. The result needs some too.
@@ -82,9 +83,10 @@ type stepFacts struct {
 	rows           int64 // An estimate, including the loaded unflushed rows.
 	columns        int   // That the statement needs.
 	repeatedSeries int   // Selections of a series after its first.
-	fileRows       int64 // All rows in the step's files.
+	scanRows       int64 // What a scan would read instead: the rows of the row groups that have a selected series.
 	memory         int64 // An estimate of what the node needs to read the rows by index.
 	memoryLeft     int64 // What the statement can still reserve.
+	noFiles        bool
 	downsampled    bool
 	noIndex        bool // The request has indexed=false.
 }
@@ -92,13 +94,13 @@ type stepFacts struct {
 // chooseStep is the second choice. It is made for each view.
 func chooseStep(f stepFacts) delivery {
 	switch {
-	case f.noIndex, f.downsampled, f.fileRows == 0:
+	case f.noIndex, f.downsampled, f.noFiles:
 		return scanned
 	case f.rows > min(mostIndexed, maxCells/int64(f.columns)), f.repeatedSeries > maxRepeatedSeries:
 		return scanned
 	case f.memory > f.memoryLeft/indexedMemoryShare:
 		return scanned
-	case f.rows <= fewRows, f.rows <= f.fileRows/indexedShare:
+	case f.rows <= fewRows, f.rows <= f.scanRows/indexedShare:
 		return readByIndex
 	}
 	return scanned

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/sql/plan"
 	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
@@ -78,12 +79,35 @@ func TestUnusedLabelsAreNotLoaded(t *testing.T) {
 
 	r.write(1, twelveLabels("a")...)
 	loads("unflushed rows that overwrite a file", Env{NoIndex: true}, loadedTable{51, withAllLabels})
+}
 
-	r.write(100_000, twelveLabels("a")...)
-	r.write(800_000, twelveLabels("c")...)
-	r.write(800_000, twelveLabels("d")...)
+// Both statements select 100,000 of a file's 1.7 million rows, which would be too many cells with all labels.
+func TestManyRowsAreReadByIndexOnlyIfAScanWouldReadFarMore(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	for host := range 17 {
+		r.write(100_000, twelveLabels(fmt.Sprint(host))...)
+	}
 	r.flush()
-	loads("rows that would be too many cells with all labels", Env{}, loadedTable{100_050, timeValueHost})
+	oneSeries, shortTime := r.ref("m", in("host", "7")), r.ref("m")
+	shortTime.Filter.MaxT = start + 100*5881
+	shortTime.Filter.Ranges = []series.TimeRange{{MinT: plan.MinTime, MaxT: shortTime.Filter.MaxT}}
+	for name, c := range map[string]struct {
+		ref    Ref
+		loaded []loadedTable
+		files  int
+	}{
+		"in few row groups": {oneSeries, nil, 1},
+		"in all row groups": {shortTime, []loadedTable{{17 * 5882, 3}}, 0},
+	} {
+		st, session := r.begin(Env{})
+		c.ref.Columns = []string{"host", "value"}
+		_, err := show(st, c.ref, nil)
+		r.must(err)
+		if !slices.Equal(session.tables, c.loaded) || len(session.files()) != c.files {
+			t.Errorf("%s: got the tables %+v and %d files", name, session.tables, len(session.files()))
+		}
+	}
 }
 
 // The overlaps of unflushed rows are found from what Look saw, so the worker must not get more than that.

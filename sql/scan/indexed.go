@@ -27,8 +27,10 @@ const selectedSeriesBytes = 300
 
 // readsByIndex estimates what sources hold of r in minT … maxT, and reports whether that is to be read by index.
 func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT int64) (bool, error) {
-	facts := stepFacts{columns: len(st.needed(r).Columns), downsampled: r.table.Resolution > 0, noIndex: st.noIndex}
-	facts.memoryLeft = math.MaxInt64
+	facts := stepFacts{
+		columns: len(st.needed(r).Columns), memoryLeft: math.MaxInt64, noFiles: true,
+		downsampled: r.table.Resolution > 0, noIndex: st.noIndex,
+	}
 	if st.memory != nil {
 		facts.memoryLeft = st.memory.Left()
 	}
@@ -38,20 +40,36 @@ func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT i
 			facts.rows += s.Rows
 			count += int64(len(r.few))
 		} else {
-			facts.fileRows += s.File.Rows
+			facts.noFiles = false
+			facts.scanRows += s.File.Rows // An upper bound, until all series are counted.
 		}
 	}
 	ranges := syntax.Clip(r.ranges, minT, maxT)
+	var scanRows int64
 	for _, s := range sources {
 		if s.Memory() || chooseStep(facts) != readByIndex {
 			continue
 		}
-		err := s.Index.Match(st.ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
-			if ref := e.Ref(); r.allows(e) && s.Masked.Shows(ref, minT, maxT) {
-				facts.rows += rowsIn(ref, ranges)
-				facts.repeatedSeries += len(ranges) - 1
-				count, labelBytes = count+int64(len(ranges)), labelBytes+int64(len(ranges))*e.LabelBytes()
-				facts.memory = loadedBytes(facts.columns, count) + count*selectedSeriesBytes + labelBytes
+		layout, err := s.Index.Layout(st.ctx)
+		if err != nil {
+			return false, err
+		}
+		groups := layout.RowGroups
+		err = s.Index.Match(st.ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
+			ref := e.Ref()
+			if !r.allows(e) || !s.Masked.Shows(ref, minT, maxT) {
+				return true
+			}
+			facts.rows += rowsIn(ref, ranges)
+			facts.repeatedSeries += len(ranges) - 1
+			count += int64(len(ranges))
+			labelBytes += int64(len(ranges)) * e.LabelBytes()
+			facts.memory = loadedBytes(facts.columns, count) + count*selectedSeriesBytes + labelBytes
+			// Series come in the order of their rows, so each group is counted once.
+			for ; len(groups) > 0 && groups[0].FirstRow < ref.FirstRow+ref.Rows; groups = groups[1:] {
+				if groups[0].FirstRow+groups[0].Rows > ref.FirstRow {
+					scanRows += groups[0].Rows
+				}
 			}
 			return chooseStep(facts) == readByIndex
 		})
@@ -59,6 +77,7 @@ func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT i
 			return false, err
 		}
 	}
+	facts.scanRows = scanRows
 	return chooseStep(facts) == readByIndex, nil
 }
 
