@@ -32,13 +32,13 @@ func (r *rig) writeHosts(metric string, hosts, samples int, from int64) {
 // BenchmarkDelivery has a statement for each choice in sql/scan/choose.go that depends on what a statement selects.
 func BenchmarkDelivery(b *testing.B) {
 	r := newRig(b, nil)
-	measure := func(name, statement string, before func()) {
+	measure := func(name string, request sql.Request, before func()) {
 		b.Run(name, func(b *testing.B) {
-			r.mustAsk(sql.Request{SQL: statement})
+			r.mustAsk(request)
 			cpu := cpuMillis(b)
 			for b.Loop() {
 				before()
-				r.mustAsk(sql.Request{SQL: statement})
+				r.mustAsk(request)
 			}
 			b.ReportMetric((cpuMillis(b)-cpu)/float64(b.N), "cpu-ms/op")
 		})
@@ -54,15 +54,19 @@ func BenchmarkDelivery(b *testing.B) {
 		{"scattered series", "SELECT host, max(value) FROM m WHERE rack = 'r7' GROUP BY host"},
 		{"many scattered series", "SELECT host, max(value) FROM m WHERE tag8 = 'value-3' AND time < '2026-01-01 02:55:00' GROUP BY host"},
 	} {
-		measure(q[0], q[1], func() {})
+		measure(q[0], sql.Request{SQL: q[1]}, func() {})
 	}
+	const eightHosts = "SELECT host, max(value) FROM m WHERE time < '2026-01-01 07:00:00' AND " +
+		"host IN ('h005', 'h030', 'h055', 'h080', 'h105', 'h130', 'h155', 'h180') GROUP BY host"
+	measure("eight hosts", sql.Request{SQL: eightHosts}, func() {})
+	measure("eight hosts, scanned", sql.Request{SQL: eightHosts, Scan: true}, func() {})
 
 	const metrics, hosts, samples = 30, 200, 60
 	for i := range metrics {
 		r.writeHosts(fmt.Sprint("u", i), hosts, samples, start+day)
 	}
-	measure("few unflushed rows", "SELECT host, max(value) FROM u0 GROUP BY host", func() {})
-	measure("two unflushed metrics", "SELECT max(value) FROM samples WHERE __name__ IN ('u0', 'u1')", func() {
+	measure("few unflushed rows", sql.Request{SQL: "SELECT host, max(value) FROM u0 GROUP BY host"}, func() {})
+	measure("two unflushed metrics", sql.Request{SQL: "SELECT max(value) FROM samples WHERE __name__ IN ('u0', 'u1')"}, func() {
 		r.writeHosts("u0", 1, samples, start+day) // All times have changed, so the files are written again.
 	})
 }

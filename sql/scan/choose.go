@@ -50,6 +50,9 @@ const (
 	// A local file is scanned if a statement selects at least 1/scanShare of the rows of its metrics. DuckDB skips
 	// a row about this many times faster than a row is copied.
 	scanShare = 64
+	// It is also scanned if the statement selects at least 1/rowGroupShare of the row groups that have its series. That is so
+	// for a filter on the labels by which the file is sorted, where DuckDB skips all other groups at no cost.
+	rowGroupShare = 32
 	// maxOptionalSeries bounds an extract that is only an optimisation, because its index is built in memory.
 	maxOptionalSeries = extractMemory / extractSeriesBytes
 )
@@ -115,6 +118,7 @@ type fileFacts struct {
 
 	fileRows   int64
 	metricRows int64 // Of the selected metrics. It matters only for a local file.
+	scanRows   int64 // Of the row groups that have a selected series. It too matters only for a local file.
 	rows       int64 // Selected; an estimate.
 	series     int64 // Selected.
 }
@@ -131,7 +135,9 @@ func chooseFile(f fileFacts) delivery {
 		return wholeFile
 	case !f.local && f.rows < f.fileRows/downloadShare:
 		return cachedExtract
-	case f.local && f.byLabels && f.rows < f.metricRows/scanShare: // DuckDB skips other metrics and times by itself.
+	case !f.local, !f.byLabels: // DuckDB skips other metrics and times by itself.
+		return wholeFile
+	case f.rows < f.metricRows/scanShare && f.rows < f.scanRows/rowGroupShare:
 		return localExtract
 	}
 	return wholeFile

@@ -55,9 +55,10 @@ func TestChooseFile(t *testing.T) {
 		"under half of a remote file":    {fileFacts{fileRows: 1000, rows: 499, series: 1}, cachedExtract},
 		"half of a remote file":          {fileFacts{fileRows: 1000, rows: 500, series: 1}, wholeFile},
 		"extracts are off":               {fileFacts{fileRows: 1000, rows: 1, series: 1, noExtracts: true}, wholeFile},
-		"under 1/64 of a local metric":   {fileFacts{local: true, byLabels: true, fileRows: 1e9, metricRows: 6400, rows: 99}, localExtract},
-		"1/64 of a local metric":         {fileFacts{local: true, byLabels: true, fileRows: 1e9, metricRows: 6400, rows: 100}, wholeFile},
-		"a short time of a local metric": {fileFacts{local: true, fileRows: 1e9, metricRows: 6400, rows: 1}, wholeFile},
+		"under 1/64 of a local metric":   {fileFacts{local: true, byLabels: true, fileRows: 1e9, metricRows: 6400, scanRows: 6400, rows: 99}, localExtract},
+		"1/64 of a local metric":         {fileFacts{local: true, byLabels: true, fileRows: 1e9, metricRows: 6400, scanRows: 6400, rows: 100}, wholeFile},
+		"1/32 of its row groups":         {fileFacts{local: true, byLabels: true, fileRows: 1e9, metricRows: 1e9, scanRows: 3200, rows: 100}, wholeFile},
+		"a short time of a local metric": {fileFacts{local: true, fileRows: 1e9, metricRows: 6400, scanRows: 6400, rows: 1}, wholeFile},
 
 		// The index of an extract is built in memory, so few rows do not justify one with very many series.
 		"the documented number of series": {fileFacts{fileRows: 1e9, rows: 55_000, series: 55_000}, cachedExtract},

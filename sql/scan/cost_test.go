@@ -151,3 +151,34 @@ func TestRowsAreScannedIfReadingByIndexNeedsTooMuchMemory(t *testing.T) {
 		reservation.Close()
 	}
 }
+
+// Each statement selects 1/100 of a local file, which is too many rows to read by index with all labels.
+func TestLocalDeliveryFollowsTheRowGroupsAndNotEarlierScans(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	for host := range 400 {
+		pairs := []string{"__name__", "m", "host", fmt.Sprintf("%03d", host), "rack", fmt.Sprint(host % 20)}
+		for i := range 30 {
+			pairs = append(pairs, fmt.Sprint("tag", i), "x")
+		}
+		r.write(10_000, pairs...)
+	}
+	r.flush()
+	adjacent, scattered := r.ref("m", in("host", "007", "008", "009", "010")), r.ref("m", in("rack", "7"))
+	scattered.Filter.MaxT = start + 100*1999
+	scattered.Filter.Ranges = []series.TimeRange{{MinT: plan.MinTime, MaxT: scattered.Filter.MaxT}}
+	for i, c := range []struct {
+		ref      Ref
+		operator string
+	}{
+		{scattered, "ExtractExec: files=1, rows copied by series index=40000,"},
+		{adjacent, "ParquetExec: level=0, files=1,"},
+		{r.ref("m"), "ParquetExec: level=0, files=1,"},
+		{scattered, "ExtractExec: files=1, rows copied by series index=40000,"},
+	} {
+		st, _ := r.begin(Env{})
+		if operators, err := show(st, c.ref, nil); err != nil || !strings.Contains(operators, c.operator) {
+			t.Errorf("statement %d: got %v for:\n%s", i, err, operators)
+		}
+	}
+}

@@ -45,17 +45,15 @@ func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT i
 		}
 	}
 	ranges := syntax.Clip(r.ranges, minT, maxT)
-	var scanRows int64
+	var groups groupCounter
 	for _, s := range sources {
 		if s.Memory() || chooseStep(facts) != readByIndex {
 			continue
 		}
-		layout, err := s.Index.Layout(st.ctx)
-		if err != nil {
+		if err := groups.begin(st.ctx, s.Index); err != nil {
 			return false, err
 		}
-		groups := layout.RowGroups
-		err = s.Index.Match(st.ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
+		err := s.Index.Match(st.ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
 			ref := e.Ref()
 			if !r.allows(e) || !s.Masked.Shows(ref, minT, maxT) {
 				return true
@@ -65,19 +63,14 @@ func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT i
 			count += int64(len(ranges))
 			labelBytes += int64(len(ranges)) * e.LabelBytes()
 			facts.memory = loadedBytes(facts.columns, count) + count*selectedSeriesBytes + labelBytes
-			// Series come in the order of their rows, so each group is counted once.
-			for ; len(groups) > 0 && groups[0].FirstRow < ref.FirstRow+ref.Rows; groups = groups[1:] {
-				if groups[0].FirstRow+groups[0].Rows > ref.FirstRow {
-					scanRows += groups[0].Rows
-				}
-			}
+			groups.add(ref)
 			return chooseStep(facts) == readByIndex
 		})
 		if err != nil {
 			return false, err
 		}
 	}
-	facts.scanRows = scanRows
+	facts.scanRows = groups.rows
 	return chooseStep(facts) == readByIndex, nil
 }
 

@@ -157,7 +157,7 @@ func (st *Statement) measure(ctx context.Context, r *Table, s *plan.Source, loca
 	facts := fileFacts{
 		noExtracts: st.noIndex || st.node.opts.TempBytes() == 0,
 		local:      local, byLabels: r.selectsSeries(),
-		fileRows: s.File.Rows, metricRows: s.File.Rows,
+		fileRows: s.File.Rows, metricRows: s.File.Rows, scanRows: s.File.Rows, // Upper bounds, until they are counted.
 	}
 	if chooseFile(facts) == wholeFile { // Even if it selects nothing, so the index need not be read.
 		return selected, wholeFile, nil
@@ -172,6 +172,7 @@ func (st *Statement) measure(ctx context.Context, r *Table, s *plan.Source, loca
 		return chooseFile(facts)
 	}
 	selected, _, err = r.selectFrom(ctx, s, 0, func(so selection) bool { return choose(so) == wholeFile })
+	facts.scanRows = selected.scanRows
 	return selected, choose(selected), err
 }
 
