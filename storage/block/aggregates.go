@@ -172,10 +172,10 @@ func NewAggregateWriter(w io.Writer, o AggregateOptions) (*AggregateWriter, erro
 // Columns returns the labels that have a column, __name__ not counted.
 func (w *AggregateWriter) Columns() []string { return w.labelNames }
 
-// Append adds buckets of one series, in the order of time. Series come in the
-// order of series.Compare; a long one may come in parts, one after the other. An
-// error that wraps series.ErrInvalid says that they did not. A series without
-// buckets is left out. w keeps neither a nor what it points to.
+// Append adds buckets of one series, in the order of time. Series come in the order of series.Compare; a long one may come
+// in parts, one after the other. An error that wraps series.ErrInvalid says that they did not. Two parts must not share an
+// interval: this is not checked, but Ref.narrowedGroups relies on strictly increasing interval ends, and could skip one half.
+// A series without buckets is left out. w keeps neither a nor what it points to.
 func (w *AggregateWriter) Append(ls labels.Labels, a *aggregate.Buckets) error {
 	if w.err == nil && a.Len() > 0 {
 		w.err = w.appendBuckets(ls, a)
