@@ -80,7 +80,11 @@ func fromOperator(t *testing.T, entry map[string]any) map[string]any {
 			translated["send_exemplars"] = value
 		case "sendNativeHistograms":
 			translated["send_native_histograms"] = value
-		case "url", "authorization", "tlsConfig":
+		case "messageVersion":
+			translated["protobuf_message"] = map[any]string{"V1.0": protocolOne.message, "V2.0": protocolTwo.message}[value]
+		case "writeRelabelConfigs": // Prometheus rejects the fields whose names differ, such as sourceLabels.
+			translated["write_relabel_configs"] = value
+		case "url", "name", "authorization", "tlsConfig":
 		default:
 			t.Fatalf("the test cannot translate the Operator's setting %s", key)
 		}
