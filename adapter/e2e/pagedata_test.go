@@ -12,6 +12,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 )
 
@@ -201,13 +202,27 @@ func (b *shop) latencies() {
 }
 
 // recordedRate is a gauge histogram without a type, as a recording rule with rate writes it.
+// Requests took 8 to 16 seconds for one minute, 90 minutes ago. The series ended 10 minutes ago.
 func (b *shop) recordedRate() {
 	s := b.series(labels.FromStrings("__name__", "job:latency_seconds:rate1m", "job", "shop"), writev2.Metadata_METRIC_TYPE_UNSPECIFIED, "", "")
 	h := histogramOf([]int64{1, 4, 2}, 0.02).ToFloat(nil)
 	h.CounterResetHint = histogram.GaugeType
-	for step := 0; step < b.steps; step += 4 {
+	slow := &histogram.FloatHistogram{
+		CounterResetHint: histogram.GaugeType, Count: 7, Sum: 70, PositiveSpans: []histogram.Span{{Offset: 4, Length: 1}}, PositiveBuckets: []float64{7},
+	}
+	const stepsPerMinute = 4
+	now := b.steps - int(ahead/shopStep)
+	incident, end := now-90*stepsPerMinute, now-10*stepsPerMinute
+	for step := 0; step <= end; step += stepsPerMinute {
+		sample := h
+		switch step {
+		case incident:
+			sample = slow
+		case end:
+			sample = &histogram.FloatHistogram{Sum: math.Float64frombits(value.StaleNaN)}
+		}
 		ms, _ := b.at(step)
-		s.Histograms = append(s.Histograms, writev2.FromFloatHistogram(0, ms, h))
+		s.Histograms = append(s.Histograms, writev2.FromFloatHistogram(0, ms, sample))
 	}
 	b.request.Timeseries = append(b.request.Timeseries, s)
 }

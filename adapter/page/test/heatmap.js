@@ -73,6 +73,11 @@ visit('negative values, zeros and infinite observations have their place', 'quer
   }
 });
 
+visit('the rows of infinite observations are labelled as such', 'query', async (page) => {
+  await graph(page, [() => histogram([[-Infinity, -Number.MAX_VALUE, 1], [1, 2, 1], [Number.MAX_VALUE, Infinity, 1]])]);
+  await page.getByRole('img', { name: 'Histogram heatmap from -Inf to +Inf' }).waitFor();
+});
+
 visit('a bucket without a height is drawn', 'query', async (page) => {
   await graph(page, [() => histogram([[1e-5, 1000, 1], [1000, 1000.0000000000001, 1], [1000.0000000000001, 7000, 1]])]);
   assert.equal((await opacities(page, 0.5)).filter((o) => o === 255).length, 1);
@@ -118,8 +123,12 @@ visit('a component that fails shows its error in place, until the next result', 
   await page.getByRole('alert').getByText('could not be displayed: out of memory').waitFor();
 }, { allowed: ['TypeError'] });
 
-visit('a recorded rate is drawn without another rate', 'explore?metric=job:latency_seconds:rate1m', async (page) => {
-  await page.getByText('sum(job:latency_seconds:rate1m)', { exact: true }).waitFor();
+visit('a recorded rate that has ended is drawn without another rate', 'explore?metric=job:latency_seconds:rate1m', async (page) => {
+  await page.getByText('sum(avg_over_time(job:latency_seconds:rate1m[5m]))', { exact: true }).waitFor();
   await page.getByRole('img', { name: 'Histogram heatmap' }).waitFor();
   await page.getByText('is not a counter').waitFor({ state: 'hidden' });
+});
+
+visit('a recorded rate shows an incident that is shorter than a step', 'explore?metric=job:latency_seconds:rate1m&range=604800', async (page) => {
+  await page.getByRole('img', { name: /^Histogram heatmap from .* to (8|16)$/ }).waitFor();
 });

@@ -121,9 +121,9 @@ async function inspect(listed: Metric, filters: Labels, time: TimeWindow, signal
   return { metric, count: found.length, values, split: bestSplit(values, samples?.data.resultType === 'vector' ? samples.data.result : []) };
 }
 
-/** isNativeHistogram checks the latest sample of one series. */
+/** isNativeHistogram checks the latest sample of one series. Unlike a bare selector, last_over_time finds it behind a staleness marker. */
 async function isNativeHistogram(from: string, end: number, range: number, signal: AbortSignal): Promise<boolean> {
-  const params = { query: from, time: String(end), lookback_delta: String(range), limit: '1' };
+  const params = { query: `last_over_time(${from}[${duration(range)}])`, time: String(end), limit: '1' };
   const found = await data<{ result: Sample[] }>('api/v1/query', params, { method: 'POST', signal }).catch(() => undefined);
   return found?.result[0]?.histogram !== undefined;
 }

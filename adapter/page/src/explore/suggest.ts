@@ -40,10 +40,10 @@ export function suggest(metric: Metric, facts: Facts): Suggestion {
 
   if (metric.type === 'histogram') {
     const classic = metric.name.endsWith('_bucket');
-    const all = facts.isGaugeHistogram ? `sum(${from})` : `sum${classic ? ' by (le) ' : ''}(rate(${from}[${over}]))`;
+    const all = facts.isGaugeHistogram ? `sum(avg_over_time(${from}[${over}]))` : `sum${classic ? ' by (le) ' : ''}(rate(${from}[${over}]))`;
     const lines = quantiles.map((q) => ({ name: `p${q * 100}`, expr: `histogram_quantile(${q}, ${all})` }));
     if (classic) return { about: `Percentiles (${over} window)`, unit, heatmap: false, queries: lines };
-    return { about: facts.isGaugeHistogram ? 'Distribution' : `Distribution (${over} window)`, unit, heatmap: true, queries: [{ name: '', expr: all }, ...lines] };
+    return { about: `Distribution (${over} window)`, unit, heatmap: true, queries: [{ name: '', expr: all }, ...lines] };
   }
   const expr = measure(metric, facts.labels, facts.step);
   const each = facts.split === eachSeries;

@@ -85,9 +85,9 @@ export class BucketAxis {
     const between = (low: number, high: number, label: string) => ({ position: (this.position(low) + this.position(high)) / 2, label });
     if (bounds.every((b) => !Number.isFinite(b))) return [between(-Infinity, Infinity, 'All')];
     const ticks: Tick[] = [];
-    if (bounds[0] === -Infinity) ticks.push(between(-Infinity, bounds[1]!, `≤ ${short(bounds[1]!, unit, 3)}`));
+    if (bounds[0] === -Infinity) ticks.push(between(-Infinity, bounds[1]!, below(bounds[1]!, unit)));
     if (this.zeroThresholds.size > 0) ticks.push({ position: this.position(0), label: short(0, unit) });
-    if (bounds.at(-1) === Infinity) ticks.push(between(bounds.at(-2)!, Infinity, `> ${short(bounds.at(-2)!, unit, 3)}`));
+    if (bounds.at(-1) === Infinity) ticks.push(between(bounds.at(-2)!, Infinity, above(bounds.at(-2)!, unit)));
     return ticks;
   }
 
@@ -102,6 +102,10 @@ export class BucketAxis {
     return inRange.length >= 3 ? inRange : ordinary;
   }
 }
+
+// These label the open-ended rows. Only infinite observations lie beyond the largest number.
+const below = (bound: number, unit: string) => (bound === -Number.MAX_VALUE ? '-Inf' : `≤ ${short(bound, unit, 3)}`);
+const above = (bound: number, unit: string) => (bound === Number.MAX_VALUE ? '+Inf' : `> ${short(bound, unit, 3)}`);
 
 const hasLogarithm = (low: number, high: number) => Number.isFinite(low) && Number.isFinite(high) && (low > 0 || high < 0);
 
