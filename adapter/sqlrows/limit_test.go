@@ -85,7 +85,7 @@ func TestUnorderedLimitReturnsTheFirstRowsOfTheWholeScan(t *testing.T) {
 		"FROM m LIMIT 5 OFFSET 5":                          true,
 		"FROM m LIMIT 5 OFFSET 11998":                      true,
 		"FROM m LIMIT 5 OFFSET 30000":                      true,
-		"(FROM m LIMIT 5) OFFSET 11998":                    true,
+		"(FROM m) LIMIT 5 OFFSET 11998":                    true,
 		"FROM m LIMIT 10001":                               false,
 		"FROM m ORDER BY value LIMIT 5":                    false,
 		"SELECT count(*) FROM m LIMIT 1":                   false,

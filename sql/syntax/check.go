@@ -102,6 +102,11 @@ func (c *checker) field(n Node, f field, v any, p place) error {
 
 // list judges each element of a field that is a list.
 func (c *checker) list(n Node, f field, list []any, p place) error {
+	if f.kind == modifiers {
+		if err := checkModifierOrder(n); err != nil {
+			return err
+		}
+	}
 	for _, v := range list {
 		if f.kind == exprRows {
 			if err := c.field(n, field{f.name, exprs}, v, p); err != nil {
