@@ -222,3 +222,22 @@ func TestSlowRefreshReportsCorruption(t *testing.T) {
 	wantRefusal(t, err, series.ErrOverload, "catalog database")
 	wantRefusal(t, reader.Current(t.Context()), series.ErrCorrupt, "damaged rows")
 }
+
+func TestRefreshThatFailsAfterItsCheckIsAnOutage(t *testing.T) {
+	t.Parallel()
+	var started atomic.Bool
+	resume := make(chan struct{})
+	reader := outdatedReader(t, func() error {
+		if started.Swap(true) {
+			<-t.Context().Done()
+		}
+		<-resume
+		return errors.New("an error that no list contains")
+	})
+	err := reader.Current(t.Context())
+	close(resume)
+	wantRefusal(t, err, series.ErrOverload, "catalog database")
+	if err := reader.Current(t.Context()); !errors.Is(err, ErrUnavailable) || !reader.Unavailable() {
+		t.Errorf("got %v, want an outage", err)
+	}
+}

@@ -291,7 +291,7 @@ func (c *Catalog) askVersion() error {
 	defer cancel()
 	c.metrics.versionChecks.Inc()
 	err := c.checkVersion(ctx)
-	if errors.Is(err, errSlowRefresh) { // The database has just returned its version. If it has failed since, the next check shows that.
+	if errors.Is(err, errSlowRefresh) { // The database has just returned its version. If the refresh fails, a later check reports that.
 		c.answered(nil)
 		return err
 	}
@@ -317,7 +317,7 @@ func (c *Catalog) checkVersion(ctx context.Context) error {
 	if err := c.awaitSnapshot(ctx, &now); err != nil {
 		return err
 	}
-	c.refreshes.badHistory.Store(nil)
+	c.refreshes.failure.Store(nil)
 	c.setHolders(now.holders) // Last: who reads Holders before Snapshot misses no sample in both.
 	c.proofs.confirm(now)
 	return nil
@@ -333,10 +333,11 @@ var errSlowRefresh = series.Errorf(series.ErrOverload, "timed out waiting for th
 // for that one, because its connection may be dead.
 type backgroundRefresh struct {
 	running atomic.Bool
-	// badHistory is the error of a refresh that found a wrong or corrupt catalog after its check had ended, until a check succeeds.
-	badHistory atomic.Pointer[error]
-	ctx        context.Context // Ends when the catalog is closed.
-	stop       context.CancelFunc
+	// failure is the error of a refresh that failed after its check had ended, until a check succeeds. Reads are retried for
+	// longer than a check lasts, so a refresh that always fails would otherwise look like a slow one.
+	failure atomic.Pointer[error]
+	ctx     context.Context // Ends when the catalog is closed.
+	stop    context.CancelFunc
 }
 
 // adopt lets a refresh continue after its check has ended, or cancels it if another one already does.
@@ -347,8 +348,8 @@ func (b *backgroundRefresh) adopt(result <-chan error, cancel context.CancelFunc
 	}
 	go func() {
 		defer b.running.Store(false)
-		if err := <-result; showsBadHistory(err) {
-			b.badHistory.Store(&err)
+		if err := <-result; err != nil {
+			b.failure.Store(&err)
 		}
 	}()
 }
@@ -373,7 +374,7 @@ func (c *Catalog) awaitSnapshot(ctx context.Context, target *state) error {
 	if c.snapshotIs(target) { // An earlier refresh has reached it.
 		return nil
 	}
-	if err := c.refreshes.badHistory.Load(); err != nil {
+	if err := c.refreshes.failure.Load(); err != nil {
 		return *err
 	}
 	return errSlowRefresh

@@ -179,7 +179,8 @@ func (g *Guard) Run(ctx context.Context, c *catalog.Catalog, own *owner.Owner, l
 			return err
 		case err == nil:
 			retry.Succeeded()
-		case ctx.Err() == nil && !errors.Is(err, catalog.ErrUnavailable): // An outage is reported elsewhere.
+		case errors.Is(err, catalog.ErrUnavailable) && c.Unavailable(): // The catalog reports its own outages.
+		case ctx.Err() == nil:
 			pause = retry.Failed(err)
 		}
 		if background.Sleep(ctx, pause) != nil {

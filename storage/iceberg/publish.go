@@ -41,7 +41,7 @@ func (s *Service) Run(ctx context.Context) error {
 			if retry.Succeeded(); all {
 				checked = time.Now()
 			}
-		case ctx.Err() != nil, errors.Is(err, catalog.ErrUnavailable): // The catalog reports its own outages.
+		case ctx.Err() != nil, errors.Is(err, catalog.ErrUnavailable) && s.opts.Catalog.Unavailable(): // The catalog reports its own outages.
 			wake = nil
 		default:
 			pause, wake = retry.Failed(err), nil

@@ -35,6 +35,7 @@ type Store interface {
 // Catalog is the part of the catalog that Iceberg tables use. It cannot change files.
 type Catalog interface {
 	Current(ctx context.Context) error
+	Unavailable() bool
 	Snapshot() *manifest.Snapshot
 	Position(ctx context.Context) (p catalog.Position, err error)
 	Format() series.StoreFormat
