@@ -3,11 +3,14 @@
 //
 //	State      The file          Writes and flushes   Next
 //	complete   has its size      run                  lent, when a catalog write or a flush lacks space
-//	lent       is cut back       wait                 complete or short, when all borrowers have ended
+//	lent       is cut back       wait for room        complete or short, when all borrowers have ended
 //	short      has all it got    wait                 complete, when space is freed; lent, when a catalog write lacks space
 //
 // The file takes back what a catalog write has left, even if that is not all. Weeks can pass until the next data file expires, and
 // compaction or another program would use up the space meanwhile.
+//
+// A borrower may have lacked space elsewhere, such as in PostgreSQL or on a separate volume. So a loan stops writes only while this disk
+// has no room for the whole reserve.
 package reserve
 
 import (
@@ -93,7 +96,7 @@ func (f *File) lendAllBut(keep int64, write func() error) error {
 	return write()
 }
 
-// Restore completes the reserve. If the disk has no room for that, the error wraps series.ErrOverload and syscall.ENOSPC.
+// Restore completes the reserve, unless it is lent. If the disk has no room for that, the error wraps series.ErrOverload and syscall.ENOSPC.
 // It does no I/O while the reserve is complete.
 func (f *File) Restore() error {
 	if f == nil || f.complete.Load() {
@@ -101,10 +104,17 @@ func (f *File) Restore() error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.fill(); f.complete.Load() {
+	f.fill()
+	if f.complete.Load() || f.borrowers > 0 && f.diskHasRoom() {
 		return nil
 	}
 	return series.Errorf(series.ErrOverload, "%w: writes and flushes wait until the %s that are reserved for the catalog are free again", syscall.ENOSPC, human.Bytes(f.size))
+}
+
+// diskHasRoom reports whether the free space would hold the whole reserve.
+func (f *File) diskHasRoom() bool {
+	var disk syscall.Statfs_t
+	return syscall.Statfs(f.path, &disk) == nil && int64(disk.Bavail)*disk.Bsize >= f.size
 }
 
 // truncate frees the reserved space beyond a size. It keeps the file, because creating one can need space too.

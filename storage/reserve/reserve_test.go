@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"herringbone/internal/fsys/fsystest"
@@ -67,6 +68,9 @@ func TestFlushLeavesRoomForItsCommit(t *testing.T) {
 			if err := write("flushed", size/4*3); err != nil {
 				return err
 			}
+			if err := f.Restore(); !series.DiskFull(err) {
+				t.Errorf("a write could use the lent space: %v", err)
+			}
 			return f.Lend(func() error { return write("commit", size/8) })
 		})
 		if err != nil {
@@ -82,5 +86,23 @@ func TestOnlyLackOfSpaceMakesWritesWait(t *testing.T) {
 	f := Open(filepath.Join(t.TempDir(), "missing", "reserve"), 1<<20, slog.New(slog.DiscardHandler))
 	if err := f.Restore(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestAnotherFullDiskDoesNotStopWrites(t *testing.T) {
+	f := Open(filepath.Join(t.TempDir(), "reserve"), 1<<20, slog.New(slog.DiscardHandler))
+	for name, lend := range map[string]func(func() error) error{"catalog write": f.Lend, "flush": f.LendToFlush} {
+		if err := f.Restore(); err != nil {
+			t.Fatal(err)
+		}
+		err := lend(func() error {
+			if err := f.Restore(); err != nil {
+				t.Errorf("a write during a %s: %v", name, err)
+			}
+			return syscall.ENOSPC
+		})
+		if !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("the %s returned %v", name, err)
+		}
 	}
 }
