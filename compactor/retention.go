@@ -14,6 +14,7 @@ func (o Options) RetentionOptions() retention.Options {
 		Retention: o.Retention, DefaultKeep: o.DefaultKeep, TenantKeep: o.TenantKeep, SizeLimits: o.SizeLimits, Rules: o.Rules,
 		RetentionDelay: o.RetentionDelay, MaxExpireShare: o.MaxExpireShare, MinFiles: o.Collect.MinFiles, Lateness: o.Levels.Lateness,
 		RetentionConfirmed: o.RetentionConfirmed, RetentionTemporary: o.RetentionTemporary, SparseRows: o.Levels.SparseRows,
+		Interval: o.RetentionInterval,
 
 		Catalog: o.Catalog, Log: o.log(), Registerer: o.Registerer, Now: o.Now,
 		BeforeExpire: o.BeforeExpire, AfterAccepting: o.AfterAccepting, Flush: o.Flush, WALBytes: o.WALBytes, DiskSpace: o.DiskSpace,

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -203,18 +201,5 @@ func TestSlowMeasurementDoesNotReplaceANewerOne(t *testing.T) {
 	y.must(err)
 	if got := y.retention.StoreSize().UsedBytes; got != 300 {
 		t.Errorf("the status shows %d bytes, want 300", got)
-	}
-}
-
-func TestLimitLargerThanTheDiskIsLoggedOnce(t *testing.T) {
-	y, setLimit := newLimitedNode(t)
-	for limit, want := range map[int64]int{1 << 20: 0, 1 << 30: 1} {
-		var log strings.Builder
-		setLimit(limit, func(o *Options) {
-			o.Log, o.DiskSpace = slog.New(slog.NewTextHandler(&log, nil)), func() (int64, int64, error) { return 1 << 21, 1 << 21, nil }
-		})
-		if y.maintain(3); strings.Count(log.String(), "larger than the disk") != want {
-			t.Errorf("limit %d: the log has %s", limit, &log)
-		}
 	}
 }

@@ -91,12 +91,13 @@ func (c clockRecord) next(now time.Time, all jumps) clockRecord {
 	return c.movedTo(now, all)
 }
 
-// confirmationID returns the ID that confirms the clock, and so ends the wait and all holds. It is empty if there can be neither.
-func (c clockRecord) confirmationID(now time.Time) string {
+// confirmationID returns the ID that confirms the clock, and so ends the wait and all holds. It is empty if there can be neither,
+// or if the leader has yet to record a jump.
+func (c clockRecord) confirmationID(now time.Time, all jumps) string {
 	switch {
 	case c.isAhead(now):
 		return c.id(now)
-	case c.mayHold():
+	case c.mayHold() && !c.isJump(now, all):
 		return c.Guard.id()
 	}
 	return ""
@@ -175,12 +176,16 @@ func (r *retentionRun) checkClock(ctx context.Context) (err error) {
 	r.jumps = r.jumpsOf(r.catalog.Snapshot(), r.previous.allSettings)
 	r.clock, err = r.manager.updateClock(ctx, r.now, func(c clockRecord) clockRecord {
 		r.clockBefore, wasAhead = c, c.isAhead(r.now)
-		r.clockConfirmed = r.approval.ID != "" && r.approval.ID == c.confirmationID(r.now)
+		r.clockConfirmed = r.approval.ID != "" && r.approval.ID == c.confirmationID(r.now, r.jumps)
 		switch {
 		case r.clockConfirmed:
 			return clockRecord{Time: r.now.UnixMilli(), Guard: &guardRecord{}}
 		case r.leads:
-			return c.next(r.now, r.jumps)
+			next := c.next(r.now, r.jumps)
+			if r.RetentionTemporary && next.Time != c.Time {
+				next.Guard = nil // The step may be a jump by the node's settings, which this run does not know.
+			}
+			return next
 		}
 		return c
 	})

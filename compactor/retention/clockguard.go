@@ -17,6 +17,7 @@ import (
 //	State   Expiry by age   Event                                                    Next state
 //	off     runs            a jump                                                   on
 //	                        the record is missing, or version 0.9.0 has written it   on
+//	                        an offline command moves the recorded time               on
 //	on      is checked      the leader's run passes the guard                        off
 //	                        a run is refused                                         held
 //	held    is refused      the leader's run passes, as after a corrected clock      off
@@ -31,7 +32,7 @@ import (
 // guardRecord lists the tenants whose guard is on.
 type guardRecord struct {
 	Tenants []series.Tenant `json:"tenants,omitempty"` // Sorted.
-	Since   int64           `json:"since,omitempty"`   // Since when there have been any, in milliseconds.
+	Since   int64           `json:"since,omitempty"`   // The time after the last jump, in milliseconds.
 }
 
 func (g *guardRecord) lists(t series.Tenant) bool {
@@ -39,7 +40,8 @@ func (g *guardRecord) lists(t series.Tenant) bool {
 	return found
 }
 
-// id names the holds for a confirmation. They share it, because it confirms the clock.
+// id names the holds for a confirmation. They share it, because it confirms the clock. Each jump changes it, so that
+// it never confirms a clock that nobody has seen.
 func (g *guardRecord) id() string { return shortHash(fmt.Sprint("clock hold ", g.Since)) }
 
 // without returns the record after some tenants have passed the guard.
@@ -57,20 +59,24 @@ type jumps map[series.Tenant]time.Duration
 func (t *tunable) jumpsOf(s *manifest.Snapshot, accepted *allSettings) jumps {
 	all := jumps{}
 	for _, tenant := range s.Tenants() {
-		all[tenant] = jumpFor(accepted.of(tenant).Periods, t.MaxExpireShare)
+		all[tenant] = t.jumpFor(accepted.of(tenant).Periods)
 	}
 	return all
 }
 
-// jumpFor returns a week, or maxShare of the shortest period if that is less.
-func jumpFor(list periods, maxShare float64) time.Duration {
+// minJumpIntervals keeps the pause between runs from counting as a jump. The recorded time can be half a jump old at one run, and
+// the next comes an interval after that run has ended.
+const minJumpIntervals = 3
+
+// jumpFor returns a week, or max_share of the shortest period if that is less, but at least minJumpIntervals.
+func (t *tunable) jumpFor(list periods) time.Duration {
 	step := float64(maxClockLead)
 	for _, p := range list {
 		if p.Keep > 0 {
-			step = min(step, maxShare*float64(p.Keep))
+			step = min(step, t.MaxExpireShare*float64(p.Keep))
 		}
 	}
-	return time.Duration(step)
+	return max(time.Duration(step), minJumpIntervals*t.Interval)
 }
 
 // recordEvery returns how old the recorded time may get. Under a very short period, an hour would look like a jump.
@@ -89,6 +95,15 @@ func (c clockRecord) guards(t series.Tenant, now time.Time, all jumps) bool {
 	return c.Guard == nil || c.Guard.lists(t) || hasJumped
 }
 
+// isJump reports whether the step to now is a jump for any tenant.
+func (c clockRecord) isJump(now time.Time, all jumps) bool {
+	shortest := maxClockLead
+	for _, step := range all {
+		shortest = min(shortest, step)
+	}
+	return now.Sub(time.UnixMilli(c.Time)) > shortest
+}
+
 // movedTo returns the record with a new time, and with the guard on for the tenants for which that is a jump.
 func (c clockRecord) movedTo(now time.Time, all jumps) clockRecord {
 	guard := &guardRecord{}
@@ -98,7 +113,7 @@ func (c clockRecord) movedTo(now time.Time, all jumps) clockRecord {
 		}
 	}
 	slices.Sort(guard.Tenants)
-	if guard.Since != 0 && c.mayHold() {
+	if guard.Since != 0 && c.mayHold() && !c.isJump(now, all) {
 		guard.Since = c.Guard.Since // The ID stays valid.
 	}
 	return clockRecord{Time: now.UnixMilli(), Guard: guard}
@@ -138,25 +153,33 @@ func (r *retentionRun) recordPasses(ctx context.Context) error {
 // withAdvice adds to the guard's refusal how to end the hold.
 func (r *retentionRun) withAdvice(refusal error) error {
 	advice := `see "herringbone retention status" on the node that runs retention`
-	if id := r.clock.confirmationID(r.now); id != "" {
+	if id := r.clock.confirmationID(r.now, r.jumps); id != "" {
 		advice = `run "herringbone retention confirm ` + id + `"`
 	}
 	return fmt.Errorf("%w. Check the clock. If it is right, %s", refusal, advice)
 }
 
-// holdRecords shows the holds as pending changes, which the clients of earlier releases can display and confirm.
+// holdRecords shows the holds as pending changes, which the clients of earlier releases can display and confirm. During the wait,
+// they are the holds that would follow it, because its confirmation ends them too.
 func (m *Manager) holdRecords(s *manifest.Snapshot, state retentionState, clock clockRecord, now time.Time) (all []ChangeRecord) {
-	if !clock.mayHold() {
-		return nil
+	var (
+		tenants  []series.Tenant
+		id, from string
+	)
+	switch {
+	case clock.isAhead(now):
+		tenants, id, from = slices.Sorted(slices.Values(s.Tenants())), clock.id(now), "clock at "+formatMillis(clock.Time)
+	case clock.mayHold():
+		tenants, id, from = clock.Guard.Tenants, clock.Guard.id(), "expiry held since "+formatMillis(clock.Guard.Since)
 	}
 	inForce, guard := m.inForce(), m.tuned().guard()
-	for _, t := range clock.Guard.Tenants {
+	for _, t := range tenants {
 		e := inForce.of(t).expiry(s, t, now, guard)
 		if e.Refused == nil || state.Changes[t].pausesExpiry() {
 			continue
 		}
-		r := changeRecordOf(t, change{ID: clock.Guard.id(), State: stateHeld, Bytes: e.Bytes, Share: e.Share})
-		r.ExpiryHeld, r.From = true, "expiry held since "+formatMillis(clock.Guard.Since)
+		r := changeRecordOf(t, change{ID: id, State: stateHeld, Bytes: e.Bytes, Share: e.Share})
+		r.ExpiryHeld, r.From = true, from
 		r.To = fmt.Sprintf("retention %s by the clock at %s", inForce.of(t).Periods, formatMillis(now.UnixMilli()))
 		all = append(all, r)
 	}

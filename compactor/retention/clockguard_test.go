@@ -178,3 +178,59 @@ func TestGuardIsOnWithoutItsRecord(t *testing.T) {
 		})
 	}
 }
+
+func TestPauseBetweenRunsIsNoJump(t *testing.T) {
+	y := newGuardedNode(t, map[series.Tenant]time.Duration{"a": 90 * time.Minute})
+	y.restart(func(o *Options) { o.Interval = time.Hour })
+	y.now = y.now.Add(time.Hour + time.Minute)
+	y.must(y.Expire(t.Context(), y.now))
+	y.wantFiles("a", 0, 0)
+}
+
+func TestIDOfAHoldDoesNotConfirmALaterJump(t *testing.T) {
+	const day = plan.WholeDay
+	for name, runs := range map[string][]time.Duration{
+		"not yet recorded": nil,
+		"without a wait":   {6 * day},
+		"after its wait":   {365 * day, 25 * time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			y := newGuardedNode(t, map[series.Tenant]time.Duration{"a": 10 * day})
+			old := y.runAfter(7*day, "a")
+			if runs == nil {
+				y.now = y.now.Add(6 * day)
+			}
+			for _, step := range runs {
+				y.now = y.now.Add(step)
+				if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+					t.Fatalf("the run returned %v", err)
+				}
+			}
+			if err := y.confirm(old); !errors.Is(err, ErrUnknownChange) {
+				t.Fatalf("the old ID returned %v", err)
+			}
+			y.must(y.confirm(y.runAfter(time.Minute, "a")))
+			y.wantFiles("a", 0, 0)
+		})
+	}
+}
+
+func TestStatusListsHoldsDuringTheWait(t *testing.T) {
+	y := newGuardedNode(t, map[series.Tenant]time.Duration{"a": 10 * plan.WholeDay})
+	y.now = y.now.Add(365 * plan.WholeDay)
+	if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+		t.Fatalf("the run returned %v", err)
+	}
+	p := y.Status().Pending
+	if len(p) != 2 || !p[0].Clock || !p[1].ExpiryHeld || p[1].Tenant != "a" || p[1].Share != 1 || p[1].ID != p[0].ID {
+		t.Errorf("the status has %+v", p)
+	}
+}
+
+func TestOfflineCommandDoesNotEraseAJump(t *testing.T) {
+	y := newGuardedNode(t, map[series.Tenant]time.Duration{"a": 10 * plan.WholeDay})
+	y.now = y.now.Add(6 * plan.WholeDay)
+	y.restart(func(o *Options) { o.TenantKeep, o.MaxExpireShare, o.RetentionTemporary = nil, 0.9, true })
+	y.must(y.Expire(t.Context(), y.now))
+	y.runAfter(time.Minute, "a")
+}

@@ -17,8 +17,7 @@ type Manager struct {
 	current atomic.Pointer[tunable] // See Tune.
 	metrics *metrics
 
-	pauseWarning  rate.Sometimes // See MayBackfill.
-	comparedLimit atomic.Int64   // See warnIfDiskIsSmaller.
+	pauseWarning rate.Sometimes // See MayBackfill.
 
 	clock        clockView
 	clockWarning rate.Sometimes

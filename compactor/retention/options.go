@@ -31,6 +31,8 @@ type Options struct {
 	// is blocked if it expires that much in more than MinFiles files.
 	MaxExpireShare float64
 	MinFiles       int
+	// Interval is the pause between runs.
+	Interval time.Duration
 	// Lateness is how far a size cutoff stays behind the present.
 	Lateness time.Duration
 	// SparseRows is plan.Levels.SparseRows.

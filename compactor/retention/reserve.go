@@ -30,16 +30,6 @@ func (m *Manager) spareBytes(storeLimit int64) int64 {
 	return math.MaxInt64
 }
 
-// warnIfDiskIsSmaller logs once for each limit of the store that the local disk cannot hold.
-func (m *Manager) warnIfDiskIsSmaller(limit int64) {
-	if m.opts.DiskSpace == nil || m.comparedLimit.Swap(limit) == limit {
-		return
-	}
-	if _, total, err := m.opts.DiskSpace(); err == nil && limit > total { // If the disk has failed, writes report it.
-		m.opts.Log.Warn("storage.retention_size is larger than the disk, so it may not keep the disk from filling up", "limit", human.Bytes(limit), "disk", human.Bytes(total))
-	}
-}
-
 // diskIsNearlyFull reports whether less is free on a local disk than the reserve under a limit.
 func (m *Manager) diskIsNearlyFull(limit int64) bool {
 	if m.opts.DiskSpace == nil {

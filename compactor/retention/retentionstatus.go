@@ -93,11 +93,11 @@ func (m *Manager) Status(snapshot *manifest.Snapshot) Status {
 	s := Status{SizeLimits: m.sizes.load()}
 	state, _ := retentionStateOf(snapshot) // Retention runs report the error.
 	s.Retention, s.History, s.Pending = []RetentionRecord{}, []HistoryRecord{}, []ChangeRecord{}
-	if clock, now := m.clock.load(), m.now(); clock.isAhead(now) {
+	clock, now := m.clock.load(), m.now()
+	if clock.isAhead(now) {
 		s.Pending = append(s.Pending, clock.changeRecord(now))
-	} else {
-		s.Pending = append(s.Pending, m.holdRecords(snapshot, state, clock, now)...)
 	}
+	s.Pending = append(s.Pending, m.holdRecords(snapshot, state, clock, now)...)
 	for _, scope := range slices.Sorted(maps.Keys(state.Changes)) {
 		c := state.Changes[scope]
 		r := changeRecordOf(scope, c)

@@ -38,7 +38,6 @@ func percentOf(bytes, percent int64) int64 { return bytes/100*percent + bytes%10
 // expireBySize applies the tenants' limits, and then the store's limit to what is left. After any failure to expire samples, no
 // further cutoff advances, because other samples would go in their place.
 func (r *retentionRun) expireBySize(ctx context.Context, failed bool) error {
-	r.manager.warnIfDiskIsSmaller(r.accepted[WholeStore].Size)
 	r.updateLimits()
 	r.heldBack = map[series.Tenant]int64{}
 	var errs []error
