@@ -141,9 +141,21 @@ func uploadFile(ctx context.Context, to *transfer.Node, path string, query url.V
 		return uploadRegularFile(ctx, to, path, query, name, f, info.Size())
 	}
 	sent := &sentBytes{Reader: f}
-	shown := terminal.Show(os.Stderr, "import "+name, func() (int64, int64) { return sent.n.Load(), 0 })
-	defer shown()
+	waiting, hide := showUpload(name, func() (int64, int64) { return sent.n.Load(), 0 })
+	defer hide()
+	to.OnPause = waiting
 	return to.Upload(ctx, path, query, sent)
+}
+
+// showUpload shows the progress of an upload until hide is called. waiting interrupts that to print why the upload waits.
+func showUpload(name string, progress terminal.Of) (waiting func(reason string), hide func()) {
+	stop := terminal.Show(os.Stderr, "import "+name, progress)
+	waiting = func(reason string) {
+		stop()
+		fmt.Fprintf(os.Stderr, "%s: waiting: %s\n", name, reason)
+		stop = terminal.Show(os.Stderr, "import "+name, progress)
+	}
+	return waiting, func() { stop() }
 }
 
 // uploadRegularFile waits while the node has no space for imports, and then sends the file again.
@@ -158,14 +170,10 @@ func uploadRegularFile(ctx context.Context, to *transfer.Node, path string, quer
 		sent.Store(&sentBytes{Reader: io.NewSectionReader(f, start, math.MaxInt64-start)})
 		return sent.Load()
 	}
-	progress := func() (int64, int64) { return sent.Load().n.Load(), size - start }
-	hide := terminal.Show(os.Stderr, "import "+name, progress)
-	defer func() { hide() }()
-	return to.UploadFile(ctx, path, query, fromStart, func(reason string) {
-		hide()
-		fmt.Fprintf(os.Stderr, "%s: waiting to send the file again: %s\n", name, reason)
-		hide = terminal.Show(os.Stderr, "import "+name, progress)
-	})
+	waiting, hide := showUpload(name, func() (int64, int64) { return sent.Load().n.Load(), size - start })
+	defer hide()
+	to.OnPause = waiting
+	return to.UploadFile(ctx, path, query, fromStart, waiting)
 }
 
 // sentBytes counts what was read.

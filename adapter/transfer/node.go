@@ -24,6 +24,8 @@ import (
 // be used from any goroutine.
 type Node struct {
 	Warn func(text string) // If set, it receives the warnings about an upload.
+	// OnPause, if set, is told why the node has paused a running upload. Another goroutine calls it, before the upload returns.
+	OnPause func(reason string)
 
 	// OnRetry, if set, is called before each retry of a request that has failed several times.
 	OnRetry func(error)

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"herringbone/internal/work"
@@ -48,6 +50,11 @@ func (n *Node) UploadFile(ctx context.Context, path string, query url.Values, fr
 }
 
 func (n *Node) upload(ctx context.Context, path string, query url.Values, header http.Header, body io.Reader) (Counts, error) {
+	if n.OnPause != nil {
+		watched := &watchedBody{Reader: body}
+		body = watched
+		defer n.reportPauses(ctx, n.address(path, query), watched)()
+	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, n.address(path, query), io.NopCloser(body))
 	if err != nil {
 		return Counts{}, err
@@ -70,6 +77,62 @@ func (n *Node) upload(ctx context.Context, path string, query url.Values, header
 	if answer.StatusCode < http.StatusMultipleChoices {
 		return written, nil
 	}
-	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096))
-	return written, &responseError{node: n.String(), status: answer.StatusCode, header: answer.Header, text: strings.TrimSpace(string(text))}
+	return written, n.uploadError(answer)
+}
+
+func (n *Node) uploadError(response *http.Response) *responseError {
+	text, _ := io.ReadAll(io.LimitReader(response.Body, 4096))
+	return &responseError{node: n.String(), status: response.StatusCode, header: response.Header, text: strings.TrimSpace(string(text))}
+}
+
+// watchedBody notes when it is read.
+type watchedBody struct {
+	io.Reader
+	wasRead atomic.Bool
+}
+
+func (b *watchedBody) Read(p []byte) (int, error) {
+	b.wasRead.Store(true)
+	return b.Reader.Read(p)
+}
+
+// reportPauses calls n.OnPause with each new reason for which a running upload waits, until stop is called.
+//
+// The node waits inside the request, so it cannot respond with the reason, and some proxies mistake an informational response for
+// the final one. But it rejects a new import with that reason, so an empty one is sent while the body is not being read.
+func (n *Node) reportPauses(ctx context.Context, address string, body *watchedBody) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for reported := ""; work.Sleep(ctx, pausedRetryInterval) == nil; {
+			if body.wasRead.Swap(false) {
+				continue
+			}
+			if reason := n.pauseReason(ctx, address); reason != "" && reason != reported {
+				reported = reason
+				n.OnPause(reason)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		watcher.Wait()
+	}
+}
+
+// pauseReason returns why the node rejects an empty import for lack of space, or "". The upload itself reports other errors.
+func (n *Node) pauseReason(ctx context.Context, address string) string {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, http.NoBody)
+	if err != nil {
+		return ""
+	}
+	response, err := n.do(req)
+	if err != nil {
+		return ""
+	}
+	defer response.Body.Close() // Only read.
+	if refused := n.uploadError(response); refused.importsPaused() {
+		return refused.text
+	}
+	return ""
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,4 +54,37 @@ func TestUploadFileWaitsOnlyForSpace(t *testing.T) {
 			}
 		})
 	}
+}
+
+// pausingMidway holds an upload until imports resume, and rejects new ones meanwhile.
+type pausingMidway struct {
+	resumes time.Time
+	uploads atomic.Int64
+}
+
+func (p *pausingMidway) RoundTrip(req *http.Request) (*http.Response, error) {
+	if req.Body != http.NoBody {
+		p.uploads.Add(1)
+		if _, err := req.Body.Read(make([]byte, 1)); err != nil {
+			return nil, err
+		}
+		time.Sleep(time.Until(p.resumes))
+	}
+	return failingUntil{p.resumes, series.ErrBackfillPaused, "why"}.RoundTrip(req)
+}
+
+func TestUploadSaysWhyItWaitsMidway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &pausingMidway{resumes: time.Now().Add(time.Hour)}
+		n, err := NewNode("http://127.0.0.1", &http.Client{Transport: server})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var reasons []string
+		n.OnPause = func(reason string) { reasons = append(reasons, reason) }
+		_, err = n.Upload(t.Context(), "import", nil, strings.NewReader("m 1\n"))
+		if err != nil || !slices.Equal(reasons, []string{"why"}) || server.uploads.Load() != 1 {
+			t.Errorf("%d uploads, reasons %q, error %v", server.uploads.Load(), reasons, err)
+		}
+	})
 }
