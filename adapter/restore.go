@@ -111,11 +111,19 @@ func warnIfBackupsWouldFail(location string, stdout io.Writer) {
 		return
 	}
 	name, _ := lookUpUser(os.Geteuid(), os.Getegid())
-	remedy := "correct that"
-	if errors.Is(err, fs.ErrPermission) {
-		remedy = fmt.Sprintf("run \"chown -R %s %s\"", strings.TrimPrefix(name, "#"), location)
-	}
+	remedy := unwritableBackupRemedy(location, strings.TrimPrefix(name, "#"), err)
 	fmt.Fprintf(stdout, "Warning: user %s cannot write to the backup location (%v). If the node backs up there, its backups fail until you %s.\n", name, err, remedy)
+}
+
+// unwritableBackupRemedy says what to do about an error of backup.CheckWritable.
+func unwritableBackupRemedy(location, owner string, cause error) string {
+	if !errors.Is(cause, fs.ErrPermission) {
+		return "correct that"
+	}
+	if _, err := os.Stat(location); errors.Is(err, fs.ErrNotExist) { // The error is about a parent, which may hold other things.
+		return fmt.Sprintf("run \"install -d -m 700 -o %s %s\"", owner, location)
+	}
+	return fmt.Sprintf("run \"chown -R %s %s\"", owner, location)
 }
 
 // restoreUnflushed hands a lost WAL to the node of a data directory.

@@ -480,7 +480,11 @@ func (g *Authenticator) identifyByHeader(r *http.Request, need Requirement, name
 		return nil, err
 	}
 	if err != nil || !t.Operator {
-		return nil, httpErrorf(http.StatusUnauthorized, "the %s header or a valid operator token is required", TenantHeader)
+		var denial error = httpErrorf(http.StatusUnauthorized, "the %s header or a valid operator token is required", TenantHeader)
+		if errors.Is(err, errRevoked) {
+			denial = g.retryIfStoreInDoubt(need, denial)
+		}
+		return nil, denial
 	}
 	return &identity{name: t.Name, token: t, operator: true, all: true, permissions: t.Permissions}, nil
 }

@@ -1,6 +1,10 @@
 package access
 
-import "testing"
+import (
+	"testing"
+
+	"herringbone/adapter/access/accesstest"
+)
 
 func TestWritersRetryWhileTheStoreIsInDoubt(t *testing.T) {
 	t.Parallel()
@@ -27,4 +31,17 @@ func TestWritersRetryWhileTheStoreIsInDoubt(t *testing.T) {
 	doubt = ""
 	s.want(unknown, Write, "", "", "401")
 	s.want(s.member("lost"), Write, "", "", "403")
+}
+
+func TestWritersWithoutARequiredHeaderRetry(t *testing.T) {
+	t.Parallel()
+	for doubt, want := range map[string]int{"restore it": 503, "": 401} {
+		g := start(t, &Authenticator{Configured: ByHeader, RequireHeader: true, StoreInDoubt: func() string { return doubt }}, &accesstest.Store{})
+		if got := statusOf(g, writing, "Authorization", "Bearer "+tokenPrefix+"unknown"); got != want {
+			t.Errorf("doubt %q: an unknown token got %d, want %d", doubt, got, want)
+		}
+		if got := statusOf(g, operating, "Authorization", "Bearer "+tokenPrefix+"unknown"); got != 401 {
+			t.Errorf("doubt %q: a request that is no write got %d", doubt, got)
+		}
+	}
 }

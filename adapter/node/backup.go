@@ -73,7 +73,7 @@ func (n *node) storeInDoubt() string {
 	case state == backup.OtherStore:
 		return "it may belong to another store, whose backup is in this node's backup location. " + backup.RestoreAdvice
 	default:
-		return "it may belong to a lost store, and this node has not been able to check its backup location for one; the server log has the cause"
+		return "it may belong to a lost store, and this node has not claimed its backup location; the server log has the cause"
 	}
 }
 
