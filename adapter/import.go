@@ -153,9 +153,20 @@ func showUpload(name string, progress terminal.Of) (waiting func(reason string),
 	waiting = func(reason string) {
 		stop()
 		fmt.Fprintf(os.Stderr, "%s: waiting: %s\n", name, reason)
-		stop = terminal.Show(os.Stderr, "import "+name, progress)
+		stop = terminal.Show(os.Stderr, "import "+name, onceMoved(progress))
 	}
 	return waiting, func() { stop() }
+}
+
+// onceMoved reports no total, which shows nothing, while progress is where it is now. A small file that waits is "100% done".
+func onceMoved(progress terminal.Of) terminal.Of {
+	stalledAt, _ := progress()
+	return func() (done, total int64) {
+		if done, total = progress(); done == stalledAt {
+			return done, 0
+		}
+		return done, total
+	}
 }
 
 // uploadRegularFile waits while the node has no space for imports, and then sends the file again.

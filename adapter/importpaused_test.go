@@ -67,3 +67,16 @@ func TestImportNearASizeLimit(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitingImportShowsNoProgress(t *testing.T) {
+	t.Parallel()
+	sent := int64(60)
+	progress := onceMoved(func() (int64, int64) { return sent, 100 })
+	if _, total := progress(); total != 0 {
+		t.Errorf("a total of %d is shown while the import waits", total)
+	}
+	sent++
+	if done, total := progress(); done != 61 || total != 100 {
+		t.Errorf("%d of %d is shown after it has resumed", done, total)
+	}
+}

@@ -113,7 +113,7 @@ func describeExpiry(p retention.ChangeRecord) string {
 	case p.ExpiresNothing:
 		return "nothing expires now"
 	case p.Bytes > 0:
-		return fmt.Sprintf("about %s (%.0f%%), plus what selective rules and downsampling remove", human.Bytes(p.Bytes), 100*p.Share)
+		return fmt.Sprintf("about %s (%.0f%%), not counting any selective or downsampling rules", human.Bytes(p.Bytes), 100*p.Share)
 	}
 	return "not estimated; selective rules and downsampling can remove any amount, and unflushed or newly imported samples are not counted"
 }

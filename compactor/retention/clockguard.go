@@ -180,7 +180,7 @@ func (m *Manager) holdRecords(s *manifest.Snapshot, state retentionState, clock 
 		}
 		r := changeRecordOf(t, change{ID: id, State: stateHeld, Bytes: e.Bytes, Share: e.Share})
 		r.ExpiryHeld, r.From = true, from
-		r.To = fmt.Sprintf("retention %s by the clock at %s", inForce.of(t).Periods, formatMillis(now.UnixMilli()))
+		r.To = fmt.Sprintf("retention %s by the clock at %s", inForce.of(t).Periods.asConfigured(), formatMillis(now.UnixMilli()))
 		all = append(all, r)
 	}
 	return all

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
 	"herringbone/internal/human"
@@ -40,7 +41,7 @@ func (s settings) key() string { return fmt.Sprintf("%q %d %q", s.Periods, s.Siz
 func (s settings) String() string {
 	var parts []string
 	if len(s.Periods) > 0 {
-		parts = append(parts, "retention "+s.Periods.String())
+		parts = append(parts, "retention "+s.Periods.asConfigured())
 	}
 	switch {
 	case s.Size > 0:
@@ -91,7 +92,28 @@ func periodsOf(policy *plan.Policy, t series.Tenant) (list periods) {
 	return list
 }
 
-func (list periods) String() string {
+// String is part of the keys and IDs that other releases compute too, so it must not change. People see asConfigured.
+func (list periods) String() string { return list.format(plan.Selector.String) }
+
+func (list periods) asConfigured() string { return list.format(selectorAsConfigured) }
+
+// selectorAsConfigured puts the metric name back before the braces. The parser has made it the last matcher.
+func selectorAsConfigured(s plan.Selector) string {
+	if len(s) == 0 {
+		return s.String()
+	}
+	last, others := s[len(s)-1], s[:len(s)-1]
+	isName := last.Name == model.MetricNameLabel && last.Type == labels.MatchEqual && model.LegacyValidation.IsValidMetricName(last.Value)
+	switch {
+	case !isName:
+		return s.String()
+	case len(others) == 0:
+		return last.Value
+	}
+	return last.Value + others.String()
+}
+
+func (list periods) format(selector func(plan.Selector) string) string {
 	texts := make([]string, len(list))
 	for i, p := range list {
 		texts[i] = model.Duration(p.Keep).String()
@@ -99,7 +121,7 @@ func (list periods) String() string {
 			texts[i] = "forever"
 		}
 		if len(p.Match) > 0 {
-			texts[i] += " for " + p.Match.String()
+			texts[i] += " for " + selector(p.Match)
 		}
 	}
 	return strings.Join(texts, ", ")
@@ -178,7 +200,7 @@ func (list ruleList) asConfigured() string {
 	for i, r := range list {
 		text := fmt.Sprintf("resolution: %s, after: %s", duration(r.Resolution), duration(r.After))
 		if len(r.Matchers) > 0 {
-			text = fmt.Sprintf("match: '%s', %s", strings.ReplaceAll(r.Matchers.String(), "'", "''"), text)
+			text = fmt.Sprintf("match: '%s', %s", strings.ReplaceAll(selectorAsConfigured(r.Matchers), "'", "''"), text)
 		}
 		if !r.KeepSamples {
 			text += ", keep_samples: false"
@@ -188,7 +210,7 @@ func (list ruleList) asConfigured() string {
 		}
 		texts[i] = "{" + text + "}"
 		for _, kept := range r.KeepSamplesOf {
-			texts[i] += " keeping the samples of " + kept.String()
+			texts[i] += " keeping the samples of " + selectorAsConfigured(kept)
 		}
 		if r.Overtakes {
 			texts[i] += " without waiting for the rules of other series"
