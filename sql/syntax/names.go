@@ -22,6 +22,9 @@ type naming struct {
 	brackets  bool            // The text has a [.
 	written   map[string]bool // Aliases, column names and PIVOT values, in lower case.
 	called    map[string]bool // The words before an opening parenthesis, in lower case.
+
+	pivotColumns int      // The number of expressions after ON or FOR in all PIVOTs.
+	pivotValues  []string // Their values that are strings, and the aliases of values.
 }
 
 // newNaming reads the statement whose checked tree is root.
@@ -41,6 +44,13 @@ func (c *checker) newNaming(root Node) *naming {
 		}
 		for _, name := range names {
 			r.written[Fold(name)] = true
+		}
+		r.pivotColumns += len(n.Nodes("pivot_expressions"))
+		for _, entry := range n.Nodes("entries") {
+			r.pivotValues = append(r.pivotValues, entry.Str("alias"))
+			for _, value := range entry.Nodes("values") {
+				r.pivotValues = append(r.pivotValues, value.Str("value"))
+			}
 		}
 		pivots = pivots || n.Str("type") == "PIVOT"
 		literals = literals || selectsLiteral(n)
@@ -67,15 +77,40 @@ func namedAfterExpression(item Node) bool {
 // name of a table's column, which could look like an expression.
 func (s *Statement) ColumnName(name string) string {
 	r := s.naming
-	isLiteral := !strings.Contains(name, "(")
-	if !r.generates || r.written[Fold(name)] || isLiteral && !r.literals {
+	if !r.generates {
 		return name
 	}
-	parts, ok := nestName(name)
+	rest := name
+	for range r.pivotColumns {
+		if r.written[Fold(rest)] {
+			break
+		}
+		rest = r.cutPivotValue(rest)
+	}
+	values := name[:len(name)-len(rest)]
+	isLiteral := !strings.Contains(rest, "(")
+	if r.written[Fold(rest)] || isLiteral && (!r.literals || values != "") {
+		return name
+	}
+	parts, ok := nestName(rest)
 	if !ok {
 		return name
 	}
-	return r.print(parts, nil)
+	return values + r.print(parts, nil)
+}
+
+var nonStringPivotValue = regexp.MustCompile(`^(?:-?\d[-+.\de]*|true|false|NULL)_`)
+
+// cutPivotValue removes the longest PIVOT value, and the underscore after it, from the start of name. PIVOT names a column by
+// joining its values and its aggregate with underscores, and only the aggregate is an expression.
+func (r *naming) cutPivotValue(name string) string {
+	length := len(nonStringPivotValue.FindString(name))
+	for _, value := range r.pivotValues {
+		if rest, ok := strings.CutPrefix(name, value); ok && strings.HasPrefix(rest, "_") {
+			length = max(length, len(value)+1)
+		}
+	}
+	return name[length:]
 }
 
 // namePart is a token of a name, or a pair of parentheses with its contents.

@@ -84,6 +84,12 @@ func TestWrittenNamesAreKept(t *testing.T) {
 		`FROM (SELECT b, -value FROM m) PIVOT (count(*) FOR b IN (true))`:            {`-("value")`, "true"},
 		`PIVOT (SELECT job FROM m) ON job IN ('1e3', 'f(007)') USING sum(1)`:         {"1e3", "f(007)"},
 		`PIVOT (SELECT job FROM m) ON job IN ('007') USING sum(1e3), max(1) AS "5."`: {"007_sum(1000.0)", "007_5."},
+
+		`PIVOT (SELECT job FROM m) ON job IN ('2026-01-05', 'a' AS "b-01") USING sum(1e3), count(*)`: {
+			"2026-01-05_sum(1000.0)", "2026-01-05_count_star()", "b-01_sum(1000.0)", "b-01_count_star()"},
+		`PIVOT (SELECT b, job FROM m) ON b IN (true), job IN ('x (true)') USING sum(1)`:                 {"true_x (true)"},
+		`PIVOT (SELECT value, job FROM m) ON value IN (1.50), job IN ('a_(-01') USING sum(1e3), min(1)`: {"1.50_a_(-01_sum(1000.0)", "1.50_a_(-01_min(1)"},
+		`SELECT 1e3, * FROM (PIVOT (SELECT 1 a, 2 b) ON a IN (1), b IN (2) USING sum(1))`:               {"1000.0", "1_2"},
 	} {
 		if got := columnNames(t, text); !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", text, got, want)
