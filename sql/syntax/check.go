@@ -235,6 +235,9 @@ func (c *checker) function(n Node, inFrom bool) error {
 	if r.Spreading[name] {
 		c.spreads++
 	}
+	if err := c.omittedArguments(n, name); err != nil {
+		return err
+	}
 	if err := c.lastOrFirst(n, name); err != nil {
 		return err
 	}

@@ -730,6 +730,9 @@ func Split(text string) (Command, error) {
 	if n := len(w.Tokens); n > 0 && w.Is(n-1, ';') {
 		w.Tokens = w.Tokens[:n-1]
 	}
+	if err := w.rejectUnsupportedQuoting(); err != nil {
+		return Command{}, err
+	}
 	var c Command
 	next, err := c.explain(w)
 	if err != nil {

@@ -25,7 +25,7 @@ import (
 // in DuckDB 1.5, which is also the meaning that this package assumes.
 var DialectSettings = []string{
 	"SET regex_match_operator_semantics = 'full'",   // job ~ 'api' must match the whole value, also in DELETE.
-	"SET storage_compatibility_version = 'v0.10.2'", // The form of the parse tree. Syntax that it cannot express is an error.
+	"SET storage_compatibility_version = 'v0.10.2'", // The form of the parse tree. See omitted.go for what it cannot express.
 	"SET lambda_syntax = 'enable_single_arrow'",     // x -> x + 1
 	"SET error_on_division_by_zero = false",         // 1 // 0 is NULL.
 	"SET legacy_disable_null_type = true",           // A column of untyped NULLs is INTEGER.
@@ -126,7 +126,8 @@ func decode(ast []byte, text string) (statement Node, err error) {
 		return nil, ErrorAt(-1, "the statement is too complex: its parse tree exceeds the limit of %s", human.Bytes(maxTree))
 	}
 	if len(ast) == 0 { // DuckDB cannot write the bytes of such a constant as JSON.
-		return nil, ErrorAt(-1, "the statement has a constant that is not supported; write a bit string as '01'::BIT instead of b'01'")
+		return nil, ErrorAt(-1, "the statement has a bit string or an integer of more than 128 bits, which are not supported as literals; "+
+			"write '01'::BIT instead of b'01', and a large number with an exponent, such as 1e40")
 	}
 	d := json.NewDecoder(bytes.NewReader(ast))
 	d.UseNumber() // Constants must come back out as they went in.
@@ -161,6 +162,8 @@ func parseError(tree Node, text string) error {
 	switch {
 	case strings.HasPrefix(message, "Max expression depth limit"):
 		message = "the statement is nested too deeply" // DuckDB's text names a setting that is locked.
+	case strings.HasPrefix(message, "Cannot serialize non-constant expression"):
+		message = "the values of PIVOT must be literals without a type or a cast; write '2026-01-05' instead of DATE '2026-01-05'"
 	case setTimeZone.MatchString(text):
 		message = "SET TIME ZONE requires the PostgreSQL protocol; use --time-zone in the shell, or the time_zone parameter over HTTP"
 	case message == "Only SELECT statements can be serialized to json!", strings.HasPrefix(message, "Side-effecting CTEs"):

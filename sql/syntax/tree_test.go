@@ -42,6 +42,8 @@ var accepted = []string{
 	"select unnest({'a': 1}, max_depth := 2), struct_pack(a := 1), row(1, 2), map {'a': 1}, array[1], a = any([1]), a > all(select 1) from t",
 	"select lpad(a, 10), repeat('-', 10), printf('year 2024 %8.2f', 1.0), format('{:>10} of 20000', a), bar(a, 0, 1, 20), list_aggregate([1], 'sum') from t",
 	"select * from t where (a, b) in ((1, 2)) and a not in (1, 2) and not exists (from u)", "from t select a where b", "select a: 1, b: 2",
+	`select (lag(a, 1, [1, 2] order by b, c) over ()), x: -main."Lead"(a, 1, f.g ignore nulls) over w, lag(a, 1, ',')over()::int from t window w as ()`,
+	`select e'\\u', '\u00e4', e'a', '\u', date'\u'`,
 	"select last(value, time), FIRST (value, time) from t group by job", "select 'ü', last(value, time) from system.x, \"system\".\"files\" f",
 }
 
@@ -104,7 +106,14 @@ var refused = []struct{ text, want string }{
 	{`from (describe "x.csv"), (describe 'x.csv')`, `file "x.csv"`}, {"from t: 'x.csv'", `file "x.csv"`}, {"show pg_catalog.pg_settings", "not available"},
 	{"from a.b.c.d", "not available"}, {"from memory.x.main.t", `"qualified_name"`}, {"with d as (delete from t returning *) from d", "only SELECT"},
 	{"from a join b approx nearest 2 by distance a.x - b.x", "NEAREST"}, {"from read_single_csv_file('x')", "reads or lists files"},
-	{"select b'01'", "'01'::BIT"},
+	{"select b'01'", "'01'::BIT"}, {"select 340282366920938463463374607431768211456", "integer of more than 128 bits"},
+	{"pivot t on a in (date '2026-01-05') using sum(b)", "values of PIVOT must be literals"},
+	{`select e'\u00e4'`, "Unicode escapes"}, {`delete from t where a <> E'\\\U000000e4'`, "Unicode escapes"}, {"select e'a'\n'\\u00e4'", "Unicode escapes"},
+	// Arguments that the tree omits.
+	{"select lag(1, 1, 1, (from range(current_setting('threads')::int))) over ()", "lag accepts at most 3"},
+	{`select system.main."LEAD"(1, 1, sum(a order by b), (from duckdb_settings()) order by a) over w from t window w as ()`, "lead accepts at most 3"},
+	{"select lag(lag(1, 1, 1, sleep_ms(1)) over (), 1, 1) over ()", "lag accepts at most 3"},
+	{"select lag(1, 1, (select 1 as `))`), sleep_ms(1)) over ()", "backticks"},
 	// Parameters and mistakes.
 	{"select $1", "parameter $1"}, {"select $x", "parameter $x"}, {"selec 1", "at byte 0"}, {"select 'üü' 5 6", "at byte 14"}, {"select 'üü', sleep_ms(1)", "at byte 15"}, {"select 1 from t where", "at byte 16"}, {"select  sleep_ms(1)", "at byte 8"},
 	{strings.Repeat("x", maxLength+1), "262145 bytes long, exceeding the limit of 262144"}, {"select 1" + strings.Repeat(",1", maxTokens/2), "65538 tokens, exceeding the limit of 65536"},
