@@ -59,6 +59,8 @@ var meanings = []struct{ expression, name, kind, value string }{
 	{"TRY(ln(value - 2.5))", `TRY(ln(("value" - 2.5)))`, "DOUBLE", "null"},
 	{"TRY(log(-value))", `TRY(log(-("value")))`, "DOUBLE", "null"},
 	{"TRY(sqrt(-value))", `TRY(sqrt(-("value")))`, "DOUBLE", "null"},
+	{"TRY(acos(value))", `TRY(acos("value"))`, "DOUBLE", "null"},
+	{"sin(0) + cos(0) + acos(1)", "((sin(0) + cos(0)) + acos(1))", "DOUBLE", "1"},
 	{"log(2, 8) + log2(8) + log10(100) + ln(1) + sqrt(4)", "((((log(2, 8) + log2(8)) + log10(100)) + ln(1)) + sqrt(4))", "DOUBLE", "10"},
 	{"round_even(2.5, 0)", "round_even(2.5, 0)", "DOUBLE", "2"},
 	{"isnan(value)", `isnan("value")`, "BOOLEAN", "false"},

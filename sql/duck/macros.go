@@ -21,6 +21,20 @@ type macro struct {
 	definition string // The parameters and body of each overload.
 	mention    string // What a statement that needs the macro contains, if not its name.
 	operator   bool   // DuckDB cannot infer the types of parameters in its arguments.
+	wholeWord  bool   // Its name is a part of common words, as tan is of instance.
+}
+
+// mentionedIn reports whether a statement, in lower case, may need the macro.
+func (m macro) mentionedIn(sql string) bool {
+	if !m.wholeWord {
+		return strings.Contains(sql, cmp.Or(m.mention, m.name))
+	}
+	for word := range strings.FieldsFuncSeq(sql, func(r rune) bool { return r < 'a' || r > 'z' }) {
+		if word == m.name {
+			return true
+		}
+	}
+	return false
 }
 
 func (s Settings) macros() []macro {
@@ -40,7 +54,7 @@ func (s Settings) macros() []macro {
 func (i *Instance) addMacros(sql string, operators bool) error {
 	lower := strings.ToLower(sql)
 	for _, m := range i.settings.macros() {
-		if i.created[m] || m.operator && !operators || !strings.Contains(lower, cmp.Or(m.mention, m.name)) {
+		if i.created[m] || m.operator && !operators || !m.mentionedIn(lower) {
 			continue
 		}
 		if err := i.run(`CREATE MACRO main."`+m.name+`"`+m.definition, Params{}); err != nil {
