@@ -2,6 +2,7 @@ package sql
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -132,11 +133,15 @@ func (q *query) analyze(ran *totals) ([]section, error) {
 	if err != nil {
 		return nil, err
 	}
-	if ran == nil {
+	if ran == nil && !p.Missing {
 		ran = &totals{rows: p.Rows(), seconds: p.Latency}
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "rows=%d, time=%s", ran.rows, seconds(ran.seconds))
+	if ran == nil {
+		b.WriteString("DuckDB does not profile this statement")
+	} else {
+		fmt.Fprintf(&b, "rows=%d, time=%s", ran.rows, seconds(ran.seconds))
+	}
 	read := q.scan.Report()
 	fmt.Fprintf(&b, ", files=%d of %d, size=%s, unflushed rows=%d, checksums verified=%s",
 		read.ScannedFiles+read.IndexedFiles, read.KnownFiles, human.Bytes(read.ScannedBytes+read.IndexedBytes), read.UnflushedRows, human.Bytes(read.VerifiedBytes))
@@ -251,6 +256,7 @@ func seconds(s float64) string {
 // profile is DuckDB's account of a run, an operator with those below it.
 type profile struct {
 	Latency     float64        `json:"-"` // seconds, of the whole; in the root.
+	Missing     bool           `json:"-"` // In the root. DuckDB does not profile some statements, such as VALUES and DESCRIBE.
 	Name        string         `json:"name"`
 	Type        string         `json:"type"`
 	Timing      float64        `json:"timing"` // seconds.
@@ -263,6 +269,7 @@ type profile struct {
 // parseProfile reads what EXPLAIN (ANALYZE, FORMAT json) answers.
 func parseProfile(text string) (*profile, error) {
 	var report struct {
+		Result    string     `json:"result"`
 		Operators []*profile `json:"operator"`
 		Query     struct {
 			Seconds float64 `json:"total_time"`
@@ -271,7 +278,15 @@ func parseProfile(text string) (*profile, error) {
 	if err := json.Unmarshal([]byte(text), &report); err != nil {
 		return nil, fmt.Errorf("read DuckDB profile: %w", err)
 	}
-	return &profile{Latency: report.Query.Seconds, Children: report.Operators}, nil
+	p := &profile{Latency: report.Query.Seconds, Children: report.Operators, Missing: report.Result == "error"}
+	if !p.Missing && !p.hasOperators() { // The format has changed.
+		return nil, errors.New("read DuckDB profile: it has no operators")
+	}
+	return p, nil
+}
+
+func (p *profile) hasOperators() bool {
+	return p.ofStatement() || slices.ContainsFunc(p.Children, (*profile).hasOperators)
 }
 
 // ofStatement reports whether p is an operator of the statement, and not one that EXPLAIN ANALYZE puts above those.

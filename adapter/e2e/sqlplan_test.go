@@ -72,6 +72,7 @@ func TestSQLPlans(t *testing.T) {
 	d.wantPlan("EXPLAIN "+top, []string{"ParquetExec: level=0, files=1, .* row groups with matching series=1 of 1"}, nil, "indexed", "false")
 	// The statement's own predicate and its columns reach DuckDB's scan.
 	d.wantPlan("EXPLAIN SELECT value FROM steady WHERE host = 'a' AND value > 2.5", []string{"duckdb_physical_plan: .*READ_PARQUET", "Filters:", "duckdb_physical_plan: .*host = 'a'", "duckdb_physical_plan: .*value\"? > 2.5"}, nil, "indexed", "false")
+	d.wantPlan("EXPLAIN ANALYZE VALUES (1)", []string{"analyzed_plan: DuckDB does not profile this statement"}, []string{"analyzed_plan: rows=0"})
 	// These figures come from DuckDB's profile.
 	d.wantPlan("EXPLAIN ANALYZE SELECT host, sum(value) FROM steady GROUP BY host",
 		[]string{`analyzed_plan: rows=2, time=[1-9]`, "GROUP_BY: rows=2, ", "READ_PARQUET: rows=34560, scanned="}, []string{"RESULT_COLLECTOR"}, "indexed", "false")
