@@ -115,7 +115,7 @@ func (st *Statement) Hide(text string) string {
 	text = st.gate.hide(text)
 	for _, r := range st.tables {
 		for _, s := range r.sources {
-			if s.Memory() && s.Path != "" && !r.direct {
+			if isGenerated := s.Memory() && s.Path != "" && s.Path != r.ref.Name; isGenerated {
 				text = strings.ReplaceAll(text, s.Path, "handed_over")
 			}
 		}
