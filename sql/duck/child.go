@@ -221,9 +221,9 @@ func (c *child) handle(r request) ([]byte, error) {
 	return nil, fmt.Errorf("unknown request %c: %w", r.kind, ErrProtocol)
 }
 
-// instanceUses is how many queries an instance serves: clearing it is ten times
-// cheaper than a new one, which lets go of whatever else it has gathered.
-const instanceUses = 20
+// instanceUses is how many queries an instance serves: a new one lets go of whatever memory
+// the old one has gathered, but costs as much as several small queries.
+const instanceUses = 100
 
 // reset clears or replaces the instance: nothing of the last query is left to the
 // next.

@@ -106,6 +106,8 @@ type Instance struct {
 	db   duckdb.Database
 	conn duckdb.Connection
 
+	listDrops duckdb.PreparedStatement // Of dropStatements; prepared by the first Clear.
+
 	created  map[macro]bool
 	settings Settings
 }
@@ -113,6 +115,7 @@ type Instance struct {
 // Close throws the instance away with everything in it. Results must be closed
 // before. It may be called twice.
 func (i *Instance) Close() {
+	duckdb.DestroyPrepare(&i.listDrops)
 	duckdb.Disconnect(&i.conn)
 	duckdb.Close(&i.db)
 }
@@ -294,17 +297,17 @@ func (i *Instance) Load(ctx context.Context, table string, rows array.RecordRead
 }
 
 // Clear resets the Settings and drops every table and view, which is all that Exec and Load make: an
-// instance that ran nothing but queries is then as Open left it, at a tenth of
+// instance that ran nothing but queries is then as Open left it, at a small part of
 // the cost of a new one.
 func (i *Instance) Clear(ctx context.Context) error {
 	defer i.watch(ctx)()
 	if err := i.Configure(Settings{}); err != nil {
 		return fmt.Errorf("clear DuckDB: %w", err)
 	}
-	drops, err := i.list(dropStatements)
+	drops, err := i.drops()
 	if err == nil && len(drops) > 0 {
 		if err = i.exec(drops); err == nil {
-			drops, err = i.list(dropStatements)
+			drops, err = i.drops()
 		}
 	}
 	if err != nil {
@@ -316,14 +319,20 @@ func (i *Instance) Clear(ctx context.Context) error {
 	return nil
 }
 
-// dropStatements returns a DROP for each view and table. It is one query, because every statement pays for it.
-const dropStatements = `SELECT format('DROP {} "{}"."{}"', kind, replace(schema_name, '"', '""'), replace(name, '"', '""')) FROM (
+// dropStatements returns a DROP for each view and table, separated by NUL bytes.
+const dropStatements = `SELECT string_agg(format('DROP {} "{}"."{}"', kind, replace(schema_name, '"', '""'), replace(name, '"', '""')), chr(0)) FROM (
 	SELECT 'VIEW' AS kind, schema_name, view_name AS name FROM duckdb_views() WHERE NOT internal
 	UNION ALL SELECT 'TABLE', schema_name, table_name FROM duckdb_tables())`
 
-// list runs a query that gives strings.
-func (i *Instance) list(sql string) ([]string, error) {
-	text, err := i.text("SELECT coalesce(string_agg(x, chr(0)), '') FROM (" + sql + ") t(x)")
+// drops runs dropStatements. It prepares them only once, because planning takes longer than running them and every
+// statement pays for it. DuckDB reads the catalog anew in each run.
+func (i *Instance) drops() (_ []string, err error) {
+	if i.listDrops.Ptr == nil {
+		if i.listDrops, err = i.prepareUnbound(dropStatements); err != nil {
+			return nil, err
+		}
+	}
+	text, err := preparedText(i.listDrops)
 	if err != nil || text == "" {
 		return nil, err
 	}

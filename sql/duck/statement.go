@@ -286,6 +286,11 @@ func (i *Instance) text(sql string, params ...any) (string, error) {
 		return "", err
 	}
 	defer duckdb.DestroyPrepare(&st)
+	return preparedText(st)
+}
+
+// preparedText runs a prepared statement that gives one string. It returns "" for NULL.
+func preparedText(st duckdb.PreparedStatement) (string, error) {
 	var res duckdb.Result
 	defer duckdb.DestroyResult(&res)
 	if duckdb.ExecutePrepared(st, &res) != duckdb.StateSuccess {

@@ -496,7 +496,7 @@ func WriteRows[R any](w io.Writer, columns []ArrowColumn[R], list []R) error {
 }
 
 // maxValues is the number of rows up to which text is faster than Arrow.
-const maxValues = 32
+const maxValues = 12
 
 // MemoryValues writes the samples of list, staleness markers aside, as a query of SQL
 // that gives the rows and columns of the table of one metric. It gives "" if they
