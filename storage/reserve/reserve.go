@@ -10,7 +10,7 @@
 // compaction or another program would use up the space meanwhile.
 //
 // A borrower may have lacked space elsewhere, such as in PostgreSQL or on a separate volume. So a loan stops writes only while this disk
-// has no room for the whole reserve.
+// has no room for the whole reserve beside the space that was lent.
 package reserve
 
 import (
@@ -48,6 +48,7 @@ type File struct {
 
 	mu        sync.Mutex
 	borrowers int
+	overQuota bool // The last borrower exceeded a quota, which the free space does not show.
 	warned    bool // About being short.
 }
 
@@ -64,7 +65,7 @@ func (f *File) Lend(write func() error) error {
 	if f == nil || !series.DiskFull(err) {
 		return err
 	}
-	return f.lendAllBut(0, write)
+	return f.lendAllBut(0, err, write)
 }
 
 // LendToFlush calls flush if the reserve is complete, and otherwise returns the error of Restore. If flush lacks disk space, it calls
@@ -78,12 +79,13 @@ func (f *File) LendToFlush(flush func() error) error {
 	if f == nil || !series.DiskFull(err) || f.Restore() != nil {
 		return err
 	}
-	return f.lendAllBut(f.size/4, flush)
+	return f.lendAllBut(f.size/4, err, flush)
 }
 
-func (f *File) lendAllBut(keep int64, write func() error) error {
+func (f *File) lendAllBut(keep int64, cause error, write func() error) error {
 	f.mu.Lock()
 	f.borrowers++
+	f.overQuota = errors.Is(cause, syscall.EDQUOT)
 	f.complete.Store(false)
 	f.truncate(keep)
 	f.mu.Unlock()
@@ -111,10 +113,10 @@ func (f *File) Restore() error {
 	return series.Errorf(series.ErrOverload, "%w: writes and flushes wait until the %s that are reserved for the catalog are free again", syscall.ENOSPC, human.Bytes(f.size))
 }
 
-// diskHasRoom reports whether the free space would hold the whole reserve.
+// diskHasRoom reports whether the free space would hold the whole reserve, not counting what a loan has freed. The caller holds mu.
 func (f *File) diskHasRoom() bool {
 	var disk syscall.Statfs_t
-	return syscall.Statfs(f.path, &disk) == nil && int64(disk.Bavail)*disk.Bsize >= f.size
+	return !f.overQuota && syscall.Statfs(f.path, &disk) == nil && int64(disk.Bavail)*disk.Bsize >= 2*f.size
 }
 
 // truncate frees the reserved space beyond a size. It keeps the file, because creating one can need space too.

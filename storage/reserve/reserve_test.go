@@ -106,3 +106,28 @@ func TestAnotherFullDiskDoesNotStopWrites(t *testing.T) {
 		}
 	}
 }
+
+func TestLentSpaceAdmitsNoWrites(t *testing.T) {
+	fsystest.SmallDisk(t, 4<<20, func(dir string) {
+		f := Open(filepath.Join(dir, "reserve"), 256<<10, slog.New(slog.DiscardHandler))
+		duringLoan := func(cause error) error {
+			if err := f.Restore(); err != nil {
+				t.Fatal(err)
+			}
+			attempts := 0
+			return f.Lend(func() error {
+				if attempts++; attempts == 1 {
+					return cause
+				}
+				return f.Restore()
+			})
+		}
+		if err := duringLoan(syscall.EDQUOT); !series.DiskFull(err) {
+			t.Errorf("over a quota, a write got %v", err)
+		}
+		fsystest.Fill(t, dir)
+		if err := duringLoan(syscall.ENOSPC); !series.DiskFull(err) {
+			t.Errorf("on a full disk, a write got %v", err)
+		}
+	})
+}
