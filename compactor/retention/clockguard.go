@@ -64,11 +64,13 @@ func (t *tunable) jumpsOf(s *manifest.Snapshot, accepted *allSettings) jumps {
 	return all
 }
 
-// minJumpIntervals keeps the pause between runs from counting as a jump. The recorded time can be half a jump old at one run, and
-// the next comes an interval after that run has ended.
-const minJumpIntervals = 3
+// minJump keeps the pause between runs from counting as a jump. At one run, the recorded time can be half a jump old, but no more
+// than an hour. The next run comes an interval after that one has ended.
+func (t *tunable) minJump() time.Duration {
+	return t.Interval + 2*min(t.Interval, recordClockEvery)
+}
 
-// jumpFor returns a week, or max_share of the shortest period if that is less, but at least minJumpIntervals.
+// jumpFor returns a week, or max_share of the shortest period if that is less, but at least minJump.
 func (t *tunable) jumpFor(list periods) time.Duration {
 	step := float64(maxClockLead)
 	for _, p := range list {
@@ -76,7 +78,7 @@ func (t *tunable) jumpFor(list periods) time.Duration {
 			step = min(step, t.MaxExpireShare*float64(p.Keep))
 		}
 	}
-	return max(time.Duration(step), minJumpIntervals*t.Interval)
+	return max(time.Duration(step), t.minJump())
 }
 
 // recordEvery returns how old the recorded time may get. Under a very short period, an hour would look like a jump.

@@ -187,6 +187,16 @@ func TestPauseBetweenRunsIsNoJump(t *testing.T) {
 	y.wantFiles("a", 0, 0)
 }
 
+func TestLongIntervalHidesNoJump(t *testing.T) {
+	y := newGuardedNode(t, map[series.Tenant]time.Duration{"a": 3 * plan.WholeDay})
+	y.restart(func(o *Options) { o.Interval = plan.WholeDay })
+	y.now = y.now.Add(2 * plan.WholeDay)
+	if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+		t.Errorf("the run returned %v", err)
+	}
+	y.wantFiles("a", guardedFiles, guardedFiles)
+}
+
 func TestIDOfAHoldDoesNotConfirmALaterJump(t *testing.T) {
 	const day = plan.WholeDay
 	for name, runs := range map[string][]time.Duration{
