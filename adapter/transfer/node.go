@@ -167,6 +167,9 @@ func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 // importsPaused reports whether the node is waiting for space.
 func (e *responseError) importsPaused() bool {
 	const legacyMessage = "imports and backfills are paused" // Nodes up to 0.6.0 send no header.
+	if e.status != http.StatusServiceUnavailable {
+		return false
+	}
 	return e.header.Get(status.ImportsPausedHeader) == "true" || strings.Contains(e.text, legacyMessage)
 }
 

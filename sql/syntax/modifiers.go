@@ -14,7 +14,7 @@ func checkModifierOrder(n Node) error {
 		skipsAgain := skips && skipped
 		if limited || sortsAgain || skipsAgain {
 			return ErrorAt(-1, "ORDER BY, LIMIT and OFFSET cannot be added to a parenthesised query that has its own: "+
-				"write them together inside the parentheses, or use a subquery such as SELECT * FROM (...) ORDER BY ...")
+				"move them inside the parentheses, or use a subquery such as SELECT * FROM (...) ORDER BY ... to apply them to its result")
 		}
 		sorted, skipped, limited = sorted || sorts, skipped || skips, limits
 	}

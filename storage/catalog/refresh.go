@@ -333,7 +333,7 @@ var errSlowRefresh = series.Errorf(series.ErrOverload, "timed out waiting for th
 // for that one, because its connection may be dead.
 type backgroundRefresh struct {
 	running atomic.Bool
-	// failure is the error of a refresh that failed after its check had ended, until a check succeeds. Reads are retried for
+	// failure is the error of a refresh that failed after its check had ended, until one succeeds. Reads are retried for
 	// longer than a check lasts, so a refresh that always fails would otherwise look like a slow one.
 	failure atomic.Pointer[error]
 	ctx     context.Context // Ends when the catalog is closed.
@@ -350,6 +350,8 @@ func (b *backgroundRefresh) adopt(result <-chan error, cancel context.CancelFunc
 		defer b.running.Store(false)
 		if err := <-result; err != nil {
 			b.failure.Store(&err)
+		} else {
+			b.failure.Store(nil)
 		}
 	}()
 }
