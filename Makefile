@@ -325,7 +325,7 @@ long-unit: integration-tools
 	TIER=unit $(INTEGRATIONENV) $(GOTEST) $(WITHOUT_E2E)
 
 long-race: integration-tools
-	TIER=ci $(RACEENV) $(GOTEST) $(WITHOUT_E2E)
+	TIER=normal $(RACEENV) $(GOTEST) $(WITHOUT_E2E)
 
 long-fuzz:
 	$(MAKE) fuzz FUZZTIME=50000x

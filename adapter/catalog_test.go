@@ -145,7 +145,7 @@ func TestLostCatalogWithoutLog(t *testing.T) {
 
 // TestLostCatalogWithoutCopy: as a released version leaves it.
 func TestLostCatalogWithoutCopy(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	l := loseCatalog(t, false)
 	if err := os.RemoveAll(filepath.Join(l.dir, "objects/_catalog")); err != nil {
 		t.Fatal(err)
@@ -227,7 +227,7 @@ func TestRestoredBucket(t *testing.T) {
 
 // TestIncompleteRestoredBucket: if a restored bucket lacks a file of its own log, the advice keeps the other files.
 func TestIncompleteRestoredBucket(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Run("the catalog is ahead", func(t *testing.T) { incompleteRestoredBucket(t, false) })
 	t.Run("the disk is lost", func(t *testing.T) { incompleteRestoredBucket(t, true) })
 }
@@ -286,7 +286,7 @@ func incompleteRestoredBucket(t *testing.T, diskLost bool) {
 
 // TestMirrorHasFilesAfterItsLog: the mirror copied the log before the last flush, and the disk is lost.
 func TestMirrorHasFilesAfterItsLog(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Run("before a node starts", func(t *testing.T) { mirrorHasFilesAfterItsLog(t, false, false) })
 	t.Run("after a node has flushed", func(t *testing.T) { mirrorHasFilesAfterItsLog(t, true, false) })
 	t.Run("and has lost its catalog again", func(t *testing.T) { mirrorHasFilesAfterItsLog(t, true, true) })
@@ -336,7 +336,7 @@ func mirrorHasFilesAfterItsLog(t *testing.T, nodeRuns, losesCatalog bool) {
 
 // TestSalvageOfACatalogThatIsAheadOfTheBucket: the disk survived, and the restored bucket lacks the last flush and its commit.
 func TestSalvageOfACatalogThatIsAheadOfTheBucket(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	dir, mirror, at := t.TempDir(), t.TempDir(), time.Now()
 	objects := filepath.Join(dir, "objects")
 	for _, series := range []int{10, 20} {
@@ -364,7 +364,7 @@ func TestSalvageOfACatalogThatIsAheadOfTheBucket(t *testing.T) {
 
 // TestSalvageKeepsTheDeletesOfTheLog: the database is lost, the bucket lacks a file, and a delete follows the last checkpoint.
 func TestSalvageKeepsTheDeletesOfTheLog(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	l := loseCatalog(t, true)
 	outputs, _ := filepath.Glob(filepath.Join(l.dir, "objects/default/samples/*/*/L[1-9]-*")) // The pattern is valid.
 	if len(outputs) == 0 {
@@ -388,7 +388,7 @@ func TestSalvageKeepsTheDeletesOfTheLog(t *testing.T) {
 // TestMirrorLacksACompactedFile: the catalog is intact, and the bucket has the inputs of a compaction but not its output.
 // The output lacked a deleted series, which stays deleted.
 func TestMirrorLacksACompactedFile(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	l := loseCatalog(t, true)
 	p := startNode(t, l.dir, "--self-monitoring=false", "--web.enable-admin-api")
 	res, err := http.Post(p.url+"/api/v1/admin/tsdb/clean_tombstones", "", nil)
@@ -420,7 +420,7 @@ func TestMirrorLacksACompactedFile(t *testing.T) {
 // TestRestoredCatalog: a catalog from a backup can catch up with the log,
 // or be kept as it is; then the files are those of the backup.
 func TestRestoredCatalog(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	dir, at := t.TempDir(), time.Now()
 	catalog := filepath.Join(dir, "catalog.db")
 	write := func(series int) {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestRuleTypoStopsNothing(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	dir, data := t.TempDir(), t.TempDir()
 	watched, unwatched := "--config.file="+dir+"/watched.yml", "--config.file="+dir+"/unwatched.yml"

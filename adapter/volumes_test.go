@@ -53,7 +53,7 @@ tokens:
 
 // TestTokensAndRulesFromVolume runs a secured store without any manual command, and changes only its files.
 func TestTokensAndRulesFromVolume(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const hidden = "hidden-0123456789abcdefghijklmno"
 	const admin, first, second = hidden + "a", hidden + "1", hidden + "2"

@@ -13,7 +13,7 @@ import (
 )
 
 func TestMissingWALIsRecordedOnce(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	for name, tt := range map[string]struct {
 		clean           bool
 		remove, command string // The bucket is never removed.

@@ -158,7 +158,7 @@ func TestCompareWithBaselineAndWithoutPrometheus(t *testing.T) {
 }
 
 func TestCompareChecks(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	for _, tt := range []struct {
 		role       string
 		prometheus bool

@@ -303,7 +303,7 @@ func TestSizeLimitHoldsWithFutileDownsamplingModel(t *testing.T) {
 // A backfill sends one series after another, over weeks or a month, and exceeds the disk. It must finish or be refused, with any rule.
 // Live writes must then continue without filling the disk, which requires files small enough to rewrite.
 func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	for world := range worlds(4) {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Parallel()
@@ -315,7 +315,7 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 // In this history, a month with expired rows is in large files, and the disk has room for one job per grace period.
 // Merges of the live writes are always due, and must not take that room.
 func TestExpiredRowsAreRemovedBeforeMergesFillTheDisk(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	for name, liveTenants := range map[string][]series.Tenant{
 		"same tenant": {compacttest.Tenant}, "other tenants": {"a", "b", "c", "d", "e", "f", "g", "h"},

@@ -86,7 +86,7 @@ func randomSeries(r *rand.Rand, from, step int64, count int) (all []compacttest.
 
 // With real compaction, all files together stay within the limit, and most of it holds data.
 func TestSizeLimitHoldsForWeeks(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	const limit, flushEvery = 1 << 20, 8 * time.Hour
 	y := newTestNode(t, func(o *Options) {
 		o.SizeLimits, o.DutyUnderLoad = map[series.Tenant]int64{retention.WholeStore: limit}, 1
@@ -109,7 +109,7 @@ func TestSizeLimitHoldsForWeeks(t *testing.T) {
 
 // A limit holds less than one compaction window. No file may grow too large to be rewritten, and flushes must not pile up.
 func TestSizeLimitSmallerThanAWindow(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	const limit, flushEvery = 1 << 20, time.Minute
 	y, setLimit := newLimitedNode(t)
 	y.must(y.catalog.RaiseFormat(t.Context(), series.SplitIndexFormat))

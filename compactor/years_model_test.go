@@ -84,7 +84,7 @@ func (w *yearsWorld) configure() {
 // One source writes for three years. The others arrive as imports, in any order and in pieces that end within intervals. Their raw
 // samples exceed the size limit, and the downsampled data fits. Other tenants start and stop writing: see years_guests_test.go.
 func TestThreeYearsModel(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	for world := range tier.Size(1, 1, 30) {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {

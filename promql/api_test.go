@@ -540,7 +540,7 @@ func peaks(tb testing.TB, b *budget.Budget, f func()) (heap, reserved int64) {
 // TestEstimates compares what queries reserve with what they hold: the estimates may
 // not be far below it.
 func TestEstimates(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "it measures memory")
 	const least, most = 0.75, 1.4
 	b := newBudget(t, 8<<30, 0)
@@ -625,7 +625,7 @@ func TestStreamedText(t *testing.T) {
 
 // TestStreamedMemory: an answer of 140 MB does not stand in memory.
 func TestStreamedMemory(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "it measures memory")
 	h := testAPI(t, wide(t, 1500), nil).Handler()
 	w := &discard{header: http.Header{}}

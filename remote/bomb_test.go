@@ -76,7 +76,7 @@ func TestBestCompressionIsAccepted(t *testing.T) {
 // Small messages that stand for large structs, and references that repeat large
 // symbols, are refused before they take memory out of proportion.
 func TestProtobufBombs(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "its input is very large")
 	const size = 4 << 20
 	fill := func(unit []byte) []byte { return bytes.Repeat(unit, size/len(unit)) }

@@ -96,7 +96,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 // TestImportOfAnySize: a body that is larger than what a request may have is stored piece by piece, and errors name
 // its lines.
 func TestImportOfAnySize(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "its input is very large")
 	for path, line := range map[string]func(i int) string{
 		"": func(i int) string {

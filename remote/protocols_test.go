@@ -273,7 +273,7 @@ func TestBadOTLP(t *testing.T) {
 // TestBombsOfOtherProtocols: a small body that decodes to a large one, or whose tags would be written out again
 // and again, is refused.
 func TestBombsOfOtherProtocols(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "its input is very large")
 	h, sink := testProtocols(t)
 	zeros := bytes.Repeat([]byte{0}, 200<<20)

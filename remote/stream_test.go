@@ -54,7 +54,7 @@ func wideCSV(labels, values, rows int) string {
 
 // Formats that are denser than remote write are accepted, and stored in batches whose memory is reserved and bounded.
 func TestDenseImports(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "its input is very large")
 	for name, tt := range map[string]struct {
 		path, body string
@@ -209,7 +209,7 @@ h_created 7 10
 // One large import costs about as much CPU as the same lines in many small ones. With quadratic parsing it costs tens of
 // times as much, so the margin is wide enough for any machine and load.
 func TestImportsScaleLinearly(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "its input is very large")
 	const parts = 50
 	for name, tt := range map[string]struct {

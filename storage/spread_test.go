@@ -47,7 +47,7 @@ func (r *rig) liveFiles() (files []*manifest.File) {
 
 // Samples of many years make few files, and all of them are found in these.
 func TestSamplesOfManyYearsMakeFewFiles(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	for name, test := range map[string]struct {
 		span int64
 		n    int

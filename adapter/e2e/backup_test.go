@@ -19,7 +19,7 @@ import (
 // all that was in files. Then the bucket is lost as well, and the backup is left. Another one has everything that was
 // acknowledged before the last copy, also what was in no file.
 func TestDisastersOfACluster(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	r := prepareReplicas(t, 3, 3)
 	backup := fmt.Sprintf("backup: {to: 's3://%s/backup', every: 1s}\n", storagetest.S3Bucket)
@@ -55,7 +55,7 @@ func TestDisastersOfACluster(t *testing.T) {
 // TestRestoreIntoUsedDatabase: the refusal comes before the bucket or the directory is touched. A restore into an empty
 // database succeeds, and its directory then refuses to start a new store in SQLite.
 func TestRestoreIntoUsedDatabase(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	objects, location := storagetest.StartS3(t), t.TempDir()
 	n := newNode(t, onPostgres(storagetest.Database(t), "a")+overS3(objects.URL, "live"))
@@ -82,7 +82,7 @@ func TestRestoreIntoUsedDatabase(t *testing.T) {
 
 // TestUnfinishedRestore: nothing uses a directory whose restore failed halfway, until the restore is repeated.
 func TestUnfinishedRestore(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	from, n, location := newNode(t, ""), newNode(t, ""), t.TempDir()
 	from.startReady()
@@ -114,7 +114,7 @@ func TestUnfinishedRestore(t *testing.T) {
 // TestRelease030BackupIsAdopted: an upgraded store continues its backup in the same location, and an
 // empty node may not.
 func TestRelease030BackupIsAdopted(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	location, want := t.TempDir(), loadRelease030(t)
 	unpack(t, "fdbc527/backup.tar.gz", location)
@@ -139,7 +139,7 @@ func TestRelease030BackupIsAdopted(t *testing.T) {
 // TestRebuildPausesRetention: settings made just before a stop survive a rebuild. Those that may not
 // have survived cannot cause data to expire before an administrator has agreed.
 func TestRebuildPausesRetention(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, "storage: {max_format_version: 1}\n") // Without a log.
 	n.startReady()
@@ -208,7 +208,7 @@ func (n *runningNode) configure(change func(string) string) {
 
 // TestBackupInsideLiveBucket: the command has the credentials, but not the node's bucket URL.
 func TestBackupInsideLiveBucket(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	objects := storagetest.StartS3(t)
 	n, other := newNode(t, overS3(objects.URL, "live")), newNode(t, overS3(objects.URL, "unused"))

@@ -29,7 +29,7 @@ const statsAddress = "127.0.0.1:8404"
 // TestBalancerAsShipped runs deploy/cluster/haproxy.cfg unchanged. That needs a private network, with
 // its own DNS server and with the ports that the file uses.
 func TestBalancerAsShipped(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	if !withNetwork(t) {
 		return

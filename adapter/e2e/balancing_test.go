@@ -52,7 +52,7 @@ func localAddress(r *http.Request) string {
 // TestBalancerRepeats: a write that a node fails goes to the others, a query to one other, and a
 // statement of SQL to none: what was too much for one node is not given to all.
 func TestBalancerRepeats(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	first, second, _ := strings.Cut(balancerConfig(t), "\nfrontend ")
 	text := first + "\nfrontend " + regexp.MustCompile(`timeout server \S+`).ReplaceAllString(second, "timeout server 300ms")
@@ -103,7 +103,7 @@ func TestBalancerRepeats(t *testing.T) {
 
 // TestBalancerWaitsForReadiness: one late answer of a node that is busy does not take it out.
 func TestBalancerWaitsForReadiness(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	var busy atomic.Value // The address of the node that is asked first.
 	var checks atomic.Int64
@@ -172,7 +172,7 @@ func (m *moody) refuse(what string, nodes ...string) {
 // TestBalancerAsksSeparately: a node that is not ready for queries gets writes, and the other way
 // round. What it has begun it finishes, and where no node is ready, one is asked all the same.
 func TestBalancerAsksSeparately(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	m := &moody{not: map[string][]string{}, long: make(chan struct{}), began: make(chan struct{})}
 	balancer, state := balancedMocks(t, balancerConfig(t), m.ServeHTTP)
@@ -233,7 +233,7 @@ func TestBalancerAsksSeparately(t *testing.T) {
 // TestBalancerBounds: the balancer waits longer than the longest query and statement take, and its
 // buffers have a bound.
 func TestBalancerBounds(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	text := balancerConfig(t)
 	value := func(pattern string) string {

@@ -76,7 +76,7 @@ remote_write: {max_body: 8MiB, max_decoded_body: 8MiB, max_bytes_in_flight: 40Mi
 // TestBombs: bodies that are large, or declare that they are, are refused and cost no
 // memory, also when many come at once.
 func TestBombs(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, bombConfig)
 	n.startReady()

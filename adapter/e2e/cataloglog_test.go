@@ -27,7 +27,7 @@ import (
 // is killed during uploads of the log. No command is run, and requests need tokens. Even seeds use PostgreSQL. Every second one
 // of those has another replica, which can lose its disk, and the two start in any order.
 func TestMetamorphicCatalogLoss(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	objects, databases, first := storagetest.StartS3(t), storagetest.SharedPostgres(t), seed.For(t)
 	for n := first; n < first+tier.Size[uint64](1, 2, 50); n++ {
@@ -236,7 +236,7 @@ func (r *catalogLoss) killDuringCommit() {
 
 // TestFailoverToLaggingStandby promotes a standby that lacks flushes, a delete and a tenant, while a cluster accepts writes.
 func TestFailoverToLaggingStandby(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	r, primary := prepareReplicas(t, 3, 3), storagetest.StartPostgres(t)
 	database := path.Base(strings.Split(primary.Database(), "?")[0])
@@ -287,7 +287,7 @@ func TestFailoverToLaggingStandby(t *testing.T) {
 
 // TestClonedDisk: a copy of a running node does not start.
 func TestClonedDisk(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	store := overS3(storagetest.StartS3(t).URL, "one")
 	original, clone := newNode(t, store), newNode(t, store)
@@ -304,7 +304,7 @@ func TestClonedDisk(t *testing.T) {
 
 // TestRecoveryKeepsTenantPartitions: a restore of unflushed samples and a salvage use the partition labels in a tenant's settings.
 func TestRecoveryKeepsTenantPartitions(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, fmt.Sprintf("tenants: {mode: header}\nbackup: {to: %q, every: 1s}\n", t.TempDir()))
 	r := &recovery{history: &history{runningNode: n}}

@@ -18,7 +18,7 @@ import (
 // killed. Together they answer with what was written and not deleted, each of them with all of it unless
 // it warns, also when compactors on all three have merged the files.
 func TestNodesShareCatalogAndBucket(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	rng := seed.Rand(t)
 	url, objects := storagetest.Database(t), storagetest.StartS3(t).URL

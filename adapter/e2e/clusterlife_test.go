@@ -16,7 +16,7 @@ import (
 
 // TestInstalledNodeJoinsCluster starts nodes without a configuration first, as a package does, and then follows the errors.
 func TestInstalledNodeJoinsCluster(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const advice = "If no client has written to this node, move its data directory aside"
 	database, objects := storagetest.Database(t), storagetest.StartS3(t).URL
@@ -52,7 +52,7 @@ func (n *runningNode) wantNoUpgradeMessages() {
 }
 
 func TestMigrateClusterToSQLite(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	database := storagetest.Database(t)
 	c := newShardedCluster(t, database, 1, 3)

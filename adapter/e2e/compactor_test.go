@@ -131,7 +131,7 @@ func (n *runningNode) wantReceipt(id, state string, hidden, purged int) {
 
 // TestAdminIsOff: without --web.enable-admin-api nothing deletes.
 func TestAdminIsOff(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, calmConfig)
 	for i, a := range n.args {
@@ -213,7 +213,7 @@ func objectFiles(t *testing.T, dir string) (names []string) {
 // and by fsck; queries that need the file fail by its name, others do not, and
 // the rest is compacted.
 func TestScrubFindsDamage(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, calmConfig)
 	n.startReady()

@@ -12,7 +12,7 @@ import (
 // TestCheckConfigConnects: check-config --connect says whether a node would find its catalog and its
 // bucket, and changes neither.
 func TestCheckConfigConnects(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	database, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	check := func(config string) (string, error) {

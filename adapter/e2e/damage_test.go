@@ -69,7 +69,7 @@ func flip(t *testing.T, name string, offset int64, mask byte) (undo func()) {
 // TestFlippedParquet: with any byte of any file changed, each answer is the same
 // as before or an error that wraps ErrCorrupt, and fsck reports it.
 func TestFlippedParquet(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	rng := newRand(t)
 	c, files, before := newFlushed(t, rng)
@@ -151,7 +151,7 @@ func (c *localStore) mustFind(name string) error {
 // TestMissingParquet: a file that the catalog has and the disk has not is an
 // error that names it, and a finding of fsck.
 func TestMissingParquet(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	c, files, before := newFlushed(t, newRand(t))
 	for _, name := range files {
@@ -173,7 +173,7 @@ func TestMissingParquet(t *testing.T) {
 
 // TestTruncatedParquet: a file that lost its end is an error that names it.
 func TestTruncatedParquet(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	rng := newRand(t)
 	c, files, before := newFlushed(t, rng)

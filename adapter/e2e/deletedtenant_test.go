@@ -12,7 +12,7 @@ import (
 
 // The next owner of a deleted tenant's name inherits neither its HA election nor its forwarding queue.
 func TestDeletedTenantLeavesNoWriteState(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
 	defer receiver.Close()

@@ -45,7 +45,7 @@ func knownFlags(t *testing.T, file string, args []string) {
 
 // TestSystemdUnit: systemd takes the unit, and the node its flags.
 func TestSystemdUnit(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	integrationtest.Needs(t, "systemd-analyze")
 	text, err := os.ReadFile(deploy + "systemd/herringbone.service")
@@ -82,7 +82,7 @@ type composeFile struct {
 // TestCompose: whatever the services mount is there and is taken by the program that
 // reads it.
 func TestCompose(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	for dir, node := range map[string]string{"compose": "herringbone", "cluster": "a"} {
 		t.Run(dir, func(t *testing.T) { testCompose(t, deploy+dir+"/", node) })

@@ -18,7 +18,7 @@ import (
 // TestClusterDiagnostics runs two shards with mutual TLS, and a query node that does not split queries. In make long-release, it then replaces a
 // replica with 0.7.0.
 func TestClusterDiagnostics(t *testing.T) {
-	tier.In(t, tier.CI, tier.Release)
+	tier.In(t, tier.Normal, tier.Release)
 	t.Parallel()
 	c := newShardedCluster(t, storagetest.Database(t), 2, 2)
 	first, second, old, reader := c.shards[0][0], c.shards[1][0], c.shards[1][1], c.queryNode

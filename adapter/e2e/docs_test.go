@@ -131,7 +131,7 @@ var exceptions = []struct {
 // TestDocuments runs every command, configuration and SQL statement that README
 // and docs show.
 func TestDocuments(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	integrationtest.Needs(t, "curl and the other programs that the manual uses")
 	blocks := docBlocks(t)

@@ -45,7 +45,7 @@ func sparseHistograms(rng *rand.Rand, from time.Time) ([]byte, error) {
 
 // The reference must be a real Prometheus. Its engine also miscounts these histograms, but its storage changes their layout.
 func TestEmptySpansAgreeWithPrometheus(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	for _, feature := range []string{"otlp-native-delta-ingestion", "otlp-deltatocumulative"} {
 		t.Run(feature, func(t *testing.T) {

@@ -110,7 +110,7 @@ func newWorn(n *runningNode) *worn {
 // On a full disk writes and flushes are refused with the cause, queries answer, also
 // after the node was killed there, and with space everything goes on without a restart.
 func TestFullDisk(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	fsystest.SmallDisk(t, 64<<20, func(dir string) {
 		n := newNode(t, "storage: {memory_per_generation: 1MiB}\n"+calmConfig)
@@ -152,7 +152,7 @@ func TestFullDisk(t *testing.T) {
 // Without a descriptor left, whoever needs one is refused with the cause. With some
 // again everything works, and no more are in use than before.
 func TestNoDescriptorIsLeft(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, calmConfig)
 	n.client.Transport.(*http.Transport).MaxConnsPerHost = 1 // It stays open: no other would be accepted.
@@ -189,7 +189,7 @@ func TestNoDescriptorIsLeft(t *testing.T) {
 // else goes on, and answers again when there can be some. Threads count as processes:
 // the node has made those that it needs before.
 func TestNoProcessIsLeft(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	integrationtest.NeedsRoot(t, "run the node as a user who has no other processes")
 	n := newNode(t, calmConfig)

@@ -85,7 +85,7 @@ func (j *judged) query(expr string, from, to time.Time, step time.Duration) matr
 // remote-write 2.0 have their restarts counted as Prometheus counts them, whether
 // their samples are in memory, in files or in both, or have aggregates.
 func TestStartTimestamps(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, calmConfig+"downsampling: [{resolution: 5m, after: 1h}]\n")
 	n.args = append(n.args, "--enable-feature=promql-delayed-name-removal,use-start-timestamps")
@@ -144,7 +144,7 @@ func TestStartTimestamps(t *testing.T) {
 // Every name that Prometheus' --enable-feature knows is known here, too, be it to say
 // that it has no meaning.
 func TestPrometheusFeatureNames(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	binary, err := findPrometheus()
 	if err != nil {

@@ -176,7 +176,7 @@ func TestFlightStalledClientReleasesItsWorker(t *testing.T) {
 }
 
 func TestFlightTenants(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newTokenNode(t, "")
 	c := connectFlight(t, n.clientNode, insecure.NewCredentials())
@@ -231,7 +231,7 @@ func TestFlightTenants(t *testing.T) {
 }
 
 func TestFlightTLSAndPasswords(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n, secure := protectedNode(t)
 	c := connectFlight(t, n, credentials.NewTLS(secure))

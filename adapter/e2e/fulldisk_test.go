@@ -47,7 +47,7 @@ func (n *runningNode) sendRandom(r *rand.Rand, metric string, from time.Time) {
 
 // A node without a size limit frees its own disk, although it has to write to the catalog first.
 func TestExpiryFreesAFullDisk(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const config = `
 storage: {retention: 100d}

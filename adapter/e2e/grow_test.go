@@ -52,7 +52,7 @@ func (n *runningNode) awaitLogged(says string) {
 
 // TestGrowIntoCluster starts the new nodes before the migration, and interrupts that when they can already use its copy.
 func TestGrowIntoCluster(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	first := newSQLData(t)
 	first.write()
@@ -185,7 +185,7 @@ func TestGrowIntoCluster(t *testing.T) {
 
 // TestMigrateIfNeededInSteps moves the files first and the catalog later, after a change of mind.
 func TestMigrateIfNeededInSteps(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	d := newSQLData(t)
 	objects, url := storagetest.StartS3(t).URL, storagetest.Database(t)
@@ -221,7 +221,7 @@ func TestMigrateIfNeededInSteps(t *testing.T) {
 
 // TestWaitingNodesRecoverDatabase: only a new data directory waits for the node with ordinal 0.
 func TestWaitingNodesRecoverDatabase(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	lost, bucket := storagetest.Database(t), overS3(storagetest.StartS3(t).URL, "recovered")
 	d := newSQLDataOn(t, onPostgres(lost, "a")+bucket)
@@ -252,7 +252,7 @@ func TestWaitingNodesRecoverDatabase(t *testing.T) {
 
 // TestTLSMismatchIsNamed restarts a replica and a query node with the other setting, as a rolling update does, in both directions.
 func TestTLSMismatchIsNamed(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const remedy = "restart all nodes together"
 	c := newShardedCluster(t, storagetest.Database(t), 1, 3)

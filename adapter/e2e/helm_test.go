@@ -216,7 +216,7 @@ func (p *localPod) start() {
 }
 
 func TestHelmPodStarts(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		values, prefix string
@@ -269,7 +269,7 @@ func TestHelmPodStarts(t *testing.T) {
 
 // Values that ask for security never produce an open node, although the image allows one.
 func TestHelmFailsClosed(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	for _, values := range []string{"insecure: false", "tls: {secret: s}"} {
 		p := newLocalPod(t, renderChart(t, values))
@@ -281,7 +281,7 @@ func TestHelmFailsClosed(t *testing.T) {
 }
 
 func TestHelmRejectsValues(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	for values, want := range map[string]string{
 		"readers: 2": "readers require config.catalog",
@@ -325,7 +325,7 @@ func TestHelmRejectsValues(t *testing.T) {
 
 // TestHelmAcceptsValues renders the chart and its notes as a conditional subchart, with unusual but correct values.
 func TestHelmAcceptsValues(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	parent := t.TempDir()
 	if err := errors.Join(
@@ -370,7 +370,7 @@ func TestHelmAcceptsValues(t *testing.T) {
 
 // A node whose name has changed cannot open its volume.
 func TestHelmKeepsNodeNames(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const cluster = "replicas: 3\nconfig: {catalog: {url: a}, bucket: {url: b}, cluster: {replicas: 3}}\n"
 	const dnsName = "--catalog.node=$(POD).hb-nodes.$(NAMESPACE).svc.cluster.local"
@@ -412,7 +412,7 @@ func installedRelease(t *testing.T, arg string) string {
 }
 
 func TestHelmClusterPortAndProbeCertificate(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	text, err := helmTemplate(t, `
 config: {cluster: {listen: ""}}
@@ -427,7 +427,7 @@ probes: {certFile: /a.crt, keyFile: /a.key}
 }
 
 func TestHelmAcceptsAVariableAsSQLAddress(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	if text, err := helmTemplate(t, "config: {postgres: {listen: '${ADDRESS}'}}"); err != nil || strings.Contains(text, "targetPort: postgres") {
 		t.Errorf("error %v, chart:\n%s", err, text)
@@ -435,7 +435,7 @@ func TestHelmAcceptsAVariableAsSQLAddress(t *testing.T) {
 }
 
 func TestHelmTagTimeoutAndSQLPorts(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	text, err := helmTemplate(t, `
 image: {tag: 20260131}
@@ -458,7 +458,7 @@ config: {postgres: {listen: "0.0.0.0:5433"}, flight: {listen: ":8815"}}
 }
 
 func TestHelmProductionValues(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	all := renderChart(t, `
 clusterTLS: {secret: peers}
@@ -519,7 +519,7 @@ affinity: {nodeAffinity: {}}
 }
 
 func TestHelmChartVersion(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	version, err := os.ReadFile("../VERSION")
 	if err != nil {

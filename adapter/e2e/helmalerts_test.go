@@ -46,7 +46,7 @@ tests:
 `
 
 func TestHelmAlertsNoticeMissingPods(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	text, err := helmTemplateWith(t, `{readers: 1, readerPools: {team: 1}, serviceMonitor: {enabled: true},
 		prometheusRule: {enabled: true, runbookBaseURL: "https://git.example.org/main/"}}`,
@@ -66,7 +66,7 @@ func TestHelmAlertsNoticeMissingPods(t *testing.T) {
 
 // kube-prometheus-stack groups and routes alerts by namespace.
 func TestAlertsKeepNamespace(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	for _, rule := range alertRules(t) {
 		expr, err := parser.NewParser(parser.Options{}).ParseExpr(rule.Expr)

@@ -36,7 +36,7 @@ func releasedChart(t *testing.T, commit string) string {
 // The objects equal the ones that the 0.7.0 chart renders, apart from the listed additions. So names, selectors,
 // volumes and the tag stay the same, and the 0.7.0 image accepts the flags and the configuration.
 func TestHelmKeepsReleasedObjects(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	released := releasedChart(t, release070)
 	reused := t.TempDir() // helm upgrade --reuse-values renders the new templates with the old defaults.
@@ -72,7 +72,7 @@ func TestHelmKeepsReleasedObjects(t *testing.T) {
 }
 
 func TestHelmTemplateNamesHaveAPrefix(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	var text string
 	for _, content := range chartFiles(t, "templates/*") {
@@ -105,7 +105,7 @@ func chartFiles(t *testing.T, pattern string) map[string]string {
 
 // The chart edits expressions as text, so the parser checks that it has only set the job of every selector.
 func TestHelmAlertsSelectTheRelease(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	text, err := helmTemplateWith(t, "prometheusRule: {enabled: true}", "--show-only=templates/prometheusrule.yaml")
 	if err != nil {
@@ -154,7 +154,7 @@ func TestHelmAlertsSelectTheRelease(t *testing.T) {
 }
 
 func TestHelmDashboards(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	text, err := helmTemplateWith(t, "dashboards: {enabled: true}", "--show-only=templates/dashboards.yaml")
 	if err != nil {
@@ -175,7 +175,7 @@ func TestHelmDashboards(t *testing.T) {
 }
 
 func TestHelmPlatformValues(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	text, err := helmTemplate(t, `
 fullnameOverride: store
@@ -228,7 +228,7 @@ networkPolicy: {extraIngress: [{ports: [{port: 8080}]}]}
 }
 
 func TestHelmMaintenancePod(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	for values, claim := range map[string]string{
 		"replicas: 2, maintenance: {enabled: true, ordinal: 2}":        "data-hb-2",
@@ -250,7 +250,7 @@ func TestHelmMaintenancePod(t *testing.T) {
 
 // The guide's values give a valid configuration, and other rules leave the pods unchanged.
 func TestHelmGuideValues(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	dir, files := t.TempDir(), kubeGuideFiles(t)
 	var flags []string

@@ -201,7 +201,7 @@ FROM numbered_got g FULL JOIN numbered_want w USING (job, n);
 const duckDBCheckResult = "0 differences, many buckets, 0.5..1.0: 60.0, 1.0..2.0: 60.0"
 
 func TestHistogramBucketsInDuckDB(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	f := newHistogramFiles(t)
 	db, err := duck.Open(duck.Options{Threads: 2, Unlocked: true})
@@ -282,7 +282,7 @@ func podLatencies(rnd *rand.Rand, pod string, end time.Time, scrapes int) sent {
 
 // TestHistogramRecipe backfills the rule of cardinality.md, and compares its panels with queries of the original.
 func TestHistogramRecipe(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, "{}")
 	h := &handbook{runningNode: n, cwd: filepath.Dir(n.dir)}

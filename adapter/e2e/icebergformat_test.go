@@ -64,7 +64,7 @@ func (h *history) checkConverted() {
 // TestIcebergFormat queries files of both formats, in which the same column name stands for different labels, and
 // follows them through conversion and a rebuild without a snapshot.
 func TestIcebergFormat(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const noCompaction = "compaction: {enabled: false}\n"
 	n := newNode(t, noCompaction)

@@ -123,7 +123,7 @@ func (n *runningNode) compareTables() {
 
 // TestIcebergTables reads the catalog, the manifests and all files as an engine does, and compares the rows with SQL.
 func TestIcebergTables(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	h := newIcebergHistory(t, "")
 	first := h.loadTable("default", "samples")
@@ -163,7 +163,7 @@ func TestIcebergTables(t *testing.T) {
 
 // TestIcebergShared loads tables from a node that does not publish them, with the catalog in PostgreSQL.
 func TestIcebergShared(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	database, s3 := storagetest.Database(t), storagetest.StartS3(t)
 	h := newIcebergHistory(t, onPostgres(database, "a")+overS3(s3.URL, "x/y"))
@@ -182,7 +182,7 @@ func TestIcebergShared(t *testing.T) {
 }
 
 func TestIcebergTenants(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newTokenNode(t, "")
 	enable := func(tenant string, on bool) {
@@ -252,7 +252,7 @@ func TestIcebergTenants(t *testing.T) {
 
 // TestIcebergBehindPasswords uses TLS, basic authentication, header mode and a route prefix.
 func TestIcebergBehindPasswords(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n, secure := protectedNode(t)
 	n.process.stop()
@@ -300,7 +300,7 @@ func TestIcebergBehindPasswords(t *testing.T) {
 }
 
 func TestIcebergIdentityAndCompleteness(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	seen := map[string]bool{}
 	for range 2 {

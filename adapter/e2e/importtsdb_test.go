@@ -19,7 +19,7 @@ import (
 
 // Everything that a running Prometheus server with out-of-order ingestion returns is there after an import.
 func TestImportOutOfOrderPrometheus(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const start, minute, hour = int64(1_700_006_400_000), int64(60_000), int64(3_600_000) // start is a block boundary.
 	source, config := newPrometheus(t, "source", "storage: {tsdb: {out_of_order_time_window: 2d}}\n",
@@ -65,7 +65,7 @@ func TestImportOutOfOrderPrometheus(t *testing.T) {
 
 // --compare is not affected by another source that has been downsampled, and lists its own downsampled periods.
 func TestCompareNextToDownsampledData(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	source := newNode(t, "")
 	n := newNode(t, "compaction: {settle: 0s, interval: 24h}\ndownsampling: [{resolution: 1h, after: 30d, keep_samples: false}]\n")
@@ -108,7 +108,7 @@ func TestCompareNextToDownsampledData(t *testing.T) {
 }
 
 func TestImportAndExportNameTheirTenant(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	single, multi := newNode(t, ""), newNode(t, "tenants: {mode: token}\n")
 	single.startReady()

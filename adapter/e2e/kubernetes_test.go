@@ -101,7 +101,7 @@ func objects(t *testing.T, name, text string) (all []any) {
 
 // TestHelm: the chart is one, makes what Kubernetes reads, and is what the manifests are made of.
 func TestHelm(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	integrationtest.Needs(t, "Helm")
 	helm, err := findHelm()
@@ -150,7 +150,7 @@ func TestHelm(t *testing.T) {
 // TestKubernetes: the manifests are what Kubernetes reads, name each other, and give the node
 // flags and calls that it has.
 func TestKubernetes(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	var pods []corev1.PodTemplateSpec
 	var services []*corev1.Service
@@ -246,7 +246,7 @@ func checkPod(t *testing.T, n *runningNode, p *corev1.PodTemplateSpec, secret *c
 
 // Nodes get their ordinal, and readers an address for parts of split queries.
 func TestKubernetesPodIdentity(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	all := manifests(t)
 	fields := map[string]string{"metadata.labels['apps.kubernetes.io/pod-index']": "4", "status.podIP": "127.0.0.2"}

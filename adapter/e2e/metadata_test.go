@@ -19,7 +19,7 @@ import (
 // TestMetadataTwo: metadata that comes with the series of a 2.0 request is what
 // the metadata API returns, by the name of the metric and not of its parts.
 func TestMetadataTwo(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, "")
 	n.startReady()

@@ -25,7 +25,7 @@ func (n *runningNode) migrate(from, to string) (string, error) {
 // TestMigrateStorage moves the files of a node to S3 and back, with a part of them there
 // already, and with a damaged one.
 func TestMigrateStorage(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	d := newSQLData(t)
 	for range 6 {
@@ -109,7 +109,7 @@ func TestMigrateStorage(t *testing.T) {
 // TestMigrateWhileFilesCome: a node that shares the catalog is started while files are
 // copied, as a supervisor may do, and stops again. Its files are copied, too.
 func TestMigrateWhileFilesCome(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	db, store := storagetest.Database(t), storagetest.StartS3(t)
 	d := newSQLDataOn(t, onPostgres(db, "a")+overS3(store.URL, "old"))
@@ -169,7 +169,7 @@ func TestMigrateWhileFilesCome(t *testing.T) {
 // TestMigrateCatalog moves the catalog of a node, whose log has samples that are not in
 // files, with its files to PostgreSQL and S3 and back.
 func TestMigrateCatalog(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	d := newSQLData(t)
 	for range 3 {

@@ -84,7 +84,7 @@ func alertRules(t *testing.T) (rules []struct{ Alert, Record, Expr string }) {
 
 // TestRunbook: every alert has its heading, and every heading its alert.
 func TestRunbook(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	text, err := os.ReadFile("../../docs/runbook.md")
 	if err != nil {
@@ -119,7 +119,7 @@ func promtool(t *testing.T, stdin []byte, args ...string) {
 }
 
 func TestRules(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	promtool(t, nil, "check", "rules", monitoring+"rules.yml")
 	promtool(t, nil, "test", "rules", monitoring+"rules_test.yml")
@@ -128,7 +128,7 @@ func TestRules(t *testing.T) {
 // TestMonitoring: on a node under load every query of the dashboards has an answer, and
 // every metric of the rules exists. (TestDocuments looks at those of the runbook.)
 func TestMonitoring(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	h := newHandbook(t)
 	stop := make(chan struct{})

@@ -12,7 +12,7 @@ import (
 // TestMoveInAndOut: what a real Prometheus has is brought to a node, from its directory while it runs; and from
 // there to another Prometheus, as blocks. Both answer as the first one does.
 func TestMoveInAndOut(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	began := time.Now().Add(-time.Minute).UnixMilli()
 	node := newNode(t, "")

@@ -56,7 +56,7 @@ func (n *runningNode) deleteHost(host string) error {
 // answer, which says so, also one that is put together from earlier ones. When that node has flushed,
 // the answer is whole.
 func TestAnswersNameNodesWithUnflushedSamples(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	nodes := neighbours(t, "a", "b")
 	a, b := nodes[0], nodes[1]
@@ -117,7 +117,7 @@ func TestAnswersNameNodesWithUnflushedSamples(t *testing.T) {
 // TestDeletesReachNodesThatShareTheCatalog: what only another node has in memory is deleted, also if
 // that node is killed afterwards or has only just been, and what it takes after the delete stays.
 func TestDeletesReachNodesThatShareTheCatalog(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	nodes := neighbours(t, "a", "b")
 	a, b := nodes[0], nodes[1]
@@ -169,7 +169,7 @@ func TestDeletesReachNodesThatShareTheCatalog(t *testing.T) {
 // Two nodes are forgotten. One is started again, and one was only suspended. They undo no delete, and their other samples
 // come back.
 func TestForgottenNodeReturns(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	nodes := neighbours(t, "a", "b", "c")
 	a, b, c := nodes[0], nodes[1], nodes[2]

@@ -18,7 +18,7 @@ import (
 
 // TestOperatorGuides runs the "sh guide" blocks of each page in order, applies the retention rules between them, and checks what the page promises.
 func TestOperatorGuides(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	integrationtest.Needs(t, "curl")
 	n := newNode(t, "{}")

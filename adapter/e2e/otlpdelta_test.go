@@ -106,7 +106,7 @@ func checkDeltas(t *testing.T, state string, n *runningNode, from time.Time) {
 }
 
 func TestDeltasBehindLoadBalancer(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	c, from := newSplitCluster(t), daysAgo(t, 1)
 	nodes := []*runningNode{c.node("a", "ingest, query", freeAddress(t)), c.node("b", "ingest, query", freeAddress(t))}
@@ -129,7 +129,7 @@ func TestDeltasBehindLoadBalancer(t *testing.T) {
 }
 
 func TestDeltasSurviveDownsampling(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, calmConfig+"downsampling: [{resolution: 5m, after: 1d, keep_samples: false}]\nretention: {delay: 0s}\n")
 	n.args = append(n.args, statelessDeltas)

@@ -139,7 +139,7 @@ func TestOutageOfPostgres(t *testing.T) {
 // TestClusterStartsWhileTheCatalogIsBusy: somebody has locked what a node needs for its place among
 // the replicas. It waits for that and does not end.
 func TestClusterStartsWhileTheCatalogIsBusy(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	url := storagetest.Database(t)
 	first := newNode(t, onPostgres(url, "a")) // It makes the tables.
@@ -179,7 +179,7 @@ func TestClusterStartsWhileTheCatalogIsBusy(t *testing.T) {
 // TestPostgresWithoutConnections: the catalog's server is killed under load, and when it is
 // back others have all its connections for a while.
 func TestPostgresWithoutConnections(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const connections = 10
 	o := newOutageTest(t, fmt.Sprint("max_connections=", connections))

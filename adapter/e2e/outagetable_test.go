@@ -23,7 +23,7 @@ const quickResend = 20 * time.Second
 // TestDependencyOutage checks who is paged when one incident begins and another ends during an outage,
 // and that every node accepts writes and returns exact results meanwhile.
 func TestDependencyOutage(t *testing.T) {
-	tier.In(t, tier.CI, tier.Cluster)
+	tier.In(t, tier.Normal, tier.Cluster)
 	// Only the rows run in parallel. Next to tests that generate load, their nodes would miss their timeouts.
 	for _, row := range []struct {
 		name    string
@@ -35,9 +35,9 @@ func TestDependencyOutage(t *testing.T) {
 		{"database rejects connections", tier.Cluster, databaseRejectsConnections, nil},
 		{"database hangs", tier.Cluster, databaseHangs, nil},
 		{"database is read-only", tier.Cluster, databaseIsReadOnly, nil},
-		{"database hangs and a replica is lost", tier.CI, databaseHangs, loseReplica},
+		{"database hangs and a replica is lost", tier.Normal, databaseHangs, loseReplica},
 		{"database refuses and a replica restarts", tier.Cluster, databaseRefuses, restartReplica},
-		{"bucket refuses", tier.CI, bucketRefuses, nil},
+		{"bucket refuses", tier.Normal, bucketRefuses, nil},
 		{"bucket hangs", tier.Cluster, bucketHangs, nil},
 		{"bucket is read-only", tier.Cluster, bucketIsReadOnly, nil},
 		{"bucket hangs and a replica is lost", tier.Cluster, bucketHangs, loseReplica},

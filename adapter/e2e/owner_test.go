@@ -26,7 +26,7 @@ func (n *runningNode) refused(says string) {
 // catalog's database is lost gets it again, into an empty one. A database with another catalog is
 // left alone.
 func TestOneBucket(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	databases, store := storagetest.SharedPostgres(t), overS3(storagetest.StartS3(t).URL, "one")
 	lost := databases.Database()
@@ -77,7 +77,7 @@ func TestOneBucket(t *testing.T) {
 // database is empty. They recover it by themselves, and have their places and what was
 // acknowledged.
 func TestLostCatalogOfACluster(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	r := newReplicasTest(t, 3, 3)
 	for i, cohort := range []string{"in files", "flushed", "in the logs"} {

@@ -63,7 +63,7 @@ func pageDependencies(t *testing.T) {
 
 // What is committed in dist is what the sources make. Their types are checked by make types.
 func TestPageIsBuilt(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	pageDependencies(t)
 	out := t.TempDir()
@@ -116,7 +116,7 @@ func readFirst(next http.Handler) http.Handler {
 // The page in a real browser, through a reverse proxy and under a prefix: adapter/page/test has
 // the tests, this is their node.
 func TestPage(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	pageDependencies(t)
 	pageTool(t, startPageNodes(t), "npm", "test")

@@ -19,7 +19,7 @@ import (
 // TestPrometheusPair: two Prometheus servers that scrape the same write to one node. Their series are there
 // once, and go on when the server that the node has elected is killed.
 func TestPrometheusPair(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, takesPairs)
 	n.startReady()
@@ -121,7 +121,7 @@ remote_write: [{url: %[3]q, protobuf_message: %[4]s, queue_config: {batch_send_d
 // TestPairOnSharedCatalog: nodes that share a catalog take the same one of a pair, whichever of them it
 // writes to.
 func TestPairOnSharedCatalog(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	url, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	config := func(node, failover string) string {

@@ -8,7 +8,7 @@ import (
 
 // TestPgwireCatalog runs statements of the shapes that clients use to explore a database. TestInterop runs real clients.
 func TestPgwireCatalog(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newClientNode(t, "", "")
 	n.startReady()

@@ -154,7 +154,7 @@ func TestPgwire(t *testing.T) {
 }
 
 func TestPgwireListsMetricsThatDifferInCase(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newClientNode(t, "", "")
 	n.startReady()
@@ -564,7 +564,7 @@ func protectedNode(t *testing.T) (*clientNode, *tls.Config) {
 }
 
 func TestPgwireTLSAndPasswords(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n, secure := protectedNode(t)
 	connect := func(database, password string, tls *tls.Config) error {

@@ -32,7 +32,7 @@ import (
 
 // TestRealSenders: what people send with, as the libraries are released, against one node.
 func TestRealSenders(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, calmConfig)
 	port := freeAddress(t)

@@ -27,7 +27,7 @@ import (
 // TestMetamorphicRecovery is TestMetamorphic with continuous and on-demand backups, expiry, restores to
 // any restore point, lost catalogs and tenant changes. All of it uses one backup location.
 func TestMetamorphicRecovery(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	runRecoveries(t, tier.Size[uint64](1, 1, 20), nil, nil)
 }

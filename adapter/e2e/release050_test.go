@@ -30,7 +30,7 @@ const (
 // TestRelease050 checks the same contents in the release's data directory, in a catalog that is recovered from its log, and
 // in a restore of its backup.
 func TestRelease050(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	for name, prepare := range waysToOpen(release050) {
 		t.Run(name, func(t *testing.T) {

@@ -13,7 +13,7 @@ const release080 = "5370ee54"
 
 // TestRelease080 opens the store that release 0.8.0 wrote. testdata/released/README.md describes it.
 func TestRelease080(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	var want struct {
 		Config          string

@@ -35,7 +35,7 @@ func loadStore090(t *testing.T) store090 {
 // All samples of the store are past its retention period, and nobody has confirmed the clock. So none may expire,
 // whether the recorded time is still there or was lost with the database.
 func TestRelease090(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	want := loadStore090(t)
 	for name, prepare := range waysToOpen(release090) {
@@ -58,7 +58,7 @@ func TestRelease090(t *testing.T) {
 }
 
 func TestRelease090KeepsClockAndRuleFiles(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	want := loadStore090(t)
 	n := newNode(t, want.Config)

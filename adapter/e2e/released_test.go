@@ -24,7 +24,7 @@ import (
 //
 // A version is added by a directory of its own: these are never written anew.
 func TestReleasedData(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	var want map[string]json.RawMessage
 	if err := json.Unmarshal(unzip(t, "answers.json.gz"), &want); err != nil {

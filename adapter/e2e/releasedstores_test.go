@@ -100,7 +100,7 @@ func waysToOpen(commit string) map[string]func(t *testing.T, dir string) {
 // TestReleasedStore checks that a release's data directory returns the same results as it is, after a flush and after a
 // compaction, and that its forwarding queue is delivered.
 func TestReleasedStore(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	forEachReleasedStore(t, func(t *testing.T, commit string, want releasedStore) {
 		const noCompaction = "compaction: {enabled: false}\n"
@@ -137,7 +137,7 @@ func TestReleasedStore(t *testing.T) {
 
 // TestReleasedBackup checks that a release's continuous backup verifies and restores.
 func TestReleasedBackup(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	forEachReleasedStore(t, func(t *testing.T, commit string, want releasedStore) {
 		backup, n := t.TempDir(), newNode(t, releasedConfig)

@@ -16,7 +16,7 @@ import (
 )
 
 func TestRemovedNodeKeepsForwarding(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	var available, delivered atomic.Bool
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -127,7 +127,7 @@ func (r *replicasTest) load(fn func()) {
 // others go on and answer with all of it; so do all when they are back, also when all were
 // killed at once.
 func TestReplicasCrash(t *testing.T) {
-	tier.In(t, tier.CI, tier.Cluster)
+	tier.In(t, tier.Normal, tier.Cluster)
 	t.Parallel()
 	r := newReplicasTest(t, 3, 3)
 	for cycle := range tier.Size(1, 1, 12) {
@@ -212,7 +212,7 @@ func TestReplicasCrash(t *testing.T) {
 // TestShards: nodes are added to a cluster and taken away again while it is written to. Series
 // get other places, and every node answers with all that was acknowledged.
 func TestShards(t *testing.T) {
-	tier.In(t, tier.CI, tier.Cluster)
+	tier.In(t, tier.Normal, tier.Cluster)
 	t.Parallel()
 	r := newReplicasTest(t, 2, 4)
 	all := r.nodes

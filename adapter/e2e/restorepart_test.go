@@ -38,7 +38,7 @@ func (s *server) exportedLines() []string {
 // TestRestoreOfAPart: series that were deleted by mistake come back into the running node, whatever query
 // limits the backup has, and nothing else changes.
 func TestRestoreOfAPart(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n, location := newNode(t, ""), t.TempDir()
 	n.startReady()
@@ -70,7 +70,7 @@ func TestRestoreOfAPart(t *testing.T) {
 
 // TestPartialRestoreKeepsEveryKindOfSample uses a fixture with histograms and exemplars.
 func TestPartialRestoreKeepsEveryKindOfSample(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	from, to, location := newNode(t, ""), newNode(t, ""), t.TempDir()
 	unpack(t, "06c4f5f.tar.gz", from.dir)
@@ -89,7 +89,7 @@ func TestPartialRestoreKeepsEveryKindOfSample(t *testing.T) {
 }
 
 func TestPartialRestoreOfDownsampledSeries(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n, location := newNode(t, "downsampling: [{resolution: 1h, after: 10d, keep_samples: false}]\nretention: {delay: 0s}\ncompaction: {settle: 0s, level0_age: 0s, late_age: 0s}\n"), t.TempDir()
 	n.startReady()
@@ -107,7 +107,7 @@ func TestPartialRestoreOfDownsampledSeries(t *testing.T) {
 
 // A partial restore copies samples from one tenant to another only if both are specified.
 func TestPartialRestoreStaysInItsTenant(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n, location := newNode(t, "tenants: {mode: token}\n"), t.TempDir()
 	n.startReady()
@@ -158,7 +158,7 @@ func TestPartialRestoreStaysInItsTenant(t *testing.T) {
 }
 
 func TestPartialRestoreIsNotRelabelledAgain(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n, location := newNode(t, "receive_relabel_configs: [{source_labels: [i], target_label: i, replacement: eu-$1}]\n"), t.TempDir()
 	n.startReady()

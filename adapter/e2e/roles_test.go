@@ -18,7 +18,7 @@ import (
 // TestRoles: of three nodes over one catalog and one bucket one takes writes, one answers
 // and one compacts. Each refuses the others' work by name.
 func TestRoles(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	url, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	with := map[string]*runningNode{}
@@ -81,7 +81,7 @@ func TestRoles(t *testing.T) {
 // TestLogOfAnEarlierRole: a node that takes no writes any more flushes what it was killed
 // with, and begins no log.
 func TestLogOfAnEarlierRole(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, "")
 	n.startReady()

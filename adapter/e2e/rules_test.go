@@ -207,7 +207,7 @@ func ruleInput(start time.Time, interval time.Duration) (list []sent, end time.T
 // TestRulesLikePrometheus gives Prometheus and Herringbone the same configuration and samples. On a busy
 // machine Prometheus misses evaluations, so the comparison is repeated with longer intervals.
 func TestRulesLikePrometheus(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	integrationtest.Needs(t, "Prometheus and Alertmanager")
 	for _, interval := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second} {
@@ -305,7 +305,7 @@ func compareRuleOutput(t *testing.T, prometheus, node *server, start, end time.T
 
 // TestRulesBackfill computes two chained rules over more than one request, with a query limit that forces smaller ones.
 func TestRulesBackfill(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, "limits: {range_per_query: 10h}\n")
 	n.startReady()

@@ -16,7 +16,7 @@ import (
 var ruleGroupMetrics = []string{"herringbone_rules_group_failing_rules", "herringbone_rules_group_rules_without_alertmanager", "herringbone_rules_group_sender_lag_seconds"}
 
 func TestRulesAlertmanagerPerTenant(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	received, addresses := map[string]*alertLog{"own": {}, "shared": {}}, map[string]string{}
 	for tenant, log := range received {

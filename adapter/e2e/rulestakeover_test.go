@@ -31,7 +31,7 @@ groups:
 
 // TestRulesTakeover kills or cuts off the node that evaluates a group, several times.
 func TestRulesTakeover(t *testing.T) {
-	tier.In(t, tier.CI, tier.Cluster)
+	tier.In(t, tier.Normal, tier.Cluster)
 	t.Parallel()
 	if !withNetwork(t) {
 		return

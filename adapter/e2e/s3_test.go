@@ -32,7 +32,7 @@ func (n *runningNode) loseCopies() {
 // TestSQLAgreesWithPromQLShared is TestSQLAgreesWithPromQL for files in an object store and
 // a catalog in PostgreSQL; after its kill -9 the node has no local copies.
 func TestSQLAgreesWithPromQLShared(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	d := newSQLDataOn(t, onPostgres(storagetest.Database(t), "a")+overS3(storagetest.StartS3(t).URL, "a/b"))
 	d.agrees("overlapping files", "after kill -9")
@@ -47,7 +47,7 @@ func TestSQLAgreesWithPromQLShared(t *testing.T) {
 // TestObjectStores: files in Azure and in Google Cloud Storage are read after the loss of
 // the local copies and the catalog, by PromQL and SQL. Credentials are not shown.
 func TestObjectStores(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	a, g := storagetest.StartAzure(t), storagetest.StartGCS(t)
 	secret := filepath.Join(t.TempDir(), "key.json")
@@ -91,7 +91,7 @@ func (d *sqlData) survivesLoss(secret string) {
 // TestMetamorphicShared is TestMetamorphic for files in an object store and a catalog in
 // PostgreSQL.
 func TestMetamorphicShared(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	objects, databases := storagetest.StartS3(t), storagetest.SharedPostgres(t)
 	first := seed.For(t)

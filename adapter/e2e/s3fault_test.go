@@ -96,7 +96,7 @@ func outage(t testing.TB, err error) error {
 // TestFaultsOfS3: while the store fails in one way or another, writes succeed and
 // answers are right or errors; when it works again, so does everything.
 func TestFaultsOfS3(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	f := newFaulty(t)
 	for _, fault := range s3Faults {
@@ -132,7 +132,7 @@ func TestFaultsOfS3(t *testing.T) {
 // TestKillAfterUpload: the node dies when the store has an object that the catalog does
 // not name yet. Nothing is lost and nothing is there twice.
 func TestKillAfterUpload(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	f := newFaulty(t)
 	for range 5 {
@@ -160,7 +160,7 @@ func TestKillAfterUpload(t *testing.T) {
 
 // TestStartWhileS3IsDown: a node that cannot read the catalog log serves queries with a warning, and flushes when it can.
 func TestStartWhileS3IsDown(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	f := newFaulty(t)
 	f.write()

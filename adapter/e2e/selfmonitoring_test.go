@@ -17,7 +17,7 @@ import (
 
 // A node stores its own metrics exactly while no scraper does.
 func TestSelfMonitoringYieldsToScraper(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, "self_monitoring: {interval: 1s}\nsql: {enabled: false}\n")
 	n.args = slices.DeleteFunc(n.args, func(arg string) bool { return arg == "--self-monitoring=false" })

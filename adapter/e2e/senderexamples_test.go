@@ -144,7 +144,7 @@ func deliveredKinds(s *server) (kinds []string, err error) {
 
 // TestSenderExamples runs every Prometheus example in one real Prometheus, and checks what each delivers to its own tenant.
 func TestSenderExamples(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, "tenants: {mode: header}\n")
 	n.startReady()

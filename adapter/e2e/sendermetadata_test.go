@@ -12,7 +12,7 @@ import (
 // TestMetadataBesideTwo: Prometheus 3.15 sends no types and help texts by remote-write 2.0, so the
 // documents have a second entry, by 1.0, that sends nothing else.
 func TestMetadataBesideTwo(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, "")
 	n.startReady()

@@ -88,7 +88,7 @@ func TestSizeLimitOnASmallDisk(t *testing.T) {
 
 // Imports, backfills and compaction stop before the disk is full, so that live writes continue. A running import waits.
 func TestDiskSpaceIsReservedForLiveWrites(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const disk = 32 << 20
 	fsystest.SmallDisk(t, disk, func(dir string) {

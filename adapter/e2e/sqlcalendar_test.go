@@ -12,7 +12,7 @@ import (
 )
 
 func TestPromQLCalendarSteps(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newClientNode(t, "", "")
 	n.startReady()
@@ -62,7 +62,7 @@ func TestPromQLCalendarSteps(t *testing.T) {
 
 // A DELETE must remove the rows that a SELECT with the same text has shown.
 func TestDeleteInATimeZone(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newClientNode(t, "", "")
 	n.startReady()

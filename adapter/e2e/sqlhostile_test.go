@@ -59,7 +59,7 @@ func hostileLong() []string {
 // TestSQLHostile: each statement is refused or ended, none is a fault of the
 // node's, the next query answers, and no file has come into being.
 func TestSQLHostile(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	d := newSQLData(t)
 	for range 3 {

@@ -44,7 +44,7 @@ func (n *runningNode) wantPlan(statement string, want []string, not []string, mo
 // damaged file that is not needed does not matter, one that is needed is an
 // error.
 func TestSQLPlans(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	d := newSQLData(t)
 	const days = 12
@@ -113,7 +113,7 @@ func TestSQLPlans(t *testing.T) {
 
 // TestSQLLimits: each limit has its own error, and the next query answers.
 func TestSQLLimits(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, "sql: { max_concurrency: 1, max_queue: 1, max_rows: 1000, max_bytes: 1MiB, max_memory: 64MiB, max_temp: 0B, max_timeout: 1m }\n")
 	n.startReady()

@@ -17,7 +17,7 @@ import (
 )
 
 func TestPromQLInSQL(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newClientNode(t, "", "limits: {concurrent_queries: 1}") // A second admission would wait forever.
 	n.startReady()

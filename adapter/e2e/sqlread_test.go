@@ -21,7 +21,7 @@ import (
 // TestSQLReadsWhatWasAcknowledged: a sample is in the answer to a statement that
 // begins after its write was answered, also while memory becomes files.
 func TestSQLReadsWhatWasAcknowledged(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	n := newNode(t, "storage: { memory_per_generation: 1MiB }\n")
 	n.startReady()

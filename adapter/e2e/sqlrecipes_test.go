@@ -121,7 +121,7 @@ func (r recipeChecker) check(statement string, want [][]any, params ...string) {
 }
 
 func TestSQLRecipes(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	days := int(time.Since(recipeOrigin).Hours()/24) - 46 // At any time of day, samples are dropped up to the week that ends on 14 April.
 	n := newNode(t, fmt.Sprintf("compaction: {interval: 24h, units: [], level0_age: 0s, settle: 0s, late_age: 0s}\nretention: {delay: 0s}\n"+

@@ -41,7 +41,7 @@ func TestSQLSeriesAgreeWithPlainForms(t *testing.T) {
 }
 
 func TestSQLSeriesAgreeOnTwoShards(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	c := newShardedCluster(t, storagetest.Database(t), 2, 2)
 	for _, n := range c.nodes() {

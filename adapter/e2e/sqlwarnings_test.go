@@ -44,7 +44,7 @@ func (n *runningNode) appendConfig(text string) {
 
 // The query node of two shards has neither written nor dropped any of the samples.
 func TestSQLWarnings(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	cluster := newShardedCluster(t, storagetest.Database(t), 2, 2)
 	for _, n := range cluster.nodes() {

@@ -17,7 +17,7 @@ import (
 // TestStaleCatalogAndOldDirectory: without a log, a node rejects a database that was reverted until it is rebuilt, and a
 // restored one until its data directory is empty.
 func TestStaleCatalogAndOldDirectory(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	databases, objects, location := storagetest.SharedPostgres(t), storagetest.StartS3(t).URL, t.TempDir()
 	url := databases.Database()
@@ -89,7 +89,7 @@ func TestStaleCatalogAndOldDirectory(t *testing.T) {
 
 // TestRebuildRestoredStoreIntoPostgres: a store that was restored to SQLite keeps its WAL when its catalog is rebuilt into PostgreSQL.
 func TestRebuildRestoredStoreIntoPostgres(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	url, objects, location := storagetest.Database(t), storagetest.StartS3(t).URL, t.TempDir()
 	n := newNode(t, overS3(objects, "live"))

@@ -19,7 +19,7 @@ import (
 // samples are in memory, in files or in both, with experimental features on and off. There is
 // no known gap.
 func TestPrometheusSuite(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	registry := prometheus.NewRegistry()
 	columnar := engine.NewMetrics(registry)

@@ -23,7 +23,7 @@ func wantStatus(s *server, method, path string, want int) error {
 
 // TestTenantMode follows a node without tenants.mode through changes of the store's mode and a catalog outage.
 func TestTenantMode(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	postgres := storagetest.StartPostgres(t)
 	catalog, objects := postgres.Database(), storagetest.StartS3(t).URL
@@ -85,7 +85,7 @@ func TestTenantMode(t *testing.T) {
 
 // TestTenantsOffDuringOutage restarts two nodes without their catalog, so that they cannot confirm the mode.
 func TestTenantsOffDuringOutage(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	postgres := storagetest.StartPostgres(t)
 	nodes := map[int]*runningNode{

@@ -20,7 +20,7 @@ import (
 // read as Grafana asks. Another tenant sees nothing, and a token that was revoked on one node is refused by the
 // other within ten seconds.
 func TestTenants(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	catalog, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	config := func(node string) string {

@@ -38,7 +38,7 @@ type topology struct {
 
 // The same data gives the same totals in the dashboards and the web UI, and no alert, however many nodes hold it.
 func TestTotalsInEveryTopology(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	pageDependencies(t)
 	single := newNode(t, "")

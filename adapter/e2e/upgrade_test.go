@@ -65,7 +65,7 @@ func findBinary(t *testing.T, commit string) string {
 // to and asked through the balancer of deploy. No request fails, and nothing that was acknowledged is
 // lost. Then all go back as docs/operating/upgrading.md says, and have what they had.
 func TestUpgrade(t *testing.T) {
-	tier.In(t, tier.CI, tier.Release)
+	tier.In(t, tier.Normal, tier.Release)
 	t.Parallel()
 	t.Run("rollback", upgradeAndRollBack)
 	t.Run("format", upgradeWithHeldFormat)

@@ -224,7 +224,7 @@ func TestFlippedWAL(t *testing.T) {
 // TestTornWAL: with the log cut at any byte, a start gives a prefix of what was
 // written. A cut between two records cannot be told from a log that ends there.
 func TestTornWAL(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	w := newWALCase(t)
 	text := w.files[w.damaged]

@@ -36,7 +36,7 @@ const perBatch = 20
 // TestWaysInSurviveKills kills a node under load by each way in: every acknowledged sample is there, and reaches a
 // receiver that was away, too.
 func TestWaysInSurviveKills(t *testing.T) {
-	tier.In(t, tier.CI, tier.Model)
+	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	prometheus, _ := newPrometheus(t, "prometheus", "storage: {tsdb: {out_of_order_time_window: 2h}}\n", "--web.enable-remote-write-receiver")
 	n := newNode(t, calmConfig+fmt.Sprintf(forwardConfig, prometheus.address))

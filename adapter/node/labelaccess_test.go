@@ -206,11 +206,11 @@ func TestLabelAccess(t *testing.T) {
 	tier.In(t, tier.Race)
 	t.Run("token", func(t *testing.T) { newTeams(t, nil).runParts() })
 	t.Run("OpenID Connect", func(t *testing.T) {
-		tier.In(t, tier.CI)
+		tier.In(t, tier.Normal)
 		newTeams(t, &teamIssuer{Provider: oidctest.New(t)}).runParts()
 	})
 	t.Run("declared", func(t *testing.T) {
-		tier.In(t, tier.CI)
+		tier.In(t, tier.Normal)
 		x := newTeams(t, nil)
 		x.declared = &teamDeclarations{dir: t.TempDir()}
 		x.restricted = x.token("shared", ownSeries[0]...) // It is compared with the stored tokens.
@@ -218,7 +218,7 @@ func TestLabelAccess(t *testing.T) {
 		x.everyListener()
 	})
 	t.Run("ID token", func(t *testing.T) {
-		tier.In(t, tier.CI)
+		tier.In(t, tier.Normal)
 		newTeams(t, &teamIssuer{Provider: oidctest.New(t), idToken: true}).runParts()
 	})
 }

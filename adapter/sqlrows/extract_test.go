@@ -141,7 +141,7 @@ func (r *rig) plan(statement string) string {
 }
 
 func TestSQLFetchesWhatItSelects(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const samples = 140_000 // Per file, which is more than is copied at a time.
 	r := newRemoteRig(t, 1<<30, 1<<30)

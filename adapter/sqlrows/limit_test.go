@@ -74,7 +74,7 @@ func limitRig(t *testing.T) *rig {
 
 // Clients page with OFFSET, so each page must have the same rows in the same order as in a scan of everything.
 func TestUnorderedLimitReturnsTheFirstRowsOfTheWholeScan(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	r := limitRig(t)
 	stopsEarly := map[string]bool{

@@ -19,7 +19,7 @@ import (
 // TestManyLabels: tables of many columns are made with those that a statement needs, however it asks for
 // them.
 func TestManyLabels(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	r := newRig(t, nil)
 	for i := range 100 {
 		n := strconv.Itoa(i)
@@ -117,7 +117,7 @@ func cpuMillis(b *testing.B) float64 {
 
 // Series that differ only in a label that the statement does not name must stay apart, and all columns must fit in memory.
 func TestSparseLabelsWithOverwritesAndDeletes(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	r := newRig(t, nil)
 	var rows, sum int

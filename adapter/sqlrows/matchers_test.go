@@ -16,7 +16,7 @@ import (
 
 // Each statement must return the same rows as one whose condition only DuckDB can evaluate.
 func TestLabelConditionsUseTheIndex(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	h := history{rng: seed.Rand(t), rig: newRig(t, nil)}
 	for range 3 {

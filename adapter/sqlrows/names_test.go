@@ -34,7 +34,7 @@ func (r *rig) counts(when string, want map[string]string) {
 
 // What a statement said before a series with another label came, it says afterwards.
 func TestSQLOfOthersLabels(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	for name, tt := range map[string]struct {
 		mine, others []string // Labels with their values.
 		statement    string

@@ -310,7 +310,7 @@ func TestEmptyExtractAmongOthers(t *testing.T) {
 }
 
 func TestSortedRestrictedResultReleasesExtracts(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	const days, samples = 3, 110_000 // An extract has about 850 kB. The windows have one and two of them.
 	r := newRemoteRig(t, 64<<10, 1)
@@ -322,7 +322,7 @@ func TestSortedRestrictedResultReleasesExtracts(t *testing.T) {
 }
 
 func TestRestrictedStatementOnAFullDisk(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	r := newRemoteRig(t, 1<<30, 1)
 	r.fill(seed.Rand(t), 2, 12, 130_000) // More than a small statement may write.
@@ -350,7 +350,7 @@ func TestRestrictedStatementOnAFullDisk(t *testing.T) {
 }
 
 func TestRestrictedScanNeedsBoundedMemory(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 64 << 20, Wait: time.Minute})
 	if err != nil {

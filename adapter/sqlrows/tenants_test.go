@@ -109,7 +109,7 @@ func TestSQLTenants(t *testing.T) {
 
 // TestOddTenants: names that mean something in a path, a pattern or a list of objects are names like others.
 func TestOddTenants(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	s := newTenants(t, nil)
 	names := []series.Tenant{"...", "_catalog", "team's(a)", "*", "2A", series.Tenant(strings.Repeat("!", 150)), "A", "a"}
 	for i, name := range names {

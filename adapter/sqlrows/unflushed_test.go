@@ -241,7 +241,7 @@ func TestUnflushedSeriesAreReservedOnce(t *testing.T) {
 
 // The metric outgrows the budget after a wide statement has written its file.
 func TestNarrowStatementIsNotChargedForTheMetric(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	memoryBudget, err := budget.NewBudget(budget.BudgetOptions{Size: 40_000_000})
 	if err != nil {
 		t.Fatal(err)

@@ -138,7 +138,7 @@ func TestOmissions(t *testing.T) {
 }
 
 func TestConflictsAcrossBatches(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	// Long labels make batches short. Each series occurs once in each half of the file.
 	const count = 6000
 	padding := strings.Repeat("x", 1000)

@@ -73,7 +73,7 @@ func (w *told) step() {
 // The rules that docs/operating/downsampling.md shows, with samples dropped after the first: a year and
 // three months of steady writes.
 func TestCoarserRulesAfterSamplesWereDropped(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	w := newTold(t, 1, time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC), func(_ *rand.Rand, o *compactor.Options) {
 		o.Rules = []plan.Rule{rule(bucketMillis, 30, false), rule(hourMillis, 180, true)}
 	})
@@ -99,7 +99,7 @@ func TestCoarserRulesAfterSamplesWereDropped(t *testing.T) {
 
 // A rule that drops samples is changed to another resolution.
 func TestARuleIsChangedAfterSamplesWereDropped(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	for _, change := range [][2]int64{{hourMillis, bucketMillis}, {bucketMillis, hourMillis}} {
 		t.Run(fmt.Sprint(change), func(t *testing.T) {
 			w := newTold(t, 1, time.Date(2026, 1, 25, 0, 0, 0, 0, time.UTC), func(_ *rand.Rand, o *compactor.Options) {

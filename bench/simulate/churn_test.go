@@ -11,7 +11,7 @@ import (
 // Series that nothing writes to any more give back what they took: after hours of
 // churn memory is as it was after the first.
 func TestChurnKeepsMemoryFlat(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "it measures memory")
 	o := ChurnOptions{Fresh: 2000}
 	o.Load = workload.Load{Series: 300, Start: time.Date(2026, 9, 28, 0, 0, 0, 0, time.UTC), Duration: 6 * time.Hour, Step: time.Minute}

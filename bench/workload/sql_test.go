@@ -44,7 +44,7 @@ func drainSQL(t *testing.T, l SQLLoad, shards int) map[string][]workloadtest.Sta
 }
 
 func TestSQLLoadIsWhatItSays(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	l := testSQLLoad()
 	got := drainSQL(t, l, 3)
 	if diff := cmp.Diff(drainSQL(t, l, 1), got); diff != "" {

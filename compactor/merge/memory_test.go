@@ -24,7 +24,7 @@ import (
 //
 // At the long size, the inputs have about 1 GiB, and the budget is the default one.
 func TestMemoryOfAMerge(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "it measures memory")
 	budget, scale := tier.Size[int64](24<<20, 24<<20, defaultMemoryBytes), tier.Size(1, 1, 20)
 	shapes := map[string]struct{ files, series, samples int }{

@@ -235,7 +235,7 @@ func checkDisjoint(t *testing.T, r *rig, files []manifest.File) {
 
 // Long series come in parts, and parts that overlap do so across parts.
 func TestLongSeriesMergeInParts(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	r := newRig(t, Options{})
 	unit := plan.Unit{Day: compacttest.Day, Days: 31}

@@ -54,7 +54,7 @@ func TestRangesKeepOverwritesAndDeletes(t *testing.T) {
 }
 
 func TestMemoryDoesNotGrowWithSeries(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "it measures memory")
 	peak := func(count int) int64 {
 		r := newRig(t, Options{MemoryBytes: 32 << 20})

@@ -38,7 +38,7 @@ func checkSettled(t *testing.T, s *compacttest.Simulation) {
 }
 
 func TestLargeTenantsReachTheFixedPoint(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "its input is very large")
 	for millions, shards := range map[int]int{1: 1, 5: 2, 50: 10} {
 		for _, c := range []struct {

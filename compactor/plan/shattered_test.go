@@ -13,7 +13,7 @@ import (
 // as it was done once, becomes a few files in a few jobs that read each row a few
 // times.
 func TestShatteredStoreBecomesFewFiles(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "its input is very large")
 	rng := rand.New(rand.NewPCG(1, 2))
 	l := DefaultLevels()

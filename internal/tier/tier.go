@@ -17,10 +17,10 @@ type Tier string
 
 // Each of these tiers includes the tests of the one before.
 const (
-	Short Tier = "short" // make test. It is the default with -short.
-	Race  Tier = "race"  // make race, at the short size. It is the default with -race -short.
-	CI    Tier = "ci"    // make test-integration, of which CI runs only a part. It is the default without -short.
-	Unit  Tier = "unit"  // make long-unit, which leaves out the end-to-end tests.
+	Short  Tier = "short"  // make test. It is the default with -short.
+	Race   Tier = "race"   // make race, at the short size. It is the default with -race -short.
+	Normal Tier = "normal" // make test-integration, of which CI runs only a part. It is the default without -short.
+	Unit   Tier = "unit"   // make long-unit, which leaves out the end-to-end tests.
 )
 
 // These are the other parts of make long. For example, make long-model runs the packages that mention tier.Model.
@@ -38,7 +38,7 @@ const (
 )
 
 var (
-	nested = []Tier{Short, Race, CI, Unit}
+	nested = []Tier{Short, Race, Normal, Unit}
 	parts  = []Tier{Model, Cluster, Load, Year, Release, Arm64, SSO, Interop, Kubernetes}
 )
 
@@ -52,7 +52,7 @@ func Current() Tier {
 	case chosen != "": // A misspelt tier would otherwise skip the tests and pass.
 		panic(fmt.Sprintf("TIER=%s is not one of %v", chosen, slices.Concat(nested, parts)))
 	case !testing.Short():
-		return CI
+		return Normal
 	case raceEnabled:
 		return Race
 	default:
@@ -65,7 +65,7 @@ func Size[T any](short, normal, long T) T {
 	switch Current() {
 	case Short, Race:
 		return short
-	case CI:
+	case Normal:
 		return normal
 	default:
 		return long

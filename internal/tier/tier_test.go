@@ -13,11 +13,11 @@ func TestSelection(t *testing.T) {
 		size string
 		runs []Tier
 	}{
-		Short: {"short", []Tier{Short}},
-		Race:  {"short", []Tier{Short, Race}},
-		CI:    {"normal", []Tier{Short, Race, CI}},
-		Unit:  {"long", []Tier{Short, Race, CI, Unit}},
-		Model: {"long", []Tier{Model}},
+		Short:  {"short", []Tier{Short}},
+		Race:   {"short", []Tier{Short, Race}},
+		Normal: {"normal", []Tier{Short, Race, Normal}},
+		Unit:   {"long", []Tier{Short, Race, Normal, Unit}},
+		Model:  {"long", []Tier{Model}},
 	} {
 		t.Setenv("TIER", string(current))
 		var ran []Tier

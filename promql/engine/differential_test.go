@@ -126,7 +126,7 @@ func fromCache(t *testing.T, steps *prometheus.Registry) bool {
 // TestKeptStepsOfSuite evaluates every expression of Prometheus' suite, over the suite's own
 // samples, as range queries both ways.
 func TestKeptStepsOfSuite(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "its input is very large")
 	for name, delayed := range map[string]bool{"names dropped at once": false, "names dropped late": true} {
 		t.Run(name, func(t *testing.T) {

@@ -38,7 +38,7 @@ func startWithLargeBatches(t *testing.T, to *fakeReceiver) *Forwarder {
 
 // The clock is simulated: 50,000 samples per second go to a receiver with 20 ms of latency, which discards whole requests.
 func TestKeepsUpWithRejectedSeries(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	synctest.Test(t, func(t *testing.T) {
 		to, names := &fakeReceiver{status: rejectBad, latency: 20 * time.Millisecond}, someBad("m", 2000)
 		f := startWithLargeBatches(t, to)
@@ -56,7 +56,7 @@ func TestKeepsUpWithRejectedSeries(t *testing.T) {
 
 // Series that are new in every batch cannot be remembered.
 func TestSearchIsBounded(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	for name, c := range map[string]struct {
 		prefix          string
 		backlog         int64 // Further bytes in the lane.

@@ -232,7 +232,7 @@ func (c *counter) Close() error { panic("BUG: the writer is the caller's") }
 // TestStreams writes a million rows in every format: memory stays, and a writer
 // that fails is an error in the end.
 func TestStreams(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "it measures memory")
 	d := openDuck(t, true)
 	query := func(rows int) string {

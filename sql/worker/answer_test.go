@@ -22,7 +22,7 @@ import (
 
 // A result of 1 GB passes through without staying anywhere.
 func TestBigResultIsNotKept(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "it measures memory")
 	p := newPool(t, options(t))
 	s := take(t, p, acme)

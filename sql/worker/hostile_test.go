@@ -24,7 +24,7 @@ const uninterruptible = "SELECT jaro_similarity(repeat('a', 5000000), repeat('b'
 // Every statement ends with rows, an error or the death of the child, even one that
 // would never finish, and the next query succeeds.
 func TestStatementsOfDeath(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	o := options(t)
 	o.MemoryBytes, o.TempBytes = 128<<20, 64<<20
 	o.KillAfter = 500 * time.Millisecond

@@ -61,7 +61,7 @@ func (l *location) readPart(sel backup.Selection, names ...string) (string, erro
 // TestEveryNeededObject: damage to any object of a restore point makes verify, restore and partial restore
 // fail and name it. Damage to any other object affects none of them.
 func TestEveryNeededObject(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	n, l, p := smallBackup(t)
 	needed := map[string]bool{p.Catalog.Name: true}
 	for f := range n.catalog.Snapshot().All() {

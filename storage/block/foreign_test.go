@@ -165,7 +165,7 @@ func readForeign(t *testing.T, b []byte, want []row) {
 }
 
 func TestForeignReadersReadTheSame(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "its input is very large")
 	for name, tt := range foreignCases(t) {
 		t.Run(name, func(t *testing.T) {

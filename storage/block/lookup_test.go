@@ -317,7 +317,7 @@ var onePod = query([]*labels.Matcher{
 }, minTime, maxTime)
 
 func TestLookupCostFollowsTheResult(t *testing.T) {
-	tier.In(t, tier.CI)
+	tier.In(t, tier.Normal)
 	tier.WithoutRace(t, "its input is very large")
 	cost := func(pods int) (read, held int64) {
 		f := write(t, Options{BlockSeries: DefaultBlockSeries, RowGroupRows: 1000}, podSeries(pods))
