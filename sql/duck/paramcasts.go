@@ -1,7 +1,6 @@
 package duck
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"slices"
@@ -54,10 +53,8 @@ func (i *Instance) untypeWidened(ctx context.Context, sql string, types map[stri
 
 // typeWithoutCast returns the type that is inferred for a parameter once its casts are removed, or "" if it has none.
 func (i *Instance) typeWithoutCast(ctx context.Context, ast []byte, name string) string {
-	d := json.NewDecoder(bytes.NewReader(ast))
-	d.UseNumber()
-	var tree any
-	if d.Decode(&tree) != nil || !removeCasts(tree, name) {
+	tree, err := decodeTree(ast)
+	if err != nil || !removeCasts(tree, name) {
 		return ""
 	}
 	changed, err := json.Marshal(tree)

@@ -272,13 +272,6 @@ func (i *Instance) AST(ctx context.Context, sql string) ([]byte, error) {
 	return []byte(text), err
 }
 
-// SQL is AST's inverse: the text of the one statement of a parse tree. Every query
-// node of the tree needs its cte_map, even an empty one, which AST leaves out.
-func (i *Instance) SQL(ctx context.Context, ast []byte) (string, error) {
-	defer i.watch(ctx)()
-	return i.text("SELECT system.main.json_deserialize_sql(?::JSON)", string(ast))
-}
-
 // text runs a statement that gives one string.
 func (i *Instance) text(sql string, params ...any) (string, error) {
 	st, err := i.prepare(sql, Params{Positional: params})

@@ -184,9 +184,6 @@ func (c *checker) expression(n Node, p place) error {
 	case "POSITIONAL_REFERENCE", "DEFAULT":
 		c.allColumns(p)
 	case "PARAMETER":
-		if !isPlainParameter(n.Str("identifier")) {
-			return ErrorAt(n.Position(), "parameter name %q is not supported; use a number, or letters, digits and underscores", n.Str("identifier"))
-		}
 		if _, ok := c.params.Value(n.Str("identifier")); !ok {
 			return ErrorAt(n.Position(), "parameter $%s has no value", n.Str("identifier"))
 		}

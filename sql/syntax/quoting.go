@@ -1,19 +1,5 @@
 package syntax
 
-import "strings"
-
-// isPlainParameter reports whether a parameter's name is a number or one word. Parts of a checked tree, such as the bounds of
-// time, are turned into text again and run. DuckDB writes $"any text" without its quotes there, so other names would become SQL.
-func isPlainParameter(name string) bool {
-	if name == "" || strings.Contains(name, "$") {
-		return false
-	}
-	if name[0] >= '0' && name[0] <= '9' {
-		return strings.Trim(name, "0123456789") == ""
-	}
-	return wordEnd(name, 0) == len(name)
-}
-
 // rejectUnsupportedQuoting rejects two forms that were errors in DuckDB 1.5, and that 2.0 accepts.
 //
 //   - A name in backticks. Scan does not know these quotes, so a parenthesis or a quote inside them would make the checks
