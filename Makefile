@@ -279,13 +279,13 @@ RACE_PACKAGES := ./adapter/e2e ./ring ./rules ./storage ./storage/catalog ./stor
 race: integration-tools
 	$(RACEENV) $(GOTEST) -short $(if $(filter file,$(origin PKG)),$(RACE_PACKAGES),$(PKG))
 
-# CI's part of make test-integration: the end-to-end tests, the compactor, whose models guard against expiring too much, and
-# the packages that need a service or root, unless make race has those tests.
-SERVICE_PACKAGES = $(call packages_with,integrationtest) $(call packages_with,storagetest)
+# CI's part of make test-integration: the end-to-end tests, the compactor and the simulations, whose models guard against expiring
+# or dropping too much, and the packages that need a service or root, unless make race has those tests.
+SERVICE_PACKAGES = $(call packages_with,integrationtest) $(call packages_with,storagetest) $(call packages_with,SmallDisk)
 
 .PHONY: test-services
 test-services: integration-packages
-	$(MAKE) --no-print-directory test-integration PKG='./adapter/e2e/ ./compactor/... $(sort $(filter-out $(RACE_PACKAGES:=/),$(SERVICE_PACKAGES)))'
+	$(MAKE) --no-print-directory test-integration PKG='./adapter/e2e/ ./compactor/... ./bench/simulate/ $(sort $(filter-out $(RACE_PACKAGES:=/),$(SERVICE_PACKAGES)))'
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
 # limit as a failure. Minimization is capped, or it would use up most of a short run. Only our own packages
