@@ -84,7 +84,7 @@ func (q *query) runForPlan(how *progress) (*totals, error) {
 	}
 	began := time.Now()
 	a, err := q.runProgressively(how)
-	if err != nil {
+	if a == nil { // The same is true of a result that would be streamed.
 		return nil, err
 	}
 	t := &totals{seconds: time.Since(began).Seconds()}

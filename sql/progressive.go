@@ -78,7 +78,7 @@ func (q *query) whetherProgressive(st *syntax.Statement) (p *progress, why strin
 	case st.Top != nil && st.Top.Rows > maxBuffered:
 		return nil, fmt.Sprintf("LIMIT plus OFFSET exceeds %d", maxBuffered)
 	case st.Top != nil:
-		return &progress{kind: "top", goal: scan.Goal{Desc: st.Top.Desc}, rows: st.Top.Limit}, ""
+		return &progress{kind: "top", goal: scan.Goal{Desc: st.Top.Desc, Rows: st.Top.Rows}, rows: st.Top.Limit}, ""
 	case st.Last != nil:
 		return q.lastOfEach(st.Last)
 	}
@@ -93,41 +93,33 @@ func (q *query) whetherProgressive(st *syntax.Statement) (p *progress, why strin
 // its row and no aggregate is null: see syntax.Last. Which groups exist is known
 // from the series indexes.
 func (q *query) lastOfEach(last *syntax.Last) (*progress, string) {
-	groups, err := q.relations[0].CountGroups(last.Group)
+	groups, err := q.relations[0].FindGroups(last.Group, last.Desc)
 	if err != nil {
 		return nil, err.Error()
 	}
-	return &progress{kind: "last value per series", goal: scan.Goal{Desc: last.Desc}, rows: int64(groups), notNull: last.Aggregates}, ""
+	goal := scan.Goal{Desc: last.Desc, Groups: groups}
+	return &progress{kind: "last value per series", goal: goal, rows: int64(groups.Count), notNull: last.Aggregates}, ""
 }
 
-func anyNull(batches []arrow.RecordBatch, columns []int) bool {
-	for _, b := range batches {
-		for _, c := range columns {
-			if c < int(b.NumCols()) && b.Column(c).NullN() > 0 {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// runProgressively runs step after step and returns the rows of the one that was
-// enough.
+// runProgressively runs step after step and returns the rows of the one that was enough.
+//
+// It returns nil if the caller has to stream the result from the current view instead: for the last step, and for a result that is
+// too large to hold. Holding a result therefore never exceeds the memory limit.
 func (q *query) runProgressively(p *progress) (a *Answer, err error) {
 	err = q.eachStep(p, func(last bool) (bool, error) {
-		schema, batches, rows, err := q.collect()
-		if err != nil {
-			return false, err
-		}
-		if last || rows >= p.rows && !anyNull(batches, p.notNull) {
-			a = &Answer{query: q, Schema: schema, ready: batches}
+		if last {
 			return true, nil
 		}
-		for _, b := range batches {
-			q.memory.Shrink(duck.BatchBytes(b))
+		t, err := q.tryStep(p)
+		if err != nil || t.rows < p.rows || t.hasNull {
+			q.discard(t.batches)
+			return false, err
 		}
-		release(batches)
-		return false, nil
+		if t.tooLarge {
+			return p.statement.Repeatable(), nil
+		}
+		a = &Answer{query: q, Schema: t.schema, ready: t.batches}
+		return true, nil
 	})
 	return a, err
 }
@@ -159,31 +151,51 @@ func (p *progress) reached(step scan.Step) {
 	p.tried = append(p.tried, step.String())
 }
 
-// collect runs the statement and holds its rows.
-func (q *query) collect() (*arrow.Schema, []arrow.RecordBatch, int64, error) {
+// trial is the result of a step that may not be enough.
+type trial struct {
+	schema   *arrow.Schema
+	rows     int64
+	hasNull  bool // In one of progress.notNull.
+	tooLarge bool // Holding it would have used up the statement's memory, so batches is empty.
+	batches  []arrow.RecordBatch
+}
+
+// tryStep runs the statement over the current view. The caller releases the batches, also after an error.
+func (q *query) tryStep(p *progress) (t trial, err error) {
 	o := worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes, Rename: q.columnName}
 	rows, err := q.send(q.statement.Text, o)
 	if err != nil {
-		return nil, nil, 0, q.shown(err)
+		return t, q.shown(err)
 	}
 	defer rows.Close()
-	var batches []arrow.RecordBatch
-	var n int64
+	t.schema = rows.Schema()
 	for rows.Next() {
 		b := rows.Batch()
-		if err := q.memory.Grow(q.ctx, duck.BatchBytes(b)); err != nil {
-			release(batches)
-			return nil, nil, 0, err
+		t.rows += b.NumRows()
+		for _, c := range p.notNull {
+			t.hasNull = t.hasNull || c < int(b.NumCols()) && b.Column(c).NullN() > 0
+		}
+		bytes := duck.BatchBytes(b)
+		if t.tooLarge || q.memory != nil && bytes*batchCopies > q.memory.Left() {
+			q.discard(t.batches)
+			t.tooLarge, t.batches = true, nil
+			continue
+		}
+		if err := q.memory.Grow(q.ctx, bytes); err != nil {
+			return t, err
 		}
 		b.Retain()
-		batches = append(batches, b)
-		n += b.NumRows()
+		t.batches = append(t.batches, b)
 	}
-	if err := rows.Err(); err != nil {
-		release(batches)
-		return nil, nil, 0, q.shown(err)
+	return t, q.shown(rows.Err())
+}
+
+// discard releases the batches that tryStep holds, and their memory.
+func (q *query) discard(batches []arrow.RecordBatch) {
+	for _, b := range batches {
+		q.memory.Shrink(duck.BatchBytes(b))
 	}
-	return rows.Schema(), batches, n, nil
+	release(batches)
 }
 
 func release(batches []arrow.RecordBatch) {
@@ -226,9 +238,10 @@ func (q *query) subqueryParams() syntax.Params {
 // answerProgressively runs the statement over as few sources as it needs.
 func (q *query) answerProgressively(p *progress) (*Answer, error) {
 	if p.statement == q.statement {
-		return q.runProgressively(p)
-	}
-	if err := q.settleSubquery(p); err != nil {
+		if a, err := q.runProgressively(p); a != nil || err != nil {
+			return a, err
+		}
+	} else if err := q.settleSubquery(p); err != nil {
 		return nil, err
 	}
 	return q.start(q.statement.Text)
@@ -240,7 +253,7 @@ func (q *query) settleSubquery(p *progress) error {
 		if last {
 			return true, nil
 		}
-		return q.probe(p)
+		return q.subqueryHasEnough(p)
 	})
 	if d := new(duck.Error); errors.As(err, &d) && d.User() { // For example, a correlated subquery cannot run on its own.
 		err = q.relations[0].Show(scan.Step{})
@@ -249,8 +262,8 @@ func (q *query) settleSubquery(p *progress) error {
 	return err
 }
 
-// probe reports whether the subquery has enough rows. It only counts them, so DuckDB skips the columns that do not matter.
-func (q *query) probe(p *progress) (enough bool, err error) {
+// subqueryHasEnough only counts the subquery's rows, so DuckDB skips the columns that do not matter.
+func (q *query) subqueryHasEnough(p *progress) (enough bool, err error) {
 	text := fmt.Sprintf("SELECT count(*) FROM (%s\n) HAVING count(*) >= %d", p.statement.Text, p.rows)
 	for _, column := range p.notNull {
 		text += fmt.Sprintf(" AND count(#%d) = count(*)", column+1)

@@ -10,11 +10,13 @@ package scan
 type delivery int
 
 const (
+	undecided delivery = iota
+
 	// For unflushed rows.
-	arrowTable  delivery = iota // The selected rows, as an Arrow table.
-	privateFile                 // A file of the selected rows, for this statement only.
-	metricFiles                 // The files with all unflushed rows of each metric, which statements share.
-	tenantFiles                 // The same for all metrics of the tenant.
+	arrowTable  // The selected rows, as an Arrow table.
+	privateFile // A file of the selected rows, for this statement only.
+	metricFiles // The files with all unflushed rows of each metric, which statements share.
+	tenantFiles // The same for all metrics of the tenant.
 
 	// For a step.
 	readByIndex // The selected rows of all sources, merged by the node, as an Arrow table.
@@ -55,7 +57,20 @@ const (
 	rowGroupShare = 32
 	// maxOptionalSeries bounds an extract that is only an optimisation, because its index is built in memory.
 	maxOptionalSeries = extractMemory / extractSeriesBytes
+
+	// A probe must save a scan of probeSeriesRows for each series in its window. Selecting a series by index costs about as much,
+	// so a file of many short series, such as a flush writes, is scanned at once.
+	probeSeriesRows = 500
+	// A probe for last values reaches lastValueIntervals sample intervals beyond the end of a series, whose last sample may be a
+	// staleness marker.
+	lastValueIntervals = 2
+	// maxProbeRuns bounds the series from which the window of a probe for the newest rows is estimated.
+	maxProbeRuns = 10_000
 )
+
+// probeFactors are the estimated rows of each probe for the newest rows, as multiples of LIMIT plus OFFSET. There are only two,
+// because every probe decodes at least a page of each series in its window.
+var probeFactors = [...]int64{4, 64}
 
 // unflushedFacts describe the rows in memory that a table needs.
 type unflushedFacts struct {
@@ -89,6 +104,7 @@ type stepFacts struct {
 	scanRows       int64 // What a scan would read instead: the rows of the row groups that have a selected series.
 	memory         int64 // An estimate of what the node needs to read the rows by index.
 	memoryLeft     int64 // What the statement can still reserve.
+	probedSeries   int64 // The selected series, if the step is a probe.
 	noFiles        bool
 	downsampled    bool
 	noIndex        bool // The request has indexed=false.
@@ -102,6 +118,8 @@ func chooseStep(f stepFacts) delivery {
 	case f.rows > min(mostIndexed, maxCells/int64(f.columns)), f.repeatedSeries > maxRepeatedSeries:
 		return scanned
 	case f.memory > f.memoryLeft/indexedMemoryShare:
+		return scanned
+	case f.probedSeries*probeSeriesRows > f.scanRows:
 		return scanned
 	case f.rows <= fewRows, f.rows <= f.scanRows/indexedShare:
 		return readByIndex

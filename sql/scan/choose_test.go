@@ -27,18 +27,20 @@ func TestChooseStep(t *testing.T) {
 		facts stepFacts
 		want  delivery
 	}{
-		"few rows":             {stepFacts{rows: 20_000, columns: 3, scanRows: 20_000}, readByIndex},
-		"one more row":         {stepFacts{rows: 20_001, columns: 3, scanRows: 20_001}, scanned},
-		"a sixteenth":          {stepFacts{rows: 200_000, columns: 3, scanRows: 3_200_000}, readByIndex},
-		"over a sixteenth":     {stepFacts{rows: 200_000, columns: 3, scanRows: 3_199_999}, scanned},
-		"too many rows":        {stepFacts{rows: 200_001, columns: 3, scanRows: 1e9}, scanned},
-		"too many cells":       {stepFacts{rows: 200_000, columns: 6, scanRows: 1e9}, scanned},
-		"too many time ranges": {stepFacts{rows: 1, columns: 3, scanRows: 1e9, repeatedSeries: 257}, scanned},
-		"half of the memory":   {stepFacts{rows: 1, columns: 3, scanRows: 1e9, memory: 500, memoryLeft: 1000}, readByIndex},
-		"more memory":          {stepFacts{rows: 1, columns: 3, scanRows: 1e9, memory: 501, memoryLeft: 1000}, scanned},
-		"no files":             {stepFacts{rows: 1, columns: 3, noFiles: true}, scanned},
-		"downsampled":          {stepFacts{rows: 1, columns: 3, scanRows: 1e9, downsampled: true}, scanned},
-		"indexed=false":        {stepFacts{rows: 1, columns: 3, scanRows: 1e9, noIndex: true}, scanned},
+		"few rows":                {stepFacts{rows: 20_000, columns: 3, scanRows: 20_000}, readByIndex},
+		"one more row":            {stepFacts{rows: 20_001, columns: 3, scanRows: 20_001}, scanned},
+		"a sixteenth":             {stepFacts{rows: 200_000, columns: 3, scanRows: 3_200_000}, readByIndex},
+		"over a sixteenth":        {stepFacts{rows: 200_000, columns: 3, scanRows: 3_199_999}, scanned},
+		"too many rows":           {stepFacts{rows: 200_001, columns: 3, scanRows: 1e9}, scanned},
+		"too many cells":          {stepFacts{rows: 200_000, columns: 6, scanRows: 1e9}, scanned},
+		"too many time ranges":    {stepFacts{rows: 1, columns: 3, scanRows: 1e9, repeatedSeries: 257}, scanned},
+		"half of the memory":      {stepFacts{rows: 1, columns: 3, scanRows: 1e9, memory: 500, memoryLeft: 1000}, readByIndex},
+		"more memory":             {stepFacts{rows: 1, columns: 3, scanRows: 1e9, memory: 501, memoryLeft: 1000}, scanned},
+		"a probe of long series":  {stepFacts{rows: 10, columns: 3, scanRows: 5_000, probedSeries: 10}, readByIndex},
+		"a probe of short series": {stepFacts{rows: 10, columns: 3, scanRows: 4_999, probedSeries: 10}, scanned},
+		"no files":                {stepFacts{rows: 1, columns: 3, noFiles: true}, scanned},
+		"downsampled":             {stepFacts{rows: 1, columns: 3, scanRows: 1e9, downsampled: true}, scanned},
+		"indexed=false":           {stepFacts{rows: 1, columns: 3, scanRows: 1e9, noIndex: true}, scanned},
 	} {
 		if got := chooseStep(c.facts); got != c.want {
 			t.Errorf("%s: got delivery %d, want %d", name, got, c.want)

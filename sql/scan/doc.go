@@ -17,8 +17,9 @@
 // indexes are opened when a step needs them, and their rows are delivered by Show.
 //
 // The zero Step is the whole table. A statement that may stop early gets ever larger steps from Table.Steps, and is run after each.
-// A sorted result gets consecutive time ranges from Table.Windows. A file that one step has delivered serves the later ones, so an
-// extract covers the statement's whole time range.
+// Steps end between files, except for up to two probes: short time windows that are read by index (probe.go). A sorted result gets
+// consecutive time ranges from Table.Windows. A file that one step has delivered serves the later ones, so an extract covers the
+// statement's whole time range.
 //
 // # How rows are delivered
 //

@@ -31,7 +31,7 @@ func (st *Statement) planScanSteps(p *Steps) (whyNot string, err error) {
 	if len(sources) < 2 && !slices.ContainsFunc(sources, mayCopyMuch) {
 		return fmt.Sprintf("the query reads only %s", human.Count(len(sources), "source")), nil
 	}
-	byIndex, err := st.readsByIndex(r, sources, r.minT(), r.maxT())
+	byIndex, err := st.readsByIndex(r, &Step{sources: sources, minT: r.minT(), maxT: r.maxT()})
 	if err != nil {
 		return "", err
 	}

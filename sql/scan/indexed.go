@@ -19,14 +19,17 @@ import (
 // indexed is what was read by index.
 type indexed struct {
 	plan.Memory
-	trace *series.Trace // nil: nobody asked for a plan.
+	trace    *series.Trace // nil: nobody asked for a plan.
+	table    string        // The worker's table of the rows, if a view reads it.
+	reserved int64         // Of the statement's memory.
 }
 
 // selectedSeriesBytes is about what the store reserves for a series that it finds in one file, without its labels.
 const selectedSeriesBytes = 300
 
-// readsByIndex estimates what sources hold of r in minT … maxT, and reports whether that is to be read by index.
-func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT int64) (bool, error) {
+// readsByIndex estimates what a step holds of r, and reports whether that is to be read by index.
+func (st *Statement) readsByIndex(r *Table, step *Step) (bool, error) {
+	sources, minT, maxT := step.sources, step.minT, step.maxT
 	facts := stepFacts{
 		columns: len(st.needed(r).Columns), memoryLeft: math.MaxInt64, noFiles: true,
 		downsampled: r.table.Resolution > 0, noIndex: st.noIndex,
@@ -63,6 +66,9 @@ func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT i
 			count += int64(len(ranges))
 			labelBytes += int64(len(ranges)) * e.LabelBytes()
 			facts.memory = loadedBytes(facts.columns, count) + count*selectedSeriesBytes + labelBytes
+			if step.probe {
+				facts.probedSeries = count
+			}
 			groups.add(ref)
 			return chooseStep(facts) == readByIndex
 		})
@@ -77,6 +83,9 @@ func (st *Statement) readsByIndex(r *Table, sources []*plan.Source, minT, maxT i
 // makeIndexed makes the table of r of its rows in minT … maxT, from memory and
 // files, deduplicated: if it can, as a table of that name, which saves a view.
 func (st *Statement) makeIndexed(r *Table, minT, maxT int64) error {
+	r.indexed = &indexed{}
+	before := st.memory.Held() // The store reserves memory for a selection until the query ends, and does not say how much.
+	defer func() { r.indexed.reserved = st.memory.Held() - before }()
 	list, done, err := st.selectIndexed(r, minT, maxT)
 	if err != nil {
 		return fmt.Errorf("select rows by index: %w", err)
@@ -103,13 +112,33 @@ func (st *Statement) makeIndexed(r *Table, minT, maxT int64) error {
 		r.direct = true
 		return nil
 	}
+	r.indexed.table = rows.name
 	return st.execView(r, table, minT, maxT)
+}
+
+// dropIndexed frees what the previous step has read by index, in the node and in the worker. The caller replaces the view.
+func (st *Statement) dropIndexed(r *Table) error {
+	old := r.indexed
+	if old == nil {
+		return nil
+	}
+	r.indexed = nil
+	st.memory.Shrink(old.reserved)
+	if old.trace != nil {
+		st.fetchedEarlier += old.trace.Figures().BytesFetched
+	}
+	if old.table == "" {
+		return st.dropDirect(r)
+	}
+	if err := st.gate.define(st.ctx, "DROP TABLE "+old.table); err != nil {
+		return fmt.Errorf("recreate table %q: %w", r.ref.Name, err)
+	}
+	return nil
 }
 
 // selectIndexed finds the series, once for each time range. done ends their use.
 func (st *Statement) selectIndexed(r *Table, minT, maxT int64) (list []series.Series, done func() error, err error) {
 	ctx := st.ctx
-	r.indexed = &indexed{}
 	if st.explain {
 		r.indexed.trace = &series.Trace{}
 		ctx = series.WithTrace(ctx, r.indexed.trace)

@@ -4,6 +4,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/sql/plan"
 	"herringbone/storage/block"
@@ -54,4 +57,33 @@ func (r *Table) eachSelected(ctx context.Context, s *plan.Source, first int32, f
 		selected := r.allows(e) && s.Masked.Shows(e.Ref(), minT, maxT)
 		return !selected || fn(e)
 	})
+}
+
+// eachNeeded calls fn for the series from which r may need rows, once for each source that has them. Unlike Source.Each, it
+// also applies conditions such as LIKE.
+func (r *Table) eachNeeded(sources []*plan.Source, fn func(block.Ref)) (err error) {
+	for _, s := range sources {
+		if s.Memory() {
+			err = s.Each(r.minT(), r.maxT(), func(ref block.Ref) bool {
+				if r.matches(ref.Labels()) {
+					fn(ref)
+				}
+				return true
+			})
+		} else {
+			err = r.eachSelected(r.st.ctx, s, 0, func(e block.Entry) bool {
+				fn(e.Ref())
+				return true
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// matches reports whether a series satisfies r.narrow.
+func (r *Table) matches(ls labels.Labels) bool {
+	return !slices.ContainsFunc(r.narrow, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) })
 }

@@ -81,7 +81,7 @@ func (r *Table) collectKeys(c *keysCargo, minT, maxT int64, reserve func(bytes i
 	needed := func(ls labels.Labels) bool {
 		known := true
 		ls.Range(func(l labels.Label) { known = known && columns[l.Name] })
-		return known && !slices.ContainsFunc(r.narrow, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) })
+		return known && r.matches(ls)
 	}
 	listed := map[series.Identity]struct{}{}
 	var refused error

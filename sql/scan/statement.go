@@ -70,6 +70,8 @@ type Statement struct {
 	indexes  int          // Files whose index was opened.
 	hashed   int64        // Bytes that were read for checksums.
 	fetched  series.Reads // Counts the reads from an object store for whole files and extracts.
+
+	fetchedEarlier int64 // Bytes that were fetched by index for views that have been replaced. It requires explain.
 }
 
 // Begin starts a statement, which lasts as long as ctx at most. The caller closes it.
@@ -141,7 +143,7 @@ type Report struct {
 
 // Report returns what the statement has read so far.
 func (st *Statement) Report() Report {
-	sum := Report{OpenedFiles: st.indexes, VerifiedBytes: st.hashed, FetchedBytes: st.fetched.FetchedBytes()}
+	sum := Report{OpenedFiles: st.indexes, VerifiedBytes: st.hashed, FetchedBytes: st.fetched.FetchedBytes() + st.fetchedEarlier}
 	for _, r := range st.tables {
 		sum.KnownFiles += r.pruned.Known
 		sum.PrunedFiles += r.pruned.bySeries

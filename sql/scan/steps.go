@@ -3,6 +3,8 @@ package scan
 import (
 	"fmt"
 	"iter"
+	"math"
+	"slices"
 
 	"herringbone/internal/human"
 	"herringbone/sql/plan"
@@ -16,6 +18,10 @@ import (
 type Goal struct {
 	Unsorted bool // That of the scan. See planScanSteps.
 	Desc     bool // Otherwise that of time: newest first, or oldest first.
+
+	// In the order of time, one of these says how far the statement is likely to read. See probe.go.
+	Rows   int64   // LIMIT plus OFFSET.
+	Groups *Groups // It needs a row of each.
 }
 
 // Step is a part of a table, for Table.Show. The zero Step is all of it.
@@ -25,8 +31,10 @@ type Step struct {
 	Cut   int64 // In the order of time, it has every row from this time on (Goal.Desc), or up to it.
 
 	kind       stepKind
+	probe      bool           // It is tried only if it is read by index. See probe.go.
 	sources    []*plan.Source // Open, and in the order of writing.
 	minT, maxT int64
+	how        delivery       // See chooseDelivery.
 	next       []*plan.Source // What the following step adds. They need not be open.
 	text       string
 }
@@ -71,16 +79,21 @@ func (p *Steps) planTimeSteps() (whyNot string) {
 	r := p.table
 	var sources []*plan.Source
 	for _, f := range r.files {
-		sources = append(sources, &plan.Source{File: f, MinT: max(f.MinT, r.minT()), MaxT: min(f.MaxT, r.maxT())})
+		s := &plan.Source{File: f}
+		s.MinT, s.MaxT = r.rowTimes(f.MinT, f.MaxT)
+		sources = append(sources, s)
 	}
 	if r.memory != nil {
 		sources = append(sources, r.memory)
 	}
-	if len(sources) < 2 {
+	if len(sources) < 2 && p.maxProbes() == 0 {
 		return fmt.Sprintf("the query reads only %s", human.Count(len(sources), "source"))
 	}
 	p.ordered = plan.Order(sources, p.goal.Desc)
 	p.steps = plan.Steps(p.ordered, p.goal.Desc)
+	if groups := p.goal.Groups; groups != nil { // The last step has the least nearness, so it stays.
+		p.steps = slices.DeleteFunc(p.steps, func(s plan.Step) bool { return p.goal.nearness(s.Cut) > groups.needed })
+	}
 	return ""
 }
 
@@ -88,16 +101,27 @@ func (p *Steps) planTimeSteps() (whyNot string) {
 func (p *Steps) Sources() int { return len(p.ordered) }
 
 // Max returns the greatest number of steps.
-func (p *Steps) Max() int { return len(p.steps) }
+func (p *Steps) Max() int { return len(p.steps) + p.maxProbes() }
 
 // All yields the steps, ending with one that is Last or with an error. It opens the files of a step only when that is requested.
 func (p *Steps) All() iter.Seq2[Step, error] {
 	return func(yield func(Step, error) bool) {
+		probes := prober{Steps: p, covered: math.MaxInt64}
 		for i := range p.steps {
 			step, err := p.open(i)
+			for err == nil {
+				var probe *Step
+				if probe, err = probes.next(&step); probe == nil {
+					break
+				}
+				if !yield(*probe, nil) {
+					return
+				}
+			}
 			if !yield(step, err) || err != nil {
 				return
 			}
+			probes.covered = p.goal.nearness(step.Cut)
 		}
 	}
 }
@@ -135,15 +159,19 @@ func (p *Steps) open(i int) (Step, error) {
 		}
 		return step, nil
 	}
-	sign := ">="
-	if p.goal.Desc {
-		step.minT = max(step.minT, step.Cut)
-	} else {
-		step.maxT, sign = min(step.maxT, step.Cut), "<="
-	}
-	step.kind = timeCut
-	step.text = fmt.Sprintf("time %s %s, sources=%d, with matching series=%d", sign, plan.Instant(step.Cut), planned.Count, len(sources))
+	step.text = fmt.Sprintf("%s, sources=%d, with matching series=%d", p.cutAt(&step, planned.Cut), planned.Count, len(sources))
 	return step, nil
+}
+
+// cutAt gives a step the rows on the near side of a time, and returns that condition as text.
+func (p *Steps) cutAt(step *Step, cut int64) string {
+	step.kind, step.Cut, step.minT, step.maxT = timeCut, cut, p.table.minT(), p.table.maxT()
+	if p.goal.Desc {
+		step.minT = max(step.minT, cut)
+		return "time >= " + plan.Instant(cut)
+	}
+	step.maxT = min(step.maxT, cut)
+	return "time <= " + plan.Instant(cut)
 }
 
 // openedAmong returns the open sources for those of planned that have a matching series, in the order of writing.

@@ -145,6 +145,11 @@ func (r *Table) kind() manifest.Kind {
 // samples before it.
 func (r *Table) times() (minT, maxT int64) { return widened(r.minT(), r.maxT(), r.table.Resolution) }
 
+// rowTimes bounds the times of the rows that r needs from samples in minT … maxT.
+func (r *Table) rowTimes(minT, maxT int64) (int64, int64) {
+	return max(minT, r.minT()), min(maxT, r.maxT())
+}
+
 func widened(minT, maxT, by int64) (int64, int64) {
 	if minT > math.MinInt64+by {
 		minT -= by

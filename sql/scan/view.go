@@ -38,7 +38,7 @@ func (r *Table) Show(step Step) error {
 	if step.kind == scanHead || step.kind == scanPrefix { // Reading by index would return the rows in another order.
 		err = st.makeScan(r, step.sources, step.minT, step.maxT)
 	} else {
-		err = st.makeView(r, step.sources, step.minT, step.maxT)
+		err = st.makeView(r, step)
 	}
 	if err == nil {
 		st.prefetch(r, step.next)
@@ -64,19 +64,31 @@ func (st *Statement) ShowAllColumns() (replaced bool, err error) {
 	return replaced, nil
 }
 
-// makeView makes, or makes anew, the view of r over sources, of which only rows
-// in minT … maxT are wanted.
-func (st *Statement) makeView(r *Table, sources []*plan.Source, minT, maxT int64) error {
-	if err := st.dropDirect(r); err != nil {
+// makeView makes, or makes anew, the view of r for a step.
+func (st *Statement) makeView(r *Table, step Step) error {
+	if err := st.dropIndexed(r); err != nil {
 		return err
 	}
-	r.indexed = nil
-	if byIndex, err := st.readsByIndex(r, sources, minT, maxT); err != nil {
+	if err := st.chooseDelivery(r, &step); err != nil {
 		return err
-	} else if byIndex {
-		return st.makeIndexed(r, minT, maxT)
 	}
-	return st.makeScan(r, sources, minT, maxT)
+	if step.how == readByIndex {
+		return st.makeIndexed(r, step.minT, step.maxT)
+	}
+	return st.makeScan(r, step.sources, step.minT, step.maxT)
+}
+
+// chooseDelivery sets step.how, unless that is done.
+func (st *Statement) chooseDelivery(r *Table, step *Step) error {
+	if step.how != undecided {
+		return nil
+	}
+	byIndex, err := st.readsByIndex(r, step)
+	step.how = scanned
+	if byIndex {
+		step.how = readByIndex
+	}
+	return err
 }
 
 // dropDirect drops the table that an earlier step has made in place of the view, if any.
