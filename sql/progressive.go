@@ -69,8 +69,6 @@ func (q *query) whetherProgressive(st *syntax.Statement) (p *progress, why strin
 		return nil, "it needs only the columns of its tables"
 	case len(q.relations) != 1 || len(st.Tables) != 1:
 		return nil, st.WhyNotTop
-	case aggregated(q.relations):
-		return nil, "it reads downsampled data"
 	case st.FirstRows != nil && st.FirstRows.Limit > maxFirstRows:
 		return nil, fmt.Sprintf("its unsorted LIMIT exceeds %d", maxFirstRows)
 	case st.FirstRows != nil:

@@ -164,7 +164,7 @@ func (h aggregates) tables(name string) {
 		h.t.Error(diff)
 	}
 	plan := strings.Join(h.mustAsk(sql.Request{SQL: "EXPLAIN ANALYZE VERBOSE SELECT * FROM " + name + " ORDER BY time DESC LIMIT 3"}), "\n")
-	if !strings.Contains(plan, "AggregatesExec") || !strings.Contains(plan, "no progressive evaluation: it reads downsampled data") {
+	if !strings.Contains(plan, "AggregatesExec") || !strings.Contains(plan, "ProgressiveEvalExec: top") {
 		h.t.Error(plan)
 	}
 	if _, err := h.ask(sql.Request{SQL: `FROM "c@7m"`}); err == nil || !strings.Contains(err.Error(), `table "c@7m" does not exist`) {

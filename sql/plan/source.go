@@ -395,21 +395,25 @@ func (v *View) aggregated() string {
 	for i, c := range v.Table.Columns {
 		list = append(list, v.inner(i)+" AS "+syntax.QuoteName(c.Name))
 	}
-	if v.seams() {
-		midnight := fmt.Sprintf("epoch_ms(%s) %% %d", colTime, series.DayMillis)
-		rows = fmt.Sprintf("(SELECT %s FROM %s WHERE %s <> 0\nUNION ALL %s)", strings.Join(v.carried(), ", "), rows, midnight, v.joined(rows, midnight+" = 0"))
+	timeOfDay := fmt.Sprintf("epoch_ms(%s) %% %d", colTime, series.DayMillis)
+	others := fmt.Sprintf("SELECT %s FROM %s WHERE %s <> 0", strings.Join(v.carried(), ", "), rows, timeOfDay)
+	switch v.Midnight {
+	case MidnightMerged:
+		rows = "(" + others + "\nUNION ALL " + v.joined(rows, timeOfDay+" = 0") + ")"
+	case MidnightOmitted:
+		rows = "(" + others + ")"
 	}
 	return fmt.Sprintf("SELECT %s FROM %s", strings.Join(list, ", "), rows)
 }
 
-// seams reports whether a file's days begin where another's end. A bucket that
+// Seams reports whether a file's days begin where another's end. A bucket that
 // ends there can be in both: what is from midnight sharp is in the later one.
-func (v *View) seams() bool {
+func Seams(sources []*Source) bool {
 	ends := map[int64]bool{}
-	for _, s := range v.Sources {
+	for _, s := range sources {
 		ends[s.File.Day+int64(s.File.Days)] = true
 	}
-	return slices.ContainsFunc(v.Sources, func(s *Source) bool { return ends[s.File.Day] })
+	return slices.ContainsFunc(sources, func(s *Source) bool { return ends[s.File.Day] })
 }
 
 // fromAggregates selects the columns, by their names inside the view, and what a
@@ -430,6 +434,13 @@ func (v *View) fromAggregates(files []*Source) string {
 	list = append(list, `CASE WHEN isnan("increase") THEN "increase" WHEN "increase" = "last" - "first" THEN 0 ELSE "increase" - ("last" - "first") END AS `+colResets)
 	conditions, everywhere := v.tests(files)
 	conditions = append(conditions, `"count" > 0`)
+	// Both parts of a bucket have the same time, so these keep both or neither.
+	if v.MinT > MinTime {
+		conditions = append(conditions, `"time" >= `+literal(v.MinT))
+	}
+	if v.MaxT < MaxTime {
+		conditions = append(conditions, `"time" <= `+literal(v.MaxT))
+	}
 	scan := fmt.Sprintf("SELECT %s FROM %s%s", strings.Join(list, ", "), readParquet(files, union || !everywhere), filter(conditions...))
 	return v.shown(scan, files, 0, prefixAggregate+"first_time", prefixAggregate+"last_time")
 }

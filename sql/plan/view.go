@@ -48,7 +48,19 @@ type View struct {
 	Unused map[string]bool
 	// Keys supplies the table's column __series__. It is nil if there is no such column, or if the only source has it.
 	Keys *Keys
+
+	Midnight Midnight // Only for aggregates.
 }
+
+// Midnight is what a view of aggregates does with the intervals that end at midnight. See Seams.
+type Midnight int
+
+// The ways to handle them.
+const (
+	MidnightAsStored Midnight = iota // No two sources share one.
+	MidnightMerged                   // Their parts are merged, and returned after all other rows.
+	MidnightOmitted                  // The view is the beginning of one that merges them.
+)
 
 // Columns inside a view; l0, l1 … are the labels in the order of the table.
 const (

@@ -6,6 +6,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/sql/plan"
+	"herringbone/storage/series"
 )
 
 // This file plans the progressive evaluation of a LIMIT without ORDER BY.
@@ -19,6 +20,9 @@ const headRows = 100_000
 // Any rows would be valid, but clients page with OFFSET, which works as long as the whole scan has a fixed order. Each step is
 // therefore a prefix of that scan. Finding its order takes the index of every file, but none of its rows. A step needs no cut
 // in time, because its sources share no sample with any other.
+//
+// Downsampled files do share the intervals that end at midnight. The whole scan merges those and returns them last, so only the
+// last step has them.
 func (st *Statement) planScanSteps(p *Steps) (whyNot string, err error) {
 	r := p.table
 	sources, err := st.openAll(r)
@@ -38,9 +42,14 @@ func (st *Statement) planScanSteps(p *Steps) (whyNot string, err error) {
 	if byIndex {
 		return "its few rows are read by the series index", nil
 	}
-	groups, err := st.overlapGroups(r, sources)
-	if err != nil {
+	var groups []plan.Group
+	if r.table.Resolution > 0 {
+		p.seams = plan.Seams(sources)
+	} else if groups, err = st.overlapGroups(r, sources); err != nil {
 		return "", err
+	}
+	if p.seams && r.table.Resolution%series.DayMillis == 0 {
+		return "all of its intervals end at midnight, where they can span two files", nil
 	}
 	p.ordered = (&plan.View{Sources: sources, Groups: groups}).Leading()
 	leading := len(p.ordered)

@@ -113,7 +113,7 @@ func (st *Statement) makeIndexed(r *Table, minT, maxT int64) error {
 		return nil
 	}
 	r.indexed.table = rows.name
-	return st.execView(r, table, minT, maxT)
+	return st.execView(r, plan.View{Table: table, MinT: minT, MaxT: maxT})
 }
 
 // dropIndexed frees what the previous step has read by index, in the node and in the worker. The caller replaces the view.

@@ -35,6 +35,7 @@ type Step struct {
 	sources    []*plan.Source // Open, and in the order of writing.
 	minT, maxT int64
 	how        delivery       // See chooseDelivery.
+	noMidnight bool           // It omits the downsampled rows that end at midnight. See planScanSteps.
 	next       []*plan.Source // What the following step adds. They need not be open.
 	text       string
 }
@@ -58,6 +59,7 @@ type Steps struct {
 	goal    Goal
 	ordered []*plan.Source // Files need not be open yet.
 	steps   []plan.Step
+	seams   bool // The whole scan returns the downsampled rows that end at midnight last.
 }
 
 // Steps plans the steps for a goal, or returns why that would not help.
@@ -154,6 +156,7 @@ func (p *Steps) open(i int) (Step, error) {
 	}
 	if p.goal.Unsorted {
 		step.kind, step.text = scanPrefix, fmt.Sprintf("sources=%d", planned.Count)
+		step.noMidnight = p.seams && !step.Last
 		if planned.Head {
 			step.kind = scanHead
 		}

@@ -146,7 +146,11 @@ func (r *Table) kind() manifest.Kind {
 func (r *Table) times() (minT, maxT int64) { return widened(r.minT(), r.maxT(), r.table.Resolution) }
 
 // rowTimes bounds the times of the rows that r needs from samples in minT … maxT.
+//
+// The time of a downsampled row is the end of its interval, which can be after its last sample. An interval that ends at
+// midnight is even in the files of two days, and a step that had only the later one would return half of it.
 func (r *Table) rowTimes(minT, maxT int64) (int64, int64) {
+	_, maxT = widened(minT, maxT, r.table.Resolution)
 	return max(minT, r.minT()), min(maxT, r.maxT())
 }
 

@@ -36,7 +36,7 @@ func (r *Table) Show(step Step) error {
 		step.sources = []*plan.Source{head}
 	}
 	if step.kind == scanHead || step.kind == scanPrefix { // Reading by index would return the rows in another order.
-		err = st.makeScan(r, step.sources, step.minT, step.maxT)
+		err = st.makeScan(r, step)
 	} else {
 		err = st.makeView(r, step)
 	}
@@ -75,7 +75,7 @@ func (st *Statement) makeView(r *Table, step Step) error {
 	if step.how == readByIndex {
 		return st.makeIndexed(r, step.minT, step.maxT)
 	}
-	return st.makeScan(r, step.sources, step.minT, step.maxT)
+	return st.makeScan(r, step)
 }
 
 // chooseDelivery sets step.how, unless that is done.
@@ -103,15 +103,17 @@ func (st *Statement) dropDirect(r *Table) error {
 	return nil
 }
 
-// makeScan makes the view of r as a scan of sources, however few rows they have.
-func (st *Statement) makeScan(r *Table, sources []*plan.Source, minT, maxT int64) error {
-	sources, err := st.provide(r, sources)
+// makeScan makes the view of r as a scan of the sources of a step, however few rows they have.
+func (st *Statement) makeScan(r *Table, step Step) error {
+	sources, err := st.provide(r, step.sources)
 	if err != nil {
 		return err
 	}
 	r.sources = sources
+	view := plan.View{Table: r.table, MinT: step.minT, MaxT: step.maxT}
 	if r.table.Resolution > 0 {
-		return st.execView(r, r.table, minT, maxT)
+		view.Midnight = step.midnight()
+		return st.execView(r, view)
 	}
 	if r.groups, err = st.overlapGroups(r, sources); err != nil {
 		return err
@@ -119,7 +121,19 @@ func (st *Statement) makeScan(r *Table, sources []*plan.Source, minT, maxT int64
 	if err := st.loadMemory(r); err != nil {
 		return err
 	}
-	return st.execView(r, r.table, minT, maxT)
+	return st.execView(r, view)
+}
+
+// midnight returns how the view of a downsampled table handles the intervals that end at midnight. Sources whose extracts turn
+// out to be empty count too, because planScanSteps has to predict the result for the last step.
+func (s Step) midnight() plan.Midnight {
+	switch {
+	case s.noMidnight:
+		return plan.MidnightOmitted
+	case plan.Seams(s.sources):
+		return plan.MidnightMerged
+	}
+	return plan.MidnightAsStored
 }
 
 // overlapGroups returns the groups of sources that have to be deduplicated.
@@ -134,15 +148,15 @@ func (st *Statement) overlapGroups(r *Table, sources []*plan.Source) (groups []p
 	return groups, err
 }
 
-// execView makes the view of r with the columns of t.
-func (st *Statement) execView(r *Table, t plan.Table, minT, maxT int64) error {
+// execView makes the view of r over r.sources. v has its columns and times.
+func (st *Statement) execView(r *Table, v plan.View) error {
 	r.viewed = true
-	v := plan.View{Table: t, Sources: r.sources, Groups: r.groups, MinT: minT, MaxT: maxT, Ranges: r.ranges, Tests: r.tests}
-	if t.Resolution == 0 {
+	v.Sources, v.Groups, v.Ranges, v.Tests = r.sources, r.groups, r.ranges, r.tests
+	if v.Table.Resolution == 0 {
 		v.Unused = st.unusedLabels(r)
 	}
 	var err error
-	if v.Keys, err = st.deliverKeys(r, minT, maxT); err != nil {
+	if v.Keys, err = st.deliverKeys(r, v.MinT, v.MaxT); err != nil {
 		return fmt.Errorf("list the series of table %q: %w", r.ref.Name, err)
 	}
 	if err := st.gate.define(st.ctx, v.SQL(r.view)); err != nil {
