@@ -81,6 +81,6 @@ func (c *checker) clauses() (list []string) {
 }
 
 // SameClauses reports whether sub, which was parsed from s.Subquery, has all the clauses that apply to it in s.
-// A clause that follows the parentheses, as in (… LIMIT 3) OFFSET 30, becomes part of the same SELECT. It cannot
+// A clause that follows the parentheses, as in (… ORDER BY time) LIMIT 3, becomes part of the same SELECT. It cannot
 // replace a clause inside them, so comparing which clauses exist is enough.
 func (s *Statement) SameClauses(sub *Statement) bool { return slices.Equal(s.clauses, sub.clauses) }
