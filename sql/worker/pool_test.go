@@ -181,7 +181,7 @@ func TestSessionTalksToDuckDB(t *testing.T) {
 		t.Fatal(err)
 	}
 	ast = bytes.Replace(ast, []byte(`"SELECT_NODE"`), []byte(`"SELECT_NODE","cte_map":{"map":[]}`), 1)
-	if sql, err := s.SQL(t.Context(), ast); err != nil || sql != "SELECT a FROM t WHERE (b = $x)" {
+	if sql, err := s.SQL(t.Context(), ast); err != nil || sql != `SELECT a FROM t WHERE (b = $"x")` {
 		t.Errorf("%q %v", sql, err)
 	}
 	_, err = rows(t.Context(), s, "SELECT 1; SELECT 2")
