@@ -101,20 +101,18 @@ func (q *query) lastOfEach(last *syntax.Last) (*progress, string) {
 
 // runProgressively runs step after step and returns the rows of the one that was enough.
 //
-// It returns nil if the caller has to stream the result from the current view instead: for the last step, and for a result that is
-// too large to hold. Holding a result therefore never exceeds the memory limit.
+// It returns nil if the caller has to stream the result from the current view instead, because it is too large to hold.
+// The last step is held too if it fits, because streaming reserves several copies of a batch, and so needs more for a few wide rows.
 func (q *query) runProgressively(p *progress) (a *Answer, err error) {
 	err = q.eachStep(p, func(last bool) (bool, error) {
-		if last {
-			return true, nil
-		}
 		t, err := q.tryStep(p)
-		if err != nil || t.rows < p.rows || t.hasNull {
+		enough := last || t.rows >= p.rows && !t.hasNull
+		if err != nil || !enough {
 			q.discard(t.batches)
 			return false, err
 		}
 		if t.tooLarge {
-			return p.statement.Repeatable(), nil
+			return last || p.statement.Repeatable(), nil
 		}
 		a = &Answer{query: q, Schema: t.schema, ready: t.batches}
 		return true, nil
@@ -149,7 +147,7 @@ func (p *progress) reached(step scan.Step) {
 	p.tried = append(p.tried, step.String())
 }
 
-// trial is the result of a step that may not be enough.
+// trial is the result of a step.
 type trial struct {
 	schema   *arrow.Schema
 	rows     int64
@@ -174,7 +172,7 @@ func (q *query) tryStep(p *progress) (t trial, err error) {
 			t.hasNull = t.hasNull || c < int(b.NumCols()) && b.Column(c).NullN() > 0
 		}
 		bytes := duck.BatchBytes(b)
-		if t.tooLarge || q.memory != nil && bytes*batchCopies > q.memory.Left() {
+		if t.tooLarge || q.memory != nil && bytes > q.memory.Left() {
 			q.discard(t.batches)
 			t.tooLarge, t.batches = true, nil
 			continue

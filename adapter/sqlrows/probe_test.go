@@ -149,6 +149,10 @@ func TestStepsDoNotExceedTheMemoryLimit(t *testing.T) {
 			t.Errorf("LIMIT %d: got %q, want %d steps", limit, got, steps)
 		}
 	}
+	// One batch of these rows fits, but the copies that streaming reserves do not.
+	if rows, err := r.ask(sql.Request{SQL: "SELECT repeat('x', 4000) FROM m ORDER BY time DESC LIMIT 2000"}); err != nil || len(rows) != 2000 {
+		t.Errorf("wide rows: got %d, %v", len(rows), err)
+	}
 }
 
 // addMonth commits a compacted file with a counter for each pod, scraped every minute for 28 days, and returns its size.
