@@ -150,7 +150,7 @@ func TestStepsDoNotExceedTheMemoryLimit(t *testing.T) {
 		}
 	}
 	// One batch of these rows fits, but the copies that streaming reserves do not.
-	if rows, err := r.ask(sql.Request{SQL: "SELECT repeat('x', 4000) FROM m ORDER BY time DESC LIMIT 2000"}); err != nil || len(rows) != 2000 {
+	if rows, err := r.ask(sql.Request{SQL: "SELECT repeat('xxxx', 1000) FROM m ORDER BY time DESC LIMIT 2000"}); err != nil || len(rows) != 2000 {
 		t.Errorf("wide rows: got %d, %v", len(rows), err)
 	}
 }
