@@ -15,6 +15,10 @@ func TestMacrosEqualTheBuiltIn(t *testing.T) {
 	i := open(t, Options{Threads: 2})
 	fill := fmt.Sprintf(`CREATE TABLE times AS
 		SELECT make_timestamptz(((hash(range + %[1]d) %% 4000000000000000000)::BIGINT - 2000000000000000000) // (CASE range %% 3 WHEN 0 THEN 1 WHEN 1 THEN 1000 ELSE 100000 END)) AS t FROM range(800)
+		UNION ALL SELECT make_timestamptz(sign * (1::BIGINT << bits) + step * 499999) -- Around the limits of fastFloor.
+			FROM (VALUES (1), (-1)) a(sign), range(51, 55) b(bits), range(-4, 5) c(step)
+		UNION ALL SELECT make_timestamptz(week * 604800000000 + 345600000000 + step) -- Around the start of a bucket.
+			FROM (VALUES (-15000), (-7446), (0), (7445), (15000)) a(week), range(-1, 2) b(step)
 		UNION ALL SELECT unnest([NULL, 'infinity', '-infinity', '1970-01-01 00:00:00+00', '2000-01-03 00:00:00+00', '1969-12-31 23:59:59.999999+00', '1582-10-10 12:00:00+00'])::TIMESTAMPTZ`, rng.Uint32())
 	if err := i.Exec(t.Context(), fill); err != nil {
 		t.Fatal(err)
@@ -51,6 +55,39 @@ func TestMacrosEqualTheBuiltIn(t *testing.T) {
 	}
 	same(t, i, "time_bucket", "INTERVAL '1 hour'", "t", "INTERVAL '1 month 3 days'")
 	same(t, i, "time_bucket", "INTERVAL '1 hour'", "t", "'infinity'::TIMESTAMPTZ")
+	for _, w := range []string{"'1 microsecond'", "'1 week'", "'26000 days'", "'27000 days'", "to_seconds(epoch_us(t) % 7 + 7)"} {
+		same(t, i, "time_bucket", w, "t")
+		same(t, i, "time_bucket", w, "t", "make_timestamptz(-1234567890123457)")
+	}
+	// DuckDB has no date_bin, but time_bucket with an origin is the same in UTC.
+	for _, w := range []string{"'1 microsecond'", "'7 minutes'", "INTERVAL 1 WEEK", "'26000 days'", "'27000 days'", "to_seconds(epoch_us(t) % 7 + 7)"} {
+		for _, c := range []struct{ call, want string }{
+			{"date_bin(%s, t)", "system.main.time_bucket(%s, t, make_timestamptz(0))"},
+			{"date_bin(%s, t::TIMESTAMP)", "system.main.time_bucket(%s, t::TIMESTAMP, make_timestamp(0))"},
+			{"date_bin(%s, t, '2031-02-03 04:05:06.7+01')", "system.main.time_bucket(%s, t, TIMESTAMPTZ '2031-02-03 04:05:06.7+01')"},
+		} {
+			call, want := fmt.Sprintf(c.call, w), fmt.Sprintf(c.want, w)
+			text := fmt.Sprintf(`SELECT t, m::VARCHAR, b::VARCHAR FROM (SELECT t, %s AS m, %s AS b FROM times WHERE isfinite(t))
+				WHERE m IS DISTINCT FROM b OR typeof(m) <> typeof(b)`, call, want)
+			if got, err := query(i, text, Params{}); err != nil || len(got) > 0 {
+				t.Errorf("%s: got %v, %v", call, got[:min(len(got), 3)], err)
+			}
+		}
+	}
+}
+
+func TestDateBinStartsAt1970InUTCInAnyZone(t *testing.T) {
+	i := open(t, Options{})
+	for _, s := range []Settings{{}, {Zone: "Asia/Kathmandu"}, {Zone: "Asia/Kathmandu", PostgreSQL: true}} {
+		if err := i.Configure(s); err != nil {
+			t.Fatal(err)
+		}
+		got := rows(t, i, `SELECT concat_ws(' ', epoch(date_bin('1 week', to_timestamp(8 * 86400)))::BIGINT, date_bin('1 day', TIMESTAMP '2026-01-02 03:00:00'),
+			date_bin('1 day', 'infinity'::TIMESTAMPTZ), date_bin('1 day', NULL) IS NULL, date_bin(NULL, now()) IS NULL)`)
+		if want := "604800 2026-01-02 00:00:00 infinity true true"; got[0] != want {
+			t.Errorf("%+v: got %q, want %q", s, got[0], want)
+		}
+	}
 }
 
 func randomWidth(rng *rand.Rand) string {
@@ -97,12 +134,24 @@ func TestMacrosAcceptAnyExpression(t *testing.T) {
 		if err := i.Configure(s); err != nil {
 			t.Fatal(err)
 		}
-		for _, call := range []string{"date_trunc('hour', ", "time_bucket('1 hour', "} {
+		for _, call := range []string{"date_trunc('hour', ", "time_bucket('1 hour', ", "date_bin('1 hour', "} {
 			text := fmt.Sprintf(`SELECT t AS alias, %[1]smax(t)) a, %[1]slag(t, 0) OVER ()) b, (SELECT %[1]st)) c, %[1]salias) d
 				FROM (SELECT to_timestamp(3700) t) GROUP BY t`, call)
 			if got, err := query(i, "SELECT 1 FROM ("+text+") WHERE epoch(a) = 3600 AND a = b AND b = c AND c = d", Params{}); err != nil || len(got) != 1 {
 				t.Errorf("%+v: %s: got %v, %v", s, text, got, err)
 			}
+		}
+	}
+}
+
+func TestDateBinExplainsAnInvalidStride(t *testing.T) {
+	i := open(t, Options{})
+	for stride, want := range map[string]string{
+		"1 month": "date_bin does not support months or years: use date_trunc",
+		"0 hours": "the stride of date_bin must be greater than zero",
+	} {
+		if _, err := query(i, "SELECT date_bin('"+stride+"', now())", Params{}); ClassOf(err) != InvalidInput || err.Error() != want {
+			t.Errorf("%s: got %v, want %q", stride, err, want)
 		}
 	}
 }
@@ -130,7 +179,7 @@ func TestDateTruncOfNullInATimeZone(t *testing.T) {
 
 func TestPostgreSQLJSONRejectsUnnamedRows(t *testing.T) {
 	i := open(t, Options{})
-	if _, err := query(i, "SELECT __pg_json([row(1, 2)])", Params{}); err == nil || Rejection(err.Error()) == "" {
+	if _, err := query(i, "SELECT __pg_json([row(1, 2)])", Params{}); ClassOf(err) != InvalidInput {
 		t.Errorf("got %v, want a rejection", err)
 	}
 }

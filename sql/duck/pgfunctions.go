@@ -4,32 +4,6 @@ import "strings"
 
 // This file defines PostgreSQL's functions on times and numbers. postgresql.go explains the techniques.
 
-// dateBin defines date_bin(stride, t, origin), which rounds t down to origin plus a multiple of stride. Unlike in
-// time_bucket, a day always has 24 hours.
-func dateBin() string {
-	// A string has the type of the other timestamp. If both are strings or dates, they are timestamps with a zone.
-	like := func(x, other string) string {
-		return sqlCall("replace_type", typedNull(x), "NULL::VARCHAR", typedNull(other))
-	}
-	typeOfBoth := sqlCall("coalesce", like("t", "origin"), like("origin", "t"))
-	resultType := zonedDate(retype(typeOfBoth, "VARCHAR", "TIMESTAMPTZ"))
-	arguments := sqlCall("row", "stride::INTERVAL", sqlCall("cast_to_type", "t", resultType), sqlCall("cast_to_type", "origin", resultType))
-
-	const stride, t, origin = "__v[1]", "__v[2]", "__v[3]"
-	micros := func(x string) string { return sqlCall("epoch_us", x) }
-	modStride := func(x string) string { return sqlCall("system.main.mod", x, micros(stride)) }
-	// mod is negative before the origin, so it is applied again after adding the stride.
-	sinceStart := modStride(modStride(sqlCall("subtract", micros(t), micros(origin))) + " + " + micros(stride))
-	start := sqlCall("subtract", micros(t), sinceStart)
-
-	return "(stride, t, origin) AS " + once(arguments, "CASE"+
-		reject("NOT ("+fixed(stride)+")", "date_bin does not support months or years: use date_trunc")+
-		reject(micros(stride)+" <= 0", "the stride of date_bin must be greater than zero")+
-		" WHEN NOT isfinite("+t+") THEN "+t+
-		" WHEN "+hasType(t, "TIMESTAMP")+" THEN "+sqlCall("cast_to_type", sqlCall("make_timestamp", start), t)+
-		" ELSE "+sqlCall("cast_to_type", sqlCall("make_timestamptz", start), t)+" END")
-}
-
 // widthBucket defines width_bucket(x, first, last, n), which divides the range from first to last into n buckets and
 // returns the number of the one that holds x. That is 0 before the range, and n + 1 from last on. The range can descend.
 func widthBucket() string {

@@ -37,7 +37,6 @@ var insertedMacros = []macro{
 	{name: "__pg_cast_text", definition: castToText()},
 	{name: "__pg_output_text", definition: outputText()},
 	{name: "__pg_json", definition: toJSON()},
-	{name: "__pg_date_bin", definition: dateBin()},
 	{name: "__pg_width_bucket", definition: widthBucket()},
 	{name: "__pg_series_start", definition: seriesStart()},
 	{name: "__pg_series_bound", definition: seriesBound()},
@@ -56,22 +55,13 @@ var insertedMacros = []macro{
 var elapsedMinus = macro{name: "-", operator: true, definition: subtraction()}
 
 // reject returns a branch of CASE that fails with a message if the condition holds. It fails by casting the message to
-// BOOLEAN, and Rejection extracts it from the resulting error. With error(), DuckDB would not treat the expression as a
+// BOOLEAN, and newError extracts it from the resulting error. With error(), DuckDB would not treat the expression as a
 // constant, which a filter must be to skip data. The message must not contain a single quote.
 func reject(condition, message string) string {
 	return fmt.Sprintf(" WHEN (CASE WHEN %s THEN '__pg_reject %s' END)::BOOLEAN THEN NULL ", condition, message)
 }
 
 var rejection = regexp.MustCompile(`^Could not convert string '__pg_reject ([^']*)'`)
-
-// Rejection returns the reason if an error message comes from a check of the PostgreSQL dialect, and otherwise "".
-func Rejection(message string) string {
-	match := rejection.FindStringSubmatch(message)
-	if match == nil {
-		return ""
-	}
-	return match[1]
-}
 
 // once evaluates body with __v set to value. SQL has no local variables, so it applies a lambda to a list of one element.
 // An untyped NULL becomes a string.

@@ -419,6 +419,9 @@ func newError(kind, message, position string) *Error {
 	if match := outOfRangeError.FindStringSubmatch(message); match != nil {
 		return &Error{Class: OutOfRange, Message: match[1], Position: -1}
 	}
+	if match := rejection.FindStringSubmatch(message); match != nil {
+		return &Error{Class: InvalidInput, Message: match[1], Position: -1}
+	}
 	switch e.Class {
 	case OutOfMemory:
 		// The rest tells how to set temp_directory and memory_limit.

@@ -132,11 +132,6 @@ func (l items) castsToInteger(start, end int) bool {
 // addedFunction returns the replacement for a call that has PostgreSQL's meaning in both dialects, or "".
 func (r *rewriter) addedFunction(c functionCall) string {
 	switch c.name {
-	case "date_bin":
-		if len(c.args) != 3 {
-			return r.refuse("date_bin requires a stride, a timestamp and an origin").text
-		}
-		return c.as("__pg_date_bin")
 	case "width_bucket":
 		if len(c.args) != 4 {
 			return r.refuse("width_bucket is supported only with a value, two bounds and the number of buckets").text

@@ -48,7 +48,7 @@ func (l items) appendCalls(names []string) []string {
 }
 
 // renamedFunctions are the functions that the engine knows only by another name.
-var renamedFunctions = strings.Fields("date_bin json_agg json_build_object percentile_cont percentile_disc statement_timestamp width_bucket")
+var renamedFunctions = strings.Fields("json_agg json_build_object percentile_cont percentile_disc statement_timestamp width_bucket")
 
 // isFunction tells a function from a keyword that precedes brackets, such as IN or ROW.
 func isFunction(name string) bool {

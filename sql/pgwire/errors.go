@@ -80,12 +80,8 @@ func classify(err error, text string) *pgError {
 	}
 	f := sql.Explain(err)
 	e := &pgError{code: sqlState(f, duck.ClassOf(err)), message: f.Message, forbidden: errors.Is(err, sql.ErrForbidden)}
-	switch reason := duck.Rejection(f.Message); reason {
-	case "":
-	case "division by zero":
-		return &pgError{code: divisionByZero, message: reason}
-	default:
-		return &pgError{code: dataException, message: reason}
+	if e.code == dataException && strings.HasPrefix(f.Message, "division by zero") {
+		e.code = divisionByZero
 	}
 	if f.Status == http.StatusGatewayTimeout {
 		e.message = "canceling statement due to statement timeout (sql.timeout or SET statement_timeout)"

@@ -539,6 +539,9 @@ func unbound(details Node, at int) error {
 
 type group struct{ about, names string }
 
+// ownMacros are the functions that package duck adds to DuckDB's on every port.
+const ownMacros = "date_bin"
+
 // scalars may stand in any expression. Those in caps have limits on arguments.
 var scalars = []group{
 	{"operators", "!__postfix !~~ !~~* % & && * ** + - ->> / // <-> << <=> <@ >> @ @> ^ ^@ | || ~ ~~ ~~* ~~~ xor"},
@@ -586,9 +589,10 @@ var scalars = []group{
 		row_to_json to_json`},
 	{"words about the session that tell nothing", `current_catalog current_database current_role current_schema current_schemas
 		current_user session_user user version pg_typeof typeof`},
-	{"macros of the PostgreSQL dialect", `__pg_any __pg_array_to_string __pg_cast_text __pg_date_bin __pg_exact_decimal
+	{"macros of the PostgreSQL dialect", `__pg_any __pg_array_to_string __pg_cast_text __pg_exact_decimal
 		__pg_interpolable __pg_json __pg_null_row __pg_numeric __pg_output_text __pg_real_to_double __pg_round_time
 		__pg_series_bound __pg_series_start __pg_to_hex __pg_width_bucket`},
+	{"our own macros", ownMacros},
 	{"flow", "error if nullif"},
 }
 

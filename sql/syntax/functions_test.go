@@ -51,7 +51,7 @@ func TestFunctionListsAreComplete(t *testing.T) {
 	}
 	for _, names := range []map[string]bool{r.Scalar, r.Aggregate, r.Table, r.Moving, r.Spreading} {
 		for name := range names {
-			if !known[name] && !strings.HasPrefix(name, "__pg_") {
+			if !known[name] && !strings.HasPrefix(name, "__pg_") && !slices.Contains(strings.Fields(ownMacros), name) {
 				t.Errorf("%s is listed, but DuckDB has no such function", name)
 			}
 		}
