@@ -76,6 +76,9 @@ func TestSQLPlans(t *testing.T) {
 	// These figures come from DuckDB's profile.
 	d.wantPlan("EXPLAIN ANALYZE SELECT host, sum(value) FROM steady GROUP BY host",
 		[]string{`analyzed_plan: rows=2, time=[1-9]`, "GROUP_BY: rows=2, ", "READ_PARQUET: rows=34560, scanned="}, []string{"RESULT_COLLECTOR"}, "indexed", "false")
+	// The scan returns only the rows of a list's values, although each row group has other rows too.
+	d.wantPlan("EXPLAIN ANALYZE SELECT sum(value) FROM steady WHERE host IN ('a', 'aa', 'c', 'd', 'e', 'f')",
+		[]string{"READ_PARQUET: rows=17280, "}, nil, "indexed", "false")
 	d.wantPlan("EXPLAIN "+top, []string{"ParquetExec: level=0, files=12", "no progressive evaluation: disabled by the request"}, []string{"ProgressiveEvalExec"}, "indexed", "false", "progressive", "false")
 	d.wantPlan("EXPLAIN SELECT count(*) FROM steady WHERE time >= TIMESTAMPTZ '"+time.UnixMilli(from+10*86_400_000).UTC().Format(time.RFC3339)+"'",
 		[]string{"files=12, pruned: by time 10, ", "no progressive evaluation: .+"}, nil)

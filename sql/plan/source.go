@@ -260,9 +260,24 @@ func (v *View) tests(files []*Source) (conditions []string, everywhere bool) {
 			expression, some = labelFrom(t.Label, files)
 			everywhere = everywhere && some
 		}
-		conditions = append(conditions, expression+" IN ("+texts(t.Values)+")")
+		conditions = append(conditions, oneOf(expression, t.Values))
 	}
 	return conditions, everywhere
+}
+
+// maxSearchedValues bounds the lists that a scan searches. The search is linear, and runs for every distinct value of a row group.
+const maxSearchedValues = 100
+
+// oneOf is the condition that a text has one of some values.
+//
+// A scan uses IN with several values only to skip row groups. It returns all rows of the others, and DuckDB tests them afterwards.
+// The scan itself evaluates list_position, once for each entry of the column's dictionary, and returns only the matching rows.
+func oneOf(expression string, values []string) string {
+	in := expression + " IN (" + texts(values) + ")"
+	if len(values) < 2 || len(values) > maxSearchedValues {
+		return in
+	}
+	return in + " AND list_position([" + texts(values) + "], " + expression + ") > 0"
 }
 
 // times are the conditions on time, left out where no source needs them. Of sources with times that
