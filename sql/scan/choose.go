@@ -110,12 +110,15 @@ type stepFacts struct {
 	noIndex        bool // The request has indexed=false.
 }
 
+// maxIndexedRows bounds a read by index: first its estimate, and then the rows that it finds.
+func maxIndexedRows(columns int) int64 { return min(mostIndexed, maxCells/int64(columns)) }
+
 // chooseStep is the second choice. It is made for each view.
 func chooseStep(f stepFacts) delivery {
 	switch {
 	case f.noIndex, f.downsampled, f.noFiles:
 		return scanned
-	case f.rows > min(mostIndexed, maxCells/int64(f.columns)), f.repeatedSeries > maxRepeatedSeries:
+	case f.rows > maxIndexedRows(f.columns), f.repeatedSeries > maxRepeatedSeries:
 		return scanned
 	case f.memory > f.memoryLeft/indexedMemoryShare:
 		return scanned

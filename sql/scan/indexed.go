@@ -82,10 +82,15 @@ func (st *Statement) readsByIndex(r *Table, step *Step) (bool, error) {
 
 // makeIndexed makes the table of r of its rows in minT … maxT, from memory and
 // files, deduplicated: if it can, as a table of that name, which saves a view.
+//
+// It returns errTooManyIndexed if there are more rows than chooseStep allows. The caller then drops the incomplete table.
 func (st *Statement) makeIndexed(r *Table, minT, maxT int64) error {
 	r.indexed = &indexed{}
 	before := st.memory.Held() // The store reserves memory for a selection until the query ends, and does not say how much.
-	defer func() { r.indexed.reserved = st.memory.Held() - before }()
+	defer func() {
+		st.memory.Settle(before + int64(len(r.indexed.Refs))*selectedSeriesBytes) // The worker has the rows now.
+		r.indexed.reserved = st.memory.Held() - before
+	}()
 	list, done, err := st.selectIndexed(r, minT, maxT)
 	if err != nil {
 		return fmt.Errorf("select rows by index: %w", err)
@@ -98,7 +103,8 @@ func (st *Statement) makeIndexed(r *Table, minT, maxT int64) error {
 	if top := st.needs.Nearest; top != nil {
 		list = plan.Nearest(list, top.Rows, top.Desc)
 	}
-	rows := &rowsCargo{list: list, table: table, name: r.ref.Name, final: r.ref.Schema == "" && r.table.Metric != "" && !r.viewed}
+	quota := &rowQuota{left: maxIndexedRows(len(table.Columns))}
+	rows := &rowsCargo{list: quota.apply(list), table: table, name: r.ref.Name, final: r.ref.Schema == "" && r.table.Metric != "" && !r.viewed}
 	if !rows.final {
 		rows.name = fmt.Sprintf("__indexed_%d", st.loaded)
 	}
@@ -110,9 +116,15 @@ func (st *Statement) makeIndexed(r *Table, minT, maxT int64) error {
 	r.sources, r.groups = []*plan.Source{memorySource(rows.name, &r.indexed.Memory)}, nil
 	if rows.final {
 		r.direct = true
+	} else {
+		r.indexed.table = rows.name
+	}
+	switch {
+	case quota.exceeded():
+		return errTooManyIndexed
+	case rows.final:
 		return nil
 	}
-	r.indexed.table = rows.name
 	return st.execView(r, plan.View{Table: table, MinT: minT, MaxT: maxT})
 }
 

@@ -18,6 +18,7 @@ import (
 // The window is estimated from the series indexes, which know nothing of staleness markers, partial deletes or the statement's
 // conditions on values. A bad estimate costs time but never rows: like any step, a probe has every row on the near side of its
 // cut, and the caller decides whether that is enough. Ties and overwrites share a timestamp, so no cut separates them.
+// A window that turns out to have too many rows is scanned (quota.go).
 
 // nearness maps a time to a number that is greater for the rows that a goal needs first. It is its own inverse.
 func (g Goal) nearness(t int64) int64 {

@@ -50,7 +50,7 @@ func (r *rig) deliveries(st *Statement, ref Ref, goal Goal, groupBy []string) (g
 		r.must(err)
 		r.must(table.Show(step))
 		switch {
-		case step.probe:
+		case step.probe && table.indexed != nil:
 			got = append(got, fmt.Sprint("probe ", table.indexed.Rows))
 		case table.indexed != nil:
 			got = append(got, fmt.Sprint("index ", table.indexed.Rows))
@@ -135,6 +135,55 @@ func TestShortSeriesGetNoProbe(t *testing.T) {
 	st, _ := r.begin(Env{})
 	if got := r.deliveries(st, r.ref("m"), Goal{Desc: true, Rows: 10}, nil); !slices.Equal(got, []string{"scan 1"}) {
 		t.Errorf("got %q", got)
+	}
+}
+
+// The index knows only the ends of a series, so it expects about a hundredth of the samples in the last quarter of an hour.
+func TestTooManyRowsByIndexAreScanned(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	const samples, lastMinutes = mostIndexed/2 + 1, start + series.DayMillis - 900_000
+	b := &series.Batch{}
+	for _, host := range []string{"a", "b"} {
+		b.Entries = append(b.Entries, series.Entry{Key: series.AppendKey(nil, labels.FromStrings("__name__", "m", "host", host)), Samples: samples + 1})
+		b.Samples = append(b.Samples, series.Sample{T: start})
+		for i := range int64(samples) {
+			b.Samples = append(b.Samples, series.Sample{T: lastMinutes + i})
+		}
+	}
+	if w, err := r.store.Append(t.Context(), tenant, b); err != nil || len(w.Rejected) > 0 {
+		t.Fatal(err, w.Rejected)
+	}
+	r.flush()
+	for _, name := range []string{"m", "samples"} {
+		st, session := r.begin(Env{})
+		operators, err := show(st, between(r.ref(name), lastMinutes, plan.MaxTime), nil)
+		r.must(err)
+		dropped := slices.ContainsFunc(session.statements, func(s string) bool { return strings.HasPrefix(s, "DROP TABLE") })
+		if !strings.Contains(operators, "ParquetExec") || len(session.tables) != 1 || session.tables[0].rows > mostIndexed || !dropped {
+			t.Errorf("%s: the worker got %+v for:\n%s", name, session, operators)
+		}
+		st, _ = r.begin(Env{})
+		if got := r.deliveries(st, r.ref(name), Goal{Desc: true, Rows: 100}, nil); got[0] != "scan 1" || len(got) < 2 {
+			t.Errorf("%s: got the steps %q", name, got)
+		}
+	}
+}
+
+func TestRowsByIndexLeaveTheNode(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.writeFile(start, 4000, "a", "b", "c", "d")
+	all, err := budget.NewBudget(budget.BudgetOptions{Size: 1 << 30})
+	r.must(err)
+	reservation := all.Open()
+	defer reservation.Close()
+	st, _ := r.begin(Env{Memory: reservation})
+	st.ctx = budget.WithReservation(st.ctx, reservation)
+	operators, err := show(st, r.ref("m"), nil)
+	r.must(err)
+	if !strings.Contains(operators, "SeriesIndexExec") || reservation.Held() > 4*selectedSeriesBytes {
+		t.Errorf("the statement holds %d bytes after:\n%s", reservation.Held(), operators)
 	}
 }
 

@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -73,7 +74,12 @@ func (st *Statement) makeView(r *Table, step Step) error {
 		return err
 	}
 	if step.how == readByIndex {
-		return st.makeIndexed(r, step.minT, step.maxT)
+		if err := st.makeIndexed(r, step.minT, step.maxT); !errors.Is(err, errTooManyIndexed) {
+			return err
+		}
+		if err := st.dropIndexed(r); err != nil {
+			return err
+		}
 	}
 	return st.makeScan(r, step)
 }
