@@ -12,8 +12,12 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/sql/plan"
+	"herringbone/storage/manifest"
 	"herringbone/storage/restrict"
 )
+
+const fiveMinutes = 300_000
 
 func jobs(pattern string) restrict.Filter {
 	return restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "job", pattern)})
@@ -26,6 +30,7 @@ type gateCase struct {
 	remote          bool
 	cached          bool // An earlier statement has left its extract in the cache.
 	restricted      bool // The selection applies a filter for the two jobs.
+	downsampled     bool // It reads the table m@5m, which has one row for each job.
 	goal            *Goal
 	table           string // The default is m.
 
@@ -51,6 +56,8 @@ var gateCases = map[string]gateCase{
 	"an extract from the cache":       {rows: 11_000, otherRows: 30_000, remote: true, cached: true, operator: "ExtractExec", files: 1},
 	"a required extract":              {rows: 11_000, otherRows: 1, restricted: true, operator: "ExtractExec", files: 1},
 	"a required extract from a cache": {rows: 11_000, otherRows: 1, restricted: true, remote: true, cached: true, operator: "ExtractExec", files: 1},
+	"a whole downsampled file":        {rows: 1, downsampled: true, operator: "ParquetExec: level=2", files: 1},
+	"an extract of downsampled rows":  {rows: 1, otherRows: 1, downsampled: true, restricted: true, operator: "ExtractExec", files: 1},
 	"the first series of a file":      {rows: 60_000, otherRows: 1, restricted: true, goal: &Goal{Unsorted: true}, operator: "ExtractExec", files: 1},
 }
 
@@ -69,7 +76,11 @@ func TestGateRefusesAHiddenSeries(t *testing.T) {
 				}
 				st, session := r.begin(env)
 				st.gate.filter = gate
-				operators, err := show(st, r.ref(cmp.Or(c.table, "m"), in("job", "shop", "web")), c.goal)
+				ref := r.ref(cmp.Or(c.table, "m"), in("job", "shop", "web"))
+				if c.downsampled {
+					ref.Definition = plan.AggregateTable(manifest.Table{Metric: "m", Labels: []string{"job"}}, fiveMinutes)
+				}
+				operators, err := show(st, ref, c.goal)
 				return operators, session, err
 			}
 			if c.cached {
@@ -112,6 +123,11 @@ func (c gateCase) fill(r *rig) (cache *derivedOnly) {
 	}
 	if !c.unflushed {
 		r.flush()
+	}
+	if c.downsampled && c.otherRows > 0 {
+		r.addAggregates(fiveMinutes, "other", "shop", "web")
+	} else if c.downsampled {
+		r.addAggregates(fiveMinutes, "shop", "web")
 	}
 	if c.goal != nil && !c.restricted { // A second file, so that there are steps and too many rows to read by index.
 		r.write(25_000, "__name__", "m", "job", "shop", "later", "yes")

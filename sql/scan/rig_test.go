@@ -23,6 +23,8 @@ import (
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/storage"
+	"herringbone/storage/aggregate"
+	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/catalog"
@@ -42,6 +44,9 @@ type rig struct {
 	store *storage.Store
 	opts  Options
 	node  *Node
+
+	objects bucket.Bucket
+	catalog *catalog.Catalog
 }
 
 func newRig(t *testing.T) *rig {
@@ -51,6 +56,7 @@ func newRig(t *testing.T) *rig {
 	r.must(err)
 	files, err := catalog.OpenSQLite(t.Context(), catalogtest.In(t, dir), catalog.DefaultOptions(), prometheus.NewRegistry())
 	r.must(err)
+	r.objects, r.catalog = objects, files
 	o := storage.DefaultOptions()
 	o.Dir = t.TempDir()
 	r.store, err = storage.Open(t.Context(), fsys.OS, objects, files, o, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
@@ -89,6 +95,28 @@ func (r *rig) write(samples int, pairs ...string) {
 }
 
 func (r *rig) flush() { r.must(r.store.Flush(r.t.Context())) }
+
+// addAggregates commits a downsampled file of the metric m, with one interval for each of some jobs in sorted order.
+func (r *rig) addAggregates(resolution int64, jobs ...string) {
+	r.t.Helper()
+	object, err := r.objects.Create(r.t.Context(), "aggregates.parquet")
+	r.must(err)
+	w, err := block.NewAggregateWriter(object, block.AggregateOptions{Options: block.Options{Labels: []string{"job"}}, Resolution: resolution})
+	r.must(err)
+	for _, job := range jobs {
+		var buckets aggregate.Buckets
+		aggregate.Append(&buckets, &series.Samples{Times: []int64{start + 1}, Values: []float64{1}}, resolution)
+		r.must(w.Append(labels.FromStrings("__name__", "m", "job", job), &buckets))
+	}
+	meta, err := w.Close()
+	r.must(errors.Join(err, object.Commit()))
+	_, err = r.catalog.Commit(r.t.Context(), manifest.Edit{Token: "aggregates", Add: []manifest.File{{
+		ID: "aggregates", Tenant: tenant, Kind: manifest.Aggregates(resolution), Day: start / series.DayMillis, Days: 1, Level: 2,
+		Name: "aggregates.parquet", Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC,
+		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT, MinName: meta.MinName, MaxName: meta.MaxName, Writer: "x", Created: 1,
+	}}})
+	r.must(err)
+}
 
 // derivedOnly is an object cache that holds extracts, but never a whole file.
 type derivedOnly struct {
