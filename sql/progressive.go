@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -91,6 +93,11 @@ func (q *query) whetherProgressive(st *syntax.Statement) (p *progress, why strin
 // its row and no aggregate is null: see syntax.Last. Which groups exist is known
 // from the series indexes.
 func (q *query) lastOfEach(last *syntax.Last) (*progress, string) {
+	for _, column := range q.relations[0].Columns() {
+		if slices.ContainsFunc(last.Aliases, func(alias string) bool { return syntax.Fold(alias) == syntax.Fold(column.Name) }) {
+			return nil, fmt.Sprintf("%q in its GROUP BY is both a column and an alias", column.Name)
+		}
+	}
 	groups, err := q.relations[0].FindGroups(last.Group, last.Desc)
 	if err != nil {
 		return nil, err.Error()
@@ -101,11 +108,17 @@ func (q *query) lastOfEach(last *syntax.Last) (*progress, string) {
 
 // runProgressively runs step after step and returns the rows of the one that was enough.
 //
-// It returns nil if the caller has to stream the result from the current view instead, because it is too large to hold.
-// The last step is held too if it fits, because streaming reserves several copies of a batch, and so needs more for a few wide rows.
+// It returns nil if the caller has to stream the result from the current view instead.
 func (q *query) runProgressively(p *progress) (a *Answer, err error) {
+	streams, maxHeld := q.streamsLargeResults(p), int64(math.MaxInt64)
+	if streams {
+		maxHeld = smallResult
+	}
 	err = q.eachStep(p, func(last bool) (bool, error) {
-		t, err := q.tryStep(p)
+		if last && streams {
+			return true, nil
+		}
+		t, err := q.tryStep(p, maxHeld)
 		enough := last || t.rows >= p.rows && !t.hasNull
 		if err != nil || !enough {
 			q.discard(t.batches)
@@ -118,6 +131,18 @@ func (q *query) runProgressively(p *progress) (a *Answer, err error) {
 		return true, nil
 	})
 	return a, err
+}
+
+// smallResult is the size up to which holding a result needs about as much memory as streaming it.
+const smallResult = 1 << 20
+
+// streamsLargeResults reports whether a result above smallResult is streamed. Otherwise it is held whenever it fits.
+//
+// Neither way needs less memory for every result: many rows need more when they are held, and a few wide ones when they are streamed,
+// which reserves several copies of a batch. Changing the way for a kind of statement would therefore make some of them fail.
+func (q *query) streamsLargeResults(p *progress) bool {
+	oneSortedSource := !p.goal.Unsorted && p.steps.Sources() < 2
+	return oneSortedSource || q.relations[0].Resolution() > 0
 }
 
 // eachStep makes the view of one step after the other, until try reports that the step is enough.
@@ -152,12 +177,13 @@ type trial struct {
 	schema   *arrow.Schema
 	rows     int64
 	hasNull  bool // In one of progress.notNull.
-	tooLarge bool // Holding it would have used up the statement's memory, so batches is empty.
+	tooLarge bool // It is not held, so batches is empty.
 	batches  []arrow.RecordBatch
 }
 
-// tryStep runs the statement over the current view. The caller releases the batches, also after an error.
-func (q *query) tryStep(p *progress) (t trial, err error) {
+// tryStep runs the statement over the current view, and holds its result if that fits in maxHeld bytes and the statement's memory.
+// The caller releases the batches, also after an error.
+func (q *query) tryStep(p *progress, maxHeld int64) (t trial, err error) {
 	o := worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes, Rename: q.columnName}
 	rows, err := q.send(q.statement.Text, o)
 	if err != nil {
@@ -172,7 +198,9 @@ func (q *query) tryStep(p *progress) (t trial, err error) {
 			t.hasNull = t.hasNull || c < int(b.NumCols()) && b.Column(c).NullN() > 0
 		}
 		bytes := duck.BatchBytes(b)
-		if t.tooLarge || q.memory != nil && bytes > q.memory.Left() {
+		maxHeld -= bytes
+		exceedsMemory := q.memory != nil && bytes > q.memory.Left()
+		if t.tooLarge || maxHeld < 0 || exceedsMemory {
 			q.discard(t.batches)
 			t.tooLarge, t.batches = true, nil
 			continue

@@ -155,6 +155,48 @@ func TestStepsDoNotExceedTheMemoryLimit(t *testing.T) {
 	}
 }
 
+// A large result from one file is streamed, whether it comes from a probe or from the last step, so others can use the memory.
+func TestOneSourceIsStreamed(t *testing.T) {
+	t.Parallel()
+	memory, err := budget.NewBudget(budget.BudgetOptions{Size: 256 << 20, Wait: time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newRig(t, func(_ *rig, o *sql.EngineOptions) { o.Memory = memory })
+	r.fill(seed.Rand(t), 1, 4, 10_000)
+	for limit, width := range map[int]int{4900: 2000, 40_000: 250} {
+		statement := fmt.Sprintf("SELECT repeat('xx', %d) FROM m ORDER BY time DESC LIMIT %d", width/2, limit)
+		a, err := r.engine.Run(t.Context(), tenant, sql.Request{SQL: statement})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if reserved := memory.Reserved(); reserved >= int64(limit*width) {
+			t.Errorf("LIMIT %d: %d bytes are reserved before the first row is read", limit, reserved)
+		}
+		rows := 0
+		for a.Next() {
+			rows += int(a.Batch().NumRows())
+		}
+		if err := a.Close(); err != nil || rows != limit {
+			t.Errorf("LIMIT %d: got %d rows, %v", limit, rows, err)
+		}
+	}
+}
+
+func TestGroupByAColumnThatIsAlsoAnAlias(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	r.write(point{jobSeries("shop", "a"), start, 1})
+	r.flush()
+	r.write(point{jobSeries("shop", "b"), start + day, 2})
+	if got := r.mustAsk(sql.Request{SQL: "SELECT job AS zone, max(time) FROM c GROUP BY job, zone"}); len(got) != 2 {
+		t.Errorf("got %q", got)
+	}
+	if steps := r.stepsOf("SELECT job AS team, max(time) FROM c GROUP BY team"); len(steps) != 1 {
+		t.Errorf("an alias that is no column has the steps %q", steps)
+	}
+}
+
 // addMonth commits a compacted file with a counter for each pod, scraped every minute for 28 days, and returns its size.
 // The pods of each of 20 namespaces are spread evenly over the file.
 func (r *rig) addMonth(rng *rand.Rand, pods int) int64 {

@@ -283,11 +283,12 @@ func (c *checker) lastGroups(n Node, u *use, l *Last) string {
 			}
 			g = items[place-1]
 		} else if names := g.Strs("column_names"); len(names) == 1 {
-			// To DuckDB a name is first a column, then an alias. Both are the same
-			// group, or the statement is wrong, if the alias is of a plain label.
 			i := slices.IndexFunc(items, func(item Node) bool { return Fold(item.Str("alias")) == Fold(names[0]) })
 			if i >= 0 {
 				g = items[i]
+				if Fold(c.column(g, u)) != Fold(names[0]) {
+					l.Aliases = append(l.Aliases, names[0])
+				}
 			}
 		}
 		if !l.group(c.column(g, u)) {

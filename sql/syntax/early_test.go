@@ -98,12 +98,12 @@ func TestTop(t *testing.T) {
 
 func TestLast(t *testing.T) {
 	yes := map[string]Last{
-		"select job, last(value, time) from t group by job":                                                                             {true, []string{"job"}, []int{1}},
-		"select arg_max(value, time), max(time), Job from t group by all order by 1":                                                    {true, []string{"Job"}, []int{0, 1}},
-		"select first(value, time) from t where job = 'a'":                                                                              {false, []string{}, []int{0}},
+		"select job, last(value, time) from t group by job":                                                                             {true, []string{"job"}, nil, []int{1}},
+		"select arg_max(value, time), max(time), Job from t group by all order by 1":                                                    {true, []string{"Job"}, nil, []int{0, 1}},
+		"select first(value, time) from t where job = 'a'":                                                                              {false, []string{}, nil, []int{0}},
 		"select min_by(value * 2, t.time), min(time), upper(job), 1 from t group by 3, job":                                             {},
-		"select max_by(value, time) v, job as j, k from t where k like 'a%' and time > now() - interval 1 day group by j, 3 order by j": {true, []string{"job", "k"}, []int{0}},
-		"select arg_max({'v': value, 'k': k}, time) from metric.t group by job, job":                                                    {true, []string{"job"}, []int{0}},
+		"select max_by(value, time) v, job as j, k from t where k like 'a%' and time > now() - interval 1 day group by j, 3 order by j": {true, []string{"job", "k"}, []string{"j"}, []int{0}},
+		"select arg_max({'v': value, 'k': k}, time) from metric.t group by job, job":                                                    {true, []string{"job"}, nil, []int{0}},
 	}
 	for text, want := range yes {
 		st := mustParse(t, text, nil)

@@ -536,6 +536,9 @@ type Last struct {
 	// Group are the label columns that make the groups, as written; without any,
 	// all rows are one group.
 	Group []string
+	// Aliases are the names in GROUP BY that were taken for aliases of other columns. If the table has a column of such a name,
+	// DuckDB groups by that instead, and Group is wrong.
+	Aliases []string
 	// Aggregates are the result's columns, from 0, that are aggregates.
 	Aggregates []int
 }
