@@ -163,6 +163,7 @@ func (d *deleter) pattern(n Node, not bool) error {
 		return ErrorAt(n.Position(), deletable)
 	}
 	s, ok := d.label(args[0])
+	args[1] = withoutTextCast(args[1])
 	text := stringOf(args[1], d.params)
 	if !ok || !d.null(args[1]) && !isString(args[1], d.params) {
 		return ErrorAt(n.Position(), deletable)

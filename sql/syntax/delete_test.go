@@ -93,6 +93,7 @@ func TestDeletions(t *testing.T) {
 		"DELETE FROM t WHERE null":                                                             "nothing",
 		"DELETE FROM t WHERE NOT false AND job = 'a';":                                         `{job="a"}`,
 		"DELETE FROM metric.t AS x WHERE x.job = 'a' AND 'b' = x.instance":                     `{job="a", instance="b"}`,
+		"DELETE FROM t WHERE job = 'a'::text AND instance IS DISTINCT FROM 'b'::text":          `{job="a", instance!="b"}`,
 		"DELETE FROM t WHERE job <> 'a'":                                                       `{job!="", job!="a"}`,
 		"DELETE FROM t WHERE job = ''":                                                         "nothing",
 		"DELETE FROM t WHERE job <> ''":                                                        `{job!=""}`,

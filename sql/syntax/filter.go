@@ -196,6 +196,7 @@ func (d *deleter) listed(column Node, values []Node, not bool) (labelSet, bool) 
 	}
 	null := false
 	for _, v := range values {
+		v = withoutTextCast(v)
 		switch {
 		case d.null(v):
 			null = true
@@ -223,6 +224,7 @@ func (d *deleter) identical(column, value Node, not bool) (labelSet, bool) {
 		return s, false
 	}
 	s.but = not
+	value = withoutTextCast(value)
 	switch text := stringOf(value, d.params); {
 	case d.null(value):
 		s.values = []string{""}

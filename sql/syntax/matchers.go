@@ -26,7 +26,7 @@ func (a *analysis) labelValues(s *selection, n Node) needs {
 	switch n.Str("type") {
 	case "COMPARE_EQUAL":
 		operands = []Node{n.Node("left"), n.Node("right")}
-		if isString(operands[0], a.params) {
+		if isString(withoutTextCast(operands[0]), a.params) {
 			slices.Reverse(operands)
 		}
 	case "COMPARE_IN":
@@ -41,6 +41,7 @@ func (a *analysis) labelValues(s *selection, n Node) needs {
 	}
 	c := unconstrained()
 	for _, v := range operands[1:] {
+		v = withoutTextCast(v)
 		if !isString(v, a.params) {
 			return nil
 		}
@@ -49,6 +50,16 @@ func (a *analysis) labelValues(s *selection, n Node) needs {
 	slices.Sort(c.values)
 	c.values, c.rejectsNull = slices.Compact(c.values), true
 	return needs{col: c}
+}
+
+// withoutTextCast returns the operand of a cast to VARCHAR, which does not change a string, and otherwise n. postgres_fdw
+// writes every string as 'x'::text or $1::text.
+func withoutTextCast(n Node) Node {
+	to := n.Node("cast_type")
+	if n.Str("class") == "CAST" && to.Str("id") == "VARCHAR" && to["type_info"] == nil { // A collation would be in type_info.
+		return n.Node("child")
+	}
+	return n
 }
 
 // otherConditions uses the translation of DELETE, which is exact, and skips the conditions that it does not support.

@@ -57,6 +57,8 @@ func TestPrunedForms(t *testing.T) {
 	const march = " WHERE time >= '2026-03-01'"
 	for text, want := range map[string]string{
 		"FROM t WHERE time BETWEEN now() - INTERVAL 3 DAY AND now() - INTERVAL 2 DAY":                           "t Mar27T23:59:29..Mar29T00:00:31",
+		"FROM t WHERE 'a'::text = job AND k LIKE 'b%'::text":                                                    `t job=a k=~"b.*" k!=""`,
+		"FROM t WHERE job = 'a'::text COLLATE NOCASE AND k = 1::text":                                           "t",
 		"FROM t WHERE time < current_date":                                                                      "t ..Mar31",
 		"FROM t WHERE time = now() - INTERVAL 1 MONTH":                                                          "t Feb27T23:59:59..Mar1", // It goes back by a day at midnight.
 		"FROM t WHERE time >= current_date - extract(dow FROM current_date)::INT":                               "t Mar29..",
