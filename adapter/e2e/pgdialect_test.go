@@ -260,6 +260,28 @@ func (c *pgComparison) equalCopies() {
 	}
 }
 
+// equalArrayLiterals requires the same elements from both, or an error from both, for literals of awkward parts.
+func (c *pgComparison) equalArrayLiterals(r *rand.Rand) {
+	literals := []string{`{}`, ` { } `, `{,}`, `{a,}`, `{a`, `{"a}`, `{a\}`, `{a}b`, `{a}}`, `{"a" "b"}`, `{a,{b}}`, `{"');--", $1, /*}`}
+	parts := []string{"a", "é", "NULL", "null", " ", "\t\n", "\u00a0", `\ `, `\,`, `\\`, `\"`, `N\ULL`, "'", `""`, `"NULL"`, `" {,} "`, `"\"\\\a"`, `"`, ",", ",", ","}
+	for range 150 {
+		literal := "{"
+		for range 1 + r.IntN(4) {
+			literal += parts[r.IntN(len(parts))]
+		}
+		literals = append(literals, literal+"}")
+	}
+	for _, literal := range literals {
+		text := "SELECT to_json('" + strings.ReplaceAll(literal, "'", "''") + "'::text[])"
+		got, err := pgTextRows(c.t, c.ours, text, nil)
+		_, wantErr := pgTextRows(c.t, c.reference, text, nil)
+		bothReject := err != nil && wantErr != nil && strings.Contains(err.Error(), "array literal")
+		if !bothReject {
+			c.check(text, nil, got, err)
+		}
+	}
+}
+
 func TestPgwireMatchesPostgreSQL(t *testing.T) {
 	tier.In(t, tier.Model)
 	t.Parallel()
@@ -284,6 +306,7 @@ func TestPgwireMatchesPostgreSQL(t *testing.T) {
 	for _, text := range pgFunctionStatements {
 		c.equal(extractPgParams(text, pgFixedParam))
 	}
+	c.equalArrayLiterals(r)
 	for _, text := range pgRejectedStatements {
 		c.equalOrRejected(extractPgParams(text, pgFixedParam))
 	}

@@ -15,6 +15,13 @@ var pgTimeStatements = []string{
 	"SELECT json_agg(m ORDER BY time), json_agg(time::timestamp ORDER BY time), json_build_object('t', min(time), 'd', min(time)::date) FROM m",
 	`SELECT timezone('Asia/Tokyo', time), to_timestamp(1.5), make_date(2025, 1, 2), make_timestamp(2025, 1, 2, 3, 4, 5.5), isfinite(time), time < now(),
 		age(time::timestamp, TIMESTAMP '2025-01-31'), date_trunc('decade', time), date_part('isodow', time) FROM m ORDER BY time`,
+	`SELECT to_char(time, 'YYYY-MM-DD HH24:MI:SS.US'), to_char(time, 'yyyymmdd"T"hh24miss.ms'), to_char(time::date, 'YYYY/MM/DD  HH24'),
+		to_char(time AT TIME ZONE 'Asia/Tokyo', 'YYYY-DD:HH24'::text), to_date(to_char(time, 'YYYYMMDD HH24'), 'YYYYMMDD HH24') FROM m ORDER BY time`,
+	`SELECT to_char(time, 'YYYY-MM-DD'), count(*) FROM m WHERE time >= TO_DATE('2025-10-26', 'YYYY-MM-DD') AND time < to_date({{2025/11/2}}, 'yyyy/mm/dd')
+		GROUP BY to_char(time, 'YYYY-MM-DD') ORDER BY to_char`,
+	`SELECT to_char('infinity'::timestamptz, 'YYYY'), to_char(NULL::date, 'YYYY'), to_char(TIMESTAMP '0044-03-15 01:02:03.9996', 'YYYY SS.MS'),
+		to_date('2025', 'YYYY'), to_date('25-2', 'YYYY-MM'), to_date(NULL, 'YYYY'), to_date('2024-02-29T23:59:59.5', 'YYYY-MM-DD"T"HH24:MI:SS.MS')`,
+	`SELECT count(*) FROM m WHERE time = ANY('{2025-10-25 11:00, "2025-11-01 09:00:00+00"}'::timestamp with time zone[])`,
 }
 
 // pgFunctionStatements run in one zone.
@@ -47,6 +54,11 @@ var pgFunctionStatements = []string{
 	`SELECT array_to_string(ARRAY[1, 0.5]::float8[], ','), array_to_string(ARRAY[true], ','), array_to_string(ARRAY[interval '2 months'], ','),
 		array_to_string(ARRAY[NULL::int], ','), to_json(ARRAY[0.1::real, 1, NULL, 'NaN'::real, '-inf'::real]), array_upper(ARRAY[1], 1), to_json(array_agg(DISTINCT 1.5))`,
 	"SELECT x FROM unnest(ARRAY[2, NULL, 1]) x ORDER BY x",
+	`SELECT to_json('{1, -2,NULL}'::int[]), to_json(CAST('{0.1,NaN,-Infinity}' AS double precision[])), to_json('{t,f}'::bool ARRAY), to_json('{}'::date[]),
+		to_json(E'{"a\\\\b"}'::varchar[3]), to_json($x${it's}$x$::pg_catalog.text[][]), '{a}'::text, '{"a":[1]}'::json, '{a}' = ANY(ARRAY['{a}'])`,
+	`SELECT dc = ANY('{eu,NULL}'), dc = SOME('{eu}'::text[]), dc <> ALL('{eu,x}'::text[]), dc != ALL('{eu,NULL}'), dc = ANY('{}'), dc <> ALL('{}'::text[]),
+		dc <> ANY('{eu}'), dc = ALL('{eu,eu}'), dc >= ANY('{f}'::text[]), dc <= ALL('{f,NULL}'), NOT dc || 'x' = ANY('{eux}'), value = ANY('{0.97,2.5}'),
+		value <> ALL('{0,NULL}'::float8[]), length(job) > ALL('{3,5}'::int[]), job = ANY('{"a\\b\"c",100%}'), job ~ E'^\\d'::text, job LIKE 'a%'::text FROM m ORDER BY time`,
 	`SELECT json_build_object('job', job, 1, value, 'dc', dc, 'n', NULL, 'in', json_build_object('a', ARRAY[value, 'NaN', '-inf', NULL], 'i', interval '14 months')),
 		json_build_object('v', value)->>'v' = '0', json_build_object(), row_to_json(m), to_json('{"__pg_double":1.0}'::text), to_json(nullif(value, 0)) FROM m ORDER BY time`,
 	`SELECT json_agg(DISTINCT dc), json_agg(value) FILTER (WHERE value > 1e10), json_agg(json_build_object('v', value) ORDER BY time DESC),
@@ -101,4 +113,16 @@ var pgRejectedStatements = []string{
 	"SELECT split_part(job, {{}}, 1) FROM m",
 	"SELECT string_agg(job, NULL) FROM m",
 	"SELECT to_hex(-1)",
+	"SELECT to_char(DATE '0001-01-01' - 400, 'YYYY')",
+	"SELECT to_char(time, 'YYYY-MM-DDTHH24') FROM m",
+	"SELECT to_char(time, 'YYYY DDDD') FROM m",
+	"SELECT to_char(time, 'YYYY SSSS') FROM m",
+	"SELECT to_char(time, 'YYYY-Mm') FROM m",
+	"SELECT to_char(time, 'YYYY %d') FROM m",
+	"SELECT to_char(time, job) FROM m",
+	"SELECT to_char(value, '999.9') FROM m",
+	"SELECT to_date('5 Dec 2025', 'DD Mon YYYY')",
+	"SELECT job ~ ANY('{^a}') FROM m",
+	"SELECT to_json('[0:1]={a,b}'::text[])",
+	`SELECT to_json(E'{a\tb}'::text[])`,
 }

@@ -102,7 +102,7 @@ func (r *rewriter) replaceCalls(l items, divided bool) (out items) {
 // namesColumn reports whether a call that is a whole column is named after its function. DuckDB's own functions keep the
 // names that they have in the uncorrected statement.
 func (r *rewriter) namesColumn(c functionCall) bool {
-	isAdded := slices.Contains([]string{"date_bin", "width_bucket", "json_agg", "json_build_object"}, c.name)
+	isAdded := slices.Contains([]string{"date_bin", "width_bucket", "json_agg", "json_build_object", "to_char", "to_date"}, c.name)
 	isCatalogFormat := c.name == "format" && r.catalog
 	return isAdded || isCatalogFormat
 }
@@ -143,6 +143,10 @@ func (r *rewriter) addedFunction(c functionCall) string {
 		return r.jsonObject(c)
 	case "format":
 		return r.format(c)
+	case "to_char":
+		return r.toChar(c)
+	case "to_date":
+		return r.toDate(c)
 	case "percentile_cont":
 		return r.percentile(c)
 	case "generate_series":

@@ -37,6 +37,9 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 		case it.isString() && r.session.PostgreSQL:
 			r.checkTimestamps(it.text)
 			out = append(out, it)
+			if r.session.FDW && l.subtractsUntypedTime(i) {
+				out = append(out, item{text: "::TIMESTAMPTZ"})
+			}
 		case isType && !l.at(i+1).is("(") && it.isNumeric() && r.session.KeepNumeric:
 			out = append(out, it)
 		case isType && !l.at(i+1).is("(") && it.isNumeric():
@@ -79,6 +82,15 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 		out = append(out, suffixes[i+1]...)
 	}
 	return out
+}
+
+var zonedTimeLiteral = regexp.MustCompile(`^'\d{4}-\d\d-\d\d [\d:.]+[+-][\d:]+'$`)
+
+// subtractsUntypedTime reports whether l[i] is the constant in time - '2026-01-02 03:04:05+00', on either side. postgres_fdw
+// leaves out the cast of a constant that has the type of the column next to it, and DuckDB cannot choose an operator then.
+func (l items) subtractsUntypedTime(i int) bool {
+	isOperand := l.at(i-1).is("-") || l.at(i+1).is("-")
+	return isOperand && zonedTimeLiteral.MatchString(l[i].text)
 }
 
 // replacesOrSplits reports whether a function replaces or splits text by a regular expression.
@@ -177,7 +189,9 @@ const exactDecimal = "::VARCHAR::DECIMAL(38, 18)"
 
 // checkSubscripts sends a notice for a negative subscript. It is out of range in PostgreSQL, so the author means DuckDB's.
 func (r *rewriter) checkSubscripts(l items) {
-	isNegative := func(bound items) bool { return bound.at(0).is("-") }
+	isNegative := func(bound items) bool { // postgres_fdw writes a[(-1)].
+		return bound.at(0).is("-") || len(bound) == 1 && bound[0].is("(") && bound[0].inner.at(0).is("-")
+	}
 	for i, it := range l {
 		before := l.at(i - 1)
 		followsValue := before.endsOperand() && !before.is("array") && !before.is(notFunctions...)
@@ -209,9 +223,17 @@ func (r *rewriter) escape(l items, i int, suffixes map[int]items) {
 	}
 	end := l.patternEnd(i)
 	r.spend(end - i)
-	if text, ok := l[i:end].literal(); (!ok || strings.Contains(text, `\`)) && !l.at(end).is("escape") {
+	if text, ok := r.constantPattern(l[i:end]); (!ok || strings.Contains(text, `\`)) && !l.at(end).is("escape") {
 		suffixes[end] = append(suffixes[end], raw(`ESCAPE '\'`))
 	}
+}
+
+// constantPattern returns the value of a pattern that is a constant, which a filter needs to prune.
+func (r *rewriter) constantPattern(l items) (_ string, ok bool) {
+	if r.session.Uncorrected || !r.session.PostgreSQL { // Columns are named after the translation without a cast or E.
+		return l.literal()
+	}
+	return l.textConstant()
 }
 
 // beforeMatch returns the last item, apart from the ! of a negated operator.
@@ -244,16 +266,33 @@ func (r *rewriter) match(out, l items, i int, suffixes map[int]items) (_ items, 
 		r.escape(l, i+1, suffixes)
 		return append(out, raw(keyword)), i
 	}
+	isQuantified := l.at(i+1).is("any", "all", "some") && l.at(i+2).is("(")
+	if isQuantified && !r.sources.introspects() { // withoutEmpty may remove it from a catalog query.
+		r.refuse("~ does not support ANY or ALL: join the conditions with OR or AND")
+	}
 	end := l.operandEnd(i + 1)
 	r.spend(end - i)
-	if text, ok := l[i+1 : end].literal(); ok { // A constant can use the series index.
-		if r.session.PostgreSQL && wordBoundary.MatchString(text) {
-			r.refuse(`\b and \B are not supported in regular expressions: use (^|\W) or (\W|$) for a word boundary`)
-		}
+	r.checkWordBoundary(l[i+1 : end])
+	if text, ok := r.constantPattern(l[i+1 : end]); ok { // A constant can use the series index.
 		return append(out, operator, raw(syntax.QuoteText(prefix+text+").*"))), end - 1
 	}
 	suffixes[end] = append(suffixes[end], raw("|| ').*')"))
 	return append(out, operator, raw("('"+prefix+"' || ")), i
+}
+
+// checkWordBoundary rejects \b and \B in a plain string. Earlier releases ran a pattern with a cast or in a parameter, so that
+// gets a notice.
+func (r *rewriter) checkWordBoundary(pattern items) {
+	const message = `\b and \B are not supported in regular expressions: use (^|\W) or (\W|$) for a word boundary`
+	text, _ := r.textValue(pattern)
+	if !r.session.PostgreSQL || !wordBoundary.MatchString(text) {
+		return
+	}
+	if _, isPlain := pattern.literal(); isPlain {
+		r.refuse(message)
+	} else {
+		r.notify("the result may differ from PostgreSQL's: " + message)
+	}
 }
 
 // wordBoundary finds the escapes that are a backspace and a backslash in PostgreSQL.
@@ -389,18 +428,4 @@ func (r *rewriter) datePart(field, operand, whole string) item {
 		return r.expand("date_part('microsecond', #1) / 1e3", operand)
 	}
 	return r.expand("date_part(#1, #2)::"+whole, field, operand)
-}
-
-var (
-	timeFields     = strings.NewReplacer("YYYY", "%Y", "MM", "%m", "DD", "%d", "HH24", "%H", "MI", "%M", "SS", "%S", "US", "%f", "MS", "%g", `"T"`, "T", "%", "?")
-	strptimeFormat = regexp.MustCompile(`^%Y(%[mdHMSfg]|[-/:. T])*$`)
-)
-
-// timeFormat translates the format of to_timestamp.
-func (r *rewriter) timeFormat(format items) string {
-	text, _ := format.literal()
-	if text = timeFields.Replace(strings.ToUpper(text)); !strptimeFormat.MatchString(text) {
-		r.refuse("the format of to_timestamp must be a constant that starts with YYYY and uses only MM, DD, HH24, MI, SS, MS and US; use strptime instead")
-	}
-	return syntax.QuoteText(text)
 }

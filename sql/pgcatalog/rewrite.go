@@ -1,7 +1,8 @@
 // Package pgcatalog translates the statements of PostgreSQL clients for the engine.
 //
-// Rewrite makes up to four passes. replaceCalls adds and corrects functions, compareRows corrects comparisons of rows,
-// translate corrects operators and casts, and catalogQuery emulates the catalog.
+// Rewrite makes up to five passes. replaceArrays translates array literals, replaceCalls adds and corrects functions,
+// compareRows corrects comparisons of rows, translate corrects operators and casts, and catalogQuery emulates the
+// catalog.
 //
 // A query on the catalog becomes an ordinary one: the tables of pg_catalog and information_schema become common
 // table expressions over system.columns, and PostgreSQL's functions, casts and operators become DuckDB's. The engine then
@@ -36,8 +37,10 @@ type Session struct {
 	Uncorrected   bool
 	Params        []any
 	NumericParams []int // The numbers of the parameters that the caller has written as $1::numeric.
-	// Notice tells the client that a construct has DuckDB's meaning. It is nil if the statement is only described.
-	Notice func(message string)
+	FDW           bool  // The client is postgres_fdw.
+	// Notice tells the client that a construct has DuckDB's meaning. An error rejects the statement. It is nil if the
+	// statement is only described.
+	Notice func(message string) error
 	// Set implements set_config and returns the new value. It is nil if the statement is only described.
 	Set func(name, value string, local bool) (string, error)
 }
@@ -79,6 +82,7 @@ func Rewrite(text string, session func() Session) (string, error) {
 		list = unqualify(list, false)
 	}
 	r.namesReal = list.namesReal("")
+	list = r.replaceArrays(list)
 	list = r.reparse(r.replaceCalls(list, false))
 	if r.strict() {
 		list = r.reparse(r.compareRows(list, false, false))
@@ -109,7 +113,9 @@ func (r *rewriter) notify(message string) {
 		return
 	}
 	r.notices = append(r.notices, message)
-	r.session.Notice(message)
+	if err := r.session.Notice(message); err != nil {
+		r.err = err
+	}
 }
 
 // refuseText rejects a string operation whose result can differ. A statement that uses the catalog gets a notice instead,
@@ -385,9 +391,6 @@ func withColumnAlias(out, call, l items, i int) (_ items, last int) {
 
 // cast translates the cast whose type is at l[i], and whose operand ends out.
 func (r *rewriter) cast(out, l items, i int) (_ items, last int) {
-	if operand := out.at(len(out) - 1).text; l.at(i+1).is("[") && strings.HasPrefix(operand, "'{") && strings.HasSuffix(operand, "}'") {
-		out[len(out)-1].text = "'[" + operand[2:len(operand)-2] + "]'" // An array literal.
-	}
 	if _, ok := objectCasts[l.at(i).name]; !ok {
 		return append(out, item{text: "::" + typeName(l.at(i))}), i
 	}

@@ -57,6 +57,7 @@ func TestSessionValuesCountTowardsTheBound(t *testing.T) {
 func FuzzRewrite(f *testing.F) {
 	f.Add(`SELECT c.oid::regclass, format('%I.%s', a, b), current_user FROM pg_catalog.pg_class c, unnest(x) AS u WHERE a OPERATOR(pg_catalog.~) '^x$' COLLATE pg_catalog.default`)
 	f.Add(`WITH x AS (SELECT 1 FROM pg_index) SELECT CAST(a[1] AS name), 'x'::regtype FROM information_schema.columns WHERE b ~* $1::text`)
+	f.Add(`SELECT '{a, "b\"" ,NULL}'::text[], CAST(E'{\\a}' AS varchar(1) ARRAY), to_char(t, 'YYYY'), to_date() WHERE a <> ALL($x${1}$x$) OR = ANY('[1:1]={')`)
 	f.Add(`::regclass ~ e operator() pg_catalog.`)
 	f.Add(`SELECT round(a::numeric), CAST(1.5 AS numeric), extract(second FROM t), set_config('a', $1, true), a !~~* CASE END, b SIMILAR TO`)
 	f.Add(`SELECT json_agg(DISTINCT a), format('%s', b), percentile_cont($1) WITHIN GROUP (ORDER BY c) FROM t WHERE (a, b) NOT IN ((1, 2)) OR ROW(a) < ROW(b)`)

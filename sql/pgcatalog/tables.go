@@ -9,7 +9,7 @@ import (
 	"herringbone/sql/syntax"
 )
 
-// The IDs are PostgreSQL's: 11 is the schema pg_catalog, 2200 the schema public, and 10 the first role.
+// The IDs are PostgreSQL's: 11 is the schema pg_catalog, 2200 the schema public, 10 the first role, and 950 the collation C.
 
 // byType is an expression of system.columns with one value for each type that a table's column can have.
 func byType(timestamp, double, bigint, text, json string) string {
@@ -36,7 +36,7 @@ var tables = map[string]string{
 	"pg_attribute": `SELECT table_id AS attrelid, name AS attname, ` + byType("1184", "701", "20", "25", "114") + `::UINTEGER AS atttypid, -1 AS attstattarget,
 		(` + byType("8", "8", "8", "-1", "-1") + `)::SMALLINT AS attlen, position::SMALLINT AS attnum, 0 AS attndims, -1 AS atttypmod,
 		` + byType("'p'", "'p'", "'p'", "'x'", "'x'") + ` AS attstorage, '' AS attcompression, name = 'time' AS attnotnull, false AS atthasdef,
-		'' AS attidentity, '' AS attgenerated, false AS attisdropped, true AS attislocal, 0 AS attinhcount, 0 AS attcollation,
+		'' AS attidentity, '' AS attgenerated, false AS attisdropped, true AS attislocal, 0 AS attinhcount, ` + byType("0", "0", "0", "#collation", "0") + ` AS attcollation,
 		NULL::VARCHAR[] AS attacl, NULL::VARCHAR[] AS attoptions, NULL::VARCHAR[] AS attfdwoptions FROM system.columns`,
 	"pg_type": `SELECT *, 11 AS typnamespace, 10 AS typowner, 'b' AS typtype, true AS typisdefined, ',' AS typdelim, 0 AS typrelid,
 		CASE WHEN typelem = 0 THEN typname || 'in' ELSE 'array_in' END AS typinput, ` + functionPrefix + ` || 'recv' AS typreceive,
@@ -95,6 +95,13 @@ var emptyTables = map[string]string{
 func isTable(name string) bool { return tables[name] != "" || emptyTables[name] != "" }
 
 func (r *rewriter) definition(table string) string {
+	collation := "0"
+	if r.session.FDW { // It relies on our order of text. Other clients would add the collation to their models and statements.
+		collation = "950"
+		if table == "pg_collation" {
+			return "SELECT " + collation + " AS oid, 'C' AS collname, 11 AS collnamespace"
+		}
+	}
 	if columns := strings.Fields(emptyTables[table]); len(columns) > 0 {
 		return "SELECT NULL AS " + strings.Join(columns, ", NULL AS ") + " WHERE false"
 	}
@@ -102,7 +109,7 @@ func (r *rewriter) definition(table string) string {
 	for _, name := range slices.Sorted(maps.Keys(r.session.Settings)) {
 		settings = append(settings, "("+syntax.QuoteText(name)+", "+syntax.QuoteText(r.session.Settings[name])+")")
 	}
-	return r.fill(tables[table], "#settings", strings.Join(settings, ", "))
+	return r.fill(tables[table], "#settings", strings.Join(settings, ", "), "#collation", collation)
 }
 
 // typeRows returns the types that results and parameters can have, each with its array type.

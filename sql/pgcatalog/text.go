@@ -17,14 +17,33 @@ func (r *rewriter) textValue(l items) (_ string, ok bool) {
 		return r.textValue(l[:n-3])
 	case n > 2 && l[n-1].is("text", "varchar") && l[n-2].is("as"):
 		return r.textValue(l[:n-2])
-	case n == 2 && l[0].is("e"): // Drivers quote a backslash in this way.
-		text, ok := l[1:].literal()
-		return strings.ReplaceAll(text, `\\`, `\`), ok && !strings.Contains(strings.ReplaceAll(text, `\\`, ""), `\`)
 	case number > len(r.session.Params):
 		return "", true
 	case number > 0:
 		text, ok := r.session.Params[number-1].(string)
 		return text, ok || r.session.Params[number-1] == nil
+	}
+	return l.stringConstant()
+}
+
+// textConstant returns the value of a string constant that may have a cast to text, as postgres_fdw writes it.
+func (l items) textConstant() (_ string, ok bool) {
+	if n := len(l); n > 3 && l[n-1].is("text", "varchar") && l[n-2].is(":") {
+		l = l[:n-3]
+	}
+	return l.stringConstant()
+}
+
+// stringConstant returns the value of a list that is one string. In E'…', only the escaped backslash that drivers write is
+// decoded. With another escape, the text is returned but ok is false.
+func (l items) stringConstant() (_ string, ok bool) {
+	switch token := l.at(0).text; {
+	case len(l) == 2 && l[0].is("e") && !l[1].spaced:
+		text, ok := l[1:].literal()
+		return strings.ReplaceAll(text, `\\`, `\`), ok && !strings.Contains(strings.ReplaceAll(text, `\\`, ""), `\`)
+	case len(l) == 1 && l[0].isString() && token[0] == '$':
+		tag := token[:strings.IndexByte(token[1:], '$')+2]
+		return strings.CutSuffix(token[len(tag):], tag)
 	}
 	return l.literal()
 }

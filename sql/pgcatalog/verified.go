@@ -19,7 +19,7 @@ var Verified = strings.Fields(`
 	power radians rank regexp_replace regr_avgx regr_avgy regr_count regr_intercept regr_r2 regr_slope regr_sxx regr_sxy
 	regr_syy repeat replace right round row_number row_to_json rpad rtrim set_config sign sin split_part sqrt starts_with
 	statement_timestamp stddev stddev_pop stddev_samp string_agg string_to_array strpos substr substring sum tan timezone
-	to_hex to_json to_timestamp translate trim trunc unnest upper var_pop var_samp variance version width_bucket`)
+	to_char to_date to_hex to_json to_timestamp translate trim trunc unnest upper var_pop var_samp variance version width_bucket`)
 
 // Calls returns the sorted names of the functions that a statement calls. It returns none for a query on the catalog.
 func Calls(text string) []string {
@@ -48,7 +48,7 @@ func (l items) appendCalls(names []string) []string {
 }
 
 // renamedFunctions are the functions that the engine knows only by another name.
-var renamedFunctions = strings.Fields("json_agg json_build_object percentile_cont percentile_disc statement_timestamp width_bucket")
+var renamedFunctions = strings.Fields("json_agg json_build_object percentile_cont percentile_disc statement_timestamp to_char to_date width_bucket")
 
 // isFunction tells a function from a keyword that precedes brackets, such as IN or ROW.
 func isFunction(name string) bool {

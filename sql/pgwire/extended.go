@@ -61,6 +61,9 @@ func (c *conn) newStatement(src source, declared []uint32) (*statement, error) {
 	if err := syntax.CheckSize(src.text); err != nil {
 		return nil, err
 	}
+	if err := c.checkFDWStatement(src.text); err != nil {
+		return nil, err
+	}
 	command, err := parseCommand(src.text)
 	if err != nil {
 		return nil, err
@@ -246,6 +249,7 @@ func (c *conn) request(s *statement, values []any, examples bool) (sql.Request, 
 
 func (c *conn) session() pgcatalog.Session {
 	s := pgcatalog.Session{Database: cmp.Or(c.client.Tenant, string(c.tenant)), User: c.client.User, ProcessID: c.id, Settings: map[string]string{}}
+	s.FDW = c.settings.servesFDW()
 	for key, known := range knownSettings {
 		s.Settings[known.name] = c.settings.get(key)
 	}
@@ -352,35 +356,43 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 		renameColumns(p.columns, original)
 		err = c.checkColumns(p, describes)
 	}
+	if err == nil {
+		err = c.noteUnverified(p.statement)
+	}
 	if err != nil {
 		r.close()
 		return err
 	}
-	c.noteUnverified(p.statement)
 	p.rows, r.columns = r, p.columns
 	r.park()
 	return nil
 }
 
 // noteUnverified sends a notice if a statement in the PostgreSQL dialect calls functions that could give other results there.
-func (c *conn) noteUnverified(s *statement) {
+func (c *conn) noteUnverified(s *statement) error {
 	if !c.settings.engine().PostgreSQL {
-		return
+		return nil
 	}
 	names := pgcatalog.Unverified(s.text)
-	if len(names) > 0 {
-		c.notify("these functions are not tested against PostgreSQL, and their results may differ: " + strings.Join(names, ", "))
+	isFDWAnalyze := c.settings.servesFDW() && slices.Equal(names, []string{"pg_relation_size"}) // It only estimates costs with the size.
+	if len(names) == 0 || isFDWAnalyze {
+		return nil
 	}
+	return c.notify("these functions are not tested against PostgreSQL, and their results may differ: " + strings.Join(names, ", "))
 }
 
-// notify sends a notice, unless client_min_messages hides it.
-func (c *conn) notify(message string) {
+// notify sends a notice, unless client_min_messages hides it. It returns an error if the client would not show it.
+func (c *conn) notify(message string) error {
 	level := syntax.Fold(c.settings.get("client_min_messages"))
 	if level == "warning" || level == "error" {
-		return
+		return nil
+	}
+	if c.settings.servesFDW() {
+		return errFDWNotice(message)
 	}
 	notice := pgError{code: successful, message: message}
 	c.send((*pgproto3.NoticeResponse)(notice.response("NOTICE")))
+	return nil
 }
 
 // checkColumns makes sure that the client reads a result with the right description. A new label changes SELECT *.

@@ -177,8 +177,11 @@ func (c *conn) sendRows(r *result, limit int64, format rowFormat) (sent int64, m
 	// A client with a row limit never fetches the last row, so warnings cannot wait for it.
 	for _, text := range series.PartialOf(r.grant.Context).Warnings() {
 		if !slices.Contains(r.warned, text) {
+			if err := c.warnIncomplete(text); err != nil {
+				r.finish(err)
+				return sent, false, err
+			}
 			r.warned = append(r.warned, text)
-			c.warn("the result may be incomplete: " + text)
 		}
 	}
 	if more {

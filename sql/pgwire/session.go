@@ -240,6 +240,9 @@ func (c *conn) endTransaction(toSavepoint bool) {
 }
 
 func (c *conn) warnIsolation(modes string) {
+	if c.settings.servesFDW() { // It always asks for a snapshot, and would write the warning to PostgreSQL's log for each query.
+		return
+	}
 	if strings.Contains(modes, "serializable") || strings.Contains(modes, "repeatable") {
 		c.warn("the isolation level is always READ COMMITTED: each statement sees the latest samples")
 	}

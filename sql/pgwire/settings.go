@@ -45,7 +45,7 @@ var settingList = []setting{
 	{"lock_timeout", "0", false, anyValue},
 	{"max_identifier_length", "1024", false, nil},
 	{"max_index_keys", "32", false, nil},
-	{"search_path", "public", false, fixed("public", "public")},
+	{"search_path", "public", false, checkSearchPath},
 	{"server_encoding", "UTF8", true, nil},
 	{"server_version", "15.0", true, nil},
 	{"server_version_num", "150000", false, nil},
@@ -126,6 +126,7 @@ func (s *settings) start(params map[string]string, dialect string) (warning stri
 	for name, value := range params { // As in PostgreSQL, they override options.
 		all[syntax.Fold(name)] = value
 	}
+	delete(all, "search_path") // It has no effect, and only SET identifies postgres_fdw.
 	for name, value := range all {
 		switch err := s.set(name, value, false); {
 		case err == nil:
@@ -160,6 +161,9 @@ func (s *settings) set(name, value string, local bool) error {
 		return errorf(invalidValue, "the value of parameter %q exceeds %d bytes", known.name, maxSettingBytes)
 	}
 	checked, err := known.check(cString(value))
+	if name == "search_path" && checked == fdwSearchPath && !s.engine().PostgreSQL {
+		err = errFDWDialect
+	}
 	if err != nil {
 		return errorf(invalidValue, "invalid value %q for parameter %q: %v", value, known.name, err)
 	}
