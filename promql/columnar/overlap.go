@@ -76,8 +76,7 @@ func sharedFunction(name string, scalars [][]float64) windowFunction {
 	case "stddev_over_time":
 		return combining(newPartialVariance, partialVariance.plus, func(p partialVariance) float64 { return math.Sqrt(p.variance()) })
 	case "quantile_over_time":
-		needsWarning := func(q float64) bool { return q < 0 || q > 1 || math.IsNaN(q) }
-		if !slices.ContainsFunc(scalars[0], needsWarning) {
+		if !slices.ContainsFunc(scalars[0], isInvalidQuantile) {
 			return (&sortedWindow{quantiles: scalars[0]}).compute
 		}
 	}

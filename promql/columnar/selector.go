@@ -460,6 +460,9 @@ func rangeFunction(e *Evaluator, n *parser.Call, at int) (func() windowFunction,
 		} else {
 			separate = engineFunction(n, scalars)
 		}
+		if n.Func.Name == "quantile_over_time" {
+			separate = selectingQuantiles(scalars[0], separate)
+		}
 		if e.Query.separateWindows {
 			return separate
 		}

@@ -3,6 +3,7 @@ package columnar
 import (
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
@@ -174,6 +175,11 @@ func (p *placement) set(times []int64, steps int) {
 // move, and then rarely looks at more than two samples.
 type cursor struct{ at, stride int }
 
+// cursorAfter returns a cursor at the first timestamp after t. It searches, because a long window ends far from the first sample.
+func cursorAfter(times []int64, t int64) cursor {
+	return cursor{at: sort.Search(len(times), func(i int) bool { return times[i] > t })}
+}
+
 // pass moves to the first timestamp after t, and returns its index. t must not decrease between calls.
 func (c *cursor) pass(times []int64, t int64) int {
 	i := min(c.at+c.stride, len(times))
@@ -192,8 +198,8 @@ func (r *windowReader) place() {
 	r.placed.set(r.times, len(r.from))
 	r.places++
 	r.widened = false
-	var from, to cursor
 	begin := r.Start
+	from, to := cursor{}, cursorAfter(r.times, begin+r.Length)
 	for i := range r.from {
 		r.from[i], r.to[i] = int32(from.pass(r.times, begin)), int32(to.pass(r.times, begin+r.Length))
 		begin += r.Step
