@@ -106,7 +106,9 @@ type Instance struct {
 	db   duckdb.Database
 	conn duckdb.Connection
 
-	listDrops duckdb.PreparedStatement // Of dropStatements; prepared by the first Clear.
+	// These are prepared when they are first used.
+	listDrops          duckdb.PreparedStatement // Of dropStatements.
+	parseSQL, printSQL duckdb.PreparedStatement // Of AST and SQL.
 
 	created  map[macro]bool
 	settings Settings
@@ -116,6 +118,8 @@ type Instance struct {
 // before. It may be called twice.
 func (i *Instance) Close() {
 	duckdb.DestroyPrepare(&i.listDrops)
+	duckdb.DestroyPrepare(&i.parseSQL)
+	duckdb.DestroyPrepare(&i.printSQL)
 	duckdb.Disconnect(&i.conn)
 	duckdb.Close(&i.db)
 }
@@ -286,8 +290,8 @@ func (i *Instance) Load(ctx context.Context, table string, rows array.RecordRead
 		return err
 	}
 	defer release()
-	err = i.exec([]string{fmt.Sprintf("CREATE TABLE %s AS SELECT * FROM %s", syntax.QuoteName(table), syntax.QuoteName(view))})
-	if dropErr := i.exec([]string{"DROP VIEW " + syntax.QuoteName(view)}); err == nil {
+	err = i.runOwn(fmt.Sprintf("CREATE TABLE %s AS SELECT * FROM %s", syntax.QuoteName(table), syntax.QuoteName(view)))
+	if dropErr := i.runOwn("DROP VIEW " + syntax.QuoteName(view)); err == nil {
 		err = dropErr
 	}
 	if readErr := rows.Err(); readErr != nil {
@@ -306,7 +310,7 @@ func (i *Instance) Clear(ctx context.Context) error {
 	}
 	drops, err := i.drops()
 	if err == nil && len(drops) > 0 {
-		if err = i.exec(drops); err == nil {
+		if err = i.runOwn(strings.Join(drops, ";")); err == nil {
 			drops, err = i.drops()
 		}
 	}

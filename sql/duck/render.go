@@ -26,7 +26,7 @@ func (i *Instance) SQL(ctx context.Context, ast []byte) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("encode the parse tree: %w", err)
 	}
-	return i.text("SELECT system.main.json_deserialize_sql(?::JSON)", string(quoted))
+	return i.convert(&i.printSQL, "SELECT system.main.json_deserialize_sql(?::VARCHAR::JSON)", string(quoted))
 }
 
 // decodeTree decodes a parse tree without rounding its numbers.

@@ -143,6 +143,17 @@ func (i *Instance) exec(statements []string) error {
 	return nil
 }
 
+// runOwn executes a text that this package wrote, which needs no macros, no parameters and no check of the number of statements.
+// It is cheaper than run, because DuckDB plans a prepared statement again when it executes it.
+func (i *Instance) runOwn(sql string) error {
+	var res duckdb.Result
+	defer duckdb.DestroyResult(&res)
+	if duckdb.Query(i.conn, sql, &res) != duckdb.StateSuccess {
+		return fmt.Errorf("execute %.120q: %w", sql, parse(duckdb.ResultError(&res)))
+	}
+	return nil
+}
+
 // run executes one statement whose rows nobody wants.
 func (i *Instance) run(sql string, params Params) error {
 	st, err := i.prepare(sql, params)
@@ -268,13 +279,28 @@ func BatchBytes(b arrow.RecordBatch) (n int64) {
 func (i *Instance) AST(ctx context.Context, sql string) ([]byte, error) {
 	const call = "SELECT system.main.json_serialize_sql(?::VARCHAR, skip_null := true, skip_empty := true, skip_default := true)::VARCHAR"
 	defer i.watch(ctx)()
-	text, err := i.text(call, sql)
+	text, err := i.convert(&i.parseSQL, call, sql)
 	return []byte(text), err
 }
 
+// convert runs a statement that makes one string of another. It keeps the statement in st, because preparing it takes about as
+// long as running it.
+func (i *Instance) convert(st *duckdb.PreparedStatement, sql, input string) (_ string, err error) {
+	if st.Ptr == nil {
+		if *st, err = i.prepareUnbound(sql); err != nil {
+			return "", err
+		}
+	}
+	defer duckdb.ClearBindings(*st)
+	if err := bind(*st, Params{Positional: []any{input}}); err != nil {
+		return "", err
+	}
+	return preparedText(*st)
+}
+
 // text runs a statement that gives one string.
-func (i *Instance) text(sql string, params ...any) (string, error) {
-	st, err := i.prepare(sql, Params{Positional: params})
+func (i *Instance) text(sql string) (string, error) {
+	st, err := i.prepare(sql, Params{})
 	if err != nil {
 		return "", err
 	}
