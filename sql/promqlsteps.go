@@ -20,7 +20,7 @@ import (
 // periods returns the length of the period that ends at each step of a call, whose range must be valid. It also reports
 // whether the steps follow calendar months.
 func (q *query) periods(call *syntax.PromQL) (periods []time.Duration, monthly bool, err error) {
-	start, _, micros, _ := call.Range()
+	start, end, micros, _ := call.Range()
 	step := time.Duration(micros) * time.Microsecond
 	if step < 24*time.Hour {
 		return fixedPeriods(call, step), false, nil
@@ -41,6 +41,10 @@ func (q *query) periods(call *syntax.PromQL) (periods []time.Duration, monthly b
 		return fixedPeriods(call, step), false, nil
 	}
 	monthly = interval.Months > 0
+	isUTC := cmp.Or(q.request.Settings.Zone, "UTC") == "UTC"
+	if isUTC && !monthly && step%time.Millisecond == 0 { // All days are equally long, so there is no need to query the boundaries.
+		return slices.Repeat([]time.Duration{step}, int(1+(end-start)/micros)), false, nil
+	}
 	if monthly {
 		if err := q.warnAboutMonthlyStart(time.UnixMicro(start)); err != nil {
 			return nil, false, err

@@ -22,47 +22,74 @@ type promTable interface {
 
 // pointTable is the result of promql().
 type pointTable struct {
-	query *query
-	rows  []promPoint
+	query      *query
+	chunks     []pointChunk
+	rows       int
+	histograms bool // Without any, the columns count and sum are not sent. They would be two fifths of the table.
 }
 
-type promPoint struct {
-	series, time int64
-	value, sum   float64 // value is the count of a histogram.
-	histogram    bool
+// pointChunk has up to promChunk points, by column.
+type pointChunk struct {
+	series      []int64
+	times       []arrow.Timestamp
+	values      []float64 // The count of a histogram.
+	sums        []float64
+	isFloat     []bool
+	isHistogram []bool
 }
 
-func (*pointTable) columns() string { return "value, labels, count, sum" }
+func (table *pointTable) columns() string {
+	if table.histograms {
+		return "value, labels, count, sum"
+	}
+	return "value, labels, NULL::DOUBLE AS count, NULL::DOUBLE AS sum"
+}
 
 func (table *pointTable) add(series, t int64, v float64, h *histogram.FloatHistogram) error {
-	if err := table.query.reservePromRow(len(table.rows)); err != nil {
+	if err := table.query.reservePromRow(table.rows); err != nil {
 		return err
 	}
-	p := promPoint{series: series, time: t, value: v}
-	if h != nil {
-		p.value, p.sum, p.histogram = h.Count, h.Sum, true
+	if table.rows%promChunk == 0 {
+		table.chunks = append(table.chunks, pointChunk{
+			series: make([]int64, 0, promChunk), times: make([]arrow.Timestamp, 0, promChunk),
+			values: make([]float64, 0, promChunk), sums: make([]float64, 0, promChunk),
+			isFloat: make([]bool, 0, promChunk), isHistogram: make([]bool, 0, promChunk),
+		})
 	}
-	table.rows = append(table.rows, p)
+	table.rows++
+	var sum float64
+	if h != nil {
+		v, sum, table.histograms = h.Count, h.Sum, true
+	}
+	b := &table.chunks[len(table.chunks)-1]
+	b.series, b.times = append(b.series, series), append(b.times, arrow.Timestamp(t))
+	b.values, b.sums = append(b.values, v), append(b.sums, sum)
+	b.isFloat, b.isHistogram = append(b.isFloat, h == nil), append(b.isHistogram, h != nil)
 	return nil
 }
 
 func (table *pointTable) write(w io.Writer) error {
-	float := func(name string, histogram bool, of func(promPoint) float64) plan.ArrowColumn[promPoint] {
-		return plan.ArrowColumn[promPoint]{Name: name, Type: arrow.PrimitiveTypes.Float64, Append: func(b array.Builder, p promPoint) {
-			if p.histogram == histogram {
-				b.(*array.Float64Builder).Append(of(p))
-			} else {
-				b.AppendNull()
-			}
+	type column = plan.ArrowColumn[pointChunk]
+	floats := func(name string, of func(pointChunk) (values []float64, valid []bool)) column {
+		return column{Name: name, Type: arrow.PrimitiveTypes.Float64, Append: func(b array.Builder, p pointChunk) {
+			b.(*array.Float64Builder).AppendValues(of(p))
 		}}
 	}
-	return plan.WriteRows(w, []plan.ArrowColumn[promPoint]{
-		plan.IntColumn("series", func(p promPoint) int64 { return p.series }),
-		plan.MillisColumn("time", func(p promPoint) int64 { return p.time }),
-		float("value", false, func(p promPoint) float64 { return p.value }),
-		float("count", true, func(p promPoint) float64 { return p.value }),
-		float("sum", true, func(p promPoint) float64 { return p.sum }),
-	}, table.rows)
+	columns := []column{
+		{Name: "series", Type: arrow.PrimitiveTypes.Int64, Append: func(b array.Builder, p pointChunk) {
+			b.(*array.Int64Builder).AppendValues(p.series, nil)
+		}},
+		{Name: "time", Type: arrow.FixedWidthTypes.Timestamp_ms, Append: func(b array.Builder, p pointChunk) {
+			b.(*array.TimestampBuilder).AppendValues(p.times, nil)
+		}},
+		floats("value", func(p pointChunk) ([]float64, []bool) { return p.values, p.isFloat }),
+	}
+	if table.histograms {
+		columns = append(columns,
+			floats("count", func(p pointChunk) ([]float64, []bool) { return p.values, p.isHistogram }),
+			floats("sum", func(p pointChunk) ([]float64, []bool) { return p.sums, p.isHistogram }))
+	}
+	return plan.WriteChunks(w, columns, table.chunks, promChunk)
 }
 
 // bucketTable is the result of promql_buckets(). It has the same buckets as a response of the Prometheus HTTP API.

@@ -97,6 +97,8 @@ func checkCalendarEdges(t *testing.T, n *clientNode) {
 	for _, c := range []struct{ name, zone, start, end, step, hours string }{
 		{"short months", "UTC", "2024-01-31", "2024-04-30", "1 month", "744 696 744 720"},
 		{"only February", "UTC", "2026-02-01", "2026-03-01", "1 month", "744 672"},
+		{"days in UTC", "UTC", "2026-03-28", "2026-03-30", "1 day", "24 24 24"},
+		{"days and hours in UTC", "UTC", "2026-03-28", "2026-03-31", "1 day 12 hours", "36 36 36"},
 		{"skipped midnight", "America/Santiago", "2025-09-06", "2025-09-09", "1 day", "24 24 23 24"},
 		{"after a skipped midnight", "America/Santiago", "2025-09-08", "2025-09-09", "1 day", "23 24"},
 		{"skipped day", "Pacific/Apia", "2011-12-29", "2012-01-01", "1 day", "24 24 24"},

@@ -107,6 +107,12 @@ func checkPromQLBuckets(t *testing.T, n *clientNode, c *pgx.Conn) {
 		FROM promql_buckets('h', $1, $2, '1m') b JOIN promql('h', $1, $2, '1m') p USING (time, labels) GROUP BY ALL ORDER BY ALL`,
 		firstSample, firstSample.Add(time.Minute))
 
+	// The result has several batches, and the histograms are not in all of them.
+	const mixed = "SELECT count(value), sum(value), count(count), sum(count), sum(sum) FROM promql($1, $2, $3, '10ms')"
+	end := firstSample.Add(100*time.Second - time.Millisecond)
+	wantRows(t, c, "10000|10000|30000|165000|70000", mixed, "h", firstSample, end)
+	wantRows(t, c, "10000|10000|0|<nil>|<nil>", mixed, `h{kind="float"}`, firstSample, end)
+
 	all := n.mustSQL("FROM promql_buckets('h', '2026-01-02 03:00:00', '2026-01-02 03:00:00', '1m')")
 	if len(all.Rows) != 7 || len(all.Rows[0]) != 5 {
 		t.Errorf("over HTTP: got %v, want 7 rows with 5 columns", all.Rows)

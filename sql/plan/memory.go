@@ -468,6 +468,11 @@ func MapColumn[R any](name string, of func(r R, add func(key, value string))) Ar
 
 // WriteRows writes list as an Arrow IPC stream.
 func WriteRows[R any](w io.Writer, columns []ArrowColumn[R], list []R) error {
+	return WriteChunks(w, columns, list, 1)
+}
+
+// WriteChunks is WriteRows for columns that append up to chunkRows rows for each element of list.
+func WriteChunks[R any](w io.Writer, columns []ArrowColumn[R], list []R, chunkRows int) error {
 	fields := make([]arrow.Field, len(columns))
 	for i, c := range columns {
 		fields[i] = arrow.Field{Name: c.Name, Type: c.Type, Nullable: true}
@@ -476,8 +481,9 @@ func WriteRows[R any](w io.Writer, columns []ArrowColumn[R], list []R) error {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
 	defer b.Release()
 	out := ipc.NewWriter(w, ipc.WithSchema(schema))
-	for from := 0; from == 0 || from < len(list); from += batchRows {
-		for _, r := range list[from:min(len(list), from+batchRows)] {
+	perBatch := max(1, batchRows/chunkRows)
+	for from := 0; from == 0 || from < len(list); from += perBatch {
+		for _, r := range list[from:min(len(list), from+perBatch)] {
 			for i, c := range columns {
 				c.Append(b.Field(i), r)
 			}
