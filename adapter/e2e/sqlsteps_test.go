@@ -77,7 +77,9 @@ func (c *stepComparison) fill() {
 			}
 			list = append(list, s)
 		}
-		c.shards[0][0].mustSend(protocolTwo, list)
+		// This series is never written again. Last values therefore need more than the small files of later flushes.
+		ended := sent{labels: labels.FromStrings("__name__", "m", "host", "ended"), points: list[0].points[:len(list[0].points)-100]}
+		c.shards[0][0].mustSend(protocolTwo, append(list, ended))
 	}
 	c.flush()
 	await(c.t, "all samples to be downsampled", time.Minute, func() error {
