@@ -27,6 +27,7 @@ type kubernetesOptions struct {
 	Realtime   bool          // With neither, the steady-state mode.
 	Window     time.Duration // Of compaction, if Realtime.
 	MemoryMiB  int           // For each server. 0 leaves their defaults.
+	StorageMiB int           // storage.memory, if Realtime. 0 leaves its default.
 	Rounds     int
 	Settle     time.Duration // From the restart to the first query.
 	Root, JSON string
@@ -82,8 +83,8 @@ func (o kubernetesOptions) validate() error {
 		return err
 	}
 	switch {
-	case o.MemoryMiB < 0:
-		return series.Errorf(series.ErrInvalid, "--memory must not be negative")
+	case o.MemoryMiB < 0 || o.StorageMiB < 0:
+		return series.Errorf(series.ErrInvalid, "--memory and --storage-memory must not be negative")
 	case o.Realtime:
 		return o.validateRealtime()
 	case o.Cluster.End.After(time.Now()):

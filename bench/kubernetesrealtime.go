@@ -29,6 +29,7 @@ func kubernetesRealtimeCommand(app *kingpin.Application) (*kingpin.CmdClause, fu
 	c := kubernetesClause(app).Command("realtime", "Check that one node keeps up with a large Kubernetes cluster in real time, with dashboards and compaction. Then kill it and read samples back.")
 	o := &kubernetesOptions{Realtime: true, Cluster: workload.Cluster{Pods: 50_000, Duration: 90 * time.Minute, Interval: 15 * time.Second}}
 	c.Flag("window", "The node's compaction.window. A run of at least three windows fails if none is compacted.").Default("30m").DurationVar(&o.Window)
+	c.Flag("storage-memory", "The node's storage.memory, in MiB. With 0, the node uses its default.").Default("0").IntVar(&o.StorageMiB)
 	return c, o.flags(c)
 }
 
@@ -46,8 +47,8 @@ func (o kubernetesOptions) validateRealtime() error {
 
 // realtimeConfig shortens the delays of compaction in proportion to its window. A small cluster also needs a flush per window.
 func (o kubernetesOptions) realtimeConfig() string {
-	return fmt.Sprintf("compaction: {window: %v, lateness: %[2]v, level0_age: %[2]v, settle: %v}\nstorage: {flush_interval: %v}\n",
-		o.Window, o.Window/3, o.Window/6, min(o.Window, time.Hour))
+	return fmt.Sprintf("compaction: {window: %v, lateness: %[2]v, level0_age: %[2]v, settle: %v}\nstorage: {flush_interval: %v, memory: %dMiB}\n",
+		o.Window, o.Window/3, o.Window/6, min(o.Window, time.Hour), o.StorageMiB)
 }
 
 func (r *kubernetesRun) measureRealtime(ctx context.Context) error {
@@ -77,6 +78,8 @@ func (r *kubernetesRun) measureRealtime(ctx context.Context) error {
 	}
 	r.addValue("Lag of a scrape, median (s)", workload.Summarise(lags).P50/1000)
 	r.addValue("Lag of a scrape, maximum (s)", workload.Summarise(lags).Max/1000)
+	r.addValue("Slowest write request (s)", w.result().Ack.Max/1000)
+	r.addValue("CPU of the generator (s)", w.own.CPU.Seconds())
 	r.addValue("Dashboard loads", float64(len(loads)))
 	r.addValue("Dashboard load, median (ms)", workload.Summarise(loads).P50)
 	r.addValue("Dashboard load, maximum (ms)", workload.Summarise(loads).Max)
@@ -86,6 +89,9 @@ func (r *kubernetesRun) measureRealtime(ctx context.Context) error {
 		return err
 	}
 	if err := r.addReplay(ctx, s, s.RestartCost); err != nil {
+		return err
+	}
+	if err := r.addRow("Peak memory of the restart (MB)", 0, peakMegabytes); err != nil {
 		return err
 	}
 	for range readBackLoads {
@@ -130,6 +136,10 @@ func (q *clusterQueries) liveDashboards(to int) []checkedQuery {
 func (r *kubernetesRun) addNodeCosts(ctx context.Context) error {
 	return errors.Join(
 		r.addRow("CPU (s)", 0, cpuSeconds),
+		r.addRow("CPU per sample (µs)", 0, func(i int, s *workload.Server) (float64, error) {
+			seconds, err := cpuSeconds(i, s)
+			return seconds * 1e6 / float64(r.Cluster.Samples()), err
+		}),
 		r.addRow("Peak memory (MB)", 0, peakMegabytes),
 		r.addMetric(ctx, "Flushes", "herringbone_storage_flushes_total", 1),
 		r.addMetric(ctx, "Times that compaction wrote each sample", `herringbone_compactor_rows_total{what="out"}`, float64(r.Cluster.Samples())),

@@ -309,14 +309,14 @@ func appendField(b []byte, tag byte, content []byte) []byte {
 type EncoderOne struct {
 	out    []byte
 	sample []byte
-	series []byte
+	field  []byte // The sample with its tag and length.
 }
 
 func (e *EncoderOne) Add(m *Member, t int64, v float64) {
 	e.sample = appendSample(e.sample[:0], t, v)
-	e.series = append(e.series[:0], m.Key...)
-	e.series = appendField(e.series, tag1Samples, e.sample)
-	e.out = appendField(e.out, tag1Series, e.series)
+	e.field = appendField(e.field[:0], tag1Samples, e.sample)
+	e.out = binary.AppendUvarint(append(e.out, tag1Series), uint64(len(m.Key)+len(e.field)))
+	e.out = append(append(e.out, m.Key...), e.field...)
 }
 
 func (e *EncoderOne) Request() []byte {

@@ -240,7 +240,7 @@ func (p *Pod) labels(s *seriesTemplate) map[string]string {
 }
 
 func (p *Pod) resolve(text string) string {
-	if text[0] == '$' {
+	if isVariable(text) {
 		return p.values[text]
 	}
 	return text
@@ -273,6 +273,7 @@ type clusterFeed struct {
 	scrape  int
 	at      int // The next element of slots.
 	encoder EncoderOne
+	keys    podKeys
 	member  Member
 	packed  []byte
 }
@@ -325,12 +326,10 @@ func (f *clusterFeed) add(p *runningPod) int {
 	for target := range targetKinds {
 		times[target] = p.timestamp(target, f.scrape)
 	}
+	f.keys.setPod(p.Pod)
 	for i := range podSeries {
 		s := &podSeries[i]
-		f.member.Key = f.member.Key[:0]
-		for _, l := range s.labels {
-			f.member.Key = series.AppendKeyLabel(f.member.Key, l[0], p.resolve(l[1]))
-		}
+		f.member.Key = f.keys.appendKey(f.member.Key[:0], i)
 		v := math.Float64frombits(value.StaleNaN)
 		if f.scrape < p.End {
 			v = p.advance(s, f.scrape, &p.state[i])
