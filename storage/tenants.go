@@ -102,7 +102,7 @@ func (s *Store) RestoreActiveSeries(ctx context.Context, t series.Tenant, keeps 
 			r, ls := e.Ref(), e.Labels()
 			key = series.AppendKey(key[:0], ls)
 			if keeps(key) && !mask.Of(ls).Covers(r.MaxT, r.MaxT) && s.known.Bytes() < o.maxSeriesBytes() {
-				known.Activate(known.Ensure(ls.Copy(), scratch, min(r.MaxT/1000, now.Unix())))
+				known.Activate(known.Ensure(ls, scratch, min(r.MaxT/1000, now.Unix())))
 			}
 			return true
 		})

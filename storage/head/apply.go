@@ -36,14 +36,17 @@ type Origin struct {
 	dec     record.Decoder
 	scratch *Scratch
 	refs    map[series.Tenant]*refTable
-	series  []record.RefSeries
-	defined []*Series
 	floats  []record.RefSample
 	read    int
 	orphans int // Samples of unknown series.
 	// conflicts holds Placed.Next by frame number, where it is not 0. A frame can arrive twice, fetched
 	// by a read and then over its stream, and its writer only hears the second result.
 	conflicts map[uint64]uint16
+
+	// Reused by define.
+	expanded    []byte
+	defined     []*Series
+	definedRefs []uint64
 
 	share share // Of a copy that a Replay has made for one worker.
 
@@ -183,41 +186,6 @@ func (o *Origin) record(t series.Tenant, rec []byte) error {
 	default:
 		return fmt.Errorf("unknown record type %v", typ)
 	}
-}
-
-func (o *Origin) define(t series.Tenant, rec []byte) (err error) {
-	if rec[0] == typeCompressed {
-		if rec, err = expand(rec); err != nil {
-			return err
-		}
-	}
-	if o.series, err = o.dec.Series(rec, o.series[:0]); err != nil {
-		return fmt.Errorf("decode series: %w", err)
-	}
-	m, refs := o.gen.EnsureTenant(t), o.refs[t]
-	if refs == nil {
-		refs = new(refTable)
-		o.refs[t] = refs
-	}
-	// Definitions come twice.
-	o.series = slices.DeleteFunc(o.series, func(d record.RefSeries) bool { return refs.Get(uint64(d.Ref)) != nil })
-	for {
-		o.defined = o.defined[:0]
-		for _, d := range o.series {
-			o.defined = append(o.defined, m.Known().Ensure(d.Labels, o.scratch, o.now))
-		}
-		err := m.Define(o.defined)
-		if err == nil {
-			break
-		}
-		if !errors.Is(err, ErrLeft) { // Else a series left in the meantime, for being silent: very rare.
-			return fmt.Errorf("define series: %w", err)
-		}
-	}
-	for i, d := range o.series {
-		refs.Set(uint64(d.Ref), m.Series(o.defined[i]))
-	}
-	return nil
 }
 
 func (o *Origin) appendFloats(m *Tenant, refs *refTable, rec []byte) error {

@@ -266,8 +266,8 @@ func (m *Tenant) Announce(list []*Series, announce func([]*Chunks) error) error 
 }
 
 const (
-	// slabSeries is how many series are allocated at once.
-	slabSeries = 64
+	// slabSeries is how many series are allocated at once. With the header of Go's allocator, they fit in 4 KiB.
+	slabSeries = 63
 	// maxSeen is the size above which the set of seen series is not used again.
 	maxSeen = 1 << 14
 )
@@ -299,7 +299,8 @@ func (m *Tenant) makeSeries(list []*Series) (made []*Chunks, err error) {
 		}
 		s := &slab[0]
 		slab = slab[1:]
-		s.Known, s.shared, s.Ref, s.group = known, &m.shared, uint32(len(m.series)+len(made)), known.group
+		s.Known, s.shared, s.Ref = known, &m.shared, uint32(len(m.series)+len(made))
+		s.flags.Store(uint32(known.group) << groupShift)
 		made = append(made, s)
 	}
 	return made, nil

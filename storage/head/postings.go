@@ -26,6 +26,8 @@ import (
 // else is called from any goroutine: lists only grow at their ends, or are replaced,
 // so readers keep what they have after the lock is let go of.
 type postings struct {
+	removing sync.Mutex // Held during remove, before mu.
+
 	mu     sync.RWMutex // Guards what follows.
 	names  map[string]*labelPostings
 	before []*labelPostings // Of the labels of the series that was added last: the next one mostly has the same names.
@@ -117,28 +119,36 @@ func (v *labelPostings) listOf(value string, ref promstorage.SeriesRef) *valueLi
 	return list
 }
 
-// removePortion is the number of lists that are changed before readers have a turn.
-const removePortion = 512
-
 // remove takes series out of the lists of labels, and returns how many values no series has
 // any more.
+//
+// A label such as cluster has a list of nearly all series, so lists are filtered without p.mu. That is safe because nothing else
+// replaces a list meanwhile, and additions go to its end.
 func (p *postings) remove(refs map[promstorage.SeriesRef]struct{}, labels map[promlabels.Label]struct{}) (values int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.removing.Lock()
+	defer p.removing.Unlock()
 	emptied := map[string]struct{}{}
-	defer p.forgetLocked(emptied)
-	n := 0
 	for l := range labels {
-		if p.removeLocked(refs, l) {
+		before := p.refsOf(l)
+		if !before.empty() && p.replace(l, before.without(refs), before.last) {
 			emptied[l.Name] = struct{}{}
 			values++
 		}
-		if n++; n%removePortion == 0 {
-			p.mu.Unlock() // Readers that wait go on before it is locked again.
-			p.mu.Lock()
-		}
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.forgetLocked(emptied)
 	return values
+}
+
+// refsOf returns the series that have a label now.
+func (p *postings) refsOf(l promlabels.Label) refList {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if v := p.names[l.Name]; v != nil && v.lists[l.Value] != nil {
+		return v.lists[l.Value].refs
+	}
+	return refList{}
 }
 
 // forgetLocked takes emptied lists out of the order of some labels.
@@ -150,19 +160,16 @@ func (p *postings) forgetLocked(names map[string]struct{}) {
 	}
 }
 
-// removeLocked reports whether a list was emptied. It stays in the order until
-// forgetLocked.
-func (p *postings) removeLocked(refs map[promstorage.SeriesRef]struct{}, l promlabels.Label) (emptied bool) {
+// replace puts left in the place of a label's series up to and including upTo, and keeps those that were added since. It reports
+// whether the list was emptied. It then stays in the order until forgetLocked. p.removing is held, so the list exists.
+func (p *postings) replace(l promlabels.Label, left refList, upTo promstorage.SeriesRef) (emptied bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	v := p.names[l.Name]
-	if v == nil || v.lists[l.Value] == nil {
-		return false
-	}
 	list := v.lists[l.Value]
-	var left refList
-	for ref := range list.refs.all() {
-		if _, ok := refs[ref]; !ok {
-			left.add(ref)
-		}
+	added := list.refs.iterator()
+	for more := added.Seek(upTo + 1); more; more = added.Next() {
+		left.add(added.at)
 	}
 	if list.refs = left; !left.empty() {
 		return false
@@ -459,6 +466,16 @@ func (l refList) all() iter.Seq[promstorage.SeriesRef] {
 			}
 		}
 	}
+}
+
+// without returns a new list that lacks some series.
+func (l refList) without(refs map[promstorage.SeriesRef]struct{}) (left refList) {
+	for ref := range l.all() {
+		if _, removed := refs[ref]; !removed {
+			left.add(ref)
+		}
+	}
+	return left
 }
 
 // iterator returns what tsdb/index combines.

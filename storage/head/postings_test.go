@@ -115,3 +115,30 @@ func TestRefList(t *testing.T) {
 		}
 	}
 }
+
+// remove filters a list without the lock, so series can be added before it replaces the list.
+func TestSeriesAddedDuringRemovalStay(t *testing.T) {
+	label := promlabels.Label{Name: "a", Value: "1"}
+	for name, removed := range map[string]int{"some are removed": 300, "all earlier ones are removed": 1000} {
+		t.Run(name, func(t *testing.T) {
+			var all []*Series
+			refs, live := map[promstorage.SeriesRef]struct{}{}, map[promstorage.SeriesRef]*Series{}
+			for id := range uint64(1500) {
+				all = append(all, &Series{ID: id, Labels: promlabels.New(label)})
+				if int(id) < removed {
+					refs[posting(id)] = struct{}{}
+				} else {
+					live[posting(id)] = all[id]
+				}
+			}
+			p := newPostings()
+			p.add(all[:1000])
+			before := p.refsOf(label)
+			p.add(all[1000:])
+			if p.replace(label, before.without(refs), before.last) {
+				t.Error("the list was reported as empty")
+			}
+			checkPostings(t, p, "a", live)
+		})
+	}
+}

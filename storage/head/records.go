@@ -249,13 +249,13 @@ func (d *Definitions) WriteRefs(t series.Tenant, refs []record.RefSeries) *Recor
 	return d.writer
 }
 
-// expand returns the record that rec, of typeCompressed, holds.
-func expand(rec []byte) ([]byte, error) {
+// expand returns the record that rec, of typeCompressed, holds. It uses buf if that is large enough.
+func expand(buf, rec []byte) ([]byte, error) {
 	n, err := s2.DecodedLen(rec[1:])
 	if err != nil || n > maxExpanded {
 		return nil, fmt.Errorf("compressed record of %d bytes: %w", n, err)
 	}
-	plain, err := s2.Decode(nil, rec[1:])
+	plain, err := s2.Decode(buf[:cap(buf)], rec[1:])
 	if err != nil {
 		return nil, fmt.Errorf("decompress record: %w", err)
 	}

@@ -186,12 +186,20 @@ func (t *Index) Resolve(before *Alias, key []byte, scratch *Scratch, now int64) 
 	return a, err
 }
 
-func (t *Index) lookup(id identity, key []byte, scratch *Scratch, now int64) (*Alias, error) {
+// find returns the alias with an identity, or nil if there is none or its series has left.
+func (t *Index) find(id identity) *Alias {
 	s := t.shard(id)
 	s.mu.RLock()
 	found := s.aliases.find(id)
 	s.mu.RUnlock()
-	if found != nil && !found.series.Left() {
+	if found == nil || found.series.Left() {
+		return nil
+	}
+	return found
+}
+
+func (t *Index) lookup(id identity, key []byte, scratch *Scratch, now int64) (*Alias, error) {
+	if found := t.find(id); found != nil {
 		return found, nil
 	}
 	ls, own, err := series.ParseOwnKey(key, &scratch.labels, *t.limits.Load())
@@ -223,10 +231,14 @@ func (t *Index) lookup(id identity, key []byte, scratch *Scratch, now int64) (*A
 var ErrFull = series.Errorf(series.ErrOverload, "no memory for more series")
 
 // Ensure returns the series of a label set, which it makes if it is not known, also if
-// there is no memory for more: it was taken once. now is the time in Unix seconds.
+// there is no memory for more: it was taken once. now is the time in Unix seconds. It does not retain ls.
 func (t *Index) Ensure(ls promlabels.Labels, scratch *Scratch, now int64) *Series {
 	scratch.key = canonical(scratch.key, ls)
-	known, _ := t.ensure(ls, series.IdentityOf(scratch.key), now, unbounded, scratch.Origin)
+	id := series.IdentityOf(scratch.key)
+	if found := t.find(id); found != nil {
+		return found.series
+	}
+	known, _ := t.ensure(ls.Copy(), id, now, unbounded, scratch.Origin)
 	return known
 }
 

@@ -18,14 +18,16 @@ type Chunks struct {
 	shared *shared
 	rare   *rare // nil if there is nothing.
 
-	mu             sync.Mutex // Guards the rest, rare, and what both point to.
-	Ref            uint32     // In the log and in Tenant.All. Not guarded: it does not change.
-	first, last    uint32     // Chunks; 0: none.
-	group          uint8      // That of Known, which is elsewhere in memory. Not guarded either.
-	oldest, newest int64      // Times of samples, if there are any.
-
-	flags atomic.Uint32 // What the tables know of it, as a sampleKind, and the flags below. Not guarded.
+	mu             sync.Mutex    // Guards the rest, rare, and what both point to.
+	Ref            uint32        // In the log and in Tenant.All. Not guarded: it does not change.
+	first, last    uint32        // Chunks; 0: none.
+	flags          atomic.Uint32 // What the tables know of it, as a sampleKind, and the flags below. Not guarded.
+	oldest, newest int64         // Times of samples, if there are any.
 }
+
+// Six bits of Chunks.flags above the sampleKind are a copy of Known.group, which saves a cache miss. A field of its own would
+// make Chunks an eighth larger.
+const groupShift, groupMask = 2, 1<<6 - 1
 
 const (
 	// flagAnnounced: this process has put its definition into the log, with Ref.
@@ -98,7 +100,7 @@ func (l *histogramList) appendTo(dst *series.Samples, minT, maxT int64) {
 }
 
 // MetricGroup is that of the series' metric.
-func (m *Chunks) MetricGroup() uint64 { return 1 << m.group }
+func (m *Chunks) MetricGroup() uint64 { return 1 << (m.flags.Load() >> groupShift & groupMask) }
 
 // Labels are those of the series.
 func (m *Chunks) Labels() promlabels.Labels { return m.Known.Labels }

@@ -93,7 +93,7 @@ func (s *Summary) Add(frame []byte, written func(series.Tenant, *BatchTimes)) er
 
 func (s *tenantSummary) addTables(dec *record.Decoder, t series.Tenant, rec []byte) (err error) {
 	if rec[0] == typeCompressed {
-		if rec, err = expand(rec); err != nil {
+		if rec, err = expand(nil, rec); err != nil {
 			return err
 		}
 	}

@@ -131,7 +131,7 @@ func (x *tableIndex) put(t *manifest.Table) {
 	x.tables[t.Metric], x.sorted = t, nil
 }
 
-// sampleKind is a set of what samples there are.
+// sampleKind is a set of what samples there are. It must fit below groupShift.
 type sampleKind uint8
 
 const (
