@@ -3,6 +3,7 @@ package block
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 
 	"github.com/parquet-go/parquet-go/format"
 	"github.com/prometheus/prometheus/model/labels"
@@ -28,13 +29,24 @@ func newBuilder(f *form) *builder {
 	}
 }
 
+func (x *builder) grow(series, labels int) {
+	x.shape, x.firstVal, x.presence = slices.Grow(x.shape, series), slices.Grow(x.firstVal, series), slices.Grow(x.presence, series)
+	x.firstRow, x.minT, x.maxT = slices.Grow(x.firstRow, series), slices.Grow(x.minT, series), slices.Grow(x.maxT, series)
+	x.values = slices.Grow(x.values, labels)
+}
+
 // Add adds a series with the given rows behind the last one.
 func (x *builder) Add(ls labels.Labels, rows int, minT, maxT int64, p Presence) {
+	var lastNames, lastValues []uint32
+	if last := x.series() - 1; last >= 0 {
+		lastNames, lastValues = x.shapes[x.shape[last]], x.values[x.firstVal[last]:]
+	}
 	x.firstVal = append(x.firstVal, uint32(len(x.values)))
 	x.names = x.names[:0]
 	ls.Range(func(l labels.Label) {
-		x.names = append(x.names, x.symbol(l.Name))
-		x.values = append(x.values, x.symbol(l.Value))
+		k := len(x.names)
+		x.names = append(x.names, x.symbolAt(l.Name, lastNames, k))
+		x.values = append(x.values, x.symbolAt(l.Value, lastValues, k))
 	})
 	x.shape = append(x.shape, x.shapeNumber())
 	x.firstRow = append(x.firstRow, x.rows()+int64(rows))
@@ -57,6 +69,15 @@ func (x *builder) AddGroup(g Group) {
 		g.FirstRow = x.Groups[n-1].FirstRow + int64(x.Groups[n-1].Rows)
 	}
 	x.Groups = append(x.Groups, g)
+}
+
+// symbolAt is symbol for a string that is probably last[k]. Consecutive series share their label names and many values, and
+// in a large file a lookup in the map is a cache miss.
+func (x *builder) symbolAt(s string, last []uint32, k int) uint32 {
+	if k < len(last) && x.symbols[last[k]] == s {
+		return last[k]
+	}
+	return x.symbol(s)
 }
 
 func (x *builder) symbol(s string) uint32 {

@@ -146,6 +146,10 @@ type valueRun struct {
 	span
 }
 
+func (r valueRun) isContinuedBy(symbol uint32, series int) bool {
+	return r.symbol == symbol && r.end == int32(series)
+}
+
 // runsByLabel returns the runs of each label in the root, in the order of the series.
 func (s *indexSplitter) runsByLabel() [][]valueRun {
 	labelAt := make([][]int, len(s.shapes)) // -1 is the metric name.
@@ -159,13 +163,16 @@ func (s *indexSplitter) runsByLabel() [][]valueRun {
 		}
 	}
 	runs := make([][]valueRun, len(s.root.labels))
+	for at, n := range s.countRuns(labelAt) {
+		runs[at] = make([]valueRun, 0, n)
+	}
 	for i, shape := range s.shape {
 		for k, at := range labelAt[shape] {
 			if at < 0 {
 				continue
 			}
 			list, symbol := runs[at], s.values[int(s.firstVal[i])+k]
-			if n := len(list); n > 0 && list[n-1].symbol == symbol && list[n-1].end == int32(i) {
+			if n := len(list); n > 0 && list[n-1].isContinuedBy(symbol, i) {
 				list[n-1].end++
 			} else {
 				runs[at] = append(list, valueRun{symbol, span{int32(i), int32(i + 1)}})
@@ -173,6 +180,24 @@ func (s *indexSplitter) runsByLabel() [][]valueRun {
 		}
 	}
 	return runs
+}
+
+// countRuns returns the number of runs of each label in the root. labelAt has the positions there of each shape's labels.
+func (s *indexSplitter) countRuns(labelAt [][]int) []int {
+	counts, last := make([]int, len(s.root.labels)), make([]valueRun, len(s.root.labels))
+	for i, shape := range s.shape {
+		for k, at := range labelAt[shape] {
+			if at < 0 {
+				continue
+			}
+			symbol := s.values[int(s.firstVal[i])+k]
+			if counts[at] == 0 || !last[at].isContinuedBy(symbol, i) {
+				counts[at]++
+			}
+			last[at].symbol, last[at].end = symbol, int32(i+1)
+		}
+	}
+	return counts
 }
 
 // sortByValue returns the distinct values of some runs in order, and their series grouped by value. It leaves the end of each

@@ -43,6 +43,10 @@ func NewWriter(w io.Writer, o Options) (*Writer, error) {
 // Columns returns the labels that have a column, __name__ not counted.
 func (w *Writer) Columns() []string { return w.labelNames }
 
+// Grow allocates the index for that many more series, which have labelCount labels together. Calling it is optional. It saves the
+// copies of a growing index, which add up to four times its size.
+func (w *Writer) Grow(seriesCount, labelCount int) { w.index.grow(seriesCount, labelCount) }
+
 // Append adds samples of one series. Series come in the order of series.Compare,
 // and their samples in the order of time, one a millisecond; an error that wraps
 // series.ErrInvalid says that they did not. A long series may come in parts, one

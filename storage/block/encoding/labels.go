@@ -231,17 +231,25 @@ func (c *MapColumn) Finish(p *Press) error {
 type dictionary struct {
 	codes map[string]uint32
 	plain []byte // The values in PLAIN encoding.
+
+	// The result of the previous call of code, if codes is not empty. Consecutive series often have the same value.
+	last     string
+	lastCode uint32
 }
 
 func newDictionary() *dictionary { return &dictionary{codes: map[string]uint32{}} }
 
 func (d *dictionary) code(value string) uint32 {
+	if len(d.codes) > 0 && value == d.last {
+		return d.lastCode
+	}
 	code, ok := d.codes[value]
 	if !ok {
 		code = uint32(len(d.codes))
 		d.codes[value] = code
 		d.plain = appendByteArray(d.plain, value)
 	}
+	d.last, d.lastCode = value, code
 	return code
 }
 
