@@ -18,6 +18,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
+	"herringbone/storage/budget"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -29,14 +30,15 @@ const (
 	smallTenantSeries = 1000
 	// smallTenantConcurrency is how many such tenants are.
 	smallTenantConcurrency = 16
+	// collectEarlyFrom is the size of a generation whose flush is worth additional garbage collections.
+	collectEarlyFrom = 128 << 20
 )
 
 // writeFiles returns the files written so far also when it fails. It counts what is in them.
 func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesByDay) (files []manifest.File, err error) {
 	if g.Bytes() >= collectEarlyFrom {
-		writing, stop := context.WithCancel(ctx)
+		stop := budget.FlushHeadroom.Enforce()
 		defer stop()
-		go collectEarly(writing)
 	}
 	var small []*head.Tenant
 	for _, m := range g.Tenants() {
@@ -102,11 +104,15 @@ func (s *Store) writeTenant(ctx context.Context, m *head.Tenant, counted *sample
 // for samples. It returns the files written so far also when it fails.
 func (s *Store) writeExemplars(ctx context.Context, m *head.Tenant) ([]manifest.File, error) {
 	rows := map[int64]int64{}
-	all := m.All()
-	dated := make([]map[int64][]series.Exemplar, len(all)) // Read once: Restore may add to them.
-	for i, ms := range all {
-		dated[i] = ms.ExemplarsByDay()
-		for day, list := range dated[i] {
+	var all []*head.Chunks                  // Those with exemplars.
+	var dated []map[int64][]series.Exemplar // Read once: Restore may add to them.
+	for _, ms := range m.All() {
+		byDay := ms.ExemplarsByDay()
+		if len(byDay) == 0 {
+			continue
+		}
+		all, dated = append(all, ms), append(dated, byDay)
+		for day, list := range byDay {
 			rows[day] += int64(len(list))
 		}
 	}
@@ -158,7 +164,8 @@ func (s *Store) flushUrgent() bool {
 // writePartition writes one level-0 file. It returns nil if there was nothing to
 // write.
 func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, o block.Options, counted *samplesByDay) (*manifest.File, error) {
-	o.Labels, o.Writer = labelNames(p.series), s.opts.Node
+	names, labelCount := labelNames(p.series)
+	o.Labels, o.Writer = names, s.opts.Node
 	o.CatalogVersion, o.Flushed = s.catalog.Snapshot().Version(), true
 	var fieldSet int64
 	if s.Iceberg(t) {
@@ -173,6 +180,7 @@ func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition
 		if err != nil {
 			return block.Meta{}, err
 		}
+		bw.Grow(len(p.series), labelCount)
 		var samples series.Samples
 		way := work.NewPace(ctx, nil, nil, 1, flushShare)
 		for i, ms := range p.series {
@@ -252,15 +260,17 @@ func (s *Store) reopen(ctx context.Context, f *manifest.File) error {
 	return errors.Join(err, o.Close())
 }
 
-// labelNames returns the label names of the series, the most used first.
-func labelNames(list []*head.Chunks) []string {
-	return block.LabelsByUse(func(yield func(promlabels.Labels) bool) {
+// labelNames returns the label names of the series, the most used first, and the number of labels of all series together.
+func labelNames(list []*head.Chunks) (names []string, count int) {
+	names = block.LabelsByUse(func(yield func(promlabels.Labels) bool) {
 		for _, ms := range list {
+			count += ms.Labels().Len()
 			if !yield(ms.Labels()) {
 				return
 			}
 		}
 	})
+	return names, count
 }
 
 // discard removes the objects of a flush that was not committed. Their names are

@@ -19,6 +19,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
+	"herringbone/storage/budget"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -206,6 +207,8 @@ func (x *Executor) Run(ctx context.Context, s *manifest.Snapshot, j plan.Job) (_
 		return Result{}, fmt.Errorf("wait for memory: %w", err)
 	}
 	defer x.memory.Release(need)
+	stop := budget.CompactionHeadroom.Enforce()
+	defer stop()
 	w := newWork(ctx, x, s, &j)
 	defer func() { err = errors.Join(err, w.close()) }()
 	began := time.Now()
