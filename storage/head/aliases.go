@@ -48,10 +48,17 @@ func (t *aliasTable) put(a *Alias) {
 func (t *aliasTable) resize(slots int) {
 	old := t.slots
 	t.slots = make([]aliasSlot, slots)
+	mask := uint64(slots - 1)
 	for _, s := range old {
-		if s.alias != nil {
-			t.slots[t.slot(s.alias.id)] = s
+		if s.alias == nil {
+			continue
 		}
+		// Identities are distinct, so the alias need not be read. That would be a cache miss for each, while writers wait.
+		i := s.first & mask
+		for t.slots[i].alias != nil {
+			i = (i + 1) & mask
+		}
+		t.slots[i] = s
 	}
 }
 
