@@ -203,6 +203,7 @@ func (s *Server) launch() error {
 	s.Base = "http://" + address
 	// Not bound to ctx: stop ends it, gently first.
 	cmd := exec.Command(s.Peer.Binary, args...)
+	cmd.Env = slices.DeleteFunc(os.Environ(), tunesGoMemory)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.Peer.user}
 	if err := cmd.Start(); err != nil {
@@ -214,6 +215,12 @@ func (s *Server) launch() error {
 		_ = s.cmd.Wait() // How it ended is in cmd.ProcessState.
 	}()
 	return nil
+}
+
+// tunesGoMemory reports whether an entry of the environment would override a server's memory settings. Servers must not inherit it:
+// GOGC=400, which speeds up builds, nearly doubles their peak memory.
+func tunesGoMemory(entry string) bool {
+	return strings.HasPrefix(entry, "GOGC=") || strings.HasPrefix(entry, "GOMEMLIMIT=")
 }
 
 // freeAddress returns a loopback address that nobody listens on.
