@@ -330,8 +330,8 @@ func (m *Tenant) All() []*Chunks {
 // Ordered returns the series by series.Compare. No more are defined any more.
 func (m *Tenant) Ordered() []*Chunks {
 	out := make([]*Chunks, 0, len(m.All()))
-	for _, s := range m.known.Ordered() {
-		if ms := m.Series(s); ms != nil {
+	for _, id := range m.known.Ordered() {
+		if ms := m.byID.Get(id); ms != nil {
 			out = append(out, ms)
 		}
 	}

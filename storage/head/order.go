@@ -12,17 +12,19 @@ import (
 
 // order is the known series in the order of files. It is made by the flush that
 // needs it; the next one sorts only what is new.
+//
+// It has IDs and not pointers. In this order, each pointer would cost every garbage collection several cache misses.
 type order struct {
 	mu     sync.Mutex // Guards what follows.
-	list   []*Series  // By series.Compare.
+	list   []uint64   // IDs, by series.Compare.
 	sorted uint64     // Series with smaller IDs are in list, unless they have left.
 }
 
 func compareSeries(a, b *Series) int { return series.Compare(a.Labels, b.Labels) }
 
-// Ordered returns the series that were known when it was called, by series.Compare;
+// Ordered returns the IDs of the series that were known when it was called, by series.Compare;
 // of those that are made while it runs none or some. The slice is not to be changed.
-func (t *Index) Ordered() []*Series {
+func (t *Index) Ordered() []uint64 {
 	o := &t.order
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -32,7 +34,7 @@ func (t *Index) Ordered() []*Series {
 	if o.sorted == next {
 		return o.list
 	}
-	var added []*Series
+	added := make([]*Series, 0, min(next-o.sorted, uint64(t.Len())))
 	for id, s := range t.byID.From(o.sorted) {
 		if id >= next {
 			break
@@ -40,8 +42,19 @@ func (t *Index) Ordered() []*Series {
 		added = append(added, s)
 	}
 	sortSeries(added)
-	o.list, o.sorted = mergeOrdered(o.list, added), next
+	o.list, o.sorted = mergeOrdered(t.seriesOf(o.list), added), next
 	return o.list
+}
+
+// seriesOf returns the series that are still in the registry.
+func (t *Index) seriesOf(ids []uint64) []*Series {
+	list := make([]*Series, 0, len(ids))
+	for _, id := range ids {
+		if s := t.byID.Get(id); s != nil {
+			list = append(list, s)
+		}
+	}
+	return list
 }
 
 // sortSeries sorts by series.Compare. Nearly all of its time goes to cache misses, so it first groups the series by metric,
@@ -70,22 +83,30 @@ func sortSeries(list []*Series) {
 	}
 }
 
-// mergeOrdered merges two sorted lists, without the series that have left. It compares few of the old series if few are added.
-func mergeOrdered(old, added []*Series) []*Series {
-	out := make([]*Series, 0, len(old)+len(added))
+// mergeOrdered merges two sorted lists, ranks the series that have not left, and returns their IDs. It compares few of the old
+// series if few are added.
+func mergeOrdered(old, added []*Series) []uint64 {
+	ids := make([]uint64, 0, len(old)+len(added))
+	rank := func(list ...*Series) {
+		for _, s := range list {
+			if !s.Left() {
+				ids = append(ids, s.ID)
+				s.rank.Store(uint32(len(ids)))
+			}
+		}
+	}
 	for _, s := range added {
 		end := 1
 		for end < len(old) && compareSeries(old[end-1], s) < 0 {
 			end *= 2
 		}
 		n, _ := slices.BinarySearchFunc(old[:min(end, len(old))], s, compareSeries)
-		out, old = append(append(out, old[:n]...), s), old[n:]
+		rank(old[:n]...)
+		rank(s)
+		old = old[n:]
 	}
-	out = slices.DeleteFunc(append(out, old...), (*Series).Left)
-	for i, s := range out {
-		s.rank.Store(uint32(i + 1))
-	}
-	return out
+	rank(old...)
+	return ids
 }
 
 // maxOrderRatio is how many times as many series there can be as those that are to be sorted, for it to be
@@ -114,9 +135,10 @@ func (t *Index) Sort(list []*Series) (sorted bool) {
 	return true
 }
 
-// forget takes the series that have left out of the order.
-func (o *order) forget() {
+// forgetOrder takes the series that have left out of the order.
+func (t *Index) forgetOrder() {
+	o := &t.order
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.list = mergeOrdered(o.list, nil)
+	o.list = mergeOrdered(t.seriesOf(o.list), nil)
 }

@@ -32,7 +32,7 @@ func (t *Index) purge(before int64) (removed int) {
 	deleted, affected := t.leaveSilent(before)
 	if len(deleted) > 0 {
 		t.count.bytes.Add(-int64(t.postings.remove(deleted, affected)) * valueBytes)
-		t.order.forget()
+		t.forgetOrder()
 	}
 	return len(deleted)
 }

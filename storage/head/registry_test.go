@@ -338,8 +338,9 @@ func TestOrdered(t *testing.T) {
 		if rng.IntN(2) == 0 {
 			r.Purge(time.Unix(1, 0), 0)
 		}
-		got := tenant.Ordered()
-		if !slices.IsSortedFunc(got, compareSeries) || int64(len(got)) != r.Len() {
+		ids := tenant.Ordered()
+		got := tenant.seriesOf(ids)
+		if !slices.IsSortedFunc(got, compareSeries) || len(got) != len(ids) || int64(len(got)) != r.Len() {
 			t.Fatalf("%d of %d series, sorted: %v", len(got), r.Len(), slices.IsSortedFunc(got, compareSeries))
 		}
 	}
