@@ -3,6 +3,7 @@ package storage
 import (
 	"runtime"
 	"runtime/debug"
+	"strconv"
 	"testing"
 	"weak"
 
@@ -41,5 +42,31 @@ func TestOneCollectionFreesAFlushedGeneration(t *testing.T) {
 	}
 	if runtime.GC(); flushed.Value() != nil {
 		t.Error("the generation is still in memory")
+	}
+}
+
+// A flush needs this memory while two generations are live. It is not parallel, because it measures allocations.
+func TestPlanningAFlushAllocatesLittlePerSeries(t *testing.T) {
+	const count, maxBytesPerSeries = 20_000, 80
+	s, _ := open(t, func(*Options) {})
+	b := samples(count)
+	for i := range b.Entries {
+		b.Entries[i].Key = series.AppendKeyLabel(series.AppendKeyLabel([]byte(nil), "__name__", "m"), "id", strconv.Itoa(i))
+	}
+	if _, err := s.Append(t.Context(), series.DefaultTenant, b); err != nil {
+		t.Fatal(err)
+	}
+	m := s.active.Tenant(series.DefaultTenant)
+	m.Ordered() // Only the first flush sorts all series.
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	partitions := s.partitions(m)
+	exemplars, err := s.writeExemplars(t.Context(), m)
+	runtime.ReadMemStats(&after)
+	if err != nil || len(exemplars) != 0 || len(partitions) != 1 || len(partitions[0].series) != count {
+		t.Fatalf("got %d partitions, %d files of exemplars and the error %v, want one partition with all series", len(partitions), len(exemplars), err)
+	}
+	if got := (after.TotalAlloc - before.TotalAlloc) / count; got > maxBytesPerSeries {
+		t.Errorf("allocated %d bytes per series, want at most %d", got, maxBytesPerSeries)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -34,9 +36,43 @@ const (
 type keyed struct {
 	key    string
 	series []*head.Chunks
-	days   [][]int64       // Of each of series.
+	runs   []dayRun        // They cover series.
 	rows   map[int64]int64 // By day, if days are not few; else only the days count.
 	units  []series.Unit
+}
+
+// dayRun is consecutive series of a keyed that have samples on the same days. Usually there is only one.
+type dayRun struct {
+	from, to int
+	days     []int64
+}
+
+// add appends a series that has samples on some days.
+func (k *keyed) add(ms *head.Chunks, days []int64) {
+	k.series = append(k.series, ms)
+	if n := len(k.runs); n > 0 && slices.Equal(k.runs[n-1].days, days) {
+		k.runs[n-1].to++
+		return
+	}
+	k.runs = append(k.runs, dayRun{len(k.series) - 1, len(k.series), days})
+	for _, d := range days {
+		k.rows[d] = 0
+	}
+}
+
+// keyCache computes partition keys. Consecutive series mostly have the same one, because they are sorted by metric.
+type keyCache struct {
+	template series.Template
+	last     labels.Labels // Empty before the first series.
+	key      string
+}
+
+func (c *keyCache) keyOf(ls labels.Labels) string {
+	differs := func(tag series.Tag) bool { return ls.Get(tag.Label) != c.last.Get(tag.Label) }
+	if c.last.IsEmpty() || slices.ContainsFunc(c.template, differs) {
+		c.last, c.key = ls, c.template.Key(ls)
+	}
+	return c.key
 }
 
 // partitions splits a memory by tag bucket and by units of days: a day where a day
@@ -71,7 +107,7 @@ func (s *Store) partitions(m *head.Tenant) []partition {
 // samples are spread. The days of the returned months have the empty key: see staysUnpartitioned.
 func (s *Store) byKey(m *head.Tenant) (keys []*keyed, unpartitioned []series.Unit, seen spread) {
 	template := s.template(m)
-	byKey := map[string]*keyed{}
+	byKey, cache := map[string]*keyed{}, keyCache{template: template}
 	add := func(key string, ms *head.Chunks, days []int64) {
 		k := byKey[key]
 		if k == nil {
@@ -79,10 +115,7 @@ func (s *Store) byKey(m *head.Tenant) (keys []*keyed, unpartitioned []series.Uni
 			byKey[key] = k
 			keys = append(keys, k)
 		}
-		for _, d := range days {
-			k.rows[d] = 0
-		}
-		k.series, k.days = append(k.series, ms), append(k.days, days)
+		k.add(ms, days)
 	}
 	all, months := map[int64]bool{}, map[series.Unit]bool{} // Whether each day and month stays unpartitioned.
 	isUnpartitioned := func(day int64) bool { return all[day] }
@@ -106,7 +139,7 @@ func (s *Store) byKey(m *head.Tenant) (keys []*keyed, unpartitioned []series.Uni
 			add("", ms, slices.DeleteFunc(slices.Clone(days), func(d int64) bool { return !isUnpartitioned(d) }))
 			days = slices.DeleteFunc(slices.Clone(days), isUnpartitioned)
 		}
-		add(template.Key(ms.Labels()), ms, days)
+		add(cache.keyOf(ms.Labels()), ms, days)
 	}
 	today := series.Day(s.now().UnixMilli())
 	for _, k := range keys {
@@ -171,14 +204,16 @@ func (s *Store) template(m *head.Tenant) series.Template {
 // recent days are units in any case.
 func (k *keyed) count(today int64) {
 	var samples series.Samples
-	for i, ms := range k.series {
-		if len(k.days[i]) == 0 || k.days[i][0] >= today-1 {
+	for _, run := range k.runs {
+		if len(run.days) == 0 || run.days[0] >= today-1 {
 			continue
 		}
-		ms.Read(&samples, math.MinInt64, math.MaxInt64)
-		for _, t := range samples.Times {
-			if rows, own := k.rows[series.Day(t)]; own { // Other days have another key.
-				k.rows[series.Day(t)] = rows + 1
+		for _, ms := range k.series[run.from:run.to] {
+			ms.Read(&samples, math.MinInt64, math.MaxInt64)
+			for _, t := range samples.Times {
+				if rows, own := k.rows[series.Day(t)]; own { // Other days have another key.
+					k.rows[series.Day(t)] = rows + 1
+				}
 			}
 		}
 	}
@@ -202,11 +237,11 @@ func (k *keyed) partitions() []partition {
 	for i, u := range k.units {
 		out[i] = partition{unit: u, key: k.key}
 	}
-	for i, ms := range k.series {
+	for _, run := range k.runs {
 		last := -1
-		for _, d := range k.days[i] { // Sorted, as the units are.
+		for _, d := range run.days { // Sorted, as the units are.
 			if n := unitAt(k.units, d); n != last {
-				out[n].series = append(out[n].series, ms)
+				out[n].series = append(out[n].series, k.series[run.from:run.to]...)
 				last = n
 			}
 		}
