@@ -18,7 +18,6 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/budget"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -37,7 +36,7 @@ const (
 // writeFiles returns the files written so far also when it fails. It counts what is in them.
 func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesByDay) (files []manifest.File, err error) {
 	if g.Bytes() >= collectEarlyFrom {
-		stop := budget.FlushHeadroom.Enforce()
+		stop := work.FlushHeadroom.Enforce()
 		defer stop()
 	}
 	var small []*head.Tenant
@@ -161,6 +160,14 @@ func (s *Store) flushUrgent() bool {
 	return g == nil || waiting > 1 || s.fullness(g) > 0.5
 }
 
+// paceFlush lets requests go first, unless the flush is urgent. Even then it waits for its own garbage to be collected.
+func (s *Store) paceFlush(ctx context.Context, pace *work.Pace) error {
+	if s.flushUrgent() {
+		return work.AwaitCollection(ctx)
+	}
+	return pace.Step()
+}
+
 // writePartition writes one level-0 file. It returns nil if there was nothing to
 // write.
 func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, o block.Options, counted *samplesByDay) (*manifest.File, error) {
@@ -184,8 +191,8 @@ func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition
 		var samples series.Samples
 		way := work.NewPace(ctx, nil, nil, 1, flushShare)
 		for i, ms := range p.series {
-			if i%16 == 0 && !s.flushUrgent() {
-				if err := way.Step(); err != nil {
+			if i%16 == 0 {
+				if err := s.paceFlush(ctx, way); err != nil {
 					return block.Meta{}, err
 				}
 			}

@@ -19,7 +19,6 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
-	"herringbone/storage/budget"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -207,7 +206,7 @@ func (x *Executor) Run(ctx context.Context, s *manifest.Snapshot, j plan.Job) (_
 		return Result{}, fmt.Errorf("wait for memory: %w", err)
 	}
 	defer x.memory.Release(need)
-	stop := budget.CompactionHeadroom.Enforce()
+	stop := work.CompactionHeadroom.Enforce()
 	defer stop()
 	w := newWork(ctx, x, s, &j)
 	defer func() { err = errors.Join(err, w.close()) }()

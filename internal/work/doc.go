@@ -1,3 +1,3 @@
 // Package work is how work is done: on several cores, making way for requests, again after
-// failures, once for all who ask. It knows nothing of samples and files.
+// failures, with bounded garbage, once for all who ask. It knows nothing of samples and files.
 package work

@@ -73,6 +73,10 @@ func (p *Pace) Step() error {
 	}
 	now := time.Now()
 	switch worked := now.Sub(p.began); {
+	case earlyCollections.running.Load():
+		err := AwaitCollection(p.ctx)
+		p.addWait(time.Since(now))
+		return err
 	case p.duty < 1 && worked >= workSlice:
 		return p.pause(rest(worked, p.duty))
 	case p.dutyUnderLoad < p.duty && now.Sub(p.looked) >= lookSlice:
@@ -122,10 +126,14 @@ func (p *Pace) wait(l *rate.Limiter, n int) error {
 		}
 		n -= take
 	}
-	waited := time.Since(began)
-	p.paused += waited
-	p.began, p.looked = p.began.Add(waited), p.looked.Add(waited) // It was no work.
+	p.addWait(time.Since(began))
 	return nil
+}
+
+// addWait counts a time as a pause, and not as work.
+func (p *Pace) addWait(waited time.Duration) {
+	p.paused += waited
+	p.began, p.looked = p.began.Add(waited), p.looked.Add(waited)
 }
 
 // pacedReader reads no faster than its pace.

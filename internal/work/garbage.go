@@ -1,15 +1,20 @@
-package budget
+package work
 
 import (
+	"context"
 	"runtime"
 	gometrics "runtime/metrics"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // This file limits the garbage of background work. Go lets garbage grow in proportion to the live heap, which on a large node is
 // mostly active series. Ingestion makes hardly any garbage, but flushes and compactions make kilobytes per series, so they would
 // determine the peak memory of the process.
+//
+// Such work therefore starts collections early, and waits for them. A collection of a large heap takes many seconds. Whatever is
+// allocated meanwhile survives it and counts as live, so it would raise the peak twice.
 //
 // More frequent collections also slow down queries, which is why GOGC itself stays as it is.
 
@@ -42,26 +47,57 @@ func (h Headroom) Enforce() (stop func()) {
 			case <-stopped:
 				return
 			case <-tick.C:
-				h.collectExcess()
+				earlyCollections.collectExcess(h)
 			}
 		}
 	}()
 	return func() { close(stopped) }
 }
 
-// collecting keeps concurrent jobs from each starting a collection for the same garbage.
-var collecting sync.Mutex
+// collector runs the early collections of all jobs.
+type collector struct {
+	collect func()
+	running atomic.Bool
 
-func (h Headroom) collectExcess() {
-	if !collecting.TryLock() {
+	mu        sync.Mutex // Held during a collection, so that jobs do not each start one for the same garbage. Guards notBefore.
+	notBefore time.Time
+}
+
+var earlyCollections = &collector{collect: runtime.GC}
+
+// restFactor is the time between two early collections, as a multiple of the duration of the first. Jobs wait for a third of
+// the time at most, even if queries make garbage faster than it is collected. Go's own goal then bounds the heap.
+const restFactor = 2
+
+func (c *collector) collectExcess(h Headroom) {
+	if !c.mu.TryLock() {
 		return
 	}
-	defer collecting.Unlock()
+	defer c.mu.Unlock()
+	began := time.Now()
+	if began.Before(c.notBefore) || !h.isExceeded() {
+		return
+	}
+	c.running.Store(true)
+	c.collect()
+	c.running.Store(false)
+	c.notBefore = time.Now().Add(restFactor * time.Since(began))
+}
+
+func (h Headroom) isExceeded() bool {
 	m := []gometrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/goal:bytes"}}
 	gometrics.Read(m)
 	allocated, live, goGoal := m[0].Value.Uint64(), m[1].Value.Uint64(), m[2].Value.Uint64()
-	// If Go's own goal is lower, Go is already collecting or sweeping.
-	if goal := h.goal(live, goGoal); allocated > goal && goal < goGoal {
-		runtime.GC()
+	goal := h.goal(live, goGoal)
+	return allocated > goal && goal < goGoal // If Go's own goal is lower, Go is already collecting or sweeping.
+}
+
+// AwaitCollection waits while an early collection is running, or until ctx ends. Pace.Step does that too.
+func AwaitCollection(ctx context.Context) error {
+	for earlyCollections.running.Load() {
+		if err := Sleep(ctx, 5*time.Millisecond); err != nil {
+			return err
+		}
 	}
+	return nil
 }

@@ -1,0 +1,95 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"runtime/debug"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestHeadroomGoal(t *testing.T) {
+	const mib = 1 << 20
+	for name, tt := range map[string]struct {
+		headroom           Headroom
+		live, goGoal, want uint64
+	}{
+		"a flush with the default GOGC":      {FlushHeadroom, 8000 * mib, 14000 * mib, 9000 * mib},
+		"a flush follows a higher GOGC":      {FlushHeadroom, 8000 * mib, 32000 * mib, 12000 * mib},
+		"a flush above the memory limit":     {FlushHeadroom, 8000 * mib, 7000 * mib, 9000 * mib},
+		"a compaction with the default GOGC": {CompactionHeadroom, 8000 * mib, 14000 * mib, 10000 * mib},
+		"a compaction in a small heap":       {CompactionHeadroom, 200 * mib, 350 * mib, 712 * mib},
+	} {
+		if got := tt.headroom.goal(tt.live, tt.goGoal); got != tt.want {
+			t.Errorf("%s: the goal is %d MiB, want %d", name, got/mib, tt.want/mib)
+		}
+	}
+}
+
+var garbageSink []byte
+
+const liveTestBytes = 64 << 20
+
+// withEarlyCollections gives the process a known live heap without garbage, and replaces its early collections with collect.
+// The test must not be parallel.
+func withEarlyCollections(t *testing.T, collect func()) {
+	percent, collections, live := debug.SetGCPercent(100), earlyCollections, make([]byte, liveTestBytes)
+	t.Cleanup(func() {
+		debug.SetGCPercent(percent)
+		earlyCollections = collections
+		runtime.KeepAlive(live)
+	})
+	earlyCollections = &collector{collect: collect}
+	runtime.GC()
+}
+
+func makeGarbage() {
+	garbageSink = make([]byte, liveTestBytes/2)
+	garbageSink = nil
+}
+
+func TestOnlyExcessGarbageIsCollected(t *testing.T) {
+	collections := 0
+	withEarlyCollections(t, func() { collections++ })
+	earlyCollections.collectExcess(FlushHeadroom)
+	makeGarbage()
+	earlyCollections.collectExcess(CompactionHeadroom)
+	if collections != 0 {
+		t.Fatal("garbage within the headroom was collected")
+	}
+	if earlyCollections.collectExcess(FlushHeadroom); collections != 1 {
+		t.Fatal("garbage above the headroom was not collected")
+	}
+}
+
+// The garbage never goes away here, as if queries made more at once. The clock is simulated.
+func TestJobsWaitForEarlyCollectionsButProgress(t *testing.T) {
+	withEarlyCollections(t, func() { time.Sleep(10 * time.Second) })
+	makeGarbage()
+	synctest.Test(t, func(t *testing.T) {
+		stop := FlushHeadroom.Enforce()
+		pace, began := NewPace(t.Context(), nil, nil, 1, 1), time.Now()
+		for range 200 {
+			time.Sleep(time.Second)
+			if err := pace.Step(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if share := pace.Paused().Seconds() / time.Since(began).Seconds(); share < 0.25 || share > 0.35 {
+			t.Errorf("the job waited for %.2f of the time, want a third", share)
+		}
+
+		for !earlyCollections.running.Load() {
+			time.Sleep(time.Second)
+		}
+		stop()
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := AwaitCollection(canceled); !errors.Is(err, context.Canceled) {
+			t.Errorf("a canceled wait returned %v", err)
+		}
+		time.Sleep(time.Minute) // The last collection ends.
+	})
+}
