@@ -311,6 +311,7 @@ func (q *query) send(text string, o worker.QueryOptions) (*worker.Rows, error) {
 	rows, err := q.session.Query(q.ctx, text, q.request.Params, o)
 	if duck.ClassOf(err) == duck.Binder {
 		err = cmp.Or(q.bindWithAllColumns(text), err)
+		q.suggestColumns(text, err)
 	}
 	return rows, err
 }

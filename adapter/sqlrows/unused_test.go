@@ -60,6 +60,8 @@ func TestErrorSuggestsAnUnusedLabel(t *testing.T) {
 		"SELECT instnace FROM samples ORDER BY time DESC LIMIT 1",
 		"SELECT count(*) FROM (SELECT instnace FROM m ORDER BY time DESC LIMIT 1)",
 		"EXPLAIN SELECT instnace FROM m",
+		"SELECT m.instnace FROM m",
+		`SELECT count(*) FROM m AS "an alias" WHERE "an alias".instnace = 'a'`,
 	} {
 		for _, scan := range []bool{false, true} {
 			if _, err := r.ask(sql.Request{SQL: statement, Scan: scan}); err == nil || !strings.Contains(err.Error(), `"instance"`) {

@@ -255,6 +255,8 @@ func unavailable(position int, name string, inFrom bool) error {
 		return ErrorAt(position, "function %s is not available in FROM", name)
 	case r.Table[name]:
 		return ErrorAt(position, "function %s is available only in FROM", name)
+	case alternativeTo(name) != "":
+		return ErrorAt(position, "unknown function %s: %s", name, alternativeTo(name))
 	default:
 		return ErrorAt(position, "unknown function %s", name)
 	}

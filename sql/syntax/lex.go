@@ -181,6 +181,16 @@ type words struct {
 // wordsOf cuts a text into its words.
 func wordsOf(text string) words { return words{text, Tokens(text)} }
 
+// WithoutQualifier removes "table." from the reference table.column at a position. It returns false if there is none.
+func WithoutQualifier(text string, position int) (string, bool) {
+	w := wordsOf(text)
+	i := w.At(position)
+	if w.Name(i) == "" || !w.Is(i+1, '.') || w.Name(i+2) == "" {
+		return "", false
+	}
+	return text[:position] + text[w.Tokens[i+2].Start:], true
+}
+
 // At is the index of the token that starts at position; -1 if none does.
 func (w words) At(position int) int {
 	i, found := slices.BinarySearchFunc(w.Tokens, position, func(t Token, p int) int { return t.Start - p })

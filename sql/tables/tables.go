@@ -6,6 +6,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -96,10 +97,35 @@ func (ts *Schema) metric(name string) (manifest.Table, error) {
 	case 1:
 		return found[0], nil
 	case 0:
-		return manifest.Table{}, syntax.ErrorAt(-1, "table %q does not exist; use SHOW TABLES to list the metrics", name)
+		return manifest.Table{}, errNoTable(name, all)
 	default:
 		return manifest.Table{}, syntax.ErrorAt(-1, "table name %q is ambiguous: %d metrics differ only in case; use the exact spelling", name, len(found))
 	}
+}
+
+// maxSuggestions is the number of tables that errNoTable names.
+const maxSuggestions = 5
+
+// errNoTable suggests the tables that start with the name and an underscore, as the fields of an InfluxDB measurement do.
+// visible must have only tables that the caller may see.
+func errNoTable(name string, visible []manifest.Table) error {
+	const advice = "use SHOW TABLES to list the metrics"
+	prefix := syntax.Fold(name) + "_"
+	var similar []string
+	for _, t := range visible {
+		if table := plan.Visible(t.Metric); strings.HasPrefix(syntax.Fold(table), prefix) {
+			similar = append(similar, strconv.Quote(table))
+		}
+	}
+	if len(similar) == 0 {
+		return syntax.ErrorAt(-1, "table %q does not exist; %s", name, advice)
+	}
+	slices.Sort(similar)
+	list := strings.Join(similar[:min(len(similar), maxSuggestions)], ", ")
+	if more := len(similar) - maxSuggestions; more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+	return syntax.ErrorAt(-1, "table %q does not exist; %s, such as %s", name, advice, list)
 }
 
 // aggregates finds the table of aggregates of that name: metric@5m, if the tenant
