@@ -3,8 +3,12 @@ package e2e
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +60,18 @@ func (c flightClient) read(ctx context.Context, ticket []byte) (string, *arrow.S
 		}
 	}
 	return strings.Join(rows, ";"), r.Schema(), r.Err()
+}
+
+// warnings returns the warnings that follow a ticket's result.
+func (c flightClient) warnings(ctx context.Context, ticket string) []string {
+	stream, err := c.Client.Client.DoGet(ctx, &flight.Ticket{Ticket: []byte(ticket)})
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if !errors.Is(err, io.EOF) {
+		c.t.Fatal(err)
+	}
+	return stream.Trailer().Get("warning")
 }
 
 // fetch reads the result that info describes, and checks that it has the announced schema.
@@ -143,6 +159,16 @@ func TestFlight(t *testing.T) {
 	if got, _, err := c.read(ctx, []byte(influx)); err != nil || got != "8" {
 		t.Errorf("an InfluxDB 3 ticket returned %q, %v", got, err)
 	}
+	const ignored = `database "it's" is ignored, because in a query it selects the tenant, and multi-tenancy is disabled; set it to "default"; ` +
+		`to select what was written to that database, add WHERE "db" = 'it''s'`
+	for database, want := range map[string][]string{"": nil, "default": nil, "it's": {strconv.Quote(ignored)}} {
+		inHeader := metadata.AppendToOutgoingContext(ctx, "database", database)
+		for ctx, inTicket := range map[context.Context]string{ctx: database, inHeader: ""} {
+			if got := c.warnings(ctx, fmt.Sprintf(`{"database":%q,"sql_query":"SELECT 1"}`, inTicket)); !slices.Equal(got, want) {
+				t.Errorf("database %q, in the ticket %q: got the warnings %q, want %q", database, inTicket, got, want)
+			}
+		}
+	}
 	for ticket, code := range map[string]codes.Code{
 		`{"sql_query":"SHOW MEASUREMENTS","query_type":"influxql"}`: codes.InvalidArgument, `{`: codes.InvalidArgument, `x`: codes.InvalidArgument,
 		`{"sql_query":"FROM nothing"}`: codes.InvalidArgument, `{"sql_query":"DELETE FROM cpu WHERE true"}`: codes.PermissionDenied,
@@ -203,6 +229,23 @@ func TestFlightTenants(t *testing.T) {
 	}
 	_, _, err := c.read(a, []byte(`{"database":"b","sql_query":"FROM only_b"}`))
 	wantCode(t, err, codes.PermissionDenied)
+	for _, test := range []struct {
+		name, database string
+		ctx            context.Context
+		advised        bool
+	}{
+		{"a database that is not a tenant", "prod", a, true},
+		{"a database that is no valid name of a tenant", "my db", a, true},
+		{"a token that cannot read", "a", as(n.tokens["writer"]), false},
+		{"a tenant header", "prod", as(n.tokens["a"], "x-scope-orgid", "prod"), false},
+	} {
+		_, _, err := c.read(test.ctx, fmt.Appendf(nil, `{"database":%q,"sql_query":"SELECT 1"}`, test.database))
+		advice := `so set it to "a"; to select what was written to that database, add WHERE "db" = '` + test.database + "'"
+		message := status.Convert(err).Message()
+		if err == nil || strings.Contains(message, "database") != test.advised || strings.HasSuffix(message, advice) != test.advised {
+			t.Errorf("%s: got %v", test.name, err)
+		}
+	}
 
 	// A ticket carries no permission: it is evaluated for whoever presents it.
 	tables, err := c.GetTables(a, &flightsql.GetTablesOpts{TableNameFilterPattern: new("only%")})

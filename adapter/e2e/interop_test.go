@@ -27,7 +27,7 @@ func TestInterop(t *testing.T) {
 	token := n.tokens["a"]
 	for name, command := range map[string][]string{
 		"psycopg and SQLAlchemy": {python, "testdata/interop/postgres.py", n.postgres, "a", token},
-		"ADBC and InfluxDB 3":    {python, "testdata/interop/flight.py", n.flight, "a", token},
+		"ADBC and InfluxDB 3":    {python, "testdata/interop/flight.py", n.flight, "a", token, "http://" + n.address},
 		"JDBC":                   {"java", "-cp", jdbc, "testdata/interop/Jdbc.java", n.postgres, "a", token},
 		"Flight SQL JDBC":        {"java", "--add-opens=java.base/java.nio=ALL-UNNAMED", "-Duser.timezone=UTC", "-cp", os.Getenv("HERRINGBONE_FLIGHT_JDBC"), "testdata/interop/FlightJdbc.java", n.flight, "a", token},
 		"node-postgres":          {"node", "testdata/interop/postgres.cjs", n.dsn("a", token)},

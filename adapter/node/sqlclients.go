@@ -44,7 +44,8 @@ func (n *node) listenFlight(ctx context.Context, e server.Exposure) error {
 		return err
 	}
 	handler, err := flightsql.New(flightsql.Options{
-		Authorize: n.authorizeSQL, Tokens: func() bool { return n.auth.Mode() == access.ByToken }, Version: version.Version, Logger: n.log,
+		Authorize: n.authorizeSQL, Tokens: func() bool { return n.auth.Mode() == access.ByToken },
+		DatabaseLabel: n.cfg.Influx.DatabaseLabel, Version: version.Version, Logger: n.log,
 	})
 	if err == nil {
 		n.sqlClients.flight, err = server.New(ctx, address, n.options.WebConfigFile, n.descriptors.Connections, n.credentials.Guard(handler, n.log), n.log)

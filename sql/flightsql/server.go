@@ -14,10 +14,12 @@ import (
 	"net/http"
 	"runtime/debug"
 	"strings"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow/flight"
 	arrowsql "github.com/apache/arrow-go/v18/arrow/flight/flightsql"
 	pb "github.com/apache/arrow-go/v18/arrow/flight/gen/flight"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -33,19 +35,24 @@ import (
 // maxRequestBytes bounds a message from a client.
 const maxRequestBytes = 1 << 20
 
+const tenantHeader = "x-scope-orgid"
+
 // Options configure New.
 type Options struct {
 	Authorize sql.Authorize
 	// Tokens reports whether passwords are tokens.
-	Tokens  func() bool
-	Version string
-	Logger  *slog.Logger
+	Tokens func() bool
+	// DatabaseLabel is the label in which line protocol writes store their database, or empty.
+	DatabaseLabel string
+	Version       string
+	Logger        *slog.Logger
 }
 
 // service adds authorization and our tickets to arrow-go's Flight SQL server.
 type service struct {
 	flight.FlightServer
-	opts Options
+	opts            Options
+	ignoredDatabase rate.Sometimes // Limits the warnings in the server log.
 }
 
 // New returns the handler for an HTTP/2 server, which provides TLS and the connection limit.
@@ -54,7 +61,7 @@ func New(o Options) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &service{FlightServer: arrowsql.NewFlightServer(commands), opts: o}
+	s := &service{FlightServer: arrowsql.NewFlightServer(commands), opts: o, ignoredDatabase: rate.Sometimes{Interval: time.Hour}}
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(maxRequestBytes), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream))
 	pb.RegisterFlightServiceServer(server, s)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -99,7 +106,7 @@ func grantOf(ctx context.Context) *sql.Grant { return ctx.Value(grantKey{}).(*sq
 // clientOf reads the metadata of a call. database is from an InfluxDB 3 ticket, or empty.
 func clientOf(ctx context.Context, database string) (c sql.Client, err error) {
 	md, _ := metadata.FromIncomingContext(ctx)
-	for _, name := range append(append(md.Get("x-scope-orgid"), md.Get("database")...), database) {
+	for _, name := range append(append(md.Get(tenantHeader), md.Get("database")...), database) {
 		if name != "" && c.Tenant != "" && name != c.Tenant { // A client must not override the header that a proxy sets.
 			return c, series.Errorf(series.ErrInvalid, "the call specifies different tenants: %.100q and %.100q", c.Tenant, name)
 		}
@@ -122,11 +129,7 @@ func clientOf(ctx context.Context, database string) (c sql.Client, err error) {
 
 // authorized calls f with a context that has the caller's grant.
 func (s *service) authorized(ctx context.Context, database string, f func(context.Context) error) error {
-	client, err := clientOf(ctx, database)
-	if err != nil {
-		return err
-	}
-	grant, err := s.opts.Authorize(series.WithLack(ctx), client)
+	grant, err := s.authorize(ctx, database)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-"""Queries a node with ADBC and InfluxDB 3's client. Arguments: address, tenant, token."""
+"""Queries a node with ADBC and InfluxDB 3's client. Arguments: address, tenant, token, HTTP URL."""
 
 import datetime
 import math
@@ -7,7 +7,7 @@ import sys
 import adbc_driver_flightsql.dbapi as adbc
 from influxdb_client_3 import InfluxDBClient3
 
-address, tenant, token = sys.argv[1:]
+address, tenant, token, url = sys.argv[1:]
 first = datetime.datetime(2026, 1, 2, 3, tzinfo=datetime.timezone.utc)
 tokyo = datetime.timezone(datetime.timedelta(hours=9))
 
@@ -39,3 +39,10 @@ with InfluxDBClient3(host=f"http://{address}", database=tenant, token=token) as 
     frame = client.query("SELECT time, value, dc FROM cpu WHERE host = $host ORDER BY time", mode="pandas", query_parameters={"host": "b"})
     assert list(frame["value"]) == list(range(100, 108)) and frame["time"][0] == first and frame["dc"].isna().all(), frame
     fails(lambda: client.query("SHOW MEASUREMENTS", language="influxql"), "not supported")
+
+# One client writes and queries. Its database is a label in writes, and the tenant in queries.
+with InfluxDBClient3(host=url, query_port_overwrite=int(address.rpartition(":")[2]), database="prod", token=token) as client:
+    client.write(f"only_{tenant} value=7")  # This table exists, and other clients check the list of tables.
+    statement = f"SELECT value FROM only_{tenant} WHERE \"db\" = 'prod'"
+    fails(lambda: client.query(statement), f'set it to "{tenant}"')
+    assert client.query(statement, database=tenant)["value"].to_pylist() == [7]
