@@ -188,3 +188,41 @@ func (r recipeChecker) checkRecent() {
 	r.check(`SELECT count(DISTINCT __series__) FROM "http_requests_total@1h" SEMI JOIN http_requests_total USING (__series__)`, [][]any{{2.0}})
 	r.check("SELECT DISTINCT instance, bytes_per_goroutine FROM ("+r.find("bytes_per_goroutine")+")", [][]any{{"a", 5.0}})
 }
+
+func TestSQLRecipesForGapsAndFields(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	n := newNode(t, "")
+	n.startReady()
+	r := recipeChecker{n, docBlocks(t)}
+	first := time.Date(2026, 4, 30, 12, 0, 0, 0, time.UTC)
+	at := func(minute int) string { return first.Add(time.Duration(minute) * time.Minute).Format(time.RFC3339) }
+	var lines strings.Builder
+	write := func(minute int, line string) {
+		fmt.Fprintln(&lines, line, first.Add(time.Duration(minute)*time.Minute).UnixNano())
+	}
+	write(1, "go,job=api,instance=a goroutines=5")
+	write(2, "go,job=api,instance=a goroutines=15")
+	write(16, "go,job=api,instance=a goroutines=40")
+	write(6, "go,job=api goroutines=100") // It lacks a label, and starts later.
+	write(17, "go,job=api goroutines=200")
+	write(0, "cpu,host=a,cpu=cpu-total usage_user=1,usage_system=10,usage_iowait=7,usage_idle=82")
+	write(1, "cpu,host=a,cpu=cpu-total usage_user=3,usage_system=20,usage_iowait=5,usage_idle=72")
+	write(1, "cpu,host=a,cpu=cpu0 usage_user=99")
+	write(6, "cpu,host=b,cpu=cpu-total usage_user=4")
+	n.mustDo(http.MethodPost, "/write?db=telegraf", "text/plain", lines.String())
+
+	r.check(r.find("AS interpolated"), [][]any{
+		{at(0), "api", "a", 10.0, 10.0, 10.0},
+		{at(5), "api", "a", nil, 10.0, 20.0},
+		{at(10), "api", "a", nil, 10.0, 30.0},
+		{at(15), "api", "a", 40.0, 40.0, 40.0},
+		{at(5), "api", nil, 100.0, 100.0, 100.0},
+		{at(10), "api", nil, nil, 100.0, 150.0},
+		{at(15), "api", nil, 200.0, 200.0, 200.0},
+	})
+	fields := r.find("AS peak_iowait")
+	r.check(fields, [][]any{{at(0), "a", 2.0, 15.0, 7.0}, {at(5), "b", 4.0, nil, nil}})
+	r.check(strings.Replace(fields, "date_bin(INTERVAL '5 minutes', time)", "time", 1),
+		[][]any{{at(0), "a", 1.0, 10.0, 7.0}, {at(1), "a", 3.0, 20.0, 5.0}, {at(6), "b", 4.0, nil, nil}})
+}
