@@ -55,6 +55,7 @@ func NewEngine(o EngineOptions) (*Engine, error) {
 		o.Names = queries.NewNames()
 	}
 	space := disk.New(disk.Options{Dir: o.Pool.Dir(), WALDir: o.WALDir, Cache: o.Cache, Measure: o.DiskSpace})
+	space.Register(o.Registerer)
 	e := &Engine{
 		opts: o, disk: space, trees: newTrees(),
 		tables:  tables.NewNode(tables.Options{Store: o.Store, Running: o.Tracker, Usage: o.Usage}),

@@ -73,6 +73,9 @@ var packagedWording = strings.NewReplacer(
 
 	"Do not use the Prometheus Operator's `prometheus` label, which shards and clusters share.",
 	"The Prometheus Operator uses the label `prometheus`.",
+
+	"0B disables both. Only free disk space limits copies of unflushed rows, and the copies of a query that is restricted by label.",
+	"0B disables both.",
 )
 
 // The annotated file of deploy is what the code says, and holds the defaults.

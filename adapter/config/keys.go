@@ -753,7 +753,7 @@ type SQLConfig struct {
 	// runtime.memory_limit, so each query gets less in a small container.
 	MaxMemory Size `yaml:"max_memory" reload:"no"`
 	// Maximum disk space per query for data that does not fit in memory, and the same again for rows that are copied out of
-	// larger files. 0B disables both.
+	// larger files. 0B disables both. Only free disk space limits copies of unflushed rows, and the copies of a query that is restricted by label.
 	MaxTemp Size `yaml:"max_temp" reload:"no"`
 	// Number of threads per query. 0 means one per CPU core.
 	Threads int `yaml:"threads" reload:"no"`

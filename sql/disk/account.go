@@ -18,6 +18,7 @@ type Account struct {
 	disk       *Disk
 	pins       map[string]pin // By file ID.
 	extracted  atomic.Int64   // The size of all extracts.
+	unflushed  atomic.Int64   // The size of the files of unflushed rows that no other statement reads.
 	spillBytes int64          // Claimed for the worker.
 }
 
@@ -30,7 +31,14 @@ func (a *Account) Close() {
 		p.unpin()
 	}
 	a.AddExtracted(-a.extracted.Load())
+	a.disk.unflushed.held.Add(-a.unflushed.Swap(0))
 	a.disk.release(a.spillBytes)
+}
+
+// HoldUnflushed counts a file from Disk.Writer as held, until the account is closed.
+func (a *Account) HoldUnflushed(bytes int64) {
+	a.unflushed.Add(bytes)
+	a.disk.unflushed.held.Add(bytes)
 }
 
 // ClaimSpill sets aside up to limit bytes for the statement's worker, and returns how many it may use. It is called once.
@@ -44,13 +52,15 @@ func (a *Account) Extracted() int64 { return a.extracted.Load() }
 
 // AddExtracted changes the size of the statement's extracts, and returns the new size.
 func (a *Account) AddExtracted(bytes int64) int64 {
-	a.disk.extracted.Add(bytes)
+	a.disk.extracts.held.Add(bytes)
 	return a.extracted.Add(bytes)
 }
 
 // WriteExtract writes bytes that AddExtracted has counted. required means that sql.max_temp does not limit the extract.
 func (a *Account) WriteExtract(file io.Writer, p []byte, required bool) (int, error) {
-	return a.disk.write(file, p, diskUse{small: a.extracted.Load() <= smallBytes, unlimited: required})
+	n, err := a.disk.write(file, p, diskUse{small: a.extracted.Load() <= smallBytes, unlimited: required})
+	a.disk.extracts.written.Add(int64(n))
+	return n, err
 }
 
 // ExplainFullDisk says why a restricted statement needs disk space. The statement is at fault only if it is large and had the

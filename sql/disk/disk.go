@@ -9,7 +9,6 @@ import (
 	"io"
 	"math/bits"
 	"sync"
-	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -57,7 +56,8 @@ type Disk struct {
 	// Downloads beyond the size of the cache and unlimited writers still leave the headroom, because flushes write their files there.
 	dedicated bool
 
-	extracted atomic.Int64 // The size of the extracts of all running statements.
+	extracts  copies // Held by running statements.
+	unflushed copies
 
 	mu      sync.Mutex // Guards claimed, and is held while files are pinned.
 	claimed int64
@@ -204,10 +204,12 @@ type claimingWriter struct {
 
 func (w *claimingWriter) Write(p []byte) (int, error) {
 	w.total += int64(len(p))
-	return w.disk.write(w.file, p, diskUse{small: w.total <= smallBytes, unlimited: w.unlimited})
+	n, err := w.disk.write(w.file, p, diskUse{small: w.total <= smallBytes, unlimited: w.unlimited})
+	w.disk.unflushed.written.Add(int64(n))
+	return n, err
 }
 
-// Writer returns a writer that claims the space for each write to file. unlimited means that only the free space limits the file.
+// Writer returns a writer that claims the space for each write to a file of unflushed rows. unlimited means that only the free space limits the file.
 func (d *Disk) Writer(file io.Writer, unlimited bool) io.Writer {
 	return &claimingWriter{disk: d, file: file, unlimited: unlimited}
 }

@@ -80,7 +80,7 @@ func (a *Account) CheckDownloads() error {
 // heldByOthersLocked returns the disk space of other statements' claims, extracts and pins. This one must not be writing extracts.
 func (a *Account) heldByOthersLocked() int64 {
 	d := a.disk
-	held := d.claimed - a.spillBytes + d.extracted.Load() - a.extracted.Load()
+	held := d.claimed - a.spillBytes + d.extracts.held.Load() - a.extracted.Load()
 	if d.cache != nil {
 		own, _ := a.pinnedBytes()
 		held += d.cache.Usage().Pinned - own

@@ -94,6 +94,9 @@ func (st *Statement) selectUnflushed(r *Table, facts unflushedFacts) (how delive
 		st.memory.Settle(held + bytes)
 	case privateFile:
 		r.unflushed, err = st.node.unflushed.LinkOnce(st.ctx, list, st.deliverUnflushed)
+		for _, p := range r.unflushed {
+			st.disk.HoldUnflushed(p.file.Size)
+		}
 	default: // Link selects the series again, so release the memory of this selection first.
 		st.memory.Settle(held)
 	}

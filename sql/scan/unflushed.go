@@ -77,6 +77,7 @@ type unflushedPart struct {
 	index   *block.Reader // Its Scan is not used.
 	version storage.MemoryVersion
 	times   []series.TimeRange // Of which it has everything that was in memory.
+	release func()             // Ends its count in the metrics. It is nil until the file is complete.
 }
 
 func newUnflushedFiles(store Store, dir string, disk *disk.Disk) *unflushedFiles {
@@ -179,6 +180,9 @@ func (u *unflushedFiles) expire(key unflushedKey, t *unflushedTable) {
 func remove(parts []*unflushedPart) {
 	for _, p := range parts {
 		_ = os.Remove(p.path)
+		if p.release != nil {
+			p.release()
+		}
 	}
 }
 
@@ -304,7 +308,7 @@ func (u *unflushedFiles) write(list []series.Series, change storage.UnflushedCha
 	if err != nil {
 		return nil, err
 	}
-	p.index = index
+	p.index, p.release = index, u.disk.HoldUnflushed(meta.Size)
 	return p, nil
 }
 
