@@ -52,3 +52,17 @@ func TestErrorsNameWhatIsNotSupported(t *testing.T) {
 		}
 	}
 }
+
+func TestPatternsWithOperatorsNeedParentheses(t *testing.T) {
+	postgres := func() Session {
+		s := session()
+		s.PostgreSQL = true
+		return s
+	}
+	for text, refused := range map[string]bool{`a ~ '^' || b`: true, `a !~* b || '$'`: true, `a ~ ('^' || b)`: false, `a ~ b::text AND c`: false} {
+		got, err := Rewrite("SELECT "+text, postgres)
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "put the pattern in parentheses") {
+			t.Errorf("%s became %s, %v", text, got, err)
+		}
+	}
+}

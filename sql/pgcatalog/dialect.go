@@ -271,6 +271,9 @@ func (r *rewriter) match(out, l items, i int, suffixes map[int]items) (_ items, 
 		r.refuse("~ does not support ANY or ALL: join the conditions with OR or AND")
 	}
 	end := l.operandEnd(i + 1)
+	if l.patternEnd(i+1) != end { // PostgreSQL would match only the first operand, and DuckDB all of them.
+		r.refuse("the pattern of ~ contains an operator: put the pattern in parentheses")
+	}
 	r.spend(end - i)
 	r.checkWordBoundary(l[i+1 : end])
 	if text, ok := r.constantPattern(l[i+1 : end]); ok { // A constant can use the series index.
