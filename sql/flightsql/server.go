@@ -108,7 +108,8 @@ func clientOf(ctx context.Context, database string) (c sql.Client, err error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	for _, name := range append(append(md.Get(tenantHeader), md.Get("database")...), database) {
 		if name != "" && c.Tenant != "" && name != c.Tenant { // A client must not override the header that a proxy sets.
-			return c, series.Errorf(series.ErrInvalid, "the call specifies different tenants: %.100q and %.100q", c.Tenant, name)
+			return c, series.Errorf(series.ErrInvalid, "the call specifies different tenants: %.100q and %.100q; "+
+				"in a query, the database selects the tenant, so set it to %.100[1]q, and filter by the database label instead", c.Tenant, name)
 		}
 		if name != "" {
 			c.Tenant = name
