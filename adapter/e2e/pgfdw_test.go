@@ -51,6 +51,7 @@ func TestPostgresFDW(t *testing.T) {
 	t.Run("pruning", r.checkPruning)
 	t.Run("refusals", r.checkRefusals)
 	t.Run("warnings", r.checkWarnings)
+	t.Run("recipe for gaps", r.checkGapRecipe)
 	t.Run("restricted token", r.checkRestricted)
 }
 
@@ -235,6 +236,13 @@ func (r *fdwRig) checkRefusals(t *testing.T) {
 	r.withOption(t, "options", "-c client_min_messages=warning", func() { r.compare(t, where+"reverse(team) = 'a'") })
 	r.withOption(t, "options", "-c dialect=duckdb", func() { r.wantError(t, r.pg, where+"true", "set postgres.dialect to postgresql") })
 	r.withOption(t, "use_remote_estimate", "true", func() { r.wantError(t, r.pg, where+"true", "turn off use_remote_estimate") })
+}
+
+// checkGapRecipe runs the recipe in the dialect that postgres_fdw needs. Each series has 290 buckets, of which 4 have samples.
+func (r *fdwRig) checkGapRecipe(t *testing.T) {
+	recipe := recipeChecker{r.admin, docBlocks(t)}.find("AS interpolated")
+	recipe = strings.NewReplacer("go_goroutines", "(SELECT __series__, team AS job, team AS instance, time, value FROM m) m", "1 DAY", "100 YEAR").Replace(recipe)
+	wantRows(t, r.direct, "1740", "SELECT count(interpolated) FROM ("+recipe+") filled")
 }
 
 // checkWarnings acts as postgres_fdw, because a foreign table needs downsampled data to get a warning.

@@ -201,9 +201,9 @@ func TestSQLRecipesForGapsAndFields(t *testing.T) {
 	write := func(minute int, line string) {
 		fmt.Fprintln(&lines, line, first.Add(time.Duration(minute)*time.Minute).UnixNano())
 	}
-	write(1, "go,job=api,instance=a goroutines=5")
-	write(2, "go,job=api,instance=a goroutines=15")
-	write(16, "go,job=api,instance=a goroutines=40")
+	write(1, "go,job=api,instance=a,id=1 goroutines=5") // The recipe also uses id as an alias.
+	write(2, "go,job=api,instance=a,id=1 goroutines=15")
+	write(16, "go,job=api,instance=a,id=1 goroutines=40")
 	write(6, "go,job=api goroutines=100") // It lacks a label, and starts later.
 	write(17, "go,job=api goroutines=200")
 	write(0, "cpu,host=a,cpu=cpu-total usage_user=1,usage_system=10,usage_iowait=7,usage_idle=82")
