@@ -155,10 +155,13 @@ func (q *query) eachStep(p *progress, try func(last bool) (enough bool, err erro
 		if step.Empty && !step.Last {
 			continue
 		}
-		if err := q.relations[0].Show(step); err != nil {
-			return err
+		enough := false
+		if err = q.relations[0].Show(step); err == nil {
+			enough, err = try(step.Last)
 		}
-		if enough, err := try(step.Last); enough || err != nil {
+		if p.steps.Abandon(step, err) {
+			p.tried[len(p.tried)-1] += ", abandoned as too large"
+		} else if enough || err != nil {
 			return err
 		}
 	}

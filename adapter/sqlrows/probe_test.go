@@ -16,6 +16,7 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/sql"
+	"herringbone/sql/worker"
 	"herringbone/storage/block"
 	"herringbone/storage/budget"
 	"herringbone/storage/limits"
@@ -181,6 +182,30 @@ func TestOneSourceIsStreamed(t *testing.T) {
 			t.Errorf("LIMIT %d: got %d rows, %v", limit, rows, err)
 		}
 	}
+}
+
+// A loaded table repeats each label in every row, whereas a scan returns only the rows that pass the condition.
+func TestRowsByIndexThatExceedTheWorkerAreScanned(t *testing.T) {
+	t.Parallel()
+	r := rigSetup{workers: func(o *worker.Options) { o.MemoryBytes, o.TempBytes = 64<<20, 0 }}.open(t, nil)
+	b := &series.Batch{}
+	for pod := range 4 {
+		ls := labels.FromStrings("__name__", "m", "pod", fmt.Sprint(pod), "query", strings.Repeat(fmt.Sprint(pod), 3900), "text", strings.Repeat("x", 3900))
+		b.Entries = append(b.Entries, series.Entry{Key: series.AppendKey(nil, ls), Samples: 10_000})
+		for i := range int64(10_000) {
+			b.Samples = append(b.Samples, series.Sample{T: start + i*1000, V: float64(i)})
+		}
+	}
+	if w, err := r.store.Append(t.Context(), tenant, b); err != nil || len(w.Rejected) > 0 {
+		t.Fatal(err, w.Rejected)
+	}
+	r.flush()
+	const newest = "FROM m WHERE value < 1 ORDER BY time DESC, pod LIMIT 300"
+	r.sameAsWhole(sql.Request{SQL: newest})
+	if steps := r.stepsOf(newest); len(steps) != 3 || !strings.HasSuffix(steps[1], "abandoned as too large") {
+		t.Errorf("got the steps %q", steps)
+	}
+	r.sameAsWhole(sql.Request{SQL: "FROM m WHERE value < 1 AND time < " + instant(start+4_900_000) + " ORDER BY pod"})
 }
 
 func TestGroupByAColumnThatIsAlsoAnAlias(t *testing.T) {

@@ -369,6 +369,9 @@ func (e *Error) User() bool {
 	return true
 }
 
+// ExceedsMemory reports whether DuckDB has reached its memory limit. It is for packages that do not link DuckDB.
+func (e *Error) ExceedsMemory() bool { return e.Class == OutOfMemory }
+
 // ClassOf returns the class of err's *Error, or "" if it wraps none.
 func ClassOf(err error) Class {
 	var e *Error

@@ -18,7 +18,7 @@ import (
 // The window is estimated from the series indexes, which know nothing of staleness markers, partial deletes or the statement's
 // conditions on values. A bad estimate costs time but never rows: like any step, a probe has every row on the near side of its
 // cut, and the caller decides whether that is enough. Ties and overwrites share a timestamp, so no cut separates them.
-// A window that turns out to have too many rows is scanned (quota.go).
+// A probe that turns out to be too large is abandoned, so it cannot fail a statement that a scan could run.
 
 // nearness maps a time to a number that is greater for the rows that a goal needs first. It is its own inverse.
 func (g Goal) nearness(t int64) int64 {
@@ -49,6 +49,16 @@ func (p *Steps) maxProbes() int {
 	return 0
 }
 
+// Abandon reports whether the caller can go on with the next step, after showing or running this one has failed with err. That is so
+// for a probe that does not fit. There are then no more probes, because they would be larger.
+func (p *Steps) Abandon(step Step, err error) bool {
+	if !step.probe || !doesNotFit(err) {
+		return false
+	}
+	p.abandoned = true
+	return true
+}
+
 // prober finds the probes during one pass over the steps.
 type prober struct {
 	*Steps
@@ -60,7 +70,7 @@ type prober struct {
 func (p *prober) next(step *Step) (*Step, error) {
 	r := p.table
 	hasFiles := slices.ContainsFunc(step.sources, func(s *plan.Source) bool { return !s.Memory() })
-	if p.used == p.maxProbes() || !hasFiles {
+	if p.abandoned || p.used == p.maxProbes() || !hasFiles {
 		return nil, nil
 	}
 	if err := r.st.chooseDelivery(r, step); err != nil || step.how == readByIndex {

@@ -48,9 +48,13 @@ func (r *rig) deliveries(st *Statement, ref Ref, goal Goal, groupBy []string) (g
 	}
 	for step, err := range steps.All() {
 		r.must(err)
-		r.must(table.Show(step))
+		if err = table.Show(step); steps.Abandon(step, err) {
+			got = append(got, "abandoned")
+			continue
+		}
+		r.must(err)
 		switch {
-		case step.probe && table.indexed != nil:
+		case step.probe:
 			got = append(got, fmt.Sprint("probe ", table.indexed.Rows))
 		case table.indexed != nil:
 			got = append(got, fmt.Sprint("index ", table.indexed.Rows))
@@ -164,7 +168,7 @@ func TestTooManyRowsByIndexAreScanned(t *testing.T) {
 			t.Errorf("%s: the worker got %+v for:\n%s", name, session, operators)
 		}
 		st, _ = r.begin(Env{})
-		if got := r.deliveries(st, r.ref(name), Goal{Desc: true, Rows: 100}, nil); got[0] != "scan 1" || len(got) < 2 {
+		if got := r.deliveries(st, r.ref(name), Goal{Desc: true, Rows: 100}, nil); !slices.Equal(got, []string{"abandoned", "scan 1"}) {
 			t.Errorf("%s: got the steps %q", name, got)
 		}
 	}

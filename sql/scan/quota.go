@@ -11,6 +11,12 @@ import (
 
 var errTooManyIndexed = errors.New("the step has too many rows to be read by index")
 
+// doesNotFit reports whether the rows that were read by index are too many, or too large for the worker. A scan needs less memory.
+func doesNotFit(err error) bool {
+	var worker interface{ ExceedsMemory() bool }
+	return errors.Is(err, errTooManyIndexed) || errors.As(err, &worker) && worker.ExceedsMemory()
+}
+
 // rowQuota is the number of rows that some series may return together.
 type rowQuota struct {
 	left int64

@@ -60,6 +60,8 @@ type Steps struct {
 	ordered []*plan.Source // Files need not be open yet.
 	steps   []plan.Step
 	seams   bool // The whole scan returns the downsampled rows that end at midnight last.
+
+	abandoned bool // See Abandon.
 }
 
 // Steps plans the steps for a goal, or returns why that would not help.

@@ -1,7 +1,6 @@
 package scan
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -74,7 +73,8 @@ func (st *Statement) makeView(r *Table, step Step) error {
 		return err
 	}
 	if step.how == readByIndex {
-		if err := st.makeIndexed(r, step.minT, step.maxT); !errors.Is(err, errTooManyIndexed) {
+		err := st.makeIndexed(r, step.minT, step.maxT)
+		if step.probe || !doesNotFit(err) { // For a probe, see Steps.Abandon.
 			return err
 		}
 		if err := st.dropIndexed(r); err != nil {
