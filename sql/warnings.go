@@ -13,13 +13,16 @@ import (
 
 // This file warns about statements whose results look plausible, but are too low because of downsampling.
 
+// DownsamplingAdvice ends the warnings about samples that downsampling has replaced.
+const DownsamplingAdvice = "; use promql(), which reads all resolutions, or narrow the time filter"
+
 const (
 	increaseWarning = "the increase column omits the growth between intervals, so its sum is too low; " +
 		"use promql() with increase(), or add that growth from the first and last columns"
-	droppedWarning = "downsampling has replaced raw samples of %.300s in this time range with aggregates; " +
-		"use promql(), which reads all resolutions, or narrow the time filter"
-	gapsWarning = "%.300s may lack rows or be outdated in this time range, because downsampling has replaced samples or finer rows there; " +
-		"use promql(), which reads all resolutions, or narrow the time filter"
+	droppedWarning = "downsampling has replaced raw samples of %.300s in this time range with aggregates" +
+		DownsamplingAdvice
+	gapsWarning = "%.300s may lack rows or be outdated in this time range, because downsampling has replaced samples or finer rows there" +
+		DownsamplingAdvice
 	uncheckedWarning = "downsampled data was slow or unavailable, so it is unknown whether it has replaced samples in this time range"
 )
 

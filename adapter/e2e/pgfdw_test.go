@@ -50,6 +50,7 @@ func TestPostgresFDW(t *testing.T) {
 	t.Run("joins", r.checkJoins)
 	t.Run("pruning", r.checkPruning)
 	t.Run("refusals", r.checkRefusals)
+	t.Run("numeric", r.checkNumeric)
 	t.Run("warnings", r.checkWarnings)
 	t.Run("recipe for gaps", r.checkGapRecipe)
 	t.Run("restricted token", r.checkRestricted)
@@ -140,6 +141,10 @@ func (r *fdwRig) checkPushdown(t *testing.T) {
 		{where + "time IN ('2026-01-02 04:00', '2026-01-03 04:01:00.001')", "= ANY ('{"},
 		{where + "time < '2026-01-02 04:05' AND time - '2026-01-02'::timestamptz > '4 hours'", `"time" - '`},
 		{where + "team < 'a'", "team < "},
+		{where + "value > 0.5 AND value * -1.5e-7 < 1e300", "0.5::double precision"},
+		{where + "value >= (SELECT 0.5)", "$1::numeric"},
+		{where + "length(team) IN (1.0, 2.5) AND length(team) <> -0.5 AND 0.5 <= length(team)", "::numeric[]"},
+		{"SELECT sum(value * 0.5), max(value / -2.5) FROM metrics.m HAVING count(*) > 1.5 AND avg(length(team)) > 1", "> 1::numeric"},
 		{where + `(team ~ 'y' OR team ~* '^b' OR team SIMILAR TO 'N%')`, "team ~ "},
 		{where + `(team LIKE '_' OR team LIKE 'x\\y%')`, "team ~~ "},
 		{where + "length(team) / 2 = 0 AND round(value) = 2 AND value::int = 2", "/ 2"},
@@ -206,12 +211,20 @@ func (r *fdwRig) checkPruning(t *testing.T) {
 	}
 }
 
-func (r *fdwRig) wantError(t *testing.T, c *pgx.Conn, text, want string) {
+func (r *fdwRig) wantError(t *testing.T, c *pgx.Conn, text string, parts ...string) {
 	t.Helper()
-	if _, err := c.Exec(t.Context(), text); err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("%s: got %v, want the error %q", text, err, want)
+	_, err := c.Exec(t.Context(), text)
+	for _, want := range parts {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want the error %q", text, err, want)
+		}
+	}
+	if err != nil && strings.Contains(err.Error(), offsetAdvice) && !slices.Contains(parts, offsetAdvice) {
+		t.Errorf("%s: got %v, but OFFSET 0 would not help", text, err)
 	}
 }
+
+const offsetAdvice = "in a subquery with OFFSET 0"
 
 // withOption runs check while the foreign server has another option.
 func (r *fdwRig) withOption(t *testing.T, name, value string, check func()) {
@@ -223,19 +236,44 @@ func (r *fdwRig) withOption(t *testing.T, name, value string, check func()) {
 func (r *fdwRig) checkRefusals(t *testing.T) {
 	const where = "SELECT count(*) FROM metrics.m WHERE "
 	for condition, want := range map[string]string{
-		"reverse(team) = 'a'":          "may differ: reverse",
-		`team ~ '\ba'`:                 `\b and \B are not supported`,
-		"(ARRAY[value])[-1] = 0":       "a negative subscript",
-		"team = ANY('{{a,b},{c,d}}')":  "multidimensional arrays are not supported",
-		"team LIKE ANY('{a%,b%}')":     "LIKE does not support ANY",
-		"team ~ ANY(ARRAY['^a', 'b'])": "~ does not support ANY",
+		"reverse(team) = 'a'":                  "may differ: reverse",
+		`team ~ '\ba'`:                         `\b and \B are not supported`,
+		"(ARRAY[value])[-1] = 0":               "a negative subscript",
+		"team = ANY('{{a,b},{c,d}}')":          "multidimensional arrays are not supported",
+		"team LIKE ANY('{a%,b%}')":             "LIKE does not support ANY",
+		"team ~ ANY(ARRAY['^a', 'b'])":         "~ does not support ANY",
+		"trim(team) = 'a'":                     "unknown function btrim",
+		"substring(team from '^[a-z]+') = 'a'": "regexp_extract",
+		"tstzrange(time, NULL) @> time":        "unknown function tstzrange",
 	} {
-		r.wantError(t, r.pg, where+condition, want)
+		r.wantError(t, r.pg, where+condition, want, offsetAdvice)
 		r.compare(t, "SELECT count(*) FROM (SELECT * FROM metrics.m OFFSET 0) m WHERE "+condition) // As the manual advises.
 	}
+	r.wantError(t, r.pg, where+"to_hex(-length(team)) IS NULL", "to_hex", offsetAdvice) // It fails while it runs.
 	r.withOption(t, "options", "-c client_min_messages=warning", func() { r.compare(t, where+"reverse(team) = 'a'") })
 	r.withOption(t, "options", "-c dialect=duckdb", func() { r.wantError(t, r.pg, where+"true", "set postgres.dialect to postgresql") })
 	r.withOption(t, "use_remote_estimate", "true", func() { r.wantError(t, r.pg, where+"true", "turn off use_remote_estimate") })
+}
+
+// checkNumeric requires a refusal of the calculations whose results would depend on the side that computes them.
+func (r *fdwRig) checkNumeric(t *testing.T) {
+	for _, expression := range []string{
+		"sum(round(value::numeric * 0.5, 2))", "sum((value * 0.5)::numeric(10,2))", "sum(ceil(value::numeric * 100))",
+		"round(avg(value)::numeric, 2)", "count(*) FILTER (WHERE value::numeric = 0.3)", "round(avg(length(team)), 2)",
+		"count(*) / 7.0", "count(*) / -7.0", "avg(length(team)) * 3", "sum(length(team) * (SELECT 0.1))",
+		"count(*) FILTER (WHERE length(team) / 3.0 > 0.5)", "max(value::real * 3)",
+	} {
+		r.wantError(t, r.pg, "SELECT "+expression+" FROM metrics.m", "numeric or real may be rounded differently", offsetAdvice)
+		r.compare(t, "SELECT "+expression+" FROM (SELECT * FROM metrics.m OFFSET 0) m")
+	}
+	if remote := r.remoteSQL(t, "SELECT sum(extract(epoch FROM time AT TIME ZONE 'UTC')) FROM metrics.m"); strings.Contains(remote, "extract") {
+		t.Errorf("PostgreSQL sends extract, whose numeric result is not checked: %s", remote)
+	}
+
+	const rounded = "SELECT round(max(value)::numeric, 2)::float8 FROM "
+	r.withOption(t, "options", "-c client_min_messages=warning", func() { r.compare(t, rounded+"metrics.m") })
+	mustExecPg(t, r.direct, rounded+"m")
+	r.wantError(t, r.direct, "SELECT btrim(team) FROM m", "unknown function btrim")
 }
 
 // checkGapRecipe runs the recipe in the dialect that postgres_fdw needs. Each series has 290 buckets, of which 4 have samples.

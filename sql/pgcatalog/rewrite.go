@@ -81,6 +81,7 @@ func Rewrite(text string, session func() Session) (string, error) {
 	if r.catalog {
 		list = unqualify(list, false)
 	}
+	r.checkFDWNumbers(list)
 	r.namesReal = list.namesReal("")
 	list = r.replaceArrays(list)
 	list = r.reparse(r.replaceCalls(list, false))

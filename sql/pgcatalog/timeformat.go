@@ -40,7 +40,7 @@ func (r *rewriter) exactTimeFormat(c functionCall, alternative string) string {
 	}
 	if !exactFormat.MatchString(text) || longerField.MatchString(text) {
 		return r.refuse(`%s does not support the format %.100q: it must start with YYYY and use only MM, DD, HH24, MI, SS, MS, US, "T", `+
-			"spaces and the separators - / : and .; use %s instead", c.name, text, alternative).text
+			"spaces and the separators - / : and .; for other formats, call DuckDB's %s in SQL", c.name, text, alternative).text
 	}
 	return syntax.QuoteText(timeFields.Replace(strings.ToUpper(text)))
 }

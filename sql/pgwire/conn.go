@@ -260,7 +260,7 @@ func (c *conn) report(err error) error {
 	case internalError:
 		c.server.opts.Logger.Error("SQL query failed", "tenant", c.tenant, "err", err)
 	}
-	c.send(e.response("ERROR"))
+	c.send(c.withFDWAdvice(e).response("ERROR"))
 	switch c.status {
 	case 'I':
 		c.releaseHolds()

@@ -48,6 +48,7 @@ const (
 	adminShutdown         = "57P01"
 	unavailable           = "57P03"
 	idleSession           = "57P05"
+	fdwError              = "HV000"
 	internalError         = "XX000"
 )
 

@@ -3,7 +3,9 @@ package pgwire
 import (
 	"errors"
 	"slices"
+	"strings"
 
+	"herringbone/sql"
 	"herringbone/sql/syntax"
 )
 
@@ -20,7 +22,7 @@ const fdwSearchPath = "pg_catalog"
 var (
 	errFDWDialect = errors.New("postgres_fdw requires the PostgreSQL dialect: set postgres.dialect to postgresql, " +
 		"or give the foreign server OPTIONS (options '-c dialect=postgresql')")
-	errFDWExplain = errorf(notSupported, "EXPLAIN is not supported for postgres_fdw: turn off use_remote_estimate")
+	errFDWExplain = errorf(fdwError, "EXPLAIN is not supported for postgres_fdw: turn off use_remote_estimate")
 )
 
 func checkSearchPath(path string) (string, error) {
@@ -40,10 +42,32 @@ func (c *conn) checkFDWStatement(text string) error {
 	return nil
 }
 
+// refusalCodes are the SQLSTATEs with which the translation or the engine rejects an expression that PostgreSQL has accepted.
+var refusalCodes = []string{notSupported, syntaxError, undefinedFunction, invalidStatement, dataException, outOfRange}
+
+// withFDWAdvice tells a user of postgres_fdw how to avoid a refusal. Other advice in the message may not work for that user,
+// because PostgreSQL rewrites expressions and lacks DuckDB's functions.
+func (c *conn) withFDWAdvice(e *pgError) *pgError {
+	if !c.settings.servesFDW() || !slices.Contains(refusalCodes, e.code) {
+		return e
+	}
+	advised := *e
+	advised.message = strings.TrimRight(e.message, ".\n") +
+		". To compute the expression in PostgreSQL, read the foreign table in a subquery with OFFSET 0"
+	return &advised
+}
+
 // errFDWNotice replaces a notice that a construct may have another meaning than in PostgreSQL.
-func errFDWNotice(message string) error {
-	return errorf(notSupported, "%s. postgres_fdw cannot show this notice: to compute the expression in PostgreSQL, "+
-		"read the foreign table in a subquery with OFFSET 0", message)
+func errFDWNotice(message string) error { return errorf(notSupported, "%s", message) }
+
+// errFDWIncomplete replaces the warning about an incomplete result. A foreign table cannot call promql().
+func errFDWIncomplete(message string) error {
+	if cause, ok := strings.CutSuffix(message, sql.DownsamplingAdvice); ok {
+		message = cause + `; import a coarser table such as "metric@1h", or narrow the time filter. ` +
+			"postgres_fdw does not send now(), so write time > (SELECT now() - interval '1 day')"
+	}
+	return errorf(fdwError, "%s. To accept all incomplete results without a warning, "+
+		"give the foreign server OPTIONS (options '-c client_min_messages=error')", message)
 }
 
 // warnIncomplete tells the client that a result lacks data. A user of postgres_fdw has to accept that in advance.
@@ -51,8 +75,7 @@ func (c *conn) warnIncomplete(reason string) error {
 	message := "the result may be incomplete: " + reason
 	accepted := syntax.Fold(c.settings.get("client_min_messages")) == "error"
 	if c.settings.servesFDW() && !accepted {
-		return errorf(dataException, "%s. postgres_fdw cannot show this warning: to accept such results, "+
-			"give the foreign server OPTIONS (options '-c client_min_messages=error')", message)
+		return errFDWIncomplete(message)
 	}
 	c.warn(message)
 	return nil
