@@ -65,31 +65,42 @@ type collector struct {
 
 var earlyCollections = &collector{collect: runtime.GC}
 
-// restFactor is the time between two early collections, as a multiple of the duration of the first. Jobs wait for a third of
-// the time at most, even if queries make garbage faster than it is collected. Go's own goal then bounds the heap.
-const restFactor = 2
-
+// collectExcess runs a collection if the garbage exceeds h.
+//
+// Jobs wait during it, so whatever is allocated meanwhile is from other work, such as queries. If that fills half of the
+// headroom, collections could follow each other and starve the jobs. They then rest for as long as this one took, so jobs run for
+// at least half of the time, and Go's own goal bounds the heap. Otherwise it takes either the jobs' own progress or at least that
+// long to fill the headroom again.
 func (c *collector) collectExcess(h Headroom) {
 	if !c.mu.TryLock() {
 		return
 	}
 	defer c.mu.Unlock()
-	began := time.Now()
-	if began.Before(c.notBefore) || !h.isExceeded() {
+	began, before := time.Now(), readHeap()
+	goal := h.goal(before.live, before.goal)
+	goCollectsFirst := before.goal <= goal
+	if began.Before(c.notBefore) || before.inUse <= goal || goCollectsFirst {
 		return
 	}
 	c.running.Store(true)
 	c.collect()
 	c.running.Store(false)
-	c.notBefore = time.Now().Add(restFactor * time.Since(began))
+	if byOthers := readHeap().allocated - before.allocated; byOthers > (goal-before.live)/2 {
+		c.notBefore = time.Now().Add(time.Since(began))
+	}
 }
 
-func (h Headroom) isExceeded() bool {
-	m := []gometrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/goal:bytes"}}
+// heapState is in bytes.
+type heapState struct {
+	inUse, live uint64 // With and without garbage. live is as of the last collection.
+	goal        uint64 // Go's own.
+	allocated   uint64 // Since the process started.
+}
+
+func readHeap() heapState {
+	m := []gometrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/goal:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
 	gometrics.Read(m)
-	allocated, live, goGoal := m[0].Value.Uint64(), m[1].Value.Uint64(), m[2].Value.Uint64()
-	goal := h.goal(live, goGoal)
-	return allocated > goal && goal < goGoal // If Go's own goal is lower, Go is already collecting or sweeping.
+	return heapState{inUse: m[0].Value.Uint64(), live: m[1].Value.Uint64(), goal: m[2].Value.Uint64(), allocated: m[3].Value.Uint64()}
 }
 
 // AwaitCollection waits while an early collection is running, or until ctx ends. Pace.Step does that too.

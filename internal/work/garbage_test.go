@@ -62,23 +62,30 @@ func TestOnlyExcessGarbageIsCollected(t *testing.T) {
 	if earlyCollections.collectExcess(FlushHeadroom); collections != 1 {
 		t.Fatal("garbage above the headroom was not collected")
 	}
+	if !earlyCollections.notBefore.IsZero() {
+		t.Error("collections rest, although nothing else made garbage")
+	}
 }
 
-// The garbage never goes away here, as if queries made more at once. The clock is simulated.
+// Queries make more than the headroom of garbage during each collection. The clock is simulated.
 func TestJobsWaitForEarlyCollectionsButProgress(t *testing.T) {
-	withEarlyCollections(t, func() { time.Sleep(10 * time.Second) })
+	withEarlyCollections(t, func() {
+		runtime.GC()
+		makeGarbage()
+		time.Sleep(10 * time.Second)
+	})
 	makeGarbage()
 	synctest.Test(t, func(t *testing.T) {
 		stop := FlushHeadroom.Enforce()
 		pace, began := NewPace(t.Context(), nil, nil, 1, 1), time.Now()
-		for range 200 {
+		for range 100 {
 			time.Sleep(time.Second)
 			if err := pace.Step(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if share := pace.Paused().Seconds() / time.Since(began).Seconds(); share < 0.25 || share > 0.35 {
-			t.Errorf("the job waited for %.2f of the time, want a third", share)
+		if share := pace.Paused().Seconds() / time.Since(began).Seconds(); share < 0.4 || share > 0.55 {
+			t.Errorf("the job waited for %.2f of the time, want half", share)
 		}
 
 		for !earlyCollections.running.Load() {

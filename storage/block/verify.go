@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/internal/work"
 )
 
 var errInconsistentIndex = errors.New("the parts of the series index contradict each other")
@@ -47,6 +49,9 @@ func (v *verifier) addSeries(ctx context.Context, f *File, t *root) error {
 	var row int64
 	var hashes []uint64
 	for n, b := range t.blocks {
+		if err := work.AwaitCollection(ctx); err != nil { // Every block is garbage at once.
+			return err
+		}
 		x, err := f.block(ctx, t, n)
 		if err != nil {
 			return err
