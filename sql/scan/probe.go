@@ -18,7 +18,7 @@ import (
 // The window is estimated from the series indexes, which know nothing of staleness markers, partial deletes or the statement's
 // conditions on values. A bad estimate costs time but never rows: like any step, a probe has every row on the near side of its
 // cut, and the caller decides whether that is enough. Ties and overwrites share a timestamp, so no cut separates them.
-// A probe that turns out to be too large is abandoned, so it cannot fail a statement that a scan could run.
+// A probe that turns out to be too large is abandoned. One that is enough stays in the worker, and uses its memory until the end.
 
 // nearness maps a time to a number that is greater for the rows that a goal needs first. It is its own inverse.
 func (g Goal) nearness(t int64) int64 {
