@@ -57,10 +57,12 @@ func (h Headroom) Enforce() (stop func()) {
 // collector runs the early collections of all jobs.
 type collector struct {
 	collect func()
-	running atomic.Bool
+	// Jobs wait until the process has completed this many collections. That is when marking ends. collect also sweeps, which
+	// can take far longer on busy cores, and what is allocated meanwhile does not count as live.
+	awaited atomic.Uint64
 
-	mu        sync.Mutex // Held during a collection, so that jobs do not each start one for the same garbage. Guards notBefore.
-	notBefore time.Time
+	mu        sync.Mutex // Held during a collection, so that jobs do not each start one for the same garbage. Guards restUntil.
+	restUntil time.Time
 }
 
 var earlyCollections = &collector{collect: runtime.GC}
@@ -68,9 +70,9 @@ var earlyCollections = &collector{collect: runtime.GC}
 // collectExcess runs a collection if the garbage exceeds h.
 //
 // Jobs wait during it, so whatever is allocated meanwhile is from other work, such as queries. If that fills half of the
-// headroom, collections could follow each other and starve the jobs. They then rest for as long as this one took, so jobs run for
-// at least half of the time, and Go's own goal bounds the heap. Otherwise it takes either the jobs' own progress or at least that
-// long to fill the headroom again.
+// headroom, collections could follow each other and starve the jobs. Jobs then ignore collections for as long as this one took, so
+// they run for at least half of the time. Otherwise it takes either the jobs' own progress or at least that long to fill the
+// headroom again.
 func (c *collector) collectExcess(h Headroom) {
 	if !c.mu.TryLock() {
 		return
@@ -79,14 +81,18 @@ func (c *collector) collectExcess(h Headroom) {
 	began, before := time.Now(), readHeap()
 	goal := h.goal(before.live, before.goal)
 	goCollectsFirst := before.goal <= goal
-	if began.Before(c.notBefore) || before.inUse <= goal || goCollectsFirst {
+	if before.inUse <= goal || goCollectsFirst {
 		return
 	}
-	c.running.Store(true)
+	if began.Before(c.restUntil) {
+		c.collect()
+		return
+	}
+	c.awaited.Store(completedCollections() + 1)
 	c.collect()
-	c.running.Store(false)
+	c.awaited.Store(0)
 	if byOthers := readHeap().allocated - before.allocated; byOthers > (goal-before.live)/2 {
-		c.notBefore = time.Now().Add(time.Since(began))
+		c.restUntil = time.Now().Add(time.Since(began))
 	}
 }
 
@@ -103,9 +109,27 @@ func readHeap() heapState {
 	return heapState{inUse: m[0].Value.Uint64(), live: m[1].Value.Uint64(), goal: m[2].Value.Uint64(), allocated: m[3].Value.Uint64()}
 }
 
-// AwaitCollection waits while an early collection is running, or until ctx ends. Pace.Step does that too.
+func completedCollections() uint64 {
+	m := []gometrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
+	gometrics.Read(m)
+	return m[0].Value.Uint64()
+}
+
+func (c *collector) isMarking() bool {
+	awaited := c.awaited.Load()
+	if awaited == 0 {
+		return false
+	}
+	if completedCollections() < awaited {
+		return true
+	}
+	c.awaited.CompareAndSwap(awaited, 0) // Jobs ask often, and reading the metric takes a lock.
+	return false
+}
+
+// AwaitCollection waits while an early collection is marking, or until ctx ends. Pace.Step does that too.
 func AwaitCollection(ctx context.Context) error {
-	for earlyCollections.running.Load() {
+	for earlyCollections.isMarking() {
 		if err := Sleep(ctx, 5*time.Millisecond); err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,17 +63,35 @@ func TestOnlyExcessGarbageIsCollected(t *testing.T) {
 	if earlyCollections.collectExcess(FlushHeadroom); collections != 1 {
 		t.Fatal("garbage above the headroom was not collected")
 	}
-	if !earlyCollections.notBefore.IsZero() {
+	if !earlyCollections.restUntil.IsZero() {
 		t.Error("collections rest, although nothing else made garbage")
+	}
+}
+
+func TestJobsDoNotWaitForTheSweep(t *testing.T) {
+	var waits []bool
+	withEarlyCollections(t, func() {
+		waits = append(waits, earlyCollections.isMarking())
+		runtime.GC()
+		waits = append(waits, earlyCollections.isMarking())
+	})
+	makeGarbage()
+	earlyCollections.collectExcess(FlushHeadroom)
+	// During a rest, garbage is still limited.
+	earlyCollections.restUntil = time.Now().Add(time.Hour)
+	makeGarbage()
+	earlyCollections.collectExcess(FlushHeadroom)
+	if want := []bool{true, false, false, false}; !slices.Equal(waits, want) {
+		t.Errorf("before and after the marking of two collections, jobs wait: %v, want %v", waits, want)
 	}
 }
 
 // Queries make more than the headroom of garbage during each collection. The clock is simulated.
 func TestJobsWaitForEarlyCollectionsButProgress(t *testing.T) {
 	withEarlyCollections(t, func() {
+		time.Sleep(10 * time.Second)
 		runtime.GC()
 		makeGarbage()
-		time.Sleep(10 * time.Second)
 	})
 	makeGarbage()
 	synctest.Test(t, func(t *testing.T) {
@@ -88,7 +107,7 @@ func TestJobsWaitForEarlyCollectionsButProgress(t *testing.T) {
 			t.Errorf("the job waited for %.2f of the time, want half", share)
 		}
 
-		for !earlyCollections.running.Load() {
+		for !earlyCollections.isMarking() {
 			time.Sleep(time.Second)
 		}
 		stop()

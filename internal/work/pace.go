@@ -73,7 +73,7 @@ func (p *Pace) Step() error {
 	}
 	now := time.Now()
 	switch worked := now.Sub(p.began); {
-	case earlyCollections.running.Load():
+	case earlyCollections.isMarking():
 		err := AwaitCollection(p.ctx)
 		p.addWait(time.Since(now))
 		return err
