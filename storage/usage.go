@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -404,39 +404,29 @@ func (u *Usage) estimateBytes(ctx context.Context, d, of *usage.Day) error {
 	return nil
 }
 
-// countMatching goes through the series of a day and of the one before it side by side.
+// countMatching counts the series of a day, and those of them that the day before did not have. It keeps only their identities,
+// because one metric can have millions of series in dozens of files.
 func (u *Usage) countMatching(ctx context.Context, d *usage.Day, m *promlabels.Matcher) error {
-	on := func(day int64) (series.Set, error) {
-		return u.store.Select(ctx, d.Tenant, series.Query{
-			Matchers: []*promlabels.Matcher{m}, MinT: day * series.DayMillis, MaxT: (day+1)*series.DayMillis - 1, NoSamples: true,
-		})
+	each := func(day int64, fn func(read.Occurrence)) error {
+		q := series.Query{Matchers: []*promlabels.Matcher{m}, MinT: day * series.DayMillis, MaxT: (day+1)*series.DayMillis - 1}
+		return u.store.EachOccurrence(ctx, d.Tenant, q, fn)
 	}
-	now, err := on(d.Day)
-	if err != nil {
+	counted := map[series.Identity]bool{} // It is false for a series that was seen only on the day before.
+	if err := each(d.Day-1, func(s read.Occurrence) { counted[s.Identity()] = false }); err != nil {
 		return err
 	}
-	defer now.Close()
-	before, err := on(d.Day - 1)
-	if err != nil {
-		return err
-	}
-	defer before.Close()
-	more := before.Next()
-	for now.Next() {
-		ls := now.At().Labels()
-		order := math.MaxInt
-		for more {
-			if order = series.Compare(before.At().Labels(), ls); order >= 0 {
-				break
-			}
-			more = before.Next()
+	return each(d.Day, func(s read.Occurrence) {
+		id := s.Identity()
+		done, existed := counted[id]
+		if done {
+			return
 		}
+		counted[id] = true
 		f := usage.Figures{usage.ActiveSeries: 1}
-		if !more || order > 0 {
+		if !existed {
 			f[usage.CreatedSeries] = 1
 		}
 		d.All.Add(&f, 1)
-		d.AddMetric(ls.Get(promlabels.MetricName), &f)
-	}
-	return cmp.Or(now.Err(), before.Err())
+		d.AddMetric(s.Metric(), &f)
+	})
 }

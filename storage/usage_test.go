@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -123,6 +125,36 @@ func TestUsageInBytes(t *testing.T) {
 		if !flushed && small+large > 0 || flushed && (small <= 0 || large < 20_000*6 || large < 50*small || small+large > files || small+large < files*9/10) {
 			t.Errorf("flushed: %t, %d and %d bytes of files of %d", flushed, small, large, files)
 		}
+	}
+}
+
+// A selection would reserve memory for each series in each file.
+func TestCountingSeriesDoesNotHoldEachFile(t *testing.T) {
+	const count, files = 2000, 8
+	r := newRig(t, nil)
+	for i := range int64(files) {
+		b := &series.Batch{}
+		for n := range count {
+			b.Entries = append(b.Entries, series.Entry{Key: series.AppendKey(nil, labels.FromStrings("__name__", "m", "n", fmt.Sprint(n))), Samples: 1})
+			b.Samples = append(b.Samples, series.Sample{T: 1000 + i})
+		}
+		if _, err := r.store.Append(t.Context(), tenant, b); err != nil {
+			t.Fatal(err)
+		}
+		r.flush()
+	}
+	memory, err := budget.NewBudget(budget.BudgetOptions{Size: 1 << 30})
+	if err != nil {
+		t.Fatal(err)
+	}
+	reservation := memory.Open()
+	defer reservation.Close()
+	day, m := usage.Day{Tenant: tenant}, labels.MustNewMatcher(labels.MatchEqual, "__name__", "m")
+	if err := r.store.Usage(nil, nil).countMatching(budget.WithReservation(t.Context(), reservation), &day, m); err != nil {
+		t.Fatal(err)
+	}
+	if got := day.All[usage.ActiveSeries]; got != count || day.All[usage.CreatedSeries] != count || reservation.Peak() > count*files*100 {
+		t.Errorf("counted %d series with %d bytes", got, reservation.Peak())
 	}
 }
 

@@ -11,9 +11,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file divides a tenant's metrics into batches whose series are counted together. A selection holds each series once for
-// every file that has it, so selecting all of them could need more memory than ingesting them. On the other hand, each
-// selection costs a round trip to the catalog and to every other shard.
+// This file divides a tenant's metrics into batches whose series are counted together. Counting needs memory for each series of a
+// batch. On the other hand, each batch costs a round trip to the catalog and to every other shard.
 
 const (
 	seriesPerUsageBatch = 10_000
