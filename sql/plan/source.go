@@ -128,16 +128,15 @@ func labelFrom(label string, files []*Source) (expression string, everywhere boo
 	}
 }
 
-// lists cuts sources into those that one scan can read, in their order: memory
-// alone, in a table or a file, files that must be read apart, and files whose columns do not differ by
-// letter case alone, which DuckDB would take for one column. Nor may one column name stand for different
-// labels, as it can if only some of the files are Iceberg-compatible.
+// lists cuts sources into those that one scan can read, in their order. A table of memory is read alone, as is a file that has
+// excepted times or must be read apart. The columns of other files must not differ by letter case alone, because DuckDB would take
+// them for one column. Nor may one column name stand for different labels, as it can if only some files are Iceberg-compatible.
 func (v *View) lists(sources []*Source) [][]*Source {
 	var out [][]*Source
 	known := map[string]series.Field{} // By folded column name.
 	alone := true                      // Nothing can be added to the last list.
 	for _, s := range sources {
-		n, own := len(out), s.Memory() || s.Unflushed || s.apart()
+		n, own := len(out), s.Memory() || len(s.Except) > 0 || s.apart()
 		if alone || own || !agrees(known, s) {
 			out = append(out, nil)
 			n, known = n+1, map[string]series.Field{}

@@ -41,7 +41,7 @@ const (
 	indexedMemoryShare = 2
 	// maxCells bounds rows times columns of a loaded table: a column that no row has costs as much as others.
 	maxCells = 1 << 20
-	// maxNamedMetrics bounds the metrics whose unflushed files a table reads separately. Each file is a scan of its own in the view.
+	// maxNamedMetrics bounds the metrics whose unflushed files a table reads separately. Each can need a scan of its own in the view.
 	maxNamedMetrics = 16
 	// maxRepeatedSeries bounds the extra memory for reading by index, which selects each series again for every further time range.
 	maxRepeatedSeries = 256

@@ -39,6 +39,9 @@ func TestNamedMetricsCopyOnlyTheirUnflushedRows(t *testing.T) {
 		if rows, files := st.Report().UnflushedRows, len(session.files()); rows != c.rows || files != c.files {
 			t.Errorf("%q: got %d rows in %d files, want %d in %d", c.names, rows, files, c.rows, c.files)
 		}
+		if scans := strings.Count(strings.Join(session.statements, "\n"), "read_parquet("); scans != min(c.files, 1) {
+			t.Errorf("%q: the view has %d scans", c.names, scans)
+		}
 	}
 	if written, err := os.ReadDir(filepath.Join(r.opts.Dir, "unflushed")); len(written) != 3 {
 		t.Errorf("the statements wrote %d files, want one for each metric: %v", len(written), err)
