@@ -139,7 +139,7 @@ func (n *node) wouldExpire(ctx context.Context, t series.Tenant, settings json.R
 		return true, nil
 	}
 	set, err := n.store.Select(ctx, t, series.Query{
-		MinT: math.MinInt64, MaxT: time.Now().Add(-s.ShortestRetention()).UnixMilli(), NoSamples: true, Unsorted: true,
+		MinT: math.MinInt64, MaxT: time.Now().Add(-s.ShortestRetention()).UnixMilli(), NoSamples: true, Unsorted: true, Limit: 1,
 	})
 	if err != nil {
 		return false, err

@@ -10,6 +10,7 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/compactor"
+	"herringbone/storage/budget"
 	"herringbone/storage/manifest"
 	"herringbone/storage/usage"
 )
@@ -93,6 +94,30 @@ func TestAdvanceRetentionCheckCoversRulesForAllSeries(t *testing.T) {
 	set(http.StatusOK, `"retention_rules": [{"match": "{__name__=~'.+'}", "keep": "1y"}]`)
 	set(http.StatusOK, `"retention": "1d"`) // The rule retains everything.
 	set(http.StatusBadRequest, `"retention_rules": null`)
+}
+
+// A selection of all expiring series would reserve over 100 bytes for each.
+func TestOneExpiringSeriesIsEnoughForTheCheck(t *testing.T) {
+	const count = 20_000
+	n := tenantNode(t)
+	var lines strings.Builder
+	for i := range count {
+		fmt.Fprintf(&lines, "m,i=%d value=1 1767225600000000000\n", i)
+	}
+	requester(t, n)(http.StatusNoContent, "acme", http.MethodPost, "/write", lines.String())
+	if err := n.store.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	memory, err := budget.NewBudget(budget.BudgetOptions{Size: 1 << 30})
+	if err != nil {
+		t.Fatal(err)
+	}
+	reservation := memory.Open()
+	defer reservation.Close()
+	expires, err := n.wouldExpire(budget.WithReservation(t.Context(), reservation), "acme", []byte(`{"retention": "1d"}`))
+	if err != nil || !expires || reservation.Peak() > count*100 {
+		t.Errorf("got %t, %v with %d bytes", expires, err, reservation.Peak())
+	}
 }
 
 func TestCreatingATenantCannotDropALongerRule(t *testing.T) {

@@ -32,7 +32,7 @@ func (o Occurrence) Metric() string {
 // no order. Select holds all of them, so its memory grows with the number of files. This holds those in memory, and then one index
 // block for each file that is being searched.
 func (r *Reader) EachOccurrence(ctx context.Context, t series.Tenant, q series.Query, fn func(Occurrence)) error {
-	q.NoSamples = true
+	q.NoSamples, q.Unsorted = true, true
 	snapshot, err := r.eachInMemory(ctx, t, q, fn)
 	if err != nil {
 		return fmt.Errorf("list series in memory: %w", err)
