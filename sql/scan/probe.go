@@ -49,7 +49,7 @@ func (p *Steps) maxProbes() int {
 	return 0
 }
 
-// Abandon reports whether the caller can go on with the next step, after showing or running this one has failed with err. That is so
+// Abandon reports whether the caller can continue with the next step, after showing or running this one has failed with err. That is so
 // for a probe that does not fit. There are then no more probes, because they would be larger.
 func (p *Steps) Abandon(step Step, err error) bool {
 	if !step.probe || !doesNotFit(err) {
