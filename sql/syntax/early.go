@@ -428,6 +428,9 @@ func (c *checker) tableFunction(n Node, s shape, p place) error {
 	if IsPromQL(Fold(f.Str("function_name"))) {
 		err = c.promql(n, f)
 	} else {
+		if f.Position() < 0 { // DuckDB records the position on the table, not on its function.
+			f["query_location"] = n["query_location"]
+		}
 		err = c.function(f, true)
 	}
 	if err != nil {

@@ -193,6 +193,21 @@ func TestSplit(t *testing.T) {
 	}
 }
 
+func TestErrorPointsToTableFunction(t *testing.T) {
+	for text, name := range map[string]string{
+		"select * from read_csv('x')":           "read_csv",
+		"select * from t, nope(1) as n":         "nope",
+		"from t join sum(1) on true":            "sum",
+		"from t where a in (from a.b.range(3))": "a.b.range",
+	} {
+		_, err := parse(t, text, nil)
+		var e *Error
+		if want := strings.Index(text, name); !errors.As(err, &e) || e.Position != want {
+			t.Errorf("%s: %v, want an error at byte %d", text, err, want)
+		}
+	}
+}
+
 func TestText(t *testing.T) {
 	tests := map[string]string{
 		"select 'ü😀', last(value, time) from system.x":                                         "select 'ü😀', arg_max(value, time) from memory.system.x",
