@@ -36,8 +36,9 @@ const restrictedScan = "SELECT team, count(*), sum(value)::BIGINT, max(time) FRO
 // restrictedSamples is the number of samples of each series, which cover one day.
 const restrictedSamples = 2880
 
+// restrictedShares starts with the unrestricted scan, with which the others are compared.
 var restrictedShares = []struct{ name, selector string }{
-	{"1%", `{team="a"}`}, {"30%", `{team=~"a|b"}`}, {"90%", `{team=~"a|b|c"}`}, {"unrestricted", ""},
+	{"unrestricted", ""}, {"1%", `{team="a"}`}, {"30%", `{team=~"a|b"}`}, {"90%", `{team=~"a|b|c"}`},
 }
 
 // teamOfPod spreads the series of each team over the whole file.
@@ -63,7 +64,7 @@ func (o restrictedOptions) run(ctx context.Context, out io.Writer) error {
 	if _, err := fmt.Fprintf(out, "%s\n%d rows: %s\n", machine(), o.Series*restrictedSamples, restrictedScan); err != nil {
 		return err
 	}
-	table := newTable(out, "CPU ms\tshare\tserver\tfirst\trepeated\tfirst/baseline\trepeated/baseline\t")
+	table := newTable(out, "CPU ms\tshare\tserver\tfirst\trepeated\tfirst/baseline\trepeated/baseline\tfirst/unrestricted\trepeated/unrestricted\t")
 	err := o.measure(ctx, table, "local", func(*workload.Peer) {})
 	if err == nil {
 		err = o.measure(ctx, table, "partitioned", func(p *workload.Peer) {
@@ -97,19 +98,20 @@ func (o restrictedOptions) measure(ctx context.Context, table io.Writer, storage
 		if err := o.load(ctx, servers); err != nil {
 			return fmt.Errorf("write load: %w", err)
 		}
+		unrestricted := make([]*scanCost, len(servers))
 		for _, share := range restrictedShares {
 			var baseline *scanCost
-			for _, s := range servers {
+			for i, s := range servers {
 				c, err := o.scan(ctx, s, share.selector)
 				if err != nil {
 					return err
 				}
-				baseline = cmp.Or(baseline, c)
+				baseline, unrestricted[i] = cmp.Or(baseline, c), cmp.Or(unrestricted[i], c)
 				if !bytes.Equal(c.response, baseline.response) {
 					return fmt.Errorf("results for %s differ: %s and %s", share.name, baseline.response, c.response)
 				}
-				_, err = fmt.Fprintf(table, "%s\t%s\t%s\t%.0f\t%.0f\t%.2f\t%.2f\t\n", storage, share.name, s.Peer.Name,
-					c.first, c.repeated, workload.Ratio(c.first, baseline.first), workload.Ratio(c.repeated, baseline.repeated))
+				_, err = fmt.Fprintf(table, "%s\t%s\t%s\t%.0f\t%.0f\t%s\t%s\t\n", storage, share.name, s.Peer.Name,
+					c.first, c.repeated, c.ratios(baseline), c.ratios(unrestricted[i]))
 				if err != nil {
 					return err
 				}
@@ -166,6 +168,11 @@ func appendCounter(b []byte, rng *rand.Rand, pod int, start int64) []byte {
 type scanCost struct {
 	first, repeated float64 // With empty caches, and the median of the repetitions.
 	response        []byte
+}
+
+// ratios returns two cells of the table.
+func (c *scanCost) ratios(to *scanCost) string {
+	return fmt.Sprintf("%.2f\t%.2f", workload.Ratio(c.first, to.first), workload.Ratio(c.repeated, to.repeated))
 }
 
 // scan restarts a server with empty caches, and measures restrictedScan.
