@@ -76,6 +76,9 @@ var packagedWording = strings.NewReplacer(
 
 	"0B disables both. Only free disk space limits copies of unflushed rows, and the copies of a query that is restricted by label.",
 	"0B disables both.",
+
+	"After a large clock jump, an upgrade or an offline compact, it also holds\n\t// expiry by age if that much is due in more than collection.min_files files.",
+	"It also blocks a run in which that much expires by age in more than collection.min_files files, as after a clock jump.",
 )
 
 // The annotated file of deploy is what the code says, and holds the defaults.

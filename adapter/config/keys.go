@@ -827,8 +827,8 @@ type RetentionConfig struct {
 	// anything. Undoing the change within this time restores all data. 0s applies changes at once.
 	Delay Duration `yaml:"delay"`
 	// Safety limit: a change that would expire more than this fraction of a tenant's or the store's bytes is
-	// held until you confirm it. It also blocks a run in which that much expires by age in more than
-	// collection.min_files files, as after a clock jump.
+	// held until you confirm it. After a large clock jump, an upgrade or an offline compact, it also holds
+	// expiry by age if that much is due in more than collection.min_files files.
 	MaxShare float64 `yaml:"max_share"`
 }
 
