@@ -87,10 +87,12 @@ func renewedAlerts(alerts []savedAlert, now time.Time, validFor time.Duration) (
 	return due, updated
 }
 
-// sendFiring treats an alert that has expired, as in a long outage, as new. If the Alertmanager still has it after all,
-// it keeps the earlier start.
+// sendFiring treats an alert as new if it may have expired when it arrives, as after a long outage. If the Alertmanager
+// still has it after all, it keeps the earlier start.
 func (a *savedAlert) sendFiring(now time.Time, validFor time.Duration) *promrules.Alert {
-	if a.StartsAt.IsZero() || a.ValidUntil.Before(now) {
+	// Regular sends are never this late: they come after at most half of validFor.
+	arrivesBy := now.Add(validFor / 8)
+	if a.StartsAt.IsZero() || a.ValidUntil.Before(arrivesBy) {
 		a.StartsAt = now
 	}
 	a.ValidUntil, a.Unsent = now.Add(validFor), false
