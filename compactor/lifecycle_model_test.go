@@ -525,9 +525,14 @@ func (m *lifecycleModel) expireBySize() {
 		if l.Cutoff <= before {
 			continue
 		}
-		const smallestFile = 2048 // One that has a single timestamp cannot be prorated.
+		// A file that has a single timestamp cannot be prorated, and each tenant can have one at the cutoff.
+		const smallestFile = 2048
+		indivisible := int64(smallestFile)
+		if scope == retention.WholeStore {
+			indivisible *= int64(len(modelTenants))
+		}
 		cutFurther := scope != retention.WholeStore && state.Limits[retention.WholeStore].MovedAt == m.now.UnixMilli()
-		if kept := m.bytesAfter(scope, l.Cutoff); kept+smallestFile < limit*80/100 && !cutFurther {
+		if kept := m.bytesAfter(scope, l.Cutoff); kept+indivisible < limit*80/100 && !cutFurther {
 			m.t.Fatalf("%s keeps only %d bytes under a limit of %d", scopeName(scope), kept, limit)
 		}
 		mayBeRounded := m.mayDrop["a"] || m.mayDrop["b"] || m.mayAggregate["a"] || m.mayAggregate["b"]
