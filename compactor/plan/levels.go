@@ -148,21 +148,33 @@ func (p *planner) arrange(sh *partitionFiles, lower []*manifest.File, touch func
 ) (chosen, own []*manifest.File) {
 	blockers := p.between(sh, union(lower, touch(lower)))
 	for len(lower) > 0 {
-		side := lower
+		sides := [][]*manifest.File{lower}
 		if len(blockers) > 0 {
-			side = lower[:written(lower, blockers[0])]
+			sides = sidesBefore(lower, blockers[0])
 			blockers = blockers[1:]
 		}
-		lower = lower[len(side):]
-		if len(side) == 0 {
-			continue
-		}
-		own = touch(side)
-		if worth(side, own) && len(p.between(sh, union(side, own))) == 0 {
-			return side, own
+		lower = lower[len(sides[0]):]
+		for _, side := range sides {
+			if len(side) == 0 {
+				continue
+			}
+			own = touch(side)
+			if worth(side, own) && len(p.between(sh, union(side, own))) == 0 {
+				return side, own
+			}
 		}
 	}
 	return nil, nil
+}
+
+// sidesBefore returns the files that were written before a blocker. If some of them have the blocker's Seq, it also returns the
+// rest without them: a merge that includes them gives that Seq to older rows, which the blocker may have overwritten.
+func sidesBefore(files []*manifest.File, blocker *manifest.File) [][]*manifest.File {
+	side := files[:written(files, blocker)]
+	if i := slices.IndexFunc(side, func(f *manifest.File) bool { return f.Seq == blocker.Seq }); i > 0 {
+		return [][]*manifest.File{side, side[:i]}
+	}
+	return [][]*manifest.File{side}
 }
 
 // arrangePart is arrange for the oldest runs that fit in one job. It looks past those that cannot be merged, which may be so for

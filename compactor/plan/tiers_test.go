@@ -152,6 +152,18 @@ func TestTiersAroundTheirWindowJoinItInTurn(t *testing.T) {
 	}
 }
 
+// A job has room for the month and two late files, but c cannot be merged into it without d, which has the same Seq.
+func TestPartialMergeStopsBeforeASeqThatDoesNotFit(t *testing.T) {
+	runScenarios(t, map[string]scenario{
+		"the older late file is merged": {
+			now:    "d60 00:00",
+			files:  []string{"m L4 d0 seq 1", "b L0 d3 01:00-02:00 seq 2", "c L0 d10 01:00-02:00 seq 3", "d L0 d17 01:00-02:00 seq 3"},
+			levels: func(l *Levels) { l.MemoryBytes = 3*openInputMemory + openInputMemory/2 },
+			want:   []string{"L4 d0+31: m b (late data for month)"},
+		},
+	})
+}
+
 func TestHugeUnitsAreMergedOnlyToMakeProgress(t *testing.T) {
 	weeks := []string{"a L3 d0 seq 1 40000MB", "b L3 d7 seq 2 40000MB", "m L4 d0 seq 3"}
 	runScenarios(t, map[string]scenario{
