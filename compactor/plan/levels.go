@@ -167,8 +167,8 @@ func (p *planner) arrange(sh *partitionFiles, lower []*manifest.File, touch func
 	return nil, nil
 }
 
-// sidesBefore returns the files that were written before a blocker. If some of them have the blocker's Seq, it also returns the
-// rest without them: a merge that includes them gives that Seq to older rows, which the blocker may have overwritten.
+// sidesBefore returns candidates to try in order: all files written before the blocker, and then, if they differ, only those with
+// a lower Seq. A merge that includes the blocker's Seq gives it to older rows, which the blocker may have overwritten.
 func sidesBefore(files []*manifest.File, blocker *manifest.File) [][]*manifest.File {
 	side := files[:written(files, blocker)]
 	if i := slices.IndexFunc(side, func(f *manifest.File) bool { return f.Seq == blocker.Seq }); i > 0 {
