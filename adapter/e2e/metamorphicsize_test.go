@@ -35,7 +35,8 @@ func (h *history) limitSize() {
 	// The limit keeps 80%, or 90% while compaction is due. The files may still have rows behind an earlier cutoff, which do not
 	// count, and a cutoff within aggregates is rounded down to the hour. Each file's share is rounded too.
 	oldest := slices.MinFunc(files, func(a, b listedFile) int { return cmp.Compare(a.minT, b.minT) })
-	first, rounding := int64(oldest.minT), float64(len(files))
+	// If nothing has expired, the cutoff may have been rounded down to the oldest row that counts.
+	first, rounding := max(int64(oldest.minT), h.sizeCutoff), float64(len(files))
 	if len(cutoffs) > 0 {
 		first = cutoffs[0]
 		if kept := files.bytesAfter(first - 1); kept+rounding < 0.8*limit {
