@@ -7,10 +7,13 @@ import (
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/internal/tier"
 )
 
 // It is not parallel, because it measures allocations.
 func TestLargeIndexIsNotCopiedAsItGrows(t *testing.T) {
+	tier.WithoutRace(t, "it measures allocations, and slices.Grow allocates twice there")
 	const count, labelsPerSeries, maxBytesPerSeries = 100_000, 4, 100
 	all := make([]labels.Labels, count)
 	for i := range all {
