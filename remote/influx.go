@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -15,6 +14,8 @@ import (
 	"time"
 
 	"github.com/influxdata/line-protocol/v2/lineprotocol"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"herringbone/storage/series"
 )
@@ -91,7 +92,11 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 		return err
 	}
 	h.resetDecoder(ctx, req, l, h.expandedBounds())
-	err = d.decodeLines(ctx, req.decoded, 1)
+	text, err := d.normalize(req.decoded)
+	if err != nil {
+		return err
+	}
+	err = d.decodeLines(ctx, text, 1)
 	if limit := d.options.MaxSeries; limit > 0 && len(d.batch.Entries) > limit && countSeries(&d.batch) > limit { // Even if memory ran out first.
 		return refuse(http.StatusRequestEntityTooLarge, "the request has more than %d series, which cannot fit into storage.memory; send fewer series or raise the limit", limit)
 	}
@@ -129,22 +134,23 @@ func (d *influxDecoder) readParameters(path string, query url.Values) (allOrNoth
 	return !partial, err
 }
 
+// normalize returns the body of a write as UTF-8 without a byte order mark, as plainReader does for an import.
+func (d *influxDecoder) normalize(body []byte) ([]byte, error) {
+	size := 3 * len(body) / 2 // Two bytes of UTF-16 become at most three of UTF-8.
+	if err := d.charge(int64(size)); err != nil {
+		return nil, err
+	}
+	text := make([]byte, size)
+	n, _, err := unicode.BOMOverride(transform.Nop).Transform(text, body, true)
+	return text[:n], err
+}
+
 // InfluxDB accepts tabs in names and tags, but the line-protocol library does not. While a body is parsed, its tabs are
 // replaced by U+FFFF, which Unicode reserves for such internal use.
 var tab, hiddenTab = []byte("\t"), []byte("\uffff")
 
-// normalize returns the body as UTF-8 without a byte order mark, and with its tabs hidden.
-func (d *influxDecoder) normalize(body []byte) ([]byte, error) {
-	body = bytes.TrimPrefix(body, []byte("\ufeff"))
-	if bytes.HasPrefix(body, []byte{0xff, 0xfe}) || bytes.HasPrefix(body, []byte{0xfe, 0xff}) { // UTF-16.
-		err := d.charge(3 * int64(len(body)))
-		if err == nil {
-			body, err = io.ReadAll(plainReader(bytes.NewReader(body)))
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
+// hideTabs returns the body with its tabs hidden.
+func (d *influxDecoder) hideTabs(body []byte) ([]byte, error) {
 	for line := range bytes.Lines(body) { // Tabs in the indentation become spaces.
 		blankOut(line[:len(line)-len(bytes.TrimLeft(line, " \t"))], ' ')
 	}

@@ -22,6 +22,11 @@ func TestInfluxClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wide := strings.Repeat("温", 500) // Half as long again in UTF-8.
+	bigEndian, err := unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewEncoder().String(wide + " v=1")
+	if err != nil {
+		t.Fatal(err)
+	}
 	at := func(ms int64) string { return fmt.Sprintf(`{__name__="m_v"} %d 1`, ms-now.UnixMilli()) }
 	current := at(now.UnixMilli())
 	for name, c := range map[string]struct {
@@ -43,6 +48,7 @@ func TestInfluxClients(t *testing.T) {
 		"bad accept_partial":        {influxV3Path + "?accept_partial=maybe", "m v=1", 400, nil},
 		"byte order mark":           {"/write", "\ufeffm v=1\r\n", 204, []string{current}},
 		"UTF-16":                    {"/write", utf16, 204, []string{`{__name__="größe_v"} 0 1`}},
+		"UTF-16 that grows":         {"/write", bigEndian, 204, []string{`{__name__="` + wide + `_v"} 0 1`}},
 		"tabs":                      {"/write", "\tm,a=x\ty v=1,s=\"\t\"", 204, []string{`{__name__="m_v", a="x\ty"} 0 1`}},
 		"from Prometheus":           {"/write", "up,__name__=up,job=a value=1,other=2", 204, []string{`{__name__="up", job="a"} 0 1`, `{__name__="up_other", job="a"} 0 2`}},
 		"extra_label":               {"/write?db=d&extra_label=a=new&extra_label=b=2", "m,a=old v=1", 204, []string{`{__name__="m_v", a="new", b="2", db="d"} 0 1`}},

@@ -48,7 +48,7 @@ var ddlComment, databaseComment = []byte("# DDL"), []byte("# CONTEXT-DATABASE:")
 
 // decodeLines decodes a body, or a piece of one that starts at line first.
 func (d *influxDecoder) decodeLines(ctx context.Context, text []byte, first int) error {
-	text, err := d.normalize(text)
+	text, err := d.hideTabs(text)
 	if err != nil {
 		return err
 	}

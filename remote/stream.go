@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
@@ -317,15 +318,7 @@ func (h *handler) plainText(r *http.Request, req *request, l *lease) (*bufio.Rea
 
 // plainReader leaves a byte order mark out, and makes UTF-8 of UTF-16, in which Excel writes "Unicode text".
 func plainReader(r io.Reader) *bufio.Reader {
-	b := bufio.NewReaderSize(r, 64<<10)
-	begin, _ := b.Peek(3) // An error comes again.
-	switch {
-	case bytes.HasPrefix(begin, []byte("\xef\xbb\xbf")):
-		_, _ = b.Discard(3) // They are there.
-	case bytes.HasPrefix(begin, []byte{0xff, 0xfe}), bytes.HasPrefix(begin, []byte{0xfe, 0xff}):
-		return bufio.NewReaderSize(unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(b), 64<<10)
-	}
-	return b
+	return bufio.NewReaderSize(transform.NewReader(r, unicode.BOMOverride(transform.Nop)), 64<<10)
 }
 
 // counted adds what is read to a counter.
