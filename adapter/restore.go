@@ -158,9 +158,6 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	if err != nil {
 		return err
 	}
-	if e.Node.LacksIdentity(ctx) {
-		fmt.Fprintf(stdout, "Warning: %v seems to run version 0.3.0 or earlier. If it has relabelling rules, it applies them a second time, which can merge series.\n", e.Node)
-	}
 	if b.to != "" {
 		if err := os.MkdirAll(b.to, 0o700); err != nil {
 			return err

@@ -118,7 +118,6 @@ type partialWriteError struct {
 func (e *partialWriteError) Unwrap() error { return e.error }
 
 // partialWrite describes a result in one line, because clients only log the first line of a response.
-// Nodes up to 0.6.0 parse its first words.
 func partialWrite(w series.Written) error {
 	n := w.Acknowledged()
 	err := series.Errorf(series.ErrInvalid, "partial write: %s, %s and %s written; rejected: %s",

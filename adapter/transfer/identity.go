@@ -31,16 +31,6 @@ func (n *Node) Identify(ctx context.Context, write bool) Identity {
 	return id
 }
 
-// LacksIdentity reports whether the node has no identity endpoint, like version 0.3.0 and other stores.
-func (n *Node) LacksIdentity(ctx context.Context) bool {
-	response, err := n.sendOnce(ctx, request{method: http.MethodPost, path: identityPath})
-	if err == nil {
-		_ = response.Body.Close() // Only the status matters.
-	}
-	refused := new(responseError)
-	return errors.As(err, &refused) && (refused.status == http.StatusNotFound || refused.status == http.StatusMethodNotAllowed)
-}
-
 // isEmpty reports whether the node confirms that it has no series in a range. A client that may only write cannot tell.
 func (n *Node) isEmpty(ctx context.Context, minT, maxT int64) bool {
 	var names []string

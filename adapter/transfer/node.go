@@ -166,11 +166,7 @@ func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 
 // importsPaused reports whether the node is waiting for space.
 func (e *responseError) importsPaused() bool {
-	const legacyMessage = "imports and backfills are paused" // Nodes up to 0.6.0 send no header.
-	if e.status != http.StatusServiceUnavailable {
-		return false
-	}
-	return e.header.Get(status.ImportsPausedHeader) == "true" || strings.Contains(e.text, legacyMessage)
+	return e.status == http.StatusServiceUnavailable && e.header.Get(status.ImportsPausedHeader) == "true"
 }
 
 // originHeader is remote.OriginHeader. With the value "import", a write bypasses HA deduplication.

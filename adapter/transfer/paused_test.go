@@ -32,9 +32,8 @@ func TestPausedImportOutlastsTheRetryTimeout(t *testing.T) {
 		message string
 		waits   bool
 	}{
-		"reworded message":              {series.ErrBackfillPaused, "no space", true},
-		"older node without the header": {series.ErrNotReady, "imports and backfills are paused while the disk is full", true},
-		"another outage":                {series.ErrNotReady, "starting", false},
+		"reworded message": {series.ErrBackfillPaused, "no space", true},
+		"another outage":   {series.ErrNotReady, "starting", false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n, err := NewNode("http://127.0.0.1", &http.Client{Transport: failingUntil{time.Now().Add(time.Hour), tt.err, tt.message}})

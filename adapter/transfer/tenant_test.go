@@ -34,9 +34,6 @@ func TestPreferTenantFallsBackOnlyForAnotherTenantsToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n.LacksIdentity(t.Context()) != (tt.status == http.StatusNotFound) {
-			t.Errorf("%s: LacksIdentity is wrong", name)
-		}
 		same, err := n.PreferTenant(t.Context(), "a", nil)
 		if err != nil || same == tt.fallsBack || (n.tenant == "a") != same {
 			t.Errorf("%s: got %v, %v and header %q", name, same, err, n.tenant)

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -257,7 +256,7 @@ func (s *sender) attempt(ctx context.Context, records []payload, attempt int) er
 	written := all.samples
 	if err != nil {
 		x := ctx.Value(exchangeKey{}).(*exchange)
-		n, known := x.writtenDespite(err, stats)
+		n, known := x.writtenDespiteRejection(stats)
 		if !known || x.status != http.StatusBadRequest {
 			return err
 		}
@@ -268,22 +267,14 @@ func (s *sender) attempt(ctx context.Context, records []payload, attempt int) er
 	return nil
 }
 
-// writtenDespite returns how many samples of a rejected request were stored, if the receiver says that it has stored the
-// valid ones: in Herringbone's header, in the error message of an older node, or in the headers of remote write 2.0.
-func (x *exchange) writtenDespite(rejection error, stats promremote.WriteResponseStats) (n int, known bool) {
+// writtenDespiteRejection returns how many samples of a rejected request were stored, if the receiver says that it has stored
+// the valid ones: in Herringbone's header, or in the headers of remote write 2.0.
+func (x *exchange) writtenDespiteRejection(stats promremote.WriteResponseStats) (n int, known bool) {
 	if accepted, err := strconv.Atoi(x.partialWrite); err == nil && accepted >= 0 {
 		return accepted, true
 	}
-	if m := legacyPartialWrite.FindStringSubmatch(strings.ReplaceAll(rejection.Error(), ",", "")); m != nil {
-		samples, _ := strconv.Atoi(m[1])
-		histograms, _ := strconv.Atoi(m[2])
-		return samples + histograms, true
-	}
 	return stats.AllSamples(), stats.AllSamples() > 0
 }
-
-// legacyPartialWrite matches the message of nodes up to 0.6.0, which send no header.
-var legacyPartialWrite = regexp.MustCompile(`^[^:]*: partial write: (\d{1,9}) samples? (\d{1,9}) histogram`)
 
 func (to *endpoint) reject(t series.Tenant, samples int, cause error) {
 	to.rejected.Add(float64(samples))
