@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
+
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
@@ -78,7 +80,8 @@ func (s *Service) load(ctx context.Context, t Table) (Snapshot, error) {
 	var first string  // The snapshot at the start. Its version proves nothing if the database has lost commits.
 	var version int64 // Of the catalog at the start.
 	deadline := time.Now().Add(loadTimeout)
-	for pause := 5 * time.Millisecond; ; pause = min(2*pause, longestPoll) {
+	pauses := backoff.ExponentialBackOff{InitialInterval: 5 * time.Millisecond, MaxInterval: longestPoll, Multiplier: 2}
+	for {
 		row, err := s.opts.Catalog.IcebergTable(ctx, t.id())
 		if err == nil {
 			err = s.opts.Catalog.Current(ctx)
@@ -119,7 +122,7 @@ func (s *Service) load(ctx context.Context, t Table) (Snapshot, error) {
 			}
 			s.poke()
 		}
-		if work.Sleep(ctx, pause) != nil {
+		if work.Sleep(ctx, pauses.NextBackOff()) != nil {
 			return Snapshot{}, context.Cause(ctx)
 		}
 	}

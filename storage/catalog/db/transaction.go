@@ -5,9 +5,10 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"syscall"
 	"time"
+
+	"github.com/cenkalti/backoff/v5"
 
 	"herringbone/internal/work"
 	"herringbone/storage/manifest"
@@ -124,12 +125,13 @@ func (d *DB) silenceError(err error) error {
 // retry repeats try after temporary errors, for up to d.patience. It does not wait for a restore.
 func (d *DB) retry(ctx context.Context, try func() error) error {
 	began := time.Now()
-	for pause := firstPause; ; pause = min(2*pause, mostPause) {
+	pauses := backoff.ExponentialBackOff{InitialInterval: firstPause, MaxInterval: mostPause, Multiplier: 2, RandomizationFactor: 0.5}
+	for {
 		err := try()
 		if !errors.Is(err, series.ErrOverload) || errors.Is(err, ErrPartlyRestored) || time.Since(began) >= d.patience {
 			return err
 		}
-		if work.Sleep(ctx, pause/2+rand.N(pause)) != nil {
+		if work.Sleep(ctx, pauses.NextBackOff()) != nil {
 			return err
 		}
 	}
