@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"herringbone/bench/workload"
 	"herringbone/bench/workloadtest"
@@ -179,33 +178,6 @@ func TestCompareChecks(t *testing.T) {
 		err := compare(t.Context(), o, &out)
 		if (err == nil) != (tt.want == "") || !strings.Contains(fmt.Sprint(err), tt.want) || !strings.Contains(out.String(), "herringbone against") {
 			t.Errorf("%+v: error %v, report:\n%s", tt, err, &out)
-		}
-	}
-}
-
-func TestCardinalityFailsOnlyForHerringbone(t *testing.T) {
-	o := defaultCardinalityOptions()
-	o.serverOptions, o.Series, o.Rounds = testCompare(t, "good").serverOptions, 1000, 1
-	var out bytes.Buffer
-	err := fmt.Sprint(cardinality(t.Context(), o, &out))
-	if !strings.Contains(err, "herringbone, query count after restart: got 1, expected 1000") || strings.Contains(err, "prometheus") {
-		t.Errorf("error %s", err)
-	}
-	if n := strings.Count(out.String(), "FAILED"); n != 14 {
-		t.Errorf("%d failed queries, want 14:\n%s", n, &out)
-	}
-}
-
-func TestCardinalityExpectedCount(t *testing.T) {
-	for want, o := range map[string]cardinalityOptions{
-		"1000":  {Scrapes: 20, Flushed: 1},
-		"500":   {Scrapes: 21, Flushed: 1}, // The flushed half is outside the lookback window.
-		"2000":  {Scrapes: 5, Churn: 0.25},
-		"20000": {Scrapes: 30, Churn: 1},
-	} {
-		o.Series, o.Step = 1000, 15*time.Second
-		if got := o.queries(time.Time{}, time.Time{})[0].expected; got != want {
-			t.Errorf("%+v: %s series, want %s", o, got, want)
 		}
 	}
 }

@@ -4,8 +4,8 @@
 // starts it.
 //
 // A workload.Load describes the samples. The write and query commands use servers that are already running. The compare,
-// cardinality, fleet, weeks, size and kubernetes commands start the servers that serverOptions selects. The beside, sql and unflushed
-// commands start one node, and package simulate runs weeks in minutes. The histograms and otlp commands, and the
+// fleet, weeks, size and kubernetes commands start the servers that serverOptions selects.
+// Package simulate runs weeks in minutes. The histograms and otlp commands, and the
 // dashboards, month and churn modes of kubernetes, are suites: see suite.go.
 //
 // Package workload generates the samples, starts the servers, sends requests and measures their cost.
@@ -34,7 +34,7 @@ import (
 func register(app *kingpin.Application) map[string]func(ctx context.Context) error {
 	commands := simulate.Commands(app)
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, func(context.Context) error){
-		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand, recordCommand, fleetCommand, weeksCommand, sizeCommand,
+		writeCommand, queryCommand, compareCommand, recordCommand, fleetCommand, weeksCommand, sizeCommand,
 		kubernetesHistoryCommand, kubernetesSteadyCommand, kubernetesRealtimeCommand, kubernetesBucketCommand,
 		kubernetesDashboardsCommand, kubernetesMonthCommand, kubernetesChurnCommand, histogramsCommand, otlpCommand, restrictedCommand,
 	} {
@@ -118,75 +118,6 @@ func compareCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.
 	}
 }
 
-func sqlCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
-	c := app.Command("sql", "Load data into a dedicated node, and run the same SQL queries against it and standalone DuckDB.")
-	o := DefaultOptions()
-	l := &o.Load
-	c.Flag("rows", "Approximate number of rows.").Default(fmt.Sprint(l.Rows)).Int64Var(&l.Rows)
-	c.Flag("series", "Number of series, excluding --year-series.").Default(fmt.Sprint(l.Series)).IntVar(&l.Series)
-	c.Flag("days", "Number of days that the series span.").Default(fmt.Sprint(l.Days)).IntVar(&l.Days)
-	c.Flag("year-series", "Number of long-range series, with one sample per minute.").Default(fmt.Sprint(l.YearSeries)).IntVar(&l.YearSeries)
-	c.Flag("year-days", "Number of days that the long-range series span.").Default(fmt.Sprint(l.YearDays)).IntVar(&l.YearDays)
-	c.Flag("seed", "Seed for the random values.").Default(fmt.Sprint(l.Seed)).Uint64Var(&l.Seed)
-	c.Flag("data", "Persistent data directory. Data from an earlier run is reused. Defaults to a temporary directory.").StringVar(&o.Data)
-	adapterFlag(c, &o.Adapter)
-	c.Flag("memory", "Size of the node's write buffer, in MiB. A larger buffer produces fewer files.").Default(fmt.Sprint(o.MemoryMiB)).IntVar(&o.MemoryMiB)
-	c.Flag("only", "Run only the queries whose name contains this string.").StringVar(&o.Only)
-	c.Flag("runs", "Number of timed runs per query.").Default(fmt.Sprint(o.Runs)).IntVar(&o.Runs)
-	c.Flag("last-runs", "Number of timed runs per last-value query.").Default(fmt.Sprint(o.LastRuns)).IntVar(&o.LastRuns)
-	c.Flag("answer-bytes", "Size in bytes of the large response used to measure the node's memory. 0 skips the measurement.").Default(fmt.Sprint(o.AnswerBytes)).Int64Var(&o.AnswerBytes)
-	c.Flag("read-rate", "Rate at which the large response is read, in bytes per second.").Default(fmt.Sprint(o.ReadRate)).Int64Var(&o.ReadRate)
-	runFlags(c, &o.Timeout, &o.JSON)
-	return c, func(ctx context.Context) error { return runSQL(ctx, o, os.Stdout) }
-}
-
-func unflushedCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
-	c := app.Command("unflushed", "Load data into a dedicated node, and compare the CPU time of SQL or dashboard queries before and after flushing.")
-	o := defaultUnflushedOptions()
-	loadFlags(c, &o.Write.Load)
-	adapterFlag(c, &o.Adapter)
-	c.Flag("runs", "Number of runs per query.").Default(fmt.Sprint(o.Runs)).IntVar(&o.Runs)
-	c.Flag("dashboards", "Run dashboard queries instead of SQL: first with the latest hour in memory, then with all data in files.").BoolVar(&o.Dashboards.Enabled)
-	viewerFlags(c, &o.Dashboards)
-	runFlags(c, &o.Write.Timeout, &o.JSON)
-	return c, func(ctx context.Context) error { return runUnflushed(ctx, o, os.Stdout) }
-}
-
-func besideCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
-	c := app.Command("beside", "Write to and query a dedicated node at a steady rate, and compare latencies with compaction off and on.")
-	o := defaultOptions()
-	l := &o.Backlog
-	c.Flag("series", "Number of series in the compaction backlog.").Default(fmt.Sprint(l.Series)).IntVar(&l.Series)
-	c.Flag("duration", "Time range of the backlog, in whole hours. Each hour produces one file per partition.").Default(l.Duration.String()).DurationVar(&l.Duration)
-	c.Flag("step", "Interval between samples in the backlog.").Default(l.Step.String()).DurationVar(&l.Step)
-	c.Flag("rate", "Samples per second to write during the measurement.").Default(fmt.Sprint(o.Rate)).IntVar(&o.Rate)
-	c.Flag("samples-per-request", "Number of samples per request.").Default(fmt.Sprint(o.Request)).IntVar(&o.Request)
-	c.Flag("window", "Length of each period with compaction off or on.").Default(o.Window.String()).DurationVar(&o.Window)
-	c.Flag("windows", "Number of periods of each kind.").Default(fmt.Sprint(o.Windows)).IntVar(&o.Windows)
-	c.Flag("compaction", "Line to add to the compaction block of the node's configuration, e.g. 'duty: 0.5'. Repeatable.").StringsVar(&o.Compaction)
-	adapterFlag(c, &o.Adapter)
-	runFlags(c, &o.Timeout, &o.JSON)
-	return c, func(ctx context.Context) error { return runBeside(ctx, o, os.Stdout) }
-}
-
-func cardinalityCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
-	c := app.Command("cardinality", "Compare Prometheus, VictoriaMetrics and Herringbone at high cardinality: ingest, query all series, then kill and restart each server.")
-	o := defaultCardinalityOptions()
-	c.Flag("series", "Number of series.").Default(fmt.Sprint(o.Series)).IntVar(&o.Series)
-	c.Flag("scrapes", "Number of scrapes of each series.").Default(fmt.Sprint(o.Scrapes)).IntVar(&o.Scrapes)
-	c.Flag("step", "Interval between the timestamps of consecutive scrapes.").Default(o.Step.String()).DurationVar(&o.Step)
-	c.Flag("pace", "Wall-clock interval between scrapes. 0s sends them as fast as the server accepts them.").Default(o.Pace.String()).DurationVar(&o.Pace)
-	c.Flag("flushed", "Scrape half of the series only once, and write them to files in this many flushes.").Default(fmt.Sprint(o.Flushed)).IntVar(&o.Flushed)
-	c.Flag("churn", "Fraction of the series replaced in each scrape.").Default(fmt.Sprint(o.Churn)).Float64Var(&o.Churn)
-	c.Flag("connections", "Number of connections. Series are distributed across them.").Default(fmt.Sprint(o.Connections)).IntVar(&o.Connections)
-	c.Flag("samples-per-request", "Number of samples per request.").Default(fmt.Sprint(o.Request)).IntVar(&o.Request)
-	c.Flag("rounds", "Number of timed runs per query, after the first run.").Default(fmt.Sprint(o.Rounds)).IntVar(&o.Rounds)
-	c.Flag("restart", "Kill and restart each server.").Default(fmt.Sprint(o.Restart)).BoolVar(&o.Restart)
-	o.serverOptions.flags(c, true)
-	runFlags(c, &o.Timeout, &o.JSON)
-	return c, func(ctx context.Context) error { return cardinality(ctx, o, os.Stdout) }
-}
-
 func loadFlags(c *kingpin.CmdClause, l *workload.Load) {
 	c.Flag("series", "Number of series.").Default(fmt.Sprint(l.Series)).IntVar(&l.Series)
 	c.Flag("duration", "Time range of the samples.").Default(l.Duration.String()).DurationVar(&l.Duration)
@@ -220,14 +151,10 @@ func queryFlags(c *kingpin.CmdClause, o *QueryOptions) {
 	c.Flag("strict", "Fail if the results differ between any targets. Without this flag, compare allows only VictoriaMetrics to differ.").BoolVar(&o.Strict)
 	d := &o.Dashboards
 	c.Flag("dashboards", "Simulate dashboards with a mix of eight range queries. With the query command, this replaces the standard queries.").BoolVar(&d.Enabled)
-	viewerFlags(c, d)
-	c.Flag("refresh", "Advance the time range by one step on each request, and allow results caching.").BoolVar(&d.Refresh)
-	c.Flag("dashboard-writes", "Samples per second to write to /api/v1/write of each target during the dashboard test, continuing the load. With --refresh, queries include the newest samples.").Default(fmt.Sprint(d.Writes)).IntVar(&d.Writes)
-}
-
-func viewerFlags(c *kingpin.CmdClause, d *DashboardOptions) {
 	c.Flag("clients", "Number of concurrent dashboard clients.").Default(fmt.Sprint(d.Clients)).IntVar(&d.Clients)
 	c.Flag("dashboard-time", "Duration of the dashboard test per target.").Default(d.Time.String()).DurationVar(&d.Time)
+	c.Flag("refresh", "Advance the time range by one step on each request, and allow results caching.").BoolVar(&d.Refresh)
+	c.Flag("dashboard-writes", "Samples per second to write to /api/v1/write of each target during the dashboard test, continuing the load. With --refresh, queries include the newest samples.").Default(fmt.Sprint(d.Writes)).IntVar(&d.Writes)
 }
 
 // newTable returns a table with right-aligned columns, each of which ends with a tab.

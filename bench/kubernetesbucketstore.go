@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"time"
 
 	"herringbone/bench/workload"
@@ -233,10 +234,10 @@ func (n *bucketNode) files(ctx context.Context) (map[string]storedFile, error) {
 
 // querySQL appends the rows of a statement's result to rows.
 func querySQL[Row any](ctx context.Context, n *bucketNode, statement string, rows *[]Row) error {
-	client := sqlClient{http: n.client, base: n.Base}
-	body, err := client.open(ctx, statement, "jsonl", false)
+	form := url.Values{"query": {statement}, "format": {"jsonl"}}
+	body, err := workload.Open(ctx, n.client, http.MethodPost, n.Base+"/api/v1/sql", "application/x-www-form-urlencoded", strings.NewReader(form.Encode()))
 	if err != nil {
-		return err
+		return fmt.Errorf("query %.200s: %w", statement, err)
 	}
 	defer body.Close()
 	for decoder := json.NewDecoder(body); ; {

@@ -112,16 +112,6 @@ func newWriteRun(t workload.Target, shape workload.Shape, step time.Duration, fe
 	return r
 }
 
-// newServerWriteRun prepares to write a load to one server.
-func newServerWriteRun(ctx context.Context, s *workload.Server, l workload.Load, shape workload.Shape) (*writeRun, error) {
-	k, err := workload.NewFeeds(ctx, l, shape)
-	if err != nil {
-		return nil, err
-	}
-	feeds, err := k.Open()
-	return newWriteRun(s.WriteTarget(), shape, l.Step, feeds), err
-}
-
 // load sends what begins in steps from up to, not including, to. It returns the first error of the run.
 func (r *writeRun) load(ctx context.Context, from, to int) error {
 	if r.own.Wall == 0 && r.target.PID != 0 && r.err == nil {

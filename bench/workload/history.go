@@ -11,6 +11,9 @@ import (
 	"herringbone/storage/series"
 )
 
+// Day is 24 hours.
+const Day = 24 * time.Hour
+
 // History describes many days of a Kubernetes cluster with as few samples as possible. Its files are as numerous as those
 // of a large cluster, and have the same kind of index, but they are small.
 //
