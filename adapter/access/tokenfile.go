@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // This file reads the values of declared tokens. Its errors are logged, so they never quote a file's contents.
@@ -27,7 +30,7 @@ func readValues(path string) (values []string, problem error) {
 		return nil, err
 	}
 	for n, line := range strings.Split(string(text), "\n") {
-		value := strings.TrimSpace(strings.TrimPrefix(line, "\uFEFF"))
+		value := strings.TrimSpace(line)
 		if value == "" || strings.HasPrefix(value, "#") {
 			continue
 		}
@@ -52,7 +55,12 @@ func readTokenFile(path string) ([]byte, error) {
 	case info.Size() > maxTokenFileBytes:
 		return nil, fmt.Errorf("%s is larger than %d KiB", path, maxTokenFileBytes>>10)
 	}
-	return os.ReadFile(path)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+	return text, err
 }
 
 func checkValue(value string) error {
