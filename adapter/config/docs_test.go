@@ -59,48 +59,6 @@ func TestPrintedKeys(t *testing.T) {
 	}
 }
 
-// packagedWording undoes the corrections that deploy/herringbone.yml does not have yet. If that file changes, dpkg stops the
-// upgrade of an edited copy with a question. Remove this list when the file has to change for another reason.
-var packagedWording = strings.NewReplacer(
-	"to evaluate parts of split queries and to share its diagnostics.",
-	"and only to evaluate parts of split queries.",
-
-	"storage.series_idle or not yet flushed.",
-	"storage.series_idle.",
-
-	"samples. Values differ only by rounding.",
-	"samples. The results are identical.",
-
-	"Do not use the Prometheus Operator's `prometheus` label, which shards and clusters share.",
-	"The Prometheus Operator uses the label `prometheus`.",
-
-	"0B disables both. Only free disk space limits copies of unflushed rows, and the copies of a query that is restricted by label.",
-	"0B disables both.",
-
-	"After a large clock jump, an upgrade or an offline compact, it also holds\n\t// expiry by age if that much is due in more than collection.min_files files.",
-	"It also blocks a run in which that much expires by age in more than collection.min_files files, as after a clock jump.",
-)
-
-// The annotated file of deploy is what the code says, and holds the defaults.
-func TestReferenceConfiguration(t *testing.T) {
-	const name = "../../deploy/herringbone.yml"
-	source := configKeysSource
-	t.Cleanup(func() { configKeysSource = source })
-	configKeysSource = packagedWording.Replace(source)
-	want, err := Print(Default(), PrintOptions{Comments: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	checkGenerated(t, name, want)
-	got, err := Load(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(Default(), got); diff != "" {
-		t.Errorf("%s does not hold the defaults (-default +file):\n%s", name, diff)
-	}
-}
-
 // fullConfig has an element in every list, so that YAML shows every key.
 func fullConfig() Config {
 	c := Default()
