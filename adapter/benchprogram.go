@@ -37,8 +37,7 @@ func startBench(args []string) error {
 	if err != nil {
 		return fmt.Errorf("locate the herringbone binary: %w", err)
 	}
-	dir := filepath.Dir(self)
-	for _, name := range []string{filepath.Join(dir, benchProgram), filepath.Join(dir, "../lib/herringbone", benchProgram), benchProgram} {
+	for _, name := range []string{filepath.Join(filepath.Dir(self), benchProgram), benchProgram} {
 		if path, err := exec.LookPath(name); err == nil {
 			return fmt.Errorf("start %s: %w", path, syscall.Exec(path, append([]string{path}, args...), os.Environ()))
 		}

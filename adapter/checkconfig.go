@@ -27,7 +27,7 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 		if cli.configFileGiven {
 			return errors.New("specify the configuration file either as an argument or with --config.file, not both")
 		}
-		cli.ConfigFile = orLegacyName(cli.checkedFile)
+		cli.ConfigFile = cli.checkedFile
 	}
 	cfg, err := cli.config()
 	if err != nil {

@@ -41,7 +41,6 @@ func TestConfigCommand(t *testing.T) {
 		"file":               {[]string{"--config.file=" + good}, 0, "timeout: 1m17s\n"},
 		"rules":              {[]string{"--config.file=" + good}, 0, `match: '{a="b"}'`},
 		"comments":           {[]string{"--comments"}, 0, "    # How long to retain samples."},
-		"their older name":   {[]string{"--meanings"}, 0, "    # How long to retain samples."},
 		"reference":          {[]string{"--docs"}, 0, "| `storage.series_idle` | duration | `30m` | *Advanced.* "},
 		"rare keys":          {[]string{"--all"}, 0, "series_idle: 30m\n"},
 		"a flag wins":        {[]string{"--self-monitoring=false"}, 0, "self_monitoring:\n    enabled: false\n"},
@@ -53,6 +52,30 @@ func TestConfigCommand(t *testing.T) {
 		"unknown flag":       {[]string{"--doc"}, 1, "--doc"},
 		"unexpected argment": {[]string{"docs"}, 1, "unexpected docs"},
 	})
+}
+
+func TestRetentionFlagOverridesVariable(t *testing.T) {
+	const (
+		flag, variable           = "--storage.retention=", "HERRINGBONE_STORAGE_RETENTION="
+		aliasFlag, aliasVariable = "--storage.tsdb.retention.time=", "HERRINGBONE_STORAGE_TSDB_RETENTION_TIME="
+	)
+	for name, tt := range map[string]struct {
+		env, args []string
+		want      string
+	}{
+		"alias over variable":         {[]string{variable + "40d"}, []string{aliasFlag + "50d"}, "retention: 50d"},
+		"flag over alias variable":    {[]string{aliasVariable + "40d"}, []string{flag + "50d"}, "retention: 50d"},
+		"flag over both variables":    {[]string{variable + "30d", aliasVariable + "40d"}, []string{flag + "50d"}, "retention: 50d"},
+		"alias variable":              {[]string{aliasVariable + "40d"}, nil, "retention: 40d"},
+		"variables that are the same": {[]string{variable + "40d", aliasVariable + "40d"}, nil, "retention: 40d"},
+		"variables that differ":       {[]string{variable + "30d", aliasVariable + "40d"}, nil, "set only one"},
+	} {
+		cmd := adapterCommand(append([]string{"config"}, tt.args...)...)
+		cmd.Env = append(cmd.Env, tt.env...)
+		if out, err := cmd.CombinedOutput(); !strings.Contains(string(out), tt.want) {
+			t.Errorf("%s: want %q, got %v:\n%.300s", name, tt.want, err, out)
+		}
+	}
 }
 
 // What herringbone config prints is a file that means the same.

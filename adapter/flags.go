@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -41,6 +40,8 @@ type flags struct {
 	logFormat   string
 
 	allowUnflushedLoss bool // migrate-storage: accept nodes that did not stop cleanly.
+
+	retentionGiven, retentionAliasGiven bool // On the command line, rather than in the environment.
 
 	retentionAlias  string
 	retentionSize   string
@@ -94,7 +95,6 @@ func newCommandLine() *commandLine {
 	c.printConfig = c.app.Command("config", "Print the effective configuration as YAML. The output combines the defaults, --config.file and flags.")
 	c.printConfig.Flag("all", "Include advanced settings.").BoolVar(&c.printed.All)
 	c.printConfig.Flag("comments", "Add a comment that describes each key.").BoolVar(&c.printed.Comments)
-	c.printConfig.Flag("meanings", "Alias for --comments.").Hidden().BoolVar(&c.printed.Comments)
 	c.printConfig.Flag("docs", "Print the configuration reference as Markdown instead.").BoolVar(&c.docs)
 	c.fsck = c.app.Command("fsck", "Check the data of a stopped node for corruption. Compares the catalog with the stored objects, verifies checksums and the WAL, and looks for overlapping files. Exits with status 1 if it finds a problem.")
 	c.fsck.Flag("orphans", "Also report orphans: objects that the catalog does not reference. They are harmless leftovers of interrupted work, and a running node deletes them after a few days (see collection.orphan_age). This changes the catalog, so a copy takes over the bucket as a node would.").BoolVar(&c.orphans)
@@ -135,8 +135,8 @@ func (f *flags) register(app *kingpin.Application) {
 	app.Flag("config.file", "Path to the YAML configuration file. If omitted, the built-in defaults apply.").PlaceHolder("FILE").IsSetByUser(&f.configFileGiven).StringVar(&f.ConfigFile)
 	app.Flag("config.expand-env", "Replace ${NAME} and ${NAME:-default} in the configuration file with the values of environment variables.").BoolVar(&f.expandEnv)
 	app.Flag("data.dir", "Path to the data directory.").Default("data").StringVar(&f.DataDir)
-	app.Flag("storage.retention", "How long to retain samples, e.g. 90d. Overrides storage.retention. By default, or with 0s, samples are retained forever.").PlaceHolder("DURATION").StringVar(&f.retention)
-	app.Flag("storage.tsdb.retention.time", "Alias for --storage.retention.").PlaceHolder("DURATION").Envar(variable("storage.tsdb.retention.time")).StringVar(&f.retentionAlias)
+	app.Flag("storage.retention", "How long to retain samples, e.g. 90d. Overrides storage.retention. By default, or with 0s, samples are retained forever.").PlaceHolder("DURATION").IsSetByUser(&f.retentionGiven).StringVar(&f.retention)
+	app.Flag("storage.tsdb.retention.time", "Alias for --storage.retention.").PlaceHolder("DURATION").Envar(variable("storage.tsdb.retention.time")).IsSetByUser(&f.retentionAliasGiven).StringVar(&f.retentionAlias)
 	app.Flag("storage.tsdb.retention.size", "Maximum size of the stored data, e.g. 500GB. Units are powers of 2. The oldest samples expire first. Overrides storage.retention_size.").PlaceHolder("SIZE").StringVar(&f.retentionSize)
 	app.Flag("web.listen-address", "Address to listen on for the API and the web UI.").Default("127.0.0.1:9201").StringVar(&f.ListenAddress)
 	app.Flag("web.external-url", "URL at which the node is externally reachable, for example through a reverse proxy. If the URL has a path, it prefixes all HTTP endpoints.").PlaceHolder("URL").StringVar(&f.ExternalURL)
@@ -186,13 +186,24 @@ func (f *flags) config() (config.Config, error) {
 	return config.LoadFile(f.ConfigFile, f.expandEnv, f.apply)
 }
 
+// retentionFlag returns the retention period from --storage.retention or its alias, and the name of the one that applies.
+// Under either name, the command line overrides the environment.
+func (f *flags) retentionFlag() (name, period string) {
+	useAlias := f.retentionAliasGiven
+	if f.retentionGiven == f.retentionAliasGiven {
+		useAlias = f.retention == ""
+	}
+	if useAlias {
+		return "--storage.tsdb.retention.time", f.retentionAlias
+	}
+	return "--storage.retention", f.retention
+}
+
 func (f *flags) applyRetention(cfg *config.Config) error {
-	name, period := "--storage.retention", f.retention
-	if f.retentionAlias != "" {
-		if period != "" && period != f.retentionAlias {
-			return errors.New("--storage.retention and its alias --storage.tsdb.retention.time differ: set only one of them")
-		}
-		name, period = "--storage.tsdb.retention.time", f.retentionAlias
+	name, period := f.retentionFlag()
+	sameSource := f.retentionGiven == f.retentionAliasGiven
+	if sameSource && f.retentionAlias != "" && f.retentionAlias != period {
+		return errors.New("--storage.retention and its alias --storage.tsdb.retention.time differ: set only one of them")
 	}
 	if period != "" {
 		if err := cfg.Storage.Retention.Set(period); err != nil {
@@ -248,19 +259,6 @@ func (f *flags) apply(cfg *config.Config) error {
 	return cfg.Validate()
 }
 
-// orLegacyName returns the adapter.yml next to a herringbone.yml that does not exist, so that a new systemd
-// unit works with an existing installation. It returns any other name unchanged.
-func orLegacyName(name string) string {
-	if _, err := os.Lstat(name); filepath.Base(name) != "herringbone.yml" || !errors.Is(err, fs.ErrNotExist) {
-		return name
-	}
-	legacy := filepath.Join(filepath.Dir(name), "adapter.yml")
-	if _, err := os.Stat(legacy); err != nil {
-		return name
-	}
-	return legacy
-}
-
 // checkDataDir refuses a file, and the data directory of a Prometheus, whose default name is the
 // same, unless a node has begun to use it as well.
 func checkDataDir(dir string, cfg config.Config) error {
@@ -292,11 +290,12 @@ func (f *flags) node() node.Options {
 // shown is the command line for status/flags. No flag holds a secret: those are
 // in the web configuration file, which is not shown.
 func (f flags) shown() map[string]string {
+	_, retention := f.retentionFlag()
 	return map[string]string{
 		"config.file":                        f.ConfigFile,
 		"config.expand-env":                  fmt.Sprint(f.expandEnv),
 		"data.dir":                           f.DataDir,
-		"storage.retention":                  cmp.Or(f.retention, f.retentionAlias),
+		"storage.retention":                  retention,
 		"storage.tsdb.retention.size":        f.retentionSize,
 		"web.listen-address":                 f.ListenAddress,
 		"web.external-url":                   f.ExternalURL,

@@ -1,7 +1,7 @@
 //go:debug netdns=go
 
 // Command herringbone is a Prometheus-compatible remote store in one binary. This package has
-// its flags and its commands. Its second name is adapter, as the folder is called.
+// its flags and its commands.
 //
 // Flags and the YAML file become one Config. The command run hands it to package node;
 // the other commands work on the data of a node that does not run, or ask one that does.
@@ -47,7 +47,6 @@ func execute(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "herringbone: %v (%s)\n", err, cli.hint(args, err))
 		return 1
 	}
-	cli.ConfigFile = orLegacyName(cli.ConfigFile)
 	ctx, stop := untilSignal()
 	defer stop()
 	err = withOutputFile(cli.tenants.outputFile, stdout, func(out io.Writer) error { return dispatch(ctx, cli, command, out) })

@@ -49,16 +49,6 @@ func TestPlainPasswordInWebConfiguration(t *testing.T) {
 	wantOutput(t, 1, `user "ann" in basic_auth_users is not a bcrypt hash`, "check-config", "--web.config.file="+file)
 }
 
-func TestLegacyConfigurationName(t *testing.T) {
-	dir := t.TempDir()
-	file := filepath.Join(dir, "herringbone.yml")
-	wantOutput(t, 1, "herringbone.yml: no such file", "config", "--config.file="+file)
-	writeFile(t, filepath.Join(dir, "adapter.yml"), "storage: {retention: 90d}")
-	wantOutput(t, 0, "retention: 90d", "config", "--config.file="+file)
-	writeFile(t, file, "storage: {retention: 30d}")
-	wantOutput(t, 0, "retention: 30d", "config", "--config.file="+file)
-}
-
 func TestTokenFilesAndNames(t *testing.T) {
 	dir, files := t.TempDir(), t.TempDir()
 	p := startNode(t, dir, "--self-monitoring=false", "--web.enable-admin-api")

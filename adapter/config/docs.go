@@ -81,9 +81,6 @@ type keyWalk struct {
 func (w *keyWalk) fields(of configKey, prefix string, v reflect.Value, defaults bool) {
 	for i := range v.NumField() {
 		f := v.Type().Field(i)
-		if isUnused(f) {
-			continue
-		}
 		name, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
 		if name == "" || name == "-" {
 			w.missing = append(w.missing, fmt.Errorf("%s.%s has no yaml key", v.Type().Name(), f.Name))

@@ -6,14 +6,13 @@ import (
 )
 
 // This file declares every configuration key. The comment on a field is the key's description in
-// docs/reference/configuration.md and deploy/herringbone.yml, so write it for someone who edits the YAML file.
-// For a size or duration, say what 0 means or what the minimum is. To regenerate both files, run
+// docs/reference/configuration.md and "herringbone config --comments", so write it for someone who edits the YAML file.
+// For a size or duration, say what 0 means or what the minimum is. To regenerate the page, run
 // UPDATE_DOCS=1 go test ./adapter/config.
 //
 // Struct tags:
 //   - rare:"yes" marks an advanced key or block. "herringbone config" omits it unless it is set.
 //   - reload:"no" marks a key or block that only takes effect after a restart.
-//   - unused:"yes" marks a key that has no effect any more. It is still accepted, but not documented.
 
 // Config is the YAML configuration file.
 type Config struct {
@@ -714,8 +713,6 @@ type QueryConfig struct {
 	// samples. Values differ only by rounding. With 0, this node neither splits queries nor evaluates parts for
 	// other nodes.
 	SplitMinSamples int64 `yaml:"split_min_samples"`
-	// Deprecated: has no effect. See split_min_samples.
-	SplitRange *bool `yaml:"split_range,omitempty" unused:"yes"`
 	// Use the columnar engine, which needs less CPU, for the queries that it supports. Other queries use
 	// the Prometheus engine. Values differ only by rounding. With false, the Prometheus engine evaluates
 	// every query as written, without copying matchers across joins.

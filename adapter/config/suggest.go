@@ -23,6 +23,7 @@ var keyHints = map[string]string{
 	"remote_read":        "this block belongs in prometheus.yml",
 	"tsdb":               "use storage.retention and the --data.dir flag",
 	"retention_period":   "did you mean storage.retention?",
+	"split_range":        "remove it, because it has no effect",
 }
 
 var unknownField = regexp.MustCompile(`field (.+) not found in type (\S+)`)
@@ -67,7 +68,7 @@ func walkKeys(t reflect.Type, prefix string, visit func(in reflect.Type, prefix,
 	}
 	for i := range t.NumField() {
 		f := t.Field(i)
-		if name, _, _ := strings.Cut(f.Tag.Get("yaml"), ","); name != "" && !isUnused(f) {
+		if name, _, _ := strings.Cut(f.Tag.Get("yaml"), ","); name != "" {
 			visit(t, prefix, name)
 			walkKeys(f.Type, prefix+name+".", visit)
 		}

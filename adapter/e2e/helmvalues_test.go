@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	appsv1 "k8s.io/api/apps/v1"
@@ -33,22 +32,15 @@ func releasedChart(t *testing.T, commit string) string {
 	return dir
 }
 
-// The objects equal the ones that the 0.7.0 chart renders, apart from the listed additions. So names, selectors,
-// volumes and the tag stay the same, and the 0.7.0 image accepts the flags and the configuration.
+// The objects equal the ones that the last release's chart renders. So names, selectors, volumes and the tag stay
+// the same, and that release's image accepts the flags and the configuration.
 func TestHelmKeepsReleasedObjects(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	released := releasedChart(t, release070)
+	released := releasedChart(t, "9ff6017d") // 0.10.0
 	reused := t.TempDir() // helm upgrade --reuse-values renders the new templates with the old defaults.
 	run(t, "cp", "-r", deploy+"helm/.", reused)
 	run(t, "cp", released+"/values.yaml", reused)
-	additions := cmp.Options{
-		cmpopts.IgnoreSliceElements(func(e corev1.EnvVar) bool { return e.Name == "HERRINGBONE_CATALOG_WAIT_FOR_STORE" }),
-		cmpopts.IgnoreFields(corev1.PersistentVolumeClaim{}, "TypeMeta"),
-		cmpopts.IgnoreFields(networkingv1.NetworkPolicySpec{}, "PodSelector.MatchExpressions"),
-		cmpopts.IgnoreFields(networkingv1.NetworkPolicyPeer{}, "PodSelector.MatchExpressions"),
-		cmpopts.IgnoreMapEntries(func(key string, _ any) bool { return key == "matchExpressions" }), // In the ServiceMonitor.
-	}
 	for name, tt := range map[string]struct{ file, values string }{
 		"defaults": {"values.yaml", ""},
 		"secure":   {"secure.yaml", "serviceMonitor: {enabled: true, endpoint: {tlsConfig: {insecureSkipVerify: true}}}"},
@@ -64,7 +56,7 @@ func TestHelmKeepsReleasedObjects(t *testing.T) {
 		}
 		want := render(released)
 		for _, chart := range []string{deploy + "helm", reused} {
-			if diff := cmp.Diff(want, render(chart), additions); diff != "" {
+			if diff := cmp.Diff(want, render(chart)); diff != "" {
 				t.Errorf("%s with %s:\n%s", name, chart, diff)
 			}
 		}

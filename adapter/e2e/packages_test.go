@@ -60,7 +60,8 @@ func TestPackages(t *testing.T) {
 	}
 	for _, kind := range []string{"deb", "rpm"} {
 		t.Run(kind, func(t *testing.T) { testPackage(t, dir, kind) })
-		t.Run("legacy-"+kind, func(t *testing.T) { testLegacyFiles(t, dir, kind) })
+		t.Run("linked-"+kind, func(t *testing.T) { testLinkedConfiguration(t, dir, kind) })
+		t.Run("bench-"+kind, func(t *testing.T) { testBenchPackage(t, dir, kind) })
 	}
 	t.Run("checklist", func(t *testing.T) { testChecklist(t, dir) })
 }
@@ -184,19 +185,21 @@ func (s system) install(file string) {
 	s.run("dpkg", "--install", "/package.deb")
 }
 
-// testLegacyFiles installs the package over the configuration file and the benchmark tool of 0.3.0.
-func testLegacyFiles(t *testing.T, dir, kind string) {
+// testLinkedConfiguration: an existing adapter.yml becomes the target of herringbone.yml, and stays so after an upgrade.
+func testLinkedConfiguration(t *testing.T, dir, kind string) {
 	s := newDebian(t, dir, kind)
-	s.run("sh", "-euc", `mkdir /etc/herringbone; echo 'storage: {retention: 90d}' > /etc/herringbone/adapter.yml
-		printf '#!/bin/sh\necho old tool\n' > /usr/bin/herringbone-bench; chmod +x /usr/bin/herringbone-bench`)
+	s.run("sh", "-euc", `mkdir /etc/herringbone; echo 'storage: {retention: 90d}' > /etc/herringbone/adapter.yml`)
+	for _, version := range []string{"1.0.0", "1.1.0~rc1"} {
+		s.install(packageFile(t, dir, version, "herringbone", kind))
+		if out := s.run("herringbone", "config", "--config.file=/etc/herringbone/herringbone.yml"); !strings.Contains(out, "retention: 90d") {
+			t.Errorf("version %s does not use adapter.yml:\n%s", version, out)
+		}
+	}
+}
+
+func testBenchPackage(t *testing.T, dir, kind string) {
+	s := newDebian(t, dir, kind)
 	s.install(packageFile(t, dir, "1.0.0", "herringbone", kind))
-	s.run("rm", "/usr/bin/herringbone-bench") // As the package manager does with a file of the old package.
-	if out := s.run("herringbone", "config", "--config.file=/etc/herringbone/herringbone.yml"); !strings.Contains(out, "retention: 90d") {
-		t.Errorf("adapter.yml is not used:\n%s", out)
-	}
-	if out := s.run("herringbone", "bench"); out != "old tool\n" {
-		t.Errorf("bench after the upgrade: %s", out)
-	}
 	s.install(packageFile(t, dir, "1.0.0", "herringbone-bench", kind))
 	if out := s.run("herringbone", "bench", "--help"); !strings.Contains(out, "compare") {
 		t.Errorf("bench from its own package: %s", out)
@@ -252,7 +255,7 @@ func testPackage(t *testing.T, dir, kind string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	changed := strings.Replace(string(text), "retention: 0s", "retention: 90d", 1)
+	changed := strings.Replace(string(text), "#storage:\n#  retention: 400d", "storage:\n  retention: 90d", 1)
 	if err := os.WriteFile(name, []byte(changed), 0o640); err != nil || changed == string(text) {
 		t.Fatalf("change %s: %v", config, err)
 	}

@@ -14,8 +14,6 @@ RUN apt-get update \
  && useradd --system --uid 9201 --home-dir /data herringbone \
  && install -d -m 700 -o herringbone -g herringbone /data
 COPY --from=build /src/bin/herringbone /usr/local/bin/herringbone
-# "adapter" is an alias for scripts that use the old binary name.
-RUN ln -s herringbone /usr/local/bin/adapter
 USER herringbone
 WORKDIR /data
 VOLUME /data

@@ -11,12 +11,8 @@ description: |
 license: Apache-2.0
 depends: [herringbone]
 contents:
-  - { src: "${TREE}/usr/bin/herringbone-bench", dst: /usr/lib/herringbone/herringbone-bench, expand: true }
-  - { src: ../lib/herringbone/herringbone-bench, dst: /usr/bin/herringbone-bench, type: symlink }
+  - { src: "${TREE}/usr/bin/herringbone-bench", dst: /usr/bin/herringbone-bench, expand: true }
   - { src: copyright, dst: /usr/share/doc/herringbone-bench/copyright, file_info: { mode: 0644 } }
-overrides:
-  deb:
-    replaces: [herringbone] # Up to 0.3.0, that package contained /usr/bin/herringbone-bench.
 deb:
   compression: zstd
 rpm:

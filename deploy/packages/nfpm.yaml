@@ -29,7 +29,7 @@ contents:
   - { src: "${TREE}/usr/share/zsh/site-functions/_herringbone", dst: /usr/share/zsh/vendor-completions/_herringbone, expand: true, packager: deb }
   # The configuration file may contain passwords. Upgrades preserve local changes.
   - { src: "${TREE}/usr/share/doc/herringbone/herringbone.yml", dst: /etc/herringbone/herringbone.yml, expand: true, type: config|noreplace, file_info: { mode: 0640, group: herringbone } }
-  # Without this entry, rpm would remove the configuration file of 0.3.0 during an upgrade.
+  # Without this entry, an upgrade would remove an adapter.yml that herringbone.yml links to.
   - { dst: /etc/herringbone/adapter.yml, type: ghost, packager: rpm, file_info: { mode: 0640, group: herringbone } }
   - { dst: /etc/herringbone, type: dir, file_info: { mode: 0755 } }
   - { dst: /var/lib/herringbone, type: dir, file_info: { mode: 0700, owner: herringbone, group: herringbone } }

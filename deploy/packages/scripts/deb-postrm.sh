@@ -3,7 +3,6 @@ set -e
 unit=herringbone.service
 case "$1" in
 remove)
-	[ -L /usr/bin/herringbone-bench ] || rm -rf /usr/lib/herringbone # The copy that an upgrade kept.
 	[ ! -x /usr/bin/deb-systemd-helper ] || deb-systemd-helper mask $unit >/dev/null || true
 	;;
 purge)

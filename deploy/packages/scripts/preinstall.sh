@@ -9,9 +9,3 @@ getent passwd herringbone >/dev/null ||
 if [ -f /etc/herringbone/adapter.yml ] && [ ! -e /etc/herringbone/herringbone.yml ]; then
 	ln -sf adapter.yml /etc/herringbone/herringbone.yml.link
 fi
-
-# Up to 0.3.0, this package contained the benchmark tool. Keep that copy until herringbone-bench replaces it.
-if [ -f /usr/bin/herringbone-bench ] && [ ! -L /usr/bin/herringbone-bench ]; then
-	mkdir -p /usr/lib/herringbone
-	ln -f /usr/bin/herringbone-bench /usr/lib/herringbone/ || true
-fi

@@ -4,6 +4,5 @@ if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
 	systemctl --no-reload disable --now herringbone.service >/dev/null 2>&1 || true
 fi
 if [ "$1" -eq 0 ]; then
-	[ -L /usr/bin/herringbone-bench ] || rm -rf /usr/lib/herringbone # The copy that an upgrade kept.
 	[ ! -f /etc/herringbone/adapter.yml ] || mv /etc/herringbone/adapter.yml /etc/herringbone/adapter.yml.rpmsave
 fi

@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -15,9 +14,6 @@ import (
 
 // Warnings describes settings that are valid but have no effect, or probably not the intended one.
 func (c Config) Warnings() (warnings []string) {
-	for _, key := range c.Unused() {
-		warnings = append(warnings, key+" is deprecated and has no effect: remove it")
-	}
 	if b, defaults := c.Backup, Default().Backup; b.To == "" && (b.Every != defaults.Every || b.Keep != defaults.Keep) {
 		warnings = append(warnings, "backup.every or backup.keep is set, but continuous backup is disabled: set backup.to")
 	}
@@ -97,22 +93,3 @@ func excludes(a, b plan.Selector) bool {
 		return x.Type == labels.MatchEqual && slices.ContainsFunc(b, func(y *labels.Matcher) bool { return y.Name == x.Name && !y.Matches(x.Value) })
 	})
 }
-
-// Unused names the keys that the file has although they have no effect.
-func (c Config) Unused() []string { return unused("", reflect.ValueOf(c)) }
-
-func unused(prefix string, section reflect.Value) (keys []string) {
-	for i := range section.NumField() {
-		f, value := section.Type().Field(i), section.Field(i)
-		name, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
-		switch {
-		case f.Type.Kind() == reflect.Struct:
-			keys = append(keys, unused(prefix+name+".", value)...)
-		case isUnused(f) && !value.IsZero():
-			keys = append(keys, prefix+name)
-		}
-	}
-	return keys
-}
-
-func isUnused(f reflect.StructField) bool { return f.Tag.Get("unused") == "yes" }
