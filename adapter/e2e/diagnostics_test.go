@@ -15,13 +15,12 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-// TestClusterDiagnostics runs two shards with mutual TLS, and a query node that does not split queries. In make long-release, it then replaces a
-// replica with 0.7.0.
+// TestClusterDiagnostics runs two shards with mutual TLS, and a query node that does not split queries.
 func TestClusterDiagnostics(t *testing.T) {
-	tier.In(t, tier.Normal, tier.Release)
+	tier.In(t, tier.Normal)
 	t.Parallel()
 	c := newShardedCluster(t, storagetest.Database(t), 2, 2)
-	first, second, old, reader := c.shards[0][0], c.shards[1][0], c.shards[1][1], c.queryNode
+	first, second, stopped, reader := c.shards[0][0], c.shards[1][0], c.shards[1][1], c.queryNode
 	for _, n := range c.nodes() {
 		editNodeConfig(n, func(text string) string {
 			if n == reader { // As for a pod of a Deployment, the certificate does not cover its address.
@@ -72,20 +71,8 @@ func TestClusterDiagnostics(t *testing.T) {
 		t.Errorf("the cancelled query returned %v", err)
 	}
 
-	old.process.stop()
+	stopped.process.stop()
 	shows(reader, top, `"count":3,.*"warnings":\["node shard-1-replica-1 is missing from the result: [^"]*"\]`)
-	if tier.Current() != tier.Release { // CI builds only the last release.
-		return
-	}
-	old.binary = findBinary(t, release070)
-	old.startReady()
-	shows(reader, top, `"count":3,.*node shard-1-replica-1 is missing from the result: it runs an older version`)
-	if _, err := old.do(http.MethodPost, cancel, "", nil); !strings.Contains(fmt.Sprint(err), "status 400") {
-		t.Errorf("0.7.0 must not mistake the ID for one of its own: %v", err)
-	}
-	first.mustDo(http.MethodPatch, "/api/v1/admin/tenants/default", "application/json", `{"settings": {"blocked_queries": [{"literal": "vector(1)", "reason": "pasted"}]}}`)
-	shows(old, "/api/v1/query?query=vector(1)", "status 422.*pasted")
-	shows(old, "/api/v1/query?query=-vector(1)", "success")
 }
 
 func editNodeConfig(n *runningNode, edit func(string) string) {

@@ -208,30 +208,6 @@ func loseBothDependencies(t *testing.T) {
 	c.pager.wantHistory("healthy")
 }
 
-// TestOutageDuringUpgrade pauses a rollout after one and after two of three replicas. Nodes of 0.8.0 cannot evaluate
-// rules without the database, but each firing alert must be renewed by a node of either version.
-func TestOutageDuringUpgrade(t *testing.T) {
-	tier.In(t, tier.Cluster)
-	t.Parallel()
-	c := newOutageCluster(t, outageOptions{shards: 1, groups: 12, resendDelay: quickResend})
-	o := databaseRefuses(c)
-	c.run(findBinary(t, release080))
-	for _, n := range c.replicas()[:2] {
-		n.restartWith(adapterBinary)
-		c.awaitConnected()
-		c.awaitRecordedSeries()
-		began := c.begin(o)
-		for _, each := range c.replicas() {
-			t.Logf("%s (upgraded: %t) owns %v groups", each.name, each.binary == adapterBinary, each.mustMetric("herringbone_rules_groups_owned"))
-		}
-		time.Sleep(time.Until(began.Add(c.timeToExpire())))
-		c.writeProbes()
-		c.end(o)
-		c.awaitRecordedSeries()
-		c.pager.wantHistory("ongoing", "firing")
-	}
-}
-
 // TestOutageOutlastsMemory writes more than storage.memory can hold during an outage of each dependency.
 // Afterwards no sample is missing, and the evaluations that failed meanwhile are filled in.
 func TestOutageOutlastsMemory(t *testing.T) {

@@ -13,17 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
-
 	"herringbone/internal/tier"
 )
 
-const (
-	// released is the last release, whose nodes are upgraded here.
-	released = release090
-	// lastWithFormat1 is 0.4.0, the last release that cannot open the current format version.
-	lastWithFormat1 = "a7d01331"
-)
+// released is the commit of the last release, 0.10.0, whose nodes are upgraded here.
+const released = "9ff6017d"
 
 // findReleased returns the binary of the last release.
 func findReleased(t *testing.T) string {
@@ -68,46 +62,9 @@ func TestUpgrade(t *testing.T) {
 	tier.In(t, tier.Normal, tier.Release)
 	t.Parallel()
 	t.Run("rollback", upgradeAndRollBack)
-	t.Run("format", upgradeWithHeldFormat)
 	t.Run("tokens", upgradeWithTokens)
 	t.Run("shards", upgradeTwoShards)
 	t.Run("unflushed", upgradeWithUnflushedSamples)
-}
-
-// upgradeWithHeldFormat returns to 0.4.0 without a backup while the format version is held, and not after it has risen.
-// The last release has the current format version, so it can still take over.
-func upgradeWithHeldFormat(t *testing.T) {
-	tier.In(t, tier.Release)
-	const count = 5000 // Enough for a split index.
-	n, old := newNode(t, ""), findBinary(t, lastWithFormat1)
-	run := func(binary, config string, generation int) {
-		t.Helper()
-		n.binary = binary
-		if err := os.WriteFile(n.config, []byte(config), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		n.startReady()
-		var batch []sent
-		for i := range count {
-			batch = append(batch, sent{labels: labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), points: []point{floatPoint(time.Now().UnixMilli(), 1)}})
-		}
-		(&sqlData{runningNode: n}).send(batch)
-		n.flush()
-		if got := fmt.Sprint(n.mustSQL("SELECT count(*) FROM m WHERE i = '4321'").Rows); got != fmt.Sprintf("[[%d]]", generation) {
-			t.Fatalf("start %d: got %s rows", generation, got)
-		}
-		n.process.stop()
-	}
-	run(old, "", 1)
-	run(adapterBinary, "storage: {max_format_version: 1}", 2)
-	run(old, "", 3)
-	run(adapterBinary, "", 4)
-	out, err := exec.CommandContext(t.Context(), old, "fsck", "--data.dir="+n.dir).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "the catalog requires") {
-		t.Errorf("0.4.0 opens a store with a newer format: %v\n%s", err, out)
-	}
-	run(findReleased(t), "", 5)
-	run(adapterBinary, "", 6)
 }
 
 func upgradeAndRollBack(t *testing.T) {

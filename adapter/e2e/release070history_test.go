@@ -17,8 +17,8 @@ import (
 )
 
 // This release splits the year that 0.7.0 wrote, downsamples it in two steps, and replaces the second source once that is
-// confirmed. 0.7.0 must return the same from the resulting files, with keep_finer in the tenant's settings.
-func TestRollbackAfterShrinkingHistory(t *testing.T) {
+// confirmed. Queries return the same throughout.
+func TestShrinkingHistoryOfRelease070(t *testing.T) {
 	tier.In(t, tier.Release)
 	t.Parallel()
 	var s store070
@@ -46,19 +46,8 @@ func TestRollbackAfterShrinkingHistory(t *testing.T) {
 		s.awaitFiles(t, "year", step.files)
 		s.node.checkResponses(t, promQL)
 	}
-	restart := func(binary, config string) {
-		s.node.process.stop()
-		s.node.binary = binary
-		s.node.configure(func(string) string { return config })
-		s.node.startReady()
-		s.node.checkResponses(t, promQL)
-	}
 	s.awaitFiles(t, "sources", "aggregates-1h 1")
-	restart(findBinary(t, release070), strings.Replace(s.Config, "compaction: {", "compaction: {enabled: false, ", 1))
-	restart(findBinary(t, release070), s.Config)
-	s.awaitFiles(t, "year", "aggregates-1h 1") // 0.7.0 merges the months again.
-	restart(adapterBinary, s.Config)
-	s.awaitFiles(t, "year", "aggregates-1h 1")
+	s.node.checkResponses(t, promQL)
 	s.node.process.stop()
 	s.node.fsck()
 }
