@@ -17,6 +17,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -36,6 +37,9 @@ type InfluxOptions struct {
 
 const (
 	influxV3Path = "/api/v3/write_lp"
+
+	// policyLabel keeps the retention policies of InfluxDB 1 apart. Points of defaultPolicy do not get it.
+	policyLabel, defaultPolicy = "rp", "autogen"
 
 	// maxLineFields limits the fields of one line, which are held in memory until its timestamp has been read.
 	maxLineFields = 1 << 16
@@ -57,11 +61,12 @@ type influxDecoder struct {
 	now        int64
 	unit       time.Duration
 	database   string
+	policy     string // The retention policy.
 	extra      extraLabels
 	hiddenTabs bool // See hiddenTab.
 	inDDL      bool // See nextSection.
 
-	stringReason series.Reason // For string fields. Writes tolerate them, but an import reports them.
+	stringReason series.Reason // For string fields. A write that has numbers too tolerates them, but an import reports them.
 
 	oneUnit bool          // All guessed units must be the same, as in a file.
 	guessed time.Duration // The first of them.
@@ -100,10 +105,12 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 	if limit := d.options.MaxSeries; limit > 0 && len(d.batch.Entries) > limit && countSeries(&d.batch) > limit { // Even if memory ran out first.
 		return refuse(http.StatusRequestEntityTooLarge, "the request has more than %d series, which cannot fit into storage.memory; send fewer series or raise the limit", limit)
 	}
-	if err == nil {
-		h.databases.add(l.tenant, d.database)
+	if err != nil {
+		return err
 	}
-	return err
+	h.databases.add(l.tenant, d.database)
+	// InfluxDB keeps points that are less than a millisecond apart, so the client has to learn that they collide here.
+	return pipeline.RejectConflicts(&d.batch, &d.setAside, d.reserve)
 }
 
 // countSeries returns the number of distinct keys.
@@ -130,6 +137,7 @@ func (d *influxDecoder) readParameters(path string, query url.Values) (allOrNoth
 		return false, refuse(http.StatusBadRequest, "accept_partial must be true or false, not %.20q", query.Get("accept_partial"))
 	}
 	d.database = cmp.Or(query.Get("db"), query.Get("bucket"))
+	d.policy = query.Get("rp")
 	d.extra, err = parseExtraLabels(query["extra_label"])
 	return !partial, err
 }
@@ -268,6 +276,7 @@ func (d *influxDecoder) readLine(lines *lineprotocol.Decoder) (int64, error) {
 func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
 	label := d.options.DatabaseLabel
 	addDatabase := label != "" && d.database != "" && !d.extra.has(label)
+	addPolicy := d.policy != "" && d.policy != defaultPolicy && label != policyLabel && !d.extra.has(policyLabel)
 	d.tags = d.tags[:0]
 	for n := 1; ; n++ {
 		name, value, err := lines.NextTag()
@@ -278,6 +287,9 @@ func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
 			if addDatabase {
 				d.tags = series.AppendKeyLabel(d.tags, label, d.database)
 			}
+			if addPolicy {
+				d.tags = series.AppendKeyLabel(d.tags, policyLabel, d.policy)
+			}
 			d.tags = d.extra.appendTo(d.tags)
 			return nil
 		case n > maxLineFields:
@@ -286,6 +298,7 @@ func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
 			d.name, d.nameTag = d.restoreTabs(value), true
 		case len(d.extra) == 0 || !d.extra.has(string(name)):
 			addDatabase = addDatabase && string(name) != label
+			addPolicy = addPolicy && string(name) != policyLabel
 			d.tags = series.AppendKeyLabel(d.tags, d.restoreTabs(name), d.restoreTabs(value))
 		}
 	}

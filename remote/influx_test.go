@@ -53,6 +53,14 @@ func TestInfluxClients(t *testing.T) {
 		"from Prometheus":           {"/write", "up,__name__=up,job=a value=1,other=2", 204, []string{`{__name__="up", job="a"} 0 1`, `{__name__="up_other", job="a"} 0 2`}},
 		"extra_label":               {"/write?db=d&extra_label=a=new&extra_label=b=2", "m,a=old v=1", 204, []string{`{__name__="m_v", a="new", b="2", db="d"} 0 1`}},
 		"tag named db":              {"/write?db=d", "m,db=tag v=1", 204, []string{`{__name__="m_v", db="tag"} 0 1`}},
+		"repeated value":            {"/write", "m v=1\nm v=1", 204, []string{current, current}},
+		"conflict, all or nothing":  {"/write?accept_partial=false", "m v=2\nm v=1\nother v=1", 400, nil},
+		"only strings":              {"/write", "m s=\"x\"\nn s=\"y\"", 400, nil},
+		"a line of strings":         {"/write", "m s=\"x\"\nm v=1", 204, []string{current}},
+		"retention policy":          {"/write?db=d&rp=raw", "m v=1", 204, []string{`{__name__="m_v", db="d", rp="raw"} 0 1`}},
+		"default policy":            {"/write?rp=autogen", "m v=1", 204, []string{current}},
+		"policy removed":            {"/write?rp=raw&extra_label=rp=", "m v=1", 204, []string{current}},
+		"tag named rp":              {"/write?rp=raw", "m,rp=tag v=1", 204, []string{`{__name__="m_v", rp="tag"} 0 1`}},
 		"open quote":                {"/write", "bad s=\"oops\nm v=1\nm v=1", 400, []string{current, current}},
 		"open quote, then a string": {"/write", "bad v=1,s=\"oops\nm v=1\nm v=1,s=\"x\"", 400, []string{current, current}},
 		"newline in a string":       {"/write", "# a s=\"\nm s=\"a\\\"\nb v=1\n\\\\\",v=1\n", 204, []string{current}},
@@ -68,6 +76,20 @@ func TestInfluxClients(t *testing.T) {
 			wantLines(t, store.lines, c.want...)
 		})
 	}
+}
+
+func TestInfluxReportsPointsWithinAMillisecond(t *testing.T) {
+	var body strings.Builder
+	for i := range 10 {
+		tags := []string{"a=1,b=2", "b=2,a=1"}[i%2]
+		fmt.Fprintf(&body, "request,%s duration=%d %d\n", tags, i+1, now.UnixMilli()*1e6+int64(i)*50_000)
+	}
+	store := &sampleLog{}
+	w := sendTo(testHandler(t, testOptions(store)), "/write", "", "", []byte(body.String()+"m v=1"))
+	if got := w.Body.String(); w.Code != 400 || !strings.Contains(got, "partial write: 2 samples") || !strings.Contains(got, "9 untranslated (for example two values") {
+		t.Errorf("status %d: %s", w.Code, got)
+	}
+	wantLines(t, store.lines, `{__name__="request_duration", a="1", b="2"} 0 10`, `{__name__="m_v"} 0 1`)
 }
 
 func TestInfluxShortFields(t *testing.T) {

@@ -38,7 +38,7 @@ var influxCodes = map[int]string{401: "unauthorized", 404: "not found", 413: "re
 
 func (h *handler) respondInflux(w http.ResponseWriter, r *http.Request, req *request, err error) int {
 	if err == nil {
-		err = rejectionError(req.written)
+		err = influxRejection(req.written)
 	}
 	setInfluxHeaders(w)
 	if err == nil {
@@ -48,6 +48,16 @@ func (h *handler) respondInflux(w http.ResponseWriter, r *http.Request, req *req
 	status := sendInfluxError(w, err)
 	h.log(r.Context(), status, err)
 	return status
+}
+
+// influxRejection is rejectionError, but also fails a request that has only string fields. They do not fail a request that has
+// numbers too: Telegraf's default inputs send some, and after a 400 some clients resend their numbers forever, or drop them.
+func influxRejection(w series.Written) error {
+	hasStrings := slices.ContainsFunc(w.Rejected, func(r series.Rejection) bool { return r.Reason == series.ReasonText })
+	if hasStrings && w.Acknowledged() == (series.Counts{}) {
+		return partialWrite(w)
+	}
+	return rejectionError(w)
 }
 
 func sendInfluxError(w http.ResponseWriter, err error) int {

@@ -44,7 +44,11 @@ func (f *influxLines) decode(d *decoder, piece []byte, first int, last bool) err
 }
 
 // Comments in the files of influx_inspect export.
-var ddlComment, databaseComment = []byte("# DDL"), []byte("# CONTEXT-DATABASE:")
+var (
+	ddlComment      = []byte("# DDL")
+	databaseComment = []byte("# CONTEXT-DATABASE:")
+	policyComment   = []byte("# CONTEXT-RETENTION-POLICY:")
+)
 
 // decodeLines decodes a body, or a piece of one that starts at line first.
 func (d *influxDecoder) decodeLines(ctx context.Context, text []byte, first int) error {
@@ -72,12 +76,15 @@ func (d *influxDecoder) nextSection(text []byte) []byte {
 	}
 	end := 0
 	for line := range bytes.Lines(text) {
-		name, isDatabase := bytes.CutPrefix(line, databaseComment)
+		database, isDatabase := bytes.CutPrefix(line, databaseComment)
+		policy, isPolicy := bytes.CutPrefix(line, policyComment)
 		switch {
-		case isDatabase && end > 0:
+		case (isDatabase || isPolicy) && end > 0:
 			return text[:end]
 		case isDatabase:
-			d.database, d.inDDL = strings.TrimSpace(string(name[:min(len(name), 64<<10)])), false
+			d.database, d.inDDL = contextName(database), false
+		case isPolicy:
+			d.policy = contextName(policy)
 		case bytes.HasPrefix(line, ddlComment):
 			d.inDDL = true
 		case d.inDDL && bytes.HasPrefix(line, []byte("CREATE ")):
@@ -86,6 +93,11 @@ func (d *influxDecoder) nextSection(text []byte) []byte {
 		end += len(line)
 	}
 	return text
+}
+
+// contextName returns the name in a CONTEXT comment. Its length is bounded, because it outlives its piece.
+func contextName(text []byte) string {
+	return strings.TrimSpace(string(text[:min(len(text), 64<<10)]))
 }
 
 func (d *influxDecoder) decodeSection(ctx context.Context, text []byte, first int) error {

@@ -6,8 +6,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// RejectConflicts finds the floats of an import for which the batch has a later, different value with the same series and
-// timestamp. That shows that the file was misread, so they are removed and counted in result. Repeated values stay.
+// RejectConflicts finds the floats for which the batch has a later, different value with the same series and timestamp. In
+// an import or in line protocol, the client expects both to be stored, so they are removed and counted in result. Repeated values stay.
 func RejectConflicts(b *series.Batch, result *series.Written, reserve func(int64) error) error {
 	const bytesPerKey = 64 // Of any of the maps.
 	if err := reserve(bytesPerKey * int64(len(b.Entries))); err != nil {

@@ -72,6 +72,6 @@ func (r *Replacements) Report() string {
 }
 
 func describeConflict(key []byte, t int64, earlier, later float64) string {
-	return fmt.Sprintf("two values for one timestamp, %v and %v at %s; the last is stored. A label may be missing or replaced (--label-column, --label), or times may differ by less than 1 ms: %s",
+	return fmt.Sprintf("two values for one timestamp, %v and %v at %s; the last is stored. A label may be missing or replaced (in an import, see --label-column and --label), or times may differ by less than 1 ms: %s",
 		earlier, later, time.UnixMilli(t).UTC().Format(time.RFC3339Nano), Describe(key))
 }
