@@ -32,7 +32,7 @@ type exportCommands struct {
 	node  connection
 	selection
 
-	startTimestamps, spreadsheet bool
+	startTimestamps, spreadsheet, skipHistograms bool
 }
 
 // selection are flags that say which samples are wanted.
@@ -81,10 +81,15 @@ func (c *exportCommands) register(app *kingpin.Application) {
 	blocks := add("tsdb", "Export Prometheus TSDB blocks, for Prometheus, Thanos or Mimir.", "Output directory.", c.runTSDB)
 	blocks.Flag("block", "Maximum time range of each block. Prometheus compacts the blocks later.").Default("2h").DurationVar(&c.block)
 	blocks.Flag("start-timestamps", "Include start timestamps. They need chunk encodings that Prometheus before 3.11 cannot read.").BoolVar(&c.startTimestamps)
-	add("openmetrics", "Export OpenMetrics text with timestamps.", file, c.text((*transfer.Export).OpenMetrics))
-	add("jsonl", "Export JSON lines in the VictoriaMetrics format.", file, c.text((*transfer.Export).JSONLines))
+	addText := func(name, help string, write func(*transfer.Export, context.Context, io.Writer) (transfer.Count, error)) *kingpin.CmdClause {
+		command := add(name, help, file, c.text(write))
+		command.Flag("skip-histograms", "Leave out native histograms, which this format cannot represent, instead of failing.").BoolVar(&c.skipHistograms)
+		return command
+	}
+	addText("openmetrics", "Export OpenMetrics text with timestamps.", (*transfer.Export).OpenMetrics)
+	addText("jsonl", "Export JSON lines in the VictoriaMetrics format.", (*transfer.Export).JSONLines)
 	add("parquet", "Export a Parquet file with one row per sample, including native histograms, staleness markers and start timestamps.", file, c.text((*transfer.Export).Parquet))
-	add("csv", "Export CSV with one row per sample: time, labels and value.", file, c.text((*transfer.Export).CSV)).
+	addText("csv", "Export CSV with one row per sample: time, labels and value.", (*transfer.Export).CSV).
 		Flag("spreadsheet", "Write a byte order mark, and put an apostrophe before text that a spreadsheet would evaluate as a formula.").BoolVar(&c.spreadsheet)
 }
 
@@ -167,7 +172,7 @@ func (c *exportCommands) text(write func(*transfer.Export, context.Context, io.W
 			return err
 		}
 		c.node.announceTenant(ctx, e.Node, os.Stderr)
-		e.Spreadsheet = c.spreadsheet
+		e.Spreadsheet, e.SkipHistograms = c.spreadsheet, c.skipHistograms
 		var n transfer.Count
 		err = into(c.to, stdout, func(w io.Writer) error {
 			n, err = write(e, ctx, w)
@@ -176,8 +181,11 @@ func (c *exportCommands) text(write func(*transfer.Export, context.Context, io.W
 		if err != nil {
 			return err
 		}
-		if n.Left > 0 {
-			fmt.Fprintf(os.Stderr, "Skipped %s: this format cannot represent native histograms or staleness markers. To include them, export as tsdb or parquet.\n", human.Count(n.Left, "sample"))
+		if n.Histograms > 0 {
+			fmt.Fprintf(os.Stderr, "Skipped %s. To include them, export as tsdb or parquet.\n", human.Count(n.Histograms, "native histogram"))
+		}
+		if n.StalenessMarkers > 0 {
+			fmt.Fprintf(os.Stderr, "Skipped %s, which this format cannot represent. To include them, export as tsdb, parquet or jsonl.\n", human.Count(n.StalenessMarkers, "staleness marker"))
 		}
 		if e.OmittedStarts {
 			fmt.Fprintln(os.Stderr, "Start timestamps were omitted, because this format cannot represent them. To include them, export as parquet.")

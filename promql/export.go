@@ -2,6 +2,8 @@ package promql
 
 import (
 	"bufio"
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -13,7 +15,6 @@ import (
 	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/promql/queryable"
 	"herringbone/storage/limits"
@@ -24,8 +25,8 @@ import (
 const exportedAtOnce = 10_000
 
 // serveExport answers the samples of the selected series as JSON lines, for POST /api/v1/import of this store or of
-// VictoriaMetrics. They are not merged, thinned out or evaluated. Native histograms have no form there: how many were left
-// out is in the trailer X-Histograms-Left-Out.
+// VictoriaMetrics. They are not merged, thinned out or evaluated. The format cannot represent native histograms, so the first
+// one fails the export. With skip_histograms=true, the trailer X-Histograms-Left-Out counts them instead.
 func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 	if err := r.ParseForm(); err != nil {
 		http.Error(w, fmt.Sprintf("error parsing form values: %v", err), http.StatusBadRequest)
@@ -42,6 +43,10 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 				err = fmt.Errorf("%s: %w", name, err)
 			}
 		}
+	}
+	skipHistograms, skipErr := strconv.ParseBool(cmp.Or(r.Form.Get("skip_histograms"), "false"))
+	if skipErr != nil {
+		err = fmt.Errorf("skip_histograms must be true or false, not %.20q", r.Form.Get("skip_histograms"))
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -60,7 +65,7 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/stream+json")
 	w.Header().Set("Trailer", "X-Histograms-Left-Out, X-Start-Timestamps-Left-Out")
 	body := &startedWriter{Writer: w}
-	e := &exporter{out: bufio.NewWriterSize(body, exportBufferBytes)}
+	e := &exporter{out: bufio.NewWriterSize(body, exportBufferBytes), skipHistograms: skipHistograms}
 	for i, matchers := range selectors {
 		q.Matchers = matchers
 		if err := a.export(r, tenants, q, selectors[:i], e); err != nil {
@@ -69,6 +74,7 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 				return
 			}
 			a.log.Debug("failed to write export response", "err", err)
+			e.writeError(w, err)
 			panic(http.ErrAbortHandler) // Its status is out: what there is must not be taken for all.
 		}
 	}
@@ -129,6 +135,8 @@ type exporter struct {
 	left   int // Histograms.
 	starts int // Omitted start timestamps.
 
+	skipHistograms bool
+
 	reserved int64 // Bytes of query memory.
 }
 
@@ -153,7 +161,11 @@ func (e *exporter) write(ls labels.Labels, s *series.Samples) error {
 		})
 		line.WriteRaw(`},"values":[`)
 		for i := from; i < to; i++ {
-			if s.IsHistogram(i) {
+			isStale := s.IsStale(i)
+			if s.IsHistogram(i) && !isStale {
+				if !e.skipHistograms {
+					return errHistogramInExport(ls)
+				}
 				e.left++
 				continue
 			}
@@ -164,7 +176,11 @@ func (e *exporter) write(ls labels.Labels, s *series.Samples) error {
 				e.starts++
 			}
 			at = append(at, s.Times[i])
-			writeNumber(line, s.Values[i])
+			if isStale {
+				line.WriteNil()
+			} else {
+				writeNumber(line, s.Values[i])
+			}
 		}
 		line.WriteRaw(`],"timestamps":[`)
 		for i, t := range at {
@@ -184,10 +200,21 @@ func (e *exporter) write(ls labels.Labels, s *series.Samples) error {
 	return nil
 }
 
+func errHistogramInExport(ls labels.Labels) error {
+	return series.Errorf(series.ErrInvalid, `JSON lines cannot represent the native histograms of %.500s: use "herringbone export parquet", `+
+		"or leave them out with --skip-histograms (skip_histograms=true over HTTP)", ls.String())
+}
+
+// writeError ends a response that has begun with a line that names the cause. A trailer cannot do that, because the response
+// is aborted next. Nothing more can be done if the client has left.
+func (e *exporter) writeError(w http.ResponseWriter, cause error) {
+	_ = json.NewEncoder(e.out).Encode(map[string]string{"error": cause.Error()})
+	_ = e.out.Flush()
+	_ = http.NewResponseController(w).Flush()
+}
+
 func writeNumber(line *jsoniter.Stream, v float64) {
 	switch {
-	case value.IsStaleNaN(v):
-		line.WriteNil()
 	case math.IsNaN(v):
 		line.WriteRaw(`"NaN"`)
 	case math.IsInf(v, 1):

@@ -44,7 +44,7 @@ func TestExport(t *testing.T) {
 		"match[]=m":                                  whole,
 		"match[]=m&match[]=%7Btext!=%22%22%7D":       whole,
 		"match[]=m&start=4&end=1970-01-01T00:00:04Z": `{"metric":{"__name__":"m","text":"a\"b\n"},"values":["-Infinity"],"timestamps":[4000]}` + "\n",
-		"match[]=native":                             "",
+		"match[]=native&skip_histograms=true":        "",
 		"match[]=nothing":                            "",
 	} {
 		status, text, trailer := ask(query)
@@ -55,7 +55,10 @@ func TestExport(t *testing.T) {
 			t.Errorf("%s: %q histograms were left out", query, left)
 		}
 	}
-	for query, says := range map[string]string{"": "match[]", "match[]=%7B": "parse", "match[]=m&start=soon": "start: "} {
+	if status, text, _ := ask("match[]=m&match[]=native"); status != 422 || !strings.Contains(text, `histograms of {__name__="native"}`) {
+		t.Errorf("a histogram: status %d: %s", status, text)
+	}
+	for query, says := range map[string]string{"": "match[]", "match[]=%7B": "parse", "match[]=m&start=soon": "start: ", "match[]=m&skip_histograms=maybe": "skip_histograms"} {
 		if status, text, _ := ask(query); status != 400 || !strings.Contains(text, says) {
 			t.Errorf("%q: status %d: %s", query, status, text)
 		}

@@ -33,6 +33,7 @@ type Export struct {
 
 	StartTimestamps bool // Blocks keeps start timestamps, which need chunk encodings that older readers lack.
 	Spreadsheet     bool // CSV writes a byte order mark and escapes formulas.
+	SkipHistograms  bool // The text formats leave native histograms out, instead of failing.
 
 	OmittedStarts bool // Set by Blocks, OpenMetrics and CSV if they omitted any start timestamp.
 }

@@ -18,7 +18,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
@@ -154,6 +156,47 @@ func TestExportedFilesRoundTrip(t *testing.T) {
 			t.Errorf("%.3000s", diff)
 		}
 	})
+}
+
+func TestTextExportOfAHistogram(t *testing.T) {
+	// With many floats, the histogram comes after the response has begun.
+	for _, floats := range []int{1, 20_000} {
+		m, samples := &seriestest.Memory{}, make([]series.Sample, floats)
+		for i := range samples {
+			samples[i] = series.Sample{T: from + int64(i), V: float64(i)}
+		}
+		store(t, m, labels.FromStrings("__name__", "a"), samples...)
+		b := &series.Batch{
+			Entries: []series.Entry{
+				{Key: series.AppendKeyLabel(nil, "__name__", "ended"), Histograms: 1},
+				{Key: series.AppendKeyLabel(nil, "__name__", "native"), Histograms: 1},
+			},
+			Histograms: []series.Histogram{
+				{T: from, H: &histogram.Histogram{Sum: math.Float64frombits(value.StaleNaN)}}, {T: from, H: tsdbutil.GenerateTestHistogram(1)},
+			},
+		}
+		if _, err := m.Append(t.Context(), series.DefaultTenant, b); err != nil {
+			t.Fatal(err)
+		}
+		n := newTestNode(t, m, nil)
+		for name, skipped := range map[string]Count{
+			"openmetrics": {Series: 3, Samples: int64(floats), Histograms: 1, StalenessMarkers: 1},
+			"csv":         {Series: 3, Samples: int64(floats), Histograms: 1, StalenessMarkers: 1},
+			"jsonl":       {Series: 2, Samples: int64(floats) + 1, Histograms: 1},
+		} {
+			e, export := exportAll(n), fileFormats[name].export
+			_, err := export(e, t.Context(), io.Discard)
+			for _, want := range []string{`{__name__="native"}`, "export parquet", "--skip-histograms"} {
+				if err == nil || !strings.Contains(err.Error(), want) {
+					t.Errorf("%s after %d floats: no %s in the error %v", name, floats, want, err)
+				}
+			}
+			e.SkipHistograms = true
+			if c, err := export(e, t.Context(), io.Discard); err != nil || c != skipped {
+				t.Errorf("%s after %d floats, with SkipHistograms: %+v, %v", name, floats, c, err)
+			}
+		}
+	}
 }
 
 func TestExportRoundTripsOrFails(t *testing.T) {

@@ -29,7 +29,8 @@ import (
 // Count is what became of an export.
 type Count struct {
 	Series, Samples int64
-	Left            int64 // Native histograms and staleness markers, which the format has no form for.
+	// What was skipped, because the format cannot represent it.
+	Histograms, StalenessMarkers int64
 }
 
 // floats calls series for each series and sample for each of its floats.
@@ -50,13 +51,15 @@ func (e *Export) floats(ctx context.Context, begin func(labels.Labels) error, sa
 		for chunks.Next() {
 			it = chunks.At().Chunk.Iterator(it)
 			for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
-				if kind != chunkenc.ValFloat {
-					c.Left++
+				t, v := timeAndValue(it, kind)
+				switch {
+				case value.IsStaleNaN(v):
+					c.StalenessMarkers++
 					continue
-				}
-				t, v := it.At()
-				if value.IsStaleNaN(v) {
-					c.Left++
+				case kind != chunkenc.ValFloat && !e.SkipHistograms:
+					return c, errHistograms(fmt.Sprintf("%.500s", s.Labels().String()))
+				case kind != chunkenc.ValFloat:
+					c.Histograms++
 					continue
 				}
 				c.Samples++
@@ -74,6 +77,19 @@ func (e *Export) floats(ctx context.Context, begin func(labels.Labels) error, sa
 		}
 	}
 	return c, set.Err()
+}
+
+// timeAndValue returns the current sample. The value of a histogram is its sum, which shows whether it is a staleness marker.
+func timeAndValue(it chunkenc.Iterator, kind chunkenc.ValueType) (int64, float64) {
+	if kind == chunkenc.ValFloat {
+		return it.At()
+	}
+	t, h := it.AtFloatHistogram(nil)
+	return t, h.Sum
+}
+
+func errHistograms(of string) error {
+	return fmt.Errorf(`this format cannot represent the native histograms of %s: use "herringbone export parquet", or leave them out with --skip-histograms`, of)
 }
 
 // OpenMetrics writes lines with times, as promtool tsdb create-blocks-from openmetrics reads them.
@@ -251,7 +267,9 @@ func (e *Export) query() url.Values {
 
 // JSONLines writes what GET /api/v1/export answers.
 func (e *Export) JSONLines(ctx context.Context, to io.Writer) (c Count, err error) {
-	got, err := e.Node.send(ctx, request{method: http.MethodGet, path: "api/v1/export", query: e.query()})
+	query := e.query()
+	query.Set("skip_histograms", strconv.FormatBool(e.SkipHistograms))
+	got, err := e.Node.send(ctx, request{method: http.MethodGet, path: "api/v1/export", query: query})
 	if err != nil {
 		return c, err
 	}
@@ -265,6 +283,9 @@ func (e *Export) JSONLines(ctx context.Context, to io.Writer) (c Count, err erro
 		if err != nil {
 			return c, fmt.Errorf("the response was cut off: %w", err)
 		}
+		if bytes.HasPrefix(line, []byte(`{"error":`)) {
+			return c, e.reportedError(line)
+		}
 		if _, err := to.Write(line); err != nil {
 			return c, err
 		}
@@ -275,8 +296,21 @@ func (e *Export) JSONLines(ctx context.Context, to io.Writer) (c Count, err erro
 		}
 		c.Samples += int64(bytes.Count(line[at:], []byte(","))+1) / 2
 	}
-	c.Left, _ = strconv.ParseInt(got.Trailer.Get("X-Histograms-Left-Out"), 10, 64)
-	starts, _ := strconv.Atoi(got.Trailer.Get("X-Start-Timestamps-Left-Out")) // Older nodes do not send it.
+	// A missing trailer counts as 0.
+	c.Histograms, _ = strconv.ParseInt(got.Trailer.Get("X-Histograms-Left-Out"), 10, 64)
+	starts, _ := strconv.Atoi(got.Trailer.Get("X-Start-Timestamps-Left-Out"))
 	e.OmittedStarts = starts > 0
+	if c.Histograms > 0 && !e.SkipHistograms { // Version 0.10.0 skips them unasked.
+		return c, errHistograms("the selected series")
+	}
 	return c, nil
+}
+
+// reportedError returns the error in the last line of a response that failed after it had begun.
+func (e *Export) reportedError(line []byte) error {
+	var last struct{ Error string }
+	if err := json.Unmarshal(line, &last); err != nil {
+		return fmt.Errorf("the response was cut off: %w", err)
+	}
+	return fmt.Errorf("%v ended the export: %s", e.Node, last.Error)
 }
