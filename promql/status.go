@@ -127,6 +127,7 @@ const receiptHeader = "X-Herringbone-Delete-Id"
 type deletion struct {
 	minT, maxT int64 // Milliseconds.
 	selectors  [][]*labels.Matcher
+	maxSeries  int // Negative if there is no limit.
 }
 
 func (a *API) serveDelete(w http.ResponseWriter, r *http.Request) {
@@ -142,6 +143,12 @@ func (a *API) serveDelete(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		a.respondTenantError(w, r, err)
 		return
+	}
+	if d.maxSeries >= 0 {
+		if err := a.checkMaxSeries(r, tenants, filter, d); err != nil {
+			a.respondUncounted(w, r, err)
+			return
+		}
 	}
 	for _, matchers := range filter.Apply(d.selectors...) {
 		id, err := a.opts.Delete(r.Context(), tenants[0], d.minT, d.maxT, matchers)
@@ -164,7 +171,7 @@ func (a *API) serveDelete(w http.ResponseWriter, r *http.Request) {
 // delete one match[] after the other: its 400 for the second would come after the first was
 // deleted.
 func (a *API) parseDeletion(r *http.Request) (d deletion, err error) {
-	if ignored := form.Ignored(r, "start", "end"); ignored != "" {
+	if ignored := form.Ignored(r, "start", "end", "max_series"); ignored != "" {
 		return d, fmt.Errorf("%s would be ignored, so nothing was deleted; send each of match[], start and end in the URL or in a form", ignored)
 	}
 	start, err := timeParameter(r, "start", apiv1.MinTime)
@@ -178,6 +185,9 @@ func (a *API) parseDeletion(r *http.Request) (d deletion, err error) {
 	d.minT, d.maxT = timestamp.FromTime(start), timestamp.FromTime(end)
 	if d.minT > d.maxT {
 		return d, fmt.Errorf("invalid parameter %q: %.100q is before the start time %.100q", "end", r.FormValue("end"), r.FormValue("start"))
+	}
+	if d.maxSeries, err = parseMaxSeries(r); err != nil {
+		return d, err
 	}
 	texts := r.Form["match[]"]
 	if len(texts) == 0 {

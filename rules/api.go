@@ -156,7 +156,7 @@ func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Te
 	if err != nil {
 		return err
 	}
-	res := apiv1.RuleDiscovery{RuleGroups: []*apiv1.RuleGroup{}}
+	res := ruleDiscovery{RuleGroups: []tenantGroup{}}
 	if groups, res.GroupNextToken, err = f.page(groups); err != nil {
 		return err
 	}
@@ -182,9 +182,37 @@ func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Te
 				out.Rules = append(out.Rules, describeRule(&d, s, f.excludeAlerts))
 			}
 		}
-		res.RuleGroups = append(res.RuleGroups, out)
+		res.RuleGroups = append(res.RuleGroups, tenantGroup{out, m.shownTenant(local)})
 	}
 	return respond(w, http.StatusOK, res)
+}
+
+// ruleDiscovery and alertDiscovery are the responses of Prometheus, with the tenant of each group or alert.
+type ruleDiscovery struct {
+	RuleGroups     []tenantGroup `json:"groups"`
+	GroupNextToken string        `json:"groupNextToken,omitempty"`
+}
+
+type tenantGroup struct {
+	*apiv1.RuleGroup
+	Tenant series.Tenant `json:"tenant,omitempty"`
+}
+
+type alertDiscovery struct {
+	Alerts []tenantAlert `json:"alerts"`
+}
+
+type tenantAlert struct {
+	*apiv1.Alert
+	Tenant series.Tenant `json:"tenant,omitempty"`
+}
+
+// shownTenant returns the tenant of a group, or nothing without multi-tenancy.
+func (m *Manager) shownTenant(g *Group) series.Tenant {
+	if !m.opts.MultiTenant() {
+		return ""
+	}
+	return g.Tenant
 }
 
 // recordingRule and alertingRule add warnings to the responses of Prometheus.
@@ -251,11 +279,13 @@ func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.T
 	if err != nil {
 		return err
 	}
-	res := apiv1.AlertDiscovery{Alerts: []*apiv1.Alert{}}
+	res := alertDiscovery{Alerts: []tenantAlert{}}
 	for _, g := range groups {
 		saved := states[g.id].byKey()
 		for _, d := range g.evaluated(states[g.id]).rules {
-			res.Alerts = append(res.Alerts, activeAlerts(saved[d.key].Alerts)...)
+			for _, a := range activeAlerts(saved[d.key].Alerts) {
+				res.Alerts = append(res.Alerts, tenantAlert{a, m.shownTenant(g)})
+			}
 		}
 	}
 	return respond(w, http.StatusOK, res)

@@ -19,17 +19,25 @@ import (
 	"herringbone/storage/series"
 )
 
-// mayDelete reports why a DELETE may not run. EXPLAIN of one needs no permission.
+// UnexecutedDelete is the error for a valid DELETE in a request that can only read. It says what the statement selects.
+type UnexecutedDelete struct {
+	Selectors  []string // Empty if no row can meet the conditions.
+	MinT, MaxT int64    // Milliseconds, inclusive. An open end is math.MinInt64 or math.MaxInt64.
+}
+
+func (*UnexecutedDelete) Error() string { return "DELETE requires a POST request to /api/v1/sql" }
+
+func (*UnexecutedDelete) Unwrap() error { return errReadOnly }
+
+// mayDelete reports why a DELETE may not run. One that is only described needs no permission.
 func (q *query) mayDelete() error {
 	switch {
 	case q.command.Analyze:
 		return syntax.ErrorAt(-1, "EXPLAIN ANALYZE would execute the DELETE; use EXPLAIN without ANALYZE")
 	case q.request.IgnoredSelection != "":
 		return series.Errorf(series.ErrInvalid, "%s does not restrict a DELETE; use a WHERE clause, extra_label or extra_filters[]", q.request.IgnoredSelection)
-	case q.command.Explain:
+	case q.command.Explain, !q.request.Writes:
 		return nil
-	case !q.request.Writes:
-		return series.Errorf(errReadOnly, "DELETE requires a POST request")
 	case q.engine.opts.Delete == nil:
 		return series.Errorf(ErrForbidden, "DELETE is disabled: start the node with --web.enable-admin-api")
 	case q.engine.opts.MayDelete != nil:
@@ -57,17 +65,22 @@ func (q *query) delete() (*Answer, error) {
 		return nil, q.placed(err)
 	}
 	d, selectors := q.statement.Delete, q.filter.Apply(matchers)
-	if q.command.Explain {
-		var shown []string
+	var shown []string
+	if !d.Nothing {
 		for _, s := range selectors {
 			shown = append(shown, "{"+plan.Matchers(s)+"}")
 		}
+	}
+	if q.command.Explain {
 		text := "DeleteExec: " + strings.Join(shown, " or ") + " in " + plan.Span(d.MinT, d.MaxT)
 		if d.Nothing {
 			text = "DeleteExec: no rows can match the conditions"
 		}
 		schema, batch := batch([]section{{Kind: "physical_plan", Text: text}})
 		return &Answer{query: q, Schema: schema, ready: []arrow.RecordBatch{batch}, Plan: true}, nil
+	}
+	if !q.request.Writes {
+		return nil, &UnexecutedDelete{Selectors: shown, MinT: d.MinT, MaxT: d.MaxT}
 	}
 	receipts := []manifest.Tombstone{{Done: 1}}
 	if !d.Nothing {

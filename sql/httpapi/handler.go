@@ -1,4 +1,4 @@
-// Package httpapi serves SQL over HTTP: POST and GET /api/v1/sql.
+// Package httpapi serves SQL over HTTP: POST and GET /api/v1/sql, and ReadPath.
 //
 // query is the statement; params are its parameters (a JSON array for $1, $2, or an
 // object for $name); format, timeout, and progressive=false, which switches
@@ -40,7 +40,7 @@ type Options struct {
 	Logger       *slog.Logger // nil: no logs.
 }
 
-// New makes the handler of /api/v1/sql.
+// New makes the handler of /api/v1/sql and ReadPath.
 func New(o Options) (http.Handler, error) {
 	if o.Engine == nil {
 		return nil, series.Errorf(series.ErrInvalid, "SQL handler: no engine")
@@ -89,7 +89,7 @@ func (h *handler) serve(w http.ResponseWriter, r *http.Request) {
 
 // answer streams the rows. Up to holdBack bytes wait until the end or more is
 // known, so that a query that fails early is answered with its status; one that
-// fails later has its connection cut, after its error as text.
+// fails later has its connection cut, after its error as text. See ReadPath for the exception.
 func (h *handler) answer(ctx context.Context, w http.ResponseWriter, tenant series.Tenant, req *request, o format.Options) {
 	ctx = series.WithLack(ctx)
 	held := &heldWriter{to: w, format: req.format, lack: series.PartialOf(ctx)}
@@ -97,12 +97,18 @@ func (h *handler) answer(ctx context.Context, w http.ResponseWriter, tenant seri
 	if err == nil {
 		err = held.release()
 	}
+	var unexecuted *sql.UnexecutedDelete
 	switch {
 	case err == nil:
+	case req.toReadPath && errors.As(err, &unexecuted):
+		respondUnexecuted(w, unexecuted)
 	case !held.released:
 		if code := respondError(w, err); code == http.StatusInternalServerError {
 			h.opts.Logger.Error("SQL query failed", "tenant", tenant, "err", err)
 		}
+	case req.toReadPath && req.format == format.JSON && !held.complete && ctx.Err() == nil:
+		h.opts.Logger.Warn("SQL response was truncated", "tenant", tenant, "err", err)
+		held.endJSON(err)
 	default:
 		if ctx.Err() == nil {
 			h.opts.Logger.Warn("SQL response was truncated", "tenant", tenant, "err", err)
@@ -142,6 +148,7 @@ func (h *handler) stream(ctx context.Context, w *heldWriter, tenant series.Tenan
 	if err := a.Err(); err != nil {
 		return err
 	}
+	w.complete = true
 	return e.Close()
 }
 
@@ -160,6 +167,7 @@ type heldWriter struct {
 	held     []byte
 	sent     time.Time // When bytes were sent last.
 	released bool      // The status is out.
+	complete bool      // All rows have been written, and the encoder has been told to end the result.
 }
 
 func (w *heldWriter) Write(b []byte) (int, error) {

@@ -29,6 +29,8 @@ const maxBody = 1 << 20
 type request struct {
 	sql.Request
 	format format.Format
+	// toReadPath is set for a request to ReadPath.
+	toReadPath bool
 }
 
 // fields are a request's parts before they are understood.
@@ -52,14 +54,14 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 	if err != nil {
 		return nil, o, err
 	}
-	out := &request{}
+	out := &request{toReadPath: r.URL.Path == ReadPath}
 	if out.format, err = format.Negotiate(f.Format, r.Header.Get("Accept")); err != nil {
 		return nil, o, err
 	}
 	if f.Query == "" {
 		return nil, o, series.Errorf(series.ErrInvalid, `parameter "query" is required`)
 	}
-	out.SQL, out.Writes = f.Query, r.Method == http.MethodPost
+	out.SQL, out.Writes = f.Query, r.Method == http.MethodPost && !out.toReadPath
 	out.IgnoredSelection = ignoredSelection(r, f.Query)
 	if out.Params, err = sql.ParseParams(f.Params); err != nil {
 		return nil, o, err

@@ -1,0 +1,88 @@
+package promql
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/prometheus/prometheus/storage"
+
+	"herringbone/storage/limits"
+	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
+	"herringbone/storage/series"
+)
+
+// The max_series parameter of delete_series protects series that appear between a client's preview and its delete. Series
+// that are written during the request itself are not protected.
+
+var errNotDeleted = errors.New("nothing was deleted")
+
+// parseMaxSeries returns -1 if the parameter is absent. An empty value is an error, because its sender expects a limit.
+func parseMaxSeries(r *http.Request) (int, error) {
+	if !r.Form.Has("max_series") {
+		return -1, nil
+	}
+	text := r.Form.Get("max_series")
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 0 {
+		return 0, fmt.Errorf("invalid parameter %q: %.100q is not a non-negative integer", "max_series", text)
+	}
+	return n, nil
+}
+
+// checkMaxSeries returns an error unless the selectors are known to match at most d.maxSeries series together. It counts
+// as /api/v1/series does, under the same limits.
+func (a *API) checkMaxSeries(r *http.Request, tenants series.TenantSet, filter restrict.Filter, d deletion) (err error) {
+	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
+	lookup := limits.Request{Tenants: tenants, Filter: filter, Kind: queries.Lookup, Text: readText(r, queries.Lookup), MaxWait: a.opts.Timeout}
+	ctx, admitted, err := admitter.Admit(r.Context(), lookup)
+	if err != nil {
+		return err
+	}
+	var count int
+	var warnings []string
+	defer func() { admitted.End(admitted.Err()) }()
+	admitted.Work(func() { count, warnings, err = a.countSeries(ctx, d) })
+	switch {
+	case err != nil:
+		return limits.WrapTimeout(ctx, err)
+	case count > d.maxSeries:
+		return fmt.Errorf("%w, because the number of matching series exceeds max_series=%d", errNotDeleted, d.maxSeries)
+	case len(warnings) > 0:
+		return fmt.Errorf("%w, because the count for max_series may be incomplete: %s", errNotDeleted, warnings[0])
+	}
+	return nil
+}
+
+// countSeries stops counting above d.maxSeries.
+func (a *API) countSeries(ctx context.Context, d deletion) (count int, warnings []string, err error) {
+	querier, err := a.queryable.Querier(d.minT, d.maxT)
+	if err != nil {
+		return 0, nil, err
+	}
+	var sets []storage.SeriesSet
+	for _, matchers := range d.selectors {
+		hints := &storage.SelectHints{Start: d.minT, End: d.maxT, Func: "series"}
+		sets = append(sets, querier.Select(ctx, len(d.selectors) > 1, hints, matchers...)) // Merging requires sorted sets.
+	}
+	merged := storage.NewMergeSeriesSet(sets, 0, storage.ChainedSeriesMerge)
+	for count <= d.maxSeries && ctx.Err() == nil && merged.Next() {
+		count++
+	}
+	annotated, _ := merged.Warnings().AsStrings("", 0, 0)
+	return count, slices.Concat(annotated, series.PartialOf(ctx).Warnings()), cmp.Or(merged.Err(), ctx.Err(), querier.Close())
+}
+
+// respondUncounted responds with an error of checkMaxSeries.
+func (a *API) respondUncounted(w http.ResponseWriter, r *http.Request, err error) {
+	if errors.Is(err, errNotDeleted) {
+		a.respondError(w, r, http.StatusConflict, "conflict", err)
+		return
+	}
+	a.respondSourceError(w, r, fmt.Errorf("count series for max_series: %w", err))
+}
