@@ -100,11 +100,9 @@ FUZZ_DIRS ?= .
 run: server
 	./bin/herringbone
 
-# The binary is also built under its old name, adapter, as a hard link, so that copying either name works.
 server:
 	@[ -e bin/herringbone ] || echo "The first build downloads the Go modules and takes several minutes. Later builds take seconds."
 	$(GO) build -tags '$(tags)' -ldflags '$(LDFLAGS)' -o bin/herringbone ./adapter
-	ln -f bin/herringbone bin/adapter
 
 build: server
 	$(GO) build -tags '$(tags)' -ldflags '$(LDFLAGS)' -o bin/herringbone-bench ./bench

@@ -32,8 +32,8 @@ func TestProgramSaysItsName(t *testing.T) {
 	}
 }
 
-// make build makes the program under both of its names, each a file that can be copied alone.
-func TestBuildMakesBothNames(t *testing.T) {
+// make build makes the server and the benchmarks, each a file that can be copied alone.
+func TestBuildMakesBothPrograms(t *testing.T) {
 	makefile, err := filepath.Abs("../Makefile")
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ while [ $# -gt 0 ] && [ "$1" != -o ]; do shift; done
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	for name, want := range map[string]string{"herringbone": "./adapter\n", "adapter": "./adapter\n", "herringbone-bench": "./bench\n"} {
+	for name, want := range map[string]string{"herringbone": "./adapter\n", "herringbone-bench": "./bench\n"} {
 		file := filepath.Join(dir, "bin", name)
 		if f, err := os.Lstat(file); err != nil || !f.Mode().IsRegular() {
 			t.Errorf("bin/%s: %v, %v", name, f, err)
