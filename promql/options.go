@@ -75,6 +75,8 @@ type Options struct {
 	ReadSampleLimit int // Samples of a remote-read answer of type SAMPLES; 0: no limit.
 	ReadConcurrency int // Remote-read requests that run at once.
 	ReadFrameBytes  int // About the size of a frame of the streamed type.
+	// ReadReplicaLabel is the label that the HA tracker removes, or "" if the tracker is off. See queryable.WithReplicaLabel.
+	ReadReplicaLabel string
 
 	// Features are names of Prometheus' --enable-feature: those that change PromQL
 	// and those of what is always on here.

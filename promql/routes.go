@@ -16,6 +16,7 @@ import (
 
 	"herringbone/internal/form"
 	"herringbone/internal/human"
+	"herringbone/promql/queryable"
 )
 
 // This file has the routes and the middleware in front of them.
@@ -59,9 +60,17 @@ func (a *API) routes() http.Handler {
 		}
 	}
 	mux.Handle("GET /federate", a.readyFunc(a.serveFederation))
-	mux.Handle("POST "+prefix+"/read", abortBroken(http.StripPrefix(prefix, router)))
+	mux.Handle("POST "+prefix+"/read", abortBroken(a.withReplicaLabel(http.StripPrefix(prefix, router))))
 	mux.Handle(prefix+"/", a.streamed(http.StripPrefix(prefix, router)))
 	return a.boundBody(a.withAdmission(a.withResolution(mux)))
+}
+
+// withReplicaLabel lets the servers of an HA pair read their deduplicated series. Only remote read may use it: in other
+// APIs, people write the selectors, and these must select exactly what they say.
+func (a *API) withReplicaLabel(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(w, r.WithContext(queryable.WithReplicaLabel(r.Context(), a.opts.ReadReplicaLabel)))
+	})
 }
 
 // streamed compresses in the place of web/api/v1, above which it stands: below, bytes would
@@ -85,8 +94,10 @@ func (a *API) plain(next http.HandlerFunc) http.Handler {
 
 // compressed compresses answers for clients that accept it. It keeps what that takes: web/api/v1
 // makes it anew for each answer, which takes longer than most queries.
+//
+// It prefers gzip, as Prometheus does. Browsers also accept zstd, and Grafana passes their header on but cannot decode it.
 var compressed = func() func(http.HandlerFunc) http.Handler {
-	wrap, err := gzhttp.NewWrapper(gzhttp.MinSize(1<<10), gzhttp.CompressionLevel(gzip.BestSpeed), gzhttp.EnableZstd(true))
+	wrap, err := gzhttp.NewWrapper(gzhttp.MinSize(1<<10), gzhttp.CompressionLevel(gzip.BestSpeed), gzhttp.EnableZstd(true), gzhttp.PreferZstd(false))
 	if err != nil {
 		panic(fmt.Sprintf("BUG: compression: %v", err))
 	}

@@ -336,7 +336,9 @@ func (n *node) tune(c config.Config) error {
 // replaceQuery makes a new query handler if its settings differ, because Prometheus' engine cannot be reconfigured. The
 // returned function puts it into service.
 func (n *node) replaceQuery(c config.Config) (func(), error) {
-	if reflect.DeepEqual(n.cfg.Query, c.Query) && n.cfg.Storage.Retention == c.Storage.Retention && n.cfg.Storage.RetentionSize == c.Storage.RetentionSize { // It shows retention.
+	sameRetention := n.cfg.Storage.Retention == c.Storage.Retention && n.cfg.Storage.RetentionSize == c.Storage.RetentionSize // It shows retention.
+	sameTracker := n.cfg.RemoteWrite.HATracker == c.RemoteWrite.HATracker                                                     // Remote read needs the replica label.
+	if reflect.DeepEqual(n.cfg.Query, c.Query) && sameRetention && sameTracker {
 		return func() {}, nil
 	}
 	h, show, err := n.openQuery(c)

@@ -230,6 +230,9 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 	if n.parts.peers != nil {
 		o.Peers = n.parts.peers
 	}
+	if ha := c.RemoteWrite.HATracker; ha.Enabled {
+		o.ReadReplicaLabel = ha.ReplicaLabel
+	}
 	o.Gatherer, o.Logger = n.gatherer, n.log
 	o.Config = func() string { return *n.shownConfig.Load() }
 	o.Flags, o.ExternalURL = withRetentionFlag(n.options.Flags, c.Storage.Retention), n.options.ExternalURL

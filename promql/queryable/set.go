@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/storage/budget"
@@ -41,8 +42,16 @@ type seriesSet struct {
 	wide    map[string]series.Series // By label bytes; nil until a histogram is read.
 }
 
-// open selects from the Source; the querier closes the set.
+// open selects the series of a query.
 func (s *seriesSet) open(q series.Query) (series.Set, error) {
+	if label, found := matchedReplicaLabel(s.ctx, q); found {
+		return s.openReplica(q, label)
+	}
+	return s.openStored(q)
+}
+
+// openStored selects from the Source; the querier closes the set.
+func (s *seriesSet) openStored(q series.Query) (series.Set, error) {
 	tenants, err := TenantsOf(s.ctx, s.querier.fallback)
 	if err != nil {
 		return nil, err
@@ -441,7 +450,11 @@ type chunkQuerier struct{ *querier }
 
 func (q *chunkQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.ChunkSeriesSet {
 	q.use = Use{Kind: streamed}
-	return &chunkSet{set: q.querier.Select(ctx, sorted, hints, matchers...), plain: hints == nil || hints.Func != StartTimes}
+	set := &chunkSet{set: q.querier.Select(ctx, sorted, hints, matchers...), plain: hints == nil || hints.Func != StartTimes}
+	if query := q.query(hints, matchers); query.NoSamples {
+		return lookupSet{set, chunks.Meta{MinTime: query.MinT, MaxTime: query.MaxT, Chunk: chunkenc.NewXORChunk()}}
+	}
+	return set
 }
 
 // StartTimes stands where a remote-read names a function, and says that the client knows chunks with start
@@ -462,6 +475,20 @@ func (s *chunkSet) Warnings() annotations.Annotations { return s.set.Warnings() 
 
 func (s *chunkSet) At() storage.ChunkSeries {
 	return storage.NewSeriesToChunkEncoder(&plainSeries{Series: s.set.At(), set: s})
+}
+
+// lookupSet is the result of a series lookup, which reads no samples. A streamed response omits series without chunks,
+// so each gets an empty one, as in Prometheus.
+type lookupSet struct {
+	*chunkSet
+	empty chunks.Meta
+}
+
+func (s lookupSet) At() storage.ChunkSeries {
+	return &storage.ChunkSeriesEntry{
+		Lset:            s.set.At().Labels(),
+		ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator { return storage.NewListChunkSeriesIterator(s.empty) },
+	}
 }
 
 type plainSeries struct {
