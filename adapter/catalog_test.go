@@ -29,12 +29,12 @@ type lostCatalog struct {
 const allPushed = `sum by (i) (sum_over_time(pushed[1d]) + 1000 * count_over_time(pushed[1d]))`
 
 // loseCatalog writes files of several levels, deletes samples, leaves some in the log alone, and
-// removes the catalog. args are those of heldFormat, if any.
-func loseCatalog(t *testing.T, deletes bool, args ...string) *lostCatalog {
+// removes the catalog.
+func loseCatalog(t *testing.T, deletes bool) *lostCatalog {
 	t.Helper()
 	noonYesterday := seed.Start(t).Truncate(24 * time.Hour).Add(-12 * time.Hour) // All samples are in one day.
 	l := &lostCatalog{t: t, dir: t.TempDir(), at: noonYesterday}
-	p := startNode(t, l.dir, append(args, "--self-monitoring=false", "--web.enable-admin-api")...)
+	p := startNode(t, l.dir, "--self-monitoring=false", "--web.enable-admin-api")
 	post := func(path string) {
 		t.Helper()
 		res, err := http.Post(p.url+path, "", nil)
@@ -53,13 +53,7 @@ func loseCatalog(t *testing.T, deletes bool, args ...string) *lostCatalog {
 	push(t, p.url, 20, l.at.Add(-10*time.Minute))
 	post("/-/flush")
 	if deletes {
-		before := copies(t, l.dir)
 		post("/api/v1/admin/tsdb/delete_series?match[]=" + url.QueryEscape(`pushed{i="3"}`))
-		for end := time.Now().Add(time.Minute); len(args) > 0 && cmp.Equal(before, copies(t, l.dir)); time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatal("no copy of the catalog follows a delete")
-			}
-		}
 	}
 	push(t, p.url, 20, l.at.Add(-9*time.Minute))
 	post("/-/flush")
@@ -75,15 +69,6 @@ func loseCatalog(t *testing.T, deletes bool, args ...string) *lostCatalog {
 		}
 	}
 	return l
-}
-
-func copies(t *testing.T, dir string) []string {
-	t.Helper()
-	found, err := filepath.Glob(filepath.Join(dir, "objects/_catalog/copy-*"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return found
 }
 
 // rebuild is refused a start, makes the catalog again and compares the answers.
@@ -114,13 +99,6 @@ func (l *lostCatalog) check() {
 	}
 }
 
-// heldFormat returns the flag for a store without a catalog log.
-func heldFormat(t *testing.T) string {
-	file := filepath.Join(t.TempDir(), "herringbone.yml")
-	writeFile(t, file, "storage: {max_format_version: 1}\n")
-	return "--config.file=" + file
-}
-
 func TestLostCatalog(t *testing.T) { loseCatalog(t, true).check() }
 
 func TestCorruptLogIsSalvaged(t *testing.T) {
@@ -135,12 +113,6 @@ func TestCorruptLogIsSalvaged(t *testing.T) {
 		t.Fatalf("salvage: exit code %d, output %s", code, out)
 	}
 	l.check()
-}
-
-// TestLostCatalogWithoutLog: the files of a lost catalog are refused to a new one, and it is made again of
-// them and of the copy in the bucket. What was deleted stays so.
-func TestLostCatalogWithoutLog(t *testing.T) {
-	loseCatalog(t, true, heldFormat(t)).rebuild("from the snapshot taken at")
 }
 
 // TestLostCatalogWithoutCopy: as a released version leaves it.

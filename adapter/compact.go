@@ -59,7 +59,7 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		}
 		counted := prometheus.NewRegistry()
 		o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Node = d.Catalog, d.Objects.Background, d.Objects.Stored, counted, d.Node
-		o.MayDelete, o.Iceberg = d.Owner.MayDelete, config.IcebergTenants(settings)
+		o.MayDelete, o.Iceberg = d.Catalog.ConfirmLog, config.IcebergTenants(settings)
 		o.RetentionConfirmed, o.RetentionTemporary = f.override, !f.override // Only the node can check a change against its WAL.
 		k, err := compactor.New(o)
 		if err != nil {
@@ -67,6 +67,9 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		}
 		if f.plan {
 			return writePlan(ctx, stdout, d.Catalog, k, o.Collect.Grace)
+		}
+		if err := offline.RaiseBaseFormat(ctx, d.Catalog); err != nil {
+			return err
 		}
 		before, err := d.Catalog.Totals(ctx)
 		if err != nil {

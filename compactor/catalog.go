@@ -29,7 +29,6 @@ type FileReader interface {
 type FileCatalog interface {
 	FileReader
 	NextSnapshot() <-chan struct{}
-	Format() series.StoreFormat
 	Receipts(ctx context.Context, tenant series.Tenant, limit int) ([]manifest.Tombstone, error)
 	Totals(ctx context.Context) (catalog.Totals, error)
 	Commit(ctx context.Context, e manifest.Edit) (*manifest.Snapshot, error)

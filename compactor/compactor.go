@@ -80,7 +80,7 @@ func New(o Options) (*Compactor, error) {
 	c.merger = merge.New(merge.Options{
 		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
 		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,
-		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, Format: o.Catalog.Format, MayWrite: c.retention.MayWrite,
+		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, MayWrite: c.retention.MayWrite,
 		MayGrow: c.retention.MayGrow,
 	})
 	c.executor = c.merger
@@ -176,8 +176,8 @@ type Options struct {
 
 	// LastErasure returns the ID of the delete request with which a tenant of that name was last erased, or "". It may be nil.
 	LastErasure func(series.Tenant) string
-	// MayDelete is that of gc.Collector; nil: no other process has the bucket open.
-	MayDelete func(ctx context.Context, removed time.Time) (bool, error)
+	// MayDelete sets gc.Collector.MayDelete.
+	MayDelete func(context.Context) (bool, error)
 
 	// Leased returns a context of which commits are refused once this node has lost its
 	// share to others. It is called before each plan; nil: nobody else takes it.

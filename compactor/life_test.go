@@ -45,11 +45,7 @@ func newLifetime(t *testing.T, rng *rand.Rand) *lifetime {
 		{Matchers: compacttest.Selector(t, "b", "1"), Keep: 25 * hours},
 		{Matchers: compacttest.Selector(t, "a", "2")},
 	}
-	if l.split = rng.IntN(2) == 0; l.split {
-		if err := l.rig.Catalog.RaiseFormat(t.Context(), series.SplitIndexFormat); err != nil {
-			t.Fatal(err)
-		}
-	}
+	l.split = rng.IntN(2) == 0
 	l.Compactor = l.node(t, l.rig.Catalog, "n", nil)
 	return l
 }

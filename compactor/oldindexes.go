@@ -9,7 +9,6 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
-	"herringbone/storage/series"
 )
 
 const (
@@ -25,9 +24,6 @@ const (
 // describeIndexes tells the planner which files have a split series index, and which should be converted to get one. The catalog
 // does not record that, so it reads a few bytes of each large file once per process.
 func (c *Compactor) describeIndexes(ctx context.Context, s *manifest.Snapshot, state *plan.State) {
-	if c.opts.Catalog.Format() < series.SplitIndexFormat {
-		return
-	}
 	var checks []fileCheck
 	for f := range s.All() {
 		if hasIndex(f) && f.Series > block.MaxUnsplitSeries {

@@ -46,12 +46,6 @@ func TestLargeOldIndexesAreConvertedOnce(t *testing.T) {
 		}
 		return r.Live(manifest.Samples)[0]
 	}
-	if settle().ID != old.ID {
-		t.Fatal("the file was rewritten in format version 1")
-	}
-	if err := r.Catalog.RaiseFormat(t.Context(), series.SplitIndexFormat); err != nil {
-		t.Fatal(err)
-	}
 	converted := settle()
 	if stillOld, err := hasOldIndex(t.Context(), r.Bucket, converted); err != nil || stillOld || converted.Seq != old.Seq {
 		t.Fatalf("the file was not converted in its place: %+v", converted)

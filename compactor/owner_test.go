@@ -8,79 +8,65 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
+	"herringbone/storage/series"
 )
 
-// owned makes the compactor ask whether the bucket is its catalog's, as a node does that was just
-// started beside others.
-func (y *testNode) owned() *owner.Owner {
-	y.t.Helper()
-	o := owner.New(owner.Options{Catalog: y.catalog, Bucket: y.bucket, Place: "the bucket", Self: "node"})
-	y.rebuild(func(options *Options) { options.MayDelete = o.MayDelete })
-	return o
-}
-
-// TestOneBucketTwoCatalogs: what another catalog needs is never deleted. Neither an empty one nor
-// one of other files may use the bucket, and a copy of the catalog deletes nothing, whatever it has
-// replaced or does not know.
+// TestOneBucketTwoCatalogs: what another catalog needs is never deleted. A catalog without a log deletes nothing, and neither
+// does a copy of the catalog, whatever it has replaced or does not know.
 func TestOneBucketTwoCatalogs(t *testing.T) {
 	y := newTestNode(t, nil)
-	original := y.owned()
+	open := func(path string) *testNode {
+		t.Helper()
+		o := catalog.DefaultOptions()
+		o.Now, o.Log = func() time.Time { return y.now }, &catalog.LogOptions{Bucket: y.bucket, Self: path, Alone: true}
+		c, err := catalog.OpenSQLite(t.Context(), path, o, nil)
+		y.must(err)
+		t.Cleanup(func() { c.Close() })
+		n := *y
+		n.catalog = c
+		n.rebuild(func(options *Options) { options.MayDelete = c.ConfirmLog })
+		return &n
+	}
 	var files []manifest.File
 	for range 4 {
 		files = append(files, y.add(nil)...)
 	}
-	if err := original.Save(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	y.remove(files[0])
 	var text bytes.Buffer
-	if _, err := y.catalog.Export(t.Context(), func() (io.Writer, error) { text.Reset(); return &text, nil }); err != nil {
-		t.Fatal(err)
-	}
-	late := y.add(nil)[0] // The copy does not know it.
-	open := func(path string) *testNode {
-		t.Helper()
-		o := catalog.DefaultOptions()
-		o.Now = func() time.Time { return y.now }
-		c, err := catalog.OpenSQLite(t.Context(), path, o, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
-		other := *y
-		other.catalog = c
-		return &other
-	}
-	if err := open(filepath.Join(t.TempDir(), "new.db")).owned().Check(t.Context()); !errors.Is(err, owner.ErrForeign) {
-		t.Errorf("a new catalog: %v", err)
-	}
+	_, err := y.catalog.Export(t.Context(), func() (io.Writer, error) { text.Reset(); return &text, nil })
+	y.must(err)
+	files = append(files, y.add(nil)...) // The copy does not know it.
 	path := filepath.Join(t.TempDir(), "copy.db")
-	if _, err := catalog.Import(t.Context(), &text, path); err != nil {
-		t.Fatal(err)
+	_, err = catalog.Import(t.Context(), &text, path)
+	y.must(err)
+	original, other := open(y.rig.Path), open(path)
+	_, err = other.catalog.Commit(t.Context(), manifest.Edit{Token: "merged", Remove: []string{files[1].ID}})
+	y.must(err)
+	collect := func(n *testNode) (err error) {
+		for range 5 {
+			y.now = y.now.Add(24 * time.Hour)
+			err = errors.Join(err, n.Collect(t.Context(), y.now), n.CollectOrphans(t.Context(), y.now))
+		}
+		return err
 	}
-	other := open(path)
-	other.owned()
-	if _, err := other.catalog.Commit(t.Context(), manifest.Edit{Token: "merged", Remove: []string{files[0].ID}}); err != nil {
-		t.Fatal(err)
-	}
-	for range 10 {
-		for _, n := range []*testNode{other, y} {
-			n.now = n.now.Add(24 * time.Hour)
-			if err := errors.Join(n.Collect(t.Context(), n.now), n.CollectOrphans(t.Context(), n.now)); err != nil && !errors.Is(err, owner.ErrNewerCopy) {
-				t.Fatal(err)
+	wantKept := func(when string) {
+		t.Helper()
+		for _, f := range files {
+			if !y.has(f.Name) {
+				t.Fatalf("%s: %s was deleted", when, f.Name)
 			}
 		}
 	}
-	for _, f := range append(files, late) {
-		if !y.has(f.Name) {
-			t.Errorf("%s was deleted", f.Name)
-		}
+	y.must(errors.Join(collect(original), collect(other)))
+	wantKept("without a log")
+	y.must(original.catalog.RaiseFormat(t.Context(), series.LatestFormat))
+	if err := collect(other); !errors.Is(err, catalog.ErrWrongHistory) {
+		t.Errorf("the copy: %v", err)
 	}
-	y.remove(files[1])
-	y.must(y.Collect(t.Context(), y.now.Add(24*time.Hour)))
-	if y.has(files[1].Name) {
-		t.Error("the original does not delete any more")
+	wantKept("by the copy")
+	if y.must(collect(original)); y.has(files[0].Name) {
+		t.Error("the original does not delete")
 	}
 }

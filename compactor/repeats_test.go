@@ -125,9 +125,6 @@ func TestRepeatedImportExpiresNothing(t *testing.T) {
 			t.Parallel()
 			r := seed.Rand(t)
 			y, setLimit := newLimitedNode(t)
-			if world%2 == 0 {
-				y.must(y.catalog.RaiseFormat(t.Context(), series.SplitIndexFormat))
-			}
 			y.now = y.now.Add(time.Duration(r.IntN(31*24)) * time.Hour)
 			first := series.Day(y.now.UnixMilli()) - days - 40
 			all := randomSeries(r, first*series.DayMillis, series.DayMillis/perDay, days*perDay)

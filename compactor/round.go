@@ -197,9 +197,7 @@ func (c *Compactor) freesSpace(ctx context.Context, s *manifest.Snapshot, tenant
 	state := c.planState(s, quarantined, constraints, now)
 	state.Displacing = c.mayDisplace(s, constraints.Limits)
 	state.Files = slices.Values(plan.FilesOf(s, tenants...))
-	if c.opts.Catalog.Format() >= series.SplitIndexFormat {
-		state.SplitIndex = func(*manifest.File) bool { return true }
-	}
+	state.SplitIndex = func(*manifest.File) bool { return true }
 	return slices.ContainsFunc(c.plan(state), func(j plan.Job) bool { return j.FreesSpace }), nil
 }
 

@@ -334,7 +334,6 @@ func backfillInSeriesOrder(t *testing.T, r *rand.Rand, world int, liveTenants []
 	if world%2 == 1 {
 		w.rules = []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m"))}
 	}
-	w.must(w.catalog.RaiseFormat(t.Context(), series.SplitIndexFormat))
 	w.start()
 	month, unit, dropped := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70), oneOf(r, series.UnitWeek, series.UnitMonth), 1+r.IntN(4)
 	if world%4 == 3 {

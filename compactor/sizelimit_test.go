@@ -112,7 +112,6 @@ func TestSizeLimitSmallerThanAWindow(t *testing.T) {
 	tier.In(t, tier.Normal)
 	const limit, flushEvery = 1 << 20, time.Minute
 	y, setLimit := newLimitedNode(t)
-	y.must(y.catalog.RaiseFormat(t.Context(), series.SplitIndexFormat))
 	setLimit(limit, func(o *Options) {
 		o.Collect.Grace, o.LongestQuery, o.Levels.Lateness = flushEvery, time.Second, 10*time.Minute
 	})

@@ -301,7 +301,7 @@ func (w *yearsWorld) crash() {
 		}
 		return nil, errors.Join(err, errTest)
 	}
-	w.executor = merge.New(merge.Options{Bucket: w.bucket, Catalog: interceptedCatalog{w.catalog, commit}, Now: w.opts.Now, Format: w.catalog.Format})
+	w.executor = merge.New(merge.Options{Bucket: w.bucket, Catalog: interceptedCatalog{w.catalog, commit}, Now: w.opts.Now})
 	w.now = w.now.Add(2 * time.Hour)
 	if err := w.RunOnce(w.t.Context(), OnceOptions{Compact: true, Jobs: 1}); !errors.Is(err, errTest) {
 		w.must(err)

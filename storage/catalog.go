@@ -33,7 +33,6 @@ type CatalogState interface {
 // FileCatalog lists and changes the files and tombstones, and reports how far each WAL has been flushed.
 type FileCatalog interface {
 	Snapshot() *manifest.Snapshot
-	Format() series.StoreFormat
 	Commit(ctx context.Context, e manifest.Edit) (*manifest.Snapshot, error)
 	WALPosition(ctx context.Context, node string) (segment uint64, err error)
 	Flushes(ctx context.Context, wal string) (*catalog.Flushes, error)

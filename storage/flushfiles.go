@@ -81,8 +81,8 @@ func (s *Store) writeTenant(ctx context.Context, m *head.Tenant, counted *sample
 			return files, err
 		}
 		// The small partitions of a large tenant add little to its size, so they are not worth extra CPU time.
-		o := block.LevelOptions(0).ForStore(s.catalog.Format()).ForSeries(max(len(p.series), total/len(partitions)))
-		o.Spellings, o.BlockSeries = spellings, cmp.Or(s.opts.BlockSeries, o.BlockSeries)
+		o := block.LevelOptions(0).ForSeries(max(len(p.series), total/len(partitions)))
+		o.Spellings, o.BlockSeries = spellings, cmp.Or(s.opts.BlockSeries, block.DefaultBlockSeries)
 		f, err := s.writePartition(ctx, m.ID, p, o, counted)
 		if err != nil {
 			return files, fmt.Errorf("write partition %q of %v: %w", p.key, p.unit, err)

@@ -62,7 +62,7 @@ type Options struct {
 	Templates map[series.Tenant]series.Template
 	// Iceberg has the tenants whose files are written in the Iceberg-compatible format.
 	Iceberg map[series.Tenant]bool
-	// BlockSeries, if not 0, replaces block.Options.BlockSeries in every format version. Tests split small indexes with it.
+	// BlockSeries, if not 0, replaces block.DefaultBlockSeries. Tests split small indexes with it.
 	BlockSeries int
 	// IndexCacheBytes bounds the memory for cached parts of indexes.
 	IndexCacheBytes int64

@@ -141,15 +141,17 @@ func TestRelease030BackupIsAdopted(t *testing.T) {
 func TestRebuildPausesRetention(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	n := newNode(t, "storage: {max_format_version: 1}\n") // Without a log.
+	n := newNode(t, "")
 	n.startReady()
 	n.importText("m 1 1700000000000\n")
 	runCommand(t, true, "tenant", "create", "archive", "retention=10y", "--url="+n.url(""))
 	n.process.stop()
-	if err := os.Remove(filepath.Join(n.dir, "catalog.db")); err != nil {
-		t.Fatal(err)
+	for _, name := range []string{"catalog.db", "objects/_catalog/log"} {
+		if err := os.RemoveAll(filepath.Join(n.dir, name)); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if out := runCommand(t, true, "catalog", "rebuild", "--data.dir="+n.dir); !strings.Contains(out, "resume-retention") {
+	if out := runCommand(t, true, "catalog", "rebuild", "--salvage", "--data.dir="+n.dir); !strings.Contains(out, "resume-retention") {
 		t.Errorf("output: %s", out)
 	}
 	n.configure(func(string) string { return "storage: {retention: 30d}\nretention: {max_share: 1}\n" })

@@ -14,18 +14,21 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-// TestStaleCatalogAndOldDirectory: without a log, a node rejects a database that was reverted until it is rebuilt, and a
-// restored one until its data directory is empty.
+// lastToHoldFormat1 is 0.10.0, the last release that can run at format version 1.
+const lastToHoldFormat1 = "9ff6017d"
+
+// TestStaleCatalogAndOldDirectory: 0.10.0 leaves a store without a log. A node rejects a database that was reverted until it is
+// rebuilt, and a restored one until its data directory is empty.
 func TestStaleCatalogAndOldDirectory(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
 	databases, objects, location := storagetest.SharedPostgres(t), storagetest.StartS3(t).URL, t.TempDir()
 	url := databases.Database()
 	database := path.Base(strings.Split(url, "?")[0])
-	const held = "storage: {max_format_version: 1}\n"
-	n := newNode(t, held+onPostgres(url, "a")+overS3(objects, "live"))
+	n := newNode(t, "storage: {max_format_version: 1}\n"+onPostgres(url, "a")+overS3(objects, "live"))
+	n.binary = findBinary(t, lastToHoldFormat1)
 	use := func(url, prefix string) {
-		n.configure(func(string) string { return held + onPostgres(url, "a") + overS3(objects, prefix) })
+		n.configure(func(string) string { return onPostgres(url, "a") + overS3(objects, prefix) })
 	}
 	wantSamples := func(want []string) {
 		t.Helper()
@@ -48,6 +51,7 @@ func TestStaleCatalogAndOldDirectory(t *testing.T) {
 	latest := n.exportedLines()
 	n.process.stop()
 
+	n.binary = adapterBinary
 	dump := strings.Replace(url, "/"+database, "/"+database+"_dump", 1)
 	use(dump, "live")
 	n.refused("the catalog is stale")

@@ -9,6 +9,9 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/ring/member"
+	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/db"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -17,6 +20,8 @@ const (
 	formatInterval = 10 * time.Second
 	// formatPatience is how long a silent node holds the format version back, so that it can be restarted.
 	formatPatience = time.Hour
+	// lowestFormat is the lowest format version at which this release writes files. Every store starts below it.
+	lowestFormat = series.SplitIndexFormat
 )
 
 // followFormat returns a loop that raises the store's format version when all nodes allow it. allowed is the highest version that
@@ -81,16 +86,45 @@ func (n *node) raiseFormat(ctx context.Context, allowed series.StoreFormat, conn
 	return waitingFor, nil
 }
 
+// raisingCatalog is the catalog for flushes and compaction. It commits nothing until the store has lowestFormat, so no
+// commit bypasses the log, and no release opens a catalog whose files it cannot read. It raises the format itself, because
+// a flush can precede followFormat: during the replay of the WAL, and at the end of an outage or of a full disk.
+type raisingCatalog struct {
+	*catalog.Catalog
+	node *node
+}
+
+func (n *node) raisingCatalog() raisingCatalog { return raisingCatalog{n.dir.Catalog, n} }
+
+// Commit is catalog.Catalog.Commit.
+func (c raisingCatalog) Commit(ctx context.Context, e manifest.Edit) (*manifest.Snapshot, error) {
+	if c.Format() < lowestFormat {
+		waitingFor, err := c.node.raiseFormat(ctx, lowestFormat, 0)
+		if err == nil && c.Format() < lowestFormat {
+			err = series.Errorf(series.ErrOverload, "%w: the store has format version %d, which these nodes hold: %v", catalog.ErrUnavailable, c.Format(), waitingFor)
+		}
+		if err != nil {
+			return nil, db.Unchanged(err)
+		}
+	}
+	return c.Catalog.Commit(ctx, e)
+}
+
 // storeIsNew reports whether the store has no files yet. Every store starts at the base format, so its first rise is not an upgrade.
 func (n *node) storeIsNew() bool { return n.dir.Catalog.Snapshot().Len() == 0 }
 
 // commonFormat returns the highest version up to allowed that all nodes accept, and the nodes that accept less than allowed.
 // A node's silence counts only for as long as this node has been connected, because an outage of the catalog silences all nodes.
+// Only a running node can hold a store below lowestFormat, because this node cannot flush meanwhile.
 func commonFormat(nodes []member.Status, allowed series.StoreFormat, connected time.Duration) (common series.StoreFormat, lower []string) {
 	common = allowed
 	for _, other := range nodes {
 		silent := min(time.Since(other.Heartbeat), connected)
-		if accepts := max(other.AllowedFormat, series.BaseFormat); accepts < allowed && silent < formatPatience {
+		accepts := max(other.AllowedFormat, series.BaseFormat)
+		if !other.Up {
+			accepts = max(accepts, lowestFormat)
+		}
+		if accepts < allowed && silent < formatPatience {
 			common, lower = min(common, accepts), append(lower, other.Name)
 		}
 	}

@@ -14,10 +14,11 @@ import (
 	"herringbone/ring"
 	"herringbone/ring/member"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
-func TestFormatWaitsForAllNodes(t *testing.T) {
+func TestFormatWaitsForRunningNodes(t *testing.T) {
 	t.Parallel()
 	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), datadir.CatalogName), catalog.DefaultOptions(), nil)
 	if err != nil {
@@ -25,57 +26,64 @@ func TestFormatWaitsForAllNodes(t *testing.T) {
 	}
 	defer c.Close()
 	log := slog.New(slog.DiscardHandler)
-	join := func(name string, format series.StoreFormat) *ring.Ring {
-		r, err := ring.Open(t.Context(), ring.Options{
-			Catalog: c, Shared: true, Self: ring.Node{ID: name, Name: name, Size: 1}, About: member.About{StoreFormat: format, AllowedFormat: format},
-			Registerer: prometheus.NewRegistry(), Logger: log,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return r
-	}
-	n := &node{ring: join("a", series.LatestFormat), dir: &datadir.Dir{Catalog: c}, log: log}
-	var connected time.Duration
-	raise := func(allowed, want series.StoreFormat, waitingFor ...string) {
-		t.Helper()
-		if got, err := n.raiseFormat(t.Context(), allowed, connected); err != nil || c.Format() != want || !slices.Equal(got, waitingFor) {
-			t.Fatalf("format %d, waiting for %v, error %v; want format %d, waiting for %v", c.Format(), got, err, want, waitingFor)
-		}
-	}
-	raise(series.BaseFormat, series.BaseFormat)
-	join("b", 0) // Release 0.4.0.
-	raise(series.LatestFormat, series.BaseFormat, "b")
-	join("b", series.BaseFormat)
-	raise(series.LatestFormat, series.BaseFormat, "b")
-	if err := n.ring.ExcludeOlder(t.Context(), series.LatestFormat); !errors.Is(err, catalog.ErrHeld) {
-		t.Fatalf("excluding a running node returned %v", err)
-	}
-	join("b", series.LatestFormat)
-	cutOff, err := c.Acquire(t.Context(), "node/c", "c", -48*time.Hour)
+	r, err := ring.Open(t.Context(), ring.Options{
+		Catalog: c, Shared: true, Self: ring.Node{ID: "a", Name: "a", Size: 1}, About: member.About{StoreFormat: series.LatestFormat, AllowedFormat: series.LatestFormat},
+		Registerer: prometheus.NewRegistry(), Logger: log,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	raise(series.LatestFormat, series.BaseFormat, "c")
-	connected = formatPatience
-	raise(series.LatestFormat, series.LatestFormat)
+	n := &node{ring: r, dir: &datadir.Dir{Catalog: c}, log: log}
+	edit := manifest.Edit{Token: "flush", WAL: &manifest.WALPosition{Node: "a", Segment: 1}}
+	running, err := c.Acquire(t.Context(), "node/b", "b", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, about := range []string{`{"version":"0.4.0"}`, `{"version":"0.10.0","store_format":2,"allowed_format":1}`} {
+		if err := c.Describe(t.Context(), running, about); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := n.raiseFormat(t.Context(), series.LatestFormat, 0); err != nil || !slices.Equal(got, []string{"b"}) {
+			t.Fatalf("%s: waiting for %v, error %v", about, got, err)
+		}
+		_, err := n.raisingCatalog().Commit(t.Context(), edit)
+		if !errors.Is(err, series.ErrOverload) || !errors.Is(err, manifest.ErrUnchanged) || c.Format() != series.BaseFormat || c.Snapshot().Version() != 0 {
+			t.Fatalf("%s: format %d, version %d, error %v", about, c.Format(), c.Snapshot().Version(), err)
+		}
+	}
+	if err := c.Describe(t.Context(), running, `{"version":"0.4.0"}`); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.ring.ExcludeOlder(t.Context(), series.LatestFormat); !errors.Is(err, catalog.ErrHeld) {
+		t.Fatalf("excluding a running node returned %v", err)
+	}
+	if err := c.Release(t.Context(), running); err != nil {
+		t.Fatal(err)
+	}
+	cutOff, err := c.Acquire(t.Context(), "node/c", "c", -time.Second)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n.raisingCatalog().Commit(t.Context(), edit); err != nil || c.Format() != lowestFormat {
+		t.Fatalf("with stopped nodes: format %d, error %v", c.Format(), err)
+	}
 	if _, err := c.Renew(t.Context(), cutOff, time.Minute); !errors.Is(err, catalog.ErrLost) {
 		t.Errorf("an old node that was cut off renewed its name: %v", err)
 	}
-	raise(series.BaseFormat, series.LatestFormat)
 }
 
-func TestStoppedNodeHoldsTheFormatForAWhile(t *testing.T) {
+func TestStoppedNodeHoldsALaterFormatForAWhile(t *testing.T) {
 	t.Parallel()
+	const next = lowestFormat + 1
 	for _, tt := range []struct {
 		silent, connected time.Duration
 		want              series.StoreFormat
 	}{
-		{formatPatience / 2, 2 * formatPatience, series.BaseFormat},
-		{2 * formatPatience, formatPatience / 2, series.BaseFormat},
-		{2 * formatPatience, 2 * formatPatience, series.LatestFormat},
+		{formatPatience / 2, 2 * formatPatience, lowestFormat},
+		{2 * formatPatience, formatPatience / 2, lowestFormat},
+		{2 * formatPatience, 2 * formatPatience, next},
 	} {
-		if got, _ := commonFormat([]member.Status{{Heartbeat: time.Now().Add(-tt.silent)}}, series.LatestFormat, tt.connected); got != tt.want {
+		if got, _ := commonFormat([]member.Status{{Heartbeat: time.Now().Add(-tt.silent)}}, next, tt.connected); got != tt.want {
 			t.Errorf("%+v: got format %d", tt, got)
 		}
 	}

@@ -142,7 +142,7 @@ func (n *node) openStorage(ctx context.Context) (*storage.Store, error) {
 	_ = n.dir.RecordPosition(ctx) // Before the first write. GuardCatalog retries, and reports errors.
 	n.ring.Connect(&o)
 	n.openLimits(&o)
-	s, err := storage.Open(ctx, n.dir.FS, n.dir.Objects.Bucket, n.dir.Catalog, o, n.registry, n.log)
+	s, err := storage.Open(ctx, n.dir.FS, n.dir.Objects.Bucket, n.raisingCatalog(), o, n.registry, n.log)
 	if err != nil {
 		return nil, fmt.Errorf("open store: %w", err)
 	}
@@ -218,8 +218,8 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Log, o.Node = n.dir.Catalog, n.dir.Objects.Background, n.dir.Objects.Stored, n.registry, n.log, n.dir.Node
-	o.MayDelete, o.CleanNow = n.dir.Owner.MayDelete, n.limits.AtStorageLimit
+	o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Log, o.Node = n.raisingCatalog(), n.dir.Objects.Background, n.dir.Objects.Stored, n.registry, n.log, n.dir.Node
+	o.MayDelete, o.CleanNow = n.dir.Catalog.ConfirmLog, n.limits.AtStorageLimit
 	o.LastErasure, o.BeforeExpire = n.auth.LastDeletion, n.beforeExpire
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
 	o.WALBytes, o.Previous, o.Flush = n.walBytes, n.previousRetention(), n.store.FlushAll
@@ -375,7 +375,7 @@ func (n *node) checkOwner(ctx context.Context) error {
 	return nil
 }
 
-// ownBucket keeps the bucket for the catalog, and its log there. A store without a log gets copies of the catalog instead.
+// ownBucket keeps the bucket for the catalog, and its log there.
 func (n *node) ownBucket(ctx context.Context) error {
 	// A query-only node may have read-only access to the bucket.
 	duty, writes := n.ring.Duty("catalog-copy"), n.life.writes || n.compactor != nil
@@ -385,6 +385,6 @@ func (n *node) ownBucket(ctx context.Context) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return n.dir.Catalog.RunLog(ctx, leads) })
-	g.Go(func() error { return n.dir.Owner.Run(ctx, unrecoverableChanges(n.dir.Catalog), leads) })
+	g.Go(func() error { return n.dir.Owner.AwaitCheck(ctx) })
 	return g.Wait()
 }

@@ -235,7 +235,8 @@ func (r *rig) addMonth(rng *rand.Rand, pods int) int64 {
 	}
 	object, err := r.objects.Create(r.t.Context(), name)
 	must(err)
-	o := block.LevelOptions(3).ForStore(series.SplitIndexFormat)
+	o := block.LevelOptions(3)
+	o.BlockSeries = block.DefaultBlockSeries
 	o.Labels = []string{"instance", "namespace"}
 	w, err := block.NewWriter(object, o)
 	must(err)

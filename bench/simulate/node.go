@@ -93,8 +93,7 @@ func (p parts) open(ctx context.Context, c *clock) (n *node, err error) {
 		return nil, errors.Join(err, n.close())
 	}
 	n.options = compactor.DefaultOptions()
-	n.options.RetentionDelay = 0                                                              // Simulations change their settings on purpose.
-	n.options.MayDelete = func(context.Context, time.Time) (bool, error) { return true, nil } // Nobody else can use its bucket.
+	n.options.RetentionDelay = 0 // Simulations change their settings on purpose.
 	n.options.Catalog, n.options.Bucket, n.options.Node, n.options.Log, n.options.Now = n.catalog, b, so.Node, log, c.now
 	if p.adjust != nil {
 		p.adjust(&n.options)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 )
@@ -17,7 +16,6 @@ type Catalog interface {
 	RemovedFileCatalog
 	OrphanCatalog
 	IcebergObjectCatalog
-	owner.Catalog // Nothing is deleted from a bucket that belongs to another catalog.
 }
 
 // RemovedFileCatalog lists the files that await deletion and why they were removed, and purges them once their objects are gone.

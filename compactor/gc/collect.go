@@ -57,10 +57,9 @@ type OrphanOptions struct {
 // Collector deletes objects that nobody needs any more. Its methods may be called
 // from any goroutine.
 type Collector struct {
-	// MayDelete is asked before objects are deleted of files that were removed before some
-	// time: nothing is deleted now if it returns false. By default, New sets that of an owner.Owner who has
-	// the bucket alone. It can be changed before the first use.
-	MayDelete func(ctx context.Context, removed time.Time) (bool, error)
+	// MayDelete is asked before objects are deleted. It reports whether the catalog is current, and is the only one that
+	// uses the bucket. It can be changed before the first use.
+	MayDelete func(context.Context) (bool, error)
 
 	catalog Catalog
 	bucket  bucket.Bucket
@@ -89,8 +88,9 @@ type Options struct {
 	Refused func(step string)
 	// LastErasure returns the ID of the delete request with which a tenant of that name was last erased, or "". It may be nil.
 	LastErasure func(series.Tenant) string
-	// MayDelete sets Collector.MayDelete. nil means that no other process has the bucket open.
-	MayDelete func(ctx context.Context, removed time.Time) (bool, error)
+	// MayDelete sets Collector.MayDelete, normally to catalog.Catalog.ConfirmLog. nil is for tests and simulations, whose
+	// catalog has no log and no copies.
+	MayDelete func(context.Context) (bool, error)
 }
 
 // DefaultOptions returns the default values of Collect and Orphans.
@@ -104,7 +104,7 @@ func DefaultOptions() Options {
 // New returns a Collector. It starts nothing.
 func New(o Options) *Collector {
 	if o.MayDelete == nil {
-		o.MayDelete = owner.New(owner.Options{Catalog: o.Catalog, Bucket: o.Bucket, Place: "the bucket", Alone: true}).MayDelete
+		o.MayDelete = func(context.Context) (bool, error) { return true, nil }
 	}
 	return &Collector{
 		MayDelete: o.MayDelete, catalog: o.Catalog, bucket: o.Bucket, stored: o.Stored, objects: o.Collect, orphans: o.Orphans,
@@ -169,7 +169,7 @@ func (c *Collector) collectFiles(ctx context.Context, before, held time.Time, po
 	if len(due) == 0 {
 		return refused
 	}
-	if may, err := c.MayDelete(ctx, before); err != nil || !may {
+	if may, err := c.MayDelete(ctx); err != nil || !may {
 		return errors.Join(refused, err)
 	}
 	due, kept := withoutLastCopies(ctx, c, due, func(f catalog.DeletedFile) area { return areaOfFile(&f.File) })
@@ -367,7 +367,7 @@ func (c *Collector) deleteOrphans(ctx context.Context, before time.Time) error {
 	if len(list) == 0 {
 		return nil
 	}
-	if may, err := c.MayDelete(ctx, time.Time{}); err != nil || !may {
+	if may, err := c.MayDelete(ctx); err != nil || !may {
 		return err
 	}
 	t, err := c.catalog.Totals(ctx)

@@ -17,7 +17,7 @@ func (c *Collector) collectIceberg(ctx context.Context, before time.Time, postda
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	if may, err := c.MayDelete(ctx, time.Time{}); err != nil || !may {
+	if may, err := c.MayDelete(ctx); err != nil || !may {
 		return err
 	}
 	for batch := range slices.Chunk(names, collectBatch) {

@@ -48,7 +48,7 @@ func TestCollectHoldsIcebergSnapshots(t *testing.T) {
 	hold := y.opts.Collect.IcebergHold
 	expect(hold, map[string]bool{plain: false, held: true, old: true, orphaned: true})
 	owns := y.MayDelete
-	y.MayDelete = func(context.Context, time.Time) (bool, error) { return false, nil }
+	y.MayDelete = func(context.Context) (bool, error) { return false, nil }
 	expect(hold+time.Second, map[string]bool{held: true, old: true, orphaned: true})
 	y.MayDelete = owns
 	expect(hold+time.Second, map[string]bool{held: false, old: false, orphaned: false, live: true, current: true, foreign: true})

@@ -15,7 +15,6 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
-	"herringbone/storage/series"
 )
 
 // Defaults of Options.
@@ -46,20 +45,15 @@ type Options struct {
 	// core. Default, and at most, Duty: a job makes no way for them.
 	DutyUnderLoad float64
 	Now           func() time.Time // Default time.Now.
-	// Format returns the format version of the store. The default is the latest.
-	Format func() series.StoreFormat
 	// MayWrite, if not nil, is called before each write of samples or aggregates. Its error ends the job.
 	MayWrite func(bytes int) error
 	// MayGrow, if not nil, decides whether a split or Coarsen is committed, given the size of its outputs.
 	MayGrow func(ctx context.Context, j *plan.Job, outputBytes int64) (bool, error)
-	// BlockSeries, if not 0, replaces block.Options.BlockSeries in every format version. Tests split small indexes with it.
+	// BlockSeries, if not 0, replaces block.DefaultBlockSeries. Tests split small indexes with it.
 	BlockSeries int
 }
 
 func (o Options) withDefaults() Options {
-	if o.Format == nil {
-		o.Format = func() series.StoreFormat { return series.LatestFormat }
-	}
 	if o.MemoryBytes <= 0 {
 		o.MemoryBytes = defaultMemoryBytes
 	}

@@ -40,7 +40,8 @@ func BenchmarkLargePartition(b *testing.B) {
 }
 
 func flushHistogram(buf *bytes.Buffer, count, firstScrape, scrapes int) (block.Meta, error) {
-	o := block.LevelOptions(plan.LevelFlushed).ForStore(series.LatestFormat)
+	o := block.LevelOptions(plan.LevelFlushed)
+	o.BlockSeries = block.DefaultBlockSeries
 	o.Labels = []string{"instance", "job", "le", "namespace", "node", "pod", "uid"}
 	w, err := block.NewWriter(buf, o)
 	if err != nil {

@@ -299,8 +299,8 @@ func (o *outputs) options() block.Options {
 	for _, in := range o.w.job.Inputs {
 		seriesCount = max(seriesCount, in.File.Series)
 	}
-	b := block.LevelOptions(o.encodingLevel()).ForStore(o.w.x.opts.Format()).ForSeries(int(seriesCount))
-	b.BlockSeries = cmp.Or(o.w.x.opts.BlockSeries, b.BlockSeries)
+	b := block.LevelOptions(o.encodingLevel()).ForSeries(int(seriesCount))
+	b.BlockSeries = cmp.Or(o.w.x.opts.BlockSeries, block.DefaultBlockSeries)
 	b.Labels, b.Spellings, b.Writer, b.Sequence = o.labels, o.spellings, o.w.x.opts.Node, o.seq
 	b.Iceberg, b.Fields = o.w.job.Iceberg, o.w.fields.List()
 	most := o.w.x.rowGroupRows(writers(o.w.job))

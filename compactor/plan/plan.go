@@ -149,7 +149,7 @@ type State struct {
 	IcebergReady func(*manifest.File) bool
 	// OldIndexes has the IDs of the files that are converted to get a split series index.
 	OldIndexes map[string]bool
-	// SplitIndex reports whether a file is known to have a split series index. It is nil before format version 2.
+	// SplitIndex reports whether a file is known to have a split series index. nil means that none is.
 	SplitIndex func(*manifest.File) bool
 	// Expired has the IDs of the files that are rewritten because many of their rows have expired.
 	Expired map[string]bool

@@ -22,10 +22,9 @@ const (
 
 func isTier(f *manifest.File) bool { return f.Level == LevelFlushed && !f.Flushed() && f.Days == 1 }
 
-// tiered reports whether a day is compacted through tiers. That needs format version 2, because older nodes count tiers as
-// flushes, and would stall.
+// tiered reports whether a day is compacted through tiers.
 func (p *planner) tiered(sh *partitionFiles, u *unitFiles) bool {
-	return p.SplitIndex != nil && sh.kind == manifest.Samples &&
+	return sh.kind == manifest.Samples &&
 		(rows(u.lower)+rows(p.touchedWindows(u.lower, u.own)) > p.Levels.MaxFileBytes/smallWindowRatio || p.crowded(sh, u))
 }
 

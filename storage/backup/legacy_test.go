@@ -13,7 +13,7 @@ import (
 
 	"herringbone/internal/fsys"
 	"herringbone/storage/backup"
-	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -39,7 +39,7 @@ func (l *location) backUpLegacy(n *node) time.Time {
 		}
 	}
 	name := "_backup/catalogs/" + stamp + "-abcdefgh.jsonl.zst"
-	must(l.t, owner.WriteCopy(l.t.Context(), l, name, n.catalog.Export))
+	catalogtest.WriteCopy(l.t, n.catalog, l, name)
 	put(l.t, l.dir, "_backup/points/"+stamp+"-abcdefgh.json", fmt.Sprintf(`{"catalog":%q,"version":%d}`, name, n.catalog.Snapshot().Version()))
 	return l.now
 }

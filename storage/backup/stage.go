@@ -181,6 +181,9 @@ func (st *stage) run(ctx context.Context, pick func(*manifest.Snapshot) map[stri
 	if err := st.checkDamage(); err != nil {
 		return err
 	}
+	if err := c.RaiseFormat(ctx, series.SplitIndexFormat); err != nil { // The flush can write split indexes.
+		return err
+	}
 	o := storage.DefaultOptions()
 	o.Dir, o.Node = st.dir, "restore-"+rand.Text()
 	o.FromBackup = true

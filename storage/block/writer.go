@@ -747,14 +747,6 @@ func LevelOptions(level int) Options {
 	return o
 }
 
-// ForStore adapts o to the format version of a store.
-func (o Options) ForStore(format series.StoreFormat) Options {
-	if format >= series.SplitIndexFormat {
-		o.BlockSeries = DefaultBlockSeries
-	}
-	return o
-}
-
 // ForSeries adapts o to a file with about n series. Small files favour size over the CPU time of writes and reads, which is
 // low in total.
 func (o Options) ForSeries(n int) Options {

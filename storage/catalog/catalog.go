@@ -45,6 +45,7 @@ type Catalog struct {
 	metadata *metadataCache
 	waiting  waitingMetadata
 	storing  sync.Mutex // Held throughout StoreMetadata.
+	raising  sync.Mutex // Held while RaiseFormat migrates.
 
 	metadataLimit atomic.Pointer[func(series.Tenant) int64] // See LimitMetadata.
 

@@ -36,7 +36,10 @@ func (c *Catalog) RefreshFormat(ctx context.Context) error {
 
 // RaiseFormat raises the format version, unless it is already that high. The caller has checked that all nodes support it.
 func (c *Catalog) RaiseFormat(ctx context.Context, to series.StoreFormat) error {
-	if err := c.db.MigrateTo(ctx, schemaOf(to)); err != nil {
+	c.raising.Lock() // Only PostgreSQL has a lock for migrations.
+	err := c.db.reserve.Lend(func() error { return c.db.MigrateTo(ctx, schemaOf(to)) })
+	c.raising.Unlock()
+	if err != nil {
 		return fmt.Errorf("raise the format version to %d: %w", to, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, startWait)

@@ -39,8 +39,7 @@ func (c *Catalog) verify(ctx context.Context, t *transaction, own OwnCommits, se
 }
 
 // reject passes on the error of a verified transaction. If it wraps ErrWrongHistory, reject ends this process's use
-// of the catalog, and if it is a staleError, that of all nodes. A low version alone does not mark the catalog: a node
-// of version 0.4.0 may be about to repeat the missing commits.
+// of the catalog, and if it is a staleError, that of all nodes.
 func (c *Catalog) reject(ctx context.Context, err error) error {
 	if !errors.Is(err, ErrWrongHistory) {
 		return err

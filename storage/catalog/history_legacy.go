@@ -4,17 +4,15 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
-	"herringbone/storage/series"
 )
 
-// This file is only needed for stores at format version 1, which have no log.
+// This file keeps a stale catalog at format version 1 from starting the log.
 //
 // It detects that a shared database without a log has lost commits. Versions cannot show that reliably, because
 // any node's next commit raises them again. Each node therefore looks up the tokens of its own flushes and
@@ -129,16 +127,4 @@ func (c *Catalog) markStale(ctx context.Context, stale staleError) error {
 		_, err := t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING`, staleProperty, stale.mark)
 		return err
 	})
-}
-
-// checkBase rejects an edit that was planned before a node of version 0.4.0 recommitted lost edits, which its outputs would hide.
-func (w *edition) checkBase(ctx context.Context, t *transaction) error {
-	if w.edit.Base <= 0 {
-		return nil
-	}
-	note, err := readBucketProperty(ctx, t, recoveredProperty)
-	if recovered, _ := strconv.ParseInt(note, 10, 64); w.edit.Base < recovered {
-		return series.Errorf(manifest.ErrConflict, "the edit was planned on version %d, and the database has since lost commits", w.edit.Base)
-	}
-	return err
 }

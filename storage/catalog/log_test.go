@@ -18,6 +18,7 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/catalog/db"
 	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/manifest"
@@ -499,7 +500,8 @@ func TestUpgradeAfterRollback(t *testing.T) {
 	wantRefusal(t, err, ErrWrongHistory, "An empty database would lose")
 
 	own := owner.New(owner.Options{Catalog: old, Bucket: r.bucket})
-	r.must(errors.Join(own.Adopt(ctx), old.StartEpoch(ctx), old.CheckLog(ctx, r.bucket), own.Save(ctx)))
+	r.must(errors.Join(own.Adopt(ctx), old.StartEpoch(ctx), old.CheckLog(ctx, r.bucket)))
+	catalogtest.SaveCopy(t, old, r.bucket)
 	if logged, err := HasLog(ctx, r.bucket); logged || err != nil {
 		t.Errorf("the abandoned log is still in use: %v", err)
 	}

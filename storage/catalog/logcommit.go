@@ -341,7 +341,8 @@ func stageEntry(ctx context.Context, t *transaction, e *logstore.Entry) error {
 // finish uploads and applies a staged entry. Several nodes may do so at once.
 func (l *bucketLog) finish(ctx context.Context, e *logstore.Entry) error {
 	if e.StartsEpoch() && !l.ReadOnly {
-		if err := l.writeCheckpoint(ctx, e); err != nil {
+		// Nothing can be committed or deleted until the epoch has started, so this checkpoint may use the reserved space.
+		if err := l.c.opts.Reserve.Lend(func() error { return l.writeCheckpoint(ctx, e) }); err != nil {
 			return err
 		}
 	}

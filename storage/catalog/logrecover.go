@@ -239,7 +239,7 @@ func (r *reconciler) owner() *owner.Owner {
 // node's own commits.
 func (r *reconciler) checkOwner(ctx context.Context) error {
 	own := r.owner()
-	err := own.Check(ctx)
+	err := r.c.opts.Reserve.Lend(func() error { return own.Check(ctx) }) // It may write the marker.
 	if err == nil && !r.view.Covers(r.db.Log) && !r.wroteLastCheckpoint() {
 		err = own.CheckNewest(ctx)
 	}

@@ -20,7 +20,7 @@ const (
 	epochProperty    = "epoch"
 	RestoredProperty = "restored"
 	staleProperty    = "stale"
-	// recoveredProperty is the version at which a node of version 0.4.0 last recommitted lost edits.
+	// recoveredProperty was written by version 0.4.0. Nothing reads it.
 	recoveredProperty = "recovered"
 )
 

@@ -12,6 +12,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/guard"
 	"herringbone/storage/manifest"
 	"herringbone/storage/rebuild"
@@ -70,7 +71,7 @@ func (g *guarded) commit() {
 // dump returns the path of a copy of the catalog.
 func (g *guarded) dump() string {
 	ctx, name, path := g.t.Context(), "dump-"+rand.Text(), filepath.Join(g.t.TempDir(), "catalog.db")
-	g.must(owner.WriteCopy(ctx, g.bucket, name, g.catalog.Export))
+	catalogtest.WriteCopy(g.t, g.catalog, g.bucket, name)
 	r, err := owner.ReadCopy(ctx, g.bucket, name)
 	g.must(err)
 	_, err = catalog.Import(ctx, r, path)

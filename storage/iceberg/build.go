@@ -224,7 +224,7 @@ func (b *builder) prepare(ctx context.Context, f *manifest.File, related []*mani
 // create writes and stages a new object. series.IsIcebergName must know the suffix.
 func (b *builder) create(ctx context.Context, suffix string, fill func(io.Writer) (rows int64, err error)) (*object, error) {
 	id := ulid.Make().String()
-	if suffix == "metadata.json" && b.newNames() { // The specification prescribes this name, and ClickHouse parses it.
+	if suffix == "metadata.json" { // The specification prescribes this name, and ClickHouse parses it.
 		id = fmt.Sprintf("%05d-%s", b.catalog.Version(), uuid.New())
 	}
 	o := &object{Name: series.IcebergName(b.Tenant, id, suffix)}

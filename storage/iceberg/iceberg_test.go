@@ -461,11 +461,8 @@ func TestOnlyNewTablesMoveToTheStoresDirectory(t *testing.T) {
 		f.must(err)
 		return s.Location
 	}
+	publish(1) // Without the store's directory, like the tables of 0.4.0.
 	f.service.opts.SharedLocation = true
-	if got := publish(1); strings.Contains(got, storeMark) || strings.Contains(filepath.Base(got), "-") {
-		t.Errorf("nodes of the base format do not know the name %s", got)
-	}
-	f.must(f.Catalog.RaiseFormat(t.Context(), series.LatestFormat))
 	if got := publish(2); strings.Contains(got, storeMark) {
 		t.Errorf("an existing table moved to %s", got)
 	}

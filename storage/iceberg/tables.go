@@ -38,7 +38,6 @@ type Catalog interface {
 	Unavailable() bool
 	Snapshot() *manifest.Snapshot
 	Position(ctx context.Context) (p catalog.Position, err error)
-	Format() series.StoreFormat
 	Quarantined(ctx context.Context) ([]catalog.Quarantined, error)
 
 	IcebergTables(ctx context.Context) (map[string]catalog.IcebergTable, error)
@@ -170,17 +169,10 @@ func (s *Service) newContents(t Table, p catalog.Position, row catalog.IcebergTa
 	return c
 }
 
-// newNames reports whether all nodes know the store's directory and the standard names of table metadata. A node of the
-// base format can neither serve the first nor garbage-collect the second.
-func (s *Service) newNames() bool { return s.opts.Catalog.Format() > series.BaseFormat }
-
 // locationOf returns the URL that a table's paths start with. A table that was published without the store's directory stays
 // there, because its UUID follows from the location, and engines reject a table whose UUID has changed.
 func (s *Service) locationOf(p catalog.Position, row catalog.IcebergTable) string {
-	own := strings.HasSuffix(row.Fingerprint, storeMark)
-	if row.Metadata == "" {
-		own = s.newNames()
-	}
+	own := row.Metadata == "" || strings.HasSuffix(row.Fingerprint, storeMark)
 	if !s.opts.SharedLocation || !own {
 		return s.opts.Location
 	}

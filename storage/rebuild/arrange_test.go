@@ -18,7 +18,6 @@ import (
 type history struct {
 	*rig
 	catalog *catalog.Catalog
-	owner   *owner.Owner
 	now     time.Time
 }
 
@@ -33,9 +32,9 @@ func newHistory(t *testing.T, shared bool) (*history, manifest.File) {
 	c, err := catalog.OpenSQLite(t.Context(), catalogtest.Path(t), o, nil)
 	h.must(err)
 	t.Cleanup(func() { _ = c.Close() })
-	h.catalog, h.owner = c, owner.New(owner.Options{Catalog: c, Bucket: h.bucket, Alone: true})
+	h.catalog = c
 	h.edit(manifest.Edit{Token: "flush/first", Add: files})
-	h.must(h.owner.Adopt(t.Context()))
+	h.must(owner.New(owner.Options{Catalog: c, Bucket: h.bucket, Alone: true}).Adopt(t.Context()))
 	return h, files[0]
 }
 
@@ -69,7 +68,7 @@ func TestInterruptedFlushAfterPurge(t *testing.T) {
 		h.must(h.bucket.Delete(t.Context(), f.Name))
 	}
 	h.must(h.catalog.Purge(t.Context(), []string{first.ID, overwrite.ID}))
-	h.must(h.owner.Save(t.Context()))
+	catalogtest.SaveCopy(t, h.catalog, h.bucket)
 	report, _, files := h.run()
 	if !slices.Equal(names(files), []string{interrupted, merged.Name}) || !slices.Equal(report.Unordered, []string{interrupted}) {
 		t.Errorf("files %q, report %+v", names(files), report)
@@ -82,7 +81,7 @@ func TestUnlistedFlushesKeepTheirOrder(t *testing.T) {
 	later := first
 	later.MinT = later.MaxT // It overlaps only with the second unlisted file.
 	h.add(later, 0, 3, 0)
-	h.must(h.owner.Save(t.Context()))
+	catalogtest.SaveCopy(t, h.catalog, h.bucket)
 	_, c, _ := h.run()
 	var order []string
 	for _, f := range c.Snapshot().Files("t", manifest.Samples, first.MinT, first.MinT) {
@@ -104,7 +103,7 @@ func TestErasedTenantKeepsNoNames(t *testing.T) {
 	h.edit(manifest.Edit{Token: "erase", Erase: &manifest.Erasure{Tenant: "t", Request: request.ID}})
 	h.must(h.bucket.Delete(t.Context(), first.Name))
 	h.must(h.catalog.Purge(t.Context(), []string{first.ID}))
-	h.must(h.owner.Save(t.Context()))
+	catalogtest.SaveCopy(t, h.catalog, h.bucket)
 	if _, _, files := h.run(); len(files) > 0 { // The bucket has only the erased tenant's object.
 		t.Errorf("files: %q", names(files))
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -67,7 +68,7 @@ func TestConvertedFlushKeepsItsOrder(t *testing.T) {
 func TestConversionAfterSnapshotIsRepeated(t *testing.T) {
 	h, first := newHistory(t, false)
 	overwrite := h.add(first, 0, 1, 0)
-	h.must(h.owner.Save(t.Context()))
+	catalogtest.SaveCopy(t, h.catalog, h.bucket)
 	h.iceberg(2, first.Seq, nil, "job")
 	if _, _, files := h.run(); !slices.Equal(names(files), []string{first.Name, overwrite.Name}) {
 		t.Errorf("files are %v", names(files))

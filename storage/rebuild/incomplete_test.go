@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -72,7 +72,7 @@ func (m *mirror) deleteWhile(request string, job func()) {
 
 func (m *mirror) save() {
 	m.t.Helper()
-	m.must(owner.New(owner.Options{Catalog: m.catalog, Bucket: m.bucket, Alone: true}).Save(m.t.Context()))
+	catalogtest.SaveCopy(m.t, m.catalog, m.bucket)
 }
 
 func (m *mirror) lose(names ...string) {

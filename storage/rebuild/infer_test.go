@@ -11,6 +11,7 @@ import (
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -161,7 +162,7 @@ func TestUnlistedFlushFollowsConvertedFile(t *testing.T) {
 	overwrite, converted := h.flush(1, 1), first
 	converted.ID, converted.Name = id(2), h.samples("k=1", 0, 2, first.Seq, 5, "a")
 	h.edit(manifest.Edit{Token: "convert", Add: []manifest.File{converted}, Remove: []string{first.ID}})
-	h.must(h.owner.Save(t.Context()))
+	catalogtest.SaveCopy(t, h.catalog, h.bucket)
 	_, c, _ := h.run()
 	if files := c.Snapshot().Files("t", manifest.Samples, first.MinT, first.MaxT); len(files) != 2 || files[1].Name != overwrite {
 		t.Errorf("order of writes: %v", files)

@@ -2,6 +2,7 @@ package rebuild
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -21,6 +22,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -295,9 +297,7 @@ func TestDeletedStaysSo(t *testing.T) {
 	if _, err := c.Commit(t.Context(), manifest.Edit{Token: "delete", Tombstones: []manifest.Tombstone{deleted}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := owner.New(owner.Options{Catalog: c, Bucket: r.bucket, Alone: true}).Save(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	catalogtest.SaveCopy(t, c, r.bucket)
 	left, later := r.samples("k=1", 0, 2, 0, 5, "a"), r.samples("k=1", 0, 4, 0, 5, "a")
 	report, c, files := r.run()
 	if report.Copied != 1 || report.Added != 2 || len(files) != 3 {
@@ -316,11 +316,8 @@ func TestDamagedCopy(t *testing.T) {
 	r := newRig(t)
 	r.samples("k=1", 0, 1, 0, 5, "a")
 	_, c, _ := r.run()
-	o := owner.New(owner.Options{Catalog: c, Bucket: r.bucket, Alone: true})
 	for range 2 {
-		if err := o.Save(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		catalogtest.SaveCopy(t, c, r.bucket)
 	}
 	list, err := owner.Copies(t.Context(), r.bucket)
 	if err != nil || len(list) != 2 {
@@ -337,7 +334,8 @@ func TestDamagedCopy(t *testing.T) {
 	if report.Copy.IsZero() || report.Copied != 1 || len(files) != 1 || len(report.Damaged) != 1 {
 		t.Errorf("%+v", report)
 	}
-	if err := owner.New(owner.Options{Catalog: c, Bucket: r.bucket, Alone: true}).Save(t.Context()); err != nil {
+	o := owner.New(owner.Options{Catalog: c, Bucket: r.bucket, Alone: true})
+	if err := errors.Join(o.Check(t.Context()), o.CheckNewest(t.Context())); err != nil {
 		t.Errorf("the new catalog may not use the bucket: %v", err)
 	}
 }
@@ -357,9 +355,7 @@ func TestUncommittedFlush(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := owner.New(owner.Options{Catalog: c, Bucket: r.bucket, Alone: true}).Save(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	catalogtest.SaveCopy(t, c, r.bucket)
 	left, rewritten := r.samples("k=1", 0, 1, 0, 5, "a", "b"), r.samples("k=1", 0, 4, 0, 5, "a")
 	_, c, _ = r.run()
 	var order []string

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -63,46 +65,24 @@ func (r copyReader) Close() error {
 	return r.object.Close()
 }
 
-// MayDelete reports whether the objects of files that were removed from the catalog before
-// some time may be deleted: the last copy in the bucket knows of all these removals, and is
-// written if it does not, and it is certain that no other catalog has the same identity. If one
-// has, the error wraps ErrNewerCopy. A catalog with a log only has to be current.
-func (o *Owner) MayDelete(ctx context.Context, removed time.Time) (bool, error) {
-	if logged, err := o.Catalog.ConfirmLog(ctx); logged || err != nil {
-		return err == nil, err
-	}
-	return o.mayDeleteWithoutLog(ctx, removed)
-}
+// ErrNewerCopy means that another catalog with the same identity has written to the bucket more recently.
+var ErrNewerCopy = series.Errorf(series.ErrInvalid, "the bucket has a newer copy of the catalog")
 
-// WriteCopy writes what export writes to an object, for ReadCopy. See catalog.Catalog.Export.
-func WriteCopy(ctx context.Context, b bucket.Bucket, name string, export func(ctx context.Context, begin func() (io.Writer, error)) (int64, error)) (err error) {
-	var w bucket.Writer
-	var z *zstd.Encoder
-	defer func() {
-		if w != nil {
-			err = errors.Join(err, w.Abort()) // Harmless after Commit.
-		}
-	}()
-	_, err = export(ctx, func() (io.Writer, error) {
-		if w != nil {
-			if err := w.Abort(); err != nil {
-				return nil, err
-			}
-		}
-		var err error
-		if w, err = b.Create(ctx, name); err != nil {
-			return nil, err
-		}
-		z, err = zstd.NewWriter(w, zstd.WithEncoderConcurrency(1))
-		return z, err
-	})
-	if err != nil {
+// CheckNewest returns an error that wraps ErrNewerCopy if the catalog has neither written nor adopted the newest copy in the bucket.
+func (o *Owner) CheckNewest(ctx context.Context) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	existing, err := Copies(ctx, o.Bucket)
+	if err != nil || len(existing) == 0 {
 		return err
 	}
-	if err := z.Close(); err != nil {
+	newest := existing[len(existing)-1]
+	known, err := o.Catalog.BucketProperty(ctx, CopiesProperty)
+	if err != nil || slices.Contains(strings.Fields(known), newest.Name) {
 		return err
 	}
-	return w.Commit()
+	return series.Errorf(ErrNewerCopy, "the catalog is stale: another node has been using %s with a copy of this catalog since %s, or this catalog was restored from a backup. "+
+		Remedies, o.Place, newest.Modified.UTC().Format(time.RFC3339))
 }
 
 // Adopt makes the catalog the one that the bucket belongs to, as it is: the other one's nodes
@@ -135,8 +115,9 @@ func (o *Owner) adopt(ctx context.Context, m mark) error {
 	if _, err := o.Catalog.UpdateBucketProperty(ctx, IdentityProperty, func(string) string { return m.Catalog }); err != nil {
 		return err
 	}
-	if n := len(existing); n > 0 {
-		return o.recordCopy(ctx, existing[n-1].Name)
+	if len(existing) == 0 {
+		return nil
 	}
-	return nil
+	_, err = o.Catalog.UpdateBucketProperty(ctx, CopiesProperty, func(string) string { return existing[len(existing)-1].Name })
+	return err
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"herringbone/internal/human"
+	"herringbone/internal/work"
 	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 )
@@ -35,12 +36,6 @@ type Catalog interface {
 	UpdateBucketProperty(ctx context.Context, name string, change func(old string) string) (string, error)
 	// CountObjects returns how many of the names are objects of files, live or removed.
 	CountObjects(ctx context.Context, names []string) (int, error)
-	// Export writes the whole catalog to what begin returns last.
-	Export(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error)
-	// Logged reports whether the catalog has a log in the bucket, whose checkpoints replace the copies.
-	Logged() bool
-	// ConfirmLog is Logged after the catalog has caught up with that log.
-	ConfirmLog(ctx context.Context) (bool, error)
 }
 
 // Names of bucket properties in the catalog.
@@ -66,8 +61,7 @@ type Options struct {
 	// Alone says that no other process can write to the bucket: it is in a directory that
 	// this one has locked.
 	Alone bool
-	Log   *slog.Logger     // nil: slog.Default.
-	Now   func() time.Time // nil: time.Now.
+	Log   *slog.Logger // nil: slog.Default.
 }
 
 // Owner is one process' part in keeping a bucket for its catalog. Its methods may be called
@@ -77,18 +71,12 @@ type Owner struct {
 
 	mu      sync.Mutex // Held throughout each method.
 	checked bool       // Check has found that the bucket is the catalog's.
-	since   time.Time  // From when on this process' copies were the last ones; zero: they are not.
-	last    string     // The last copy of this process …
-	saved   time.Time  // … and when it was begun.
 }
 
 // New returns an Owner. It asks nothing yet.
 func New(o Options) *Owner {
 	if o.Log == nil {
 		o.Log = slog.Default()
-	}
-	if o.Now == nil {
-		o.Now = time.Now
 	}
 	return &Owner{Options: o}
 }
@@ -120,6 +108,20 @@ func (o *Owner) Check(ctx context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.check(ctx)
+}
+
+// AwaitCheck repeats Check until ownership is known or ctx ends. It returns an error only if the bucket is not the catalog's.
+func (o *Owner) AwaitCheck(ctx context.Context) error {
+	tries := work.Retry{What: "checking the owner of the bucket", First: time.Second, Most: time.Minute, Log: o.Log}
+	for {
+		err := o.Check(ctx)
+		if err == nil || IsOwnershipError(err) {
+			return err
+		}
+		if ctx.Err() != nil || work.Sleep(ctx, tries.Failed(err)) != nil {
+			return nil
+		}
+	}
 }
 
 func (o *Owner) check(ctx context.Context) error {
@@ -216,7 +218,7 @@ func (o *Owner) claim(ctx context.Context) (mark, error) {
 	if err != nil {
 		return mark{}, err
 	}
-	text, err := json.Marshal(mark{Format: markFormat, Catalog: id, Node: o.Self, Since: o.Now().UTC()})
+	text, err := json.Marshal(mark{Format: markFormat, Catalog: id, Node: o.Self, Since: time.Now().UTC()})
 	if err != nil {
 		return mark{}, err
 	}
@@ -226,9 +228,6 @@ func (o *Owner) claim(ctx context.Context) (mark, error) {
 	})
 	if err != nil && !errors.Is(err, bucket.ErrExists) {
 		return mark{}, err
-	}
-	if err == nil { // Nobody else has ever used it.
-		o.since = o.Now().Add(-ownershipDelay)
 	}
 	return o.readMark(ctx)
 }

@@ -4,21 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"maps"
-	"os"
 	"strings"
 	"sync"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"herringbone/internal/fsys"
 	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 )
 
-// notes are a catalog in memory, whose export is their number.
+// notes are a catalog in memory.
 type notes struct {
 	mu    sync.Mutex
 	noted map[string]string
@@ -60,23 +58,9 @@ func (n *notes) CountObjects(_ context.Context, names []string) (count int, err 
 	return count, nil
 }
 
-func (n *notes) Export(_ context.Context, begin func() (io.Writer, error)) (int64, error) {
-	for range 2 { // As after an error of the database.
-		w, err := begin()
-		if err != nil {
-			return 0, err
-		}
-		if _, err := fmt.Fprint(w, len(n.files)); err != nil {
-			return 0, err
-		}
-	}
-	return 1, nil
-}
-
-// rig is a bucket and a clock, which the times of objects follow.
+// rig is a bucket.
 type rig struct {
 	t      *testing.T
-	now    time.Time
 	bucket *bucket.Directory
 }
 
@@ -85,59 +69,28 @@ func newRig(t *testing.T, objects ...string) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &rig{t: t, now: time.Now(), bucket: b}
+	r := &rig{t: t, bucket: b}
 	for _, name := range objects {
-		w, err := b.Create(t.Context(), name)
-		if err == nil {
-			err = w.Commit()
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		r.create(name)
 	}
 	return r
 }
 
-// node is one that has just been started.
-func (r *rig) node(n *notes, alone bool) *Owner {
-	return New(Options{Catalog: n, Bucket: r.bucket, Place: "the bucket", Self: "somebody", Alone: alone,
-		Log: slog.New(slog.DiscardHandler), Now: func() time.Time { return r.now }})
-}
-
-// pass lets time pass, in which the nodes write copies as they do.
-func (r *rig) pass(d time.Duration, running ...*Owner) {
-	for ; d > 0; d -= copyInterval {
-		r.now = r.now.Add(copyInterval)
-		for _, o := range running {
-			_ = o.Save(r.t.Context()) // What became of it shows later.
-			r.date(o.last)
-		}
-	}
-}
-
-func (r *rig) date(name string) {
+func (r *rig) create(name string) {
 	r.t.Helper()
-	if name == "" {
-		return
-	}
-	path, err := r.bucket.Path(name)
+	w, err := r.bucket.Create(r.t.Context(), name)
 	if err == nil {
-		if err = os.Chtimes(path, r.now, r.now); errors.Is(err, os.ErrNotExist) {
-			err = nil
-		}
+		err = w.Commit()
 	}
 	if err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *rig) may(o *Owner, want bool, wantErr error) {
-	r.t.Helper()
-	may, err := o.MayDelete(r.t.Context(), r.now)
-	if may != want || !errors.Is(err, wantErr) {
-		r.t.Fatalf("may delete: %t, %v; want %t, %v", may, err, want, wantErr)
-	}
-	r.date(o.last)
+// node is one that has just been started.
+func (r *rig) node(n *notes, alone bool) *Owner {
+	return New(Options{Catalog: n, Bucket: r.bucket, Place: "the bucket", Self: "somebody", Alone: alone,
+		Log: slog.New(slog.DiscardHandler)})
 }
 
 func object(i int) string { return series.ObjectName("t", "samples", 20000, 1, "", 0, fmt.Sprint(i)) }
@@ -187,10 +140,10 @@ func TestDirectoryOfAnother(t *testing.T) {
 		{[]string{object(1), object(2)}, newNotes(object(1)), ErrForeign},
 	} {
 		r := newRig(t, tt.objects...)
-		if err := r.node(newNotes(tt.objects...), true).Save(t.Context()); err != nil {
+		if err := r.node(newNotes(tt.objects...), true).Check(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		err := r.node(tt.catalog, true).Save(t.Context())
+		err := r.node(tt.catalog, true).Check(t.Context())
 		if !errors.Is(err, tt.want) || err != nil && !strings.Contains(err.Error(), "herringbone catalog rebuild") {
 			t.Errorf("%v: %v", tt.objects, err)
 		}
@@ -240,91 +193,60 @@ func TestAtOnce(t *testing.T) {
 	}
 }
 
-// TestCopiedCatalog: a copy of a catalog never deletes anything beside the original, whenever
-// it was made and started. The original goes on.
-func TestCopiedCatalog(t *testing.T) {
-	r := newRig(t)
-	n := newNotes()
-	original := r.node(n, false)
-	r.may(original, true, nil) // Nobody can have had the bucket before.
-	r.pass(time.Hour, original)
-
-	old := n.copied()
-	r.pass(copyInterval, original)
-	r.may(r.node(old, false), false, ErrNewerCopy)
-
-	fresh := r.node(n.copied(), false)
-	r.may(fresh, false, nil) // It could be the original after a restart.
-	r.may(original, true, nil)
-	r.may(fresh, false, ErrNewerCopy)
-	r.pass(2*time.Hour, fresh, original)
-	r.may(fresh, false, ErrNewerCopy)
-	r.may(original, true, nil)
-}
-
-// TestRestart: a node deletes again half an hour after it was started, where others can use the
-// bucket. If another one went on with its catalog meanwhile, it does not.
-func TestRestart(t *testing.T) {
-	r := newRig(t)
-	n := newNotes()
-	first := r.node(n, false)
-	r.may(first, true, nil)
-	r.pass(time.Hour, first)
-
-	second := r.node(n, false)
-	r.may(second, false, nil)
-	r.pass(ownershipDelay-copyInterval, second)
-	r.may(second, false, nil)
-	r.pass(copyInterval, second)
-	r.may(second, true, nil)
-
-	moved := r.node(n.copied(), false)
-	r.pass(2*time.Hour, moved) // While the second stands still.
-	r.may(moved, true, nil)
-	r.may(second, false, ErrNewerCopy)
-	r.may(r.node(n, false), false, ErrNewerCopy)
-	if err := r.node(n, false).Adopt(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	r.may(r.node(n, false), false, nil)
-}
-
-// TestOlderCatalog: in a directory nobody else can write, so a restart costs no time; a catalog
-// that was restored from a backup is found out all the same.
+// A catalog without a log is stale if it does not know the newest copy, until it adopts the bucket.
 func TestOlderCatalog(t *testing.T) {
-	r := newRig(t)
-	n := newNotes()
-	r.may(r.node(n, true), true, nil)
-	backup := n.copied()
-	r.may(r.node(n, true), true, nil)
-	r.may(r.node(backup, true), false, ErrNewerCopy)
-	r.may(r.node(n, true), true, nil)
-}
-
-// TestCopies: the last two copies stay, and can be read.
-func TestCopies(t *testing.T) {
-	r := newRig(t)
-	o := r.node(newNotes(object(1)), true)
-	r.pass(5*copyInterval, o)
-	list, err := Copies(t.Context(), r.bucket)
-	if err != nil || len(list) != 2 || list[1].Name != o.last {
-		t.Fatalf("%v, %v", list, err)
-	}
-	c, err := ReadCopy(t.Context(), r.bucket, list[1].Name)
-	if err != nil {
+	r, current := newRig(t), newNotes()
+	if err := r.node(current, false).Check(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
-	if text, err := io.ReadAll(c); err != nil || string(text) != "1" {
-		t.Errorf("%q, %v", text, err)
+	want := func(n *notes, want error) {
+		t.Helper()
+		if err := r.node(n, false).CheckNewest(t.Context()); !errors.Is(err, want) {
+			t.Fatalf("got %v, want %v", err, want)
+		}
 	}
-	if may, err := o.MayDelete(t.Context(), r.now.Add(-time.Hour)); !may || err != nil {
-		t.Errorf("%t, %v", may, err)
+	writeCopy := func(number int) {
+		name := fmt.Sprintf("%scopy-%010d-a.jsonl.zst", Directory, number)
+		current.noted[CopiesProperty] += " " + name
+		r.create(name)
 	}
-	if again, err := Copies(t.Context(), r.bucket); err != nil || again[1].Name != list[1].Name {
-		t.Errorf("a copy that knew all removals was followed by %v, %v", again, err)
+	want(current, nil)
+	writeCopy(1)
+	restored := current.copied()
+	want(restored, nil)
+	writeCopy(2)
+	want(current, nil)
+	want(restored, ErrNewerCopy)
+	if err := r.node(restored, false).Adopt(t.Context()); err != nil {
+		t.Fatal(err)
 	}
+	want(restored, nil)
 }
 
-func (*notes) Logged() bool                             { return false }
-func (*notes) ConfirmLog(context.Context) (bool, error) { return false, nil }
+// awayOnce is a bucket whose first read fails.
+type awayOnce struct {
+	bucket.Bucket
+	failed bool
+}
+
+func (b *awayOnce) Open(ctx context.Context, name string) (bucket.Object, error) {
+	if !b.failed {
+		b.failed = true
+		return nil, series.ErrOverload
+	}
+	return b.Bucket.Open(ctx, name)
+}
+
+func TestForeignBucketIsFoundAfterAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		if err := r.node(newNotes(), false).AwaitCheck(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		second := r.node(newNotes(), false)
+		second.Bucket = &awayOnce{Bucket: r.bucket}
+		if err := second.AwaitCheck(t.Context()); !errors.Is(err, ErrForeign) {
+			t.Errorf("a second catalog: %v", err)
+		}
+	})
+}
