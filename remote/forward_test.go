@@ -37,7 +37,7 @@ func forwardTo(t *testing.T, url, more string) forward.Options {
 	if err := forward.CheckReceivers(list); err != nil {
 		t.Fatal(err)
 	}
-	return forward.Options{Receivers: list, Dir: t.TempDir(), MaxBytes: 1 << 30, TenantHeader: "X-Scope-OrgID", Logger: slog.New(slog.DiscardHandler)}
+	return forward.Options{Receivers: list, Dir: t.TempDir(), MaxBytes: 1 << 30, TenantHeader: "X-Scope-OrgID", OtherTenants: forward.SendOthers, Logger: slog.New(slog.DiscardHandler)}
 }
 
 func mustForward(t *testing.T, o forward.Options) *forward.Forwarder {

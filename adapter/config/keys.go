@@ -349,8 +349,12 @@ type BackupConfig struct {
 
 // ForwardConfig is the section forward.
 type ForwardConfig struct {
-	// Receivers to forward to, in the format of the remote_write list in prometheus.yml.
-	RemoteWrite []*promconfig.RemoteWriteConfig `yaml:"remote_write,omitempty"`
+	// Receivers to forward to, in the format of the remote_write list in prometheus.yml. Unlike there,
+	// send_native_histograms defaults to true.
+	RemoteWrite Receivers `yaml:"remote_write,omitempty"`
+	// Whether to forward tenants other than default. Set it to true only if every receiver separates tenants
+	// by X-Scope-OrgID. If unset, their samples are queued but not sent. False discards that queue.
+	AllTenants *bool `yaml:"all_tenants,omitempty"`
 	// Maximum size of the on-disk queue per receiver, at least 1MiB. When the queue is full, the oldest
 	// samples are dropped. 0B means 10% of the disk, but at least 1GiB.
 	MaxQueue Size `yaml:"max_queue"`

@@ -11,7 +11,6 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/remote"
-	"herringbone/remote/forward"
 )
 
 func defaultOTLPConfig() OTLPConfig {
@@ -53,14 +52,4 @@ func (c Config) WriteOptions(limit int64) (remote.Options, error) {
 		err = fmt.Errorf("features otlp-deltatocumulative and otlp-native-delta-ingestion cannot be enabled together")
 	}
 	return o, err
-}
-
-func (f ForwardConfig) validate() error {
-	if f.MaxQueue != 0 && f.MaxQueue < 1<<20 {
-		return fmt.Errorf("forward.max_queue is %v, but must be 0 or at least 1MiB", f.MaxQueue)
-	}
-	if err := forward.CheckReceivers(f.RemoteWrite); err != nil {
-		return fmt.Errorf("forward.%w", err)
-	}
-	return nil
 }

@@ -107,7 +107,7 @@ func TestReleasedStore(t *testing.T) {
 		receiver := newNode(t, "tenants: {mode: header}\n")
 		receiver.startReady()
 		n := newNode(t, releasedConfig+noCompaction+fmt.Sprintf(
-			"forward: {remote_write: [{name: old, url: %q, send_native_histograms: true}]}\n", receiver.url("/api/v1/write")))
+			"forward: {all_tenants: true, remote_write: [{name: old, url: %q}]}\n", receiver.url("/api/v1/write")))
 		operator := n.withToken(want.OperatorToken)
 		unpack(t, commit+"/data.tar.gz", n.dir)
 		n.startReady()

@@ -26,7 +26,6 @@ forward:
   remote_write:
     - url: http://%s/api/v1/write
       name: prometheus
-      send_native_histograms: true
       queue_config: {batch_send_deadline: 100ms, max_backoff: 200ms}
 `
 

@@ -130,7 +130,7 @@ func (n *node) queriesAreQueued() bool {
 func (n *node) openForwarder() (*forward.Forwarder, error) {
 	o := forward.Options{
 		Receivers: n.cfg.Forward.RemoteWrite, Dir: filepath.Join(n.options.DataDir, "forward"), MaxBytes: int64(n.cfg.Forward.MaxQueue),
-		ExcludeImports: n.cfg.Forward.ExcludeImports, Registerer: n.registry, Logger: n.log,
+		OtherTenants: n.cfg.Forward.OtherTenants(), ExcludeImports: n.cfg.Forward.ExcludeImports, Registerer: n.registry, Logger: n.log,
 	}
 	o.TenantHeader, o.SingleTenant = access.TenantHeader, n.auth.Mode() == access.Off
 	if o.MaxBytes == 0 {

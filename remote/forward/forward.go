@@ -37,6 +37,8 @@ type Options struct {
 	// SingleTenant forwards the default tenant without a tenant header, unless the receiver configures one. If
 	// multi-tenancy is enabled later, other tenants are still kept apart.
 	SingleTenant bool
+	// OtherTenants says whether tenants other than the default one are forwarded.
+	OtherTenants OtherTenants
 	// ExcludeImports keeps batches with the import origin from being forwarded.
 	ExcludeImports bool
 	Registerer     prometheus.Registerer
@@ -113,7 +115,7 @@ func warnOfSettings(r *promconfig.RemoteWriteConfig, o Options) {
 		slices.Sort(ignored)
 		o.Logger.Warn("these forwarding settings have no effect", "receiver", nameOf(r), "settings", strings.Join(ignored, ", "))
 	}
-	if _, tenant := splitTenantHeader(r.Headers, o.TenantHeader); tenant != "" && !o.SingleTenant {
+	if _, tenant := splitTenantHeader(r.Headers, o.TenantHeader); tenant != "" && !o.SingleTenant && o.OtherTenants == SendOthers {
 		o.Logger.Warn("the configured tenant header applies only to the default tenant; other tenants are forwarded under their own names, "+
 			"so a tenant whose name equals the header's value is merged with the default tenant at the receiver",
 			"receiver", nameOf(r), "header", o.TenantHeader, "value", tenant)
@@ -147,6 +149,9 @@ func (f *Forwarder) Forward(t series.Tenant, b *series.Batch) {
 		return
 	}
 	for _, q := range f.queues {
+		if !q.accepts(t) {
+			continue
+		}
 		q.encode(t, b, func(records [][]byte) {
 			if err := q.add(t, records); err != nil {
 				size := 0

@@ -32,7 +32,7 @@ func forwardTo(t *testing.T, url, more string) Options {
 	if err := CheckReceivers(list); err != nil {
 		t.Fatal(err)
 	}
-	return Options{Receivers: list, Dir: t.TempDir(), MaxBytes: 1 << 30, TenantHeader: "X-Scope-OrgID", Logger: slog.New(slog.DiscardHandler)}
+	return Options{Receivers: list, Dir: t.TempDir(), MaxBytes: 1 << 30, TenantHeader: "X-Scope-OrgID", OtherTenants: SendOthers, Logger: slog.New(slog.DiscardHandler)}
 }
 
 func mustForward(t *testing.T, o Options) *Forwarder {

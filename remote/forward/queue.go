@@ -42,9 +42,11 @@ type queue struct {
 	dir       string
 	maxBytes  int64
 	perTenant bool
+	others    OtherTenants
 	shared    *lane
 	bytes     atomic.Int64 // Of all lanes.
 	lossLog   logLimiter
+	holdLog   logLimiter
 	trimming  sync.Mutex
 
 	mu      sync.Mutex
@@ -59,12 +61,12 @@ func openQueue(r *promconfig.RemoteWriteConfig, o Options, m *forwardMetrics) (*
 	}
 	q := &queue{
 		endpoint: to, dir: dirOf(o, r), maxBytes: o.MaxBytes, perTenant: o.TenantHeader != "" && !o.SingleTenant,
-		lanes: map[string]*lane{}, newLane: make(chan struct{}, 1),
+		others: o.OtherTenants, lanes: map[string]*lane{}, newLane: make(chan struct{}, 1),
 	}
 	if err := prepareQueueDir(q.dir); err != nil {
 		return nil, err
 	}
-	q.shared = q.lane(q.dir)
+	q.shared = q.lane(q.dir, series.DefaultTenant)
 	tenants, err := os.ReadDir(filepath.Join(q.dir, tenantLanesDir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -72,13 +74,16 @@ func openQueue(r *promconfig.RemoteWriteConfig, o Options, m *forwardMetrics) (*
 	for _, t := range tenants {
 		// Remove succeeds only for an empty lane, such as the one that a deleted tenant has left.
 		if dir := filepath.Join(q.dir, tenantLanesDir, t.Name()); t.IsDir() && os.Remove(dir) != nil {
-			q.lane(dir)
+			q.lane(dir, series.Tenant(t.Name()))
 		}
 	}
 	for _, l := range q.lanes {
 		if err := l.load(); err != nil {
 			return nil, err
 		}
+	}
+	if err := q.discardSkipped(); err != nil {
+		return nil, err
 	}
 	if q.perTenant {
 		if err := q.splitSharedLane(); err != nil {
@@ -91,6 +96,8 @@ func openQueue(r *promconfig.RemoteWriteConfig, o Options, m *forwardMetrics) (*
 	m.factory.LabeledGaugeFunc("queue_bytes", "Size on disk of the samples waiting to be sent to the receiver.", prometheus.Labels{"receiver": q.name}, func() float64 {
 		return float64(q.bytes.Load())
 	})
+	m.factory.LabeledGaugeFunc("held_bytes", "Size on disk of the queued samples that are not sent, because they belong to tenants other than default and forward.all_tenants is not set.",
+		prometheus.Labels{"receiver": q.name}, func() float64 { return float64(q.heldBytes()) })
 	return q, nil
 }
 
@@ -116,7 +123,9 @@ func (q *queue) splitSharedLane() error {
 	for len(q.shared.closed) > 0 {
 		byTenant := map[series.Tenant][][]byte{}
 		err := q.shared.read(q.shared.closed[0], func(t series.Tenant, p payload) error {
-			byTenant[t] = append(byTenant[t], encodeRecord(t, p))
+			if q.accepts(t) {
+				byTenant[t] = append(byTenant[t], encodeRecord(t, p))
+			}
 			return nil
 		})
 		if err != nil {
@@ -138,15 +147,15 @@ func (q *queue) laneOf(t series.Tenant) *lane {
 	if !q.perTenant && t == series.DefaultTenant {
 		return q.shared
 	}
-	return q.lane(filepath.Join(q.dir, tenantLanesDir, string(t)))
+	return q.lane(filepath.Join(q.dir, tenantLanesDir, string(t)), t)
 }
 
 // lane returns the lane in dir, and adds an empty one if there is none.
-func (q *queue) lane(dir string) *lane {
+func (q *queue) lane(dir string, t series.Tenant) *lane {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.lanes[dir] == nil {
-		q.lanes[dir] = &lane{queue: q, dir: dir, next: 1}
+		q.lanes[dir] = &lane{queue: q, dir: dir, tenant: t, next: 1}
 		select {
 		case q.newLane <- struct{}{}:
 		default:
@@ -163,8 +172,11 @@ func (q *queue) allLanes() []*lane {
 
 // add makes records durable.
 func (q *queue) add(t series.Tenant, records [][]byte) error {
-	if len(records) == 0 {
+	if len(records) == 0 || !q.accepts(t) {
 		return nil
+	}
+	if !q.sends(t) {
+		q.warnOfHeldTenant(t)
 	}
 	err := q.laneOf(t).add(records)
 	if q.bytes.Load() > q.maxBytes {
@@ -196,13 +208,13 @@ func (q *queue) lose(bytes int64, cause string, err error) {
 	}
 }
 
-// run sends from every lane until ctx is done.
+// run sends from every lane that is not held, until ctx is done.
 func (q *queue) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	running := map[*lane]bool{}
 	for ctx.Err() == nil {
 		for _, l := range q.allLanes() {
-			if !running[l] {
+			if !running[l] && q.sends(l.tenant) {
 				running[l] = true
 				wg.Go(func() { l.run(ctx) })
 			}
@@ -225,9 +237,10 @@ func (q *queue) run(ctx context.Context) {
 // lane is a directory of WAL segments that are sent in order. One segment accepts records until it is large or old
 // enough, and is then closed, sent and removed.
 type lane struct {
-	queue *queue
-	dir   string
-	bytes atomic.Int64 // Changed only while mu is held.
+	queue  *queue
+	dir    string
+	tenant series.Tenant // The default tenant for the shared lane.
+	bytes  atomic.Int64  // Changed only while mu is held.
 
 	mu      sync.Mutex
 	open    *wal.Segment // Or nil.
@@ -388,7 +401,12 @@ func (l *lane) sendOldest(ctx context.Context, s *sender) (sent bool, err error)
 
 	var r forwardRequest
 	s.queued = oldest.opened
-	err = l.read(oldest, func(t series.Tenant, p payload) error { return s.add(sending, &r, t, p) })
+	err = l.read(oldest, func(t series.Tenant, p payload) error {
+		if !l.queue.sends(t) { // Only a shared lane that was not split has such records. They move to their own lane.
+			return l.queue.add(t, [][]byte{encodeRecord(t, p)})
+		}
+		return s.add(sending, &r, t, p)
+	})
 	if err == nil {
 		err = s.flush(sending, &r)
 	}

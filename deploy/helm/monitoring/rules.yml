@@ -113,6 +113,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has dropped samples that it should have forwarded to {{ $labels.receiver }}."
           runbook: docs/runbook.md#herringboneforwardingdropssamples
+      - alert: HerringboneForwardingHoldsTenants
+        expr: herringbone_forward_held_bytes > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} forwards only the default tenant to {{ $labels.receiver }}, and queues the others. Set forward.all_tenants."
+          runbook: docs/runbook.md#herringboneforwardingholdstenants
       # A series is counted once, often before the first scrape, but stays merged. An increase would miss that.
       - alert: HerringboneRelabellingMergesSeries
         expr: herringbone_relabel_merged_series_total > 0

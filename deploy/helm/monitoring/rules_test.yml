@@ -254,6 +254,21 @@ tests:
               summary: "a:9201 has dropped samples that it should have forwarded to refused."
               runbook: docs/runbook.md#herringboneforwardingdropssamples
 
+  - name: HerringboneForwardingHoldsTenants
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_forward_held_bytes{job="herringbone",instance="a:9201",receiver="old"}', values: '0x10 500x20 0x30' }
+    alert_rule_test:
+      - { alertname: HerringboneForwardingHoldsTenants, eval_time: 10m }
+      - alertname: HerringboneForwardingHoldsTenants
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201", receiver: old }
+            exp_annotations:
+              summary: "a:9201 forwards only the default tenant to old, and queues the others. Set forward.all_tenants."
+              runbook: docs/runbook.md#herringboneforwardingholdstenants
+      - { alertname: HerringboneForwardingHoldsTenants, eval_time: 40m }
+
   - name: HerringboneRelabellingMergesSeries
     interval: 1m
     input_series:
