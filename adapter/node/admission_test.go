@@ -166,7 +166,8 @@ func readRequests(t *testing.T) map[string][]read {
 			{path: "/api/v1/cardinality/active_series", query: "selector=m", exempt: noSamples},
 		},
 		// DuckDB scans files without counting series or samples; rows_per_query bounds the result instead.
-		"/api/v1/sql": {{query: "query=" + url.QueryEscape("SELECT * FROM m"), exempt: noSeries}},
+		"/api/v1/sql":      {{query: "query=" + url.QueryEscape("SELECT * FROM m"), exempt: noSeries}},
+		"/api/v1/sql/read": {{query: "query=" + url.QueryEscape("SELECT * FROM m"), exempt: noSeries}},
 	}
 }
 
@@ -217,7 +218,7 @@ func TestEveryReadRouteEnforcesEveryLimit(t *testing.T) {
 		if len(requests[pattern]) == 0 {
 			t.Errorf("%s is in neither readRequests nor routesWithoutData", pattern)
 		}
-		isSQL := pattern == "/api/v1/sql"
+		isSQL := strings.HasPrefix(pattern, "/api/v1/sql")
 		for i, r := range requests[pattern] {
 			if w := r.send(h, pattern, "generous"); w.Code != http.StatusOK {
 				t.Errorf("%s #%d within the limits: %d %.300s", pattern, i, w.Code, w.Body)

@@ -248,6 +248,7 @@ func (x teams) everyRoute() {
 	reads["/api/v1/series"] = append(reads["/api/v1/series"], read{query: "match[]=m&limit=2"})
 	reads["/api/v1/metadata"] = append(reads["/api/v1/metadata"], read{query: "metric=m"}, read{query: "metric=secret_metric"})
 	reads["/api/v1/sql"] = []read{{query: "format=csv&query=FROM+m+ORDER+BY+ALL"}}
+	reads["/api/v1/sql/read"] = reads["/api/v1/sql"]
 	for i, route := range x.routes.table() {
 		method, path, _ := strings.Cut(route.pattern, "/")
 		path = "/" + path

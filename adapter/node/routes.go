@@ -152,6 +152,7 @@ func (r *routes) table() []route {
 		{profilesPath, forOperators, serveProfiles(func() bool { return r.admin || r.profiles.Load() || r.auth.Mode() == access.ByToken })},
 		{"/api/v1/write", forWriters, write},
 		{"/api/v1/sql", forSeriesReaders, sql}, // Whether it may delete is asked when it does.
+		{"/api/v1/sql/read", forSeriesReaders, sql},
 		{"GET /api/v1/status/nodes", forWatchers, r.whenReady(func(a *api) http.Handler { return a.nodes })},
 		{"GET /api/v1/status/ha_tracker", forReaders, r.whenReady(func(a *api) http.Handler { return a.elections })},
 		{"GET /api/v1/status/rejected_samples", forReadersOf, r.whenOpen(func(*api) http.Handler { return r.diagnostics.RejectedWrites() })},
@@ -394,6 +395,7 @@ var handlerLabels = map[string]string{
 	"/api/v3/write_lp":          "influx",
 	"/api/v1/read":              "read",
 	"/api/v1/sql":               "sql",
+	"/api/v1/sql/read":          "sql",
 	"/api/v1/explain":           "explain",
 	"/api/v1/query":             "query",
 	"/api/v1/query_range":       "query_range",
