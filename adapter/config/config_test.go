@@ -84,6 +84,7 @@ func TestConfigMistakes(t *testing.T) {
 		"negative size":           {"storage: {page_cache: -1MiB}\n", []string{"storage.page_cache"}},
 		"generation too small":    {"storage: {memory_per_generation: 1KiB}\n", []string{"storage.memory_per_generation", "1KiB"}},
 		"flush without interval":  {"storage: {flush_interval: 0}\n", []string{"storage.flush_interval"}},
+		"format version 1":        {"storage: {max_format_version: 1}\n", []string{"storage.max_format_version", "at least 2"}},
 		"negative limit":          {"storage: {limits: {labels_per_series: -1}}\n", []string{"storage.limits.labels_per_series"}},
 		"no requests":             {"remote_write: {max_requests_in_flight: 0}\n", []string{"remote_write.max_requests_in_flight"}},
 		"request that never fits": {"remote_write: {max_bytes_in_flight: 1MiB}\n", []string{"remote_write.max_bytes_in_flight"}},

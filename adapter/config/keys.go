@@ -167,8 +167,8 @@ type StorageConfig struct {
 	FlushInterval Duration `yaml:"flush_interval"`
 	// How long a write waits for free memory before it fails with 503. 0s means no waiting.
 	AppendWait Duration `yaml:"append_wait" rare:"yes"`
-	// Highest format version that the store may rise to. 0 means the latest. Set it to the current version when
-	// you first start a new release, to keep a rollback possible.
+	// Highest format version that the store may rise to, at least 2. 0 means the latest. Set it to the current version
+	// when you first start a new release, to keep a rollback possible.
 	MaxFormatVersion int `yaml:"max_format_version" reload:"no" rare:"yes"`
 	// Memory for caching parts of the series indexes of files. 0B means 3% of
 	// the Go memory limit (8% without the ingest role), but at least 64MiB.

@@ -101,7 +101,7 @@ func (s StorageConfig) checks() []check {
 		{s.SeriesIdle >= Duration(time.Minute), "storage.series_idle", "at least 1m", s.SeriesIdle},
 		{s.FlushInterval >= Duration(time.Second), "storage.flush_interval", "at least 1s", s.FlushInterval},
 		{s.IndexCache >= 0, "storage.index_cache", "0 or more", s.IndexCache},
-		{s.MaxFormatVersion >= 0, "storage.max_format_version", "0 or more", s.MaxFormatVersion},
+		{s.MaxFormatVersion == 0 || s.MaxFormatVersion >= 2, "storage.max_format_version", "0 or at least 2", s.MaxFormatVersion},
 		{s.PageCache >= 0, "storage.page_cache", "0 or more", s.PageCache},
 		{s.MaxOpenFiles == 0 || s.MaxOpenFiles >= 16, "storage.max_open_files", "0 or at least 16", s.MaxOpenFiles},
 		{s.Limits.LabelsPerSeries >= 0, "storage.limits.labels_per_series", "0 or more", s.Limits.LabelsPerSeries},
