@@ -57,7 +57,7 @@ func record(ctx context.Context, o recordOptions, out io.Writer) error {
 		if err := workload.WithServer(ctx, scraper, func(*workload.Server) error { return work.Sleep(ctx, o.Duration) }); err != nil {
 			return err
 		}
-		samples, err := node.Get(ctx, "/api/v1/export?"+url.Values{"match[]": {`{job!=""}`}}.Encode())
+		samples, err := node.Get(ctx, "/api/v1/export?"+url.Values{"match[]": {`{job!=""}`}, "skip_histograms": {"true"}}.Encode())
 		if err != nil {
 			return fmt.Errorf("export the recording: %w", err)
 		}
