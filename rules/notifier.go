@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
@@ -24,7 +25,6 @@ import (
 	"github.com/prometheus/prometheus/util/strutil"
 
 	"herringbone/internal/instrument"
-	"herringbone/internal/work"
 	"herringbone/storage/series"
 )
 
@@ -186,24 +186,36 @@ func (n *notifier) sender(name string) promrules.Sender {
 // send retries a batch until ctx ends, which happens after the Alertmanager's timeout, or its destination stops running.
 func (n *notifier) send(ctx, running context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
 	n.requests.Inc()
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
-		attempt := req.Clone(ctx)
-		attempt.Body, _ = req.GetBody() // The body is in memory.
-		res, err := client.Do(attempt)
-		if err == nil && res.StatusCode/100 == 2 {
-			return res, nil
+	var last error // Retry returns only the context's error after a timeout.
+	pauses := &backoff.ExponentialBackOff{InitialInterval: 100 * time.Millisecond, Multiplier: 2, MaxInterval: 2 * time.Second}
+	res, err := backoff.Retry(ctx, func() (res *http.Response, _ error) {
+		res, last = post(ctx, client, req)
+		if running.Err() != nil {
+			return res, backoff.Permanent(last)
 		}
-		permanent := err == nil && res.StatusCode < http.StatusInternalServerError && res.StatusCode != http.StatusTooManyRequests
-		if err == nil {
-			reason, _ := io.ReadAll(io.LimitReader(res.Body, 512))
-			_ = res.Body.Close()
-			err = fmt.Errorf("the Alertmanager returned %s: %s", res.Status, strings.TrimSpace(string(reason)))
-		}
-		if permanent || running.Err() != nil || work.Sleep(ctx, pause) != nil {
-			n.failures.Inc()
-			return nil, err
-		}
+		return res, last
+	}, backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(0))
+	if err != nil {
+		n.failures.Inc()
 	}
+	return res, last
+}
+
+// post makes one attempt to send a batch. A rejection is a permanent error.
+func post(ctx context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
+	attempt := req.Clone(ctx)
+	attempt.Body, _ = req.GetBody() // The body is in memory.
+	res, err := client.Do(attempt)
+	if err != nil || res.StatusCode/100 == 2 {
+		return res, err
+	}
+	reason, _ := io.ReadAll(io.LimitReader(res.Body, 512))
+	_ = res.Body.Close()
+	err = fmt.Errorf("the Alertmanager returned %s: %s", res.Status, strings.TrimSpace(string(reason)))
+	if res.StatusCode < http.StatusInternalServerError && res.StatusCode != http.StatusTooManyRequests {
+		return nil, backoff.Permanent(err)
+	}
+	return nil, err
 }
 
 // notify queues alerts, which it may modify. With multi-tenancy it sets the tenant label, so that a tenant cannot raise or
