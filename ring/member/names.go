@@ -121,8 +121,11 @@ func Join(ctx context.Context, c Catalog, o Options) (*Member, error) {
 	return m, nil
 }
 
-// TakeNames acquires the leases of this node, and publishes its description.
+// TakeNames acquires the leases of this node, and publishes its description. It fails if an incompatible node is running.
 func (m *Member) TakeNames(ctx context.Context) error {
+	if err := m.checkPeerVersions(ctx); err != nil {
+		return err
+	}
 	names := []string{NamePrefix + m.name, trafficPrefix + m.name}
 	if m.compactor != "" {
 		names = append(names, m.compactor)
@@ -362,30 +365,27 @@ type About struct {
 	Roles   []string `json:"roles"`
 	Version string   `json:"version"`
 	URL     string   `json:"url,omitempty"` // Where its page is.
-	// FileFormat is the highest version of the data file format that it reads. Releases up to 0.3.0 omit it.
-	FileFormat int `json:"file_format,omitempty"`
 	// StoreFormat is the highest format version of the store that it supports. Releases up to 0.4.0 omit it.
 	StoreFormat series.StoreFormat `json:"store_format,omitempty"`
 	// AllowedFormat is the highest that its configuration allows, which is at most StoreFormat.
 	AllowedFormat series.StoreFormat `json:"allowed_format,omitempty"`
-	// Endpoint is set if the node listens on its cluster address without being a replica. Releases up to 0.7.0 omit it.
+	// Endpoint is set if the node listens on its cluster address without being a replica.
 	Endpoint *QueryEndpoint `json:"endpoint,omitempty"`
 	// QueryParts is set if the node accepts parts of split queries.
 	QueryParts *QueryEndpoint `json:"query_parts,omitempty"`
-	// QueryPool names the nodes with which it splits queries. It is empty for the default pool, and releases up to 0.5.0 omit it.
+	// QueryPool names the nodes with which it splits queries. It is empty for the default pool.
 	QueryPool string `json:"query_pool,omitempty"`
 	// AssignedShard is ring.Node.Assigned.
 	AssignedShard *int `json:"assigned_shard,omitempty"`
-	// LayoutFormat is the highest version of the shard layout that it understands. Releases up to 0.3.0 omit it.
-	LayoutFormat int `json:"layout_format,omitempty"`
 	// AddressChecks is Catalog.AnswersAddressChecks, which Member keeps up to date. Releases up to 0.5.0 omit it.
 	AddressChecks bool `json:"address_checks,omitempty"`
-	// TeamLimits is set if it supports limits.active_series_per_team. Releases up to 0.5.0 omit it.
-	TeamLimits bool `json:"team_limits,omitempty"`
-	// BlockedQueries is set if it supports the tenant setting blocked_queries. Releases up to 0.6.0 omit it.
-	BlockedQueries bool `json:"blocked_queries,omitempty"`
 	// HasWAL is set if the node found segments of an unreplicated WAL when it started. Releases up to 0.8.0 omit it.
 	HasWAL bool `json:"has_wal,omitempty"`
+	// Only release 0.10.0 reads these four fields. It rejects tenant settings and shard layouts while a node omits them.
+	FileFormat     int  `json:"file_format,omitempty"`
+	LayoutFormat   int  `json:"layout_format,omitempty"`
+	TeamLimits     bool `json:"team_limits,omitempty"`
+	BlockedQueries bool `json:"blocked_queries,omitempty"`
 	// Stop is set by Member, and only for a replica.
 	Stop StopState `json:"stop,omitempty"`
 	catalog.WALState
