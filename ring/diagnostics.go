@@ -24,9 +24,8 @@ const DiagnosticsPath = "/cluster/v1/diagnostics"
 const listPeersTimeout = 2 * time.Second
 
 var (
-	errNoCluster     = errors.New("nodes that only share a catalog cannot reach each other")
-	errNoEndpoint    = errors.New("it has no cluster address; a query node needs its own cluster.listen")
-	errNoDiagnostics = errors.New("it runs an older version")
+	errNoCluster  = errors.New("nodes that only share a catalog cannot reach each other")
+	errNoEndpoint = errors.New("it has no cluster address; a query node needs its own cluster.listen")
 )
 
 // AnnounceAddress tells the other nodes that this node, which is not a replica, listens on its cluster address.
@@ -91,12 +90,8 @@ func (p *DiagnosticsPeers) Send(ctx context.Context, to member.Peer, request []b
 	if err != nil {
 		return nil, err
 	}
-	switch resp.StatusCode {
-	case http.StatusOK:
-		return resp.Body, nil
-	case http.StatusNotFound: // Releases up to 0.7.0.
-		resp.Body.Close()
-		return nil, errNoDiagnostics
+	if resp.StatusCode != http.StatusOK {
+		return nil, refusal(resp)
 	}
-	return nil, refusal(resp)
+	return resp.Body, nil
 }

@@ -22,7 +22,7 @@ func (r *Ring) Disconnected(ctx context.Context) ([]string, error) {
 	names := make([]string, len(all))
 	var calls sync.WaitGroup
 	for i, n := range all {
-		calls.Go(func() { // Version 0.4.0 returns 404.
+		calls.Go(func() {
 			if n.ID != r.self.ID && statusOf(r.direct.notify(limited, http.MethodGet, n, "deletions")) == http.StatusServiceUnavailable {
 				names[i] = n.Name
 			}

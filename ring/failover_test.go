@@ -166,8 +166,8 @@ func TestCallersOpenNoConnectionsToAPausedShard(t *testing.T) {
 				for range callers {
 					read()
 					_, ruleErr := reader.ring.RulePeers().Send(t.Context(), shard[0].id, nil)
-					if !errors.Is(ruleErr, context.DeadlineExceeded) {
-						t.Fatalf("rules would take the pause for a restart: %v", ruleErr)
+					if !errors.Is(ruleErr, peer.ErrDown) {
+						t.Fatalf("a request for rule state returned %v", ruleErr)
 					}
 					if reader.ring.CanQuery(t.Context()) == nil || reader.write("a", series.Sample{T: 2}) == nil {
 						t.Fatal("a call to the paused shard succeeded")

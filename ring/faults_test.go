@@ -60,7 +60,7 @@ func (p *player) holdForwards() fault {
 	p.patience = time.Duration(500+p.rnd.IntN(6000)) * time.Millisecond
 	rnd := rand.New(rand.NewPCG(p.rnd.Uint64(), 8))
 	p.network.delay(func(_, _ int, call string) time.Duration {
-		if call != "append" && call != "forward" && call != "claim" || rnd.IntN(3) > 0 {
+		if call != "forward" && call != "claim" || rnd.IntN(3) > 0 {
 			return 0
 		}
 		return time.Duration(rnd.Int64N(int64(longest)))

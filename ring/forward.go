@@ -7,12 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"herringbone/internal/work"
@@ -104,7 +102,6 @@ func (s *shardNodes) forward(ctx context.Context, batch []byte, origin series.Or
 		return appended{}, err
 	}
 	errs := []error{errors.New("no replica accepted the batch")}
-	var outdated []Node
 	for i, n := range s.order(members, false) {
 		id := s.ring.forwards.open(s.ring.origin)
 		result, err := s.attempt(ctx, n, id, i == len(members)-1, batch, origin)
@@ -126,21 +123,6 @@ func (s *shardNodes) forward(ctx context.Context, batch []byte, origin series.Or
 		if ctx.Err() != nil {
 			return appended{}, errors.Join(errs...)
 		}
-		if statusOf(err) == http.StatusNotFound {
-			outdated = append(outdated, n)
-		}
-	}
-	for _, n := range outdated { // Version 0.3.0 cannot be fenced, so only a certain failure is retried.
-		var sent atomic.Bool
-		traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { sent.Store(true) }})
-		result, err := s.send(traced, n, "append", batch)
-		if err == nil {
-			return result, nil
-		}
-		if sent.Load() && statusOf(err) == 0 {
-			return appended{}, fmt.Errorf("%w: %s: %w", errUnfenced, n.Name, err)
-		}
-		errs = append(errs, fmt.Errorf("%s: %w", n.Name, err))
 	}
 	return appended{}, errors.Join(errs...)
 }
@@ -166,7 +148,7 @@ func (s *shardNodes) attempt(client context.Context, to Node, id string, last bo
 	return s.send(ctx, to, call, batch)
 }
 
-// forwardedOrigin returns the origin that attempt has put into a query. Version 0.5.0 neither sends nor reads "rule".
+// forwardedOrigin returns the origin that attempt has put into a query.
 func forwardedOrigin(query url.Values) series.Origin {
 	switch {
 	case query.Get("import") == "true":

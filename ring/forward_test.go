@@ -1,12 +1,9 @@
 package ring
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -169,32 +166,13 @@ func TestForwardToSilentReplica(t *testing.T) {
 	}
 }
 
-// During a rolling upgrade, batches still reach a shard whose replicas run version 0.3.0.
-func TestForwardToPreviousVersion(t *testing.T) {
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+pathPrefix+"append", func(w http.ResponseWriter, _ *http.Request) {
-		out := bufio.NewWriter(w)
-		if err := errors.Join(writeFrame(out, 0, []byte(`{"written":{"Samples":7}}`)), out.Flush()); err != nil {
-			t.Error(err)
-		}
-	})
-	s := httptest.NewServer(mux)
-	t.Cleanup(s.Close)
-	old := at("b", s)
-	old.Shard = 1
-	r := newRouter(ringOf(t, Node{ID: "a", Size: 1}, old), nil)
-	if w, err := r.forward(t.Context(), 1, 1, "t", &series.Batch{}); err != nil || w.Samples != 7 {
-		t.Errorf("%+v, %v", w, err)
-	}
-}
-
 // A node that has moved to another shard keeps its ID and address, but does not serve its old shard's callers.
 func TestCallForAnotherShardIsRejected(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		shard, forwarder := newForwarder(t)
 		moved := shard[0].ring.self
 		moved.Shard = 1
-		for _, call := range []string{"ask", "forward", "append"} {
+		for _, call := range []string{"ask", "forward"} {
 			if err := forwarder.ring.asker.notify(t.Context(), http.MethodPost, moved, call); statusOf(err) != http.StatusMisdirectedRequest {
 				t.Errorf("%s: %v", call, err)
 			}

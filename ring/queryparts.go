@@ -18,7 +18,7 @@ import (
 // About, so it needs no replica slot and takes no part in gossip. The content of the calls is up to package promql.
 //
 // Parts stay within a query pool. A sender chooses peers of its own pool, but that is not enough: its list can be older than
-// a peer's restart into another pool, and releases up to 0.5.0 choose among all nodes. So each call names the sender's pool,
+// a peer's restart into another pool. So each call names the sender's pool,
 // and the receiver rejects any other before it reads the part. As after any failure, the sender then evaluates the part
 // itself and avoids that peer for a while.
 

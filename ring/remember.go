@@ -23,8 +23,6 @@ import (
 type memo struct {
 	Nodes  []Node           `json:"nodes"`
 	Layout *manifest.Layout `json:"layout,omitempty"`
-	// Shards is what version 0.3.0 has instead of Layout. It is zero if that version would misread the layout.
-	Shards manifest.Shards `json:"shards"`
 }
 
 // memoName is the name of the memo's file in the data directory.
@@ -48,10 +46,6 @@ func (n *notes) change(do func(*memo)) error {
 	if slices.Equal(next.Nodes, n.last.Nodes) && next.Layout == n.last.Layout {
 		return nil
 	}
-	next.Shards = manifest.Shards{}
-	if l := next.Layout; l != nil && l.Legacy() && (l.Next == nil || l.Next.Legacy()) {
-		next.Shards = l.Summary()
-	}
 	text, err := json.Marshal(next)
 	if err == nil {
 		err = fsys.Replace(filepath.Join(n.dir, memoName), text)
@@ -65,7 +59,11 @@ func (n *notes) change(do func(*memo)) error {
 }
 
 // readMemo returns the memo in a data directory, or the zero value if there is no usable one.
-func readMemo(dir string) (m memo) {
+func readMemo(dir string) memo {
+	var m struct {
+		memo
+		Shards manifest.Shards `json:"shards"` // Version 0.3.0 saved this instead of Layout.
+	}
 	text, err := os.ReadFile(filepath.Join(dir, memoName))
 	if err != nil || json.Unmarshal(text, &m) != nil || m.Layout == nil && m.Shards.Count == 0 {
 		return memo{}
@@ -76,7 +74,7 @@ func readMemo(dir string) (m memo) {
 	if len(m.Layout.Shards) == 0 {
 		return memo{}
 	}
-	return m
+	return m.memo
 }
 
 // recall initializes this node from its saved memo. It returns false unless the memo lists this node as a slot holder

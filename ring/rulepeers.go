@@ -3,7 +3,6 @@ package ring
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -17,7 +16,7 @@ import (
 const (
 	// RuleStatusPath returns 204 if a replica evaluates rules and has the catalog database, and 503 otherwise.
 	RuleStatusPath = "/cluster/v1/rule-status"
-	// RuleStatePath returns a replica's report or checkpoints. Releases up to 0.8.0 do not have it.
+	// RuleStatePath returns a replica's report or checkpoints.
 	RuleStatePath = "/cluster/v1/rule-state"
 )
 
@@ -63,19 +62,13 @@ func (p *RulePeers) Connected(ctx context.Context, id string) (bool, error) {
 // Send calls RuleStatePath, and returns the body of the response.
 func (p *RulePeers) Send(ctx context.Context, id string, request []byte) (io.ReadCloser, error) {
 	resp, err := p.call(ctx, id, http.MethodPost, RuleStatePath, request, peer.Policy{})
-	if errors.Is(err, peer.ErrDown) { // Rule managers interpret any error but a timeout as a restart.
-		return nil, fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
-	}
 	if err != nil {
 		return nil, err
 	}
-	switch resp.StatusCode {
-	case http.StatusOK:
-		return resp.Body, nil
-	case http.StatusNotFound:
-		return nil, errors.Join(errors.ErrUnsupported, refusal(resp))
+	if resp.StatusCode != http.StatusOK {
+		return nil, refusal(resp)
 	}
-	return nil, refusal(resp)
+	return resp.Body, nil
 }
 
 func (p *RulePeers) call(ctx context.Context, id, method, path string, body []byte, policy peer.Policy) (*http.Response, error) {

@@ -27,11 +27,9 @@ func (r *Ring) handler() http.Handler {
 	mux.HandleFunc("POST "+pathPrefix+"seal", r.serveReplica(r.settled(r.serveSeal)))
 	mux.HandleFunc("POST "+pathPrefix+"sealall", r.serveReplica(r.serveSeal))
 	mux.HandleFunc("POST "+pathPrefix+"look", r.serveAnyone(r.serveLook))
-	mux.HandleFunc("POST "+pathPrefix+"drop", r.serveAnyone(r.serveLook)) // Earlier versions call this before a node loses its slot.
 	mux.HandleFunc("POST "+pathPrefix+"frames", r.serveReplica(r.serveFrames))
 	mux.HandleFunc("POST "+pathPrefix+"ask", r.serveAnyone(r.settled(r.agreesWithCatalog(r.serveAsk))))
 	mux.HandleFunc("POST "+pathPrefix+"forward", r.serveAnyone(r.able(r.claiming(r.serveBatch))))
-	mux.HandleFunc("POST "+pathPrefix+"append", r.serveAnyone(r.able(r.serveBatch))) // How version 0.3.0 forwards.
 	mux.HandleFunc("POST "+pathPrefix+"claim", r.serveAnyone(r.serveClaim))
 	mux.HandleFunc("POST "+pathPrefix+"fence", r.serveAnyone(r.serveFence))
 	mux.HandleFunc("GET "+pathPrefix+"epoch", r.serveAnyone(r.serveEpoch))

@@ -2,17 +2,14 @@ package ring
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"herringbone/internal/work"
-	"herringbone/ring/member"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -223,29 +220,7 @@ func (r *Ring) checkChange(ctx context.Context, change *manifest.Layout) error {
 			return series.Errorf(series.ErrNotReady, "the replicas of shard %d are not in sync yet; try again in a few seconds", shard)
 		}
 	}
-	if next.Legacy() {
-		return nil
-	}
-	outdated, err := r.outdatedNodes(ctx)
-	if err == nil && len(outdated) > 0 {
-		err = series.Errorf(series.ErrInvalid, "this layout requires a newer version of Herringbone on %s: upgrade or remove these nodes first", strings.Join(outdated, ", "))
-	}
-	return err
-}
-
-// outdatedNodes returns the nodes that understand only a shard count, and are running or hold a replica slot. Other
-// stopped nodes do not matter, because their version cannot open the catalog again.
-func (r *Ring) outdatedNodes(ctx context.Context) (names []string, err error) {
-	nodes, err := r.opts.Catalog.Descriptions(ctx, member.NamePrefix, forGood)
-	for _, d := range nodes {
-		name := strings.TrimPrefix(d.Name, member.NamePrefix)
-		registered := d.Left > 0 || slices.ContainsFunc(r.members.Load().all, func(n Node) bool { return n.Name == name })
-		var about member.About
-		if registered && json.Unmarshal([]byte(d.About), &about) == nil && about.LayoutFormat < catalog.LayoutFormat {
-			names = append(names, name)
-		}
-	}
-	return names, err
+	return nil
 }
 
 // recordDrained updates the drained nodes in the target of a change.

@@ -57,11 +57,11 @@ const pathPrefix = "/replicas/v1/"
 const (
 	headerTo         = "Herringbone-To"
 	headerFrom       = "Herringbone-From"
-	headerShard      = "Herringbone-Shard" // The shard that the caller expects the node in. Version 0.3.0 omits it.
+	headerShard      = "Herringbone-Shard" // The shard that the caller expects the node in.
 	headerOrigin     = "Herringbone-Origin"
 	headerGeneration = "Herringbone-Generation"
 	headerNumber     = "Herringbone-Number"
-	headerEpoch      = "Herringbone-Epoch" // Of the caller's shard layout. Version 0.3.0 sends it only for streams.
+	headerEpoch      = "Herringbone-Epoch" // Of the caller's shard layout.
 )
 
 // request makes one to another node, which refuses it if it is not the one that is meant:

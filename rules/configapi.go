@@ -169,9 +169,6 @@ func (m *Manager) checkStorable(ctx context.Context, g *Group) error {
 			return series.Errorf(series.ErrInvalid, "invalid name %.60q: namespaces and group names must be at most %d bytes of printable UTF-8, other than . and ..", name, maxNameBytes)
 		}
 	}
-	if p := m.exchanged.Load(); p != nil && p.legacy[storedLease] && (g.Align || g.EvaluationDelay != nil) {
-		return series.Errorf(series.ErrInvalid, "evaluation_delay and align_evaluation_time_on_interval cannot be used until all nodes are upgraded")
-	}
 	switch most := m.opts.Limits(g.Tenant).RulesPerGroup; {
 	case len(g.rules) == 0:
 		return series.Errorf(series.ErrInvalid, "group %q has no rules", g.Name)

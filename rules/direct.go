@@ -32,7 +32,7 @@ type Peers interface {
 	List(context.Context) []string
 	// Connected reports whether a node's ServeStatus returns 204.
 	Connected(ctx context.Context, node string) (bool, error)
-	// Send calls a node's ServeState. The error wraps errors.ErrUnsupported if it runs version 0.8.0 or earlier.
+	// Send calls a node's ServeState.
 	Send(ctx context.Context, node string, request []byte) (io.ReadCloser, error)
 }
 
@@ -132,7 +132,7 @@ func (m *Manager) requestReports(ctx context.Context) {
 			switch {
 			case ctx.Err() != nil: // That says nothing about the peer.
 			case err != nil:
-				m.reports.failed(node, sent, err, offline)
+				m.reports.failed(node, sent)
 			default:
 				m.reports.received(node, sent, &res.Report)
 				m.noteSlots(res.Slots)

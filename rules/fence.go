@@ -16,7 +16,7 @@ const maxFenced = reportTerm / 2
 var errFenced = errors.New("this node has lost the catalog database, and other nodes may still have it")
 
 // ServeStatus returns 204 if this node evaluates rules and has the catalog, and 503 otherwise. m is nil while the node starts.
-// A node of version 0.8.0 stops renewing its alerts after a 204, so evaluating without the catalog does not count.
+// A 204 fences a caller that has lost the catalog, so evaluating without the catalog does not count. See checkFence.
 func (m *Manager) ServeStatus(w http.ResponseWriter, _ *http.Request) {
 	if m != nil && m.evaluating.Load() && m.exchanged.Load().current() {
 		w.WriteHeader(http.StatusNoContent)

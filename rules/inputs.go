@@ -171,10 +171,9 @@ func (list sources) delay() (most time.Duration) {
 
 // remoteProgress caches the progress of a group that another node evaluates.
 type remoteProgress struct {
-	mu     sync.Mutex
-	read   time.Time
-	rules  map[string]ruleProgress // nil until its checkpoint has been looked up.
-	paused bool
+	mu    sync.Mutex
+	read  time.Time
+	rules map[string]ruleProgress // nil until its checkpoint has been looked up.
 }
 
 // progressOf returns the progress of a rule on any node. A rule that has never been started has none.
@@ -200,9 +199,7 @@ func (m *Manager) progressOf(ctx context.Context, g *Group, key string) (p ruleP
 		ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 		saved, err := m.findStates(ctx, []*Group{g})
 		cancel()
-		paused := m.peers().paused(g)
 		c.mu.Lock()
-		c.paused = paused
 		if c.read = time.Now(); err == nil {
 			c.rules = map[string]ruleProgress{}
 			for key, s := range saved[g.id].byKey() {
@@ -211,6 +208,5 @@ func (m *Manager) progressOf(ctx context.Context, g *Group, key string) (p ruleP
 		}
 	}
 	p, exists = c.rules[key]
-	p.Failing = p.Failing || c.paused // After MaxWait, its readers would otherwise take the missing results for absence.
 	return p, exists || c.rules == nil
 }

@@ -38,7 +38,6 @@ type Catalog interface {
 	DeleteRules(context.Context, series.Tenant) error
 	Receipts(ctx context.Context, t series.Tenant, limit int) ([]catalog.Tombstone, error) // Delete requests, newest first.
 	DeleteMayBeRunning(context.Context, series.Tenant) (bool, error)
-	Leases(ctx context.Context, prefix string) ([]catalog.Lease, error)
 	Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]catalog.Description, error)
 	Report(ctx context.Context, name, node, text string, term time.Duration) error
 }
@@ -67,7 +66,6 @@ type Options struct {
 	Duty     func(name string) Duty
 	Node     string // The holder of this node's duties.
 	Cluster  bool   // Every node can read all samples, so groups are spread over the nodes.
-	Address  string // Where nodes of version 0.8.0 reach ServeStatus.
 	Zone     string // Nodes of one zone may fail together.
 	Peers    Peers  // Required in a cluster.
 	// CatalogOutage returns an error while the catalog database is known to be unavailable. It does no I/O.

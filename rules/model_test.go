@@ -507,10 +507,6 @@ func TestGroupsAreSpread(t *testing.T) {
 		if least, total := owned(); least < 4 || total != len(groups) {
 			t.Errorf("%d groups are running, %d on the idlest node", total, least)
 		}
-		_ = s.locked(func() { s.leaseHolder = "a node without a report" })
-		if _, total := owned(); total > 0 {
-			t.Errorf("%d groups are also evaluated by a node of an earlier version", total)
-		}
 	})
 }
 

@@ -3,13 +3,11 @@ package rules
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -38,7 +36,6 @@ type nodeCondition struct {
 	hungDisk  chan struct{} // If set, availability checks and writes of rules block until it is closed.
 	hungLease chan struct{} // If set, the assignment of groups blocks until it is closed.
 	checkTime time.Duration // How long an availability check takes, unless its deadline is earlier.
-	old       bool          // Like version 0.8.0, it does not evaluate without the database, and has no ServeState.
 }
 
 func nodeName(i int) string { return fmt.Sprint("node-", i) }
@@ -102,7 +99,7 @@ func (l *link) available(ctx context.Context) error {
 	}
 	if c.database == healthy {
 		l.hasSnapshot.Store(true)
-	} else if c.old || !l.hasSnapshot.Load() {
+	} else if !l.hasSnapshot.Load() {
 		return series.ErrNotReady
 	}
 	return l.s.locked(func() {})
@@ -143,13 +140,6 @@ func (l *link) RuleGroups(ctx context.Context, v catalog.RuleGroupsVersion) ([]c
 
 func (l *link) ExpireRuleCheckpoints(ctx context.Context) error { return l.reach(ctx, true) }
 
-func (l *link) Leases(ctx context.Context, prefix string) ([]catalog.Lease, error) {
-	if err := l.reach(ctx, false); err != nil {
-		return nil, err
-	}
-	return l.Catalog.Leases(ctx, prefix)
-}
-
 func (l *link) RuleSlots(ctx context.Context) (map[string]int64, error) {
 	if err := l.reach(ctx, false); err != nil {
 		return nil, err
@@ -175,9 +165,6 @@ func (l *link) Report(ctx context.Context, name, node, text string, term time.Du
 	if err := l.reach(ctx, true); err != nil {
 		return err
 	}
-	if l.condition().old {
-		text = strings.Replace(text, `,"direct":true`, "", 1)
-	}
 	return l.Catalog.Report(ctx, name, node, text, term)
 }
 
@@ -190,7 +177,8 @@ func (l *link) List(context.Context) (nodes []string) {
 	return nodes
 }
 
-func (l *link) dial(ctx context.Context, node string) (m *Manager, c nodeCondition, err error) {
+func (l *link) dial(ctx context.Context, node string) (m *Manager, err error) {
+	var c nodeCondition
 	l.s.change(func() {
 		l.s.peerCalls++
 		for i := range l.s.nodes {
@@ -200,31 +188,26 @@ func (l *link) dial(ctx context.Context, node string) (m *Manager, c nodeConditi
 		}
 	})
 	if m != nil {
-		return m, c, nil
+		return m, nil
 	}
 	if c.hangs {
 		<-ctx.Done()
-		return nil, c, ctx.Err()
+		return nil, ctx.Err()
 	}
-	return nil, c, os.ErrClosed
+	return nil, os.ErrClosed
 }
 
 func (l *link) Connected(ctx context.Context, node string) (bool, error) {
-	m, _, err := l.dial(ctx, node)
+	m, err := l.dial(ctx, node)
 	w := httptest.NewRecorder()
 	m.ServeStatus(w, nil)
 	return w.Code == http.StatusNoContent, err
 }
 
 func (l *link) Send(ctx context.Context, node string, request []byte) (io.ReadCloser, error) {
-	m, c, err := l.dial(ctx, node)
-	switch {
-	case err != nil:
+	m, err := l.dial(ctx, node)
+	if err != nil {
 		return nil, err
-	case l.condition().old:
-		return nil, os.ErrClosed
-	case c.old:
-		return nil, errors.ErrUnsupported
 	}
 	w := httptest.NewRecorder()
 	m.ServeState(w, &http.Request{Body: io.NopCloser(bytes.NewReader(request))})

@@ -207,35 +207,6 @@ func TestConstantExpressions(t *testing.T) {
 	}
 }
 
-// An old node keeps its groups, and rules that read them keep their alerts. If it restarts, it has lost its alerts.
-func TestDatabaseOutageBesideOldNodes(t *testing.T) {
-	groups := numberedGroups("{record: 'r:g#', expr: raw}, {alert: A, expr: raw, for: 1m}")
-	for i := range outageGroups {
-		groups += fmt.Sprintf("\n---\n{name: reader%d, rules: [{alert: Reader, expr: 'r:g%[1]d', labels: {g: '%[1]d'}}]}", i)
-	}
-	for old := 1; old <= 2; old++ {
-		synctest.Test(t, func(t *testing.T) {
-			s := simulate(t, 3, groups, func(s *simulation) { s.conditions[0].old, s.conditions[1].old = true, old == 2 })
-			defer s.stop()
-			time.Sleep(3 * time.Minute)
-			before := len(s.nodes[2].runningSlots())
-			s.setDatabase(hanging)
-			time.Sleep(8 * time.Minute)
-			if n := len(s.nodes[2].runningSlots()); n != before || n == 0 {
-				t.Errorf("the new node runs %d groups, and ran %d before the outage", n, before)
-			}
-			s.kill(0)
-			time.Sleep(5 * time.Second)
-			s.startNode(0)
-			time.Sleep(5 * time.Minute)
-			s.setDatabase(healthy)
-			time.Sleep(time.Minute)
-			s.checkUnbroken("A", outageGroups*len(jobs))
-			s.checkUnbroken("Reader", outageGroups*len(jobs))
-		})
-	}
-}
-
 func TestStandbyIsInAnotherZone(t *testing.T) {
 	for _, g := range settingsWith(t, numberedGroups("")).Files {
 		p := &peers{reports: map[string]*report{}}
@@ -313,20 +284,6 @@ func TestUnavailablePastDoesNotStopRecording(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		s.checkHistory()
-	})
-}
-
-func TestWritesToOldNodeAreNoSilence(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := simulate(t, 3, numberedGroups("{alert: A, expr: incident}"), func(s *simulation) {
-			s.conditions[0].old, s.oneReceiver, s.incidents = true, true, []incident{{4 * time.Minute, time.Hour}}
-		})
-		defer s.stop()
-		time.Sleep(3 * time.Minute)
-		paused := len(s.nodes[0].runningSlots())
-		s.setDatabase(refusing)
-		time.Sleep(150 * time.Second)
-		s.checkUnbroken("A", outageGroups-paused)
 	})
 }
 

@@ -170,12 +170,12 @@ func (a *assignment) update(ctx context.Context) error {
 }
 
 // owns reports whether this node should evaluate a group. Outside a cluster, the holder of the group's lease does. In a
-// cluster, the lease only keeps nodes of version 0.4 from evaluating the group as well.
+// cluster, the lease only keeps nodes outside the cluster from evaluating the group as well.
 func (a *assignment) owns(g *Group, held map[string]bool, p *peers) bool {
 	if !a.opts.Cluster {
 		return held[g.lease()]
 	}
-	return !p.legacy[g.lease()] && p.owner(g) == p.self
+	return p.owner(g) == p.self
 }
 
 // suspend saves the state of stopped runners for their next owner.

@@ -18,14 +18,12 @@ import (
 
 const (
 	reportPrefix = catalog.RulesReportPrefix
-	dutyPrefix   = catalog.DutyLeasePrefix // Of the lease behind a Duty.
 	// reportTerm is how long groups stay with a node that has crashed or is unreachable.
 	reportTerm = 30 * time.Second
 )
 
 // report is what a node tells the others, and its own next process. storage/catalog/FORMAT.md describes the JSON.
 type report struct {
-	Address   string                                    `json:"address"`
 	Available bool                                      `json:"available"`
 	Ticked    int64                                     `json:"ticked"`   // See senders.
 	Files     map[string]bool                           `json:"files"`    // The IDs of the groups in its rule files.
@@ -35,8 +33,6 @@ type report struct {
 	Late      map[series.Tenant]lateSamples             `json:"late,omitempty"`
 	Zone      string                                    `json:"zone,omitempty"`
 	Direct    bool                                      `json:"direct,omitempty"` // It serves ServeState and keeps copies.
-
-	paused bool // It only renews the alerts of its groups. See reportTable.failed.
 }
 
 // peers is the state of all nodes at one time. It is immutable.
@@ -44,10 +40,7 @@ type peers struct {
 	read    time.Time // When the catalog was last read.
 	self    string
 	reports map[string]*report // By node, including this one.
-	// legacy has the leases of nodes that publish no report. Such a node evaluates all groups that its lease covers.
-	legacy      map[string]bool
-	silent      map[string]bool // The nodes that did not return their report when it was last requested.
-	omitSenders bool            // See directReport.omitsSenders.
+	silent  map[string]bool    // The nodes that did not return their report when it was last requested.
 }
 
 // hasGroup reports whether the node knows a group. All nodes know the groups of the API, but their rule files can differ.
@@ -100,8 +93,8 @@ func (p *peers) claimant(g *Group) string {
 	return ""
 }
 
-// runsElsewhere reports whether another node claims a group, or evaluates it under a lease.
-func (p *peers) runsElsewhere(g *Group) bool { return p.claimant(g) != "" || p.legacy[g.lease()] }
+// runsElsewhere reports whether another node claims a group.
+func (p *peers) runsElsewhere(g *Group) bool { return p.claimant(g) != "" }
 
 // lacksEverywhere reports whether it is known that no node has a group, such as one from a file of a query node.
 func (p *peers) lacksEverywhere(g *Group) bool {
@@ -113,16 +106,9 @@ func (p *peers) lacksEverywhere(g *Group) bool {
 	return len(p.reports) > 0
 }
 
-// paused reports whether a group stays with a node that cannot evaluate it.
-func (p *peers) paused(g *Group) bool {
-	r := p.reports[p.claimant(g)]
-	return r != nil && r.paused
-}
-
 // report returns the current report of this node.
 func (m *Manager) report() *report {
 	r := &report{
-		Address:   m.opts.Address,
 		Zone:      m.opts.Zone,
 		Direct:    m.opts.Cluster && m.view.Load().complete,
 		Available: m.evaluating.Load(),
@@ -194,15 +180,13 @@ func (m *Manager) exchange(ctx context.Context) error {
 
 // applyReports merges what the other nodes know about senders, and updates this node's own report. It returns theirs.
 func (m *Manager) applyReports() (others []*report) {
-	p := m.peers()
-	for node, r := range p.reports {
+	for node, r := range m.peers().reports {
 		if node != m.opts.Node {
 			others = append(others, r)
 		}
 	}
 	m.discountOutage(others)
 	m.senders.merge(others, m.settings.Load())
-	m.senders.partial.Store(p.omitSenders)
 	m.reports.setOwn(m.report())
 	return others
 }
@@ -234,33 +218,19 @@ func (m *Manager) reportInterval(others []*report) time.Duration {
 
 // readReports reads the reports of the other nodes from the catalog.
 func (m *Manager) readReports(ctx context.Context) error {
-	s := storedReports{read: time.Now(), byNode: map[string]datedReport{}, legacy: map[string]string{}}
-	leases, err := m.opts.Catalog.Leases(ctx, dutyPrefix+"rules/")
+	s := storedReports{read: time.Now(), byNode: map[string]datedReport{}}
+	list, err := m.opts.Catalog.Descriptions(ctx, reportPrefix, 0)
 	if err != nil {
 		return err
 	}
-	// This includes recently expired reports. A crashed node's leases can outlast its report, and it must not be mistaken
-	// for a node that publishes none.
-	list, err := m.opts.Catalog.Descriptions(ctx, reportPrefix, reportTerm)
-	if err != nil {
-		return err
-	}
-	publishes := map[string]bool{m.opts.Node: true}
 	for _, d := range list {
 		node := strings.TrimPrefix(d.Name, reportPrefix)
-		publishes[node] = true
-		expired := d.Left <= 0
-		if node == m.opts.Node || expired {
+		if node == m.opts.Node {
 			continue
 		}
 		r, ok := parseReport(d.About)
 		if ok {
 			s.byNode[node] = datedReport{r, s.read.Add(min(d.Left-reportTerm, 0))}
-		}
-	}
-	for _, l := range leases {
-		if !publishes[l.Holder] {
-			s.legacy[strings.TrimPrefix(l.Name, dutyPrefix)] = l.Holder
 		}
 	}
 	m.reports.setStored(s)

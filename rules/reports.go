@@ -1,8 +1,6 @@
 package rules
 
 import (
-	"context"
-	"errors"
 	"maps"
 	"sync"
 	"time"
@@ -28,17 +26,13 @@ func (r datedReport) valid() bool { return time.Since(r.at) < reportTerm }
 type storedReports struct {
 	read   time.Time
 	byNode map[string]datedReport // Without this node.
-	legacy map[string]string      // By lease, the holders that publish no report.
 }
 
 // directReport is the outcome of the requests to a node since it last had a fresh report in the catalog.
 type directReport struct {
 	datedReport
-	requested   time.Time
-	failed      bool // The last request did.
-	interrupted bool // The node has refused a connection, so it may have restarted.
-	// omitsSenders is set if the node accepts writes, but cannot report their senders. It runs version 0.8.0.
-	omitsSenders bool
+	requested time.Time
+	failed    bool // The last request did.
 }
 
 func (t *reportTable) setOwn(r *report) {
@@ -78,24 +72,14 @@ func (t *reportTable) received(node string, sent time.Time, r *report) {
 }
 
 // failed notes that a node has not returned its report. Its last one then expires, and its groups move.
-//
-// The exception is a node of version 0.8.0 during a database outage. It evaluates nothing, but renews its alerts for
-// suspendedRenewal, and would fire those again that a new owner resolves. It keeps its claims for that long, and gets no others.
-func (t *reportTable) failed(node string, sent time.Time, err error, offline bool) {
+func (t *reportTable) failed(node string, sent time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	d, last := t.direct[node], t.latest(node)
+	d := t.direct[node]
 	if sent.Before(d.requested) {
 		return
 	}
 	d.requested, d.failed = sent, true
-	old, slow := errors.Is(err, errors.ErrUnsupported), errors.Is(err, context.DeadlineExceeded)
-	d.interrupted = d.interrupted || !old && !slow
-	d.omitsSenders = old && offline || d.omitsSenders && (old || slow && last.valid())
-	renews := old && !d.interrupted && last.valid() && time.Since(time.UnixMilli(last.Ticked)) < suspendedRenewal-reportTerm
-	if offline && renews {
-		d.datedReport = datedReport{&report{Ticked: last.Ticked, Running: last.Running, Zone: last.Zone, paused: true}, sent}
-	}
 	t.direct[node] = d
 }
 
@@ -113,7 +97,7 @@ func (m *Manager) peers() *peers {
 	t := &m.reports
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p := &peers{read: t.stored.read, self: m.opts.Node, reports: map[string]*report{}, legacy: map[string]bool{}, silent: map[string]bool{}}
+	p := &peers{read: t.stored.read, self: m.opts.Node, reports: map[string]*report{}, silent: map[string]bool{}}
 	include := func(node string) {
 		if r := t.latest(node); r.valid() {
 			p.reports[node] = r.report
@@ -124,14 +108,10 @@ func (m *Manager) peers() *peers {
 	}
 	for node, d := range t.direct {
 		include(node)
-		p.omitSenders = p.omitSenders || d.omitsSenders && time.Since(d.requested) < reportTerm
 		p.silent[node] = d.failed && time.Since(d.requested) < reportTerm
 	}
 	if t.own != nil {
 		p.reports[p.self] = t.own
-	}
-	for lease, holder := range t.stored.legacy {
-		p.legacy[lease] = p.reports[holder] == nil && time.Since(t.stored.read) < reportTerm
 	}
 	return p
 }

@@ -45,7 +45,6 @@ type world struct {
 	samples            map[string]uint64 // By series and time.
 	writes             int
 	reports            map[string]storedReport
-	leaseHolder        string
 	deleteRequests     []catalog.Tombstone
 	deleteRunning      bool
 	retained           time.Duration
@@ -185,15 +184,6 @@ func (c worldCatalog) Descriptions(_ context.Context, _ string, ago time.Duratio
 			if left := time.Until(r.expires); left > -ago {
 				list = append(list, catalog.Description{Name: name, About: r.about, Left: left})
 			}
-		}
-	})
-	return list, err
-}
-
-func (c worldCatalog) Leases(context.Context, string) (list []catalog.Lease, err error) {
-	err = c.locked(func() {
-		if c.leaseHolder != "" {
-			list = []catalog.Lease{{Name: dutyPrefix + storedLease, Holder: c.leaseHolder}}
 		}
 	})
 	return list, err

@@ -199,7 +199,6 @@ type senders struct {
 	tenants sync.Map     // series.Tenant to *tenantSenders.
 	ticked  atomic.Int64 // When the node was last known to be available, in Unix milliseconds.
 	resumed atomic.Int64 // When its last outage ended.
-	partial atomic.Bool  // Some node does not report what it receives, so a tenant may only seem silent.
 }
 
 func (s *senders) with(t series.Tenant, f func(*tenantSenders)) {
@@ -350,9 +349,7 @@ func (s *senders) tick(set *Settings) {
 	}
 	reconnected := now-s.resumed.Load() >= set.retryWindow().Milliseconds()
 	s.each(func(t series.Tenant, ts *tenantSenders) {
-		if outage > 0 || !s.partial.Load() {
-			ts.beginWait(now, outage, set)
-		}
+		ts.beginWait(now, outage, set)
 		for id, one := range ts.byID {
 			one.Heard = min(one.Heard+outage, now)
 			if reconnected || one.OnTime == 0 {

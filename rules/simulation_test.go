@@ -49,7 +49,6 @@ type simulation struct {
 	conditions [maxSimulatedNodes]nodeCondition
 	peerCalls  int
 
-	oneReceiver   bool      // All writes go to the first node.
 	unloadedUntil time.Time // Earlier queries for the metric raw fail.
 }
 
@@ -125,9 +124,6 @@ func (s *simulation) kill(i int) {
 // deliver spreads the writes over the running nodes, as a load balancer does.
 func (s *simulation) deliver(round int) {
 	up := slices.DeleteFunc(slices.Clone(s.nodes), func(m *Manager) bool { return m == nil })
-	if s.oneReceiver {
-		up = up[:min(len(up), 1)]
-	}
 	for i, job := range jobs {
 		for n := 0; n < s.speed[job] && len(up) > 0 && !s.writesFail && time.Since(s.sent[job]) >= scrapeEvery; n++ {
 			s.sent[job] = s.sent[job].Add(scrapeEvery)

@@ -3,7 +3,6 @@ package storage
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"testing"
@@ -21,24 +20,6 @@ func wrapShards(stores []*Store, wrap func(shardrpc.Shard) shardrpc.Shard) {
 		}
 		s.shards.Shards = func(series.Tenant) []shardrpc.Shard { return shards }
 	}
-}
-
-// version1 drops the fields of a request that release 0.7.0 does not know.
-type version1 struct{ shardrpc.Shard }
-
-func (v version1) Ask(ctx context.Context, request []byte, fn func([]byte) error) error {
-	var fields map[string]json.RawMessage
-	if err := json.Unmarshal(request, &fields); err != nil {
-		return err
-	}
-	known := []string{"kind", "tenant", "matchers", "min_time", "max_time", "newest", "no_samples", "label", "since", "groups", "delete"}
-	for name := range fields {
-		if !slices.Contains(known, name) {
-			delete(fields, name)
-		}
-	}
-	request, _ = json.Marshal(fields)
-	return v.Shard.Ask(ctx, request, fn)
 }
 
 type countedShard struct {
@@ -105,7 +86,6 @@ func TestWhenACheckIsRepeated(t *testing.T) {
 		"the same query":         {},
 		"the next query":         {newQuery: true, reader: 1, replica: 1},
 		"another process":        {between: func(_ *testing.T, p *countedPair) { p.replica.process++ }, replica: 1},
-		"a peer on 0.7.0":        {between: func(_ *testing.T, p *countedPair) { p.shard.Shard = version1{p.shard.Shard} }, reader: 1, replica: 1},
 		"the reader is behind":   {between: func(t *testing.T, p *countedPair) { p.readerCatalog.stale = p.flush(t) }, reader: 1},
 		"the replica is behind":  {between: func(t *testing.T, p *countedPair) { p.replicaCatalog.stale = p.flush(t) }, replica: 1},
 		"a generation, reloaded": {between: reloadGeneration, replica: 1},
@@ -125,6 +105,18 @@ func TestWhenACheckIsRepeated(t *testing.T) {
 				t.Errorf("the reader made %d checks and the replica %d, want %d and %d", p.readerCatalog.checks, p.replicaCatalog.checks, c.reader, c.replica)
 			}
 		})
+	}
+}
+
+// Release 0.10.0 names no protocol version when it probes a shard.
+func TestProbeWithoutAVersion(t *testing.T) {
+	var parts []string
+	err := newCountedPair(t).replica.ServeShardRequest(t.Context(), []byte(`{"kind":"written","tenant":"default"}`), func(part []byte) error {
+		parts = append(parts, string(part))
+		return nil
+	})
+	if err != nil || len(parts) != 2 || parts[0][:2] != "\x00\x02" {
+		t.Errorf("got %q, error %v; want a header and the clock", parts, err)
 	}
 }
 

@@ -90,13 +90,10 @@ func share(b *series.Batch, node, n int) *series.Batch {
 func TestNodesSeeWhatOthersHaveNotFlushed(t *testing.T) {
 	rng := seeded(t)
 	now := time.Now().UnixMilli()
-	for round := range 6 {
+	for range 6 {
 		r := newRig(t, nil)
 		n := 1 + rng.IntN(2)
 		stores, m := apart(t, r, n), newModel()
-		if round >= 4 {
-			wrapShards(stores, func(s shardrpc.Shard) shardrpc.Shard { return version1{s} })
-		}
 		any := func() *Store { return stores[rng.IntN(len(stores))] }
 		for range 60 {
 			switch rng.IntN(12) {
@@ -130,15 +127,7 @@ func TestNodesSeeWhatOthersHaveNotFlushed(t *testing.T) {
 
 // A node knows which times others were written to since a version.
 func TestChangesOfOthers(t *testing.T) {
-	t.Run("current protocol", func(t *testing.T) { checkChangesOfOthers(t, apart(t, newRig(t, nil), 2)) })
-	t.Run("protocol version 1", func(t *testing.T) {
-		stores := apart(t, newRig(t, nil), 2)
-		wrapShards(stores, func(s shardrpc.Shard) shardrpc.Shard { return version1{s} })
-		checkChangesOfOthers(t, stores)
-	})
-}
-
-func checkChangesOfOthers(t *testing.T, stores []*Store) {
+	stores := apart(t, newRig(t, nil), 2)
 	reader, now := stores[2], time.Now().UnixMilli()
 	write := func(node int, at int64) {
 		if _, err := stores[node].Append(t.Context(), tenant, floats("m", at)); err != nil {

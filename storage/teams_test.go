@@ -1,8 +1,6 @@
 package storage
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"maps"
 	"testing"
@@ -12,13 +10,6 @@ import (
 	"herringbone/storage/series"
 	"herringbone/storage/shardrpc"
 )
-
-// withoutTeams is a node of a release that does not know requests for teams.
-type withoutTeams struct{ group }
-
-func (w withoutTeams) Ask(ctx context.Context, question []byte, fn func([]byte) error) error {
-	return w.group.Ask(ctx, bytes.ReplaceAll(question, []byte("teams"), []byte("unknown")), fn)
-}
 
 func TestCountTeamsAcrossShards(t *testing.T) {
 	stores := apart(t, newRig(t, func(*Options) {}), 2)
@@ -44,10 +35,8 @@ func TestCountTeamsAcrossShards(t *testing.T) {
 		}
 	}
 	reader := stores[2]
-	for name, others := range map[string][]shardrpc.Shard{"no cluster": nil, "an earlier release": {withoutTeams{group{&stores[0]}}}} {
-		reader.shards.Shards = func(series.Tenant) []shardrpc.Shard { return others }
-		if _, err := reader.CountTeams(t.Context(), tenant, "team", all); !errors.Is(err, errors.ErrUnsupported) {
-			t.Errorf("%s: got %v", name, err)
-		}
+	reader.shards.Shards = func(series.Tenant) []shardrpc.Shard { return nil }
+	if _, err := reader.CountTeams(t.Context(), tenant, "team", all); !errors.Is(err, errors.ErrUnsupported) {
+		t.Errorf("without a cluster: got %v", err)
 	}
 }

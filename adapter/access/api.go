@@ -39,8 +39,6 @@ type API struct {
 	// CheckChange, if not nil, returns an error if replacing a tenant's settings would delete too much of its data
 	// and the request has not confirmed that.
 	CheckChange func(ctx context.Context, t series.Tenant, old, next json.RawMessage, confirmed bool) error
-	// Outdated, if not nil, returns the nodes that must be upgraded before a tenant can have these settings.
-	Outdated func(ctx context.Context, settings json.RawMessage) ([]string, error)
 	// Delete erases a tenant's data and returns the ID of the delete request.
 	Delete func(ctx context.Context, t series.Tenant) (receipt string, err error)
 	// Settle is how long after it was revoked a token may still be good on another node.
@@ -208,9 +206,6 @@ func (a *API) CreateTenant() http.Handler {
 		if string(t.Settings) == "null" {
 			t.Settings = nil
 		}
-		if err := a.checkNodes(r.Context(), t.Settings); err != nil {
-			return nil, err
-		}
 		if err := a.keepsSamples(r.Context(), &t); err != nil {
 			return nil, err
 		}
@@ -222,19 +217,6 @@ func (a *API) CreateTenant() http.Handler {
 			return &t, nil
 		})
 	})
-}
-
-// checkNodes returns an error unless all running nodes support the settings.
-func (a *API) checkNodes(ctx context.Context, settings any) error {
-	text, err := json.Marshal(settings)
-	if err != nil || a.Outdated == nil {
-		return err
-	}
-	nodes, err := a.Outdated(ctx, text)
-	if err != nil || len(nodes) == 0 {
-		return err
-	}
-	return httpErrorf(http.StatusConflict, "these nodes run an older version that does not support the settings: %s. Upgrade or stop them first; nothing was changed", strings.Join(nodes, ", "))
 }
 
 // keepsSamples returns an error if creating t would delete samples that were written under its name, e.g. in header mode.
@@ -263,11 +245,6 @@ func (a *API) SetTenant() http.Handler {
 		}
 		v, err := a.find(r, i)
 		if err != nil {
-			return nil, err
-		}
-		added := map[string]any{} // Removing a setting needs no support for it.
-		merge(added, patch.Settings)
-		if err := a.checkNodes(r.Context(), added); err != nil {
 			return nil, err
 		}
 		return a.patchSettings(r.Context(), i, v.Name, patch.Settings, patch.Confirm)
@@ -333,7 +310,7 @@ func merge(to, patch map[string]any) {
 				old = map[string]any{}
 			}
 			merge(old, inner)
-			// An earlier release ignores all of a tenant's limits if it finds a block that it does not know, even an empty one.
+			// Removing the last key of a block removes the block.
 			maps.DeleteFunc(old, func(_ string, value any) bool {
 				block, isBlock := value.(map[string]any)
 				return isBlock && len(block) == 0

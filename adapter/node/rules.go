@@ -55,7 +55,7 @@ func (n *node) openRules() error {
 	}
 	o := rules.Options{
 		Catalog: n.dir.Catalog, Aggregates: n.store, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
-		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Address: n.cfg.Cluster.Address(), Zone: n.cfg.Cluster.Zone,
+		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Zone: n.cfg.Cluster.Zone,
 		Engine:    func() rules.QueryFunc { return n.promql.Load().Evaluate },
 		Duty:      func(name string) rules.Duty { return n.ring.Duty(name) },
 		Available: n.canEvaluateRules, CatalogOutage: n.dir.Catalog.Away,

@@ -29,7 +29,6 @@ func (n *node) accessAPI() *access.API {
 		FlushNeighbours: func(ctx context.Context) (bool, error) { return n.store.FlushNeighbours(ctx) },
 		WouldExpire:     n.wouldExpire,
 		CheckChange:     n.checkRetentionChange,
-		Outdated:        n.outdatedNodes,
 		Delete:          n.eraseTenant,
 	}
 }

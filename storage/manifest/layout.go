@@ -56,11 +56,6 @@ func (a *Assignment) Equal(b *Assignment) bool {
 		maps.EqualFunc(a.Tenants, b.Tenants, func(p, q Placement) bool { return p.Count == q.Count && slices.Equal(p.Shards, q.Shards) })
 }
 
-// Legacy reports whether a shard count describes the assignment, which is all that version 0.3.0 understands.
-func (a *Assignment) Legacy() bool {
-	return a.span() == len(a.Shards) && a.DefaultCount == 0 && len(a.Tenants) == 0 && len(a.Removing) == 0
-}
-
 // span is the highest active shard plus one.
 func (a *Assignment) span() int { return a.Shards[len(a.Shards)-1] + 1 }
 

@@ -26,9 +26,8 @@ const maxAttempts = 3
 
 // response is what one shard has sent so far.
 type response[T any] struct {
-	header   *header // nil in version 1.
+	header   *header // nil until the first part has arrived.
 	value    T
-	parts    int
 	reserved int64
 }
 
@@ -36,8 +35,7 @@ type response[T any] struct {
 type decodeFunc[T any] func(r *response[T], part []byte) error
 
 func (r *response[T]) receive(part []byte, decode decodeFunc[T]) (err error) {
-	r.parts++
-	if r.parts == 1 && isHeader(part) {
+	if r.header == nil {
 		r.header, err = parseHeader(part)
 		return err
 	}
@@ -74,6 +72,16 @@ func send[T any](ctx context.Context, shard Shard, req *request, decode decodeFu
 	}
 }
 
+// sendRead is send for a read, whose response must have a header.
+func sendRead[T any](ctx context.Context, shard Shard, req request, decode decodeFunc[T]) (response[T], error) {
+	req.Protocol = protocolVersion
+	r, err := send(ctx, shard, &req, decode)
+	if err == nil && r.header == nil {
+		return r, errNoHeader
+	}
+	return r, err
+}
+
 // shardState is what one query knows about a shard.
 type shardState struct {
 	checked atomic.Pointer[Stamp]
@@ -82,7 +90,7 @@ type shardState struct {
 
 // readShard sends a read request, with the stamp that the shard has last returned to the context's query.
 func readShard[T any](ctx context.Context, c *Client, shard Shard, req request, decode decodeFunc[T]) (response[T], error) {
-	req.Protocol, req.Catalog = protocolVersion, c.Catalog.Snapshot().Version()
+	req.Catalog = c.Catalog.Snapshot().Version()
 	state := series.InReadScope[shardState](ctx, shard)
 	if err := state.omitted.Load(); err != nil {
 		return response[T]{}, *err
@@ -90,8 +98,8 @@ func readShard[T any](ctx context.Context, c *Client, shard Shard, req request, 
 	if stamp := state.checked.Load(); stamp != nil {
 		req.Checked = *stamp
 	}
-	r, err := send(ctx, shard, &req, decode)
-	if r.header != nil {
+	r, err := sendRead(ctx, shard, req, decode)
+	if err == nil {
 		state.checked.Store(&r.header.checked)
 	}
 	if series.PartialOf(ctx).Accepts(err) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"herringbone/storage/head"
 	"herringbone/storage/series"
@@ -27,10 +26,9 @@ type clock struct {
 	Time    uint64 `json:"time"`
 }
 
-// writtenResponse has only Changed if the request has Since. Otherwise it has Now and, in version 2, the changes in each window.
+// writtenResponse has the current clock, and the changes in each window of the request.
 type writtenResponse struct {
 	Now     *clock               `json:"now,omitempty"`
-	Changed []series.TimeRange   `json:"changed,omitempty"`
 	Windows [][]series.TimeRange `json:"windows,omitempty"`
 }
 
@@ -55,10 +53,11 @@ func (c *Client) Changes(ctx context.Context, t series.Tenant, since string, win
 	now := make([]shardVersion, len(shards))
 	responses, err := gather(ctx, c, len(shards), func(i int) (response[writtenResponse], error) {
 		now[i].Turns = shards[i].Turns()
-		if now[i].Turns != before[i].Turns {
-			return c.shardChanges(ctx, shards[i], t, clock{}, nil)
+		req := request{Kind: kindWritten, Tenant: t}
+		if now[i].Turns == before[i].Turns {
+			req.Windows, req.WindowsSince = windows, before[i].Clock
 		}
-		return c.shardChanges(ctx, shards[i], t, before[i].Clock, windows)
+		return readShard(ctx, c, shards[i], req, decodeWritten)
 	})
 	if err != nil {
 		return "", nil, err
@@ -83,23 +82,6 @@ func (c *Client) Changes(ctx context.Context, t series.Tenant, since string, win
 	return string(encoded), changed, nil
 }
 
-// shardChanges takes one request. In version 1, it takes another for each window.
-func (c *Client) shardChanges(ctx context.Context, shard Shard, t series.Tenant, since clock, windows []Window) (response[writtenResponse], error) {
-	r, err := readShard(ctx, c, shard, request{Kind: kindWritten, Tenant: t, Windows: windows, WindowsSince: since}, decodeWritten)
-	if err != nil || r.header != nil {
-		return r, err
-	}
-	for _, w := range windows {
-		req := request{Kind: kindWritten, Tenant: t, Since: []clock{since}, Groups: w.Groups, MinT: w.MinT, MaxT: w.MaxT}
-		one, err := readShard(ctx, c, shard, req, decodeWritten)
-		if err != nil {
-			return r, err
-		}
-		r.value.Windows = append(r.value.Windows, one.value.Changed)
-	}
-	return r, nil
-}
-
 func decodeWritten(r *response[writtenResponse], part []byte) error {
 	if err := json.Unmarshal(part, &r.value); err != nil {
 		return fmt.Errorf("read recent writes from peer: %w", err)
@@ -109,20 +91,14 @@ func decodeWritten(r *response[writtenResponse], part []byte) error {
 
 // reportWrites returns the response of a process to a request of kindWritten.
 func reportWrites(req *request, process uint64, written *head.Written) writtenResponse {
-	changedIn := func(w Window, since ...clock) []series.TimeRange {
-		own := slices.IndexFunc(since, func(c clock) bool { return c.Process == process })
-		if own < 0 {
-			return w.whole()
-		}
-		return written.Since(since[own].Time, w.Groups, w.MinT, w.MaxT)
-	}
-	if req.Since != nil {
-		return writtenResponse{Changed: changedIn(Window{req.Groups, req.MinT, req.MaxT}, req.Since...)}
-	}
 	// The clock is read first, so that a concurrent write is reported now or the next time.
 	r := writtenResponse{Now: &clock{process, written.Now()}}
 	for _, w := range req.Windows {
-		r.Windows = append(r.Windows, changedIn(w, req.WindowsSince))
+		changed := w.whole()
+		if since := req.WindowsSince; since.Process == process {
+			changed = written.Since(since.Time, w.Groups, w.MinT, w.MaxT)
+		}
+		r.Windows = append(r.Windows, changed)
 	}
 	return r
 }

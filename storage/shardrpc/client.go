@@ -3,13 +3,11 @@ package shardrpc
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/budget"
 	"herringbone/storage/manifest"
 	"herringbone/storage/read"
 	"herringbone/storage/series"
@@ -37,20 +35,12 @@ func (c *Client) Select(ctx context.Context, t series.Tenant, q series.Query) ([
 	if q.NoSamples { // Otherwise a series that is found in a file could lack its recent samples.
 		req.Limit = q.Limit
 	}
-	type decoders struct {
-		columns seriesDecoder
-		records recordDecoder
-	}
-	shards, err := readAll(ctx, c, req, func(r *response[decoders], part []byte) error {
-		reserve := func(bytes int64) error { return r.reserve(ctx, bytes) }
-		if r.header == nil {
-			return r.value.records.decode(part, reserve)
-		}
-		return r.value.columns.decode(part, reserve)
+	shards, err := readAll(ctx, c, req, func(r *response[seriesDecoder], part []byte) error {
+		return r.value.decode(part, func(bytes int64) error { return r.reserve(ctx, bytes) })
 	})
 	found := make([][]read.MemorySeries, len(shards))
 	for i := range shards {
-		found[i] = append(shards[i].columns.series, shards[i].records.series(t)...)
+		found[i] = shards[i].series
 	}
 	return found, err
 }
@@ -101,7 +91,7 @@ func (c *Client) Tables(ctx context.Context, t series.Tenant, metric string) ([]
 
 // Probe returns an error unless a shard can serve reads.
 func Probe(ctx context.Context, shard Shard) error {
-	if _, err := send(ctx, shard, &request{Kind: kindWritten, Tenant: series.DefaultTenant}, decodeWritten); err != nil {
+	if _, err := sendRead(ctx, shard, request{Kind: kindWritten, Tenant: series.DefaultTenant}, decodeWritten); err != nil {
 		return fmt.Errorf("read unflushed samples from peers: %w", err)
 	}
 	return nil
@@ -123,10 +113,9 @@ func TeamBytes(teams []TeamCount) (bytes int64) {
 }
 
 // Teams returns each shard's counts of the active series that match any of the selectors.
-// The error wraps errors.ErrUnsupported if a shard cannot report them.
 func (c *Client) Teams(ctx context.Context, t series.Tenant, label string, selectors [][]*labels.Matcher) ([][]TeamCount, error) {
 	req := request{Kind: kindTeams, Tenant: t, Label: label, Matchers: encodeSelectors(selectors...)}
-	shards, err := readAll(ctx, c, req, func(r *response[[]TeamCount], part []byte) error {
+	return readAll(ctx, c, req, func(r *response[[]TeamCount], part []byte) error {
 		var teams []TeamCount
 		if err := json.Unmarshal(part, &teams); err != nil {
 			return fmt.Errorf("read teams from peer: %w", err)
@@ -134,9 +123,4 @@ func (c *Client) Teams(ctx context.Context, t series.Tenant, label string, selec
 		r.value = append(r.value, teams...)
 		return r.reserve(ctx, TeamBytes(teams))
 	})
-	rejectedByPeer := errors.Is(err, series.ErrInvalid) && !errors.As(err, new(*budget.TooLargeError))
-	if rejectedByPeer {
-		return nil, series.Errorf(errors.ErrUnsupported, "a node of another shard has not been upgraded")
-	}
-	return shards, err
 }

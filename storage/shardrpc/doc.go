@@ -14,19 +14,16 @@
 //     and returns it with later requests. A replica skips step 2 only if that is still its own stamp. Another replica, a
 //     restarted process or one with a new layout checks again.
 //  4. A replica stops serving samples from memory only when its snapshot has their files. It reads the snapshot's version after it
-//     has taken its view of memory, and sends it with each response. If that version is newer than the reader's, or absent, the
+//     has taken its view of memory, and sends it with each response. If that version is newer than the reader's, the
 //     reader refreshes before it chooses files. A sample that is flushed during the query is thus seen once or twice, but never missed.
 //  5. Likewise, a request has the reader's version, and a replica that is behind refreshes first. Otherwise it could return flushed
 //     samples, which would take precedence over the later files and deletes that the reader knows.
 //
 // No step depends on a clock, or on a check that began before the query.
 //
-// # Versions
+// # Format
 //
-// A request is JSON (request.go), and a response is a sequence of parts. In version 2, the first part is a header (header.go), and
-// series are sent as columns (seriesformat.go).
-//
-// Releases up to 0.7.0 use version 1. It has no header, sends series as WAL records (records.go), and runs step 2 for every request.
-// Those releases ignore the fields that they do not know, so a client always offers version 2, and recognises the version of each
-// response by its first part. Nothing is remembered about a peer, which can therefore be upgraded or rolled back at any time.
+// A request is JSON (request.go), and a response is a sequence of parts. The response to a read starts with a header (header.go).
+// Series follow as columns (seriesformat.go), exemplars as WAL records (records.go), and everything else as JSON. The response
+// to a flush has no parts.
 package shardrpc

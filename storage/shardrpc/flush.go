@@ -7,7 +7,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// Flush is a request to write samples to files. It is the same in all versions, and never relies on an earlier check.
+// Flush is a request to write samples to files. It never relies on an earlier check.
 type Flush struct{ request request }
 
 // FlushAll covers the samples of all tenants.

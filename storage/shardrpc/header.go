@@ -16,7 +16,7 @@ type Stamp struct {
 	Unloads uint64 `json:"unloads"`
 }
 
-// header is the first part of a response in version 2: headerMarker, the protocol version as one byte, and then the fields of
+// header is the first part of the response to a read: headerMarker, the protocol version as one byte, and then the fields of
 // the stamp and the catalog version as little-endian 64-bit integers.
 type header struct {
 	checked Stamp
@@ -24,7 +24,7 @@ type header struct {
 }
 
 const (
-	// headerMarker cannot start a part in version 1, which is JSON or begins with the length of a tenant's name.
+	// headerMarker distinguishes a header from JSON, and from a WAL record.
 	headerMarker = 0
 	headerBytes  = 2 + 4*8
 )
@@ -37,11 +37,14 @@ func (h header) encode() []byte {
 	return b
 }
 
-func isHeader(part []byte) bool { return len(part) > 1 && part[0] == headerMarker }
+var errNoHeader = errors.New("the response of a peer has no header: check that it runs this release or the previous one")
 
 func parseHeader(part []byte) (*header, error) {
+	if len(part) < 2 || part[0] != headerMarker {
+		return nil, errNoHeader
+	}
 	if part[1] != protocolVersion {
-		return nil, fmt.Errorf("peer responded with protocol version %d, but this node supports only up to %d", part[1], protocolVersion)
+		return nil, fmt.Errorf("peer responded with protocol version %d, but this node supports only version %d", part[1], protocolVersion)
 	}
 	if len(part) != headerBytes {
 		return nil, errors.New("malformed header in peer response")

@@ -5,79 +5,40 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"herringbone/storage/head"
-	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
-// Exemplars, and the series of version 1, are sent as WAL records. Each part is the payload of a WAL frame.
+// Exemplars are sent as WAL records. Each part is the payload of a WAL frame.
 
-// A part is sent when it has this many series or samples.
-const (
-	recordSeriesPerPart  = 2_000
-	recordSamplesPerPart = 20_000
-)
+// recordsPerPart is the number of series or exemplars at which a part is sent.
+const recordsPerPart = 2_000
 
 type recordEncoder struct {
 	tenant      series.Tenant
 	emit        func([]byte) error
 	definitions *head.Definitions
 
-	next            chunks.HeadSeriesRef
-	refs            []record.RefSeries
-	floats          []record.RefSample
-	hasStarts       bool
-	intHistograms   []record.RefHistogramSample
-	floatHistograms []record.RefFloatHistogramSample
-	exemplars       []record.RefExemplar
+	next      chunks.HeadSeriesRef
+	refs      []record.RefSeries
+	exemplars []record.RefExemplar
 }
 
 func newRecordEncoder(t series.Tenant, emit func([]byte) error) *recordEncoder {
 	return &recordEncoder{tenant: t, emit: emit, definitions: head.NewDefinitions()}
 }
 
-func (e *recordEncoder) define(ls labels.Labels) chunks.HeadSeriesRef {
+func (e *recordEncoder) addExemplars(s *series.ExemplarSeries) error {
 	ref := e.next
 	e.next++
-	e.refs = append(e.refs, record.RefSeries{Ref: ref, Labels: ls})
-	return ref
-}
-
-func (e *recordEncoder) add(ls labels.Labels, samples *series.Samples) error {
-	if samples.Len() == 0 {
-		return nil
-	}
-	ref := e.define(ls)
-	for i, t := range samples.Times {
-		start := samples.StartAt(i)
-		switch h := samples.HistogramAt(i); {
-		case h == nil:
-			e.floats = append(e.floats, record.RefSample{Ref: ref, T: t, ST: start, V: samples.Values[i]})
-			e.hasStarts = e.hasStarts || start != 0
-		case h.H != nil:
-			e.intHistograms = append(e.intHistograms, record.RefHistogramSample{Ref: ref, T: t, ST: start, H: h.H})
-		default:
-			e.floatHistograms = append(e.floatHistograms, record.RefFloatHistogramSample{Ref: ref, T: t, ST: start, FH: h.FH})
-		}
-	}
-	return e.flushIfFull()
-}
-
-func (e *recordEncoder) addExemplars(s *series.ExemplarSeries) error {
-	ref := e.define(s.Labels)
+	e.refs = append(e.refs, record.RefSeries{Ref: ref, Labels: s.Labels})
 	for _, x := range s.Exemplars {
 		e.exemplars = append(e.exemplars, record.RefExemplar{Ref: ref, T: x.T, V: x.V, Labels: x.Labels})
 	}
-	return e.flushIfFull()
-}
-
-func (e *recordEncoder) flushIfFull() error {
-	large := len(e.intHistograms) + len(e.floatHistograms) + len(e.exemplars)
-	if len(e.refs) < recordSeriesPerPart && len(e.floats)+10*large < recordSamplesPerPart {
+	if len(e.refs) < recordsPerPart && len(e.exemplars) < recordsPerPart {
 		return nil
 	}
 	return e.flush()
@@ -88,11 +49,8 @@ func (e *recordEncoder) flush() error {
 		return nil
 	}
 	w := e.definitions.WriteRefs(e.tenant, e.refs)
-	w.Floats(e.floats, e.hasStarts)
-	w.Histograms(e.intHistograms, e.floatHistograms)
 	w.Exemplars(e.exemplars)
-	e.refs, e.floats, e.hasStarts = e.refs[:0], e.floats[:0], false
-	e.intHistograms, e.floatHistograms, e.exemplars = nil, nil, nil
+	e.refs, e.exemplars = e.refs[:0], nil
 	return e.emit(w.Payload())
 }
 
@@ -124,11 +82,4 @@ func (d *recordDecoder) chunks(t series.Tenant) []*head.Chunks {
 		return nil
 	}
 	return d.generation.Tenant(t).All()
-}
-
-func (d *recordDecoder) series(t series.Tenant) (list []read.MemorySeries) {
-	for _, s := range d.chunks(t) {
-		list = append(list, s)
-	}
-	return list
 }

@@ -8,7 +8,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// protocolVersion is the latest version that this package supports.
+// protocolVersion is the only version that this package supports.
 const protocolVersion = 2
 
 type kind string
@@ -18,7 +18,7 @@ const (
 	kindExemplars kind = "exemplars"
 	kindLabels    kind = "labels" // The values of Label, or the label names if it is empty.
 	kindTables    kind = "tables"
-	kindTeams     kind = "teams"     // Active series by their value of Label. Releases up to 0.6.0 reject it.
+	kindTeams     kind = "teams"     // Active series by their value of Label.
 	kindWritten   kind = "written"   // See writtenResponse.
 	kindFlush     kind = "flush"     // Flushes the matching samples. The response is empty.
 	kindFlushAll  kind = "flush all" // Flushes the samples of all tenants.
@@ -33,13 +33,9 @@ type request struct {
 	Newest    bool          `json:"newest,omitempty"`
 	NoSamples bool          `json:"no_samples,omitempty"`
 	Label     string        `json:"label,omitempty"`
-	Since     []clock       `json:"since,omitempty"`  // At most one of them belongs to the receiver.
-	Groups    uint64        `json:"groups,omitempty"` // See Window.
 	Delete    string        `json:"delete,omitempty"` // The ID of the delete that needs the flush.
 
-	// A peer with version 1 ignores the remaining fields, so its response must be usable without them.
-
-	Protocol int   `json:"protocol,omitempty"` // The latest version that the client supports.
+	Protocol int   `json:"protocol,omitempty"` // Release 0.10.0 sends a header only if this is set. It is not checked, because that release omits it in Probe.
 	Checked  Stamp `json:"checked,omitzero"`   // From an earlier response to the same query.
 	Catalog  int64 `json:"catalog,omitempty"`  // The version of the client's snapshot.
 

@@ -1,6 +1,8 @@
 package shardrpc
 
 import (
+	"context"
+	"errors"
 	"testing"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
@@ -13,13 +15,51 @@ func TestWireFormat(t *testing.T) {
 	q := newRequest(kindSeries, "tenant", series.Query{
 		Matchers: []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchRegexp, "a", "b.*")}, MinT: 1, MaxT: 2, Newest: true,
 	})
-	q.Since, q.Groups, q.Label, q.NoSamples = []clock{{3, 4}}, 5, "l", true
+	q.Label, q.NoSamples, q.Protocol = "l", true, protocolVersion
+	q.Windows, q.WindowsSince = []Window{{Groups: 5, MinT: 6, MaxT: 7}}, clock{3, 4}
 	const want = `{"kind":"series","tenant":"tenant","matchers":[[{"type":2,"name":"YQ==","value":"Yi4q"}]],"min_time":1,"max_time":2,` +
-		`"newest":true,"no_samples":true,"label":"l","since":[{"process":3,"time":4}],"groups":5}`
+		`"newest":true,"no_samples":true,"label":"l","protocol":2,` +
+		`"windows":[{"groups":5,"min_time":6,"max_time":7}],"windows_since":{"process":3,"time":4}}`
 	if got := string(q.encode()); got != want {
 		t.Errorf("%s, not %s", got, want)
 	}
 	if _, sets, err := parseRequest([]byte(want)); err != nil || len(sets) != 1 || sets[0][0].String() != `a=~"b.*"` {
 		t.Errorf("%v, %v", sets, err)
+	}
+}
+
+// cannedShard responds to every request with the same parts.
+type cannedShard struct {
+	parts   [][]byte
+	request request // The last one.
+}
+
+func (s *cannedShard) Turns() uint64 { return 0 }
+
+func (s *cannedShard) Ask(_ context.Context, body []byte, fn func([]byte) error) (err error) {
+	s.request, _, err = parseRequest(body)
+	for _, part := range s.parts {
+		err = errors.Join(err, fn(part))
+	}
+	return err
+}
+
+func TestOnlyReadsNeedAHeader(t *testing.T) {
+	for name, tt := range map[string]struct {
+		parts [][]byte
+		want  error
+	}{
+		"a header":      {parts: [][]byte{header{}.encode(), []byte("{}")}},
+		"no parts":      {want: errNoHeader},
+		"an empty part": {parts: [][]byte{{}}, want: errNoHeader},
+		"only JSON":     {parts: [][]byte{[]byte("{}")}, want: errNoHeader},
+	} {
+		shard := &cannedShard{parts: tt.parts}
+		if err := Probe(t.Context(), shard); !errors.Is(err, tt.want) || shard.request.Protocol != protocolVersion {
+			t.Errorf("%s: a probe with version %d returned %v, want %v", name, shard.request.Protocol, err, tt.want)
+		}
+	}
+	if err := FlushAll().Send(t.Context(), &cannedShard{}); err != nil {
+		t.Errorf("a flush returned %v", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// The series format of version 2. A series is sent as one or more runs of samples, in time order. A part is:
+// A series is sent as one or more runs of samples, in time order. A part is:
 //
 //	runs         4 bytes
 //	label bytes  4 bytes: the total of labelBytes for its series

@@ -86,14 +86,9 @@ func (h *handler) check(ctx context.Context) (err error) {
 	return err
 }
 
-func (h *handler) usesVersion1() bool { return h.req.Protocol < 2 }
-
 // begin starts the response. It must be called after memory has been searched, so that the catalog version covers
 // everything that was no longer there.
 func (h *handler) begin() error {
-	if h.usesVersion1() {
-		return nil
-	}
 	return h.emit(header{h.checked, h.catalog.Snapshot().Version()}.encode())
 }
 
@@ -114,12 +109,6 @@ func searchMemory[T any](h *handler, fn func(*head.View) (T, error)) (found T, e
 	return found, nil
 }
 
-// seriesWriter encodes series in one version of the protocol.
-type seriesWriter interface {
-	add(labels.Labels, *series.Samples) error
-	flush() error
-}
-
 func (h *handler) series(ctx context.Context) (err error) {
 	set, err := searchMemory(h, func(view *head.View) (series.Set, error) {
 		return read.SelectInMemory(ctx, view, nil, h.req.Tenant, h.req.query(h.selectors[0]))
@@ -131,10 +120,7 @@ func (h *handler) series(ctx context.Context) (err error) {
 	if err := h.begin(); err != nil {
 		return err
 	}
-	var out seriesWriter = &seriesEncoder{emit: h.emit}
-	if h.usesVersion1() {
-		out = newRecordEncoder(h.req.Tenant, h.emit)
-	}
+	out := &seriesEncoder{emit: h.emit}
 	var samples series.Samples
 	for set.Next() {
 		found := set.At()
