@@ -3,6 +3,7 @@ package read
 import (
 	"context"
 	"errors"
+	"math"
 
 	"golang.org/x/sync/semaphore"
 
@@ -43,17 +44,20 @@ func acquire(ctx context.Context, s *semaphore.Weighted, n int64) error {
 	return work.Wait(ctx, func() error { return s.Acquire(ctx, n) })
 }
 
-// concurrency returns how many files a query searches at a time. In an object store, that is as many as the node may make
-// requests, if what they fetch fits in the local cache and in half of the query's remaining memory.
+// minConcurrentFiles are searched at a time however little space there is.
+const minConcurrentFiles = 2
+
+// concurrency returns how many files a query searches at a time. That is one per core, or in an object store as many as the
+// node may make requests, if what they read fits in half of the query's remaining memory and in the local cache.
 func (f *FileCache) concurrency(ctx context.Context) int {
-	if f.remote == nil {
-		return work.Cores()
+	useful, space := work.Cores(), int64(math.MaxInt64)
+	if f.remote != nil {
+		useful, space = max(useful, f.remote.Concurrency()), f.remote.CacheBytes()
 	}
-	space := f.remote.CacheBytes()
 	if memory := budget.ReservationOf(ctx); memory != nil {
 		space = min(space, memory.Left()/2)
 	}
-	return max(min(f.remote.Concurrency(), int(space/block.LookupFetchBytes)), work.Cores())
+	return min(useful, max(int(space/block.LookupFetchBytes), minConcurrentFiles))
 }
 
 // An index that is not split is parsed as a whole, as is a file of exemplars. That reserves far more memory than their size.

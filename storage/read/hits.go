@@ -290,7 +290,7 @@ func (h *hit) same(o *hit) bool {
 func compareHits(a, b hit) int { return promlabels.Compare(a.labels(), b.labels()) }
 
 // groupHits puts lists into one, equal series side by side in the order of writing,
-// without an order of series. Only identities are compared: labels are not looked at. All
+// without an order of series. Only identities are compared: labels are not looked at. Several
 // cores take part: each has the series of a part of the identities.
 func groupHits(lists [][]hit) []hit {
 	lists = slices.DeleteFunc(slices.Clone(lists), func(l []hit) bool { return len(l) == 0 })
@@ -301,7 +301,7 @@ func groupHits(lists [][]hit) []hit {
 		return lists[0]
 	}
 	ids := identitiesOf(lists)
-	parts := make([]grouping, work.Cores())
+	parts := make([]grouping, groupingCores())
 	work.EachPart(len(parts), func(n int) { parts[n] = groupPart(ids, n, len(parts)) })
 	out := make([]hit, len(ids))
 	hits, groups := 0, 0
@@ -311,6 +311,9 @@ func groupHits(lists [][]hit) []hit {
 	work.EachPart(len(parts), func(n int) { parts[n].put(out, lists, ids, n, len(parts)) })
 	return out
 }
+
+// groupingCores is bounded, because each core reads the identities of all hits to find its own.
+func groupingCores() int { return min(work.Cores(), 8) }
 
 // partOf is the number of the part that has the series, of so many.
 func partOf(id series.Identity, parts int) int { return int(id.Second % uint64(parts)) }
@@ -322,7 +325,7 @@ func identitiesOf(lists [][]hit) []series.Identity {
 		n += len(list)
 	}
 	ids := make([]series.Identity, n)
-	parts := work.Cores()
+	parts := groupingCores()
 	work.EachPart(parts, func(n int) {
 		first := 0
 		for _, list := range lists {
