@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,7 +22,6 @@ import (
 	"herringbone/compactor/gc"
 	"herringbone/compactor/plan"
 	"herringbone/compactor/scrub"
-	"herringbone/internal/work"
 	"herringbone/promql"
 	"herringbone/remote"
 	"herringbone/remote/pipeline"
@@ -591,11 +589,8 @@ func (s SQLConfig) Children(dir string, unconfined bool) worker.Options {
 	o.Children, o.Queue = s.MaxConcurrency, s.MaxQueue
 	o.MemoryBytes, o.TempBytes = int64(s.MaxMemory), int64(s.MaxTemp)
 	o.Threads = s.Threads
-	if o.Threads == 0 {
-		o.Threads = work.Cores()
-	}
-	// The last resort if a query escapes its deadline: all cores for all its time.
-	o.CPUSeconds = int64(time.Duration(s.MaxTimeout).Seconds()+60) * int64(runtime.NumCPU())
+	// The last resort if a query escapes its deadline: all its threads for all its time.
+	o.CPUSeconds = int64(time.Duration(s.MaxTimeout).Seconds()+60) * int64(o.ThreadsFor(o.MemoryBytes))
 	o.Prepare = sql.Prepare()
 	o.AllowNoLandlock = unconfined
 	return o

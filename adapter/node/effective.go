@@ -21,6 +21,8 @@ func (n *node) automaticValues(c config.Config) (map[string]string, error) {
 	query, queryErr := queryMemorySize(c)
 	results, resultsErr := resultsMemory(c.Query)
 	queue, queueErr := defaultWALLimit(n.options.DataDir)
+	sqlBytes, sqlErr := SQLMemory(c)
+	workers := c.SQL.Children("", false).Within(sqlBytes)
 	values := map[string]string{
 		"storage.memory":                   human.Bytes(store.MemoryBytes),
 		"storage.memory_per_generation":    fmt.Sprintf("%s plus %s per series", human.Bytes(store.GenerationBytes), human.Bytes(store.GenerationBytesPerSeries)),
@@ -34,7 +36,7 @@ func (n *node) automaticValues(c config.Config) (map[string]string, error) {
 		"forward.max_queue":                human.Bytes(queue),
 		"query.memory":                     human.Bytes(query),
 		"query.results_memory":             human.Bytes(results),
-		"sql.threads":                      fmt.Sprint(c.SQL.Children("", false).Threads),
+		"sql.threads":                      fmt.Sprint(workers.ThreadsFor(workers.MemoryBytes)),
 		"runtime.memory_limit":             human.Bytes(process),
 	}
 	if n.compactor != nil {
@@ -43,7 +45,7 @@ func (n *node) automaticValues(c config.Config) (map[string]string, error) {
 	if size, err := datadir.TenthOfDisk(cmp.Or(c.Cache.Dir, filepath.Join(n.options.DataDir, "cache"))); err == nil { // Only object storage has one.
 		values["cache.size"] = human.Bytes(size)
 	}
-	return values, errors.Join(limitErr, processErr, storeErr, queryErr, resultsErr, queueErr)
+	return values, errors.Join(limitErr, processErr, storeErr, queryErr, resultsErr, queueErr, sqlErr)
 }
 
 // effectiveConfig returns c as YAML. Automatic values are comments, so that the text is still an equivalent configuration file.

@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"runtime"
 	"runtime/debug"
 	"sync"
 	"syscall"
@@ -107,7 +106,6 @@ func endAtCPULimit() {
 func (c *child) settle(h Hello) ([]byte, error) {
 	debug.SetTraceback("none") // The first line says enough; a dump could hold rows.
 	debug.SetMemoryLimit(64 << 20)
-	runtime.GOMAXPROCS(2)
 	// Too large a file is an error of write, not an end of the process.
 	signal.Ignore(syscall.SIGXFSZ, syscall.SIGPIPE)
 	if err := closeInherited(); err != nil {
@@ -210,7 +208,7 @@ func (c *child) handle(r request) ([]byte, error) {
 		if err := json.Unmarshal(r.payload, &l); err != nil {
 			return nil, err
 		}
-		c.opts.MemoryBytes, c.opts.TempBytes = l.MemoryBytes, l.TempBytes
+		c.opts.MemoryBytes, c.opts.TempBytes, c.opts.Threads = l.MemoryBytes, l.TempBytes, l.Threads
 		c.uses = instanceUses // The limits of an open instance cannot be changed.
 		return nil, c.reset()
 	case KindProbe:

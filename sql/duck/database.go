@@ -55,6 +55,7 @@ func (i *Instance) open(o Options) error {
 	options := [][2]string{
 		{"threads", fmt.Sprint(max(1, o.Threads))},
 		{"async_threads", "0"}, // Their stacks would use up the worker's RLIMIT_DATA.
+		{"pin_threads", "off"}, // Above 64 cores, DuckDB would pin the threads of every worker to the same first cores.
 		{"autoinstall_known_extensions", "false"},
 		{"autoload_known_extensions", "false"},
 		{"allow_community_extensions", "false"},
@@ -178,7 +179,7 @@ type Options struct {
 	// FilesDir is the directory whose files statements may read; empty: none.
 	// Absolute.
 	FilesDir string
-	// ExpressionDepth bounds the nesting of expressions; 0 means 250.
+	// ExpressionDepth bounds the nesting of expressions; 0 means 1,000.
 	ExpressionDepth int
 	// Unlocked leaves external access and the configuration open: for tests and
 	// for a client that works on its user's own files.
@@ -187,9 +188,9 @@ type Options struct {
 	Prepare []string
 }
 
-// defaultExpressionDepth is a quarter of DuckDB's own: deep recursion in its
-// planner ends in a crash, not in an error.
-const defaultExpressionDepth = 250
+// defaultExpressionDepth must fit the stack, because deep recursion in DuckDB's planner ends in a crash, not in an error.
+// This depth fits in 2 MiB, and a thread usually has 8 MiB.
+const defaultExpressionDepth = 1000
 
 // Validate checks o. Errors wrap series.ErrInvalid.
 func (o Options) Validate() error {

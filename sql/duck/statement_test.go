@@ -17,7 +17,7 @@ func TestErrorsRecommendNoSettings(t *testing.T) {
 		values += ", " + strconv.Itoa(n+1)
 	}
 	for sql, want := range map[string]string{
-		"SELECT " + strings.Repeat("1+", 500) + "1":                                 "Max expression depth limit of 250 exceeded.",
+		"SELECT " + strings.Repeat("1+", 1500) + "1":                                "Max expression depth limit of 1000 exceeded.",
 		"FROM (SELECT 1 a, 2 b, 3 c) PIVOT (sum(a) FOR a IN (@) b IN (@) c IN (@))": "Pivot column limit of 100000 exceeded.",
 		"SELECT (SELECT i FROM range(2) t(i))":                                      "More than one row returned by a subquery used as an expression - scalar subqueries can only return a single row.",
 		"SELECT st_point(1, 2)":                                                     `Scalar Function with name "st_point" is not in the catalog, but it exists in the spatial extension.`,

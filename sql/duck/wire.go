@@ -328,7 +328,10 @@ func (v value) decode() (any, error) {
 }
 
 // Limits is the payload of KindLimits. It replaces the fields of Options that have the same names.
-type Limits struct{ MemoryBytes, TempBytes int64 }
+type Limits struct {
+	MemoryBytes, TempBytes int64
+	Threads                int
+}
 
 // CPUMessage is what a child writes to stderr at the limit of its CPU time.
 const CPUMessage = "CPU time limit exceeded"

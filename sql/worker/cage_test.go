@@ -98,7 +98,7 @@ func TestCage(t *testing.T) {
 			t.Errorf("%s: %s", question, got)
 		}
 	}
-	if got := ask("env"); got != "DUCKDB_JE_MALLOC_CONF=retain:false" {
+	if got := ask("env"); got != "DUCKDB_JE_MALLOC_CONF=retain:false GOMAXPROCS=2" {
 		t.Errorf("environment: %s", got)
 	}
 	for _, question := range []string{"list " + s.Dir(), "write " + home + "/tmp/x", "remove " + home + "/tmp/x"} {

@@ -170,7 +170,7 @@ func (p *process) tmp() string   { return filepath.Join(p.dir, "tmp") }
 // when the thread ends.
 func start(o Options, n uint64) (_ *process, err error) {
 	p := &process{dir: filepath.Join(o.Dir, strconv.FormatUint(n, 10)), stderr: &stderrHead{}, ended: make(chan struct{})}
-	p.limits = duck.Limits{MemoryBytes: o.MemoryBytes, TempBytes: o.TempBytes}
+	p.limits = o.limits(o.MemoryBytes, o.TempBytes)
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("start SQL process: %w", err)
@@ -223,8 +223,9 @@ func (p *process) removeEmptyDirs() (err error) {
 	return err
 }
 
-// allocatorSetting makes DuckDB's allocator unmap unused address space, which would otherwise count towards dataBytes.
-const allocatorSetting = "DUCKDB_JE_MALLOC_CONF=retain:false"
+// environment keeps two things from counting towards a child's dataBytes: address space that DuckDB's allocator no longer
+// uses, and the stacks of the threads that the Go runtime would start for each core of the machine.
+var environment = []string{"DUCKDB_JE_MALLOC_CONF=retain:false", "GOMAXPROCS=2"}
 
 // spawn tries with namespaces of its own, which not every kernel and container
 // permits, and then without.
@@ -232,7 +233,7 @@ func (p *process) spawn(socket, stderr *os.File) error {
 	err := errors.New("")
 	for _, namespaces := range []uintptr{syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET | syscall.CLONE_NEWIPC, 0} {
 		p.cmd = &exec.Cmd{
-			Path: "/proc/self/exe", Args: []string{duck.Name}, Env: []string{allocatorSetting}, Dir: p.dir,
+			Path: "/proc/self/exe", Args: []string{duck.Name}, Env: environment, Dir: p.dir,
 			Stderr: stderr, ExtraFiles: []*os.File{socket},
 			SysProcAttr: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true, Cloneflags: namespaces},
 		}
@@ -277,13 +278,17 @@ func (p *process) watch(stderr *os.File) {
 
 // greet tells the child who it is and waits until it is ready.
 func (p *process) greet(o Options) error {
+	dataBytes, err := o.dataBytes()
+	if err != nil {
+		return err
+	}
 	text, err := json.Marshal(duck.Hello{
 		Dir: p.dir,
 		Duck: duck.Options{
-			Threads: o.Threads, MemoryBytes: o.MemoryBytes,
+			Threads: o.ThreadsFor(o.MemoryBytes), MemoryBytes: o.MemoryBytes,
 			TempDir: p.tmp(), TempBytes: o.TempBytes, FilesDir: p.files(), Prepare: o.Prepare,
 		},
-		DataBytes: o.dataBytes(), FileBytes: max(o.TempBytes, 1), CPUSeconds: o.CPUSeconds,
+		DataBytes: dataBytes, FileBytes: max(o.TempBytes, 1), CPUSeconds: o.CPUSeconds,
 		AllowNoLandlock: o.AllowNoLandlock,
 	})
 	if err != nil {
@@ -371,7 +376,7 @@ type Session struct {
 // A tempBytes of 0 disables spilling. An error means that the child does not respond.
 func (s *Session) Bound(memoryBytes, tempBytes int64) error {
 	o := &s.pool.opts
-	limits := duck.Limits{MemoryBytes: min(cmp.Or(memoryBytes, o.MemoryBytes), o.MemoryBytes), TempBytes: min(tempBytes, o.TempBytes)}
+	limits := o.limits(min(cmp.Or(memoryBytes, o.MemoryBytes), o.MemoryBytes), min(tempBytes, o.TempBytes))
 	if s.proc.limits == limits {
 		return nil
 	}
@@ -487,7 +492,7 @@ type Options struct {
 	Children int
 	// Queue is how many queries may wait for a child; 0: none waits.
 	Queue int
-	// Threads of DuckDB, a child.
+	// Threads of DuckDB, a child; 0: see ThreadsFor.
 	Threads int
 	// MemoryBytes bounds what DuckDB accounts for, a child. What it does not
 	// account for is bounded by the system: at twice that, or 512 MiB more.
@@ -513,10 +518,10 @@ type Options struct {
 	Tap func(filesDir string) io.Writer
 }
 
-// Default returns the options for a node of two cores.
+// Default returns the default options.
 func Default() Options {
 	return Options{
-		Children: 2, Queue: 64, Threads: 2,
+		Children: 2, Queue: 64,
 		MemoryBytes: 512 << 20, TempBytes: 2 << 30, CPUSeconds: 600,
 		KillAfter: time.Second, StartAfter: 30 * time.Second, MaxUses: 500,
 	}
@@ -552,10 +557,10 @@ func (o Options) Validate() error {
 	switch {
 	case !filepath.IsAbs(o.Dir):
 		bad = fmt.Sprintf("directory %q is not absolute", o.Dir)
-	case o.Children < 1, o.Threads < 1, o.MaxUses < 1:
-		bad = "children, threads and uses must be at least 1"
-	case o.Queue < 0, o.TempBytes < 0, o.CPUSeconds < 0:
-		bad = "queue, temporary bytes and CPU seconds must not be negative"
+	case o.Children < 1, o.MaxUses < 1:
+		bad = "children and uses must be at least 1"
+	case o.Queue < 0, o.Threads < 0, o.TempBytes < 0, o.CPUSeconds < 0:
+		bad = "queue, threads, temporary bytes and CPU seconds must not be negative"
 	case o.MemoryBytes < leastMemory:
 		bad = fmt.Sprintf("memory limit %s is below the minimum of 32 MiB", human.Bytes(o.MemoryBytes))
 	case o.KillAfter <= 0, o.StartAfter <= 0:
@@ -565,11 +570,6 @@ func (o Options) Validate() error {
 	}
 	return series.Errorf(series.ErrInvalid, "SQL processes: %s", bad)
 }
-
-// dataBytes is the limit of a child's writable memory: DuckDB does not account
-// for everything (results, strings), and the Go runtime and the threads' stacks
-// need some.
-func (o Options) dataBytes() int64 { return o.MemoryBytes + max(o.MemoryBytes, 512<<20) }
 
 type metrics struct {
 	processes *prometheus.GaugeVec
