@@ -88,7 +88,7 @@ RUNNER    = $(if $(REPORT),$(GOTESTSUM) --format=pkgname --format-hide-empty-pkg
 GOTEST    = nice -n 9 $(RUNNER) -tags '$(tags)' -ldflags='$(FAST_LINK)' -vet=off $(COUNT) -timeout 60m -p $(shell echo $$(($(CORES) + 1))) -parallel $(PARALLEL) $(SHOW_SKIPS) $(value TESTFLAGS)
 
 # The packages whose tests mention a word.
-packages_with = $(sort $(dir $(shell grep -rliwF --include='*_test.go' --exclude-dir=node_modules '$(1)' .)))
+packages_with = $(sort $(dir $(shell grep -rliwF --include='*_test.go' --exclude-dir=node_modules --exclude-dir=testdata '$(1)' .)))
 
 # Inputs per fuzz target. make long uses more.
 FUZZTIME  ?= 10000x
@@ -277,8 +277,9 @@ RACE_PACKAGES := ./adapter/e2e ./ring ./rules ./storage ./storage/catalog ./stor
 race: integration-tools
 	$(RACEENV) $(GOTEST) -short $(if $(filter file,$(origin PKG)),$(RACE_PACKAGES),$(PKG))
 
-# CI's part of make test-integration: the end-to-end tests, the compactor and the simulations, whose models guard against expiring
+# The packages that CI runs whole at their normal size: the end-to-end tests, the compactor and the simulations, whose models guard against expiring
 # or dropping too much, and the packages that need a service or root, unless make race has those tests.
+# Of the other packages, .ci/run runs the tests that no step has run.
 SERVICE_PACKAGES = $(call packages_with,integrationtest) $(call packages_with,storagetest) $(call packages_with,SmallDisk)
 
 .PHONY: test-services

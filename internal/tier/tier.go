@@ -19,7 +19,7 @@ type Tier string
 const (
 	Short  Tier = "short"  // make test. It is the default with -short.
 	Race   Tier = "race"   // make race, at the short size. It is the default with -race -short.
-	Normal Tier = "normal" // make test-integration, of which CI runs only a part. It is the default without -short.
+	Normal Tier = "normal" // make test-integration. CI runs all its tests, some at the short size. It is the default without -short.
 	Unit   Tier = "unit"   // make long-unit, which leaves out the end-to-end tests.
 )
 
@@ -79,9 +79,13 @@ func First[T any](n int, cases []T) []T { return Size(cases[:n], cases, cases) }
 // leaving a test out. Benchmarks always run, because they are only ever selected by name.
 func In(t testing.TB, tiers ...Tier) {
 	t.Helper()
-	if _, benchmark := t.(*testing.B); !benchmark && !slices.ContainsFunc(tiers, Current().includes) {
-		t.Skipf("not in this tier; run it with TIER=%s", tiers[0])
+	if _, benchmark := t.(*testing.B); benchmark || slices.ContainsFunc(tiers, Current().includes) {
+		return
 	}
+	if !slices.ContainsFunc(tiers, Normal.includes) {
+		t.Skipf("only in make long; run it with TIER=%s", tiers[0]) // CI accepts no other skip. See citest.
+	}
+	t.Skipf("not in this tier; run it with TIER=%s", tiers[0])
 }
 
 func (t Tier) includes(other Tier) bool {

@@ -8,6 +8,14 @@ import (
 	"testing"
 )
 
+// skipRecorder keeps skips out of the report, where CI would take them for tests that have not run.
+type skipRecorder struct {
+	testing.TB
+	skipped bool
+}
+
+func (r *skipRecorder) Skipf(string, ...any) { r.skipped = true }
+
 func TestSelection(t *testing.T) {
 	for current, want := range map[Tier]struct {
 		size string
@@ -22,10 +30,10 @@ func TestSelection(t *testing.T) {
 		t.Setenv("TIER", string(current))
 		var ran []Tier
 		for _, declared := range slices.Concat(nested, parts) {
-			t.Run(string(declared), func(t *testing.T) {
-				In(t, declared)
+			test := &skipRecorder{TB: t}
+			if In(test, declared); !test.skipped {
 				ran = append(ran, declared)
-			})
+			}
 		}
 		if size := Size("short", "normal", "long"); size != want.size || !slices.Equal(ran, want.runs) {
 			t.Errorf("TIER=%s runs %v at the %s size, want %+v", current, ran, size, want)
