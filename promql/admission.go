@@ -195,9 +195,6 @@ func (s *admittedSource) LabelValues(ctx context.Context, t series.Tenant, name 
 	})
 }
 
-// exemplarBytes is the estimated memory of an exemplar in a response.
-const exemplarBytes = 128
-
 func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*labels.Matcher) ([]series.ExemplarSeries, error) {
 	return ifAdmitted(ctx, t, func(admitted *limits.Query) ([]series.ExemplarSeries, error) {
 		if err := admitted.CheckSelection(series.Query{MinT: minT, MaxT: maxT}); err != nil {
@@ -207,14 +204,7 @@ func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, m
 		if err != nil {
 			return nil, err
 		}
-		var size int64
-		for _, one := range found {
-			size += int64(one.Labels.ByteSize()) + int64(len(one.Exemplars))*exemplarBytes
-		}
-		if err := admitted.AddSeries(len(found)); err != nil {
-			return nil, err
-		}
-		return found, budget.Reserve(ctx, size)
+		return found, admitted.AddSeries(len(found))
 	})
 }
 

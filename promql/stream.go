@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	jsoniter "github.com/json-iterator/go"
+	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
@@ -61,6 +62,8 @@ func streamable(data any) bool {
 		return len(data) >= streamFrom
 	case []string:
 		return len(data) >= streamFrom
+	case []exemplar.QueryResult:
+		return len(data) > 0
 	case *apiv1.QueryData:
 		switch v := data.Result.(type) {
 		case prom.Matrix:
@@ -150,9 +153,21 @@ func (s jsonStream) data(data any) {
 	case []string:
 		escaped := func(text string) { s.WriteVal(text) } // Also what means something in HTML.
 		array(s, data, func(text *string) { s.text(*text, escaped) })
+	case []exemplar.QueryResult:
+		array(s, data, s.exemplars)
 	case *apiv1.QueryData:
 		s.queryData(data)
 	}
+}
+
+func (s jsonStream) exemplars(one *exemplar.QueryResult) {
+	s.WriteObjectStart()
+	s.WriteObjectField("seriesLabels")
+	s.labels(&one.SeriesLabels)
+	s.WriteMore()
+	s.WriteObjectField("exemplars")
+	array(s, one.Exemplars, func(e *exemplar.Exemplar) { s.WriteVal(e) })
+	s.WriteObjectEnd()
 }
 
 // labels writes what WriteVal does.

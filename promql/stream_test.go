@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	jsoniter "github.com/json-iterator/go"
+	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 
@@ -68,5 +69,22 @@ func TestStreamedSeries(t *testing.T) {
 		if got, want := written(func(s jsonStream) { s.series(&one) }), written(func(s jsonStream) { s.WriteVal(one) }); got != want {
 			t.Fatalf("got %s, want %s", got, want)
 		}
+	}
+}
+
+// TestStreamedExemplars compares the text of exemplars with what the encoder of Prometheus' API writes.
+func TestStreamedExemplars(t *testing.T) {
+	found := []exemplar.QueryResult{
+		{SeriesLabels: labels.FromStrings("__name__", "a", "path", "<\"ü\">"), Exemplars: []exemplar.Exemplar{
+			{Labels: labels.FromStrings("trace_id", "a&b"), Value: 0.25, Ts: 1_700_000_000_001, HasTs: true},
+			{Value: math.Inf(-1), Ts: -1500, HasTs: true},
+		}},
+		{SeriesLabels: labels.FromStrings("__name__", "b"), Exemplars: []exemplar.Exemplar{{Value: math.NaN(), HasTs: true}}},
+	}
+	if !streamable(found) {
+		t.Error("exemplars are encoded in memory")
+	}
+	if got, want := written(func(s jsonStream) { s.data(found) }), written(func(s jsonStream) { s.WriteVal(found) }); got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

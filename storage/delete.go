@@ -302,15 +302,17 @@ func hiddenIn(ctx context.Context, opened *read.FileCache, f *manifest.File, t *
 	if !t.Hides(f) {
 		return hidden{}, nil
 	}
+	if f.Kind == manifest.Exemplars { // They are not counted.
+		h.needed, err = opened.HidesExemplars(ctx, f, t, mask.Deletes())
+		return h, err
+	}
 	var n int64
 	if f.Kind.Resolution() == 0 || f.SamplesDropped { // Other rows tell of samples that are counted.
 		if n, err = opened.CountHidden(ctx, f, t, mask); err != nil {
 			return hidden{}, err
 		}
 	}
-	if f.Kind != manifest.Exemplars {
-		h.rows = n
-	}
+	h.rows = n
 	if deletes := mask.Deletes(); n == 0 && len(deletes) < len(mask) {
 		if n, err = opened.CountHidden(ctx, f, t, deletes); err != nil {
 			return hidden{}, err

@@ -137,7 +137,7 @@ func (s *Store) writeExemplars(ctx context.Context, m *head.Tenant) ([]manifest.
 	for i, list := range byUnit {
 		slices.SortFunc(list, func(a, b series.ExemplarSeries) int { return series.Compare(a.Labels, b.Labels) })
 		f, err := s.writeObject(ctx, m.ID, partition{unit: units[i]}, manifest.Exemplars, func(w io.Writer) (block.Meta, error) {
-			return block.WriteOrderedExemplars(w, list, block.Options{Flushed: true, CatalogVersion: s.catalog.Snapshot().Version()})
+			return block.WriteExemplars(w, list, block.Options{Flushed: true, CatalogVersion: s.catalog.Snapshot().Version()})
 		})
 		if err != nil {
 			return files, err
@@ -257,7 +257,10 @@ func (s *Store) reopen(ctx context.Context, f *manifest.File) error {
 		return err
 	}
 	if f.Kind == manifest.Exemplars {
-		err = block.CheckExemplars(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
+		x, err := block.OpenExemplars(ctx, o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC, nil)
+		if err == nil {
+			err = x.VerifyBytes()
+		}
 		return errors.Join(err, o.Close())
 	}
 	r, err := block.Open(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)

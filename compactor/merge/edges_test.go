@@ -208,7 +208,8 @@ func TestADigestTellsExemplarsApart(t *testing.T) {
 		}
 	}
 	digestOf := func(s *series.ExemplarSeries) (d Digest) {
-		d.AddExemplars(*s)
+		d.AddSeries(s.Labels)
+		d.AddExemplars(s.Exemplars)
 		return d
 	}
 	checkDigests(t, original, digestOf, map[string]func(*series.ExemplarSeries){

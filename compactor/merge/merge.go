@@ -113,7 +113,7 @@ func (w *task) clean() error {
 		case in.Kind == manifest.Samples:
 			err = w.cleanSamples(in, t)
 		case in.Kind == manifest.Exemplars:
-			err = w.mergeExemplars([]*manifest.File{in.File}, t)
+			err = w.mergeExemplars([]plan.Input{in}, t)
 		default:
 			err = w.cleanBuckets(in, t)
 		}
@@ -237,7 +237,7 @@ func (w *task) run() error {
 	case w.job.Kind == plan.Convert:
 		err = w.convert()
 	case w.job.Rows == manifest.Exemplars:
-		err = w.mergeExemplars(w.inputs(), w.target(w.job.Rows, w.inputs()))
+		err = w.mergeExemplars(w.job.Inputs, w.target(w.job.Rows, w.inputs()))
 	case w.job.Kind == plan.DropSamples:
 		err = w.dropSamples()
 	case w.job.Kind == plan.Coarsen:

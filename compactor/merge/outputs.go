@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
-	"herringbone/internal/human"
 	"herringbone/internal/work"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
@@ -373,118 +371,4 @@ func (w *task) file(f *output, t target, meta block.Meta) manifest.File {
 		Seq: t.seq, Clean: t.clean, SamplesDropped: t.samplesDropped,
 		Writer: w.x.opts.Node, Created: cmp.Or(t.created, w.x.opts.Now().UnixMilli()), FieldSet: f.fieldSet,
 	}
-}
-
-// mergeExemplars writes the exemplars of all inputs as one file. There are few
-// of them, so they are in memory at once; if they do not fit, the error wraps
-// series.ErrLimit and the files stay as they are.
-func (w *task) mergeExemplars(inputs []*manifest.File, t target) error {
-	bytes := int64(0)
-	for _, f := range inputs {
-		bytes += f.Size * plan.ExemplarGrowth
-	}
-	if bytes > w.x.opts.MemoryBytes {
-		return series.Errorf(series.ErrLimit, "exemplars need %s of memory, exceeding the limit of %s (compaction.memory)", human.Bytes(bytes), human.Bytes(w.x.opts.MemoryBytes))
-	}
-	var all []series.ExemplarSeries
-	for _, in := range w.job.Inputs {
-		if !slices.Contains(inputs, in.File) {
-			continue
-		}
-		more, err := w.readExemplars(in)
-		if err != nil {
-			return err
-		}
-		all = append(all, more...)
-	}
-	return w.writeExemplars(w.unite(all), t)
-}
-
-// readExemplars returns what is not hidden of one input.
-func (w *task) readExemplars(in plan.Input) ([]series.ExemplarSeries, error) {
-	o, err := w.openObject(w.ctx, in.File)
-	if err != nil {
-		return nil, damaged(in.File, err)
-	}
-	defer o.Close()
-	f := in.File
-	x, err := block.OpenExemplars(w.reader(o), f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
-	if err != nil {
-		return nil, damaged(f, err)
-	}
-	mask := w.snapshot.Mask(f)
-	var out []series.ExemplarSeries
-	rows := int64(0)
-	for _, s := range x.Series() {
-		rows += int64(len(s.Exemplars))
-		left := w.visibleExemplars(&in, mask.Of(s.Labels), s.Exemplars)
-		if len(left) > 0 {
-			out = append(out, series.ExemplarSeries{Labels: s.Labels, Exemplars: left})
-		}
-	}
-	if rows != f.Rows {
-		return nil, damaged(f, series.Errorf(series.ErrCorrupt, "file has %d exemplars, but the catalog records %d", rows, f.Rows))
-	}
-	w.rows.in += rows
-	return out, w.pace.Step()
-}
-
-func (w *task) visibleExemplars(in *plan.Input, mask manifest.Mask, list []series.Exemplar) []series.Exemplar {
-	var left []series.Exemplar
-	for _, e := range list {
-		at := slices.IndexFunc(mask, func(by *manifest.Tombstone) bool { return by.MinT <= e.T && e.T <= by.MaxT })
-		if at < 0 {
-			left = append(left, e)
-			continue
-		}
-		w.rows.hide(in, mask[at], 1)
-	}
-	return left
-}
-
-// unite joins series that are equal, and leaves out exemplars that are.
-func (w *task) unite(all []series.ExemplarSeries) []series.ExemplarSeries {
-	slices.SortStableFunc(all, func(a, b series.ExemplarSeries) int { return series.Compare(a.Labels, b.Labels) })
-	var out []series.ExemplarSeries
-	for _, s := range all {
-		if n := len(out); n > 0 && labels.Equal(out[n-1].Labels, s.Labels) {
-			out[n-1].Exemplars = append(out[n-1].Exemplars, s.Exemplars...)
-			continue
-		}
-		out = append(out, s)
-	}
-	for i := range out {
-		list := out[i].Exemplars
-		n := len(list)
-		slices.SortStableFunc(list, compareExemplars)
-		out[i].Exemplars = slices.CompactFunc(list, func(a, b series.Exemplar) bool { return compareExemplars(a, b) == 0 })
-		w.rows.duplicates += int64(n - len(out[i].Exemplars))
-	}
-	return out
-}
-
-func compareExemplars(a, b series.Exemplar) int {
-	return cmp.Or(cmp.Compare(a.T, b.T), labels.Compare(a.Labels, b.Labels), cmp.Compare(math.Float64bits(a.V), math.Float64bits(b.V)))
-}
-
-func (w *task) writeExemplars(all []series.ExemplarSeries, t target) error {
-	if len(all) == 0 {
-		return nil
-	}
-	f := &output{id: ulid.Make().String()}
-	f.name = series.ObjectName(w.job.Tenant, t.kind, t.unit.Day, t.unit.Days, t.partition, t.level, f.id)
-	object, err := w.x.opts.Bucket.Create(w.ctx, f.name)
-	if err != nil {
-		return fmt.Errorf("create output: %w", err)
-	}
-	f.object = object
-	w.writing = append(w.writing, object)
-	for _, s := range all {
-		f.digest.AddExemplars(s)
-	}
-	meta, err := block.WriteOrderedExemplars(w.pace.Writer(object), all, block.Options{Sequence: t.seq})
-	if err != nil {
-		return fmt.Errorf("write output %s: %w", f.name, err)
-	}
-	return w.settle(f, t, meta)
 }

@@ -31,7 +31,7 @@ func (r *rig) addExemplars(rng *rand.Rand) {
 		}
 		all = append(all, s)
 	}
-	r.Commit(r.Write(day(compacttest.Day), 0, manifest.Exemplars, func(w *bytes.Buffer) (block.Meta, error) { return block.WriteExemplars(w, all) }))
+	r.Commit(r.Write(day(compacttest.Day), 0, manifest.Exemplars, func(w *bytes.Buffer) (block.Meta, error) { return block.WriteExemplars(w, all, block.Options{}) }))
 }
 
 // exemplars is the sorted text of all that a query sees, each once.
@@ -39,17 +39,20 @@ func (r *rig) exemplars() (all []string) {
 	r.T.Helper()
 	for _, f := range r.Live(manifest.Exemplars) {
 		o := r.Open(f)
-		x, err := block.OpenExemplars(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
+		x, err := block.OpenExemplars(r.T.Context(), o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC, nil)
 		if err != nil {
 			r.T.Fatal(err)
 		}
-		_ = o.Close()
-		for _, s := range x.Series() {
+		err = x.Each(r.T.Context(), block.AllExemplars(), func(s series.ExemplarSeries) error {
 			for _, e := range s.Exemplars {
 				if r.Hider(f, s.Labels, e.T) == "" {
 					all = append(all, fmt.Sprintf("%v at %d: %g %v", s.Labels, e.T, e.V, e.Labels))
 				}
 			}
+			return nil
+		})
+		if err := errors.Join(err, o.Close()); err != nil {
+			r.T.Fatal(err)
 		}
 	}
 	slices.Sort(all)
@@ -91,14 +94,5 @@ func TestExemplarsOfTheRunningDay(t *testing.T) {
 		if n := len(r.Live(manifest.Exemplars)); n != 1 {
 			t.Errorf("%d files live", n)
 		}
-	}
-}
-
-func TestExemplarsThatDoNotFit(t *testing.T) {
-	r := newRig(t, Options{MemoryBytes: 1 << 10})
-	r.addExemplars(seed.Rand(t))
-	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Exemplars, 2, day(compacttest.Day), r.Live(manifest.Exemplars)...))
-	if !errors.Is(err, series.ErrLimit) {
-		t.Errorf("error is %v", err)
 	}
 }

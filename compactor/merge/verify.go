@@ -100,14 +100,20 @@ func wrong(f *manifest.File, err error) error {
 }
 
 func (w *task) digestOfExemplars(r io.ReaderAt, f *manifest.File) (d Digest, err error) {
-	x, err := block.OpenExemplars(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
+	x, err := block.OpenExemplars(w.ctx, r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC, nil)
 	if err != nil {
 		return d, wrong(f, err)
 	}
-	for _, s := range x.Series() {
-		d.AddExemplars(s)
+	var read output
+	err = x.Each(w.ctx, block.AllExemplars(), func(s series.ExemplarSeries) error {
+		read.begin(s.Labels)
+		read.digest.AddExemplars(s.Exemplars)
+		return w.pace.Step()
+	})
+	if err != nil {
+		return d, wrong(f, err)
 	}
-	return d, nil
+	return read.digest, nil
 }
 
 func (w *task) digestOfSamples(r io.ReaderAt, f *manifest.File) (d Digest, err error) {
@@ -251,10 +257,9 @@ func (d *Digest) AddBuckets(a *aggregate.Buckets) {
 	}
 }
 
-// AddExemplars adds a series with its exemplars.
-func (d *Digest) AddExemplars(s series.ExemplarSeries) {
-	d.AddSeries(s.Labels)
-	for _, e := range s.Exemplars {
+// AddExemplars adds exemplars of the series that was begun.
+func (d *Digest) AddExemplars(list []series.Exemplar) {
+	for _, e := range list {
 		d.Times, d.Values = mix(d.Times, uint64(e.T)), mix(d.Values, math.Float64bits(e.V))
 		d.Rest = mix(d.Rest, e.Labels.Hash())
 		d.addTimes(e.T, e.T, 1)

@@ -205,7 +205,7 @@ func union(a, b []*manifest.File) []*manifest.File {
 // between returns, in the order of writing, the files that would be in a wrong
 // order if the chosen ones, which are in that order, were merged.
 func (p *planner) between(sh *partitionFiles, chosen []*manifest.File) []*manifest.File {
-	if len(chosen) < 2 || sh.kind.Resolution() > 0 { // Aggregates of different units have no order.
+	if len(chosen) < 2 || sh.kind != manifest.Samples { // Exemplars, and aggregates of different units, have no order.
 		return nil
 	}
 	newest := chosen[len(chosen)-1].Seq
@@ -291,15 +291,14 @@ func times(files []*manifest.File) (minT, maxT int64) {
 }
 
 // mergeWindows plans the merges of level 0 into the windows of its day. Files of
-// windows that nothing new touches are left alone. Exemplars are few and have one
-// file a day, whatever the window is.
+// windows that nothing new touches are left alone. Exemplars are cut by size instead.
 func (p *planner) mergeWindows(sh *partitionFiles) {
 	if sh.kind.Resolution() > 0 {
 		return
 	}
 	days := map[int64]*unitFiles{}
 	var order []int64
-	for _, f := range sh.files {
+	for _, f := range p.mergeCandidates(sh) {
 		if f.Level > LevelWindow || f.Days > 1 || f.Level == LevelFlushed && !p.free(f) {
 			continue
 		}

@@ -293,6 +293,9 @@ func (p *planner) add(j Job) {
 	_, j.InputMemory = p.cost(p.Levels.runs(slices.Concat(read, j.Compared)))
 	j.MaxSeries, j.Ranges = p.Levels.maxFileSeries(), int(p.outputs(read))
 	p.applyLimit(&j)
+	if j.Rows == manifest.Exemplars {
+		j.MaxFileBytes = p.exemplarFileBytes(p.byKey[partitionKey{j.Tenant, j.Rows, j.Partition}])
+	}
 	p.jobs = append(p.jobs, j)
 }
 

@@ -60,16 +60,14 @@ const (
 	rootSeriesMemory = 1 // Per series, for the root of a split index.
 	// SeriesMemory is the memory per series of an index that is held whole: that of an output, or of an input in the old format.
 	SeriesMemory = 400
-	// ExemplarGrowth is how much more memory exemplars take than bytes in a file.
-	ExemplarGrowth = 16
 )
 
 // InputMemory returns the memory that an open input needs.
 func InputMemory(f *manifest.File, splitIndex bool) int64 {
-	n := min(openInputMemory, smallInputMemory+smallInputGrowth*f.Size)
 	if f.Kind == manifest.Exemplars {
-		n += f.Size * ExemplarGrowth
+		return exemplarInputMemory(f)
 	}
+	n := min(openInputMemory, smallInputMemory+smallInputGrowth*f.Size)
 	if splitIndex {
 		return n + f.Series*rootSeriesMemory
 	}

@@ -127,7 +127,7 @@ func Overlap(a, b Unit) bool { return a.Overlaps(b) }
 // With partial, it plans only for units that have no job yet and more files than fit, where smaller units cannot finish the work.
 func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
 	aggregates := sh.kind.Resolution() > 0
-	files := slices.DeleteFunc(slices.Clone(sh.files), func(f *manifest.File) bool {
+	files := slices.DeleteFunc(p.mergeCandidates(sh), func(f *manifest.File) bool {
 		return aggregates && !f.SamplesDropped
 	})
 	used := p.used(sh)

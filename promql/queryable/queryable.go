@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"unsafe"
 
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
@@ -306,6 +307,14 @@ func (q exemplarQuerier) Select(minT, maxT int64, sets ...[]*labels.Matcher) ([]
 	}
 	found, err := Tenants{Exemplars: q.source}.SelectExemplars(q.ctx, tenants, minT, maxT, sets...)
 	if err != nil {
+		return nil, SourceError(err)
+	}
+	var count int
+	for _, s := range found {
+		count += len(s.Exemplars)
+	}
+	// The response itself is streamed.
+	if err := budget.Reserve(q.ctx, int64(count)*int64(unsafe.Sizeof(exemplar.Exemplar{}))); err != nil {
 		return nil, SourceError(err)
 	}
 	for _, s := range found {

@@ -473,6 +473,11 @@ func WriteRows[R any](w io.Writer, columns []ArrowColumn[R], list []R) error {
 
 // WriteChunks is WriteRows for columns that append up to chunkRows rows for each element of list.
 func WriteChunks[R any](w io.Writer, columns []ArrowColumn[R], list []R, chunkRows int) error {
+	return WriteBatches(w, columns, list, max(1, batchRows/chunkRows))
+}
+
+// WriteBatches is WriteRows with perBatch elements of list in each batch.
+func WriteBatches[R any](w io.Writer, columns []ArrowColumn[R], list []R, perBatch int) error {
 	fields := make([]arrow.Field, len(columns))
 	for i, c := range columns {
 		fields[i] = arrow.Field{Name: c.Name, Type: c.Type, Nullable: true}
@@ -481,7 +486,6 @@ func WriteChunks[R any](w io.Writer, columns []ArrowColumn[R], list []R, chunkRo
 	b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
 	defer b.Release()
 	out := ipc.NewWriter(w, ipc.WithSchema(schema))
-	perBatch := max(1, batchRows/chunkRows)
 	for from := 0; from == 0 || from < len(list); from += perBatch {
 		for _, r := range list[from:min(len(list), from+perBatch)] {
 			for i, c := range columns {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"unsafe"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -20,8 +21,30 @@ type exemplarRow struct {
 	series.Exemplar
 }
 
-// exemplarRowBytes is the estimated memory of an exemplar and its row, without the labels of its series.
-const exemplarRowBytes = 192
+// exemplarsPerBatch bounds the memory of an Arrow batch, each of whose rows repeats the labels of its series.
+const exemplarsPerBatch = 2048
+
+// exemplarRows lists the exemplars of all series, after it has reserved the memory for that list and for a batch of its rows.
+func exemplarRows(ctx context.Context, found []series.ExemplarSeries) ([]exemplarRow, error) {
+	var count, widest int64
+	for _, s := range found {
+		count += int64(len(s.Exemplars))
+		for _, e := range s.Exemplars {
+			widest = max(widest, int64(s.Labels.ByteSize())+e.SizeBytes())
+		}
+	}
+	const batchGrowth = 4 // Offsets, and buffers that double.
+	if err := budget.Reserve(ctx, count*int64(unsafe.Sizeof(exemplarRow{}))+min(count, exemplarsPerBatch)*widest*batchGrowth); err != nil {
+		return nil, err
+	}
+	list := make([]exemplarRow, 0, count)
+	for _, s := range found {
+		for _, e := range s.Exemplars {
+			list = append(list, exemplarRow{s.Labels, e})
+		}
+	}
+	return list, nil
+}
 
 func writeExemplars(ctx context.Context, ts *Schema, w io.Writer, f syntax.Filter) error {
 	all := []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, labels.MetricName, ".*")}
@@ -34,18 +57,9 @@ func writeExemplars(ctx context.Context, ts *Schema, w io.Writer, f syntax.Filte
 	if err != nil {
 		return fmt.Errorf("select exemplars: %w", err)
 	}
-	var size int64
-	for _, s := range found {
-		size += int64(s.Labels.ByteSize()) + int64(len(s.Exemplars))*(exemplarRowBytes+int64(s.Labels.ByteSize()))
-	}
-	if err := budget.Reserve(ctx, size); err != nil {
+	list, err := exemplarRows(ctx, found)
+	if err != nil {
 		return fmt.Errorf("select exemplars: %w", err)
-	}
-	var list []exemplarRow
-	for _, s := range found {
-		for _, e := range s.Exemplars {
-			list = append(list, exemplarRow{s.Labels, e})
-		}
 	}
 	pairs := func(ls labels.Labels, add func(k, v string)) {
 		ls.Range(func(l labels.Label) {
@@ -54,11 +68,11 @@ func writeExemplars(ctx context.Context, ts *Schema, w io.Writer, f syntax.Filte
 			}
 		})
 	}
-	return plan.WriteRows(w, []plan.ArrowColumn[exemplarRow]{
+	return plan.WriteBatches(w, []plan.ArrowColumn[exemplarRow]{
 		plan.TextColumn("__name__", func(r exemplarRow) string { return r.labels.Get(labels.MetricName) }),
 		plan.MillisColumn("time", func(r exemplarRow) int64 { return r.T }),
 		plan.FloatColumn("value", func(r exemplarRow) float64 { return r.V }),
 		plan.MapColumn("labels", func(r exemplarRow, add func(k, v string)) { pairs(r.labels, add) }),
 		plan.MapColumn("exemplar_labels", func(r exemplarRow, add func(k, v string)) { pairs(r.Exemplar.Labels, add) }),
-	}, list)
+	}, list, exemplarsPerBatch)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage"
+	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -109,9 +110,6 @@ func (p *Part) files(c *manifest.Snapshot) map[string]*manifest.File {
 	files := map[string]*manifest.File{}
 	for _, kind := range c.Kinds(p.Tenant) {
 		for _, matchers := range p.Selectors {
-			if kind == manifest.Exemplars { // Exemplar queries read all files of their time range.
-				matchers = nil
-			}
 			for _, f := range c.Files(p.Tenant, kind, p.MinT, p.MaxT, matchers...) {
 				if kind.Resolution() == 0 || f.SamplesDropped {
 					files[f.ID] = f
@@ -151,11 +149,11 @@ func (p *Part) readDay(ctx context.Context, store *storage.Store, day int64, w P
 			return false, err
 		}
 	}
-	exemplars, err := store.SelectExemplars(ctx, p.Tenant, minT, maxT, p.Selectors...)
-	if err != nil {
-		return false, err
-	}
-	return downsampled, w.WriteExemplars(ctx, exemplars)
+	const batchBytes = 8 << 20
+	q := block.ExemplarQuery{MinT: minT, MaxT: maxT, Selectors: p.Selectors}
+	return downsampled, store.SelectExemplarBatches(ctx, p.Tenant, q, batchBytes, func(batch []series.ExemplarSeries) error {
+		return w.WriteExemplars(ctx, batch)
+	})
 }
 
 // exceptSet skips the series that an earlier selector has already returned.

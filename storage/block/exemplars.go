@@ -1,220 +1,202 @@
 package block
 
 import (
-	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 
 	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block/encoding"
-	"herringbone/storage/series"
+	"herringbone/storage/bucket"
+	"herringbone/storage/manifest"
 )
 
-// exemplarRow is one row of an exemplar file.
-type exemplarRow struct {
-	Name     string            `parquet:"__name__,dict,zstd"`
-	Labels   map[string]string `parquet:"__labels__" parquet-key:",dict,zstd" parquet-value:",dict,zstd"`
-	Time     int64             `parquet:"time,delta,zstd,timestamp(millisecond:utc)"`
-	Value    float64           `parquet:"value,zstd"`
-	Exemplar map[string]string `parquet:"exemplar_labels" parquet-key:",dict,zstd" parquet-value:",zstd"`
+// This file opens a file of exemplars, and finds the row groups that a query has to read.
+
+// Exemplars is an open file of exemplars. All methods may be called from any goroutine.
+type Exemplars struct {
+	file   source
+	size   int64
+	footer *exemplarFooter
 }
 
-// exemplarRowGroup bounds the writer's memory.
-const exemplarRowGroup = 100_000
-
-// WriteExemplars writes a file of exemplars: a plain Parquet file without a
-// series index. Series come in the order of series.Compare, each once; an error
-// that wraps series.ErrInvalid says that they did not. The tail of the Meta is
-// the whole file.
-func WriteExemplars(w io.Writer, all []series.ExemplarSeries) (Meta, error) {
-	return WriteOrderedExemplars(w, all, Options{})
+// exemplarFooter is the verified description of a file. It is immutable, and refers to no open object.
+type exemplarFooter struct {
+	parquet *parquet.File
+	sums    blockChecksums
+	bytes   int64
 }
 
-// WriteOrderedExemplars is WriteExemplars, and records the file's place in the order of writes as a file of samples does.
-// It uses only Sequence, CatalogVersion and Flushed of o.
-func WriteOrderedExemplars(w io.Writer, all []series.ExemplarSeries, o Options) (Meta, error) {
-	out := newOutput(w)
-	options := []parquet.WriterOption{
-		parquet.MaxRowsPerRowGroup(exemplarRowGroup), parquet.CreatedBy("herringbone", "1.0.0", "1"),
-		parquet.KeyValueMetadata("herringbone.format", fmt.Sprint(indexVersion)),
+func (f *exemplarFooter) sizeBytes() int64 { return f.bytes }
+
+// parsedFooterGrowth is how much more memory a parsed footer and page index take than their bytes.
+const parsedFooterGrowth = 10
+
+// OpenExemplars reads the footer of a file of exemplars, or finds it in the cache, which may be nil. Here and in all later
+// reads, bytes that do not match the tail of the file's Meta are a corruptError.
+func OpenExemplars(ctx context.Context, r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32, cache *IndexCache) (*Exemplars, error) {
+	if tail != 0 || size < footerEnd {
+		return nil, encoding.Corrupt(name, tail, fmt.Sprintf("invalid size for an exemplar file: %d bytes", size))
 	}
-	if o.Sequence > 0 {
-		options = append(options, parquet.KeyValueMetadata("herringbone.sequence", fmt.Sprint(o.Sequence)))
+	x, key := &Exemplars{file: newSource(r, name, nil), size: size}, indexKey{file: name}
+	if x.footer, _ = cache.get(key).(*exemplarFooter); x.footer != nil {
+		return x, nil
 	}
-	if o.Flushed {
-		options = append(options, parquet.KeyValueMetadata("herringbone.catalog_version", fmt.Sprint(o.CatalogVersion)))
+	sums, err := readChecksums(ctx, r, name, size, tailCRC)
+	if err != nil {
+		return nil, err
 	}
-	rows := parquet.NewGenericWriter[exemplarRow](out, options...)
-	var m Meta
-	for i, s := range all {
-		if i > 0 && series.Compare(all[i-1].Labels, s.Labels) >= 0 {
-			return Meta{}, series.Errorf(series.ErrInvalid, "series %v is out of order after %v", s.Labels, all[i-1].Labels)
+	verified := &verifiedReader{file: x, sums: sums}
+	x.footer, err = parseExemplarFooter(ctx, verified)
+	if err != nil {
+		return nil, err
+	}
+	*verified = verifiedReader{} // The Parquet file keeps it, but pages are read through other readers.
+	cache.put(key, x.footer)
+	return x, nil
+}
+
+func parseExemplarFooter(ctx context.Context, r *verifiedReader) (*exemplarFooter, error) {
+	var end [footerEnd]byte
+	if _, err := r.ReadAt(end[:], r.file.size-footerEnd); err != nil {
+		return nil, err
+	}
+	f := &exemplarFooter{sums: r.sums, bytes: int64(binary.LittleEndian.Uint32(end[:])) * parsedFooterGrowth}
+	release, err := reserve(ctx, f.bytes)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	err = func() (err error) {
+		defer recoverAsError(&err)
+		f.parquet, err = parquet.OpenFile(r, r.file.size, parquet.SkipMagicBytes(true))
+		return err
+	}()
+	if err != nil {
+		return nil, cmp.Or(r.err, r.file.corrupt(fmt.Errorf("footer: %w", err)))
+	}
+	for _, g := range f.parquet.Metadata().RowGroups {
+		if len(g.Columns) != exemplarColumns {
+			return nil, r.file.corrupt(fmt.Errorf("footer: %d columns instead of %d", len(g.Columns), exemplarColumns))
 		}
-		if err := writeExemplarSeries(rows, s); err != nil {
-			return Meta{}, fmt.Errorf("write exemplars for %v: %w", s.Labels, err)
-		}
-		countExemplars(&m, s)
 	}
-	if err := rows.Close(); err != nil {
-		return Meta{}, fmt.Errorf("write exemplar file footer: %w", err)
-	}
-	if err := out.buf.Flush(); err != nil {
-		return Meta{}, fmt.Errorf("write exemplar file footer: %w", err)
-	}
-	m.Size, m.TailCRC = out.size, out.tail
-	out.sum.Sum(m.SHA256[:0])
-	return m, nil
+	return f, nil
 }
 
-func writeExemplarSeries(w *parquet.GenericWriter[exemplarRow], s series.ExemplarSeries) error {
-	name, rest := s.Labels.Get(labels.MetricName), s.Labels.Map()
-	delete(rest, labels.MetricName)
-	for _, e := range s.Exemplars {
-		row := exemplarRow{Name: name, Labels: rest, Time: e.T, Value: e.V, Exemplar: e.Labels.Map()}
-		if _, err := w.Write([]exemplarRow{row}); err != nil {
+func (x *Exemplars) corrupt(err error) error { return encoding.Corrupt(x.file.Name, 0, err.Error()) }
+
+// VerifyBytes compares all bytes of the file with their checksums. It parses no rows.
+func (x *Exemplars) VerifyBytes() error {
+	r := verifiedReader{file: x, sums: x.footer.sums}
+	for block := range r.sums {
+		if err := r.load(block); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func countExemplars(m *Meta, s series.ExemplarSeries) {
-	if len(s.Exemplars) == 0 {
-		return
-	}
-	name := s.Labels.Get(labels.MetricName)
-	if m.Rows == 0 {
-		m.MinT, m.MaxT, m.MinName = s.Exemplars[0].T, s.Exemplars[0].T, name
-	}
-	for _, e := range s.Exemplars {
-		m.MinT, m.MaxT = min(m.MinT, e.T), max(m.MaxT, e.T)
-	}
-	m.MaxName = name
-	m.Rows += int64(len(s.Exemplars))
-	m.Series++
+// ExemplarQuery selects the exemplars in MinT … MaxT of the series that match any of the selectors.
+type ExemplarQuery struct {
+	MinT, MaxT int64
+	Selectors  [][]*labels.Matcher
+	// TimesOnly leaves out the values and labels of the exemplars.
+	TimesOnly bool
 }
 
-// Exemplars are the contents of one exemplar file, in memory. All methods may be
-// called from any goroutine.
-type Exemplars struct {
-	all  []series.ExemplarSeries
-	size int64
+// AllExemplars returns the query for a whole file.
+func AllExemplars() ExemplarQuery {
+	return ExemplarQuery{MinT: math.MinInt64, MaxT: math.MaxInt64, Selectors: [][]*labels.Matcher{nil}}
 }
 
-// OpenExemplars reads a whole file of exemplars and checks it against the tail
-// of its Meta. A file that is not as recorded is a corruptError.
-func OpenExemplars(r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32) (*Exemplars, error) {
-	x := &Exemplars{size: size}
-	if err := openExemplars(r, size, name, tail, tailCRC, x.read); err != nil {
-		return nil, err
-	}
-	return x, nil
+// exemplarGroup is a row group, with the selectors that may match one of its series.
+type exemplarGroup struct {
+	meta      *format.RowGroup
+	chunks    []parquet.ColumnChunk
+	selectors [][]*labels.Matcher
 }
 
-// CheckExemplars is OpenExemplars as far as the footer: it reads no rows.
-func CheckExemplars(r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32) error {
-	return openExemplars(r, size, name, tail, tailCRC, func(*parquet.File) error { return nil })
-}
-
-func openExemplars(r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32, read func(*parquet.File) error) error {
-	if tail != 0 || size < footerEnd || size > maxBytes {
-		return encoding.Corrupt(name, tail, fmt.Sprintf("invalid size for an exemplar file: %d bytes", size))
-	}
-	b := make([]byte, size)
-	crc, err := encoding.Read(r, name, b, 0, tailCRC, nil)
-	if err != nil {
-		return err
-	}
-	if crc != tailCRC {
-		return encoding.Corrupt(name, 0, fmt.Sprintf("file checksum is %08x, expected %08x", crc, tailCRC))
-	}
-	if err := parseExemplars(b, read); err != nil {
-		return encoding.Corrupt(name, 0, err.Error())
-	}
-	return nil
-}
-
-// parseExemplars calls read with a file whose checksum is right. parquet-go panics on some
-// malformed files; none with the right checksum is one, but a recovered panic is better
-// than a stopped process.
-func parseExemplars(b []byte, read func(*parquet.File) error) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("parse exemplars: %v", p)
-		}
-	}()
-	f, err := parquet.OpenFile(bytes.NewReader(b), int64(len(b)))
-	if err != nil {
-		return fmt.Errorf("parse footer: %w", err)
-	}
-	return read(f)
-}
-
-// read adds all rows.
-func (x *Exemplars) read(f *parquet.File) error {
-	rows := parquet.NewGenericReader[exemplarRow](f)
-	defer rows.Close()
-	buf := make([]exemplarRow, 256)
-	for {
-		clear(buf) // A map that is there would be added to.
-		n, err := rows.Read(buf)
-		for i := range buf[:n] {
-			x.add(&buf[i])
-		}
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("parse rows: %w", err)
-		}
-	}
-}
-
-func (x *Exemplars) add(row *exemplarRow) {
-	b := labels.NewScratchBuilder(len(row.Labels) + 1)
-	b.Add(labels.MetricName, row.Name)
-	for name, value := range row.Labels {
-		b.Add(name, value)
-	}
-	b.Sort()
-	ls := b.Labels()
-	e := series.Exemplar{T: row.Time, V: row.Value, Labels: labels.FromMap(row.Exemplar)}
-	x.size += int64(e.Labels.ByteSize()) + 64
-	if n := len(x.all); n > 0 && labels.Equal(x.all[n-1].Labels, ls) {
-		x.all[n-1].Exemplars = append(x.all[n-1].Exemplars, e)
-		return
-	}
-	x.size += int64(ls.ByteSize()) + 64
-	x.all = append(x.all, series.ExemplarSeries{Labels: ls, Exemplars: []series.Exemplar{e}})
-}
-
-// SizeBytes estimates the memory that x takes.
-func (x *Exemplars) SizeBytes() int64 { return x.size }
-
-// Select returns the exemplars in minT … maxT of the series that match any of
-// the sets of matchers, in the order of series.Compare and, in a series, as they
-// were written. Series without one are left out.
-func (x *Exemplars) Select(minT, maxT int64, sets ...[]*labels.Matcher) []series.ExemplarSeries {
-	var out []series.ExemplarSeries
-	for _, s := range x.all {
-		if !slices.ContainsFunc(sets, func(m []*labels.Matcher) bool { return series.Matches(s.Labels, m) }) {
+// groups returns the row groups whose statistics allow a time and a metric name that q selects.
+func (x *Exemplars) groups(q *ExemplarQuery) (found []exemplarGroup) {
+	for i, rowGroup := range x.footer.parquet.RowGroups() {
+		g := exemplarGroup{meta: &x.footer.parquet.Metadata().RowGroups[i], chunks: rowGroup.ColumnChunks()}
+		if first, last, ok := g.bounds(exemplarTime); ok && (last.Int64() < q.MinT || first.Int64() > q.MaxT) {
 			continue
 		}
-		var in []series.Exemplar
-		for _, e := range s.Exemplars {
-			if minT <= e.T && e.T <= maxT {
-				in = append(in, e)
+		var names manifest.File
+		if first, last, ok := g.bounds(exemplarName); ok {
+			names.MinName, names.MaxName = string(first.ByteArray()), string(last.ByteArray())
+		}
+		for _, matchers := range q.Selectors {
+			if names.NamesMayMatch(matchers) {
+				g.selectors = append(g.selectors, matchers)
 			}
 		}
-		if len(in) > 0 {
-			out = append(out, series.ExemplarSeries{Labels: s.Labels, Exemplars: in})
+		if len(g.selectors) > 0 && g.meta.NumRows > 0 {
+			found = append(found, g)
 		}
 	}
-	return out
+	return found
 }
 
-// Series returns all exemplars of the file. They are shared: do not modify them.
-func (x *Exemplars) Series() []series.ExemplarSeries { return x.all }
+func (g *exemplarGroup) chunk(column int) *parquet.FileColumnChunk {
+	return g.chunks[column].(*parquet.FileColumnChunk)
+}
+
+func (g *exemplarGroup) bounds(column int) (first, last parquet.Value, ok bool) {
+	return g.chunk(column).Bounds()
+}
+
+// needsValue reports whether only series with a value for a label other than the metric name satisfy m.
+func needsValue(m *labels.Matcher) bool { return m.Name != labels.MetricName && !m.Matches("") }
+
+// needsDictionary reports whether the dictionary of label values can rule out the row group.
+func (g *exemplarGroup) needsDictionary() bool {
+	return !slices.ContainsFunc(g.selectors, func(matchers []*labels.Matcher) bool { return !slices.ContainsFunc(matchers, needsValue) })
+}
+
+// mayMatch reports whether a selector finds all the values that it needs among those of the row group's series.
+func (g *exemplarGroup) mayMatch(values []string) bool {
+	isUnmet := func(m *labels.Matcher) bool { return needsValue(m) && !slices.ContainsFunc(values, m.Matches) }
+	return slices.ContainsFunc(g.selectors, func(matchers []*labels.Matcher) bool { return !slices.ContainsFunc(matchers, isUnmet) })
+}
+
+// dictionaryRange returns where the dictionary of label values is.
+func (g *exemplarGroup) dictionaryRange() bucket.Range {
+	m := &g.meta.Columns[exemplarSeriesValues].MetaData
+	start := cmp.Or(m.DictionaryPageOffset, m.DataPageOffset)
+	return bucket.Range{Offset: start, Size: m.DataPageOffset - start}
+}
+
+// columnsRange returns where the first columns are.
+func (g *exemplarGroup) columnsRange(columns int) bucket.Range {
+	first := &g.meta.Columns[0].MetaData
+	r := bucket.Range{Offset: cmp.Or(first.DictionaryPageOffset, first.DataPageOffset)}
+	for i := range columns {
+		r.Size += g.meta.Columns[i].MetaData.TotalCompressedSize
+	}
+	return r
+}
+
+// openColumnBytes bounds the memory of an open column without its dictionary: a block, and a page before and after decoding.
+const openColumnBytes = checksumBlock + 2*parquet.DefaultPageBufferSize
+
+// memory returns what a scan holds while it reads the row group.
+func (g *exemplarGroup) memory() (bytes int64) {
+	const decodedValueBytes = 8 // A number, or an offset or index with its levels.
+	for i := range g.meta.Columns {
+		m := &g.meta.Columns[i].MetaData
+		bytes += min(openColumnBytes, checksumBlock+2*m.TotalUncompressedSize+m.NumValues*decodedValueBytes)
+		if m.DictionaryPageOffset != 0 {
+			bytes += 2 * m.TotalUncompressedSize // The dictionary is not larger than its column, and is copied once.
+		}
+	}
+	return bytes + exemplarPartBytes
+}

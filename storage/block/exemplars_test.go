@@ -31,7 +31,7 @@ func someExemplars() []series.ExemplarSeries {
 func writeExemplars(t testing.TB, all []series.ExemplarSeries) written {
 	t.Helper()
 	var buf bytes.Buffer
-	m, err := WriteExemplars(&buf, all)
+	m, err := WriteExemplars(&buf, all, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,11 +41,7 @@ func writeExemplars(t testing.TB, all []series.ExemplarSeries) written {
 func TestExemplarsRoundTrip(t *testing.T) {
 	for _, all := range [][]series.ExemplarSeries{nil, someExemplars()[:1], someExemplars()} {
 		f := writeExemplars(t, all)
-		x, err := OpenExemplars(bytes.NewReader(f.bytes), f.meta.Size, "x", f.meta.Tail, f.meta.TailCRC)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if d := cmp.Diff(all, x.Series(), bitEqual); d != "" {
+		if d := cmp.Diff(all, orPanic(selectExemplars(t.Context(), bytes.NewReader(f.bytes), f.meta, AllExemplars())), bitEqual); d != "" {
 			t.Errorf("differs (-want +got):\n%s", d)
 		}
 	}
@@ -53,14 +49,11 @@ func TestExemplarsRoundTrip(t *testing.T) {
 
 func TestExemplarsSelect(t *testing.T) {
 	f := writeExemplars(t, someExemplars())
-	x, err := OpenExemplars(bytes.NewReader(f.bytes), f.meta.Size, "x", f.meta.Tail, f.meta.TailCRC)
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := x.Select(start+28, start+30,
-		[]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "i", "09")},
-		[]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "i", "10")},
-		[]*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "i", "0[12]")})
+	got := orPanic(selectExemplars(t.Context(), bytes.NewReader(f.bytes), f.meta, ExemplarQuery{MinT: start + 28, MaxT: start + 30, Selectors: [][]*labels.Matcher{
+		{labels.MustNewMatcher(labels.MatchEqual, "i", "09")},
+		{labels.MustNewMatcher(labels.MatchEqual, "i", "10")},
+		{labels.MustNewMatcher(labels.MatchRegexp, "i", "0[12]")},
+	}}))
 	var names []string
 	for _, s := range got {
 		names = append(names, fmt.Sprint(s.Labels.Get("i"), " ", len(s.Exemplars)))
@@ -73,7 +66,7 @@ func TestExemplarsSelect(t *testing.T) {
 func TestExemplarsOutOfOrder(t *testing.T) {
 	all := someExemplars()
 	all[3], all[4] = all[4], all[3]
-	if _, err := WriteExemplars(&bytes.Buffer{}, all); !errors.Is(err, series.ErrInvalid) {
+	if _, err := WriteExemplars(&bytes.Buffer{}, all, Options{}); !errors.Is(err, series.ErrInvalid) {
 		t.Errorf("got %v, want ErrInvalid", err)
 	}
 }
@@ -81,7 +74,7 @@ func TestExemplarsOutOfOrder(t *testing.T) {
 func TestExemplarsDamaged(t *testing.T) {
 	f := writeExemplars(t, someExemplars()[:3])
 	open := func(b []byte) error {
-		_, err := OpenExemplars(bytes.NewReader(b), f.meta.Size, "x", f.meta.Tail, f.meta.TailCRC)
+		_, err := OpenExemplars(t.Context(), bytes.NewReader(b), f.meta.Size, "x", f.meta.Tail, f.meta.TailCRC, nil)
 		return err
 	}
 	for i := range f.bytes {

@@ -130,12 +130,6 @@ func newSource(r io.ReaderAt, name string, pages *Cache) source {
 	return source{File: r, fetcher: fetcher, Name: name, Form: &samples, Cache: pages}
 }
 
-// FetchFile prepares an object to be read from start to end. It does nothing for a local file.
-func FetchFile(ctx context.Context, o bucket.Object, name string) error {
-	s := newSource(o, name, nil)
-	return s.fetch(ctx, bucket.Range{Size: o.Size()})
-}
-
 // Numbers of index parts that are fetched together.
 const (
 	firstWindow  = 8 // If the reader may stop early.

@@ -486,12 +486,12 @@ func (e *Examined) readIndex(r io.ReaderAt, name string, aggregates bool) error 
 }
 
 func (e *Examined) countExemplars(r io.ReaderAt, name string) error {
-	all, err := OpenExemplars(r, e.Size, name, 0, e.TailCRC)
+	x, err := OpenExemplars(context.Background(), r, e.Size, name, 0, e.TailCRC, nil)
 	if err != nil {
 		return err
 	}
-	for _, s := range all.Series() {
-		countExemplars(&e.Meta, s)
-	}
-	return nil
+	m, err := x.Count(context.Background())
+	m.Size, m.SHA256, m.TailCRC = e.Size, e.SHA256, e.TailCRC
+	e.Meta = m
+	return err
 }

@@ -166,19 +166,6 @@ func (f *File) NarrowMask(ctx context.Context, mask manifest.Mask) (narrowed man
 	return narrowed, nil
 }
 
-// NarrowMask is File.NarrowMask for exemplars.
-func (x *Exemplars) NarrowMask(mask manifest.Mask) (narrowed manifest.Mask) {
-	for _, t := range mask {
-		for _, s := range x.Select(t.MinT, t.MaxT, t.Matchers) {
-			if t.HidesSeries(s.Labels) {
-				narrowed = append(narrowed, t)
-				break
-			}
-		}
-	}
-	return narrowed
-}
-
 // WithMask returns a view of the file whose lookups leave out a series if the mask hides it throughout the query's range.
 func (f *File) WithMask(mask manifest.Mask) *File {
 	if len(mask) == 0 {

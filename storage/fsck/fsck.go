@@ -224,11 +224,22 @@ func (f *checker) checkFile(ctx context.Context, file *manifest.File) (FindingKi
 	return "", nil
 }
 
+func checkExemplars(ctx context.Context, o bucket.Object, file *manifest.File) error {
+	x, err := block.OpenExemplars(ctx, o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC, nil)
+	if err != nil {
+		return err
+	}
+	has, err := x.Count(ctx)
+	if err == nil && has.Rows != file.Rows {
+		return fmt.Errorf("file has %d exemplars, but the catalog records %d", has.Rows, file.Rows)
+	}
+	return err
+}
+
 // checkContents reads a file whole and compares it with its catalog row.
 func checkContents(ctx context.Context, o bucket.Object, file *manifest.File) error {
 	if file.Kind == manifest.Exemplars {
-		_, err := block.OpenExemplars(o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
-		return err
+		return checkExemplars(ctx, o, file)
 	}
 	opened, err := read.OpenObject(o, file)
 	if err != nil {

@@ -1,8 +1,7 @@
 package head
 
 import (
-	"cmp"
-	"math"
+	"context"
 	"slices"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
@@ -18,7 +17,7 @@ func (m *Chunks) AppendExemplars(exemplars []series.Exemplar) int64 {
 	r := m.ensureRare()
 	for _, e := range exemplars {
 		recent := r.exemplars[max(0, len(r.exemplars)-64):] // Bounds the work, not the promise: exemplars are samples of events.
-		if slices.ContainsFunc(recent, func(o series.Exemplar) bool { return sameExemplar(e, o) }) {
+		if slices.ContainsFunc(recent, e.Equal) {
 			continue // A retry: exemplars have no other identity.
 		}
 		r.exemplars = append(r.exemplars, e)
@@ -35,7 +34,7 @@ func (m *Chunks) ExemplarsByDay() map[int64][]series.Exemplar {
 		return nil
 	}
 	days := map[int64][]series.Exemplar{}
-	for _, e := range SortExemplars(slices.Clone(m.rare.exemplars)) {
+	for _, e := range series.SortExemplars(slices.Clone(m.rare.exemplars)) {
 		days[series.Day(e.T)] = append(days[series.Day(e.T)], e)
 	}
 	return days
@@ -47,27 +46,30 @@ func (m *Chunks) holdsExemplar(minT, maxT int64) bool {
 	return m.rare != nil && slices.ContainsFunc(m.rare.exemplars, func(e series.Exemplar) bool { return e.T >= minT && e.T <= maxT })
 }
 
+// Exemplars returns the exemplars so far, in the order of arrival. The slice is shared, and must not be changed. Writes only append
+// to it.
+func (m *Chunks) Exemplars() []series.Exemplar {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.rare == nil {
+		return nil
+	}
+	return slices.Clip(m.rare.exemplars)
+}
+
 // ExemplarsIn returns a copy of the exemplars in minT … maxT, in the order of
 // arrival.
 func (m *Chunks) ExemplarsIn(minT, maxT int64) []series.Exemplar {
-	var list []series.Exemplar
-	m.mu.Lock()
-	if m.rare != nil {
-		list = slices.Clone(m.rare.exemplars)
-	}
-	m.mu.Unlock()
-	return slices.DeleteFunc(list, func(e series.Exemplar) bool { return e.T < minT || e.T > maxT })
+	return slices.DeleteFunc(slices.Clone(m.Exemplars()), func(e series.Exemplar) bool { return e.T < minT || e.T > maxT })
 }
 
-// SortExemplars sorts a list by time, labels and value and leaves one of equal ones. It
-// changes the list.
-func SortExemplars(list []series.Exemplar) []series.Exemplar {
-	slices.SortStableFunc(list, func(a, b series.Exemplar) int {
-		return cmp.Or(cmp.Compare(a.T, b.T), promlabels.Compare(a.Labels, b.Labels), cmp.Compare(math.Float64bits(a.V), math.Float64bits(b.V)))
+// MatchExemplars returns the matching series that have exemplars, in no order.
+func (m *Tenant) MatchExemplars(ctx context.Context, matchers []*promlabels.Matcher) (found []*Chunks, err error) {
+	err = m.eachMatch(ctx, matchers, func(ms *Chunks) (more bool) {
+		if len(ms.Exemplars()) > 0 {
+			found = append(found, ms)
+		}
+		return true
 	})
-	return slices.CompactFunc(list, sameExemplar)
-}
-
-func sameExemplar(a, b series.Exemplar) bool {
-	return a.T == b.T && math.Float64bits(a.V) == math.Float64bits(b.V) && promlabels.Equal(a.Labels, b.Labels)
+	return found, err
 }

@@ -186,8 +186,8 @@ func nameMatchers(matchers []*labels.Matcher) []*labels.Matcher {
 	return names
 }
 
-// namesMayMatch asks the matchers of __name__ among the given.
-func (f *File) namesMayMatch(matchers []*labels.Matcher) bool {
+// NamesMayMatch reports whether a name from MinName to MaxName can satisfy the matchers of __name__ among the given.
+func (f *File) NamesMayMatch(matchers []*labels.Matcher) bool {
 	if f.MaxName == "" {
 		return true
 	}

@@ -67,7 +67,7 @@ func (t *Tombstone) HidesSeries(ls labels.Labels) bool {
 // Hides reports whether t may hide rows of f, as far as the catalog tells.
 func (t *Tombstone) Hides(f *File) bool {
 	return t.Tenant == f.Tenant && t.Seq > f.Seq && t.Seq > f.Clean && t.MinT <= f.MaxT && t.MaxT >= f.MinT &&
-		f.namesMayMatch(t.Matchers) && series.KeyMayMatch(f.Partition, t.Matchers)
+		f.NamesMayMatch(t.Matchers) && series.KeyMayMatch(f.Partition, t.Matchers)
 }
 
 // Key identifies a request. Version 0.4.0 asks for a flush without the ID, so the key is then what the request selects.
@@ -337,7 +337,7 @@ func (s *Snapshot) Files(tenant series.Tenant, kind Kind, minT, maxT int64, matc
 			return
 		}
 		for _, f := range p.files {
-			if f.MinT <= maxT && f.MaxT >= minT && f.namesMayMatch(names) {
+			if f.MinT <= maxT && f.MaxT >= minT && f.NamesMayMatch(names) {
 				files = append(files, f)
 			}
 		}
@@ -374,7 +374,7 @@ func (s *Snapshot) Explain(tenant series.Tenant, kind Kind, minT, maxT int64, ma
 				p.Time++
 			case !tags:
 				p.Tags++
-			case !f.namesMayMatch(names):
+			case !f.NamesMayMatch(names):
 				p.Names++
 			default:
 				p.Left++

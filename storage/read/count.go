@@ -3,7 +3,10 @@ package read
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
+
+	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
@@ -11,12 +14,9 @@ import (
 	"herringbone/storage/series"
 )
 
-// CountHidden counts the rows or exemplars of one file that t hides and mask does not. The index is enough for a series that lies
+// CountHidden counts the samples or aggregates of one file that t hides and mask does not. The index is enough for a series that lies
 // entirely within t's range. Otherwise its rows are read.
 func (f *FileCache) CountHidden(ctx context.Context, file *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (int64, error) {
-	if file.Kind == manifest.Exemplars {
-		return f.countHiddenExemplars(ctx, file, t, mask)
-	}
 	o, err := f.Acquire(ctx, file)
 	if err != nil {
 		return 0, err
@@ -125,15 +125,20 @@ func (c *rowCounter) countBuckets(refs []block.Ref) error {
 	return nil
 }
 
-func (f *FileCache) countHiddenExemplars(ctx context.Context, file *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (n int64, err error) {
-	x, err := f.Exemplars(ctx, file)
-	if err != nil {
-		return 0, err
-	}
-	for _, e := range x.Select(t.MinT, t.MaxT, t.Matchers) {
-		if t.HidesSeries(e.Labels) {
-			n += int64(len(visibleExemplars(&e, mask)))
+// errFound ends a scan early.
+var errFound = errors.New("found")
+
+// HidesExemplars reports whether t hides an exemplar of a file that mask does not.
+func (f *FileCache) HidesExemplars(ctx context.Context, file *manifest.File, t *manifest.Tombstone, mask manifest.Mask) (bool, error) {
+	q := block.ExemplarQuery{MinT: t.MinT, MaxT: t.MaxT, Selectors: [][]*labels.Matcher{t.Matchers}, TimesOnly: true}
+	err := f.scanExemplars(ctx, file, q, mask, func(s series.ExemplarSeries) error {
+		if t.HidesSeries(s.Labels) {
+			return errFound
 		}
+		return nil
+	})
+	if errors.Is(err, errFound) {
+		return true, nil
 	}
-	return n, nil
+	return false, err
 }

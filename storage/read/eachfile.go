@@ -60,7 +60,8 @@ func (f *FileCache) concurrency(ctx context.Context) int {
 	return min(useful, max(int(space/block.LookupFetchBytes), minConcurrentFiles))
 }
 
-// An index that is not split is parsed as a whole, as is a file of exemplars. That reserves far more memory than their size.
+// An index that is not split is parsed as a whole, and a scan of exemplars holds a page of each column. That reserves far more
+// memory than their size.
 const (
 	// largeIndexBytes is the size from which a query parses only two of them at a time.
 	largeIndexBytes = 1 << 20

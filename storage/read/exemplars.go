@@ -4,94 +4,102 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
+	"unsafe"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/block"
 	"herringbone/storage/budget"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
-// SelectExemplars implements series.ExemplarSource: memory first, then files.
+// SelectExemplars implements series.ExemplarSource. It reserves the memory of its result.
 func (r *Reader) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
-	var remote []series.ExemplarSeries
-	view, snapshot, err := r.from.View(ctx, t, head.NeedEverything(), func() (err error) {
-		remote, err = r.from.Shards.Exemplars(ctx, t, minT, maxT, sets...)
-		return err
-	})
-	if err != nil {
+	found := newExemplarUnion(ctx, minT, maxT)
+	if err := r.eachExemplars(ctx, t, block.ExemplarQuery{MinT: minT, MaxT: maxT, Selectors: sets}, found.add); err != nil {
 		return nil, fmt.Errorf("select exemplars: %w", err)
-	}
-	defer view.Close()
-	found := exemplarUnion{}
-	for _, e := range remote {
-		found.add(e.Labels, e.Exemplars)
-	}
-	for _, g := range view.Generations {
-		if m := g.Tenant(t); m != nil {
-			found.addMemory(m, minT, maxT, sets)
-		}
-	}
-	files := snapshot.Files(t, manifest.Exemplars, minT, maxT)
-	inFiles := make([][]series.ExemplarSeries, len(files))
-	err = r.files.EachFile(ctx, files, func(ctx context.Context, i int) (err error) {
-		inFiles[i], err = r.exemplarsIn(ctx, files[i], snapshot.Mask(files[i]), minT, maxT, sets)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("select exemplars: %w", err)
-	}
-	for _, list := range inFiles {
-		for _, e := range list {
-			found.add(e.Labels, e.Exemplars)
-		}
 	}
 	return found.sorted(), nil
 }
 
-const (
-	// exemplarBytes is the memory of an exemplar in the result of a file, without its labels.
-	exemplarBytes = 32
-	// parsedExemplarBytes estimates the memory of an exemplar in a parsed file, with a trace ID.
-	parsedExemplarBytes = 128
-)
-
-// exemplarsIn returns the visible exemplars of one file, and reserves their memory.
-func (r *Reader) exemplarsIn(ctx context.Context, f *manifest.File, mask manifest.Mask, minT, maxT int64, sets [][]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
-	memory, parsed := budget.ReservationOf(ctx), f.Size+f.Rows*parsedExemplarBytes
-	if err := memory.Grow(ctx, parsed); err != nil {
-		return nil, err
+// SelectExemplarBatches is SelectExemplars for results that may not fit in memory. It calls fn with batches of about batchBytes,
+// one at a time and in no particular order. An exemplar that is stored twice can be in two of them.
+func (r *Reader) SelectExemplarBatches(ctx context.Context, t series.Tenant, q block.ExemplarQuery, batchBytes int64, fn func([]series.ExemplarSeries) error) error {
+	var mu sync.Mutex
+	batch := newExemplarUnion(ctx, q.MinT, q.MaxT)
+	flush := func() error {
+		full := batch
+		batch = newExemplarUnion(ctx, q.MinT, q.MaxT)
+		defer budget.ReservationOf(ctx).Shrink(full.bytes)
+		return fn(full.sorted())
 	}
-	defer memory.Shrink(parsed)
-	x, err := r.files.Exemplars(ctx, f)
+	err := r.eachExemplars(ctx, t, q, func(s series.ExemplarSeries) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if err := batch.add(s); err != nil || batch.bytes < batchBytes {
+			return err
+		}
+		return flush()
+	})
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("select exemplars: %w", err)
 	}
-	var found []series.ExemplarSeries
-	var bytes int64
-	for _, e := range x.Select(minT, maxT, sets...) {
-		visible := visibleExemplars(&e, mask)
-		if len(visible) > 0 {
-			found = append(found, series.ExemplarSeries{Labels: e.Labels, Exemplars: visible})
-		}
-		for i := range visible {
-			bytes += exemplarBytes + int64(visible[i].Labels.ByteSize())
-		}
-	}
-	return found, memory.Grow(ctx, bytes)
+	return flush()
 }
 
-// addMemory adds the exemplars of matching series in memory.
-func (u exemplarUnion) addMemory(m *head.Tenant, minT, maxT int64, sets [][]*promlabels.Matcher) {
-	for _, ms := range m.All() {
-		if !matchesAny(ms.Labels(), sets) {
-			continue
-		}
-		if list := ms.ExemplarsIn(minT, maxT); len(list) > 0 {
-			u.add(ms.Labels(), list)
+// eachExemplars calls fn, concurrently, with parts of the series that q selects: from memory first, and then from files. A part
+// can include exemplars outside q's time range. fn must neither change its slice nor keep it.
+func (r *Reader) eachExemplars(ctx context.Context, t series.Tenant, q block.ExemplarQuery, fn func(series.ExemplarSeries) error) error {
+	var remote []series.ExemplarSeries
+	view, snapshot, err := r.from.View(ctx, t, head.NeedEverything(), func() (err error) {
+		remote, err = r.from.Shards.Exemplars(ctx, t, q.MinT, q.MaxT, q.Selectors...)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	defer view.Close()
+	for _, s := range remote {
+		if err := fn(s); err != nil {
+			return err
 		}
 	}
+	if err := eachExemplarsInMemory(ctx, view, t, q.Selectors, fn); err != nil {
+		return err
+	}
+	files := slices.DeleteFunc(snapshot.Files(t, manifest.Exemplars, q.MinT, q.MaxT), func(f *manifest.File) bool {
+		return !slices.ContainsFunc(q.Selectors, f.NamesMayMatch)
+	})
+	return r.files.EachFile(ctx, files, func(ctx context.Context, i int) error {
+		return r.files.scanExemplars(ctx, files[i], q, snapshot.Mask(files[i]), fn)
+	})
+}
+
+func eachExemplarsInMemory(ctx context.Context, view *head.View, t series.Tenant, sets [][]*promlabels.Matcher, fn func(series.ExemplarSeries) error) error {
+	for _, g := range view.Generations {
+		m := g.Tenant(t)
+		if m == nil {
+			continue
+		}
+		for i, matchers := range sets {
+			found, err := m.MatchExemplars(ctx, matchers)
+			if err != nil {
+				return err
+			}
+			for _, ms := range found {
+				if matchesAny(ms.Labels(), sets[:i]) {
+					continue
+				}
+				if err := fn(series.ExemplarSeries{Labels: ms.Labels(), Exemplars: ms.Exemplars()}); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
 }
 
 func matchesAny(ls promlabels.Labels, sets [][]*promlabels.Matcher) bool {
@@ -103,35 +111,94 @@ func matchesAny(ls promlabels.Labels, sets [][]*promlabels.Matcher) bool {
 	return false
 }
 
-// exemplarUnion collects exemplars by series.
-type exemplarUnion map[string]*series.ExemplarSeries
-
-func (u exemplarUnion) add(ls promlabels.Labels, list []series.Exemplar) {
-	key := string(ls.Bytes(nil))
-	if u[key] == nil {
-		u[key] = &series.ExemplarSeries{Labels: ls}
+// scanExemplars calls fn with the parts of a file that q selects, without what mask hides. No part is empty.
+func (f *FileCache) scanExemplars(ctx context.Context, file *manifest.File, q block.ExemplarQuery, mask manifest.Mask, fn func(series.ExemplarSeries) error) error {
+	o, err := f.object(ctx, file)
+	if err != nil {
+		return err
 	}
-	u[key].Exemplars = append(u[key].Exemplars, list...)
+	defer o.Close()
+	x, err := block.OpenExemplars(ctx, o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC, f.indexes)
+	if err != nil {
+		return err
+	}
+	return x.Each(ctx, q, func(s series.ExemplarSeries) error {
+		if hiding := mask.Of(s.Labels); hiding != nil {
+			s.Exemplars = slices.DeleteFunc(s.Exemplars, func(e series.Exemplar) bool { return hiding.Meets(e.T, e.T) })
+		}
+		if len(s.Exemplars) == 0 {
+			return nil
+		}
+		return fn(s)
+	})
 }
 
-func (u exemplarUnion) sorted() []series.ExemplarSeries {
-	out := make([]series.ExemplarSeries, 0, len(u))
-	for _, e := range u {
-		out = append(out, series.ExemplarSeries{Labels: e.Labels, Exemplars: head.SortExemplars(e.Exemplars)})
+// exemplarUnion collects the exemplars of a time range by series. It reserves their memory before it copies them, and is safe
+// for concurrent use.
+type exemplarUnion struct {
+	ctx        context.Context
+	minT, maxT int64
+
+	mu     sync.Mutex
+	series map[string]*exemplarParts
+	bytes  int64
+}
+
+type exemplarParts struct {
+	labels promlabels.Labels
+	parts  [][]series.Exemplar
+}
+
+// exemplarPartBytes is the memory of a part and its series in an exemplarUnion and in its result, without their labels.
+const exemplarPartBytes = 192
+
+func newExemplarUnion(ctx context.Context, minT, maxT int64) *exemplarUnion {
+	return &exemplarUnion{ctx: ctx, minT: minT, maxT: maxT, series: map[string]*exemplarParts{}}
+}
+
+func (u *exemplarUnion) includes(e series.Exemplar) bool { return u.minT <= e.T && e.T <= u.maxT }
+
+func (u *exemplarUnion) add(s series.ExemplarSeries) error {
+	count, bytes := 0, exemplarPartBytes+2*int64(s.Labels.ByteSize()) // The labels are also the key.
+	for _, e := range s.Exemplars {
+		if u.includes(e) {
+			count, bytes = count+1, bytes+e.SizeBytes()+int64(unsafe.Sizeof(e)) // sorted copies it once more.
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	if err := budget.Reserve(u.ctx, bytes); err != nil {
+		return err
+	}
+	part := make([]series.Exemplar, 0, count)
+	for _, e := range s.Exemplars {
+		if u.includes(e) {
+			part = append(part, e)
+		}
+	}
+	key := string(s.Labels.Bytes(nil))
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.series[key] == nil {
+		u.series[key] = &exemplarParts{labels: s.Labels}
+	}
+	u.series[key].parts = append(u.series[key].parts, part)
+	u.bytes += bytes
+	return nil
+}
+
+// sorted returns the result. It is the last call.
+func (u *exemplarUnion) sorted() []series.ExemplarSeries {
+	out := make([]series.ExemplarSeries, 0, len(u.series))
+	for _, s := range u.series {
+		list := s.parts[0]
+		if len(s.parts) > 1 {
+			list = slices.Concat(s.parts...)
+		}
+		s.parts = nil
+		out = append(out, series.ExemplarSeries{Labels: s.labels, Exemplars: series.SortExemplars(list)})
 	}
 	slices.SortFunc(out, func(a, b series.ExemplarSeries) int { return promlabels.Compare(a.Labels, b.Labels) })
 	return out
-}
-
-// visibleExemplars returns the exemplars that the mask of their file does not
-// hide.
-func visibleExemplars(e *series.ExemplarSeries, mask manifest.Mask) []series.Exemplar {
-	if mask == nil {
-		return e.Exemplars
-	}
-	mask = mask.Of(e.Labels)
-	if mask == nil {
-		return e.Exemplars
-	}
-	return slices.DeleteFunc(slices.Clone(e.Exemplars), func(x series.Exemplar) bool { return mask.Meets(x.T, x.T) })
 }

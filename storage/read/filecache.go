@@ -330,16 +330,3 @@ func (o *OpenFile) close() {
 		_ = o.object.Close()
 	}
 }
-
-// Exemplars reads a file of exemplars. It is not kept in the cache.
-func (f *FileCache) Exemplars(ctx context.Context, file *manifest.File) (*block.Exemplars, error) {
-	o, err := f.object(ctx, file)
-	if err != nil {
-		return nil, err
-	}
-	defer o.Close()
-	if err := block.FetchFile(ctx, o, file.Name); err != nil {
-		return nil, err
-	}
-	return block.OpenExemplars(o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
-}

@@ -13,11 +13,7 @@ func (f *FileCache) NarrowMask(ctx context.Context, file *manifest.File, mask ma
 		return nil, nil
 	}
 	if file.Kind == manifest.Exemplars {
-		x, err := f.Exemplars(ctx, file)
-		if err != nil {
-			return nil, err
-		}
-		return x.NarrowMask(mask), nil
+		return f.narrowExemplarMask(ctx, file, mask)
 	}
 	o, err := f.Acquire(ctx, file)
 	if err != nil {
@@ -25,4 +21,17 @@ func (f *FileCache) NarrowMask(ctx context.Context, file *manifest.File, mask ma
 	}
 	defer f.Release(o)
 	return o.NarrowMask(ctx, mask)
+}
+
+func (f *FileCache) narrowExemplarMask(ctx context.Context, file *manifest.File, mask manifest.Mask) (narrowed manifest.Mask, err error) {
+	for _, t := range mask {
+		hides, err := f.HidesExemplars(ctx, file, t, nil)
+		if err != nil {
+			return nil, err
+		}
+		if hides {
+			narrowed = append(narrowed, t)
+		}
+	}
+	return narrowed, nil
 }

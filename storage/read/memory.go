@@ -22,14 +22,12 @@ func SelectInMemory(ctx context.Context, view *head.View, remote [][]MemorySerie
 }
 
 // ExemplarsInMemory is Reader.SelectExemplars without files.
-func ExemplarsInMemory(view *head.View, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) []series.ExemplarSeries {
-	found := exemplarUnion{}
-	for _, g := range view.Generations {
-		if m := g.Tenant(t); m != nil {
-			found.addMemory(m, minT, maxT, sets)
-		}
+func ExemplarsInMemory(ctx context.Context, view *head.View, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
+	found := newExemplarUnion(ctx, minT, maxT)
+	if err := eachExemplarsInMemory(ctx, view, t, sets, found.add); err != nil {
+		return nil, err
 	}
-	return found.sorted()
+	return found.sorted(), nil
 }
 
 // LabelsInMemory is Reader.LabelValues without files, or Reader.LabelNames if name is "".

@@ -56,7 +56,7 @@ func (c *Client) Exemplars(ctx context.Context, t series.Tenant, minT, maxT int6
 	})
 	for _, shard := range shards {
 		for _, s := range shard.chunks(t) {
-			found = append(found, series.ExemplarSeries{Labels: s.Labels(), Exemplars: s.ExemplarsIn(minT, maxT)})
+			found = append(found, series.ExemplarSeries{Labels: s.Labels(), Exemplars: s.Exemplars()})
 		}
 	}
 	return found, err

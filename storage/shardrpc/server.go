@@ -159,9 +159,9 @@ func (h *handler) readSamples(s series.Series, dst *series.Samples) error {
 	return nil
 }
 
-func (h *handler) exemplars(context.Context) error {
+func (h *handler) exemplars(ctx context.Context) error {
 	found, err := searchMemory(h, func(view *head.View) ([]series.ExemplarSeries, error) {
-		return read.ExemplarsInMemory(view, h.req.Tenant, h.req.MinT, h.req.MaxT, h.selectors...), nil
+		return read.ExemplarsInMemory(ctx, view, h.req.Tenant, h.req.MinT, h.req.MaxT, h.selectors...)
 	})
 	if err != nil {
 		return err

@@ -1,0 +1,45 @@
+package plan
+
+import (
+	"slices"
+
+	"herringbone/storage/manifest"
+)
+
+// This file has what is particular to exemplars. They do not overwrite each other, and queries remove duplicates, so their files
+// may overlap in any way. A merge therefore only has to get rid of flushes and small files. It cuts its output by size, and the
+// full files are never merged again, so an exemplar is rewritten a bounded number of times at any rate.
+//
+// Merging ends, because a job leaves at most one file that is not full.
+
+// exemplarFileRatio is how much smaller files of exemplars are than Levels.MaxFileBytes. They have no series index, so a query
+// relies on their ranges of times and metric names.
+const exemplarFileRatio = 8
+
+// exemplarFileBytes returns the size at which outputs are cut.
+func (p *planner) exemplarFileBytes(sh *partitionFiles) int64 {
+	return max(1, min(p.Levels.MaxFileBytes/exemplarFileRatio, max(p.maxBytes(sh), minCutBytes)))
+}
+
+// mergeCandidates returns a new list of the files that may be inputs of a merge.
+func (p *planner) mergeCandidates(sh *partitionFiles) []*manifest.File {
+	files := slices.Clone(sh.files)
+	if sh.kind != manifest.Exemplars {
+		return files
+	}
+	fullBytes := p.exemplarFileBytes(sh) / 2 // So that a file stays full after a purge.
+	return slices.DeleteFunc(files, func(f *manifest.File) bool { return !f.Flushed() && f.Size >= fullBytes })
+}
+
+// exemplarInputMemory returns the memory that an open input needs: a page of each column, the dictionaries of one row group, and
+// the footer.
+func exemplarInputMemory(f *manifest.File) int64 {
+	const (
+		pagesMemory    = 3 << 20
+		rowMemory      = 512 // In a file that is smaller than those pages.
+		maxGroupSeries = 100_000
+		seriesMemory   = 128
+	)
+	pages := min(pagesMemory, smallInputMemory+smallInputGrowth*f.Size+f.Rows*rowMemory)
+	return pages + min(f.Series, maxGroupSeries)*seriesMemory + f.Rows
+}
