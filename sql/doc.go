@@ -28,5 +28,13 @@
 // A statement of the kind "the newest n rows" is shown rows and run several
 // times, with ever more of them, until it has its answer: see progressive.go. The statement itself
 // is run each time, over the rows from some time on: if it has n rows then, no older row can be
-// among them, so a wrong guess costs time and never rows.
+// among them, so a wrong guess costs time and never rows. The first rounds read short time
+// windows by index (scan/probe.go), and later ones read files.
+//
+// promql() takes calendar steps from DuckDB (promqlsteps.go), and runs one range query for each run of equal periods. series()
+// selects as /api/v1/series does. The node computes the key of each series, and a view joins it to the rows (plan/serieskey.go).
+//
+// Our dialect is DuckDB's with some settings (syntax.DialectSettings), macros (duck/mathmacros.go) and fixed names for generated
+// columns (syntax/names.go). A differential test against PostgreSQL determines which functions run in its dialect without a
+// notice. A paused result of the PostgreSQL protocol is spooled to disk to free its worker.
 package sql

@@ -5,6 +5,11 @@
 // in batches (fetch.go). Samples are decoded when the caller asks for a series: what is in several places is
 // put together by series.Merge, and rows that tombstones hide are cut out. Where compaction made aggregates,
 // aggregates.go returns them for the time in which they cover all samples of a series, and samples elsewhere.
+//
+// The series index of a large file has a small root, blocks of series, and postings per label. A lookup reads the root, the
+// postings of its selective matchers, and the blocks that they name. One cache holds these parts, and whatever a query keeps of
+// them counts against its memory. Memory that only makes a query faster, such as that for concurrent requests, is spare: it is
+// granted if it is available, and never waited for.
 package read
 
 import (
