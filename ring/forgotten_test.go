@@ -72,7 +72,7 @@ func newNeighbours(t *testing.T) (a, b *neighbourNode) {
 	}
 	c := &cluster{t: t, url: sqlitePath(t)}
 	start := func(name string) *neighbourNode {
-		n := &neighbourNode{node: node{cluster: c, dir: t.TempDir(), id: "directory" + name}, name: name, objects: objects, disk: fullDisk{FS: quick}}
+		n := &neighbourNode{node: node{cluster: c, dir: t.TempDir(), id: "directory" + name, ignoresNeighbours: true}, name: name, objects: objects, disk: fullDisk{FS: quick}}
 		if err := n.open(); err != nil {
 			t.Fatal(err)
 		}

@@ -64,13 +64,13 @@ func (s startRig) dirWithWAL() string {
 // kill lets the leases of a node expire.
 func (s startRig) kill(name string) { s.must(member.Forget(s.t.Context(), s.catalog, name+"-disk")) }
 
-func (s startRig) expect(observer *Ring, name string, warns, blocksDeletes bool) {
+func (s startRig) expect(observer *Ring, name string, failsReads, blocksDeletes bool) {
 	s.t.Helper()
 	if err := observer.Ask(s.t.Context(), []byte("flush"), nil); (err != nil) != blocksDeletes {
 		s.t.Errorf("%s: a delete returns %v", name, err)
 	}
-	if names := observer.Unflushed(); slices.Contains(names, name) != warns {
-		s.t.Errorf("%s: queries warn about %v", name, names)
+	if names := observer.Unflushed(); slices.Contains(names, name) != failsReads {
+		s.t.Errorf("%s: reads fail because of %v", name, names)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestInterruptedStart(t *testing.T) {
 				}
 				s.must(s.catalog.Current(t.Context()))
 				if names := observer.Unflushed(); slices.Contains(names, name) != kind.hasWAL {
-					t.Errorf("%s: during its start, queries warn about %v", name, names)
+					t.Errorf("%s: during its start, reads fail because of %v", name, names)
 				}
 				if killed {
 					s.kill(name)
@@ -120,7 +120,7 @@ func TestInterruptedStart(t *testing.T) {
 				}
 				mayHaveAcceptedWrites := killed && kind.role == "ingest" && kind.replicas == 1
 				awaited := kind.hasWAL || mayHaveAcceptedWrites
-				s.expect(observer, name, kind.hasWAL, awaited)
+				s.expect(observer, name, awaited, awaited)
 				if awaited {
 					s.forget(observer, name, http.StatusNoContent)
 					s.expect(observer, name, false, false)

@@ -140,7 +140,7 @@ func testWritable(t *testing.T, url string) {
 		t.Error("a delete did not wait for a running node")
 	}
 	if names := a.Unflushed(); len(names) > 0 {
-		t.Errorf("queries warn of %v", names)
+		t.Errorf("reads fail because of %v", names)
 	}
 	held, err := a.catalog.Leases(t.Context(), member.NamePrefix+"b")
 	if err != nil || len(held) != 1 {
@@ -151,6 +151,9 @@ func testWritable(t *testing.T, url string) {
 	}
 	if err := ask(time.Minute); err == nil || !strings.Contains(err.Error(), "node b") {
 		t.Errorf("after a crash: %v", err)
+	}
+	if names := a.Unflushed(); !slices.Equal(names, []string{"b"}) {
+		t.Errorf("reads wait for %v, but a silent node may be accepting writes", names)
 	}
 	if err := errors.Join(start().ReleaseNames(t.Context()), ask(time.Minute)); err != nil {
 		t.Errorf("after a clean stop: %v", err)

@@ -339,7 +339,7 @@ func (r *Ring) Run(ctx context.Context) error {
 // warnOfOtherWriters is for a node that accepts writes without replication.
 func (r *Ring) warnOfOtherWriters() {
 	if others := r.OtherWriters(); len(others) > 0 {
-		r.log.Warn("other nodes accept writes into this catalog without a cluster, so queries miss their unflushed samples; "+
+		r.log.Warn("other nodes accept writes into this catalog without a cluster, so queries fail while they have unflushed samples; "+
 			"add a cluster block to the configuration of all nodes", "nodes", others)
 	}
 }

@@ -2,7 +2,6 @@ package storage
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"sync"
 
@@ -40,7 +39,7 @@ func (s *Store) checkStamp() shardrpc.Stamp {
 }
 
 // current returns when this node has everything of a tenant that was acknowledged or committed before the context's read scope began,
-// or before the call if there is no scope.
+// or before the call if there is no scope. It fails if some of that may be in the memory of Neighbours.
 //
 // The shard layout is then at least as new. It may change again during the read, which is harmless:
 // a snapshot that gives the tenant other shards also has the files with all that its previous shards held.
@@ -61,8 +60,10 @@ func (s *Store) current(ctx context.Context, t series.Tenant) error {
 			return err
 		}
 	}
-	s.warnIfIncomplete(series.PartialOf(ctx))
-	return nil
+	if s.catalog.LogUnread() != nil {
+		series.PartialOf(ctx).Doubt("the object store is unavailable, so this node cannot check that its catalog has the latest flushes and deletes")
+	}
+	return s.checkNeighbours(ctx)
 }
 
 type checkExtent int
@@ -107,16 +108,23 @@ func (s *Store) RefreshForRead(ctx context.Context) error { return s.catalog.Cur
 // sharesCatalog reports whether other nodes can commit, so that a check needs the network.
 func (s *Store) sharesCatalog() bool { return s.opts.Neighbours != nil || s.opts.Holds != nil }
 
-// warnIfIncomplete records what a check cannot cover.
-func (s *Store) warnIfIncomplete(partial *series.Partial) {
-	if s.catalog.LogUnread() != nil {
-		partial.Doubt("the object store is unavailable, so this node cannot check that its catalog has the latest flushes and deletes")
+// checkNeighbours fails while Neighbours may have unflushed samples, unless the query accepts a partial result.
+//
+// The caller has checked the catalog, and takes its snapshot afterwards. A neighbour reports samples before it acknowledges them,
+// and withdraws that report only after it has committed their files. So if there is no report, the snapshot has the samples.
+func (s *Store) checkNeighbours(ctx context.Context) error {
+	if s.opts.Neighbours == nil || series.IgnoresNeighbours(ctx) {
+		return nil
 	}
-	if partial == nil || s.opts.Neighbours == nil {
-		return
+	names := s.opts.Neighbours.Unflushed()
+	if len(names) == 0 {
+		return nil
 	}
-	if names := s.opts.Neighbours.Unflushed(); len(names) > 0 {
-		partial.Lacks(fmt.Sprintf("recent samples on node %s are not flushed yet, and this node cannot query other nodes; add a cluster block to its configuration to include them",
-			strings.Join(names, ", ")))
+	err := series.Errorf(series.ErrNotReady, "node %s may have unflushed samples, which this node cannot read because they do not form a cluster: "+
+		"add a cluster block to the configuration of all nodes, or send writes and queries to a single node. "+
+		"If a node is down, start it or, if it is permanently lost, forget it (POST /-/replicas/forget?node=%s)", strings.Join(names, ", "), names[0])
+	if series.PartialOf(ctx).Accepts(err) {
+		return nil
 	}
+	return err
 }

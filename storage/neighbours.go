@@ -35,8 +35,8 @@ type note struct {
 }
 
 // begin is called before a write, and its end after it. If the catalog cannot be reached, the write
-// continues and settle tells them later. Until then their queries have no warning, but their deletes
-// still wait for this node.
+// continues and settle tells them later. Their deletes still wait for this node, and their
+// queries fail once its lease has expired.
 func (n *note) begin(ctx context.Context) (end func()) {
 	if n.neighbours == nil {
 		return func() {}

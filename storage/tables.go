@@ -124,7 +124,10 @@ func (s *Store) currentTables(ctx context.Context) error {
 	if err := s.checkOnce(ctx, s.scopeCheck(ctx), catalogOnly); err != nil {
 		return err
 	}
-	return s.rejectMissedDeletes(ctx)
+	if err := s.rejectMissedDeletes(ctx); err != nil {
+		return err
+	}
+	return s.checkNeighbours(ctx)
 }
 
 // tablesToken names the edit that backfillTables commits.

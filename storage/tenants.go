@@ -52,7 +52,7 @@ func (s *Store) FlushNeighbours(ctx context.Context) (absent bool, err error) {
 
 // HasTenant reports whether a tenant has samples, names or metadata, other than unflushed ones on Neighbours.
 func (s *Store) HasTenant(ctx context.Context, t series.Tenant) (bool, error) {
-	if tables, err := s.Tables(ctx, t); err != nil || len(tables) > 0 {
+	if tables, err := s.Tables(series.IgnoreNeighbours(ctx), t); err != nil || len(tables) > 0 {
 		return err == nil, err
 	}
 	metadata, err := s.catalog.Metadata(ctx, t, "")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/prompb"
 
 	"herringbone/internal/tier"
 	"herringbone/storage/storagetest"
@@ -52,66 +53,131 @@ func (n *runningNode) deleteHost(host string) error {
 	return err
 }
 
-// TestAnswersNameNodesWithUnflushedSamples: what only another node has in memory is missing in an
-// answer, which says so, also one that is put together from earlier ones. When that node has flushed,
-// the answer is whole.
-func TestAnswersNameNodesWithUnflushedSamples(t *testing.T) {
+// partialTransport sets partial_response=true in all requests.
+type partialTransport struct{ next http.RoundTripper }
+
+func (p partialTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.URL.RawQuery += "&partial_response=true"
+	return p.next.RoundTrip(r)
+}
+
+// acceptingPartial returns a client that reads what the node has, even if a neighbour has more.
+func (s *server) acceptingPartial() *server {
+	c := *s
+	c.client = &http.Client{Transport: partialTransport{s.client.Transport}, Timeout: s.client.Timeout}
+	return &c
+}
+
+// failsBecauseOf reports whether err is the 503 that names a neighbour with unflushed samples, and the remedies.
+func failsBecauseOf(err error, name string) bool {
+	var response *answerError
+	if !errors.As(err, &response) || response.status != http.StatusServiceUnavailable {
+		return false
+	}
+	lacks := func(text string) bool { return !strings.Contains(string(response.body), text) }
+	return !slices.ContainsFunc([]string{name, "may have unflushed samples", "add a cluster block", "/-/replicas/forget?node="}, lacks)
+}
+
+// awaitNeighbours waits until the node knows that its neighbours have flushed. A busy database may hear of it a little later.
+func (s *server) awaitNeighbours() {
+	s.t.Helper()
+	s.retry(http.MethodGet, "/api/v1/labels", "")
+}
+
+// neighbourReads returns a request for each read path. Each response has the host of the metric shared at a time.
+func neighbourReads(at time.Time) (promQL, sql []string) {
+	times := fmt.Sprintf("&start=%d&end=%d&time=%[1]d&step=1", at.Unix(), at.Unix()+60)
+	for _, path := range []string{
+		"query?query=shared", "query_range?query=shared", "query_exemplars?query=shared", "series?match[]=shared",
+		"labels?match[]=shared", "label/host/values?match[]=shared",
+	} {
+		promQL = append(promQL, "/api/v1/"+path+times)
+	}
+	promQL = append(promQL, "/federate?match[]=shared", "/api/v1/export?match[]=shared", "/api/v1/cardinality/label_names", "/api/v1/status/tsdb")
+	for _, statement := range []string{"SELECT * FROM shared", "SELECT * FROM samples", "DESCRIBE shared"} {
+		sql = append(sql, sqlPath(statement))
+	}
+	return promQL, sql
+}
+
+// A query node shares the catalog and bucket of a single node. Its reads are complete, or fail.
+func TestReadsFailWhileANeighbourHasUnflushedSamples(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	nodes := neighbours(t, "a", "b")
-	a, b := nodes[0], nodes[1]
-	from := time.Now().Add(-time.Hour).Truncate(time.Minute)
+	database, bucket := storagetest.Database(t), overS3(storagetest.StartS3(t).URL, "shared")
+	writer, reader := newNode(t, onPostgres(database, "writer")+bucket), newNode(t, onPostgres(database, "reader")+bucket+"roles: [query]\n")
+	writer.startReady()
+	reader.startReady()
+	at := time.Now().Add(-2 * time.Minute).Truncate(time.Second)
+	promQL, sql := neighbourReads(at)
+	all := slices.Concat(promQL, sql)
 	write := func(host string) {
-		t.Helper()
-		a.mustSend(protocolTwo, []sent{{labels: labels.FromStrings("__name__", "shared", "host", host), points: []point{floatPoint(from.UnixMilli(), 1)}}})
+		writer.mustSend(protocolOne, []sent{{
+			labels: labels.FromStrings("__name__", "shared", "host", host), points: []point{floatPoint(at.UnixMilli(), 1)},
+			exemplars: []prompb.Exemplar{{Labels: []prompb.Label{{Name: "trace_id", Value: "abc"}}, Timestamp: at.UnixMilli()}},
+		}})
 	}
-	times := url.Values{"start": {fmt.Sprint(from.Unix())}, "end": {fmt.Sprint(from.Add(30 * time.Minute).Unix())}, "step": {"60"}}
-	check := func(n *runningNode, series int, lacks string) {
+	wantFailures := func() {
 		t.Helper()
-		for _, path := range []string{"query_range?query=shared", "query_range?query=rate(shared[5m])%2Bsum(shared)", "query?query=shared&time=" + times.Get("start"), "series?match[]=shared", "labels?match[]=shared", "label/host/values?match[]=shared"} {
-			if said := n.warnings(path + "&" + times.Encode()); (said == "") != (lacks == "") || !strings.Contains(said, lacks) {
-				t.Errorf("%s warns %q, want %q", path, said, lacks)
-			}
-		}
-		answer, err := n.client.Get(n.url("/api/v1/sql?query=SELECT+*+FROM+shared"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		answer.Body.Close()
-		if series > 0 { // Else there is no such table, which is an error.
-			if said := answer.Header.Get("Warning"); answer.StatusCode != http.StatusOK || (said == "") != (lacks == "") || !strings.Contains(said, lacks) {
-				t.Errorf("SQL answers %s and warns %q, want %q", answer.Status, said, lacks)
-			}
-		}
-		if got, err := n.queryRange("shared", from, from); err != nil || len(got) != series {
-			t.Errorf("%d series, want %d: %v", len(got), series, err)
-		}
-	}
-	check(b, 0, "")
-	write("x")
-	for range 2 {
-		check(b, 0, "on node a are")
-		check(a, 1, "")
-	}
-	// A busy database may hear of it a little later.
-	flushed := func() {
-		t.Helper()
-		await(t, "node a to say that all is in files", time.Minute, func() error {
-			if said := b.warnings("query?query=shared"); said != "" {
-				return errors.New(said)
+		await(t, "the writer to report its samples", time.Minute, func() error { // It waits only a second for a busy database.
+			if _, err := reader.get("/api/v1/labels"); err == nil {
+				return errors.New("the read succeeds")
 			}
 			return nil
 		})
+		for _, path := range append(all, sqlPath("SHOW TABLES")) {
+			if text, err := reader.get(path); !failsBecauseOf(err, "node writer") {
+				t.Errorf("%s returns %q, error %v", path, text, err)
+			}
+		}
+		if _, err := reader.readSamples(at.UnixMilli(), at.UnixMilli(), everything); !failsBecauseOf(err, "node writer") {
+			t.Errorf("remote read returns the error %v", err)
+		}
 	}
-	a.flush()
-	flushed()
-	check(b, 1, "")
+	wantSeries := func(s *server, want int) {
+		t.Helper()
+		if got, err := s.readSamples(at.UnixMilli(), at.UnixMilli(), everything); err != nil || len(got) != want {
+			t.Errorf("got %d series, want %d: %v", len(got), want, err)
+		}
+	}
+	wantComplete := func(n *runningNode, series int) {
+		t.Helper()
+		n.awaitNeighbours()
+		wantSeries(n.server, series)
+		for _, path := range all {
+			text, err := n.get(path)
+			hasHost := strings.Contains(string(text), "host") || strings.Contains(string(text), `"x"`)
+			if err != nil || !hasHost || strings.Contains(string(text), "unflushed") {
+				t.Errorf("%s returns %q, error %v", path, text, err)
+			}
+		}
+	}
+
+	write("x")
+	wantFailures()
+	wantComplete(writer, 1)
+	writer.flush()
+	wantComplete(reader, 1)
+	wantComplete(reader, 1) // The results cache now has the range query.
+
 	write("y")
-	a.process.kill()
-	check(b, 1, "on node a are")
-	a.startReady() // It flushes what was in its log.
-	flushed()
-	check(b, 2, "")
+	wantFailures()
+	wantSeries(reader.acceptingPartial(), 1)
+	for _, path := range promQL {
+		reader.acceptingPartial().mustDo(http.MethodGet, path, "", "")
+	}
+	if said := reader.warnings("query?query=shared&partial_response=true"); !strings.Contains(said, "node writer") {
+		t.Errorf("a partial result has the warnings %q", said)
+	}
+	reader.mustDo(http.MethodGet, "/api/v1/tenants/usage", "", "")
+	reader.mustDo(http.MethodPost, "/api/v1/admin/tenants", "application/json", `{"name": "new", "settings": {"retention": "90d"}}`)
+	reader.mustDo(http.MethodPost, "/api/v1/admin/tenants", "application/json", `{"name": "limited", "settings": {"retention_size": "1GiB"}}`)
+
+	writer.process.kill()
+	wantFailures()
+	writer.startReady() // It flushes its WAL.
+	wantComplete(reader, 2)
 }
 
 // TestDeletesReachNodesThatShareTheCatalog: what only another node has in memory is deleted, also if
@@ -128,7 +194,7 @@ func TestDeletesReachNodesThatShareTheCatalog(t *testing.T) {
 	}
 	check := func(n *runningNode, want ...string) {
 		t.Helper()
-		got, err := n.readSamples(at.UnixMilli(), time.Now().UnixMilli(), everything)
+		got, err := n.acceptingPartial().readSamples(at.UnixMilli(), time.Now().UnixMilli(), everything)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -185,7 +251,7 @@ func TestForgottenNodeReturns(t *testing.T) {
 	awaitValues := func(want string) {
 		t.Helper()
 		await(t, want, time.Minute, func() error {
-			all, err := a.readSamples(at, at, everything)
+			all, err := a.acceptingPartial().readSamples(at, at, everything)
 			var got []string
 			for name, points := range all {
 				got = append(got, fmt.Sprint(strings.Split(name, `"`)[3], "=", math.Float64frombits(points[0].bits)))
@@ -216,12 +282,12 @@ func TestForgottenNodeReturns(t *testing.T) {
 	awaitValues("kept=1")
 	c.process.signal(syscall.SIGCONT)
 	await(t, "the suspended node's recovery", time.Minute, func() error {
-		all, err := c.readSamples(at, at, labels.MustNewMatcher(labels.MatchEqual, "host", "deleted"))
+		all, err := c.acceptingPartial().readSamples(at, at, labels.MustNewMatcher(labels.MatchEqual, "host", "deleted"))
 		if err != nil || len(all) > 0 { // It notices by itself.
 			return errors.Join(err, errors.New("it still has deleted samples"))
 		}
 		c.flush()
-		all, err = a.readSamples(at, at, everything)
+		all, err = a.acceptingPartial().readSamples(at, at, everything)
 		if err == nil && len(all) < 2 {
 			err = errors.New("not yet")
 		}

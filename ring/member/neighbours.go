@@ -74,7 +74,8 @@ func (m *Member) tellLocked(ctx context.Context) error {
 // node cannot query, as of the catalog's last Current. A node of a cluster can query all replicas, so it omits them.
 func (m *Member) Unflushed() (names []string) {
 	for _, n := range m.unflushed() {
-		if n.place || n.told.Unflushed {
+		mayBeCutOff := n.told.Writable && !n.Up // It accepts writes even if it cannot report them.
+		if n.place || n.told.Unflushed || mayBeCutOff {
 			names = append(names, n.name)
 		}
 	}
