@@ -26,6 +26,9 @@ import (
 	"herringbone/internal/tier"
 )
 
+// openChart is the flag with which the chart renders without TLS.
+const openChart = "--set=insecure=true"
+
 // renderChart returns the objects of the release "hb" for values in YAML and for values files of the chart.
 func renderChart(t *testing.T, values string, files ...string) []any {
 	t.Helper()
@@ -96,7 +99,7 @@ func newLocalPod(t *testing.T, all []any) *localPod {
 	spec, root := firstOf[appsv1.StatefulSet](t, all).Spec.Template.Spec, t.TempDir()
 	p := &localPod{t: t, container: spec.Containers[0], address: freeAddress(t), grpc: freeAddress(t)}
 	p.local = strings.NewReplacer("/etc/herringbone", root+"/etc/herringbone", "0.0.0.0:4317", p.grpc, "$(POD)", "hb-0", "$(NAMESPACE)", "default")
-	// The environment of the image, which the container's environment overrides.
+	// The environment of the images up to 0.10.0, which the container's environment overrides.
 	p.env = []string{"HERRINGBONE_DATA_DIR=" + root + "/data", "HERRINGBONE_WEB_LISTEN_ADDRESS=" + p.address, "HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED=true"}
 	for _, e := range p.container.Env {
 		if e.ValueFrom == nil {
@@ -224,18 +227,18 @@ func TestHelmPodStarts(t *testing.T) {
 		scheme, user   string
 		anonymous      int // The status of a query without credentials.
 	}{
-		"defaults": {scheme: "http", anonymous: 200},
+		"insecure": {values: "insecure: true", scheme: "http", anonymous: 200},
 		"tokens":   {files: []string{"secure.yaml"}, values: "grpc: {enabled: true}", scheme: "https", anonymous: 401},
 		"passwords and a route prefix": {
 			values: "tls: {secret: s}\nargs: [--web.external-url=https://example.org/store/]\nwebConfig: {" + basicAuthUsers(t) + "}",
 			prefix: "/store", scheme: "https", user: "ann:correct%20horse@", anonymous: 401,
 		},
 		"own web configuration": {
-			values: "secret: s\nargs: [--web.config.file=/etc/herringbone/secret/web.yml]",
+			values: "insecure: false\nsecret: s\nargs: [--web.config.file=/etc/herringbone/secret/web.yml]",
 			scheme: "https", user: "ann:correct%20horse@", anonymous: 401,
 		},
 		"route prefix in the environment": {
-			values: "extraEnv: [{name: HERRINGBONE_WEB_EXTERNAL_URL, value: 'https://example.org/store/'}]",
+			values: "insecure: true\nextraEnv: [{name: HERRINGBONE_WEB_EXTERNAL_URL, value: 'https://example.org/store/'}]",
 			prefix: "/store", scheme: "http", anonymous: 200,
 		},
 		"client certificates": {
@@ -267,7 +270,7 @@ func TestHelmPodStarts(t *testing.T) {
 	}
 }
 
-// Values that ask for security never produce an open node, although the image allows one.
+// Values that ask for security never produce an open node, even with an old image that allows one.
 func TestHelmFailsClosed(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
@@ -278,31 +281,44 @@ func TestHelmFailsClosed(t *testing.T) {
 			t.Errorf("%s: %v: %s", values, err, out)
 		}
 	}
+	if text, err := helmTemplate(t, "", "cluster.yaml", "secure.yaml"); err != nil || strings.Contains(text, `UNAUTHENTICATED, value: "true"`) {
+		t.Errorf("secure.yaml does not close cluster.yaml: %v", err)
+	}
+	for values, want := range map[string]string{
+		"":                                   "see secure.yaml",
+		"config: {tenants: {mode: token}}":   "see secure.yaml",
+		"args: [--web.config.file=/web.yml]": "set insecure: false if it enables TLS",
+	} {
+		if _, err := helmTemplate(t, values); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", values, err, want)
+		}
+	}
 }
 
 func TestHelmRejectsValues(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
 	for values, want := range map[string]string{
-		"readers: 2": "readers require config.catalog",
+		"{readers: 2, config: {cluster: {replicas: 3}}}":                                          "readers require config.catalog",
+		"{readers: 2, config: {catalog: {url: a}, bucket: {url: b}}}":                             "readers require config.cluster.replicas",
 		"{replicas: 3, config: {catalog: {url: a}, bucket: {url: b}, cluster: {insecure: true}}}": "config.cluster.replicas of at least 2",
-		"readerPools: {team-a: 2}":                                   "readerPools requires config.cluster.replicas",
-		"readerPools: {Team_A: 2}":                                   "Team_A",
-		"replicas: three":                                            "does not match pattern",
-		"tls: {secretName: s}":                                       "secretName",
-		"podLabels: {app.kubernetes.io/name: a}":                     "remove it from podLabels",
-		"config: {cluster: {replicas: 3, listen: '0.0.0.0:7946'}}":   "port 9295",
-		"config: {postgres: {listen: '0.0.0.0'}}":                    "must end with a port number",
-		"args: [--web.external-url]":                                 "needs a value",
-		"args: [--config.file=/a.yml]":                               "remove it from args",
-		"replicaCount: 3":                                            "replicaCount",
-		"insecure: 'False'":                                          "does not match pattern",
-		"grpc: {enabled: 'false'}":                                   "want boolean",
-		"args: [--web.listen-address=0.0.0.0:8080]":                  "port 9201",
-		"args: [--web.listen-address=127.0.0.1:9201]":                "port 9201",
-		"args: [--web.listen-address, '0.0.0.0:8080']":               "port 9201",
-		"{insecure: false, config: {cluster: {insecure: true}}}":     "set clusterTLS.secret",
-		"webConfig: {tls_server_config: {client_allowed_sans: [a]}}": "set probes.certFile",
+		"readerPools: {team-a: 2}":                                                                "readerPools requires config.cluster.replicas",
+		"readerPools: {Team_A: 2}":                                                                "Team_A",
+		"replicas: three":                                                                         "does not match pattern",
+		"tls: {secretName: s}":                                                                    "secretName",
+		"podLabels: {app.kubernetes.io/name: a}":                                                  "remove it from podLabels",
+		"config: {cluster: {replicas: 3, listen: '0.0.0.0:7946'}}":                                "port 9295",
+		"config: {postgres: {listen: '0.0.0.0'}}":                                                 "must end with a port number",
+		"args: [--web.external-url]":                                                              "needs a value",
+		"args: [--config.file=/a.yml]":                                                            "remove it from args",
+		"replicaCount: 3":                                                                         "replicaCount",
+		"insecure: 'False'":                                                                       "does not match pattern",
+		"grpc: {enabled: 'false'}":                                                                "want boolean",
+		"args: [--web.listen-address=0.0.0.0:8080]":                                               "port 9201",
+		"args: [--web.listen-address=127.0.0.1:9201]":                                             "port 9201",
+		"args: [--web.listen-address, '0.0.0.0:8080']":                                            "port 9201",
+		"{insecure: false, config: {cluster: {insecure: true}}}":                                  "set clusterTLS.secret",
+		"webConfig: {tls_server_config: {client_allowed_sans: [a]}}":                              "set probes.certFile",
 		"extraEnv: [{name: HERRINGBONE_WEB_ROUTE_PREFIX, valueFrom: {fieldRef: {fieldPath: a}}}]": "not valueFrom",
 
 		"migration: {enabled: true}":                        "requires nodeNames",
@@ -313,11 +329,11 @@ func TestHelmRejectsValues(t *testing.T) {
 		"{tokenSecret: s, config: {tokens: [{name: a/b}]}}": "cannot be a key",
 		"serviceMonitor: {token: {name: s}}":                "key",
 
-		"{migration: {enabled: true}, nodeNames: pod, config: {catalog: {url: a}, cluster: {replicas: 3}}}":      "no quorum",
-		"{existingClaim: a, replicas: 3, config: {catalog: {url: a}, bucket: {url: b}, cluster: {replicas: 3}}}": "only with one replica",
-		"{readers: 3, readerAutoscaling: {maxReplicas: 2}, config: {catalog: {url: a}, bucket: {url: b}}}":       "at least 3",
+		"{migration: {enabled: true}, nodeNames: pod, config: {catalog: {url: a}, cluster: {replicas: 3}}}":                        "no quorum",
+		"{existingClaim: a, replicas: 3, config: {catalog: {url: a}, bucket: {url: b}, cluster: {replicas: 3}}}":                   "only with one replica",
+		"{readers: 3, readerAutoscaling: {maxReplicas: 2}, config: {catalog: {url: a}, bucket: {url: b}, cluster: {replicas: 3}}}": "at least 3",
 	} {
-		if _, err := helmTemplate(t, values); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := helmTemplateWith(t, values, "--set=tls.secret=s"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", values, err, want)
 		}
 	}
@@ -331,23 +347,24 @@ func TestHelmAcceptsValues(t *testing.T) {
 	if err := errors.Join(
 		os.CopyFS(parent+"/charts/herringbone", os.DirFS(deploy+"helm")),
 		os.WriteFile(parent+"/Chart.yaml", []byte("{apiVersion: v2, name: stack, version: 1.0.0, dependencies: [{name: herringbone, version: '>=0.1.0-0', condition: herringbone.enabled}]}"), 0o600),
+		os.WriteFile(parent+"/values.yaml", []byte("herringbone: {insecure: true}"), 0o600),
 		os.Mkdir(parent+"/templates", 0o700),
 		os.WriteFile(parent+"/templates/notes.yaml", []byte(`notes: {{ include "stack/charts/herringbone/templates/NOTES.txt" .Subcharts.herringbone | quote }}`), 0o600),
 	); err != nil {
 		t.Fatal(err)
 	}
-	const shared, noCluster = "catalog: {url: a}, bucket: {url: b}", "do not form a cluster"
+	const shared = "catalog: {url: a}, bucket: {url: b}"
 	for values, want := range map[string][]string{
 		"x-memory: &m {memory: 3Gi}, resources: {limits: *m}":                                  {"memory: 3Gi"},
-		"readers: 2, config: {" + shared + "}":                                                 {"name: hb-readers", noCluster},
 		"replicas: '3', readers: '2', config: {" + shared + ", cluster: {replicas: 3}}":        {"--cluster.advertise", "name: hb-readers"},
 		"readerPools: {a: 4, b: 1}, config: {" + shared + ", cluster: {replicas: 3}}":          {"replicas: 4", "--cluster.query-pool=a", "name: hb-queries-b"},
-		"readers: '0', insecure: 'true', storageClass: null":                                   {`UNAUTHENTICATED, value: "true"`},
+		"readers: '0', insecure: 'true', storageClass: null":                                   {`UNAUTHENTICATED, value: "true"`, "can read and write all data"},
 		"args: [--web.external-url, 'https://example.org/m', --web.max-connections, 50000000]": {`path: "/m/-/healthy"`, `- "50000000"`},
 		"image: {tag: 0.3}":                           {"image: herringbone:0.3\n", "Quote the tag"},
 		"config: {cluster: {listen: '0.0.0.0:7946'}}": {"0.0.0.0:7946"},
 		"config: {tenants: {mode: off}}":              {`mode: "off"`},
 
+		"serviceMonitor: {enabled: true}, config: {tenants: {mode: header}}": {"Set serviceMonitor.token"},
 		"existingClaim: my": {`claimName: "my"`},
 		"networkPolicy: {enabled: false}, config: {cluster: {insecure: true}}":                {"disabled too", "delete pods --selector app.kubernetes.io/name=hb,"},
 		"serviceMonitor: {enabled: true}, tls: {secret: s}, config: {tenants: {mode: token}}": {"serverName: hb.default.svc", "has no credentials"},
@@ -361,9 +378,6 @@ func TestHelmAcceptsValues(t *testing.T) {
 			if !strings.Contains(text, part) {
 				t.Errorf("%s: the output lacks %q", values, part)
 			}
-		}
-		if strings.Contains(text, noCluster) && !slices.Contains(want, noCluster) {
-			t.Errorf("%s: the notes warn about a missing cluster", values)
 		}
 	}
 }
@@ -384,7 +398,7 @@ func TestHelmKeepsNodeNames(t *testing.T) {
 		{dnsName, cluster, true},
 		{dnsName, cluster + "nodeNames: pod", false},
 	} {
-		text, err := helmTemplateWith(t, tt.values, "--dry-run=server", "--kubeconfig="+installedRelease(t, tt.installedArg))
+		text, err := helmTemplateWith(t, tt.values, openChart, "--dry-run=server", "--kubeconfig="+installedRelease(t, tt.installedArg))
 		if err != nil || strings.Contains(text, dnsName) != tt.want {
 			t.Errorf("installed with %s, upgraded to %q: want DNS names: %t, error: %v", tt.installedArg, tt.values, tt.want, err)
 		}
@@ -429,7 +443,7 @@ probes: {certFile: /a.crt, keyFile: /a.key}
 func TestHelmAcceptsAVariableAsSQLAddress(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	if text, err := helmTemplate(t, "config: {postgres: {listen: '${ADDRESS}'}}"); err != nil || strings.Contains(text, "targetPort: postgres") {
+	if text, err := helmTemplateWith(t, "config: {postgres: {listen: '${ADDRESS}'}}", openChart); err != nil || strings.Contains(text, "targetPort: postgres") {
 		t.Errorf("error %v, chart:\n%s", err, text)
 	}
 }

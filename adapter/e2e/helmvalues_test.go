@@ -37,14 +37,14 @@ func releasedChart(t *testing.T, commit string) string {
 func TestHelmKeepsReleasedObjects(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	released := releasedChart(t, "9ff6017d") // 0.10.0
+	previous := releasedChart(t, released)
 	reused := t.TempDir() // helm upgrade --reuse-values renders the new templates with the old defaults.
 	run(t, "cp", "-r", deploy+"helm/.", reused)
-	run(t, "cp", released+"/values.yaml", reused)
+	run(t, "cp", previous+"/values.yaml", reused)
 	for name, tt := range map[string]struct{ file, values string }{
-		"defaults": {"values.yaml", ""},
+		"one node": {"values.yaml", "insecure: true"},
 		"secure":   {"secure.yaml", "serviceMonitor: {enabled: true, endpoint: {tlsConfig: {insecureSkipVerify: true}}}"},
-		"cluster": {"cluster.yaml", `{readerPools: {a: 1}, grpc: {enabled: true}, storageClass: fast, serviceAccount: {create: true},
+		"cluster": {"cluster.yaml", `{insecure: true, readerPools: {a: 1}, grpc: {enabled: true}, storageClass: fast, serviceAccount: {create: true},
 			ingress: {enabled: true, host: a}, args: [--config.expand-env], config: {rule_files: [a.yml]}, extraVolumes: [{name: tokens, emptyDir: {}}]}`},
 	} {
 		render := func(chart string) []any {
@@ -54,7 +54,7 @@ func TestHelmKeepsReleasedObjects(t *testing.T) {
 			}
 			return objects(t, name, text)
 		}
-		want := render(released)
+		want := render(previous)
 		for _, chart := range []string{deploy + "helm", reused} {
 			if diff := cmp.Diff(want, render(chart)); diff != "" {
 				t.Errorf("%s with %s:\n%s", name, chart, diff)
@@ -99,7 +99,7 @@ func chartFiles(t *testing.T, pattern string) map[string]string {
 func TestHelmAlertsSelectTheRelease(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	text, err := helmTemplateWith(t, "prometheusRule: {enabled: true}", "--show-only=templates/prometheusrule.yaml")
+	text, err := helmTemplateWith(t, "prometheusRule: {enabled: true}", openChart, "--show-only=templates/prometheusrule.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +148,7 @@ func TestHelmAlertsSelectTheRelease(t *testing.T) {
 func TestHelmDashboards(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	text, err := helmTemplateWith(t, "dashboards: {enabled: true}", "--show-only=templates/dashboards.yaml")
+	text, err := helmTemplateWith(t, "dashboards: {enabled: true}", openChart, "--show-only=templates/dashboards.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -82,7 +82,7 @@ helm() { "$HELM" "$@"; }
 		t.Fatal(err)
 	}
 	files := kubeGuideFiles(t)
-	files["cluster.yaml"] = g.file("released/cluster.yaml")
+	files["cluster.yaml"] = g.file("deploy/helm/cluster.yaml")
 	files["production.yaml"] = g.file("deploy/helm/production.yaml")
 	for name, text := range files {
 		replaceFile(t, g.dir+"/"+name, local.Replace(text))

@@ -109,10 +109,10 @@ func TestHelm(t *testing.T) {
 		t.Fatal(err)
 	}
 	const chart = deploy + "helm"
-	for name, values := range map[string]string{"one node": chart + "/values.yaml", "cluster": chart + "/cluster.yaml", "secure": chart + "/secure.yaml"} {
-		run(t, helm, "lint", "--strict", chart, "--values", values)
+	for name, values := range map[string]string{"one node": openChart, "cluster": "--values=" + chart + "/cluster.yaml", "secure": "--values=" + chart + "/secure.yaml"} {
+		run(t, helm, "lint", "--strict", chart, values)
 		release, namespace := strings.Repeat("r", 52), strings.Repeat("n", 63) // As long as they can be.
-		text, err := exec.Command(helm, "template", release, chart, "--kube-version", "1.30", "--values", values, "--namespace", namespace).Output()
+		text, err := exec.Command(helm, "template", release, chart, "--kube-version", "1.30", values, "--namespace", namespace).Output()
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -178,6 +178,11 @@ func TestKubernetes(t *testing.T) {
 	for _, s := range services {
 		if !slices.ContainsFunc(pods, func(p corev1.PodTemplateSpec) bool { return selects(s, &p) }) {
 			t.Errorf("service %s has no pods", s.Name)
+		}
+	}
+	for _, p := range pods {
+		if slices.ContainsFunc(p.Spec.Containers[0].Env, func(e corev1.EnvVar) bool { return strings.Contains(e.Name, "INSECURE") }) {
+			t.Errorf("the pods %v allow unauthenticated access", p.Labels)
 		}
 	}
 	config, err := os.ReadFile(kubernetes + "adapter.yml")

@@ -70,7 +70,7 @@ func TestChartSecuresRunningCluster(t *testing.T) {
 	g.upgrade("./released -f cluster.yaml" + releasedImage)
 	g.settle()
 	stack := g.startStack()
-	g.upgrade("deploy/helm --reuse-values") // The old image, and none of the new defaults.
+	g.upgrade("deploy/helm --reuse-values " + openChart) // The old image, and none of the new defaults.
 	g.settle()
 	notes := g.upgrade("deploy/helm -f cluster.yaml" + currentImage)
 	g.settle()
@@ -127,7 +127,7 @@ func (g *kubeGuide) secureReleasedNode() (*kubeStack, string) {
 	g.settle()
 	stack := g.startStack()
 	token := regexp.MustCompile(`(?m)^herringbone_\S+`).FindString(g.exec("herringbone-0", "token", "first"))
-	g.upgrade("deploy/helm" + releasedImage)
+	g.upgrade("deploy/helm " + openChart + releasedImage)
 	g.settle()
 	stack.checkSamples()
 

@@ -2,6 +2,8 @@
 #   helm install herringbone deploy/helm --values deploy/helm/cluster.yaml
 # Before you install, set your database and bucket below and create the Secret (see values.yaml).
 # For production, start with production.yaml instead: adding TLS between nodes later needs a restart of all nodes.
+# Anyone who can reach the Services can read and write all data.
+insecure: true
 replicas: 3
 readers: 2
 secret: herringbone

@@ -1,5 +1,5 @@
 # The defaults run a single node that stores all data on a persistent volume.
-# To add TLS and authentication, see secure.yaml. For a secured, replicated cluster, see production.yaml.
+# It needs TLS and authentication (see secure.yaml), or insecure: true. For a secured, replicated cluster, see production.yaml.
 # The chart ignores "enabled", which a parent chart can use as its condition, and keys for YAML anchors that
 # start with "x-", "_" or ".". It rejects other unknown keys.
 
@@ -27,8 +27,8 @@ ruleGroups: []
 # shard. Before you lower this value, remove the last pods' shard, or queries fail: see docs/operating/scaling.md.
 # Before you raise it from 1, migrate the node's data (see migration).
 replicas: 1
-# Number of query-only nodes. They store no samples, and require config.catalog and config.bucket.
-# Without a cluster, they see only the samples that have been flushed.
+# Number of query-only nodes. They store no samples, and require config.catalog, config.bucket and
+# config.cluster.replicas of at least 2.
 readers: 0
 # Additional query-only nodes by query pool, such as {team-a: 2}. Each pool splits queries only among its own
 # nodes, and gets the Service RELEASE-queries-POOL. Requires config.cluster.replicas of at least 2.
@@ -99,9 +99,8 @@ clusterTLS:
   secret: ""
 
 # If true, nodes can run without TLS and authentication, so that anyone who can reach the Services can
-# read and write all data. If false, a node refuses to start unless it has both. Setting it to
-# false also rejects config.cluster.insecure.
-# Defaults to false if tls.secret or webConfig.tls_server_config is set, and to true otherwise.
+# read and write all data. Otherwise, the chart requires TLS, and a node refuses to start without authentication.
+# Setting it to false also rejects config.cluster.insecure, and declares that your own web configuration file enables TLS.
 insecure: null
 
 # Additional command-line flags, such as --web.enable-admin-api. The probes,

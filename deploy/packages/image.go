@@ -65,9 +65,8 @@ func (b build) configuration(img v1.Image) *v1.ConfigFile {
 		Env: []string{
 			"PATH=/usr/bin",
 			"HERRINGBONE_DATA_DIR=/data",
-			// A published port reaches no loopback address inside. Who may reach it is for -p to say.
+			// A published port reaches no loopback address inside. The node then requires TLS and authentication, unless the user lifts that.
 			"HERRINGBONE_WEB_LISTEN_ADDRESS=0.0.0.0:9201",
-			"HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED=true",
 		},
 		WorkingDir:   "/data",
 		Volumes:      map[string]struct{}{"/data": {}},

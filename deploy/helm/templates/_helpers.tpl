@@ -173,8 +173,8 @@ matchExpressions:
 {{- end }}
 
 {{- define "herringbone.env" -}}
-{{- /* Always set, because the image sets it to true. */ -}}
-- { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "{{ or (eq (toString .Values.insecure) "true") (eq (include "herringbone.scheme" .) "http") }}" }
+{{- /* Always set, because the images up to 0.10.0 set it to true. */ -}}
+- { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "{{ eq (toString .Values.insecure) "true" }}" }
 {{- with .Values.secret }}
 - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: {{ . }}, key: s3-access-key, optional: true } } }
 - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: {{ . }}, key: s3-secret-key, optional: true } } }

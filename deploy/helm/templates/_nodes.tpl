@@ -20,6 +20,12 @@
 {{- fail "one replica has no quorum: migrate with config.cluster.replicas: 1, and raise it together with replicas afterwards" }}
 {{- end }}
 {{- end }}
+{{- if and (eq (include "herringbone.scheme" .) "http") (ne (toString .Values.insecure) "true") }}
+{{- if include "herringbone.flag" (list . "web.config.file") }}
+{{- fail "the chart cannot read your web configuration file: set insecure: false if it enables TLS and authentication, and insecure: true otherwise" }}
+{{- end }}
+{{- fail "the nodes require TLS and authentication: see secure.yaml in the chart, or set insecure=true to let anyone who can reach them read and write all data" }}
+{{- end }}
 {{- end }}
 
 {{- /* The flags of a node, and of its migration. */}}

@@ -1,4 +1,7 @@
 {{- if int .Values.readers }}
+{{- if not (include "herringbone.replicated" .) }}
+{{- fail "readers require config.cluster.replicas of at least 2, because outside a cluster they cannot read unflushed samples; see production.yaml in the chart for an example" }}
+{{- end }}
 {{- include "herringbone.readers" (list . "" .Values.readers) }}
 {{- end }}
 {{- range $pool, $count := .Values.readerPools }}
@@ -21,7 +24,7 @@
 {{- $name := include "herringbone.name" . }}
 {{- $reader := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: reader%s }" $name $suffix }}
 {{- $cluster := (include "herringbone.config" . | fromYaml).cluster | default dict }}
-{{- $parts := and (include "herringbone.replicated" .) (or $cluster.insecure $cluster.cert_file) }}
+{{- $parts := or $cluster.insecure $cluster.cert_file }}
 {{- $autoscaled := and (.Values.readerAutoscaling).maxReplicas (int $count) }}
 # Query-only nodes. They store no samples, so you can scale them to match the query load.
 apiVersion: apps/v1
