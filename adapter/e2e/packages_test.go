@@ -63,6 +63,7 @@ func TestPackages(t *testing.T) {
 		t.Run("linked-"+kind, func(t *testing.T) { testLinkedConfiguration(t, dir, kind) })
 		t.Run("bench-"+kind, func(t *testing.T) { testBenchPackage(t, dir, kind) })
 	}
+	t.Run("restart", func(t *testing.T) { testRestartAfterCheck(t, dir) })
 	t.Run("checklist", func(t *testing.T) { testChecklist(t, dir) })
 }
 
@@ -197,6 +198,44 @@ func testLinkedConfiguration(t *testing.T, dir, kind string) {
 	}
 }
 
+// systemdStandIns make the package's scripts find systemd. systemd-run applies the user and the environment file, and
+// deb-systemd-invoke reports what it was asked to do.
+const systemdStandIns = `mkdir -p /run/systemd/system; cd /usr/local/bin
+echo '#!/bin/sh' > systemctl
+printf '#!/bin/sh\necho "invoked $1"\n' > deb-systemd-invoke
+cat > systemd-run <<'EOF'
+#!/bin/sh -a
+while [ "${1#--}" != "$1" ]; do
+	case $1 in
+	--uid=*) user=${1#*=} ;;
+	--property=EnvironmentFile=-*) . "${1#*=-}" ;;
+	esac
+	shift
+done
+exec setpriv --reuid="$user" --regid="$user" --clear-groups "$@"
+EOF
+chmod +x *; mv * /usr/bin/`
+
+// testRestartAfterCheck: an upgrade leaves the service running if the new version would not start, and says why.
+func testRestartAfterCheck(t *testing.T, dir string) {
+	s := newDebian(t, dir, "restart")
+	s.install(packageFile(t, dir, "1.0.0", "herringbone", "deb"))
+	s.run("sh", "-euc", systemdStandIns)
+	run(t, "cp", packageFile(t, dir, "1.1.0~rc1", "herringbone", "deb"), filepath.Join(s.root, "package.deb"))
+	for name, tt := range map[string]struct{ config, variables, problem string }{
+		"valid":       {config: "storage: {retention: 90d}"},
+		"removed key": {config: "query: {split_range: true}", problem: `unknown key "split_range"`},
+		"exposed":     {variables: "HERRINGBONE_WEB_LISTEN_ADDRESS=0.0.0.0:9201", problem: "refusing to listen"},
+	} {
+		s.run("sh", "-euc", `echo "$1" > /etc/herringbone/herringbone.yml; echo "$2" > /etc/default/herringbone`, "sh", tt.config, tt.variables)
+		out := s.run("dpkg", "--install", "/package.deb")
+		restarted, explained := strings.Contains(out, "invoked restart"), strings.Contains(out, "was not restarted")
+		if restarted != (tt.problem == "") || explained == restarted || !strings.Contains(out, tt.problem) {
+			t.Errorf("%s:\n%s", name, out)
+		}
+	}
+}
+
 func testBenchPackage(t *testing.T, dir, kind string) {
 	s := newDebian(t, dir, kind)
 	s.install(packageFile(t, dir, "1.0.0", "herringbone", kind))
@@ -304,6 +343,16 @@ type image struct {
 	}
 }
 
+// asInGuide returns the environment of a container that is started with the installation guide's command.
+func (i image) asInGuide(t *testing.T) []string {
+	t.Helper()
+	env := slices.Clone(i.Config.Env)
+	for _, m := range regexp.MustCompile(`-e (\S+)`).FindAllStringSubmatch(documentedBlock(t, "installation.md", "docker run"), -1) {
+		env = append(env, m[1])
+	}
+	return env
+}
+
 // unpackImage makes a container's file system of the image that docker load would take.
 func unpackImage(t *testing.T, dir string) (system, image) {
 	t.Helper()
@@ -344,7 +393,11 @@ func testImage(t *testing.T, dir string) {
 	if strings.HasPrefix(i.Config.User, "0") || i.Config.User == "" {
 		t.Fatalf("it runs as %q", i.Config.User)
 	}
-	n := installed(s, i.Config.User, i.Config.Env, i.Config.Entrypoint...)
+	program, line := s.command(i.Config.User, i.Config.Env, i.Config.Entrypoint...)
+	if out, err := exec.CommandContext(t.Context(), program, append(line, "check-config")...).CombinedOutput(); err == nil || !strings.Contains(string(out), "refusing to listen") {
+		t.Errorf("the image is open by default: %v: %s", err, out)
+	}
+	n := installed(s, i.Config.User, i.asInGuide(t), i.Config.Entrypoint...)
 	began := time.Now()
 	n.startReady()
 	t.Logf("ready after %v", time.Since(began).Round(time.Millisecond))
@@ -392,7 +445,7 @@ func TestArm64(t *testing.T) {
 		t.Fatalf("Debian's package qemu-user-static: %v", err)
 	}
 	run(t, "cp", emulator, filepath.Join(s.root, "emulator"))
-	n := installed(s, i.Config.User, i.Config.Env, "/emulator", "/usr/bin/herringbone")
+	n := installed(s, i.Config.User, i.asInGuide(t), "/emulator", "/usr/bin/herringbone")
 	began := time.Now()
 	n.start()
 	await(t, "an emulated node to be ready", 10*time.Minute, func() error { _, err := n.get("/-/ready"); return err })
