@@ -127,7 +127,7 @@ func TestLostCatalogWithoutCopy(t *testing.T) {
 
 func TestRebuildDoesNotTurnTenantsOff(t *testing.T) {
 	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "herringbone.yml")
-	if err := os.WriteFile(file, []byte("tenants: {mode: header}\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("tenants: {mode: header, require_header: false}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p := startNode(t, dir, "--self-monitoring=false", "--web.enable-admin-api", "--config.file="+file)

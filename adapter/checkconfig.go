@@ -36,6 +36,10 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 	if err := checkWeb(cli.flags, cfg); err != nil {
 		return err
 	}
+	if len(cfg.Tokens) > 0 && cfg.Tenants.Mode == "" { // Only the store knows whether the node would start.
+		return errors.New("tokens are declared without tenants.mode, so the node does not start unless the store already has multi-tenancy: " +
+			"set tenants.mode to token, or to off until all clients have their tokens")
+	}
 	if err := checkDataDir(cli.DataDir, cfg); err != nil {
 		return err
 	}
@@ -64,10 +68,12 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 			return err
 		}
 	}
-	for _, warning := range warnings {
-		if _, err := fmt.Fprintln(stdout, "WARNING:", warning); err != nil {
-			return err
-		}
+	notes, err := cfg.UpgradeNotes(cli.ConfigFile, cli.expandEnv)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(printLabelled(stdout, "WARNING:", warnings), printLabelled(stdout, "NOTE:", notes)); err != nil {
+		return err
 	}
 	if cli.connect {
 		if err := node.CheckConnectivity(ctx, cfg, stdout); err != nil {
@@ -82,6 +88,15 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 		return err
 	}
 	return printCapacity(cfg, stdout)
+}
+
+func printLabelled(w io.Writer, label string, lines []string) error {
+	for _, line := range lines {
+		if _, err := fmt.Fprintln(w, label, line); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkOutside checks the files and process limits that a node needs to start, and returns the result of

@@ -115,6 +115,8 @@ func TestCheckConfigCommand(t *testing.T) {
 	writeFile(t, noCertificates, fmt.Sprintf(database, good, "192.0.2.1:1', cert_file: '"+absent+"', key_file: '"+absent+"', ca_file: '"+absent))
 	writeFile(t, noBackup, "backup: {every: 5m}\n")
 	testCommand(t, "check-config", map[string]commandTest{
+		"changed default":       {[]string{configFile(t, "tenants: {mode: header}")}, 0, "NOTE: since 0.11.0, tenants.require_header defaults to true"},
+		"removed key":           {[]string{configFile(t, "query: {split_range: true}")}, 1, `unknown key "split_range"; remove it`},
 		"file as argument":      {[]string{bad}, 1, `bad.yml: line 2: unknown key "timeoutt"`},
 		"two files":             {[]string{good, "--config.file=" + bad}, 1, "not both"},
 		"no secret key":         {[]string{noSecretKey}, 0, "WARNING: open bucket: read bucket.secret_key_file"},

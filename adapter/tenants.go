@@ -128,13 +128,13 @@ func (c *tenantCommands) runMode(ctx context.Context, f flags, cfg config.Config
 	}
 	switch {
 	case mode == access.Off && old != access.Off:
-		fmt.Fprintln(os.Stderr, "Warning: requests need no token, and samples that other tenants still send will be permanently merged into the default tenant.")
+		fmt.Fprintln(os.Stderr, "Warning: requests need no token, and samples that other tenants still send without X-Scope-OrgID will be permanently merged into the default tenant.")
 	case mode == access.ByHeader && old == access.ByToken:
 		fmt.Fprintln(os.Stderr, "Warning: tokens no longer protect data. Unless a proxy sets the header, any client can access any tenant.")
 	}
 	next := fmt.Sprintf("Set tenants.mode to %s in", mode)
 	if mode == access.Off {
-		next = "Remove tenants.mode from"
+		next = "Remove tenants.mode and any tokens block from"
 	}
 	_, err = fmt.Fprintf(stdout, "The tenant mode is now %s. Running nodes adopt it within 10 seconds. %s their configuration files before they restart.\n", mode, next)
 	return err

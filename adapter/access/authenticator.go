@@ -79,8 +79,8 @@ type Store interface {
 type Authenticator struct {
 	// Configured is the node's tenants.mode. It is recorded in a catalog that has no mode yet, unless it is Off.
 	Configured Mode
-	// ExplicitOff is set if tenants.mode is off, rather than unset. The node then refuses to start in another mode, and
-	// accepts all writes while it cannot confirm that tenants are still off.
+	// ExplicitOff is set if tenants.mode is off, rather than unset. The node then ignores the tenant header and
+	// declared tokens, refuses to start in another mode, and accepts all writes while it cannot confirm that tenants are still off.
 	ExplicitOff bool
 	// RequireHeader makes requests without the tenant header in header mode present an operator token.
 	RequireHeader bool
@@ -429,7 +429,7 @@ func (g *Authenticator) identify(r *http.Request, need Requirement) (*identity, 
 		return nil, errModeInDoubt
 	}
 	if s.mode == Off {
-		return anonymous, nil
+		return g.identifyWithoutTenants(r, need)
 	}
 	names := r.Header.Values(TenantHeader)
 	name := strings.Join(names, "")
@@ -616,6 +616,9 @@ func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requ
 		switch {
 		case need.Right == Write && own.status < http.StatusInternalServerError:
 			g.droppedWrites.log(g.log(), r, "rejected a write because the client is not authorized; most clients drop the samples", own.status, err)
+		case errors.Is(err, errTenantsDisabled):
+			w.Header().Set(status.MisconfiguredHeader, "true")
+			g.retriedWrites.log(g.log(), r, "rejected a write because it names a tenant; most clients retry", own.status, err)
 		case isRetriedWrite(err):
 			g.retriedWrites.log(g.log(), r, "rejected a write because its token is not valid at present; most clients retry", own.status, err)
 		}

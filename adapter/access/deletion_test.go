@@ -79,7 +79,7 @@ func TestUnconfirmedModeRejectsTenantCredentials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &Authenticator{Shared: true}
 		check := func(when string, want int) {
-			token, header := statusOf(g, writing, "Authorization", "Bearer "+tokenPrefix+"X"), statusOf(g, writing, TenantHeader, "a")
+			token, header := statusOf(g, writing, "Authorization", "Bearer "+tokenPrefix+"X"), statusOf(g, writing, TenantHeader, "default")
 			if plain := statusOf(g, writing); token != want || header != want || plain != 200 {
 				t.Errorf("%s: token %d, header %d, neither %d", when, token, header, plain)
 			}

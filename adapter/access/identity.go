@@ -49,7 +49,8 @@ type Requirement struct {
 	// Filters: the route honours the caller's Filter, or reveals nothing about series. Other routes deny restricted callers.
 	Filters bool
 
-	connection bool // The request stands for a client of a database protocol, and can last indefinitely.
+	connection    bool // The request stands for a client of a database protocol, and can last indefinitely.
+	impliedTenant bool // The client may have filled in the tenant by itself.
 }
 
 // identity is who asks.
@@ -109,7 +110,7 @@ func (i *identity) authorize(need Requirement) error {
 	case need.Operator && !i.operator && i.user != nil:
 		return httpErrorf(http.StatusForbidden, "this endpoint requires a rule with operator: true and the %s permission, which %s does not match", need.Right, i)
 	case need.Operator && !i.operator:
-		return httpErrorf(http.StatusForbidden, "this endpoint requires administrator access: use an operator token, or, in header mode without tenants.require_header, omit X-Scope-OrgID")
+		return httpErrorf(http.StatusForbidden, "this endpoint requires administrator access: use an operator token, and in header mode, omit X-Scope-OrgID")
 	case i.has(need.Right):
 		return nil
 	case i.user != nil && len(i.user.tenants[need.Right]) > 0:

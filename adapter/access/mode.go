@@ -126,14 +126,15 @@ func (g *Authenticator) Assume(m Mode) {
 	}
 }
 
-// CheckMode returns an error if the node must not start: its setting conflicts with the catalog, or Allow rejects the mode.
+// CheckMode returns an error if the node must not start: its setting conflicts with the catalog, Allow rejects the mode,
+// or its declared tokens would protect nothing.
 func (g *Authenticator) CheckMode() error {
 	s := g.modeState()
 	if g.conflicts(s.mode) {
 		return series.Errorf(series.ErrInvalid, `tenants.mode is %[1]s, but the tenant mode of this store is %[2]s: remove the setting to use the store's mode, or change the mode for all nodes with "herringbone tenant mode %[1]s"`,
 			g.Configured, s.mode)
 	}
-	return s.err
+	return cmp.Or(s.err, g.checkTokensProtect(len(g.Declared.current().declarations) > 0))
 }
 
 func (g *Authenticator) conflicts(m Mode) bool {

@@ -283,7 +283,7 @@ func TestTokenModeEndsRequestsWithoutAToken(t *testing.T) {
 		notes := &accesstest.Store{}
 		g := start(t, &Authenticator{Configured: from}, notes)
 		r := httptest.NewRequest(http.MethodPost, "/write", strings.NewReader("m value=1"))
-		r.Header.Set(TenantHeader, "a")
+		r.Header.Set(TenantHeader, "default")
 		r, end, err := g.admit(r, writing)
 		must(t, err)
 		must(t, SetMode(t.Context(), notes, ByToken))

@@ -119,13 +119,13 @@ func TestProofConfirmsTheTenantMode(t *testing.T) {
 		writer, reader := loggedCatalogs(t)
 		g, reload := disconnected(t, reader)
 		time.Sleep(MaxStaleness + time.Second)
-		if got := statusOf(g, writing, TenantHeader, "a"); got != 503 {
+		if got := statusOf(g, writing, TenantHeader, "default"); got != 503 {
 			t.Errorf("after MaxStaleness: got %d", got)
 		}
 		reload()
 		for _, want := range []int{200, 503} {
 			time.Sleep(modeValidity + time.Second)
-			if got := statusOf(g, writing, TenantHeader, "a"); got != want {
+			if got := statusOf(g, writing, TenantHeader, "default"); got != want {
 				t.Errorf("got %d, want %d", got, want)
 			}
 			must(t, SetMode(t.Context(), writer, ByHeader))

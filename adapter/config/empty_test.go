@@ -31,16 +31,6 @@ func TestEmptyValuesAreRejected(t *testing.T) {
 	}
 }
 
-func TestRequireHeaderWithoutModeWarns(t *testing.T) {
-	for mode, want := range map[string]int{"": 1, "header": 0} {
-		c := Default()
-		c.Tenants = TenantsConfig{Mode: mode, RequireHeader: true}
-		if got := c.Warnings(); len(got) != want {
-			t.Errorf("mode %q: %q", mode, got)
-		}
-	}
-}
-
 func TestRulePatternWithoutFilesWarns(t *testing.T) {
 	c := Default()
 	c.RuleFiles = []string{"*.go", "missing/*.yml"}

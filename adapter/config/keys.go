@@ -111,8 +111,8 @@ type PostgresConfig struct {
 	MaxConnections int `yaml:"max_connections"`
 	// Maximum number of PostgreSQL connections per tenant. 0 means that only max_connections applies.
 	MaxConnectionsPerTenant int `yaml:"max_connections_per_tenant"`
-	// Meaning of the syntax that DuckDB and PostgreSQL read differently, such as ~ and integer division: duckdb or
-	// postgresql. A session can override it with SET dialect.
+	// Meaning of the syntax that DuckDB and PostgreSQL read differently, such as ~ and integer division: postgresql or
+	// duckdb. A session can override it with SET dialect.
 	Dialect string `yaml:"dialect"`
 }
 
@@ -429,14 +429,15 @@ type WebConfig struct {
 // TenantsConfig is the section tenants.
 type TenantsConfig struct {
 	// How the tenant of a request is determined. `header` trusts the X-Scope-OrgID header, which an
-	// authenticating proxy must set. `token` requires a token. `off` ignores both,
-	// and also accepts writes that have them during a catalog outage. The first node that sets `header`
-	// or `token` records it in the catalog. If unset, the node uses the recorded mode, and
-	// multi-tenancy is disabled if there is none. A node with a different mode refuses to start.
+	// authenticating proxy must set. `token` requires a token. `off` ignores both, so that all requests
+	// use the default tenant. The first node that sets `header` or `token` records it in the catalog, and a node
+	// with a different mode refuses to start. If unset, the node uses the recorded mode. If there is none,
+	// multi-tenancy is disabled: requests that name another tenant than default are rejected, and a node with
+	// a tokens block refuses to start.
 	Mode string `yaml:"mode,omitempty" reload:"no"`
 	// In header mode, reject requests without the X-Scope-OrgID header unless they carry an operator
-	// token. By default, such requests have administrator access. Set it on every node.
-	RequireHeader bool `yaml:"require_header,omitempty" reload:"no"`
+	// token. With false, such requests have administrator access.
+	RequireHeader bool `yaml:"require_header" reload:"no"`
 	// Retention period by tenant name, overriding storage.retention. 0s retains samples forever; any other
 	// value must be at least 1h.
 	Retention map[string]Duration `yaml:"retention,omitempty"`
@@ -756,7 +757,7 @@ type SQLConfig struct {
 	// Maximum disk space per query for data that does not fit in memory, and the same again for rows that are copied out of
 	// larger files. 0B disables both. Only free disk space limits copies of unflushed rows, and the copies of a query that is restricted by label.
 	MaxTemp Size `yaml:"max_temp" reload:"no"`
-	// Number of threads per query. 0 means one per CPU core.
+	// Number of threads per query. 0 means one per CPU core, but at most one per 32MiB of the query's memory.
 	Threads int `yaml:"threads" reload:"no"`
 	// Maximum number of rows in a result. 0 means no limit.
 	MaxRows int64 `yaml:"max_rows"`

@@ -30,12 +30,3 @@ func (c *Config) resolveTokenFiles(dir string) {
 		}
 	}
 }
-
-// tokenWarnings reports tokens outside token mode. That cannot be an error: the first node with tenants.mode switches
-// the whole cluster, so the other nodes must know the tokens before then.
-func (c Config) tokenWarnings() []string {
-	if len(c.Tokens) == 0 || c.Tenants.ConfiguredMode() == access.ByToken {
-		return nil
-	}
-	return []string{"tokens are declared, but they protect no tenant's data unless the store is in token mode: set tenants.mode: token once all nodes and clients have them"}
-}

@@ -29,10 +29,6 @@ tokens:
 	if got := fmt.Sprint(c.Declarations()); err != nil || got != want || len(c.Warnings()) > 0 {
 		t.Errorf("got %s, %v and the warnings %q", got, err, c.Warnings())
 	}
-	c, err = load(strings.Replace(valid, "tenants: {mode: token}", "", 1))
-	if err != nil || !strings.Contains(fmt.Sprint(c.Warnings()), "set tenants.mode: token") {
-		t.Errorf("without a mode: got %v and the warnings %q", err, c.Warnings())
-	}
 	const selectors = `['{team="a"}']`
 	for _, c := range []struct{ old, replacement, want string }{
 		{"name: grafana", "name:", "tokens[0]: token name is required"},

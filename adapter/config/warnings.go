@@ -23,12 +23,6 @@ func (c Config) Warnings() (warnings []string) {
 	if strings.HasPrefix(c.Backup.To, "~") {
 		warnings = append(warnings, "~ is not expanded in backup.to, so the backup is in the working directory: use an absolute path")
 	}
-	if c.Tenants.RequireHeader && c.Tenants.Mode == "" {
-		warnings = append(warnings, "tenants.require_header is set without tenants.mode, so it has no effect unless the store is already in header mode: set tenants.mode")
-	}
-	if c.Tenants.RequireHeader && c.Tenants.ExplicitOff() {
-		warnings = append(warnings, "tenants.require_header has no effect, because tenants.mode is off")
-	}
 	for _, pattern := range c.RuleFiles {
 		if paths, err := rules.MatchFiles([]string{pattern}); err == nil && len(paths) == 0 {
 			warnings = append(warnings, fmt.Sprintf("the pattern %q in rule_files matches no file", pattern))
@@ -40,7 +34,6 @@ func (c Config) Warnings() (warnings []string) {
 				"which makes their rates and sums wrong. To aggregate a label away, use a recording rule", i))
 		}
 	}
-	warnings = append(warnings, c.tokenWarnings()...)
 	warnings = append(warnings, c.oidcWarnings()...)
 	warnings = append(warnings, c.retentionWarnings()...)
 	return append(warnings, keepSamplesWarnings(c.Downsampling)...)

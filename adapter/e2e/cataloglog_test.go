@@ -306,7 +306,7 @@ func TestClonedDisk(t *testing.T) {
 func TestRecoveryKeepsTenantPartitions(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	n := newNode(t, fmt.Sprintf("tenants: {mode: header}\nbackup: {to: %q, every: 1s}\n", t.TempDir()))
+	n := newNode(t, fmt.Sprintf("tenants: {mode: header, require_header: false}\nbackup: {to: %q, every: 1s}\n", t.TempDir()))
 	r := &recovery{history: &history{runningNode: n}}
 	write := func(zones ...string) {
 		for _, zone := range zones {

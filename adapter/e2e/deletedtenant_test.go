@@ -17,7 +17,7 @@ func TestDeletedTenantLeavesNoWriteState(t *testing.T) {
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
 	defer receiver.Close()
 	n := newNode(t, fmt.Sprintf(`
-tenants: {mode: header}
+tenants: {mode: header, require_header: false}
 remote_write: {ha_tracker: {enabled: true, failover_timeout: 1h}}
 forward: {remote_write: [{url: %q}]}
 `, receiver.URL))

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -155,19 +153,9 @@ func TestFlight(t *testing.T) {
 	p.SetParameters(row)
 	c.want("(null)|--a")(p.Execute(ctx))
 
-	influx := `{"database":"x","sql_query":"SELECT count(*) FROM cpu WHERE host = $h","query_type":"sql","params":{"h":"a"}}`
+	influx := `{"database":"default","sql_query":"SELECT count(*) FROM cpu WHERE host = $h","query_type":"sql","params":{"h":"a"}}`
 	if got, _, err := c.read(ctx, []byte(influx)); err != nil || got != "8" {
 		t.Errorf("an InfluxDB 3 ticket returned %q, %v", got, err)
-	}
-	const ignored = `database "it's" is ignored, because in a query it selects the tenant, and multi-tenancy is disabled; set it to "default"; ` +
-		`to select what was written to that database, add WHERE "db" = 'it''s'`
-	for database, want := range map[string][]string{"": nil, "default": nil, "it's": {strconv.Quote(ignored)}} {
-		inHeader := metadata.AppendToOutgoingContext(ctx, "database", database)
-		for ctx, inTicket := range map[context.Context]string{ctx: database, inHeader: ""} {
-			if got := c.warnings(ctx, fmt.Sprintf(`{"database":%q,"sql_query":"SELECT 1"}`, inTicket)); !slices.Equal(got, want) {
-				t.Errorf("database %q, in the ticket %q: got the warnings %q, want %q", database, inTicket, got, want)
-			}
-		}
 	}
 	for ticket, code := range map[string]codes.Code{
 		`{"sql_query":"SHOW MEASUREMENTS","query_type":"influxql"}`: codes.InvalidArgument, `{`: codes.InvalidArgument, `x`: codes.InvalidArgument,

@@ -110,7 +110,7 @@ func TestCompareNextToDownsampledData(t *testing.T) {
 func TestImportAndExportNameTheirTenant(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	single, multi := newNode(t, ""), newNode(t, "tenants: {mode: token}\n")
+	single, multi := newNode(t, "tenants: {mode: off}\n"), newNode(t, "tenants: {mode: token}\n")
 	single.startReady()
 	multi.startReady()
 	token, err := exec.CommandContext(t.Context(), adapterBinary, "token", "first", "--data.dir="+multi.dir).Output()
@@ -140,6 +140,13 @@ func TestImportAndExportNameTheirTenant(t *testing.T) {
 	// The store ID keeps an import from resuming against a different store at the same URL.
 	other := newNode(t, "")
 	other.startReady()
+	for _, args := range [][]string{{"import", "tsdb", blocks}, {"import", "openmetrics", tokenFile}, {"export", "csv"}} {
+		// Without tenants.mode, they fail at once.
+		out := runCommand(t, false, append(args, "-HX-Scope-OrgID: a", "--url="+other.url(""))...)
+		if !strings.Contains(out, "set tenants.mode to header") || strings.Contains(strings.ToLower(out), "retrying") {
+			t.Errorf("%v: %s", args, out)
+		}
+	}
 	const path = "/api/v1/status/identity"
 	if a, b := single.mustDo(http.MethodPost, path, "", ""), other.mustDo(http.MethodPost, path, "", ""); a == b {
 		t.Errorf("two stores have the identity %s", a)

@@ -147,7 +147,7 @@ func startPageNodes(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	byHeader := newNode(t, "tenants: {mode: header}\n")
+	byHeader := newNode(t, "tenants: {mode: header, require_header: false}\n")
 	byHeader.startReady()
 	tenants := newNode(t, "tenants: {mode: token}\nbackup: {to: "+strconv.Quote(filepath.Join(t.TempDir(), "backup"))+"}\n")
 	tenants.startReady()

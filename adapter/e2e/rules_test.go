@@ -391,7 +391,7 @@ func TestRulesRecovery(t *testing.T) {
 		}
 	}))
 	defer receiver.Close()
-	config := fmt.Sprintf("tenants: {mode: header}\nrules: {resend_delay: 1s}\nalerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}\n", receiver.Listener.Addr())
+	config := fmt.Sprintf("tenants: {mode: header, require_header: false}\nrules: {resend_delay: 1s}\nalerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}\n", receiver.Listener.Addr())
 	n, restored, location := newNode(t, config), newNode(t, config), t.TempDir()
 	n.startReady()
 	group := "{name: g, interval: 1s, query_offset: 0s, rules: [{alert: A, expr: vector(1), labels: {tenant: other}}]}"

@@ -29,7 +29,7 @@ func TestRulesAlertmanagerPerTenant(t *testing.T) {
 		addresses[tenant] = receiver.Listener.Addr().String()
 	}
 	n := newNode(t, fmt.Sprintf(`
-tenants: {mode: header}
+tenants: {mode: header, require_header: false}
 rules: {resend_delay: 1s}
 alerting:
   alertmanagers: [{static_configs: [{targets: [%q]}]}]

@@ -155,9 +155,29 @@ func TestAccessByHeader(t *testing.T) {
 	}
 }
 
-// TestAccessOff: nothing that a request says of tenants or tokens changes whose samples it is about.
+// No route ignores a tenant header while tenants are off by default. Writes get a status that clients retry.
+func TestEveryRouteRejectsATenantWithoutTenants(t *testing.T) {
+	r, _ := guarded(t, access.Off)
+	h := r.handler()
+	for _, route := range r.table() {
+		if route.need.Right == access.Open {
+			continue
+		}
+		want := http.StatusBadRequest
+		if route.need.Right == access.Write {
+			want = http.StatusServiceUnavailable
+		}
+		method, path := route.request()
+		if w := ask(h, method, path, access.TenantHeader, "azure"); w.Code != want || !strings.Contains(w.Body.String(), "tenants.mode") {
+			t.Errorf("%s %s: %d %.200s", method, path, w.Code, w.Body)
+		}
+	}
+}
+
+// TestAccessOff: with tenants.mode: off, nothing that a request says of tenants or tokens changes whose samples it is about.
 func TestAccessOff(t *testing.T) {
 	r, _ := guarded(t, access.Off)
+	r.auth.ExplicitOff = true
 	h := r.handler()
 	for _, path := range []string{"/api/v1/write", "/api/v1/query", "/api/v1/sql", "/federate", "/api/v1/read"} {
 		for _, header := range [][]string{nil, {access.TenantHeader, "azure"}, {"Authorization", "Bearer x"}, {access.TenantHeader, "../.."}} {

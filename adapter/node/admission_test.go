@@ -48,11 +48,12 @@ func waitUntil(t testing.TB, done func() bool) {
 	}
 }
 
-// tenantNode runs a node that takes the tenant from a header, until the test ends.
+// tenantNode runs a node that takes the tenant from a header, until the test ends. A request without one is an administrator's.
 func tenantNode(t testing.TB) *node {
 	t.Helper()
 	cfg := config.Default()
 	cfg.Tenants.Mode, cfg.SelfMonitoring.Enabled = "header", false
+	cfg.Tenants.RequireHeader = false
 	return runNodeWith(t, cfg)
 }
 

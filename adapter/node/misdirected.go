@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"herringbone/adapter/access"
 	"herringbone/remote"
 	"herringbone/remote/rejected"
 )
@@ -42,10 +41,10 @@ func writePathOf(req *http.Request) string {
 	return ""
 }
 
-// reportMisdirected serves mux, and reports the client mistakes that would otherwise lose or mix up samples without a trace.
+// reportMisdirected serves mux, and reports the client mistakes that would otherwise lose samples without a trace.
 func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 	log := cmp.Or(r.auth.Log, slog.Default())
-	wrongPath, ignoredTenant := &rate.Sometimes{Interval: time.Minute}, &rate.Sometimes{Interval: time.Hour}
+	wrongPath := &rate.Sometimes{Interval: time.Minute}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if remote.IsOTLPOverGRPC(req) {
 			r.rejectGRPC(w, req)
@@ -68,12 +67,6 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 			r.rejected.AddLogged(rejected.SenderOf(req), http.StatusNotFound, rejected.Request(http.StatusNotFound, message))
 			http.Error(w, message, http.StatusNotFound)
 			return
-		}
-		if t := req.Header.Get(access.TenantHeader); t != "" && t != "default" && !r.auth.ExplicitOff && r.auth.Loaded() && r.auth.Mode() == access.Off {
-			ignoredTenant.Do(func() {
-				log.Warn("a write names a tenant, but multi-tenancy is disabled, so all samples go to the default tenant; set tenants.mode to header, or to off if this is intended",
-					"tenant", fmt.Sprintf("%.200s", t), "client", req.RemoteAddr)
-			})
 		}
 		mux.ServeHTTP(w, req)
 	})

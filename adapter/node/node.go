@@ -259,7 +259,7 @@ func (n *node) listen(ctx context.Context) error {
 	n.credentials.File, n.credentials.Signed = n.options.WebConfigFile, rest.ObjectPath+"/"
 	n.credentials.Required = func() bool { return exposed && n.auth.Unprotected() }
 	handler := n.credentials.Guard(n.tracer.Handler(n.routes.handler(), spanName), n.log)
-	n.server, err = server.New(ctx, n.options.ListenAddress, n.options.WebConfigFile, n.descriptors.Connections, location.Route(handler), n.log)
+	n.server, err = server.New(ctx, n.options.ListenAddress, n.options.WebConfigFile, n.descriptors.Connections, location.Route(n.checkHost(location, handler)), n.log)
 	if err != nil {
 		return err
 	}

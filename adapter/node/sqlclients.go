@@ -44,7 +44,7 @@ func (n *node) listenFlight(ctx context.Context, e server.Exposure) error {
 		return err
 	}
 	handler, err := flightsql.New(flightsql.Options{
-		Authorize: n.authorizeSQL, Tokens: func() bool { return n.auth.Mode() == access.ByToken },
+		Authorize: n.authorizer(n.auth.AdmitReader), Tokens: func() bool { return n.auth.Mode() == access.ByToken },
 		DatabaseLabel: n.cfg.Influx.DatabaseLabel, Version: version.Version, Logger: n.log,
 	})
 	if err == nil {
@@ -71,7 +71,7 @@ func (n *node) listenPostgres(ctx context.Context, e server.Exposure) error {
 		return fmt.Errorf("postgres.listen: %w", err)
 	}
 	c.postgres = pgwire.New(l, pgwire.Options{
-		Authorize: n.authorizeSQL, TLS: n.credentials.TLS,
+		Authorize: n.authorizer(n.auth.AdmitPostgresReader), TLS: n.credentials.TLS,
 		NeedsPassword:  func() bool { return n.auth.Mode() == access.ByToken || n.credentials.HasUsers() },
 		MaxConnections: p.MaxConnections, MaxConnectionsPerTenant: p.MaxConnectionsPerTenant, Dialect: p.Dialect, Logger: n.log,
 	})
@@ -90,12 +90,18 @@ func (n *node) checkSQLAddress(ctx context.Context, e server.Exposure, setting, 
 	return nil
 }
 
-// authorizeSQL implements sql.Authorize.
-func (n *node) authorizeSQL(ctx context.Context, c sql.Client) (*sql.Grant, error) {
+// admitReader is the access check of a database protocol.
+type admitReader func(ctx context.Context, tenant, token string) (context.Context, series.Tenant, func(), error)
+
+func (n *node) authorizer(admit admitReader) sql.Authorize {
+	return func(ctx context.Context, c sql.Client) (*sql.Grant, error) { return n.authorizeSQL(ctx, c, admit) }
+}
+
+func (n *node) authorizeSQL(ctx context.Context, c sql.Client, admit admitReader) (*sql.Grant, error) {
 	if err := n.credentials.Verify(c.User, c.Password, c.Chains); err != nil {
 		return nil, err
 	}
-	ctx, tenant, end, err := n.auth.AdmitReader(withClient(ctx, c), c.Tenant, c.Password)
+	ctx, tenant, end, err := admit(withClient(ctx, c), c.Tenant, c.Password)
 	if err != nil {
 		return nil, err
 	}

@@ -121,6 +121,12 @@ func (c *Credentials) HasUsers() bool {
 	return err != nil || len(config.Users) > 0
 }
 
+// Authenticates reports whether the file can be read, and requires a password or a client certificate.
+func (c *Credentials) Authenticates() bool {
+	config, err := c.read()
+	return err == nil && authenticates(config)
+}
+
 type unauthorized string
 
 func (e unauthorized) Error() string { return string(e) }

@@ -191,6 +191,14 @@ func (l Location) Origin() string {
 	return l.external.Scheme + "://" + l.external.Host
 }
 
+// Host returns the host and port of the external URL, or "" if there is none.
+func (l Location) Host() string {
+	if l.external == nil {
+		return ""
+	}
+	return l.external.Host
+}
+
 // Page is the URL of the page for a browser: the external one if it was said, else that of the address
 // on which the server listens, by a name that this machine has for itself if it is every address.
 func (l Location) Page(address string, e Exposure) string {

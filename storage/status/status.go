@@ -24,6 +24,8 @@ const (
 	PartialWriteHeader = "X-Herringbone-Partial-Write"
 	// ImportsPausedHeader comes with a 503 that lasts until there is space for imports. Its value is "true".
 	ImportsPausedHeader = "X-Herringbone-Imports-Paused"
+	// MisconfiguredHeader comes with a 503 that lasts until a setting is changed, so that commands need not retry. Its value is "true".
+	MisconfiguredHeader = "X-Herringbone-Misconfigured"
 )
 
 // coded is an error that has its own status.
