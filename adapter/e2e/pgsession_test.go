@@ -48,8 +48,8 @@ func pgDefaultTypes(t *testing.T, n *clientNode) {
 	c := connectPgx(t, n.dsn("", ""))
 	const small = "SELECT (max(value) / 1e9)::numeric FROM cpu WHERE value <= $1::int AND time > $2::date"
 	d, err := c.Prepare(t.Context(), "", small)
-	if err != nil || d.Fields[0].DataTypeOID != pgtype.NumericOID || d.ParamOIDs[0] != pgtype.TextOID || d.ParamOIDs[1] != pgtype.TextOID {
-		t.Errorf("got %v, %v, want a numeric and text parameters", d, err)
+	if err != nil || d.Fields[0].DataTypeOID != pgtype.NumericOID || d.ParamOIDs[0] != pgtype.Int4OID || d.ParamOIDs[1] != pgtype.DateOID {
+		t.Errorf("got %v, %v, want a numeric, and the types of the casts for the parameters", d, err)
 	}
 	if d, err := c.Prepare(t.Context(), "", "SELECT date_trunc('day', $1::date)"); err != nil || d.ParamOIDs[0] != pgtype.DateOID {
 		t.Errorf("got %v, %v, want a date parameter", d, err)

@@ -28,13 +28,10 @@ func (i *Instance) ParamTypes(ctx context.Context, sql string) (map[string]strin
 		return nil, err
 	}
 	types, err := i.inferredTypes(sql)
-	switch {
-	case err != nil && i.settings.PostgreSQL: // Only the macro can divide an interval.
+	if err != nil && i.settings.PostgreSQL { // Only the macro can divide an interval.
 		if err = i.addMacros(sql, true); err == nil {
 			types, err = i.inferredTypes(sql)
 		}
-	case err == nil && !i.settings.PostgreSQL:
-		i.untypeWidened(ctx, sql, types)
 	}
 	return types, err
 }
