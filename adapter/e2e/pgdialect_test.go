@@ -140,7 +140,7 @@ func extractPgParams(template string, pattern *regexp.Regexp) (text string, para
 	return text, params
 }
 
-// pgTextRows returns one line per row, with numbers rounded to 13 digits, and a last line for the end.
+// pgTextRows returns one line per row, with numbers rounded to 13 digits, and a last line with the names of the columns.
 func pgTextRows(t *testing.T, c *pgx.Conn, text string, params [][]byte) (lines []string, err error) {
 	result := c.PgConn().ExecParams(t.Context(), text, params, nil, nil, nil).Read()
 	for _, row := range result.Rows {
@@ -166,7 +166,11 @@ func pgTextRows(t *testing.T, c *pgx.Conn, text string, params [][]byte) (lines 
 		}
 		lines = append(lines, string(bytes.Join(row, []byte("|"))))
 	}
-	return append(lines, "end"), result.Err
+	var names []string
+	for _, field := range result.FieldDescriptions {
+		names = append(names, field.Name)
+	}
+	return append(lines, fmt.Sprintf("columns %q", names)), result.Err
 }
 
 // jsonTokens removes the differences in white space and in the notation of numbers from a JSON text.

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// releasedStatement is a statement whose result was right in release 0.5.0.
+// releasedStatement is a statement with a result that programs depend on.
 type releasedStatement struct {
 	dialect, text string
 	oid           uint32 // Of the parameter, if there is one.
@@ -21,16 +21,21 @@ type releasedStatement struct {
 var releasedStatements = []releasedStatement{
 	// Names and types of corrected expressions.
 	{dialect: "postgresql", text: "SELECT round(min(value), 2), round(max(value), 2) / 2, sign(max(value)) FROM cpu",
-		want: `round(min("value"), 2) 701 = 0; (round(max("value"), 2) // 2) 701 = 53.5; sign(max("value")) 21 = 1`},
-	{dialect: "postgresql", text: "SELECT * FROM (SELECT median(value), median(value::numeric(9, 1)), median(value::real) FROM cpu)",
-		want: `median("value") 701 = 53.5; median(CAST("value" AS DECIMAL(9, 1))) 1700 = 53.5; median(CAST("value" AS FLOAT)) 700 = 53.5`},
+		want: "round 701 = 0; ?column? 701 = 53.5; sign 21 = 1"},
+	{dialect: "postgresql", text: "SELECT median(value), median(value::numeric(9, 1)), median(value::real) FROM cpu",
+		want: "median 701 = 53.5; median 1700 = 53.5; median 700 = 53.5"},
 	{dialect: "postgresql", text: "SELECT round(value, -1) AS r FROM cpu WHERE value / 2 > 53 GROUP BY round(value, -1)", want: "r 701 = 110"},
 	{dialect: "postgresql", text: "SELECT (1, 2) < (1, 3), to_json(1), to_hex('a')",
-		want: `(main."row"(1, 2) < main."row"(1, 3)) 16 = t; to_json(1) 114 = 1; to_hex('a') 25 = 61`},
+		want: "?column? 16 = t; to_json 114 = 1; to_hex 25 = 61"},
 	{dialect: "duckdb", text: "SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY value) FROM cpu", want: `quantile_cont(0.5 ORDER BY "value") 701 = 53.5`},
 	// Declared parameters.
 	{dialect: "duckdb", text: "SELECT max(value) * $1 FROM cpu", oid: pgtype.Float8OID, param: "2", want: `(max("value") * $1) 701 = 214`},
 	{dialect: "postgresql", text: "SELECT $1::text AS a, (3 * $1)::text AS b", oid: pgtype.NumericOID, param: "1.25", want: "a 25 = 1.25; b 25 = 3.75"},
+	{dialect: "duckdb", text: "SELECT $1, $1::double, format('%s', 1)", oid: pgtype.Float8OID, param: "2", want: `$1 701 = 2; CAST($1 AS "DOUBLE") 701 = 2; format 25 = 1`},
+	{dialect: "duckdb", text: "SELECT $1 < now()", oid: pgtype.TimestamptzOID, param: "2020-01-01", want: "($1 < now()) 16 = t"},
+	// Columns that only DuckDB can write.
+	{dialect: "postgresql", text: "SELECT a: 1, {'x': 2, 'y': 3}.y, INTERVAL 1 DAY, max(COLUMNS('host|dc')), FROM cpu",
+		want: "a 23 = 1; y 23 = 3; ?column? 1186 = 1 day; dc 25 = eu; host 25 = b"},
 	// Rows that cannot move into a subquery, and forms that only DuckDB has.
 	{dialect: "postgresql", text: "SELECT host, count(*) AS n FROM cpu GROUP BY host HAVING (host, n) NOT IN (SELECT 'a', 8)", want: "host 25 = b; n 20 = 8"},
 	{dialect: "postgresql", text: "SELECT (1, 2) NOT IN (SELECT (1, 3)) AS a, (1, 2) IN ((1, 2), NULL) AS b", want: "a 16 = t; b 16 = t"},
@@ -45,7 +50,7 @@ var releasedStatements = []releasedStatement{
 	{dialect: "duckdb", text: "SELECT count(*) AS n FROM cpu WHERE dc OPERATOR(pg_catalog.~) 'e'", want: "n 20 = 8"},
 }
 
-// pgReleasedResults checks the names, types and values that programs written for release 0.5.0 depend on.
+// pgReleasedResults checks their names, types and values.
 func pgReleasedResults(t *testing.T, n *clientNode) {
 	conns := map[string]*pgconn.PgConn{}
 	for _, dialect := range []string{"duckdb", "postgresql"} {
@@ -74,7 +79,7 @@ func pgReleasedResults(t *testing.T, n *clientNode) {
 
 	var copied bytes.Buffer
 	_, err := conns["postgresql"].CopyTo(t.Context(), &copied, "COPY (SELECT median(1)) TO STDOUT CSV HEADER")
-	const want = "median(1)\n1\n"
+	const want = "median\n1\n"
 	if err != nil || copied.String() != want {
 		t.Errorf("COPY: got %q, %v, want %q", &copied, err, want)
 	}

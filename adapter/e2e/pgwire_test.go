@@ -251,6 +251,10 @@ func pgErrors(t *testing.T, n *clientNode) {
 	if e := new(pgconn.PgError); !errors.As(err, &e) || e.Position != 20 {
 		t.Errorf("got %#v, want position 20", err)
 	}
+	_, err = c.Exec(t.Context(), "SET dialect = postgresql; SELECT 'é',  count(*) FROM public.cpu WHERE nothing")
+	if e := new(pgconn.PgError); !errors.As(err, &e) || e.Position != 71 {
+		t.Errorf("got %#v, want position 71 in a statement that is translated", err)
+	}
 	wantRows(t, c, "16", "SELECT count(*) FROM cpu")
 }
 

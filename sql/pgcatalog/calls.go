@@ -77,16 +77,12 @@ func (r *rewriter) replaceCalls(l items, divided bool) (out items) {
 			name: l[i].name, inner: l[i+1].inner, args: l[i+1].inner.split(","), clauses: l[i+2 : end],
 			divided: divided || inQuotient[i], toInteger: l.castsToInteger(i, end),
 		}
-		if r.session.Uncorrected && c.name == "generate_series" && !r.inFrom(l, i) { // DuckDB accepts strings there.
-			out = append(out, l[i])
-			continue
-		}
 		text := r.addedFunction(c)
 		if text == "" && r.strict() {
 			r.checkCall(c)
 			text = r.correctedFunction(c)
 		}
-		if columnEnds[i] == end && r.namesColumn(c) {
+		if columnEnds[i] == end && r.namesColumn(c, text != "") {
 			text = cmp.Or(text, c.as(c.name)) + " AS " + syntax.QuoteName(c.name) + " "
 		}
 		if text == "" {
@@ -99,12 +95,12 @@ func (r *rewriter) replaceCalls(l items, divided bool) (out items) {
 	return out
 }
 
-// namesColumn reports whether a call that is a whole column is named after its function. DuckDB's own functions keep the
-// names that they have in the uncorrected statement.
-func (r *rewriter) namesColumn(c functionCall) bool {
+// namesColumn reports whether a call that is a whole column is named after its function. That applies to the functions that
+// are added to DuckDB's dialect. In PostgreSQL's, the column already has an alias.
+func (r *rewriter) namesColumn(c functionCall, replaced bool) bool {
 	isAdded := slices.Contains([]string{"date_bin", "width_bucket", "json_agg", "json_build_object", "to_char", "to_date"}, c.name)
-	isCatalogFormat := c.name == "format" && r.catalog
-	return isAdded || isCatalogFormat
+	isPostgresFormat := c.name == "format" && (replaced || r.catalog)
+	return isAdded || isPostgresFormat
 }
 
 // quotients reports for each item whether the expression that it belongs to contains a division outside brackets.
@@ -272,7 +268,7 @@ func (r *rewriter) jsonObject(c functionCall) string {
 func (r *rewriter) percentile(c functionCall) string {
 	order := c.clauses.at(2).inner
 	hasOrder := c.clauses.at(0).is("within") && len(order) >= 3
-	if !hasOrder || r.session.Uncorrected {
+	if !hasOrder {
 		return ""
 	}
 	fraction := c.inner.String()
@@ -351,8 +347,7 @@ var (
 
 // format translates format('%s (%I)', a, b). DuckDB has a function of that name, whose templates look like '{} ({})'.
 func (r *rewriter) format(c functionCall) string {
-	untranslated := r.session.Uncorrected && !r.catalog
-	if len(c.args) == 0 || untranslated {
+	if len(c.args) == 0 {
 		return ""
 	}
 	template, known := r.textValue(c.args[0])

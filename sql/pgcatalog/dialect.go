@@ -22,9 +22,6 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 		l[i].inner = r.translate(l[i].inner, l.at(i-1).name)
 	}
 	suffixes := map[int]items{} // What follows the item before each position.
-	if r.session.PostgreSQL {
-		nameCasts(l, suffixes)
-	}
 	if r.strictText() {
 		r.correctCasts(original, parent, suffixes)
 		r.checkSubscripts(original)
@@ -71,7 +68,7 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 				l[i+1].inner = r.series(l[i+1].inner)
 			}
 			out, i = withColumnAlias(out, l[i:i+2], l, i)
-		case r.namesFunction(it) && l.at(i+1).is("("):
+		case it.name != "" && l.at(i+1).is("("):
 			if call, ok := r.function(it.name, l[i+1].inner, original[i+1].inner); ok {
 				it, i = call, i+1
 			}
@@ -98,44 +95,9 @@ func replacesOrSplits(name string) bool {
 	return name == "regexp_replace" || strings.HasPrefix(name, "regexp_split_to_")
 }
 
-// namesFunction reports whether an item before brackets can be the name of a function that is translated.
-func (r *rewriter) namesFunction(it item) bool {
-	if it.word {
-		return true
-	}
-	isQuotedName := it.name != ""
-	return isQuotedName && !r.session.Uncorrected
-}
-
 // isType reports whether l[i] starts the type of a cast.
 func (l items) isType(i int, parent string) bool {
 	return l.at(i-1).is(":") && l.at(i-2).is(":") || l.at(i-1).is("as") && (parent == "cast" || parent == "try_cast")
-}
-
-// nameCasts names a cast in a select list after its column. ORDER BY then refers to the cast, as in PostgreSQL.
-//
-// It stops at WITHIN GROUP and IS DISTINCT FROM. Continuing would rename columns that programs depend on.
-func nameCasts(l items, suffixes map[int]items) {
-	for start, end := range l.selectItemsUntil(l.isClauseKeyword) {
-		name := l[start:end].castColumn()
-		if name != "" {
-			suffixes[end] = items{raw("AS " + name + " ")}
-		}
-	}
-}
-
-// castColumn returns the column if l is column::type or CAST(column AS type).
-func (l items) castColumn() string {
-	operand := l[:l.index(":")]
-	if len(l) == 2 && l[0].is("cast") {
-		operand = l[1].inner[:l[1].inner.index("as")]
-	} else if len(operand) == len(l) || l.operandEnd(0) != len(l) {
-		return ""
-	}
-	if last := operand.at(len(operand) - 1); last.name != "" && (len(operand) == 1 || len(operand) == 3 && operand[1].is(".")) {
-		return last.text
-	}
-	return ""
 }
 
 func (r *rewriter) refuse(format string, args ...any) item {
@@ -230,7 +192,7 @@ func (r *rewriter) escape(l items, i int, suffixes map[int]items) {
 
 // constantPattern returns the value of a pattern that is a constant, which a filter needs to prune.
 func (r *rewriter) constantPattern(l items) (_ string, ok bool) {
-	if r.session.Uncorrected || !r.session.PostgreSQL { // Columns are named after the translation without a cast or E.
+	if !r.session.PostgreSQL { // Columns are named after the translation, which must not change.
 		return l.literal()
 	}
 	return l.textConstant()

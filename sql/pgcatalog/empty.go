@@ -1,6 +1,7 @@
 package pgcatalog
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -74,11 +75,5 @@ func columnName(c items) string {
 	if last.is("(") {
 		last = c.at(len(c) - 2)
 	}
-	switch {
-	case last.name == "":
-		return "?column?"
-	case last.word:
-		return last.name
-	}
-	return strings.ReplaceAll(strings.Trim(last.text, `"`), `""`, `"`)
+	return cmp.Or(last.identifier(), unnamed)
 }

@@ -1,8 +1,8 @@
 // Package pgcatalog translates the statements of PostgreSQL clients for the engine.
 //
-// Rewrite makes up to five passes. replaceArrays translates array literals, replaceCalls adds and corrects functions,
-// compareRows corrects comparisons of rows, translate corrects operators and casts, and catalogQuery emulates the
-// catalog.
+// Rewrite makes up to six passes. nameColumns adds aliases, replaceArrays translates array literals, replaceCalls adds and
+// corrects functions, compareRows corrects comparisons of rows, translate corrects operators and casts, and catalogQuery
+// emulates the catalog.
 //
 // A query on the catalog becomes an ordinary one: the tables of pg_catalog and information_schema become common
 // table expressions over system.columns, and PostgreSQL's functions, casts and operators become DuckDB's. The engine then
@@ -32,12 +32,9 @@ type Session struct {
 	Settings       map[string]string // By name.
 	PostgreSQL     bool              // The dialect is PostgreSQL's instead of DuckDB's.
 	KeepNumeric    bool              // A numeric without a precision stays a DECIMAL, which has the right type but rounds.
-	// Uncorrected leaves out the corrections that release 0.5.0 did not make. Such a statement is only described, to get the
-	// column names that programs depend on.
-	Uncorrected   bool
-	Params        []any
-	NumericParams []int // The numbers of the parameters that the caller has written as $1::numeric.
-	FDW           bool  // The client is postgres_fdw.
+	Params         []any
+	NumericParams  []int // The numbers of the parameters that the caller has written as $1::numeric.
+	FDW            bool  // The client is postgres_fdw.
 	// Notice tells the client that a construct has DuckDB's meaning. An error rejects the statement. It is nil if the
 	// statement is only described.
 	Notice func(message string) error
@@ -83,6 +80,9 @@ func Rewrite(text string, session func() Session) (string, error) {
 	}
 	r.checkFDWNumbers(list)
 	r.namesReal = list.namesReal("")
+	if r.session.PostgreSQL {
+		list = r.nameColumns(list, false)
+	}
 	list = r.replaceArrays(list)
 	list = r.reparse(r.replaceCalls(list, false))
 	if r.strict() {
@@ -99,7 +99,7 @@ func Rewrite(text string, session func() Session) (string, error) {
 
 // strict reports whether the statement must give PostgreSQL's result, fail, or send a notice.
 func (r *rewriter) strict() bool {
-	return r.session.PostgreSQL && !r.session.Uncorrected && !r.sources.introspects()
+	return r.session.PostgreSQL && !r.sources.introspects()
 }
 
 // strictText is strict for the corrections that release 0.5.0 made in statements that do not use the catalog.

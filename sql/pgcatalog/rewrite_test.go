@@ -62,6 +62,7 @@ func FuzzRewrite(f *testing.F) {
 	f.Add(`SELECT round(a::numeric), CAST(1.5 AS numeric), extract(second FROM t), set_config('a', $1, true), a !~~* CASE END, b SIMILAR TO`)
 	f.Add(`SELECT json_agg(DISTINCT a), format('%s', b), percentile_cont($1) WITHIN GROUP (ORDER BY c) FROM t WHERE (a, b) NOT IN ((1, 2)) OR ROW(a) < ROW(b)`)
 	f.Add(`SELECT median(), median(,), format(,), json_agg(DISTINCT), ROW() = ROW(), (,) IN (), generate_series(,,'a'), x::numeric(), percentile_cont() WITHIN GROUP ()`)
+	f.Add(`SELECT DISTINCT ON (a) CASE ELSE END, CAST(), CAST(AS), trim(), (SELECT), (VALUES ()), a AT TIME ZONE, x::, [][], a COLLATE b, interval day, "`)
 	f.Fuzz(func(t *testing.T, text string) {
 		ParamUses(text)
 		Calls(text)

@@ -114,16 +114,28 @@ func (it item) is(any ...string) bool {
 // index returns the position of the first of the keywords, or len(l).
 func (l items) index(keywords ...string) int {
 	for i, it := range l {
-		before := l.at(i - 1)
-		isName := before.is(".", "as")
-		distinctFrom := it.is("from") && before.is("distinct")
-		withinGroup := it.is("group") && before.is("within")
-		hasOtherMeaning := isName || distinctFrom || withinGroup
-		if it.is(keywords...) && !hasOtherMeaning {
+		if it.is(keywords...) && !l.hasOtherMeaning(i) {
 			return i
 		}
 	}
 	return len(l)
+}
+
+// hasOtherMeaning reports whether l[i] cannot start a clause, even if it is such a keyword.
+func (l items) hasOtherMeaning(i int) bool {
+	it, before := l[i], l.at(i-1)
+	isName := it.word && (before.is("as") || before.is(".") && !l.at(i-2).isNumber())
+	distinctFrom := it.is("from") && before.is("distinct")
+	withinGroup := it.is("group") && before.is("within")
+	return isName || distinctFrom || withinGroup
+}
+
+// identifier returns the name that an item has in PostgreSQL, where quotes preserve its case, or "".
+func (it item) identifier() string {
+	if it.word || it.name == "" {
+		return it.name
+	}
+	return strings.ReplaceAll(strings.TrimSuffix(it.text[1:], `"`), `""`, `"`)
 }
 
 // split cuts the list at a keyword or symbol.

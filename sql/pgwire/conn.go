@@ -76,7 +76,7 @@ func (c *conn) serve() {
 		err = c.loop()
 	}
 	if !errors.Is(err, io.EOF) {
-		c.send(classify(err, "").response("FATAL"))
+		c.send(classify(err).response("FATAL"))
 		_ = c.flush()
 	}
 }
@@ -251,7 +251,7 @@ func (c *conn) report(err error) error {
 	if c.ctx.Err() != nil {
 		return context.Cause(c.ctx)
 	}
-	e := classify(err, "")
+	e := classify(err)
 	switch e.code {
 	case invalidPassword, insufficientPrivilege:
 		if !e.forbidden {

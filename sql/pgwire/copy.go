@@ -112,7 +112,7 @@ func (c *conn) copyOut(outer *portal) error {
 	} else if m.copy.header {
 		var names [][]byte
 		for _, col := range p.columns {
-			names = append(names, []byte(col.clientName()))
+			names = append(names, []byte(col.name))
 		}
 		c.send(&pgproto3.CopyData{Data: m.copy.appendLine(nil, names)})
 	}

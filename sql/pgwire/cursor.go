@@ -136,7 +136,7 @@ func (c *conn) reformat(cursor *portal, formats []int16) rowFormat {
 				continue
 			}
 			if decoded.Values[i], err = convert(c.types, col.oid, from, value, []byte{}); err != nil {
-				return nil, errorf(dataException, "column %q: %v", col.clientName(), err)
+				return nil, errorf(dataException, "column %q: %v", col.name, err)
 			}
 		}
 		return decoded.Encode(dst)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
@@ -74,8 +73,8 @@ var (
 	errAborted   = errorf(failedTransaction, "current transaction is aborted, commands ignored until end of transaction block")
 )
 
-// classify gives an error its SQLSTATE. text is the statement that positions refer to, or empty.
-func classify(err error, text string) *pgError {
+// classify gives an error its SQLSTATE.
+func classify(err error) *pgError {
 	if own := new(pgError); errors.As(err, &own) {
 		return own
 	}
@@ -86,9 +85,6 @@ func classify(err error, text string) *pgError {
 	}
 	if f.Status == http.StatusGatewayTimeout {
 		e.message = "canceling statement due to statement timeout (sql.timeout or SET statement_timeout)"
-	}
-	if text != "" && f.Position >= 0 && f.Position <= len(text) {
-		e.position = utf8.RuneCountInString(text[:f.Position]) + 1
 	}
 	return e
 }

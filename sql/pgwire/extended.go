@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -29,7 +30,6 @@ type statement struct {
 	lastColumns []column                   // Of the last portal. JDBC describes one portal and reuses that description.
 	uses        map[int]pgcatalog.ParamUse // Of the parameters whose types are not declared, by number.
 	keepNumeric bool                       // See decimalColumns.
-	uncorrected *uncorrected               // See uncorrectedColumns.
 }
 
 func (s *statement) size() int {
@@ -38,7 +38,7 @@ func (s *statement) size() int {
 
 func columnBytes(columns []column) (n int) {
 	for _, c := range columns {
-		n += len(c.name) + len(c.renamed) + 48
+		n += len(c.name) + 48
 	}
 	return n
 }
@@ -233,9 +233,6 @@ func (c *conn) request(s *statement, values []any, examples bool) (sql.Request, 
 	text, err := pgcatalog.Rewrite(renameSchema(s.castParams()), func() pgcatalog.Session {
 		session := c.session()
 		session.PostgreSQL, session.KeepNumeric, session.NumericParams = settings.PostgreSQL, s.keepNumeric, s.numericParams()
-		if s.uncorrected != nil {
-			session.Uncorrected, session.Params = true, s.uncorrected.values
-		}
 		if !examples {
 			session.Params, session.Set, session.Notice = values, c.settings.setConfig, c.notify
 		}
@@ -261,12 +258,9 @@ func (s *statement) failure(ctx context.Context, err error, text string) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if len(text) != len(s.text) || s.offset < 0 { // It was rewritten, so positions do not apply.
-		text = ""
-	}
-	e := *classify(err, text)
-	if e.position > 0 {
-		e.position += s.offset
+	e := *classify(err)
+	if at := originalPosition(renameSchema(s.text), text, sql.Explain(err).Position); at >= 0 && s.offset >= 0 {
+		e.position = s.offset + utf8.RuneCountInString(s.text[:at]) + 1
 	}
 	return &e
 }
@@ -323,12 +317,8 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 		}
 		return checkFormats(p.formats, len(p.columns))
 	}
-	var decimal, original []column
+	var decimal []column
 	if p.statement.columns == nil {
-		original, err = c.uncorrectedColumns(p.statement, p.values)
-		if err != nil {
-			return err
-		}
 		if decimal, err = c.decimalColumns(p.statement); err != nil {
 			return err
 		}
@@ -353,7 +343,7 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 	}
 	r.working.Store(true)
 	if p.columns, err = numericColumns(answer.Schema, decimal); err == nil {
-		renameColumns(p.columns, original)
+		p.hideDeclaredCasts(p.columns)
 		err = c.checkColumns(p, describes)
 	}
 	if err == nil {

@@ -84,7 +84,7 @@ func (c *conn) paramValue(s *statement, i int, format int16, raw []byte) (any, e
 	return value, nil
 }
 
-func isStatementError(err error) bool { return strings.HasPrefix(classify(err, "").code, "42") }
+func isStatementError(err error) bool { return strings.HasPrefix(classify(err).code, "42") }
 
 // allParams is an index for inferParams.
 const allParams = -1
@@ -156,15 +156,11 @@ func (c *conn) infer(s *statement) error {
 	if err != nil {
 		return err
 	}
-	original, err := c.uncorrectedColumns(s, nil)
-	if err != nil {
-		return err
-	}
 	described := statement{}
 	if described.columns, err = numericColumns(d.Schema, decimal); err != nil {
 		return err
 	}
-	renameColumns(described.columns, original)
+	s.hideDeclaredCasts(described.columns)
 	if err := c.reserve(described.size()); err != nil {
 		return err
 	}

@@ -78,6 +78,23 @@ func (s *statement) paramCast(number int) string {
 	return fmt.Sprintf("($%d::%s)", number, name)
 }
 
+var castOfParam = regexp.MustCompile(`CAST\(\$(\d+) AS "?(?:BOOLEAN|DOUBLE|BLOB|TIMESTAMP WITH TIME ZONE)"?\)`)
+
+// hideDeclaredCasts removes the casts that paramCast adds only for a declared type from the names of columns. In the DuckDB
+// dialect, a name would otherwise depend on whether the driver declares types.
+func (s *statement) hideDeclaredCasts(columns []column) {
+	for i := range columns {
+		columns[i].name = castOfParam.ReplaceAllStringFunc(columns[i].name, func(cast string) string {
+			digits := castOfParam.FindStringSubmatch(cast)[1]
+			number, err := strconv.Atoi(digits)
+			if err != nil || number == 0 || !s.isDeclared(number) || s.paramCast(number) == "" {
+				return cast
+			}
+			return "$" + digits
+		})
+	}
+}
+
 // isDeclared reports whether the client chose a parameter's type.
 func (s *statement) isDeclared(number int) bool {
 	return number <= len(s.declared) && s.declared[number-1] == s.params[number-1]

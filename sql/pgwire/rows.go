@@ -2,7 +2,6 @@ package pgwire
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"math"
@@ -24,13 +23,9 @@ const maxColumns = math.MaxInt16
 
 // column is a result column as the client sees it.
 type column struct {
-	name string // In the engine's result.
+	name string
 	oid  uint32
-	// renamed replaces name for the client, unless it is empty. See names.go.
-	renamed string
 }
-
-func (c column) clientName() string { return cmp.Or(c.renamed, c.name) }
 
 // scalarOIDs are PostgreSQL's types for DuckDB's. Nested types other than lists of these are json, and the rest is text.
 var scalarOIDs = map[string]uint32{
@@ -103,7 +98,7 @@ func rowDescription(columns []column, formats []int16) *pgproto3.RowDescription 
 			size = -1
 		}
 		d.Fields = append(d.Fields, pgproto3.FieldDescription{
-			Name: []byte(c.clientName()), DataTypeOID: c.oid, DataTypeSize: size, TypeModifier: -1, Format: formatOf(formats, i),
+			Name: []byte(c.name), DataTypeOID: c.oid, DataTypeSize: size, TypeModifier: -1, Format: formatOf(formats, i),
 		})
 	}
 	return d
@@ -313,7 +308,7 @@ func (b *batch) binaryEncoder(m *pgtype.Map, col column, arr arrow.Array, text f
 		scratch = text(scratch[:0], i)
 		out, err := convert(m, col.oid, pgproto3.TextFormat, scratch, dst)
 		if err != nil || out == nil {
-			b.err = errorf(dataException, "column %q: cannot send %.100q in binary format; cast the column to text", col.clientName(), scratch)
+			b.err = errorf(dataException, "column %q: cannot send %.100q in binary format; cast the column to text", col.name, scratch)
 			return dst
 		}
 		return out

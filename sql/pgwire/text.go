@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"iter"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -54,4 +55,28 @@ func renameSchema(text string) string {
 		t = next
 	}
 	return string(out)
+}
+
+// originalPosition converts a byte position in the translation of a statement to one in the statement. It returns -1 unless
+// the tokens of both are the same up to that position, or from it on.
+func originalPosition(original, translated string, at int) int {
+	if at < 0 || at > len(translated) {
+		return -1
+	}
+	if original == translated {
+		return at
+	}
+	ours, theirs := syntax.Tokens(original), syntax.Tokens(translated)
+	same := func(a, b syntax.Token) bool { return original[a.Start:a.End] == translated[b.Start:b.End] }
+	i := slices.IndexFunc(theirs, func(t syntax.Token) bool { return t.Start == at })
+	fromEnd := len(ours) - (len(theirs) - i)
+	switch {
+	case i < 0:
+		return -1
+	case i < len(ours) && slices.EqualFunc(ours[:i+1], theirs[:i+1], same):
+		return ours[i].Start
+	case fromEnd >= 0 && slices.EqualFunc(ours[fromEnd:], theirs[i:], same):
+		return ours[fromEnd].Start
+	}
+	return -1
 }

@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// DuckDB names a column without an alias after its expression, and version 2.0 prints expressions differently from 1.5.
-// Dashboards use these names as legends, and programs read columns by them, so this file turns them back into those of 1.5.
+// A column without an alias is named after its expression. Dashboards use these names as legends, and programs read columns by
+// them, so their spelling is a fixed part of our dialect: it is that of DuckDB 1.5. This file converts the embedded DuckDB's
+// names to it.
 //
 // It works on the printed name, because the parse tree does not say which result column comes from which expression once a
 // statement has a star. What the rules do not recognise stays as it is. Two spellings can print alike, such as extract and
@@ -217,6 +218,8 @@ func (r *naming) call(function string, args []namePart, callers []string) string
 		if at >= 0 && at+2 < len(args) && !r.isImplicitCast(args[at+2:], callers) {
 			return function + "(" + r.print(args[:at+2], inside) + printType(args[at+2:]) + ")"
 		}
+	case function == "__pg_interpolable": // The PostgreSQL port wraps it around the input of percentile_cont.
+		return r.print(args, callers)
 	case function == `"if"` && len(list) == 3:
 		return "CASE  WHEN (" + r.print(list[0], nil) + ") THEN (" + r.print(list[1], nil) + ") ELSE " + r.print(list[2], nil) + " END"
 	case (function == "first_value" || function == "last_value") && !calledByName:
