@@ -179,7 +179,8 @@ MANIFESTS ?= deploy/kubernetes
 manifests: helm
 	@for part in nodes readers; do \
 		made=$$($(HELM) template herringbone deploy/helm --kube-version 1.30 --values deploy/helm/cluster.yaml --show-only templates/$$part.yaml) || exit 1; \
-		printf '%s\n' "$$made" | sed -e 1d -e '/^# Source: /d' -e '/checksum\/config:/d' > $(MANIFESTS)/$$part.yaml; \
+		printf '%s\n' "$$made" | sed -e 1d -e '/^# Source: /d' -e '/checksum\/config:/d' \
+			-e 's/- { name: HERRINGBONE_WEB_INSECURE.*/# & # Lets anyone read and write all data./' > $(MANIFESTS)/$$part.yaml; \
 	done
 
 # Rebuilds the web UI. Its built files are committed, so that building the server needs no Node.js.

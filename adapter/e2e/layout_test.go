@@ -72,7 +72,7 @@ func TestShardOutage(t *testing.T) {
 	for i, n := range append(r.nodes[:6:6], r.reader) {
 		byName[fmt.Sprint("node-", i)] = n
 		n.configure(func(text string) string {
-			return strings.Replace(text, "cluster: {", "cluster: {add_shards_after: 1s, ", 1) + "tenants: {mode: header}\n"
+			return strings.Replace(text, "cluster: {", "cluster: {add_shards_after: 1s, ", 1) + "tenants: {mode: header, require_header: false}\n"
 		})
 	}
 	r.startAll()

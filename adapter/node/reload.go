@@ -242,6 +242,9 @@ func (r *reloader) apply() (changed, restart []string, err error) {
 	if err := now.Validate(); err != nil {
 		return nil, nil, series.Errorf(series.ErrInvalid, "the new configuration is only valid after a restart, because %s cannot be reloaded: %w", strings.Join(restart, ", "), err)
 	}
+	if err := n.auth.CheckDeclarations(now.Declarations()); err != nil {
+		return nil, nil, err
+	}
 	if !r.opened {
 		r.missed = true
 		return changed, restart, n.applyProcess(now)

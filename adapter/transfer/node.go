@@ -101,10 +101,10 @@ func Temporary(err error) bool {
 		errors.Is(err, series.ErrOverload)
 }
 
-// misconfigured reports whether a request failed because of the URL or the TLS settings.
+// misconfigured reports whether a request failed because of the URL, the tenant or the TLS settings.
 func misconfigured(err error) bool {
 	if response := new(responseError); errors.As(err, &response) { // A node returns 503 for this, so that agents keep their samples.
-		return response.text == "Client sent an HTTP request to an HTTPS server."
+		return response.header.Get(status.MisconfiguredHeader) == "true" || response.text == "Client sent an HTTP request to an HTTPS server."
 	}
 	if alert := new(net.OpError); errors.As(err, &alert) && alert.Op == "remote error" { // The server sent a TLS alert.
 		return alert.Err.Error() != "tls: internal error"

@@ -2,6 +2,8 @@
 #   kubectl apply -k deploy/kubernetes
 # Requires Kubernetes 1.30 or later, a PostgreSQL database and a bucket. Set the database and bucket
 # in adapter.yml, and their credentials in the Secret "herringbone" (see secret.yaml).
+# The nodes do not start until you add TLS and authentication, or uncomment
+# HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED in nodes.yaml and readers.yaml.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: herringbone

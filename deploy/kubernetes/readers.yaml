@@ -47,7 +47,7 @@ spec:
             # Other nodes send parts of split queries to this address.
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
             - { name: HERRINGBONE_CLUSTER_ADVERTISE, value: "[$(POD_IP)]:9295" }
-            - { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "true" }
+            # - { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "true" } # Lets anyone read and write all data.
             - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: herringbone, key: s3-access-key, optional: true } } }
             - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: herringbone, key: s3-secret-key, optional: true } } }
           ports:
