@@ -16,7 +16,7 @@ import (
 
 // TestNodesShareCatalogAndBucket: writes and deletes are spread over three nodes, and any of them is
 // killed. Together they answer with what was written and not deleted, each of them with all of it unless
-// it warns, also when compactors on all three have merged the files.
+// it fails, also when compactors on all three have merged the files.
 func TestNodesShareCatalogAndBucket(t *testing.T) {
 	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
@@ -54,13 +54,14 @@ func TestNodesShareCatalogAndBucket(t *testing.T) {
 	for round := range 2 {
 		all := answer{} // Of the nodes together.
 		for i, n := range nodes {
-			lacks := n.warnings("labels?match[]=shared")
 			got, err := n.readSamples(from, time.Now().UnixMilli(), everything)
-			if err != nil {
-				t.Fatal(err)
+			if failsBecauseOf(err, "node ") {
+				got, err = n.acceptingPartial().readSamples(from, time.Now().UnixMilli(), everything)
+			} else if err == nil {
+				err = compare(got, want)
 			}
-			if err := compare(got, want); err != nil && lacks == "" {
-				t.Errorf("round %d, node %d: %v", round, i, err)
+			if err != nil {
+				t.Fatalf("round %d, node %d: %v", round, i, err)
 			}
 			for key, points := range got {
 				all[key] = append(all[key], points...)

@@ -111,8 +111,8 @@ func TestGrowIntoCluster(t *testing.T) {
 	added[1].ready()
 	added[0].awaitStatus("/-/ready?for=queries", http.StatusOK)
 	const query = "query?query=up"
-	if warnings := added[0].warnings(query); !strings.Contains(warnings, "first") {
-		t.Errorf("no warning about the migrated node's WAL: %q", warnings)
+	if _, err := added[0].get("/api/v1/" + query); !failsBecauseOf(err, "first") {
+		t.Errorf("a query does not wait for the migrated node's WAL: %v", err)
 	}
 	if err := added[0].deleteHost("none"); err == nil || !strings.Contains(err.Error(), "first") {
 		t.Errorf("a delete does not wait for the migrated node's WAL: %v", err)
@@ -140,9 +140,7 @@ func TestGrowIntoCluster(t *testing.T) {
 		return err
 	})
 	await(t, "a delete", time.Minute, func() error { return added[0].deleteHost("none") })
-	if warnings := added[0].warnings(query); strings.Contains(warnings, "first") {
-		t.Errorf("the warning remains: %q", warnings)
-	}
+	added[0].mustDo(http.MethodGet, "/api/v1/"+query, "", "")
 	first.process.stop()
 
 	first.setConfig(onPostgres(storagetest.Database(t), "first") + strings.Replace(bucket, "grown", "other", 1))

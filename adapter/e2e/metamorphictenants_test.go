@@ -165,6 +165,7 @@ func (m *tenantModel) use(o *tenantOwner) {
 		}
 		s := n.withToken(o.token)
 		m.request(s.withHeader("Content-Encoding", "snappy"), o, http.MethodPost, "/api/v1/write", "application/x-protobuf", string(snappy.Encode(nil, body)))
+		m.flushNeighbours()
 		m.request(s, o, http.MethodGet, "/api/v1/query?query="+o.marker, "", "")
 		m.request(s, o, http.MethodGet, sqlPath("SELECT * FROM "+o.marker), "", "")
 		o.samples++
@@ -199,14 +200,20 @@ func (m *tenantModel) tenantReads() []string {
 	return paths
 }
 
+// flushNeighbours flushes the nodes if there are several. They do not replicate, so their reads fail until then.
+func (m *tenantModel) flushNeighbours() {
+	if len(m.nodes) == 1 {
+		return
+	}
+	for _, n := range m.nodes {
+		m.request(n.withToken(m.operator), nil, http.MethodPost, "/-/flush", "", "")
+	}
+}
+
 // check reads everything that an owner can see, on every node.
 func (m *tenantModel) check(o *tenantOwner) {
 	m.t.Helper()
-	if len(m.nodes) > 1 { // They do not replicate, so they see only each other's flushed samples.
-		for _, n := range m.nodes {
-			m.request(n.withToken(m.operator), nil, http.MethodPost, "/-/flush", "", "")
-		}
-	}
+	m.flushNeighbours()
 	for _, n := range m.nodes {
 		get := func(path string) string { return m.request(n.withToken(o.token), o, http.MethodGet, path, "", "") }
 		for _, path := range m.tenantReads() {

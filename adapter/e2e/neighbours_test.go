@@ -178,6 +178,11 @@ func TestReadsFailWhileANeighbourHasUnflushedSamples(t *testing.T) {
 	wantFailures()
 	writer.startReady() // It flushes its WAL.
 	wantComplete(reader, 2)
+
+	write("z")
+	reader.mustDo(http.MethodPost, sqlPath("DELETE FROM shared WHERE host = 'z'"), "", "")
+	writer.flush()
+	wantComplete(reader, 2)
 }
 
 // TestDeletesReachNodesThatShareTheCatalog: what only another node has in memory is deleted, also if

@@ -36,6 +36,7 @@ func TestRoles(t *testing.T) {
 		in.mustSend(protocolTwo, list)
 		written.write(list)
 		in.flush()
+		out.awaitNeighbours()
 		got, err := out.readSamples(from, time.Now().UnixMilli(), everything)
 		if err == nil {
 			err = compare(got, written.answer(from, time.Now().UnixMilli()))

@@ -103,7 +103,7 @@ remote_write: [{url: %q, authorization: {credentials: %s}, queue_config: {batch_
 		t.Errorf("a token that may only write reads: %d %s", status, text)
 	}
 	await(t, "the other node to take the token", time.Minute, func() error {
-		if status, text := ask(two, reader, query); status != http.StatusOK {
+		if status, text := ask(two, reader, query+"&partial_response=true"); status != http.StatusOK {
 			return fmt.Errorf("status %d: %s", status, text)
 		}
 		return nil
