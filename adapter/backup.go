@@ -141,6 +141,7 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 	fmt.Fprintf(stdout, "Created restore point %s in %s: %s, %s (%s new).\n",
 		p.Time.Format(backup.TimeLayout), cfg.Backup.To, human.Count(p.Files, "file"), human.Bytes(p.Bytes), human.Bytes(run.Copied()))
 	if b.keep != "" {
+		run.Now = func() time.Time { return p.Time }
 		if err := run.Expire(ctx, time.Duration(keep)); err != nil {
 			return fmt.Errorf("remove expired restore points: %w", err)
 		}

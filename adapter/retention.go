@@ -83,7 +83,9 @@ func (c *retentionCommands) status(ctx context.Context, out io.Writer) error {
 	for _, p := range s.Pending {
 		if p.Clock { // It is listed first.
 			writeClockWait(w, p)
-			toApply = "To apply after the clock's wait"
+			if !p.ClockBehind {
+				toApply = "To apply after the clock's wait"
+			}
 			continue
 		}
 		if p.ExpiryHeld {
@@ -129,7 +131,11 @@ func writeClockWait(w io.Writer, p retention.ChangeRecord) {
 	if p.AppliesAt != nil {
 		ends = optionalTime(p.AppliesAt) + ", or when you correct the clock"
 	}
-	fmt.Fprintf(w, "\nChange %s of the clock is %s: it is over a week ahead. Nothing expires by age, no other change applies, and samples are dropped only if a size limit needs space.\n", p.ID, p.State)
+	effect := "it is over a day ahead. Nothing expires by age, no other change applies, and samples are dropped only if a size limit needs space"
+	if p.ClockBehind {
+		effect = "it has been set back. Writes with timestamps in the future return 503"
+	}
+	fmt.Fprintf(w, "\nChange %s of the clock is %s: %s.\n", p.ID, p.State, effect)
 	fmt.Fprintf(w, "  From:\t%s\n  To:\t%s\n  Wait ends:\t%s\n  If the clock is right:\t%s\n", p.From, p.To, ends, p.Confirm)
 }
 

@@ -136,7 +136,7 @@ func TestNewRulesWaitUnderASizeLimit(t *testing.T) {
 			if has(typo.Kind()) == c.waits || !has(hourly.Kind()) {
 				t.Errorf("aggregates of the new rule: %v, of the accepted one: %v", has(typo.Kind()), has(hourly.Kind()))
 			}
-			y.now = y.now.Add(24 * time.Hour)
+			y.runUntil(y.now.Add(24 * time.Hour))
 			y.maintain(1)
 			if pending := y.Status().Pending; len(pending) > 0 || !has(typo.Kind()) {
 				t.Errorf("after the delay, pending changes: %+v, aggregates: %v", pending, has(typo.Kind()))
@@ -148,8 +148,10 @@ func TestNewRulesWaitUnderASizeLimit(t *testing.T) {
 func TestAChangeKeepsItsDeadlineWhileFlushesFail(t *testing.T) {
 	y := nodeWithHistory(t, "default")
 	y.withPeriods(map[series.Tenant]time.Duration{"default": 90}, func(o *Options) { o.Flush = func(context.Context) error { return errTest } })
-	for _, after := range []time.Duration{0, 30 * time.Hour} {
-		if err := y.Expire(t.Context(), y.now.Add(after)); !errors.Is(err, errTest) || !y.Status().Pending[0].AppliesAt.Equal(y.now.Add(24*time.Hour)) {
+	start := y.now
+	for _, after := range []time.Duration{0, 15 * time.Hour, 30 * time.Hour} {
+		y.now = start.Add(after)
+		if err := y.Expire(t.Context(), y.now); !errors.Is(err, errTest) || !y.Status().Pending[0].AppliesAt.Equal(start.Add(24*time.Hour)) {
 			t.Fatalf("after %v: %+v: %v", after, y.Status().Pending, err)
 		}
 	}

@@ -97,17 +97,34 @@ func TestPendingChangeOutlastsAClockJump(t *testing.T) {
 }
 
 func TestClockThatWasBehindDoesNotShortenTheDelay(t *testing.T) {
-	t.Parallel()
-	y := newTestNode(t, nil)
-	y.addDays("default", 5)
-	y.expireAfter(0, 5)
-	y.rebuild(func(o *Options) { o.DefaultKeep, o.RetentionDelay, o.MaxExpireShare = time.Hour, 3*plan.WholeDay, 1 })
-	y.expireAfter(0, 5)
-	y.expireAfter(-365*plan.WholeDay, 5)
-	y.expireAfter(365*plan.WholeDay, 5)
-	y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Confirm: y.Status().Pending[0].ID}))
-	y.expireAfter(71*time.Hour, 5)
-	y.expireAfter(time.Hour, 0)
+	shorten := func(o *Options) { o.DefaultKeep, o.RetentionDelay, o.MaxExpireShare = time.Hour, 3*plan.WholeDay, 1 }
+	for name, c := range map[string]struct {
+		changedBefore bool // Otherwise the period changes while the clock is behind.
+		behindFor     time.Duration
+	}{
+		"corrected during the wait":   {changedBefore: true, behindFor: time.Hour},
+		"corrected after the wait":    {changedBefore: true, behindFor: plan.WholeDay},
+		"changed while it was behind": {behindFor: time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			y := newTestNode(t, nil)
+			y.addDays("default", 5)
+			y.expireAfter(0, 5)
+			if c.changedBefore {
+				y.rebuild(shorten)
+				y.expireAfter(0, 5)
+			}
+			y.rebuild(shorten)
+			y.expireAfter(-365*plan.WholeDay, 5)
+			y.expireAfter(c.behindFor, 5)
+			y.expireAfter(365*plan.WholeDay, 5)
+			y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Confirm: y.Status().Pending[0].ID}))
+			y.runUntil(y.now.Add(71 * time.Hour))
+			y.expireAfter(0, 5)
+			y.expireAfter(time.Hour, 0)
+		})
+	}
 }
 
 func TestLogNamesNoClockIDThatWillChange(t *testing.T) {
@@ -195,8 +212,10 @@ func TestTimeIsRecordedHourlyAndAFailureStopsNothing(t *testing.T) {
 		t.Errorf("%d writes in two hours", writes.count)
 	}
 	writes.err = errTest
-	y.expireAfter(6*plan.WholeDay, 1)
-	y.expireAfter(6*plan.WholeDay, 0)
+	y.runUntil(y.now.AddDate(0, 0, 6))
+	y.expireAfter(0, 1)
+	y.runUntil(y.now.AddDate(0, 0, 6))
+	y.expireAfter(0, 0)
 }
 
 // plansDrops reports whether a node would drop samples now.
@@ -359,14 +378,16 @@ func TestCompactionAndCollectionResumeAfterACorrection(t *testing.T) {
 	}
 }
 
+// longestStep is no jump, although the recorded time can be an hour old.
+const longestStep = 23 * time.Hour
+
 // runUntil advances the clock with enough retention runs that it does not count as a jump.
 func (y *testNode) runUntil(end time.Time) {
 	y.t.Helper()
-	for end.Sub(y.now) > 3*plan.WholeDay {
-		y.now = y.now.AddDate(0, 0, 3)
+	for y.now.Before(end) {
 		y.must(y.Expire(y.t.Context(), y.now))
+		y.now = y.now.Add(min(end.Sub(y.now), longestStep))
 	}
-	y.now = end
 }
 
 func TestImportsOutlastAClockWait(t *testing.T) {

@@ -55,7 +55,7 @@ func TestExemptSeriesGetsNewAggregatesBesideDroppedOnes(t *testing.T) {
 			m.compact(0)
 			for i, hour := range []int64{1, 2, 300} {
 				m.writeHour("billing", unit, hour)
-				m.now = m.now.Add(m.opts.Levels.LateAge)
+				m.runUntil(m.now.Add(m.opts.Levels.LateAge))
 				m.compact(59 * int64(i+1))
 				for _, resolution := range []time.Duration{5 * time.Minute, time.Hour, 6 * time.Hour} {
 					m.wantHours("billing", resolution, int64(i+1))

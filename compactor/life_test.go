@@ -130,7 +130,7 @@ func (l *lifetime) expire() error {
 		return at <= policyOf(l.tuned()).Cutoff("default", definition(l.keeps, l.keep, ls), l.now)
 	})
 	err := l.Expire(l.rig.T.Context(), l.now)
-	if p := l.Status().Pending; err == nil && len(p) > 0 && p[0].Clock { // The last run was over a week ago.
+	if p := l.Status().Pending; err == nil && len(p) > 0 && p[0].Clock { // The last run was over a day ago.
 		return l.RunOnce(l.rig.T.Context(), OnceOptions{Expire: true, Confirm: p[0].ID})
 	}
 	return err

@@ -252,7 +252,7 @@ func (m *lifecycleModel) undo() {
 func (m *lifecycleModel) confirm() { m.confirmScope(oneOf(m.r, modelScopes...)) }
 
 func (m *lifecycleModel) confirmScope(scope series.Tenant) {
-	for _, c := range m.Status().Pending {
+	for _, c := range m.pendingChanges() {
 		if c.Tenant == string(scope) {
 			m.t.Logf("confirm the change of %s", scopeName(scope))
 			m.run(retention.Approval{ID: c.ID}, scope)
@@ -343,6 +343,11 @@ func (m *lifecycleModel) jumpClock() {
 			m.t.Fatal(err)
 		}
 	}
+}
+
+// pendingChanges leaves out the wait after the return from jumpClock, which concerns only writes.
+func (m *lifecycleModel) pendingChanges() []retention.ChangeRecord {
+	return slices.DeleteFunc(m.Status().Pending, func(c retention.ChangeRecord) bool { return c.ClockBehind })
 }
 
 func (m *lifecycleModel) acceptedLimits() []series.Tenant {
@@ -445,7 +450,7 @@ func (m *lifecycleModel) run(by retention.Approval, approved ...series.Tenant) {
 		m.t.Fatal(err)
 	}
 	shown := map[series.Tenant]retention.ChangeRecord{}
-	for _, c := range m.Status().Pending {
+	for _, c := range m.pendingChanges() {
 		shown[series.Tenant(c.Tenant)] = c
 		if by.EndWaits && c.State == "held" {
 			approved = nil

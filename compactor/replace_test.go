@@ -171,7 +171,7 @@ func TestFinerAggregatesAreReplacedOnlyWhenAccepted(t *testing.T) {
 	if fine := m.rows(5 * time.Minute); fine != 26 {
 		t.Fatalf("%d fine rows while the change waits", fine)
 	}
-	m.now = m.now.Add(24 * time.Hour)
+	m.runUntil(m.now.Add(24 * time.Hour))
 	m.compact(1, plan.RawInterleaved, plan.RawHistograms)
 	if fine, coarse := m.rows(5*time.Minute), m.rows(time.Hour); fine != 2 || coarse != 2 {
 		t.Errorf("%d fine and %d coarse rows, want fine ones only around the histogram", fine, coarse)
@@ -265,7 +265,7 @@ func TestSmallBackfillWaitsBeforeItRewritesAggregates(t *testing.T) {
 	m.compact(0)
 	m.write("n", 0, time.Minute)
 	m.compact(1)
-	m.now = m.now.Add(m.opts.Levels.LateAge)
+	m.runUntil(m.now.Add(m.opts.Levels.LateAge))
 	m.compact(0)
 }
 

@@ -77,20 +77,24 @@ func TestExpireShowsWhatTheRulesSay(t *testing.T) {
 		rules := randomRules(t, r)
 		keep := time.Duration(r.IntN(40)) * hours
 		y.rebuild(func(o *Options) { o.Retention, o.DefaultKeep, o.MaxExpireShare = rules, keep, 1 })
-		lastRun := y.now
+		expire := func() {
+			y.must(y.Expire(t.Context(), y.now))
+			if p := y.Status().Pending; len(p) > 0 && p[0].Clock { // The last run was over a day ago.
+				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Confirm: p[0].ID}))
+			}
+		}
 		for range 6 {
 			older := r.IntN(100)
 			y.add(y.on(older, r.IntN(older+1)))
-			if r.IntN(2) == 0 || y.now.Sub(lastRun) > 4*hours { // After a week without a run, expiry would wait as for a wrong clock.
-				y.must(y.Expire(t.Context(), y.now))
-				lastRun = y.now
+			if r.IntN(2) == 0 {
+				expire()
 			}
 			if r.IntN(2) == 0 {
 				y.must(y.Settle(t.Context()))
 			}
 			y.now = y.now.Add(time.Duration(r.IntN(72)) * time.Hour)
 		}
-		y.must(y.Expire(t.Context(), y.now))
+		expire()
 		version := y.catalog.Snapshot().Version()
 		y.must(y.Expire(t.Context(), y.now))
 		if v := y.catalog.Snapshot().Version(); v != version {

@@ -35,7 +35,7 @@ func TestSeriesWaitsOnlyForTheRulesThatMatchIt(t *testing.T) {
 			m.writeHour("prod", series.UnitDay, 0)
 			m.compact(59 * c.rawBefore)
 			m.wantHours("dev", time.Hour, 1)
-			m.now = m.now.AddDate(0, 0, 3)
+			m.runUntil(m.now.AddDate(0, 0, 3))
 			m.compact(59 * c.rawAfter)
 			m.wantHours("dev", time.Hour, 1)
 			m.wantHours("prod", time.Hour, 1)
@@ -62,7 +62,7 @@ func TestUpgradeWaitsIfTheRulesDropMore(t *testing.T) {
 			if got := m.Status().Pending; len(got) != pending {
 				t.Errorf("the pending changes are %+v", got)
 			}
-			m.now = m.now.Add(24 * time.Hour)
+			m.runUntil(m.now.Add(24 * time.Hour))
 			m.compact(0)
 		})
 	}

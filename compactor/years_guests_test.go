@@ -33,7 +33,7 @@ func newGuests(w *downsamplingWorld) *guests {
 		downsamplingWorld: w, lastRun: w.now,
 		periods: map[series.Tenant]time.Duration{}, writing: map[series.Tenant]bool{}, written: map[series.Tenant][]int64{},
 	}
-	for _, t := range guestTenants { // For these periods, a jump is a step of over a week.
+	for _, t := range guestTenants { // For these periods, a jump is a step of over a day.
 		g.periods[t] = time.Duration(15+w.r.IntN(100)) * plan.WholeDay
 	}
 	w.tune = func(o *Options) { o.TenantKeep, o.Collect.MinFiles = g.periods, 0 }
@@ -42,12 +42,12 @@ func newGuests(w *downsamplingWorld) *guests {
 }
 
 func (g *guests) clockWaits() bool {
-	return slices.ContainsFunc(g.retention.Status(g.catalog.Snapshot()).Pending, func(c retention.ChangeRecord) bool { return c.Clock })
+	return slices.ContainsFunc(g.retention.Status(g.catalog.Snapshot()).Pending, func(c retention.ChangeRecord) bool { return c.Clock && !c.ClockBehind })
 }
 
 // judgeRun accepts a refusal after a jump. It confirms a hold, which the model only meets with a clock that is right.
 func (g *guests) judgeRun(err error) error {
-	g.jumped = g.jumped || g.now.Sub(g.lastRun) > 7*plan.WholeDay-time.Hour // The recorded time can be an hour older.
+	g.jumped = g.jumped || g.now.Sub(g.lastRun) > longestStep // The recorded time can be an hour older.
 	g.lastRun = g.now
 	isJustified := g.jumped && errors.Is(err, plan.ErrRefused)
 	if g.clockWaits() {
@@ -66,11 +66,10 @@ func (g *guests) judgeRun(err error) error {
 // runUntil is testNode.runUntil with judgeRun.
 func (g *guests) runUntil(end time.Time) {
 	g.t.Helper()
-	for end.Sub(g.now) > 3*plan.WholeDay {
-		g.now = g.now.AddDate(0, 0, 3)
+	for g.now.Before(end) {
 		g.must(g.judgeRun(g.Expire(g.t.Context(), g.now)))
+		g.now = g.now.Add(min(end.Sub(g.now), longestStep))
 	}
-	g.now = end
 }
 
 // visit checks the guests' samples, lets some of them start or stop, and flushes a burst for those that write.

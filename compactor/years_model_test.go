@@ -114,8 +114,8 @@ func TestThreeYearsModel(t *testing.T) {
 				w.importBacklog(source, len(w.backlog[source]))
 			}
 			w.checkQueries()
-			for range 6 {
-				w.step(25 * time.Hour)
+			for range 7 {
+				w.step(longestStep)
 			}
 			w.checkQueries()
 			w.checkNothingDroppedEarly()
@@ -167,16 +167,33 @@ func (w *yearsWorld) liveForAMonth() {
 	w.step(2 * time.Hour)
 }
 
-// jumpAndReturn runs the node for less than a day with a wrong clock.
+// jumpAndReturn runs the node for less than a day with a clock that is over a day ahead or behind.
 func (w *yearsWorld) jumpAndReturn() {
 	w.step(0) // A wrong clock may drop samples while the limit needs space, as it can right after an import.
-	jump := time.Duration(oneOf(w.r, 8, 100, 3650, 3650, -400)) * plan.WholeDay
+	jump := oneOf[time.Duration](w.r, 1, -1) * oneOf(w.r, 26*time.Hour, 2*plan.WholeDay, 6*plan.WholeDay, 100*plan.WholeDay, 3650*plan.WholeDay)
+	w.t.Logf("at %v, the clock jumps by %v", w.now, jump)
+	right := w.now
 	w.now = w.now.Add(jump)
-	w.start()
+	if w.r.IntN(2) == 0 {
+		w.start()
+	}
 	w.must(w.Settle(w.t.Context()))
-	w.step(0)
-	w.step(23 * time.Hour)
+	for _, d := range []time.Duration{0, time.Duration(w.r.IntN(24)) * time.Hour} {
+		w.step(d)
+		w.checkWritesOutlastTheJump(right)
+	}
 	w.step(-jump)
+	w.guests.check()
+}
+
+// checkWritesOutlastTheJump checks the times by which writes are judged. right is the time of the last run before the jump.
+func (w *yearsWorld) checkWritesOutlastTheJump(right time.Time) {
+	w.t.Helper()
+	w.admit.Refresh(w.t.Context())
+	trusted, recorded := w.admit.TrustedTime(), w.admit.RecordedTime()
+	if trusted.After(right) || right.Sub(recorded).Abs() > time.Hour {
+		w.t.Fatalf("at %v, the trusted time is %v and the recorded one %v, but the clock jumped at %v", w.now, trusted, recorded, right)
+	}
 }
 
 func (w *yearsWorld) importBacklog(name string, count int) {

@@ -41,8 +41,9 @@ type decoder struct {
 	batch    series.Batch
 	setAside series.Written // Only Rejected is used.
 
-	maxTime int64 // Samples after it are in the future, milliseconds.
-	ahead   time.Duration
+	maxTime   int64 // Samples after it are in the future, milliseconds.
+	ahead     time.Duration
+	sawFuture bool // Something was set aside because of maxTime.
 
 	budget
 	written     int64         // Bytes that symbol references may still amount to.
@@ -90,7 +91,7 @@ type problem struct {
 
 // reset prepares for the next body. now is the clock's milliseconds.
 func (d *decoder) reset(b bounds, now int64, ahead time.Duration, written int64, reserve func(int64) error) {
-	d.maxTime, d.ahead = now+ahead.Milliseconds(), ahead
+	d.maxTime, d.ahead, d.sawFuture = now+ahead.Milliseconds(), ahead, false
 	d.budget, d.written = newBudget(b, reserve), written
 	d.emptyBatch()
 	clear(d.labels[:min(len(d.labels), len(d.symbols.spans))]) // Those that the last request used.
@@ -153,6 +154,7 @@ func (d *decoder) sample(s series.Sample) {
 
 // early sets a sample or histogram aside because its time t is too far ahead.
 func (d *decoder) early(t int64) {
+	d.sawFuture = true
 	if d.current.future++; d.current.future == 1 {
 		d.current.futureTime = t
 	}
@@ -730,6 +732,7 @@ func (d *decoder) exemplarTwo(m []byte) error {
 func (d *decoder) exemplar(e series.Exemplar, ls exemplarLabels) {
 	var err error
 	if e.Labels, err = ls.sorted(); err == nil && e.T > d.maxTime {
+		d.sawFuture = true
 		err = series.Errorf(series.ErrInvalid, "timestamp %d is more than %v in the future", e.T, d.ahead)
 	}
 	if err != nil {

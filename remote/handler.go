@@ -79,6 +79,7 @@ func NewWriteHandler(o Options) (*Handler, error) {
 	}
 	h := new(Handler)
 	h.current.Store(first)
+	h.registerClockMetric(o.Registerer)
 	return h, nil
 }
 
@@ -229,6 +230,9 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req
 // submit passes the decoder's batch to the pipeline and adds the result to req.written.
 func (h *handler) submit(ctx context.Context, req *request, l *lease) error {
 	d := &req.decoder
+	if err := h.checkClock(d); err != nil {
+		return err
+	}
 	d.batch.Origin = req.origin
 	written, err := h.opts.Pipeline.Write(ctx, pipeline.Write{
 		Tenant: l.tenant, Batch: &d.batch, Rejected: d.setAside.Rejected, AllOrNothing: req.allOrNothing, Reserve: d.reserve, OnReject: req.onReject,

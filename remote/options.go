@@ -39,6 +39,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Now is the clock that FutureLimit is measured from; nil: time.Now.
 	Now func() time.Time
+	// RecordedTime, if not nil, returns the last time that the store has recorded. It shows that Now has been set back.
+	RecordedTime func() time.Time
 
 	Settings
 }

@@ -237,6 +237,7 @@ func (f *metricFilter) keep(at pcommon.Timestamp, attributes pcommon.Map, sample
 	case ms < wrongUnitBefore:
 		f.reject(series.ReasonTime, func() string { return fmt.Sprintf("time_unix_nano %d is missing or not in nanoseconds", uint64(at)) })
 	case ms > f.decoder.maxTime || at > math.MaxInt64:
+		f.decoder.sawFuture = true
 		f.reject(series.ReasonFuture, func() string {
 			return fmt.Sprintf("timestamp %s is more than %v in the future", time.UnixMilli(ms).UTC().Format(time.RFC3339), f.decoder.ahead)
 		})

@@ -148,18 +148,18 @@ func TestAdvanceRetentionCheckUsesTheSettingsOfTheCompactingNode(t *testing.T) {
 
 func TestRetentionRunUsesTheLatestTenantSettings(t *testing.T) {
 	n := tenantNode(t)
-	tenantWithHistory(t, n)(http.StatusOK, `"retention": "31d"`)
+	tenantWithHistory(t, n)(http.StatusOK, `"retention": "29d4h"`)
 	if err := n.compactor.RunOnce(t.Context(), compactor.OnceOptions{Expire: true, EndWaits: true}); err != nil {
 		t.Fatal(err)
 	}
 	// Another node extends the period.
 	if err := n.dir.Catalog.UpdateAccess(t.Context(), "tenant/acme", func(old string) (string, error) {
-		return strings.Replace(old, "31d", "1y", 1), nil
+		return strings.Replace(old, "29d4h", "1y", 1), nil
 	}); err != nil {
 		t.Fatal(err)
 	}
-	// A step of over a week would expire nothing under either period.
-	if err := n.compactor.Expire(t.Context(), time.Now().Add(6*24*time.Hour)); err != nil {
+	// A step of over a day would expire nothing under either period.
+	if err := n.compactor.Expire(t.Context(), time.Now().Add(20*time.Hour)); err != nil {
 		t.Fatal(err)
 	}
 	s := n.dir.Catalog.Snapshot()

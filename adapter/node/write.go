@@ -19,7 +19,7 @@ func (n *node) openWrite() (http.Handler, error) {
 		return nil, err
 	}
 	o.Pipeline, o.Tenant, o.Filter, o.Registerer, o.Logger = n.pipeline, access.TenantID, access.Filter, n.registry, n.log
-	o.Unconfirmed = access.Unconfirmed
+	o.Unconfirmed, o.RecordedTime = access.Unconfirmed, n.admission.RecordedTime
 	o.Rejected, o.Caller = n.routes.rejected, callerName
 	if n.write, err = remote.NewWriteHandler(o); err != nil {
 		return nil, fmt.Errorf("open remote write: %w", err)

@@ -34,12 +34,15 @@ func (p *acceptedPeriods) of(t series.Tenant) time.Duration {
 	return p.byDefault
 }
 
-// Refresh reads the accepted periods. If that fails, it keeps the previous ones, and retention runs report the cause.
+// Refresh reads the record of the clock and the accepted periods. If that fails, it keeps the previous ones, and retention runs report the cause.
 func (a *Admission) Refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, readAcceptedWithin)
 	defer cancel()
 	a.refreshing.Lock()
 	defer a.refreshing.Unlock()
+	if clock, err := storedClock(ctx, a.opts.Catalog); err == nil {
+		a.clock.Store(&clock)
+	}
 	text, err := a.opts.Catalog.BucketProperty(ctx, appliedProperty)
 	last := a.accepted.Load()
 	unchanged := last != nil && last.text == text

@@ -25,6 +25,7 @@ type Admission struct {
 	building sync.Mutex // Held while a view is built.
 
 	accepted   atomic.Pointer[acceptedPeriods] // nil until Refresh has found any.
+	clock      atomic.Pointer[clockRecord]     // nil until Refresh has read it.
 	refreshing sync.Mutex
 
 	importing sync.Mutex // Guards pauses.
@@ -187,7 +188,7 @@ func (a *Admission) clockWaits(ctx context.Context) bool {
 	}
 	now := a.opts.now()
 	deadline, hasBegun := record.deadline(now)
-	return hasBegun && now.Before(deadline)
+	return record.isAhead(now) && hasBegun && now.Before(deadline)
 }
 
 // garbageLifetime returns how long the removed files of a scope may stay.

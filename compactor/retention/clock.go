@@ -11,22 +11,29 @@ import (
 	"herringbone/storage/catalog"
 )
 
-// This file notices that a node's clock has jumped ahead. clockhold.go has the work that then waits, and clockguard.go the
-// check that follows.
+// This file notices that a node's clock has jumped. clockhold.go has the work that then waits, clockguard.go the check that
+// follows, and clockwrites.go the effect on writes.
 //
 // The catalog records the time of the leader, which is the node that runs retention. Every node compares its own clock with that:
 //
 //	The clock is                          Work by age    The leader
-//	at most a week ahead, or behind       runs           records its time, normally hourly
+//	at most a day ahead                   runs           records its time, normally hourly
 //	further ahead                         waits          records when the wait began, and leaves the time
 //	still ahead a day later, or confirmed runs           records its time
+//	over an hour behind                   runs           records its time, and keeps the previous one beside it for a day
 //
 // So a wait ends only when the record or the clock moves, and a restart does not affect it. A follower that is ahead of a working
 // leader waits for as long as that lasts: the two cannot both be right, and a long stop does not explain it.
+//
+// After a step back, either clock may be the right one. Writes need the later time, so that no sample is lost as being in the future.
+// Work by age needs the earlier one, so that a return to the later clock is a jump: that may be the wrong one coming back.
 
 const (
-	maxClockLead     = 7 * 24 * time.Hour
-	clockWait        = 24 * time.Hour
+	maxClockLead = 24 * time.Hour
+	clockWait    = 24 * time.Hour
+	// longestClockWait is how long after its start a wait can be ended. A longer time is taken for a second jump. It is well above
+	// clockWait, because the run that ends the wait can come days later, as from an offline command.
+	longestClockWait = 7 * 24 * time.Hour
 	recordClockEvery = time.Hour
 )
 
@@ -34,6 +41,11 @@ const (
 type clockRecord struct {
 	Time       int64 `json:"time"`
 	AheadSince int64 `json:"ahead_since,omitempty"`
+	// The leader's clock was set back from the first time to the second, and the wait for that may not be over.
+	SetBackFrom int64 `json:"set_back_from,omitempty"`
+	SetBackTo   int64 `json:"set_back_to,omitempty"`
+	// Pause is the leader's minJump, if that exceeds maxClockLead. Other nodes may have another retention.interval.
+	Pause int64 `json:"pause,omitempty"`
 	// Guard is nil if the guard is on for all tenants. It is never modified.
 	Guard *guardRecord `json:"guard,omitempty"`
 }
@@ -53,24 +65,79 @@ func storedClock(ctx context.Context, c Catalog) (clockRecord, error) {
 	return stored, nil
 }
 
+// maxLead returns how far a clock can be ahead of the recorded time without having jumped.
+func (c clockRecord) maxLead() time.Duration {
+	return max(maxClockLead, time.Duration(c.Pause)*time.Millisecond)
+}
+
 // isAhead reports whether work by age waits on a node whose clock shows now.
 func (c clockRecord) isAhead(now time.Time) bool {
-	return c.Time != 0 && now.Sub(time.UnixMilli(c.Time)) > maxClockLead
+	return c.Time != 0 && now.Sub(time.UnixMilli(c.Time)) > c.maxLead()
+}
+
+// setBackDeadline returns the end of the wait after a step back, if a clock is still in it.
+func (c clockRecord) setBackDeadline(now time.Time) (_ time.Time, found bool) {
+	deadline := time.UnixMilli(c.SetBackTo).Add(clockWait)
+	return deadline, c.SetBackFrom > now.UnixMilli() && now.Before(deadline)
+}
+
+// latest returns the recorded time, or in the wait after a step back, the time before that step.
+func (c clockRecord) latest(now time.Time) time.Time {
+	if _, waiting := c.setBackDeadline(now); waiting {
+		return time.UnixMilli(max(c.Time, c.SetBackFrom))
+	}
+	return time.UnixMilli(c.Time)
+}
+
+// isBehind reports whether a clock has been set back, and that is not accepted yet.
+func (c clockRecord) isBehind(now time.Time) bool { return c.latest(now).Sub(now) > recordClockEvery }
+
+// doubts reports whether a clock is ahead or behind.
+func (c clockRecord) doubts(now time.Time) bool { return c.isAhead(now) || c.isBehind(now) }
+
+// setBack returns SetBackFrom and SetBackTo for a record that moves to now.
+func (c clockRecord) setBack(now time.Time) (from, to int64) {
+	if time.UnixMilli(c.Time).Sub(now) > recordClockEvery {
+		return c.latest(now).UnixMilli(), now.UnixMilli()
+	}
+	if _, waiting := c.setBackDeadline(now); waiting {
+		return c.SetBackFrom, c.SetBackTo
+	}
+	return 0, 0
+}
+
+// trustedTime returns now, or the recorded time while the clock is ahead.
+func (c clockRecord) trustedTime(now time.Time) time.Time {
+	if c.isAhead(now) {
+		return time.UnixMilli(c.Time)
+	}
+	return now
 }
 
 // deadline returns the end of the wait, if it began on a clock like this one. Otherwise a second jump would end it.
 func (c clockRecord) deadline(now time.Time) (_ time.Time, found bool) {
+	if !c.isAhead(now) {
+		return c.setBackDeadline(now)
+	}
 	since := time.UnixMilli(c.AheadSince)
-	if waited := now.Sub(since); c.AheadSince == 0 || waited < -recordClockEvery || waited > maxClockLead {
+	if waited := now.Sub(since); c.AheadSince == 0 || waited < -recordClockEvery || waited > longestClockWait {
 		return time.Time{}, false
 	}
 	return since.Add(clockWait), true
 }
 
+// comparedTime returns the time that a clock in doubt disagrees with.
+func (c clockRecord) comparedTime(now time.Time) time.Time {
+	if c.isAhead(now) {
+		return time.UnixMilli(c.Time)
+	}
+	return c.latest(now)
+}
+
 // id names the wait for a confirmation.
 func (c clockRecord) id(now time.Time) string {
 	deadline, _ := c.deadline(now)
-	return shortHash(fmt.Sprint("clock ", c.Time, deadline.UnixMilli()))
+	return shortHash(fmt.Sprint("clock ", c.comparedTime(now).UnixMilli(), deadline.UnixMilli()))
 }
 
 // next returns the record after a run of the leader.
@@ -84,7 +151,8 @@ func (c clockRecord) next(now time.Time, all jumps) clockRecord {
 	}
 	switch deadline, waiting := c.deadline(now); {
 	case !waiting:
-		return clockRecord{Time: c.Time, AheadSince: now.UnixMilli(), Guard: c.Guard}
+		c.AheadSince = now.UnixMilli()
+		return c
 	case now.Before(deadline):
 		return c
 	}
@@ -95,7 +163,7 @@ func (c clockRecord) next(now time.Time, all jumps) clockRecord {
 // or if the leader has yet to record a jump.
 func (c clockRecord) confirmationID(now time.Time, all jumps) string {
 	switch {
-	case c.isAhead(now):
+	case c.doubts(now):
 		return c.id(now)
 	case c.mayHold() && !c.isJump(now, all):
 		return c.Guard.id()
@@ -149,19 +217,19 @@ func (m *Manager) updateClock(ctx context.Context, now time.Time, next func(cloc
 			v.stored = record
 		}
 	}
-	if record.isAhead(now) {
+	if record.doubts(now) {
 		m.clockWarning.Do(func() { m.opts.Log.Warn(record.describe(now)) })
 	}
 	return record, nil
 }
 
-// readClock returns the record for a plan. If it has not changed in a day without a jump, this node records its own time: the leader
-// runs version 0.8.0 or older, or retention is paused.
+// readClock returns the record for a plan. If it has not changed in a day without a jump, the leader's runs are failing or far
+// apart, and this node records its own time.
 func (m *Manager) readClock(ctx context.Context, now time.Time, all jumps) (clockRecord, error) {
 	return m.updateClock(ctx, now, func(c clockRecord) clockRecord {
 		unchanged := now.Sub(m.clock.seenAt)
 		switch {
-		case c.isAhead(now) != c.isAhead(m.clock.seenAt), unchanged < 0, unchanged > maxClockLead:
+		case c.isAhead(now) != c.isAhead(m.clock.seenAt), unchanged < 0, unchanged > longestClockWait:
 			m.clock.set(c, now)
 		case c.Time != 0 && unchanged > clockWait:
 			return c.movedTo(now, all)
@@ -170,26 +238,49 @@ func (m *Manager) readClock(ctx context.Context, now time.Time, all jumps) (cloc
 	})
 }
 
+// recordClockWhilePaused does what checkClock would, so that a pause of retention does not look like a jump.
+func (m *Manager) recordClockWhilePaused(ctx context.Context, now time.Time) error {
+	accepted, err := m.readAccepted(ctx)
+	if err != nil {
+		return err
+	}
+	tuned := m.tuned()
+	all := tuned.jumpsOf(m.opts.Catalog.Snapshot(), accepted.allSettings)
+	_, err = m.updateClock(ctx, now, func(c clockRecord) clockRecord { return tuned.nextClock(c, now, all) })
+	return err
+}
+
+// nextClock is clockRecord.next for a leader with these settings.
+func (t *tunable) nextClock(c clockRecord, now time.Time, all jumps) clockRecord {
+	next := c.next(now, all)
+	switch {
+	case t.RetentionTemporary && next.Time != c.Time:
+		next.Guard = nil // The step may be a jump by the node's settings, which this run does not know.
+	case t.RetentionTemporary:
+	case t.minJump() > maxClockLead:
+		next.Pause = t.minJump().Milliseconds()
+	case !next.isAhead(now): // Until then, the pause since the recorded time was that of the previous settings.
+		next.Pause = 0
+	}
+	return next
+}
+
 // checkClock sets r.clock, and applies a confirmation of the clock.
 func (r *retentionRun) checkClock(ctx context.Context) (err error) {
-	var wasAhead bool
+	var wasDoubted bool
 	r.jumps = r.jumpsOf(r.catalog.Snapshot(), r.previous.allSettings)
 	r.clock, err = r.manager.updateClock(ctx, r.now, func(c clockRecord) clockRecord {
-		r.clockBefore, wasAhead = c, c.isAhead(r.now)
+		r.clockBefore, wasDoubted = c, c.doubts(r.now)
 		r.clockConfirmed = r.approval.ID != "" && r.approval.ID == c.confirmationID(r.now, r.jumps)
 		switch {
 		case r.clockConfirmed:
-			return clockRecord{Time: r.now.UnixMilli(), Guard: &guardRecord{}}
+			return clockRecord{Time: r.now.UnixMilli(), Pause: c.Pause, Guard: &guardRecord{}}
 		case r.leads:
-			next := c.next(r.now, r.jumps)
-			if r.RetentionTemporary && next.Time != c.Time {
-				next.Guard = nil // The step may be a jump by the node's settings, which this run does not know.
-			}
-			return next
+			return r.nextClock(c, r.now, r.jumps)
 		}
 		return c
 	})
-	if r.clockConfirmed || wasAhead && !r.clockWaits() {
+	if r.clockConfirmed || wasDoubted && !r.clock.doubts(r.now) {
 		r.log.Info("the wait after a clock jump has ended", "confirmed", r.clockConfirmed)
 		r.manager.opts.WakeCompaction()
 	}
@@ -201,8 +292,12 @@ func (c clockRecord) describe(now time.Time) string {
 	if _, waiting := c.deadline(now); waiting {
 		advice = `run "herringbone retention confirm ` + c.id(now) + `"`
 	}
-	return fmt.Sprintf("this node's clock (%s) is over a week ahead of the last recorded time (%s), so expiry by age, the dropping of samples and pending changes wait. "+
-		"Check the clock. If it is right, wait for a day or %s", formatMillis(now.UnixMilli()), formatMillis(c.Time), advice)
+	relation, effect := "over a day ahead of", "expiry by age, the dropping of samples and pending changes wait"
+	if !c.isAhead(now) {
+		relation, effect = "behind", "writes with timestamps in the future return 503"
+	}
+	return fmt.Sprintf("this node's clock (%s) is %s the last recorded time (%s), so %s. Check the clock. If it is right, wait for a day or %s",
+		formatMillis(now.UnixMilli()), relation, formatMillis(c.comparedTime(now).UnixMilli()), effect, advice)
 }
 
 func formatMillis(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

@@ -70,7 +70,7 @@ func (t *tunable) minJump() time.Duration {
 	return t.Interval + 2*min(t.Interval, recordClockEvery)
 }
 
-// jumpFor returns a week, or max_share of the shortest period if that is less, but at least minJump.
+// jumpFor returns a day, or max_share of the shortest period if that is less, but at least minJump.
 func (t *tunable) jumpFor(list periods) time.Duration {
 	step := float64(maxClockLead)
 	for _, p := range list {
@@ -99,7 +99,7 @@ func (c clockRecord) guards(t series.Tenant, now time.Time, all jumps) bool {
 
 // isJump reports whether the step to now is a jump for any tenant.
 func (c clockRecord) isJump(now time.Time, all jumps) bool {
-	shortest := maxClockLead
+	shortest := c.maxLead()
 	for _, step := range all {
 		shortest = min(shortest, step)
 	}
@@ -118,7 +118,8 @@ func (c clockRecord) movedTo(now time.Time, all jumps) clockRecord {
 	if guard.Since != 0 && c.mayHold() && !c.isJump(now, all) {
 		guard.Since = c.Guard.Since // The ID stays valid.
 	}
-	return clockRecord{Time: now.UnixMilli(), Guard: guard}
+	from, to := c.setBack(now)
+	return clockRecord{Time: now.UnixMilli(), SetBackFrom: from, SetBackTo: to, Pause: c.Pause, Guard: guard}
 }
 
 // mayHold reports whether the record lists any tenant.
@@ -173,6 +174,9 @@ func (m *Manager) holdRecords(s *manifest.Snapshot, state retentionState, clock 
 		tenants, id, from = slices.Sorted(slices.Values(s.Tenants())), clock.id(now), "clock at "+formatMillis(clock.Time)
 	case clock.mayHold():
 		tenants, id, from = clock.Guard.Tenants, clock.Guard.id(), "expiry held since "+formatMillis(clock.Guard.Since)
+	}
+	if clock.isBehind(now) {
+		id = clock.id(now) // See confirmationID.
 	}
 	inForce, guard := m.inForce(), m.tuned().guard()
 	for _, t := range tenants {

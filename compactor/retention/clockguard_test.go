@@ -85,9 +85,10 @@ func TestGuardIsOnOnlyAfterAJump(t *testing.T) {
 		keep, step time.Duration
 		held       []string
 	}{
-		"half of the period":    {keep: 10 * day, step: 5 * day},
-		"more than half of it":  {keep: 10 * day, step: 5*day + time.Minute, held: []string{"a"}},
-		"a week of a long one":  {keep: 100 * day, step: 7 * day},
+		"half of the period":    {keep: day, step: 12 * time.Hour},
+		"more than half of it":  {keep: day, step: 12*time.Hour + time.Minute, held: []string{"a"}},
+		"23 hours of a day":     {keep: day, step: 23 * time.Hour, held: []string{"a"}},
+		"a day of a long one":   {keep: 100 * day, step: day},
 		"a stop of a short one": {keep: 2 * time.Hour, step: 70 * time.Minute, held: []string{"a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -111,28 +112,34 @@ func TestVeryShortPeriodExpiresOnTime(t *testing.T) {
 }
 
 func TestHoldLastsUntilItIsConfirmed(t *testing.T) {
-	y := newGuardedNode(t, map[series.Tenant]time.Duration{"long": 100 * plan.WholeDay, "short": 4 * plan.WholeDay})
-	id := y.runAfter(3*plan.WholeDay, "short")
+	const step = 18 * time.Hour // A jump only for the short period.
+	y := newGuardedNode(t, map[series.Tenant]time.Duration{"long": 100 * plan.WholeDay, "short": plan.WholeDay})
+	id := y.runAfter(step, "short")
 	y.wantFiles("long", 0, 0)
 
 	// Neither another tenant's hold nor an offline command with other settings changes a tenant's guard.
 	y.addBurst("long", y.now.Add(-100*plan.WholeDay))
 	y.restart(func(o *Options) { o.TenantKeep, o.RetentionTemporary = nil, true })
 	y.must(y.Expire(t.Context(), y.now))
-	if later := y.runAfter(plan.WholeDay+2*time.Hour, "short"); later != id {
+	y.runAfter(10*time.Hour, "short")
+	y.runAfter(10*time.Hour, "short")
+	if later := y.runAfter(6*time.Hour, "short"); later != id {
 		t.Errorf("the ID has changed from %s to %s", id, later)
 	}
 	y.wantFiles("long", 0, 0)
 
 	y.must(y.confirm(id))
 	y.wantFiles("short", 0, 0)
-	y.addBurst("short", y.now.Add(-3*plan.WholeDay))
-	y.runAfter(3*plan.WholeDay, "short")
+	y.addBurst("short", y.now.Add(-step))
+	y.runAfter(step, "short")
 	if err := y.confirm(id); !errors.Is(err, ErrUnknownChange) {
 		t.Errorf("the ID of an earlier hold returned %v", err)
 	}
-	y.runAfter(-3 * plan.WholeDay) // The clock is corrected.
-	y.runAfter(2 * plan.WholeDay)
+	y.now = y.now.Add(-step) // The clock is corrected, and is behind the record until it has caught up.
+	y.must(y.Expire(t.Context(), y.now))
+	y.now = y.now.Add(step / 2)
+	y.must(y.Expire(t.Context(), y.now))
+	y.runAfter(step / 2)
 	y.wantFiles("short", 0, 0)
 }
 
@@ -201,14 +208,14 @@ func TestIDOfAHoldDoesNotConfirmALaterJump(t *testing.T) {
 	const day = plan.WholeDay
 	for name, runs := range map[string][]time.Duration{
 		"not yet recorded": nil,
-		"without a wait":   {6 * day},
+		"without a wait":   {13 * time.Hour},
 		"after its wait":   {365 * day, 25 * time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
-			y := newGuardedNode(t, map[series.Tenant]time.Duration{"a": 10 * day})
-			old := y.runAfter(7*day, "a")
+			y := newGuardedNode(t, map[series.Tenant]time.Duration{"a": day})
+			old := y.runAfter(18*time.Hour, "a")
 			if runs == nil {
-				y.now = y.now.Add(6 * day)
+				y.now = y.now.Add(13 * time.Hour)
 			}
 			for _, step := range runs {
 				y.now = y.now.Add(step)
@@ -238,8 +245,8 @@ func TestStatusListsHoldsDuringTheWait(t *testing.T) {
 }
 
 func TestOfflineCommandDoesNotEraseAJump(t *testing.T) {
-	y := newGuardedNode(t, map[series.Tenant]time.Duration{"a": 10 * plan.WholeDay})
-	y.now = y.now.Add(6 * plan.WholeDay)
+	y := newGuardedNode(t, map[series.Tenant]time.Duration{"a": plan.WholeDay})
+	y.now = y.now.Add(14 * time.Hour)
 	y.restart(func(o *Options) { o.TenantKeep, o.MaxExpireShare, o.RetentionTemporary = nil, 0.9, true })
 	y.must(y.Expire(t.Context(), y.now))
 	y.runAfter(time.Minute, "a")

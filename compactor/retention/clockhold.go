@@ -38,12 +38,7 @@ func (s settings) reachesData(snapshot *manifest.Snapshot, t series.Tenant, now 
 func (r *retentionRun) clockWaits() bool { return r.clock.isAhead(r.now) }
 
 // trustedTime is the recorded time while the clock is ahead.
-func (r *retentionRun) trustedTime() time.Time {
-	if r.clockWaits() {
-		return time.UnixMilli(r.clock.Time)
-	}
-	return r.now
-}
+func (r *retentionRun) trustedTime() time.Time { return r.clock.trustedTime(r.now) }
 
 // holdsData reports whether a scope has data that would expire or be dropped if the clock were trusted.
 func (r *retentionRun) holdsData(scope series.Tenant) bool {
@@ -72,8 +67,8 @@ func (r *retentionRun) isDue(scope series.Tenant, c change) bool {
 
 // rewound returns the start of a wait, or now if it began on a clock that has since been corrected. A smaller step back changes
 // nothing, because undoing that step would end the wait without being noticed as a jump.
-func rewound(since int64, now time.Time) int64 {
-	if time.UnixMilli(since).Sub(now) > maxClockLead {
+func (c clockRecord) rewound(since int64, now time.Time) int64 {
+	if time.UnixMilli(since).Sub(now) > c.maxLead() {
 		return now.UnixMilli()
 	}
 	return since
@@ -90,7 +85,7 @@ func (r *retentionRun) waitStart(since int64) int64 {
 	if !r.leads {
 		return since
 	}
-	return rewound(since, r.now)
+	return r.clock.rewound(since, r.now)
 }
 
 // clockHoldsWork reports whether this node's clock is ahead, and there is work that waits because of that.
@@ -119,6 +114,7 @@ func (c clockRecord) changeRecord(now time.Time) ChangeRecord {
 		wait.State, wait.Deadline = stateWaiting, deadline.UnixMilli()
 	}
 	r := changeRecordOf(WholeStore, wait)
-	r.Clock, r.From, r.To = true, "clock at "+formatMillis(c.Time), "clock at "+formatMillis(now.UnixMilli())
+	r.Clock, r.ClockBehind = true, !c.isAhead(now)
+	r.From, r.To = "clock at "+formatMillis(c.comparedTime(now).UnixMilli()), "clock at "+formatMillis(now.UnixMilli())
 	return r
 }

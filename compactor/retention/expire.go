@@ -77,6 +77,11 @@ func (m *Manager) startRun(ctx context.Context, now time.Time, by Approval, lead
 		return nil, fmt.Errorf("apply retention: %w", err)
 	}
 	if paused != "" {
+		if leads {
+			if err := m.recordClockWhilePaused(ctx, now); err != nil {
+				m.opts.Log.Warn("could not record the time in the catalog", "err", err)
+			}
+		}
 		m.opts.Refused.Inc()
 		return nil, series.Errorf(plan.ErrRefused, `retention has been paused since the catalog was rebuilt at %s. Check the retention settings of all tenants, then run "herringbone catalog resume-retention"`, paused)
 	}

@@ -65,8 +65,9 @@ type ChangeRecord struct {
 	Share     float64    `json:"share"`
 	AppliesAt *time.Time `json:"applies_at"` // nil while it is held.
 	Confirm   string     `json:"confirm"`    // The command that applies it now.
-	// Clock means that no setting has changed, but the node's clock has jumped ahead.
-	Clock bool `json:"clock,omitempty"`
+	// Clock means that no setting has changed, but the node's clock has jumped: back if ClockBehind is set, and otherwise ahead.
+	Clock       bool `json:"clock,omitempty"`
+	ClockBehind bool `json:"clock_behind,omitempty"`
 	// ExpiryHeld means that no setting has changed, but too much would expire at once by a clock that may have jumped.
 	ExpiryHeld bool `json:"expiry_held,omitempty"`
 	// ExpiresNothing means that applying the change now would remove no samples. Bytes can also be 0 because it is unknown.
@@ -94,7 +95,7 @@ func (m *Manager) Status(snapshot *manifest.Snapshot) Status {
 	state, _ := retentionStateOf(snapshot) // Retention runs report the error.
 	s.Retention, s.History, s.Pending = []RetentionRecord{}, []HistoryRecord{}, []ChangeRecord{}
 	clock, now := m.clock.load(), m.now()
-	if clock.isAhead(now) {
+	if clock.doubts(now) {
 		s.Pending = append(s.Pending, clock.changeRecord(now))
 	}
 	s.Pending = append(s.Pending, m.holdRecords(snapshot, state, clock, now)...)
@@ -159,9 +160,9 @@ func (m *Manager) ClockAdvice() string {
 	if !waiting || !m.clockHoldsWork(m.opts.Catalog.Snapshot(), m.lastState, now) {
 		return ""
 	}
-	return fmt.Sprintf("Skipped expiry by age, the dropping of samples and pending changes, because the clock is over a week ahead of the last recorded time (%s).\n"+
+	return fmt.Sprintf("Skipped expiry by age, the dropping of samples and pending changes, because the clock is over a day ahead of the last recorded time (%s).\n"+
 		"If the clock is right, run this command again between %s and %s, or start the node and run \"herringbone retention confirm %s\".",
-		formatMillis(clock.Time), formatMillis(deadline.UnixMilli()), formatMillis(clock.AheadSince+maxClockLead.Milliseconds()), clock.id(now))
+		formatMillis(clock.Time), formatMillis(deadline.UnixMilli()), formatMillis(clock.AheadSince+longestClockWait.Milliseconds()), clock.id(now))
 }
 
 func changeRecordOf(scope series.Tenant, c change) ChangeRecord {
@@ -228,7 +229,7 @@ var (
 	descHiding = prometheus.NewDesc("herringbone_compactor_retention_changes_hiding_data",
 		"Number of waiting retention changes whose shorter periods or lower size limits reach stored data. Queries omit that data, and it is deleted when the change applies.", nil, nil)
 	descClock = prometheus.NewDesc("herringbone_compactor_waiting_for_clock",
-		"Whether this node's clock is over a week ahead of the time recorded in the catalog, and expiry by age, the dropping of samples or a pending change waits because of that (1), or not (0).", nil, nil)
+		"Whether this node's clock is over a day ahead of the time recorded in the catalog, and expiry by age, the dropping of samples or a pending change waits because of that (1), or not (0).", nil, nil)
 )
 
 // retentionCollector exports the state of retention as of each scrape.

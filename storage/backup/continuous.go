@@ -106,7 +106,7 @@ func (c *Continuous) Run(ctx context.Context) {
 		}
 		if p != nil && began.Sub(expired) > time.Hour {
 			expired = began
-			b := &Backup{To: c.backup.To, Now: c.o.Now}
+			b := &Backup{To: c.backup.To, Now: func() time.Time { return p.Time }}
 			expiry.TryGo(func() error { // Restore points never wait for it.
 				if err := b.Expire(ctx, c.o.Keep); err != nil && ctx.Err() == nil {
 					c.o.Log.Warn("failed to remove expired restore points, retrying in one hour", "err", err)

@@ -17,7 +17,29 @@ const (
 	keepHourly = 24 * time.Hour
 	// inFlight is how long an object that no manifest lists may belong to a backup or a restore that is still running.
 	inFlight = 24 * time.Hour
+	// As for retention, a step of the clock of over a day is a jump, and is not trusted for a day.
+	maxClockStep, clockWait = 24 * time.Hour, 24 * time.Hour
 )
+
+// trustedTime returns the time from which the ages of restore points are measured. all is sorted with the newest last.
+//
+// In the wait after a jump, either clock may be the right one, so it is the earlier of the two. The restore points themselves show the
+// jump. The catalog's record of the time would not do: it says nothing about the machine that runs an on-demand backup, and does not
+// move unless retention runs. Backups that are days apart look like jumps, and so expire one run later.
+func trustedTime(all []Point, now time.Time) (_ time.Time, waits bool) {
+	trusted := now
+	for i := len(all) - 1; i > 0 && now.Sub(all[i].Time).Abs() <= clockWait; i-- {
+		before := all[i-1].Time
+		if all[i].Time.Sub(before).Abs() <= maxClockStep {
+			continue
+		}
+		waits = true
+		if before.Before(trusted) {
+			trusted = before
+		}
+	}
+	return trusted, waits
+}
 
 // expired returns the names of the restore points to remove. all is sorted with the newest last.
 //
@@ -59,7 +81,8 @@ func expired(all []Point, now time.Time, keep time.Duration) map[string]bool {
 
 // Expire removes the owner's restore points that are older than keep, thins out the others, and deletes
 // the objects that only the removed ones needed. Call it only after a successful Run, which proves that
-// the caller is the owner. The next call finishes the work of an interrupted one.
+// the caller is the owner. b.Now should return the time of that restore point, because a later jump of the clock
+// would go unnoticed. The next call finishes the work of an interrupted one.
 func (b *Backup) Expire(ctx context.Context, keep time.Duration) error {
 	m, err := readMark(ctx, b.To)
 	if err != nil {
@@ -69,7 +92,8 @@ func (b *Backup) Expire(ctx context.Context, keep time.Duration) error {
 	if err != nil {
 		return err
 	}
-	x := expiry{b: b.To, store: m.Store, before: b.now().Add(-inFlight).Format(nameLayout)}
+	now, waits := trustedTime(all, b.now())
+	x := expiry{b: b.To, store: m.Store, before: now.Add(-inFlight).Format(nameLayout)}
 	var own []Point
 	for _, p := range all {
 		ours, err := x.owns(ctx, p)
@@ -82,8 +106,11 @@ func (b *Backup) Expire(ctx context.Context, keep time.Duration) error {
 			x.kept, x.shared = append(x.kept, p), true
 		}
 	}
-	remove, released := expired(own, b.now(), keep), map[string]bool{}
+	remove, released := expired(own, now, keep), map[string]bool{}
 	for _, p := range own {
+		if waits && p.Time.After(now) { // By the other clock, it may be recent.
+			delete(remove, p.name)
+		}
 		if !remove[p.name] {
 			x.kept = append(x.kept, p)
 			continue

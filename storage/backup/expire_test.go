@@ -79,6 +79,39 @@ func TestClockJump(t *testing.T) {
 	l.wantRestored(newest, n.everything())
 }
 
+// A jump that is shorter than the retention period neither expires nor thins out anything for a day, and nor does its correction.
+func TestExpiryWaitsAfterAJump(t *testing.T) {
+	const keep = 5 * day
+	for _, jump := range []time.Duration{3 * day, -3 * day} {
+		for _, corrected := range []bool{false, true} {
+			n, l := open(t, t.TempDir()), newLocation(t)
+			l.now = time.Date(2026, 1, 1, 1, 0, 0, 0, time.UTC)
+			backUpAfter := func(d time.Duration) []backup.Point {
+				l.now = l.now.Add(d)
+				l.backUp(n)
+				return l.expire(n, keep)
+			}
+			var before []backup.Point
+			for _, hours := range []time.Duration{0, 23, 23, 23, 2, 2, 2} {
+				before = backUpAfter(hours * time.Hour)
+			}
+			steps := []time.Duration{jump, 20 * time.Minute}
+			if corrected {
+				steps = append(steps, -jump)
+			}
+			for i, step := range steps {
+				if all := backUpAfter(step); len(all) != len(before)+i+1 {
+					t.Fatalf("jump of %v, step %d: %d of %d restore points are left", jump, i, len(all), len(before)+i+1)
+				}
+			}
+			backUpAfter(13 * time.Hour)
+			if all := backUpAfter(13 * time.Hour); len(all) >= len(before)+len(steps)+2 {
+				t.Errorf("jump of %v: nothing has expired after the wait", jump)
+			}
+		}
+	}
+}
+
 // TestCorruptManifest: it hinders neither listing nor expiry, and does not displace an intact restore point.
 func TestCorruptManifest(t *testing.T) {
 	n, l := open(t, t.TempDir()), newLocation(t)
@@ -90,7 +123,7 @@ func TestCorruptManifest(t *testing.T) {
 			harms["flipped"](t, l.dir, name, content)
 		}
 	}
-	l.now = l.now.Add(2 * day)
+	l.now = l.now.Add(12 * time.Hour)
 	l.backUp(n)
 	if all := l.expire(n, 30*day); len(all) != 3 || !all[0].Time.Equal(intact.Time) || all[1].Damage == nil {
 		t.Errorf("left: %+v", all)

@@ -113,7 +113,7 @@ func TestExpiryReadsFewExports(t *testing.T) {
 		_, err := n.catalog.Commit(t.Context(), manifest.Edit{Token: f.ID, Remove: []string{f.ID}})
 		must(t, err)
 		c.step()
-		l.now = l.now.Add(day)
+		l.now = l.now.Add(23 * time.Hour)
 		for i := range 30 {
 			if c.step(); i == 15 && restored {
 				b, interrupted := l.onDemand(l.restore(backup.Selection{At: first.Time})), &fragile{Bucket: l.Bucket}

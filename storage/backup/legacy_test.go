@@ -69,7 +69,8 @@ func TestLegacyAdoption(t *testing.T) {
 			l.wantRestored(backup.Selection{At: own}, was)
 		}
 	}
-	if all := l.expire(n, 3*day); len(all) != 3 || !all[0].Time.Equal(foreign) || all[1].Legacy() {
+	l.now = l.now.Add(25 * time.Hour) // Each step has looked like a jump of the clock.
+	if all := l.expire(n, 4*day); len(all) != 3 || !all[0].Time.Equal(foreign) || all[1].Legacy() {
 		t.Errorf("left: %+v", all)
 	}
 	l.wantRestored(backup.Selection{At: foreign}, other.everything())

@@ -213,11 +213,11 @@ groups:
           summary: "A retention change may have hidden data from queries for an hour. Undo it before it deletes that data, or confirm it."
           runbook: docs/runbook.md#herringboneretentionchangehidesdata
       - alert: HerringboneClockJumped
-        expr: max_over_time(herringbone_compactor_waiting_for_clock[5m]) > 0
+        expr: max_over_time(herringbone_compactor_waiting_for_clock[5m]) > 0 or herringbone_remote_write_waiting_for_clock > 0
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "The clock of {{ $labels.instance }} is over a week ahead of the last recorded time. Correct it before it deletes data, or confirm it."
+          summary: "The clock of {{ $labels.instance }} has jumped away from the last recorded time. Correct it before data is lost, or confirm it."
           runbook: docs/runbook.md#herringboneclockjumped
       - alert: HerringboneHistoryCutBySizeLimit
         expr: |

@@ -455,6 +455,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'herringbone_compactor_waiting_for_clock{job="herringbone",instance="a:9201"}', values: '0x9 1x19 0x20' }
+      - { series: 'herringbone_remote_write_waiting_for_clock{job="herringbone",instance="b:9201"}', values: '0x44 1x10' }
     alert_rule_test:
       - { alertname: HerringboneClockJumped, eval_time: 14m }
       - alertname: HerringboneClockJumped
@@ -462,9 +463,16 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "The clock of a:9201 is over a week ahead of the last recorded time. Correct it before it deletes data, or confirm it."
+              summary: "The clock of a:9201 has jumped away from the last recorded time. Correct it before data is lost, or confirm it."
               runbook: docs/runbook.md#herringboneclockjumped
       - { alertname: HerringboneClockJumped, eval_time: 40m }
+      - alertname: HerringboneClockJumped
+        eval_time: 52m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone, instance: "b:9201" }
+            exp_annotations:
+              summary: "The clock of b:9201 has jumped away from the last recorded time. Correct it before data is lost, or confirm it."
+              runbook: docs/runbook.md#herringboneclockjumped
 
   # The tenants have 10 days of history. Only "cut" has both a size cutoff and a period of more than 20 days.
   - name: HerringboneHistoryCutBySizeLimit

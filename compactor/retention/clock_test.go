@@ -1,0 +1,115 @@
+package retention
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/bucket/owner"
+)
+
+// newClockNode returns a node that keeps 30 days, and has two files of which one is due in a day.
+func newClockNode(t *testing.T, interval time.Duration) *testNode {
+	t.Parallel()
+	y := newTestNode(t, func(o *Options) { o.DefaultKeep, o.Interval = 30*plan.WholeDay, interval })
+	y.must(y.Expire(t.Context(), y.now))
+	y.add(y.on(29, 29), y.on(1, 1))
+	return y
+}
+
+// step moves the clock, runs retention, and returns the wait in the status, if there is one.
+func (y *testNode) step(d time.Duration) (wait ChangeRecord) {
+	y.t.Helper()
+	y.now = y.now.Add(d)
+	y.must(y.Expire(y.t.Context(), y.now))
+	if p := y.Status().Pending; len(p) > 0 {
+		return p[0]
+	}
+	return ChangeRecord{}
+}
+
+// admission returns that of a node which starts now.
+func (y *testNode) admission() *Admission {
+	a := NewAdmission(Options{Catalog: y.catalog, Now: y.opts.Now})
+	a.Refresh(y.t.Context())
+	return a
+}
+
+func TestJumpOfDaysExpiresNothing(t *testing.T) {
+	y := newClockNode(t, 10*time.Minute)
+	right, running := y.now, y.admission()
+	for _, d := range []time.Duration{3 * plan.WholeDay, 23 * time.Hour} {
+		if wait := y.step(d); !wait.Clock || wait.ClockBehind || len(y.live()) != 2 {
+			t.Fatalf("%d of 2 files are left, and the status has %+v", len(y.live()), wait)
+		}
+		if !running.TrustedTime().Equal(right) || !y.admission().TrustedTime().Equal(right) {
+			t.Errorf("writes are judged from %v, or after a restart from %v", running.TrustedTime(), y.admission().TrustedTime())
+		}
+	}
+	if wait := y.step(time.Hour); wait.Clock || len(y.live()) != 1 || !y.admission().TrustedTime().Equal(y.now) {
+		t.Errorf("after the wait, %d files are left, and the status has %+v", len(y.live()), wait)
+	}
+}
+
+func TestWritesFollowTheClockBackAfterADay(t *testing.T) {
+	for name, end := range map[string]func(y *testNode, wait ChangeRecord){
+		"waited": func(y *testNode, _ ChangeRecord) { y.step(time.Hour) },
+		"confirmed": func(y *testNode, wait ChangeRecord) {
+			_, err := y.Run(y.t.Context(), y.now, false, Approval{ID: wait.ID})
+			y.must(err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			y := newClockNode(t, 10*time.Minute)
+			right := y.now
+			first := y.step(-3 * plan.WholeDay)
+			for _, d := range []time.Duration{0, 23 * time.Hour} {
+				wait := y.step(d)
+				if a := y.admission(); !wait.ClockBehind || wait.ID != first.ID || !a.RecordedTime().Equal(right) || !a.TrustedTime().Equal(y.now) {
+					t.Fatalf("the recorded time is %v, and the status has %+v", a.RecordedTime(), wait)
+				}
+			}
+			end(y, first)
+			if p, recorded := y.Status().Pending, y.admission().RecordedTime(); len(p) > 0 || !recorded.Equal(y.now) {
+				t.Errorf("at %v, the recorded time is %v, and the status has %+v", y.now, recorded, p)
+			}
+		})
+	}
+}
+
+// The later of two clocks may be the wrong one, so a return to it does not end all waiting.
+func TestReturnToALaterClockIsAJump(t *testing.T) {
+	y := newClockNode(t, 10*time.Minute)
+	y.step(-3 * plan.WholeDay)
+	if wait := y.step(3 * plan.WholeDay); !wait.Clock || wait.ClockBehind || y.admission().RecordedTime().After(y.now) {
+		t.Errorf("writes still wait, or the status has %+v", wait)
+	}
+}
+
+func TestLongIntervalIsNoJump(t *testing.T) {
+	const interval = 2 * plan.WholeDay
+	y := newClockNode(t, interval)
+	y.now = y.now.Add(interval + time.Minute)
+	if trusted := y.admission().TrustedTime(); !trusted.Equal(y.now) {
+		t.Errorf("a node with another interval trusts only %v", trusted)
+	}
+	if wait := y.step(0); wait.Clock || len(y.live()) != 1 {
+		t.Errorf("%d files are left, and the status has %+v", len(y.live()), wait)
+	}
+	if wait := y.step(2 * interval); !wait.Clock {
+		t.Error("a longer step is no jump either")
+	}
+}
+
+func TestPausedRetentionIsNoJump(t *testing.T) {
+	y := newClockNode(t, 10*time.Minute)
+	_, err := y.catalog.UpdateBucketProperty(t.Context(), owner.RetentionPausedProperty, func(string) string { return "today" })
+	y.must(err)
+	for range 3 {
+		y.now = y.now.Add(20 * time.Hour)
+		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) || len(y.Status().Pending) > 0 {
+			t.Fatalf("the run returned %v, and the status has %+v", err, y.Status().Pending)
+		}
+	}
+}
