@@ -360,7 +360,7 @@ long-sso: export HERRINGBONE_KEYCLOAK := $(KEYCLOAK)
 long-sso: sso-tools
 
 sso-tools: $(KEYCLOAK)
-	@.ci/require java=default-jre-headless node=nodejs npm chromium
+	@.ci/require java=default-jre-headless node=nodejs npm chromium firefox-esr
 
 $(KEYCLOAK):
 	@.ci/require mvn=maven
