@@ -39,7 +39,7 @@ func (s *accessState) add(n int64, name, value string) {
 
 const accessColumns = `version, row_count, digest, checksum`
 
-func scanAccessState(from scanner) (accessState, error) {
+func scanAccessState(from db.Scanner) (accessState, error) {
 	var s accessState
 	var digest, sum int64
 	if err := from.Scan(&s.Version, &s.Rows, &digest, &sum); err != nil {
@@ -59,7 +59,7 @@ func readAccess(ctx context.Context, t *transaction, known int64) (a Access, err
 	}
 	a = Access{Version: want.Version, Notes: map[string]string{}}
 	got := accessState{Version: want.Version}
-	err = each(ctx, t, "access", func(row scanner) error {
+	err = t.Each(ctx, "access", func(row db.Scanner) error {
 		var name, value string
 		if err := row.Scan(&name, &value); err != nil {
 			return fmt.Errorf("read access table: %w", err)

@@ -471,7 +471,7 @@ func (c *Catalog) RemovedBy(ctx context.Context, prefix string, files []DeletedF
 		from, to = min(from, files[i].At), max(to, files[i].At)
 	}
 	err := c.look(ctx, func(t *transaction) error {
-		return each(ctx, t, "commits", func(row scanner) error {
+		return t.Each(ctx, "commits", func(row db.Scanner) error {
 			var version int64
 			err := row.Scan(&version)
 			versions[version] = true
@@ -516,7 +516,7 @@ func purge(ctx context.Context, t *transaction, ids []string) error {
 		return err
 	}
 	for page := range slices.Chunk(ids, db.RowsAtOnce) {
-		where, list := `WHERE id IN (`+db.Placeholders(len(page))+`)`, anyList(page)
+		where, list := `WHERE id IN (`+db.Placeholders(len(page))+`)`, db.AnyList(page)
 		err := eachFile(ctx, t, func(r *fileRow, err error) error {
 			if err == nil && r.DeletedAt == 0 {
 				err = series.Errorf(manifest.ErrConflict, "file %s is still live", r.ID)

@@ -306,7 +306,7 @@ func live(ctx context.Context, t *transaction, ids []string) ([]*fileRow, error)
 			}
 			found[r.ID] = r
 			return err
-		}, `WHERE id IN (`+db.Placeholders(len(page))+`)`, anyList(page)...)
+		}, `WHERE id IN (`+db.Placeholders(len(page))+`)`, db.AnyList(page)...)
 		if err != nil {
 			return nil, err
 		}
@@ -586,7 +586,7 @@ func (w *edition) addTombstones(ctx context.Context, t *transaction, st *Tombsto
 		if err != nil {
 			return fmt.Errorf("add tombstone %s: %w", now.ID, err)
 		}
-		n, err := affectedRows(t.Exec(ctx, `INSERT INTO tombstones (`+tombstoneColumns+`) VALUES (`+db.Placeholders(tombstoneColumnCount)+`) ON CONFLICT DO NOTHING`, values...))
+		n, err := db.AffectedRows(t.Exec(ctx, `INSERT INTO tombstones (`+tombstoneColumns+`) VALUES (`+db.Placeholders(tombstoneColumnCount)+`) ON CONFLICT DO NOTHING`, values...))
 		switch {
 		case err != nil:
 			return fmt.Errorf("add tombstone %s: %w", now.ID, err)

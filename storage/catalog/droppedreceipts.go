@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -48,7 +49,7 @@ func readAllDropped(ctx context.Context, t *transaction) (map[series.Tenant]drop
 // dropTombstones removes the tombstones whose IDs a query returns, and updates their tenants' droppedReceipts.
 func dropTombstones(ctx context.Context, t *transaction, ids string, args ...any) error {
 	last := map[string]droppedReceipts{} // By tenant.
-	err := each(ctx, t, "old tombstones", func(row scanner) error {
+	err := t.Each(ctx, "old tombstones", func(row db.Scanner) error {
 		var tenant, cause string
 		var d droppedReceipts
 		err := row.Scan(&tenant, &cause, &d.Seq, &d.Created)

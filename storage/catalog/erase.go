@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -70,7 +71,7 @@ func eraseTables(ctx context.Context, t *transaction, tenant series.Tenant) erro
 	if err != nil {
 		return err
 	}
-	err = each(ctx, t, "tables", func(row scanner) error {
+	err = t.Each(ctx, "tables", func(row db.Scanner) error {
 		f, err := scanFact(row)
 		st.Rows--
 		st.Digest -= f.Sum

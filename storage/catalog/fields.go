@@ -29,7 +29,7 @@ func (s *accessState) addFields(n int64, rows fieldRows) {
 
 func selectFields(ctx context.Context, t *transaction, where string, args ...any) (fieldRows, error) {
 	rows := fieldRows{}
-	err := each(ctx, t, "label fields", func(row scanner) error {
+	err := t.Each(ctx, "label fields", func(row db.Scanner) error {
 		var tenant series.Tenant
 		var f series.Field
 		if err := row.Scan(&tenant, &f.ID, &f.Label, &f.Column); err != nil {

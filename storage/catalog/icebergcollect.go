@@ -36,7 +36,7 @@ func (c *Catalog) RetiredIcebergObjects(ctx context.Context, before time.Time, l
 		if err != nil {
 			return err
 		}
-		return each(ctx, t, "retired Iceberg objects", func(row scanner) error {
+		return t.Each(ctx, "retired Iceberg objects", func(row db.Scanner) error {
 			names = append(names, "")
 			return row.Scan(&names[len(names)-1])
 		}, `SELECT name FROM iceberg_objects WHERE retired_at > 0 AND retired_at < ? ORDER BY retired_at LIMIT ?`,
@@ -48,7 +48,7 @@ func (c *Catalog) RetiredIcebergObjects(ctx context.Context, before time.Time, l
 // ForgetIcebergObjects deletes the rows of the named objects, if they are retired.
 func (c *Catalog) ForgetIcebergObjects(ctx context.Context, names []string) error {
 	for page := range slices.Chunk(names, db.RowsAtOnce) {
-		err := c.changeIceberg(ctx, `DELETE FROM iceberg_objects WHERE retired_at > 0 AND name IN (`+db.Placeholders(len(page))+`)`, anyList(page)...)
+		err := c.changeIceberg(ctx, `DELETE FROM iceberg_objects WHERE retired_at > 0 AND name IN (`+db.Placeholders(len(page))+`)`, db.AnyList(page)...)
 		if err != nil {
 			return err
 		}

@@ -41,7 +41,7 @@ func (c *Catalog) IcebergTable(ctx context.Context, id string) (IcebergTable, er
 func (c *Catalog) icebergTables(ctx context.Context, where string, args ...any) (found map[string]IcebergTable, err error) {
 	err = c.db.Read(ctx, func(t *transaction) error {
 		found = map[string]IcebergTable{}
-		return each(ctx, t, "Iceberg tables", func(row scanner) error {
+		return t.Each(ctx, "Iceberg tables", func(row db.Scanner) error {
 			var r IcebergTable
 			var requested int64
 			err := row.Scan(&r.ID, &r.Metadata, &r.Fingerprint, &r.Version, &requested, &r.Status)
@@ -87,7 +87,7 @@ func (c *Catalog) IcebergObjects(ctx context.Context, id string) (notes map[stri
 
 func icebergObjects(ctx context.Context, t *transaction, id string) (map[string]string, error) {
 	notes := map[string]string{}
-	return notes, each(ctx, t, "Iceberg objects", func(row scanner) error {
+	return notes, t.Each(ctx, "Iceberg objects", func(row db.Scanner) error {
 		var name, note string
 		err := row.Scan(&name, &note)
 		notes[name] = note
@@ -134,7 +134,7 @@ func (c *Catalog) PublishIcebergSnapshot(ctx context.Context, table IcebergTable
 		}
 		for page := range slices.Chunk(slices.Collect(maps.Keys(unused)), db.RowsAtOnce) {
 			retire := `UPDATE iceberg_objects SET retired_at = ? WHERE name IN (` + db.Placeholders(len(page)) + `)`
-			if _, err := t.Exec(ctx, retire, append([]any{now}, anyList(page)...)...); err != nil {
+			if _, err := t.Exec(ctx, retire, append([]any{now}, db.AnyList(page)...)...); err != nil {
 				return err
 			}
 		}

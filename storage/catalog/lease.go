@@ -48,7 +48,7 @@ func (c *Catalog) Acquire(ctx context.Context, name, holder string, term time.Du
 
 // acquire sets l.Fence. The transaction has locked the catalog's state.
 func (l *Lease) acquire(ctx context.Context, t *transaction, term time.Duration) error {
-	n, err := affectedRows(t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, 1, `+t.Now()+` + ?)
+	n, err := db.AffectedRows(t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, 1, `+t.Now()+` + ?)
 		ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at
 		WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now(),
 		l.Name, l.Holder, term.Milliseconds()))
@@ -104,7 +104,7 @@ func (l *Lease) release(ctx context.Context, t *transaction) error {
 // Revoke makes an expired lease impossible to renew. The error wraps ErrHeld if it has not expired.
 func (c *Catalog) Revoke(ctx context.Context, name string) error {
 	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
-		n, err := affectedRows(t.Exec(ctx, `UPDATE leases SET fence = fence + 2 WHERE name = ? AND expires_at <= `+t.Now(), name)) // Renew accepts two fences.
+		n, err := db.AffectedRows(t.Exec(ctx, `UPDATE leases SET fence = fence + 2 WHERE name = ? AND expires_at <= `+t.Now(), name)) // Renew accepts two fences.
 		if err == nil && n == 0 {
 			return ErrHeld
 		}
@@ -159,7 +159,7 @@ func (c *Catalog) Leases(ctx context.Context, prefix string) ([]Lease, error) {
 	var list []Lease
 	err := c.db.Read(ctx, func(t *transaction) error {
 		list = nil
-		return each(ctx, t, "leases", func(row scanner) error {
+		return t.Each(ctx, "leases", func(row db.Scanner) error {
 			var l Lease
 			err := row.Scan(&l.Name, &l.Holder, &l.Fence)
 			list = append(list, l)
@@ -260,7 +260,7 @@ func (c *Catalog) Descriptions(ctx context.Context, prefix string, ago time.Dura
 	var list []Description
 	err := c.db.Read(ctx, func(t *transaction) error {
 		list = nil
-		return each(ctx, t, "leases", func(row scanner) error {
+		return t.Each(ctx, "leases", func(row db.Scanner) error {
 			var d Description
 			err := row.Scan(&d.Name, &d.About, &d.Left)
 			d.Left *= time.Millisecond

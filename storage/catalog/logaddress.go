@@ -105,7 +105,7 @@ func (l *bucketLog) answerAddressChecks(ctx context.Context) error {
 	var objects []string
 	err := l.c.db.Read(ctx, func(t *transaction) error {
 		objects = nil
-		return each(ctx, t, "address checks", func(row scanner) error {
+		return t.Each(ctx, "address checks", func(row db.Scanner) error {
 			var object string
 			err := row.Scan(&object)
 			objects = append(objects, object)

@@ -405,7 +405,7 @@ func (l *bucketLog) applyStaged(ctx context.Context, e *logstore.Entry) error {
 		if err != nil || !p.Log.Before(e.LogPosition) {
 			return err
 		}
-		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name = ? AND value = ?`, stagedProperty, base64.StdEncoding.EncodeToString(e.Encoded())))
+		n, err := db.AffectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name = ? AND value = ?`, stagedProperty, base64.StdEncoding.EncodeToString(e.Encoded())))
 		if err != nil {
 			return err
 		}

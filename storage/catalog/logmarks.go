@@ -125,7 +125,7 @@ func keepMarked(ctx context.Context, t *transaction, at int64, load func() error
 // readMarks returns the keys of the marked rows, by the name of their mark.
 func readMarks(ctx context.Context, t *transaction) (map[string][]db.RowChange, error) {
 	marks := map[string][]db.RowChange{}
-	return marks, each(ctx, t, "unlogged changes", func(row scanner) (err error) {
+	return marks, t.Each(ctx, "unlogged changes", func(row db.Scanner) (err error) {
 		var name, text string
 		if err := row.Scan(&name, &text); err != nil {
 			return err
@@ -168,7 +168,7 @@ func addMarked(ctx context.Context, t *transaction, e *logstore.Entry) error {
 func applyMarked(ctx context.Context, t *transaction, e *logstore.Entry) error {
 	var found int64
 	for page := range slices.Chunk(e.Marks, db.RowsAtOnce) {
-		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name IN (`+db.Placeholders(len(page))+`)`, anyList(page)...))
+		n, err := db.AffectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name IN (`+db.Placeholders(len(page))+`)`, db.AnyList(page)...))
 		if err != nil {
 			return err
 		}

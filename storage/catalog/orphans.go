@@ -37,7 +37,7 @@ func addOrphanCandidates(ctx context.Context, t *transaction, names []string, no
 			files[r.Name] = true
 			return err
 		}
-		if err := eachFile(ctx, t, collect, `WHERE name IN (`+db.Placeholders(len(page))+`)`, anyList(page)...); err != nil {
+		if err := eachFile(ctx, t, collect, `WHERE name IN (`+db.Placeholders(len(page))+`)`, db.AnyList(page)...); err != nil {
 			return n, err
 		}
 		orphans := slices.DeleteFunc(slices.Clone(page), func(name string) bool { return files[name] })
@@ -82,7 +82,7 @@ func (c *Catalog) OrphanCandidates(ctx context.Context, before time.Time, limit 
 func (c *Catalog) ForgetOrphanCandidates(ctx context.Context, names []string) error {
 	err := c.changeWatched(ctx, func(t *transaction) error {
 		for page := range slices.Chunk(names, db.RowsAtOnce) {
-			if _, err := t.Exec(ctx, `DELETE FROM suspects WHERE name IN (`+db.Placeholders(len(page))+`)`, anyList(page)...); err != nil {
+			if _, err := t.Exec(ctx, `DELETE FROM suspects WHERE name IN (`+db.Placeholders(len(page))+`)`, db.AnyList(page)...); err != nil {
 				return err
 			}
 		}
@@ -97,7 +97,7 @@ func (c *Catalog) ForgetOrphanCandidates(ctx context.Context, names []string) er
 // eachOrphanCandidate visits the rows of the table suspects, called s, that the
 // condition selects. Damage of a single one is given to the visitor, who decides.
 func eachOrphanCandidate(ctx context.Context, t *transaction, visit func(s OrphanCandidate, named bool, err error) error, where string, args ...any) error {
-	return each(ctx, t, "orphan candidates", func(row scanner) error {
+	return t.Each(ctx, "orphan candidates", func(row db.Scanner) error {
 		var s OrphanCandidate
 		var sum, named int64
 		if err := row.Scan(&s.Name, &s.At, &sum, &named); err != nil {

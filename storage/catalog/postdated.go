@@ -3,6 +3,8 @@ package catalog
 import (
 	"context"
 	"fmt"
+
+	"herringbone/storage/catalog/db"
 )
 
 // Postdated returns up to limit removed files, and as many retired Iceberg objects, whose removal is dated in the future because
@@ -21,7 +23,7 @@ func (c *Catalog) Postdated(ctx context.Context, limit int) (files []DeletedFile
 		if err != nil {
 			return err
 		}
-		return each(ctx, t, "retired Iceberg objects", func(row scanner) error {
+		return t.Each(ctx, "retired Iceberg objects", func(row db.Scanner) error {
 			icebergObjects = append(icebergObjects, "")
 			return row.Scan(&icebergObjects[len(icebergObjects)-1])
 		}, `SELECT name FROM iceberg_objects WHERE retired_at > 0 AND retired_at > ? ORDER BY retired_at LIMIT ?`, now, limit)

@@ -41,7 +41,7 @@ func (p jsonProperty[T]) read(ctx context.Context, t *transaction, key string) (
 
 // each visits all properties with the prefix, in the order of their names.
 func (p jsonProperty[T]) each(ctx context.Context, t *transaction, visit func(key string, value T)) error {
-	return each(ctx, t, "bucket properties "+p.name("*"), func(row scanner) error {
+	return t.Each(ctx, "bucket properties "+p.name("*"), func(row db.Scanner) error {
 		var name, text string
 		if err := row.Scan(&name, &text); err != nil {
 			return err

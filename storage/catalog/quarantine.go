@@ -97,7 +97,7 @@ func (c *Catalog) changeWatched(ctx context.Context, fn func(*transaction) error
 // eachQuarantined visits all rows. Damage of a single one is given to the
 // visitor, who decides.
 func eachQuarantined(ctx context.Context, t *transaction, visit func(q Quarantined, live bool, err error) error) error {
-	return each(ctx, t, "quarantine", func(row scanner) error {
+	return t.Each(ctx, "quarantine", func(row db.Scanner) error {
 		var q Quarantined
 		var sum, deletedAt int64
 		if err := row.Scan(&q.ID, &q.What, &q.At, &sum, &q.Name, &deletedAt); err != nil {
@@ -114,7 +114,7 @@ func eachQuarantined(ctx context.Context, t *transaction, visit func(q Quarantin
 
 // unquarantine takes files out of quarantine and returns how many it took out.
 func unquarantine(ctx context.Context, t *transaction, ids ...any) (int64, error) {
-	n, err := affectedRows(t.Exec(ctx, `DELETE FROM quarantine WHERE file_id IN (`+db.Placeholders(len(ids))+`)`, ids...))
+	n, err := db.AffectedRows(t.Exec(ctx, `DELETE FROM quarantine WHERE file_id IN (`+db.Placeholders(len(ids))+`)`, ids...))
 	if err != nil {
 		return 0, fmt.Errorf("release files from quarantine: %w", err)
 	}

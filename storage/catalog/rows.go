@@ -18,51 +18,11 @@ import (
 	"herringbone/storage/series"
 )
 
-// scanner is a sql.Row or sql.Rows.
-type scanner = db.Scanner
-
-// affectedRows is the number of rows that a statement changed.
-func affectedRows(r sql.Result, err error) (int64, error) {
-	if err != nil {
-		return 0, err
-	}
-	return r.RowsAffected()
-}
-
-// anyList returns texts as arguments of a statement.
-func anyList(texts []string) []any {
-	list := make([]any, len(texts))
-	for i, text := range texts {
-		list[i] = text
-	}
-	return list
-}
-
-// each calls visit with every row that a query returns, until it returns an error.
-// what the rows are is for errors of the query.
-func each(ctx context.Context, t *transaction, what string, visit func(scanner) error, query string, args ...any) error {
-	rows, err := t.Query(ctx, query, args...)
-	if err != nil {
-		return fmt.Errorf("read %s: %w", what, err)
-	}
-	defer rows.Close()
-	for rows.Next() {
-		t.Heard()
-		if err := visit(rows); err != nil {
-			return err
-		}
-	}
-	if err := rows.Err(); err != nil {
-		return fmt.Errorf("read %s: %w", what, err)
-	}
-	return nil
-}
-
 // eachFile visits the rows of files that the condition selects, each with the
 // error of scanFile, until the visitor returns one. The row stays with the
 // visitor.
 func eachFile(ctx context.Context, t *transaction, visit func(*fileRow, error) error, where string, args ...any) error {
-	return each(ctx, t, "files", func(row scanner) error {
+	return t.Each(ctx, "files", func(row db.Scanner) error {
 		r, err := scanFile(row)
 		if err := visit(&r, err); err != nil {
 			return fmt.Errorf("read files: %w", err)
@@ -97,7 +57,7 @@ func (r *fileRow) Sum() uint32 { return r.RowChecksum(r.Changed, r.DeletedAt) }
 // scanFile reads the columns fileColumns and checks them. A row that cannot be
 // right is an error wrapping series.ErrCorrupt; what could be read of it is
 // returned all the same.
-func scanFile(from scanner) (fileRow, error) {
+func scanFile(from db.Scanner) (fileRow, error) {
 	var r fileRow
 	var tenant, kind, sum256 string
 	var tailCRC, dropped, sum int64
@@ -223,7 +183,7 @@ func readPosition(ctx context.Context, t *transaction, node string) (uint64, err
 
 const positionColumns = `node, segment, changed, checksum`
 
-func scanPosition(row scanner) (p WALPosition, err error) {
+func scanPosition(row db.Scanner) (p WALPosition, err error) {
 	var segment, changed, sum int64
 	if err := row.Scan(&p.Node, &segment, &changed, &sum); err != nil {
 		return p, fmt.Errorf("read WAL position: %w", err)
@@ -309,7 +269,7 @@ func stateError(what string, err error) error {
 	return fmt.Errorf("read %s: %w", what, err)
 }
 
-func scanState(from scanner) (catalogState, error) {
+func scanState(from db.Scanner) (catalogState, error) {
 	var s catalogState
 	var digest, sum int64
 	err := from.Scan(&s.Version, &s.Purged, &s.Live, &digest, &sum)
@@ -366,7 +326,7 @@ func factChecksum(tenant, metric, labels string, histograms, starts, changed int
 }
 
 // scanFact reads the columns tableColumns and checks them.
-func scanFact(from scanner) (TableEdit, error) {
+func scanFact(from db.Scanner) (TableEdit, error) {
 	var tenant, key, list, long string
 	var changed, histograms, starts, sum int64
 	if err := from.Scan(&tenant, &key, &changed, &list, &histograms, &starts, &sum, &long); err != nil {
@@ -396,7 +356,7 @@ func scanFact(from scanner) (TableEdit, error) {
 // eachTableEdit visits what edits told of tables after a version. Damage of a single row is
 // given to the visitor, who decides.
 func eachTableEdit(ctx context.Context, t *transaction, after int64, visit func(TableEdit, error) error) error {
-	return each(ctx, t, "tables", func(row scanner) error {
+	return t.Each(ctx, "tables", func(row db.Scanner) error {
 		return visit(scanFact(row))
 	}, `SELECT `+tableColumns+` FROM tables WHERE changed > ? ORDER BY changed`, after)
 }
@@ -444,7 +404,7 @@ func tombstoneValues(t *Tombstone) ([]any, error) {
 // scanTombstone reads the columns tombstoneColumns and checks them. A row that
 // cannot be right is an error wrapping series.ErrCorrupt; what could be read of it
 // is returned all the same.
-func scanTombstone(from scanner) (*Tombstone, error) {
+func scanTombstone(from db.Scanner) (*Tombstone, error) {
 	var t Tombstone
 	var tenant, cause, matchers, exceptions string
 	var sum int64
@@ -477,7 +437,7 @@ func findTombstone(ctx context.Context, t *transaction, id string) (*Tombstone, 
 // error of scanTombstone, until the visitor returns one. The tombstone stays with
 // the visitor.
 func eachTombstone(ctx context.Context, t *transaction, visit func(*Tombstone, error) error, where string, args ...any) error {
-	return each(ctx, t, "tombstones", func(row scanner) error {
+	return t.Each(ctx, "tombstones", func(row db.Scanner) error {
 		found, err := scanTombstone(row)
 		if err := visit(found, err); err != nil {
 			return fmt.Errorf("read tombstones: %w", err)

@@ -34,7 +34,7 @@ func (s *accessState) addRuleGroup(n int64, g RuleGroup) {
 	s.Digest += uint32(n) * sum.Sum()
 }
 
-func scanRuleGroupsState(from scanner) (accessState, error) {
+func scanRuleGroupsState(from db.Scanner) (accessState, error) {
 	s, err := scanAccessState(from)
 	if err != nil {
 		return s, fmt.Errorf("table rule_groups_state: %w", err)
@@ -43,7 +43,7 @@ func scanRuleGroupsState(from scanner) (accessState, error) {
 }
 
 func selectRuleGroups(ctx context.Context, t *transaction, where string, args ...any) (list []RuleGroup, err error) {
-	err = each(ctx, t, "rule groups", func(row scanner) error {
+	err = t.Each(ctx, "rule groups", func(row db.Scanner) error {
 		var g RuleGroup
 		if err := row.Scan(&g.Tenant, &g.Namespace, &g.Name, &g.Definition); err != nil {
 			return fmt.Errorf("read rule groups: %w", err)
@@ -199,7 +199,7 @@ func (c *Catalog) SaveRuleCheckpoints(ctx context.Context, list []RuleCheckpoint
 // RuleCheckpoints returns the checkpoints of the given groups, by ID.
 func (c *Catalog) RuleCheckpoints(ctx context.Context, ids []string) (map[string]RuleCheckpoint, error) {
 	found := map[string]RuleCheckpoint{}
-	visit := func(row scanner) error {
+	visit := func(row db.Scanner) error {
 		var p RuleCheckpoint
 		var sum int64
 		if err := row.Scan(&p.ID, &p.Tenant, &p.Slot, &p.State, &sum); err != nil {
@@ -213,8 +213,8 @@ func (c *Catalog) RuleCheckpoints(ctx context.Context, ids []string) (map[string
 	}
 	for page := range slices.Chunk(ids, db.RowsAtOnce) {
 		err := c.db.Read(ctx, func(t *transaction) error {
-			return each(ctx, t, "rule checkpoints", visit,
-				`SELECT id, tenant, slot, state, checksum FROM rule_checkpoints WHERE id IN (`+db.Placeholders(len(page))+`)`, anyList(page)...)
+			return t.Each(ctx, "rule checkpoints", visit,
+				`SELECT id, tenant, slot, state, checksum FROM rule_checkpoints WHERE id IN (`+db.Placeholders(len(page))+`)`, db.AnyList(page)...)
 		})
 		if err != nil {
 			return nil, fmt.Errorf("read rule checkpoints: %w", err)
@@ -227,7 +227,7 @@ func (c *Catalog) RuleCheckpoints(ctx context.Context, ids []string) (map[string
 func (c *Catalog) RuleSlots(ctx context.Context) (map[string]int64, error) {
 	slots := map[string]int64{}
 	err := c.db.Read(ctx, func(t *transaction) error {
-		return each(ctx, t, "rule checkpoints", func(row scanner) error {
+		return t.Each(ctx, "rule checkpoints", func(row db.Scanner) error {
 			var id string
 			var slot int64
 			err := row.Scan(&id, &slot)

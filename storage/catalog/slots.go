@@ -33,7 +33,7 @@ func (c *Catalog) Slots(ctx context.Context) (list []Slot, err error) {
 	}
 	err = c.look(ctx, func(t *transaction) error {
 		list = nil
-		return each(ctx, t, "replica slots", func(row scanner) error {
+		return t.Each(ctx, "replica slots", func(row db.Scanner) error {
 			var s Slot
 			var held bool
 			err := row.Scan(&s.Name, &s.Holder, &s.Fence, &s.About, &held)

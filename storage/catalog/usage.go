@@ -47,7 +47,7 @@ func (r *usageRow) checksum(value string) int64 {
 
 // eachUsage visits rows. Of one that is damaged only Incomplete is left: what is added to it later must not fail.
 func eachUsage(ctx context.Context, t *transaction, visit func(*usageRow), where string, args ...any) error {
-	return each(ctx, t, "usage", func(row scanner) error {
+	return t.Each(ctx, "usage", func(row db.Scanner) error {
 		var r usageRow
 		var tenant, value string
 		var sum int64
