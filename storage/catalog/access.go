@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 
-	"herringbone/internal/rowsum"
 	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
@@ -15,41 +14,6 @@ import (
 type Access struct {
 	Version int64 // Grows with each change.
 	Notes   map[string]string
-}
-
-// accessState is what the rows must add up to: one that is missing could be a tenant's retention.
-type accessState struct {
-	Version, Rows int64
-	Digest        uint32 // Sum of the checksums of rows.
-}
-
-func (s accessState) checksum() uint32 {
-	var c rowsum.Fields
-	c.Numbers(s.Version, s.Rows, int64(s.Digest))
-	return c.Sum()
-}
-
-// add counts a row; n is -1 to take it out.
-func (s *accessState) add(n int64, name, value string) {
-	sum := rowsum.New()
-	sum.Text(name, value)
-	s.Rows += n
-	s.Digest += uint32(n) * sum.Sum()
-}
-
-const accessColumns = `version, row_count, digest, checksum`
-
-func scanAccessState(from db.Scanner) (accessState, error) {
-	var s accessState
-	var digest, sum int64
-	if err := from.Scan(&s.Version, &s.Rows, &digest, &sum); err != nil {
-		return s, stateError("access state", err)
-	}
-	s.Digest = uint32(digest)
-	if int64(s.Digest) != digest || int64(s.checksum()) != sum {
-		return s, series.Errorf(series.ErrCorrupt, "access state is corrupt: checksum mismatch")
-	}
-	return s, nil
 }
 
 func readAccess(ctx context.Context, t *transaction, known int64) (a Access, err error) {

@@ -2,8 +2,6 @@ package catalog
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 	"io"
 
@@ -23,19 +21,6 @@ func (c *Catalog) BucketProperty(ctx context.Context, name string) (value string
 	return value, nil
 }
 
-func readBucketProperty(ctx context.Context, t *transaction, name string) (value string, err error) {
-	err = t.QueryRow(ctx, `SELECT value FROM bucket WHERE name = ?`, name).Scan(&value)
-	if errors.Is(err, sql.ErrNoRows) {
-		return "", nil
-	}
-	return value, err
-}
-
-func writeBucketProperty(ctx context.Context, t *transaction, name, value string) error {
-	_, err := t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, name, value)
-	return err
-}
-
 func (w *edition) retentionState(ctx context.Context, t *transaction) error {
 	if w.edit.RetentionState == nil {
 		return nil
@@ -51,11 +36,6 @@ func (c *Catalog) changeProperty(ctx context.Context, name string, fn func(*tran
 		return c.writeInOrder(ctx, fn)
 	}
 	return c.write(ctx, db.DatabaseFirst, fn)
-}
-
-func deleteProperties(ctx context.Context, t *transaction, prefix string) error {
-	_, err := t.Exec(ctx, `DELETE FROM bucket WHERE substr(name, 1, ?) = ?`, len(prefix), prefix)
-	return err
 }
 
 // UpdateBucketProperty atomically replaces a bucket property and returns its new value. change receives the

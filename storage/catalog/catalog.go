@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -258,14 +257,6 @@ func (c *Catalog) start(ctx context.Context) (err error) {
 	return c.refresh(ctx)
 }
 
-// ready returns an error until the database has been compared with the log, or may be read without that.
-func (c *Catalog) ready() error {
-	if c.log == nil || c.Known() {
-		return nil
-	}
-	return logUnavailable(cmp.Or(c.Away(), errBehind))
-}
-
 // Known reports whether the catalog was ever read.
 func (c *Catalog) Known() bool { return c.current.Load() != nil }
 
@@ -288,6 +279,24 @@ func (c *Catalog) Await(ctx context.Context) error {
 		}
 		if err != nil && work.Sleep(ctx, awaitPause) != nil {
 			break
+		}
+	}
+	return nil
+}
+
+// AwaitDatabase is Await for work that must continue without the bucket. It also returns once the database responds, and
+// is not known to be behind the log.
+func (c *Catalog) AwaitDatabase(ctx context.Context) error {
+	if c.log == nil {
+		return c.Await(ctx)
+	}
+	for !c.Known() {
+		err := c.verified(ctx, c.db.Read, func(*transaction, Position) error { return nil })
+		if !errors.Is(err, ErrUnavailable) {
+			return err
+		}
+		if err := work.Sleep(ctx, awaitPause); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -560,4 +569,13 @@ func (c *Catalog) Totals(ctx context.Context) (Totals, error) {
 		return Totals{}, fmt.Errorf("count files: %w", err)
 	}
 	return sum, nil
+}
+
+// wrap takes the result of db.OpenSQLite or db.OpenPostgres.
+func wrap(d *db.DB, err error) (*database, error) {
+	if err != nil {
+		return nil, err
+	}
+	d.RowDurability = rowDurability
+	return &database{DB: d}, nil
 }

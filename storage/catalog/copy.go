@@ -59,7 +59,7 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 	if done, err = to.begin(ctx, source); err != nil {
 		return n, false, err
 	}
-	if err := to.db.MigrateTo(ctx, schemaOf(from.db.format())); err != nil {
+	if err := to.db.MigrateTo(ctx, db.SchemaOf(from.db.format())); err != nil {
 		return 0, false, err
 	}
 	if done {
@@ -385,13 +385,6 @@ func openCopy(ctx context.Context, d *database, node string, err error) (*CopyEn
 
 // Close lets go of the database.
 func (d *CopyEnd) Close() error { return d.db.Close() }
-
-// Places in a cluster are leases that nodes have for good, also while they are stopped: they are
-// copied. The others end with the nodes that have them.
-const (
-	replicaLeases = `name LIKE '` + SlotPrefix + `%'`
-	nodeLeases    = `name NOT LIKE '` + SlotPrefix + `%'`
-)
 
 // leases returns the sum of all leases but that of Copy, which changes whenever a node
 // joins, stays or leaves. The error wraps ErrRunning if one has not expired.

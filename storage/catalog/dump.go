@@ -31,6 +31,18 @@ type dumpHeader struct {
 // dumpFormat is the version of the export format.
 const dumpFormat = 1
 
+// Places in a cluster are leases that nodes have for good, also while they are stopped: they are
+// copied. The others end with the nodes that have them.
+const (
+	replicaLeases = `name LIKE '` + SlotPrefix + `%'`
+	nodeLeases    = `name NOT LIKE '` + SlotPrefix + `%'`
+)
+
+// awaitedNodes is WALState.awaited in SQL. Every query evaluates it, so only descriptions that mention either field are parsed.
+// Other rows need not be JSON.
+const awaitedNodes = `CASE WHEN name LIKE '` + NodeLeasePrefix + `%' AND (about LIKE '%unflushed%' OR about LIKE '%writable%')
+	THEN 'true' IN (jsonb(about) -> 'unflushed', jsonb(about) -> 'writable') END`
+
 // readDump creates a SQLite database at path, which must not exist, from the output of writeDump. Errors for
 // corrupt input wrap series.ErrCorrupt. extend, if not nil, can change the database while it still has the dump's schema and marks.
 func readDump(ctx context.Context, r io.Reader, path string, extend func(*database, dumpHeader) error) (h dumpHeader, err error) {

@@ -12,8 +12,6 @@ import (
 // The format version of a store is recorded as the schema version of its catalog, because every release rejects a schema that is
 // too new for it. Opening a catalog migrates it only to the schema of the base format. Later migrations are applied by RaiseFormat.
 
-func schemaOf(f series.StoreFormat) int64 { return db.SchemaOf(f) }
-
 func (d *database) format() series.StoreFormat {
 	return series.BaseFormat + series.StoreFormat(max(d.Schema()-db.BaseSchema, 0))
 }
@@ -37,7 +35,7 @@ func (c *Catalog) RefreshFormat(ctx context.Context) error {
 // RaiseFormat raises the format version, unless it is already that high. The caller has checked that all nodes support it.
 func (c *Catalog) RaiseFormat(ctx context.Context, to series.StoreFormat) error {
 	c.raising.Lock() // Only PostgreSQL has a lock for migrations.
-	err := c.db.reserve.Lend(func() error { return c.db.MigrateTo(ctx, schemaOf(to)) })
+	err := c.db.reserve.Lend(func() error { return c.db.MigrateTo(ctx, db.SchemaOf(to)) })
 	c.raising.Unlock()
 	if err != nil {
 		return fmt.Errorf("raise the format version to %d: %w", to, err)

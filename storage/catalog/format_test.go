@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -63,7 +64,7 @@ func TestEveryLaterMigrationIsAFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := int64(len(files)+2), schemaOf(series.LatestFormat); got != want { // Migrations 7 and 13 have no file.
+	if got, want := int64(len(files)+2), db.SchemaOf(series.LatestFormat); got != want { // Migrations 7 and 13 have no file.
 		t.Errorf("there are %d migrations, but the latest format applies %d", got, want)
 	}
 }

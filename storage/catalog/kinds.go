@@ -23,10 +23,11 @@ const (
 	RetentionClockProperty     = "retention-clock"
 	LossesProperty             = "losses"
 	WALInUseProperties         = "losses/in-use/" // Followed by the name of a WAL.
-	BackupProperties           = "backup/"
 	ScrubProperties            = "scrub/"
 
-	appliedPrefix = "applied-deletes/" // Followed by the ID of a node.
+	// recoveredProperty was written by version 0.4.0. Nothing reads it.
+	recoveredProperty = "recovered"
+	appliedPrefix     = "applied-deletes/" // Followed by the ID of a node.
 	// retentionStateProperty holds Snapshot.RetentionState. Only commits change it, so that other nodes notice.
 	retentionStateProperty = "retention-state"
 	// erasurePrefix is followed by a tenant, and holds its latest Erasure.Request. The requests of the name's next owner do not
@@ -75,9 +76,7 @@ var propertyKinds = []rowKind{
 
 // Names of leases, and of the slots and reports that share their table.
 const (
-	SlotPrefix           = "replica/" // Followed by the number of the slot.
-	NodeLeasePrefix      = "node/"    // Followed by the name of a node, like the next two.
-	CompactorLeasePrefix = "compactor/"
+	CompactorLeasePrefix = "compactor/" // Followed by the name of a node, like the next one.
 	TrafficLeasePrefix   = "traffic/"
 	QuestionLeasePrefix  = "question/" // Followed by the ID of a node.
 	DutyLeasePrefix      = "duty/"

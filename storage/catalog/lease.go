@@ -221,11 +221,6 @@ func (s WALState) awaited() bool { return s.Unflushed || s.Writable }
 // NodeDescription is WALState, or a struct that embeds it.
 type NodeDescription interface{ awaited() bool }
 
-// awaitedNodes is WALState.awaited in SQL. Every query evaluates it, so only descriptions that mention either field are parsed.
-// Other rows need not be JSON.
-const awaitedNodes = `CASE WHEN name LIKE '` + NodeLeasePrefix + `%' AND (about LIKE '%unflushed%' OR about LIKE '%writable%')
-	THEN 'true' IN (jsonb(about) -> 'unflushed', jsonb(about) -> 'writable') END`
-
 // DescribeNode is Describe for the lease on a node's name. about is stored as JSON. It is logged
 // whenever deletes start or stop waiting for the node, because a recovered catalog must know that.
 func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about NodeDescription) error {

@@ -322,12 +322,12 @@ func (l *bucketLog) state(ctx context.Context) (s logState, err error) {
 	err = l.c.db.Read(ctx, read)
 	emptied := db.IsMissingTable(err) && (Position{}).lacks(l.c.db.floor.Load())
 	if emptied {
-		err = l.c.db.MigrateTo(ctx, schemaOf(logFormat))
+		err = l.c.db.MigrateTo(ctx, db.SchemaOf(logFormat))
 		if err == nil {
 			err = l.c.db.Read(ctx, read)
 		}
 	}
-	if err == nil && s.Log.Seq > 0 && s.schema < schemaOf(logFormat) { // A dump was restored into tables that a node had created.
+	if err == nil && s.Log.Seq > 0 && s.schema < db.SchemaOf(logFormat) { // A dump was restored into tables that a node had created.
 		err = db.ErrPartlyRestored
 	} else if errors.Is(err, series.ErrCorrupt) {
 		err = cmp.Or(l.c.db.CheckRestore(ctx), err)

@@ -2,10 +2,7 @@ package catalog
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"slices"
-	"strings"
 
 	"herringbone/internal/work"
 	"herringbone/storage/catalog/db"
@@ -31,34 +28,6 @@ const isOpenAddressCheck = `name LIKE '` + addressCheckPrefix + `%' AND value NO
 func (c *Catalog) AnswersAddressChecks() bool {
 	// In this order, because join sets the instance before it clears provisional.
 	return c.log != nil && (!c.Provisional() || c.log.instance() != "")
-}
-
-// otherWriters reports whether other nodes that write to the bucket hold leases, and can be asked. Query nodes neither commit
-// nor answer. Nodes of 0.5.0 cannot answer, and must not keep a cluster with several endpoints from upgrading node by node.
-// For the others, see AnswersAddressChecks.
-func (r *reconciler) otherWriters(ctx context.Context) (bool, error) {
-	nodes, err := r.c.Descriptions(ctx, NodeLeasePrefix, 0)
-	if err != nil {
-		return false, err
-	}
-	notAsked := map[string]bool{r.Node: true}
-	for _, node := range nodes {
-		var about struct {
-			Roles         []string `json:"roles"`
-			AddressChecks bool     `json:"address_checks"`
-		}
-		_ = json.Unmarshal([]byte(node.About), &about) // A node that has not described itself yet may ingest.
-		name, described := strings.TrimPrefix(node.Name, NodeLeasePrefix), len(about.Roles) > 0
-		if described && !about.AddressChecks {
-			notAsked[name] = true
-		}
-		mayIngest := !described || slices.Contains(about.Roles, "ingest")
-		if mayIngest && !notAsked[name] {
-			return true, nil
-		}
-	}
-	compactors, err := r.c.Leases(ctx, CompactorLeasePrefix)
-	return slices.ContainsFunc(compactors, func(l Lease) bool { return !notAsked[strings.TrimPrefix(l.Name, CompactorLeasePrefix)] }), err
 }
 
 // challengeNodes asks the running nodes whether they see a new object in this bucket. The object is trimmed with the log.

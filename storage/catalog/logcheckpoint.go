@@ -80,22 +80,6 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logstore.Entry) 
 	return nil
 }
 
-// checkTotals keeps tokens, rule groups and files that were added or removed outside the log from entering a checkpoint.
-func checkTotals(ctx context.Context, t *transaction) error {
-	if _, err := readAccess(ctx, t, -1); err != nil {
-		return err
-	}
-	if _, _, err := readRuleGroups(ctx, t, nil); err != nil {
-		return err
-	}
-	var got, want int64
-	err := t.QueryRow(ctx, `SELECT (SELECT count(*) FROM files WHERE deleted_at = 0), live FROM catalog_state`).Scan(&got, &want)
-	if err == nil && got != want {
-		err = series.Errorf(series.ErrCorrupt, "catalog is corrupt: live file count is %d, expected %d", got, want)
-	}
-	return err
-}
-
 // loadCheckpoint replaces the contents of the database with the newest usable checkpoint after a position. why says what it is needed for.
 func (r *reconciler) loadCheckpoint(ctx context.Context, after LogPosition, why error) error {
 	reasons := why.Error()

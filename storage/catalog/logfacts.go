@@ -88,7 +88,7 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 	f.DB = bucketlog.Database{
 		At: s.Log, Earlier: before.Log, Changed: !s.same(before), Staged: s.staged.Describe(), Fingerprint: s.fingerprint,
 		Store: s.Store, Restored: s.Restored, Empty: s.Store == "" && s.Version == 0, Shared: r.c.Shared(),
-		FormatOne: s.schema < schemaOf(logFormat), Refused: s.refused, LacksSeen: s.lacks(floor),
+		FormatOne: s.schema < db.SchemaOf(logFormat), Refused: s.refused, LacksSeen: s.lacks(floor),
 	}
 	f.Log = bucketlog.Log{
 		Last: v.Last, Head: v.Head.Describe(), Trimmed: v.Trimmed, Highest: v.Highest, Gap: v.Gap,

@@ -98,7 +98,7 @@ func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions, prepare func() err
 	if r.facts.DB.FormatOne && r.view.Last == 0 {
 		return nil
 	}
-	if err := c.db.MigrateTo(ctx, schemaOf(logFormat)); err != nil {
+	if err := c.db.MigrateTo(ctx, db.SchemaOf(logFormat)); err != nil {
 		return err
 	}
 	for repetition := 1; ; repetition++ {

@@ -231,10 +231,6 @@ func (r *reconciler) join(ctx context.Context) error {
 	return nil
 }
 
-func (r *reconciler) owner() *owner.Owner {
-	return owner.New(owner.Options{Catalog: r.c, Bucket: r.Bucket, Place: r.Place, Self: r.Self, Alone: r.Alone, Log: r.Logger})
-}
-
 // checkOwner applies the checks of format version 1 before a log starts. They cover the owner marker, the snapshots and the
 // node's own commits.
 func (r *reconciler) checkOwner(ctx context.Context) error {

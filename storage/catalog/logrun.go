@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/internal/work"
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/catalog/logstore"
 )
 
@@ -62,24 +65,6 @@ func (c *Catalog) SyncLog(ctx context.Context) (logged bool, err error) {
 	return logged, err
 }
 
-// AwaitDatabase is Await for work that must continue without the bucket. It also returns once the database responds, and
-// is not known to be behind the log.
-func (c *Catalog) AwaitDatabase(ctx context.Context) error {
-	if c.log == nil {
-		return c.Await(ctx)
-	}
-	for !c.Known() {
-		err := c.verified(ctx, c.db.Read, func(*transaction, Position) error { return nil })
-		if !errors.Is(err, ErrUnavailable) {
-			return err
-		}
-		if err := work.Sleep(ctx, awaitPause); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // Logged reports whether this process has found that the store has a log.
 func (c *Catalog) Logged() bool {
 	// In this order, because join sets the instance before it clears provisional.
@@ -98,7 +83,7 @@ func (l *bucketLog) poll(ctx context.Context) error { return l.pollOnce(ctx, tru
 func (l *bucketLog) pollOnce(ctx context.Context, lookAhead bool) error {
 	floor := l.c.db.floor.Load()
 	s, err := l.state(ctx)
-	noLog := s.schema < schemaOf(logFormat) && !s.lacks(floor)
+	noLog := s.schema < db.SchemaOf(logFormat) && !s.lacks(floor)
 	if err != nil || noLog {
 		return err
 	}
@@ -224,4 +209,33 @@ func (l *bucketLog) repeat(ctx context.Context, what string, step func(n int, fa
 		}
 	}
 	return nil
+}
+
+// proveEnd returns errBehind unless p is the last entry of the store's history. The next entry can also be absent because it was
+// trimmed, because a new epoch has skipped its number, or because the bucket has another history. A trim mark and an epoch's checkpoint
+// are written before they take effect, so the listing must come after the lookup.
+func (l *bucketLog) proveEnd(ctx context.Context, p LogPosition) error {
+	x, err := l.checkEnd(ctx, p)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errLogUnreadable, err)
+	}
+	if slices.ContainsFunc(x.Checkpoints, func(c logstore.Checkpoint) bool { return c.Epoch > p.Epoch }) {
+		return errBehind
+	}
+	return l.confirm(ctx, p)
+}
+
+// AwaitLogged returns nil once the log has every change to tokens and tenants that was made before the call. Until then, a node
+// without the database cannot notice those changes. It waits for the bucket for a few seconds.
+func (c *Catalog) AwaitLogged(ctx context.Context) error {
+	if !c.Logged() {
+		return nil
+	}
+	s, err := c.log.state(ctx)
+	if err != nil || !s.marks {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, markWait)
+	defer cancel()
+	return c.log.submit(ctx, &logRequest{})
 }

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/db"
@@ -20,8 +19,6 @@ const (
 	epochProperty    = "epoch"
 	RestoredProperty = "restored"
 	staleProperty    = "stale"
-	// recoveredProperty was written by version 0.4.0. Nothing reads it.
-	recoveredProperty = "recovered"
 )
 
 // ErrWrongHistory means that a catalog is not the continuation of the one that a node has been using.
@@ -78,31 +75,4 @@ func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err e
 		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s or %s: %w", epochProperty, RestoredProperty, err)
 	}
 	return p, nil
-}
-
-// StartEpoch makes nodes accept the catalog even if it is stale. An epoch is a time in
-// milliseconds, so that it also follows the epochs that an outdated catalog does not know.
-func (c *Catalog) StartEpoch(ctx context.Context) error {
-	_, err := c.startEpoch(ctx)
-	return err
-}
-
-func (c *Catalog) startEpoch(ctx context.Context) (string, error) {
-	epoch, err := c.UpdateBucketProperty(ctx, epochProperty, func(old string) string {
-		previous, _ := strconv.ParseInt(old, 10, 64) // A missing or corrupt value counts as 0.
-		return strconv.FormatInt(max(previous+1, time.Now().UnixMilli()), 10)
-	})
-	if err != nil {
-		return "", err
-	}
-	return epoch, c.DeleteBucketProperties(ctx, staleProperty)
-}
-
-// MarkRestored starts an epoch in which no earlier WAL may be replayed.
-func (c *Catalog) MarkRestored(ctx context.Context) error {
-	epoch, err := c.startEpoch(ctx)
-	if err == nil {
-		_, err = c.UpdateBucketProperty(ctx, RestoredProperty, func(string) string { return epoch })
-	}
-	return err
 }

@@ -234,64 +234,6 @@ func positionChecksum(node string, segment, changed int64) uint32 {
 
 // What follows reads and writes single rows of the catalog with their checksums.
 
-// catalogState is the one row that says what all others add up to.
-type catalogState struct {
-	Version int64  // Of the last commit.
-	Purged  int64  // Highest version of a removal whose row was purged.
-	Live    int64  // Number of live files.
-	Digest  uint32 // Sum of their checksums.
-}
-
-func (s catalogState) checksum() uint32 {
-	var c rowsum.Fields
-	c.Numbers(s.Version, s.Purged, s.Live, int64(s.Digest))
-	return c.Sum()
-}
-
-const stateColumns = `version, purged, live, digest, checksum`
-
-// readState reads the state as of the transaction.
-func readState(ctx context.Context, t *transaction) (catalogState, error) {
-	return scanState(t.QueryRow(ctx, `SELECT `+stateColumns+` FROM catalog_state WHERE id = 1`))
-}
-
-// lockState reads the state and makes every other writer wait until the
-// transaction ends, so that versions become visible in their order.
-func lockState(t *transaction) (catalogState, error) {
-	return scanState(t.LockState("catalog_state", stateColumns))
-}
-
-// stateError is what is wrong if a state, which is always there, was not read.
-func stateError(what string, err error) error {
-	if errors.Is(err, sql.ErrNoRows) {
-		return series.Errorf(series.ErrCorrupt, "%s is corrupt: row is missing", what)
-	}
-	return fmt.Errorf("read %s: %w", what, err)
-}
-
-func scanState(from db.Scanner) (catalogState, error) {
-	var s catalogState
-	var digest, sum int64
-	err := from.Scan(&s.Version, &s.Purged, &s.Live, &digest, &sum)
-	if err != nil {
-		return s, stateError("catalog state", err)
-	}
-	s.Digest = uint32(digest)
-	if int64(s.Digest) != digest || int64(s.checksum()) != sum {
-		return s, series.Errorf(series.ErrCorrupt, "catalog state is corrupt: checksum mismatch")
-	}
-	return s, nil
-}
-
-func writeState(ctx context.Context, t *transaction, s catalogState) error {
-	_, err := t.Exec(ctx, `UPDATE catalog_state SET version = ?, purged = ?, live = ?, digest = ?, checksum = ? WHERE id = 1`,
-		s.Version, s.Purged, s.Live, int64(s.Digest), int64(s.checksum()))
-	if err != nil {
-		return fmt.Errorf("write catalog state: %w", err)
-	}
-	return nil
-}
-
 // tableEdits returns what edits after a version told of tables.
 func tableEdits(ctx context.Context, t *transaction, after int64) (facts []TableEdit, err error) {
 	err = eachTableEdit(ctx, t, after, func(f TableEdit, err error) error {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"herringbone/internal/work"
-	"herringbone/storage/catalog/logstore"
 )
 
 // This file lets the nodes of a cluster read while the database does not respond.
@@ -182,33 +181,4 @@ func writesOutsideCluster(h Holder) bool {
 	}
 	var wal WALState
 	return json.Unmarshal([]byte(h.About), &wal) != nil || wal.Writable
-}
-
-// proveEnd returns errBehind unless p is the last entry of the store's history. The next entry can also be absent because it was
-// trimmed, because a new epoch has skipped its number, or because the bucket has another history. A trim mark and an epoch's checkpoint
-// are written before they take effect, so the listing must come after the lookup.
-func (l *bucketLog) proveEnd(ctx context.Context, p LogPosition) error {
-	x, err := l.checkEnd(ctx, p)
-	if err != nil {
-		return fmt.Errorf("%w: %w", errLogUnreadable, err)
-	}
-	if slices.ContainsFunc(x.Checkpoints, func(c logstore.Checkpoint) bool { return c.Epoch > p.Epoch }) {
-		return errBehind
-	}
-	return l.confirm(ctx, p)
-}
-
-// AwaitLogged returns nil once the log has every change to tokens and tenants that was made before the call. Until then, a node
-// without the database cannot notice those changes. It waits for the bucket for a few seconds.
-func (c *Catalog) AwaitLogged(ctx context.Context) error {
-	if !c.Logged() {
-		return nil
-	}
-	s, err := c.log.state(ctx)
-	if err != nil || !s.marks {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, markWait)
-	defer cancel()
-	return c.log.submit(ctx, &logRequest{})
 }

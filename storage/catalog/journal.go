@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -20,15 +21,6 @@ type database struct {
 
 	away         atomic.Pointer[error] // See Catalog.Away.
 	writeFailure atomic.Pointer[error] // See recordRenewal.
-}
-
-// wrap takes the result of db.OpenSQLite or db.OpenPostgres.
-func wrap(d *db.DB, err error) (*database, error) {
-	if err != nil {
-		return nil, err
-	}
-	d.RowDurability = rowDurability
-	return &database{DB: d}, nil
 }
 
 // transaction is one attempt of a transaction.
@@ -77,4 +69,12 @@ func (c *Catalog) writeInOrder(ctx context.Context, fn func(*transaction) error)
 		}
 		return fn(t)
 	})
+}
+
+// ready returns an error until the database has been compared with the log, or may be read without that.
+func (c *Catalog) ready() error {
+	if c.log == nil || c.Known() {
+		return nil
+	}
+	return logUnavailable(cmp.Or(c.Away(), errBehind))
 }

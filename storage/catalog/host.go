@@ -1,0 +1,61 @@
+package catalog
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"herringbone/storage/bucket/owner"
+	"herringbone/storage/series"
+)
+
+// This file has what the log needs to know about the meaning of the rows.
+
+// checkTotals keeps tokens, rule groups and files that were added or removed outside the log from entering a checkpoint.
+func checkTotals(ctx context.Context, t *transaction) error {
+	if _, err := readAccess(ctx, t, -1); err != nil {
+		return err
+	}
+	if _, _, err := readRuleGroups(ctx, t, nil); err != nil {
+		return err
+	}
+	var got, want int64
+	err := t.QueryRow(ctx, `SELECT (SELECT count(*) FROM files WHERE deleted_at = 0), live FROM catalog_state`).Scan(&got, &want)
+	if err == nil && got != want {
+		err = series.Errorf(series.ErrCorrupt, "catalog is corrupt: live file count is %d, expected %d", got, want)
+	}
+	return err
+}
+
+// otherWriters reports whether other nodes that write to the bucket hold leases, and can be asked. Query nodes neither commit
+// nor answer. Nodes of 0.5.0 cannot answer, and must not keep a cluster with several endpoints from upgrading node by node.
+// For the others, see AnswersAddressChecks.
+func (r *reconciler) otherWriters(ctx context.Context) (bool, error) {
+	nodes, err := r.c.Descriptions(ctx, NodeLeasePrefix, 0)
+	if err != nil {
+		return false, err
+	}
+	notAsked := map[string]bool{r.Node: true}
+	for _, node := range nodes {
+		var about struct {
+			Roles         []string `json:"roles"`
+			AddressChecks bool     `json:"address_checks"`
+		}
+		_ = json.Unmarshal([]byte(node.About), &about) // A node that has not described itself yet may ingest.
+		name, described := strings.TrimPrefix(node.Name, NodeLeasePrefix), len(about.Roles) > 0
+		if described && !about.AddressChecks {
+			notAsked[name] = true
+		}
+		mayIngest := !described || slices.Contains(about.Roles, "ingest")
+		if mayIngest && !notAsked[name] {
+			return true, nil
+		}
+	}
+	compactors, err := r.c.Leases(ctx, CompactorLeasePrefix)
+	return slices.ContainsFunc(compactors, func(l Lease) bool { return !notAsked[strings.TrimPrefix(l.Name, CompactorLeasePrefix)] }), err
+}
+
+func (r *reconciler) owner() *owner.Owner {
+	return owner.New(owner.Options{Catalog: r.c, Bucket: r.Bucket, Place: r.Place, Self: r.Self, Alone: r.Alone, Log: r.Logger})
+}
