@@ -41,7 +41,7 @@ func readAccess(ctx context.Context, t *transaction, known int64) (a Access, err
 // Access returns the tenant and token records. Notes is nil if the version is still known; pass -1 to always
 // read them.
 func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error) {
-	err = c.look(ctx, func(t *transaction) error {
+	err = c.journal.look(ctx, func(t *transaction) error {
 		a, err = readAccess(ctx, t, known)
 		return err
 	})
@@ -56,7 +56,7 @@ func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error)
 // its error is returned and nothing changes.
 func (c *Catalog) UpdateAccess(ctx context.Context, name string, change func(old string) (string, error)) error {
 	var refused error
-	err := c.write(ctx, db.DatabaseFirst, func(t *transaction) error {
+	err := c.journal.write(ctx, db.DatabaseFirst, func(t *transaction) error {
 		s, err := scanAccessState(t.LockState("access_state", accessColumns))
 		if err != nil {
 			return err

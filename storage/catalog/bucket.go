@@ -11,7 +11,7 @@ import (
 
 // BucketProperty returns the value of a bucket property, or "" if it is not set.
 func (c *Catalog) BucketProperty(ctx context.Context, name string) (value string, err error) {
-	err = c.look(ctx, func(t *transaction) error {
+	err = c.journal.look(ctx, func(t *transaction) error {
 		value, err = readBucketProperty(ctx, t, name)
 		return err
 	})
@@ -33,9 +33,9 @@ func (w *edition) retentionState(ctx context.Context, t *transaction) error {
 // logged first, which belong to commits.
 func (c *Catalog) changeProperty(ctx context.Context, name string, fn func(*transaction) error) error {
 	if rowDurability("bucket", name, false) == db.NotLogged {
-		return c.writeInOrder(ctx, fn)
+		return c.journal.writeInOrder(ctx, fn)
 	}
-	return c.write(ctx, db.DatabaseFirst, fn)
+	return c.journal.write(ctx, db.DatabaseFirst, fn)
 }
 
 // UpdateBucketProperty atomically replaces a bucket property and returns its new value. change receives the
@@ -76,7 +76,7 @@ func (c *Catalog) CountObjects(ctx context.Context, names []string) (n int, err 
 	for i, name := range names {
 		args[i] = name
 	}
-	err = c.look(ctx, func(t *transaction) error {
+	err = c.journal.look(ctx, func(t *transaction) error {
 		return t.QueryRow(ctx, `SELECT count(*) FROM files WHERE name IN (`+db.Placeholders(len(args))+`)`, args...).Scan(&n)
 	})
 	if err != nil {
@@ -90,9 +90,9 @@ func (c *Catalog) CountObjects(ctx context.Context, names []string) (n int, err 
 // anew: what was written before is then worth nothing. A stale catalog is not exported.
 func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error) {
 	at := c.opts.now().UnixMilli()
-	err = c.verified(ctx, c.db.Read, func(t *transaction, p Position) (err error) {
-		if p.stale != "" { // Commands may open a stale catalog, but must not back it up.
-			return staleError{p.stale}
+	err = c.journal.Verified(ctx, func(t *transaction, p Position) (err error) {
+		if err := p.CheckNotStale(); err != nil { // Commands may open a stale catalog, but must not back it up.
+			return err
 		}
 		version, err = writeDump(ctx, t, dumpHeader{At: at}, begin)
 		return err

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,13 +37,12 @@ import (
 // Errors: damage wraps series.ErrCorrupt, a database that others kept busy for
 // too long series.ErrOverload.
 type Catalog struct {
-	db       *database
+	journal  *journal // The only way to the database.
 	opts     Options
 	metrics  *metrics
 	metadata *metadataCache
 	waiting  waitingMetadata
 	storing  sync.Mutex // Held throughout StoreMetadata.
-	raising  sync.Mutex // Held while RaiseFormat migrates.
 
 	metadataLimit atomic.Pointer[func(series.Tenant) int64] // See LimitMetadata.
 
@@ -61,24 +59,17 @@ type Catalog struct {
 
 	rounds     work.SharedCall
 	readBacks  work.SharedCall
-	writing    sync.Mutex // Queues transactions that lock the state. Never held during a request to the bucket.
 	publishing sync.Mutex // Guards changes of current, and next.
 
 	next chan struct{} // See NextSnapshot; nil if nobody waits.
 
-	log      *bucketLog // nil without Options.Log.
-	own      ownHistory
-	rejected atomic.Pointer[error] // Why this process no longer uses the catalog. See reject.
-	refusals chan []error          // For Follow, to be logged.
+	refusals chan []error // For Follow, to be logged.
 }
 
 // Close lets go of the database. Snapshots stay valid.
 func (c *Catalog) Close() error {
 	c.refreshes.stop()
-	if c.log != nil {
-		c.log.close()
-	}
-	if err := c.db.Close(); err != nil {
+	if err := c.journal.Close(); err != nil {
 		return fmt.Errorf("close catalog: %w", err)
 	}
 	return nil
@@ -86,7 +77,7 @@ func (c *Catalog) Close() error {
 
 // Shared reports whether the database is a server's, which other nodes may use and which
 // may be away.
-func (c *Catalog) Shared() bool { return c.db.Shared() }
+func (c *Catalog) Shared() bool { return c.journal.Shared() }
 
 // Snapshot returns the files as of the last Commit or Refresh of this Catalog. It is empty
 // before the catalog is Known.
@@ -128,10 +119,10 @@ func (c *Catalog) publish(s, instead *Snapshot) {
 // WALPosition returns the last segment of the node's log that files hold, and 0
 // if none was ever committed.
 func (c *Catalog) WALPosition(ctx context.Context, node string) (segment uint64, err error) {
-	if err := c.ready(); err != nil {
+	if err := c.journal.ready(); err != nil {
 		return 0, err
 	}
-	err = c.look(ctx, func(t *transaction) error {
+	err = c.journal.look(ctx, func(t *transaction) error {
 		segment, err = readPosition(ctx, t, node)
 		return err
 	})
@@ -143,7 +134,7 @@ func (c *Catalog) WALPosition(ctx context.Context, node string) (segment uint64,
 // that overlap. No findings is the good answer. The error is of the check
 // itself.
 func (c *Catalog) Check(ctx context.Context) ([]Finding, error) {
-	found, err := inspectRows(ctx, c.db, c.Snapshot)
+	found, err := inspectRows(ctx, c.journal, c.Snapshot)
 	if err != nil {
 		return found, fmt.Errorf("check catalog: %w", err)
 	}
@@ -205,13 +196,14 @@ func newCatalog(d *database, o Options, reg prometheus.Registerer) *Catalog {
 	if o.Shared {
 		d.Share()
 	}
-	if !d.Shared() { // Local space does not help a server.
-		d.reserve = o.Reserve
-	}
 	if o.Away != nil {
 		d.SimulateOutages(o.Away)
 	}
-	c := &Catalog{db: d, opts: o, metrics: newMetrics(reg), refusals: make(chan []error, 1), starting: make(chan struct{}, 1)}
+	c := &Catalog{opts: o, metrics: newMetrics(reg), refusals: make(chan []error, 1), starting: make(chan struct{}, 1)}
+	c.journal = newJournal(d, host{c}, journalOptions{
+		Log: o.Log, Later: o.Later, Verify: o.Verify, Commits: o.Commits, Reserve: o.Reserve, TokenAge: o.TokenAge, Now: o.now,
+		Metrics: journalMetrics{Retries: c.metrics.logRetries, WentBack: c.metrics.wentBack, Restored: c.metrics.restored, FollowErrors: c.metrics.followErrors},
+	})
 	instrument.New(reg, "herringbone_catalog_").GaugeFunc("format_version", "Format version of the store, which determines what this node writes.",
 		func() float64 { return float64(c.Format()) })
 	instrument.New(reg, "herringbone_catalog_").GaugeFunc("unavailable", "Whether the catalog database is not responding or is rejecting writes (1) or not (0).", func() float64 {
@@ -224,35 +216,14 @@ func newCatalog(d *database, o Options, reg prometheus.Registerer) *Catalog {
 	c.proofs.accessChanged = make(chan struct{}, 1)
 	c.metrics.proofs.WithLabelValues(proofCurrent)
 	c.metrics.proofs.WithLabelValues(proofFailed)
-	c.own.commits = o.Commits
-	if o.Log != nil {
-		c.log = newBucketLog(c, *o.Log)
-	}
 	c.metadata = newMetadataCache(o.MetadataCacheBytes, o.MetadataSeenEvery)
 	return c
 }
 
 func (c *Catalog) start(ctx context.Context) (err error) {
-	defer func() { c.answered(err) }()
-	if err := c.db.SimulatedOutage(); err != nil {
+	defer func() { c.journal.answered(err) }()
+	if err := c.journal.Start(ctx); err != nil {
 		return err
-	}
-	if c.db.Shared() || !c.db.Migrated() { // A file is not checked again while the bucket is unavailable.
-		found, err := c.db.Damage(ctx, false)
-		if err != nil {
-			return fmt.Errorf("check database: %w", err)
-		}
-		if len(found) > 0 {
-			return series.Errorf(series.ErrCorrupt, "database is corrupt: %s", strings.Join(found, "; "))
-		}
-		if err := c.db.Migrate(ctx); err != nil {
-			return err
-		}
-	}
-	if c.log != nil {
-		if err := c.log.start(ctx); err != nil {
-			return err
-		}
 	}
 	return c.refresh(ctx)
 }
@@ -275,7 +246,7 @@ func (c *Catalog) Await(ctx context.Context) error {
 	for !c.Known() {
 		err := c.start(ctx)
 		if err != nil && !errors.Is(err, ErrUnavailable) && ctx.Err() == nil {
-			return fmt.Errorf("open catalog %s: %w", c.db.Place, err)
+			return fmt.Errorf("open catalog %s: %w", c.journal.Place(), err)
 		}
 		if err != nil && work.Sleep(ctx, awaitPause) != nil {
 			break
@@ -287,11 +258,11 @@ func (c *Catalog) Await(ctx context.Context) error {
 // AwaitDatabase is Await for work that must continue without the bucket. It also returns once the database responds, and
 // is not known to be behind the log.
 func (c *Catalog) AwaitDatabase(ctx context.Context) error {
-	if c.log == nil {
+	if c.opts.Log == nil {
 		return c.Await(ctx)
 	}
 	for !c.Known() {
-		err := c.verified(ctx, c.db.Read, func(*transaction, Position) error { return nil })
+		err := c.journal.Verified(ctx, func(*transaction, Position) error { return nil })
 		if !errors.Is(err, ErrUnavailable) {
 			return err
 		}
@@ -457,7 +428,7 @@ func (c *Catalog) Collectable(ctx context.Context, t, held time.Time, limit int)
 		files = append(files, DeletedFile{File: r.File, At: r.DeletedAt, Version: r.Changed})
 		return err
 	}
-	err := c.look(ctx, func(tx *transaction) error {
+	err := c.journal.look(ctx, func(tx *transaction) error {
 		files = nil
 		now, err := c.clock(ctx, tx)
 		if err != nil {
@@ -479,7 +450,7 @@ func (c *Catalog) RemovedBy(ctx context.Context, prefix string, files []DeletedF
 	for i := range files {
 		from, to = min(from, files[i].At), max(to, files[i].At)
 	}
-	err := c.look(ctx, func(t *transaction) error {
+	err := c.journal.look(ctx, func(t *transaction) error {
 		return t.Each(ctx, "commits", func(row db.Scanner) error {
 			var version int64
 			err := row.Scan(&version)
@@ -496,7 +467,7 @@ func (c *Catalog) RemovedBy(ctx context.Context, prefix string, files []DeletedF
 // clock returns the time in milliseconds by which commits are dated: that of a shared
 // database, because one node removes a file or writes a token, and another expires it.
 func (c *Catalog) clock(ctx context.Context, t *transaction) (now int64, err error) {
-	if !c.db.Shared() || c.opts.Now != nil {
+	if !c.journal.Shared() || c.opts.Now != nil {
 		return c.opts.now().UnixMilli(), nil
 	}
 	if err := t.QueryRow(ctx, `SELECT `+t.Now()).Scan(&now); err != nil {
@@ -509,7 +480,7 @@ func (c *Catalog) clock(ctx context.Context, t *transaction) (now int64, err err
 // not known is no error, so that Purge may be repeated; one of a live file is an
 // ErrConflict, and then nothing is forgotten.
 func (c *Catalog) Purge(ctx context.Context, ids []string) error {
-	err := c.write(ctx, db.LogFirst, func(t *transaction) error { return purge(ctx, t, ids) })
+	err := c.journal.write(ctx, db.LogFirst, func(t *transaction) error { return purge(ctx, t, ids) })
 	if err != nil {
 		return fmt.Errorf("purge %s: %w", human.Count(len(ids), "file"), err)
 	}
@@ -545,7 +516,7 @@ func purge(ctx context.Context, t *transaction, ids []string) error {
 
 // PurgedVersion returns the latest version whose removed files the catalog may have forgotten.
 func (c *Catalog) PurgedVersion(ctx context.Context) (version int64, err error) {
-	err = c.db.Read(ctx, func(t *transaction) error {
+	err = c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		st, err := readState(ctx, t)
 		version = st.Purged
 		return err
@@ -559,7 +530,7 @@ func (c *Catalog) Totals(ctx context.Context) (Totals, error) {
 	count := func(t *transaction, where string, files, bytes *int64) error {
 		return t.QueryRow(ctx, `SELECT count(*), CAST(coalesce(sum(size), 0) AS BIGINT) FROM files WHERE `+where).Scan(files, bytes)
 	}
-	err := c.db.Read(ctx, func(t *transaction) error {
+	err := c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		if err := count(t, `deleted_at = 0`, &sum.LiveFiles, &sum.LiveBytes); err != nil {
 			return err
 		}
@@ -577,5 +548,5 @@ func wrap(d *db.DB, err error) (*database, error) {
 		return nil, err
 	}
 	d.RowDurability = rowDurability
-	return &database{DB: d}, nil
+	return newDatabase(d), nil
 }

@@ -11,12 +11,12 @@ func errorOf[T any](_ T, err error) error { return err }
 
 // readPool and writePool run statements that the catalog would reject.
 func readPool(c *Catalog) *sql.DB {
-	read, _ := c.db.PoolsForTests()
+	read, _ := c.journal.ForTests().Database().PoolsForTests()
 	return read
 }
 
 func writePool(c *Catalog) *sql.DB {
-	_, write := c.db.PoolsForTests()
+	_, write := c.journal.ForTests().Database().PoolsForTests()
 	return write
 }
 

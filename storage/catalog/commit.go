@@ -49,15 +49,12 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	settings := c.settings()
 	var done commitOutcome
 	var at Position
-	if c.log != nil && c.Known() && !c.Logged() { // The database may have lost the start of the log.
-		if err := c.log.reconcile(ctx); err != nil {
-			return nil, "error", db.Unchanged(logUnavailable(err))
-		}
+	if err := c.journal.ReconcileIfUnlogged(ctx); err != nil {
+		return nil, "error", db.Unchanged(err)
 	}
-	write := func(ctx context.Context, fn func(*transaction) error) error { return c.write(ctx, db.LogFirst, fn) }
-	err = c.verified(ctx, write, func(t *transaction, p Position) (err error) {
-		if p.stale != "" && e.Base > 0 { // Commands may open a stale catalog, but must not compact it.
-			return staleError{p.stale}
+	err = c.journal.VerifiedWrite(ctx, func(t *transaction, p Position) (err error) {
+		if err := p.CheckNotStale(); err != nil && e.Base > 0 { // Commands may open a stale catalog, but must not compact it.
+			return err
 		}
 		at, settings.Known = p, c.Snapshot()
 		if settings.Now, err = c.clock(ctx, t); err != nil {
@@ -85,10 +82,19 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	} else if err := c.readBacks.Ask(ctx, c.readBack); err != nil {
 		return nil, "error", logUnavailable(fmt.Errorf("read back commit: %w", err))
 	}
-	if c.db.Shared() && at.Log.Seq == 0 {
-		c.own.add(e, OwnCommit{Token: e.Token, At: done.At, Store: at.Store, Epoch: at.Epoch})
+	if c.journal.Shared() && at.Log.Seq == 0 {
+		c.recordOwnCommit(e, OwnCommit{Token: e.Token, At: done.At, Store: at.Store, Epoch: at.Epoch})
 	}
 	return c.current.Load(), result, nil
+}
+
+// recordOwnCommit remembers flushes and deletes, whose loss a database without a log must not hide.
+func (c *Catalog) recordOwnCommit(e *Edit, commit OwnCommit) {
+	if e.WAL != nil {
+		c.journal.RecordOwnFlush(commit)
+	} else if slices.ContainsFunc(e.Tombstones, func(t Tombstone) bool { return t.Cause == manifest.Deleted }) {
+		c.journal.RecordOwnDelete(commit)
+	}
 }
 
 // readBackTimeout only keeps a database that hangs from holding up later commits. Each caller waits no longer than its own context allows.
@@ -124,7 +130,7 @@ func (c *Catalog) settings() commitSettings {
 // database. The error wraps ErrUnknown if there is none, or none any more.
 func (c *Catalog) Receipt(ctx context.Context, id string) (Tombstone, error) {
 	var found *Tombstone
-	err := c.look(ctx, func(t *transaction) (err error) {
+	err := c.journal.look(ctx, func(t *transaction) (err error) {
 		found, err = findTombstone(ctx, t, id)
 		return err
 	})
@@ -149,7 +155,7 @@ func (c *Catalog) receipts(ctx context.Context, where string, args ...any) ([]To
 		list = append(list, *found)
 		return err
 	}
-	err := c.look(ctx, func(t *transaction) error {
+	err := c.journal.look(ctx, func(t *transaction) error {
 		list = nil
 		return eachTombstone(ctx, t, collect, where, args...)
 	})

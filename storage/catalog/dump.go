@@ -59,10 +59,11 @@ func readDump(ctx context.Context, r io.Reader, path string, extend func(*databa
 	if h.Format != dumpFormat {
 		return h, series.Errorf(series.ErrInvalid, "unsupported dump format %d: this binary supports format %d", h.Format, dumpFormat)
 	}
-	d, err := wrap(db.OpenSQLite(path))
+	opened, err := db.OpenSQLite(path) // It needs no RowDurability, because all writes are direct.
 	if err != nil {
 		return h, err
 	}
+	d := newDatabase(opened)
 	defer func() { err = errors.Join(err, d.Close()) }()
 	if err := d.MigrateTo(ctx, h.Schema); err != nil { // Later migrations change what is in the tables.
 		return h, err

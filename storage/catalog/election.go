@@ -76,7 +76,7 @@ func (c *Catalog) Elect(ctx context.Context, name string, candidate Candidate) (
 	if err := c.Away(); err != nil {
 		return e, fmt.Errorf("elect %s: %w", name, err)
 	}
-	err = c.write(ctx, db.NotLogged, func(t *transaction) error {
+	err = c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
 		before, err := readElection(ctx, t, name)
 		if e = before; err != nil || e.Elected != "" && e.Elected != candidate.Name && e.Silent < candidate.Silence {
 			return err
@@ -126,7 +126,7 @@ func decodeElection(holder string, ago int64, about string) (e Election) {
 // Elections returns the elections whose names start with a prefix, by the rest of their names.
 func (c *Catalog) Elections(ctx context.Context, prefix string) (found map[string]Election, err error) {
 	prefix = electionPrefix + prefix
-	err = c.db.Read(ctx, func(t *transaction) error {
+	err = c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		found = map[string]Election{}
 		rows, err := t.Query(ctx, `SELECT name, holder, `+t.Now()+` - expires_at, about FROM leases WHERE substr(name, 1, ?) = ?`,
 			utf8.RuneCountInString(prefix), prefix)
@@ -153,7 +153,7 @@ func (c *Catalog) Elections(ctx context.Context, prefix string) (found map[strin
 // ForgetElections removes the elections whose names start with a prefix. The next candidate to ask is elected.
 func (c *Catalog) ForgetElections(ctx context.Context, prefix string) error {
 	prefix = electionPrefix + prefix
-	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `DELETE FROM leases WHERE substr(name, 1, ?) = ?`, utf8.RuneCountInString(prefix), prefix)
 		return err
 	})

@@ -41,7 +41,7 @@ func (w *edition) erase(ctx context.Context, t *transaction) error {
 	if e == nil {
 		return nil
 	}
-	t.erases = true
+	t.MarkErasure()
 	if _, err := t.Exec(ctx, `DELETE FROM tombstones WHERE tenant = ? AND id <> ?`, string(e.Tenant), e.Request); err != nil {
 		return fmt.Errorf("erase delete requests: %w", err)
 	}

@@ -68,7 +68,7 @@ func suiteErasure(t *testing.T, open Open) {
 	if _, found := s.Table("gone", "m"); !found {
 		t.Error("the next owner's table was taken for the erased one")
 	}
-	if outdated.rejected.Load() != nil {
+	if outdated.journal.Rejected() != nil {
 		t.Error("the erasure was taken for a database that lost commits")
 	}
 }

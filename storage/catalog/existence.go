@@ -44,7 +44,7 @@ func HasSharedLog(ctx context.Context, b bucket.Bucket) (bool, error) {
 
 // HasContents reports whether the catalog has any files, tenants, tokens or rule groups.
 func (c *Catalog) HasContents(ctx context.Context) (found bool, err error) {
-	err = c.db.Read(ctx, func(t *transaction) error {
+	err = c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		return t.QueryRow(ctx, `SELECT EXISTS (SELECT 1 FROM files) OR EXISTS (SELECT 1 FROM access) OR EXISTS (SELECT 1 FROM rule_groups)`).Scan(&found)
 	})
 	return found, err

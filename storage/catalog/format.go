@@ -17,32 +17,32 @@ func (d *database) format() series.StoreFormat {
 }
 
 // Format returns the store's format version as of Open, RefreshFormat or RaiseFormat. It does no I/O.
-func (c *Catalog) Format() series.StoreFormat { return c.db.format() }
+func (j *journal) Format() series.StoreFormat { return j.db.format() }
 
 // RefreshFormat reads the format version, which another node may have raised.
-func (c *Catalog) RefreshFormat(ctx context.Context) error {
+func (j *journal) RefreshFormat(ctx context.Context) error {
 	var schema int64
-	err := c.db.Read(ctx, func(t *transaction) error {
+	err := j.db.Read(ctx, func(t *transaction) error {
 		return t.QueryRow(ctx, `SELECT max(version_id) FROM goose_db_version`).Scan(&schema)
 	})
 	if err != nil {
 		return fmt.Errorf("read the format version: %w", err)
 	}
-	c.db.SetSchema(schema)
+	j.db.SetSchema(schema)
 	return nil
 }
 
 // RaiseFormat raises the format version, unless it is already that high. The caller has checked that all nodes support it.
-func (c *Catalog) RaiseFormat(ctx context.Context, to series.StoreFormat) error {
-	c.raising.Lock() // Only PostgreSQL has a lock for migrations.
-	err := c.db.reserve.Lend(func() error { return c.db.MigrateTo(ctx, db.SchemaOf(to)) })
-	c.raising.Unlock()
+func (j *journal) RaiseFormat(ctx context.Context, to series.StoreFormat) error {
+	j.raising.Lock() // Only PostgreSQL has a lock for migrations.
+	err := j.db.reserve.Lend(func() error { return j.db.MigrateTo(ctx, db.SchemaOf(to)) })
+	j.raising.Unlock()
 	if err != nil {
 		return fmt.Errorf("raise the format version to %d: %w", to, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
-	if _, err := c.SyncLog(ctx); !errors.Is(err, ErrUnavailable) { // RunLog or the next commit starts the log after an outage.
+	if _, err := j.SyncLog(ctx); !errors.Is(err, db.ErrUnavailable) { // RunLog or the next commit starts the log after an outage.
 		return err
 	}
 	return nil

@@ -30,7 +30,7 @@ func TestFormatRisesOnlyOnRequestAndIsKept(t *testing.T) {
 		return c
 	}
 	c, other := openAt("a.db", series.BaseFormat), openAt("a.db", series.BaseFormat)
-	if schema := c.db.Schema(); schema != 12 {
+	if schema := c.journal.ForTests().Database().Schema(); schema != 12 {
 		t.Fatalf("the schema version is %d, which release 0.4.0 rejects", schema)
 	}
 	check(c.RaiseFormat(t.Context(), series.LatestFormat))

@@ -13,38 +13,38 @@ import (
 
 // verify returns the position of the catalog, and an error unless this node may use that state. own and seen, a version,
 // were read before the transaction started.
-func (c *Catalog) verify(ctx context.Context, t *transaction, own OwnCommits, seen int64) (p Position, err error) {
-	if err := c.rejected.Load(); err != nil {
+func (j *journal) verify(ctx context.Context, t *transaction, own OwnCommits, seen int64) (p Position, err error) {
+	if err := j.rejected.Load(); err != nil {
 		return p, *err
 	}
-	if !c.db.Shared() && c.log == nil {
+	if !j.db.Shared() && j.log == nil {
 		return p, nil
 	}
-	if p, err = c.admitted(ctx, t); err != nil || !c.db.Shared() {
+	if p, err = j.admitted(ctx, t); err != nil || !j.db.Shared() {
 		return p, err
 	}
-	if err := c.checkOwnCommits(ctx, t, p, own); err != nil {
+	if err := j.checkOwnCommits(ctx, t, p, own); err != nil {
 		return p, err
 	}
 	if p.Version < seen {
 		return p, series.Errorf(ErrWrongHistory, "the catalog is stale: it went back from version %d to %d. %s", seen, p.Version, owner.Remedies)
 	}
-	if c.opts.Verify == nil {
+	if j.opts.Verify == nil {
 		return p, nil
 	}
 	if p.stale != "" {
 		return p, staleError{p.stale}
 	}
-	return p, c.opts.Verify(p)
+	return p, j.opts.Verify(p)
 }
 
 // reject passes on the error of a verified transaction. If it wraps ErrWrongHistory, reject ends this process's use
 // of the catalog, and if it is a staleError, that of all nodes.
-func (c *Catalog) reject(ctx context.Context, err error) error {
+func (j *journal) reject(ctx context.Context, err error) error {
 	if !errors.Is(err, ErrWrongHistory) {
 		return err
 	}
-	if earlier := c.rejected.Load(); earlier != nil {
+	if earlier := j.rejected.Load(); earlier != nil {
 		return *earlier
 	}
 	class, text := ErrWrongHistory, err.Error()
@@ -54,22 +54,40 @@ func (c *Catalog) reject(ctx context.Context, err error) error {
 		}
 	}
 	if stale := (staleError{}); errors.As(err, &stale) {
-		if err := c.markStale(ctx, stale); err != nil {
+		if err := j.markStale(ctx, stale); err != nil {
 			text += fmt.Sprintf(" (marking the catalog for other nodes failed: %v)", err)
 		}
 	}
 	// It must not wrap ErrUnchanged: it is also returned after a commit whose outcome is unknown.
 	err = series.Errorf(class, "%s", text)
-	c.rejected.Store(&err)
+	j.rejected.Store(&err)
 	return err
 }
 
+// Rejected returns why this process no longer uses the catalog, or nil.
+func (j *journal) Rejected() error {
+	if err := j.rejected.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Verified is Read after checking that the database continues this node's history.
+func (j *journal) Verified(ctx context.Context, fn func(*transaction, Position) error) error {
+	return j.verified(ctx, j.db.Read, fn)
+}
+
+// VerifiedWrite is Verified for a change that is logged first.
+func (j *journal) VerifiedWrite(ctx context.Context, fn func(*transaction, Position) error) error {
+	return j.verified(ctx, j.logged, fn)
+}
+
 // verified calls do in a transaction of run, on a state that verify accepts.
-func (c *Catalog) verified(ctx context.Context, run func(context.Context, func(*transaction) error) error, do func(*transaction, Position) error) error {
-	return c.caughtUp(ctx, func() error {
-		own, seen := c.OwnCommits(), c.Snapshot().Version()
-		return c.reject(ctx, run(ctx, func(t *transaction) error {
-			p, err := c.verify(ctx, t, own, seen)
+func (j *journal) verified(ctx context.Context, run func(context.Context, func(*transaction) error) error, do func(*transaction, Position) error) error {
+	return j.caughtUp(ctx, func() error {
+		own, seen := j.OwnCommits(), j.host.Snapshot().Version()
+		return j.reject(ctx, run(ctx, func(t *transaction) error {
+			p, err := j.verify(ctx, t, own, seen)
 			if err != nil {
 				return err
 			}

@@ -12,8 +12,21 @@ import (
 
 // This file has what the log needs to know about the meaning of the rows.
 
-// checkTotals keeps tokens, rule groups and files that were added or removed outside the log from entering a checkpoint.
-func checkTotals(ctx context.Context, t *transaction) error {
+// host implements Host, so that these methods are not part of Catalog.
+type host struct{ *Catalog }
+
+// LiveFiles implements Host.
+func (host) LiveFiles(ctx context.Context, t *transaction) (names []string, err error) {
+	add := func(f *fileRow, err error) error {
+		names = append(names, f.Name)
+		return err
+	}
+	err = eachFile(ctx, t, add, `WHERE deleted_at = 0 AND id NOT IN (SELECT file_id FROM quarantine)`)
+	return names, err
+}
+
+// CheckTotals keeps tokens, rule groups and files that were added or removed outside the log from entering a checkpoint.
+func (host) CheckTotals(ctx context.Context, t *transaction) error {
 	if _, err := readAccess(ctx, t, -1); err != nil {
 		return err
 	}
@@ -28,15 +41,15 @@ func checkTotals(ctx context.Context, t *transaction) error {
 	return err
 }
 
-// otherWriters reports whether other nodes that write to the bucket hold leases, and can be asked. Query nodes neither commit
+// OtherWriters reports whether other nodes that write to the bucket hold leases, and can be asked. Query nodes neither commit
 // nor answer. Nodes of 0.5.0 cannot answer, and must not keep a cluster with several endpoints from upgrading node by node.
 // For the others, see AnswersAddressChecks.
-func (r *reconciler) otherWriters(ctx context.Context) (bool, error) {
-	nodes, err := r.c.Descriptions(ctx, NodeLeasePrefix, 0)
+func (h host) OtherWriters(ctx context.Context, self string) (bool, error) {
+	nodes, err := h.Descriptions(ctx, NodeLeasePrefix, 0)
 	if err != nil {
 		return false, err
 	}
-	notAsked := map[string]bool{r.Node: true}
+	notAsked := map[string]bool{self: true}
 	for _, node := range nodes {
 		var about struct {
 			Roles         []string `json:"roles"`
@@ -52,10 +65,11 @@ func (r *reconciler) otherWriters(ctx context.Context) (bool, error) {
 			return true, nil
 		}
 	}
-	compactors, err := r.c.Leases(ctx, CompactorLeasePrefix)
+	compactors, err := h.Leases(ctx, CompactorLeasePrefix)
 	return slices.ContainsFunc(compactors, func(l Lease) bool { return !notAsked[strings.TrimPrefix(l.Name, CompactorLeasePrefix)] }), err
 }
 
-func (r *reconciler) owner() *owner.Owner {
-	return owner.New(owner.Options{Catalog: r.c, Bucket: r.Bucket, Place: r.Place, Self: r.Self, Alone: r.Alone, Log: r.Logger})
+// Owner implements Host.
+func (h host) Owner(o LogOptions) *owner.Owner {
+	return owner.New(owner.Options{Catalog: h.Catalog, Bucket: o.Bucket, Place: o.Place, Self: o.Self, Alone: o.Alone, Log: o.Logger})
 }

@@ -11,7 +11,7 @@ import (
 
 // AdoptIcebergObjects marks the named objects as retired now, unless the catalog already lists them.
 func (c *Catalog) AdoptIcebergObjects(ctx context.Context, names []string) error {
-	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err
@@ -30,7 +30,7 @@ func (c *Catalog) AdoptIcebergObjects(ctx context.Context, names []string) error
 // RetiredIcebergObjects returns up to limit objects that were retired before a time, by this node's clock. They include
 // the store's own data files, which only Collectable can release.
 func (c *Catalog) RetiredIcebergObjects(ctx context.Context, before time.Time, limit int) (names []string, err error) {
-	err = c.db.Read(ctx, func(t *transaction) error {
+	err = c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		names = nil
 		now, err := c.clock(ctx, t)
 		if err != nil {

@@ -39,7 +39,7 @@ func (c *Catalog) IcebergTable(ctx context.Context, id string) (IcebergTable, er
 }
 
 func (c *Catalog) icebergTables(ctx context.Context, where string, args ...any) (found map[string]IcebergTable, err error) {
-	err = c.db.Read(ctx, func(t *transaction) error {
+	err = c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		found = map[string]IcebergTable{}
 		return t.Each(ctx, "Iceberg tables", func(row db.Scanner) error {
 			var r IcebergTable
@@ -64,9 +64,7 @@ func (c *Catalog) SetIcebergStatus(ctx context.Context, id, status string) error
 }
 
 func (c *Catalog) changeIceberg(ctx context.Context, statement string, args ...any) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
-	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.WriteQueued(ctx, func(t *transaction) error {
 		_, err := t.Exec(ctx, statement, args...)
 		return err
 	})
@@ -78,7 +76,7 @@ func (c *Catalog) changeIceberg(ctx context.Context, statement string, args ...a
 
 // IcebergObjects returns the notes, by name, of a table's staged objects and of the objects of its current snapshot.
 func (c *Catalog) IcebergObjects(ctx context.Context, id string) (notes map[string]string, err error) {
-	err = c.db.Read(ctx, func(t *transaction) error {
+	err = c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		notes, err = icebergObjects(ctx, t, id)
 		return err
 	})
@@ -98,7 +96,7 @@ func icebergObjects(ctx context.Context, t *transaction, id string) (map[string]
 // StageIcebergObjects records objects for a table's next snapshot, or replaces their notes.
 func (c *Catalog) StageIcebergObjects(ctx context.Context, id string, notes map[string]string) error {
 	names := slices.Sorted(maps.Keys(notes))
-	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		if _, err := t.Exec(ctx, `INSERT INTO iceberg_tables (id) VALUES (?) ON CONFLICT DO NOTHING`, id); err != nil {
 			return err
 		}
@@ -117,7 +115,7 @@ func (c *Catalog) StageIcebergObjects(ctx context.Context, id string, notes map[
 // PublishIcebergSnapshot replaces a table's snapshot with one that consists of the named objects, and retires the
 // table's other objects. It is an ErrConflict if one of the named objects is not staged or has been retired.
 func (c *Catalog) PublishIcebergSnapshot(ctx context.Context, table IcebergTable, names []string) error {
-	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		unused, err := icebergObjects(ctx, t, table.ID)
 		if err != nil {
 			return err
@@ -153,7 +151,7 @@ func (c *Catalog) PublishIcebergSnapshot(ctx context.Context, table IcebergTable
 
 // DropIcebergTable removes a table and retires its objects.
 func (c *Catalog) DropIcebergTable(ctx context.Context, id string) error {
-	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err
@@ -172,7 +170,7 @@ func (c *Catalog) DropIcebergTable(ctx context.Context, id string) error {
 
 // IcebergTableOf returns the ID of the table whose current or held snapshots include an object, or "".
 func (c *Catalog) IcebergTableOf(ctx context.Context, name string) (id string, err error) {
-	err = c.db.Read(ctx, func(t *transaction) error {
+	err = c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		err := t.QueryRow(ctx, `SELECT table_id FROM iceberg_objects WHERE name = ? AND published = 1`, name).Scan(&id)
 		if errors.Is(err, sql.ErrNoRows) {
 			return nil

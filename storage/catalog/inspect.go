@@ -16,13 +16,13 @@ import (
 
 // inspectRows looks for damage in the database and between it and a snapshot, which is
 // taken after the database was read.
-func inspectRows(ctx context.Context, d *database, snapshot func() *Snapshot) ([]Finding, error) {
-	lines, err := d.Damage(ctx, true)
+func inspectRows(ctx context.Context, j *journal, snapshot func() *Snapshot) ([]Finding, error) {
+	lines, err := j.Damage(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var in inspection
-	err = d.Read(ctx, func(t *transaction) error {
+	err = j.ReadUnchecked(ctx, func(t *transaction) error {
 		in = inspection{}
 		for _, line := range lines {
 			in.find("", "database: "+line)

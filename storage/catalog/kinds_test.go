@@ -58,7 +58,7 @@ func TestRowsNeedTheirDeclaredDurability(t *testing.T) {
 		return errorOf(c.UpdateBucketProperty(ctx, name, func(string) string { return "1" }))
 	}
 	unlogged := func(statement string) error {
-		return c.write(ctx, db.NotLogged, func(tx *transaction) error { return errorOf(tx.Exec(ctx, statement)) })
+		return c.journal.write(ctx, db.NotLogged, func(tx *transaction) error { return errorOf(tx.Exec(ctx, statement)) })
 	}
 	for name, err := range map[string]error{
 		"undeclared property":               set("other"),
@@ -84,7 +84,7 @@ func TestRowsNeedTheirDeclaredDurability(t *testing.T) {
 func TestUndeclaredRowsAreCarried(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
 	ctx := t.Context()
-	c.db.RowDurability = func(string, string, bool) db.Durability { return db.NotLogged }
+	c.journal.ForTests().Database().RowDurability = func(string, string, bool) db.Durability { return db.NotLogged }
 	names := []string{"future/in-checkpoint", "future/in-entry"}
 	for _, name := range names {
 		r.must(r.checkpoint(c))

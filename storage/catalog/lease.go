@@ -34,7 +34,7 @@ var (
 // another has it.
 func (c *Catalog) Acquire(ctx context.Context, name, holder string, term time.Duration) (Lease, error) {
 	l := Lease{Name: name, Holder: holder}
-	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
 		if _, err := lockState(t); err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (l *Lease) acquire(ctx context.Context, t *transaction, term time.Duration)
 // error wraps ErrLost if somebody took it.
 func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease, error) {
 	next := l // Of an attempt whose commit may have succeeded, too.
-	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
 		fence, err := t.ExecReturning("fence", `UPDATE leases SET fence = fence + CASE WHEN expires_at <= `+t.Now()+` THEN 1 ELSE 0 END, expires_at = `+t.Now()+` + ?
 			WHERE name = ? AND holder = ? AND fence IN (?, ?)`,
 			term.Milliseconds(), l.Name, l.Holder, l.Fence, next.Fence)
@@ -81,7 +81,9 @@ func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease
 		}
 		return err
 	})
-	err = c.db.recordRenewal(err)
+	if !errors.Is(err, ErrLost) {
+		err = c.journal.recordRenewal(err)
+	}
 	if err != nil {
 		return l, fmt.Errorf("renew lease %s: %w", l.Name, err)
 	}
@@ -90,7 +92,7 @@ func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease
 
 // Release lets others have the lease at once. One that another took is no error.
 func (c *Catalog) Release(ctx context.Context, l Lease) error {
-	if err := c.write(ctx, db.NotLogged, func(t *transaction) error { return l.release(ctx, t) }); err != nil {
+	if err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error { return l.release(ctx, t) }); err != nil {
 		return fmt.Errorf("release lease %s: %w", l.Name, err)
 	}
 	return nil
@@ -103,7 +105,7 @@ func (l *Lease) release(ctx context.Context, t *transaction) error {
 
 // Revoke makes an expired lease impossible to renew. The error wraps ErrHeld if it has not expired.
 func (c *Catalog) Revoke(ctx context.Context, name string) error {
-	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
 		n, err := db.AffectedRows(t.Exec(ctx, `UPDATE leases SET fence = fence + 2 WHERE name = ? AND expires_at <= `+t.Now(), name)) // Renew accepts two fences.
 		if err == nil && n == 0 {
 			return ErrHeld
@@ -157,7 +159,7 @@ func fenced(ctx context.Context, fn func(*transaction) error) func(*transaction)
 // Leases returns those whose names begin with a prefix and that have not expired, by name. It omits replica slots.
 func (c *Catalog) Leases(ctx context.Context, prefix string) ([]Lease, error) {
 	var list []Lease
-	err := c.db.Read(ctx, func(t *transaction) error {
+	err := c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		list = nil
 		return t.Each(ctx, "leases", func(row db.Scanner) error {
 			var l Lease
@@ -193,7 +195,7 @@ type Holder struct {
 // Describe notes beside a lease what its holder tells others of itself, also when it has expired. Nodes
 // that Follow a catalog of a server look at once whether it concerns them.
 func (c *Catalog) Describe(ctx context.Context, l Lease, about string) error {
-	if err := c.write(ctx, db.NotLogged, func(t *transaction) error { return l.describe(ctx, t, about) }); err != nil {
+	if err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error { return l.describe(ctx, t, about) }); err != nil {
 		return fmt.Errorf("update holder details for lease %s: %w", l.Name, err)
 	}
 	return nil
@@ -232,7 +234,7 @@ func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about NodeDescripti
 		text = nil
 	}
 	update := func(t *transaction) error { return l.describe(ctx, t, string(text)) }
-	err = c.write(ctx, db.NotLogged, func(t *transaction) error { // It only leaves a mark, and does not wait for the log.
+	err = c.journal.write(ctx, db.NotLogged, func(t *transaction) error { // It only leaves a mark, and does not wait for the log.
 		var awaited bool
 		if err := t.QueryRow(ctx, `SELECT count(*) > 0 FROM leases WHERE name = ? AND `+awaitedNodes, l.Name).Scan(&awaited); err != nil {
 			return err
@@ -240,7 +242,7 @@ func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about NodeDescripti
 		if awaited == about.awaited() {
 			return update(t)
 		}
-		_, err := c.mark(ctx, t, update)
+		_, err := c.journal.mark(ctx, t, update)
 		return err
 	})
 	if err != nil {
@@ -253,7 +255,7 @@ func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about NodeDescripti
 // leases that have expired, but not longer than so long ago.
 func (c *Catalog) Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]Description, error) {
 	var list []Description
-	err := c.db.Read(ctx, func(t *transaction) error {
+	err := c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		list = nil
 		return t.Each(ctx, "leases", func(row db.Scanner) error {
 			var d Description
@@ -273,7 +275,7 @@ func (c *Catalog) Descriptions(ctx context.Context, prefix string, ago time.Dura
 // Vacate forgets all leases, and what their holders told of themselves: those of a catalog that was
 // restored elsewhere were other nodes'.
 func (c *Catalog) Vacate(ctx context.Context) error {
-	err := c.db.Write(ctx, db.Direct, func(t *transaction) error { // A restored catalog has no log yet.
+	err := c.journal.WriteUnchecked(ctx, func(t *transaction) error { // A restored catalog has no log yet.
 		_, err := t.Exec(ctx, `DELETE FROM leases`)
 		return err
 	})

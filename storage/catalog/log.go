@@ -94,7 +94,7 @@ func (p Position) lacks(floor *Position) bool {
 // bucketLog is one process's connection to the log. A catalog without LogOptions has none.
 type bucketLog struct {
 	LogOptions
-	c       *Catalog
+	j       *journal
 	objects logstore.Store
 
 	joined      atomic.Pointer[LogPosition] // The instance and the database that were last found to be current.
@@ -123,15 +123,15 @@ type bucketLog struct {
 	undecided *logstore.Entry
 }
 
-func newBucketLog(c *Catalog, o LogOptions) *bucketLog {
+func newBucketLog(j *journal, o LogOptions) *bucketLog {
 	o.Interval, o.Logger = cmp.Or(o.Interval, 2*time.Second), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	l := &bucketLog{LogOptions: o, c: c, objects: logstore.New(o.Bucket), reconciling: make(chan struct{}, 1)}
+	l := &bucketLog{LogOptions: o, j: j, objects: logstore.New(o.Bucket), reconciling: make(chan struct{}, 1)}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.conditional.Store(o.Alone)
-	if o.Alone && !c.Shared() { // A copy has its own files. A takeover after each reboot would fail on a full disk.
-		c.db.Fingerprint = `'local'`
+	if o.Alone && !j.Shared() { // A copy has its own files. A takeover after each reboot would fail on a full disk.
+		j.db.Fingerprint = `'local'`
 	}
-	c.db.floor.Store(&o.Seen)
+	j.db.floor.Store(&o.Seen)
 	return l
 }
 
@@ -152,7 +152,7 @@ func (l *bucketLog) instance() string {
 
 // observe records that the log has reached a position.
 func (l *bucketLog) observe(p Position) {
-	for floor := &l.c.db.floor; p.Log.Seq > 0; {
+	for floor := &l.j.db.floor; p.Log.Seq > 0; {
 		old := floor.Load()
 		if p.lacks(old) {
 			return
@@ -183,7 +183,7 @@ func (l *bucketLog) admit(p Position, floor *Position) error {
 
 // pause is called before a loop repeats an attempt that normally succeeds at once, so that it neither spins nor goes unnoticed.
 func (l *bucketLog) pause(ctx context.Context, repetition int, cause error) error {
-	l.c.metrics.logRetries.Inc()
+	l.j.opts.Metrics.Retries.Inc()
 	if times, say := l.retries.Again(time.Now()); say {
 		l.Logger.Warn("the catalog log and its database keep changing or disagreeing; will retry", "err", cause, "times", times)
 	}
@@ -205,14 +205,14 @@ func logUnavailable(cause error) error {
 type outageError string
 
 func (e outageError) Error() string { return string(e) }
-func (outageError) Unwrap() error   { return ErrUnavailable }
+func (outageError) Unwrap() error   { return db.ErrUnavailable }
 
 // caughtUp calls attempt, and calls it again after catching up if the database was behind.
-func (c *Catalog) caughtUp(ctx context.Context, attempt func() error) error {
+func (j *journal) caughtUp(ctx context.Context, attempt func() error) error {
 	err := attempt()
-	mayReconcile := c.log != nil && c.Known() && ctx.Value(reconcilingKey{}) == nil
+	mayReconcile := j.log != nil && j.host.Known() && ctx.Value(reconcilingKey{}) == nil
 	if mayReconcile && errors.Is(err, errBehind) {
-		err = c.log.reconcile(ctx)
+		err = j.log.reconcile(ctx)
 		if err == nil {
 			err = attempt()
 		}
@@ -224,11 +224,11 @@ func (c *Catalog) caughtUp(ctx context.Context, attempt func() error) error {
 }
 
 // look is database.Read for logged rows. It does not read a database that is known to be behind.
-func (c *Catalog) look(ctx context.Context, fn func(*transaction) error) error {
-	return c.caughtUp(ctx, func() error {
-		return c.db.Read(ctx, func(t *transaction) error {
-			if c.log != nil {
-				if _, err := c.admitted(ctx, t); err != nil {
+func (j *journal) look(ctx context.Context, fn func(*transaction) error) error {
+	return j.caughtUp(ctx, func() error {
+		return j.db.Read(ctx, func(t *transaction) error {
+			if j.log != nil {
+				if _, err := j.admitted(ctx, t); err != nil {
 					return err
 				}
 			}
@@ -238,12 +238,12 @@ func (c *Catalog) look(ctx context.Context, fn func(*transaction) error) error {
 }
 
 // admitted returns the position of the database, or errBehind.
-func (c *Catalog) admitted(ctx context.Context, t *transaction) (Position, error) {
+func (j *journal) admitted(ctx context.Context, t *transaction) (Position, error) {
 	p, err := readHistoryPosition(ctx, t)
 	if err != nil {
 		return p, t.behindIfEmpty(err)
 	}
-	return p, c.log.admit(p, t.floor)
+	return p, j.log.admit(p, t.floor)
 }
 
 // behindIfEmpty returns errBehind if err means that the database of a store with a log was replaced with an empty one.
@@ -319,18 +319,18 @@ func (l *bucketLog) state(ctx context.Context) (s logState, err error) {
 		s, err = readLogState(ctx, t, readHistoryPosition)
 		return err
 	}
-	err = l.c.db.Read(ctx, read)
-	emptied := db.IsMissingTable(err) && (Position{}).lacks(l.c.db.floor.Load())
+	err = l.j.db.Read(ctx, read)
+	emptied := db.IsMissingTable(err) && (Position{}).lacks(l.j.db.floor.Load())
 	if emptied {
-		err = l.c.db.MigrateTo(ctx, db.SchemaOf(logFormat))
+		err = l.j.db.MigrateTo(ctx, db.SchemaOf(logFormat))
 		if err == nil {
-			err = l.c.db.Read(ctx, read)
+			err = l.j.db.Read(ctx, read)
 		}
 	}
 	if err == nil && s.Log.Seq > 0 && s.schema < db.SchemaOf(logFormat) { // A dump was restored into tables that a node had created.
 		err = db.ErrPartlyRestored
 	} else if errors.Is(err, series.ErrCorrupt) {
-		err = cmp.Or(l.c.db.CheckRestore(ctx), err)
+		err = cmp.Or(l.j.db.CheckRestore(ctx), err)
 	}
 	if err != nil {
 		return s, fmt.Errorf("read the database's log position: %w", err)

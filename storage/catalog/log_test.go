@@ -35,7 +35,7 @@ func wantRefusal(t testing.TB, err, class error, text string) {
 
 func TestWritesCannotBypassLog(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
-	if c.write(t.Context(), db.NotLogged, func(tx *transaction) error { _, err := tx.Exec(t.Context(), `DELETE FROM files`); return err }) == nil {
+	if c.journal.write(t.Context(), db.NotLogged, func(tx *transaction) error { _, err := tx.Exec(t.Context(), `DELETE FROM files`); return err }) == nil {
 		t.Error("a transaction bypassed the log")
 	}
 	_, err := r.plain(r.database).Commit(t.Context(), addition("a"))
@@ -53,7 +53,7 @@ func TestCloneNeverBecomesSecondWriter(t *testing.T) {
 		answer := &putHook{prefix: logstore.EntryPrefix}
 		answer.run = func(put func() error) error {
 			defer r.bucket.onPut.Store(answer)
-			return errors.Join(put(), original.log.poll(t.Context()))
+			return errors.Join(put(), original.journal.ForTests().Poll(t.Context(), true))
 		}
 		r.bucket.onPut.Store(answer)
 		_, err := r.open(path, r.options())
@@ -157,7 +157,7 @@ func TestClaimOfWrongBucketBeforeLog(t *testing.T) {
 	commitAll(t, c, addition("a"))
 	r.revert(c, dump)
 	c = r.plain(r.database)
-	r.must(c.detachLog(t.Context()))
+	r.must(c.journal.ForTests().DetachLog(t.Context()))
 	r.must(c.ClaimLog(t.Context(), LogOptions{Address: "wrong", Bucket: &memoryBucket{objects: map[string][]byte{}}}, func() error { return c.StartEpoch(t.Context()) }))
 	wantFiles(t, r.node(), 1)
 }
@@ -178,7 +178,7 @@ func TestNewDiskWaitsForRecovery(t *testing.T) {
 	}
 	stranger := waiting()
 	for _, class := range []error{ErrUnavailable, ErrWrongHistory} { // The store answers from another database.
-		r.must(original.log.poll(ctx))
+		r.must(original.journal.ForTests().Poll(ctx, true))
 		wantRefusal(t, stranger.start(ctx), class, "catalog rebuild")
 	}
 	c := waiting()
@@ -251,7 +251,7 @@ func TestRestoreUnderRunningNode(t *testing.T) {
 	}
 
 	drop() // A starting node has only created the tables.
-	r.must(c.db.Migrate(ctx))
+	r.must(c.journal.ForTests().Database().Migrate(ctx))
 	_ = run("pg_restore", dump) // It fails for some tables.
 	_, err := c.SyncLog(ctx)
 	wantRefusal(t, err, ErrUnavailable, "partly restored")
@@ -327,7 +327,7 @@ func TestRevocationSurvivesInEitherOrder(t *testing.T) {
 		if err != nil || !maps.Equal(got.Notes, map[string]string{"c": "3"}) {
 			t.Fatalf("got %v, %v", got.Notes, err)
 		}
-		r.must(c.log.poll(ctx))
+		r.must(c.journal.ForTests().Poll(ctx, true))
 		r.revert(c, image)
 	}
 }
@@ -351,7 +351,7 @@ func TestRevocationSurvivesCheckpoint(t *testing.T) {
 func TestInterruptedStartOfLog(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
 	clear(r.bucket.objects)
-	r.must(c.detachLog(t.Context()))
+	r.must(c.journal.ForTests().DetachLog(t.Context()))
 	r.seen = Position{}
 	for _, interrupted := range []bool{true, true, false} {
 		image := r.image(c)
@@ -402,7 +402,7 @@ func TestNodesWithUnflushedSamplesAreRecovered(t *testing.T) {
 	for _, name := range []string{"node/in-checkpoint", "node/in-entry"} {
 		r.must(r.checkpoint(c))
 		l, err := c.Acquire(t.Context(), name, name, 0)
-		r.must(errors.Join(err, c.DescribeNode(t.Context(), l, WALState{Unflushed: true}), c.log.poll(t.Context())))
+		r.must(errors.Join(err, c.DescribeNode(t.Context(), l, WALState{Unflushed: true}), c.journal.ForTests().Poll(t.Context(), true)))
 	}
 	r.database = sqlitePath(t)
 	c = r.node()
@@ -492,7 +492,7 @@ func TestUpgradeAfterRollback(t *testing.T) {
 	commitAll(t, c, addition("abandoned"))
 	r.revert(c, dump)
 	old := r.plain(r.database)
-	r.must(old.detachLog(ctx))
+	r.must(old.journal.ForTests().DetachLog(ctx))
 	commitAll(t, old, addition("a"), addition("b"))
 	r.bucket.objects[all(old.Snapshot())[0].Name] = []byte{0}
 	_, err := r.open(r.database, r.options())

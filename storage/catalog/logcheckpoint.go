@@ -41,7 +41,7 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logstore.Entry) 
 		}
 	}
 	defer abort()
-	err = l.c.db.Read(ctx, func(t *transaction) error {
+	err = l.j.db.Read(ctx, func(t *transaction) error {
 		abort()
 		s, err := readLogState(ctx, t, readHistoryPosition)
 		switch {
@@ -52,12 +52,12 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logstore.Entry) 
 		case epoch != nil || !s.owned() || s.lacks(t.floor):
 			return errSuperseded
 		}
-		if err := checkTotals(ctx, t); errors.Is(err, series.ErrCorrupt) {
+		if err := l.j.host.CheckTotals(ctx, t); errors.Is(err, series.ErrCorrupt) {
 			return fmt.Errorf("%w. To recover from the log, replace the database with an empty one", err)
 		} else if err != nil {
 			return err
 		}
-		at := l.c.opts.now().UnixMilli()
+		at := l.j.opts.Now().UnixMilli()
 		w, err = l.Bucket.Create(ctx, logstore.CheckpointName(s.Log, at))
 		if err != nil {
 			return err
@@ -188,7 +188,7 @@ func (r *reconciler) commitToKeep(ctx context.Context, t *transaction, h dumpHea
 func (r *reconciler) checkKept(ctx context.Context, t *transaction, last OwnCommit, h dumpHeader) error {
 	var kept bool
 	err := t.QueryRow(ctx, `SELECT EXISTS (SELECT 1 FROM commits WHERE token = ? AND committed_at = ?)`, last.Token, last.At).Scan(&kept)
-	mayHaveExpired := last.At <= h.At-r.c.opts.TokenAge.Milliseconds()/2
+	mayHaveExpired := last.At <= h.At-r.j.opts.TokenAge.Milliseconds()/2
 	if err != nil || kept || mayHaveExpired {
 		return err
 	}
@@ -197,25 +197,25 @@ func (r *reconciler) checkKept(ctx context.Context, t *transaction, last OwnComm
 }
 
 // MaintainLog writes a checkpoint if one is due, and then trims the log. It does nothing if there is no log.
-func (c *Catalog) MaintainLog(ctx context.Context) error {
-	return c.maintainLog(ctx, checkpointInterval)
+func (j *journal) MaintainLog(ctx context.Context) error {
+	return j.maintainLog(ctx, checkpointInterval)
 }
 
 // Checkpoint is MaintainLog, but writes a checkpoint even if none is due.
-func (c *Catalog) Checkpoint(ctx context.Context) error { return c.maintainLog(ctx, 0) }
+func (j *journal) Checkpoint(ctx context.Context) error { return j.maintainLog(ctx, 0) }
 
-func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
-	l := c.log
+func (j *journal) maintainLog(ctx context.Context, maxAge time.Duration) error {
+	l := j.log
 	if l == nil || l.instance() == "" || l.ReadOnly {
 		return nil
 	}
-	p, err := c.Position(ctx)
+	p, err := j.Position(ctx)
 	if err != nil {
 		return err
 	}
 	recent := func(k logstore.Checkpoint) bool {
 		sameHistory := k.Epoch == p.Log.Epoch && k.Seq > p.Log.Erased
-		return sameHistory && p.Log.Seq-k.Seq < checkpointEntries && c.opts.now().Sub(time.UnixMilli(k.At)).Abs() < maxAge
+		return sameHistory && p.Log.Seq-k.Seq < checkpointEntries && j.opts.Now().Sub(time.UnixMilli(k.At)).Abs() < maxAge
 	}
 	if k := l.checkpointed.Load(); k != nil && recent(*k) { // An idle node need not list the bucket every minute.
 		return nil
@@ -248,7 +248,7 @@ func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
 		return err
 	}
 	abandoned := func(x logstore.Index) ([]logstore.Checkpoint, error) { return l.abandonedCheckpoints(ctx, x, p.Log) }
-	if err := l.objects.Trim(ctx, p.Log, c.opts.now, abandoned); err != nil {
+	if err := l.objects.Trim(ctx, p.Log, j.opts.Now, abandoned); err != nil {
 		return fmt.Errorf("trim the catalog log: %w", err)
 	}
 	return nil
@@ -268,7 +268,7 @@ func (l *bucketLog) abandonedCheckpoints(ctx context.Context, x logstore.Index, 
 		return nil, nil
 	}
 	live := map[string]bool{}
-	for f := range l.c.Snapshot().All() {
+	for f := range l.j.host.Snapshot().All() {
 		live[f.Name] = true
 	}
 	for _, c := range last {

@@ -46,7 +46,7 @@ func TestAbandonedCommits(t *testing.T) {
 			delete(r.bucket.objects, "objects/b")
 		}
 		r.must(r.checkpoint(c))
-		x, err := c.log.objects.Index(ctx)
+		x, err := c.journal.ForTests().Index(ctx)
 		r.must(err)
 		if kept := x.Checkpoints[0].Epoch == position.Log.Epoch; kept != want {
 			t.Fatalf("the abandoned checkpoint is kept: %v, but its file exists: %v", kept, want)
@@ -118,7 +118,7 @@ func TestAbandonedEntriesKeepTheirCheckpoint(t *testing.T) {
 	c = r.node()
 	for _, want := range []bool{true, false} {
 		r.must(r.checkpoint(c))
-		x, err := c.log.objects.Index(ctx)
+		x, err := c.journal.ForTests().Index(ctx)
 		r.must(err)
 		if kept := x.Covers(LogPosition{Epoch: abandoned, Seq: x.Trimmed}); kept != want {
 			t.Fatalf("the abandoned checkpoint is kept: %v, want %v", kept, want)
@@ -147,7 +147,7 @@ func startBeside(t *testing.T, r *logRig, a *Catalog, b *memoryBucket, beforePol
 			return c, err
 		case <-time.After(o.Log.Interval):
 			beforePoll()
-			r.must(a.log.pollOnce(t.Context(), false))
+			r.must(a.journal.ForTests().Poll(t.Context(), false))
 		}
 	}
 }
@@ -338,10 +338,7 @@ func TestSupersededEntryIsDiscarded(t *testing.T) {
 	ctx := t.Context()
 	r, c := newLogRig(t, sqlitePath(t))
 	commitAll(t, c, addition("a"))
-	stuck := &reconciler{bucketLog: c.log}
-	r.must(stuck.look(ctx))
-	stuck.view.Last--
-	if err := stuck.takeOver(ctx, true); !errors.Is(err, errSuperseded) {
+	if err := c.journal.ForTests().StartEpochAfterStaleListing(ctx); !errors.Is(err, errSuperseded) {
 		t.Fatal(err)
 	}
 	commitAll(t, c, addition("b"))

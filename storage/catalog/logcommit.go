@@ -28,17 +28,17 @@ var (
 	errSuperseded = errors.New("the catalog log has another entry at this position")
 )
 
-// logged is Catalog.write for rows that are logged first. The transaction has locked the catalog's state.
-func (c *Catalog) logged(ctx context.Context, fn func(*transaction) error) error {
-	if err := c.ready(); err != nil {
+// logged is journal.write for rows that are logged first. The transaction has locked the catalog's state.
+func (j *journal) logged(ctx context.Context, fn func(*transaction) error) error {
+	if err := j.ready(); err != nil {
 		return db.Unchanged(err)
 	}
-	if err := c.rejectUnreadPlan(ctx); err != nil {
+	if err := j.rejectUnreadPlan(ctx); err != nil {
 		return db.Unchanged(err)
 	}
-	if c.log == nil || c.log.instance() == "" {
-		c.writing.Lock()
-		err := c.db.Write(ctx, db.LogFirst, func(t *transaction) error {
+	if j.log == nil || j.log.instance() == "" {
+		j.writing.Lock()
+		err := j.db.Write(ctx, db.LogFirst, func(t *transaction) error {
 			p, err := lockPosition(ctx, t)
 			if err != nil {
 				return err
@@ -48,13 +48,13 @@ func (c *Catalog) logged(ctx context.Context, fn func(*transaction) error) error
 			}
 			return fn(t)
 		})
-		c.writing.Unlock()
+		j.writing.Unlock()
 		needsLog := errors.Is(err, errHasLog) || errors.Is(err, errBehind)
-		if c.log == nil || !needsLog {
+		if j.log == nil || !needsLog {
 			return err
 		}
 	}
-	return c.log.submit(ctx, &logRequest{change: fn})
+	return j.log.submit(ctx, &logRequest{change: fn})
 }
 
 // logRequest is a change that waits for an entry.
@@ -157,13 +157,13 @@ func (l *bucketLog) commit(ctx context.Context, batch []*logRequest) (staged boo
 // instead. unknown reports whether it has staged an entry whose outcome it does not know.
 func (l *bucketLog) attempt(ctx context.Context, batch []*logRequest) (done, unknown bool, err error) {
 	if l.instance() != "" && !l.sightedRecently() {
-		if err := l.confirm(ctx, l.c.LogPosition()); err != nil {
+		if err := l.confirm(ctx, l.j.LogPosition()); err != nil {
 			return false, false, err
 		}
 	}
 	var s logState
 	var own *logstore.Entry
-	err = l.c.db.Write(ctx, db.LogFirst, func(t *transaction) (err error) {
+	err = l.j.db.Write(ctx, db.LogFirst, func(t *transaction) (err error) {
 		unknown = unknown || own != nil // The transaction is being retried.
 		s, own, err = l.stage(ctx, t, batch)
 		return err
@@ -210,11 +210,11 @@ type sighting struct {
 // errUnsighted means that confirm must be called before an entry is staged.
 var errUnsighted = errors.New("the last log entry was written to another address")
 
-func (l *bucketLog) sight(p LogPosition) { l.sighted.Store(&sighting{p.ID, l.c.opts.now()}) }
+func (l *bucketLog) sight(p LogPosition) { l.sighted.Store(&sighting{p.ID, l.j.opts.Now()}) }
 
 func (l *bucketLog) sightedRecently() bool {
 	s := l.sighted.Load()
-	return s != nil && l.c.opts.now().Sub(s.at).Abs() < sightingAge
+	return s != nil && l.j.opts.Now().Sub(s.at).Abs() < sightingAge
 }
 
 // unsighted reports whether an entry was written to another address, and has not been found at this one.
@@ -257,7 +257,7 @@ func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logReque
 	if err != nil {
 		return s, nil, err
 	}
-	if !l.isMember(s, t.floor) || l.c.rejected.Load() != nil {
+	if !l.isMember(s, t.floor) || l.j.rejected.Load() != nil {
 		if l.ReadOnly && s.Log.Instance == l.instance() {
 			return s, nil, errNeedsWriter
 		}
@@ -320,7 +320,7 @@ func rehearse(ctx context.Context, t *transaction, batch []*logRequest) (all []d
 }
 
 func (l *bucketLog) nextEntry(s logState) *logstore.Entry {
-	e := &logstore.Entry{Format: logstore.EntryFormat, LogPosition: s.Log, Previous: s.Log.ID, Store: s.Store, StoreEpoch: s.Epoch, Restored: s.Restored, Schema: s.schema, Shared: l.c.Shared(), Writer: l.Self}
+	e := &logstore.Entry{Format: logstore.EntryFormat, LogPosition: s.Log, Previous: s.Log.ID, Store: s.Store, StoreEpoch: s.Epoch, Restored: s.Restored, Schema: s.schema, Shared: l.j.Shared(), Writer: l.Self}
 	e.Seq, e.ID = e.Seq+1, newLogID()
 	if e.Bucket != l.Address {
 		e.Bucket = l.Address
@@ -342,7 +342,7 @@ func stageEntry(ctx context.Context, t *transaction, e *logstore.Entry) error {
 func (l *bucketLog) finish(ctx context.Context, e *logstore.Entry) error {
 	if e.StartsEpoch() && !l.ReadOnly {
 		// Nothing can be committed or deleted until the epoch has started, so this checkpoint may use the reserved space.
-		if err := l.c.opts.Reserve.Lend(func() error { return l.writeCheckpoint(ctx, e) }); err != nil {
+		if err := l.j.opts.Reserve.Lend(func() error { return l.writeCheckpoint(ctx, e) }); err != nil {
 			return err
 		}
 	}
@@ -386,7 +386,7 @@ func (l *bucketLog) upload(ctx context.Context, e *logstore.Entry) error {
 			return errNeedsWriter
 		}
 	}
-	err := l.c.opts.Reserve.Lend(func() error { return l.objects.Put(ctx, name, e.Encoded()) })
+	err := l.j.opts.Reserve.Lend(func() error { return l.objects.Put(ctx, name, e.Encoded()) })
 	if err == nil && !l.conditional.Load() && !l.probed.Swap(true) {
 		again := l.objects.Put(ctx, name, e.Encoded())
 		l.conditional.Store(errors.Is(again, bucket.ErrExists))
@@ -400,7 +400,7 @@ func (l *bucketLog) upload(ctx context.Context, e *logstore.Entry) error {
 // applyStaged applies an entry that is in the log, unless another node has done so.
 func (l *bucketLog) applyStaged(ctx context.Context, e *logstore.Entry) error {
 	var p Position
-	err := l.c.db.Write(ctx, db.Direct, func(t *transaction) (err error) {
+	err := l.j.db.Write(ctx, db.Direct, func(t *transaction) (err error) {
 		p, err = lockPosition(ctx, t)
 		if err != nil || !p.Log.Before(e.LogPosition) {
 			return err

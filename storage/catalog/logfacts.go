@@ -24,7 +24,7 @@ const (
 
 // readFacts reads the database before and after the bucket, because other nodes keep committing.
 func (r *reconciler) readFacts(ctx context.Context) error {
-	floor := r.c.db.floor.Load()
+	floor := r.j.db.floor.Load()
 	before, err := r.state(ctx)
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func (r *reconciler) readFacts(ctx context.Context) error {
 			}
 		}
 		floor = nil
-		r.c.db.floor.Store(nil)
+		r.j.db.floor.Store(nil)
 	}
 	return r.describe(ctx, before, floor)
 }
@@ -52,10 +52,10 @@ func (r *reconciler) readFacts(ctx context.Context) error {
 // readLog sets r.view. If that fails, queries may continue without it.
 func (r *reconciler) readLog(ctx context.Context, floor *Position) error {
 	read := func(ctx context.Context) (err error) {
-		r.view, err = viewFor(ctx, r.objects, r.c.db, r.db.Position)
+		r.view, err = viewFor(ctx, r.objects, r.j.db, r.db.Position)
 		return err
 	}
-	queriesWait := !r.c.Known() || r.db.Log.Seq > 0 && !r.readable(r.db.fingerprint)
+	queriesWait := !r.j.host.Known() || r.db.Log.Seq > 0 && !r.readable(r.db.fingerprint)
 	if !queriesWait {
 		return read(ctx)
 	}
@@ -69,7 +69,7 @@ func (r *reconciler) readLog(ctx context.Context, floor *Position) error {
 // promptly limits requests that a node's queries wait for. After one has timed out, queries no longer wait, and later
 // requests get the bucket's own timeout, so that a slow bucket still works.
 func (r *reconciler) promptly(ctx context.Context, do func(context.Context) error) error {
-	if !r.c.opts.Later || r.slow {
+	if !r.j.opts.Later || r.slow {
 		return do(ctx)
 	}
 	bounded, cancel := context.WithTimeout(ctx, startWait)
@@ -87,7 +87,7 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 	s, v, seen, f := r.db, r.view, cmp.Or(floor, &Position{}), &r.facts
 	f.DB = bucketlog.Database{
 		At: s.Log, Earlier: before.Log, Changed: !s.same(before), Staged: s.staged.Describe(), Fingerprint: s.fingerprint,
-		Store: s.Store, Restored: s.Restored, Empty: s.Store == "" && s.Version == 0, Shared: r.c.Shared(),
+		Store: s.Store, Restored: s.Restored, Empty: s.Store == "" && s.Version == 0, Shared: r.j.Shared(),
 		FormatOne: s.schema < db.SchemaOf(logFormat), Refused: s.refused, LacksSeen: s.lacks(floor),
 	}
 	f.Log = bucketlog.Log{
@@ -96,7 +96,7 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 	}
 	f.Process = bucketlog.Process{
 		Address: r.Address, Writer: r.Self, Instance: r.instance(),
-		Node: r.MayMove, ReadOnly: r.ReadOnly, Alone: r.Alone, Confirmed: r.Confirmed, AllowMissing: r.AllowMissing, CanWait: r.c.opts.Later && !r.c.Known(),
+		Node: r.MayMove, ReadOnly: r.ReadOnly, Alone: r.Alone, Confirmed: r.Confirmed, AllowMissing: r.AllowMissing, CanWait: r.j.opts.Later && !r.j.host.Known(),
 		DirStore: r.Seen.Store, DirRestored: r.Seen.Restored, Seen: seen.Log, SeenStore: seen.Store,
 	}
 	// A count and a rejected checkpoint describe one state of the database, and silence one end of the log.
@@ -104,7 +104,7 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 	f.Evidence.Silent = v.Last > 0 && r.silentAt == v.Last
 	f.Evidence.WaitingSince = r.waitingAt
 	if v.Last > 0 {
-		err = r.c.db.CheckRestore(ctx)
+		err = r.j.db.CheckRestore(ctx)
 		f.DB.Restoring = errors.Is(err, db.ErrPartlyRestored)
 		if err != nil && !f.DB.Restoring {
 			return err
@@ -117,7 +117,7 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 		}
 	}
 	if f.AtNewAddress() {
-		f.DB.OtherNodes, err = r.otherWriters(ctx)
+		f.DB.OtherNodes, err = r.j.host.OtherWriters(ctx, r.Node)
 		return err
 	}
 	return nil
@@ -125,15 +125,15 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 
 // countFiles compares the live files with the bucket. Quarantined files are known to be lost or corrupt in every history.
 func (r *reconciler) countFiles(ctx context.Context) error {
-	unlisted := map[string]bool{}
-	err := r.c.db.Read(ctx, func(t *transaction) error {
-		clear(unlisted)
-		add := func(f *fileRow, err error) error {
-			unlisted[f.Name] = true
-			return err
-		}
-		return eachFile(ctx, t, add, `WHERE deleted_at = 0 AND id NOT IN (SELECT file_id FROM quarantine)`)
+	var live []string
+	err := r.j.db.Read(ctx, func(t *transaction) (err error) {
+		live, err = r.j.host.LiveFiles(ctx, t)
+		return err
 	})
+	unlisted := map[string]bool{}
+	for _, name := range live {
+		unlisted[name] = true
+	}
 	files := &bucketlog.Files{Live: len(unlisted)}
 	if err == nil && files.Live > 0 {
 		err = r.Bucket.List(ctx, "", func(i bucket.Info) error {

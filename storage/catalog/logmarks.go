@@ -21,8 +21,8 @@ const markWait = 5 * time.Second
 
 // marked runs a change that must work without the bucket, and waits for a limited time until it is logged. It repeats
 // the change if the database has failed over in the meantime.
-func (c *Catalog) marked(ctx context.Context, fn func(*transaction) error) error {
-	l, online := c.log, c.Logged() && ctx.Value(reconcilingKey{}) == nil
+func (j *journal) marked(ctx context.Context, fn func(*transaction) error) error {
+	l, online := j.log, j.Logged() && ctx.Value(reconcilingKey{}) == nil
 	bounded := func(limit time.Duration, do func(context.Context) error) {
 		if deadline, ok := ctx.Deadline(); ok { // The bucket must not use up the time for the database.
 			limit = min(limit, time.Until(deadline)/3)
@@ -35,19 +35,19 @@ func (c *Catalog) marked(ctx context.Context, fn func(*transaction) error) error
 		bounded(markWait/2, l.poll)
 	}
 	for changed := false; ; {
-		if err := c.rejected.Load(); err != nil {
+		if err := j.rejected.Load(); err != nil {
 			return *err
 		}
 		var before logState
-		err := c.caughtUp(ctx, func() error {
-			c.writing.Lock()
-			defer c.writing.Unlock()
-			return c.db.Write(ctx, db.DatabaseFirst, func(t *transaction) (err error) {
-				before, err = readLogState(ctx, t, c.admitted)
+		err := j.caughtUp(ctx, func() error {
+			j.writing.Lock()
+			defer j.writing.Unlock()
+			return j.db.Write(ctx, db.DatabaseFirst, func(t *transaction) (err error) {
+				before, err = readLogState(ctx, t, j.admitted)
 				if err != nil {
 					return err
 				}
-				marked, err := c.mark(ctx, t, fn)
+				marked, err := j.mark(ctx, t, fn)
 				changed = changed || marked
 				return err
 			})
@@ -61,7 +61,7 @@ func (c *Catalog) marked(ctx context.Context, fn func(*transaction) error) error
 			return err
 		}
 		sameDatabase := after.fingerprint == before.fingerprint && after.Log.Instance == before.Log.Instance
-		if sameDatabase && c.rejected.Load() == nil {
+		if sameDatabase && j.rejected.Load() == nil {
 			return nil
 		}
 	}
@@ -71,7 +71,7 @@ func (c *Catalog) marked(ctx context.Context, fn func(*transaction) error) error
 func markName(at int64) string { return fmt.Sprintf("%s%016d-", markPrefix, at) }
 
 // mark runs fn and marks the rows that it changes.
-func (c *Catalog) mark(ctx context.Context, t *transaction, fn func(*transaction) error) (marked bool, err error) {
+func (j *journal) mark(ctx context.Context, t *transaction, fn func(*transaction) error) (marked bool, err error) {
 	p, err := lockPosition(ctx, t)
 	if err != nil {
 		return false, err
@@ -83,7 +83,7 @@ func (c *Catalog) mark(ctx context.Context, t *transaction, fn func(*transaction
 	if err != nil || len(changes) == 0 {
 		return false, err
 	}
-	return true, writeMark(ctx, t, markName(c.opts.now().UnixMilli())+newLogID(), changes)
+	return true, writeMark(ctx, t, markName(j.opts.Now().UnixMilli())+newLogID(), changes)
 }
 
 func writeMark(ctx context.Context, t *transaction, name string, rows []db.RowChange) error {

@@ -66,7 +66,7 @@ type logModel struct {
 func (m *logModel) onNode(do func(*Catalog) error) error {
 	i := m.rand.IntN(len(m.nodes))
 	err := do(m.nodes[i])
-	if m.nodes[i].rejected.Load() != nil {
+	if m.nodes[i].journal.Rejected() != nil {
 		hook := m.bucket.onPut.Swap(nil)
 		m.restart(i)
 		m.bucket.onPut.Store(hook)
@@ -117,7 +117,7 @@ func (m *logModel) useWrongBucket() {
 		m.t.Logf("%d: revert to image %d", m.step, i)
 		m.revert(m.nodes[0], m.images[i])
 	}
-	if s, err := m.nodes[0].log.state(ctx); err != nil || s.Store == "" { // That would create another store.
+	if s, err := m.nodes[0].journal.ForTests().Position(ctx); err != nil || s.Store == "" { // That would create another store.
 		m.must(err)
 		return
 	}
@@ -231,7 +231,7 @@ func (m *logModel) changeMarked(do func(*Catalog) error) {
 	outage := m.rand.IntN(2) == 0
 	m.t.Logf("%d: change a token or rule group; outage: %v, next image: %d", m.step, outage, len(m.images))
 	m.must(m.onNode(func(c *Catalog) error {
-		if c.log.failing.Store(false); !outage {
+		if c.journal.ForTests().ForgetFailure(); !outage {
 			return errors.Join(do(c), c.Current(m.t.Context()))
 		}
 		if err := m.sync(c); err != nil {

@@ -37,8 +37,8 @@ func (m *logModel) disturbBucket() {
 	}
 }
 
-func (m *logModel) state() logState {
-	s, err := m.nodes[0].log.state(m.t.Context())
+func (m *logModel) state() Position {
+	s, err := m.nodes[0].journal.ForTests().Position(m.t.Context())
 	m.must(err)
 	return s
 }
@@ -59,9 +59,9 @@ func (m *logModel) revertBucket(i int) {
 
 	var err error
 	if running {
-		err = m.nodes[0].log.submit(m.t.Context(), &logRequest{force: true})
-		if rejected := m.nodes[0].rejected.Load(); rejected != nil {
-			err = *rejected
+		err = m.nodes[0].journal.ForTests().AppendEntry(m.t.Context())
+		if rejected := m.nodes[0].journal.Rejected(); rejected != nil {
+			err = rejected
 		}
 	} else {
 		_, err = m.open(m.database, m.options())
@@ -110,7 +110,7 @@ func (m *logModel) changeAddressOfOneNode() {
 	m.revert(m.nodes[0], image) // Without the lease.
 	stray, err := m.open(m.database, o)
 	m.must(err)
-	m.must(m.onNode(func(c *Catalog) error { return c.log.submit(ctx, &logRequest{force: true}) }))
+	m.must(m.onNode(func(c *Catalog) error { return c.journal.ForTests().AppendEntry(ctx) }))
 	_, err = stray.Commit(ctx, addition("stray"))
 	wantRefusal(m.t, err, ErrUnavailable, "the configured bucket is copy")
 	m.must(stray.Close())

@@ -27,8 +27,8 @@ func (r *reconciler) look(ctx context.Context) (err error) {
 }
 
 // OtherBucket returns the address of the catalog's bucket, or "" if it has recorded none, or if o is that bucket or a copy of it.
-func (c *Catalog) OtherBucket(ctx context.Context, o LogOptions) (string, error) {
-	p, err := c.Position(ctx)
+func (j *journal) OtherBucket(ctx context.Context, o LogOptions) (string, error) {
+	p, err := j.Position(ctx)
 	if err != nil || p.Log.Bucket == o.Address {
 		return "", err
 	}
@@ -40,8 +40,8 @@ func (c *Catalog) OtherBucket(ctx context.Context, o LogOptions) (string, error)
 }
 
 // CheckDestination returns the refusal that InviteLog would. It changes nothing in the bucket or the database.
-func (c *Catalog) CheckDestination(ctx context.Context, o LogOptions) error {
-	r := reconciler{bucketLog: newBucketLog(c, o)}
+func (j *journal) CheckDestination(ctx context.Context, o LogOptions) error {
+	r := reconciler{bucketLog: newBucketLog(j, o)}
 	defer r.close()
 	return r.checkDestination(ctx)
 }
@@ -61,13 +61,13 @@ func (r *reconciler) checkDestination(ctx context.Context) error {
 }
 
 // InviteLog allows the log to move to a bucket that the files were copied to, until the catalog changes again.
-func (c *Catalog) InviteLog(ctx context.Context, o LogOptions) error {
-	r := reconciler{bucketLog: newBucketLog(c, o)}
+func (j *journal) InviteLog(ctx context.Context, o LogOptions) error {
+	r := reconciler{bucketLog: newBucketLog(j, o)}
 	defer r.close()
 	if err := r.checkDestination(ctx); err != nil {
 		return err
 	}
-	if err := r.owner().Adopt(ctx); err != nil || r.db.Log.Seq == 0 {
+	if err := r.j.host.Owner(r.LogOptions).Adopt(ctx); err != nil || r.db.Log.Seq == 0 {
 		return err
 	}
 	return r.objects.Touch(ctx, logstore.InvitationName(r.db.Log))
@@ -76,8 +76,8 @@ func (c *Catalog) InviteLog(ctx context.Context, o LogOptions) error {
 // ClaimLog makes a bucket and its log continue from the database as it is, and fences all other databases. Entries that the
 // database lacks are abandoned. The catalog was opened without LogOptions. prepare can commit to it first. It is nil for a
 // salvaged catalog, which already owns the bucket.
-func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions, prepare func() error) error {
-	r := reconciler{bucketLog: newBucketLog(c, o)}
+func (j *journal) ClaimLog(ctx context.Context, o LogOptions, prepare func() error) error {
+	r := reconciler{bucketLog: newBucketLog(j, o)}
 	defer r.close()
 	r.AllowMissing = r.AllowMissing || prepare == nil // Salvage reports missing files itself.
 	if err := r.checkClaim(ctx); err != nil {
@@ -85,10 +85,10 @@ func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions, prepare func() err
 	}
 	r.claimed = []LogPosition{r.db.Log}
 	if prepare != nil {
-		if err := r.owner().Adopt(ctx); err != nil {
+		if err := r.j.host.Owner(r.LogOptions).Adopt(ctx); err != nil {
 			return err
 		}
-		if err := c.detachLog(ctx); err != nil {
+		if err := j.detachLog(ctx); err != nil {
 			return err
 		}
 		if err := prepare(); err != nil {
@@ -98,7 +98,7 @@ func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions, prepare func() err
 	if r.facts.DB.FormatOne && r.view.Last == 0 {
 		return nil
 	}
-	if err := c.db.MigrateTo(ctx, db.SchemaOf(logFormat)); err != nil {
+	if err := j.db.MigrateTo(ctx, db.SchemaOf(logFormat)); err != nil {
 		return err
 	}
 	for repetition := 1; ; repetition++ {
@@ -142,6 +142,6 @@ func (r *reconciler) checkClaim(ctx context.Context) error {
 }
 
 // detachLog makes the database forget its log position, so that it can be changed without a bucket.
-func (c *Catalog) detachLog(ctx context.Context) error {
-	return c.db.Write(ctx, db.Direct, func(t *transaction) error { return deleteProperties(ctx, t, logPrefix) })
+func (j *journal) detachLog(ctx context.Context) error {
+	return j.db.Write(ctx, db.Direct, func(t *transaction) error { return deleteProperties(ctx, t, logPrefix) })
 }

@@ -102,7 +102,7 @@ func TestLogDoesNotStartWithoutTheFiles(t *testing.T) {
 		r, c := newLogRig(t, sqlitePath(t))
 		commitAll(t, c, addition("a"))
 		if c = r.plain(r.database); upgraded {
-			r.must(c.detachLog(t.Context()))
+			r.must(c.journal.ForTests().DetachLog(t.Context()))
 			r.seen = Position{}
 		}
 		r.bucket = &memoryBucket{objects: map[string][]byte{}}

@@ -40,7 +40,7 @@ func (l *bucketLog) foundAtEnd(p LogPosition) bool {
 
 // serveUnread lets queries use a database although the log cannot be read, unless it is known to be behind.
 func (l *bucketLog) serveUnread(s logState, floor *Position, cause error) {
-	if !l.c.opts.Later || s.Log.Seq == 0 || l.hasJoined(s.fingerprint) {
+	if !l.j.opts.Later || s.Log.Seq == 0 || l.hasJoined(s.fingerprint) {
 		return
 	}
 	otherStore := l.Seen.Store != "" && l.Seen.Store != s.Store
@@ -57,11 +57,15 @@ func (l *bucketLog) serveUnread(s logState, floor *Position, cause error) {
 	}
 }
 
-// snapshotOutdated reports whether the database was found to be behind after the snapshot was read from it.
-func (l *bucketLog) snapshotOutdated() bool { return l != nil && l.outdated.Load() != 0 }
+// Readable reports whether queries may use the database with a fingerprint, unless it is known to be behind. The journal must have a log.
+func (j *journal) Readable(fingerprint string) bool { return j.log.readable(fingerprint) }
+
+// Outdated reports whether the database was found to be behind after the snapshot was read from it.
+func (j *journal) Outdated() bool { return j.log != nil && j.log.outdated.Load() != 0 }
 
 // beginRefresh returns a function to call after a successful refresh. A finding during the refresh stays in effect.
-func (l *bucketLog) beginRefresh() (refreshed func()) {
+func (j *journal) beginRefresh() (refreshed func()) {
+	l := j.log
 	if l == nil {
 		return func() {}
 	}
@@ -70,59 +74,56 @@ func (l *bucketLog) beginRefresh() (refreshed func()) {
 }
 
 // Provisional reports whether the catalog can only be read, until the bucket is available. It does no I/O.
-func (c *Catalog) Provisional() bool { return c.log != nil && c.log.provisional.Load() != nil }
+func (j *journal) Provisional() bool { return j.log != nil && j.log.provisional.Load() != nil }
 
 // LogUnread returns an error while the catalog is provisional and has not been compared with its log. It may then lack
 // commits, including deletes. It does no I/O.
-func (c *Catalog) LogUnread() error {
-	if c.log == nil {
+func (j *journal) LogUnread() error {
+	if j.log == nil {
 		return nil
 	}
-	if p := c.log.provisional.Load(); p != nil && p.unread != nil {
-		return logUnavailable(fmt.Errorf("read the catalog log in %s: %w", c.log.Place, p.unread))
+	if p := j.log.provisional.Load(); p != nil && p.unread != nil {
+		return logUnavailable(fmt.Errorf("read the catalog log in %s: %w", j.log.Place, p.unread))
 	}
 	return nil
 }
 
 // CatchUp must precede planning a change from the catalog's contents. It does nothing unless LogUnread returns an error.
-func (c *Catalog) CatchUp(ctx context.Context) error {
-	if c.LogUnread() == nil {
+func (j *journal) CatchUp(ctx context.Context) error {
+	if j.LogUnread() == nil {
 		return nil
 	}
-	if err := c.log.reconcile(ctx); err != nil {
+	if err := j.log.reconcile(ctx); err != nil {
 		return err
 	}
-	return c.Refresh(ctx)
+	return j.host.Refresh(ctx)
 }
 
 // rejectUnreadPlan fails a change that was planned without CatchUp, such as an expiry under a retention period that has
 // since been extended. It catches up, so that the caller's next attempt can succeed.
-func (c *Catalog) rejectUnreadPlan(ctx context.Context) error {
-	if c.LogUnread() == nil {
+func (j *journal) rejectUnreadPlan(ctx context.Context) error {
+	if j.LogUnread() == nil {
 		return nil
 	}
-	if err := c.CatchUp(ctx); err != nil {
+	if err := j.CatchUp(ctx); err != nil {
 		return logUnavailable(err)
 	}
 	return logUnavailable(errors.New("the catalog has only just been compared with its log; try again"))
 }
 
-// AwaitLog is Await for work that changes the store. It also waits while the catalog is provisional.
-func (c *Catalog) AwaitLog(ctx context.Context) error {
-	if err := c.Await(ctx); err != nil {
-		return err
-	}
-	for ctx.Err() == nil && (c.Provisional() || c.log.snapshotOutdated()) {
-		_, err := c.SyncLog(ctx)
+// AwaitLog waits while the catalog is provisional, or its snapshot is outdated.
+func (j *journal) AwaitLog(ctx context.Context) error {
+	for ctx.Err() == nil && (j.Provisional() || j.Outdated()) {
+		_, err := j.SyncLog(ctx)
 		if err == nil {
-			err = c.Refresh(ctx)
+			err = j.host.Refresh(ctx)
 		}
-		if rejected := c.rejected.Load(); rejected != nil {
+		if rejected := j.rejected.Load(); rejected != nil {
 			return *rejected
 		}
 		if err != nil { // RunLog, or the caller before that runs, reports the outage.
-			c.metrics.followErrors.Inc()
-			_ = work.Sleep(ctx, c.log.Interval) // The loop checks the context.
+			j.opts.Metrics.FollowErrors.Inc()
+			_ = work.Sleep(ctx, j.log.Interval) // The loop checks the context.
 		}
 	}
 	return nil

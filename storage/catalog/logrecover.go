@@ -65,7 +65,7 @@ func (l *bucketLog) reconcile(ctx context.Context) error {
 	ctx = context.WithValue(ctx, reconcilingKey{}, true)
 	r := reconciler{bucketLog: l}
 	for passes := 1; ; passes++ {
-		if err := l.c.rejected.Load(); err != nil {
+		if err := l.j.rejected.Load(); err != nil {
 			return *err
 		}
 		err := r.pass(ctx)
@@ -73,7 +73,7 @@ func (l *bucketLog) reconcile(ctx context.Context) error {
 			refusal := err
 			err = r.unchanged(ctx)
 			if err == nil {
-				return l.c.reject(ctx, refusal)
+				return l.j.reject(ctx, refusal)
 			}
 		}
 		if mustReread(err) {
@@ -128,14 +128,14 @@ func (r *reconciler) publish(d bucketlog.Decision) {
 	switch {
 	case d.State == bucketlog.Behind, d.State == bucketlog.Returning, d.State == bucketlog.NewDisk:
 		if r.facts.ChoosesOtherLog() {
-			r.c.db.floor.Store(nil)
+			r.j.db.floor.Store(nil)
 		}
 		if head := r.view.Head; head != nil {
 			r.observe(Position{Store: head.Store, Epoch: r.db.Epoch, Log: head.LogPosition})
 		}
 		r.outdated.Add(1)
 		r.provisional.Store(nil)
-	case r.c.opts.Later && r.facts.Readable(d):
+	case r.j.opts.Later && r.facts.Readable(d):
 		r.provisional.Store(&provisional{fingerprint: r.db.fingerprint, end: r.db.Log.ID})
 	}
 }
@@ -201,7 +201,7 @@ func (r *reconciler) unchanged(ctx context.Context) error {
 
 // change runs a transaction unless the database has changed since it was read.
 func (r *reconciler) change(ctx context.Context, fn func(*transaction, logState) error) error {
-	return r.c.db.Write(ctx, db.Direct, func(t *transaction) error {
+	return r.j.db.Write(ctx, db.Direct, func(t *transaction) error {
 		s, err := readLogState(ctx, t, lockPosition)
 		if err != nil {
 			return err
@@ -218,8 +218,8 @@ func (r *reconciler) join(ctx context.Context) error {
 	s := r.db
 	r.observe(s.Position)
 	r.sight(r.view.Head.LogPosition)
-	r.c.db.SetSchema(s.schema)
-	if r.c.LogUnread() != nil { // Another node may have recovered the database.
+	r.j.db.SetSchema(s.schema)
+	if r.j.LogUnread() != nil { // Another node may have recovered the database.
 		r.outdated.Add(1)
 	}
 	r.joined.Store(&LogPosition{Instance: s.Log.Instance, Fingerprint: s.fingerprint})
@@ -234,8 +234,8 @@ func (r *reconciler) join(ctx context.Context) error {
 // checkOwner applies the checks of format version 1 before a log starts. They cover the owner marker, the snapshots and the
 // node's own commits.
 func (r *reconciler) checkOwner(ctx context.Context) error {
-	own := r.owner()
-	err := r.c.opts.Reserve.Lend(func() error { return own.Check(ctx) }) // It may write the marker.
+	own := r.j.host.Owner(r.LogOptions)
+	err := r.j.opts.Reserve.Lend(func() error { return own.Check(ctx) }) // It may write the marker.
 	if err == nil && !r.view.Covers(r.db.Log) && !r.wroteLastCheckpoint() {
 		err = own.CheckNewest(ctx)
 	}
@@ -251,7 +251,7 @@ func (r *reconciler) checkOwner(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.c.verified(ctx, r.c.db.Read, func(*transaction, Position) error { return nil })
+	return r.j.Verified(ctx, func(*transaction, Position) error { return nil })
 }
 
 // wroteLastCheckpoint reports whether the last checkpoint is from this database's attempt to start an epoch.

@@ -18,7 +18,7 @@ func (r *reconciler) replay(ctx context.Context) error {
 	if r.db.Log.Seq == 0 || r.db.Log.Fingerprint != "" {
 		r.Logger.Warn("the catalog database is empty or has lost commits; recovering from the log in the bucket", "database_entry", r.db.Log.Seq, "last_entry", r.view.Last,
 			"last_writer", r.view.Writer())
-		r.c.metrics.wentBack.Inc()
+		r.j.opts.Metrics.WentBack.Inc()
 	}
 	if r.db.Log.Seq == 0 || r.db.Log.Seq >= r.view.Last {
 		return r.loadCheckpoint(ctx, r.db.Log, errors.New("the database cannot continue from a log entry"))
@@ -41,7 +41,7 @@ func (r *reconciler) replay(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.c.metrics.restored.Add(float64(len(entries)))
+		r.j.opts.Metrics.Restored.Add(float64(len(entries)))
 	}
 	return nil
 }
@@ -77,7 +77,7 @@ func (r *reconciler) downloadToOrigin(ctx context.Context, at LogPosition) (all 
 // advance runs a transaction that moves the database to a position that it did not stage.
 func (r *reconciler) advance(ctx context.Context, schema int64, to LogPosition, fn func(*transaction) error) error {
 	if schema > r.db.schema {
-		if err := r.c.db.MigrateTo(ctx, schema); err != nil {
+		if err := r.j.db.MigrateTo(ctx, schema); err != nil {
 			return err
 		}
 	}
@@ -99,12 +99,12 @@ func (r *reconciler) advance(ctx context.Context, schema int64, to LogPosition, 
 }
 
 // CheckLog returns an error if the log in a bucket has entries that the database lacks. It changes nothing.
-func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
-	p, err := c.Position(ctx)
+func (j *journal) CheckLog(ctx context.Context, b bucket.Bucket) error {
+	p, err := j.Position(ctx)
 	if err != nil {
 		return err
 	}
-	v, err := viewFor(ctx, logstore.New(b), c.db, p)
+	v, err := viewFor(ctx, logstore.New(b), j.db, p)
 	otherStore := v.Head != nil && p.Store != "" && p.Store != v.Head.Store
 	if err != nil || v.Last == 0 || otherStore {
 		return err
@@ -117,7 +117,7 @@ func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
 	for try := 0; err == nil && p.Log.Behind(end) && try < 10; try++ { // A running node may be about to apply the entry.
 		err = work.Sleep(ctx, 100*time.Millisecond)
 		if err == nil {
-			p, err = c.Position(ctx)
+			p, err = j.Position(ctx)
 		}
 	}
 	if err == nil && p.Log.Behind(end) {

@@ -214,7 +214,7 @@ func dumpedTables() []string {
 
 // image returns all rows of a database.
 func (r *logRig) image(c *Catalog) (image []db.TableChanges) {
-	r.must(c.db.Read(r.t.Context(), func(t *transaction) error {
+	r.must(c.journal.ForTests().Database().Read(r.t.Context(), func(t *transaction) error {
 		image = nil
 		for _, name := range dumpedTables() {
 			columns, rows, err := read(r.t.Context(), t, nil, `SELECT * FROM `+name)
@@ -230,7 +230,7 @@ func (r *logRig) image(c *Catalog) (image []db.TableChanges) {
 
 // revert replaces the contents of a database, without telling its users.
 func (r *logRig) revert(c *Catalog, image []db.TableChanges) {
-	r.must(c.db.Write(r.t.Context(), db.Direct, func(t *transaction) error {
+	r.must(c.journal.ForTests().Database().Write(r.t.Context(), db.Direct, func(t *transaction) error {
 		for _, table := range image {
 			_, err := t.Exec(r.t.Context(), `DELETE FROM `+table.Table)
 			if err = errors.Join(err, writeRows(r.t.Context(), t, table)); err != nil {

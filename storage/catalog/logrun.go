@@ -37,9 +37,9 @@ func (l *bucketLog) start(ctx context.Context) error {
 		return err
 	}
 	err = l.reconcile(ctx)
-	withoutLog := s.Log.Seq == 0 && !s.lacks(l.c.db.floor.Load())
-	servesQueries := l.c.opts.Later && l.c.Logged()
-	if errors.Is(err, ErrUnavailable) && (withoutLog || servesQueries) {
+	withoutLog := s.Log.Seq == 0 && !s.lacks(l.j.db.floor.Load())
+	servesQueries := l.j.opts.Later && l.j.Logged()
+	if errors.Is(err, db.ErrUnavailable) && (withoutLog || servesQueries) {
 		l.failing.Store(true)
 		return nil
 	}
@@ -48,31 +48,31 @@ func (l *bucketLog) start(ctx context.Context) error {
 
 // ConfirmLog returns when the database has every entry of the log, and reports whether there is one. It starts the log if the
 // format version allows it. It writes nothing if the database is current, so garbage collection also works on a full disk.
-func (c *Catalog) ConfirmLog(ctx context.Context) (logged bool, err error) {
-	if c.log == nil {
+func (j *journal) ConfirmLog(ctx context.Context) (logged bool, err error) {
+	if j.log == nil {
 		return false, nil
 	}
-	err = c.log.reconcile(ctx)
-	return err == nil && c.Logged(), err
+	err = j.log.reconcile(ctx)
+	return err == nil && j.Logged(), err
 }
 
 // SyncLog is ConfirmLog, but also finishes an entry that was being committed, and updates the snapshot.
-func (c *Catalog) SyncLog(ctx context.Context) (logged bool, err error) {
-	logged, err = c.ConfirmLog(ctx)
+func (j *journal) SyncLog(ctx context.Context) (logged bool, err error) {
+	logged, err = j.ConfirmLog(ctx)
 	if logged {
-		err = c.log.poll(ctx)
+		err = j.log.poll(ctx)
 	}
 	return logged, err
 }
 
 // Logged reports whether this process has found that the store has a log.
-func (c *Catalog) Logged() bool {
+func (j *journal) Logged() bool {
 	// In this order, because join sets the instance before it clears provisional.
-	return c.log != nil && (c.log.provisional.Load() != nil || c.log.instance() != "")
+	return j.log != nil && (j.log.provisional.Load() != nil || j.log.instance() != "")
 }
 
 // LogPosition returns the latest position that the log is known to have reached. It does no I/O.
-func (c *Catalog) LogPosition() LogPosition { return cmp.Or(c.db.floor.Load(), &Position{}).Log }
+func (j *journal) LogPosition() LogPosition { return cmp.Or(j.db.floor.Load(), &Position{}).Log }
 
 // poll notices a database that has gone back, finishes the work of other processes, and answers a challenge.
 func (l *bucketLog) poll(ctx context.Context) error { return l.pollOnce(ctx, true) }
@@ -81,7 +81,7 @@ func (l *bucketLog) poll(ctx context.Context) error { return l.pollOnce(ctx, tru
 // takeover by a starting node, which leaves its challenge behind. It is not enough with PostgreSQL: a failover leaves no
 // challenge, and the old primary may keep responding with the same fingerprint.
 func (l *bucketLog) pollOnce(ctx context.Context, lookAhead bool) error {
-	floor := l.c.db.floor.Load()
+	floor := l.j.db.floor.Load()
 	s, err := l.state(ctx)
 	noLog := s.schema < db.SchemaOf(logFormat) && !s.lacks(floor)
 	if err != nil || noLog {
@@ -107,12 +107,12 @@ func (l *bucketLog) pollOnce(ctx context.Context, lookAhead bool) error {
 	if err == nil && writes && needsEntry {
 		err = l.submit(ctx, &logRequest{force: challenged})
 	}
-	if err != nil || !l.c.Known() {
+	if err != nil || !l.j.host.Known() {
 		return err
 	}
-	mayHaveChanged := doubtful || s.staged != nil || s.Version != l.c.Snapshot().Version()
+	mayHaveChanged := doubtful || s.staged != nil || s.Version != l.j.host.Snapshot().Version()
 	if mayHaveChanged {
-		return l.c.Refresh(ctx)
+		return l.j.host.Refresh(ctx)
 	}
 	return nil
 }
@@ -141,8 +141,8 @@ func (l *bucketLog) probe(ctx context.Context, p LogPosition, lookAhead bool) (c
 // recordAddress appends an entry if this node has another address than the last writer. Otherwise, a node that starts with
 // the earlier address would not be asked to prove that it is the same bucket.
 func (l *bucketLog) recordAddress(ctx context.Context) error {
-	sharesLog := !l.ReadOnly && l.c.Shared() && l.instance() != ""
-	if !sharesLog || l.c.LogPosition().Bucket == l.Address {
+	sharesLog := !l.ReadOnly && l.j.Shared() && l.instance() != ""
+	if !sharesLog || l.j.LogPosition().Bucket == l.Address {
 		return nil
 	}
 	return l.submit(ctx, &logRequest{force: true})
@@ -150,19 +150,19 @@ func (l *bucketLog) recordAddress(ctx context.Context) error {
 
 // RunLog polls the log until ctx ends, and maintains it while leads returns true. It returns an error that wraps
 // ErrWrongHistory if the node must stop.
-func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
-	l := c.log
-	if err := c.Await(ctx); err != nil || l == nil {
-		return err
+func (j *journal) RunLog(ctx context.Context, leads func() bool) error {
+	l := j.log
+	if l == nil {
+		return nil
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		_ = l.recordAddress(ctx) // The next commit records it too, and polls report an outage.
 		return l.repeat(ctx, "following the catalog log", func(n int, failed bool) (err error) {
 			if n%reconcileEvery == 0 || failed || l.failing.Load() {
-				_, err = c.SyncLog(ctx)
+				_, err = j.SyncLog(ctx)
 			} else {
-				err = l.pollOnce(ctx, c.Shared() || n%lookAheadEvery == 0)
+				err = l.pollOnce(ctx, j.Shared() || n%lookAheadEvery == 0)
 			}
 			l.failing.Store(err != nil)
 			return err
@@ -171,13 +171,13 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 	g.Go(func() error {
 		var erased int64
 		return l.repeat(ctx, "writing a catalog checkpoint", func(n int, failed bool) error {
-			latest := c.LogPosition().Erased
+			latest := j.LogPosition().Erased
 			due := n%lookAheadEvery == 0 || failed || latest != erased
 			if !due || !leads() {
 				return nil
 			}
 			erased = latest
-			return c.MaintainLog(ctx)
+			return j.MaintainLog(ctx)
 		})
 	})
 	err := g.Wait()
@@ -186,7 +186,7 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWait)
 	defer cancel()
-	if err := c.Checkpoint(ctx); err != nil { // It saves what is not logged, such as the state of alerts.
+	if err := j.Checkpoint(ctx); err != nil { // It saves what is not logged, such as the state of alerts.
 		l.Logger.Warn("could not write a catalog checkpoint at shutdown; all commits are in the log", "err", err)
 	}
 	return nil
@@ -198,23 +198,33 @@ func (l *bucketLog) repeat(ctx context.Context, what string, step func(n int, fa
 	var err error
 	for n := 1; work.Sleep(ctx, l.Interval) == nil; n++ {
 		err = step(n, err != nil)
-		if rejected := l.c.rejected.Load(); rejected != nil {
+		if rejected := l.j.rejected.Load(); rejected != nil {
 			return *rejected
 		}
 		if err == nil {
 			tries.Succeeded()
 		} else if ctx.Err() == nil {
-			l.c.metrics.followErrors.Inc()
+			l.j.opts.Metrics.FollowErrors.Inc()
 			tries.Failed(err)
 		}
 	}
 	return nil
 }
 
-// proveEnd returns errBehind unless p is the last entry of the store's history. The next entry can also be absent because it was
+// NoProofError is the reason that a proof failed. Any client may see it, unlike the rest of an error that wraps it.
+type NoProofError string
+
+func (e NoProofError) Error() string { return string(e) }
+
+const errLogUnreadable NoProofError = "this node cannot read the catalog log"
+
+// ProveEnd returns errBehind unless p is the last entry of the store's history. The next entry can also be absent because it was
 // trimmed, because a new epoch has skipped its number, or because the bucket has another history. A trim mark and an epoch's checkpoint
 // are written before they take effect, so the listing must come after the lookup.
-func (l *bucketLog) proveEnd(ctx context.Context, p LogPosition) error {
+func (j *journal) ProveEnd(p LogPosition, timeout time.Duration) error {
+	l := j.log
+	ctx, cancel := context.WithTimeout(l.ctx, timeout)
+	defer cancel()
 	x, err := l.checkEnd(ctx, p)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errLogUnreadable, err)
@@ -227,15 +237,29 @@ func (l *bucketLog) proveEnd(ctx context.Context, p LogPosition) error {
 
 // AwaitLogged returns nil once the log has every change to tokens and tenants that was made before the call. Until then, a node
 // without the database cannot notice those changes. It waits for the bucket for a few seconds.
-func (c *Catalog) AwaitLogged(ctx context.Context) error {
-	if !c.Logged() {
+func (j *journal) AwaitLogged(ctx context.Context) error {
+	if !j.Logged() {
 		return nil
 	}
-	s, err := c.log.state(ctx)
+	s, err := j.log.state(ctx)
 	if err != nil || !s.marks {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, markWait)
 	defer cancel()
-	return c.log.submit(ctx, &logRequest{})
+	return j.log.submit(ctx, &logRequest{})
+}
+
+// Reconcile returns nil when the database is current. The journal must have a log.
+func (j *journal) Reconcile(ctx context.Context) error { return j.log.reconcile(ctx) }
+
+// ReconcileIfUnlogged precedes a commit. A store that seems to have no log may have a database that has lost its start.
+func (j *journal) ReconcileIfUnlogged(ctx context.Context) error {
+	if j.log == nil || !j.host.Known() || j.Logged() {
+		return nil
+	}
+	if err := j.log.reconcile(ctx); err != nil {
+		return logUnavailable(err)
+	}
+	return nil
 }

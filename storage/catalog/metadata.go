@@ -19,7 +19,7 @@ import (
 // writeMetadata leaves out what the database refuses.
 func (c *Catalog) writeMetadata(ctx context.Context, list []observedMetadata) error {
 	var refused []error
-	err := c.write(ctx, db.NotLogged, func(t *transaction) (err error) {
+	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) (err error) {
 		if list, err = c.withoutErased(ctx, t, list); err != nil || len(list) == 0 {
 			return err
 		}
@@ -94,7 +94,7 @@ func (c *Catalog) Metadata(ctx context.Context, tenant series.Tenant, metric str
 func (c *Catalog) MetadataHistory(ctx context.Context, tenant series.Tenant, metric string) ([]Sighting, error) {
 	waiting := c.waiting.All() // Before: it may be stored meanwhile.
 	var sightings []Sighting
-	err := c.db.Read(ctx, func(t *transaction) (err error) {
+	err := c.journal.ReadUnchecked(ctx, func(t *transaction) (err error) {
 		if waiting, err = c.withoutErased(ctx, t, waiting); err == nil {
 			sightings, err = readSightings(ctx, t, tenant, metric)
 		}

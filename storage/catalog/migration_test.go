@@ -102,7 +102,7 @@ func TestOlderProgram(t *testing.T) {
 		if _, err := writePool(c).Exec(note); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.db.Reach(t.Context()); !errors.Is(err, series.ErrInvalid) {
+		if err := c.journal.ForTests().Database().Reach(t.Context()); !errors.Is(err, series.ErrInvalid) {
 			t.Errorf("check without a change: %v", err)
 		}
 		c.Close()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"herringbone/storage/catalog/db"
 	"herringbone/storage/series"
 )
 
@@ -20,40 +21,40 @@ func showsBadHistory(err error) bool {
 
 // asOutage makes the error of a version check or a lease renewal wrap ErrUnavailable, if it is an outage.
 func asOutage(err error) error {
-	if err == nil || errors.Is(err, ErrUnavailable) || errors.Is(err, context.Canceled) || showsBadHistory(err) {
+	if err == nil || errors.Is(err, db.ErrUnavailable) || errors.Is(err, context.Canceled) || showsBadHistory(err) {
 		return err
 	}
-	return series.Errorf(series.ErrOverload, "%w: %w", ErrUnavailable, err)
+	return series.Errorf(series.ErrOverload, "%w: %w", db.ErrUnavailable, err)
 }
 
 // Away is the last error if the database did not answer when it was last asked, else nil.
-func (c *Catalog) Away() error {
-	if err := c.db.away.Load(); err != nil {
+func (j *journal) Away() error {
+	if err := j.db.away.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
 // answered notes whether the database does.
-func (c *Catalog) answered(err error) {
-	if errors.Is(err, ErrUnavailable) {
-		c.db.away.Store(&err)
+func (j *journal) answered(err error) {
+	if errors.Is(err, db.ErrUnavailable) {
+		j.db.away.Store(&err)
 		return
 	}
-	if c.db.away.Swap(nil) != nil { // The same outage explains the writes that have failed.
-		c.db.writeFailure.Store(nil)
+	if j.db.away.Swap(nil) != nil { // The same outage explains the writes that have failed.
+		j.db.writeFailure.Store(nil)
 	}
 }
 
 // Unavailable reports whether the database is away, or responds but rejects writes. It does no I/O.
-func (c *Catalog) Unavailable() bool { return c.outageCause() != nil }
+func (j *journal) Unavailable() bool { return j.outageCause() != nil }
 
 // outageCause returns the error that makes the database count as unavailable, or nil.
-func (c *Catalog) outageCause() error {
-	if err := c.Away(); err != nil {
+func (j *journal) outageCause() error {
+	if err := j.Away(); err != nil {
 		return err
 	}
-	if err := c.db.writeFailure.Load(); err != nil {
+	if err := j.db.writeFailure.Load(); err != nil {
 		return *err
 	}
 	return nil
@@ -61,14 +62,15 @@ func (c *Catalog) outageCause() error {
 
 // recordRenewal records the result of renewing a lease, and returns it with its class. A renewal always changes a row, so the
 // record follows the database.
-func (d *database) recordRenewal(err error) error {
-	if !d.Shared() || errors.Is(err, ErrLost) { // A full local disk has its own alert.
+func (j *journal) recordRenewal(err error) error {
+	d := j.db
+	if !d.Shared() { // A full local disk has its own alert.
 		return err
 	}
 	err = asOutage(err)
 	if err == nil {
 		d.writeFailure.Store(nil)
-	} else if errors.Is(err, ErrUnavailable) {
+	} else if errors.Is(err, db.ErrUnavailable) {
 		d.writeFailure.Store(&err)
 	}
 	return err
@@ -82,7 +84,9 @@ func FailFast(ctx context.Context) context.Context {
 }
 
 // knownOutage returns the error for a read that FailFast ends, or nil.
-func (d *database) knownOutage(ctx context.Context) error {
+func (j *journal) knownOutage(ctx context.Context) error { return j.db.outageForRead(ctx) }
+
+func (d *database) outageForRead(ctx context.Context) error {
 	if err := d.away.Load(); err != nil && ctx.Value(failFastKey{}) != nil {
 		return *err
 	}

@@ -53,12 +53,12 @@ func TestUnlistedErrorsAreOutages(t *testing.T) {
 		for name, call := range map[string]func() error{"version check": func() error { return r.reader.Current(ctx) }, "renewal": renew} {
 			setCode(code)
 			wantRefusal(t, call(), ErrUnavailable, code)
-			if cause := r.reader.outageCause(); cause == nil || !strings.Contains(cause.Error(), "injected failure") {
+			if cause := r.reader.journal.outageCause(); cause == nil || !strings.Contains(cause.Error(), "injected failure") {
 				t.Fatalf("after a %s with the code %s, the outage is %v", name, code, cause)
 			}
 			r.must(r.reader.CurrentForRead(ctx))
 			setCode("")
-			r.must(errors.Join(r.reader.Current(ctx), renew(), r.reader.outageCause()))
+			r.must(errors.Join(r.reader.Current(ctx), renew(), r.reader.journal.outageCause()))
 		}
 	}
 
@@ -74,7 +74,7 @@ func TestProofsDoNotHideCorruption(t *testing.T) {
 		r.must(err)
 		r.must(r.reader.ProveCurrent(t.Context()))
 		if err := r.reader.CurrentForRead(t.Context()); !errors.Is(err, series.ErrCorrupt) || r.reader.Unavailable() {
-			t.Errorf("got %v, and the outage %v", err, r.reader.outageCause())
+			t.Errorf("got %v, and the outage %v", err, r.reader.journal.outageCause())
 		}
 	})
 }
@@ -126,12 +126,12 @@ func TestOutdatedPrimaryIsNoticedAtTheNextPoll(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- replica.RunLog(ctx, func() bool { return false }) }()
-		time.Sleep(replica.log.Interval * 3 / 2)
+		time.Sleep(replica.journal.ForTests().Interval() * 3 / 2)
 
 		before := r.image(writer)
 		commitAll(t, writer, r.upload(addition("a")))
 		r.revert(writer, before)
-		time.Sleep(replica.log.Interval)
+		time.Sleep(replica.journal.ForTests().Interval())
 		if err := replica.Current(t.Context()); err == nil && replica.Snapshot().Len() == 0 {
 			t.Error("the replica still uses the outdated database")
 		}

@@ -9,7 +9,6 @@ import (
 
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/db"
-	"herringbone/storage/manifest"
 )
 
 // This file keeps a stale catalog at format version 1 from starting the log.
@@ -39,31 +38,35 @@ type ownHistory struct {
 	commits OwnCommits
 }
 
-func (h *ownHistory) add(e *Edit, commit OwnCommit) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if e.WAL != nil {
-		h.commits.Flush = commit
-	} else if slices.ContainsFunc(e.Tombstones, func(t Tombstone) bool { return t.Cause == manifest.Deleted }) {
-		h.commits.Delete = commit
-	}
+// RecordOwnFlush remembers a flush that this node has committed without a log.
+func (j *journal) RecordOwnFlush(commit OwnCommit) {
+	j.own.mu.Lock()
+	defer j.own.mu.Unlock()
+	j.own.commits.Flush = commit
+}
+
+// RecordOwnDelete remembers a delete that this node has committed without a log.
+func (j *journal) RecordOwnDelete(commit OwnCommit) {
+	j.own.mu.Lock()
+	defer j.own.mu.Unlock()
+	j.own.commits.Delete = commit
 }
 
 // OwnCommits returns the value for Options.Commits at the node's next start.
-func (c *Catalog) OwnCommits() OwnCommits {
-	c.own.mu.Lock()
-	defer c.own.mu.Unlock()
-	return c.own.commits
+func (j *journal) OwnCommits() OwnCommits {
+	j.own.mu.Lock()
+	defer j.own.mu.Unlock()
+	return j.own.commits
 }
 
 // Lacks reports whether the catalog has lost one of a node's commits, or is marked as stale.
-func (c *Catalog) Lacks(ctx context.Context, own OwnCommits) (lacks bool, err error) {
-	err = c.db.Read(ctx, func(t *transaction) error {
+func (j *journal) Lacks(ctx context.Context, own OwnCommits) (lacks bool, err error) {
+	err = j.db.Read(ctx, func(t *transaction) error {
 		p, err := readHistoryPosition(ctx, t)
 		if err != nil {
 			return err
 		}
-		lost, err := c.firstLost(ctx, t, p, own.Delete, own.Flush)
+		lost, err := j.firstLost(ctx, t, p, own.Delete, own.Flush)
 		lacks = lost != OwnCommit{} || p.stale != ""
 		return err
 	})
@@ -72,8 +75,8 @@ func (c *Catalog) Lacks(ctx context.Context, own OwnCommits) (lacks bool, err er
 
 // checkOwnCommits returns a staleError if a catalog at p has lost one of the commits. A node that has only committed through the
 // log has none, so this reads nothing.
-func (c *Catalog) checkOwnCommits(ctx context.Context, t *transaction, p Position, own OwnCommits) error {
-	lost, err := c.firstLost(ctx, t, p, own.Delete, own.Flush)
+func (j *journal) checkOwnCommits(ctx context.Context, t *transaction, p Position, own OwnCommits) error {
+	lost, err := j.firstLost(ctx, t, p, own.Delete, own.Flush)
 	if err != nil {
 		return err
 	}
@@ -84,14 +87,14 @@ func (c *Catalog) checkOwnCommits(ctx context.Context, t *transaction, p Positio
 }
 
 // firstLost returns the first of the commits that a catalog at p should have but does not, or the zero value.
-func (c *Catalog) firstLost(ctx context.Context, t *transaction, p Position, commits ...OwnCommit) (OwnCommit, error) {
+func (j *journal) firstLost(ctx context.Context, t *transaction, p Position, commits ...OwnCommit) (OwnCommit, error) {
 	for i, own := range commits {
 		if own.Token == "" || own.Store != p.Store || own.Epoch != p.Epoch || slices.Contains(commits[:i], own) {
 			continue
 		}
 		// A much later commit may have removed the token because of its age. The database's clock must confirm that age.
 		var found bool
-		expiry := own.At + c.opts.TokenAge.Milliseconds()/2
+		expiry := own.At + j.opts.TokenAge.Milliseconds()/2
 		err := t.QueryRow(ctx, `SELECT EXISTS (SELECT 1 FROM commits WHERE token = ?) OR (coalesce((SELECT max(committed_at) FROM commits), 0) > ? AND `+t.Now()+` > ?)`,
 			own.Token, expiry, expiry).Scan(&found)
 		if err != nil {
@@ -116,14 +119,22 @@ func (e staleError) Error() string {
 
 func (staleError) Unwrap() error { return ErrWrongHistory }
 
+// CheckNotStale returns an error if a node has marked the catalog as stale.
+func (p Position) CheckNotStale() error {
+	if p.stale != "" {
+		return staleError{p.stale}
+	}
+	return nil
+}
+
 // markTimeout limits the time for writing the stale mark.
 const markTimeout = 10 * time.Second
 
 // markStale makes other nodes stop too. It bypasses the log, because a stale catalog must not append to one.
-func (c *Catalog) markStale(ctx context.Context, stale staleError) error {
+func (j *journal) markStale(ctx context.Context, stale staleError) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), markTimeout)
 	defer cancel()
-	return c.db.Write(ctx, db.Direct, func(t *transaction) error {
+	return j.db.Write(ctx, db.Direct, func(t *transaction) error {
 		_, err := t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING`, staleProperty, stale.mark)
 		return err
 	})

@@ -43,8 +43,8 @@ func (p Position) Before(q Position) bool {
 }
 
 // Position reads the current position from the database.
-func (c *Catalog) Position(ctx context.Context) (p Position, err error) {
-	err = c.look(ctx, func(t *transaction) error {
+func (j *journal) Position(ctx context.Context) (p Position, err error) {
+	err = j.look(ctx, func(t *transaction) error {
 		p, err = readHistoryPosition(ctx, t)
 		return err
 	})

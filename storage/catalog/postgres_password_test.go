@@ -58,7 +58,7 @@ func TestPasswordChanges(t *testing.T) {
 	}
 	listening, stop := context.WithCancel(t.Context())
 	heard := false
-	err = c.db.Listen(listening, func(int64) {
+	err = c.journal.ForTests().Database().Listen(listening, func(int64) {
 		heard = true
 		stop()
 	})

@@ -44,17 +44,11 @@ type proofs struct {
 	accessChanged chan struct{}
 }
 
-// NoProofError is the reason that a proof failed. Any client may see it, unlike the rest of an error that wraps it.
-type NoProofError string
-
-func (e NoProofError) Error() string { return string(e) }
-
 const (
 	errNoProofs      NoProofError = "only a cluster with a catalog log can serve queries without the database"
 	errUnconfirmed   NoProofError = "this node has not compared the database with the log"
 	errAccessUnread  NoProofError = "this node has not read the latest change to tokens or tenants"
 	errLogHasChanged NoProofError = "the catalog has changed since this node last read it, or the outage has interrupted a commit"
-	errLogUnreadable NoProofError = "this node cannot read the catalog log"
 )
 
 // AllowProofs lets CurrentForRead use the log. Only the nodes of a cluster may call it: other nodes need the database to learn who has
@@ -138,9 +132,7 @@ func (c *Catalog) ProveCurrent(ctx context.Context) error {
 func (c *Catalog) prove() error {
 	position, err := c.provablePosition()
 	if err == nil {
-		ctx, cancel := context.WithTimeout(c.log.ctx, proofTimeout)
-		defer cancel()
-		err = c.log.proveEnd(ctx, position)
+		err = c.journal.ProveEnd(position, proofTimeout)
 	}
 	if errors.Is(err, errBehind) {
 		err = errLogHasChanged
@@ -155,11 +147,11 @@ func (c *Catalog) prove() error {
 
 // provablePosition returns where the log must end, or why its end would prove nothing.
 func (c *Catalog) provablePosition() (p LogPosition, err error) {
-	if rejected := c.rejected.Load(); rejected != nil {
-		return p, *rejected
+	if err := c.journal.Rejected(); err != nil {
+		return p, err
 	}
 	s := c.proofs.confirmed.Load()
-	if c.Provisional() || c.log.snapshotOutdated() || s.logPosition == "" {
+	if c.Provisional() || c.journal.Outdated() || s.logPosition == "" {
 		return p, errUnconfirmed
 	}
 	if c.proofs.lacksAccess(s) {

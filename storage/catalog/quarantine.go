@@ -59,7 +59,7 @@ func (c *Catalog) Acquit(ctx context.Context, fileID string) error {
 // first.
 func (c *Catalog) Quarantined(ctx context.Context) ([]Quarantined, error) {
 	var list []Quarantined
-	err := c.db.Read(ctx, func(t *transaction) error {
+	err := c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		list = nil
 		return eachQuarantined(ctx, t, func(q Quarantined, live bool, err error) error {
 			if live {
@@ -77,7 +77,7 @@ func (c *Catalog) Quarantined(ctx context.Context) ([]Quarantined, error) {
 // changeWatched changes the orphan candidates or the quarantine, and updates their metrics.
 func (c *Catalog) changeWatched(ctx context.Context, fn func(*transaction) error) error {
 	var left watched
-	err := c.write(ctx, db.LogFirst, func(t *transaction) error {
+	err := c.journal.write(ctx, db.LogFirst, func(t *transaction) error {
 		if err := holds(ctx, t); err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ import (
 // Refresh brings the snapshot up to date with what others have committed. It waits for no
 // commit. After an error the snapshot is what it was.
 func (c *Catalog) Refresh(ctx context.Context) error {
-	err := c.ready()
+	err := c.journal.ready()
 	if err == nil {
 		err = c.refresh(ctx)
 	}
@@ -33,11 +33,11 @@ func (c *Catalog) Refresh(ctx context.Context) error {
 }
 
 func (c *Catalog) refresh(ctx context.Context) error {
-	refreshed := c.log.beginRefresh()
+	refreshed := c.journal.beginRefresh()
 	known := c.current.Load()
 	var next, instead *Snapshot
 	var watched watched
-	err := c.verified(ctx, c.db.Read, func(t *transaction, _ Position) error {
+	err := c.journal.Verified(ctx, func(t *transaction, _ Position) error {
 		st, err := readState(ctx, t)
 		if err != nil {
 			return err
@@ -58,8 +58,8 @@ func (c *Catalog) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if instead != nil && c.db.Shared() {
-		return c.reject(ctx, series.Errorf(ErrWrongHistory, "the catalog is stale: it does not continue from version %d, which this node has read. %s", known.Version(), owner.Remedies))
+	if instead != nil && c.journal.Shared() {
+		return c.journal.reject(ctx, series.Errorf(ErrWrongHistory, "the catalog is stale: it does not continue from version %d, which this node has read. %s", known.Version(), owner.Remedies))
 	}
 	c.publish(next, instead)
 	c.metrics.watch(watched)
@@ -200,16 +200,16 @@ func readTombstones(ctx context.Context, t *transaction, s *Snapshot, before int
 // Errors: if the database does not answer for a while, what the snapshot lacks is not
 // known, and the error wraps series.ErrOverload.
 func (c *Catalog) Current(ctx context.Context) error {
-	if err := c.rejected.Load(); err != nil {
-		return *err
+	if err := c.journal.Rejected(); err != nil {
+		return err
 	}
-	if err := c.ready(); err != nil {
+	if err := c.journal.ready(); err != nil {
 		return err
 	}
 	switch {
-	case c.db.Shared():
+	case c.journal.Shared():
 		return c.awaitCheck(ctx, c.askVersion)
-	case c.log.snapshotOutdated():
+	case c.journal.Outdated():
 		return c.awaitCheck(ctx, c.refreshBriefly)
 	}
 	return nil
@@ -221,7 +221,7 @@ func (c *Catalog) awaitCheck(ctx context.Context, check func() error) error {
 	if err := ctx.Err(); err != nil { // The caller has spent its time on something else.
 		return err
 	}
-	if err := c.db.knownOutage(ctx); err != nil {
+	if err := c.journal.knownOutage(ctx); err != nil {
 		return err
 	}
 	err := c.rounds.Ask(ctx, check)
@@ -255,16 +255,17 @@ type state struct {
 // readVersion is one statement, and one round trip: what it says of nodes is as old as the version. Queries need the
 // leases too, to warn of nodes whose unflushed samples they cannot read. The text is constant, so that the PostgreSQL driver
 // prepares it once per connection.
-func (d *database) readVersion(ctx context.Context) (s state, err error) {
-	query := `SELECT ` + d.Fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + d.Now() + `, false),
+func (c *Catalog) readVersion(ctx context.Context) (s state, err error) {
+	fingerprint, now := c.journal.Expressions()
+	query := `SELECT ` + fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + now + `, false),
 				CASE WHEN name LIKE '` + NodeLeasePrefix + `%' THEN
 					coalesce((SELECT value FROM bucket WHERE bucket.name = '` + WALInUseProperties + `' || holder), '') <> '' ELSE false END,
 				coalesce((SELECT value FROM bucket WHERE bucket.name = '` + positionProperty + `'), ''),
 				coalesce((SELECT access_state.version FROM access_state WHERE access_state.id = 1), 0)
 			FROM catalog_state LEFT JOIN leases ON ` + awaitedNodes + `
-				OR (` + replicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + d.Now() + `
+				OR (` + replicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + now + `
 			WHERE id = 1`
-	err = d.Select(ctx, query, func(found *sql.Rows) error {
+	err = c.journal.SelectUnchecked(ctx, query, func(found *sql.Rows) error {
 		s = state{}
 		for found.Next() {
 			var h Holder
@@ -292,20 +293,20 @@ func (c *Catalog) askVersion() error {
 	c.metrics.versionChecks.Inc()
 	err := c.checkVersion(ctx)
 	if errors.Is(err, errSlowRefresh) { // The database has just returned its version. If the refresh fails, a later check reports that.
-		c.answered(nil)
+		c.journal.answered(nil)
 		return err
 	}
 	err = asOutage(err)
-	c.answered(err)
+	c.journal.answered(err)
 	return err
 }
 
 func (c *Catalog) checkVersion(ctx context.Context) error {
-	now, err := c.db.readVersion(ctx)
-	if err == nil && c.Logged() && !c.log.readable(now.fingerprint) { // A failover may have lost commits that this node has not seen.
-		err = c.log.reconcile(ctx)
-		if err == nil || c.log.readable(now.fingerprint) {
-			now, err = c.db.readVersion(ctx)
+	now, err := c.readVersion(ctx)
+	if err == nil && c.Logged() && !c.journal.Readable(now.fingerprint) { // A failover may have lost commits that this node has not seen.
+		err = c.journal.Reconcile(ctx)
+		if err == nil || c.journal.Readable(now.fingerprint) {
+			now, err = c.readVersion(ctx)
 		}
 	}
 	if db.IsMissingTable(err) && c.Logged() {
@@ -385,7 +386,7 @@ func (c *Catalog) awaitSnapshot(ctx context.Context, target *state) error {
 // snapshotIs reports whether the snapshot has exactly the files of a state of the database.
 func (c *Catalog) snapshotIs(want *state) bool {
 	s := c.current.Load()
-	return s != nil && s.Version() == want.version && s.Digest() == want.digest && !c.log.snapshotOutdated()
+	return s != nil && s.Version() == want.version && s.Digest() == want.digest && !c.journal.Outdated()
 }
 
 func (c *Catalog) setHolders(holders []Holder) {
@@ -435,7 +436,7 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 	news := make(chan int64, 1)
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	if c.db.CanListen() {
+	if c.journal.CanListen() {
 		var listening sync.WaitGroup
 		ctx, stop := context.WithCancel(ctx)
 		listening.Go(func() { c.listen(ctx, news) })
@@ -455,9 +456,9 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 				"rows", len(rows), "first", rows[0])
 		case <-tick.C:
 			if err = c.Current(ctx); err == nil { // Neither a stale mark nor every lost commit changes the version.
-				err = c.verified(ctx, c.db.Read, func(*transaction, Position) error { return nil })
+				err = c.journal.Verified(ctx, func(*transaction, Position) error { return nil })
 			}
-			if cause := c.outageCause(); cause == nil {
+			if cause := c.journal.outageCause(); cause == nil {
 				outage.Succeeded()
 			} else if ctx.Err() == nil { // Clients may see only a redacted error, and none at all while proofs succeed.
 				outage.Failed(cause)
@@ -477,7 +478,7 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 // listen puts at most one piece of news into the channel: that there is some.
 func (c *Catalog) listen(ctx context.Context, news chan<- int64) {
 	for ctx.Err() == nil {
-		err := c.db.Listen(ctx, func(version int64) {
+		err := c.journal.Listen(ctx, func(version int64) {
 			if version > 0 && version <= c.Snapshot().Version() {
 				return // Our own, mostly.
 			}

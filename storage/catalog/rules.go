@@ -74,7 +74,7 @@ func readRuleGroups(ctx context.Context, t *transaction, known *RuleGroupsVersio
 // RuleGroups returns the rule groups of all tenants, in no particular order. If their version is still known, it returns
 // only the version.
 func (c *Catalog) RuleGroups(ctx context.Context, known RuleGroupsVersion) (list []RuleGroup, version RuleGroupsVersion, err error) {
-	err = c.look(ctx, func(t *transaction) (err error) {
+	err = c.journal.look(ctx, func(t *transaction) (err error) {
 		list, version, err = readRuleGroups(ctx, t, &known)
 		return err
 	})
@@ -88,7 +88,7 @@ func (c *Catalog) RuleGroups(ctx context.Context, known RuleGroupsVersion) (list
 // and may modify the slice. change may be called more than once. If it fails, nothing changes and its error is returned.
 func (c *Catalog) ChangeRuleGroups(ctx context.Context, tenant series.Tenant, change func([]RuleGroup) ([]RuleGroup, error)) error {
 	var rejected error
-	err := c.write(ctx, db.DatabaseFirst, func(t *transaction) error {
+	err := c.journal.write(ctx, db.DatabaseFirst, func(t *transaction) error {
 		s, err := scanRuleGroupsState(t.LockState("rule_groups_state", accessColumns))
 		if err != nil {
 			return err
@@ -171,7 +171,7 @@ func (p RuleCheckpoint) checksum() int64 {
 // in the future, so a node that has lost its lease cannot undo its successor's progress.
 func (c *Catalog) SaveRuleCheckpoints(ctx context.Context, list []RuleCheckpoint) error {
 	saved := slices.DeleteFunc(slices.Clone(list), func(p RuleCheckpoint) bool { return p.State == "" })
-	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
 		for _, p := range list {
 			if p.State != "" {
 				continue
@@ -212,7 +212,7 @@ func (c *Catalog) RuleCheckpoints(ctx context.Context, ids []string) (map[string
 		return nil
 	}
 	for page := range slices.Chunk(ids, db.RowsAtOnce) {
-		err := c.db.Read(ctx, func(t *transaction) error {
+		err := c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 			return t.Each(ctx, "rule checkpoints", visit,
 				`SELECT id, tenant, slot, state, checksum FROM rule_checkpoints WHERE id IN (`+db.Placeholders(len(page))+`)`, db.AnyList(page)...)
 		})
@@ -226,7 +226,7 @@ func (c *Catalog) RuleCheckpoints(ctx context.Context, ids []string) (map[string
 // RuleSlots returns the time of every checkpoint, by ID.
 func (c *Catalog) RuleSlots(ctx context.Context) (map[string]int64, error) {
 	slots := map[string]int64{}
-	err := c.db.Read(ctx, func(t *transaction) error {
+	err := c.journal.ReadUnchecked(ctx, func(t *transaction) error {
 		return t.Each(ctx, "rule checkpoints", func(row db.Scanner) error {
 			var id string
 			var slot int64
@@ -243,7 +243,7 @@ func (c *Catalog) RuleSlots(ctx context.Context) (map[string]int64, error) {
 
 // ExpireRuleCheckpoints deletes the checkpoints of groups that have not been evaluated for a long time.
 func (c *Catalog) ExpireRuleCheckpoints(ctx context.Context) error {
-	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `DELETE FROM rule_checkpoints WHERE slot < `+t.Now()+` - ?`, ruleCheckpointsKept.Milliseconds())
 		return err
 	})
@@ -258,7 +258,7 @@ func (c *Catalog) DeleteRules(ctx context.Context, tenant series.Tenant) error {
 	if err := c.ChangeRuleGroups(ctx, tenant, func([]RuleGroup) ([]RuleGroup, error) { return nil, nil }); err != nil {
 		return err
 	}
-	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `DELETE FROM rule_checkpoints WHERE tenant = ?`, string(tenant))
 		return err
 	})

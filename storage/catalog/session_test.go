@@ -15,7 +15,7 @@ func TestStandstillInTransaction(t *testing.T) {
 	locked, wake, done := make(chan struct{}), make(chan struct{}), make(chan error)
 	tries := 0
 	go func() {
-		done <- still.db.Write(t.Context(), db.Direct, func(tx *transaction) error {
+		done <- still.journal.ForTests().Database().Write(t.Context(), db.Direct, func(tx *transaction) error {
 			if _, err := lockState(tx); err != nil {
 				return err
 			}

@@ -28,10 +28,10 @@ func UnderSlot(ctx context.Context, s Slot) context.Context { return UnderLease(
 
 // Slots returns all slots that have ever been taken, by name.
 func (c *Catalog) Slots(ctx context.Context) (list []Slot, err error) {
-	if err := c.ready(); err != nil {
+	if err := c.journal.ready(); err != nil {
 		return nil, fmt.Errorf("list replica slots: %w", err)
 	}
-	err = c.look(ctx, func(t *transaction) error {
+	err = c.journal.look(ctx, func(t *transaction) error {
 		list = nil
 		return t.Each(ctx, "replica slots", func(row db.Scanner) error {
 			var s Slot
@@ -76,7 +76,7 @@ func (c *Catalog) ReleaseSlot(ctx context.Context, s Slot) error {
 }
 
 func (c *Catalog) changeSlot(ctx context.Context, name string, fn func(*transaction) error) error {
-	if err := c.write(ctx, db.LogFirst, fn); err != nil {
+	if err := c.journal.write(ctx, db.LogFirst, fn); err != nil {
 		return fmt.Errorf("update slot %s: %w", name, err)
 	}
 	return nil
@@ -84,7 +84,7 @@ func (c *Catalog) changeSlot(ctx context.Context, name string, fn func(*transact
 
 // Report replaces what a node has published under a name. Descriptions returns it. Reports are not logged.
 func (c *Catalog) Report(ctx context.Context, name, node, text string, term time.Duration) error {
-	err := c.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+` + ?, ?)
 			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at, about = excluded.about`,
 			name, node, term.Milliseconds(), text)

@@ -649,14 +649,14 @@ func elections(t *testing.T, open Open) {
 	}
 	change := func(statement string) {
 		t.Helper()
-		if err := a.db.Write(t.Context(), db.Direct, func(tx *transaction) error { _, err := tx.Exec(t.Context(), statement); return err }); err != nil {
+		if err := a.journal.ForTests().Database().Write(t.Context(), db.Direct, func(tx *transaction) error { _, err := tx.Exec(t.Context(), statement); return err }); err != nil {
 			t.Fatal(err)
 		}
 	}
 	change(`UPDATE leases SET expires_at = expires_at - 90000000 WHERE name = 'elected/eu'`) // More than a day.
 	elect(b, "new", "one", time.Hour, "one")
 	var names int
-	if err := a.db.Read(t.Context(), func(tx *transaction) error {
+	if err := a.journal.ForTests().Database().Read(t.Context(), func(tx *transaction) error {
 		return tx.QueryRow(t.Context(), `SELECT count(*) FROM leases WHERE name LIKE 'elected/%'`).Scan(&names)
 	}); err != nil || names != 2 {
 		t.Errorf("%d names are remembered, %v; want us and new", names, err)

@@ -133,7 +133,7 @@ func (c *Catalog) AddUsage(ctx context.Context, node, token string, list []usage
 			current = append(current, d)
 		}
 	}
-	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		if err := addUsage(ctx, t, "node/"+node, token, current); err != nil {
 			return err
 		}
@@ -159,7 +159,7 @@ func readRetiredUsage(ctx context.Context, t *transaction, day int64) (RetiredUs
 
 // RetiredUsage is called before the series of a day are counted for SetUsage.
 func (c *Catalog) RetiredUsage(ctx context.Context, day int64) (retired RetiredUsage, err error) {
-	err = c.db.Read(ctx, func(t *transaction) (err error) {
+	err = c.journal.ReadUnchecked(ctx, func(t *transaction) (err error) {
 		retired, err = readRetiredUsage(ctx, t, day)
 		return err
 	})
@@ -172,7 +172,7 @@ func (c *Catalog) RetiredUsage(ctx context.Context, day int64) (retired RetiredU
 // SetUsage replaces what files tell of a day, and forgets days before the first one that is kept. It skips tenants that were
 // erased after before was read, because the name's next owner would see their metric names.
 func (c *Catalog) SetUsage(ctx context.Context, before RetiredUsage, list []usage.Day, first int64) error {
-	err := c.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		if _, err := t.Exec(ctx, `DELETE FROM usage WHERE day < ?`, first); err != nil {
 			return fmt.Errorf("delete old usage records: %w", err)
 		}
@@ -213,7 +213,7 @@ func (c *Catalog) usage(ctx context.Context, of []series.Tenant, day int64, log 
 			args = append(args, string(t))
 		}
 	}
-	err = c.db.Read(ctx, func(t *transaction) (err error) {
+	err = c.journal.ReadUnchecked(ctx, func(t *transaction) (err error) {
 		list = nil
 		if flushed, err = readPosition(ctx, t, log); err != nil {
 			return err
