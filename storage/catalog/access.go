@@ -17,19 +17,19 @@ type Access struct {
 }
 
 func readAccess(ctx context.Context, t *transaction, known int64) (a Access, err error) {
-	want, err := scanAccessState(t.QueryRow(ctx, `SELECT `+accessColumns+` FROM access_state WHERE id = 1`))
+	want, err := ScanAccessState(t.QueryRow(ctx, `SELECT `+AccessColumns+` FROM access_state WHERE id = 1`))
 	if err != nil || want.Version == known {
 		return Access{Version: want.Version}, err
 	}
 	a = Access{Version: want.Version, Notes: map[string]string{}}
-	got := accessState{Version: want.Version}
+	got := AccessState{Version: want.Version}
 	err = t.Each(ctx, "access", func(row db.Scanner) error {
 		var name, value string
 		if err := row.Scan(&name, &value); err != nil {
 			return fmt.Errorf("read access table: %w", err)
 		}
 		a.Notes[name] = value
-		got.add(1, name, value)
+		got.Add(1, name, value)
 		return nil
 	}, `SELECT name, value FROM access`)
 	if err == nil && got != want {
@@ -41,7 +41,7 @@ func readAccess(ctx context.Context, t *transaction, known int64) (a Access, err
 // Access returns the tenant and token records. Notes is nil if the version is still known; pass -1 to always
 // read them.
 func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error) {
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		a, err = readAccess(ctx, t, known)
 		return err
 	})
@@ -56,8 +56,8 @@ func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error)
 // its error is returned and nothing changes.
 func (c *Catalog) UpdateAccess(ctx context.Context, name string, change func(old string) (string, error)) error {
 	var refused error
-	err := c.journal.write(ctx, db.DatabaseFirst, func(t *transaction) error {
-		s, err := scanAccessState(t.LockState("access_state", accessColumns))
+	err := c.journal.Write(ctx, db.DatabaseFirst, func(t *transaction) error {
+		s, err := ScanAccessState(t.LockState("access_state", AccessColumns))
 		if err != nil {
 			return err
 		}
@@ -71,12 +71,12 @@ func (c *Catalog) UpdateAccess(ctx context.Context, name string, change func(old
 			return err
 		}
 		if old != "" {
-			s.add(-1, name, old)
+			s.Add(-1, name, old)
 		}
 		if value == "" {
 			_, err = t.Exec(ctx, `DELETE FROM access WHERE name = ?`, name)
 		} else {
-			s.add(1, name, value)
+			s.Add(1, name, value)
 			_, err = t.Exec(ctx, `INSERT INTO access (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, name, value)
 		}
 		if err != nil {
@@ -84,7 +84,7 @@ func (c *Catalog) UpdateAccess(ctx context.Context, name string, change func(old
 		}
 		s.Version++
 		_, err = t.Exec(ctx, `UPDATE access_state SET version = ?, row_count = ?, digest = ?, checksum = ? WHERE id = 1`,
-			s.Version, s.Rows, int64(s.Digest), int64(s.checksum()))
+			s.Version, s.Rows, int64(s.Digest), int64(s.Checksum()))
 		return err
 	})
 	switch {

@@ -26,5 +26,7 @@ type (
 	WALPosition     = manifest.WALPosition
 )
 
+type transaction = Tx
+
 // MoveSQLite renames the files of a SQLite catalog, or removes them if to is "".
 func MoveSQLite(from, to string) error { return db.MoveSQLite(from, to) }

@@ -31,7 +31,7 @@ type appliedDeletes struct {
 
 // ReportAppliedDeletes keeps the requests after a catalog version listed for a node. A lower version than before only renews the report.
 func (c *Catalog) ReportAppliedDeletes(ctx context.Context, node string, version int64) error {
-	err := c.journal.write(ctx, db.DatabaseFirst, func(t *transaction) error {
+	err := c.journal.Write(ctx, db.DatabaseFirst, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err
@@ -61,7 +61,7 @@ func (c *Catalog) ReportAppliedDeletes(ctx context.Context, node string, version
 // AppliedDeletes returns the version of a node's last report, or 0. Expiry only ends the catalog's promise to keep later
 // requests: the node's WAL still needs none of the earlier ones.
 func (c *Catalog) AppliedDeletes(ctx context.Context, node string) (version int64, err error) {
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		reports, err := readAppliedDeletes(ctx, t)
 		for _, r := range reports {
 			if r.node == node {
@@ -75,7 +75,7 @@ func (c *Catalog) AppliedDeletes(ctx context.Context, node string) (version int6
 
 // ForgetAppliedDeletes stops keeping requests for a node, and reports whether any were kept for it.
 func (c *Catalog) ForgetAppliedDeletes(ctx context.Context, node string) (found bool, err error) {
-	err = c.journal.write(ctx, db.DatabaseFirst, func(t *transaction) error {
+	err = c.journal.Write(ctx, db.DatabaseFirst, func(t *transaction) error {
 		reports, err := readAppliedDeletes(ctx, t)
 		if err != nil || !slices.ContainsFunc(reports, func(r appliedDeletes) bool { return r.node == node }) {
 			return err
@@ -88,7 +88,7 @@ func (c *Catalog) ForgetAppliedDeletes(ctx context.Context, node string) (found 
 
 // AnyAbsent reports whether requests are kept for a node that deletes do not wait for, because it has stopped or was forgotten.
 func (c *Catalog) AnyAbsent(ctx context.Context) (absent bool, err error) {
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err
@@ -96,7 +96,7 @@ func (c *Catalog) AnyAbsent(ctx context.Context) (absent bool, err error) {
 		reports, err := readAppliedDeletes(ctx, t)
 		for _, r := range reports {
 			if err == nil && !absent && r.Expires >= now {
-				err = t.QueryRow(ctx, `SELECT count(*) = 0 FROM leases WHERE holder = ? AND `+awaitedNodes, r.node).Scan(&absent)
+				err = t.QueryRow(ctx, `SELECT count(*) = 0 FROM leases WHERE holder = ? AND `+AwaitedNodes, r.node).Scan(&absent)
 			}
 		}
 		return err
@@ -126,7 +126,7 @@ func leastApplied(ctx context.Context, t *transaction, now int64) (appliedDelete
 
 // CheckUnapplied returns an error that wraps series.ErrLimit if too many requests of a tenant are kept for a node.
 func (c *Catalog) CheckUnapplied(ctx context.Context, tenant series.Tenant) error {
-	return c.journal.look(ctx, func(t *transaction) error {
+	return c.journal.Read(ctx, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err

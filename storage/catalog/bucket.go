@@ -11,8 +11,8 @@ import (
 
 // BucketProperty returns the value of a bucket property, or "" if it is not set.
 func (c *Catalog) BucketProperty(ctx context.Context, name string) (value string, err error) {
-	err = c.journal.look(ctx, func(t *transaction) error {
-		value, err = readBucketProperty(ctx, t, name)
+	err = c.journal.Read(ctx, func(t *transaction) error {
+		value, err = ReadBucketProperty(ctx, t, name)
 		return err
 	})
 	if err != nil {
@@ -26,30 +26,30 @@ func (w *edition) retentionState(ctx context.Context, t *transaction) error {
 		return nil
 	}
 	w.Change.RetentionState = w.edit.RetentionState
-	return writeBucketProperty(ctx, t, retentionStateProperty, *w.edit.RetentionState)
+	return WriteBucketProperty(ctx, t, retentionStateProperty, *w.edit.RetentionState)
 }
 
 // changeProperty runs a transaction that changes the bucket properties with a name or prefix. It cannot change those that are
 // logged first, which belong to commits.
 func (c *Catalog) changeProperty(ctx context.Context, name string, fn func(*transaction) error) error {
 	if rowDurability("bucket", name, false) == db.NotLogged {
-		return c.journal.writeInOrder(ctx, fn)
+		return c.journal.WriteInOrder(ctx, fn)
 	}
-	return c.journal.write(ctx, db.DatabaseFirst, fn)
+	return c.journal.Write(ctx, db.DatabaseFirst, fn)
 }
 
 // UpdateBucketProperty atomically replaces a bucket property and returns its new value. change receives the
 // current value and returns the new one. It may be called several times. The name must be declared in kinds.go.
 func (c *Catalog) UpdateBucketProperty(ctx context.Context, name string, change func(old string) string) (value string, err error) {
 	err = c.changeProperty(ctx, name, func(t *transaction) error {
-		old, err := readBucketProperty(ctx, t, name)
+		old, err := ReadBucketProperty(ctx, t, name)
 		if err != nil {
 			return err
 		}
 		if value = change(old); value == old {
 			return nil
 		}
-		return writeBucketProperty(ctx, t, name, value)
+		return WriteBucketProperty(ctx, t, name, value)
 	})
 	if err != nil {
 		return "", fmt.Errorf("save bucket property %s: %w", name, err)
@@ -59,7 +59,7 @@ func (c *Catalog) UpdateBucketProperty(ctx context.Context, name string, change 
 
 // DeleteBucketProperties deletes the bucket properties whose names start with prefix.
 func (c *Catalog) DeleteBucketProperties(ctx context.Context, prefix string) error {
-	err := c.changeProperty(ctx, prefix, func(t *transaction) error { return deleteProperties(ctx, t, prefix) })
+	err := c.changeProperty(ctx, prefix, func(t *transaction) error { return DeleteProperties(ctx, t, prefix) })
 	if err != nil {
 		return fmt.Errorf("delete the catalog notes %s*: %w", prefix, err)
 	}
@@ -76,7 +76,7 @@ func (c *Catalog) CountObjects(ctx context.Context, names []string) (n int, err 
 	for i, name := range names {
 		args[i] = name
 	}
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		return t.QueryRow(ctx, `SELECT count(*) FROM files WHERE name IN (`+db.Placeholders(len(args))+`)`, args...).Scan(&n)
 	})
 	if err != nil {
@@ -94,7 +94,7 @@ func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (
 		if err := p.CheckNotStale(); err != nil { // Commands may open a stale catalog, but must not back it up.
 			return err
 		}
-		version, err = writeDump(ctx, t, dumpHeader{At: at}, begin)
+		version, err = WriteDump(ctx, t, DumpHeader{At: at}, begin)
 		return err
 	})
 	if err != nil {
@@ -106,6 +106,6 @@ func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (
 // Import makes a catalog in a new SQLite database, whose file is not there yet, of what Export
 // wrote. It returns the time of the export in milliseconds. Damage wraps series.ErrCorrupt.
 func Import(ctx context.Context, r io.Reader, path string) (at int64, err error) {
-	h, err := readDump(ctx, r, path, nil)
+	h, err := ReadDump(ctx, r, path, nil)
 	return h.At, err
 }

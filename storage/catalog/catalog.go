@@ -37,7 +37,7 @@ import (
 // Errors: damage wraps series.ErrCorrupt, a database that others kept busy for
 // too long series.ErrOverload.
 type Catalog struct {
-	journal  *journal // The only way to the database.
+	journal  *Journal // The only way to the database.
 	opts     Options
 	metrics  *metrics
 	metadata *metadataCache
@@ -119,10 +119,10 @@ func (c *Catalog) publish(s, instead *Snapshot) {
 // WALPosition returns the last segment of the node's log that files hold, and 0
 // if none was ever committed.
 func (c *Catalog) WALPosition(ctx context.Context, node string) (segment uint64, err error) {
-	if err := c.journal.ready(); err != nil {
+	if err := c.journal.Ready(); err != nil {
 		return 0, err
 	}
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		segment, err = readPosition(ctx, t, node)
 		return err
 	})
@@ -184,7 +184,7 @@ func ReachPostgres(ctx context.Context, url string) (place string, err error) {
 }
 
 // openDatabase opens the catalog in d. It closes d after an error.
-func openDatabase(ctx context.Context, d *database, o Options, reg prometheus.Registerer) (*Catalog, error) {
+func openDatabase(ctx context.Context, d *Database, o Options, reg prometheus.Registerer) (*Catalog, error) {
 	c := newCatalog(d, o, reg)
 	if err := c.start(ctx); err != nil && !(o.Later && (!o.NeedsDatabase || d.Migrated()) && errors.Is(err, ErrUnavailable)) {
 		return nil, errors.Join(fmt.Errorf("open catalog %s: %w", d.Place, err), c.Close())
@@ -192,7 +192,7 @@ func openDatabase(ctx context.Context, d *database, o Options, reg prometheus.Re
 	return c, nil
 }
 
-func newCatalog(d *database, o Options, reg prometheus.Registerer) *Catalog {
+func newCatalog(d *Database, o Options, reg prometheus.Registerer) *Catalog {
 	if o.Shared {
 		d.Share()
 	}
@@ -221,7 +221,7 @@ func newCatalog(d *database, o Options, reg prometheus.Registerer) *Catalog {
 }
 
 func (c *Catalog) start(ctx context.Context) (err error) {
-	defer func() { c.journal.answered(err) }()
+	defer func() { c.journal.Answered(err) }()
 	if err := c.journal.Start(ctx); err != nil {
 		return err
 	}
@@ -428,7 +428,7 @@ func (c *Catalog) Collectable(ctx context.Context, t, held time.Time, limit int)
 		files = append(files, DeletedFile{File: r.File, At: r.DeletedAt, Version: r.Changed})
 		return err
 	}
-	err := c.journal.look(ctx, func(tx *transaction) error {
+	err := c.journal.Read(ctx, func(tx *transaction) error {
 		files = nil
 		now, err := c.clock(ctx, tx)
 		if err != nil {
@@ -450,7 +450,7 @@ func (c *Catalog) RemovedBy(ctx context.Context, prefix string, files []DeletedF
 	for i := range files {
 		from, to = min(from, files[i].At), max(to, files[i].At)
 	}
-	err := c.journal.look(ctx, func(t *transaction) error {
+	err := c.journal.Read(ctx, func(t *transaction) error {
 		return t.Each(ctx, "commits", func(row db.Scanner) error {
 			var version int64
 			err := row.Scan(&version)
@@ -480,7 +480,7 @@ func (c *Catalog) clock(ctx context.Context, t *transaction) (now int64, err err
 // not known is no error, so that Purge may be repeated; one of a live file is an
 // ErrConflict, and then nothing is forgotten.
 func (c *Catalog) Purge(ctx context.Context, ids []string) error {
-	err := c.journal.write(ctx, db.LogFirst, func(t *transaction) error { return purge(ctx, t, ids) })
+	err := c.journal.Write(ctx, db.LogFirst, func(t *transaction) error { return purge(ctx, t, ids) })
 	if err != nil {
 		return fmt.Errorf("purge %s: %w", human.Count(len(ids), "file"), err)
 	}
@@ -488,7 +488,7 @@ func (c *Catalog) Purge(ctx context.Context, ids []string) error {
 }
 
 func purge(ctx context.Context, t *transaction, ids []string) error {
-	st, err := lockState(t)
+	st, err := LockState(t)
 	if err != nil {
 		return err
 	}
@@ -511,13 +511,13 @@ func purge(ctx context.Context, t *transaction, ids []string) error {
 			return fmt.Errorf("delete file records: %w", err)
 		}
 	}
-	return writeState(ctx, t, st)
+	return WriteState(ctx, t, st)
 }
 
 // PurgedVersion returns the latest version whose removed files the catalog may have forgotten.
 func (c *Catalog) PurgedVersion(ctx context.Context) (version int64, err error) {
 	err = c.journal.ReadUnchecked(ctx, func(t *transaction) error {
-		st, err := readState(ctx, t)
+		st, err := ReadState(ctx, t)
 		version = st.Purged
 		return err
 	})
@@ -543,10 +543,10 @@ func (c *Catalog) Totals(ctx context.Context) (Totals, error) {
 }
 
 // wrap takes the result of db.OpenSQLite or db.OpenPostgres.
-func wrap(d *db.DB, err error) (*database, error) {
+func wrap(d *db.DB, err error) (*Database, error) {
 	if err != nil {
 		return nil, err
 	}
 	d.RowDurability = rowDurability
-	return newDatabase(d), nil
+	return NewDatabase(d), nil
 }

@@ -29,7 +29,7 @@ func TestSQLite(t *testing.T) {
 			o.Log = &LogOptions{Bucket: objects, Alone: true}
 			c, err := OpenSQLite(t.Context(), path, o, nil)
 			if err == nil {
-				err = c.RaiseFormat(t.Context(), logFormat)
+				err = c.RaiseFormat(t.Context(), LogFormat)
 			}
 			if err != nil {
 				t.Fatal(err)

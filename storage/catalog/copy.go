@@ -59,7 +59,7 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 	if done, err = to.begin(ctx, source); err != nil {
 		return n, false, err
 	}
-	if err := to.db.MigrateTo(ctx, db.SchemaOf(from.db.format())); err != nil {
+	if err := to.db.MigrateTo(ctx, db.SchemaOf(from.db.Format())); err != nil {
 		return 0, false, err
 	}
 	if done {
@@ -68,7 +68,7 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 	for _, t := range copiedTables {
 		_, err := from.pages(ctx, t, func(columns []string, page [][]any) error {
 			p.step(len(page))
-			return to.db.Write(ctx, db.Direct, func(tx *transaction) error { return writeRows(ctx, tx, db.RowsOf(t.Name, columns, page)) })
+			return to.db.Write(ctx, db.Direct, func(tx *transaction) error { return WriteRows(ctx, tx, db.RowsOf(t.Name, columns, page)) })
 		})
 		if err != nil {
 			return 0, false, err
@@ -138,7 +138,7 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 		return false, err
 	}
 	err = d.db.Write(ctx, db.Direct, func(t *transaction) error {
-		state, err := lockState(t)
+		state, err := LockState(t)
 		if err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 		case id == "" && source.differs(is, "wal_positions", "commits") == "": // See rename.
 			done = true
 			return nil
-		case state != catalogState{} || id == "" && is.rows() > 0:
+		case state != State{} || id == "" && is.rows() > 0:
 			return ErrOccupied
 		case id == source.id():
 			return nil
@@ -174,7 +174,7 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 	var all []db.TableChanges
 	err := from.db.Read(ctx, func(t *transaction) error {
-		columns, slots, err := read(ctx, t, nil, `SELECT * FROM leases WHERE `+replicaLeases)
+		columns, slots, err := read(ctx, t, nil, `SELECT * FROM leases WHERE `+ReplicaLeases)
 		if err != nil {
 			return err
 		}
@@ -204,7 +204,7 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 			return err // This was committed, and the reply was lost.
 		}
 		for _, rows := range all {
-			if err := writeRows(ctx, t, rows); err != nil {
+			if err := WriteRows(ctx, t, rows); err != nil {
 				return err
 			}
 		}
@@ -247,7 +247,7 @@ func rename(ctx context.Context, t *transaction, from, to string) error {
 	if err != nil || from == to {
 		return err
 	}
-	state, err := readState(ctx, t)
+	state, err := ReadState(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -355,7 +355,7 @@ type CopyEnd struct {
 	// UnflushedNode, in the destination, is the name of the moving node if its WAL has samples.
 	UnflushedNode string
 
-	db   *database
+	db   *Database
 	node string // What the catalog calls the node whose data directory moves.
 }
 
@@ -373,7 +373,7 @@ func OpenPostgresCopy(ctx context.Context, url, node string) (*CopyEnd, error) {
 	return openCopy(ctx, d, node, err)
 }
 
-func openCopy(ctx context.Context, d *database, node string, err error) (*CopyEnd, error) {
+func openCopy(ctx context.Context, d *Database, node string, err error) (*CopyEnd, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open catalog: %w", err)
 	}
@@ -392,7 +392,7 @@ func (d *CopyEnd) leases(ctx context.Context) (sum, error) {
 	var s sum
 	err := d.db.Read(ctx, func(t *transaction) error {
 		var running int
-		if err := t.QueryRow(ctx, `SELECT count(*) FROM leases WHERE expires_at > `+t.Now()+` AND `+nodeLeases).Scan(&running); err != nil {
+		if err := t.QueryRow(ctx, `SELECT count(*) FROM leases WHERE expires_at > `+t.Now()+` AND `+NodeLeases).Scan(&running); err != nil {
 			return err
 		}
 		if running > 0 {

@@ -18,7 +18,7 @@ var ErrUnknownDelete = series.Errorf(manifest.ErrConflict, "a delete request has
 
 // CheckDeletes returns ErrUnknownDelete unless all requests are known.
 func (c *Catalog) CheckDeletes(ctx context.Context, known *KnownDeletes) error {
-	return c.journal.look(ctx, func(t *transaction) error { return checkDeletes(ctx, t, known) })
+	return c.journal.Read(ctx, func(t *transaction) error { return checkDeletes(ctx, t, known) })
 }
 
 func checkDeletes(ctx context.Context, t *transaction, k *KnownDeletes) error {
@@ -50,7 +50,7 @@ func checkDeletes(ctx context.Context, t *transaction, k *KnownDeletes) error {
 // The tenant "" selects all tenants. Every WAL that may have missed a delete is read with this list.
 func (c *Catalog) DeletesAfter(ctx context.Context, tenant series.Tenant, p manifest.DeletePosition) (missed manifest.MissedDeletes, err error) {
 	// One transaction reads both, so a request that is being dropped is seen as either listed or dropped.
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		dropped, err := readAllDropped(ctx, t)
 		if err != nil {
 			return err
@@ -96,7 +96,7 @@ var ErrRecovering = series.Errorf(series.ErrNotReady, "a node is recovering an o
 
 // Recoveries returns a number that rises whenever a recovery starts, or ErrRecovering.
 func (c *Catalog) Recoveries(ctx context.Context) (started int64, err error) {
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		started, err = readRecoveries(ctx, t)
 		return err
 	})

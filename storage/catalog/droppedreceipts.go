@@ -31,7 +31,7 @@ func (d droppedReceipts) mayFollow(p manifest.DeletePosition) bool {
 
 // LastDroppedDelete returns the highest sequence number of a tenant's delete requests that Receipts no longer lists, or 0.
 func (c *Catalog) LastDroppedDelete(ctx context.Context, tenant series.Tenant) (seq int64, err error) {
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		d, err := droppedProperty.read(ctx, t, string(tenant))
 		seq = d.Seq
 		return err

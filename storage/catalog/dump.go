@@ -16,10 +16,10 @@ import (
 )
 
 // This file writes a whole catalog as text, and makes a database of that again.
-// The dump starts with a dumpHeader, and package db encodes its tables. FORMAT.md has it in full.
+// The dump starts with a DumpHeader, and package db encodes its tables. FORMAT.md has it in full.
 
-// dumpHeader is the first line.
-type dumpHeader struct {
+// DumpHeader is the first line.
+type DumpHeader struct {
 	Format  int   `json:"format"`
 	Schema  int64 `json:"schema"`  // Version of the tables.
 	Version int64 `json:"version"` // Of the last commit.
@@ -34,18 +34,18 @@ const dumpFormat = 1
 // Places in a cluster are leases that nodes have for good, also while they are stopped: they are
 // copied. The others end with the nodes that have them.
 const (
-	replicaLeases = `name LIKE '` + SlotPrefix + `%'`
-	nodeLeases    = `name NOT LIKE '` + SlotPrefix + `%'`
+	ReplicaLeases = `name LIKE '` + SlotPrefix + `%'`
+	NodeLeases    = `name NOT LIKE '` + SlotPrefix + `%'`
 )
 
-// awaitedNodes is WALState.awaited in SQL. Every query evaluates it, so only descriptions that mention either field are parsed.
+// AwaitedNodes is WALState.awaited in SQL. Every query evaluates it, so only descriptions that mention either field are parsed.
 // Other rows need not be JSON.
-const awaitedNodes = `CASE WHEN name LIKE '` + NodeLeasePrefix + `%' AND (about LIKE '%unflushed%' OR about LIKE '%writable%')
+const AwaitedNodes = `CASE WHEN name LIKE '` + NodeLeasePrefix + `%' AND (about LIKE '%unflushed%' OR about LIKE '%writable%')
 	THEN 'true' IN (jsonb(about) -> 'unflushed', jsonb(about) -> 'writable') END`
 
-// readDump creates a SQLite database at path, which must not exist, from the output of writeDump. Errors for
+// ReadDump creates a SQLite database at path, which must not exist, from the output of WriteDump. Errors for
 // corrupt input wrap series.ErrCorrupt. extend, if not nil, can change the database while it still has the dump's schema and marks.
-func readDump(ctx context.Context, r io.Reader, path string, extend func(*database, dumpHeader) error) (h dumpHeader, err error) {
+func ReadDump(ctx context.Context, r io.Reader, path string, extend func(*Database, DumpHeader) error) (h DumpHeader, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("read catalog dump: %w", err)
@@ -63,17 +63,17 @@ func readDump(ctx context.Context, r io.Reader, path string, extend func(*databa
 	if err != nil {
 		return h, err
 	}
-	d := newDatabase(opened)
+	d := NewDatabase(opened)
 	defer func() { err = errors.Join(err, d.Close()) }()
 	if err := d.MigrateTo(ctx, h.Schema); err != nil { // Later migrations change what is in the tables.
 		return h, err
 	}
-	err = d.Write(ctx, db.Direct, func(t *transaction) error { return readTables(ctx, t, lines) })
+	err = d.Write(ctx, db.Direct, func(t *Tx) error { return readTables(ctx, t, lines) })
 	if err == nil && extend != nil {
 		err = extend(d, h)
 	}
 	if err == nil && h.Log.Seq > 0 {
-		err = d.Write(ctx, db.Direct, func(t *transaction) error { return forgetLogAndNodes(ctx, t) })
+		err = d.Write(ctx, db.Direct, func(t *Tx) error { return forgetLogAndNodes(ctx, t) })
 	}
 	if err != nil {
 		return h, err
@@ -82,41 +82,41 @@ func readDump(ctx context.Context, r io.Reader, path string, extend func(*databa
 }
 
 // forgetLogAndNodes removes the rows that a checkpoint has in addition to those of other dumps.
-func forgetLogAndNodes(ctx context.Context, t *transaction) error {
-	if _, err := t.Exec(ctx, `DELETE FROM leases WHERE `+nodeLeases); err != nil {
+func forgetLogAndNodes(ctx context.Context, t *Tx) error {
+	if _, err := t.Exec(ctx, `DELETE FROM leases WHERE `+NodeLeases); err != nil {
 		return err
 	}
-	return deleteProperties(ctx, t, logPrefix)
+	return DeleteProperties(ctx, t, LogPrefix)
 }
 
 // readTables replaces the contents of the tables that a dump has. Leases other than replica slots are kept.
-func readTables(ctx context.Context, t *transaction, lines *json.Decoder) error {
+func readTables(ctx context.Context, t *Tx, lines *json.Decoder) error {
 	empty := func(table string) error {
 		statement := `DELETE FROM ` + table
 		if table == "leases" {
-			statement += ` WHERE ` + replicaLeases
+			statement += ` WHERE ` + ReplicaLeases
 		}
 		_, err := t.Exec(ctx, statement)
 		return err
 	}
-	return db.ReadDump(lines, empty, func(page db.TableChanges) error { return writeRows(ctx, t, page) })
+	return db.ReadDump(lines, empty, func(page db.TableChanges) error { return WriteRows(ctx, t, page) })
 }
 
-// writeRows writes rows from the log, a dump or another database.
-func writeRows(ctx context.Context, t *transaction, c db.TableChanges) error {
+// WriteRows writes rows from the log, a dump or another database.
+func WriteRows(ctx context.Context, t *Tx, c db.TableChanges) error {
 	if c.Table == "leases" { // A node may have renewed its name since.
-		return t.Apply(ctx, c, `leases.`+replicaLeases+` OR leases.expires_at <= excluded.expires_at`)
+		return t.Apply(ctx, c, `leases.`+ReplicaLeases+` OR leases.expires_at <= excluded.expires_at`)
 	}
 	return t.Apply(ctx, c, "")
 }
 
-// writeDump writes the state that a transaction sees to the writer that begin returns. It returns the version.
-func writeDump(ctx context.Context, t *transaction, h dumpHeader, begin func() (io.Writer, error)) (int64, error) {
+// WriteDump writes the state that a transaction sees to the writer that begin returns. It returns the version.
+func WriteDump(ctx context.Context, t *Tx, h DumpHeader, begin func() (io.Writer, error)) (int64, error) {
 	w, err := begin()
 	if err != nil {
 		return 0, err
 	}
-	state, err := readState(ctx, t)
+	state, err := ReadState(ctx, t)
 	if err != nil {
 		return 0, err
 	}
@@ -133,16 +133,16 @@ func writeDump(ctx context.Context, t *transaction, h dumpHeader, begin func() (
 }
 
 // filter selects the rows of a table that a dump has. A checkpoint also has the marks, and the nodes that a delete must wait for.
-func (h dumpHeader) filter(table string) string {
+func (h DumpHeader) filter(table string) string {
 	switch checkpoint := h.Log.Seq > 0; {
 	case table == "leases" && checkpoint:
-		return ` WHERE ` + replicaLeases + ` OR ` + awaitedNodes
+		return ` WHERE ` + ReplicaLeases + ` OR ` + AwaitedNodes
 	case table == "leases":
-		return ` WHERE ` + replicaLeases
+		return ` WHERE ` + ReplicaLeases
 	case table == "bucket" && checkpoint:
-		return ` WHERE name NOT LIKE '` + logPrefix + `%' OR ` + isMark
+		return ` WHERE name NOT LIKE '` + LogPrefix + `%' OR ` + isMark
 	case table == "bucket":
-		return ` WHERE name NOT LIKE '` + logPrefix + `%'`
+		return ` WHERE name NOT LIKE '` + LogPrefix + `%'`
 	}
 	return ""
 }
@@ -169,7 +169,7 @@ type ExportedFile struct {
 // ReadExported reads what Export wrote. Damage wraps series.ErrCorrupt.
 func ReadExported(r io.Reader) (e Exported, err error) {
 	lines := json.NewDecoder(r)
-	var h dumpHeader
+	var h DumpHeader
 	if err := db.DecodeLine(lines, &h); err != nil {
 		return e, fmt.Errorf("read catalog dump: %w", err)
 	}

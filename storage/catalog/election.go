@@ -76,7 +76,7 @@ func (c *Catalog) Elect(ctx context.Context, name string, candidate Candidate) (
 	if err := c.Away(); err != nil {
 		return e, fmt.Errorf("elect %s: %w", name, err)
 	}
-	err = c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
+	err = c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
 		before, err := readElection(ctx, t, name)
 		if e = before; err != nil || e.Elected != "" && e.Elected != candidate.Name && e.Silent < candidate.Silence {
 			return err
@@ -153,7 +153,7 @@ func (c *Catalog) Elections(ctx context.Context, prefix string) (found map[strin
 // ForgetElections removes the elections whose names start with a prefix. The next candidate to ask is elected.
 func (c *Catalog) ForgetElections(ctx context.Context, prefix string) error {
 	prefix = electionPrefix + prefix
-	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `DELETE FROM leases WHERE substr(name, 1, ?) = ?`, utf8.RuneCountInString(prefix), prefix)
 		return err
 	})

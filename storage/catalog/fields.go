@@ -15,7 +15,7 @@ import (
 type fieldRows map[series.Tenant][]series.Field
 
 // addFields counts rows of label_fields; n is -1 to take them out.
-func (s *accessState) addFields(n int64, rows fieldRows) {
+func (s *AccessState) addFields(n int64, rows fieldRows) {
 	for tenant, list := range rows {
 		for _, f := range list {
 			sum := rowsum.New()
@@ -42,8 +42,8 @@ func selectFields(ctx context.Context, t *transaction, where string, args ...any
 	return rows, err
 }
 
-func readFieldsState(ctx context.Context, t *transaction) (accessState, error) {
-	s, err := scanAccessState(t.QueryRow(ctx, `SELECT `+accessColumns+` FROM label_fields_state WHERE id = 1`))
+func readFieldsState(ctx context.Context, t *transaction) (AccessState, error) {
+	s, err := ScanAccessState(t.QueryRow(ctx, `SELECT `+AccessColumns+` FROM label_fields_state WHERE id = 1`))
 	if err != nil {
 		return s, fmt.Errorf("table label_fields_state: %w", err)
 	}
@@ -59,13 +59,13 @@ func countFields(ctx context.Context, t *transaction, n int64, rows fieldRows) e
 	s.addFields(n, rows)
 	s.Version++
 	_, err = t.Exec(ctx, `UPDATE label_fields_state SET version = ?, row_count = ?, digest = ?, checksum = ? WHERE id = 1`,
-		s.Version, s.Rows, int64(s.Digest), int64(s.checksum()))
+		s.Version, s.Rows, int64(s.Digest), int64(s.Checksum()))
 	return err
 }
 
 // readFields returns s with the fields that were registered after a version.
 func readFields(ctx context.Context, t *transaction, s *Snapshot, after int64) (*Snapshot, error) {
-	state := accessState(s.FieldsState())
+	state := AccessState(s.FieldsState())
 	want, err := readFieldsState(ctx, t)
 	if err != nil || want == state && after > 0 {
 		return s, err

@@ -12,17 +12,18 @@ import (
 // The format version of a store is recorded as the schema version of its catalog, because every release rejects a schema that is
 // too new for it. Opening a catalog migrates it only to the schema of the base format. Later migrations are applied by RaiseFormat.
 
-func (d *database) format() series.StoreFormat {
+// Format returns the format version that was last read or migrated to.
+func (d *Database) Format() series.StoreFormat {
 	return series.BaseFormat + series.StoreFormat(max(d.Schema()-db.BaseSchema, 0))
 }
 
 // Format returns the store's format version as of Open, RefreshFormat or RaiseFormat. It does no I/O.
-func (j *journal) Format() series.StoreFormat { return j.db.format() }
+func (j *Journal) Format() series.StoreFormat { return j.db.Format() }
 
 // RefreshFormat reads the format version, which another node may have raised.
-func (j *journal) RefreshFormat(ctx context.Context) error {
+func (j *Journal) RefreshFormat(ctx context.Context) error {
 	var schema int64
-	err := j.db.Read(ctx, func(t *transaction) error {
+	err := j.db.Read(ctx, func(t *Tx) error {
 		return t.QueryRow(ctx, `SELECT max(version_id) FROM goose_db_version`).Scan(&schema)
 	})
 	if err != nil {
@@ -33,7 +34,7 @@ func (j *journal) RefreshFormat(ctx context.Context) error {
 }
 
 // RaiseFormat raises the format version, unless it is already that high. The caller has checked that all nodes support it.
-func (j *journal) RaiseFormat(ctx context.Context, to series.StoreFormat) error {
+func (j *Journal) RaiseFormat(ctx context.Context, to series.StoreFormat) error {
 	j.raising.Lock() // Only PostgreSQL has a lock for migrations.
 	err := j.db.reserve.Lend(func() error { return j.db.MigrateTo(ctx, db.SchemaOf(to)) })
 	j.raising.Unlock()

@@ -13,7 +13,7 @@ import (
 
 // verify returns the position of the catalog, and an error unless this node may use that state. own and seen, a version,
 // were read before the transaction started.
-func (j *journal) verify(ctx context.Context, t *transaction, own OwnCommits, seen int64) (p Position, err error) {
+func (j *Journal) verify(ctx context.Context, t *Tx, own OwnCommits, seen int64) (p Position, err error) {
 	if err := j.rejected.Load(); err != nil {
 		return p, *err
 	}
@@ -38,9 +38,9 @@ func (j *journal) verify(ctx context.Context, t *transaction, own OwnCommits, se
 	return p, j.opts.Verify(p)
 }
 
-// reject passes on the error of a verified transaction. If it wraps ErrWrongHistory, reject ends this process's use
+// Reject passes on the error of a verified transaction. If it wraps ErrWrongHistory, Reject ends this process's use
 // of the catalog, and if it is a staleError, that of all nodes.
-func (j *journal) reject(ctx context.Context, err error) error {
+func (j *Journal) Reject(ctx context.Context, err error) error {
 	if !errors.Is(err, ErrWrongHistory) {
 		return err
 	}
@@ -65,7 +65,7 @@ func (j *journal) reject(ctx context.Context, err error) error {
 }
 
 // Rejected returns why this process no longer uses the catalog, or nil.
-func (j *journal) Rejected() error {
+func (j *Journal) Rejected() error {
 	if err := j.rejected.Load(); err != nil {
 		return *err
 	}
@@ -73,20 +73,20 @@ func (j *journal) Rejected() error {
 }
 
 // Verified is Read after checking that the database continues this node's history.
-func (j *journal) Verified(ctx context.Context, fn func(*transaction, Position) error) error {
+func (j *Journal) Verified(ctx context.Context, fn func(*Tx, Position) error) error {
 	return j.verified(ctx, j.db.Read, fn)
 }
 
 // VerifiedWrite is Verified for a change that is logged first.
-func (j *journal) VerifiedWrite(ctx context.Context, fn func(*transaction, Position) error) error {
+func (j *Journal) VerifiedWrite(ctx context.Context, fn func(*Tx, Position) error) error {
 	return j.verified(ctx, j.logged, fn)
 }
 
 // verified calls do in a transaction of run, on a state that verify accepts.
-func (j *journal) verified(ctx context.Context, run func(context.Context, func(*transaction) error) error, do func(*transaction, Position) error) error {
+func (j *Journal) verified(ctx context.Context, run func(context.Context, func(*Tx) error) error, do func(*Tx, Position) error) error {
 	return j.caughtUp(ctx, func() error {
 		own, seen := j.OwnCommits(), j.host.Snapshot().Version()
-		return j.reject(ctx, run(ctx, func(t *transaction) error {
+		return j.Reject(ctx, run(ctx, func(t *Tx) error {
 			p, err := j.verify(ctx, t, own, seen)
 			if err != nil {
 				return err

@@ -11,7 +11,7 @@ import (
 
 // AdoptIcebergObjects marks the named objects as retired now, unless the catalog already lists them.
 func (c *Catalog) AdoptIcebergObjects(ctx context.Context, names []string) error {
-	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.WriteInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err

@@ -96,7 +96,7 @@ func icebergObjects(ctx context.Context, t *transaction, id string) (map[string]
 // StageIcebergObjects records objects for a table's next snapshot, or replaces their notes.
 func (c *Catalog) StageIcebergObjects(ctx context.Context, id string, notes map[string]string) error {
 	names := slices.Sorted(maps.Keys(notes))
-	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.WriteInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		if _, err := t.Exec(ctx, `INSERT INTO iceberg_tables (id) VALUES (?) ON CONFLICT DO NOTHING`, id); err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (c *Catalog) StageIcebergObjects(ctx context.Context, id string, notes map[
 // PublishIcebergSnapshot replaces a table's snapshot with one that consists of the named objects, and retires the
 // table's other objects. It is an ErrConflict if one of the named objects is not staged or has been retired.
 func (c *Catalog) PublishIcebergSnapshot(ctx context.Context, table IcebergTable, names []string) error {
-	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.WriteInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		unused, err := icebergObjects(ctx, t, table.ID)
 		if err != nil {
 			return err
@@ -151,7 +151,7 @@ func (c *Catalog) PublishIcebergSnapshot(ctx context.Context, table IcebergTable
 
 // DropIcebergTable removes a table and retires its objects.
 func (c *Catalog) DropIcebergTable(ctx context.Context, id string) error {
-	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.WriteInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err

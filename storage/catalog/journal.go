@@ -19,19 +19,19 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file starts transactions. Reads of logged rows start with journal.look, and writes with journal.write.
+// This file starts transactions. Reads of logged rows start with Journal.Read, and writes with Journal.Write.
 
 // Host is the catalog whose rows the journal protects. The journal calls it while it reconciles, and it may then use the
-// journal, so it must pass the context on.
+// Journal, so it must pass the context on.
 type Host interface {
 	// Known reports whether the host has ever read a snapshot.
 	Known() bool
 	Snapshot() *manifest.Snapshot
 	Refresh(context.Context) error
 	// CheckTotals is called before a checkpoint. Its error wraps series.ErrCorrupt if rows do not match their totals.
-	CheckTotals(context.Context, *transaction) error
+	CheckTotals(context.Context, *Tx) error
 	// LiveFiles returns the object names of the live files that are not quarantined.
-	LiveFiles(context.Context, *transaction) ([]string, error)
+	LiveFiles(context.Context, *Tx) ([]string, error)
 	// OtherWriters reports whether a running node other than self can answer an address check.
 	OtherWriters(ctx context.Context, self string) (bool, error)
 	// Owner returns the host's claim on a bucket.
@@ -55,9 +55,9 @@ type journalMetrics struct {
 	Retries, WentBack, Restored, FollowErrors prometheus.Counter
 }
 
-// journal runs the transactions of a catalog, and keeps its database in step with the log. It is safe for concurrent use.
-type journal struct {
-	db   *database
+// Journal runs the transactions of a catalog, and keeps its database in step with the log. It is safe for concurrent use.
+type Journal struct {
+	db   *Database
 	host Host
 	opts journalOptions
 	log  *bucketLog // nil without journalOptions.Log.
@@ -66,15 +66,15 @@ type journal struct {
 	raising sync.Mutex // Held while RaiseFormat migrates.
 
 	own      ownHistory
-	rejected atomic.Pointer[error] // Why this process no longer uses the catalog. See reject.
+	rejected atomic.Pointer[error] // Why this process no longer uses the catalog. See Reject.
 }
 
 // newJournal takes over a database. It does no I/O.
-func newJournal(d *database, host Host, o journalOptions) *journal {
+func newJournal(d *Database, host Host, o journalOptions) *Journal {
 	if !d.Shared() { // Local space does not help a server.
 		d.reserve = o.Reserve
 	}
-	j := &journal{db: d, host: host, opts: o}
+	j := &Journal{db: d, host: host, opts: o}
 	j.own.commits = o.Commits
 	if o.Log != nil {
 		j.log = newBucketLog(j, *o.Log)
@@ -83,7 +83,7 @@ func newJournal(d *database, host Host, o journalOptions) *journal {
 }
 
 // Start checks and migrates the database, and compares it with the log. It can be repeated after an outage.
-func (j *journal) Start(ctx context.Context) error {
+func (j *Journal) Start(ctx context.Context) error {
 	if err := j.db.SimulatedOutage(); err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (j *journal) Start(ctx context.Context) error {
 }
 
 // Close ends the work on the log, and closes the database.
-func (j *journal) Close() error {
+func (j *Journal) Close() error {
 	if j.log != nil {
 		j.log.close()
 	}
@@ -114,67 +114,67 @@ func (j *journal) Close() error {
 }
 
 // Shared reports whether other processes may use the database.
-func (j *journal) Shared() bool { return j.db.Shared() }
+func (j *Journal) Shared() bool { return j.db.Shared() }
 
 // Place names the database in messages.
-func (j *journal) Place() string { return j.db.Place }
+func (j *Journal) Place() string { return j.db.Place }
 
 // Damage checks the whole database, and describes the corruption that it finds.
-func (j *journal) Damage(ctx context.Context) ([]string, error) { return j.db.Damage(ctx, true) }
+func (j *Journal) Damage(ctx context.Context) ([]string, error) { return j.db.Damage(ctx, true) }
 
 // CanListen reports whether the database announces commits.
-func (j *journal) CanListen() bool { return j.db.CanListen() }
+func (j *Journal) CanListen() bool { return j.db.CanListen() }
 
 // Listen is db.DB.Listen.
-func (j *journal) Listen(ctx context.Context, heard func(version int64)) error {
+func (j *Journal) Listen(ctx context.Context, heard func(version int64)) error {
 	return j.db.Listen(ctx, heard)
 }
 
-// database is the catalog's database, and how far it must be.
-type database struct {
+// Database is the catalog's database, and how far it must be.
+type Database struct {
 	*db.DB
 	floor atomic.Pointer[Position] // The latest position that the log is known to have reached, or nil.
 
 	reserve *reserve.File // See Options.Reserve.
 
-	away         atomic.Pointer[error] // See journal.Away.
-	writeFailure atomic.Pointer[error] // See recordRenewal.
+	away         atomic.Pointer[error] // See Journal.Away.
+	writeFailure atomic.Pointer[error] // See RecordRenewal.
 }
 
-// newDatabase wraps an open database.
-func newDatabase(d *db.DB) *database { return &database{DB: d} }
+// NewDatabase wraps an open database.
+func NewDatabase(d *db.DB) *Database { return &Database{DB: d} }
 
-// transaction is one attempt of a transaction.
-type transaction struct {
+// Tx is one attempt of a transaction.
+type Tx struct {
 	*db.Tx
-	floor  *Position // database.floor before the first statement, so a database that is not behind has reached it.
+	floor  *Position // Database.floor before the first statement, so a database that is not behind has reached it.
 	erases bool      // It erases a tenant.
 }
 
 // begin is called before the first statement of every transaction.
-func (d *database) begin(t *db.Tx) *transaction { return &transaction{Tx: t, floor: d.floor.Load()} }
+func (d *Database) begin(t *db.Tx) *Tx { return &Tx{Tx: t, floor: d.floor.Load()} }
 
 // MarkErasure records that the transaction erases a tenant, whose rows must then leave the log too.
-func (t *transaction) MarkErasure() { t.erases = true }
+func (t *Tx) MarkErasure() { t.erases = true }
 
 // Read is db.DB.Read.
-func (d *database) Read(ctx context.Context, fn func(*transaction) error) error {
+func (d *Database) Read(ctx context.Context, fn func(*Tx) error) error {
 	if err := d.outageForRead(ctx); err != nil {
 		return err
 	}
 	return d.DB.Read(ctx, func(t *db.Tx) error { return fn(d.begin(t)) })
 }
 
-// Write is db.DB.Write. It does not log anything: see journal.write.
-func (d *database) Write(ctx context.Context, durability db.Durability, fn func(*transaction) error) error {
+// Write is db.DB.Write. It does not log anything: see Journal.Write.
+func (d *Database) Write(ctx context.Context, durability db.Durability, fn func(*Tx) error) error {
 	return d.reserve.Lend(func() error {
 		return d.DB.Write(ctx, durability, func(t *db.Tx) error { return fn(d.begin(t)) })
 	})
 }
 
-// write runs fn in a transaction, and gives its changes the named durability. The database rejects a statement that needs more.
+// Write runs fn in a transaction, and gives its changes the named durability. The database rejects a statement that needs more.
 // fn may run several times. LogFirst and DatabaseFirst transactions have locked the catalog's state when it runs.
-func (j *journal) write(ctx context.Context, durability db.Durability, fn func(*transaction) error) error {
+func (j *Journal) Write(ctx context.Context, durability db.Durability, fn func(*Tx) error) error {
 	switch durability {
 	case db.LogFirst:
 		return j.logged(ctx, fn)
@@ -186,12 +186,12 @@ func (j *journal) write(ctx context.Context, durability db.Durability, fn func(*
 	return fmt.Errorf("BUG: a write cannot have the durability %q", durability)
 }
 
-// writeInOrder is a write that is not logged, but locks the catalog's state like those that are, so that it sees every earlier commit.
-func (j *journal) writeInOrder(ctx context.Context, fn func(*transaction) error) error {
+// WriteInOrder is a write that is not logged, but locks the catalog's state like those that are, so that it sees every earlier commit.
+func (j *Journal) WriteInOrder(ctx context.Context, fn func(*Tx) error) error {
 	j.writing.Lock()
 	defer j.writing.Unlock()
-	return j.write(ctx, db.NotLogged, func(t *transaction) error {
-		if _, err := lockState(t); err != nil {
+	return j.Write(ctx, db.NotLogged, func(t *Tx) error {
+		if _, err := LockState(t); err != nil {
 			return err
 		}
 		return fn(t)
@@ -199,34 +199,34 @@ func (j *journal) writeInOrder(ctx context.Context, fn func(*transaction) error)
 }
 
 // WriteQueued is a write that is not logged, and waits for this process's other writes without locking the state.
-func (j *journal) WriteQueued(ctx context.Context, fn func(*transaction) error) error {
+func (j *Journal) WriteQueued(ctx context.Context, fn func(*Tx) error) error {
 	j.writing.Lock()
 	defer j.writing.Unlock()
-	return j.write(ctx, db.NotLogged, fn)
+	return j.Write(ctx, db.NotLogged, fn)
 }
 
 // WriteUnchecked changes any rows without logging them. It is only for a database that has no log position.
-func (j *journal) WriteUnchecked(ctx context.Context, fn func(*transaction) error) error {
+func (j *Journal) WriteUnchecked(ctx context.Context, fn func(*Tx) error) error {
 	return j.db.Write(ctx, db.Direct, fn)
 }
 
 // ReadUnchecked reads a database that may be behind the log.
-func (j *journal) ReadUnchecked(ctx context.Context, fn func(*transaction) error) error {
+func (j *Journal) ReadUnchecked(ctx context.Context, fn func(*Tx) error) error {
 	return j.db.Read(ctx, fn)
 }
 
 // SelectUnchecked is ReadUnchecked for one statement, which needs no transaction.
-func (j *journal) SelectUnchecked(ctx context.Context, query string, read func(*sql.Rows) error) error {
+func (j *Journal) SelectUnchecked(ctx context.Context, query string, read func(*sql.Rows) error) error {
 	return j.db.Select(ctx, query, read)
 }
 
 // Expressions returns the SQL for the database's fingerprint and for its time in milliseconds.
-func (j *journal) Expressions() (fingerprint, now string) { return j.db.Fingerprint, j.db.Now() }
+func (j *Journal) Expressions() (fingerprint, now string) { return j.db.Fingerprint, j.db.Now() }
 
-// ready returns an error until the database has been compared with the log, or may be read without that.
-func (j *journal) ready() error {
+// Ready returns an error until the database has been compared with the log, or may be read without that.
+func (j *Journal) Ready() error {
 	if j.log == nil || j.host.Known() {
 		return nil
 	}
-	return logUnavailable(cmp.Or(j.Away(), errBehind))
+	return LogUnavailable(cmp.Or(j.Away(), ErrBehind))
 }

@@ -45,9 +45,9 @@ const (
 var propertyKinds = []rowKind{
 	{owner.IdentityProperty, textValue, db.DatabaseFirst},
 	{owner.CopiesProperty, textValue, db.DatabaseFirst},
-	{epochProperty, numberValue, db.DatabaseFirst},
+	{EpochProperty, numberValue, db.DatabaseFirst},
 	{RestoredProperty, numberValue, db.DatabaseFirst},
-	{staleProperty, textValue, db.DatabaseFirst},
+	{StaleProperty, textValue, db.DatabaseFirst},
 	{recoveredProperty, numberValue, db.DatabaseFirst},
 	{owner.BlockedDeletionProperty(""), numberValue, db.DatabaseFirst},
 	{owner.RetentionPausedProperty, textValue, db.DatabaseFirst},
@@ -71,7 +71,7 @@ var propertyKinds = []rowKind{
 	// The recorded time changes every hour, even in an idle store. An outdated one only delays expiry by a day.
 	{RetentionClockProperty, jsonValue, db.NotLogged},
 	runningDeleteProperty.kind(db.NotLogged),
-	{logPrefix, mixedValues, db.NotLogged},
+	{LogPrefix, mixedValues, db.NotLogged},
 }
 
 // Names of leases, and of the slots and reports that share their table.

@@ -58,7 +58,7 @@ func TestRowsNeedTheirDeclaredDurability(t *testing.T) {
 		return errorOf(c.UpdateBucketProperty(ctx, name, func(string) string { return "1" }))
 	}
 	unlogged := func(statement string) error {
-		return c.journal.write(ctx, db.NotLogged, func(tx *transaction) error { return errorOf(tx.Exec(ctx, statement)) })
+		return c.journal.Write(ctx, db.NotLogged, func(tx *transaction) error { return errorOf(tx.Exec(ctx, statement)) })
 	}
 	for name, err := range map[string]error{
 		"undeclared property":               set("other"),

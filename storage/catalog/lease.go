@@ -34,8 +34,8 @@ var (
 // another has it.
 func (c *Catalog) Acquire(ctx context.Context, name, holder string, term time.Duration) (Lease, error) {
 	l := Lease{Name: name, Holder: holder}
-	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
-		if _, err := lockState(t); err != nil {
+	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
+		if _, err := LockState(t); err != nil {
 			return err
 		}
 		return l.acquire(ctx, t, term)
@@ -63,7 +63,7 @@ func (l *Lease) acquire(ctx context.Context, t *transaction, term time.Duration)
 // error wraps ErrLost if somebody took it.
 func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease, error) {
 	next := l // Of an attempt whose commit may have succeeded, too.
-	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
 		fence, err := t.ExecReturning("fence", `UPDATE leases SET fence = fence + CASE WHEN expires_at <= `+t.Now()+` THEN 1 ELSE 0 END, expires_at = `+t.Now()+` + ?
 			WHERE name = ? AND holder = ? AND fence IN (?, ?)`,
 			term.Milliseconds(), l.Name, l.Holder, l.Fence, next.Fence)
@@ -82,7 +82,7 @@ func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease
 		return err
 	})
 	if !errors.Is(err, ErrLost) {
-		err = c.journal.recordRenewal(err)
+		err = c.journal.RecordRenewal(err)
 	}
 	if err != nil {
 		return l, fmt.Errorf("renew lease %s: %w", l.Name, err)
@@ -92,7 +92,7 @@ func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease
 
 // Release lets others have the lease at once. One that another took is no error.
 func (c *Catalog) Release(ctx context.Context, l Lease) error {
-	if err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error { return l.release(ctx, t) }); err != nil {
+	if err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error { return l.release(ctx, t) }); err != nil {
 		return fmt.Errorf("release lease %s: %w", l.Name, err)
 	}
 	return nil
@@ -105,7 +105,7 @@ func (l *Lease) release(ctx context.Context, t *transaction) error {
 
 // Revoke makes an expired lease impossible to renew. The error wraps ErrHeld if it has not expired.
 func (c *Catalog) Revoke(ctx context.Context, name string) error {
-	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
 		n, err := db.AffectedRows(t.Exec(ctx, `UPDATE leases SET fence = fence + 2 WHERE name = ? AND expires_at <= `+t.Now(), name)) // Renew accepts two fences.
 		if err == nil && n == 0 {
 			return ErrHeld
@@ -167,7 +167,7 @@ func (c *Catalog) Leases(ctx context.Context, prefix string) ([]Lease, error) {
 			list = append(list, l)
 			return err
 		}, `SELECT name, holder, fence FROM leases
-			WHERE substr(name, 1, ?) = ? AND expires_at > `+t.Now()+` AND `+nodeLeases+` ORDER BY name`, len(prefix), prefix)
+			WHERE substr(name, 1, ?) = ? AND expires_at > `+t.Now()+` AND `+NodeLeases+` ORDER BY name`, len(prefix), prefix)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list leases: %w", err)
@@ -195,7 +195,7 @@ type Holder struct {
 // Describe notes beside a lease what its holder tells others of itself, also when it has expired. Nodes
 // that Follow a catalog of a server look at once whether it concerns them.
 func (c *Catalog) Describe(ctx context.Context, l Lease, about string) error {
-	if err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error { return l.describe(ctx, t, about) }); err != nil {
+	if err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error { return l.describe(ctx, t, about) }); err != nil {
 		return fmt.Errorf("update holder details for lease %s: %w", l.Name, err)
 	}
 	return nil
@@ -234,15 +234,15 @@ func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about NodeDescripti
 		text = nil
 	}
 	update := func(t *transaction) error { return l.describe(ctx, t, string(text)) }
-	err = c.journal.write(ctx, db.NotLogged, func(t *transaction) error { // It only leaves a mark, and does not wait for the log.
+	err = c.journal.Write(ctx, db.NotLogged, func(t *transaction) error { // It only leaves a mark, and does not wait for the log.
 		var awaited bool
-		if err := t.QueryRow(ctx, `SELECT count(*) > 0 FROM leases WHERE name = ? AND `+awaitedNodes, l.Name).Scan(&awaited); err != nil {
+		if err := t.QueryRow(ctx, `SELECT count(*) > 0 FROM leases WHERE name = ? AND `+AwaitedNodes, l.Name).Scan(&awaited); err != nil {
 			return err
 		}
 		if awaited == about.awaited() {
 			return update(t)
 		}
-		_, err := c.journal.mark(ctx, t, update)
+		_, err := c.journal.Mark(ctx, t, update)
 		return err
 	})
 	if err != nil {

@@ -26,19 +26,19 @@ import (
 
 // This file holds what a process and its database know about the log. LOG.md specifies the protocol.
 
-// logFormat is the format version at which a store starts its log.
-const logFormat series.StoreFormat = 2
+// LogFormat is the format version at which a store starts its log.
+const LogFormat series.StoreFormat = 2
 
 // Names of rows in the bucket table.
 const (
-	logPrefix        = "log/"
-	positionProperty = logPrefix + "position"
-	stagedProperty   = logPrefix + "staged"
-	refusedProperty  = logPrefix + "refused"
-	markPrefix       = logPrefix + "mark/"
+	LogPrefix        = "log/"
+	PositionProperty = LogPrefix + "position"
+	stagedProperty   = LogPrefix + "staged"
+	refusedProperty  = LogPrefix + "refused"
+	markPrefix       = LogPrefix + "mark/"
 	isMark           = `name LIKE '` + markPrefix + `%'`
 
-	addressCheckPrefix = logPrefix + "address-check/"
+	addressCheckPrefix = LogPrefix + "address-check/"
 )
 
 // LogOptions connect a catalog to the log in its bucket.
@@ -74,12 +74,12 @@ type LogPosition = bucketlog.Position
 
 func newLogID() string { return strings.ToLower(rand.Text()[:16]) }
 
-func writeLogPosition(ctx context.Context, t *transaction, p LogPosition) error {
+func writeLogPosition(ctx context.Context, t *Tx, p LogPosition) error {
 	text, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
-	return writeBucketProperty(ctx, t, positionProperty, string(text))
+	return WriteBucketProperty(ctx, t, PositionProperty, string(text))
 }
 
 // lacks reports whether a database at p is missing log entries that were seen at floor, which may be nil.
@@ -94,7 +94,7 @@ func (p Position) lacks(floor *Position) bool {
 // bucketLog is one process's connection to the log. A catalog without LogOptions has none.
 type bucketLog struct {
 	LogOptions
-	j       *journal
+	j       *Journal
 	objects logstore.Store
 
 	joined      atomic.Pointer[LogPosition] // The instance and the database that were last found to be current.
@@ -123,7 +123,7 @@ type bucketLog struct {
 	undecided *logstore.Entry
 }
 
-func newBucketLog(j *journal, o LogOptions) *bucketLog {
+func newBucketLog(j *Journal, o LogOptions) *bucketLog {
 	o.Interval, o.Logger = cmp.Or(o.Interval, 2*time.Second), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	l := &bucketLog{LogOptions: o, j: j, objects: logstore.New(o.Bucket), reconciling: make(chan struct{}, 1)}
 	l.ctx, l.stop = context.WithCancel(context.Background())
@@ -163,17 +163,17 @@ func (l *bucketLog) observe(p Position) {
 	}
 }
 
-// errBehind means that the database must be reconciled with the log. It is not an overload, which transactions would retry.
-var errBehind = errors.New("the database is behind the catalog log")
+// ErrBehind means that the database must be reconciled with the log. It is not an overload, which transactions would retry.
+var ErrBehind = errors.New("the database is behind the catalog log")
 
-// admit returns errBehind if a database is known to be behind. floor was read before the transaction started.
+// admit returns ErrBehind if a database is known to be behind. floor was read before the transaction started.
 func (l *bucketLog) admit(p Position, floor *Position) error {
 	if l == nil {
 		return nil
 	}
 	recovering := p.Log.Seq > 0 && p.Log.Fingerprint == "" && !l.foundAtEnd(p.Log)
 	if recovering || p.lacks(floor) {
-		return errBehind
+		return ErrBehind
 	}
 	if l.instance() != "" {
 		l.observe(p)
@@ -190,9 +190,9 @@ func (l *bucketLog) pause(ctx context.Context, repetition int, cause error) erro
 	return work.Sleep(ctx, l.Interval/pollsPerInterval*time.Duration(min(repetition, pollsPerInterval)))
 }
 
-// logUnavailable reports any failure of the log as an outage. It hides the class of the cause, because a caller that sees
+// LogUnavailable reports any failure of the log as an outage. It hides the class of the cause, because a caller that sees
 // series.ErrInvalid or ErrUnchanged deletes the files of its commit.
-func logUnavailable(cause error) error {
+func LogUnavailable(cause error) error {
 	err := series.Errorf(series.ErrOverload, "%w", outageError(cause.Error()))
 	for _, kept := range []error{context.Canceled, context.DeadlineExceeded, syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM} {
 		if errors.Is(cause, kept) {
@@ -208,25 +208,25 @@ func (e outageError) Error() string { return string(e) }
 func (outageError) Unwrap() error   { return db.ErrUnavailable }
 
 // caughtUp calls attempt, and calls it again after catching up if the database was behind.
-func (j *journal) caughtUp(ctx context.Context, attempt func() error) error {
+func (j *Journal) caughtUp(ctx context.Context, attempt func() error) error {
 	err := attempt()
 	mayReconcile := j.log != nil && j.host.Known() && ctx.Value(reconcilingKey{}) == nil
-	if mayReconcile && errors.Is(err, errBehind) {
+	if mayReconcile && errors.Is(err, ErrBehind) {
 		err = j.log.reconcile(ctx)
 		if err == nil {
 			err = attempt()
 		}
 	}
-	if errors.Is(err, errBehind) {
-		return logUnavailable(err)
+	if errors.Is(err, ErrBehind) {
+		return LogUnavailable(err)
 	}
 	return err
 }
 
-// look is database.Read for logged rows. It does not read a database that is known to be behind.
-func (j *journal) look(ctx context.Context, fn func(*transaction) error) error {
+// Read is Database.Read for logged rows. It does not read a database that is known to be behind.
+func (j *Journal) Read(ctx context.Context, fn func(*Tx) error) error {
 	return j.caughtUp(ctx, func() error {
-		return j.db.Read(ctx, func(t *transaction) error {
+		return j.db.Read(ctx, func(t *Tx) error {
 			if j.log != nil {
 				if _, err := j.admitted(ctx, t); err != nil {
 					return err
@@ -237,8 +237,8 @@ func (j *journal) look(ctx context.Context, fn func(*transaction) error) error {
 	})
 }
 
-// admitted returns the position of the database, or errBehind.
-func (j *journal) admitted(ctx context.Context, t *transaction) (Position, error) {
+// admitted returns the position of the database, or ErrBehind.
+func (j *Journal) admitted(ctx context.Context, t *Tx) (Position, error) {
 	p, err := readHistoryPosition(ctx, t)
 	if err != nil {
 		return p, t.behindIfEmpty(err)
@@ -246,17 +246,17 @@ func (j *journal) admitted(ctx context.Context, t *transaction) (Position, error
 	return p, j.log.admit(p, t.floor)
 }
 
-// behindIfEmpty returns errBehind if err means that the database of a store with a log was replaced with an empty one.
-func (t *transaction) behindIfEmpty(err error) error {
+// behindIfEmpty returns ErrBehind if err means that the database of a store with a log was replaced with an empty one.
+func (t *Tx) behindIfEmpty(err error) error {
 	if db.IsMissingTable(err) && (Position{}).lacks(t.floor) {
-		return errBehind
+		return ErrBehind
 	}
 	return err
 }
 
 // lockPosition makes other writers wait, and returns the position.
-func lockPosition(ctx context.Context, t *transaction) (Position, error) {
-	if _, err := lockState(t); err != nil {
+func lockPosition(ctx context.Context, t *Tx) (Position, error) {
+	if _, err := LockState(t); err != nil {
 		return Position{}, t.behindIfEmpty(err)
 	}
 	return readHistoryPosition(ctx, t)
@@ -291,7 +291,7 @@ func (l *bucketLog) isMember(s logState, floor *Position) bool {
 	return s.owned() && !s.lacks(floor) && s.Log.Instance == l.instance()
 }
 
-func readLogState(ctx context.Context, t *transaction, position func(context.Context, *transaction) (Position, error)) (s logState, err error) {
+func readLogState(ctx context.Context, t *Tx, position func(context.Context, *Tx) (Position, error)) (s logState, err error) {
 	s.Position, err = position(ctx, t)
 	if err != nil {
 		return s, err
@@ -315,19 +315,19 @@ func readLogState(ctx context.Context, t *transaction, position func(context.Con
 }
 
 func (l *bucketLog) state(ctx context.Context) (s logState, err error) {
-	read := func(t *transaction) (err error) {
+	read := func(t *Tx) (err error) {
 		s, err = readLogState(ctx, t, readHistoryPosition)
 		return err
 	}
 	err = l.j.db.Read(ctx, read)
 	emptied := db.IsMissingTable(err) && (Position{}).lacks(l.j.db.floor.Load())
 	if emptied {
-		err = l.j.db.MigrateTo(ctx, db.SchemaOf(logFormat))
+		err = l.j.db.MigrateTo(ctx, db.SchemaOf(LogFormat))
 		if err == nil {
 			err = l.j.db.Read(ctx, read)
 		}
 	}
-	if err == nil && s.Log.Seq > 0 && s.schema < db.SchemaOf(logFormat) { // A dump was restored into tables that a node had created.
+	if err == nil && s.Log.Seq > 0 && s.schema < db.SchemaOf(LogFormat) { // A dump was restored into tables that a node had created.
 		err = db.ErrPartlyRestored
 	} else if errors.Is(err, series.ErrCorrupt) {
 		err = cmp.Or(l.j.db.CheckRestore(ctx), err)

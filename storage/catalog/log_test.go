@@ -35,7 +35,7 @@ func wantRefusal(t testing.TB, err, class error, text string) {
 
 func TestWritesCannotBypassLog(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
-	if c.journal.write(t.Context(), db.NotLogged, func(tx *transaction) error { _, err := tx.Exec(t.Context(), `DELETE FROM files`); return err }) == nil {
+	if c.journal.Write(t.Context(), db.NotLogged, func(tx *transaction) error { _, err := tx.Exec(t.Context(), `DELETE FROM files`); return err }) == nil {
 		t.Error("a transaction bypassed the log")
 	}
 	_, err := r.plain(r.database).Commit(t.Context(), addition("a"))
@@ -392,7 +392,7 @@ func TestSecondNodeDuringStartOfLog(t *testing.T) {
 		r.must(err)
 		return nil
 	}})
-	r.must(first.RaiseFormat(t.Context(), logFormat))
+	r.must(first.RaiseFormat(t.Context(), LogFormat))
 	commit(t, first, Edit{Token: "first"})
 	commit(t, second, Edit{Token: "second"})
 }

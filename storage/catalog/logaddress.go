@@ -25,7 +25,7 @@ const isOpenAddressCheck = `name LIKE '` + addressCheckPrefix + `%' AND value NO
 // AnswersAddressChecks reports whether starting nodes should ask this one about their bucket. They should not while it has
 // only served queries, and has never joined the log: it cannot answer, and nodes that start during an outage would wait for
 // each other. It cannot commit either, and its own address is checked before it joins. It does no I/O.
-func (j *journal) AnswersAddressChecks() bool {
+func (j *Journal) AnswersAddressChecks() bool {
 	// In this order, because join sets the instance before it clears provisional.
 	return j.log != nil && (!j.Provisional() || j.log.instance() != "")
 }
@@ -39,7 +39,7 @@ func (r *reconciler) challengeNodes(ctx context.Context) error {
 	}
 	r.Logger.Info("this node has another bucket address than the last writer of the catalog; checking that the running nodes use the same bucket",
 		"address", r.Address, "last_address", r.db.Log.Bucket)
-	err := r.j.write(ctx, db.NotLogged, func(t *transaction) error { return writeBucketProperty(ctx, t, property, object) })
+	err := r.j.Write(ctx, db.NotLogged, func(t *Tx) error { return WriteBucketProperty(ctx, t, property, object) })
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (r *reconciler) challengeNodes(ctx context.Context) error {
 	r.facts.Evidence.NodesAnswered, r.facts.Evidence.NodesDenied = answer == objectFound, answer == objectMissing
 	r.facts.Evidence.NodeRounds++
 	// If this fails, the row remains, and a running node answers it once.
-	removal := r.j.write(ctx, db.NotLogged, func(t *transaction) error { return deleteProperties(ctx, t, property) })
+	removal := r.j.Write(ctx, db.NotLogged, func(t *Tx) error { return DeleteProperties(ctx, t, property) })
 	return thenAgain(errors.Join(err, removal))
 }
 
@@ -58,8 +58,8 @@ func (r *reconciler) awaitAnswer(ctx context.Context, property string) (string, 
 			return "", err
 		}
 		var value string
-		err := r.j.db.Read(ctx, func(t *transaction) (err error) {
-			value, err = readBucketProperty(ctx, t, property)
+		err := r.j.db.Read(ctx, func(t *Tx) (err error) {
+			value, err = ReadBucketProperty(ctx, t, property)
 			return err
 		})
 		if err != nil || value == objectFound || value == objectMissing {
@@ -72,7 +72,7 @@ func (r *reconciler) awaitAnswer(ctx context.Context, property string) (string, 
 // answerAddressChecks tells starting nodes whether this node's bucket has their objects.
 func (l *bucketLog) answerAddressChecks(ctx context.Context) error {
 	var objects []string
-	err := l.j.db.Read(ctx, func(t *transaction) error {
+	err := l.j.db.Read(ctx, func(t *Tx) error {
 		objects = nil
 		return t.Each(ctx, "address checks", func(row db.Scanner) error {
 			var object string
@@ -93,7 +93,7 @@ func (l *bucketLog) answerAddressChecks(ctx context.Context) error {
 		if found {
 			answer = objectFound
 		}
-		err = l.j.write(ctx, db.NotLogged, func(t *transaction) error {
+		err = l.j.Write(ctx, db.NotLogged, func(t *Tx) error {
 			_, err := t.Exec(ctx, `UPDATE bucket SET value = ? WHERE value = ? AND `+isOpenAddressCheck, answer, object)
 			return err
 		})

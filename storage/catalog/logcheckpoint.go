@@ -22,7 +22,7 @@ import (
 // This file writes and loads checkpoints, and trims the log. See LOG.md.
 
 const (
-	checkpointInterval = 10 * time.Minute
+	CheckpointInterval = 10 * time.Minute
 	checkpointEntries  = 1000
 )
 
@@ -41,7 +41,7 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logstore.Entry) 
 		}
 	}
 	defer abort()
-	err = l.j.db.Read(ctx, func(t *transaction) error {
+	err = l.j.db.Read(ctx, func(t *Tx) error {
 		abort()
 		s, err := readLogState(ctx, t, readHistoryPosition)
 		switch {
@@ -50,7 +50,7 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logstore.Entry) 
 		case epoch != nil && s.hasStaged(epoch.ID):
 			s.Log = epoch.LogPosition
 		case epoch != nil || !s.owned() || s.lacks(t.floor):
-			return errSuperseded
+			return ErrSuperseded
 		}
 		if err := l.j.host.CheckTotals(ctx, t); errors.Is(err, series.ErrCorrupt) {
 			return fmt.Errorf("%w. To recover from the log, replace the database with an empty one", err)
@@ -64,7 +64,7 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logstore.Entry) 
 		}
 		z, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<18))
 		if err == nil {
-			_, err = writeDump(ctx, t, dumpHeader{At: at, Log: s.Log}, func() (io.Writer, error) { return z, nil })
+			_, err = WriteDump(ctx, t, DumpHeader{At: at, Log: s.Log}, func() (io.Writer, error) { return z, nil })
 		}
 		if err != nil {
 			return err
@@ -113,7 +113,7 @@ func (r *reconciler) load(ctx context.Context, c logstore.Checkpoint) error {
 		return err
 	}
 	defer z.Close()
-	var h dumpHeader
+	var h DumpHeader
 	err = json.NewDecoder(z).Decode(&h)
 	if err == nil {
 		_, err = io.Copy(io.Discard, z)
@@ -139,9 +139,9 @@ func (r *reconciler) load(ctx context.Context, c logstore.Checkpoint) error {
 	if n := len(entries); n > 0 {
 		schema, to = entries[n-1].Schema, entries[n-1].LogPosition
 	}
-	return r.advance(ctx, schema, to, func(t *transaction) error {
+	return r.advance(ctx, schema, to, func(t *Tx) error {
 		lines := json.NewDecoder(z)
-		if err := errors.Join(z.Reset(bytes.NewReader(content)), db.DecodeLine(lines, &dumpHeader{})); err != nil {
+		if err := errors.Join(z.Reset(bytes.NewReader(content)), db.DecodeLine(lines, &DumpHeader{})); err != nil {
 			return err
 		}
 		last, err := r.commitToKeep(ctx, t, h)
@@ -160,7 +160,7 @@ func (r *reconciler) load(ctx context.Context, c logstore.Checkpoint) error {
 		if err := r.checkKept(ctx, t, last, h); err != nil {
 			return err
 		}
-		return deleteProperties(ctx, t, BackupProperties) // They are outdated, so the backup starts a new timeline.
+		return DeleteProperties(ctx, t, BackupProperties) // They are outdated, so the backup starts a new timeline.
 	})
 }
 
@@ -170,7 +170,7 @@ var errLacksCommit = errors.New("the checkpoint lacks the database's last commit
 // commitToKeep returns the database's last commit, unless positions alone show that the checkpoint has it. They do not if
 // an earlier release has continued with this database, or if a copy of its data directory, which has the same address, has
 // moved the log.
-func (r *reconciler) commitToKeep(ctx context.Context, t *transaction, h dumpHeader) (last OwnCommit, err error) {
+func (r *reconciler) commitToKeep(ctx context.Context, t *Tx, h DumpHeader) (last OwnCommit, err error) {
 	at := r.db.Log
 	elsewhere := at.Settled().Bucket != h.Log.Bucket && !at.SameBranch(h.Log)
 	moved := elsewhere && h.Log.Includes(at)
@@ -185,7 +185,7 @@ func (r *reconciler) commitToKeep(ctx context.Context, t *transaction, h dumpHea
 }
 
 // checkKept returns errLacksCommit if a checkpoint that has been loaded lacks a commit whose token cannot have expired.
-func (r *reconciler) checkKept(ctx context.Context, t *transaction, last OwnCommit, h dumpHeader) error {
+func (r *reconciler) checkKept(ctx context.Context, t *Tx, last OwnCommit, h DumpHeader) error {
 	var kept bool
 	err := t.QueryRow(ctx, `SELECT EXISTS (SELECT 1 FROM commits WHERE token = ? AND committed_at = ?)`, last.Token, last.At).Scan(&kept)
 	mayHaveExpired := last.At <= h.At-r.j.opts.TokenAge.Milliseconds()/2
@@ -197,14 +197,14 @@ func (r *reconciler) checkKept(ctx context.Context, t *transaction, last OwnComm
 }
 
 // MaintainLog writes a checkpoint if one is due, and then trims the log. It does nothing if there is no log.
-func (j *journal) MaintainLog(ctx context.Context) error {
-	return j.maintainLog(ctx, checkpointInterval)
+func (j *Journal) MaintainLog(ctx context.Context) error {
+	return j.maintainLog(ctx, CheckpointInterval)
 }
 
 // Checkpoint is MaintainLog, but writes a checkpoint even if none is due.
-func (j *journal) Checkpoint(ctx context.Context) error { return j.maintainLog(ctx, 0) }
+func (j *Journal) Checkpoint(ctx context.Context) error { return j.maintainLog(ctx, 0) }
 
-func (j *journal) maintainLog(ctx context.Context, maxAge time.Duration) error {
+func (j *Journal) maintainLog(ctx context.Context, maxAge time.Duration) error {
 	l := j.log
 	if l == nil || l.instance() == "" || l.ReadOnly {
 		return nil

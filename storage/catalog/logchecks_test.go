@@ -338,7 +338,7 @@ func TestSupersededEntryIsDiscarded(t *testing.T) {
 	ctx := t.Context()
 	r, c := newLogRig(t, sqlitePath(t))
 	commitAll(t, c, addition("a"))
-	if err := c.journal.ForTests().StartEpochAfterStaleListing(ctx); !errors.Is(err, errSuperseded) {
+	if err := c.journal.ForTests().StartEpochAfterStaleListing(ctx); !errors.Is(err, ErrSuperseded) {
 		t.Fatal(err)
 	}
 	commitAll(t, c, addition("b"))
@@ -358,7 +358,7 @@ func TestRequestsPerCommit(t *testing.T) {
 	if got := []int64{requests(a), requests(a), requests(b)}; got[0] != 2 || got[1] != 2 || got[2] != 2 {
 		t.Errorf("busy nodes made %v requests, want an upload and a listing each", got)
 	}
-	r.clock.Add(sightingAge.Milliseconds())
+	r.clock.Add(SightingAge.Milliseconds())
 	if got := requests(a); got != 4 {
 		t.Errorf("an idle node made %d requests, want a lookup and a download of the last entry too", got)
 	}
@@ -379,7 +379,7 @@ func TestIdleRequests(t *testing.T) {
 			}
 			c, err := r.open(sqlitePath(t), o)
 			r.must(err)
-			r.must(c.RaiseFormat(t.Context(), logFormat))
+			r.must(c.RaiseFormat(t.Context(), LogFormat))
 			ctx, stop := context.WithCancel(t.Context())
 			done, before := make(chan error), r.bucket.requests.Load()
 			go func() { done <- c.RunLog(ctx, func() bool { return true }) }()

@@ -24,13 +24,13 @@ const maxBatch = 32
 
 var (
 	errHasLog = series.Errorf(series.ErrInvalid, "the catalog has a log, and cannot be changed without its bucket")
-	// errSuperseded means that the log does not continue with an entry, or no longer shows whether it did.
-	errSuperseded = errors.New("the catalog log has another entry at this position")
+	// ErrSuperseded means that the log does not continue with an entry, or no longer shows whether it did.
+	ErrSuperseded = errors.New("the catalog log has another entry at this position")
 )
 
-// logged is journal.write for rows that are logged first. The transaction has locked the catalog's state.
-func (j *journal) logged(ctx context.Context, fn func(*transaction) error) error {
-	if err := j.ready(); err != nil {
+// logged is Journal.Write for rows that are logged first. The transaction has locked the catalog's state.
+func (j *Journal) logged(ctx context.Context, fn func(*Tx) error) error {
+	if err := j.Ready(); err != nil {
 		return db.Unchanged(err)
 	}
 	if err := j.rejectUnreadPlan(ctx); err != nil {
@@ -38,7 +38,7 @@ func (j *journal) logged(ctx context.Context, fn func(*transaction) error) error
 	}
 	if j.log == nil || j.log.instance() == "" {
 		j.writing.Lock()
-		err := j.db.Write(ctx, db.LogFirst, func(t *transaction) error {
+		err := j.db.Write(ctx, db.LogFirst, func(t *Tx) error {
 			p, err := lockPosition(ctx, t)
 			if err != nil {
 				return err
@@ -49,7 +49,7 @@ func (j *journal) logged(ctx context.Context, fn func(*transaction) error) error
 			return fn(t)
 		})
 		j.writing.Unlock()
-		needsLog := errors.Is(err, errHasLog) || errors.Is(err, errBehind)
+		needsLog := errors.Is(err, errHasLog) || errors.Is(err, ErrBehind)
 		if j.log == nil || !needsLog {
 			return err
 		}
@@ -64,10 +64,10 @@ type logRequest struct {
 	result error // Of the last run.
 
 	mu     sync.Mutex
-	change func(*transaction) error // nil if there is none, or the caller has stopped waiting.
+	change func(*Tx) error // nil if there is none, or the caller has stopped waiting.
 }
 
-func (r *logRequest) run(t *transaction) error {
+func (r *logRequest) run(t *Tx) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.change == nil {
@@ -97,7 +97,7 @@ func (l *bucketLog) submit(ctx context.Context, r *logRequest) error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.change = nil
-		return logUnavailable(fmt.Errorf("wait for the catalog log: %w", ctx.Err()))
+		return LogUnavailable(fmt.Errorf("wait for the catalog log: %w", ctx.Err()))
 	}
 }
 
@@ -113,9 +113,9 @@ func (l *bucketLog) drain() {
 		staged, err := l.commit(l.ctx, batch)
 		l.failing.Store(err != nil)
 		if err != nil && staged {
-			err = logUnavailable(fmt.Errorf("%w (the change may still take effect)", err))
+			err = LogUnavailable(fmt.Errorf("%w (the change may still take effect)", err))
 		} else if err != nil {
-			err = db.Unchanged(logUnavailable(err))
+			err = db.Unchanged(LogUnavailable(err))
 		}
 		for _, r := range batch {
 			switch {
@@ -138,7 +138,7 @@ func (l *bucketLog) commit(ctx context.Context, batch []*logRequest) (staged boo
 		if done {
 			return staged, nil
 		}
-		if errors.Is(err, errBehind) || errors.Is(err, errSuperseded) {
+		if errors.Is(err, ErrBehind) || errors.Is(err, ErrSuperseded) {
 			if reconciled > 0 { // Reconciling has not helped.
 				if err := l.pause(ctx, reconciled, err); err != nil {
 					return staged, err
@@ -163,7 +163,7 @@ func (l *bucketLog) attempt(ctx context.Context, batch []*logRequest) (done, unk
 	}
 	var s logState
 	var own *logstore.Entry
-	err = l.j.db.Write(ctx, db.LogFirst, func(t *transaction) (err error) {
+	err = l.j.db.Write(ctx, db.LogFirst, func(t *Tx) (err error) {
 		unknown = unknown || own != nil // The transaction is being retried.
 		s, own, err = l.stage(ctx, t, batch)
 		return err
@@ -194,12 +194,12 @@ func (l *bucketLog) attempt(ctx context.Context, batch []*logRequest) (done, unk
 // that was restored to an earlier state, or in a copy that other nodes do not use. The check precedes staging, because any
 // node may finish a staged entry, while the entry's files are in this node's bucket.
 //
-// A request for every commit would add half to its latency, so a successful upload counts as the check for sightingAge.
+// A request for every commit would add half to its latency, so a successful upload counts as the check for SightingAge.
 // No restore takes less than that, and if one did, the next reconcile would find the gap that it leaves. That does not
 // extend to an entry which was written to another address: only this bucket can show that it is the same one.
 
-// sightingAge is how long finding an entry in the bucket shows that the bucket has not gone back.
-const sightingAge = 2 * time.Second
+// SightingAge is how long finding an entry in the bucket shows that the bucket has not gone back.
+const SightingAge = 2 * time.Second
 
 // sighting records that the bucket had an entry.
 type sighting struct {
@@ -214,7 +214,7 @@ func (l *bucketLog) sight(p LogPosition) { l.sighted.Store(&sighting{p.ID, l.j.o
 
 func (l *bucketLog) sightedRecently() bool {
 	s := l.sighted.Load()
-	return s != nil && l.j.opts.Now().Sub(s.at).Abs() < sightingAge
+	return s != nil && l.j.opts.Now().Sub(s.at).Abs() < SightingAge
 }
 
 // unsighted reports whether an entry was written to another address, and has not been found at this one.
@@ -223,13 +223,13 @@ func (l *bucketLog) unsighted(p LogPosition) bool {
 	return p.Bucket != l.Address && (s == nil || s.id != p.ID)
 }
 
-// confirm returns errBehind unless the bucket has the entry at p. It compares the ID, because a bucket that was restored to
+// confirm returns ErrBehind unless the bucket has the entry at p. It compares the ID, because a bucket that was restored to
 // an earlier epoch can have another entry with the same number.
 func (l *bucketLog) confirm(ctx context.Context, p LogPosition) error {
 	found, err := l.objects.Entry(ctx, p.Seq)
 	otherEntry := err == nil && found.ID != p.ID
 	if otherEntry || errors.Is(err, series.ErrCorrupt) {
-		return errBehind
+		return ErrBehind
 	}
 	if err != nil {
 		return fmt.Errorf("read the catalog log: %w", err)
@@ -238,7 +238,7 @@ func (l *bucketLog) confirm(ctx context.Context, p LogPosition) error {
 	return nil
 }
 
-// checkEnd returns errBehind unless the log ends at p. A conflict or a change without effect is final only then.
+// checkEnd returns ErrBehind unless the log ends at p. A conflict or a change without effect is final only then.
 func (l *bucketLog) checkEnd(ctx context.Context, p LogPosition) (logstore.Index, error) {
 	next, err := l.objects.Exists(ctx, logstore.EntryName(p.Seq+1))
 	if err != nil {
@@ -248,11 +248,11 @@ func (l *bucketLog) checkEnd(ctx context.Context, p LogPosition) (logstore.Index
 	if err != nil || !next && p.Seq >= x.Trimmed {
 		return x, err
 	}
-	return x, errBehind
+	return x, ErrBehind
 }
 
 // stage runs a batch and stages its changes. It returns no entry if there are none, or if s.staged must be finished first.
-func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logRequest) (s logState, _ *logstore.Entry, err error) {
+func (l *bucketLog) stage(ctx context.Context, t *Tx, batch []*logRequest) (s logState, _ *logstore.Entry, err error) {
 	s, err = readLogState(ctx, t, lockPosition)
 	if err != nil {
 		return s, nil, err
@@ -261,7 +261,7 @@ func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logReque
 		if l.ReadOnly && s.Log.Instance == l.instance() {
 			return s, nil, errNeedsWriter
 		}
-		return s, nil, errBehind
+		return s, nil, ErrBehind
 	}
 	if l.unsighted(s.Log) {
 		return s, nil, errUnsighted
@@ -296,7 +296,7 @@ func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logReque
 }
 
 // rehearse runs a batch, rolls it back, and returns the changes of the requests that succeeded.
-func rehearse(ctx context.Context, t *transaction, batch []*logRequest) (all []db.RowChange, err error) {
+func rehearse(ctx context.Context, t *Tx, batch []*logRequest) (all []db.RowChange, err error) {
 	for i, r := range batch {
 		savepoint := fmt.Sprint("SAVEPOINT request", i)
 		if _, err := t.Exec(ctx, savepoint); err != nil {
@@ -329,13 +329,13 @@ func (l *bucketLog) nextEntry(s logState) *logstore.Entry {
 	return e
 }
 
-func stageEntry(ctx context.Context, t *transaction, e *logstore.Entry) error {
+func stageEntry(ctx context.Context, t *Tx, e *logstore.Entry) error {
 	if e.Encoded() == nil {
 		if err := e.Encode(); err != nil {
 			return fmt.Errorf("encode a log entry: %w", err)
 		}
 	}
-	return writeBucketProperty(ctx, t, stagedProperty, base64.StdEncoding.EncodeToString(e.Encoded()))
+	return WriteBucketProperty(ctx, t, stagedProperty, base64.StdEncoding.EncodeToString(e.Encoded()))
 }
 
 // finish uploads and applies a staged entry. Several nodes may do so at once.
@@ -352,7 +352,7 @@ func (l *bucketLog) finish(ctx context.Context, e *logstore.Entry) error {
 		found, err = l.objects.Entry(ctx, e.Seq)
 		otherEntry := err == nil && found.ID != e.ID
 		if otherEntry || errors.Is(err, series.ErrCorrupt) {
-			return errSuperseded
+			return ErrSuperseded
 		}
 	}
 	if err != nil {
@@ -363,7 +363,7 @@ func (l *bucketLog) finish(ctx context.Context, e *logstore.Entry) error {
 		return fmt.Errorf("confirm the catalog log entry: %w", err)
 	}
 	if !x.Covers(e.LogPosition) {
-		return errSuperseded
+		return ErrSuperseded
 	}
 	l.sight(e.LogPosition)
 	return l.applyStaged(ctx, e)
@@ -400,7 +400,7 @@ func (l *bucketLog) upload(ctx context.Context, e *logstore.Entry) error {
 // applyStaged applies an entry that is in the log, unless another node has done so.
 func (l *bucketLog) applyStaged(ctx context.Context, e *logstore.Entry) error {
 	var p Position
-	err := l.j.db.Write(ctx, db.Direct, func(t *transaction) (err error) {
+	err := l.j.db.Write(ctx, db.Direct, func(t *Tx) (err error) {
 		p, err = lockPosition(ctx, t)
 		if err != nil || !p.Log.Before(e.LogPosition) {
 			return err
@@ -410,7 +410,7 @@ func (l *bucketLog) applyStaged(ctx context.Context, e *logstore.Entry) error {
 			return err
 		}
 		if n == 0 {
-			return errBehind
+			return ErrBehind
 		}
 		if err := applyEntry(ctx, t, e); err != nil {
 			return err
@@ -427,12 +427,12 @@ func (l *bucketLog) applyStaged(ctx context.Context, e *logstore.Entry) error {
 	return err
 }
 
-func applyEntry(ctx context.Context, t *transaction, e *logstore.Entry) error {
+func applyEntry(ctx context.Context, t *Tx, e *logstore.Entry) error {
 	if err := applyMarked(ctx, t, e); err != nil {
 		return err
 	}
 	for _, c := range e.Changes {
-		if err := writeRows(ctx, t, c); err != nil {
+		if err := WriteRows(ctx, t, c); err != nil {
 			return fmt.Errorf("apply %s: %w", logstore.EntryName(e.Seq), err)
 		}
 	}

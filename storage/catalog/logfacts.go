@@ -88,7 +88,7 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 	f.DB = bucketlog.Database{
 		At: s.Log, Earlier: before.Log, Changed: !s.same(before), Staged: s.staged.Describe(), Fingerprint: s.fingerprint,
 		Store: s.Store, Restored: s.Restored, Empty: s.Store == "" && s.Version == 0, Shared: r.j.Shared(),
-		FormatOne: s.schema < db.SchemaOf(logFormat), Refused: s.refused, LacksSeen: s.lacks(floor),
+		FormatOne: s.schema < db.SchemaOf(LogFormat), Refused: s.refused, LacksSeen: s.lacks(floor),
 	}
 	f.Log = bucketlog.Log{
 		Last: v.Last, Head: v.Head.Describe(), Trimmed: v.Trimmed, Highest: v.Highest, Gap: v.Gap,
@@ -126,7 +126,7 @@ func (r *reconciler) describe(ctx context.Context, before logState, floor *Posit
 // countFiles compares the live files with the bucket. Quarantined files are known to be lost or corrupt in every history.
 func (r *reconciler) countFiles(ctx context.Context) error {
 	var live []string
-	err := r.j.db.Read(ctx, func(t *transaction) (err error) {
+	err := r.j.db.Read(ctx, func(t *Tx) (err error) {
 		live, err = r.j.host.LiveFiles(ctx, t)
 		return err
 	})

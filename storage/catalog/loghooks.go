@@ -10,13 +10,13 @@ import (
 // This file is for the tests of package catalog, which exercise the log with real commits.
 
 // TestHooks reach into a journal. All but Database and DetachLog need a log.
-type TestHooks struct{ j *journal }
+type TestHooks struct{ j *Journal }
 
 // ForTests returns the journal's hooks.
-func (j *journal) ForTests() TestHooks { return TestHooks{j} }
+func (j *Journal) ForTests() TestHooks { return TestHooks{j} }
 
 // Database returns the database, whose transactions bypass the log.
-func (h TestHooks) Database() *database { return h.j.db }
+func (h TestHooks) Database() *Database { return h.j.db }
 
 // DetachLog makes the database forget its log position.
 func (h TestHooks) DetachLog(ctx context.Context) error { return h.j.detachLog(ctx) }

@@ -28,7 +28,7 @@ type Imported struct {
 // are not logged. It does not check that the files exist, and does not write to the bucket.
 func ImportWithLog(ctx context.Context, r io.Reader, path string, b bucket.Bucket) (Imported, error) {
 	var result Imported
-	_, err := readDump(ctx, r, path, func(d *database, h dumpHeader) error {
+	_, err := ReadDump(ctx, r, path, func(d *Database, h DumpHeader) error {
 		result.SnapshotAt, result.Until = h.At, h.At
 		if h.Log.Seq == 0 {
 			return nil
@@ -38,7 +38,7 @@ func ImportWithLog(ctx context.Context, r io.Reader, path string, b bucket.Bucke
 	return result, err
 }
 
-func (i *Imported) replay(ctx context.Context, d *database, log logstore.Store, checkpoint dumpHeader) error {
+func (i *Imported) replay(ctx context.Context, d *Database, log logstore.Store, checkpoint DumpHeader) error {
 	v, err := log.View(ctx)
 	if err != nil {
 		return err
@@ -59,13 +59,13 @@ func (i *Imported) replay(ctx context.Context, d *database, log logstore.Store, 
 				return err
 			}
 		}
-		if err := d.Write(ctx, db.Direct, func(t *transaction) error { return applyEntries(ctx, t, entries) }); err != nil {
+		if err := d.Write(ctx, db.Direct, func(t *Tx) error { return applyEntries(ctx, t, entries) }); err != nil {
 			return err
 		}
 		at = last.LogPosition
 	}
 	i.Applied, i.Skipped = at.Seq-checkpoint.Log.Seq, max(0, v.Last-at.Seq)
-	return d.Read(ctx, func(t *transaction) error {
+	return d.Read(ctx, func(t *Tx) error {
 		var lastCommit int64
 		err := t.QueryRow(ctx, `SELECT coalesce(max(committed_at), 0) FROM commits WHERE version > ?`, checkpoint.Version).Scan(&lastCommit)
 		i.Until = max(i.Until, lastCommit)

@@ -21,7 +21,7 @@ const markWait = 5 * time.Second
 
 // marked runs a change that must work without the bucket, and waits for a limited time until it is logged. It repeats
 // the change if the database has failed over in the meantime.
-func (j *journal) marked(ctx context.Context, fn func(*transaction) error) error {
+func (j *Journal) marked(ctx context.Context, fn func(*Tx) error) error {
 	l, online := j.log, j.Logged() && ctx.Value(reconcilingKey{}) == nil
 	bounded := func(limit time.Duration, do func(context.Context) error) {
 		if deadline, ok := ctx.Deadline(); ok { // The bucket must not use up the time for the database.
@@ -42,12 +42,12 @@ func (j *journal) marked(ctx context.Context, fn func(*transaction) error) error
 		err := j.caughtUp(ctx, func() error {
 			j.writing.Lock()
 			defer j.writing.Unlock()
-			return j.db.Write(ctx, db.DatabaseFirst, func(t *transaction) (err error) {
+			return j.db.Write(ctx, db.DatabaseFirst, func(t *Tx) (err error) {
 				before, err = readLogState(ctx, t, j.admitted)
 				if err != nil {
 					return err
 				}
-				marked, err := j.mark(ctx, t, fn)
+				marked, err := j.Mark(ctx, t, fn)
 				changed = changed || marked
 				return err
 			})
@@ -70,8 +70,8 @@ func (j *journal) marked(ctx context.Context, fn func(*transaction) error) error
 // markName returns a name that sorts after those of the marks made before a time in milliseconds.
 func markName(at int64) string { return fmt.Sprintf("%s%016d-", markPrefix, at) }
 
-// mark runs fn and marks the rows that it changes.
-func (j *journal) mark(ctx context.Context, t *transaction, fn func(*transaction) error) (marked bool, err error) {
+// Mark runs fn and marks the rows that it changes.
+func (j *Journal) Mark(ctx context.Context, t *Tx, fn func(*Tx) error) (marked bool, err error) {
 	p, err := lockPosition(ctx, t)
 	if err != nil {
 		return false, err
@@ -86,17 +86,17 @@ func (j *journal) mark(ctx context.Context, t *transaction, fn func(*transaction
 	return true, writeMark(ctx, t, markName(j.opts.Now().UnixMilli())+newLogID(), changes)
 }
 
-func writeMark(ctx context.Context, t *transaction, name string, rows []db.RowChange) error {
+func writeMark(ctx context.Context, t *Tx, name string, rows []db.RowChange) error {
 	text, err := json.Marshal(rows)
 	if err != nil {
 		return err
 	}
-	return writeBucketProperty(ctx, t, name, string(text))
+	return WriteBucketProperty(ctx, t, name, string(text))
 }
 
 // keepMarked calls load, which replaces all rows with a checkpoint, and then repeats the marked changes that were made after
 // the checkpoint's time. Earlier marks are from a dump, and the checkpoint has their changes or later ones.
-func keepMarked(ctx context.Context, t *transaction, at int64, load func() error) error {
+func keepMarked(ctx context.Context, t *Tx, at int64, load func() error) error {
 	marks, err := readMarks(ctx, t)
 	if err != nil {
 		return err
@@ -123,7 +123,7 @@ func keepMarked(ctx context.Context, t *transaction, at int64, load func() error
 }
 
 // readMarks returns the keys of the marked rows, by the name of their mark.
-func readMarks(ctx context.Context, t *transaction) (map[string][]db.RowChange, error) {
+func readMarks(ctx context.Context, t *Tx) (map[string][]db.RowChange, error) {
 	marks := map[string][]db.RowChange{}
 	return marks, t.Each(ctx, "unlogged changes", func(row db.Scanner) (err error) {
 		var name, text string
@@ -142,7 +142,7 @@ func readMarks(ctx context.Context, t *transaction) (map[string][]db.RowChange, 
 }
 
 // markedRows returns the current state of the marked rows.
-func markedRows(ctx context.Context, t *transaction, marks map[string][]db.RowChange) (rows []db.RowChange, err error) {
+func markedRows(ctx context.Context, t *Tx, marks map[string][]db.RowChange) (rows []db.RowChange, err error) {
 	for _, c := range slices.Concat(slices.Collect(maps.Values(marks))...) {
 		c, err = t.ReadRow(ctx, c.Table, c.Key)
 		if err != nil {
@@ -154,7 +154,7 @@ func markedRows(ctx context.Context, t *transaction, marks map[string][]db.RowCh
 }
 
 // addMarked adds all marked rows to an entry.
-func addMarked(ctx context.Context, t *transaction, e *logstore.Entry) error {
+func addMarked(ctx context.Context, t *Tx, e *logstore.Entry) error {
 	marks, err := readMarks(ctx, t)
 	if err != nil {
 		return err
@@ -165,7 +165,7 @@ func addMarked(ctx context.Context, t *transaction, e *logstore.Entry) error {
 }
 
 // applyMarked removes an entry's marks. A database that has all of them already has those rows, or later ones.
-func applyMarked(ctx context.Context, t *transaction, e *logstore.Entry) error {
+func applyMarked(ctx context.Context, t *Tx, e *logstore.Entry) error {
 	var found int64
 	for page := range slices.Chunk(e.Marks, db.RowsAtOnce) {
 		n, err := db.AffectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name IN (`+db.Placeholders(len(page))+`)`, db.AnyList(page)...))
@@ -202,13 +202,13 @@ func applyMarked(ctx context.Context, t *transaction, e *logstore.Entry) error {
 
 // mergeRows writes marked rows to a database that may have other changes. The totals of a table are therefore adjusted
 // instead of copied, and its version rises above both, so that nodes read the table again.
-func mergeRows(ctx context.Context, t *transaction, c db.TableChanges) error {
+func mergeRows(ctx context.Context, t *Tx, c db.TableChanges) error {
 	table := db.TableNamed(c.Table)
 	if table.Durability != db.DatabaseFirst {
-		return writeRows(ctx, t, c)
+		return WriteRows(ctx, t, c)
 	}
 	totals := table.State
-	s, err := scanAccessState(t.QueryRow(ctx, `SELECT `+accessColumns+` FROM `+totals+` WHERE id = 1`))
+	s, err := ScanAccessState(t.QueryRow(ctx, `SELECT `+AccessColumns+` FROM `+totals+` WHERE id = 1`))
 	if err != nil {
 		return err
 	}
@@ -220,11 +220,11 @@ func mergeRows(ctx context.Context, t *transaction, c db.TableChanges) error {
 	} else if err := writeCounted(ctx, t, c, &s); err != nil {
 		return err
 	}
-	_, err = t.Exec(ctx, `UPDATE `+totals+` SET version = ?, row_count = ?, digest = ?, checksum = ? WHERE id = 1`, s.Version, s.Rows, int64(s.Digest), int64(s.checksum()))
+	_, err = t.Exec(ctx, `UPDATE `+totals+` SET version = ?, row_count = ?, digest = ?, checksum = ? WHERE id = 1`, s.Version, s.Rows, int64(s.Digest), int64(s.Checksum()))
 	return err
 }
 
-func writeCounted(ctx context.Context, t *transaction, c db.TableChanges, s *accessState) error {
+func writeCounted(ctx context.Context, t *Tx, c db.TableChanges, s *AccessState) error {
 	count := func(n int64, row db.Row) {
 		sum := rowsum.New()
 		for _, v := range row {
@@ -247,5 +247,5 @@ func writeCounted(ctx context.Context, t *transaction, c db.TableChanges, s *acc
 			count(-1, old.Row())
 		}
 	}
-	return writeRows(ctx, t, c)
+	return WriteRows(ctx, t, c)
 }

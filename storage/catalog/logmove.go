@@ -27,7 +27,7 @@ func (r *reconciler) look(ctx context.Context) (err error) {
 }
 
 // OtherBucket returns the address of the catalog's bucket, or "" if it has recorded none, or if o is that bucket or a copy of it.
-func (j *journal) OtherBucket(ctx context.Context, o LogOptions) (string, error) {
+func (j *Journal) OtherBucket(ctx context.Context, o LogOptions) (string, error) {
 	p, err := j.Position(ctx)
 	if err != nil || p.Log.Bucket == o.Address {
 		return "", err
@@ -40,7 +40,7 @@ func (j *journal) OtherBucket(ctx context.Context, o LogOptions) (string, error)
 }
 
 // CheckDestination returns the refusal that InviteLog would. It changes nothing in the bucket or the database.
-func (j *journal) CheckDestination(ctx context.Context, o LogOptions) error {
+func (j *Journal) CheckDestination(ctx context.Context, o LogOptions) error {
 	r := reconciler{bucketLog: newBucketLog(j, o)}
 	defer r.close()
 	return r.checkDestination(ctx)
@@ -61,7 +61,7 @@ func (r *reconciler) checkDestination(ctx context.Context) error {
 }
 
 // InviteLog allows the log to move to a bucket that the files were copied to, until the catalog changes again.
-func (j *journal) InviteLog(ctx context.Context, o LogOptions) error {
+func (j *Journal) InviteLog(ctx context.Context, o LogOptions) error {
 	r := reconciler{bucketLog: newBucketLog(j, o)}
 	defer r.close()
 	if err := r.checkDestination(ctx); err != nil {
@@ -76,7 +76,7 @@ func (j *journal) InviteLog(ctx context.Context, o LogOptions) error {
 // ClaimLog makes a bucket and its log continue from the database as it is, and fences all other databases. Entries that the
 // database lacks are abandoned. The catalog was opened without LogOptions. prepare can commit to it first. It is nil for a
 // salvaged catalog, which already owns the bucket.
-func (j *journal) ClaimLog(ctx context.Context, o LogOptions, prepare func() error) error {
+func (j *Journal) ClaimLog(ctx context.Context, o LogOptions, prepare func() error) error {
 	r := reconciler{bucketLog: newBucketLog(j, o)}
 	defer r.close()
 	r.AllowMissing = r.AllowMissing || prepare == nil // Salvage reports missing files itself.
@@ -98,7 +98,7 @@ func (j *journal) ClaimLog(ctx context.Context, o LogOptions, prepare func() err
 	if r.facts.DB.FormatOne && r.view.Last == 0 {
 		return nil
 	}
-	if err := j.db.MigrateTo(ctx, db.SchemaOf(logFormat)); err != nil {
+	if err := j.db.MigrateTo(ctx, db.SchemaOf(LogFormat)); err != nil {
 		return err
 	}
 	for repetition := 1; ; repetition++ {
@@ -109,7 +109,7 @@ func (j *journal) ClaimLog(ctx context.Context, o LogOptions, prepare func() err
 			r.claimed = slices.Insert(r.claimed, 0, head.LogPosition)
 		}
 		err := r.takeOver(ctx, true)
-		if !errors.Is(err, errAgain) && !errors.Is(err, errSuperseded) {
+		if !errors.Is(err, errAgain) && !errors.Is(err, ErrSuperseded) {
 			return err
 		}
 		if err := r.pause(ctx, repetition, err); err != nil {
@@ -142,6 +142,6 @@ func (r *reconciler) checkClaim(ctx context.Context) error {
 }
 
 // detachLog makes the database forget its log position, so that it can be changed without a bucket.
-func (j *journal) detachLog(ctx context.Context) error {
-	return j.db.Write(ctx, db.Direct, func(t *transaction) error { return deleteProperties(ctx, t, logPrefix) })
+func (j *Journal) detachLog(ctx context.Context) error {
+	return j.db.Write(ctx, db.Direct, func(t *Tx) error { return DeleteProperties(ctx, t, LogPrefix) })
 }

@@ -13,7 +13,8 @@ const (
 	NodeLeasePrefix  = "node/"    // Followed by the name of a node.
 )
 
-func readBucketProperty(ctx context.Context, t *transaction, name string) (value string, err error) {
+// ReadBucketProperty returns the value of a property, or "" if it is not set.
+func ReadBucketProperty(ctx context.Context, t *Tx, name string) (value string, err error) {
 	err = t.QueryRow(ctx, `SELECT value FROM bucket WHERE name = ?`, name).Scan(&value)
 	if errors.Is(err, sql.ErrNoRows) {
 		return "", nil
@@ -21,12 +22,14 @@ func readBucketProperty(ctx context.Context, t *transaction, name string) (value
 	return value, err
 }
 
-func writeBucketProperty(ctx context.Context, t *transaction, name, value string) error {
+// WriteBucketProperty sets a property.
+func WriteBucketProperty(ctx context.Context, t *Tx, name, value string) error {
 	_, err := t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, name, value)
 	return err
 }
 
-func deleteProperties(ctx context.Context, t *transaction, prefix string) error {
+// DeleteProperties deletes the properties whose names start with prefix.
+func DeleteProperties(ctx context.Context, t *Tx, prefix string) error {
 	_, err := t.Exec(ctx, `DELETE FROM bucket WHERE substr(name, 1, ?) = ?`, len(prefix), prefix)
 	return err
 }

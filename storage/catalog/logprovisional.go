@@ -58,13 +58,13 @@ func (l *bucketLog) serveUnread(s logState, floor *Position, cause error) {
 }
 
 // Readable reports whether queries may use the database with a fingerprint, unless it is known to be behind. The journal must have a log.
-func (j *journal) Readable(fingerprint string) bool { return j.log.readable(fingerprint) }
+func (j *Journal) Readable(fingerprint string) bool { return j.log.readable(fingerprint) }
 
 // Outdated reports whether the database was found to be behind after the snapshot was read from it.
-func (j *journal) Outdated() bool { return j.log != nil && j.log.outdated.Load() != 0 }
+func (j *Journal) Outdated() bool { return j.log != nil && j.log.outdated.Load() != 0 }
 
-// beginRefresh returns a function to call after a successful refresh. A finding during the refresh stays in effect.
-func (j *journal) beginRefresh() (refreshed func()) {
+// BeginRefresh returns a function to call after a successful refresh. A finding during the refresh stays in effect.
+func (j *Journal) BeginRefresh() (refreshed func()) {
 	l := j.log
 	if l == nil {
 		return func() {}
@@ -74,22 +74,22 @@ func (j *journal) beginRefresh() (refreshed func()) {
 }
 
 // Provisional reports whether the catalog can only be read, until the bucket is available. It does no I/O.
-func (j *journal) Provisional() bool { return j.log != nil && j.log.provisional.Load() != nil }
+func (j *Journal) Provisional() bool { return j.log != nil && j.log.provisional.Load() != nil }
 
 // LogUnread returns an error while the catalog is provisional and has not been compared with its log. It may then lack
 // commits, including deletes. It does no I/O.
-func (j *journal) LogUnread() error {
+func (j *Journal) LogUnread() error {
 	if j.log == nil {
 		return nil
 	}
 	if p := j.log.provisional.Load(); p != nil && p.unread != nil {
-		return logUnavailable(fmt.Errorf("read the catalog log in %s: %w", j.log.Place, p.unread))
+		return LogUnavailable(fmt.Errorf("read the catalog log in %s: %w", j.log.Place, p.unread))
 	}
 	return nil
 }
 
 // CatchUp must precede planning a change from the catalog's contents. It does nothing unless LogUnread returns an error.
-func (j *journal) CatchUp(ctx context.Context) error {
+func (j *Journal) CatchUp(ctx context.Context) error {
 	if j.LogUnread() == nil {
 		return nil
 	}
@@ -101,18 +101,18 @@ func (j *journal) CatchUp(ctx context.Context) error {
 
 // rejectUnreadPlan fails a change that was planned without CatchUp, such as an expiry under a retention period that has
 // since been extended. It catches up, so that the caller's next attempt can succeed.
-func (j *journal) rejectUnreadPlan(ctx context.Context) error {
+func (j *Journal) rejectUnreadPlan(ctx context.Context) error {
 	if j.LogUnread() == nil {
 		return nil
 	}
 	if err := j.CatchUp(ctx); err != nil {
-		return logUnavailable(err)
+		return LogUnavailable(err)
 	}
-	return logUnavailable(errors.New("the catalog has only just been compared with its log; try again"))
+	return LogUnavailable(errors.New("the catalog has only just been compared with its log; try again"))
 }
 
 // AwaitLog waits while the catalog is provisional, or its snapshot is outdated.
-func (j *journal) AwaitLog(ctx context.Context) error {
+func (j *Journal) AwaitLog(ctx context.Context) error {
 	for ctx.Err() == nil && (j.Provisional() || j.Outdated()) {
 		_, err := j.SyncLog(ctx)
 		if err == nil {

@@ -34,7 +34,7 @@ func thenAgain(err error) error {
 }
 
 func mustReread(err error) bool {
-	return errors.Is(err, errAgain) || errors.Is(err, errSuperseded) || errors.Is(err, errBehind)
+	return errors.Is(err, errAgain) || errors.Is(err, ErrSuperseded) || errors.Is(err, ErrBehind)
 }
 
 // reconciler holds the state of one call of reconcile.
@@ -60,7 +60,7 @@ func (l *bucketLog) reconcile(ctx context.Context) error {
 	case l.reconciling <- struct{}{}:
 		defer func() { <-l.reconciling }()
 	case <-ctx.Done():
-		return logUnavailable(fmt.Errorf("wait for the database to catch up with the catalog log: %w", ctx.Err()))
+		return LogUnavailable(fmt.Errorf("wait for the database to catch up with the catalog log: %w", ctx.Err()))
 	}
 	ctx = context.WithValue(ctx, reconcilingKey{}, true)
 	r := reconciler{bucketLog: l}
@@ -73,7 +73,7 @@ func (l *bucketLog) reconcile(ctx context.Context) error {
 			refusal := err
 			err = r.unchanged(ctx)
 			if err == nil {
-				return l.j.reject(ctx, refusal)
+				return l.j.Reject(ctx, refusal)
 			}
 		}
 		if mustReread(err) {
@@ -88,7 +88,7 @@ func (l *bucketLog) reconcile(ctx context.Context) error {
 		if err == nil || !r.read {
 			return err
 		}
-		return logUnavailable(fmt.Errorf("catch up with the catalog log in %s: %w", l.Place, err))
+		return LogUnavailable(fmt.Errorf("catch up with the catalog log in %s: %w", l.Place, err))
 	}
 }
 
@@ -159,7 +159,7 @@ func (r *reconciler) act(ctx context.Context, d bucketlog.Decision) error {
 	case bucketlog.Finish:
 		return thenAgain(r.finish(ctx, r.db.staged))
 	case bucketlog.Discard:
-		return thenAgain(r.change(ctx, func(t *transaction, _ logState) error { return deleteProperties(ctx, t, stagedProperty) }))
+		return thenAgain(r.change(ctx, func(t *Tx, _ logState) error { return DeleteProperties(ctx, t, stagedProperty) }))
 	case bucketlog.Replay:
 		return thenAgain(r.replay(ctx))
 	case bucketlog.LoadCheckpoint:
@@ -200,8 +200,8 @@ func (r *reconciler) unchanged(ctx context.Context) error {
 }
 
 // change runs a transaction unless the database has changed since it was read.
-func (r *reconciler) change(ctx context.Context, fn func(*transaction, logState) error) error {
-	return r.j.db.Write(ctx, db.Direct, func(t *transaction) error {
+func (r *reconciler) change(ctx context.Context, fn func(*Tx, logState) error) error {
+	return r.j.db.Write(ctx, db.Direct, func(t *Tx) error {
 		s, err := readLogState(ctx, t, lockPosition)
 		if err != nil {
 			return err
@@ -251,7 +251,7 @@ func (r *reconciler) checkOwner(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.j.Verified(ctx, func(*transaction, Position) error { return nil })
+	return r.j.Verified(ctx, func(*Tx, Position) error { return nil })
 }
 
 // wroteLastCheckpoint reports whether the last checkpoint is from this database's attempt to start an epoch.
@@ -267,8 +267,8 @@ func (r *reconciler) wroteLastCheckpoint() bool {
 // takeOver appends an entry with a new instance.
 func (r *reconciler) takeOver(ctx context.Context, startEpoch bool) error {
 	var e *logstore.Entry
-	err := r.change(ctx, func(t *transaction, s logState) error {
-		if err := deleteProperties(ctx, t, refusedProperty); err != nil {
+	err := r.change(ctx, func(t *Tx, s logState) error {
+		if err := DeleteProperties(ctx, t, refusedProperty); err != nil {
 			return err
 		}
 		e = r.nextEntry(s)

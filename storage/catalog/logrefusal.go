@@ -41,8 +41,8 @@ func (r *reconciler) refuse(ctx context.Context, d bucketlog.Decision) error {
 		}
 	case d.Permission == bucketlog.InUse && !r.db.refused:
 		// Otherwise a copy that is restarted again and again would take over at the original's next restart.
-		err := r.change(ctx, func(t *transaction, _ logState) error {
-			return writeBucketProperty(ctx, t, refusedProperty, r.view.Writer())
+		err := r.change(ctx, func(t *Tx, _ logState) error {
+			return WriteBucketProperty(ctx, t, refusedProperty, r.view.Writer())
 		})
 		if err != nil {
 			return err

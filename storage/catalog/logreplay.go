@@ -25,7 +25,7 @@ func (r *reconciler) replay(ctx context.Context) error {
 	}
 	farBehind := r.view.Last-r.db.Log.Seq > 2*checkpointEntries
 	if farBehind && !r.db.marks && r.view.CheckpointAfter(r.db.Log) {
-		if err := r.loadCheckpoint(ctx, r.db.Log, errBehind); !errors.Is(err, series.ErrCorrupt) {
+		if err := r.loadCheckpoint(ctx, r.db.Log, ErrBehind); !errors.Is(err, series.ErrCorrupt) {
 			return err
 		}
 	}
@@ -37,7 +37,7 @@ func (r *reconciler) replay(ctx context.Context) error {
 			return err
 		}
 		last := entries[len(entries)-1]
-		err = r.advance(ctx, last.Schema, last.LogPosition, func(t *transaction) error { return applyEntries(ctx, t, entries) })
+		err = r.advance(ctx, last.Schema, last.LogPosition, func(t *Tx) error { return applyEntries(ctx, t, entries) })
 		if err != nil {
 			return err
 		}
@@ -46,7 +46,7 @@ func (r *reconciler) replay(ctx context.Context) error {
 	return nil
 }
 
-func applyEntries(ctx context.Context, t *transaction, entries []*logstore.Entry) error {
+func applyEntries(ctx context.Context, t *Tx, entries []*logstore.Entry) error {
 	for _, e := range entries {
 		if err := applyEntry(ctx, t, e); err != nil {
 			return err
@@ -75,14 +75,14 @@ func (r *reconciler) downloadToOrigin(ctx context.Context, at LogPosition) (all 
 }
 
 // advance runs a transaction that moves the database to a position that it did not stage.
-func (r *reconciler) advance(ctx context.Context, schema int64, to LogPosition, fn func(*transaction) error) error {
+func (r *reconciler) advance(ctx context.Context, schema int64, to LogPosition, fn func(*Tx) error) error {
 	if schema > r.db.schema {
 		if err := r.j.db.MigrateTo(ctx, schema); err != nil {
 			return err
 		}
 	}
 	to.Fingerprint = ""
-	err := r.change(ctx, func(t *transaction, _ logState) error {
+	err := r.change(ctx, func(t *Tx, _ logState) error {
 		if err := fn(t); err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func (r *reconciler) advance(ctx context.Context, schema int64, to LogPosition, 
 }
 
 // CheckLog returns an error if the log in a bucket has entries that the database lacks. It changes nothing.
-func (j *journal) CheckLog(ctx context.Context, b bucket.Bucket) error {
+func (j *Journal) CheckLog(ctx context.Context, b bucket.Bucket) error {
 	p, err := j.Position(ctx)
 	if err != nil {
 		return err

@@ -145,7 +145,7 @@ func newLogRig(t testing.TB, database string) (*logRig, *Catalog) {
 	r := &logRig{t: t, bucket: &memoryBucket{objects: map[string][]byte{}}, database: database}
 	r.clock.Store(1e12)
 	c := r.node()
-	r.must(c.RaiseFormat(t.Context(), logFormat))
+	r.must(c.RaiseFormat(t.Context(), LogFormat))
 	r.seen = r.position(c)
 	return r, c
 }
@@ -194,13 +194,13 @@ func (r *logRig) plain(database string) *Catalog {
 	o.Log = nil
 	c, err := r.open(database, o)
 	r.must(err)
-	r.must(c.RaiseFormat(r.t.Context(), logFormat))
+	r.must(c.RaiseFormat(r.t.Context(), LogFormat))
 	return c
 }
 
 // checkpoint lets enough time pass for the next checkpoint.
 func (r *logRig) checkpoint(c *Catalog) error {
-	r.clock.Add(checkpointInterval.Milliseconds())
+	r.clock.Add(CheckpointInterval.Milliseconds())
 	return c.MaintainLog(r.t.Context())
 }
 
@@ -233,7 +233,7 @@ func (r *logRig) revert(c *Catalog, image []db.TableChanges) {
 	r.must(c.journal.ForTests().Database().Write(r.t.Context(), db.Direct, func(t *transaction) error {
 		for _, table := range image {
 			_, err := t.Exec(r.t.Context(), `DELETE FROM `+table.Table)
-			if err = errors.Join(err, writeRows(r.t.Context(), t, table)); err != nil {
+			if err = errors.Join(err, WriteRows(r.t.Context(), t, table)); err != nil {
 				return err
 			}
 		}
@@ -247,7 +247,7 @@ func (r *logRig) durable(c *Catalog) (rows []string) {
 		for _, row := range table.Rows {
 			name, _ := row[0].(string)
 			switch {
-			case db.TableNamed(table.Table).Durability == db.NotLogged, table.Table == "bucket" && (name == "catalog" || strings.HasPrefix(name, logPrefix)):
+			case db.TableNamed(table.Table).Durability == db.NotLogged, table.Table == "bucket" && (name == "catalog" || strings.HasPrefix(name, LogPrefix)):
 				continue
 			case table.Table == "leases": // Without the fence and the time.
 				row = db.Row{row[0], row[1], row[4]}
@@ -272,7 +272,7 @@ func (r *logRig) upload(e Edit) Edit {
 // restoreBucket replaces the contents of the bucket, which takes some time.
 func (r *logRig) restoreBucket(objects map[string][]byte) {
 	r.bucket.objects = maps.Clone(objects)
-	r.clock.Add(sightingAge.Milliseconds())
+	r.clock.Add(SightingAge.Milliseconds())
 }
 
 // wantObjects checks that a bucket has not changed, apart from challenges.

@@ -48,7 +48,7 @@ func (l *bucketLog) start(ctx context.Context) error {
 
 // ConfirmLog returns when the database has every entry of the log, and reports whether there is one. It starts the log if the
 // format version allows it. It writes nothing if the database is current, so garbage collection also works on a full disk.
-func (j *journal) ConfirmLog(ctx context.Context) (logged bool, err error) {
+func (j *Journal) ConfirmLog(ctx context.Context) (logged bool, err error) {
 	if j.log == nil {
 		return false, nil
 	}
@@ -57,7 +57,7 @@ func (j *journal) ConfirmLog(ctx context.Context) (logged bool, err error) {
 }
 
 // SyncLog is ConfirmLog, but also finishes an entry that was being committed, and updates the snapshot.
-func (j *journal) SyncLog(ctx context.Context) (logged bool, err error) {
+func (j *Journal) SyncLog(ctx context.Context) (logged bool, err error) {
 	logged, err = j.ConfirmLog(ctx)
 	if logged {
 		err = j.log.poll(ctx)
@@ -66,13 +66,13 @@ func (j *journal) SyncLog(ctx context.Context) (logged bool, err error) {
 }
 
 // Logged reports whether this process has found that the store has a log.
-func (j *journal) Logged() bool {
+func (j *Journal) Logged() bool {
 	// In this order, because join sets the instance before it clears provisional.
 	return j.log != nil && (j.log.provisional.Load() != nil || j.log.instance() != "")
 }
 
 // LogPosition returns the latest position that the log is known to have reached. It does no I/O.
-func (j *journal) LogPosition() LogPosition { return cmp.Or(j.db.floor.Load(), &Position{}).Log }
+func (j *Journal) LogPosition() LogPosition { return cmp.Or(j.db.floor.Load(), &Position{}).Log }
 
 // poll notices a database that has gone back, finishes the work of other processes, and answers a challenge.
 func (l *bucketLog) poll(ctx context.Context) error { return l.pollOnce(ctx, true) }
@@ -83,7 +83,7 @@ func (l *bucketLog) poll(ctx context.Context) error { return l.pollOnce(ctx, tru
 func (l *bucketLog) pollOnce(ctx context.Context, lookAhead bool) error {
 	floor := l.j.db.floor.Load()
 	s, err := l.state(ctx)
-	noLog := s.schema < db.SchemaOf(logFormat) && !s.lacks(floor)
+	noLog := s.schema < db.SchemaOf(LogFormat) && !s.lacks(floor)
 	if err != nil || noLog {
 		return err
 	}
@@ -120,7 +120,7 @@ func (l *bucketLog) pollOnce(ctx context.Context, lookAhead bool) error {
 // probe reports whether a challenge is waiting for the entry after p, or else whether the log does not end at p.
 func (l *bucketLog) probe(ctx context.Context, p LogPosition, lookAhead bool) (challenged, doubtful bool, err error) {
 	if l.unsighted(p) {
-		if err := l.confirm(ctx, p); errors.Is(err, errBehind) {
+		if err := l.confirm(ctx, p); errors.Is(err, ErrBehind) {
 			return false, true, nil
 		} else if err != nil {
 			return false, false, err
@@ -150,7 +150,7 @@ func (l *bucketLog) recordAddress(ctx context.Context) error {
 
 // RunLog polls the log until ctx ends, and maintains it while leads returns true. It returns an error that wraps
 // ErrWrongHistory if the node must stop.
-func (j *journal) RunLog(ctx context.Context, leads func() bool) error {
+func (j *Journal) RunLog(ctx context.Context, leads func() bool) error {
 	l := j.log
 	if l == nil {
 		return nil
@@ -218,10 +218,10 @@ func (e NoProofError) Error() string { return string(e) }
 
 const errLogUnreadable NoProofError = "this node cannot read the catalog log"
 
-// ProveEnd returns errBehind unless p is the last entry of the store's history. The next entry can also be absent because it was
+// ProveEnd returns ErrBehind unless p is the last entry of the store's history. The next entry can also be absent because it was
 // trimmed, because a new epoch has skipped its number, or because the bucket has another history. A trim mark and an epoch's checkpoint
 // are written before they take effect, so the listing must come after the lookup.
-func (j *journal) ProveEnd(p LogPosition, timeout time.Duration) error {
+func (j *Journal) ProveEnd(p LogPosition, timeout time.Duration) error {
 	l := j.log
 	ctx, cancel := context.WithTimeout(l.ctx, timeout)
 	defer cancel()
@@ -230,14 +230,14 @@ func (j *journal) ProveEnd(p LogPosition, timeout time.Duration) error {
 		return fmt.Errorf("%w: %w", errLogUnreadable, err)
 	}
 	if slices.ContainsFunc(x.Checkpoints, func(c logstore.Checkpoint) bool { return c.Epoch > p.Epoch }) {
-		return errBehind
+		return ErrBehind
 	}
 	return l.confirm(ctx, p)
 }
 
 // AwaitLogged returns nil once the log has every change to tokens and tenants that was made before the call. Until then, a node
 // without the database cannot notice those changes. It waits for the bucket for a few seconds.
-func (j *journal) AwaitLogged(ctx context.Context) error {
+func (j *Journal) AwaitLogged(ctx context.Context) error {
 	if !j.Logged() {
 		return nil
 	}
@@ -251,15 +251,15 @@ func (j *journal) AwaitLogged(ctx context.Context) error {
 }
 
 // Reconcile returns nil when the database is current. The journal must have a log.
-func (j *journal) Reconcile(ctx context.Context) error { return j.log.reconcile(ctx) }
+func (j *Journal) Reconcile(ctx context.Context) error { return j.log.reconcile(ctx) }
 
 // ReconcileIfUnlogged precedes a commit. A store that seems to have no log may have a database that has lost its start.
-func (j *journal) ReconcileIfUnlogged(ctx context.Context) error {
+func (j *Journal) ReconcileIfUnlogged(ctx context.Context) error {
 	if j.log == nil || !j.host.Known() || j.Logged() {
 		return nil
 	}
 	if err := j.log.reconcile(ctx); err != nil {
-		return logUnavailable(err)
+		return LogUnavailable(err)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 // viewFor is Store.View for a database at p, which an earlier release may have used to claim the bucket. A claim records the
 // name of the last checkpoint.
-func viewFor(ctx context.Context, b logstore.Store, d *database, p Position) (logstore.View, error) {
+func viewFor(ctx context.Context, b logstore.Store, d *Database, p Position) (logstore.View, error) {
 	v, err := b.View(ctx)
 	sameStore := v.Head != nil && p.Store == v.Head.Store && p.Restored == v.Head.Restored
 	mayHaveClaimed := sameStore && p.Log.Seq == 0 && p.Epoch > v.Head.StoreEpoch
@@ -20,8 +20,8 @@ func viewFor(ctx context.Context, b logstore.Store, d *database, p Position) (lo
 		return v, err
 	}
 	var claimed string
-	err = d.Read(ctx, func(t *transaction) (err error) {
-		claimed, err = readBucketProperty(ctx, t, owner.CopiesProperty)
+	err = d.Read(ctx, func(t *Tx) (err error) {
+		claimed, err = ReadBucketProperty(ctx, t, owner.CopiesProperty)
 		return err
 	})
 	if slices.ContainsFunc(v.Checkpoints, func(c logstore.Checkpoint) bool { return strings.Contains(claimed, c.Name) }) {

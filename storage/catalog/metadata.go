@@ -19,7 +19,7 @@ import (
 // writeMetadata leaves out what the database refuses.
 func (c *Catalog) writeMetadata(ctx context.Context, list []observedMetadata) error {
 	var refused []error
-	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) (err error) {
+	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) (err error) {
 		if list, err = c.withoutErased(ctx, t, list); err != nil || len(list) == 0 {
 			return err
 		}

@@ -67,7 +67,7 @@ func (c *Catalog) OrphanCandidates(ctx context.Context, before time.Time, limit 
 		list = append(list, s)
 		return err
 	}
-	err := c.journal.look(ctx, func(t *transaction) error {
+	err := c.journal.Read(ctx, func(t *transaction) error {
 		list = nil
 		return eachOrphanCandidate(ctx, t, collect, `WHERE s.found_at < ? ORDER BY s.found_at, s.name LIMIT ?`, before.UnixMilli(), limit)
 	})

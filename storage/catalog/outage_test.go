@@ -53,12 +53,12 @@ func TestUnlistedErrorsAreOutages(t *testing.T) {
 		for name, call := range map[string]func() error{"version check": func() error { return r.reader.Current(ctx) }, "renewal": renew} {
 			setCode(code)
 			wantRefusal(t, call(), ErrUnavailable, code)
-			if cause := r.reader.journal.outageCause(); cause == nil || !strings.Contains(cause.Error(), "injected failure") {
+			if cause := r.reader.journal.OutageCause(); cause == nil || !strings.Contains(cause.Error(), "injected failure") {
 				t.Fatalf("after a %s with the code %s, the outage is %v", name, code, cause)
 			}
 			r.must(r.reader.CurrentForRead(ctx))
 			setCode("")
-			r.must(errors.Join(r.reader.Current(ctx), renew(), r.reader.journal.outageCause()))
+			r.must(errors.Join(r.reader.Current(ctx), renew(), r.reader.journal.OutageCause()))
 		}
 	}
 
@@ -74,7 +74,7 @@ func TestProofsDoNotHideCorruption(t *testing.T) {
 		r.must(err)
 		r.must(r.reader.ProveCurrent(t.Context()))
 		if err := r.reader.CurrentForRead(t.Context()); !errors.Is(err, series.ErrCorrupt) || r.reader.Unavailable() {
-			t.Errorf("got %v, and the outage %v", err, r.reader.journal.outageCause())
+			t.Errorf("got %v, and the outage %v", err, r.reader.journal.OutageCause())
 		}
 	})
 }

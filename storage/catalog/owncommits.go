@@ -39,29 +39,29 @@ type ownHistory struct {
 }
 
 // RecordOwnFlush remembers a flush that this node has committed without a log.
-func (j *journal) RecordOwnFlush(commit OwnCommit) {
+func (j *Journal) RecordOwnFlush(commit OwnCommit) {
 	j.own.mu.Lock()
 	defer j.own.mu.Unlock()
 	j.own.commits.Flush = commit
 }
 
 // RecordOwnDelete remembers a delete that this node has committed without a log.
-func (j *journal) RecordOwnDelete(commit OwnCommit) {
+func (j *Journal) RecordOwnDelete(commit OwnCommit) {
 	j.own.mu.Lock()
 	defer j.own.mu.Unlock()
 	j.own.commits.Delete = commit
 }
 
 // OwnCommits returns the value for Options.Commits at the node's next start.
-func (j *journal) OwnCommits() OwnCommits {
+func (j *Journal) OwnCommits() OwnCommits {
 	j.own.mu.Lock()
 	defer j.own.mu.Unlock()
 	return j.own.commits
 }
 
 // Lacks reports whether the catalog has lost one of a node's commits, or is marked as stale.
-func (j *journal) Lacks(ctx context.Context, own OwnCommits) (lacks bool, err error) {
-	err = j.db.Read(ctx, func(t *transaction) error {
+func (j *Journal) Lacks(ctx context.Context, own OwnCommits) (lacks bool, err error) {
+	err = j.db.Read(ctx, func(t *Tx) error {
 		p, err := readHistoryPosition(ctx, t)
 		if err != nil {
 			return err
@@ -75,7 +75,7 @@ func (j *journal) Lacks(ctx context.Context, own OwnCommits) (lacks bool, err er
 
 // checkOwnCommits returns a staleError if a catalog at p has lost one of the commits. A node that has only committed through the
 // log has none, so this reads nothing.
-func (j *journal) checkOwnCommits(ctx context.Context, t *transaction, p Position, own OwnCommits) error {
+func (j *Journal) checkOwnCommits(ctx context.Context, t *Tx, p Position, own OwnCommits) error {
 	lost, err := j.firstLost(ctx, t, p, own.Delete, own.Flush)
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (j *journal) checkOwnCommits(ctx context.Context, t *transaction, p Positio
 }
 
 // firstLost returns the first of the commits that a catalog at p should have but does not, or the zero value.
-func (j *journal) firstLost(ctx context.Context, t *transaction, p Position, commits ...OwnCommit) (OwnCommit, error) {
+func (j *Journal) firstLost(ctx context.Context, t *Tx, p Position, commits ...OwnCommit) (OwnCommit, error) {
 	for i, own := range commits {
 		if own.Token == "" || own.Store != p.Store || own.Epoch != p.Epoch || slices.Contains(commits[:i], own) {
 			continue
@@ -109,7 +109,7 @@ func (j *journal) firstLost(ctx context.Context, t *transaction, p Position, com
 
 // staleError means that the database lacks a commit.
 type staleError struct {
-	mark string // The value of staleProperty.
+	mark string // The value of StaleProperty.
 }
 
 func (e staleError) Error() string {
@@ -131,11 +131,11 @@ func (p Position) CheckNotStale() error {
 const markTimeout = 10 * time.Second
 
 // markStale makes other nodes stop too. It bypasses the log, because a stale catalog must not append to one.
-func (j *journal) markStale(ctx context.Context, stale staleError) error {
+func (j *Journal) markStale(ctx context.Context, stale staleError) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), markTimeout)
 	defer cancel()
-	return j.db.Write(ctx, db.Direct, func(t *transaction) error {
-		_, err := t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING`, staleProperty, stale.mark)
+	return j.db.Write(ctx, db.Direct, func(t *Tx) error {
+		_, err := t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING`, StaleProperty, stale.mark)
 		return err
 	})
 }

@@ -16,9 +16,9 @@ import (
 
 // Names of rows in the bucket table.
 const (
-	epochProperty    = "epoch"
+	EpochProperty    = "epoch"
 	RestoredProperty = "restored"
-	staleProperty    = "stale"
+	StaleProperty    = "stale"
 )
 
 // ErrWrongHistory means that a catalog is not the continuation of the one that a node has been using.
@@ -43,8 +43,8 @@ func (p Position) Before(q Position) bool {
 }
 
 // Position reads the current position from the database.
-func (j *journal) Position(ctx context.Context) (p Position, err error) {
-	err = j.look(ctx, func(t *transaction) error {
+func (j *Journal) Position(ctx context.Context) (p Position, err error) {
+	err = j.Read(ctx, func(t *Tx) error {
 		p, err = readHistoryPosition(ctx, t)
 		return err
 	})
@@ -54,11 +54,11 @@ func (j *journal) Position(ctx context.Context) (p Position, err error) {
 	return p, nil
 }
 
-func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err error) {
+func readHistoryPosition(ctx context.Context, t *Tx) (p Position, err error) {
 	const note = `coalesce((SELECT value FROM bucket WHERE name = ?), '')`
 	var log, epoch, restored string
 	err = t.QueryRow(ctx, `SELECT version, `+note+`, `+note+`, `+note+`, `+note+`, `+note+` FROM catalog_state WHERE id = 1`,
-		owner.IdentityProperty, staleProperty, positionProperty, epochProperty, RestoredProperty).Scan(&p.Version, &p.Store, &p.stale, &log, &epoch, &restored)
+		owner.IdentityProperty, StaleProperty, PositionProperty, EpochProperty, RestoredProperty).Scan(&p.Version, &p.Store, &p.stale, &log, &epoch, &restored)
 	if errors.Is(err, sql.ErrNoRows) {
 		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: its state is missing")
 	}
@@ -66,13 +66,13 @@ func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err e
 		return p, err
 	}
 	if err := json.Unmarshal([]byte(cmp.Or(log, "{}")), &p.Log); err != nil {
-		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", positionProperty, err)
+		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", PositionProperty, err)
 	}
 	if p.Epoch, err = strconv.ParseInt(cmp.Or(epoch, "0"), 10, 64); err == nil {
 		p.Restored, err = strconv.ParseInt(cmp.Or(restored, "0"), 10, 64)
 	}
 	if err != nil {
-		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s or %s: %w", epochProperty, RestoredProperty, err)
+		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s or %s: %w", EpochProperty, RestoredProperty, err)
 	}
 	return p, nil
 }

@@ -10,7 +10,7 @@ import (
 // Postdated returns up to limit removed files, and as many retired Iceberg objects, whose removal is dated in the future because
 // the clock has since been set back.
 func (c *Catalog) Postdated(ctx context.Context, limit int) (files []DeletedFile, icebergObjects []string, err error) {
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		files, icebergObjects = nil, nil
 		now, err := c.clock(ctx, t)
 		if err != nil {

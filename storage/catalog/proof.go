@@ -105,7 +105,7 @@ func (c *Catalog) CurrentForRead(ctx context.Context) error {
 	timer := time.AfterFunc(delay, prove)
 	err := c.Current(waiting)
 	proofStarted := !timer.Stop()
-	if err == nil || ctx.Err() != nil || showsBadHistory(err) {
+	if err == nil || ctx.Err() != nil || ShowsBadHistory(err) {
 		return err
 	}
 	if proven := waiting.Err() != nil; proven {
@@ -134,7 +134,7 @@ func (c *Catalog) prove() error {
 	if err == nil {
 		err = c.journal.ProveEnd(position, proofTimeout)
 	}
-	if errors.Is(err, errBehind) {
+	if errors.Is(err, ErrBehind) {
 		err = errLogHasChanged
 	}
 	result := proofCurrent

@@ -77,7 +77,7 @@ func (c *Catalog) Quarantined(ctx context.Context) ([]Quarantined, error) {
 // changeWatched changes the orphan candidates or the quarantine, and updates their metrics.
 func (c *Catalog) changeWatched(ctx context.Context, fn func(*transaction) error) error {
 	var left watched
-	err := c.journal.write(ctx, db.LogFirst, func(t *transaction) error {
+	err := c.journal.Write(ctx, db.LogFirst, func(t *transaction) error {
 		if err := holds(ctx, t); err != nil {
 			return err
 		}

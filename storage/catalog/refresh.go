@@ -22,7 +22,7 @@ import (
 // Refresh brings the snapshot up to date with what others have committed. It waits for no
 // commit. After an error the snapshot is what it was.
 func (c *Catalog) Refresh(ctx context.Context) error {
-	err := c.journal.ready()
+	err := c.journal.Ready()
 	if err == nil {
 		err = c.refresh(ctx)
 	}
@@ -33,12 +33,12 @@ func (c *Catalog) Refresh(ctx context.Context) error {
 }
 
 func (c *Catalog) refresh(ctx context.Context) error {
-	refreshed := c.journal.beginRefresh()
+	refreshed := c.journal.BeginRefresh()
 	known := c.current.Load()
 	var next, instead *Snapshot
 	var watched watched
 	err := c.journal.Verified(ctx, func(t *transaction, _ Position) error {
-		st, err := readState(ctx, t)
+		st, err := ReadState(ctx, t)
 		if err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (c *Catalog) refresh(ctx context.Context) error {
 		return err
 	}
 	if instead != nil && c.journal.Shared() {
-		return c.journal.reject(ctx, series.Errorf(ErrWrongHistory, "the catalog is stale: it does not continue from version %d, which this node has read. %s", known.Version(), owner.Remedies))
+		return c.journal.Reject(ctx, series.Errorf(ErrWrongHistory, "the catalog is stale: it does not continue from version %d, which this node has read. %s", known.Version(), owner.Remedies))
 	}
 	c.publish(next, instead)
 	c.metrics.watch(watched)
@@ -70,7 +70,7 @@ func (c *Catalog) refresh(ctx context.Context) error {
 // catchUp returns the snapshot at st, from one that may be older. If there is
 // none, or the rows of removals that s has not seen were purged, it starts from
 // nothing.
-func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) (*Snapshot, error) {
+func catchUp(ctx context.Context, t *transaction, s *Snapshot, st State) (*Snapshot, error) {
 	ch := Change{Version: st.Version}
 	collect := func(r *fileRow, err error) error {
 		switch f := &r.File; {
@@ -108,7 +108,7 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) 
 		if ch.Facts, err = tableEdits(ctx, t, s.Version()); err != nil {
 			return nil, err
 		}
-		retention, err := readBucketProperty(ctx, t, retentionStateProperty)
+		retention, err := ReadBucketProperty(ctx, t, retentionStateProperty)
 		if err != nil {
 			return nil, err
 		}
@@ -143,7 +143,7 @@ func tablesProof(s *Snapshot, st TablesState) error {
 }
 
 // proof is an error unless the snapshot is what the state says.
-func proof(s *Snapshot, st catalogState) error {
+func proof(s *Snapshot, st State) error {
 	switch {
 	case s.Version() != st.Version:
 		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: files have version %d, but the catalog state has version %d", s.Version(), st.Version)
@@ -203,7 +203,7 @@ func (c *Catalog) Current(ctx context.Context) error {
 	if err := c.journal.Rejected(); err != nil {
 		return err
 	}
-	if err := c.journal.ready(); err != nil {
+	if err := c.journal.Ready(); err != nil {
 		return err
 	}
 	switch {
@@ -221,7 +221,7 @@ func (c *Catalog) awaitCheck(ctx context.Context, check func() error) error {
 	if err := ctx.Err(); err != nil { // The caller has spent its time on something else.
 		return err
 	}
-	if err := c.journal.knownOutage(ctx); err != nil {
+	if err := c.journal.KnownOutage(ctx); err != nil {
 		return err
 	}
 	err := c.rounds.Ask(ctx, check)
@@ -260,10 +260,10 @@ func (c *Catalog) readVersion(ctx context.Context) (s state, err error) {
 	query := `SELECT ` + fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + now + `, false),
 				CASE WHEN name LIKE '` + NodeLeasePrefix + `%' THEN
 					coalesce((SELECT value FROM bucket WHERE bucket.name = '` + WALInUseProperties + `' || holder), '') <> '' ELSE false END,
-				coalesce((SELECT value FROM bucket WHERE bucket.name = '` + positionProperty + `'), ''),
+				coalesce((SELECT value FROM bucket WHERE bucket.name = '` + PositionProperty + `'), ''),
 				coalesce((SELECT access_state.version FROM access_state WHERE access_state.id = 1), 0)
-			FROM catalog_state LEFT JOIN leases ON ` + awaitedNodes + `
-				OR (` + replicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + now + `
+			FROM catalog_state LEFT JOIN leases ON ` + AwaitedNodes + `
+				OR (` + ReplicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + now + `
 			WHERE id = 1`
 	err = c.journal.SelectUnchecked(ctx, query, func(found *sql.Rows) error {
 		s = state{}
@@ -293,11 +293,11 @@ func (c *Catalog) askVersion() error {
 	c.metrics.versionChecks.Inc()
 	err := c.checkVersion(ctx)
 	if errors.Is(err, errSlowRefresh) { // The database has just returned its version. If the refresh fails, a later check reports that.
-		c.journal.answered(nil)
+		c.journal.Answered(nil)
 		return err
 	}
-	err = asOutage(err)
-	c.journal.answered(err)
+	err = AsOutage(err)
+	c.journal.Answered(err)
 	return err
 }
 
@@ -310,7 +310,7 @@ func (c *Catalog) checkVersion(ctx context.Context) error {
 		}
 	}
 	if db.IsMissingTable(err) && c.Logged() {
-		err = logUnavailable(errBehind)
+		err = LogUnavailable(ErrBehind)
 	}
 	if err != nil {
 		return fmt.Errorf("read catalog version: %w", err)
@@ -458,7 +458,7 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 			if err = c.Current(ctx); err == nil { // Neither a stale mark nor every lost commit changes the version.
 				err = c.journal.Verified(ctx, func(*transaction, Position) error { return nil })
 			}
-			if cause := c.journal.outageCause(); cause == nil {
+			if cause := c.journal.OutageCause(); cause == nil {
 				outage.Succeeded()
 			} else if ctx.Err() == nil { // Clients may see only a redacted error, and none at all while proofs succeed.
 				outage.Failed(cause)

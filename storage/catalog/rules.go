@@ -27,15 +27,15 @@ type RuleGroupsVersion struct {
 	Digest uint32
 }
 
-func (s *accessState) addRuleGroup(n int64, g RuleGroup) {
+func (s *AccessState) addRuleGroup(n int64, g RuleGroup) {
 	sum := rowsum.New()
 	sum.Text(string(g.Tenant), g.Namespace, g.Name, g.Definition)
 	s.Rows += n
 	s.Digest += uint32(n) * sum.Sum()
 }
 
-func scanRuleGroupsState(from db.Scanner) (accessState, error) {
-	s, err := scanAccessState(from)
+func scanRuleGroupsState(from db.Scanner) (AccessState, error) {
+	s, err := ScanAccessState(from)
 	if err != nil {
 		return s, fmt.Errorf("table rule_groups_state: %w", err)
 	}
@@ -55,13 +55,13 @@ func selectRuleGroups(ctx context.Context, t *transaction, where string, args ..
 }
 
 func readRuleGroups(ctx context.Context, t *transaction, known *RuleGroupsVersion) ([]RuleGroup, RuleGroupsVersion, error) {
-	want, err := scanRuleGroupsState(t.QueryRow(ctx, `SELECT `+accessColumns+` FROM rule_groups_state WHERE id = 1`))
+	want, err := scanRuleGroupsState(t.QueryRow(ctx, `SELECT `+AccessColumns+` FROM rule_groups_state WHERE id = 1`))
 	version := RuleGroupsVersion{Number: want.Version, Digest: want.Digest}
 	if err != nil || known != nil && *known == version {
 		return nil, version, err
 	}
 	list, err := selectRuleGroups(ctx, t, ``)
-	got := accessState{Version: want.Version}
+	got := AccessState{Version: want.Version}
 	for _, g := range list {
 		got.addRuleGroup(1, g)
 	}
@@ -74,7 +74,7 @@ func readRuleGroups(ctx context.Context, t *transaction, known *RuleGroupsVersio
 // RuleGroups returns the rule groups of all tenants, in no particular order. If their version is still known, it returns
 // only the version.
 func (c *Catalog) RuleGroups(ctx context.Context, known RuleGroupsVersion) (list []RuleGroup, version RuleGroupsVersion, err error) {
-	err = c.journal.look(ctx, func(t *transaction) (err error) {
+	err = c.journal.Read(ctx, func(t *transaction) (err error) {
 		list, version, err = readRuleGroups(ctx, t, &known)
 		return err
 	})
@@ -88,8 +88,8 @@ func (c *Catalog) RuleGroups(ctx context.Context, known RuleGroupsVersion) (list
 // and may modify the slice. change may be called more than once. If it fails, nothing changes and its error is returned.
 func (c *Catalog) ChangeRuleGroups(ctx context.Context, tenant series.Tenant, change func([]RuleGroup) ([]RuleGroup, error)) error {
 	var rejected error
-	err := c.journal.write(ctx, db.DatabaseFirst, func(t *transaction) error {
-		s, err := scanRuleGroupsState(t.LockState("rule_groups_state", accessColumns))
+	err := c.journal.Write(ctx, db.DatabaseFirst, func(t *transaction) error {
+		s, err := scanRuleGroupsState(t.LockState("rule_groups_state", AccessColumns))
 		if err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func ruleGroupsNotIn(list, other []RuleGroup) []RuleGroup {
 	return slices.DeleteFunc(slices.Clone(list), func(g RuleGroup) bool { return set[g] })
 }
 
-func replaceRuleGroups(ctx context.Context, t *transaction, s accessState, removed, added []RuleGroup) error {
+func replaceRuleGroups(ctx context.Context, t *transaction, s AccessState, removed, added []RuleGroup) error {
 	if len(removed)+len(added) == 0 {
 		return nil
 	}
@@ -136,7 +136,7 @@ func replaceRuleGroups(ctx context.Context, t *transaction, s accessState, remov
 	}
 	s.Version++
 	_, err := t.Exec(ctx, `UPDATE rule_groups_state SET version = ?, row_count = ?, digest = ?, checksum = ? WHERE id = 1`,
-		s.Version, s.Rows, int64(s.Digest), int64(s.checksum()))
+		s.Version, s.Rows, int64(s.Digest), int64(s.Checksum()))
 	return err
 }
 
@@ -171,7 +171,7 @@ func (p RuleCheckpoint) checksum() int64 {
 // in the future, so a node that has lost its lease cannot undo its successor's progress.
 func (c *Catalog) SaveRuleCheckpoints(ctx context.Context, list []RuleCheckpoint) error {
 	saved := slices.DeleteFunc(slices.Clone(list), func(p RuleCheckpoint) bool { return p.State == "" })
-	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
 		for _, p := range list {
 			if p.State != "" {
 				continue
@@ -243,7 +243,7 @@ func (c *Catalog) RuleSlots(ctx context.Context) (map[string]int64, error) {
 
 // ExpireRuleCheckpoints deletes the checkpoints of groups that have not been evaluated for a long time.
 func (c *Catalog) ExpireRuleCheckpoints(ctx context.Context) error {
-	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `DELETE FROM rule_checkpoints WHERE slot < `+t.Now()+` - ?`, ruleCheckpointsKept.Milliseconds())
 		return err
 	})
@@ -258,7 +258,7 @@ func (c *Catalog) DeleteRules(ctx context.Context, tenant series.Tenant) error {
 	if err := c.ChangeRuleGroups(ctx, tenant, func([]RuleGroup) ([]RuleGroup, error) { return nil, nil }); err != nil {
 		return err
 	}
-	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `DELETE FROM rule_checkpoints WHERE tenant = ?`, string(tenant))
 		return err
 	})

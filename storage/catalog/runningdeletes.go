@@ -15,7 +15,7 @@ import (
 // AnnounceDelete makes DeleteMayBeRunning report true for a tenant, for the given time. The tenant's deletes share one record, which is
 // never withdrawn, so none can end another's announcement.
 func (c *Catalog) AnnounceDelete(ctx context.Context, tenant series.Tenant, term time.Duration) error {
-	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err
@@ -30,7 +30,7 @@ func (c *Catalog) AnnounceDelete(ctx context.Context, tenant series.Tenant, term
 
 // DeleteMayBeRunning reports whether a delete of the tenant was announced, and the announcement has not expired.
 func (c *Catalog) DeleteMayBeRunning(ctx context.Context, tenant series.Tenant) (running bool, err error) {
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
 		if err != nil {
 			return err

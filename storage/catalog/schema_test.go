@@ -38,7 +38,7 @@ func TestReleasedSchemas(t *testing.T) {
 var oldMetrics = []string{strings.Repeat("long", 1500), strings.Repeat("long", 1500) + "er", "up"}
 
 // fillOld writes a file and its tables as schemas up to 5 have them.
-func fillOld(t *testing.T, d *database, err error, schema int64) {
+func fillOld(t *testing.T, d *Database, err error, schema int64) {
 	t.Helper()
 	if err == nil {
 		err = d.MigrateTo(t.Context(), schema)
@@ -69,7 +69,7 @@ func fillOld(t *testing.T, d *database, err error, schema int64) {
 		if err := writeTablesState(ctx, tx, tables); err != nil {
 			return err
 		}
-		return writeState(ctx, tx, catalogState{Version: 1, Live: 1, Digest: f.File.Checksum()})
+		return WriteState(ctx, tx, State{Version: 1, Live: 1, Digest: f.File.Checksum()})
 	}
 	if err := d.Write(t.Context(), db.Direct, func(tx *transaction) error { return write(t.Context(), tx) }); err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ func TestStandstillInTransaction(t *testing.T) {
 	tries := 0
 	go func() {
 		done <- still.journal.ForTests().Database().Write(t.Context(), db.Direct, func(tx *transaction) error {
-			if _, err := lockState(tx); err != nil {
+			if _, err := LockState(tx); err != nil {
 				return err
 			}
 			if tries++; tries == 1 {

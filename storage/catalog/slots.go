@@ -28,10 +28,10 @@ func UnderSlot(ctx context.Context, s Slot) context.Context { return UnderLease(
 
 // Slots returns all slots that have ever been taken, by name.
 func (c *Catalog) Slots(ctx context.Context) (list []Slot, err error) {
-	if err := c.journal.ready(); err != nil {
+	if err := c.journal.Ready(); err != nil {
 		return nil, fmt.Errorf("list replica slots: %w", err)
 	}
-	err = c.journal.look(ctx, func(t *transaction) error {
+	err = c.journal.Read(ctx, func(t *transaction) error {
 		list = nil
 		return t.Each(ctx, "replica slots", func(row db.Scanner) error {
 			var s Slot
@@ -42,7 +42,7 @@ func (c *Catalog) Slots(ctx context.Context) (list []Slot, err error) {
 			}
 			list = append(list, s)
 			return err
-		}, `SELECT name, holder, fence, about, expires_at > `+t.Now()+` FROM leases WHERE `+replicaLeases+` ORDER BY name`)
+		}, `SELECT name, holder, fence, about, expires_at > `+t.Now()+` FROM leases WHERE `+ReplicaLeases+` ORDER BY name`)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list replica slots: %w", err)
@@ -76,7 +76,7 @@ func (c *Catalog) ReleaseSlot(ctx context.Context, s Slot) error {
 }
 
 func (c *Catalog) changeSlot(ctx context.Context, name string, fn func(*transaction) error) error {
-	if err := c.journal.write(ctx, db.LogFirst, fn); err != nil {
+	if err := c.journal.Write(ctx, db.LogFirst, fn); err != nil {
 		return fmt.Errorf("update slot %s: %w", name, err)
 	}
 	return nil
@@ -84,7 +84,7 @@ func (c *Catalog) changeSlot(ctx context.Context, name string, fn func(*transact
 
 // Report replaces what a node has published under a name. Descriptions returns it. Reports are not logged.
 func (c *Catalog) Report(ctx context.Context, name, node, text string, term time.Duration) error {
-	err := c.journal.write(ctx, db.NotLogged, func(t *transaction) error {
+	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
 		_, err := t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+` + ?, ?)
 			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at, about = excluded.about`,
 			name, node, term.Milliseconds(), text)

@@ -13,15 +13,15 @@ import (
 
 // This file reads and writes the rows that hold the versions and totals of the other tables.
 
-// catalogState is the one row that says what all others add up to.
-type catalogState struct {
+// State is the one row that says what all others add up to.
+type State struct {
 	Version int64  // Of the last commit.
 	Purged  int64  // Highest version of a removal whose row was purged.
 	Live    int64  // Number of live files.
 	Digest  uint32 // Sum of their checksums.
 }
 
-func (s catalogState) checksum() uint32 {
+func (s State) checksum() uint32 {
 	var c rowsum.Fields
 	c.Numbers(s.Version, s.Purged, s.Live, int64(s.Digest))
 	return c.Sum()
@@ -29,31 +29,31 @@ func (s catalogState) checksum() uint32 {
 
 const stateColumns = `version, purged, live, digest, checksum`
 
-// readState reads the state as of the transaction.
-func readState(ctx context.Context, t *transaction) (catalogState, error) {
+// ReadState reads the state as of the transaction.
+func ReadState(ctx context.Context, t *Tx) (State, error) {
 	return scanState(t.QueryRow(ctx, `SELECT `+stateColumns+` FROM catalog_state WHERE id = 1`))
 }
 
-// lockState reads the state and makes every other writer wait until the
+// LockState reads the state and makes every other writer wait until the
 // transaction ends, so that versions become visible in their order.
-func lockState(t *transaction) (catalogState, error) {
+func LockState(t *Tx) (State, error) {
 	return scanState(t.LockState("catalog_state", stateColumns))
 }
 
-// stateError is what is wrong if a state, which is always there, was not read.
-func stateError(what string, err error) error {
+// StateError is what is wrong if a state, which is always there, was not read.
+func StateError(what string, err error) error {
 	if errors.Is(err, sql.ErrNoRows) {
 		return series.Errorf(series.ErrCorrupt, "%s is corrupt: row is missing", what)
 	}
 	return fmt.Errorf("read %s: %w", what, err)
 }
 
-func scanState(from db.Scanner) (catalogState, error) {
-	var s catalogState
+func scanState(from db.Scanner) (State, error) {
+	var s State
 	var digest, sum int64
 	err := from.Scan(&s.Version, &s.Purged, &s.Live, &digest, &sum)
 	if err != nil {
-		return s, stateError("catalog state", err)
+		return s, StateError("catalog state", err)
 	}
 	s.Digest = uint32(digest)
 	if int64(s.Digest) != digest || int64(s.checksum()) != sum {
@@ -62,7 +62,8 @@ func scanState(from db.Scanner) (catalogState, error) {
 	return s, nil
 }
 
-func writeState(ctx context.Context, t *transaction, s catalogState) error {
+// WriteState replaces the state, which the transaction has locked.
+func WriteState(ctx context.Context, t *Tx, s State) error {
 	_, err := t.Exec(ctx, `UPDATE catalog_state SET version = ?, purged = ?, live = ?, digest = ?, checksum = ? WHERE id = 1`,
 		s.Version, s.Purged, s.Live, int64(s.Digest), int64(s.checksum()))
 	if err != nil {
@@ -71,36 +72,39 @@ func writeState(ctx context.Context, t *transaction, s catalogState) error {
 	return nil
 }
 
-// accessState is what the rows must add up to: one that is missing could be a tenant's retention.
-type accessState struct {
+// AccessState is what the rows must add up to: one that is missing could be a tenant's retention.
+type AccessState struct {
 	Version, Rows int64
 	Digest        uint32 // Sum of the checksums of rows.
 }
 
-func (s accessState) checksum() uint32 {
+// Checksum is stored with the state.
+func (s AccessState) Checksum() uint32 {
 	var c rowsum.Fields
 	c.Numbers(s.Version, s.Rows, int64(s.Digest))
 	return c.Sum()
 }
 
-// add counts a row; n is -1 to take it out.
-func (s *accessState) add(n int64, name, value string) {
+// Add counts a row; n is -1 to take it out.
+func (s *AccessState) Add(n int64, name, value string) {
 	sum := rowsum.New()
 	sum.Text(name, value)
 	s.Rows += n
 	s.Digest += uint32(n) * sum.Sum()
 }
 
-const accessColumns = `version, row_count, digest, checksum`
+// AccessColumns are the columns that ScanAccessState reads.
+const AccessColumns = `version, row_count, digest, checksum`
 
-func scanAccessState(from db.Scanner) (accessState, error) {
-	var s accessState
+// ScanAccessState reads and verifies the totals of the tokens or of the rule groups.
+func ScanAccessState(from db.Scanner) (AccessState, error) {
+	var s AccessState
 	var digest, sum int64
 	if err := from.Scan(&s.Version, &s.Rows, &digest, &sum); err != nil {
-		return s, stateError("access state", err)
+		return s, StateError("access state", err)
 	}
 	s.Digest = uint32(digest)
-	if int64(s.Digest) != digest || int64(s.checksum()) != sum {
+	if int64(s.Digest) != digest || int64(s.Checksum()) != sum {
 		return s, series.Errorf(series.ErrCorrupt, "access state is corrupt: checksum mismatch")
 	}
 	return s, nil

@@ -133,7 +133,7 @@ func (c *Catalog) AddUsage(ctx context.Context, node, token string, list []usage
 			current = append(current, d)
 		}
 	}
-	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.WriteInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		if err := addUsage(ctx, t, "node/"+node, token, current); err != nil {
 			return err
 		}
@@ -172,7 +172,7 @@ func (c *Catalog) RetiredUsage(ctx context.Context, day int64) (retired RetiredU
 // SetUsage replaces what files tell of a day, and forgets days before the first one that is kept. It skips tenants that were
 // erased after before was read, because the name's next owner would see their metric names.
 func (c *Catalog) SetUsage(ctx context.Context, before RetiredUsage, list []usage.Day, first int64) error {
-	err := c.journal.writeInOrder(ctx, fenced(ctx, func(t *transaction) error {
+	err := c.journal.WriteInOrder(ctx, fenced(ctx, func(t *transaction) error {
 		if _, err := t.Exec(ctx, `DELETE FROM usage WHERE day < ?`, first); err != nil {
 			return fmt.Errorf("delete old usage records: %w", err)
 		}
