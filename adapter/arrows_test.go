@@ -23,7 +23,7 @@ var order = []string{
 	"storage/restrict", "storage/limits", "storage/manifest",
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
-	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog/db", "storage/catalog/bucketlog", "storage/catalog/logstore", "storage/catalog", "storage/wal",
+	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog/db", "storage/catalog/bucketlog", "storage/catalog/logstore", "storage/catalog/journal", "storage/catalog", "storage/wal",
 	"storage/head", "storage/oldwal", "storage/read", "storage/shardrpc", "storage/fsck", "storage", "storage/backup", "storage/guard", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
 	// Services.
 	"remote/rejected", "remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",

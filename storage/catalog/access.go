@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/series"
 )
 
@@ -17,12 +18,12 @@ type Access struct {
 }
 
 func readAccess(ctx context.Context, t *transaction, known int64) (a Access, err error) {
-	want, err := ScanAccessState(t.QueryRow(ctx, `SELECT `+AccessColumns+` FROM access_state WHERE id = 1`))
+	want, err := journal.ScanAccessState(t.QueryRow(ctx, `SELECT `+journal.AccessColumns+` FROM access_state WHERE id = 1`))
 	if err != nil || want.Version == known {
 		return Access{Version: want.Version}, err
 	}
 	a = Access{Version: want.Version, Notes: map[string]string{}}
-	got := AccessState{Version: want.Version}
+	got := journal.AccessState{Version: want.Version}
 	err = t.Each(ctx, "access", func(row db.Scanner) error {
 		var name, value string
 		if err := row.Scan(&name, &value); err != nil {
@@ -57,7 +58,7 @@ func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error)
 func (c *Catalog) UpdateAccess(ctx context.Context, name string, change func(old string) (string, error)) error {
 	var refused error
 	err := c.journal.Write(ctx, db.DatabaseFirst, func(t *transaction) error {
-		s, err := ScanAccessState(t.LockState("access_state", AccessColumns))
+		s, err := journal.ScanAccessState(t.LockState("access_state", journal.AccessColumns))
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/manifest"
 )
 
@@ -26,7 +27,7 @@ type (
 	WALPosition     = manifest.WALPosition
 )
 
-type transaction = Tx
+type transaction = journal.Tx
 
 // MoveSQLite renames the files of a SQLite catalog, or removes them if to is "".
 func MoveSQLite(from, to string) error { return db.MoveSQLite(from, to) }

@@ -9,6 +9,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -96,7 +97,7 @@ func (c *Catalog) AnyAbsent(ctx context.Context) (absent bool, err error) {
 		reports, err := readAppliedDeletes(ctx, t)
 		for _, r := range reports {
 			if err == nil && !absent && r.Expires >= now {
-				err = t.QueryRow(ctx, `SELECT count(*) = 0 FROM leases WHERE holder = ? AND `+AwaitedNodes, r.node).Scan(&absent)
+				err = t.QueryRow(ctx, `SELECT count(*) = 0 FROM leases WHERE holder = ? AND `+journal.AwaitedNodes, r.node).Scan(&absent)
 			}
 		}
 		return err

@@ -7,12 +7,13 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 )
 
 // BucketProperty returns the value of a bucket property, or "" if it is not set.
 func (c *Catalog) BucketProperty(ctx context.Context, name string) (value string, err error) {
 	err = c.journal.Read(ctx, func(t *transaction) error {
-		value, err = ReadBucketProperty(ctx, t, name)
+		value, err = journal.ReadBucketProperty(ctx, t, name)
 		return err
 	})
 	if err != nil {
@@ -26,7 +27,7 @@ func (w *edition) retentionState(ctx context.Context, t *transaction) error {
 		return nil
 	}
 	w.Change.RetentionState = w.edit.RetentionState
-	return WriteBucketProperty(ctx, t, retentionStateProperty, *w.edit.RetentionState)
+	return journal.WriteBucketProperty(ctx, t, retentionStateProperty, *w.edit.RetentionState)
 }
 
 // changeProperty runs a transaction that changes the bucket properties with a name or prefix. It cannot change those that are
@@ -42,14 +43,14 @@ func (c *Catalog) changeProperty(ctx context.Context, name string, fn func(*tran
 // current value and returns the new one. It may be called several times. The name must be declared in kinds.go.
 func (c *Catalog) UpdateBucketProperty(ctx context.Context, name string, change func(old string) string) (value string, err error) {
 	err = c.changeProperty(ctx, name, func(t *transaction) error {
-		old, err := ReadBucketProperty(ctx, t, name)
+		old, err := journal.ReadBucketProperty(ctx, t, name)
 		if err != nil {
 			return err
 		}
 		if value = change(old); value == old {
 			return nil
 		}
-		return WriteBucketProperty(ctx, t, name, value)
+		return journal.WriteBucketProperty(ctx, t, name, value)
 	})
 	if err != nil {
 		return "", fmt.Errorf("save bucket property %s: %w", name, err)
@@ -59,7 +60,7 @@ func (c *Catalog) UpdateBucketProperty(ctx context.Context, name string, change 
 
 // DeleteBucketProperties deletes the bucket properties whose names start with prefix.
 func (c *Catalog) DeleteBucketProperties(ctx context.Context, prefix string) error {
-	err := c.changeProperty(ctx, prefix, func(t *transaction) error { return DeleteProperties(ctx, t, prefix) })
+	err := c.changeProperty(ctx, prefix, func(t *transaction) error { return journal.DeleteProperties(ctx, t, prefix) })
 	if err != nil {
 		return fmt.Errorf("delete the catalog notes %s*: %w", prefix, err)
 	}
@@ -94,7 +95,7 @@ func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (
 		if err := p.CheckNotStale(); err != nil { // Commands may open a stale catalog, but must not back it up.
 			return err
 		}
-		version, err = WriteDump(ctx, t, DumpHeader{At: at}, begin)
+		version, err = journal.WriteDump(ctx, t, journal.DumpHeader{At: at}, begin)
 		return err
 	})
 	if err != nil {
@@ -106,6 +107,6 @@ func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (
 // Import makes a catalog in a new SQLite database, whose file is not there yet, of what Export
 // wrote. It returns the time of the export in milliseconds. Damage wraps series.ErrCorrupt.
 func Import(ctx context.Context, r io.Reader, path string) (at int64, err error) {
-	h, err := ReadDump(ctx, r, path, nil)
+	h, err := journal.ReadDump(ctx, r, path, nil)
 	return h.At, err
 }

@@ -16,6 +16,7 @@ import (
 	"herringbone/internal/instrument"
 	"herringbone/internal/work"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/manifest"
 	"herringbone/storage/reserve"
 	"herringbone/storage/series"
@@ -37,7 +38,7 @@ import (
 // Errors: damage wraps series.ErrCorrupt, a database that others kept busy for
 // too long series.ErrOverload.
 type Catalog struct {
-	journal  *Journal // The only way to the database.
+	journal  *journal.Journal // The only way to the database.
 	opts     Options
 	metrics  *metrics
 	metadata *metadataCache
@@ -184,7 +185,7 @@ func ReachPostgres(ctx context.Context, url string) (place string, err error) {
 }
 
 // openDatabase opens the catalog in d. It closes d after an error.
-func openDatabase(ctx context.Context, d *Database, o Options, reg prometheus.Registerer) (*Catalog, error) {
+func openDatabase(ctx context.Context, d *journal.Database, o Options, reg prometheus.Registerer) (*Catalog, error) {
 	c := newCatalog(d, o, reg)
 	if err := c.start(ctx); err != nil && !(o.Later && (!o.NeedsDatabase || d.Migrated()) && errors.Is(err, ErrUnavailable)) {
 		return nil, errors.Join(fmt.Errorf("open catalog %s: %w", d.Place, err), c.Close())
@@ -192,7 +193,7 @@ func openDatabase(ctx context.Context, d *Database, o Options, reg prometheus.Re
 	return c, nil
 }
 
-func newCatalog(d *Database, o Options, reg prometheus.Registerer) *Catalog {
+func newCatalog(d *journal.Database, o Options, reg prometheus.Registerer) *Catalog {
 	if o.Shared {
 		d.Share()
 	}
@@ -200,9 +201,9 @@ func newCatalog(d *Database, o Options, reg prometheus.Registerer) *Catalog {
 		d.SimulateOutages(o.Away)
 	}
 	c := &Catalog{opts: o, metrics: newMetrics(reg), refusals: make(chan []error, 1), starting: make(chan struct{}, 1)}
-	c.journal = newJournal(d, host{c}, journalOptions{
+	c.journal = journal.New(d, host{c}, journal.Options{
 		Log: o.Log, Later: o.Later, Verify: o.Verify, Commits: o.Commits, Reserve: o.Reserve, TokenAge: o.TokenAge, Now: o.now,
-		Metrics: journalMetrics{Retries: c.metrics.logRetries, WentBack: c.metrics.wentBack, Restored: c.metrics.restored, FollowErrors: c.metrics.followErrors},
+		Metrics: journal.Metrics{Retries: c.metrics.logRetries, WentBack: c.metrics.wentBack, Restored: c.metrics.restored, FollowErrors: c.metrics.followErrors},
 	})
 	instrument.New(reg, "herringbone_catalog_").GaugeFunc("format_version", "Format version of the store, which determines what this node writes.",
 		func() float64 { return float64(c.Format()) })
@@ -488,7 +489,7 @@ func (c *Catalog) Purge(ctx context.Context, ids []string) error {
 }
 
 func purge(ctx context.Context, t *transaction, ids []string) error {
-	st, err := LockState(t)
+	st, err := journal.LockState(t)
 	if err != nil {
 		return err
 	}
@@ -511,13 +512,13 @@ func purge(ctx context.Context, t *transaction, ids []string) error {
 			return fmt.Errorf("delete file records: %w", err)
 		}
 	}
-	return WriteState(ctx, t, st)
+	return journal.WriteState(ctx, t, st)
 }
 
 // PurgedVersion returns the latest version whose removed files the catalog may have forgotten.
 func (c *Catalog) PurgedVersion(ctx context.Context) (version int64, err error) {
 	err = c.journal.ReadUnchecked(ctx, func(t *transaction) error {
-		st, err := ReadState(ctx, t)
+		st, err := journal.ReadState(ctx, t)
 		version = st.Purged
 		return err
 	})
@@ -543,10 +544,10 @@ func (c *Catalog) Totals(ctx context.Context) (Totals, error) {
 }
 
 // wrap takes the result of db.OpenSQLite or db.OpenPostgres.
-func wrap(d *db.DB, err error) (*Database, error) {
+func wrap(d *db.DB, err error) (*journal.Database, error) {
 	if err != nil {
 		return nil, err
 	}
 	d.RowDurability = rowDurability
-	return NewDatabase(d), nil
+	return journal.NewDatabase(d), nil
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"herringbone/storage/catalog/catalogtest"
+	"herringbone/storage/catalog/journal"
 )
 
 func errorOf[T any](_ T, err error) error { return err }
@@ -29,7 +30,7 @@ func TestSQLite(t *testing.T) {
 			o.Log = &LogOptions{Bucket: objects, Alone: true}
 			c, err := OpenSQLite(t.Context(), path, o, nil)
 			if err == nil {
-				err = c.RaiseFormat(t.Context(), LogFormat)
+				err = c.RaiseFormat(t.Context(), journal.LogFormat)
 			}
 			if err != nil {
 				t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 
 	"herringbone/internal/instrument"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -80,7 +81,7 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	if s = c.Snapshot(); !done.Repeated && e.Erase == nil && e.Register == nil && s.Version() == done.Before.Version && s.Digest() == done.Before.Digest {
 		c.publish(s.Apply(done.Change), nil) // Nobody else committed since: this is all that is new.
 	} else if err := c.readBacks.Ask(ctx, c.readBack); err != nil {
-		return nil, "error", LogUnavailable(fmt.Errorf("read back commit: %w", err))
+		return nil, "error", journal.LogUnavailable(fmt.Errorf("read back commit: %w", err))
 	}
 	if c.journal.Shared() && at.Log.Seq == 0 {
 		c.recordOwnCommit(e, OwnCommit{Token: e.Token, At: done.At, Store: at.Store, Epoch: at.Epoch})
@@ -175,7 +176,7 @@ func writeEdit(ctx context.Context, t *transaction, e *Edit, s commitSettings) (
 }
 
 func (w *edition) write(ctx context.Context, t *transaction) error {
-	st, err := LockState(t)
+	st, err := journal.LockState(t)
 	if err != nil {
 		return err
 	}
@@ -207,7 +208,7 @@ func (w *edition) write(ctx context.Context, t *transaction) error {
 		st.Live--
 		st.Digest -= f.Checksum()
 	}
-	if err := WriteState(ctx, t, st); err != nil {
+	if err := journal.WriteState(ctx, t, st); err != nil {
 		return err
 	}
 	return t.Announce(ctx, st.Version)
@@ -226,12 +227,12 @@ type commitSettings struct {
 
 // commitOutcome is what became of an edit.
 type commitOutcome struct {
-	Before    State   // What the edit was applied to.
-	Change    Change  // What it did.
-	At        int64   // When its token was stored, in milliseconds.
-	Acquitted int64   // Files it removed that were in quarantine.
-	Repeated  bool    // It did nothing: Change.Version has it already.
-	Refused   []error // Each a table that the database cannot store: SQL does not find it.
+	Before    journal.State // What the edit was applied to.
+	Change    Change        // What it did.
+	At        int64         // When its token was stored, in milliseconds.
+	Acquitted int64         // Files it removed that were in quarantine.
+	Repeated  bool          // It did nothing: Change.Version has it already.
+	Refused   []error       // Each a table that the database cannot store: SQL does not find it.
 }
 
 // edition is an edit on its way into the tables.
@@ -257,7 +258,7 @@ func (w *edition) done(ctx context.Context, t *transaction) (bool, error) {
 
 // version is the number of this commit: the next one, but never behind a
 // sequence that a file brings along, so that later files stay later.
-func (w *edition) version(st State) int64 {
+func (w *edition) version(st journal.State) int64 {
 	v := max(st.Version+1, w.edit.Least)
 	for i := range w.edit.Add {
 		v = max(v, w.edit.Add[i].Seq)

@@ -16,6 +16,7 @@ import (
 	"unicode/utf8"
 
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/series"
 )
 
@@ -68,7 +69,7 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 	for _, t := range copiedTables {
 		_, err := from.pages(ctx, t, func(columns []string, page [][]any) error {
 			p.step(len(page))
-			return to.db.Write(ctx, db.Direct, func(tx *transaction) error { return WriteRows(ctx, tx, db.RowsOf(t.Name, columns, page)) })
+			return to.db.Write(ctx, db.Direct, func(tx *transaction) error { return journal.WriteRows(ctx, tx, db.RowsOf(t.Name, columns, page)) })
 		})
 		if err != nil {
 			return 0, false, err
@@ -138,7 +139,7 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 		return false, err
 	}
 	err = d.db.Write(ctx, db.Direct, func(t *transaction) error {
-		state, err := LockState(t)
+		state, err := journal.LockState(t)
 		if err != nil {
 			return err
 		}
@@ -150,7 +151,7 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 		case id == "" && source.differs(is, "wal_positions", "commits") == "": // See rename.
 			done = true
 			return nil
-		case state != State{} || id == "" && is.rows() > 0:
+		case state != journal.State{} || id == "" && is.rows() > 0:
 			return ErrOccupied
 		case id == source.id():
 			return nil
@@ -174,7 +175,7 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 	var all []db.TableChanges
 	err := from.db.Read(ctx, func(t *transaction) error {
-		columns, slots, err := read(ctx, t, nil, `SELECT * FROM leases WHERE `+ReplicaLeases)
+		columns, slots, err := read(ctx, t, nil, `SELECT * FROM leases WHERE `+journal.ReplicaLeases)
 		if err != nil {
 			return err
 		}
@@ -204,7 +205,7 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 			return err // This was committed, and the reply was lost.
 		}
 		for _, rows := range all {
-			if err := WriteRows(ctx, t, rows); err != nil {
+			if err := journal.WriteRows(ctx, t, rows); err != nil {
 				return err
 			}
 		}
@@ -247,7 +248,7 @@ func rename(ctx context.Context, t *transaction, from, to string) error {
 	if err != nil || from == to {
 		return err
 	}
-	state, err := ReadState(ctx, t)
+	state, err := journal.ReadState(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -355,7 +356,7 @@ type CopyEnd struct {
 	// UnflushedNode, in the destination, is the name of the moving node if its WAL has samples.
 	UnflushedNode string
 
-	db   *Database
+	db   *journal.Database
 	node string // What the catalog calls the node whose data directory moves.
 }
 
@@ -373,7 +374,7 @@ func OpenPostgresCopy(ctx context.Context, url, node string) (*CopyEnd, error) {
 	return openCopy(ctx, d, node, err)
 }
 
-func openCopy(ctx context.Context, d *Database, node string, err error) (*CopyEnd, error) {
+func openCopy(ctx context.Context, d *journal.Database, node string, err error) (*CopyEnd, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open catalog: %w", err)
 	}
@@ -392,7 +393,7 @@ func (d *CopyEnd) leases(ctx context.Context) (sum, error) {
 	var s sum
 	err := d.db.Read(ctx, func(t *transaction) error {
 		var running int
-		if err := t.QueryRow(ctx, `SELECT count(*) FROM leases WHERE expires_at > `+t.Now()+` AND `+NodeLeases).Scan(&running); err != nil {
+		if err := t.QueryRow(ctx, `SELECT count(*) FROM leases WHERE expires_at > `+t.Now()+` AND `+journal.NodeLeases).Scan(&running); err != nil {
 			return err
 		}
 		if running > 0 {

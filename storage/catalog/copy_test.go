@@ -12,6 +12,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -169,7 +170,7 @@ func TestGoesOn(t *testing.T) {
 	cut := errors.New("cut off")
 	_, err = source.pages(t.Context(), copiedTables[0], func(columns []string, page [][]any) error {
 		return errors.Join(target.db.Write(t.Context(), db.Direct, func(tx *transaction) error {
-			return WriteRows(t.Context(), tx, db.RowsOf(copiedTables[0].Name, columns, page))
+			return journal.WriteRows(t.Context(), tx, db.RowsOf(copiedTables[0].Name, columns, page))
 		}), cut)
 	})
 	if !errors.Is(err, cut) {

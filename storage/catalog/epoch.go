@@ -4,6 +4,8 @@ import (
 	"context"
 	"strconv"
 	"time"
+
+	"herringbone/storage/catalog/journal"
 )
 
 // This file starts the epochs with which an administrator's command continues from an earlier state.
@@ -16,14 +18,14 @@ func (c *Catalog) StartEpoch(ctx context.Context) error {
 }
 
 func (c *Catalog) startEpoch(ctx context.Context) (string, error) {
-	epoch, err := c.UpdateBucketProperty(ctx, EpochProperty, func(old string) string {
+	epoch, err := c.UpdateBucketProperty(ctx, journal.EpochProperty, func(old string) string {
 		previous, _ := strconv.ParseInt(old, 10, 64) // A missing or corrupt value counts as 0.
 		return strconv.FormatInt(max(previous+1, time.Now().UnixMilli()), 10)
 	})
 	if err != nil {
 		return "", err
 	}
-	return epoch, c.DeleteBucketProperties(ctx, StaleProperty)
+	return epoch, c.DeleteBucketProperties(ctx, journal.StaleProperty)
 }
 
 // MarkRestored starts an epoch in which no earlier WAL may be replayed.

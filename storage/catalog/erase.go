@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/series"
 )
 
@@ -48,7 +49,7 @@ func (w *edition) erase(ctx context.Context, t *transaction) error {
 	if err := droppedProperty.delete(ctx, t, string(e.Tenant)); err != nil {
 		return fmt.Errorf("erase delete requests: %w", err)
 	}
-	if err := WriteBucketProperty(ctx, t, erasurePrefix+string(e.Tenant), e.Request); err != nil {
+	if err := journal.WriteBucketProperty(ctx, t, erasurePrefix+string(e.Tenant), e.Request); err != nil {
 		return fmt.Errorf("record the erasure: %w", err)
 	}
 	if _, err := t.Exec(ctx, `DELETE FROM metadata WHERE tenant = ?`, string(e.Tenant)); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"herringbone/internal/rowsum"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -15,7 +16,7 @@ import (
 type fieldRows map[series.Tenant][]series.Field
 
 // addFields counts rows of label_fields; n is -1 to take them out.
-func (s *AccessState) addFields(n int64, rows fieldRows) {
+func addFields(s *journal.AccessState, n int64, rows fieldRows) {
 	for tenant, list := range rows {
 		for _, f := range list {
 			sum := rowsum.New()
@@ -42,8 +43,8 @@ func selectFields(ctx context.Context, t *transaction, where string, args ...any
 	return rows, err
 }
 
-func readFieldsState(ctx context.Context, t *transaction) (AccessState, error) {
-	s, err := ScanAccessState(t.QueryRow(ctx, `SELECT `+AccessColumns+` FROM label_fields_state WHERE id = 1`))
+func readFieldsState(ctx context.Context, t *transaction) (journal.AccessState, error) {
+	s, err := journal.ScanAccessState(t.QueryRow(ctx, `SELECT `+journal.AccessColumns+` FROM label_fields_state WHERE id = 1`))
 	if err != nil {
 		return s, fmt.Errorf("table label_fields_state: %w", err)
 	}
@@ -56,7 +57,7 @@ func countFields(ctx context.Context, t *transaction, n int64, rows fieldRows) e
 	if err != nil {
 		return err
 	}
-	s.addFields(n, rows)
+	addFields(&s, n, rows)
 	s.Version++
 	_, err = t.Exec(ctx, `UPDATE label_fields_state SET version = ?, row_count = ?, digest = ?, checksum = ? WHERE id = 1`,
 		s.Version, s.Rows, int64(s.Digest), int64(s.Checksum()))
@@ -65,7 +66,7 @@ func countFields(ctx context.Context, t *transaction, n int64, rows fieldRows) e
 
 // readFields returns s with the fields that were registered after a version.
 func readFields(ctx context.Context, t *transaction, s *Snapshot, after int64) (*Snapshot, error) {
-	state := AccessState(s.FieldsState())
+	state := journal.AccessState(s.FieldsState())
 	want, err := readFieldsState(ctx, t)
 	if err != nil || want == state && after > 0 {
 		return s, err
@@ -75,7 +76,7 @@ func readFields(ctx context.Context, t *transaction, s *Snapshot, after int64) (
 		return nil, err
 	}
 	state.Version = want.Version
-	state.addFields(1, rows)
+	addFields(&state, 1, rows)
 	if state != want {
 		return nil, series.Errorf(series.ErrCorrupt, "catalog is corrupt: label field count is %d with digest %08x, expected %d with digest %08x",
 			state.Rows, state.Digest, want.Rows, want.Digest)

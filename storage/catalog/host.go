@@ -12,10 +12,10 @@ import (
 
 // This file has what the log needs to know about the meaning of the rows.
 
-// host implements Host, so that these methods are not part of Catalog.
+// host implements journal.Host, so that these methods are not part of Catalog.
 type host struct{ *Catalog }
 
-// LiveFiles implements Host.
+// LiveFiles implements journal.Host.
 func (host) LiveFiles(ctx context.Context, t *transaction) (names []string, err error) {
 	add := func(f *fileRow, err error) error {
 		names = append(names, f.Name)
@@ -69,7 +69,7 @@ func (h host) OtherWriters(ctx context.Context, self string) (bool, error) {
 	return slices.ContainsFunc(compactors, func(l Lease) bool { return !notAsked[strings.TrimPrefix(l.Name, CompactorLeasePrefix)] }), err
 }
 
-// Owner implements Host.
+// Owner implements journal.Host.
 func (h host) Owner(o LogOptions) *owner.Owner {
 	return owner.New(owner.Options{Catalog: h.Catalog, Bucket: o.Bucket, Place: o.Place, Self: o.Self, Alone: o.Alone, Log: o.Logger})
 }

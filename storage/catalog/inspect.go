@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/series"
 )
 
@@ -16,7 +17,7 @@ import (
 
 // inspectRows looks for damage in the database and between it and a snapshot, which is
 // taken after the database was read.
-func inspectRows(ctx context.Context, j *Journal, snapshot func() *Snapshot) ([]Finding, error) {
+func inspectRows(ctx context.Context, j *journal.Journal, snapshot func() *Snapshot) ([]Finding, error) {
 	lines, err := j.Damage(ctx)
 	if err != nil {
 		return nil, err
@@ -53,7 +54,7 @@ func (in *inspection) compare(s *Snapshot) {
 }
 
 func (in *inspection) read(ctx context.Context, t *transaction) (err error) {
-	if in.state, err = ReadState(ctx, t); err != nil {
+	if in.state, err = journal.ReadState(ctx, t); err != nil {
 		return err
 	}
 	if err := eachFile(ctx, t, in.row, ``); err != nil {
@@ -191,11 +192,11 @@ func (in *inspection) overlaps() {
 // inspection gathers findings.
 type inspection struct {
 	found []Finding
-	state State
+	state journal.State
 	laid  TombstonesState
 	live  []*File
 	// counted is what the rows add up to.
-	counted State
+	counted journal.State
 }
 
 func (in *inspection) find(file, what string) {

@@ -5,6 +5,7 @@ import (
 
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 )
 
 // This file declares every kind of row in the tables bucket and leases. The database checks each row that a statement changes
@@ -45,9 +46,9 @@ const (
 var propertyKinds = []rowKind{
 	{owner.IdentityProperty, textValue, db.DatabaseFirst},
 	{owner.CopiesProperty, textValue, db.DatabaseFirst},
-	{EpochProperty, numberValue, db.DatabaseFirst},
+	{journal.EpochProperty, numberValue, db.DatabaseFirst},
 	{RestoredProperty, numberValue, db.DatabaseFirst},
-	{StaleProperty, textValue, db.DatabaseFirst},
+	{journal.StaleProperty, textValue, db.DatabaseFirst},
 	{recoveredProperty, numberValue, db.DatabaseFirst},
 	{owner.BlockedDeletionProperty(""), numberValue, db.DatabaseFirst},
 	{owner.RetentionPausedProperty, textValue, db.DatabaseFirst},
@@ -71,7 +72,7 @@ var propertyKinds = []rowKind{
 	// The recorded time changes every hour, even in an idle store. An outdated one only delays expiry by a day.
 	{RetentionClockProperty, jsonValue, db.NotLogged},
 	runningDeleteProperty.kind(db.NotLogged),
-	{LogPrefix, mixedValues, db.NotLogged},
+	{journal.LogPrefix, mixedValues, db.NotLogged},
 }
 
 // Names of leases, and of the slots and reports that share their table.

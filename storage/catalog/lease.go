@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -35,7 +36,7 @@ var (
 func (c *Catalog) Acquire(ctx context.Context, name, holder string, term time.Duration) (Lease, error) {
 	l := Lease{Name: name, Holder: holder}
 	err := c.journal.Write(ctx, db.NotLogged, func(t *transaction) error {
-		if _, err := LockState(t); err != nil {
+		if _, err := journal.LockState(t); err != nil {
 			return err
 		}
 		return l.acquire(ctx, t, term)
@@ -167,7 +168,7 @@ func (c *Catalog) Leases(ctx context.Context, prefix string) ([]Lease, error) {
 			list = append(list, l)
 			return err
 		}, `SELECT name, holder, fence FROM leases
-			WHERE substr(name, 1, ?) = ? AND expires_at > `+t.Now()+` AND `+NodeLeases+` ORDER BY name`, len(prefix), prefix)
+			WHERE substr(name, 1, ?) = ? AND expires_at > `+t.Now()+` AND `+journal.NodeLeases+` ORDER BY name`, len(prefix), prefix)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list leases: %w", err)
@@ -236,7 +237,7 @@ func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about NodeDescripti
 	update := func(t *transaction) error { return l.describe(ctx, t, string(text)) }
 	err = c.journal.Write(ctx, db.NotLogged, func(t *transaction) error { // It only leaves a mark, and does not wait for the log.
 		var awaited bool
-		if err := t.QueryRow(ctx, `SELECT count(*) > 0 FROM leases WHERE name = ? AND `+AwaitedNodes, l.Name).Scan(&awaited); err != nil {
+		if err := t.QueryRow(ctx, `SELECT count(*) > 0 FROM leases WHERE name = ? AND `+journal.AwaitedNodes, l.Name).Scan(&awaited); err != nil {
 			return err
 		}
 		if awaited == about.awaited() {

@@ -20,6 +20,7 @@ import (
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/catalog/logstore"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -107,7 +108,7 @@ func TestLogMoves(t *testing.T) {
 		var err error
 		c, err = r.open(r.database, at(address))
 		r.must(err)
-		r.must(setAccess(ctx, c, newLogID(), address))
+		r.must(setAccess(ctx, c, randomID(), address))
 	}
 	refused := func(address, text string) {
 		t.Helper()
@@ -392,7 +393,7 @@ func TestSecondNodeDuringStartOfLog(t *testing.T) {
 		r.must(err)
 		return nil
 	}})
-	r.must(first.RaiseFormat(t.Context(), LogFormat))
+	r.must(first.RaiseFormat(t.Context(), journal.LogFormat))
 	commit(t, first, Edit{Token: "first"})
 	commit(t, second, Edit{Token: "second"})
 }
@@ -597,7 +598,7 @@ func BenchmarkLogRecovery(b *testing.B) {
 		for n := 0; n < files+100; {
 			e := Edit{Token: fmt.Sprint(n)}
 			for ; len(e.Add) == 0 || len(e.Add) < 1000 && n < files; n++ {
-				e.Add = append(e.Add, file(newLogID(), int64(n%365)))
+				e.Add = append(e.Add, file(randomID(), int64(n%365)))
 			}
 			_, err := c.Commit(b.Context(), e)
 			if r.must(err); n == files {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/catalog/logstore"
 )
 
@@ -158,7 +159,7 @@ func TestMirrorIsRefused(t *testing.T) {
 		r, running := newLogRig(t, sqlitePath(t))
 		mirror := &memoryBucket{objects: maps.Clone(r.bucket.objects)}
 		_, err := startBeside(t, r, running, mirror, func() {
-			commitAll(t, running, addition(strings.ToUpper(newLogID())))
+			commitAll(t, running, addition(strings.ToUpper(randomID())))
 			r.must(mirror.request(func() error { maps.Copy(mirror.objects, r.bucket.objects); return nil }))
 		})
 		wantRefusal(t, err, ErrWrongBucket, "a copy or a mirror")
@@ -338,7 +339,7 @@ func TestSupersededEntryIsDiscarded(t *testing.T) {
 	ctx := t.Context()
 	r, c := newLogRig(t, sqlitePath(t))
 	commitAll(t, c, addition("a"))
-	if err := c.journal.ForTests().StartEpochAfterStaleListing(ctx); !errors.Is(err, ErrSuperseded) {
+	if err := c.journal.ForTests().StartEpochAfterStaleListing(ctx); !errors.Is(err, journal.ErrSuperseded) {
 		t.Fatal(err)
 	}
 	commitAll(t, c, addition("b"))
@@ -351,14 +352,14 @@ func TestRequestsPerCommit(t *testing.T) {
 	b := r.node()
 	requests := func(c *Catalog) int64 {
 		before := r.bucket.requests.Load()
-		commitAll(t, c, addition(strings.ToUpper(newLogID())))
+		commitAll(t, c, addition(strings.ToUpper(randomID())))
 		return r.bucket.requests.Load() - before
 	}
 	requests(b) // It probes conditional writes.
 	if got := []int64{requests(a), requests(a), requests(b)}; got[0] != 2 || got[1] != 2 || got[2] != 2 {
 		t.Errorf("busy nodes made %v requests, want an upload and a listing each", got)
 	}
-	r.clock.Add(SightingAge.Milliseconds())
+	r.clock.Add(journal.SightingAge.Milliseconds())
 	if got := requests(a); got != 4 {
 		t.Errorf("an idle node made %d requests, want a lookup and a download of the last entry too", got)
 	}
@@ -379,7 +380,7 @@ func TestIdleRequests(t *testing.T) {
 			}
 			c, err := r.open(sqlitePath(t), o)
 			r.must(err)
-			r.must(c.RaiseFormat(t.Context(), LogFormat))
+			r.must(c.RaiseFormat(t.Context(), journal.LogFormat))
 			ctx, stop := context.WithCancel(t.Context())
 			done, before := make(chan error), r.bucket.requests.Load()
 			go func() { done <- c.RunLog(ctx, func() bool { return true }) }()

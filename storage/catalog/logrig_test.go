@@ -3,6 +3,7 @@ package catalog
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -16,6 +17,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog/catalogtest"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/catalog/logstore"
 )
 
@@ -145,7 +147,7 @@ func newLogRig(t testing.TB, database string) (*logRig, *Catalog) {
 	r := &logRig{t: t, bucket: &memoryBucket{objects: map[string][]byte{}}, database: database}
 	r.clock.Store(1e12)
 	c := r.node()
-	r.must(c.RaiseFormat(t.Context(), LogFormat))
+	r.must(c.RaiseFormat(t.Context(), journal.LogFormat))
 	r.seen = r.position(c)
 	return r, c
 }
@@ -194,13 +196,13 @@ func (r *logRig) plain(database string) *Catalog {
 	o.Log = nil
 	c, err := r.open(database, o)
 	r.must(err)
-	r.must(c.RaiseFormat(r.t.Context(), LogFormat))
+	r.must(c.RaiseFormat(r.t.Context(), journal.LogFormat))
 	return c
 }
 
 // checkpoint lets enough time pass for the next checkpoint.
 func (r *logRig) checkpoint(c *Catalog) error {
-	r.clock.Add(CheckpointInterval.Milliseconds())
+	r.clock.Add(journal.CheckpointInterval.Milliseconds())
 	return c.MaintainLog(r.t.Context())
 }
 
@@ -233,7 +235,7 @@ func (r *logRig) revert(c *Catalog, image []db.TableChanges) {
 	r.must(c.journal.ForTests().Database().Write(r.t.Context(), db.Direct, func(t *transaction) error {
 		for _, table := range image {
 			_, err := t.Exec(r.t.Context(), `DELETE FROM `+table.Table)
-			if err = errors.Join(err, WriteRows(r.t.Context(), t, table)); err != nil {
+			if err = errors.Join(err, journal.WriteRows(r.t.Context(), t, table)); err != nil {
 				return err
 			}
 		}
@@ -247,7 +249,7 @@ func (r *logRig) durable(c *Catalog) (rows []string) {
 		for _, row := range table.Rows {
 			name, _ := row[0].(string)
 			switch {
-			case db.TableNamed(table.Table).Durability == db.NotLogged, table.Table == "bucket" && (name == "catalog" || strings.HasPrefix(name, LogPrefix)):
+			case db.TableNamed(table.Table).Durability == db.NotLogged, table.Table == "bucket" && (name == "catalog" || strings.HasPrefix(name, journal.LogPrefix)):
 				continue
 			case table.Table == "leases": // Without the fence and the time.
 				row = db.Row{row[0], row[1], row[4]}
@@ -272,7 +274,7 @@ func (r *logRig) upload(e Edit) Edit {
 // restoreBucket replaces the contents of the bucket, which takes some time.
 func (r *logRig) restoreBucket(objects map[string][]byte) {
 	r.bucket.objects = maps.Clone(objects)
-	r.clock.Add(SightingAge.Milliseconds())
+	r.clock.Add(journal.SightingAge.Milliseconds())
 }
 
 // wantObjects checks that a bucket has not changed, apart from challenges.
@@ -289,3 +291,5 @@ func (r *logRig) wantObjects(b *memoryBucket, want map[string][]byte) {
 func setAccess(ctx context.Context, c *Catalog, name, value string) error {
 	return c.UpdateAccess(ctx, name, func(string) (string, error) { return value, nil })
 }
+
+func randomID() string { return strings.ToLower(rand.Text()[:16]) }

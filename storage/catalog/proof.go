@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"herringbone/internal/work"
+	"herringbone/storage/catalog/journal"
 )
 
 // This file lets the nodes of a cluster read while the database does not respond.
@@ -105,7 +106,7 @@ func (c *Catalog) CurrentForRead(ctx context.Context) error {
 	timer := time.AfterFunc(delay, prove)
 	err := c.Current(waiting)
 	proofStarted := !timer.Stop()
-	if err == nil || ctx.Err() != nil || ShowsBadHistory(err) {
+	if err == nil || ctx.Err() != nil || journal.ShowsBadHistory(err) {
 		return err
 	}
 	if proven := waiting.Err() != nil; proven {
@@ -134,7 +135,7 @@ func (c *Catalog) prove() error {
 	if err == nil {
 		err = c.journal.ProveEnd(position, proofTimeout)
 	}
-	if errors.Is(err, ErrBehind) {
+	if errors.Is(err, journal.ErrBehind) {
 		err = errLogHasChanged
 	}
 	result := proofCurrent

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/series"
 )
 
@@ -32,7 +33,7 @@ func (p jsonProperty[T]) decode(key, text string) (value T, err error) {
 }
 
 func (p jsonProperty[T]) read(ctx context.Context, t *transaction, key string) (value T, err error) {
-	text, err := ReadBucketProperty(ctx, t, p.name(key))
+	text, err := journal.ReadBucketProperty(ctx, t, p.name(key))
 	if err != nil {
 		return value, fmt.Errorf("read bucket property %s: %w", p.name(key), err)
 	}
@@ -60,7 +61,7 @@ func (p jsonProperty[T]) write(ctx context.Context, t *transaction, key string, 
 	if err != nil {
 		return fmt.Errorf("encode bucket property %s: %w", p.name(key), err)
 	}
-	return WriteBucketProperty(ctx, t, p.name(key), string(text))
+	return journal.WriteBucketProperty(ctx, t, p.name(key), string(text))
 }
 
 func (p jsonProperty[T]) delete(ctx context.Context, t *transaction, key string) error {

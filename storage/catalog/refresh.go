@@ -15,6 +15,7 @@ import (
 	"herringbone/internal/work"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -38,7 +39,7 @@ func (c *Catalog) refresh(ctx context.Context) error {
 	var next, instead *Snapshot
 	var watched watched
 	err := c.journal.Verified(ctx, func(t *transaction, _ Position) error {
-		st, err := ReadState(ctx, t)
+		st, err := journal.ReadState(ctx, t)
 		if err != nil {
 			return err
 		}
@@ -70,7 +71,7 @@ func (c *Catalog) refresh(ctx context.Context) error {
 // catchUp returns the snapshot at st, from one that may be older. If there is
 // none, or the rows of removals that s has not seen were purged, it starts from
 // nothing.
-func catchUp(ctx context.Context, t *transaction, s *Snapshot, st State) (*Snapshot, error) {
+func catchUp(ctx context.Context, t *transaction, s *Snapshot, st journal.State) (*Snapshot, error) {
 	ch := Change{Version: st.Version}
 	collect := func(r *fileRow, err error) error {
 		switch f := &r.File; {
@@ -108,7 +109,7 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st State) (*Snaps
 		if ch.Facts, err = tableEdits(ctx, t, s.Version()); err != nil {
 			return nil, err
 		}
-		retention, err := ReadBucketProperty(ctx, t, retentionStateProperty)
+		retention, err := journal.ReadBucketProperty(ctx, t, retentionStateProperty)
 		if err != nil {
 			return nil, err
 		}
@@ -143,7 +144,7 @@ func tablesProof(s *Snapshot, st TablesState) error {
 }
 
 // proof is an error unless the snapshot is what the state says.
-func proof(s *Snapshot, st State) error {
+func proof(s *Snapshot, st journal.State) error {
 	switch {
 	case s.Version() != st.Version:
 		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: files have version %d, but the catalog state has version %d", s.Version(), st.Version)
@@ -260,10 +261,10 @@ func (c *Catalog) readVersion(ctx context.Context) (s state, err error) {
 	query := `SELECT ` + fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + now + `, false),
 				CASE WHEN name LIKE '` + NodeLeasePrefix + `%' THEN
 					coalesce((SELECT value FROM bucket WHERE bucket.name = '` + WALInUseProperties + `' || holder), '') <> '' ELSE false END,
-				coalesce((SELECT value FROM bucket WHERE bucket.name = '` + PositionProperty + `'), ''),
+				coalesce((SELECT value FROM bucket WHERE bucket.name = '` + journal.PositionProperty + `'), ''),
 				coalesce((SELECT access_state.version FROM access_state WHERE access_state.id = 1), 0)
-			FROM catalog_state LEFT JOIN leases ON ` + AwaitedNodes + `
-				OR (` + ReplicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + now + `
+			FROM catalog_state LEFT JOIN leases ON ` + journal.AwaitedNodes + `
+				OR (` + journal.ReplicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + now + `
 			WHERE id = 1`
 	err = c.journal.SelectUnchecked(ctx, query, func(found *sql.Rows) error {
 		s = state{}
@@ -296,7 +297,7 @@ func (c *Catalog) askVersion() error {
 		c.journal.Answered(nil)
 		return err
 	}
-	err = AsOutage(err)
+	err = journal.AsOutage(err)
 	c.journal.Answered(err)
 	return err
 }
@@ -310,7 +311,7 @@ func (c *Catalog) checkVersion(ctx context.Context) error {
 		}
 	}
 	if db.IsMissingTable(err) && c.Logged() {
-		err = LogUnavailable(ErrBehind)
+		err = journal.LogUnavailable(journal.ErrBehind)
 	}
 	if err != nil {
 		return fmt.Errorf("read catalog version: %w", err)

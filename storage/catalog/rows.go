@@ -14,6 +14,7 @@ import (
 
 	"herringbone/internal/rowsum"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -308,7 +309,7 @@ func readTablesState(ctx context.Context, t *transaction) (TablesState, error) {
 	var digest, complete, sum int64
 	err := t.QueryRow(ctx, `SELECT row_count, digest, complete, checksum FROM tables_state WHERE id = 1`).Scan(&s.Rows, &digest, &complete, &sum)
 	if err != nil {
-		return s, StateError("table state", err)
+		return s, journal.StateError("table state", err)
 	}
 	s.Digest, s.Complete = uint32(digest), complete != 0
 	if int64(s.Digest) != digest || rowsum.Flag(s.Complete) != complete || int64(s.Checksum()) != sum {
@@ -393,7 +394,7 @@ func readTombstonesState(ctx context.Context, t *transaction) (TombstonesState, 
 	var digest, sum int64
 	err := t.QueryRow(ctx, `SELECT live, digest, version, checksum FROM tombstones_state WHERE id = 1`).Scan(&s.Live, &digest, &s.Version, &sum)
 	if err != nil {
-		return s, StateError("tombstone state", err)
+		return s, journal.StateError("tombstone state", err)
 	}
 	s.Digest = uint32(digest)
 	if int64(s.Digest) != digest || int64(s.Checksum()) != sum {

@@ -9,6 +9,7 @@ import (
 
 	"herringbone/internal/rowsum"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/series"
 )
 
@@ -27,15 +28,15 @@ type RuleGroupsVersion struct {
 	Digest uint32
 }
 
-func (s *AccessState) addRuleGroup(n int64, g RuleGroup) {
+func addRuleGroup(s *journal.AccessState, n int64, g RuleGroup) {
 	sum := rowsum.New()
 	sum.Text(string(g.Tenant), g.Namespace, g.Name, g.Definition)
 	s.Rows += n
 	s.Digest += uint32(n) * sum.Sum()
 }
 
-func scanRuleGroupsState(from db.Scanner) (AccessState, error) {
-	s, err := ScanAccessState(from)
+func scanRuleGroupsState(from db.Scanner) (journal.AccessState, error) {
+	s, err := journal.ScanAccessState(from)
 	if err != nil {
 		return s, fmt.Errorf("table rule_groups_state: %w", err)
 	}
@@ -55,15 +56,15 @@ func selectRuleGroups(ctx context.Context, t *transaction, where string, args ..
 }
 
 func readRuleGroups(ctx context.Context, t *transaction, known *RuleGroupsVersion) ([]RuleGroup, RuleGroupsVersion, error) {
-	want, err := scanRuleGroupsState(t.QueryRow(ctx, `SELECT `+AccessColumns+` FROM rule_groups_state WHERE id = 1`))
+	want, err := scanRuleGroupsState(t.QueryRow(ctx, `SELECT `+journal.AccessColumns+` FROM rule_groups_state WHERE id = 1`))
 	version := RuleGroupsVersion{Number: want.Version, Digest: want.Digest}
 	if err != nil || known != nil && *known == version {
 		return nil, version, err
 	}
 	list, err := selectRuleGroups(ctx, t, ``)
-	got := AccessState{Version: want.Version}
+	got := journal.AccessState{Version: want.Version}
 	for _, g := range list {
-		got.addRuleGroup(1, g)
+		addRuleGroup(&got, 1, g)
 	}
 	if err == nil && got != want {
 		err = series.Errorf(series.ErrCorrupt, "rule_groups table is corrupt: row count %d and digest %08x, expected %d and %08x", got.Rows, got.Digest, want.Rows, want.Digest)
@@ -89,7 +90,7 @@ func (c *Catalog) RuleGroups(ctx context.Context, known RuleGroupsVersion) (list
 func (c *Catalog) ChangeRuleGroups(ctx context.Context, tenant series.Tenant, change func([]RuleGroup) ([]RuleGroup, error)) error {
 	var rejected error
 	err := c.journal.Write(ctx, db.DatabaseFirst, func(t *transaction) error {
-		s, err := scanRuleGroupsState(t.LockState("rule_groups_state", AccessColumns))
+		s, err := scanRuleGroupsState(t.LockState("rule_groups_state", journal.AccessColumns))
 		if err != nil {
 			return err
 		}
@@ -117,18 +118,18 @@ func ruleGroupsNotIn(list, other []RuleGroup) []RuleGroup {
 	return slices.DeleteFunc(slices.Clone(list), func(g RuleGroup) bool { return set[g] })
 }
 
-func replaceRuleGroups(ctx context.Context, t *transaction, s AccessState, removed, added []RuleGroup) error {
+func replaceRuleGroups(ctx context.Context, t *transaction, s journal.AccessState, removed, added []RuleGroup) error {
 	if len(removed)+len(added) == 0 {
 		return nil
 	}
 	for _, g := range removed {
-		s.addRuleGroup(-1, g)
+		addRuleGroup(&s, -1, g)
 		if _, err := t.Exec(ctx, `DELETE FROM rule_groups WHERE tenant = ? AND namespace = ? AND name = ?`, string(g.Tenant), g.Namespace, g.Name); err != nil {
 			return err
 		}
 	}
 	for _, g := range added {
-		s.addRuleGroup(1, g)
+		addRuleGroup(&s, 1, g)
 		_, err := t.Exec(ctx, `INSERT INTO rule_groups (tenant, namespace, name, definition) VALUES (?, ?, ?, ?)`, string(g.Tenant), g.Namespace, g.Name, g.Definition)
 		if err != nil {
 			return err

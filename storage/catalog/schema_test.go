@@ -11,6 +11,7 @@ import (
 
 	"herringbone/internal/rowsum"
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -38,7 +39,7 @@ func TestReleasedSchemas(t *testing.T) {
 var oldMetrics = []string{strings.Repeat("long", 1500), strings.Repeat("long", 1500) + "er", "up"}
 
 // fillOld writes a file and its tables as schemas up to 5 have them.
-func fillOld(t *testing.T, d *Database, err error, schema int64) {
+func fillOld(t *testing.T, d *journal.Database, err error, schema int64) {
 	t.Helper()
 	if err == nil {
 		err = d.MigrateTo(t.Context(), schema)
@@ -69,7 +70,7 @@ func fillOld(t *testing.T, d *Database, err error, schema int64) {
 		if err := writeTablesState(ctx, tx, tables); err != nil {
 			return err
 		}
-		return WriteState(ctx, tx, State{Version: 1, Live: 1, Digest: f.File.Checksum()})
+		return journal.WriteState(ctx, tx, journal.State{Version: 1, Live: 1, Digest: f.File.Checksum()})
 	}
 	if err := d.Write(t.Context(), db.Direct, func(tx *transaction) error { return write(t.Context(), tx) }); err != nil {
 		t.Fatal(err)

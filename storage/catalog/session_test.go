@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 	"herringbone/storage/storagetest"
 )
 
@@ -16,7 +17,7 @@ func TestStandstillInTransaction(t *testing.T) {
 	tries := 0
 	go func() {
 		done <- still.journal.ForTests().Database().Write(t.Context(), db.Direct, func(tx *transaction) error {
-			if _, err := LockState(tx); err != nil {
+			if _, err := journal.LockState(tx); err != nil {
 				return err
 			}
 			if tries++; tries == 1 {

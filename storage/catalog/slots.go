@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"herringbone/storage/catalog/db"
+	"herringbone/storage/catalog/journal"
 )
 
 // The leases table also stores replica slots and reports, which are not leases. Earlier releases read them there.
@@ -42,7 +43,7 @@ func (c *Catalog) Slots(ctx context.Context) (list []Slot, err error) {
 			}
 			list = append(list, s)
 			return err
-		}, `SELECT name, holder, fence, about, expires_at > `+t.Now()+` FROM leases WHERE `+ReplicaLeases+` ORDER BY name`)
+		}, `SELECT name, holder, fence, about, expires_at > `+t.Now()+` FROM leases WHERE `+journal.ReplicaLeases+` ORDER BY name`)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list replica slots: %w", err)

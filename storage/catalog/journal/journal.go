@@ -1,4 +1,4 @@
-package catalog
+package journal
 
 import (
 	"cmp"
@@ -21,8 +21,8 @@ import (
 
 // This file starts transactions. Reads of logged rows start with Journal.Read, and writes with Journal.Write.
 
-// Host is the catalog whose rows the journal protects. The journal calls it while it reconciles, and it may then use the
-// Journal, so it must pass the context on.
+// Host is the catalog whose rows the journal protects. The journal calls it while it reconciles. The host must pass that
+// context on to its own transactions, which would otherwise wait for the reconciliation.
 type Host interface {
 	// Known reports whether the host has ever read a snapshot.
 	Known() bool
@@ -38,8 +38,8 @@ type Host interface {
 	Owner(LogOptions) *owner.Owner
 }
 
-// journalOptions configure a journal. See catalog.Options for the fields without a comment.
-type journalOptions struct {
+// Options configure a journal. See catalog.Options for the fields without a comment.
+type Options struct {
 	Log      *LogOptions
 	Later    bool
 	Verify   func(Position) error
@@ -47,11 +47,11 @@ type journalOptions struct {
 	Reserve  *reserve.File
 	TokenAge time.Duration
 	Now      func() time.Time // It must be set.
-	Metrics  journalMetrics
+	Metrics  Metrics
 }
 
-// journalMetrics are registered by the host, and must all be set.
-type journalMetrics struct {
+// Metrics are registered by the host, and must all be set.
+type Metrics struct {
 	Retries, WentBack, Restored, FollowErrors prometheus.Counter
 }
 
@@ -59,8 +59,8 @@ type journalMetrics struct {
 type Journal struct {
 	db   *Database
 	host Host
-	opts journalOptions
-	log  *bucketLog // nil without journalOptions.Log.
+	opts Options
+	log  *bucketLog // nil without Options.Log.
 
 	writing sync.Mutex // Queues transactions that lock the state. Never held during a request to the bucket.
 	raising sync.Mutex // Held while RaiseFormat migrates.
@@ -69,8 +69,8 @@ type Journal struct {
 	rejected atomic.Pointer[error] // Why this process no longer uses the catalog. See Reject.
 }
 
-// newJournal takes over a database. It does no I/O.
-func newJournal(d *Database, host Host, o journalOptions) *Journal {
+// New takes over a database. It does no I/O.
+func New(d *Database, host Host, o Options) *Journal {
 	if !d.Shared() { // Local space does not help a server.
 		d.reserve = o.Reserve
 	}
