@@ -10,11 +10,12 @@
 // can add any more and which are removed when they have been candidates for long
 // enough.
 //
-// From format version 2, every commit is first written to a log in the bucket, from which a database that is empty or
-// behind catches up. LOG.md specifies that protocol, and package logstore reads and writes the log's objects.
+// The catalog reaches its database only through package journal, which first writes every commit to a log in the bucket.
+// A database that is empty or behind catches up from that log. journal/LOG.md specifies the protocol, host.go is what the
+// journal needs from this package, and log.go is what other packages need from the journal.
 //
 // Start with catalog.go, commit.go, refresh.go, what else is kept there (leases, metadata,
-// orphans), and at the bottom rows.go, database.go and package db. FORMAT.md describes the tables.
+// orphans), and at the bottom rows.go. FORMAT.md describes the tables.
 // Every row that decides what exists carries a checksum, and the state row the number and
 // the sum of all live rows: a damaged or vanished row is an error that wraps
 // series.ErrCorrupt, never a shorter answer.

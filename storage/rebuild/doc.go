@@ -1,5 +1,5 @@
 // Package rebuild salvages the catalog of a bucket whose catalog log is lost, corrupt or does not match its files. It infers
-// the order of commits, which the log records (see storage/catalog/LOG.md), so it should not be extended.
+// the order of commits, which the log records (see storage/catalog/journal/LOG.md), so it should not be extended.
 //
 // The bucket has a copy of the catalog that is some minutes old (see package owner). Any log entries that continue the copy
 // are applied to it first, so only what follows them is inferred. No object

@@ -5,7 +5,7 @@
 // the bucket, and every start compares the two: another catalog is refused.
 //
 // Two catalogs may have the same identity: one is a copy of the other, or was restored from a
-// backup. The catalog log tells them apart (see storage/catalog/LOG.md). A store at format
+// backup. The catalog log tells them apart (see storage/catalog/journal/LOG.md). A store at format
 // version 1 has no log yet. The release that wrote it put copies of the catalog into the bucket,
 // and recorded their names in the catalog. A catalog that does not know the newest copy is
 // stale, and must not start the log.

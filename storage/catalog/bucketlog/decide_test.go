@@ -217,7 +217,7 @@ func TestReadable(t *testing.T) {
 
 // TestEveryRowIsTested compares the rows of LOG.md, which have bold names, with the cases and their order.
 func TestEveryRowIsTested(t *testing.T) {
-	text, err := os.ReadFile("../LOG.md")
+	text, err := os.ReadFile("../journal/LOG.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,5 +1,5 @@
 // Package bucketlog holds the rules by which a catalog database is reconciled with the log in its bucket. It does no I/O:
-// package catalog reads the Facts, calls Decide, and performs the action. ../LOG.md specifies the protocol, and each row of
+// package journal reads the Facts, calls Decide, and performs the action. ../journal/LOG.md specifies the protocol, and each row of
 // its tables is one case of a switch in decide.go.
 package bucketlog
 

@@ -10,7 +10,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file keeps the rows of a PostgreSQL dump from being mixed with those that nodes write. See ../LOG.md.
+// This file keeps the rows of a PostgreSQL dump from being mixed with those that nodes write. See ../journal/LOG.md.
 
 // ErrPartlyRestored means that a dump is being restored into the database, or that its restore has failed.
 var ErrPartlyRestored = series.Errorf(series.ErrOverload,

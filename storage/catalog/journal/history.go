@@ -9,7 +9,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file decides whether this process may use the state of its database. The check of format version 1 is in history_legacy.go.
+// This file decides whether this process may use the state of its database. The check of format version 1 is in owncommits.go.
 
 // verify returns the position of the catalog, and an error unless this node may use that state. own and seen, a version,
 // were read before the transaction started.

@@ -13,7 +13,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file reconciles a database with the log: it reads the facts (logfacts.go), lets bucketlog.Decide choose an action,
+// This file reconciles a database with the log: it reads the facts (facts.go), lets bucketlog.Decide choose an action,
 // and performs it. No rule belongs here.
 
 // usualPasses is more than the number of times that the longest recovery reads the facts.
