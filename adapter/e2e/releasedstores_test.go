@@ -170,7 +170,11 @@ func (r releasedStore) check(t *testing.T, n *runningNode) {
 		t.Errorf("settings of team-a: %s, error %v", settings, err)
 	}
 	for _, want := range r.Responses {
-		if diff := want.diff(t, n.withToken(want.Token).mustDo(http.MethodGet, want.Path, "", "")); diff != "" {
+		body := n.withToken(want.Token).mustDo(http.MethodGet, want.Path, "", "")
+		if want.Path == "/api/v1/alerts" {
+			body = strings.ReplaceAll(body, `,"tenant":"team-a"`, "") // The release did not have this field.
+		}
+		if diff := want.diff(t, body); diff != "" {
 			t.Errorf("%s (-released +now):\n%.3000s", want.Path, diff)
 		}
 	}
