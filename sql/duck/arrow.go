@@ -90,6 +90,9 @@ func unnameRowFields(s *C.schema, typ duckdb.LogicalType) {
 
 // arrowBatch converts a chunk. The caller releases the batch.
 func arrowBatch(options duckdb.ArrowOptions, schema *arrow.Schema, chunk duckdb.DataChunk) (arrow.RecordBatch, error) {
+	if err := checkIntervals(chunk); err != nil {
+		return nil, err
+	}
 	out := C.new_words()
 	defer C.free(out)
 	ed := C.duckdb_data_chunk_to_arrow(options.Ptr, chunk.Ptr, out)

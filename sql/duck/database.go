@@ -232,7 +232,8 @@ func (o Options) settings() []string {
 		// These rules return wrong results:
 		//   - window_self_join evaluates the input of a window function twice, which can differ, as with random().
 		//   - statistics_propagation ignores LIMIT above a LEFT JOIN whose right side is filtered to nothing.
-		"SET disabled_optimizers = 'window_self_join,statistics_propagation'",
+		//   - deliminator loses rows if an IN list contains a correlated subquery.
+		"SET disabled_optimizers = 'window_self_join,statistics_propagation,deliminator'",
 		"SET explain_output = 'all'",
 		"SET profiling_renderer_settings = MAP {'operator_casing': 'upper', 'expand_all': 'true'}", // All operators, as in HASH_JOIN.
 		"SET streaming_buffer_size = '2MiB'",

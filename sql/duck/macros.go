@@ -43,6 +43,7 @@ func (s Settings) macros() []macro {
 	list := []macro{
 		{name: "date_trunc", definition: trunc}, {name: "datetrunc", definition: trunc},
 		{name: "time_bucket", definition: timeBucket}, {name: "date_bin", definition: dateBin},
+		{name: "date_sub", operator: true, definition: dateSub}, {name: "datesub", operator: true, definition: dateSub},
 	}
 	list = slices.Concat(list, mathMacros, insertedMacros)
 	if s.PostgreSQL {
@@ -206,4 +207,13 @@ var dateBin = func() string {
 	// This is shortcut with one copy of general, which is long.
 	body := fmt.Sprintf("coalesce(cast_to_type(CASE WHEN %s THEN %s END, %s), %s)", isZoned, special, resultType, general)
 	return "(stride, t, origin := 'epoch') AS " + body
+}()
+
+// dateSub hides the times from DuckDB's pruning, which assumes that date_sub is monotonic in them. It is not in the hour that
+// is repeated when daylight saving time ends. A string gets the type of the other time, as in the built-in function.
+var dateSub = func() string {
+	hidden := func(t, other string) string {
+		return "CASE WHEN " + t + " IS NOT NULL THEN " + sqlCall("replace_type", t, "NULL::VARCHAR", typedNull(other)) + " END"
+	}
+	return "(part, startdate, enddate) AS " + sqlCall("system.main.date_sub", "part", hidden("startdate", "enddate"), hidden("enddate", "startdate"))
 }()

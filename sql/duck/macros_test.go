@@ -191,3 +191,19 @@ func TestPostgreSQLNullTestsOfUnnamedRows(t *testing.T) {
 		t.Errorf("got %q, want %q", got[0], want)
 	}
 }
+
+func TestDateSubAcceptsWhatTheBuiltInDoes(t *testing.T) {
+	i := open(t, Options{})
+	rows(t, i, "CREATE TABLE spans AS SELECT 'hour' AS part, to_timestamp(n * 100000) AS startdate FROM range(3) t(n)")
+	for _, arguments := range []string{
+		"part, startdate, '2026-01-01 05:00+05'", "'hour', '2026-01-01 05:00', DATE '2026-02-01'", "'hour', '01:00', TIME '05:00'",
+		"'month', DATE '2026-01-31', TIMESTAMP '2026-02-28'", "'day', NULL, startdate", "'day', startdate, 'infinity'",
+		"'hour', min(startdate), max(startdate)", "'hour', lag(startdate) OVER (ORDER BY startdate), startdate",
+		"'hour', enddate := DATE '2026-02-01', startdate := DATE '2026-01-01'",
+	} {
+		got := rows(t, i, "SELECT date_sub("+arguments+") FROM spans ORDER BY 1")
+		if want := rows(t, i, "SELECT system.main.date_sub("+arguments+") FROM spans ORDER BY 1"); fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("date_sub(%s) is %v, want %v", arguments, got, want)
+		}
+	}
+}

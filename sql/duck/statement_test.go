@@ -52,6 +52,7 @@ func TestKnownOptimiserDefects(t *testing.T) {
 			SELECT a.i FROM a LEFT JOIN (FROM b WHERE j = 'none') b USING (i) WHERE a.i % 3 > 0 LIMIT 3) HAVING count(*) <> 3`,
 		"deliminator": `WITH s(job, value) AS (VALUES ('a', 1), ('b', 2))
 			SELECT 1 FROM s a WHERE EXISTS (FROM s b WHERE b.value < a.value AND b.job <> a.job) HAVING count(*) <> 1`,
+		"deliminator with IN": `SELECT 1 FROM (VALUES (0), (1)) t(v) WHERE (1 IN ((SELECT max(1) WHERE v = 1), 1)) <> (v = 1) HAVING count(*) <> 1`,
 		"join_filter_pushdown": `SELECT job FROM (FROM up ORDER BY time DESC LIMIT 2000)
 			JOIN (SELECT to_timestamp(i) AS time FROM range(2) t(i)) USING (time)`,
 	} {
