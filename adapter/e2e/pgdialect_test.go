@@ -290,7 +290,7 @@ func TestPgwireMatchesPostgreSQL(t *testing.T) {
 	tier.In(t, tier.Model)
 	t.Parallel()
 	c := &pgComparison{t: t, reference: connectPgx(t, storagetest.SharedPostgres(t).Database()), called: map[string]bool{}}
-	n := newClientNode(t, "dialect: postgresql", "")
+	n := newClientNode(t, "", "")
 	n.startReady()
 	writeAroundDST(t, n, c.reference)
 	r := rand.New(rand.NewPCG(1, 1))

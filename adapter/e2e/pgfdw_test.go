@@ -28,7 +28,7 @@ func TestPostgresFDW(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
 	r := &fdwRig{pg: connectPgx(t, storagetest.SharedPostgres(t).Database())}
-	n := newTokenNode(t, "dialect: postgresql")
+	n := newTokenNode(t, "")
 	r.node, r.admin = n.clientNode, &runningNode{server: n.operator}
 	r.token, _ = n.newToken("default", `"read","write"`)
 	r.writeSamples()

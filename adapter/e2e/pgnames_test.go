@@ -52,7 +52,7 @@ func TestPgwireNamesColumnsAsPostgreSQL(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
 	c := &pgComparison{t: t, reference: connectPgx(t, storagetest.SharedPostgres(t).Database()), zone: "UTC", called: map[string]bool{}}
-	n := newClientNode(t, "dialect: postgresql", "")
+	n := newClientNode(t, "", "")
 	n.startReady()
 	c.ours = connectPgx(t, n.dsn("", ""))
 	mustExecPg(t, c.reference, "SET TIME ZONE 'UTC'")

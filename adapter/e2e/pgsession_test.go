@@ -17,7 +17,7 @@ import (
 
 func pgDialects(t *testing.T, n *clientNode) {
 	const text = `SELECT 1 / 2, 'ab' ~ 'a', 'a_' LIKE 'a\_', hour(min(date_trunc('day', time)) AT TIME ZONE 'UTC') FROM cpu`
-	c, other := connectPgx(t, n.dsn("", "")), connectPgx(t, n.dsn("", "")+"&dialect=postgresql")
+	c, other := connectPgx(t, n.dsn("", "")+"&dialect=duckdb"), connectPgx(t, n.dsn("", ""))
 	wantRows(t, other, "Asia/Tokyo", "SELECT set_config('TimeZone', $1, false)", "Asia/Tokyo")
 	for range 3 { // The workers are reused.
 		wantRows(t, other, "0|true|true|15", text)
@@ -28,7 +28,7 @@ func pgDialects(t *testing.T, n *clientNode) {
 	}
 	wantRows(t, other, "2026-01-02T03:00:00Z;2026-01-02T03:01:00Z", "SELECT time FROM promql('sum(cpu)', '2026-01-02 12:00:00', '2026-01-02 12:01:00', '1m') ORDER BY 1")
 
-	wantRows(t, connectPgx(t, n.dsn("", "")+"&timezone=posix/UTC"), "0.5|false|true|0", text)
+	wantRows(t, connectPgx(t, n.dsn("", "")+"&timezone=posix/UTC&dialect=duckdb"), "0.5|false|true|0", text)
 	wantRows(t, other, "12", "SELECT hour(min(time) AT TIME ZONE $1::text) FROM cpu", "Asia/Tokyo")
 	if _, err := other.Exec(t.Context(), "SELECT now() AT TIME ZONE $1::text", "UTC+3"); err == nil || !strings.Contains(err.Error(), "use a name") {
 		t.Errorf("got %v for an offset as the zone", err)
@@ -44,8 +44,8 @@ func pgDialects(t *testing.T, n *clientNode) {
 	}
 }
 
-func pgDefaultTypes(t *testing.T, n *clientNode) {
-	c := connectPgx(t, n.dsn("", ""))
+func pgDuckDBTypes(t *testing.T, n *clientNode) {
+	c := connectPgx(t, n.dsn("", "")+"&dialect=duckdb")
 	const small = "SELECT (max(value) / 1e9)::numeric FROM cpu WHERE value <= $1::int AND time > $2::date"
 	d, err := c.Prepare(t.Context(), "", small)
 	if err != nil || d.Fields[0].DataTypeOID != pgtype.NumericOID || d.ParamOIDs[0] != pgtype.Int4OID || d.ParamOIDs[1] != pgtype.DateOID {
@@ -61,7 +61,7 @@ func pgDefaultTypes(t *testing.T, n *clientNode) {
 }
 
 func pgParameterTypes(t *testing.T, n *clientNode) {
-	c := connectPgx(t, n.dsn("", "")+"&dialect=postgresql")
+	c := connectPgx(t, n.dsn("", ""))
 	wantRows(t, c, "3|3.5|bc!", "SELECT 7 / $1, 7.0 / $2, substr('abc', $3) || $4", 2, 2, 2, "!")
 	if d, err := c.Prepare(t.Context(), "", "FROM generate_series($1::date, $2::date, interval '1 day')"); err != nil || d.Fields[0].DataTypeOID != pgtype.TimestamptzOID {
 		t.Errorf("got %v, %v, want timestamps with a zone", d, err)
@@ -109,10 +109,10 @@ func pgDeclaredTypes(t *testing.T, n *clientNode) {
 	}
 }
 
-// pgAddedFunctions covers the default dialect, and statements that are described before they run. TestPgwireMatchesPostgreSQL
+// pgAddedFunctions covers DuckDB's dialect, and statements that are described before they run. TestPgwireMatchesPostgreSQL
 // covers the results in the other dialect.
 func pgAddedFunctions(t *testing.T, n *clientNode) {
-	c, other := connectPgx(t, n.dsn("", "")), connectPgx(t, n.dsn("", "")+"&dialect=postgresql")
+	c, other := connectPgx(t, n.dsn("", "")+"&dialect=duckdb"), connectPgx(t, n.dsn("", ""))
 	for _, c := range []*pgx.Conn{c, other} {
 		wantRows(t, c, "a: 0%|map[host:a n:8];b: 100%|map[host:b n:8]",
 			"SELECT format('%s: %s%%', host, min(value)), json_build_object('host', host, 'n', count(*)) FROM cpu GROUP BY host ORDER BY 1")
@@ -126,7 +126,7 @@ func pgAddedFunctions(t *testing.T, n *clientNode) {
 }
 
 func pgNotices(t *testing.T, n *clientNode) {
-	config, err := pgx.ParseConfig(n.dsn("", ""))
+	config, err := pgx.ParseConfig(n.dsn("", "") + "&dialect=duckdb")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -142,7 +142,7 @@ func TestPgwire(t *testing.T) {
 		{"types", pgTypes}, {"declared types", pgDeclaredTypes},
 		{"parameters", pgParameters}, {"errors", pgErrors}, {"session", pgSession}, {"cancel", pgCancel},
 		{"libpq", pgLibPQ}, {"portals", pgPortals}, {"limits", pgLimits}, {"cursors", pgCursors},
-		{"default types", pgDefaultTypes}, {"parameter types", pgParameterTypes}, {"added functions", pgAddedFunctions},
+		{"DuckDB types", pgDuckDBTypes}, {"parameter types", pgParameterTypes}, {"added functions", pgAddedFunctions},
 		{"notices", pgNotices}, {"released results", pgReleasedResults}, {"new label", pgNewLabel}, {"dialects", pgDialects},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.test(t, n) })
@@ -251,9 +251,9 @@ func pgErrors(t *testing.T, n *clientNode) {
 	if e := new(pgconn.PgError); !errors.As(err, &e) || e.Position != 20 {
 		t.Errorf("got %#v, want position 20", err)
 	}
-	_, err = c.Exec(t.Context(), "SET dialect = postgresql; SELECT 'é',  count(*) FROM public.cpu WHERE nothing")
-	if e := new(pgconn.PgError); !errors.As(err, &e) || e.Position != 71 {
-		t.Errorf("got %#v, want position 71 in a statement that is translated", err)
+	_, err = c.Exec(t.Context(), "SELECT 'é',  count(*) FROM public.cpu WHERE nothing")
+	if e := new(pgconn.PgError); !errors.As(err, &e) || e.Position != 45 {
+		t.Errorf("got %#v, want position 45 in a statement that is translated", err)
 	}
 	wantRows(t, c, "16", "SELECT count(*) FROM cpu")
 }

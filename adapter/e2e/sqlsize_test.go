@@ -52,7 +52,7 @@ func TestAnyNumberOfCores(t *testing.T) {
 func TestSQLNestingDepth(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	n := newClientNode(t, "dialect: postgresql", "")
+	n := newClientNode(t, "", "")
 	n.startReady()
 	n.writeCPU()
 	nested := func(levels int) string {

@@ -33,7 +33,7 @@ var settingList = []setting{
 	{"DateStyle", "ISO, MDY", true, fixed("ISO, MDY", "iso")},
 	{"default_transaction_isolation", "read committed", false, fixed("read committed", "read committed")},
 	{"default_transaction_read_only", "on", true, fixed("on", "")},
-	{"dialect", "duckdb", false, checkDialect},
+	{"dialect", "postgresql", false, checkDialect},
 	{"extra_float_digits", "1", false, anyValue},
 	{"idle_in_transaction_session_timeout", "0", false, anyValue},
 	{"in_hot_standby", "off", true, nil},

@@ -20,7 +20,7 @@ def equal(got, want):
 async def asyncpg_pool():
     import asyncpg
 
-    async with asyncpg.create_pool(url, min_size=1, max_size=2, server_settings={"dialect": "postgresql"}) as pool:
+    async with asyncpg.create_pool(url, min_size=1, max_size=2) as pool:
         equal([tuple(row) for row in await pool.fetch(QUERY)], ROWS)
         equal(await pool.fetchval("SELECT count(*) FROM cpu WHERE value > $1::int AND time >= $2::date", 100, first.date()), 7)
         equal(await pool.fetchval("SELECT count(*) FROM cpu WHERE value = ANY($1::numeric[])", [decimal.Decimal(1), 2]), 2)
@@ -33,7 +33,7 @@ async def sqlalchemy_async():
     import sqlalchemy
     from sqlalchemy.ext.asyncio import create_async_engine
 
-    engine = create_async_engine(url.replace("postgresql", "postgresql+asyncpg", 1), connect_args={"server_settings": {"dialect": "postgresql"}})
+    engine = create_async_engine(url.replace("postgresql", "postgresql+asyncpg", 1))
     async with engine.connect() as c:
         cpu = await c.run_sync(lambda sync: sqlalchemy.Table("cpu", sqlalchemy.MetaData(), autoload_with=sync))
         query = sqlalchemy.select(cpu.c.time, cpu.c.value, cpu.c.dc).where(cpu.c.value > 99.5, cpu.c.time >= first).order_by(cpu.c.time).limit(2)
@@ -48,7 +48,7 @@ def django_orm():
 
     host, port = address.split(":")
     database = {"ENGINE": "django.db.backends.postgresql", "HOST": host, "PORT": port, "NAME": tenant, "USER": "anyone", "PASSWORD": token}
-    settings.configure(DATABASES={"default": {**database, "TIME_ZONE": "Asia/Tokyo", "OPTIONS": {"options": "-c dialect=postgresql"}}})
+    settings.configure(DATABASES={"default": {**database, "TIME_ZONE": "Asia/Tokyo"}})
     django.setup()
 
     class Sample(models.Model):
