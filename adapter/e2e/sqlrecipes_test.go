@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -126,6 +127,8 @@ func TestSQLRecipes(t *testing.T) {
 	days := int(time.Since(recipeOrigin).Hours()/24) - 46 // At any time of day, samples are dropped up to the week that ends on 14 April.
 	n := newNode(t, fmt.Sprintf("compaction: {interval: 24h, units: [], level0_age: 0s, settle: 0s, late_age: 0s}\nretention: {delay: 0s}\n"+
 		"downsampling: [{resolution: 1h, after: %dd, keep_samples: false}]\n", days))
+	port := &clientNode{runningNode: n, postgres: freeAddress(t)}
+	n.appendConfig(fmt.Sprintf("postgres: {listen: %q}\n", port.postgres))
 	n.startReady()
 	writeRecipeData(n)
 	r := recipeChecker{n, docBlocks(t)}
@@ -140,12 +143,31 @@ func TestSQLRecipes(t *testing.T) {
 	})
 	r.checkMonthly()
 	r.checkRecent()
+	r.checkOnPostgresPort(t, port.dsn("default", "")+"&timezone=Europe/Berlin")
 
 	const firstToLast = marchHours - recipeScrape
 	const endOfMarch = "2026-03-31T22:00:00Z"
 	r.check(r.find("lag(last) OVER series"), [][]any{{"shop", 3 * firstToLast, endOfMarch}, {"unpriced", 3 * firstToLast, endOfMarch}})
 	const asInIceberg = `(SELECT *, 'http_requests_total' AS __name__ FROM "http_requests_total@1h")`
 	r.check(strings.Replace(r.find("FROM samples_5m"), "samples_5m", asInIceberg, 1), [][]any{{"api", 1000*firstToLast + 500, endOfMarch}})
+}
+
+// checkOnPostgresPort requires the recipes to mean the same in the default dialect of that port as in DuckDB's.
+func (r recipeChecker) checkOnPostgresPort(t *testing.T, dsn string) {
+	byDefault, duckDB := connectPgx(t, dsn), connectPgx(t, dsn+"&dialect=duckdb")
+	for _, name := range []string{
+		"value / 3600 AS cpu_hours", "AS cost", "gib_hours", "budget_used", "up_percent", "peak_gib", "average_gib", "p95_of_request", "mib_per_day",
+		"http_request_duration_seconds_bucket", "longest_gap_seconds", "END) AS cpu_seconds", "SELECT DISTINCT labels['namespace'] AS namespace\n",
+		"AS team", "gib_per_container", "bytes_per_goroutine", "lag(last) OVER series",
+	} {
+		got, err := pgTextRows(t, byDefault, r.find(name), nil)
+		want, wantErr := pgTextRows(t, duckDB, r.find(name), nil)
+		slices.Sort(got)
+		slices.Sort(want)
+		if err != nil || wantErr != nil || !slices.Equal(got, want) {
+			t.Errorf("the recipe with %q:\n got %.80q, %v\nwant %.80q, %v", name, got, err, want, wantErr)
+		}
+	}
 }
 
 func (r recipeChecker) checkMonthly() {
