@@ -25,8 +25,8 @@ func (h *handler) checkClock(d *decoder) error {
 }
 
 func (h *Handler) registerClockMetric(reg prometheus.Registerer) {
-	const help = "Whether this node's clock is more than remote_write.max_future behind the time recorded in the catalog, so that writes with timestamps in the future return 503 (1), or not (0)."
-	instrument.New(reg, "herringbone_remote_write_").GaugeFunc("waiting_for_clock", help, func() float64 {
+	f := instrument.New(reg, "herringbone_remote_write_")
+	f.GaugeFunc("waiting_for_clock", "Whether this node's clock is more than remote_write.max_future behind the time recorded in the catalog, so that writes with timestamps in the future return 503 (1), or not (0).", func() float64 {
 		if h.current.Load().clockIsBehind() {
 			return 1
 		}
