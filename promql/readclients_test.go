@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"herringbone/promql/queryable"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
@@ -160,5 +161,15 @@ func TestReplicaLabelIsOrdinaryOutsideRemoteRead(t *testing.T) {
 		if body := w.Body.String(); strings.Count(body, `"host"`) != 2 || strings.Count(body, `"__replica__":"a"`) != 2 {
 			t.Errorf("%s: want the two series with the label, got %d %s", target, w.Code, body)
 		}
+	}
+}
+
+// herringbone export uses remote read too.
+func TestOwnCommandsMatchTheStoredReplicaLabel(t *testing.T) {
+	a := testAPI(t, pairSeries(t), func(o *Options) { o.ReadReplicaLabel = "__replica__" })
+	read := prometheusRead{matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "__replica__", "a")}, function: queryable.StartTimes}
+	want := []string{`{__replica__="a", cluster="europe", host="2"} 3@10`, `{__replica__="a", cluster="europe", host="3"} 4@10 4@20`}
+	if diff := cmp.Diff(want, read.from(t, a, prompb.ReadRequest_STREAMED_XOR_CHUNKS)); diff != "" {
+		t.Error(diff)
 	}
 }

@@ -450,15 +450,19 @@ type chunkQuerier struct{ *querier }
 
 func (q *chunkQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.ChunkSeriesSet {
 	q.use = Use{Kind: streamed}
-	set := &chunkSet{set: q.querier.Select(ctx, sorted, hints, matchers...), plain: hints == nil || hints.Func != StartTimes}
+	isOwnCommand := hints != nil && hints.Func == StartTimes
+	if isOwnCommand { // A person has written its selector, so a matcher on the replica label means what it says.
+		ctx = context.WithValue(ctx, replicaLabelKey{}, nil)
+	}
+	set := &chunkSet{set: q.querier.Select(ctx, sorted, hints, matchers...), plain: !isOwnCommand}
 	if query := q.query(hints, matchers); query.NoSamples {
 		return lookupSet{set, chunks.Meta{MinTime: query.MinT, MaxTime: query.MaxT, Chunk: chunkenc.NewXORChunk()}}
 	}
 	return set
 }
 
-// StartTimes stands where a remote-read names a function, and says that the client knows chunks with start
-// timestamps.
+// StartTimes stands where a remote-read names a function, and says that the client is one of our commands,
+// which know chunks with start timestamps.
 const StartTimes = "start_timestamps"
 
 // chunkSet encodes series one at a time through one iterator; the encoder has
