@@ -18,15 +18,15 @@ import (
 	"herringbone/storage/series"
 )
 
-// flushExemplars commits a file with the exemplars of an hour.
+// flushExemplars commits a file with the exemplars of an hour, which overlaps the next one as live flushes do.
 func (r *rig) flushExemplars(rng *rand.Rand, hour, seriesCount, perSeries int) {
 	r.T.Helper()
 	r.Commit(r.Write(day(compacttest.Day), 0, manifest.Exemplars, func(buf *bytes.Buffer) (block.Meta, error) {
 		w := block.NewExemplarWriter(buf, block.Options{})
 		for i := range seriesCount {
-			s := series.ExemplarSeries{Labels: labels.FromStrings("__name__", "m", "pod", fmt.Sprintf("%06d", i))}
+			s := series.ExemplarSeries{Labels: labels.FromStrings("__name__", fmt.Sprint("m", 3*i/seriesCount), "pod", fmt.Sprintf("%06d", i))}
 			for k := range perSeries {
-				at := compacttest.Day*series.DayMillis + int64(hour)*3_600_000 + int64(k)*3_600_000/int64(perSeries)
+				at := compacttest.Day*series.DayMillis + int64(hour)*3_600_000 + int64(k)*3_700_000/int64(perSeries)
 				s.Exemplars = append(s.Exemplars, series.Exemplar{T: at, V: rng.Float64(), Labels: labels.FromStrings("trace_id", fmt.Sprintf("%x%x", rng.Uint64(), rng.Uint64()))})
 			}
 			if err := w.Append(s); err != nil {
@@ -48,6 +48,9 @@ func (r *rig) compactExemplars(l plan.Levels, now int64) (inputs []*manifest.Fil
 		}
 		r.run(jobs[0])
 		inputs = append(inputs, jobs[0].FilesRead()...)
+		if found, err := r.Catalog.Check(r.T.Context()); err != nil || len(found) > 0 {
+			r.T.Fatalf("after %v, the catalog has the findings %v, error %v", jobs[0], found, err)
+		}
 	}
 	r.T.Fatal("compaction does not end")
 	return nil
@@ -60,7 +63,7 @@ func TestFullExemplarFilesAreNotMergedAgain(t *testing.T) {
 	l.MaxFileBytes = 8 * cutBytes
 	noon, later := compacttest.Day*series.DayMillis+series.DayMillis/2, (compacttest.Day+9)*series.DayMillis
 	var inputs []*manifest.File
-	for hour := range 9 {
+	for hour := range 13 {
 		r.flushExemplars(rng, hour, 3, 3000)
 		inputs = append(inputs, r.compactExemplars(l, noon)...)
 	}
@@ -70,7 +73,7 @@ func TestFullExemplarFilesAreNotMergedAgain(t *testing.T) {
 		t.Errorf("a full file of %d bytes was merged again", inputs[i].Size)
 	}
 	live := r.Live(manifest.Exemplars)
-	if len(want) != 9*3*3000 || len(live) < 3 || len(live) > 6 || slices.ContainsFunc(live, func(f *manifest.File) bool { return f.Rows > 20_000 }) {
+	if len(want) != 13*3*3000 || len(live) < 3 || len(live) > 9 || slices.ContainsFunc(live, func(f *manifest.File) bool { return f.Rows > 20_000 }) {
 		t.Errorf("%d exemplars in %d files", len(want), len(live))
 	}
 	equal(t, "exemplars", want, r.exemplars())
@@ -82,7 +85,7 @@ func TestFullExemplarFilesAreNotMergedAgain(t *testing.T) {
 	for _, f := range r.Live(manifest.Exemplars) {
 		rows += f.Rows
 	}
-	if equal(t, "exemplars after the purge", want, r.exemplars()); rows != 9*2*3000 {
+	if equal(t, "exemplars after the purge", want, r.exemplars()); rows != 13*2*3000 {
 		t.Errorf("%d rows are left after the purge", rows)
 	}
 }

@@ -6,9 +6,12 @@ import (
 	"herringbone/storage/manifest"
 )
 
-// This file has what is particular to exemplars. They do not overwrite each other, and queries remove duplicates, so their files
-// may overlap in any way. A merge therefore only has to get rid of flushes and small files. It cuts its output by size, and the
-// full files are never merged again, so an exemplar is rewritten a bounded number of times at any rate.
+// This file has what is particular to exemplars. They do not overwrite each other, and queries remove duplicates, so a merge only
+// has to get rid of flushes and small files. It cuts its output by size, and the full files are never merged again, so an exemplar
+// is rewritten a bounded number of times at any rate.
+//
+// Files of one level above 0 must not overlap, which fsck and salvage rely on. What is written beside a full file may overlap
+// it, and therefore stays at level 0, like a tier.
 //
 // Merging ends, because a job leaves at most one file that is not full.
 
@@ -27,8 +30,23 @@ func (p *planner) mergeCandidates(sh *partitionFiles) []*manifest.File {
 	if sh.kind != manifest.Exemplars {
 		return files
 	}
+	return slices.DeleteFunc(files, p.isFullExemplarFile(sh))
+}
+
+func (p *planner) isFullExemplarFile(sh *partitionFiles) func(*manifest.File) bool {
 	fullBytes := p.exemplarFileBytes(sh) / 2 // So that a file stays full after a purge.
-	return slices.DeleteFunc(files, func(f *manifest.File) bool { return !f.Flushed() && f.Size >= fullBytes })
+	return func(f *manifest.File) bool { return !f.Flushed() && f.Size >= fullBytes }
+}
+
+// shapeExemplarOutputs sets the size and the level of a job's outputs.
+func (p *planner) shapeExemplarOutputs(j *Job) {
+	sh := p.byKey[partitionKey{j.Tenant, j.Rows, j.Partition}]
+	j.MaxFileBytes = p.exemplarFileBytes(sh)
+	isFull := p.isFullExemplarFile(sh)
+	besideFull := slices.ContainsFunc(sh.files, func(f *manifest.File) bool { return UnitOfFile(f) == j.Unit && isFull(f) })
+	if j.Kind == Merge && besideFull {
+		j.Level = LevelFlushed
+	}
 }
 
 // exemplarInputMemory returns the memory that an open input needs: a page of each column, the dictionaries of one row group, and
@@ -39,7 +57,8 @@ func exemplarInputMemory(f *manifest.File) int64 {
 		rowMemory      = 512 // In a file that is smaller than those pages.
 		maxGroupSeries = 100_000
 		seriesMemory   = 128
+		footerMemory   = 1 // Per row.
 	)
 	pages := min(pagesMemory, smallInputMemory+smallInputGrowth*f.Size+f.Rows*rowMemory)
-	return pages + min(f.Series, maxGroupSeries)*seriesMemory + f.Rows
+	return pages + min(f.Series, maxGroupSeries)*seriesMemory + f.Rows*footerMemory
 }

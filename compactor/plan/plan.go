@@ -294,7 +294,7 @@ func (p *planner) add(j Job) {
 	j.MaxSeries, j.Ranges = p.Levels.maxFileSeries(), int(p.outputs(read))
 	p.applyLimit(&j)
 	if j.Rows == manifest.Exemplars {
-		j.MaxFileBytes = p.exemplarFileBytes(p.byKey[partitionKey{j.Tenant, j.Rows, j.Partition}])
+		p.shapeExemplarOutputs(&j)
 	}
 	p.jobs = append(p.jobs, j)
 }

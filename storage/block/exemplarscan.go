@@ -174,11 +174,11 @@ func (s *ExemplarScan) fetchWindow() error {
 func (s *ExemplarScan) readPart() error {
 	for bytes := int64(0); s.row < s.end && bytes < exemplarPartBytes; s.row++ {
 		if !s.pending {
-			changed, err := s.readSeries()
+			isNew, err := s.readSeries()
 			if err != nil {
 				return err
 			}
-			if changed && len(s.part.Exemplars) > 0 {
+			if isNew && len(s.part.Exemplars) > 0 {
 				s.pending = true
 				return nil
 			}
@@ -202,17 +202,18 @@ func (s *ExemplarScan) readPart() error {
 var errUnevenMap = errors.New("a map has different numbers of keys and values")
 
 // readSeries reads the series of the current row. It builds and matches labels only if their indexes differ from the row before.
-func (s *ExemplarScan) readSeries() (changed bool, err error) {
+func (s *ExemplarScan) readSeries() (isNew bool, err error) {
+	sameIndexes := true
 	for i := range s.key {
 		indexes, err := s.columns[i].indexes(s.row)
 		if err != nil {
 			return false, err
 		}
 		if !slices.Equal(indexes, s.key[i]) {
-			s.key[i], changed = append(s.key[i][:0], indexes...), true
+			s.key[i], sameIndexes = append(s.key[i][:0], indexes...), false
 		}
 	}
-	if !changed {
+	if sameIndexes {
 		return false, nil
 	}
 	names, keys, values := &s.columns[exemplarName], &s.columns[exemplarSeriesKeys], &s.columns[exemplarSeriesValues]
@@ -229,10 +230,10 @@ func (s *ExemplarScan) readSeries() (changed bool, err error) {
 	}
 	s.builder.Sort()
 	ls := s.builder.Labels()
-	changed = !labels.Equal(ls, s.labels) // The entries of a map can be in any order.
+	isNew = !labels.Equal(ls, s.labels) // The entries of a map can be in any order.
 	s.labels = ls
 	s.selected = slices.ContainsFunc(s.query.Selectors, func(matchers []*labels.Matcher) bool { return series.Matches(ls, matchers) })
-	return changed, nil
+	return isNew, nil
 }
 
 // readExemplar reads the rest of the current row, as far as the query needs it.

@@ -75,7 +75,7 @@ func (f *FileCache) wholeIndexBytes(ctx context.Context, file *manifest.File) (i
 		return 0, nil
 	}
 	if file.Kind == manifest.Exemplars {
-		return file.Size, nil
+		return file.Size, nil // Not parsed whole, but this limits a query to two scans of large files at a time.
 	}
 	o, err := f.Acquire(ctx, file)
 	whole := false

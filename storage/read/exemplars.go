@@ -149,8 +149,8 @@ type exemplarParts struct {
 	parts  [][]series.Exemplar
 }
 
-// exemplarPartBytes is the memory of a part and its series in an exemplarUnion and in its result, without their labels.
-const exemplarPartBytes = 192
+// exemplarPartOverhead is the memory of a part and its series in an exemplarUnion and in its result, without their labels.
+const exemplarPartOverhead = 192
 
 func newExemplarUnion(ctx context.Context, minT, maxT int64) *exemplarUnion {
 	return &exemplarUnion{ctx: ctx, minT: minT, maxT: maxT, series: map[string]*exemplarParts{}}
@@ -159,7 +159,7 @@ func newExemplarUnion(ctx context.Context, minT, maxT int64) *exemplarUnion {
 func (u *exemplarUnion) includes(e series.Exemplar) bool { return u.minT <= e.T && e.T <= u.maxT }
 
 func (u *exemplarUnion) add(s series.ExemplarSeries) error {
-	count, bytes := 0, exemplarPartBytes+2*int64(s.Labels.ByteSize()) // The labels are also the key.
+	count, bytes := 0, exemplarPartOverhead+2*int64(s.Labels.ByteSize()) // The labels are also the key.
 	for _, e := range s.Exemplars {
 		if u.includes(e) {
 			count, bytes = count+1, bytes+e.SizeBytes()+int64(unsafe.Sizeof(e)) // sorted copies it once more.
