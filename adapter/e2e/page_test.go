@@ -149,6 +149,8 @@ func startPageNodes(t *testing.T) []string {
 	}
 	byHeader := newNode(t, "tenants: {mode: header, require_header: false}\n")
 	byHeader.startReady()
+	requiresHeader := newNode(t, "tenants: {mode: header, require_header: true}\n")
+	requiresHeader.startReady()
 	tenants := newNode(t, "tenants: {mode: token}\nbackup: {to: "+strconv.Quote(filepath.Join(t.TempDir(), "backup"))+"}\n")
 	tenants.startReady()
 	printed, err := exec.CommandContext(t.Context(), adapterBinary, "token", "first", "--config.file="+tenants.config, "--data.dir="+tenants.dir).Output()
@@ -163,7 +165,7 @@ func startPageNodes(t *testing.T) []string {
 		return err
 	})
 	return []string{
-		"PAGE_TENANTS=" + tenants.url("/"), "PAGE_HEADER=" + byHeader.url("/"), "PAGE_OPERATOR=" + operator,
+		"PAGE_TENANTS=" + tenants.url("/"), "PAGE_HEADER=" + byHeader.url("/"), "PAGE_REQUIRES_HEADER=" + requiresHeader.url("/"), "PAGE_OPERATOR=" + operator,
 		"PAGE_URL=" + proxy.URL + prefix + "/", "PAGE_DIRECT=" + s.url("/"), "PAGE_HOSTILE=" + hostileText, "PAGE_BROWSER=" + browser,
 		"PAGE_PID=" + strconv.Itoa(s.process.pid()), "PAGE_COMMAND=" + string(command),
 	}

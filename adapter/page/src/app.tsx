@@ -3,7 +3,7 @@ import { ApiError } from './api/client';
 import { connectionLost, noConnection, reconnected, useConnection } from './api/connection';
 import { describeOutage } from './api/outage';
 import { type Session, SessionContext, useSessionCheck } from './api/session';
-import { type View, address, go, useLocation, viewNames } from './location';
+import { type View, address, opensElsewhere, resume, useLocation, viewNames } from './location';
 import { Boundary } from './parts/boundary';
 import { Account, Rejected, SignIn } from './parts/identity';
 import { Loading } from './parts/state';
@@ -66,13 +66,13 @@ function Content({ session }: { session: Session }) {
 
 /** follow opens a view without loading the page anew; new tabs stay the browser's. */
 const follow = (view: View) => (e: MouseEvent) => {
-  if (e.ctrlKey || e.metaKey || e.shiftKey) return;
+  if (opensElsewhere(e)) return;
   e.preventDefault();
-  go(view);
+  resume(view);
 };
 
 function Banner({ session }: { session?: Session }) {
-  const { lost } = useConnection();
+  const lost = useConnection();
   if (lost) return <p className="lost" role="alert">{lost} The data shown may be out of date. Retrying every 2 seconds.</p>;
   const outage = describeOutage(session?.unavailable);
   if (!outage) return null;

@@ -10,13 +10,50 @@ export function address(view: View, params?: URLSearchParams): string {
   return params && params.size > 0 ? `${view}?${params}` : view;
 }
 
-/** go changes the address. replace leaves no entry for the back button. */
-export function go(view: View, params?: URLSearchParams, replace = false) {
+/** Entry is the state of an entry in the browser's history. */
+interface Entry {
+  owner?: string;
+  /** The IDs of the PromQL editors, in the order of the queries in the URL. */
+  editors?: string[];
+}
+
+const entry = () => (history.state ?? {}) as Entry;
+
+/** go changes the address. */
+export function go(view: View, params?: URLSearchParams, editors?: string[]) {
   const to = address(view, params);
   if (new URL(to, location.href).href === location.href) return;
-  history[replace ? 'replaceState' : 'pushState']({ owner }, '', to);
+  history.pushState({ owner, editors } satisfies Entry, '', to);
   dispatchEvent(new PopStateEvent('popstate'));
 }
+
+/** The last state of the views that have editors, so that the main navigation leads back to what was typed. */
+const left = new Map<View, { params: URLSearchParams; editors?: string[] }>();
+
+/** rememberEntry is called by a view that resume is to return to. */
+export const rememberEntry = (view: View, params: URLSearchParams, editors?: string[]) => void left.set(view, { params, editors });
+
+export const resume = (view: View) => go(view, left.get(view)?.params, left.get(view)?.editors);
+
+export const newEditorID = () => crypto.getRandomValues(new Uint32Array(2)).join('-');
+
+/** editorIDs returns the IDs of the current entry. One that a link has created gets new ones. */
+export function editorIDs(count: number): string[] {
+  const editors = Array.from({ length: count }, (_, i) => entry().editors?.[i] ?? newEditorID());
+  history.replaceState({ ...entry(), editors }, '');
+  return editors;
+}
+
+/** followLink opens a link to a view without loading the page again, which would discard the text of all editors. */
+export function followLink(e: MouseEvent) {
+  const href = (e.target as Element).closest('a')?.getAttribute('href') ?? '';
+  const [view, search] = href.split(/\?(.*)/s) as [View, string?];
+  if (e.defaultPrevented || opensElsewhere(e) || !viewNames.includes(view)) return;
+  e.preventDefault();
+  go(view, new URLSearchParams(search));
+}
+
+export const opensElsewhere = (click: Pick<MouseEvent, 'ctrlKey' | 'metaKey' | 'shiftKey'>) => click.ctrlKey || click.metaKey || click.shiftKey;
 
 /** The tenant that owns the browser history entries that this page creates. */
 let owner: string | undefined;
@@ -30,8 +67,8 @@ export function claimLocation(by: string) {
 
 function claimEntry() {
   if (owner === undefined) return;
-  const before = (history.state as { owner?: string } | null)?.owner ?? owner;
-  history.replaceState({ owner }, '', before === owner ? location.href : location.pathname);
+  if ((entry().owner ?? owner) === owner) history.replaceState({ ...entry(), owner }, '');
+  else history.replaceState({ owner }, '', location.pathname);
 }
 
 addEventListener('popstate', claimEntry); // Runs before the listeners that render the entry.

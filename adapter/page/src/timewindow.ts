@@ -29,12 +29,26 @@ export function autoStep(range: number): number {
   return steps.find((s) => range / s <= wantedPoints) ?? Math.ceil(range / wantedPoints / 604800) * 604800;
 }
 
+/** stepOf returns the step that is used, which is larger than the chosen one if that would give too many points. */
+export const stepOf = (w: TimeWindow) => Math.max(ms(w.step ?? autoStep(w.range)), w.range / mostPoints > 1 ? Math.ceil(w.range / mostPoints) : Math.ceil((1000 * w.range) / mostPoints) / 1000);
+
 /** evaluation is the window as times of evaluation: multiples of the step, so that the same times are asked again. */
 export function evaluation(w: TimeWindow, now = Date.now() / 1000): Range {
-  const step = Math.max(w.step ?? autoStep(w.range), w.range / mostPoints, 0.001);
+  const step = stepOf(w);
   const end = Math.floor((w.end ?? now) / step) * step;
   const points = Math.max(1, Math.round(w.range / step));
   return { start: ms(end - points * step), end: ms(end), step: ms(step) };
+}
+
+/** QueryWindow has aligned steps, which the results cache needs, and the true end, which can be up to a step later. */
+export interface QueryWindow extends Range {
+  last: number;
+}
+
+export function queryWindow(w: TimeWindow, now = Date.now() / 1000): QueryWindow {
+  const last = w.end ?? Math.ceil(now);
+  const aligned = evaluation(w, last);
+  return { ...aligned, last: Math.max(last, aligned.end) };
 }
 
 const ms = (seconds: number) => Math.round(seconds * 1000) / 1000;

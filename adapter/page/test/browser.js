@@ -53,14 +53,36 @@ export async function accessible(page) {
   assert.equal(found.join('\n'), '');
 }
 
-/** write puts an expression or a statement into the first editor and runs it. */
+/** type presses one key after the other, at a person's pace, and then pauses as a person does. That gives completion time to open. */
+export async function type(page, text) {
+  await page.keyboard.type(text, { delay: 80 });
+  await page.waitForTimeout(300);
+}
+
+/** fill replaces the text of a field or an editor by typing. */
+export async function fill(field, text) {
+  await field.click();
+  await field.press('ControlOrMeta+A');
+  await field.press('Backspace');
+  await type(field.page(), text);
+}
+
+export const editor = (page, index = 0) => page.locator('.cm-content').nth(index);
+
+export const textOf = (content) => content.evaluate((e) => [...e.querySelectorAll('.cm-line:not(:has(.cm-placeholder))')].map((line) => line.textContent).join('\n'));
+
+/** write types an expression or a statement into the first editor, and runs it by keyboard. */
 export async function write(page, text) {
-  await page.locator('.cm-content').first().click();
-  await page.keyboard.press('ControlOrMeta+A');
-  await page.keyboard.press('Backspace');
-  await page.keyboard.insertText(text);
-  await page.keyboard.press('Escape'); // Closes what is offered as a completion.
-  await page.getByRole('button', { name: 'Run', exact: true }).first().click();
+  await fill(editor(page), text);
+  await page.keyboard.press((await editor(page).getAttribute('aria-label')) === 'SQL statement' ? 'ControlOrMeta+Enter' : 'Enter');
+  assert.equal(await textOf(editor(page)), text);
+}
+
+/** holdKey presses a key with its modifiers, and lets it repeat. */
+export async function holdKey(page, ...keys) {
+  for (const key of keys) await page.keyboard.down(key);
+  for (let i = 0; i < 10; i++) await page.keyboard.down(keys.at(-1));
+  for (const key of keys.toReversed()) await page.keyboard.up(key);
 }
 
 /** complete takes a name that the editor offers. It ignores a click while it still looks for more names. */
@@ -70,4 +92,10 @@ export async function complete(page, name) {
     await offered.click();
     taken = await offered.waitFor({ state: 'hidden', timeout: 2000 }).then(() => true, () => false);
   }
+}
+
+/** fitsWidth fails if the page scrolls sideways. */
+export async function fitsWidth(page, what = 'the page') {
+  const excess = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+  assert.ok(excess <= 0, `${what} is ${excess} pixels wider than the screen`);
 }

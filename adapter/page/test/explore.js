@@ -48,7 +48,7 @@ visit('a native histogram is a heat map with exemplars', 'explore?metric=http_re
   const { width, height } = await map.boundingBox();
   // Somewhere in the middle of the map are observations.
   await map.hover({ position: { x: width / 2, y: height / 2 } });
-  await page.locator('.tip').getByText(/Bucket \S+ to |Exemplar/).waitFor();
+  await page.locator('.tip').getByText(/Bucket \S+ ms to |Exemplar/).waitFor();
 });
 
 visit('a classic histogram shows quantiles', 'explore?metric=db_query_duration_seconds_bucket', async (page) => {
@@ -92,4 +92,4 @@ visit('a phone shows the list, then the metric', 'explore', async (page) => {
   assert.ok(wide <= 0, `the page is ${wide} pixels wider than the phone`);
   await page.getByText('All metrics').click();
   await page.getByLabel('Search metrics').waitFor();
-}, { viewport: { width: 390, height: 780 }, hasTouch: true });
+}, { viewport: { width: 375, height: 780 }, hasTouch: true });

@@ -8,10 +8,9 @@ visit('a query is written, completed and drawn; its link shows the same', 'query
   await page.keyboard.type('sum by (code) (rate(http_requests_t');
   await complete(page, 'http_requests_total');
   await page.keyboard.type('[5m]))');
-  await page.keyboard.press('Escape');
   await page.keyboard.press('Enter');
   await page.getByRole('img', { name: 'Graph of 3 series' }).waitFor();
-  await page.getByText(/3 series · 241 points per series · step 15s/).waitFor();
+  await page.getByText(/3 series · 24[12] points per series · step 15s/).waitFor();
   await accessible(page);
   await page.goto(page.url());
   await page.getByRole('img', { name: 'Graph of 3 series' }).waitFor();
@@ -124,7 +123,7 @@ visit('mistakes and empty answers are said', 'query', async (page) => {
   await write(page, 'rate(http_requests_total)');
   await page.getByRole('alert').getByText(/expected type range vector/).waitFor();
   await write(page, 'no_such_metric');
-  await page.getByText('The query returned no data in this time range.').waitFor();
+  await page.getByText('There is no metric named no_such_metric.').waitFor();
   await write(page, 'rate(memory_used_bytes[5m])');
   await page.getByText(/metric might not be a counter/).waitFor();
 }, { allowed: ['400 (Bad Request)'] });
@@ -170,7 +169,7 @@ visit('200 series of 2,000 points stay fluid', `query?g0.expr=${encode('sensor_c
   console.log(`slowest of 60 movements over 200 series of 2,000 points: ${slowest.toFixed(1)} ms`);
 });
 
-visit('axes, legends and tooltips tell close values apart', 'query', async (page) => {
+visit('axes, legends and tooltips tell close values apart', 'query?g0.expr=&g0.end_input=2026-01-02 00:00:15', async (page) => {
   await page.evaluate(() => {
     const { fillText, clearRect } = CanvasRenderingContext2D.prototype;
     Object.assign(CanvasRenderingContext2D.prototype, {

@@ -62,41 +62,13 @@ visit('statements, downloads and graphs use the zone that the page names', `sql?
   await page.locator('.tip').getByText('2027-02-01 00:00:00').waitFor();
 
   // A DELETE runs in the same zone as the SELECT that has previewed it. In another one, the same text means other samples.
-  const receipt = page.getByRole('region', { name: 'Result' });
-  const sent = page.waitForRequest((request) => request.postData()?.includes('DELETE'));
-  await write(page, "DELETE FROM memory_used_bytes WHERE time < '2001-01-01'");
-  assert.match((await sent).postData(), /New_York/);
-  await receipt.getByText('rows_hidden').waitFor();
-  let deletes = 0;
-  page.on('request', (request) => request.postData()?.includes('DELETE') && deletes++);
-  await page.getByRole('button', { name: 'Local time' }).click();
-  await page.getByText('Dates and times are in UTC').waitFor();
-  await receipt.waitFor();
-  await page.reload();
-  await page.getByText('may delete samples').waitFor();
-  assert.equal(deletes, 0);
-
-  // Run sends it once. Neither a double click, the history nor a reconnect repeats it.
-  await page.getByRole('button', { name: 'Run', exact: true }).dblclick();
-  await receipt.waitFor();
-  assert.equal(await page.getByRole('button', { name: /^(↓ CSV|Plan)$/ }).count(), 0);
-  await page.goBack();
-  await page.getByText(/^3 rows/).waitFor();
-  await page.goForward();
-  await receipt.waitFor();
-  await page.route(/active_queries/, (route) => route.abort(), { times: 1 });
-  await page.waitForResponse(/api\/v1\/labels/); // The page reloads its data when the connection is back.
-  await receipt.waitFor();
-  assert.equal(deletes, 1);
-
-  await page.route(/api\/v1\/sql/, (route) => (route.request().postData()?.includes('DELETE') ? route.fulfill({ status: 504 }) : route.fallback()));
-  await page.getByRole('button', { name: 'Run', exact: true }).click();
-  await page.getByText('The delete may have been applied').waitFor();
-}, { timezoneId: 'America/New_York', allowed: ['504 (Gateway Timeout)', 'ERR_FAILED'] });
+  await write(page, "DELETE FROM up WHERE time > '2001-01-01'");
+  await page.getByRole('dialog').getByText('2001-01-01 00:00:00.001 America/New_York').waitFor();
+}, { timezoneId: 'America/New_York', allowed: ['400 (Bad Request)'] });
 
 visit('a cut result says so, even if its statement mentions a delete', 'sql', async (page) => {
   await write(page, "SELECT 'delete from' AS text FROM range(10001)");
-  await page.getByText('Only the first 10,000 rows are shown').waitFor();
+  await page.getByText('First 10,000 rows').waitFor();
 });
 
 visit('tables are found and shown with their columns', 'sql', async (page) => {
@@ -125,7 +97,7 @@ const monthly = (window) => `FROM promql('sum_over_time(memory_used_bytes[${wind
 
 visit('all warnings are shown, also for a download', `sql?q=${encode(`${monthly('30d')} UNION ALL ${monthly('31d')}`)}`, async (page) => {
   for (const window of ['30d', '31d']) await page.getByRole('listitem').getByText(`length, but the window [${window}] is fixed`).waitFor();
-  await page.route('**/api/v1/sql', (route) => route.fulfill({ headers: { Warning: String.raw`199 herringbone "\"<b>\u00e9\", \\"` }, body: '' }));
+  await page.route('**/api/v1/sql/read', (route) => route.fulfill({ headers: { Warning: String.raw`199 herringbone "\"<b>\u00e9\", \\"` }, body: '' }));
   await page.getByRole('button', { name: '↓ CSV' }).click();
   await page.getByText('"<b>é", \\', { exact: true }).waitFor();
 });

@@ -167,7 +167,7 @@ visit('a phone shows each section without scrolling sideways', 'status', async (
     assert.ok(wide <= 0, `${section} is ${wide} pixels wider than the phone`);
   }
   await accessible(page);
-}, { viewport: { width: 390, height: 780 }, hasTouch: true });
+}, { viewport: { width: 375, height: 780 }, hasTouch: true });
 
 visit('dark colours and UTC are kept', 'query?g0.expr=memory_used_bytes', async (page) => {
   await page.getByRole('button', { name: 'Theme: system' }).click();
@@ -178,30 +178,3 @@ visit('dark colours and UTC are kept', 'query?g0.expr=memory_used_bytes', async 
   assert.equal(await page.evaluate(() => document.documentElement.dataset.theme), 'dark');
   await accessible(page);
 });
-
-visit('an operator creates, changes and deletes a tenant', 'status?show=tenants', async (page) => {
-  await page.getByRole('form', { name: 'Sign in' }).getByLabel('Token').fill(process.env.PAGE_OPERATOR);
-  await page.getByRole('button', { name: 'Sign in' }).click();
-  const form = page.getByRole('form', { name: 'Create or edit a tenant' });
-  const row = page.getByRole('row', { name: /^team-a/ });
-  const submit = async (button, settings) => {
-    await form.getByLabel('Tenant').fill('team-a');
-    await form.getByLabel('Settings').fill(settings);
-    await form.getByRole('button', { name: button }).click();
-  };
-  await submit('Create', 'retention=90d');
-  await page.getByText('Settings must be a JSON object').waitFor();
-  await submit('Create', '{"retention": "soon"}');
-  await page.getByText('settings of tenant team-a').waitFor();
-  await submit('Create', '{"retention": "90d", "limits": {"active_series": 5, "concurrent_queries": 2}}');
-  await row.getByText('"retention":"90d"').waitFor();
-  await submit('Save', '{"limits": {"active_series": 7}}');
-  await row.getByText('{"limits":{"active_series":7}}', { exact: true }).waitFor(); // What was left out is taken back.
-  await form.getByLabel('Tenant').fill('team-a');
-  assert.equal(await form.getByLabel('Settings').inputValue(), '{"limits":{"active_series":7}}');
-  await accessible(page);
-  page.once('dialog', (d) => d.accept());
-  await form.getByRole('button', { name: 'Delete' }).click();
-  await page.getByText('Tenant team-a deleted. Delete request ID: ').waitFor();
-  await row.waitFor({ state: 'detached' });
-}, { node: process.env.PAGE_TENANTS, allowed: ['401', '400'] });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { accessible, complete, visit, write } from './browser.js';
 
-const { PAGE_TENANTS: byToken, PAGE_HEADER: byHeader, PAGE_OPERATOR: operator } = process.env;
+const { PAGE_TENANTS: byToken, PAGE_HEADER: byHeader, PAGE_REQUIRES_HEADER: requiresHeader, PAGE_OPERATOR: operator } = process.env;
 const asOperator = { Authorization: `Bearer ${operator}` };
 
 async function call(url, headers, body, method = 'POST') {
@@ -144,7 +144,7 @@ visit('a new token shows the expiry that it inherits', 'status', async (page) =>
   await page.getByPlaceholder('grafana').fill('inherited');
   await page.getByRole('button', { name: 'Create token' }).click();
   for (const place of [page.getByRole('status').filter({ hasText: 'It expires at' }), page.getByRole('row', { name: /inherited/ })]) {
-    assert.equal(await place.locator('time').getAttribute('datetime'), new Date(admin.expires * 1000).toISOString());
+    assert.equal(await place.locator('time').last().getAttribute('datetime'), new Date(admin.expires * 1000).toISOString());
   }
 }, { node: byToken, allowed: ['401'] });
 
@@ -212,6 +212,15 @@ visit('header mode asks for a tenant, and shows the node without one', 'status',
   await page.getByRole('link', { name: 'Status' }).click();
   await visitSections(page, { ...ofTenant, Deletes: 'No delete requests', Tenants: 'Query CPU time', Clients: 'X-Scope-OrgID' });
 }, { node: byHeader });
+
+visit('a node that requires the header asks for a tenant, without a token', 'query?g0.expr=umber_small', async (page) => {
+  await seed(requiresHeader, 'umber');
+  await page.getByLabel('Or an operator token').waitFor();
+  await submit(page, 'Tenant', 'umber');
+  await page.getByRole('img', { name: 'Graph of 1 series' }).waitFor();
+  await page.getByRole('link', { name: 'Status' }).click();
+  await visitSections(page, { ...ofTenant, Deletes: 'No delete requests', Tenants: 'Query CPU time', Clients: 'X-Scope-OrgID' });
+}, { node: requiresHeader, allowed: ['401'] });
 
 visit('the history follows the tenant that a proxy selects', '-/healthy', async (page) => {
   await seed(byHeader, 'violet');

@@ -1,4 +1,4 @@
-import{r as s,j as t}from"./react.js";import{c as m}from"./page.js";import{C as u}from"./promql.js";const i={prometheus:["Prometheus",e=>`remote_write:
+import{r as s,j as t}from"./react.js";import{i as m}from"./page.js";import{C as u}from"./promql.js";const i={prometheus:["Prometheus",e=>`remote_write:
   - url: ${e}api/v1/write
     send_exemplars: true
     send_native_histograms: true`],sdk:["OpenTelemetry SDK",e=>`export OTEL_EXPORTER_OTLP_METRICS_ENDPOINT=${e}api/v1/otlp/v1/metrics

@@ -1,1 +1,1 @@
-import{j as r}from"./react.js";import{e as i}from"./promql.js";import{e as m}from"./page.js";function a({at:e}){const{zone:t}=m();return r.jsx("time",{dateTime:e,children:i(Date.parse(e)/1e3,t)})}export{a as T};
+import{j as s}from"./react.js";import{k as i,y as r}from"./page.js";function n({at:e}){const{zone:t}=i();return s.jsx("time",{dateTime:e,children:r(Date.parse(e)/1e3,t)})}export{n as T};

@@ -1,7 +1,6 @@
 import { useState } from 'react';
-import { data } from '../api/client';
-import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { get, useRead } from '../api/read';
+import { hasSeveralTenants, openIn, useSession } from '../api/session';
 import { count, digitsFor, short } from '../format/number';
 import { seriesName } from '../format/promql';
 import { ago, duration } from '../format/time';
@@ -38,6 +37,8 @@ interface Rule {
 }
 
 interface Group {
+  /** Set with multi-tenancy. */
+  tenant?: string;
   name: string;
   file: string;
   interval: number;
@@ -56,10 +57,11 @@ const firstAlerts = 10;
 /** Alerts lists the tenant's rules with their state, the most urgent first. */
 export default function Alerts({ params }: { params: URLSearchParams }) {
   const filter = filters.find(([name]) => name === params.get('show'))?.[0] ?? 'alerting';
-  const noRules = useSession().ruleFiles ? 'No rules are loaded.' : 'There are no rules. Add them with rule_files or the rules API.';
+  const session = useSession();
+  const noRules = session.ruleFiles ? 'No rules are loaded.' : 'There are no rules. Add them with rule_files or the rules API.';
   const [search, setSearch] = useState('');
-  const asked = useAnswer((signal) => data<{ groups: Group[] }>('api/v1/rules', {}, { signal }), [], 10_000);
-  const all = asked.data?.groups.flatMap((group) => group.rules.map((rule, index) => ({ group, rule, key: JSON.stringify([group.file, group.name, index]) })));
+  const asked = useRead(get<{ groups: Group[] }>('api/v1/rules'), { refresh: 10_000 });
+  const all = asked.data?.groups.flatMap((group) => group.rules.map((rule, index) => ({ group, rule, key: JSON.stringify([group.tenant, group.file, group.name, index]) })));
   const shown = all?.filter(({ group, rule }) => matches(rule, filter) && searchText(group, rule).includes(search.toLowerCase())).sort((a, b) => urgency(b.rule) - urgency(a.rule));
   const rendered = shown?.slice(0, maxRules) ?? [];
   const quiet = rendered.filter(({ rule }) => !needsAttention(rule));
@@ -88,7 +90,7 @@ export default function Alerts({ params }: { params: URLSearchParams }) {
           <div className="quiet-rules">
             {quiet.map(({ key, group, rule }) => (
               <details key={key}>
-                <summary>{rule.name} <span className="statistics">{group.name}</span></summary>
+                <summary>{rule.name} <span className="statistics">{group.name}{hasSeveralTenants(session) && ` · tenant ${group.tenant}`}</span></summary>
                 <RuleCard group={group} rule={rule} search={search} />
               </details>
             ))}
@@ -107,21 +109,26 @@ const urgency = (rule: Rule) => (rule.health === 'err' ? 3 : ['pending', 'firing
 const needsAttention = (rule: Rule) => urgency(rule) > 0 || !!rule.warnings?.length;
 
 const searchText = (group: Group, rule: Rule) =>
-  [group.file, group.name, rule.name, ...[rule.labels ?? {}, ...(rule.alerts ?? []).map((a) => a.labels)].map(seriesName)].join('\n').toLowerCase();
+  [group.tenant, group.file, group.name, rule.name, ...[rule.labels ?? {}, ...(rule.alerts ?? []).map((a) => a.labels)].map(seriesName)].join('\n').toLowerCase();
 
 function RuleCard({ group, rule, search }: { group: Group; rule: Rule; search: string }) {
   const evaluated = Date.parse(rule.lastEvaluation) / 1000;
   const state = rule.health === 'err' ? 'failing' : rule.state;
+  const session = useSession();
+  const tenant = hasSeveralTenants(session) ? group.tenant : undefined;
+  const title = tenant ? `${rule.name} (tenant ${tenant})` : rule.name;
+  const graph = encode({ time: { range: 3600 }, panels: [newPanel(rule.query)] });
+  const expression = <code>{rule.query}</code>;
   return (
-    <section className="panel" aria-label={rule.name}>
+    <section className="panel" aria-label={title}>
       <div className="toolbar">
-        <h2>{rule.name}</h2>
+        <h2>{title}</h2>
         {state && <span className={`alert-state ${state}`}>{state}</span>}
         {!!rule.alerts?.length && <span className="statistics">{count(rule.alerts.length, 'alert')}</span>}
       </div>
-      <a href={address('query', encode({ time: { range: 3600 }, panels: [newPanel(rule.query)] }))} title="Open in a graph">
-        <code>{rule.query}</code>
-      </a>
+      {tenant
+        ? <button type="button" className="link" title={`Switch to tenant ${tenant} and open in a graph`} onClick={() => openIn(session, tenant, 'query', graph)}>{expression}</button>
+        : <a href={address('query', graph)} title="Open in a graph">{expression}</a>}
       <dl className="facts-list">
         <Fact name="Group" value={`${group.name} (${group.file})`} />
         <Fact name="Interval" value={duration(group.interval)} />

@@ -1,19 +1,20 @@
+import { onlineManager } from '@tanstack/react-query';
 import { useSyncExternalStore } from 'react';
 import { type Dependency, describeOutage } from './outage';
 
-/** Connection says why the node cannot be used, if so; restored grows each time it can be again. */
-export interface Connection {
-  lost?: string;
-  restored: number;
-}
-
 const pollEvery = 2000;
+const probeTimeout = 15_000;
 
-let state: Connection = { restored: 0 };
+/** Why the node cannot be used, if so. */
+let lost: string | undefined;
 const listeners = new Set<() => void>();
 
-function set(next: Connection) {
-  state = next;
+// The node's readiness decides instead of the browser's network state. When it is back, everything on screen is read again.
+onlineManager.setEventListener(() => undefined);
+
+function set(next?: string) {
+  lost = next;
+  onlineManager.setOnline(!lost);
   listeners.forEach((tell) => tell());
 }
 
@@ -32,50 +33,45 @@ interface Report {
 
 /** unreadiness asks the node whether it answers queries; undefined if it does. */
 export async function unreadiness(): Promise<string | undefined> {
+  const signal = AbortSignal.timeout(probeTimeout);
   try {
-    const answer = await fetch('-/ready?for=queries', { cache: 'no-store' });
+    const answer = await fetch('-/ready?for=queries', { cache: 'no-store', signal });
     if (answer.ok) return undefined;
     const { status, waits_for, done_bytes, total_bytes, unavailable } = (await answer.json()) as Report;
     if (status === 'replaying' && total_bytes > 0 && !waits_for) return `The server is replaying the WAL (${Math.floor((100 * done_bytes) / total_bytes)}%).`;
     if (waits_for) return describeOutage(unavailable) ?? `The server cannot run queries: ${waits_for}.`;
     return `The server is ${phases[status] ?? 'not ready'}.`;
   } catch {
-    return noConnection; // Nobody answered, or a proxy in its place.
+    return signal.aborted ? 'The server does not respond.' : noConnection; // Nobody answered, or a proxy in its place.
   }
 }
 
 /** connectionLost is called when the node did not answer a request. */
 export function connectionLost(why: string) {
-  if (state.lost) return;
-  set({ ...state, lost: why });
+  if (lost) return;
+  set(why);
   const poll = async () => {
-    const lost = await unreadiness();
-    if (!lost) return set({ restored: state.restored + 1 });
-    if (lost !== state.lost) set({ ...state, lost });
-    setTimeout(poll, pollEvery);
+    set(await unreadiness());
+    if (lost) setTimeout(poll, pollEvery);
   };
   setTimeout(poll, pollEvery);
 }
 
+function subscribe(tell: () => void) {
+  listeners.add(tell);
+  return () => void listeners.delete(tell);
+}
+
 /** reconnected ends when the node can be used again. */
 export function reconnected(): Promise<void> {
-  const { restored } = state;
   return new Promise((resolve) => {
-    const look = () => {
-      if (state.restored === restored) return;
-      listeners.delete(look);
+    const unsubscribe = subscribe(() => {
+      if (lost) return;
+      unsubscribe();
       resolve();
-    };
-    listeners.add(look);
+    });
   });
 }
 
-export function useConnection(): Connection {
-  return useSyncExternalStore(
-    (tell) => {
-      listeners.add(tell);
-      return () => listeners.delete(tell);
-    },
-    () => state,
-  );
-}
+/** useConnection returns why the node cannot be used, or undefined if it can. */
+export const useConnection = () => useSyncExternalStore(subscribe, () => lost);

@@ -14,6 +14,9 @@ const read = () => stored<Identity>(key, {});
 /** The credentials are fixed until the next page load, so nothing in memory can belong to another tenant. */
 export const identity = read();
 
+/** The tenant header of a request that names no other tenant. If it is empty, the token or a proxy decides. */
+export const selectedTenant = identity.tenant ?? '';
+
 /** changeIdentity stores the credentials and reloads the UI, or leaves it for another URL. */
 export function changeIdentity(next: Identity, url?: string) {
   store(key, next);

@@ -1,4 +1,5 @@
-import { type Answer, type Request, call, data } from './client';
+import { type Answer, type Via, call, data } from './client';
+import { get, reader } from './read';
 
 export type Labels = Record<string, string>;
 
@@ -42,13 +43,13 @@ export interface Range {
 
 const rangeParams = (r: Range) => ({ start: String(r.start), end: String(r.end), step: String(r.step) });
 
-export function queryRange(query: string, range: Range, signal?: AbortSignal, request?: Request): Promise<Answer<Matrix>> {
-  return call('api/v1/query_range', { query, ...rangeParams(range) }, { ...request, method: 'POST', signal });
+export function queryRange(query: string, range: Range, via: Via): Promise<Answer<Matrix>> {
+  return call('api/v1/query_range', { query, ...rangeParams(range) }, { ...via, method: 'POST' });
 }
 
 /** queryInstant answers with limit series at most, if that is given. */
-export function queryInstant(query: string, time: number, signal?: AbortSignal, limit?: number): Promise<Answer<Instant>> {
-  return call('api/v1/query', { query, time: String(time), limit: limit?.toString() }, { method: 'POST', signal });
+export function queryInstant(query: string, time: number, via: Via, limit?: number): Promise<Answer<Instant>> {
+  return call('api/v1/query', { query, time: String(time), limit: limit?.toString() }, { ...via, method: 'POST' });
 }
 
 export const formatQuery = (query: string) => data<string>('api/v1/format_query', { query }, { method: 'POST' });
@@ -59,11 +60,11 @@ export interface Exemplar {
   timestamp: number;
 }
 
-export async function queryExemplars(query: string, range: Range, signal?: AbortSignal): Promise<Exemplar[]> {
+export async function queryExemplars(query: string, range: Range, via: Via): Promise<Exemplar[]> {
   const found = await data<{ seriesLabels: Labels; exemplars: Exemplar[] }[]>(
     'api/v1/query_exemplars',
     { query, start: String(range.start), end: String(range.end) },
-    { method: 'POST', signal },
+    { ...via, method: 'POST' },
   );
   return found.flatMap((s) => s.exemplars);
 }
@@ -74,10 +75,15 @@ export interface Metadata {
   unit: string;
 }
 
-export const metadata = (signal?: AbortSignal) => data<Record<string, Metadata[]>>('api/v1/metadata', {}, { signal });
+/** metadata returns an object without a prototype, because a metric can be named "constructor". */
+export const metadata = reader('api/v1/metadata', async (_: void, via) =>
+  Object.assign(Object.create(null), await data('api/v1/metadata', {}, via)) as Record<string, Metadata[]>);
 
-export const labelValues = (name: string, match: string[], request: Request & { limit?: number } = {}) =>
-  data<string[]>(`api/v1/label/${encodeURIComponent(escapeName(name))}/values`, { 'match[]': match, limit: request.limit ? String(request.limit) : undefined }, request);
+export const labelNames = (match: string[] = []) => get<string[]>('api/v1/labels', { 'match[]': match });
+
+export const labelValues = (name: string, match: string[] = []) => get<string[]>(`api/v1/label/${encodeURIComponent(escapeName(name))}/values`, { 'match[]': match });
+
+export const metricNames = () => labelValues('__name__');
 
 /** Names that are not [a-zA-Z0-9_] are written in Prometheus' U__ form in a path. */
 function escapeName(name: string): string {

@@ -1,11 +1,11 @@
-import { createContext, useContext, useEffect, useState } from 'react';
-import { claimLocation } from '../location';
+import { createContext, useContext, useRef } from 'react';
+import { type View, address, claimLocation, go } from '../location';
 import { claimHistory } from '../query/history';
 import { ApiError, data, unauthorized } from './client';
-import { type Identity, identity } from './identity';
+import { type Identity, changeIdentity, identity, selectedTenant } from './identity';
 import type { Dependency } from './outage';
 import { ProviderError } from './provider';
-import { useAnswer } from './use';
+import { reader, reload, useRead } from './read';
 
 export type Permission = 'read' | 'write' | 'delete' | 'admin';
 
@@ -47,6 +47,20 @@ export const useSession = () => useContext(SessionContext);
 /** mayAdminister reports whether the session can use the admin API endpoints that require a permission. */
 export const mayAdminister = (s: Session, permission: Permission = 'admin') => s.adminAPI && s.permissions.includes(permission);
 
+/** tenantHeader returns the header that names a tenant. A node without multi-tenancy rejects any. */
+export const tenantHeader = (s: Session, tenant: string) => (s.multiTenancy ? tenant : '');
+
+/** widestScope is the tenant header for a list with a row per tenant. An operator sends none, which means all tenants. */
+export const widestScope = (s: Session) => (s.operator ? '' : selectedTenant);
+
+export const hasSeveralTenants = (s: Session) => s.tenant.includes('|');
+
+/** openIn opens a view, and first switches to the tenant that it belongs to. */
+export function openIn(s: Session, tenant: string | undefined, view: View, params?: URLSearchParams) {
+  if (!s.multiTenancy || !tenant || tenant === s.tenant) go(view, params);
+  else changeIdentity({ ...identity, tenant }, address(view, params));
+}
+
 export const fetchSession = (as: Identity, signal?: AbortSignal) => data<Session>('api/v1/status/identity', {}, { as, signal });
 
 /** The tenant and user whose data this page load has shown. A proxy can change the tenant at any time. */
@@ -69,25 +83,25 @@ function adopt({ multiTenancy, tenant, user, selectors = [] }: Session) {
 
 const checkEvery = 30_000;
 
+const sessionCheck = reader('session', async (_: void, { signal }) => {
+  try {
+    const session = await fetchSession(identity, signal);
+    adopt(session);
+    return session;
+  } catch (e) {
+    if (e instanceof ApiError && [400, 401, 403].includes(e.status)) return e;
+    // A page that is already in use stays open during an outage of the provider, so that drafts are not lost.
+    if (e instanceof ProviderError && shown === undefined) return new ApiError(e.message, 401);
+    throw e;
+  }
+});
+
+unauthorized.addEventListener('request', () => reload('session'));
+
 /** useSessionCheck returns the session, the reason why the user must sign in, or undefined until it is known. */
 export function useSessionCheck(): Session | ApiError | undefined {
-  const [rejections, setRejections] = useState(0);
-  useEffect(() => {
-    const recheck = () => setRejections((n) => n + 1);
-    unauthorized.addEventListener('request', recheck);
-    return () => unauthorized.removeEventListener('request', recheck);
-  }, []);
-  const asked = useAnswer(async (signal) => {
-    try {
-      const session = await fetchSession(identity, signal);
-      adopt(session);
-      return session;
-    } catch (e) {
-      if (e instanceof ApiError && [400, 401, 403].includes(e.status)) return e;
-      // A page that is already in use stays open during an outage of the provider, so that drafts are not lost.
-      if (e instanceof ProviderError && shown === undefined) return new ApiError(e.message, 401);
-      throw e;
-    }
-  }, [rejections], checkEvery);
-  return asked.data ?? (asked.error && unknown);
+  const { data, error } = useRead(sessionCheck(), { refresh: checkEvery });
+  const hasFailed = useRef(false); // The error is cleared during each further attempt, which must not close the view.
+  hasFailed.current ||= error !== undefined;
+  return data ?? (hasFailed.current ? unknown : undefined);
 }

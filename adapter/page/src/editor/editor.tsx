@@ -1,72 +1,131 @@
-import { autocompletion, closeBrackets, closeBracketsKeymap, completionKeymap } from '@codemirror/autocomplete';
-import { defaultKeymap, history, historyKeymap } from '@codemirror/commands';
+import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap, closeCompletion, currentCompletions, selectedCompletion, setSelectedCompletion } from '@codemirror/autocomplete';
+import { defaultKeymap, history, historyKeymap, isolateHistory } from '@codemirror/commands';
 import { bracketMatching, syntaxHighlighting } from '@codemirror/language';
-import { EditorState, type Extension, Prec } from '@codemirror/state';
+import { setDiagnostics } from '@codemirror/lint';
+import { Compartment, EditorState, type Extension, Prec } from '@codemirror/state';
 import { EditorView, keymap, placeholder } from '@codemirror/view';
-import { useEffect, useRef } from 'react';
-import type { Text } from './draft';
+import { type Ref, useImperativeHandle, useLayoutEffect, useRef } from 'react';
 import { highlighting, theme } from './theme';
 
+/** EditorHandle is the only way to the text, of which nobody keeps a copy. */
+export interface EditorHandle {
+  read: () => string;
+  /** replace changes the text in a step that can be undone. */
+  replace: (text: string) => void;
+  run: () => void;
+}
+
 export interface EditorProps {
-  shown: Text;
+  /** The editor's state outlives the component under this ID. It must not change while the component is mounted. */
+  id: string;
+  /** The text in the URL. If it changes other than by running, as with the Back button, it replaces the editor's text. */
+  linked: string;
+  /** The offset in linked at which the server found an error. */
+  problem?: { offset: number; message: string };
+  onRun: (text: string) => void;
+  ref: Ref<EditorHandle>;
+}
+
+interface LanguageProps {
   label: string;
   hint: string;
   language: Extension;
   /** The key that runs: Enter for one-line languages, Ctrl-Enter otherwise. */
   runKey: 'Enter' | 'Mod-Enter';
-  onChange: (value: string) => void;
-  onRun: () => void;
 }
+
+/** The editors that are not mounted. Switching tenants reloads the page, which clears them. */
+const parked = new Map<string, { state: EditorState; linked: string }>();
+
+const languageSlot = new Compartment();
+/** Has the extensions that refer to a mounted component. */
+const componentSlot = new Compartment();
+
+const extensions = [
+  componentSlot.of([]),
+  history(),
+  bracketMatching(),
+  closeBrackets(),
+  autocompletion({ selectOnOpen: false }), // Enter accepts only a completion that the user has chosen.
+  keymap.of([{ key: 'Tab', run: acceptChosenOrFirst }, { key: 'Shift-Enter', run: newline }, ...closeBracketsKeymap, ...historyKeymap, ...defaultKeymap]),
+  syntaxHighlighting(highlighting),
+  theme,
+  EditorView.lineWrapping,
+  languageSlot.of([]),
+];
 
 /**
  * Editor edits text in a shadow root: there CodeMirror's styles are constructed
  * style sheets, which a strict Content-Security-Policy allows.
  */
-export default function Editor({ shown, label, hint, language, runKey, onChange, onRun }: EditorProps) {
+export default function Editor({ id, linked, problem, onRun, ref, label, hint, language, runKey }: EditorProps & LanguageProps) {
   const box = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(null);
-  const calls = useRef({ onChange, onRun });
-  calls.current = { onChange, onRun };
+  const lastLinked = useRef(linked);
+  const latestOnRun = useRef(onRun);
+  latestOnRun.current = onRun;
 
-  useEffect(() => {
+  const read = () => view.current!.state.doc.toString();
+  const replace = (text: string) => {
+    if (text !== read()) view.current!.dispatch({ changes: { from: 0, to: view.current!.state.doc.length, insert: text }, annotations: isolateHistory.of('full') });
+  };
+  const run = () => {
+    closeCompletion(view.current!);
+    lastLinked.current = read();
+    latestOnRun.current(read());
+  };
+  useImperativeHandle(ref, () => ({ read, replace, run }), []);
+
+  useLayoutEffect(() => {
     const host = box.current!;
     const root = host.shadowRoot ?? host.attachShadow({ mode: 'open', delegatesFocus: true });
-    const run = () => {
-      calls.current.onRun();
-      return true;
-    };
-    const editor = new EditorView({
-      root,
-      parent: root,
-      state: EditorState.create({
-        doc: shown.text,
-        extensions: [
-          Prec.high(keymap.of([{ key: runKey, run }, { key: 'Mod-Enter', run }, { key: 'Shift-Enter', run: newline }])),
-          history(),
-          bracketMatching(),
-          closeBrackets(),
-          autocompletion(),
-          keymap.of([...closeBracketsKeymap, ...completionKeymap, ...historyKeymap, ...defaultKeymap]),
-          syntaxHighlighting(highlighting),
-          theme,
-          placeholder(hint),
-          EditorView.lineWrapping,
-          EditorView.contentAttributes.of({ 'aria-label': label }),
-          EditorView.updateListener.of((u) => u.docChanged && calls.current.onChange(u.state.doc.toString())),
-          language,
-        ],
-      }),
-    });
+    const before = parked.get(id) ?? { state: EditorState.create({ doc: linked, extensions }), linked };
+    const editor = new EditorView({ root, parent: root, state: before.state });
+    editor.dispatch({ effects: componentSlot.reconfigure([runKeys(runKey, run), placeholder(hint), EditorView.contentAttributes.of({ 'aria-label': label })]) });
     view.current = editor;
-    return () => editor.destroy();
-  }, [language]);
+    lastLinked.current = before.linked;
+    return () => {
+      closeCompletion(editor);
+      parked.set(id, { state: editor.state, linked: lastLinked.current });
+      editor.destroy();
+    };
+  }, []);
 
-  useEffect(() => {
-    const state = view.current?.state;
-    if (state && state.doc.toString() !== shown.text) view.current!.dispatch({ changes: { from: 0, to: state.doc.length, insert: shown.text } });
-  }, [shown]);
+  useLayoutEffect(() => view.current!.dispatch({ effects: languageSlot.reconfigure(language) }), [language]);
+
+  useLayoutEffect(() => {
+    if (linked !== lastLinked.current) replace(linked);
+    lastLinked.current = linked;
+  }, [linked]);
+
+  useLayoutEffect(() => {
+    const editor = view.current!;
+    if (!problem || read() !== linked) return;
+    const from = Math.min(problem.offset, Math.max(linked.length - 1, 0));
+    const to = editor.state.wordAt(from)?.to ?? Math.min(from + 1, linked.length);
+    editor.dispatch(setDiagnostics(editor.state, [{ from, to, severity: 'error', message: problem.message }]));
+    return () => editor.dispatch(setDiagnostics(editor.state, []));
+  }, [linked, problem?.offset, problem?.message]);
 
   return <div className="editor" ref={box} />;
+}
+
+/** runKeys leaves Enter to the completion list if the user has chosen an entry. A held key runs once. */
+function runKeys(runKey: LanguageProps['runKey'], run: () => void): Extension {
+  const keydown = (e: KeyboardEvent, view: EditorView) => {
+    const modified = e.ctrlKey || e.metaKey;
+    const isRunKey = e.key === 'Enter' && !e.shiftKey && (modified || (runKey === 'Enter' && !selectedCompletion(view.state)));
+    if (isRunKey && !e.repeat) run();
+    return isRunKey;
+  };
+  return Prec.highest(EditorView.domEventHandlers({ keydown }));
+}
+
+function acceptChosenOrFirst(view: EditorView): boolean {
+  if (currentCompletions(view.state).length === 0) return false;
+  if (!selectedCompletion(view.state)) view.dispatch({ effects: setSelectedCompletion(0) });
+  acceptCompletion(view);
+  return true;
 }
 
 function newline(view: EditorView): boolean {

@@ -1,31 +1,34 @@
 import { type CompletionSource, ifNotIn } from '@codemirror/autocomplete';
 import { PostgreSQL, sql } from '@codemirror/lang-sql';
 import { useMemo } from 'react';
-import { ownTables, quoteName, tableName } from '../sql/names';
+import { cached } from '../api/read';
+import { columnsOf } from '../sql/answer';
+import { quoteName, tableBehind, tableName } from '../sql/names';
 import { closest } from './closest';
-import type { Text } from './draft';
-import Editor from './editor';
+import Editor, { type EditorProps } from './editor';
 
-interface Props {
-  shown: Text;
+interface Props extends EditorProps {
   /** All tables, and the columns that they may have. */
   tables: string[];
   columns: string[];
-  onChange: (value: string) => void;
-  onRun: () => void;
 }
 
-/** completeNames offers tables and columns; behind the name of a table and a dot, columns alone. */
+const fitting = (names: string[], typed: string, type: string, quoted: (name: string) => string) =>
+  closest(names, typed, (name) => name).map((name) => ({ label: name, apply: quoted(name), type }));
+
+/** completeNames offers tables and columns. After a table or its alias and a dot, it offers only the columns of that table. */
 function completeNames(tables: string[], columns: string[]): CompletionSource {
-  return ifNotIn(['String', 'QuotedIdentifier', 'LineComment', 'BlockComment'], (context) => {
+  return ifNotIn(['String', 'QuotedIdentifier', 'LineComment', 'BlockComment'], async (context) => {
     const word = context.matchBefore(/[\w:.]+/);
     if (!word && !context.explicit) return null;
-    const typed = word?.text ?? '';
-    const dot = ownTables.some((t) => t.startsWith(typed)) ? 0 : typed.lastIndexOf('.') + 1;
-    const fitting = (names: string[], type: string, quoted: (name: string) => string) =>
-      closest(names, typed.slice(dot), (name) => name).map((name) => ({ label: name, apply: quoted(name), type }));
-    const options = [...fitting(columns, 'property', quoteName), ...(dot === 0 ? fitting(tables, 'type', tableName) : [])];
-    return { from: (word?.from ?? context.pos) + dot, options };
+    const [typed, from] = [word?.text ?? '', word?.from ?? context.pos];
+    const dot = typed.lastIndexOf('.');
+    const table = dot > 0 ? tableBehind(typed.slice(0, dot), context.state.doc.toString(), tables) : undefined;
+    if (table !== undefined) {
+      const own = await cached(columnsOf(table)).catch(() => []);
+      return { from: from + dot + 1, options: fitting(own.map((c) => c.name), typed.slice(dot + 1), 'property', quoteName) };
+    }
+    return { from, options: [...fitting(columns, typed, 'property', quoteName), ...fitting(tables, typed, 'type', tableName)] };
   });
 }
 

@@ -1,5 +1,7 @@
+import { useState } from 'react';
 import type { Labels } from '../api/prometheus';
 import { whole } from '../format/number';
+import { compare } from '../format/order';
 import type { Values } from './split';
 
 /** valuesOf counts series by label and value. */
@@ -31,23 +33,34 @@ export function LabelTable({ values, filters, onFilter }: Props) {
     const { [name]: old, ...rest } = filters;
     onFilter(old === value ? rest : { ...rest, [name]: value });
   };
-  if (values.size === 0) return null;
+  // A filter stays listed without any series, so that it can be removed.
+  const all = new Map([...Object.entries(filters).map(([name, value]) => [name, new Map([[value, 0]])] as const), ...values]);
+  if (all.size === 0) return null;
   return (
     <section className="labels" aria-label="Labels">
       <h2>Labels</h2>
-      {[...values].sort().map(([name, counts]) => (
-        <div key={name} className="label">
-          <h3>{name} <span>{whole(counts.size)}</span></h3>
-          <div className="values">
-            {[...counts].sort((a, b) => b[1] - a[1] || a[0].localeCompare(b[0], 'en', { numeric: true })).slice(0, mostValues).map(([value, n]) => (
-              <button key={value} type="button" aria-pressed={filters[name] === value} onClick={() => toggle(name, value)} title={value}>
-                <span>{value}</span> <small>{whole(n)}</small>
-              </button>
-            ))}
-            {counts.size > mostValues && <small className="more">and {whole(counts.size - mostValues)} more</small>}
-          </div>
-        </div>
-      ))}
+      {[...all.keys()].sort().map((name) => <Label key={name} name={name} counts={all.get(name)!} chosen={filters[name]} onToggle={(value) => toggle(name, value)} />)}
     </section>
+  );
+}
+
+function Label({ name, counts, chosen, onToggle }: { name: string; counts: Map<string, number>; chosen?: string; onToggle: (value: string) => void }) {
+  const [search, setSearch] = useState('');
+  const searchable = counts.size > mostValues;
+  const found = [...counts].filter(([value]) => !searchable || value.toLowerCase().includes(search.toLowerCase()));
+  found.sort((a, b) => b[1] - a[1] || compare(a[0], b[0]));
+  return (
+    <div className="label">
+      <h3>{name} <span>{whole(counts.size)}</span></h3>
+      <div className="values">
+        {searchable && <input type="search" aria-label={`Search values of ${name}`} placeholder="Search values" value={search} onChange={(e) => setSearch(e.target.value)} />}
+        {found.slice(0, mostValues).map(([value, n]) => (
+          <button key={value} type="button" aria-pressed={chosen === value} onClick={() => onToggle(value)} title={value}>
+            <span>{value}</span> <small>{whole(n)}</small>
+          </button>
+        ))}
+        {found.length > mostValues && <small className="more">and {whole(found.length - mostValues)} more</small>}
+      </div>
+    </div>
   );
 }

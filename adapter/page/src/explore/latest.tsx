@@ -1,12 +1,14 @@
-import { data } from '../api/client';
-import { useAnswer } from '../api/use';
+import { type Via, data } from '../api/client';
+import { reader, useRead } from '../api/read';
 import { Time } from '../parts/time';
 
 const precision = 60;
 
+const latestOf = reader('latest samples', findLatest);
+
 /** LatestData says when a selector last had samples, and offers to show that time. */
 export function LatestData({ from, onShow }: { from: string; onShow: (end: number) => void }) {
-  const { data: end, loading } = useAnswer((signal) => findLatest(from, signal), [from]);
+  const { data: end, loading } = useRead(latestOf(from));
   if (!end || loading) return null;
   return (
     <div className="note warn" role="status">
@@ -17,14 +19,14 @@ export function LatestData({ from, onShow }: { from: string; onShow: (end: numbe
 }
 
 /** findLatest searches backwards with series lookups, because a query over all time would read every sample. */
-async function findLatest(from: string, signal: AbortSignal): Promise<number | undefined> {
+async function findLatest(from: string, via: Via): Promise<number | null> {
   const hasSeries = async (start: number, end: number) =>
-    (await data<unknown[]>('api/v1/series', { 'match[]': from, start: String(start), end: String(end), limit: '1' }, { method: 'POST', signal })).length > 0;
+    (await data<unknown[]>('api/v1/series', { 'match[]': from, start: String(start), end: String(end), limit: '1' }, { ...via, method: 'POST' })).length > 0;
   let end = Math.ceil(Date.now() / 1000 / precision) * precision;
   let width = 64 * precision;
   for (; !(await hasSeries(end - width, end)); width *= 4) {
     end -= width;
-    if (end < 0) return undefined;
+    if (end < 0) return null;
   }
   for (width /= 2; width >= precision; width /= 2) {
     if (!(await hasSeries(end - width, end))) end -= width;

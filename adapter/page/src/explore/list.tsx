@@ -9,14 +9,18 @@ interface Props {
   metrics: Metric[];
   chosen: string | null;
   onChoose: (metric: Metric) => void;
+  /** Called when a search starts or stops finding anything, because the list may be out of date. */
+  onSearch: () => void;
 }
 
 /** MetricList finds a metric among many. The arrow keys in the search go through what was found. */
-export function MetricList({ metrics, chosen, onChoose }: Props) {
+export function MetricList({ metrics, chosen, onChoose, onSearch }: Props) {
   const [text, setText] = useState('');
   // Letters appear as they are typed; the list follows.
   const wanted = useDeferredValue(text);
   const found = useMemo(() => search(metrics, wanted), [metrics, wanted]);
+  const searchState = text === '' ? 'none' : found.length > 0 ? 'found' : 'missing';
+  useEffect(() => (searchState === 'none' ? undefined : onSearch()), [searchState]);
   const box = useRef<HTMLDivElement>(null);
   const rows = useVirtualizer({ count: found.length, getScrollElement: () => box.current, estimateSize: () => rowHeight, overscan: 10 });
   useEffect(() => {

@@ -1,10 +1,13 @@
-import { ApiError, data } from '../api/client';
-import { type Metadata, labelValues, metadata } from '../api/prometheus';
+import { data, hasStatus } from '../api/client';
+import { type Metadata, metadata } from '../api/prometheus';
+import { reader } from '../api/read';
 
 /** Metric is a row of the list. */
 export interface Metric {
   name: string;
   type: string;
+  /** Only the name suggests the type. */
+  guessed?: boolean;
   help: string;
   unit: string;
   /** Undefined if the node does not tell it, as it lists those with the most series only. */
@@ -17,9 +20,9 @@ interface SeriesStatistics {
   seriesCountByMetricName: { name: string; value: number }[];
 }
 
-const mostCounted = 10_000;
+const noMetadata = Object.create(null) as Described['about'];
 
-export const listNames = (signal: AbortSignal) => labelValues('__name__', [], { signal });
+const mostCounted = 10_000;
 
 /** Described is what the node knows of its metrics; of many that takes longer than their names. */
 export interface Described {
@@ -27,20 +30,20 @@ export interface Described {
   counted: SeriesStatistics['seriesCountByMetricName'];
 }
 
-export async function describeAll(signal: AbortSignal): Promise<Described> {
-  const counts = data<SeriesStatistics>('api/v1/status/tsdb', { limit: String(mostCounted) }, { signal }).catch((e: unknown) => {
-    if (e instanceof ApiError && e.status === 422) return undefined; // Over a query limit: list the metrics without counts.
+export const describeAll = reader('describe metrics', async (_: void, via): Promise<Described> => {
+  const counts = data<SeriesStatistics>('api/v1/status/tsdb', { limit: String(mostCounted) }, via).catch((e: unknown) => {
+    if (hasStatus(e, 422) || hasStatus(e, 400)) return undefined; // Over a query limit, or for several tenants: list the metrics without counts.
     throw e;
   });
-  const descriptions = metadata(signal).catch((e: unknown) => {
-    if (e instanceof ApiError && e.status === 503) return {}; // Only metadata needs the catalog database.
+  const descriptions = metadata().load(via.signal).catch((e: unknown) => {
+    if (hasStatus(e, 503)) return noMetadata; // Only metadata needs the catalog database.
     throw e;
   });
   const [about, statistics] = await Promise.all([descriptions, counts]);
   return { about, counted: statistics?.seriesCountByMetricName ?? [] };
-}
+});
 
-export function metricsOf(names: string[], { about, counted }: Described = { about: {}, counted: [] }): Metric[] {
+export function metricsOf(names: string[], { about, counted }: Described = { about: noMetadata, counted: [] }): Metric[] {
   const series = new Map(counted.map((s) => [s.name, s.value]));
   // If the list of counts is complete, the other metrics have no recent samples.
   const rest = counted.length > 0 && counted.length < mostCounted ? 0 : undefined;
@@ -50,13 +53,17 @@ export function metricsOf(names: string[], { about, counted }: Described = { abo
   });
 }
 
+/** The sum and count of a summary or classic histogram are counters, but remote write 2.0 gives them the type of their family. */
+const isPartOfFamily = (name: string, own: Metadata) => ['summary', 'histogram'].includes(own.type) && /_(sum|count)$/.test(name);
+
 /** describe finds the metadata of a metric; x_bucket, x_sum and x_count use that of x. Without a type, the name decides. */
-export function describe(name: string, about: Record<string, Metadata[]>): Metadata {
+export function describe(name: string, about: Record<string, Metadata[]>): Metadata & Pick<Metric, 'guessed'> {
   const own = about[name]?.[0];
-  if (own && own.type !== 'unknown') return own;
+  if (own && own.type !== 'unknown') return isPartOfFamily(name, own) ? { ...own, type: 'counter' } : own;
   const { help = '', unit = '' } = own ?? about[name.replace(/_(bucket|sum|count)$/, '')]?.[0] ?? {};
   // An untyped x_count is often a gauge, so metadata without a type rules out the counter suffixes.
-  return { help, unit, type: name.endsWith('_bucket') ? 'histogram' : !own && /_(total|count|sum)$/.test(name) ? 'counter' : 'unknown' };
+  const type = name.endsWith('_bucket') ? 'histogram' : !own && /_(total|count|sum)$/.test(name) ? 'counter' : 'unknown';
+  return { help, unit, type, guessed: !about[name.replace(/_(bucket|sum|count|total)$/, '')] };
 }
 
 /** search finds metrics that contain every word, in name or help: first the one called so, then names. */

@@ -1,16 +1,20 @@
-import { queryExemplars, queryRange } from '../api/prometheus';
-import { useAnswer } from '../api/use';
+import { useEffect } from 'react';
+import { queryExemplars } from '../api/prometheus';
+import { reader, useRead } from '../api/read';
+import { count } from '../format/number';
 import { Answered, Empty, Notes } from '../parts/state';
 import { Graph } from '../plot/graph';
 import { HeatMap } from '../plot/heatmap';
 import { type Grid, gridOf } from '../plot/lines';
-import { type TimeWindow, evaluation, refreshMillis } from '../timewindow';
+import { loadGraph } from '../plot/query';
+import { type TimeWindow, queryWindow, refreshMillis } from '../timewindow';
 import type { Suggestion } from './suggest';
 
 interface Props {
   suggestion: Suggestion;
+  /** How many lines there should be, if that is known. */
+  series?: number;
   time: TimeWindow;
-  runs: number;
   onZoom: (from: number, to: number) => void;
   /** Called if PromQL warns that a histogram under rate is not a counter. Neither its name nor its metadata says so. */
   onGaugeHistogram: () => void;
@@ -18,35 +22,43 @@ interface Props {
 
 const notCounterWarning = 'native histogram metric is not a counter';
 
-export function SuggestedPlot({ suggestion, time, runs, onZoom, onGaugeHistogram }: Props) {
-  const { queries, heatmap, unit } = suggestion;
-  const asked = useAnswer(async (signal) => {
-    const range = evaluation(time);
-    const answers = await Promise.all(queries.map((q) => queryRange(q.expr, range, signal)));
-    if (answers.some((a) => a.warnings.some((w) => w.includes(notCounterWarning)))) onGaugeHistogram();
-    const exemplars = heatmap ? await queryExemplars(queries[0]!.expr, range, signal) : [];
-    const grids = answers.map((a) => gridOf(a.data.result, range));
-    return { range, answers, exemplars, grid: grids.length === 1 ? grids[0]! : named(grids, queries) };
-  }, [queries.map((q) => q.expr).join('\n'), time.range, time.end, runs], refreshMillis(time));
+const plotOf = reader('suggested plot', async ({ queries, heatmap, ...time }: Pick<Suggestion, 'queries' | 'heatmap'> & TimeWindow, via) => {
+  const window = queryWindow(time);
+  const results = await Promise.all(queries.map((q) => loadGraph(q.expr, window, via)));
+  const exemplars = heatmap ? await queryExemplars(queries[0]!.expr, { ...window, end: window.last }, via) : [];
+  const grids = results.map((r) => gridOf(r.series, window));
+  const histograms = results.flatMap((r) => r.series.filter((s) => s.histograms));
+  return { window, exemplars, histograms, notes: [...new Set(results.flatMap((r) => r.notes))], grid: grids.length === 1 ? grids[0]! : named(grids, queries) };
+});
+
+export function SuggestedPlot({ suggestion: { queries, heatmap, unit }, series = 0, time, onZoom, onGaugeHistogram }: Props) {
+  const asked = useRead(plotOf({ queries, heatmap, range: time.range, end: time.end }), { refresh: refreshMillis(time) });
+  const isRate = queries[0]!.expr.includes('rate(');
+  const isGaugeHistogram = asked.data?.notes.some((note) => note.includes(notCounterWarning));
+  useEffect(() => (isGaugeHistogram ? onGaugeHistogram() : undefined), [isGaugeHistogram]);
   return (
-    <Answered asked={asked}>
-      {({ range, answers, exemplars, grid }) => {
-        const histograms = answers.flatMap((a) => a.data.result.filter((s) => s.histograms));
-        return (
-          <>
-            <Notes texts={[...new Set(answers.flatMap((a) => [...a.warnings, ...a.infos]))]} />
-            {histograms.length === 0 && grid.lines.length === 0 && <Empty>No data in this time range. Rates require at least two samples.</Empty>}
-            {histograms.length > 0 && <HeatMap series={histograms} range={range} unit={unit} exemplars={exemplars} onZoom={onZoom} />}
-            {grid.lines.length > 0 && <Graph grid={grid} unit={unit} onZoom={onZoom} />}
-          </>
-        );
-      }}
-    </Answered>
+    <div className="graph-area">
+      <Answered asked={asked}>
+        {({ window, exemplars, histograms, notes, grid }) => {
+          const drawn = grid.lines.length + histograms.length;
+          const why = isRate ? ' A rate needs at least two samples, so try Raw values.' : '';
+          return (
+            <>
+              <Notes texts={drawn > 0 && drawn < series ? [...notes, `Not drawn: ${count(series - drawn, 'series', 'series')} without data in this time range.${why}`] : notes} />
+              {drawn === 0 && <Empty>No data in this time range.{why}</Empty>}
+              {histograms.length > 0 && <HeatMap series={histograms} range={window} unit={unit} countUnit={isRate ? '/s' : ''} exemplars={exemplars} onZoom={onZoom} />}
+              {grid.lines.length > 0 && <Graph grid={grid} unit={unit} onZoom={onZoom} />}
+            </>
+          );
+        }}
+      </Answered>
+    </div>
   );
 }
 
 /** named joins the lines of several queries, each called after its query. */
 function named(grids: Grid[], queries: Suggestion['queries']): Grid {
   const lines = grids.flatMap((g, i) => g.lines.map((l) => ({ name: queries[i]?.name || l.name, values: l.values })));
-  return { times: grids[0]!.times, lines };
+  const notes = grids.some((g) => g.notes.length > 0) ? ['Percentiles are not drawn where the histogram has no observations.'] : [];
+  return { times: grids[0]!.times, lines, notes };
 }

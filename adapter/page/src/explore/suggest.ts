@@ -1,6 +1,6 @@
 import type { Labels } from '../api/prometheus';
+import { labelName, selector } from '../format/promql';
 import { duration } from '../format/time';
-import { selector } from '../format/promql';
 import type { Metric } from './metrics';
 import { eachSeries } from './split';
 
@@ -14,45 +14,78 @@ export interface Suggestion {
 
 const quantiles = [0.5, 0.9, 0.99];
 
+/** How far back PromQL looks for a sample by default, in seconds. */
+const lookback = 300;
+
 export interface Facts {
   labels: Labels;
   /** What a line stands for. */
   split: string;
   step: number;
+  /** The seconds between the samples of the sparsest series, if known. */
+  interval?: number;
+  /** Show the stored values, whatever the type. */
+  raw?: boolean;
+  /** The series have a quantile label, whose values must not be averaged. */
+  hasQuantiles?: boolean;
   /** The metric is a native histogram that is not a counter, such as a recorded rate. */
   isGaugeHistogram?: boolean;
 }
 
-/** measure is the expression of what each series of a metric tells. */
-export function measure(metric: Metric, labels: Labels, step: number): string {
-  const from = selector(metric.name, labels);
-  return metric.type === 'counter' ? `rate(${from}[${window(step)}])` : from;
+type Described = Pick<Metric, 'name' | 'type' | 'unit'>;
+type Sampling = Pick<Facts, 'labels' | 'step' | 'interval' | 'raw'>;
+
+const wholeMinutes = (seconds: number) => 60 * Math.ceil(seconds / 60);
+
+/** rateWindow has enough samples for a rate, and leaves none out between steps. */
+const rateWindow = ({ step, interval = 0 }: Sampling) => duration(Math.max(lookback, step, wholeMinutes(4 * interval)));
+
+/** latest selects the latest value of each series. It looks back far enough to find every sample, and to join late ones. */
+function latest(from: string, { step, interval = 0 }: Sampling): string {
+  const needed = Math.max(step, wholeMinutes(1.5 * interval));
+  return needed > lookback ? `last_over_time(${from}[${duration(needed)}])` : from;
 }
 
-/** window has samples enough for a rate, and leaves none out between steps. */
-const window = (step: number) => duration(Math.max(300, step));
+/** isClassic reports whether a metric is the buckets of a classic histogram. */
+export const isClassic = (metric: Described) => metric.type === 'histogram' && metric.name.endsWith('_bucket');
 
-export function suggest(metric: Metric, facts: Facts): Suggestion {
+/** typeFor returns the type that decides the graph. A single bucket of a histogram is just a counter. */
+export const typeFor = (metric: Described, labels: Labels) => (isClassic(metric) && 'le' in labels ? 'counter' : metric.type);
+
+/** measure is the expression of what each series of a metric tells. */
+export function measure(metric: Described, facts: Sampling): string {
   const from = selector(metric.name, facts.labels);
-  const unit = unitOf(metric);
-  const over = window(facts.step);
-  const single = (about: string, expr: string, itsUnit = unit): Suggestion => ({ about, unit: itsUnit, heatmap: false, queries: [{ name: '', expr }] });
+  return typeFor(metric, facts.labels) === 'counter' && !facts.raw ? `rate(${from}[${rateWindow(facts)}])` : latest(from, facts);
+}
 
-  if (metric.type === 'histogram') {
-    const classic = metric.name.endsWith('_bucket');
-    const all = facts.isGaugeHistogram ? `sum(avg_over_time(${from}[${over}]))` : `sum${classic ? ' by (le) ' : ''}(rate(${from}[${over}]))`;
-    const lines = quantiles.map((q) => ({ name: `p${q * 100}`, expr: `histogram_quantile(${q}, ${all})` }));
-    if (classic) return { about: `Percentiles (${over} window)`, unit, heatmap: false, queries: lines };
-    return { about: `Distribution (${over} window)`, unit, heatmap: true, queries: [{ name: '', expr: all }, ...lines] };
-  }
-  const expr = measure(metric, facts.labels, facts.step);
+export function suggest(metric: Described, facts: Facts): Suggestion {
+  const type = typeFor(metric, facts.labels);
+  if (type === 'histogram') return suggestHistogram(metric, facts);
+  const unit = metric.name.endsWith('_bucket') || metric.name.endsWith('_count') ? '' : unitOf(metric);
+  const single = (about: string, expr: string, itsUnit = unit): Suggestion => ({ about, unit: itsUnit, heatmap: false, queries: [{ name: '', expr }] });
+  const expr = measure(metric, facts);
   const each = facts.split === eachSeries;
-  const by = facts.split && ` by (${facts.split})`;
-  if (metric.type === 'counter') {
-    const perSecond = unit === 'seconds' ? 'ratio' : unit === 'bytes' ? 'bytes/s' : '/s';
-    return single(each ? `${over} rate` : `Sum of ${over} rate`, each ? expr : `sum${by} (${expr})`, perSecond);
+  const groups = [...new Set([facts.split, facts.hasQuantiles ? 'quantile' : ''])].filter(Boolean).map(labelName);
+  const by = groups.length > 0 ? ` by (${groups.join(', ')})` : '';
+  if (type === 'counter' && !facts.raw) {
+    // Seconds per second are a utilization, unless they are the sum of observed durations.
+    const ofSeconds = metric.name.endsWith('_sum') ? 's/s' : 'ratio';
+    const perSecond = unit === 'seconds' ? ofSeconds : unit === 'bytes' ? 'bytes/s' : '/s';
+    return single(each ? `${rateWindow(facts)} rate` : `Sum of ${rateWindow(facts)} rate`, each ? expr : `sum${by} (${expr})`, perSecond);
   }
-  return single(each ? 'Value' : 'Average value', each ? expr : `avg${by} (${expr})`);
+  if (each) return single('Value', expr);
+  return facts.hasQuantiles ? single('Highest value of each quantile', `max${by} (${expr})`) : single('Average value', `avg${by} (${expr})`);
+}
+
+function suggestHistogram(metric: Described, facts: Facts): Suggestion {
+  const from = selector(metric.name, facts.labels);
+  const [unit, over, classic] = [unitOf(metric), rateWindow(facts), isClassic(metric)];
+  const sum = (expr: string) => `sum${classic ? ' by (le) ' : ''}(${expr})`;
+  const all = sum(facts.raw ? latest(from, facts) : `${facts.isGaugeHistogram ? 'avg_over_time' : 'rate'}(${from}[${over}])`);
+  if (classic && facts.raw) return { about: 'Count of each bucket', unit: '', heatmap: false, queries: [{ name: '', expr: all }] };
+  const lines = quantiles.map((q) => ({ name: `p${q * 100}`, expr: `histogram_quantile(${q}, ${all})` }));
+  if (classic) return { about: `Percentiles (${over} window)`, unit, heatmap: false, queries: lines };
+  return { about: facts.raw ? 'Distribution as stored' : `Distribution (${over} window)`, unit, heatmap: true, queries: [{ name: '', expr: all }, ...lines] };
 }
 
 export function unitOf(metric: { name: string; unit: string }): string {

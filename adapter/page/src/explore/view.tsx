@@ -1,31 +1,38 @@
 import { useEffect, useMemo, useState } from 'react';
+import { metricNames } from '../api/prometheus';
+import { reload, useRead } from '../api/read';
 import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
 import { count } from '../format/number';
 import { address, go } from '../location';
 import { Senders } from '../parts/senders';
 import { Failure, Loading } from '../parts/state';
 import { encode, newPanel } from '../query/state';
+import { parseRefresh } from '../timewindow';
 import { MetricList } from './list';
 import { MetricView } from './metric';
-import { type Metric, describeAll, listNames, metricsOf } from './metrics';
+import { type Metric, describeAll, metricsOf } from './metrics';
 
 /** The first view: what is there, and how it looks. */
 export default function ExploreView({ params }: { params: URLSearchParams }) {
   const [empty, setEmpty] = useState(false);
-  const names = useAnswer(listNames, [], empty ? 5000 : 0);
-  const known = useAnswer(describeAll, [empty]);
-  useEffect(() => setEmpty(names.data?.length === 0), [names.data]);
+  const refresh = empty ? 5000 : 1000 * (parseRefresh(params.get('refresh')) ?? 0);
+  const names = useRead(metricNames(), { refresh });
+  const known = useRead(describeAll(), { refresh });
+  useEffect(() => {
+    if (empty && names.data?.length) reload(describeAll().key[0]); // The first metrics have arrived.
+    setEmpty(names.data?.length === 0);
+  }, [names.data]);
   const metrics = useMemo(() => names.data && metricsOf(names.data, known.data), [names.data, known.data]);
   const name = params.get('metric');
   const metric = useMemo(() => metrics?.find((m) => m.name === name), [metrics, name]);
   const error = (!names.data && names.error) || (!known.data && known.error);
   if (error) return <main className="view"><Failure error={error} /></main>;
   if (!metrics) return <main className="view"><Loading what="Loading metrics" /></main>;
-  const open = (m: Metric) => go('explore', new URLSearchParams({ metric: m.name }));
+  const time = [...params].filter(([key]) => ['range', 'end', 'refresh'].includes(key));
+  const open = (m: Metric) => go('explore', new URLSearchParams([['metric', m.name], ...time]));
   return (
     <main className={`explore${name === null ? '' : ' chosen'}`}>
-      <MetricList metrics={metrics} chosen={name} onChoose={open} />
+      <MetricList metrics={metrics} chosen={name} onChoose={open} onSearch={() => reload(metricNames().key[0])} />
       {!metric ? <Start metrics={metrics} missing={name} /> : known.data ? <MetricView key={metric.name} metric={metric} params={params} /> : <Loading what="Loading metadata" />}
     </main>
   );

@@ -23,7 +23,7 @@ export function short(v: number, unit = '', digits = 4): string {
 }
 
 /** Values whose relative difference is smaller than this differ only by rounding errors. */
-const roundingError = 1e-13;
+const roundingError = 1e-11;
 
 /** An availability just below 1 or 100 must not look perfect, even if there is no other value to compare it with. */
 const perfect = [1, 100];
@@ -58,3 +58,6 @@ export const whole = (n: number) => n.toLocaleString('en');
 
 /** count is a number of things: 1 file, 2 files. */
 export const count = (n: number, one: string, many = `${one}s`) => `${whole(n)} ${n === 1 ? one : many}`;
+
+/** parseCount reads an integer with or without the groups that whole writes. */
+export const parseCount = (text: string) => (/^(\d+|\d{1,3}(,\d{3})+)$/.test(text) ? Number(text.replaceAll(',', '')) : undefined);

@@ -3,15 +3,23 @@ import type { Labels } from '../api/prometheus';
 const plain = /^[a-zA-Z_:][a-zA-Z0-9_:]*$/;
 const plainLabel = /^[a-zA-Z_][a-zA-Z0-9_]*$/;
 
+/** The words that are not names everywhere, in any case. */
+const keywords = new Set(`and or unless atan2 sum avg count min max group stddev stdvar topk bottomk count_values quantile limitk limit_ratio offset smoothed
+  anchored by without on ignoring group_left group_right fill fill_left fill_right bool start end step range max_of min_of inf nan`.split(/\s+/));
+const isKeyword = (name: string) => keywords.has(name.toLowerCase());
+
 /** quote writes a string literal of PromQL. */
 export const quote = (text: string) => JSON.stringify(text);
+
+/** labelName writes the name of a label so that it is valid in a selector and in a grouping, which allows most keywords. */
+export const labelName = (name: string) => (plainLabel.test(name) && !/^(without|inf|nan)$/i.test(name) ? name : quote(name));
 
 const matcher = ([name, value]: [string, string]) => `${plainLabel.test(name) ? name : quote(name)}=${quote(value)}`;
 
 /** selector is the expression that selects series by metric and labels. */
 export function selector(metric: string, labels: Labels = {}): string {
   const matchers = Object.entries(labels).map(matcher);
-  if (!plain.test(metric)) return `{${[quote(metric), ...matchers].join(', ')}}`;
+  if (!plain.test(metric) || isKeyword(metric)) return `{${[quote(metric), ...matchers].join(', ')}}`;
   return metric + (matchers.length ? `{${matchers.join(', ')}}` : '');
 }
 
@@ -28,7 +36,8 @@ export interface Legend {
   names: string[];
 }
 
-export function legend(series: Labels[]): Legend {
+export function legend(all: Labels[]): Legend {
+  const series = all.map((s) => Object.assign(Object.create(null), s) as Labels); // A label can be named "constructor".
   const first = series[0] ?? {};
   const labels = [...new Set(series.flatMap(Object.keys))];
   const differ = labels.filter((l) => series.some((s) => s[l] !== first[l]));

@@ -36,6 +36,14 @@ export function dateTime(seconds: number, zone: Zone): string {
   return `${d.getUTCFullYear()}-${two(d.getUTCMonth() + 1)}-${two(d.getUTCDate())} ${two(d.getUTCHours())}:${two(d.getUTCMinutes())}:${two(d.getUTCSeconds())}`;
 }
 
+/** exactTime is dateTime with milliseconds, if there are any, and the name of the zone. */
+export function exactTime(seconds: number, zone: Zone): string {
+  const milliseconds = Math.round(seconds * 1000);
+  const whole = Math.floor(milliseconds / 1000);
+  const fraction = milliseconds - whole * 1000;
+  return `${dateTime(whole, zone)}${fraction ? `.${String(fraction).padStart(3, '0')}` : ''} ${zoneName(zone)}`;
+}
+
 /** inZone is dateTime of a time that the API wrote, with as many digits of a second as it has; infinite ones stay. */
 export function inZone(text: string, zone: Zone): string {
   const seconds = instant(text, zone);
@@ -71,7 +79,9 @@ export function parseDateTime(text: string, zone: Zone): number | undefined {
   const iso = text.trim().replace(' ', 'T');
   if (!/^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d)?)?$/.test(iso)) return undefined;
   const ms = Date.parse((iso.length === 10 ? `${iso}T00:00` : iso) + (zone === 'UTC' ? 'Z' : ''));
-  return Number.isNaN(ms) ? undefined : ms / 1000;
+  // Date.parse moves 30 February, or an hour that the clocks skip, to another time.
+  const exists = !Number.isNaN(ms) && dateTime(ms / 1000, zone).startsWith(iso.replace('T', ' '));
+  return exists ? ms / 1000 : undefined;
 }
 
 /** ago is how long before now a time was: 3m ago. */

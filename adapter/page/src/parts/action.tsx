@@ -1,25 +1,22 @@
-import { useState } from 'react';
-import { send } from '../api/client';
+import { useAction } from '../api/action';
+import { post } from '../api/client';
 
-/** ActionButton posts once and says how it went. With a question, it asks for confirmation first. */
-export function ActionButton({ path, name, params = {}, question }: { path: string; name: string; params?: Record<string, string>; question?: string }) {
-  const [state, setState] = useState<'ready' | 'running' | 'done' | Error>('ready');
-  const act = async () => {
-    if (question && !window.confirm(question)) return;
-    setState('running');
-    try {
-      await send(path, params, { method: 'POST' });
-      setState('done');
-    } catch (e) {
-      setState(e as Error);
-    }
-  };
+interface Props {
+  path: string;
+  name: string;
+  params?: Record<string, string>;
+  question?: string;
+}
+
+/** ActionButton starts a maintenance task and says how it went. With a question, it asks for confirmation first. */
+export function ActionButton({ path, name, params = {}, question }: Props) {
+  const action = useAction(async () => void (await post(path, params)), ['api/v1/status/compactor', 'api/v1/admin/deletes']);
   return (
     <>
-      <button type="button" disabled={state === 'running'} onClick={() => void act()}>
-        {state === 'running' ? `${name}…` : state === 'done' ? `${name} ✓` : name}
+      <button type="button" disabled={action.pending} onClick={() => (!question || window.confirm(question)) && action.run()}>
+        {action.pending ? `${name}…` : action.done ? `${name} ✓` : name}
       </button>
-      {state instanceof Error && <span className="bad-text" role="alert">{state.message}</span>}
+      {action.error && <span className="bad-text" role="alert">{action.error.message}</span>}
     </>
   );
 }

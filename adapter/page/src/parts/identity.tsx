@@ -1,44 +1,50 @@
 import { type FormEvent, useState } from 'react';
-import type { ApiError } from '../api/client';
+import { useAction } from '../api/action';
+import { type ApiError, data } from '../api/client';
 import { type Identity, changeIdentity, identity } from '../api/identity';
 import { removeLogin } from '../api/login';
 import type { Provider } from '../api/provider';
-import { type Grant, type Session, fetchSession } from '../api/session';
+import { reader, useRead } from '../api/read';
+import { type Grant, type Session, fetchSession, mayAdminister } from '../api/session';
 import { fetchProviders, signOut, startSignIn } from '../api/signin';
-import { useAnswer } from '../api/use';
 import { Failure } from './state';
 
 const hasCredentials = Boolean(identity.token || identity.subject || identity.tenant);
 
 const signOutButton = <button type="button" onClick={() => void signOut()}>Sign out</button>;
 
+/** checkExists protects an operator, who may select any name, from a misspelt one. Only an administrator can list the tenants. */
+async function checkExists(as: Identity, session: Session) {
+  if (!as.tenant || !session.operator || !mayAdminister(session)) return;
+  const known = await data<{ name: string }[]>('api/v1/admin/tenants', {}, { as, tenant: '' }).catch(() => undefined); // An outage must not prevent a switch.
+  const unknown = known && session.tenant.split('|').find((name) => !known.some((t) => t.name === name));
+  if (unknown) throw new Error(`There is no tenant ${unknown}. You can create it under Status > Tenants.`);
+}
+
 /** useSignIn checks credentials with the server before it stores them. */
 function useSignIn(initial?: Error) {
-  const [error, setError] = useState(initial);
-  const [busy, setBusy] = useState(false);
-  const submit = async (e: FormEvent, { token = '', subject, tenant = '' }: Identity) => {
-    e.preventDefault();
+  const [submitted, setSubmitted] = useState(false);
+  const { run, pending, done, error } = useAction(async ({ token = '', subject, tenant = '' }: Identity) => {
     const next: Identity = { token: token.trim() || undefined, subject, tenant: tenant.trim() || undefined };
-    setBusy(true);
-    setError(undefined);
-    try {
-      if (/[^ -~]/.test(token.trim() + tenant.trim())) throw new Error('Tokens and tenant names contain only ASCII characters.');
-      await fetchSession(next);
-      if (identity.subject && !subject) await removeLogin();
-      changeIdentity(next);
-    } catch (failure) {
-      setError(failure as Error);
-      setBusy(false);
-    }
+    if (/[^ -~]/.test(token.trim() + tenant.trim())) throw new Error('Tokens and tenant names contain only ASCII characters.');
+    await checkExists(next, await fetchSession(next));
+    if (identity.subject && !subject) await removeLogin();
+    changeIdentity(next);
+  });
+  const submit = (e: FormEvent, next: Identity) => {
+    e.preventDefault();
+    setSubmitted(true);
+    run(next);
   };
-  return { error, busy, submit };
+  return { error: submitted ? error : initial, busy: pending || done, submit };
 }
 
 /** Rejected replaces the view until the server accepts the user. reason is the server's response to the stored credentials. */
 export function Rejected({ reason, signInError }: { reason: ApiError; signInError?: Error }) {
   if (identity.subject && reason.status !== 401) return <NoAccess reason={reason} />;
   const needsToken = Boolean(reason.needsToken || identity.token || identity.subject);
-  return <SignIn needsToken={needsToken} reason={signInError ?? (hasCredentials ? reason : undefined)} />;
+  const byHeader = reason.status === 401 && reason.message.includes('X-Scope-OrgID');
+  return <SignIn needsToken={needsToken && !byHeader} offersToken={byHeader} reason={signInError ?? (hasCredentials ? reason : undefined)} />;
 }
 
 /** NoAccess is for a user who signed in through a provider, but matches no rule (403) or must choose a tenant (400). */
@@ -49,7 +55,7 @@ function NoAccess({ reason }: { reason: ApiError }) {
   const title = mustChoose ? 'Choose a tenant' : 'Access denied';
   return (
     <main className="view">
-      <form className="panel sign-in" aria-label={title} onSubmit={(e) => void submit(e, { ...identity, tenant })}>
+      <form className="panel sign-in" aria-label={title} onSubmit={(e) => submit(e, { ...identity, tenant })}>
         <h1>{title}</h1>
         <Failure error={error ?? reason} />
         {mustChoose || identity.tenant ? (
@@ -66,17 +72,10 @@ function NoAccess({ reason }: { reason: ApiError }) {
 
 /** Providers has a sign-in button for each OpenID Connect provider. */
 function Providers({ providers }: { providers: Provider[] }) {
-  const [error, setError] = useState<Error>();
-  const [busy, setBusy] = useState(false);
-  const start = async (provider: Provider) => {
-    setBusy(true);
-    setError(undefined);
-    await startSignIn(provider).catch(setError);
-    setBusy(false); // The back button can restore this page.
-  };
+  const { run: start, pending: busy, error } = useAction(startSignIn);
   return (
     <>
-      {providers.map((p) => <button key={p.issuer + p.clientId} type="button" className="main" disabled={busy || !isSecureContext} onClick={() => void start(p)}>Sign in with {p.name}</button>)}
+      {providers.map((p) => <button key={p.issuer + p.clientId} type="button" className="main" disabled={busy || !isSecureContext} onClick={() => start(p)}>Sign in with {p.name}</button>)}
       {!isSecureContext && <p className="note warn">Single sign-on requires a secure context. Open this page over HTTPS, or on localhost.</p>}
       {error && <Failure error={error} />}
       <p className="separator">or</p>
@@ -84,16 +83,21 @@ function Providers({ providers }: { providers: Provider[] }) {
   );
 }
 
-/** SignIn offers the providers and a form for a token, or asks for a tenant. reason is why the last credentials failed. */
-export function SignIn({ needsToken, reason }: { needsToken: boolean; reason?: Error }) {
+const providerList = reader('api/v1/status/sign_in', (_: void, { signal }) => fetchProviders(signal));
+
+/**
+ * SignIn offers the providers and a form for a token, or asks for a tenant. In header mode, offersToken also lets an operator
+ * sign in without a tenant. reason is why the last credentials failed.
+ */
+export function SignIn({ needsToken, offersToken, reason }: { needsToken: boolean; offersToken?: boolean; reason?: Error }) {
   const [token, setToken] = useState('');
   const [tenant, setTenant] = useState('');
   const { error, busy, submit } = useSignIn(reason);
   // The token form works without this list, so a failure is not shown.
-  const providers = useAnswer(async (signal) => (needsToken ? fetchProviders(signal) : []), [needsToken]).data ?? [];
+  const providers = useRead(providerList(), { enabled: needsToken }).data ?? [];
   return (
     <main className="view">
-      <form className="panel sign-in" aria-label="Sign in" onSubmit={(e) => void submit(e, { token, tenant })}>
+      <form className="panel sign-in" aria-label="Sign in" onSubmit={(e) => submit(e, { token: needsToken || offersToken ? token : identity.token, tenant })}>
         <h1>Sign in</h1>
         {error && <Failure error={error} />}
         {providers.length > 0 && <Providers providers={providers} />}
@@ -101,8 +105,9 @@ export function SignIn({ needsToken, reason }: { needsToken: boolean; reason?: E
         {needsToken && <label>Token<input type="password" required autoFocus autoComplete="current-password" value={token} onChange={(e) => setToken(e.target.value)} /></label>}
         <label>
           {needsToken ? 'Tenant (optional)' : 'Tenant'}
-          <input required={!needsToken} autoFocus={!needsToken} autoCapitalize="none" autoComplete="off" spellCheck={false} value={tenant} onChange={(e) => setTenant(e.target.value)} />
+          <input required={!needsToken && !token} autoFocus={!needsToken} autoCapitalize="none" autoComplete="off" spellCheck={false} value={tenant} onChange={(e) => setTenant(e.target.value)} />
         </label>
+        {offersToken && <label>Or an operator token<input type="password" autoComplete="current-password" value={token} onChange={(e) => setToken(e.target.value)} /></label>}
         <button type="submit" className={providers.length > 0 ? undefined : 'main'} disabled={busy}>Sign in</button>
         {hasCredentials && signOutButton}
         {needsToken && <p className="quiet">Ask your administrator for a token. On a new installation, create one with <code>herringbone token first</code>.</p>}
@@ -138,7 +143,7 @@ export function Account({ session }: { session: Session }) {
         {user && `${user} · `}
         {!multiTenancy ? 'Account' : session.tenant ? `Tenant: ${session.tenant}` : 'No tenant'}
       </button>
-      <form id="account" popover="auto" aria-label="Account" onSubmit={(e) => void submit(e, { ...identity, tenant })}>
+      <form id="account" popover="auto" aria-label="Account" onSubmit={(e) => submit(e, { ...identity, tenant })}>
         {tokenName && <p>Signed in with {operator && 'operator '}token <b>{tokenName}</b> ({permissions.join(', ')}).</p>}
         {user && <p>Signed in as <b>{user}</b>.</p>}
         {grants && <Grants grants={grants} />}

@@ -1,8 +1,9 @@
-import { useState } from 'react';
-import { ApiError, send } from '../api/client';
+import { useAction } from '../api/action';
+import { hasStatus, post } from '../api/client';
 import { fromAllNodes } from '../api/cluster';
-import { mayAdminister, useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { selectedTenant } from '../api/identity';
+import { useRead } from '../api/read';
+import { mayAdminister, useSession, widestScope } from '../api/session';
 import { count, short } from '../format/number';
 import { type Source, describeSource } from '../format/source';
 import { Failure, Notes } from './state';
@@ -11,6 +12,8 @@ interface Running extends Source {
   /** In a cluster, it includes the node. */
   id: number | string;
   node?: string;
+  /** Set if the list covers more than this tenant. */
+  tenant?: string;
   kind: 'promql' | 'sql';
   query: string;
   seconds: number;
@@ -25,18 +28,16 @@ const refresh = 2000;
 
 /** RunningQueries lists what runs now, with its progress, and ends what is too much. */
 export function RunningQueries({ kind }: { kind?: Running['kind'] }) {
-  const admin = mayAdminister(useSession());
-  const [error, setError] = useState<Error>();
-  const asked = useAnswer((signal) => fromAllNodes<{ queries: Running[] }>('active_queries', signal), [], refresh);
+  const session = useSession();
+  const admin = mayAdminister(session);
+  const tenant = kind ? selectedTenant : widestScope(session);
+  const asked = useRead(fromAllNodes<{ queries: Running[] }>('active_queries', tenant), { refresh });
   const queries = asked.data?.data.queries.filter((q) => !kind || q.kind === kind) ?? [];
-  const cancel = async (id: Running['id']) => {
-    setError(undefined);
-    try {
-      await send(`api/v1/admin/queries/${encodeURIComponent(id)}/cancel`, {}, { method: 'POST' });
-    } catch (e) {
-      if (!(e instanceof ApiError && e.status === 404)) setError(e as Error); // 404: it has ended by itself.
-    }
-  };
+  const { run: cancel, error } = useAction(async (id: Running['id']) => {
+    await post(`api/v1/admin/queries/${encodeURIComponent(id)}/cancel`, {}, { tenant }).catch((e: unknown) => {
+      if (!hasStatus(e, 404)) throw e; // 404: it has ended by itself.
+    });
+  }, ['api/v1/status/active_queries']);
   if (asked.error && !asked.data) return kind ? null : <Failure error={asked.error} />;
   const missingNodes = <Notes texts={asked.data?.warnings ?? []} />;
   if (queries.length === 0) return kind ? null : <>{missingNodes}<p className="quiet">No running queries.</p></>;
@@ -44,6 +45,7 @@ export function RunningQueries({ kind }: { kind?: Running['kind'] }) {
     <section className="running" aria-label="Running queries">
       {kind && <h2>Running queries</h2>}
       {error && <Failure error={error} />}
+      {asked.error && <Failure error={asked.error} />}
       {missingNodes}
       <ul>
         {queries.map((q) => (
@@ -53,10 +55,11 @@ export function RunningQueries({ kind }: { kind?: Running['kind'] }) {
             <span className="progress">
               {q.percent !== undefined && `${q.percent}% · `}
               {short(q.seconds, 'seconds', 2)} · {q.kind === 'sql' ? count(q.rows, 'row') : count(q.samples, 'sample')} · {short(q.memory_bytes, 'bytes', 3)}
+              {session.multiTenancy && q.tenant && ` · tenant ${q.tenant}`}
               {q.node && ` · on ${q.node}`}
               {` · ${describeSource(q)}`}
             </span>
-            {admin && <button type="button" onClick={() => void cancel(q.id)}>Cancel</button>}
+            {admin && <button type="button" onClick={() => cancel(q.id)}>Cancel</button>}
           </li>
         ))}
       </ul>

@@ -1,5 +1,5 @@
 import type { ReactNode } from 'react';
-import type { Asked } from '../api/use';
+import type { Asked } from '../api/read';
 import { Boundary } from './boundary';
 
 /** Failure tells of an error in the place where the answer would be. */

@@ -1,19 +1,19 @@
 import { useEffect, useRef, useState } from 'react';
+import { reload } from '../api/read';
 import { dateTime, duration, parseDateTime, parseDuration } from '../format/time';
 import { useSettings } from '../settings';
-import { type TimeWindow, autoStep, refreshIntervals } from '../timewindow';
+import { type TimeWindow, refreshIntervals, stepOf } from '../timewindow';
 
 const ranges = ['5m', '15m', '1h', '3h', '6h', '12h', '1d', '3d', '7d', '30d', '90d', '1y'];
 
 export interface TimePickerProps {
   value: TimeWindow;
   onChange: (value: TimeWindow) => void;
-  onRefresh: () => void;
   steps?: boolean;
 }
 
 /** TimePicker chooses how much time is shown, until when, and in which steps. */
-export function TimePicker({ value, onChange, onRefresh, steps = true }: TimePickerProps) {
+export function TimePicker({ value, onChange, steps = true }: TimePickerProps) {
   const { zone } = useSettings();
   const { range, end, step } = value;
   const move = (by: number) => {
@@ -40,12 +40,12 @@ export function TimePicker({ value, onChange, onRefresh, steps = true }: TimePic
         {steps && (
           <Field
             label="Step"
-            text={step === undefined ? `auto (${duration(autoStep(range))})` : duration(step)}
+            text={step === undefined ? `auto (${duration(stepOf(value))})` : duration(stepOf(value))}
             read={(t) => (t === '' || t.startsWith('auto') ? 0 : parseDuration(t))}
             onRead={(s) => onChange({ ...value, step: s || undefined })}
           />
         )}
-        <button type="button" onClick={onRefresh}>Refresh</button>
+        <button type="button" onClick={() => reload()}>Refresh</button>
         <select aria-label="Auto-refresh" title="Auto-refresh" value={value.refresh ?? 0} onChange={(e) => onChange({ ...value, refresh: Number(e.target.value) || undefined })}>
           <option value={0}>Manually</option>
           {refreshIntervals.map((s) => <option key={s} value={s}>Every {duration(s)}</option>)}
@@ -85,9 +85,16 @@ function Field({ label, text, wide, list, read, onRead }: FieldProps) {
   const [draft, setDraft] = useState(text);
   useEffect(() => setDraft(text), [text]);
   const bad = draft !== text && read(draft) === undefined;
-  const commit = () => {
+  const commit = (input?: HTMLInputElement) => {
     const value = read(draft);
-    if (draft !== text && value !== undefined) onRead(value);
+    if (draft === text) return;
+    if (value === undefined) {
+      input?.setCustomValidity(input.title);
+      input?.reportValidity();
+      return;
+    }
+    setDraft(text); // The value can be adjusted to the one that is already in use.
+    onRead(value);
   };
   return (
     <label className="field">
@@ -98,10 +105,11 @@ function Field({ label, text, wide, list, read, onRead }: FieldProps) {
         list={list}
         spellCheck={false}
         aria-invalid={bad}
+        title={bad ? `Not a valid ${wide ? 'date and time, such as 2026-07-01 14:00' : 'duration, such as 1h30m'}` : undefined}
         onFocus={(e) => e.target.select()}
-        onChange={(e) => setDraft(e.target.value)}
-        onBlur={commit}
-        onKeyDown={(e) => e.key === 'Enter' && commit()}
+        onChange={(e) => (e.target.setCustomValidity(''), setDraft(e.target.value))}
+        onBlur={() => commit()}
+        onKeyDown={(e) => e.key === 'Enter' && commit(e.currentTarget)}
       />
     </label>
   );

@@ -1,9 +1,10 @@
 import { useMemo, useState } from 'react';
 import uPlot from 'uplot';
-import type { Exemplar, Range, Series } from '../api/prometheus';
-import { digitsForAll, whole } from '../format/number';
+import type { Exemplar, Series } from '../api/prometheus';
+import { digitsForAll, short, whole } from '../format/number';
 import { Empty, Notes } from '../parts/state';
 import { useSettings } from '../settings';
+import type { QueryWindow } from '../timewindow';
 import { BucketAxis } from './bucketaxis';
 import { type Bucket, distributionOf } from './buckets';
 import { variable } from './colours';
@@ -13,8 +14,10 @@ import { Tip, type TipText } from './tip';
 
 export interface HeatMapProps {
   series: Series[];
-  range: Range;
+  range: QueryWindow;
   unit?: string;
+  /** The unit of the bucket counts. */
+  countUnit?: string;
   exemplars?: Exemplar[];
   height?: number;
   onZoom?: (from: number, to: number) => void;
@@ -43,12 +46,12 @@ interface Cells {
 /** The minimum distance between the labels of the bucket axis, as a fraction of its height. */
 const labelDistance = 0.065;
 
-function BucketPlot({ columns, range, unit = '', exemplars, height = 280, onZoom }: Omit<HeatMapProps, 'series'> & Pick<Cells, 'columns'>) {
+function BucketPlot({ columns, range, unit = '', countUnit = '', exemplars, height = 280, onZoom }: Omit<HeatMapProps, 'series'> & Pick<Cells, 'columns'>) {
   const { zone, dark } = useSettings();
   const [tip, setTip] = useState<TipText>();
   const axis = useMemo(() => new BucketAxis(columns.values()), [columns]);
   const ticks = useMemo(() => axis.ticks(unit, labelDistance * axis.height), [axis, unit]);
-  const data = useMemo<uPlot.AlignedData>(() => [[range.start, range.end], [null, null]], [range]);
+  const data = useMemo<uPlot.AlignedData>(() => [[range.start, range.last], [null, null]], [range]);
   const options = useMemo(() => {
     const dots: Dot[] = [];
     const cells = { columns, axis, step: range.step };
@@ -56,16 +59,16 @@ function BucketPlot({ columns, range, unit = '', exemplars, height = 280, onZoom
     return {
       cursor,
       tzDate: inZone(zone),
-      scales: { x: { time: true, range: () => [range.start, range.end] as [number, number] }, y: { range: () => [0, axis.height] as [number, number] } },
+      scales: { x: { time: true, range: () => [range.start, range.last] as [number, number] }, y: { range: () => [0, axis.height] as [number, number] } },
       axes: [x!, { ...y, splits: () => ticks.map((t) => t.position), values: () => ticks.map((t) => t.label) }],
       series: [{}, { show: true }],
       hooks: {
         drawClear: [(u: uPlot) => drawCells(u, cells)],
         draw: [(u: uPlot) => drawDots(u, exemplars ?? [], dots, (value) => axis.position(value))],
-        setCursor: [(u: uPlot) => setTip(tipOf(u, cells, unit, dots))],
+        setCursor: [(u: uPlot) => setTip(tipOf(u, cells, unit, countUnit, dots))],
       },
     };
-  }, [columns, axis, ticks, range, zone, dark, unit, exemplars]);
+  }, [columns, axis, ticks, range, zone, dark, unit, countUnit, exemplars]);
   return (
     <Frame label={`Histogram heatmap from ${ticks[0]?.label} to ${ticks.at(-1)?.label}`} height={height} options={options} data={data} onZoom={onZoom}>
       {tip && <Tip {...tip} />}
@@ -126,7 +129,7 @@ function drawCells(u: uPlot, cells: Cells) {
   ctx.putImageData(image, u.bbox.left, u.bbox.top);
 }
 
-function tipOf(u: uPlot, { columns, axis, step }: Cells, unit: string, dots: Dot[]): TipText | undefined {
+function tipOf(u: uPlot, { columns, axis, step }: Cells, unit: string, countUnit: string, dots: Dot[]): TipText | undefined {
   const { left = -1, top = -1 } = u.cursor;
   if (left < 0) return undefined;
   const place = { left: left + u.over.offsetLeft, top: top + u.over.offsetTop, width: u.width };
@@ -140,12 +143,12 @@ function tipOf(u: uPlot, { columns, axis, step }: Cells, unit: string, dots: Dot
   const [widest] = buckets.filter((b) => axis.position(b.low) <= position && position <= axis.position(b.high)).sort((a, b) => size(b) - size(a));
   if (!widest) return undefined;
   const value = buckets.filter((b) => b.low >= widest.low && b.high <= widest.high).reduce((sum, b) => sum + b.count, 0);
-  return { ...place, time, name: bucketName(widest), value, others: buckets.map((b) => b.count), unit: '' };
+  return { ...place, time, name: bucketName(widest, unit), value, others: buckets.map((b) => b.count), unit: countUnit };
 }
 
-function bucketName({ low, high, isZero }: Bucket): string {
+function bucketName({ low, high, isZero }: Bucket, unit: string): string {
   if (isZero) return high === Number.MIN_VALUE ? 'Zero bucket' : `Zero bucket (±${high.toPrecision(3)})`;
   const digits = digitsForAll([low, high].filter((b) => Number.isFinite(b) && b !== 0), 3);
-  const text = (bound: number) => (Number.isFinite(bound) ? bound.toPrecision(digits) : bound > 0 ? '+Inf' : '-Inf');
+  const text = (bound: number) => (Number.isFinite(bound) ? (unit ? short(bound, unit, digits) : bound.toPrecision(digits)) : bound > 0 ? '+Inf' : '-Inf');
   return `Bucket ${text(low)} to ${text(high)}`;
 }

@@ -1,4 +1,5 @@
 import type { Range, Series } from '../api/prometheus';
+import { count } from '../format/number';
 import { legend, seriesName } from '../format/promql';
 
 /** Line is one series on the grid of times that all lines share; null where it has no sample. */
@@ -14,23 +15,46 @@ export interface Grid {
   title?: string;
   times: number[];
   lines: Line[];
+  /** What the result has, but the lines do not. */
+  notes: string[];
 }
 
-/** gridOf puts the floats of a range query on its evaluation times. */
-export function gridOf(series: Series[], range: Range): Grid {
-  const points = Math.floor((range.end - range.start) / range.step + 1e-6) + 1;
-  const times = Array.from({ length: points }, (_, i) => range.start + i * range.step);
+/** gridOf puts the floats of a range query on its evaluation times. A sample after the last step belongs to range.last. */
+export function gridOf(series: Series[], { start, end, step, last = end }: Range & { last?: number }): Grid {
+  const points = Math.floor((end - start) / step + 1e-6) + 1;
+  const times = Array.from({ length: points }, (_, i) => start + i * step);
+  if (last > end) times.push(last);
   const floats = series.filter((s) => s.values);
   const { title, names } = legend(floats.map((s) => s.metric));
+  let nonFinite = 0;
   const lines = floats.map((s, i) => {
-    const values = new Array<number | null>(points).fill(null);
+    const values = new Array<number | null>(times.length).fill(null);
     for (const [at, text] of s.values!) {
       const v = parse(text);
-      values[Math.round((at - range.start) / range.step)] = Number.isFinite(v) ? v : null;
+      const steps = (at - start) / step;
+      const index = at > end ? points : Math.round(steps);
+      // In a shared graph, a query that ran a moment earlier than the others can have other first and last times.
+      const isOnGrid = index >= 0 && index < times.length && (at > end || Math.abs(steps - index) * step < 0.0005);
+      if (!Number.isFinite(v)) nonFinite++;
+      else if (isOnGrid) values[index] = v;
     }
     return { name: seriesName(s.metric), short: names[i], values };
   });
-  return { title, times, lines };
+  return { title, times, lines, notes: nonFiniteNote(nonFinite) };
+}
+
+export const nonFiniteNote = (n: number) => (n > 0 ? [`Not drawn: ${count(n, 'NaN or infinite value')}.`] : []);
+
+/** timeRange returns the ends of a time axis. A single time gets a margin. */
+export function timeRange(times: number[]): [number, number] {
+  const [first, last] = [times[0]!, times.at(-1)!];
+  return first === last ? [first - 60, last + 60] : [first, last];
+}
+
+/** logarithms returns the positions of values on a log scale, and how many have none. */
+export function logarithms(lines: (number | null)[][]): { positions: (number | null)[][]; omitted: number } {
+  const omitted = lines.reduce((n, values) => n + values.filter((v) => v !== null && v <= 0).length, 0);
+  return { positions: lines.map((values) => values.map((v) => (v !== null && v > 0 ? Math.log10(v) : null))), omitted };
 }
 
 /** parse reads a value as the API writes it. */
@@ -64,10 +88,32 @@ export function summary(values: (number | null)[]): Summary {
   return { last, min, max, mean: Math.min(Math.max(sum / n, min), max) }; // The sum has rounding errors.
 }
 
-/** stacked adds up the lines that are shown, from the first on. */
-export function stacked(lines: Line[], shown: (i: number) => boolean): (number | null)[][] {
-  const sums = new Array<number>(lines[0]?.values.length ?? 0).fill(0);
-  return lines.map((line, i) => (shown(i) ? line.values.map((v, at) => (sums[at]! += v ?? 0)) : line.values));
+/** Band is the area of a line in a stack. to - from is the line's value, and both are null where it has none. */
+export interface Band {
+  from: (number | null)[];
+  to: (number | null)[];
+}
+
+/** stack piles up lines from zero: positive values upwards, and negative ones downwards. */
+export function stack(lines: (number | null)[][]): Band[] {
+  const [above, below] = [0, 1].map(() => new Array<number>(lines[0]?.length ?? 0).fill(0));
+  return lines.map((values) => {
+    const from = values.map((v, at) => (v === null ? null : (v < 0 ? below : above)[at]!));
+    const to = values.map((v, at) => (v === null ? null : ((v < 0 ? below : above)[at]! += v)));
+    return { from, to };
+  });
+}
+
+/** nearestBand returns the index of the band that contains a value at a time, or else of the closest one, or -1. */
+export function nearestBand(bands: Band[], at: number, value: number): number {
+  let [best, shortest] = [-1, Infinity];
+  bands.forEach(({ from, to }, i) => {
+    if (to[at] == null) return;
+    const ends = [from[at] ?? -Infinity, to[at]]; // Zero has no place on a log scale.
+    const distance = Math.max(Math.min(...ends) - value, value - Math.max(...ends), 0);
+    if (distance < shortest) [best, shortest] = [i, distance];
+  });
+  return best;
 }
 
 /** isolated returns the indexes of the values in runs that span fewer than minSteps steps. A line through those is too short to see. */

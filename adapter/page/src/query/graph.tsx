@@ -1,11 +1,12 @@
-import { ApiError } from '../api/client';
-import { type Range, type Series, queryExemplars, queryRange } from '../api/prometheus';
-import { useAnswer } from '../api/use';
-import { Answered, Empty, Failure, Notes } from '../parts/state';
+import { useMemo } from 'react';
+import { type Asked, useReads } from '../api/read';
+import { Answered, Failure, Notes } from '../parts/state';
 import { Graph } from '../plot/graph';
 import { HeatMap } from '../plot/heatmap';
 import { type Grid, gridOf } from '../plot/lines';
-import { type TimeWindow, evaluation, refreshMillis } from '../timewindow';
+import { type Graphed, exemplarsOf, graphOf, graphRequest } from '../plot/query';
+import { type QueryWindow, type TimeWindow, refreshMillis } from '../timewindow';
+import { EmptyResult } from './empty';
 import type { Panel, Query } from './state';
 import { StatisticsLine } from './statistics';
 
@@ -13,68 +14,67 @@ interface Props {
   queries: Query[];
   panel: Panel;
   time: TimeWindow;
-  runs: number;
+  onSelect: (only: string[]) => void;
   onZoom: (from: number, to: number) => void;
 }
 
-interface Result {
-  name: string;
-  series: Series[];
-  histograms: Series[];
-  notes: string[];
-  error?: Error;
-}
+type Result = Query & Graphed;
 
-/** run returns the failure of a named query in its result, so that the other queries are still drawn. */
-async function run({ name, expr }: Query, range: Range, signal: AbortSignal): Promise<Result> {
-  const prefix = name && `Query ${name}: `;
-  try {
-    const { data, warnings, infos } = await queryRange(expr, range, signal);
-    return { name, series: data.result, histograms: data.result.filter((s) => s.histograms), notes: [...warnings, ...infos].map((n) => prefix + n) };
-  } catch (e) {
-    if (!name || !(e instanceof ApiError) || e.status === 0) throw e;
-    return { name, series: [], histograms: [], notes: [], error: new Error(prefix + e.message) };
-  }
-}
+const prefixOf = (name: string) => name && `Query ${name}: `;
 
 /** merge puts all results on one grid. Lines start with the name of their query, because their labels may be identical. */
-function merge(results: Result[], range: Range): Grid {
-  const grids = results.map((r) => gridOf(r.series, range));
+function merge(results: Result[], window: QueryWindow): Grid {
+  const grids = results.map((r) => gridOf(r.series, window));
   if (!results[0]!.name) return grids[0]!;
   const lines = results.flatMap(({ name }, i) => grids[i]!.lines.map((l) => ({ name: `${name}: ${l.name}`, short: `${name}: ${l.short}`, values: l.values })));
   const titles = results.flatMap(({ name }, i) => (grids[i]!.title ? [`· ${name} ${grids[i]!.title}`] : []));
-  return { title: titles.join(' '), times: grids[0]!.times, lines };
+  const notes = results.flatMap(({ name }, i) => grids[i]!.notes.map((note) => prefixOf(name) + note));
+  return { title: titles.join(' '), times: grids[0]!.times, lines, notes };
 }
 
-export function GraphTab({ queries, panel, time, runs, onZoom }: Props) {
-  const key = JSON.stringify(queries);
-  const asked = useAnswer(async (signal) => {
-    const range = evaluation(time);
-    const began = performance.now();
-    const results = await Promise.all(queries.map((q) => run(q, range, signal)));
-    return { results, range, grid: merge(results, range), milliseconds: performance.now() - began };
-  }, [key, time.range, time.end, time.step, runs], refreshMillis(time));
-  const dots = useAnswer(async (signal) => {
-    const found = await Promise.allSettled((panel.exemplars ? queries : []).map((q) => queryExemplars(q.expr, evaluation(time), signal)));
-    return found.flatMap((f) => (f.status === 'fulfilled' ? f.value : []));
-  }, [key, panel.exemplars, time.range, time.end, runs], panel.exemplars ? refreshMillis(time) : 0);
+/** GraphTab draws the queries that have a result, even if others have failed or still run. */
+export function GraphTab({ queries, time, ...props }: Props) {
+  const reads = useReads(queries.map((q) => graphOf(graphRequest(q.expr, time))), { refresh: refreshMillis(time) });
+  const results = queries.flatMap((q, i) => (reads[i]!.data && !reads[i]!.error ? [{ ...q, ...reads[i]!.data }] : []));
+  const all: Asked<Result[]> = { data: results.length > 0 ? results : undefined, loading: reads.some((r) => r.loading), stop: () => reads.forEach((r) => r.stop()) };
   return (
-    <Answered asked={asked}>
-      {({ results, grid, range, milliseconds }) => (
-        <>
-          {results.map((r) => r.error && <Failure key={r.name} error={r.error} />)}
-          <Notes texts={results.flatMap((r) => r.notes)} />
-          {results.map((r) => !r.error && r.series.length === 0 && <Empty key={r.name}>{r.name ? `Query ${r.name}` : 'The query'} returned no data in this time range.</Empty>)}
-          {results.map((r) => r.histograms.length > 0 && (
-            <div key={r.name}>
-              {r.name && <p className="quiet">{r.name}: histogram heatmap</p>}
-              <HeatMap series={r.histograms} range={range} exemplars={dots.data} onZoom={onZoom} />
-            </div>
-          ))}
-          {grid.lines.length > 0 && <Graph grid={grid} stack={panel.stack} log={panel.log} exemplars={dots.data} onZoom={onZoom} height={320} />}
-          <StatisticsLine series={results.reduce((n, r) => n + r.series.length, 0)} points={grid.times.length} step={range.step} milliseconds={milliseconds} />
-        </>
-      )}
-    </Answered>
+    <div className="graph-area">
+      {reads.map(({ error, loading }, i) => error && !loading && <Failure key={i} error={new Error(prefixOf(queries[i]!.name) + error.message)} />)}
+      <Answered asked={all}>{(shown) => <Results results={shown} time={time} {...props} />}</Answered>
+    </div>
   );
+}
+
+function Results({ results, panel, time, onSelect, onZoom }: Omit<Props, 'queries'> & { results: Result[] }) {
+  const withExemplars = panel.exemplars ? results : [];
+  const found = useReads(withExemplars.map((r) => exemplarsOf(graphRequest(r.expr, time))), { refresh: refreshMillis(time) });
+  const exemplars = useMemo(() => found.flatMap((f) => f.data ?? []), [identityOf(found.map((f) => f.data))]);
+  const { window } = results.reduce((a, b) => (b.window.last > a.window.last ? b : a));
+  const version = identityOf(results.map((r) => r.series)) + results.map((r) => r.name).join();
+  const grid = useMemo(() => merge(results, window), [version]);
+  const histograms = useMemo(() => results.map((r) => r.series.filter((s) => s.histograms)), [version]);
+  const notes = [...results.flatMap((r) => r.notes.map((note) => prefixOf(r.name) + note)), ...new Set(found.flatMap((f) => (f.error ? [`Exemplars: ${f.error.message}`] : [])))];
+  return (
+    <>
+      <Notes texts={notes} />
+      {results.map((r) => r.series.length === 0 && <EmptyResult key={r.name} name={r.name} query={r.expr} range={time.range} end={time.end} />)}
+      {results.map((r, i) => histograms[i]!.length > 0 && (
+        <div key={r.name}>
+          {r.name && <p className="quiet">{r.name}: histogram heatmap</p>}
+          <HeatMap series={histograms[i]!} range={r.window} exemplars={exemplars} onZoom={onZoom} />
+        </div>
+      ))}
+      {grid.lines.length > 0 && <Graph grid={grid} stack={panel.stack} log={panel.log} exemplars={exemplars} selected={panel.only} onSelect={onSelect} onZoom={onZoom} height={320} />}
+      <StatisticsLine series={results.reduce((n, r) => n + r.series.length, 0)} points={grid.times.length} step={window.step} milliseconds={Math.max(...results.map((r) => r.milliseconds))} />
+    </>
+  );
+}
+
+const numbers = new WeakMap<object, number>();
+let lastNumber = 0;
+
+/** identityOf returns the same text for the same objects. The dependencies of a hook cannot vary in number. */
+function identityOf(objects: (object | undefined)[]): string {
+  for (const o of objects) if (o && !numbers.has(o)) numbers.set(o, ++lastNumber);
+  return objects.map((o) => o && numbers.get(o)).join();
 }

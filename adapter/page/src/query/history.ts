@@ -21,7 +21,8 @@ export const clearHistory = () => store(key, []);
 /** history returns the queries that were run in this browser, newest first. */
 export const history = () => (isOurs() ? stored<string[]>(key, []) : []);
 
-export function remember(expr: string) {
-  if (expr.trim() === '' || !isOurs()) return;
+/** remember adds a query at the top. If it is already there, it moves only if moveUp is set. */
+export function remember(expr: string, moveUp = true) {
+  if (expr.trim() === '' || !isOurs() || (!moveUp && history().includes(expr))) return;
   store(key, [expr, ...history().filter((e) => e !== expr)].slice(0, most));
 }

@@ -1,17 +1,17 @@
 import { send } from '../api/client';
-import { useAnswer } from '../api/use';
+import { reader, useRead } from '../api/read';
 import { whole } from '../format/number';
 import { Answered } from '../parts/state';
 import { type TimeWindow, refreshMillis } from '../timewindow';
 
 const mostCharacters = 200_000;
 
+const responseOf = reader('json', ({ query, end }: { query: string; end?: number }, via) =>
+  send('api/v1/query', { query, time: String(end ?? Date.now() / 1000) }, { ...via, method: 'POST' }, async (response) => JSON.stringify(await response.json(), null, 2)));
+
 /** JSONTab shows the API response of an instant query at the end of the time range. */
-export function JSONTab({ expr, time, runs }: { expr: string; time: TimeWindow; runs: number }) {
-  const asked = useAnswer(async (signal) => {
-    const response = await send('api/v1/query', { query: expr, time: String(time.end ?? Date.now() / 1000) }, { method: 'POST', signal });
-    return JSON.stringify(await response.json(), null, 2);
-  }, [expr, time.end, runs], refreshMillis(time));
+export function JSONTab({ expr, time }: { expr: string; time: TimeWindow }) {
+  const asked = useRead(responseOf({ query: expr, end: time.end }), { refresh: refreshMillis(time) });
   return (
     <Answered asked={asked}>
       {(text) => (

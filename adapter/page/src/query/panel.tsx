@@ -1,6 +1,7 @@
-import { Fragment, Suspense, lazy, useEffect, useState } from 'react';
+import { Fragment, Suspense, lazy, useEffect, useRef, useState } from 'react';
+import { useAction } from '../api/action';
 import { formatQuery } from '../api/prometheus';
-import { useDraft } from '../editor/draft';
+import type { EditorHandle } from '../editor/editor';
 import { Choice } from '../parts/choice';
 import { Empty, Failure } from '../parts/state';
 import type { TimeWindow } from '../timewindow';
@@ -14,6 +15,7 @@ import { TableTab } from './table';
 const PromQLEditor = lazy(() => import('../editor/promql'));
 
 interface EditorProps {
+  id: string;
   expr: string;
   /** Identifies the query among several in one graph. */
   name?: string;
@@ -22,37 +24,35 @@ interface EditorProps {
 }
 
 /** QueryEditor is the editor of one expression, with its buttons. */
-export function QueryEditor({ expr, name, onRun, onRemove }: EditorProps) {
-  const draft = useDraft(expr);
-  const [formatError, setFormatError] = useState<Error>();
-  const run = (text?: string) => {
-    setFormatError(undefined);
-    onRun(draft.take(text));
-  };
-  const format = async () => {
-    const before = draft.read();
-    setFormatError(undefined);
+export function QueryEditor({ id, expr, name, onRun, onRemove }: EditorProps) {
+  const editor = useRef<EditorHandle>(null);
+  const format = useAction(async () => {
+    const before = editor.current?.read() ?? '';
     if (before.trim() === '') return;
-    try {
-      const formatted = await formatQuery(before);
-      if (draft.read() === before) draft.replace(formatted); // Otherwise the user has kept typing.
-    } catch (e) {
-      setFormatError(e as Error);
-    }
+    const formatted = await formatQuery(before);
+    if (editor.current?.read() === before) editor.current.replace(formatted); // Otherwise the user has kept typing.
+  });
+  const run = (text: string) => {
+    format.reset();
+    onRun(text);
+  };
+  const pick = (text: string) => {
+    editor.current?.replace(text);
+    editor.current?.run();
   };
   return (
     <>
       <div className="ask">
         {name && <b className="query-name">{name}</b>}
-        <Suspense fallback={<pre className="editor waiting">{draft.shown.text}</pre>}>
-          <PromQLEditor shown={draft.shown} onChange={draft.change} onRun={() => run()} />
+        <Suspense fallback={<pre className="editor waiting">{expr}</pre>}>
+          <PromQLEditor id={id} linked={expr} onRun={run} ref={editor} />
         </Suspense>
-        <History expr={expr} onPick={run} />
-        <button type="button" title="Format the expression. Comments are removed." onClick={() => void format()}>Format</button>
-        <button type="button" className="main" onClick={() => run()}>Run</button>
+        <History expr={expr} onPick={pick} />
+        <button type="button" title="Format the expression. Comments are removed." onClick={() => format.run()}>Format</button>
+        <button type="button" className="main" onClick={() => editor.current?.run()}>Run</button>
         {onRemove && <button type="button" className="icon" aria-label="Remove query" title="Remove query" onClick={onRemove}>×</button>}
       </div>
-      {formatError && <Failure error={formatError} />}
+      {format.error && <Failure error={format.error} />}
     </>
   );
 }
@@ -62,8 +62,6 @@ interface ResultProps {
   /** The display options. */
   panel: Panel;
   time: TimeWindow;
-  /** Incremented to run the queries again. */
-  runs: number;
   onChange: (change: Partial<Panel>) => void;
   onZoom: (from: number, to: number) => void;
 }
@@ -72,7 +70,7 @@ const tabNames: [Tab, string][] = [['graph', 'Graph'], ['table', 'Table'], ['jso
 const singleQueryTabs = { table: TableTab, json: JSONTab, plan: PlanTab };
 
 /** Results shows queries in one graph, or one below the other in the other tabs. */
-export function Results({ queries, panel, time, runs, onChange, onZoom }: ResultProps) {
+export function Results({ queries, panel, time, onChange, onZoom }: ResultProps) {
   const toggle = (name: 'stack' | 'log' | 'exemplars', text: string) => (
     <button type="button" aria-pressed={panel[name]} onClick={() => onChange({ [name]: !panel[name] })}>{text}</button>
   );
@@ -90,12 +88,12 @@ export function Results({ queries, panel, time, runs, onChange, onZoom }: Result
           </div>
         )}
       </div>
-      {entered.length === 0 && <Empty>Type an expression and press Enter to run it. Press Ctrl+Space to autocomplete metrics, functions and labels.</Empty>}
-      {entered.length > 0 && !Single && <GraphTab queries={entered} panel={panel} time={time} runs={runs} onZoom={onZoom} />}
+      {entered.length === 0 && <Empty>Type an expression and press Enter to run it. Ctrl+Space lists metrics, functions and labels, and Tab accepts one.</Empty>}
+      {entered.length > 0 && !Single && <GraphTab queries={entered} panel={panel} time={time} onSelect={(only) => onChange({ only })} onZoom={onZoom} />}
       {Single && entered.map(({ name, expr }) => (
         <Fragment key={name}>
           {name && <h2>Query {name}</h2>}
-          <Single expr={expr} time={time} runs={runs} />
+          <Single expr={expr} time={time} />
         </Fragment>
       ))}
     </>

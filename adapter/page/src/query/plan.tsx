@@ -1,7 +1,8 @@
 import { data } from '../api/client';
-import { useAnswer } from '../api/use';
+import { reader, useRead } from '../api/read';
 import { count, short, whole } from '../format/number';
 import { Answered } from '../parts/state';
+import { type GraphRequest, graphRequest } from '../plot/query';
 import { type TimeWindow, evaluation } from '../timewindow';
 import { Subexpressions } from './subexpressions';
 
@@ -41,16 +42,18 @@ interface Plan {
   };
 }
 
+const planOf = reader('api/v1/explain', (request: GraphRequest, via) => {
+  const { start, end, step } = evaluation(request);
+  return data<Plan>('api/v1/explain', { query: request.query, start: String(start), end: String(end), step: String(step), nocache: '1' }, { ...via, method: 'POST' });
+});
+
 /** PlanTab evaluates the query and shows what each part of it read. */
-export function PlanTab({ expr, time, runs }: { expr: string; time: TimeWindow; runs: number }) {
-  const asked = useAnswer((signal) => {
-    const { start, end, step } = evaluation(time);
-    return data<Plan>('api/v1/explain', { query: expr, start: String(start), end: String(end), step: String(step), nocache: '1' }, { method: 'POST', signal });
-  }, [expr, time.range, time.end, time.step, runs]);
+export function PlanTab({ expr, time }: { expr: string; time: TimeWindow }) {
+  const asked = useRead(planOf(graphRequest(expr, time)));
   return (
     <>
       <Answered asked={asked}>{(answer) => <PlanView {...answer} />}</Answered>
-      <Subexpressions key={`${runs} ${time.end} ${expr}`} expr={expr} end={time.end} />
+      <Subexpressions key={`${time.end} ${expr}`} expr={expr} end={time.end} />
     </>
   );
 }

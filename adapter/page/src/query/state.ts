@@ -11,6 +11,8 @@ export interface Panel {
   stack: boolean;
   log: boolean;
   exemplars: boolean;
+  /** The names of the series that are shown alone. */
+  only: string[];
 }
 
 export interface QueryState {
@@ -26,7 +28,7 @@ export interface Query {
   expr: string;
 }
 
-export const newPanel = (expr = ''): Panel => ({ expr, tab: 'graph', stack: false, log: false, exemplars: false });
+export const newPanel = (expr = ''): Panel => ({ expr, tab: 'graph', stack: false, log: false, exemplars: false, only: [] });
 
 /**
  * decode reads an address. Its parameters are those of Prometheus' page, of version
@@ -34,7 +36,7 @@ export const newPanel = (expr = ''): Panel => ({ expr, tab: 'graph', stack: fals
  */
 export function decode(params: URLSearchParams): QueryState {
   const panels: Panel[] = [];
-  for (let i = 0; params.has(`g${i}.expr`); i++) panels.push(decodePanel((name) => params.get(`g${i}.${name}`)));
+  for (let i = 0; params.has(`g${i}.expr`); i++) panels.push(decodePanel((name) => params.get(`g${i}.${name}`), params.getAll(`g${i}.only`)));
   const get = (name: string) => params.get(`g0.${name}`) ?? '';
   const end = Date.parse(`${(get('end_input') || get('moment_input')).replace(' ', 'T')}Z`.replace(/ZZ$/, 'Z'));
   return {
@@ -49,7 +51,7 @@ export function decode(params: URLSearchParams): QueryState {
   };
 }
 
-function decodePanel(get: (name: string) => string | null): Panel {
+function decodePanel(get: (name: string) => string | null, only: string[]): Panel {
   const tab = get('tab') ?? 'graph';
   return {
     expr: get('expr') ?? '',
@@ -58,6 +60,7 @@ function decodePanel(get: (name: string) => string | null): Panel {
     stack: get('display_mode') === 'stacked' || get('stacked') === '1',
     log: get('axis') === 'log',
     exemplars: get('show_exemplars') === '1',
+    only,
   };
 }
 
@@ -76,6 +79,7 @@ export function encode({ time, panels, combined }: QueryState): URLSearchParams 
     if (p.stack) set('display_mode', 'stacked');
     if (p.log) set('axis', 'log');
     if (p.exemplars) set('show_exemplars', '1');
+    for (const name of p.only) params.append(`g${i}.only`, name);
   });
   if (combined) params.set('combine', '1');
   if (time.refresh) params.set('refresh', duration(time.refresh));

@@ -1,7 +1,7 @@
 import { useState } from 'react';
-import { ApiError, data } from '../api/client';
+import { ApiError, type Via, data } from '../api/client';
 import { type Sample, queryInstant } from '../api/prometheus';
-import { useAnswer } from '../api/use';
+import { reader, useRead } from '../api/read';
 import { count } from '../format/number';
 import { seriesName } from '../format/promql';
 import { Answered } from '../parts/state';
@@ -31,14 +31,16 @@ export function Subexpressions(props: Props) {
   return <div className="subexpressions">{wanted ? <Counts {...props} /> : <button type="button" onClick={() => setWanted(true)}>Count series per subexpression</button>}</div>;
 }
 
+const countsOf = reader('api/v1/subexpressions', async ({ query, end }: { query: string; end?: number }, via) => {
+  const at = end ?? Date.now() / 1000;
+  const { subexpressions, truncated } = await data<{ subexpressions: Part[]; truncated: boolean }>('api/v1/subexpressions', { query }, { ...via, method: 'POST' });
+  const parts: Counted[] = [];
+  for (const part of subexpressions) parts.push(await countSeries(part, at, via)); // One at a time, to limit the load.
+  return { parts, truncated };
+});
+
 function Counts({ expr, end }: Props) {
-  const asked = useAnswer(async (signal) => {
-    const at = end ?? Date.now() / 1000;
-    const { subexpressions, truncated } = await data<{ subexpressions: Part[]; truncated: boolean }>('api/v1/subexpressions', { query: expr }, { method: 'POST', signal });
-    const parts: Counted[] = [];
-    for (const part of subexpressions) parts.push(await countSeries(part, at, signal)); // One at a time, to limit the load.
-    return { parts, truncated };
-  }, [expr, end]);
+  const asked = useRead(countsOf({ query: expr, end }));
   return (
     <Answered asked={asked}>
       {({ parts, truncated }) => (
@@ -62,8 +64,8 @@ function Counts({ expr, end }: Props) {
   );
 }
 
-async function countSeries(part: Part, at: number, signal: AbortSignal): Promise<Counted> {
-  const vector = async (query: string) => (await queryInstant(query, at, signal, maxExamples)).data.result as Sample[];
+async function countSeries(part: Part, at: number, via: Via): Promise<Counted> {
+  const vector = async (query: string) => (await queryInstant(query, at, via, maxExamples)).data.result as Sample[];
   try {
     const examples = await vector(part.query);
     const series = examples.length < maxExamples ? examples.length : Number((await vector(`count(${part.query})`))[0]?.value?.[1] ?? 0);

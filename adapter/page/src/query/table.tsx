@@ -1,36 +1,46 @@
 import { useMemo } from 'react';
 import type { Answer } from '../api/client';
-import { type Histogram, type Instant, type Labels, queryInstant } from '../api/prometheus';
-import { useAnswer } from '../api/use';
+import { type Bucket, type Histogram, type Instant, type Labels, queryInstant } from '../api/prometheus';
+import { reader, useRead } from '../api/read';
+import { count } from '../format/number';
+import { type Zone, exactTime } from '../format/time';
 import { type Column, DataGrid } from '../parts/grid';
-import { Answered, Empty, Notes } from '../parts/state';
+import { Answered, Notes } from '../parts/state';
 import { parse } from '../plot/lines';
+import { useSettings } from '../settings';
 import { type TimeWindow, refreshMillis } from '../timewindow';
+import { EmptyResult } from './empty';
 import { StatisticsLine } from './statistics';
 
 interface Row {
   labels: Labels;
   value: string;
   order: number;
+  /** Set for the samples of a range. */
+  time?: number;
+  buckets?: string;
 }
+
+const instantOf = reader('table', async ({ query, end }: { query: string; end?: number }, via) => {
+  const began = performance.now();
+  const answer = await queryInstant(query, end ?? Date.now() / 1000, via);
+  return { ...answer, milliseconds: performance.now() - began };
+});
 
 /** TableTab evaluates at the end of the window: one row a series, one column a label that differs. */
-export function TableTab({ expr, time, runs }: { expr: string; time: TimeWindow; runs: number }) {
-  const asked = useAnswer(async (signal) => {
-    const began = performance.now();
-    const answer = await queryInstant(expr, time.end ?? Date.now() / 1000, signal);
-    return { ...answer, milliseconds: performance.now() - began };
-  }, [expr, time.end, runs], refreshMillis(time));
-  return <Answered asked={asked}>{(answer) => <Rows {...answer} />}</Answered>;
+export function TableTab({ expr, time }: { expr: string; time: TimeWindow }) {
+  const asked = useRead(instantOf({ query: expr, end: time.end }), { refresh: refreshMillis(time) });
+  return <Answered asked={asked}>{(answer) => <Rows {...answer} expr={expr} end={time.end} />}</Answered>;
 }
 
-function Rows({ data, warnings, infos, milliseconds }: Answer<Instant> & { milliseconds: number }) {
+function Rows({ data, warnings, infos, milliseconds, expr, end }: Answer<Instant> & { milliseconds: number; expr: string; end?: number }) {
+  const { zone } = useSettings();
   const rows = useMemo(() => rowsOf(data), [data]);
-  const { same, columns } = useMemo(() => columnsOf(rows), [rows]);
+  const { same, columns } = useMemo(() => columnsOf(rows, zone), [rows, zone]);
   return (
     <>
       <Notes texts={[...warnings, ...infos]} />
-      {rows.length === 0 && <Empty>The query returned no data.</Empty>}
+      {rows.length === 0 && <EmptyResult query={expr} range={0} end={end} />}
       {same.length > 0 && (
         <p className="same">
           {same.map(([name, value]) => (
@@ -39,33 +49,45 @@ function Rows({ data, warnings, infos, milliseconds }: Answer<Instant> & { milli
         </p>
       )}
       {rows.length > 0 && <DataGrid label="Result" columns={columns} rows={rows} />}
-      <StatisticsLine series={rows.length} milliseconds={milliseconds} />
+      <StatisticsLine series={data.resultType === 'matrix' ? data.result.length : rows.length} milliseconds={milliseconds} />
     </>
   );
 }
 
 function rowsOf(answer: Instant): Row[] {
   const row = (labels: Labels, value: string) => ({ labels, value, order: parse(value) });
+  const histogramRow = (labels: Labels, h: Histogram) => ({ labels, value: `count ${h.count}, sum ${h.sum}`, order: parse(h.count), buckets: (h.buckets ?? []).map(bucketText).join('\n') });
   switch (answer.resultType) {
     case 'vector':
-      return answer.result.map((s) => (s.histogram ? { labels: s.metric, value: textOf(s.histogram[1]), order: parse(s.histogram[1].count) } : row(s.metric, s.value![1])));
+      return answer.result.map((s) => (s.histogram ? histogramRow(s.metric, s.histogram[1]) : row(s.metric, s.value![1])));
     case 'matrix':
-      return answer.result.flatMap((s) => (s.values ?? []).map(([at, v]) => row({ ...s.metric, time: new Date(at * 1000).toISOString() }, v)));
+      return answer.result.flatMap((s) =>
+        [...(s.values ?? []).map(([time, v]) => ({ ...row(s.metric, v), time })), ...(s.histograms ?? []).map(([time, h]) => ({ ...histogramRow(s.metric, h), time }))].sort((a, b) => a.time - b.time));
     default:
       return [row({}, answer.result[1])];
   }
 }
 
-const textOf = (h: Histogram) => `count ${h.count}, sum ${h.sum}`;
+/** By the API's code for which bounds a bucket includes. */
+const brackets = ['(]', '[)', '()', '[]'];
+
+const bucketText = ([bounds, low, high, n]: Bucket) => `${brackets[bounds]![0]}${low}, ${high}${brackets[bounds]![1]}: ${n}`;
+
+function Buckets({ text }: { text: string }) {
+  return <details><summary>{count(text.split('\n').length, 'bucket')}</summary><span className="cell">{text}</span></details>;
+}
 
 /** columnsOf takes the labels that all rows share out of the table. */
-function columnsOf(rows: Row[]): { same: [string, string][]; columns: Column<Row>[] } {
+function columnsOf(rows: Row[], zone: Zone): { same: [string, string][]; columns: Column<Row>[] } {
   const names = [...new Set(rows.flatMap((r) => Object.keys(r.labels)))];
+  const valueOf = (r: Row, name: string) => (Object.hasOwn(r.labels, name) ? r.labels[name]! : null); // A label can be named "constructor".
   const first = rows[0]?.labels ?? {};
-  const isSame = (n: string) => rows.length > 1 && first[n] !== undefined && rows.every((r) => r.labels[n] === first[n]);
+  const isSame = (n: string) => rows.length > 1 && rows.every((r) => valueOf(r, n) === first[n]);
   const columns: Column<Row>[] = names
     .filter((n) => !isSame(n))
-    .map((n) => ({ name: n === '__name__' ? 'metric' : n, key: (r) => r.labels[n] ?? null, cell: (r) => r.labels[n] ?? '' }));
-  columns.push({ name: 'value', number: true, pinned: true, key: (r) => (Number.isNaN(r.order) ? null : r.order), cell: (r) => r.value });
+    .map((n) => ({ name: n === '__name__' ? 'metric' : n, key: (r) => valueOf(r, n), cell: (r) => valueOf(r, n) ?? '' }));
+  if (rows[0]?.time !== undefined) columns.push({ name: 'time', key: (r) => r.time!, cell: (r) => exactTime(r.time!, zone) });
+  if (rows.some((r) => r.buckets)) columns.push({ name: 'buckets', cell: (r) => r.buckets && <Buckets text={r.buckets} /> });
+  columns.push({ name: 'value', number: true, pinned: true, key: (r) => r.order, cell: (r) => r.value });
   return { same: names.filter(isSame).map((n) => [n, first[n]!]), columns };
 }

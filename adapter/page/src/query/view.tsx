@@ -1,5 +1,6 @@
-import { useMemo, useState } from 'react';
-import { go } from '../location';
+import { useLayoutEffect, useMemo } from 'react';
+import { rerun } from '../api/read';
+import { editorIDs, go, newEditorID, rememberEntry } from '../location';
 import { TimePicker } from '../parts/timepicker';
 import { remember } from './history';
 import { QueryEditor, Results } from './panel';
@@ -10,15 +11,20 @@ const letter = (i: number) => (i < 26 ? String.fromCharCode(65 + i) : String(i +
 /** The PromQL view. The URL holds all of its state, so a link shows the same view. */
 export default function QueryView({ params }: { params: URLSearchParams }) {
   const state = useMemo(() => decode(params), [params]);
-  const [runs, setRuns] = useState(0);
   const { time, panels } = state;
   const combined = Boolean(state.combined) && panels.length > 1;
-  const show = (change: Partial<typeof state>) => go('query', encode({ ...state, ...change }));
+  const editors = useMemo(() => editorIDs(state.panels.length), [state]);
+  useLayoutEffect(() => {
+    rememberEntry('query', params, editors);
+    panels.forEach((p) => remember(p.expr, false)); // They may have come from a link.
+  }, [params]);
+  const show = (change: Partial<typeof state>, ids = editors) => go('query', encode({ ...state, ...change }), ids);
+  const remove = (i: number) => show({ panels: panels.toSpliced(i, 1) }, editors.toSpliced(i, 1));
   const change = (i: number, to: Partial<Panel>) => show({ panels: panels.with(i, { ...panels[i]!, ...to }) });
   const run = (i: number, expr: string) => {
     remember(expr);
-    if (expr === panels[i]!.expr) setRuns(runs + 1);
-    else change(i, { expr });
+    if (expr === panels[i]!.expr) rerun(expr);
+    else change(i, { expr, only: [] });
   };
   const zoom = (from: number, to: number) => show({ time: { ...time, range: Math.max(1, Math.round(to - from)), end: Math.round(to) } });
   const queries = panels.map(({ expr }, i) => ({ name: combined ? letter(i) : '', expr }));
@@ -29,18 +35,18 @@ export default function QueryView({ params }: { params: URLSearchParams }) {
     <main className="view promql">
       <div className="toolbar">
         <h1>PromQL</h1>
-        <TimePicker value={time} onChange={(t) => show({ time: t })} onRefresh={() => setRuns(runs + 1)} />
+        <TimePicker value={time} onChange={(t) => show({ time: t })} />
       </div>
       {groups.map((group, first) => (
-        <section key={first} className="panel" aria-label="Query">
+        <section key={editors[first]} className="panel" aria-label="Query">
           {group.map((i) => (
-            <QueryEditor key={i} {...queries[i]!} onRun={(expr) => run(i, expr)} onRemove={panels.length > 1 ? () => show({ panels: panels.toSpliced(i, 1) }) : undefined} />
+            <QueryEditor key={editors[i]} id={editors[i]!} {...queries[i]!} onRun={(expr) => run(i, expr)} onRemove={panels.length > 1 ? () => remove(i) : undefined} />
           ))}
-          <Results queries={group.map((i) => queries[i]!)} panel={panels[first]!} time={time} runs={runs} onChange={(to) => change(first, to)} onZoom={zoom} />
+          <Results queries={group.map((i) => queries[i]!)} panel={panels[first]!} time={time} onChange={(to) => change(first, to)} onZoom={zoom} />
         </section>
       ))}
       <div className="actions">
-        <button type="button" onClick={() => show({ panels: [...panels, newPanel()] })}>Add query</button>
+        <button type="button" onClick={() => show({ panels: [...panels, newPanel()] }, [...editors, newEditorID()])}>Add query</button>
         {panels.length > 1 && (
           <div className="choice">
             <button type="button" aria-pressed={combined} onClick={() => show({ combined: !combined })}>Show in one graph</button>

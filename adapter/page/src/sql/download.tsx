@@ -1,42 +1,47 @@
-import { useState } from 'react';
+import { type RefObject, useEffect, useState } from 'react';
+import { useAction } from '../api/action';
 import { send } from '../api/client';
 import { type Zone, zoneName } from '../format/time';
 import { Failure, Notes } from '../parts/state';
-import { warningsOf } from './answer';
+import { sqlPath, warningsOf } from './answer';
 
 /** People open CSV in a spreadsheet, which must not compute what a label says. */
 const formats = [['csv', 'CSV', 'csv'], ['parquet', 'Parquet', 'parquet'], ['arrow', 'Arrow', 'arrows']] as const;
 
+interface Props {
+  statement: string;
+  zone: Zone;
+  shownWarnings: string[];
+  /** Is set to the controller of the running download, so that the statement's Stop button ends it too. */
+  running: RefObject<AbortController | null>;
+}
+
+export const stopDownload = (running: Props['running']) => running.current?.abort(new Error('Download cancelled.'));
+
 /** Downloads run the statement again and keep all of its rows as a file. */
-export function Downloads({ statement, zone, shownWarnings }: { statement: string; zone: Zone; shownWarnings: string[] }) {
-  const [running, setRunning] = useState<string>();
-  const [error, setError] = useState<Error>();
+export function Downloads({ statement, zone, shownWarnings, running }: Props) {
   const [warnings, setWarnings] = useState<string[]>([]);
-  const download = async (format: string, ending: string) => {
-    setRunning(format);
-    setError(undefined);
-    try {
-      const answer = await send('api/v1/sql', { query: statement, time_zone: zoneName(zone), format, spreadsheet: String(format === 'csv') }, { method: 'POST' });
-      setWarnings(warningsOf(answer));
-      const address = URL.createObjectURL(await answer.blob());
-      const link = Object.assign(document.createElement('a'), { href: address, download: `result.${ending}` });
-      link.click();
-      setTimeout(() => URL.revokeObjectURL(address), 60_000);
-    } catch (e) {
-      setError(e as Error);
-    }
-    setRunning(undefined);
-  };
+  useEffect(() => () => stopDownload(running), []);
+  const download = useAction(async ([format, , ending]: (typeof formats)[number]) => {
+    running.current = new AbortController();
+    const params = { query: statement, time_zone: zoneName(zone), format, spreadsheet: String(format === 'csv') };
+    const file = await send(sqlPath, params, { method: 'POST', signal: running.current.signal }, (response) => {
+      setWarnings(warningsOf(response));
+      return response.blob().catch(() => undefined);
+    });
+    running.current.signal.throwIfAborted();
+    if (!file) throw new Error('The download broke off, so no file was saved. Either the connection was lost, or the statement failed after its first rows. The server log has the cause.');
+    const address = URL.createObjectURL(file);
+    Object.assign(document.createElement('a'), { href: address, download: `result.${ending}` }).click();
+    setTimeout(() => URL.revokeObjectURL(address), 60_000);
+  });
   return (
     <>
       <div className="choice" role="group" aria-label="Download">
-        {formats.map(([format, name, ending]) => (
-          <button key={format} type="button" disabled={running !== undefined} onClick={() => void download(format, ending)}>
-            {running === format ? `${name}…` : `↓ ${name}`}
-          </button>
-        ))}
+        {download.pending && <button type="button" onClick={() => stopDownload(running)}>Cancel download</button>}
+        {formats.map((format) => <button key={format[0]} type="button" disabled={download.pending} onClick={() => download.run(format)}>↓ {format[1]}</button>)}
       </div>
-      {error && <Failure error={error} />}
+      {download.error && <Failure error={download.error} />}
       <Notes texts={warnings.filter((text) => !shownWarnings.includes(text))} />
     </>
   );

@@ -1,5 +1,6 @@
 import { type PlanStep, outline, treeOf } from './plantext';
-import { type SQLAnswer, text } from './answer';
+import type { SQLAnswer } from './answer';
+import { text } from './values';
 
 export const isPlan = (a: SQLAnswer) => a.columns[0]?.name === 'plan_type' && a.columns[1]?.name === 'plan';
 

@@ -3,7 +3,8 @@ import { count, whole } from '../format/number';
 import { inZone } from '../format/time';
 import { type Column, DataGrid } from '../parts/grid';
 import { Empty } from '../parts/state';
-import { type SQLAnswer, type Value, hasZone, isNumber, mostRows, text } from './answer';
+import { type SQLAnswer, mostRows } from './answer';
+import { type Value, columnKind, hasZone, isNumber, parseValue, text } from './values';
 
 /** ResultTable shows rows as they came: every digit, and NULL told from an empty text. Times are in the zone in which the statement ran. */
 export function ResultTable({ answer }: { answer: SQLAnswer }) {
@@ -14,7 +15,7 @@ export function ResultTable({ answer }: { answer: SQLAnswer }) {
         name: c.name,
         title: c.type,
         number: isNumber(c),
-        key: (row) => (row[i] === null ? null : isNumber(c) ? Number(row[i]) : text(row[i]!)),
+        key: (row) => parseValue(row[i]!, columnKind(c), zone),
         cell: (row) => (row[i] === null ? <i className="null">null</i> : hasZone(c) ? <time title={text(row[i]!)}>{inZone(text(row[i]!), zone)}</time> : text(row[i]!)),
       })),
     [answer],

@@ -1,29 +1,34 @@
 import { useVirtualizer } from '@tanstack/react-virtual';
 import { useMemo, useRef, useState } from 'react';
-import { useAnswer } from '../api/use';
+import { useRead } from '../api/read';
 import { count } from '../format/number';
 import { Failure, Loading } from '../parts/state';
-import { ask, text } from './answer';
+import { columnsOf } from './answer';
 import { tableName } from './names';
 
 const rowHeight = 28;
 
 interface Props {
   tables: string[];
+  /** Why the tables of metrics are missing. */
+  error?: Error;
   onQuery: (statement: string) => void;
 }
 
 /** TableList is the schema browser: tables, and the columns of the one that is open. */
-export function TableList({ tables, onQuery }: Props) {
+export function TableList({ tables, error, onQuery }: Props) {
+  const [expanded, setExpanded] = useState(false); // A wide screen always shows the list.
   const [filter, setFilter] = useState('');
   const [open, setOpen] = useState<string>();
   const found = useMemo(() => tables.filter((t) => t.toLowerCase().includes(filter.toLowerCase())), [tables, filter]);
   const box = useRef<HTMLDivElement>(null);
   const rows = useVirtualizer({ count: found.length, getScrollElement: () => box.current, estimateSize: () => rowHeight, overscan: 10 });
   return (
-    <nav className="metrics tables" aria-label="Tables">
+    <nav className={`metrics tables${expanded ? ' open' : ''}`} aria-label="Tables">
+      <button type="button" className="toggle" aria-expanded={expanded} onClick={() => setExpanded(!expanded)}>{expanded ? 'Hide tables' : 'Show tables'}</button>
       <input type="search" placeholder="Search tables" aria-label="Search tables" value={filter} onChange={(e) => setFilter(e.target.value)} />
       <p className="found">{count(found.length, 'table')}</p>
+      {error && <Failure error={new Error(`The metrics could not be listed: ${error.message}`)} />}
       <div className="metric-rows" ref={box}>
         <ul style={{ height: rows.getTotalSize() }}>
           {rows.getVirtualItems().map(({ index, start }) => {
@@ -44,9 +49,9 @@ export function TableList({ tables, onQuery }: Props) {
 }
 
 function Columns({ table, onQuery }: { table: string; onQuery: Props['onQuery'] }) {
-  const asked = useAnswer((signal) => ask(`DESCRIBE ${tableName(table)}`, 'UTC', signal), []);
-  const columns = asked.data?.rows.map((r) => [text(r[0]!), text(r[1]!)] as const);
-  const order = columns?.some(([name]) => name === 'time') ? ' ORDER BY time DESC' : '';
+  const asked = useRead(columnsOf(table));
+  const columns = asked.data;
+  const order = columns?.some(({ name }) => name === 'time') ? ' ORDER BY time DESC' : '';
   return (
     <section className="columns" aria-label={`Columns of ${table}`}>
       <h3>{table}</h3>
@@ -54,7 +59,7 @@ function Columns({ table, onQuery }: { table: string; onQuery: Props['onQuery'] 
       {!asked.error && !columns && <Loading />}
       {columns && (
         <>
-          <ul>{columns.map(([name, type]) => <li key={name}><span>{name}</span> <small>{type.replace('TIMESTAMP WITH TIME ZONE', 'TIMESTAMPTZ').toLowerCase()}</small></li>)}</ul>
+          <ul>{columns.map(({ name, type }) => <li key={name}><span>{name}</span> <small>{type.replace('TIMESTAMP WITH TIME ZONE', 'TIMESTAMPTZ').toLowerCase()}</small></li>)}</ul>
           <button type="button" onClick={() => onQuery(`SELECT * FROM ${tableName(table)}${order} LIMIT 100`)}>Preview rows</button>
         </>
       )}

@@ -1,21 +1,22 @@
-import { Suspense, lazy, useMemo, useState } from 'react';
-import { data } from '../api/client';
-import { labelValues } from '../api/prometheus';
+import { Suspense, lazy, useEffect, useMemo, useRef, useState } from 'react';
+import { ApiError } from '../api/client';
+import { labelNames, metricNames } from '../api/prometheus';
+import { type Asked, rerun, useRead } from '../api/read';
 import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
-import { useDraft } from '../editor/draft';
+import { DeleteSeries, useDeleteObstacle } from '../delete/series';
+import type { EditorHandle } from '../editor/editor';
 import { zoneName } from '../format/time';
-import { go } from '../location';
+import { go, rememberEntry } from '../location';
 import { Choice } from '../parts/choice';
 import { RunningQueries } from '../parts/running';
-import { Answered, Notes } from '../parts/state';
+import { Answered, Empty, Notes } from '../parts/state';
 import { useSettings } from '../settings';
-import { type SQLAnswer, ask } from './answer';
-import { type Deletion, DeletionResult, mayDelete, sendDeletion } from './deletion';
-import { Downloads } from './download';
+import { type Run, type SQLAnswer, deletionOf, resultOf, selectionOf } from './answer';
+import { Downloads, stopDownload } from './download';
 import { filterableTables, ownTables } from './names';
 import { SQLPlan, isPlan } from './plan';
-import { SQLPlot, gridOf } from './plot';
+import { SQLPlot } from './plot';
+import { placeOf } from './position';
 import { ResultTable, RowCount, ZoneAdvice } from './result';
 import { TableList } from './tables';
 
@@ -33,32 +34,37 @@ type Tab = (typeof tabs)[number][0];
 /** EXPLAIN is not available when access is restricted by label. */
 const useTabs = () => (useSession().selectors ? tabs.filter(([name]) => name !== 'plan') : tabs);
 
-/** A double click would run a DELETE twice, and show only the empty second result. */
-const isFirstClick = (click: { detail: number }) => click.detail <= 1;
-
 /** The SQL view. The address has the statement that was run, and how its answer is shown. */
 export default function SQLView({ params }: { params: URLSearchParams }) {
   const statement = params.get('q') ?? '';
   const restricted = useSession().selectors !== undefined;
   const tab = useTabs().find(([name]) => name === params.get('tab'))?.[0] ?? 'table';
   const { zone } = useSettings();
-  const [runs, setRuns] = useState(0);
-  const [lastDeletion, setLastDeletion] = useState<Deletion>();
-  const deletion = lastDeletion?.statement === statement ? lastDeletion : undefined;
-  const draft = useDraft(statement);
-  const names = useAnswer((signal) => Promise.all([labelValues('__name__', [], { signal }), data<string[]>('api/v1/labels', {}, { signal })]), []);
-  const tables = useMemo(() => [...(restricted ? filterableTables : ownTables), ...(names.data?.[0] ?? [])], [names.data, restricted]);
-  const columns = useMemo(() => ['time', 'value', ...(names.data?.[1] ?? [])], [names.data]);
+  const editor = useRef<EditorHandle>(null);
+  const [lastRun, setLastRun] = useState<Run>();
+  const [metrics, labels] = [useRead(metricNames()), useRead(labelNames())];
+  const tables = useMemo(() => [...(restricted ? filterableTables : ownTables), ...(metrics.data ?? [])], [metrics.data, restricted]);
+  const columns = useMemo(() => ['time', 'value', ...(labels.data ?? [])], [labels.data]);
+  const prefix = tab === 'plan' && !/^\s*explain/i.test(statement) ? 'EXPLAIN ' : '';
+  const asked = useRead(resultOf({ prefix, query: statement, zone }), { enabled: statement !== '' });
+  const { error, problem } = located(asked.error, prefix, statement);
+  useEffect(() => rememberEntry('sql', params), [params]);
+  useEffect(() => setLastRun((last) => (last?.query === statement ? last : undefined)), [statement]);
   const show = (q: string, as: Tab) => go('sql', new URLSearchParams({ q, tab: as }));
-  const run = (text?: string) => {
-    const next = draft.take(text);
-    if (mayDelete(next)) setLastDeletion(sendDeletion(next, zone));
-    if (next === statement) setRuns(runs + 1);
-    else show(next, tab === 'plan' ? 'table' : tab);
+  const run = (text: string) => {
+    const as = tab === 'plan' && text !== statement ? 'table' : tab;
+    if (text === statement) rerun(text);
+    else show(text, as);
+    setLastRun({ query: text, zone, at: performance.now() });
+  };
+  const pick = (text: string) => {
+    if (!editor.current) return run(text);
+    editor.current.replace(text);
+    editor.current.run();
   };
   return (
     <main className="explore sql">
-      <TableList tables={tables} onQuery={run} />
+      <TableList tables={tables} error={metrics.error} onQuery={pick} />
       <div className="metric">
         <div className="toolbar">
           <h1>SQL</h1>
@@ -66,14 +72,13 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
         </div>
         <section className="panel" aria-label="Statement">
           <div className="ask">
-            <Suspense fallback={<pre className="editor waiting">{draft.shown.text}</pre>}>
-              <SQLEditor shown={draft.shown} tables={tables} columns={columns} onChange={draft.change} onRun={() => run()} />
+            <Suspense fallback={<pre className="editor waiting">{statement}</pre>}>
+              <SQLEditor id="sql" linked={statement} problem={problem} tables={tables} columns={columns} onRun={run} ref={editor} />
             </Suspense>
-            <button type="button" className="main" title="Run query (Ctrl+Enter)" onClick={(click) => isFirstClick(click) && run()}>Run</button>
+            <button type="button" className="main" title="Run query (Ctrl+Enter)" onClick={() => editor.current?.run()}>Run</button>
           </div>
-          {statement === '' && <Examples onPick={run} />}
-          {mayDelete(statement) && <DeletionResult deletion={deletion} />}
-          {statement !== '' && !mayDelete(statement) && <Answer key={statement} statement={statement} tab={tab} runs={runs} onTab={(t) => show(statement, t)} />}
+          {statement === '' && <Examples onPick={pick} />}
+          {statement !== '' && <Answer key={statement} asked={{ ...asked, error }} statement={statement} tab={tab} lastRun={lastRun?.query === statement ? lastRun : undefined} onTab={(t) => show(statement, t)} />}
         </section>
         {!restricted && <RunningQueries kind="sql" />}
       </div>
@@ -90,29 +95,46 @@ function Examples({ onPick }: { onPick: (statement: string) => void }) {
   );
 }
 
+/** located replaces the byte position of an error with a line and a column. */
+function located(error: Error | undefined, prefix: string, statement: string) {
+  const position = error instanceof ApiError ? error.body.position : undefined;
+  const place = typeof position === 'number' ? placeOf(position, prefix, statement) : undefined;
+  if (!error || !place) return { error };
+  const message = error.message.replace(/ \(at byte \d+\)$/, '');
+  return { error: new Error(`Line ${place.line}, column ${place.column}: ${message}`), problem: { offset: place.offset, message } };
+}
+
 interface AnswerProps {
+  asked: Asked<SQLAnswer>;
   statement: string;
   tab: Tab;
-  runs: number;
+  /** Unset if the statement comes from a link or from the browser's history. */
+  lastRun?: Run;
   onTab: (tab: Tab) => void;
 }
 
-function Answer({ statement, tab, runs, onTab }: AnswerProps) {
+function Answer({ asked, statement, tab, lastRun, onTab }: AnswerProps) {
   const available = useTabs();
-  const explain = tab === 'plan' && !/^\s*explain/i.test(statement);
   const { zone } = useSettings();
-  const asked = useAnswer((signal) => ask(explain ? `EXPLAIN ${statement}` : statement, zone, signal), [runs, explain, zone]);
+  const download = useRef<AbortController>(null);
+  const [isDelete, setIsDelete] = useState(false); // It stays one while the statement is sent again, as after a reconnect.
+  if (!isDelete && deletionOf(asked.error)) setIsDelete(true);
+  if (isDelete) return lastRun ? <Deletion key={lastRun.at} run={lastRun} /> : <Empty>This statement deletes samples. Press Run to preview them.</Empty>;
+  const stop = () => {
+    asked.stop();
+    stopDownload(download);
+  };
   return (
     <div className="answer">
       <div className="options">
         <Choice label="Show as" options={available} value={tab} onChange={onTab} />
-        <Downloads key={statement} statement={statement} zone={zone} shownWarnings={asked.data?.warnings ?? []} />
+        <Downloads statement={statement} zone={zone} shownWarnings={asked.data?.warnings ?? []} running={download} />
       </div>
-      <Answered asked={asked}>
+      <Answered asked={{ ...asked, stop }}>
         {(answer) => (
           <>
             <Notes texts={answer.warnings} />
-            <Shown answer={answer} tab={tab} />
+            {isPlan(answer) ? <SQLPlan answer={answer} /> : tab === 'plot' ? <SQLPlot answer={answer} /> : <ResultTable answer={answer} />}
             {!isPlan(answer) && <RowCount answer={answer} />}
           </>
         )}
@@ -122,13 +144,16 @@ function Answer({ statement, tab, runs, onTab }: AnswerProps) {
   );
 }
 
-function Shown({ answer, tab }: { answer: SQLAnswer; tab: Tab }) {
-  if (isPlan(answer)) return <SQLPlan answer={answer} />;
-  if (tab !== 'plot') return <ResultTable answer={answer} />;
+/** Deletion resolves the times of a DELETE once, in the zone in which it was run, and passes them to the dialog. */
+function Deletion({ run }: { run: Run }) {
+  const obstacle = useDeleteObstacle();
+  const asked = useRead(selectionOf(run), { frozen: true, enabled: !obstacle });
+  const [cancelled, setCancelled] = useState(false);
+  if (obstacle) return <p className="note bad" role="alert">{obstacle}</p>;
+  if (cancelled) return <Empty>Nothing was deleted.</Empty>;
   return (
-    <>
-      <SQLPlot answer={answer} />
-      {!gridOf(answer) && <ResultTable answer={answer} />}
-    </>
+    <Answered asked={asked}>
+      {(selection) => (selection.match.length > 0 ? <DeleteSeries selection={selection} onCancel={() => setCancelled(true)} /> : <Empty>No row can meet the conditions, so there is nothing to delete.</Empty>)}
+    </Answered>
   );
 }

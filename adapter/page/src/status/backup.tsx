@@ -1,4 +1,4 @@
-import { useAnswer } from '../api/use';
+import { useRead } from '../api/read';
 import { count, short, whole } from '../format/number';
 import { ago } from '../format/time';
 import { Failure, Loading } from '../parts/state';
@@ -12,7 +12,7 @@ const behindAfter = 900;
 
 /** Backup shows the state of continuous backup on this node. */
 export function Backup() {
-  const asked = useAnswer((signal) => selfMetrics(`${prefix}.*`, signal), [], 15_000);
+  const asked = useRead(selfMetrics(`${prefix}.*`), { refresh: 15_000 });
   const { data: metrics, error } = asked;
   return (
     <section className="panel" aria-label="Backup">

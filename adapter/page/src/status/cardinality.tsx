@@ -1,8 +1,8 @@
 import { useState } from 'react';
-import { ApiError, data } from '../api/client';
+import { type Via, data, hasStatus } from '../api/client';
 import { type Instant, queryRange } from '../api/prometheus';
 import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { get, reader, reload, useRead } from '../api/read';
 import { whole } from '../format/number';
 import { selector } from '../format/promql';
 import { go, useLocation } from '../location';
@@ -41,13 +41,12 @@ interface Selection {
 export function Cardinality() {
   const url = useLocation().params;
   const of: Selection = { match: url.get('match') ?? '', date: url.get('date') ?? '', label: url.get('label') ?? '' };
-  const [runs, setRuns] = useState(0); // Apply also refreshes an unchanged selection.
   const choose = (next: Selection) => {
     go('status', new URLSearchParams([['show', 'cardinality'], ...Object.entries(next).filter(([, value]) => value)]));
-    setRuns(runs + 1);
+    if (JSON.stringify(next) === JSON.stringify(of)) reload(); // Apply also refreshes an unchanged selection.
   };
   const params = { limit: '500', 'match[]': of.match || undefined, date: of.date || undefined, focusLabel: of.label || undefined };
-  const asked = useAnswer((signal) => data<Statistics>('api/v1/status/tsdb', params, { signal }), [url, runs]);
+  const asked = useRead(get<Statistics>('api/v1/status/tsdb', params));
   return (
     <>
       <TeamLimits />
@@ -60,10 +59,10 @@ export function Cardinality() {
   );
 }
 
-const overLimit = (error?: Error) => error instanceof ApiError && error.status === 422;
+const overLimit = (error?: Error) => hasStatus(error, 422);
 
 const usageColumns: Column<Used>[] = [
-  { name: 'Name', key: (u) => u.metric!, cell: (u) => <button type="button" className="link">{u.metric}</button> },
+  { name: 'Name', key: (u) => u.metric!, cell: (u) => u.metric },
   figure('Series', (u) => u.active_series),
   figure('Samples', (u) => u.samples),
 ];
@@ -126,15 +125,16 @@ function Counts({ of, all, choose }: { of: Selection; all: Statistics; choose: (
   );
 }
 
+const lastDay = reader('last day', async (expr: string, via) => {
+  const times = evaluation({ range: 86400 });
+  const grid = gridOf((await queryRange(expr, times, via)).data.result, times);
+  return { ...grid, lines: grid.lines.map((l) => ({ ...l, name: 'Active series', short: undefined })) };
+});
+
 function Growth({ total }: { total: number }) {
   const { tenant } = useSession();
   const expr = sumOfShards(`herringbone_shard_tenant_active_series{job="herringbone", tenant=${JSON.stringify(tenant)}}`);
-  const asked = useAnswer(async (signal) => {
-    const times = evaluation({ range: 86400 });
-    const { data: found } = await queryRange(expr, times, signal);
-    const grid = gridOf(found.result, times);
-    return { ...grid, lines: grid.lines.map((l) => ({ ...l, name: 'Active series', short: undefined })) };
-  }, [expr]);
+  const asked = useRead(lastDay(expr));
   return (
     <section className="panel">
       <h2>{whole(total)} active series</h2>
@@ -146,21 +146,24 @@ function Growth({ total }: { total: number }) {
 /** How many series with samples a metric has more than so long ago. */
 const spans = [['Change (1h)', '1h'], ['Change (1d)', '1d']] as const;
 
+type Counting = Pick<Selection, 'match' | 'date'>;
 type ByMetric = Map<string, number>;
 
 /** endOf returns when the selected day ends, or the current time if that is earlier, in Unix seconds. */
-const endOf = ({ date }: Selection) => Math.min(Date.now(), date ? Date.parse(date) + 86_400_000 - 1 : Infinity) / 1000;
+const endOf = ({ date }: Counting) => Math.min(Date.now(), date ? Date.parse(date) + 86_400_000 - 1 : Infinity) / 1000;
 
 /** seriesByMetric counts the selected series that have a sample. */
-async function seriesByMetric(of: Selection, offset: string, signal: AbortSignal): Promise<ByMetric> {
+async function seriesByMetric(of: Counting, offset: string, via: Via): Promise<ByMetric> {
   const params = { query: `count by (__name__) ({__name__!="", __ignore_usage__=""}${offset})`, time: String(endOf(of)), 'extra_filters[]': of.match || undefined };
-  const found = await data<Instant>('api/v1/query', params, { method: 'POST', signal });
+  const found = await data<Instant>('api/v1/query', params, { ...via, method: 'POST' });
   return new Map(found.resultType === 'vector' ? found.result.map((s) => [s.metric.__name__ ?? '', Number(s.value?.[1])]) : []);
 }
 
+const seriesOverTime = reader('series over time', (of: Counting, via) => Promise.all(['', ...spans.map(([, ago]) => ` offset ${ago}`)].map((offset) => seriesByMetric(of, offset, via))));
+
 /** Metrics lists the largest ones, and how they grow. */
 function Metrics({ of, rows, total }: { of: Selection; rows: Counted[]; total: number }) {
-  const asked = useAnswer((signal) => Promise.all(['', ...spans.map(([, ago]) => ` offset ${ago}`)].map((offset) => seriesByMetric(of, offset, signal))), [of.match, of.date]);
+  const asked = useRead(seriesOverTime({ match: of.match, date: of.date }));
   const [now, ...before] = asked.data ?? [];
   const growth = spans.map(([name], i): Column<Counted> => {
     const then = before[i];

@@ -1,12 +1,12 @@
 import { queryRange } from '../api/prometheus';
 import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { reader, useRead } from '../api/read';
 import { count, short } from '../format/number';
 import { address } from '../location';
 import { Failure } from '../parts/state';
 import { gridOf } from '../plot/lines';
 import { encode, newPanel } from '../query/state';
-import { inDefaultTenant, sumOfShards } from './self';
+import { defaultTenant, sumOfShards } from './self';
 import { Spark } from './spark';
 
 const own = '{job="herringbone"}';
@@ -64,13 +64,14 @@ interface History {
   error?: Error;
 }
 
+const lastHour = reader('last hour', async (expr: string, via) => {
+  const end = Math.ceil(Date.now() / 1000); // Rounding down to the step would miss the first scrape of a new node.
+  const times = { start: end - range, end, step: 30 };
+  return gridOf((await queryRange(expr, times, via)).data.result, times).lines[0]?.values ?? [];
+});
+
 function useHistory(expr: string): History {
-  const session = useSession();
-  const { data: values = [], error } = useAnswer(async (signal) => {
-    const end = Math.ceil(Date.now() / 1000); // Rounding down to the step would miss the first scrape of a new node.
-    const times = { start: end - range, end, step: 30 };
-    return gridOf((await queryRange(expr, times, signal, inDefaultTenant(session))).data.result, times).lines[0]?.values;
-  }, [expr], refresh);
+  const { data: values = [], error } = useRead(lastHour(expr, defaultTenant(useSession())), { refresh });
   return { expr, values, last: values.findLast((v) => v !== null) ?? undefined, error };
 }
 

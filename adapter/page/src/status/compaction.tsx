@@ -1,4 +1,4 @@
-import { useAnswer } from '../api/use';
+import { useRead } from '../api/read';
 import { mayAdminister, useSession } from '../api/session';
 import { count, short, whole } from '../format/number';
 import { ago } from '../format/time';
@@ -14,7 +14,7 @@ const refresh = 5000;
 const stepNames: Record<string, string> = { compact: 'compaction', expire: 'retention run', collect: 'GC', orphans: 'orphan scan' };
 
 export function Compaction() {
-  const asked = useAnswer(compactorStatus, [], refresh);
+  const asked = useRead(compactorStatus(), { refresh });
   if (asked.error && !asked.data) return <Failure error={asked.error} />;
   if (!asked.data) return <Loading />;
   const s = asked.data;
@@ -24,6 +24,7 @@ export function Compaction() {
   const inForce = s.retention.map((r) => ({ ...r, oldest: oldest.get(r.tenant) }));
   return (
     <>
+      {asked.error && <Failure error={asked.error} />}
       <section className="panel">
         <h2>Compactor of this node</h2>
         <dl className="figures">

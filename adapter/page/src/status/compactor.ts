@@ -1,4 +1,4 @@
-import { data } from '../api/client';
+import { get } from '../api/read';
 
 /** Receipt is a delete: what it hides, and how much of it is removed for good. */
 export interface Receipt {
@@ -56,7 +56,7 @@ export interface CompactorStatus {
   write_amplification: number;
 }
 
-export const compactorStatus = (signal: AbortSignal) => data<CompactorStatus>('api/v1/status/compactor', {}, { signal });
+export const compactorStatus = () => get<CompactorStatus>('api/v1/status/compactor');
 
 /** SizeLimit is the size limit of a tenant, or of the store if tenant is empty. */
 export interface SizeLimit {

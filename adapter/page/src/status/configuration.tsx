@@ -1,20 +1,17 @@
-import { data } from '../api/client';
 import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { get, useRead } from '../api/read';
 import { Failure, Loading } from '../parts/state';
-import { buildInfo } from './self';
+import { buildInfo, defaultTenant } from './self';
 
 type Texts = Record<string, string>;
 
 export function Configuration() {
   const session = useSession();
-  const asked = useAnswer((signal) => {
-    const get = <T,>(what: string) => data<T>(`api/v1/status/${what}`, {}, { signal });
-    return Promise.all([get<{ yaml: string }>('config'), get<Texts>('flags'), buildInfo(session, signal)]);
-  }, []);
-  if (asked.error) return <Failure error={asked.error} />;
-  if (!asked.data) return <Loading />;
-  const [config, flags, build] = asked.data;
+  const reads = [useRead(get<{ yaml: string }>('api/v1/status/config')), useRead(get<Texts>('api/v1/status/flags')), useRead(buildInfo(undefined, defaultTenant(session)))] as const;
+  const error = reads.find((r) => r.error)?.error;
+  if (error) return <Failure error={error} />;
+  const [{ data: config }, { data: flags }, { data: build }] = reads;
+  if (!config || !flags || !build) return <Loading />;
   return (
     <div className="columns-wide">
       <section className="panel">

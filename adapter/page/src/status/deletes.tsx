@@ -1,11 +1,9 @@
-import { useState } from 'react';
-import { data, send } from '../api/client';
-import type { Labels } from '../api/prometheus';
+import { type FormEvent, useState } from 'react';
+import { get, useRead } from '../api/read';
 import { mayAdminister, useSession } from '../api/session';
-import { useAnswer } from '../api/use';
-import { count, whole } from '../format/number';
-import { seriesName } from '../format/promql';
-import { dateTime, parseDateTime } from '../format/time';
+import { DeleteSeries, type Selection, useDeleteObstacle } from '../delete/series';
+import { whole } from '../format/number';
+import { type Zone, dateTime, parseDateTime, zoneName } from '../format/time';
 import { ActionButton } from '../parts/action';
 import { type Column, DataGrid } from '../parts/grid';
 import { Empty, Failure } from '../parts/state';
@@ -16,16 +14,14 @@ import { type Receipt, compactorStatus } from './compactor';
 /** Deletes shows what deletes hide; with the admin API on, it makes new ones. */
 export function Deletes() {
   const session = useSession();
-  const admin = mayAdminister(session, 'delete') && session.tenant !== '';
-  const [made, setMade] = useState(0);
-  const asked = useAnswer(
-    (signal) => (admin ? data<Receipt[]>('api/v1/admin/deletes', {}, { signal }) : compactorStatus(signal).then((s) => s.tombstones)),
-    [admin, made],
-    10_000,
-  );
+  const obstacle = useDeleteObstacle();
+  const refresh = 10_000;
+  const ofTenant = useRead(get<Receipt[]>('api/v1/admin/deletes'), { refresh, enabled: !obstacle });
+  const ofStore = useRead(compactorStatus(), { refresh, enabled: !!obstacle && session.operator });
+  const asked = obstacle ? { error: ofStore.error, data: ofStore.data?.tombstones } : ofTenant;
   return (
     <>
-      {admin ? <DeleteForm onDone={() => setMade(made + 1)} /> : <p className="quiet">{session.adminAPI ? 'To delete series, select a tenant and sign in with the delete permission.' : <>To delete series, start the node with <code>--web.enable-admin-api</code>.</>}</p>}
+      {obstacle ? <p className="quiet">{obstacle}</p> : <DeleteForm />}
       <section className="panel">
         <div className="toolbar">
           <h2>Delete requests</h2>
@@ -50,78 +46,47 @@ const columns: Column<Receipt>[] = [
   { name: 'Files rewritten', number: true, key: (r) => r.files_rewritten, cell: (r) => whole(r.files_rewritten) },
 ];
 
-/** Matched is what the form found before it may delete: for exactly this text. */
-interface Matched {
-  match: string;
-  series: Labels[];
+function parseBound(text: string, zone: Zone): number | null {
+  if (text.trim() === '') return null;
+  const time = parseDateTime(text, zone);
+  if (time === undefined) throw new Error(`Invalid time "${text}". Enter an existing date in the format ${dateTime(Date.now() / 1000, zone)}.`);
+  return time;
 }
 
-const mostShown = 5;
-
-/** DeleteForm first shows which series it is about, then wants their number typed. */
-function DeleteForm({ onDone }: { onDone: () => void }) {
+/** DeleteForm can only start a preview. An edit discards it. */
+function DeleteForm() {
   const { zone } = useSettings();
-  const [match, setMatch] = useState('');
-  const [from, setFrom] = useState('');
-  const [to, setTo] = useState('');
-  const [matched, setMatched] = useState<Matched>();
-  const [typed, setTyped] = useState('');
-  const [error, setError] = useState<Error>();
-  const [receipt, setReceipt] = useState('');
-
-  const bounds = () => {
-    const read = (text: string) => {
-      const time = text === '' ? undefined : parseDateTime(text, zone);
-      if (text !== '' && time === undefined) throw new Error(`Invalid time "${text}". Use the format ${dateTime(Date.now() / 1000, zone)}.`);
-      return time === undefined ? undefined : String(time);
-    };
-    return { start: read(from), end: read(to) };
-  };
-  const attempt = async (act: () => Promise<void>) => {
-    setError(undefined);
+  const [fields, setFields] = useState({ match: '', start: '', end: '' });
+  const [submitted, setSubmitted] = useState<{ selection: Selection; at: number } | Error>();
+  const submit = (e: FormEvent) => {
+    e.preventDefault();
     try {
-      await act();
-    } catch (e) {
-      setError(e as Error);
+      const [start, end] = [parseBound(fields.start, zone), parseBound(fields.end, zone)];
+      if (start !== null && end !== null && start > end) throw new Error('The start time is after the end time.');
+      setSubmitted({ selection: { match: [fields.match], start, end }, at: e.timeStamp });
+    } catch (error) {
+      setSubmitted(error as Error);
     }
   };
-  const find = () => attempt(async () => {
-    setReceipt('');
-    setTyped('');
-    setMatched({ match, series: await data<Labels[]>('api/v1/series', { 'match[]': match, ...bounds() }, { method: 'POST' }) });
+  const field = (name: keyof typeof fields) => ({
+    value: fields[name],
+    spellCheck: false,
+    onChange: (e: { target: { value: string } }) => {
+      setFields({ ...fields, [name]: e.target.value });
+      setSubmitted(undefined);
+    },
   });
-  const remove = () => attempt(async () => {
-    const answer = await send('api/v1/admin/tsdb/delete_series', { 'match[]': match, ...bounds() }, { method: 'POST' });
-    setReceipt(answer.headers.get('X-Herringbone-Delete-Id') ?? '');
-    setMatched(undefined);
-    onDone();
-  });
-  const edit = (set: (text: string) => void) => (e: { target: { value: string } }) => {
-    set(e.target.value);
-    setMatched(undefined); // What was found belongs to the old text.
-  };
-  const found = matched?.series.length ?? 0;
   return (
-    <form className="panel" onSubmit={(e) => (e.preventDefault(), void (found > 0 && typed === String(found) ? remove() : find()))}>
+    <section className="panel">
       <h2>Delete series</h2>
-      <div className="delete-form">
-        <label className="field wide"><span>Selector</span><input value={match} required placeholder='up{job="old"}' spellCheck={false} onChange={edit(setMatch)} /></label>
-        <label className="field"><span>Start time</span><input value={from} placeholder="Unbounded" onChange={edit(setFrom)} /></label>
-        <label className="field"><span>End time</span><input value={to} placeholder="Unbounded" onChange={edit(setTo)} /></label>
+      <form className="delete-form" onSubmit={submit}>
+        <label className="field wide"><span>Selector</span><input required placeholder='up{job="old"}' {...field('match')} /></label>
+        <label className="field"><span>Start time</span><input placeholder="Unbounded" {...field('start')} /></label>
+        <label className="field"><span>End time</span><input placeholder="Unbounded" {...field('end')} /></label>
         <button type="submit">Find series</button>
-      </div>
-      {error && <Failure error={error} />}
-      {receipt && <p className="quiet" role="status">Series deleted. Delete request ID: {receipt}</p>}
-      {matched && found === 0 && <Empty>No matching series.</Empty>}
-      {matched && found > 0 && (
-        <div className="note warn">
-          <p>This permanently deletes the samples of {count(found, 'series', 'series')} in the selected time range:</p>
-          <ul>{matched.series.slice(0, mostShown).map((s, i) => <li key={i}><code>{seriesName(s)}</code></li>)}</ul>
-          {found > mostShown && <p>and {whole(found - mostShown)} more</p>}
-          <label className="field"><span>Type the number of series to confirm</span><input value={typed} inputMode="numeric" onChange={(e) => setTyped(e.target.value)} /></label>
-          <button type="button" className="danger" disabled={typed !== String(found)} onClick={() => void remove()}>Delete {count(found, 'series', 'series')}</button>
-        </div>
-      )}
-    </form>
+      </form>
+      <p className="statistics">Times are in {zoneName(zone)}. Nothing is deleted until you confirm the preview.</p>
+      {submitted instanceof Error ? <Failure error={submitted} /> : submitted && <DeleteSeries key={submitted.at} selection={submitted.selection} onCancel={() => setSubmitted(undefined)} />}
+    </section>
   );
 }

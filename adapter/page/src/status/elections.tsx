@@ -1,5 +1,6 @@
 import { fromAllNodes } from '../api/cluster';
-import { useAnswer } from '../api/use';
+import { selectedTenant } from '../api/identity';
+import { useRead } from '../api/read';
 import { whole } from '../format/number';
 import { type Column, DataGrid } from '../parts/grid';
 import { Empty, Failure, Notes } from '../parts/state';
@@ -44,7 +45,7 @@ const standbyColumns: Column<Standby & { election: Election }>[] = [
 
 /** Elections shows which replica of each HA pair is being stored, and which are being dropped. */
 export function Elections() {
-  const asked = useAnswer((signal) => fromAllNodes<Election[]>('ha_tracker', signal), [], 10_000);
+  const asked = useRead(fromAllNodes<Election[]>('ha_tracker', selectedTenant), { refresh: 10_000 });
   const elections = asked.data?.data ?? [];
   const standbys = elections.flatMap((election) => (election.standbys ?? []).map((s) => ({ ...s, election })));
   return (

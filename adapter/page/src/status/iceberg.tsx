@@ -1,10 +1,8 @@
-import { useAnswer } from '../api/use';
+import { useRead } from '../api/read';
 import { count, short, whole } from '../format/number';
 import { Failure, Loading } from '../parts/state';
 import { Figure } from '../query/plan';
-import { selfMetrics } from './self';
-
-type Metrics = Awaited<ReturnType<typeof selfMetrics>>;
+import { type SelfMetric, selfMetrics } from './self';
 
 /** The threshold of the HerringboneIcebergBehind alert, in seconds. */
 const behindAfter = 900;
@@ -12,7 +10,7 @@ const mostShown = 10;
 
 /** Iceberg shows how up to date the Iceberg tables are. */
 export function Iceberg() {
-  const { data: metrics, error } = useAnswer((signal) => selfMetrics('herringbone_(compactor_)?iceberg_.*', signal), [], 15_000);
+  const { data: metrics, error } = useRead(selfMetrics('herringbone_(compactor_)?iceberg_.*'), { refresh: 15_000 });
   return (
     <section className="panel" aria-label="Iceberg">
       <h2>Iceberg</h2>
@@ -21,7 +19,7 @@ export function Iceberg() {
   );
 }
 
-function Figures({ metrics }: { metrics: Metrics }) {
+function Figures({ metrics }: { metrics: SelfMetric[] }) {
   const value = (name: string) => metrics.find((m) => m.name === `herringbone_${name}`)?.value ?? 0;
   const tables = metrics.filter((m) => m.name === 'herringbone_iceberg_snapshot_age_seconds').sort((a, b) => b.value - a.value);
   const [oldest, pending, failures] = [tables[0], value('compactor_iceberg_pending_files'), value('iceberg_failures_total')];

@@ -1,5 +1,4 @@
-import { data } from '../api/client';
-import { useAnswer } from '../api/use';
+import { get, useRead } from '../api/read';
 import { type Column, DataGrid } from '../parts/grid';
 import { Failure } from '../parts/state';
 
@@ -44,7 +43,7 @@ const tenantColumns: Column<PinnedTenant>[] = [
 
 /** ShardLayout shows the shards and pinned tenants of a cluster, and nothing on other nodes. */
 export function ShardLayout({ refresh }: { refresh: number }) {
-  const asked = useAnswer((signal) => data<Layout>('api/v1/status/cluster', {}, { signal }), [], refresh);
+  const asked = useRead(get<Layout>('api/v1/status/cluster'), { refresh });
   if (asked.error) return <Failure error={asked.error} />;
   const layout = asked.data;
   if (!layout?.shards.length) return null;

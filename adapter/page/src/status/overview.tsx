@@ -1,6 +1,5 @@
-import { data } from '../api/client';
 import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { get, useRead } from '../api/read';
 import { count, short } from '../format/number';
 import { ago, dateTime } from '../format/time';
 import { address } from '../location';
@@ -14,12 +13,12 @@ import { compactorStatus } from './compactor';
 import { Iceberg } from './iceberg';
 import { ShardLayout } from './layout';
 import { Rejected } from './rejected';
-import { buildInfo, selfMetrics } from './self';
+import { buildInfo, defaultTenant, selfMetrics } from './self';
 
 const refresh = 15_000;
 
 export function Overview() {
-  const { data: members, error } = useAnswer((signal) => data<Member[]>('api/v1/status/nodes', {}, { signal }), [], refresh);
+  const { data: members, error } = useRead(get<Member[]>('api/v1/status/nodes'), { refresh });
   return (
     <>
       <Node />
@@ -114,10 +113,15 @@ const pendingMetric = 'herringbone_compactor_pending_retention_changes';
 function Node() {
   const { zone } = useSettings();
   const session = useSession();
-  const asked = useAnswer((signal) => Promise.all([data<Runtime>('api/v1/status/runtimeinfo', {}, { signal }), buildInfo(session, signal), selfMetrics(`herringbone_disk_.*|${pendingMetric}`, signal)]), [], refresh);
-  if (asked.error) return <Failure error={asked.error} />;
-  if (!asked.data) return null;
-  const [runtime, build, metrics] = asked.data;
+  const reads = [
+    useRead(get<Runtime>('api/v1/status/runtimeinfo'), { refresh }),
+    useRead(buildInfo(undefined, defaultTenant(session)), { refresh }),
+    useRead(selfMetrics(`herringbone_disk_.*|${pendingMetric}`), { refresh }),
+  ] as const;
+  const error = reads.find((r) => r.error)?.error;
+  if (error) return <Failure error={error} />;
+  const [{ data: runtime }, { data: build }, { data: metrics }] = reads;
+  if (!runtime || !build || !metrics) return null;
   const disk = (name: string) => metrics.find((m) => m.name === `herringbone_disk_${name}`)?.value ?? NaN;
   const started = Date.parse(runtime.startTime) / 1000;
   const uptime = Date.parse(runtime.serverTime) / 1000 - started;
@@ -146,7 +150,7 @@ const maxChanges = 3;
 
 function PendingRetention() {
   const { multiTenancy } = useSession();
-  const { data: status, error } = useAnswer(compactorStatus, [], refresh);
+  const { data: status, error } = useRead(compactorStatus(), { refresh });
   if (error) return <Failure error={error} />;
   const changes = status?.pending_changes ?? [];
   if (changes.length === 0) return null;

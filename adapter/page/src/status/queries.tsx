@@ -1,11 +1,12 @@
 import { useState } from 'react';
 import { ApiError } from '../api/client';
 import { fromAllNodes } from '../api/cluster';
-import { useAnswer } from '../api/use';
+import { useRead } from '../api/read';
+import { type Session, openIn, useSession, widestScope } from '../api/session';
 import { short, whole } from '../format/number';
 import { type Source, describeSource } from '../format/source';
 import { duration } from '../format/time';
-import { address, go } from '../location';
+import { address } from '../location';
 import { Choice } from '../parts/choice';
 import { type Column, DataGrid } from '../parts/grid';
 import { RunningQueries } from '../parts/running';
@@ -17,7 +18,7 @@ interface Sum {
   kind: 'promql' | 'sql';
   query: string;
   source: Source;
-  /** Set if it is not the selected tenant. */
+  /** Set if the list covers more than this tenant. */
   tenant?: string;
   range_seconds?: number;
   step_seconds?: number;
@@ -35,9 +36,9 @@ type Order = (typeof orders)[number][0];
 
 export function Queries() {
   const [by, setBy] = useState<Order>('seconds');
-  const asked = useAnswer(async (signal) => ({ by, ...(await fromAllNodes<{ queries: Sum[] }>('top_queries', signal, { by, limit: '100' })) }), [by], 10_000);
-  // Rows of the order before would change under the pointer, and a click would open another query.
-  const queries = asked.data?.by === by ? asked.data.data.queries : undefined;
+  const session = useSession();
+  const asked = useRead(fromAllNodes<{ queries: Sum[] }>('top_queries', widestScope(session), { by, limit: '100' }), { refresh: 10_000 });
+  const queries = asked.data?.data.queries;
   const missing = asked.error instanceof ApiError && asked.error.status === 404;
   return (
     <>
@@ -55,7 +56,7 @@ export function Queries() {
           {asked.error && <Failure error={asked.error} />}
           <Notes texts={asked.data?.warnings ?? []} />
           {queries?.length === 0 && <Empty>No queries finished in the last hour.</Empty>}
-          {queries && queries.length > 0 && <DataGrid label="Top queries" columns={columns} rows={queries} onRow={open} />}
+          {queries && queries.length > 0 && <DataGrid label="Top queries" columns={withTenant(columns, session)} rows={queries} onRow={(q) => open(q, session)} />}
         </section>
       )}
     </>
@@ -67,7 +68,8 @@ const groupings = [['source', 'Whole dashboards'], ['panel', 'Panels']] as const
 /** TopSources ranks dashboards, rule groups and other callers by the total time of their queries. */
 function TopSources() {
   const [group, setGroup] = useState<(typeof groupings)[number][0]>('source');
-  const asked = useAnswer((signal) => fromAllNodes<{ queries: Cost[]; pruned: boolean }>('top_queries', signal, { group, limit: '100' }), [group], 10_000);
+  const session = useSession();
+  const asked = useRead(fromAllNodes<{ queries: Cost[]; pruned: boolean }>('top_queries', widestScope(session), { group, limit: '100' }), { refresh: 10_000 });
   const rows = asked.data?.data.queries;
   return (
     <section className="panel">
@@ -77,7 +79,7 @@ function TopSources() {
       </div>
       {asked.error && <Failure error={asked.error} />}
       <Notes texts={asked.data?.warnings ?? []} />
-      {rows && rows.length > 0 && <DataGrid label="Top sources" columns={sourceColumns} rows={rows} height={320} />}
+      {rows && rows.length > 0 && <DataGrid label="Top sources" columns={withTenant(sourceColumns, session)} rows={rows} height={320} />}
       <p className="statistics">
         This covers the finished queries of all running nodes{asked.data?.data.pruned && ', except some of the cheapest'}. Earlier slow queries are in the server log.
         Grafana shows a dashboard at <code>/d/UID</code>. To stop one, add it to the tenant setting <code>blocked_queries</code>.
@@ -89,7 +91,12 @@ function TopSources() {
 
 type Cost = Omit<Sum, 'kind' | 'query'>;
 
-const describeCaller = (q: Cost) => describeSource(q.source) + (q.tenant ? ` (tenant ${q.tenant})` : '');
+const describeCaller = (q: Cost) => describeSource(q.source);
+
+function withTenant<R extends Cost>(columns: Column<R>[], session: Session): Column<R>[] {
+  const tenant = (q: R) => q.tenant ?? session.tenant;
+  return session.multiTenancy ? columns.toSpliced(1, 0, { name: 'Tenant', key: tenant, cell: tenant }) : columns;
+}
 
 const sourceColumn = (name: string, className: string): Column<Cost> => ({
   name,
@@ -116,10 +123,10 @@ const columns: Column<Sum>[] = [
   { name: 'Type', key: (q) => q.kind, cell: (q) => (q.kind === 'sql' ? 'SQL' : q.range_seconds ? `PromQL (${duration(q.range_seconds)} range)` : 'PromQL') },
 ];
 
-/** open shows a query where it can be run again. */
-function open(q: Sum) {
-  if (q.kind === 'sql') go('sql', new URLSearchParams({ q: q.query }));
-  else go('query', encode({ time: { range: q.range_seconds || 3600, step: q.step_seconds || undefined }, panels: [{ ...newPanel(q.query), tab: q.range_seconds ? 'graph' : 'table' }] }));
+/** open shows a query where it can be run again, in its own tenant. */
+function open(q: Sum, session: Session) {
+  if (q.kind === 'sql') openIn(session, q.tenant, 'sql', new URLSearchParams({ q: q.query }));
+  else openIn(session, q.tenant, 'query', encode({ time: { range: q.range_seconds || 3600, step: q.step_seconds || undefined }, panels: [{ ...newPanel(q.query), tab: q.range_seconds ? 'graph' : 'table' }] }));
 }
 
 export const metricLink = (name: string) => <a href={address('explore', new URLSearchParams({ metric: name }))}>{name}</a>;

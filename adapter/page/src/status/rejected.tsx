@@ -1,11 +1,10 @@
-import { data } from '../api/client';
 import type { Sample } from '../api/prometheus';
 import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { get, useRead } from '../api/read';
 import { whole } from '../format/number';
 import { address } from '../location';
 import { Failure } from '../parts/state';
-import { inDefaultTenant, selfMetrics } from './self';
+import { defaultTenant, selfMetrics } from './self';
 
 const metric = 'herringbone_remote_write_rejected_samples_total';
 const refresh = 15_000;
@@ -26,19 +25,18 @@ const causes: Record<string, string> = {
   request_aborted: 'Valid samples in a failed request with accept_partial=false',
 };
 
+// increase() extrapolates, which overstates the count on a new node. It is only needed after a counter reset.
+const hour = `${metric}{job="herringbone"}[1h]`;
+const query = `sum by (reason) ((max_over_time(${hour}) - min_over_time(${hour}) and resets(${hour}) == 0) or increase(${hour}))`;
+
 /** Rejected lists the samples that this node has rejected, by reason. */
 export function Rejected() {
   const session = useSession();
-  const totals = useAnswer((signal) => selfMetrics(metric, signal), [], refresh);
-  const recent = useAnswer(async (signal) => {
-    // increase() extrapolates, which overstates the count on a new node. It is only needed after a counter reset.
-    const hour = `${metric}{job="herringbone"}[1h]`;
-    const query = `sum by (reason) ((max_over_time(${hour}) - min_over_time(${hour}) and resets(${hour}) == 0) or increase(${hour}))`;
-    const { result } = await data<{ result: Sample[] }>('api/v1/query', { query }, { ...inDefaultTenant(session), signal });
-    return new Map(result.map((s) => [s.metric.reason, Math.round(Number(s.value?.[1]))]));
-  }, [], refresh);
+  const totals = useRead(selfMetrics(metric), { refresh });
+  const lastHour = useRead(get<{ result: Sample[] }>('api/v1/query', { query }, defaultTenant(session)), { refresh });
+  const recent = new Map(lastHour.data?.result.map((s) => [s.metric.reason, Math.round(Number(s.value?.[1]))]));
   const rows = (totals.data ?? [])
-    .map(({ labels: { reason = '' }, value }) => ({ reason, total: value, hour: recent.data?.get(reason) }))
+    .map(({ labels: { reason = '' }, value }) => ({ reason, total: value, hour: recent.get(reason) }))
     .filter((r) => r.total > 0 || r.hour)
     .sort((a, b) => b.total - a.total);
   return (

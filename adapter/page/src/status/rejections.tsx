@@ -1,6 +1,6 @@
 import { fromAllNodes } from '../api/cluster';
-import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { useSession, widestScope } from '../api/session';
+import { useRead } from '../api/read';
 import { count } from '../format/number';
 import { describeForwarded } from '../format/source';
 import { ago } from '../format/time';
@@ -28,7 +28,7 @@ interface Example {
 
 /** Rejections shows who has sent what the nodes rejected, and how to fix it. */
 export function Rejections() {
-  const asked = useAnswer((signal) => fromAllNodes<{ examples: Example[] }>('rejected_samples', signal), [], 10_000);
+  const asked = useRead(fromAllNodes<{ examples: Example[] }>('rejected_samples', widestScope(useSession())), { refresh: 10_000 });
   const examples = asked.data?.data.examples;
   return (
     <section className="panel">

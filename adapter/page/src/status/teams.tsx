@@ -1,6 +1,5 @@
-import { ApiError, call } from '../api/client';
-import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { ApiError } from '../api/client';
+import { getWithWarnings, useRead } from '../api/read';
 import { count, whole } from '../format/number';
 import { type Column, DataGrid } from '../parts/grid';
 import { Failure } from '../parts/state';
@@ -29,8 +28,7 @@ function percent(t: Team) {
 
 /** TeamLimits lists the teams that are closest to their series limit, if the tenant has such a limit. */
 export function TeamLimits() {
-  const severalTenants = useSession().tenant.includes('|');
-  const asked = useAnswer(async (signal) => (severalTenants ? undefined : call<Teams>('api/v1/cardinality/teams', { limit: '100' }, { signal })), [severalTenants]);
+  const asked = useRead(getWithWarnings<Teams>('api/v1/cardinality/teams', { limit: '100' }));
   const status = asked.error instanceof ApiError ? asked.error.status : undefined;
   if (status === 422) return <p className="note warn">The series of each team cannot be counted within the query limits.</p>;
   if (asked.error) return status === 404 ? null : <Failure error={asked.error} />;

@@ -1,6 +1,6 @@
-import { ApiError, data } from '../api/client';
+import { ApiError } from '../api/client';
 import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { get, useRead } from '../api/read';
 import { count, short, whole } from '../format/number';
 import { ago } from '../format/time';
 import { type Column, DataGrid } from '../parts/grid';
@@ -38,7 +38,7 @@ export function UnusedMetrics() {
 }
 
 function UnusedOfTenant() {
-  const asked = useAnswer((signal) => data<Report>('api/v1/status/metric_names_stats', { days: '30', le: '0', sort: 'cost', limit: '1000' }, { signal }), []);
+  const asked = useRead(get<Report>('api/v1/status/metric_names_stats', { days: '30', le: '0', sort: 'cost', limit: '1000' }));
   if (asked.error) return asked.error instanceof ApiError && asked.error.status === 404 ? null : <Failure error={asked.error} />;
   if (!asked.data) return null;
   const { metrics, total, since, pruned, not_counted } = asked.data;

@@ -1,7 +1,5 @@
-import { data } from '../api/client';
-import { identity } from '../api/identity';
-import { useSession } from '../api/session';
-import { useAnswer } from '../api/use';
+import { tenantHeader, useSession } from '../api/session';
+import { get, useRead } from '../api/read';
 import { short, whole } from '../format/number';
 import { type Column, DataGrid } from '../parts/grid';
 import { Empty, Failure, Loading } from '../parts/state';
@@ -21,8 +19,8 @@ export interface Used {
 
 /** useUsage loads the usage of the current tenant. Without the header, an operator would get that of all tenants. */
 export function useUsage(params: Record<string, string> = {}) {
-  const { tenant } = useSession();
-  return useAnswer((signal) => data<Used[]>('api/v1/tenants/usage', params, { as: { ...identity, tenant }, signal }), [JSON.stringify(params)], 60_000);
+  const session = useSession();
+  return useRead(get<Used[]>('api/v1/tenants/usage', params, tenantHeader(session, session.tenant)), { refresh: 60_000 });
 }
 
 export const figure = (name: string, of: (u: Used) => number, text = whole): Column<Used> => ({ name, number: true, key: of, cell: (u) => text(of(u)) });

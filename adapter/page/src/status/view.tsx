@@ -1,5 +1,5 @@
 import type { ComponentType } from 'react';
-import { type Session, mayAdminister, useSession } from '../api/session';
+import { type Session, hasSeveralTenants, mayAdminister, useSession } from '../api/session';
 import { go } from '../location';
 import { Boundary } from '../parts/boundary';
 import { Choice } from '../parts/choice';
@@ -35,6 +35,9 @@ const sections: [string, string, ComponentType, (s: Session) => boolean][] = [
   ['configuration', 'Configuration', Configuration, isOperator],
 ];
 
+/** These sections show one tenant at a time. */
+const ofOneTenant = ['cardinality', 'ha'];
+
 /** The status view shows one section at a time, of those that the user has access to. */
 export default function StatusView({ params }: { params: URLSearchParams }) {
   const session = useSession();
@@ -49,7 +52,9 @@ export default function StatusView({ params }: { params: URLSearchParams }) {
       </div>
       {denied && <p className="note warn">The {denied[1]} section is not available with your current access.</p>}
       <RuleFileError />
-      <Boundary><Section /></Boundary>
+      {hasSeveralTenants(session) && ofOneTenant.includes(name)
+        ? <p className="quiet">This section shows one tenant at a time. Select one at the top of the page.</p>
+        : <Boundary><Section /></Boundary>}
     </main>
   );
 }

@@ -1,1 +1,0 @@
-import{r as u}from"./react.js";function o(r){const[a,c]=u.useState({text:r}),n=u.useRef(r),s=u.useRef(r),t=e=>{n.current=e,c({text:e})};return u.useEffect(()=>{r!==s.current&&(s.current=r,t(r))},[r]),{shown:a,change:e=>n.current=e,read:()=>n.current,replace:t,take:e=>(e!==void 0&&t(e),s.current=n.current)}}export{o as u};

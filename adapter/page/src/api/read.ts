@@ -1,0 +1,98 @@
+// Everything that the page reads from the server goes through here. A request is a value and its own cache key, so a
+// result can appear only under the request that produced it.
+import { QueryClient, type UseQueryResult, hashKey, useQueries, useQuery } from '@tanstack/react-query';
+import { ApiError, type Params, type Via, call, data } from './client';
+import { selectedTenant } from './identity';
+
+export const queryClient = new QueryClient({
+  defaultOptions: {
+    // Queries are expensive, so none is retried. Requests are sent even while the node is not ready, because it still serves its status.
+    queries: { retry: false, refetchOnWindowFocus: false, refetchOnReconnect: true, networkMode: 'always', structuralSharing: false, gcTime: 0 },
+    // By default, a change would wait for the connection, and be sent when nobody expects it any more.
+    mutations: { networkMode: 'always', gcTime: 0 },
+  },
+});
+
+export interface Read<T> {
+  key: readonly [path: string, tenant: string, params: unknown];
+  load: (signal: AbortSignal) => Promise<T>;
+}
+
+/** reader defines a kind of read. Call it at module level, so that load can depend on nothing but its key. */
+export function reader<P, T>(path: string, load: (params: P, via: Via) => Promise<T>) {
+  return (params: P, tenant = selectedTenant): Read<T> => ({ key: [path, tenant, params], load: (signal) => load(params, { tenant, signal }) });
+}
+
+/** get reads the data of an endpoint. */
+export const get = <T>(path: string, params: Params = {}, tenant?: string) => reader(path, (p: Params, via) => data<T>(path, p, via))(params, tenant);
+
+/** getWithWarnings reads the whole response of an endpoint. */
+export const getWithWarnings = <T>(path: string, params: Params = {}, tenant?: string) => reader(path, (p: Params, via) => call<T>(path, p, via))(params, tenant);
+
+/** Asked is the state of a read. Its data stays while the same request runs again. */
+export interface Asked<T> {
+  data?: T;
+  error?: Error;
+  loading: boolean;
+  /** stop cancels the running request, which the node notices. Auto-refresh continues. */
+  stop: () => void;
+}
+
+/** The running requests, by key. TanStack's own cancellation would restore the previous state instead of reporting the stop. */
+const running = new Map<string, AbortController>();
+
+function optionsOf<T>({ key, load }: Read<T>) {
+  const queryFn = async ({ signal }: { signal: AbortSignal }) => {
+    const [hash, stopper] = [hashKey(key), new AbortController()];
+    running.set(hash, stopper);
+    try {
+      return await load(AbortSignal.any([signal, stopper.signal]));
+    } finally {
+      if (running.get(hash) === stopper) running.delete(hash);
+    }
+  };
+  return { queryKey: key, queryFn };
+}
+
+function askedOf<T>({ key }: Read<T>, { data, error, isFetching }: UseQueryResult<T>): Asked<T> {
+  const bannerExplains = error instanceof ApiError && error.offline && data !== undefined;
+  const stop = () => running.get(hashKey(key))?.abort(new Error('Query cancelled.'));
+  return { data, error: bannerExplains || !error ? undefined : error, loading: isFetching, stop };
+}
+
+export interface ReadOptions {
+  /** In milliseconds. A hidden tab does not refresh. */
+  refresh?: number;
+  enabled?: boolean;
+  /** The result never changes once it has arrived, not even after a reconnect or Refresh. */
+  frozen?: boolean;
+}
+
+const observed = <T>(read: Read<T>, { refresh, enabled = true, frozen }: ReadOptions) => ({
+  ...optionsOf(read), enabled, refetchInterval: refresh || (false as const), staleTime: frozen ? ('static' as const) : 0,
+});
+
+export function useRead<T>(read: Read<T>, options: ReadOptions = {}): Asked<T> {
+  return askedOf(read, useQuery(observed(read, options)));
+}
+
+/** useReads runs each read separately, so that one can change or fail without the others. */
+export function useReads<T>(reads: Read<T>[], options: ReadOptions = {}): Asked<T>[] {
+  const distinct = new Map(reads.map((read) => [hashKey(read.key), read]));
+  const results = useQueries({ queries: [...distinct.values()].map((read) => observed(read, options)) });
+  const hashes = [...distinct.keys()];
+  return reads.map((read) => askedOf(read, results[hashes.indexOf(hashKey(read.key))] as UseQueryResult<T>));
+}
+
+const namesLast = 60_000;
+
+/** cached is for completion, which needs the same names after every key. */
+export const cached = <T>(read: Read<T>) => queryClient.fetchQuery({ ...optionsOf(read), staleTime: namesLast, gcTime: namesLast });
+
+/** reload repeats the reads of a path, or everything that the page shows. */
+export const reload = (path?: string) => void queryClient.invalidateQueries({ queryKey: path === undefined ? [] : [path] });
+
+/** rerun repeats the reads of one expression or statement. */
+export function rerun(query: string) {
+  void queryClient.invalidateQueries({ predicate: ({ queryKey }) => (queryKey[2] as { query?: string } | undefined)?.query === query });
+}

@@ -1,0 +1,88 @@
+import { ApiError, type Via, data } from '../api/client';
+import { type Labels, type Sample, type Series, queryInstant } from '../api/prometheus';
+import { reader } from '../api/read';
+import { selector } from '../format/promql';
+import { duration } from '../format/time';
+import { autoStep } from '../timewindow';
+import { valuesOf } from './labels';
+import type { Metric } from './metrics';
+import { areFew, bestSplit, eachSeries } from './split';
+import { measure, typeFor } from './suggest';
+
+/** So many series are looked at for labels and values. */
+export const mostSeries = 10_000;
+
+/** A series with more samples in the range has several in each step, so its exact interval does not matter. */
+const maxSamples = 2000;
+
+/** How far before the range an earlier sample is looked for, if the range has only one. */
+const earlier = 35 * 86_400;
+
+export interface Inspection {
+  metric: Pick<Metric, 'name' | 'type' | 'unit' | 'guessed'>;
+  labels: Labels;
+  range: number;
+  end?: number;
+}
+
+/** The graph can do without the result of a query that the server rejects, as under a limit. */
+function orNothing(e: unknown): undefined {
+  if (e instanceof ApiError && e.status >= 400) return undefined;
+  throw e;
+}
+
+/** inspect loads the series of a metric, and measures what is needed to choose its graph. */
+export const inspect = reader('inspect', async ({ metric: listed, labels, range, end = Date.now() / 1000 }: Inspection, via) => {
+  const from = selector(listed.name, labels);
+  const found = await data<Labels[]>('api/v1/series', { 'match[]': from, start: String(end - range), end: String(end), limit: String(mostSeries) }, { ...via, method: 'POST' });
+  const values = valuesOf(found);
+  const sampling = found.length > 0 ? await samplingOf(listed.name, labels, range, end, via).catch(orNothing) : undefined;
+  const metric = { ...listed };
+  if (metric.type === 'histogram' && metric.name.endsWith('_bucket') && found.length > 0 && !values.has('le')) metric.type = 'unknown';
+  if (sampling?.isHistogram) metric.type = 'histogram';
+  // A rate needs two samples. And without metadata, a name such as mem_total does not prove that a constant is a counter.
+  const raw = sampling !== undefined && (sampling.interval === undefined || (metric.type === 'counter' && !!metric.guessed && (await isConstant(from, range, end, via))));
+  const facts = { metric, count: found.length, values, interval: sampling?.interval, raw, isEmpty: found.length === 0 || sampling?.samples === 0 };
+  if (typeFor(metric, labels) === 'histogram' || areFew(found.length)) return { ...facts, split: eachSeries };
+  // Without current samples, the number of label values decides.
+  const samples = await queryInstant(measure(metric, { labels, step: autoStep(range), interval: facts.interval, raw }), end, via, mostSeries).catch(orNothing);
+  return { ...facts, split: bestSplit(values, samples?.data.resultType === 'vector' ? samples.data.result : []) };
+});
+
+/** isConstant reports whether no series has changed within the range, so that a rate would show nothing. */
+async function isConstant(from: string, range: number, end: number, via: Via): Promise<boolean> {
+  const changed = await queryInstant(`changes(${from}[${duration(range)}]) > 0`, end, via, 1).catch(orNothing);
+  return changed?.data.result.length === 0;
+}
+
+/** samplingOf looks at the sparsest series that has two samples in the range, or else at any that has one. */
+async function samplingOf(name: string, labels: Labels, range: number, end: number, via: Via) {
+  const query = async <T>(expr: string) => (await queryInstant(expr, end, via)).data.result as T[];
+  const counts = `count_over_time(${selector(name, labels)}[${duration(range)}])`;
+  const sparsest = (await query<Sample>(`bottomk(1, ${counts} > 1)`))[0] ?? (await query<Sample>(`topk(1, ${counts})`))[0];
+  if (!sparsest) return { samples: 0 };
+  const samples = Number(sparsest.value![1]);
+  const one = selector(name, { ...labels, ...sparsest.metric });
+  if (samples > maxSamples) {
+    const [last] = await query<Sample>(`last_over_time(${one}[${duration(range)}])`);
+    return { samples, interval: range / samples, isHistogram: last?.histogram !== undefined };
+  }
+  const read = async (seconds: number) => (await query<Series>(`${one}[${duration(seconds)}]`))[0];
+  const series = (samples === 1 ? await read(range + earlier).catch(orNothing) : undefined) ?? (await read(range));
+  const times = [...(series?.values ?? []), ...(series?.histograms ?? [])].map(([at]) => at);
+  return { samples, interval: medianInterval(times), isHistogram: series?.histograms !== undefined };
+}
+
+/** medianInterval returns the usual number of whole seconds between times, or undefined for fewer than two. */
+export function medianInterval(times: number[]): number | undefined {
+  const sorted = times.toSorted((a, b) => a - b);
+  const gaps = sorted.slice(1).map((at, i) => Math.round(at - sorted[i]!)).sort((a, b) => a - b);
+  return gaps[Math.floor(gaps.length / 2)];
+}
+
+/** newestSample returns the time of the newest sample in the whole window, not only in the usual five minutes, or null. */
+export const newestSample = reader('newest sample', async ({ from, range, end }: { from: string; range: number; end?: number }, via) => {
+  const params = { query: `max(timestamp(${from}))`, time: String(end ?? Date.now() / 1000), lookback_delta: String(range) };
+  const { result } = await data<{ result: Sample[] }>('api/v1/query', params, { ...via, method: 'POST' });
+  return result[0] ? Number(result[0].value![1]) : null;
+});

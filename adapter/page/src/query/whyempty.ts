@@ -1,0 +1,118 @@
+// Finds the innermost part of a PromQL expression that returns nothing, and says why.
+import { type Via, data } from '../api/client';
+import { type Labels, labelValues, metricNames, queryInstant } from '../api/prometheus';
+import { labelName, quote, seriesName } from '../format/promql';
+
+/** Emptied is a query without a result. The range is 0 for an instant query. */
+export interface Emptied {
+  query: string;
+  range: number;
+  end?: number;
+}
+
+interface Part {
+  expr: string;
+  depth: number;
+  query: string;
+}
+
+interface Matcher {
+  name: string;
+  type: string;
+  value: string;
+}
+
+export interface Matching {
+  on: boolean;
+  labels: string[];
+}
+
+/** Node has the fields of /api/v1/parse_query that matter here. Durations are in milliseconds. */
+interface Node {
+  type: string;
+  expr?: Node;
+  op?: string;
+  matching?: Matching | null;
+  matchers?: Matcher[];
+  offset?: number;
+  range?: number;
+}
+
+/** So many series of each operand are compared. */
+const maxSeries = 1000;
+const maxValues = 10;
+const lookback = 300;
+
+export async function explainEmpty({ query, range, end = Date.now() / 1000 }: Emptied, via: Via): Promise<string[]> {
+  const { subexpressions: parts } = await data<{ subexpressions: Part[] }>('api/v1/subexpressions', { query }, { ...via, method: 'POST' });
+  const explain = async (at: number): Promise<string[]> => {
+    const operands: Labels[][] = [];
+    for (const child of childrenOf(parts, at)) {
+      const { data: found } = await queryInstant(parts[child]!.query, end, via, maxSeries);
+      if (found.resultType !== 'vector') continue;
+      if (found.result.length === 0) return explain(child);
+      operands.push(found.result.map((s) => s.metric));
+    }
+    const { expr } = parts[at]!;
+    let node = await data<Node>('api/v1/parse_query', { query: expr }, { ...via, method: 'POST' });
+    while (node.type === 'parenExpr') node = node.expr!;
+    if (node.matchers) {
+      const shifted = end - (node.offset ?? 0) / 1000;
+      return explainSelector(node.matchers, shifted - range - (node.range ? node.range / 1000 : lookback), shifted, via);
+    }
+    const isJoin = node.type === 'binaryExpr' && operands.length === 2 && node.op !== 'unless' && operands.every((o) => o.length < maxSeries);
+    const mismatch = isJoin ? explainMismatch(operands[0]!, operands[1]!, node.matching ?? { on: false, labels: [] }) : [];
+    if (mismatch.length > 0) return [`The two sides of "${node.op}" have series, but their labels do not match.`, ...mismatch];
+    const needsTwo = node.type === 'call' && /^(i?rate|increase|i?delta|deriv)\(/.test(expr) ? ' It needs at least two samples in its window, so try a longer one.' : '';
+    return operands.length > 0 ? [`At the end of the time range, ${expr} has input, but returns nothing.${needsTwo}`] : [];
+  };
+  return parts.length > 0 ? explain(0) : [];
+}
+
+/** childrenOf returns the indexes of a part's operands. The parts are in depth-first order. */
+function childrenOf(parts: Part[], at: number): number[] {
+  const children: number[] = [];
+  for (let i = at + 1; i < parts.length && parts[i]!.depth > parts[at]!.depth; i++) if (parts[i]!.depth === parts[at]!.depth + 1) children.push(i);
+  return children;
+}
+
+/** explainMismatch describes the two series that are closest to matching. It returns nothing if any do match. */
+export function explainMismatch(left: Labels[], right: Labels[], { on, labels }: Matching): string[] {
+  const counts = (name: string) => (on ? labels.includes(name) : name !== '__name__' && !labels.includes(name));
+  const signatures = (side: Labels[]) => side.map((s) => new Map(Object.entries(s).filter(([name]) => counts(name))));
+  const names = [...new Set([...left, ...right].flatMap(Object.keys))].filter(counts);
+  const others = signatures(right);
+  let best: { differing: string[]; pair: Map<string, string>[] } | undefined;
+  for (const l of signatures(left)) {
+    for (const r of others) {
+      const differing = names.filter((name) => l.get(name) !== r.get(name));
+      if (differing.length === 0) return [];
+      if (!best || differing.length < best.differing.length) best = { differing, pair: [l, r] };
+    }
+  }
+  if (!best) return [];
+  const [l, r] = best.pair.map((s) => seriesName(Object.fromEntries(s)));
+  return [`The closest are ${l} on the left and ${r} on the right, which differ in: ${best.differing.join(', ')}. Choose the labels to match with on() or ignoring().`];
+}
+
+const written = (m: Matcher) => labelName(m.name) + m.type + quote(m.value);
+const selectorOf = (matchers: Matcher[]) => `{${matchers.map(written).join(', ')}}`;
+
+async function explainSelector(matchers: Matcher[], start: number, end: number, via: Via): Promise<string[]> {
+  const hasSeries = async (some: Matcher[]) =>
+    (await data<unknown[]>('api/v1/series', { 'match[]': selectorOf(some), start: String(start), end: String(end), limit: '1' }, { ...via, method: 'POST' })).length > 0;
+  const metric = matchers.find((m) => m.name === '__name__' && m.type === '=');
+  if (await hasSeries(matchers)) return [`${selectorOf(matchers)} has no samples at the end of the time range, but may have earlier ones.`];
+  if (!metric) return [`No series matches ${selectorOf(matchers)} in this time range.`];
+  if (!(await hasSeries([metric]))) {
+    const exists = (await metricNames().load(via.signal)).includes(metric.value);
+    return [exists ? `The metric ${metric.value} has no samples in this time range. Explore shows when it last had any.` : `There is no metric named ${metric.value}.`];
+  }
+  for (const m of matchers.filter((other) => other !== metric)) {
+    if (await hasSeries([metric, m])) continue;
+    const values = await labelValues(m.name, [selectorOf([metric])]).load(via.signal);
+    const known = values.length === 0 ? `It has no label ${m.name}.` : `The values of ${m.name} ${values.length > maxValues ? 'include' : 'are'} ${values.slice(0, maxValues).map(quote).join(', ')}.`;
+    return [`No series of ${metric.value} has ${written(m)} in this time range. ${known}`];
+  }
+  return [`Each matcher of ${selectorOf(matchers)} selects some series, but no series has all of them.`];
+}

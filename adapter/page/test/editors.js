@@ -1,0 +1,150 @@
+import assert from 'node:assert/strict';
+import { base, complete, editor, fill, holdKey, textOf, type, visit, write } from './browser.js';
+import { hold, lose, record, store } from './network.js';
+
+const graph = (page, series) => page.getByRole('img', { name: `Graph of ${series} series` });
+const completions = (page) => page.locator('.cm-tooltip-autocomplete:not(.cm-tooltip-autocomplete-disabled)');
+const nav = (page, name) => page.getByRole('navigation', { name: 'Main' }).getByRole('link', { name });
+
+/** press waits for a name to be offered, and for CodeMirror to accept keys for the list. */
+async function pressInList(page, name, key) {
+  await completions(page).getByText(name, { exact: true }).waitFor();
+  await page.waitForTimeout(300);
+  await page.keyboard.press(key);
+}
+
+visit('Enter runs what is on screen, and accepts only a completion that was chosen', 'query', async (page) => {
+  await fill(editor(page), 'sum(memory_used_bytes)');
+  await completions(page).waitFor();
+  const sent = record(page, /query_range.*start=(\d+)&end=(?!\1)/);
+  await holdKey(page, 'Enter');
+  await graph(page, 1).waitFor();
+  assert.equal(await textOf(editor(page)), 'sum(memory_used_bytes)');
+  assert.equal(sent.length, 1, sent.join('\n'));
+
+  await fill(editor(page), 'sensor_cels');
+  await pressInList(page, 'sensor_celsius', 'Tab');
+  assert.equal(await textOf(editor(page)), 'sensor_celsius');
+  await fill(editor(page), 'memory_used_by');
+  await pressInList(page, 'memory_used_bytes', 'ArrowDown');
+  await page.keyboard.press('Enter');
+  assert.equal(await textOf(editor(page)), 'memory_used_bytes');
+  assert.equal(new URL(page.url()).searchParams.get('g0.expr'), 'sum(memory_used_bytes)');
+
+  await nav(page, 'SQL').click();
+  await page.getByRole('heading', { name: 'SQL' }).waitFor();
+  await fill(page.getByRole('textbox', { name: 'SQL statement' }), 'FROM up c');
+  await completions(page).waitFor();
+  await page.keyboard.press('Enter');
+  assert.equal((await textOf(editor(page))).trimEnd(), 'FROM up c');
+});
+
+visit('text that has not run survives changes of the layout, and other pages', 'query?g0.expr=&g1.expr=&g2.expr=', async (page) => {
+  for (const [i, text] of [[2, 'three'], [1, 'two'], [0, 'one']]) await fill(editor(page, i), text); // Completions cover the editor below.
+  const texts = async () => Promise.all((await page.locator('.cm-content').all()).map(textOf));
+  await page.keyboard.press('Escape');
+  await page.getByRole('button', { name: 'Show in one graph' }).click();
+  await page.getByText('C', { exact: true }).waitFor();
+  assert.deepEqual(await texts(), ['one', 'two', 'three']);
+  await page.getByRole('button', { name: 'Remove query' }).first().click();
+  await editor(page, 2).waitFor({ state: 'detached' });
+  assert.deepEqual(await texts(), ['two', 'three']);
+
+  await nav(page, 'Alerts').click();
+  await page.getByRole('heading', { name: 'Alerts' }).waitFor();
+  await nav(page, 'PromQL').click();
+  await editor(page, 1).waitFor();
+  assert.deepEqual(await texts(), ['two', 'three']);
+
+  await editor(page).press('Enter');
+  await page.waitForURL(/g0.expr=two/);
+  await page.goBack();
+  await page.getByText('Type an expression').waitFor();
+  await editor(page).press('ControlOrMeta+Z');
+  assert.deepEqual(await texts(), ['two', 'three']);
+});
+
+visit('late table names and a lost connection leave the SQL editor alone', '-/healthy', async (page) => {
+  const names = await hold(page, /label\/__name__\/values/);
+  await page.goto(`${base}sql?q=SELECT 1`);
+  await fill(editor(page), 'SELECT 41');
+  await names.executed;
+  await names.release();
+  await page.getByText(/^50,\d+ tables/).waitFor();
+  const reloaded = page.waitForResponse(/label\/__name__\/values/);
+  await lose(page, /active_queries/);
+  await reloaded;
+  await type(page, ' + 1');
+  await page.keyboard.press('ControlOrMeta+Enter');
+  await page.getByRole('cell', { name: '42', exact: true }).waitFor();
+}, { allowed: ['ERR_CONNECTION_RESET', '404'] });
+
+visit('a late response never appears under a later query', 'query', async (page) => {
+  const slow = await hold(page, /query_range.*query=sensor_celsius/);
+  await write(page, 'sensor_celsius');
+  await slow.executed;
+  await write(page, 'vector(7)');
+  await graph(page, 1).waitFor();
+  await slow.release();
+  assert.equal(await graph(page, 200).count(), 0);
+
+  await lose(page, /query_range.*query=vector\(8/);
+  await page.route('**/-/ready*', (route) => route.abort());
+  await write(page, 'vector(8)');
+  await page.getByRole('main').getByText('Cannot connect to the server.').waitFor();
+  assert.equal(await graph(page, 1).count(), 0);
+  await page.unroute('**/-/ready*');
+  await page.getByRole('button', { name: /^\{\} 8 8/ }).waitFor();
+
+  await page.goto(`${base}sql`);
+  const first = await hold(page, /SELECT 11/);
+  await write(page, 'SELECT 11');
+  await first.executed;
+  await write(page, 'SELECT 22');
+  await page.locator('td', { hasText: '22' }).waitFor();
+  await first.release();
+  assert.deepEqual(await page.locator('td').allInnerTexts(), ['22']);
+}, { allowed: ['ERR_CONNECTION_RESET', 'ERR_FAILED'] });
+
+visit('a late Format does not replace what was typed meanwhile', 'query?g0.expr=1%2B1', async (page) => {
+  const formatted = await hold(page, /format_query/);
+  await editor(page).waitFor();
+  await page.getByRole('button', { name: 'Format' }).click();
+  await formatted.executed;
+  await fill(editor(page), '2+2');
+  await formatted.release();
+  assert.equal(await textOf(editor(page)), '2+2');
+});
+
+visit('a node that hangs is reported', '-/healthy', async (page) => {
+  await page.clock.install();
+  await page.goto(`${base}status?show=senders`);
+  await page.route('**/api/v1/status/compactor', () => undefined);
+  const sent = page.waitForRequest('**/api/v1/status/compactor');
+  await page.getByRole('button', { name: 'Compaction' }).click();
+  await sent;
+  await page.clock.fastForward(16_000);
+  await page.getByRole('alert').getByText('The server did not respond within 15s.').waitFor();
+}, { allowed: ['404'] });
+
+visit('completion and Explore quote keywords and dotted names', '-/healthy', async (page) => {
+  await store([['on{group="a"}'], ['inf'], ['constructor{constructor="x"}'], ['{"zz.dotted","zz.label"="v"}']]);
+  for (const name of ['on', 'inf', 'constructor']) {
+    await page.goto(`${base}explore?metric=${name}`);
+    await graph(page, 1).waitFor();
+  }
+  await page.goto(`${base}query`);
+  for (const [typed, name, text] of [['construc', 'constructor', 'constructor'], ['zzdot', 'zz.dotted', '{"zz.dotted"}'], ['sum by (zzl', 'zz.label', 'sum by ("zz.label")']]) {
+    await fill(editor(page), typed);
+    await complete(page, name);
+    assert.equal(await textOf(editor(page)), text);
+  }
+  await page.goto(`${base}sql`);
+  await fill(editor(page), 'FROM "on" o WHERE o.');
+  await completions(page).getByText('group', { exact: true }).waitFor();
+  assert.deepEqual((await completions(page).getByRole('option').allInnerTexts()).sort(), ['group', 'time', 'value']);
+  await complete(page, 'group');
+  await type(page, " = 'a'");
+  await page.keyboard.press('ControlOrMeta+Enter');
+  await page.getByText(/^1 row/).waitFor();
+}, { allowed: ['404'] });

@@ -1,0 +1,131 @@
+// The forms for tenants and tokens, and what an operator sees of several tenants.
+import assert from 'node:assert/strict';
+import { accessible, fill, fitsWidth, holdKey, type, visit } from './browser.js';
+import { api, hold, lose, store, stored } from './network.js';
+
+const { PAGE_TENANTS: node, PAGE_OPERATOR: operator } = process.env;
+const as = (tenant) => ({ Authorization: `Bearer ${operator}`, ...(tenant && { 'X-Scope-OrgID': tenant }) });
+const admin = (path, method, body) => api(`${node}api/v1/admin/${path}`, { method, body, headers: as() });
+const settingsOf = async (name) => (await admin('tenants')).find((t) => t.name === name)?.settings;
+
+async function signIn(page, token, tenant = '') {
+  const form = page.getByRole('form', { name: 'Sign in' });
+  await form.getByLabel('Token').fill(token);
+  await form.getByLabel('Tenant').fill(tenant);
+  await page.keyboard.press('Enter');
+  await page.getByRole('button', { name: /^Tenant: / }).waitFor();
+}
+
+visit('an operator creates, changes and deletes a tenant', 'status?show=tenants', async (page) => {
+  await signIn(page, operator);
+  const form = page.getByRole('form', { name: 'Create a tenant' });
+  const row = page.getByRole('row', { name: /^team-a/ });
+  const create = async (settings) => {
+    await form.getByLabel('Settings').fill(settings);
+    await fill(form.getByLabel('New tenant'), 'team-a'); // The name comes last.
+    assert.equal(await form.getByLabel('Settings').inputValue(), settings);
+    await holdKey(page, 'Enter');
+  };
+  await create('retention=90d');
+  await page.getByText('Settings must be a JSON object').waitFor();
+  await create('{"retention": "soon"}');
+  await page.getByText('settings of tenant team-a').waitFor();
+  await lose(page, /POST .*admin\/tenants .*90d/);
+  await form.getByLabel('Settings').fill('{"retention": "90d", "limits": {"active_series": 5, "concurrent_queries": 2}}');
+  await page.keyboard.press('Enter');
+  await page.getByText('The outcome is unknown').waitFor();
+  await row.getByText('"retention":"90d"').waitFor();
+  await create('{"retention": "91d"}');
+  await page.getByText('tenant team-a already exists').waitFor();
+  assert.equal((await settingsOf('team-a')).retention, '90d');
+
+  await row.getByRole('button', { name: 'Edit settings' }).press('Enter');
+  const slow = await hold(page, /PATCH/);
+  await fill(page.getByLabel('Settings of team-a'), '{"limits":{"active_series":7}}');
+  await accessible(page);
+  await holdKey(page, 'Enter');
+  await slow.executed;
+  await slow.release();
+  await row.getByText('{"limits":{"active_series":7}}', { exact: true }).waitFor(); // What was left out is taken back.
+  assert.deepEqual(await settingsOf('team-a'), { limits: { active_series: 7 } });
+
+  await store([['kept']], node, as('team-a'));
+  await row.getByRole('button', { name: 'Delete' }).press('Enter');
+  await page.getByRole('dialog').waitFor();
+  await type(page, 'team-');
+  await page.keyboard.press('Enter');
+  assert.equal(await stored('kept', node, as('team-a')), 1);
+  await type(page, 'a');
+  await holdKey(page, 'Enter');
+  await page.getByText('Tenant team-a deleted. Delete request ID: ').waitFor();
+  await row.waitFor({ state: 'detached' });
+  assert.equal(await settingsOf('team-a'), undefined);
+}, { node, allowed: ['401', '400', '409', 'ERR_CONNECTION_RESET'] });
+
+visit('a token is created once, with several permissions, and can sign in', 'status?show=tenants', async (page) => {
+  await signIn(page, operator);
+  const named = async (name) => (await admin('tokens')).filter((t) => t.name === name);
+  const form = page.getByRole('form', { name: 'Create a token' });
+  await fill(form.getByLabel('Tenant'), 'default');
+  await fill(form.getByLabel('Name'), 'lost');
+  await lose(page, /POST .*admin\/tokens/);
+  await page.keyboard.press('Enter');
+  await page.getByText('The outcome is unknown').waitFor();
+  const [lost, ...repeated] = await named('lost');
+  assert.deepEqual(repeated, []);
+  page.once('dialog', (d) => d.accept());
+  await page.getByRole('row', { name: new RegExp(`^lost ${lost.id} .* \\d{4}-\\d\\d-\\d\\d `) }).getByRole('button', { name: 'Revoke' }).click();
+  await page.getByRole('row', { name: /^lost/ }).waitFor({ state: 'detached' });
+  assert.deepEqual(await named('lost'), []);
+
+  await fill(form.getByLabel('Name'), 'eraser');
+  await form.getByLabel('Delete').check();
+  const slow = await hold(page, /POST .*admin\/tokens/);
+  await form.getByRole('button', { name: 'Create token' }).dblclick();
+  await slow.executed;
+  await slow.release();
+  const secret = await form.getByRole('status').locator('code').innerText();
+  assert.deepEqual((await named('eraser')).map((t) => t.rights.toSorted()), [['delete', 'read']]);
+  await page.getByRole('button', { name: /^Tenant: / }).click();
+  await page.getByRole('button', { name: 'Sign out' }).click();
+  await signIn(page, secret);
+}, { node, allowed: ['401', 'ERR_CONNECTION_RESET'] });
+
+visit('equal rules and queries of two tenants are told apart', 'alerts', async (page) => {
+  const tenants = ['north-production', 'south-production'];
+  const rules = (tenant, expr) => api(`${node}config/v1/rules/ui`, { method: 'POST', headers: as(tenant), body: `name: g\ninterval: 1s\nrules: [{alert: Same, expr: "${expr}"}]` });
+  for (const name of tenants) {
+    await admin('tenants', 'POST', { name });
+    await rules(name, 'vector(1)');
+  }
+  await signIn(page, operator, tenants.join('|'));
+  const card = (tenant) => page.getByRole('region', { name: `Same (tenant ${tenant})` });
+  const alerts = (tenant) => card(tenant).getByRole('listitem');
+  for (const tenant of tenants) await alerts(tenant).waitFor();
+  await fitsWidth(page);
+  assert.ok(await page.locator('.account').evaluate((e) => e.scrollWidth <= e.clientWidth), 'the name of the tenant is cut off');
+  await rules(tenants[0], 'vector(1) > 1');
+  await alerts(tenants[0]).waitFor({ state: 'detached' });
+  assert.equal(await page.getByRole('list', { name: 'Alerts of Same' }).count(), 1);
+
+  await page.goto(`${node}status?show=cardinality`);
+  for (const section of ['Cardinality', 'HA pairs', 'Deletes']) {
+    await page.getByRole('button', { name: section }).click();
+    await page.getByText(/select one( tenant)? at the top of the page/i).waitFor();
+  }
+  await page.goto(`${node}alerts`);
+  await card(tenants[1]).getByRole('button', { name: 'vector(1)' }).click();
+  await page.getByRole('button', { name: `Tenant: ${tenants[1]}`, exact: true }).click();
+  await page.getByRole('img', { name: 'Graph of 1 series' }).waitFor();
+  await page.getByLabel('Switch to tenant').fill('nowhere');
+  await page.keyboard.press('Enter');
+  await page.getByText('There is no tenant nowhere').waitFor();
+
+  for (let i = 0; i < 50; i++) await api(`${node}api/v1/query?query=vector(4242)`, { headers: as(tenants[0]) });
+  await page.goto(`${node}status?show=queries`);
+  await page.getByRole('button', { name: 'Count', exact: true }).and(page.locator('[aria-pressed]')).click();
+  await page.getByRole('row', { name: new RegExp(`^vector\\(4242\\) ${tenants[0]}`) }).getByRole('button').press('Enter');
+  await page.getByRole('button', { name: `Tenant: ${tenants[0]}`, exact: true }).waitFor();
+  await page.getByRole('cell', { name: '4242' }).waitFor();
+  for (const tenant of tenants) await api(`${node}config/v1/rules/ui`, { method: 'DELETE', headers: as(tenant) });
+}, { node, allowed: ['401'], viewport: { width: 375, height: 700 } });

@@ -1,0 +1,86 @@
+// Slow, reordered and lost responses, and what the server has stored.
+import assert from 'node:assert/strict';
+import { base } from './browser.js';
+
+/** describe returns the method, URL and body of a request as one text, which patterns are matched against. */
+const describe = (request) => decodeURIComponent(`${request.method()} ${request.url()} ${request.postData() ?? ''}`.replaceAll('+', ' '));
+
+/** intercept passes the next request that matches to handle. */
+function intercept(page, pattern, handle) {
+  let used = false;
+  return page.route(/\/api\/v1\//, (route) => {
+    if (used || !pattern.test(describe(route.request()))) return route.fallback();
+    used = true;
+    return handle(route);
+  });
+}
+
+function deferred() {
+  let resolve;
+  return { promise: new Promise((r) => (resolve = r)), resolve };
+}
+
+/** hold lets the server execute the next matching request, but delays its response until release. executed waits for the server. */
+export async function hold(page, pattern) {
+  const [executed, released, delivered] = [deferred(), deferred(), deferred()];
+  await intercept(page, pattern, async (route) => {
+    const response = await route.fetch();
+    executed.resolve();
+    await released.promise;
+    await route.fulfill({ response }).catch(() => undefined); // The page may have cancelled the request.
+    delivered.resolve();
+  });
+  const release = async () => {
+    released.resolve();
+    await delivered.promise;
+    await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
+  };
+  return { executed: executed.promise, release };
+}
+
+/** lose lets the server execute the next matching request, and then breaks the connection. */
+export function lose(page, pattern) {
+  return intercept(page, pattern, async (route) => {
+    await route.fetch();
+    await route.abort('connectionreset');
+  });
+}
+
+/** resend sends the next matching request twice, as a browser does if a reused connection breaks. The page gets the second response. */
+export function resend(page, pattern, inBetween) {
+  return intercept(page, pattern, async (route) => {
+    await route.fetch();
+    await inBetween();
+    await route.fulfill({ response: await route.fetch() });
+  });
+}
+
+/** record returns a list that grows with the matching requests. */
+export function record(page, pattern) {
+  const requests = [];
+  page.on('request', (request) => pattern.test(describe(request)) && requests.push(describe(request)));
+  return requests;
+}
+
+/** api makes a request that must succeed, and returns its data. */
+export async function api(url, { method = 'GET', headers, body } = {}) {
+  const response = await fetch(url, { method, headers, body: typeof body === 'object' ? JSON.stringify(body) : body });
+  const text = await response.text();
+  assert.ok(response.ok, `${url}: ${response.status} ${text}`);
+  return text && JSON.parse(text).data;
+}
+
+/** store writes samples, each given as [series, value, seconds ago]. */
+export function store(samples, node = base, headers = {}) {
+  const now = Date.now();
+  const body = samples.map(([series, value = 1, ago = 60]) => `${series} ${value} ${now - ago * 1000}\n`).join('');
+  return api(`${node}api/v1/import/prometheus`, { method: 'POST', headers, body });
+}
+
+export const numbered = (count, series) => Array.from({ length: count }, (_, i) => [series(i)]);
+
+/** stored returns the number of samples that the server has for a selector. */
+export async function stored(selector, node = base, headers = {}) {
+  const { result } = await api(`${node}api/v1/query?${new URLSearchParams({ query: `${selector}[7d]`, nocache: '1' })}`, { headers });
+  return result.reduce((sum, series) => sum + series.values.length, 0);
+}

@@ -1,0 +1,132 @@
+// What graphs and tables leave out, and why a result is empty or failed.
+import assert from 'node:assert/strict';
+import { accessible, base, editor, fill, fitsWidth, visit } from './browser.js';
+import { hold, numbered, store } from './network.js';
+
+const graph = (page, series) => page.getByRole('img', { name: `Graph of ${series} series` });
+const promql = (page, expr, more = '') => page.goto(`${base}query?g0.expr=${encodeURIComponent(expr)}${more}`);
+const sql = (page, q, tab = 'table') => page.goto(`${base}sql?${new URLSearchParams({ q, tab })}`);
+
+visit('an empty result names the metric, the matcher or the labels that caused it', 'query', async (page) => {
+  for (const [expr, reason] of [
+    ['sum(rate(http_reqests_total[5m]))', 'There is no metric named http_reqests_total.'],
+    ['http_requests_total{code="503"}', 'has code="503" in this time range. The values of code are "200", "404", "500".'],
+    ['http_requests_total / memory_used_bytes', /labels do not match.*which differ in: code, method/s],
+    ['memory_used_bytes < 0', 'memory_used_bytes < 0 has input, but returns nothing'],
+    ['vector(0) / 0', /Not drawn: \d+ NaN or infinite values/],
+  ]) {
+    await promql(page, expr);
+    await page.getByRole('region', { name: 'Query', exact: true }).filter({ hasText: reason }).waitFor();
+  }
+  await page.getByLabel('Query history').getByText('http_reqests_total').waitFor({ state: 'attached' });
+});
+
+visit('a stack starts at zero, and its tooltip names the band', 'query', async (page) => {
+  const constant = (name, value) => `label_replace(vector(${value}), "n", "${name}", "", "")`;
+  await promql(page, [constant('a', 100), constant('b', 20), constant('c', 80)].join(' or '), '&g0.display_mode=stacked');
+  const tipAt = async (fraction) => {
+    const area = page.locator('.u-over');
+    const { width, height } = await area.boundingBox();
+    await area.hover({ position: { x: width / 2, y: height * (1 - fraction) } });
+    return page.locator('.tip-name');
+  };
+  for (const [fraction, name] of [[0.05, 'a'], [0.44, 'a'], [0.52, 'b'], [0.6, 'c']]) await (await tipAt(fraction)).getByText(`{n="${name}"}`).waitFor();
+  await page.getByRole('button', { name: /^a 100/ }).click();
+  await page.getByRole('button', { name: /^c 80/ }).click({ modifiers: ['Shift'] });
+  await page.reload();
+  await page.getByRole('button', { name: /^c 80/, pressed: true }).waitFor();
+  await (await tipAt(0.6)).getByText('{n="c"}').waitFor();
+
+  await promql(page, [constant('a', '1e-30'), constant('b', 0), constant('c', 5)].join(' or '), '&g0.axis=log');
+  await page.getByText(/Not drawn on a log scale: \d+ zero or negative values/).waitFor();
+  await (await tipAt(0.05)).getByText('{n="a"}').waitFor();
+});
+
+visit('the table shows the buckets and ranges of native histograms', 'query?g0.expr=http_request_duration_seconds[1m]&g0.tab=table', async (page) => {
+  await page.getByText(/^\d+ buckets$/).first().click();
+  await page.getByText(/^\([\d.]+, [\d.]+\]: \d+/).first().waitFor();
+  assert.equal(await page.getByRole('cell', { name: /^count \d+/ }).count(), 4);
+});
+
+visit('Explore draws metrics that are rarely sampled', '-/healthy', async (page) => {
+  const every = (interval, count, series, value) => Array.from({ length: count }, (_, i) => [series, value(count - i), 30 + i * interval]);
+  await store([
+    ...every(600, 12, 'rare_total', (i) => 600 * i),
+    ...['1', '+Inf'].flatMap((le) => every(600, 12, `rare_seconds_bucket{le="${le}"}`, (i) => i)),
+    ...every(86_400, 5, 'rare_daily', () => 21),
+    ...every(10, 5, 'mem_total', () => 16),
+    ['once_total', 33, 5],
+  ].toReversed());
+  for (const [params, legend] of [
+    ['metric=rare_total', /^\{\} 1\/s/],
+    ['metric=rare_total&as=raw', /^rare_total 7.2k/],
+    ['metric=rare_seconds_bucket', /^p50 500 ms/],
+    ['metric=rare_seconds_bucket&labels={"le":"1"}', /^\{le="1"\} 0.001667\/s/],
+    ['metric=rare_daily&range=2592000', /^rare_daily 21/],
+    ['metric=mem_total', /^mem_total 16/],
+    ['metric=once_total&range=2592000', /^once_total 33/],
+  ]) {
+    await page.goto(`${base}explore?${params}`);
+    await page.getByRole('button', { name: legend }).waitFor();
+  }
+}, { allowed: ['404'] });
+
+visit('Explore keeps the range, reaches every value, and finds new metrics', 'explore?metric=sensor_celsius&range=7200&labels={"job":"gone"}', async (page) => {
+  await page.getByText('No data in this time range').waitFor();
+  await page.getByRole('button', { name: 'gone 0', pressed: true }).click();
+  await page.getByText('200 series', { exact: true }).waitFor();
+  await fill(page.getByLabel('Search values of sensor'), '199');
+  await page.getByRole('button', { name: '199 1' }).click();
+  await page.getByText('sensor_celsius{sensor="199"}').first().waitFor();
+  await store([['zq_new']]);
+  await fill(page.getByLabel('Search metrics'), 'zq_new');
+  await page.getByRole('button', { name: /zq_new/ }).click();
+  await page.getByRole('heading', { name: 'zq_new' }).waitFor();
+  assert.equal(await page.getByLabel('Range', { exact: true }).inputValue(), '2h');
+});
+
+visit('the SQL graph draws every series, or says that it does not', 'sql', async (page) => {
+  await store(numbered(250, (i) => `many_lines{i="${i}"}`));
+  await sql(page, 'FROM many_lines', 'plot');
+  await page.getByText('Only the first 200 of 250 series are drawn.').waitFor();
+  await sql(page, "FROM promql('memory_used_bytes', now() - INTERVAL 5 MINUTE, now(), INTERVAL 1 MINUTE)", 'plot');
+  await graph(page, 4).waitFor();
+});
+
+visit('SQL errors are located, and late ones have their cause', 'sql', async (page) => {
+  for (const [rest, tab, word] of [['nowhere FROM up', 'table', 'nowhere'], ['where FROM up', 'plan', 'where']]) {
+    await sql(page, `SELECT 'é😀' ||\n  ${rest}`, tab);
+    await page.getByRole('alert').getByText(new RegExp(`^Line 2, column 3: .*${word}`)).waitFor();
+    assert.equal(await editor(page).locator('.cm-lintRange-error').innerText(), word);
+  }
+
+  const rows = Array.from({ length: 3 }, (_, i) => `[${i}]`).join(',\n');
+  await page.route('**/sql/read', (route) => route.fulfill({ body: `{"columns":[{"name":"a","type":"INTEGER"}],"rows":[\n${rows}\n],"error":"out of <b>memory</b>"}\n` }));
+  await sql(page, 'FROM up');
+  await page.getByRole('alert').getByText('The statement failed after 3 rows: out of <b>memory</b>').waitFor();
+}, { allowed: ['400 (Bad Request)'] });
+
+visit('a phone shows the tables and whole cells, and a download can be cancelled', 'sql', async (page) => {
+  await sql(page, `SELECT v AS a, -v AS a, 'x  ' || repeat('long ', 40) AS t FROM (VALUES (2::DOUBLE), ('nan'), ('-inf'), (10)) n(v)`);
+  await page.getByRole('button', { name: 'a', exact: true }).nth(1).click();
+  await page.locator('th[aria-sort]').waitFor();
+  assert.deepEqual(await page.locator('td:first-child').allInnerTexts(), ['-Inf', '2', '10', 'NaN']);
+  const cell = page.locator('td:last-child').first();
+  assert.match(await cell.innerText(), /^x {2}long/);
+  assert.ok(await cell.evaluate((e) => e.scrollWidth <= e.clientWidth), 'the cell is cut off');
+
+  const slow = await hold(page, /format=csv/);
+  page.on('download', () => assert.fail('the download was saved'));
+  await page.getByRole('button', { name: '↓ CSV' }).click();
+  await slow.executed;
+  await fitsWidth(page);
+  await page.getByRole('button', { name: 'Cancel download' }).click();
+  await page.getByText('Download cancelled.').waitFor();
+  await slow.release();
+
+  await page.getByRole('button', { name: 'Show tables' }).click();
+  await page.getByRole('button', { name: 'system.usage' }).click();
+  await page.getByRole('region', { name: 'Columns of system.usage' }).getByText('samples', { exact: true }).waitFor();
+  await fitsWidth(page);
+  await accessible(page);
+}, { viewport: { width: 375, height: 700 } });
