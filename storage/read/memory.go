@@ -21,13 +21,14 @@ func SelectInMemory(ctx context.Context, view *head.View, remote [][]MemorySerie
 	return set, set.merge(ctx, nil, hits)
 }
 
-// ExemplarsInMemory is Reader.SelectExemplars without files.
-func ExemplarsInMemory(ctx context.Context, view *head.View, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
-	found := newExemplarUnion(ctx, minT, maxT)
-	if err := eachExemplarsInMemory(ctx, view, t, sets, found.add); err != nil {
-		return nil, err
-	}
-	return found.sorted(), nil
+// ExemplarsInMemory returns the matching series in memory with all their exemplars, once per generation. It copies none of them,
+// so the slices must not be changed. They stay valid after the view is closed.
+func ExemplarsInMemory(ctx context.Context, view *head.View, t series.Tenant, sets ...[]*promlabels.Matcher) (found []series.ExemplarSeries, err error) {
+	err = eachExemplarsInMemory(ctx, view, t, sets, func(s series.ExemplarSeries) error {
+		found = append(found, s)
+		return nil
+	})
+	return found, err
 }
 
 // LabelsInMemory is Reader.LabelValues without files, or Reader.LabelNames if name is "".

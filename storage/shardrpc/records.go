@@ -14,7 +14,7 @@ import (
 
 // Exemplars are sent as WAL records. Each part is the payload of a WAL frame.
 
-// recordsPerPart is the number of series or exemplars at which a part is sent.
+// recordsPerPart is the number of exemplars at which a part is sent.
 const recordsPerPart = 2_000
 
 type recordEncoder struct {
@@ -31,17 +31,28 @@ func newRecordEncoder(t series.Tenant, emit func([]byte) error) *recordEncoder {
 	return &recordEncoder{tenant: t, emit: emit, definitions: head.NewDefinitions()}
 }
 
-func (e *recordEncoder) addExemplars(s *series.ExemplarSeries) error {
-	ref := e.next
-	e.next++
-	e.refs = append(e.refs, record.RefSeries{Ref: ref, Labels: s.Labels})
+// addExemplars adds those of a series that are in minT … maxT. A series is defined again in each part that it reaches, so the
+// memory of a response does not depend on the number of exemplars.
+func (e *recordEncoder) addExemplars(s *series.ExemplarSeries, minT, maxT int64) error {
+	defined := false
 	for _, x := range s.Exemplars {
-		e.exemplars = append(e.exemplars, record.RefExemplar{Ref: ref, T: x.T, V: x.V, Labels: x.Labels})
+		if x.T < minT || x.T > maxT {
+			continue
+		}
+		if !defined {
+			e.refs, defined = append(e.refs, record.RefSeries{Ref: e.next, Labels: s.Labels}), true
+			e.next++
+		}
+		e.exemplars = append(e.exemplars, record.RefExemplar{Ref: e.next - 1, T: x.T, V: x.V, Labels: x.Labels})
+		if len(e.exemplars) < recordsPerPart {
+			continue
+		}
+		if err := e.flush(); err != nil {
+			return err
+		}
+		defined = false
 	}
-	if len(e.refs) < recordsPerPart && len(e.exemplars) < recordsPerPart {
-		return nil
-	}
-	return e.flush()
+	return nil
 }
 
 func (e *recordEncoder) flush() error {
@@ -50,7 +61,7 @@ func (e *recordEncoder) flush() error {
 	}
 	w := e.definitions.WriteRefs(e.tenant, e.refs)
 	w.Exemplars(e.exemplars)
-	e.refs, e.exemplars = e.refs[:0], nil
+	e.refs, e.exemplars = e.refs[:0], e.exemplars[:0]
 	return e.emit(w.Payload())
 }
 

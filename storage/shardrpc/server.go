@@ -161,7 +161,7 @@ func (h *handler) readSamples(s series.Series, dst *series.Samples) error {
 
 func (h *handler) exemplars(ctx context.Context) error {
 	found, err := searchMemory(h, func(view *head.View) ([]series.ExemplarSeries, error) {
-		return read.ExemplarsInMemory(ctx, view, h.req.Tenant, h.req.MinT, h.req.MaxT, h.selectors...)
+		return read.ExemplarsInMemory(ctx, view, h.req.Tenant, h.selectors...)
 	})
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (h *handler) exemplars(ctx context.Context) error {
 	}
 	out := newRecordEncoder(h.req.Tenant, h.emit)
 	for i := range found {
-		if err := out.addExemplars(&found[i]); err != nil {
+		if err := out.addExemplars(&found[i], h.req.MinT, h.req.MaxT); err != nil {
 			return err
 		}
 	}
