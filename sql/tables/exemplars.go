@@ -55,7 +55,7 @@ func writeExemplars(ctx context.Context, ts *Schema, w io.Writer, f syntax.Filte
 	}
 	found, err := ts.store.SelectExemplars(ctx, ts.tenant, f.MinT, f.MaxT, all)
 	if err != nil {
-		return fmt.Errorf("select exemplars: %w", err)
+		return err
 	}
 	list, err := exemplarRows(ctx, found)
 	if err != nil {
