@@ -13,6 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"herringbone/internal/human"
+	"herringbone/sql/duck"
 	"herringbone/sql/worker"
 )
 
@@ -97,7 +98,7 @@ func (q *query) runForPlan(how *progress) (*totals, error) {
 
 // duckPlans are DuckDB's own: logical, optimised, physical.
 func (q *query) duckPlans() ([]section, error) {
-	list, err := q.texts("EXPLAIN " + q.statement.Text)
+	list, err := q.texts("EXPLAIN ")
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +122,7 @@ func (q *query) duckPlans() ([]section, error) {
 
 // analyze runs the statement under DuckDB's profiler.
 func (q *query) analyze(ran *totals) ([]section, error) {
-	list, err := q.texts("EXPLAIN (ANALYZE, FORMAT json) " + q.statement.Text)
+	list, err := q.texts("EXPLAIN (ANALYZE, FORMAT json) ")
 	if err != nil {
 		return nil, err
 	}
@@ -153,10 +154,13 @@ func (q *query) analyze(ran *totals) ([]section, error) {
 	return []section{{Kind: "analyzed_plan", Text: q.scan.Hide(b.String())}}, nil
 }
 
-// texts runs a statement that answers with two columns of text.
-func (q *query) texts(statement string) ([]section, error) {
-	rows, err := q.send(statement, worker.QueryOptions{})
+// texts runs the statement behind an EXPLAIN prefix, which returns two columns of text.
+func (q *query) texts(prefix string) ([]section, error) {
+	rows, err := q.send(prefix+q.statement.Text, worker.QueryOptions{})
 	if err != nil {
+		if d := new(duck.Error); errors.As(err, &d) && d.Position >= 0 {
+			d.Position = max(d.Position-len(prefix), 0) // shown expects a position in the statement.
+		}
 		return nil, q.shown(err)
 	}
 	defer rows.Close()

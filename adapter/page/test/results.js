@@ -94,7 +94,7 @@ visit('the SQL graph draws every series, or says that it does not', 'sql', async
 });
 
 visit('SQL errors are located, and late ones have their cause', 'sql', async (page) => {
-  for (const [rest, tab, word] of [['nowhere FROM up', 'table', 'nowhere'], ['where FROM up', 'plan', 'where']]) {
+  for (const [rest, tab, word] of [['nowhere FROM up', 'table', 'nowhere'], ['nowhere FROM up', 'plan', 'nowhere'], ['where FROM up', 'plan', 'where']]) {
     await sql(page, `SELECT 'é😀' ||\n  ${rest}`, tab);
     await page.getByRole('alert').getByText(new RegExp(`^Line 2, column 3: .*${word}`)).waitFor();
     assert.equal(await editor(page).locator('.cm-lintRange-error').innerText(), word);
