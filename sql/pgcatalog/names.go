@@ -32,6 +32,7 @@ func (r *rewriter) nameColumns(l items, correlated bool) (out items) {
 	if correlated && len(ends) > 0 {
 		outerNames = r.unqualifiedNames(l[:l.index("order")])
 	}
+	r.refuseAmbiguousOrder(l, ends)
 	for start := range l {
 		end, ok := ends[start]
 		if !ok || r.err != nil {
@@ -54,6 +55,49 @@ func (r *rewriter) nameColumns(l items, correlated bool) (out items) {
 		}
 	}
 	return nameValues(append(out, l[done:]...))
+}
+
+// refuseAmbiguousOrder rejects an ORDER BY name that different columns have, as PostgreSQL does. DuckDB would use the last one.
+func (r *rewriter) refuseAmbiguousOrder(l items, ends map[int]int) {
+	order := l.index("order")
+	if len(ends) < 2 || !l.at(order+1).is("by") {
+		return
+	}
+	expressions := map[string]map[string]bool{}                  // By name.
+	for start := range l.index("union", "except", "intersect") { // The first query names the columns.
+		end, ok := ends[start]
+		if !ok {
+			continue
+		}
+		name, expression := r.nameAndExpression(l[start:end].withoutQuantifier())
+		if expressions[name] == nil {
+			expressions[name] = map[string]bool{}
+		}
+		expressions[name][expression] = true
+	}
+	for _, key := range l[order+2:].split(",") {
+		isBareName := key.at(0).name != "" && (len(key) == 1 || key[1].is("asc", "desc", "nulls", "limit", "offset", "fetch", ";"))
+		if isBareName && len(expressions[key[0].identifier()]) > 1 {
+			r.refuse("ORDER BY %s is ambiguous, because several columns have that name; give them aliases", syntax.QuoteName(key[0].identifier()))
+		}
+	}
+}
+
+// nameAndExpression returns the name of a column, and a text that is equal for columns with the same value.
+func (r *rewriter) nameAndExpression(column items) (name, expression string) {
+	switch {
+	case column.endsWithAlias():
+		name, column = column[len(column)-1].identifier(), column[:len(column)-1]
+		if column.at(len(column) - 1).is("as") {
+			column = column[:len(column)-1]
+		}
+	case column.needsAlias(), column.isColumnReference():
+		name = r.columnName(column)
+	}
+	if column.isColumnReference() { // Only DuckDB knows whether host and t.host are the same.
+		column = column[len(column)-1:]
+	}
+	return name, strings.TrimSpace(column.String())
 }
 
 func keyword(text string) item {
