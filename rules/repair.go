@@ -105,8 +105,7 @@ func (l lateSamples) oldest(after, until time.Time) (timestamp int64) {
 	return timestamp
 }
 
-// repairState says how far a recording rule has been repaired. It is zero for an alerting rule, and for a rule that a
-// node of version 0.5 evaluates.
+// repairState says how far a recording rule has been repaired. It is zero for an alerting rule.
 type repairState struct {
 	// Version identifies the expression and the schedule. A repair must only overwrite results of the same ones.
 	Version uint64 `json:"version"`

@@ -102,7 +102,7 @@ func (r *rewriter) strict() bool {
 	return r.session.PostgreSQL && !r.sources.introspects()
 }
 
-// strictText is strict for the corrections that release 0.5.0 made in statements that do not use the catalog.
+// strictText is strict for text operations, which are always corrected in statements that do not use the catalog.
 func (r *rewriter) strictText() bool {
 	alwaysCorrected := r.session.PostgreSQL && !r.catalog
 	return r.strict() || alwaysCorrected
@@ -120,7 +120,7 @@ func (r *rewriter) notify(message string) {
 }
 
 // refuseText rejects a string operation whose result can differ. A statement that uses the catalog gets a notice instead,
-// because release 0.5.0 ran it.
+// as the manual promises.
 func (r *rewriter) refuseText(format string, args ...any) {
 	if r.catalog {
 		r.notify("the result may differ from PostgreSQL's: " + fmt.Sprintf(format, args...))

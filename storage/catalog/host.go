@@ -42,8 +42,7 @@ func (host) CheckTotals(ctx context.Context, t *transaction) error {
 }
 
 // OtherWriters reports whether other nodes that write to the bucket hold leases, and can be asked. Query nodes neither commit
-// nor answer. Nodes of 0.5.0 cannot answer, and must not keep a cluster with several endpoints from upgrading node by node.
-// For the others, see AnswersAddressChecks.
+// nor answer. For the others, see AnswersAddressChecks.
 func (h host) OtherWriters(ctx context.Context, self string) (bool, error) {
 	nodes, err := h.Descriptions(ctx, NodeLeasePrefix, 0)
 	if err != nil {

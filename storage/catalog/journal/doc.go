@@ -10,6 +10,10 @@
 //	Running        run.go polls the log; provisional.go and outage.go cover outages of the bucket and of the database
 //	Commands       move.go, import.go and dump.go
 //
+// Use Read and Write, unless one of these applies. Verified and VerifiedWrite also check the database against this node's history,
+// which a snapshot and a commit need. WriteInOrder and WriteQueued are for rows that are not logged. ReadUnchecked and WriteUnchecked
+// skip the log's protection, so each use needs a reason.
+//
 // A Journal without Options.Log is valid. Commands use one to inspect a catalog, and to change one that has no log position.
 //
 // The tests are in package catalog, because they commit real edits.
