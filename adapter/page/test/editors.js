@@ -134,7 +134,7 @@ visit('completion and Explore quote keywords and dotted names', '-/healthy', asy
     await graph(page, 1).waitFor();
   }
   await page.goto(`${base}query`);
-  for (const [typed, name, text] of [['construc', 'constructor', 'constructor'], ['zzdot', 'zz.dotted', '{"zz.dotted"}'], ['sum by (zzl', 'zz.label', 'sum by ("zz.label")']]) {
+  for (const [typed, name, text] of [['construc', 'constructor', 'constructor'], ['zzdot', 'zz.dotted', '{"zz.dotted"}'], ['zz.do', 'zz.dotted', '{"zz.dotted"}'], ['sum by (zzl', 'zz.label', 'sum by ("zz.label")']]) {
     await fill(editor(page), typed);
     await complete(page, name);
     assert.equal(await textOf(editor(page)), text);

@@ -39,6 +39,9 @@ visit('a label value narrows the plot, and the back button undoes it', 'explore?
   await page.getByRole('img', { name: 'Graph of 8 series' }).waitFor();
   await page.goBack();
   await page.getByRole('img', { name: 'Graph of 3 series' }).waitFor();
+  await page.locator('.legend').getByRole('button', { name: /^404 / }).click();
+  await page.reload(); // An isolated series is in the link.
+  await page.locator('.legend').getByRole('button', { name: /^404 /, pressed: true }).waitFor();
 });
 
 visit('a native histogram is a heat map with exemplars', 'explore?metric=http_request_duration_seconds&range=7200', async (page) => {

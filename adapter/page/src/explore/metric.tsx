@@ -27,13 +27,15 @@ export function MetricView({ metric: listed, params }: { metric: Metric; params:
   const filters = useMemo(() => parseLabels(params.get('labels')), [params]);
   const wanted = params.get('by') ?? undefined;
   const mode = modes.find(([name]) => name === params.get('as'))?.[0];
-  const show = (t: TimeWindow, labels: Labels, by = wanted, as = mode) => {
+  const selected = params.getAll('only');
+  const show = (t: TimeWindow, labels: Labels, { by = wanted, as = mode, only = selected } = {}) => {
     const next = new URLSearchParams({ metric: listed.name, range: String(t.range) });
     if (t.end) next.set('end', String(t.end));
     if (t.refresh) next.set('refresh', duration(t.refresh));
     if (Object.keys(labels).length > 0) next.set('labels', JSON.stringify(labels));
     if (by !== undefined) next.set('by', by);
     if (as) next.set('as', as);
+    for (const name of only) next.append('only', name);
     go('explore', next);
   };
   // Looking at a metric must not remove it from the list of unused metrics.
@@ -67,9 +69,9 @@ export function MetricView({ metric: listed, params }: { metric: Metric; params:
       <div className="toolbar">
         <div className="split">
           <h2>{suggestion?.about ?? 'Graph'}</h2>
-          {found && ['counter', 'histogram'].includes(drawnAs) && <Choice label="Show as" options={modes} value={raw ? 'raw' : 'rate'} onChange={(as) => show(time, filters, wanted, as)} />}
+          {found && ['counter', 'histogram'].includes(drawnAs) && <Choice label="Show as" options={modes} value={raw ? 'raw' : 'rate'} onChange={(as) => show(time, filters, { as })} />}
           {choices.length > 2 && (
-            <select aria-label="Group by" value={split} onChange={(e) => show(time, filters, e.target.value)}>
+            <select aria-label="Group by" value={split} onChange={(e) => show(time, filters, { by: e.target.value })}>
               {choices.map((c) => <option key={c} value={c}>{c === eachSeries ? 'Individual series' : c === together ? 'All series combined' : `By ${c}`}</option>)}
             </select>
           )}
@@ -85,6 +87,8 @@ export function MetricView({ metric: listed, params }: { metric: Metric; params:
             suggestion={plotted}
             series={split === eachSeries && drawnAs !== 'histogram' ? found.count : undefined}
             time={time}
+            selected={selected}
+            onSelect={(only) => show(time, filters, { only })}
             onZoom={(a, b) => show({ ...time, range: Math.max(1, Math.round(b - a)), end: Math.round(b) }, filters)}
             onGaugeHistogram={() => setGaugeSelector(from)}
           />

@@ -15,6 +15,9 @@ interface Props {
   /** How many lines there should be, if that is known. */
   series?: number;
   time: TimeWindow;
+  /** The names of the lines that are shown alone. */
+  selected: string[];
+  onSelect: (names: string[]) => void;
   onZoom: (from: number, to: number) => void;
   /** Called if PromQL warns that a histogram under rate is not a counter. Neither its name nor its metadata says so. */
   onGaugeHistogram: () => void;
@@ -31,7 +34,7 @@ const plotOf = reader('suggested plot', async ({ queries, heatmap, ...time }: Pi
   return { window, exemplars, histograms, notes: [...new Set(results.flatMap((r) => r.notes))], grid: grids.length === 1 ? grids[0]! : named(grids, queries) };
 });
 
-export function SuggestedPlot({ suggestion: { queries, heatmap, unit }, series = 0, time, onZoom, onGaugeHistogram }: Props) {
+export function SuggestedPlot({ suggestion: { queries, heatmap, unit }, series = 0, time, selected, onSelect, onZoom, onGaugeHistogram }: Props) {
   const asked = useRead(plotOf({ queries, heatmap, range: time.range, end: time.end }), { refresh: refreshMillis(time) });
   const isRate = queries[0]!.expr.includes('rate(');
   const isGaugeHistogram = asked.data?.notes.some((note) => note.includes(notCounterWarning));
@@ -47,7 +50,7 @@ export function SuggestedPlot({ suggestion: { queries, heatmap, unit }, series =
               <Notes texts={drawn > 0 && drawn < series ? [...notes, `Not drawn: ${count(series - drawn, 'series', 'series')} without data in this time range.${why}`] : notes} />
               {drawn === 0 && <Empty>No data in this time range.{why}</Empty>}
               {histograms.length > 0 && <HeatMap series={histograms} range={window} unit={unit} countUnit={isRate ? '/s' : ''} exemplars={exemplars} onZoom={onZoom} />}
-              {grid.lines.length > 0 && <Graph grid={grid} unit={unit} onZoom={onZoom} />}
+              {grid.lines.length > 0 && <Graph grid={grid} unit={unit} selected={selected} onSelect={onSelect} onZoom={onZoom} />}
             </>
           );
         }}
