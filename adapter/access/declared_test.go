@@ -93,6 +93,7 @@ func TestDeclaredFileFormat(t *testing.T) {
 		"one short line":       {text: oldValue + "\n" + newValue[:31], values: []string{oldValue}, problem: "line 2: a value must have at least 32"},
 		"blank":                {text: " \n", problem: "is empty"},
 		"folded by YAML":       {text: oldValue + " " + newValue, problem: "without spaces"},
+		"two files with a BOM": {text: "\ufeff" + oldValue + "\r\n\ufeff" + newValue, values: []string{oldValue, newValue}},
 		"UTF-16 with a BOM":    {text: "\xff\xfe" + strings.Repeat("a\x00", 40), values: []string{strings.Repeat("a", 40)}},
 		"UTF-16":               {text: strings.Repeat("a\x00", 40), problem: "ASCII"},
 		"stored token":         {text: tokenPrefix + oldValue, problem: "reserved"},

@@ -30,7 +30,7 @@ func readValues(path string) (values []string, problem error) {
 		return nil, err
 	}
 	for n, line := range strings.Split(string(text), "\n") {
-		value := strings.TrimSpace(line)
+		value := strings.TrimSpace(strings.TrimPrefix(line, "\uFEFF")) // Concatenated files each have a mark.
 		if value == "" || strings.HasPrefix(value, "#") {
 			continue
 		}
