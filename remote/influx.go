@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/influxdata/line-protocol/v2/lineprotocol"
 	"golang.org/x/text/encoding/unicode"
@@ -144,6 +145,9 @@ func (d *influxDecoder) readParameters(path string, query url.Values) (allOrNoth
 
 // normalize returns the body of a write as UTF-8 without a byte order mark, as plainReader does for an import.
 func (d *influxDecoder) normalize(body []byte) ([]byte, error) {
+	if len(body) == 0 || body[0] < utf8.RuneSelf { // No mark starts like that, so nearly all writes need no copy.
+		return body, nil
+	}
 	size := 3 * len(body) / 2 // Two bytes of UTF-16 become at most three of UTF-8.
 	if err := d.charge(int64(size)); err != nil {
 		return nil, err
