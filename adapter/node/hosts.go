@@ -22,13 +22,17 @@ import (
 // healthPaths reveal nothing, and load balancers and agents probe them under any name.
 var healthPaths = []string{"/-/healthy", "/-/ready", "/health", "/ping"}
 
+// containerHosts are the names under which Docker and Podman containers reach their machine. The domain .internal is
+// reserved, so no web page can have them.
+var containerHosts = []string{"host.docker.internal", "host.containers.internal"}
+
 // checkHost rejects unknown host names while the node has no authentication. Unless it is insecure, such a node only listens on loopback.
 func (n *node) checkHost(location server.Location, next http.Handler) http.Handler {
 	if n.options.Insecure {
 		return next
 	}
 	machine, _ := os.Hostname() // Without it, the other names still work.
-	own := []string{"localhost", hostName(machine), hostName(n.options.ListenAddress), hostName(location.Host())}
+	own := append([]string{"localhost", hostName(machine), hostName(n.options.ListenAddress), hostName(location.Host())}, containerHosts...)
 	reject := n.routes.unknownHost()
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if !mayBeRebound(req, own) || n.auth.Mode() == access.ByToken || n.credentials.Authenticates() {
