@@ -62,8 +62,8 @@ func TestPackages(t *testing.T) {
 		t.Run(kind, func(t *testing.T) { testPackage(t, dir, kind) })
 		t.Run("linked-"+kind, func(t *testing.T) { testLinkedConfiguration(t, dir, kind) })
 		t.Run("bench-"+kind, func(t *testing.T) { testBenchPackage(t, dir, kind) })
+		t.Run("restart-"+kind, func(t *testing.T) { testRestartAfterCheck(t, dir, kind) })
 	}
-	t.Run("restart", func(t *testing.T) { testRestartAfterCheck(t, dir) })
 	t.Run("checklist", func(t *testing.T) { testChecklist(t, dir) })
 }
 
@@ -198,11 +198,17 @@ func testLinkedConfiguration(t *testing.T, dir, kind string) {
 	}
 }
 
-// systemdStandIns make the package's scripts find systemd. systemd-run applies the user and the environment file, and
-// deb-systemd-invoke reports what it was asked to do.
+// systemdStandIns make the package's scripts find systemd. systemd-run applies the user and the environment file.
+// systemctl records a restart in /restarted, unless the unit refused it at the last reload.
 const systemdStandIns = `mkdir -p /run/systemd/system; cd /usr/local/bin
-echo '#!/bin/sh' > systemctl
-printf '#!/bin/sh\necho "invoked $1"\n' > deb-systemd-invoke
+cat > systemctl <<'EOF'
+#!/bin/sh
+case "$*" in
+*daemon-reload) cat /run/systemd/system/herringbone.service.d/*.conf > /loaded 2>/dev/null || true ;;
+*restart*) ! grep -qx RefuseManualStop=yes /loaded && touch /restarted ;;
+esac
+EOF
+cp systemctl deb-systemd-invoke
 cat > systemd-run <<'EOF'
 #!/bin/sh -a
 while [ "${1#--}" != "$1" ]; do
@@ -217,22 +223,36 @@ EOF
 chmod +x *; mv * /usr/bin/`
 
 // testRestartAfterCheck: an upgrade leaves the service running if the new version would not start, and says why.
-func testRestartAfterCheck(t *testing.T, dir string) {
-	s := newDebian(t, dir, "restart")
-	s.install(packageFile(t, dir, "1.0.0", "herringbone", "deb"))
+func testRestartAfterCheck(t *testing.T, dir, kind string) {
+	s := newDebian(t, dir, "restart-"+kind)
+	s.install(packageFile(t, dir, "1.0.0", "herringbone", kind))
 	s.run("sh", "-euc", systemdStandIns)
-	run(t, "cp", packageFile(t, dir, "1.1.0~rc1", "herringbone", "deb"), filepath.Join(s.root, "package.deb"))
+	versions := []string{"1.0.0", "1.1.0~rc1"}
+	replace := func() string { // Installs the other version, and returns the output.
+		slices.Reverse(versions)
+		file := packageFile(t, dir, versions[0], "herringbone", kind)
+		if kind == "deb" {
+			run(t, "cp", file, filepath.Join(s.root, "package.deb"))
+			return s.run("dpkg", "--install", "/package.deb")
+		}
+		out, err := exec.CommandContext(t.Context(), "rpm", "--root="+s.root, "--upgrade", "--oldpackage", "--nodeps", file).CombinedOutput()
+		if err != nil {
+			t.Fatalf("rpm: %v: %s", err, out)
+		}
+		return string(out)
+	}
 	for name, tt := range map[string]struct{ config, variables, problem string }{
 		"valid":       {config: "storage: {retention: 90d}"},
 		"removed key": {config: "query: {split_range: true}", problem: `unknown key "split_range"`},
 		"exposed":     {variables: "HERRINGBONE_WEB_LISTEN_ADDRESS=0.0.0.0:9201", problem: "refusing to listen"},
 	} {
 		s.run("sh", "-euc", `echo "$1" > /etc/herringbone/herringbone.yml; echo "$2" > /etc/default/herringbone`, "sh", tt.config, tt.variables)
-		out := s.run("dpkg", "--install", "/package.deb")
-		restarted, explained := strings.Contains(out, "invoked restart"), strings.Contains(out, "was not restarted")
+		out := replace()
+		restarted, explained := os.Remove(filepath.Join(s.root, "restarted")) == nil, strings.Contains(out, "was not restarted")
 		if restarted != (tt.problem == "") || explained == restarted || !strings.Contains(out, tt.problem) {
 			t.Errorf("%s:\n%s", name, out)
 		}
+		s.run("sh", "-euc", "systemctl restart herringbone; rm /restarted") // The administrator can restart it afterwards.
 	}
 }
 

@@ -22,6 +22,7 @@ contents:
   - { src: ../monitoring/rules.yml, dst: /usr/share/herringbone/rules.yml, file_info: { mode: 0644 } }
   - { src: ../monitoring/grafana, dst: /usr/share/herringbone/grafana, type: tree }
   - { src: ../systemd/herringbone.default, dst: /usr/share/herringbone/default, file_info: { mode: 0644 } }
+  - { src: scripts/check-upgrade.sh, dst: /usr/share/herringbone/check-upgrade, file_info: { mode: 0755 } }
   - { src: scripts/configure.sh, dst: /usr/share/herringbone/configure, file_info: { mode: 0755 } }
   - { src: "${TREE}/usr/share/bash-completion/completions/herringbone", dst: /usr/share/bash-completion/completions/herringbone, expand: true }
   - { src: "${TREE}/usr/share/fish/vendor_completions.d/herringbone.fish", dst: /usr/share/fish/vendor_completions.d/herringbone.fish, expand: true }
@@ -44,4 +45,5 @@ deb:
   predepends: [passwd]
   compression: zstd
 rpm:
+  scripts: { posttrans: scripts/rpm-posttrans.sh }
   compression: zstd

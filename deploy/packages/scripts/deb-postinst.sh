@@ -14,17 +14,8 @@ fi
 [ -d /run/systemd/system ] || exit 0
 systemctl --system daemon-reload >/dev/null || true
 
-# systemd runs the check with the user, the variables and the flags of the service.
-check_config() {
-	systemd-run --quiet --wait --pipe --collect --uid=herringbone --gid=herringbone \
-		--property=EnvironmentFile=-/etc/default/herringbone --property=LimitNOFILE=65536 \
-		/usr/bin/herringbone check-config --config.file=/etc/herringbone/herringbone.yml --data.dir=/var/lib/herringbone </dev/null
-}
-
 if [ -z "$2" ]; then
 	deb-systemd-invoke start $unit || true
-elif check_config; then
+elif /usr/share/herringbone/check-upgrade; then
 	deb-systemd-invoke restart $unit || true
-else
-	echo "herringbone was not restarted, because the configuration check above failed. Fix the cause, and run: systemctl restart herringbone" >&2
 fi
