@@ -33,14 +33,10 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 	if err != nil {
 		return err
 	}
-	if err := checkWeb(cli.flags, cfg); err != nil {
+	if err := checkDataDir(cli.DataDir, cfg); err != nil {
 		return err
 	}
-	if len(cfg.Tokens) > 0 && cfg.Tenants.Mode == "" { // Only the store knows whether the node would start.
-		return errors.New("tokens are declared without tenants.mode, so the node does not start unless the store already has multi-tenancy: " +
-			"set tenants.mode to token, or to off until all clients have their tokens")
-	}
-	if err := checkDataDir(cli.DataDir, cfg); err != nil {
+	if err := checkAccess(ctx, cli, cfg, stdout); err != nil {
 		return err
 	}
 	ruleSet, err := cfg.LoadRuleFiles(nil)
@@ -114,8 +110,22 @@ func checkOutside(ctx context.Context, cfg config.Config) []error {
 	return []error{descriptors, password, datadir.CheckCatalog(cfg.Catalog), bucket, node.CheckCluster(ctx, cfg)}
 }
 
+// checkAccess makes the checks of a start that depend on the store's tenant mode.
+func checkAccess(ctx context.Context, cli *commandLine, cfg config.Config, stdout io.Writer) error {
+	mode, err := datadir.StartMode(ctx, cfg, cli.DataDir, cli.connect)
+	if err != nil { // A node can start while its catalog is unavailable.
+		if _, err := fmt.Fprintf(stdout, "WARNING: could not read the tenant mode from the catalog, assuming %s: %v\n", mode, err); err != nil {
+			return err
+		}
+	}
+	if err := cfg.Tenants.Authenticator().CheckStart(mode, cfg.Declarations()); err != nil {
+		return fmt.Errorf("%w (checked with --data.dir=%s)", err, cli.DataDir)
+	}
+	return checkWeb(cli.flags, cfg, mode)
+}
+
 // checkWeb checks what the flags say about the HTTP server, without listening.
-func checkWeb(f flags, cfg config.Config) error {
+func checkWeb(f flags, cfg config.Config, mode access.Mode) error {
 	if _, err := server.ParseLocation(f.ExternalURL, f.RoutePrefix); err != nil {
 		return err
 	}
@@ -123,7 +133,7 @@ func checkWeb(f flags, cfg config.Config) error {
 	if err != nil {
 		return err
 	}
-	if cfg.Tenants.ConfiguredMode() == access.ByToken {
+	if mode == access.ByToken {
 		if e, err = e.WithTokens(); err != nil {
 			return err
 		}

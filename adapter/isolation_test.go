@@ -133,6 +133,73 @@ func TestTokensThatProtectNothing(t *testing.T) {
 	p.stop(t)
 }
 
+// declaring returns the path of a configuration file, and a tokens block for it with one token, which has the given grant.
+func declaring(t *testing.T, grant string) (file, tokens string) {
+	t.Helper()
+	file = configFile(t, "")
+	writeFile(t, filepath.Join(filepath.Dir(file), "shop.token"), strings.Repeat("a", 32))
+	return file, "tokens: [{name: shop, file: shop.token, permissions: [read], " + grant + "}]\n"
+}
+
+func TestMoveFromHeaderModeToDeclaredTokens(t *testing.T) {
+	t.Parallel()
+	const header, remedy = "tenants: {mode: header}", `token "shop" protects nothing`
+	dir := t.TempDir()
+	file, tokens := declaring(t, `tenant: default, selectors: ['{namespace="shop"}']`)
+	client := []string{tenantHeader, "default", "Authorization", "Bearer " + strings.Repeat("a", 32)}
+	writeFile(t, file, header)
+	p := startNode(t, dir, "--config.file="+file, "--web.enable-lifecycle")
+	p.wantExchanges(t, exchange{writeOrders, client, 204, ""})
+	writeFile(t, file, tokens+header)
+	operator, err := adapterCommand("token", "first", "--data.dir="+dir).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.wantExchanges(t, exchange{"POST /-/reload", []string{"Authorization", "Bearer " + strings.TrimSpace(string(operator))}, 400, "protects nothing"})
+	p.stop(t)
+	for _, text := range []string{tokens + header, tokens} {
+		writeFile(t, file, text)
+		wantOutput(t, 1, remedy, "check-config", file, "--data.dir="+dir)
+		wantOutput(t, 1, "protects nothing", "--config.file="+file, "--data.dir="+dir, "--web.listen-address=127.0.0.1:0")
+	}
+
+	wantOutput(t, 0, "", "tenant", "mode", "token", "--data.dir="+dir)
+	writeFile(t, file, tokens+"tenants: {mode: token}")
+	p = startNode(t, dir, "--config.file="+file)
+	p.wantExchanges(t, exchange{writeOrders, client, 403, ""}, exchange{readOrders, client, 200, noOrders})
+	p.stop(t)
+
+	file, tokens = declaring(t, "operator: true")
+	writeFile(t, file, tokens+header)
+	wantOutput(t, 0, "SUCCESS", "check-config", file)
+	writeFile(t, file, tokens+"tenants: {mode: header, require_header: false}")
+	wantOutput(t, 1, remedy, "check-config", file)
+}
+
+func TestCheckConfigUsesTheModeOfTheStore(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file, tokens := declaring(t, "tenant: default")
+	check := func(config string, code int, want string, flags ...string) {
+		t.Helper()
+		writeFile(t, file, config)
+		wantOutput(t, code, want, append([]string{"check-config", file, "--data.dir=" + dir}, flags...)...)
+	}
+	check(tokens+"tenants: {mode: off}", 0, "SUCCESS")
+	p := startNode(t, dir, "--config.file="+file)
+	check(tokens, 1, "protect nothing")
+	check(tokens+"tenants: {mode: token}", 0, "SUCCESS") // No mode is recorded yet.
+	wantOutput(t, 0, "", "tenant", "mode", "token", "--data.dir="+dir)
+	const conflict = "the tenant mode of this store is token"
+	check(tokens+"tenants: {mode: off}", 1, conflict)
+	check(tokens, 0, "SUCCESS")
+	p.stop(t)
+	check("tenants: {mode: header}", 1, conflict)
+	check("", 1, "basic_auth_users", "--web.config.file="+servertest.MakeWebFiles(t).Both)
+	check(tokens, 0, "SUCCESS")
+	startNode(t, dir, "--config.file="+file).stop(t)
+}
+
 // rebound are the headers of a web page whose name resolves to the node's address.
 var rebound = []string{"Host", "page.example:9201", "Origin", "http://page.example:9201"}
 
@@ -152,13 +219,14 @@ func TestUnknownHostIsRejected(t *testing.T) {
 		exchange{readOrders, withoutOrigin, 400, remedy},
 		exchange{"GET /", withoutOrigin, 400, remedy},
 		exchange{readOrders, []string{"Host", "localhost.page.example"}, 400, remedy},
+		exchange{readOrders, []string{"Host", "host.docker.internal.page.example"}, 400, remedy},
 		exchange{readOrders, []string{"Host", "127.0.0.1.page.example"}, 400, remedy},
 		exchange{readOrders, nil, 200, noOrders},
 		exchange{writeOrders, withoutOrigin, 204, ""},
 		exchange{"GET /-/ready", withoutOrigin, 200, ""},
 		exchange{"GET /ping", withoutOrigin, 204, ""},
 	)
-	for _, host := range []string{"localhost", "LocalHost.:8080", "[::1]:9201", "[::1]", "192.0.2.1", machine + ":9201"} {
+	for _, host := range []string{"localhost", "LocalHost.:8080", "[::1]:9201", "[::1]", "192.0.2.1", machine + ":9201", "host.docker.internal:9201", "host.containers.internal"} {
 		p.wantExchanges(t, exchange{readOrders, []string{"Host", host}, 200, someOrders})
 	}
 	p.stop(t)

@@ -133,8 +133,11 @@ func (c *tenantCommands) runMode(ctx context.Context, f flags, cfg config.Config
 		fmt.Fprintln(os.Stderr, "Warning: tokens no longer protect data. Unless a proxy sets the header, any client can access any tenant.")
 	}
 	next := fmt.Sprintf("Set tenants.mode to %s in", mode)
-	if mode == access.Off {
+	switch mode {
+	case access.Off:
 		next = "Remove tenants.mode and any tokens block from"
+	case access.ByHeader:
+		next = "Set tenants.mode to header, and keep only operator tokens, in"
 	}
 	_, err = fmt.Fprintf(stdout, "The tenant mode is now %s. Running nodes adopt it within 10 seconds. %s their configuration files before they restart.\n", mode, next)
 	return err

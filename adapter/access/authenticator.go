@@ -439,7 +439,11 @@ func (g *Authenticator) identify(r *http.Request, need Requirement) (*identity, 
 	case len(names) == 1 && name == "":
 		return nil, httpErrorf(http.StatusUnauthorized, "the %s header is empty", TenantHeader)
 	case s.mode == ByHeader:
-		return g.identifyByHeader(r, need, name)
+		i, err := g.identifyByHeader(r, need, name)
+		if err != nil || i.token != nil {
+			return i, err
+		}
+		return g.limitByToken(r, need, i)
 	}
 	idToken, err := g.idToken(r)
 	if err != nil {

@@ -25,5 +25,6 @@ func (g *Authenticator) retryIfStoreInDoubt(need Requirement, denial error) erro
 
 // isRetriedWrite reports whether an error has status 503 only so that a writer keeps its samples.
 func isRetriedWrite(err error) bool {
-	return errors.Is(err, errRenewToken) || errors.Is(err, errSeparateKeys) || errors.Is(err, errTokenFileUnusable) || errors.Is(err, errStoreInDoubt)
+	return errors.Is(err, errRenewToken) || errors.Is(err, errSeparateKeys) || errors.Is(err, errTokenFileUnusable) || errors.Is(err, errStoreInDoubt) ||
+		errors.Is(err, errTokenForbidsWrite)
 }

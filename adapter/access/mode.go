@@ -51,6 +51,15 @@ func parseModeRecord(text string) (Mode, error) {
 	return ParseMode(r.Mode)
 }
 
+// PeekMode returns the recorded mode, or fallback if there is none. peek returns the value of an access record, or "".
+func PeekMode(peek func(name string) (string, error), fallback Mode) (Mode, error) {
+	text, err := peek(modeKey)
+	if err != nil || text == "" {
+		return fallback, err
+	}
+	return parseModeRecord(text)
+}
+
 // SetMode records the mode in the catalog. Running nodes adopt it when they next read the catalog.
 func SetMode(ctx context.Context, store Store, m Mode) error {
 	return store.UpdateAccess(ctx, modeKey, func(string) (string, error) { return m.record(), nil })
@@ -130,11 +139,24 @@ func (g *Authenticator) Assume(m Mode) {
 // or its declared tokens would protect nothing.
 func (g *Authenticator) CheckMode() error {
 	s := g.modeState()
-	if g.conflicts(s.mode) {
-		return series.Errorf(series.ErrInvalid, `tenants.mode is %[1]s, but the tenant mode of this store is %[2]s: remove the setting to use the store's mode, or change the mode for all nodes with "herringbone tenant mode %[1]s"`,
-			g.Configured, s.mode)
+	var declared []Declaration
+	for _, d := range g.Declared.current().declarations {
+		declared = append(declared, Declaration{Name: d.Name, Grant: Grant{Operator: d.Operator}})
 	}
-	return cmp.Or(s.err, g.checkTokensProtect(len(g.Declared.current().declarations) > 0))
+	return cmp.Or(g.checkConflict(s.mode), s.err, g.checkTokensProtect(s.mode, declared))
+}
+
+// CheckStart is CheckMode, without Allow, for a node that would start in the mode m with the given tokens.
+func (g *Authenticator) CheckStart(m Mode, declared []Declaration) error {
+	return cmp.Or(g.checkConflict(m), g.checkTokensProtect(m, declared))
+}
+
+func (g *Authenticator) checkConflict(m Mode) error {
+	if !g.conflicts(m) {
+		return nil
+	}
+	return series.Errorf(series.ErrInvalid, `tenants.mode is %[1]s, but the tenant mode of this store is %[2]s: remove the setting to use the store's mode, or change the mode for all nodes with "herringbone tenant mode %[1]s"`,
+		g.Configured, m)
 }
 
 func (g *Authenticator) conflicts(m Mode) bool {

@@ -16,33 +16,23 @@ var errTenantsDisabled = &httpError{http.StatusServiceUnavailable, "multi-tenanc
 
 // identifyWithoutTenants is identify for the mode Off.
 func (g *Authenticator) identifyWithoutTenants(r *http.Request, need Requirement) (*identity, error) {
-	if g.ExplicitOff || need.impliedTenant {
+	if g.ExplicitOff {
 		return anonymous, nil
 	}
 	for _, name := range r.Header.Values(TenantHeader) {
-		if name == "" || name == string(series.DefaultTenant) {
-			continue
+		if name != "" && name != string(series.DefaultTenant) && !need.impliedTenant {
+			return nil, tenantsDisabled(need, fmt.Sprintf("the request names the tenant %.200q", name), ByHeader)
 		}
-		err := fmt.Errorf("the request names the tenant %.200q, but %w: set tenants.mode to header to separate tenants, or to off to use the default tenant for all requests",
-			name, errTenantsDisabled)
-		if need.Right != Write {
-			err = &httpError{http.StatusBadRequest, err.Error()}
-		}
-		return nil, err
 	}
-	return anonymous, nil
+	return g.limitByToken(r, need, anonymous)
 }
 
-// CheckDeclarations returns an error if tokens are configured, but no request needs one because tenants.mode was forgotten.
-// While the mode is unknown it returns nil, and CheckMode checks the tokens later.
-func (g *Authenticator) CheckDeclarations(configured []Declaration) error {
-	return g.checkTokensProtect(len(configured) > 0)
-}
-
-func (g *Authenticator) checkTokensProtect(declared bool) error {
-	if !declared || g.ExplicitOff || g.mode.Load() == modeUnknown || g.Mode() != Off {
-		return nil
+// tenantsDisabled returns the error for a request that needs another mode, for the given reason.
+func tenantsDisabled(need Requirement, reason string, needed Mode) error {
+	err := fmt.Errorf("%s, but %w: set tenants.mode to %s to separate tenants, or to off to use the default tenant for all requests",
+		reason, errTenantsDisabled, needed)
+	if need.Right != Write {
+		return &httpError{http.StatusBadRequest, err.Error()}
 	}
-	return series.Errorf(series.ErrInvalid, "tokens are declared, but multi-tenancy is disabled, so they protect nothing: "+
-		"set tenants.mode to token, or to off until all clients have their tokens")
+	return err
 }

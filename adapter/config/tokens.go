@@ -30,3 +30,8 @@ func (c *Config) resolveTokenFiles(dir string) {
 		}
 	}
 }
+
+// Authenticator returns an authenticator with the settings of the tenants block.
+func (t TenantsConfig) Authenticator() *access.Authenticator {
+	return &access.Authenticator{Configured: t.ConfiguredMode(), ExplicitOff: t.ExplicitOff(), RequireHeader: t.RequireHeader}
+}

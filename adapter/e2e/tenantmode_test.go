@@ -59,10 +59,16 @@ func TestTenantMode(t *testing.T) {
 		if out := runCommand(t, false, conflicting.args...); !strings.Contains(out, "the tenant mode of this store is token") {
 			t.Errorf("node in mode %s: %s", mode, out)
 		}
+		if out := runCommand(t, false, "check-config", conflicting.config, "--data.dir="+plain.dir); !strings.Contains(out, "the tenant mode of this store is token") {
+			t.Errorf("check-config in mode %s: %s", mode, out)
+		}
 	}
 
 	plain.process.stop()
 	postgres.Stop()
+	if out := command("check-config", "--data.dir="+plain.dir); !strings.Contains(out, "assuming token") {
+		t.Errorf("check-config without the catalog: %s", out)
+	}
 	plain.startReady()
 	check(
 		wantStatus(plain.server, http.MethodPost, write, http.StatusUnauthorized),

@@ -195,7 +195,8 @@ func (n *node) openAndRun(ctx context.Context, hangups <-chan os.Signal) (err er
 }
 
 func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVar) *node {
-	gate := &access.Authenticator{Configured: cfg.Tenants.ConfiguredMode(), ExplicitOff: cfg.Tenants.ExplicitOff(), RequireHeader: cfg.Tenants.RequireHeader, Log: log}
+	gate := cfg.Tenants.Authenticator()
+	gate.Log = log
 	n := &node{auth: gate, options: o, cfg: cfg, log: log, level: level, started: time.Now(), life: &life{writes: cfg.Roles.Has(config.Ingest)}, registry: newRegistry(), tracker: queries.NewTracker(), askedFor: queries.NewNames()}
 	n.life.probes = n.probes()
 	n.life.admits = func() error { return errors.Join(gate.Ready(), n.credentials.Ready()) }
