@@ -3,6 +3,7 @@
 # Before you install, set your database and bucket below, and create the four Secrets.
 # docs/getting-started/kube-prometheus-stack.md shows how, with cert-manager for the certificates.
 # An existing single node must be migrated first, which that guide also covers.
+insecure: null # Undoes insecure: true in an earlier values file.
 replicas: 3
 readers: 2
 readerDisruptionBudget: { maxUnavailable: 1 }
