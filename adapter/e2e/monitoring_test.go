@@ -235,6 +235,7 @@ func (h *handbook) checkRules(t *testing.T) {
 	for _, name := range []string{
 		"herringbone_compactor_retention_period_seconds", "herringbone_compactor_size_cutoff_timestamp_seconds",
 		"herringbone_forward_dropped_bytes_total", "herringbone_forward_expired_samples_total", "herringbone_forward_refused_samples_total", "herringbone_forward_held_bytes",
+		"herringbone_forward_retrying_requests",
 	} {
 		if strings.Contains(string(reference), "`"+name+"`") {
 			names = append(names, name)

@@ -53,8 +53,10 @@ type endpoint struct {
 	sentMetadata           sentMetadata
 
 	sent, rejected, expired, dropped prometheus.Counter
+	retrying                         prometheus.Gauge
 	log                              *slog.Logger
 	rejectionLog, retryLog           logLimiter
+	histogramLog                     logLimiter
 }
 
 // splitTenantHeader separates a configured tenant header from the other headers. Sent with every request, it would merge
@@ -93,7 +95,7 @@ func newEndpoint(r *promconfig.RemoteWriteConfig, o Options, m *forwardMetrics) 
 		maxSamples: c.MaxSamplesPerSend, ageLimit: time.Duration(c.SampleAgeLimit), batchDeadline: max(time.Duration(c.BatchSendDeadline), time.Millisecond),
 		minBackoff: max(time.Duration(c.MinBackoff), time.Millisecond), maxBackoff: max(time.Duration(c.MaxBackoff), time.Millisecond),
 		sent: m.sent.WithLabelValues(name), rejected: m.rejected.WithLabelValues(name),
-		expired: m.expired.WithLabelValues(name), dropped: m.dropped.WithLabelValues(name),
+		expired: m.expired.WithLabelValues(name), dropped: m.dropped.WithLabelValues(name), retrying: m.retrying.WithLabelValues(name),
 	}
 	if r.MetadataConfig.Send {
 		to.metadataInterval = cmp.Or(time.Duration(r.MetadataConfig.SendInterval), time.Minute)
@@ -187,6 +189,9 @@ type forwardRequest struct {
 // add adds a record to r, after sending r if the record does not fit or has a sample that is not newer than those
 // of its series in r. An exact repeat of the last sample, as OTLP's target_info often is, is harmless.
 func (s *sender) add(ctx context.Context, r *forwardRequest, t series.Tenant, p payload) error {
+	if !s.histograms { // The record may have been queued before that was set.
+		p = p.withoutHistograms()
+	}
 	slots := p.appendSlots(nil)
 	late := slices.ContainsFunc(slots, func(slot queuedSample) bool {
 		newest, known := r.newest[slot.series]
@@ -215,17 +220,26 @@ func (s *sender) flush(ctx context.Context, r *forwardRequest) error {
 }
 
 // post retries one request until the receiver accepts it or rejects it permanently, or ctx is done. It removes expired
-// samples from records, and returns the status of the last response.
+// samples and refused histograms from records, and returns the status of the last response.
 func (s *sender) post(ctx context.Context, t series.Tenant, records []payload) (int, error) {
+	hasFailed := false
 	for attempt, backoff := 0, s.minBackoff; ; attempt, backoff = attempt+1, min(2*backoff, s.maxBackoff) {
 		if err := work.Sleep(ctx, time.Until(time.Unix(0, s.notBefore.Load()))); err != nil {
 			return 0, err
 		}
 		x := &exchange{tenant: t}
 		err := s.attempt(context.WithValue(ctx, exchangeKey{}, x), records, attempt)
+		if refusesHistograms(err) && s.dropHistograms(t, records, err) {
+			continue
+		}
 		redirected := x.status/100 == 3 // The client could not follow.
 		if err == nil || ctx.Err() != nil || !redirected && !errors.As(err, new(promremote.RecoverableError)) {
 			return x.status, err
+		}
+		if !hasFailed {
+			hasFailed = true
+			s.retrying.Inc()
+			defer s.retrying.Dec()
 		}
 		s.notBefore.Store(max(s.notBefore.Load(), time.Now().Add(max(backoff, x.retryAfter)).UnixNano()))
 		if s.retryLog.allow() {

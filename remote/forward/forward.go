@@ -178,6 +178,7 @@ func (f *Forwarder) Run(ctx context.Context) error {
 type forwardMetrics struct {
 	factory                          instrument.Factory
 	sent, rejected, expired, dropped *prometheus.CounterVec
+	retrying                         *prometheus.GaugeVec
 }
 
 func newForwardMetrics(reg prometheus.Registerer) *forwardMetrics {
@@ -188,5 +189,6 @@ func newForwardMetrics(reg prometheus.Registerer) *forwardMetrics {
 		rejected: f.CounterVec("refused_samples_total", "Samples in requests that the receiver rejected permanently. The receiver may have stored some of them.", "receiver"),
 		expired:  f.CounterVec("expired_samples_total", "Samples not sent because they were older than queue_config.sample_age_limit.", "receiver"),
 		dropped:  f.CounterVec("dropped_bytes_total", "Bytes lost from the queue because it was full, corrupt or not writable.", "receiver"),
+		retrying: f.GaugeVec("retrying_requests", "Requests to the receiver that have failed and are being retried. The later samples of their tenants wait.", "receiver"),
 	}
 }

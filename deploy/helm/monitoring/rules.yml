@@ -113,6 +113,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has dropped samples that it should have forwarded to {{ $labels.receiver }}."
           runbook: docs/runbook.md#herringboneforwardingdropssamples
+      - alert: HerringboneForwardingStalled
+        expr: herringbone_forward_retrying_requests > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot forward to {{ $labels.receiver }}. If the receiver is up but fails on native histograms, set send_native_histograms to false."
+          runbook: docs/runbook.md#herringboneforwardingstalled
       - alert: HerringboneForwardingHoldsTenants
         expr: herringbone_forward_held_bytes > 0
         for: 5m

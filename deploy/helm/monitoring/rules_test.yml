@@ -254,6 +254,21 @@ tests:
               summary: "a:9201 has dropped samples that it should have forwarded to refused."
               runbook: docs/runbook.md#herringboneforwardingdropssamples
 
+  - name: HerringboneForwardingStalled
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_forward_retrying_requests{job="herringbone",instance="a:9201",receiver="old"}', values: '0x10 1x20 0x30' }
+    alert_rule_test:
+      - { alertname: HerringboneForwardingStalled, eval_time: 20m }
+      - alertname: HerringboneForwardingStalled
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201", receiver: old }
+            exp_annotations:
+              summary: "a:9201 cannot forward to old. If the receiver is up but fails on native histograms, set send_native_histograms to false."
+              runbook: docs/runbook.md#herringboneforwardingstalled
+      - { alertname: HerringboneForwardingStalled, eval_time: 40m }
+
   - name: HerringboneForwardingHoldsTenants
     interval: 1m
     input_series:
