@@ -76,6 +76,8 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 			says: `1 untranslated (for example field "s"`, want: []string{lineOf(`__name__="m_v", db="a"`, noon, 1), lineOf(`__name__="m_v", db="b"`, noon, 2)}},
 		"retention policies": {path: "influx", body: "# CONTEXT-DATABASE:a\n# CONTEXT-RETENTION-POLICY:yearly\nm v=1 1675166400000000000\n# CONTEXT-RETENTION-POLICY:autogen\nm v=2 1675166400000000000\n",
 			want: []string{lineOf(`__name__="m_v", db="a", rp="yearly"`, noon, 1), lineOf(`__name__="m_v", db="a"`, noon, 2)}},
+		"a tag named rp": {path: "influx?rp=raw", body: "m,rp=x v=1 1675166400000000000\n# CONTEXT-RETENTION-POLICY:autogen\nm,rp=x v=2 1675166400000000000\n",
+			want: []string{lineOf(`__name__="m_v", exported_rp="x", rp="raw"`, noon, 1), lineOf(`__name__="m_v", rp="x"`, noon, 2)}},
 		"bare special floats": {body: `{"metric":{"__name__":"\",NaN,"},"values":[+Inf, -Infinity,1e+2,NaN],"timestamps":[1,2,3,4]}`,
 			want: []string{lineOf(`__name__="\",NaN,"`, 1, math.Inf(1)) + remotetest.SampleText(series.Sample{T: 2, V: math.Inf(-1)}) + remotetest.SampleText(series.Sample{T: 3, V: 100}) + remotetest.SampleText(series.Sample{T: 4, V: math.NaN()})}},
 		"JSON of 1970":         {path: "?precision=ms", body: `{"metric":{"__name__":"a"},"values":[1],"timestamps":[1675166400]}`, want: []string{lineOf(`__name__="a"`, 1675166400, 1)}},

@@ -41,6 +41,8 @@ const (
 
 	// policyLabel keeps the retention policies of InfluxDB 1 apart. Points of defaultPolicy do not get it.
 	policyLabel, defaultPolicy = "rp", "autogen"
+	// renamedPolicyTag is the label for a tag named policyLabel, on a point that gets its policy in that label.
+	renamedPolicyTag = "exported_" + policyLabel
 
 	// maxLineFields limits the fields of one line, which are held in memory until its timestamp has been read.
 	maxLineFields = 1 << 16
@@ -111,7 +113,7 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 	}
 	h.databases.add(l.tenant, d.database)
 	// InfluxDB keeps points that are less than a millisecond apart, so the client has to learn that they collide here.
-	return pipeline.RejectConflicts(&d.batch, &d.setAside, d.reserve)
+	return pipeline.RejectConflicts(&d.batch, &d.setAside, "", d.reserve)
 }
 
 // countSeries returns the number of distinct keys.
@@ -284,6 +286,9 @@ func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
 	d.tags = d.tags[:0]
 	for n := 1; ; n++ {
 		name, value, err := lines.NextTag()
+		if addPolicy && string(name) == policyLabel {
+			name = []byte(renamedPolicyTag)
+		}
 		switch {
 		case err != nil:
 			return err
@@ -302,7 +307,6 @@ func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
 			d.name, d.nameTag = d.restoreTabs(value), true
 		case len(d.extra) == 0 || !d.extra.has(string(name)):
 			addDatabase = addDatabase && string(name) != label
-			addPolicy = addPolicy && string(name) != policyLabel
 			d.tags = series.AppendKeyLabel(d.tags, d.restoreTabs(name), d.restoreTabs(value))
 		}
 	}

@@ -60,7 +60,7 @@ func TestInfluxClients(t *testing.T) {
 		"retention policy":          {"/write?db=d&rp=raw", "m v=1", 204, []string{`{__name__="m_v", db="d", rp="raw"} 0 1`}},
 		"default policy":            {"/write?rp=autogen", "m v=1", 204, []string{current}},
 		"policy removed":            {"/write?rp=raw&extra_label=rp=", "m v=1", 204, []string{current}},
-		"tag named rp":              {"/write?rp=raw", "m,rp=tag v=1", 204, []string{`{__name__="m_v", rp="tag"} 0 1`}},
+		"tag named rp":              {"/write?rp=raw", "m,rp=tag v=1", 204, []string{`{__name__="m_v", exported_rp="tag", rp="raw"} 0 1`}},
 		"open quote":                {"/write", "bad s=\"oops\nm v=1\nm v=1", 400, []string{current, current}},
 		"open quote, then a string": {"/write", "bad v=1,s=\"oops\nm v=1\nm v=1,s=\"x\"", 400, []string{current, current}},
 		"newline in a string":       {"/write", "# a s=\"\nm s=\"a\\\"\nb v=1\n\\\\\",v=1\n", 204, []string{current}},
@@ -86,7 +86,7 @@ func TestInfluxReportsPointsWithinAMillisecond(t *testing.T) {
 	}
 	store := &sampleLog{}
 	w := sendTo(testHandler(t, testOptions(store)), "/write", "", "", []byte(body.String()+"m v=1"))
-	if got := w.Body.String(); w.Code != 400 || !strings.Contains(got, "partial write: 2 samples") || !strings.Contains(got, "9 untranslated (for example two values") {
+	if got := w.Body.String(); w.Code != 400 || !strings.Contains(got, "partial write: 2 samples") || !strings.Contains(got, "9 untranslated (for example two values") || strings.Contains(got, "--label") {
 		t.Errorf("status %d: %s", w.Code, got)
 	}
 	wantLines(t, store.lines, `{__name__="request_duration", a="1", b="2"} 0 10`, `{__name__="m_v"} 0 1`)
