@@ -254,8 +254,8 @@ type state struct {
 }
 
 // readVersion is one statement, and one round trip: what it says of nodes is as old as the version. Queries need the
-// leases too, to warn of nodes whose unflushed samples they cannot read. The text is constant, so that the PostgreSQL driver
-// prepares it once per connection.
+// leases too, because they fail while a node has unflushed samples that they cannot read. The text is constant, so that the
+// PostgreSQL driver prepares it once per connection.
 func (c *Catalog) readVersion(ctx context.Context) (s state, err error) {
 	fingerprint, now := c.journal.Expressions()
 	query := `SELECT ` + fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + now + `, false),
