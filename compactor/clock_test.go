@@ -57,6 +57,38 @@ func TestClockJumpWaitsForADay(t *testing.T) {
 	y.expireAfter(time.Hour, 0)
 }
 
+func TestSecondJumpStartsTheWaitAgain(t *testing.T) {
+	for _, jump := range []time.Duration{25 * time.Hour, 6 * plan.WholeDay} {
+		t.Run(jump.String(), func(t *testing.T) {
+			configure := func(o *Options) { o.DefaultKeep, o.Rules = 30*plan.WholeDay, []plan.Rule{dropRule(time.Hour, nil)} }
+			y := newJumpedNode(t, configure)
+			y.expireAfter(20*time.Hour, 5)
+			y.now = y.now.Add(jump)
+			if y.plansDrops(y.Compactor) { // A plan can come before the next retention run.
+				t.Error("samples are dropped")
+			}
+			y.expireAfter(0, 5)
+			y.rebuild(configure)
+			y.expireAfter(jump, 5)
+			y.expireAfter(23*time.Hour, 5)
+			y.expireAfter(time.Hour, 0)
+		})
+	}
+}
+
+func TestClockWaitEndsDespitePauses(t *testing.T) {
+	t.Run("daily restart", func(t *testing.T) {
+		y := newJumpedNode(t, keepAMonth)
+		y.expireAfter(10*time.Minute, 5)
+		y.rebuild(keepAMonth)
+		y.expireAfter(23*time.Hour+55*time.Minute, 0)
+	})
+	t.Run("long interval", func(t *testing.T) {
+		y := newJumpedNode(t, func(o *Options) { o.DefaultKeep, o.RetentionInterval = 30*plan.WholeDay, 3*plan.WholeDay })
+		y.expireAfter(3*plan.WholeDay+time.Minute, 0)
+	})
+}
+
 func TestClockWaitEndsEarly(t *testing.T) {
 	t.Run("confirmed", func(t *testing.T) {
 		y := newJumpedNode(t, keepAMonth)
@@ -141,6 +173,8 @@ func TestLogNamesNoClockIDThatWillChange(t *testing.T) {
 
 func TestOfflineAdviceEndsTheClockWait(t *testing.T) {
 	y := newJumpedNode(t, keepAMonth)
+	y.rebuild(func(o *Options) { o.DefaultKeep, o.RetentionTemporary = 30*plan.WholeDay, true })
+	y.expireAfter(2*plan.WholeDay, 5) // A wait that a node began ends only for a second command.
 	advice := y.Retention().ClockAdvice()
 	for _, want := range []string{y.Status().Pending[0].Confirm, y.now.Add(7 * plan.WholeDay).UTC().Format(time.RFC3339)} {
 		if !strings.Contains(advice, want) {
@@ -244,7 +278,9 @@ func TestFollowerChecksItsOwnClock(t *testing.T) {
 			t.Fatal("only the leader should drop samples")
 		}
 	}
-	y.now = y.now.Add(25 * time.Hour)
+	y.now = y.now.Add(13 * time.Hour)
+	y.plansDrops(follower)
+	y.now = y.now.Add(12 * time.Hour)
 	if !y.plansDrops(follower) {
 		t.Error("the follower still waits, although no node records its time")
 	}
@@ -346,7 +382,7 @@ func TestClockJumpDropsNothing(t *testing.T) {
 	m.must(m.Settle(t.Context())) // Before the first retention run.
 	m.compact(59)
 	m.wantHours("m", 5*time.Minute, 1)
-	m.now = m.now.Add(plan.WholeDay)
+	m.runUntil(m.now.Add(plan.WholeDay))
 	m.compact(0)
 	if fine := m.rig.Live(manifest.Aggregates(300_000)); len(fine) > 0 {
 		t.Errorf("%d files of finer aggregates are left", len(fine))

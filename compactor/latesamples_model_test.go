@@ -179,7 +179,7 @@ func TestLateSamplesModel(t *testing.T) {
 			for version := int64(-1); version != y.catalog.Snapshot().Version(); {
 				version = y.catalog.Snapshot().Version()
 				maintain(25 * time.Hour)
-				maintain(25 * time.Hour)
+				maintain(24 * time.Hour) // Ends the wait after that jump.
 			}
 			y.must(fsck.Run(t.Context(), fsys.OS, y.bucket, y.catalog, t.TempDir(), fsck.Options{}, func(f fsck.Finding) {
 				if strings.Contains(f.What, "overlap") {

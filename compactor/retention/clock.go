@@ -18,12 +18,16 @@ import (
 //
 //	The clock is                          Work by age    The leader
 //	at most a day ahead                   runs           records its time, normally hourly
-//	further ahead                         waits          records when the wait began, and leaves the time
+//	further ahead                         waits          records when the wait began and each run in it, and leaves the time
+//	over a day past the wait's last run  waits          begins the wait again
 //	still ahead a day later, or confirmed runs           records its time
 //	over an hour behind                   runs           records its time, and keeps the previous one beside it for a day
 //
 // So a wait ends only when the record or the clock moves, and a restart does not affect it. A follower that is ahead of a working
 // leader waits for as long as that lasts: the two cannot both be right, and a long stop does not explain it.
+//
+// Only runs that are at most a day apart show that a day has passed. Offline commands are further apart, so one of them tells its
+// user when to run it again if the clock is right, and that second run counts as a confirmation.
 //
 // After a step back, either clock may be the right one. Writes need the later time, so that no sample is lost as being in the future.
 // Work by age needs the earlier one, so that a return to the later clock is a jump: that may be the wrong one coming back.
@@ -31,9 +35,8 @@ import (
 const (
 	maxClockLead = 24 * time.Hour
 	clockWait    = 24 * time.Hour
-	// longestClockWait is how long after its start a wait can be ended. A longer time is taken for a second jump. It is well above
-	// clockWait, because the run that ends the wait can come days later, as from an offline command.
-	longestClockWait = 7 * 24 * time.Hour
+	// offlineClockWait is how long after its start a wait can be ended by a second offline command.
+	offlineClockWait = 7 * 24 * time.Hour
 	recordClockEvery = time.Hour
 )
 
@@ -41,6 +44,8 @@ const (
 type clockRecord struct {
 	Time       int64 `json:"time"`
 	AheadSince int64 `json:"ahead_since,omitempty"`
+	// LastRun is the latest run in that wait. It is 0 if an offline command made that run.
+	LastRun int64 `json:"last_run,omitempty"`
 	// The leader's clock was set back from the first time to the second, and the wait for that may not be over.
 	SetBackFrom int64 `json:"set_back_from,omitempty"`
 	SetBackTo   int64 `json:"set_back_to,omitempty"`
@@ -114,13 +119,13 @@ func (c clockRecord) trustedTime(now time.Time) time.Time {
 	return now
 }
 
-// deadline returns the end of the wait, if it began on a clock like this one. Otherwise a second jump would end it.
+// deadline returns the end of the wait, unless the clock has jumped again since the last run in it.
 func (c clockRecord) deadline(now time.Time) (_ time.Time, found bool) {
 	if !c.isAhead(now) {
 		return c.setBackDeadline(now)
 	}
-	since := time.UnixMilli(c.AheadSince)
-	if waited := now.Sub(since); c.AheadSince == 0 || waited < -recordClockEvery || waited > longestClockWait {
+	since, lastRun := time.UnixMilli(c.AheadSince), time.UnixMilli(max(c.AheadSince, c.LastRun))
+	if c.AheadSince == 0 || since.Sub(now) > recordClockEvery || now.Sub(lastRun) > c.maxLead() {
 		return time.Time{}, false
 	}
 	return since.Add(clockWait), true
@@ -152,11 +157,21 @@ func (c clockRecord) next(now time.Time, all jumps) clockRecord {
 	switch deadline, waiting := c.deadline(now); {
 	case !waiting:
 		c.AheadSince = now.UnixMilli()
-		return c
-	case now.Before(deadline):
-		return c
+	case !now.Before(deadline):
+		return c.movedTo(now, all)
 	}
-	return c.movedTo(now, all)
+	c.LastRun = now.UnixMilli()
+	return c
+}
+
+// nextOffline is next for an offline command.
+func (c clockRecord) nextOffline(now time.Time, all jumps) clockRecord {
+	if isSecondRun := c.LastRun == 0 && now.Sub(time.UnixMilli(c.AheadSince)) <= offlineClockWait; isSecondRun {
+		c.LastRun = now.UnixMilli() // So the pause is no jump.
+	}
+	next := c.next(now, all)
+	next.LastRun = 0
+	return next
 }
 
 // confirmationID returns the ID that confirms the clock, and so ends the wait and all holds. It is empty if there can be neither,
@@ -173,9 +188,10 @@ func (c clockRecord) confirmationID(now time.Time, all jumps) string {
 
 // clockView is what a node knows of the record.
 type clockView struct {
-	updating sync.Mutex // Held while the catalog is used. Guards stored and seenAt.
+	updating sync.Mutex // Held while the catalog is used. Guards stored, seenAt and readAt.
 	stored   clockRecord
-	seenAt   time.Time // Since when the record has been the same, by this node's clock.
+	seenAt   time.Time // Since when the record has been the same, and this node's clock has not jumped.
+	readAt   time.Time // When the record was last read.
 
 	mu sync.Mutex
 	// record is stored, or what this node has failed to replace that with. Such failures would otherwise start an endless wait.
@@ -207,6 +223,10 @@ func (m *Manager) updateClock(ctx context.Context, now time.Time, next func(cloc
 		v.stored = stored
 		v.set(stored, now)
 	}
+	if now.Sub(v.readAt) > maxClockLead || now.Round(0).Before(v.seenAt) {
+		v.set(v.load(), now)
+	}
+	v.readAt = now.Round(0)
 	record := next(v.load())
 	if !record.equal(v.load()) {
 		v.set(record, now)
@@ -227,11 +247,10 @@ func (m *Manager) updateClock(ctx context.Context, now time.Time, next func(cloc
 // apart, and this node records its own time.
 func (m *Manager) readClock(ctx context.Context, now time.Time, all jumps) (clockRecord, error) {
 	return m.updateClock(ctx, now, func(c clockRecord) clockRecord {
-		unchanged := now.Sub(m.clock.seenAt)
 		switch {
-		case c.isAhead(now) != c.isAhead(m.clock.seenAt), unchanged < 0, unchanged > longestClockWait:
+		case c.isAhead(now) != c.isAhead(m.clock.seenAt):
 			m.clock.set(c, now)
-		case c.Time != 0 && unchanged > clockWait:
+		case c.Time != 0 && now.Sub(m.clock.seenAt) > clockWait:
 			return c.movedTo(now, all)
 		}
 		return c
@@ -252,7 +271,12 @@ func (m *Manager) recordClockWhilePaused(ctx context.Context, now time.Time) err
 
 // nextClock is clockRecord.next for a leader with these settings.
 func (t *tunable) nextClock(c clockRecord, now time.Time, all jumps) clockRecord {
-	next := c.next(now, all)
+	var next clockRecord
+	if isOffline := t.RetentionTemporary || t.RetentionConfirmed; isOffline {
+		next = c.nextOffline(now, all)
+	} else {
+		next = c.next(now, all)
+	}
 	switch {
 	case t.RetentionTemporary && next.Time != c.Time:
 		next.Guard = nil // The step may be a jump by the node's settings, which this run does not know.

@@ -209,7 +209,7 @@ func TestIDOfAHoldDoesNotConfirmALaterJump(t *testing.T) {
 	for name, runs := range map[string][]time.Duration{
 		"not yet recorded": nil,
 		"without a wait":   {13 * time.Hour},
-		"after its wait":   {365 * day, 25 * time.Hour},
+		"after its wait":   {365 * day, day},
 	} {
 		t.Run(name, func(t *testing.T) {
 			y := newGuardedNode(t, map[series.Tenant]time.Duration{"a": day})

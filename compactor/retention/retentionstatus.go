@@ -162,7 +162,7 @@ func (m *Manager) ClockAdvice() string {
 	}
 	return fmt.Sprintf("Skipped expiry by age, the dropping of samples and pending changes, because the clock is over a day ahead of the last recorded time (%s).\n"+
 		"If the clock is right, run this command again between %s and %s, or start the node and run \"herringbone retention confirm %s\".",
-		formatMillis(clock.Time), formatMillis(deadline.UnixMilli()), formatMillis(clock.AheadSince+longestClockWait.Milliseconds()), clock.id(now))
+		formatMillis(clock.Time), formatMillis(deadline.UnixMilli()), formatMillis(clock.AheadSince+offlineClockWait.Milliseconds()), clock.id(now))
 }
 
 func changeRecordOf(scope series.Tenant, c change) ChangeRecord {
