@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -39,6 +40,9 @@ func TestForwardingDefaults(t *testing.T) {
 	awaitMetrics("of_default")
 	if log := n.process.tail(100); !strings.Contains(log, "forward.all_tenants") {
 		t.Errorf("the server log does not name the setting:\n%s", log)
+	}
+	if status := n.mustDo(http.MethodGet, "/api/v1/status/compactor", "", ""); !strings.Contains(status, "forward.all_tenants") {
+		t.Errorf("the status does not name the setting: %s", status)
 	}
 	n.process.stop()
 	n.configure(func(text string) string {

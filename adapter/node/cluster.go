@@ -131,7 +131,10 @@ func (n *node) retire(ctx context.Context, endRules, stopLoops func()) {
 	}
 	n.log.Info("this node was removed from the cluster and has stopped serving; restart it to join again")
 	if backlog := n.forward.Backlog(); backlog > 0 {
-		n.log.Warn("this node still has samples to forward; keep it running until herringbone_forward_queue_bytes is near 0", "bytes", backlog)
+		n.log.Warn("this node still has samples to forward; keep it running until herringbone_forward_queue_bytes minus herringbone_forward_held_bytes is near 0", "bytes", backlog)
+	}
+	for _, held := range n.forward.Warnings() {
+		n.log.Warn(held)
 	}
 	<-ctx.Done()
 }

@@ -47,5 +47,6 @@ func (n *node) compactorStatus() compactorStatus {
 	if c := n.applied.Load(); c != nil {
 		s.Warnings = DiskWarnings(*c, n.options.DataDir)
 	}
+	s.Warnings = append(s.Warnings, n.forward.Warnings()...)
 	return s
 }

@@ -43,11 +43,13 @@ func (q *queue) heldBytes() (bytes int64) {
 	return bytes
 }
 
+const heldAdvice = "samples of tenants other than default are queued but not forwarded, because a receiver without tenants would merge them; " +
+	"set forward.all_tenants to true if every receiver separates tenants, and otherwise to false"
+
 // warnOfHeldTenant says why the samples of a tenant are not sent.
 func (q *queue) warnOfHeldTenant(t series.Tenant) {
 	if q.holdLog.allow() {
-		q.log.Warn("samples of tenants other than default are queued but not forwarded, because a receiver without tenants would merge them; "+
-			"set forward.all_tenants to true if every receiver separates tenants, and otherwise to false", "tenant", t)
+		q.log.Warn(heldAdvice, "tenant", t)
 	}
 }
 

@@ -24,8 +24,8 @@ func forwardOnce(t *testing.T, o Options, others OtherTenants, metric string) (g
 	if err := f.Run(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if held = f.queues[0].heldBytes(); held != f.Backlog() {
-		t.Errorf("%d of %d queued bytes are held", held, f.Backlog())
+	if held = f.queues[0].heldBytes(); f.Backlog() != 0 || (held > 0) != (len(f.Warnings()) > 0) {
+		t.Errorf("%d bytes are held and %d are still to be sent; warnings: %q", held, f.Backlog(), f.Warnings())
 	}
 	return to.lines, held
 }
