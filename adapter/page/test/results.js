@@ -53,7 +53,7 @@ visit('Explore draws metrics that are rarely sampled', '-/healthy', async (page)
   await store([
     ...every(600, 12, 'rare_total', (i) => 600 * i),
     ...['1', '+Inf'].flatMap((le) => every(600, 12, `rare_seconds_bucket{le="${le}"}`, (i) => i)),
-    ...every(86_400, 5, 'rare_daily', () => 21),
+    ...[1, 25, 49, 73].map((hours) => ['rare_daily', 21, hours * 3600]), // The cardinality test needs no data of exactly a day ago.
     ...every(10, 5, 'mem_total', () => 16),
     ['once_total', 33, 5],
   ].toReversed());
