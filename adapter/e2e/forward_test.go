@@ -41,7 +41,7 @@ func TestForwardingDefaults(t *testing.T) {
 	if log := n.process.tail(100); !strings.Contains(log, "forward.all_tenants") {
 		t.Errorf("the server log does not name the setting:\n%s", log)
 	}
-	if status := n.mustDo(http.MethodGet, "/api/v1/status/compactor", "", ""); !strings.Contains(status, "forward.all_tenants") {
+	if status := n.withHeader("X-Scope-OrgID", "default").mustDo(http.MethodGet, "/api/v1/status/compactor", "", ""); !strings.Contains(status, "forward.all_tenants") {
 		t.Errorf("the status does not name the setting: %s", status)
 	}
 	n.process.stop()

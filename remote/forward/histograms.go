@@ -30,7 +30,7 @@ func (to *endpoint) dropHistograms(t series.Tenant, records []payload, cause err
 	}
 	to.rejected.Add(float64(dropped))
 	if to.histogramLog.allow() {
-		to.log.Warn("the receiver does not accept native histograms, so they are dropped and the other samples are sent; "+
+		to.log.Warn("the receiver does not accept native histograms, so only the other samples are forwarded; "+
 			"enable them on the receiver, or set send_native_histograms to false", "tenant", t, "samples", dropped, "err", cause)
 	}
 	return true
