@@ -71,6 +71,8 @@ type influxDecoder struct {
 
 	stringReason series.Reason // For string fields. A write that has numbers too tolerates them, but an import reports them.
 
+	slots *slots // nil in an import, which always searches for conflicts.
+
 	oneUnit bool          // All guessed units must be the same, as in a file.
 	guessed time.Duration // The first of them.
 
@@ -91,7 +93,7 @@ type influxField struct {
 // decodeInflux turns line protocol into a batch. Bad lines are rejected one by one.
 func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 	ctx, query := r.Context(), r.URL.Query()
-	d := influxDecoder{decoder: &req.decoder, options: h.opts.Influx, now: h.opts.Now().UnixMilli(), stringReason: series.ReasonText}
+	d := influxDecoder{decoder: &req.decoder, options: h.opts.Influx, now: h.opts.Now().UnixMilli(), stringReason: series.ReasonText, slots: new(slots)}
 	var err error
 	if req.allOrNothing, err = d.readParameters(r.URL.Path, query); err != nil {
 		return err
@@ -113,6 +115,9 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 	}
 	h.databases.add(l.tenant, d.database)
 	// InfluxDB keeps points that are less than a millisecond apart, so the client has to learn that they collide here.
+	if err := d.reserve(slotBytes * int64(len(*d.slots))); err != nil || !d.slots.mayRepeat() {
+		return err
+	}
 	return pipeline.RejectConflicts(&d.batch, &d.setAside, "", d.reserve)
 }
 
@@ -355,6 +360,7 @@ func (d *influxDecoder) addLine(t int64) error {
 		})
 	}
 	single := d.options.SkipSingleField && len(d.fields)+d.strings == 1
+	line := hashOfLine(d.tags, t)
 	for _, f := range d.fields {
 		d.scratch = append(d.scratch[:0], d.name...)
 		// InfluxDB stores a Prometheus series with the tag __name__ and the field "value". It gets its name back.
@@ -370,6 +376,9 @@ func (d *influxDecoder) addLine(t int64) error {
 		key, err := d.keys.Take(len(metricName) + len(d.scratch) + labelOverhead + len(d.tags))
 		if err != nil {
 			return err
+		}
+		if d.slots != nil {
+			d.slots.add(line, d.scratch)
 		}
 		d.sample(series.Sample{T: t, V: f.value})
 		d.close(append(series.AppendKeyLabel(key, []byte(metricName), d.scratch), d.tags...))
