@@ -20,7 +20,7 @@ func TestForwardingDefaults(t *testing.T) {
 	t.Parallel()
 	receiver := newNode(t, "tenants: {mode: 'off'}\n")
 	receiver.startReady()
-	n := newNode(t, fmt.Sprintf("tenants: {mode: header}\nforward: {remote_write: [{url: %q}]}\n", receiver.url("/api/v1/write")))
+	n := newNode(t, fmt.Sprintf("tenants: {mode: header, require_header: false}\nforward: {remote_write: [{url: %q}]}\n", receiver.url("/api/v1/write")))
 	n.startReady()
 	for _, tenant := range []string{"other", "default"} {
 		native := point{t: time.Now().UnixMilli(), h: &histogram.Histogram{Count: 1, ZeroCount: 1}}
@@ -41,7 +41,7 @@ func TestForwardingDefaults(t *testing.T) {
 	if log := n.process.tail(100); !strings.Contains(log, "forward.all_tenants") {
 		t.Errorf("the server log does not name the setting:\n%s", log)
 	}
-	if status := n.withHeader("X-Scope-OrgID", "default").mustDo(http.MethodGet, "/api/v1/status/compactor", "", ""); !strings.Contains(status, "forward.all_tenants") {
+	if status := n.mustDo(http.MethodGet, "/api/v1/status/compactor", "", ""); !strings.Contains(status, "forward.all_tenants") {
 		t.Errorf("the status does not name the setting: %s", status)
 	}
 	n.process.stop()
