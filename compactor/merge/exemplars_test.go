@@ -60,7 +60,7 @@ func TestFullExemplarFilesAreNotMergedAgain(t *testing.T) {
 	t.Parallel()
 	const cutBytes = 256 << 10
 	rng, r, l := seed.Rand(t), newRig(t, Options{}), plan.DefaultLevels()
-	l.MaxFileBytes = 32 * cutBytes
+	l.MaxFileBytes = 40 * cutBytes
 	noon, later := compacttest.Day*series.DayMillis+series.DayMillis/2, (compacttest.Day+9)*series.DayMillis
 	var inputs []*manifest.File
 	for hour := range 13 {
@@ -87,6 +87,21 @@ func TestFullExemplarFilesAreNotMergedAgain(t *testing.T) {
 	}
 	if equal(t, "exemplars after the purge", want, r.exemplars()); rows != 13*2*3000 {
 		t.Errorf("%d rows are left after the purge", rows)
+	}
+}
+
+// The output for two windows also spans the one between them, which has a file already.
+func TestLateExemplarsAroundAWindow(t *testing.T) {
+	t.Parallel()
+	rng, r := seed.Rand(t), newRig(t, Options{})
+	for _, hours := range [][]int{{8, 8, 8, 8}, {2, 14, 2, 14}} {
+		for _, hour := range hours {
+			r.flushExemplars(rng, hour, 3, 2)
+		}
+		r.compactExemplars(plan.DefaultLevels(), (compacttest.Day+1)*series.DayMillis)
+	}
+	if n := len(r.Live(manifest.Exemplars)); n != 1 {
+		t.Errorf("%d files are live", n)
 	}
 }
 

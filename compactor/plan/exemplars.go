@@ -16,8 +16,8 @@ import (
 // Merging ends, because a job leaves at most one file that is not full.
 
 // exemplarFileRatio is how much smaller files of exemplars are than Levels.MaxFileBytes. They have no series index, so a query
-// relies on their ranges of times and metric names. The default of 16 MiB is also what version 0.10.0 can merge, and parses whole.
-const exemplarFileRatio = 32
+// relies on their ranges of times and metric names. By default, they also stay below the 16 MiB that version 0.10.0 can purge.
+const exemplarFileRatio = 40
 
 // exemplarFileBytes returns the size at which outputs are cut.
 func (p *planner) exemplarFileBytes(sh *partitionFiles) int64 {

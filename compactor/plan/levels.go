@@ -332,7 +332,12 @@ func (p *planner) mergeDay(sh *partitionFiles, u *unitFiles) {
 	if why == "" {
 		return
 	}
-	touch := func(lower []*manifest.File) []*manifest.File { return p.touchedWindows(lower, u.own) }
+	touch := func(lower []*manifest.File) []*manifest.File {
+		if sh.kind == manifest.Exemplars { // They are not cut at windows, so an output can overlap any file of the day.
+			return u.own
+		}
+		return p.touchedWindows(lower, u.own)
+	}
 	if lower, own := p.arrangePart(sh, u.lower, touch, p.worthWindow); len(lower) > 0 {
 		p.addWindowMerge(sh, LevelWindow, u.Unit, union(lower, own), why)
 		p.queue(u.lower)
