@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -14,10 +15,16 @@ func (h *handler) clockIsBehind() bool {
 	return h.opts.RecordedTime != nil && h.opts.RecordedTime().Sub(h.opts.Now()) > h.opts.FutureLimit
 }
 
-// checkClock fails a batch with timestamps in the future while this node's clock is the likely cause, so that the client keeps its
-// samples. At other times they are rejected for good, or one client's wrong clock would block its queue.
+// checkClock fails a batch with timestamps in the future while this node's clock is the likely cause or is unchecked, so that the
+// client keeps its samples. At other times they are rejected for good, or one client's wrong clock would block its queue.
 func (h *handler) checkClock(d *decoder) error {
-	if !d.sawFuture || !h.clockIsBehind() {
+	if !d.sawFuture {
+		return nil
+	}
+	if err := h.opts.Pipeline.CheckClock(); err != nil {
+		return fmt.Errorf("the request has timestamps in the future, but %w", err)
+	}
+	if !h.clockIsBehind() {
 		return nil
 	}
 	return series.Errorf(series.ErrNotReady, "the request has timestamps in the future, but this node's clock (%s) is behind the time that the store last recorded (%s); "+

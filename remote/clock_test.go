@@ -10,6 +10,9 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"go.opentelemetry.io/collector/pdata/pcommon"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
+
+	"herringbone/remote/pipeline"
+	"herringbone/storage/series"
 )
 
 func TestFutureSamplesAreRetriedWhileTheClockIsBehind(t *testing.T) {
@@ -52,6 +55,44 @@ func TestFutureSamplesAreRetriedWhileTheClockIsBehind(t *testing.T) {
 		recorded = now.Add(o.FutureLimit)
 		if w := sendTo(h, c.path, c.contentType, "", c.body); w.Code != c.otherwise {
 			t.Errorf("%s, with a clock that is right: status %d: %s", name, w.Code, w.Body)
+		}
+	}
+}
+
+func TestRejectionsByTheClockAreRetriedUntilItIsChecked(t *testing.T) {
+	const day = 24 * time.Hour
+	for name, c := range map[string]struct {
+		offset             time.Duration
+		unchecked, checked int
+	}{
+		"current":                {0, 204, 204},
+		"late":                   {-29 * day, 204, 204},
+		"future":                 {3 * day, 503, 400},
+		"older than retention":   {-31 * day, 503, 400},
+		"outside the size limit": {-61 * day, 400, 400},
+	} {
+		at := now.Add(c.offset).UnixMilli()
+		for kind, s := range map[string]prompb.TimeSeries{
+			"sample":    {Samples: []prompb.Sample{{Timestamp: at}}},
+			"histogram": {Histograms: []prompb.Histogram{{Timestamp: at, Count: &prompb.Histogram_CountInt{}, ZeroCount: &prompb.Histogram_ZeroCountInt{}}}},
+		} {
+			s.Labels = []prompb.Label{{Name: metricName, Value: "m"}}
+			body := snappy.Encode(nil, encode(t, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{s}}))
+			o, clockErr := testOptions(&recorder{}), series.Errorf(series.ErrNotReady, "the clock is unchecked")
+			o.Pipeline = pipeline.New(pipeline.Options{
+				Store: &recorder{}, Now: o.Now, CheckClock: func() error { return clockErr },
+				AgeBounds: func(series.Tenant, time.Duration) (time.Duration, int64) {
+					return 30 * day, now.Add(-60 * day).UnixMilli()
+				},
+			})
+			h := testHandler(t, o)
+			for _, want := range []int{c.unchecked, c.checked} {
+				w := sendTo(h, "/api/v1/write", typeOne, "", body)
+				if w.Code != want || want == 503 && !strings.Contains(w.Body.String(), "the clock is unchecked") {
+					t.Errorf("%s, %s, clock error %v: status %d, want %d: %s", name, kind, clockErr, w.Code, want, w.Body)
+				}
+				clockErr = nil
+			}
 		}
 	}
 }

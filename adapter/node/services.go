@@ -99,7 +99,8 @@ func (n *node) openPipeline(ctx context.Context, store series.Sink) (err error) 
 	n.admission.Refresh(ctx)
 	n.pipeline = pipeline.New(pipeline.Options{
 		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, CheckSpace: n.checkSpace, Forward: n.stored,
-		MayImport: n.admission.MayImport, AgeBounds: n.admission.Bounds, Now: n.admission.TrustedTime, Registerer: n.registry, Logger: n.log,
+		MayImport: n.admission.MayImport, AgeBounds: n.admission.Bounds, Now: n.admission.TrustedTime, CheckClock: n.admission.CheckClockRead,
+		Registerer: n.registry, Logger: n.log,
 	})
 	return n.configurePipeline(n.cfg)
 }

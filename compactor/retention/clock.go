@@ -80,10 +80,11 @@ func (c clockRecord) isAhead(now time.Time) bool {
 	return c.Time != 0 && now.Sub(time.UnixMilli(c.Time)) > c.maxLead()
 }
 
-// setBackDeadline returns the end of the wait after a step back, if a clock is still in it.
+// setBackDeadline returns the end of the wait after a step back, if a clock is still in it. The time that a jump ahead skips does
+// not count, because the jump may correct only part of the step.
 func (c clockRecord) setBackDeadline(now time.Time) (_ time.Time, found bool) {
 	deadline := time.UnixMilli(c.SetBackTo).Add(clockWait)
-	return deadline, c.SetBackFrom > now.UnixMilli() && now.Before(deadline)
+	return deadline, c.SetBackFrom > now.UnixMilli() && c.trustedTime(now).Before(deadline)
 }
 
 // latest returns the recorded time, or in the wait after a step back, the time before that step.

@@ -1,12 +1,14 @@
 package retention
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/series"
 )
 
 // newClockNode returns a node that keeps 30 days, and has two files of which one is due in a day.
@@ -84,6 +86,56 @@ func TestReturnToALaterClockIsAJump(t *testing.T) {
 	y.step(-3 * plan.WholeDay)
 	if wait := y.step(3 * plan.WholeDay); !wait.Clock || wait.ClockBehind || y.admission().RecordedTime().After(y.now) {
 		t.Errorf("writes still wait, or the status has %+v", wait)
+	}
+}
+
+func TestPartialCorrectionKeepsTheLaterTime(t *testing.T) {
+	for name, steps := range map[string][2]time.Duration{
+		"days behind":  {-5 * plan.WholeDay, 3 * plan.WholeDay},
+		"hours behind": {-3 * plan.WholeDay, 70 * time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			y := newClockNode(t, 10*time.Minute)
+			right := y.now
+			y.step(steps[0])
+			y.now = y.now.Add(steps[1])
+			for _, when := range []string{"before a run", "after a run", "an hour later"} {
+				if recorded := y.admission().RecordedTime(); !recorded.Equal(right) {
+					t.Fatalf("%s, the recorded time is %v instead of %v", when, recorded, right)
+				}
+				y.step(30 * time.Minute)
+			}
+			y.step(23 * time.Hour)
+			if p, recorded := y.Status().Pending, y.admission().RecordedTime(); len(p) > 0 || !recorded.Equal(y.now) {
+				t.Errorf("after the wait, at %v, the recorded time is %v, and the status has %+v", y.now, recorded, p)
+			}
+		})
+	}
+}
+
+// unreadableCatalog fails to read properties while err is set.
+type unreadableCatalog struct {
+	Catalog
+	err error
+}
+
+func (c *unreadableCatalog) BucketProperty(ctx context.Context, name string) (string, error) {
+	if c.err != nil {
+		return "", c.err
+	}
+	return c.Catalog.BucketProperty(ctx, name)
+}
+
+func TestClockIsUncheckedUntilTheRecordIsRead(t *testing.T) {
+	t.Parallel()
+	c, down := &unreadableCatalog{Catalog: newTestNode(t, nil).catalog}, errors.New("connection refused")
+	a := NewAdmission(Options{Catalog: c})
+	for i, step := range []struct{ read, want error }{{down, series.ErrNotReady}, {nil, nil}, {down, nil}} {
+		c.err = step.read
+		a.Refresh(t.Context())
+		if err := a.CheckClockRead(); !errors.Is(err, step.want) {
+			t.Errorf("after refresh %d, got %v, want %v", i, err, step.want)
+		}
 	}
 }
 

@@ -47,6 +47,9 @@ type Options struct {
 	Logger     *slog.Logger
 	// Now is the clock that retention is measured from; nil means time.Now.
 	Now func() time.Time
+	// CheckClock returns an error while it is unknown whether the clock is right. A write then fails with that error if it has
+	// samples that would be rejected only because of the clock.
+	CheckClock func() error
 }
 
 // Settings are the parts of a Pipeline that a reload can change. The zero value turns every optional stage off.
@@ -87,6 +90,9 @@ func New(o Options) *Pipeline {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
+	if o.CheckClock == nil {
+		o.CheckClock = func() error { return nil }
+	}
 	if o.AgeBounds == nil {
 		o.AgeBounds = func(_ series.Tenant, configured time.Duration) (time.Duration, int64) {
 			return configured, math.MinInt64
@@ -108,6 +114,9 @@ func New(o Options) *Pipeline {
 
 // LabelLimits returns the current Settings.LabelLimits.
 func (p *Pipeline) LabelLimits() series.Limits { return p.settings.Load().LabelLimits }
+
+// CheckClock calls Options.CheckClock, for decoders that reject timestamps in the future.
+func (p *Pipeline) CheckClock() error { return p.opts.CheckClock() }
 
 // Relabels reports whether there are relabelling rules.
 func (p *Pipeline) Relabels() bool { return p.settings.Load().relabeler != nil }
@@ -358,12 +367,17 @@ func (p *Pipeline) checkTimes(w *pendingWrite) error {
 	}
 	retention, oldestBySize := p.opts.AgeBounds(w.Tenant, retention)
 	oldestByAge := int64(-series.MaxStoredTime)
+	clockErr := p.CheckClock() // Before Now, whose result would otherwise be unchecked if the check passed in between.
 	if retention > 0 {
 		oldestByAge = p.opts.Now().Add(-retention).UnixMilli()
 	}
 	oldest := max(oldestByAge, oldestBySize)
 	if timesWithin(w.batch, oldest) {
 		return nil
+	}
+	isOnlyTooOld := func(t int64) bool { return t < oldestByAge && t >= oldestBySize && series.Storable(t) }
+	if clockErr != nil && anyTime(w.batch, isOnlyTooOld) {
+		return fmt.Errorf("the request has samples that are older than the retention period, but %w", clockErr)
 	}
 	return w.filter(nil, func(e *series.Entry, it item) fate {
 		switch {
@@ -386,6 +400,12 @@ func (p *Pipeline) checkTimes(w *pendingWrite) error {
 		}
 		return kept
 	})
+}
+
+// anyTime reports whether the timestamp of any sample or histogram matches.
+func anyTime(b *series.Batch, matches func(int64) bool) bool {
+	return slices.ContainsFunc(b.Samples, func(s series.Sample) bool { return matches(s.T) }) ||
+		slices.ContainsFunc(b.Histograms, func(h series.Histogram) bool { return matches(h.T) })
 }
 
 func timesWithin(b *series.Batch, oldest int64) bool {
