@@ -60,7 +60,7 @@ func TestFullExemplarFilesAreNotMergedAgain(t *testing.T) {
 	t.Parallel()
 	const cutBytes = 256 << 10
 	rng, r, l := seed.Rand(t), newRig(t, Options{}), plan.DefaultLevels()
-	l.MaxFileBytes = 40 * cutBytes
+	l.MaxFileBytes = 64 * cutBytes
 	noon, later := compacttest.Day*series.DayMillis+series.DayMillis/2, (compacttest.Day+9)*series.DayMillis
 	var inputs []*manifest.File
 	for hour := range 13 {

@@ -16,8 +16,9 @@ import (
 // Merging ends, because a job leaves at most one file that is not full.
 
 // exemplarFileRatio is how much smaller files of exemplars are than Levels.MaxFileBytes. They have no series index, so a query
-// relies on their ranges of times and metric names. By default, they also stay below the 16 MiB that version 0.10.0 can purge.
-const exemplarFileRatio = 40
+// relies on their ranges of times and metric names. Version 0.10.0 parses a file whole, and can do that with the default of
+// 8 MiB even on a small node.
+const exemplarFileRatio = 64
 
 // exemplarFileBytes returns the size at which outputs are cut.
 func (p *planner) exemplarFileBytes(sh *partitionFiles) int64 {
