@@ -52,3 +52,10 @@ export function queryWindow(w: TimeWindow, now = Date.now() / 1000): QueryWindow
 }
 
 const ms = (seconds: number) => Math.round(seconds * 1000) / 1000;
+
+/** medianInterval returns the usual number of whole seconds between times, or undefined for fewer than two. */
+export function medianInterval(times: number[]): number | undefined {
+  const sorted = times.toSorted((a, b) => a - b);
+  const gaps = sorted.slice(1).map((at, i) => Math.round(at - sorted[i]!)).sort((a, b) => a - b);
+  return gaps[Math.floor(gaps.length / 2)];
+}

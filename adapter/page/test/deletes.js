@@ -86,6 +86,21 @@ visit('series that arrive after the preview are not deleted', form, async (page)
   assert.equal(await stored('d3'), 30);
 }, { allowed: ['409'] });
 
+visit('a refused preview or delete names its cause, and what to do', form, async (page) => {
+  const refuse = (url, status, error) => page.route(url, (route) => route.fulfill({ status, json: { status: 'error', error } }), { times: 1 });
+  await store([['d6']]);
+  await refuse('**/api/v1/series', 422, 'too many series (limits.series_per_query)');
+  await preview(page, 'd6');
+  await page.getByRole('alert').waitFor();
+  assert.match(await page.getByRole('alert').innerText(), /limits.series_per_query.*admin\/tsdb\/delete_series/);
+
+  await refuse('**/delete_series', 409, 'nothing was deleted, because the count for max_series may be incomplete');
+  await preview(page, '{__name__="d6"}');
+  await confirm(page, 1);
+  const conflict = dialog(page).getByRole('alert').getByText('may be incomplete');
+  assert.doesNotMatch(await conflict.innerText(), /have changed/);
+}, { allowed: ['409', '422'] });
+
 visit('a resent delete cannot exceed its count, and a lost response is not retried', form, async (page) => {
   await store(numbered(2, (i) => `d4{old="${i}"}`));
   await resend(page, /delete_series/, () => store(numbered(3, (i) => `d4{new="${i}"}`)));

@@ -106,6 +106,34 @@ visit('a late response never appears under a later query', 'query', async (page)
   assert.deepEqual(await page.locator('td').allInnerTexts(), ['22']);
 }, { allowed: ['ERR_CONNECTION_RESET', 'ERR_FAILED'] });
 
+visit('a query is resent only if the node was away, and only once', 'query', async (page) => {
+  const sent = record(page, /api\/v1\/query .*query=vector\(9/);
+  const failure = page.getByRole('main').getByText('The connection broke before the query returned.');
+  const banner = page.getByText('Retrying every 2 seconds.');
+  await page.getByRole('button', { name: 'Table' }).click();
+  await page.route('**/api/v1/query', (route) => route.abort('connectionreset'));
+  const staysFailed = async (requests) => {
+    await failure.waitFor();
+    await banner.waitFor({ state: 'detached' });
+    await type(page, ' '); // A resent query would have left by now.
+    assert.equal(sent.length, requests);
+  };
+  await write(page, 'vector(9)');
+  await staysFailed(1);
+
+  await page.route('**/-/ready*', (route) => route.abort());
+  await write(page, 'vector(99)');
+  await page.getByRole('main').getByText('Cannot connect to the server.').waitFor();
+  await page.route('**/api/v1/query', async (route) => {
+    await page.route('**/-/ready*', (probe) => probe.abort()); // The resent query brings the node down again.
+    await route.abort('connectionreset');
+  }, { times: 1 });
+  await page.unroute('**/-/ready*');
+  await failure.waitFor();
+  await page.unroute('**/-/ready*');
+  await staysFailed(3);
+}, { allowed: ['ERR_CONNECTION_RESET', 'ERR_FAILED'] });
+
 visit('a late Format does not replace what was typed meanwhile', 'query?g0.expr=1%2B1', async (page) => {
   const formatted = await hold(page, /format_query/);
   await editor(page).waitFor();
@@ -124,7 +152,8 @@ visit('a node that hangs is reported', '-/healthy', async (page) => {
   await page.getByRole('button', { name: 'Compaction' }).click();
   await sent;
   await page.clock.fastForward(16_000);
-  await page.getByRole('alert').getByText('The server did not respond within 15s.').waitFor();
+  // The jump in time ends every pending request, so only the alert in the section's own place counts.
+  await page.locator('main > :last-child').and(page.getByRole('alert')).getByText('The server did not respond within 15s.').waitFor();
 }, { allowed: ['404'] });
 
 visit('completion and Explore quote keywords and dotted names', '-/healthy', async (page) => {

@@ -62,6 +62,26 @@ visit('an operator creates, changes and deletes a tenant', 'status?show=tenants'
   assert.equal(await settingsOf('team-a'), undefined);
 }, { node, allowed: ['401', '400', '409', 'ERR_CONNECTION_RESET'] });
 
+visit('saving a tenant keeps what someone else has changed meanwhile', 'status?show=tenants', async (page) => {
+  await admin('tenants', 'POST', { name: 'shared', settings: { retention: '30d', limits: { active_series: 5, concurrent_queries: 2 } } });
+  await signIn(page, operator);
+  const edit = page.getByRole('row', { name: /^shared/ }).getByRole('button', { name: 'Edit settings' });
+  const field = page.getByLabel('Settings of shared');
+  const save = async () => {
+    await field.press('Enter');
+    await field.waitFor({ state: 'detached' });
+  };
+  await edit.click();
+  await save(); // Nothing has changed.
+  await edit.click();
+  await admin('tenants/shared', 'PATCH', { settings: { retention: '90d', limits: { concurrent_queries: 3 } } });
+  await field.fill((await field.inputValue()).replace('"active_series":5', '"active_series":7'));
+  await save();
+  const settings = await settingsOf('shared');
+  await admin('tenants/shared', 'DELETE');
+  assert.deepEqual(settings, { retention: '90d', limits: { active_series: 7, concurrent_queries: 3 } });
+}, { node, allowed: ['401'] });
+
 visit('a token is created once, with several permissions, and can sign in', 'status?show=tenants', async (page) => {
   await signIn(page, operator);
   const named = async (name) => (await admin('tokens')).filter((t) => t.name === name);

@@ -15,6 +15,9 @@ function intercept(page, pattern, handle) {
   });
 }
 
+/** execute sends a request to the server. Only the test's own timeout applies, because a busy machine can be slow. */
+const execute = (route) => route.fetch({ timeout: 0 });
+
 function deferred() {
   let resolve;
   return { promise: new Promise((r) => (resolve = r)), resolve };
@@ -24,7 +27,7 @@ function deferred() {
 export async function hold(page, pattern) {
   const [executed, released, delivered] = [deferred(), deferred(), deferred()];
   await intercept(page, pattern, async (route) => {
-    const response = await route.fetch();
+    const response = await execute(route);
     executed.resolve();
     await released.promise;
     await route.fulfill({ response }).catch(() => undefined); // The page may have cancelled the request.
@@ -41,7 +44,7 @@ export async function hold(page, pattern) {
 /** lose lets the server execute the next matching request, and then breaks the connection. */
 export function lose(page, pattern) {
   return intercept(page, pattern, async (route) => {
-    await route.fetch();
+    await execute(route);
     await route.abort('connectionreset');
   });
 }
@@ -49,9 +52,9 @@ export function lose(page, pattern) {
 /** resend sends the next matching request twice, as a browser does if a reused connection breaks. The page gets the second response. */
 export function resend(page, pattern, inBetween) {
   return intercept(page, pattern, async (route) => {
-    await route.fetch();
+    await execute(route);
     await inBetween();
-    await route.fulfill({ response: await route.fetch() });
+    await route.fulfill({ response: await execute(route) });
   });
 }
 

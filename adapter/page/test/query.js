@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { accessible, base, complete, visit, write } from './browser.js';
+import { accessible, base, complete, editor, fill, visit, write } from './browser.js';
 
 const encode = encodeURIComponent;
 
@@ -57,6 +57,25 @@ visit('several queries share one graph, even if one fails', 'query?g0.expr=memor
   await page.getByText('"instance": "shop-3"').waitFor();
   await page.getByRole('heading', { name: 'Query B' }).waitFor();
 }, { allowed: ['400 (Bad Request)'] });
+
+visit('running one query of a shared graph brings the others to the same time', '-/healthy', async (page) => {
+  await page.clock.install();
+  await page.goto(`${base}query?g0.expr=vector(1)&g1.expr=vector(2)&g0.range_input=5m&combine=1`);
+  const drawn = (name, value) => page.getByRole('button', { name: new RegExp(`^${name}: \\{\\} ${value} ${value}`) }).waitFor();
+  const idle = () => page.getByText('Running…').waitFor({ state: 'detached' });
+  await drawn('B', 2);
+  await fill(editor(page, 1), 'vector(3)');
+  for (const what of ['an edited query', 'the same query']) {
+    await idle();
+    await page.clock.setSystemTime((await page.evaluate(() => Date.now())) + 600_000);
+    const sent = page.waitForResponse((r) => r.request().postData()?.includes('vector%283%29'));
+    await editor(page, 1).press('Enter');
+    await sent;
+    await drawn('B', 3);
+    await idle();
+    assert.equal(await page.getByRole('button', { name: /^A: \{\} 1 1/ }).count(), 1, `A is gone after ${what}`);
+  }
+}, { allowed: ['404'] });
 
 visit('a heatmap in a shared graph names its query', `query?g0.expr=memory_used_bytes&g1.expr=${encode('rate(http_request_duration_seconds[5m])')}&combine=1`, async (page) => {
   await page.getByText('B: histogram heatmap').waitFor();

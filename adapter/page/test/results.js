@@ -24,22 +24,27 @@ visit('an empty result names the metric, the matcher or the labels that caused i
 visit('a stack starts at zero, and its tooltip names the band', 'query', async (page) => {
   const constant = (name, value) => `label_replace(vector(${value}), "n", "${name}", "", "")`;
   await promql(page, [constant('a', 100), constant('b', 20), constant('c', 80)].join(' or '), '&g0.display_mode=stacked');
-  const tipAt = async (fraction) => {
-    const area = page.locator('.u-over');
-    const { width, height } = await area.boundingBox();
-    await area.hover({ position: { x: width / 2, y: height * (1 - fraction) } });
-    return page.locator('.tip-name');
+  // A plot that is rebuilt forgets the pointer, so this hovers again until the tooltip has the name.
+  const expectTip = async (fraction, name) => {
+    const [area, tip] = [page.locator('.u-over'), page.locator('.tip-name')];
+    for (let attempt = 0; attempt < 30; attempt++) {
+      const box = await area.boundingBox();
+      if (!box) continue;
+      await area.hover({ position: { x: box.width / 2 + (attempt % 2), y: box.height * (1 - fraction) } });
+      if (await tip.getByText(`{n="${name}"}`).waitFor({ timeout: 3000 }).then(() => true, () => false)) return;
+    }
+    assert.fail(`the tooltip at ${fraction} of the height does not name ${name}`);
   };
-  for (const [fraction, name] of [[0.05, 'a'], [0.44, 'a'], [0.52, 'b'], [0.6, 'c']]) await (await tipAt(fraction)).getByText(`{n="${name}"}`).waitFor();
+  for (const [fraction, name] of [[0.05, 'a'], [0.44, 'a'], [0.52, 'b'], [0.6, 'c']]) await expectTip(fraction, name);
   await page.getByRole('button', { name: /^a 100/ }).click();
   await page.getByRole('button', { name: /^c 80/ }).click({ modifiers: ['Shift'] });
   await page.reload();
   await page.getByRole('button', { name: /^c 80/, pressed: true }).waitFor();
-  await (await tipAt(0.6)).getByText('{n="c"}').waitFor();
+  await expectTip(0.6, 'c');
 
   await promql(page, [constant('a', '1e-30'), constant('b', 0), constant('c', 5)].join(' or '), '&g0.axis=log');
   await page.getByText(/Not drawn on a log scale: \d+ zero or negative values/).waitFor();
-  await (await tipAt(0.05)).getByText('{n="a"}').waitFor();
+  await expectTip(0.05, 'a');
 });
 
 visit('the table shows the buckets and ranges of native histograms', 'query?g0.expr=http_request_duration_seconds[1m]&g0.tab=table', async (page) => {
@@ -68,6 +73,28 @@ visit('Explore draws metrics that are rarely sampled', '-/healthy', async (page)
   ]) {
     await page.goto(`${base}explore?${params}`);
     await page.getByRole('button', { name: legend }).waitFor();
+  }
+}, { allowed: ['404'] });
+
+visit('one sparse series does not widen the window of the others in Explore', '-/healthy', async (page) => {
+  const dense = (i) => Array.from({ length: 10 }, (_, n) => [`mixed_level{i="${i}"}`, 1, 600 - n * 60]);
+  await store([['mixed_level{i="sparse"}', 100, 21 * 3600], ['mixed_level{i="sparse"}', 100, 3600], ...dense(1), ...dense(2)]);
+  await page.goto(`${base}explore?metric=mixed_level&range=86400`);
+  await graph(page, 3).waitFor();
+  assert.equal(await page.locator('.expression code').innerText(), 'mixed_level');
+  await page.getByText('Those with rarer samples may have gaps or be left out.').waitFor();
+}, { allowed: ['404'] });
+
+visit('an empty rate blames a window that is shorter than the sample interval', '-/healthy', async (page) => {
+  const samples = (series, interval, ago) => [3, 2, 1, 0].map((n) => [series, 9 - n, ago + n * interval]);
+  await store([...samples('slow_total{i="a"}', 300, 120), ...samples('ended_total', 15, 1200)]);
+  for (const [expr, tab, reason] of [
+    ['rate(slow_total[1m])', 'graph', /The window of 1m is too short: .* about every 5m. Try \[20m\]/],
+    ['rate(slow_total[1m])', 'table', 'The window of 1m is too short'],
+    ['rate(ended_total[1m]) < 0', 'graph', 'has no samples at the end of the time range'],
+  ]) {
+    await promql(page, expr, `&g0.tab=${tab}`);
+    await page.locator('.why-empty').getByText(reason).waitFor();
   }
 }, { allowed: ['404'] });
 

@@ -9,7 +9,7 @@ const probeTimeout = 15_000;
 let lost: string | undefined;
 const listeners = new Set<() => void>();
 
-// The node's readiness decides instead of the browser's network state. When it is back, everything on screen is read again.
+// The node's readiness decides instead of the browser's network state. When it is back, read.ts decides what is read again.
 onlineManager.setEventListener(() => undefined);
 
 function set(next?: string) {

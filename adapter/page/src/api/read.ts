@@ -1,13 +1,14 @@
 // Everything that the page reads from the server goes through here. A request is a value and its own cache key, so a
 // result can appear only under the request that produced it.
-import { QueryClient, type UseQueryResult, hashKey, useQueries, useQuery } from '@tanstack/react-query';
+import { QueryClient, type UseQueryResult, hashKey, onlineManager, useQueries, useQuery } from '@tanstack/react-query';
 import { ApiError, type Params, type Via, call, data } from './client';
+import { unreadiness } from './connection';
 import { selectedTenant } from './identity';
 
 export const queryClient = new QueryClient({
   defaultOptions: {
     // Queries are expensive, so none is retried. Requests are sent even while the node is not ready, because it still serves its status.
-    queries: { retry: false, refetchOnWindowFocus: false, refetchOnReconnect: true, networkMode: 'always', structuralSharing: false, gcTime: 0 },
+    queries: { retry: false, refetchOnWindowFocus: false, networkMode: 'always', structuralSharing: false, gcTime: 0 },
     // By default, a change would wait for the connection, and be sent when nobody expects it any more.
     mutations: { networkMode: 'always', gcTime: 0 },
   },
@@ -16,11 +17,17 @@ export const queryClient = new QueryClient({
 export interface Read<T> {
   key: readonly [path: string, tenant: string, params: unknown];
   load: (signal: AbortSignal) => Promise<T>;
+  isQuery?: boolean;
 }
 
 /** reader defines a kind of read. Call it at module level, so that load can depend on nothing but its key. */
 export function reader<P, T>(path: string, load: (params: P, via: Via) => Promise<T>) {
   return (params: P, tenant = selectedTenant): Read<T> => ({ key: [path, tenant, params], load: (signal) => load(params, { tenant, signal }) });
+}
+
+/** queryReader is reader for PromQL and SQL, which can be expensive. Unlike other reads, they are not all repeated after a reconnect. */
+export function queryReader<P, T>(path: string, load: (params: P, via: Via) => Promise<T>) {
+  return (params: P, tenant?: string): Read<T> => ({ ...reader(path, load)(params, tenant), isQuery: true });
 }
 
 /** get reads the data of an endpoint. */
@@ -41,21 +48,38 @@ export interface Asked<T> {
 /** The running requests, by key. TanStack's own cancellation would restore the previous state instead of reporting the stop. */
 const running = new Map<string, AbortController>();
 
-function optionsOf<T>({ key, load }: Read<T>) {
+/**
+ * The keys of the queries that failed while the node was away. Each is resent when the node is back, but only once,
+ * because the query may be what brought it down.
+ */
+const awaitingNode = new Set<string>();
+
+const isOffline = (error: unknown) => error instanceof ApiError && error.offline;
+
+function optionsOf<T>({ key, load, isQuery }: Read<T>) {
   const queryFn = async ({ signal }: { signal: AbortSignal }) => {
     const [hash, stopper] = [hashKey(key), new AbortController()];
     running.set(hash, stopper);
+    const isResent = awaitingNode.delete(hash) && onlineManager.isOnline();
+    const either = AbortSignal.any([signal, stopper.signal]);
     try {
-      return await load(AbortSignal.any([signal, stopper.signal]));
+      return await load(either);
+    } catch (e) {
+      if (!isQuery || !isOffline(e)) throw e;
+      const mayResend = !isResent && (await unreadiness()) !== undefined;
+      either.throwIfAborted();
+      if (!mayResend) throw new ApiError('The connection broke before the query returned. Run it again to retry.', 0);
+      awaitingNode.add(hash);
+      throw e;
     } finally {
       if (running.get(hash) === stopper) running.delete(hash);
     }
   };
-  return { queryKey: key, queryFn };
+  return { queryKey: key, queryFn, refetchOnReconnect: () => !isQuery || awaitingNode.has(hashKey(key)) };
 }
 
 function askedOf<T>({ key }: Read<T>, { data, error, isFetching }: UseQueryResult<T>): Asked<T> {
-  const bannerExplains = error instanceof ApiError && error.offline && data !== undefined;
+  const bannerExplains = isOffline(error) && data !== undefined;
   const stop = () => running.get(hashKey(key))?.abort(new Error('Query cancelled.'));
   return { data, error: bannerExplains || !error ? undefined : error, loading: isFetching, stop };
 }

@@ -41,6 +41,12 @@ const previewOf = reader('delete preview', async ({ selection }: { selection: Se
   return { ...selection, tenant: via.tenant, series: data.length, examples: data.slice(0, maxExamples), warnings };
 });
 
+function previewFailure(error: Error): Error {
+  if (hasStatus(error, 0)) return new Error('The preview got no response. Try again.');
+  if (!hasStatus(error, 422)) return error;
+  return new Error(`The preview is subject to query limits: ${error.message}. Select fewer series, or delete them without a preview: POST /api/v1/admin/tsdb/delete_series, without max_series.`);
+}
+
 /** useDeleteObstacle returns why this session cannot delete series, if it cannot. */
 export function useDeleteObstacle(): string | undefined {
   const session = useSession();
@@ -77,7 +83,7 @@ export function DeleteSeries({ selection, onCancel }: Props) {
   if (receipt !== undefined) return <p className="note" role="status">Series deleted.{receipt && ` Delete request ID: ${receipt}`}</p>;
   // The dialog stays closed after a failure. Another attempt needs a new preview, because this one may have been applied.
   if (deletion.error) return <Failure error={deletion.error} />;
-  if (previewError) return <Failure error={hasStatus(previewError, 0) ? new Error('The preview got no response. Try again.') : previewError} />;
+  if (previewError) return <Failure error={previewFailure(previewError)} />;
   if (!preview) return <Loading what="Finding series" />;
   if (preview.series === 0) return <Empty>No matching series.</Empty>;
   const earlierEnd = Math.floor(request.requested / 1000) - settledAfter;
@@ -95,7 +101,7 @@ export function DeleteSeries({ selection, onCancel }: Props) {
     >
       {conflict && (
         <div className="note warn" role="alert">
-          <p>The series have changed since the last preview, and this is a new one. The server said: {conflict}.</p>
+          <p>This is a new preview. The server refused the last one: {conflict}.</p>
           {canEndEarlier && <button type="button" onClick={() => previewAgain({ ...request.selection, end: earlierEnd })}>End the range 5 minutes ago</button>}
         </div>
       )}

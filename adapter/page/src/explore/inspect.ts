@@ -1,9 +1,9 @@
 import { ApiError, type Via, data } from '../api/client';
 import { type Labels, type Sample, type Series, queryInstant } from '../api/prometheus';
-import { reader } from '../api/read';
+import { queryReader } from '../api/read';
 import { selector } from '../format/promql';
 import { duration } from '../format/time';
-import { autoStep } from '../timewindow';
+import { autoStep, medianInterval } from '../timewindow';
 import { valuesOf } from './labels';
 import type { Metric } from './metrics';
 import { areFew, bestSplit, eachSeries } from './split';
@@ -32,7 +32,7 @@ function orNothing(e: unknown): undefined {
 }
 
 /** inspect loads the series of a metric, and measures what is needed to choose its graph. */
-export const inspect = reader('inspect', async ({ metric: listed, labels, range, end = Date.now() / 1000 }: Inspection, via) => {
+export const inspect = queryReader('inspect', async ({ metric: listed, labels, range, end = Date.now() / 1000 }: Inspection, via) => {
   const from = selector(listed.name, labels);
   const found = await data<Labels[]>('api/v1/series', { 'match[]': from, start: String(end - range), end: String(end), limit: String(mostSeries) }, { ...via, method: 'POST' });
   const values = valuesOf(found);
@@ -55,14 +55,18 @@ async function isConstant(from: string, range: number, end: number, via: Via): P
   return changed?.data.result.length === 0;
 }
 
-/** samplingOf looks at the sparsest series that has two samples in the range, or else at any that has one. */
+/**
+ * samplingOf looks at a typical series: the median by number of samples, among those that have two in the range.
+ * The window of an unusually sparse one would keep the others on the graph long after they have ended.
+ */
 async function samplingOf(name: string, labels: Labels, range: number, end: number, via: Via) {
   const query = async <T>(expr: string) => (await queryInstant(expr, end, via)).data.result as T[];
   const counts = `count_over_time(${selector(name, labels)}[${duration(range)}])`;
-  const sparsest = (await query<Sample>(`bottomk(1, ${counts} > 1)`))[0] ?? (await query<Sample>(`topk(1, ${counts})`))[0];
-  if (!sparsest) return { samples: 0 };
-  const samples = Number(sparsest.value![1]);
-  const one = selector(name, { ...labels, ...sparsest.metric });
+  const [median] = await query<Sample>(`quantile(0.5, ${counts} > 1)`);
+  const [typical] = await query<Sample>(`bottomk(1, ${counts} >= ${median?.value![1] ?? 1})`);
+  if (!typical) return { samples: 0 };
+  const samples = Number(typical.value![1]);
+  const one = selector(name, { ...labels, ...typical.metric });
   if (samples > maxSamples) {
     const [last] = await query<Sample>(`last_over_time(${one}[${duration(range)}])`);
     return { samples, interval: range / samples, isHistogram: last?.histogram !== undefined };
@@ -73,15 +77,8 @@ async function samplingOf(name: string, labels: Labels, range: number, end: numb
   return { samples, interval: medianInterval(times), isHistogram: series?.histograms !== undefined };
 }
 
-/** medianInterval returns the usual number of whole seconds between times, or undefined for fewer than two. */
-export function medianInterval(times: number[]): number | undefined {
-  const sorted = times.toSorted((a, b) => a - b);
-  const gaps = sorted.slice(1).map((at, i) => Math.round(at - sorted[i]!)).sort((a, b) => a - b);
-  return gaps[Math.floor(gaps.length / 2)];
-}
-
 /** newestSample returns the time of the newest sample in the whole window, not only in the usual five minutes, or null. */
-export const newestSample = reader('newest sample', async ({ from, range, end }: { from: string; range: number; end?: number }, via) => {
+export const newestSample = queryReader('newest sample', async ({ from, range, end }: { from: string; range: number; end?: number }, via) => {
   const params = { query: `max(timestamp(${from}))`, time: String(end ?? Date.now() / 1000), lookback_delta: String(range) };
   const { result } = await data<{ result: Sample[] }>('api/v1/query', params, { ...via, method: 'POST' });
   return result[0] ? Number(result[0].value![1]) : null;

@@ -1,10 +1,10 @@
 import { type Via, data } from '../api/client';
-import { reader, useRead } from '../api/read';
+import { queryReader, useRead } from '../api/read';
 import { Time } from '../parts/time';
 
 const precision = 60;
 
-const latestOf = reader('latest samples', findLatest);
+const latestOf = queryReader('latest samples', findLatest);
 
 /** LatestData says when a selector last had samples, and offers to show that time. */
 export function LatestData({ from, onShow }: { from: string; onShow: (end: number) => void }) {

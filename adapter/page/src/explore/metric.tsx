@@ -96,6 +96,7 @@ export function MetricView({ metric: listed, params }: { metric: Metric; params:
             {suggestion.queries.map((q) => <code key={q.expr}>{q.expr}</code>)}
             <a href={address('query', encode({ time, combined: suggestion.queries.length > 1, panels: suggestion.queries.map((q) => newPanel(q.expr)) }))}>Open in PromQL</a>
           </p>
+          {found.count > 1 && <p className="quiet">The query suits the sample interval of a typical series. Those with rarer samples may have gaps or be left out. To see one, filter by its labels.</p>}
         </>
       )}
       <LabelTable values={found?.values ?? new Map()} filters={filters} onFilter={(labels) => show(time, labels)} />

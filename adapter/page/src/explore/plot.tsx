@@ -1,6 +1,6 @@
 import { useEffect } from 'react';
 import { queryExemplars } from '../api/prometheus';
-import { reader, useRead } from '../api/read';
+import { queryReader, useRead } from '../api/read';
 import { count } from '../format/number';
 import { Answered, Empty, Notes } from '../parts/state';
 import { Graph } from '../plot/graph';
@@ -25,7 +25,7 @@ interface Props {
 
 const notCounterWarning = 'native histogram metric is not a counter';
 
-const plotOf = reader('suggested plot', async ({ queries, heatmap, ...time }: Pick<Suggestion, 'queries' | 'heatmap'> & TimeWindow, via) => {
+const plotOf = queryReader('suggested plot', async ({ queries, heatmap, ...time }: Pick<Suggestion, 'queries' | 'heatmap'> & TimeWindow, via) => {
   const window = queryWindow(time);
   const results = await Promise.all(queries.map((q) => loadGraph(q.expr, window, via)));
   const exemplars = heatmap ? await queryExemplars(queries[0]!.expr, { ...window, end: window.last }, via) : [];

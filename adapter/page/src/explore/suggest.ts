@@ -22,7 +22,7 @@ export interface Facts {
   /** What a line stands for. */
   split: string;
   step: number;
-  /** The seconds between the samples of the sparsest series, if known. */
+  /** The seconds between the samples of a typical series, if known. */
   interval?: number;
   /** Show the stored values, whatever the type. */
   raw?: boolean;

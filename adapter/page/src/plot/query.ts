@@ -1,6 +1,6 @@
 import type { Via } from '../api/client';
 import { type Exemplar, type Series, queryExemplars, queryRange } from '../api/prometheus';
-import { reader } from '../api/read';
+import { queryReader } from '../api/read';
 import { seriesName } from '../format/promql';
 import { type QueryWindow, type TimeWindow, queryWindow } from '../timewindow';
 
@@ -44,9 +44,10 @@ function joined(parts: Series[]): Series[] {
   return [...all.values()];
 }
 
-export const graphOf = reader('graph', (request: GraphRequest, via) => loadGraph(request.query, queryWindow(request), via));
+/** group has all expressions of the graph. It is in the key so that they run together, and "now" is the same time for each. */
+export const graphOf = queryReader('graph', (request: GraphRequest & { group: string[] }, via) => loadGraph(request.query, queryWindow(request), via));
 
-export const exemplarsOf = reader('exemplars', (request: GraphRequest, via): Promise<Exemplar[]> => {
+export const exemplarsOf = queryReader('exemplars', (request: GraphRequest, via): Promise<Exemplar[]> => {
   const window = queryWindow(request);
   return queryExemplars(request.query, { ...window, end: window.last }, via);
 });

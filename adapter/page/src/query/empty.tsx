@@ -1,8 +1,8 @@
-import { reader, useRead } from '../api/read';
+import { queryReader, useRead } from '../api/read';
 import { Empty } from '../parts/state';
 import { type Emptied, explainEmpty } from './whyempty';
 
-const explanationOf = reader('why empty', explainEmpty);
+const explanationOf = queryReader('why empty', explainEmpty);
 
 /** EmptyResult says that a query returned nothing, and why. name is set if it shares its graph. */
 export function EmptyResult({ name, ...emptied }: Emptied & { name?: string }) {

@@ -34,7 +34,8 @@ function merge(results: Result[], window: QueryWindow): Grid {
 
 /** GraphTab draws the queries that have a result, even if others have failed or still run. */
 export function GraphTab({ queries, time, ...props }: Props) {
-  const reads = useReads(queries.map((q) => graphOf(graphRequest(q.expr, time))), { refresh: refreshMillis(time) });
+  const group = queries.map((q) => q.expr);
+  const reads = useReads(group.map((expr) => graphOf({ ...graphRequest(expr, time), group })), { refresh: refreshMillis(time) });
   const results = queries.flatMap((q, i) => (reads[i]!.data && !reads[i]!.error ? [{ ...q, ...reads[i]!.data }] : []));
   const all: Asked<Result[]> = { data: results.length > 0 ? results : undefined, loading: reads.some((r) => r.loading), stop: () => reads.forEach((r) => r.stop()) };
   return (

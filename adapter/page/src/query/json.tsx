@@ -1,12 +1,12 @@
 import { send } from '../api/client';
-import { reader, useRead } from '../api/read';
+import { queryReader, useRead } from '../api/read';
 import { whole } from '../format/number';
 import { Answered } from '../parts/state';
 import { type TimeWindow, refreshMillis } from '../timewindow';
 
 const mostCharacters = 200_000;
 
-const responseOf = reader('json', ({ query, end }: { query: string; end?: number }, via) =>
+const responseOf = queryReader('json', ({ query, end }: { query: string; end?: number }, via) =>
   send('api/v1/query', { query, time: String(end ?? Date.now() / 1000) }, { ...via, method: 'POST' }, async (response) => JSON.stringify(await response.json(), null, 2)));
 
 /** JSONTab shows the API response of an instant query at the end of the time range. */

@@ -1,5 +1,5 @@
 import { data } from '../api/client';
-import { reader, useRead } from '../api/read';
+import { queryReader, useRead } from '../api/read';
 import { count, short, whole } from '../format/number';
 import { Answered } from '../parts/state';
 import { type GraphRequest, graphRequest } from '../plot/query';
@@ -42,7 +42,7 @@ interface Plan {
   };
 }
 
-const planOf = reader('api/v1/explain', (request: GraphRequest, via) => {
+const planOf = queryReader('api/v1/explain', (request: GraphRequest, via) => {
   const { start, end, step } = evaluation(request);
   return data<Plan>('api/v1/explain', { query: request.query, start: String(start), end: String(end), step: String(step), nocache: '1' }, { ...via, method: 'POST' });
 });

@@ -1,7 +1,7 @@
 import { useState } from 'react';
 import { ApiError, type Via, data } from '../api/client';
 import { type Sample, queryInstant } from '../api/prometheus';
-import { reader, useRead } from '../api/read';
+import { queryReader, useRead } from '../api/read';
 import { count } from '../format/number';
 import { seriesName } from '../format/promql';
 import { Answered } from '../parts/state';
@@ -31,7 +31,7 @@ export function Subexpressions(props: Props) {
   return <div className="subexpressions">{wanted ? <Counts {...props} /> : <button type="button" onClick={() => setWanted(true)}>Count series per subexpression</button>}</div>;
 }
 
-const countsOf = reader('api/v1/subexpressions', async ({ query, end }: { query: string; end?: number }, via) => {
+const countsOf = queryReader('api/v1/subexpressions', async ({ query, end }: { query: string; end?: number }, via) => {
   const at = end ?? Date.now() / 1000;
   const { subexpressions, truncated } = await data<{ subexpressions: Part[]; truncated: boolean }>('api/v1/subexpressions', { query }, { ...via, method: 'POST' });
   const parts: Counted[] = [];

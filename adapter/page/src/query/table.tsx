@@ -1,7 +1,7 @@
 import { useMemo } from 'react';
 import type { Answer } from '../api/client';
 import { type Bucket, type Histogram, type Instant, type Labels, queryInstant } from '../api/prometheus';
-import { reader, useRead } from '../api/read';
+import { queryReader, useRead } from '../api/read';
 import { count } from '../format/number';
 import { type Zone, exactTime } from '../format/time';
 import { type Column, DataGrid } from '../parts/grid';
@@ -21,7 +21,7 @@ interface Row {
   buckets?: string;
 }
 
-const instantOf = reader('table', async ({ query, end }: { query: string; end?: number }, via) => {
+const instantOf = queryReader('table', async ({ query, end }: { query: string; end?: number }, via) => {
   const began = performance.now();
   const answer = await queryInstant(query, end ?? Date.now() / 1000, via);
   return { ...answer, milliseconds: performance.now() - began };

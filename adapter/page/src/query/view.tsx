@@ -23,8 +23,8 @@ export default function QueryView({ params }: { params: URLSearchParams }) {
   const change = (i: number, to: Partial<Panel>) => show({ panels: panels.with(i, { ...panels[i]!, ...to }) });
   const run = (i: number, expr: string) => {
     remember(expr);
-    if (expr === panels[i]!.expr) rerun(expr);
-    else change(i, { expr, only: [] });
+    if (expr !== panels[i]!.expr) change(i, { expr, only: [] });
+    else new Set(combined ? panels.map((p) => p.expr) : [expr]).forEach(rerun);
   };
   const zoom = (from: number, to: number) => show({ time: { ...time, range: Math.max(1, Math.round(to - from)), end: Math.round(to) } });
   const queries = panels.map(({ expr }, i) => ({ name: combined ? letter(i) : '', expr }));

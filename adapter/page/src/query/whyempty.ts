@@ -1,7 +1,9 @@
 // Finds the innermost part of a PromQL expression that returns nothing, and says why.
 import { type Via, data } from '../api/client';
-import { type Labels, labelValues, metricNames, queryInstant } from '../api/prometheus';
+import { type Labels, type Sample, type Series, labelValues, metricNames, queryInstant } from '../api/prometheus';
 import { labelName, quote, seriesName } from '../format/promql';
+import { duration } from '../format/time';
+import { medianInterval } from '../timewindow';
 
 /** Emptied is a query without a result. The range is 0 for an instant query. */
 export interface Emptied {
@@ -42,6 +44,8 @@ interface Node {
 const maxSeries = 1000;
 const maxValues = 10;
 const lookback = 300;
+/** The sample interval is measured over at least so many seconds, because an instant query has no range. */
+const minMeasured = 3600;
 
 export async function explainEmpty({ query, range, end = Date.now() / 1000 }: Emptied, via: Via): Promise<string[]> {
   const { subexpressions: parts } = await data<{ subexpressions: Part[] }>('api/v1/subexpressions', { query }, { ...via, method: 'POST' });
@@ -58,6 +62,8 @@ export async function explainEmpty({ query, range, end = Date.now() / 1000 }: Em
     while (node.type === 'parenExpr') node = node.expr!;
     if (node.matchers) {
       const shifted = end - (node.offset ?? 0) / 1000;
+      const tooShort = node.range ? await explainWindow(node.matchers, node.range / 1000, range, shifted, via) : undefined;
+      if (tooShort) return [tooShort];
       return explainSelector(node.matchers, shifted - range - (node.range ? node.range / 1000 : lookback), shifted, via);
     }
     const isJoin = node.type === 'binaryExpr' && operands.length === 2 && node.op !== 'unless' && operands.every((o) => o.length < maxSeries);
@@ -97,6 +103,19 @@ export function explainMismatch(left: Labels[], right: Labels[], { on, labels }:
 
 const written = (m: Matcher) => labelName(m.name) + m.type + quote(m.value);
 const selectorOf = (matchers: Matcher[]) => `{${matchers.map(written).join(', ')}}`;
+
+/** explainWindow says so if even the series with the most samples has no two of them within a window. */
+async function explainWindow(matchers: Matcher[], window: number, range: number, end: number, via: Via): Promise<string | undefined> {
+  const first = async <T>(expr: string) => ((await queryInstant(expr, end, via, 1)).data.result as T[])[0];
+  const span = Math.ceil(Math.max(range, minMeasured) + window);
+  const densest = await first<Sample>(`topk(1, count_over_time(${selectorOf(matchers)}[${span}s]))`);
+  if (!densest || Number(densest.value![1]) > span / window + 1) return undefined;
+  const itsLabels = Object.entries(densest.metric).map(([name, value]) => ({ name, type: '=', value }));
+  const series = await first<Series>(`${selectorOf([...matchers, ...itsLabels])}[${span}s]`);
+  const interval = medianInterval([...(series?.values ?? []), ...(series?.histograms ?? [])].map(([at]) => at));
+  if (interval === undefined || interval < window) return undefined;
+  return `The window of ${duration(window)} is too short: ${selectorOf(matchers)} has a sample about every ${duration(interval)}. Try [${duration(4 * interval)}].`;
+}
 
 async function explainSelector(matchers: Matcher[], start: number, end: number, via: Via): Promise<string[]> {
   const hasSeries = async (some: Matcher[]) =>

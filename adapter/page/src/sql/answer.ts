@@ -1,5 +1,5 @@
 import { ApiError, type Via, send } from '../api/client';
-import { reader } from '../api/read';
+import { queryReader, reader } from '../api/read';
 import type { Selection } from '../delete/series';
 import { whole } from '../format/number';
 import { type Zone, zoneName } from '../format/time';
@@ -61,7 +61,7 @@ function lateFailure(lastLine: string, rows: number): ApiError {
 }
 
 /** resultOf runs prefix + query. The prefix is EXPLAIN, or empty. */
-export const resultOf = reader(sqlPath, ({ prefix, query, zone }: { prefix: string; query: string; zone: Zone }, via) => ask(prefix + query, zone, via));
+export const resultOf = queryReader(sqlPath, ({ prefix, query, zone }: { prefix: string; query: string; zone: Zone }, via) => ask(prefix + query, zone, via));
 
 export const columnsOf = reader('columns', async (table: string, via): Promise<SQLColumn[]> =>
   (await ask(`DESCRIBE ${tableName(table)}`, 'UTC', via)).rows.map(([name, type]) => ({ name: text(name!), type: text(type!) })));

@@ -117,7 +117,7 @@ function Answer({ asked, statement, tab, lastRun, onTab }: AnswerProps) {
   const available = useTabs();
   const { zone } = useSettings();
   const download = useRef<AbortController>(null);
-  const [isDelete, setIsDelete] = useState(false); // It stays one while the statement is sent again, as after a reconnect.
+  const [isDelete, setIsDelete] = useState(false); // It stays one while the statement is sent again.
   if (!isDelete && deletionOf(asked.error)) setIsDelete(true);
   if (isDelete) return lastRun ? <Deletion key={lastRun.at} run={lastRun} /> : <Empty>This statement deletes samples. Press Run to preview them.</Empty>;
   const stop = () => {

@@ -96,12 +96,13 @@ function parseSettings(text: string): Settings {
   throw new Error(`Settings must be a JSON object such as ${example}${why}`);
 }
 
-/** mergePatch is the JSON merge patch that makes after of before: what is gone is null in it. */
+/** mergePatch is the JSON merge patch that makes after of before: it has only what has changed, and null for what is gone. */
 function mergePatch(before: Settings, after: Settings): Settings {
   const patch = { ...after };
   for (const [key, old] of Object.entries(before)) {
     const now = after[key];
-    patch[key] = isSection(old) && isSection(now) ? mergePatch(old, now) : (now ?? null);
+    if (JSON.stringify(old) === JSON.stringify(now)) delete patch[key];
+    else patch[key] = isSection(old) && isSection(now) ? mergePatch(old, now) : (now ?? null);
   }
   return patch;
 }
@@ -133,7 +134,7 @@ function CreateForm({ onDone }: { onDone: Done }) {
   );
 }
 
-/** EditForm sends the difference from the settings that it began with, so keys that others add meanwhile stay. */
+/** EditForm sends the difference from the settings that it began with, so what others change meanwhile stays. */
 function EditForm({ tenant, onDone }: { tenant: Tenant; onDone: Done }) {
   const [before] = useState(tenant.settings);
   const [text, setText] = useState(JSON.stringify(before));
