@@ -170,7 +170,7 @@ func parseRetryAfter(header string, now time.Time) time.Duration {
 // sender sends the requests of one lane. Its methods return only the context's error.
 type sender struct {
 	*endpoint
-	notBefore atomic.Int64 // Of the next attempt, in Unix nanoseconds.
+	notBefore atomic.Pointer[time.Time] // Of the next attempt. It keeps the monotonic reading, because the clock can be set back.
 	suspects  suspects
 
 	searching, probing budget
@@ -224,7 +224,7 @@ func (s *sender) flush(ctx context.Context, r *forwardRequest) error {
 func (s *sender) post(ctx context.Context, t series.Tenant, records []payload) (int, error) {
 	hasFailed := false
 	for attempt, backoff := 0, s.minBackoff; ; attempt, backoff = attempt+1, min(2*backoff, s.maxBackoff) {
-		if err := work.Sleep(ctx, time.Until(time.Unix(0, s.notBefore.Load()))); err != nil {
+		if err := work.Sleep(ctx, s.pause()); err != nil {
 			return 0, err
 		}
 		x := &exchange{tenant: t}
@@ -241,11 +241,22 @@ func (s *sender) post(ctx context.Context, t series.Tenant, records []payload) (
 			s.retrying.Inc()
 			defer s.retrying.Dec()
 		}
-		s.notBefore.Store(max(s.notBefore.Load(), time.Now().Add(max(backoff, x.retryAfter)).UnixNano()))
+		if wait := max(backoff, x.retryAfter); wait > s.pause() {
+			next := time.Now().Add(wait)
+			s.notBefore.Store(&next)
+		}
 		if s.retryLog.allow() {
 			s.log.Warn("cannot forward samples; they stay in the queue and will be retried", "tenant", t, "err", err)
 		}
 	}
+}
+
+// pause returns the time until the next attempt is allowed.
+func (s *sender) pause() time.Duration {
+	if next := s.notBefore.Load(); next != nil {
+		return time.Until(*next)
+	}
+	return 0
 }
 
 func (s *sender) attempt(ctx context.Context, records []payload, attempt int) error {

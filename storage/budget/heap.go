@@ -43,7 +43,8 @@ func measure() (live, limit, collections uint64) {
 
 // isFull implements MemoryFull.
 func (h *heap) isFull() bool {
-	if time.Now().UnixNano()-h.checkedAt.Load() < int64(heapCheckInterval) || !h.mu.TryLock() {
+	age := time.Duration(time.Now().UnixNano() - h.checkedAt.Load()).Abs() // The clock can be set back.
+	if age < heapCheckInterval || !h.mu.TryLock() {
 		return h.full.Load()
 	}
 	defer h.mu.Unlock()
