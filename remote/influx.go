@@ -41,6 +41,8 @@ const (
 
 	// policyLabel keeps the retention policies of InfluxDB 1 apart. Points of defaultPolicy do not get it.
 	policyLabel, defaultPolicy = "rp", "autogen"
+	// renamedDatabasePrefix starts the label for the database, on a point that has a different tag with the usual name.
+	renamedDatabasePrefix = "influx_"
 	// renamedPolicyTag is the label for a tag named policyLabel, on a point that gets its policy in that label.
 	renamedPolicyTag = "exported_" + policyLabel
 
@@ -311,7 +313,9 @@ func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
 		case string(name) == metricName:
 			d.name, d.nameTag = d.restoreTabs(value), true
 		case len(d.extra) == 0 || !d.extra.has(string(name)):
-			addDatabase = addDatabase && string(name) != label
+			if addDatabase && string(name) == label { // The tag keeps the name, and the database still separates series.
+				addDatabase, label = string(value) != d.database, renamedDatabasePrefix+label
+			}
 			d.tags = series.AppendKeyLabel(d.tags, d.restoreTabs(name), d.restoreTabs(value))
 		}
 	}

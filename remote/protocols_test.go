@@ -85,7 +85,7 @@ func TestInfluxLines(t *testing.T) {
 		{lines: "a v=1\n\t\n \t# a comment\n\t\r\n\t b v=2\n\t", want: []string{"a_v 1", "b_v 2"}, status: 204},
 		{lines: "a v=1\n\n# a comment\r\nb v=2\r\n", want: []string{"a_v 1", "b_v 2"}, status: 204},
 		{query: "?db=telegraf&precision=s", lines: fmt.Sprintf("m v=1 %d", now.Unix()), want: []string{`m_v{db="telegraf"} 1`}, status: 204},
-		{query: "?bucket=b&org=o&precision=ms", lines: fmt.Sprintf("m,db=own v=1 %d", now.UnixMilli()), want: []string{`m_v{db="own"} 1`}, status: 204},
+		{query: "?bucket=b&org=o&precision=ms", lines: fmt.Sprintf("m,db=own v=1 %d", now.UnixMilli()), want: []string{`m_v{db="own", influx_db="b"} 1`}, status: 204},
 		{query: "?precision=auto", lines: fmt.Sprintf("m v=1 %d\nn v=1 %d", now.Unix(), now.UnixMicro()), want: []string{"m_v 1", "n_v 1"}, status: 204},
 		{lines: "m text=\"hello\",v=1", want: []string{"m_v 1"}, status: 204}, // Texts are counted.
 		{lines: "good v=1\nm v=\nbad line\nalso v=2", want: []string{"also_v 2", "good_v 1"}, status: 400, says: "2 untranslated (for example at line 2"},
