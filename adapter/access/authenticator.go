@@ -107,6 +107,8 @@ type Authenticator struct {
 	// StoreInDoubt, if not nil, says why the store may be an empty replacement for a lost one, or returns "". Clients without
 	// a valid token see the text.
 	StoreInDoubt func() string
+	// TrustedTime, if not nil, returns the time, or the last recorded one while a jump of the clock is not confirmed.
+	TrustedTime func() time.Time
 
 	store          atomic.Pointer[Store] // nil until Connect.
 	snapshot       atomic.Pointer[snapshot]
@@ -543,9 +545,17 @@ func (g *Authenticator) authenticate(r *http.Request, need Requirement) (*Token,
 	case t == nil:
 		return nil, errRevoked
 	case t.expired(now):
-		return nil, httpErrorf(http.StatusUnauthorized, "token %q has expired", t.Name)
+		return nil, g.denyExpired(t, need)
 	}
 	return t, nil
+}
+
+// denyExpired returns 401, unless a write's token has expired only by a clock that may have jumped. Its client then keeps the samples.
+func (g *Authenticator) denyExpired(t *Token, need Requirement) error {
+	if need.Right == Write && g.TrustedTime != nil && !t.expired(g.TrustedTime()) {
+		return fmt.Errorf("token %q has expired, unless this node's clock is wrong; correct the clock, or %w", t.Name, errRenewToken)
+	}
+	return httpErrorf(http.StatusUnauthorized, "token %q has expired", t.Name)
 }
 
 // Guard lets requests pass that have what a route needs. It panics if need is none.

@@ -22,15 +22,15 @@ func (g *Authenticator) limitByToken(r *http.Request, need Requirement, granted 
 		return granted, nil
 	}
 	t, err := g.authenticate(r, need)
-	if granted.anonymous && errors.Is(err, errRevoked) { // It names no tenant of this store.
-		return granted, nil
-	}
 	if err != nil {
 		return nil, retryIfWrite(need, err)
 	}
 	i := *granted
 	i.name, i.token, i.permissions = t.Name, t, t.Permissions
 	if !t.Operator {
+		if i.all { // No list would mean all tenants.
+			i.requested = t.Tenants
+		}
 		i.operator, i.all, i.tenants = false, false, i.requested
 	}
 	for _, name := range i.requested {

@@ -1,9 +1,11 @@
 package access
 
 import (
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"herringbone/adapter/access/accesstest"
 	"herringbone/storage/series"
@@ -34,7 +36,7 @@ func TestTokenLimitsRequestsOutsideTokenMode(t *testing.T) {
 			"read without permission":  {status(reading, writer), 403},
 			"write of another tenant":  {status(writing, otherWriter), 503},
 			"read of another tenant":   {status(reading, otherReader), map[Mode]int{Off: 400, ByHeader: 403}[mode]},
-			"revoked token":            {status(writing, "Bearer "+tokenPrefix+"gone"), map[Mode]int{Off: 200, ByHeader: 503}[mode]},
+			"revoked token":            {status(writing, "Bearer "+tokenPrefix+"gone"), 503},
 		} {
 			if c[0] != c[1] {
 				t.Errorf("mode %s, %s: status %d, want %d", mode, name, c[0], c[1])
@@ -51,10 +53,34 @@ func TestTokenLimitsRequestsOutsideTokenMode(t *testing.T) {
 		}
 		end()
 
+		if mode == ByHeader {
+			r := httptest.NewRequest(http.MethodGet, "/api/v1/tenants/usage", nil)
+			r.Header.Set("Authorization", otherReader)
+			r, end, err := g.admit(r, Requirement{Right: Read})
+			must(t, err)
+			if got, err := TenantFilter(r.Context()); err != nil || len(got) != 1 || got[0] != "a" {
+				t.Errorf("without the header, the token of tenant a sees %v, error %v", got, err)
+			}
+			end()
+		}
 		if mode == Off {
 			if got := statusOf(start(t, &Authenticator{ExplicitOff: true}, store), writing, "Authorization", otherWriter); got != 200 {
 				t.Errorf("with tenants.mode: off, status %d", got)
 			}
+		}
+	}
+}
+
+func TestWriteIsRetriedIfOnlyADistrustedClockExpiresItsToken(t *testing.T) {
+	token := &Token{Name: "prom", Expires: time.Now().Add(-time.Hour).Unix()}
+	jumped := &Authenticator{TrustedTime: func() time.Time { return time.Now().AddDate(-1, 0, 0) }}
+	steady := &Authenticator{TrustedTime: time.Now}
+	if err := jumped.denyExpired(token, writing); !isRetriedWrite(err) {
+		t.Errorf("write after a jump: %v", err)
+	}
+	for _, err := range []error{jumped.denyExpired(token, Requirement{Right: Read}), steady.denyExpired(token, writing)} {
+		if denial := new(httpError); !errors.As(err, &denial) || isRetriedWrite(err) {
+			t.Errorf("got %v, want 401", err)
 		}
 	}
 }

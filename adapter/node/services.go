@@ -96,6 +96,7 @@ func (n *node) openPipeline(ctx context.Context, store series.Sink) (err error) 
 	}
 	compaction.Catalog = n.dir.Catalog
 	n.admission = retention.NewAdmission(compaction.RetentionOptions())
+	n.openAdmission.Store(n.admission)
 	n.admission.Refresh(ctx)
 	n.pipeline = pipeline.New(pipeline.Options{
 		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, CheckSpace: n.checkSpace, Forward: n.stored,
@@ -415,4 +416,12 @@ func (l *life) serveProbe(w http.ResponseWriter, req *http.Request, p probe) {
 	r.Waits = err.Error()
 	w.Header().Set("Retry-After", retryAfter)
 	envelope.Write(w, http.StatusServiceUnavailable, r)
+}
+
+// trustedTime implements access.Authenticator.TrustedTime.
+func (n *node) trustedTime() time.Time {
+	if a := n.openAdmission.Load(); a != nil {
+		return a.TrustedTime()
+	}
+	return time.Now()
 }
