@@ -65,5 +65,9 @@ func TestSQLNestingDepth(t *testing.T) {
 		t.Errorf("1,050 levels: %v", err)
 	}
 	c := connectPgx(t, n.dsn("default", "")+"&default_query_exec_mode=simple_protocol")
+	// Planning takes seconds of CPU time, which a worker gets slowly while other tests run.
+	if _, err := c.Exec(t.Context(), "SET statement_timeout = '10min'"); err != nil {
+		t.Fatal(err)
+	}
 	wantRows(t, c, "0"+strings.Repeat(",a", 50), "SELECT value::text"+strings.Repeat(" || ',' || host", 50)+" AS line FROM cpu WHERE value = 0")
 }
