@@ -314,7 +314,8 @@ func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
 			d.name, d.nameTag = d.restoreTabs(value), true
 		case len(d.extra) == 0 || !d.extra.has(string(name)):
 			if addDatabase && string(name) == label { // The tag keeps the name, and the database still separates series.
-				addDatabase, label = string(value) != d.database, renamedDatabasePrefix+label
+				label = renamedDatabasePrefix + label
+				addDatabase = string(value) != d.database && !d.extra.has(label)
 			}
 			d.tags = series.AppendKeyLabel(d.tags, d.restoreTabs(name), d.restoreTabs(value))
 		}
