@@ -117,7 +117,7 @@ func readFirst(next http.Handler) http.Handler {
 // the tests, this is their node.
 func TestPage(t *testing.T) {
 	tier.In(t, tier.Normal)
-	t.Parallel()
+	// Not parallel: Chromium raises its own priority, and would starve the SQL workers of other tests for minutes.
 	pageDependencies(t)
 	pageTool(t, startPageNodes(t), "npm", "test")
 }

@@ -552,7 +552,7 @@ func protectedNode(t *testing.T) (*clientNode, *tls.Config) {
 	if err := os.WriteFile(file, fmt.Appendf(nil, "tls_server_config: {cert_file: cert.pem, key_file: key.pem}\nbasic_auth_users: {reader: %q}", hash), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n := newClientNode(t, "", "tenants: {mode: header}", "--web.config.file="+file)
+	n := newClientNode(t, "", "tenants: {mode: header, require_header: false}", "--web.config.file="+file)
 	n.start()
 	config := &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: config.Clone()}}
