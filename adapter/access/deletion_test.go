@@ -80,7 +80,7 @@ func TestUnconfirmedModeRejectsTenantCredentials(t *testing.T) {
 		g := &Authenticator{Shared: true}
 		check := func(when string, want int) {
 			token, header := statusOf(g, writing, "Authorization", "Bearer "+tokenPrefix+"X"), statusOf(g, writing, TenantHeader, "default")
-			if plain := statusOf(g, writing); token != 503 || header != want || plain != 200 { // The token is unknown in any case.
+			if plain := statusOf(g, writing); token != want || header != want || plain != 200 {
 				t.Errorf("%s: token %d, header %d, neither %d", when, token, header, plain)
 			}
 		}

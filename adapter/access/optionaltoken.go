@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 
 	"herringbone/storage/series"
@@ -16,9 +17,12 @@ import (
 // errTokenForbidsWrite has status 503, because the mode itself allows the write. Clients keep their samples until the token is corrected.
 var errTokenForbidsWrite = &httpError{http.StatusServiceUnavailable, "the token does not allow this write"}
 
+// storedTokenStart matches a stored token up to its secret. A password can start with the prefix alone.
+var storedTokenStart = regexp.MustCompile(fmt.Sprintf("^%s[A-Z2-7]{%d}_", tokenPrefix, idLength))
+
 // limitByToken narrows the identity that the mode grants to the request's token. Other credentials may be meant for a proxy.
 func (g *Authenticator) limitByToken(r *http.Request, need Requirement, granted *identity) (*identity, error) {
-	if text, _ := tokenOf(r); !g.isOwnToken(text) {
+	if text, _ := tokenOf(r); !storedTokenStart.MatchString(text) && g.Declared.find(text) == nil {
 		return granted, nil
 	}
 	t, err := g.authenticate(r, need)

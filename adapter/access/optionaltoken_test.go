@@ -36,7 +36,8 @@ func TestTokenLimitsRequestsOutsideTokenMode(t *testing.T) {
 			"read without permission":  {status(reading, writer), 403},
 			"write of another tenant":  {status(writing, otherWriter), 503},
 			"read of another tenant":   {status(reading, otherReader), map[Mode]int{Off: 400, ByHeader: 403}[mode]},
-			"revoked token":            {status(writing, "Bearer "+tokenPrefix+"gone"), 503},
+			"revoked token":            {status(writing, "Bearer "+tokenPrefix+"ABCDEFGH23_GONE"), 503},
+			"password like a token":    {status(writing, "Bearer "+tokenPrefix+"prod"), 200},
 		} {
 			if c[0] != c[1] {
 				t.Errorf("mode %s, %s: status %d, want %d", mode, name, c[0], c[1])

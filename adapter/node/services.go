@@ -418,10 +418,10 @@ func (l *life) serveProbe(w http.ResponseWriter, req *http.Request, p probe) {
 	envelope.Write(w, http.StatusServiceUnavailable, r)
 }
 
-// trustedTime implements access.Authenticator.TrustedTime.
+// trustedTime implements access.Authenticator.TrustedTime. Until the recorded time has been read, no time is known to have passed.
 func (n *node) trustedTime() time.Time {
-	if a := n.openAdmission.Load(); a != nil {
+	if a := n.openAdmission.Load(); a != nil && a.CheckClockRead() == nil {
 		return a.TrustedTime()
 	}
-	return time.Now()
+	return time.Time{}
 }
