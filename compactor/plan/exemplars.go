@@ -17,7 +17,7 @@ import (
 
 // exemplarFileRatio is how much smaller files of exemplars are than Levels.MaxFileBytes. They have no series index, so a query
 // relies on their ranges of times and metric names. Version 0.10.0 parses a file whole, and can do that with the default of
-// 8 MiB even on a small node.
+// 8 MiB in about 100 MiB of memory.
 const exemplarFileRatio = 64
 
 // exemplarFileBytes returns the size at which outputs are cut.
