@@ -12,8 +12,11 @@ import (
 	"herringbone/storage/series"
 )
 
-// messageBytes is the size of a request before compression.
+// messageBytes is the size before compression at which a request is sent.
 const messageBytes = 1 << 20
+
+// maxSeriesBytes is the size at which a series is split between requests. It holds a day of five floats per second.
+const maxSeriesBytes = 8 << 20
 
 // message is a request of remote-write 2.0 that is being made. The generated code would lose the sign of
 // negative zeros, and takes several times as long.
@@ -46,6 +49,8 @@ const (
 )
 
 func (m *message) full() bool { return len(m.symbols)+len(m.series)+len(m.content) >= messageBytes }
+
+func (m *message) seriesTooLong() bool { return len(m.content) >= maxSeriesBytes }
 
 func (m *message) begin(ls labels.Labels) { m.open, m.labels, m.content = true, ls, m.content[:0] }
 
@@ -101,7 +106,7 @@ func (m *message) end() {
 		m.series = binary.AppendUvarint(m.series, uint64(1+uvarintSize(len(b))+len(b)+len(m.content)))
 		m.series = append(appendField(m.series, tagRefs, b), m.content...)
 	}
-	m.open = false
+	m.open, m.content = false, m.content[:0]
 }
 
 func uvarintSize(n int) int {

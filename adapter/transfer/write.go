@@ -97,11 +97,14 @@ func (w *Writer) Write(ctx context.Context, set storage.SeriesSet, rename func(l
 	return g.Wait()
 }
 
-// series puts the samples of a series into messages, and sends those that are full.
+// series adds the samples of a series to a message, and sends the message if that fills it.
+//
+// Messages end between series, because the node compares each request with what it has stored. It recognises a repeated
+// downsampled interval only if one request has all of its samples.
 func (w *Writer) series(ctx context.Context, m *message, ls labels.Labels, it chunkenc.Iterator) error {
 	m.begin(ls)
 	for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
-		if m.full() {
+		if m.seriesTooLong() {
 			if err := w.flush(ctx, m); err != nil {
 				return err
 			}
@@ -114,6 +117,9 @@ func (w *Writer) series(ctx context.Context, m *message, ls labels.Labels, it ch
 	m.end()
 	if err := it.Err(); err != nil {
 		return fmt.Errorf("read %v: %w", ls, err)
+	}
+	if m.full() {
+		return w.flush(ctx, m)
 	}
 	return nil
 }
