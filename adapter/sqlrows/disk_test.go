@@ -58,7 +58,7 @@ func TestScanNeedsOnlyFreeDiskSpace(t *testing.T) {
 		class       error
 	}{
 		{name: "extracts beyond sql.max_temp", where: threePods, free: testDisk, series: 4 * 3},
-		{name: "files beyond the cache", where: "true", free: headroom + 5<<20, series: 4 * 8},
+		{name: "files beyond the cache", where: "true", free: headroom + 7<<20, series: 4 * 8}, // Bytes that are arriving can count twice.
 		{name: "files beyond the disk", where: "true", free: headroom + 2<<20, class: series.ErrLimit},
 		{name: "neither extracts nor files fit", where: threePods, free: smallHeadroom, class: series.ErrLimit},
 		{name: "small extracts on a nearly full disk", where: onePod, free: headroom / 2, series: 4},

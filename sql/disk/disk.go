@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math/bits"
+	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -185,13 +186,24 @@ func (d *Disk) release(bytes int64) {
 	d.claimed -= bytes
 }
 
-// write claims space for the duration of a write.
-func (d *Disk) write(file io.Writer, p []byte, use diskUse) (int, error) {
-	if err := d.claim(int64(len(p)), use); err != nil {
-		return 0, err
+// maxPiece is the most that one claim for a write covers. Between a write and the release of its claim, other writers count its
+// bytes twice, so a large claim would refuse files that fit.
+const maxPiece = 64 << 10
+
+// write claims space for the duration of a write, a piece at a time.
+func (d *Disk) write(file io.Writer, p []byte, use diskUse) (written int, err error) {
+	for piece := range slices.Chunk(p, maxPiece) {
+		if err := d.claim(int64(len(piece)), use); err != nil {
+			return written, err
+		}
+		n, err := file.Write(piece)
+		d.release(int64(len(piece)))
+		written += n
+		if err != nil {
+			return written, err
+		}
 	}
-	defer d.release(int64(len(p)))
-	return file.Write(p)
+	return written, nil
 }
 
 // claimingWriter claims the space for each write.

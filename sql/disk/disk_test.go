@@ -78,3 +78,24 @@ func TestPendingDownloadsAreClaimed(t *testing.T) {
 		}
 	}
 }
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+func TestLargeWriteLeavesRoomForAnother(t *testing.T) {
+	const size = 1 << 20
+	free := int64(maxHeadroom + 2*size + maxPiece)
+	d := &Disk{measure: func() (int64, int64, error) { return free, 1 << 40, nil }}
+	file := writerFunc(func(p []byte) (int, error) {
+		free -= int64(len(p))
+		if err := d.claim(size, large); err != nil { // Another writer, before this one has released its claim.
+			return 0, err
+		}
+		d.release(size)
+		return len(p), nil
+	})
+	if n, err := d.write(file, make([]byte, size), large); n != size || err != nil {
+		t.Errorf("wrote %d bytes: %v", n, err)
+	}
+}
