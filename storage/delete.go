@@ -149,9 +149,17 @@ func (d *deletion) validate() error {
 // tombstone. Frozen ones, which it may have become one of by now, are flushed in
 // any case: at the latest by commit. So is an active one whose log broke: a write
 // that failed may be in the log alone, and a restart would bring it back.
+// Records that only another replica has may match too, so their generations are flushed.
 func (s *Store) flushMatching(ctx context.Context, t series.Tenant, q series.Query) error {
 	if err := s.opts.Peers.Current(ctx); err != nil {
 		return err
+	}
+	unseen, err := s.opts.Peers.Unseen(ctx)
+	if err != nil {
+		return err
+	}
+	if unseen > 0 {
+		return s.flushThrough(ctx, unseen)
 	}
 	view, err := s.View()
 	if err != nil {
@@ -168,6 +176,22 @@ func (s *Store) flushMatching(ctx context.Context, t series.Tenant, q series.Que
 	default:
 		return s.FlushDue(ctx)
 	}
+}
+
+// flushThrough moves the shard's WAL position past a generation, and past the active one. A replica's flush moves it only
+// to the number of the flushed generation, so one with at least that number must be flushed, even if it is empty.
+func (s *Store) flushThrough(ctx context.Context, generation uint64) error {
+	if err := s.Follow(generation); err != nil {
+		return err
+	}
+	active, err := s.Generation() // Following another replica, this node may have skipped that number.
+	if err != nil {
+		return err
+	}
+	if err := s.Follow(active + 1); err != nil {
+		return err
+	}
+	return s.FlushFrozen(ctx)
 }
 
 // commit adds the tombstone. Meanwhile no generation is between the commit of its files

@@ -31,6 +31,9 @@ type Peers interface {
 	// Current returns when this node has all that was acknowledged, by any node, before the
 	// call.
 	Current(ctx context.Context) error
+	// Unseen returns 0 if this node has every record that any replica had logged before the call, including those of
+	// failed writes. Otherwise it returns the last generation that can have a missing one. An unreachable replica is no error.
+	Unseen(ctx context.Context) (through uint64, err error)
 	// Turn returns when it falls to this node to write a generation to files, until end is called, or
 	// when others have done so: then done is true, and there is no end.
 	Turn(ctx context.Context, generation uint64) (end func(), done bool, err error)
@@ -70,6 +73,9 @@ func (Nobody) Wait(_ context.Context, generation, number uint64) (series.Placed,
 
 // Current implements Peers.
 func (Nobody) Current(context.Context) error { return nil }
+
+// Unseen implements Peers.
+func (Nobody) Unseen(context.Context) (through uint64, err error) { return 0, nil }
 
 // Turn implements Peers.
 func (Nobody) Turn(context.Context, uint64) (end func(), done bool, err error) {
