@@ -65,7 +65,7 @@ func (c *Counts) add(o Counts) {
 }
 
 // Written is the result of a write. In the write pipeline's result, every sample, histogram and exemplar is counted
-// exactly once: as stored, overwritten, deduplicated, dropped or rejected.
+// exactly once: as stored, overwritten, deduplicated, dropped, skipped or rejected.
 type Written struct {
 	// What was stored.
 	Samples    int
@@ -75,6 +75,12 @@ type Written struct {
 	Overwritten  Counts `json:"-"` // Replaced by a sample of the same batch with the same series and timestamp.
 	Deduplicated Counts `json:"-"` // Sent by an HA replica that is not elected.
 	Dropped      Counts `json:"-"` // Dropped by relabelling.
+	Skipped      Counts `json:"-"` // Imported into a period that the series already covers.
+
+	// Replaced is the number of stored values that an import changed. They are a part of Samples and Histograms.
+	Replaced int `json:"-"`
+	// ReplacedUnknown says why Replaced may be too low, or is empty.
+	ReplacedUnknown string `json:"-"`
 
 	Rejected []Rejection
 	// RejectedOf breaks the rejected count down by metric, for up to maxRejectedMetrics metrics.
@@ -101,6 +107,7 @@ func (w *Written) Acknowledged() Counts {
 	c.add(w.Overwritten)
 	c.add(w.Deduplicated)
 	c.add(w.Dropped)
+	c.add(w.Skipped)
 	return c
 }
 
@@ -173,6 +180,11 @@ func (w *Written) Add(part *Written) {
 	w.Overwritten.add(part.Overwritten)
 	w.Deduplicated.add(part.Deduplicated)
 	w.Dropped.add(part.Dropped)
+	w.Skipped.add(part.Skipped)
+	w.Replaced += part.Replaced
+	if part.ReplacedUnknown != "" {
+		w.ReplacedUnknown = part.ReplacedUnknown
+	}
 	w.RejectedKeys, w.Repeated = append(w.RejectedKeys, part.RejectedKeys...), w.Repeated || part.Repeated
 	w.FailedKeys = append(w.FailedKeys, part.FailedKeys...)
 	w.MetadataDeclined = w.MetadataDeclined || part.MetadataDeclined
