@@ -41,7 +41,7 @@ func deltaRequest(from time.Time, minute int) ([]byte, error) {
 		p.SetIntValue(int64(v))
 	}
 	addSum(pmetric.AggregationTemporalityDelta, start, 3)
-	addSum(pmetric.AggregationTemporalityCumulative, pcommon.NewTimestampFromTime(from), 3*(minute+1))
+	addSum(pmetric.AggregationTemporalityCumulative, pcommon.NewTimestampFromTime(from.AddDate(-1, 0, 0)), 3*(minute+1)) // A new counter would stay raw.
 
 	explicit := metric("explicit").SetEmptyHistogram()
 	explicit.SetAggregationTemporality(pmetric.AggregationTemporalityDelta)
@@ -141,8 +141,11 @@ func TestDeltasSurviveDownsampling(t *testing.T) {
 	if err := n.compactAll(); err != nil {
 		t.Fatal(err)
 	}
-	if raw := fmt.Sprint(n.mustSQL("SELECT temporality, count(*) FROM orders_total GROUP BY ALL").Rows); raw != "[[Delta 30]]" {
-		t.Errorf("raw samples: %s, want only the 30 deltas", raw)
+	if raw := fmt.Sprint(n.mustSQL("SELECT count(*) FROM orders_total WHERE temporality = 'Delta'").Rows); raw != "[[30]]" {
+		t.Errorf("raw samples: %s, want the 30 deltas", raw)
+	}
+	if _, err := n.query(`orders_total{temporality="Cumulative"}[1h]`, from.Add(time.Hour)); !strings.Contains(fmt.Sprint(err), "only has data downsampled") {
+		t.Errorf("the raw samples of the running counter were not dropped: %v", err)
 	}
 	checkDeltas(t, "downsampled", n, from)
 

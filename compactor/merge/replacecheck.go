@@ -317,35 +317,3 @@ func (c *rowCursor) seek(t int64) (until int64, inside bool) {
 	}
 	return math.MaxInt64, false
 }
-
-// rawCheck decides whether a series keeps its raw samples although a rule drops them, because aggregates cannot represent it.
-type rawCheck struct {
-	useStarts  bool
-	histograms bool
-	resets     aggregate.StartResets
-}
-
-// newRawCheck always considers start timestamps in a period that was replaced before. Its deltas may have been kept on purpose, and one
-// start without their feature flag must not replace them throughout the history.
-func newRawCheck(j *plan.Job) rawCheck {
-	return rawCheck{useStarts: j.UseStartTimestamps || rewritesAggregates(j)}
-}
-
-// add examines the next samples of the series.
-func (c *rawCheck) add(s *series.Samples) {
-	c.histograms = c.histograms || hasHistogram(s)
-	if c.useStarts && !c.histograms {
-		c.resets.Add(s)
-	}
-}
-
-// reason returns why the series stays raw, or "" if it need not.
-func (c *rawCheck) reason() plan.RawReason {
-	switch {
-	case c.histograms:
-		return plan.RawHistograms
-	case c.resets.NeedsSamples():
-		return plan.RawDeltas
-	}
-	return ""
-}

@@ -46,3 +46,42 @@ func TestDeltasKeepTheirRawSamples(t *testing.T) {
 		}
 	}
 }
+
+func TestNewCountersKeepTheirFirstValue(t *testing.T) {
+	t.Parallel()
+	const minute = 60_000
+	from := day(compacttest.Day).First()
+	for name, c := range map[string]struct {
+		start                  int64
+		first                  float64
+		flag, afterDrop, stays bool
+	}{
+		"starts in the period":                  {start: from + minute, first: 1000, flag: true, stays: true},
+		"starts with the period":                {start: from, first: 1000, flag: true, stays: true},
+		"starts in a period that was dropped":   {start: from + minute, first: 1000, flag: true, afterDrop: true, stays: true},
+		"starts at zero":                        {start: from + minute, flag: true},
+		"was already running":                   {start: from - 1, first: 1000, flag: true},
+		"has no start timestamp":                {first: 1000, flag: true},
+		"has an unknown start":                  {start: from + 2*minute, first: 1000, flag: true},
+		"without the flag":                      {start: from + minute, first: 1000},
+		"without the flag, in a dropped period": {start: from + minute, first: 1000, afterDrop: true},
+	} {
+		r := newRig(t, Options{})
+		addAndDrop := func(metric string, start int64) {
+			var samples series.Samples
+			for i := range int64(3) {
+				samples.AppendFloat(from+(i+2)*minute, c.first+float64(10*i), start)
+			}
+			r.Add(day(compacttest.Day), 2, []compacttest.Series{{Labels: labels.FromStrings("__name__", metric), Samples: &samples}})
+			inputs := append(r.Live(manifest.Samples), r.Live(manifest.Aggregates(hour))...)
+			j := r.job(plan.DropSamples, manifest.Samples, 2, day(compacttest.Day), inputs...)
+			j.Rules, j.UseStartTimestamps = dropping(hour), c.flag
+			r.run(j)
+		}
+		if c.afterDrop {
+			addAndDrop("earlier", 0)
+		}
+		addAndDrop("rows_total", c.start)
+		equal(t, name+": stays raw", c.stays, len(r.Live(manifest.Samples)) > 0)
+	}
+}

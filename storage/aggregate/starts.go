@@ -6,6 +6,7 @@ import "herringbone/storage/series"
 // detect a reset only by a falling value. The zero value is ready for use.
 type StartResets struct {
 	seen     bool
+	first    series.Sample
 	previous series.Sample
 
 	hidden     bool // A start timestamp shows a reset, and the value did not fall.
@@ -24,6 +25,7 @@ func (r *StartResets) Add(s *series.Samples) {
 		}
 		switch fell := current.V < r.previous.V; {
 		case !r.seen:
+			r.first = current
 			r.cumulative = !hasStart(current)
 		case !IsStartReset(r.previous, current):
 			r.cumulative = true
@@ -42,6 +44,12 @@ func (r *StartResets) Add(s *series.Samples) {
 func (r *StartResets) NeedsSamples() bool {
 	onlyDeltas := r.seen && !r.cumulative
 	return r.hidden || onlyDeltas
+}
+
+// StartsAboveZero reports whether the series started at or after since, and had already counted something by its first sample.
+// A counter that started earlier was running, so its first sample here is not the first of its life.
+func (r *StartResets) StartsAboveZero(since int64) bool {
+	return hasStart(r.first) && r.first.Start >= since && r.first.V != 0
 }
 
 // hasStart reports whether the start of s is known. OpenTelemetry marks an unknown start with the sample's own timestamp.
