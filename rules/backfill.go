@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -106,7 +107,7 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 	first := sc.after(time.UnixMilli(n["start"]).Add(sc.offset).Add(shift - 1)).Add(-shift).Add(-sc.offset).Truncate(time.Millisecond)
 	if end := time.UnixMilli(n["end"]); !first.After(end) {
 		steps := min(max(n["steps"], 1), int64(end.Sub(first)/sc.interval)+1)
-		err := b.run(r.Context(), first, int(steps), sc.interval)
+		err := b.run(aggregate.WithBackfill(r.Context(), sc.interval), first, int(steps), sc.interval)
 		if partial := b.stored > 0 && temporary(err); err != nil && !partial {
 			return err
 		}

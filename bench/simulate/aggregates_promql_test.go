@@ -464,7 +464,8 @@ func (w *asked) holds() bool {
 			return q.selected(ls) && told[ls.String()].meets(q.start*1000-q.back+1, q.end*1000)
 		})
 		what := fmt.Sprintf("%s from %s to %s by %d s", q.expr, time.Unix(q.start, 0).UTC(), time.Unix(q.end, 0).UTC(), q.step)
-		if dropped && approximate {
+		refused := got.status == http.StatusUnprocessableEntity && strings.Contains(got.err, "quantile_over_time requires raw samples")
+		if dropped && (approximate || refused) {
 			continue
 		}
 		if got.status != http.StatusOK || approximate {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -160,7 +161,7 @@ func TestRateOfLinearCounterFromAggregates(t *testing.T) {
 	forEachSetup(t, linearCounter, func(t *testing.T, rng *rand.Rand, c *droppedCounter) {
 		for _, window := range append(randomWindows(rng), 31_000) {
 			perWindow := 2 * float64(window) / 1000
-			results := map[string]float64{"rate": 2, "increase": perWindow, "delta": perWindow, "irate": 2, "deriv": 2}
+			results := map[string]float64{"rate": 2, "increase": perWindow, "delta": perWindow, "irate": 2}
 			for _, function := range slices.Sorted(maps.Keys(results)) {
 				want := results[function]
 				a := unaligned(rng, fmt.Sprintf("%s(x_total[%dms])", function, window))
@@ -272,7 +273,7 @@ func TestStepsWithRawSamplesStayExact(t *testing.T) {
 	forEachSetup(t, irregularCounter, func(t *testing.T, rng *rand.Rand, c *droppedCounter) {
 		for _, expr := range []string{
 			"x_total", "timestamp(x_total)", "rate(x_total[1m])", "count_over_time(x_total[1m])", "max_over_time(x_total[1m])", "irate(x_total[1m])",
-			"changes(x_total[1m])", "first_over_time(x_total[1m])", "absent_over_time(x_total[1m])", "quantile_over_time(0.3, x_total[4m])",
+			"first_over_time(x_total[1m])", "absent_over_time(x_total[1m])",
 		} {
 			a := unaligned(rng, expr)
 			got, raw := c.evaluate(t, a)
@@ -311,6 +312,9 @@ func TestInstantSelectorFromAggregates(t *testing.T) {
 	})
 }
 
+// mayNeedDetail matches the questions that have a subquery, or a function that requires raw samples.
+var mayNeedDetail = regexp.MustCompile(`:|changes|resets|stddev_over_time|deriv`)
+
 // The data includes NaN and native histograms, and the queries include @, offsets and subqueries.
 func TestEnginesAgreeOnApproximateResults(t *testing.T) {
 	t.Parallel()
@@ -326,7 +330,10 @@ func TestEnginesAgreeOnApproximateResults(t *testing.T) {
 				a := randomQuestion(rng)
 				want, got := a.query(t, t.Context(), narrowing{prometheus}, q), a.query(t, t.Context(), columnar, q)
 				if dropped := new(queryable.SamplesDroppedError); errors.As(want.Err, &dropped) {
-					t.Fatalf("%+v: %v", a, want.Err)
+					if !mayNeedDetail.MatchString(a.expr) || !errors.As(got.Err, &dropped) {
+						t.Fatalf("%+v: %v, and %v from the columnar engine", a, want.Err, got.Err)
+					}
+					continue
 				}
 				diff := compareAggregated(want, got)
 				if diff != "" {

@@ -39,17 +39,14 @@ import (
 //
 // An error means that there is no answer: the samples that one would need were
 // dropped. It wraps series.ErrInvalid.
-func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.Choice, error) {
+func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.Choice, *queryable.SamplesDroppedError) {
 	c := &queryable.Choice{Reads: s.reads, Function: s.function, Lookback: s.lookback}
 	if s.matrix != nil {
 		c.Range = s.matrix.Range
 	}
-	var dropped []int64
-	for _, r := range known {
-		if r.SamplesDropped {
-			dropped = append(dropped, r.Millis)
-			c.DroppedBelow = max(c.DroppedBelow, r.Millis)
-		}
+	dropped := droppedResolutions(known)
+	if len(dropped) > 0 {
+		c.DroppedBelow = slices.Max(dropped)
 	}
 	switch {
 	case s.samples != "":
@@ -65,11 +62,15 @@ func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.
 		}
 	}
 	if c.Resolution < c.DroppedBelow {
+		c.Resolution = commonMultiple(dropped)
+		c.Approximate = s.inexact != "" || s.grid%c.Resolution != 0
 		if s.samples != "" || limit.kind == limitRaw {
 			return nil, &queryable.SamplesDroppedError{Expr: s.node.String(), Why: c.Why, DroppedBelow: c.DroppedBelow}
 		}
-		c.Resolution = commonMultiple(dropped)
-		c.Approximate = s.inexact != "" || s.grid%c.Resolution != 0
+		if c.Approximate && !s.toleratesEstimates(c.Resolution) {
+			why := s.consumer + " needs detail within an interval"
+			return nil, &queryable.SamplesDroppedError{Expr: s.node.String(), Why: why, DroppedBelow: c.DroppedBelow}
+		}
 		c.OnlyDropped = c.Approximate // The request did not ask for this approximation, so raw samples are used where they exist.
 	}
 	if c.Approximate {
@@ -77,6 +78,16 @@ func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.
 	}
 	combine(c, s)
 	return c, nil
+}
+
+// droppedResolutions returns those that have replaced raw samples, in milliseconds.
+func droppedResolutions(known []aggregate.Resolution) (dropped []int64) {
+	for _, r := range known {
+		if r.SamplesDropped {
+			dropped = append(dropped, r.Millis)
+		}
+	}
+	return dropped
 }
 
 // combine makes buckets as long as the grid of the selector, if they fit it. What
@@ -134,12 +145,13 @@ func takeInside(c *queryable.Choice, s *selector, known []aggregate.Resolution) 
 
 // refusal says why a resolution is not to be taken; "": it is.
 func refusal(s *selector, resolution int64, limit Limit) string {
+	allowsEstimates := limit.kind == limitForced || limit.kind == limitStep && resolution <= s.detail
 	switch {
 	case limit.kind == limitForced && resolution > limit.millis:
 		return queryable.MillisText(resolution) + " is coarser than max_source_resolution"
-	case limit.kind == limitStep && resolution <= s.detail:
+	case allowsEstimates && s.toleratesEstimates(resolution):
 		return ""
-	case limit.kind != limitForced && s.grid%resolution != 0:
+	case s.grid%resolution != 0:
 		return fmt.Sprintf("times and ranges are not aligned to %s, only to %s", queryable.MillisText(resolution), queryable.MillisText(s.grid))
 	}
 	return ""
@@ -241,6 +253,10 @@ type selector struct {
 	samples string
 	// inexact says why aggregates give only an approximate result whatever the grid. It is empty if they can be exact.
 	inexact string
+	// consumer is bySubquery or byBackfill if one of them takes the selector's steps for samples. See toleratesEstimates.
+	consumer string
+	rawCall  *parser.Call // Set if the selector needs samples only because of this call.
+	fixed    bool         // It reads the same times whenever the query is evaluated, because of an @ modifier.
 	// minT … maxT are the samples that the engine will ask for.
 	minT, maxT int64
 }
@@ -252,10 +268,12 @@ func (s *selector) query() series.Query {
 
 // scope is what a node knows of those above it.
 type scope struct {
-	step       int64 // Of the innermost subquery, or of the query.
-	times      int64 // Divides every evaluation time; see selector.grid.
-	minT, maxT int64 // The first and the last evaluation time.
-	info       bool  // Below info(), which reads as it likes.
+	step       int64  // Of the innermost subquery, or of the query.
+	times      int64  // Divides every evaluation time; see selector.grid.
+	minT, maxT int64  // The first and the last evaluation time.
+	info       bool   // Below info(), which reads as it likes.
+	consumer   string // See selector.consumer.
+	fixed      bool   // Below a subquery with an @ modifier.
 	// shift divides the time by which subqueries above move their steps. If a subquery
 	// begins at the same time as the expression around it, the engine does not correct
 	// selectors with a fixed time for that.
@@ -308,6 +326,7 @@ func (v *surveyor) subquery(n *parser.SubqueryExpr, s scope) scope {
 	s.shift = gcd(s.shift, offset)
 	if n.Timestamp != nil {
 		s.minT, s.maxT = *n.Timestamp, *n.Timestamp
+		s.fixed = true
 		s.shift = gcd(s.shift, gcd(s.times, *n.Timestamp))
 	}
 	step := n.Step
@@ -317,6 +336,7 @@ func (v *surveyor) subquery(n *parser.SubqueryExpr, s scope) scope {
 	s.minT -= offset + n.Range.Milliseconds()
 	s.maxT -= offset
 	s.step, s.times = step.Milliseconds(), step.Milliseconds()
+	s.consumer = bySubquery
 	return s
 }
 
@@ -331,18 +351,20 @@ func (v *surveyor) instant(n *parser.VectorSelector, parent parser.Node, s scope
 func (v *surveyor) matrix(n *parser.MatrixSelector, parent parser.Node, s scope) {
 	found := v.selector(n.VectorSelector.(*parser.VectorSelector), s, n.Range)
 	found.grid, found.detail = gcd(found.grid, n.Range.Milliseconds()), min(found.detail, n.Range.Milliseconds())
-	found.matrix, found.reads = n, aggregate.First|aggregate.Last
-	if call, ok := parent.(*parser.Call); ok {
+	found.matrix = n
+	call, ok := parent.(*parser.Call)
+	if ok {
 		found.function = call.Func.Name
 	}
 	f, known := queryable.RangeFunctions[found.function]
-	if known {
-		found.reads = f.Reads
-	}
+	found.reads = f.Reads
 	switch {
+	case found.samples != "":
 	case found.function == "":
-		found.inexact = "the query returns raw samples"
-	case !known || f.NeverExact:
+		found.samples = "the query returns raw samples"
+	case !known:
+		found.samples, found.rawCall = found.function+" requires raw samples", call
+	case f.NeverExact:
 		found.inexact = found.function + " requires raw samples"
 	case v.starts && (found.function == "rate" || found.function == "increase"):
 		found.inexact = "start timestamps require raw samples"
@@ -364,6 +386,9 @@ func (v *surveyor) selector(n *parser.VectorSelector, s scope, back time.Duratio
 		detail: s.step,
 		minT:   s.minT - offset - back.Milliseconds() + 1,
 		maxT:   s.maxT - offset,
+
+		consumer: s.consumer,
+		fixed:    s.fixed || n.Timestamp != nil,
 	}
 	switch {
 	case s.info:
@@ -416,14 +441,20 @@ func newPlan(ctx context.Context, resolution Limit, s parser.Statement, m *query
 	limit := resolution.of(stmt.Interval)
 	p := &plan{substitutions: m, tenants: tenants, counted: counted}
 	p.selectors = survey(stmt, subqueryStep, starts)
+	if _, ok := aggregate.BackfillOf(ctx); ok {
+		for _, s := range p.selectors {
+			s.consumer = cmp.Or(s.consumer, byBackfill)
+		}
+	}
 	for _, s := range p.selectors {
 		known, err := p.known(ctx, s)
 		if err != nil {
 			return nil, err
 		}
-		c, err := choose(s, known, limit)
-		if err != nil {
-			return nil, err
+		c, refused := choose(s, known, limit)
+		if refused != nil {
+			refused.Remedy = p.remedy(ctx, stmt, limit, s, known)
+			return nil, refused
 		}
 		c.UseStarts = starts
 		p.choices = append(p.choices, c)

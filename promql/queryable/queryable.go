@@ -1,6 +1,7 @@
 package queryable
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -253,14 +254,20 @@ func isEngineError(err error) bool {
 // retry may cure.
 type StatusKey struct{}
 
+// QueryLater is the remedy of a SamplesDroppedError if the time from which raw samples exist is unknown.
+const QueryLater = "query a more recent time range"
+
 // SamplesDroppedError says that a selector needs samples that were dropped.
 type SamplesDroppedError struct {
 	Expr, Why    string
 	DroppedBelow int64
+	// Remedy says what works instead. It is optional.
+	Remedy string
 }
 
 func (e *SamplesDroppedError) Error() string {
-	return fmt.Sprintf("%s: %s, but part of the time range only has data downsampled to %s; query a more recent time range", e.Expr, e.Why, MillisText(e.DroppedBelow))
+	return fmt.Sprintf("%s: %s, but part of the time range only has data downsampled to %s; %s",
+		e.Expr, e.Why, MillisText(e.DroppedBelow), cmp.Or(e.Remedy, QueryLater))
 }
 
 func (e *SamplesDroppedError) Unwrap() error { return series.ErrInvalid }

@@ -30,7 +30,7 @@ type RangeFunction struct {
 
 const firstAndLast = aggregate.First | aggregate.Last
 
-// RangeFunctions are those that understand aggregates. All others only see the first and last samples.
+// RangeFunctions are those that understand aggregates. All others require raw samples.
 var RangeFunctions = map[string]RangeFunction{
 	"last_over_time":        {Reads: aggregate.Last},
 	"ts_of_last_over_time":  {Reads: aggregate.Last},
