@@ -80,6 +80,8 @@ type current struct {
 	start     int64 // 2.0, field 6 of old senders: start time of all samples.
 	metadata  metadataRef
 	described bool // The metadata is in the batch.
+
+	checkedPoint uint32 // See series.Entry.
 }
 
 // problem is what is set aside of the open series for one reason.
@@ -180,6 +182,8 @@ func (d *decoder) close(key []byte) {
 		Samples:    int32(len(d.batch.Samples) - c.samples),
 		Histograms: int32(len(d.batch.Histograms) - c.histograms),
 		Exemplars:  int32(len(d.batch.Exemplars) - c.exemplars),
+
+		CheckedPoint: c.checkedPoint,
 	}
 	if d.spoiled() > 0 {
 		d.report(key)

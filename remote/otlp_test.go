@@ -303,13 +303,14 @@ func TestOTLPRejectsSinglePoints(t *testing.T) {
 		o := testOptions(store)
 		o.FutureLimit = 2 * time.Hour
 		r := newOTLPRequest()
+		r.resource.PutStr("service.instance.id", "1")
 		g := r.gauge("g")
 		addPoint(g, 0, 1)
 		c.add(r, g)
 		addPoint(g, time.Hour, 2)
 		addPoint(r.gauge("last"), 0, 3)
 		export(t, testHandler(t, o), r.Metrics, c.rejected, cause)
-		wantLines(t, store.lines, `{__name__="g"} 0 1`, `{__name__="g"} 3600000 2`, `{__name__="last"} 0 3`)
+		wantLines(t, store.lines, `{__name__="g", instance="1"} 0 1`, `{__name__="g", instance="1"} 3600000 2`, `{__name__="last", instance="1"} 0 3`)
 	}
 }
 
@@ -323,15 +324,16 @@ func TestOTLPBackfill(t *testing.T) {
 	store := &sampleLog{}
 	r := newOTLPRequest()
 	r.resource.PutStr("service.name", "sensor")
+	r.resource.PutStr("service.instance.id", "1")
 	r.resource.PutStr("host.name", "a")
 	g := r.gauge("g")
 	for _, at := range []time.Duration{-365 * 24 * time.Hour, -time.Hour - time.Second, 0} {
 		addPoint(g, at, 1)
 	}
 	export(t, testHandler(t, testOptions(store)), r.Metrics, 0, "")
-	const info = `{__name__="target_info", host_name="a", job="sensor"} `
+	const info = `{__name__="target_info", host_name="a", instance="1", job="sensor"} `
 	wantLines(t, store.lines,
-		`{__name__="g", job="sensor"} -31536000000 1`, `{__name__="g", job="sensor"} -3601000 1`, `{__name__="g", job="sensor"} 0 1`,
+		`{__name__="g", instance="1", job="sensor"} -31536000000 1`, `{__name__="g", instance="1", job="sensor"} -3601000 1`, `{__name__="g", instance="1", job="sensor"} 0 1`,
 		info+"-31536000000 1", info+"-31535850000 1", info+"-3750000 1", info+"-3600000 1", info+"0 1")
 }
 
@@ -428,7 +430,7 @@ func TestWithOTLPErrors(t *testing.T) {
 	}
 }
 
-// randomPoints returns valid metrics of all types, less than one target_info interval apart.
+// randomPoints returns valid metrics of all types from resources with an ID, less than one target_info interval apart.
 func randomPoints(rng *rand.Rand) pmetric.Metrics {
 	md := pmetric.NewMetrics()
 	attributes := func(to pcommon.Map, names ...string) {
@@ -443,7 +445,8 @@ func randomPoints(rng *rand.Rand) pmetric.Metrics {
 	}
 	for range 1 + rng.IntN(3) {
 		rm := md.ResourceMetrics().AppendEmpty()
-		attributes(rm.Resource().Attributes(), "service.name", "service.instance.id", "os.type", "region")
+		attributes(rm.Resource().Attributes(), "service.name", "os.type", "region", "instance")
+		rm.Resource().Attributes().PutStr("service.instance.id", fmt.Sprint("v", rng.IntN(2)))
 		for range rng.IntN(3) {
 			sm := rm.ScopeMetrics().AppendEmpty()
 			sm.Scope().SetName(fmt.Sprint("scope", rng.IntN(2)))

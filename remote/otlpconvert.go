@@ -31,6 +31,7 @@ type otlpConversion struct {
 	now      time.Time
 	// infoInterval is the time between target_info samples.
 	infoInterval time.Duration
+	promotesAll  bool // All resource attributes become labels.
 
 	keys  *otlpKeys // If it is nil, the converter gets all metrics.
 	names encodedNames
@@ -58,6 +59,7 @@ type otlpPoint struct {
 	time     int64 // In nanoseconds.
 	samples  int32 // That the converter has yet to deliver.
 	delta    bool
+	checked  bool // It is cumulative, and its resource has no ID. See series.Entry.CheckedPoint.
 	rejected bool
 }
 
@@ -81,13 +83,14 @@ func (h *handler) newOTLPConversion(d *decoder, tenant series.Tenant) *otlpConve
 	o := &h.opts.OTLP
 	c := &otlpConversion{
 		decoder: d, tenant: tenant, deltas: h.deltas, now: h.opts.Now(), infoInterval: o.LookbackDelta / 2,
-		infoSent: map[targetInfoSample]bool{},
-		keys:     newOTLPKeys(&o.Config, h.opts.TypeAndUnitLabels),
-		queue:    pmetric.NewMetrics(),
+		promotesAll: o.Config.PromoteAllResourceAttributes,
+		infoSent:    map[targetInfoSample]bool{},
+		keys:        newOTLPKeys(&o.Config, h.opts.TypeAndUnitLabels),
+		queue:       pmetric.NewMetrics(),
 		settings: prometheusremotewrite.Settings{
 			AddMetricSuffixes:                    o.Config.TranslationStrategy.ShouldAddSuffixes(),
 			AllowUTF8:                            !o.Config.TranslationStrategy.ShouldEscape(),
-			PromoteResourceAttributes:            prometheusremotewrite.NewPromoteResourceAttributes(o.Config),
+			PromoteResourceAttributes:            prometheusremotewrite.NewPromoteResourceAttributes(promotingInstance(o.Config)),
 			KeepIdentifyingResourceAttributes:    o.Config.KeepIdentifyingResourceAttributes,
 			ConvertHistogramsToNHCB:              o.Config.ConvertHistogramsToNHCB,
 			PromoteScopeMetadata:                 o.Config.PromoteScopeMetadata,
@@ -114,6 +117,9 @@ func (c *otlpConversion) convert(ctx context.Context, md pmetric.Metrics) error 
 		first := len(c.points)
 		if c.filterResource(resource); len(c.points) == first {
 			continue
+		}
+		if !c.promotesAll { // Otherwise the attributes already tell senders apart.
+			deriveInstance(resource.Resource().Attributes())
 		}
 		err := c.addResource(ctx, resource)
 		if err == nil {
@@ -292,6 +298,9 @@ func (c *otlpConversion) addSample(point int, key []byte, v otlpValue, t int64) 
 		return false, err
 	}
 	source := otlpSource{point: int32(point), undo: -1}
+	if c.points[point].checked {
+		d.current.checkedPoint = uint32(point) + 1
+	}
 	if c.points[point].delta {
 		undo := len(c.undo)
 		var bad fault

@@ -65,7 +65,7 @@ func conversionResult(c *otlpConversion) (lines []string) {
 	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	b := &c.decoder.batch
 	for _, e := range b.Entries {
-		add("series %q %d %d %d", e.Key, e.Samples, e.Histograms, e.Exemplars)
+		add("series %q %d %d %d, point %d", e.Key, e.Samples, e.Histograms, e.Exemplars, e.CheckedPoint)
 	}
 	for i, s := range b.Samples {
 		add("sample %d %d %x from %v", s.Start, s.T, math.Float64bits(s.V), c.sampleSources[i])
@@ -119,7 +119,7 @@ func (g otlpGenerator) float() float64 {
 func (g otlpGenerator) attributes(to pcommon.Map, names ...string) {
 	if g.IntN(g.unusualEvery) == 0 {
 		for range 3 {
-			names = append(names, g.text("x.y", "x_y", "x..y", "x#y", "job", "instance", "le", "region", "name", "trace_id", "service#name",
+			names = append(names, g.text("x.y", "x_y", "x..y", "x#y", "job", "instance", "le", "region", "name", "trace_id", "service#name", "in#tance",
 				"__name__", "__type__", "__unit__", "otel.scope.name", "otel_scope_version", "", "_", "\xffa"))
 		}
 	}
@@ -186,7 +186,7 @@ func (g otlpGenerator) point(p startedPoint, names []string) {
 func randomOTLPBody(t testing.TB, rng *rand.Rand) []byte {
 	g := otlpGenerator{Rand: rng, unusualEvery: 1 << rng.IntN(5)}
 	md := pmetric.NewMetrics()
-	pointNames := []string{"x.y", "Upper", "_under", "9lives", "k__k"}[:g.IntN(6)]
+	pointNames := []string{"x.y", "Upper", "_under", "instance", "9lives", "k__k", "job"}[:g.IntN(8)]
 	for range 1 + g.IntN(2) {
 		rm := md.ResourceMetrics().AppendEmpty()
 		g.attributes(rm.Resource().Attributes(), []string{"service.name", "service.instance.id", "service.namespace", "region", "os.type"}[:g.IntN(6)]...)
@@ -213,6 +213,7 @@ func randomOTLPBody(t testing.TB, rng *rand.Rand) []byte {
 	}
 	// Senders can repeat an attribute name, but the API of pdata cannot.
 	body := bytes.ReplaceAll(marshalOTLP(t, md, mediaType), []byte("\x03x#y"), []byte("\x03x.y"))
+	body = bytes.ReplaceAll(body, []byte("in#tance"), []byte("instance"))
 	return bytes.ReplaceAll(body, []byte("service#name"), []byte("service.name"))
 }
 

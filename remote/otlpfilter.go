@@ -27,6 +27,9 @@ const maxLabelText = 1 << 20
 // wrongUnitBefore is 1970-03-01 in milliseconds. A current timestamp that is read in too fine a unit is earlier.
 const wrongUnitBefore = 59 * series.DayMillis
 
+const deltaRemedy = "delta temporality is not enabled; set OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative in the sender, " +
+	"or enable the feature flags otlp-native-delta-ingestion and use-start-timestamps, or else otlp-deltatocumulative"
+
 // fault is the reason for rejecting a data point. The zero value is no fault.
 type fault struct {
 	reason  series.Reason
@@ -36,6 +39,10 @@ type fault struct {
 // filterResource removes the bad data points of a resource, and lists the others in c.points.
 func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
 	ofResource := checkSize("the resource", rm.Resource().Attributes())
+	var target otlpTarget
+	if ofResource.reason == "" {
+		target = targetOf(rm.Resource().Attributes())
+	}
 	rm.ScopeMetrics().RemoveIf(func(sm pmetric.ScopeMetrics) bool {
 		inherited := ofResource
 		if inherited.reason == "" {
@@ -43,7 +50,7 @@ func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
 		}
 		sm.Metrics().RemoveIf(func(m pmetric.Metric) bool {
 			before := len(c.points)
-			f := metricFilter{otlpConversion: c, metric: m, fault: inherited}
+			f := metricFilter{otlpConversion: c, metric: m, target: target, fault: inherited}
 			f.filter()
 			return len(c.points) == before
 		})
@@ -93,9 +100,11 @@ func textSize(v pcommon.Value, perByte int) int {
 // metricFilter filters the data points of one metric.
 type metricFilter struct {
 	*otlpConversion
-	metric pmetric.Metric
-	fault  fault // Of all its points.
-	delta  bool  // Its points are to be summed up.
+	metric     pmetric.Metric
+	target     otlpTarget
+	fault      fault // Of all its points.
+	delta      bool  // Its points are to be summed up.
+	cumulative bool  // As it was sent.
 }
 
 func (f *metricFilter) filter() {
@@ -126,6 +135,7 @@ func (f *metricFilter) filter() {
 			return !f.keep(p.Timestamp(), p.Attributes(), 1)
 		})
 	case pmetric.MetricTypeSummary:
+		f.cumulative = true
 		m.Summary().DataPoints().RemoveIf(func(p pmetric.SummaryDataPoint) bool {
 			return !f.keep(p.Timestamp(), p.Attributes(), 2+p.QuantileValues().Len()) // With _sum and _count.
 		})
@@ -193,13 +203,14 @@ type aggregation interface {
 func (f *metricFilter) checkTemporality(a aggregation) {
 	switch t := a.AggregationTemporality(); {
 	case t == pmetric.AggregationTemporalityCumulative:
+		f.cumulative = true
 	case t != pmetric.AggregationTemporalityDelta:
 		f.fault = fault{series.ReasonUntranslated, "the aggregation temporality is neither cumulative nor delta"}
 	case f.deltas != nil:
 		f.delta = true
 		a.SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)
 	case !f.settings.AllowDeltaTemporality:
-		f.fault = fault{series.ReasonUntranslated, "delta temporality requires the feature flag otlp-deltatocumulative or otlp-native-delta-ingestion"}
+		f.fault = fault{series.ReasonUntranslated, deltaRemedy}
 	}
 }
 
@@ -242,7 +253,9 @@ func (f *metricFilter) keep(at pcommon.Timestamp, attributes pcommon.Map, sample
 			return fmt.Sprintf("timestamp %s is more than %v in the future", time.UnixMilli(ms).UTC().Format(time.RFC3339), f.decoder.ahead)
 		})
 	default:
-		f.points = append(f.points, otlpPoint{time: int64(at), samples: int32(samples), delta: f.delta})
+		f.target.exportClashes(attributes)
+		checked := f.cumulative && f.target.instance == ""
+		f.points = append(f.points, otlpPoint{time: int64(at), samples: int32(samples), delta: f.delta, checked: checked})
 		return true
 	}
 	return false

@@ -20,8 +20,8 @@ import (
 // This file builds the series keys of OTLP data points, with the same labels as Prometheus' converter.
 //
 // A series has the labels of its resource, scope, metric and data point. If two of them have the same name, the converter
-// joins their values or prefers one, depending on where they come from. None of those rules is repeated here: a method
-// returns false if names collide or one is invalid, and the caller then uses the converter.
+// joins their values or prefers one, depending on where they come from. Only the common one for instance is repeated here
+// (see buildPoint). Otherwise a method returns false if names collide or one is invalid, and the caller then uses the converter.
 //
 // A label with an empty value is left out of keys, but still collides, because it can make the converter delete another.
 
@@ -58,6 +58,8 @@ type otlpKeys struct {
 	hasLayout  bool
 	layout     []attributeLabel
 	layoutBase []labels.Label
+	// ownInstance is the index in point of the data point's own instance attribute, or -1.
+	ownInstance int
 
 	// encoded is the data point's key without the metric name and a bucket's le label, which belong at the two offsets.
 	encoded         []byte
@@ -96,32 +98,32 @@ func newOTLPKeys(config *promconfig.OTLPConfig, typeAndUnit bool) *otlpKeys {
 
 func (k *otlpKeys) setResource(attributes pcommon.Map) bool {
 	k.added = k.added[:0]
-	k.addJobAndInstance(attributes)
+	target := targetOf(attributes)
+	k.addJobAndInstance(target)
 	for name, v := range attributes.All() {
-		if k.promotes(name) && !k.addAttribute(name, v) {
+		if k.promotes(name, target) && !k.addAttribute(name, v) {
 			return false
 		}
 	}
 	return mergeLabels(&k.resource, nil, k.added)
 }
 
-func (k *otlpKeys) promotes(attribute string) bool {
+func (k *otlpKeys) promotes(attribute string, target otlpTarget) bool {
 	if k.config.PromoteAllResourceAttributes {
 		return !slices.Contains(k.config.IgnoreResourceAttributes, attribute)
+	}
+	if attribute == model.InstanceLabel { // See promotingInstance. An ID would overwrite it.
+		return target.instance == ""
 	}
 	return slices.Contains(k.config.PromoteResourceAttributes, attribute)
 }
 
-func (k *otlpKeys) addJobAndInstance(resource pcommon.Map) {
-	if name, ok := resource.Get(serviceName); ok {
-		job := name.AsString()
-		if namespace, ok := resource.Get(serviceNamespace); ok {
-			job = namespace.AsString() + "/" + job
-		}
-		k.add(model.JobLabel, job)
+func (k *otlpKeys) addJobAndInstance(target otlpTarget) {
+	if target.job != "" {
+		k.add(model.JobLabel, target.job)
 	}
-	if instance, ok := resource.Get(serviceInstance); ok {
-		k.add(model.InstanceLabel, instance.AsString())
+	if target.instance != "" {
+		k.add(model.InstanceLabel, target.instance)
 	}
 }
 
@@ -138,7 +140,7 @@ func (k *otlpKeys) appendTargetInfo(key []byte, resource pcommon.Map) (_ []byte,
 	}
 	k.added = k.added[:0]
 	k.add(metricName, targetInfoMetadata.Metric)
-	k.addJobAndInstance(resource)
+	k.addJobAndInstance(targetOf(resource))
 	if k.typeAndUnit {
 		k.add(typeLabel, "")
 	}
@@ -249,6 +251,9 @@ func (k *otlpKeys) setPoint(attributes pcommon.Map) bool {
 			return false
 		}
 	}
+	if k.ownInstance >= 0 && k.point[k.ownInstance].Value == "" { // The resource's instance would apply after all.
+		return false
+	}
 	k.encodePoint()
 	return true
 }
@@ -270,6 +275,9 @@ func (k *otlpKeys) replaceValues(attributes pcommon.Map) bool {
 }
 
 // buildPoint sets k.point and its layout.
+//
+// A data point's instance replaces the resource's. Either that is a promoted attribute, which yields, or it is an ID with the
+// same value: see otlpTarget.exportClashes.
 func (k *otlpKeys) buildPoint(attributes pcommon.Map) bool {
 	k.added, k.layout = k.added[:0], k.layout[:0]
 	for name, v := range attributes.All() {
@@ -278,8 +286,16 @@ func (k *otlpKeys) buildPoint(attributes pcommon.Map) bool {
 		}
 		k.layout = append(k.layout, attributeLabel{attribute: name, name: k.added[len(k.added)-1].Name})
 	}
-	if !mergeLabels(&k.point, k.metric, k.added) {
+	base, hasInstance := k.metric, slices.ContainsFunc(k.added, isInstance)
+	if hasInstance {
+		base = slices.DeleteFunc(slices.Clone(base), isInstance)
+	}
+	if !mergeLabels(&k.point, base, k.added) {
 		return false
+	}
+	k.ownInstance = -1
+	if hasInstance {
+		k.ownInstance = slices.IndexFunc(k.point, isInstance)
 	}
 	for i, l := range k.layout {
 		k.layout[i].index, _ = slices.BinarySearchFunc(k.point, labels.Label{Name: l.name}, compareLabelNames)
@@ -287,6 +303,8 @@ func (k *otlpKeys) buildPoint(attributes pcommon.Map) bool {
 	k.layoutBase = append(k.layoutBase[:0], k.metric...)
 	return true
 }
+
+func isInstance(l labels.Label) bool { return l.Name == model.InstanceLabel }
 
 func (k *otlpKeys) encodePoint() {
 	encoded := k.encoded[:0]

@@ -94,9 +94,16 @@ func (f *forwards) close(id string) (generation uint64) {
 	return generation
 }
 
+// outgoingBatch is an encoded batch, with what its encoding leaves out.
+type outgoingBatch struct {
+	message       []byte
+	origin        series.Origin
+	checkedPoints string // See headerCheckedPoints.
+}
+
 // forward sends a batch to one replica of the shard after another until one returns a result. Unless the
 // error wraps errUnfenced, no copy of the batch can take precedence over a later write.
-func (s *shardNodes) forward(ctx context.Context, batch []byte, origin series.Origin) (appended, error) {
+func (s *shardNodes) forward(ctx context.Context, batch outgoingBatch) (appended, error) {
 	members, err := s.nodes(ctx)
 	if err != nil {
 		return appended{}, err
@@ -104,7 +111,7 @@ func (s *shardNodes) forward(ctx context.Context, batch []byte, origin series.Or
 	errs := []error{errors.New("no replica accepted the batch")}
 	for i, n := range s.order(members, false) {
 		id := s.ring.forwards.open(s.ring.origin)
-		result, err := s.attempt(ctx, n, id, i == len(members)-1, batch, origin)
+		result, err := s.attempt(ctx, n, id, i == len(members)-1, batch)
 		claimed := s.ring.forwards.close(id)
 		if err != nil && claimed == 0 && ctx.Err() != nil { // The client gave up; the replica has not failed.
 			return appended{}, fmt.Errorf("%s: %w", n.Name, err)
@@ -130,7 +137,7 @@ func (s *shardNodes) forward(ctx context.Context, batch []byte, origin series.Or
 // attempt sends a batch to one replica and waits for the result for as long as the replica is alive. A
 // slow replica is not abandoned: under overload, that would only add work. For the same reason, the
 // client cancels only an unclaimed batch: a claimed one would have to be fenced, which flushes the shard.
-func (s *shardNodes) attempt(client context.Context, to Node, id string, last bool, batch []byte, origin series.Origin) (appended, error) {
+func (s *shardNodes) attempt(client context.Context, to Node, id string, last bool, batch outgoingBatch) (appended, error) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(client))
 	defer cancel(nil)
 	defer context.AfterFunc(client, func() {
@@ -144,7 +151,7 @@ func (s *shardNodes) attempt(client context.Context, to Node, id string, last bo
 		}
 	})
 	defer watch.Stop()
-	call := fmt.Sprintf("forward?attempt=%s&import=%t&rule=%t", id, origin == series.OriginImport, origin == series.OriginRule)
+	call := fmt.Sprintf("forward?attempt=%s&import=%t&rule=%t", id, batch.origin == series.OriginImport, batch.origin == series.OriginRule)
 	return s.send(ctx, to, call, batch)
 }
 
@@ -159,14 +166,24 @@ func forwardedOrigin(query url.Values) series.Origin {
 	return series.OriginLive
 }
 
-func (s *shardNodes) send(ctx context.Context, to Node, call string, batch []byte) (result appended, err error) {
-	body, err := s.ring.asker.call(ctx, http.MethodPost, to, call, bytes.NewReader(batch))
+func (s *shardNodes) send(ctx context.Context, to Node, call string, batch outgoingBatch) (result appended, err error) {
+	req, err := s.ring.asker.request(ctx, http.MethodPost, to, call, bytes.NewReader(batch.message))
 	if err != nil {
 		return result, err
 	}
-	defer body.Close()
+	if batch.checkedPoints != "" {
+		req.Header.Set(headerCheckedPoints, batch.checkedPoints)
+	}
+	resp, err := s.ring.asker.do(req)
+	if err != nil {
+		return result, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return result, refusal(resp)
+	}
+	defer resp.Body.Close()
 	parts := 0
-	err = eachFrame(body, func(err error) error { return fmt.Errorf("truncated response: %w", err) }, func(part []byte) error {
+	err = eachFrame(resp.Body, func(err error) error { return fmt.Errorf("truncated response: %w", err) }, func(part []byte) error {
 		parts++
 		return json.Unmarshal(part, &result)
 	})
@@ -231,6 +248,8 @@ type forwarded struct {
 	from    Node
 	attempt string
 	origin  series.Origin // Of the batch.
+
+	checkedPoints string // See headerCheckedPoints.
 }
 
 type forwardedKey struct{}
@@ -247,7 +266,8 @@ func (r *Ring) claiming(h call) call {
 		if at < 0 {
 			return errors.New("the forwarding node is not a member of the cluster")
 		}
-		ctx := context.WithValue(req.Context(), forwardedKey{}, forwarded{nodes[at], req.URL.Query().Get("attempt"), forwardedOrigin(req.URL.Query())})
+		query := req.URL.Query()
+		ctx := context.WithValue(req.Context(), forwardedKey{}, forwarded{nodes[at], query.Get("attempt"), forwardedOrigin(query), req.Header.Get(headerCheckedPoints)})
 		return h(own, w, req.WithContext(ctx))
 	}
 }

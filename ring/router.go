@@ -173,7 +173,7 @@ var errorKinds = []error{errPlaces, series.ErrOverload, series.ErrNotReady, seri
 // forward gives a part to a node of another shard.
 func (r *router) forward(ctx context.Context, shard int, epoch uint64, t series.Tenant, part *series.Batch) (series.Written, error) {
 	encoder := encoderPool.Get().(*batchEncoder)
-	a, err := r.ring.shard(shard).forward(ctx, encoder.encode(epoch, t, part), part.Origin)
+	a, err := r.ring.shard(shard).forward(ctx, outgoingBatch{encoder.encode(epoch, t, part), part.Origin, encodeCheckedPoints(part)})
 	// A result proves that its request was sent in full. After a failed attempt, the HTTP client may still be reading the message.
 	if err == nil && a.firstAttempt {
 		encoder.release()
@@ -208,6 +208,9 @@ func (r *router) take(ctx context.Context, message []byte, emit func(part []byte
 	defer releaseReader(reader, b)
 	if f, ok := ctx.Value(forwardedKey{}).(forwarded); ok {
 		b.Origin = f.origin
+		if err := decodeCheckedPoints(f.checkedPoints, b); err != nil {
+			return err
+		}
 	}
 	var a appended
 	a.Written, err = r.appendHere(ctx, binary.BigEndian.Uint64(message), t, b)

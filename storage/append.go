@@ -91,6 +91,9 @@ func (s *Store) appendPart(ctx context.Context, t series.Tenant, b *series.Batch
 		if err := s.opts.Peers.Ready(); err != nil {
 			return series.Written{}, err
 		}
+		if n == 1 {
+			b = withoutSecondWriters(b, first.SecondWriters)
+		}
 		if layer > head.MaxLayer { // A later generation is above all layers.
 			if err := s.Follow(generation + 1); err != nil {
 				return series.Written{}, err
@@ -279,6 +282,7 @@ type appender struct {
 	scratch     *head.Scratch
 	records     *head.RecordWriter
 	definitions *head.Definitions
+	writers     head.WriterRecorder
 
 	known         []*head.Series // One an entry; nil: its key is wrong, or there is no memory for it.
 	wrong         []error        // One a nil of known.
@@ -404,8 +408,13 @@ func (w *appender) keepAll(b *series.Batch) {
 		w.findLast(b)
 	}
 	wrong := w.wrong
+	point, secondWriter := uint32(0), false
 	for i := range b.Entries {
 		e := &b.Entries[i]
+		if e.CheckedPoint != point {
+			point = e.CheckedPoint
+			secondWriter = point != 0 && !w.admitPoint(b.Entries[i:], w.known[i:], samples, histograms)
+		}
 		if s := w.known[i]; s == nil {
 			switch n := int(e.Samples + e.Histograms + e.Exemplars); {
 			case errors.Is(wrong[0], head.ErrFull):
@@ -417,6 +426,8 @@ func (w *appender) keepAll(b *series.Batch) {
 				w.rejectKey(series.ReasonLabels, e.Key, n, wrong[0])
 			}
 			wrong = wrong[1:]
+		} else if secondWriter {
+			w.rejectSecondWriter(s, e, samples, histograms)
 		} else {
 			ms := w.found[i]
 			if ms == nil {

@@ -49,6 +49,7 @@ func upgradeTwoShards(t *testing.T) {
 			if status := n.mustCluster("status"); len(status.Shards) != 2 || status.Shards[1].State != "active" {
 				t.Fatalf("the layout after upgrading node %d: %+v", i, status)
 			}
+			checkSecondWriterDuringUpgrade(t, r.nodes, i+1)
 			switch i {
 			case 1:
 				reshard(all[0], 1)
@@ -70,6 +71,25 @@ func upgradeTwoShards(t *testing.T) {
 	}
 	r.verifyAll()
 	awaitBlockedQuery(all)
+}
+
+// checkSecondWriterDuringUpgrade sends OTLP without an ID through all nodes, of which the first few are upgraded. Old nodes
+// ignore the header with the checked points, so every point is either stored or reported as rejected.
+func checkSecondWriterDuringUpgrade(t *testing.T, nodes []*runningNode, upgraded int) {
+	for i, n := range nodes {
+		w := newReplicaPair(t, fmt.Sprint("upgraded-", upgraded, "-via-", i))
+		if rejected := w.export(n, youngStart, 0); rejected > 0 {
+			t.Fatalf("node %d rejected %d points of the only writer", i, rejected)
+		}
+		w.awaitOn(nodes)
+		rejected := w.export(n, oldStart, time.Second)
+		if i >= upgraded && rejected > 0 || upgraded >= len(nodes) && rejected != pairPoints {
+			t.Fatalf("node %d rejected %d points of the second writer, with %d nodes upgraded", i, rejected, upgraded)
+		}
+		if stored := w.samples(n); stored != 2*pairPoints-rejected {
+			t.Fatalf("node %d rejected %d of %d points, but %d are stored", i, rejected, 2*pairPoints, stored)
+		}
+	}
 }
 
 // blockQueryThrough changes the tenant's settings through one node, and waits until all nodes apply them.

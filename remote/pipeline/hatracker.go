@@ -265,6 +265,7 @@ func (f *haFilter) ofSeries(e *series.Entry) fate {
 	}
 	key = append(key, e.Key[:s.from]...)
 	e.Key = append(key, e.Key[s.to:]...)
+	e.CheckedPoint = 0 // The election decides who writes, and a failover can be to an older process.
 	return kept
 }
 

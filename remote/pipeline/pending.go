@@ -139,7 +139,7 @@ func (w *pendingWrite) filter(ofEntry func(*series.Entry) fate, ofItem func(*ser
 		if ofEntry != nil {
 			whole = ofEntry(e)
 		}
-		out, ask := series.Entry{Key: e.Key}, whole == kept && ofItem != nil
+		out, ask := series.Entry{Key: e.Key, CheckedPoint: e.CheckedPoint}, whole == kept && ofItem != nil
 		for end := s + int(e.Samples); s < end; s++ {
 			f := whole
 			if ask {

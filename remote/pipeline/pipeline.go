@@ -282,6 +282,8 @@ func (p *Pipeline) store(ctx context.Context, w *pendingWrite) error {
 func (w *pendingWrite) reduceTo(stored series.Written) error {
 	rejectedKeys, failedKeys, repeated := stored.RejectedKeys, stored.FailedKeys, stored.Repeated
 	stored.RejectedKeys, stored.FailedKeys, stored.Repeated = nil, nil, false
+	secondWriters := stored.SecondWriters
+	stored.SecondWriters = nil
 	w.result.Add(&stored)
 	if stored.MetadataDeclined {
 		if err := w.filter(nil, nil); err != nil { // The caller's batch must not be modified.
@@ -290,6 +292,9 @@ func (w *pendingWrite) reduceTo(stored series.Written) error {
 		w.batch.Metadata = nil
 	}
 	if err := w.removeFailed(failedKeys); err != nil {
+		return err
+	}
+	if err := w.removeSecondWriters(secondWriters); err != nil {
 		return err
 	}
 	noExemplars := slices.ContainsFunc(stored.Rejected, func(r series.Rejection) bool { return r.Reason == series.ReasonExemplarLimit })
@@ -459,6 +464,20 @@ func (w *pendingWrite) removeFailed(keyHashes []uint64) error {
 	}, nil)
 	w.bytes = w.batch.Bytes()
 	return err
+}
+
+// removeSecondWriters removes the entries that series.Written.SecondWriters lists. They are already counted.
+func (w *pendingWrite) removeSecondWriters(hashes []uint64) error {
+	if len(hashes) == 0 {
+		return nil
+	}
+	listed, entry := w.batch.FindPoints(hashes), -1
+	return w.filter(func(*series.Entry) fate {
+		if entry++; listed[entry] {
+			return rejected
+		}
+		return kept
+	}, nil)
 }
 
 // removeRejected removes the series that the store has rejected, and the exemplars if they were over the tenant's limit.

@@ -49,6 +49,8 @@ var remedies = map[series.Reason]string{
 	series.ReasonAborted:       "Correct the other rejected samples of the request, or allow partial writes.",
 	series.ReasonNotAllowed:    "Add the labels that the token's selectors require, or use another token.",
 
+	series.ReasonMultipleWriters: "Give each process its own service.instance.id, for example in OTEL_RESOURCE_ATTRIBUTES. Until then, only the youngest process is stored.",
+
 	Malformed:     "Check that the client's protocol, compression and parameters suit the path.",
 	Unauthorized:  "Give the client a valid token with the write permission, and the right tenant.",
 	WrongEndpoint: "Correct the client's URL, port or protocol.",

@@ -48,7 +48,8 @@ type Origin struct {
 	defined     []*Series
 	definedRefs []uint64
 
-	share share // Of a copy that a Replay has made for one worker.
+	share   share // Of a copy that a Replay has made for one worker.
+	writers WriterRecorder
 
 	// Of the frame that is being read.
 	layer  uint16
@@ -220,6 +221,7 @@ func (o *Origin) appendFloatsOf(m *Tenant, refs *refTable, samples []record.RefS
 	}
 	for _, f := range samples {
 		o.activate(m, ms, f.T)
+		o.writers.Record(ms.Known, f.ST, f.T)
 	}
 	if o.id == 0 {
 		for _, f := range samples {
@@ -293,6 +295,7 @@ func (o *Origin) appendHistogram(m *Tenant, refs *refTable, ref chunks.HeadSerie
 	}
 	m.Include(h.T, h.T)
 	o.activate(m, ms, h.T)
+	o.writers.Record(ms.Known, h.Start, h.T)
 	if o.id == 0 {
 		o.merged(1, ms.MergeLast(h, 0), 0)
 		return

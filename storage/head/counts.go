@@ -46,7 +46,7 @@ type counts struct {
 func (c *counts) All() int { return c.total - int(c.index.exempt.Load()) }
 
 func (c *counts) includes(s *Series) bool {
-	return (!c.activeOnly || !s.isHistory()) && (c.owned == nil || s.exempt || c.owned(s)) // All subtracts the exempt ones.
+	return (!c.activeOnly || !s.isHistory()) && (c.owned == nil || s.isExempt() || c.owned(s)) // All subtracts the exempt ones.
 }
 
 // SetOwned restricts the counts to the series whose keys owns accepts. Its result for a key must never change.
@@ -143,9 +143,9 @@ func (t *Index) Limited() int {
 func (t *Index) Exempt(s *Series) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !s.exempt && !s.Left() {
+	if !s.isExempt() && !s.Left() {
 		t.countSeries(s, -1)
-		s.exempt = true
+		s.traits.Or(traitExempt)
 		t.countSeries(s, 1)
 		t.exempt.Add(1)
 	}

@@ -300,7 +300,7 @@ func (m *Tenant) makeSeries(list []*Series) (made []*Chunks, err error) {
 		s := &slab[0]
 		slab = slab[1:]
 		s.Known, s.shared, s.Ref = known, &m.shared, uint32(len(m.series)+len(made))
-		s.flags.Store(uint32(known.group) << groupShift)
+		s.flags.Store(known.traits.Load() & groupMask << groupShift)
 		made = append(made, s)
 	}
 	return made, nil

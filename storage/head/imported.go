@@ -40,7 +40,7 @@ func (r *Registry) EvictHistory() {
 	}
 }
 
-func (s *Series) isHistory() bool { return s.history.Load() }
+func (s *Series) isHistory() bool { return s.traits.Load()&traitHistory != 0 }
 
 // Activate records that a series has live or recent samples.
 func (t *Index) Activate(s *Series) {
@@ -58,9 +58,9 @@ func (t *Index) Deactivate(ctx context.Context, matchers []*promlabels.Matcher) 
 	err := t.Match(ctx, matchers, func(s *Series) bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if !s.isHistory() && !s.Left() && !s.exempt { // Exempt series count towards no limit.
+		if !s.isHistory() && !s.Left() && !s.isExempt() { // Exempt series count towards no limit.
 			t.countSeries(s, -1)
-			s.history.Store(true)
+			s.traits.Or(traitHistory)
 			t.countSeries(s, 1)
 			found = true
 		}
@@ -93,7 +93,7 @@ func (t *Index) Admit(s *Series, scratch *Scratch) error {
 func (t *Index) activateLocked(s *Series) {
 	if s.isHistory() && !s.Left() {
 		t.countSeries(s, -1)
-		s.history.Store(false)
+		s.traits.And(^uint32(traitHistory))
 		t.countSeries(s, 1)
 	}
 }

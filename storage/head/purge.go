@@ -67,7 +67,7 @@ func (t *Index) remove(s *Series) {
 	shrunk := t.byID.Remove(s.ID)
 	t.countSeries(s, -1)
 	t.live.Add(-1)
-	if s.exempt {
+	if s.isExempt() {
 		t.exempt.Add(-1)
 	}
 	t.mu.Unlock()

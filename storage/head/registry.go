@@ -326,10 +326,14 @@ func (t *Index) register(ls promlabels.Labels, id identity, now int64, within bo
 			return nil, 0, err
 		}
 	}
-	s = &Series{Labels: ls, ID: t.nextID, group: metricGroup(ls.Get(promlabels.MetricName))}
+	s = &Series{Labels: ls, ID: t.nextID}
 	s.own.id, s.own.series = id, s
-	s.silent.Store(now)
-	s.history.Store(within == historyLimits || within == unbounded)
+	s.silent.Store(uint32(max(now, 0)))
+	traits := uint32(metricGroup(ls.Get(promlabels.MetricName)))
+	if within == historyLimits || within == unbounded {
+		traits |= traitHistory
+	}
+	s.traits.Store(traits)
 	t.nextID++
 	if t.fresh == nil && t.live.Load() >= indexFrom { // Else it is one of many small tenants, maybe.
 		t.fresh = make([]*Series, 0, indexFrom)

@@ -25,7 +25,7 @@ type Chunks struct {
 	oldest, newest int64         // Times of samples, if there are any.
 }
 
-// Six bits of Chunks.flags above the sampleKind are a copy of Known.group, which saves a cache miss. A field of its own would
+// Six bits of Chunks.flags above the sampleKind are a copy of the group in Known.traits, which saves a cache miss. A field of its own would
 // make Chunks an eighth larger.
 const groupShift, groupMask = 2, 1<<6 - 1
 

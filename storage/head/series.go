@@ -15,15 +15,25 @@ type Series struct {
 
 	own Alias // That of the key which series.AppendKey makes of the labels.
 
-	group  uint8         // Of its metric, see MetricGroup.
-	exempt bool          // See Index.Exempt. Guarded by Index.mu.
+	// The fields below are packed, so that a Series fits in the allocator's size class of 80 bytes.
+
+	traits atomic.Uint32 // The group of its metric (see MetricGroup), and the flags below.
 	rank   atomic.Uint32 // Its place in Index.Ordered, from 1; 0: it has none yet.
 
 	// holders is how many generations hold samples of the series, or left.
 	holders atomic.Int32
-	history atomic.Bool  // See imported.go.
-	silent  atomic.Int64 // When its last sample came, as far as released holders know; Unix seconds.
+	silent  atomic.Uint32 // When its last sample came, as far as released holders know; Unix seconds.
+
+	writer atomic.Pointer[writerTimes] // See writers.go.
 }
+
+// The flags of Series.traits.
+const (
+	traitExempt  = 1 << (iota + 8) // See Index.Exempt. It changes under Index.mu.
+	traitHistory                   // See imported.go.
+)
+
+func (s *Series) isExempt() bool { return s.traits.Load()&traitExempt != 0 }
 
 // MetricGroup puts metrics into 64 groups and returns the one of a name as a bit.
 func MetricGroup(name string) uint64 { return 1 << metricGroup(name) }
@@ -53,7 +63,7 @@ func (s *Series) Hold() bool {
 // Release counts one holder less. heard is when the holder last had a sample of the
 // series, in Unix seconds.
 func (s *Series) Release(heard int64) {
-	s.silent.Store(max(heard, s.silent.Load()))
+	s.silent.Store(uint32(max(heard, int64(s.silent.Load()))))
 	s.holders.Add(-1)
 }
 
@@ -63,7 +73,7 @@ func (s *Series) Left() bool { return s.holders.Load() == left }
 // leave makes a series that nothing holds leave, if it was silent at least since
 // before.
 func (s *Series) leave(before int64) bool {
-	return s.silent.Load() <= before && s.holders.CompareAndSwap(0, left)
+	return int64(s.silent.Load()) <= before && s.holders.CompareAndSwap(0, left)
 }
 
 // Alias is one key of a series: its labels in the order that a sender wrote them.

@@ -33,7 +33,7 @@ func (c *teamCounts) find(value string) *teamCount {
 }
 
 func (c *teamCounts) add(s *Series, n int) {
-	if c.teams == nil || s.exempt {
+	if c.teams == nil || s.isExempt() {
 		return
 	}
 	value := s.Labels.Get(c.label)
@@ -105,5 +105,5 @@ func (t *Index) CountTeams(ctx context.Context, label string, selectors [][]*pro
 func (t *Index) countsForTeam(s *Series) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return !s.exempt && !s.Left() && t.active.includes(s)
+	return !s.isExempt() && !s.Left() && t.active.includes(s)
 }

@@ -24,7 +24,7 @@ func TestTeamCountsMatchRecount(t *testing.T) {
 	recount := func(withHistory bool) map[string]int {
 		counts := map[string]int{}
 		index.byID.All(func(_ uint64, s *Series) bool {
-			if !s.exempt && (withHistory || !s.isHistory()) && owns(canonical(nil, s.Labels)) {
+			if !s.isExempt() && (withHistory || !s.isHistory()) && owns(canonical(nil, s.Labels)) {
 				counts[s.Labels.Get(label)]++
 			}
 			return true

@@ -39,12 +39,14 @@ const (
 	ReasonAborted Reason = "request_aborted"
 	// ReasonNotAllowed: the series does not match the label selectors of its token or request.
 	ReasonNotAllowed Reason = "series_not_allowed"
+	// ReasonMultipleWriters: a younger process is writing the same series. See Entry.CheckedPoint.
+	ReasonMultipleWriters Reason = "multiple_writers"
 )
 
 // Reasons are all of them.
 var Reasons = []Reason{
 	ReasonLabels, ReasonFuture, ReasonTooOld, ReasonTime, ReasonHistogram, ReasonExemplar, ReasonEmpty, ReasonLimit, ReasonExemplarLimit,
-	ReasonUntranslated, ReasonText, ReasonAborted, ReasonNotAllowed,
+	ReasonUntranslated, ReasonText, ReasonAborted, ReasonNotAllowed, ReasonMultipleWriters,
 }
 
 // Tolerated reports whether a rejection loses no sample. It is counted, but does not make the write a partial one.
@@ -90,6 +92,9 @@ type Written struct {
 
 	// RejectedKeys has the HashKey of each entry that was rejected as a whole.
 	RejectedKeys []uint64 `json:",omitempty"`
+	// SecondWriters has the HashPoint of each entry that was rejected with ReasonMultipleWriters. Its key is not enough, because
+	// the batch can have the same series from the accepted process too.
+	SecondWriters []uint64 `json:",omitempty"`
 	// FailedKeys has the HashKey of each entry that is not known to be stored. It is set only along with an error.
 	FailedKeys []uint64 `json:",omitempty"`
 	// Repeated is set if the batch may have two samples with the same series and timestamp. Both are counted as stored.
@@ -187,6 +192,7 @@ func (w *Written) Add(part *Written) {
 	}
 	w.RejectedKeys, w.Repeated = append(w.RejectedKeys, part.RejectedKeys...), w.Repeated || part.Repeated
 	w.FailedKeys = append(w.FailedKeys, part.FailedKeys...)
+	w.SecondWriters = append(w.SecondWriters, part.SecondWriters...)
 	w.MetadataDeclined = w.MetadataDeclined || part.MetadataDeclined
 	for _, r := range part.Rejected {
 		w.RejectMetric(r.Reason, r.Metric, r.Count, func() string { return r.Example })

@@ -1,0 +1,45 @@
+package series
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// This file has what the store and the write pipeline share about entries with a CheckedPoint.
+
+// FirstTimes returns the start and the timestamp of the entry's first sample or histogram, or zeros if it has none. The lists
+// begin with the entry's own.
+func (e *Entry) FirstTimes(samples []Sample, histograms []Histogram) (start, t int64) {
+	switch {
+	case e.Samples > 0:
+		return samples[0].Start, samples[0].T
+	case e.Histograms > 0:
+		return histograms[0].Start, histograms[0].T
+	}
+	return 0, 0
+}
+
+// HashPoint returns a hash of an entry's key and its FirstTimes that is the same on all nodes.
+func HashPoint(key []byte, start, t int64) uint64 {
+	var fields [24]byte
+	binary.LittleEndian.PutUint64(fields[0:], HashKey(key))
+	binary.LittleEndian.PutUint64(fields[8:], uint64(start))
+	binary.LittleEndian.PutUint64(fields[16:], uint64(t))
+	return HashKey(fields[:])
+}
+
+// FindPoints reports for each entry whether it has a CheckedPoint and its HashPoint is in a list. It sorts the list.
+func (b *Batch) FindPoints(hashes []uint64) []bool {
+	slices.Sort(hashes)
+	listed := make([]bool, len(b.Entries))
+	samples, histograms := b.Samples, b.Histograms
+	for i := range b.Entries {
+		e := &b.Entries[i]
+		if e.CheckedPoint != 0 {
+			start, t := e.FirstTimes(samples, histograms)
+			_, listed[i] = slices.BinarySearch(hashes, HashPoint(e.Key, start, t))
+		}
+		samples, histograms = samples[e.Samples:], histograms[e.Histograms:]
+	}
+	return listed
+}
