@@ -439,8 +439,8 @@ type seriesTime struct {
 	at   int64
 }
 
-// rawBesideHourlyRows returns the raw samples of hours in which a row has replaced other samples of their series. The hourly table
-// has only that row until they are replaced too, for which checkFiles has a deadline.
+// rawBesideHourlyRows returns the raw samples of hours in which a row has replaced other samples of their series, or of such
+// months if they are not due yet. No stored row has them until they are replaced too, for which checkFiles has a deadline.
 func (w *yearsWorld) rawBesideHourlyRows() map[seriesTime]bool {
 	type seriesHour struct {
 		name      string
@@ -448,8 +448,11 @@ func (w *yearsWorld) rawBesideHourlyRows() map[seriesTime]bool {
 	}
 	hourOf := func(name string, at int64) seriesHour { return seriesHour{name, (at - 1) / hourMillis, series.Day(at)} }
 	replaced, found := map[seriesHour]bool{}, map[seriesTime]bool{}
+	earlyMonths := map[seriesTime]bool{} // By their start. A week can be due before its month.
 	w.eachAggregate(func(f *manifest.File, name string, rows *aggregate.Buckets) {
 		if f.SamplesDropped && f.Kind.Resolution() == hourMillis {
+			month := monthOf(f.MinT)
+			earlyMonths[seriesTime{name, month.First()}] = !w.isPast(month, w.policy[name].fine)
 			for i := range rows.Len() {
 				first, last := rows.Times(i)
 				replaced[hourOf(name, first)], replaced[hourOf(name, last)] = true, true
@@ -460,7 +463,8 @@ func (w *yearsWorld) rawBesideHourlyRows() map[seriesTime]bool {
 		for _, s := range w.rig.Samples(f) {
 			name := "m i=" + s.Labels.Get("i")
 			for _, at := range s.Samples.Times {
-				if replaced[hourOf(name, at)] && !w.ignored[name][at] {
+				waits := replaced[hourOf(name, at)] || earlyMonths[seriesTime{name, monthOf(at).First()}]
+				if waits && !w.ignored[name][at] {
 					found[seriesTime{name, at}] = true
 				}
 			}
