@@ -85,6 +85,13 @@ export async function holdKey(page, ...keys) {
   for (const key of keys.toReversed()) await page.keyboard.up(key);
 }
 
+/** typeInDialog types what a confirmation asks for, into the field that has the focus, and holds Enter. */
+export async function typeInDialog(page, text) {
+  await page.getByRole('dialog').waitFor();
+  await type(page, text);
+  await holdKey(page, 'Enter');
+}
+
 /** complete takes a name that the editor offers. It ignores a click while it still looks for more names. */
 export async function complete(page, name) {
   const offered = page.locator('.cm-tooltip-autocomplete').getByText(name, { exact: true });

@@ -101,6 +101,24 @@ visit('a refused preview or delete names its cause, and what to do', form, async
   assert.doesNotMatch(await conflict.innerText(), /have changed/);
 }, { allowed: ['409', '422'] });
 
+visit('the dialog shows a rejected range, and the form accepts the one that the server names', form, async (page) => {
+  await store([['d7', 1, 7200], ['d7', 2, 60]]);
+  const works = new Date(Math.floor(Date.now() / 1000 - 3600) * 1000 - 1).toISOString();
+  const error = `the range cuts a downsampled interval; end it at ${works}`;
+  await page.route('**/delete_series', (route) => route.fulfill({ status: 400, json: { status: 'error', error } }), { times: 1 });
+  await preview(page, 'd7');
+  await confirm(page, 1);
+  await dialog(page).getByText(error).waitFor();
+  await page.keyboard.press('Escape');
+  await fill(page.getByLabel('End time'), works);
+  assert.ok(await page.getByText(error).isVisible());
+  const sent = record(page, /delete_series/);
+  await page.keyboard.press('Enter');
+  await confirm(page, 1);
+  await deleted(page).waitFor();
+  assert.deepEqual([await stored('d7'), /end=(\S+?)&/.exec(sent[0])[1]], [1, (Date.parse(works) / 1000).toFixed(3)]);
+}, { allowed: ['400'] });
+
 visit('a resent delete cannot exceed its count, and a lost response is not retried', form, async (page) => {
   await store(numbered(2, (i) => `d4{old="${i}"}`));
   await resend(page, /delete_series/, () => store(numbered(3, (i) => `d4{new="${i}"}`)));

@@ -1,20 +1,8 @@
-// The forms for tenants and tokens, and what an operator sees of several tenants.
+// The forms for tenants, and what an operator sees of several tenants.
 import assert from 'node:assert/strict';
-import { accessible, fill, fitsWidth, holdKey, type, visit } from './browser.js';
-import { api, hold, lose, store, stored } from './network.js';
-
-const { PAGE_TENANTS: node, PAGE_OPERATOR: operator } = process.env;
-const as = (tenant) => ({ Authorization: `Bearer ${operator}`, ...(tenant && { 'X-Scope-OrgID': tenant }) });
-const admin = (path, method, body) => api(`${node}api/v1/admin/${path}`, { method, body, headers: as() });
-const settingsOf = async (name) => (await admin('tenants')).find((t) => t.name === name)?.settings;
-
-async function signIn(page, token, tenant = '') {
-  const form = page.getByRole('form', { name: 'Sign in' });
-  await form.getByLabel('Token').fill(token);
-  await form.getByLabel('Tenant').fill(tenant);
-  await page.keyboard.press('Enter');
-  await page.getByRole('button', { name: /^Tenant: / }).waitFor();
-}
+import { accessible, fill, fitsWidth, holdKey, type, typeInDialog, visit } from './browser.js';
+import { api, hold, lose, reconnected, record, store, stored } from './network.js';
+import { admin, as, node, operator, settingsOf, signIn } from './operator.js';
 
 visit('an operator creates, changes and deletes a tenant', 'status?show=tenants', async (page) => {
   await signIn(page, operator);
@@ -82,33 +70,44 @@ visit('saving a tenant keeps what someone else has changed meanwhile', 'status?s
   assert.deepEqual(settings, { retention: '90d', limits: { active_series: 7, concurrent_queries: 3 } });
 }, { node, allowed: ['401'] });
 
-visit('a token is created once, with several permissions, and can sign in', 'status?show=tenants', async (page) => {
+visit('a setting whose response was lost can be taken back', 'status?show=tenants', async (page) => {
+  await admin('tenants', 'POST', { name: 'undone', settings: { retention: '30d' } });
   await signIn(page, operator);
-  const named = async (name) => (await admin('tokens')).filter((t) => t.name === name);
-  const form = page.getByRole('form', { name: 'Create a token' });
-  await fill(form.getByLabel('Tenant'), 'default');
-  await fill(form.getByLabel('Name'), 'lost');
-  await lose(page, /POST .*admin\/tokens/);
+  await page.getByRole('row', { name: /^undone/ }).getByRole('button', { name: 'Edit settings' }).click();
+  await fill(page.getByLabel('Settings of undone'), '{"retention":"90d"}');
+  await lose(page, /PATCH/);
   await page.keyboard.press('Enter');
   await page.getByText('The outcome is unknown').waitFor();
-  const [lost, ...repeated] = await named('lost');
-  assert.deepEqual(repeated, []);
-  page.once('dialog', (d) => d.accept());
-  await page.getByRole('row', { name: new RegExp(`^lost ${lost.id} .* \\d{4}-\\d\\d-\\d\\d `) }).getByRole('button', { name: 'Revoke' }).click();
-  await page.getByRole('row', { name: /^lost/ }).waitFor({ state: 'detached' });
-  assert.deepEqual(await named('lost'), []);
+  await fill(page.getByLabel('Settings of undone'), '{"retention":"30d"}');
+  await page.keyboard.press('Enter');
+  await page.getByText('Tenant undone saved').waitFor();
+  assert.deepEqual(await settingsOf('undone'), { retention: '30d' });
+}, { node, allowed: ['401', 'ERR_CONNECTION_RESET'] });
 
-  await fill(form.getByLabel('Name'), 'eraser');
-  await form.getByLabel('Delete').check();
-  const slow = await hold(page, /POST .*admin\/tokens/);
-  await form.getByRole('button', { name: 'Create token' }).dblclick();
-  await slow.executed;
-  await slow.release();
-  const secret = await form.getByRole('status').locator('code').innerText();
-  assert.deepEqual((await named('eraser')).map((t) => t.rights.toSorted()), [['delete', 'read']]);
-  await page.getByRole('button', { name: /^Tenant: / }).click();
-  await page.getByRole('button', { name: 'Sign out' }).click();
-  await signIn(page, secret);
+visit('the deletion of a tenant outlasts a late response, and is not repeated after a lost one', 'status?show=tenants', async (page) => {
+  await admin('tenants', 'POST', { name: 'gone' });
+  await store([['kept']], node, as('gone'));
+  await signIn(page, operator);
+  const [row, dialog, sent] = [page.getByRole('row', { name: /^gone / }), page.getByRole('dialog'), record(page, /DELETE/)];
+  await fill(page.getByLabel('New tenant'), 'gone2');
+  const creation = await hold(page, /POST .*admin\/tenants/);
+  await page.keyboard.press('Enter');
+  await creation.executed;
+  await store([['kept']], node, as('gone2'));
+  await row.getByRole('button', { name: 'Delete' }).click();
+  const deletion = await hold(page, /DELETE/);
+  await typeInDialog(page, 'gone');
+  await creation.release();
+  await deletion.executed;
+  await page.keyboard.press('Escape');
+  await dialog.getByRole('button', { name: 'Deleting…' }).waitFor();
+  await deletion.drop();
+  await dialog.getByText('The outcome is unknown').waitFor();
+  await holdKey(page, 'Enter');
+  await page.keyboard.press('Escape');
+  await reconnected(page);
+  await row.waitFor({ state: 'detached' });
+  assert.deepEqual([await settingsOf('gone'), await stored('kept', node, as('gone2')), sent.length], [undefined, 1, 1]);
 }, { node, allowed: ['401', 'ERR_CONNECTION_RESET'] });
 
 visit('equal rules and queries of two tenants are told apart', 'alerts', async (page) => {

@@ -2,13 +2,16 @@
 import assert from 'node:assert/strict';
 import { base } from './browser.js';
 
-/** describe returns the method, URL and body of a request as one text, which patterns are matched against. */
-const describe = (request) => decodeURIComponent(`${request.method()} ${request.url()} ${request.postData() ?? ''}`.replaceAll('+', ' '));
+/** describe returns the method, URL, body and tenant of a request as one text, which patterns are matched against. */
+function describe(request) {
+  const text = decodeURIComponent(`${request.method()} ${request.url()} ${request.postData() ?? ''}`.replaceAll('+', ' '));
+  return `${text} tenant:${request.headers()['x-scope-orgid'] ?? ''}`;
+}
 
 /** intercept passes the next request that matches to handle. */
 function intercept(page, pattern, handle) {
   let used = false;
-  return page.route(/\/api\/v1\//, (route) => {
+  return page.route(/\/(api\/v1|-)\//, (route) => {
     if (used || !pattern.test(describe(route.request()))) return route.fallback();
     used = true;
     return handle(route);
@@ -23,23 +26,32 @@ function deferred() {
   return { promise: new Promise((r) => (resolve = r)), resolve };
 }
 
-/** hold lets the server execute the next matching request, but delays its response until release. executed waits for the server. */
+/**
+ * hold lets the server execute the next matching request, but delays its response. executed waits for the server. release delivers
+ * the response and waits for the page to draw, deliver is for a response that reloads the page, and drop breaks the connection.
+ */
 export async function hold(page, pattern) {
-  const [executed, released, delivered] = [deferred(), deferred(), deferred()];
+  const [executed, released, ended] = [deferred(), deferred(), deferred()];
   await intercept(page, pattern, async (route) => {
     const response = await execute(route);
     executed.resolve();
-    await released.promise;
-    await route.fulfill({ response }).catch(() => undefined); // The page may have cancelled the request.
-    delivered.resolve();
+    const arrives = await released.promise;
+    await (arrives ? route.fulfill({ response }) : route.abort('connectionreset')).catch(() => undefined); // The page may have cancelled the request.
+    ended.resolve();
   });
+  const end = (arrives) => {
+    released.resolve(arrives);
+    return ended.promise;
+  };
   const release = async () => {
-    released.resolve();
-    await delivered.promise;
+    await end(true);
     await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
   };
-  return { executed: executed.promise, release };
+  return { executed: executed.promise, release, deliver: () => end(true), drop: () => end(false) };
 }
+
+/** reconnected waits for the banner of a broken connection to disappear. */
+export const reconnected = (page) => page.getByText('Retrying every 2 seconds').waitFor({ state: 'detached' });
 
 /** lose lets the server execute the next matching request, and then breaks the connection. */
 export function lose(page, pattern) {

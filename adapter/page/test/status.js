@@ -9,18 +9,22 @@ visit('the node shows its rates', 'status', async (page) => {
   await page.getByRole('img', { name: 'Graph of 1 series' }).waitFor();
 });
 
-visit('a disk forecast waits for three hours; pending retention and invalid rule files are shown', 'status?show=senders', async (page) => {
+visit('a disk forecast waits for three hours; pending retention, held forwarding and invalid rule files are shown', 'status?show=senders', async (page) => {
   const edit = (endpoint, change) => page.route(`**/status/${endpoint}*`, async (route) => {
     const { data } = await (await fetch(route.request().url())).json();
-    await route.fulfill({ json: { status: 'success', data: change(data) } });
+    await route.fulfill({ json: { status: 'success', data: change(data, new URL(route.request().url()).searchParams) } });
   });
   const gauge = (name, value) => ({ name: `herringbone_${name}`, metric: [{ gauge: { value } }] });
   let hours = 2.9;
   await edit('runtimeinfo', (info) => ({ ...info, startTime: new Date(Date.parse(info.serverTime) - hours * 3_600_000) }));
-  await edit('self_metrics', () => [gauge('disk_time_until_full_seconds', 36_000), gauge('compactor_pending_retention_changes', 1)]);
+  const queue = (receiver, value) => ({ label: [{ name: 'receiver', value: receiver }], gauge: { value } });
+  const held = { name: 'herringbone_forward_held_bytes', metric: [queue('<b>old</b>', 2048), queue('empty', 0)] };
+  const metrics = [gauge('disk_time_until_full_seconds', 36_000), gauge('compactor_pending_retention_changes', 1), held];
+  await edit('self_metrics', (_, params) => metrics.filter(({ name }) => name.match(`^(${params.get('metric_name_pattern')})$`)));
   await edit('compactor', (status) => ({ ...status, pending_changes: [{ id: '1', tenant: 'default', to: 'retention 90d', applies_at: null }] }));
   await page.getByRole('button', { name: 'Node', exact: true }).click();
   await page.getByText('The change to retention 90d applies to the files when you confirm it').waitFor();
+  await page.getByText('does not forward them: 2 KiB for <b>old</b>. Set forward.all_tenants').waitFor();
   assert.equal(await page.getByText('Full in about').count(), 0);
 
   hours = 3.1;

@@ -25,8 +25,11 @@ export function changeIdentity(next: Identity, url?: string) {
   location.replace(url);
 }
 
+/** identityChanged reports whether this or another tab has signed in or out since the page was loaded. A reload is then under way. */
+export const identityChanged = () => JSON.stringify(read()) !== JSON.stringify(identity);
+
 function reloadIfChanged() {
-  if (JSON.stringify(read()) === JSON.stringify(identity)) return;
+  if (!identityChanged()) return;
   document.body.hidden = true;
   location.reload();
 }

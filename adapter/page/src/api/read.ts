@@ -116,6 +116,9 @@ export const cached = <T>(read: Read<T>) => queryClient.fetchQuery({ ...optionsO
 /** reload repeats the reads of a path, or everything that the page shows. */
 export const reload = (path?: string) => void queryClient.invalidateQueries({ queryKey: path === undefined ? [] : [path] });
 
+/** reloadChanged is reload after a change. It cancels a first read, which reload would wait for although it may predate the change. */
+export const reloadChanged = (path: string) => void queryClient.cancelQueries({ queryKey: [path] }).then(() => reload(path));
+
 /** rerun repeats the reads of one expression or statement. */
 export function rerun(query: string) {
   void queryClient.invalidateQueries({ predicate: ({ queryKey }) => (queryKey[2] as { query?: string } | undefined)?.query === query });

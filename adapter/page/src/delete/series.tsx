@@ -8,9 +8,9 @@ import { hasSeveralTenants, mayAdminister, tenantHeader, useSession } from '../a
 import { count, parseCount, whole } from '../format/number';
 import { seriesName } from '../format/promql';
 import { exactTime } from '../format/time';
+import { ConfirmDialog } from '../parts/confirm';
 import { Empty, Failure, Loading, Notes } from '../parts/state';
 import { useSettings } from '../settings';
-import { DeleteDialog } from './dialog';
 
 /** Selection has absolute times, in Unix seconds. null is unbounded. */
 export interface Selection {
@@ -41,10 +41,11 @@ const previewOf = reader('delete preview', async ({ selection }: { selection: Se
   return { ...selection, tenant: via.tenant, series: data.length, examples: data.slice(0, maxExamples), warnings };
 });
 
+/** There is no larger preview: the server counts for max_series under the same limits, and without it, a delete could exceed its preview. */
 function previewFailure(error: Error): Error {
   if (hasStatus(error, 0)) return new Error('The preview got no response. Try again.');
   if (!hasStatus(error, 422)) return error;
-  return new Error(`The preview is subject to query limits: ${error.message}. Select fewer series, or delete them without a preview: POST /api/v1/admin/tsdb/delete_series, without max_series.`);
+  return new Error(`The preview is subject to query limits: ${error.message}. A delete that cannot be counted could remove more than this page shows. Select fewer series, raise the limit, or delete them without a preview: POST /api/v1/admin/tsdb/delete_series, without max_series.`);
 }
 
 /** useDeleteObstacle returns why this session cannot delete series, if it cannot. */
@@ -58,7 +59,8 @@ export function useDeleteObstacle(): string | undefined {
 interface Props {
   /** Only the value at the time of mounting counts. */
   selection: Selection;
-  onCancel: () => void;
+  /** Gets the server's reason if it has rejected the delete. That can name a range that works, so it should stay in view. */
+  onCancel: (refusal?: Error) => void;
 }
 
 /** DeleteSeries previews a selection, asks for confirmation, and shows the outcome. It deletes at most once. */
@@ -81,23 +83,26 @@ export function DeleteSeries({ selection, onCancel }: Props) {
   }, ['api/v1/admin/deletes']);
 
   if (receipt !== undefined) return <p className="note" role="status">Series deleted.{receipt && ` Delete request ID: ${receipt}`}</p>;
-  // The dialog stays closed after a failure. Another attempt needs a new preview, because this one may have been applied.
-  if (deletion.error) return <Failure error={deletion.error} />;
+  const refusal = hasStatus(deletion.error, 400) ? deletion.error : undefined;
+  // The dialog stays closed after any other failure. Another attempt needs a new preview, because this one may have been applied.
+  if (deletion.error && !refusal) return <Failure error={deletion.error} />;
   if (previewError) return <Failure error={previewFailure(previewError)} />;
   if (!preview) return <Loading what="Finding series" />;
   if (preview.series === 0) return <Empty>No matching series.</Empty>;
   const earlierEnd = Math.floor(request.requested / 1000) - settledAfter;
   const canEndEarlier = (preview.end ?? Infinity) > earlierEnd && (preview.start ?? -Infinity) < earlierEnd;
   return (
-    <DeleteDialog
+    <ConfirmDialog
       key={request.requested}
       title="Confirm the delete"
       prompt="Type the number of series to confirm"
       confirms={(typed) => parseCount(typed) === preview.series}
       button={`Delete ${count(preview.series, 'series', 'series')}`}
+      progress="Deleting…"
       pending={deletion.pending}
+      error={refusal}
       onConfirm={() => deletion.run(preview)}
-      onCancel={onCancel}
+      onCancel={() => onCancel(refusal)}
     >
       {conflict && (
         <div className="note warn" role="alert">
@@ -106,7 +111,7 @@ export function DeleteSeries({ selection, onCancel }: Props) {
         </div>
       )}
       <PreviewFacts preview={preview} />
-    </DeleteDialog>
+    </ConfirmDialog>
   );
 }
 

@@ -67,14 +67,16 @@ async function samplingOf(name: string, labels: Labels, range: number, end: numb
   if (!typical) return { samples: 0 };
   const samples = Number(typical.value![1]);
   const one = selector(name, { ...labels, ...typical.metric });
-  if (samples > maxSamples) {
+  // The server rejects a range selector where raw samples were dropped. The average interval has to do then.
+  const read = async (seconds: number) => (await query<Series>(`${one}[${duration(seconds)}]`).catch(orNothing))?.[0];
+  const withEarlier = samples === 1 ? await read(range + earlier) : undefined;
+  const series = withEarlier ?? (samples <= maxSamples ? await read(range) : undefined);
+  if (!series) {
     const [last] = await query<Sample>(`last_over_time(${one}[${duration(range)}])`);
-    return { samples, interval: range / samples, isHistogram: last?.histogram !== undefined };
+    return { samples, interval: samples > 1 ? range / samples : undefined, isHistogram: last?.histogram !== undefined };
   }
-  const read = async (seconds: number) => (await query<Series>(`${one}[${duration(seconds)}]`))[0];
-  const series = (samples === 1 ? await read(range + earlier).catch(orNothing) : undefined) ?? (await read(range));
-  const times = [...(series?.values ?? []), ...(series?.histograms ?? [])].map(([at]) => at);
-  return { samples, interval: medianInterval(times), isHistogram: series?.histograms !== undefined };
+  const times = [...(series.values ?? []), ...(series.histograms ?? [])].map(([at]) => at);
+  return { samples, interval: medianInterval(times), isHistogram: series.histograms !== undefined };
 }
 
 /** newestSample returns the time of the newest sample in the whole window, not only in the usual five minutes, or null. */

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { digitsFor, parseCount, short } from './number';
 import { type Sortable, compare, sortedBy } from './order';
 import { labelName, legend, selector } from './promql';
-import { exactTime, parseDateTime } from './time';
+import { exactTime, parseDateTime, parseTimestamp } from './time';
 
 const ascending: Sortable[] = [-Infinity, -1, 0.5, 2n ** 53n, 2n ** 53n + 1n, Infinity, '', '01', '1', 'a2', 'a10'];
 const missing: Sortable[] = [NaN, null];
@@ -32,6 +32,11 @@ test('rounding errors add no digits', () => {
 test('a date must exist', () => {
   expect(['2026-02-30', '2026-04-31 10:00', '2026-01-01 24:00'].map((text) => parseDateTime(text, 'UTC'))).toEqual([undefined, undefined, undefined]);
   expect(parseDateTime('2028-02-29 10:00', 'UTC')).toBe(Date.UTC(2028, 1, 29, 10) / 1000);
+});
+
+test('a timestamp keeps its milliseconds and offset', () => {
+  expect(['1970-01-01T23:59:59.999Z', ' 1970-01-01T02:00:00+01:00 '].map(parseTimestamp)).toEqual([86_399.999, 3600]);
+  expect(['2026-02-30T00:00:00Z', '2026-01-01T00:00:00', '2026-01-01T00:00:00.0001Z', '2026-01-01T00:00:00+99:00'].map(parseTimestamp)).toEqual(Array(4).fill(undefined));
 });
 
 test('an exact time has its milliseconds and zone', () => {

@@ -84,6 +84,14 @@ export function parseDateTime(text: string, zone: Zone): number | undefined {
   return exists ? ms / 1000 : undefined;
 }
 
+/** parseTimestamp reads an RFC 3339 time with at most milliseconds, as the server's messages have them. */
+export function parseTimestamp(text: string): number | undefined {
+  const [timestamp, clock] = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.\d{1,3})?(?:Z|[+-]\d\d:\d\d)$/.exec(text.trim()) ?? [];
+  if (!timestamp || parseDateTime(clock!, 'UTC') === undefined) return undefined;
+  const ms = Date.parse(timestamp);
+  return Number.isNaN(ms) ? undefined : ms / 1000;
+}
+
 /** ago is how long before now a time was: 3m ago. */
 export function ago(seconds: number, now = Date.now() / 1000): string {
   const s = Math.max(0, now - seconds);

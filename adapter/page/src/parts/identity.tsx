@@ -1,7 +1,7 @@
 import { type FormEvent, useState } from 'react';
 import { useAction } from '../api/action';
-import { type ApiError, data } from '../api/client';
-import { type Identity, changeIdentity, identity } from '../api/identity';
+import { type ApiError, data, hasStatus } from '../api/client';
+import { type Identity, changeIdentity, identity, identityChanged } from '../api/identity';
 import { removeLogin } from '../api/login';
 import type { Provider } from '../api/provider';
 import { reader, useRead } from '../api/read';
@@ -27,7 +27,11 @@ function useSignIn(initial?: Error) {
   const { run, pending, done, error } = useAction(async ({ token = '', subject, tenant = '' }: Identity) => {
     const next: Identity = { token: token.trim() || undefined, subject, tenant: tenant.trim() || undefined };
     if (/[^ -~]/.test(token.trim() + tenant.trim())) throw new Error('Tokens and tenant names contain only ASCII characters.');
-    await checkExists(next, await fetchSession(next));
+    const session = await fetchSession(next).catch((e: Error) => {
+      throw hasStatus(e, 0) ? new Error('No response arrived. Try again.') : e; // The banner disappears when the node is back.
+    });
+    await checkExists(next, session);
+    if (identityChanged()) throw new Error('You have signed out or switched accounts in the meantime.'); // A late response must not store the token again.
     if (identity.subject && !subject) await removeLogin();
     changeIdentity(next);
   });
@@ -60,7 +64,7 @@ function NoAccess({ reason }: { reason: ApiError }) {
         <Failure error={error ?? reason} />
         {mustChoose || identity.tenant ? (
           <>
-            <label>Tenant<input required={mustChoose} autoFocus autoCapitalize="none" autoComplete="off" spellCheck={false} value={tenant} onChange={(e) => setTenant(e.target.value)} /></label>
+            <label>Tenant<input readOnly={busy} required={mustChoose} autoFocus autoCapitalize="none" autoComplete="off" spellCheck={false} value={tenant} onChange={(e) => setTenant(e.target.value)} /></label>
             <button type="submit" className="main" disabled={busy}>Continue</button>
           </>
         ) : <p className="quiet">Send this message to your administrator, or sign out to use another account.</p>}
@@ -102,12 +106,12 @@ export function SignIn({ needsToken, offersToken, reason }: { needsToken: boolea
         {error && <Failure error={error} />}
         {providers.length > 0 && <Providers providers={providers} />}
         <p className="quiet">{needsToken ? 'Enter an API token with the read permission. It is stored in this browser until you sign out.' : 'Enter the name of the tenant whose metrics you want to view.'}</p>
-        {needsToken && <label>Token<input type="password" required autoFocus autoComplete="current-password" value={token} onChange={(e) => setToken(e.target.value)} /></label>}
+        {needsToken && <label>Token<input type="password" readOnly={busy} required autoFocus autoComplete="current-password" value={token} onChange={(e) => setToken(e.target.value)} /></label>}
         <label>
           {needsToken ? 'Tenant (optional)' : 'Tenant'}
-          <input required={!needsToken && !token} autoFocus={!needsToken} autoCapitalize="none" autoComplete="off" spellCheck={false} value={tenant} onChange={(e) => setTenant(e.target.value)} />
+          <input readOnly={busy} required={!needsToken && !token} autoFocus={!needsToken} autoCapitalize="none" autoComplete="off" spellCheck={false} value={tenant} onChange={(e) => setTenant(e.target.value)} />
         </label>
-        {offersToken && <label>Or an operator token<input type="password" autoComplete="current-password" value={token} onChange={(e) => setToken(e.target.value)} /></label>}
+        {offersToken && <label>Or an operator token<input type="password" readOnly={busy} autoComplete="current-password" value={token} onChange={(e) => setToken(e.target.value)} /></label>}
         <button type="submit" className={providers.length > 0 ? undefined : 'main'} disabled={busy}>Sign in</button>
         {hasCredentials && signOutButton}
         {needsToken && <p className="quiet">Ask your administrator for a token. On a new installation, create one with <code>herringbone token first</code>.</p>}
@@ -151,7 +155,7 @@ export function Account({ session }: { session: Session }) {
         {multiTenancy && !canSwitch && !tokenName && !user && <p>Your proxy selects the tenant.</p>}
         {canSwitch && (
           <div className="actions">
-            <input aria-label="Switch to tenant" list="own-tenants" placeholder="Tenant" autoCapitalize="none" spellCheck={false} value={tenant} onChange={(e) => setTenant(e.target.value)} />
+            <input aria-label="Switch to tenant" readOnly={busy} list="own-tenants" placeholder="Tenant" autoCapitalize="none" spellCheck={false} value={tenant} onChange={(e) => setTenant(e.target.value)} />
             <datalist id="own-tenants">{tenants.map((t) => <option key={t} value={t} />)}</datalist>
             <button type="submit" disabled={busy}>Switch</button>
           </div>

@@ -9,7 +9,7 @@ import { zoneName } from '../format/time';
 import { go, rememberEntry } from '../location';
 import { Choice } from '../parts/choice';
 import { RunningQueries } from '../parts/running';
-import { Answered, Empty, Notes } from '../parts/state';
+import { Answered, Empty, Failure, Notes } from '../parts/state';
 import { useSettings } from '../settings';
 import { type Run, type SQLAnswer, deletionOf, resultOf, selectionOf } from './answer';
 import { Downloads, stopDownload } from './download';
@@ -24,7 +24,7 @@ const SQLEditor = lazy(() => import('../editor/sql'));
 
 const examples = [
   ['Latest samples of a metric', 'SELECT * FROM up ORDER BY time DESC LIMIT 100'],
-  ['5-minute averages', "SELECT time_bucket(INTERVAL '5 minutes', time) AS t, avg(value) AS goroutines\nFROM go_goroutines GROUP BY t ORDER BY t"],
+  ['5-minute averages', "SELECT time_bucket(INTERVAL '5 minutes', time) AS t, avg(value) AS goroutines\nFROM go_goroutines WHERE time > now() - INTERVAL '1 hour'\nGROUP BY t ORDER BY t"],
   ['Which metrics have the most series?', 'SELECT name, type, series, help FROM system.metrics ORDER BY series DESC LIMIT 50'],
 ] as const;
 
@@ -148,12 +148,12 @@ function Answer({ asked, statement, tab, lastRun, onTab }: AnswerProps) {
 function Deletion({ run }: { run: Run }) {
   const obstacle = useDeleteObstacle();
   const asked = useRead(selectionOf(run), { frozen: true, enabled: !obstacle });
-  const [cancelled, setCancelled] = useState(false);
+  const [cancelled, setCancelled] = useState<{ refusal?: Error }>();
   if (obstacle) return <p className="note bad" role="alert">{obstacle}</p>;
-  if (cancelled) return <Empty>Nothing was deleted.</Empty>;
+  if (cancelled) return cancelled.refusal ? <Failure error={cancelled.refusal} /> : <Empty>Nothing was deleted.</Empty>;
   return (
     <Answered asked={asked}>
-      {(selection) => (selection.match.length > 0 ? <DeleteSeries selection={selection} onCancel={() => setCancelled(true)} /> : <Empty>No row can meet the conditions, so there is nothing to delete.</Empty>)}
+      {(selection) => (selection.match.length > 0 ? <DeleteSeries selection={selection} onCancel={(refusal) => setCancelled({ refusal })} /> : <Empty>No row can meet the conditions, so there is nothing to delete.</Empty>)}
     </Answered>
   );
 }

@@ -1,3 +1,4 @@
+import { useState } from 'react';
 import { useRead } from '../api/read';
 import { mayAdminister, useSession } from '../api/session';
 import { count, short, whole } from '../format/number';
@@ -8,6 +9,7 @@ import { Empty, Failure, Loading } from '../parts/state';
 import { Time } from '../parts/time';
 import { Figure } from '../query/plan';
 import { type CompactorStatus, type Job, type PendingChange, type SizeLimit, compactorStatus } from './compactor';
+import { ApplyRetention, describeExpiry } from './retention';
 
 const refresh = 5000;
 
@@ -15,6 +17,12 @@ const stepNames: Record<string, string> = { compact: 'compaction', expire: 'rete
 
 export function Compaction() {
   const asked = useRead(compactorStatus(), { refresh });
+  const [applying, setApplying] = useState<{ id?: string }>();
+  const [outcome, setOutcome] = useState<string>();
+  const finish = (text?: string) => {
+    setOutcome(text);
+    setApplying(undefined);
+  };
   if (asked.error && !asked.data) return <Failure error={asked.error} />;
   if (!asked.data) return <Loading />;
   const s = asked.data;
@@ -34,13 +42,15 @@ export function Compaction() {
           <Figure name="Catalog version" value={whole(s.catalog_version)} />
           {Object.entries(s.last_success).map(([step, at]) => <Figure key={step} name={`Last ${stepNames[step] ?? step}`} value={ago(Date.parse(at) / 1000)} />)}
         </dl>
-        <Maintenance />
+        <Maintenance onApplyRetention={() => setApplying({})} />
+        {applying && <ApplyRetention status={s} id={applying.id} onDone={finish} />}
+        {outcome && <p className="note" role="status">{outcome}</p>}
       </section>
       {pending.length > 0 && (
         <section className="panel">
           <h2>Pending retention changes</h2>
           <p>No data has been deleted yet. To undo a change, restore the previous settings. Queries already follow a waiting change.</p>
-          <DataGrid label="Pending retention changes" columns={pendingChanges(pending)} rows={pending} />
+          <DataGrid label="Pending retention changes" columns={pendingChanges(pending, (id) => setApplying({ id }))} rows={pending} />
         </section>
       )}
       {s.quarantined.length > 0 && (
@@ -71,14 +81,17 @@ export function Compaction() {
   );
 }
 
-const steps = [['-/flush', 'Flush memory'], ['-/compact', 'Compact'], ['-/expire', 'Apply retention'], ['-/collect', 'Run garbage collection']] as const;
-
-const questions: Record<string, string> = { '-/expire': 'Apply retention now? Waiting changes apply too, and can no longer be undone.' };
-
 /** Maintenance does now what the node does in its own time. */
-function Maintenance() {
+function Maintenance({ onApplyRetention }: { onApplyRetention: () => void }) {
   if (!mayAdminister(useSession())) return null;
-  return <div className="actions">{steps.map(([path, name]) => <ActionButton key={path} path={path} name={name} question={questions[path]} />)}</div>;
+  return (
+    <div className="actions">
+      <ActionButton path="-/flush" name="Flush memory" />
+      <ActionButton path="-/compact" name="Compact" />
+      <button type="button" onClick={onApplyRetention}>Apply retention</button>
+      <ActionButton path="-/collect" name="Run garbage collection" />
+    </div>
+  );
 }
 
 const levels: Column<CompactorStatus['levels'][number]>[] = [
@@ -122,24 +135,23 @@ const retention: Column<CompactorStatus['retention'][number] & { oldest?: string
 ];
 
 // One edit has a row for each tenant, and a single button, because it is confirmed as a whole.
-function Confirm({ change, all }: { change: PendingChange; all: PendingChange[] }) {
+function Confirm({ change, all, onClick }: { change: PendingChange; all: PendingChange[]; onClick: () => void }) {
   const allowed = mayAdminister(useSession());
   const rows = all.filter((c) => c.id === change.id);
   if (rows[0] !== change) return <>With the other rows of this ID</>;
   if (!allowed) return <code>{change.confirm}</code>;
-  const question = `Apply change ${change.id} now, for all tenants that it lists? The samples that it expires are deleted permanently.`;
-  return <ActionButton key={change.id} path="-/expire" params={{ change: change.id }} name={rows.length > 1 ? `Confirm all ${rows.length} rows` : 'Confirm'} question={question} />;
+  return <button type="button" onClick={onClick}>{rows.length > 1 ? `Confirm all ${rows.length} rows` : 'Confirm'}</button>;
 }
 
-const pendingChanges = (all: PendingChange[]): Column<PendingChange>[] => [
+const pendingChanges = (all: PendingChange[], onConfirm: (id: string) => void): Column<PendingChange>[] => [
   { name: 'ID', cell: (c) => <code>{c.id}</code> },
   { name: 'Tenant', cell: (c) => c.tenant || 'All tenants' },
   { name: 'State', cell: (c) => c.state },
   { name: 'From', cell: (c) => c.from },
   { name: 'To', cell: (c) => c.to },
-  { name: 'Expires', cell: (c) => <span title="Selective rules and downsampling are not counted.">{c.bytes ? `${short(c.bytes, 'bytes', 3)} (${Math.round(100 * c.share)}%) or more` : c.expires_nothing ? 'Nothing expires now' : 'Not estimated'}</span> },
+  { name: 'Expires', cell: (c) => <span title="Selective rules and downsampling are not counted.">{describeExpiry(c)}</span> },
   { name: 'Applies', cell: (c) => (c.applies_at ? <Time at={c.applies_at} /> : 'When confirmed') },
-  { name: 'Apply now', cell: (c) => <Confirm change={c} all={all} /> },
+  { name: 'Apply now', cell: (c) => <Confirm change={c} all={all} onClick={() => onConfirm(c.id)} /> },
 ];
 
 const sizeLimits: Column<SizeLimit>[] = [

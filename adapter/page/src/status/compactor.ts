@@ -56,7 +56,9 @@ export interface CompactorStatus {
   write_amplification: number;
 }
 
-export const compactorStatus = () => get<CompactorStatus>('api/v1/status/compactor');
+export const compactorPath = 'api/v1/status/compactor';
+
+export const compactorStatus = () => get<CompactorStatus>(compactorPath);
 
 /** SizeLimit is the size limit of a tenant, or of the store if tenant is empty. */
 export interface SizeLimit {
@@ -77,6 +79,9 @@ export interface PendingChange {
   bytes: number;
   share: number;
   expires_nothing?: boolean;
+  /** With either of these, no setting has changed, but the node's clock may have jumped. */
+  clock?: boolean;
+  expiry_held?: boolean;
   applies_at: string | null;
   confirm: string;
 }

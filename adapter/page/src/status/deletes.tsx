@@ -3,7 +3,7 @@ import { get, useRead } from '../api/read';
 import { mayAdminister, useSession } from '../api/session';
 import { DeleteSeries, type Selection, useDeleteObstacle } from '../delete/series';
 import { whole } from '../format/number';
-import { type Zone, dateTime, parseDateTime, zoneName } from '../format/time';
+import { type Zone, dateTime, parseDateTime, parseTimestamp, zoneName } from '../format/time';
 import { ActionButton } from '../parts/action';
 import { type Column, DataGrid } from '../parts/grid';
 import { Empty, Failure } from '../parts/state';
@@ -48,7 +48,7 @@ const columns: Column<Receipt>[] = [
 
 function parseBound(text: string, zone: Zone): number | null {
   if (text.trim() === '') return null;
-  const time = parseDateTime(text, zone);
+  const time = parseDateTime(text, zone) ?? parseTimestamp(text);
   if (time === undefined) throw new Error(`Invalid time "${text}". Enter an existing date in the format ${dateTime(Date.now() / 1000, zone)}.`);
   return time;
 }
@@ -58,8 +58,14 @@ function DeleteForm() {
   const { zone } = useSettings();
   const [fields, setFields] = useState({ match: '', start: '', end: '' });
   const [submitted, setSubmitted] = useState<{ selection: Selection; at: number } | Error>();
+  const [refusal, setRefusal] = useState<Error>(); // It stays during edits, so that a range can be copied from it.
+  const cancel = (reason?: Error) => {
+    setSubmitted(undefined);
+    setRefusal(reason);
+  };
   const submit = (e: FormEvent) => {
     e.preventDefault();
+    setRefusal(undefined);
     try {
       const [start, end] = [parseBound(fields.start, zone), parseBound(fields.end, zone)];
       if (start !== null && end !== null && start > end) throw new Error('The start time is after the end time.');
@@ -85,8 +91,9 @@ function DeleteForm() {
         <label className="field"><span>End time</span><input placeholder="Unbounded" {...field('end')} /></label>
         <button type="submit">Find series</button>
       </form>
-      <p className="statistics">Times are in {zoneName(zone)}. Nothing is deleted until you confirm the preview.</p>
-      {submitted instanceof Error ? <Failure error={submitted} /> : submitted && <DeleteSeries key={submitted.at} selection={submitted.selection} onCancel={() => setSubmitted(undefined)} />}
+      <p className="statistics">Times are in {zoneName(zone)}, unless they end with Z or an offset. Nothing is deleted until you confirm the preview.</p>
+      {submitted instanceof Error ? <Failure error={submitted} /> : submitted && <DeleteSeries key={submitted.at} selection={submitted.selection} onCancel={cancel} />}
+      {refusal && <Failure error={refusal} />}
     </section>
   );
 }

@@ -13,7 +13,7 @@ import { compactorStatus } from './compactor';
 import { Iceberg } from './iceberg';
 import { ShardLayout } from './layout';
 import { Rejected } from './rejected';
-import { buildInfo, defaultTenant, selfMetrics } from './self';
+import { type SelfMetric, buildInfo, defaultTenant, selfMetrics } from './self';
 
 const refresh = 15_000;
 
@@ -109,6 +109,7 @@ function untilFull(seconds: number): string {
 }
 
 const pendingMetric = 'herringbone_compactor_pending_retention_changes';
+const heldMetric = 'herringbone_forward_held_bytes';
 
 function Node() {
   const { zone } = useSettings();
@@ -116,7 +117,7 @@ function Node() {
   const reads = [
     useRead(get<Runtime>('api/v1/status/runtimeinfo'), { refresh }),
     useRead(buildInfo(undefined, defaultTenant(session)), { refresh }),
-    useRead(selfMetrics(`herringbone_disk_.*|${pendingMetric}`), { refresh }),
+    useRead(selfMetrics(`herringbone_disk_.*|${pendingMetric}|${heldMetric}`), { refresh }),
   ] as const;
   const error = reads.find((r) => r.error)?.error;
   if (error) return <Failure error={error} />;
@@ -141,7 +142,20 @@ function Node() {
     <>
       <dl className="facts-list">{facts.map(([name, value]) => <div key={name}><dt>{name}</dt><dd>{value}</dd></div>)}</dl>
       {changePending && <PendingRetention />}
+      <HeldForwarding queues={metrics.filter((m) => m.name === heldMetric && m.value > 0)} />
     </>
+  );
+}
+
+function HeldForwarding({ queues }: { queues: SelfMetric[] }) {
+  if (queues.length === 0) return null;
+  return (
+    <section className="note warn" aria-label="Held forwarding">
+      <p>
+        This node queues the samples of tenants other than <code>default</code>, but does not forward them: {queues.map((q) => `${short(q.value, 'bytes', 3)} for ${q.labels.receiver}`).join(', ')}.
+        Set <code>forward.all_tenants</code> to <code>true</code> if every receiver separates tenants, or to <code>false</code> to discard these samples, and restart the node.
+      </p>
+    </section>
   );
 }
 

@@ -1,13 +1,14 @@
-import { useState } from 'react';
-import { useAction } from '../api/action';
-import { data } from '../api/client';
+import { useRef, useState } from 'react';
+import { isInconclusive, useAction, useChanging } from '../api/action';
+import { data, hasStatus } from '../api/client';
 import { get, useRead } from '../api/read';
 import { openIn, useSession, widestScope } from '../api/session';
-import { DeleteDialog } from '../delete/dialog';
 import { short, whole } from '../format/number';
+import { ConfirmDialog } from '../parts/confirm';
 import { type Column, DataGrid } from '../parts/grid';
 import { Failure } from '../parts/state';
 import { Time } from '../parts/time';
+import { type Settings, isSection, mergePatch } from './patch';
 import { Tokens, tokensPath } from './tokens';
 import type { Used } from './usage';
 
@@ -18,8 +19,6 @@ interface Tenant {
   tokens: number;
   receipt?: string;
 }
-
-type Settings = Record<string, unknown>;
 
 const tenantsPath = 'api/v1/admin/tenants';
 const pathOf = (name: string) => `${tenantsPath}/${encodeURIComponent(name)}`;
@@ -55,24 +54,29 @@ function Usage() {
   const [editing, setEditing] = useState<Tenant>();
   const [deleting, setDeleting] = useState<Tenant>();
   const [outcome, setOutcome] = useState<string>();
-  const finish = (text?: string) => {
+  const changing = useChanging(tenantsPath);
+  const finishEdit: Done = (text) => {
     setOutcome(text);
     setEditing(undefined);
+  };
+  const finishDelete: Done = (text) => {
+    setOutcome(text);
     setDeleting(undefined);
+    if (text && editing?.name === deleting?.name) setEditing(undefined);
   };
   const used = sum(days.data ?? []);
   const rows = asked.data?.map((t): Row => ({ ...t, used: used.get(t.name) }));
   const name: Column<Row> = { name: 'Tenant', key: (t) => t.name, cell: (t) => <button type="button" className="link" onClick={() => openIn(session, t.name, 'explore')}>{t.name}</button> };
   const buttons: Column<Row> = {
     name: 'Actions',
-    cell: (t) => <><button type="button" onClick={() => setEditing(t)}>Edit settings</button> <button type="button" onClick={() => setDeleting(t)}>Delete</button></>,
+    cell: (t) => <><button type="button" disabled={changing} onClick={() => setEditing(t)}>Edit settings</button> <button type="button" onClick={() => setDeleting(t)}>Delete</button></>,
   };
   return (
     <section className="panel">
       <h2>Tenants and usage (last 30 days)</h2>
-      {session.operator && <CreateForm onDone={finish} />}
-      {editing && <EditForm key={editing.name} tenant={editing} onDone={finish} />}
-      {deleting && <DeleteTenant name={deleting.name} onDone={finish} />}
+      {session.operator && <CreateForm onDone={setOutcome} />}
+      {editing && <EditForm key={editing.name} tenant={editing} onDone={finishEdit} />}
+      {deleting && <DeleteTenant name={deleting.name} onDone={finishDelete} />}
       {outcome && <p className="note" role="status">{outcome}</p>}
       {asked.error && <Failure error={asked.error} />}
       {days.error && <Failure error={days.error} />}
@@ -80,8 +84,6 @@ function Usage() {
     </section>
   );
 }
-
-const isSection = (value: unknown): value is Settings => typeof value === 'object' && value !== null && !Array.isArray(value);
 
 const example = '{"retention": "90d"}';
 
@@ -94,17 +96,6 @@ function parseSettings(text: string): Settings {
     why = `: ${(e as Error).message}`;
   }
   throw new Error(`Settings must be a JSON object such as ${example}${why}`);
-}
-
-/** mergePatch is the JSON merge patch that makes after of before: it has only what has changed, and null for what is gone. */
-function mergePatch(before: Settings, after: Settings): Settings {
-  const patch = { ...after };
-  for (const [key, old] of Object.entries(before)) {
-    const now = after[key];
-    if (JSON.stringify(old) === JSON.stringify(now)) delete patch[key];
-    else patch[key] = isSection(old) && isSection(now) ? mergePatch(old, now) : (now ?? null);
-  }
-  return patch;
 }
 
 /** Done ends a form. It gets a description of the change, or nothing if the user has cancelled. */
@@ -134,23 +125,62 @@ function CreateForm({ onDone }: { onDone: Done }) {
   );
 }
 
+/** The server asks for a confirmation with this sentence, after it has said how much data the settings would expire. */
+const asksToConfirm = /; nothing was changed\. If this is intended, .*"confirm": true/;
+
 /** EditForm sends the difference from the settings that it began with, so what others change meanwhile stays. */
 function EditForm({ tenant, onDone }: { tenant: Tenant; onDone: Done }) {
-  const [before] = useState(tenant.settings);
-  const [text, setText] = useState(JSON.stringify(before));
-  const save = useAction(async (typed: string) => {
-    await data(pathOf(tenant.name), {}, { method: 'PATCH', json: { settings: mergePatch(before, parseSettings(typed)) } });
+  const possiblyStored = useRef([tenant.settings]); // Each attempt whose outcome is unknown is added.
+  const [text, setText] = useState(JSON.stringify(tenant.settings));
+  const [cut, setCut] = useState<{ settings: Settings; effect: string }>();
+  const patch = async (settings: Settings, confirm: boolean) => {
+    try {
+      await data(pathOf(tenant.name), {}, { method: 'PATCH', json: { settings: mergePatch(possiblyStored.current, settings), confirm } });
+    } catch (e) {
+      if (isInconclusive(e)) possiblyStored.current.push(settings);
+      throw e;
+    }
     onDone(`Tenant ${tenant.name} saved. ${takesEffect}`);
+  };
+  const save = useAction(async (typed: string) => {
+    const settings = parseSettings(typed);
+    await patch(settings, false).catch((e: Error) => {
+      const end = e.message.search(asksToConfirm);
+      if (!hasStatus(e, 400) || end < 0) throw e;
+      setCut({ settings, effect: e.message.slice(0, end) });
+    });
   }, [tenantsPath]);
   return (
     <>
       <form className="delete-form" aria-label={`Edit tenant ${tenant.name}`} onSubmit={(e) => (e.preventDefault(), save.run(text))}>
         <label className="field wide"><span>Settings of {tenant.name}</span><input value={text} autoFocus readOnly={save.pending} spellCheck={false} onChange={(e) => setText(e.target.value)} /></label>
         <button type="submit" disabled={save.pending}>Save</button>
-        <button type="button" onClick={() => onDone()}>Cancel</button>
+        <button type="button" disabled={save.pending} onClick={() => onDone()}>Cancel</button>
       </form>
       {save.error && <Failure error={save.error} />}
+      {cut && <ConfirmCut name={tenant.name} effect={cut.effect} save={() => patch(cut.settings, true)} onCancel={() => setCut(undefined)} />}
     </>
+  );
+}
+
+/** ConfirmCut confirms settings that expire more than retention.max_share of a tenant's data. */
+function ConfirmCut({ name, effect, save, onCancel }: { name: string; effect: string; save: () => Promise<void>; onCancel: () => void }) {
+  const action = useAction(save, [tenantsPath]);
+  return (
+    <ConfirmDialog
+      title="Confirm the shorter retention"
+      prompt="Type the name of the tenant to confirm"
+      confirms={(typed) => typed === name}
+      button="Save and expire the data"
+      progress="Saving…"
+      pending={action.pending}
+      error={action.error}
+      onConfirm={action.run}
+      onCancel={onCancel}
+    >
+      <p>This needs a confirmation, because {effect}.</p>
+      <p>Queries stop returning that data, and it is permanently deleted after <code>retention.delay</code> (one day by default). To undo the change, restore the previous settings before then.</p>
+    </ConfirmDialog>
   );
 }
 
@@ -160,18 +190,19 @@ function DeleteTenant({ name, onDone }: { name: string; onDone: Done }) {
     onDone(`Tenant ${name} deleted.${receipt ? ` Delete request ID: ${receipt}` : ''}`);
   }, [tenantsPath, tokensPath]);
   return (
-    <DeleteDialog
+    <ConfirmDialog
       title="Confirm the delete"
       prompt="Type the name of the tenant to confirm"
       confirms={(typed) => typed === name}
       button="Delete tenant"
+      progress="Deleting…"
       pending={deletion.pending}
       error={deletion.error}
       onConfirm={deletion.run}
       onCancel={() => onDone()}
     >
       <p>This permanently deletes tenant <b>{name}</b> with all of its samples and settings, and revokes its tokens.</p>
-    </DeleteDialog>
+    </ConfirmDialog>
   );
 }
 

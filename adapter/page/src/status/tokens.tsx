@@ -1,9 +1,10 @@
 import { useState } from 'react';
-import { useAction } from '../api/action';
+import { useAction, useChanging } from '../api/action';
 import { data } from '../api/client';
 import { identity } from '../api/identity';
 import { get, useRead } from '../api/read';
 import { useSession, widestScope } from '../api/session';
+import { ConfirmDialog } from '../parts/confirm';
 import { type Column, DataGrid } from '../parts/grid';
 import { Empty, Failure, Notes } from '../parts/state';
 import { Time } from '../parts/time';
@@ -37,11 +38,16 @@ export function Tokens() {
   const [warning, setWarning] = useState<string>();
   const [editing, setEditing] = useState<Token>();
   const asked = useRead(get<Token[]>(tokensPath, {}, widestScope(useSession())));
-  const revocation = useAction(async (t: Token) => setWarning((await data<Token>(pathOf(t), {}, { method: 'DELETE' })).warning), changes);
-  const revoke = (t: Token) => confirm(`Revoke token ${t.name} (ID ${t.id})? Clients that use it will lose access.`) && revocation.run(t);
+  const [revoking, setRevoking] = useState<Token>();
+  const changing = useChanging(tokensPath);
   const close = (saved?: Token) => {
     setWarning(saved?.warning);
     setEditing(undefined);
+  };
+  const closeRevocation = (revoked?: Token) => {
+    setWarning(revoked?.warning);
+    setRevoking(undefined);
+    if (revoked && editing?.id === revoking?.id) setEditing(undefined);
   };
   const all: Column<Token>[] = [
     { name: 'Name', key: (t) => t.name, cell: (t) => t.name },
@@ -51,14 +57,14 @@ export function Tokens() {
     { name: 'Series', cell: (t) => (t.selectors ? <code>{t.selectors.join(' or ')}</code> : 'All') },
     { name: 'Created', key: (t) => t.created || null, cell: (t) => (t.created ? timeOf(t.created) : '–') },
     { name: 'Expires', key: (t) => t.expires ?? Infinity, cell: (t) => (t.expires ? timeOf(t.expires) : 'Never') },
-    { name: 'Actions', cell: (t) => t.id.startsWith('declared:') ? 'Declared in the configuration' : <><button type="button" onClick={() => setEditing(t)}>Edit selectors</button> <button type="button" disabled={revocation.pending} onClick={() => revoke(t)}>Revoke</button></> },
+    { name: 'Actions', cell: (t) => t.id.startsWith('declared:') ? 'Declared in the configuration' : <><button type="button" disabled={changing} onClick={() => setEditing(t)}>Edit selectors</button> <button type="button" onClick={() => setRevoking(t)}>Revoke</button></> },
   ];
   return (
     <section className="panel">
       <h2>Tokens</h2>
       <TokenForm />
       {editing && <SelectorsForm key={editing.id} token={editing} close={close} />}
-      {revocation.error && <Failure error={revocation.error} />}
+      {revoking && <Revoke token={revoking} close={closeRevocation} />}
       {asked.error && <Failure error={asked.error} />}
       <Notes texts={warning ? [`Warning: ${warning}.`] : []} />
       {asked.data?.length === 0 && <Empty>No tokens.</Empty>}
@@ -67,19 +73,38 @@ export function Tokens() {
   );
 }
 
+function Revoke({ token, close }: { token: Token; close: (revoked?: Token) => void }) {
+  const revocation = useAction(async () => close(await data<Token>(pathOf(token), {}, { method: 'DELETE' })), changes);
+  return (
+    <ConfirmDialog
+      title="Confirm the revocation"
+      prompt={'Type "revoke" to confirm'}
+      confirms={(typed) => typed === 'revoke'}
+      button="Revoke token"
+      progress="Revoking…"
+      pending={revocation.pending}
+      error={revocation.error}
+      onConfirm={revocation.run}
+      onCancel={() => close()}
+    >
+      <p>This permanently revokes token <b>{token.name}</b> (ID <code>{token.id}</code>). Clients that use it lose access.</p>
+    </ConfirmDialog>
+  );
+}
+
 const nonEmpty = (typed: string[]) => typed.filter((s) => s.trim() !== '');
 
-function SelectorFields({ typed, setTyped }: { typed: string[]; setTyped: (typed: string[]) => void }) {
+function SelectorFields({ typed, setTyped, pending }: { typed: string[]; setTyped: (typed: string[]) => void; pending: boolean }) {
   const { selectors } = useSession();
   return (
     <>
       {typed.map((text, i) => (
         <label key={i} className="field wide selector">
           <span>{i === 0 ? 'Restrict to series (optional)' : 'Or series'}</span>
-          <input value={text} placeholder={selectors?.[0] ?? '{namespace="shop"}'} spellCheck={false} onChange={(e) => setTyped(typed.map((s, k) => (k === i ? e.target.value : s)))} />
+          <input value={text} readOnly={pending} placeholder={selectors?.[0] ?? '{namespace="shop"}'} spellCheck={false} onChange={(e) => setTyped(typed.map((s, k) => (k === i ? e.target.value : s)))} />
         </label>
       ))}
-      {nonEmpty(typed).length === typed.length && <button type="button" onClick={() => setTyped([...typed, ''])}>Add selector</button>}
+      {nonEmpty(typed).length === typed.length && <button type="button" disabled={pending} onClick={() => setTyped([...typed, ''])}>Add selector</button>}
     </>
   );
 }
@@ -90,20 +115,35 @@ function SelectorsForm({ token, close }: { token: Token; close: (saved?: Token) 
   const change = useAction(async (selectors: string[]) => {
     close(await data<Token>(pathOf(token), {}, { method: 'PATCH', json: { selectors: selectors.length > 0 ? selectors : null } }));
   }, changes);
-  const save = () => {
-    const selectors = nonEmpty(typed);
-    const liftsRestriction = token.selectors && selectors.length === 0;
-    if (liftsRestriction && !confirm(`Give token ${token.name} access to all series?`)) return;
-    change.run(selectors);
-  };
+  const [lifting, setLifting] = useState(false);
+  const selectors = nonEmpty(typed);
+  // The token may have been restricted since the form was opened, so an empty list always needs a confirmation.
+  const save = () => (selectors.length > 0 ? change.run(selectors) : setLifting(true));
   return (
-    <form className="delete-form" aria-label="Edit selectors" onSubmit={(e) => (e.preventDefault(), save())}>
-      <p>Selectors of token <b>{token.name}</b>. Its secret does not change.</p>
-      <SelectorFields typed={typed} setTyped={setTyped} />
-      <button type="submit" disabled={change.pending}>Save selectors</button>
-      <button type="button" onClick={() => close()}>Cancel</button>
-      {change.error && <Failure error={change.error} />}
-    </form>
+    <>
+      <form className="delete-form" aria-label="Edit selectors" onSubmit={(e) => (e.preventDefault(), save())}>
+        <p>Selectors of token <b>{token.name}</b>. Its secret does not change.</p>
+        <SelectorFields typed={typed} setTyped={setTyped} pending={change.pending} />
+        <button type="submit" disabled={change.pending}>Save selectors</button>
+        <button type="button" disabled={change.pending} onClick={() => close()}>Cancel</button>
+        {change.error && !lifting && <Failure error={change.error} />}
+      </form>
+      {lifting && (
+        <ConfirmDialog
+          title="Confirm access to all series"
+          prompt={'Type "all" to confirm'}
+          confirms={(word) => word === 'all'}
+          button="Remove the restriction"
+          progress="Saving…"
+          pending={change.pending}
+          error={change.error}
+          onConfirm={() => change.run([])}
+          onCancel={() => setLifting(false)}
+        >
+          <p>This gives token <b>{token.name}</b> (ID <code>{token.id}</code>) access to all series of its tenants.</p>
+        </ConfirmDialog>
+      )}
+    </>
   );
 }
 
@@ -125,11 +165,11 @@ function TokenForm() {
   const toggle = (right: string) => setGranted(granted.includes(right) ? granted.filter((r) => r !== right) : [...granted, right]);
   return (
     <form className="delete-form" aria-label="Create a token" onSubmit={(e) => (e.preventDefault(), make())}>
-      <label className="field"><span>Name</span><input value={name} required placeholder="grafana" spellCheck={false} onChange={(e) => setName(e.target.value)} /></label>
-      <label className="field"><span>Tenant</span><input value={tenant} required spellCheck={false} onChange={(e) => setTenant(e.target.value)} /></label>
-      <SelectorFields typed={typed} setTyped={setTyped} />
+      <label className="field"><span>Name</span><input value={name} required readOnly={create.pending} placeholder="grafana" spellCheck={false} onChange={(e) => setName(e.target.value)} /></label>
+      <label className="field"><span>Tenant</span><input value={tenant} required readOnly={create.pending} spellCheck={false} onChange={(e) => setTenant(e.target.value)} /></label>
+      <SelectorFields typed={typed} setTyped={setTyped} pending={create.pending} />
       <div className="actions" role="group" aria-label="Permissions">
-        {rights.map(([right, text]) => <label key={right} className="check"><input type="checkbox" checked={granted.includes(right)} onChange={() => toggle(right)} />{text}</label>)}
+        {rights.map(([right, text]) => <label key={right} className="check"><input type="checkbox" disabled={create.pending} checked={granted.includes(right)} onChange={() => toggle(right)} />{text}</label>)}
       </div>
       <button type="submit" disabled={create.pending || granted.length === 0}>Create token</button>
       {!granted.includes('read') && <p className="quiet">A token needs the Read permission to sign in to the web UI.</p>}

@@ -1,22 +1,24 @@
 import { type FormEvent, type ReactNode, useId, useLayoutEffect, useRef, useState } from 'react';
-import { Failure } from '../parts/state';
+import { Failure } from './state';
 
 interface Props {
   title: string;
-  /** What will be deleted. */
+  /** What will happen. */
   children: ReactNode;
   prompt: string;
   /** confirms reports whether the user has typed what the prompt asks for. */
   confirms: (typed: string) => boolean;
   button: string;
+  /** The text of the button while the change is pending. */
+  progress: string;
   pending: boolean;
   error?: Error;
   onConfirm: () => void;
   onCancel: () => void;
 }
 
-/** DeleteDialog is modal, so nothing that it describes can be edited while it is open. */
-export function DeleteDialog({ title, children, prompt, confirms, button, pending, error, onConfirm, onCancel }: Props) {
+/** ConfirmDialog precedes each change that cannot be undone. It is modal, so nothing that it describes can be edited while it is open. */
+export function ConfirmDialog({ title, children, prompt, confirms, button, progress, pending, error, onConfirm, onCancel }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
   const heading = useId();
   const [typed, setTyped] = useState('');
@@ -37,7 +39,7 @@ export function DeleteDialog({ title, children, prompt, confirms, button, pendin
     e.preventDefault();
     if (!pending) onCancel();
   };
-  // A browser ignores preventDefault for a second Escape, but the outcome of a pending delete must stay visible.
+  // A browser ignores preventDefault for a second Escape, but the outcome of a pending change must stay visible.
   const reopen = () => dialog.current?.showModal();
   return (
     <dialog ref={dialog} className="confirm" aria-labelledby={heading} onCancel={cancel} onClose={reopen}>
@@ -47,7 +49,7 @@ export function DeleteDialog({ title, children, prompt, confirms, button, pendin
         {error && <Failure error={error} />}
         <label>{prompt}<input value={typed} autoComplete="off" autoCapitalize="none" spellCheck={false} onChange={(e) => setTyped(e.target.value)} /></label>
         <div className="actions">
-          <button type="submit" className="danger" disabled={!confirmed || pending}>{pending ? 'Deleting…' : button}</button>
+          <button type="submit" className="danger" disabled={!confirmed || pending}>{pending ? progress : button}</button>
           <button type="button" disabled={pending} onClick={cancel}>Cancel</button>
         </div>
       </form>
