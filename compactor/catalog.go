@@ -31,5 +31,7 @@ type FileCatalog interface {
 	NextSnapshot() <-chan struct{}
 	Receipts(ctx context.Context, tenant series.Tenant, limit int) ([]manifest.Tombstone, error)
 	Totals(ctx context.Context) (catalog.Totals, error)
+	AnnounceDrop(ctx context.Context, d manifest.Drop) error
+	WithdrawDrop(ctx context.Context, d manifest.Drop) error
 	Commit(ctx context.Context, e manifest.Edit) (*manifest.Snapshot, error)
 }

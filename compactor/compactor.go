@@ -81,7 +81,7 @@ func New(o Options) (*Compactor, error) {
 		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
 		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,
 		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, MayWrite: c.retention.MayWrite,
-		MayGrow: c.retention.MayGrow,
+		MayGrow: c.retention.MayGrow, Drops: dropOrder{c},
 	})
 	c.executor = c.merger
 	refused := func(step string) { c.metrics.refused.WithLabelValues(step).Inc() }
@@ -217,6 +217,8 @@ type Options struct {
 	RetentionTemporary bool
 	// Flush writes the unflushed samples of all nodes to files. It may be nil.
 	Flush func(context.Context) error
+	// HasUnflushed is storage.Store.HasUnflushed. It may be nil only if all samples are in files.
+	HasUnflushed func(ctx context.Context, t series.Tenant, minT, maxT int64) (bool, error)
 	// Previous has the retention periods that applied before the catalog recorded any. It may be nil.
 	Previous *Options
 	// SizeLimits are in bytes, by tenant or retention.WholeStore.

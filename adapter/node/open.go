@@ -223,6 +223,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	o.LastErasure, o.BeforeExpire = n.auth.LastDeletion, n.beforeExpire
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
 	o.WALBytes, o.Previous, o.Flush = n.walBytes, n.previousRetention(), n.store.FlushAll
+	o.HasUnflushed = n.store.HasUnflushed
 	if n.admission != nil {
 		o.AfterAccepting = n.admission.Refresh
 	}

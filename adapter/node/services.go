@@ -101,7 +101,8 @@ func (n *node) openPipeline(ctx context.Context, store series.Sink) (err error) 
 	n.pipeline = pipeline.New(pipeline.Options{
 		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, CheckSpace: n.checkSpace, Forward: n.stored,
 		MayImport: n.admission.MayImport, AgeBounds: n.admission.Bounds, Now: n.admission.TrustedTime, CheckClock: n.admission.CheckClockRead,
-		Registerer: n.registry, Logger: n.log,
+		Downsampled: &pipeline.Downsampled{Horizon: n.admission.DropHorizon, CancelDrops: n.dir.Catalog.CancelDrops, EachDropped: n.store.EachDropped},
+		Registerer:  n.registry, Logger: n.log,
 	})
 	return n.configurePipeline(n.cfg)
 }
@@ -119,6 +120,11 @@ func (n *node) configurePipeline(c config.Config) error {
 	if err != nil {
 		return err
 	}
+	compaction, err := n.compactorOptions(c, limit)
+	if err != nil {
+		return err
+	}
+	n.admission.SetRules(compaction.Rules)
 	return n.pipeline.Configure(settings)
 }
 

@@ -49,8 +49,18 @@ type Options struct {
 	MayWrite func(bytes int) error
 	// MayGrow, if not nil, decides whether a split or Coarsen is committed, given the size of its outputs.
 	MayGrow func(ctx context.Context, j *plan.Job, outputBytes int64) (bool, error)
+	// Drops may be nil only if nothing is written while jobs run.
+	Drops DropOrder
 	// BlockSeries, if not 0, replaces block.DefaultBlockSeries. Tests split small indexes with it.
 	BlockSeries int
+}
+
+// DropOrder orders the jobs that drop raw samples with writes. An error that wraps manifest.ErrConflict makes the job give way.
+type DropOrder interface {
+	// Check fails if the job's period has samples that are not in the snapshot that it was planned on.
+	Check(ctx context.Context, planned *manifest.Snapshot, j *plan.Job) error
+	// Commit announces the job, repeats Check, and calls commit with the announcement.
+	Commit(ctx context.Context, planned *manifest.Snapshot, j *plan.Job, commit func(*manifest.Drop) error) error
 }
 
 func (o Options) withDefaults() Options {

@@ -201,6 +201,11 @@ func (x *Executor) Run(ctx context.Context, s *manifest.Snapshot, j plan.Job) (_
 	if err := j.Check(); err != nil {
 		return Result{}, err
 	}
+	if j.Kind == plan.DropSamples && !j.DryRun && x.opts.Drops != nil {
+		if err := x.opts.Drops.Check(ctx, s, &j); err != nil {
+			return Result{}, err
+		}
+	}
 	need := min(x.estimate(&j), x.opts.MemoryBytes)
 	if err := x.memory.Acquire(ctx, need); err != nil {
 		return Result{}, fmt.Errorf("wait for memory: %w", err)
@@ -285,8 +290,7 @@ const (
 	SupersedeToken = "supersede/"
 )
 
-// commit exchanges inputs and outputs in the catalog. An outcome that is not
-// known is asked for once more: the same token commits once.
+// commit exchanges inputs and outputs in the catalog.
 func (w *task) commit() error {
 	e := manifest.Edit{
 		Token: CompactToken + ulid.Make().String(),
@@ -303,6 +307,17 @@ func (w *task) commit() error {
 	if err := errors.Join(w.ctx.Err(), w.present()); err != nil {
 		return err
 	}
+	if !e.DropsSamples() || w.x.opts.Drops == nil {
+		return w.commitEdit(e)
+	}
+	return w.x.opts.Drops.Commit(w.ctx, w.snapshot, w.job, func(announced *manifest.Drop) error {
+		e.Drop = announced
+		return w.commitEdit(e)
+	})
+}
+
+// commitEdit tries once more if the outcome is unknown: the same token commits once.
+func (w *task) commitEdit(e manifest.Edit) error {
 	_, err := w.x.opts.Catalog.Commit(w.ctx, e)
 	if err == nil {
 		w.keep = true

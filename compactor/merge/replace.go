@@ -21,7 +21,8 @@ import (
 //
 //   - Tombstones: each input is read with its own, before anything is combined. A delete therefore removes old rows, and not the
 //     samples that were written after it. The outputs are clean only up to the job's snapshot, so a concurrent delete applies to them.
-//   - Concurrent flushes are not inputs, and stay. They are late samples, as if they had arrived just after the commit.
+//     If it may cover only a part of a row, the commit fails.
+//   - Concurrent writes: the job gives way to samples of its period that are not among its inputs. See compactor/droporder.go.
 //   - Crashes: one commit swaps all files, after the outputs were read back and the counts add up. Until then, they are orphans.
 //   - Several compactors: the commit fails if any input is gone, or if aggregates of the same days and resolution were added.
 //   - Size limits see no state with both copies. Their cutoffs are tombstones, and wait for this job as long as there is room.

@@ -25,6 +25,7 @@ type acceptedPeriods struct {
 	text      string // The value of appliedProperty.
 	byDefault time.Duration
 	tenants   map[series.Tenant]time.Duration
+	drops     dropAges
 }
 
 func (p *acceptedPeriods) of(t series.Tenant) time.Duration {
@@ -53,9 +54,12 @@ func (a *Admission) Refresh(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	next := &acceptedPeriods{text: text, byDefault: record.Default.longest(), tenants: map[series.Tenant]time.Duration{}}
+	next := &acceptedPeriods{text: text, byDefault: record.Default.longest(), tenants: map[series.Tenant]time.Duration{}, drops: dropAges{}}
 	for t, own := range record.Tenants {
 		next.tenants[t] = own.longest()
+	}
+	for _, own := range record.Downsampling {
+		next.drops.add(own.Rules)
 	}
 	a.accepted.Store(next)
 }

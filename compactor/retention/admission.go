@@ -28,6 +28,8 @@ type Admission struct {
 	clock      atomic.Pointer[clockRecord]     // nil until Refresh has read it.
 	refreshing sync.Mutex
 
+	configuredDrops atomic.Pointer[dropAges] // nil until SetRules.
+
 	importing sync.Mutex // Guards pauses.
 	pauses    map[series.Tenant]importPause
 }
@@ -46,6 +48,9 @@ type admissionView struct {
 	// that limit waits, and the limit would then expire the history before downsampling could shrink it. A held limit may be a
 	// typo, and never applies by itself.
 	importLimits map[series.Tenant]limitUsage
+
+	lastDropped  map[series.Tenant]int64 // See manifest.Snapshot.LastDropped.
+	pendingDrops dropAges
 }
 
 type limitUsage struct {
@@ -89,7 +94,9 @@ func (a *Admission) newView(s *manifest.Snapshot) *admissionView {
 		v.limits[scope] = u
 	}
 	v.importLimits = maps.Clone(v.limits)
+	v.lastDropped, v.pendingDrops = s.LastDropped(), dropAges{}
 	for scope, c := range state.Changes {
+		v.pendingDrops.add(c.To.Rules)
 		if c.State == stateWaiting && lowered(v.limits[scope].limit, c.To.Size) {
 			v.importLimits[scope] = limitUsage{limit: c.To.Size, retained: extentsOf(s, scope).retained(), pending: true}
 		}

@@ -41,6 +41,8 @@ type Options struct {
 	// AgeBounds returns the retention period that applies to writes instead of the configured one, and the earliest time that
 	// the size limits have room for.
 	AgeBounds func(t series.Tenant, configured time.Duration) (period time.Duration, oldest int64)
+	// Downsampled protects old samples from the jobs that drop raw samples.
+	Downsampled *Downsampled
 	// Forward receives the samples that were stored. It must not keep or modify the batch.
 	Forward    func(series.Tenant, *series.Batch)
 	Registerer prometheus.Registerer
@@ -65,8 +67,8 @@ type Settings struct {
 	LabelLimits series.Limits
 }
 
-// Pipeline is the only way into the store. Its stages are extra labels, HA deduplication, relabelling, the label filter, time bounds, tenant limits,
-// the store and forwarding; the batch's origin decides which of them apply. It is safe for concurrent use.
+// Pipeline is the only way into the store. Its stages are extra labels, HA deduplication, relabelling, the label filter, time bounds, downsampled
+// intervals, tenant limits, the store and forwarding; the batch's origin decides which of them apply. It is safe for concurrent use.
 type Pipeline struct {
 	opts     Options
 	limited  series.Sink // The store behind the tenant limits.
@@ -236,12 +238,19 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 			return err
 		}
 	}
+	placed, err := p.rejectDownsampled(ctx, w)
+	if err != nil {
+		return err
+	}
 	if w.AllOrNothing {
 		if err := w.checkAll(p.opts.Limits); err != nil {
 			return err
 		}
 	}
 	if err := p.store(ctx, w); err != nil {
+		return err
+	}
+	if err := p.confirmNotDownsampled(ctx, w, placed); err != nil {
 		return err
 	}
 	w.settings.relabeler.remember(w)

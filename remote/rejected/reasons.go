@@ -48,6 +48,7 @@ var remedies = map[series.Reason]string{
 	series.ReasonText:          "Exclude string fields in the client, or convert them to tags. Numeric fields are not affected.",
 	series.ReasonAborted:       "Correct the other rejected samples of the request, or allow partial writes.",
 	series.ReasonNotAllowed:    "Add the labels that the token's selectors require, or use another token.",
+	series.ReasonDownsampled:   "If the samples were sent before, nothing is lost. To replace the downsampled data, delete the series in that time range, and send all of its samples again.",
 
 	series.ReasonMultipleWriters: "Give each process its own service.instance.id, for example in OTEL_RESOURCE_ATTRIBUTES. Until then, only the youngest process is stored.",
 

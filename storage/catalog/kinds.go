@@ -6,6 +6,7 @@ import (
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog/db"
 	"herringbone/storage/catalog/journal"
+	"herringbone/storage/manifest"
 )
 
 // This file declares every kind of row in the tables bucket and leases. The database checks each row that a statement changes
@@ -40,7 +41,8 @@ const (
 	droppedProperty jsonProperty[droppedReceipts] = "dropped-receipts/" // Followed by a tenant.
 	appliedProperty jsonProperty[appliedDeletes]  = appliedPrefix
 
-	runningDeleteProperty jsonProperty[int64] = "running-delete/" // Followed by a tenant.
+	runningDeleteProperty jsonProperty[int64]           = "running-delete/" // Followed by a tenant.
+	runningDropsProperty  jsonProperty[[]manifest.Drop] = "running-drops/"  // Followed by a tenant.
 )
 
 var propertyKinds = []rowKind{
@@ -64,6 +66,7 @@ var propertyKinds = []rowKind{
 	layoutProperty.kind(db.LogFirst),
 	flushesProperty.kind(db.LogFirst),
 	droppedProperty.kind(db.LogFirst),
+	runningDropsProperty.kind(db.LogFirst),
 
 	// A backup must continue without the bucket, and starts a new timeline when it finds that the database has gone back.
 	{BackupProperties, mixedValues, db.NotLogged},

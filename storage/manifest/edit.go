@@ -36,6 +36,7 @@ type Edit struct {
 	// Base is the version of the snapshot that the edit was planned on. Every edit that depends on a
 	// snapshot must set it. The edit is an ErrConflict if the database has since lost or recommitted
 	// commits, or if later edits added aggregates of the same partition key and kind in the same days.
+	// An edit that drops samples also conflicts with later delete requests that may split one of its aggregates.
 	Base int64
 	// Rewrite means that the added files contain only rows of the removed ones, so they do not conflict with later aggregates.
 	Rewrite bool
@@ -64,6 +65,11 @@ type Edit struct {
 	Deletes *KnownDeletes
 	// Recoveries, if not nil, makes the edit fail with ErrRecovering unless Catalog.Recoveries would still return it.
 	Recoveries *int64
+	// Drop, if not nil, is the announcement that the edit ends. The edit is an ErrConflict if it has ended already.
+	Drop *Drop
+	// RangeChecked, if not nil, is the version in which the Tombstones split no aggregate whose samples were dropped. The edit is
+	// an ErrConflict if they may split one that was added later.
+	RangeChecked *int64
 	// Register, if not nil, adds label fields.
 	Register *Registration
 	// RetentionState, if not nil, replaces that of the snapshot. It is a JSON object with the WaitingCutoffs in "hidden", or empty.

@@ -41,12 +41,14 @@ const (
 	ReasonNotAllowed Reason = "series_not_allowed"
 	// ReasonMultipleWriters: a younger process is writing the same series. See Entry.CheckedPoint.
 	ReasonMultipleWriters Reason = "multiple_writers"
+	// ReasonDownsampled: the sample lies inside an aggregate whose raw samples were dropped.
+	ReasonDownsampled Reason = "already_downsampled"
 )
 
 // Reasons are all of them.
 var Reasons = []Reason{
 	ReasonLabels, ReasonFuture, ReasonTooOld, ReasonTime, ReasonHistogram, ReasonExemplar, ReasonEmpty, ReasonLimit, ReasonExemplarLimit,
-	ReasonUntranslated, ReasonText, ReasonAborted, ReasonNotAllowed, ReasonMultipleWriters,
+	ReasonUntranslated, ReasonText, ReasonAborted, ReasonNotAllowed, ReasonMultipleWriters, ReasonDownsampled,
 }
 
 // Tolerated reports whether a rejection loses no sample. It is counted, but does not make the write a partial one.

@@ -1,0 +1,32 @@
+package storage
+
+import (
+	"context"
+	"errors"
+
+	"github.com/oklog/ulid/v2"
+	promlabels "github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
+)
+
+// HasUnflushed reports whether a tenant may have samples in a time range that are not in files. If it returns false, all samples
+// of the range that any node had acknowledged before the call are in files of the catalog.
+func (s *Store) HasUnflushed(ctx context.Context, t series.Tenant, minT, maxT int64) (bool, error) {
+	q := series.Query{Matchers: []*promlabels.Matcher{manifest.AllSeries}, MinT: minT, MaxT: maxT, Limit: 1, Unsorted: true}
+	if err := s.catalog.Current(ctx); err != nil {
+		return false, err
+	}
+	// The memory of neighbours cannot be read, so they flush if they have such samples, as they do for a delete.
+	if err := s.flushNeighbours(ctx, shardrpc.FlushForDelete(ulid.Make().String(), t, q)); err != nil {
+		return false, err
+	}
+	set, err := s.Unflushed(series.IgnoreNeighbours(ctx), t, q)
+	if err != nil {
+		return false, err
+	}
+	found := set.Next()
+	return found, errors.Join(set.Err(), set.Close())
+}
