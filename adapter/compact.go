@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -61,6 +62,14 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Node = d.Catalog, d.Objects.Background, d.Objects.Stored, counted, d.Node
 		o.MayDelete, o.Iceberg = d.Catalog.ConfirmLog, config.IcebergTenants(settings)
 		o.RetentionConfirmed, o.RetentionTemporary = f.override, !f.override // Only the node can check a change against its WAL.
+		var dropsWait atomic.Bool
+		o.HasUnflushed = func(ctx context.Context, _ series.Tenant, _, _ int64) (bool, error) {
+			found, err := offline.MayHaveUnflushed(ctx, d.Catalog, f.DataDir, d.Node)
+			if found {
+				dropsWait.Store(true)
+			}
+			return found, err
+		}
 		k, err := compactor.New(o)
 		if err != nil {
 			return err
@@ -78,6 +87,9 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		stop := terminal.Show(os.Stderr, "compact", merged(k, counted))
 		err = k.RunOnce(ctx, compactor.OnceOptions{Expire: true, Compact: true, Collect: true})
 		stop()
+		if dropsWait.Load() {
+			fmt.Fprintln(os.Stderr, "Raw samples were not dropped, because the WAL of this or another node may have samples for the same periods. A running node will drop them.")
+		}
 		return errors.Join(err, writeSummary(ctx, stdout, d.Catalog, k, counted, before), writeSkipped(stdout, k.Retention()))
 	})
 }
