@@ -85,6 +85,8 @@ type Options struct {
 	// Delete serves admin/tsdb/delete_series and returns the id of a receipt. nil:
 	// the admin API is off.
 	Delete func(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (id string, err error)
+	// CheckDelete, if not nil, rejects a range for all selectors of a request before any of them is deleted.
+	CheckDelete func(ctx context.Context, t series.Tenant, minT, maxT int64, selectors ...[]*labels.Matcher) error
 	// CleanTombstones serves admin/tsdb/clean_tombstones, if the admin API is on.
 	// nil: there is nothing to do.
 	CleanTombstones func(ctx context.Context) error

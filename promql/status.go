@@ -150,14 +150,17 @@ func (a *API) serveDelete(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	for _, matchers := range filter.Apply(d.selectors...) {
-		id, err := a.opts.Delete(r.Context(), tenants[0], d.minT, d.maxT, matchers)
-		switch {
-		case errors.Is(err, series.ErrInvalid):
-			a.respondError(w, r, http.StatusBadRequest, badData, err)
+	selectors := filter.Apply(d.selectors...)
+	if a.opts.CheckDelete != nil {
+		if err := a.opts.CheckDelete(r.Context(), tenants[0], d.minT, d.maxT, selectors...); err != nil {
+			a.respondDeleteError(w, r, err)
 			return
-		case err != nil:
-			a.respondSourceError(w, r, err)
+		}
+	}
+	for _, matchers := range selectors {
+		id, err := a.opts.Delete(r.Context(), tenants[0], d.minT, d.maxT, matchers)
+		if err != nil {
+			a.respondDeleteError(w, r, err)
 			return
 		}
 		if id != "" {
@@ -165,6 +168,14 @@ func (a *API) serveDelete(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	w.WriteHeader(http.StatusNoContent)
+}
+
+func (a *API) respondDeleteError(w http.ResponseWriter, r *http.Request, err error) {
+	if errors.Is(err, series.ErrInvalid) {
+		a.respondError(w, r, http.StatusBadRequest, badData, err)
+		return
+	}
+	a.respondSourceError(w, r, err)
 }
 
 // parseDeletion reads all parameters before anything is deleted. web/api/v1 would parse and

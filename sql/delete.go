@@ -86,6 +86,11 @@ func (q *query) delete() (*Answer, error) {
 	if !d.Nothing {
 		q.session.Close() // Nobody needs to wait for the child while the store works.
 		q.session = nil
+		if check := q.engine.opts.CheckDelete; check != nil {
+			if err := check(q.ctx, q.tenant, d.MinT, d.MaxT, selectors...); err != nil {
+				return nil, fmt.Errorf("delete: %w", err)
+			}
+		}
 		receipts = make([]manifest.Tombstone, len(selectors))
 		for i, s := range selectors {
 			if receipts[i], err = q.engine.opts.Delete(q.ctx, q.tenant, d.MinT, d.MaxT, s); err != nil {

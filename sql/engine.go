@@ -200,8 +200,10 @@ type EngineOptions struct {
 	// Delete hides the tenant's samples of matching series in minT … maxT
 	// (milliseconds, both included) from every later query and returns the receipt.
 	// nil: DELETE is refused.
-	Delete     func(ctx context.Context, tenant series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (manifest.Tombstone, error)
-	Registerer prometheus.Registerer // nil: metrics are not registered.
+	Delete func(ctx context.Context, tenant series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (manifest.Tombstone, error)
+	// CheckDelete, if not nil, rejects a range for all selectors of a statement before any of them is deleted.
+	CheckDelete func(ctx context.Context, tenant series.Tenant, minT, maxT int64, selectors ...[]*labels.Matcher) error
+	Registerer  prometheus.Registerer // nil: metrics are not registered.
 	// Tracker is told of the queries that run, Names of the metrics that they ask for.
 	// nil: the engine has its own.
 	Tracker *queries.Tracker

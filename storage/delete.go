@@ -34,7 +34,7 @@ import (
 // If nothing is left for it to hide, the tombstone is Done. What only rules of
 // retention hide is left: it would be seen again when they are relaxed.
 //
-// Errors: no matcher that some label must satisfy, or minT after maxT, wraps
+// Errors: no matcher that some label must satisfy, minT after maxT, or a range that CheckDelete rejects, wraps
 // series.ErrInvalid; series.ErrLimit if too many requests are pending; series.ErrNotReady before Replay, after Close and during a long WAL recovery. After any
 // other error the delete may have happened; repeating it is harmless.
 func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher) (manifest.Tombstone, error) {
@@ -216,7 +216,7 @@ func (d *deletion) commitLocked(ctx context.Context) (manifest.Tombstone, error)
 		return none, err
 	}
 	d.tombstone.Hidden = sum.rows
-	after, err := d.catalog.Commit(ctx, manifest.Edit{Token: "delete/" + d.tombstone.ID, Tombstones: []manifest.Tombstone{d.tombstone}, Recoveries: &d.recoveries})
+	after, err := d.commitExact(ctx, manifest.Edit{Token: "delete/" + d.tombstone.ID, Tombstones: []manifest.Tombstone{d.tombstone}, Recoveries: &d.recoveries})
 	if err != nil {
 		return none, err
 	}

@@ -227,7 +227,7 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 	o.Source, o.Exemplars, o.Metadata, o.Aggregates = n.askedFor.Source(s), n.askedFor.Exemplars(s), s, n.askedFor.Aggregates(s)
 	o.RecordUnread = n.askedFor.Asked
 	if n.options.AdminAPI || n.auth.Mode() == access.ByToken {
-		o.Delete = n.deleteSeries(s)
+		o.Delete, o.CheckDelete = n.deleteSeries(s), s.CheckDelete
 		o.CleanTombstones = func(context.Context) error { return errCompactorOff }
 		if n.compactor != nil {
 			o.CleanTombstones = n.compactor.CleanTombstones
