@@ -296,7 +296,8 @@ func (c *copies) newWriter(ctx context.Context, name string) (*writer, error) {
 	return &writer{ctx: ctx, copies: c, name: name, file: f, buf: bufio.NewWriterSize(evictingFile{f, c.disk}, writeBuffer)}, nil
 }
 
-// evictingFile writes to a file for which copies of objects make space when the disk is full.
+// evictingFile writes to a file for which copies of objects make space when the disk is full. That includes the last used
+// one, which could otherwise keep a flush from freeing the disk.
 type evictingFile struct {
 	file *os.File
 	disk *disk
@@ -305,7 +306,7 @@ type evictingFile struct {
 func (r evictingFile) Write(p []byte) (n int, err error) {
 	for {
 		m, err := r.file.Write(p[n:])
-		if n += m; !errors.Is(err, syscall.ENOSPC) || !r.disk.makeSpace(int64(len(p)-n)) {
+		if n += m; !errors.Is(err, syscall.ENOSPC) || !r.disk.makeSpace(int64(len(p)-n), 0) {
 			return n, err
 		}
 	}

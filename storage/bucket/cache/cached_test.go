@@ -326,6 +326,25 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
+func TestWriteEvictsTheOnlyCopyFromAFullDisk(t *testing.T) {
+	fsystest.SmallDisk(t, 8<<20, func(dir string) {
+		m := newMemory(newRand(t), map[string]int{"a": 3_000_000})
+		b := open(t, m, filepath.Join(dir, "cache"), 1<<30)
+		if _, err := b.File(t.Context(), "a", 3_000_000); err != nil {
+			t.Fatal(err)
+		}
+		fsystest.Fill(t, dir)
+		w, err := b.Create(t.Context(), "new")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = w.Write(make([]byte, 2_000_000))
+		if err := errors.Join(err, w.Commit()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestReadAhead: who reads on finds the next parts fetched, or on their way, and who reads
 // here and there fetches nothing else.
 func TestReadAhead(t *testing.T) {

@@ -199,12 +199,12 @@ func (d *disk) evictAllButLocked(newest int, limit int64) {
 }
 
 // makeSpace removes entries that were not used for longest, of n bytes or a little more,
-// because the disk is full. It reports whether there were any.
-func (d *disk) makeSpace(n int64) bool {
+// because the disk is full. It spares a given number of the newest, and reports whether it removed any.
+func (d *disk) makeSpace(n int64, newest int) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	before := d.entries.Bytes()
-	d.evictLocked(before - n)
+	d.evictAllButLocked(newest, before-n)
 	return d.entries.Bytes() < before
 }
 
@@ -502,7 +502,7 @@ func (d *disk) keep(e *entry, first int, b []byte) error {
 	e.files.Lock()
 	defer e.files.Unlock()
 	err := d.store(e, first, b, sums)
-	if errors.Is(err, syscall.ENOSPC) && d.makeSpace(int64(len(b))) {
+	if errors.Is(err, syscall.ENOSPC) && d.makeSpace(int64(len(b)), 1) {
 		err = d.store(e, first, b, sums)
 	}
 	d.failing.Store(err != nil)
