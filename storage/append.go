@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
@@ -15,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
 
-	"herringbone/internal/human"
 	"herringbone/internal/instrument"
 	"herringbone/storage/head"
 	"herringbone/storage/series"
@@ -206,6 +206,8 @@ func (s *Store) notFlushed() error {
 	what, cause := "memory (storage.memory) is full and could not be flushed", s.failure.err
 	if s.active != nil && s.active.broken() != nil {
 		what, cause = "the WAL is not writable and a new segment could not be created", cmp.Or(cause, s.active.broken())
+	} else if s.lacksFlushSpaceLocked() {
+		what, cause = "the remaining disk space is needed for flushing, and the flush did not finish", cmp.Or[error](cause, syscall.ENOSPC)
 	}
 	err := series.Errorf(series.ErrOverload, "%s in time", what)
 	if cause != nil {
@@ -242,8 +244,8 @@ func (s *Store) tryBegin() (g *generation, flushed <-chan struct{}, err error) {
 
 // logFullErrorLocked is the error of writes while the log cannot be made shorter.
 func (s *Store) logFullErrorLocked() error {
-	return series.Errorf(series.ErrOverload, "the WAL is full (storage.max_log is %s) because flushes have been failing since %s: %w",
-		human.Bytes(s.tuned().MaxLogBytes), s.failure.since.UTC().Format(time.RFC3339), s.failure.err)
+	return series.Errorf(series.ErrOverload, "the WAL is full (%s) because flushes have been failing since %s: %w",
+		s.reachedLimitLocked(), s.failure.since.UTC().Format(time.RFC3339), s.failure.err)
 }
 
 // grown freezes the generation when it is full.

@@ -46,7 +46,9 @@ func (s *Store) logBytesLocked() int64 {
 	return s.behind + s.active.segment.Size()
 }
 
-func (s *Store) logFullLocked() bool {
+func (s *Store) logFullLocked() bool { return s.atMaxLogLocked() || s.lacksFlushSpaceLocked() }
+
+func (s *Store) atMaxLogLocked() bool {
 	most := s.tuned().MaxLogBytes
 	return most > 0 && s.logBytesLocked() >= most
 }
@@ -60,11 +62,11 @@ func (s *Store) warnOfFullLog() {
 	s.mu.RUnlock()
 	switch {
 	case refused != nil && !s.full:
-		s.log.Error("rejecting writes: the WAL is full (storage.max_log) because flushes are failing",
-			"limit", human.Bytes(s.tuned().MaxLogBytes), "since", refused.since, "err", refused.err)
+		s.log.Error("rejecting writes: flushes are failing, and the WAL has reached storage.max_log or the disk space that a flush needs",
+			"max_log", human.Bytes(s.tuned().MaxLogBytes), "since", refused.since, "err", refused.err)
 		s.full = true
 	case refused == nil && !full && s.full:
-		s.log.Info("accepting writes again: the WAL is below storage.max_log", "size", human.Bytes(s.logBytes()))
+		s.log.Info("accepting writes again: the WAL is no longer full", "size", human.Bytes(s.logBytes()))
 		s.full = false
 	}
 }

@@ -59,7 +59,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		deletes:           f.Counter("deletes_total", "Total number of delete requests committed."),
 		deletedRows:       f.Counter("deleted_rows_total", "Total number of rows in files that delete requests marked as deleted."),
 		held:              f.Counter("flush_held_seconds_total", "Total time that flushes waited for compaction to catch up. Writes can be delayed during this time."),
-		logRefused:        f.Counter("log_full_refusals_total", "Total number of writes rejected because the WAL reached storage.max_log while flushes were failing."),
+		logRefused:        f.Counter("log_full_refusals_total", "Total number of writes rejected while flushes were failing, because the WAL reached storage.max_log or the remaining disk space was needed for flushing."),
 		newSeriesRejected: f.Counter("new_series_refused_samples_total", "Total number of samples rejected because storage.memory had no room for new series. Clients retry these samples."),
 		corruptReads:      f.Counter("corrupt_reads_total", "Total number of reads by queries that failed because a data file is corrupt or missing."),
 		spread:            newSpreadMetrics(f),
