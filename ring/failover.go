@@ -194,7 +194,9 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 				return r.from, r.body, nil
 			}
 			s.ring.logTLSMismatch(r.err)
-			s.ring.peerOf(r.from).Avoid()
+			if !lacksMemory(r.err) { // It can still serve writes and small reads.
+				s.ring.peerOf(r.from).Avoid()
+			}
 			if statusOf(r.err) == http.StatusBadRequest {
 				go closeLate(replies, asked-len(errs)-1)
 				return Node{}, nil, series.Errorf(series.ErrInvalid, "%s: %w", r.from.Name, r.err)
@@ -203,7 +205,7 @@ func (s *shardNodes) first(ctx context.Context, what string, members []Node, que
 			askNext()
 		}
 	}
-	return Node{}, nil, series.Errorf(series.ErrNotReady, "no replica of shard %d responded: %w", s.number, errors.Join(errs...))
+	return Node{}, nil, s.allFailed(errs)
 }
 
 // closeLate closes the answers that nobody reads.

@@ -93,12 +93,8 @@ func (r *Ring) serveAnyone(h call) http.HandlerFunc {
 			r.learnEpoch(own, req)
 			err = h(own, w, req)
 		}
-		switch {
-		case err == nil:
-		case errors.Is(err, series.ErrInvalid):
-			http.Error(w, err.Error(), http.StatusBadRequest)
-		default:
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		if err != nil {
+			http.Error(w, err.Error(), refusalStatus(err))
 		}
 	}
 }
@@ -375,6 +371,11 @@ func (r *Ring) answerWith(w http.ResponseWriter, req *http.Request, question []b
 	defer out.Reset(nil)
 	err := answer(req.Context(), question, func(part []byte) error {
 		begun = true
+		if frameHeaderBytes+len(part) > out.Available() { // A caller that hangs must not keep the memory of its read.
+			if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerMost)); err != nil {
+				return err
+			}
+		}
 		return writeFrame(out, 0, part)
 	})
 	if err != nil && !begun {

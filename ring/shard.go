@@ -79,7 +79,7 @@ func (s *shardNodes) flush(ctx context.Context) error { return shardrpc.FlushAll
 // valid until fn returns. It is always the same node, as long as it answers in time; each asker has another one.
 //
 // Errors wrap series.ErrInvalid if the question was refused, series.ErrNotReady if nobody
-// could answer, and are fn's else.
+// could answer, and are fn's else. See allFailed for replicas that lack memory.
 func (s *shardNodes) Ask(ctx context.Context, question []byte, fn func(part []byte) error) error {
 	return s.call(ctx, "ask", question, fn)
 }

@@ -192,8 +192,10 @@ func (c *client) askFrames(ctx context.Context, to Node, generation uint64, behi
 // mostFrame bounds the length of a frame: what a log takes.
 const mostFrame = 65 << 20
 
+const frameHeaderBytes = 12
+
 func writeFrame(w *bufio.Writer, generation uint64, data []byte) error {
-	var head [12]byte
+	var head [frameHeaderBytes]byte
 	binary.BigEndian.PutUint32(head[:], uint32(len(data)))
 	binary.BigEndian.PutUint64(head[4:], generation)
 	if _, err := w.Write(head[:]); err != nil {
@@ -205,7 +207,7 @@ func writeFrame(w *bufio.Writer, generation uint64, data []byte) error {
 
 // readFrame reads a frame into free if it fits, and into a newly allocated buffer otherwise.
 func readFrame(r *bufio.Reader, free []byte) (generation uint64, data []byte, err error) {
-	var head [12]byte
+	var head [frameHeaderBytes]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, nil, err
 	}

@@ -6,6 +6,7 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -14,7 +15,7 @@ import (
 
 // ServeShardRequest responds to another node's request for unflushed data or for a flush. See shardrpc.Serve.
 func (s *Store) ServeShardRequest(ctx context.Context, request []byte, emit func(part []byte) error) error {
-	return shardrpc.Serve(ctx, shardReplica{s}, s.catalog, request, emit)
+	return shardrpc.Serve(ctx, shardReplica{s}, s.catalog, s.opts.QueryMemory, request, emit)
 }
 
 // shardReplica is the store as a shardrpc.Replica. It serves the samples of any tenant, because the client's layout decides
@@ -38,14 +39,21 @@ func (r shardReplica) View(t series.Tenant, need head.Need) (*head.View, error) 
 	return view, nil
 }
 
-func (r shardReplica) Tables(t series.Tenant, metric string) ([]manifest.Table, error) {
+func (r shardReplica) Tables(ctx context.Context, t series.Tenant, metric string) ([]manifest.Table, error) {
 	view, err := r.View(t, head.NeedNames())
 	if err != nil {
 		return nil, fmt.Errorf("read unflushed tables: %w", err)
 	}
 	defer view.Close()
-	union := tables{}
-	union.addView(view, t, metric)
+	union, memory := tables{}, budget.NewTally(ctx)
+	for _, list := range tablesInView(view, t, metric) {
+		for i := range list {
+			if err := memory.Add(shardrpc.TableBytes(&list[i])); err != nil {
+				return nil, fmt.Errorf("read unflushed tables: %w", err)
+			}
+			union.add(&list[i])
+		}
+	}
 	return union.sorted(), nil
 }
 

@@ -27,26 +27,28 @@ func (u tables) add(t *manifest.Table) {
 	u[t.Metric] = *t
 }
 
-// addView adds the unflushed tables, or only the table of a metric that is not "".
-func (u tables) addView(view *head.View, t series.Tenant, metric string) {
+// tablesInView returns each generation's tables, or only its table of a metric that is not "". The lists must not be changed.
+func tablesInView(view *head.View, t series.Tenant, metric string) (lists [][]manifest.Table) {
 	for _, summary := range view.Unloaded {
-		for _, table := range summary.Tables(t) {
-			if metric == "" || table.Metric == metric {
-				u.add(&table)
-			}
+		all := summary.Tables(t)
+		if metric == "" {
+			lists = append(lists, all)
+		} else if i := slices.IndexFunc(all, func(table manifest.Table) bool { return table.Metric == metric }); i >= 0 {
+			lists = append(lists, all[i:i+1])
 		}
 	}
 	for _, g := range view.Generations {
 		switch m := g.Tenant(t); {
 		case m == nil:
 		case metric == "":
-			u.addAll(m.Tables())
+			lists = append(lists, m.Tables())
 		default:
 			if table, found := m.Table(metric); found {
-				u.add(&table)
+				lists = append(lists, []manifest.Table{table})
 			}
 		}
 	}
+	return lists
 }
 
 func (u tables) addAll(list []manifest.Table) {
@@ -115,7 +117,9 @@ func (s *Store) unflushedTables(ctx context.Context, t series.Tenant, metric str
 	defer view.Close()
 	snapshot := s.catalog.Snapshot()
 	view.DropFlushed(snapshot.ShardFlushed(s.opts.Shard))
-	union.addView(view, t, metric)
+	for _, list := range tablesInView(view, t, metric) {
+		union.addAll(list)
+	}
 	return union, snapshot, nil
 }
 

@@ -26,9 +26,6 @@ func (s *Store) CountTeams(ctx context.Context, t series.Tenant, label string, s
 	if s.opts.ReadOnly && len(s.shards.Shards(t)) == 0 {
 		return nil, series.Errorf(errors.ErrUnsupported, "this node neither accepts writes nor belongs to a cluster")
 	}
-	if err := budget.Reserve(ctx, shardrpc.TeamBytes(own)); err != nil {
-		return nil, err
-	}
 	others, err := s.shards.Teams(ctx, t, label, selectors)
 	if err != nil {
 		return nil, err
@@ -42,18 +39,26 @@ func (s *Store) CountTeams(ctx context.Context, t series.Tenant, label string, s
 	return sums, nil
 }
 
-// ownTeams returns the counts of this node.
+// ownTeams returns the counts of this node, and reserves their memory.
 func (s *Store) ownTeams(ctx context.Context, t series.Tenant, label string, selectors [][]*promlabels.Matcher) ([]shardrpc.TeamCount, error) {
 	known := s.known.Tenant(t)
 	if known == nil || s.opts.ReadOnly || !s.holds(t) {
 		return nil, nil
 	}
+	maxTeams := int64(known.CountLabels(label)) + 1 // Series without the label are a team too.
+	if err := budget.Reserve(ctx, maxTeams*shardrpc.TeamOverhead); err != nil {
+		return nil, err
+	}
 	counts, err := known.CountTeams(ctx, label, selectors)
 	if err != nil {
 		return nil, err
 	}
+	text := budget.NewTally(ctx)
 	teams := make([]shardrpc.TeamCount, 0, len(counts))
 	for value, n := range counts {
+		if err := text.Add(2 * int64(len(value))); err != nil {
+			return nil, err
+		}
 		teams = append(teams, shardrpc.TeamCount{Value: []byte(value), Series: n})
 	}
 	return teams, nil

@@ -688,11 +688,11 @@ type SelectorLimit struct {
 // QueryConfig is the section query.
 type QueryConfig struct {
 	// Memory shared by all queries, at least 16MiB. It covers PromQL, remote read, federation, series and
-	// label lookups, and the part of an SQL query that runs in the server process. 0B means 40% of the Go
-	// memory limit (see runtime.memory_limit), or 60% without the ingest role.
+	// label lookups, rules, reads for other nodes, and the part of an SQL query that runs in the server process. 0B means
+	// 40% of the Go memory limit (see runtime.memory_limit), 20% without the query role, or else 60% without the ingest role.
 	Memory Size `yaml:"memory"`
 	// How long a query waits for memory held by other queries before it fails with 503. 0s means no
-	// waiting.
+	// waiting. A read for another node waits at most 5s in total.
 	MemoryWait Duration `yaml:"memory_wait" rare:"yes"`
 	// Reads of any kind that take at least this long are written to the server log, with their source.
 	// 0s means that only those that hit a limit or are blocked are logged.

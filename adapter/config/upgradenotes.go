@@ -63,5 +63,7 @@ func (c Config) UpgradeNotes(file string, expand bool) ([]string, error) {
 	}
 	note(readsWithoutCluster,
 		"a query node outside a cluster fails reads while another node has unflushed samples: form a cluster with cluster.replicas, or query the node that ingests")
+	note(c.Roles.Has(Ingest) && !c.Roles.Has(Query) && c.Query.Memory == 0,
+		"query.memory defaults to 20% of the Go memory limit without the query role, and also covers reads for other nodes: set it if large rules need more")
 	return notes, nil
 }

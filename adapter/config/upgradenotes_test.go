@@ -26,6 +26,8 @@ func TestUpgradeNotes(t *testing.T) {
 		"forward: {" + receivers + "}\ntenants: {mode: off}": {"remote_write[1].send_native_histograms"},
 		shared + "roles: [query]":                            {"outside a cluster"},
 		shared + "roles: [query]\ncluster: {replicas: 3}":    nil,
+		shared + "roles: [ingest]":                           {"query.memory defaults"},
+		shared + "roles: [ingest]\nquery: {memory: 1GiB}":    nil,
 		shared: nil,
 	} {
 		file := filepath.Join(t.TempDir(), "herringbone.yml")

@@ -312,6 +312,16 @@ type Reservation struct {
 	// limit is set by SetLimit; 0 means no limit.
 	limit      int64
 	limitError func(needs int64) error
+	// waitsEnd is set by StopWaitingAfter, or zero.
+	waitsEnd time.Time
+}
+
+// StopWaitingAfter ends all waits for memory after d from now, even if BudgetOptions.Wait is longer. Grow then succeeds only if
+// memory is free. StopWaitingAfter must be called before the other methods.
+func (r *Reservation) StopWaitingAfter(d time.Duration) {
+	if r != nil {
+		r.waitsEnd = time.Now().Add(d)
+	}
 }
 
 // SetLimit makes Grow fail if the query would hold more than limit bytes. limitError creates the error, a
@@ -439,7 +449,11 @@ func (r *Reservation) wait(ctx context.Context, w *waiter) error {
 	b.metrics.waits.Inc()
 	pause, resume := r.hooks()
 	pause()
-	timer := time.NewTimer(b.patience())
+	patience := b.patience()
+	if !r.waitsEnd.IsZero() {
+		patience = min(patience, time.Until(r.waitsEnd))
+	}
+	timer := time.NewTimer(patience)
 	defer timer.Stop()
 	var err error
 	select {

@@ -85,17 +85,15 @@ func eachExemplarsInMemory(ctx context.Context, view *head.View, t series.Tenant
 			continue
 		}
 		for i, matchers := range sets {
-			found, err := m.MatchExemplars(ctx, matchers)
+			err := eachInGeneration(ctx, m, matchers, func(ms *head.Chunks) error {
+				exemplars := ms.Exemplars()
+				if len(exemplars) == 0 || matchesAny(ms.Labels(), sets[:i]) {
+					return nil
+				}
+				return fn(series.ExemplarSeries{Labels: ms.Labels(), Exemplars: exemplars})
+			})
 			if err != nil {
 				return err
-			}
-			for _, ms := range found {
-				if matchesAny(ms.Labels(), sets[:i]) {
-					continue
-				}
-				if err := fn(series.ExemplarSeries{Labels: ms.Labels(), Exemplars: ms.Exemplars()}); err != nil {
-					return err
-				}
 			}
 		}
 	}

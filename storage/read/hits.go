@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+	"unsafe"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
@@ -83,19 +84,14 @@ func memoryHits(ctx context.Context, view *head.View, remote [][]MemorySeries, t
 
 // registryHits returns the hits in generations of one registry.
 func registryHits(ctx context.Context, known *head.Index, generations []*head.Tenant, q series.Query) ([]hit, error) {
-	var found []*head.Series
-	err := known.Match(ctx, q.Matchers, func(s *head.Series) (more bool) {
-		if len(found) == cap(found) {
-			found = slices.Grow(found, max(len(found), 16)) // append copies long lists four times as often.
-		}
-		found = append(found, s)
-		return true
-	})
+	memory := budget.NewTally(ctx)
+	defer memory.Release()
+	found, err := matchingSeries(ctx, known, q.Matchers, memory)
+	if err == nil && (!q.Unsorted || len(found) <= sortUpTo) {
+		err = presort(ctx, known, found, q)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("match series in memory: %w", err)
-	}
-	if (!q.Unsorted || len(found) <= sortUpTo) && !known.Sort(found) && q.Unsorted { // Else joinHits sorts them.
-		slices.SortFunc(found, func(a, b *head.Series) int { return series.Compare(a.Labels, b.Labels) })
 	}
 	if len(found) < worthCores {
 		return hitsIn(ctx, generations, found, q)
@@ -108,12 +104,48 @@ func registryHits(ctx context.Context, known *head.Index, generations []*head.Te
 	return slices.Concat(lists...), errors.Join(errs...)
 }
 
+const pointerBytes = 8
+
+// matchingSeries adds the memory of its result to a tally.
+func matchingSeries(ctx context.Context, known *head.Index, matchers []*promlabels.Matcher, memory *budget.Tally) (found []*head.Series, err error) {
+	var refused error
+	err = known.Search(ctx, matchers, func(s *head.Series) (more bool) {
+		if len(found) == cap(found) {
+			size := max(2*len(found), 16) // append copies long lists four times as often.
+			if refused = memory.GrowTo(int64(size) * pointerBytes); refused != nil {
+				return false
+			}
+			found = append(make([]*head.Series, 0, size), found...)
+		}
+		found = append(found, s)
+		return true
+	})
+	return found, errors.Join(err, refused)
+}
+
+// presort sorts the series if the index knows their order, or if joinHits will not sort them.
+func presort(ctx context.Context, known *head.Index, found []*head.Series, q series.Query) error {
+	bytes := 2 * pointerBytes * int64(len(found)) // Index.Sort needs a key and a copy for each.
+	if err := budget.Reserve(ctx, bytes); err != nil {
+		return err
+	}
+	defer budget.ReservationOf(ctx).Shrink(bytes)
+	if !known.Sort(found) && q.Unsorted {
+		slices.SortFunc(found, func(a, b *head.Series) int { return series.Compare(a.Labels, b.Labels) })
+	}
+	return nil
+}
+
 // worthCores is how many series in memory are looked at by several cores.
 const worthCores = 10_000
 
 // hitsIn returns where the series have samples in the query's range.
 func hitsIn(ctx context.Context, generations []*head.Tenant, found []*head.Series, q series.Query) ([]hit, error) {
-	list := hitList{hits: make([]hit, 0, min(len(found), worthCores))} // Most series have one; more are reserved first.
+	expected := min(len(found), worthCores) // Most series have one.
+	if err := budget.Reserve(ctx, int64(expected)*hitBytes); err != nil {
+		return nil, fmt.Errorf("match series in memory: %w", err)
+	}
+	list := hitList{hits: make([]hit, 0, expected), reserved: expected}
 	var ahead []*head.Chunks
 	for n, s := range found {
 		if n%head.PrefetchSeries == 0 {
@@ -131,6 +163,8 @@ func hitsIn(ctx context.Context, generations []*head.Tenant, found []*head.Serie
 			}
 		}
 	}
+	// The list keeps its capacity, but nothing is merged for the unused part.
+	budget.ReservationOf(ctx).Shrink(int64(list.reserved-len(list.hits)) * (hitBytes - int64(unsafe.Sizeof(hit{}))))
 	return list.hits, nil
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/block"
+	"herringbone/storage/budget"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -62,13 +63,6 @@ func labelValuesLookup(ctx context.Context, name string) labelQuestions {
 	}
 }
 
-// of returns the sorted answer of single series.
-func (a *labelQuestions) of(each func(yield func(promlabels.Labels))) []string {
-	answers := map[string]struct{}{}
-	each(func(ls promlabels.Labels) { a.series(ls, func(s string) { answers[s] = struct{}{} }) })
-	return slices.Sorted(maps.Keys(answers))
-}
-
 // eachIndex asks every generation that has samples in the range, then every file
 // that may have matching series, and returns their answers, each sorted.
 func (r *Reader) eachIndex(ctx context.Context, t series.Tenant, q series.Query, ask labelQuestions) ([][]string, error) {
@@ -81,7 +75,8 @@ func (r *Reader) eachIndex(ctx context.Context, t series.Tenant, q series.Query,
 		return nil, err
 	}
 	defer view.Close()
-	inMemory, err := askAll(ask.ofView(ctx, view, t, q))
+	inMemory, release, err := ask.inView(ctx, view, t, q)
+	defer release() // The caller reserves what it keeps.
 	if err != nil {
 		return nil, err
 	}
@@ -150,42 +145,57 @@ func cutsFile(mask manifest.Mask, f *manifest.File) bool {
 	return slices.ContainsFunc(mask, func(t *manifest.Tombstone) bool { return t.MinT > f.MinT || t.MaxT < f.MaxT })
 }
 
-// ofView are the questions to the generations that have samples in the range.
-func (a *labelQuestions) ofView(ctx context.Context, view *head.View, t series.Tenant, q series.Query) (asked []func() ([]string, error)) {
+// inView returns the result of each generation that has samples in the range. All cores take part. release returns their
+// memory, and is valid after an error too.
+func (a *labelQuestions) inView(ctx context.Context, view *head.View, t series.Tenant, q series.Query) (lists [][]string, release func(), err error) {
+	var generations []*head.Tenant
+	var memory []*budget.Tally
 	for _, g := range view.Generations {
 		if m := g.Tenant(t); m != nil && m.Meets(q.MinT, q.MaxT) {
-			asked = append(asked, func() ([]string, error) { return a.inMemory(ctx, m, q) })
+			generations = append(generations, m)
+			memory = append(memory, budget.NewTally(ctx))
 		}
 	}
-	return asked
-}
-
-// askAll returns the answers in the order of the questions, or an error of one of them. All
-// cores take part.
-func askAll(asked []func() ([]string, error)) ([][]string, error) {
-	lists := make([][]string, len(asked))
-	err := work.EachOf(len(asked), func(i int) (err error) {
-		lists[i], err = asked[i]()
+	lists = make([][]string, len(generations))
+	err = work.EachOf(len(generations), func(i int) (err error) {
+		lists[i], err = a.inMemory(ctx, generations[i], q, memory[i])
 		return err
 	})
-	return lists, err
+	release = func() {
+		for _, m := range memory {
+			m.Release()
+		}
+	}
+	return lists, release, err
 }
 
+// The memory for a string of a lookup in memory. Its text belongs to a series.
+const (
+	listedStringBytes    = 32 // In a generation's list, and in the merged one.
+	collectedStringBytes = 96 // The same, and in a set.
+)
+
 // inMemory uses the label index of a generation if it can. That index is fast, but knows neither matchers nor times.
-func (a *labelQuestions) inMemory(ctx context.Context, m *head.Tenant, q series.Query) ([]string, error) {
+func (a *labelQuestions) inMemory(ctx context.Context, m *head.Tenant, q series.Query, memory *budget.Tally) ([]string, error) {
 	minT, maxT := m.TimeRange()
 	if len(q.Matchers) == 0 && nearRange(minT, maxT, &q) {
+		if err := memory.Add(int64(m.Known().CountLabels(a.name)) * listedStringBytes); err != nil {
+			return nil, err
+		}
 		return a.memory(m)
 	}
-	found, err := m.Match(ctx, q)
+	found := map[string]struct{}{}
+	add := func(s string) { found[s] = struct{}{} }
+	err := eachInGeneration(ctx, m, q.Matchers, func(ms *head.Chunks) error {
+		if ms.Meets(q.MinT, q.MaxT) {
+			a.series(ms.Labels(), add)
+		}
+		return memory.GrowTo(int64(len(found)) * collectedStringBytes)
+	})
 	if err != nil {
 		return nil, err
 	}
-	return a.of(func(yield func(promlabels.Labels)) {
-		for _, ms := range found {
-			yield(ms.Labels())
-		}
-	}), nil
+	return slices.Sorted(maps.Keys(found)), nil
 }
 
 // upTo returns the first limit strings, or all if limit is 0.

@@ -2,14 +2,18 @@ package read
 
 import (
 	"context"
+	"errors"
+	"unsafe"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/head"
 	"herringbone/storage/series"
 )
 
-// This file reads memory alone: for other shards, and for SQL, which reads the files by itself.
+// This file reads memory alone: for other shards, and for SQL, which reads the files by itself. Each function
+// reserves the memory of its result.
 
 // SelectInMemory is Reader.Select without files. remote is the result of Shards.Select, or nil. The set stays valid after the view is closed.
 func SelectInMemory(ctx context.Context, view *head.View, remote [][]MemorySeries, t series.Tenant, q series.Query) (series.Set, error) {
@@ -21,10 +25,25 @@ func SelectInMemory(ctx context.Context, view *head.View, remote [][]MemorySerie
 	return set, set.merge(ctx, nil, hits)
 }
 
+// ReadBytes returns the size of the samples of a series from SelectInMemory, without those of other shards. It reads none of them.
+func ReadBytes(s series.Series) (bytes int64) {
+	found := s.(*foundSeries)
+	for i := range found.hits {
+		if m, local := found.hits[i].memory.(*head.Chunks); local {
+			bytes += m.ReadBytes(found.set.query.MinT, found.set.query.MaxT)
+		}
+	}
+	return bytes
+}
+
 // ExemplarsInMemory returns the matching series in memory with all their exemplars, once per generation. It copies none of them,
 // so the slices must not be changed. They stay valid after the view is closed.
 func ExemplarsInMemory(ctx context.Context, view *head.View, t series.Tenant, sets ...[]*promlabels.Matcher) (found []series.ExemplarSeries, err error) {
+	memory := budget.NewTally(ctx)
 	err = eachExemplarsInMemory(ctx, view, t, sets, func(s series.ExemplarSeries) error {
+		if err := memory.Add(2 * int64(unsafe.Sizeof(s))); err != nil { // The list has unused capacity.
+			return err
+		}
 		found = append(found, s)
 		return nil
 	})
@@ -37,9 +56,21 @@ func LabelsInMemory(ctx context.Context, view *head.View, t series.Tenant, name 
 	if name == "" {
 		ask = labelNamesLookup(ctx)
 	}
-	lists, err := askAll(ask.ofView(ctx, view, t, q))
+	lists, _, err := ask.inView(ctx, view, t, q)
 	if err != nil {
 		return nil, err
 	}
 	return upTo(mergeStrings(lists), q.Limit), nil
+}
+
+// eachInGeneration calls fn with the matching series of a generation, until it fails. It holds no lock meanwhile.
+func eachInGeneration(ctx context.Context, m *head.Tenant, matchers []*promlabels.Matcher, fn func(*head.Chunks) error) error {
+	var failed error
+	err := m.Known().Search(ctx, matchers, func(s *head.Series) (more bool) {
+		if ms := m.Series(s); ms != nil {
+			failed = fn(ms)
+		}
+		return failed == nil
+	})
+	return errors.Join(err, failed)
 }

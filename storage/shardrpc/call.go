@@ -10,6 +10,7 @@ import (
 
 	"herringbone/storage/budget"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // Shard is a set of replicas, of which one responds for all. Values must be comparable and safe for concurrent use.
@@ -51,7 +52,8 @@ func (r *response[T]) reserve(ctx context.Context, bytes int64) error {
 	return nil
 }
 
-// send returns one complete response. It does not retry if this node could not accept a part.
+// send returns one complete response. It does not retry if this node could not accept a part, or if the shard is
+// overloaded: each of its replicas has then refused.
 func send[T any](ctx context.Context, shard Shard, req *request, decode decodeFunc[T]) (response[T], error) {
 	body := req.encode()
 	for attempt := 1; ; attempt++ {
@@ -65,7 +67,7 @@ func send[T any](ctx context.Context, shard Shard, req *request, decode decodeFu
 			return r, nil
 		}
 		budget.ReservationOf(ctx).Shrink(r.reserved)
-		permanent := rejected != nil || ctx.Err() != nil || errors.Is(err, series.ErrInvalid)
+		permanent := rejected != nil || ctx.Err() != nil || errors.Is(err, series.ErrInvalid) || errors.Is(err, status.ErrSaturated)
 		if permanent || attempt == maxAttempts {
 			return response[T]{}, err
 		}

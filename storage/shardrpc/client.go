@@ -103,11 +103,13 @@ type TeamCount struct {
 	Series int    `json:"series"`
 }
 
+// TeamOverhead is the memory of a team in a list and a map, without its value.
+const TeamOverhead = 128
+
 // TeamBytes estimates the memory that is needed to hold and sum the counts.
 func TeamBytes(teams []TeamCount) (bytes int64) {
-	const overhead = 128
 	for _, team := range teams {
-		bytes += overhead + 2*int64(len(team.Value))
+		bytes += TeamOverhead + 2*int64(len(team.Value))
 	}
 	return bytes
 }

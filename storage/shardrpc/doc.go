@@ -1,5 +1,6 @@
 // Package shardrpc is the protocol with which a node reads the unflushed data of other shards, or asks them to flush.
 // A Client sends a request to one replica of each shard, which calls Serve. Package ring carries the bytes.
+// admission.go explains how reads reserve memory, and why nodes cannot deadlock over it.
 //
 // # Why a read misses nothing
 //

@@ -10,13 +10,15 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/head"
 	"herringbone/storage/manifest"
 	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
-// Replica is the store from which requests are served. Its read methods make no check of their own.
+// Replica is the store from which requests are served. Its read methods make no check of their own. Tables and Teams
+// reserve the memory of their results.
 type Replica interface {
 	// Check returns when memory and the catalog's snapshot together have all acknowledged writes of the shard.
 	// It contacts nobody if previous is still the node's stamp.
@@ -25,7 +27,7 @@ type Replica interface {
 	// The caller closes it.
 	View(t series.Tenant, need head.Need) (*head.View, error)
 	// Tables returns the tables in View, or only the table of a metric that is not "".
-	Tables(t series.Tenant, metric string) ([]manifest.Table, error)
+	Tables(ctx context.Context, t series.Tenant, metric string) ([]manifest.Table, error)
 	Teams(ctx context.Context, t series.Tenant, label string, selectors [][]*labels.Matcher) ([]TeamCount, error)
 	Written(t series.Tenant) *head.Written
 
@@ -34,8 +36,9 @@ type Replica interface {
 }
 
 // Serve calls emit with each part of the response to a request. A part is valid until emit returns.
-// The error wraps series.ErrInvalid if the request is malformed or of an unknown kind.
-func Serve(ctx context.Context, replica Replica, catalog Catalog, body []byte, emit func(part []byte) error) error {
+// The error wraps series.ErrInvalid if the request is malformed or of an unknown kind. A read that gets no memory
+// fails with the error of budget.Reservation.Grow. A nil budget is unlimited.
+func Serve(ctx context.Context, replica Replica, catalog Catalog, memory *budget.Budget, body []byte, emit func(part []byte) error) error {
 	req, selectors, err := parseRequest(body)
 	if err != nil {
 		return err
@@ -65,7 +68,15 @@ func Serve(ctx context.Context, replica Replica, catalog Catalog, body []byte, e
 	if err := h.check(ctx); err != nil {
 		return err
 	}
-	return serve(ctx)
+	ctx, reservation, err := h.admit(ctx, memory)
+	defer reservation.Close()
+	if err != nil {
+		return err
+	}
+	if err := serve(ctx); err != nil {
+		return err
+	}
+	return h.begin() // The response may be empty.
 }
 
 // handler serves one read request.
@@ -76,6 +87,8 @@ type handler struct {
 	selectors [][]*labels.Matcher
 	emit      func([]byte) error
 	checked   Stamp
+	buffers   *budget.Tally // The memory in which parts are encoded.
+	begun     bool
 }
 
 func (h *handler) check(ctx context.Context) (err error) {
@@ -86,10 +99,23 @@ func (h *handler) check(ctx context.Context) (err error) {
 	return err
 }
 
-// begin starts the response. It must be called after memory has been searched, so that the catalog version covers
+// begin starts the response, unless it has begun. It must be called after memory has been searched, so that the catalog version covers
 // everything that was no longer there.
 func (h *handler) begin() error {
+	if h.begun {
+		return nil
+	}
+	h.begun = true
 	return h.emit(header{h.checked, h.catalog.Snapshot().Version()}.encode())
+}
+
+// send emits a part. The header is held back until the first one, because a response that has begun cannot say why it fails.
+// By then the buffers have their full size, unless a later series or part is much larger.
+func (h *handler) send(part []byte) error {
+	if err := h.begin(); err != nil {
+		return err
+	}
+	return h.emit(part)
 }
 
 // searchMemory calls fn with a view, which it closes before anything is sent to a client that may be slow.
@@ -117,13 +143,13 @@ func (h *handler) series(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, set.Close()) }()
-	if err := h.begin(); err != nil {
-		return err
-	}
-	out := &seriesEncoder{emit: h.emit}
+	out := &seriesEncoder{emit: h.send}
 	var samples series.Samples
 	for set.Next() {
 		found := set.At()
+		if err := h.buffers.GrowTo(h.seriesBufferBytes(found, len(out.part))); err != nil {
+			return err
+		}
 		if err := h.readSamples(found, &samples); err != nil {
 			return err
 		}
@@ -132,6 +158,15 @@ func (h *handler) series(ctx context.Context) (err error) {
 		}
 	}
 	return errors.Join(set.Err(), out.flush())
+}
+
+// seriesBufferBytes returns the memory that is needed to read a series, and to add it to a part that has some bytes already.
+func (h *handler) seriesBufferBytes(s series.Series, partBytes int) int64 {
+	bytes := int64(partBytes) + int64(s.Labels().ByteSize())
+	if !h.req.NoSamples {
+		bytes += 2 * read.ReadBytes(s) // They are copied when generations are merged, and when they are encoded.
+	}
+	return bufferGrowth * bytes
 }
 
 // readSamples replaces dst with the samples that the client needs.
@@ -166,10 +201,10 @@ func (h *handler) exemplars(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := h.begin(); err != nil {
+	if err := h.buffers.GrowTo(exemplarPartBytes(found)); err != nil {
 		return err
 	}
-	out := newRecordEncoder(h.req.Tenant, h.emit)
+	out := newRecordEncoder(h.req.Tenant, h.send)
 	for i := range found {
 		if err := out.addExemplars(&found[i], h.req.MinT, h.req.MaxT); err != nil {
 			return err
@@ -188,19 +223,31 @@ func (h *handler) labels(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	list := make([][]byte, len(found)) // A JSON string cannot hold invalid UTF-8.
-	for i, s := range found {
-		list[i] = []byte(s)
+	for part := range slices.Chunk(found, itemsPerPart) {
+		bytes := 0
+		for _, s := range part {
+			bytes += itemBytes + (1+jsonGrowth)*len(s)
+		}
+		if err := h.buffers.GrowTo(int64(bytes)); err != nil {
+			return err
+		}
+		list := make([][]byte, len(part)) // A JSON string cannot hold invalid UTF-8.
+		for i, s := range part {
+			list[i] = []byte(s)
+		}
+		if err := h.sendJSON(list); err != nil {
+			return err
+		}
 	}
-	return respondJSON(h, slices.Collect(slices.Chunk(list, itemsPerPart))...)
+	return nil
 }
 
-func (h *handler) tables(context.Context) error {
-	tables, err := h.replica.Tables(h.req.Tenant, h.req.Metric)
+func (h *handler) tables(ctx context.Context) error {
+	tables, err := h.replica.Tables(ctx, h.req.Tenant, h.req.Metric)
 	if err != nil {
 		return err
 	}
-	return respondJSON(h, tables)
+	return h.sendJSON(tables)
 }
 
 func (h *handler) teams(ctx context.Context) error {
@@ -208,26 +255,25 @@ func (h *handler) teams(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return respondJSON(h, slices.Collect(slices.Chunk(teams, itemsPerPart))...)
-}
-
-func (h *handler) written(context.Context) error {
-	return respondJSON(h, reportWrites(h.req, h.checked.Process, h.replica.Written(h.req.Tenant)))
-}
-
-// respondJSON sends a whole response.
-func respondJSON[T any](h *handler, parts ...T) error {
-	if err := h.begin(); err != nil {
-		return err
-	}
-	for _, part := range parts {
-		encoded, err := json.Marshal(part)
-		if err != nil {
-			return fmt.Errorf("write response to peer: %w", err)
+	for part := range slices.Chunk(teams, itemsPerPart) {
+		if err := h.buffers.GrowTo(bufferGrowth * TeamBytes(part)); err != nil {
+			return err
 		}
-		if err := h.emit(encoded); err != nil {
+		if err := h.sendJSON(part); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (h *handler) written(context.Context) error {
+	return h.sendJSON(reportWrites(h.req, h.checked.Process, h.replica.Written(h.req.Tenant)))
+}
+
+func (h *handler) sendJSON(part any) error {
+	encoded, err := json.Marshal(part)
+	if err != nil {
+		return fmt.Errorf("write response to peer: %w", err)
+	}
+	return h.send(encoded)
 }
