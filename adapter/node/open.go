@@ -117,7 +117,10 @@ func (n *node) openStorage(ctx context.Context) (*storage.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Node, o.Reserve = n.dir.Node, n.dir.Reserve
+	if n.queryMemory, err = queryMemory(n.cfg, n.registry); err != nil {
+		return nil, err
+	}
+	o.Node, o.Reserve, o.QueryMemory = n.dir.Node, n.dir.Reserve, n.queryMemory
 	n.log.Info("memory budgets", "storage", human.Bytes(o.MemoryBytes), "index_cache", human.Bytes(o.IndexCacheBytes), "page_cache", human.Bytes(o.PageCacheBytes),
 		"series_capacity", o.SeriesCapacity(), "max_wal_size", human.Bytes(o.MaxLogBytes))
 	if o.MaxOpenFiles = n.descriptors.Reads; n.dir.Objects.Remote {

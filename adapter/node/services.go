@@ -38,9 +38,6 @@ func (n *node) openServices() error {
 	if n.compactor, err = n.openCompactor(); err != nil {
 		return err
 	}
-	if n.queryMemory, err = queryMemory(n.cfg, n.registry); err != nil {
-		return err
-	}
 	n.log.Info("query memory", "total", human.Bytes(n.queryMemory.Size()), "max_per_query", human.Bytes(n.queryMemory.Most()),
 		"go_memory_limit", human.Bytes(debug.SetMemoryLimit(-1)))
 	if err := n.showConfig(n.cfg); err != nil {
@@ -284,15 +281,8 @@ func queryMemorySize(c config.Config) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	share := budget.MemoryShare
-	if !c.Roles.Has(config.Ingest) {
-		share = shareWithoutWrites
-	}
-	return max(int64(share*float64(limit)), budget.MinMemory), nil
+	return c.DefaultQueryMemory(limit), nil
 }
-
-// shareWithoutWrites is budget.MemoryShare where nothing is written.
-const shareWithoutWrites = 0.6
 
 // resultsShare is the part of Go's memory limit that kept answers may have by default.
 const resultsShare = 0.02
