@@ -1,0 +1,372 @@
+package ring
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/compactor"
+	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
+	"herringbone/remote/pipeline"
+	"herringbone/storage/aggregate"
+	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// These tests run the protocol of compactor/droporder.go with the job on one node, and the writes and deletes on another.
+
+const (
+	dropMinute = int64(60_000)
+	dropHour   = 60 * dropMinute
+)
+
+// dropRig has one day of one series at a time, with a sample every minute except for a gap from 10:10 to 10:50.
+type dropRig struct {
+	*cluster
+	writer    *node
+	pipeline  *pipeline.Pipeline
+	compactor *compactor.Compactor
+
+	name     string
+	midnight int64
+	base     []series.Sample
+
+	pauses   map[string]func() // Each is called once, when its step is reached.
+	requests int               // By the pipeline, to the catalog or the bucket.
+	outage   error
+}
+
+// The steps at which a dropRig can pause.
+const (
+	beforeAnnouncing = "before the announcement"
+	beforeLooking    = "before the look for unflushed samples"
+	afterLooking     = "after the look for unflushed samples"
+	beforeCommit     = "before the commit"
+	afterCommit      = "after the commit"
+	beforeAppend     = "before a write's append"
+)
+
+func (r *dropRig) reach(step string) {
+	if pause := r.pauses[step]; pause != nil {
+		delete(r.pauses, step)
+		pause()
+	}
+}
+
+// pausedCatalog is the catalog of a dropRig's compactor.
+type pausedCatalog struct {
+	*catalog.Catalog
+	rig       *dropRig
+	announced bool
+}
+
+func (c *pausedCatalog) AnnounceDrop(ctx context.Context, d manifest.Drop) error {
+	c.rig.reach(beforeAnnouncing)
+	c.announced = true
+	return c.Catalog.AnnounceDrop(ctx, d)
+}
+
+func (c *pausedCatalog) Commit(ctx context.Context, e manifest.Edit) (*manifest.Snapshot, error) {
+	if !e.DropsSamples() {
+		return c.Catalog.Commit(ctx, e)
+	}
+	c.rig.reach(beforeCommit)
+	defer c.rig.reach(afterCommit)
+	return c.Catalog.Commit(ctx, e)
+}
+
+// Append implements the pipeline's store.
+func (r *dropRig) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+	r.reach(beforeAppend)
+	return r.writer.router.Append(ctx, t, b)
+}
+
+func newDropRig(c *cluster) *dropRig {
+	r := &dropRig{cluster: c, writer: c.nodes[len(c.nodes)-1], pauses: map[string]func(){}}
+	r.midnight = (series.Day(time.Now().UnixMilli()) - 60) * series.DayMillis
+	worker := c.nodes[0]
+	paused := &pausedCatalog{Catalog: worker.catalog, rig: r}
+	o := compactor.DefaultOptions()
+	o.Catalog, o.Bucket, o.Node, o.Log = paused, c.objects, "compactor", slog.New(slog.DiscardHandler)
+	o.RetentionDelay, o.Levels.Settle, o.Levels.LateAge, o.Levels.Level0Age, o.DutyUnderLoad = 0, 0, 0, 0, 1
+	o.Rules = []plan.Rule{{Tenant: series.DefaultTenant, Resolution: dropHour, After: series.DayMillis}}
+	o.HasUnflushed = func(ctx context.Context, t series.Tenant, minT, maxT int64) (bool, error) {
+		if paused.announced {
+			paused.announced = false
+			r.reach(beforeLooking)
+			defer r.reach(afterLooking)
+		}
+		return worker.store.HasUnflushed(ctx, t, minT, maxT)
+	}
+	var err error
+	r.compactor, err = compactor.New(o)
+	c.must(err)
+	c.must(r.compactor.RunOnce(c.t.Context(), compactor.OnceOptions{Expire: true})) // It accepts the rule.
+
+	o.Catalog = r.writer.catalog
+	admission := retention.NewAdmission(o.RetentionOptions())
+	admission.SetRules(o.Rules)
+	cancelDrops := func(ctx context.Context, t series.Tenant, minT, maxT int64) (*manifest.Snapshot, error) {
+		r.requests++
+		if r.outage != nil {
+			return nil, r.outage
+		}
+		return r.writer.catalog.CancelDrops(ctx, t, minT, maxT)
+	}
+	r.pipeline = pipeline.New(pipeline.Options{
+		Store: r, Downsampled: &pipeline.Downsampled{Horizon: admission.DropHorizon, CancelDrops: cancelDrops, EachDropped: r.writer.store.EachDropped},
+	})
+	return r
+}
+
+// nextDay writes and flushes a new series in another month. Its values are not round, so that sums depend on their order.
+func (r *dropRig) nextDay(name string) {
+	r.name, r.midnight, r.base = name, r.midnight-40*series.DayMillis, nil
+	for i := range int64(24 * 60) {
+		if t := i * dropMinute; t <= 10*dropHour+10*dropMinute || t >= 10*dropHour+50*dropMinute {
+			r.base = append(r.base, series.Sample{T: r.midnight + t, V: 0.1 * float64(i%7)})
+		}
+	}
+	r.wantStored(r.base...)
+	r.flushAll()
+}
+
+func (r *dropRig) flushAll() { r.must(r.writer.store.FlushAll(r.t.Context())) }
+
+func (r *dropRig) compact() { r.must(r.compactor.Settle(r.t.Context())) }
+
+// dropAll completes the drop, and checks how many samples are left.
+func (r *dropRig) dropAll(want int) {
+	r.t.Helper()
+	r.flushAll()
+	r.compact()
+	if raw, aggregated := r.count(); raw != 0 || aggregated != want {
+		r.t.Errorf("%s: %d raw and %d downsampled samples are left, want 0 and %d", r.name, raw, aggregated, want)
+	}
+}
+
+func (r *dropRig) inGap() series.Sample {
+	return series.Sample{T: r.midnight + 10*dropHour + 30*dropMinute, V: 100}
+}
+
+func (r *dropRig) selector() []*labels.Matcher {
+	return []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "series", r.name)}
+}
+
+// send returns how many samples were acknowledged, and how many were rejected as downsampled.
+func (r *dropRig) send(samples ...series.Sample) (acknowledged, rejected int, err error) {
+	key := series.AppendKeyLabel(series.AppendKeyLabel(nil, "series", r.name), labels.MetricName, "m") // Not in the stored order.
+	batch := &series.Batch{Entries: []series.Entry{{Key: key, Samples: int32(len(samples))}}, Samples: samples}
+	w, err := r.pipeline.Append(r.t.Context(), series.DefaultTenant, batch)
+	for _, one := range w.Rejected {
+		if one.Reason == series.ReasonDownsampled {
+			rejected += one.Count
+		}
+	}
+	return w.Acknowledged().Samples, rejected, err
+}
+
+func (r *dropRig) wantRejected(n int, samples ...series.Sample) {
+	r.t.Helper()
+	if acknowledged, rejected, err := r.send(samples...); err != nil || rejected != n || acknowledged != len(samples)-n {
+		r.t.Errorf("%s: %d of %d samples were acknowledged and %d rejected, want %d rejected; error %v", r.name, acknowledged, len(samples), rejected, n, err)
+	}
+}
+
+func (r *dropRig) wantStored(samples ...series.Sample) {
+	r.t.Helper()
+	r.wantRejected(0, samples...)
+}
+
+func (r *dropRig) delete(from, to int64) error {
+	_, err := r.writer.store.Delete(r.t.Context(), series.DefaultTenant, r.midnight+from, r.midnight+to, r.selector())
+	return err
+}
+
+// count returns the samples that a query sees.
+func (r *dropRig) count() (raw, aggregated int) {
+	q := series.Query{Matchers: r.selector(), MinT: r.midnight - series.DayMillis, MaxT: r.midnight + 3*series.DayMillis}
+	set, err := r.writer.store.SelectAggregates(r.t.Context(), series.DefaultTenant, aggregate.Query{Query: q, Resolution: dropHour, OnlyDropped: true})
+	r.must(err)
+	defer set.Close()
+	for set.Next() {
+		var samples series.Samples
+		var rows aggregate.Buckets
+		r.must(set.At().Read(&samples, &rows))
+		raw += samples.Len()
+		for _, n := range rows.Counts {
+			aggregated += int(n)
+		}
+	}
+	r.must(set.Err())
+	return raw, aggregated
+}
+
+func TestDropIsOrderedWithWritesAndDeletes(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T) *cluster{
+		"one node":       func(t *testing.T) *cluster { return newCluster(t, 1) },
+		"three replicas": func(t *testing.T) *cluster { return newCluster(t, 3) },
+		"the job runs on another shard": func(t *testing.T) *cluster {
+			c := newShards(t, 3, 2)
+			c.connected()
+			c.must(c.nodes[0].ring.SetShardCount(t.Context(), 2))
+			c.must(c.nodes[0].ring.Pin(t.Context(), series.DefaultTenant, manifest.Placement{Shards: []int{1}}))
+			return c
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				c := start(t)
+				c.connected()
+				r := newDropRig(c)
+				for _, step := range []string{beforeAnnouncing, beforeLooking, afterLooking, beforeCommit} {
+					r.interrupt(step, "write", 1, func() { r.wantStored(r.inGap()) })
+					r.interrupt(step, "write and flush", 1, func() { r.wantStored(r.inGap()); r.flushAll() })
+					r.interrupt(step, "delete", -3, func() { r.must(r.delete(3*dropHour-dropMinute, 3*dropHour+dropMinute)) })
+				}
+				r.interrupt(afterCommit, "write and delete", 0, func() {
+					r.wantRejected(1, r.inGap())
+					if err := r.delete(3*dropHour-dropMinute, 3*dropHour+dropMinute); !errors.Is(err, manifest.ErrDropped) {
+						t.Errorf("a delete of parts of two intervals: %v", err)
+					}
+				})
+				r.dropDuringWrite()
+				r.crashAfterAnnouncing()
+			})
+		})
+	}
+}
+
+// interrupt pauses the drop of a new day for an action that changes its number of samples.
+func (r *dropRig) interrupt(step, what string, change int, action func()) {
+	r.nextDay(what + " " + step)
+	r.pauses[step] = action
+	r.compact()
+	if len(r.pauses) > 0 {
+		r.t.Fatalf("%s: the step was not reached", r.name)
+	}
+	r.dropAll(len(r.base) + change)
+}
+
+func (r *dropRig) dropDuringWrite() {
+	r.nextDay("a drop between the check of a write and its append")
+	r.pauses[beforeAppend] = func() { r.dropAll(len(r.base)) }
+	if _, _, err := r.send(r.inGap()); !errors.Is(err, series.ErrBackfillPaused) {
+		r.t.Errorf("%s: got %v, want a retryable error", r.name, err)
+	}
+	r.wantRejected(1, r.inGap())
+	r.flushAll()
+}
+
+func (r *dropRig) crashAfterAnnouncing() {
+	r.nextDay("the announcement of a job that has stalled")
+	ctx, c := r.t.Context(), r.nodes[0].catalog
+	stalled := manifest.Drop{ID: "stalled", Tenant: series.DefaultTenant, MinT: r.midnight, MaxT: r.midnight + series.DayMillis - 1}
+	r.must(c.AnnounceDrop(ctx, stalled))
+	r.wantStored(r.inGap())
+	if _, err := c.Commit(ctx, manifest.Edit{Token: "stalled", Drop: &stalled}); !errors.Is(err, catalog.ErrDropCancelled) {
+		r.t.Errorf("%s: its commit returned %v", r.name, err)
+	}
+	r.must(c.AnnounceDrop(ctx, stalled))
+	r.dropAll(len(r.base) + 1)
+}
+
+func TestWritesToDownsampledDays(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newDropRig(newCluster(t, 1))
+		r.nextDay("m")
+		marker := series.Sample{T: r.midnight + series.DayMillis - 1000, V: math.Float64frombits(value.StaleNaN)}
+		r.wantStored(marker)
+		r.dropAll(len(r.base))
+
+		r.wantStored(append(slices.Clone(r.base), marker)...)
+		for block := range slices.Chunk(r.base[:600], 120) { // As in a TSDB, each ends just before the last sample of an interval.
+			r.wantStored(block...)
+		}
+		hour := slices.Clone(r.base[1:61])
+		r.wantRejected(28, hour[:29]...) // Only the first one is known.
+		hour[30].V += 1e-6
+		r.wantRejected(58, hour...)
+		r.wantRejected(1, series.Sample{T: hour[0].T, V: 5})
+		r.wantRejected(1, series.Sample{T: marker.T - 1, V: 5})
+		r.dropAll(len(r.base))
+
+		between := series.Sample{T: r.midnight + dropHour + 1, V: 5}
+		r.wantRejected(1, between, r.inGap())
+		r.dropAll(len(r.base) + 1)
+		r.must(r.delete(10*dropHour+1, 11*dropHour))
+		r.wantStored(r.inGap())
+		r.dropAll(len(r.base) + 1 - 21 + 1)
+
+		r.requests, r.outage = 0, series.Errorf(series.ErrCorrupt, "no catalog")
+		now := time.Now().UnixMilli()
+		r.wantStored(series.Sample{T: now, V: 1}, series.Sample{T: now - 22*dropHour, V: 1})
+		if r.requests > 0 {
+			t.Errorf("a write of recent samples made %d requests", r.requests)
+		}
+		if _, _, err := r.send(between); !errors.Is(err, series.ErrOverload) || errors.Is(err, series.ErrCorrupt) {
+			t.Errorf("an old sample without a catalog: got %v, want a retryable error", err)
+		}
+	})
+}
+
+func TestDeleteOfDownsampledDataIsExact(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newDropRig(newCluster(t, 1))
+		r.nextDay("m")
+		marker := int64(series.DayMillis - 1000)
+		r.wantStored(series.Sample{T: r.midnight + marker, V: math.Float64frombits(value.StaleNaN)})
+		beforeDrop := r.writer.catalog.Snapshot().Version()
+		r.dropAll(len(r.base))
+		describe := func(from, to int64) string {
+			text := func(t int64) string { return time.UnixMilli(r.midnight + t).UTC().Format(time.RFC3339Nano) }
+			return fmt.Sprintf("is from %s to %s", text(from), text(to))
+		}
+		for name, tt := range map[string]struct {
+			from, to int64
+			advice   []string
+		}{
+			"two minutes":           {3*dropHour - dropMinute, 3*dropHour + dropMinute, []string{describe(2*dropHour+dropMinute, 4*dropHour)}},
+			"only a marker":         {marker, marker, []string{describe(23*dropHour+dropMinute, marker)}},
+			"around whole interval": {90 * dropMinute, 210 * dropMinute, []string{describe(61*dropMinute, 4*dropHour), describe(2*dropHour+1, 181*dropMinute-1)}},
+		} {
+			err := r.delete(tt.from, tt.to)
+			if !errors.Is(err, manifest.ErrDropped) || !errors.Is(err, series.ErrInvalid) {
+				t.Fatalf("%s: got %v", name, err)
+			}
+			for _, want := range tt.advice {
+				if !strings.Contains(err.Error(), want) {
+					t.Errorf("%s: %q lacks %q", name, err, want)
+				}
+			}
+		}
+		other := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "series", "other")}
+		r.must(r.writer.store.CheckDelete(t.Context(), series.DefaultTenant, r.midnight+marker, math.MaxInt64, other))
+		if err := r.writer.store.CheckDelete(t.Context(), series.DefaultTenant, r.midnight+marker, math.MaxInt64, other, r.selector()); !errors.Is(err, manifest.ErrDropped) {
+			t.Errorf("a request whose second selector splits an interval: %v", err)
+		}
+		late := manifest.Tombstone{ID: "late", Tenant: series.DefaultTenant, Cause: manifest.Deleted, Matchers: r.selector(), MinT: r.midnight + marker, MaxT: math.MaxInt64}
+		edit := manifest.Edit{Token: "late", Tombstones: []manifest.Tombstone{late}, RangeChecked: &beforeDrop}
+		if _, err := r.writer.catalog.Commit(t.Context(), edit); !errors.Is(err, catalog.ErrDroppedSinceCheck) {
+			t.Errorf("a delete that was checked before the drop: %v", err)
+		}
+		r.dropAll(len(r.base))
+
+		r.must(r.delete(2*dropHour+1, 181*dropMinute-1))
+		r.dropAll(len(r.base) - 60)
+		r.must(r.delete(61*dropMinute, 4*dropHour))
+		r.dropAll(len(r.base) - 180)
+	})
+}
