@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"herringbone/sql/duck"
+	"herringbone/sql/scan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
 	"herringbone/storage/limits"
@@ -13,6 +14,9 @@ import (
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
+
+// DownsamplingAdvice ends the message for a table that cannot have all selected rows.
+const DownsamplingAdvice = scan.PromQLAdvice
 
 // Failure describes an error for a client.
 type Failure struct {

@@ -29,8 +29,7 @@ type progress struct {
 	notNull   []int // and no NULL in these columns.
 	steps     *scan.Steps
 
-	done  int   // Steps that ran.
-	cut   int64 // Of the newest of them.
+	done  int // Steps that ran.
 	tried []string
 }
 
@@ -156,7 +155,11 @@ func (q *query) eachStep(p *progress, try func(last bool) (enough bool, err erro
 			continue
 		}
 		enough := false
-		if err = q.relations[0].Show(step); err == nil {
+		err = q.relations[0].Show(step)
+		if remaining, ok := p.steps.Remaining(step, err); ok {
+			return q.tryRemaining(p, remaining, try, err)
+		}
+		if err == nil {
 			enough, err = try(step.Last)
 		}
 		if p.steps.Abandon(step, err) {
@@ -168,10 +171,21 @@ func (q *query) eachStep(p *progress, try func(last bool) (enough bool, err erro
 	return errors.New("BUG: a progressive evaluation without a last step")
 }
 
-// reached records a step for EXPLAIN and the warnings.
+// tryRemaining tries the raw samples that are left of a step, and returns incomplete unless they are enough.
+func (q *query) tryRemaining(p *progress, remaining scan.Step, try func(last bool) (bool, error), incomplete error) error {
+	p.tried[len(p.tried)-1] = remaining.String()
+	if err := q.relations[0].Show(remaining); err != nil {
+		return err
+	}
+	if enough, err := try(false); enough || err != nil {
+		return err
+	}
+	return incomplete
+}
+
+// reached records a step for EXPLAIN.
 func (p *progress) reached(step scan.Step) {
 	p.done++
-	p.cut = step.Cut
 	p.tried = append(p.tried, step.String())
 }
 

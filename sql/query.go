@@ -115,6 +115,7 @@ func (q *query) shown(err error) error {
 	if q.statement != nil && d.Position >= 0 {
 		d.Position = q.statement.Origin(d.Position) + q.command.Offset
 	}
+	q.explainIncrease(d)
 	if d.Class == duck.OutOfMemory {
 		q.engine.metrics.limit("memory")
 	}
@@ -229,11 +230,7 @@ func (q *query) run() (*Answer, error) {
 	if q.command.Explain {
 		return q.explain()
 	}
-	a, err := q.answer()
-	if err == nil {
-		q.warnAboutDownsampling()
-	}
-	return a, err
+	return q.answer()
 }
 
 // parseSelect checks the parse tree of the statement or of one of its subqueries.

@@ -6,7 +6,6 @@ import (
 	"math"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"herringbone/sql/plan"
@@ -90,10 +89,9 @@ func (q *query) needs() scan.Needs {
 }
 
 // current makes the statement's one check that the node is current. It comes before tables are looked up, so that a lagging
-// replica finds a new metric, and because aggregates are only in files, whose reads make no check.
+// replica finds a new metric.
 func (q *query) current() error {
-	needsCheck := func(ref syntax.Table) bool { return !q.statement.Describe || strings.Contains(ref.Name, "@") }
-	if !slices.ContainsFunc(q.samplesRefs(), needsCheck) {
+	if q.statement.Describe || len(q.samplesRefs()) == 0 {
 		return nil
 	}
 	set, err := q.engine.opts.Store.Unflushed(q.ctx, q.tenant, series.Query{MinT: math.MaxInt64, MaxT: math.MinInt64})

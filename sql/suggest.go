@@ -2,9 +2,14 @@ package sql
 
 import (
 	"errors"
+	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 
 	"herringbone/sql/duck"
+	"herringbone/sql/plan"
+	"herringbone/sql/scan"
 	"herringbone/sql/syntax"
 )
 
@@ -28,3 +33,18 @@ func (q *query) suggestColumns(text string, err error) {
 		qualified.Message += heading + candidates
 	}
 }
+
+// explainIncrease replaces the binder's error for the column increase of a table of intervals. DuckDB would suggest increase_within,
+// whose sum is not what the caller wants.
+func (q *query) explainIncrease(d *duck.Error) {
+	i := slices.IndexFunc(q.relations, func(r *scan.Table) bool { return r.Resolution() > 0 })
+	firstLine, _, _ := strings.Cut(d.Message, "\n")
+	if d.Class != duck.Binder || i < 0 || !unknownIncrease.MatchString(firstLine) {
+		return
+	}
+	d.Message = fmt.Sprintf("table %q does not have a column named increase. For the total growth of a counter, use "+
+		"SELECT sum(value) FROM promql(%s, now(), now(), '1m'). The column %s has only the growth from the first to the last sample of each interval",
+		q.relations[i].Name(), syntax.QuoteText("increase("+q.relations[i].Selector()+"[30d])"), plan.IncreaseColumn)
+}
+
+var unknownIncrease = regexp.MustCompile(`(?i)column (named )?"increase"`)

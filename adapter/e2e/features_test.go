@@ -124,7 +124,7 @@ func TestStartTimestamps(t *testing.T) {
 	if _, err := n.do(http.MethodPost, "/-/compact", "", nil); err != nil {
 		t.Fatal(err)
 	}
-	if a := n.mustSQL(`SELECT count(*) FROM "c_total@5m"`); fmt.Sprint(a.Rows[0][0]) == "0" {
+	if a := n.mustSQL("SELECT count(*) FROM system.files WHERE kind = 'aggregates-5m'"); fmt.Sprint(a.Rows[0][0]) == "0" {
 		t.Error("there are no aggregates")
 	}
 	check("with aggregates")

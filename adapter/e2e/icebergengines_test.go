@@ -133,37 +133,8 @@ func rowsText(rows [][]any) string {
 
 // compare checks counts and sums under several filters in every engine.
 func (e *engines) compare(t *testing.T, h *icebergHistory) {
-	at := func(day, minutes int) string {
-		return "'" + time.UnixMilli(h.midnight(day, minutes)).UTC().Format("2006-01-02T15:04:05") + "+00:00'"
-	}
-	ownNames := strings.NewReplacer("label_pod", `"label_Pod"`, "service_name", `"service.name"`)
-	filters := []string{
-		"time >= " + at(1, 7), "time > " + at(0, 15) + " AND time <= " + at(2, 0), "time = " + at(2, 0),
-		"pod = 'db'", "label_pod = 'api'", "service_name IN ('api', 'db') AND time < " + at(2, -3), "pod IS NULL", "pod != 'db' AND pod IS NOT NULL",
-	}
-	for _, c := range []struct {
-		table, own, first, second string
-		filters                   []string
-	}{
-		{"samples", "samples", "value", "count", append([]string{"true", "__name__ = 'up'", "l230 = 'v'", "label_value = 'db'", "value > 60", "count > 50"}, filters...)},
-		{"samples_5m", `"temperature@5m"`, "increase", "count", []string{"true", filters[1], filters[2], filters[4]}},
-	} {
-		for _, filter := range c.filters {
-			statement := func(millis, table, filter string) string {
-				return fmt.Sprintf("SELECT count(*), sum(%s), sum(%s), sum(%s(time) %% 86400000)::DOUBLE FROM %s WHERE %s", c.first, c.second, millis, table, filter)
-			}
-			want := rowsText(h.mustSQL(statement("epoch_ms", c.own, ownNames.Replace(filter))).Rows)
-			for engine, rows := range map[string][][]any{
-				"Spark":     e.call(t, "spark", statement("unix_millis", c.table, filter)),
-				"DuckDB":    e.call(t, "duckdb", statement("epoch_ms", c.table, filter)),
-				"PyIceberg": e.call(t, "pyiceberg", "default", c.table, strings.ReplaceAll(filter, "__name__", `"__name__"`), c.first, c.second),
-			} {
-				if got := rowsText(rows); got != want {
-					t.Errorf("%s, %s WHERE %s: got %s, want %s", engine, c.table, filter, got, want)
-				}
-			}
-		}
-	}
+	filters := append(h.filters(), "__name__ = 'up'", "l230 = 'v'", "label_value = 'db'", "value > 60", "count > 50")
+	e.compareSums(t, h, "samples", "samples", "value", filters)
 	// Engines can answer the first statement from the manifests alone.
 	for _, statement := range []string{"SELECT count(*), min(time), max(time) FROM samples", icebergManual(t, "owners", "")} {
 		want := rowsText(h.mustSQL(statement).Rows)
@@ -181,6 +152,43 @@ func (e *engines) compare(t *testing.T, h *icebergHistory) {
 	}
 }
 
+func (e *engines) compareDownsampled(t *testing.T, h *icebergHistory) {
+	filters := h.filters()
+	const own = `(SELECT * RENAME (increase_within AS increase) FROM "temperature@5m")`
+	e.compareSums(t, h, "samples_5m", own, "increase", []string{filters[0], filters[2], filters[3], filters[5]})
+}
+
+// filters returns conditions on the columns that all Iceberg tables have.
+func (h *icebergHistory) filters() []string {
+	at := func(day, minutes int) string {
+		return "'" + time.UnixMilli(h.midnight(day, minutes)).UTC().Format("2006-01-02T15:04:05") + "+00:00'"
+	}
+	return []string{
+		"true", "time >= " + at(1, 7), "time > " + at(0, 15) + " AND time <= " + at(2, 0), "time = " + at(2, 0),
+		"pod = 'db'", "label_pod = 'api'", "service_name IN ('api', 'db') AND time < " + at(2, -3), "pod IS NULL", "pod != 'db' AND pod IS NOT NULL",
+	}
+}
+
+// compareSums compares the totals of a column and of count, in an Iceberg table and in the node's own.
+func (e *engines) compareSums(t *testing.T, h *icebergHistory, table, own, column string, filters []string) {
+	ownNames := strings.NewReplacer("label_pod", `"label_Pod"`, "service_name", `"service.name"`)
+	for _, filter := range filters {
+		statement := func(millis, table, filter string) string {
+			return fmt.Sprintf("SELECT count(*), sum(%s), sum(count), sum(%s(time) %% 86400000)::DOUBLE FROM %s WHERE %s", column, millis, table, filter)
+		}
+		want := rowsText(h.mustSQL(statement("epoch_ms", own, ownNames.Replace(filter))).Rows)
+		for engine, rows := range map[string][][]any{
+			"Spark":     e.call(t, "spark", statement("unix_millis", table, filter)),
+			"DuckDB":    e.call(t, "duckdb", statement("epoch_ms", table, filter)),
+			"PyIceberg": e.call(t, "pyiceberg", "default", table, strings.ReplaceAll(filter, "__name__", `"__name__"`), column, "count"),
+		} {
+			if got := rowsText(rows); got != want {
+				t.Errorf("%s, %s WHERE %s: got %s, want %s", engine, table, filter, got, want)
+			}
+		}
+	}
+}
+
 // TestInteropIceberg runs the manual's configuration and recipes in real engines. make test-interop installs them.
 func TestInteropIceberg(t *testing.T) {
 	tier.In(t, tier.Interop)
@@ -188,6 +196,7 @@ func TestInteropIceberg(t *testing.T) {
 	t.Run("local disk", func(t *testing.T) {
 		h := newIcebergHistory(t, "")
 		e.connect(t, h.address, "ignored", "")
+		h.runDownsampled(func() { e.compareDownsampled(t, h) })
 		h.run(func() { e.compare(t, h) })
 	})
 	t.Run("S3", func(t *testing.T) {
@@ -195,6 +204,7 @@ func TestInteropIceberg(t *testing.T) {
 		h := newIcebergHistory(t, overS3(s3, "a/b"))
 		e.connect(t, h.address, "ignored", s3)
 		e.call(t, "spark", "SET spark.sql.iceberg.vectorization.enabled=false") // Iceberg has two readers.
+		h.runDownsampled(func() { e.compareDownsampled(t, h) })
 		h.run(func() { e.compare(t, h) })
 	})
 	t.Run("tokens", func(t *testing.T) {

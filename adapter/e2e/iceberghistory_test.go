@@ -107,6 +107,18 @@ func (h *icebergHistory) expire() {
 	h.oldest = 1
 }
 
+// runDownsampled calls check while the downsampled files are up to date, first without and then with a tombstone. At other times,
+// SQL computes rows that engines do not have.
+func (h *icebergHistory) runDownsampled(check func()) {
+	h.write()
+	h.post("/-/compact")
+	check()
+	h.post("/api/v1/admin/tsdb/delete_series?" + url.Values{
+		"match[]": {`{pod="db"}`}, "start": {seconds(time.UnixMilli(h.midnight(1, -10) + 1))}, "end": {seconds(time.UnixMilli(h.midnight(1, 10)))},
+	}.Encode())
+	check()
+}
+
 // run calls check after each of three rounds. They end with overlapping files and tombstones, except for the first.
 func (h *icebergHistory) run(check func()) {
 	compact := func() { h.post("/-/compact") }

@@ -113,11 +113,10 @@ func (n *runningNode) compareSamples(table icebergtest.Table) {
 		"__name__", "instance", "time", "value", "count", "sum", "pod", "label_pod", "service_name", "label_value", "l230")
 }
 
-func (n *runningNode) compareTables() {
+func (n *runningNode) compareDownsampled() {
 	n.t.Helper()
-	n.compareSamples(n.loadTable("default", "samples").read(n.t))
 	n.compareTable(n.loadTable("default", "samples_5m").read(n.t),
-		`SELECT instance, epoch_ms(time), count, min, max, sum, first, last, epoch_ms(first_time), epoch_ms(last_time), increase FROM "temperature@5m"`,
+		`SELECT instance, epoch_ms(time), count, min, max, sum, first, last, epoch_ms(first_time), epoch_ms(last_time), increase_within FROM "temperature@5m"`,
 		"instance", "time", "count", "min", "max", "sum", "first", "last", "first_time", "last_time", "increase")
 }
 
@@ -128,7 +127,13 @@ func TestIcebergTables(t *testing.T) {
 	h := newIcebergHistory(t, "")
 	first := h.loadTable("default", "samples")
 	rows := first.read(t).Rows
-	h.run(h.compareTables)
+	h.runDownsampled(h.compareDownsampled)
+	h.run(func() { h.compareSamples(h.loadTable("default", "samples").read(t)) })
+	for _, row := range h.loadTable("default", "samples_5m").read(t).Rows {
+		if begin, ok := row["first_time"].(int64); !ok || begin < h.midnight(0, 12) {
+			t.Fatalf("samples_5m has an expired row: %v", row)
+		}
+	}
 	if again := first.read(t).Rows; !cmp.Equal(rows, again) {
 		t.Errorf("a replaced snapshot has changed from %d rows to %d", len(rows), len(again))
 	}

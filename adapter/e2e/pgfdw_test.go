@@ -283,7 +283,7 @@ func (r *fdwRig) checkGapRecipe(t *testing.T) {
 	wantRows(t, r.direct, "1740", "SELECT count(interpolated) FROM ("+recipe+") filled")
 }
 
-// checkWarnings acts as postgres_fdw, because a foreign table needs downsampled data to get a warning.
+// checkWarnings acts as postgres_fdw, because a foreign table cannot call promql().
 func (r *fdwRig) checkWarnings(t *testing.T) {
 	const doubtful = "SELECT * FROM promql('increase(m[30d])', '2026-01-01', '2026-03-01', INTERVAL 1 MONTH)"
 	c := connectPgx(t, r.node.dsn("default", r.token)+"&search_path=pg_catalog")

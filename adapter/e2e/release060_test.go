@@ -76,7 +76,11 @@ func TestRelease060(t *testing.T) {
 func (n *runningNode) checkResponses(t *testing.T, responses []releasedResponse) {
 	t.Helper()
 	for _, want := range responses {
-		if diff := want.diff(t, n.withToken(want.Token).mustDo(http.MethodGet, want.Path, "", "")); diff != "" {
+		body, ok := want.request(t, n)
+		if !ok {
+			continue
+		}
+		if diff := want.diff(t, body); diff != "" {
 			t.Errorf("%s (-released +now):\n%.3000s", want.Path, diff)
 		}
 	}

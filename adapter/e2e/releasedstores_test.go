@@ -170,7 +170,7 @@ func (r releasedStore) check(t *testing.T, n *runningNode) {
 		t.Errorf("settings of team-a: %s, error %v", settings, err)
 	}
 	for _, want := range r.Responses {
-		body := n.withToken(want.Token).mustDo(http.MethodGet, want.Path, "", "")
+		body, _ := want.request(t, n)
 		if want.Path == "/api/v1/alerts" {
 			body = strings.ReplaceAll(body, `,"tenant":"team-a"`, "") // The release did not have this field.
 		}

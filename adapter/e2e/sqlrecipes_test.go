@@ -136,7 +136,7 @@ func TestSQLRecipes(t *testing.T) {
 	n.flush()
 	await(t, "samples to be dropped", 3*time.Minute, func() error {
 		n.mustDo(http.MethodPost, "/-/compact", "", "")
-		if left := n.mustSQL("SELECT time FROM samples WHERE time < '2026-04-10' LIMIT 1").Rows; len(left) > 0 {
+		if left := n.mustSQL("SELECT min_time FROM system.files WHERE kind = 'samples' AND min_time < '2026-04-10'").Rows; len(left) > 0 {
 			return fmt.Errorf("there is a sample at %v", left)
 		}
 		return nil
@@ -147,8 +147,8 @@ func TestSQLRecipes(t *testing.T) {
 
 	const firstToLast = marchHours - recipeScrape
 	const endOfMarch = "2026-03-31T22:00:00Z"
-	r.check(r.find("lag(last) OVER series"), [][]any{{"shop", 3 * firstToLast, endOfMarch}, {"unpriced", 3 * firstToLast, endOfMarch}})
-	const asInIceberg = `(SELECT *, 'http_requests_total' AS __name__ FROM "http_requests_total@1h")`
+	r.check(r.find("lag(last) OVER series"), [][]any{{"shop", 3 * firstToLast}, {"unpriced", 3 * firstToLast}})
+	const asInIceberg = `(SELECT * RENAME (increase_within AS increase), 'http_requests_total' AS __name__ FROM "http_requests_total@1h")`
 	r.check(strings.Replace(r.find("FROM samples_5m"), "samples_5m", asInIceberg, 1), [][]any{{"api", 1000*firstToLast + 500, endOfMarch}})
 }
 
@@ -207,7 +207,7 @@ func (r recipeChecker) checkRecent() {
 	r.check(r.find("AS team"), [][]any{{nil, 15.0, 6.0}, {"shop", 10.0, 4.0}, {"unpriced", 4.0, 4.0}})
 	perSize := recipeMemory(recipeNow - 12 + recipeScrape/2)
 	r.check(r.find("gib_per_container"), [][]any{{"shop", "web", 1.5 * perSize}, {"unpriced", "web", 3 * perSize}})
-	r.check(`SELECT count(DISTINCT __series__) FROM "http_requests_total@1h" SEMI JOIN http_requests_total USING (__series__)`, [][]any{{2.0}})
+	r.check(`SELECT count(DISTINCT __series__) FROM "http_requests_total@1h" SEMI JOIN (FROM http_requests_total WHERE time > '2026-04-20') USING (__series__)`, [][]any{{2.0}})
 	r.check("SELECT DISTINCT instance, bytes_per_goroutine FROM ("+r.find("bytes_per_goroutine")+")", [][]any{{"a", 5.0}})
 }
 

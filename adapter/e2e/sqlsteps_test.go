@@ -38,7 +38,7 @@ func TestSQLStepsAgreeOnTwoShards(t *testing.T) {
 	}
 	c.start(adapterBinary)
 	c.fill()
-	for round := range tier.Size(2, 2, 8) { // More flushes would start a compaction, which changes the downsampled rows.
+	for round := range tier.Size(2, 2, 8) {
 		c.change(float64(round))
 		c.checkPlans()
 		for _, restriction := range [][]string{nil, {"extra_filters[]", c.pick(`{job!="b"}`, `{host=~"h[0-8]"}`)}} {
@@ -86,7 +86,7 @@ func (c *stepComparison) fill() {
 		for _, n := range c.replicas() {
 			_, _ = n.do(http.MethodPost, "/-/compact", "", nil) // Only the result matters, not which node compacts.
 		}
-		a, err := c.queryNode.sqlRows(`SELECT (SELECT sum(count) FROM "m@1h") = count(*) FROM m`)
+		a, err := c.queryNode.sqlRows("SELECT count(DISTINCT year(min_time)) = 3 FROM system.files WHERE kind = 'aggregates-1h'")
 		if err == nil && fmt.Sprint(a.Rows) != "[[true]]" {
 			err = fmt.Errorf("got %v", a.Rows)
 		}

@@ -18,10 +18,10 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-// sqlWarnings returns the Warning headers for a statement that may read only the series of some selectors.
-func (s *server) sqlWarnings(statement string, selectors ...string) string {
+// sqlWarnings returns the Warning headers for a statement.
+func (s *server) sqlWarnings(statement string) string {
 	s.t.Helper()
-	res, err := s.client.Get(s.url("/api/v1/sql?" + url.Values{"query": {statement}, "extra_filters[]": selectors}.Encode()))
+	res, err := s.client.Get(s.url("/api/v1/sql?" + url.Values{"query": {statement}}.Encode()))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -69,89 +69,71 @@ downsampling:
 			replica.flush()
 			_, _ = replica.do(http.MethodPost, "/-/compact", "", nil) // Only the result matters, not which node compacts.
 		}
-		a, err := n.sqlRows(`SELECT count(*), (SELECT count(*) FROM "m@5m") FROM m`)
-		if err == nil && fmt.Sprint(a.Rows) != "[[2 1]]" {
-			err = fmt.Errorf("got %v", a.Rows)
+		a, err := n.sqlRows("SELECT count(DISTINCT kind) FROM system.files WHERE kind <> 'samples'")
+		if err == nil && fmt.Sprint(a.Rows) != "[[2]]" {
+			err = fmt.Errorf("got %v kinds of aggregates", a.Rows)
 		}
-		if err != nil {
-			return err
-		}
-		// The late sample below makes these rows outdated.
-		got := n.sqlWarnings(`FROM "m@5m"`, `{team="kept"}`) +
-			n.sqlWarnings(`FROM "m@5m" WHERE team = 'kept'`) +
-			n.sqlWarnings(`FROM "m@1h"`) +
-			n.sqlWarnings(`SELECT increase, first, last FROM "m@1h"`) +
-			n.sqlWarnings(`SELECT max - min AS increase FROM "m@1h" ORDER BY increase`)
-		if got != "" {
-			return fmt.Errorf("complete rows have the warnings %q", got)
-		}
-		return nil
+		return err
 	})
 	write(old.Add(time.Minute)) // The period now has raw and dropped samples of one series.
 	for _, replica := range cluster.replicas() {
 		replica.flush()
 	}
 	write(time.Now())
+	checkDroppedSamples(t, n)
 	checkWarningConditions(t, n)
 	checkWarningProtocols(t, n)
 }
 
-const droppedWarning = "use promql(), which reads all resolutions"
-
-// checkedWarnings repeats a statement while its check for dropped samples times out, as it can on a busy machine.
-func checkedWarnings(t *testing.T, run func() string) (warnings string) {
-	t.Helper()
-	await(t, "the check for dropped samples to finish", 5*time.Minute, func() error {
-		warnings = run()
-		if strings.Contains(warnings, "downsampled data was slow or unavailable") {
-			return errors.New(warnings)
-		}
-		return nil
-	})
-	return warnings
-}
-
-func checkWarningConditions(t *testing.T, n *clientNode) {
-	const increase, fixed = "use promql() with increase()", "use [step()]"
+// checkDroppedSamples expects three samples of each team: one that was downsampled, a late one, and one in the memory of a shard.
+func checkDroppedSamples(t *testing.T, n *clientNode) {
+	const dropped, coarser = `dropped raw samples of table`, `query the table \"m@1h\" instead`
 	check := func(want, statement string, selectors ...string) {
 		t.Helper()
-		got := checkedWarnings(t, func() string { return n.sqlWarnings(statement, selectors...) })
-		if !strings.Contains(got, want) || want == "" && got != "" {
-			t.Errorf("%s %v: got the warnings %q, want %q", statement, selectors, got, want)
+		body, err := n.get("/api/v1/sql?" + url.Values{"query": {statement}, "extra_filters[]": selectors, "format": {"jsonl"}}.Encode())
+		if got := fmt.Sprint(string(body), err); !strings.Contains(got, want) {
+			t.Errorf("%s %v: got %s, want %s", statement, selectors, got, want)
 		}
 	}
-	check(droppedWarning, "FROM m")
-	check(droppedWarning, "SELECT count(*) FROM samples")
-	check(droppedWarning, "FROM m WHERE team = 'dropped' AND time::date = '2024-03-10'")
-	check(droppedWarning, "FROM m ORDER BY time LIMIT 1")
-	check(droppedWarning, "FROM m ORDER BY time DESC LIMIT 100")
-	check(`may lack rows`, `FROM "m@5m"`)
-	check(`may lack rows`, `FROM "m@5m"`, `{team=~"dropped|kept"}`)
-	check(`may lack rows`, `FROM "m@5m" WHERE time = '2024-03-10 12:00:00'`)
-	check("", `FROM "m@5m" WHERE time > '2024-03-11'`)
-	check("", "FROM m ORDER BY time DESC LIMIT 1")
-	check("", "FROM m WHERE team <> 'dropped'")
-	check("", "FROM m WHERE time::date IN ('2024-03-09', '2024-03-11')")
-	check("", "DESCRIBE m")
+	const raw, fine = "SELECT count(*) AS n FROM m", `SELECT sum(count)::int AS n FROM "m@5m"`
+	check(dropped, raw)
+	check(dropped, "SELECT count(*) FROM samples")
+	check(dropped, raw, `{team="dropped"}`)
+	check(dropped, raw, `{team="kept"}`, `{team=~"d.*",a=""}`)
+	check(dropped, "FROM m ORDER BY time DESC LIMIT 100")
+	check(`{"n":3}`, "SELECT count(*) AS n FROM (FROM m ORDER BY time DESC LIMIT 3)")
+	check(`{"n":6}`, raw+" WHERE team <> 'dropped'")
+	check(`{"n":0}`, raw+" WHERE team = 'dropped'", `{team="kept"}`)
+	check(`{"n":6}`, raw, `{team="kept"}`, `{team=~"r.*",a=""}`)
 
-	check(droppedWarning, "FROM m", `{team="dropped"}`)
-	check(droppedWarning, "FROM m", `{team="kept"}`, `{team=~"d.*",a=""}`)
-	check("", "FROM m", `{team="kept"}`)
-	check("", "FROM m WHERE team = 'dropped'", `{team="kept"}`)
-	check("", "FROM samples", `{team="kept"}`, `{team=~"r.*",a=""}`)
+	check(`{"n":9}`, `SELECT sum(count)::int AS n FROM "m@1h"`)
+	check(coarser, fine)
+	check(coarser, fine, `{team=~"dropped|kept"}`)
+	check(`{"n":3}`, fine+" WHERE time > '2024-03-11'")
+	check(`{"n":3}`, fine, `{team="kept"}`)
+	check(`{"n":6}`, fine, `{team="kept"}`, `{team=~"r.*",a=""}`)
+}
 
-	check(increase, `SELECT sum(Increase) FROM (FROM "m@1h")`)
-	check(increase, `SELECT sum(increase), first(min, time), last(max, time) FROM "m@1h"`)
-	check(`may lack rows`, `FROM "m@1h"`)
-	check(increase, `SELECT sum(increase) AS increase FROM "m@1h" ORDER BY increase`)
+// fixedWindow is a statement with a warning, and useStep is a part of that.
+const (
+	fixedWindow = "SELECT * FROM promql('increase(m[30d])', '2025-03-01', '2025-05-01', INTERVAL 1 MONTH)"
+	useStep     = "use [step()]"
+)
 
+func checkWarningConditions(t *testing.T, n *clientNode) {
+	check := func(want, statement string) {
+		t.Helper()
+		if got := n.sqlWarnings(statement); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: got the warnings %q, want %q", statement, got, want)
+		}
+	}
 	const months = "', '2024-03-01', '2024-05-01', INTERVAL 1 MONTH)"
-	check(fixed, "FROM promql('increase(m[30d])"+months)
-	check(fixed, "FROM promql_buckets('last_over_time(h[1d:1h])"+months)
+	check(useStep, "FROM promql('increase(m[30d])"+months)
+	check(useStep, "FROM promql_buckets('last_over_time(h[1d:1h])"+months)
 	check("", "FROM promql('increase(m[step()]) + increase(m[23h]) + increase(m[range()] @ end())"+months)
 	check("", "FROM promql('increase(m[30d])', '2024-03-01', '2024-05-01', INTERVAL 1 DAY)")
-	check(fixed, "FROM promql('increase(m[30d])', '2024-04-01', '2024-04-01', INTERVAL 1 MONTH)")
-	check(fixed, "FROM promql('increase(m[30d])', '2024-08-01', '2024-09-01', '1 month')")
+	check(useStep, "FROM promql('increase(m[30d])', '2024-04-01', '2024-04-01', INTERVAL 1 MONTH)")
+	check(useStep, "FROM promql('increase(m[30d])', '2024-08-01', '2024-09-01', '1 month')")
 	check("", "FROM promql('increase(m[step()])', '2024-04-01', '2024-04-01', INTERVAL 1 MONTH)")
 
 	check("day 28 or later in the session's time zone, UTC", "FROM promql('1', '2026-03-01T00:00:00+01:00', '2026-06-01', INTERVAL 1 MONTH)")
@@ -172,18 +154,18 @@ func checkWarningProtocols(t *testing.T, n *clientNode) {
 	}
 	defer func() { _ = c.Close(t.Context()) }()
 	for _, script := range []string{
-		"SELECT * FROM m", "COPY (SELECT * FROM m) TO STDOUT", "BEGIN; DECLARE c CURSOR FOR SELECT * FROM m; FETCH 1 FROM c; FETCH 1 FROM c; COMMIT",
+		"%s", "COPY (%s) TO STDOUT", "BEGIN; DECLARE c CURSOR FOR %s; FETCH 1 FROM c; FETCH 1 FROM c; COMMIT",
 	} {
-		got := checkedWarnings(t, func() string {
-			notices = ""
-			if err := c.Exec(t.Context(), script).Close(); err != nil {
-				t.Fatalf("%s: %v", script, err)
-			}
-			return notices
-		})
-		if strings.Count(got, droppedWarning) != 1 {
-			t.Errorf("%s: got the notices %q", script, got)
+		notices = ""
+		if err := c.Exec(t.Context(), fmt.Sprintf(script, fixedWindow)).Close(); err != nil || strings.Count(notices, useStep) != 1 {
+			t.Errorf("%s: got the notices %q, and the error %v", script, notices, err)
 		}
+		if err := c.Exec(t.Context(), fmt.Sprintf(script, "SELECT * FROM m")).Close(); !strings.Contains(fmt.Sprint(err), "dropped raw samples") {
+			t.Errorf("%s: got the error %v for dropped samples", script, err)
+		}
+	}
+	if err := c.Exec(t.Context(), "ROLLBACK").Close(); err != nil {
+		t.Fatal(err)
 	}
 
 	for _, tt := range []struct{ zone, expr, start, step, want string }{
@@ -203,7 +185,7 @@ func checkWarningProtocols(t *testing.T, n *clientNode) {
 		}
 	}
 
-	if got := checkedWarnings(t, func() string { return flightWarnings(t, n, "FROM m") }); !strings.Contains(got, droppedWarning) {
+	if got := flightWarnings(t, n, fixedWindow); !strings.Contains(got, useStep) {
 		t.Errorf("Flight SQL: got the warnings %s", got)
 	}
 }

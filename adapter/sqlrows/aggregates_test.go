@@ -30,8 +30,13 @@ type unit struct {
 	series    map[string]*aggregate.Buckets // By labels as text.
 }
 
-// addUnit commits a file of a unit.
+// addUnit commits a file of a unit whose samples were dropped.
 func (r *rig) addUnit(u unit, all map[string]labels.Labels, resolution int64) {
+	r.t.Helper()
+	r.commitUnit(u, all, resolution, true)
+}
+
+func (r *rig) commitUnit(u unit, all map[string]labels.Labels, resolution int64, dropped bool) {
 	r.t.Helper()
 	ctx := r.t.Context()
 	r.tokens++
@@ -62,7 +67,7 @@ func (r *rig) addUnit(u unit, all map[string]labels.Labels, resolution int64) {
 	_, err = r.catalog.Commit(ctx, manifest.Edit{Token: id, Add: []manifest.File{{
 		ID: id, Tenant: tenant, Kind: manifest.Aggregates(resolution), Day: u.day, Days: int(u.days), Level: 2, Name: id + ".parquet",
 		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC, Rows: meta.Rows, Series: meta.Series,
-		MinT: meta.MinT, MaxT: meta.MaxT, MinName: meta.MinName, MaxName: meta.MaxName, Writer: "x", Created: 1,
+		MinT: meta.MinT, MaxT: meta.MaxT, MinName: meta.MinName, MaxName: meta.MaxName, Writer: "x", Created: 1, SamplesDropped: dropped,
 	}}, Tables: []manifest.Table{{Tenant: tenant, Metric: "c", Labels: []string{"Zone", "job", "min"}}}})
 	if err != nil {
 		r.t.Fatal(err)
@@ -154,7 +159,7 @@ func (h aggregates) tables(name string) {
 	columns := h.mustAsk(sql.Request{SQL: "SELECT column_name, column_type FROM (DESCRIBE " + name + ")"})
 	want := []string{
 		"time|TIMESTAMP WITH TIME ZONE", "count|BIGINT", "min|DOUBLE", "max|DOUBLE", "sum|DOUBLE", "first|DOUBLE", "last|DOUBLE",
-		"first_time|TIMESTAMP WITH TIME ZONE", "last_time|TIMESTAMP WITH TIME ZONE", "increase|DOUBLE", "Zone|VARCHAR", "job|VARCHAR", "label_min|VARCHAR",
+		"first_time|TIMESTAMP WITH TIME ZONE", "last_time|TIMESTAMP WITH TIME ZONE", "increase_within|DOUBLE", "Zone|VARCHAR", "job|VARCHAR", "label_min|VARCHAR",
 	}
 	if diff := gocmp.Diff(want, columns); diff != "" {
 		h.t.Error(diff)
@@ -265,7 +270,7 @@ func (h aggregates) check(name string, units []unit, where string) {
 		})
 	}
 	slices.Sort(want)
-	const columns = `epoch_ms(time), count, min, max, sum, first, last, epoch_ms(first_time), epoch_ms(last_time), increase, coalesce(Zone, ''), coalesce(job, ''), coalesce(label_min, '')`
+	const columns = `epoch_ms(time), count, min, max, sum, first, last, epoch_ms(first_time), epoch_ms(last_time), increase_within, coalesce(Zone, ''), coalesce(job, ''), coalesce(label_min, '')`
 	got := h.mustAsk(sql.Request{SQL: "SELECT " + columns + " FROM " + name + where})
 	slices.Sort(got)
 	if diff := gocmp.Diff(want, got, equateEmpty); diff != "" {

@@ -23,15 +23,14 @@ const hour = int64(3_600_000)
 
 // addDays commits a file of aggregates for each of some days, which count from start. Every series has a sample at midnight,
 // so two consecutive files share an interval. Later samples are three per interval, and some are staleness markers.
-func (r *rig) addDays(rng *rand.Rand, resolution int64, all []labels.Labels, days ...int64) {
-	for _, ls := range all { // A restricted caller sees only the tables of series that have samples.
-		r.write(point{ls, start, 1})
-	}
+// Hourly rows have replaced the samples, and daily rows are derived from them.
+func (r *rig) addDays(rng *rand.Rand, all []labels.Labels, days ...int64) {
 	for _, d := range days {
+		daily := unit{start/day + d, 1, map[string]*aggregate.Buckets{}}
 		u, byName := unit{start/day + d, 1, map[string]*aggregate.Buckets{}}, map[string]labels.Labels{}
 		for _, ls := range all {
 			var s series.Samples
-			for at := int64(0); at < day; at += resolution / 3 {
+			for at := int64(0); at < day; at += hour / 3 {
 				v := float64(rng.IntN(1000))
 				if at > 0 && rng.IntN(10) == 0 {
 					v = math.Float64frombits(value.StaleNaN)
@@ -39,19 +38,20 @@ func (r *rig) addDays(rng *rand.Rand, resolution int64, all []labels.Labels, day
 				s.Times, s.Values = append(s.Times, start+d*day+at), append(s.Values, v)
 			}
 			byName[ls.String()], u.series[ls.String()] = ls, &aggregate.Buckets{}
-			aggregate.Append(u.series[ls.String()], &s, resolution)
+			aggregate.Append(u.series[ls.String()], &s, hour)
+			daily.series[ls.String()] = &aggregate.Buckets{}
+			aggregate.Append(daily.series[ls.String()], &s, day)
 		}
-		r.addUnit(u, byName, resolution)
+		r.addUnit(u, byName, hour)
+		r.commitUnit(daily, byName, day, false)
 	}
 }
 
 func TestDownsampledStepsReturnTheRowsOfAWholeScan(t *testing.T) {
 	inBothStores(t, func(t *testing.T, r *rig, emptyCache func()) {
 		rng, all := seed.Rand(t), stepSeries()
-		for _, resolution := range []int64{hour, day} {
-			r.addDays(rng, resolution, all, 1, 0, 2)
-			r.addDays(rng, resolution, all[1:], 4, 5) // One series has ended.
-		}
+		r.addDays(rng, all, 1, 0, 2)
+		r.addDays(rng, all[1:], 4, 5) // One series has ended.
 		// Each of these ends among the rows at a midnight that two files share.
 		for _, statement := range []string{
 			`FROM "c@1h" ORDER BY time DESC, job, Zone LIMIT 170`,
@@ -98,7 +98,7 @@ func (r *rig) checkFirstRows(request sql.Request, limit int) {
 func TestDownsampledPagesAreThoseOfTheWholeScan(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
-	r.addDays(seed.Rand(t), hour, stepSeries(), 0, 1, 2, 3)
+	r.addDays(seed.Rand(t), stepSeries(), 0, 1, 2, 3)
 	for _, offset := range []int{0, 150, 300, 600} {
 		r.sameAsWhole(sql.Request{SQL: fmt.Sprint(`FROM "c@1h" LIMIT 50 OFFSET `, offset)})
 	}
@@ -106,7 +106,7 @@ func TestDownsampledPagesAreThoseOfTheWholeScan(t *testing.T) {
 
 func TestDownsampledLimitReadsOnlyTheFilesItNeeds(t *testing.T) {
 	locallyAndInABucket(t, func(t *testing.T, r tappedRig) {
-		r.addDays(r.rng, hour, append(stepSeries(), jobSeries("billing", mark)), 0, 1, 2, 3, 4, 5)
+		r.addDays(r.rng, append(stepSeries(), jobSeries("billing", mark)), 0, 1, 2, 3, 4, 5)
 		for statement, want := range map[string]int{
 			`FROM "c@1h" LIMIT 10`:                                     1,
 			`FROM "c@1h" LIMIT 300`:                                    2,

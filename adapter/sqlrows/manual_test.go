@@ -14,19 +14,16 @@ import (
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/sql"
-	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 )
 
 // sqlExample matches an SQL code block, or a quoted statement in a command or program.
 var sqlExample = regexp.MustCompile("(?s:```sql\n(.*?)```)" + `|"(?:query=)?(SELECT [^"\n]+)"|'(SELECT [^'\n]+)'`)
 
-// manualStatements returns the statements that the manual sends to a node. All their parameters are job names.
-func manualStatements(t *testing.T) (statements []string) {
-	top, _ := filepath.Glob("../../docs/*.md")
-	pages, _ := filepath.Glob("../../docs/*/*.md")
+// statementsIn returns the statements that some pages send to a node. All their parameters are job names.
+func statementsIn(t *testing.T, pages ...string) (statements []string) {
 	bind := strings.NewReplacer("$1", "'node'", "$job", "'node'", "= ?", "= 'node'")
-	for _, page := range append(append(pages, top...), "../../README.md") {
+	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -38,6 +35,11 @@ func manualStatements(t *testing.T) (statements []string) {
 	return statements
 }
 
+var manualMetrics = []string{
+	"up", "go_goroutines", "herringbone_http_requests_total",
+	"process_cpu_seconds_total", "process_max_fds", "process_open_fds", "process_resident_memory_bytes",
+}
+
 // fillManualMetrics gives each of the manual's metrics more rows than are read by index: in a recent file of its own, and in older
 // files that they share.
 func (r *rig) fillManualMetrics(rng *rand.Rand, days int64) {
@@ -47,10 +49,7 @@ func (r *rig) fillManualMetrics(rng *rand.Rand, days int64) {
 		return labels.FromStrings("__name__", name, "job", "node", "instance", "a", "handler", "/", "code", "200")
 	}
 	for age := range days {
-		for _, name := range []string{
-			"up", "go_goroutines", "herringbone_http_requests_total",
-			"process_cpu_seconds_total", "process_max_fds", "process_open_fds", "process_resident_memory_bytes",
-		} {
+		for _, name := range manualMetrics {
 			b := &series.Batch{Entries: []series.Entry{{Key: series.AppendKey(nil, labelsOf(name)), Samples: samples}}}
 			for i := range int64(samples) {
 				b.Samples = append(b.Samples, series.Sample{T: now - age*day - samples + i, V: rng.Float64()})
@@ -64,24 +63,30 @@ func (r *rig) fillManualMetrics(rng *rand.Rand, days int64) {
 		}
 		r.flush()
 	}
-	const resolution = 300_000
-	var downsampled aggregate.Buckets
-	aggregate.Append(&downsampled, &series.Samples{Times: []int64{start + 1}, Values: []float64{1}}, resolution)
-	r.addUnit(unit{start / day, 1, map[string]*aggregate.Buckets{"": &downsampled}}, map[string]labels.Labels{"": labelsOf("go_goroutines")}, resolution)
+	for _, name := range manualMetrics {
+		r.write(point{labelsOf(name), start + 1, 1})
+	}
+	r.flush()
 }
 
-// Every file of samples is larger than the cache, and the rows of a metric in it exceed sql.max_temp.
+// Every file of samples is larger than the cache, and the rows of a metric in it exceed sql.max_temp. The oldest samples are dropped.
 func TestManualOnABucketLargerThanTheCache(t *testing.T) {
 	t.Parallel()
 	r := newRemoteRig(t, 100<<10, 100<<10)
 	r.fillManualMetrics(seed.Rand(t), tier.Size[int64](1, 3, 10))
-	statements := manualStatements(t)
-	if len(statements) < 20 {
-		t.Errorf("found only %d statements", len(statements))
-	}
-	for _, statement := range statements {
-		if rows, err := r.ask(sql.Request{SQL: statement}); err != nil || len(rows) == 0 {
-			t.Errorf("%s: got %d rows: %v", statement, len(rows), err)
+	check := func(statements []string, least int) {
+		if len(statements) < least {
+			t.Errorf("found only %d statements", len(statements))
+		}
+		for _, statement := range statements {
+			if rows, err := r.ask(sql.Request{SQL: statement}); err != nil || len(rows) == 0 {
+				t.Errorf("%s: got %d rows: %v", statement, len(rows), err)
+			}
 		}
 	}
+	check(statementsIn(t, "../../README.md"), 1) // They are for a new installation.
+	r.downsample(0, 5*minute, true)
+	top, _ := filepath.Glob("../../docs/*.md")
+	pages, _ := filepath.Glob("../../docs/*/*.md")
+	check(statementsIn(t, append(pages, top...)...), 20)
 }

@@ -21,7 +21,6 @@ import (
 	"herringbone/internal/tier"
 	"herringbone/promql"
 	"herringbone/sql"
-	"herringbone/storage/aggregate"
 	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/manifest"
@@ -110,18 +109,10 @@ func (r tappedRig) plantMarks() {
 		all = append(all, jobSeries([]string{"shop", "web"}[i%2], fmt.Sprintf("%c%d", 'a'+r.rng.IntN(26), i)))
 		all = append(all, jobSeries("billing", fmt.Sprintf("%c%d-%s", 'a'+r.rng.IntN(26), i, mark)))
 	}
-	byName := map[string]labels.Labels{}
 	for d := range int64(2) {
 		r.writeNoise(r.rng, start+d*day, day, 6000, all...)
-		u := unit{start/day + d, 1, map[string]*aggregate.Buckets{}}
-		for _, ls := range all {
-			byName[ls.String()], u.series[ls.String()] = ls, &aggregate.Buckets{}
-			samples := series.Samples{Times: []int64{start + d*day + 1, start + d*day + day/2}, Values: []float64{r.rng.Float64(), 1}}
-			aggregate.Append(u.series[ls.String()], &samples, 3_600_000)
-		}
-		r.addUnit(u, byName, 3_600_000)
 	}
-	r.flush()
+	r.downsample(1, hour, false)
 	r.writeNoise(r.rng, start, day, 100, all...)
 	// A view lists the values of Zone for which this delete hides rows.
 	r.hide(manifest.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchRegexp, "Zone", ".+")}, MinT: start, MaxT: start + 1 + r.rng.Int64N(day/9)})
@@ -140,7 +131,7 @@ func TestRestrictedWorkerGetsNoHiddenSeries(t *testing.T) {
 		for i, c := range []struct{ table, statement string }{
 			{"c", digest + "FROM %s"},
 			{"samples", digest + "FROM %s"},
-			{`"c@1h"`, "SELECT time, sum, job, Zone FROM %s ORDER BY ALL"},
+			{`"c@1h"`, "SELECT time, sum, job, Zone FROM %s WHERE time > '2026-01-02' AND time < '2026-01-03' ORDER BY ALL"},
 			{"c", digest + "FROM %s WHERE time >= '2026-01-03'"},                                // Many unflushed rows.
 			{"c", digest + "FROM %s WHERE time >= '2026-01-03 23:00:00'"},                       // Few unflushed rows.
 			{"c", digest + "FROM %s WHERE time BETWEEN '2026-01-02' AND '2026-01-02 01:00:00'"}, // Read by index.

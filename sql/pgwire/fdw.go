@@ -48,24 +48,28 @@ var refusalCodes = []string{notSupported, syntaxError, undefinedFunction, invali
 // withFDWAdvice tells a user of postgres_fdw how to avoid a refusal. Other advice in the message may not work for that user,
 // because PostgreSQL rewrites expressions and lacks DuckDB's functions.
 func (c *conn) withFDWAdvice(e *pgError) *pgError {
-	if !c.settings.servesFDW() || !slices.Contains(refusalCodes, e.code) {
+	if !c.settings.servesFDW() {
 		return e
 	}
+	return adviseFDW(e)
+}
+
+func adviseFDW(e *pgError) *pgError {
 	advised := *e
-	advised.message = strings.TrimRight(e.message, ".\n") +
-		". To compute the expression in PostgreSQL, read the foreign table in a subquery with OFFSET 0"
+	if cause, lacksRows := strings.CutSuffix(e.message, sql.DownsamplingAdvice); lacksRows { // A foreign table cannot call a function.
+		advised.message = cause + ". postgres_fdw does not send now(), so write time > (SELECT now() - interval '1 day')"
+	} else if slices.Contains(refusalCodes, e.code) {
+		advised.message = strings.TrimRight(e.message, ".\n") +
+			". To compute the expression in PostgreSQL, read the foreign table in a subquery with OFFSET 0"
+	}
 	return &advised
 }
 
 // errFDWNotice replaces a notice that a construct may have another meaning than in PostgreSQL.
 func errFDWNotice(message string) error { return errorf(notSupported, "%s", message) }
 
-// errFDWIncomplete replaces the warning about an incomplete result. A foreign table cannot call promql().
+// errFDWIncomplete replaces the warning about an incomplete result.
 func errFDWIncomplete(message string) error {
-	if cause, ok := strings.CutSuffix(message, sql.DownsamplingAdvice); ok {
-		message = cause + `; import a coarser table such as "metric@1h", or narrow the time filter. ` +
-			"postgres_fdw does not send now(), so write time > (SELECT now() - interval '1 day')"
-	}
 	return errorf(fdwError, "%s. To accept all incomplete results without a warning, "+
 		"give the foreign server OPTIONS (options '-c client_min_messages=error')", message)
 }

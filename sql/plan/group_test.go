@@ -130,7 +130,7 @@ func TestAggregateColumns(t *testing.T) {
 	}
 	want := []string{
 		"time TIMESTAMPTZ", "count BIGINT", "min DOUBLE", "max DOUBLE", "sum DOUBLE", "first DOUBLE", "last DOUBLE", "first_time TIMESTAMPTZ",
-		"last_time TIMESTAMPTZ", "increase DOUBLE", "job VARCHAR", "label_First VARCHAR", "label_min VARCHAR", "label_value VARCHAR",
+		"last_time TIMESTAMPTZ", "increase_within DOUBLE", "job VARCHAR", "label_First VARCHAR", "label_min VARCHAR", "label_value VARCHAR",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)

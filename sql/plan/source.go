@@ -48,6 +48,9 @@ type Source struct {
 	Unflushed bool
 	Except    []series.TimeRange
 
+	// Computed: it is a file of intervals that the node has made for this statement.
+	Computed bool
+
 	// Each calls fn for the matching series that have samples in the range, until it returns false. Series that are hidden
 	// are left out. fn must not keep them.
 	Each func(minT, maxT int64, fn func(block.Ref) bool) error
@@ -359,12 +362,16 @@ func Steps(ordered []*Source, desc bool) []Step {
 			}
 			return append(steps, last)
 		}
-		s := Step{Count: n, Cut: ordered[n].MaxT + 1}
-		if !desc {
-			s.Cut = ordered[n].MinT - 1
-		}
-		steps = append(steps, s)
+		steps = append(steps, StepBefore(ordered, n, desc))
 	}
+}
+
+// StepBefore returns the step that reaches furthest without needing ordered[n] or a later source.
+func StepBefore(ordered []*Source, n int, desc bool) Step {
+	if desc {
+		return Step{Count: n, Cut: ordered[n].MaxT + 1}
+	}
+	return Step{Count: n, Cut: ordered[n].MinT - 1}
 }
 
 // distinct is the least number of sources, at least n, after which the next one
@@ -438,10 +445,13 @@ func (v *View) fromAggregates(files []*Source) string {
 	union := false
 	for i, c := range v.Table.Columns {
 		expression := syntax.QuoteName(c.Name)
-		if c.Kind == Label {
+		switch {
+		case c.Kind == Label:
 			some := true
 			expression, some = labelFrom(c.Label, files)
 			union = union || !some
+		case c.Name == IncreaseColumn:
+			expression = syntax.QuoteName(StoredIncrease)
 		}
 		list = append(list, expression+" AS "+v.inner(i))
 	}
@@ -471,7 +481,7 @@ func (v *View) joined(rows, where string) string {
 		"max":   "COALESCE(max(a_max) FILTER (WHERE NOT isnan(a_max)), max(a_max))",
 		"first": "arg_min(a_first, a_first_time)", "last": "arg_max(a_last, a_first_time)",
 		"first_time": "min(a_first_time)", "last_time": "max(a_last_time)",
-		"increase": "CASE WHEN count(*) = 1 THEN any_value(a_increase) WHEN isinf(" + growth + ") AND (" + resets + ") <> 0 THEN 'NaN'::DOUBLE ELSE " + growth + " + (" + resets + ") END",
+		IncreaseColumn: "CASE WHEN count(*) = 1 THEN any_value(a_increase_within) WHEN isinf(" + growth + ") AND (" + resets + ") <> 0 THEN 'NaN'::DOUBLE ELSE " + growth + " + (" + resets + ") END",
 	}
 	var list, keys []string
 	for i, c := range v.Table.Columns {

@@ -341,12 +341,20 @@ func (t *Table) noRows() string {
 // the bucket, nor labels, and their types.
 var aggregates = []struct{ name, kind string }{
 	{"count", "BIGINT"}, {"min", "DOUBLE"}, {"max", "DOUBLE"}, {"sum", "DOUBLE"}, {"first", "DOUBLE"}, {"last", "DOUBLE"},
-	{"first_time", "TIMESTAMPTZ"}, {"last_time", "TIMESTAMPTZ"}, {"increase", "DOUBLE"},
+	{"first_time", "TIMESTAMPTZ"}, {"last_time", "TIMESTAMPTZ"}, {IncreaseColumn, "DOUBLE"},
 }
+
+const (
+	// IncreaseColumn has the growth from the first to the last sample of an interval.
+	IncreaseColumn = "increase_within"
+	// StoredIncrease is its name in files. No column of a table has that name, because sum(increase) would seem to be the growth of
+	// a counter, but lack the growth between intervals.
+	StoredIncrease = "increase"
+)
 
 // reservedInAggregates are no names of labels in a table of aggregates.
 var reservedInAggregates = func() []string {
-	names := slices.Clone(reserved)
+	names := append(slices.Clone(reserved), StoredIncrease)
 	for _, a := range aggregates {
 		names = append(names, a.name)
 	}

@@ -29,6 +29,7 @@
 //	a step with few rows in all    read by series index, as an Arrow table         indexed.go
 //	a small part of a data file    an extract: a new file with only these rows     extract.go, extractcache.go
 //	a file with a hidden series    extracts, always                                isolate.go
+//	intervals that no file has     a private file, computed by the node            intervals.go
 //	any other data file            whole, after its checksum is verified           provide.go, verify.go
 //
 // If the statement uses __series__, a view over files also gets a table with the labels and key of each series (serieskey.go).
@@ -37,6 +38,8 @@
 //
 // choose.go makes these choices, and has all of their thresholds. A choice affects the cost of a statement, the order of unsorted
 // rows and the rounding of sums, but not which rows it sees.
+//
+// A step fails if it would lack samples that downsampling has dropped (dropped.go).
 //
 // # Label restrictions
 //

@@ -81,6 +81,11 @@ func (st *Statement) explainScan(b *lines, r *Table, sources []*plan.Source, ind
 			b.add(indent, "ParquetExec: unflushed rows=%d, time=%s", s.Rows, plan.Span(s.MinT, s.MaxT))
 			continue
 		}
+		if s.Computed {
+			b.add(indent, "ComputeExec: rows=%d of %d series that have no up-to-date file, size=%s, time=%s",
+				s.Rows, s.File.Series, human.Bytes(s.File.Size), plan.Span(s.MinT, s.MaxT))
+			continue
+		}
 		if s.Extract != nil {
 			extracts, extractedRows, extractedBytes = extracts+1, extractedRows+s.Extract.Rows, extractedBytes+s.Extract.Bytes
 			continue

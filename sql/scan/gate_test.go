@@ -31,6 +31,7 @@ type gateCase struct {
 	cached          bool // An earlier statement has left its extract in the cache.
 	restricted      bool // The selection applies a filter for the two jobs.
 	downsampled     bool // It reads the table m@5m, which has one row for each job.
+	computed        bool // No file has those rows.
 	goal            *Goal
 	table           string // The default is m.
 
@@ -58,6 +59,7 @@ var gateCases = map[string]gateCase{
 	"a required extract from a cache": {rows: 11_000, otherRows: 1, restricted: true, remote: true, cached: true, operator: "ExtractExec", files: 1},
 	"a whole downsampled file":        {rows: 1, downsampled: true, operator: "ParquetExec: level=2", files: 1},
 	"an extract of downsampled rows":  {rows: 1, otherRows: 1, downsampled: true, restricted: true, operator: "ExtractExec", files: 1},
+	"computed intervals":              {rows: 1, otherRows: 1, downsampled: true, computed: true, restricted: true, operator: "ComputeExec", files: 1},
 	"the first series of a file":      {rows: 60_000, otherRows: 1, restricted: true, goal: &Goal{Unsorted: true}, operator: "ExtractExec", files: 1},
 }
 
@@ -124,9 +126,9 @@ func (c gateCase) fill(r *rig) (cache *derivedOnly) {
 	if !c.unflushed {
 		r.flush()
 	}
-	if c.downsampled && c.otherRows > 0 {
+	if stored := c.downsampled && !c.computed; stored && c.otherRows > 0 {
 		r.addAggregates(fiveMinutes, "other", "shop", "web")
-	} else if c.downsampled {
+	} else if stored {
 		r.addAggregates(fiveMinutes, "shop", "web")
 	}
 	if c.goal != nil && !c.restricted { // A second file, so that there are steps and too many rows to read by index.

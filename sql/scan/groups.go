@@ -31,6 +31,14 @@ type group struct {
 // FindGroups finds the different values of the columns over all series that the statement needs, for a Goal with the same order.
 // It opens the index of every file.
 func (r *Table) FindGroups(columns []string, desc bool) (*Groups, error) {
+	if len(columns) == 0 && r.table.Resolution > 0 { // Opening everything would compute every period.
+		return &Groups{Count: 1, needed: math.MaxInt64, likely: math.MaxInt64}, nil
+	}
+	if len(columns) > 0 { // A whole group may have been dropped.
+		if err := r.st.checkKept(r, r.minT(), r.maxT()); err != nil {
+			return nil, err
+		}
+	}
 	keyOf, err := r.groupKey(columns)
 	if err != nil {
 		return nil, err

@@ -11,11 +11,13 @@ import (
 
 // This file finds the unflushed rows of a table. For what becomes of few, see few.go, and for the files that hold many, unflushed.go.
 
-// findUnflushed finds what is in memory of r: aggregates never are. Who only asks for columns needs
-// none.
+// findUnflushed finds what is in memory of r. Who only asks for columns needs none.
 func (st *Statement) findUnflushed(r *Table) (err error) {
-	if r.table.Resolution > 0 || st.needs.NoRows {
+	if st.needs.NoRows {
 		return nil
+	}
+	if r.table.Resolution > 0 {
+		return st.findPeriods(r)
 	}
 	facts := unflushedFacts{
 		rows: math.MaxInt64, columns: len(r.table.Columns), metrics: len(r.metrics()),

@@ -12,6 +12,7 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -28,6 +29,8 @@ type Store interface {
 	Snapshot() *manifest.Snapshot
 	// Resolutions returns the downsampled data that a read may find. See aggregate.Source.
 	Resolutions(ctx context.Context, tenant series.Tenant, q series.Query) ([]aggregate.Resolution, error)
+	// SelectIntervals returns what a table of intervals is made of, in memory and in files.
+	SelectIntervals(ctx context.Context, tenant series.Tenant, q read.IntervalQuery) (*read.Intervals, error)
 	// OpenFile returns the index of a file; release ends its use.
 	OpenFile(ctx context.Context, f *manifest.File) (r *block.Reader, release func(), err error)
 	// OpenAggregates is OpenFile for a file of aggregates.

@@ -29,17 +29,20 @@ func (st *Statement) openAll(r *Table) ([]*plan.Source, error) {
 }
 
 // open opens those of files that are not open yet and asks their series indexes.
-func (st *Statement) open(r *Table, files []*manifest.File) error {
+func (st *Statement) open(r *Table, files []*manifest.File) (err error) {
 	var todo []*manifest.File
 	for _, f := range files {
 		if _, ok := r.opened[f.ID]; !ok {
 			todo = append(todo, f)
 		}
 	}
-	st.indexes += len(todo)
-	if most := st.maxFiles; most > 0 && st.indexes > most {
-		st.node.opts.Limited("files")
-		return series.Errorf(series.ErrLimit, "the query reads more than %s (sql.max_files): %s", human.Count(most, "file"), disk.ReadLessAdvice)
+	if r.table.Resolution > 0 {
+		if todo, err = st.openPeriods(r, todo); err != nil {
+			return err
+		}
+	}
+	if err := st.countFiles(len(todo)); err != nil {
+		return err
 	}
 	var mu sync.Mutex // Guards the fields of st and r that the goroutines change.
 	g, ctx := errgroup.WithContext(st.ctx)
@@ -68,6 +71,16 @@ func (st *Statement) open(r *Table, files []*manifest.File) error {
 		})
 	}
 	return g.Wait()
+}
+
+// countFiles counts files that are about to be opened against sql.max_files.
+func (st *Statement) countFiles(n int) error {
+	st.indexes += n
+	if most := st.maxFiles; most > 0 && st.indexes > most {
+		st.node.opts.Limited("files")
+		return series.Errorf(series.ErrLimit, "the query reads more than %s (sql.max_files): %s", human.Count(most, "file"), disk.ReadLessAdvice)
+	}
+	return nil
 }
 
 // index opens the index of a file of r.

@@ -105,7 +105,7 @@ func (r *rig) addAggregates(resolution int64, jobs ...string) {
 	r.must(err)
 	for _, job := range jobs {
 		var buckets aggregate.Buckets
-		aggregate.Append(&buckets, &series.Samples{Times: []int64{start + 1}, Values: []float64{1}}, resolution)
+		aggregate.Append(&buckets, &series.Samples{Times: []int64{start}, Values: []float64{0}}, resolution)
 		r.must(w.Append(labels.FromStrings("__name__", "m", "job", job), &buckets))
 	}
 	meta, err := w.Close()

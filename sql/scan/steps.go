@@ -35,7 +35,7 @@ type Step struct {
 	sources    []*plan.Source // Open, and in the order of writing.
 	minT, maxT int64
 	how        delivery       // See chooseDelivery.
-	noMidnight bool           // It omits the downsampled rows that end at midnight. See planScanSteps.
+	anyRows    bool           // It is the beginning of an unsorted result, and need not have all rows of any time range.
 	next       []*plan.Source // What the following step adds. They need not be open.
 	text       string
 }
@@ -59,7 +59,7 @@ type Steps struct {
 	goal    Goal
 	ordered []*plan.Source // Files need not be open yet.
 	steps   []plan.Step
-	seams   bool // The whole scan returns the downsampled rows that end at midnight last.
+	whole   bool // There is only the zero Step. See mayLackSamples.
 
 	abandoned bool // See Abandon.
 }
@@ -72,6 +72,9 @@ func (r *Table) Steps(goal Goal) (steps *Steps, whyNot string, err error) {
 	} else {
 		whyNot = p.planTimeSteps()
 	}
+	if whyNot != "" && goal.Unsorted && r.mayLackSamples() {
+		return &Steps{table: r, goal: goal, whole: true}, "", nil
+	}
 	if whyNot != "" || err != nil {
 		return nil, whyNot, err
 	}
@@ -81,7 +84,21 @@ func (r *Table) Steps(goal Goal) (steps *Steps, whyNot string, err error) {
 // planTimeSteps gives p steps over ever longer time ranges, or returns why that would not help.
 func (p *Steps) planTimeSteps() (whyNot string) {
 	r := p.table
-	var sources []*plan.Source
+	sources := r.plannedSources()
+	if len(sources) < 2 && p.maxProbes() == 0 && !r.mayLackSamples() {
+		return fmt.Sprintf("the query reads only %s", human.Count(len(sources), "source"))
+	}
+	p.ordered = plan.Order(sources, p.goal.Desc)
+	p.steps = plan.Steps(p.ordered, p.goal.Desc)
+	p.stopBeforeCoarser()
+	if groups := p.goal.Groups; groups != nil { // The last step has the least nearness, so it stays.
+		p.steps = slices.DeleteFunc(p.steps, func(s plan.Step) bool { return p.goal.nearness(s.Cut) > groups.needed })
+	}
+	return ""
+}
+
+// plannedSources returns the sources of r as far as they are known without opening a file.
+func (r *Table) plannedSources() (sources []*plan.Source) {
 	for _, f := range r.files {
 		s := &plan.Source{File: f}
 		s.MinT, s.MaxT = r.rowTimes(f.MinT, f.MaxT)
@@ -90,26 +107,22 @@ func (p *Steps) planTimeSteps() (whyNot string) {
 	if r.memory != nil {
 		sources = append(sources, r.memory)
 	}
-	if len(sources) < 2 && p.maxProbes() == 0 {
-		return fmt.Sprintf("the query reads only %s", human.Count(len(sources), "source"))
-	}
-	p.ordered = plan.Order(sources, p.goal.Desc)
-	p.steps = plan.Steps(p.ordered, p.goal.Desc)
-	if groups := p.goal.Groups; groups != nil { // The last step has the least nearness, so it stays.
-		p.steps = slices.DeleteFunc(p.steps, func(s plan.Step) bool { return p.goal.nearness(s.Cut) > groups.needed })
-	}
-	return ""
+	return sources
 }
 
 // Sources returns the number of sources in the last step.
 func (p *Steps) Sources() int { return len(p.ordered) }
 
 // Max returns the greatest number of steps.
-func (p *Steps) Max() int { return len(p.steps) + p.maxProbes() }
+func (p *Steps) Max() int { return max(len(p.steps), 1) + p.maxProbes() }
 
 // All yields the steps, ending with one that is Last or with an error. It opens the files of a step only when that is requested.
 func (p *Steps) All() iter.Seq2[Step, error] {
 	return func(yield func(Step, error) bool) {
+		if p.whole {
+			yield(Step{Last: true, text: "all sources"}, nil)
+			return
+		}
 		probes := prober{Steps: p, covered: math.MaxInt64}
 		for i := range p.steps {
 			step, err := p.open(i)
@@ -158,7 +171,7 @@ func (p *Steps) open(i int) (Step, error) {
 	}
 	if p.goal.Unsorted {
 		step.kind, step.text = scanPrefix, fmt.Sprintf("sources=%d", planned.Count)
-		step.noMidnight = p.seams && !step.Last
+		step.anyRows = !step.Last
 		if planned.Head {
 			step.kind = scanHead
 		}
@@ -212,7 +225,7 @@ func (st *Statement) prefetch(r *Table, sources []*plan.Source) {
 	}
 	n := 0
 	for _, s := range sources {
-		if s.Memory() || n == prefetchFiles || r.linked(s.File) != nil {
+		if s.Memory() || n == prefetchFiles || r.linked(s.File) != nil || r.computes(s.File) != nil {
 			continue
 		}
 		n++

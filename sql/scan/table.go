@@ -3,13 +3,16 @@ package scan
 import (
 	"math"
 	"slices"
+	"strconv"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/storage/block"
 	"herringbone/storage/manifest"
+	"herringbone/storage/read"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -49,6 +52,11 @@ type Table struct {
 	viewed    bool                    // There is a view of the name.
 	hasKeys   bool                    // The worker has a table of its series. See deliverKeys.
 	groups    []plan.Group
+
+	// Only for a table of intervals. See intervals.go.
+	intervals *read.Intervals
+	periods   map[*manifest.File]*period // Of each of files.
+	seams     bool                       // Two of files may share an interval that ends at midnight.
 }
 
 // pruning counts files by what excluded them.
@@ -70,6 +78,14 @@ func (st *Statement) newTable(ref Ref) *Table {
 
 // Name returns the table's name as the statement writes it.
 func (r *Table) Name() string { return r.ref.Name }
+
+// Selector returns the table's metric as PromQL writes it.
+func (r *Table) Selector() string {
+	if model.LegacyValidation.IsValidMetricName(r.table.Metric) {
+		return r.table.Metric
+	}
+	return "{" + strconv.Quote(r.table.Metric) + "}"
+}
 
 // Columns returns all columns of the table. The caller must not modify them.
 func (r *Table) Columns() []plan.Column { return r.table.Columns }
@@ -168,8 +184,11 @@ func widened(minT, maxT, by int64) (int64, int64) {
 func (st *Statement) prune(r *Table) {
 	minT, maxT := r.times()
 	spanned := st.snapshot.Files(st.tenant, r.kind(), minT, maxT, r.matchers...)
-	r.files = slices.DeleteFunc(slices.Clone(spanned), r.skips)
-	inGaps := len(spanned) - len(r.files)
+	needed := slices.DeleteFunc(slices.Clone(spanned), r.skips)
+	inGaps := len(spanned) - len(needed)
+	if r.table.Resolution == 0 { // Otherwise findPeriods has set them.
+		r.files = needed
+	}
 	for _, p := range r.unflushed { // Written last.
 		if !r.skips(&p.file) {
 			r.files = append(r.files, &p.file)

@@ -11,19 +11,37 @@ import (
 // This file makes the view through which the statement reads a table.
 
 // Show delivers the rows of a step to the worker, and makes them the table's view. The zero Step is all rows that the statement
-// needs. The worker must not be running a query.
+// needs. The worker must not be running a query. If the step cannot be complete, the error is an *IncompleteError.
 func (r *Table) Show(step Step) error {
 	st := r.st
 	if st.needs.NoRows { // Do not wait for files.
 		return st.gate.define(st.ctx, r.table.Stub(r.view))
 	}
-	var err error
+	if step.kind == everything {
+		step.minT, step.maxT = r.minT(), r.maxT()
+	}
+	if step.anyRows {
+		return st.show(r, step)
+	}
+	if err := st.checkKept(r, step.minT, step.maxT); err != nil {
+		return err
+	}
+	if err := st.show(r, step); err != nil {
+		return err
+	}
+	// Reading by index takes a snapshot of its own, which may lack samples that were dropped after the check.
+	if r.indexed != nil && st.node.opts.Store.Snapshot().Version() != st.snapshot.Version() {
+		return st.checkKept(r, step.minT, step.maxT)
+	}
+	return nil
+}
+
+func (st *Statement) show(r *Table, step Step) (err error) {
 	switch step.kind {
 	case everything:
 		if step.sources, err = st.openAll(r); err != nil {
 			return err
 		}
-		step.minT, step.maxT = r.minT(), r.maxT()
 	case window:
 		if err := st.discardExcept(r, step.sources); err != nil { // Windows move in one direction.
 			return err
@@ -118,7 +136,7 @@ func (st *Statement) makeScan(r *Table, step Step) error {
 	r.sources = sources
 	view := plan.View{Table: r.table, MinT: step.minT, MaxT: step.maxT}
 	if r.table.Resolution > 0 {
-		view.Midnight = step.midnight()
+		view.Midnight = r.midnight(step)
 		return st.execView(r, view)
 	}
 	if r.groups, err = st.overlapGroups(r, sources); err != nil {
@@ -130,16 +148,16 @@ func (st *Statement) makeScan(r *Table, step Step) error {
 	return st.execView(r, view)
 }
 
-// midnight returns how the view of a downsampled table handles the intervals that end at midnight. Sources whose extracts turn
-// out to be empty count too, because planScanSteps has to predict the result for the last step.
-func (s Step) midnight() plan.Midnight {
+// midnight returns how the view of a downsampled table handles the intervals that end at midnight. For the whole table, that does not
+// depend on which files turn out to have rows, because the steps of planScanSteps must be its beginning.
+func (r *Table) midnight(s Step) plan.Midnight {
 	switch {
-	case s.noMidnight:
+	case !r.seams, s.kind == timeCut && !plan.Seams(s.sources):
+		return plan.MidnightAsStored
+	case s.anyRows:
 		return plan.MidnightOmitted
-	case plan.Seams(s.sources):
-		return plan.MidnightMerged
 	}
-	return plan.MidnightAsStored
+	return plan.MidnightMerged
 }
 
 // overlapGroups returns the groups of sources that have to be deduplicated.

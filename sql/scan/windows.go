@@ -17,6 +17,9 @@ const (
 // begins, because DuckDB scans a file for every window that overlaps it. It returns nil unless there are at least two.
 // They must be shown in order, because each releases the files that it does not need.
 func (r *Table) Windows(desc bool) ([]Step, error) {
+	if err := r.st.checkKept(r, r.minT(), r.maxT()); err != nil { // Before the first row is sent.
+		return nil, err
+	}
 	sources, err := r.st.openAll(r)
 	if err != nil {
 		return nil, err

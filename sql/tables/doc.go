@@ -13,8 +13,7 @@
 // schema system describes the store: metrics, labels, files, partitions, queries.
 // Staleness markers are hidden. Times are TIMESTAMPTZ, in UTC.
 //
-// "metric@5m" holds the metric's aggregates of 5 minutes, where there are files of
-// such: a row a bucket, time is its end, the other columns are count, min, max, sum,
-// first, last, first_time, last_time, increase and the labels. Samples that came after
-// they were made are not in them. A metric of that very name is shown instead.
+// "metric@5m" holds all samples of the metric, grouped into intervals of 5 minutes: time is the end of an interval, and the other
+// columns are count, min, max, sum, first, last, first_time, last_time, increase_within and the labels. It is listed only if
+// downsampling has stored such rows. A metric of that very name is shown instead.
 package tables

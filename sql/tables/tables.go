@@ -128,8 +128,8 @@ func errNoTable(name string, visible []manifest.Table) error {
 	return syntax.ErrorAt(-1, "table %q does not exist; %s, such as %s", name, advice, list)
 }
 
-// aggregates finds the table of aggregates of that name: metric@5m, if the tenant
-// has any of that resolution.
+// aggregates finds the table of intervals of that name, such as metric@5m. It exists for every resolution that a rule could have,
+// because its rows do not depend on the rules or on this node's copy of them.
 func (ts *Schema) aggregates(name string) (t plan.Table, ok bool, err error) {
 	at := strings.LastIndexByte(name, '@')
 	if at < 0 {
@@ -140,7 +140,7 @@ func (ts *Schema) aggregates(name string) (t plan.Table, ok bool, err error) {
 		return t, false, nil
 	}
 	resolution := time.Duration(d).Milliseconds()
-	if !slices.Contains(ts.resolutions(), resolution) {
+	if resolution <= 0 || series.DayMillis%resolution != 0 {
 		return t, false, nil
 	}
 	metric, err := ts.metric(name[:at])

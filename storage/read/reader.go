@@ -26,6 +26,8 @@ import (
 type Reader struct {
 	files *FileCache
 	from  Sources
+
+	coverages coverageCache
 }
 
 // NewReader returns a reader that opens files through the given cache.
