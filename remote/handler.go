@@ -43,6 +43,7 @@ type request struct {
 
 	response http.ResponseWriter
 	origin   series.Origin
+	overlap  pipeline.Overlap
 	filter   restrict.Filter
 	extra    extraLabels    // See protocol.extraLabelsOf.
 	verbatim bool           // See Write.SkipRelabel.
@@ -186,6 +187,9 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req
 	if req.origin, err = p.originOf(r); err != nil {
 		return err
 	}
+	if req.overlap, err = p.overlapOf(r, req.origin); err != nil {
+		return err
+	}
 	if req.filter, err = h.opts.Filter(r.Context()); err != nil {
 		return err
 	}
@@ -236,7 +240,7 @@ func (h *handler) submit(ctx context.Context, req *request, l *lease) error {
 	d.batch.Origin = req.origin
 	written, err := h.opts.Pipeline.Write(ctx, pipeline.Write{
 		Tenant: l.tenant, Batch: &d.batch, Rejected: d.setAside.Rejected, AllOrNothing: req.allOrNothing, Reserve: d.reserve, OnReject: req.onReject,
-		SkipRelabel: req.verbatim, Filter: req.filter, ExtraLabels: req.extra,
+		SkipRelabel: req.verbatim, Filter: req.filter, ExtraLabels: req.extra, Overlap: req.overlap,
 	})
 	req.written.Add(&written)
 	req.failedMetric = ""
@@ -250,7 +254,7 @@ func (h *handler) put(req *request) {
 	req.decoder.batch.Reset() // Histograms, exemplars and metadata belong to the store now.
 	req.response, req.decoder.spill = nil, nil
 	req.written, req.allOrNothing, req.onReject, req.onDone = series.Written{}, false, nil, nil
-	req.failedMetric = ""
+	req.failedMetric, req.overlap = "", pipeline.OverlapIgnore
 	h.scrub(req)
 	if req.size() <= maxPooled {
 		h.pool.Put(req)

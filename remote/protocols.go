@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -14,6 +15,8 @@ type protocol struct {
 	name   string // The version label of the request metrics.
 	paths  []string
 	origin series.Origin
+	// overlap applies unless the request has OverlapHeader.
+	overlap pipeline.Overlap
 	// streamed protocols read the body themselves and have no size limit. For the others, decode finds it in req.body.
 	streamed bool
 	// decode sets the bounds of its format with resetDecoder and fills the decoder's batch, which the handler then submits.
@@ -32,10 +35,10 @@ var (
 var protocols = []*protocol{
 	{name: "otlp", paths: []string{otlpPath, "/v1/metrics"}, decode: (*handler).decodeOTLP, respond: (*handler).respondOTLP},
 	{name: "influx", paths: []string{"/write", "/api/v2/write", influxV3Path}, decode: (*handler).decodeInflux, respond: (*handler).respondInflux},
-	importProtocol("json", "/api/v1/import", newJSONLines),
-	importProtocol("text", "/api/v1/import/prometheus", newTextLines),
-	importProtocol("csv", "/api/v1/import/csv", newCSVLines),
-	importProtocol("influx", "/api/v1/import/influx", newInfluxLines),
+	importProtocol("json", "/api/v1/import", pipeline.OverlapUnround, newJSONLines),
+	importProtocol("text", "/api/v1/import/prometheus", pipeline.OverlapCount, newTextLines),
+	importProtocol("csv", "/api/v1/import/csv", pipeline.OverlapIgnore, newCSVLines),
+	importProtocol("influx", "/api/v1/import/influx", pipeline.OverlapIgnore, newInfluxLines),
 }
 
 // Paths returns the paths of all protocols other than remote write.
@@ -58,6 +61,25 @@ func (p *protocol) originOf(r *http.Request) (series.Origin, error) {
 		return series.OriginImport, nil
 	default:
 		return 0, refuse(http.StatusBadRequest, "unsupported %s %.40q: the only valid value is import", OriginHeader, value)
+	}
+}
+
+// OverlapHeader is for imports of TSDB blocks, which use remote write. With the value "skip", samples in periods that their
+// series already covers are skipped. With "keep", they are stored. Both count the values that the request replaces.
+const OverlapHeader = "X-Herringbone-Overlap"
+
+func (p *protocol) overlapOf(r *http.Request, origin series.Origin) (pipeline.Overlap, error) {
+	switch value := r.Header.Get(OverlapHeader); {
+	case value == "":
+		return p.overlap, nil
+	case p != remoteWriteTwo || origin != series.OriginImport:
+		return 0, refuse(http.StatusBadRequest, "%s requires remote write 2.0 and the header %s: import", OverlapHeader, OriginHeader)
+	case value == "skip":
+		return pipeline.OverlapSkip, nil
+	case value == "keep":
+		return pipeline.OverlapCount, nil
+	default:
+		return 0, refuse(http.StatusBadRequest, "unsupported %s %.40q: the valid values are skip and keep", OverlapHeader, value)
 	}
 }
 

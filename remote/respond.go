@@ -50,8 +50,8 @@ func (h *handler) respondTwo(w http.ResponseWriter, r *http.Request, req *reques
 	return h.respondWithCounts(w, r, req, err)
 }
 
-// respondWithCounts adds the headers of remote write 2.0. They include what was dropped on purpose or overwritten, because
-// Prometheus reports any shortfall as lost samples. Two more headers report those two parts.
+// respondWithCounts adds the headers of remote write 2.0. They include what was dropped on purpose, skipped or overwritten,
+// because Prometheus reports any shortfall as lost samples. Headers of our own report those parts.
 func (h *handler) respondWithCounts(w http.ResponseWriter, r *http.Request, req *request, err error) int {
 	n, header := req.written.Acknowledged(), w.Header()
 	header.Set("X-Prometheus-Remote-Write-Samples-Written", strconv.Itoa(n.Samples))
@@ -60,6 +60,14 @@ func (h *handler) respondWithCounts(w http.ResponseWriter, r *http.Request, req 
 	dropped, overwritten := req.written.Dropped, req.written.Overwritten
 	header.Set("X-Herringbone-Samples-Dropped", strconv.Itoa(dropped.Samples+dropped.Histograms))
 	header.Set("X-Herringbone-Samples-Overwritten", strconv.Itoa(overwritten.Samples+overwritten.Histograms))
+	if req.overlap != pipeline.OverlapIgnore {
+		skipped := req.written.Skipped
+		header.Set("X-Herringbone-Samples-Skipped", strconv.Itoa(skipped.Samples+skipped.Histograms))
+		header.Set("X-Herringbone-Samples-Replaced", strconv.Itoa(req.written.Replaced))
+	}
+	if why := req.written.ReplacedUnknown; why != "" {
+		header.Add(WarningHeader, "could not count the stored values that were replaced: "+why)
+	}
 	return h.respondOne(w, r, req, err)
 }
 

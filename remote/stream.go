@@ -54,7 +54,7 @@ type importParams struct {
 }
 
 // importProtocol returns the protocol for a line format.
-func importProtocol(name, path string, newFormat func(importParams) (lineFormat, error)) *protocol {
+func importProtocol(name, path string, overlap pipeline.Overlap, newFormat func(importParams) (lineFormat, error)) *protocol {
 	decode := func(h *handler, r *http.Request, req *request, l *lease) error {
 		params, err := h.importParams(r)
 		if err != nil {
@@ -87,7 +87,7 @@ func importProtocol(name, path string, newFormat func(importParams) (lineFormat,
 		}
 		return err
 	}
-	return &protocol{name: name, paths: []string{path}, origin: series.OriginImport, streamed: true, decode: decode, respond: (*handler).respondWithCounts}
+	return &protocol{name: name, paths: []string{path}, origin: series.OriginImport, overlap: overlap, streamed: true, decode: decode, respond: (*handler).respondWithCounts}
 }
 
 // checkStored returns an error for an import in which no sample was found.
@@ -154,7 +154,7 @@ func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 		if !last {
 			if n = s.format.cut(piece); n == 0 {
 				if size >= limit {
-					return refuse(http.StatusRequestEntityTooLarge, "line %d is longer than the limit of %d bytes", s.line, max(limit, size))
+					return s.lineTooLong(max(limit, size))
 				}
 				size = min(2*size, limit)
 			}
@@ -170,6 +170,14 @@ func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 		size = max(pieceBytes, min(2*int64(len(rest)), limit)) // The next piece must hold all of rest.
 	}
 	return nil
+}
+
+func (s *stream) lineTooLong(limit int64) error {
+	var remedy string
+	if _, isJSON := s.format.(*jsonLines); isJSON {
+		remedy = "; split long series over several lines, for example by exporting from VictoriaMetrics with max_rows_per_line=100000"
+	}
+	return refuse(http.StatusRequestEntityTooLarge, "line %d is longer than the limit of %d bytes%s", s.line, limit, remedy)
 }
 
 // endsLinesWithCR reports whether a file ends its lines with a carriage return alone, as Excel for Mac can.

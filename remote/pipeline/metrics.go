@@ -13,6 +13,7 @@ type pipelineMetrics struct {
 	overwritten                    prometheus.Counter
 	deduplicated                   prometheus.Counter
 	dropped                        prometheus.Counter
+	skipped                        prometheus.Counter
 	rejected                       *prometheus.CounterVec // reason
 
 	merged    prometheus.Counter // Series, not samples.
@@ -26,6 +27,7 @@ func newPipelineMetrics(reg prometheus.Registerer, relabelCacheBytes func() floa
 		samples: written.WithLabelValues("float"), histograms: written.WithLabelValues("histogram"), exemplars: written.WithLabelValues("exemplar"),
 		overwritten:  f.Counter("overwritten_samples_total", "Samples replaced by another sample with the same series and timestamp in the same request."),
 		deduplicated: f.Counter("deduplicated_samples_total", "Samples dropped because another replica of the same HA cluster is elected."),
+		skipped:      f.Counter("skipped_samples_total", "Samples of imported TSDB blocks skipped because their series already covers that period."),
 		rejected:     f.CounterVec("rejected_samples_total", "Samples, histograms and exemplars rejected, by reason.", "reason"),
 		failovers:    f.Counter("ha_failovers_total", "Changes of the elected replica of an HA cluster that this node has seen."),
 		dropped:      relabelling.Counter("dropped_samples_total", "Samples and histograms dropped by receive_relabel_configs."),
@@ -45,6 +47,7 @@ func (m *pipelineMetrics) observe(w *series.Written) {
 	m.overwritten.Add(float64(w.Overwritten.Samples + w.Overwritten.Histograms))
 	m.deduplicated.Add(float64(w.Deduplicated.Samples + w.Deduplicated.Histograms))
 	m.dropped.Add(float64(w.Dropped.Samples + w.Dropped.Histograms))
+	m.skipped.Add(float64(w.Skipped.Samples + w.Skipped.Histograms))
 	for _, r := range w.Rejected {
 		m.rejected.WithLabelValues(string(r.Reason)).Add(float64(r.Count))
 	}

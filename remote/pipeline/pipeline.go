@@ -28,6 +28,8 @@ import (
 // Options connect a Pipeline to the rest of the node. Only Store is required.
 type Options struct {
 	Store series.Sink
+	// Stored is what imports are compared with. See Write.Overlap.
+	Stored Stored
 	// Limits enforces tenant limits.
 	Limits *limits.Limiter
 	// Meter records tenant usage.
@@ -67,8 +69,9 @@ type Settings struct {
 	LabelLimits series.Limits
 }
 
-// Pipeline is the only way into the store. Its stages are extra labels, HA deduplication, relabelling, the label filter, time bounds, downsampled
-// intervals, tenant limits, the store and forwarding; the batch's origin decides which of them apply. It is safe for concurrent use.
+// Pipeline is the only way into the store. Its stages are extra labels, HA deduplication, relabelling, the label filter, time bounds, the
+// overlap of imports, downsampled intervals, tenant limits, the store and forwarding; the batch's origin decides which of them apply.
+// It is safe for concurrent use.
 type Pipeline struct {
 	opts     Options
 	limited  series.Sink // The store behind the tenant limits.
@@ -161,6 +164,8 @@ type Write struct {
 	// timestamp, or for its labels. The valid samples are then rejected with series.ReasonAborted. Limits on active series
 	// are not covered, because each shard applies them while it stores, and neither are errors.
 	AllOrNothing bool
+	// Overlap says how an import treats the samples that its series already have.
+	Overlap Overlap
 	// SkipRelabel is for series that have been relabelled before, such as restored series.
 	SkipRelabel bool
 	// SkipForward is for samples that replace forwarded ones. Most destinations would reject them.
@@ -233,6 +238,10 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 	if err := p.checkTimes(w); err != nil {
 		return err
 	}
+	replacing, err := p.checkOverlap(ctx, w)
+	if err != nil {
+		return err
+	}
 	if origin == series.OriginLive && p.opts.CheckSpace != nil {
 		if err := p.opts.CheckSpace(allBefore(w.batch, p.opts.Now().Add(-backfillAge).UnixMilli())); err != nil {
 			return err
@@ -253,6 +262,7 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 	if err := p.confirmNotDownsampled(ctx, w, placed); err != nil {
 		return err
 	}
+	w.countReplaced(replacing)
 	w.settings.relabeler.remember(w)
 	return nil
 }

@@ -1,0 +1,337 @@
+package pipeline
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage/series"
+)
+
+// This file compares an import with the samples that its series already have. The rules are in overlaprules.go, and the reads in
+// overlapread.go.
+//
+// Nothing is locked between the read and the write. Two imports of the same series and period must therefore not run at once.
+
+// Overlap says what a write does where it meets stored samples. In all cases, the later of two values for one timestamp wins.
+type Overlap uint8
+
+const (
+	// OverlapIgnore reads nothing.
+	OverlapIgnore Overlap = iota
+	// OverlapCount stores the batch as it is, and counts the values that it replaces. So do the other two.
+	OverlapCount
+	// OverlapSkip is for scraped samples, which another replica may have stored too. See Covered.
+	OverlapSkip
+	// OverlapUnround is for sources that round values. See unrounded.
+	OverlapUnround
+)
+
+// importedSeries is one series of a batch. It can have several entries.
+type importedSeries struct {
+	id      uint64 // See seriesID.
+	key     []byte
+	entries []entryRange
+	// For counters with OverlapUnround, the times of the first and last stored sample in the range that has been searched.
+	// The first is after the last while none is known.
+	firstStored, lastStored int64
+}
+
+// entryRange locates the samples and histograms of an entry in the batch.
+type entryRange struct{ samples, sampleEnd, histograms, histogramEnd int32 }
+
+// importedSeriesBytes is the memory of an importedSeries with one entry, including its places in a map and in a selector.
+const importedSeriesBytes = 256
+
+// overlapCheck is the comparison of one batch.
+type overlapCheck struct {
+	w      *pendingWrite
+	reader storedReader
+	items  []item // Scratch.
+
+	skipped   marks // By index in w.batch.
+	replacing marks // By index in Write.Batch, because later stages filter w.batch.
+}
+
+// marks is a set of samples and histograms of a batch.
+type marks struct{ samples, histograms []bool }
+
+func (m *marks) add(b *series.Batch, it item) {
+	if m.isEmpty() {
+		m.samples, m.histograms = make([]bool, len(b.Samples)), make([]bool, len(b.Histograms))
+	}
+	if it.kind == kindSample {
+		m.samples[it.index] = true
+	} else {
+		m.histograms[it.index] = true
+	}
+}
+
+func (m *marks) isEmpty() bool { return m.samples == nil }
+
+// checkOverlap implements Write.Overlap. It must follow every stage that changes labels. The result marks the samples of
+// Write.Batch that replace a stored value, for countReplaced.
+func (p *Pipeline) checkOverlap(ctx context.Context, w *pendingWrite) (marks, error) {
+	if w.Overlap == OverlapIgnore || p.opts.Stored.Samples == nil || len(w.batch.Samples)+len(w.batch.Histograms) == 0 {
+		return marks{}, nil
+	}
+	if err := w.Reserve(importedSeriesBytes * int64(len(w.batch.Entries))); err != nil {
+		return marks{}, err
+	}
+	c := &overlapCheck{w: w, reader: storedReader{Stored: p.opts.Stored, tenant: w.Tenant}}
+	err := c.run(series.NewReadScope(ctx), p.opts.Now().UnixMilli())
+	switch {
+	case err == nil:
+		return c.replacing, c.removeSkipped()
+	case w.Overlap == OverlapCount && ctx.Err() == nil:
+		// Only a count depends on the read. Scripts push current values this way, and must not fail along with queries.
+		w.result.ReplacedUnknown = OneLine(err.Error())
+		return c.replacing, nil
+	default:
+		return marks{}, series.Errorf(series.ErrNotReady, "compare the import with stored samples: %w", err)
+	}
+}
+
+func (c *overlapCheck) run(ctx context.Context, now int64) error {
+	all, times := groupSeries(c.w.batch), timeRangeOf(c.w.batch)
+	if c.w.Overlap != OverlapCount {
+		times.MinT, times.MaxT = times.MinT-OverlapMargin, times.MaxT+OverlapMargin
+	}
+	if err := c.reader.read(ctx, selectionOf(all), times, c.compare); err != nil || c.w.Overlap != OverlapUnround {
+		return err
+	}
+	// An idle counter repeats its rounded value for days. If only the samples near a stored one got the exact value, the false
+	// reset would just move. So the neighbours of the batch are looked up however far away they are.
+	var lackNext, lackPrevious []*importedSeries
+	for _, s := range all {
+		if !isCounter(s.key) {
+			continue
+		}
+		own := c.floatRange(s)
+		if s.lastStored < own.MaxT {
+			lackNext = append(lackNext, s)
+		}
+		if s.firstStored > own.MinT {
+			lackPrevious = append(lackPrevious, s)
+		}
+	}
+	err := c.reader.readNearest(ctx, lackNext, windowsAfter(times.MaxT, now), func(s *importedSeries, stored *series.Samples) error {
+		return c.unround(s, stored, s.lastStored+1, math.MaxInt64)
+	})
+	if err != nil {
+		return err
+	}
+	return c.reader.readNearest(ctx, lackPrevious, windowsBefore(times.MinT), func(s *importedSeries, stored *series.Samples) error {
+		return c.unround(s, stored, math.MinInt64, s.firstStored-1)
+	})
+}
+
+// groupSeries returns the series of a batch that have samples or histograms.
+func groupSeries(b *series.Batch) []*importedSeries {
+	var all []*importedSeries
+	byID := map[uint64]*importedSeries{}
+	var at entryRange
+	for _, e := range b.Entries {
+		at = entryRange{at.sampleEnd, at.sampleEnd + e.Samples, at.histogramEnd, at.histogramEnd + e.Histograms}
+		if e.Samples+e.Histograms == 0 {
+			continue
+		}
+		id := seriesID(e.Key)
+		s := byID[id]
+		if s == nil {
+			s = &importedSeries{id: id, key: e.Key, firstStored: math.MaxInt64, lastStored: math.MinInt64}
+			byID[id], all = s, append(all, s)
+		}
+		s.entries = append(s.entries, at)
+	}
+	return all
+}
+
+// seriesID does not depend on the order of the labels in a key.
+func seriesID(key []byte) uint64 { return series.HashLabels(key, hashLabel) }
+
+func timeRangeOf(b *series.Batch) series.TimeRange {
+	r := series.TimeRange{MinT: math.MaxInt64, MaxT: math.MinInt64}
+	for i := range b.Samples {
+		r.MinT, r.MaxT = min(r.MinT, b.Samples[i].T), max(r.MaxT, b.Samples[i].T)
+	}
+	for i := range b.Histograms {
+		r.MinT, r.MaxT = min(r.MinT, b.Histograms[i].T), max(r.MaxT, b.Histograms[i].T)
+	}
+	return r
+}
+
+// floatRange returns the time range of the floats of a series.
+func (c *overlapCheck) floatRange(s *importedSeries) series.TimeRange {
+	r := series.TimeRange{MinT: math.MaxInt64, MaxT: math.MinInt64}
+	for _, e := range s.entries {
+		part := timeRangeOf(&series.Batch{Samples: c.w.batch.Samples[e.samples:e.sampleEnd]})
+		r.MinT, r.MaxT = min(r.MinT, part.MinT), max(r.MaxT, part.MaxT)
+	}
+	return r
+}
+
+func isCounter(key []byte) bool {
+	name, _, _ := series.FindLabel(key, metricName)
+	return bytes.HasSuffix(name, []byte("_total")) || bytes.HasSuffix(name, []byte("_sum"))
+}
+
+// workingBytes is the memory that compare needs for the imported samples, including that of Covered.
+func (s *importedSeries) workingBytes() (n int64) {
+	const bytesPerSample = 64
+	for _, e := range s.entries {
+		n += bytesPerSample * int64(e.sampleEnd-e.samples+e.histogramEnd-e.histograms)
+	}
+	return n
+}
+
+// compare applies the rules to one series, given its stored samples around the batch. A second call changes nothing.
+func (c *overlapCheck) compare(s *importedSeries, stored *series.Samples) error {
+	if c.w.Overlap == OverlapUnround && isCounter(s.key) {
+		s.firstStored, s.lastStored = stored.Times[0], stored.Times[stored.Len()-1]
+		if err := c.unround(s, stored, math.MinInt64, math.MaxInt64); err != nil {
+			return err
+		}
+	}
+	own := c.items[:0]
+	for _, e := range s.entries {
+		for i := int(e.samples); i < int(e.sampleEnd); i++ {
+			own = append(own, item{kind: kindSample, index: i, t: c.w.batch.Samples[i].T})
+		}
+		for i := int(e.histograms); i < int(e.histogramEnd); i++ {
+			own = append(own, item{kind: kindHistogram, index: i, t: c.w.batch.Histograms[i].T})
+		}
+	}
+	c.items = own
+	slices.SortFunc(own, func(a, b item) int { return cmp.Compare(a.t, b.t) })
+	c.markReplacing(own, stored)
+	if c.w.Overlap == OverlapSkip {
+		c.markCovered(own, stored)
+	}
+	return nil
+}
+
+// unround applies unrounded to the floats of a series from minT to maxT.
+func (c *overlapCheck) unround(s *importedSeries, stored *series.Samples, minT, maxT int64) error {
+	w := c.w
+	for _, e := range s.entries {
+		for i := e.samples; i < e.sampleEnd; i++ {
+			sample := w.batch.Samples[i]
+			if sample.T < minT || sample.T > maxT {
+				continue
+			}
+			v := unrounded(stored, sample.T, sample.V)
+			if math.Float64bits(v) == math.Float64bits(sample.V) {
+				continue
+			}
+			if w.batch != &w.filtered { // The caller's batch must not be modified. The copy has the same indexes.
+				if err := w.filter(nil, nil); err != nil {
+					return err
+				}
+			}
+			w.batch.Samples[i].V = v
+		}
+	}
+	return nil
+}
+
+// markCovered marks the samples that Covered skips. own is sorted by time.
+func (c *overlapCheck) markCovered(own []item, stored *series.Samples) {
+	times := make([]int64, len(own))
+	for i, it := range own {
+		times[i] = it.t
+	}
+	times = slices.Compact(times)
+	covered := Covered(stored.Times, times)
+	if covered == nil {
+		return
+	}
+	i := 0
+	for _, it := range own {
+		if it.t != times[i] {
+			i++
+		}
+		if covered[i] {
+			c.skipped.add(c.w.batch, it)
+		}
+	}
+}
+
+// markReplacing marks the samples that change a stored value. own is sorted by time.
+func (c *overlapCheck) markReplacing(own []item, stored *series.Samples) {
+	i := 0
+	for _, it := range own {
+		for i < stored.Len() && stored.Times[i] < it.t {
+			i++
+		}
+		if i < stored.Len() && stored.Times[i] == it.t && replaces(c.w.batch, it, stored, i) {
+			c.replacing.add(c.w.Batch, c.w.original(it))
+		}
+	}
+}
+
+// replaces reports whether a sample of a batch changes the value of stored sample i. A staleness marker never does.
+func replaces(b *series.Batch, it item, stored *series.Samples, i int) bool {
+	if it.kind == kindSample {
+		v, old := b.Samples[it.index].V, stored.Values[i]
+		isSame := v == old || math.IsNaN(v) && math.IsNaN(old)
+		return !value.IsStaleNaN(v) && (stored.IsHistogram(i) || !isSame)
+	}
+	h := asFloatHistogram(b.Histograms[it.index])
+	if value.IsStaleNaN(h.Sum) {
+		return false
+	}
+	// Prometheus' chunks add empty buckets to a histogram.
+	return !stored.IsHistogram(i) || !h.Copy().Compact(0).Equals(stored.Histograms[i].DecodeFloat().Compact(0))
+}
+
+func (c *overlapCheck) removeSkipped() error {
+	if c.skipped.isEmpty() {
+		return nil
+	}
+	w := c.w
+	return w.filter(nil, func(_ *series.Entry, it item) fate {
+		switch {
+		case it.kind == kindSample && c.skipped.samples[it.index]:
+			w.result.Skipped.Samples++
+			return dropped
+		case it.kind == kindHistogram && c.skipped.histograms[it.index]:
+			w.result.Skipped.Histograms++
+			return dropped
+		}
+		return kept
+	})
+}
+
+// original returns a sample or histogram of w.batch with its index in Write.Batch.
+func (w *pendingWrite) original(it item) item {
+	switch {
+	case w.batch != &w.filtered:
+	case it.kind == kindSample:
+		it.index = int(w.sampleIndex[it.index])
+	default:
+		it.index = int(w.histogramIndex[it.index])
+	}
+	return it
+}
+
+// countReplaced counts the marked samples that were stored. Later stages may have rejected the others.
+func (w *pendingWrite) countReplaced(replacing marks) {
+	if replacing.isEmpty() {
+		return
+	}
+	for i := range w.batch.Samples {
+		if replacing.samples[w.original(item{kind: kindSample, index: i}).index] {
+			w.result.Replaced++
+		}
+	}
+	for i := range w.batch.Histograms {
+		if replacing.histograms[w.original(item{kind: kindHistogram, index: i}).index] {
+			w.result.Replaced++
+		}
+	}
+}

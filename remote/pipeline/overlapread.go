@@ -1,0 +1,284 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/aggregate"
+	"herringbone/storage/budget"
+	"herringbone/storage/series"
+)
+
+// Stored gives access to the samples that imports are compared with. Its sources must not apply query limits, or count reads as
+// uses of a metric.
+type Stored struct {
+	// Samples may be nil. Write.Overlap then has no effect.
+	Samples series.Source
+	// Downsampled may be nil.
+	Downsampled aggregate.Source
+	// Memory opens a reservation of query memory. It may be nil.
+	Memory func() *budget.Reservation
+}
+
+// storedReader reads the stored samples of the series of one batch.
+type storedReader struct {
+	Stored
+	tenant series.Tenant
+}
+
+// storedVisitor receives the stored samples of a series, without staleness markers. There is at least one. They are valid until
+// it returns. It can be called twice with the same samples.
+type storedVisitor func(*importedSeries, *series.Samples) error
+
+// storedSelection is the selector for some series of a batch. It can match others too.
+type storedSelection struct {
+	wanted   []*importedSeries
+	matchers []*labels.Matcher
+	byID     map[uint64]*importedSeries // Built on first use, because most reads find nothing.
+	key      []byte                     // Scratch.
+}
+
+func selectionOf(wanted []*importedSeries) *storedSelection {
+	var selector Selector
+	for _, s := range wanted {
+		selector.Add(s.key)
+	}
+	return &storedSelection{wanted: wanted, matchers: selector.Matchers()}
+}
+
+// find returns the wanted series with the given labels, or nil.
+func (x *storedSelection) find(ls labels.Labels) *importedSeries {
+	if x.byID == nil {
+		x.byID = make(map[uint64]*importedSeries, len(x.wanted))
+		for _, s := range x.wanted {
+			x.byID[s.id] = s
+		}
+	}
+	x.key = series.AppendKey(x.key[:0], ls)
+	return x.byID[seriesID(x.key)]
+}
+
+// read calls visit for each of the series that has samples in a time range. Where raw samples were dropped, the first and the
+// last sample of each downsampled interval are all that is left, and count as stored.
+//
+// It selects all series at once, unless that needs more memory than a query may have.
+func (r *storedReader) read(ctx context.Context, selection *storedSelection, times series.TimeRange, visit storedVisitor) error {
+	err := r.readAtOnce(ctx, selection, times, visit)
+	if _, tooLarge := errors.AsType[*budget.TooLargeError](err); !tooLarge || len(selection.wanted) == 1 {
+		return err
+	}
+	half := len(selection.wanted) / 2
+	if err := r.read(ctx, selectionOf(selection.wanted[:half]), times, visit); err != nil {
+		return err
+	}
+	return r.read(ctx, selectionOf(selection.wanted[half:]), times, visit)
+}
+
+func (r *storedReader) readAtOnce(ctx context.Context, selection *storedSelection, times series.TimeRange, visit storedVisitor) (err error) {
+	if r.Memory != nil {
+		memory := r.Memory()
+		defer memory.Close()
+		ctx = budget.WithReservation(ctx, memory)
+	}
+	q := series.Query{Matchers: selection.matchers, MinT: times.MinT, MaxT: times.MaxT, Unsorted: true, AnyOrder: true}
+	// Raw samples are selected first. If they are dropped in the meantime, they are then seen twice rather than never.
+	set, err := r.Samples.Select(ctx, r.tenant, q)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, set.Close()) }()
+	edges, err := r.readDropped(ctx, q, selection)
+	if err != nil {
+		return err
+	}
+	var raw, merged series.Samples
+	var reserved int64 // The buffers are reused, so the largest series counts.
+	deliver := func(s *importedSeries, stored *series.Samples) error {
+		if removeStale(stored); stored.Len() == 0 {
+			return nil
+		}
+		if need := storedSampleBytes*int64(stored.Len()) + stored.HistogramBytes() + s.workingBytes(); need > reserved {
+			if err := budget.Reserve(ctx, need-reserved); err != nil {
+				return err
+			}
+			reserved = need
+		}
+		return visit(s, stored)
+	}
+	for set.Next() {
+		found := set.At()
+		s := selection.find(found.Labels())
+		if s == nil {
+			continue
+		}
+		if err := found.Read(&raw); err != nil {
+			return err
+		}
+		stored := &raw
+		if dropped := edges[s]; dropped != nil {
+			series.Merge(&merged, &raw, dropped)
+			stored = &merged
+			delete(edges, s)
+		}
+		if err := deliver(s, stored); err != nil {
+			return err
+		}
+	}
+	for s, dropped := range edges {
+		if err := deliver(s, dropped); err != nil {
+			return err
+		}
+	}
+	return set.Err()
+}
+
+// storedSampleBytes is the memory of a stored sample, including the working memory of Covered.
+const storedSampleBytes = 48
+
+// readDropped returns the first and last samples of the downsampled intervals whose raw samples were dropped.
+func (r *storedReader) readDropped(ctx context.Context, q series.Query, selection *storedSelection) (map[*importedSeries]*series.Samples, error) {
+	if r.Downsampled == nil {
+		return nil, nil
+	}
+	resolutions, err := r.Downsampled.Resolutions(ctx, r.tenant, q)
+	if err != nil {
+		return nil, err
+	}
+	edges := map[*importedSeries]*series.Samples{}
+	for _, resolution := range resolutions {
+		if !resolution.SamplesDropped {
+			continue
+		}
+		if err := r.addEdges(ctx, q, resolution.Millis, selection, edges); err != nil {
+			return nil, err
+		}
+	}
+	return edges, nil
+}
+
+func (r *storedReader) addEdges(ctx context.Context, q series.Query, resolution int64, selection *storedSelection, edges map[*importedSeries]*series.Samples) (err error) {
+	whole := aggregate.Query{Query: q, Resolution: resolution, Coarsest: resolution, Columns: aggregate.First | aggregate.Last, OnlyDropped: true}
+	whole.MinT, whole.MaxT = q.MinT-resolution, q.MaxT+resolution // Only whole intervals are returned.
+	set, err := r.Downsampled.SelectAggregates(ctx, r.tenant, whole)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, set.Close()) }()
+	var raw series.Samples
+	var rows aggregate.Buckets
+	for set.Next() {
+		found := set.At()
+		s := selection.find(found.Labels())
+		if s == nil {
+			continue
+		}
+		if err := found.Read(&raw, &rows); err != nil {
+			return err
+		}
+		if err := budget.Reserve(ctx, 2*storedSampleBytes*int64(rows.Len())); err != nil {
+			return err
+		}
+		if edges[s] == nil {
+			edges[s] = &series.Samples{}
+		}
+		series.MergeInto(edges[s], edgesOf(&rows, q.MinT, q.MaxT))
+	}
+	return set.Err()
+}
+
+// edgesOf returns those first and last samples of rows that are in a time range.
+func edgesOf(rows *aggregate.Buckets, minT, maxT int64) *series.Samples {
+	edges := &series.Samples{}
+	add := func(t int64, v float64) {
+		if t >= minT && t <= maxT {
+			edges.AppendFloat(t, v, 0)
+		}
+	}
+	for i := range rows.Len() {
+		if rows.Counts[i] > 0 {
+			add(rows.FirstTimes[i], rows.Firsts[i])
+		}
+		if rows.Counts[i] > 1 {
+			add(rows.LastTimes[i], rows.Lasts[i])
+		}
+	}
+	return edges
+}
+
+// removeStale removes the staleness markers from s, and the start timestamps.
+func removeStale(s *series.Samples) {
+	n := 0
+	for i := range s.Len() {
+		if s.IsStale(i) {
+			continue
+		}
+		s.Times[n], s.Values[n] = s.Times[i], s.Values[i]
+		if s.Histograms != nil {
+			s.Histograms[n] = s.Histograms[i]
+		}
+		n++
+	}
+	s.Times, s.Values, s.Starts = s.Times[:n], s.Values[:n], nil
+	if s.Histograms != nil {
+		s.Histograms = s.Histograms[:n]
+	}
+}
+
+// readNearest calls visit with the samples of each series in the first of the windows that has any.
+//
+// Query.Newest cannot replace the windows. It only looks back, may return a staleness marker, and can read a whole series.
+func (r *storedReader) readNearest(ctx context.Context, wanted []*importedSeries, windows iter.Seq[series.TimeRange], visit storedVisitor) error {
+	selection := selectionOf(wanted)
+	for window := range windows {
+		if len(wanted) == 0 {
+			break
+		}
+		found := map[*importedSeries]bool{}
+		err := r.read(ctx, selection, window, func(s *importedSeries, stored *series.Samples) error {
+			found[s] = true
+			return visit(s, stored)
+		})
+		if err != nil {
+			return err
+		}
+		if len(found) > 0 {
+			wanted = slices.DeleteFunc(wanted, func(s *importedSeries) bool { return found[s] })
+			selection = selectionOf(wanted)
+		}
+	}
+	return nil
+}
+
+// The search for a neighbour starts with a window of an hour, and the windows grow. So a near one is cheap to read, and six
+// selects cover several years.
+const firstWindow, windowGrowth = 60 * 60 * 1000, 8
+
+// windowsAfter yields consecutive ranges for all times after t. The one that reaches the present is the last.
+func windowsAfter(t, now int64) iter.Seq[series.TimeRange] {
+	return func(yield func(series.TimeRange) bool) {
+		for size := int64(firstWindow); t+size < now; size *= windowGrowth {
+			if !yield(series.TimeRange{MinT: t + 1, MaxT: t + size}) {
+				return
+			}
+			t += size
+		}
+		yield(series.TimeRange{MinT: t + 1, MaxT: series.MaxStoredTime})
+	}
+}
+
+// windowsBefore yields consecutive ranges for all times before t, newest first. The one that reaches 1970 is the last.
+func windowsBefore(t int64) iter.Seq[series.TimeRange] {
+	return func(yield func(series.TimeRange) bool) {
+		for size := int64(firstWindow); t-size > 0; size *= windowGrowth {
+			if !yield(series.TimeRange{MinT: t - size, MaxT: t - 1}) {
+				return
+			}
+			t -= size
+		}
+		yield(series.TimeRange{MinT: -series.MaxStoredTime, MaxT: t - 1})
+	}
+}
