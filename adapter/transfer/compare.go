@@ -2,17 +2,23 @@ package transfer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
+	"maps"
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"herringbone/remote/pipeline"
 )
 
 // One remote-read request verifies at most this many series and metric names.
@@ -21,11 +27,18 @@ const (
 	comparedMetrics = 200
 )
 
-// comparison is the result of looking for the samples of a source in a node.
-type comparison struct {
+// findings are the result of looking for the samples of a source in a node.
+type findings struct {
 	missing, different int // Series.
 	example            string
 	samples            uint64 // In the source.
+	covered            int    // Samples that the node lacks, in periods that it covers with others.
+}
+
+// comparison is the verification of one part.
+type comparison struct {
+	findings
+	allowsCovered bool // The import skipped the samples in covered periods.
 
 	unverified periods // In which the node rejected a read.
 	rejection  string  // Its last reason.
@@ -36,10 +49,11 @@ func (i *Import) verify(ctx context.Context, p part) error {
 	if !i.Compare {
 		return nil
 	}
-	var c comparison
+	c := comparison{allowsCovered: !i.KeepOverlap}
 	err := i.eachDay(p, func(q storage.Querier, minT, maxT int64) error {
 		return c.compare(ctx, i.Writer.Node, i.series(ctx, q, p.external), i.rename(p.external), minT, maxT)
 	})
+	i.Covered += c.covered
 	whole := i.Selectors == nil && i.MinT <= p.minT && i.MaxT >= p.maxT
 	if len(c.unverified) > 0 {
 		whole = false
@@ -78,11 +92,12 @@ func (c *comparison) compare(ctx context.Context, n *Node, source storage.Series
 		if len(want) == 0 {
 			break
 		}
-		matchers, err := selected.matchers()
-		if err != nil {
-			return err
+		matchers := selected.excludeOthers(ctx, n, selected.matchers(), minT, maxT)
+		f, err := lookUp(ctx, n, want, matchers, minT, maxT, false)
+		if err == nil && f.missing+f.different > 0 && c.allowsCovered {
+			// The wider range is not read at once, because the node rejects it if the next day has been downsampled.
+			f, err = lookUp(ctx, n, want, matchers, minT-pipeline.OverlapMargin, maxT+pipeline.OverlapMargin, true)
 		}
-		got, err := n.Read(ctx, minT, maxT, selected.excludeOthers(ctx, n, matchers, minT, maxT))
 		if reason, rejected := rejectedRead(err); rejected {
 			c.unverified, c.rejection = append(c.unverified, period{minT, maxT}), reason
 			continue
@@ -90,9 +105,8 @@ func (c *comparison) compare(ctx context.Context, n *Node, source storage.Series
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(c.batch(want, storage.NewSeriesSetFromChunkSeriesSet(got)), got.Close()); err != nil {
-			return err
-		}
+		c.missing, c.different, c.example = c.missing+f.missing, c.different+f.different, cmp.Or(f.example, c.example)
+		c.samples, c.covered = c.samples+f.samples, c.covered+f.covered
 	}
 	return source.Err()
 }
@@ -116,17 +130,32 @@ func rejectedRead(err error) (reason string, rejected bool) {
 	return reason, true
 }
 
-func (c *comparison) batch(want map[string][]storage.Series, got storage.SeriesSet) error {
+// lookUp reads a range from the node, and looks for the wanted series in it. They are listed by the labels that they have there.
+func lookUp(ctx context.Context, n *Node, want map[string][]storage.Series, matchers []*labels.Matcher, minT, maxT int64, allowsCovered bool) (f findings, err error) {
+	response, err := n.Read(ctx, minT, maxT, matchers)
+	if err != nil {
+		return f, err
+	}
+	defer func() { err = errors.Join(err, response.Close()) }()
+	want = maps.Clone(want)
+	var stored encodedSeries
+	got := storage.NewSeriesSetFromChunkSeriesSet(response)
 	for got.Next() {
 		s := got.At()
 		name := s.Labels().String()
+		if len(want[name]) == 0 {
+			continue
+		}
+		if err := stored.read(s.Iterator(nil)); err != nil {
+			return f, err
+		}
 		for _, source := range want[name] {
-			found, err := c.contains(s.Iterator(nil), source.Iterator(nil))
+			found, err := f.contains(&stored, source.Iterator(nil), allowsCovered)
 			if err != nil {
-				return err
+				return f, err
 			}
 			if !found {
-				c.different, c.example = c.different+1, name
+				f.different, f.example = f.different+1, name
 			}
 		}
 		delete(want, name)
@@ -134,33 +163,70 @@ func (c *comparison) batch(want map[string][]storage.Series, got storage.SeriesS
 	for name, list := range want {
 		for _, source := range list {
 			if it := source.Iterator(nil); it.Next() != chunkenc.ValNone {
-				c.missing, c.example = c.missing+1, name
+				f.missing, f.example = f.missing+1, name
 			} else if it.Err() != nil {
-				return it.Err()
+				return f, it.Err()
 			}
 		}
 	}
-	return got.Err()
+	return f, got.Err()
 }
 
-// contains reports whether got has every sample of want.
-func (c *comparison) contains(got, want chunkenc.Iterator) (bool, error) {
-	var a, b []byte
-	gotKind := got.Next()
+// encodedSeries has the samples of a series of the node, in time order.
+type encodedSeries struct {
+	times      []int64
+	valueTimes []int64 // Without those of staleness markers.
+	encoded    []byte  // By appendSample.
+	offsets    []int   // Sample i is encoded[offsets[i]:offsets[i+1]].
+}
+
+func (s *encodedSeries) read(it chunkenc.Iterator) error {
+	s.times, s.valueTimes, s.encoded, s.offsets = s.times[:0], s.valueTimes[:0], s.encoded[:0], append(s.offsets[:0], 0)
+	for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
+		s.times, s.encoded = append(s.times, it.AtT()), appendSample(s.encoded, kind, it)
+		s.offsets = append(s.offsets, len(s.encoded))
+		if !isStale(kind, it) {
+			s.valueTimes = append(s.valueTimes, it.AtT())
+		}
+	}
+	return it.Err()
+}
+
+func isStale(kind chunkenc.ValueType, it chunkenc.Iterator) bool {
+	if kind == chunkenc.ValFloat {
+		_, v := it.At()
+		return value.IsStaleNaN(v)
+	}
+	_, h := it.AtFloatHistogram(nil)
+	return value.IsStaleNaN(h.Sum)
+}
+
+// contains reports whether stored has every sample of want, or covers its time. The samples of want can be in any order, because
+// defects in Mimir have produced blocks with unordered chunks.
+func (f *findings) contains(stored *encodedSeries, want chunkenc.Iterator, allowsCovered bool) (bool, error) {
+	var sample []byte
+	var times, absent []int64
 	for kind := want.Next(); kind != chunkenc.ValNone; kind = want.Next() {
-		c.samples++
-		for gotKind != chunkenc.ValNone && got.AtT() < want.AtT() {
-			gotKind = got.Next()
+		f.samples++
+		times, sample = append(times, want.AtT()), appendSample(sample[:0], kind, want)
+		i, found := slices.BinarySearch(stored.times, want.AtT())
+		if !found || !bytes.Equal(sample, stored.encoded[stored.offsets[i]:stored.offsets[i+1]]) {
+			absent = append(absent, want.AtT())
 		}
-		if gotKind == chunkenc.ValNone {
-			return false, got.Err()
-		}
-		a, b = appendSample(a[:0], kind, want), appendSample(b[:0], gotKind, got)
-		if !bytes.Equal(a, b) {
+	}
+	if want.Err() != nil || len(absent) == 0 || !allowsCovered {
+		return len(absent) == 0, want.Err()
+	}
+	slices.Sort(times)
+	times = slices.Compact(times)
+	covered := pipeline.Covered(stored.valueTimes, times)
+	for _, t := range absent {
+		if i, _ := slices.BinarySearch(times, t); covered == nil || !covered[i] {
 			return false, nil
 		}
 	}
-	return true, want.Err()
+	f.covered += len(absent)
+	return true, nil
 }
 
 // appendSample encodes the current sample in a form that does not depend on its chunk.

@@ -2,76 +2,43 @@ package transfer
 
 import (
 	"context"
-	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
-	"slices"
-	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/remote/pipeline"
+	"herringbone/storage/series"
 )
 
-// maxMatcherBytes limits the values that a matcher lists, except for metric names. A label with more is not matched.
-const maxMatcherBytes = 16 << 10
+// ignoreUsage matches every series. It tells a node that a read is not a use of the metrics that it selects.
+var ignoreUsage = labels.MustNewMatcher(labels.MatchEqual, "__ignore_usage__", "")
 
 // batchSelector builds a selector that matches a batch of series, and few others. Series of other sources must be left
 // out, because a remote read fails if any series that it matches has been downsampled.
 type batchSelector struct {
-	series int
-	counts map[string]int             // The number of series with each label.
-	values map[string]map[string]bool // By label name.
+	common  pipeline.Selector
+	series  int
+	metrics map[string]bool
+	names   map[string]bool // Of labels.
 }
 
 func newBatchSelector() *batchSelector {
-	return &batchSelector{counts: map[string]int{}, values: map[string]map[string]bool{}}
+	return &batchSelector{metrics: map[string]bool{}, names: map[string]bool{}}
 }
 
 func (b *batchSelector) add(ls labels.Labels) {
+	b.common.Add(series.AppendKey(nil, ls))
 	b.series++
-	ls.Range(func(l labels.Label) {
-		if b.counts[l.Name] == 0 {
-			b.values[l.Name] = map[string]bool{}
-		}
-		b.counts[l.Name]++
-		b.values[l.Name][l.Value] = true
-	})
+	b.metrics[ls.Get(labels.MetricName)] = true
+	ls.Range(func(l labels.Label) { b.names[l.Name] = true })
 }
 
 func (b *batchSelector) full() bool {
-	return b.series >= comparedSeries || len(b.values[labels.MetricName]) >= comparedMetrics
+	return b.series >= comparedSeries || len(b.metrics) >= comparedMetrics
 }
 
-// matchers selects by the metric names, and by the labels that every series has, such as instance and the added labels.
-func (b *batchSelector) matchers() ([]*labels.Matcher, error) {
-	metrics, err := labels.NewMatcher(labels.MatchRegexp, labels.MetricName, b.pattern(labels.MetricName))
-	if err != nil {
-		return nil, err
-	}
-	matchers := []*labels.Matcher{metrics}
-	for _, name := range slices.Sorted(maps.Keys(b.counts)) {
-		if name == labels.MetricName || b.counts[name] < b.series {
-			continue
-		}
-		pattern := b.pattern(name)
-		if len(pattern) > maxMatcherBytes {
-			continue
-		}
-		if m, err := labels.NewMatcher(labels.MatchRegexp, name, pattern); err == nil { // Invalid UTF-8 cannot be matched.
-			matchers = append(matchers, m)
-		}
-	}
-	return matchers, nil
-}
-
-// pattern returns a regular expression for the values of a label.
-func (b *batchSelector) pattern(name string) string {
-	values := slices.Sorted(maps.Keys(b.values[name]))
-	for i, v := range values {
-		values[i] = regexp.QuoteMeta(v)
-	}
-	return strings.Join(values, "|")
-}
+func (b *batchSelector) matchers() []*labels.Matcher { return append(b.common.Matchers(), ignoreUsage) }
 
 // excludeOthers adds a matcher against each label that the node's matching series have, but no series of the batch has.
 // If the lookup fails, it adds none: the selector still matches the whole batch.
@@ -86,7 +53,7 @@ func (b *batchSelector) excludeOthers(ctx context.Context, n *Node, matchers []*
 		return matchers
 	}
 	for _, name := range names {
-		if b.counts[name] == 0 {
+		if !b.names[name] {
 			matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, name, ""))
 		}
 	}

@@ -35,7 +35,7 @@ func (i *Import) warnAboutLabels(ctx context.Context, p part, maxT int64) bool {
 	var imported, live labels.Labels
 	differing, same, metrics := 0, 0, map[string]bool{}
 	for set := i.series(ctx, q, p.external); len(metrics) < probedMetrics && set.Next(); {
-		own := set.At().Labels()
+		own := sorted(set.At().Labels())
 		if metrics[own.Get(labels.MetricName)] {
 			continue
 		}
@@ -63,7 +63,7 @@ func (i *Import) warnAboutLabels(ctx context.Context, p part, maxT int64) bool {
 
 // twins returns the node's series since minT that have the labels own, and otherwise only labels that the source lacks.
 func (n *Node) twins(ctx context.Context, source storage.Querier, own labels.Labels, minT int64) ([]labels.Labels, error) {
-	var matchers []*labels.Matcher
+	matchers := []*labels.Matcher{ignoreUsage}
 	own.Range(func(l labels.Label) {
 		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
 	})

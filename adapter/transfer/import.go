@@ -36,6 +36,7 @@ type Import struct {
 	// CheckpointFile is the file that records the progress; see CheckpointPath.
 	CheckpointFile string
 	Compare        bool // Read back all selected samples, including those that an earlier run wrote.
+	KeepOverlap    bool // Also store the samples in periods that their series already covers.
 	Logf           func(format string, args ...any)
 	// Confirm, if set, is called before the first write if external labels seem to be missing. An error ends the import.
 	Confirm func() error
@@ -47,6 +48,7 @@ type Import struct {
 	Head        bool // The head of a Prometheus server was imported too.
 	Lost        int  // Blocks and WALs with samples that could not be imported.
 	Differences int  // Found by Compare.
+	Covered     int  // Samples that Compare did not find, in periods that their series covers with others.
 
 	checkpoint    checkpoint
 	unverified    periods
@@ -87,6 +89,10 @@ var ErrNoBlocks = errors.New("no TSDB blocks found")
 func (i *Import) Run(ctx context.Context) error {
 	if err := i.resume(ctx); err != nil {
 		return err
+	}
+	i.Writer.overlap = "skip"
+	if i.KeepOverlap {
+		i.Writer.overlap = "keep"
 	}
 	run := i.importBlocks
 	if i.Source.hasHead() {
@@ -195,18 +201,22 @@ func (i *Import) importPrometheus(ctx context.Context) (err error) {
 			i.Lost++
 		}
 	}
+	loaded, head := len(parts), db.head()
+	if !external {
+		parts, head = db.disjoint(parts)
+	}
 	for _, p := range parts {
 		if err := i.write(ctx, p, true); err != nil {
 			return err
 		}
-		i.Blocks++
 	}
-	if err := i.write(ctx, db.head(), false); err != nil { // The head changes, so it is never resumed.
+	i.Blocks += loaded
+	if err := i.write(ctx, head, false); err != nil { // The head changes, so it is never resumed.
 		return err
 	}
 	i.Head = true
 	// Compare with the server's own view, which does not depend on how the directory was split into parts.
-	if parts = append(parts, db.head()); !external {
+	if parts = append(parts, head); !external {
 		parts = []part{db.all()}
 	}
 	for _, p := range parts {
@@ -362,8 +372,7 @@ func (i *Import) resume(ctx context.Context) error {
 	i.Logf("Resuming the previous import (%s already written). Remove %s to start from scratch.", human.Count(i.checkpoint.Stored(), "sample"), i.CheckpointFile)
 	i.Writer.Read.Store(i.checkpoint.Read)
 	i.Writer.Written.Store(i.checkpoint.Written)
-	i.Writer.dropped.Store(i.checkpoint.Dropped)
-	i.Writer.overwritten.Store(i.checkpoint.Overwritten)
+	i.Writer.addParts(i.checkpoint.Counts)
 	for _, text := range i.checkpoint.Refused {
 		i.Writer.recordRejection(text)
 	}

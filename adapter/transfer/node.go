@@ -16,6 +16,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/internal/work"
+	"herringbone/remote"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -23,7 +24,7 @@ import (
 // Node is a running node, or anything else that takes remote-write 2.0 and answers remote-read. It may
 // be used from any goroutine.
 type Node struct {
-	Warn func(text string) // If set, it receives the warnings about an upload.
+	Warn func(text string) // If set, it receives the warnings about an import. Concurrent requests call it concurrently.
 	// OnPause, if set, is told why the node has paused a running upload. Another goroutine calls it, before the upload returns.
 	OnPause func(reason string)
 
@@ -179,8 +180,10 @@ func (n *Node) errDeduplicated() error {
 
 // Counts says what became of the samples that a node accepted.
 type Counts struct {
-	Written              int64 // Including the other two.
+	Written              int64 // Including all the others.
 	Dropped, Overwritten int64 // By relabelling, and by another sample of the same request.
+	Skipped              int64 // In periods that their series already covered.
+	Replaced             int64 // Stored in place of a different value.
 }
 
 // countsOf reads the headers of a response. Older nodes and other stores only report what was written.
@@ -193,16 +196,37 @@ func countsOf(h http.Header) Counts {
 		Written:     number("X-Prometheus-Remote-Write-Samples-Written") + number("X-Prometheus-Remote-Write-Histograms-Written"),
 		Dropped:     number("X-Herringbone-Samples-Dropped"),
 		Overwritten: number("X-Herringbone-Samples-Overwritten"),
+		Skipped:     number("X-Herringbone-Samples-Skipped"),
+		Replaced:    number("X-Herringbone-Samples-Replaced"),
 	}
 }
 
-// Stored is the number of samples that were neither dropped nor overwritten.
-func (c Counts) Stored() int64 { return c.Written - c.Dropped - c.Overwritten }
+// Stored is the number of samples that were not dropped, overwritten or skipped.
+func (c Counts) Stored() int64 { return c.Written - c.Dropped - c.Overwritten - c.Skipped }
 
-// String lists dropped and overwritten samples only if there are any.
+// String lists the other outcomes only if there are any.
 func (c Counts) String() string {
-	if c.Stored() == c.Written {
+	if c == (Counts{Written: c.Written}) {
 		return human.Count(c.Written, "sample") + " written"
 	}
-	return fmt.Sprintf("%s stored, %d dropped by relabelling, %d overwritten", human.Count(c.Stored(), "sample"), c.Dropped, c.Overwritten)
+	text := human.Count(c.Stored(), "sample") + " stored"
+	if c.Replaced > 0 {
+		text += fmt.Sprintf(" (%d replaced a different value)", c.Replaced)
+	}
+	if c.Skipped > 0 {
+		text += fmt.Sprintf(", %d skipped in periods that were already covered", c.Skipped)
+	}
+	if c.Dropped+c.Overwritten > 0 {
+		text += fmt.Sprintf(", %d dropped by relabelling, %d overwritten", c.Dropped, c.Overwritten)
+	}
+	return text
+}
+
+// passWarnings gives the warnings of a response to n.Warn.
+func (n *Node) passWarnings(h http.Header) {
+	for _, text := range h.Values(remote.WarningHeader) {
+		if n.Warn != nil {
+			n.Warn(text)
+		}
+	}
 }

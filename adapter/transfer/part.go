@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -35,9 +36,9 @@ func blockPart(b *Block, block *tsdb.Block) part {
 // Selection says which samples to import, and with which labels.
 type Selection struct {
 	MinT, MaxT int64               // Milliseconds, both included.
-	Selectors  [][]*labels.Matcher // Series that match any of them, including the block's external labels. nil: all.
+	Selectors  [][]*labels.Matcher // Series that match any of them, with the block's external labels added. nil: all.
 	// Labels are added to series that lack them, as Prometheus adds its external labels. They replace the external
-	// labels of a block. An empty value removes the label.
+	// labels of a block, which are added in the same way. An empty value removes the label.
 	Labels map[string]string
 }
 
@@ -57,12 +58,12 @@ func (s *Selection) eachDay(p part, f func(q storage.Querier, minT, maxT int64) 
 	return nil
 }
 
-// excludes reports whether a selector rules out all series with the given external labels.
+// excludes reports whether a selector rules out the series that get the given external labels.
 func excludes(matchers []*labels.Matcher, external labels.Labels) bool {
 	return slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return external.Has(m.Name) && !m.Matches(external.Get(m.Name)) })
 }
 
-// selects reports whether a part with the given external labels can have selected series.
+// selects reports whether a part with the given external labels can have selected series, unless they have those labels themselves.
 func (s *Selection) selects(external labels.Labels) bool {
 	return s.Selectors == nil || slices.ContainsFunc(s.Selectors, func(matchers []*labels.Matcher) bool { return !excludes(matchers, external) })
 }
@@ -75,31 +76,78 @@ func (s *Selection) series(ctx context.Context, q storage.Querier, external labe
 	}
 	var sets []storage.SeriesSet
 	for _, matchers := range selectors {
-		if excludes(matchers, external) {
-			continue
-		}
-		matchers = slices.DeleteFunc(slices.Clone(matchers), func(m *labels.Matcher) bool { return external.Has(m.Name) })
-		if len(matchers) == 0 {
-			matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, "", "")) // The TSDB's matcher for all series.
-		}
-		sets = append(sets, q.Select(ctx, true, nil, matchers...))
+		sets = append(sets, selectWithExternal(ctx, q, matchers, external))
 	}
 	return storage.NewMergeSeriesSet(sets, 0, storage.ChainedSeriesMerge)
 }
 
-// rename returns a function that gives a series of a part the labels it is imported with.
+// selectWithExternal selects the series that match once they have the external labels that they lack.
+func selectWithExternal(ctx context.Context, q storage.Querier, matchers []*labels.Matcher, external labels.Labels) storage.SeriesSet {
+	var indexed, ifPresent []*labels.Matcher
+	for _, m := range matchers {
+		switch {
+		case !external.Has(m.Name):
+			indexed = append(indexed, m)
+		case m.Matches(external.Get(m.Name)):
+			ifPresent = append(ifPresent, m)
+		default: // Only a series' own value can match.
+			indexed = append(indexed, m, labels.MustNewMatcher(labels.MatchNotEqual, m.Name, ""))
+		}
+	}
+	if len(indexed) == 0 {
+		indexed = append(indexed, labels.MustNewMatcher(labels.MatchEqual, "", "")) // The TSDB's matcher for all series.
+	}
+	return matchingIfPresent{q.Select(ctx, true, nil, indexed...), ifPresent}
+}
+
+// matchingIfPresent leaves out the series that have a label which a matcher rejects.
+type matchingIfPresent struct {
+	storage.SeriesSet
+	matchers []*labels.Matcher
+}
+
+func (s matchingIfPresent) Next() bool {
+	rejects := func(m *labels.Matcher) bool {
+		own := sorted(s.At().Labels()).Get(m.Name)
+		return own != "" && !m.Matches(own)
+	}
+	for s.SeriesSet.Next() {
+		if !slices.ContainsFunc(s.matchers, rejects) {
+			return true
+		}
+	}
+	return false
+}
+
+// rename returns a function that gives a series of a part the labels it is imported with. A series' own label wins over an
+// external one, as it does in Prometheus' remote write, so the history continues the live series.
 func (s *Selection) rename(external labels.Labels) func(labels.Labels) labels.Labels {
+	added := external.Map()
+	maps.Copy(added, s.Labels)
 	return func(ls labels.Labels) labels.Labels {
-		if external.IsEmpty() && len(s.Labels) == 0 {
+		ls = sorted(ls)
+		if len(added) == 0 {
 			return ls
 		}
 		b := labels.NewBuilder(ls)
-		external.Range(func(l labels.Label) { b.Set(l.Name, l.Value) })
-		for name, value := range s.Labels {
-			if value == "" || external.Has(name) || !ls.Has(name) {
+		for name, value := range added {
+			if value == "" || !ls.Has(name) {
 				b.Set(name, value)
 			}
 		}
 		return b.Labels()
 	}
+}
+
+// sorted returns labels in the order of their names. Defects in Mimir have produced blocks with another order.
+func sorted(ls labels.Labels) labels.Labels {
+	previous, inOrder := "", true
+	ls.Range(func(l labels.Label) {
+		inOrder = inOrder && previous <= l.Name
+		previous = l.Name
+	})
+	if inOrder {
+		return ls
+	}
+	return labels.FromMap(ls.Map())
 }

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/oklog/ulid/v2"
@@ -171,4 +173,27 @@ func (db *prometheusDB) all() part {
 		p.minT, p.maxT = min(p.minT, b.MinTime()), max(p.maxT, b.MaxTime()-1)
 	}
 	return p
+}
+
+// disjoint divides the data directory by time, so that out-of-order samples are sent together with their neighbours. Sent on their
+// own, they would look like those of another replica.
+//
+// Blocks that overlap become one part. It is named after all of them, so a resumed import repeats it if a block has joined it. The
+// head's part has everything from the head's first sample on.
+func (db *prometheusDB) disjoint(blocks []part) (merged []part, head part) {
+	head = db.head()
+	head.maxT, head.open = db.all().maxT, db.opener(false)
+	for _, b := range slices.SortedStableFunc(slices.Values(blocks), func(a, b part) int { return cmp.Compare(a.minT, b.minT) }) {
+		if b.minT >= head.minT {
+			break
+		}
+		maxT := min(b.maxT, head.minT-1)
+		if n := len(merged); n > 0 && b.minT <= merged[n-1].maxT {
+			last := &merged[n-1]
+			last.name, last.maxT = last.name+" and "+b.name, max(last.maxT, maxT)
+			continue
+		}
+		merged = append(merged, part{name: b.name, minT: b.minT, maxT: maxT, open: db.opener(false)})
+	}
+	return merged, head
 }

@@ -39,7 +39,7 @@ import (
 func newTestNode(t *testing.T, m *seriestest.Memory, before func(http.ResponseWriter, *http.Request) bool) *Node {
 	t.Helper()
 	written := remote.DefaultOptions()
-	written.Pipeline = pipeline.New(pipeline.Options{Store: m})
+	written.Pipeline = pipeline.New(pipeline.Options{Store: m, Stored: pipeline.Stored{Samples: m}})
 	write, err := remote.NewWriteHandler(written)
 	if err != nil {
 		t.Fatal(err)
@@ -367,7 +367,7 @@ func TestBlocksOfOthers(t *testing.T) {
 	if err != nil || strings.Join(names, " ") != "__name__ __replica__ n region replica" {
 		t.Errorf("labels %q, %v", names, err)
 	}
-	if values, err := m.LabelValues(t.Context(), series.DefaultTenant, "replica", series.Query{MinT: 0, MaxT: math.MaxInt64}); err != nil || strings.Join(values, " ") != "a" {
+	if values, err := m.LabelValues(t.Context(), series.DefaultTenant, "replica", series.Query{MinT: 0, MaxT: math.MaxInt64}); err != nil || strings.Join(values, " ") != "own" {
 		t.Errorf("replica is %q, %v", values, err)
 	}
 	above, err := DirSource(filepath.Dir(dir))

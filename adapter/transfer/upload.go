@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"herringbone/internal/work"
-	"herringbone/remote"
 )
 
 // This file sends text files to the import endpoints, which parse them.
@@ -68,11 +67,7 @@ func (n *Node) upload(ctx context.Context, path string, query url.Values, header
 	if answer.StatusCode == http.StatusAccepted {
 		return Counts{}, n.errDeduplicated()
 	}
-	for _, text := range answer.Header.Values(remote.WarningHeader) {
-		if n.Warn != nil {
-			n.Warn(text)
-		}
-	}
+	n.passWarnings(answer.Header)
 	written := countsOf(answer.Header)
 	if answer.StatusCode < http.StatusMultipleChoices {
 		return written, nil

@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"golang.org/x/sync/errgroup"
+
+	"herringbone/remote"
 )
 
 // seriesAtOnce is how many series are handed to a worker at a time.
@@ -29,7 +31,9 @@ type Writer struct {
 	Read    atomic.Int64 // Samples that were read from the source and sent.
 	Written atomic.Int64 // Samples that the node has, or dropped by a rule of its own.
 
-	dropped, overwritten atomic.Int64 // Parts of Written.
+	dropped, overwritten, skipped, replaced atomic.Int64 // Parts of Written.
+
+	overlap string // The value of remote.OverlapHeader, or empty.
 
 	mu         sync.Mutex // Guards refused.
 	rejections []string
@@ -37,7 +41,18 @@ type Writer struct {
 
 // Counts returns what became of the samples that the node accepted.
 func (w *Writer) Counts() Counts {
-	return Counts{Written: w.Written.Load(), Dropped: w.dropped.Load(), Overwritten: w.overwritten.Load()}
+	return Counts{
+		Written: w.Written.Load(), Dropped: w.dropped.Load(), Overwritten: w.overwritten.Load(),
+		Skipped: w.skipped.Load(), Replaced: w.replaced.Load(),
+	}
+}
+
+// addParts adds all counts except Written.
+func (w *Writer) addParts(c Counts) {
+	w.dropped.Add(c.Dropped)
+	w.overwritten.Add(c.Overwritten)
+	w.skipped.Add(c.Skipped)
+	w.replaced.Add(c.Replaced)
 }
 
 // Rejections returns examples of each kind of error with which the node rejected samples.
@@ -151,6 +166,9 @@ func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, 
 	if w.SkipRelabel {
 		header["X-Herringbone-Relabel"] = "skip" // remote.RelabelHeader.
 	}
+	if w.overlap != "" {
+		header[remote.OverlapHeader] = w.overlap
+	}
 	answer, err := w.Node.send(ctx, request{method: http.MethodPost, path: "api/v1/write", body: m.body(), header: header})
 	var refused *responseError
 	if err != nil && (!errors.As(err, &refused) || refused.status != http.StatusBadRequest) {
@@ -177,9 +195,8 @@ func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, 
 	if refused != nil {
 		w.recordRejection(refused.text)
 	}
-	counts := countsOf(answer.Header)
-	w.dropped.Add(counts.Dropped)
-	w.overwritten.Add(counts.Overwritten)
+	w.addParts(countsOf(answer.Header))
+	w.Node.passWarnings(answer.Header)
 	m.reset()
 	return int64(written), nil
 }
