@@ -87,8 +87,7 @@ func (c *connection) dropParameters(base url.URL) error {
 }
 
 func (c *connection) register(command *kingpin.CmdClause) {
-	c.registerURL(command, "Base URL of the node. The scheme defaults to https with --ca-file or --cert-file, and to http otherwise. "+
-		"For sql and export, it can have the parameters extra_label and extra_filters[].").
+	c.registerURL(command, "Base URL of the node. The scheme defaults to https with --ca-file or --cert-file, and to http otherwise.").
 		Default(strings.TrimPrefix(terminal.DefaultURL, "http://"))
 	c.registerCredentials(command)
 }

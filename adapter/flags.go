@@ -164,7 +164,7 @@ func (f *flags) register(app *kingpin.Application) {
 		PlaceHolder("HOST:PORT").StringsVar(&f.Join)
 	app.Flag("self-monitoring", "Store the node's own metrics: true (default) or false. Overrides self_monitoring.enabled.").
 		PlaceHolder("BOOL").EnumVar(&f.selfMonitoring, "true", "false")
-	app.Flag("enable-feature", "Comma-separated Prometheus feature flags to enable, e.g. promql-experimental-functions. Adds to query.features, whose description lists the values. Repeatable.").
+	app.Flag("enable-feature", "Comma-separated Prometheus feature flags to enable, e.g. promql-experimental-functions. Adds to query.features. The configuration reference in the manual lists all values. Repeatable.").
 		PlaceHolder("NAME").StringsVar(&f.features)
 	app.Flag("sql.allow-without-landlock", "Allow SQL on a kernel without Landlock. SQL workers then run without a file system sandbox and can access every file that the server can.").BoolVar(&f.SQLWithoutLandlock)
 	app.Flag("log.level", "Minimum severity to log: debug, info (default), warn or error. Overrides log.level, even after a configuration reload.").PlaceHolder("LEVEL").EnumVar(&f.logLevel, "debug", "info", "warn", "error")

@@ -17,7 +17,7 @@ import (
 )
 
 // errFindings means that a command ran to its end and has reported findings.
-var errFindings = errors.New("findings were reported")
+var errFindings = errors.New("problems were found, and are listed on standard output")
 
 // runFsck checks the data directory of a node that does not run, and writes one
 // line a finding to stdout. It returns errFindings if there was one.

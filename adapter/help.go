@@ -96,7 +96,7 @@ Data directory of the packaged service.
 The command succeeded, or the server shut down cleanly.
 .TP
 1
-An error occurred (see standard error), or a command such as fsck, import or migrate\-storage found problems (see standard output).
+An error occurred, or a command such as fsck or migrate\-storage found problems. Standard error says which.
 `
 
 // completions ask the program itself what may come next, so they know its commands and flags. A word that

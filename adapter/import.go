@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -36,12 +37,13 @@ type importCommands struct {
 
 	skipRelabel bool
 
-	from     string
-	endpoint string
-	requests int
-	compare  bool
-	yes      bool
-	node     connection
+	from        string
+	endpoint    string
+	requests    int
+	compare     bool
+	keepOverlap bool
+	yes         bool
+	node        connection
 	selection
 }
 
@@ -52,6 +54,7 @@ func (c *importCommands) register(app *kingpin.Application) {
 	c.tsdb.Flag("endpoint", "Endpoint of the object store, if it is not the cloud provider's default. Credentials come from the bucket block of --config.file or from the environment.").PlaceHolder("URL").StringVar(&c.endpoint)
 	c.tsdb.Flag("requests", "Number of concurrent write requests.").Default("4").IntVar(&c.requests)
 	c.tsdb.Flag("compare", "Verify the import by reading every sample back.").BoolVar(&c.compare)
+	c.tsdb.Flag("keep-overlap", "Also store the samples in periods that a series already covers. By default they are skipped, because the samples of two HA replicas would corrupt rates.").BoolVar(&c.keepOverlap)
 	c.tsdb.Flag("label", "Label to add to series that lack it, such as an external label of the Prometheus server. NAME= removes the label. Repeatable.").PlaceHolder("NAME=VALUE").StringsVar(&c.labels)
 	c.tsdb.Flag("yes", "Do not ask for confirmation on a terminal if external labels seem to be missing, or the node ignores the selected tenant.").BoolVar(&c.yes)
 	c.selection.register(c.tsdb)
@@ -61,7 +64,11 @@ func (c *importCommands) register(app *kingpin.Application) {
 	file := func(name, help string, run func(context.Context, io.Writer) error) *kingpin.CmdClause {
 		command := all.Command(name, help)
 		c.commands[command.FullCommand()] = run
-		command.Arg("files", "Files to import. Except for Parquet, the default is standard input.").StringsVar(&c.files)
+		if name == "parquet" { // It cannot be read from a pipe.
+			command.Arg("files", "Files to import.").Required().StringsVar(&c.files)
+		} else {
+			command.Arg("files", "Files to import. The default is standard input.").StringsVar(&c.files)
+		}
 		command.Flag("label", "Label to set on every series, replacing any existing value. Repeatable.").PlaceHolder("NAME=VALUE").StringsVar(&c.labels)
 		c.node.register(command)
 		return command
@@ -108,7 +115,7 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 		if err != nil {
 			return err
 		}
-		c.node.warnIfTenantIgnored(ctx, to, stdout)
+		c.node.warnIfTenantIgnored(ctx, to, os.Stderr)
 		c.query["extra_label"] = c.labels
 		var failed error
 		for _, name := range c.inputs() {
@@ -122,8 +129,8 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 			printWarnings(name, warnings)
 			fmt.Fprintf(stdout, "%s: %v\n", name, written)
 			if err != nil {
-				fmt.Fprintf(stdout, "%s: %v\n", name, err)
-				failed = errFindings
+				fmt.Fprintf(os.Stderr, "%s: %v\n", name, err)
+				failed = errReported
 			}
 		}
 		return failed
@@ -211,19 +218,19 @@ func parseLabels(flags []string) (map[string]string, error) {
 	return all, nil
 }
 
-// written says what became of the samples. It returns errFindings if some were refused.
+// written says what became of the samples. It returns errReported if some were refused.
 func written(w *transfer.Writer, stdout io.Writer, what string) error {
 	for _, text := range w.Rejections() {
-		fmt.Fprintf(stdout, "rejected: %s\n", text)
+		fmt.Fprintf(os.Stderr, "rejected: %s\n", text)
 	}
 	read, counts := w.Read.Load(), w.Counts()
 	accepted := fmt.Sprintf("%d written", counts.Written)
-	if counts.Stored() != counts.Written {
+	if counts != (transfer.Counts{Written: counts.Written}) {
 		accepted = counts.String()
 	}
 	fmt.Fprintf(stdout, "Imported %s into %v: %s read, %s, %d rejected.\n", what, w.Node, human.Count(read, "sample"), accepted, read-counts.Written)
 	if read != counts.Written {
-		return errFindings
+		return errReported
 	}
 	return nil
 }
@@ -241,10 +248,12 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 		return err
 	}
 	defer func() { err = errors.Join(err, closed()) }()
+	var warned sync.Once // Every request may get a similar warning.
+	to.Warn = func(text string) { warned.Do(func() { printWarnings(c.from, []string{text}) }) }
 	w := &transfer.Writer{Node: to, Requests: c.requests}
 	run := &transfer.Import{
-		Source: from, Writer: w, Compare: c.compare,
-		Logf: func(format string, args ...any) { fmt.Fprintf(stdout, format+"\n", args...) },
+		Source: from, Writer: w, Compare: c.compare, KeepOverlap: c.keepOverlap,
+		Logf: func(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) },
 	}
 	if run.Selection, err = c.selection.parse(); err != nil {
 		return err
@@ -252,7 +261,7 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	if run.Labels, err = parseLabels(c.labels); err != nil {
 		return err
 	}
-	if c.node.warnIfTenantIgnored(ctx, to, stdout) && c.asks() && !confirmed(ctx, "Import into the default tenant?", os.Stdin, os.Stderr) {
+	if c.node.warnIfTenantIgnored(ctx, to, os.Stderr) && c.asks() && !confirmed(ctx, "Import into the default tenant?", os.Stdin, os.Stderr) {
 		return errors.New("not confirmed; enable multi-tenancy on the node, or pass --yes to import into the default tenant")
 	}
 	if run.CheckpointFile, err = c.checkpointPath(to, to.Identify(ctx, true), run); err != nil {
@@ -271,22 +280,31 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	case err != nil:
 		return err
 	}
+	return c.summarize(run, stdout)
+}
+
+// summarize prints the result of an import that has run to its end.
+func (c *importCommands) summarize(run *transfer.Import, stdout io.Writer) error {
 	what := human.Count(run.Blocks, "block")
 	if run.Head {
 		what += " and the head"
 	}
-	err = written(w, stdout, what)
+	err := written(run.Writer, stdout, what)
 	if periods := run.Unverified(); periods != "" {
-		fmt.Fprintf(stdout, "Not verified: some samples could not be read back %s.\n", periods)
-		return errFindings
+		fmt.Fprintf(os.Stderr, "Not verified: some samples could not be read back %s.\n", periods)
+		return errReported
 	}
 	if err != nil || run.Lost > 0 || run.Differences > 0 {
-		return errFindings
+		return errReported
 	}
-	if w.Read.Load() == 0 {
+	if run.Writer.Read.Load() == 0 {
 		return fmt.Errorf("found no samples in %s; check the source, --match, --start and --end", c.from)
 	}
-	if c.compare {
+	switch {
+	case run.Covered > 0:
+		fmt.Fprintf(stdout, "Verified, except for %s skipped in periods that were already covered. The others were read back from the node, and no differences were found.\n",
+			human.Count(run.Covered, "sample"))
+	case c.compare:
 		fmt.Fprintln(stdout, "Verified: the samples were read back from the node, and no differences were found.")
 	}
 	return nil
@@ -343,7 +361,7 @@ func (c *importCommands) checkpointPath(to *transfer.Node, target transfer.Ident
 	if target.Store == "" { // The node does not identify itself, so assume that other credentials select another tenant.
 		credentials = c.node.requestHeaders()
 	}
-	return transfer.CheckpointPath(source, c.endpoint, to, target, credentials, run.Selection), nil
+	return transfer.CheckpointPath(source, c.endpoint, to, target, credentials, run.Selection, run.KeepOverlap), nil
 }
 
 // source opens the place that the blocks are in.

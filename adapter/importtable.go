@@ -101,18 +101,14 @@ func (c *importCommands) preview(stdout io.Writer, show func(name string) error)
 			fmt.Fprintf(stdout, "%s:\n", name)
 		}
 		if err := show(name); err != nil {
-			if failed = errFindings; !errors.Is(err, transfer.ErrUnreadableValues) {
-				fmt.Fprintf(stdout, "%s: %v\n", name, err)
-			}
+			fmt.Fprintf(os.Stderr, "%s: %v\n", name, err)
+			failed = errReported
 		}
 	}
 	return failed
 }
 
 func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error {
-	if len(c.files) == 0 {
-		return errors.New("specify at least one file: Parquet cannot be read from standard input")
-	}
 	o, err := c.tableOptions()
 	if err != nil {
 		return err
@@ -133,7 +129,7 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 	if err != nil {
 		return err
 	}
-	c.node.warnIfTenantIgnored(ctx, to, stdout)
+	c.node.warnIfTenantIgnored(ctx, to, os.Stderr)
 	w := &transfer.Writer{Node: to, SkipRelabel: c.skipRelabel}
 	var failed error
 	for _, name := range c.files {
@@ -144,14 +140,14 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 			return w.WriteParquet(ctx, f)
 		})
 		if errors.Is(err, transfer.ErrReplacedValues) {
-			fmt.Fprintf(stdout, "%s: %v\n", name, err)
-			failed = errFindings
+			fmt.Fprintf(os.Stderr, "%s: %v\n", name, err)
+			failed = errReported
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		if w.Read.Load() == before {
-			fmt.Fprintf(stdout, "%s: found no samples; check the file with --dry-run\n", name)
-			failed = errFindings
+			fmt.Fprintf(os.Stderr, "%s: found no samples; check the file with --dry-run\n", name)
+			failed = errReported
 		}
 	}
 	return cmp.Or(written(w, stdout, human.Count(len(c.files), "file")), failed)

@@ -29,8 +29,11 @@ func main() {
 	os.Exit(execute(os.Args[1:], os.Stdout, os.Stderr))
 }
 
+// errReported means that a command has already written its errors to standard error.
+var errReported = errors.New("errors were reported")
+
 // execute runs one command line and returns the exit code: 0, or 1 with a
-// message on stderr, or with findings. The manual page says so, too.
+// message on stderr. The manual page says so, too.
 func execute(args []string, stdout, stderr io.Writer) int {
 	cli := newCommandLine()
 	if rest, ok := cli.benchArgs(args); ok {
@@ -53,7 +56,7 @@ func execute(args []string, stdout, stderr io.Writer) int {
 	switch {
 	case err == nil:
 		return 0
-	case !errors.Is(err, errFindings):
+	case !errors.Is(err, errReported):
 		fmt.Fprintf(stderr, "herringbone: %v\n", err)
 	}
 	return 1

@@ -56,8 +56,8 @@ func (c *ruleCommands) runCheck(cfg config.Config, out io.Writer) error {
 	for _, path := range paths {
 		groups, err := rules.LoadFile(path, series.DefaultTenant, cfg.Query.Options().Parser())
 		if err != nil {
-			fmt.Fprintf(out, "FAILED: %v\n", err)
-			result = errFindings
+			fmt.Fprintf(os.Stderr, "FAILED: %v\n", err)
+			result = errReported
 			continue
 		}
 		for _, warning := range rules.IgnoredSettings(groups...) {
