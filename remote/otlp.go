@@ -10,6 +10,7 @@ import (
 	"time"
 
 	promconfig "github.com/prometheus/prometheus/config"
+	"go.opentelemetry.io/collector/pdata/pmetric"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
 	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/codes"
@@ -71,12 +72,7 @@ func (h *handler) decodeOTLP(r *http.Request, req *request, l *lease) error {
 	if err := l.reserve(ctx, memory); err != nil {
 		return err
 	}
-	export := pmetricotlp.NewExportRequest()
-	if media == jsonType {
-		err = export.UnmarshalJSON(req.decoded)
-	} else {
-		err = export.UnmarshalProto(req.decoded)
-	}
+	metrics, plain, err := unmarshalOTLP(req.decoded, media)
 	if err != nil {
 		return invalidOTLP(err)
 	}
@@ -89,7 +85,19 @@ func (h *handler) decodeOTLP(r *http.Request, req *request, l *lease) error {
 		c.finishDeltas(err != nil)
 		req.rejectedPoints = c.rejectedPoints()
 	}
-	return c.convert(ctx, export.Metrics())
+	return c.convert(ctx, metrics, plain)
+}
+
+// unmarshalOTLP decodes a scanned body, which it may modify. The data points of plain metrics are returned separately.
+func unmarshalOTLP(body []byte, media string) (_ pmetric.Metrics, plain []plainQueue, err error) {
+	export := pmetricotlp.NewExportRequest()
+	if media == jsonType {
+		err = export.UnmarshalJSON(body)
+	} else {
+		plain = takePlainMetrics(body)
+		err = export.UnmarshalProto(body)
+	}
+	return export.Metrics(), plain, err
 }
 
 // unsetNullFields overwrites the name of each field whose value is null, so that it is skipped as unknown. In protobuf JSON,

@@ -35,6 +35,8 @@ type otlpConversion struct {
 
 	keys  *otlpKeys // If it is nil, the converter gets all metrics.
 	names encodedNames
+	// plain matches the metrics of the current resource that are neither added nor queued yet.
+	plain plainQueue
 
 	converter *prometheusremotewrite.PrometheusConverter
 	// queue has the current resource, with the metrics that wait for the converter. They are converted before the next
@@ -109,11 +111,14 @@ func (h *handler) newOTLPConversion(d *decoder, tenant series.Tenant) *otlpConve
 	return c
 }
 
-// convert adds md to the decoder's batch, and empties md.
-func (c *otlpConversion) convert(ctx context.Context, md pmetric.Metrics) error {
+// convert adds md to the decoder's batch, and empties md. plain is the result of takePlainMetrics, or nil.
+func (c *otlpConversion) convert(ctx context.Context, md pmetric.Metrics, plain []plainQueue) error {
 	resource := pmetric.NewResourceMetrics()
-	for _, rm := range md.ResourceMetrics().All() {
+	for i, rm := range md.ResourceMetrics().All() {
 		rm.MoveTo(resource) // The previous one can now be garbage collected.
+		if plain != nil {
+			c.plain, plain[i] = plain[i], nil
+		}
 		first := len(c.points)
 		if c.filterResource(resource); len(c.points) == first {
 			continue
@@ -158,6 +163,9 @@ func (c *otlpConversion) addResource(ctx context.Context, rm pmetric.ResourceMet
 			}
 		}
 		if !direct {
+			for _, m := range sm.Metrics().All() {
+				c.plain.pop().restore(m)
+			}
 			sm.MoveTo(queued.ScopeMetrics().AppendEmpty())
 		}
 	}
@@ -173,15 +181,17 @@ func (c *otlpConversion) addScope(ctx context.Context, sm pmetric.ScopeMetrics) 
 	for i, m := range sm.Metrics().All() {
 		if !c.hasDirectType(m) {
 			c.queueMetric(sm, i)
+			c.plain.pop()
 			continue
 		}
 		if err := c.convertQueue(ctx); err != nil {
 			return false, err
 		}
-		if complete, err := c.addDirectly(m); !complete {
+		if complete, err := c.addDirectly(m, c.plain.peek()); !complete {
 			sm.Metrics().RemoveIf(firstElements[pmetric.Metric](i))
 			return false, err
 		}
+		c.plain.pop()
 	}
 	return true, nil
 }

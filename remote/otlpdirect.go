@@ -45,14 +45,17 @@ func (c *otlpConversion) hasDirectType(m pmetric.Metric) bool {
 }
 
 // addDirectly adds the data points of m, up to the first that needs the converter. If there is one, it returns false and
-// leaves only the remaining data points in m.
-func (c *otlpConversion) addDirectly(m pmetric.Metric) (complete bool, err error) {
+// leaves only the remaining data points in m, or in plain if that is not nil.
+func (c *otlpConversion) addDirectly(m pmetric.Metric, plain *plainMetric) (complete bool, err error) {
 	metadata, ok := c.keys.setMetric(m)
 	if !ok {
 		return false, nil
 	}
 	if err := c.describe(metadata); err != nil {
 		return false, err
+	}
+	if plain != nil {
+		return c.addPlain(metadata.Metric, plain)
 	}
 	switch m.Type() {
 	case pmetric.MetricTypeHistogram:
@@ -64,10 +67,26 @@ func (c *otlpConversion) addDirectly(m pmetric.Metric) (complete bool, err error
 	}
 }
 
+func (c *otlpConversion) addPlain(name string, m *plainMetric) (complete bool, err error) {
+	c.names.number = series.AppendKeyLabel(c.names.number[:0], metricName, name)
+	for i, p := range m.points {
+		if !c.keys.setPoint(m.attributes[p.from:p.to]) {
+			m.points = m.points[i:]
+			return false, nil
+		}
+		point := directPoint{start: p.start, time: p.time, flags: p.flags}
+		if err := c.addDirectSeries(&point, &directSeries{name: c.names.number, value: p.value}); err != nil {
+			return false, err
+		}
+		c.next++
+	}
+	return true, nil
+}
+
 func (c *otlpConversion) addNumbers(name string, points pmetric.NumberDataPointSlice, withExemplars bool) (complete bool, err error) {
 	c.names.number = series.AppendKeyLabel(c.names.number[:0], metricName, name)
 	for i, p := range points.All() {
-		if !c.keys.setPoint(p.Attributes()) {
+		if !c.keys.setPoint(c.keys.asText(p.Attributes())) {
 			points.RemoveIf(firstElements[pmetric.NumberDataPoint](i))
 			return false, nil
 		}
@@ -92,7 +111,7 @@ func (c *otlpConversion) addHistograms(name string, points pmetric.HistogramData
 	c.names.count = series.AppendKeyLabel(c.names.count[:0], metricName, name+"_count")
 	c.names.bucket = series.AppendKeyLabel(c.names.bucket[:0], metricName, name+"_bucket")
 	for i, p := range points.All() {
-		if !c.keys.setPoint(p.Attributes()) {
+		if !c.keys.setPoint(c.keys.asText(p.Attributes())) {
 			points.RemoveIf(firstElements[pmetric.HistogramDataPoint](i))
 			return false, nil
 		}

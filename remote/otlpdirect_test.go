@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -19,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"go.opentelemetry.io/collector/pdata/pcommon"
 	"go.opentelemetry.io/collector/pdata/pmetric"
+	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
 
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
@@ -86,20 +88,26 @@ func conversionResult(c *otlpConversion) (lines []string) {
 	return lines
 }
 
-// compareWithConverter converts a request as usual, and with Prometheus' converter alone.
-func compareWithConverter(t *testing.T, md pmetric.Metrics, settings uint16) {
+// compareWithConverter converts a protobuf request as usual, and with pdata and Prometheus' converter alone.
+func compareWithConverter(t *testing.T, body []byte, settings uint16) {
 	t.Helper()
+	buffer := bytes.Clone(body)
+	metrics, plain, err := unmarshalOTLP(buffer, mediaType)
+	whole := pmetricotlp.NewExportRequest()
+	if wantErr := whole.UnmarshalProto(body); (err == nil) != (wantErr == nil) {
+		t.Fatalf("request %q: error %v, but %v from pdata", body, err, wantErr)
+	}
+	if err != nil {
+		return
+	}
 	direct, oracle := testConversion(otlpOptionsOf(settings)), testConversion(otlpOptionsOf(settings))
 	oracle.keys = nil
-	for _, c := range []*otlpConversion{direct, oracle} {
-		request := pmetric.NewMetrics()
-		md.CopyTo(request)
-		if err := c.convert(t.Context(), request); err != nil {
-			t.Fatal(err)
-		}
+	if err := errors.Join(direct.convert(t.Context(), metrics, plain), oracle.convert(t.Context(), whole.Metrics(), nil)); err != nil {
+		t.Fatal(err)
 	}
+	clear(buffer) // The next request reuses it.
 	if got, want := conversionResult(direct), conversionResult(oracle); !slices.Equal(got, want) {
-		t.Fatalf("settings %016b, request %s\n(-converter +direct):\n%s", settings, marshalOTLP(t, md, jsonType), cmp.Diff(want, got))
+		t.Fatalf("settings %016b, request %q\n(-converter +direct):\n%s", settings, body, cmp.Diff(want, got))
 	}
 }
 
@@ -127,7 +135,7 @@ func (g otlpGenerator) attributes(to pcommon.Map, names ...string) {
 		g.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	}
 	for _, name := range names {
-		switch g.IntN(12) {
+		switch g.IntN(13) {
 		case 0, 1:
 		case 2:
 			to.PutInt(name, g.Int64N(1000)-500)
@@ -137,6 +145,8 @@ func (g otlpGenerator) attributes(to pcommon.Map, names ...string) {
 			to.PutEmptySlice(name).AppendEmpty().SetBool(true)
 		case 5:
 			to.PutEmpty(name)
+		case 6:
+			to.PutBool(name, g.IntN(2) == 0)
 		default:
 			to.PutStr(name, g.text("a", "b", "", strings.Repeat("ü", 60+g.IntN(8))))
 		}
@@ -228,11 +238,11 @@ func TestOTLPDirectMatchesConverter(t *testing.T) {
 	silenceConverter(t)
 	rng := seed.Rand(t)
 	for range tier.Size(500, 3000, 50_000) {
-		md, err := new(pmetric.ProtoUnmarshaler).UnmarshalMetrics(randomOTLPBody(t, rng))
-		if err != nil {
+		body := randomOTLPBody(t, rng)
+		if _, _, err := unmarshalOTLP(bytes.Clone(body), mediaType); err != nil {
 			t.Fatal(err)
 		}
-		compareWithConverter(t, md, uint16(rng.Uint32()))
+		compareWithConverter(t, body, uint16(rng.Uint32()))
 	}
 }
 
@@ -248,7 +258,7 @@ func TestOTLPDirectExceedsItsCaches(t *testing.T) {
 		p.ExplicitBounds().Append(float64(100 + i))
 		p.BucketCounts().Append(0)
 	}
-	compareWithConverter(t, r.Metrics, 0)
+	compareWithConverter(t, marshalOTLP(t, r.Metrics, mediaType), 0)
 }
 
 func FuzzOTLPDirect(f *testing.F) {
@@ -258,11 +268,8 @@ func FuzzOTLPDirect(f *testing.F) {
 		f.Add(randomOTLPBody(f, rng), uint16(rng.Uint32()))
 	}
 	f.Fuzz(func(t *testing.T, body []byte, settings uint16) {
-		if _, err := scanOTLP(body, mediaType, 1<<20); err != nil {
-			return
-		}
-		if md, err := new(pmetric.ProtoUnmarshaler).UnmarshalMetrics(body); err == nil {
-			compareWithConverter(t, md, settings)
+		if _, err := scanOTLP(body, mediaType, 1<<20); err == nil {
+			compareWithConverter(t, body, settings)
 		}
 	})
 }
@@ -292,7 +299,7 @@ func TestOTLPCommonTypesBypassConverter(t *testing.T) {
 		c := testConversion(otlpOptionsOf(uint16(rng.Uint32())))
 		converted := &countingAppender{AppenderV2: c}
 		c.converter.Reset(converted)
-		if err := c.convert(t.Context(), md); err != nil {
+		if err := c.convert(t.Context(), md, nil); err != nil {
 			t.Fatal(err)
 		}
 		if b := &c.decoder.batch; converted.samples != len(b.Histograms) || len(b.Samples) == 0 {

@@ -3,6 +3,7 @@ package remote
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/prometheus/otlptranslator"
@@ -43,6 +44,8 @@ func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
 	if ofResource.reason == "" {
 		target = targetOf(rm.Resource().Attributes())
 	}
+	unfiltered := c.plain
+	c.plain = c.plain[:0] // Writing never overtakes reading.
 	rm.ScopeMetrics().RemoveIf(func(sm pmetric.ScopeMetrics) bool {
 		inherited := ofResource
 		if inherited.reason == "" {
@@ -51,8 +54,15 @@ func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
 		sm.Metrics().RemoveIf(func(m pmetric.Metric) bool {
 			before := len(c.points)
 			f := metricFilter{otlpConversion: c, metric: m, target: target, fault: inherited}
-			f.filter()
-			return len(c.points) == before
+			plain := unfiltered.pop()
+			if f.filter(); plain != nil {
+				plain.points = slices.DeleteFunc(plain.points, func(p plainPoint) bool { return !f.list(p.time, f.fault, 1) })
+			}
+			isEmpty := len(c.points) == before
+			if !isEmpty {
+				c.plain = append(c.plain, plain)
+			}
+			return isEmpty
 		})
 		return sm.Metrics().Len() == 0
 	})
@@ -242,6 +252,15 @@ func (f *metricFilter) keep(at pcommon.Timestamp, attributes pcommon.Map, sample
 	if bad.reason == "" {
 		bad = f.checkAttributes(attributes)
 	}
+	if !f.list(at, bad, samples) {
+		return false
+	}
+	f.target.exportClashes(attributes)
+	return true
+}
+
+// list is the part of keep that does not look at attributes.
+func (f *metricFilter) list(at pcommon.Timestamp, bad fault, samples int) bool {
 	switch ms := int64(at / 1e6); {
 	case bad.reason != "":
 		f.reject(bad.reason, func() string { return bad.message })
@@ -253,7 +272,6 @@ func (f *metricFilter) keep(at pcommon.Timestamp, attributes pcommon.Map, sample
 			return fmt.Sprintf("timestamp %s is more than %v in the future", time.UnixMilli(ms).UTC().Format(time.RFC3339), f.decoder.ahead)
 		})
 	default:
-		f.target.exportClashes(attributes)
 		checked := f.cumulative && f.target.instance == ""
 		f.points = append(f.points, otlpPoint{time: int64(at), samples: int32(samples), delta: f.delta, checked: checked})
 		return true

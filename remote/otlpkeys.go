@@ -52,6 +52,7 @@ type otlpKeys struct {
 	// Each list is sorted by name, and includes the one before it.
 	resource, scope, metric, point []labels.Label
 	added                          []labels.Label // Scratch: what one list adds to the one before it.
+	text                           []labels.Label // Scratch: see asText.
 
 	// Consecutive data points usually have the same attribute names. If hasLayout is set, point consists of layoutBase, which
 	// equals metric, and of the attributes in layout. Only their values then need to be replaced.
@@ -101,7 +102,7 @@ func (k *otlpKeys) setResource(attributes pcommon.Map) bool {
 	target := targetOf(attributes)
 	k.addJobAndInstance(target)
 	for name, v := range attributes.All() {
-		if k.promotes(name, target) && !k.addAttribute(name, v) {
+		if k.promotes(name, target) && !k.addAttribute(name, v.AsString()) {
 			return false
 		}
 	}
@@ -146,7 +147,7 @@ func (k *otlpKeys) appendTargetInfo(key []byte, resource pcommon.Map) (_ []byte,
 	}
 	for name, v := range resource.All() {
 		isLabel := k.config.KeepIdentifyingResourceAttributes || !slices.Contains(identifyingAttributes, name)
-		if isLabel && !k.addAttribute(name, v) {
+		if isLabel && !k.addAttribute(name, v.AsString()) {
 			return key, false
 		}
 	}
@@ -172,7 +173,7 @@ func (k *otlpKeys) setScope(sm pmetric.ScopeMetrics) bool {
 		k.add("otel_scope_version", scope.Version())
 		k.add("otel_scope_schema_url", sm.SchemaUrl())
 		for name, v := range scope.Attributes().All() {
-			if !k.addAttribute("otel_scope_"+name, v) {
+			if !k.addAttribute("otel_scope_"+name, v.AsString()) {
 				return false
 			}
 		}
@@ -244,7 +245,17 @@ func prometheusType(m pmetric.Metric) model.MetricType {
 	return model.MetricTypeGauge
 }
 
-func (k *otlpKeys) setPoint(attributes pcommon.Map) bool {
+// asText returns attributes as setPoint takes them. The result is valid until the next call.
+func (k *otlpKeys) asText(attributes pcommon.Map) []labels.Label {
+	k.text = k.text[:0]
+	for name, v := range attributes.All() {
+		k.text = append(k.text, labels.Label{Name: name, Value: v.AsString()})
+	}
+	return k.text
+}
+
+// setPoint takes attributes whose names are not translated yet.
+func (k *otlpKeys) setPoint(attributes []labels.Label) bool {
 	if !k.replaceValues(attributes) {
 		k.hasLayout = k.buildPoint(attributes)
 		if !k.hasLayout {
@@ -259,17 +270,15 @@ func (k *otlpKeys) setPoint(attributes pcommon.Map) bool {
 }
 
 // replaceValues updates k.point, unless the attributes need another layout.
-func (k *otlpKeys) replaceValues(attributes pcommon.Map) bool {
-	if !k.hasLayout || attributes.Len() != len(k.layout) {
+func (k *otlpKeys) replaceValues(attributes []labels.Label) bool {
+	if !k.hasLayout || len(attributes) != len(k.layout) {
 		return false
 	}
-	rest := k.layout
-	for name, v := range attributes.All() {
-		if name != rest[0].attribute {
+	for i, a := range attributes {
+		if a.Name != k.layout[i].attribute {
 			return false
 		}
-		k.point[rest[0].index].Value = v.AsString()
-		rest = rest[1:]
+		k.point[k.layout[i].index].Value = a.Value
 	}
 	return true
 }
@@ -278,13 +287,13 @@ func (k *otlpKeys) replaceValues(attributes pcommon.Map) bool {
 //
 // A data point's instance replaces the resource's. Either that is a promoted attribute, which yields, or it is an ID with the
 // same value: see otlpTarget.exportClashes.
-func (k *otlpKeys) buildPoint(attributes pcommon.Map) bool {
+func (k *otlpKeys) buildPoint(attributes []labels.Label) bool {
 	k.added, k.layout = k.added[:0], k.layout[:0]
-	for name, v := range attributes.All() {
-		if !k.addAttribute(name, v) {
+	for _, a := range attributes {
+		if !k.addAttribute(a.Name, a.Value) {
 			return false
 		}
-		k.layout = append(k.layout, attributeLabel{attribute: name, name: k.added[len(k.added)-1].Name})
+		k.layout = append(k.layout, attributeLabel{attribute: a.Name, name: k.added[len(k.added)-1].Name})
 	}
 	base, hasInstance := k.metric, slices.ContainsFunc(k.added, isInstance)
 	if hasInstance {
@@ -347,7 +356,7 @@ func (k *otlpKeys) add(name, value string) {
 	k.added = append(k.added, labels.Label{Name: name, Value: value})
 }
 
-func (k *otlpKeys) addAttribute(attribute string, v pcommon.Value) bool {
+func (k *otlpKeys) addAttribute(attribute, value string) bool {
 	name, ok := k.labelNames[attribute]
 	if !ok {
 		var err error
@@ -358,7 +367,7 @@ func (k *otlpKeys) addAttribute(attribute string, v pcommon.Value) bool {
 			k.labelNames[attribute] = name
 		}
 	}
-	k.add(name, v.AsString())
+	k.add(name, value)
 	return true
 }
 

@@ -165,7 +165,7 @@ func TestDerivedInstanceIsNoAttributeOfTheSender(t *testing.T) {
 	c, r := testConversion(otlpOptionsOf(0)), newOTLPRequest()
 	putMany(r.resource, maxAttributes)
 	addPoint(r.gauge("g"), 0, 1)
-	if err := c.convert(t.Context(), r.Metrics); err != nil || c.rejectedPoints() > 0 {
+	if err := c.convert(t.Context(), r.Metrics, nil); err != nil || c.rejectedPoints() > 0 {
 		t.Fatalf("%v: %v", err, c.decoder.setAside.Rejected)
 	}
 	if instance, _, _ := series.FindLabel(c.decoder.batch.Entries[0].Key, "instance"); len(instance) == 0 {
