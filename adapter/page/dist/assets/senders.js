@@ -3,7 +3,7 @@ import{r as s,j as t}from"./react.js";import{i as m}from"./page.js";import{C as 
     send_exemplars: true
     send_native_histograms: true`],sdk:["OpenTelemetry SDK",e=>`export OTEL_EXPORTER_OTLP_METRICS_ENDPOINT=${e}api/v1/otlp/v1/metrics
 export OTEL_EXPORTER_OTLP_METRICS_PROTOCOL=http/protobuf`],collector:["OpenTelemetry Collector",e=>`exporters:
-  otlphttp/herringbone:
+  otlp_http/herringbone:
     metrics_endpoint: ${e}api/v1/otlp/v1/metrics`],telegraf:["Telegraf",e=>`[[outputs.influxdb_v2]]
   urls = ["${e.slice(0,-1)}"]
   bucket = "telegraf"`],influx:["InfluxDB client",e=>`from influxdb_client import InfluxDBClient

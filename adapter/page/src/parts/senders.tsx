@@ -11,7 +11,7 @@ const senders = {
   sdk: ['OpenTelemetry SDK', (node) => `export OTEL_EXPORTER_OTLP_METRICS_ENDPOINT=${node}api/v1/otlp/v1/metrics
 export OTEL_EXPORTER_OTLP_METRICS_PROTOCOL=http/protobuf`],
   collector: ['OpenTelemetry Collector', (node) => `exporters:
-  otlphttp/herringbone:
+  otlp_http/herringbone:
     metrics_endpoint: ${node}api/v1/otlp/v1/metrics`],
   telegraf: ['Telegraf', (node) => `[[outputs.influxdb_v2]]
   urls = ["${node.slice(0, -1)}"]
