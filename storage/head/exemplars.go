@@ -1,10 +1,7 @@
 package head
 
 import (
-	"context"
 	"slices"
-
-	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/series"
 )
@@ -61,15 +58,4 @@ func (m *Chunks) Exemplars() []series.Exemplar {
 // arrival.
 func (m *Chunks) ExemplarsIn(minT, maxT int64) []series.Exemplar {
 	return slices.DeleteFunc(slices.Clone(m.Exemplars()), func(e series.Exemplar) bool { return e.T < minT || e.T > maxT })
-}
-
-// MatchExemplars returns the matching series that have exemplars, in no order.
-func (m *Tenant) MatchExemplars(ctx context.Context, matchers []*promlabels.Matcher) (found []*Chunks, err error) {
-	err = m.eachMatch(ctx, matchers, func(ms *Chunks) (more bool) {
-		if len(ms.Exemplars()) > 0 {
-			found = append(found, ms)
-		}
-		return true
-	})
-	return found, err
 }

@@ -338,21 +338,6 @@ func (m *Tenant) Ordered() []*Chunks {
 	return out
 }
 
-// Match returns the matching series with samples in the range, in no order.
-func (m *Tenant) Match(ctx context.Context, q series.Query) ([]*Chunks, error) {
-	if !m.times.meets(q.MinT, q.MaxT) {
-		return nil, nil
-	}
-	var out []*Chunks
-	err := m.eachMatch(ctx, q.Matchers, func(ms *Chunks) (more bool) {
-		if ms.Meets(q.MinT, q.MaxT) {
-			out = append(out, ms)
-		}
-		return true
-	})
-	return out, err
-}
-
 // holds reports whether a matching series has a sample or an exemplar in the
 // range.
 func (m *Tenant) holds(ctx context.Context, q series.Query) (found bool, err error) {

@@ -88,7 +88,7 @@ func (t *Index) CountTeams(ctx context.Context, label string, selectors [][]*pro
 	}
 	teams := map[string]int{}
 	for i, matchers := range selectors {
-		err := t.Match(ctx, matchers, func(s *Series) bool {
+		err := t.Search(ctx, matchers, func(s *Series) bool {
 			counted := slices.ContainsFunc(selectors[:i], func(earlier []*promlabels.Matcher) bool { return series.Matches(s.Labels, earlier) })
 			if !counted && t.countsForTeam(s) {
 				teams[s.Labels.Get(label)]++
