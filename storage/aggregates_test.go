@@ -327,7 +327,7 @@ func (r *rig) twoDays() {
 }
 
 // Where aggregates are all that is left they are used whatever comes later, by
-// coarser resolutions, too; buckets that a delete meets are hidden whole.
+// coarser resolutions, too; a delete of all samples of a bucket hides it.
 func TestAggregatesThatAreAllThatIsLeft(t *testing.T) {
 	r := newRig(t, nil)
 	r.twoDays()
@@ -356,7 +356,7 @@ func TestAggregatesThatAreAllThatIsLeft(t *testing.T) {
 	if got, err := r.store.LabelValues(context.Background(), tenant, "__name__", series.Query{MinT: aggOrigin + series.DayMillis, MaxT: math.MaxInt64}); err != nil || len(got) != 1 {
 		t.Errorf("label values %v, %v", got, err)
 	}
-	d := r.delete(aggOrigin+12*minute, aggOrigin+13*minute, equal("__name__", "m"))
+	d := r.delete(aggOrigin+11*minute, aggOrigin+15*minute, equal("__name__", "m"))
 	if d.Hidden != 1 {
 		t.Errorf("%d buckets hidden", d.Hidden)
 	}
