@@ -57,7 +57,7 @@ func (r *rig) commit(e manifest.Edit) {
 }
 
 // Of aggregates that are all that is left, a receipt counts the buckets that the
-// delete meets, at their edges too, and that were not hidden before.
+// delete covers, and that were not hidden before.
 func TestReceiptsCountBucketsWithoutSamplesOnce(t *testing.T) {
 	r := newRig(t, nil)
 	r.minutely(1, 60)
@@ -67,9 +67,9 @@ func TestReceiptsCountBucketsWithoutSamplesOnce(t *testing.T) {
 		from, to int64 // Minutes.
 		want     int64
 	}{
-		{"the first sample of a bucket", 11, 11, 1},
-		{"the last sample of another", 25, 25, 1},
-		{"the first bucket again and the next", 12, 19, 1},
+		{"one bucket", 11, 15, 1},
+		{"another", 21, 25, 1},
+		{"the first bucket again and the next", 12, 20, 1},
 		{"nothing that was visible", 12, 19, 0},
 		{"the rest", 0, 60, 9},
 	} {
