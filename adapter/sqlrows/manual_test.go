@@ -35,6 +35,21 @@ func statementsIn(t *testing.T, pages ...string) (statements []string) {
 	return statements
 }
 
+// webUIStatements returns the examples of the web UI, and its previews of some tables.
+func webUIStatements(t *testing.T) (statements []string) {
+	source, err := os.ReadFile("../page/src/sql/view.tsx")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range regexp.MustCompile(`(?m)^  \['.*', ['"](SELECT .*)['"]\],$`).FindAllStringSubmatch(string(source), -1) {
+		statements = append(statements, strings.ReplaceAll(m[1], `\n`, "\n"))
+	}
+	for _, table := range []string{"up", "samples", `"up@5m"`} {
+		statements = append(statements, "SELECT * FROM "+table+" ORDER BY time DESC LIMIT 100")
+	}
+	return statements
+}
+
 var manualMetrics = []string{
 	"up", "go_goroutines", "herringbone_http_requests_total",
 	"process_cpu_seconds_total", "process_max_fds", "process_open_fds", "process_resident_memory_bytes",
@@ -89,4 +104,5 @@ func TestManualOnABucketLargerThanTheCache(t *testing.T) {
 	top, _ := filepath.Glob("../../docs/*.md")
 	pages, _ := filepath.Glob("../../docs/*/*.md")
 	check(statementsIn(t, append(pages, top...)...), 20)
+	check(webUIStatements(t), 6)
 }
