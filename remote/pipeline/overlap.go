@@ -36,6 +36,7 @@ type importedSeries struct {
 	id      uint64 // See seriesID.
 	key     []byte
 	entries []entryRange
+	times   series.TimeRange // Of its samples and histograms.
 	// For counters with OverlapUnround, the times of the first and last stored sample in the range that has been searched.
 	// The first is after the last while none is known.
 	firstStored, lastStored int64
@@ -97,11 +98,38 @@ func (p *Pipeline) checkOverlap(ctx context.Context, w *pendingWrite) (marks, er
 }
 
 func (c *overlapCheck) run(ctx context.Context, now int64) error {
-	all, times := groupSeries(c.w.batch), timeRangeOf(c.w.batch)
-	if c.w.Overlap != OverlapCount {
-		times.MinT, times.MaxT = times.MinT-OverlapMargin, times.MaxT+OverlapMargin
+	all, times := groupSeries(c.w.batch)
+	switch c.w.Overlap {
+	case OverlapSkip:
+		return c.skipCovered(ctx, all, times)
+	case OverlapUnround:
+		return c.unroundCounters(ctx, all, times, now)
+	default:
+		return c.reader.read(ctx, selectionOf(all), times, c.compare)
 	}
-	if err := c.reader.read(ctx, selectionOf(all), times, c.compare); err != nil || c.w.Overlap != OverlapUnround {
+}
+
+// skipCovered implements OverlapSkip.
+func (c *overlapCheck) skipCovered(ctx context.Context, all []*importedSeries, times series.TimeRange) error {
+	// A series whose stored samples all precede the batch is only extended, so nothing is skipped or replaced. That is the usual case,
+	// and the first read spares it from reading the end of the previous block.
+	times.MaxT += OverlapMargin
+	meets := map[*importedSeries]bool{}
+	err := c.reader.read(ctx, selectionOf(all), times, func(s *importedSeries, _ *series.Samples) error {
+		meets[s] = true
+		return nil
+	})
+	if err != nil || len(meets) == 0 {
+		return err
+	}
+	times.MinT -= OverlapMargin
+	return c.reader.read(ctx, selectionOf(slices.DeleteFunc(all, func(s *importedSeries) bool { return !meets[s] })), times, c.compare)
+}
+
+// unroundCounters implements OverlapUnround.
+func (c *overlapCheck) unroundCounters(ctx context.Context, all []*importedSeries, times series.TimeRange, now int64) error {
+	times.MinT, times.MaxT = times.MinT-OverlapMargin, times.MaxT+OverlapMargin
+	if err := c.reader.read(ctx, selectionOf(all), times, c.compare); err != nil {
 		return err
 	}
 	// An idle counter repeats its rounded value for days. If only the samples near a stored one got the exact value, the false
@@ -111,11 +139,10 @@ func (c *overlapCheck) run(ctx context.Context, now int64) error {
 		if !isCounter(s.key) {
 			continue
 		}
-		own := c.floatRange(s)
-		if s.lastStored < own.MaxT {
+		if s.lastStored < s.times.MaxT {
 			lackNext = append(lackNext, s)
 		}
-		if s.firstStored > own.MinT {
+		if s.firstStored > s.times.MinT {
 			lackPrevious = append(lackPrevious, s)
 		}
 	}
@@ -130,9 +157,9 @@ func (c *overlapCheck) run(ctx context.Context, now int64) error {
 	})
 }
 
-// groupSeries returns the series of a batch that have samples or histograms.
-func groupSeries(b *series.Batch) []*importedSeries {
-	var all []*importedSeries
+// groupSeries returns the series of a batch that have samples or histograms, and the time range of those.
+func groupSeries(b *series.Batch) (all []*importedSeries, times series.TimeRange) {
+	times = noTimes
 	byID := map[uint64]*importedSeries{}
 	var at entryRange
 	for _, e := range b.Entries {
@@ -143,34 +170,32 @@ func groupSeries(b *series.Batch) []*importedSeries {
 		id := seriesID(e.Key)
 		s := byID[id]
 		if s == nil {
-			s = &importedSeries{id: id, key: e.Key, firstStored: math.MaxInt64, lastStored: math.MinInt64}
+			s = &importedSeries{id: id, key: e.Key, times: noTimes, firstStored: math.MaxInt64, lastStored: math.MinInt64}
 			byID[id], all = s, append(all, s)
 		}
-		s.entries = append(s.entries, at)
+		own := timeRangeOf(b.Samples[at.samples:at.sampleEnd], b.Histograms[at.histograms:at.histogramEnd])
+		s.entries, s.times, times = append(s.entries, at), spanOf(s.times, own), spanOf(times, own)
 	}
-	return all
+	return all, times
 }
 
 // seriesID does not depend on the order of the labels in a key.
 func seriesID(key []byte) uint64 { return series.HashLabels(key, hashLabel) }
 
-func timeRangeOf(b *series.Batch) series.TimeRange {
-	r := series.TimeRange{MinT: math.MaxInt64, MaxT: math.MinInt64}
-	for i := range b.Samples {
-		r.MinT, r.MaxT = min(r.MinT, b.Samples[i].T), max(r.MaxT, b.Samples[i].T)
-	}
-	for i := range b.Histograms {
-		r.MinT, r.MaxT = min(r.MinT, b.Histograms[i].T), max(r.MaxT, b.Histograms[i].T)
-	}
-	return r
+// noTimes is the empty time range.
+var noTimes = series.TimeRange{MinT: math.MaxInt64, MaxT: math.MinInt64}
+
+func spanOf(a, b series.TimeRange) series.TimeRange {
+	return series.TimeRange{MinT: min(a.MinT, b.MinT), MaxT: max(a.MaxT, b.MaxT)}
 }
 
-// floatRange returns the time range of the floats of a series.
-func (c *overlapCheck) floatRange(s *importedSeries) series.TimeRange {
-	r := series.TimeRange{MinT: math.MaxInt64, MaxT: math.MinInt64}
-	for _, e := range s.entries {
-		part := timeRangeOf(&series.Batch{Samples: c.w.batch.Samples[e.samples:e.sampleEnd]})
-		r.MinT, r.MaxT = min(r.MinT, part.MinT), max(r.MaxT, part.MaxT)
+func timeRangeOf(samples []series.Sample, histograms []series.Histogram) series.TimeRange {
+	r := noTimes
+	for i := range samples {
+		r.MinT, r.MaxT = min(r.MinT, samples[i].T), max(r.MaxT, samples[i].T)
+	}
+	for i := range histograms {
+		r.MinT, r.MaxT = min(r.MinT, histograms[i].T), max(r.MaxT, histograms[i].T)
 	}
 	return r
 }
@@ -197,6 +222,9 @@ func (c *overlapCheck) compare(s *importedSeries, stored *series.Samples) error 
 			return err
 		}
 	}
+	if s.times.MinT > stored.Times[stored.Len()-1] || s.times.MaxT < stored.Times[0] { // The import only extends the series.
+		return nil
+	}
 	own := c.items[:0]
 	for _, e := range s.entries {
 		for i := int(e.samples); i < int(e.sampleEnd); i++ {
@@ -218,13 +246,20 @@ func (c *overlapCheck) compare(s *importedSeries, stored *series.Samples) error 
 // unround applies unrounded to the floats of a series from minT to maxT.
 func (c *overlapCheck) unround(s *importedSeries, stored *series.Samples, minT, maxT int64) error {
 	w := c.w
+	// Usually only one stored sample is a neighbour of any imported one, which makes the search for each of them cheap.
+	from, to := stored.Range(s.times.MinT, s.times.MaxT)
+	from, to = max(from-1, 0), min(to+1, stored.Len())
+	near := &series.Samples{Times: stored.Times[from:to], Values: stored.Values[from:to]}
+	if stored.Histograms != nil {
+		near.Histograms = stored.Histograms[from:to]
+	}
 	for _, e := range s.entries {
 		for i := e.samples; i < e.sampleEnd; i++ {
 			sample := w.batch.Samples[i]
 			if sample.T < minT || sample.T > maxT {
 				continue
 			}
-			v := unrounded(stored, sample.T, sample.V)
+			v := unrounded(near, sample.T, sample.V)
 			if math.Float64bits(v) == math.Float64bits(sample.V) {
 				continue
 			}

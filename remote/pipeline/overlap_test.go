@@ -113,13 +113,17 @@ func TestOverlapSkipsAStandby(t *testing.T) {
 	addScrapes(standby, "up", overlapStart+60, 8, 2)
 	addScrapes(standby, "new", overlapStart, 3, 2)
 	written := s.write(OverlapSkip, addHistogramScrapes(standby, overlapStart+60, 12, 2))
-	if written.Skipped != (series.Counts{Samples: 9, Histograms: 10}) || written.Replaced != 0 || s.selects != 1 {
+	if written.Skipped != (series.Counts{Samples: 9, Histograms: 10}) || written.Replaced != 0 || s.selects != 2 {
 		t.Errorf("%d selects: %+v", s.selects, written)
 	}
 	up := s.read("up")
 	removeStale(up)
 	if want := []float64{1, 1, 1, 1, 1, 2, 1, 1, 1, 1, 2, 2}; !slices.Equal(up.Values, want) || s.read("latency").Len() != 12 {
 		t.Errorf("up is %v, want %v, and there are %d histograms", up.Values, want, s.read("latency").Len())
+	}
+	s.selects = 0
+	if next := s.write(OverlapSkip, addScrapes(&series.Batch{}, "up", overlapStart+12*overlapScrape, 3, 1)); next.Samples != 3 || s.selects != 1 {
+		t.Errorf("%d selects to extend a series: %+v", s.selects, next)
 	}
 	if again := s.write(OverlapCount, standby); again.Skipped != (series.Counts{}) || s.read("latency").Len() != 22 {
 		t.Errorf("OverlapCount must store everything: %+v", again)
