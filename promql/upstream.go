@@ -74,9 +74,11 @@ func (a *API) upstream(registry features.Collector) *apiv1.API {
 // twice as long.
 func (a *API) serveOpenAPI() http.HandlerFunc {
 	builder := sync.OnceValue(func() *apiv1.OpenAPIBuilder {
-		return apiv1.NewOpenAPIBuilder(apiv1.OpenAPIOptions{ExternalURL: a.opts.ExternalURL, Version: a.opts.Build.Version}, a.log)
+		return apiv1.NewOpenAPIBuilder(apiv1.OpenAPIOptions{IncludePaths: openAPIPaths, ExternalURL: a.opts.ExternalURL, Version: a.opts.Build.Version}, a.log)
 	})
-	return func(w http.ResponseWriter, r *http.Request) { builder().ServeOpenAPI(w, r) }
+	return func(w http.ResponseWriter, r *http.Request) {
+		builder().ServeOpenAPI(ownOpenAPIInfo{w, a.opts.Build.Version}, r)
+	}
 }
 
 // nothing tells web/api/v1 that nothing is scraped. It has no rules either: see Options.Rules.
