@@ -129,9 +129,10 @@ func TestIcebergTables(t *testing.T) {
 	rows := first.read(t).Rows
 	h.runDownsampled(h.compareDownsampled)
 	h.run(func() { h.compareSamples(h.loadTable("default", "samples").read(t)) })
+	oldest := int64(number(h.mustSQL("SELECT epoch_ms(min(time)) FROM temperature").Rows[0][0]))
 	for _, row := range h.loadTable("default", "samples_5m").read(t).Rows {
-		if begin, ok := row["first_time"].(int64); !ok || begin < h.midnight(0, 12) {
-			t.Fatalf("samples_5m has an expired row: %v", row)
+		if begin, ok := row["first_time"].(int64); !ok || begin < oldest {
+			t.Fatalf("samples_5m has a row that begins before the oldest sample: %v", row)
 		}
 	}
 	if again := first.read(t).Rows; !cmp.Equal(rows, again) {

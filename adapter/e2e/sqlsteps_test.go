@@ -131,12 +131,13 @@ func (c *stepComparison) change(v float64) {
 func (c *stepComparison) checkPlans() {
 	c.t.Helper()
 	const probe, files = `step \d+: time .*, by series index`, `ProgressiveEvalExec: .* step 1 of at most [2-9]`
+	const periods = `ProgressiveEvalExec: .* step [1-3] of at most [3-9]` // The nearest period may have only a few late samples.
 	for statement, want := range map[string]string{
 		"FROM m ORDER BY time DESC LIMIT 200":                     probe,
 		"FROM m ORDER BY time LIMIT 200":                          probe,
 		"SELECT host, last(value, time) FROM m GROUP BY host":     probe,
-		`FROM "m@1h" ORDER BY time DESC LIMIT 10`:                 files,
-		`FROM "m@1h" LIMIT 10`:                                    files,
+		`FROM "m@1h" ORDER BY time DESC LIMIT 10`:                 periods,
+		`FROM "m@1h" LIMIT 10`:                                    periods,
 		"SELECT __series__, max(time) FROM m GROUP BY __series__": probe,
 		`SELECT host, last(sum, time) FROM "m@1h" GROUP BY host`:  files,
 	} {
