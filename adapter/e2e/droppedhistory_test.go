@@ -140,3 +140,21 @@ func TestRulesOverDroppedHistory(t *testing.T) {
 		t.Errorf("after the backfills, the metrics are %v, %v", names, err)
 	}
 }
+
+// The kept 15m row spans the gap between two 10m rows that have replaced the samples, and lacks a sample that arrives there later.
+func TestLateSampleInsideAKeptRow(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	n := newNode(t, calmConfig+"downsampling: [{resolution: 10m, after: 1d, keep_samples: false}, {resolution: 15m, after: 1d}]\nretention: {delay: 0s}\n")
+	n.startReady()
+	ls, from := labels.FromStrings("__name__", "m"), daysAgo(t, 70)
+	n.writeAndDrop(from, ls)
+	const statement = `SELECT sum(count) FROM "m@15m"`
+	if got := fmt.Sprint(n.mustSQL(statement).Rows); got != "[[360]]" {
+		t.Fatalf("before the late sample: %s", got)
+	}
+	n.mustSend(protocolTwo, []sent{{labels: ls, points: []point{floatPoint(from.Add(10*time.Minute).UnixMilli(), 1)}}})
+	if got, err := n.sqlRows(statement); !strings.Contains(fmt.Sprint(err), tableIsTooFine) {
+		t.Errorf("after the late sample: %v, %v", got.Rows, err)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sort"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
@@ -106,9 +107,44 @@ func (s *periodSet) readSeries(ctx context.Context, f *foundAggregates, dst *agg
 			return ErrHistograms
 		}
 	}
+	if err := s.checkSamplesInFinerRows(f); err != nil {
+		return err
+	}
 	dst.Reset()
 	groupByInterval(dst, &s.rows, &s.samples, s.resolution)
 	return s.reserve(ctx, dst.Len())
+}
+
+// checkSamplesInFinerRows fails if a needed raw sample lies inside a row that refine has chosen, but inside none of the rows that it
+// stands for. A 15m row can span the gap between two 10m rows, where late samples are accepted. The row lacks such a sample, and
+// cannot take it in, because the order of their values is unknown.
+func (s *periodSet) checkSamplesInFinerRows(f *foundAggregates) error {
+	if s.unrefined.Len() == 0 {
+		return nil
+	}
+	common := s.resolution
+	for _, c := range f.used {
+		common = commonMultiple(common, s.buckets[f.hits[c.hit].order].resolution)
+	}
+	for i, t := range s.samples.Times {
+		if !s.samples.IsStale(i) && s.in.needs(t, t) && isInsideRow(&s.rows, t) && !isInsideRow(&s.unrefined, t) {
+			return &CoarserError{Time: t, Resolution: common}
+		}
+	}
+	return nil
+}
+
+// isInsideRow reports whether t lies between the first and last time of one of some sorted rows.
+func isInsideRow(rows *aggregate.Buckets, t int64) bool {
+	i := sort.Search(rows.Len(), func(i int) bool {
+		_, last := rows.Times(i)
+		return last >= t
+	})
+	if i == rows.Len() {
+		return false
+	}
+	first, _ := rows.Times(i)
+	return first <= t
 }
 
 // reserve accounts for the scratch memory of the largest series so far, which is held in about three forms.
@@ -127,16 +163,21 @@ func (s *periodSet) readRows(ctx context.Context, f *foundAggregates) error {
 	if err := cmp.Or(ctx.Err(), s.fetchPages(int(f.position))); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(f.hits, s.isCoarser) {
+	hasCoarser := slices.ContainsFunc(f.hits, s.isCoarser)
+	if hasCoarser {
 		if err := s.readFiner(f); err != nil {
 			return err
 		}
 	}
 	s.rows.Reset()
+	s.unrefined.Reset()
 	for _, c := range f.used {
 		h := f.hits[c.hit]
 		if err := s.readRange(f, c); err != nil {
 			return err
+		}
+		if hasCoarser {
+			s.unrefined.AppendRange(&s.part, 0, s.part.Len())
 		}
 		if !s.isCoarser(h) {
 			s.rows.AppendRange(&s.part, 0, s.part.Len())

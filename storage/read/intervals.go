@@ -205,6 +205,7 @@ type periodSet struct {
 	// Scratch, for one series at a time. See intervalrows.go.
 	samples                        series.Samples
 	part, rows, finer, coarse, sum aggregate.Buckets
+	unrefined                      aggregate.Buckets // The rows as they are stored, if some are coarser.
 	reserved                       int64
 }
 
