@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
 import { base, complete, editor, fill, holdKey, textOf, type, visit, write } from './browser.js';
 import { hold, lose, record, store } from './network.js';
 
@@ -37,6 +38,35 @@ visit('Enter runs what is on screen, and accepts only a completion that was chos
   await completions(page).waitFor();
   await page.keyboard.press('Enter');
   assert.equal((await textOf(editor(page))).trimEnd(), 'FROM up c');
+});
+
+visit('Refresh, the tabs and downloads send the text on screen', 'query?g0.expr=11&g0.tab=table', async (page) => {
+  const cell = (name) => page.getByRole('cell', { name, exact: true });
+  const edit = async (text) => {
+    await fill(editor(page), text);
+    await page.keyboard.press('Escape');
+  };
+  await cell('11').waitFor();
+  await page.locator('.cm-focused').waitFor();
+  await edit('22');
+  await page.getByLabel('Query history').press('ArrowDown'); // Opens the list, and picks nothing.
+  await page.keyboard.press('Escape');
+  assert.equal(await textOf(editor(page)), '22');
+  const previous = record(page, /v1\/query .*query=11/);
+  await page.getByRole('button', { name: 'Refresh' }).click();
+  await cell('22').waitFor();
+  assert.deepEqual(previous, []);
+  await edit('33');
+  await page.getByRole('button', { name: 'Graph', exact: true }).click();
+  await page.getByRole('button', { name: /^\{\} 33 33/ }).waitFor();
+
+  await page.goto(`${base}sql?q=SELECT 1 AS a`);
+  await cell('1').waitFor();
+  await edit('SELECT 2 AS b');
+  const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: '↓ CSV' }).click()]);
+  assert.match(await readFile(await download.path(), 'utf8'), /\n2\s*$/);
+  await page.getByRole('button', { name: 'Plan', exact: true }).click();
+  await page.waitForURL(/q=SELECT\+2\+AS\+b&tab=plan/);
 });
 
 visit('text that has not run survives changes of the layout, and other pages', 'query?g0.expr=&g1.expr=&g2.expr=', async (page) => {

@@ -61,7 +61,9 @@ visit('saving a tenant keeps what someone else has changed meanwhile', 'status?s
   };
   await edit.click();
   await save(); // Nothing has changed.
+  await admin('tenants/shared', 'PATCH', { settings: { retention: '60d' } });
   await edit.click();
+  assert.match(await field.inputValue(), /60d/); // The list may not have it yet.
   await admin('tenants/shared', 'PATCH', { settings: { retention: '90d', limits: { concurrent_queries: 3 } } });
   await field.fill((await field.inputValue()).replace('"active_series":5', '"active_series":7'));
   await save();

@@ -64,11 +64,12 @@ visit('a large cut of retention is confirmed in the tenant form, and applied by 
   assert.equal((await settingsOf('cut'))?.retention, undefined);
   await page.getByLabel('Settings of cut').press('Enter');
   await typeInDialog(page, 'cut');
-  await page.getByText('Tenant cut saved').waitFor();
+  await page.getByText(/Tenant cut saved.*queries stop returning the expired data/).waitFor();
   await store([['history']], node, as('cut')); // Only now, so that the cut is large however the files are split.
   await flush();
   const { id, state } = await listedChange('cut');
   assert.deepEqual([await settingsOf('cut'), state, await periodOf('cut')], [{ retention: '2d' }, 'waiting', 'forever']);
+  await page.getByRole('region', { name: 'Pending retention changes' }).getByText('for tenant cut applies to the files at').waitFor();
 
   await page.getByRole('button', { name: 'Compaction' }).click();
   await page.getByRole('row', { name: new RegExp(`^${id} cut`) }).getByRole('button', { name: 'Confirm' }).click();
@@ -96,14 +97,18 @@ visit('applying retention does not apply a change that appeared after its dialog
   await page.getByRole('button', { name: 'Apply retention' }).click();
   await dialog.getByText('permanently deletes').waitFor();
   await admin('tenants/overtaken', 'PATCH', { settings: { retention: '6d' }, confirm: true });
-  await listedChange('overtaken');
+  const { id } = await listedChange('overtaken');
   await typeInDialog(page, 'apply');
   await dialog.getByText('the pending changes are different now').waitFor();
   await dialog.getByText(/Tenant overtaken \(waiting\).* to .*6d/).waitFor();
   assert.deepEqual([sent, await periodOf('overtaken')], [[], 'forever']);
 
+  await fill(dialog.getByRole('textbox'), 'apply');
+  assert.ok(await dialog.getByRole('button', { name: 'Delete expired samples' }).isDisabled()); // Only its ID applies a listed change.
+  await page.keyboard.press('Escape');
+  await page.getByRole('row', { name: new RegExp(`^${id} overtaken`) }).getByRole('button', { name: 'Confirm' }).click();
   await lose(page, /-\/expire/);
-  await typeInDialog(page, 'apply');
+  await typeInDialog(page, id);
   await dialog.getByText('The outcome is unknown').waitFor();
   await page.keyboard.press('Escape');
   await reconnected(page);

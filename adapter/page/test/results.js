@@ -9,7 +9,8 @@ const sql = (page, q, tab = 'table') => page.goto(`${base}sql?${new URLSearchPar
 
 visit('an empty result names the metric, the matcher or the labels that caused it', 'query', async (page) => {
   for (const [expr, reason] of [
-    ['sum(rate(http_reqests_total[5m]))', 'There is no metric named http_reqests_total.'],
+    ['sum(rate(http_reqests_total[5m]))', 'There is no metric named http_reqests_total. Did you mean http_requests_total?'],
+    ['room.temp', 'needs quotes: {"room.temp"}'],
     ['http_requests_total{code="503"}', 'has code="503" in this time range. The values of code are "200", "404", "500".'],
     ['http_requests_total / memory_used_bytes', /labels do not match.*which differ in: code, method/s],
     ['memory_used_bytes < 0', 'memory_used_bytes < 0 has input, but returns nothing'],
@@ -19,7 +20,7 @@ visit('an empty result names the metric, the matcher or the labels that caused i
     await page.getByRole('region', { name: 'Query', exact: true }).filter({ hasText: reason }).waitFor();
   }
   await page.getByLabel('Query history').getByText('http_reqests_total').waitFor({ state: 'attached' });
-});
+}, { allowed: ['400 (Bad Request)'] });
 
 visit('a stack starts at zero, and its tooltip names the band', 'query', async (page) => {
   const constant = (name, value) => `label_replace(vector(${value}), "n", "${name}", "", "")`;
@@ -63,8 +64,8 @@ visit('Explore draws metrics that are rarely sampled', '-/healthy', async (page)
     ['once_total', 33, 5],
   ].toReversed());
   for (const [params, legend] of [
-    ['metric=rare_total', /^\{\} 1\/s/],
-    ['metric=rare_total&as=raw', /^rare_total 7.2k/],
+    ['metric=rare_total&as=rate', /^\{\} 1\/s/],
+    ['metric=rare_total', /^rare_total 7.2k/], // Only the name suggests a counter.
     ['metric=rare_seconds_bucket', /^p50 500 ms/],
     ['metric=rare_seconds_bucket&labels={"le":"1"}', /^\{le="1"\} 0.001667\/s/],
     ['metric=rare_daily&range=2592000', /^rare_daily 21/],
@@ -74,7 +75,13 @@ visit('Explore draws metrics that are rarely sampled', '-/healthy', async (page)
     await page.goto(`${base}explore?${params}`);
     await page.getByRole('button', { name: legend }).waitFor();
   }
-}, { allowed: ['404'] });
+
+  // Without raw samples, the interval follows from the two hours that the series covers, and not from the range.
+  const isRawRead = (request) => /^rare_total.*\]$/.test(new URLSearchParams(request.postData() ?? '').get('query'));
+  await page.route('**/api/v1/query', (route) => (isRawRead(route.request()) ? route.fulfill({ status: 422, json: { status: 'error', error: 'dropped' } }) : route.fallback()));
+  await page.goto(`${base}explore?metric=rare_total&range=2592000`);
+  await page.getByText('last_over_time(rare_total[4h])').waitFor();
+}, { allowed: ['404', '422'] });
 
 visit('one sparse series does not widen the window of the others in Explore', '-/healthy', async (page) => {
   const dense = (i) => Array.from({ length: 10 }, (_, n) => [`mixed_level{i="${i}"}`, 1, 600 - n * 60]);
@@ -91,6 +98,7 @@ visit('an empty rate blames a window that is shorter than the sample interval', 
   for (const [expr, tab, reason] of [
     ['rate(slow_total[1m])', 'graph', /The window of 1m is too short: .* about every 5m. Try \[20m\]/],
     ['rate(slow_total[1m])', 'table', 'The window of 1m is too short'],
+    ['ended_total', 'table', 'has no samples at the end of the time range'],
     ['rate(ended_total[1m]) < 0', 'graph', 'has no samples at the end of the time range'],
   ]) {
     await promql(page, expr, `&g0.tab=${tab}`);

@@ -72,13 +72,27 @@ visit('a cut result says so, even if its statement mentions a delete', 'sql', as
 });
 
 visit('tables are found and shown with their columns', 'sql', async (page) => {
+  await page.getByText(/^50,\d+ tables/).waitFor();
+  await page.locator('.cm-focused').waitFor();
+  await page.getByLabel('Search tables').focus();
+  for (const key of ['Tab', 'End', 'Home', 'ArrowDown']) await page.keyboard.press(key);
+  assert.equal(await page.locator('.metric-rows :focus').innerText(), 'exemplars');
+  await page.keyboard.press('Tab'); // The whole list is one tab stop.
+  await page.locator('.cm-focused').waitFor();
+
   await page.getByLabel('Search tables').fill('http_requests');
   await page.getByRole('button', { name: 'http_requests_total', exact: true }).click();
   const columns = page.getByRole('region', { name: 'Columns of http_requests_total' });
   await columns.getByText('method').waitFor();
+  const error = "downsampling has dropped raw samples of table t before then: compare time itself with a constant, as in WHERE time >= '2001-01-01T00:00:00Z'";
+  await page.route('**/api/v1/sql/read', (route) => route.fulfill({ status: 422, json: { status: 'error', error } }), { times: 1 });
   await columns.getByRole('button', { name: 'Preview rows' }).click();
+  await page.getByRole('button', { name: 'Preview the remaining rows' }).click();
   await page.getByText(/^100 rows/).waitFor();
-});
+  await columns.getByRole('button', { name: 'Preview rows' }).click();
+  await page.waitForURL((url) => !url.search.includes('WHERE'));
+  await page.getByText(/^100 rows/).waitFor();
+}, { allowed: ['422'] });
 
 visit('more rows than a browser shows are cut, and said', `sql?q=${encode('SELECT * FROM samples')}`, async (page) => {
   await page.getByText('First 10,000 rows (download for the full result)').waitFor();

@@ -189,9 +189,13 @@ visit('a restricted token is created and edited, and sees only its series', 'sta
   assert.doesNotMatch(await tables.innerText(), /coral_small|system.files/);
 }, { node: byToken, allowed: ['401'] });
 
-visit('an operator sees the backup, and switches tenants', 'status', async (page) => {
+visit('an operator sees the backup and rejected requests, switches tenants, and leaves a deleted one', 'status', async (page) => {
   await newTenant('olive');
+  await call(`${byToken}api/v1/admin/tenants/default`, asOperator, { settings: {} }, 'PATCH');
+  await (await fetch(`${byToken}api/v1/write`, { method: 'POST' })).text();
   await signIn(page, operator, 'default');
+  await page.getByRole('list', { name: 'Rejected requests' }).getByText('HTTP 401').first().waitFor();
+  await accessible(page);
   await page.getByRole('region', { name: 'Backup' }).getByText(/^\d+[smh] ago$/).waitFor();
   await signedInAs(page, 'default').click();
   await page.getByLabel('Switch to tenant').fill('olive');
@@ -200,6 +204,14 @@ visit('an operator sees the backup, and switches tenants', 'status', async (page
   await sections(page).getByText('Usage').click();
   await page.getByRole('row', { name: /olive 6 0/ }).waitFor();
   assert.doesNotMatch(await page.getByRole('region', { name: 'Daily usage' }).innerText(), /crimson|default/);
+
+  await sections(page).getByText('Tenants').click();
+  const tenants = page.getByRole('region', { name: 'Tenants', exact: true });
+  await tenants.getByRole('row', { name: /^olive / }).getByRole('button', { name: 'Delete' }).click();
+  assert.equal(await page.locator('tr', { has: page.locator('button.link:text-is("default")') }).locator('time').count(), 0);
+  await page.getByRole('dialog').getByRole('textbox').fill('olive');
+  await page.getByRole('button', { name: 'Delete tenant' }).click();
+  await signedInAs(page, 'default').waitFor();
 }, { node: byToken, allowed: ['401'] });
 
 visit('header mode asks for a tenant, and shows the node without one', 'status', async (page) => {

@@ -84,6 +84,7 @@ export default function Editor({ id, linked, problem, onRun, ref, label, hint, l
     editor.dispatch({ effects: componentSlot.reconfigure([runKeys(runKey, run), placeholder(hint), EditorView.contentAttributes.of({ 'aria-label': label })]) });
     view.current = editor;
     lastLinked.current = before.linked;
+    if (document.activeElement?.matches('body, a')) editor.focus(); // The editor loads late, and must not take the focus from a field or another editor.
     return () => {
       closeCompletion(editor);
       parked.set(id, { state: editor.state, linked: lastLinked.current });

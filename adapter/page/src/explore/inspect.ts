@@ -1,9 +1,9 @@
 import { ApiError, type Via, data } from '../api/client';
-import { type Labels, type Sample, type Series, queryInstant } from '../api/prometheus';
+import { type Labels, type Sample, type Series, queryInstant, queryRange } from '../api/prometheus';
 import { queryReader } from '../api/read';
 import { selector } from '../format/promql';
 import { duration } from '../format/time';
-import { autoStep, medianInterval } from '../timewindow';
+import { autoStep, evaluation, medianInterval } from '../timewindow';
 import { valuesOf } from './labels';
 import type { Metric } from './metrics';
 import { areFew, bestSplit, eachSeries } from './split';
@@ -40,20 +40,14 @@ export const inspect = queryReader('inspect', async ({ metric: listed, labels, r
   const metric = { ...listed };
   if (metric.type === 'histogram' && metric.name.endsWith('_bucket') && found.length > 0 && !values.has('le')) metric.type = 'unknown';
   if (sampling?.isHistogram) metric.type = 'histogram';
-  // A rate needs two samples. And without metadata, a name such as mem_total does not prove that a constant is a counter.
-  const raw = sampling !== undefined && (sampling.interval === undefined || (metric.type === 'counter' && !!metric.guessed && (await isConstant(from, range, end, via))));
+  // A rate needs two samples, and a counter. A name does not prove one: processes_total is a gauge, whose every decrease would count as a reset.
+  const raw = (sampling !== undefined && sampling.interval === undefined) || (metric.type === 'counter' && !!metric.guessed);
   const facts = { metric, count: found.length, values, interval: sampling?.interval, raw, isEmpty: found.length === 0 || sampling?.samples === 0 };
   if (typeFor(metric, labels) === 'histogram' || areFew(found.length)) return { ...facts, split: eachSeries };
   // Without current samples, the number of label values decides.
   const samples = await queryInstant(measure(metric, { labels, step: autoStep(range), interval: facts.interval, raw }), end, via, mostSeries).catch(orNothing);
   return { ...facts, split: bestSplit(values, samples?.data.resultType === 'vector' ? samples.data.result : []) };
 });
-
-/** isConstant reports whether no series has changed within the range, so that a rate would show nothing. */
-async function isConstant(from: string, range: number, end: number, via: Via): Promise<boolean> {
-  const changed = await queryInstant(`changes(${from}[${duration(range)}]) > 0`, end, via, 1).catch(orNothing);
-  return changed?.data.result.length === 0;
-}
 
 /**
  * samplingOf looks at a typical series: the median by number of samples, among those that have two in the range.
@@ -73,10 +67,19 @@ async function samplingOf(name: string, labels: Labels, range: number, end: numb
   const series = withEarlier ?? (samples <= maxSamples ? await read(range) : undefined);
   if (!series) {
     const [last] = await query<Sample>(`last_over_time(${one}[${duration(range)}])`);
-    return { samples, interval: samples > 1 ? range / samples : undefined, isHistogram: last?.histogram !== undefined };
+    const covered = samples > 1 && samples <= maxSamples ? await spanOf(one, range, end, via).catch(orNothing) : undefined;
+    return { samples, interval: samples > 1 ? (covered ?? range) / samples : undefined, isHistogram: last?.histogram !== undefined };
   }
   const times = [...(series.values ?? []), ...(series.histograms ?? [])].map(([at]) => at);
   return { samples, interval: medianInterval(times), isHistogram: series.histograms !== undefined };
+}
+
+/** spanOf returns the seconds from the first to the last step in which a series has samples. It needs no raw samples. */
+async function spanOf(series: string, range: number, end: number, via: Via): Promise<number | undefined> {
+  const steps = evaluation({ range, end });
+  const { data: found } = await queryRange(`count_over_time(${series}[${duration(steps.step)}])`, { ...steps, end: steps.end + steps.step }, via);
+  const times = found.result[0]?.values?.map(([at]) => at);
+  return times && times.at(-1)! - times[0]! + steps.step;
 }
 
 /** newestSample returns the time of the newest sample in the whole window, not only in the usual five minutes, or null. */

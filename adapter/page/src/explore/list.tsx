@@ -1,6 +1,6 @@
-import { useVirtualizer } from '@tanstack/react-virtual';
-import { type KeyboardEvent, useDeferredValue, useEffect, useMemo, useRef, useState } from 'react';
+import { type KeyboardEvent, useDeferredValue, useEffect, useMemo, useState } from 'react';
 import { count, whole } from '../format/number';
+import { NameList } from '../parts/namelist';
 import { type Metric, search } from './metrics';
 
 const rowHeight = 30;
@@ -21,12 +21,6 @@ export function MetricList({ metrics, chosen, onChoose, onSearch }: Props) {
   const found = useMemo(() => search(metrics, wanted), [metrics, wanted]);
   const searchState = text === '' ? 'none' : found.length > 0 ? 'found' : 'missing';
   useEffect(() => (searchState === 'none' ? undefined : onSearch()), [searchState]);
-  const box = useRef<HTMLDivElement>(null);
-  const rows = useVirtualizer({ count: found.length, getScrollElement: () => box.current, estimateSize: () => rowHeight, overscan: 10 });
-  useEffect(() => {
-    const at = found.findIndex((m) => m.name === chosen);
-    if (at >= 0) rows.scrollToIndex(at);
-  }, [chosen]);
   const move = (e: KeyboardEvent) => {
     if (!['ArrowDown', 'ArrowUp', 'Enter'].includes(e.key)) return;
     const all = wanted === text ? found : search(metrics, text);
@@ -41,22 +35,15 @@ export function MetricList({ metrics, chosen, onChoose, onSearch }: Props) {
     <nav className="metrics" aria-label="Metrics">
       <input type="search" placeholder="Search metrics" aria-label="Search metrics" value={text} autoFocus onChange={(e) => setText(e.target.value)} onKeyDown={move} />
       <p className="found">{`${text ? `${whole(found.length)} of ` : ''}${count(metrics.length, 'metric')}`}<span>Series</span></p>
-      <div className="metric-rows" ref={box}>
-        <ul style={{ height: rows.getTotalSize() }}>
-          {rows.getVirtualItems().map(({ index, start }) => {
-            const m = found[index]!;
-            return (
-              <li key={m.name} style={{ transform: `translateY(${start}px)`, height: rowHeight }}>
-                <button type="button" aria-current={m.name === chosen ? 'true' : undefined} title={m.help || m.name} onClick={() => onChoose(m)}>
-                  <TypeBadge type={m.type} />
-                  <span className="metric-name">{m.name}</span>
-                  <span className="number">{m.series === undefined ? '' : whole(m.series)}</span>
-                </button>
-              </li>
-            );
-          })}
-        </ul>
-      </div>
+      <NameList items={found} nameOf={(m) => m.name} titleOf={(m) => m.help || m.name} chosen={chosen} rowHeight={rowHeight} onChoose={onChoose}>
+        {(m) => (
+          <>
+            <TypeBadge type={m.type} />
+            <span className="metric-name">{m.name}</span>
+            <span className="number">{m.series === undefined ? '' : whole(m.series)}</span>
+          </>
+        )}
+      </NameList>
     </nav>
   );
 }

@@ -31,7 +31,7 @@ const plotOf = queryReader('suggested plot', async ({ queries, heatmap, ...time 
   const exemplars = heatmap ? await queryExemplars(queries[0]!.expr, { ...window, end: window.last }, via) : [];
   const grids = results.map((r) => gridOf(r.series, window));
   const histograms = results.flatMap((r) => r.series.filter((s) => s.histograms));
-  return { window, exemplars, histograms, notes: [...new Set(results.flatMap((r) => r.notes))], grid: grids.length === 1 ? grids[0]! : named(grids, queries) };
+  return { window, exemplars, histograms, notes: [...new Set(results.flatMap((r) => r.notes))], grid: grids.length === 1 && !queries[0]!.name ? grids[0]! : named(grids, queries) };
 });
 
 export function SuggestedPlot({ suggestion: { queries, heatmap, unit }, series = 0, time, selected, onSelect, onZoom, onGaugeHistogram }: Props) {
@@ -62,6 +62,7 @@ export function SuggestedPlot({ suggestion: { queries, heatmap, unit }, series =
 /** named joins the lines of several queries, each called after its query. */
 function named(grids: Grid[], queries: Suggestion['queries']): Grid {
   const lines = grids.flatMap((g, i) => g.lines.map((l) => ({ name: queries[i]?.name || l.name, values: l.values })));
-  const notes = grids.some((g) => g.notes.length > 0) ? ['Percentiles are not drawn where the histogram has no observations.'] : [];
+  const lacksPercentiles = grids.length > 1 && grids.some((g) => g.notes.length > 0);
+  const notes = lacksPercentiles ? ['Percentiles are not drawn where the histogram has no observations.'] : grids[0]!.notes;
   return { times: grids[0]!.times, lines, notes };
 }

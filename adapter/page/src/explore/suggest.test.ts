@@ -18,3 +18,8 @@ test.each<[string, string, string, Partial<Facts>, string, string]>([
   const suggestion = suggest({ name, type, unit: '' }, { labels: {}, split: '*', step: 15, ...facts });
   expect([suggestion.queries[0]!.expr, suggestion.unit]).toEqual([expr, unit]);
 });
+
+test('the line of all series has a name, because it has no labels', () => {
+  const nameOf = (split: string) => suggest({ name: 'a', type: 'gauge', unit: '' }, { labels: {}, split, step: 15 }).queries[0]!.name;
+  expect(['', '*', 'host'].map(nameOf)).toEqual(['All series combined', '', '']);
+});

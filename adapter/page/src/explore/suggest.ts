@@ -2,7 +2,7 @@ import type { Labels } from '../api/prometheus';
 import { labelName, selector } from '../format/promql';
 import { duration } from '../format/time';
 import type { Metric } from './metrics';
-import { eachSeries } from './split';
+import { eachSeries, together } from './split';
 
 /** Suggestion is what to plot of a metric at first sight. */
 export interface Suggestion {
@@ -62,7 +62,8 @@ export function suggest(metric: Described, facts: Facts): Suggestion {
   const type = typeFor(metric, facts.labels);
   if (type === 'histogram') return suggestHistogram(metric, facts);
   const unit = metric.name.endsWith('_bucket') || metric.name.endsWith('_count') ? '' : unitOf(metric);
-  const single = (about: string, expr: string, itsUnit = unit): Suggestion => ({ about, unit: itsUnit, heatmap: false, queries: [{ name: '', expr }] });
+  const name = facts.split === together && !facts.hasQuantiles ? 'All series combined' : '';
+  const single = (about: string, expr: string, itsUnit = unit): Suggestion => ({ about, unit: itsUnit, heatmap: false, queries: [{ name, expr }] });
   const expr = measure(metric, facts);
   const each = facts.split === eachSeries;
   const groups = [...new Set([facts.split, facts.hasQuantiles ? 'quantile' : ''])].filter(Boolean).map(labelName);

@@ -23,6 +23,11 @@ export function selector(metric: string, labels: Labels = {}): string {
   return metric + (matchers.length ? `{${matchers.join(', ')}}` : '');
 }
 
+const stringsAndComments = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`|#.*/g;
+
+/** unquotedName returns the first name in an expression that has a dot but no quotes, which is a syntax error. */
+export const unquotedName = (expr: string) => /\b[a-z_][\w:]*\.[a-z_][\w:.]*/i.exec(expr.replace(stringsAndComments, ' '))?.[0];
+
 /** seriesName is how a result is called; without labels it is {}. */
 export function seriesName(labels: Labels): string {
   const { __name__: name = '', ...rest } = labels;

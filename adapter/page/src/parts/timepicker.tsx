@@ -10,10 +10,11 @@ export interface TimePickerProps {
   value: TimeWindow;
   onChange: (value: TimeWindow) => void;
   steps?: boolean;
+  onRefresh?: () => void;
 }
 
 /** TimePicker chooses how much time is shown, until when, and in which steps. */
-export function TimePicker({ value, onChange, steps = true }: TimePickerProps) {
+export function TimePicker({ value, onChange, steps = true, onRefresh = reload }: TimePickerProps) {
   const { zone } = useSettings();
   const { range, end, step } = value;
   const move = (by: number) => {
@@ -45,7 +46,7 @@ export function TimePicker({ value, onChange, steps = true }: TimePickerProps) {
             onRead={(s) => onChange({ ...value, step: s || undefined })}
           />
         )}
-        <button type="button" onClick={() => reload()}>Refresh</button>
+        <button type="button" onClick={() => onRefresh()}>Refresh</button>
         <select aria-label="Auto-refresh" title="Auto-refresh" value={value.refresh ?? 0} onChange={(e) => onChange({ ...value, refresh: Number(e.target.value) || undefined })}>
           <option value={0}>Manually</option>
           {refreshIntervals.map((s) => <option key={s} value={s}>Every {duration(s)}</option>)}

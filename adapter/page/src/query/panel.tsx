@@ -1,7 +1,8 @@
-import { Fragment, Suspense, lazy, useEffect, useRef, useState } from 'react';
+import { Fragment, type KeyboardEvent, type Ref, Suspense, lazy, useEffect, useImperativeHandle, useRef, useState } from 'react';
 import { useAction } from '../api/action';
 import { formatQuery } from '../api/prometheus';
 import type { EditorHandle } from '../editor/editor';
+import { quote, selector, unquotedName } from '../format/promql';
 import { Choice } from '../parts/choice';
 import { Empty, Failure } from '../parts/state';
 import type { TimeWindow } from '../timewindow';
@@ -21,11 +22,14 @@ interface EditorProps {
   name?: string;
   onRun: (expr: string) => void;
   onRemove?: () => void;
+  ref: Ref<Pick<EditorHandle, 'read'>>;
 }
 
 /** QueryEditor is the editor of one expression, with its buttons. */
-export function QueryEditor({ id, expr, name, onRun, onRemove }: EditorProps) {
+export function QueryEditor({ id, expr, name, onRun, onRemove, ref }: EditorProps) {
   const editor = useRef<EditorHandle>(null);
+  useImperativeHandle(ref, () => ({ read: () => editor.current?.read() ?? expr }));
+  const dotted = unquotedName(expr);
   const format = useAction(async () => {
     const before = editor.current?.read() ?? '';
     if (before.trim() === '') return;
@@ -53,6 +57,7 @@ export function QueryEditor({ id, expr, name, onRun, onRemove }: EditorProps) {
         {onRemove && <button type="button" className="icon" aria-label="Remove query" title="Remove query" onClick={onRemove}>×</button>}
       </div>
       {format.error && <Failure error={format.error} />}
+      {dotted && <p className="note">A name with a dot needs quotes: <code>{selector(dotted)}</code> for a metric, or <code>{quote(dotted)}</code> for a label.</p>}
     </>
   );
 }
@@ -62,6 +67,7 @@ interface ResultProps {
   /** The display options. */
   panel: Panel;
   time: TimeWindow;
+  onTab: (tab: Tab) => void;
   onChange: (change: Partial<Panel>) => void;
   onZoom: (from: number, to: number) => void;
 }
@@ -70,7 +76,7 @@ const tabNames: [Tab, string][] = [['graph', 'Graph'], ['table', 'Table'], ['jso
 const singleQueryTabs = { table: TableTab, json: JSONTab, plan: PlanTab };
 
 /** Results shows queries in one graph, or one below the other in the other tabs. */
-export function Results({ queries, panel, time, onChange, onZoom }: ResultProps) {
+export function Results({ queries, panel, time, onTab, onChange, onZoom }: ResultProps) {
   const toggle = (name: 'stack' | 'log' | 'exemplars', text: string) => (
     <button type="button" aria-pressed={panel[name]} onClick={() => onChange({ [name]: !panel[name] })}>{text}</button>
   );
@@ -79,7 +85,7 @@ export function Results({ queries, panel, time, onChange, onZoom }: ResultProps)
   return (
     <>
       <div className="options">
-        <Choice label="Show as" options={tabNames} value={panel.tab} onChange={(tab) => onChange({ tab })} />
+        <Choice label="Show as" options={tabNames} value={panel.tab} onChange={onTab} />
         {!Single && (
           <div className="choice" role="group" aria-label="Graph options">
             {toggle('stack', 'Stacked')}
@@ -100,11 +106,19 @@ export function Results({ queries, panel, time, onChange, onZoom }: ResultProps)
   );
 }
 
+/** openList handles the keys with which a closed select picks an entry unseen, which would replace the text and run it. */
+function openList(e: KeyboardEvent<HTMLSelectElement>) {
+  const picks = /^(Arrow\w+|Page\w+|Home|End|\S)$/.test(e.key) && !e.ctrlKey && !e.metaKey && !e.altKey;
+  if (!picks) return;
+  e.preventDefault();
+  e.currentTarget.showPicker?.(); // Safari lacks it, and opens the list with Space.
+}
+
 function History({ expr, onPick }: { expr: string; onPick: (expr: string) => void }) {
   const [all, setAll] = useState<string[]>(history);
   useEffect(() => setAll(history()), [expr]);
   return (
-    <select className="history" aria-label="Query history" value="" disabled={all.length === 0} onFocus={() => setAll(history())} onChange={(e) => e.target.value && onPick(e.target.value)}>
+    <select className="history" aria-label="Query history" value="" disabled={all.length === 0} onFocus={() => setAll(history())} onKeyDown={openList} onChange={(e) => e.target.value && onPick(e.target.value)}>
       <option value="">History</option>
       {all.map((e) => (
         <option key={e} value={e}>{e.length > 120 ? `${e.slice(0, 120)}…` : e}</option>

@@ -30,17 +30,17 @@ const instantOf = queryReader('table', async ({ query, end }: { query: string; e
 /** TableTab evaluates at the end of the window: one row a series, one column a label that differs. */
 export function TableTab({ expr, time }: { expr: string; time: TimeWindow }) {
   const asked = useRead(instantOf({ query: expr, end: time.end }), { refresh: refreshMillis(time) });
-  return <Answered asked={asked}>{(answer) => <Rows {...answer} expr={expr} end={time.end} />}</Answered>;
+  return <Answered asked={asked}>{(answer) => <Rows {...answer} expr={expr} time={time} />}</Answered>;
 }
 
-function Rows({ data, warnings, infos, milliseconds, expr, end }: Answer<Instant> & { milliseconds: number; expr: string; end?: number }) {
+function Rows({ data, warnings, infos, milliseconds, expr, time }: Answer<Instant> & { milliseconds: number; expr: string; time: TimeWindow }) {
   const { zone } = useSettings();
   const rows = useMemo(() => rowsOf(data), [data]);
   const { same, columns } = useMemo(() => columnsOf(rows, zone), [rows, zone]);
   return (
     <>
       <Notes texts={[...warnings, ...infos]} />
-      {rows.length === 0 && <EmptyResult query={expr} range={0} end={end} />}
+      {rows.length === 0 && <EmptyResult query={expr} range={time.range} end={time.end} />}
       {same.length > 0 && (
         <p className="same">
           {same.map(([name, value]) => (

@@ -1,10 +1,12 @@
-import { useLayoutEffect, useMemo } from 'react';
-import { rerun } from '../api/read';
+import { useLayoutEffect, useMemo, useRef } from 'react';
+import { flushSync } from 'react-dom';
+import { reload, rerun } from '../api/read';
+import type { EditorHandle } from '../editor/editor';
 import { editorIDs, go, newEditorID, rememberEntry } from '../location';
 import { TimePicker } from '../parts/timepicker';
 import { remember } from './history';
 import { QueryEditor, Results } from './panel';
-import { type Panel, decode, encode, newPanel } from './state';
+import { type Panel, type Tab, decode, encode, newPanel } from './state';
 
 const letter = (i: number) => (i < 26 ? String.fromCharCode(65 + i) : String(i + 1));
 
@@ -26,6 +28,19 @@ export default function QueryView({ params }: { params: URLSearchParams }) {
     if (expr !== panels[i]!.expr) change(i, { expr, only: [] });
     else new Set(combined ? panels.map((p) => p.expr) : [expr]).forEach(rerun);
   };
+  const handles = useRef(new Map<string, Pick<EditorHandle, 'read'> | null>());
+  /** typed returns the panels with the text that is on screen in some or all editors. */
+  const typed = (group = panels.map((_, i) => i)) =>
+    panels.map((panel, i) => {
+      const expr = handles.current.get(editors[i]!)?.read() ?? panel.expr;
+      return group.includes(i) && expr !== panel.expr ? { ...panel, expr, only: [] } : panel;
+    });
+  const showTab = (group: number[], tab: Tab) => show({ panels: typed(group).map((panel, i) => (i === group[0] ? { ...panel, tab } : panel)) });
+  const refresh = () => {
+    const next = typed();
+    if (next.some((panel, i) => panel !== panels[i])) flushSync(() => show({ panels: next })); // Otherwise, reload would repeat the previous text.
+    reload();
+  };
   const zoom = (from: number, to: number) => show({ time: { ...time, range: Math.max(1, Math.round(to - from)), end: Math.round(to) } });
   const queries = panels.map(({ expr }, i) => ({ name: combined ? letter(i) : '', expr }));
   // Each group of queries shares a section, and uses the display options of its first query.
@@ -35,14 +50,14 @@ export default function QueryView({ params }: { params: URLSearchParams }) {
     <main className="view promql">
       <div className="toolbar">
         <h1>PromQL</h1>
-        <TimePicker value={time} onChange={(t) => show({ time: t })} />
+        <TimePicker value={time} onChange={(t) => show({ time: t, panels: typed() })} onRefresh={refresh} />
       </div>
       {groups.map((group, first) => (
         <section key={editors[first]} className="panel" aria-label="Query">
           {group.map((i) => (
-            <QueryEditor key={editors[i]} id={editors[i]!} {...queries[i]!} onRun={(expr) => run(i, expr)} onRemove={panels.length > 1 ? () => remove(i) : undefined} />
+            <QueryEditor key={editors[i]} id={editors[i]!} ref={(handle) => void handles.current.set(editors[i]!, handle)} {...queries[i]!} onRun={(expr) => run(i, expr)} onRemove={panels.length > 1 ? () => remove(i) : undefined} />
           ))}
-          <Results queries={group.map((i) => queries[i]!)} panel={panels[first]!} time={time} onChange={(to) => change(first, to)} onZoom={zoom} />
+          <Results queries={group.map((i) => queries[i]!)} panel={panels[first]!} time={time} onTab={(tab) => showTab(group, tab)} onChange={(to) => change(first, to)} onZoom={zoom} />
         </section>
       ))}
       <div className="actions">

@@ -1,11 +1,12 @@
 // Finds the innermost part of a PromQL expression that returns nothing, and says why.
 import { type Via, data } from '../api/client';
 import { type Labels, type Sample, type Series, labelValues, metricNames, queryInstant } from '../api/prometheus';
-import { labelName, quote, seriesName } from '../format/promql';
+import { labelName, quote, selector, seriesName } from '../format/promql';
 import { duration } from '../format/time';
 import { medianInterval } from '../timewindow';
+import { nearest } from './nearest';
 
-/** Emptied is a query without a result. The range is 0 for an instant query. */
+/** Emptied is a query without a result. The range is the one on screen, even for an instant query, because the reasons refer to it. */
 export interface Emptied {
   query: string;
   range: number;
@@ -44,7 +45,7 @@ interface Node {
 const maxSeries = 1000;
 const maxValues = 10;
 const lookback = 300;
-/** The sample interval is measured over at least so many seconds, because an instant query has no range. */
+/** The sample interval is measured over at least so many seconds, because a short range may have too few samples. */
 const minMeasured = 3600;
 
 export async function explainEmpty({ query, range, end = Date.now() / 1000 }: Emptied, via: Via): Promise<string[]> {
@@ -124,8 +125,10 @@ async function explainSelector(matchers: Matcher[], start: number, end: number, 
   if (await hasSeries(matchers)) return [`${selectorOf(matchers)} has no samples at the end of the time range, but may have earlier ones.`];
   if (!metric) return [`No series matches ${selectorOf(matchers)} in this time range.`];
   if (!(await hasSeries([metric]))) {
-    const exists = (await metricNames().load(via.signal)).includes(metric.value);
-    return [exists ? `The metric ${metric.value} has no samples in this time range. Explore shows when it last had any.` : `There is no metric named ${metric.value}.`];
+    const names = await metricNames().load(via.signal);
+    if (names.includes(metric.value)) return [`The metric ${metric.value} has no samples in this time range. Explore shows when it last had any.`];
+    const meant = nearest(metric.value, names);
+    return [`There is no metric named ${metric.value}.${meant === undefined ? '' : ` Did you mean ${selector(meant)}?`}`];
   }
   for (const m of matchers.filter((other) => other !== metric)) {
     if (await hasSeries([metric, m])) continue;

@@ -9,7 +9,8 @@ import { sqlPath, warningsOf } from './answer';
 const formats = [['csv', 'CSV', 'csv'], ['parquet', 'Parquet', 'parquet'], ['arrow', 'Arrow', 'arrows']] as const;
 
 interface Props {
-  statement: string;
+  /** Returns the text of the editor, which may not have run yet. */
+  statement: () => string;
   zone: Zone;
   shownWarnings: string[];
   /** Is set to the controller of the running download, so that the statement's Stop button ends it too. */
@@ -18,13 +19,13 @@ interface Props {
 
 export const stopDownload = (running: Props['running']) => running.current?.abort(new Error('Download cancelled.'));
 
-/** Downloads run the statement again and keep all of its rows as a file. */
+/** Downloads run the statement on screen and keep all of its rows as a file. */
 export function Downloads({ statement, zone, shownWarnings, running }: Props) {
   const [warnings, setWarnings] = useState<string[]>([]);
   useEffect(() => () => stopDownload(running), []);
   const download = useAction(async ([format, , ending]: (typeof formats)[number]) => {
     running.current = new AbortController();
-    const params = { query: statement, time_zone: zoneName(zone), format, spreadsheet: String(format === 'csv') };
+    const params = { query: statement(), time_zone: zoneName(zone), format, spreadsheet: String(format === 'csv') };
     const file = await send(sqlPath, params, { method: 'POST', signal: running.current.signal }, (response) => {
       setWarnings(warningsOf(response));
       return response.blob().catch(() => undefined);

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { sortedBy } from '../format/order';
 import { quoteName, tableBehind } from './names';
 import { placeOf } from './position';
+import { previewOf, previewOfRemaining } from './preview';
 import { maxLines, seriesOfRows } from './series';
 import { type Value, columnKind, parseValue } from './values';
 
@@ -64,4 +65,12 @@ test('SQL keywords and dotted names are quoted', () => {
 test('an alias leads to its table', () => {
   const statement = 'SELECT a, c.x FROM cpu c JOIN "disk.io" AS d ON true, mem m';
   expect(['c', 'd', 'm', 'mem', 'x'].map((q) => tableBehind(q, statement, ['cpu', 'disk.io', 'mem']))).toEqual(['cpu', 'disk.io', 'mem', 'mem', undefined]);
+});
+
+test('a preview that reaches dropped samples is narrowed to the remaining ones', () => {
+  const where = "WHERE time >= '2026-03-01T00:00:00Z'";
+  const error = `downsampling has dropped raw samples of table "a.b" before 2026-03-01T00:00:00Z: compare time itself with a constant, as in ${where}, or query the table "a.b@1h"`;
+  expect(previewOfRemaining(previewOf('a.b', true), error)).toBe(`SELECT * FROM "a.b" ${where} ORDER BY time DESC LIMIT 100`);
+  expect(previewOfRemaining(previewOf('a.b', true), 'out of memory')).toBeUndefined();
+  expect(previewOfRemaining('SELECT * FROM a WHERE value > 1 ORDER BY time DESC LIMIT 100', error)).toBeUndefined();
 });

@@ -1,10 +1,10 @@
-import { useVirtualizer } from '@tanstack/react-virtual';
-import { useMemo, useRef, useState } from 'react';
+import { useMemo, useState } from 'react';
 import { useRead } from '../api/read';
 import { count } from '../format/number';
+import { NameList } from '../parts/namelist';
 import { Failure, Loading } from '../parts/state';
 import { columnsOf } from './answer';
-import { tableName } from './names';
+import { previewOf } from './preview';
 
 const rowHeight = 28;
 
@@ -21,28 +21,15 @@ export function TableList({ tables, error, onQuery }: Props) {
   const [filter, setFilter] = useState('');
   const [open, setOpen] = useState<string>();
   const found = useMemo(() => tables.filter((t) => t.toLowerCase().includes(filter.toLowerCase())), [tables, filter]);
-  const box = useRef<HTMLDivElement>(null);
-  const rows = useVirtualizer({ count: found.length, getScrollElement: () => box.current, estimateSize: () => rowHeight, overscan: 10 });
   return (
     <nav className={`metrics tables${expanded ? ' open' : ''}`} aria-label="Tables">
       <button type="button" className="toggle" aria-expanded={expanded} onClick={() => setExpanded(!expanded)}>{expanded ? 'Hide tables' : 'Show tables'}</button>
       <input type="search" placeholder="Search tables" aria-label="Search tables" value={filter} onChange={(e) => setFilter(e.target.value)} />
       <p className="found">{count(found.length, 'table')}</p>
       {error && <Failure error={new Error(`The metrics could not be listed: ${error.message}`)} />}
-      <div className="metric-rows" ref={box}>
-        <ul style={{ height: rows.getTotalSize() }}>
-          {rows.getVirtualItems().map(({ index, start }) => {
-            const name = found[index]!;
-            return (
-              <li key={name} style={{ transform: `translateY(${start}px)`, height: rowHeight }}>
-                <button type="button" aria-current={name === open ? 'true' : undefined} title={name} onClick={() => setOpen(name === open ? undefined : name)}>
-                  <span className="metric-name">{name}</span>
-                </button>
-              </li>
-            );
-          })}
-        </ul>
-      </div>
+      <NameList items={found} nameOf={(name) => name} chosen={open} rowHeight={rowHeight} onChoose={(name) => setOpen(name === open ? undefined : name)}>
+        {(name) => <span className="metric-name">{name}</span>}
+      </NameList>
       {open !== undefined && <Columns key={open} table={open} onQuery={onQuery} />}
     </nav>
   );
@@ -51,7 +38,6 @@ export function TableList({ tables, error, onQuery }: Props) {
 function Columns({ table, onQuery }: { table: string; onQuery: Props['onQuery'] }) {
   const asked = useRead(columnsOf(table));
   const columns = asked.data;
-  const order = columns?.some(({ name }) => name === 'time') ? ' ORDER BY time DESC' : '';
   return (
     <section className="columns" aria-label={`Columns of ${table}`}>
       <h3>{table}</h3>
@@ -60,7 +46,7 @@ function Columns({ table, onQuery }: { table: string; onQuery: Props['onQuery'] 
       {columns && (
         <>
           <ul>{columns.map(({ name, type }) => <li key={name}><span>{name}</span> <small>{type.replace('TIMESTAMP WITH TIME ZONE', 'TIMESTAMPTZ').toLowerCase()}</small></li>)}</ul>
-          <button type="button" onClick={() => onQuery(`SELECT * FROM ${tableName(table)}${order} LIMIT 100`)}>Preview rows</button>
+          <button type="button" onClick={() => onQuery(previewOf(table, columns.some(({ name }) => name === 'time')))}>Preview rows</button>
         </>
       )}
     </section>

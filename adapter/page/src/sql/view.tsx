@@ -17,6 +17,7 @@ import { filterableTables, ownTables } from './names';
 import { SQLPlan, isPlan } from './plan';
 import { SQLPlot } from './plot';
 import { placeOf } from './position';
+import { previewOfRemaining } from './preview';
 import { ResultTable, RowCount, ZoneAdvice } from './result';
 import { TableList } from './tables';
 
@@ -48,9 +49,11 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
   const prefix = tab === 'plan' && !/^\s*explain/i.test(statement) ? 'EXPLAIN ' : '';
   const asked = useRead(resultOf({ prefix, query: statement, zone }), { enabled: statement !== '' });
   const { error, problem } = located(asked.error, prefix, statement);
+  const remaining = error && previewOfRemaining(statement, error.message);
   useEffect(() => rememberEntry('sql', params), [params]);
   useEffect(() => setLastRun((last) => (last?.query === statement ? last : undefined)), [statement]);
   const show = (q: string, as: Tab) => go('sql', new URLSearchParams({ q, tab: as }));
+  const typed = () => editor.current?.read() ?? statement;
   const run = (text: string) => {
     const as = tab === 'plan' && text !== statement ? 'table' : tab;
     if (text === statement) rerun(text);
@@ -78,7 +81,8 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
             <button type="button" className="main" title="Run query (Ctrl+Enter)" onClick={() => editor.current?.run()}>Run</button>
           </div>
           {statement === '' && <Examples onPick={pick} />}
-          {statement !== '' && <Answer key={statement} asked={{ ...asked, error }} statement={statement} tab={tab} lastRun={lastRun?.query === statement ? lastRun : undefined} onTab={(t) => show(statement, t)} />}
+          {statement !== '' && <Answer key={statement} asked={{ ...asked, error }} tab={tab} lastRun={lastRun?.query === statement ? lastRun : undefined} typed={typed} onTab={(t) => show(typed(), t)} />}
+          {remaining && <Remaining statement={remaining} onPick={pick} />}
         </section>
         {!restricted && <RunningQueries kind="sql" />}
       </div>
@@ -95,6 +99,15 @@ function Examples({ onPick }: { onPick: (statement: string) => void }) {
   );
 }
 
+function Remaining({ statement, onPick }: { statement: string; onPick: (statement: string) => void }) {
+  return (
+    <div className="start-sql">
+      <p>This statement selects only the raw samples that are left: <code>{statement}</code></p>
+      <button type="button" onClick={() => onPick(statement)}>Preview the remaining rows</button>
+    </div>
+  );
+}
+
 /** located replaces the byte position of an error with a line and a column. */
 function located(error: Error | undefined, prefix: string, statement: string) {
   const position = error instanceof ApiError ? error.body.position : undefined;
@@ -106,14 +119,14 @@ function located(error: Error | undefined, prefix: string, statement: string) {
 
 interface AnswerProps {
   asked: Asked<SQLAnswer>;
-  statement: string;
+  typed: () => string;
   tab: Tab;
   /** Unset if the statement comes from a link or from the browser's history. */
   lastRun?: Run;
   onTab: (tab: Tab) => void;
 }
 
-function Answer({ asked, statement, tab, lastRun, onTab }: AnswerProps) {
+function Answer({ asked, typed, tab, lastRun, onTab }: AnswerProps) {
   const available = useTabs();
   const { zone } = useSettings();
   const download = useRef<AbortController>(null);
@@ -128,7 +141,7 @@ function Answer({ asked, statement, tab, lastRun, onTab }: AnswerProps) {
     <div className="answer">
       <div className="options">
         <Choice label="Show as" options={available} value={tab} onChange={onTab} />
-        <Downloads statement={statement} zone={zone} shownWarnings={asked.data?.warnings ?? []} running={download} />
+        <Downloads statement={typed} zone={zone} shownWarnings={asked.data?.warnings ?? []} running={download} />
       </div>
       <Answered asked={{ ...asked, stop }}>
         {(answer) => (

@@ -2,16 +2,14 @@ import { useSession } from '../api/session';
 import { get, useRead } from '../api/read';
 import { count, short } from '../format/number';
 import { ago, dateTime } from '../format/time';
-import { address } from '../location';
 import { type Column, DataGrid } from '../parts/grid';
 import { Failure } from '../parts/state';
-import { Time } from '../parts/time';
 import { useSettings } from '../settings';
 import { Backup } from './backup';
 import { Charts } from './charts';
-import { compactorStatus } from './compactor';
 import { Iceberg } from './iceberg';
 import { ShardLayout } from './layout';
+import { PendingRetention, pendingMetric } from './pending';
 import { Rejected } from './rejected';
 import { type SelfMetric, buildInfo, defaultTenant, selfMetrics } from './self';
 
@@ -108,7 +106,6 @@ function untilFull(seconds: number): string {
   return `Full in about ${count(Math.floor(seconds / length), unit)} at the current rate`;
 }
 
-const pendingMetric = 'herringbone_compactor_pending_retention_changes';
 const heldMetric = 'herringbone_forward_held_bytes';
 
 function Node() {
@@ -155,27 +152,6 @@ function HeldForwarding({ queues }: { queues: SelfMetric[] }) {
         This node queues the samples of tenants other than <code>default</code>, but does not forward them: {queues.map((q) => `${short(q.value, 'bytes', 3)} for ${q.labels.receiver}`).join(', ')}.
         Set <code>forward.all_tenants</code> to <code>true</code> if every receiver separates tenants, or to <code>false</code> to discard these samples, and restart the node.
       </p>
-    </section>
-  );
-}
-
-/** One edit can change thousands of tenants. The Compaction section lists them all. */
-const maxChanges = 3;
-
-function PendingRetention() {
-  const { multiTenancy } = useSession();
-  const { data: status, error } = useRead(compactorStatus(), { refresh });
-  if (error) return <Failure error={error} />;
-  const changes = status?.pending_changes ?? [];
-  if (changes.length === 0) return null;
-  return (
-    <section className="note warn" aria-label="Pending retention changes">
-      {changes.slice(0, maxChanges).map((c) => (
-        <p key={`${c.id} ${c.tenant}`}>
-          The change to <b>{c.to}</b>{multiTenancy && c.tenant && ` for tenant ${c.tenant}`} applies to the files {c.applies_at ? <>at <Time at={c.applies_at} /></> : 'when you confirm it'}.
-        </p>
-      ))}
-      <a href={address('status', new URLSearchParams({ show: 'compaction' }))}>Review {count(changes.length, 'pending change')}</a>
     </section>
   );
 }

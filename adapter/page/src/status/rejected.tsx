@@ -4,6 +4,7 @@ import { get, useRead } from '../api/read';
 import { whole } from '../format/number';
 import { address } from '../location';
 import { Failure } from '../parts/state';
+import { RejectedRequests } from './rejections';
 import { defaultTenant, selfMetrics } from './self';
 
 const metric = 'herringbone_remote_write_rejected_samples_total';
@@ -45,7 +46,7 @@ export function Rejected() {
     <section className="panel" aria-label="Rejected samples">
       <h2>Rejected samples by reason</h2>
       {totals.error && <Failure error={totals.error} />}
-      {totals.data && rows.length === 0 && <p className="quiet">This node has not rejected any samples since it started.</p>}
+      {totals.data && rows.length === 0 && <p className="quiet">This node has not rejected any individual samples since it started.</p>}
       {rows.length > 0 && (
         <table className="reasons">
           <thead><tr><th>Reason</th><th title="Estimated from the self-monitoring metrics of all nodes">Last hour, all nodes</th><th>Since this node started</th></tr></thead>
@@ -60,6 +61,7 @@ export function Rejected() {
           </tbody>
         </table>
       )}
+      <RejectedRequests />
       <p><a href={address('status', new URLSearchParams({ show: 'rejected' }))}>Recent examples, with their clients</a></p>
     </section>
   );

@@ -26,9 +26,27 @@ interface Example {
   nodes?: string[];
 }
 
+const useExamples = () => useRead(fromAllNodes<{ examples: Example[] }>('rejected_samples', widestScope(useSession())), { refresh: 10_000 });
+
+const maxRequests = 3;
+
+/** RejectedRequests shows the latest writes that were rejected unread, as without a valid token. No counter of samples includes them. */
+export function RejectedRequests() {
+  const asked = useExamples();
+  const unread = (asked.data?.data.examples ?? []).filter((e) => !e.samples).sort((a, b) => Date.parse(b.last) - Date.parse(a.last));
+  if (asked.error) return <Failure error={asked.error} />;
+  if (unread.length === 0) return null;
+  return (
+    <>
+      <p className="note warn">Whole write requests were rejected in the last 24 hours. Their samples are not counted here or in the chart.</p>
+      <ul className="alert-list" aria-label="Rejected requests">{unread.slice(0, maxRequests).map((e, i) => <Rejection key={i} example={e} />)}</ul>
+    </>
+  );
+}
+
 /** Rejections shows who has sent what the nodes rejected, and how to fix it. */
 export function Rejections() {
-  const asked = useRead(fromAllNodes<{ examples: Example[] }>('rejected_samples', widestScope(useSession())), { refresh: 10_000 });
+  const asked = useExamples();
   const examples = asked.data?.data.examples;
   return (
     <section className="panel">

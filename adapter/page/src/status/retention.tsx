@@ -21,7 +21,7 @@ const fingerprint = (changes: PendingChange[]) => JSON.stringify(changes.map((c)
 interface Props {
   /** Only the value at the time of mounting counts, so that a refresh cannot change what the user is confirming. */
   status: CompactorStatus;
-  /** The pending change to apply. Without it, all waiting changes apply. */
+  /** The pending change to apply. Without it, retention runs only if no change is pending. */
   id?: string;
   /** Gets a description of the outcome, or nothing if the user has cancelled. */
   onDone: (outcome?: string) => void;
@@ -43,11 +43,13 @@ export function ApplyRetention({ status, id, onDone }: Props) {
     onDone(id ? `Change ${id} applied.` : 'Retention applied.');
   }, [compactorPath]);
   const word = id ?? 'apply';
+  // Which waiting changes a run without an ID applies depends on rules of the server, so the dialog could not state its effect.
+  const refused = id === undefined && shown.length > 0;
   return (
     <ConfirmDialog
       title={id ? `Apply change ${id} now` : 'Apply retention now'}
       prompt={`Type "${word}" to confirm`}
-      confirms={(typed) => typed === word}
+      confirms={(typed) => !refused && typed === word}
       button={id ? 'Apply the change' : 'Delete expired samples'}
       progress="Applying…"
       pending={apply.pending}
@@ -78,6 +80,5 @@ function effectOfOne(rows: PendingChange[]): string {
 /** The server also applies settings that it has not yet listed as a change, which no check by a client can exclude. */
 function effectOfAll(pending: PendingChange[]): string {
   if (pending.length === 0) return 'No change is pending. If someone has just changed the settings, that change applies too.';
-  if (pending.some((c) => c.state === 'held' || c.clock)) return 'None of these changes applies while one is held or the clock is in doubt. Confirm them individually:';
-  return 'These waiting changes apply too and can no longer be undone, as does one that someone has just made:';
+  return 'Retention cannot be applied here while these changes are pending. Close this dialog, and confirm or undo each of them:';
 }

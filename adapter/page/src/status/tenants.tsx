@@ -1,6 +1,7 @@
 import { useRef, useState } from 'react';
 import { isInconclusive, useAction, useChanging } from '../api/action';
 import { data, hasStatus } from '../api/client';
+import { changeIdentity, identity, selectedTenant } from '../api/identity';
 import { get, useRead } from '../api/read';
 import { openIn, useSession, widestScope } from '../api/session';
 import { short, whole } from '../format/number';
@@ -9,6 +10,8 @@ import { type Column, DataGrid } from '../parts/grid';
 import { Failure } from '../parts/state';
 import { Time } from '../parts/time';
 import { type Settings, isSection, mergePatch } from './patch';
+import { PendingRetention, pendingMetric } from './pending';
+import { selfMetrics } from './self';
 import { Tokens, tokensPath } from './tokens';
 import type { Used } from './usage';
 
@@ -51,10 +54,17 @@ function Usage() {
   const session = useSession();
   const asked = useRead(get<Tenant[]>(tenantsPath, {}, widestScope(session)), { refresh: 10_000 });
   const days = useRead(get<Used[]>('api/v1/tenants/usage', {}, widestScope(session)), { refresh: 60_000 });
+  const pending = useRead(selfMetrics(pendingMetric), { refresh: 5000, enabled: session.operator });
   const [editing, setEditing] = useState<Tenant>();
   const [deleting, setDeleting] = useState<Tenant>();
   const [outcome, setOutcome] = useState<string>();
   const changing = useChanging(tenantsPath);
+  // The list can be older than the last change, and the form sends only what differs from the settings that it opens with.
+  const edit = useAction(async (name: string) => {
+    const current = (await data<Tenant[]>(tenantsPath, {}, { tenant: widestScope(session) })).find((t) => t.name === name);
+    if (!current) throw new Error(`There is no tenant ${name}.`);
+    setEditing(current);
+  });
   const finishEdit: Done = (text) => {
     setOutcome(text);
     setEditing(undefined);
@@ -69,7 +79,7 @@ function Usage() {
   const name: Column<Row> = { name: 'Tenant', key: (t) => t.name, cell: (t) => <button type="button" className="link" onClick={() => openIn(session, t.name, 'explore')}>{t.name}</button> };
   const buttons: Column<Row> = {
     name: 'Actions',
-    cell: (t) => <><button type="button" disabled={changing} onClick={() => setEditing(t)}>Edit settings</button> <button type="button" onClick={() => setDeleting(t)}>Delete</button></>,
+    cell: (t) => <><button type="button" disabled={changing} onClick={() => edit.run(t.name)}>Edit settings</button> <button type="button" onClick={() => setDeleting(t)}>Delete</button></>,
   };
   return (
     <section className="panel">
@@ -78,6 +88,8 @@ function Usage() {
       {editing && <EditForm key={editing.name} tenant={editing} onDone={finishEdit} />}
       {deleting && <DeleteTenant name={deleting.name} onDone={finishDelete} />}
       {outcome && <p className="note" role="status">{outcome}</p>}
+      {pending.data?.some((m) => m.value > 0) && <PendingRetention />}
+      {edit.error && <Failure error={edit.error} />}
       {asked.error && <Failure error={asked.error} />}
       {days.error && <Failure error={days.error} />}
       {rows && <DataGrid label="Tenants" columns={[name, ...columns, ...(session.operator ? [buttons] : [])]} rows={rows} />}
@@ -102,6 +114,9 @@ function parseSettings(text: string): Settings {
 type Done = (outcome?: string) => void;
 
 const takesEffect = 'The settings take effect on all nodes within 10 seconds.';
+
+const retentionEffect = 'If the new retention keeps less, queries stop returning the expired data, and it is permanently deleted after retention.delay (one day by default). '
+  + 'A large cut may be held until you confirm it. The Compaction section lists both as pending changes.';
 
 /** CreateForm never changes an existing tenant: the server rejects its name. */
 function CreateForm({ onDone }: { onDone: Done }) {
@@ -134,13 +149,15 @@ function EditForm({ tenant, onDone }: { tenant: Tenant; onDone: Done }) {
   const [text, setText] = useState(JSON.stringify(tenant.settings));
   const [cut, setCut] = useState<{ settings: Settings; effect: string }>();
   const patch = async (settings: Settings, confirm: boolean) => {
+    const changed = mergePatch(possiblyStored.current, settings);
     try {
-      await data(pathOf(tenant.name), {}, { method: 'PATCH', json: { settings: mergePatch(possiblyStored.current, settings), confirm } });
+      await data(pathOf(tenant.name), {}, { method: 'PATCH', json: { settings: changed, confirm } });
     } catch (e) {
       if (isInconclusive(e)) possiblyStored.current.push(settings);
       throw e;
     }
-    onDone(`Tenant ${tenant.name} saved. ${takesEffect}`);
+    const changesRetention = Object.keys(changed).some((key) => key.startsWith('retention'));
+    onDone(`Tenant ${tenant.name} saved. ${changesRetention ? retentionEffect : takesEffect}`);
   };
   const save = useAction(async (typed: string) => {
     const settings = parseSettings(typed);
@@ -188,6 +205,7 @@ function DeleteTenant({ name, onDone }: { name: string; onDone: Done }) {
   const deletion = useAction(async () => {
     const { receipt } = await data<Tenant>(pathOf(name), {}, { method: 'DELETE' });
     onDone(`Tenant ${name} deleted.${receipt ? ` Delete request ID: ${receipt}` : ''}`);
+    if (selectedTenant.split('|').includes(name)) changeIdentity({ ...identity, tenant: undefined });
   }, [tenantsPath, tokensPath]);
   return (
     <ConfirmDialog
@@ -210,6 +228,9 @@ const figure = (name: string, of: (u: Used) => number, cell: (n: number) => stri
   name, title, number: true, key: (t) => (t.used ? of(t.used) : null), cell: (t) => (t.used ? cell(of(t.used)) : '–'),
 });
 
+/** The default tenant has always existed. Its record dates from the first change of its settings. */
+const createdOf = (t: Tenant) => (t.name === 'default' ? 0 : (t.created ?? 0));
+
 const columns: Column<Row>[] = [
   figure('Samples', (u) => u.samples, whole),
   figure('Active series', (u) => u.active_series, whole, 'Series with samples on the most recent day'),
@@ -217,6 +238,6 @@ const columns: Column<Row>[] = [
   figure('Queries', (u) => u.queries, whole),
   figure('Query CPU time', (u) => u.cpu_seconds, (n) => short(n, 'seconds')),
   { name: 'Tokens', number: true, key: (t) => t.tokens, cell: (t) => whole(t.tokens) },
-  { name: 'Created', key: (t) => t.created ?? 0, cell: (t) => (t.created ? <Time at={new Date(t.created * 1000).toISOString()} /> : '–') },
+  { name: 'Created', key: createdOf, cell: (t) => (createdOf(t) ? <Time at={new Date(createdOf(t) * 1000).toISOString()} /> : '–') },
   { name: 'Settings', cell: (t) => <code>{JSON.stringify(t.settings)}</code> },
 ];
