@@ -250,7 +250,7 @@ func (s *Store) logFullErrorLocked() error {
 
 // grown freezes the generation when it is full.
 func (s *Store) grown(g *generation) {
-	if s.fullness(g) < 1 {
+	if s.fullness(g) < 1 && !s.outgrowsDisk(g) {
 		return
 	}
 	s.mu.Lock()

@@ -10,6 +10,8 @@ import (
 // Only a flush shortens the WAL, and a flush needs space on the same disk, even with an object store: it writes each file
 // locally before the upload. If the WAL took that space during an outage, the disk would stay full afterwards.
 // So the WAL counts as full while it would grow into the space for a flush. That also stops the records of other replicas.
+//
+// Only a flush can notice an outage. So the active generation ends before its own segment grows into that space, which starts one.
 
 // lacksFlushSpaceLocked reports whether a flush is pending or failing, and needs all the free space. A pending one counts
 // because writes continue until its first attempt has timed out, and again after each restart.
@@ -17,6 +19,19 @@ func (s *Store) lacksFlushSpaceLocked() bool {
 	if len(s.frozen) == 0 && s.failure.err == nil {
 		return false
 	}
+	return s.lacksSpaceToFlush(s.largestSegmentLocked())
+}
+
+// minSegmentBytes is the size up to which a segment may always grow, so that a nearly full disk does not cause a flush per write.
+const minSegmentBytes = 1 << 20
+
+// outgrowsDisk reports whether a generation has to end, because more writes would take the space for its flush.
+func (s *Store) outgrowsDisk(g *generation) bool {
+	logged := g.segment.Size()
+	return logged >= minSegmentBytes && s.lacksSpaceToFlush(logged)
+}
+
+func (s *Store) lacksSpaceToFlush(segmentBytes int64) bool {
 	var disk syscall.Statfs_t
 	if syscall.Statfs(s.opts.Dir, &disk) != nil || disk.Blocks == 0 { // If the disk has failed, writes report it.
 		return false
@@ -24,7 +39,7 @@ func (s *Store) lacksFlushSpaceLocked() bool {
 	free, size := int64(disk.Bavail)*disk.Bsize, int64(disk.Blocks)*disk.Bsize
 	// Generations are flushed one at a time, and their files are more compact than their segments.
 	// The size of the catalog's reserve allows for the commit, and for writes that are in progress.
-	return free < s.largestSegmentLocked()+reserve.SizeFor(size)
+	return free < segmentBytes+reserve.SizeFor(size)
 }
 
 // largestSegmentLocked returns the size of the largest unflushed WAL segment.

@@ -3,7 +3,9 @@ package storage
 import (
 	"errors"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -120,6 +122,52 @@ func TestOutageLeavesSpaceToFlush(t *testing.T) {
 					t.Errorf("after a restart, the write fails with: %v", err)
 				}
 				c.expectRecovery(c.rows)
+			})
+		})
+	}
+}
+
+func TestFirstSegmentLeavesSpaceToFlush(t *testing.T) {
+	fsystest.SmallDisk(t, smallDiskBytes, func(disk string) {
+		// This leaves less room than a full segment and its files need.
+		if err := os.WriteFile(filepath.Join(disk, "other"), make([]byte, smallDiskBytes*11/16), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c := newCrampedStore(t, disk, Nobody{}, NoShard)
+		c.fault.upload = objectstore.ErrUnavailable
+		var err error
+		for err == nil {
+			err = c.write()
+			_ = c.store.FlushDue(t.Context()) // As Run would.
+		}
+		if !errors.Is(err, series.ErrOverload) || !strings.Contains(err.Error(), "needed for flushing") {
+			t.Errorf("the write fails with: %v", err)
+		}
+		c.expectRecovery(c.rows)
+	})
+}
+
+func TestTightDiskAcceptsWritesWithoutTinyFlushes(t *testing.T) {
+	for name, free := range map[string]int64{"room for a small segment": 4 << 20, "room for the smallest only": 3 << 19} {
+		t.Run(name, func(t *testing.T) {
+			fsystest.SmallDisk(t, smallDiskBytes, func(disk string) {
+				// The files go to another disk, so that the free space stays the same.
+				c := &crampedStore{rig: &rig{t: t, fs: fsys.OS, dir: t.TempDir(), opts: DefaultOptions()}, rng: seed.Rand(t)}
+				c.opts.Dir, c.opts.AppendWait = disk, 0
+				c.open()
+				defer c.close()
+				if err := os.WriteFile(filepath.Join(disk, "other"), make([]byte, smallDiskBytes-free), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				const writes = 60
+				for range writes {
+					if err := errors.Join(c.write(), c.store.FlushDue(t.Context())); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if flushes := len(slices.Collect(c.catalog.Snapshot().All())); flushes == 0 || flushes > writes/3 {
+					t.Errorf("%d writes caused %d flushes", writes, flushes)
+				}
 			})
 		})
 	}
