@@ -29,12 +29,13 @@ func (t *Index) Search(ctx context.Context, matchers []*promlabels.Matcher, fn f
 	t.indexAll()
 	r := &reservingReader{postingsReader: postingsReader{tenant: t}, memory: budget.NewTally(ctx)}
 	defer r.memory.Release()
-	p, err := tsdb.PostingsForMatchers(ctx, r, matchers...)
+	indexed, filters := t.splitMatchers(ctx, matchers)
+	p, err := tsdb.PostingsForMatchers(ctx, r, indexed...)
 	if r.refused != nil {
 		err = r.refused
 	}
 	if err == nil {
-		err = t.each(p, fn)
+		err = t.eachMatching(ctx, p, filters, fn)
 	}
 	if err != nil {
 		return fmt.Errorf("search active series: %w", err)
