@@ -7,6 +7,7 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"strings"
 	"testing"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
@@ -121,6 +122,46 @@ func TestShardReadsAllocateOnlyWhatTheyHaveReserved(t *testing.T) {
 			if err != nil {
 				t.Errorf("%s %s: %v", kind, fields, err)
 			}
+		}
+	}
+}
+
+// A response that has begun can only be aborted, which its client takes for an outage.
+func TestShardReadsAreRefusedBeforeTheyBegin(t *testing.T) {
+	memory := budgettest.New(t, 64<<20, 0)
+	s := newFilledReplica(t, memory)
+	times := make([]int64, 200_000)
+	for i := range times {
+		times[i] = int64(i)
+	}
+	last := floats("z", times...) // The longest series and the longest label values sort last.
+	for i := range 2000 {
+		key := series.AppendKey(nil, promlabels.FromStrings("__name__", "y", "id", fmt.Sprint(strings.Repeat("z", 1000), i)))
+		last.Entries = append(last.Entries, series.Entry{Key: key, Samples: 1})
+		last.Samples = append(last.Samples, series.Sample{T: 1, V: 1})
+	}
+	if _, err := s.Append(t.Context(), tenant, last); err != nil {
+		t.Fatal(err)
+	}
+	others := budgettest.Fill(t, memory)
+	for kind, requests := range shardReads {
+		err := error(status.ErrSaturated)
+		for free := int64(1 << 20); errors.Is(err, status.ErrSaturated) && free <= memory.Most(); free += free / 4 {
+			others.Shrink(free)
+			begun := false
+			err = s.ServeShardRequest(t.Context(), shardRequest(kind, requests[0]), func([]byte) error {
+				begun = true
+				return nil
+			})
+			if err != nil && begun {
+				t.Errorf("%s was refused after it had begun, with %d bytes available", kind, free)
+			}
+			if err := others.Grow(t.Context(), free); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err != nil {
+			t.Errorf("%s: %v", kind, err)
 		}
 	}
 }

@@ -25,12 +25,23 @@ func SelectInMemory(ctx context.Context, view *head.View, remote [][]MemorySerie
 	return set, set.merge(ctx, nil, hits)
 }
 
-// ReadBytes returns the size of the samples of a series from SelectInMemory, without those of other shards. It reads none of them.
-func ReadBytes(s series.Series) (bytes int64) {
-	found := s.(*foundSeries)
-	for i := range found.hits {
-		if m, local := found.hits[i].memory.(*head.Chunks); local {
-			bytes += m.ReadBytes(found.set.query.MinT, found.set.query.MaxT)
+// LargestInMemory returns the maximum size of the labels, and of the samples, of a series in an unread set from SelectInMemory.
+// It reads no samples, and does not count those of other shards.
+func LargestInMemory(set series.Set) (labelBytes, sampleBytes int64) {
+	ahead := *set.(*seriesSet) // Iterating over a copy leaves the set at its start.
+	for ahead.Next() {
+		labelBytes = max(labelBytes, int64(ahead.cur.Labels().ByteSize()))
+		if !ahead.query.NoSamples {
+			sampleBytes = max(sampleBytes, ahead.cur.memoryBytes())
+		}
+	}
+	return labelBytes, sampleBytes
+}
+
+func (f *foundSeries) memoryBytes() (bytes int64) {
+	for i := range f.hits {
+		if m, local := f.hits[i].memory.(*head.Chunks); local {
+			bytes += m.ReadBytes(f.set.query.MinT, f.set.query.MaxT)
 		}
 	}
 	return bytes

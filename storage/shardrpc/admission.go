@@ -2,6 +2,7 @@ package shardrpc
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -57,6 +58,22 @@ func requestBytes(req *request, selectors [][]*labels.Matcher) int64 {
 		}
 	}
 	return int64(bytes)
+}
+
+// largestPart returns the maximum size of the parts in which some items are sent.
+func largestPart[T any](items []T, size func(part []T) int64) (bytes int64) {
+	for part := range slices.Chunk(items, itemsPerPart) {
+		bytes = max(bytes, size(part))
+	}
+	return bytes
+}
+
+// labelPartBytes estimates the memory that is needed to send some label names or values.
+func labelPartBytes(part []string) (bytes int64) {
+	for _, s := range part {
+		bytes += int64(itemBytes + (1+jsonGrowth)*len(s))
+	}
+	return bytes
 }
 
 // exemplarPartBytes bounds the memory that a recordEncoder needs for one part.

@@ -110,7 +110,7 @@ func (h *handler) begin() error {
 }
 
 // send emits a part. The header is held back until the first one, because a response that has begun cannot say why it fails.
-// By then the buffers have their full size, unless a later series or part is much larger.
+// So a read reserves the memory for its largest part before it sends any, and is never refused afterwards.
 func (h *handler) send(part []byte) error {
 	if err := h.begin(); err != nil {
 		return err
@@ -144,11 +144,15 @@ func (h *handler) series(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, set.Close()) }()
 	out := &seriesEncoder{emit: h.send}
+	labelBytes, sampleBytes := read.LargestInMemory(set)
+	largest := labelBytes + 2*sampleBytes // Samples are copied when generations are merged, and when they are encoded.
 	var samples series.Samples
 	for set.Next() {
 		found := set.At()
-		if err := h.buffers.GrowTo(h.seriesBufferBytes(found, len(out.part))); err != nil {
-			return err
+		if !h.begun { // The buffer has its full size once the first part is complete.
+			if err := h.buffers.GrowTo(bufferGrowth * (int64(len(out.part)) + largest)); err != nil {
+				return err
+			}
 		}
 		if err := h.readSamples(found, &samples); err != nil {
 			return err
@@ -158,15 +162,6 @@ func (h *handler) series(ctx context.Context) (err error) {
 		}
 	}
 	return errors.Join(set.Err(), out.flush())
-}
-
-// seriesBufferBytes returns the memory that is needed to read a series, and to add it to a part that has some bytes already.
-func (h *handler) seriesBufferBytes(s series.Series, partBytes int) int64 {
-	bytes := int64(partBytes) + int64(s.Labels().ByteSize())
-	if !h.req.NoSamples {
-		bytes += 2 * read.ReadBytes(s) // They are copied when generations are merged, and when they are encoded.
-	}
-	return bufferGrowth * bytes
 }
 
 // readSamples replaces dst with the samples that the client needs.
@@ -223,14 +218,10 @@ func (h *handler) labels(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := h.buffers.GrowTo(largestPart(found, labelPartBytes)); err != nil {
+		return err
+	}
 	for part := range slices.Chunk(found, itemsPerPart) {
-		bytes := 0
-		for _, s := range part {
-			bytes += itemBytes + (1+jsonGrowth)*len(s)
-		}
-		if err := h.buffers.GrowTo(int64(bytes)); err != nil {
-			return err
-		}
 		list := make([][]byte, len(part)) // A JSON string cannot hold invalid UTF-8.
 		for i, s := range part {
 			list[i] = []byte(s)
@@ -255,10 +246,10 @@ func (h *handler) teams(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := h.buffers.GrowTo(bufferGrowth * largestPart(teams, TeamBytes)); err != nil {
+		return err
+	}
 	for part := range slices.Chunk(teams, itemsPerPart) {
-		if err := h.buffers.GrowTo(bufferGrowth * TeamBytes(part)); err != nil {
-			return err
-		}
 		if err := h.sendJSON(part); err != nil {
 			return err
 		}
