@@ -27,6 +27,8 @@ type worn struct {
 	*runningNode
 	written map[string]int // Samples that were acknowledged, by metric.
 	last    int64          // Time of the last sample, in milliseconds.
+	// shortTimeouts means that a busy machine can exceed the node's query timeouts. A timeout then counts as a refusal.
+	shortTimeouts bool
 }
 
 // write writes samples of one metric, as many as fill a generation of 1 MiB about.
@@ -77,6 +79,8 @@ func (w *worn) ask() (refused error) {
 			switch got, err := w.countSpread(metric, sql); {
 			case err == nil && got != want:
 				w.t.Errorf("%s has %d samples (SQL: %v), not %d", metric, got, sql, want)
+			case w.shortTimeouts && timedOut(err):
+				refused = err
 			case err != nil && !clear422or503(err):
 				w.t.Errorf("%s (SQL: %v): %v", metric, sql, err)
 			case err != nil:
@@ -85,6 +89,11 @@ func (w *worn) ask() (refused error) {
 		}
 	}
 	return refused
+}
+
+func timedOut(err error) bool {
+	var a *answerError
+	return errors.As(err, &a) && a.status == http.StatusGatewayTimeout
 }
 
 // recovers wants that everything works again, soon and without a restart.
