@@ -29,7 +29,12 @@ type Downsampled struct {
 	CancelDrops func(ctx context.Context, t series.Tenant, minT, maxT int64) (*manifest.Snapshot, error)
 	// EachDropped is read.Reader.EachDropped.
 	EachDropped func(ctx context.Context, s *manifest.Snapshot, t series.Tenant, q series.Query,
-		wanted func(series.Identity) bool, visit func(series.Identity, *aggregate.Buckets)) error
+		wanted func(series.Identity) bool, visit func(series.Identity, *aggregate.Buckets), corrupt func(*manifest.File)) error
+}
+
+// Sink returns store behind this stage alone. It is for samples that have passed the other stages before, such as those of an old WAL.
+func (d *Downsampled) Sink(store series.Sink) series.Sink {
+	return New(Options{Store: store, Downsampled: d})
 }
 
 // rejectDownsampled removes the samples that lie inside an aggregate. Those that the aggregate is known to include are a retry, and are
@@ -48,6 +53,11 @@ func (p *Pipeline) rejectDownsampled(ctx context.Context, w *pendingWrite) (plac
 			return w.reject(e, series.ReasonDownsampled, 1, func() string {
 				return fmt.Sprintf("%s: sample at %s is inside an interval that is already downsampled, and whose raw samples were dropped",
 					Describe(e.Key), time.UnixMilli(it.t).UTC().Format(time.RFC3339Nano))
+			})
+		case inCorruptFile:
+			return w.reject(e, series.ReasonDownsampled, 1, func() string {
+				return fmt.Sprintf("%s: sample at %s may be inside an interval that is already downsampled, but its file is corrupt or missing; "+
+					"see HerringboneFilesDamaged in the runbook", Describe(e.Key), time.UnixMilli(it.t).UTC().Format(time.RFC3339Nano))
 			})
 		}
 		return kept
@@ -76,6 +86,7 @@ const (
 	outsideAggregates place = iota
 	insideAggregate
 	includedInAggregate
+	inCorruptFile // It may be inside an aggregate that cannot be read.
 )
 
 // placement has the place of each sample of a batch.
@@ -125,8 +136,9 @@ func (p *Pipeline) findDownsampled(ctx context.Context, w *pendingWrite, checked
 	pl.samples, pl.histograms = make([]place, len(w.batch.Samples)), make([]place, len(w.batch.Histograms))
 	for _, m := range metrics {
 		wanted := func(id series.Identity) bool { return m.series[id] != nil }
-		visit := func(id series.Identity, rows *aggregate.Buckets) { pl.add(m.series[id], rows) }
-		if err := d.EachDropped(ctx, snapshot, w.Tenant, m.query, wanted, visit); err != nil {
+		visit := func(id series.Identity, rows *aggregate.Buckets) { pl.add(m.series[id].samples, rows) }
+		corrupt := func(f *manifest.File) { pl.addCorrupt(m, f, snapshot.Mask(f)) }
+		if err := d.EachDropped(ctx, snapshot, w.Tenant, m.query, wanted, visit, corrupt); err != nil {
 			return pl, cannotCheck(ctx, err)
 		}
 	}
@@ -168,10 +180,16 @@ type oldSample struct {
 	histogram bool
 }
 
-// oldMetric has the old samples of one metric, sorted by time for each series. Its query selects at least these series.
+// oldSeries has the old samples of one series, sorted by time.
+type oldSeries struct {
+	labels  labels.Labels
+	samples []oldSample
+}
+
+// oldMetric has the old samples of one metric. Its query selects at least these series.
 type oldMetric struct {
 	query  series.Query
-	series map[series.Identity][]oldSample
+	series map[series.Identity]*oldSeries
 }
 
 // oldSeriesBytes estimates the memory of a series in an oldMetric, apart from its samples and labels.
@@ -213,15 +231,15 @@ func (w *pendingWrite) seriesUpTo(maxT int64) (map[string]*oldMetric, error) {
 		metrics[name].add(series.IdentityOf(key), ls, samples)
 	}
 	for _, m := range metrics {
-		for _, samples := range m.series {
-			slices.SortStableFunc(samples, func(a, b oldSample) int { return cmp.Compare(a.t, b.t) })
+		for _, one := range m.series {
+			slices.SortStableFunc(one.samples, func(a, b oldSample) int { return cmp.Compare(a.t, b.t) })
 		}
 	}
 	return metrics, nil
 }
 
 func newOldMetric(first labels.Labels) *oldMetric {
-	m := &oldMetric{query: series.Query{MinT: math.MaxInt64, MaxT: math.MinInt64}, series: map[series.Identity][]oldSample{}}
+	m := &oldMetric{query: series.Query{MinT: math.MaxInt64, MaxT: math.MinInt64}, series: map[series.Identity]*oldSeries{}}
 	first.Range(func(l labels.Label) {
 		m.query.Matchers = append(m.query.Matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
 	})
@@ -233,7 +251,31 @@ func (m *oldMetric) add(id series.Identity, ls labels.Labels, samples []oldSampl
 	for _, s := range samples {
 		m.query.MinT, m.query.MaxT = min(m.query.MinT, s.t), max(m.query.MaxT, s.t)
 	}
-	m.series[id] = append(m.series[id], samples...)
+	if m.series[id] == nil {
+		m.series[id] = &oldSeries{labels: ls}
+	}
+	m.series[id].samples = append(m.series[id].samples, samples...)
+}
+
+// addCorrupt takes a corrupt file to have aggregates at all its times that are not deleted. Failing the request instead would stop
+// a sender's live samples too, because it would retry until the file is repaired.
+func (pl *placement) addCorrupt(m *oldMetric, f *manifest.File, mask manifest.Mask) {
+	for _, one := range m.series {
+		if !series.KeyMayHold(f.Partition, one.labels) {
+			continue
+		}
+		hidden := mask.Of(one.labels)
+		for _, s := range one.samples {
+			places := pl.samples
+			if s.histogram {
+				places = pl.histograms
+			}
+			inFile := f.MinT <= s.t && s.t <= f.MaxT && !hidden.Meets(s.t, s.t)
+			if inFile && places[s.index] == outsideAggregates {
+				places[s.index], pl.anyInside = inCorruptFile, true
+			}
+		}
+	}
 }
 
 // add places the sorted samples of a series among some of its aggregates.

@@ -20,12 +20,16 @@ import (
 
 // EachDropped calls visit with the visible aggregates of the wanted series around the range of q, if their raw samples were dropped.
 // A series may be visited several times. The rows are valid only during the call.
+// If a file is corrupt or missing, it calls corrupt, possibly after visiting some of its rows, and continues with the next file.
 func (r *Reader) EachDropped(ctx context.Context, s *manifest.Snapshot, t series.Tenant, q series.Query,
-	wanted func(series.Identity) bool, visit func(series.Identity, *aggregate.Buckets),
+	wanted func(series.Identity) bool, visit func(series.Identity, *aggregate.Buckets), corrupt func(*manifest.File),
 ) error {
 	for _, f := range s.DroppedFiles(t, q) {
 		scan := droppedScan{file: f, mask: s.Mask(f), query: q, columns: aggregate.AllColumns, wanted: wanted, visit: visit}
-		if err := scan.run(ctx, r.files); err != nil {
+		err := scan.run(ctx, r.files)
+		if errors.Is(err, series.ErrCorrupt) {
+			corrupt(f)
+		} else if err != nil {
 			return fmt.Errorf("read downsampled data: %w", err)
 		}
 	}

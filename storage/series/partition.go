@@ -104,6 +104,15 @@ func KeyMayMatch(key string, matchers []*labels.Matcher) bool {
 	return true
 }
 
+// KeyMayHold reports whether a partition with this key may hold a series.
+func KeyMayHold(key string, ls labels.Labels) bool {
+	var matchers []*labels.Matcher
+	for _, tag := range TemplateOf(key) {
+		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, tag.Label, ls.Get(tag.Label)))
+	}
+	return KeyMayMatch(key, matchers)
+}
+
 func splitTag(left string) (name string, buckets int) {
 	left, count, bucketed := strings.Cut(left, "~")
 	if bucketed {
