@@ -26,6 +26,11 @@ func (r *Ring) newRecovery(s *storage.Store, sink series.Sink) *oldwal.Recovery 
 	}
 }
 
+// WrapRecoverySink puts a check in front of the samples that are recovered from old WALs. It is called between Serve and Run.
+func (r *Ring) WrapRecoverySink(wrap func(series.Sink) series.Sink) {
+	r.recovery.Sink = wrap(r.recovery.Sink)
+}
+
 // watermarkInterval is how often the catalog's snapshot, which is in memory, is checked for deletes.
 const watermarkInterval = 200 * time.Millisecond
 

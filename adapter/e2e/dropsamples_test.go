@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -89,6 +91,29 @@ func TestImportAndDeleteAfterADrop(t *testing.T) {
 	n.mustDo(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=a&start=2024-03-04T00:01:00Z&end=2024-03-04T02:00:00Z", "", "")
 	if got := totals(); !strings.Contains(got, fmt.Sprintf(`"%d"`, 2880-120)) {
 		t.Errorf("after deleting the range that the error names: %s", got)
+	}
+}
+
+func TestOldWALWithSamplesInsideAggregatesIsKept(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	failed, n := newNode(t, "sql: {enabled: false}\n"), newNode(t, dropAtOnce)
+	failed.startReady()
+	n.startReady()
+	start := time.Date(2024, 3, 4, 0, 0, 1, 0, time.UTC)
+	n.mustSend(protocolOne, []sent{everyMinute("a", start, time.Hour)})
+	n.flushAndDrop()
+	failed.mustSend(protocolOne, []sent{everyMinute("a", start.Add(49*time.Minute+30*time.Second), 15*time.Minute)})
+	failed.process.kill()
+	if err := os.Rename(filepath.Join(failed.dir, "wal"), filepath.Join(n.dir, "restored-earlier-1")); err != nil {
+		t.Fatal(err)
+	}
+	n.awaitLogged("samples_in_downsampled_intervals=10 ")
+	if kept, err := filepath.Glob(filepath.Join(n.dir, "restored-earlier-1", "*.kept")); err != nil || len(kept) != 1 {
+		t.Errorf("kept segments: %v, %v", kept, err)
+	}
+	if got := n.instantText(`count_over_time(a[1d])`, start.Add(3*time.Hour-time.Second)); !strings.Contains(got, `"65"`) {
+		t.Errorf("want the 60 downsampled samples and the 5 after them: %s", got)
 	}
 }
 

@@ -98,6 +98,7 @@ func (n *node) open(ctx context.Context) error {
 	if err := n.openPipeline(ctx, n.ring.Serve(s)); err != nil {
 		return err
 	}
+	n.checkRecoveredSamples()
 	if n.cfg.SelfMonitoring.Enabled && n.cfg.Roles.Has(config.Ingest) {
 		n.self = n.newSelfMonitor()
 	}

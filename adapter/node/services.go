@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"path/filepath"
 	"runtime/debug"
@@ -103,6 +104,14 @@ func (n *node) openPipeline(ctx context.Context, store series.Sink) (err error) 
 		Registerer:  n.registry, Logger: n.log,
 	})
 	return n.configurePipeline(n.cfg)
+}
+
+// checkRecoveredSamples orders the recovery of old WALs with the jobs that drop raw samples. A recovery needs the catalog anyway, and
+// also runs on nodes without a pipeline, so all of its samples count as old.
+func (n *node) checkRecoveredSamples() {
+	horizon := func(series.Tenant) int64 { return math.MaxInt64 }
+	d := &pipeline.Downsampled{Horizon: horizon, CancelDrops: n.dir.Catalog.CancelDrops, EachDropped: n.store.EachDropped}
+	n.ring.WrapRecoverySink(d.Sink)
 }
 
 // configurePipeline applies c and the tenants' settings in the catalog.

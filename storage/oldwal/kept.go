@@ -31,10 +31,11 @@ const tenantsSuffix = ".tenants"
 
 // unrestored counts what a segment has, the store lacks, and the node does not write.
 type unrestored struct {
-	conflicts int // Samples for which the store has another value.
-	exemplars int
-	withheld  int // Samples that a delete may cover which the catalog no longer lists.
-	unordered int // Samples that a listed delete covers, but that may have been written after it.
+	conflicts   int // Samples for which the store has another value.
+	exemplars   int
+	withheld    int // Samples that a delete may cover which the catalog no longer lists.
+	unordered   int // Samples that a listed delete covers, but that may have been written after it.
+	downsampled int // Samples inside an aggregate that has replaced raw samples, and may or may not include them.
 }
 
 func (u *unrestored) add(o unrestored) {
@@ -42,13 +43,14 @@ func (u *unrestored) add(o unrestored) {
 	u.exemplars += o.exemplars
 	u.withheld += o.withheld
 	u.unordered += o.unordered
+	u.downsampled += o.downsampled
 }
 
 // warn tells the administrator why a file was kept. The runbook explains the attributes.
 func (u unrestored) warn(log *slog.Logger, file string, tenants []series.Tenant) {
 	log.Warn("an old WAL segment has samples or exemplars that were not restored; the segment was kept",
 		"conflicting_samples", u.conflicts, "exemplars", u.exemplars, "samples_older_than_the_delete_history", u.withheld, "saved_to", file,
-		"samples_that_may_be_deleted", u.unordered, "tenants", tenants)
+		"samples_that_may_be_deleted", u.unordered, "samples_in_downsampled_intervals", u.downsampled, "tenants", tenants)
 }
 
 func (s segment) tenantsPath() string {

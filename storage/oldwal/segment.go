@@ -184,10 +184,7 @@ func (s *segmentRecovery) recoverMetric(ctx context.Context, m metric) error {
 	if err != nil {
 		return err
 	}
-	if d.left != (unrestored{}) {
-		s.left.add(d.left)
-		s.tenants[m.tenant] = true
-	}
+	s.leave(m.tenant, d.left)
 	var rejection error
 	for batch := range d.missing.Parts(batchSamples) {
 		if !s.Lease.Kept() {
@@ -199,8 +196,13 @@ func (s *segmentRecovery) recoverMetric(ctx context.Context, m metric) error {
 			rejection = err
 		case err != nil:
 			return err
-		case len(written.Rejected) > 0:
-			rejection = errors.New(written.Rejected[0].Example)
+		}
+		for _, r := range written.Rejected {
+			if r.Reason == series.ReasonDownsampled { // Unlike a limit, this does not pass.
+				s.leave(m.tenant, unrestored{downsampled: r.Count})
+			} else {
+				rejection = errors.New(r.Example)
+			}
 		}
 		s.written += written.Samples + written.Histograms
 	}
@@ -208,6 +210,14 @@ func (s *segmentRecovery) recoverMetric(ctx context.Context, m metric) error {
 		return s.holdRejected(ctx, m, rejection)
 	}
 	return nil
+}
+
+// leave records what is not restored for a tenant.
+func (s *segmentRecovery) leave(t series.Tenant, u unrestored) {
+	if u != (unrestored{}) {
+		s.left.add(u)
+		s.tenants[t] = true
+	}
 }
 
 // holdRejected holds the series of a metric that still lack samples. A write does not report which ones it has rejected.
