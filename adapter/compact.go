@@ -63,7 +63,7 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		o.MayDelete, o.Iceberg = d.Catalog.ConfirmLog, config.IcebergTenants(settings)
 		o.RetentionConfirmed, o.RetentionTemporary = f.override, !f.override // Only the node can check a change against its WAL.
 		var dropsWait atomic.Bool
-		o.HasUnflushed = func(ctx context.Context, _ series.Tenant, _, _ int64) (bool, error) {
+		o.HasUnflushed = func(ctx context.Context, _ series.Tenant, _ string, _, _ int64) (bool, error) {
 			found, err := offline.MayHaveUnflushed(ctx, d.Catalog, f.DataDir, d.Node)
 			if found {
 				dropsWait.Store(true)

@@ -218,7 +218,7 @@ type Options struct {
 	// Flush writes the unflushed samples of all nodes to files. It may be nil.
 	Flush func(context.Context) error
 	// HasUnflushed is storage.Store.HasUnflushed. It may be nil only if all samples are in files.
-	HasUnflushed func(ctx context.Context, t series.Tenant, minT, maxT int64) (bool, error)
+	HasUnflushed func(ctx context.Context, t series.Tenant, partition string, minT, maxT int64) (bool, error)
 	// Previous has the retention periods that applied before the catalog recorded any. It may be nil.
 	Previous *Options
 	// SizeLimits are in bytes, by tenant or retention.WholeStore.

@@ -2,6 +2,7 @@ package compactor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"herringbone/compactor/plan"
+	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -25,8 +27,8 @@ import (
 // When the job has verified its outputs, it takes these steps:
 //
 //	J1  Announce the period in the catalog.
-//	J2  Give way if any node has unflushed samples in the period.
-//	J3  Refresh the snapshot. Give way if the period has new raw files.
+//	J2  Give way if any node has unflushed samples in the period, of series that belong in the job's partition.
+//	J3  Refresh the snapshot. Give way if the period has new raw files that may have such series.
 //	J4  Commit. The same transaction ends the announcement, and fails if it has ended already.
 //
 // A write with samples that are old enough to be dropped (remote/pipeline/downsampled.go) takes these:
@@ -52,11 +54,27 @@ import (
 // of a job that has crashed stays until a write cancels it or the next job replaces it.
 //
 // Live writes skip W1 to W3, and need no catalog. retention.Admission.DropHorizon decides which samples are old enough.
+// The recovery of an old WAL takes the steps for all of its samples, and keeps a segment that has rejected ones.
+//
+// Two kinds of node are outside the protocol. A node that knows of no dropping rule, neither from its configuration nor from the
+// catalog, takes its writes for live ones. A node that an administrator has forgotten is not asked in J2, and may return and flush.
+// Their samples can end up inside a span, where they stay raw and are reported as plan.RawLate.
 //
 // # Deletes
 //
 // A delete checks that its range splits no span (storage/deleterange.go). Whichever of a delete and a job commits second finds the
 // other one in its transaction, and starts again (storage/catalog/drops.go).
+
+// The reasons for giving way in J2 and J3.
+var (
+	errUnflushedSamples = series.Errorf(manifest.ErrConflict, "the period has unflushed samples")
+	errNewSamples       = series.Errorf(manifest.ErrConflict, "the period has new raw samples")
+)
+
+// gaveWayToWrites reports whether a job ended because samples were written to its period.
+func gaveWayToWrites(err error) bool {
+	return errors.Is(err, errUnflushedSamples) || errors.Is(err, errNewSamples) || errors.Is(err, catalog.ErrDropCancelled)
+}
 
 // dropOrder implements merge.DropOrder.
 type dropOrder struct{ *Compactor }
@@ -71,11 +89,16 @@ func (c dropOrder) Check(ctx context.Context, planned *manifest.Snapshot, j *pla
 		return err
 	}
 	isNew := func(f *manifest.File) bool {
+		if planned.Has(f) {
+			return false
+		}
 		// A flush can put the job's series into another partition if the partitioning has changed. A merge there adds no samples.
-		return !planned.Has(f) && (f.Partition == j.Partition || f.Flushed() || f.Seq > planned.Version())
+		repartitioned := !slices.Equal(series.TemplateOf(f.Partition), series.TemplateOf(j.Partition))
+		addsSamples := f.Flushed() || f.Seq > planned.Version()
+		return f.Partition == j.Partition || repartitioned && addsSamples
 	}
 	if slices.ContainsFunc(c.opts.Catalog.Snapshot().Files(j.Tenant, manifest.Samples, minT, maxT), isNew) {
-		return series.Errorf(manifest.ErrConflict, "the period has new raw samples")
+		return errNewSamples
 	}
 	return nil
 }
@@ -84,7 +107,7 @@ func (c dropOrder) checkUnflushed(ctx context.Context, j *plan.Job, minT, maxT i
 	if c.opts.HasUnflushed == nil {
 		return nil
 	}
-	found, err := c.opts.HasUnflushed(ctx, j.Tenant, minT, maxT)
+	found, err := c.opts.HasUnflushed(ctx, j.Tenant, j.Partition, minT, maxT)
 	if err != nil {
 		return fmt.Errorf("look for unflushed samples: %w", err)
 	}
@@ -96,7 +119,7 @@ func (c dropOrder) checkUnflushed(ctx context.Context, j *plan.Job, minT, maxT i
 			return fmt.Errorf("flush before dropping raw samples: %w", err)
 		}
 	}
-	return series.Errorf(manifest.ErrConflict, "the period has unflushed samples")
+	return errUnflushedSamples
 }
 
 // withdrawWithin bounds the withdrawal of an announcement, which is also attempted when the job was told to stop.

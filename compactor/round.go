@@ -165,7 +165,8 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		c.describeIndexes(ctx, s, &state)
 		jobs = c.plan(state)
 		blocked = c.blockedJobs(state)
-		c.journal.SetOverdue(retention.OverdueRecords(plan.FindOverdue(state, func(id string) plan.RawBytes { return c.findings.of(id).staysRaw })))
+		overdue := plan.FindOverdue(state, func(id string) plan.RawBytes { return c.findings.of(id).staysRaw })
+		c.journal.SetOverdue(retention.OverdueRecords(append(overdue, c.journal.WaitingForWrites(jobs)...)))
 		return nil
 	})
 	if err != nil {
@@ -328,6 +329,9 @@ func (c *Compactor) work(ctx context.Context, s *manifest.Snapshot, j plan.Job) 
 	result := resultOf(ctx, err)
 	c.metrics.ran(j, res, result, time.Since(began))
 	c.journal.End(id, res, result, err, time.Since(began))
+	if j.Kind == plan.DropSamples {
+		c.journal.SetGaveWay(j, gaveWayToWrites(err))
+	}
 	span.Number("rows_in", res.InputRows)
 	span.Number("rows_out", res.OutputRows)
 	span.End(err)

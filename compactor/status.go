@@ -165,6 +165,7 @@ type journal struct {
 	ended   []JobRecord // Oldest first.
 	backlog Backlog
 	overdue []retention.OverdueRecord
+	gaveWay map[string]bool      // By jobKey: the last attempt to drop samples gave way to writes.
 	last    map[string]time.Time // Success of a step.
 	taken   int64                // Bytes of flushed files that jobs replaced.
 	written int64                // Bytes that jobs wrote.
@@ -178,7 +179,7 @@ type Backlog struct {
 
 // newJournal returns an empty journal.
 func newJournal() *journal {
-	return &journal{running: map[int]JobRecord{}, last: map[string]time.Time{}}
+	return &journal{running: map[int]JobRecord{}, gaveWay: map[string]bool{}, last: map[string]time.Time{}}
 }
 
 // Planned notes the jobs of the newest plan.
@@ -202,6 +203,33 @@ func (l *journal) SetOverdue(records []retention.OverdueRecord) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.overdue = records
+}
+
+// SetGaveWay records whether a job that drops samples has given way to writes.
+func (l *journal) SetGaveWay(j plan.Job, gaveWay bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.gaveWay[jobKey(j)] = gaveWay
+}
+
+// WaitingForWrites returns the periods of the planned jobs whose last attempt gave way to writes. It forgets all other jobs.
+func (l *journal) WaitingForWrites(planned []plan.Job) (waiting []plan.Overdue) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	before := l.gaveWay
+	l.gaveWay = map[string]bool{}
+	for _, j := range planned {
+		if j.Kind != plan.DropSamples || !before[jobKey(j)] {
+			continue
+		}
+		l.gaveWay[jobKey(j)] = true
+		o := plan.Overdue{Tenant: j.Tenant, Unit: j.Unit, Reason: plan.RawWritten}
+		for _, in := range j.Inputs {
+			o.Bytes += in.Size
+		}
+		waiting = append(waiting, o)
+	}
+	return waiting
 }
 
 // Begin notes a job that starts, and returns the ID that End takes.

@@ -38,6 +38,7 @@ type dropRig struct {
 	pipeline  *pipeline.Pipeline
 	compactor *compactor.Compactor
 
+	metric   string
 	name     string
 	midnight int64
 	base     []series.Sample
@@ -93,7 +94,7 @@ func (r *dropRig) Append(ctx context.Context, t series.Tenant, b *series.Batch) 
 }
 
 func newDropRig(c *cluster) *dropRig {
-	r := &dropRig{cluster: c, writer: c.nodes[len(c.nodes)-1], pauses: map[string]func(){}}
+	r := &dropRig{cluster: c, writer: c.nodes[len(c.nodes)-1], metric: "m", pauses: map[string]func(){}}
 	r.midnight = (series.Day(time.Now().UnixMilli()) - 60) * series.DayMillis
 	worker := c.nodes[0]
 	paused := &pausedCatalog{Catalog: worker.catalog, rig: r}
@@ -101,13 +102,13 @@ func newDropRig(c *cluster) *dropRig {
 	o.Catalog, o.Bucket, o.Node, o.Log = paused, c.objects, "compactor", slog.New(slog.DiscardHandler)
 	o.RetentionDelay, o.Levels.Settle, o.Levels.LateAge, o.Levels.Level0Age, o.DutyUnderLoad = 0, 0, 0, 0, 1
 	o.Rules = []plan.Rule{{Tenant: series.DefaultTenant, Resolution: dropHour, After: series.DayMillis}}
-	o.HasUnflushed = func(ctx context.Context, t series.Tenant, minT, maxT int64) (bool, error) {
+	o.HasUnflushed = func(ctx context.Context, t series.Tenant, partition string, minT, maxT int64) (bool, error) {
 		if paused.announced {
 			paused.announced = false
 			r.reach(beforeLooking)
 			defer r.reach(afterLooking)
 		}
-		return worker.store.HasUnflushed(ctx, t, minT, maxT)
+		return worker.store.HasUnflushed(ctx, t, partition, minT, maxT)
 	}
 	var err error
 	r.compactor, err = compactor.New(o)
@@ -166,7 +167,7 @@ func (r *dropRig) selector() []*labels.Matcher {
 
 // send returns how many samples were acknowledged, and how many were rejected as downsampled.
 func (r *dropRig) send(samples ...series.Sample) (acknowledged, rejected int, err error) {
-	key := series.AppendKeyLabel(series.AppendKeyLabel(nil, "series", r.name), labels.MetricName, "m") // Not in the stored order.
+	key := series.AppendKeyLabel(series.AppendKeyLabel(nil, "series", r.name), labels.MetricName, r.metric) // Not in the stored order.
 	batch := &series.Batch{Entries: []series.Entry{{Key: key, Samples: int32(len(samples))}}, Samples: samples}
 	w, err := r.pipeline.Append(r.t.Context(), series.DefaultTenant, batch)
 	for _, one := range w.Rejected {
@@ -319,6 +320,102 @@ func TestWritesToDownsampledDays(t *testing.T) {
 		if _, _, err := r.send(between); !errors.Is(err, series.ErrOverload) || errors.Is(err, series.ErrCorrupt) {
 			t.Errorf("an old sample without a catalog: got %v, want a retryable error", err)
 		}
+	})
+}
+
+// inOtherPartition calls send with a metric of another partition, and another value of the label that the rig selects by.
+func (r *dropRig) inOtherPartition(send func()) {
+	metric, name := r.metric, r.name
+	defer func() { r.metric, r.name = metric, name }()
+	keyOf := func(metric string) string {
+		return series.DefaultTemplate().Key(labels.FromStrings(labels.MetricName, metric))
+	}
+	for r.name = "other"; keyOf(r.metric) == keyOf(metric); {
+		r.metric += "x"
+	}
+	send()
+}
+
+func TestDropWaitsOnlyForWritesToItsPartition(t *testing.T) {
+	t.Parallel()
+	for _, replicas := range []int{1, 3} {
+		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
+			simulate(t, func(t *testing.T) { checkDropWaitsForItsPartition(t, replicas) })
+		})
+	}
+}
+
+func checkDropWaitsForItsPartition(t *testing.T, replicas int) {
+	c := newCluster(t, replicas)
+	c.connected()
+	r := newDropRig(c)
+	wantRaw := func(when string, want int, waitingDays ...string) {
+		t.Helper()
+		r.compact()
+		var days []string
+		for _, o := range r.compactor.Status().Overdue {
+			if o.Reason == plan.RawWritten && o.Bytes > 0 {
+				days = append(days, o.Days...)
+			}
+		}
+		if raw, _ := r.count(); raw != want || !slices.Equal(days, waitingDays) {
+			t.Errorf("%d replicas, %s: %d raw samples and a wait for %v, want %d and %v", replicas, when, raw, days, want, waitingDays)
+		}
+	}
+	r.nextDay("stuck sender")
+	r.wantStored(r.base[0])
+	wantRaw("with an unflushed sample", len(r.base), time.UnixMilli(r.midnight).UTC().Format(time.DateOnly))
+	r.flushAll()
+	wantRaw("after its flush", 0)
+
+	r.nextDay("other writers")
+	r.wantStored(series.Sample{T: r.midnight - 100*series.DayMillis}, series.Sample{T: time.Now().UnixMilli()})
+	r.inOtherPartition(func() { r.wantStored(r.inGap()) })
+	wantRaw("with unflushed samples of other periods and partitions", 0)
+
+	r.flushAll()
+	r.compact()
+	r.nextDay("a flush during the job")
+	r.pauses[beforeAnnouncing] = func() {
+		r.inOtherPartition(func() { r.wantStored(r.inGap()) })
+		r.flushAll()
+	}
+	lostRaces := r.lostRaces()
+	wantRaw("with a flush of another partition", 0)
+	if r.lostRaces() != lostRaces {
+		t.Errorf("%d replicas: the job gave way to a flush of another partition", replicas)
+	}
+}
+
+func (r *dropRig) lostRaces() (n int) {
+	for _, j := range r.compactor.Status().Recent {
+		if j.Result == "lost_race" {
+			n++
+		}
+	}
+	return n
+}
+
+func TestWritesBesideACorruptFileOfAggregates(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newDropRig(newCluster(t, 1))
+		r.nextDay("m")
+		r.compact()
+		files := r.writer.catalog.Snapshot().DroppedFiles(series.DefaultTenant, series.Query{MinT: r.midnight, MaxT: r.midnight + series.DayMillis})
+		if len(files) != 1 {
+			t.Fatalf("%d files of aggregates", len(files))
+		}
+		r.must(r.objects.Delete(t.Context(), files[0].Name))
+		w, err := r.objects.Create(t.Context(), files[0].Name)
+		r.must(err)
+		_, err = w.Write(make([]byte, files[0].Size))
+		r.must(err)
+		r.must(w.Commit())
+
+		r.wantRejected(1, series.Sample{T: files[0].MinT - 1}, r.inGap(), series.Sample{T: files[0].MaxT + 1}, series.Sample{T: time.Now().UnixMilli()})
+		r.inOtherPartition(func() { r.wantStored(r.inGap()) })
+		r.must(r.delete(10*dropHour+1, 11*dropHour))
+		r.wantRejected(1, r.inGap(), r.base[100])
 	})
 }
 

@@ -12,10 +12,10 @@ import (
 	"herringbone/storage/shardrpc"
 )
 
-// HasUnflushed reports whether a tenant may have samples in a time range that are not in files. If it returns false, all samples
-// of the range that any node had acknowledged before the call are in files of the catalog.
-func (s *Store) HasUnflushed(ctx context.Context, t series.Tenant, minT, maxT int64) (bool, error) {
-	q := series.Query{Matchers: []*promlabels.Matcher{manifest.AllSeries}, MinT: minT, MaxT: maxT, Limit: 1, Unsorted: true}
+// HasUnflushed reports whether the series of a partition may have samples in a time range that are not in files. If it returns false,
+// all such samples that any node had acknowledged before the call are in files of the catalog.
+func (s *Store) HasUnflushed(ctx context.Context, t series.Tenant, partition string, minT, maxT int64) (bool, error) {
+	q := series.Query{Matchers: []*promlabels.Matcher{manifest.AllSeries}, MinT: minT, MaxT: maxT, Newest: true, Unsorted: true}
 	if err := s.catalog.Current(ctx); err != nil {
 		return false, err
 	}
@@ -27,6 +27,9 @@ func (s *Store) HasUnflushed(ctx context.Context, t series.Tenant, minT, maxT in
 	if err != nil {
 		return false, err
 	}
-	found := set.Next()
+	found := false
+	for !found && set.Next() {
+		found = series.KeyMayHold(partition, set.At().Labels())
+	}
 	return found, errors.Join(set.Err(), set.Close())
 }

@@ -10,7 +10,7 @@ import (
 // RawReason says why samples stay raw although a rule that drops them is due. The values appear in the status API.
 type RawReason string
 
-// The planner knows the first five reasons. Only a job that reads the files finds the others.
+// The planner knows the first five reasons. Only a job finds the others.
 const (
 	RawUnconfirmed   RawReason = "unconfirmed"
 	RawRepartitioned RawReason = "partitioning_changed"
@@ -22,6 +22,7 @@ const (
 	RawLate          RawReason = "late_samples"
 	RawResolution    RawReason = "resolution_changed"
 	RawInterleaved   RawReason = "interleaved"
+	RawWritten       RawReason = "still_written"
 )
 
 // RawBytes has the approximate size of the samples that stay raw, by reason.

@@ -30,6 +30,7 @@ var rawReasons = map[plan.RawReason]struct{ explanation, remedy string }{
 	plan.RawLate:          {"they arrived late or twice, inside existing aggregates, and PromQL ignores them", "none for duplicates; for samples that are often this late, raise the rule's after setting"},
 	plan.RawResolution:    {"their series already have coarser aggregates than the rule makes, or several resolutions", "a rule with keep_samples: false, keep_finer: false and no match replaces them, if its resolution is a multiple of all finer ones"},
 	plan.RawInterleaved:   {"joining the existing aggregates would change which samples queries see", ""},
+	plan.RawWritten:       {"samples are still being written to these periods", "wait for imports to end, or find the sender of old timestamps"},
 }
 
 // OverdueRecords returns one record for each tenant and reason, sorted by both.
