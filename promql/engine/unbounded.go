@@ -26,9 +26,10 @@ const (
 //
 // A window that is shorter than an interval gets about the same value throughout that interval. A graph shows this as the loss of
 // detail that it is. A subquery or a backfill takes those steps for samples, and a quantile or an average of them can be anything.
+// The same goes for a function that looks at one end of its window, whatever the range.
 func (s *selector) toleratesEstimates(resolution int64) bool {
 	spansInterval := s.matrix != nil && s.matrix.Range.Milliseconds() >= resolution
-	return s.consumer == "" || spansInterval
+	return s.consumer == "" || spansInterval && !queryable.RangeFunctions[s.function].Pointwise
 }
 
 // remedy says how to change a query of which choose has refused the selector s.
@@ -47,6 +48,8 @@ func (p *plan) remedy(ctx context.Context, stmt *parser.EvalStmt, limit Limit, s
 		if example := s.asSubquery(resolution); example != "" {
 			remedy += fmt.Sprintf(", or use one sample per %s, as in %s", interval, example)
 		}
+	case s.function == "irate":
+		remedy += ", or use rate with a range of at least " + interval
 	case s.inexact != "":
 		remedy += ", or use a range of at least " + interval
 	case s.consumer == bySubquery:

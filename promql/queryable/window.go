@@ -26,18 +26,20 @@ type RangeFunction struct {
 	Evaluate func(*Window) (v float64, ok bool)
 	// NeverExact is set if the result is approximate even for aligned windows.
 	NeverExact bool
+	// Pointwise is set if the result depends only on the samples at one end of the window, however long that is.
+	Pointwise bool
 }
 
 const firstAndLast = aggregate.First | aggregate.Last
 
 // RangeFunctions are those that understand aggregates. All others require raw samples.
 var RangeFunctions = map[string]RangeFunction{
-	"last_over_time":        {Reads: aggregate.Last},
-	"ts_of_last_over_time":  {Reads: aggregate.Last},
+	"last_over_time":        {Reads: aggregate.Last, Pointwise: true},
+	"ts_of_last_over_time":  {Reads: aggregate.Last, Pointwise: true},
 	"present_over_time":     {Reads: aggregate.Last},
 	"absent_over_time":      {Reads: aggregate.Last},
-	"first_over_time":       {Reads: firstAndLast},
-	"ts_of_first_over_time": {Reads: firstAndLast},
+	"first_over_time":       {Reads: firstAndLast, Pointwise: true},
+	"ts_of_first_over_time": {Reads: firstAndLast, Pointwise: true},
 	"min_over_time":         {Reads: aggregate.Min, Evaluate: (*Window).minimum},
 	"max_over_time":         {Reads: aggregate.Max, Evaluate: (*Window).maximum},
 	"count_over_time":       {Reads: 0, Evaluate: (*Window).count},
@@ -46,7 +48,7 @@ var RangeFunctions = map[string]RangeFunction{
 	"rate":                  {Reads: firstAndLast | aggregate.Increase, Evaluate: func(w *Window) (float64, bool) { return w.extrapolated(true, true) }},
 	"increase":              {Reads: firstAndLast | aggregate.Increase, Evaluate: func(w *Window) (float64, bool) { return w.extrapolated(true, false) }},
 	"delta":                 {Reads: firstAndLast, Evaluate: func(w *Window) (float64, bool) { return w.extrapolated(false, false) }},
-	"irate":                 {Reads: firstAndLast | aggregate.Increase, Evaluate: (*Window).latestRate, NeverExact: true},
+	"irate":                 {Reads: firstAndLast | aggregate.Increase, Evaluate: (*Window).latestRate, NeverExact: true, Pointwise: true},
 }
 
 // Window moves forward over one series.
