@@ -52,6 +52,7 @@ import (
 //
 // No write waits for a job, so an announcement needs no term, and no clock decides between a write and a commit. The announcement
 // of a job that has crashed stays until a write cancels it or the next job replaces it.
+// So a steady writer can hold off a job indefinitely. If a size limit needs the job, pausewrites.go stops that writer for a while.
 //
 // Live writes skip W1 to W3, and need no catalog. retention.Admission.DropHorizon decides which samples are old enough.
 // The recovery of an old WAL takes the steps for all of its samples, and keeps a segment that has rejected ones.
@@ -114,11 +115,6 @@ func (c dropOrder) checkUnflushed(ctx context.Context, j *plan.Job, minT, maxT i
 	if !found {
 		return nil
 	}
-	if j.FreesSpace && c.opts.Flush != nil { // A size limit cannot wait for the next regular flush.
-		if err := c.opts.Flush(ctx); err != nil {
-			return fmt.Errorf("flush before dropping raw samples: %w", err)
-		}
-	}
 	return errUnflushedSamples
 }
 
@@ -136,9 +132,13 @@ func (c dropOrder) Commit(ctx context.Context, planned *manifest.Snapshot, j *pl
 		err = commit(&d)
 	}
 	if err != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawWithin)
-		defer cancel()
-		_ = c.opts.Catalog.WithdrawDrop(ctx, d) // An announcement that stays blocks nothing.
+		c.withdraw(ctx, d)
 	}
 	return err
+}
+
+func (c dropOrder) withdraw(ctx context.Context, d manifest.Drop) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawWithin)
+	defer cancel()
+	_ = c.opts.Catalog.WithdrawDrop(ctx, d) // An announcement that stays blocks nothing, and a pause lapses.
 }

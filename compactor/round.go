@@ -73,7 +73,11 @@ func (c *Compactor) round(ctx context.Context, r round) (tally, error) {
 	c.takeTurns(jobs, first)
 	t := tally{ran: len(first)}
 	for i, j := range first {
-		switch err := c.recordOutcome(ctx, r.tries, j, errs[i]); {
+		err := c.recordOutcome(ctx, r.tries, j, errs[i])
+		if j.FreesSpace && gaveWayToWrites(errs[i]) && ctx.Err() == nil {
+			err = c.retryWithWritesPaused(ctx, r, j)
+		}
+		switch {
 		case exhausted(err):
 			t.exhausted = err
 		case err != nil:

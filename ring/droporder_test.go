@@ -37,6 +37,7 @@ type dropRig struct {
 	writer    *node
 	pipeline  *pipeline.Pipeline
 	compactor *compactor.Compactor
+	options   compactor.Options
 
 	metric   string
 	name     string
@@ -110,6 +111,7 @@ func newDropRig(c *cluster) *dropRig {
 		}
 		return worker.store.HasUnflushed(ctx, t, partition, minT, maxT)
 	}
+	r.options = o
 	var err error
 	r.compactor, err = compactor.New(o)
 	c.must(err)
@@ -385,6 +387,43 @@ func checkDropWaitsForItsPartition(t *testing.T, replicas int) {
 	if r.lostRaces() != lostRaces {
 		t.Errorf("%d replicas: the job gave way to a flush of another partition", replicas)
 	}
+}
+
+func TestSizeLimitDropsDespiteASteadyWriter(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newDropRig(newCluster(t, 1))
+		r.nextDay("m")
+		var bulk []series.Sample // It makes the file large compared with the writer's flushes.
+		for i := range int64(40_000) {
+			bulk = append(bulk, series.Sample{T: r.midnight + 1 + 10*i, V: math.Sin(float64(i))})
+		}
+		r.wantStored(bulk...)
+		r.flushAll()
+		var size int64
+		for f := range r.writer.catalog.Snapshot().All() {
+			size += f.Size
+		}
+		o, paused := r.options, 0
+		o.SizeLimits, o.Flush = map[series.Tenant]int64{series.DefaultTenant: size * 100 / 82}, r.writer.store.FlushAll
+		o.HasUnflushed = func(ctx context.Context, tenant series.Tenant, partition string, minT, maxT int64) (bool, error) {
+			time.Sleep(2 * time.Minute) // Longer than a pause lasts without renewal.
+			if _, _, err := r.send(r.inGap()); errors.Is(err, series.ErrBackfillPaused) {
+				paused++
+			} else if err != nil {
+				t.Error(err)
+			}
+			return r.options.HasUnflushed(ctx, tenant, partition, minT, maxT)
+		}
+		var err error
+		r.compactor, err = compactor.New(o)
+		r.must(err)
+		r.must(r.compactor.RunOnce(t.Context(), compactor.OnceOptions{Expire: true}))
+		r.compact()
+		if raw, aggregated := r.count(); raw != 0 || aggregated != len(r.base)+len(bulk)+1 || paused == 0 {
+			t.Errorf("%d raw and %d downsampled samples after %d paused writes, want 0 and %d", raw, aggregated, paused, len(r.base)+len(bulk)+1)
+		}
+		r.wantStored(series.Sample{T: r.midnight + dropHour + 1})
+	})
 }
 
 func (r *dropRig) lostRaces() (n int) {

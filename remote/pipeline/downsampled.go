@@ -3,6 +3,7 @@ package pipeline
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -147,7 +148,7 @@ func (p *Pipeline) findDownsampled(ctx context.Context, w *pendingWrite, checked
 
 // cannotCheck makes a failure of the catalog or the bucket retryable, whatever its class.
 func cannotCheck(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || errors.Is(err, series.ErrBackfillPaused) {
 		return err
 	}
 	return series.Errorf(series.ErrOverload, "the request has old samples, which cannot be checked against the downsampled data: %s", err.Error())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"herringbone/storage/catalog/db"
 	"herringbone/storage/catalog/journal"
@@ -19,11 +20,14 @@ import (
 // ErrDropCancelled means that an edit's announcement has ended, normally because of a write to its period.
 var ErrDropCancelled = series.Errorf(manifest.ErrConflict, "samples were written to the period")
 
-// AnnounceDrop records that a job is about to drop samples. It ends earlier announcements for the same files, such as that of a
+// AnnounceDrop records that a job is about to drop samples. It ends earlier announcements of its kind for the same files, such as that of a
 // job that has crashed.
 func (c *Catalog) AnnounceDrop(ctx context.Context, d manifest.Drop) error {
 	err := c.journal.Write(ctx, db.LogFirst, func(t *transaction) error {
-		sameFiles := func(o manifest.Drop) bool { return o.Partition == d.Partition && o.Overlaps(d.MinT, d.MaxT) }
+		sameFiles := func(o manifest.Drop) bool {
+			sameKind := (o.PausesUntil == 0) == (d.PausesUntil == 0)
+			return sameKind && o.Partition == d.Partition && o.Overlaps(d.MinT, d.MaxT)
+		}
 		_, err := replaceDrops(ctx, t, d.Tenant, sameFiles, d)
 		return err
 	})
@@ -40,6 +44,7 @@ func (c *Catalog) WithdrawDrop(ctx context.Context, d manifest.Drop) error {
 
 // CancelDrops ends the announcements for a time range. Every job that had announced a drop there before the call has then either
 // committed, and the returned snapshot has its files, or will never commit. Without an announcement, it only reads.
+// While writes to the range are paused, it cancels nothing and returns series.ErrBackfillPaused.
 func (c *Catalog) CancelDrops(ctx context.Context, tenant series.Tenant, minT, maxT int64) (*Snapshot, error) {
 	if err := c.Current(ctx); err != nil { // It fails quickly in an outage.
 		return nil, err
@@ -57,6 +62,10 @@ func (c *Catalog) CancelDrops(ctx context.Context, tenant series.Tenant, minT, m
 		return nil, fmt.Errorf("look for announced drops: %w", err)
 	}
 	overlaps := func(d manifest.Drop) bool { return d.Overlaps(minT, maxT) }
+	pauses := func(d manifest.Drop) bool { return overlaps(d) && time.Now().UnixMilli() < d.PausesUntil }
+	if slices.ContainsFunc(announced, pauses) {
+		return nil, fmt.Errorf("%w while their period is downsampled to make room under a size limit", series.ErrBackfillPaused)
+	}
 	if slices.ContainsFunc(announced, overlaps) {
 		if err := c.endDrops(ctx, tenant, overlaps); err != nil {
 			return nil, err

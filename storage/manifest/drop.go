@@ -16,6 +16,8 @@ type Drop struct {
 	Partition string        `json:"partition"`
 	MinT      int64         `json:"min_t"` // Milliseconds, included.
 	MaxT      int64         `json:"max_t"` // Milliseconds, included.
+	// PausesUntil, in milliseconds, is set if this announces a pause of writes instead of a commit. See compactor/pausewrites.go.
+	PausesUntil int64 `json:"pauses_until,omitempty"`
 }
 
 // Overlaps reports whether the drop's period has a time in minT … maxT.

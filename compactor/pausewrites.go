@@ -1,0 +1,88 @@
+package compactor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"herringbone/compactor/plan"
+	"herringbone/internal/work"
+	"herringbone/storage/manifest"
+)
+
+// This file lets a drop finish if a size limit needs its space, although a sender keeps writing to its period. The limit would
+// otherwise expire history that the drop is about to shrink.
+//
+// Writes to the period fail with 503 while its samples are flushed and dropped. That only gives the job its turn: it still takes
+// every step of droporder.go, so a pause that ends early loses nothing.
+
+const (
+	// pauseTerm is how long a pause outlasts a node that has crashed.
+	pauseTerm = time.Minute
+	// maxPausedJobs bounds a pause. It allows for a merge of the flushed files, and for writes that began before the pause.
+	maxPausedJobs = 5
+)
+
+// retryWithWritesPaused does the work of a job that has given way to writes.
+func (c *Compactor) retryWithWritesPaused(ctx context.Context, r round, j plan.Job) error {
+	resume, err := c.pauseWrites(ctx, j)
+	if err != nil {
+		return err
+	}
+	defer resume()
+	gaveWay := true
+	for range maxPausedJobs {
+		if gaveWay && c.opts.Flush != nil {
+			if err := c.opts.Flush(ctx); err != nil {
+				return fmt.Errorf("flush before dropping raw samples: %w", err)
+			}
+		}
+		jobs, snapshot, err := c.planned(ctx, &r)
+		if err != nil {
+			return err
+		}
+		next := slices.IndexFunc(jobs, func(o plan.Job) bool {
+			samePeriod := o.Tenant == j.Tenant && o.Partition == j.Partition && o.Unit.Overlaps(j.Unit)
+			return samePeriod && o.FreesSpace && (r.admit == nil || r.admit(o))
+		})
+		if next < 0 {
+			return nil
+		}
+		err = c.work(ctx, snapshot, jobs[next])
+		if err != nil && !errors.Is(err, manifest.ErrConflict) {
+			return c.recordOutcome(ctx, r.tries, jobs[next], err)
+		}
+		gaveWay = gaveWayToWrites(err)
+	}
+	return nil
+}
+
+// pauseWrites announces a pause for the period of a job, and renews it until resume is called.
+func (c *Compactor) pauseWrites(ctx context.Context, j plan.Job) (resume func(), err error) {
+	d := manifest.Drop{ID: ulid.Make().String(), Tenant: j.Tenant, Partition: j.Partition, MinT: j.Unit.First(), MaxT: j.Unit.End() - 1}
+	announce := func() error {
+		d.PausesUntil = time.Now().Add(pauseTerm).UnixMilli()
+		return c.opts.Catalog.AnnounceDrop(ctx, d)
+	}
+	if err := announce(); err != nil {
+		return nil, err
+	}
+	c.opts.log().Info("pausing writes to a period whose raw samples a size limit needs dropped", "tenant", j.Tenant, "days", j.Unit.String())
+	renewing, stop := context.WithCancel(ctx)
+	var renewals sync.WaitGroup
+	renewals.Go(func() {
+		for work.Sleep(renewing, pauseTerm/3) == nil {
+			_ = announce() // If the pause lapses, the job gives way.
+		}
+	})
+	return func() {
+		stop()
+		renewals.Wait()
+		dropOrder{c}.withdraw(ctx, d)
+	}, nil
+}
