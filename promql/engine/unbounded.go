@@ -35,7 +35,10 @@ func (s *selector) toleratesEstimates(resolution int64) bool {
 // remedy says how to change a query of which choose has refused the selector s.
 func (p *plan) remedy(ctx context.Context, stmt *parser.EvalStmt, limit Limit, s *selector, known []aggregate.Resolution) string {
 	remedy := queryable.QueryLater
-	if first, ok := p.firstWorkingTime(ctx, stmt, limit); ok {
+	switch first, ok := p.firstWorkingTime(ctx, stmt, limit); {
+	case ok && first.After(time.Now()): // More samples will have been dropped by then.
+		remedy = "use a shorter range or offset"
+	case ok:
 		remedy = "start at " + first.UTC().Format(time.RFC3339Nano) + " or later"
 	}
 	if limit.kind == limitRaw {

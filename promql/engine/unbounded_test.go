@@ -41,6 +41,7 @@ func TestUnboundedEstimatesAreRefused(t *testing.T) {
 		"the suggested subquery":         {expr: `predict_linear(x{a!="b"}[3h:1h] offset 7m, 60)`},
 		"a range selector":               {expr: "x[3h]", want: "start at 1970-01-01T09:00:00Z or later"},
 		"the longest range decides":      {expr: "resets(x[1m]) + deriv(x[1h]) + rate(x[4h])", want: "start at 1970-01-01T07:00:00Z or later"},
+		"no time so far works":           {expr: "x[200y]", want: "; use a shorter range or offset"},
 		"a fixed time":                   {expr: "changes(x[10m] @ 7200)", want: "; query a more recent time range"},
 		"a selector in a subquery":       {expr: "avg_over_time((x > bool 1)[2h:1m])", want: "08:05:00Z or later, or make the subquery's step, and the ranges and offsets within it, multiples of 1h"},
 		"a short range in a subquery":    {expr: "max_over_time(rate(x[5m])[2h:1h])", want: "multiples of 1h"},
