@@ -18,6 +18,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/compactor/retention"
 	"herringbone/remote/pipeline"
+	"herringbone/storage"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
@@ -348,7 +349,11 @@ func TestDropWaitsOnlyForWritesToItsPartition(t *testing.T) {
 }
 
 func checkDropWaitsForItsPartition(t *testing.T, replicas int) {
-	c := newCluster(t, replicas)
+	c := &cluster{t: t, size: replicas, url: sqlitePath(t), silent: true}
+	c.tune = func(o *storage.Options) { // A small tenant would have one partition.
+		o.Templates = map[series.Tenant]series.Template{series.DefaultTenant: series.DefaultTemplate()}
+	}
+	c.begin(replicas)
 	c.connected()
 	r := newDropRig(c)
 	wantRaw := func(when string, want int, waitingDays ...string) {

@@ -27,9 +27,11 @@ func (s *Store) HasUnflushed(ctx context.Context, t series.Tenant, partition str
 	if err != nil {
 		return false, err
 	}
-	found := false
-	for !found && set.Next() {
-		found = series.KeyMayHold(partition, set.At().Labels())
+	var samples series.Samples
+	for err == nil && samples.Len() == 0 && set.Next() {
+		if one := set.At(); series.KeyMayHold(partition, one.Labels()) {
+			err = one.Read(&samples) // The set also has series whose samples only surround the range.
+		}
 	}
-	return found, errors.Join(set.Err(), set.Close())
+	return samples.Len() > 0, errors.Join(err, set.Err(), set.Close())
 }
