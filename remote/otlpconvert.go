@@ -123,9 +123,6 @@ func (c *otlpConversion) convert(ctx context.Context, md pmetric.Metrics, plain 
 		if c.filterResource(resource); len(c.points) == first {
 			continue
 		}
-		if !c.promotesAll { // Otherwise the attributes already tell senders apart.
-			deriveInstance(resource.Resource().Attributes())
-		}
 		err := c.addResource(ctx, resource)
 		if err == nil {
 			err = c.addTargetInfo(c.points[first:])

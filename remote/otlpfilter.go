@@ -37,12 +37,15 @@ type fault struct {
 	message string
 }
 
-// filterResource removes the bad data points of a resource, and lists the others in c.points.
+// filterResource removes the bad data points of a resource, and lists the others in c.points. It also identifies the sender.
 func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
 	ofResource := checkSize("the resource", rm.Resource().Attributes())
-	var target otlpTarget
+	var sender otlpSender
 	if ofResource.reason == "" {
-		target = targetOf(rm.Resource().Attributes())
+		if !c.promotesAll { // Otherwise the attributes already tell senders apart.
+			deriveInstance(rm.Resource().Attributes())
+		}
+		sender = senderOf(rm.Resource().Attributes())
 	}
 	unfiltered := c.plain
 	c.plain = c.plain[:0] // Writing never overtakes reading.
@@ -53,7 +56,7 @@ func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
 		}
 		sm.Metrics().RemoveIf(func(m pmetric.Metric) bool {
 			before := len(c.points)
-			f := metricFilter{otlpConversion: c, metric: m, target: target, fault: inherited}
+			f := metricFilter{otlpConversion: c, metric: m, sender: sender, fault: inherited}
 			plain := unfiltered.pop()
 			if f.filter(); plain != nil {
 				plain.points = slices.DeleteFunc(plain.points, func(p plainPoint) bool { return !f.list(p.time, f.fault, 1) })
@@ -111,7 +114,7 @@ func textSize(v pcommon.Value, perByte int) int {
 type metricFilter struct {
 	*otlpConversion
 	metric     pmetric.Metric
-	target     otlpTarget
+	sender     otlpSender
 	fault      fault // Of all its points.
 	delta      bool  // Its points are to be summed up.
 	cumulative bool  // As it was sent.
@@ -255,7 +258,7 @@ func (f *metricFilter) keep(at pcommon.Timestamp, attributes pcommon.Map, sample
 	if !f.list(at, bad, samples) {
 		return false
 	}
-	f.target.exportClashes(attributes)
+	f.sender.exportClashes(attributes)
 	return true
 }
 
@@ -272,7 +275,7 @@ func (f *metricFilter) list(at pcommon.Timestamp, bad fault, samples int) bool {
 			return fmt.Sprintf("timestamp %s is more than %v in the future", time.UnixMilli(ms).UTC().Format(time.RFC3339), f.decoder.ahead)
 		})
 	default:
-		checked := f.cumulative && f.target.instance == ""
+		checked := f.cumulative && !f.sender.hasID
 		f.points = append(f.points, otlpPoint{time: int64(at), samples: int32(samples), delta: f.delta, checked: checked})
 		return true
 	}

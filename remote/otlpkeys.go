@@ -285,8 +285,7 @@ func (k *otlpKeys) replaceValues(attributes []labels.Label) bool {
 
 // buildPoint sets k.point and its layout.
 //
-// A data point's instance replaces the resource's. Either that is a promoted attribute, which yields, or it is an ID with the
-// same value: see otlpTarget.exportClashes.
+// A data point's instance replaces the resource's, which has the same value: see otlpSender.exportClashes.
 func (k *otlpKeys) buildPoint(attributes []labels.Label) bool {
 	k.added, k.layout = k.added[:0], k.layout[:0]
 	for _, a := range attributes {

@@ -40,10 +40,25 @@ func attributeText(attributes pcommon.Map, name string) string {
 	return ""
 }
 
-// exportClashes renames the attributes of a data point that the target's labels would overwrite, as a scrape does.
-func (t otlpTarget) exportClashes(point pcommon.Map) {
-	exportClash(point, model.JobLabel, t.job)
-	exportClash(point, model.InstanceLabel, t.instance)
+// otlpSender has the job and instance of all series of a resource. Without an ID, instance is the resource's attribute of that name.
+type otlpSender struct {
+	job, instance string
+	hasID         bool
+}
+
+func senderOf(resource pcommon.Map) otlpSender {
+	t := targetOf(resource)
+	if t.instance != "" {
+		return otlpSender{job: t.job, instance: t.instance, hasID: true}
+	}
+	return otlpSender{job: t.job, instance: attributeText(resource, model.InstanceLabel)}
+}
+
+// exportClashes renames the attributes of a data point that clash with the sender's labels, as a scrape does. Keeping only one
+// of the two values would merge either the points of a sender, or the senders.
+func (s otlpSender) exportClashes(point pcommon.Map) {
+	exportClash(point, model.JobLabel, s.job)
+	exportClash(point, model.InstanceLabel, s.instance)
 }
 
 func exportClash(point pcommon.Map, name, targetValue string) {
@@ -64,8 +79,6 @@ func exportClash(point pcommon.Map, name, targetValue string) {
 
 // deriveInstance gives a resource without an ID the attribute instance, with the value NAME/HASH. The value is stored data: if
 // its form changes, all such senders start new series.
-//
-// It does not invent an ID, because that would overwrite the instance attribute of a data point. A promoted attribute yields.
 func deriveInstance(resource pcommon.Map) {
 	if attributeText(resource, serviceInstance) != "" || attributeText(resource, model.InstanceLabel) != "" || !describesSender(resource) {
 		return

@@ -64,7 +64,9 @@ func TestOTLPJobAndInstance(t *testing.T) {
 		"its own instance":   {resource: "host.name=h instance=i", want: `instance="i"`},
 		"all promoted":       {resource: "host.name=h", promoteAll: true, want: `host_name="h"`},
 
-		"a point's instance":        {resource: "host.name=h", point: "instance=db", want: `instance="db"`},
+		"a point's instance":        {resource: "host.name=h", point: "instance=db", want: `exported_instance="db", instance="h/HASH"`},
+		"two instances":             {resource: "instance=i", point: "instance=db", want: `exported_instance="db", instance="i"`},
+		"only a point's instance":   {resource: "service.name=s", point: "instance=db", want: `instance="db", job="s"`},
 		"a point's empty instance":  {resource: "host.name=h", point: "instance=", want: `instance="h/HASH"`},
 		"a point's job":             {point: "job=email", want: `job="email"`},
 		"both clash":                {resource: "service.name=s service.instance.id=1", point: "job=email instance=db", want: `exported_instance="db", exported_job="email", instance="1", job="s"`},
