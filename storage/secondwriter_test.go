@@ -39,7 +39,9 @@ func TestSecondWriter(t *testing.T) {
 		{name: "a start beyond the jitter", start: young - 2001, t: now + minute, rejected: true},
 		{name: "an older process", start: old, t: now + 1, rejected: true},
 		{name: "an older process at the same time", start: old, t: now, rejected: true},
-		{name: "a late backlog", start: old, t: now - 1},
+		{name: "an older process that arrives late", start: old, t: now - 1, rejected: true},
+		{name: "a backlog from before a restart", start: old, t: young + 2000},
+		{name: "a point just after the younger start", start: old, t: young + 2001, rejected: true},
 		{name: "just before a takeover", start: old, t: now + 5*minute - 1, rejected: true},
 		{name: "a takeover", start: old, t: now + 5*minute},
 		{name: "no start", t: now + minute},
@@ -105,7 +107,7 @@ func TestSecondWriterLosesWholePoint(t *testing.T) {
 func TestSecondWriterStaysRejectedInRewrite(t *testing.T) {
 	t.Parallel()
 	r, now := newRig(t, nil), time.Now().UnixMilli()
-	young, old := now-10_000, now-20_000
+	young, old := now-1000, now-20_000
 	r.append(addChecked(&series.Batch{}, young, now, "m", "replaced"))
 	b := addChecked(&series.Batch{}, old, now+1, "m")
 	addChecked(b, young, now+2, "m")

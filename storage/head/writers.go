@@ -4,8 +4,8 @@ package head
 // interleaved values would look like constant counter resets.
 //
 // A restart only moves the start timestamp forwards. So a sample with an earlier start than the newest sample of its
-// series, and without an earlier timestamp, comes from another process that is still running. The youngest process owns
-// the series, and the others are rejected until it has been silent for writerTimeout.
+// series comes from an older process. If it was taken while the younger one ran, it is no backlog from before a restart. The
+// youngest process owns the series, and the others are rejected until it has been silent for writerTimeout.
 //
 // The times of the newest sample are kept with the Series, so they survive a flush. They are recorded for the writes that
 // this node checks, and for every sample with a start timestamp that is replicated or replayed, because the WAL does not say
@@ -28,8 +28,9 @@ func (s *Series) HasYoungerWriter(start, t int64) bool {
 		return false
 	}
 	startedEarlier := start < newest.start-startTolerance
-	concurrent := t >= newest.t && t-newest.t < writerTimeout
-	return startedEarlier && concurrent
+	ownerHadStarted := t > newest.start+startTolerance || t >= newest.t
+	ownerIsActive := t-newest.t < writerTimeout
+	return startedEarlier && ownerHadStarted && ownerIsActive
 }
 
 // WriterRecorder records accepted samples for Series.HasYoungerWriter. The zero value is ready for use by one goroutine.
