@@ -267,7 +267,7 @@ func (i *Import) sendBlocks(ctx context.Context, blocks []*Block) error {
 			_ = c.read(func(p part) error { return i.checkLabels(ctx, p) }) // Importing the block reports any error.
 		}
 	}
-	todo := slices.DeleteFunc(blocks, func(b *Block) bool {
+	todo := slices.DeleteFunc(importOrder(blocks), func(b *Block) bool {
 		until, begun := i.checkpoint.Until["block "+b.Name]
 		done := begun && until > min(b.Meta.MaxTime-1, i.MaxT) && !i.Compare
 		if done {
@@ -329,7 +329,7 @@ func (i *Import) write(ctx context.Context, p part, resumable bool) error {
 		p.minT = until
 	}
 	return i.eachDay(p, func(q storage.Querier, minT, maxT int64) error {
-		conflict, err := i.findConflict(ctx, q, p.external)
+		conflict, err := i.checkMerged(ctx, q, p.external)
 		if err != nil {
 			return err
 		}

@@ -12,11 +12,27 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// findConflict describes two series that get the same labels and have different values for one timestamp. It returns
-// "" if there are none.
-func (s *Selection) findConflict(ctx context.Context, q storage.Querier, external labels.Labels) (string, error) {
+// checkMerged checks the series of one part that get the same labels. It describes two that have different values for one
+// timestamp, or returns "" if there are none.
+//
+// It fails if their samples would interleave. The node cannot prevent that, because it gets them as one series or concurrently.
+func (i *Import) checkMerged(ctx context.Context, q storage.Querier, external labels.Labels) (conflict string, err error) {
+	err = i.eachMerged(ctx, q, external, func(group []storage.Series) (err error) {
+		if !i.KeepOverlap {
+			err = rejectInterleaved(group)
+		}
+		if err == nil && conflict == "" {
+			conflict, err = conflictIn(group)
+		}
+		return err
+	})
+	return conflict, err
+}
+
+// eachMerged calls f for each group of two or more series that get the same labels.
+func (s *Selection) eachMerged(ctx context.Context, q storage.Querier, external labels.Labels, f func([]storage.Series) error) error {
 	if possible, err := s.canMerge(ctx, q, external); err != nil || !possible {
-		return "", err
+		return err
 	}
 	rename, sizes := s.rename(external), map[uint64]int{}
 	set := s.series(ctx, q, external)
@@ -25,7 +41,7 @@ func (s *Selection) findConflict(ctx context.Context, q storage.Querier, externa
 	}
 	maps.DeleteFunc(sizes, func(_ uint64, n int) bool { return n == 1 })
 	if set.Err() != nil || len(sizes) == 0 {
-		return "", set.Err()
+		return set.Err()
 	}
 	groups := map[uint64][]storage.Series{}
 	for set = s.series(ctx, q, external); set.Next(); {
@@ -35,13 +51,13 @@ func (s *Selection) findConflict(ctx context.Context, q storage.Querier, externa
 			continue
 		}
 		if groups[hash] = append(groups[hash], one); len(groups[hash]) == sizes[hash] {
-			if conflict, err := conflictIn(groups[hash]); conflict != "" || err != nil {
-				return conflict, err
+			if err := f(groups[hash]); err != nil {
+				return err
 			}
 			delete(groups, hash)
 		}
 	}
-	return "", set.Err()
+	return set.Err()
 }
 
 // canMerge reports whether any series has one of the labels that the import sets or removes.
@@ -52,6 +68,47 @@ func (s *Selection) canMerge(ctx context.Context, q storage.Querier, external la
 		}
 	}
 	return false, nil
+}
+
+// rejectInterleaved returns an error if a series has a sample between two consecutive samples of another.
+func rejectInterleaved(group []storage.Series) error {
+	times := make([][]int64, len(group))
+	var all []int64
+	for n, s := range group {
+		it := s.Iterator(nil)
+		for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
+			if !isStale(kind, it) {
+				times[n] = append(times[n], it.AtT())
+			}
+		}
+		if it.Err() != nil {
+			return it.Err()
+		}
+		times[n] = sortedSet(times[n])
+		all = append(all, times[n]...)
+	}
+	all = sortedSet(all)
+	for n, own := range times {
+		if len(own) == 0 {
+			continue
+		}
+		first, _ := slices.BinarySearch(all, own[0])
+		for k, t := range own {
+			if between := all[first+k]; between != t {
+				other := slices.IndexFunc(times, func(list []int64) bool { return slices.Contains(list, between) })
+				return fmt.Errorf("%v and %v would become one series with interleaved samples at %s, which corrupts rates. "+
+					"If they are HA replicas, import one at a time with --match, such as --match '{replica=~\"a|\"}'. "+
+					"Otherwise keep the label that tells them apart, or pass --keep-overlap to merge them",
+					group[n].Labels(), group[other].Labels(), formatTime(between))
+			}
+		}
+	}
+	return nil
+}
+
+func sortedSet(times []int64) []int64 {
+	slices.Sort(times)
+	return slices.Compact(times)
 }
 
 func conflictIn(group []storage.Series) (string, error) {

@@ -24,14 +24,23 @@ import (
 // scrapedBlock writes a block in which each series has a sample per minute, and the external labels given as JSON.
 func scrapedBlock(t *testing.T, dir, external string, start int64, minutes int, sets ...labels.Labels) {
 	t.Helper()
+	var all []storage.Series
+	for _, ls := range sets {
+		all = append(all, scrapedSeries(ls, start, minutes))
+	}
+	thanosBlock(t, dir, external, all...)
+}
+
+func scrapedSeries(ls labels.Labels, start int64, minutes int) storage.Series {
 	var samples []chunks.Sample
 	for k := range minutes {
 		samples = append(samples, sample{t: start + int64(k)*60_000, v: float64(k)})
 	}
-	var all []storage.Series
-	for _, ls := range sets {
-		all = append(all, storage.NewListSeries(ls, samples))
-	}
+	return storage.NewListSeries(ls, samples)
+}
+
+func thanosBlock(t *testing.T, dir, external string, all ...storage.Series) {
+	t.Helper()
 	block, err := tsdb.CreateBlock(all, dir, 4*day, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -59,6 +68,61 @@ func TestImportBothReplicas(t *testing.T) {
 			t.Errorf("keep %v: %v, %d covered: %s", keep, run.Writer.Counts(), run.Covered, out)
 		}
 	}
+}
+
+func TestImportPrefersOneReplicaThroughout(t *testing.T) {
+	t.Parallel()
+	dir, up := t.TempDir(), labels.FromStrings("__name__", "up")
+	for block := range int64(3) { // The blocks of b start first, and its last sample in each is near the next block of a.
+		scrapedBlock(t, dir, `"replica": "a"`, from+block*hour, 60, up)
+		scrapedBlock(t, dir, `"replica": "b"`, from+block*hour-70, 61, up)
+	}
+	m, onlyA := &seriestest.Memory{}, &seriestest.Memory{}
+	for store, selectors := range map[*seriestest.Memory][][]*labels.Matcher{m: nil, onlyA: {{labels.MustNewMatcher(labels.MatchEqual, "replica", "a")}}} {
+		run := newImport(t, dir, newTestNode(t, store, nil))
+		run.Labels, run.Selectors = map[string]string{"replica": ""}, selectors
+		run.MinT, run.MaxT = from, from+3*hour-60_000
+		runImport(t, run)
+	}
+	if got, want := contents(t, m), contents(t, onlyA); len(want) == 0 || !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestImportReplicasOfOneBlock(t *testing.T) {
+	t.Parallel()
+	replica := func(name string, start int64) storage.Series {
+		return scrapedSeries(labels.FromStrings("__name__", "up", "replica", name), start, 30)
+	}
+	pair, successive, node := t.TempDir(), t.TempDir(), &seriestest.Memory{}
+	thanosBlock(t, pair, "", replica("a", from), replica("b", from+60))
+	thanosBlock(t, successive, "", replica("a", from), replica("b", from+30*60_000))
+	withoutLabel := func(dir string, m *seriestest.Memory) *Import {
+		run := newImport(t, dir, newTestNode(t, m, nil))
+		run.Labels = map[string]string{"replica": ""}
+		return run
+	}
+	wantCounts := func(run *Import, want Counts) {
+		t.Helper()
+		if out := runImport(t, run); out != "" || run.Writer.Counts() != want {
+			t.Errorf("%v, want %v: %s", run.Writer.Counts(), want, out)
+		}
+	}
+
+	run := withoutLabel(pair, node)
+	run.Logf = t.Logf
+	if err := run.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "--match") || len(contents(t, node)) > 0 {
+		t.Fatalf("%v: stored %v", err, contents(t, node))
+	}
+	for i, pattern := range []string{"a|", "b|"} { // As the error advises.
+		run = withoutLabel(pair, node)
+		run.Selectors = [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchRegexp, "replica", pattern)}}
+		wantCounts(run, Counts{Written: 30, Skipped: 30 * int64(i)})
+	}
+	run = withoutLabel(pair, &seriestest.Memory{})
+	run.KeepOverlap = true
+	wantCounts(run, Counts{Written: 60})
+	wantCounts(withoutLabel(successive, &seriestest.Memory{}), Counts{Written: 60})
 }
 
 func TestImportKeepsOutOfOrderSamplesOfADirectory(t *testing.T) {
