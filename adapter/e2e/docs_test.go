@@ -166,7 +166,7 @@ func TestDocuments(t *testing.T) {
 func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]codeBlock) {
 	switch b.kind {
 	case "", "text", "json", "ini", "toml", "nginx", "python", "mermaid": // Not checked.
-	case "sh victoriametrics", "sh victoriametrics-otlp", "sh influxdb": // The tests in guides_test.go and migration_test.go run these.
+	case "sh victoriametrics", "sh influxdb": // The tests in guides_test.go and migration_test.go run these.
 	case "sh kubernetes": // The tests in kuberollout_test.go run these.
 	case "sql report": // TestSQLRecipes compares these with a model.
 	case "sh guide": // TestOperatorGuides runs these.

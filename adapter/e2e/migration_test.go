@@ -203,7 +203,7 @@ func (m *migration) upload(replica, dir string, external map[string]string) {
 	}
 }
 
-func (m *migration) importHistory() {
+func (m *migration) importHistory(dualWritingBegan time.Time) {
 	m.t.Helper()
 	for _, replica := range []string{"b", "a"} {
 		m.follow("prometheus", "prometheus.md", "import tsdb", "/var/lib/prometheus/data", m.dataDir(replica))
@@ -229,7 +229,8 @@ func (m *migration) importHistory() {
 		}
 		return nil
 	})
-	m.follow("victoriametrics", "victoriametrics-influxdb.md", "-o history.jsonl", "victoriametrics:8428", m.victoria.address)
+	m.follow("victoriametrics", "victoriametrics-influxdb.md", "-o history.jsonl", "victoriametrics:8428", m.victoria.address,
+		"2026-01-31T12:00:00Z", dualWritingBegan.UTC().Format(time.RFC3339))
 	m.follow("victoriametrics", "victoriametrics-influxdb.md", "import jsonl history")
 }
 
@@ -273,6 +274,7 @@ func TestMigrationGuides(t *testing.T) {
 
 	m.setRemoteWrite("a", true)
 	m.agent.process.stop()
+	dualWritingBegan := time.Now()
 	m.agent.args = append(m.agent.args, "-remoteWrite.url="+m.nodes["victoriametrics"].url("/api/v1/write"))
 	m.agent.start()
 	m.awaitLiveSamples()
@@ -284,7 +286,7 @@ func TestMigrationGuides(t *testing.T) {
 	target.change(10, func() {})
 
 	target.change(3, func() { target.busy = false })
-	m.importHistory()
+	m.importHistory(dualWritingBegan)
 	target.change(5, func() {})
 	target.change(5, func() { target.worked = 100 })
 	end := time.Now()
@@ -294,12 +296,12 @@ func TestMigrationGuides(t *testing.T) {
 	}
 }
 
-// The export of OTLP metrics ends where dual writing began, so no period is counted twice.
-func TestVictoriaMetricsOTLPGuide(t *testing.T) {
+// The export ends where dual writing began, so no period is stored twice.
+func TestVictoriaMetricsGuideOmitsOverlap(t *testing.T) {
 	tier.In(t, tier.Release)
 	t.Parallel()
 	address := freeAddress(t)
-	g := newGuide(t, newServer(t, "victoriametrics-otlp", "victoria-metrics", address,
+	g := newGuide(t, newServer(t, "victoriametrics", "victoria-metrics", address,
 		"-httpListenAddr="+address, "-storageDataPath="+t.TempDir(), "-retentionPeriod=100y"), "/health")
 	const before, after = "1769860740000", "1769860860000" // A minute from the time in the guide.
 	g.post(t, "/api/v1/import/prometheus", `m_total{service_name="cart"} 1 `+before+"\n"+`m_total{service_name="cart"} 2 `+after+"\n")
