@@ -12,7 +12,7 @@ import (
 // OverlapMargin is how far from an import stored samples still count for Covered, in milliseconds.
 const OverlapMargin = 5 * 60 * 1000
 
-// minForInterval is the number of samples from which a series has a typical interval.
+// minForInterval is the number of stored samples from which a series has a typical interval.
 const minForInterval = 3
 
 // Covered reports, for each imported timestamp, whether the stored samples already cover its time. It returns nil if they
@@ -24,7 +24,7 @@ const minForInterval = 3
 //
 // A timestamp that is stored is never covered, so an import can correct a value.
 func Covered(stored, imported []int64) []bool {
-	if len(imported) < minForInterval {
+	if len(imported) == 0 {
 		return nil
 	}
 	from, to := series.Between(stored, imported[0]-OverlapMargin, imported[len(imported)-1]+OverlapMargin)
@@ -37,7 +37,10 @@ func Covered(stored, imported []int64) []bool {
 	if from, to := series.Between(added, stored[0], stored[len(stored)-1]); from == to {
 		return nil
 	}
-	step := min(medianInterval(stored), medianInterval(imported))
+	step := medianInterval(stored)
+	if len(imported) > 1 { // A block can have only the first or last sample of a series.
+		step = min(step, medianInterval(imported))
+	}
 	isNear := func(distance int64) bool { return 4*distance < 3*step }
 
 	var covered []bool

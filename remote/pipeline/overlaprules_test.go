@@ -119,7 +119,9 @@ func TestCoveredCases(t *testing.T) {
 		"slightly less is not":                   {[]int64{0, 100, 200}, []int64{74, 174, 274}, []int64{0, 100, 200}},
 		"the shorter interval is the step":       {[]int64{0, 400, 800}, []int64{10, 110, 210, 310, 410}, []int64{0, 110, 210, 310, 400, 800}},
 		"a coarser import adds nothing":          {[]int64{0, 100, 200, 300, 400, 500}, []int64{50, 250, 450}, []int64{0, 100, 200, 300, 400, 500}},
-		"two imported samples have no interval":  {[]int64{0, 100, 200}, []int64{1, 101}, []int64{0, 1, 100, 101, 200}},
+		"two imported samples are covered":       {[]int64{0, 100, 200}, []int64{1, 101}, []int64{0, 100, 200}},
+		"one imported sample is covered":         {[]int64{0, 100, 200}, []int64{1}, []int64{0, 100, 200}},
+		"one imported sample fills a gap":        {[]int64{0, 100, 300}, []int64{201}, []int64{0, 100, 201, 300}},
 		"two stored samples have no interval":    {[]int64{0, 100}, []int64{1, 101, 201}, []int64{0, 1, 100, 101, 201}},
 	} {
 		if got := afterImport(c.stored, c.imported, len(c.imported)); !slices.Equal(got, c.want) {
