@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	jsoniter "github.com/json-iterator/go"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/storage/series"
@@ -24,6 +25,7 @@ import (
 type jsonLines struct {
 	more   extraLabels
 	text   *jsoniter.Iterator
+	labels []labels.Label
 	values []float64
 	times  []int64
 	exact  bool // The request says that timestamps are in milliseconds.
@@ -57,17 +59,18 @@ func (j *jsonLines) decode(d *decoder, piece []byte, first int, _ bool) error {
 	return nil
 }
 
-// grow reserves the memory that the numbers of a line need beyond the working memory of its piece.
+// grow reserves the memory that the numbers and labels of a line need beyond the working memory of its piece.
 func (j *jsonLines) grow(d *decoder, line []byte) error {
 	if len(line) < pieceBytes/4 {
 		return nil
 	}
-	return d.reserve(8 * int64(bytes.Count(line, []byte(","))))
+	const numberBytes, labelBytes = 8, 32
+	return d.reserve(numberBytes*int64(bytes.Count(line, []byte(","))) + labelBytes*int64(bytes.Count(line, []byte(":"))))
 }
 
 // parse reads a line into j.values, j.times and the key in d.scratch.
 func (j *jsonLines) parse(d *decoder, line []byte) error {
-	d.scratch, j.values, j.times = d.scratch[:0], j.values[:0], j.times[:0]
+	d.scratch, j.labels, j.values, j.times = d.scratch[:0], j.labels[:0], j.values[:0], j.times[:0]
 	if line[0] != '{' {
 		return errors.New("the line is not a JSON object; put each series on one line, without an enclosing array")
 	}
@@ -79,7 +82,7 @@ func (j *jsonLines) parse(d *decoder, line []byte) error {
 		case "metric":
 			it.ReadMapCB(func(it *jsoniter.Iterator, name string) bool {
 				if value := it.ReadString(); !j.more.has(name) {
-					d.scratch = series.AppendKeyLabel(d.scratch, name, value)
+					j.labels = append(j.labels, labels.Label{Name: name, Value: value})
 				}
 				return true
 			})
@@ -117,6 +120,11 @@ func (j *jsonLines) parse(d *decoder, line []byte) error {
 	}
 	if i := slices.IndexFunc(j.times, looksLikeSeconds); i >= 0 && !j.exact {
 		return fmt.Errorf("timestamp %d looks like seconds, but must be in milliseconds; if it is in 1970, use precision=ms (--precision=ms)", j.times[i])
+	}
+	// VictoriaMetrics exports labels in another order, for which the store would have to keep a second key.
+	slices.SortFunc(j.labels, compareLabelNames)
+	for _, l := range j.labels {
+		d.scratch = series.AppendKeyLabel(d.scratch, l.Name, l.Value)
 	}
 	d.scratch = j.more.appendTo(d.scratch)
 	return nil

@@ -129,7 +129,8 @@ func (c *overlapCheck) skipCovered(ctx context.Context, all []*importedSeries, t
 // unroundCounters implements OverlapUnround.
 func (c *overlapCheck) unroundCounters(ctx context.Context, all []*importedSeries, times series.TimeRange, now int64) error {
 	times.MinT, times.MaxT = times.MinT-OverlapMargin, times.MaxT+OverlapMargin
-	if err := c.reader.read(ctx, selectionOf(all), times, c.compare); err != nil {
+	selection := selectionOf(all)
+	if err := c.reader.read(ctx, selection, times, c.compare); err != nil {
 		return err
 	}
 	// An idle counter repeats its rounded value for days. If only the samples near a stored one got the exact value, the false
@@ -146,13 +147,13 @@ func (c *overlapCheck) unroundCounters(ctx context.Context, all []*importedSerie
 			lackPrevious = append(lackPrevious, s)
 		}
 	}
-	err := c.reader.readNearest(ctx, lackNext, windowsAfter(times.MaxT, now), func(s *importedSeries, stored *series.Samples) error {
+	err := c.reader.readNearest(ctx, selection.subset(lackNext), windowsAfter(times.MaxT, now), func(s *importedSeries, stored *series.Samples) error {
 		return c.unround(s, stored, s.lastStored+1, math.MaxInt64)
 	})
 	if err != nil {
 		return err
 	}
-	return c.reader.readNearest(ctx, lackPrevious, windowsBefore(times.MinT), func(s *importedSeries, stored *series.Samples) error {
+	return c.reader.readNearest(ctx, selection.subset(lackPrevious), windowsBefore(times.MinT), func(s *importedSeries, stored *series.Samples) error {
 		return c.unround(s, stored, math.MinInt64, s.firstStored-1)
 	})
 }
@@ -160,9 +161,10 @@ func (c *overlapCheck) unroundCounters(ctx context.Context, all []*importedSerie
 // groupSeries returns the series of a batch that have samples or histograms, and the time range of those.
 func groupSeries(b *series.Batch) (all []*importedSeries, times series.TimeRange) {
 	times = noTimes
-	byID := map[uint64]*importedSeries{}
+	byID := make(map[uint64]*importedSeries, len(b.Entries))
+	slots, firstEntries := make([]importedSeries, 0, len(b.Entries)), make([]entryRange, len(b.Entries)) // Two allocations for all series.
 	var at entryRange
-	for _, e := range b.Entries {
+	for i, e := range b.Entries {
 		at = entryRange{at.sampleEnd, at.sampleEnd + e.Samples, at.histogramEnd, at.histogramEnd + e.Histograms}
 		if e.Samples+e.Histograms == 0 {
 			continue
@@ -170,7 +172,10 @@ func groupSeries(b *series.Batch) (all []*importedSeries, times series.TimeRange
 		id := seriesID(e.Key)
 		s := byID[id]
 		if s == nil {
-			s = &importedSeries{id: id, key: e.Key, times: noTimes, firstStored: math.MaxInt64, lastStored: math.MinInt64}
+			slots = append(slots, importedSeries{
+				id: id, key: e.Key, entries: firstEntries[i : i : i+1], times: noTimes, firstStored: math.MaxInt64, lastStored: math.MinInt64,
+			})
+			s = &slots[len(slots)-1]
 			byID[id], all = s, append(all, s)
 		}
 		own := timeRangeOf(b.Samples[at.samples:at.sampleEnd], b.Histograms[at.histograms:at.histogramEnd])

@@ -50,6 +50,15 @@ func selectionOf(wanted []*importedSeries) *storedSelection {
 	return &storedSelection{wanted: wanted, matchers: selector.Matchers()}
 }
 
+// subset returns the selection of some of the wanted series. Building matchers costs about as much as a read that finds nothing,
+// so they are reused if most series remain.
+func (x *storedSelection) subset(wanted []*importedSeries) *storedSelection {
+	if 2*len(wanted) > len(x.wanted) {
+		return &storedSelection{wanted: wanted, matchers: x.matchers}
+	}
+	return selectionOf(wanted)
+}
+
 // find returns the wanted series with the given labels, or nil.
 func (x *storedSelection) find(ls labels.Labels) *importedSeries {
 	if x.byID == nil {
@@ -231,8 +240,8 @@ func removeStale(s *series.Samples) {
 // readNearest calls visit with the samples of each series in the first of the windows that has any.
 //
 // Query.Newest cannot replace the windows. It only looks back, may return a staleness marker, and can read a whole series.
-func (r *storedReader) readNearest(ctx context.Context, wanted []*importedSeries, windows iter.Seq[series.TimeRange], visit storedVisitor) error {
-	selection := selectionOf(wanted)
+func (r *storedReader) readNearest(ctx context.Context, selection *storedSelection, windows iter.Seq[series.TimeRange], visit storedVisitor) error {
+	wanted := selection.wanted
 	for window := range windows {
 		if len(wanted) == 0 {
 			break

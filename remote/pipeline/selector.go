@@ -1,7 +1,6 @@
 package pipeline
 
 import (
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,68 +13,83 @@ import (
 // maxMatcherBytes limits the values that a matcher lists, except for metric names. A label with more is not matched.
 const maxMatcherBytes = 64 << 10
 
+// maxSelectorLabels bounds the search for a label's name. Of further labels, only the metric name is matched.
+const maxSelectorLabels = 64
+
 // Selector builds one selector that matches a list of series, and few others. It uses the labels that all of them have, such as
 // the metric name and instance. The zero value is ready to use.
 type Selector struct {
 	series int
-	common map[string]*labelValues // The labels of the first series, unless they have too many values.
+	common []labelValues // The labels of the first series.
 }
 
 type labelValues struct {
-	series int // How many series in a row have the label, from the first one on.
-	values map[string]struct{}
+	name   string
+	series int // How many series in a row have the label, from the first one on. It stops growing at too many values.
+	values []string
+	known  map[string]struct{}
+	last   string // Consecutive series have most values in common.
 	bytes  int
 }
 
 // Add adds the series with the given key, which may be malformed.
 func (s *Selector) Add(key []byte) {
-	if s.common == nil {
-		s.common = map[string]*labelValues{}
-	}
+	position := 0
 	series.HashLabels(key, func(name, value []byte) uint64 {
-		s.addLabel(name, value)
+		if l := s.find(name, position); l != nil && l.series == s.series {
+			l.add(value)
+		}
+		position++
 		return 0
 	})
 	s.series++
 }
 
-func (s *Selector) addLabel(name, value []byte) {
-	l := s.common[string(name)]
-	if l == nil && s.series == 0 {
-		l = &labelValues{values: map[string]struct{}{}}
-		s.common[string(name)] = l
+// find returns a label of the first series, or nil. Most series have it at the same position.
+func (s *Selector) find(name []byte, position int) *labelValues {
+	if position < len(s.common) && s.common[position].name == string(name) {
+		return &s.common[position]
 	}
-	if l == nil || l.series != s.series {
-		return
+	for i := range s.common {
+		if s.common[i].name == string(name) {
+			return &s.common[i]
+		}
 	}
-	l.series++
-	if _, known := l.values[string(value)]; known {
-		return
+	if s.series > 0 || len(s.common) >= maxSelectorLabels && string(name) != metricName {
+		return nil
 	}
-	l.values[string(value)] = struct{}{}
-	l.bytes += len(value)
-	if l.bytes > maxMatcherBytes && string(name) != metricName {
-		delete(s.common, string(name))
+	s.common = append(s.common, labelValues{name: string(name), known: map[string]struct{}{}})
+	return &s.common[len(s.common)-1]
+}
+
+func (l *labelValues) add(value []byte) {
+	if l.last != string(value) {
+		l.last = string(value)
+		if l.known[l.last] = struct{}{}; len(l.known) > len(l.values) {
+			l.values, l.bytes = append(l.values, l.last), l.bytes+len(value)
+		}
+	}
+	if l.bytes <= maxMatcherBytes || l.name == metricName {
+		l.series++
 	}
 }
 
 // Matchers returns the selector.
 func (s *Selector) Matchers() []*labels.Matcher {
 	var matchers []*labels.Matcher
-	for _, name := range slices.Sorted(maps.Keys(s.common)) {
-		l := s.common[name]
+	for _, l := range s.common {
 		if l.series < s.series {
 			continue
 		}
-		values := slices.Sorted(maps.Keys(l.values))
-		if len(values) == 1 {
-			matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, name, values[0]))
+		if len(l.values) == 1 {
+			matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.name, l.values[0]))
 			continue
 		}
+		values := slices.Clone(l.values)
 		for i, v := range values {
 			values[i] = regexp.QuoteMeta(v)
 		}
-		if m, err := labels.NewMatcher(labels.MatchRegexp, name, strings.Join(values, "|")); err == nil { // Invalid UTF-8 cannot be matched.
+		if m, err := labels.NewMatcher(labels.MatchRegexp, l.name, strings.Join(values, "|")); err == nil { // Invalid UTF-8 cannot be matched.
 			matchers = append(matchers, m)
 		}
 	}
