@@ -128,14 +128,11 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 		}
 	}
 	reportNodesLeftBehind(stdout, others)
-	for _, what := range m.failed {
-		fmt.Fprintln(stdout, what)
-	}
 	switch {
 	case len(old) == 0:
 		return errors.New("both configurations specify the same bucket and catalog: pass the old configuration with --from and the new one with --config.file")
 	case len(m.failed) > 0:
-		return errFindings
+		return fmt.Errorf("these files were not copied:\n%s", strings.Join(m.failed, "\n"))
 	case len(others) == 0:
 		fmt.Fprintf(stdout, "After a node has started with the new configuration, you can delete %s.\n", strings.Join(old, " and "))
 	}

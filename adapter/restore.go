@@ -203,8 +203,8 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	for _, text := range w.Rejections() {
 		findings = append(findings, "rejected: "+text)
 	}
-	if err := printFindings(stdout, "", findings); err != nil || stored < read || w.ExemplarsWritten < w.Exemplars {
-		return errFindings
+	if len(findings) > 0 || stored < read || w.ExemplarsWritten < w.Exemplars {
+		return errors.New(strings.Join(append([]string{"the restore is incomplete"}, findings...), "\n"))
 	}
 	return nil
 }

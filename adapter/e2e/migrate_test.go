@@ -69,6 +69,11 @@ func TestMigrateStorage(t *testing.T) {
 		if out, err := d.migrate(local, remote); (err == nil) != step.ok || !strings.Contains(out, step.says) {
 			t.Fatalf("%v, want %q in:\n%s", err, step.says, out)
 		}
+		if !step.ok {
+			if out := standardErrorOf(t, "migrate-storage", "--from="+local, "--config.file="+remote, "--data.dir="+d.dir); !strings.Contains(out, filepath.Base(damaged)) {
+				t.Errorf("standard error does not name %s: %s", damaged, out)
+			}
+		}
 	}
 
 	check := func(config string) {

@@ -99,10 +99,22 @@ func TestPartialRestoreOfDownsampledSeries(t *testing.T) {
 	n.mustDo(http.MethodPost, "/-/compact", "", "")
 	runCommand(t, true, "backup", "--url="+n.url(""), "--to="+location)
 	n.mustDo(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=m", "", "")
-	out := runCommand(t, false, "restore", "--from="+location, "--url="+n.url(""), "--match=m")
+	out := standardErrorOf(t, "restore", "--from="+location, "--url="+n.url(""), "--match=m")
 	if lines := n.exportedLines(); len(lines) != 1 || !strings.Contains(lines[0], "[2]") || !strings.Contains(out, "only downsampled data") {
 		t.Errorf("restored %q, output: %s", lines, out)
 	}
+}
+
+// standardErrorOf runs a command that must fail.
+func standardErrorOf(t *testing.T, args ...string) string {
+	t.Helper()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(t.Context(), adapterBinary, args...)
+	cmd.Stderr = &stderr
+	if out, err := cmd.Output(); err == nil {
+		t.Fatalf("%v succeeded: %s", args, out)
+	}
+	return stderr.String()
 }
 
 // A partial restore copies samples from one tenant to another only if both are specified.
