@@ -42,7 +42,7 @@ type importedSeries struct {
 	firstStored, lastStored int64
 }
 
-// entryRange locates the samples and histograms of an entry in the batch.
+// entryRange locates the samples and histograms of consecutive entries in the batch.
 type entryRange struct{ samples, sampleEnd, histograms, histogramEnd int32 }
 
 // importedSeriesBytes is the memory of an importedSeries with one entry, including its places in a map and in a selector.
@@ -160,28 +160,43 @@ func (c *overlapCheck) unroundCounters(ctx context.Context, all []*importedSerie
 
 // groupSeries returns the series of a batch that have samples or histograms, and the time range of those.
 func groupSeries(b *series.Batch) (all []*importedSeries, times series.TimeRange) {
+	runs := 0 // Text formats have an entry for each sample, and those of a series follow each other.
+	for i := range b.Entries {
+		if !continuesSeries(b.Entries, i) {
+			runs++
+		}
+	}
 	times = noTimes
-	byID := make(map[uint64]*importedSeries, len(b.Entries))
-	slots, firstEntries := make([]importedSeries, 0, len(b.Entries)), make([]entryRange, len(b.Entries)) // Two allocations for all series.
+	byID := make(map[uint64]*importedSeries, runs)
+	slots, firstEntries := make([]importedSeries, 0, runs), make([]entryRange, runs) // Two allocations for all series.
 	var at entryRange
-	for i, e := range b.Entries {
-		at = entryRange{at.sampleEnd, at.sampleEnd + e.Samples, at.histogramEnd, at.histogramEnd + e.Histograms}
-		if e.Samples+e.Histograms == 0 {
+	for i := 0; i < len(b.Entries); {
+		key := b.Entries[i].Key
+		at.samples, at.histograms = at.sampleEnd, at.histogramEnd
+		for first := i; i < len(b.Entries) && (i == first || continuesSeries(b.Entries, i)); i++ {
+			at.sampleEnd, at.histogramEnd = at.sampleEnd+b.Entries[i].Samples, at.histogramEnd+b.Entries[i].Histograms
+		}
+		if at.samples == at.sampleEnd && at.histograms == at.histogramEnd {
 			continue
 		}
-		id := seriesID(e.Key)
+		id := seriesID(key)
 		s := byID[id]
 		if s == nil {
+			n := len(slots)
 			slots = append(slots, importedSeries{
-				id: id, key: e.Key, entries: firstEntries[i : i : i+1], times: noTimes, firstStored: math.MaxInt64, lastStored: math.MinInt64,
+				id: id, key: key, entries: firstEntries[n : n : n+1], times: noTimes, firstStored: math.MaxInt64, lastStored: math.MinInt64,
 			})
-			s = &slots[len(slots)-1]
+			s = &slots[n]
 			byID[id], all = s, append(all, s)
 		}
 		own := timeRangeOf(b.Samples[at.samples:at.sampleEnd], b.Histograms[at.histograms:at.histogramEnd])
 		s.entries, s.times, times = append(s.entries, at), spanOf(s.times, own), spanOf(times, own)
 	}
 	return all, times
+}
+
+func continuesSeries(entries []series.Entry, i int) bool {
+	return i > 0 && bytes.Equal(entries[i].Key, entries[i-1].Key)
 }
 
 // seriesID does not depend on the order of the labels in a key.

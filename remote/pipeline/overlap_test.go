@@ -245,3 +245,29 @@ func TestSelectorMatchesEverySeries(t *testing.T) {
 		t.Errorf("%v matches %v", s.Matchers(), other)
 	}
 }
+
+func TestGroupSeriesJoinsConsecutiveEntries(t *testing.T) {
+	t.Parallel()
+	b := &series.Batch{}
+	for i, metric := range []string{"a", "a", "b", "a"} {
+		addScrapes(b, metric, int64(i), 1, 1)
+	}
+	all, times := groupSeries(b)
+	want := []entryRange{{samples: 0, sampleEnd: 2}, {samples: 3, sampleEnd: 4}}
+	if len(all) != 2 || !slices.Equal(all[0].entries, want) || times != (series.TimeRange{MinT: 0, MaxT: 3}) {
+		t.Errorf("%d series in %v, the first with %v", len(all), times, all[0].entries)
+	}
+}
+
+func TestOverlapBuildsOneSelectorForAnEmptyRange(t *testing.T) {
+	t.Parallel()
+	s, selectors := newOverlapStore(t), map[*labels.Matcher]bool{}
+	s.fail = func(q series.Query) error {
+		selectors[q.Matchers[0]] = true
+		return nil
+	}
+	s.write(OverlapUnround, addScrapes(addScrapes(&series.Batch{}, "a_total", overlapStart, 3, 1), "b_total", overlapStart, 3, 1))
+	if s.selects < 3 || len(selectors) != 1 {
+		t.Errorf("%d selects with %d selectors", s.selects, len(selectors))
+	}
+}
