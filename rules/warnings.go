@@ -44,7 +44,7 @@ func (m *Manager) groupWarnings(g *Group) (warnings []string) {
 	}
 	s := m.settings.Load()
 	if delay, name := m.senders.slowest(g.Tenant, s, time.Now()); delay > g.schedule(s).offset+s.tolerance() {
-		warnings = append(warnings, fmt.Sprintf("evaluation is delayed by sender %s, which is %v behind", cmp.Or(name, "(connected to another node)"), delay.Round(time.Second)))
+		warnings = append(warnings, fmt.Sprintf("evaluation is delayed by sender %s, which is %v behind", cmp.Or(name, "(unknown to this node since it started)"), delay.Round(time.Second)))
 	}
 	return warnings
 }

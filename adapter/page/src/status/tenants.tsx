@@ -9,6 +9,7 @@ import { ConfirmDialog } from '../parts/confirm';
 import { type Column, DataGrid } from '../parts/grid';
 import { Failure } from '../parts/state';
 import { Time } from '../parts/time';
+import { compactorPath } from './compactor';
 import { type Settings, isSection, mergePatch } from './patch';
 import { PendingRetention, pendingMetric } from './pending';
 import { selfMetrics } from './self';
@@ -116,7 +117,7 @@ type Done = (outcome?: string) => void;
 const takesEffect = 'The settings take effect on all nodes within 10 seconds.';
 
 const retentionEffect = 'If the new retention keeps less, queries stop returning the expired data, and it is permanently deleted after retention.delay (one day by default). '
-  + 'A large cut may be held until you confirm it. The Compaction section lists both as pending changes.';
+  + 'A large cut may be held until you confirm it. The Compaction section lists both as pending changes. That list can take half a minute to follow.';
 
 /** CreateForm never changes an existing tenant: the server rejects its name. */
 function CreateForm({ onDone }: { onDone: Done }) {
@@ -166,7 +167,7 @@ function EditForm({ tenant, onDone }: { tenant: Tenant; onDone: Done }) {
       if (!hasStatus(e, 400) || end < 0) throw e;
       setCut({ settings, effect: e.message.slice(0, end) });
     });
-  }, [tenantsPath]);
+  }, [tenantsPath, compactorPath]);
   return (
     <>
       <form className="delete-form" aria-label={`Edit tenant ${tenant.name}`} onSubmit={(e) => (e.preventDefault(), save.run(text))}>
@@ -182,7 +183,7 @@ function EditForm({ tenant, onDone }: { tenant: Tenant; onDone: Done }) {
 
 /** ConfirmCut confirms settings that expire more than retention.max_share of a tenant's data. */
 function ConfirmCut({ name, effect, save, onCancel }: { name: string; effect: string; save: () => Promise<void>; onCancel: () => void }) {
-  const action = useAction(save, [tenantsPath]);
+  const action = useAction(save, [tenantsPath, compactorPath]);
   return (
     <ConfirmDialog
       title="Confirm the shorter retention"
