@@ -65,11 +65,41 @@ func (i *Import) verify(ctx context.Context, p part) error {
 	case c.missing+c.different > 0:
 		i.Differences += c.missing + c.different
 		i.Logf("Verification of %s failed: %d series missing, %d with missing or different samples, for example %s", p.name, c.missing, c.different, c.example)
-	case whole && c.samples < p.samples:
-		i.Differences++
-		i.Logf("Verification of %s failed: its meta.json lists %d samples, but only %d could be read", p.name, p.samples, c.samples)
+	case whole:
+		i.checkSampleCount(p, c.samples)
+		for _, b := range p.blocks { // They can have the same samples, so the group's total says nothing.
+			n, err := i.countSamples(ctx, b)
+			if err != nil {
+				return err
+			}
+			i.checkSampleCount(b, n)
+		}
 	}
 	return err
+}
+
+func (i *Import) checkSampleCount(p part, read uint64) {
+	if read < p.samples {
+		i.Differences++
+		i.Logf("Verification of %s failed: its meta.json lists %d samples, but only %d could be read", p.name, p.samples, read)
+	}
+}
+
+func (s *Selection) countSamples(ctx context.Context, p part) (n uint64, err error) {
+	err = s.eachDay(p, func(q storage.Querier, _, _ int64) error {
+		var it chunkenc.Iterator
+		set := s.series(ctx, q, p.external)
+		for set.Next() {
+			for it = set.At().Iterator(it); it.Next() != chunkenc.ValNone; {
+				n++
+			}
+			if it.Err() != nil {
+				return it.Err()
+			}
+		}
+		return set.Err()
+	})
+	return n, err
 }
 
 // Unverified lists the periods that Compare could not read back. It returns "" if there are none.

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/wlog"
@@ -32,7 +32,7 @@ type Import struct {
 	Source Source
 	Writer *Writer
 	Selection
-	Scratch string // A directory for copies of two blocks, or of the WAL of a Prometheus server.
+	Scratch string // A directory for copies of two groups of blocks, or of the WAL of a Prometheus server.
 	// CheckpointFile is the file that records the progress; see CheckpointPath.
 	CheckpointFile string
 	Compare        bool // Read back all selected samples, including those that an earlier run wrote.
@@ -109,12 +109,14 @@ func (i *Import) Run(ctx context.Context) error {
 	return nil
 }
 
+func (i *Import) inRange(b *Block) bool { return b.Meta.MaxTime > i.MinT && b.Meta.MinTime <= i.MaxT }
+
 // importable returns the blocks that overlap the selected range, and reports those among them that must be skipped.
 func (i *Import) importable(blocks []*Block) (todo []*Block) {
 	onlyDownsampled := map[string]periods{} // By external labels.
 	for _, b := range blocks {
 		switch {
-		case b.Meta.Version != 0 && (b.Meta.MaxTime <= i.MinT || b.Meta.MinTime > i.MaxT):
+		case b.Meta.Version != 0 && !i.inRange(b):
 		case b.SkipReason == "":
 			todo = append(todo, b)
 			i.Total.Add(int64(b.Meta.Stats.NumSamples))
@@ -191,37 +193,62 @@ func (i *Import) importPrometheus(ctx context.Context) (err error) {
 	if err := i.checkLabels(ctx, db.all()); err != nil {
 		return err
 	}
-	var parts []part
-	external := false
-	for _, b := range i.importable(blocks) {
-		if n := slices.IndexFunc(db.Blocks(), func(loaded *tsdb.Block) bool { return filepath.Base(loaded.Dir()) == b.Name }); n >= 0 {
-			parts, external = append(parts, blockPart(b, db.Blocks()[n])), external || !b.Labels.IsEmpty()
+	loaded := map[*Block]part{}
+	todo := slices.DeleteFunc(i.importable(blocks), func(b *Block) bool {
+		n := slices.IndexFunc(db.Blocks(), func(open *tsdb.Block) bool { return filepath.Base(open.Dir()) == b.Name })
+		if n >= 0 {
+			loaded[b] = blockPart(b, db.Blocks()[n])
 		} else if !slices.ContainsFunc(blocks, b.compactedInto) {
 			i.Logf("Skipped block %s: it could not be loaded", b.Name)
 			i.Lost++
 		}
+		return n < 0
+	})
+	var own, labelled []part // The server's own blocks have no external labels.
+	for _, g := range importOrder(groupBlocks(todo)) {
+		var members []part
+		for _, b := range g.blocks {
+			members = append(members, loaded[b])
+		}
+		if g.external.IsEmpty() {
+			own = append(own, g.part(members))
+		} else {
+			labelled = append(labelled, g.part(members))
+		}
 	}
-	loaded, head := len(parts), db.head()
-	if !external {
-		parts, head = db.disjoint(parts)
+	if err := i.rejectUnknownServer(labelled, append(own, db.head())); err != nil {
+		return err
 	}
-	for _, p := range parts {
+	parts, head := db.disjoint(own)
+	for _, p := range slices.Concat(labelled, parts) {
 		if err := i.write(ctx, p, true); err != nil {
 			return err
 		}
 	}
-	i.Blocks += loaded
+	i.Blocks += len(todo)
 	if err := i.write(ctx, head, false); err != nil { // The head changes, so it is never resumed.
 		return err
 	}
 	i.Head = true
 	// Compare with the server's own view, which does not depend on how the directory was split into parts.
-	if parts = append(parts, head); !external {
-		parts = []part{db.all()}
-	}
-	for _, p := range parts {
+	for _, p := range append(labelled, db.all()) {
 		if err := i.verify(ctx, p); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// rejectUnknownServer fails if blocks with external labels overlap a data directory's own samples, and get the same labels. Nothing
+// says whether they are from that server or from its replica.
+func (i *Import) rejectUnknownServer(labelled, own []part) error {
+	added := func(p part) labels.Labels { return i.rename(p.external)(labels.EmptyLabels()) }
+	for _, a := range labelled {
+		for _, b := range own {
+			if !i.KeepOverlap && max(a.minT, b.minT, i.MinT) <= min(a.maxT, b.maxT, i.MaxT) && labels.Equal(added(a), added(b)) {
+				return fmt.Errorf("%s, with the external labels %v, overlaps %s, which has none. If they are from the same server, pass --keep-overlap. "+
+					"Otherwise move the blocks with external labels to another directory, and import it separately", a.name, a.external, b.name)
+			}
 		}
 	}
 	return nil
@@ -239,6 +266,10 @@ func (i *Import) importBlocks(ctx context.Context) error {
 		if len(blocks)+len(seen) == 0 {
 			return ErrNoBlocks
 		}
+		if len(seen) == 0 && !i.KeepOverlap && onlyOutOfOrder(blocks) {
+			return errOnlyOutOfOrder
+		}
+		listed := slices.Clone(blocks)
 		blocks = slices.DeleteFunc(blocks, func(b *Block) bool {
 			old := seen[b.Name]
 			return old != nil && (old.SkipReason == "" || old.SkipReason == b.SkipReason)
@@ -253,36 +284,52 @@ func (i *Import) importBlocks(ctx context.Context) error {
 			seen[b.Name] = b
 		}
 		blocks = slices.DeleteFunc(blocks, func(b *Block) bool { return b.SkipReason != "" })
-		if err := i.sendBlocks(ctx, i.importable(blocks)); err != nil {
+		added := map[*Block]bool{}
+		for _, b := range i.importable(blocks) {
+			added[b] = true
+		}
+		// A new block is read together with those that it overlaps, even if they have been imported.
+		listed = slices.DeleteFunc(listed, func(b *Block) bool { return b.SkipReason != "" || !i.inRange(b) })
+		groups := slices.DeleteFunc(groupBlocks(listed), func(g *blockGroup) bool {
+			return !slices.ContainsFunc(g.blocks, func(b *Block) bool { return added[b] })
+		})
+		if err := i.sendGroups(ctx, groups, added); err != nil {
 			return err
 		}
 	}
 	return errBlocksChanged
 }
 
-// sendBlocks imports blocks. While it sends one, it downloads the next.
-func (i *Import) sendBlocks(ctx context.Context, blocks []*Block) error {
-	if n := len(blocks); n > 0 && i.Source.Dir != "" { // The newest block is the most likely to have live series.
-		if c, err := i.Source.local(ctx, blocks[n-1], i.Scratch); err == nil {
-			_ = c.read(func(p part) error { return i.checkLabels(ctx, p) }) // Importing the block reports any error.
+// sendGroups imports groups of blocks, and counts the added blocks among them. While it sends one group, it downloads the next.
+func (i *Import) sendGroups(ctx context.Context, groups []*blockGroup, added map[*Block]bool) error {
+	if n := len(groups); n > 0 && i.Source.Dir != "" { // The newest group is the most likely to have live series.
+		if c, err := i.Source.localGroup(ctx, groups[n-1], i.Scratch); err == nil {
+			_ = c.read(func(p part) error { return i.checkLabels(ctx, p) }) // Importing the group reports any error.
 		}
 	}
-	todo := slices.DeleteFunc(importOrder(blocks), func(b *Block) bool {
-		until, begun := i.checkpoint.Until["block "+b.Name]
-		done := begun && until > min(b.Meta.MaxTime-1, i.MaxT) && !i.Compare
+	count := func(group *blockGroup) {
+		for _, b := range group.blocks {
+			if added[b] {
+				i.Blocks++
+			}
+		}
+	}
+	todo := slices.DeleteFunc(importOrder(groups), func(group *blockGroup) bool {
+		until, begun := i.checkpoint.Until[group.name()]
+		done := begun && until > min(group.maxT, i.MaxT) && !i.Compare
 		if done {
-			i.Blocks++
+			count(group)
 		}
 		return done
 	})
 	g, ctx := errgroup.WithContext(ctx)
-	ready := make(chan *localBlock)
+	ready := make(chan *localGroup)
 	g.Go(func() error {
 		defer close(ready)
-		for _, b := range todo {
-			c, err := i.Source.local(ctx, b, i.Scratch)
+		for _, group := range todo {
+			c, err := i.Source.localGroup(ctx, group, i.Scratch)
 			if err != nil {
-				return fmt.Errorf("block %s: %w", b.Name, err)
+				return err
 			}
 			select {
 			case ready <- c:
@@ -294,33 +341,23 @@ func (i *Import) sendBlocks(ctx context.Context, blocks []*Block) error {
 	})
 	g.Go(func() error {
 		for c := range ready {
-			if err := errors.Join(c.read(func(p part) error { return i.importBlock(ctx, p) }), c.remove()); err != nil {
+			err := c.read(func(p part) error {
+				if err := i.checkLabels(ctx, p); err != nil {
+					return err
+				}
+				if err := i.write(ctx, p, true); err != nil {
+					return err
+				}
+				count(c.blockGroup)
+				return i.verify(ctx, p)
+			})
+			if err := errors.Join(err, c.remove()); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
 	return g.Wait()
-}
-
-func (i *Import) importBlock(ctx context.Context, p part) error {
-	if err := i.checkLabels(ctx, p); err != nil {
-		return err
-	}
-	if err := i.write(ctx, p, true); err != nil {
-		return err
-	}
-	i.Blocks++
-	return i.verify(ctx, p)
-}
-
-// read calls f with the opened block.
-func (c *localBlock) read(f func(part) error) error {
-	block, err := tsdb.OpenBlock(slog.New(slog.DiscardHandler), c.dir, nil, nil)
-	if err != nil {
-		return fmt.Errorf("block %s: %w", c.Name, err)
-	}
-	return errors.Join(f(blockPart(c.Block, block)), block.Close())
 }
 
 // write sends the selected samples of a part.

@@ -4,12 +4,15 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"herringbone/remote/pipeline"
 )
 
 // checkMerged checks the series of one part that get the same labels. It describes two that have different values for one
@@ -70,10 +73,10 @@ func (s *Selection) canMerge(ctx context.Context, q storage.Querier, external la
 	return false, nil
 }
 
-// rejectInterleaved returns an error if a series has a sample between two consecutive samples of another.
+// rejectInterleaved returns an error if the node would skip samples of the series if it got them one after the other.
 func rejectInterleaved(group []storage.Series) error {
 	times := make([][]int64, len(group))
-	var all []int64
+	var earlier []int64 // Those of the series before the current one.
 	for n, s := range group {
 		it := s.Iterator(nil)
 		for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
@@ -85,25 +88,32 @@ func rejectInterleaved(group []storage.Series) error {
 			return it.Err()
 		}
 		times[n] = sortedSet(times[n])
-		all = append(all, times[n]...)
-	}
-	all = sortedSet(all)
-	for n, own := range times {
-		if len(own) == 0 {
-			continue
-		}
-		first, _ := slices.BinarySearch(all, own[0])
-		for k, t := range own {
-			if between := all[first+k]; between != t {
-				other := slices.IndexFunc(times, func(list []int64) bool { return slices.Contains(list, between) })
+		for _, order := range [][2][]int64{{earlier, times[n]}, {times[n], earlier}} {
+			if k := slices.Index(pipeline.Covered(order[0], order[1]), true); k >= 0 {
+				t := order[1][k]
 				return fmt.Errorf("%v and %v would become one series with interleaved samples at %s, which corrupts rates. "+
-					"If they are HA replicas, import one at a time with --match, such as --match '{replica=~\"a|\"}'. "+
-					"Otherwise keep the label that tells them apart, or pass --keep-overlap to merge them",
-					group[n].Labels(), group[other].Labels(), formatTime(between))
+					`If they are HA replicas, import one at a time, for example with --match '{replica!="b"}' and then --match '{replica="b"}'. `+
+					"Otherwise keep the label that tells them apart, or import only these series with --match and --keep-overlap, "+
+					"which interleaves every HA pair that it selects",
+					group[nearest(times[:n], t)].Labels(), s.Labels(), formatTime(t))
+			}
+		}
+		earlier = sortedSet(append(earlier, times[n]...))
+	}
+	return nil
+}
+
+// nearest returns the index of the list that has the timestamp closest to t.
+func nearest(lists [][]int64, t int64) (index int) {
+	least := int64(math.MaxInt64)
+	for n, list := range lists {
+		for _, other := range list {
+			if distance := max(other-t, t-other); distance < least {
+				index, least = n, distance
 			}
 		}
 	}
-	return nil
+	return index
 }
 
 func sortedSet(times []int64) []int64 {

@@ -111,12 +111,12 @@ func TestImportReplicasOfOneBlock(t *testing.T) {
 
 	run := withoutLabel(pair, node)
 	run.Logf = t.Logf
-	if err := run.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "--match") || len(contents(t, node)) > 0 {
+	if err := run.Run(t.Context()); err == nil || !strings.Contains(err.Error(), `--match '{replica!="b"}'`) || len(contents(t, node)) > 0 {
 		t.Fatalf("%v: stored %v", err, contents(t, node))
 	}
-	for i, pattern := range []string{"a|", "b|"} { // As the error advises.
+	for i, kind := range []labels.MatchType{labels.MatchNotEqual, labels.MatchEqual} { // As the error advises.
 		run = withoutLabel(pair, node)
-		run.Selectors = [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchRegexp, "replica", pattern)}}
+		run.Selectors = [][]*labels.Matcher{{labels.MustNewMatcher(kind, "replica", "b")}}
 		wantCounts(run, Counts{Written: 30, Skipped: 30 * int64(i)})
 	}
 	run = withoutLabel(pair, &seriestest.Memory{})

@@ -15,13 +15,14 @@ import (
 // opener opens a querier for a range of milliseconds, both ends included.
 type opener func(minT, maxT int64) (storage.Querier, error)
 
-// part is a block, the head of a Prometheus server, or its whole data directory.
+// part is a block, a group of blocks, the head of a Prometheus server, or its whole data directory.
 type part struct {
 	name       string
 	minT, maxT int64 // Both included.
 	external   labels.Labels
 	open       opener
 	samples    uint64 // The number in the block's meta.json; 0 if it does not apply.
+	blocks     []part // Those of a group of several.
 }
 
 func blockPart(b *Block, block *tsdb.Block) part {

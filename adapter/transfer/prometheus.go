@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/oklog/ulid/v2"
@@ -134,13 +132,17 @@ func (s Source) openDB(dir string, blocks []*Block) (*prometheusDB, error) {
 			}
 		}
 	}
+	labelled := map[string]bool{} // Blocks with external labels are read separately.
+	for _, b := range blocks {
+		labelled[b.Name] = !b.Labels.IsEmpty()
+	}
 	db, o := &prometheusDB{}, tsdb.DefaultOptions()
 	o.RetentionDuration, o.NoLockfile, o.OutOfOrderTimeWindow = 0, true, 1
 	o.BlockReloadInterval = math.MaxInt64 // No reloads, and so no compactions.
 	o.EnableSTStorage, o.EnableHistogramSTEncoding, o.FloatChunkEncoding = true, true, chunkenc.EncXOR2
 	o.BlocksToDelete = func([]*tsdb.Block) map[ulid.ULID]struct{} { return map[ulid.ULID]struct{}{} }
 	o.BlockQuerierFunc = func(b tsdb.BlockReader, minT, maxT int64) (storage.Querier, error) {
-		if _, isBlock := b.(*tsdb.Block); isBlock && db.headOnly {
+		if block, isBlock := b.(*tsdb.Block); isBlock && (db.headOnly || labelled[filepath.Base(block.Dir())]) {
 			return storage.NoopQuerier(), nil
 		}
 		return tsdb.NewBlockQuerier(b, minT, maxT)
@@ -165,7 +167,7 @@ func (db *prometheusDB) head() part {
 	return part{name: "the head", minT: min(h.MinTime(), h.MinOOOTime()), maxT: max(h.MaxTime(), h.MaxOOOTime()), open: db.opener(true)}
 }
 
-// all returns everything that the server's query API returns.
+// all returns everything that the server's query API returns, except for blocks with external labels.
 func (db *prometheusDB) all() part {
 	p := db.head()
 	p.name, p.open = "the data directory", db.opener(false)
@@ -175,25 +177,15 @@ func (db *prometheusDB) all() part {
 	return p
 }
 
-// disjoint divides the data directory by time, so that out-of-order samples are sent together with their neighbours. Sent on their
-// own, they would look like those of another replica.
-//
-// Blocks that overlap become one part. It is named after all of them, so a resumed import repeats it if a block has joined it. The
-// head's part has everything from the head's first sample on.
-func (db *prometheusDB) disjoint(blocks []part) (merged []part, head part) {
+// disjoint divides the data directory by time, so that the head's out-of-order samples are sent together with their neighbours; see
+// blockGroup. The head's part has everything from the head's first sample on, and the groups, which are sorted, keep what is older.
+func (db *prometheusDB) disjoint(groups []part) (older []part, head part) {
 	head = db.head()
 	head.maxT, head.open = db.all().maxT, db.opener(false)
-	for _, b := range slices.SortedStableFunc(slices.Values(blocks), func(a, b part) int { return cmp.Compare(a.minT, b.minT) }) {
-		if b.minT >= head.minT {
-			break
+	for _, g := range groups {
+		if g.minT < head.minT {
+			older = append(older, part{name: g.name, minT: g.minT, maxT: min(g.maxT, head.minT-1), open: db.opener(false)})
 		}
-		maxT := min(b.maxT, head.minT-1)
-		if n := len(merged); n > 0 && b.minT <= merged[n-1].maxT {
-			last := &merged[n-1]
-			last.name, last.maxT = last.name+" and "+b.name, max(last.maxT, maxT)
-			continue
-		}
-		merged = append(merged, part{name: b.name, minT: b.minT, maxT: maxT, open: db.opener(false)})
 	}
-	return merged, head
+	return older, head
 }
