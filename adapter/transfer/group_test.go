@@ -151,7 +151,8 @@ func TestImportMergesSeriesThatDoNotInterleave(t *testing.T) {
 		return times
 	}
 	withGap := seriesAt(labels.FromStrings("__name__", "up"), slices.Concat(minutes(0, 10), minutes(20, 30))...)
-	for name, times := range map[string][]int64{"in the gap": minutes(10, 20), "equal timestamps": minutes(0, 30)} {
+	otherPhase := []int64{from + 9*60_000 + 70, from + 10*60_000 + 70, from + 11*60_000 + 70}
+	for name, times := range map[string][]int64{"in the gap": minutes(10, 20), "another phase": otherPhase, "equal timestamps": minutes(0, 30)} {
 		dir := t.TempDir()
 		thanosBlock(t, dir, `"cluster": "x"`, withGap, seriesAt(labels.FromStrings("__name__", "up", "cluster", "x"), times...))
 		run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))

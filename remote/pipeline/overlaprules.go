@@ -32,9 +32,10 @@ func Covered(stored, imported []int64) []bool {
 	if len(stored) < minForInterval {
 		return nil
 	}
-	// An import that only extends a series may be next to its own previous batch. An irregular series would lose samples there.
-	added := without(imported, stored)
-	if from, to := series.Between(added, stored[0], stored[len(stored)-1]); from == to {
+	// Replicas alternate, so each side has a sample that the other lacks between two of its own. An import that only extends a series
+	// or fits into a gap may be next to other batches of its own source, where an irregular series would lose samples.
+	added, foreign := without(imported, stored), without(stored, imported)
+	if !anyWithin(added, stored) || len(imported) > 1 && !anyWithin(foreign, imported) {
 		return nil
 	}
 	step := medianInterval(stored)
@@ -44,7 +45,7 @@ func Covered(stored, imported []int64) []bool {
 	isNear := func(distance int64) bool { return 4*distance < 3*step }
 
 	var covered []bool
-	foreign, next := without(stored, imported), 0 // foreign[next] is the first one after the current timestamp.
+	next := 0 // foreign[next] is the first one after the current timestamp.
 	for i, t := range imported {
 		if len(added) == 0 || added[0] != t {
 			continue
@@ -61,6 +62,12 @@ func Covered(stored, imported []int64) []bool {
 		}
 	}
 	return covered
+}
+
+// anyWithin reports whether one of the sorted times lies between the first and the last element of span.
+func anyWithin(times, span []int64) bool {
+	from, to := series.Between(times, span[0], span[len(span)-1])
+	return from < to
 }
 
 // without returns the elements of a that b lacks. Both are sorted.

@@ -111,6 +111,26 @@ func TestCoveredKeepsIrregularSeries(t *testing.T) {
 	}
 }
 
+func TestCoveredKeepsConsecutiveBlocksInAnyOrder(t *testing.T) {
+	t.Parallel()
+	r := seed.Rand(t)
+	for range tier.Size(200, 1000, 20_000) {
+		all := make([]int64, 100)
+		for i := 1; i < len(all); i++ {
+			all[i] = all[i-1] + 1 + r.Int64N(60_000)
+		}
+		size := []int{2, 5, 20, 50}[r.IntN(4)]
+		blocks := slices.Collect(slices.Chunk(all, size))
+		got := all[len(all)-r.IntN(40):] // From dual writing.
+		for _, n := range r.Perm(len(blocks)) {
+			got = afterImport(got, blocks[n], size)
+		}
+		if !slices.Equal(got, all) {
+			t.Fatalf("lost %v of %v", without(all, got), all)
+		}
+	}
+}
+
 func TestCoveredCases(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ stored, imported, want []int64 }{
