@@ -78,10 +78,7 @@ var errOnlyOutOfOrder = errors.New("the source has only blocks of out-of-order s
 // onlyOutOfOrder reports whether a source has importable blocks, and all of them are a server's late samples.
 func onlyOutOfOrder(blocks []*Block) bool {
 	importable := slices.DeleteFunc(slices.Clone(blocks), func(b *Block) bool { return b.SkipReason != "" })
-	return len(importable) > 0 && !slices.ContainsFunc(importable, func(b *Block) bool {
-		isExport := b.Meta.Compaction.FromSelectedSeries() // Export sets both hints.
-		return isExport || !b.Meta.Compaction.FromOutOfOrder()
-	})
+	return len(importable) > 0 && !slices.ContainsFunc(importable, func(b *Block) bool { return !isLate(b) })
 }
 
 // localGroup is a group whose blocks are on this machine.

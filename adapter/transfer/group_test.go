@@ -94,6 +94,7 @@ func TestLateBlockAppearsDuringImport(t *testing.T) {
 	dir, later, up := t.TempDir(), t.TempDir(), labels.FromStrings("__name__", "up")
 	scrapedBlock(t, dir, "", from, 30, up)
 	scrapedBlock(t, later, "", from+10*60_000+5000, 1, up)
+	editMeta(t, later, `"level": 1`, `"hints": ["from-out-of-order"], "level": 1`)
 	var once sync.Once
 	run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, func(http.ResponseWriter, *http.Request) bool {
 		once.Do(func() {
@@ -127,7 +128,15 @@ func TestImportRefusesBlocksOfAnUnknownServer(t *testing.T) {
 	scrapedBlock(t, mixed, `"cluster": "eu"`, from, 30, up)
 	scrapedBlock(t, mixed, "", from+65_000, 1, up)
 	addEmptyHead(t, mixed)
-	for dir, reason := range map[string]string{late: "only blocks of out-of-order samples", mixed: "which has none"} {
+	pair, stray := t.TempDir(), t.TempDir()
+	scrapedBlock(t, pair, "", from, 16, up)
+	scrapedBlock(t, pair, "", from+70, 15, up)
+	scrapedBlock(t, stray, `"cluster": "x"`, from+65_000, 1, up)
+	editMeta(t, stray, `"level": 1`, `"hints": ["from-out-of-order"], "level": 1`)
+	scrapedBlock(t, stray, `"cluster": "y"`, from, 30, up)
+	for dir, reason := range map[string]string{
+		late: "only blocks of out-of-order samples", mixed: "which has none", pair: "from its own directory", stray: "until your compactor",
+	} {
 		m := &seriestest.Memory{}
 		run := newImport(t, dir, newTestNode(t, m, nil))
 		run.Labels = map[string]string{"cluster": "eu"}

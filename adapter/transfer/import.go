@@ -290,7 +290,11 @@ func (i *Import) importBlocks(ctx context.Context) error {
 		}
 		// A new block is read together with those that it overlaps, even if they have been imported.
 		listed = slices.DeleteFunc(listed, func(b *Block) bool { return b.SkipReason != "" || !i.inRange(b) })
-		groups := slices.DeleteFunc(groupBlocks(listed), func(g *blockGroup) bool {
+		groups := groupBlocks(listed)
+		if err := i.rejectStrayLateBlocks(groups); err != nil {
+			return err
+		}
+		groups = slices.DeleteFunc(groups, func(g *blockGroup) bool {
 			return !slices.ContainsFunc(g.blocks, func(b *Block) bool { return added[b] })
 		})
 		if err := i.sendGroups(ctx, groups, added); err != nil {
@@ -342,6 +346,9 @@ func (i *Import) sendGroups(ctx context.Context, groups []*blockGroup, added map
 	g.Go(func() error {
 		for c := range ready {
 			err := c.read(func(p part) error {
+				if err := i.rejectUnlabelledReplicas(ctx, c.blockGroup, p); err != nil {
+					return err
+				}
 				if err := i.checkLabels(ctx, p); err != nil {
 					return err
 				}
