@@ -26,7 +26,7 @@ const (
 //
 // A window that is shorter than an interval gets about the same value throughout that interval. A graph shows this as the loss of
 // detail that it is. A subquery or a backfill takes those steps for samples, and a quantile or an average of them can be anything.
-// The same goes for a function that looks at one end of its window, whatever the range.
+// The same goes for a function that looks only at the ends of its window, whatever the range.
 func (s *selector) toleratesEstimates(resolution int64) bool {
 	spansInterval := s.matrix != nil && s.matrix.Range.Milliseconds() >= resolution
 	return s.consumer == "" || spansInterval && !queryable.RangeFunctions[s.function].Pointwise

@@ -26,7 +26,7 @@ type RangeFunction struct {
 	Evaluate func(*Window) (v float64, ok bool)
 	// NeverExact is set if the result is approximate even for aligned windows.
 	NeverExact bool
-	// Pointwise is set if the result depends only on the samples at one end of the window, however long that is.
+	// Pointwise is set if the result depends only on the samples at the ends of the window, however long that is.
 	Pointwise bool
 }
 
@@ -47,7 +47,7 @@ var RangeFunctions = map[string]RangeFunction{
 	"avg_over_time":         {Reads: aggregate.Sum, Evaluate: (*Window).average},
 	"rate":                  {Reads: firstAndLast | aggregate.Increase, Evaluate: func(w *Window) (float64, bool) { return w.extrapolated(true, true) }},
 	"increase":              {Reads: firstAndLast | aggregate.Increase, Evaluate: func(w *Window) (float64, bool) { return w.extrapolated(true, false) }},
-	"delta":                 {Reads: firstAndLast, Evaluate: func(w *Window) (float64, bool) { return w.extrapolated(false, false) }},
+	"delta":                 {Reads: firstAndLast, Evaluate: func(w *Window) (float64, bool) { return w.extrapolated(false, false) }, Pointwise: true},
 	"irate":                 {Reads: firstAndLast | aggregate.Increase, Evaluate: (*Window).latestRate, NeverExact: true, Pointwise: true},
 }
 
