@@ -20,26 +20,36 @@ import (
 //
 // Writes to the period fail with 503 while its samples are flushed and dropped. That only gives the job its turn: it still takes
 // every step of droporder.go, so a pause that ends early loses nothing.
+//
+// The flush gives other partitions new raw files. Two things keep their drops from pausing and flushing in turn. A little late data
+// is not worth a pause: its job stays due, so the size cutoff still waits for it. And one pause serves all partitions of the node.
 
 const (
 	// pauseTerm is how long a pause outlasts a node that has crashed.
 	pauseTerm = time.Minute
-	// maxPausedJobs bounds a pause. It allows for a merge of the flushed files, and for writes that began before the pause.
+	// maxPausedJobs bounds a pause, per partition. It allows for a merge of the flushed files, and for writes that began before the pause.
 	maxPausedJobs = 5
+	// flushWithin ends a pause whose flush hangs.
+	flushWithin = 2 * time.Minute
 )
 
-// retryWithWritesPaused does the work of a job that has given way to writes.
+func needsPause(j plan.Job) bool { return j.Kind == plan.DropSamples && j.FreesSpace && !j.MayWait }
+
+// retryWithWritesPaused does the work of a job that has given way to writes, and the drops of other partitions in its period.
 func (c *Compactor) retryWithWritesPaused(ctx context.Context, r round, j plan.Job) error {
 	resume, err := c.pauseWrites(ctx, j)
 	if err != nil {
 		return err
 	}
 	defer resume()
-	gaveWay := true
-	for range maxPausedJobs {
+	gaveWay, ran := true, map[string]int{}
+	for {
 		if gaveWay && c.opts.Flush != nil {
-			if err := c.opts.Flush(ctx); err != nil {
-				return fmt.Errorf("flush before dropping raw samples: %w", err)
+			flushing, cancel := context.WithTimeout(ctx, flushWithin)
+			err := c.opts.Flush(flushing)
+			cancel()
+			if err != nil {
+				return c.recordOutcome(ctx, r.tries, j, fmt.Errorf("flush before dropping raw samples: %w", err))
 			}
 		}
 		jobs, snapshot, err := c.planned(ctx, &r)
@@ -47,19 +57,30 @@ func (c *Compactor) retryWithWritesPaused(ctx context.Context, r round, j plan.J
 			return err
 		}
 		next := slices.IndexFunc(jobs, func(o plan.Job) bool {
-			samePeriod := o.Tenant == j.Tenant && o.Partition == j.Partition && o.Unit.Overlaps(j.Unit)
-			return samePeriod && o.FreesSpace && (r.admit == nil || r.admit(o))
+			return c.runsInPause(r, j, o) && ran[o.Partition] < maxPausedJobs && (r.admit == nil || r.admit(o))
 		})
 		if next < 0 {
 			return nil
 		}
+		ran[jobs[next].Partition]++
 		err = c.work(ctx, snapshot, jobs[next])
 		if err != nil && !errors.Is(err, manifest.ErrConflict) {
 			return c.recordOutcome(ctx, r.tries, jobs[next], err)
 		}
 		gaveWay = gaveWayToWrites(err)
 	}
-	return nil
+}
+
+// runsInPause reports whether the job o belongs in the pause for the job j.
+func (c *Compactor) runsInPause(r round, j, o plan.Job) bool {
+	if o.Tenant != j.Tenant {
+		return false
+	}
+	if o.Partition == j.Partition { // This includes the jobs that have to come before the drop.
+		return o.Unit.Overlaps(j.Unit) && o.FreesSpace
+	}
+	owned := c.opts.Owns == nil || c.opts.Owns(o.Tenant, o.Partition)
+	return owned && j.Unit.Contains(o.Unit) && needsPause(o) && !r.tries.hasFailed(o)
 }
 
 // pauseWrites announces a pause for the period of a job, and renews it until resume is called.

@@ -71,10 +71,11 @@ func (c *Compactor) round(ctx context.Context, r round) (tally, error) {
 	errs := c.workAll(ctx, snapshot, first)
 	first = first[:len(errs)]
 	c.takeTurns(jobs, first)
-	t := tally{ran: len(first)}
+	t, paused := tally{ran: len(first)}, false
 	for i, j := range first {
 		err := c.recordOutcome(ctx, r.tries, j, errs[i])
-		if j.FreesSpace && gaveWayToWrites(errs[i]) && ctx.Err() == nil {
+		if needsPause(j) && gaveWayToWrites(errs[i]) && !paused && ctx.Err() == nil {
+			paused = true // Only once, because the pause may do the work of the other jobs.
 			err = c.retryWithWritesPaused(ctx, r, j)
 		}
 		switch {

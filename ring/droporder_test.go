@@ -348,14 +348,18 @@ func TestDropWaitsOnlyForWritesToItsPartition(t *testing.T) {
 	}
 }
 
-func checkDropWaitsForItsPartition(t *testing.T, replicas int) {
+func newPartitionedDropRig(t *testing.T, replicas int) *dropRig {
 	c := &cluster{t: t, size: replicas, url: sqlitePath(t), silent: true}
 	c.tune = func(o *storage.Options) { // A small tenant would have one partition.
 		o.Templates = map[series.Tenant]series.Template{series.DefaultTenant: series.DefaultTemplate()}
 	}
 	c.begin(replicas)
 	c.connected()
-	r := newDropRig(c)
+	return newDropRig(c)
+}
+
+func checkDropWaitsForItsPartition(t *testing.T, replicas int) {
+	r := newPartitionedDropRig(t, replicas)
 	wantRaw := func(when string, want int, waitingDays ...string) {
 		t.Helper()
 		r.compact()
@@ -428,6 +432,102 @@ func TestSizeLimitDropsDespiteASteadyWriter(t *testing.T) {
 			t.Errorf("%d raw and %d downsampled samples after %d paused writes, want 0 and %d", raw, aggregated, paused, len(r.base)+len(bulk)+1)
 		}
 		r.wantStored(series.Sample{T: r.midnight + dropHour + 1})
+	})
+}
+
+// limitWithSteadyWriter fills 82% of a size limit with recent samples. A sender adds old series to two partitions whenever a job
+// looks for unflushed samples. It stops in the end, so that a chain of pauses does too.
+func (r *dropRig) limitWithSteadyWriter(change func(*compactor.Options)) {
+	var bulk []series.Sample
+	for i := range int64(200_000) {
+		bulk = append(bulk, series.Sample{T: time.Now().UnixMilli() - 200_000 + i, V: math.Sin(float64(i))})
+	}
+	r.wantStored(bulk...)
+	r.flushAll()
+	var size int64
+	for f := range r.writer.catalog.Snapshot().All() {
+		size += f.Size
+	}
+	o, looks := r.options, 0
+	o.SizeLimits, o.Concurrency = map[series.Tenant]int64{series.DefaultTenant: size * 100 / 82}, 1
+	write := func() {
+		r.name = fmt.Sprint("late ", looks)
+		if _, _, err := r.send(r.inGap()); err != nil && !errors.Is(err, series.ErrBackfillPaused) {
+			r.t.Error(err)
+		}
+	}
+	o.HasUnflushed = func(ctx context.Context, tenant series.Tenant, partition string, minT, maxT int64) (bool, error) {
+		if looks++; looks < 30 {
+			write()
+			r.inOtherPartition(write)
+		}
+		return r.options.HasUnflushed(ctx, tenant, partition, minT, maxT)
+	}
+	change(&o)
+	var err error
+	r.compactor, err = compactor.New(o)
+	r.must(err)
+	r.must(r.compactor.RunOnce(r.t.Context(), compactor.OnceOptions{Expire: true}))
+}
+
+func TestPausesDoNotTriggerEachOther(t *testing.T) {
+	for name, c := range map[string]struct {
+		lateShare           float64
+		lateFlushes, pauses int
+	}{
+		"one pause serves all partitions": {lateShare: 0, lateFlushes: 1, pauses: 1},
+		"a little late data gets none":    {lateShare: 1, lateFlushes: 1, pauses: 0},
+		"unless its flushes pile up":      {lateShare: 1, lateFlushes: plan.UrgentFlushes, pauses: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				r := newPartitionedDropRig(t, 1)
+				r.nextDay("m")
+				r.inOtherPartition(func() { r.wantStored(r.base...) })
+				r.dropAll(len(r.base))
+				for i := range c.lateFlushes {
+					r.name = fmt.Sprint("flush ", i)
+					r.wantStored(r.inGap())
+					r.flushAll()
+				}
+				pauses := 0
+				r.limitWithSteadyWriter(func(o *compactor.Options) {
+					o.Levels.LateShare, o.Levels.LateAge = c.lateShare, 24*time.Hour
+					o.Flush = func(ctx context.Context) error {
+						pauses++
+						return r.writer.store.FlushAll(ctx)
+					}
+				})
+				pauses = 0 // Accepting the limit may flush too.
+				if err := r.compactor.Settle(t.Context()); err != nil || pauses != c.pauses || r.lostRaces() == 0 {
+					t.Errorf("%d pauses after %d lost races, want %d; error %v", pauses, r.lostRaces(), c.pauses, err)
+				}
+			})
+		})
+	}
+}
+
+func TestPauseEndsIfItsFlushHangs(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newDropRig(newCluster(t, 1))
+		r.nextDay("m")
+		hangs, pauses := false, 0
+		r.limitWithSteadyWriter(func(o *compactor.Options) {
+			o.Flush = func(ctx context.Context) error {
+				if hangs {
+					pauses++
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			}
+		})
+		hangs = true
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		if err := r.compactor.Settle(ctx); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || pauses != 1 {
+			t.Errorf("%d pauses ended with %v, and the caller's context with %v; want one that times out by itself", pauses, err, ctx.Err())
+		}
+		r.wantStored(r.inGap())
 	})
 }
 

@@ -426,6 +426,8 @@ type Job struct {
 	// FreesSpace is set, while the tenant needs space, if the job removes deleted or displacing rows, possible duplicates or raw samples,
 	// or may have to run before such a job.
 	FreesSpace bool
+	// MayWait is set if a DropSamples job would only add a little late data to aggregates. No write is paused for it.
+	MayWait bool
 	// MaxFileBytes, if not 0, lowers the size at which outputs are cut.
 	MaxFileBytes int64
 

@@ -158,6 +158,9 @@ func (p *planner) replace(sh *partitionFiles, d period, j Job) {
 	if !mayDrop || !urgent && !p.worthReplacing(d, j) {
 		return
 	}
+	// The job keeps merges from its files, so it cannot wait once flushes pile up.
+	flushes := slices.DeleteFunc(slices.Clone(d.raw), func(f *manifest.File) bool { return !f.Flushed() })
+	j.MayWait = p.addsLittle(d, j) && len(flushes) < UrgentFlushes
 	// Aggregates that need the raw samples come first, but only if there is room for them. A replacement that waited for room
 	// would leave the size limit to expire older samples instead.
 	if len(d.dropped) > 0 && !urgent {
@@ -179,15 +182,20 @@ func (p *planner) worthReplacing(d period, j Job) bool {
 	if slices.ContainsFunc(d.raw, func(f *manifest.File) bool { return !p.aged(f.Created, p.Levels.Settle) }) {
 		return false
 	}
+	return !p.addsLittle(d, j)
+}
+
+// addsLittle reports whether a replacement would rewrite a period only for a small amount of recent late data.
+func (p *planner) addsLittle(d period, j Job) bool {
 	if len(d.dropped) == 0 || j.HasFinerInputs() {
-		return true
+		return false
 	}
 	var rewrittenAt int64 // A catalog version.
 	for _, f := range d.dropped {
 		rewrittenAt = max(rewrittenAt, f.Clean)
 	}
 	late := slices.DeleteFunc(slices.Clone(d.raw), func(f *manifest.File) bool { return f.Seq <= rewrittenAt })
-	return len(late) == 0 || p.late(late, j.FilesRead())
+	return len(late) > 0 && !p.late(late, j.FilesRead())
 }
 
 // replaceFirst plans the replacements of a tenant that needs space ahead of the merges of the same files.
