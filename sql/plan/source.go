@@ -32,6 +32,8 @@ type Source struct {
 	// the whole file, or of its matching series if they are known.
 	MinT, MaxT int64
 	Rows       int64 // Of the matching series, if they are known; else of the file.
+	// Estimate is about how many rows the query needs of a file, or 0 if DuckDB is to guess.
+	Estimate int64
 
 	Columns []string // Labels that are columns of the file.
 	Names   []string // Of these columns.
@@ -229,7 +231,9 @@ func numbered(label int) string { return fmt.Sprintf("c%d", label) }
 
 func readParquet(sources []*Source, union bool) string {
 	var paths []string
+	var rows int64
 	for _, s := range sources {
+		rows += s.Estimate
 		for _, path := range s.Paths() {
 			paths = append(paths, syntax.QuoteText(path))
 		}
@@ -237,6 +241,9 @@ func readParquet(sources []*Source, union bool) string {
 	option := ""
 	if union {
 		option = ", union_by_name = true"
+	}
+	if rows > 0 {
+		option += fmt.Sprintf(", explicit_cardinality = %d", rows)
 	}
 	scan := "read_parquet([" + strings.Join(paths, ", ") + "]" + option + ")"
 	if !sources[0].apart() {

@@ -134,6 +134,11 @@ func (st *Statement) makeScan(r *Table, step Step) error {
 		return err
 	}
 	r.sources = sources
+	if st.needs.Estimates {
+		if err := st.estimateRows(r); err != nil {
+			return err
+		}
+	}
 	view := plan.View{Table: r.table, MinT: step.minT, MaxT: step.maxT}
 	if r.table.Resolution > 0 {
 		view.Midnight = r.midnight(step)
