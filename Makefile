@@ -63,7 +63,7 @@ INTEGRATIONENV := $(TESTENV) HERRINGBONE_INTEGRATION=1 HERRINGBONE_LDFLAGS='$(ST
 GOLANGCI_VERSION := v2.12.2
 GOLANGCI         := $(CACHE)/golangci-lint-$(GOLANGCI_VERSION)
 
-# Virtual environments: one for make bench-sql, and a small one with ruff and mypy, which check its code.
+# Virtual environments: one for make bench-sql, and a small one with ruff and mypy, which check the benchmarks in Python.
 BENCH_SQL_PYTHON := $(CACHE)/bench-sql-python
 CHECK_PYTHON     := $(CACHE)/check-python
 
@@ -410,12 +410,12 @@ SQL_STORE ?= $(CACHE)/bench-sql-store
 
 .PHONY: bench-sql
 bench-sql: server $(BENCH_SQL_PYTHON)/requirements.txt
-	$(BENCH_SQL_PYTHON)/bin/python -B -m unittest discover --quiet --start-directory bench/sql
-	$(BENCH_SQL_PYTHON)/bin/python -B bench/sql/main.py --binary bin/herringbone --store '$(SQL_STORE)' $(BENCHFLAGS)
+	PYTHONPATH=bench $(BENCH_SQL_PYTHON)/bin/python -B -m unittest discover --quiet --start-directory bench/sql
+	PYTHONPATH=bench $(BENCH_SQL_PYTHON)/bin/python -B bench/sql/main.py --binary bin/herringbone --store '$(SQL_STORE)' $(BENCHFLAGS)
 
 # Debian's python3 has the venv module, but it works only with the package python3-venv, which provides ensurepip.
 $(BENCH_SQL_PYTHON)/requirements.txt: bench/sql/requirements.txt
-$(CHECK_PYTHON)/requirements.txt: bench/sql/requirements-check.txt
+$(CHECK_PYTHON)/requirements.txt: bench/requirements-check.txt
 $(BENCH_SQL_PYTHON)/requirements.txt $(CHECK_PYTHON)/requirements.txt:
 	@python3 -c 'import ensurepip' 2>/dev/null || .ci/require '/usr/lib/python3*/ensurepip=python3-venv'
 	python3 -m venv $(@D)
@@ -444,8 +444,8 @@ lint: lint-python $(GOLANGCI)
 
 .PHONY: lint-python types-python
 lint-python: $(CHECK_PYTHON)/requirements.txt
-	$(CHECK_PYTHON)/bin/ruff check --no-cache bench/sql
-	$(CHECK_PYTHON)/bin/ruff format --no-cache --diff bench/sql
+	$(CHECK_PYTHON)/bin/ruff check --no-cache bench
+	$(CHECK_PYTHON)/bin/ruff format --no-cache --diff bench
 
 # The linter cannot read the standard library of a newer Go than its own.
 $(GOLANGCI):
@@ -466,12 +466,12 @@ $(GOTESTSUM):
 	GOBIN=$@.new $(GO) install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
 	mv $@.new/gotestsum $@ && rmdir $@.new
 
-# Type-checks the web UI and the SQL benchmark.
+# Type-checks the web UI and the benchmarks in Python.
 types: types-python adapter/page/node_modules/.package-lock.json
 	cd adapter/page && npm run check
 
 types-python: $(CHECK_PYTHON)/requirements.txt
-	cd bench/sql && $(CHECK_PYTHON)/bin/mypy --strict --cache-dir=/dev/null .
+	cd bench && $(CHECK_PYTHON)/bin/mypy --strict --cache-dir=/dev/null harness sql
 
 prometheus: $(PROMETHEUS)
 

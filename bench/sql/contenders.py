@@ -6,13 +6,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
-from engine import EngineError
 from engine_clickhouse import ClickHouse
 from engine_duckdb import DuckDB
 from engine_herringbone import Herringbone
-from figures import CLICKHOUSE, CLICKHOUSE_WIDE, DUCKDB
+from figures import CLICKHOUSE, CLICKHOUSE_WIDE, DUCKDB, HERRINGBONE
+from harness.server import RequestError
 from measure import Contender
 from options import Options
+from protocols import OverProtocol
 from store import Store
 from workload import Workload
 
@@ -39,6 +40,8 @@ def start(store: Store, state: str, options: Options) -> Iterator[dict[str, Cont
                 node.prepare()
                 node.execute(UNRELATED_SCAN)
         contenders = {name: Contender(node, node.text) for name, node in nodes.items()}
+        for protocol in options.protocols:
+            contenders[protocol] = Contender(OverProtocol(nodes[HERRINGBONE], protocol), nodes[HERRINGBONE].text)
 
         clickhouse = stack.enter_context(closing(ClickHouse(store.part(CLICKHOUSE))))
         contenders[CLICKHOUSE] = Contender(clickhouse, clickhouse.text)
@@ -57,4 +60,4 @@ def _write_without_flushing(workload: Workload, nodes: Sequence[Herringbone]) ->
             for node in nodes:
                 node.write(request)
     if any(node.sample_files() for node in nodes):
-        raise EngineError("a node has flushed, so the data does not fit in its memory: lower --scale")
+        raise RequestError("a node has flushed, so the data does not fit in its memory: lower --scale")

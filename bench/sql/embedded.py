@@ -10,8 +10,8 @@ from typing import Protocol
 
 import pyarrow as pa
 
-from engine import EngineError
-from usage import ProcessTree
+from harness.server import RequestError
+from harness.usage import ProcessTree
 
 
 class Database(Protocol):
@@ -60,8 +60,8 @@ class Embedded:
             self._pipe.send(request)
             response = self._pipe.recv()
         except (EOFError, OSError) as error:
-            raise EngineError(f"the process of {type(self).__name__} has ended") from error
-        if isinstance(response, EngineError):
+            raise RequestError(f"the process of {type(self).__name__} has ended") from error
+        if isinstance(response, RequestError):
             raise response
         return response
 
@@ -76,4 +76,4 @@ def _serve(pipe: Connection, open_database: Callable[[Path], Database], path: Pa
                     database.execute(request)
                     pipe.send(None)
             except Exception as error:  # Each library has its own exceptions, and not all can be pickled.
-                pipe.send(EngineError(str(error)))
+                pipe.send(RequestError(str(error)))

@@ -4,16 +4,7 @@ from typing import Protocol, TypedDict
 
 import pyarrow as pa
 
-from statement import Statement
-from usage import ProcessTree
-
-
-class EngineError(Exception):
-    """An engine did not start, or failed a request."""
-
-    def __init__(self, message: str, status: int | None = None) -> None:
-        super().__init__(message)
-        self.status = status  # Of Herringbone's HTTP response, if there was one.
+from harness.usage import ProcessTree
 
 
 class Metric(TypedDict):
@@ -28,9 +19,6 @@ class Engine(Protocol):
 
     processes: ProcessTree
 
-    def text(self, statement: Statement) -> str | None:
-        """Returns the statement in this engine's SQL, or None if the engine cannot express it."""
-
     def prepare(self) -> None:
         """Runs before each measurement."""
 
@@ -39,8 +27,6 @@ class Engine(Protocol):
 
     def result(self) -> pa.Table:
         """Returns the result of the last statement."""
-
-    def close(self) -> None: ...
 
 
 def all_labels(metrics: dict[str, Metric]) -> list[str]:

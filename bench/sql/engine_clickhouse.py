@@ -11,7 +11,8 @@ import pyarrow.parquet as pq
 
 import hosts
 from embedded import Embedded
-from engine import EngineError, Metric, all_labels
+from engine import Metric, all_labels
+from harness.server import RequestError
 from hosts_statements import FIELDS
 from statement import Dialect, Statement
 from workload import Workload
@@ -74,7 +75,7 @@ class ClickHouse(Embedded):
 
     def prepare(self) -> None:
         # Memory that the allocator has retained would hide the growth of the next statement.
-        with contextlib.suppress(EngineError):  # Not every build uses jemalloc.
+        with contextlib.suppress(RequestError):  # Not every build uses jemalloc.
             self.execute("SYSTEM JEMALLOC PURGE")
 
     def load(self, workload: Workload, metrics: dict[str, Metric]) -> None:

@@ -7,6 +7,8 @@ from statement import Statement
 # The contenders of a statement.
 HERRINGBONE = "herringbone"
 BASELINE = "baseline"
+POSTGRES = "postgres"  # These two are the node of HERRINGBONE, which itself is queried over HTTP.
+FLIGHT = "flight"
 CLICKHOUSE = "clickhouse"
 CLICKHOUSE_WIDE = "clickhouse-wide"
 DUCKDB = ("duckdb-parquet", "duckdb-table")

@@ -1,15 +1,14 @@
 """Compares Herringbone's SQL with ClickHouse. Run it with make bench-sql; ../README.md describes the method."""
 
-import signal
 import sys
 from collections.abc import Iterator, Sequence
 from importlib import metadata
 
 import contenders
 import report
-from engine import EngineError
 from engine_herringbone import version
-from figures import CLICKHOUSE, DUCKDB, Row
+from figures import BASELINE, CLICKHOUSE, DUCKDB, HERRINGBONE, Row
+from harness import command
 from hosts import Hosts
 from measure import measure
 from options import Options, parse
@@ -72,7 +71,9 @@ def _measure_state(store: Store, state: str, options: Options) -> Iterator[Row]:
 
 
 def _summarize(rows: Sequence[Row], workloads: Sequence[Workload], options: Options) -> None:
-    report.print_baseline(rows)
+    for protocol in options.protocols:
+        report.print_comparison(rows, protocol, HERRINGBONE, f"CPU time over {protocol} relative to HTTP")
+    report.print_comparison(rows, HERRINGBONE, BASELINE, "CPU time relative to the baseline")
     statements = {workload.name: workload.statements() for workload in workloads}
     conditions = f"at scale {options.scale:g}, {'after' if options.scan else 'without'} an unrelated scan of everything"
     for binary in reversed(options.binaries):
@@ -81,10 +82,4 @@ def _summarize(rows: Sequence[Row], workloads: Sequence[Workload], options: Opti
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stops the engines, as Ctrl-C does.
-    try:
-        sys.exit(main())
-    except EngineError as error:
-        sys.exit("\n".join([f"bench-sql: {error}", *getattr(error, "__notes__", [])]))
-    except KeyboardInterrupt:
-        sys.exit("bench-sql: interrupted")
+    command.run("bench-sql", main)

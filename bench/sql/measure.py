@@ -7,8 +7,9 @@ from typing import NamedTuple
 import pyarrow as pa
 
 import agreement
-from engine import Engine, EngineError
+from engine import Engine
 from figures import CLICKHOUSE, Measurement
+from harness.server import RequestError
 from statement import Statement
 
 # Slow statements vary less, so they are repeated only while their total CPU seconds are below these limits.
@@ -18,7 +19,7 @@ BUDGET_FOR_LATER_RUNS = 2.5
 
 class Contender(NamedTuple):
     engine: Engine
-    text: Callable[[Statement], str | None]
+    text: Callable[[Statement], str | None]  # The statement in the engine's SQL, or None if it cannot express it.
 
 
 def measure(statement: Statement, contenders: Mapping[str, Contender], repetitions: int) -> dict[str, Measurement]:
@@ -34,7 +35,7 @@ def measure(statement: Statement, contenders: Mapping[str, Contender], repetitio
                 _run(engine, text, measurement)
                 if name not in results:
                     results[name] = engine.result()
-            except EngineError as error:
+            except RequestError as error:
                 if statement.replaces and error.status == HTTPStatus.BAD_REQUEST and name not in results:
                     measurement.unsupported = str(error)
                 else:

@@ -1,16 +1,17 @@
 """The command line."""
 
 import argparse
-import os
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from figures import BASELINE, CLICKHOUSE_WIDE, DUCKDB, HERRINGBONE
+from figures import BASELINE, CLICKHOUSE_WIDE, DUCKDB, FLIGHT, HERRINGBONE, POSTGRES
+from harness.arguments import absolute, binary, regex
 
 WORKLOADS = ("hosts", "pods")
 STATES = ("compacted", "flushed", "unflushed")
+FURTHER_PROTOCOLS = (POSTGRES, FLIGHT)
 FURTHER_ENGINES = (CLICKHOUSE_WIDE, *DUCKDB)
 
 DESCRIPTION = """Compares the CPU time of Herringbone's SQL with ClickHouse, and checks that the results agree.
@@ -25,6 +26,7 @@ class Options:
     workloads: Sequence[str]
     states: Sequence[str]
     statements: re.Pattern[str]
+    protocols: Sequence[str]
     also: Sequence[str]
     scale: float
     repetitions: int
@@ -41,12 +43,18 @@ class Options:
 def parse() -> Options:
     parser = argparse.ArgumentParser(prog="bench-sql", description=DESCRIPTION)
     flag = parser.add_argument
-    flag("--binary", type=_binary, required=True, help="the Herringbone binary to measure")
-    flag("--baseline", type=_binary, metavar="BINARY", help="a second binary to measure in turns with the first")
-    flag("--store", type=_absolute, required=True, metavar="DIR", help="retains the prepared data for later runs")
+    flag("--binary", type=binary, required=True, help="the Herringbone binary to measure")
+    flag("--baseline", type=binary, metavar="BINARY", help="a second binary to measure in turns with the first")
+    flag("--store", type=absolute, required=True, metavar="DIR", help="retains the prepared data for later runs")
     flag("--workloads", type=_some_of(WORKLOADS), default=WORKLOADS, help=f"default: {','.join(WORKLOADS)}")
     flag("--states", type=_some_of(STATES), default=STATES, help=f"default: {','.join(STATES)}")
-    flag("--statements", type=_regex, default="", metavar="REGEX", help="selects statements by a part of their name")
+    flag("--statements", type=regex, default="", metavar="REGEX", help="selects statements by a part of their name")
+    flag(
+        "--protocols",
+        type=_some_of(FURTHER_PROTOCOLS),
+        default=(),
+        help=f"further protocols over which to run the statements, besides HTTP: {','.join(FURTHER_PROTOCOLS)}",
+    )
     flag(
         "--also",
         type=_some_of(FURTHER_ENGINES),
@@ -59,31 +67,13 @@ def parse() -> Options:
     flag("--no-scan", dest="scan", action="store_false", help="omit the scan of all samples before the statements")
     flag("--wait", type=int, default=600, metavar="SECONDS", help="for a starting or overloaded node (default: 600)")
     flag("--prepare-only", action="store_true", help="prepare the data and measure nothing")
-    flag("--json", type=_absolute, metavar="FILE", help="append every measurement to this file, one row per line")
+    flag("--json", type=absolute, metavar="FILE", help="append every measurement to this file, one row per line")
     options = Options(**vars(parser.parse_args()))
     if not options.scale > 0 or options.wait <= 0:
         parser.error("--scale and --wait must be positive")
     if options.repetitions < 0:
         parser.error("--repetitions must not be negative")
     return options
-
-
-def _absolute(text: str) -> Path:
-    return Path(text).expanduser().resolve()
-
-
-def _binary(text: str) -> Path:
-    path = _absolute(text)
-    if not path.is_file() or not os.access(path, os.X_OK):
-        raise argparse.ArgumentTypeError(f"{text} is not an executable file")
-    return path
-
-
-def _regex(text: str) -> re.Pattern[str]:
-    try:
-        return re.compile(text)
-    except re.error as error:
-        raise argparse.ArgumentTypeError(f"invalid regular expression: {error}") from error
 
 
 def _some_of(choices: Sequence[str]) -> Callable[[str], list[str]]:

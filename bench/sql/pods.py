@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+import pods_questions
 import pods_statements
 import remote_write
 from statement import START_MS, Statement
@@ -33,7 +34,7 @@ class Pods:
         self.slots = max(10, int(150 * scale))
 
     def statements(self) -> list[Statement]:
-        return pods_statements.statements()
+        return pods_statements.statements() + pods_questions.statements()
 
     def flushes(self) -> Iterator[list[Request]]:
         for flush in range(FLUSHES):

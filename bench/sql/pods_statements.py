@@ -32,12 +32,6 @@ def _partition_by_series_key(sql: str) -> str:
 
 # By the name of the row that they replace.
 SERIES_FUNCTION_FORMS = {
-    "join-info-7d": (
-        f"SELECT owner_name, avg(value) FROM {MEMORY} AS m JOIN ("
-        "SELECT DISTINCT labels['namespace'] AS namespace, labels['pod'] AS pod, labels['owner_name'] AS owner_name "
-        f"FROM series('kube_pod_owner', {at(0)}, {END})"
-        f") AS o USING (namespace, pod) WHERE {during(0, 168, 'm.time')} GROUP BY 1"
-    ),
     "distinct-label": f"SELECT DISTINCT labels['namespace'] FROM series('{MEMORY}', {at(0)}, {END})",
     "distinct-label-of-all": f"""SELECT DISTINCT labels['namespace'] FROM series('{{__name__!=""}}', {at(0)}, {END})""",
     "series-per-metric-1d": (

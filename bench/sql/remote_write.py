@@ -6,6 +6,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from harness.protobuf import message, string
 from workload import Request
 
 STALE_NAN_BITS = 0x7FF0000000000002
@@ -15,8 +16,8 @@ TIMESTAMP_BYTES = 6  # The length of a varint of milliseconds, from 1971 to 2109
 
 def time_series(labels: Mapping[str, str], times_ms: NDArray[np.int64], values: NDArray[np.float64]) -> bytes:
     """Returns one element of WriteRequest.timeseries."""
-    pairs = (_field(1, name.encode()) + _field(2, value.encode()) for name, value in sorted(labels.items()))
-    return _field(1, b"".join(_field(1, pair) for pair in pairs) + _samples(times_ms, values))
+    pairs = (message(1, string(1, name), string(2, value)) for name, value in sorted(labels.items()))
+    return message(1, *pairs, _samples(times_ms, values))
 
 
 def request(series: Sequence[bytes]) -> Request:
@@ -36,17 +37,3 @@ def _samples(times_ms: NDArray[np.int64], values: NDArray[np.float64]) -> bytes:
         continues = 128 if i < TIMESTAMP_BYTES - 1 else 0
         rows[:, 12 + i] = (times_ms >> 7 * i) & 127 | continues
     return bytes(rows.tobytes())
-
-
-def _field(number: int, body: bytes) -> bytes:
-    """Returns a length-delimited field."""
-    return bytes([number << 3 | 2]) + _varint(len(body)) + body
-
-
-def _varint(number: int) -> bytes:
-    encoded = bytearray()
-    while number > 127:
-        encoded.append(number & 127 | 128)
-        number >>= 7
-    encoded.append(number)
-    return bytes(encoded)

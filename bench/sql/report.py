@@ -9,10 +9,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import targets
-from figures import BASELINE, CLICKHOUSE, HERRINGBONE, Row
+from figures import CLICKHOUSE, HERRINGBONE, Row
 from statement import Statement
 
-NAME_WIDTH = 29
+NAME_WIDTH = 34
+NOTABLE_RATIO = 1.1
 
 LEGEND = """\
 CPU ms is the lowest CPU time of all runs, and first is that of the first run. MiB is the largest growth of memory.
@@ -52,35 +53,42 @@ class StatementTable:
         print(f"{name:{NAME_WIDTH}}{'  '.join(columns)}  {note}".rstrip(), flush=True)
 
 
-def print_baseline(rows: Sequence[Row]) -> None:
-    """Compares each statement with the same text on the baseline, so no form replaces another here."""
+def print_comparison(rows: Sequence[Row], contender: str, other: str, title: str) -> None:
+    """Compares two contenders that run the same text, so no form replaces another here."""
     groups: dict[str, list[tuple[float, str]]] = defaultdict(list)
     everything = []
     for row in rows:
-        if ratio := row.ratio(HERRINGBONE, BASELINE):
+        if ratio := row.ratio(contender, other):
             groups[f"{row.group}, {row.state}"].append((ratio, row.statement.name))
             everything.append((ratio, f"{row.statement.name}, {row.state}"))
     if not everything:
         return
-    print("\nCPU time relative to the baseline, for the statements that both binaries ran")
-    print(f"{'':{NAME_WIDTH}}statements  geometric mean  worst")
+    print(f"\n{title}, for the statements that both ran")
+    print(f"{'':{NAME_WIDTH}}statements  geometric mean  above {NOTABLE_RATIO}  worst")
     for name, ratios in [*groups.items(), ("all", everything)]:
         mean = statistics.geometric_mean(ratio for ratio, _ in ratios)
         highest, worst = max(ratios)
-        print(f"{name:{NAME_WIDTH}}{len(ratios):10}{mean:16.2f}{highest:7.2f} ({worst})")
+        notable = sum(ratio > NOTABLE_RATIO for ratio, _ in ratios)
+        print(f"{name:{NAME_WIDTH}}{len(ratios):10}{mean:16.2f}{notable:11}{highest:7.2f} ({worst})")
 
 
 def print_targets(rows: Sequence[Row], binary: str, statements: dict[str, list[Statement]], conditions: str) -> None:
+    print(f"\nCPU time of {binary} relative to ClickHouse's narrow table, {conditions}")
+    print(f"{'Plain forms, without __series__ and series()':52}measured  target  statements")
+    for target in targets.PLAIN:
+        _print_target(target, targets.evaluate(target, rows, binary, statements))
     new_forms = [row for row in rows if row.statement.replaces]
     supported = sum(not row.measurements[binary].unsupported for row in new_forms)
-    print(f"\nCPU time of {binary} relative to ClickHouse's narrow table, {conditions}")
-    print(f"{supported} of {len(new_forms)} rows with a new form are supported, and replace their old row.")
-    print(f"{'':50}measured  target  statements")
-    for target in targets.TARGETS:
-        outcome = targets.evaluate(target, rows, binary, statements)
-        count = f"{outcome.measured} of {outcome.expected}"
-        worst = f"{outcome.worst.statement.name}, {outcome.worst.state}" if outcome.worst else ""
-        print(f"{target.title:50}{_ratio(outcome.ratio):>8}{target.limit:8g}{count:>12}  {worst}".rstrip())
+    print(f"With __series__ and series(), which {binary} supports in {supported} of {len(new_forms)} rows")
+    for target in targets.ADVISED:
+        _print_target(target, targets.evaluate(target, rows, binary, statements))
+
+
+def _print_target(target: targets.Target, outcome: targets.Outcome) -> None:
+    limit = "-" if target.limit is None else f"{target.limit:g}"
+    count = f"{outcome.measured} of {outcome.expected}"
+    worst = f"{outcome.worst.statement.name}, {outcome.worst.state}" if outcome.worst else ""
+    print(f"  {target.title:50}{_ratio(outcome.ratio):>8}{limit:>8}{count:>12}  {worst}".rstrip())
 
 
 def print_agreement(rows: Sequence[Row]) -> None:

@@ -20,7 +20,7 @@ class Statement:
     wide: str | None = None  # For ClickHouse with one column per field.
     tolerance: float = 1e-9  # Relative. It is higher where promql() extrapolates and plain SQL does not.
     herringbone: str | None = None
-    replaces: str | None = None  # The row that this one replaces in the targets.
+    replaces: str | None = None  # The row that this one replaces in the targets for new forms.
 
     @property
     def uses_promql(self) -> bool:

@@ -9,10 +9,11 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from engine import EngineError, Metric
+from engine import Metric
 from engine_clickhouse import ClickHouse
 from engine_duckdb import DuckDB
 from engine_herringbone import Herringbone, version
+from harness.server import RequestError
 from workload import Workload
 
 
@@ -24,7 +25,7 @@ def locked(directory: Path) -> Iterator[None]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise EngineError(f"another run is using {directory}") from None
+            raise RequestError(f"another run is using {directory}") from None
         yield
 
 

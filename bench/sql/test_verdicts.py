@@ -6,14 +6,17 @@ import unittest
 
 import pyarrow as pa
 
+import engine_clickhouse
+import engine_duckdb
+import engine_herringbone
 import pods_statements
 import targets
 from agreement import difference
-from engine import EngineError
 from figures import BASELINE, CLICKHOUSE, HERRINGBONE, Measurement, Row
+from harness.server import RequestError
+from harness.usage import ProcessTree
 from measure import Contender, measure
 from statement import Statement
-from usage import ProcessTree
 
 OLD = Statement("old", "SELECT 1")
 NEW = OLD.new_form("feature", "SELECT 2")
@@ -50,7 +53,7 @@ class AgreementTest(unittest.TestCase):
 class ScriptedEngine:
     """Returns one value, or raises one error, per run."""
 
-    def __init__(self, *script: int | EngineError) -> None:
+    def __init__(self, *script: int | RequestError) -> None:
         self.processes = ProcessTree(os.getpid())
         self.processes.settle = lambda: None  # type: ignore[method-assign]  # This process is never idle.
         self._script = iter(script)
@@ -64,21 +67,18 @@ class ScriptedEngine:
 
     def execute(self, sql: str) -> None:
         step = next(self._script)
-        if isinstance(step, EngineError):
+        if isinstance(step, RequestError):
             raise step
         self._value = step
 
     def result(self) -> pa.Table:
         return pa.table({"value": [self._value]})
 
-    def close(self) -> None:
-        pass
-
 
 class MeasureTest(unittest.TestCase):
     def test_verdicts(self) -> None:
-        rejected, over_limit = EngineError("unknown function", 400), EngineError("out of memory", 422)
-        cases: dict[str, tuple[Statement, list[int | EngineError], str]] = {
+        rejected, over_limit = RequestError("unknown function", 400), RequestError("out of memory", 422)
+        cases: dict[str, tuple[Statement, list[int | RequestError], str]] = {
             "same result": (NEW, [1, 1], "measured"),
             "different result": (OLD, [2, 2], "problem"),
             "new form rejected": (NEW, [rejected], "unsupported"),
@@ -99,8 +99,8 @@ def row(statement: Statement, ours: Measurement, baseline: Measurement, state: s
     return Row("pods", state, statement, {HERRINGBONE: ours, BASELINE: baseline, CLICKHOUSE: Measurement([1])})
 
 
-def outcome(title: str, rows: list[Row], binary: str) -> targets.Outcome:
-    (target,) = (target for target in targets.TARGETS if title in target.title)
+def outcome(title: str, rows: list[Row], binary: str, among: list[targets.Target] = targets.ADVISED) -> targets.Outcome:
+    (target,) = (target for target in among if title in target.title)
     return targets.evaluate(target, rows, binary, {"pods": [OLD, NEW, OTHER]})
 
 
@@ -116,7 +116,22 @@ class TargetsTest(unittest.TestCase):
         self.assertAlmostEqual(outcome("Pods", rows, BASELINE).ratio or 0, 16)
         self.assertEqual(outcome("worst statement, compacted", rows, HERRINGBONE), (8, rows[2], 2, 2))
         self.assertEqual(outcome("unflushed", rows, HERRINGBONE), (100, rows[3], 1, 4))
-        self.assertIsNone(outcome("Hosts", rows, HERRINGBONE).ratio)
+        self.assertIsNone(outcome("Hosts", rows, HERRINGBONE, targets.PLAIN).ratio)
+
+    def test_plain_targets_ignore_new_forms(self) -> None:
+        join = Statement("join-info-7d", "SELECT 4")
+        rows = [
+            row(OLD, Measurement([16]), Measurement()),
+            row(NEW, Measurement([100]), Measurement()),
+            row(join, Measurement([4]), Measurement()),
+        ]
+        self.assertAlmostEqual(outcome("Pods", rows, HERRINGBONE, targets.PLAIN).ratio or 0, 8)
+        self.assertAlmostEqual(outcome("info metric", rows, HERRINGBONE, targets.PLAIN).ratio or 0, 4)
+        self.assertEqual(outcome("worst statement, compacted", rows, HERRINGBONE, targets.PLAIN).worst, rows[0])
+
+    def test_engines_partition_by_the_same_labels(self) -> None:
+        for dialect in engine_herringbone.DIALECT, engine_clickhouse.DIALECT, engine_duckdb.DIALECT:
+            self.assertEqual(dialect.translate("PARTITION BY SERIES(job, pod)"), "PARTITION BY job, pod")
 
     def test_failed_new_form_leaves_the_figure_incomplete(self) -> None:
         rows = [

@@ -1,4 +1,4 @@
-"""Measures the CPU time and memory of another process and its children, on Linux."""
+"""Measures the CPU time and memory of another process and its descendants, on Linux."""
 
 import contextlib
 import os
@@ -15,7 +15,7 @@ class Usage(NamedTuple):
 
 
 class ProcessTree:
-    """A process and its direct children, any of which may end at any time."""
+    """A process and its descendants, any of which may end at any time."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
@@ -28,10 +28,10 @@ class ProcessTree:
             with contextlib.suppress(OSError):
                 Path(f"/proc/{pid}/clear_refs").write_text("5")  # Resets VmHWM, the peak of the resident set.
         resident = self._memory_mib("VmRSS")
-        before = self._cpu_seconds()
+        before = self.cpu_seconds()
         work()
         self.settle()
-        cpu = self._cpu_seconds() - before
+        cpu = self.cpu_seconds() - before
         return Usage(cpu, sum(peak - resident.get(pid, peak) for pid, peak in self._memory_mib("VmHWM").items()))
 
     def settle(self) -> None:
@@ -41,18 +41,19 @@ class ProcessTree:
             if not any(") R " in stat for pid in self._pids() for stat in _thread_files(pid, "stat")):
                 return
 
-    def _pids(self) -> list[int]:
-        return [self.pid, *self.children()]
-
-    def _cpu_seconds(self) -> float:
-        after_name = _read(Path(f"/proc/{self.pid}/stat")).rpartition(")")[2].split()
-        ended_children_ticks = sum(map(int, after_name[13:15]))  # cutime and cstime
-        total = ended_children_ticks / os.sysconf("SC_CLK_TCK")
+    def cpu_seconds(self) -> float:
+        total = 0.0
         for pid in self._pids():
+            after_name = _read(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
+            ended_children_ticks = sum(map(int, after_name[13:15]))  # cutime and cstime
+            total += ended_children_ticks / os.sysconf("SC_CLK_TCK")
             with contextlib.suppress(OSError):
                 # The clock that clock_getcpuclockid(3) returns. It counts nanoseconds, whereas /proc counts ticks.
                 total += time.clock_gettime(~pid << 3 | 2)
         return total
+
+    def _pids(self) -> list[int]:
+        return [self.pid, *(pid for child in self.children() for pid in ProcessTree(child)._pids())]
 
     def _memory_mib(self, field: str) -> dict[int, float]:
         matches = {pid: re.search(field + r":\s+(\d+)", _read(Path(f"/proc/{pid}/status"))) for pid in self._pids()}

@@ -1,0 +1,1 @@
+"""What the benchmarks in Python share. The Makefile puts the parent directory on PYTHONPATH."""
