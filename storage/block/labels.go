@@ -164,11 +164,10 @@ func (f *File) LabelValues(ctx context.Context, name string, q *series.Query, re
 	switch {
 	case isName:
 		one := make(spans, 1)
-		_, err := l.addMatching(result, len(metrics), func(i int) (string, spans) {
+		return unlessStopped(l.addValues(result, len(metrics), func(i int) (string, spans) {
 			one[0] = metrics[i].series
 			return metrics[i].name, one
-		})
-		return err
+		}))
 	case index.whole == nil && l.costsMoreThan(label.postingsBytes()):
 		return l.valuesByPostings(label, result)
 	}
@@ -187,21 +186,36 @@ func (l *rootLabel) postingsBytes() (n int64) {
 }
 
 func (l *lookup) valuesByPostings(label *rootLabel, result *StringSet) error {
-	window, total := maxWindow, 0
+	window := maxWindow
 	if l.q.Limit > 0 {
 		window = firstWindow
 	}
 	return l.file.eachPostings(l.ctx, l.root, label.blocks, window, func(_ int, p *postings) error {
-		n, err := l.addMatching(result, len(p.values), func(i int) (string, spans) { return p.values[i], p.seriesOf(i) })
-		total += n
-		if err == nil && l.q.Limit > 0 && total >= l.q.Limit {
-			return errStop
-		}
-		return err
+		return l.addValues(result, len(p.values), func(i int) (string, spans) { return p.values[i], p.seriesOf(i) })
 	})
 }
 
-// LabelNames adds the label names of the matching series to result.
+// addValues is addMatching for the next n values of a label. It returns errStop when the file has contributed as many as the
+// query's limit. It takes growing batches, so that it needs few rounds of reads if few values match.
+func (l *lookup) addValues(result *StringSet, n int, value func(i int) (string, spans)) error {
+	size := n
+	if l.q.Limit > 0 {
+		size = min(n, l.q.Limit)
+	}
+	for from := 0; from < n; from, size = from+size, size*windowGrowth {
+		added, err := l.addMatching(result, min(size, n-from), func(i int) (string, spans) { return value(from + i) })
+		if err != nil {
+			return err
+		}
+		l.values += added
+		if l.q.Limit > 0 && l.values >= l.q.Limit {
+			return errStop
+		}
+	}
+	return nil
+}
+
+// LabelNames adds the label names of the matching series to result. If q has a limit, it may leave out all but that many.
 func (f *File) LabelNames(ctx context.Context, q *series.Query, result *StringSet) error {
 	index, release, err := f.root(ctx)
 	if err != nil {
@@ -230,7 +244,7 @@ func (f *File) LabelNames(ctx context.Context, q *series.Query, result *StringSe
 	}
 	names = append(names, labels.MetricName)
 	switch {
-	case len(open) == 0:
+	case len(open) == 0, q.Limit > 0 && len(names) >= q.Limit:
 	case index.whole == nil && l.costsMoreThan(postingsBytes):
 		names, err = l.namesByPostings(open, names)
 	default:

@@ -38,6 +38,7 @@ type lookup struct {
 	certainKnown  bool
 	matched       map[int]spans // The matching series of the blocks that have been read.
 	found         []string      // Scratch of addMatching.
+	values        int           // How many addValues has found.
 }
 
 func (f *File) newLookup(ctx context.Context, t *root, q *series.Query) *lookup {

@@ -5,7 +5,7 @@
 // series of the tenant ever had. From then on a key is found by its hash of 128 bits, without being
 // compared or parsed. A series that no generation has held for some time leaves. Queries find series
 // by the label index (postings.go). Writes do not maintain it one by one: new series wait in a list and
-// are indexed some thousands at a time, or by the next query.
+// are indexed some thousands at a time, or by the next query. Label lookups (labels.go) intersect its lists.
 //
 // A Generation (generation.go) has a Tenant for each that writes, with columns for each series from
 // when it is defined. Samples lie in compressed chunks (samples.go, chunk.go, arena.go), in the order of arrival.

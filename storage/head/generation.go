@@ -361,14 +361,14 @@ func (m *Tenant) LabelNames(ctx context.Context) ([]string, error) {
 	return m.known.LabelNames(ctx, m.has)
 }
 
-// LabelValues returns the values of one label, likewise. The slice is not to be changed.
-func (m *Tenant) LabelValues(ctx context.Context, name string) ([]string, error) {
+// LabelValues returns the values of one label, likewise. It may stop at a limit that is not 0. The slice is not to be changed.
+func (m *Tenant) LabelValues(ctx context.Context, name string, limit int) ([]string, error) {
 	count := len(m.All())
 	if list, ok := m.values.get(name, count); ok {
 		return list, nil
 	}
-	list, err := m.known.LabelValues(ctx, name, m.has)
-	if err == nil {
+	list, err := m.known.LabelValues(ctx, name, limit, m.has)
+	if complete := limit == 0 || len(list) < limit; err == nil && complete {
 		m.values.put(name, count, list)
 	}
 	return list, err

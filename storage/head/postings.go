@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"iter"
+	"math/bits"
 	"slices"
 	"sort"
 	"strings"
@@ -361,12 +362,18 @@ func (t *Index) LabelNames(ctx context.Context, holds func(id uint64) bool) ([]s
 }
 
 // LabelValues returns the values of one label of the series with an ID that holds is
-// true of, sorted.
-func (t *Index) LabelValues(ctx context.Context, name string, holds func(id uint64) bool) ([]string, error) {
+// true of, sorted. It stops at limit, unless that is 0.
+func (t *Index) LabelValues(ctx context.Context, name string, limit int, holds func(id uint64) bool) ([]string, error) {
 	t.indexAll()
 	values := t.postings.sorted(name)
-	out := make([]string, 0, len(values))
+	if limit == 0 || limit > len(values) {
+		limit = len(values)
+	}
+	out := make([]string, 0, limit)
 	for i, v := range values {
+		if len(out) == limit {
+			break
+		}
 		if i%valuePortion == 0 && ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -433,7 +440,8 @@ type refList struct {
 // portion is where some of the distances begin, so that a search need not read all before them.
 type portion struct {
 	before promstorage.SeriesRef // The last series before it.
-	at     int
+	at     uint32
+	count  uint32 // Of the series before it.
 }
 
 // portionBytes is the size of a portion from which the next one begins.
@@ -441,14 +449,35 @@ const portionBytes = 128
 
 func (l refList) empty() bool { return l.last == 0 }
 
+// lastPortion returns the portion that series are added to.
+func (l *refList) lastPortion() portion {
+	if n := len(l.portions); n > 0 {
+		return l.portions[n-1]
+	}
+	return portion{}
+}
+
+// continuationBits are the bits of eight bytes that are set unless the byte ends a varint.
+const continuationBits = 0x8080808080808080
+
+// len returns the number of series. It counts those of the last portion, because a field would enlarge every value's list.
+func (l *refList) len() int {
+	last := l.lastPortion()
+	rest := l.distances[last.at:]
+	n := int(last.count) + len(rest)
+	for ; len(rest) >= 8; rest = rest[8:] {
+		n -= bits.OnesCount64(binary.LittleEndian.Uint64(rest) & continuationBits)
+	}
+	for _, b := range rest {
+		n -= int(b >> 7)
+	}
+	return n
+}
+
 // add puts a series at the end.
 func (l *refList) add(ref promstorage.SeriesRef) {
-	begin := 0
-	if n := len(l.portions); n > 0 {
-		begin = l.portions[n-1].at
-	}
-	if len(l.distances)-begin >= portionBytes {
-		l.portions = append(l.portions, portion{before: l.last, at: len(l.distances)})
+	if len(l.distances)-int(l.lastPortion().at) >= portionBytes {
+		l.portions = append(l.portions, portion{before: l.last, at: uint32(len(l.distances)), count: uint32(l.len())})
 	}
 	if len(l.distances) == cap(l.distances) {
 		l.distances = slices.Grow(l.distances, max(8, len(l.distances))) // append copies long lists four times as often.
@@ -507,17 +536,41 @@ func (it *refIterator) Seek(ref promstorage.SeriesRef) bool {
 	if it.at >= ref {
 		return true
 	}
+	if ref > it.list.last {
+		it.at, it.next = 0, len(it.list.distances)
+		return false
+	}
+	if it.Next() && it.at < ref {
+		it.skipPortions(ref)
+	}
+	for it.at != 0 && it.at < ref {
+		it.skipShortDistances(ref)
+		it.Next()
+	}
+	return it.at != 0
+}
+
+// skipPortions moves ahead to the portion that would have ref.
+func (it *refIterator) skipPortions(ref promstorage.SeriesRef) {
 	portions := it.list.portions
 	i := sort.Search(len(portions), func(i int) bool { return portions[i].before >= ref }) - 1
-	if i >= 0 && portions[i].at > it.next {
-		it.at, it.next = portions[i].before, portions[i].at
+	if i >= 0 && int(portions[i].at) > it.next {
+		it.at, it.next = portions[i].before, int(portions[i].at)
 	}
-	for it.Next() {
-		if it.at >= ref {
-			return true
+}
+
+// skipShortDistances passes series before ref, eight at a time, for as long as their distances are single bytes.
+func (it *refIterator) skipShortDistances(ref promstorage.SeriesRef) {
+	const evenBytes = 0x00ff00ff00ff00ff
+	for rest := it.list.distances[it.next:]; len(rest) >= 8; rest = rest[8:] {
+		word := binary.LittleEndian.Uint64(rest)
+		pairs := word&evenBytes + word>>8&evenBytes
+		sum := promstorage.SeriesRef(pairs * 0x0001000100010001 >> 48) // The top 16 bits of the product are the sum of all four pairs.
+		if word&continuationBits != 0 || it.at+sum >= ref {
+			return
 		}
+		it.at, it.next = it.at+sum, it.next+8
 	}
-	return false
 }
 
 func (it *refIterator) At() promstorage.SeriesRef { return it.at }

@@ -98,6 +98,9 @@ func TestRefList(t *testing.T) {
 		if got := slices.Collect(list.all()); !slices.Equal(got, want) {
 			t.Fatalf("%v, want %v", got, want)
 		}
+		if list.len() != len(want) || before.len() != len(wantBefore) {
+			t.Fatalf("the lengths are %d and %d, want %d and %d", list.len(), before.len(), len(want), len(wantBefore))
+		}
 		its := [2]index.Postings{list.iterator(), index.NewListPostings(want)}
 		for more := true; more; {
 			to, next := its[1].At()+promstorage.SeriesRef(rng.Uint64N(most*uint64(1+rng.IntN(500)))), rng.IntN(2) == 0

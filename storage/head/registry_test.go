@@ -141,7 +141,7 @@ func TestMatch(t *testing.T) {
 		t.Errorf("matched %s", got)
 	}
 	odd := func(id uint64) bool { return tenant.byID.Get(id).Labels.Get("even") == "false" }
-	values, err := tenant.LabelValues(context.Background(), "n", odd)
+	values, err := tenant.LabelValues(context.Background(), "n", 0, odd)
 	slices.Sort(values)
 	if got := strings.Join(values, ""); err != nil || got != "13579" {
 		t.Errorf("values %s, %v", got, err)

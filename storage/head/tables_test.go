@@ -41,13 +41,13 @@ func TestLabelValues(t *testing.T) {
 		})
 		for range 2 {
 			for name, values := range want {
-				if got, err := m.LabelValues(t.Context(), name); err != nil || !slices.Equal(got, values) {
+				if got, err := m.LabelValues(t.Context(), name, 0); err != nil || !slices.Equal(got, values) {
 					t.Fatalf("%d series: %s has %v, %v, want %v", i+1, name, got, err, values)
 				}
 			}
 		}
 		for n := range 5 { // They must not pile up.
-			if got, err := m.LabelValues(t.Context(), fmt.Sprint("none ", n)); err != nil || len(got) > 0 {
+			if got, err := m.LabelValues(t.Context(), fmt.Sprint("none ", n), 0); err != nil || len(got) > 0 {
 				t.Fatalf("values of a label that no series has: %v, %v", got, err)
 			}
 		}

@@ -86,7 +86,7 @@ func memoryHits(ctx context.Context, view *head.View, remote [][]MemorySeries, t
 func registryHits(ctx context.Context, known *head.Index, generations []*head.Tenant, q series.Query) ([]hit, error) {
 	memory := budget.NewTally(ctx)
 	defer memory.Release()
-	found, err := matchingSeries(ctx, known, q.Matchers, memory)
+	found, err := matchingSeries(ctx, known, generations, &q, memory)
 	if err == nil && (!q.Unsorted || len(found) <= sortUpTo) {
 		err = presort(ctx, known, found, q)
 	}
@@ -106,10 +106,15 @@ func registryHits(ctx context.Context, known *head.Index, generations []*head.Te
 
 const pointerBytes = 8
 
-// matchingSeries adds the memory of its result to a tally.
-func matchingSeries(ctx context.Context, known *head.Index, matchers []*promlabels.Matcher, memory *budget.Tally) (found []*head.Series, err error) {
+// matchingSeries adds the memory of its result to a tally. If the query needs only a limited number of label sets, it stops
+// when that many series have samples in the range.
+func matchingSeries(ctx context.Context, known *head.Index, generations []*head.Tenant, q *series.Query, memory *budget.Tally) (found []*head.Series, err error) {
 	var refused error
-	err = known.Search(ctx, matchers, func(s *head.Series) (more bool) {
+	limited := q.NoSamples && q.Limit > 0
+	err = known.Search(ctx, q.Matchers, func(s *head.Series) (more bool) {
+		if limited && !meetsInAny(generations, s, q) {
+			return true
+		}
 		if len(found) == cap(found) {
 			size := max(2*len(found), 16) // append copies long lists four times as often.
 			if refused = memory.GrowTo(int64(size) * pointerBytes); refused != nil {
@@ -118,9 +123,20 @@ func matchingSeries(ctx context.Context, known *head.Index, matchers []*promlabe
 			found = append(make([]*head.Series, 0, size), found...)
 		}
 		found = append(found, s)
-		return true
+		return !limited || len(found) < q.Limit
 	})
 	return found, errors.Join(err, refused)
+}
+
+// meetsInAny reports whether hitsIn returns a hit for a series.
+func meetsInAny(generations []*head.Tenant, s *head.Series, q *series.Query) bool {
+	return slices.ContainsFunc(generations, func(m *head.Tenant) bool {
+		if m == nil {
+			return false
+		}
+		ms := m.Series(s)
+		return ms != nil && ms.Meets(q.MinT, q.MaxT)
+	})
 }
 
 // presort sorts the series if the index knows their order, or if joinHits will not sort them.

@@ -1,10 +1,8 @@
 package read
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -20,7 +18,7 @@ import (
 
 // LabelNames implements series.Source from indexes alone.
 func (r *Reader) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
-	lists, err := r.eachIndex(ctx, t, q, labelNamesLookup(ctx))
+	lists, err := r.eachIndex(ctx, t, q, "")
 	if err != nil {
 		return nil, fmt.Errorf("label names: %w", err)
 	}
@@ -29,62 +27,40 @@ func (r *Reader) LabelNames(ctx context.Context, t series.Tenant, q series.Query
 
 // LabelValues implements series.Source from indexes alone.
 func (r *Reader) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
-	lists, err := r.eachIndex(ctx, t, q, labelValuesLookup(ctx, name))
+	lists, err := r.eachIndex(ctx, t, q, name)
 	if err != nil {
 		return nil, fmt.Errorf("values of label %q: %w", name, err)
 	}
 	return upTo(mergeStrings(lists), q.Limit), nil
 }
 
-// labelQuestions is one question, put to whole memories, to files, and to single
-// series where only some of them count.
-type labelQuestions struct {
-	name   string // Of the label whose values are asked for; "": names are.
-	memory func(*head.Tenant) ([]string, error)
-	series func(ls promlabels.Labels, add func(string))
-}
-
-func labelNamesLookup(ctx context.Context) labelQuestions {
-	return labelQuestions{
-		memory: func(m *head.Tenant) ([]string, error) { return m.LabelNames(ctx) },
-		series: func(ls promlabels.Labels, add func(string)) { ls.Range(func(l promlabels.Label) { add(l.Name) }) },
-	}
-}
-
-func labelValuesLookup(ctx context.Context, name string) labelQuestions {
-	return labelQuestions{
-		name:   name,
-		memory: func(m *head.Tenant) ([]string, error) { return m.LabelValues(ctx, name) },
-		series: func(ls promlabels.Labels, add func(string)) {
-			if v := ls.Get(name); v != "" {
-				add(v)
-			}
-		},
-	}
-}
-
 // eachIndex asks every generation that has samples in the range, then every file
-// that may have matching series, and returns their answers, each sorted.
-func (r *Reader) eachIndex(ctx context.Context, t series.Tenant, q series.Query, ask labelQuestions) ([][]string, error) {
+// that may have matching series, and returns their answers, each sorted. name is the label whose values
+// are needed, or "" for label names.
+func (r *Reader) eachIndex(ctx context.Context, t series.Tenant, q series.Query, name string) ([][]string, error) {
 	var theirs [][]string
 	view, snapshot, err := r.from.View(ctx, t, head.NeedSamples(q.MinT, q.MaxT), func() (err error) {
-		theirs, err = r.from.Shards.Labels(ctx, t, ask.name, q)
+		theirs, err = r.from.Shards.Labels(ctx, t, name, q)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	defer view.Close()
-	inMemory, release, err := ask.inView(ctx, view, t, q)
+	inMemory, release, err := labelsInView(ctx, view, t, name, q)
 	defer release() // The caller reserves what it keeps.
 	if err != nil {
 		return nil, err
 	}
-	inFiles, err := r.labelsInFiles(ctx, snapshot, t, ask.name, q)
+	unflushed := mergeStrings(slices.Concat(inMemory, theirs))
+	if q.Limit > 0 && len(unflushed) >= q.Limit {
+		return [][]string{unflushed}, nil
+	}
+	inFiles, err := r.labelsInFiles(ctx, snapshot, t, name, q)
 	if err != nil {
 		return nil, err
 	}
-	return append(slices.Concat(inMemory, theirs), inFiles), nil
+	return [][]string{unflushed, inFiles}, nil
 }
 
 // labelsInFiles returns the sorted values of a label, or the label names if name is "". With a limit, it stops at the newest
@@ -145,9 +121,9 @@ func cutsFile(mask manifest.Mask, f *manifest.File) bool {
 	return slices.ContainsFunc(mask, func(t *manifest.Tombstone) bool { return t.MinT > f.MinT || t.MaxT < f.MaxT })
 }
 
-// inView returns the result of each generation that has samples in the range. All cores take part. release returns their
+// labelsInView returns the result of each generation that has samples in the range. All cores take part. release returns their
 // memory, and is valid after an error too.
-func (a *labelQuestions) inView(ctx context.Context, view *head.View, t series.Tenant, q series.Query) (lists [][]string, release func(), err error) {
+func labelsInView(ctx context.Context, view *head.View, t series.Tenant, name string, q series.Query) (lists [][]string, release func(), err error) {
 	var generations []*head.Tenant
 	var memory []*budget.Tally
 	for _, g := range view.Generations {
@@ -158,7 +134,7 @@ func (a *labelQuestions) inView(ctx context.Context, view *head.View, t series.T
 	}
 	lists = make([][]string, len(generations))
 	err = work.EachOf(len(generations), func(i int) (err error) {
-		lists[i], err = a.inMemory(ctx, generations[i], q, memory[i])
+		lists[i], err = labelsInGeneration(ctx, generations[i], name, &q, memory[i])
 		return err
 	})
 	release = func() {
@@ -169,33 +145,33 @@ func (a *labelQuestions) inView(ctx context.Context, view *head.View, t series.T
 	return lists, release, err
 }
 
-// The memory for a string of a lookup in memory. Its text belongs to a series.
-const (
-	listedStringBytes    = 32 // In a generation's list, and in the merged one.
-	collectedStringBytes = 96 // The same, and in a set.
-)
+// listedStringBytes is the memory for a string in a generation's list, and in the merged one. Its text belongs to a series.
+const listedStringBytes = 32
 
-// inMemory uses the label index of a generation if it can. That index is fast, but knows neither matchers nor times.
-func (a *labelQuestions) inMemory(ctx context.Context, m *head.Tenant, q series.Query, memory *budget.Tally) ([]string, error) {
+// labelsInGeneration returns the sorted values of a label, or the label names if name is "".
+func labelsInGeneration(ctx context.Context, m *head.Tenant, name string, q *series.Query, memory *budget.Tally) ([]string, error) {
 	minT, maxT := m.TimeRange()
-	if len(q.Matchers) == 0 && nearRange(minT, maxT, &q) {
-		if err := memory.Add(int64(m.Known().CountLabels(a.name)) * listedStringBytes); err != nil {
-			return nil, err
+	if len(q.Matchers) > 0 || !nearRange(minT, maxT, q) {
+		if name == "" {
+			return m.MatchingNames(ctx, q, memory)
 		}
-		return a.memory(m)
+		return m.MatchingValues(ctx, name, q, memory)
 	}
-	found := map[string]struct{}{}
-	add := func(s string) { found[s] = struct{}{} }
-	err := eachInGeneration(ctx, m, q.Matchers, func(ms *head.Chunks) error {
-		if ms.Meets(q.MinT, q.MaxT) {
-			a.series(ms.Labels(), add)
-		}
-		return memory.GrowTo(int64(len(found)) * collectedStringBytes)
-	})
-	if err != nil {
+	count := m.Known().CountLabels(name)
+	if q.Limit > 0 && name != "" {
+		count = min(count, q.Limit)
+	}
+	if err := memory.Add(int64(count) * listedStringBytes); err != nil {
 		return nil, err
 	}
-	return slices.Sorted(maps.Keys(found)), nil
+	if name == "" {
+		return m.LabelNames(ctx)
+	}
+	values, err := m.LabelValues(ctx, name, q.Limit)
+	if q.Limit > 0 && len(values) > q.Limit {
+		values = values[:q.Limit]
+	}
+	return values, err
 }
 
 // upTo returns the first limit strings, or all if limit is 0.
@@ -214,23 +190,5 @@ func mergeStrings(lists [][]string) []string {
 	case 1:
 		return lists[0]
 	}
-	a, b := mergeStrings(lists[:len(lists)/2]), mergeStrings(lists[len(lists)/2:])
-	switch {
-	case len(a) == 0:
-		return b
-	case len(b) == 0:
-		return a
-	}
-	out := make([]string, 0, max(len(a), len(b)))
-	for len(a) > 0 && len(b) > 0 {
-		switch c := cmp.Compare(a[0], b[0]); {
-		case c < 0:
-			out, a = append(out, a[0]), a[1:]
-		case c > 0:
-			out, b = append(out, b[0]), b[1:]
-		default:
-			out, a, b = append(out, a[0]), a[1:], b[1:]
-		}
-	}
-	return append(append(out, a...), b...)
+	return series.MergeStrings(mergeStrings(lists[:len(lists)/2]), mergeStrings(lists[len(lists)/2:]))
 }

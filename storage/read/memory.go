@@ -63,11 +63,7 @@ func ExemplarsInMemory(ctx context.Context, view *head.View, t series.Tenant, se
 
 // LabelsInMemory is Reader.LabelValues without files, or Reader.LabelNames if name is "".
 func LabelsInMemory(ctx context.Context, view *head.View, t series.Tenant, name string, q series.Query) ([]string, error) {
-	ask := labelValuesLookup(ctx, name)
-	if name == "" {
-		ask = labelNamesLookup(ctx)
-	}
-	lists, _, err := ask.inView(ctx, view, t, q)
+	lists, _, err := labelsInView(ctx, view, t, name, q)
 	if err != nil {
 		return nil, err
 	}

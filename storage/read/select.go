@@ -48,6 +48,9 @@ func (r *Reader) findSeries(ctx context.Context, t series.Tenant, q series.Query
 	if err != nil {
 		return err
 	}
+	if q.NoSamples && q.Limit > 0 && hasSeries(inMemory, q.Limit) {
+		return set.merge(ctx, nil, inMemory)
+	}
 	files := snapshot.Files(t, manifest.Samples, q.MinT, q.MaxT, q.Matchers...)
 	kinds := []manifest.Kind{manifest.Samples}
 	switch {
@@ -183,7 +186,14 @@ func (s *seriesSet) openFiles(ctx context.Context, snapshot *manifest.Snapshot, 
 
 // hasSeries reports whether the lists have at least n different series.
 func hasSeries(lists [][]hit, n int) bool {
-	seen := map[series.Identity]struct{}{}
+	hits := 0
+	for _, list := range lists {
+		hits += len(list)
+	}
+	if hits < n {
+		return false
+	}
+	seen := make(map[series.Identity]struct{}, n)
 	for _, list := range lists {
 		for i := range list {
 			seen[list[i].identity()] = struct{}{}
