@@ -280,6 +280,8 @@ type checker struct {
 	relations map[string]bool // Names that may stand for a whole table, folded.
 	uses      []*use          // Of tables, as opposed to subqueries and functions.
 	edits     []edit
+
+	selections map[uintptr]*selection // By the identity of their node.
 }
 
 // cte is a name made by WITH, and those made before it.
@@ -302,6 +304,7 @@ type place struct {
 	sel     *selection // nil outside of any SELECT.
 	defines *derived   // What the next query is the definition of, if anything.
 	frozen  bool
+	padded  bool
 	opaque  bool
 	depth   int
 }

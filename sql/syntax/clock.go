@@ -18,7 +18,8 @@ import (
 //   - A continuous one only shifts the clock, by intervals and time zones. If each shift is a multiple of a tick, the
 //     expression jumps only at ticks, and in between it stays within one tick of an evaluated value.
 //   - A stepwise one uses the clock only by truncating a continuous expression to a minute or more, as current_date does. It is
-//     constant between ticks, whatever it computes from there.
+//     constant between ticks, whatever it computes from there. A bucket without an origin counts as such a truncation if its
+//     width is a multiple of a tick.
 
 // Clock describes what now() can be for a statement.
 type Clock struct {
@@ -106,7 +107,7 @@ func replaceClock(n Node) object {
 type movement struct {
 	atTick     Node // The expression for a row of ticks.
 	continuous bool
-	aligned    []Node // The results of its shifts, which must be multiples of a tick.
+	aligned    []Node // The results of its shifts and the widths of its buckets, which must be multiples of a tick.
 }
 
 // followsClock reports whether an expression without columns is constant, continuous or stepwise.
@@ -174,6 +175,12 @@ func (p Params) stepwise(v any, aligned *[]Node) bool {
 		if shifts, continuous := p.shifts(p.truncatesTicks(v)); continuous {
 			*aligned = append(*aligned, shifts...)
 			return true
+		}
+		if args := Node(v).Nodes("children"); isCall(v, 2, bucketFunctions...) && !usesTick(args[0]) {
+			if shifts, continuous := p.shifts(args[1]); continuous {
+				*aligned = append(append(*aligned, shifts...), afterEpoch(args[0]))
+				return true
+			}
 		}
 		for _, child := range v {
 			if !p.stepwise(child, aligned) {

@@ -108,7 +108,9 @@ func (w timeWriter) truncatedCondition(around time.Time) string {
 }
 
 func (w timeWriter) converted(e string) string {
-	return w.pick(e+"::DATE", e+"::"+w.pick("TIMESTAMP", "TIMESTAMPTZ"), "date_trunc('day', "+e+")",
+	bucket := "time_bucket('" + w.pick("700 ms", "7 s", "90 s", "5 hours", "1 day", "1 week", "1 month") + "', " + e +
+		w.pick("", "", "", ", TIMESTAMPTZ '2001-02-03 04:05:06.5'", ", DATE '2040-01-31'", ", INTERVAL 1 MONTH", ", 'America/Adak'") + ")"
+	return w.pick(bucket, bucket, e+"::DATE", e+"::"+w.pick("TIMESTAMP", "TIMESTAMPTZ"), "date_trunc('day', "+e+")",
 		"date_trunc('"+w.pick("second", "minute", "HOURS", "week", "month", "quarter", "year", "decade")+"', "+e+")",
 		"("+e+" AT TIME ZONE '"+w.pick("UTC", "Pacific/Kiritimati", "America/Adak")+"')")
 }

@@ -389,11 +389,18 @@ func (c *checker) join(n Node, s shape, p place) error {
 		left.frozen = left.frozen || n.Str("join_type") != "INNER" && n.Str("join_type") != "LEFT"
 	case "POSITIONAL":
 		left.frozen, right.frozen = true, true
+		left.padded, right.padded = true, true
 	default:
 		return ErrorAt(n.Position(), "unknown kind of join %q", kind)
 	}
 	switch kind := n.Str("join_type"); kind {
-	case "INNER", "LEFT", "RIGHT", "FULL":
+	case "INNER":
+	case "LEFT":
+		right.padded = true
+	case "RIGHT":
+		left.padded = true
+	case "FULL":
+		left.padded, right.padded = true, true
 	case "SEMI", "ANTI":
 		right.frozen = true
 	default:
@@ -469,6 +476,9 @@ func (c *checker) query(n Node, p place) error {
 		return ErrorAt(-1, "unknown kind of query %q", n.Str("type"))
 	}
 	defines := p.defines
+	if defines != nil && defines.isUnion {
+		defines = defines.addBranch()
+	}
 	p.defines, p.opaque = nil, false
 	var err error
 	if p.ctes, err = c.with(n, p); err != nil {
@@ -481,6 +491,7 @@ func (c *checker) query(n Node, p place) error {
 			return ErrorAt(-1, "the statement has more than %d SELECTs", maxSelects)
 		}
 		p.sel = &selection{node: n, defines: defines}
+		c.selections[n.identity()] = p.sel
 		if defines != nil {
 			defines.selection = p.sel
 		}
@@ -488,10 +499,13 @@ func (c *checker) query(n Node, p place) error {
 		c.setops++
 		p.sel = nil
 		what = "a set operation"
+		if defines != nil && concatenates(n) {
+			defines.isUnion, p.defines = true, defines
+		}
 	case "RECURSIVE_CTE_NODE":
 		return c.recursive(n, s, p)
 	}
-	p.frozen = false
+	p.frozen, p.padded = false, false
 	return c.fields(n, what, s, queryFields, p)
 }
 

@@ -117,7 +117,7 @@ func TestTables(t *testing.T) {
 		{"select 1 from t where time < '1970-01-02' union all select 1 from t where time between '1970-01-05' and '1970-01-06'", ".t(time) to 432000000"},
 		{"with c as (select 1 from t where job = 'a') select 1 from c where job = 'x'", ".t(job) job=a"},
 		// Joins.
-		{"select 1 from t join u on t.a = u.a and t.a = 'y' where t.job = 'a' and u.job = 'b' and k = 'c'", ".t(a job k t u) job=a\n.u(a job k t u) job=b"},
+		{"select 1 from t join u on t.a = u.a and t.a = 'y' where t.job = 'a' and u.job = 'b' and k = 'c'", ".t(a job k t u) job=a a=y\n.u(a job k t u) job=b"},
 		{"select 1 from t full join u using (a) where t.job = 'a' and u.job = 'b' and a = 'x'", ".t(a job t u) job=a\n.u(a job t u) job=b"},
 		{"select 1 from t asof join u on t.time >= u.time where t.job = 'a' and u.job = 'b'", ".t(job t time u) job=a\n.u(job t time u)"},
 		{"select 1 from (t positional join u) cross join v where t.job = 'a' and u.job = 'b' and v.job = 'c'", ".t(job t u v)\n.u(job t u v)\n.v(job t u v) job=c"},

@@ -32,9 +32,18 @@ func tryNode(n object) object {
 
 // ifTypeNode is CASE WHEN typeof(n) IN (kinds) THEN then ELSE otherwise END.
 func ifTypeNode(n object, kinds []string, then, otherwise object) object {
-	children := []any{callNode("typeof", n)}
+	var names []object
 	for _, kind := range kinds {
-		children = append(children, textNode(kind))
+		names = append(names, textNode(kind))
+	}
+	return ifInNode(callNode("typeof", n), names, then, otherwise)
+}
+
+// ifInNode is CASE WHEN n IN (values) THEN then ELSE otherwise END.
+func ifInNode(n object, values []object, then, otherwise object) object {
+	children := []any{n}
+	for _, value := range values {
+		children = append(children, value)
 	}
 	when := object{"class": "OPERATOR", "type": "COMPARE_IN", "children": children}
 	return object{"class": "CASE", "type": "CASE_EXPR", "case_checks": []any{object{"when_expr": when, "then_expr": then}}, "else_expr": otherwise}

@@ -1,6 +1,7 @@
 package syntax
 
 import (
+	"maps"
 	"slices"
 )
 
@@ -9,14 +10,16 @@ import (
 //
 // Constraints move from the outside in:
 //
-//  1. A SELECT needs the rows that satisfy its WHERE clause. If each of its result rows depends on only one row of FROM, it
-//     also inherits what its readers need.
-//  2. An equality in a join copies a constraint to the other side, if rows of that side matter only when they have a match.
-//  3. Each use passes the constraints on its columns to the table or subquery that it reads, unless it is frozen. With several
+//  1. A SELECT needs the rows that satisfy its WHERE clause. If each of its result rows depends on only one row or one group
+//     of FROM, it also inherits what its readers need. So does each branch of UNION ALL.
+//  2. A condition in ON constrains the sides of the join whose rows matter only when they have a match.
+//  3. An equality in a join or in WHERE copies a constraint to the other side, if the same holds for that side.
+//  4. Each use passes the constraints on its columns to the table or subquery that it reads, unless it is frozen. With several
 //     uses, a row is needed if any of them needs it.
 //
 // Leaving a row out of an outer join can produce a row of NULLs in its place. A SELECT with a join therefore uses only the
-// constraints that reject NULL.
+// constraints that reject NULL. After the clause that it comes from, such a constraint holds for every row in which its column
+// is not NULL. So any equality may copy it, also one in an enclosing join.
 
 // Schema returns the SQL type of a table's column, or "" if there is no such column. known is false if it cannot tell.
 type Schema func(t *Table, column string) (kind string, known bool)
@@ -35,12 +38,17 @@ type pruner struct {
 	resolved bool
 
 	aliases     map[string]bool // All that the statement defines, in lower case.
+	rollsUp     bool            // It may have ROLLUP, CUBE or GROUPING SETS.
 	limits      map[limitKey]*timeLimit
-	boundsBytes int // The size of the expressions that were added to BoundsQuery.
+	widths      map[expressionKey]*boundValue // Of buckets.
+	boundsBytes int                           // The size of the expressions that were added to BoundsQuery.
 }
 
 func newPruner(c *checker, root Node) *pruner {
-	p := &pruner{checker: c, aliases: map[string]bool{}, limits: map[limitKey]*timeLimit{}}
+	p := &pruner{
+		checker: c, aliases: map[string]bool{}, rollsUp: c.groupingWord(),
+		limits: map[limitKey]*timeLimit{}, widths: map[expressionKey]*boundValue{},
+	}
 	every(root, func(n Node) bool {
 		for _, name := range definedNames(n) {
 			p.aliases[Fold(name)] = true
@@ -92,6 +100,9 @@ type analysis struct {
 	columns  map[columnKey]*column
 	needed   map[*selection]map[*use]needs
 	shadowed map[string]bool // The keywords, such as current_date, that may be a column or an alias instead.
+
+	neededOfQuery map[*derived]needs
+	results       map[*derived]result
 }
 
 func (a *analysis) spend(steps int) bool {
@@ -99,8 +110,11 @@ func (a *analysis) spend(steps int) bool {
 	return a.steps <= maxAnalysisSteps
 }
 
-func (p *pruner) setFilters() {
-	a := &analysis{pruner: p, columns: map[columnKey]*column{}, needed: map[*selection]map[*use]needs{}, shadowed: map[string]bool{}}
+func (p *pruner) newAnalysis() *analysis {
+	a := &analysis{
+		pruner: p, columns: map[columnKey]*column{}, needed: map[*selection]map[*use]needs{}, shadowed: map[string]bool{},
+		neededOfQuery: map[*derived]needs{}, results: map[*derived]result{},
+	}
 	for word := range all().MovingWord {
 		hasColumn := func(t Table) bool {
 			kind, _ := p.schema(&t, word)
@@ -108,6 +122,11 @@ func (p *pruner) setFilters() {
 		}
 		a.shadowed[word] = p.names[word] && (p.aliases[word] || slices.ContainsFunc(p.st.Tables, hasColumn))
 	}
+	return a
+}
+
+func (p *pruner) setFilters() {
+	a := p.newAnalysis()
 	for i := range p.st.Tables {
 		t := &p.st.Tables[i]
 		t.Filter = a.neededBy(t.uses).filter()
@@ -126,26 +145,39 @@ func (a *analysis) neededBy(uses []*use) needs {
 	return anyOf(alternatives)
 }
 
+// neededOf returns what is needed of the result of a query.
+func (a *analysis) neededOf(query *derived) needs {
+	required, done := a.neededOfQuery[query]
+	switch {
+	case done:
+	case query.union != nil:
+		required = a.neededOfBranch(query)
+	default:
+		required = a.neededBy(query.readers)
+	}
+	a.neededOfQuery[query] = required
+	return required
+}
+
 // neededIn returns what each use in a SELECT needs of the table or subquery that it reads.
 func (a *analysis) neededIn(s *selection) map[*use]needs {
 	if s.from == nil || s.node["sample"] != nil {
 		return nil
 	}
 	required := a.where(s)
-	if s.defines != nil && s.passesRows() {
-		required.requireAll(a.neededBy(s.defines.readers))
+	a.inherit(s, required)
+	if hasJoin := s.from.use == nil; hasJoin {
+		// This comes first, because a NULL that WHERE accepts is not rejected by the condition of an outer join.
+		maps.DeleteFunc(required, func(_ *column, c constraint) bool { return !c.rejectsNull })
+		a.joinConditions(s, s.from, required)
 	}
-	keys := joinKeys{equal: map[*column][]*column{}, partitions: map[*column]bool{}}
+	var keys joinKeys
 	if a.resolved && len(required) > 0 {
-		a.findKeys(s.from, keys)
+		keys = a.keysOf(s)
 	}
 	byUse := map[*use]needs{}
-	hasJoin := s.from.use == nil
 	for _, constrained := range required.columns() {
 		c := required[constrained]
-		if hasJoin && !c.rejectsNull {
-			continue
-		}
 		for _, col := range keys.reachable(constrained) {
 			if !a.spend(c.cost()) {
 				return byUse
@@ -162,17 +194,70 @@ func (a *analysis) neededIn(s *selection) map[*use]needs {
 	return byUse
 }
 
+// inherit adds what the readers of a SELECT need, if it may leave out the other rows.
+func (a *analysis) inherit(s *selection, required needs) {
+	if s.defines == nil || !s.passesRows() && !a.passesGroups(s) {
+		return
+	}
+	inherited := a.neededOf(s.defines)
+	for _, col := range inherited.columns() {
+		if roundedHere := col.use == nil; roundedHere {
+			required.require(col.source, inherited[col])
+		} else {
+			required.require(col, inherited[col])
+		}
+	}
+}
+
 // passesRows reports whether leaving out a row of FROM affects only the result rows that are made of it. An aggregate without
 // GROUP BY needs no check, because such a SELECT cannot pass a column on.
-func (s *selection) passesRows() bool {
+func (s *selection) passesRows() bool { return !grouped(s.node) && s.independentRows() }
+
+// independentRows reports whether no clause of a SELECT looks at several rows of its result, other than to sort them.
+func (s *selection) independentRows() bool {
 	onlySorts := !slices.ContainsFunc(s.node.Nodes("modifiers"), func(m Node) bool { return m.Str("type") != "ORDER_MODIFIER" })
-	return onlySorts && !grouped(s.node) && !s.windowed
+	return onlySorts && !s.windowed
+}
+
+// passesGroups reports whether leaving out a row of FROM affects only the result row of its group. DuckDB rejects a select list
+// in which a traced column could differ within a group. So a group that is needed keeps all of its rows, and the readers discard
+// the others, whatever is left of them.
+//
+// The last values of a statement's only table are an exception. Their progressive evaluation compares the number of result rows
+// with the number of groups that the Filter selects, so the SELECT itself must apply all conditions of the Filter.
+func (a *analysis) passesGroups(s *selection) bool {
+	mayStopEarly := len(a.uses) == 1 && s.from.use == a.uses[0] && a.lastItems(s.node, a.uses[0], &Last{}) == ""
+	sets, _ := s.node["group_sets"].([]any)
+	return len(sets) <= 1 && !a.rollsUp && s.independentRows() && !mayStopEarly
 }
 
 // where returns what the WHERE clause of a SELECT requires.
-func (a *analysis) where(s *selection) needs {
+func (a *analysis) where(s *selection) needs { return a.clause(s, s.node.Node("where_clause")) }
+
+// joinConditions adds what the ON clauses in from require. A side whose rows are returned without a match is not constrained.
+// Nor is either side of ASOF, where a condition takes part in choosing the nearest row.
+func (a *analysis) joinConditions(s *selection, from *fromItem, required needs) {
+	if from.use != nil || from.frozen {
+		return
+	}
+	a.joinConditions(s, from.left, required)
+	a.joinConditions(s, from.right, required)
+	matched := map[string]*fromItem{"INNER": from, "LEFT": from.right, "RIGHT": from.left}[from.join.Str("join_type")]
+	if matched == nil || from.join.Str("ref_type") != "REGULAR" {
+		return
+	}
+	found := a.clause(&selection{node: s.node, from: from}, from.join.Node("condition")) // It sees only the two sides.
+	for _, col := range found.columns() {
+		if c := found[col]; c.rejectsNull && a.contains(matched, col.use) && a.spend(c.cost()) {
+			required.require(col, c)
+		}
+	}
+}
+
+// clause returns what the condition of a WHERE or ON clause requires.
+func (a *analysis) clause(s *selection, condition Node) needs {
 	required := needs{}
-	for _, n := range conjuncts(s.node.Node("where_clause")) {
+	for _, n := range conjuncts(condition) {
 		found := a.condition(s, n, true)
 		if len(found) == 0 && a.resolved {
 			found = a.otherConditions(s, n)
@@ -235,6 +320,22 @@ func (k joinKeys) reachable(from *column) []*column {
 		}
 	}
 	return found
+}
+
+// keysOf returns the equalities of a SELECT. One in WHERE is like that of an inner join, because it also rejects a row of NULLs.
+func (a *analysis) keysOf(s *selection) joinKeys {
+	keys := joinKeys{equal: map[*column][]*column{}, partitions: map[*column]bool{}}
+	a.findKeys(s.from, keys)
+	for _, n := range conjuncts(s.node.Node("where_clause")) {
+		if n.Str("type") != "COMPARE_EQUAL" {
+			continue
+		}
+		x, y := a.resolve(s.from, n.Node("left")), a.resolve(s.from, n.Node("right"))
+		if x.isLabel() && y.isLabel() || x.isTime() && y.isTime() {
+			keys.equal[x], keys.equal[y] = append(keys.equal[x], y), append(keys.equal[y], x)
+		}
+	}
+	return keys
 }
 
 // findKeys adds the equalities of the inner and left joins in from.

@@ -101,9 +101,14 @@ func TestPrunedForms(t *testing.T) {
 		"FROM t ASOF JOIN u USING (job, time)" + march + " AND job = 'a' AND u.k = 'b' AND u.time < now()": "t Mar1.. job=a, u job=a",
 		"FROM t ASOF JOIN (FROM u) x USING (time, job) WHERE x.time < now() AND job = 'a'":                 "t job=a, u",
 	} {
-		if got := showFilters(filtersAt(t, lastMinuteOfMarch30, text, withLabels("job", "k"))); got != want {
-			t.Errorf("%s\n got %s\nwant %s", text, got, want)
-		}
+		checkFilters(t, text, want)
+	}
+}
+
+func checkFilters(t *testing.T, text, want string) {
+	t.Helper()
+	if got := showFilters(filtersAt(t, lastMinuteOfMarch30, text, withLabels("job", "k"))); got != want {
+		t.Errorf("%s\n got %s\nwant %s", text, got, want)
 	}
 }
 
@@ -160,7 +165,7 @@ func TestPruningKeepsResultsOfNestedQueries(t *testing.T) {
 	cases, pruned := tier.Size(10, 150, 5000), 0
 	for range cases {
 		w := &queryWriter{timeWriter: timeWriter{rng.IntN, pick}}
-		with := "WITH c AS (" + w.query(0) + ") "
+		with := "WITH period AS (SELECT " + w.moment() + " AS since), c AS (" + w.query(0) + ") "
 		w.hasWith = true
 		text := with + "SELECT count(*) || ' ' || sum(hash(q)) FROM (" + w.query(1+rng.IntN(2)) + ") q"
 		st := filtersAt(t, lastMinuteOfMarch30, text, withLabels("job", "k"))
@@ -197,6 +202,11 @@ type queryWriter struct {
 
 func (w *queryWriter) source(depth int) string {
 	switch {
+	case depth > 0 && w.below(6) == 0:
+		return "((" + w.query(depth-1) + w.pick(") UNION ALL (", ") UNION ALL (", ") UNION ALL BY NAME (", ") EXCEPT ALL (") + w.query(0) + "))"
+	case depth > 0 && w.below(5) == 0:
+		keys := w.pick("ALL", "1, 3, 4", "1, job, k", "1, ROLLUP (job, k)", "CUBE (1, job), k")
+		return "(SELECT " + w.pick("time", "time", "time_bucket('3 s', time)") + " AS time, sum(value) AS value, job, k FROM " + w.source(depth-1) + " GROUP BY " + keys + ")"
 	case depth > 0 && w.below(2) == 0:
 		return "(" + w.query(depth-1) + ")"
 	case w.hasWith && w.below(4) == 0:
@@ -206,18 +216,32 @@ func (w *queryWriter) source(depth int) string {
 	return fmt.Sprint("p", w.tables)
 }
 
+func (w *queryWriter) moment() string {
+	return fmt.Sprintf("TIMESTAMPTZ '1970-01-01 00:00:0%d'", 2+w.below(5))
+}
+
+// comparison writes a condition on one of the columns that column qualifies.
+func (w *queryWriter) comparison(column func(name string) string) string {
+	operand := w.pick(column("time"), column("time"), "time_bucket('2 s', "+column("time")+")")
+	return w.pick(operand+w.pick(" < ", " >= ")+w.pick(w.moment(), w.moment(), "(SELECT since FROM period)"),
+		column(w.pick("job", "k"))+w.pick(" = 'a'", " = 'a'", " IN ('a', 'b')", " <> 'b'", " IS NULL", " IS DISTINCT FROM 'a'", " LIKE 'a%'"))
+}
+
 func (w *queryWriter) query(depth int) string {
 	from, aliases := w.source(depth)+" x", []string{"x."}
 	for _, alias := range []string{"y", "z"}[:max(0, w.below(5)-2)] {
 		left := w.pick(aliases...)
 		kind, right := w.pick("", "", "", "LEFT", "LEFT", "RIGHT", "FULL", "SEMI", "ANTI"), ""
-		on := w.pick("USING (time)", "USING (job)", "USING (time, job, k)", "ON "+left+"time = "+alias+".time", "ON "+alias+".k = "+left+"job")
+		on := w.pick("USING (time)", "USING (job)", "USING (time, job, k)", "ON "+left+"time = "+alias+".time", "ON "+alias+".k = "+left+"job", "ON true")
 		if w.below(5) == 0 { // The times on its right side must be unique, or any of the equal ones is joined.
 			w.tables++
 			kind, right = w.pick("ASOF", "ASOF LEFT"), fmt.Sprintf(w.pick("p%d", "(FROM p%d)"), w.tables)
 			on = w.pick("USING (job, time)", "ON "+left+"k = "+alias+".job AND "+left+"time > "+alias+".time")
 		} else {
 			right = w.source(depth)
+		}
+		if strings.HasPrefix(on, "ON") && w.below(3) > 0 {
+			on += " AND " + w.comparison(func(name string) string { return w.pick(left, alias+".") + name })
 		}
 		from += fmt.Sprintf(" %s JOIN %s %s %s", kind, right, alias, on)
 		if kind != "SEMI" && kind != "ANTI" {
@@ -230,12 +254,13 @@ func (w *queryWriter) query(depth int) string {
 		}
 		return w.pick(aliases...) + name
 	}
-	condition := func() string {
-		return w.pick(column("time")+w.pick(" < ", " >= ")+fmt.Sprintf("'1970-01-01 00:00:0%d'", 2+w.below(5)),
-			column(w.pick("job", "k"))+w.pick(" = 'a'", " = 'a'", " IN ('a', 'b')", " <> 'b'", " IS NULL", " IS DISTINCT FROM 'a'", " LIKE 'a%'"))
-	}
+	condition := func() string { return w.comparison(column) }
 	list := w.pick("*", "*", "*", w.pick(aliases...)+"*", column("k")+" AS job, *", "x.* REPLACE (x.k AS job)", "x.* RENAME (job AS k, k AS job)",
-		column("time")+", x.value, "+column("job")+" AS k, "+column("k")+" AS job", "x.time + INTERVAL 2 SECOND AS time, *", "*, count(*) OVER () AS n")
+		column("time")+", x.value, "+column("job")+" AS k, "+column("k")+" AS job", "x.time + INTERVAL 2 SECOND AS time, *", "*, count(*) OVER () AS n",
+		column("time")+", x.value, "+column("job")+", "+column("k"), column("time")+", x.value, "+column("job")+", "+column("k"))
 	where := w.pick("true", "true", condition(), condition(), condition()+w.pick(" AND ", " OR ")+condition())
+	if len(aliases) > 1 && w.below(3) == 0 {
+		where += " AND " + w.pick(column("time")+" = "+column("time"), column("job")+" = "+column("k"))
+	}
 	return "SELECT " + list + " FROM " + from + " WHERE " + where + w.pick("", "", "", "", "", " ORDER BY ALL", " ORDER BY ALL LIMIT 5")
 }

@@ -19,17 +19,29 @@ type fromItem struct {
 	frozen      bool // See use.frozen.
 }
 
-// derived is a subquery in FROM or a WITH query.
+// contains reports whether a use is a part of the item.
+func (a *analysis) contains(from *fromItem, u *use) bool {
+	if from.use != nil || !a.spend(1) {
+		return from.use == u
+	}
+	return a.contains(from.left, u) || a.contains(from.right, u)
+}
+
+// derived is a subquery in FROM, a WITH query, or a branch of their UNION ALL.
 type derived struct {
 	selection *selection // nil for a set operation or a recursive query.
 	aliases   []string   // The column names after the name of a WITH query.
 	readers   []*use
+
+	isUnion  bool // See concatenates.
+	branches []*derived
+	union    *derived // Of a branch, which has no readers of its own.
 }
 
 // add makes the use of a table reference, and leaves it in s.from for the enclosing join to pick up.
 func (s *selection) add(ref Node, p place) *use {
 	renamed := ref["column_name_alias"] != nil
-	u := &use{ref: ref, from: s, alias: Fold(cmp.Or(ref.Str("alias"), ref.Str("table_name"))), frozen: p.frozen, star: renamed}
+	u := &use{ref: ref, from: s, alias: Fold(cmp.Or(ref.Str("alias"), ref.Str("table_name"))), frozen: p.frozen, padded: p.padded, star: renamed}
 	if !p.opaque { // The tables inside a PIVOT are not visible outside it.
 		s.from = &fromItem{use: u}
 	}
@@ -45,13 +57,30 @@ func (u *use) read(query *derived) {
 // renames reports whether the use has a list of column names, as in t(a, b).
 func (u *use) renames() bool { return u.ref["column_name_alias"] != nil }
 
-// column is a column of a table, or a column of a use that passes one on unchanged. Within one analysis, equal columns are
-// the same pointer. A lookup returns nil if there is certainly no such column, and otherwise untraced if it cannot tell which.
+// columnNames returns the names that the use and its WITH query give to the first columns of a subquery.
+func (u *use) columnNames() []string {
+	aliases := u.ref.Strs("column_name_alias")
+	return append(aliases, u.query.aliases[min(len(aliases), len(u.query.aliases)):]...)
+}
+
+// column is a column of a table, a column that a query computes, or a column of a use that passes one on unchanged. Within one
+// analysis, equal columns are the same pointer. A lookup returns nil if there is certainly no such column, and otherwise untraced
+// if it cannot tell which.
 type column struct {
-	use        *use    // nil for the table's own column.
+	use        *use    // nil for the own column of a table, a function or a query.
 	source     *column // The table's column, or the column inside the subquery.
-	name, kind string  // The name and SQL type in the table.
+	name, kind string  // The name and SQL type in the table. Both are empty if it has a value or is rounded.
 	number     int     // Orders columns by their first mention.
+
+	branches []*column    // Of the own column of a UNION ALL, in place of source.
+	value    Node         // An expression without columns, which it equals in every row.
+	rounded  *roundedTime // It is computed from a time. The ranges of its constraints are those of that time.
+}
+
+// roundedTime is an item of a select list that timeOperand can read, such as time::date.
+type roundedTime struct {
+	in   *selection
+	item Node
 }
 
 var untraced = &column{}
@@ -60,11 +89,14 @@ func (c *column) traced() bool  { return c != nil && c != untraced }
 func (c *column) isTime() bool  { return c.traced() && c.name == "time" }
 func (c *column) isLabel() bool { return c.traced() && c.kind == "VARCHAR" }
 
-// columnKey identifies a column of either a use or a table.
+// columnKey identifies a column of a use, a table or a query.
 type columnKey struct {
 	use   *use
 	table *Table
 	name  string
+
+	query    *derived
+	position int
 }
 
 // resolve returns the column of from that the expression n is. It never returns nil: a name that from does not have is an
@@ -145,11 +177,18 @@ func (a *analysis) columnOf(u *use, name string) *column {
 	case u.opaque:
 	case u.table != nil && !u.renames():
 		c = a.tableColumn(u.table, name)
+	case u.ref.Str("type") == "TABLE_FUNCTION" && !a.mayNameDuplicate(u, name):
+		c = u.functionColumn(name)
 	case u.query != nil && u.query.selection != nil && !a.mayNameDuplicate(u, name):
 		c = a.output(u, name)
+	case u.query != nil && u.query.isUnion && !a.mayNameDuplicate(u, name):
+		c = a.unionOutput(u, name)
+	}
+	if c.traced() && c.value != nil && (u.padded || u.frozen) { // It can be NULL instead.
+		c = untraced
 	}
 	if c.traced() {
-		c = &column{use: u, source: c, name: c.name, kind: c.kind, number: len(a.columns)}
+		c = &column{use: u, source: c, name: c.name, kind: c.kind, value: c.value, rounded: c.rounded, number: len(a.columns)}
 	}
 	a.columns[key] = c
 	return c
@@ -171,6 +210,32 @@ func (a *analysis) tableColumn(t *Table, name string) *column {
 	return a.columns[key]
 }
 
+// functionColumns are the columns of the table functions that always have the same ones.
+var functionColumns = map[string][]string{
+	PromQLPoints:      {"time", "value", "labels", "count", "sum"},
+	PromQLBuckets:     {"time", "labels", "lower", "upper", "count"},
+	PromQLSeries:      {"labels"},
+	"generate_series": {"generate_series"},
+	"range":           {"range"},
+}
+
+// functionColumn looks up a column of a table function. The time of a PromQL result is traced, so that a join can pass its
+// constraint on to a table.
+func (u *use) functionColumn(name string) *column {
+	columns := functionColumns[Fold(u.ref.Node("function").Str("function_name"))]
+	aliases := u.ref.Strs("column_name_alias")
+	kept := columns[min(len(aliases), len(columns)):]
+	switch {
+	case columns == nil || u.ref.Str("with_ordinality") == "WITH_ORDINALITY" || name == u.alias || slices.ContainsFunc(aliases, is(name)):
+		return untraced
+	case !slices.Contains(kept, name):
+		return nil
+	case name == "time":
+		return &column{name: name, kind: "TIMESTAMPTZ"}
+	}
+	return untraced
+}
+
 // mayNameDuplicate reports whether DuckDB may have generated a name. It renames the second x of a subquery to x_1.
 func (a *analysis) mayNameDuplicate(u *use, name string) bool {
 	stem, numbered := strings.CutSuffix(strings.TrimRight(name, "0123456789"), "_")
@@ -179,9 +244,7 @@ func (a *analysis) mayNameDuplicate(u *use, name string) bool {
 
 // output returns the column inside the subquery that u reads under a name. The first item with that name counts.
 func (a *analysis) output(u *use, name string) *column {
-	s := u.query.selection
-	aliases := u.ref.Strs("column_name_alias")
-	aliases = append(aliases, u.query.aliases[min(len(aliases), len(u.query.aliases)):]...)
+	s, aliases := u.query.selection, u.columnNames()
 	items := s.node.Nodes("select_list")
 	if !a.spend(len(items)) {
 		return untraced
@@ -192,14 +255,11 @@ func (a *analysis) output(u *use, name string) *column {
 	for i, item := range items {
 		if item.Str("class") == "STAR" && i >= len(aliases) {
 			if c := a.fromStar(s.from, item, name); c != nil {
-				return c
+				return s.returned(c)
 			}
 			continue
 		}
-		itemName := item.Str("alias")
-		if names := item.Strs("column_names"); itemName == "" && len(names) > 0 {
-			itemName = names[len(names)-1]
-		}
+		itemName := nameOf(item)
 		if i < len(aliases) {
 			itemName = aliases[i]
 		}
@@ -207,10 +267,45 @@ func (a *analysis) output(u *use, name string) *column {
 			return untraced // DuckDB chooses the names.
 		}
 		if Fold(itemName) == name {
-			return a.resolve(s.from, item)
+			return s.returned(a.itemColumn(s, i, item))
 		}
 	}
 	return nil
+}
+
+// nameOf returns the name of an item of a select list, or "" if DuckDB chooses it.
+func nameOf(item Node) string {
+	if names := item.Strs("column_names"); item.Str("alias") == "" && len(names) > 0 {
+		return names[len(names)-1]
+	}
+	return item.Str("alias")
+}
+
+// returned is a column of the select list as the readers of s see it. A grouping set can replace a constant with NULL.
+func (s *selection) returned(c *column) *column {
+	if c.traced() && c.value != nil && grouped(s.node) {
+		return untraced
+	}
+	return c
+}
+
+// itemColumn returns the column that the item at a position of a select list is.
+func (a *analysis) itemColumn(s *selection, position int, item Node) *column {
+	if c := a.resolve(s.from, item); c.traced() {
+		return c
+	}
+	key := columnKey{query: s.defines, position: position}
+	if c, ok := a.columns[key]; ok {
+		return c
+	}
+	c := untraced
+	if value := a.constant(s, item); value != nil {
+		c = &column{value: value, number: len(a.columns)}
+	} else if t := a.timeOperand(s, item); t != nil {
+		c = &column{source: t.column, rounded: &roundedTime{s, item}, number: len(a.columns)}
+	}
+	a.columns[key] = c
+	return c
 }
 
 var plainName = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)

@@ -1,9 +1,9 @@
 package syntax
 
 import (
+	"cmp"
 	"encoding/json"
 	"math"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -65,9 +65,12 @@ func (a *analysis) between(t *timeOperand, lower, upper Node, exclusive bool) ne
 	return needs{t.column: {ranges: Clip(unconstrained().ranges, minT, maxT), rejectsNull: true}}
 }
 
-// timeOperand is the column time inside any number of casts, date_trunc and AT TIME ZONE.
+// timeOperand is the column time or a bucket of it, inside any number of casts, date_trunc and AT TIME ZONE. A part of it can be
+// computed by a subquery.
 type timeOperand struct {
-	column *column
+	in     *selection // Where it is written.
+	column *column    // Of that SELECT.
+	bucket *bucket
 	units  []string // Of the truncations, the outermost first.
 	types  []string // The types that it may have, other than TIMESTAMPTZ.
 	// slack is the most by which time zones can move its value. It is 0 if it is computed in UTC.
@@ -84,37 +87,60 @@ var longest = map[string]int64{
 
 // timeOperand returns nil if n is something else.
 func (a *analysis) timeOperand(s *selection, n Node) *timeOperand {
-	t := &timeOperand{}
-	if a.clock.Zone != "" && n.Str("class") != "COLUMN_REF" {
-		t.slack = zoneSlack
-	}
-	for n.Str("class") != "COLUMN_REF" {
-		unit, truncated := a.params.truncation(n)
-		cast, args := n.Node("cast_type").Str("id"), n.Nodes("children")
-		switch {
-		case truncated != nil:
-			t.units, n = append(t.units, unit), truncated
-		case cast == "TIMESTAMP" || cast == timestampTZ:
-			n = n.Node("child")
-		case isCall(n, 2, "timezone") && isString(args[0], a.params):
-			if a.clock.Zone != "" || Fold(stringOf(args[0], a.params)) != "utc" {
+	t := &timeOperand{in: s}
+	usesZone := false
+	for a.spend(1) {
+		if n.Str("class") == "COLUMN_REF" {
+			col := a.resolve(s.from, n)
+			t.column = cmp.Or(t.column, col)
+			if col.rounded != nil {
+				s, n = col.rounded.in, col.rounded.item
+				continue
+			}
+			if !col.isTime() {
+				return nil
+			}
+			if usesZone && a.clock.Zone != "" {
 				t.slack += zoneSlack
 			}
-			cast, n = "TIMESTAMP", args[1]
-		default:
+			return t
+		}
+		if t.bucket != nil { // A bucket of another type can be rounded again, to that type.
 			return nil
 		}
-		if cast == "DATE" {
-			t.types = []string{"TIMESTAMP", "DATE"}
-		} else if cast == "TIMESTAMP" && t.types == nil {
-			t.types = []string{"TIMESTAMP"}
+		if t.bucket = a.bucket(s, n); t.bucket != nil {
+			usesZone, n = usesZone || t.bucket.origin != nil, n.Nodes("children")[1]
+		} else {
+			usesZone, n = true, a.unwrap(t, n)
+		}
+		if n == nil {
+			break
 		}
 	}
-	t.column = a.resolve(s.from, n)
-	if !t.column.isTime() {
-		return nil
+	return nil
+}
+
+// unwrap adds a cast, date_trunc or AT TIME ZONE to t, and returns its operand. It returns nil if n is something else.
+func (a *analysis) unwrap(t *timeOperand, n Node) (operand Node) {
+	unit, truncated := a.params.truncation(n)
+	cast, args := n.Node("cast_type").Str("id"), n.Nodes("children")
+	switch {
+	case truncated != nil:
+		t.units, operand = append(t.units, unit), truncated
+	case cast == "TIMESTAMP" || cast == timestampTZ:
+		operand = n.Node("child")
+	case isCall(n, 2, "timezone") && isString(args[0], a.params):
+		if a.clock.Zone != "" || Fold(stringOf(args[0], a.params)) != "utc" {
+			t.slack += zoneSlack
+		}
+		cast, operand = "TIMESTAMP", args[1]
 	}
-	return t
+	if cast == "DATE" {
+		t.types = []string{"TIMESTAMP", "DATE"}
+	} else if cast == "TIMESTAMP" && t.types == nil {
+		t.types = []string{"TIMESTAMP"}
+	}
+	return operand
 }
 
 // isCall reports whether n calls one of the functions, with a number of positional arguments.
@@ -152,12 +178,12 @@ func (p Params) truncation(n Node) (unit string, x Node) {
 // earliest returns a time before which t is less than from.
 func (t *timeOperand) earliest(from int64) int64 {
 	if t.slack > 0 {
-		return from - t.slack
+		return t.bucket.earliest(from - t.slack)
 	}
 	for _, unit := range t.units {
 		from = nextUnit(unit, from-1)
 	}
-	return from
+	return t.bucket.earliest(from)
 }
 
 // latest returns a time after which t is greater than to.
@@ -169,7 +195,7 @@ func (t *timeOperand) latest(to int64) int64 {
 			to = nextUnit(unit, to) - 1
 		}
 	}
-	return to + t.slack
+	return t.bucket.latest(to + t.slack)
 }
 
 // nextUnit returns the first start of a unit after a time, in UTC.
@@ -188,8 +214,8 @@ type timeLimit struct {
 }
 
 type limitKey struct {
-	expression uintptr // The identity of a node of the parse tree.
-	lower      bool
+	expressionKey
+	lower bool
 }
 
 // maxAdjustable is about 70,000 years. Adjusting a time beyond it, such as infinity, could overflow.
@@ -197,16 +223,17 @@ const maxAdjustable = math.MaxInt64 / 4
 
 // limit returns the least (lower) or greatest value of an expression that t is compared with, if that is known yet.
 func (a *analysis) limit(t *timeOperand, e Node, lower bool) (microseconds int64, ok bool) {
-	if e == nil {
+	inlined := a.constant(t.in, e)
+	if inlined == nil {
 		return 0, false
 	}
-	key := limitKey{reflect.ValueOf(e).Pointer(), lower}
+	key := limitKey{keyOf(e, inlined), lower}
 	l, seen := a.limits[key]
 	if !seen {
-		l = a.newLimit(t, e, lower)
+		l = a.newLimit(t, inlined, lower)
 		a.limits[key] = l
 	}
-	if l == nil || l.value.known == nil {
+	if l == nil || !a.measure(t.bucket) || l.value.known == nil {
 		return 0, false
 	}
 	misaligned := func(v *boundValue) bool { return v.known == nil || *v.known%a.clock.tick() != 0 }
@@ -215,7 +242,7 @@ func (a *analysis) limit(t *timeOperand, e Node, lower bool) (microseconds int64
 		return 0, false
 	}
 	value := *l.value.known
-	adjusted := l.slack != 0 || t.slack != 0 || len(t.units) > 0
+	adjusted := l.slack != 0 || t.slack != 0 || len(t.units) > 0 || t.bucket != nil
 	return value + l.slack, !adjusted || -maxAdjustable < value && value < maxAdjustable
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"reflect"
 	"regexp"
 	"slices"
 	"sort"
@@ -87,6 +88,9 @@ func (n Node) Position() int {
 	}
 	return p
 }
+
+// identity is the same for all references to one node of a tree.
+func (n Node) identity() uintptr { return reflect.ValueOf(n).Pointer() }
 
 // every calls f with n and each node below it, until f returns false.
 func every(n Node, f func(Node) bool) bool {
@@ -224,7 +228,7 @@ func examine(ast []byte, text string, params Params) (*checker, Node, error) {
 	}
 	c := &checker{
 		words: wordsOf(text), params: params, st: &Statement{},
-		names: map[string]bool{}, relations: map[string]bool{},
+		names: map[string]bool{}, relations: map[string]bool{}, selections: map[uintptr]*selection{},
 	}
 	if root.Node("node") == nil {
 		return nil, nil, ErrorAt(-1, "the parse tree has no query")
@@ -597,6 +601,7 @@ type use struct {
 	key    tableKey
 	alias  string // The name it goes by in its SELECT, folded.
 	frozen bool   // Leaving rows out changes more than these rows' own results.
+	padded bool   // A join can put a row of NULLs in the place of its rows.
 	star   bool   // May need every column.
 	opaque bool   // No condition is traced to its columns.
 
@@ -611,6 +616,6 @@ type selection struct {
 	star bool // All columns of its tables are needed.
 
 	from     *fromItem
-	defines  *derived // nil unless it is all of a subquery in FROM or of a WITH query.
+	defines  *derived // nil unless it is all of a subquery in FROM, of a WITH query, or of a branch of their UNION ALL.
 	windowed bool     // It has a window function.
 }
