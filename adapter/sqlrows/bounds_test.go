@@ -1,0 +1,58 @@
+package sqlrows
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"herringbone/sql"
+	"herringbone/sql/duck"
+	"herringbone/sql/pgcatalog"
+	"herringbone/storage/limits"
+	"herringbone/storage/series"
+)
+
+// Each statement selects the 24 samples of the third day. The two days before it are dropped, and the history exceeds the limit.
+func TestConstantBoundsSatisfyTheChecksOfRanges(t *testing.T) {
+	t.Parallel()
+	limit := &limits.Limits{RangePerQuery: 25 * time.Hour}
+	r := newRig(t, func(_ *rig, o *sql.EngineOptions) {
+		o.Gate = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return limit }})
+	})
+	r.writeEvery(jobSeries("shop", "a"), 0, 2*day, hour)
+	r.downsample(0, hour, true)
+	r.downsample(1, hour, true)
+	r.writeEvery(jobSeries("shop", "a"), 2*day, 5*day, hour)
+	r.flush()
+	const (
+		period   = "WITH period AS (SELECT '2026-01-03'::timestamptz AS since, interval '1 day' AS length) "
+		thirdDay = "time >= '2026-01-03' AND time < '2026-01-04'"
+	)
+	for _, form := range []string{
+		period + "SELECT count(*) FROM @ WHERE time >= (SELECT since FROM period) AND time < (SELECT since + length FROM period)",
+		period + "SELECT count(*) FROM @, period WHERE time >= since AND time < since + length",
+		"SELECT count(*) FROM @ WHERE time_bucket('1 day', time) = '2026-01-03'",
+		"SELECT count(*) FROM @ WHERE date_bin(interval '24 hours', time, timestamptz '2001-01-01') = '2026-01-03'",
+		"SELECT count(*) FROM @ WHERE " + thirdDay + " AND time < date_bin('1 hour', now())",
+		"SELECT count(*) FROM (SELECT 'shop' AS name) j LEFT JOIN @ ON job = name AND " + thirdDay,
+		"SELECT count(*) FROM @ a, @ b WHERE a.time = b.time AND a.time::date = '2026-01-03'",
+		"SELECT count(*) FROM (SELECT time, count(*) FROM @ GROUP BY time) g WHERE " + thirdDay,
+		"SELECT max(n) FROM (SELECT date_trunc('day', time) AS d, count(*) AS n FROM @ GROUP BY 1) g WHERE d = '2026-01-03'",
+		"SELECT count(DISTINCT time) FROM (SELECT * FROM @ UNION ALL SELECT * FROM @) u WHERE " + thirdDay,
+		"SELECT count(*) FROM generate_series(1, 1) g, @ WHERE " + thirdDay,
+		"SELECT count(*) FROM generate_series('2026-01-03'::timestamptz, '2026-01-04', interval '1 hour') AS t JOIN @ ON true WHERE " + thirdDay + " GROUP BY t LIMIT 1",
+	} {
+		for table, postgreSQL := range map[string]bool{"c": true, `"c@1h"`: false} {
+			text, err := pgcatalog.Rewrite(strings.ReplaceAll(form, "@", table), func() pgcatalog.Session {
+				return pgcatalog.Session{PostgreSQL: postgreSQL, Settings: map[string]string{"TimeZone": "UTC"}}
+			})
+			r.must(err)
+			r.expect(sql.Request{SQL: text, ReadOnly: true, Settings: duck.Settings{PostgreSQL: postgreSQL}}, "24")
+		}
+	}
+	r.expectRefusal(sql.Request{SQL: "SELECT count(*) FROM c WHERE time_bucket('1 day', time) = '2026-01-02'"}, "dropped raw samples")
+	const preserved = "SELECT count(*) FROM c LEFT JOIN (SELECT 1) one ON " + thirdDay
+	if _, err := r.ask(sql.Request{SQL: preserved}); err == nil || !strings.Contains(err.Error(), "range_per_query") {
+		t.Errorf("%s: %v, want an error that names range_per_query", preserved, err)
+	}
+}
