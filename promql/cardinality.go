@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	jsoniter "github.com/json-iterator/go"
@@ -24,7 +23,7 @@ import (
 // This file tells which metrics and labels have the most series, as Prometheus, VictoriaMetrics and Mimir are asked.
 
 const (
-	// cardinalityWindow is how recently a series must have been written to count:
+	// cardinalityWindow is how recent a sample of a series must be, where series are selected to be counted:
 	// about what Prometheus' head holds at least.
 	cardinalityWindow   = time.Hour
 	maxCardinalityLimit = 10000
@@ -35,6 +34,7 @@ type selection struct {
 	minT, maxT int64               // Milliseconds.
 	selectors  [][]*labels.Matcher // Any of them matches.
 	limit      int                 // Of each list.
+	narrowed   bool                // By a selector or a date.
 }
 
 // selection reads the parameters that questions for cardinality have in common: selector is the name of that for
@@ -54,6 +54,7 @@ func (a *API) selection(r *http.Request, selector, limit string, usual int) (s s
 		s.selectors = [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")}}
 		return s, nil
 	}
+	s.narrowed = true
 	if s.selectors, err = a.parser.ParseMetricSelectors(texts); err != nil {
 		return s, fmt.Errorf("%s: %w", selector, err)
 	}
@@ -104,10 +105,15 @@ func (a *API) eachSeriesOf(ctx context.Context, tenants series.TenantSet, q seri
 	return set.Err()
 }
 
-// census counts the selected series.
-func (a *API) census(ctx context.Context, s *selection) (*census, error) {
+// cardinality counts the selected series by their values of some labels, or of all labels if names is empty. The result may
+// have other labels too.
+func (a *API) cardinality(ctx context.Context, s *selection, names []string) (*series.Cardinality, error) {
+	active, err := a.countActiveSeries(ctx, s, names)
+	if active != nil || err != nil {
+		return active, limits.WrapTimeout(ctx, err)
+	}
 	c, reserved := &census{names: map[string]*valueCounts{}}, 0
-	err := a.eachSeries(ctx, s, func(ls labels.Labels) error {
+	err = a.eachSeries(ctx, s, func(ls labels.Labels) error {
 		c.add(ls)
 		if c.pairs <= reserved {
 			return nil
@@ -115,7 +121,28 @@ func (a *API) census(ctx context.Context, s *selection) (*census, error) {
 		reserved += censusPortion
 		return budget.Reserve(ctx, censusPortion*pairBytes)
 	})
-	return c, err
+	if err != nil {
+		return nil, err
+	}
+	return c.cardinality(), nil
+}
+
+// countActiveSeries returns nil unless the request is for a whole tenant, and the store can count that without selecting it.
+// The store knows nothing of label restrictions, so a restricted caller must not get its counts.
+func (a *API) countActiveSeries(ctx context.Context, s *selection, names []string) (*series.Cardinality, error) {
+	tenants := limits.TenantsOf(ctx)
+	if a.opts.CountActiveSeries == nil || s.narrowed || len(tenants) != 1 || limits.FilterOf(ctx).Restricts() {
+		return nil, nil
+	}
+	admitted := limits.QueryOf(ctx)
+	if err := admitted.CheckSelection(series.Query{MinT: s.minT, MaxT: s.maxT}); err != nil {
+		return nil, err
+	}
+	c, err := a.opts.CountActiveSeries(ctx, tenants[0], names)
+	if c == nil {
+		return nil, err
+	}
+	return c, admitted.AddSeries(int(c.Series))
 }
 
 // tsdbStatus has what Prometheus answers, and what VictoriaMetrics does.
@@ -140,25 +167,24 @@ func (a *API) serveCardinality(w http.ResponseWriter, r *http.Request) {
 			err = fmt.Errorf("invalid date %.40q: expected YYYY-MM-DD", text)
 		}
 		s.minT, s.maxT = day.UnixMilli(), day.UnixMilli()+series.DayMillis-1
+		s.narrowed = true
 	}
 	if err != nil {
 		a.respondError(w, r, http.StatusBadRequest, badData, err)
 		return
 	}
-	c, err := a.census(r.Context(), &s)
+	c, err := a.cardinality(r.Context(), &s, nil)
 	if err != nil {
 		a.respondSourceError(w, r, err)
 		return
 	}
-	status := tsdbStatus{TSDBStatus: c.status(s.minT, s.maxT, s.limit), TotalSeries: c.series, TotalLabelValuePairs: c.pairs}
+	status := tsdbStatus{TSDBStatus: prometheusStatus(c, s.minT, s.maxT, s.limit), TotalSeries: c.Series, TotalLabelValuePairs: countPairs(c)}
 	byName := newRanking(s.limit)
-	for _, v := range c.names {
-		byName.add(v.series(), v.name)
+	for name, counts := range c.Labels {
+		byName.add(sumSeries(counts), name)
 	}
 	status.SeriesCountByLabelName = byName.most()
-	if v := c.names[r.FormValue("focusLabel")]; v != nil {
-		status.SeriesCountByFocusLabelValue = v.most(s.limit)
-	}
+	status.SeriesCountByFocusLabelValue = mostSeries(c.Labels[r.FormValue("focusLabel")], s.limit)
 	a.respond(w, r, status)
 }
 
@@ -166,19 +192,19 @@ func (a *API) serveCardinality(w http.ResponseWriter, r *http.Request) {
 const defaultMimirLimit, maxMimirLimit = 20, 500
 
 // mimirCensus counts for an endpoint of Mimir. It returns nil if the request was answered.
-func (a *API) mimirCensus(w http.ResponseWriter, r *http.Request) (*census, *selection) {
+func (a *API) mimirCensus(w http.ResponseWriter, r *http.Request, names []string) (*series.Cardinality, *selection) {
 	s, err := a.selection(r, "selector", "limit", defaultMimirLimit)
 	if err == nil && s.limit > maxMimirLimit {
 		err = fmt.Errorf("limit must not exceed %d", maxMimirLimit)
 	}
 	if method := r.FormValue("count_method"); method != "" && method != "inmemory" && method != "active" && err == nil {
-		err = fmt.Errorf("invalid count_method %.40q: must be inmemory or active", method) // Both are the series of the last hour.
+		err = fmt.Errorf("invalid count_method %.40q: must be inmemory or active", method) // Both count the same series.
 	}
 	if err != nil {
 		a.respondError(w, r, http.StatusBadRequest, badData, err)
 		return nil, nil
 	}
-	c, err := a.census(r.Context(), &s)
+	c, err := a.cardinality(r.Context(), &s, names)
 	if err != nil {
 		a.respondSourceError(w, r, err)
 		return nil, nil
@@ -214,15 +240,15 @@ type (
 
 // serveLabelNames is Mimir's /api/v1/cardinality/label_names.
 func (a *API) serveLabelNames(w http.ResponseWriter, r *http.Request) {
-	c, s := a.mimirCensus(w, r)
+	c, s := a.mimirCensus(w, r, nil)
 	if c == nil {
 		return
 	}
 	byName := newRanking(s.limit)
-	for _, v := range c.names {
-		byName.add(uint64(len(v.values)), v.name)
+	for name, counts := range c.Labels {
+		byName.add(uint64(len(counts)), name)
 	}
-	answer := labelNamesCardinality{Values: c.pairs, Names: len(c.names), Cardinality: []labelNameCardinality{}}
+	answer := labelNamesCardinality{Values: countPairs(c), Names: len(c.Labels), Cardinality: []labelNameCardinality{}}
 	for _, n := range byName.most() {
 		answer.Cardinality = append(answer.Cardinality, labelNameCardinality{n.Name, n.Value})
 	}
@@ -236,19 +262,17 @@ func (a *API) serveLabelValues(w http.ResponseWriter, r *http.Request) {
 		a.respondError(w, r, http.StatusBadRequest, badData, errors.New("no label_names[] parameter provided"))
 		return
 	}
-	c, s := a.mimirCensus(w, r)
+	slices.Sort(names)
+	names = slices.Compact(names)
+	c, s := a.mimirCensus(w, r, names)
 	if c == nil {
 		return
 	}
-	answer := labelValuesCardinality{Series: c.series, Labels: []labelCardinality{}}
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
-		v := c.names[name]
-		if v == nil {
-			v = &valueCounts{}
-		}
-		l := labelCardinality{Name: name, Values: len(v.values), Series: v.series(), Cardinality: []valueCardinality{}}
-		for _, n := range v.most(s.limit) {
+	answer := labelValuesCardinality{Series: c.Series, Labels: []labelCardinality{}}
+	for _, name := range names {
+		counts := c.Labels[name]
+		l := labelCardinality{Name: name, Values: len(counts), Series: sumSeries(counts), Cardinality: []valueCardinality{}}
+		for _, n := range mostSeries(counts, s.limit) {
 			l.Cardinality = append(l.Cardinality, valueCardinality{n.Name, n.Value})
 		}
 		answer.Labels = append(answer.Labels, l)
@@ -320,7 +344,7 @@ const (
 	// censusPortion is for how many pairs of a label and a value memory is reserved at once.
 	censusPortion = 1024
 	// pairBytes is the memory of one.
-	pairBytes = 100
+	pairBytes = 124
 )
 
 // census counts series by what their labels say. Neighbours have most labels in common,
@@ -387,74 +411,14 @@ func (v *valueCounts) of(value string, made *int) *valueCount {
 	return n
 }
 
-// series is how many series have the label.
-func (v *valueCounts) series() (n uint64) {
-	for _, value := range v.values {
-		n += value.series
-	}
-	return n
-}
-
-// most returns the values with the most series.
-func (v *valueCounts) most(limit int) []apiv1.TSDBStat {
-	r := newRanking(limit)
-	for _, n := range v.values {
-		r.add(n.series, n.value)
-	}
-	return r.most()
-}
-
-func (c *census) status(minT, maxT int64, limit int) *apiv1.TSDBStatus {
-	metrics, values, bytes, pairs := newRanking(limit), newRanking(limit), newRanking(limit), newRanking(limit)
-	for _, v := range c.names {
-		size := uint64(0)
+func (c *census) cardinality() *series.Cardinality {
+	all := &series.Cardinality{Series: c.series, Labels: make(map[string][]series.ValueCount, len(c.names))}
+	for name, v := range c.names {
+		counts := make([]series.ValueCount, 0, len(v.values))
 		for _, n := range v.values {
-			if v.name == labels.MetricName {
-				metrics.add(n.series, n.value)
-			}
-			pairs.add(n.series, v.name, n.value)
-			size += uint64(len(n.value)) * n.series
+			counts = append(counts, series.ValueCount{Value: n.value, Series: n.series})
 		}
-		values.add(uint64(len(v.values)), v.name)
-		bytes.add(size, v.name)
+		all.Labels[name] = counts
 	}
-	return &apiv1.TSDBStatus{
-		HeadStats:                   apiv1.HeadStats{NumSeries: c.series, NumLabelPairs: c.pairs, MinTime: minT, MaxTime: maxT},
-		SeriesCountByMetricName:     metrics.most(),
-		LabelValueCountByLabelName:  values.most(),
-		MemoryInBytesByLabelName:    bytes.most(),
-		SeriesCountByLabelValuePair: pairs.most(),
-	}
-}
-
-// ranking keeps the greatest of the figures that it is given.
-type ranking struct {
-	limit int
-	kept  []apiv1.TSDBStat
-	least uint64 // Lower ones are not among them.
-}
-
-// rankingSpare is how many more are kept until they are sorted.
-const rankingSpare = 1000
-
-func newRanking(limit int) *ranking { return &ranking{limit: limit, kept: []apiv1.TSDBStat{}} }
-
-// add gives it a figure, whose name is that of a label or with a value of it.
-func (r *ranking) add(n uint64, name ...string) {
-	if n < r.least {
-		return
-	}
-	r.kept = append(r.kept, apiv1.TSDBStat{Name: strings.Join(name, "="), Value: n})
-	if len(r.kept) == r.limit+rankingSpare {
-		r.least = r.most()[r.limit-1].Value
-	}
-}
-
-// most returns the limit greatest, greatest first.
-func (r *ranking) most() []apiv1.TSDBStat {
-	slices.SortFunc(r.kept, func(a, b apiv1.TSDBStat) int {
-		return cmp.Or(cmp.Compare(b.Value, a.Value), cmp.Compare(a.Name, b.Name))
-	})
-	r.kept = r.kept[:min(r.limit, len(r.kept))]
-	return r.kept
+	return all
 }

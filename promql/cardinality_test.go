@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/internal/seed"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -84,6 +86,40 @@ func TestCardinalityOfPeers(t *testing.T) {
 	}
 }
 
+func TestOnlyRequestsForAWholeTenantGetTheCountsOfTheStore(t *testing.T) {
+	m := &seriestest.Memory{}
+	now := time.Now()
+	appendOne(t, m, labels.FromStrings("__name__", "selected", "team", "a"), now.UnixMilli())
+	active := &series.Cardinality{Series: 1, Labels: map[string][]series.ValueCount{"__name__": {{Value: "active", Series: 1}}}}
+	teamA := restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "team", "a")})
+	one := series.TenantSet{series.DefaultTenant}
+	const values = "cardinality/label_values?label_names[]=__name__"
+	for name, c := range map[string]struct {
+		query   string
+		tenants series.TenantSet
+		filter  restrict.Filter
+		counts  *series.Cardinality
+		want    string
+	}{
+		"status":                 {query: "status/tsdb", tenants: one, counts: active, want: "active"},
+		"values":                 {query: values, tenants: one, counts: active, want: "active"},
+		"match[]":                {query: "status/tsdb?match[]=selected", tenants: one, counts: active, want: "selected"},
+		"selector":               {query: values + "&selector=selected", tenants: one, counts: active, want: "selected"},
+		"date":                   {query: "status/tsdb?date=" + now.UTC().Format(time.DateOnly), tenants: one, counts: active, want: "selected"},
+		"label restriction":      {query: "status/tsdb", tenants: one, filter: teamA, counts: active, want: "selected"},
+		"several tenants":        {query: "status/tsdb", tenants: series.TenantSet{series.DefaultTenant, "other"}, counts: active, want: "selected"},
+		"the store cannot count": {query: "status/tsdb", tenants: one, want: "selected"},
+	} {
+		api := testAPI(t, m, func(o *Options) {
+			o.Scope = func(*http.Request) (series.TenantSet, restrict.Filter, error) { return c.tenants, c.filter, nil }
+			o.CountActiveSeries = func(context.Context, series.Tenant, []string) (*series.Cardinality, error) { return c.counts, nil }
+		})
+		if got := get(api.Handler(), "/api/v1/"+c.query).Body.String(); !strings.Contains(got, `"`+c.want+`"`) {
+			t.Errorf("%s: got %s, want the metric %q", name, got, c.want)
+		}
+	}
+}
+
 // Counts are those of a plain count, whatever order labels and values come in, and however
 // many are as great as the least that is shown.
 func TestCardinalityOfManySeries(t *testing.T) {
@@ -112,7 +148,7 @@ func TestCardinalityOfManySeries(t *testing.T) {
 		return gocmp.Or(-gocmp.Compare(a.Value, b.Value), gocmp.Compare(a.Name, b.Name))
 	})
 	for _, limit := range []int{1, 20, 200, len(want), len(want) + 1} {
-		got := c.status(0, 1, limit)
+		got := prometheusStatus(c.cardinality(), 0, 1, limit)
 		if got.HeadStats.NumSeries != count || got.HeadStats.NumLabelPairs != len(pairs) {
 			t.Errorf("seed %d: %+v, want %d series and %d pairs", seed, got.HeadStats, count, len(pairs))
 		}

@@ -34,6 +34,8 @@ type Options struct {
 	Aggregates aggregate.Source
 	// CountTeams is storage.Store.CountTeams. It is required if a tenant has limits per team.
 	CountTeams func(ctx context.Context, t series.Tenant, label string, selectors [][]*labels.Matcher) (map[string]int, error)
+	// CountActiveSeries is storage.Store.CountActiveSeries. nil: cardinality requests always select their series.
+	CountActiveSeries func(ctx context.Context, t series.Tenant, names []string) (*series.Cardinality, error)
 	// RecordUnread, if not nil, gets the selectors that never reach Source or Aggregates, because they were skipped or cached.
 	RecordUnread func(series.Tenant, []*labels.Matcher)
 	// MaxSourceResolution applies to HTTP requests without that parameter. Empty means exact.

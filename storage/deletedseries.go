@@ -17,21 +17,23 @@ type freedDeletes struct {
 	version int64     // Of the catalog.
 }
 
-// freeDeletedSeries applies new delete requests to the active series. After an error, the next call tries again.
-func (s *Store) freeDeletedSeries(ctx context.Context) {
+// freeDeletedSeries applies new delete requests to the active series, and reports whether it has applied all that the catalog's
+// snapshot knows. Otherwise the next call tries again.
+func (s *Store) freeDeletedSeries(ctx context.Context) (done bool) {
 	if s.freed.lock.take(ctx) != nil { // Its holder may be waiting for the database.
-		return
+		return false
 	}
 	defer s.freed.lock.end()
 	snapshot := s.catalog.Snapshot()
 	if snapshot.TombstonesVersion() <= s.freed.version {
-		return
+		return true
 	}
 	if err := s.freeSeriesDeletedBetween(ctx, s.freed.version, snapshot.Version()); err != nil {
 		s.log.Debug("cannot free deleted series yet", "err", err)
-		return
+		return false
 	}
 	s.freed.version = snapshot.Version()
+	return true
 }
 
 func (s *Store) freeSeriesDeletedBetween(ctx context.Context, after, through int64) error {
@@ -43,6 +45,7 @@ func (s *Store) freeSeriesDeletedBetween(ctx context.Context, after, through int
 		return err
 	}
 	for _, request := range found.Requests {
+		s.gaps.open(request.Tenant, s.now())
 		known := s.known.Tenant(request.Tenant)
 		coversRecentSamples := request.MinT <= request.Created-idle && request.MaxT >= request.Created
 		if known == nil || !coversRecentSamples || request.Seq > through {

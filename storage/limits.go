@@ -130,9 +130,11 @@ func (s *Store) purge() {
 		return
 	}
 	s.purged = now
+	s.observeIndexGaps()
 	if n := s.known.Purge(now, idle); n > 0 {
 		s.log.Debug("removed idle series from memory", "series", n, "remaining", s.known.Len())
 	}
+	s.gaps.closeAfterPurge(now.Add(-idle))
 }
 
 // warnOfPressure says, once until it is over, that the budget is too small.

@@ -27,12 +27,13 @@ const (
 
 // shardReads has the further fields of some requests of each kind that reads.
 var shardReads = map[string][]string{
-	"series":    {`"limit":0`, `"limit":100000,"no_samples":true`, everyID, notFirstID, longSeries},
-	"exemplars": {`"limit":0`, everyID},
-	"labels":    {`"label":"id"`, `"label":"id",` + notFirstID, everyID},
-	"tables":    {`"metric":""`},
-	"teams":     {`"label":"id"`, `"label":"id",` + notFirstID},
-	"written":   {`"windows":[{"groups":1}]`},
+	"series":      {`"limit":0`, `"limit":100000,"no_samples":true`, everyID, notFirstID, longSeries},
+	"exemplars":   {`"limit":0`, everyID},
+	"labels":      {`"label":"id"`, `"label":"id",` + notFirstID, everyID},
+	"tables":      {`"metric":""`},
+	"teams":       {`"label":"id"`, `"label":"id",` + notFirstID},
+	"cardinality": {`"limit":0`, `"labels":["aWQ="]`},
+	"written":     {`"windows":[{"groups":1}]`},
 }
 
 // shardFlushes has the same for the kinds that never wait for query memory.

@@ -61,6 +61,10 @@ func (r shardReplica) Teams(ctx context.Context, t series.Tenant, label string, 
 	return r.store.ownTeams(ctx, t, label, selectors)
 }
 
+func (r shardReplica) Cardinality(ctx context.Context, t series.Tenant, names []string) (*series.Cardinality, error) {
+	return r.store.ownCardinality(ctx, t, names)
+}
+
 func (r shardReplica) Written(t series.Tenant) *head.Written { return r.store.written.Of(t) }
 
 func (r shardReplica) FlushAll(ctx context.Context) error { return r.store.FlushLocal(ctx) }

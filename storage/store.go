@@ -75,6 +75,7 @@ type Store struct {
 
 	deletes deleteTracker
 	freed   freedDeletes
+	gaps    indexGaps
 
 	setAside chan struct{} // See SetAside. Holds one.
 	moved    atomic.Bool   // See announceSetAside.
@@ -113,6 +114,7 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c Catalog, o Options, 
 	s.shards = &shardrpc.Client{Shards: o.Others, Catalog: c}
 	s.Reader = read.NewReader(s.files, read.Sources{View: s.readView, Snapshot: s.Snapshot, Shards: s.shards})
 	s.freed.version = c.Snapshot().Version()
+	s.observeIndexGaps()
 	s.known.MayAdd = o.MayAdd
 	s.known.SetMost(o.maxSeriesBytes())
 	s.latest.Store(&o)

@@ -241,7 +241,7 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 		}
 	}
 	o.Memory, o.Tracker, o.Limits = n.queryMemory, n.tracker, n.limits
-	o.SeriesIdle, o.CountTeams = time.Duration(c.Storage.SeriesIdle), s.CountTeams
+	o.SeriesIdle, o.CountTeams, o.CountActiveSeries = time.Duration(c.Storage.SeriesIdle), s.CountTeams, s.CountActiveSeries
 	if n.parts.peers != nil {
 		o.Peers = n.parts.peers
 	}

@@ -52,6 +52,9 @@ const (
 func requestBytes(req *request, selectors [][]*labels.Matcher) int64 {
 	const windowBytes, matcherGrowth = 512, 8
 	bytes := len(req.Windows) * windowBytes
+	for _, name := range req.Labels {
+		bytes += 2 * (itemBytes + len(name))
+	}
 	for _, selector := range selectors {
 		for _, m := range selector {
 			bytes += matcherGrowth * (itemBytes + len(m.Name) + len(m.Value))

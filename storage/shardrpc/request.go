@@ -14,14 +14,15 @@ const protocolVersion = 2
 type kind string
 
 const (
-	kindSeries    kind = "series"
-	kindExemplars kind = "exemplars"
-	kindLabels    kind = "labels" // The values of Label, or the label names if it is empty.
-	kindTables    kind = "tables"
-	kindTeams     kind = "teams"     // Active series by their value of Label.
-	kindWritten   kind = "written"   // See writtenResponse.
-	kindFlush     kind = "flush"     // Flushes the matching samples. The response is empty.
-	kindFlushAll  kind = "flush all" // Flushes the samples of all tenants.
+	kindSeries      kind = "series"
+	kindExemplars   kind = "exemplars"
+	kindLabels      kind = "labels" // The values of Label, or the label names if it is empty.
+	kindTables      kind = "tables"
+	kindTeams       kind = "teams"       // Active series by their value of Label.
+	kindCardinality kind = "cardinality" // Active series by their values of Labels. See cardinalityPart.
+	kindWritten     kind = "written"     // See writtenResponse.
+	kindFlush       kind = "flush"       // Flushes the matching samples. The response is empty.
+	kindFlushAll    kind = "flush all"   // Flushes the samples of all tenants.
 )
 
 type request struct {
@@ -42,6 +43,7 @@ type request struct {
 	Limit        int      `json:"limit,omitempty"`
 	NoValues     bool     `json:"no_values,omitempty"` // Only timestamps and staleness markers are needed.
 	Metric       string   `json:"metric,omitempty"`    // The only table that is needed.
+	Labels       [][]byte `json:"labels,omitempty"`    // The only label names that are needed.
 	Windows      []Window `json:"windows,omitempty"`
 	WindowsSince clock    `json:"windows_since,omitzero"`
 }

@@ -17,8 +17,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// Replica is the store from which requests are served. Its read methods make no check of their own. Tables and Teams
-// reserve the memory of their results.
+// Replica is the store from which requests are served. Its read methods make no check of their own. Tables, Teams and
+// Cardinality reserve the memory of their results.
 type Replica interface {
 	// Check returns when memory and the catalog's snapshot together have all acknowledged writes of the shard.
 	// It contacts nobody if previous is still the node's stamp.
@@ -29,6 +29,8 @@ type Replica interface {
 	// Tables returns the tables in View, or only the table of a metric that is not "".
 	Tables(ctx context.Context, t series.Tenant, metric string) ([]manifest.Table, error)
 	Teams(ctx context.Context, t series.Tenant, label string, selectors [][]*labels.Matcher) ([]TeamCount, error)
+	// Cardinality returns nil if the replica cannot count its active series now.
+	Cardinality(ctx context.Context, t series.Tenant, names []string) (*series.Cardinality, error)
 	Written(t series.Tenant) *head.Written
 
 	FlushAll(ctx context.Context) error
@@ -60,6 +62,8 @@ func Serve(ctx context.Context, replica Replica, catalog Catalog, memory *budget
 		serve = h.tables
 	case kindTeams:
 		serve = h.teams
+	case kindCardinality:
+		serve = h.cardinality
 	case kindWritten:
 		serve = h.written
 	default:
