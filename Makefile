@@ -315,7 +315,7 @@ $(LONG_TIERS): long-%:
 	TIER=$* $(INTEGRATIONENV) $(GOTEST) $(call packages_with,tier.$*)
 
 long-model long-cluster long-load long-release: integration-tools
-long-release: release-tools
+long-release: release-tools $(if $(value TESTFLAGS),,test-python-benchmarks)
 long-year: postgres versitygw
 long-arm64: integration-packages emulator
 
@@ -413,6 +413,20 @@ bench-sql: server $(BENCH_SQL_PYTHON)/requirements.txt
 	PYTHONPATH=bench $(BENCH_SQL_PYTHON)/bin/python -B -m unittest discover --quiet --start-directory bench/sql
 	PYTHONPATH=bench $(BENCH_SQL_PYTHON)/bin/python -B bench/sql/main.py --binary bin/herringbone --store '$(SQL_STORE)' $(BENCHFLAGS)
 
+# Every interface against Prometheus and VictoriaMetrics. BENCHFLAGS=--help lists the options.
+.PHONY: bench-interfaces
+bench-interfaces: server prometheus victoriametrics
+	@.ci/require python3
+	PYTHONPATH=bench python3 -B -m unittest discover --quiet --start-directory bench/interfaces
+	PYTHONPATH=bench python3 -B bench/interfaces/main.py --binary bin/herringbone --prometheus $(PROMETHEUS) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
+
+# Both of them at a small size, as part of make long-release unless TESTFLAGS selects tests. They fail if a request fails or a result differs.
+.PHONY: test-python-benchmarks
+test-python-benchmarks:
+	store=$$(mktemp -d) && trap 'rm -rf "$$store"' EXIT && \
+		$(MAKE) bench-sql SQL_STORE="$$store" BENCHFLAGS='--scale=0.05 --repetitions=0 --protocols=postgres,flight'
+	$(MAKE) bench-interfaces BENCHFLAGS=--scale=0.4
+
 # Debian's python3 has the venv module, but it works only with the package python3-venv, which provides ensurepip.
 $(BENCH_SQL_PYTHON)/requirements.txt: bench/sql/requirements.txt
 $(CHECK_PYTHON)/requirements.txt: bench/requirements-check.txt
@@ -472,6 +486,7 @@ types: types-python adapter/page/node_modules/.package-lock.json
 
 types-python: $(CHECK_PYTHON)/requirements.txt
 	cd bench && $(CHECK_PYTHON)/bin/mypy --strict --cache-dir=/dev/null harness sql
+	cd bench && $(CHECK_PYTHON)/bin/mypy --strict --cache-dir=/dev/null harness interfaces
 
 prometheus: $(PROMETHEUS)
 
