@@ -6,6 +6,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/ipc"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/compress"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
@@ -99,11 +100,15 @@ const (
 	rowGroupBytes = 8 << 20
 )
 
+// dictionaryBytes limits the dictionary of a column in one row group.
+const dictionaryBytes = 256 << 10
+
 type parquetEncoder struct {
 	recaster
 	sink  *sink
 	w     *pqarrow.FileWriter
-	rows  int64 // Of the row group at hand.
+	group [][]arrow.Array // By column, copies of the batches of the row group at hand.
+	rows  int64
 	bytes int64
 
 	perColumn []parquet.WriterProperty
@@ -129,6 +134,7 @@ func (s *sink) Write(p []byte) (int, error) {
 // at the first batch or the end; a schema that it refuses is found here.
 func newParquet(w io.Writer, result *arrow.Schema) (Encoder, error) {
 	e := &parquetEncoder{recaster: newRecaster(result, uniqueNames(result), true), sink: &sink{w: w}}
+	e.group = make([][]arrow.Array, result.NumFields())
 	columns, err := pqarrow.ToParquet(e.schema, nil, pqarrow.DefaultWriterProps())
 	if err != nil {
 		return nil, series.Errorf(series.ErrInvalid, "encode result as Parquet: %w", err)
@@ -140,9 +146,8 @@ func newParquet(w io.Writer, result *arrow.Schema) (Encoder, error) {
 }
 
 // columnProperties: the writer's dictionaries hold one NaN for all, so floats go
-// without; integers and times, mostly rising, are smaller as differences. Its
-// statistics of bytes point into the batch until the row group
-// ends, when the batch was released or holds other rows, so bytes have none.
+// without; integers and times, mostly rising, are smaller as differences. Bytes
+// have no statistics, for which the writer would hash every cell of a dictionary array.
 func columnProperties(c *schema.Column) []parquet.WriterProperty {
 	switch c.PhysicalType() {
 	case parquet.Types.Double, parquet.Types.Float:
@@ -165,8 +170,7 @@ func (e *parquetEncoder) begin() error {
 	options := append([]parquet.WriterProperty{
 		parquet.WithCompression(compress.Codecs.Zstd),
 		parquet.WithCompressionLevel(1), // Windows of 4 MiB rather than 8: memory a result.
-		parquet.WithMaxRowGroupLength(rowGroupRows),
-		parquet.WithDictionaryPageSizeLimit(256 << 10),
+		parquet.WithDictionaryPageSizeLimit(dictionaryBytes),
 		parquet.WithCreatedBy("herringbone"),
 	}, e.perColumn...)
 	var err error
@@ -184,20 +188,52 @@ func (e *parquetEncoder) Write(b arrow.RecordBatch) error {
 		return err
 	}
 	defer out.Release()
-	if e.rows > 0 && (e.rows+out.NumRows() > rowGroupRows || e.bytes >= rowGroupBytes) {
-		e.w.NewBufferedRowGroup()
-		e.rows, e.bytes = 0, 0
+	if out.NumRows() == 0 {
+		return nil
+	}
+	if e.rows+out.NumRows() > rowGroupRows || e.bytes >= rowGroupBytes {
+		if err := e.writeGroup(); err != nil {
+			return err
+		}
+	}
+	for i, column := range out.Columns() {
+		copied, err := array.Concatenate([]arrow.Array{column}, memory.DefaultAllocator)
+		if err != nil {
+			return err
+		}
+		e.group[i] = append(e.group[i], copied)
 	}
 	e.rows += out.NumRows()
 	e.bytes += batchBytes(out)
-	if err := e.w.WriteBuffered(out); err != nil {
-		return err
-	}
 	return e.sink.err
+}
+
+// writeGroup writes the collected rows, if there are any. They are in Go memory, and need not be released.
+func (e *parquetEncoder) writeGroup() error {
+	if e.rows == 0 {
+		return nil
+	}
+	e.w.NewRowGroup()
+	for i, parts := range e.group {
+		if parts[0].DataType().ID() == arrow.STRING {
+			if dictionary, ok := dictionaryOf(parts, dictionaryBytes); ok {
+				parts = []arrow.Array{dictionary}
+			}
+		}
+		if err := e.w.WriteColumnChunked(arrow.NewChunked(parts[0].DataType(), parts), 0, e.rows); err != nil {
+			return err
+		}
+		e.group[i] = nil
+	}
+	e.rows, e.bytes = 0, 0
+	return nil
 }
 
 func (e *parquetEncoder) Close() error {
 	if err := e.begin(); err != nil {
+		return err
+	}
+	if err := e.writeGroup(); err != nil {
 		return err
 	}
 	if err := e.w.Close(); err != nil {

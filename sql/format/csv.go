@@ -30,7 +30,7 @@ func (e *csvEncoder) begin() {
 		}
 		start := len(e.buf)
 		e.buf = append(e.buf, f.Name...)
-		e.text(start)
+		e.buf = e.text(e.buf, start)
 	}
 	e.buf = append(e.buf, "\r\n"...)
 }
@@ -40,8 +40,9 @@ func (e *csvEncoder) Write(b arrow.RecordBatch) error {
 		return err
 	}
 	e.begin()
+	row := e.rowPrinter(b, e.field)
 	for i := range int(b.NumRows()) {
-		e.row(i)
+		e.buf = append(row(e.buf, i), "\r\n"...)
 		if err := e.flush(flushAt); err != nil {
 			return err
 		}
@@ -49,26 +50,26 @@ func (e *csvEncoder) Write(b arrow.RecordBatch) error {
 	return e.flush(0)
 }
 
-func (e *csvEncoder) row(i int) {
-	for c := range e.cells {
-		if c > 0 {
-			e.buf = append(e.buf, ',')
+func (e *csvEncoder) field(column int) printer {
+	cell := &e.cells[column]
+	isText := cell.spell == escaped || cell.spell == nested
+	return func(dst []byte, i int) []byte {
+		if column > 0 {
+			dst = append(dst, ',')
 		}
-		cell := &e.cells[c]
 		if cell.null(i) {
 			if len(e.cells) == 1 {
-				e.buf = append(e.buf, `""`...)
+				dst = append(dst, `""`...)
 			}
-			continue
+			return dst
 		}
-		start := len(e.buf)
-		e.buf = cell.print(e.buf, i)
-		if cell.spell == escaped || cell.spell == nested || start == len(e.buf) ||
-			e.o.Spreadsheet && !isNumber(cell.spell, e.buf[start:]) {
-			e.text(start)
+		start := len(dst)
+		dst = cell.print(dst, i)
+		if isText || start == len(dst) || e.o.Spreadsheet && !isNumber(cell.spell, dst[start:]) {
+			dst = e.text(dst, start)
 		}
+		return dst
 	}
-	e.buf = append(e.buf, "\r\n"...)
 }
 
 // isNumber: infinities have a sign, but are no numbers to a spreadsheet.
@@ -76,14 +77,13 @@ func isNumber(s spelling, printed []byte) bool {
 	return s == bare || s == wide || s == float && printed[len(printed)-1] != 'f'
 }
 
-// text makes a field of the text e.buf[start:].
-func (e *csvEncoder) text(start int) {
+// text makes a field of the text dst[start:].
+func (e *csvEncoder) text(dst []byte, start int) []byte {
 	if !e.o.Spreadsheet {
-		e.buf = quoteCSV(e.buf, start, false)
-		return
+		return quoteCSV(dst, start, false)
 	}
-	text := Inert(string(e.buf[start:]))
-	e.buf = quoteCSV(append(e.buf[:start], text...), start, strings.ContainsAny(text, ";\t"))
+	text := Inert(string(dst[start:]))
+	return quoteCSV(append(dst[:start], text...), start, strings.ContainsAny(text, ";\t"))
 }
 
 // byteOrderMark tells spreadsheets that the file is UTF-8.

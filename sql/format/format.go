@@ -128,12 +128,20 @@ type guarded struct{ Encoder }
 func guard(e Encoder) Encoder { return guarded{e} }
 
 func (g guarded) Write(b arrow.RecordBatch) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = series.Errorf(series.ErrCorrupt, "corrupt result batch: %v", p)
-		}
-	}()
+	defer recoverCorrupt(&err)
 	return g.Encoder.Write(b)
+}
+
+// Close is guarded too, because Parquet reads the values of its last row group only then.
+func (g guarded) Close() (err error) {
+	defer recoverCorrupt(&err)
+	return g.Encoder.Close()
+}
+
+func recoverCorrupt(err *error) {
+	if p := recover(); p != nil {
+		*err = series.Errorf(series.ErrCorrupt, "corrupt result batch: %v", p)
+	}
 }
 
 // checkColumns says whether a batch has as many columns as its schema said.

@@ -38,19 +38,18 @@ func (e *jsonEncoder) Write(b arrow.RecordBatch) error {
 		return err
 	}
 	e.begin()
+	row := e.rowPrinter(b, func(column int) printer {
+		if column == 0 {
+			return e.cells[column].print
+		}
+		return prefixed([]byte{','}, e.cells[column].print)
+	})
 	for i := range int(b.NumRows()) {
 		if e.count > 0 {
 			e.buf = append(e.buf, ',')
 		}
 		e.count++
-		e.buf = append(e.buf, '\n', '[')
-		for c := range e.cells {
-			if c > 0 {
-				e.buf = append(e.buf, ',')
-			}
-			e.buf = e.cells[c].print(e.buf, i)
-		}
-		e.buf = append(e.buf, ']')
+		e.buf = append(row(append(e.buf, '\n', '['), i), ']')
 		if err := e.flush(flushAt); err != nil {
 			return err
 		}
@@ -91,12 +90,9 @@ func (e *jsonlEncoder) Write(b arrow.RecordBatch) error {
 	if err := e.bind(b, jsonCell); err != nil {
 		return err
 	}
+	row := e.rowPrinter(b, func(column int) printer { return prefixed(e.names[column], e.cells[column].print) })
 	for i := range int(b.NumRows()) {
-		for c := range e.cells {
-			e.buf = append(e.buf, e.names[c]...)
-			e.buf = e.cells[c].print(e.buf, i)
-		}
-		e.buf = append(e.buf, "}\n"...)
+		e.buf = append(row(e.buf, i), "}\n"...)
 		if err := e.flush(flushAt); err != nil {
 			return err
 		}
@@ -105,3 +101,7 @@ func (e *jsonlEncoder) Write(b arrow.RecordBatch) error {
 }
 
 func (e *jsonlEncoder) Close() error { return nil }
+
+func prefixed(prefix []byte, p printer) printer {
+	return func(dst []byte, i int) []byte { return p(append(dst, prefix...), i) }
+}

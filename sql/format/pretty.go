@@ -268,6 +268,22 @@ func (r *rows) bind(b arrow.RecordBatch, newCell func(arrow.Field, arrow.Array, 
 	return nil
 }
 
+// rowPrinter returns what prints the rows of the bound batch, in ascending order. field returns the printer of a column,
+// including the punctuation before it.
+func (r *rows) rowPrinter(b arrow.RecordBatch, field func(column int) printer) printer {
+	fields := make([]printer, len(r.cells))
+	for c := range fields {
+		fields[c] = field(c)
+	}
+	fields = ReuseRuns(b.Columns(), fields)
+	return func(dst []byte, i int) []byte {
+		for _, p := range fields {
+			dst = p(dst, i)
+		}
+		return dst
+	}
+}
+
 // textCell prints for CSV and the pretty table; its caller asks for NULL.
 func textCell(f arrow.Field, arr arrow.Array, o Options) (cell, error) {
 	p, s, err := newPrinter(f, arr, o.Int64AsString)

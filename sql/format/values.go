@@ -157,6 +157,8 @@ func unsigned[T uint8 | uint16 | uint32 | uint64](values []T) printer {
 // infinities as Prometheus' API does.
 func appendFloat(dst []byte, v float64, bits int) []byte {
 	switch {
+	case bits == 64 && isExactInteger(v):
+		return strconv.AppendInt(dst, int64(v), 10)
 	case math.IsNaN(v):
 		return append(dst, "NaN"...)
 	case math.IsInf(v, 1):
@@ -169,6 +171,11 @@ func appendFloat(dst []byte, v float64, bits int) []byte {
 		form = 'e'
 	}
 	return strconv.AppendFloat(dst, v, form, -1, bits)
+}
+
+// isExactInteger reports whether the shortest text of v is that of an integer, which is cheaper to format. -0 is not one.
+func isExactInteger(v float64) bool {
+	return math.Abs(v) < 1<<53 && math.Float64bits(float64(int64(v))) == math.Float64bits(v)
 }
 
 // timePrinter prints dates, times, timestamps and intervals; nil for others.
@@ -190,8 +197,7 @@ func timePrinter(arr arrow.Array) printer {
 		return func(dst []byte, i int) []byte { return appendClock(dst, int64(a.Value(i)), perSecond) }
 	case *array.Timestamp:
 		t := a.DataType().(*arrow.TimestampType)
-		perSecond, zoned, values := unitsPerSecond(t.Unit), t.TimeZone != "", a.Values()
-		return func(dst []byte, i int) []byte { return appendTimestamp(dst, int64(values[i]), perSecond, zoned) }
+		return timestampPrinter(a.Values(), unitsPerSecond(t.Unit), t.TimeZone != "")
 	case *array.MonthInterval:
 		return func(dst []byte, i int) []byte {
 			return appendInterval(dst, arrow.MonthDayNanoInterval{Months: int32(a.Value(i))})
@@ -217,6 +223,28 @@ func unitsPerSecond(u arrow.TimeUnit) int64 {
 		return 1e6
 	}
 	return 1e9
+}
+
+// timestampPrinter is appendTimestamp, but reuses the date of the previous value.
+func timestampPrinter(values []arrow.Timestamp, perSecond int64, zoned bool) printer {
+	perDay := 86_400 * perSecond
+	var date []byte
+	var midnight, nextMidnight int64
+	return func(dst []byte, i int) []byte {
+		v := int64(values[i])
+		if v < midnight || v >= nextMidnight {
+			if nearInfinity := v >= math.MaxInt64-perDay || v <= perDay-math.MaxInt64; nearInfinity {
+				return appendTimestamp(dst, v, perSecond, zoned)
+			}
+			day := series.FloorDiv(v, perDay)
+			date, midnight, nextMidnight = append(appendDate(date[:0], day), 'T'), day*perDay, (day+1)*perDay
+		}
+		dst = appendClock(append(dst, date...), v-midnight, perSecond)
+		if zoned {
+			dst = append(dst, 'Z')
+		}
+		return dst
+	}
 }
 
 // appendTimestamp appends RFC 3339, in UTC with a Z if zoned and without zone
