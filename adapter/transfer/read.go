@@ -140,6 +140,8 @@ func selector(matchers []*labels.Matcher) string {
 }
 
 // formatTime formats a timestamp in milliseconds for an API request or a message.
-func formatTime(millis int64) string {
-	return time.UnixMilli(millis).UTC().Format("2006-01-02T15:04:05.999Z07:00")
+func formatTime(millis int64) string { return string(appendTime(nil, millis)) }
+
+func appendTime(to []byte, millis int64) []byte {
+	return time.UnixMilli(millis).UTC().AppendFormat(to, time.RFC3339Nano)
 }

@@ -40,13 +40,13 @@ func (e *Export) floats(ctx context.Context, begin func(labels.Labels) error, sa
 		return c, err
 	}
 	defer func() { err = errors.Join(err, closed()) }()
+	var it chunkenc.Iterator
 	for set.Next() {
 		s := set.At()
 		if err := begin(s.Labels()); err != nil {
 			return c, err
 		}
 		c.Series++
-		var it chunkenc.Iterator
 		chunks := s.Iterator(nil)
 		for chunks.Next() {
 			it = chunks.At().Chunk.Iterator(it)
@@ -95,7 +95,7 @@ func errHistograms(of string) error {
 // OpenMetrics writes lines with times, as promtool tsdb create-blocks-from openmetrics reads them.
 func (e *Export) OpenMetrics(ctx context.Context, to io.Writer) (Count, error) {
 	w := bufio.NewWriterSize(to, 64<<10)
-	var prefix, line []byte
+	var prefix []byte
 	c, err := e.floats(ctx, func(ls labels.Labels) error {
 		prefix = appendSeries(prefix[:0], ls)
 		if !parsesAs(prefix, ls) {
@@ -103,7 +103,7 @@ func (e *Export) OpenMetrics(ctx context.Context, to io.Writer) (Count, error) {
 		}
 		return nil
 	}, func(t int64, v float64) error {
-		line = append(append(line[:0], prefix...), ' ')
+		line := append(append(w.AvailableBuffer(), prefix...), ' ')
 		line = append(appendFloat(line, v), ' ')
 		line = appendSeconds(line, t)
 		_, err := w.Write(append(line, '\n'))
@@ -137,6 +137,11 @@ func appendSeconds(to []byte, millis int64) []byte {
 	seconds := float64(millis) / 1000
 	if int64(seconds*1000) != millis { // Prometheus' parser truncates, so it would be off by a millisecond.
 		return strconv.AppendFloat(to, seconds+math.Copysign(0.0001, seconds), 'f', 4, 64)
+	}
+	const exactBelow = 1e15 // The float has all digits of the integer, which is cheaper to format.
+	if millis >= 1000 && millis < exactBelow {
+		to = strconv.AppendInt(to, millis, 10)
+		return slices.Insert(to, len(to)-3, '.')
 	}
 	return strconv.AppendFloat(to, seconds, 'f', 3, 64)
 }
@@ -215,13 +220,21 @@ func (e *Export) CSV(ctx context.Context, to io.Writer) (Count, error) {
 		fields = append(fields, cell(name))
 	}
 	fields = append(fields, valueColumn)
-	w := csv.NewWriter(to)
-	if err := w.Write(fields); err != nil {
+	w := bufio.NewWriterSize(to, 64<<10)
+	if err := csv.NewWriter(w).WriteAll([][]string{fields}); err != nil {
 		return Count{}, err
 	}
+	// A row with an empty time and value is what all rows of a series have between the two, and a newline.
+	fields[0], fields[len(fields)-1] = "", ""
+	var template bytes.Buffer
+	templates := csv.NewWriter(&template)
 	c, err := e.floats(ctx, func(ls labels.Labels) error {
 		for i, name := range names {
 			fields[i+1] = cell(ls.Get(name))
+		}
+		template.Reset()
+		if err := templates.WriteAll([][]string{fields}); err != nil {
+			return err
 		}
 		return ls.Validate(func(l labels.Label) error {
 			if _, found := slices.BinarySearch(names, l.Name); !found {
@@ -233,15 +246,16 @@ func (e *Export) CSV(ctx context.Context, to io.Writer) (Count, error) {
 			return nil
 		})
 	}, func(t int64, v float64) error {
-		text := string(appendFloat(nil, v))
+		row := append(appendTime(w.AvailableBuffer(), t), template.Bytes()[:template.Len()-1]...)
 		if math.IsInf(v, 0) { // A spreadsheet takes the sign for the start of a formula.
-			text = cell(text)
+			row = append(row, cell(string(appendFloat(nil, v)))...)
+		} else {
+			row = appendFloat(row, v)
 		}
-		fields[0], fields[len(fields)-1] = formatTime(t), text
-		return w.Write(fields)
+		_, err := w.Write(append(row, '\n'))
+		return err
 	})
-	w.Flush()
-	return c, errors.Join(err, w.Error())
+	return c, errors.Join(err, w.Flush())
 }
 
 // labelNames returns the sorted label names of the selected series, always including __name__.
@@ -269,7 +283,7 @@ func (e *Export) query() url.Values {
 func (e *Export) JSONLines(ctx context.Context, to io.Writer) (c Count, err error) {
 	query := e.query()
 	query.Set("skip_histograms", strconv.FormatBool(e.SkipHistograms))
-	got, err := e.Node.send(ctx, request{method: http.MethodGet, path: "api/v1/export", query: query})
+	got, err := e.Node.acceptingZstd().send(ctx, request{method: http.MethodGet, path: "api/v1/export", query: query})
 	if err != nil {
 		return c, err
 	}
@@ -290,7 +304,7 @@ func (e *Export) JSONLines(ctx context.Context, to io.Writer) (c Count, err erro
 			return c, err
 		}
 		// A long series continues on the next line. Each sample has one value and one timestamp.
-		at := max(0, bytes.LastIndex(line, []byte(`"values":[`)))
+		at := max(0, bytes.Index(line, []byte(`"values":[`)))
 		if !bytes.Equal(line[:at], previous) {
 			c.Series, previous = c.Series+1, line[:at]
 		}
