@@ -29,6 +29,38 @@ type Importer struct {
 	rows  int // Of the current table, without the rejected ones.
 
 	labels, key []byte // Of the current row and value.
+	labelled    labelSource
+	last        int // The index in list of the previous value's series, which is often that of the next.
+}
+
+// labelSource is what Importer.labels was built from. The rows of a series are often adjacent, and need that only once.
+type labelSource struct {
+	mapping *Mapping // nil if the labels are not valid.
+	cells   []string // Empty for the columns that were not labels.
+	labels  []labels.Label
+}
+
+func (s *labelSource) matches(m *Mapping, r *Row, cells []Cell) bool {
+	if s.mapping != m || len(s.cells) != len(cells) {
+		return false
+	}
+	for i := range cells {
+		if m.columns[i].role == roleLabel && cells[i].Text != s.cells[i] {
+			return false
+		}
+	}
+	return slices.Equal(s.labels, r.Labels)
+}
+
+func (s *labelSource) set(m *Mapping, r *Row, cells []Cell) {
+	s.mapping, s.cells, s.labels = m, s.cells[:0], append(s.labels[:0], r.Labels...)
+	for i := range cells {
+		text := ""
+		if m.columns[i].role == roleLabel {
+			text = cells[i].Text
+		}
+		s.cells = append(s.cells, text)
+	}
 }
 
 type collected struct {
@@ -212,7 +244,10 @@ func (o *Options) replaces(name string) bool {
 // readLabels encodes the labels of a row. They are counted here, because each value of the row repeats them.
 func (im *Importer) readLabels(r *Row, cells []Cell) error {
 	m, o := im.Mapping, im.Mapping.options
-	im.labels = im.labels[:0]
+	if im.labelled.matches(m, r, cells) {
+		return nil
+	}
+	im.labels, im.labelled.mapping = im.labels[:0], nil
 	count := 1 // The metric name.
 	add := func(name, value string) {
 		if value != "" && !o.replaces(name) {
@@ -238,16 +273,30 @@ func (im *Importer) readLabels(r *Row, cells []Cell) error {
 			im.labels = series.AppendKeyLabel(im.labels, l.Name, l.Value)
 		}
 	}
+	im.labelled.set(m, r, cells)
 	return nil
 }
 
 func (im *Importer) collect(metric, columnLabels string, s series.Sample, h *series.Histogram) {
-	const seriesOverhead, sampleBytes, histogramBytes = 160, 24, 1024
+	const sampleBytes, histogramBytes = 24, 1024
 	im.key = im.key[:0]
 	if !im.Mapping.options.replaces(labels.MetricName) {
 		im.key = series.AppendKeyLabel(im.key, labels.MetricName, metric)
 	}
 	im.key = append(append(im.key, im.labels...), columnLabels...)
+	if im.last >= len(im.list) || im.list[im.last].key != string(im.key) {
+		im.last = im.findSeries()
+	}
+	if to := &im.list[im.last]; h == nil {
+		to.samples, im.bytes = append(to.samples, s), im.bytes+sampleBytes
+	} else {
+		to.histograms, im.bytes = append(to.histograms, series.Histogram{T: s.T, Start: s.Start, H: h.H, FH: h.FH}), im.bytes+histogramBytes
+	}
+}
+
+// findSeries returns the index in im.list of the series with the key im.key, which it adds if necessary.
+func (im *Importer) findSeries() int {
+	const seriesOverhead = 160
 	n, known := im.index[string(im.key)]
 	if !known {
 		if im.index == nil {
@@ -258,11 +307,7 @@ func (im *Importer) collect(metric, columnLabels string, s series.Sample, h *ser
 		im.index[key], im.list = n, append(im.list, collected{key: key})
 		im.bytes += len(key) + seriesOverhead
 	}
-	if to := &im.list[n]; h == nil {
-		to.samples, im.bytes = append(to.samples, s), im.bytes+sampleBytes
-	} else {
-		to.histograms, im.bytes = append(to.histograms, series.Histogram{T: s.T, Start: s.Start, H: h.H, FH: h.FH}), im.bytes+histogramBytes
-	}
+	return n
 }
 
 // Flush passes the collected series to the sink.
@@ -274,6 +319,7 @@ func (im *Importer) Flush() error {
 	}
 	clear(im.index)
 	clear(im.list)
+	im.labelled = labelSource{} // The limit on labels can change between the pieces of a file.
 	im.list, im.bytes = im.list[:0], 0
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"slices"
 	"strings"
 )
 
@@ -99,8 +100,19 @@ func (r *records) endsField(rest []byte) bool {
 	return len(rest) == 0 || rest[0] == r.delimiter || rest[0] == '\n' || rest[0] == '\r' && (len(rest) == 1 || rest[1] == '\n')
 }
 
+// unquotedLine returns the next record with its newline, if it has one and no quotes. Every delimiter then ends a field.
+func (r *records) unquotedLine() (line []byte, ok bool) {
+	line = r.text[r.at:]
+	line = line[:bytes.IndexByte(line, '\n')+1]
+	return line, len(line) > 0 && bytes.IndexByte(line, '"') < 0
+}
+
 // skip passes over a record without allocating, and returns its number of fields, or 0 if there is none.
 func (r *records) skip() (fields int) {
+	if line, ok := r.unquotedLine(); ok {
+		r.at, r.line = r.at+len(line), r.line+1
+		return 1 + bytes.Count(line, []byte{r.delimiter})
+	}
 	if ok, _ := r.next(func([]byte, bool) { fields++ }); !ok {
 		return 0
 	}
@@ -109,24 +121,54 @@ func (r *records) skip() (fields int) {
 
 // read reads the next record that is not blank into row, reusing its cells.
 func (r *records) read(row *Row, o *Options) bool {
-	for blank := true; blank; {
+	for {
 		*row = Row{Number: r.line, Cells: row.Cells[:0]}
-		ok, err := r.next(func(raw []byte, quoted bool) {
-			if !quoted && bytes.IndexByte(bytes.TrimRight(raw, "\r"), '\r') > 0 {
-				row.Err = errBareCR
-			}
-			if o.encoding != nil {
-				raw, _ = o.encoding.NewDecoder().Bytes(raw) // Every byte has a decoding.
-			}
-			text := string(raw)
-			if quoted {
-				text = strings.ReplaceAll(strings.ReplaceAll(text, `""`, `"`), "\r\n", "\n")
-			}
-			row.Cells, blank = append(row.Cells, Cell{Text: text}), blank && strings.Trim(text, " \t\r\x1a") == ""
-		})
-		if row.Err = cmp.Or(row.Err, err); !ok {
+		isPlain := o.encoding == nil && r.readPlain(row)
+		if !isPlain && !r.readAny(row, o) {
 			return false
 		}
+		if slices.ContainsFunc(row.Cells, func(c Cell) bool { return strings.Trim(c.Text, " \t\r\x1a") != "" }) {
+			return true
+		}
 	}
+}
+
+// readPlain is a faster readAny for UTF-8. It reads nothing unless the record is a line without quotes or bare carriage returns.
+func (r *records) readPlain(row *Row) bool {
+	line, ok := r.unquotedLine()
+	if !ok {
+		return false
+	}
+	content := bytes.TrimSuffix(line[:len(line)-1], []byte("\r"))
+	if bytes.IndexByte(content, '\r') >= 0 {
+		return false
+	}
+	text, start := string(content), 0
+	for i := range len(text) {
+		if text[i] == r.delimiter {
+			row.Cells, start = append(row.Cells, Cell{Text: text[start:i]}), i+1
+		}
+	}
+	row.Cells = append(row.Cells, Cell{Text: text[start:]})
+	r.at, r.line = r.at+len(line), r.line+1
 	return true
+}
+
+// readAny appends the cells of the next record to row, and reports whether there is a complete one.
+func (r *records) readAny(row *Row, o *Options) bool {
+	ok, err := r.next(func(raw []byte, quoted bool) {
+		if !quoted && bytes.IndexByte(bytes.TrimRight(raw, "\r"), '\r') > 0 {
+			row.Err = errBareCR
+		}
+		if o.encoding != nil {
+			raw, _ = o.encoding.NewDecoder().Bytes(raw) // Every byte has a decoding.
+		}
+		text := string(raw)
+		if quoted {
+			text = strings.ReplaceAll(strings.ReplaceAll(text, `""`, `"`), "\r\n", "\n")
+		}
+		row.Cells = append(row.Cells, Cell{Text: text})
+	})
+	row.Err = cmp.Or(row.Err, err)
+	return ok
 }
