@@ -71,8 +71,14 @@ func (*textLines) longLines() bool { return false }
 
 // cut ends a piece before a metric family or after a _created line, if it can, so that samples stay with their _created line.
 func (t *textLines) cut(piece []byte) int {
-	if at := bytes.LastIndex(piece, []byte("\n# ")); at > len(piece)/2 && !bytes.HasPrefix(piece[at+1:], endOfMetrics) {
-		return at + 1
+	// Searching backwards is slow, and most large files have neither, so a fast forward search comes first.
+	if comment := []byte("\n# "); bytes.Contains(piece[len(piece)/2:], comment) {
+		if at := bytes.LastIndex(piece, comment); at > len(piece)/2 && !bytes.HasPrefix(piece[at+1:], endOfMetrics) {
+			return at + 1
+		}
+	}
+	if !bytes.Contains(piece[afterLastLine(piece[:len(piece)/2]):], []byte("_created")) {
+		return afterLastLine(piece)
 	}
 	for end := afterLastLine(piece); end > len(piece)/2; {
 		start := afterLastLine(piece[:end-1])
@@ -238,8 +244,8 @@ func hasTextAfterValue(rest []byte) bool {
 	return n >= 0 && !bytes.HasPrefix(value[n:], []byte(" # {")) && len(bytes.Trim(value[n:], " \t\x00")) > 0
 }
 
-// parseSome reads lines up to the first syntax error. read is the offset in body at which the last valid token ends.
-// If read is 0, syntax applies to the first line. err fails the whole request.
+// parseSome reads lines up to the first syntax error, or through a run of lines of one series. read is the offset in body
+// at which the last valid token ends. If read is 0, syntax applies to the first line. err fails the whole request.
 func (t *textLines) parseSome(d *decoder, body []byte, media string) (read int, syntax, err error) {
 	t.parsing = media
 	text, err := textparse.New(body, media, labels.NewSymbolTable(), textparse.ParserOptions{})
@@ -281,7 +287,11 @@ func (t *textLines) parseSome(d *decoder, body []byte, media string) (read int, 
 			if at == nil && media == openMetrics && hasTextAfterValue(body[cap(body)-cap(part)+len(part):]) {
 				return read, errTextAfterValue, nil
 			}
-			err = t.sample(d, text, seen(part), at, v)
+			if err = t.sample(d, text, seen(part), at, v); err == nil && media == t.media {
+				if n, err := t.continueSeries(d, part, body[read:]); n > 0 || err != nil {
+					return read + n, nil, err // The parser has not seen these lines, so the caller starts another.
+				}
+			}
 		}
 		if err != nil {
 			return read, nil, err
