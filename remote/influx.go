@@ -82,6 +82,7 @@ type influxDecoder struct {
 	name    []byte // The measurement, or the value of the tag __name__.
 	nameTag bool
 	tags    []byte // Encoded as in a series key.
+	tagHash uint64 // See hashOfTag. It leaves out the extra labels, which all lines have.
 	fields  []influxField
 	strings int // String fields, which cannot be stored.
 	example []byte
@@ -290,7 +291,7 @@ func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
 	label := d.options.DatabaseLabel
 	addDatabase := label != "" && d.database != "" && !d.extra.has(label)
 	addPolicy := d.policy != "" && d.policy != defaultPolicy && label != policyLabel && !d.extra.has(policyLabel)
-	d.tags = d.tags[:0]
+	d.tags, d.tagHash = d.tags[:0], 0
 	for n := 1; ; n++ {
 		name, value, err := lines.NextTag()
 		if addPolicy && string(name) == policyLabel {
@@ -301,10 +302,10 @@ func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
 			return err
 		case name == nil:
 			if addDatabase {
-				d.tags = series.AppendKeyLabel(d.tags, label, d.database)
+				d.addTag([]byte(label), []byte(d.database))
 			}
 			if addPolicy {
-				d.tags = series.AppendKeyLabel(d.tags, policyLabel, d.policy)
+				d.addTag([]byte(policyLabel), []byte(d.policy))
 			}
 			d.tags = d.extra.appendTo(d.tags)
 			return nil
@@ -317,9 +318,15 @@ func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
 				label = renamedDatabasePrefix + label
 				addDatabase = string(value) != d.database && !d.extra.has(label)
 			}
-			d.tags = series.AppendKeyLabel(d.tags, d.restoreTabs(name), d.restoreTabs(value))
+			d.addTag(d.restoreTabs(name), d.restoreTabs(value))
 		}
 	}
+}
+
+func (d *influxDecoder) addTag(name, value []byte) {
+	start := len(d.tags)
+	d.tags = series.AppendKeyLabel(d.tags, name, value)
+	d.tagHash += hashOfTag(d.tags[start:])
 }
 
 func (d *influxDecoder) readFields(lines *lineprotocol.Decoder) error {
@@ -365,7 +372,7 @@ func (d *influxDecoder) addLine(t int64) error {
 		})
 	}
 	single := d.options.SkipSingleField && len(d.fields)+d.strings == 1
-	line := hashOfLine(d.tags, t)
+	line := hashOfLine(d.tagHash, t)
 	for _, f := range d.fields {
 		d.scratch = append(d.scratch[:0], d.name...)
 		// InfluxDB stores a Prometheus series with the tag __name__ and the field "value". It gets its name back.

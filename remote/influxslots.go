@@ -1,28 +1,30 @@
 package remote
 
 import (
+	"hash/maphash"
 	"math/bits"
-
-	"github.com/cespare/xxhash/v2"
-
-	"herringbone/storage/series"
 )
 
 // slots has a hash of the series and timestamp of each sample of a write. Unless two are equal, the write has no conflict, and
 // the exact search for one, which parses every sample's labels again, is not needed.
 type slots []uint64
 
-// hashOfLine returns what the slots of a line's fields have in common. Tags can be in any order.
-func hashOfLine(tags []byte, t int64) uint64 {
-	return mixHashes(series.HashLabels(tags, func(name, value []byte) uint64 { return mixHashes(xxhash.Sum64(name), xxhash.Sum64(value)) }), uint64(t))
-}
+// hashOfTag hashes one encoded label. The hash of a line's tags is the sum of theirs, because tags can be in any order.
+func hashOfTag(encoded []byte) uint64 { return maphash.Bytes(slotSeed, encoded) }
+
+var slotSeed = maphash.MakeSeed()
+
+// hashOfLine returns what the slots of a line's fields have in common.
+func hashOfLine(tags uint64, t int64) uint64 { return mixHashes(tags, uint64(t)) }
 
 func mixHashes(a, b uint64) uint64 {
 	hi, lo := bits.Mul64(a^0x9e3779b97f4a7c15, b^0xc2b2ae3d27d4eb4f)
 	return hi ^ lo
 }
 
-func (s *slots) add(line uint64, metric []byte) { *s = append(*s, line+xxhash.Sum64(metric)) }
+func (s *slots) add(line uint64, metric []byte) {
+	*s = append(*s, line+maphash.Bytes(slotSeed, metric))
+}
 
 // slotBytes bounds the memory of a sample in slots and in the table of mayRepeat.
 const slotBytes = 48
