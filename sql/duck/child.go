@@ -334,8 +334,8 @@ func Run(ctx context.Context, i *Instance, q Question, parent Frames) error {
 // message costs the child, the parent and its client some ten microseconds.
 const joined = 32 << 10
 
-// joinedBytes bounds a message likewise, where rows are wide.
-const joinedBytes = 2 << 20
+// joinedBytes bounds a message likewise, where rows are wide: copying more than this costs more than a message.
+const joinedBytes = 128 << 10
 
 // firstJoined bounds the first message, so that first rows come soon.
 const firstJoined = 2 << 10

@@ -110,9 +110,20 @@ type encoder struct {
 	null  func(row int) bool
 }
 
+// field appends a value with its length, as a DataRow message has it.
+func (e encoder) field(dst []byte, row int) []byte {
+	at := len(dst)
+	if dst = append(dst, 0xff, 0xff, 0xff, 0xff); !e.null(row) {
+		dst = e.value(dst, row)
+		binary.BigEndian.PutUint32(dst[at:], uint32(len(dst)-at-4))
+	}
+	return dst
+}
+
 // batch is the position in the current Arrow batch.
 type batch struct {
-	encoders   []encoder
+	columns    int
+	fields     []func(dst []byte, row int) []byte // Each appends one or more columns.
 	next, rows int
 	err        error // A value could not be converted.
 }
@@ -120,13 +131,9 @@ type batch struct {
 // appendRow appends the next row as a DataRow message.
 func (b *batch) appendRow(dst []byte) []byte {
 	start := len(dst)
-	dst = binary.BigEndian.AppendUint16(append(dst, 'D', 0, 0, 0, 0), uint16(len(b.encoders)))
-	for _, e := range b.encoders {
-		at := len(dst)
-		if dst = append(dst, 0xff, 0xff, 0xff, 0xff); !e.null(b.next) {
-			dst = e.value(dst, b.next)
-			binary.BigEndian.PutUint32(dst[at:], uint32(len(dst)-at-4))
-		}
+	dst = binary.BigEndian.AppendUint16(append(dst, 'D', 0, 0, 0, 0), uint16(b.columns))
+	for _, field := range b.fields {
+		dst = field(dst, b.next)
 	}
 	binary.BigEndian.PutUint32(dst[start+1:], uint32(len(dst)-start-1))
 	b.next++
@@ -135,7 +142,7 @@ func (b *batch) appendRow(dst []byte) []byte {
 
 func (r *result) newBatch() (*batch, error) {
 	record := r.answer.Batch()
-	b := &batch{rows: int(record.NumRows())}
+	b := &batch{columns: len(r.columns), rows: int(record.NumRows())}
 	for i, col := range r.columns {
 		e, err := textEncoder(r.answer.Schema.Field(i), record.Column(i), r.zone)
 		if err != nil {
@@ -147,8 +154,9 @@ func (r *result) newBatch() (*batch, error) {
 		if formatOf(r.formats, i) == pgproto3.BinaryFormat {
 			e.value = b.binaryEncoder(r.types, col, record.Column(i), e.value)
 		}
-		b.encoders = append(b.encoders, e)
+		b.fields = append(b.fields, e.field)
 	}
+	b.fields = format.ReuseRuns(record.Columns()[:b.columns], b.fields)
 	return b, nil
 }
 
@@ -173,7 +181,7 @@ func textEncoder(f arrow.Field, arr arrow.Array, zone *time.Location) (encoder, 
 	case *array.Date32:
 		e.value = func(dst []byte, i int) []byte {
 			if v := a.Value(i); v != math.MaxInt32 && v != -math.MaxInt32 {
-				return appendTime(dst, v.ToTime(), "2006-01-02")
+				return appendEra(appendDate(dst, v.ToTime()), v.ToTime())
 			}
 			return csv(dst, i)
 		}
@@ -217,28 +225,64 @@ func timestampEncoder(a *array.Timestamp, zone *time.Location) func([]byte, int)
 		}
 		at := a.Value(i).ToTime(t.Unit)
 		if t.TimeZone == "" {
-			return appendTime(dst, at, "2006-01-02 15:04:05.999999")
+			return appendEra(appendClock(appendDate(dst, at), at), at)
 		}
 		at = at.In(zone)
-		switch _, offset := at.Zone(); {
-		case offset%3600 == 0:
-			return appendTime(dst, at, "2006-01-02 15:04:05.999999-07")
-		case offset%60 == 0:
-			return appendTime(dst, at, "2006-01-02 15:04:05.999999-07:00")
-		}
-		return appendTime(dst, at, "2006-01-02 15:04:05.999999-07:00:00")
+		return appendEra(appendOffset(appendClock(appendDate(dst, at), at), at), at)
 	}
 }
 
-// appendTime formats t with a layout that starts with the year.
-func appendTime(dst []byte, t time.Time, layout string) []byte {
-	if t.Year() > 0 {
-		return t.AppendFormat(dst, layout)
+// The following functions append the parts of a timestamp. Time.AppendFormat would parse its layout for every value.
+
+func appendDate(dst []byte, t time.Time) []byte {
+	year, month, day := t.Date()
+	if year <= 0 {
+		year = 1 - year
 	}
-	year := strconv.Itoa(1 - t.Year())
-	dst = append(append(dst, "000"[min(len(year)-1, 3):]...), year...)
-	return append(t.AppendFormat(dst, layout[len("2006"):]), " BC"...)
+	if year >= 10_000 {
+		dst = strconv.AppendInt(dst, int64(year/10_000), 10)
+	}
+	dst = appendTwoDigits(appendTwoDigits(dst, year/100%100), year%100)
+	return appendTwoDigits(append(appendTwoDigits(append(dst, '-'), int(month)), '-'), day)
 }
+
+func appendClock(dst []byte, t time.Time) []byte {
+	hour, minute, second := t.Clock()
+	dst = appendTwoDigits(append(dst, ' '), hour)
+	dst = appendTwoDigits(append(dst, ':'), minute)
+	dst = appendTwoDigits(append(dst, ':'), second)
+	micros := t.Nanosecond() / 1000
+	if micros == 0 {
+		return dst
+	}
+	dst = appendTwoDigits(appendTwoDigits(appendTwoDigits(append(dst, '.'), micros/10_000), micros/100%100), micros%100)
+	return bytes.TrimRight(dst, "0")
+}
+
+func appendOffset(dst []byte, t time.Time) []byte {
+	_, offset := t.Zone()
+	sign := byte('+')
+	if offset < 0 {
+		sign, offset = '-', -offset
+	}
+	dst = appendTwoDigits(append(dst, sign), offset/3600)
+	if offset%3600 != 0 {
+		dst = appendTwoDigits(append(dst, ':'), offset/60%60)
+	}
+	if offset%60 != 0 {
+		dst = appendTwoDigits(append(dst, ':'), offset%60)
+	}
+	return dst
+}
+
+func appendEra(dst []byte, t time.Time) []byte {
+	if t.Year() <= 0 {
+		return append(dst, " BC"...)
+	}
+	return dst
+}
+
+func appendTwoDigits(dst []byte, n int) []byte { return append(dst, byte('0'+n/10), byte('0'+n%10)) }
 
 func arrayEncoder(a array.ListLike, element encoder, quote bool) func([]byte, int) []byte {
 	return func(dst []byte, i int) []byte {
