@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -14,8 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/klauspost/compress/gzhttp"
 
 	"herringbone/internal/human"
 	"herringbone/internal/work"
@@ -52,14 +49,6 @@ func NewNode(address string, client *http.Client) (*Node, error) {
 
 // String is the node's URL without a password.
 func (n *Node) String() string { return n.base.Redacted() }
-
-// acceptingZstd returns a copy that requests zstd instead of gzip, which costs both sides more CPU time.
-func (n *Node) acceptingZstd() *Node {
-	node, client := *n, *n.client
-	client.Transport = gzhttp.Transport(cmp.Or(client.Transport, http.DefaultTransport), gzhttp.TransportEnableGzip(false))
-	node.client = &client
-	return &node
-}
 
 // address returns the URL of a request. It keeps the parameters of the node's URL, which may restrict the request.
 func (n *Node) address(path string, query url.Values) string {

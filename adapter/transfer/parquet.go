@@ -130,7 +130,9 @@ type parquetRows struct {
 func newParquetRows(to io.Writer, names []string) (*parquetRows, error) {
 	properties := parquet.NewWriterProperties(parquet.WithCompression(compress.Codecs.Zstd), parquet.WithCompressionLevel(1),
 		parquet.WithDictionaryFor(valueColumn, false), // One would have a single NaN.
-		parquet.WithDictionaryFor(timeColumn, false), parquet.WithEncodingFor(timeColumn, parquet.Encodings.DeltaBinaryPacked))
+		parquet.WithDictionaryFor(timeColumn, false), parquet.WithEncodingFor(timeColumn, parquet.Encodings.DeltaBinaryPacked),
+		// Statistics make the writer hash every row of a label. Rows are sorted by series, so few others would exclude a row group.
+		parquet.WithStats(false), parquet.WithStatsFor(labels.MetricName, true), parquet.WithStatsFor(timeColumn, true), parquet.WithStatsFor(valueColumn, true))
 	w, err := pqarrow.NewFileWriter(parquetSchema(names), struct{ io.Writer }{to}, properties, pqarrow.DefaultWriterProps())
 	return &parquetRows{
 		w: w, names: names, labels: make([]format.Runs, len(names)), offsets: []int32{0},
@@ -206,8 +208,7 @@ func (r *parquetRows) writeGroup() error {
 	}
 	clear(r.labels)
 	r.times, r.values, r.starts, r.offsets = r.times[:0], r.values[:0], r.starts[:0], r.offsets[:1]
-	r.histograms = nil // The writer's statistics refer to it.
-	r.unlabelled, r.labelBytes = 0, 0
+	r.histograms, r.unlabelled, r.labelBytes = r.histograms[:0], 0, 0
 	return nil
 }
 

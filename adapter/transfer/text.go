@@ -283,7 +283,7 @@ func (e *Export) query() url.Values {
 func (e *Export) JSONLines(ctx context.Context, to io.Writer) (c Count, err error) {
 	query := e.query()
 	query.Set("skip_histograms", strconv.FormatBool(e.SkipHistograms))
-	got, err := e.Node.acceptingZstd().send(ctx, request{method: http.MethodGet, path: "api/v1/export", query: query})
+	got, err := e.Node.send(ctx, request{method: http.MethodGet, path: "api/v1/export", query: query})
 	if err != nil {
 		return c, err
 	}
