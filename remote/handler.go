@@ -30,6 +30,8 @@ type handler struct {
 	databases *influxDatabases
 	pool      *sync.Pool // of *request
 
+	translations translationPool
+
 	// scrub is called on a request's buffers when they go back to the pool; tests
 	// overwrite them there.
 	scrub func(*request)

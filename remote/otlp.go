@@ -77,6 +77,7 @@ func (h *handler) decodeOTLP(r *http.Request, req *request, l *lease) error {
 		return invalidOTLP(err)
 	}
 	c := h.newOTLPConversion(&req.decoder, l.tenant)
+	defer h.translations.put(c.keys.translations)
 	if req.filter.Restricts() || len(req.extra) > 0 {
 		c.sender = series.FirstOf(fmt.Appendf(nil, "%q %q", req.filter, req.extra))
 	}

@@ -36,7 +36,8 @@ type otlpConversion struct {
 	keys  *otlpKeys // If it is nil, the converter gets all metrics.
 	names encodedNames
 	// plain matches the metrics of the current resource that are neither added nor queued yet.
-	plain plainQueue
+	plain     plainQueue
+	histogram pmetric.HistogramDataPoint // Scratch: the current data point of a plain histogram.
 
 	converter *prometheusremotewrite.PrometheusConverter
 	// queue has the current resource, with the metrics that wait for the converter. They are converted before the next
@@ -87,7 +88,8 @@ func (h *handler) newOTLPConversion(d *decoder, tenant series.Tenant) *otlpConve
 		decoder: d, tenant: tenant, deltas: h.deltas, now: h.opts.Now(), infoInterval: o.LookbackDelta / 2,
 		promotesAll: o.Config.PromoteAllResourceAttributes,
 		infoSent:    map[targetInfoSample]bool{},
-		keys:        newOTLPKeys(&o.Config, h.opts.TypeAndUnitLabels),
+		keys:        newOTLPKeys(&o.Config, h.opts.TypeAndUnitLabels, h.translations.get()),
+		histogram:   pmetric.NewHistogramDataPoint(),
 		queue:       pmetric.NewMetrics(),
 		settings: prometheusremotewrite.Settings{
 			AddMetricSuffixes:                    o.Config.TranslationStrategy.ShouldAddSuffixes(),
@@ -177,8 +179,8 @@ func (c *otlpConversion) addScope(ctx context.Context, sm pmetric.ScopeMetrics) 
 	}
 	for i, m := range sm.Metrics().All() {
 		if !c.hasDirectType(m) {
+			c.plain.pop().restore(m)
 			c.queueMetric(sm, i)
-			c.plain.pop()
 			continue
 		}
 		if err := c.convertQueue(ctx); err != nil {

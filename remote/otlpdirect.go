@@ -19,6 +19,16 @@ import (
 // encodedNames are the encoded __name__ labels of a metric's series.
 type encodedNames struct{ number, sum, count, bucket []byte }
 
+func (n *encodedNames) set(name string, kind pmetric.MetricType) {
+	if kind != pmetric.MetricTypeHistogram {
+		n.number = series.AppendKeyLabel(n.number[:0], metricName, name)
+		return
+	}
+	n.sum = series.AppendKeyLabel(n.sum[:0], metricName, name+"_sum")
+	n.count = series.AppendKeyLabel(n.count[:0], metricName, name+"_count")
+	n.bucket = series.AppendKeyLabel(n.bucket[:0], metricName, name+"_bucket")
+}
+
 // directSeries is one series of the current data point.
 type directSeries struct {
 	name, bound []byte // See otlpKeys.appendKey.
@@ -54,28 +64,34 @@ func (c *otlpConversion) addDirectly(m pmetric.Metric, plain *plainMetric) (comp
 	if err := c.describe(metadata); err != nil {
 		return false, err
 	}
+	c.names.set(metadata.Metric, m.Type())
 	if plain != nil {
-		return c.addPlain(metadata.Metric, plain)
+		return c.addPlain(plain)
 	}
 	switch m.Type() {
 	case pmetric.MetricTypeHistogram:
-		return c.addHistograms(metadata.Metric, m.Histogram().DataPoints())
+		return c.addHistograms(m.Histogram().DataPoints())
 	case pmetric.MetricTypeSum:
-		return c.addNumbers(metadata.Metric, m.Sum().DataPoints(), true)
+		return c.addNumbers(m.Sum().DataPoints(), true)
 	default:
-		return c.addNumbers(metadata.Metric, m.Gauge().DataPoints(), false) // Prometheus drops the exemplars of gauges.
+		return c.addNumbers(m.Gauge().DataPoints(), false) // Prometheus drops the exemplars of gauges.
 	}
 }
 
-func (c *otlpConversion) addPlain(name string, m *plainMetric) (complete bool, err error) {
-	c.names.number = series.AppendKeyLabel(c.names.number[:0], metricName, name)
-	for i, p := range m.points {
-		if !c.keys.setPoint(m.attributes[p.from:p.to]) {
+func (c *otlpConversion) addPlain(m *plainMetric) (complete bool, err error) {
+	for i := range m.points {
+		p := &m.points[i]
+		if c.keys.text = m.appendAttributes(c.keys.text[:0], p); !c.keys.setPoint(c.keys.text) {
 			m.points = m.points[i:]
 			return false, nil
 		}
-		point := directPoint{start: p.start, time: p.time, flags: p.flags}
-		if err := c.addDirectSeries(&point, &directSeries{name: c.names.number, value: p.value}); err != nil {
+		if m.isHistogram {
+			m.restoreHistogram(p, c.histogram)
+			err = c.addHistogram(c.histogram)
+		} else {
+			err = c.addDirectSeries(&directPoint{start: p.start, time: p.time, flags: p.flags}, &directSeries{name: c.names.number, value: p.value})
+		}
+		if err != nil {
 			return false, err
 		}
 		c.next++
@@ -83,8 +99,7 @@ func (c *otlpConversion) addPlain(name string, m *plainMetric) (complete bool, e
 	return true, nil
 }
 
-func (c *otlpConversion) addNumbers(name string, points pmetric.NumberDataPointSlice, withExemplars bool) (complete bool, err error) {
-	c.names.number = series.AppendKeyLabel(c.names.number[:0], metricName, name)
+func (c *otlpConversion) addNumbers(points pmetric.NumberDataPointSlice, withExemplars bool) (complete bool, err error) {
 	for i, p := range points.All() {
 		if !c.keys.setPoint(c.keys.asText(p.Attributes())) {
 			points.RemoveIf(firstElements[pmetric.NumberDataPoint](i))
@@ -106,10 +121,7 @@ func (c *otlpConversion) addNumbers(name string, points pmetric.NumberDataPointS
 	return true, nil
 }
 
-func (c *otlpConversion) addHistograms(name string, points pmetric.HistogramDataPointSlice) (complete bool, err error) {
-	c.names.sum = series.AppendKeyLabel(c.names.sum[:0], metricName, name+"_sum")
-	c.names.count = series.AppendKeyLabel(c.names.count[:0], metricName, name+"_count")
-	c.names.bucket = series.AppendKeyLabel(c.names.bucket[:0], metricName, name+"_bucket")
+func (c *otlpConversion) addHistograms(points pmetric.HistogramDataPointSlice) (complete bool, err error) {
 	for i, p := range points.All() {
 		if !c.keys.setPoint(c.keys.asText(p.Attributes())) {
 			points.RemoveIf(firstElements[pmetric.HistogramDataPoint](i))

@@ -59,7 +59,7 @@ func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
 			f := metricFilter{otlpConversion: c, metric: m, sender: sender, fault: inherited}
 			plain := unfiltered.pop()
 			if f.filter(); plain != nil {
-				plain.points = slices.DeleteFunc(plain.points, func(p plainPoint) bool { return !f.list(p.time, f.fault, 1) })
+				plain.points = slices.DeleteFunc(plain.points, func(p plainPoint) bool { return !f.list(p.time, f.fault, f.plainSamples(plain, &p)) })
 			}
 			isEmpty := len(c.points) == before
 			if !isEmpty {
@@ -135,7 +135,7 @@ func (f *metricFilter) filter() {
 		f.checkTemporality(m.Histogram())
 		m.Histogram().DataPoints().RemoveIf(func(p pmetric.HistogramDataPoint) bool {
 			f.filterExemplars(p.Exemplars())
-			return !f.keep(p.Timestamp(), p.Attributes(), f.histogramSamples(p))
+			return !f.keep(p.Timestamp(), p.Attributes(), f.histogramSamples(p.ExplicitBounds().Len(), p.BucketCounts().Len(), p.HasSum()))
 		})
 	case pmetric.MetricTypeExponentialHistogram:
 		f.checkTemporality(m.ExponentialHistogram())
@@ -172,13 +172,21 @@ func checkExponential(p pmetric.ExponentialHistogramDataPoint) error {
 	return nil
 }
 
-// histogramSamples is the number of samples that the converter makes of p.
-func (f *metricFilter) histogramSamples(p pmetric.HistogramDataPoint) int {
+// plainSamples is the number of samples that the converter makes of p.
+func (f *metricFilter) plainSamples(m *plainMetric, p *plainPoint) int {
+	if !m.isHistogram {
+		return 1
+	}
+	return f.histogramSamples(p.bounds.len()/8, p.counts.len()/8, p.hasValue)
+}
+
+// histogramSamples is the number of samples that the converter makes of a data point whose lists have these lengths.
+func (f *metricFilter) histogramSamples(bounds, counts int, hasSum bool) int {
 	if f.settings.ConvertHistogramsToNHCB {
 		return 1
 	}
-	n := 2 + min(p.ExplicitBounds().Len(), p.BucketCounts().Len()) // With _count and the +Inf bucket.
-	if p.HasSum() {
+	n := 2 + min(bounds, counts) // With _count and the +Inf bucket.
+	if hasSum {
 		n++
 	}
 	return n

@@ -34,9 +34,6 @@ const (
 
 var identifyingAttributes = []string{serviceName, serviceNamespace, serviceInstance}
 
-// maxCachedNames bounds the memory of each cache of translated names.
-const maxCachedNames = 1024
-
 // otlpKeys builds the keys of one request. Call setResource, setScope, setMetric and setPoint in this order, and appendKey
 // for each series of the data point.
 type otlpKeys struct {
@@ -45,9 +42,8 @@ type otlpKeys struct {
 	labelNamer  otlptranslator.LabelNamer
 	metricNamer otlptranslator.MetricNamer
 
-	labelNames  map[string]string
-	metricNames map[otlptranslator.Metric]translatedMetric
-	bounds      [64]boundLabel // By bucket index, modulo. Consecutive data points usually have the same bounds.
+	translations *translations
+	bounds       [64]boundLabel // By bucket index, modulo. Consecutive data points usually have the same bounds.
 
 	// Each list is sorted by name, and includes the one before it.
 	resource, scope, metric, point []labels.Label
@@ -67,8 +63,6 @@ type otlpKeys struct {
 	nameAt, boundAt int
 }
 
-type translatedMetric struct{ name, unit string }
-
 // attributeLabel is the label that an attribute of a data point becomes.
 type attributeLabel struct {
 	attribute, name string
@@ -81,7 +75,7 @@ type boundLabel struct {
 	encoded []byte
 }
 
-func newOTLPKeys(config *promconfig.OTLPConfig, typeAndUnit bool) *otlpKeys {
+func newOTLPKeys(config *promconfig.OTLPConfig, typeAndUnit bool, known *translations) *otlpKeys {
 	allowUTF8 := !config.TranslationStrategy.ShouldEscape()
 	return &otlpKeys{
 		config:      config,
@@ -91,9 +85,8 @@ func newOTLPKeys(config *promconfig.OTLPConfig, typeAndUnit bool) *otlpKeys {
 			UnderscoreLabelSanitization: config.LabelNameUnderscoreSanitization,
 			PreserveMultipleUnderscores: config.LabelNamePreserveMultipleUnderscores,
 		},
-		metricNamer: otlptranslator.MetricNamer{UTF8Allowed: allowUTF8, WithMetricSuffixes: config.TranslationStrategy.ShouldAddSuffixes()},
-		labelNames:  map[string]string{},
-		metricNames: map[otlptranslator.Metric]translatedMetric{},
+		metricNamer:  otlptranslator.MetricNamer{UTF8Allowed: allowUTF8, WithMetricSuffixes: config.TranslationStrategy.ShouldAddSuffixes()},
+		translations: known,
 	}
 }
 
@@ -212,7 +205,7 @@ func (k *otlpKeys) setMetric(m pmetric.Metric) (_ series.Metadata, ok bool) {
 }
 
 func (k *otlpKeys) translateMetric(m otlptranslator.Metric) (_ translatedMetric, ok bool) {
-	if translated, ok := k.metricNames[m]; ok {
+	if translated, ok := k.translations.metrics[m]; ok {
 		return translated, true
 	}
 	name, err := k.metricNamer.Build(m)
@@ -220,9 +213,7 @@ func (k *otlpKeys) translateMetric(m otlptranslator.Metric) (_ translatedMetric,
 		return translatedMetric{}, false
 	}
 	translated := translatedMetric{name: name, unit: new(otlptranslator.UnitNamer).Build(m.Unit)}
-	if len(k.metricNames) < maxCachedNames {
-		k.metricNames[m] = translated
-	}
+	remember(k.translations.metrics, m, translated, len(m.Name)+len(m.Unit))
 	return translated, true
 }
 
@@ -356,15 +347,14 @@ func (k *otlpKeys) add(name, value string) {
 }
 
 func (k *otlpKeys) addAttribute(attribute, value string) bool {
-	name, ok := k.labelNames[attribute]
+	name, ok := k.translations.labels[attribute]
 	if !ok {
+		attribute = strings.Clone(attribute) // It can refer to the body, and so can its translation.
 		var err error
 		if name, err = k.labelNamer.Build(attribute); err != nil {
 			return false
 		}
-		if len(k.labelNames) < maxCachedNames {
-			k.labelNames[attribute] = name
-		}
+		remember(k.translations.labels, attribute, name, len(attribute))
 	}
 	k.add(name, value)
 	return true

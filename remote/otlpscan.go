@@ -44,17 +44,19 @@ const elementMemory = 16
 type otlpMessage struct {
 	name     string
 	memory   int64
+	nests    bool         // It is an array or a map in an attribute value.
 	byNumber []*otlpField // Unknown fields are nil.
 	byName   map[string]*otlpField
 }
 
 type otlpField struct {
-	kind     protoreflect.Kind
-	repeated bool
-	point    bool
-	message  *otlpMessage                // Set if kind is MessageKind.
-	enum     protoreflect.EnumDescriptor // Set if kind is EnumKind.
-	idBytes  int                         // The length of a trace or span ID; otherwise 0.
+	kind      protoreflect.Kind
+	repeated  bool
+	point     bool
+	attribute bool                        // Its message is a KeyValue.
+	message   *otlpMessage                // Set if kind is MessageKind.
+	enum      protoreflect.EnumDescriptor // Set if kind is EnumKind.
+	idBytes   int                         // The length of a trace or span ID; otherwise 0.
 }
 
 var idBytes = map[protoreflect.Name]int{"trace_id": 16, "span_id": 8}
@@ -67,6 +69,7 @@ func describeMessage(d protoreflect.MessageDescriptor, known map[protoreflect.Na
 		return m
 	}
 	m := &otlpMessage{name: string(d.Name()), memory: messageMemory[d.Name()], byName: map[string]*otlpField{}}
+	m.nests = m.name == "ArrayValue" || m.name == "KeyValueList"
 	known[d.Name()] = m
 	add := func(f *otlpField, number int, jsonName, protoName string) {
 		for len(m.byNumber) <= number {
@@ -78,7 +81,7 @@ func describeMessage(d protoreflect.MessageDescriptor, known map[protoreflect.Na
 		fd := d.Fields().Get(i)
 		f := &otlpField{kind: fd.Kind(), repeated: fd.IsList(), point: fd.Name() == "data_points", enum: fd.Enum(), idBytes: idBytes[fd.Name()]}
 		if f.kind == protoreflect.MessageKind {
-			f.message = describeMessage(fd.Message(), known)
+			f.message, f.attribute = describeMessage(fd.Message(), known), fd.Message().Name() == "KeyValue"
 		}
 		add(f, int(fd.Number()), fd.JSONName(), string(fd.Name()))
 		if fd.Name() == "scope_metrics" { // pdata also reads a predecessor that the schema no longer has.
@@ -126,7 +129,7 @@ func (s *otlpScan) enter(f *otlpField, depth int) (int, error) {
 	if f.point {
 		s.points++
 	}
-	if name := f.message.name; name == "ArrayValue" || name == "KeyValueList" {
+	if f.message.nests {
 		if depth++; depth > maxValueDepth {
 			return 0, refuse(http.StatusBadRequest, "an attribute value is nested more than %d levels deep", maxValueDepth)
 		}
@@ -144,9 +147,23 @@ func (s *otlpScan) checkSize() error {
 	return nil
 }
 
-// addString accounts for a string of n bytes, which the allocator rounds up.
+// stringMemory is the memory of a string of n bytes, which the allocator rounds up.
+func stringMemory(n int) int64 { return int64(n + n/8 + 8) }
+
+var stringAttributeMemory = messageMemory["KeyValue"] + messageMemory["AnyValue"]
+
+// addStringAttribute accounts for a KeyValue in one step if it has the most common form, and reports whether it has.
+func (s *otlpScan) addStringAttribute(message []byte) bool {
+	a, ok := stringAttribute(message, span{0, uint32(len(message))})
+	if ok {
+		s.memory += stringAttributeMemory + stringMemory(a.name.len()) + stringMemory(a.value.len())
+	}
+	return ok
+}
+
+// addString accounts for a string of n bytes.
 func (s *otlpScan) addString(f *otlpField, n int) {
-	s.memory += int64(n + n/8 + 8)
+	s.memory += stringMemory(n)
 	if f.repeated {
 		s.memory += 2 * elementMemory
 	}
@@ -174,6 +191,9 @@ func (s *otlpScan) protobuf(b []byte, m *otlpMessage, depth int) error {
 		var value []byte
 		if value, i = lengthPrefixed(b, next); i == 0 {
 			return invalidOTLP(malformed(m.name))
+		}
+		if f.attribute && s.addStringAttribute(value) {
+			continue
 		}
 		switch f.kind {
 		case protoreflect.MessageKind:
