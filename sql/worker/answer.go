@@ -254,7 +254,8 @@ type Rows struct {
 	batch    arrow.RecordBatch
 	rows     int64
 	bytes    int64
-	bodyHint int
+	body     []byte // Of the last message. After a batch has been read, that is the batch and not a dictionary.
+	spare    []byte // Memory that the next message may overwrite.
 	done     bool
 	err      error
 }
@@ -362,6 +363,15 @@ func (r *Rows) Next() bool {
 		return true
 	}
 	return r.fetch()
+}
+
+// NextInPlace is Next for a caller that keeps nothing of a batch, not even a string. It reuses the memory of the
+// previous batch, so that a large result leaves no garbage.
+func (r *Rows) NextInPlace() bool {
+	if len(r.ahead) == 0 && r.batch != nil {
+		r.spare = r.body
+	}
+	return r.Next()
 }
 
 // fetch reads a batch from the child.
@@ -472,7 +482,8 @@ func (messages) Release() {}
 
 // Message implements ipc.MessageReader.
 func (m messages) Message() (*ipc.Message, error) {
-	raw, err := m.read(rawMessage{}) // Its memory becomes the batch's.
+	raw, err := m.read(rawMessage{body: m.spare}) // Its memory becomes the batch's.
+	m.spare = nil
 	if err != nil {
 		return nil, err
 	}
@@ -494,10 +505,10 @@ func (m messages) read(raw rawMessage) (_ rawMessage, err error) {
 		m.Rows.err = m.answer.fail(fmt.Errorf("%w: %w", err, duck.ErrProtocol))
 		return raw, m.Rows.err
 	}
-	if raw.body, err = m.part(duck.KindBody, m.bodyHint, raw.body); err != nil {
+	if raw.body, err = m.part(duck.KindBody, len(m.body), raw.body); err != nil {
 		return raw, err
 	}
-	m.bodyHint = len(raw.body)
+	m.body = raw.body
 	m.bytes += int64(len(raw.body))
 	return raw, nil
 }
