@@ -1,7 +1,10 @@
 package promql
 
 import (
+	"compress/gzip"
+	"crypto/sha512"
 	"fmt"
+	"io"
 	"math"
 	"net/http"
 	"net/http/httptest"
@@ -99,22 +102,48 @@ func TestFederationErrors(t *testing.T) {
 	}
 }
 
-// A federation that breaks off cuts the connection.
-func TestFederationBreak(t *testing.T) {
+// largeFederation returns a handler and a request whose response is large, even when it is compressed.
+func largeFederation(t *testing.T, encoding string) (http.Handler, *http.Request) {
 	m := &seriestest.Memory{}
 	b := &series.Batch{}
-	for i := range 2000 {
-		b.Entries = append(b.Entries, series.Entry{Key: series.AppendKey(nil, labels.FromStrings("__name__", fmt.Sprint("metric_", i), "long", strings.Repeat("x", 100))), Samples: 1})
+	for i := range 4000 {
+		long := fmt.Sprintf("%x", sha512.Sum512(fmt.Append(nil, i)))
+		b.Entries = append(b.Entries, series.Entry{Key: series.AppendKey(nil, labels.FromStrings("__name__", fmt.Sprint("metric_", i), "long", long)), Samples: 1})
 		b.Samples = append(b.Samples, series.Sample{T: time.Now().UnixMilli(), V: 1})
 	}
 	if _, err := m.Append(t.Context(), series.DefaultTenant, b); err != nil {
 		t.Fatal(err)
 	}
-	defer func() {
-		if p := recover(); p != http.ErrAbortHandler {
-			t.Errorf("recovered %v", p)
-		}
-	}()
-	testAPI(t, m, nil).Handler().ServeHTTP(&broken{discard{header: http.Header{}}}, httptest.NewRequest(http.MethodGet, `/federate?match[]={long!=""}`, nil))
-	t.Error("it ended as if all was written")
+	r := httptest.NewRequest(http.MethodGet, `/federate?match[]={long!=""}`, nil)
+	r.Header.Set("Accept-Encoding", encoding)
+	return testAPI(t, m, nil).Handler(), r
+}
+
+func TestFederationIsCompressed(t *testing.T) {
+	h, r := largeFederation(t, "gzip")
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	unzipped, err := gzip.NewReader(w.Body)
+	if err != nil || w.Header().Get("Content-Encoding") != "gzip" {
+		t.Fatalf("%v: %v", w.Header(), err)
+	}
+	if got, err := io.ReadAll(unzipped); err != nil || string(got) != get(h, r.URL.String()).Body.String() {
+		t.Errorf("%d bytes differ from the uncompressed response: %v", len(got), err)
+	}
+}
+
+// A federation that breaks off cuts the connection.
+func TestFederationBreak(t *testing.T) {
+	for _, encoding := range []string{"identity", "gzip"} {
+		t.Run(encoding, func(t *testing.T) {
+			h, r := largeFederation(t, encoding)
+			defer func() {
+				if p := recover(); p != http.ErrAbortHandler {
+					t.Errorf("recovered %v", p)
+				}
+			}()
+			h.ServeHTTP(&broken{discard{header: http.Header{}}}, r)
+			t.Error("it ended as if all was written")
+		})
+	}
 }

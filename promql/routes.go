@@ -59,7 +59,7 @@ func (a *API) routes() http.Handler {
 			own(method+prefix+"/admin/tsdb/snapshot", a.serveNoSnapshot)
 		}
 	}
-	mux.Handle("GET /federate", a.readyFunc(a.serveFederation))
+	mux.Handle("GET /federate", compressed(a.readyFunc(a.serveFederation)))
 	mux.Handle("POST "+prefix+"/read", abortBroken(a.withReplicaLabel(http.StripPrefix(prefix, router))))
 	mux.Handle(prefix+"/", a.streamed(http.StripPrefix(prefix, router)))
 	return a.boundBody(a.withAdmission(a.withResolution(mux)))
