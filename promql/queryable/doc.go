@@ -7,7 +7,7 @@
 // may hold is bounded. A Select with a substitution (substitutions.go) reads aggregates and samples as
 // one series of points instead (buckets.go, downsampled.go), and range functions look at the aggregates
 // themselves (rangecall.go, window.go). Samples that were dropped are an error, never a shorter answer
-// (queryable.go). Remote-read takes the same series in chunks (set.go).
+// (queryable.go). Remote-read takes the same series in chunks (chunks.go, xor.go).
 //
 // Prometheus' engine cannot be asked how much memory it uses, but all that it holds comes from
 // series that it reads here. So this is where a query reserves memory (set.go).

@@ -18,7 +18,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/storage/budget"
@@ -438,74 +437,6 @@ func (q *querier) iterator() *iterator {
 	it := &iterator{samples: q.pool.Get().(*series.Samples), owner: q, at: -1}
 	q.iterators = append(q.iterators, it)
 	return it
-}
-
-// ChunkQuerier answers as Querier does, in chunks of at most 120 samples.
-func (q *Queryable) ChunkQuerier(minT, maxT int64) (storage.ChunkQuerier, error) {
-	return &chunkQuerier{q.querier(minT, maxT)}, nil
-}
-
-// chunkQuerier encodes what a querier reads.
-type chunkQuerier struct{ *querier }
-
-func (q *chunkQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.ChunkSeriesSet {
-	q.use = Use{Kind: streamed}
-	isOwnCommand := hints != nil && hints.Func == StartTimes
-	if isOwnCommand { // A person has written its selector, so a matcher on the replica label means what it says.
-		ctx = context.WithValue(ctx, replicaLabelKey{}, nil)
-	}
-	set := &chunkSet{set: q.querier.Select(ctx, sorted, hints, matchers...), plain: !isOwnCommand}
-	if query := q.query(hints, matchers); query.NoSamples {
-		return lookupSet{set, chunks.Meta{MinTime: query.MinT, MaxTime: query.MaxT, Chunk: chunkenc.NewXORChunk()}}
-	}
-	return set
-}
-
-// StartTimes stands where a remote-read names a function, and says that the client is one of our commands,
-// which know chunks with start timestamps.
-const StartTimes = "start_timestamps"
-
-// chunkSet encodes series one at a time through one iterator; the encoder has
-// consumed it when it returns a series' chunks.
-type chunkSet struct {
-	set      storage.SeriesSet
-	plain    bool // See iterator.
-	iterator chunkenc.Iterator
-}
-
-func (s *chunkSet) Next() bool                        { return s.set.Next() }
-func (s *chunkSet) Err() error                        { return s.set.Err() }
-func (s *chunkSet) Warnings() annotations.Annotations { return s.set.Warnings() }
-
-func (s *chunkSet) At() storage.ChunkSeries {
-	return storage.NewSeriesToChunkEncoder(&plainSeries{Series: s.set.At(), set: s})
-}
-
-// lookupSet is the result of a series lookup, which reads no samples. A streamed response omits series without chunks,
-// so each gets an empty one, as in Prometheus.
-type lookupSet struct {
-	*chunkSet
-	empty chunks.Meta
-}
-
-func (s lookupSet) At() storage.ChunkSeries {
-	return &storage.ChunkSeriesEntry{
-		Lset:            s.set.At().Labels(),
-		ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator { return storage.NewListChunkSeriesIterator(s.empty) },
-	}
-}
-
-type plainSeries struct {
-	storage.Series
-	set *chunkSet
-}
-
-func (s *plainSeries) Iterator(chunkenc.Iterator) chunkenc.Iterator {
-	s.set.iterator = s.Series.Iterator(s.set.iterator)
-	if it, ok := s.set.iterator.(*iterator); ok {
-		it.plain = s.set.plain
-	}
-	return s.set.iterator
 }
 
 // UseKind says what the reader of a Queryable keeps in memory.
