@@ -8,27 +8,18 @@ import (
 	"net/url"
 )
 
-// Omissions returns a notice for each kind of data that the node has, but that no export format includes.
-func (e *Export) Omissions(ctx context.Context) (notices []string) {
-	check := func(what, path string, queries ...url.Values) {
-		for _, query := range queries {
-			found, err := e.Node.hasData(ctx, path, query)
-			if err != nil {
-				notices = append(notices, fmt.Sprintf("Exports do not include %s. Could not check whether the node has any: %v", what, err))
-				return
-			}
-			if found {
-				notices = append(notices, fmt.Sprintf("The node has %s, which exports do not include. To move everything to another Herringbone installation, use backup and restore.", what))
-				return
-			}
-		}
+// Omissions returns notices about the data that no export format includes. The one about exemplars is unconditional, because
+// finding out whether the series have any can cost more than the export.
+func (e *Export) Omissions(ctx context.Context) []string {
+	const metadata = "metric metadata (type, unit and HELP text)"
+	notices := []string{"Exports do not include exemplars. To move everything to another Herringbone installation, use backup and restore."}
+	found, err := e.Node.hasData(ctx, "api/v1/metadata", url.Values{"limit": {"1"}})
+	switch {
+	case err != nil:
+		notices = append(notices, fmt.Sprintf("Exports do not include %s. Could not check whether the node has any: %v", metadata, err))
+	case found:
+		notices = append(notices, fmt.Sprintf("The node has %s, which exports do not include either.", metadata))
 	}
-	var selections []url.Values
-	for _, matchers := range e.Selectors {
-		selections = append(selections, url.Values{"query": {selector(matchers)}, "start": {formatTime(e.MinT)}, "end": {formatTime(e.MaxT)}})
-	}
-	check("exemplars for these series", "api/v1/query_exemplars", selections...)
-	check("metric metadata (type, unit and HELP text)", "api/v1/metadata", url.Values{"limit": {"1"}})
 	return notices
 }
 

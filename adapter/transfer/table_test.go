@@ -119,21 +119,14 @@ func TestOmissions(t *testing.T) {
 	m := &seriestest.Memory{}
 	store(t, m, labels.FromStrings("__name__", "m"), series.Sample{T: from, V: 1})
 	e := exportAll(newTestNode(t, m, nil))
-	if got := e.Omissions(t.Context()); got != nil {
+	if got := e.Omissions(t.Context()); len(got) != 1 || !strings.Contains(got[0], "do not include exemplars") {
 		t.Errorf("with only samples: %q", got)
 	}
-	if _, err := m.Append(t.Context(), series.DefaultTenant, &series.Batch{
-		Entries:   []series.Entry{{Key: series.AppendKeyLabel(nil, "__name__", "m"), Exemplars: 1}},
-		Exemplars: []series.Exemplar{{T: from, V: 1, Labels: labels.FromStrings("trace_id", "1")}},
-		Metadata:  []series.Metadata{{Metric: "m", Type: "gauge", Help: "A gauge."}},
-	}); err != nil {
+	if _, err := m.Append(t.Context(), series.DefaultTenant, &series.Batch{Metadata: []series.Metadata{{Metric: "m", Type: "gauge", Help: "A gauge."}}}); err != nil {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(e.Omissions(t.Context())); !strings.Contains(got, "node has exemplars") || !strings.Contains(got, "node has metric metadata") {
-		t.Errorf("got %s", got)
-	}
-	if e.MinT = from + 1; len(e.Omissions(t.Context())) != 1 {
-		t.Error("an exemplar outside the range is reported")
+	if got := e.Omissions(t.Context()); len(got) != 2 || !strings.Contains(got[1], "node has metric metadata") {
+		t.Errorf("with metadata: %q", got)
 	}
 }
 
