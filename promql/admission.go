@@ -208,8 +208,8 @@ func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, m
 	})
 }
 
-func (s *admittedSource) Metadata(ctx context.Context, t series.Tenant, metric string) ([]series.Metadata, error) {
+func (s *admittedSource) Metadata(ctx context.Context, t series.Tenant, metric string, limit int) ([]series.Metadata, error) {
 	return ifAdmitted(ctx, t, func(*limits.Query) ([]series.Metadata, error) {
-		return s.source.Metadata(ctx, t, metric)
+		return s.source.Metadata(ctx, t, metric, limit)
 	})
 }

@@ -21,7 +21,7 @@ func TestReadWithoutAdmissionFails(t *testing.T) {
 	_, namesErr := o.Source.LabelNames(ctx, series.DefaultTenant, q)
 	_, valuesErr := o.Source.LabelValues(ctx, series.DefaultTenant, "job", q)
 	_, exemplarsErr := o.Exemplars.SelectExemplars(ctx, series.DefaultTenant, q.MinT, q.MaxT)
-	_, metadataErr := o.Metadata.Metadata(ctx, series.DefaultTenant, "")
+	_, metadataErr := o.Metadata.Metadata(ctx, series.DefaultTenant, "", 0)
 	for i, err := range []error{selectErr, namesErr, valuesErr, exemplarsErr, metadataErr} {
 		if !errors.Is(err, limits.ErrNotAdmitted) {
 			t.Errorf("read %d: got %v", i, err)

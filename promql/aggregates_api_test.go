@@ -301,13 +301,13 @@ func (b brokenAggregates) SelectAggregates(context.Context, series.Tenant, aggre
 func TestReceiptsOfDeletes(t *testing.T) {
 	ids, cleaned := 0, 0
 	h := testAPI(t, filled(t), func(o *Options) {
-		o.Delete = func(_ context.Context, _ series.Tenant, _, _ int64, ms []*labels.Matcher) (string, error) {
+		o.Delete = oneByOne(func(_ context.Context, _ series.Tenant, _, _ int64, ms []*labels.Matcher) (string, error) {
 			if ms[0].Value == "bad" {
 				return "", fmt.Errorf("bad: %w", series.ErrInvalid)
 			}
 			ids++
 			return fmt.Sprint("id", ids), nil
-		}
+		})
 		o.CleanTombstones = func(context.Context) error {
 			cleaned++
 			if cleaned > 1 {

@@ -327,10 +327,10 @@ func TestDeleteSeries(t *testing.T) {
 	}
 	var got []deleted
 	admin := testAPI(t, filled(t), func(o *Options) {
-		o.Delete = func(_ context.Context, tenant series.Tenant, minT, maxT int64, ms []*labels.Matcher) (string, error) {
+		o.Delete = oneByOne(func(_ context.Context, tenant series.Tenant, minT, maxT int64, ms []*labels.Matcher) (string, error) {
 			got = append(got, deleted{tenant, minT, maxT, fmt.Sprint(ms)})
 			return fmt.Sprint("r", len(got)), nil
-		}
+		})
 	}).Handler()
 	const target = "/api/v1/admin/tsdb/delete_series?match[]=up&start=1&end=2.5"
 	if w := post(admin, target, nil); w.Code != http.StatusNoContent {
@@ -389,7 +389,7 @@ func TestMetadataPerMetric(t *testing.T) {
 
 type manyMeanings struct{}
 
-func (manyMeanings) Metadata(context.Context, series.Tenant, string) ([]series.Metadata, error) {
+func (manyMeanings) Metadata(context.Context, series.Tenant, string, int) ([]series.Metadata, error) {
 	return []series.Metadata{{Metric: "x", Type: "gauge"}, {Metric: "x", Type: "counter"}}, nil
 }
 

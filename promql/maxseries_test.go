@@ -44,10 +44,10 @@ func TestMaxSeries(t *testing.T) {
 
 func TestMaxSeriesRejectsAnIncompleteCount(t *testing.T) {
 	h := testAPI(t, incompleteSource{filled(t)}, func(o *Options) {
-		o.Delete = func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error) {
+		o.Delete = oneByOne(func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error) {
 			t.Error("series were deleted")
 			return "", nil
-		}
+		})
 	}).Handler()
 	w := post(h, deleteTarget, url.Values{"match[]": {"up"}, "max_series": {"100"}})
 	if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), "unflushed samples") {

@@ -84,9 +84,9 @@ type Options struct {
 	// and those of what is always on here.
 	Features []string
 
-	// Delete serves admin/tsdb/delete_series and returns the id of a receipt. nil:
-	// the admin API is off.
-	Delete func(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (id string, err error)
+	// Delete serves admin/tsdb/delete_series. It returns the ID of a receipt for each selector that it has deleted, also
+	// together with an error. nil: the admin API is off.
+	Delete func(ctx context.Context, t series.Tenant, minT, maxT int64, selectors ...[]*labels.Matcher) (ids []string, err error)
 	// CheckDelete, if not nil, rejects a range for all selectors of a request before any of them is deleted.
 	CheckDelete func(ctx context.Context, t series.Tenant, minT, maxT int64, selectors ...[]*labels.Matcher) error
 	// CleanTombstones serves admin/tsdb/clean_tombstones, if the admin API is on.

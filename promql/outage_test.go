@@ -49,7 +49,7 @@ func (s stalledSource) SelectExemplars(ctx context.Context, _ series.Tenant, _, 
 	return nil, s.wait(ctx)
 }
 
-func (s stalledSource) Metadata(ctx context.Context, _ series.Tenant, _ string) ([]series.Metadata, error) {
+func (s stalledSource) Metadata(ctx context.Context, _ series.Tenant, _ string, _ int) ([]series.Metadata, error) {
 	return nil, s.wait(ctx)
 }
 

@@ -96,7 +96,7 @@ func (a *API) serveMetadata(w http.ResponseWriter, r *http.Request) {
 		a.respondSourceError(w, r, err)
 		return
 	}
-	all, err := queryable.Tenants{Metadatas: a.opts.Metadata}.Metadata(r.Context(), tenants, r.FormValue("metric"))
+	all, err := queryable.Tenants{Metadatas: a.opts.Metadata}.Metadata(r.Context(), tenants, r.FormValue("metric"), limit)
 	if err != nil {
 		a.respondSourceError(w, r, err)
 		return
@@ -107,7 +107,7 @@ func (a *API) serveMetadata(w http.ResponseWriter, r *http.Request) {
 // byMetric groups by metric, at most limit of them if it is not negative, each
 // with at most perMetric entries if that is positive.
 func byMetric(all []series.Metadata, limit, perMetric int) map[string][]metadata.Metadata {
-	found := map[string][]metadata.Metadata{}
+	found := make(map[string][]metadata.Metadata, len(all))
 	for _, m := range all {
 		known, ok := found[m.Metric]
 		switch {
@@ -157,15 +157,13 @@ func (a *API) serveDelete(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	for _, matchers := range selectors {
-		id, err := a.opts.Delete(r.Context(), tenants[0], d.minT, d.maxT, matchers)
-		if err != nil {
-			a.respondDeleteError(w, r, err)
-			return
-		}
-		if id != "" {
-			w.Header().Add(receiptHeader, id)
-		}
+	ids, err := a.opts.Delete(r.Context(), tenants[0], d.minT, d.maxT, selectors...)
+	for _, id := range ids {
+		w.Header().Add(receiptHeader, id)
+	}
+	if err != nil {
+		a.respondDeleteError(w, r, err)
+		return
 	}
 	w.WriteHeader(http.StatusNoContent)
 }

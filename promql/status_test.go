@@ -18,15 +18,29 @@ import (
 
 const deleteTarget = "/api/v1/admin/tsdb/delete_series"
 
+// oneByOne returns an Options.Delete that calls a function with each selector.
+func oneByOne(one func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error)) func(context.Context, series.Tenant, int64, int64, ...[]*labels.Matcher) ([]string, error) {
+	return func(ctx context.Context, t series.Tenant, minT, maxT int64, selectors ...[]*labels.Matcher) (ids []string, err error) {
+		for _, matchers := range selectors {
+			id, err := one(ctx, t, minT, maxT, matchers)
+			if err != nil {
+				return ids, err
+			}
+			ids = append(ids, id)
+		}
+		return ids, nil
+	}
+}
+
 // deletable serves deletes and tells of each the range it was asked for.
 func deletable(t *testing.T) (http.Handler, *[][2]int64) {
 	t.Helper()
 	var ranges [][2]int64
 	h := testAPI(t, filled(t), func(o *Options) {
-		o.Delete = func(_ context.Context, _ series.Tenant, minT, maxT int64, _ []*labels.Matcher) (string, error) {
+		o.Delete = oneByOne(func(_ context.Context, _ series.Tenant, minT, maxT int64, _ []*labels.Matcher) (string, error) {
 			ranges = append(ranges, [2]int64{minT, maxT})
 			return "id", nil
-		}
+		})
 	}).Handler()
 	return h, &ranges
 }
@@ -108,9 +122,9 @@ func TestFailedDelete(t *testing.T) {
 		series.ErrInvalid: http.StatusBadRequest, series.ErrCorrupt: http.StatusInternalServerError,
 	} {
 		h := testAPI(t, filled(t), func(o *Options) {
-			o.Delete = func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error) {
+			o.Delete = oneByOne(func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error) {
 				return "", fmt.Errorf("no node answers: %w", class)
-			}
+			})
 		}).Handler()
 		w := post(h, deleteTarget, url.Values{"match[]": {"up"}})
 		again := w.Header().Get("Retry-After") != ""

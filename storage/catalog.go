@@ -55,7 +55,7 @@ type MetadataCatalog interface {
 	NewMetadata(tenant series.Tenant, list []series.Metadata, now time.Time) (changed []series.Metadata, ok bool)
 	RememberMetadata(tenant series.Tenant, list []series.Metadata, at int64)
 	StoreMetadata(ctx context.Context) error
-	Metadata(ctx context.Context, tenant series.Tenant, metric string) ([]series.Metadata, error)
+	Metadata(ctx context.Context, tenant series.Tenant, metric string, limit int) ([]series.Metadata, error)
 	ForgetMetadata(tenant series.Tenant)
 }
 

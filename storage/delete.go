@@ -38,28 +38,46 @@ import (
 // series.ErrInvalid; series.ErrLimit if too many requests are pending; series.ErrNotReady before Replay, after Close and during a long WAL recovery. After any
 // other error the delete may have happened; repeating it is harmless.
 func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher) (manifest.Tombstone, error) {
-	return s.delete(ctx, t, minT, maxT, matchers, false)
+	receipts, err := s.DeleteEach(ctx, t, minT, maxT, matchers)
+	if err != nil {
+		return manifest.Tombstone{}, err
+	}
+	return receipts[0], nil
 }
 
-// delete is Delete. The erasure of a tenant is exempt from the limits on requests.
-func (s *Store) delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher, erasure bool) (manifest.Tombstone, error) {
+// DeleteEach is Delete for each of several selectors, with one flush for all of them. It returns their receipts in order.
+// After an error, it returns those of the selectors before the one that failed.
+func (s *Store) DeleteEach(ctx context.Context, t series.Tenant, minT, maxT int64, selectors ...[]*promlabels.Matcher) ([]manifest.Tombstone, error) {
+	return s.delete(ctx, t, minT, maxT, selectors, false)
+}
+
+// delete is DeleteEach. The erasure of a tenant is exempt from the limits on requests.
+func (s *Store) delete(ctx context.Context, t series.Tenant, minT, maxT int64, selectors [][]*promlabels.Matcher, erasure bool) ([]manifest.Tombstone, error) {
 	defer s.note.settle(ctx, s.allFlushed)
-	var receipt manifest.Tombstone
-	err := retryDuringRecovery(ctx, func() (err error) {
-		d := deletion{Store: s, erasure: erasure, tombstone: manifest.Tombstone{
-			ID: ulid.Make().String(), Tenant: t, Cause: manifest.Deleted, Matchers: matchers,
-			MinT: minT, MaxT: maxT, Created: s.now().UnixMilli(),
-		}}
-		receipt, err = d.run(ctx)
+	var receipts []manifest.Tombstone
+	err := retryDuringRecovery(ctx, func() error {
+		var pending []*deletion
+		for _, matchers := range selectors[len(receipts):] {
+			pending = append(pending, &deletion{Store: s, erasure: erasure, tombstone: manifest.Tombstone{
+				ID: ulid.Make().String(), Tenant: t, Cause: manifest.Deleted, Matchers: matchers,
+				MinT: minT, MaxT: maxT, Created: s.now().UnixMilli(),
+			}})
+		}
+		committed, err := s.runDeletions(ctx, t, pending)
+		receipts = append(receipts, committed...)
 		return err
 	})
-	if err != nil {
-		return manifest.Tombstone{}, fmt.Errorf("delete series: %w", err)
+	if len(receipts) > 0 {
+		s.freeDeletedSeries(ctx)
 	}
-	s.freeDeletedSeries(ctx)
-	s.metrics.deletes.Inc()
-	s.metrics.deletedRows.Add(float64(receipt.Hidden))
-	return receipt, nil
+	for i := range receipts {
+		s.metrics.deletes.Inc()
+		s.metrics.deletedRows.Add(float64(receipts[i].Hidden))
+	}
+	if err != nil {
+		return receipts, fmt.Errorf("delete series: %w", err)
+	}
+	return receipts, nil
 }
 
 const (
@@ -81,7 +99,7 @@ func retryDuringRecovery(ctx context.Context, try func() error) error {
 	}
 }
 
-// deletion is one attempt of Delete.
+// deletion is one attempt to delete one selector.
 type deletion struct {
 	*Store
 	tombstone manifest.Tombstone
@@ -92,36 +110,62 @@ type deletion struct {
 	counted map[string]hidden // By file ID: what the delete hides there.
 }
 
-func (d *deletion) run(ctx context.Context) (_ manifest.Tombstone, err error) {
-	if err := d.validate(); err != nil {
-		return manifest.Tombstone{}, err
+// runDeletions flushes once, and then commits one tombstone after the other. It returns the receipts of those that it committed.
+//
+// Sharing the flush is safe because nothing bounds the time between the flush and the commit of a single delete either. What is
+// written in between was not acknowledged before the call, and each commit fails if a WAL recovery has begun since the flush.
+func (s *Store) runDeletions(ctx context.Context, t series.Tenant, list []*deletion) (receipts []manifest.Tombstone, err error) {
+	if len(list) == 0 {
+		return nil, nil
 	}
-	t := &d.tombstone
-	q := series.Query{Matchers: t.Matchers, MinT: t.MinT, MaxT: t.MaxT}
-	if err := d.catalog.CatchUp(ctx); err != nil {
-		return manifest.Tombstone{}, err
+	requests := make([]shardrpc.Delete, len(list))
+	for i, d := range list {
+		if err := d.validate(); err != nil {
+			return nil, err
+		}
+		requests[i] = shardrpc.Delete{ID: d.tombstone.ID, Matchers: d.tombstone.Matchers}
 	}
-	stopAnnouncing, err := d.announceDelete(ctx, t.Tenant)
+	if err := s.catalog.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	stopAnnouncing, err := s.announceDelete(ctx, t)
 	if err != nil {
-		return manifest.Tombstone{}, err
+		return nil, err
 	}
 	defer stopAnnouncing()
-	if err := d.refreshLayout(ctx); err != nil {
-		return manifest.Tombstone{}, err
+	if err := s.refreshLayout(ctx); err != nil {
+		return nil, err
 	}
-	if d.recoveries, err = d.catalog.Recoveries(ctx); err != nil {
-		return manifest.Tombstone{}, err
+	recoveries, err := s.catalog.Recoveries(ctx)
+	if err != nil {
+		return nil, err
 	}
-	flush := shardrpc.FlushForDelete(t.ID, t.Tenant, q)
-	if err := errors.Join(d.flushOthers(ctx, t.Tenant, flush), d.catalog.Current(ctx)); err != nil {
-		return manifest.Tombstone{}, err
+	r := series.TimeRange{MinT: list[0].tombstone.MinT, MaxT: list[0].tombstone.MaxT}
+	if err := errors.Join(s.flushOthers(ctx, t, shardrpc.FlushForDelete(t, r, requests...)), s.catalog.Current(ctx)); err != nil {
+		return nil, err
 	}
-	if !d.holds(t.Tenant) { // This node's flushes do not concern the tenant, and may be failing.
-		return d.commitLocked(ctx)
+	local := s.holds(t) // Otherwise this node's flushes do not concern the tenant, and may be failing.
+	if local {
+		if err := s.flushForDelete(ctx, t, r, requests); err != nil {
+			return nil, err
+		}
 	}
-	if err := d.flushForDelete(ctx, t.ID, t.Tenant, q); err != nil {
-		return manifest.Tombstone{}, err
+	for _, d := range list {
+		d.recoveries = recoveries
+		commit := d.commitLocked
+		if local {
+			commit = d.countAndCommit
+		}
+		receipt, err := commit(ctx)
+		if err != nil {
+			return receipts, err
+		}
+		receipts = append(receipts, receipt)
 	}
+	return receipts, nil
+}
+
+func (d *deletion) countAndCommit(ctx context.Context) (manifest.Tombstone, error) {
 	// Counting can take long: it is done while flushes go on, and again for what
 	// is new while they stand still.
 	if _, err := d.count(ctx, d.catalog.Snapshot()); err != nil {
@@ -150,7 +194,7 @@ func (d *deletion) validate() error {
 // any case: at the latest by commit. So is an active one whose log broke: a write
 // that failed may be in the log alone, and a restart would bring it back.
 // Records that only another replica has may match too, so their generations are flushed.
-func (s *Store) flushMatching(ctx context.Context, t series.Tenant, q series.Query) error {
+func (s *Store) flushMatching(ctx context.Context, t series.Tenant, r series.TimeRange, requests []shardrpc.Delete) error {
 	if err := s.opts.Peers.Current(ctx); err != nil {
 		return err
 	}
@@ -166,7 +210,13 @@ func (s *Store) flushMatching(ctx context.Context, t series.Tenant, q series.Que
 		return err
 	}
 	active := view.Generations[len(view.Generations)-1]
-	holds, err := active.Holds(ctx, t, q)
+	var holds bool
+	for _, request := range requests {
+		holds, err = active.Holds(ctx, t, series.Query{Matchers: request.Matchers, MinT: r.MinT, MaxT: r.MaxT})
+		if holds || err != nil {
+			break
+		}
+	}
 	view.Close()
 	switch {
 	case err != nil:
@@ -270,30 +320,42 @@ func (d *deletion) count(ctx context.Context, snapshot *manifest.Snapshot) (sum 
 	t := d.tombstone
 	t.Seq = snapshot.Version() + 1 // So that it hides what is there.
 	counted := map[string]hidden{}
-	var fresh []*manifest.File
-	for _, kind := range snapshot.Kinds(t.Tenant) {
-		for _, f := range snapshot.Files(t.Tenant, kind, t.MinT, t.MaxT, t.Matchers...) {
+	record := func(f *manifest.File, h hidden) {
+		counted[f.ID] = h
+		sum.rows += h.rows
+		sum.needed = sum.needed || h.needed
+	}
+	add := func(files []*manifest.File) error {
+		var fresh []*manifest.File
+		for _, f := range files {
 			if h, known := d.counted[f.ID]; known {
-				counted[f.ID] = h
+				record(f, h)
 			} else {
 				fresh = append(fresh, f)
 			}
 		}
-	}
-	results := make([]hidden, len(fresh))
-	err = d.files.EachFile(ctx, fresh, func(ctx context.Context, i int) (err error) {
-		results[i], err = d.look(ctx, fresh[i], &t, snapshot.Mask(fresh[i]))
+		results := make([]hidden, len(fresh))
+		err := d.files.EachFile(ctx, fresh, func(ctx context.Context, i int) (err error) {
+			results[i], err = d.look(ctx, fresh[i], &t, snapshot.Mask(fresh[i]))
+			return err
+		})
+		for i, f := range fresh {
+			record(f, results[i])
+		}
 		return err
-	})
+	}
+	var withRows []*manifest.File
+	for _, kind := range snapshot.Kinds(t.Tenant) {
+		if kind != manifest.Exemplars {
+			withRows = append(withRows, snapshot.Files(t.Tenant, kind, t.MinT, t.MaxT, t.Matchers...)...)
+		}
+	}
+	err = add(withRows)
+	if err == nil && !sum.needed { // Exemplars are not counted, so they can only show that the tombstone is needed.
+		err = add(snapshot.Files(t.Tenant, manifest.Exemplars, t.MinT, t.MaxT, t.Matchers...))
+	}
 	if err != nil {
 		return hidden{}, fmt.Errorf("count deleted rows: %w", err)
-	}
-	for i, f := range fresh {
-		counted[f.ID] = results[i]
-	}
-	for _, h := range counted {
-		sum.rows += h.rows
-		sum.needed = sum.needed || h.needed
 	}
 	d.counted = counted
 	return sum, nil

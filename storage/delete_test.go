@@ -456,3 +456,66 @@ func TestPendingDeletesAreBounded(t *testing.T) {
 		t.Errorf("erase a tenant at the limit: %v", err)
 	}
 }
+
+// busyWriter counts flushes, and calls write after each delete's commit.
+type busyWriter struct {
+	Catalog
+	flushes atomic.Int64
+	write   func()
+}
+
+func (w *busyWriter) Commit(ctx context.Context, e manifest.Edit) (*manifest.Snapshot, error) {
+	after, err := w.Catalog.Commit(ctx, e)
+	if len(e.Add) > 0 {
+		w.flushes.Add(1)
+	}
+	if len(e.Tombstones) > 0 {
+		w.write()
+	}
+	return after, err
+}
+
+func TestSeveralSelectorsShareOneFlush(t *testing.T) {
+	r := newRig(t, nil)
+	w := &busyWriter{write: func() { r.append(floats("b", 2500)) }}
+	r.close()
+	r.wrapCatalog = func(c Catalog) Catalog { w.Catalog = c; return w }
+	r.open()
+	for _, name := range []string{"a", "b", "kept"} {
+		r.append(floats(name, 1000, 2000, 4000))
+	}
+	var selectors [][]*promlabels.Matcher
+	for _, name := range []string{"absent", "a", "b", "a"} {
+		selectors = append(selectors, []*promlabels.Matcher{equal("__name__", name)})
+	}
+	receipts, err := r.store.DeleteEach(t.Context(), tenant, 0, 3000, selectors...)
+	if err != nil || w.flushes.Load() != 1 {
+		t.Fatalf("%d flushes: %v", w.flushes.Load(), err)
+	}
+	var hidden []int64
+	for _, receipt := range receipts {
+		hidden = append(hidden, receipt.Hidden)
+	}
+	if diff := cmp.Diff([]int64{0, 2, 2, 0}, hidden); diff != "" {
+		t.Errorf("deleted rows: %s", diff)
+	}
+	for name, want := range map[string][]int64{"a": {4000}, "b": {2500, 4000}, "kept": {1000, 2000, 4000}} {
+		if diff := cmp.Diff(want, r.times(name)); diff != "" {
+			t.Errorf("%s: %s", name, diff)
+		}
+	}
+}
+
+func TestDeleteOfSamplesDoesNotReadExemplars(t *testing.T) {
+	r := newRig(t, nil)
+	r.append(floats("m", 1000))
+	r.exemplar("m", 1000)
+	r.flush()
+	d := deletion{Store: r.store, tombstone: manifest.Tombstone{Tenant: tenant, Cause: manifest.Deleted, Matchers: []*promlabels.Matcher{equal("__name__", "m")}, MaxT: 2000}}
+	if sum, err := d.count(t.Context(), r.store.Snapshot()); err != nil || !sum.needed || len(d.counted) != 1 {
+		t.Errorf("%+v from %d files: %v", sum, len(d.counted), err)
+	}
+	if r.delete(0, 2000, equal("__name__", "m")); r.exemplars() != 0 {
+		t.Error("the exemplar is still visible")
+	}
+}

@@ -20,7 +20,8 @@ func (s *Store) HasUnflushed(ctx context.Context, t series.Tenant, partition str
 		return false, err
 	}
 	// The memory of neighbours cannot be read, so they flush if they have such samples, as they do for a delete.
-	if err := s.flushNeighbours(ctx, shardrpc.FlushForDelete(ulid.Make().String(), t, q)); err != nil {
+	flush := shardrpc.FlushForDelete(t, series.TimeRange{MinT: minT, MaxT: maxT}, shardrpc.Delete{ID: ulid.Make().String(), Matchers: q.Matchers})
+	if err := s.flushNeighbours(ctx, flush); err != nil {
 		return false, err
 	}
 	set, err := s.Unflushed(series.IgnoreNeighbours(ctx), t, q)

@@ -68,6 +68,6 @@ func (s *Store) logMetadata(ctx context.Context, t series.Tenant, list []series.
 }
 
 // Metadata implements series.MetadataSource.
-func (s *Store) Metadata(ctx context.Context, t series.Tenant, metric string) ([]series.Metadata, error) {
-	return s.catalog.Metadata(ctx, t, metric)
+func (s *Store) Metadata(ctx context.Context, t series.Tenant, metric string, limit int) ([]series.Metadata, error) {
+	return s.catalog.Metadata(ctx, t, metric, limit)
 }

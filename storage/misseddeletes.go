@@ -14,6 +14,7 @@ import (
 	"herringbone/storage/manifest"
 	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
+	"herringbone/storage/shardrpc"
 )
 
 // A delete makes Neighbours flush first, but not those that were forgotten or had stopped cleanly. Such a node applies the
@@ -68,13 +69,15 @@ func (d *deleteTracker) known() *manifest.KnownDeletes {
 // mayMissDeletes reports whether this is an unreplicated node that shares its catalog.
 func (s *Store) mayMissDeletes() bool { return s.ownLog() && s.opts.Neighbours != nil }
 
-// flushForDelete is flushMatching, and records that the delete with an ID cannot be missed.
-func (s *Store) flushForDelete(ctx context.Context, id string, t series.Tenant, q series.Query) error {
-	if err := s.flushMatching(ctx, t, q); err != nil || !s.mayMissDeletes() {
+// flushForDelete is flushMatching, and records that the deletes cannot be missed.
+func (s *Store) flushForDelete(ctx context.Context, t series.Tenant, r series.TimeRange, requests []shardrpc.Delete) error {
+	if err := s.flushMatching(ctx, t, r, requests); err != nil || !s.mayMissDeletes() {
 		return err
 	}
-	request := manifest.Tombstone{ID: id, Tenant: t, Matchers: q.Matchers, MinT: q.MinT, MaxT: q.MaxT}
-	s.deletes.answer(request.Key())
+	for _, request := range requests {
+		tombstone := manifest.Tombstone{ID: request.ID, Tenant: t, Matchers: request.Matchers, MinT: r.MinT, MaxT: r.MaxT}
+		s.deletes.answer(tombstone.Key())
+	}
 	return nil
 }
 

@@ -190,7 +190,7 @@ func TestOpenedWhileTheCatalogIsAway(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.flushed()
-	if got, err := a.catalog.Metadata(t.Context(), series.DefaultTenant, "m"); err != nil || !slices.Equal(got, said) {
+	if got, err := a.catalog.Metadata(t.Context(), series.DefaultTenant, "m", 0); err != nil || !slices.Equal(got, said) {
 		t.Errorf("metadata %v, %v", got, err)
 	}
 }

@@ -69,7 +69,7 @@ func (r shardReplica) Written(t series.Tenant) *head.Written { return r.store.wr
 
 func (r shardReplica) FlushAll(ctx context.Context) error { return r.store.FlushLocal(ctx) }
 
-func (r shardReplica) FlushForDelete(ctx context.Context, id string, t series.Tenant, q series.Query) error {
+func (r shardReplica) FlushForDelete(ctx context.Context, t series.Tenant, times series.TimeRange, requests []shardrpc.Delete) error {
 	defer r.store.note.settle(ctx, r.store.allFlushed)
-	return r.store.flushForDelete(ctx, id, t, q)
+	return r.store.flushForDelete(ctx, t, times, requests)
 }

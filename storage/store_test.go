@@ -493,7 +493,7 @@ func TestExemplarsAndMetadataSurvive(t *testing.T) {
 		if err != nil || len(got) != 1 || len(got[0].Exemplars) != 2 || got[0].Exemplars[0].T != 900 || got[0].Exemplars[0].Labels.Get("trace_id") != "abc" {
 			t.Fatalf("exemplars: %+v, %v", got, err)
 		}
-		meta, err := r.store.Metadata(context.Background(), tenant, "m")
+		meta, err := r.store.Metadata(context.Background(), tenant, "m", 0)
 		if err != nil {
 			t.Fatal(err)
 		}

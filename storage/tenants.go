@@ -55,7 +55,7 @@ func (s *Store) HasTenant(ctx context.Context, t series.Tenant) (bool, error) {
 	if tables, err := s.Tables(series.IgnoreNeighbours(ctx), t); err != nil || len(tables) > 0 {
 		return err == nil, err
 	}
-	metadata, err := s.catalog.Metadata(ctx, t, "")
+	metadata, err := s.catalog.Metadata(ctx, t, "", 1)
 	return len(metadata) > 0, err
 }
 
@@ -67,10 +67,11 @@ func (s *Store) EraseTenant(ctx context.Context, t series.Tenant) (string, error
 	if err := s.flushShardsOf(ctx, t); err != nil {
 		return "", fmt.Errorf("flush the tenant's nodes: %w", err)
 	}
-	request, err := s.delete(ctx, t, math.MinInt64, math.MaxInt64, []*promlabels.Matcher{manifest.AllSeries}, true)
+	receipts, err := s.delete(ctx, t, math.MinInt64, math.MaxInt64, [][]*promlabels.Matcher{{manifest.AllSeries}}, true)
 	if err != nil {
 		return "", err
 	}
+	request := receipts[0]
 	_, err = s.catalog.Commit(ctx, manifest.Edit{Token: "erase/" + request.ID, Erase: &manifest.Erasure{Tenant: t, Request: request.ID}})
 	return request.ID, err
 }

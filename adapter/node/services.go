@@ -197,12 +197,22 @@ func (n *node) guardAdmin(next http.Handler) http.Handler {
 	})
 }
 
-// deleteSeries is the delete of the admin API. It returns the tombstone's ID.
-func (n *node) deleteSeries(s *storage.Store) func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error) {
-	return func(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (string, error) {
-		receipt, err := s.Delete(ctx, t, minT, maxT, matchers)
-		access.DescribeChange(ctx, fmt.Sprintf("delete request %s for %v from %d to %d ms", receipt.ID, matchers, minT, maxT))
-		return receipt.ID, err
+// deleteSeries is the delete of the admin API. It returns the IDs of the tombstones.
+func (n *node) deleteSeries(s *storage.Store) func(context.Context, series.Tenant, int64, int64, ...[]*labels.Matcher) ([]string, error) {
+	return func(ctx context.Context, t series.Tenant, minT, maxT int64, selectors ...[]*labels.Matcher) ([]string, error) {
+		receipts, err := s.DeleteEach(ctx, t, minT, maxT, selectors...)
+		describe := func(id string, matchers []*labels.Matcher) {
+			access.DescribeChange(ctx, fmt.Sprintf("delete request %s for %v from %d to %d ms", id, matchers, minT, maxT))
+		}
+		ids := make([]string, len(receipts))
+		for i := range receipts {
+			ids[i] = receipts[i].ID
+			describe(ids[i], selectors[i])
+		}
+		if len(ids) < len(selectors) { // The one that failed may have been committed.
+			describe("", selectors[len(ids)])
+		}
+		return ids, err
 	}
 }
 

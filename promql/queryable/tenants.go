@@ -195,21 +195,29 @@ func (x Tenants) SelectExemplars(ctx context.Context, t series.TenantSet, minT, 
 }
 
 // Metadata extends series.MetadataSource to a set of tenants.
-func (x Tenants) Metadata(ctx context.Context, t series.TenantSet, metric string) ([]series.Metadata, error) {
+func (x Tenants) Metadata(ctx context.Context, t series.TenantSet, metric string, limit int) ([]series.Metadata, error) {
 	const entryBytes = 128 // In addition to its strings.
+	if len(t) > 1 {
+		limit = 0 // Each tenant could choose other metrics, which would then lack the entries of the rest.
+	}
 	var all []series.Metadata
 	seen := map[series.Metadata]bool{}
-	for _, one := range t {
-		found, err := x.Metadatas.Metadata(ctx, one, metric)
+	for i, one := range t {
+		found, err := x.Metadatas.Metadata(ctx, one, metric, limit)
 		if err != nil {
 			return nil, err
 		}
+		all = slices.Grow(all, len(found))
 		var size int64
 		for _, m := range found {
-			if !seen[m] {
-				all, seen[m] = append(all, m), true
-				size += entryBytes + int64(len(m.Metric)+len(m.Help))
+			if seen[m] {
+				continue
 			}
+			if i < len(t)-1 { // Only a later tenant can repeat it.
+				seen[m] = true
+			}
+			all = append(all, m)
+			size += entryBytes + int64(len(m.Metric)+len(m.Help))
 		}
 		if err := budget.Reserve(ctx, size); err != nil {
 			return nil, err

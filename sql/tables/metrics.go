@@ -51,7 +51,7 @@ func (ts *Schema) metricRows(ctx context.Context) ([]metricRow, error) {
 	for _, t := range tables {
 		row(t.Metric)
 	}
-	metadata, err := ts.store.Metadata(ctx, ts.tenant, "")
+	metadata, err := ts.store.Metadata(ctx, ts.tenant, "", 0)
 	if err != nil {
 		return nil, fmt.Errorf("read metadata: %w", err)
 	}

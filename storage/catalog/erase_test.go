@@ -51,7 +51,7 @@ func suiteErasure(t *testing.T, open Open) {
 		s := c.Snapshot()
 		requests, err := c.Receipts(ctx, tenant, 10)
 		must(err)
-		metadata, err := c.Metadata(ctx, tenant, "")
+		metadata, err := c.Metadata(ctx, tenant, "", 0)
 		must(err)
 		own, _, err := c.Usage(ctx, []series.Tenant{tenant}, 1, "node")
 		must(err)
@@ -83,7 +83,7 @@ func suiteMetadataLimit(t *testing.T, open Open) {
 				t.Fatal(err)
 			}
 		}
-		stored, err := c.Metadata(t.Context(), tenant, "")
+		stored, err := c.Metadata(t.Context(), tenant, "", 0)
 		got := ""
 		for _, m := range stored {
 			got += m.Metric

@@ -74,13 +74,13 @@ func (c *Catalog) StoreMetadata(ctx context.Context) error {
 }
 
 // Metadata returns what each metric was said to mean last, by metric name; only
-// of one metric unless metric is "". The slice is the caller's.
-func (c *Catalog) Metadata(ctx context.Context, tenant series.Tenant, metric string) ([]series.Metadata, error) {
-	sightings, err := c.MetadataHistory(FailFast(ctx), tenant, metric) // The caller may hold a query slot.
+// of one metric unless metric is "". A positive limit is as in series.MetadataSource. The slice is the caller's.
+func (c *Catalog) Metadata(ctx context.Context, tenant series.Tenant, metric string, limit int) ([]series.Metadata, error) {
+	sightings, err := c.sightings(FailFast(ctx), tenant, metric, limit) // The caller may hold a query slot.
 	if err != nil {
 		return nil, err
 	}
-	var newest []series.Metadata
+	newest := slices.Grow([]series.Metadata(nil), len(sightings))
 	for i := range sightings {
 		if n := len(newest); n == 0 || newest[n-1].Metric != sightings[i].Metric {
 			newest = append(newest, sightings[i].Metadata)
@@ -92,25 +92,49 @@ func (c *Catalog) Metadata(ctx context.Context, tenant series.Tenant, metric str
 // MetadataHistory returns all that a metric, or each if metric is "", was ever
 // said to mean: by metric name, the newest first.
 func (c *Catalog) MetadataHistory(ctx context.Context, tenant series.Tenant, metric string) ([]Sighting, error) {
+	return c.sightings(ctx, tenant, metric, 0)
+}
+
+// sightings is MetadataHistory. With a positive limit, it reads only that many metrics from the database.
+func (c *Catalog) sightings(ctx context.Context, tenant series.Tenant, metric string, limit int) ([]Sighting, error) {
 	waiting := c.waiting.All() // Before: it may be stored meanwhile.
 	var sightings []Sighting
 	err := c.journal.ReadUnchecked(ctx, func(t *transaction) (err error) {
 		if waiting, err = c.withoutErased(ctx, t, waiting); err == nil {
-			sightings, err = readSightings(ctx, t, tenant, metric)
+			sightings, err = readSightings(ctx, t, tenant, metric, limit)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read metadata: %w", err)
 	}
+	if limit > 0 && len(waiting) > 0 {
+		waiting = withoutUnread(waiting, sightings, limit)
+	}
 	sightings = overlaySightings(waiting, tenant, metric, sightings)
 	c.metadata.Overlay(tenant, sightings)
 	// Sorted here, because databases differ in how they compare text.
 	slices.SortFunc(sightings, func(a, b Sighting) int {
-		return cmp.Or(cmp.Compare(a.Metric, b.Metric), cmp.Compare(b.Last, a.Last), cmp.Compare(b.First, a.First),
+		if a.Metric != b.Metric {
+			return strings.Compare(a.Metric, b.Metric)
+		}
+		return cmp.Or(cmp.Compare(b.Last, a.Last), cmp.Compare(b.First, a.First),
 			cmp.Compare(a.Type, b.Type), cmp.Compare(a.Help, b.Help), cmp.Compare(a.Unit, b.Unit))
 	})
 	return sightings, nil
+}
+
+// withoutUnread leaves out the waiting metadata of metrics that the limit may have kept from being read. A stored variant of
+// such a metric can be newer than the waiting one.
+func withoutUnread(waiting []observedMetadata, read []Sighting, limit int) []observedMetadata {
+	metrics := map[string]bool{}
+	for i := range read {
+		metrics[read[i].Metric] = true
+	}
+	if len(metrics) < limit {
+		return waiting
+	}
+	return slices.DeleteFunc(slices.Clone(waiting), func(m observedMetadata) bool { return !metrics[m.key.Metric] })
 }
 
 // What follows stores the types, help texts and units of metrics.
@@ -360,13 +384,18 @@ func variant(m *series.Metadata) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-func readSightings(ctx context.Context, t *transaction, tenant series.Tenant, metric string) ([]Sighting, error) {
+func readSightings(ctx context.Context, t *transaction, tenant series.Tenant, metric string, limit int) ([]Sighting, error) {
 	statement := `SELECT metric, long_metric, type, help, unit, first_seen, last_seen FROM metadata WHERE tenant = ?`
 	args := []any{string(tenant)}
-	if metric != "" {
+	switch {
+	case metric != "":
 		statement += ` AND metric = ?`
 		key, _ := db.EncodeKey(metric)
 		args = append(args, key)
+	case limit > 0:
+		// The limit counts metrics, and each needs all its variants. The primary key serves both selections.
+		statement += ` AND metric <= (SELECT max(metric) FROM (SELECT DISTINCT metric FROM metadata WHERE tenant = ? ORDER BY metric LIMIT ?) AS chosen)`
+		args = append(args, string(tenant), int64(limit))
 	}
 	rows, err := t.Query(ctx, statement, args...)
 	if err != nil {
@@ -374,10 +403,11 @@ func readSightings(ctx context.Context, t *transaction, tenant series.Tenant, me
 	}
 	defer rows.Close()
 	var sightings []Sighting
+	var s Sighting
+	var key, long string
+	columns := []any{&key, &long, &s.Type, &s.Help, &s.Unit, &s.First, &s.Last}
 	for rows.Next() {
-		var s Sighting
-		var key, long string
-		if err := rows.Scan(&key, &long, &s.Type, &s.Help, &s.Unit, &s.First, &s.Last); err != nil {
+		if err := rows.Scan(columns...); err != nil {
 			return nil, err
 		}
 		s.Metric = db.DecodeKey(key, long)

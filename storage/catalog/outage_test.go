@@ -164,7 +164,7 @@ func TestUnlistedErrorsOfWritesAreOutages(t *testing.T) {
 
 	run(`DROP FUNCTION fail CASCADE`)
 	r.must(c.StoreMetadata(t.Context()))
-	if list, err := c.Metadata(t.Context(), series.DefaultTenant, ""); err != nil || len(list) != 1 {
+	if list, err := c.Metadata(t.Context(), series.DefaultTenant, "", 0); err != nil || len(list) != 1 {
 		t.Errorf("after the outage, the metadata is %v, %v", list, err)
 	}
 }

@@ -42,7 +42,7 @@ func TestManyRowsInFewStatements(t *testing.T) {
 	if n := len(c.Snapshot().Tables("t")); n != names {
 		t.Errorf("%d tables", n)
 	}
-	if list, err := c.Metadata(t.Context(), "t", ""); err != nil || len(list) != names {
+	if list, err := c.Metadata(t.Context(), "t", "", 0); err != nil || len(list) != names {
 		t.Errorf("metadata of %d metrics, %v", len(list), err)
 	}
 }
@@ -85,7 +85,7 @@ func TestRefusedRows(t *testing.T) {
 	if err := c.StoreMetadata(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if list, err := c.Metadata(t.Context(), "t", ""); err != nil || len(list) != names-refused {
+	if list, err := c.Metadata(t.Context(), "t", "", 0); err != nil || len(list) != names-refused {
 		t.Errorf("metadata of %d metrics, %v", len(list), err)
 	}
 	if n := testutil.ToFloat64(c.metrics.refusedRows); n != 3*refused {

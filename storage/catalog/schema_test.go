@@ -91,7 +91,7 @@ func wantOld(t *testing.T, c *Catalog) {
 		t.Errorf("tables (-want +got):\n%s", diff)
 	}
 	for _, metric := range oldMetrics {
-		got, err := c.Metadata(t.Context(), "t", metric)
+		got, err := c.Metadata(t.Context(), "t", metric, 0)
 		if diff := cmp.Diff([]series.Metadata{{Metric: metric, Type: "gauge"}}, got); err != nil || diff != "" {
 			t.Errorf("metadata: %v (-want +got):\n%s", err, diff)
 		}

@@ -914,7 +914,7 @@ func put(t *testing.T, c *Catalog, tenant series.Tenant, at time.Time, metadata 
 
 func wantMetadata(t *testing.T, c *Catalog, tenant series.Tenant, metric string, want ...series.Metadata) {
 	t.Helper()
-	got, err := c.Metadata(t.Context(), tenant, metric)
+	got, err := c.Metadata(t.Context(), tenant, metric, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -941,6 +941,32 @@ func metadata(t *testing.T, open Open) {
 	c.Close()
 	c = open(t, DefaultOptions())
 	check()
+	metadataLimits(t, c, at)
+}
+
+// A limit counts metrics, and each has its newest variant, whether that is stored or waiting.
+func metadataLimits(t *testing.T, c *Catalog, at time.Time) {
+	const stored = 8
+	for i := range stored {
+		for age, help := range []string{"newest", "older", "oldest"} {
+			put(t, c, "limited", at.Add(-time.Duration(age)*time.Hour), series.Metadata{Metric: fmt.Sprint("m", i), Help: help})
+		}
+	}
+	for i := range stored + 2 {
+		c.RememberMetadata("limited", []series.Metadata{{Metric: fmt.Sprint("m", i), Help: "waiting"}}, at.UnixMilli()+int64(i%2*2-1))
+	}
+	all, err := c.Metadata(t.Context(), "limited", "", 0)
+	if err != nil || len(all) != stored+2 {
+		t.Fatalf("%v: %v", all, err)
+	}
+	for limit := 1; limit <= len(all)+1; limit++ {
+		got, err := c.Metadata(t.Context(), "limited", "", limit)
+		isWrong := func(m series.Metadata) bool { return !slices.Contains(all, m) }
+		stoppedEarly := limit > stored || len(got) == limit
+		if err != nil || len(got) < min(limit, len(all)) || !stoppedEarly || slices.ContainsFunc(got, isWrong) {
+			t.Errorf("limit %d: %v: %v", limit, got, err)
+		}
+	}
 }
 
 func metadataFlips(t *testing.T, open Open) {

@@ -114,9 +114,12 @@ var familySuffixes = map[string][]string{
 }
 
 // Metadata implements series.MetadataSource. Metadata has no labels, so it is visible if a series of its family is.
-func (s *Source) Metadata(ctx context.Context, t series.Tenant, metric string) ([]series.Metadata, error) {
-	all, err := s.Metadatas.Metadata(ctx, t, metric)
-	if err != nil || len(all) == 0 || !s.Filter(ctx).Restricts() {
+func (s *Source) Metadata(ctx context.Context, t series.Tenant, metric string, limit int) ([]series.Metadata, error) {
+	if !s.Filter(ctx).Restricts() {
+		return s.Metadatas.Metadata(ctx, t, metric, limit)
+	}
+	all, err := s.Metadatas.Metadata(ctx, t, metric, 0) // Hidden metrics must not use up the limit.
+	if err != nil || len(all) == 0 {
 		return all, err
 	}
 	q := series.Query{NoSamples: true}

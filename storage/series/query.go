@@ -70,7 +70,8 @@ type ExemplarSeries struct {
 // MetadataSource answers questions for what metrics mean.
 type MetadataSource interface {
 	// Metadata returns what is known of one metric, or of all if metric is "".
-	Metadata(ctx context.Context, tenant Tenant, metric string) ([]Metadata, error)
+	// If limit is positive, the caller needs only that many metrics, and any will do. The result may have more.
+	Metadata(ctx context.Context, tenant Tenant, metric string, limit int) ([]Metadata, error)
 }
 
 // Set iterates over series, each once: in the order of their labels, unless the

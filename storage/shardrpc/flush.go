@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -13,11 +16,43 @@ type Flush struct{ request request }
 // FlushAll covers the samples of all tenants.
 func FlushAll() Flush { return Flush{request{Kind: kindFlushAll, Tenant: series.DefaultTenant}} }
 
-// FlushForDelete covers the samples that the delete with the given ID selects.
-func FlushForDelete(id string, t series.Tenant, q series.Query) Flush {
-	req := newRequest(kindFlush, t, q)
-	req.Delete = id
+// Delete is a delete request that needs a flush.
+type Delete struct {
+	ID       string
+	Matchers []*labels.Matcher
+}
+
+// FlushForDelete covers the samples in a time range that any of the deletes selects. There is at least one.
+//
+// Release 0.10.0 reads only the first selector and one ID. So several selectors follow one that covers them all: such a
+// node then flushes too often rather than too rarely.
+func FlushForDelete(t series.Tenant, r series.TimeRange, deletes ...Delete) Flush {
+	req := request{Kind: kindFlush, Tenant: t, MinT: r.MinT, MaxT: r.MaxT, Delete: deletes[0].ID}
+	if len(deletes) == 1 {
+		req.Matchers = encodeSelectors(deletes[0].Matchers)
+		return Flush{req}
+	}
+	selectors := [][]*labels.Matcher{{manifest.AllSeries}}
+	for _, d := range deletes {
+		selectors, req.Deletes = append(selectors, d.Matchers), append(req.Deletes, d.ID)
+	}
+	req.Matchers = encodeSelectors(selectors...)
 	return Flush{req}
+}
+
+// deletes is the reverse of FlushForDelete.
+func (r *request) deletes(selectors [][]*labels.Matcher) ([]Delete, error) {
+	if len(selectors) != len(r.Deletes)+1 {
+		return nil, series.Errorf(series.ErrInvalid, "peer request has %d selectors for %d deletes", len(selectors), len(r.Deletes))
+	}
+	if len(r.Deletes) == 0 {
+		return []Delete{{ID: r.Delete, Matchers: selectors[0]}}, nil
+	}
+	list := make([]Delete, len(r.Deletes))
+	for i, id := range r.Deletes {
+		list[i] = Delete{ID: id, Matchers: selectors[i+1]}
+	}
+	return list, nil
 }
 
 // Send returns when all the shards have flushed.

@@ -28,13 +28,14 @@ const (
 type request struct {
 	Kind      kind          `json:"kind"`
 	Tenant    series.Tenant `json:"tenant"`
-	Matchers  [][]matcher   `json:"matchers,omitempty"` // Only exemplars and teams have several selectors.
+	Matchers  [][]matcher   `json:"matchers,omitempty"` // Only exemplars, teams and flushes have several selectors.
 	MinT      int64         `json:"min_time"`
 	MaxT      int64         `json:"max_time"`
 	Newest    bool          `json:"newest,omitempty"`
 	NoSamples bool          `json:"no_samples,omitempty"`
 	Label     string        `json:"label,omitempty"`
-	Delete    string        `json:"delete,omitempty"` // The ID of the delete that needs the flush.
+	Delete    string        `json:"delete,omitempty"`  // The ID of the delete that needs the flush.
+	Deletes   []string      `json:"deletes,omitempty"` // If there are several; see FlushForDelete.
 
 	Protocol int   `json:"protocol,omitempty"` // Release 0.10.0 sends a header only if this is set. It is not checked, because that release omits it in Probe.
 	Checked  Stamp `json:"checked,omitzero"`   // From an earlier response to the same query.

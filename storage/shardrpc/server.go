@@ -34,7 +34,7 @@ type Replica interface {
 	Written(t series.Tenant) *head.Written
 
 	FlushAll(ctx context.Context) error
-	FlushForDelete(ctx context.Context, id string, t series.Tenant, q series.Query) error
+	FlushForDelete(ctx context.Context, t series.Tenant, r series.TimeRange, deletes []Delete) error
 }
 
 // Serve calls emit with each part of the response to a request. A part is valid until emit returns.
@@ -49,7 +49,11 @@ func Serve(ctx context.Context, replica Replica, catalog Catalog, memory *budget
 	var serve func(context.Context) error
 	switch req.Kind {
 	case kindFlush:
-		return replica.FlushForDelete(ctx, req.Delete, req.Tenant, req.query(selectors[0]))
+		deletes, err := req.deletes(selectors)
+		if err != nil {
+			return err
+		}
+		return replica.FlushForDelete(ctx, req.Tenant, series.TimeRange{MinT: req.MinT, MaxT: req.MaxT}, deletes)
 	case kindFlushAll:
 		return replica.FlushAll(ctx)
 	case kindSeries:

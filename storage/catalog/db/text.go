@@ -17,7 +17,12 @@ var (
 func EncodeText(s string) string { return encoder.Replace(s) }
 
 // DecodeText is the reverse of EncodeText.
-func DecodeText(s string) string { return decoder.Replace(s) }
+func DecodeText(s string) string {
+	if !strings.Contains(s, "\x01") { // The replacer would copy it.
+		return s
+	}
+	return decoder.Replace(s)
+}
 
 // longestKey is how many bytes of a text a key has. An entry of an index of PostgreSQL has
 // 2,704 bytes at most, with all its columns.

@@ -113,7 +113,7 @@ func join(parts []*series.Samples, one *series.Samples) []*series.Samples {
 }
 
 // Metadata returns what is known of one metric or of all, by metric name.
-func (m *Memory) Metadata(_ context.Context, name series.Tenant, metric string) ([]series.Metadata, error) {
+func (m *Memory) Metadata(_ context.Context, name series.Tenant, metric string, _ int) ([]series.Metadata, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	t, ok := m.tenants[name]
