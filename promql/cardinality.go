@@ -34,6 +34,7 @@ type selection struct {
 	minT, maxT int64               // Milliseconds.
 	selectors  [][]*labels.Matcher // Any of them matches.
 	limit      int                 // Of each list.
+	listed     bool                // The series are returned, not only counted, so their order should be predictable.
 	narrowed   bool                // By a selector or a date.
 }
 
@@ -68,7 +69,7 @@ func (a *API) eachSeries(ctx context.Context, s *selection, fn func(labels.Label
 		return err
 	}
 	for i, matchers := range s.selectors {
-		q := series.Query{Matchers: matchers, MinT: s.minT, MaxT: s.maxT, NoSamples: true, Unsorted: true}
+		q := series.Query{Matchers: matchers, MinT: s.minT, MaxT: s.maxT, NoSamples: true, Unsorted: true, AnyOrder: !s.listed}
 		if err := a.eachSeriesOf(ctx, tenants, q, s.selectors[:i], fn); err != nil {
 			return limits.WrapTimeout(ctx, err)
 		}
@@ -291,7 +292,8 @@ func (a *API) serveActiveSeries(w http.ResponseWriter, r *http.Request) {
 		a.respondError(w, r, http.StatusBadRequest, badData, err)
 		return
 	}
-	line := jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, w, 64<<10)
+	s.listed = true
+	line := jsonStream{jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, w, 64<<10)}
 	sent, flushed := false, false
 	err = a.eachSeries(r.Context(), &s, func(ls labels.Labels) error {
 		if sent {
@@ -301,17 +303,7 @@ func (a *API) serveActiveSeries(w http.ResponseWriter, r *http.Request) {
 			line.WriteRaw(`{"data":[`)
 		}
 		sent = true
-		line.WriteObjectStart()
-		first := true
-		ls.Range(func(l labels.Label) {
-			if !first {
-				line.WriteMore()
-			}
-			first = false
-			line.WriteObjectField(l.Name)
-			line.WriteString(l.Value)
-		})
-		line.WriteObjectEnd()
+		line.labels(&ls)
 		if line.Buffered() < 64<<10 {
 			return nil
 		}

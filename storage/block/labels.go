@@ -39,14 +39,20 @@ func (l *lookup) anyMatches(some spans) (bool, error) {
 	if some.intersects(l.certain()) {
 		return true, nil
 	}
-	found, err := l.verify([]openValue{{series: some}}, nil)
+	if len(some) == 0 {
+		return false, nil
+	}
+	found, err := l.verify([]openValue{{first: some[0], all: some}}, nil)
 	return len(found) > 0, err
 }
 
-// openValue is a string that belongs to the result if one of some candidates matches.
+// openValue is a string that belongs to the result if one of its series matches. The first candidates nearly always decide that,
+// so the others are worked out only if they are needed.
 type openValue struct {
-	text   string
-	series spans
+	text       string
+	all        spans // Its series, candidates or not, in ranges of any order.
+	first      span  // The first range of candidates among them.
+	candidates spans // All of those, or nil if they have not been needed.
 }
 
 // verify appends the values that have a matching series to found. It works in rounds, so that the blocks for all values are
@@ -55,15 +61,16 @@ func (l *lookup) verify(open []openValue, found []string) ([]string, error) {
 	if l.matched == nil && len(open) > 0 {
 		l.matched = map[int]spans{}
 	}
+	var blocks []int
 	for blocksPerValue := 1; len(open) > 0; blocksPerValue *= windowGrowth {
-		var blocks []int
+		blocks = blocks[:0]
 		undecided := open[:0]
 		for _, v := range open {
-			matches, unread := l.probe(v.series, blocksPerValue)
+			matches, more := l.probeValue(&v, blocksPerValue, blocks)
 			if matches {
 				found = append(found, v.text)
-			} else if len(unread) > 0 {
-				undecided, blocks = append(undecided, v), append(blocks, unread...)
+			} else if len(more) > len(blocks) {
+				undecided, blocks = append(undecided, v), more
 			}
 		}
 		open = undecided
@@ -74,8 +81,24 @@ func (l *lookup) verify(open []openValue, found []string) ([]string, error) {
 	return found, nil
 }
 
-// probe reports whether one of some series is known to match. Otherwise it returns up to limit blocks that could tell.
-func (l *lookup) probe(some spans, limit int) (matches bool, unread []int) {
+// probeValue is probe for the candidates of a value.
+func (l *lookup) probeValue(v *openValue, limit int, unread []int) (matches bool, _ []int) {
+	if v.candidates == nil {
+		matches, more := l.probe(spans{v.first}, limit, unread)
+		if hasEnoughToRead := len(more)-len(unread) == limit; matches || hasEnoughToRead {
+			return matches, more
+		}
+		for i := range v.all {
+			v.candidates = appendIntersection(v.candidates, v.all[i:i+1], l.candidates)
+		}
+		v.candidates = v.candidates.sorted()
+	}
+	return l.probe(v.candidates, limit, unread)
+}
+
+// probe reports whether one of some series is known to match. Otherwise it appends up to limit blocks that could tell to unread.
+func (l *lookup) probe(some spans, limit int, unread []int) (matches bool, _ []int) {
+	limit += len(unread)
 	for n := range l.blocks(some) {
 		matched, read := l.matched[n]
 		if matched.intersects(some) {
@@ -95,7 +118,7 @@ func (l *lookup) probe(some spans, limit int) (matches bool, unread []int) {
 func (l *lookup) matchBlocks(blocks []int) error {
 	slices.Sort(blocks)
 	var within spans
-	for _, n := range blocks {
+	for _, n := range slices.Compact(blocks) {
 		within, l.matched[n] = within.add(l.root.blocks[n].series), nil
 	}
 	l.window = maxWindow
@@ -108,19 +131,20 @@ func (l *lookup) matchBlocks(blocks []int) error {
 // addMatching adds to result those of n values that have a matching series, and returns how many of them it has afterwards, as
 // far as they have candidates.
 func (l *lookup) addMatching(result *StringSet, n int, value func(i int) (string, spans)) (int, error) {
-	found := l.found[:0]
+	found := slices.Grow(l.found[:0], n)
 	var open []openValue
 	certain, known := l.certain(), 0
 	for i := range n {
 		text, list := value(i)
+		first, hasCandidates := list.firstCommon(l.candidates)
 		switch {
+		case !hasCandidates:
 		case list.intersects(certain):
 			found = append(found, text)
-		case !list.intersects(l.candidates):
 		case result.has(text):
 			known++
 		default:
-			open = append(open, openValue{text, appendIntersection(nil, list, l.candidates)})
+			open = append(open, openValue{text: text, all: list, first: first})
 		}
 	}
 	found, err := l.verify(open, found)
@@ -163,10 +187,10 @@ func (f *File) LabelValues(ctx context.Context, name string, q *series.Query, re
 	}
 	switch {
 	case isName:
-		one := make(spans, 1)
+		lists := make(spans, len(metrics))
 		return unlessStopped(l.addValues(result, len(metrics), func(i int) (string, spans) {
-			one[0] = metrics[i].series
-			return metrics[i].name, one
+			lists[i] = metrics[i].series
+			return metrics[i].name, lists[i : i+1]
 		}))
 	case index.whole == nil && l.costsMoreThan(label.postingsBytes()):
 		return l.valuesByPostings(label, result)
@@ -232,7 +256,7 @@ func (f *File) LabelNames(ctx context.Context, q *series.Query, result *StringSe
 	uncertain := index.series - l.certain().count()
 	for i := range index.labels {
 		label := &index.labels[i]
-		if label.series > uncertain { // Then one of the certain series has it.
+		if label.series > uncertain || label.series == index.series { // Then one of the certain series has it, or any match.
 			names = append(names, label.name)
 		} else if !result.has(label.name) {
 			open, postingsBytes = append(open, label), postingsBytes+label.postingsBytes()
@@ -269,15 +293,19 @@ func (l *lookup) namesByPostings(open []*rootLabel, names []string) ([]string, e
 		}
 		var undecided []openValue
 		err := l.file.eachPostings(l.ctx, l.root, blocks, maxWindow, func(block int, p *postings) error {
-			var some spans
+			v, hasCandidates := openValue{text: owners[block], all: p.series}, false
 			for i := range p.values {
 				if p.seriesOf(i).intersects(l.certain()) {
 					names = append(names, owners[block])
 					return nil
 				}
-				some = appendIntersection(some, p.seriesOf(i), l.candidates)
+				if first, found := p.seriesOf(i).firstCommon(l.candidates); found && (!hasCandidates || first.first < v.first.first) {
+					v.first, hasCandidates = first, true
+				}
 			}
-			undecided = append(undecided, openValue{owners[block], some.sorted()})
+			if hasCandidates {
+				undecided = append(undecided, v)
+			}
 			return nil
 		})
 		if err == nil {

@@ -102,6 +102,9 @@ func (l *lookup) narrowByMatchers() (err error) {
 
 func (t *root) seriesOfMetrics(matchers []*labels.Matcher) (found spans) {
 	metrics := t.metrics
+	if len(matchers) == 0 && len(metrics) > 0 {
+		return spans{{0, int32(t.series)}}
+	}
 	if i := slices.IndexFunc(matchers, func(m *labels.Matcher) bool { return m.Type == labels.MatchEqual }); i >= 0 {
 		at, _ := sort.Find(len(metrics), func(k int) int { return strings.Compare(matchers[i].Value, metrics[k].name) })
 		metrics = metrics[at:min(at+1, len(metrics))]

@@ -60,16 +60,22 @@ func (s spans) has(series int32) bool {
 
 // intersects reports whether a series is in both sets.
 func (s spans) intersects(other spans) bool {
+	_, found := s.firstCommon(other)
+	return found
+}
+
+// firstCommon returns the first range of the series that are in both sets.
+func (s spans) firstCommon(other spans) (first span, found bool) {
 	if len(s) > len(other) {
 		s, other = other, s
 	}
 	for _, one := range s {
 		other = other.from(one.first)
 		if len(other) > 0 && other[0].first < one.end {
-			return true
+			return span{max(one.first, other[0].first), min(one.end, other[0].end)}, true
 		}
 	}
-	return false
+	return span{}, false
 }
 
 // from returns the ranges that end after a series.

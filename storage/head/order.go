@@ -41,7 +41,7 @@ func (t *Index) Ordered() []uint64 {
 		}
 		added = append(added, s)
 	}
-	sortSeries(added)
+	SortSeries(added)
 	o.list, o.sorted = mergeOrdered(t.seriesOf(o.list), added), next
 	return o.list
 }
@@ -57,9 +57,9 @@ func (t *Index) seriesOf(ids []uint64) []*Series {
 	return list
 }
 
-// sortSeries sorts by series.Compare. Nearly all of its time goes to cache misses, so it first groups the series by metric,
+// SortSeries sorts by series.Compare. Nearly all of its time goes to cache misses, so it first groups the series by metric,
 // and then compares labels without reading the Series.
-func sortSeries(list []*Series) {
+func SortSeries(list []*Series) {
 	byMetric := map[string][]*Series{}
 	for _, s := range list {
 		name := s.Labels.Get(promlabels.MetricName)

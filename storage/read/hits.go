@@ -87,7 +87,8 @@ func registryHits(ctx context.Context, known *head.Index, generations []*head.Te
 	memory := budget.NewTally(ctx)
 	defer memory.Release()
 	found, err := matchingSeries(ctx, known, generations, &q, memory)
-	if err == nil && (!q.Unsorted || len(found) <= sortUpTo) {
+	onlyCounted := q.NoSamples && q.AnyOrder
+	if err == nil && (!q.Unsorted || len(found) <= sortUpTo && !onlyCounted) {
 		err = presort(ctx, known, found, q)
 	}
 	if err != nil {
@@ -146,9 +147,14 @@ func presort(ctx context.Context, known *head.Index, found []*head.Series, q ser
 		return err
 	}
 	defer budget.ReservationOf(ctx).Shrink(bytes)
-	if !known.Sort(found) && q.Unsorted {
-		slices.SortFunc(found, func(a, b *head.Series) int { return series.Compare(a.Labels, b.Labels) })
+	if known.Sort(found) || !q.Unsorted {
+		return nil
 	}
+	if err := budget.Reserve(ctx, bytes); err != nil { // SortSeries has larger keys.
+		return err
+	}
+	defer budget.ReservationOf(ctx).Shrink(bytes)
+	head.SortSeries(found)
 	return nil
 }
 
