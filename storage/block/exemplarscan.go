@@ -33,7 +33,7 @@ type ExemplarScan struct {
 	columns  [exemplarColumns]exemplarColumn
 	row, end int64 // In the current row group.
 
-	// The series of the last row that was read, as positions in the dictionaries and as labels.
+	// The series of the last row that was read, as positions in the dictionaries and, if it is selected, as labels.
 	key      [exemplarTime][]int32
 	labels   labels.Labels
 	selected bool
@@ -201,7 +201,8 @@ func (s *ExemplarScan) readPart() error {
 
 var errUnevenMap = errors.New("a map has different numbers of keys and values")
 
-// readSeries reads the series of the current row. It builds and matches labels only if their indexes differ from the row before.
+// readSeries reads the series of the current row. It matches labels only if their indexes differ from the row before, and builds
+// them only if they match.
 func (s *ExemplarScan) readSeries() (isNew bool, err error) {
 	sameIndexes := true
 	for i := range s.key {
@@ -223,6 +224,11 @@ func (s *ExemplarScan) readSeries() (isNew bool, err error) {
 	if len(s.key[exemplarSeriesKeys]) != len(s.key[exemplarSeriesValues]) {
 		return false, errUnevenMap
 	}
+	s.selected = slices.ContainsFunc(s.query.Selectors, s.keyMatches)
+	if !s.selected {
+		s.labels = labels.EmptyLabels()
+		return true, nil
+	}
 	s.builder.Reset()
 	s.builder.Add(labels.MetricName, names.dictionary[s.key[exemplarName][0]])
 	for i, key := range s.key[exemplarSeriesKeys] {
@@ -232,8 +238,25 @@ func (s *ExemplarScan) readSeries() (isNew bool, err error) {
 	ls := s.builder.Labels()
 	isNew = !labels.Equal(ls, s.labels) // The entries of a map can be in any order.
 	s.labels = ls
-	s.selected = slices.ContainsFunc(s.query.Selectors, func(matchers []*labels.Matcher) bool { return series.Matches(ls, matchers) })
 	return isNew, nil
+}
+
+// keyMatches reports whether the series of s.key satisfies all matchers.
+func (s *ExemplarScan) keyMatches(matchers []*labels.Matcher) bool {
+	return !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return !m.Matches(s.keyValue(m.Name)) })
+}
+
+// keyValue returns the value of a label in s.key, or "".
+func (s *ExemplarScan) keyValue(name string) string {
+	if name == labels.MetricName {
+		return s.columns[exemplarName].dictionary[s.key[exemplarName][0]]
+	}
+	for i, key := range s.key[exemplarSeriesKeys] {
+		if s.columns[exemplarSeriesKeys].dictionary[key] == name {
+			return s.columns[exemplarSeriesValues].dictionary[s.key[exemplarSeriesValues][i]]
+		}
+	}
+	return ""
 }
 
 // readExemplar reads the rest of the current row, as far as the query needs it.
