@@ -64,14 +64,23 @@ func (a *API) serveFederation(w http.ResponseWriter, r *http.Request) {
 		expfmt.NewFormat(expfmt.TypeProtoDelim), expfmt.NewFormat(expfmt.TypeProtoText),
 		expfmt.NewFormat(expfmt.TypeProtoCompact), expfmt.NewFormat(expfmt.TypeTextPlain))
 	w.Header().Set("Content-Type", string(format))
-	encoder := expfmt.NewEncoder(w, format)
-	for _, family := range families(found, format.FormatType() != expfmt.TypeTextPlain) {
+	if err := writeFamilies(w, format, families(found, format.FormatType() != expfmt.TypeTextPlain)); err != nil {
+		a.metrics.federation.Inc()
+		a.log.Debug("failed to write federation response", "err", err)
+		panic(http.ErrAbortHandler) // Its status is out: what there is must not be taken for all.
+	}
+}
+
+func writeFamilies(w http.ResponseWriter, format expfmt.Format, list []*dto.MetricFamily) error {
+	body, release := bufferResponse(w)
+	defer release()
+	encoder := expfmt.NewEncoder(body, format)
+	for _, family := range list {
 		if err := encoder.Encode(family); err != nil {
-			a.metrics.federation.Inc()
-			a.log.Debug("failed to write federation response", "err", err)
-			panic(http.ErrAbortHandler) // Its status is out: what there is must not be taken for all.
+			return err
 		}
 	}
+	return body.Flush()
 }
 
 func (a *API) newest(r *http.Request, selectors [][]*labels.Matcher) (_ []current, err error) {
@@ -147,18 +156,28 @@ func families(found []current, protobuf bool) []*dto.MetricFamily {
 // exposed adds an empty instance label if there is none: the scraping Prometheus would
 // add its own.
 func exposed(c *current) *dto.Metric {
-	m := &dto.Metric{TimestampMs: proto.Int64(c.t)}
+	type label struct {
+		labels.Label
+		pair dto.LabelPair
+	}
+	n := c.labels.Len() // The instance takes the place of the name.
+	m, memory := &dto.Metric{TimestampMs: &c.t, Label: make([]*dto.LabelPair, 0, n)}, make([]label, n)
+	add := func(l labels.Label) {
+		one := &memory[len(m.Label)]
+		one.Label, one.pair.Name, one.pair.Value = l, &one.Name, &one.Value
+		m.Label = append(m.Label, &one.pair)
+	}
 	c.labels.Range(func(l labels.Label) {
 		if l.Name != labels.MetricName {
-			m.Label = append(m.Label, &dto.LabelPair{Name: proto.String(l.Name), Value: proto.String(l.Value)})
+			add(l)
 		}
 	})
 	if !c.labels.Has("instance") {
-		m.Label = append(m.Label, &dto.LabelPair{Name: proto.String("instance"), Value: proto.String("")})
+		add(labels.Label{Name: "instance"})
 	}
 	switch {
 	case c.h == nil:
-		m.Untyped = &dto.Untyped{Value: proto.Float64(c.v)}
+		m.Untyped = &dto.Untyped{Value: &c.v}
 	case c.h.UsesCustomBuckets():
 		m.Histogram = classic(c.h)
 	default:

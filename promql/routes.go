@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"strings"
 
@@ -77,7 +78,8 @@ func (a *API) withReplicaLabel(next http.Handler) http.Handler {
 // not be those that the codec has returned.
 func (a *API) streamed(next http.Handler) http.Handler {
 	return compressed(func(w http.ResponseWriter, r *http.Request) {
-		in := r.Clone(r.Context())
+		in := r.WithContext(r.Context()) // A shallow copy.
+		in.Header = maps.Clone(r.Header)
 		in.Header.Del("Accept-Encoding")
 		next.ServeHTTP(&streamWriter{ResponseWriter: w, streams: a.streams}, in)
 	})

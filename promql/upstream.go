@@ -1,6 +1,7 @@
 package promql
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -162,13 +163,19 @@ func tooLarge(err error) bool { return errors.As(err, new(*budget.TooLargeError)
 // store gets a status of its own, see queryable.StatusKey: web/api/v1 would answer 500.
 func abortBroken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		own := &begunWriter{ResponseWriter: w, ctx: r.Context()}
+		body, release := bufferResponse(w)
+		defer release()
+		own := &begunWriter{ResponseWriter: w, body: body, ctx: r.Context()}
 		next.ServeHTTP(own, r.WithContext(context.WithValue(r.Context(), queryable.StatusKey{}, &own.status)))
+		if err := body.Flush(); err != nil {
+			panic(http.ErrAbortHandler)
+		}
 	})
 }
 
 type begunWriter struct {
 	http.ResponseWriter
+	body   *bufio.Writer
 	begun  bool
 	status atomic.Int32    // See queryable.StatusKey; 0: none.
 	ctx    context.Context // Of the admitted request.
@@ -181,7 +188,7 @@ func (w *begunWriter) Write(b []byte) (int, error) {
 		return len(b), nil
 	}
 	w.begun = true
-	return w.ResponseWriter.Write(b)
+	return w.body.Write(b)
 }
 
 func (w *begunWriter) WriteHeader(code int) {
@@ -205,6 +212,9 @@ func (w *begunWriter) WriteHeader(code int) {
 }
 
 func (w *begunWriter) Flush() {
+	if w.body.Flush() != nil { // The buffer keeps the error.
+		return
+	}
 	if f, ok := w.ResponseWriter.(http.Flusher); ok {
 		f.Flush()
 	}
