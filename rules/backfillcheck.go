@@ -24,20 +24,17 @@ func (b *backfill) checkNotHidden(ctx context.Context, batch *series.Batch) erro
 	}
 	times, q := timesBySeries(batch)
 	q.Matchers = b.outputMatchers()
-	resolutions, err := b.opts.Aggregates.Resolutions(ctx, b.group.Tenant, q)
+	resolutions, err := aggregate.DroppedResolutions(ctx, b.opts.Aggregates, b.group.Tenant, q)
 	if err != nil {
 		return err
 	}
-	for _, r := range slices.Backward(resolutions) { // The coarsest first, because a delete removes the most of it.
-		if !r.SamplesDropped {
-			continue
-		}
-		first, err := b.firstHidden(ctx, q, r.Millis, times)
+	for _, resolution := range slices.Backward(resolutions) { // The coarsest first, because a delete removes the most of it.
+		first, err := b.firstHidden(ctx, q, resolution, times)
 		if err != nil {
 			return err
 		}
 		if first != nil {
-			return b.hiddenError(ctx, *first, r.Millis)
+			return b.hiddenError(ctx, *first, resolution)
 		}
 	}
 	return nil
@@ -74,23 +71,11 @@ func (b *backfill) outputMatchers() []*labels.Matcher {
 
 // eachDropped calls visit with the aggregates of each series around the range of q, if their raw samples were dropped.
 func (b *backfill) eachDropped(ctx context.Context, q series.Query, resolution int64, visit func(labels.Labels, *aggregate.Buckets)) error {
-	q.MinT, q.MaxT = q.MinT-resolution, q.MaxT+resolution // Only whole intervals are returned.
-	wanted := aggregate.Query{Query: q, Resolution: resolution, Coarsest: resolution, Columns: aggregate.First, OnlyDropped: true}
-	set, err := b.opts.Aggregates.SelectAggregates(ctx, b.group.Tenant, wanted)
-	if err != nil {
-		return err
-	}
-	defer set.Close()
-	var samples series.Samples
-	var aggregates aggregate.Buckets
-	for set.Next() {
-		s := set.At()
-		if err := s.Read(&samples, &aggregates); err != nil {
-			return err
-		}
-		visit(s.Labels(), &aggregates)
-	}
-	return set.Err()
+	dropped := aggregate.DroppedQuery{Query: q, Resolution: resolution}
+	return aggregate.EachDropped(ctx, b.opts.Aggregates, b.group.Tenant, dropped, func(ls labels.Labels, a *aggregate.Buckets) error {
+		visit(ls, a)
+		return nil
+	})
 }
 
 // hiddenSample is a sample that an aggregate would hide.
