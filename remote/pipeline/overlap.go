@@ -33,7 +33,7 @@ const (
 
 // importedSeries is one series of a batch. It can have several entries.
 type importedSeries struct {
-	id      uint64 // See seriesID.
+	series.Identified
 	key     []byte
 	entries []entryRange
 	times   series.TimeRange // Of its samples and histograms.
@@ -46,7 +46,7 @@ type importedSeries struct {
 type entryRange struct{ samples, sampleEnd, histograms, histogramEnd int32 }
 
 // importedSeriesBytes is the memory of an importedSeries with one entry, including its places in a map and in a selector.
-const importedSeriesBytes = 256
+const importedSeriesBytes = 384
 
 // overlapCheck is the comparison of one batch.
 type overlapCheck struct {
@@ -137,7 +137,7 @@ func (c *overlapCheck) unroundCounters(ctx context.Context, all []*importedSerie
 	// reset would just move. So the neighbours of the batch are looked up however far away they are.
 	var lackNext, lackPrevious []*importedSeries
 	for _, s := range all {
-		if !isCounter(s.key) {
+		if !s.isCounter() {
 			continue
 		}
 		if s.lastStored < s.times.MaxT {
@@ -167,9 +167,10 @@ func groupSeries(b *series.Batch) (all []*importedSeries, times series.TimeRange
 		}
 	}
 	times = noTimes
-	byID := make(map[uint64]*importedSeries, runs)
+	byID := make(map[series.Identity]*importedSeries, runs)
 	slots, firstEntries := make([]importedSeries, 0, runs), make([]entryRange, runs) // Two allocations for all series.
 	var at entryRange
+	var identifier series.Identifier
 	for i := 0; i < len(b.Entries); {
 		key := b.Entries[i].Key
 		at.samples, at.histograms = at.sampleEnd, at.histogramEnd
@@ -179,15 +180,15 @@ func groupSeries(b *series.Batch) (all []*importedSeries, times series.TimeRange
 		if at.samples == at.sampleEnd && at.histograms == at.histogramEnd {
 			continue
 		}
-		id := seriesID(key)
-		s := byID[id]
+		id := identifier.Identify(key)
+		s := byID[id.Identity]
 		if s == nil {
 			n := len(slots)
 			slots = append(slots, importedSeries{
-				id: id, key: key, entries: firstEntries[n : n : n+1], times: noTimes, firstStored: math.MaxInt64, lastStored: math.MinInt64,
+				Identified: id, key: key, entries: firstEntries[n : n : n+1], times: noTimes, firstStored: math.MaxInt64, lastStored: math.MinInt64,
 			})
 			s = &slots[n]
-			byID[id], all = s, append(all, s)
+			byID[id.Identity], all = s, append(all, s)
 		}
 		own := timeRangeOf(b.Samples[at.samples:at.sampleEnd], b.Histograms[at.histograms:at.histogramEnd])
 		s.entries, s.times, times = append(s.entries, at), spanOf(s.times, own), spanOf(times, own)
@@ -198,9 +199,6 @@ func groupSeries(b *series.Batch) (all []*importedSeries, times series.TimeRange
 func continuesSeries(entries []series.Entry, i int) bool {
 	return i > 0 && bytes.Equal(entries[i].Key, entries[i-1].Key)
 }
-
-// seriesID does not depend on the order of the labels in a key.
-func seriesID(key []byte) uint64 { return series.HashLabels(key, hashLabel) }
 
 // noTimes is the empty time range.
 var noTimes = series.TimeRange{MinT: math.MaxInt64, MaxT: math.MinInt64}
@@ -220,9 +218,8 @@ func timeRangeOf(samples []series.Sample, histograms []series.Histogram) series.
 	return r
 }
 
-func isCounter(key []byte) bool {
-	name, _, _ := series.FindLabel(key, metricName)
-	return bytes.HasSuffix(name, []byte("_total")) || bytes.HasSuffix(name, []byte("_sum"))
+func (s *importedSeries) isCounter() bool {
+	return bytes.HasSuffix(s.Metric, []byte("_total")) || bytes.HasSuffix(s.Metric, []byte("_sum"))
 }
 
 // workingBytes is the memory that compare needs for the imported samples, including that of Covered.
@@ -236,7 +233,7 @@ func (s *importedSeries) workingBytes() (n int64) {
 
 // compare applies the rules to one series, given its stored samples around the batch. A second call changes nothing.
 func (c *overlapCheck) compare(s *importedSeries, stored *series.Samples) error {
-	if c.w.Overlap == OverlapUnround && isCounter(s.key) {
+	if c.w.Overlap == OverlapUnround && s.isCounter() {
 		s.firstStored, s.lastStored = stored.Times[0], stored.Times[stored.Len()-1]
 		if err := c.unround(s, stored, math.MinInt64, math.MaxInt64); err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -20,6 +21,9 @@ type Stored struct {
 	Samples series.Source
 	// Downsampled may be nil.
 	Downsampled aggregate.Source
+	// MayHave returns the indexes of the wanted series that a read of a time range may find. It is much cheaper than a read that
+	// finds nothing, which is the usual case. It may be nil.
+	MayHave func(context.Context, series.Tenant, series.TimeRange, []series.Identified) ([]int, error)
 	// Memory opens a reservation of query memory. It may be nil.
 	Memory func() *budget.Reservation
 }
@@ -36,55 +40,88 @@ type storedVisitor func(*importedSeries, *series.Samples) error
 
 // storedSelection is the selector for some series of a batch. It can match others too.
 type storedSelection struct {
-	wanted   []*importedSeries
-	matchers []*labels.Matcher
-	byID     map[uint64]*importedSeries // Built on first use, because most reads find nothing.
-	key      []byte                     // Scratch.
+	wanted []*importedSeries
+	key    []byte // Scratch.
+
+	// These are built on first use, because most series need no read, and most reads find nothing.
+	ids      []series.Identified
+	matchers func() []*labels.Matcher
+	byID     map[series.Identity]*importedSeries
 }
 
 func selectionOf(wanted []*importedSeries) *storedSelection {
-	var selector Selector
-	for _, s := range wanted {
-		selector.Add(s.key)
-	}
-	return &storedSelection{wanted: wanted, matchers: selector.Matchers()}
+	return &storedSelection{wanted: wanted, matchers: sync.OnceValue(func() []*labels.Matcher {
+		var selector Selector
+		for _, s := range wanted {
+			selector.Add(s.key)
+		}
+		return selector.Matchers()
+	})}
 }
 
 // subset returns the selection of some of the wanted series. Building matchers costs about as much as a read that finds nothing,
 // so they are reused if most series remain.
 func (x *storedSelection) subset(wanted []*importedSeries) *storedSelection {
-	if 2*len(wanted) > len(x.wanted) {
+	switch {
+	case len(wanted) == len(x.wanted):
+		return x
+	case 2*len(wanted) > len(x.wanted):
 		return &storedSelection{wanted: wanted, matchers: x.matchers}
+	default:
+		return selectionOf(wanted)
 	}
-	return selectionOf(wanted)
+}
+
+func (x *storedSelection) identified() []series.Identified {
+	if x.ids == nil {
+		x.ids = make([]series.Identified, len(x.wanted))
+		for i, s := range x.wanted {
+			x.ids[i] = s.Identified
+		}
+	}
+	return x.ids
 }
 
 // find returns the wanted series with the given labels, or nil.
 func (x *storedSelection) find(ls labels.Labels) *importedSeries {
 	if x.byID == nil {
-		x.byID = make(map[uint64]*importedSeries, len(x.wanted))
+		x.byID = make(map[series.Identity]*importedSeries, len(x.wanted))
 		for _, s := range x.wanted {
-			x.byID[s.id] = s
+			x.byID[s.Identity] = s
 		}
 	}
 	x.key = series.AppendKey(x.key[:0], ls)
-	return x.byID[seriesID(x.key)]
+	return x.byID[series.IdentityOf(x.key)]
 }
 
 // read calls visit for each of the series that has samples in a time range. Where raw samples were dropped, the first and the
 // last sample of each downsampled interval are all that is left, and count as stored.
-//
-// It selects all series at once, unless that needs more memory than a query may have.
 func (r *storedReader) read(ctx context.Context, selection *storedSelection, times series.TimeRange, visit storedVisitor) error {
+	if r.MayHave == nil {
+		return r.readInParts(ctx, selection, times, visit)
+	}
+	indexes, err := r.MayHave(ctx, r.tenant, times, selection.identified())
+	if err != nil || len(indexes) == 0 {
+		return err
+	}
+	candidates := make([]*importedSeries, len(indexes))
+	for n, i := range indexes {
+		candidates[n] = selection.wanted[i]
+	}
+	return r.readInParts(ctx, selection.subset(candidates), times, visit)
+}
+
+// readInParts selects all series at once, unless that needs more memory than a query may have.
+func (r *storedReader) readInParts(ctx context.Context, selection *storedSelection, times series.TimeRange, visit storedVisitor) error {
 	err := r.readAtOnce(ctx, selection, times, visit)
 	if _, tooLarge := errors.AsType[*budget.TooLargeError](err); !tooLarge || len(selection.wanted) == 1 {
 		return err
 	}
 	half := len(selection.wanted) / 2
-	if err := r.read(ctx, selectionOf(selection.wanted[:half]), times, visit); err != nil {
+	if err := r.readInParts(ctx, selectionOf(selection.wanted[:half]), times, visit); err != nil {
 		return err
 	}
-	return r.read(ctx, selectionOf(selection.wanted[half:]), times, visit)
+	return r.readInParts(ctx, selectionOf(selection.wanted[half:]), times, visit)
 }
 
 func (r *storedReader) readAtOnce(ctx context.Context, selection *storedSelection, times series.TimeRange, visit storedVisitor) (err error) {
@@ -93,7 +130,7 @@ func (r *storedReader) readAtOnce(ctx context.Context, selection *storedSelectio
 		defer memory.Close()
 		ctx = budget.WithReservation(ctx, memory)
 	}
-	q := series.Query{Matchers: selection.matchers, MinT: times.MinT, MaxT: times.MaxT, Unsorted: true, AnyOrder: true}
+	q := series.Query{Matchers: selection.matchers(), MinT: times.MinT, MaxT: times.MaxT, Unsorted: true, AnyOrder: true}
 	// Raw samples are selected first. If they are dropped in the meantime, they are then seen twice rather than never.
 	set, err := r.Samples.Select(ctx, r.tenant, q)
 	if err != nil {
@@ -153,50 +190,30 @@ func (r *storedReader) readDropped(ctx context.Context, q series.Query, selectio
 	if r.Downsampled == nil {
 		return nil, nil
 	}
-	resolutions, err := r.Downsampled.Resolutions(ctx, r.tenant, q)
+	resolutions, err := aggregate.DroppedResolutions(ctx, r.Downsampled, r.tenant, q)
 	if err != nil {
 		return nil, err
 	}
 	edges := map[*importedSeries]*series.Samples{}
-	for _, resolution := range resolutions {
-		if !resolution.SamplesDropped {
-			continue
+	isWanted := func(ls labels.Labels) bool { return selection.find(ls) != nil }
+	addEdges := func(ls labels.Labels, rows *aggregate.Buckets) error {
+		if err := budget.Reserve(ctx, 2*storedSampleBytes*int64(rows.Len())); err != nil {
+			return err
 		}
-		if err := r.addEdges(ctx, q, resolution.Millis, selection, edges); err != nil {
+		s := selection.find(ls)
+		if edges[s] == nil {
+			edges[s] = &series.Samples{}
+		}
+		series.MergeInto(edges[s], edgesOf(rows, q.MinT, q.MaxT))
+		return nil
+	}
+	for _, resolution := range resolutions {
+		dropped := aggregate.DroppedQuery{Query: q, Resolution: resolution, Wanted: isWanted}
+		if err := aggregate.EachDropped(ctx, r.Downsampled, r.tenant, dropped, addEdges); err != nil {
 			return nil, err
 		}
 	}
 	return edges, nil
-}
-
-func (r *storedReader) addEdges(ctx context.Context, q series.Query, resolution int64, selection *storedSelection, edges map[*importedSeries]*series.Samples) (err error) {
-	whole := aggregate.Query{Query: q, Resolution: resolution, Coarsest: resolution, Columns: aggregate.First | aggregate.Last, OnlyDropped: true}
-	whole.MinT, whole.MaxT = q.MinT-resolution, q.MaxT+resolution // Only whole intervals are returned.
-	set, err := r.Downsampled.SelectAggregates(ctx, r.tenant, whole)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, set.Close()) }()
-	var raw series.Samples
-	var rows aggregate.Buckets
-	for set.Next() {
-		found := set.At()
-		s := selection.find(found.Labels())
-		if s == nil {
-			continue
-		}
-		if err := found.Read(&raw, &rows); err != nil {
-			return err
-		}
-		if err := budget.Reserve(ctx, 2*storedSampleBytes*int64(rows.Len())); err != nil {
-			return err
-		}
-		if edges[s] == nil {
-			edges[s] = &series.Samples{}
-		}
-		series.MergeInto(edges[s], edgesOf(&rows, q.MinT, q.MaxT))
-	}
-	return set.Err()
 }
 
 // edgesOf returns those first and last samples of rows that are in a time range.
@@ -241,9 +258,8 @@ func removeStale(s *series.Samples) {
 //
 // Query.Newest cannot replace the windows. It only looks back, may return a staleness marker, and can read a whole series.
 func (r *storedReader) readNearest(ctx context.Context, selection *storedSelection, windows iter.Seq[series.TimeRange], visit storedVisitor) error {
-	wanted := selection.wanted
 	for window := range windows {
-		if len(wanted) == 0 {
+		if len(selection.wanted) == 0 {
 			break
 		}
 		found := map[*importedSeries]bool{}
@@ -255,8 +271,7 @@ func (r *storedReader) readNearest(ctx context.Context, selection *storedSelecti
 			return err
 		}
 		if len(found) > 0 {
-			wanted = slices.DeleteFunc(wanted, func(s *importedSeries) bool { return found[s] })
-			selection = selectionOf(wanted)
+			selection = selectionOf(slices.DeleteFunc(slices.Clone(selection.wanted), func(s *importedSeries) bool { return found[s] }))
 		}
 	}
 	return nil

@@ -35,7 +35,9 @@ func Covered(stored, imported []int64) []bool {
 	// Replicas alternate, so each side has a sample that the other lacks between two of its own. An import that only extends a series
 	// or fits into a gap may be next to other batches of its own source, where an irregular series would lose samples.
 	added, foreign := without(imported, stored), without(stored, imported)
-	if !anyWithin(added, stored) || len(imported) > 1 && !anyWithin(foreign, imported) {
+	addsBetweenStored := anyWithin(added, stored)
+	fitsIntoGap := len(imported) > 1 && !anyWithin(foreign, imported)
+	if !addsBetweenStored || fitsIntoGap {
 		return nil
 	}
 	step := medianInterval(stored)
@@ -54,7 +56,9 @@ func Covered(stored, imported []int64) []bool {
 		for next < len(foreign) && foreign[next] < t {
 			next++
 		}
-		if next > 0 && isNear(t-foreign[next-1]) || next < len(foreign) && isNear(foreign[next]-t) {
+		nearPrevious := next > 0 && isNear(t-foreign[next-1])
+		nearNext := next < len(foreign) && isNear(foreign[next]-t)
+		if nearPrevious || nearNext {
 			if covered == nil {
 				covered = make([]bool, len(imported))
 			}
