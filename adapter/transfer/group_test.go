@@ -134,8 +134,14 @@ func TestImportRefusesBlocksOfAnUnknownServer(t *testing.T) {
 	scrapedBlock(t, stray, `"cluster": "x"`, from+65_000, 1, up)
 	editMeta(t, stray, `"level": 1`, `"hints": ["from-out-of-order"], "level": 1`)
 	scrapedBlock(t, stray, `"cluster": "y"`, from, 30, up)
+	exports := t.TempDir()
+	if err := os.CopyFS(exports, os.DirFS(pair)); err != nil {
+		t.Fatal(err)
+	}
+	editMeta(t, exports, `"level": 1`, `"hints": ["from-out-of-order", "from-selected-series"], "level": 1`)
 	for dir, reason := range map[string]string{
 		late: "only blocks of out-of-order samples", mixed: "which has none", pair: "from its own directory", stray: "until your compactor",
+		exports: "from its own directory",
 	} {
 		m := &seriestest.Memory{}
 		run := newImport(t, dir, newTestNode(t, m, nil))

@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/wlog"
@@ -234,21 +233,6 @@ func (i *Import) importPrometheus(ctx context.Context) (err error) {
 	for _, p := range append(labelled, db.all()) {
 		if err := i.verify(ctx, p); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// rejectUnknownServer fails if blocks with external labels overlap a data directory's own samples, and get the same labels. Nothing
-// says whether they are from that server or from its replica.
-func (i *Import) rejectUnknownServer(labelled, own []part) error {
-	added := func(p part) labels.Labels { return i.rename(p.external)(labels.EmptyLabels()) }
-	for _, a := range labelled {
-		for _, b := range own {
-			if !i.KeepOverlap && max(a.minT, b.minT, i.MinT) <= min(a.maxT, b.maxT, i.MaxT) && labels.Equal(added(a), added(b)) {
-				return fmt.Errorf("%s, with the external labels %v, overlaps %s, which has none. If they are from the same server, pass --keep-overlap. "+
-					"Otherwise move the blocks with external labels to another directory, and import it separately", a.name, a.external, b.name)
-			}
 		}
 	}
 	return nil

@@ -10,8 +10,15 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// The blocks of one server must be merged, and those of two replicas must not be. This file refuses the sources of blocks whose
-// external labels do not say which is the case.
+// The overlapping blocks of one server must be merged, and those of two replicas must not be. Blocks are taken for one server's only
+// on recorded evidence:
+//
+//   - They have the same external labels, which Thanos requires to differ between servers.
+//   - They have none, and are in a data directory with a WAL, whose server merges them for its own queries.
+//   - They have none, and all but one are marked as out-of-order samples.
+//
+// Other blocks without external labels are merged only if that interleaves no samples, so that it does not matter whose they are.
+// This file refuses the rest.
 
 // isLate reports whether a block has a server's out-of-order samples.
 func isLate(b *Block) bool {
@@ -19,16 +26,47 @@ func isLate(b *Block) bool {
 	return b.Meta.Compaction.FromOutOfOrder() && !isExport
 }
 
+// onlyLate reports whether a group lacks the in-order blocks that its samples belong to.
+func (g *blockGroup) onlyLate() bool {
+	return !slices.ContainsFunc(g.blocks, func(b *Block) bool { return !isLate(b) })
+}
+
+// addsSameLabels reports whether equal series of parts with two sets of external labels become one series.
+func (i *Import) addsSameLabels(a, b labels.Labels) bool {
+	return labels.Equal(i.rename(a)(labels.EmptyLabels()), i.rename(b)(labels.EmptyLabels()))
+}
+
+// rejectUnknownServer fails if blocks with external labels overlap a data directory's own samples, and get the same labels. Nothing
+// says whether they are from that server or from its replica.
+func (i *Import) rejectUnknownServer(labelled, own []part) error {
+	if i.KeepOverlap {
+		return nil
+	}
+	for _, a := range labelled {
+		for _, b := range own {
+			overlaps := max(a.minT, b.minT, i.MinT) <= min(a.maxT, b.maxT, i.MaxT)
+			if overlaps && i.addsSameLabels(a.external, b.external) {
+				return fmt.Errorf("%s, with the external labels %v, overlaps %s, which has none. If they are from the same server, pass --keep-overlap. "+
+					"Otherwise move the blocks with external labels to another directory, and import it separately", a.name, a.external, b.name)
+			}
+		}
+	}
+	return nil
+}
+
 // rejectStrayLateBlocks fails if late samples overlap only blocks with other external labels, and get the same labels as those.
 func (i *Import) rejectStrayLateBlocks(groups []*blockGroup) error {
-	added := func(g *blockGroup) labels.Labels { return i.rename(g.external)(labels.EmptyLabels()) }
-	for _, late := range groups {
-		if i.KeepOverlap || !i.selects(late.external) || slices.ContainsFunc(late.blocks, func(b *Block) bool { return !isLate(b) }) {
+	if i.KeepOverlap {
+		return nil
+	}
+	selected := slices.DeleteFunc(slices.Clone(groups), func(g *blockGroup) bool { return !i.selects(g.external) })
+	for _, late := range selected {
+		if !late.onlyLate() {
 			continue
 		}
-		for _, other := range groups {
-			overlaps := max(late.minT, other.minT) <= min(late.maxT, other.maxT)
-			if other != late && overlaps && i.selects(other.external) && labels.Equal(added(late), added(other)) {
+		for _, other := range selected {
+			overlaps := other != late && max(late.minT, other.minT) <= min(late.maxT, other.maxT)
+			if overlaps && i.addsSameLabels(late.external, other.external) {
 				return fmt.Errorf("%s, with the external labels %v, has out-of-order samples that cannot be told from another HA replica of %s, with %v: "+
 					"wait until your compactor has merged them, or pass --keep-overlap", late.name(), late.external, other.name(), other.external)
 			}
@@ -45,7 +83,7 @@ func (i *Import) rejectUnlabelledReplicas(ctx context.Context, g *blockGroup, p 
 	}
 	var sets []storage.SeriesSet
 	for n, block := range p.blocks {
-		if g.blocks[n].Meta.Compaction.FromOutOfOrder() {
+		if isLate(g.blocks[n]) {
 			continue
 		}
 		q, openErr := block.open(i.MinT, i.MaxT)
