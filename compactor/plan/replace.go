@@ -83,6 +83,9 @@ func (p *planner) dropJob(sh *partitionFiles, d period) (Job, bool) {
 		Kind: DropSamples, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: LevelOf(d.Unit), Unit: d.Unit,
 		Inputs: inputs(slices.Concat(d.raw, d.dropped), true), Rules: slices.Concat(dropping...),
 	}
+	if len(d.dropped) == 0 && p.writesAllResolutions(sh) {
+		j.Rules = append(j.Rules, p.missingBeside(sh, d, j)...)
+	}
 	for _, f := range p.aggregatesIn(sh, d.Unit) {
 		switch {
 		case f.SamplesDropped || !d.Contains(UnitOfFile(f)):
@@ -107,6 +110,26 @@ func (p *planner) dropJob(sh *partitionFiles, d period) (Job, bool) {
 	}
 	j.Why = fmt.Sprintf("%s replace the %s", strings.Join(kinds, " and "), replaced)
 	return j, len(d.raw) > 0 || j.HasFinerInputs()
+}
+
+// writesAllResolutions reports whether the first replacement of a period also writes the due resolutions that replace nothing.
+// It does under a size limit. In a commit of their own, they would count beside all raw samples, and the limit could expire
+// history that fits a moment later.
+func (p *planner) writesAllResolutions(sh *partitionFiles) bool {
+	return p.limited(sh) && !p.DropsWait[sh.tenant]
+}
+
+// missingBeside returns the rules of dueBeside whose aggregates are missing or outdated, as copies that replace nothing.
+func (p *planner) missingBeside(sh *partitionFiles, d period, j Job) (missing []*Rule) {
+	rules := p.dueBeside(sh, j)
+	for _, r := range rules {
+		if !p.fresh(p.aggregates(sh, r.Kind(), d.Unit), d.rawFiles(), alike(rules, r.Kind())) {
+			derived := *r
+			derived.KeepSamples = true
+			missing = append(missing, &derived)
+		}
+	}
+	return missing
 }
 
 // replacement returns the DropSamples job of a period, unless it is ruled out or known to change nothing.
@@ -221,7 +244,9 @@ func (p *planner) replaceFirst(sh *partitionFiles) {
 
 // replacedDirectly reports whether the aggregates of a due rule are left to a replacement.
 func (p *planner) replacedDirectly(sh *partitionFiles, u Unit, r *Rule) bool {
-	return len(alike(slices.Concat(p.dropping(sh, u)...), r.Kind())) > 0 && p.closed(u) && !p.repartitioned(sh, u)
+	dropping := slices.Concat(p.dropping(sh, u)...)
+	isWritten := len(alike(dropping, r.Kind())) > 0 || len(dropping) > 0 && p.writesAllResolutions(sh)
+	return isWritten && p.closed(u) && !p.repartitioned(sh, u)
 }
 
 // superseded reports whether a replacement would remove a unit's aggregates of some kind, so that none should be made.
