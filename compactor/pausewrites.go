@@ -21,6 +21,9 @@ import (
 // Writes to the period fail with 503 while its samples are flushed and dropped. That only gives the job its turn: it still takes
 // every step of droporder.go, so a pause that ends early loses nothing.
 //
+// The pause lasts for the whole job, and not only for its commit, because the job cannot add a sample to outputs that it has written.
+// Any write since it chose its inputs would make it give way again.
+//
 // The flush gives other partitions new raw files. Two things keep their drops from pausing and flushing in turn. A little late data
 // is not worth a pause: its job stays due, so the size cutoff still waits for it. And one pause serves all partitions of the node.
 
@@ -33,6 +36,7 @@ const (
 	flushWithin = 2 * time.Minute
 )
 
+// needsPause reports whether a job is a drop that a size limit cannot wait for.
 func needsPause(j plan.Job) bool { return j.Kind == plan.DropSamples && j.FreesSpace && !j.MayWait }
 
 // retryWithWritesPaused does the work of a job that has given way to writes, and the drops of other partitions in its period.
@@ -57,7 +61,8 @@ func (c *Compactor) retryWithWritesPaused(ctx context.Context, r round, j plan.J
 			return err
 		}
 		next := slices.IndexFunc(jobs, func(o plan.Job) bool {
-			return c.runsInPause(r, j, o) && ran[o.Partition] < maxPausedJobs && (r.admit == nil || r.admit(o))
+			hasTurnsLeft := ran[o.Partition] < maxPausedJobs
+			return hasTurnsLeft && c.runsInPause(r, j, o) && r.reserveSpace(o)
 		})
 		if next < 0 {
 			return nil
@@ -79,8 +84,8 @@ func (c *Compactor) runsInPause(r round, j, o plan.Job) bool {
 	if o.Partition == j.Partition { // This includes the jobs that have to come before the drop.
 		return o.Unit.Overlaps(j.Unit) && o.FreesSpace
 	}
-	owned := c.opts.Owns == nil || c.opts.Owns(o.Tenant, o.Partition)
-	return owned && j.Unit.Contains(o.Unit) && needsPause(o) && !r.tries.hasFailed(o)
+	servedByPause := j.Unit.Contains(o.Unit) && needsPause(o)
+	return servedByPause && c.owns(o) && !r.tries.hasFailed(o)
 }
 
 // pauseWrites announces a pause for the period of a job, and renews it until resume is called.

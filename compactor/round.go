@@ -34,6 +34,9 @@ type round struct {
 	goesFirst func(scope series.Tenant, j plan.Job) bool
 }
 
+// reserveSpace reports whether the size limits let a job start, and if so reserves its space.
+func (r round) reserveSpace(j plan.Job) bool { return r.admit == nil || r.admit(j) }
+
 // To plan takes as long as there are files, so where many jobs wait, of thousands of small tenants for instance, one
 // plan is good for several.
 const (
@@ -74,7 +77,8 @@ func (c *Compactor) round(ctx context.Context, r round) (tally, error) {
 	t, paused := tally{ran: len(first)}, false
 	for i, j := range first {
 		err := c.recordOutcome(ctx, r.tries, j, errs[i])
-		if needsPause(j) && gaveWayToWrites(errs[i]) && !paused && ctx.Err() == nil {
+		heldOffByWrites := needsPause(j) && gaveWayToWrites(errs[i])
+		if heldOffByWrites && !paused && ctx.Err() == nil {
 			paused = true // Only once, because the pause may do the work of the other jobs.
 			err = c.retryWithWritesPaused(ctx, r, j)
 		}
@@ -104,7 +108,8 @@ func (c *Compactor) workAll(ctx context.Context, s *manifest.Snapshot, jobs []pl
 	var g errgroup.Group
 	g.SetLimit(atOnce)
 	for i, j := range jobs {
-		if i >= atOnce && (stop.Load() || ctx.Err() != nil || time.Since(began) > planAge) {
+		planIsGivenUp := stop.Load() || ctx.Err() != nil || time.Since(began) > planAge
+		if i >= atOnce && planIsGivenUp {
 			ran = i
 			break
 		}
@@ -224,7 +229,7 @@ func (c *Compactor) blockedJobs(state plan.State) []plan.Job {
 func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	var first, preferred []plan.Job
 	for _, j := range jobs {
-		if c.opts.Owns != nil && !r.cleanAll && !c.opts.Owns(j.Tenant, j.Partition) {
+		if !r.cleanAll && !c.owns(j) {
 			if !c.needsFinding(j) {
 				continue
 			}
@@ -247,18 +252,27 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	}
 	var picked []plan.Job
 	for _, j := range c.order(first, r) {
-		if len(picked) < n && (r.admit == nil || r.admit(j)) {
+		if len(picked) < n && r.reserveSpace(j) {
 			picked = append(picked, j)
 		}
 	}
 	return picked
 }
 
+// owns reports whether a job's partition is assigned to this node.
+func (c *Compactor) owns(j plan.Job) bool {
+	return c.opts.Owns == nil || c.opts.Owns(j.Tenant, j.Partition)
+}
+
 // needsFinding reports whether this node makes a dry run of another node's job. A job that changes nothing leaves no trace
 // in the catalog. Without a dry run, it would stay in this node's backlog, hold up its size cutoffs, and be missing from its status.
 func (c *Compactor) needsFinding(j plan.Job) bool {
-	mayBeNoOp := j.Kind == plan.DropSamples || j.Kind == plan.Coarsen && !j.RemovesInputs()
-	return j.DryRun || mayBeNoOp && !c.findings.of(j.ID()).effective
+	if j.DryRun {
+		return true
+	}
+	onlyAddsAggregates := j.Kind == plan.Coarsen && !j.RemovesInputs()
+	mayBeNoOp := j.Kind == plan.DropSamples || onlyAddsAggregates
+	return mayBeNoOp && !c.findings.of(j.ID()).effective
 }
 
 // order returns jobs, which are in the planner's order, in the order in which they run. Tenants take turns, so that nobody waits for all
