@@ -128,7 +128,7 @@ type parquetRows struct {
 }
 
 func newParquetRows(to io.Writer, names []string) (*parquetRows, error) {
-	properties := parquet.NewWriterProperties(parquet.WithCompression(compress.Codecs.Zstd), parquet.WithCompressionLevel(1),
+	properties := parquet.NewWriterProperties(parquet.WithCompression(compress.Codecs.Zstd),
 		parquet.WithDictionaryFor(valueColumn, false), // One would have a single NaN.
 		parquet.WithDictionaryFor(timeColumn, false), parquet.WithEncodingFor(timeColumn, parquet.Encodings.DeltaBinaryPacked),
 		// Statistics make the writer hash every row of a label. Rows are sorted by series, so few others would exclude a row group.

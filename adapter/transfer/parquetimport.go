@@ -30,12 +30,13 @@ type ParquetFile struct {
 	Mapping *table.Mapping
 
 	file       *file.Reader
-	open       func(field int) (columnReader, error)
+	open       func(field int) (readBatch func(rows int64) error, err error)
 	batchRows  int64
 	header     table.Header
 	partitions []string      // The values of the columns that the file's path adds.
 	passes     [][]int       // The columns that each pass over the file reads.
 	batch      []arrow.Array // By column; nil for those that are not being read.
+	texts      [][]string    // Replaces batch for the columns that a textReader reads.
 
 	value, stale, start, histogram int          // Columns of Herringbone's own files, or -1.
 	rows                           atomic.Int64 // Read so far, in all passes.
@@ -75,13 +76,13 @@ func OpenParquet(ctx context.Context, name string, o table.Options) (_ *ParquetF
 	if err != nil {
 		return nil, err
 	}
-	p.open = func(field int) (columnReader, error) { return newColumnReader(ctx, r, field) }
+	p.open = func(field int) (func(int64) error, error) { return p.openColumn(ctx, r, field) }
 	schema, err := r.Schema()
 	if err != nil {
 		return nil, err
 	}
 	p.readHeader(schema, name)
-	p.batch = make([]arrow.Array, schema.NumFields())
+	p.batch, p.texts = make([]arrow.Array, schema.NumFields()), make([][]string, schema.NumFields())
 	sample, err := p.readSample()
 	if err != nil {
 		return nil, err
@@ -91,6 +92,21 @@ func OpenParquet(ctx context.Context, name string, o table.Options) (_ *ParquetF
 	}
 	p.planPasses()
 	return p, nil
+}
+
+// openColumn returns a function that reads the next rows of a column into p.texts or p.batch.
+func (p *ParquetFile) openColumn(ctx context.Context, from *pqarrow.FileReader, n int) (func(rows int64) error, error) {
+	if texts := newTextReader(from, n, p.batchRows); texts != nil && p.header.Columns[n].Type == table.String {
+		return func(rows int64) (err error) {
+			p.texts[n], err = texts.next(rows)
+			return err
+		}, nil
+	}
+	arrays, err := newColumnReader(ctx, from, n)
+	return func(rows int64) (err error) {
+		p.batch[n], err = arrays.next(rows)
+		return err
+	}, err
 }
 
 // readSample reads the first batch of rows.
@@ -205,7 +221,8 @@ func columnType(t arrow.DataType) table.Type {
 func (p *ParquetFile) scan(fields []int, limit int64, each func(i, number int) error) (err error) {
 	defer recoverUnreadable(&err)
 	defer clear(p.batch)
-	readers := make([]columnReader, len(fields))
+	defer clear(p.texts)
+	readers := make([]func(rows int64) error, len(fields))
 	for i, n := range fields {
 		if readers[i], err = p.open(n); err != nil {
 			return err
@@ -214,7 +231,7 @@ func (p *ParquetFile) scan(fields []int, limit int64, each func(i, number int) e
 	for read, all := int64(0), p.file.NumRows(); read < min(limit, all); read += p.batchRows {
 		rows := min(p.batchRows, all-read)
 		for i, n := range fields {
-			if p.batch[n], err = readers[i].next(rows); err != nil {
+			if err := readers[i](rows); err != nil {
 				return fmt.Errorf("%w: column %.100q: %w", errUnreadableParquet, p.header.Columns[n].Heading, err)
 			}
 		}
@@ -250,6 +267,8 @@ func (p *ParquetFile) readRow(i int, fields []int, row *table.Row) {
 	for _, n := range fields {
 		var cell table.Cell
 		switch a, kind := p.batch[n], p.header.Columns[n].Type; {
+		case p.texts[n] != nil:
+			cell.Text = p.texts[n][i]
 		case kind == table.Internal || isNull(a, i):
 		case kind == table.LabelMap:
 			lists := a.(*array.Struct)

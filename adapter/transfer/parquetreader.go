@@ -26,6 +26,8 @@ import (
 
 var errUnreadableParquet = errors.New("the Parquet file is corrupt or uses an unsupported feature")
 
+var errTooFewRows = errors.New("it has fewer rows than the file")
+
 // recoverUnreadable turns a panic of the reader into an error. Call it with defer.
 func recoverUnreadable(err *error) {
 	if cause := recover(); cause != nil {
@@ -168,7 +170,7 @@ func (r columnReader) next(rows int64) (arrow.Array, error) {
 		case err != nil:
 			return nil, err
 		case int64(chunks.Len()) != rows:
-			return nil, errors.New("it has fewer rows than the file")
+			return nil, errTooFewRows
 		case len(chunks.Chunks()) == 1:
 			parts[i] = chunks.Chunk(0)
 		default:
