@@ -3,7 +3,6 @@ package table
 import (
 	"cmp"
 	"hash/maphash"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -35,9 +34,9 @@ func (d *distinct) add(text string) {
 
 var (
 	// failureWord matches what devices write instead of a reading.
-	failureWord = regexp.MustCompile(`(?i)\b(off(line)?|err(or)?|fault|fail(ed|ure)?|invalid|bad|time.?out|no.?(data|value|signal|conn(ection)?)|disconnected|calibrating|missing|n\.a)\b`)
+	failureWord = lazyRegexp(`(?i)\b(off(line)?|err(or)?|fault|fail(ed|ure)?|invalid|bad|time.?out|no.?(data|value|signal|conn(ection)?)|disconnected|calibrating|missing|n\.a)\b`)
 	// quantity matches a number with an attached unit, or two as in "1.5MiB / 2GiB". Labels such as 4xx, 1080p and 1st have none.
-	quantity = regexp.MustCompile(`^` + quantityPattern + `( ?/ ?` + quantityPattern + `)?$`)
+	quantity = lazyRegexp(`^` + quantityPattern + `( ?/ ?` + quantityPattern + `)?$`)
 )
 
 const quantityPattern = `[-+−]?\d[\d.,]*(?:(?i:[kmgtp](?:i|i?b|bit|bps)|bytes?|bits?|bps|[km]?(?:wh|var|va|ah|pa|bar)|[kmg]?hz|db[am]?|pp[mb]|rpm|lu?x|deg[cf]?|mph|kph|sec|min|[km][wva])|` +
@@ -71,7 +70,7 @@ func (v *variety) observe(r *Row, i int) survey {
 		v.numbers.add(text)
 		v.fractions = v.fractions || strings.ContainsAny(text, ".,")
 	case s.texts == 0:
-	case quantity.MatchString(text):
+	case quantity().MatchString(text):
 		if v.quantities == nil {
 			v.quantities, v.quantityExample = map[uint64]bool{}, strings.Clone(text)
 		}
@@ -83,7 +82,7 @@ func (v *variety) observe(r *Row, i int) survey {
 		}
 	case strings.ContainsFunc(text, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }):
 		v.words.add(text)
-		v.names = v.names || !failureWord.MatchString(text)
+		v.names = v.names || !failureWord().MatchString(text)
 	}
 	return s
 }
@@ -154,7 +153,7 @@ func (m *Mapping) mostRowsPerTime(sample []Row) (most int) {
 	return most
 }
 
-var decoratedNumber = regexp.MustCompile(`^[^\pL\d]*\d+([.,]\d+)?\D*$`)
+var decoratedNumber = lazyRegexp(`^[^\pL\d]*\d+([.,]\d+)?\D*$`)
 
 // checkGuessedRoles examines the columns whose roles come only from their first cells.
 func (m *Mapping) checkGuessedRoles(sample []Row) error {
@@ -168,7 +167,7 @@ func (m *Mapping) checkGuessedRoles(sample []Row) error {
 				c.variety.observe(&sample[r], i)
 			}
 			words, first := len(c.variety.words), firstText(sample, i)
-			decoratedNumbers := words == manyWords && decoratedNumber.MatchString(first)
+			decoratedNumbers := words == manyWords && decoratedNumber().MatchString(first)
 			looksNumeric := words == 0 || decoratedNumbers
 			err = m.checkGuessedLabel(i)
 			if err == nil && looksNumeric && !c.warned {
@@ -195,7 +194,7 @@ var (
 // Importing it as a metric would merge the series of different sources.
 func (m *Mapping) checkIdentifier(sample []Row, i int) error {
 	name := m.columns[i].name
-	words := headingWord.FindAllString(name[max(0, len(name)-20):], -1)
+	words := headingWord().FindAllString(name[max(0, len(name)-20):], -1)
 	isID := len(words) > 0 && oneOf(words[len(words)-1], "id")
 	if !isID && !oneOf(name, sourceWords...) {
 		return nil

@@ -1,7 +1,6 @@
 package table
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -16,7 +15,7 @@ var annotationNames = []string{"datatype", "group", "default", "constant", "conc
 var datatypes = strings.Fields("measurement tag field ignore ignored time dateTime string double long unsignedLong boolean duration base64Binary")
 
 // shorthandHeader matches a header with inline types, such as m|measurement,host|tag.
-var shorthandHeader = regexp.MustCompile(`^(#.*\n)*[^,|\n]+\|(measurement|tag|field|double|long|boolean|string|dateTime)\b[^,\n]*,[^,|\n]+\|`)
+var shorthandHeader = lazyRegexp(`^(#.*\n)*[^,|\n]+\|(measurement|tag|field|double|long|boolean|string|dateTime)\b[^,\n]*,[^,|\n]+\|`)
 
 // annotationOf returns the name of an annotation row, or "", and its cell for the first column.
 func annotationOf(r *Row) (name, first string) {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -54,12 +53,12 @@ func (c *CSV) Scan(piece []byte, more bool) (end, fields int) {
 	return r.at, fields
 }
 
-var separatorLine = regexp.MustCompile(`^"?sep=([^"\r\n])"?\r?\n`) // Excel's.
+var separatorLine = lazyRegexp(`^"?sep=([^"\r\n])"?\r?\n`) // Excel's.
 
 // findDelimiter prefers a delimiter that yields a time heading, and then the one that gives most rows the same number
 // of fields. A comma is the last choice, because it can be in every number.
 func (c *CSV) findDelimiter(text []byte) byte {
-	if m := separatorLine.FindSubmatch(text); m != nil {
+	if m := separatorLine().FindSubmatch(text); m != nil {
 		return m[1][0]
 	}
 	best, bestScore := byte(','), 0
@@ -173,7 +172,7 @@ func (c *CSV) begin(r records) error {
 		c.keepData(rows[:start])
 		return nil
 	}
-	if shorthandHeader.Match(r.text) {
+	if shorthandHeader().Match(r.text) {
 		return invalid("types in the header, as in host|tag, are not supported; move them to a #datatype row, or map the columns with %s", option("format"))
 	}
 	at, rival := c.findHeader(rows)
@@ -364,7 +363,7 @@ func filledCells(r *Row) (n int) {
 }
 
 // escapedHeading matches the headings to which herringbone export csv has added the prefix label_.
-var escapedHeading = regexp.MustCompile(`^(label_)+(time|value)$`)
+var escapedHeading = lazyRegexp(`^(label_)+(time|value)$`)
 
 func (c *CSV) setHeader(r *Row) (h Header) {
 	c.header, c.headerLine = texts(r), r.Number
@@ -380,7 +379,7 @@ func (c *CSV) setHeader(r *Row) (h Header) {
 		switch {
 		case !h.Verbatim:
 			column.Heading = strings.TrimSpace(heading)
-		case escapedHeading.MatchString(heading):
+		case escapedHeading().MatchString(heading):
 			column.Label = strings.TrimPrefix(heading, "label_")
 		}
 		if column.datatype == "string" {

@@ -2,7 +2,6 @@ package table
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -12,10 +11,10 @@ import (
 
 var (
 	// headingWord splits at punctuation, underscores and changes of case.
-	headingWord = regexp.MustCompile(`\p{Lu}?\p{Ll}+|\p{Lu}+|\pL+`)
+	headingWord = lazyRegexp(`\p{Lu}?\p{Ll}+|\p{Lu}+|\pL+`)
 	// headingFormat matches descriptions of the format, such as ISO-8601 and YYYY-MM-DD.
-	headingFormat = regexp.MustCompile(`(?i)(iso|rfc)[-_ ]?\d+|\b[ymdjt]{1,4}([-/.][ymdjt]{1,4}){2}(hh)?\b|\b(yy|mm|dd|t?hh|ss)+\b|\d{4}-\d\d-\d\d|pdh-.sv`)
-	headingOffset = regexp.MustCompile(`(?i)((utc|gmt)[\p{Pd}\p{Sm}_ ]*(plus|minus)?[_ ]?|\+ ?|(^|[^\pL\d])[\p{Pd}−])[0:]*[1-9][\d:]*|-\d\d:?[03]0`)
+	headingFormat = lazyRegexp(`(?i)(iso|rfc)[-_ ]?\d+|\b[ymdjt]{1,4}([-/.][ymdjt]{1,4}){2}(hh)?\b|\b(yy|mm|dd|t?hh|ss)+\b|\d{4}-\d\d-\d\d|pdh-.sv`)
+	headingOffset = lazyRegexp(`(?i)((utc|gmt)[\p{Pd}\p{Sm}_ ]*(plus|minus)?[_ ]?|\+ ?|(^|[^\pL\d])[\p{Pd}−])[0:]*[1-9][\d:]*|-\d\d:?[03]0`)
 
 	utcWords = strings.Fields("utc gmt ut z zulu universal greenwich")
 	// plainWords say which time a column has, or how it is written.
@@ -23,7 +22,7 @@ var (
 		unix epoch iso excel s ms us ns sec seconds milliseconds h am pm at of on in and
 		start end stop begin from to first last period interval created updated changed recorded measured event sample reading`))
 	// zoneWords name a zone wherever they are. Local time counts, because it is written to tell it from UTC.
-	zoneWords = regexp.MustCompile(`^(lo[ck]al(e|e?zeit|time|date|datetime|timestamp)?|ortszeit|eastern|central|mountain|pacific|western|atlantic|beijing|北京.*|` +
+	zoneWords = lazyRegexp(`^(lo[ck]al(e|e?zeit|time|date|datetime|timestamp)?|ortszeit|eastern|central|mountain|pacific|western|atlantic|beijing|北京.*|` +
 		`([cmpl]|ak|a[cew]|nz)[sd]t|edt|[ce]es?t|mes?z|[bhijkn]st|msk|sast|(hk|sg|br|pk|ph|my|np)t|wita?|wib)$`)
 	// zoneHomonyms are abbreviations of zones that have other meanings too, as in est_arrival, dst_time and "date et heure".
 	zoneHomonyms = strings.Fields(`et ct mt pt lt est wet west aet ast adt gst idt ndt hdt irst ict trt art clt cot pet uyt vet cat eat wat
@@ -34,7 +33,7 @@ var (
 		netherlands nigeria norway nz pakistan peru philippines romania russia spain sweden switzerland taiwan texas thailand uae uk
 		ukraine usa vietnam zealand`)
 	// zonePhrase matches names such as India Standard Time.
-	zonePhrase = regexp.MustCompile(`(?i)(standard|daylight|summer|winter)[-_ ]?(time|saving|zeit)`)
+	zonePhrase = lazyRegexp(`(?i)(standard|daylight|summer|winter)[-_ ]?(time|saving|zeit)`)
 	// placeHomonyms are in the time zone database, but are more likely to be ordinary words.
 	placeHomonyms = strings.Fields("factory wake midway north south west oral nome easter christmas reunion resolute")
 )
@@ -47,13 +46,13 @@ func explainHeading(heading string) (zone, unexplained string) {
 		zone, _ = explainHeading(heading[:maxHeading])
 		return zone, heading
 	}
-	heading = headingFormat.ReplaceAllLiteralString(heading, " ")
-	if offset := headingOffset.FindString(heading); offset != "" {
+	heading = headingFormat().ReplaceAllLiteralString(heading, " ")
+	if offset := headingOffset().FindString(heading); offset != "" {
 		return strings.TrimLeft(offset, "([_, "), ""
 	}
-	words := headingWord.FindAllString(heading, -1)
+	words := headingWord().FindAllString(heading, -1)
 	saysUTC := slices.ContainsFunc(words, func(word string) bool { return oneOf(word, utcWords...) })
-	phrase := zonePhrase.FindString(heading)
+	phrase := zonePhrase().FindString(heading)
 	if phrase != "" && !saysUTC {
 		return phrase, ""
 	}
@@ -61,7 +60,7 @@ func explainHeading(heading string) (zone, unexplained string) {
 		if oneOf(word, plainWords...) {
 			continue
 		}
-		if zoneWords.MatchString(strings.ToLower(word)) {
+		if zoneWords().MatchString(strings.ToLower(word)) {
 			return word, ""
 		}
 		if saysUTC {
@@ -113,15 +112,15 @@ func (h *Header) unitsOf(column int) (units []string) {
 	return units
 }
 
-var zoneMention = regexp.MustCompile(`(?i)time[-_ ]?zone|\btz(\b|_)|local[_ ]time|(utc|gmt)[_ ]?([-+−][0:]*[1-9]|offset)`)
+var zoneMention = lazyRegexp(`(?i)time[-_ ]?zone|\btz(\b|_)|local[_ ]time|(utc|gmt)[_ ]?([-+−][0:]*[1-9]|offset)`)
 
 // mentionsZone reports whether a title, a comment or any heading refers to a zone that may not be UTC. That zone need
 // not apply to the time column.
 func (h *Header) mentionsZone() bool {
 	for _, r := range slices.Concat(h.titles, h.units) {
-		if text := strings.Join(texts(&r), " "); !isAnnotation(&r) && zoneMention.MatchString(text) && !strings.HasSuffix(strings.TrimSpace(text), "UTC") {
+		if text := strings.Join(texts(&r), " "); !isAnnotation(&r) && zoneMention().MatchString(text) && !strings.HasSuffix(strings.TrimSpace(text), "UTC") {
 			return true
 		}
 	}
-	return slices.ContainsFunc(h.Columns, func(c Column) bool { return zoneMention.MatchString(c.Heading) })
+	return slices.ContainsFunc(h.Columns, func(c Column) bool { return zoneMention().MatchString(c.Heading) })
 }

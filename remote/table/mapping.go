@@ -206,9 +206,9 @@ func (m *Mapping) findTime(sample []Row) error {
 		}
 		firstWord, _, _ := strings.Cut(c.name, " ")
 		switch text := firstText(sample, i); {
-		case timeOfDay.MatchString(text) && oneOf(firstWord, timeNames...):
+		case timeOfDay().MatchString(text) && oneOf(firstWord, timeNames...):
 			clocks = append(clocks, i)
-		case text != "" && timeOfDay.FindString(text) == text:
+		case text != "" && timeOfDay().FindString(text) == text:
 			otherClocks = append(otherClocks, i)
 		case oneOf(c.name, timeNames...):
 			named = append(named, i)
@@ -251,7 +251,7 @@ func (m *Mapping) findTime(sample []Row) error {
 }
 
 func looksLikeDate(text string) bool {
-	m := dateTime.FindStringSubmatch(text)
+	m := dateTime().FindStringSubmatch(text)
 	return m != nil && (len(m[1]) == 4 || len(m[4]) == 4 || m[5] != "") // Unlike the version 1.2.3.
 }
 

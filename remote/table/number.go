@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,9 +36,9 @@ type numberFormat struct {
 
 var (
 	// Digit groups have three digits, or two in the Indian system.
-	withDecimalPoint = regexp.MustCompile(`^[-+]?[1-9]\d{0,2}((,\d{2})*(,\d{3})+|([ '’\x{a0}\x{202f}]\d{3})+)(\.\d*)?$`)
-	withDecimalComma = regexp.MustCompile(`^[-+]?[1-9]\d{0,2}((\.\d{3})+|([ '’\x{a0}\x{202f}]\d{3})+)(,\d*)?$`)
-	withUnit         = regexp.MustCompile(`^([-+−]?)([$€£¥]?) ?(\d(?:[\d.,'’ \x{a0}\x{202f}]*\d)?)(?:[ \x{a0}\x{202f}]?(%|°[CF]?|[mµn]s|[$€£¥])|[ \x{a0}](\pL[\pL/²³]{0,5}))?$`)
+	withDecimalPoint = lazyRegexp(`^[-+]?[1-9]\d{0,2}((,\d{2})*(,\d{3})+|([ '’\x{a0}\x{202f}]\d{3})+)(\.\d*)?$`)
+	withDecimalComma = lazyRegexp(`^[-+]?[1-9]\d{0,2}((\.\d{3})+|([ '’\x{a0}\x{202f}]\d{3})+)(,\d*)?$`)
+	withUnit         = lazyRegexp(`^([-+−]?)([$€£¥]?) ?(\d(?:[\d.,'’ \x{a0}\x{202f}]*\d)?)(?:[ \x{a0}\x{202f}]?(%|°[CF]?|[mµn]s|[$€£¥])|[ \x{a0}](\pL[\pL/²³]{0,5}))?$`)
 )
 
 // parseNumber reads a number with the given decimal separator.
@@ -57,7 +56,7 @@ func parseNumber(text string, decimal byte) (float64, bool) {
 			return v, !strings.ContainsAny(text, "_xX") // Go's own syntax.
 		}
 	}
-	if !grouped.MatchString(text) {
+	if !grouped().MatchString(text) {
 		return 0, false
 	}
 	v, err := strconv.ParseFloat(strings.Map(func(r rune) rune {
@@ -77,7 +76,7 @@ func splitUnit(text string) (number, unit string) {
 	if _, err := strconv.ParseFloat(text, 64); err == nil {
 		return text, ""
 	}
-	if m := withUnit.FindStringSubmatch(text); m != nil {
+	if m := withUnit().FindStringSubmatch(text); m != nil {
 		return m[1] + m[3], m[2] + m[4] + m[5]
 	}
 	return text, ""

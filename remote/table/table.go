@@ -7,7 +7,9 @@ package table
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -78,6 +80,11 @@ type Sink interface {
 
 // A mapping is decided from the first SampleRows rows, or from fewer if they have more than SampleCells cells.
 const SampleRows, SampleCells = 1000, 200_000
+
+// lazyRegexp compiles an expression on first use. Every command of the binary would otherwise pay for it at startup.
+func lazyRegexp(expression string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expression) })
+}
 
 func invalid(format string, args ...any) error {
 	return series.Errorf(series.ErrInvalid, format, args...)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,9 +34,9 @@ type timeFormat struct {
 const clockPattern = `(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?(?:[ \x{202f}]?([AaPp])[Mm])?`
 
 var (
-	dateTime  = regexp.MustCompile(`^(\d{1,4})([-/.])(\d{1,2})[-/.](\d{1,4})(?:(?:[Tt]|,? +)` + clockPattern + ` ?(.*))?$`)
-	timeOfDay = regexp.MustCompile(`^` + clockPattern)
-	utcOffset = regexp.MustCompile(`^(?:UTC|GMT)?([-+])(\d\d?)(?::?([0-5]\d))?(?: [A-Z]{3,5})?$`)
+	dateTime  = lazyRegexp(`^(\d{1,4})([-/.])(\d{1,2})[-/.](\d{1,4})(?:(?:[Tt]|,? +)` + clockPattern + ` ?(.*))?$`)
+	timeOfDay = lazyRegexp(`^` + clockPattern)
+	utcOffset = lazyRegexp(`^(?:UTC|GMT)?([-+])(\d\d?)(?::?([0-5]\d))?(?: [A-Z]{3,5})?$`)
 
 	compactLayouts = map[int]string{8: "20060102", 12: "200601021504", 14: "20060102150405", 15: "20060102T150405", 16: "20060102T150405Z07"}
 	namedLayouts   = []string{
@@ -58,14 +57,14 @@ func hasLayout(layout, text string) bool {
 // Formats of cells that do not decide how to read them.
 const eitherOrder, eitherEnd, smallNumber = "either order", "year at either end", "small number"
 
-var midnight = regexp.MustCompile(`[T ]00?:00(:00(\.0+)?)?Z?$`)
+var midnight = lazyRegexp(`[T ]00?:00(:00(\.0+)?)?Z?$`)
 
 // withoutMidnight returns the date of a cell that a spreadsheet or pandas has written with the time 00:00.
-func withoutMidnight(text string) string { return midnight.ReplaceAllLiteralString(text, "") }
+func withoutMidnight(text string) string { return midnight().ReplaceAllLiteralString(text, "") }
 
 // formatOf returns the format that a single cell suggests, or "".
 func formatOf(text string) string {
-	if m := dateTime.FindStringSubmatch(text); m != nil {
+	if m := dateTime().FindStringSubmatch(text); m != nil {
 		switch {
 		case len(m[1]) == 4:
 			return "ymd"
@@ -206,7 +205,7 @@ func (f *timeFormat) parseDate(text string) (int64, error) {
 			return t.UnixMilli(), nil
 		}
 	}
-	m := dateTime.FindStringSubmatch(text)
+	m := dateTime().FindStringSubmatch(text)
 	if m == nil {
 		return 0, f.mismatch(text)
 	}
@@ -258,7 +257,7 @@ func (f *timeFormat) withZone(wall time.Time, zone string) (int64, error) {
 
 // parseOffset reads a UTC offset such as +01 or GMT-05:00.
 func parseOffset(text string) (seconds int, ok bool) {
-	m := utcOffset.FindStringSubmatch(text)
+	m := utcOffset().FindStringSubmatch(text)
 	if m == nil || atoi(m[2]) > 14 {
 		return 0, false
 	}
