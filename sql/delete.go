@@ -57,7 +57,7 @@ func (q *query) delete() (*Answer, error) {
 	if err := q.bind(table); err != nil {
 		return nil, err
 	}
-	if err := q.bounds(); err != nil {
+	if err := q.bounds(q.statement); err != nil {
 		return nil, q.shown(err)
 	}
 	matchers, err := q.deleteMatchers(table)

@@ -354,7 +354,7 @@ func (q *query) parse() error {
 		q.statement.Describe = true
 		return nil
 	}
-	return q.bounds()
+	return q.bounds(q.statement)
 }
 
 // ast returns the parse tree of text, from the cache or the worker.
@@ -392,10 +392,10 @@ func syntaxParams(p duck.Params) syntax.Params {
 // bounds lets the child compute what the statement compares time with. Where that
 // fails there are no bounds: the statement itself will say why when it runs. A DELETE
 // does not run, so it fails here.
-func (q *query) bounds() error {
-	ast, n := q.statement.BoundsQuery()
+func (q *query) bounds(st *syntax.Statement) error {
+	ast, n := st.BoundsQuery()
 	if n == 0 {
-		q.statement.SetBounds(nil)
+		st.SetBounds(nil)
 		return nil
 	}
 	bounds := make([]*int64, n)
@@ -410,7 +410,7 @@ func (q *query) bounds() error {
 		}
 		clear(bounds)
 	}
-	q.statement.SetBounds(bounds)
+	st.SetBounds(bounds)
 	return nil
 }
 

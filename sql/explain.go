@@ -42,6 +42,9 @@ func (q *query) explain() (*Answer, error) {
 		if _, err := q.windows(); err != nil {
 			return nil, err
 		}
+		if err := q.narrow(); err != nil {
+			return nil, err
+		}
 		if err := q.prepare(); err != nil {
 			return nil, err
 		}
@@ -177,6 +180,9 @@ func (q *query) texts(prefix string) ([]section, error) {
 // physical is our plan, from what the statement gets down to the files.
 func (q *query) physical() (string, error) {
 	var b strings.Builder
+	for _, fact := range q.report.narrowedBy {
+		line(&b, 0, "NarrowExec: %s", fact)
+	}
 	indent := 0
 	if p := q.report.progress; p != nil {
 		p.write(&b)

@@ -23,6 +23,7 @@ import (
 // whatever it computes of its rows is right when it is done.
 type progress struct {
 	statement *syntax.Statement // The query's, or its subquery.
+	table     *scan.Table
 	kind      string
 	goal      scan.Goal
 	rows      int64 // A step is enough if it returns so many rows,
@@ -57,7 +58,7 @@ func (q *query) progressive() (*progress, error) {
 		q.report.notProgressive = why
 		return nil, err
 	}
-	p.statement = st
+	p.statement, p.table = st, q.relations[0]
 	q.report.progress = p
 	return p, nil
 }
@@ -155,7 +156,7 @@ func (q *query) eachStep(p *progress, try func(last bool) (enough bool, err erro
 			continue
 		}
 		enough := false
-		err = q.relations[0].Show(step)
+		err = p.table.Show(step)
 		if remaining, ok := p.steps.Remaining(step, err); ok {
 			return q.tryRemaining(p, remaining, try, err)
 		}
@@ -174,7 +175,7 @@ func (q *query) eachStep(p *progress, try func(last bool) (enough bool, err erro
 // tryRemaining tries the raw samples that are left of a step, and returns incomplete unless they are enough.
 func (q *query) tryRemaining(p *progress, remaining scan.Step, try func(last bool) (bool, error), incomplete error) error {
 	p.tried[len(p.tried)-1] = remaining.String()
-	if err := q.relations[0].Show(remaining); err != nil {
+	if err := p.table.Show(remaining); err != nil {
 		return err
 	}
 	if enough, err := try(false); enough || err != nil {
@@ -297,7 +298,7 @@ func (q *query) settleSubquery(p *progress) error {
 		return q.subqueryHasEnough(p)
 	})
 	if d := new(duck.Error); errors.As(err, &d) && d.User() { // For example, a correlated subquery cannot run on its own.
-		err = q.relations[0].Show(scan.Step{})
+		err = p.table.Show(scan.Step{})
 		p.tried = append(p.tried, "all sources, because the subquery cannot run on its own")
 	}
 	return err

@@ -78,7 +78,8 @@ func (q *query) end(err error) {
 type report struct {
 	progress       *progress
 	notProgressive string
-	windows        int // Of a result that is streamed; see query.windows.
+	narrowedBy     []string // What a first look has found; see query.narrow.
+	windows        int      // Of a result that is streamed; see query.windows.
 }
 
 func (m *metrics) ended(q *query, read scan.Report, err error) {
@@ -254,6 +255,9 @@ func (q *query) answer() (*Answer, error) {
 	}
 	if windows != nil {
 		return q.stream(windows)
+	}
+	if err := q.narrow(); err != nil {
+		return nil, err
 	}
 	if err := q.prepare(); err != nil {
 		return nil, err

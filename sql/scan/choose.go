@@ -107,7 +107,7 @@ type stepFacts struct {
 	probedSeries   int64 // The selected series, if the step is a probe.
 	noFiles        bool
 	downsampled    bool
-	noIndex        bool // The request has indexed=false.
+	noIndex        bool // The request has indexed=false, or see pinned.go.
 }
 
 // maxIndexedRows bounds a read by index: first its estimate, and then the rows that it finds.

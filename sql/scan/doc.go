@@ -21,6 +21,9 @@
 // consecutive time ranges from Table.Windows. A file that one step has delivered serves the later ones, so an extract covers the
 // statement's whole time range.
 //
+// Before a table is shown, Table.Narrow can replace it with a part of itself, after Table.Scout has given a first look at the same
+// rows (narrow.go).
+//
 // # How rows are delivered
 //
 //	Rows                           Delivery                                        File

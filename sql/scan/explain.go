@@ -191,7 +191,7 @@ func (r *Table) projection() string {
 
 // predicate is what files and series are pruned by.
 func (r *Table) predicate() string {
-	matchers := r.matchers
+	matchers := r.fileMatchers()
 	if r.indexed != nil {
 		matchers = r.narrow
 	}

@@ -44,6 +44,7 @@ func (st *Statement) readsByIndex(r *Table, step *Step) (bool, error) {
 			count += int64(len(r.few))
 		} else {
 			facts.noFiles = false
+			facts.noIndex = facts.noIndex || r.pinned && s.Unflushed
 			facts.scanRows += s.File.Rows // An upper bound, until all series are counted.
 		}
 	}
@@ -164,22 +165,27 @@ func (st *Statement) selectIndexed(r *Table, minT, maxT int64) (list []series.Se
 	}
 	for _, t := range syntax.Clip(r.ranges, minT, maxT) {
 		set, err := r.residual.Select(series.Query{Matchers: r.narrow, MinT: t.MinT, MaxT: t.MaxT}, func(s series.Query) (series.Set, error) {
-			return st.node.opts.Store.Select(ctx, st.tenant, s)
+			return st.selectSeries(ctx, r, s)
 		})
 		if err != nil {
 			return nil, nil, errors.Join(err, closeAll())
 		}
 		sets = append(sets, set)
+		var found []series.Series
 		for set.Next() {
 			// A series with a label that is no column came into being after the columns
 			// were looked up.
 			if s := set.At(); r.knows(s.Labels()) {
-				list = append(list, s)
+				found = append(found, s)
 			}
 		}
 		if err := set.Err(); err != nil {
 			return nil, nil, errors.Join(err, closeAll())
 		}
+		if r.pinned {
+			found = r.withFew(found, t)
+		}
+		list = append(list, found...)
 	}
 	return list, closeAll, nil
 }

@@ -137,7 +137,7 @@ func (st *Statement) decideTogether(r *Table, periods []*period) error {
 
 // compute delivers the rows that the stored files of a period lack. It returns nil if there are none.
 func (st *Statement) compute(r *Table, p *period) (_ *plan.Source, err error) {
-	if err := st.countFiles(len(p.Files)); err != nil {
+	if err := st.countFiles(r, len(p.Files)); err != nil {
 		return nil, err
 	}
 	staged, err := st.node.stagingPath(&p.standIn)

@@ -27,6 +27,8 @@ type Store interface {
 	AsksOthers(tenant series.Tenant) bool
 	// Snapshot returns the files. Taken after Unflushed, the two hold every sample.
 	Snapshot() *manifest.Snapshot
+	// SelectStored is Select for only the files of a snapshot.
+	SelectStored(ctx context.Context, snapshot *manifest.Snapshot, tenant series.Tenant, q series.Query) (series.Set, error)
 	// Resolutions returns the downsampled data that a read may find. See aggregate.Source.
 	Resolutions(ctx context.Context, tenant series.Tenant, q series.Query) ([]aggregate.Resolution, error)
 	// SelectIntervals returns what a table of intervals is made of, in memory and in files.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/internal/human"
@@ -41,7 +42,7 @@ func (st *Statement) open(r *Table, files []*manifest.File) (err error) {
 			return err
 		}
 	}
-	if err := st.countFiles(len(todo)); err != nil {
+	if err := st.countFiles(r, len(todo)); err != nil {
 		return err
 	}
 	var mu sync.Mutex // Guards the fields of st and r that the goroutines change.
@@ -74,7 +75,8 @@ func (st *Statement) open(r *Table, files []*manifest.File) (err error) {
 }
 
 // countFiles counts files that are about to be opened against sql.max_files.
-func (st *Statement) countFiles(n int) error {
+func (st *Statement) countFiles(r *Table, n int) error {
+	r.counted += n
 	st.indexes += n
 	if most := st.maxFiles; most > 0 && st.indexes > most {
 		st.node.opts.Limited("files")
@@ -127,13 +129,14 @@ func (r *Table) live(list []*manifest.File) []*plan.Source {
 // if tombstones hide all that do.
 func (st *Statement) newSource(f *manifest.File, index *block.File, r *Table) (*plan.Source, error) {
 	var masked *plan.Masked
-	each := func(minT, maxT int64, fn func(block.Ref) bool) error {
+	eachOf := func(matchers []*labels.Matcher, minT, maxT int64, fn func(block.Ref) bool) error {
 		minT, maxT = widened(minT, maxT, r.table.Resolution)
-		return index.Match(st.ctx, &series.Query{Matchers: r.matchers, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
+		return index.Match(st.ctx, &series.Query{Matchers: matchers, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
 			ref := e.Ref()
 			return !r.allows(e) || !masked.Shows(ref, minT, maxT) || fn(ref)
 		})
 	}
+	each := func(minT, maxT int64, fn func(block.Ref) bool) error { return eachOf(r.matchers, minT, maxT, fn) }
 	linked := r.linked(f)
 	var mask manifest.Mask
 	if linked == nil {
@@ -151,7 +154,7 @@ func (st *Statement) newSource(f *manifest.File, index *block.File, r *Table) (*
 		masked = found
 	}
 	none := true
-	if err := each(r.minT(), r.maxT(), func(block.Ref) bool { none = false; return false }); err != nil || none {
+	if err := eachOf(r.fileMatchers(), r.minT(), r.maxT(), func(block.Ref) bool { none = false; return false }); err != nil || none {
 		return nil, err
 	}
 	layout, err := index.Layout(st.ctx)

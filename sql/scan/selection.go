@@ -61,22 +61,29 @@ func (r *Table) eachSelected(ctx context.Context, s *plan.Source, first int32, f
 
 // eachNeeded calls fn for the series from which r may need rows, once for each source that has them. Unlike Source.Each, it
 // also applies conditions such as LIKE.
-func (r *Table) eachNeeded(sources []*plan.Source, fn func(block.Ref)) (err error) {
+func (r *Table) eachNeeded(sources []*plan.Source, fn func(block.Ref)) error {
+	return r.eachNeededWhile(sources, func(ref block.Ref) bool {
+		fn(ref)
+		return true
+	})
+}
+
+// eachNeededWhile is eachNeeded until fn returns false.
+func (r *Table) eachNeededWhile(sources []*plan.Source, fn func(block.Ref) bool) (err error) {
+	more := true
 	for _, s := range sources {
 		if s.Memory() {
 			err = s.Each(r.minT(), r.maxT(), func(ref block.Ref) bool {
-				if r.matches(ref.Labels()) {
-					fn(ref)
-				}
-				return true
+				more = !r.matches(ref.Labels()) || fn(ref)
+				return more
 			})
 		} else {
 			err = r.eachSelected(r.st.ctx, s, 0, func(e block.Entry) bool {
-				fn(e.Ref())
-				return true
+				more = fn(e.Ref())
+				return more
 			})
 		}
-		if err != nil {
+		if err != nil || !more {
 			return err
 		}
 	}

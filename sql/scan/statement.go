@@ -73,6 +73,9 @@ type Statement struct {
 	fetched  series.Reads // Counts the reads from an object store for whole files and extracts.
 
 	fetchedEarlier int64 // Bytes that were fetched by index for views that have been replaced. It requires explain.
+
+	scouts  int    // How many there have been.
+	scouted Report // What they have read.
 }
 
 // Begin starts a statement, which lasts as long as ctx at most. The caller closes it.
@@ -144,21 +147,28 @@ type Report struct {
 
 // Report returns what the statement has read so far.
 func (st *Statement) Report() Report {
-	sum := Report{OpenedFiles: st.indexes, VerifiedBytes: st.hashed, FetchedBytes: st.fetched.FetchedBytes() + st.fetchedEarlier}
+	sum := st.scouted
+	sum.OpenedFiles, sum.VerifiedBytes = st.indexes, st.hashed
+	sum.FetchedBytes += st.fetched.FetchedBytes() + st.fetchedEarlier
 	for _, r := range st.tables {
 		sum.KnownFiles += r.pruned.Known
 		sum.PrunedFiles += r.pruned.bySeries
-		sum.ScannedFiles += r.pruned.opened
-		sum.ScannedBytes += r.pruned.bytes
 		sum.UnflushedRows += r.unflushedRows()
-		if r.indexed != nil && r.indexed.trace != nil {
-			f := r.indexed.trace.Figures()
-			sum.IndexedFiles += f.FilesOpened - f.FilesEmpty
-			sum.IndexedBytes += f.BytesRead
-			sum.FetchedBytes += f.BytesFetched
-		}
+		r.reportReads(&sum)
 	}
 	return sum
+}
+
+// reportReads adds the files whose rows r has read.
+func (r *Table) reportReads(sum *Report) {
+	sum.ScannedFiles += r.pruned.opened
+	sum.ScannedBytes += r.pruned.bytes
+	if r.indexed != nil && r.indexed.trace != nil {
+		f := r.indexed.trace.Figures()
+		sum.IndexedFiles += f.FilesOpened - f.FilesEmpty
+		sum.IndexedBytes += f.BytesRead
+		sum.FetchedBytes += f.BytesFetched
+	}
 }
 
 // Close releases the statement's open files. Closing the session removes the files that the worker got.

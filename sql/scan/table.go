@@ -37,6 +37,9 @@ type Table struct {
 	// narrow adds conditions such as LIKE to matchers, for reading by index and for extracts. Views apply only the tests, so
 	// they must find deleted and overwritten rows by matchers. Otherwise those would reach the statement's expressions.
 	narrow []*labels.Matcher
+	// learned are those of narrow that come from a first look. Files without a series that satisfies them are left out.
+	learned []*labels.Matcher
+	pinned  bool // It has only the rows that Look has found, even if it is read by index. See narrow.go.
 
 	few       []series.Series  // A copy of the unflushed rows, if they are too few for a file.
 	fewInfo   plan.Memory      // What they are.
@@ -46,6 +49,7 @@ type Table struct {
 	files     []*manifest.File // The files that remain after pruning, in the order of writing, and those of unflushed.
 	pruned    pruning
 	opened    map[string]*plan.Source // By file ID; nil: no series matches.
+	counted   int                     // Its files that count against sql.max_files.
 	sources   []*plan.Source          // Of the newest view.
 	indexed   *indexed                // What was read by index; nil: nothing.
 	direct    bool                    // Those rows are a table of the name, not a view.
@@ -180,13 +184,17 @@ func widened(minT, maxT, by int64) (int64, int64) {
 	return minT, maxT
 }
 
+// fileMatchers returns the matchers by which whole files are left out.
+func (r *Table) fileMatchers() []*labels.Matcher { return slices.Concat(r.matchers, r.learned) }
+
 // prune asks the catalog for the files of r.
 func (st *Statement) prune(r *Table) {
 	minT, maxT := r.times()
-	spanned := st.snapshot.Files(st.tenant, r.kind(), minT, maxT, r.matchers...)
+	matchers := r.fileMatchers()
+	spanned := st.snapshot.Files(st.tenant, r.kind(), minT, maxT, matchers...)
 	needed := slices.DeleteFunc(slices.Clone(spanned), r.skips)
 	inGaps := len(spanned) - len(needed)
-	if r.table.Resolution == 0 { // Otherwise findPeriods has set them.
+	if r.table.Resolution == 0 { // Otherwise findPeriods or part has set them.
 		r.files = needed
 	}
 	for _, p := range r.unflushed { // Written last.
@@ -195,7 +203,7 @@ func (st *Statement) prune(r *Table) {
 		}
 	}
 	if st.explain {
-		r.pruned.Pruning = st.snapshot.Explain(st.tenant, r.kind(), minT, maxT, r.matchers...)
+		r.pruned.Pruning = st.snapshot.Explain(st.tenant, r.kind(), minT, maxT, matchers...)
 		r.pruned.Time += inGaps
 	}
 }

@@ -30,7 +30,7 @@ func (r *Table) Show(step Step) error {
 		return err
 	}
 	// Reading by index takes a snapshot of its own, which may lack samples that were dropped after the check.
-	if r.indexed != nil && st.node.opts.Store.Snapshot().Version() != st.snapshot.Version() {
+	if r.indexed != nil && !r.pinned && st.node.opts.Store.Snapshot().Version() != st.snapshot.Version() {
 		return st.checkKept(r, step.minT, step.maxT)
 	}
 	return nil
