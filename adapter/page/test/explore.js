@@ -21,6 +21,11 @@ visit('a counter shows its rate, with type, help, series and labels', 'explore',
   await accessible(page);
 });
 
+visit('a range in the past does not suggest that a metric has stopped', `explore?metric=http_requests_total&end=${Math.floor(Date.now() / 1000) - 600}`, async (page) => {
+  await page.getByText('Last sample in this range:').waitFor();
+  assert.equal(await page.getByText(/Last sample: /).count(), 0);
+});
+
 visit('CPU time is split by mode, as all cores are alike, or as one likes', 'explore?metric=node_cpu_seconds_total', async (page) => {
   await page.getByText('sum by (mode) (rate(node_cpu_seconds_total[5m]))').waitFor();
   for (const mode of ['idle', 'system', 'user']) await page.getByRole('button', { name: new RegExp(`^${mode} [\\d.]+%`) }).waitFor();

@@ -22,6 +22,12 @@ visit('an empty result names the metric, the matcher or the labels that caused i
   await page.getByLabel('Query history').getByText('http_reqests_total').waitFor({ state: 'attached' });
 }, { allowed: ['400 (Bad Request)'] });
 
+visit('an empty graph names its cause although its series have ended', 'query', async (page) => {
+  const end = new Date(Date.now() + 1800_000).toISOString().slice(0, 19).replace('T', ' ');
+  await promql(page, 'http_requests_total / memory_used_bytes', `&g0.tab=graph&g0.range_input=2h&g0.end_input=${encodeURIComponent(end)}`);
+  await page.getByRole('region', { name: 'Query', exact: true }).filter({ hasText: /labels do not match.*which differ in: code, method/s }).waitFor();
+});
+
 visit('a stack starts at zero, and its tooltip names the band', 'query', async (page) => {
   const constant = (name, value) => `label_replace(vector(${value}), "n", "${name}", "", "")`;
   await promql(page, [constant('a', 100), constant('b', 20), constant('c', 80)].join(' or '), '&g0.display_mode=stacked');

@@ -129,7 +129,7 @@ function PreviewFacts({ preview: { tenant, match, start, end, series, examples, 
         <dt>Through</dt>
         <dd>{end === null ? 'The newest sample' : exactTime(end, zone)}</dd>
       </dl>
-      <ul aria-label="Matching series">
+      <ul aria-label="Matching series" tabIndex={0}>
         {examples.map((labels, i) => <li key={i}><code>{seriesName(labels)}</code></li>)}
         {series > examples.length && <li>and {whole(series - examples.length)} more</li>}
       </ul>

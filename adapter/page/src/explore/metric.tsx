@@ -7,6 +7,7 @@ import { ago, duration, parseDuration } from '../format/time';
 import { address, go } from '../location';
 import { Choice } from '../parts/choice';
 import { Failure, Loading } from '../parts/state';
+import { Time } from '../parts/time';
 import { TimePicker } from '../parts/timepicker';
 import { encode, newPanel } from '../query/state';
 import { type TimeWindow, autoStep, parseRefresh, refreshMillis } from '../timewindow';
@@ -116,5 +117,6 @@ function parseLabels(text: string | null): Labels {
 function LastSample({ from, time }: { from: string; time: TimeWindow }) {
   const asked = useRead(newestSample({ from, range: time.range, end: time.end }), { refresh: refreshMillis(time) });
   if (!asked.data) return null;
+  if (time.end) return <span>Last sample in this range: <Time at={new Date(asked.data * 1000).toISOString()} /></span>;
   return <span>Last sample: {ago(asked.data)}</span>;
 }

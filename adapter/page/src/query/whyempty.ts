@@ -11,6 +11,8 @@ export interface Emptied {
   query: string;
   range: number;
   end?: number;
+  /** A graph is empty at every step, so series that have ended do not explain it. */
+  isGraph?: boolean;
 }
 
 interface Part {
@@ -48,8 +50,22 @@ const lookback = 300;
 /** The sample interval is measured over at least so many seconds, because a short range may have too few samples. */
 const minMeasured = 3600;
 
-export async function explainEmpty({ query, range, end = Date.now() / 1000 }: Emptied, via: Via): Promise<string[]> {
+export async function explainEmpty({ query, range, end = Date.now() / 1000, isGraph }: Emptied, via: Via): Promise<string[]> {
   const { subexpressions: parts } = await data<{ subexpressions: Part[] }>('api/v1/subexpressions', { query }, { ...via, method: 'POST' });
+  if (parts.length === 0) return [];
+  return explainAt(parts, { range, end, when: 'the end of the time range', mayGoBack: isGraph }, via);
+}
+
+/** Moment is the time at which the parts of a query are evaluated, and its name in the reasons. */
+interface Moment {
+  range: number;
+  end: number;
+  when: string;
+  /** Whether a selector whose series have ended moves the search to their last sample. */
+  mayGoBack?: boolean;
+}
+
+async function explainAt(parts: Part[], { range, end, when, mayGoBack }: Moment, via: Via): Promise<string[]> {
   const explain = async (at: number): Promise<string[]> => {
     const operands: Labels[][] = [];
     for (const child of childrenOf(parts, at)) {
@@ -65,15 +81,17 @@ export async function explainEmpty({ query, range, end = Date.now() / 1000 }: Em
       const shifted = end - (node.offset ?? 0) / 1000;
       const tooShort = node.range ? await explainWindow(node.matchers, node.range / 1000, range, shifted, via) : undefined;
       if (tooShort) return [tooShort];
-      return explainSelector(node.matchers, shifted - range - (node.range ? node.range / 1000 : lookback), shifted, via);
+      const ended = mayGoBack ? await secondsSinceLastSample(node.matchers, range, shifted, via) : undefined;
+      if (ended) return explainAt(parts, { range: range - ended, end: end - ended, when: `the last sample of ${selectorOf(node.matchers)}` }, via);
+      return explainSelector(node.matchers, shifted - range - (node.range ? node.range / 1000 : lookback), shifted, when, via);
     }
     const isJoin = node.type === 'binaryExpr' && operands.length === 2 && node.op !== 'unless' && operands.every((o) => o.length < maxSeries);
     const mismatch = isJoin ? explainMismatch(operands[0]!, operands[1]!, node.matching ?? { on: false, labels: [] }) : [];
     if (mismatch.length > 0) return [`The two sides of "${node.op}" have series, but their labels do not match.`, ...mismatch];
     const needsTwo = node.type === 'call' && /^(i?rate|increase|i?delta|deriv)\(/.test(expr) ? ' It needs at least two samples in its window, so try a longer one.' : '';
-    return operands.length > 0 ? [`At the end of the time range, ${expr} has input, but returns nothing.${needsTwo}`] : [];
+    return operands.length > 0 ? [`At ${when}, ${expr} has input, but returns nothing.${needsTwo}`] : [];
   };
-  return parts.length > 0 ? explain(0) : [];
+  return explain(0);
 }
 
 /** childrenOf returns the indexes of a part's operands. The parts are in depth-first order. */
@@ -118,11 +136,19 @@ async function explainWindow(matchers: Matcher[], window: number, range: number,
   return `The window of ${duration(window)} is too short: ${selectorOf(matchers)} has a sample about every ${duration(interval)}. Try [${duration(4 * interval)}].`;
 }
 
-async function explainSelector(matchers: Matcher[], start: number, end: number, via: Via): Promise<string[]> {
+/** secondsSinceLastSample returns nothing if there is no sample in the range, or if its time cannot be queried. */
+async function secondsSinceLastSample(matchers: Matcher[], range: number, end: number, via: Via): Promise<number | undefined> {
+  const params = { query: `max(timestamp(${selectorOf(matchers)}))`, time: String(end), lookback_delta: String(range) };
+  const found = await data<{ result: Sample[] }>('api/v1/query', params, { ...via, method: 'POST' }).catch(() => undefined);
+  const last = found?.result[0];
+  return last && end - Number(last.value![1]);
+}
+
+async function explainSelector(matchers: Matcher[], start: number, end: number, when: string, via: Via): Promise<string[]> {
   const hasSeries = async (some: Matcher[]) =>
     (await data<unknown[]>('api/v1/series', { 'match[]': selectorOf(some), start: String(start), end: String(end), limit: '1' }, { ...via, method: 'POST' })).length > 0;
   const metric = matchers.find((m) => m.name === '__name__' && m.type === '=');
-  if (await hasSeries(matchers)) return [`${selectorOf(matchers)} has no samples at the end of the time range, but may have earlier ones.`];
+  if (await hasSeries(matchers)) return [`${selectorOf(matchers)} has no samples at ${when}, but may have earlier ones.`];
   if (!metric) return [`No series matches ${selectorOf(matchers)} in this time range.`];
   if (!(await hasSeries([metric]))) {
     const names = await metricNames().load(via.signal);
