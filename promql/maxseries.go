@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/prometheus/prometheus/storage"
 
@@ -20,7 +21,10 @@ import (
 // The max_series parameter of delete_series protects series that appear between a client's preview and its delete. Series
 // that are written during the request itself are not protected.
 
-var errNotDeleted = errors.New("nothing was deleted")
+var (
+	errNotDeleted = errors.New("nothing was deleted")
+	errHidden     = errors.New("a waiting retention change hides older samples, whose series cannot be counted")
+)
 
 // parseMaxSeries returns -1 if the parameter is absent. An empty value is an error, because its sender expects a limit.
 func parseMaxSeries(r *http.Request) (int, error) {
@@ -56,7 +60,22 @@ func (a *API) checkMaxSeries(r *http.Request, tenants series.TenantSet, filter r
 	case len(warnings) > 0:
 		return fmt.Errorf("%w, because the count for max_series may be incomplete: %s", errNotDeleted, warnings[0])
 	}
-	return nil
+	return a.checkNothingHidden(tenants[0], d)
+}
+
+// checkNothingHidden rejects a range in which a waiting retention change hides samples. The count omits their series, but the
+// delete would cover them, and undoing the change would not bring them back.
+func (a *API) checkNothingHidden(t series.Tenant, d deletion) error {
+	if a.opts.HiddenUntil == nil {
+		return nil
+	}
+	maxT, found := a.opts.HiddenUntil(t)
+	if !found || d.minT > maxT {
+		return nil
+	}
+	start := time.UnixMilli(maxT).Truncate(time.Hour).Add(time.Hour).UTC()
+	return fmt.Errorf("%w, because %w: start the range at %s or later, or first apply or undo that change",
+		errNotDeleted, errHidden, start.Format(time.RFC3339))
 }
 
 // countSeries stops counting above d.maxSeries.
@@ -80,9 +99,12 @@ func (a *API) countSeries(ctx context.Context, d deletion) (count int, warnings 
 
 // respondUncounted responds with an error of checkMaxSeries.
 func (a *API) respondUncounted(w http.ResponseWriter, r *http.Request, err error) {
-	if errors.Is(err, errNotDeleted) {
+	switch {
+	case errors.Is(err, errHidden): // Unlike a conflict, this is not solved by a new preview.
+		a.respondError(w, r, http.StatusBadRequest, badData, err)
+	case errors.Is(err, errNotDeleted):
 		a.respondError(w, r, http.StatusConflict, "conflict", err)
-		return
+	default:
+		a.respondSourceError(w, r, fmt.Errorf("count series for max_series: %w", err))
 	}
-	a.respondSourceError(w, r, fmt.Errorf("count series for max_series: %w", err))
 }

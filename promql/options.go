@@ -87,6 +87,8 @@ type Options struct {
 	// Delete serves admin/tsdb/delete_series. It returns the ID of a receipt for each selector that it has deleted, also
 	// together with an error. nil: the admin API is off.
 	Delete func(ctx context.Context, t series.Tenant, minT, maxT int64, selectors ...[]*labels.Matcher) (ids []string, err error)
+	// HiddenUntil, if not nil, returns the time up to which a waiting retention change may hide a tenant's samples from queries.
+	HiddenUntil func(t series.Tenant) (maxT int64, found bool)
 	// CheckDelete, if not nil, rejects a range for all selectors of a request before any of them is deleted.
 	CheckDelete func(ctx context.Context, t series.Tenant, minT, maxT int64, selectors ...[]*labels.Matcher) error
 	// CleanTombstones serves admin/tsdb/clean_tombstones, if the admin API is on.

@@ -33,7 +33,7 @@ func oneByOne(one func(context.Context, series.Tenant, int64, int64, []*labels.M
 }
 
 // deletable serves deletes and tells of each the range it was asked for.
-func deletable(t *testing.T) (http.Handler, *[][2]int64) {
+func deletable(t *testing.T, more ...func(*Options)) (http.Handler, *[][2]int64) {
 	t.Helper()
 	var ranges [][2]int64
 	h := testAPI(t, filled(t), func(o *Options) {
@@ -41,6 +41,9 @@ func deletable(t *testing.T) (http.Handler, *[][2]int64) {
 			ranges = append(ranges, [2]int64{minT, maxT})
 			return "id", nil
 		})
+		for _, set := range more {
+			set(o)
+		}
 	}).Handler()
 	return h, &ranges
 }

@@ -245,6 +245,7 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 	o.RecordUnread = n.askedFor.Asked
 	if n.options.AdminAPI || n.auth.Mode() == access.ByToken {
 		o.Delete, o.CheckDelete = n.deleteSeries(s), s.CheckDelete
+		o.HiddenUntil = func(t series.Tenant) (int64, bool) { return n.dir.Catalog.Snapshot().WaitingCutoffsEnd(t) }
 		o.CleanTombstones = func(context.Context) error { return errCompactorOff }
 		if n.compactor != nil {
 			o.CleanTombstones = n.compactor.CleanTombstones

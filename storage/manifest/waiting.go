@@ -102,6 +102,15 @@ func (s *Snapshot) RetentionState() string { return s.retention.text }
 // HasWaitingCutoffs reports whether a waiting retention change may hide samples of a tenant from queries.
 func (s *Snapshot) HasWaitingCutoffs(t series.Tenant) bool { return len(s.retention.waiting[t]) > 0 }
 
+// WaitingCutoffsEnd returns the latest time up to which a waiting retention change may hide samples of a tenant.
+func (s *Snapshot) WaitingCutoffsEnd(t series.Tenant) (maxT int64, found bool) {
+	maxT = math.MinInt64
+	for _, cutoff := range s.retention.waiting[t] {
+		maxT = max(maxT, cutoff.MaxT)
+	}
+	return maxT, s.HasWaitingCutoffs(t)
+}
+
 // ForQueries returns s with the cutoffs of waiting retention changes in its masks. Whatever writes or removes files, or describes
 // them to other programs, must not use it.
 func (s *Snapshot) ForQueries() *Snapshot {
