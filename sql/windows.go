@@ -38,7 +38,7 @@ func (q *query) startWindow(w scan.Step) (*worker.Rows, error) {
 
 // nextRows moves to the next batch from the worker, which may be in a later window.
 func (a *Answer) nextRows() bool {
-	for !a.rows.Next() {
+	for !a.rows.NextInPlace() {
 		if a.err = a.query.shown(a.rows.Err()); a.err != nil || len(a.windows) == 0 {
 			return false
 		}
