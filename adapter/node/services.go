@@ -99,7 +99,7 @@ func (n *node) openPipeline(ctx context.Context, store series.Sink) (err error) 
 	n.pipeline = pipeline.New(pipeline.Options{
 		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, CheckSpace: n.checkSpace, Forward: n.stored,
 		MayImport: n.admission.MayImport, AgeBounds: n.admission.Bounds, Now: n.admission.TrustedTime, CheckClock: n.admission.CheckClockRead,
-		Stored:      pipeline.Stored{Samples: n.store, Downsampled: n.store, Memory: func() *budget.Reservation { return n.queryMemory.Open() }},
+		Stored:      pipeline.Stored{Samples: n.store, Downsampled: n.store, MayHave: n.store.MayHave, Memory: func() *budget.Reservation { return n.queryMemory.Open() }},
 		Downsampled: &pipeline.Downsampled{Horizon: n.admission.DropHorizon, CancelDrops: n.dir.Catalog.CancelDrops, EachDropped: n.store.EachDropped},
 		Registerer:  n.registry, Logger: n.log,
 	})
